@@ -38,6 +38,9 @@ type guards struct {
 	home *reflector.Home
 	pods *live.Cache[*corev1.Pod]
 
+	opened chan struct{} // capacity 1: other namespaces may be open
+	turn   atomic.Int32  // counts how often guards were made anew
+
 	mu sync.Mutex
 	of map[string]*guard // guarded by mu; by peering, while it has a node
 }
@@ -57,7 +60,7 @@ func newGuards(cfg *Config) *guards {
 	if cfg.VolumeNamespace == "" {
 		return nil
 	}
-	g := &guards{cfg: cfg, of: map[string]*guard{}}
+	g := &guards{cfg: cfg, of: map[string]*guard{}, opened: make(chan struct{}, 1)}
 	g.pods = live.New(live.Options[*corev1.Pod]{
 		Name: "guards of virtual nodes",
 		ListWatch: live.ListWatch(cfg.Client, cfg.Client.CoreV1().Pods(cfg.VolumeNamespace), func(o *metav1.ListOptions) {
@@ -79,9 +82,13 @@ func newGuards(cfg *Config) *guards {
 
 // run follows the guards until ctx ends.
 func (g *guards) run(ctx context.Context) {
-	if g != nil {
-		g.pods.Run(ctx)
+	if g == nil {
+		return
 	}
+	var trying sync.WaitGroup
+	trying.Go(func() { g.tryAgain(ctx) })
+	g.pods.Run(ctx)
+	trying.Wait()
 }
 
 // add returns the guard of a peer's node. Nothing happens before its run.

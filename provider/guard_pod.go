@@ -39,7 +39,7 @@ func (g *guard) pods(open []*corev1.Namespace, refused []reflector.Template) []*
 			LabelSelector: &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
 				{Key: label, Operator: metav1.LabelSelectorOpIn, Values: values[label]},
 			}},
-		}))
+		}, 0))
 	}
 	return out
 }
@@ -52,11 +52,11 @@ func (g *guard) pod(open []*corev1.Namespace) *corev1.Pod {
 			{Key: labelGeneration, Operator: metav1.LabelSelectorOpDoesNotExist},
 		}},
 		NamespaceSelector: closed(open),
-	})
+	}, g.all.turn.Load())
 }
 
-// keepingOff is a guard that keeps off the pods that a term means. Its name follows from them.
-func (g *guard) keepingOff(whom corev1.PodAffinityTerm) *corev1.Pod {
+// keepingOff is a guard that keeps off the pods that a term means. Its name follows from them, and from the turn.
+func (g *guard) keepingOff(whom corev1.PodAffinityTerm, turn int32) *corev1.Pod {
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: g.all.cfg.VolumeNamespace,
@@ -87,6 +87,9 @@ func (g *guard) keepingOff(whom corev1.PodAffinityTerm) *corev1.Pod {
 				},
 			}},
 		},
+	}
+	if turn > 0 {
+		pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: turnVariable, Value: fmt.Sprint(turn)}}
 	}
 	hash := fnv.New32a()
 	_ = json.NewEncoder(hash).Encode(pod.Spec) // neither a hash nor plain values fail

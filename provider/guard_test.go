@@ -177,6 +177,49 @@ func TestGuard_Life(t *testing.T) {
 	})
 }
 
+// TestGuard_TryAgain: a pod that was kept off before its namespace was opened by its label has another guard made, at whose end the scheduler looks
+// again; a pod that finds no node for other reasons does not.
+func TestGuard_TryAgain(t *testing.T) {
+	for message, again := range map[string]bool{
+		"0/2 nodes are available: 1 Insufficient cpu, 1 node(s) didn't satisfy existing pods anti-affinity rules.": true,
+		"0/2 nodes are available: 2 Insufficient cpu.":                                                             false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			waits := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "media"}, Status: corev1.PodStatus{Conditions: []corev1.PodCondition{
+				{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: message},
+			}}}
+			client := livetest.NewClientset(namespaceWith("media", ""), waits)
+			rules := &openRules{open: map[string]bool{}}
+			n := NewNodes(Config{
+				Client: client, ClusterID: "id-1", Rules: rules, VolumeNamespace: "spillway-system",
+				Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
+			})
+			ctx, cancel := context.WithCancel(t.Context())
+			ready, done := make(chan struct{}), make(chan struct{})
+			go func() { defer close(done); n.Run(ctx, ready) }()
+			<-ready
+			pass := func() { <-time.After(10 * time.Second); synctest.Wait() }
+			n.Ensure(peerNamed("cloud"))
+			pass()
+			first := theGuard(t, client)
+
+			rules.mu.Lock()
+			rules.open["media"] = true
+			rules.mu.Unlock()
+			open := namespaceWith("media", offloadEnabled)
+			if _, err := client.CoreV1().Namespaces().Update(t.Context(), open, metav1.UpdateOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			pass()
+			if now := theGuard(t, client); (now.Name != first.Name) != again {
+				t.Errorf("%s: the guard was %s and is %s", message, first.Name, now.Name)
+			}
+			cancel()
+			<-done
+		})
+	}
+}
+
 // made are the pods and nodes that were made or deleted, each once: a cache that is late has a guard made again, which does nothing.
 func made(client *fake.Clientset) (out []string) {
 	for _, a := range client.Actions() {

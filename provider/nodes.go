@@ -148,7 +148,7 @@ func NewNodes(cfg Config) *Nodes {
 	n := &Nodes{cfg: cfg, guards: newGuards(&cfg), peers: map[string]*virtualNode{}, apis: map[string]*nodeAPI{}, networkKnown: make(chan struct{})}
 	n.home = reflector.NewHome(reflector.HomeConfig{
 		Client: cfg.Client, Origin: cfg.ClusterID, Rules: cfg.Rules, Events: cfg.Events, Log: cfg.Log,
-		VolumeNamespace: cfg.VolumeNamespace, OpenChanged: n.guards.lookAll,
+		VolumeNamespace: cfg.VolumeNamespace, OpenChanged: n.guards.openChanged,
 	})
 	if n.guards != nil {
 		n.guards.home = n.home

@@ -59,6 +59,7 @@ func (s *scenario) namespaceMustAllow() {
 	patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%q}}}`, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
 	_, err = s.consumer.Kube.CoreV1().Namespaces().Patch(s.ctx, s.ns, types.MergePatchType, patch, metav1.PatchOptions{})
 	s.check(err)
+	s.running("polite") // the scheduler would look again after minutes
 	local, _ := s.running("web")
 	if c := condition(local, "spillway.dev/Offloaded"); c != nil {
 		s.Errorf("a running pod still says %s: %s", c.Reason, c.Message)

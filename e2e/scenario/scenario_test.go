@@ -2,7 +2,9 @@ package scenario
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,9 +54,24 @@ func bare(t *testing.T, w *world) *scenario {
 			for _, side := range []*side{w.consumer, w.provider} {
 				t.Logf("the end of %s:\n%s", side.spillwayd.Log(), logTail(side.spillwayd, 60))
 			}
+			t.Logf("who is kept off virtual nodes:\n%s", s.keptOff())
 		}
 	})
 	return s
+}
+
+// keptOff tells of the pods by whose anti-affinity a scheduler keeps others off the consumer's virtual nodes.
+func (s *scenario) keptOff() string {
+	list, err := s.consumer.Kube.CoreV1().Pods(metav1.NamespaceAll).List(s.ctx, metav1.ListOptions{LabelSelector: "spillway.dev/guard"})
+	if err != nil {
+		return err.Error()
+	}
+	var b strings.Builder
+	for _, pod := range list.Items {
+		terms, _ := json.Marshal(pod.Spec.Affinity)
+		fmt.Fprintf(&b, "%s on %s, made %s, %s: %s\n", pod.Name, pod.Spec.NodeName, pod.CreationTimestamp.UTC().Format(time.TimeOnly), pod.Status.Phase, terms)
+	}
+	return b.String()
 }
 
 // ensurePeered peers the clusters, which costs nothing when they are.
