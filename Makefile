@@ -8,7 +8,9 @@ SHELL       := /bin/bash -o pipefail
 UNIT := $$(go list ./... | grep -vxF "$$(grep -rl --include='*.go' '^//suite:needs' e2e | xargs -n1 dirname | sed 's|^|github.com/spillway-dev/spillway/|')")
 # Of these, the packages in which one thing can run beside another. In the others the race detector finds nothing, and takes five times as long.
 BESIDE := grep -rlE --include='*.go' '(^|[[:space:]])go (func|[a-zA-Z_.]+\()|[.]Go[(]|httptest|livetest|informers|[.]Parallel[(][)]' . | xargs -n1 dirname | sort -u | sed 's|^[.]|github.com/spillway-dev/spillway|'
-TOOL := go tool -modfile=tools/go.mod
+# Not `go tool`, which ignores the flags below and so compiles everything once more.
+TOOL := go run -modfile=tools/go.mod
+CONTROLLER_GEN := $(TOOL) sigs.k8s.io/controller-tools/cmd/controller-gen
 
 # One set of flags: with others here and there, Go compiles nearly everything twice.
 export CGO_ENABLED := 0
@@ -18,7 +20,7 @@ export GOFLAGS := $(filter-out -gcflags=all=-dwarf=false,$(GOFLAGS)) -gcflags=al
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOGC := off
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOMEMLIMIT := 3GiB
 # What waits for most of its time begins first, and many tests at a time.
-UNITS := go test -vet=off -ldflags=-w -p 4 -parallel 6
+UNITS := go test -vet=off -ldflags=-s -p 4 -parallel 6
 
 # RUN is the pattern of test names for `make test-unit` and `make test-lab`; empty: all.
 RUN  ?=
@@ -31,7 +33,7 @@ export SPILLWAY_LAB_DOWNLOAD := $(DOWNLOAD)
 ARGS ?=
 # VERSION is what the programs say of themselves and the tag of the image: that of the chart, which asks for it.
 VERSION ?= $(shell sed -n 's/^appVersion: *//p' charts/spillway/Chart.yaml | tr -d '"')
-LDFLAGS := -X github.com/spillway-dev/spillway/internal/version.version=$(VERSION)
+LDFLAGS := -s -X github.com/spillway-dev/spillway/internal/version.version=$(VERSION)
 
 ##@ Use
 
@@ -70,10 +72,10 @@ bin/spillway bin/spillwayd:
 	go build -ldflags '$(LDFLAGS)' -o $@ ./cmd/$(@F)
 
 bin/lab:
-	go build -o $@ ./e2e/lab/cmd/lab
+	go build -ldflags=-s -o $@ ./e2e/lab/cmd/lab
 
 bin/suite:
-	go build -o $@ ./e2e/suite
+	go build -ldflags=-s -o $@ ./e2e/suite
 
 bin/kubectl-spillway: bin/spillway
 	ln -sf spillway $@
@@ -90,8 +92,8 @@ release: ## Write everything that a release needs to bin/release: programs for s
 
 .PHONY: generate
 generate: ## Write deepcopy functions and CRDs from the types, and the pages of docs/ that say what is in the code
-	$(TOOL) controller-gen object crd:crdVersions=v1 paths=./peering/v1alpha1/... output:crd:dir=charts/spillway/files/crds
-	go test ./cmd/spillwayd -run '^TestMetrics_Page$$' -update
+	$(CONTROLLER_GEN) object crd:crdVersions=v1 paths=./peering/v1alpha1/... output:crd:dir=charts/spillway/files/crds
+	$(UNITS) ./cmd/spillwayd -run '^TestMetrics_Page$$' -update
 	go run ./build/docs
 
 .PHONY: clean
@@ -175,13 +177,13 @@ vet: ## Run go vet
 
 .PHONY: lint
 lint: ## Run staticcheck
-	$(TOOL) staticcheck ./...
+	$(TOOL) honnef.co/go/tools/cmd/staticcheck ./...
 
 .PHONY: verify-generate
 verify-generate: ## Fail when the generated files are not those that `make generate` writes
-	@go test ./cmd/spillwayd -run '^TestMetrics_Page$$'
+	@$(UNITS) ./cmd/spillwayd -run '^TestMetrics_Page$$'
 	@new=$$(mktemp -d); trap 'rm -rf "$$new"' EXIT; \
-	$(TOOL) controller-gen object crd:crdVersions=v1 paths=./peering/v1alpha1/... output:object:dir=$$new output:crd:dir=$$new/crds; \
+	$(CONTROLLER_GEN) object crd:crdVersions=v1 paths=./peering/v1alpha1/... output:object:dir=$$new output:crd:dir=$$new/crds; \
 	{ diff -u peering/v1alpha1/zz_generated.deepcopy.go $$new/zz_generated.deepcopy.go && diff -ru charts/spillway/files/crds $$new/crds; } \
 		|| { echo "The generated files do not belong to the types: run make generate and commit the result."; exit 1; }
 	go run ./build/docs -check

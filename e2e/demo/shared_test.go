@@ -14,15 +14,17 @@ import (
 const twiceAtMost = 50
 
 // TestShared_LibrariesAreCompiledOnce: the first pod runs minutes earlier when Spillway and the programs of Kubernetes have the same
-// versions of what both import, since Go then compiles it once. metrics-server has a module of its own.
+// versions of what both import, since Go then compiles it once. metrics-server, the pod networks and our tools have modules of their own.
 func TestShared_LibrariesAreCompiledOnce(t *testing.T) {
 	spillway := sources(t, "../..", "./cmd/spillway", "./cmd/spillwayd", "./e2e/demo")
 	kubernetes := sources(t, "../lab/binaries", "go.etcd.io/etcd/server/v3", "sigs.k8s.io/kwok/cmd/kwok", "k8s.io/kubernetes/cmd/kubectl",
 		"k8s.io/kubernetes/cmd/kube-apiserver", "k8s.io/kubernetes/cmd/kube-controller-manager", "k8s.io/kubernetes/cmd/kube-scheduler")
 	metrics := sources(t, "../lab/binaries/metrics", "sigs.k8s.io/metrics-server/cmd/metrics-server")
 	for module, pair := range map[string][2]map[string]source{
-		"go.mod":                          {spillway, kubernetes},
-		"e2e/lab/binaries/metrics/go.mod": {metrics, kubernetes},
+		"go.mod":                           {spillway, kubernetes},
+		"e2e/lab/binaries/metrics/go.mod":  {metrics, kubernetes},
+		"e2e/lab/binaries/networks/go.mod": {sources(t, "../lab/binaries/networks", "./..."), kubernetes},
+		"tools/go.mod":                     {sources(t, "../../tools", "tool"), kubernetes},
 	} {
 		if twice, folders := compiledTwice(pair[0], pair[1]); len(twice) > twiceAtMost {
 			t.Errorf("%d packages are compiled twice, %d at most. Take the same version of each of these in %s and in e2e/lab/binaries/go.mod "+
