@@ -74,7 +74,7 @@ func (d *demo) prepare(ctx context.Context) ([]act, error) {
 	found := d.find(ctx)
 	acts, why := found.acts()
 	d.show.plain("%s", why)
-	if err := d.build(ctx); err != nil {
+	if err := d.build(ctx, acts[0].real); err != nil {
 		return nil, err
 	}
 	if len(acts) > 1 {
@@ -90,8 +90,10 @@ func (d *demo) find(ctx context.Context) findings {
 		return f
 	}
 	f.missing = realnode.Preflight()
-	f.unbuilt = unbuilt(ctx, realnode.Binaries())
-	if _, err := exec.LookPath("gcc"); err != nil && slices.Contains(f.unbuilt, "runc") && !downloads() {
+	if !downloads() { // else they are there sooner than the program that simulates nodes, which has no release
+		f.unbuilt = unbuilt(ctx, realnode.Binaries())
+	}
+	if _, err := exec.LookPath("gcc"); err != nil && slices.Contains(f.unbuilt, "runc") {
 		f.missing = append(f.missing, "real nodes need the program runc, which is built with a C compiler: apt-get install gcc libc6-dev")
 	}
 	return f

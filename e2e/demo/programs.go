@@ -13,6 +13,7 @@ import (
 
 	"github.com/spillway-dev/spillway/e2e/demo/compile"
 	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
 // kubectl is what people type, and the name by which the lab builds it.
@@ -31,15 +32,15 @@ func unbuilt(ctx context.Context, names []string) []string {
 	})
 }
 
-// build makes what every story needs. The programs of Kubernetes are compiled once and cached for all checkouts.
-func (d *demo) build(ctx context.Context) error {
+// build makes what the first clusters need, whose nodes are real or not. The programs of Kubernetes are compiled once and cached for all checkouts.
+func (d *demo) build(ctx context.Context, real bool) error {
 	tell := func(line string) { d.show.plain("%s", d.show.dim(line)) }
 	if !d.started {
 		if err := d.link(ctx, "lab", "./e2e/lab/cmd/lab"); err != nil {
 			return err
 		}
 	}
-	need := unbuilt(ctx, append(lab.BinaryNames(false), kubectl))
+	need := unbuilt(ctx, append(lab.BinaryNames(real), kubectl))
 	if err := d.compileFor(ctx, need, tell); err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (d *demo) labBuild(ctx context.Context, names []string, tell func(string)) 
 
 // link builds a program of this checkout into its folder bin. (The lab remembers its checkout: no -trimpath.)
 func (d *demo) link(ctx context.Context, program, dir string) error {
-	build := compile.Command(ctx, "go", "build", "-o", d.program(program), dir)
+	build := compile.Command(ctx, "go", "build", gobuild.QuickLink, "-o", d.program(program), dir)
 	build.Dir, build.Env = d.root, compile.Environment()
 	build.Stderr = os.Stderr
 	if err := build.Run(); err != nil {

@@ -73,7 +73,7 @@ func BuildPrograms(ctx context.Context, version, folder string) error {
 	if folder, err = filepath.Abs(folder); err != nil {
 		return fmt.Errorf("build spillway: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-ldflags", VersionFlag(version), "-o", folder+"/", "./cmd/spillway", "./cmd/"+Spillwayd)
+	cmd := exec.CommandContext(ctx, "go", "build", gobuild.QuickLink+" "+VersionFlag(version), "-o", folder+"/", "./cmd/spillway", "./cmd/"+Spillwayd)
 	cmd.Dir = root
 	cmd.Env = gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -43,7 +43,7 @@ func (p Packages) Run(ctx context.Context, tell func(string)) error {
 	c.expect(len(strings.Fields(stale)))
 	args := []string{"build", "-v"}
 	if p.Output != "" {
-		args = append(args, "-o", p.Output)
+		args = append(args, gobuild.QuickLink, "-o", p.Output)
 	}
 	if _, err := p.command(ctx, c, args...).output(); err != nil {
 		return c.explain("compile "+p.What, err)

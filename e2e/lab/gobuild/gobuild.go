@@ -12,6 +12,9 @@ import (
 // Quick leaves out what only debuggers read. The compiler takes a fifth less time without it.
 const Quick = "-gcflags=all=-dwarf=false"
 
+// QuickLink has the linker leave that out too, and the table of symbols. Stack traces and profiles need neither.
+const QuickLink = "-ldflags=-s"
+
 // Spacious has compilers collect no garbage, which takes a fifth of their time or more. With the limit, two of them find room on a machine of 8 GiB.
 func Spacious() []string { return []string{"GOGC=off", "GOMEMLIMIT=2GiB"} }
 
