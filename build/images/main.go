@@ -19,6 +19,8 @@ import (
 	"runtime"
 	"strings"
 	"syscall"
+
+	"github.com/spillway-dev/spillway/build/image"
 )
 
 // options are what the command line says.
@@ -56,7 +58,7 @@ func parse(args []string, out io.Writer) (options, error) {
 	platforms := flags.String("platforms", "linux/"+runtime.GOARCH, "`platforms` to build for, with commas between them, such as linux/amd64,linux/arm64")
 	flags.StringVar(&o.out, "out", "bin/images", "`folder` to write to")
 	flags.StringVar(&o.version, "version", "", "semantic `version` without a leading v; the tag of the image")
-	flags.StringVar(&o.repository, "repository", "ghcr.io/spillway-dev/spillwayd", "`name` of the image, without a tag")
+	flags.StringVar(&o.repository, "repository", image.Repository, "`name` of the image, without a tag")
 	flags.StringVar(&o.program, "program", "", "pack this `file`, which is built already, for the one platform it was built for")
 	if err := flags.Parse(args); err != nil {
 		return options{}, err

@@ -104,9 +104,9 @@ func (p *packer) platform(ctx context.Context, arch string) error {
 
 // spec is the image of spillwayd.
 func spec(program, arch, version string, src binary.Source) image.Spec {
-	return image.Spec{
-		Arch: arch, Program: program, Name: "spillwayd", User: image.Unprivileged, Roots: true, Created: src.Created, Labels: labels(version, src),
-	}
+	s := image.Spillwayd(program, arch)
+	s.Created, s.Labels = src.Created, labels(version, src)
+	return s
 }
 
 // labels describe the image in the words of https://github.com/opencontainers/image-spec/blob/main/annotations.md.

@@ -17,10 +17,7 @@ type file struct {
 
 // writeTar writes files as a .tar.gz whose bytes depend on nothing else.
 func writeTar(w io.Writer, files []file, when time.Time) error {
-	packed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
-	if err != nil {
-		return err
-	}
+	packed := gzip.NewWriter(w)
 	all := tar.NewWriter(packed)
 	for _, f := range files {
 		header := &tar.Header{Typeflag: tar.TypeReg, Name: f.name, Mode: f.mode, Size: int64(len(f.text)), ModTime: when, Format: tar.FormatPAX}

@@ -240,7 +240,7 @@ func (c *Cluster) start(component string, args []string) error {
 	if err != nil {
 		return err
 	}
-	p, err := c.lab.startProcess(Process{Name: c.Name() + "-" + component, Path: path, Args: args, Dir: c.layout.dir})
+	p, err := c.lab.startProcess(Process{Name: c.Name() + "-" + component, Path: path, Args: args, Dir: c.layout.dir, thrifty: true})
 	if err != nil {
 		return err
 	}

@@ -121,6 +121,12 @@ func (l layout) auditLog() string { return l.file("audit.log") }
 func apiLimits() []string { return []string{"--kube-api-qps=500", "--kube-api-burst=1000"} }
 
 func (l layout) controllerManagerArgs() []string {
+	controllers := "*"
+	if !l.egress {
+		// It has the API server describe all its kinds, to write hints for the
+		// authors of policies. It runs where Spillway is installed as users do.
+		controllers += ",-validatingadmissionpolicy-status-controller"
+	}
 	return append(apiLimits(),
 		"--horizontal-pod-autoscaler-sync-period="+AutoscalerPeriod.String(),
 		"--kubeconfig="+l.kubeconfig(ControllerManager),
@@ -137,6 +143,7 @@ func (l layout) controllerManagerArgs() []string {
 		"--service-cluster-ip-range="+l.serviceCIDR,
 		// The lab itself gives the nodes their ranges, see podRanges.
 		"--allocate-node-cidrs=false",
+		"--controllers="+controllers,
 	)
 }
 

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"sigs.k8s.io/yaml"
 
+	"github.com/spillway-dev/spillway/build/image"
 	"github.com/spillway-dev/spillway/charts"
 )
 
@@ -39,15 +41,31 @@ func (l *Lab) LoadSpillway(ctx context.Context, o SpillwayOptions) error {
 	if err != nil {
 		return err
 	}
-	archive, err := PackSpillwayd(ctx, o.Binary, version, filepath.Join(l.dir, "images"))
-	if err != nil {
-		return err
-	}
-	if err := l.ImportImage(ctx, archive); err != nil {
+	if err := l.LoadSpillwayd(ctx, o.Binary, version); err != nil {
 		return err
 	}
 	l.progress("the image of spillwayd %s is on all real nodes", version)
 	return nil
+}
+
+// LoadSpillwayd imports a built spillwayd as the chart's image of that version.
+// Unlike that of PackSpillwayd it is not compressed, which saves seconds.
+func (l *Lab) LoadSpillwayd(ctx context.Context, binary, version string) error {
+	spec := image.Spillwayd(binary, runtime.GOARCH)
+	spec.Stored = true
+	built, err := spec.Build()
+	if err != nil {
+		return err
+	}
+	archive, err := os.CreateTemp(l.dir, "spillwayd-*.tar")
+	if err != nil {
+		return fmt.Errorf("pack spillwayd: %w", err)
+	}
+	defer os.Remove(archive.Name())
+	if err := errors.Join(image.WriteDocker(archive, image.Repository+":"+version, built), archive.Close()); err != nil {
+		return fmt.Errorf("pack spillwayd: %w", err)
+	}
+	return l.ImportImage(ctx, archive.Name())
 }
 
 // chartVersion is the tag of the image that the chart asks for by default.
@@ -59,8 +77,8 @@ func chartVersion() (string, error) {
 	return chart.AppVersion(), nil
 }
 
-// PackSpillwayd writes the image of a built spillwayd for this machine, as a
-// docker archive in folder. The version becomes the image's tag.
+// PackSpillwayd writes the image of a built spillwayd for this machine as a
+// release has it, as a docker archive in folder. The version becomes the image's tag.
 func PackSpillwayd(ctx context.Context, binary, version, folder string) (archive string, err error) {
 	root, err := checkout()
 	if err != nil {

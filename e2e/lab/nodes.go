@@ -184,10 +184,8 @@ func setSimulated(ctx context.Context, client kubernetes.Interface, node string,
 // poll calls f until it says true or ctx is done; then it returns f's last
 // error, or why ctx was done.
 func poll(ctx context.Context, every time.Duration, f func(context.Context) (bool, error)) error {
-	ticker := time.NewTicker(every)
-	defer ticker.Stop()
 	var last error
-	for {
+	for began := time.Now(); ; {
 		ok, err := f(ctx)
 		if ok {
 			return nil
@@ -201,7 +199,7 @@ func poll(ctx context.Context, every time.Duration, f func(context.Context) (boo
 				last = context.Cause(ctx)
 			}
 			return last
-		case <-ticker.C:
+		case <-time.After(every + min(time.Since(began)/20, time.Second/2)): // who takes long is busy enough
 		}
 	}
 }

@@ -10,10 +10,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/spillway-dev/spillway/e2e/lab/thrift"
 )
 
 // Process says what to run, see Lab.Start.
@@ -27,6 +30,8 @@ type Process struct {
 	Env []string
 	// Dir is the working folder; empty means the state directory.
 	Dir string
+
+	thrifty bool // it is a program of Kubernetes, see package thrift
 }
 
 // Proc is a process of a lab: in a session of its own (so Ctrl-C reaches only
@@ -90,7 +95,7 @@ func (p *Proc) start() error {
 	cmd.Env, cmd.Dir = p.spec.Env, p.spec.Dir
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
+	if err := p.spec.start(cmd); err != nil {
 		return fmt.Errorf("start %s: %w", p.spec.Name, err)
 	}
 	r := &run{cmd: cmd, done: make(chan struct{}), process: ProcessState{Name: p.spec.Name, PID: cmd.Process.Pid}}
@@ -104,6 +109,14 @@ func (p *Proc) start() error {
 		p.note(p)
 	}
 	return nil
+}
+
+func (p Process) start(cmd *exec.Cmd) error {
+	if !p.thrifty {
+		return cmd.Start()
+	}
+	cmd.Env = slices.Concat(cmd.Env, thrift.Env())
+	return thrift.WithLateTimers(cmd.Start)
 }
 
 func (r *run) ended() bool {

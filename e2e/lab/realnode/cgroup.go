@@ -2,6 +2,7 @@ package realnode
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,6 +74,7 @@ func hierarchies(group string) ([]nodespec.Cgroup, error) {
 
 // makeGroups makes a node's group in each hierarchy.
 func makeGroups(groups []nodespec.Cgroup) error {
+	asked, _ := strconv.Atoi(os.Getenv(WeightVariable)) // anything but a number asks for nothing
 	for _, cg := range groups {
 		for _, dir := range []string{filepath.Dir(cg.Path()), cg.Path()} {
 			if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -82,26 +84,35 @@ func makeGroups(groups []nodespec.Cgroup) error {
 				return err
 			}
 		}
-		if err := weigh(filepath.Dir(cg.Path())); err != nil {
+		if _, err := Weigh(filepath.Dir(cg.Path()), cmp.Or(asked, usualWeight)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// weight is how many processes of the machine the nodes of all labs count as together when cores are busy. A group counts as one unless told otherwise:
+// usualWeight is how many processes of the machine the nodes of a lab count as together when cores are busy. A group counts as one unless told otherwise:
 // beside a few API servers, everything that runs on nodes would stand still for seconds. With much more, API servers would.
-const weight = 4
+const usualWeight = 4
 
-// weigh gives a group its part of busy cores, where it is one of the hierarchy that divides them: the files have these names in v1 and v2.
-func weigh(dir string) error {
+// WeightVariable of the environment names another.
+const WeightVariable = "SPILLWAY_LAB_WEIGHT"
+
+// Weigh gives a group the part of busy cores that so many processes get. It says whether the group is one of the hierarchy that
+// divides them: the files have these names in v1 and v2.
+func Weigh(dir string, weight int) (bool, error) {
 	for name, one := range map[string]int{"cpu.shares": 1024, "cpu.weight": 100} {
-		err := os.WriteFile(filepath.Join(dir, name), []byte(strconv.Itoa(weight*one)), 0)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("weigh cgroup: %w", err)
+		file := filepath.Join(dir, name)
+		if _, err := os.Stat(file); err != nil {
+			continue
 		}
+		err := os.WriteFile(file, []byte(strconv.Itoa(weight*one)), 0)
+		if err != nil && !errors.Is(err, fs.ErrPermission) {
+			return false, fmt.Errorf("weigh cgroup: %w", err)
+		}
+		return err == nil, nil
 	}
-	return nil
+	return false, nil
 }
 
 // openGroup does what each kind of hierarchy asks for before a group can be used.

@@ -252,7 +252,7 @@ func notReady(node *corev1.Node) string {
 // retry calls f until it succeeds; when ctx ends it returns f's last error, or the one before when that is only about ctx.
 func retry(ctx context.Context, f func() error) error {
 	var last error
-	for {
+	for began := time.Now(); ; {
 		err := f()
 		if err == nil {
 			return nil
@@ -260,7 +260,7 @@ func retry(ctx context.Context, f func() error) error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if wait(ctx, 50*time.Millisecond) != nil {
+		if wait(ctx, min(50*time.Millisecond+time.Since(began)/20, time.Second/2)) != nil { // who is asked is busy enough
 			return last
 		}
 	}

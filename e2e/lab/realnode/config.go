@@ -40,7 +40,8 @@ func inNode(name string) string { return path.Join(nodespec.DirInNode, name) }
 const criSocket = "/run/containerd/containerd.sock"
 
 // containerdConfig: restrict_oom_score_adj, because without CAP_SYS_RESOURCE runc cannot lower its score and dies. Who enforces policies
-// learns a pod's address over NRI, before the API server does.
+// learns a pod's address over NRI, before the API server does. What containers use is read as often as a kubelet does: every second, the default,
+// takes a third of all that containerd does.
 func containerdConfig(snapshotter string, policies bool) string {
 	nri := `"io.containerd.nri.v1.nri", `
 	if policies {
@@ -61,6 +62,7 @@ disabled_plugins = [%s"io.containerd.internal.v1.tracing", "io.containerd.tracin
 
 [plugins."io.containerd.cri.v1.runtime"]
   restrict_oom_score_adj = true
+  stats_collect_period = "10s"
   [plugins."io.containerd.cri.v1.runtime".cni]
     bin_dirs = [%q]
     conf_dir = %q
@@ -182,7 +184,7 @@ func (c ClusterPlan) program(name string) string {
 func components(c ClusterPlan, n NodePlan) []nodespec.Component {
 	bin := func(name string) string { return path.Join(nodespec.BinInNode, name) }
 	all := []nodespec.Component{
-		{Name: Containerd, Args: []string{bin(Containerd), "--config=" + inNode("containerd.toml"), "--log-level=warn"}},
+		{Name: Containerd, StartsPods: true, Args: []string{bin(Containerd), "--config=" + inNode("containerd.toml"), "--log-level=warn"}},
 		{Name: Kubelet, After: nodespec.PhaseAPI, Args: []string{
 			bin(c.program(Kubelet)),
 			"--config=" + inNode("kubelet.yaml"),

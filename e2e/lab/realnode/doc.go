@@ -19,5 +19,5 @@
 // The router knows the nodes' addresses but no pod range. Where the pods of a cluster have their addresses depends on its [Network].
 // Everything is IPv4 so far; addresses are netip values throughout.
 //
-//suite:needs cores=0.7 memory=3GiB takes=2m30s
+//suite:needs cores=0.5 memory=3GiB takes=2m30s
 package realnode

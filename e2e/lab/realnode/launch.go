@@ -51,6 +51,7 @@ func launch(ctx context.Context, nodeInit string, spec nodespec.Spec, in *os.Fil
 	if err != nil {
 		return 0, fmt.Errorf("start %s: %w", spec.Hostname, err)
 	}
+	_ = os.WriteFile(filepath.Join(spec.Dir, initFile), []byte(strconv.Itoa(pid)), 0o644) // it is found without that, too
 	return pid, nil
 }
 

@@ -65,8 +65,17 @@ func isInit(pid int) bool {
 	return len(args) > 2 && args[1] == "init"
 }
 
+// initFile in a node's directory says which its first process was when it started. Looking through all processes of a busy machine takes long.
+const initFile = "init.pid"
+
 // initOf finds the first process of the node with that directory; 0 when it does not run.
 func initOf(dir string) (int, error) {
+	noted, _ := os.ReadFile(filepath.Join(dir, initFile)) // it only saves time
+	if pid, err := strconv.Atoi(string(noted)); err == nil {
+		if node, _ := markOf(pid); node == dir && isInit(pid) {
+			return pid, nil
+		}
+	}
 	all, err := marked(dir)
 	if err != nil {
 		return 0, err

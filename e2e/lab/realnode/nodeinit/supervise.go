@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
+	"github.com/spillway-dev/spillway/e2e/lab/thrift"
 )
 
 // restartAfter keeps a component that dies at once from eating a core.
@@ -122,12 +123,21 @@ func (s *supervisor) start(c *component) error {
 		return fmt.Errorf("open input of %s: %w", c.Name, err)
 	}
 	defer null.Close()
-	pid, err := syscall.ForkExec(c.Args[0], c.Args, &syscall.ProcAttr{
-		Dir:   "/",
-		Env:   os.Environ(),
-		Files: []uintptr{null.Fd(), log.Fd(), log.Fd()},
-		Sys:   &syscall.SysProcAttr{Setsid: true},
-	})
+	var pid int
+	fork := func() (err error) {
+		pid, err = syscall.ForkExec(c.Args[0], c.Args, &syscall.ProcAttr{
+			Dir:   "/",
+			Env:   append(os.Environ(), thrift.Env()...),
+			Files: []uintptr{null.Fd(), log.Fd(), log.Fd()},
+			Sys:   &syscall.SysProcAttr{Setsid: true},
+		})
+		return err
+	}
+	if c.StartsPods { // they would inherit late timers, but not the environment
+		err = fork()
+	} else {
+		err = thrift.WithLateTimers(fork)
+	}
 	if err != nil {
 		return fmt.Errorf("start %s: %w", c.Name, err)
 	}

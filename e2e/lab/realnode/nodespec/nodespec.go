@@ -104,6 +104,8 @@ type Component struct {
 	Args []string `json:"args"` // the program first, as a node path
 	// After is the phase that must have been reached, or empty.
 	After string `json:"after,omitempty"`
+	// StartsPods says that the processes of pods descend from it.
+	StartsPods bool `json:"startsPods,omitempty"`
 }
 
 // Read reads a Spec that Write wrote.

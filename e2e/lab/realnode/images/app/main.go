@@ -42,6 +42,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"sort"
 	"strconv"
 	"strings"
@@ -52,6 +53,7 @@ import (
 )
 
 func main() {
+	runtime.GOMAXPROCS(1) // hundreds of these share the cores, and with more each request wakes two threads
 	known, err := called(filepath.Base(os.Args[0]), os.Args[1:])
 	if !known {
 		err = run(os.Args[1:])
