@@ -19,6 +19,7 @@ export GOFLAGS := $(filter-out -gcflags=all=-dwarf=false,$(GOFLAGS)) -gcflags=al
 # Compilers and checkers that collect no garbage take two thirds of the time, and may have this much memory.
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOGC := off
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOMEMLIMIT := 3GiB
+test-unit: export GOGC := 400
 # What waits for most of its time begins first, and many tests at a time.
 UNITS := go test -vet=off -ldflags=-s -p 4 -parallel 6
 
@@ -44,7 +45,7 @@ help: ## Show this
 .PHONY: demo
 demo: ## Show the whole way on two clusters of this machine (KEEP=1 leaves them for playing)
 	@echo "Two Kubernetes clusters on this machine will lend each other capacity. The first run compiles Kubernetes from source: on two"
-	@echo "cores the first pod runs after 11 to 14 minutes. Later runs start at once. DOWNLOAD=1 fetches Kubernetes. Ctrl-C ends everything."
+	@echo "cores the first pod runs after about 9 minutes. Later runs start at once. DOWNLOAD=1 fetches Kubernetes. Ctrl-C ends everything."
 	@command -v go >/dev/null || { echo "Go is missing: install Go 1.26 or newer from https://go.dev/dl"; exit 1; }
 	@CGO_ENABLED=0 go build -buildvcs=false -o bin/start ./e2e/demo/start
 	@KEEP=$(KEEP) exec bin/start $(ARGS)
@@ -118,7 +119,7 @@ test: ## Run every check: generated files, vet, staticcheck, unit and API tests,
 
 .PHONY: test-unit
 test-unit: ## Run what needs no cluster: pure steps, loops, API rules, rules of the house (RUN=pattern)
-	$(UNITS) -timeout 5m $(if $(RUN),-run '$(RUN)') ./tunnel ./cmd/spillway $(UNIT)
+	$(UNITS) -timeout 5m $(if $(RUN),-run '$(RUN)') ./tunnel/... ./cmd/spillway ./provider/kubelet $(UNIT)
 
 .PHONY: test-race
 test-race: ## Run the same with Go's race detector, which has to compile everything once more (RUN=pattern)

@@ -6,6 +6,6 @@
 //
 //	go test -v -run TestStagedMigration ./e2e/burst
 //
-//suite:needs cores=1.2 memory=3GiB pair=tunnel takes=2m
-//suite:needs machine pair=tunnel only=TestBurst,TestStagedMigration takes=3m
+//suite:needs cores=0.6 memory=3GiB pair=tunnel takes=2m30s
+//suite:needs machine only=TestStagedMigration takes=100s
 package burst

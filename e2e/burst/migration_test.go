@@ -37,7 +37,7 @@ const (
 func TestStagedMigration(t *testing.T) {
 	s := begin(t)
 	address := s.service("web")
-	s.deployment("web", webPods, server(draining))
+	s.deployment("web", webPods, server(draining()))
 	s.are(time.Minute, "web", webPods, 0)
 	asked := s.ask("http://" + address + "/")
 
@@ -82,7 +82,8 @@ func (s *scenario) failingGate() {
 	s.Cleanup(gate.Close)
 	holds := soaking(3 * time.Second)
 	holds.HTTP = &v1alpha1.HTTPGate{URL: gate.URL + "/"}
-	s.migrate("gated", v1alpha1.MigrationSpec{To: west(), Steps: []int32{10, 50, 100}, Gate: holds})
+	s.migrate("gated", v1alpha1.MigrationSpec{To: west(), Steps: []int32{10, 50, 100}, Gate: holds,
+		MaxConcurrent: duo.Times(ptr.To[int32](webPods/2), nil)})
 	s.eventually(oneMigration, "the second step begins", func(ctx context.Context) error {
 		m, err := s.migrations.Get(ctx, "gated", metav1.GetOptions{})
 		if err == nil && m.Status.Step < 2 {

@@ -13,7 +13,7 @@ import (
 // tests say of requests stands on this.
 func TestNothingMoves(t *testing.T) {
 	s := begin(t)
-	spec := server(draining)
+	spec := server(draining())
 	spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	s.open()
 	address := s.service("web")

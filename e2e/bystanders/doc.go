@@ -8,5 +8,5 @@
 //
 //	go test -v ./e2e/bystanders
 //
-//suite:needs cores=0.8 memory=3GiB takes=2m30s
+//suite:needs cores=0.3 memory=3GiB takes=2m30s
 package bystanders

@@ -37,6 +37,23 @@ func TestUntil_GivesTheLastErrorThatIsNotAboutTheTime(t *testing.T) {
 	})
 }
 
+// TestUntil_LooksLessOftenButInTime: what comes true just before the end is seen.
+func TestUntil_LooksLessOftenButInTime(t *testing.T) {
+	t.Setenv(LongForm, "")
+	synctest.Test(t, func(t *testing.T) {
+		looks, began := 0, time.Now()
+		err := Until(t.Context(), 10*time.Second, func(context.Context) error {
+			if looks++; time.Since(began) < 9900*time.Millisecond {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+		if err != nil || looks > 50 {
+			t.Errorf("got %v after %d looks", err, looks)
+		}
+	})
+}
+
 // TestPool: tests have a world each, and those that come later get one that is free again.
 func TestPool(t *testing.T) {
 	var made atomic.Int32

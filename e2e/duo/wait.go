@@ -18,10 +18,12 @@ const (
 	lookEvery = 50 * time.Millisecond
 	// restAfter is how long Until rests after a look, in looks: one that starts a program would else keep a core busy, which others need.
 	restAfter = 3
-	// Who has waited long looks less often, by this part of the time: a look costs API servers something, too.
-	restPart = 40
-	restMost = 500 * time.Millisecond
+	// restMost is the longest rest of who waits for something, restBriefly that of who watches that something stays.
+	restMost, restBriefly = 500 * time.Millisecond, 200 * time.Millisecond
 )
+
+// restPart is the part of the time that it has waited for which Until rests: a look costs API servers something, too. Figures come from the long form.
+func restPart() time.Duration { return Times[time.Duration](8, 40) }
 
 // Until waits until holds returns nil, and gives its last error when that is too late: the last that is not only about the end of
 // the time.
@@ -44,7 +46,8 @@ func until(ctx context.Context, within, most time.Duration, holds func(context.C
 		if ctx.Err() == nil {
 			last = err
 		}
-		rest := time.NewTimer(max(lookEvery, restAfter*time.Since(began), min(time.Since(started)/restPart, most)))
+		waited := time.Since(started)
+		rest := time.NewTimer(max(lookEvery, restAfter*time.Since(began), min(waited/restPart(), most, (within-waited)/2)))
 		select {
 		case <-rest.C:
 		case <-ctx.Done():
@@ -69,7 +72,7 @@ func Always(t testing.TB, during time.Duration, what string, holds func(context.
 	t.Helper()
 	var broken error
 	_, _ = waiting(t, func() error {
-		return until(context.WithoutCancel(t.Context()), during, lookEvery, func(ctx context.Context) error {
+		return until(context.WithoutCancel(t.Context()), during, Times(restBriefly, lookEvery), func(ctx context.Context) error {
 			if broken = holds(ctx); broken != nil && ctx.Err() == nil {
 				return nil
 			}

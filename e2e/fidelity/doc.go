@@ -8,6 +8,6 @@
 //
 //	go test -v ./e2e/fidelity
 //
-//suite:needs cores=0.6 memory=3GiB pair takes=3m
-//suite:needs cores=1.9 memory=3GiB pair only=TestFidelity takes=4m
+//suite:needs cores=0.3 memory=3GiB pair takes=3m
+//suite:needs cores=0.8 memory=3GiB pair only=TestFidelity takes=4m
 package fidelity

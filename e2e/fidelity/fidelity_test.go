@@ -3,6 +3,7 @@ package fidelity
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -130,7 +131,7 @@ func (s *suite) judge(ctx context.Context) (bool, error) {
 	for i := range found.Items {
 		byName[found.Items[i].Name] = &found.Items[i]
 	}
-	events, err := s.kube.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
+	events, err := s.warnings(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -150,7 +151,7 @@ func (s *suite) judge(ctx context.Context) (bool, error) {
 			if err := s.act(ctx, p, byName); err != nil {
 				return false, err
 			}
-			p.judge(byName, twins, events.Items, s.seen)
+			p.judge(byName, twins, events, s.seen)
 			p.took = time.Since(s.began)
 		}
 		if p.open && p.done {
@@ -164,12 +165,21 @@ func (s *suite) judge(ctx context.Context) (bool, error) {
 	return all, nil
 }
 
-// remove makes room for others.
+// warnings are those about all pods, if a shape waits for one now. API servers read Events from their database, all of them for each list.
+func (s *suite) warnings(ctx context.Context) ([]corev1.Event, error) {
+	if !slices.ContainsFunc(s.pairs, func(p *pair) bool { return p.open && p.warns != "" }) {
+		return nil, nil
+	}
+	list, err := s.kube.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{FieldSelector: "type=" + corev1.EventTypeWarning})
+	if err != nil {
+		return nil, err
+	}
+	return list.Items, nil
+}
+
+// remove makes room for others. Pods that have ended go too: each look would list them, and kubelets go through them.
 func (s *suite) remove(ctx context.Context, p *pair) error {
 	for _, end := range []string{atHome, inPeer} {
-		if p.until == nil {
-			continue // its pods have ended, and take no room
-		}
 		err := s.kube.CoreV1().Pods(namespace).Delete(ctx, p.name+"-"+end, metav1.DeleteOptions{GracePeriodSeconds: new(int64(1))})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return err

@@ -9,7 +9,7 @@
 //	now, err := footprint.OfCluster(ctx, config)
 //	for _, words := range footprint.Diff(before, now) { … }   // "+ secrets spillway-system/spillway-tunnel"
 //
-//suite:needs cores=0.4 memory=1GiB takes=40s
+//suite:needs cores=0.15 memory=1GiB takes=70s
 package footprint
 
 import (

@@ -11,9 +11,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/footprint"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
@@ -61,11 +61,11 @@ func TestLab(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "guest"}, Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace,
 		Containers: []corev1.Container{{Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"serve"}}}}}
 	pods := kube.CoreV1().Pods("default")
-	until(t, "the ServiceAccount is there", func(ctx context.Context) error {
+	duo.Eventually(t, 3*time.Minute, "the ServiceAccount is there", func(ctx context.Context) error {
 		_, err := pods.Create(ctx, pod, metav1.CreateOptions{})
 		return err
 	})
-	until(t, "the pod runs", func(ctx context.Context) error {
+	duo.Eventually(t, 3*time.Minute, "the pod runs", func(ctx context.Context) error {
 		now, err := pods.Get(ctx, "guest", metav1.GetOptions{})
 		if err == nil && now.Status.Phase != corev1.PodRunning {
 			err = errors.New(string(now.Status.Phase))
@@ -80,23 +80,11 @@ func TestLab(t *testing.T) {
 	if err := pods.Delete(t.Context(), "guest", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "all is as before", func(context.Context) error {
+	duo.Eventually(t, 3*time.Minute, "all is as before", func(context.Context) error {
 		nowCluster, nowNode := look()
 		if d := append(footprint.Diff(cluster, nowCluster), footprint.Diff(node, nowNode)...); len(d) > 0 {
 			return errors.New(strings.Join(d, "\n"))
 		}
 		return nil
 	})
-}
-
-func until(t *testing.T, what string, holds func(context.Context) error) {
-	t.Helper()
-	var last error
-	err := wait.PollUntilContextTimeout(t.Context(), 500*time.Millisecond, 3*time.Minute, true, func(ctx context.Context) (bool, error) {
-		last = holds(ctx)
-		return last == nil, nil
-	})
-	if err != nil {
-		t.Fatalf("%s: not within three minutes: %v", what, last)
-	}
 }

@@ -5,9 +5,10 @@
 //
 //	go test -v -run TestInstall ./e2e/install
 //
-//suite:needs cores=1.2 memory=4GiB takes=2m
-//suite:needs cores=0.8 memory=4GiB only=TestUninstall takes=4m
-//suite:needs machine only=TestUpgrade takes=2m
-//suite:needs cores=0.5 memory=1GiB only=TestChart,TestChart_ProgramsKnowTheirFlags,TestCommand takes=2m
-//suite:needs cores=0.4 memory=4GiB only=TestIdle,TestManyPods takes=2m
+//suite:needs precedence cores=0.55 memory=4GiB takes=4m
+//suite:needs cores=0.4 memory=4GiB only=TestUninstall takes=5m
+//suite:needs machine only=TestUpgrade takes=80s
+//suite:needs machine only=TestUpgradeFromFirstRelease
+//suite:needs cores=0.3 memory=1GiB only=TestChart,TestChart_ProgramsKnowTheirFlags,TestCommand takes=2m
+//suite:needs cores=0.3 memory=3GiB only=TestIdle,TestManyPods takes=2m30s
 package install

@@ -25,7 +25,7 @@ import (
 
 // TestUpgrade: while 200 requests per second go from a pod at home to a Service whose pods run away, Spillway is upgraded in one cluster
 // after the other and then rolled back in both. No request fails, no offloaded pod is restarted, and all of Spillway's pods are new each
-// time.
+// time. The short form does so at home only.
 //
 // Both versions are made of this checkout: what the test shows is that the exchange itself hurts nobody, and that clusters of two
 // versions talk to each other. What differs between releases it cannot show.
@@ -47,6 +47,9 @@ func TestUpgrade(t *testing.T) {
 		{w.away, w.version, []string{"rollback"}},
 		{w.home, w.version, []string{"rollback"}},
 	} {
+		if step.of == w.away && !duo.Long() {
+			continue
+		}
 		what := fmt.Sprintf("%s of %s to %s", step.args[0], step.of.Name(), step.to)
 		old, began := step.of.spillwayPods(t), time.Now()
 		out, err := w.command(t.Context(), next.cli, append(step.args, "--context", step.of.Name())...)
@@ -83,7 +86,7 @@ func (w *world) release(t *testing.T) release {
 	if err := lab.BuildPrograms(t.Context(), next, folder); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.load(t.Context(), next, filepath.Join(folder, "spillwayd")); err != nil {
+	if err := w.lab.LoadSpillwayd(t.Context(), filepath.Join(folder, "spillwayd"), next); err != nil {
 		t.Fatal(err)
 	}
 	chart := filepath.Join(folder, "chart")

@@ -24,7 +24,7 @@ const manyController = 200 << 20
 // TestManyExports: with many exports a controller stays small, and a changed endpoint arrives soon.
 func TestManyExports(t *testing.T) {
 	x := newExchange(t, theWorld(t))
-	exports, each := duo.Times(50, 1000), 20
+	exports, each := duo.Times(20, 1000), 20
 	began := time.Now()
 	var g errgroup.Group
 	g.SetLimit(20)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
@@ -207,14 +208,7 @@ func TestAPIServersDown(t *testing.T) {
 			t.Errorf("without API servers: %s, longest gap %s", a.Error, a.Gap)
 		}
 	}
-	for _, node := range append(w.sides[east].Nodes, w.sides[west].Nodes...) {
-		if err := w.agents[node].kill(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if err := w.agents[node].start(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
+	w.restartAgents(t)
 	took := duo.Eventually(t, soon, "flows pass after all agents started without an API server", func(context.Context) error {
 		if a := home[1].call(call{Proto: "tcp", To: netip.AddrPortFrom(away[0].addr, podPort), Size: 10}); a.Error != "" {
 			return fmt.Errorf("%s", a.Error)
@@ -224,10 +218,30 @@ func TestAPIServersDown(t *testing.T) {
 	t.Logf("both API servers down: flows go on; all four agents killed and started meanwhile: traffic again after %s", round(took))
 }
 
+// restartAgents kills those of east and west, one after the other, and starts them again.
+func (w *world) restartAgents(t *testing.T) {
+	t.Helper()
+	for _, node := range append(w.sides[east].Nodes, w.sides[west].Nodes...) {
+		if err := w.agents[node].kill(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := w.agents[node].start(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // recovered waits until a new Service leads to its pods again in both clusters. Kubernetes' own kubelets and proxies try again up to a minute after an
-// outage of their API server (the backoff of client-go's Reflector), and the next test must not pay for this one.
+// outage of their API server (the backoff of client-go's Reflector), so they begin anew: the next test must not pay for this one.
 func (w *world) recovered(t *testing.T, ns string, home []*caller, away *caller) {
 	t.Helper()
+	for _, s := range []*side{w.sides[east], w.sides[west]} {
+		for _, node := range s.Nodes {
+			if err := errors.Join(s.Restart(t.Context(), node+"/"+realnode.Kubelet), s.Restart(t.Context(), node+"/"+realnode.KubeProxy)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "after"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "home"}, Ports: []corev1.ServicePort{{Port: podPort}}}}
 	svc, err := w.sides[east].Kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{})
@@ -286,4 +300,19 @@ func TestOverTLS(t *testing.T) {
 		t.Errorf("no path says TLS:%s", ways)
 	}
 	t.Logf("UDP blocked: up over TLS after %s (paths%s); UDP is tried again every 5 minutes", round(took), ways)
+	w.backToUDP(t)
+}
+
+// backToUDP does not wait for that: the next tests are about the usual way.
+func (w *world) backToUDP(t *testing.T) {
+	t.Helper()
+	w.heal(t)
+	w.restartAgents(t)
+	w.awaitSlots(t, 1)
+	for _, cluster := range []string{east, west} {
+		r, err := w.report(t.Context(), w.holder(t, cluster))
+		if err != nil || strings.Contains(fmt.Sprint(r.Paths), "TLS") {
+			t.Errorf("new agents of %s do not take UDP: %v %+v", cluster, err, r.Paths)
+		}
+	}
 }

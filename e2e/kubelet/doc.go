@@ -8,5 +8,5 @@
 //	go test -v ./e2e/kubelet
 //	go test -v -run 'TestKubelet/(Logs|Exec)' ./e2e/kubelet
 //
-//suite:needs cores=1 memory=3GiB pair takes=2m
+//suite:needs cores=0.4 memory=3GiB pair takes=2m
 package kubelet

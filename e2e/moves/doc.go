@@ -4,5 +4,5 @@
 // It is tests only, on a lab of one cluster in which some nodes play a peer. New pods have a gate, which the test opens to
 // where they go.
 //
-//suite:needs cores=0.5 memory=1GiB takes=1m
+//suite:needs cores=0.3 memory=1GiB takes=20s
 package moves

@@ -7,5 +7,5 @@
 //
 //	go test -v -run TestForeignPod ./e2e/scenario
 //
-//suite:needs cores=1 memory=5GiB takes=10m
+//suite:needs cores=0.55 memory=6GiB takes=10m
 package scenario

@@ -19,26 +19,23 @@ import (
 
 const module = "github.com/spillway-dev/spillway/"
 
-// compiled compiles the tests of the packages, those first that begin first, and hands them on as they get ready: those of which a test
-// is to be run. It is done in the background of scenarios that run already. The channel is closed at the end or after an error.
-func (r *runner) compiled(ctx context.Context, packages []testPackage) (<-chan testPackage, func() error) {
-	ready := make(chan testPackage)
-	g, gctx := errgroup.WithContext(ctx)
+// compiled compiles the tests of the packages, and gives the parts of which a test is to be run. Nothing runs meanwhile: it keeps all cores busy.
+func (r *runner) compiled(ctx context.Context, packages []testPackage) ([]testPackage, error) {
+	parts := map[string][]*testPackage{}
+	packages = slices.Clone(packages)
+	for i, p := range packages {
+		parts[p.path] = append(parts[p.path], &packages[i])
+	}
+	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(2) // linking is the most of it, and that takes little more than one core
-	go func() {
-		defer close(ready)
-		begun := map[string]bool{}
-		for _, p := range packages {
-			if begun[p.path] {
-				continue
-			}
-			begun[p.path] = true
-			parts := slices.DeleteFunc(slices.Clone(packages), func(other testPackage) bool { return other.path != p.path })
-			g.Go(func() error { return r.compile(gctx, parts, ready) })
-		}
-		_ = g.Wait()
-	}()
-	return ready, g.Wait
+	g.Go(func() error { return r.buildTranslator(ctx) })
+	for _, ofOne := range parts {
+		g.Go(func() error { return r.compile(ctx, ofOne) })
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(packages, func(p testPackage) bool { return len(p.tests) == 0 }), nil
 }
 
 // listed are the packages with tests, and what each needs.
@@ -78,17 +75,17 @@ func listed(ctx context.Context, patterns []string) ([]testPackage, error) {
 	}
 }
 
-// compile links the tests of a package, and hands on the parts of which some are to be run. vet has a step of its own, and nobody
+// compile links the tests of a package, and notes in its parts which are to be run. vet has a step of its own, and nobody
 // debugs these programs. The long form looks for data races in the tests themselves too: the detector makes them cost several times as
 // much, and what they test runs without it in any case.
-func (r *runner) compile(ctx context.Context, parts []testPackage, ready chan<- testPackage) error {
+func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
 	p := parts[0]
 	binary := filepath.Join(r.work, strings.ReplaceAll(p.path, "/", "-")+".test")
-	args := []string{"go", "test", "-c", "-vet=off", "-ldflags=-w", "-o", binary}
+	args := []string{"test", "-c", "-vet=off", gobuild.QuickLink, "-o", binary}
 	if r.long {
 		args = append(args, "-race")
 	}
-	cmd := exec.CommandContext(ctx, "nice", append(args, ".")...)
+	cmd := exec.CommandContext(ctx, "go", append(args, ".")...)
 	cmd.Dir, cmd.Env = p.folder, gobuild.Env(r.long)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile the tests of %s: %w\n%s", p.path, err, out)
@@ -104,15 +101,19 @@ func (r *runner) compile(ctx context.Context, parts []testPackage, ready chan<- 
 		if part.tests, err = part.choose(strings.Fields(string(out)), r.run); err != nil {
 			return err
 		}
-		if len(part.tests) == 0 {
-			r.pair.expect(part.needs, -1)
-			continue
-		}
-		select {
-		case ready <- part:
-		case <-ctx.Done():
-			return nil
-		}
+	}
+	return nil
+}
+
+// translator is Go's test2json.
+func (r *runner) translator() string { return filepath.Join(r.work, "test2json") }
+
+// buildTranslator builds it with our flags: `go tool` would compile all that it imports once more.
+func (r *runner) buildTranslator(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, "go", "build", gobuild.QuickLink, "-o", r.translator(), "cmd/test2json")
+	cmd.Env = gobuild.Env(false)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build test2json: %w\n%s", err, out)
 	}
 	return nil
 }

@@ -127,8 +127,9 @@ func slowest(results []result, n int) []string {
 	}
 	var all []row
 	for _, r := range results {
+		folder, _, _ := strings.Cut(r.path, " ") // the names of a part follow
 		for _, t := range r.tests {
-			all = append(all, row{r.path, t})
+			all = append(all, row{folder, t})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b row) int { return cmp.Compare(b.took, a.took) })

@@ -9,12 +9,15 @@
 //	//suite:needs cores=0.7 memory=2GiB takes=4m
 //	//suite:needs machine only=TestFailover,TestSpeed takes=2m
 //
-// The second line is about two tests that measure time: they get the machine for themselves. What is given for takes decides who begins
-// first. Packages that say pair, or pair=tunnel, get the same two peered clusters in turn (duo.Start gives them), and have to leave them as
+// The second line is about two tests that measure time: they get the machine for themselves. Where times have more to spare, precedence is
+// enough: such a package gets the cores before others, and runs alone only where that cannot be arranged. What is given for takes decides who begins first.
+//
+// Packages that say pair, or pair=tunnel, get the same two peered clusters in turn (duo.Start gives them), and have to leave them as
 // they found them.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -23,11 +26,12 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"syscall"
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/e2e/lab/hugepages"
+	"github.com/spillway-dev/spillway/e2e/lab/thrift"
 )
 
 // options are the command's flags and arguments.
@@ -56,7 +60,7 @@ func parse(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.run, "run", "", "run only tests whose names match this `pattern`")
 	flags.BoolVar(&o.long, "long", false, "run everything that is repeated many times in full")
 	flags.StringVar(&o.logs, "logs", filepath.Join("bin", "test-logs"), "`folder` that gets a log of each package")
-	flags.DurationVar(&o.timeout, "timeout", 25*time.Minute, "how long one package may take")
+	flags.DurationVar(&o.timeout, "timeout", 0, "how long one package may take (default 25m, and 1h with -long)")
 	flags.Usage = func() {
 		fmt.Fprintln(out, "Runs the scenarios side by side: as many packages at a time as the machine has room for.\n\n"+
 			"  go run ./e2e/suite [flags] [packages, ./e2e/... if there are none]\n\nExamples:\n"+
@@ -66,6 +70,10 @@ func parse(args []string, out io.Writer) (options, error) {
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
+	if o.long {
+		o.timeout = cmp.Or(o.timeout, time.Hour)
+	}
+	o.timeout = cmp.Or(o.timeout, 25*time.Minute)
 	if o.patterns = flags.Args(); len(o.patterns) == 0 {
 		o.patterns = []string{"./e2e/..."}
 	}
@@ -81,48 +89,57 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	work, err := os.MkdirTemp("", "spillway-suite-")
+	work, err := filepath.Abs(filepath.Join("bin", "tests"))
 	if err != nil {
-		return fmt.Errorf("make a folder for the tests' programs: %w", err)
+		return fmt.Errorf("find the folder for the tests' programs: %w", err)
 	}
-	defer os.RemoveAll(work)
 	if err := os.MkdirAll(o.logs, 0o755); err != nil {
 		return fmt.Errorf("make the folder for logs: %w", err)
 	}
-	r := &runner{options: o, work: work, tell: newTeller(out), pair: newPair(o.logs)}
+	r := &runner{options: o, work: work, tell: newTeller(out), pair: newPair(o.logs), first: newShare(cgroups)}
 	defer func() {
-		if err := r.pair.down(context.WithoutCancel(ctx)); err != nil {
-			r.tell.line("the clusters that packages share could not be removed wholly: %v", err)
+		if err := errors.Join(r.pair.down(context.WithoutCancel(ctx)), r.first.remove()); err != nil {
+			r.tell.line("what packages share could not be removed wholly: %v", err)
 		}
 	}()
-	defer moreHugePages(hugePagesFile)()
+	if err := os.Setenv(thrift.Variable, "1"); err != nil {
+		return err
+	}
+	restore, _ := hugepages.ForAll()
+	defer restore()
+	return r.everything(ctx, out)
+}
+
+// everything builds and runs what was asked for, and sums up.
+func (r *runner) everything(ctx context.Context, out io.Writer) error {
 	packages, err := listed(ctx, r.patterns)
 	if err != nil {
 		return err
+	}
+	for i, p := range packages {
+		if p.alone || p.first {
+			packages[i].share, packages[i].alone = r.first, p.alone || r.first == ""
+		}
 	}
 	inOrder(packages)
 	r.tell.line("building spillway and spillwayd")
 	if r.environment, err = lab.Build(ctx, out); err != nil {
 		return err
 	}
+	r.tell.line("compiling the scenarios")
+	if packages, err = r.compiled(ctx, packages); err != nil {
+		return err
+	}
 	room, err := roomHere()
 	if err != nil {
 		return err
 	}
-	results, missed, err := r.all(ctx, packages, room)
-	if err != nil {
-		return err
-	}
+	r.tell.line("there is room for %.0f busy cores and %d GiB", room.cores, room.memory>>30)
+	results, missed := r.all(ctx, packages, room)
 	if ctx.Err() != nil { // what was killed could not tidy up
 		if err := lab.Sweep(context.WithoutCancel(ctx)); err != nil {
 			r.tell.line("what killed tests left could not be removed wholly: %v", err)
 		}
 	}
 	return r.tell.end(results, missed)
-}
-
-// roomHere is what this machine has for scenarios.
-func roomHere() (needs, error) {
-	memory, err := availableMemory()
-	return needs{cores: float64(runtime.NumCPU()), memory: memory}, err
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -20,6 +19,7 @@ type needs struct {
 	cores  float64 // how busy it keeps them on average
 	memory int64   // bytes, of everything that it starts
 	alone  bool    // it measures time: nothing else may run
+	first  bool    // it measures time with more to spare: it gets the cores before others, which use what it leaves
 	pair   bool    // it uses the two clusters that are handed from package to package
 	tunnel bool    // and they are to be joined by a tunnel
 	takes  time.Duration
@@ -76,6 +76,8 @@ func parseNeeds(text string) (needs, error) {
 		switch key {
 		case "machine":
 			n.alone = true
+		case "precedence":
+			n.first = true
 		case "cores":
 			n.cores, err = strconv.ParseFloat(value, 64)
 		case "memory":
@@ -91,13 +93,24 @@ func parseNeeds(text string) (needs, error) {
 		case "only":
 			n.only = strings.Split(value, ",")
 		default:
-			err = errors.New("the words are machine, pair, cores=, memory=, takes= and only=")
+			err = errors.New("the words are machine, precedence, pair, cores=, memory=, takes= and only=")
 		}
 		if err != nil {
 			return n, fmt.Errorf("%s%s: %q: %w", needsComment, text, word, err)
 		}
 	}
+	if (n.alone || n.first) && n.pair {
+		return n, fmt.Errorf("%s%s: tests that measure time start clusters of their own, so leave out pair", needsComment, text)
+	}
 	return n, nil
+}
+
+// inTurn says whether it needs something that one package has at a time.
+func (n needs) inTurn() bool { return n.first || n.pair }
+
+// excludes says whether two never run together, however large the machine is.
+func (n needs) excludes(o needs) bool {
+	return n.alone || o.alone || n.first && o.first || n.pair && o.pair
 }
 
 // fits says whether one more can run beside others.
@@ -105,32 +118,12 @@ func (n needs) fits(room needs, others []needs) bool {
 	if len(others) == 0 {
 		return true // nobody else will ever leave more room
 	}
-	if n.alone {
-		return false
-	}
 	for _, o := range others {
-		if o.alone || o.pair && n.pair {
+		if n.excludes(o) {
 			return false
 		}
 		room.cores -= o.cores
 		room.memory -= o.memory
 	}
 	return n.cores <= room.cores && n.memory <= room.memory
-}
-
-// availableMemory is what can be used without swapping, less a reserve.
-func availableMemory() (int64, error) {
-	f, err := os.Open("/proc/meminfo")
-	if err != nil {
-		return 0, fmt.Errorf("ask for the machine's memory: %w", err)
-	}
-	defer f.Close()
-	const reserve = 1 << 30
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if words := strings.Fields(lines.Text()); len(words) > 1 && words[0] == "MemAvailable:" {
-			kib, err := strconv.ParseInt(words[1], 10, 64)
-			return max(kib<<10-reserve, 0), err
-		}
-	}
-	return 0, errors.New("ask for the machine's memory: /proc/meminfo does not say what is available")
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/duo"
@@ -25,17 +24,15 @@ const tidied = 2 * time.Minute
 type pair struct {
 	log string // file for what it says while it starts
 
-	plain atomic.Int32 // parts still to come that want no tunnel
-
 	mu     sync.Mutex
-	users  map[bool]int                   // guarded by mu; parts still to come, by whether they get the machine for themselves
+	users  int                            // guarded by mu; parts still to come
 	duo    *duo.Duo                       // guarded by mu; nil: not started
 	stop   func()                         // guarded by mu; ends what others reach it by
 	before map[string]footprint.Footprint // guarded by mu; of each cluster, when a package got it
 }
 
 func newPair(logs string) *pair {
-	return &pair{log: filepath.Join(logs, "pair.log"), users: map[bool]int{}}
+	return &pair{log: filepath.Join(logs, "pair.log")}
 }
 
 // expect notes a package that will ask for it, or with -1 that it will not, or never again.
@@ -43,15 +40,9 @@ func (p *pair) expect(n needs, more int) {
 	if n.pair {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.users[n.alone] += more
-		if !n.tunnel {
-			p.plain.Add(int32(more))
-		}
+		p.users += more
 	}
 }
-
-// plainToCome says whether packages that want no tunnel have yet to end.
-func (p *pair) plainToCome() bool { return p.plain.Load() > 0 }
 
 // take gives the environment by which a package finds the pair.
 func (p *pair) take(ctx context.Context, n needs) (environment []string, err error) {
@@ -128,7 +119,7 @@ func (p *pair) back(ctx context.Context, n needs) error {
 	if ctx.Err() == nil {
 		left = duo.Until(ctx, tidied, p.cleanLocked)
 	}
-	if left == nil && p.users[n.alone] > 0 && ctx.Err() == nil {
+	if left == nil && p.users > 0 && ctx.Err() == nil {
 		return nil
 	}
 	return errors.Join(left, p.downLocked(context.WithoutCancel(ctx)))

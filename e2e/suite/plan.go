@@ -14,6 +14,7 @@ type testPackage struct {
 	folder string
 	binary string   // its compiled tests
 	tests  []string // the names of those to run
+	share  share    // if it measures time
 	needs
 }
 
@@ -25,8 +26,8 @@ func (p testPackage) name() string {
 	return p.path + " " + strings.Join(p.only, ",")
 }
 
-// inOrder sorts packages as they begin: those first that have the shared clusters in turn, then the longest, so that none is left over at the
-// end; those that need the machine for themselves come last.
+// inOrder sorts packages as they begin: those first that have precedence or the shared clusters in turn, then the longest, so that none is left over at
+// the end; those that need the machine for themselves come last.
 func inOrder(packages []testPackage) {
 	slices.SortStableFunc(packages, func(a, b testPackage) int {
 		if a.alone != b.alone {
@@ -35,8 +36,8 @@ func inOrder(packages []testPackage) {
 			}
 			return -1
 		}
-		if a.pair != b.pair {
-			if a.pair {
+		if a.inTurn() != b.inTurn() {
+			if a.inTurn() {
 				return -1
 			}
 			return 1
@@ -46,9 +47,21 @@ func inOrder(packages []testPackage) {
 }
 
 // next is the index of the package that can begin now; -1 when all have to wait. The clusters that are handed on get their tunnel after
-// those have had them who want none: plain says whether some of these are still to come.
-func next(waiting []testPackage, running []needs, room needs, plain bool) int {
-	return slices.IndexFunc(waiting, func(p testPackage) bool { return p.fits(room, running) && !(p.tunnel && plain) })
+// those have had them who want none.
+func next(waiting []testPackage, running []needs, room needs) int {
+	without := slices.ContainsFunc(waiting, func(p testPackage) bool { return p.pair && !p.tunnel })
+	for i, p := range waiting {
+		if p.tunnel && without || slices.ContainsFunc(running, p.excludes) {
+			continue
+		}
+		if p.fits(room, running) {
+			return i
+		}
+		if p.inTurn() { // smaller ones would take its room again and again, and others wait behind it
+			break
+		}
+	}
+	return -1
 }
 
 // choose are the tests of a package that match the first part of a pattern of -run, which is about them and not about their parts.

@@ -20,66 +20,46 @@ import (
 // runner runs the tests of packages.
 type runner struct {
 	options
-	work string // folder for compiled tests
-	tell *teller
-	pair *pair
+	work  string // folder for compiled tests; they stay, and the go command knows which need not be linked again
+	tell  *teller
+	pair  *pair
+	first share // of the package that has precedence
 	// environment tells the tests what has been built.
 	environment []string
 }
 
-// all compiles and runs the tests of every package, as many at a time as fit. When ctx ends, those that run are ended, and all that did
-// not get to their end are returned as missed.
-func (r *runner) all(ctx context.Context, packages []testPackage, room needs) (done []result, missed []string, err error) {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	for _, p := range packages {
+// all runs the tests of every package, as many at a time as fit. When ctx ends, those that run are ended, and all that did not get to their end are
+// returned as missed.
+func (r *runner) all(ctx context.Context, waiting []testPackage, room needs) (done []result, missed []string) {
+	for _, p := range waiting {
 		r.pair.expect(p.needs, 1)
 	}
-	ready, compiling := r.compiled(ctx, packages)
 	ended := make(chan result)
-	var waiting, running []testPackage
-	for ready != nil || len(waiting)+len(running) > 0 {
-		for ctx.Err() == nil {
-			i := next(waiting, needsOfAll(running), room, r.pair.plainToCome())
-			if i < 0 || waiting[i].alone && ready != nil { // compiling is something else too
-				break
-			}
+	var running []testPackage
+	for {
+		if i := next(waiting, needsOfAll(running), room); i >= 0 && ctx.Err() == nil {
 			p := waiting[i]
-			waiting = slices.Delete(waiting, i, i+1)
-			running = append(running, p)
+			waiting, running = slices.Delete(waiting, i, i+1), append(running, p)
 			r.tell.line("%s …  (%d run)", p.name(), len(running))
 			go func() { ended <- r.inTurn(ctx, p) }()
+			continue
 		}
-		select {
-		case p, more := <-ready:
-			if !more {
-				if ready, err = nil, compiling(); err != nil {
-					stop()
-				}
-			} else {
-				waiting = append(waiting, p)
-				inOrder(waiting)
-			}
-		case one := <-ended:
-			running = slices.DeleteFunc(running, func(p testPackage) bool { return p.name() == one.path })
-			if ctx.Err() == nil {
-				r.tell.ended(one)
-				done = append(done, one)
-			}
-		}
-		if ctx.Err() != nil && len(running) == 0 && ready == nil {
+		if len(running) == 0 {
 			break
 		}
-	}
-	if err != nil || ctx.Err() == nil {
-		return done, nil, err
-	}
-	for _, p := range packages {
-		if !slices.ContainsFunc(done, func(one result) bool { return one.path == p.name() }) {
-			missed = append(missed, p.name())
+		one := <-ended
+		running = slices.DeleteFunc(running, func(p testPackage) bool { return p.name() == one.path })
+		if ctx.Err() != nil {
+			missed = append(missed, one.path)
+			continue
 		}
+		r.tell.ended(one)
+		done = append(done, one)
 	}
-	return done, missed, nil
+	for _, p := range waiting {
+		missed = append(missed, p.name())
+	}
+	return done, missed
 }
 
 func needsOfAll(packages []testPackage) []needs {
@@ -118,19 +98,21 @@ func (r *runner) one(ctx context.Context, p testPackage, environment []string) r
 	if cmd.Env = slices.Concat(os.Environ(), r.environment, environment); r.long {
 		cmd.Env = append(cmd.Env, duo.LongForm+"=1")
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Env = append(cmd.Env, p.share.environment()...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Linux shares busy cores between sessions: in one, a package that computes would hold up all
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	events, end, err := translated(cmd, p.path)
+	events, end, err := r.translated(cmd, p.path)
 	if err != nil {
 		res.broken = fmt.Errorf("start the tests: %w", err)
 		return res
 	}
+	given := p.share.give(cmd.Process.Pid)
 	ended := make(chan error, 1)
 	go func() {
 		ended <- cmd.Wait()
 		time.AfterFunc(lastWords, end) // somebody that the tests have left may hold their output
 	}()
-	res.broken = res.read(events, log)
+	res.broken = errors.Join(given, res.read(events, log))
 	end()
 	if err := <-ended; err != nil && !res.failed() {
 		res.broken = errors.Join(res.broken, err)
@@ -153,14 +135,14 @@ const lastWords = 10 * time.Second
 
 // translated starts tests and gives what they say as events, until end is called. The tests are no children of test2json: that would have them ignore SIGINT,
 // and all that they start.
-func translated(tests *exec.Cmd, path string) (events io.Reader, end func(), err error) {
+func (r *runner) translated(tests *exec.Cmd, path string) (events io.Reader, end func(), err error) {
 	from, to, err := os.Pipe()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer from.Close()
 	defer to.Close()
-	translator := exec.Command("go", "tool", "test2json", "-t", "-p", path)
+	translator := exec.Command(r.translator(), "-t", "-p", path)
 	translator.Stdin = from
 	if events, err = translator.StdoutPipe(); err != nil {
 		return nil, nil, err

@@ -16,13 +16,14 @@ func TestParseNeeds(t *testing.T) {
 	for text, want := range map[string]needs{
 		"cores=0.7 memory=2GiB takes=4m":     {cores: 0.7, memory: 2 << 30, takes: 4 * time.Minute},
 		"machine takes=90s only=TestA,TestB": {alone: true, memory: 256 << 20, takes: 90 * time.Second, only: []string{"TestA", "TestB"}},
+		"precedence":                         {first: true, memory: 256 << 20, takes: time.Second},
 		"pair=tunnel":                        {pair: true, tunnel: true, memory: 256 << 20, takes: time.Second},
 	} {
 		if got, err := parseNeeds(text); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %+v, %v, want %+v", text, got, err, want)
 		}
 	}
-	for text, want := range map[string]string{"cpus=1": "the words are", "memory=lots": "memory=lots", "pair=of socks": "without one", "takes=4": "takes=4"} {
+	for text, want := range map[string]string{"cpus=1": "the words are", "memory=lots": "memory=lots", "pair=of socks": "without one", "takes=4": "takes=4", "machine pair": "of their own"} {
 		if _, err := parseNeeds(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want a word about %q", text, err, want)
 		}
@@ -78,7 +79,7 @@ func TestNext(t *testing.T) {
 	var steps []string
 	var running []testPackage
 	for len(waiting) > 0 {
-		i := next(waiting, needsOfAll(running), needs{cores: 2, memory: 10}, false)
+		i := next(waiting, needsOfAll(running), needs{cores: 2, memory: 10})
 		if i < 0 {
 			running = running[1:]
 			continue
@@ -101,14 +102,50 @@ func TestNext(t *testing.T) {
 func TestNext_Pair(t *testing.T) {
 	joined, plain := testPackage{needs: needs{pair: true, tunnel: true}}, testPackage{needs: needs{pair: true}}
 	room := needs{cores: 2}
-	if i := next([]testPackage{joined, plain}, nil, room, true); i != 1 {
+	if i := next([]testPackage{joined, plain}, nil, room); i != 1 {
 		t.Errorf("package %d begins, want the one without a tunnel", i)
 	}
-	if i := next([]testPackage{joined}, []needs{plain.needs}, room, false); i != -1 {
+	if i := next([]testPackage{joined}, []needs{plain.needs}, room); i != -1 {
 		t.Errorf("package %d begins while another has the clusters", i)
 	}
-	if i := next([]testPackage{joined}, nil, room, false); i != 0 {
+	if i := next([]testPackage{joined}, nil, room); i != 0 {
 		t.Errorf("got %d: the one with a tunnel never begins", i)
+	}
+}
+
+// TestNext_Precedence: one package at a time has it, others run beside that one, and none takes the room that the next one waits for.
+func TestNext_Precedence(t *testing.T) {
+	timed, small := testPackage{needs: needs{first: true, cores: 1}}, testPackage{needs: needs{cores: 0.2}}
+	for name, row := range map[string]struct {
+		running needs
+		want    int
+	}{
+		"beside a small one":             {small.needs, 0},
+		"beside one with precedence":     {timed.needs, 1},
+		"beside one that takes its room": {needs{cores: 1.5}, -1},
+	} {
+		if got := next([]testPackage{timed, small}, []needs{row.running}, needs{cores: 2}); got != row.want {
+			t.Errorf("%s: package %d begins, want %d", name, got, row.want)
+		}
+	}
+}
+
+// TestShare_WithoutCgroups: a folder that merely can be written to gives none, and nothing is left in it.
+func TestShare_WithoutCgroups(t *testing.T) {
+	folder := t.TempDir()
+	s := newShare(folder)
+	if left, _ := os.ReadDir(folder); s != "" || s.environment() != nil || len(left) > 0 || s.give(1) != nil || s.remove() != nil {
+		t.Errorf("got %q, and %v is left", s, left)
+	}
+}
+
+func TestIdleTime(t *testing.T) {
+	stat := filepath.Join(t.TempDir(), "stat")
+	if err := os.WriteFile(stat, []byte("cpu  900 1 80 250 50 0 7 0 0 0\ncpu0 450 1 40 125 25 0 7 0 0 0\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := idleTime(stat); err != nil || got != 3*time.Second {
+		t.Errorf("got %s, %v, want 3 s", got, err)
 	}
 }
 
@@ -175,7 +212,10 @@ exit 1
 	if err := os.WriteFile(binary, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	r := &runner{options: options{logs: t.TempDir(), timeout: time.Minute}, environment: []string{"SPILLWAY_X=y"}}
+	r := &runner{options: options{logs: t.TempDir(), timeout: time.Minute}, work: t.TempDir(), environment: []string{"SPILLWAY_X=y"}}
+	if err := r.buildTranslator(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	got := r.one(t.Context(), testPackage{path: "e2e/x", folder: t.TempDir(), binary: binary, tests: []string{"TestX"}}, nil)
 	if len(got.tests) != 1 || got.tests[0].action != "fail" || got.broken != nil {
 		t.Fatalf("got %+v", got)
@@ -187,31 +227,5 @@ exit 1
 	ignored := regexp.MustCompile(`SigIgn:\s*\w+`).FindString(string(own))
 	if said := got.tests[0].output(); !strings.Contains(said, ignored+" y -test.v=test2json") {
 		t.Errorf("it says %q, want %q", said, ignored)
-	}
-}
-
-// TestMoreHugePages: the machine gets back what it had, and a choice of its owner stays.
-func TestMoreHugePages(t *testing.T) {
-	for name, row := range map[string]struct{ before, during, after string }{
-		"where programs ask for them": {"always [madvise] never\n", "always", "madvise"},
-		"where all have them":         {"[always] madvise never\n", "[always] madvise never\n", "[always] madvise never\n"},
-		"where none may":              {"always madvise [never]\n", "always madvise [never]\n", "always madvise [never]\n"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			file := filepath.Join(t.TempDir(), "enabled")
-			if err := os.WriteFile(file, []byte(row.before), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			says := func(when, want string) {
-				t.Helper()
-				if got, err := os.ReadFile(file); err != nil || string(got) != want {
-					t.Errorf("%s: %q, want %q (%v)", when, got, want, err)
-				}
-			}
-			restore := moreHugePages(file)
-			says("meanwhile", row.during)
-			restore()
-			says("afterwards", row.after)
-		})
 	}
 }
