@@ -127,7 +127,8 @@ func (i *initiator) take(now time.Duration, m message) {
 		return
 	}
 	if m.nonce != i.peer {
-		i.peer = m.nonce
+		i.peer, s.early = m.nonce, true
+		i.forgetLosses() // another agent answers: the silence of the last one says nothing of the path
 		if m.nonce != 0 {
 			i.nextRound = now // the other side believes us from the next question on
 		}
@@ -196,13 +197,18 @@ func (i *initiator) rise(now time.Duration) {
 		i.mtu, i.lostFull = i.base(), 0
 	}
 	i.up, i.ever, i.decided, i.largeLost = true, true, true, false
+	i.forgetLosses()
+	i.enter(idle)
+	i.nextRound = now // the other side learns by it
+	i.search.stop(now)
+}
+
+// forgetLosses begins to count anew, without the questions that are on their way.
+func (i *initiator) forgetLosses() {
 	i.losses = lossWindow{}
 	for n := range i.sent {
 		i.sent[n].early = true
 	}
-	i.enter(idle)
-	i.nextRound = now // the other side learns by it
-	i.search.stop(now)
 }
 
 // tooBig is called when the system did not send a question because it is larger than the device takes.

@@ -449,3 +449,20 @@ func TestPath_CountsLossesOnceItIsUp(t *testing.T) {
 		t.Errorf("of a path that loses one in ten questions %d%% are told", got)
 	}
 }
+
+// TestPath_ForgetsLossesOfATakeover: what a gateway that ended did not answer was not lost on the way, also if the next one came before the path was down.
+func TestPath_ForgetsLossesOfATakeover(t *testing.T) {
+	w := newWorld(t, 1420, 1420)
+	w.until(5*time.Second, w.bothUp)
+	w.run(10 * time.Second)
+	w.noReply = true
+	w.until(5*time.Second, func() bool { return w.ask.lostPulses >= 2 })
+	if s := w.ask.state(); !s.Up || s.LossPercent == 0 {
+		t.Fatalf("before the takeover: %+v, want a path that is up and has losses", s)
+	}
+	w.noReply, w.reply = false, newResponder(w.reply.target, 54321, w.now)
+	w.run(5 * time.Second)
+	if a, b := w.ask.state(), w.reply.state(); !a.Up || !b.Up || a.LossPercent+b.LossPercent > 0 {
+		t.Errorf("after the takeover: %+v and %+v", a, b)
+	}
+}
