@@ -76,9 +76,10 @@ func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration,
 	})
 	if meanwhile != nil {
 		meanwhile()
+		s.leaseIsRenewed()
 	}
 	s.create(s.remotePod(prefix + "-late"))
-	duo.Always(s, during-time.Since(begun), "no pod changes", func(ctx context.Context) error {
+	duo.Always(s, max(during-time.Since(begun), 2*time.Second), "no pod changes", func(ctx context.Context) error {
 		if err := s.nodeIs(ctx, corev1.ConditionTrue); err == nil {
 			return errors.New("the node is Ready while the provider is away")
 		}
@@ -103,6 +104,22 @@ func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration,
 	pods, err := s.localPods(s.ctx)
 	s.check(err)
 	s.check(s.oneTwinEach(s.ctx, pods))
+}
+
+// leaseIsRenewed waits for the next renewal. A spillwayd that has just begun takes the node over once it has given up on the peer.
+func (s *scenario) leaseIsRenewed() {
+	s.Helper()
+	since := time.Now()
+	s.eventually(soon, "the node's Lease is renewed", func(ctx context.Context) error {
+		lease, err := s.consumer.Kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, nodeName, getOptions())
+		if s.nodeIs(ctx, corev1.ConditionTrue) == nil {
+			s.Fatal("the node is Ready while the provider is away")
+		}
+		if err == nil && lease.Spec.RenewTime.Time.Before(since) {
+			err = fmt.Errorf("the last time was at %s", lease.Spec.RenewTime)
+		}
+		return err
+	})
 }
 
 // leaseIsFresh: without renewals Kubernetes would call the node's state Unknown, its pods not Ready, and evict them.
