@@ -6,6 +6,7 @@
 //
 //	go test -v -run TestStagedMigration ./e2e/burst
 //
-//suite:needs cores=0.6 memory=3GiB pair=tunnel takes=2m30s
+//suite:needs cores=0.35 memory=3GiB pair=tunnel takes=2m
+//suite:needs precedence cores=0.55 memory=3GiB only=TestBurst takes=1m
 //suite:needs machine only=TestStagedMigration takes=100s
 package burst

@@ -6,6 +6,6 @@
 //	go test -v -run TestMatrix ./e2e/joined
 //
 //suite:needs precedence cores=0.6 memory=5GiB takes=9m
-//suite:needs cores=0.55 memory=4GiB only=TestNetworks takes=90s
+//suite:needs precedence cores=0.55 memory=4GiB only=TestNetworks takes=90s
 //suite:needs machine only=TestDown,TestFailover,TestGatewayNodeKilled takes=45s
 package joined

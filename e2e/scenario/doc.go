@@ -7,5 +7,6 @@
 //
 //	go test -v -run TestForeignPod ./e2e/scenario
 //
-//suite:needs cores=0.55 memory=6GiB takes=10m
+//suite:needs cores=0.55 memory=6GiB takes=12m
+//suite:needs precedence cores=0.55 memory=2GiB only=TestHungPeer takes=40s
 package scenario
