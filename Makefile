@@ -19,7 +19,7 @@ export GOFLAGS := $(filter-out -gcflags=all=-dwarf=false,$(GOFLAGS)) -gcflags=al
 # Compilers and checkers that collect no garbage take two thirds of the time, and may have this much memory.
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOGC := off
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOMEMLIMIT := 3GiB
-test-unit: export GOGC := 400
+test-unit test-race: export GOGC := 400
 # What waits for most of its time begins first, and many tests at a time.
 UNITS := go test -vet=off -ldflags=-s -p 4 -parallel 6
 
