@@ -10,5 +10,6 @@
 //suite:needs machine only=TestUpgrade takes=80s
 //suite:needs machine only=TestUpgradeFromFirstRelease
 //suite:needs cores=0.3 memory=1GiB only=TestChart,TestChart_ProgramsKnowTheirFlags,TestCommand takes=2m
-//suite:needs cores=0.3 memory=3GiB only=TestIdle,TestManyPods takes=2m30s
+//suite:needs cores=0.3 memory=3GiB only=TestIdle takes=2m30s
+//suite:needs machine only=TestManyPods
 package install

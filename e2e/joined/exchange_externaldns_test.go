@@ -10,11 +10,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/spillway-dev/spillway/e2e/duo"
-	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
+	"github.com/spillway-dev/spillway/e2e/lab"
 )
-
-// externalDNS is the program that was tried, and its version.
-const externalDNS = "sigs.k8s.io/external-dns@v0.21.0"
 
 // readByExternalDNS has ExternalDNS itself read the records of a cluster, once, for a provider in its memory. It is to make the record that has all
 // these words.
@@ -22,27 +19,25 @@ func (x *exchange) readByExternalDNS(t *testing.T, cluster string, words ...stri
 	if !duo.Long() {
 		t.Skip("compiles ExternalDNS: make test-long RUN=TestExchange")
 	}
-	dir := t.TempDir()
-	build := exec.CommandContext(t.Context(), "go", "install", externalDNS)
-	build.Dir, build.Env = dir, append(gobuild.Env(false), "GOBIN="+dir)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("compile %s: %v\n%s", externalDNS, err, out)
+	program, err := lab.BuildExternalDNS(t.Context())
+	if err != nil {
+		t.Fatal(err)
 	}
 	access, err := clientcmd.LoadFromFile(x.lab.Kubeconfig())
 	if err != nil {
 		t.Fatal(err)
 	}
 	access.CurrentContext = cluster
-	config := filepath.Join(dir, "kubeconfig")
+	config := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := clientcmd.WriteToFile(*access, config); err != nil {
 		t.Fatal(err)
 	}
-	run := exec.CommandContext(t.Context(), filepath.Join(dir, "external-dns"), "--source=crd", "--provider=inmemory", "--inmemory-zone=example.com",
+	run := exec.CommandContext(t.Context(), program, "--source=crd", "--provider=inmemory", "--inmemory-zone=example.com",
 		"--registry=noop", "--once", "--kubeconfig="+config, "--namespace="+x.ns)
 	run.Env = os.Environ()
 	out, err := run.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", externalDNS, err, out)
+		t.Fatalf("%s: %v\n%s", lab.ExternalDNS, err, out)
 	}
 	for line := range strings.Lines(string(out)) {
 		found := strings.Contains(line, "CREATE")

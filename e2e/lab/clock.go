@@ -28,9 +28,13 @@ var ahead = func() int64 {
 }()
 `
 
-// BuildWithClock builds spillwayd of the checkout into folder, with a clock that can be wrong while that of the machine is right. All of Go's
+// BuildWithClock builds spillwayd of the checkout with a clock that can be wrong while that of the machine is right. All of Go's
 // packages are compiled for that, which takes minutes the first time.
-func BuildWithClock(ctx context.Context, folder string) (program string, err error) {
+func BuildWithClock(ctx context.Context) (program string, err error) {
+	folder, err := programFolder("clock")
+	if err != nil {
+		return "", err
+	}
 	root, err := checkout()
 	if err != nil {
 		return "", err
@@ -50,8 +54,9 @@ func BuildWithClock(ctx context.Context, folder string) (program string, err err
 	}
 	replaced := map[string]string{}
 	for name, text := range map[string]string{"time.go": strings.Replace(string(text), now, now+"	sec += ahead\n", 1), "ahead.go": aheadSource} {
-		replaced[filepath.Join(source, name)] = filepath.Join(folder, name)
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o644); err != nil {
+		file := filepath.Join(folder, name+".txt") // so that nobody takes it for a part of Spillway
+		replaced[filepath.Join(source, name)] = file
+		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 			return "", err
 		}
 	}
@@ -64,7 +69,7 @@ func BuildWithClock(ctx context.Context, folder string) (program string, err err
 		return "", err
 	}
 	program = filepath.Join(folder, Spillwayd)
-	cmd := exec.CommandContext(ctx, "go", "build", "-overlay", list, "-o", program, "./cmd/"+Spillwayd)
+	cmd := exec.CommandContext(ctx, "go", "build", gobuild.QuickLink, "-overlay", list, "-o", program, "./cmd/"+Spillwayd)
 	cmd.Dir, cmd.Env = root, gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build spillwayd with another clock: %w\n%s", err, out)

@@ -34,20 +34,12 @@ func Build(ctx context.Context, progress io.Writer) (environment []string, err e
 // folder that has them. It is one folder per checkout, and the go command knows when there is nothing to do: tests and benches that run
 // one after the other, or side by side, build them once. Progress gets a line now and then; nil: none.
 func Programs(ctx context.Context, progress io.Writer) (folder string, err error) {
-	root, err := checkout()
-	if err != nil {
-		return "", err
-	}
 	version, err := chartVersion()
 	if err != nil {
 		return "", err
 	}
-	folder = filepath.Join(root, "bin", "programs")
-	if os.Getenv(builtEnv) != "" {
-		return folder, nil
-	}
-	if err := os.MkdirAll(folder, 0o755); err != nil {
-		return "", fmt.Errorf("make the folder for spillway and spillwayd: %w", err)
+	if folder, err = programFolder("programs"); err != nil || os.Getenv(builtEnv) != "" {
+		return folder, err
 	}
 	var lock *os.File
 	err = poll(ctx, 100*time.Millisecond, func(context.Context) (bool, error) {
@@ -62,6 +54,19 @@ func Programs(ctx context.Context, progress io.Writer) (folder string, err error
 		defer every(15*time.Second, func() { fmt.Fprintln(progress, "still building spillway and spillwayd") })()
 	}
 	return folder, BuildPrograms(ctx, version, folder)
+}
+
+// programFolder makes a folder in bin of the checkout.
+func programFolder(name string) (string, error) {
+	root, err := checkout()
+	if err != nil {
+		return "", err
+	}
+	folder := filepath.Join(root, "bin", name)
+	if err := os.MkdirAll(folder, 0o755); err != nil {
+		return "", fmt.Errorf("make a folder for programs: %w", err)
+	}
+	return folder, nil
 }
 
 // BuildPrograms builds spillway and spillwayd of the checkout into folder; they say that they are of this version.

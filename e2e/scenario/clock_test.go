@@ -19,7 +19,7 @@ func TestWrongClock(t *testing.T) {
 			"make test-long RUN=TestWrongClock")
 	}
 	s := begin(t)
-	program, err := lab.BuildWithClock(s.ctx, t.TempDir())
+	program, err := lab.BuildWithClock(s.ctx)
 	s.check(err)
 	for _, ahead := range []time.Duration{10 * time.Minute, -10 * time.Minute} {
 		t.Run(fmt.Sprintf("Ahead%s", ahead), func(t *testing.T) {

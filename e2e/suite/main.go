@@ -117,6 +117,9 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	for i, p := range packages {
+		if r.long {
+			packages[i].cores *= busierInFull
+		}
 		if p.alone || p.first {
 			packages[i].share, packages[i].alone = r.first, p.alone || r.first == ""
 		}
@@ -128,6 +131,9 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 	}
 	r.tell.line("compiling the scenarios")
 	if packages, err = r.compiled(ctx, packages); err != nil {
+		return err
+	}
+	if err := r.buildAhead(ctx, packages); err != nil {
 		return err
 	}
 	room, err := roomHere()

@@ -1,0 +1,28 @@
+package lab
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
+)
+
+// ExternalDNS is the module of that program, in the version that is tried.
+const ExternalDNS = "sigs.k8s.io/external-dns@v0.21.0"
+
+// BuildExternalDNS takes minutes the first time, as it has a library for each cloud.
+func BuildExternalDNS(ctx context.Context) (program string, err error) {
+	folder, err := programFolder("others")
+	if err != nil {
+		return "", err
+	}
+	const unoptimized = gobuild.Quick + " -N -l" // it runs for a second
+	cmd := exec.CommandContext(ctx, "go", "install", unoptimized, gobuild.QuickLink, ExternalDNS)
+	cmd.Dir, cmd.Env = folder, append(gobuild.Env(false), "GOBIN="+folder)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build %s: %w\n%s", ExternalDNS, err, out)
+	}
+	return filepath.Join(folder, "external-dns"), nil
+}
