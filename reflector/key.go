@@ -7,6 +7,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/turns"
 )
 
 // kind of object that a key names.
@@ -53,8 +54,7 @@ type backoff struct {
 func newQueue(name string) workQueue { return newQueueMeasured(name, metrics.Queues{}) }
 
 func newQueueMeasured(name string, by workqueue.MetricsProvider) workQueue {
-	return workqueue.NewTypedRateLimitingQueueWithConfig[key](newBackoff(),
-		workqueue.TypedRateLimitingQueueConfig[key]{Name: name, MetricsProvider: by})
+	return turns.New(name, by, newBackoff(), func(k key) string { return k.namespace })
 }
 
 func newBackoff() backoff {

@@ -25,7 +25,7 @@ import (
 	mcsclient "sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/turns"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -94,9 +94,7 @@ func New(cfg Config) (*Exchange, error) {
 func newExchange(cfg Config, client mcsclient.MulticlusterV1beta1Interface) *Exchange {
 	e := &Exchange{
 		cfg: cfg, self: clusterset.Name(cfg.ClusterID), mcs: client, needed: make(chan struct{}), peers: map[string]*mailbox{},
-		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
-			workqueue.NewTypedItemExponentialFailureRateLimiter[types.NamespacedName](50*time.Millisecond, 30*time.Second),
-			workqueue.TypedRateLimitingQueueConfig[types.NamespacedName]{Name: "exchange", MetricsProvider: metrics.Queues{}}),
+		queue: turns.OfNames("exchange", 50*time.Millisecond, 30*time.Second),
 	}
 	e.exports = live.New(live.Options[*mcs.ServiceExport]{
 		Name: "serviceexports", ListWatch: live.IfServed(live.ListWatch(client, client.ServiceExports(metav1.NamespaceAll), nil)),

@@ -25,7 +25,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/address"
 	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/turns"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -149,9 +149,7 @@ func samePlace(a, b *Place) bool { return a == b || a != nil && b != nil && *a =
 func newMailbox(e *Exchange, p Peer) *mailbox {
 	m := &mailbox{
 		name: p.Name, exchange: e, peer: p, failed: map[types.NamespacedName]string{}, cancel: func() {},
-		outbox: workqueue.NewTypedRateLimitingQueueWithConfig(
-			workqueue.NewTypedItemExponentialFailureRateLimiter[types.NamespacedName](50*time.Millisecond, 30*time.Second),
-			workqueue.TypedRateLimitingQueueConfig[types.NamespacedName]{Name: "exports", MetricsProvider: metrics.Queues{}}),
+		outbox: turns.OfNames("exports", 50*time.Millisecond, 30*time.Second),
 	}
 	if p.Place == nil {
 		return m

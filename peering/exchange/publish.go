@@ -17,7 +17,7 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
 	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/turns"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -54,9 +54,7 @@ type published struct {
 func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 	p := &publisher{
 		exchange: e, client: client.Resource(clusterset.DNSEndpoints()), needed: make(chan struct{}), seen: map[types.NamespacedName]published{},
-		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
-			workqueue.NewTypedItemExponentialFailureRateLimiter[types.NamespacedName](50*time.Millisecond, 30*time.Second),
-			workqueue.TypedRateLimitingQueueConfig[types.NamespacedName]{Name: "public-names", MetricsProvider: metrics.Queues{}}),
+		queue: turns.OfNames("public-names", 50*time.Millisecond, 30*time.Second),
 	}
 	p.endpoints = live.New(live.Options[*unstructured.Unstructured]{
 		Name: "dnsendpoints", ListWatch: live.IfServed(live.ListWatch(client, p.client.Namespace(metav1.NamespaceAll), nil)),

@@ -22,7 +22,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/turns"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -52,9 +52,7 @@ type lostHome struct{ beside []netip.Prefix }
 func NewFarEndpoints(client kubernetes.Interface, log *zap.Logger) *FarEndpoints {
 	f := &FarEndpoints{
 		client: client, log: log, lost: map[string]lostHome{},
-		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
-			workqueue.NewTypedItemExponentialFailureRateLimiter[types.NamespacedName](20*time.Millisecond, 10*time.Second),
-			workqueue.TypedRateLimitingQueueConfig[types.NamespacedName]{Name: "endpoints", MetricsProvider: metrics.Queues{}}),
+		queue: turns.OfNames("endpoints", 20*time.Millisecond, 10*time.Second),
 	}
 	reflected := labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}.String()
 	f.slices = live.New(live.Options[*discoveryv1.EndpointSlice]{

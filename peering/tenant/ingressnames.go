@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/turns"
 )
 
 // Admission policies keep a tenant's Ingresses from leading to Services of type ExternalName. They judge one object by what the API server has seen of
@@ -34,9 +34,7 @@ type external struct {
 }
 
 func newExternal(client kubernetes.Interface, refused func(namespace string) bool) *external {
-	e := &external{client: client, refused: refused, queue: workqueue.NewTypedRateLimitingQueueWithConfig(
-		workqueue.NewTypedItemExponentialFailureRateLimiter[types.NamespacedName](20*time.Millisecond, 10*time.Second),
-		workqueue.TypedRateLimitingQueueConfig[types.NamespacedName]{Name: "external-names", MetricsProvider: metrics.Queues{}})}
+	e := &external{client: client, refused: refused, queue: turns.OfNames("external-names", 20*time.Millisecond, 10*time.Second)}
 	e.services = live.New(live.Options[*corev1.Service]{
 		Name: "external names", ListWatch: live.ListWatch(client, client.CoreV1().Services(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("spec.type", string(corev1.ServiceTypeExternalName)).String()

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/turns"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -33,9 +34,9 @@ type gatedPod struct {
 }
 
 func newReadiness(client kubernetes.Interface) *readiness {
-	return &readiness{client: client, queue: workqueue.NewTypedRateLimitingQueueWithConfig(
+	return &readiness{client: client, queue: turns.New("readiness", metrics.Queues{},
 		workqueue.NewTypedItemExponentialFailureRateLimiter[gatedPod](20*time.Millisecond, 10*time.Second),
-		workqueue.TypedRateLimitingQueueConfig[gatedPod]{Name: "readiness", MetricsProvider: metrics.Queues{}})}
+		func(pod gatedPod) string { return pod.namespace })}
 }
 
 // readinessOf is what a trimmed pod keeps of its gate: what home says, and the condition; nothing where it has no such gate.
