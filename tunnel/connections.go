@@ -66,8 +66,12 @@ func retranslated(before *Packets, now Packets) stale {
 func differing[T comparable](a, b []T) []T {
 	var out []T
 	for _, pair := range [][2][]T{{a, b}, {b, a}} {
+		other := make(map[T]bool, len(pair[1]))
+		for _, item := range pair[1] {
+			other[item] = true
+		}
 		for _, item := range pair[0] {
-			if !slices.Contains(pair[1], item) {
+			if !other[item] {
 				out = append(out, item)
 			}
 		}

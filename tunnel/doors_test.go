@@ -23,6 +23,7 @@ func TestDoors(t *testing.T) {
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, far)
 	const tcp = 6
 	b.topo.Peers[0].Doors = []Door{{far.Range.Addr(), tcp, podPort}, {near, tcp, podPort}}
+	b.topo.Peers[0].Doors = append(b.topo.Peers[0].Doors, Door{b.podAddr(0), tcp, podPort}) // an endpoint that does not say that it is the gateway's pod
 	for _, c := range w.clusters {
 		for j, n := range c.nodes {
 			n.set(c.at(j))

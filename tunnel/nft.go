@@ -79,6 +79,10 @@ func (b *builder) set(s *nftables.Set, elements []nftables.SetElement) {
 
 // sets are what several chains look things up in.
 func (b *builder) sets() {
+	merged := slices.Clone(b.p.Peers) // the kernel refuses translations that overlap, and takes longer for each the more it has
+	for i := range merged {
+		merged[i].Translate = address.MergeAliases(merged[i].Translate)
+	}
 	for _, f := range families() {
 		var remote []netip.Prefix
 		var api []nftables.SetElement
@@ -102,7 +106,7 @@ func (b *builder) sets() {
 		b.set(&nftables.Set{Name: "nodes" + f.name, KeyType: f.keyType()}, f.reach(b.p.Nodes))
 		b.set(&nftables.Set{Name: "self" + f.name, KeyType: f.keyType()}, f.reach(b.p.Self))
 		pair := nftables.MustConcatSetType(f.keyType(), f.keyType())
-		out, in := f.translations(b.p.Peers)
+		out, in := f.translations(merged)
 		b.set(&nftables.Set{Name: "out" + f.name, IsMap: true, Interval: true, Concatenation: true, KeyType: pair, DataType: pair}, out)
 		b.set(&nftables.Set{Name: "in" + f.name, IsMap: true, Interval: true, Concatenation: true, KeyType: pair, DataType: pair}, in)
 		b.set(&nftables.Set{Name: "node" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(), DataType: f.keyType()}, b.nodeSeen(f))

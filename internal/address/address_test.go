@@ -189,6 +189,32 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+func TestMergeAliases(t *testing.T) {
+	aliases := func(pairs ...string) (out []Alias) {
+		for pair := range slices.Chunk(prefixes(pairs...), 2) {
+			out = append(out, Alias{Range: pair[0], As: pair[1]})
+		}
+		return out
+	}
+	apart, crossed := aliases("10.0.0.0/32", "10.9.0.1/32", "10.0.0.1/32", "10.9.0.2/32"), aliases("10.0.0.0/32", "10.9.0.1/32", "10.0.0.1/32", "10.9.0.0/32")
+	for name, row := range map[string]struct{ in, want []Alias }{
+		"none": {},
+		"halves of halves": {
+			aliases("10.0.0.3/32", "10.9.0.7/32", "10.0.0.0/31", "10.9.0.4/31", "10.0.0.2/32", "10.9.0.6/32"), aliases("10.0.0.0/30", "10.9.0.4/30"),
+		},
+		"within another": {
+			aliases("10.0.0.0/32", "10.9.0.0/32", "10.0.0.9/32", "10.9.0.9/32", "10.0.0.0/24", "10.9.0.0/24"), aliases("10.0.0.0/24", "10.9.0.0/24"),
+		},
+		"IPv6":                     {aliases("fd00::/128", "fd09::/128", "fd00::1/128", "fd09::1/128"), aliases("fd00::/127", "fd09::/127")},
+		"not seen as halves":       {apart, apart},
+		"seen the other way round": {crossed, crossed},
+	} {
+		if got := MergeAliases(row.in); !slices.Equal(got, row.want) {
+			t.Errorf("%s: got %v, want %v", name, got, row.want)
+		}
+	}
+}
+
 func TestCondense(t *testing.T) {
 	var scattered []string
 	for i := range 200 {

@@ -32,6 +32,28 @@ func Merge(ranges []netip.Prefix) []netip.Prefix {
 	return out
 }
 
+// MergeAliases returns fewer aliases that map alike, sorted: one within another is dropped, and halves are joined if they are seen as the same
+// halves of one range. Aliases that overlap must agree.
+func MergeAliases(aliases []Alias) []Alias {
+	var out []Alias
+	for _, a := range slices.SortedFunc(slices.Values(aliases), func(a, b Alias) int { return a.Range.Compare(b.Range) }) {
+		if len(out) > 0 && out[len(out)-1].Range.Overlaps(a.Range) {
+			continue // sorted: the one before is the larger
+		}
+		for len(out) > 0 {
+			before := out[len(out)-1]
+			whole, halves := join(before.Range, a.Range)
+			as, seenAsHalves := join(before.As, a.As)
+			if !halves || !seenAsHalves || as.Addr() != before.As.Addr() {
+				break
+			}
+			out, a = out[:len(out)-1], Alias{Range: whole, As: as}
+		}
+		out = append(out, a)
+	}
+	return out
+}
+
 // join returns the range of which a and b are the halves.
 func join(a, b netip.Prefix) (netip.Prefix, bool) {
 	if a.Bits() != b.Bits() || a.Bits() == 0 || a == b {
