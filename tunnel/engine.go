@@ -13,6 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
@@ -131,6 +132,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	timer := time.NewTimer(e.o.Interval)
 	defer timer.Stop()
 	defer e.closeDevices()
+	var look time.Duration // what a round costs that has nothing to change
 	for {
 		select {
 		case <-ctx.Done():
@@ -147,10 +149,26 @@ func (e *Engine) Run(ctx context.Context) error {
 		case <-e.wake:
 		case <-timer.C:
 		}
-		began := time.Now()
-		e.round()
-		timer.Reset(rest(e.o.Interval, time.Since(began), len(e.last.config.Neighbors)))
+		took := work(e.round)
+		e.mu.Lock()
+		if !e.status.changed {
+			look = took
+		}
+		e.mu.Unlock()
+		timer.Reset(rest(e.o.Interval, look, len(e.last.config.Neighbors)))
 	}
+}
+
+// work is how long f keeps a core busy at most. The time does not count in which it waits for one: a busy node is to be repaired as soon as any.
+func work(f func()) time.Duration {
+	used := func() time.Duration {
+		var now unix.Timespec
+		_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &now) // every Linux has this clock
+		return time.Duration(now.Nano())
+	}
+	began, before := time.Now(), used()
+	f()
+	return min(time.Since(began), used()-before)
 }
 
 // rest is how long to wait for the next look at the kernel, when nothing says that something was lost. A look takes a while, and all of them together no

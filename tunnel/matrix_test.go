@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
@@ -212,17 +213,21 @@ func TestDrift(t *testing.T) {
 		{0, "nft flush chain inet spillway translate-in"}, {0, "nft flush chain inet spillway translate-out"},
 		{0, "ip link set spillway0 down"}, {0, "ip link del spillway0"}, {0, "ip link del spillway-vx"}, {1, "ip link del spillway-vx"},
 		{0, "ip address flush dev spillway0"}, {0, "ip address flush dev spillway-vx"}, {1, "ip address flush dev spillway-vx"},
-		{0, "ip route change 10.1.1.0/24 via 192.168.10.1 dev eth0 onlink table 5379 proto 83"}, {0, "strip"},
+		{0, "ip route change 10.1.1.0/24 via 192.168.10.1 dev eth0 onlink table 5379 metric 100 proto 83"}, {0, "strip"},
 		{1, "ip neigh flush dev spillway-vx nud permanent"}, {1, "bridge fdb del $(bridge fdb show dev spillway-vx | head -1 | cut -d' ' -f1) dev spillway-vx self"},
 	} {
 		var out string
 		if broken.shell == "strip" {
 			a.nodes[broken.node].ask(broken.shell, &out)
 		} else {
-			out = a.nodes[broken.node].command("sh", "-c", broken.shell)
-		}
-		if out != "" {
-			t.Logf("%s: %s", broken.shell, out)
+			for began := time.Now(); ; <-time.After(100 * time.Millisecond) { // what a row before has taken away may not be back yet
+				if out = a.nodes[broken.node].command("sh", "-c", broken.shell); out == "" {
+					break
+				}
+				if time.Since(began) > 20*time.Second {
+					t.Fatalf("node %d: %s: %s", broken.node, broken.shell, out)
+				}
+			}
 		}
 		took := 0
 		for !works() {
