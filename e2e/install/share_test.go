@@ -51,7 +51,7 @@ func TestShare_AnyReplica(t *testing.T) {
 		answers := make(chan error, questions)
 		for range questions {
 			go func() {
-				_, err := w.away.Kube.CoreV1().Pods(remote).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+				_, err := w.away.Kube.CoreV1().Pods(remote).Create(ctx, pod.DeepCopy(), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 				answers <- err
 			}()
 		}

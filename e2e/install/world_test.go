@@ -192,7 +192,9 @@ func (w *world) explain() string {
 			}
 			for _, p := range pods.Items[:min(len(pods.Items), toldPods)] {
 				lines := int64(15)
-				words, _ := s.Kube.CoreV1().Pods(namespace).GetLogs(p.Name, &corev1.PodLogOptions{TailLines: &lines}).DoRaw(context.Background())
+				ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second) // simulated nodes never answer
+				words, _ := s.Kube.CoreV1().Pods(namespace).GetLogs(p.Name, &corev1.PodLogOptions{TailLines: &lines}).DoRaw(ctx)
+				cancel()
 				fmt.Fprintf(&b, "%s: %s/%s on %s: %s %+v\n%s\n", s.Name(), namespace, p.Name, p.Spec.NodeName, p.Status.Phase, p.Status.ContainerStatuses, words)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/cache"
 	"k8s.io/utils/ptr"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
@@ -25,6 +27,9 @@ const manyController = 200 << 20
 func TestManyExports(t *testing.T) {
 	x := newExchange(t, theWorld(t))
 	exports, each := duo.Times(20, 1000), 20
+	imported, arrived := x.watchImported(t, func(slice *discoveryv1.EndpointSlice) bool {
+		return slice.Labels[mcs.LabelServiceName] == "many-7" && len(slice.Endpoints) == 3
+	})
 	began := time.Now()
 	var g errgroup.Group
 	g.SetLimit(20)
@@ -35,13 +40,11 @@ func TestManyExports(t *testing.T) {
 		t.Fatal(err)
 	}
 	made := time.Since(began)
-	slices := x.sides[east].Kube.DiscoveryV1().EndpointSlices(x.ns)
-	duo.Eventually(t, 3*time.Minute, "all are imported", func(ctx context.Context) error {
-		list, err := slices.List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelSourceCluster})
-		if err == nil && len(list.Items) < exports {
-			err = fmt.Errorf("%d of %d", len(list.Items), exports)
+	duo.Eventually(t, 3*time.Minute, "all are imported", func(context.Context) error {
+		if n := len(imported.ListKeys()); n < exports {
+			return fmt.Errorf("%d of %d", n, exports)
 		}
-		return err
+		return nil
 	})
 	t.Logf("%d exports with %d endpoints each: made in %s, imported after %s", exports, each, round(made), round(time.Since(began)))
 
@@ -55,14 +58,10 @@ func TestManyExports(t *testing.T) {
 	if _, err := of.Update(t.Context(), slice, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	for arrived := false; !arrived; {
-		list, err := slices.List(t.Context(), metav1.ListOptions{LabelSelector: mcs.LabelServiceName + "=many-7"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if arrived = len(list.Items) == 1 && len(list.Items[0].Endpoints) == 3; !arrived && time.Since(changed) > soon {
-			t.Fatal("the change does not arrive")
-		}
+	select {
+	case <-arrived:
+	case <-time.After(soon):
+		t.Fatal("the change does not arrive")
 	}
 	took := time.Since(changed)
 	for _, cluster := range []string{east, west} {
@@ -78,6 +77,25 @@ func TestManyExports(t *testing.T) {
 	if duo.Long() && took > time.Second {
 		t.Errorf("a changed endpoint arrives after %s, want 1 s at most", round(took))
 	}
+}
+
+// watchImported has the EndpointSlices that east imports, and tells when one has changed as awaited. To list them again and again would
+// keep the API server busier than the import does.
+func (x *exchange) watchImported(t *testing.T, awaited func(*discoveryv1.EndpointSlice) bool) (cache.Store, <-chan struct{}) {
+	arrived := make(chan struct{})
+	tell := sync.OnceFunc(func() { close(arrived) })
+	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{
+		ListerWatcher: cache.NewFilteredListWatchFromClient(x.sides[east].Kube.DiscoveryV1().RESTClient(), "endpointslices", x.ns,
+			func(o *metav1.ListOptions) { o.LabelSelector = mcs.LabelSourceCluster }),
+		ObjectType: &discoveryv1.EndpointSlice{},
+		Handler: cache.ResourceEventHandlerFuncs{UpdateFunc: func(_, now any) {
+			if awaited(now.(*discoveryv1.EndpointSlice)) {
+				tell()
+			}
+		}},
+	})
+	go informer.RunWithContext(t.Context())
+	return store, arrived
 }
 
 // exportMany makes a Service of west with endpoints that somebody has written, and exports it.

@@ -39,7 +39,7 @@ func (r *runner) compiled(ctx context.Context, packages []testPackage) ([]testPa
 }
 
 // listed are the packages with tests, and what each needs.
-func listed(ctx context.Context, patterns []string) ([]testPackage, error) {
+func listed(ctx context.Context, patterns []string, long bool) ([]testPackage, error) {
 	cmd := exec.CommandContext(ctx, "go", append([]string{"list", "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles"}, patterns...)...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
@@ -62,7 +62,7 @@ func listed(ctx context.Context, patterns []string) ([]testPackage, error) {
 		if len(tests) == 0 {
 			continue
 		}
-		n, err := needsOf(p.Dir, append(p.GoFiles, tests...))
+		n, err := needsOf(p.Dir, append(p.GoFiles, tests...), long)
 		if errors.Is(err, errNoLab) {
 			continue
 		}

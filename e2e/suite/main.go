@@ -26,6 +26,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -112,7 +113,7 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 
 // everything builds and runs what was asked for, and sums up.
 func (r *runner) everything(ctx context.Context, out io.Writer) error {
-	packages, err := listed(ctx, r.patterns)
+	packages, err := listed(ctx, r.patterns, r.long)
 	if err != nil {
 		return err
 	}
@@ -125,6 +126,9 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 		}
 	}
 	inOrder(packages)
+	if i := slices.IndexFunc(packages, func(p testPackage) bool { return p.alone }); r.long && i > 0 {
+		packages = slices.Concat(packages[i:], packages[:i]) // their bounds are the narrowest: nobody waits half an hour to hear of them
+	}
 	r.tell.line("building spillway and spillwayd")
 	if r.environment, err = lab.Build(ctx, out); err != nil {
 		return err

@@ -22,6 +22,7 @@ type needs struct {
 	first  bool    // it measures time with more to spare: it gets the cores before others, which use what it leaves
 	pair   bool    // it uses the two clusters that are handed from package to package
 	tunnel bool    // and they are to be joined by a tunnel
+	long   bool    // this is about the long form only
 	takes  time.Duration
 	// only are the tests that this is about, if not all; not are those that it is not about.
 	only, not []string
@@ -36,7 +37,7 @@ const needsComment = "//suite:needs "
 var errNoLab = errors.New("it does not say what it needs")
 
 // needsOf reads what a package says in its files: once for all of its tests, and once more for each part that needs something else.
-func needsOf(folder string, files []string) ([]needs, error) {
+func needsOf(folder string, files []string, long bool) ([]needs, error) {
 	var all []needs
 	for _, name := range files {
 		text, err := os.ReadFile(filepath.Join(folder, name))
@@ -52,7 +53,9 @@ func needsOf(folder string, files []string) ([]needs, error) {
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, n)
+			if long || !n.long {
+				all = append(all, n)
+			}
 		}
 	}
 	slices.SortStableFunc(all, func(a, b needs) int { return cmp.Compare(len(a.only), len(b.only)) })
@@ -81,6 +84,8 @@ func parseNeeds(text string) (needs, error) {
 			n.alone = true
 		case "precedence":
 			n.first = true
+		case "long":
+			n.long = true
 		case "cores":
 			n.cores, err = strconv.ParseFloat(value, 64)
 		case "memory":
@@ -96,7 +101,7 @@ func parseNeeds(text string) (needs, error) {
 		case "only":
 			n.only = strings.Split(value, ",")
 		default:
-			err = errors.New("the words are machine, precedence, pair, cores=, memory=, takes= and only=")
+			err = errors.New("the words are machine, precedence, pair, long, cores=, memory=, takes= and only=")
 		}
 		if err != nil {
 			return n, fmt.Errorf("%s%s: %q: %w", needsComment, text, word, err)
@@ -104,6 +109,9 @@ func parseNeeds(text string) (needs, error) {
 	}
 	if (n.alone || n.first) && n.pair {
 		return n, fmt.Errorf("%s%s: tests that measure time start clusters of their own, so leave out pair", needsComment, text)
+	}
+	if n.long && len(n.only) == 0 {
+		return n, fmt.Errorf("%s%s: say with only= which tests need that in their long form", needsComment, text)
 	}
 	return n, nil
 }

@@ -34,24 +34,30 @@ func TestNeedsOf_SaidInAnyFile(t *testing.T) {
 	folder := t.TempDir()
 	for name, text := range map[string]string{
 		"a.go": "package x\n", "b.go": "// Package x.\n//\n//suite:needs cores=1\r\npackage x\n", "c.go": "//suite:needs machine\npackage x\n",
-		"d.go": "//suite:needs machine only=TestA,TestC\npackage x\n",
+		"d.go": "//suite:needs machine only=TestA,TestC\npackage x\n", "e.go": "//suite:needs long machine only=TestB\npackage x\n",
+		"f.go": "//suite:needs long machine\npackage x\n",
 	} {
 		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if all, err := needsOf(folder, []string{"a.go", "b.go"}); err != nil || len(all) != 1 || all[0].cores != 1 {
+	if all, err := needsOf(folder, []string{"a.go", "b.go"}, false); err != nil || len(all) != 1 || all[0].cores != 1 {
 		t.Errorf("got %+v, %v", all, err)
 	}
-	if _, err := needsOf(folder, []string{"a.go"}); err != errNoLab {
+	if _, err := needsOf(folder, []string{"a.go"}, false); err != errNoLab {
 		t.Errorf("a package that says nothing: %v", err)
 	}
-	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only what a part": {"a.go", "d.go"}} {
-		if _, err := needsOf(folder, files); err == nil || !strings.Contains(err.Error(), want) {
+	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only what a part": {"a.go", "d.go"}, "long form": {"f.go"}} {
+		if _, err := needsOf(folder, files, false); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want a word about %q", files, err, want)
 		}
 	}
-	all, err := needsOf(folder, []string{"d.go", "b.go"})
+	for long, apart := range map[bool]int{false: 0, true: 1} {
+		if all, err := needsOf(folder, []string{"b.go", "e.go"}, long); err != nil || len(all) != 1+apart || len(all[0].not) != apart {
+			t.Errorf("long form %v: got %+v, %v; want %d tests apart from the others", long, all, err, apart)
+		}
+	}
+	all, err := needsOf(folder, []string{"d.go", "b.go"}, false)
 	if err != nil || len(all) != 2 {
 		t.Fatalf("got %+v, %v", all, err)
 	}
