@@ -123,7 +123,9 @@ test-unit: ## Run what needs no cluster: pure steps, loops, API rules, rules of 
 
 .PHONY: test-race
 test-race: ## Run the same with Go's race detector, which has to compile everything once more (RUN=pattern)
-	CGO_ENABLED=1 $(UNITS) -race -timeout 10m $(if $(RUN),-run '$(RUN)') $$(printf '%s\n' $(UNIT) | grep -xF "$$($(BESIDE))")
+	CGO_ENABLED=1 $(UNITS) -race -timeout 10m $(if $(RUN),-run '$(RUN)') $$(printf '%s\n' $(UNIT) | grep -xF "$$($(BESIDE))" | grep -v /tunnel/device$$)
+	@# By itself: with the detector, its bulk transfer needs both cores.
+	CGO_ENABLED=1 $(UNITS) -race -timeout 10m $(if $(RUN),-run '$(RUN)') ./tunnel/device
 
 .PHONY: test-lab
 test-lab: bin/lab bin/suite ## Run the scenarios on real clusters, as many at a time as fit (RUN=pattern); builds the lab's binaries first

@@ -13,7 +13,6 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"go.uber.org/zap"
-	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
@@ -132,7 +131,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	timer := time.NewTimer(e.o.Interval)
 	defer timer.Stop()
 	defer e.closeDevices()
-	var look time.Duration // what a round costs that has nothing to change
+	var look time.Duration // what the next round will cost
 	for {
 		select {
 		case <-ctx.Done():
@@ -151,36 +150,12 @@ func (e *Engine) Run(ctx context.Context) error {
 		}
 		took := work(e.round)
 		e.mu.Lock()
-		if !e.status.changed {
+		if e.status.recurs() {
 			look = took
 		}
 		e.mu.Unlock()
 		timer.Reset(rest(e.o.Interval, look, len(e.last.config.Neighbors)))
 	}
-}
-
-// work is how long f keeps a core busy at most. The time does not count in which it waits for one: a busy node is to be repaired as soon as any.
-func work(f func()) time.Duration {
-	used := func() time.Duration {
-		var now unix.Timespec
-		_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &now) // every Linux has this clock
-		return time.Duration(now.Nano())
-	}
-	began, before := time.Now(), used()
-	f()
-	return min(time.Since(began), used()-before)
-}
-
-// rest is how long to wait for the next look at the kernel, when nothing says that something was lost. A look takes a while, and all of them together no
-// more than half a percent of a core. In a cluster with hundreds of nodes it is a tenth of a percent: there, nearly all that is looked at are the ways
-// to other nodes, and of lost routes the kernel tells. Pure.
-func rest(interval, took time.Duration, neighbors int) time.Duration {
-	const many, longest = 200, time.Minute
-	share := 200 * took
-	if neighbors >= many {
-		share = 1000 * took
-	}
-	return max(interval, min(share, longest))
 }
 
 func (e *Engine) closeDevices() {

@@ -218,7 +218,9 @@ func TestDrift(t *testing.T) {
 	} {
 		var out string
 		if broken.shell == "strip" {
-			a.nodes[broken.node].ask(broken.shell, &out)
+			if a.nodes[broken.node].ask(broken.shell, &out); out != "<nil>" {
+				t.Fatalf("node %d: %s: %s", broken.node, broken.shell, out)
+			}
 		} else {
 			for began := time.Now(); ; <-time.After(100 * time.Millisecond) { // what a row before has taken away may not be back yet
 				if out = a.nodes[broken.node].command("sh", "-c", broken.shell); out == "" {

@@ -50,7 +50,7 @@ func rooms() []room {
 			"offload looks after policies; it knows a peer by the labels of its virtual node alone"},
 		{"peering/clusterset", []string{"peering/v1alpha1"},
 			"clusterset is pure: what clusters export in, what follows in one of them out"},
-		{"peering/exchange", []string{"peering/clusterset", "peering/v1alpha1", "internal/live", "internal/address", "internal/metrics", "internal/turns"},
+		{"peering/exchange", []string{"peering/clusterset", "peering/v1alpha1", "internal/live", "internal/address", "internal/turns"},
 			"exchange keeps what clusters export to each other; how a peer is reached is handed to it"},
 		{"peering/ready", []string{"peering/clusterset", "peering/v1alpha1", "internal/live"},
 			"ready says which Services can answer here; who asks, and how he is served, is known above it"},

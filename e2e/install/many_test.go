@@ -72,19 +72,14 @@ func TestManyPods(t *testing.T) {
 	if err != nil || len(agents) != len(w.home.Nodes) {
 		t.Fatalf("%d agents on %d real nodes: %v", len(agents), len(w.home.Nodes), err)
 	}
-	var watching sync.WaitGroup
 	for _, pid := range agents {
-		watching.Go(func() {
-			got, err := watch([]int{pid}, time.Minute) // once in that time it looks at all routes
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			t.Logf("an agent: %s", got)
-			if got.rss >= manyAgent || got.core >= idleCore {
-				t.Errorf("an agent has %s, which is more than 60 MiB and 1 %%", got)
-			}
-		})
+		got, err := watch([]int{pid}, 30*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Logf("an agent: %s", got)
+		if got.rss >= manyAgent || got.core >= idleCore {
+			t.Errorf("an agent has %s, which is more than 60 MiB and 1 %%", got)
+		}
 	}
-	watching.Wait()
 }

@@ -64,6 +64,9 @@ func TestManyExports(t *testing.T) {
 		t.Fatal("the change does not arrive")
 	}
 	took := time.Since(changed)
+	if n := len(imported.ListKeys()); n != exports {
+		t.Errorf("%d EndpointSlices are imported, want one for each of %d exports", n, exports)
+	}
 	for _, cluster := range []string{east, west} {
 		usage, err := x.sides[cluster].Component(lab.Spillwayd).Usage()
 		if err != nil {

@@ -26,7 +26,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 
@@ -118,16 +117,13 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	for i, p := range packages {
-		if r.long {
-			packages[i].cores *= busierInFull
-		}
 		if p.alone || p.first {
 			packages[i].share, packages[i].alone = r.first, p.alone || r.first == ""
 		}
 	}
 	inOrder(packages)
-	if i := slices.IndexFunc(packages, func(p testPackage) bool { return p.alone }); r.long && i > 0 {
-		packages = slices.Concat(packages[i:], packages[:i]) // their bounds are the narrowest: nobody waits half an hour to hear of them
+	if r.long {
+		packages = inLongForm(packages)
 	}
 	r.tell.line("building spillway and spillwayd")
 	if r.environment, err = lab.Build(ctx, out); err != nil {

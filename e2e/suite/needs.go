@@ -28,9 +28,6 @@ type needs struct {
 	only, not []string
 }
 
-// busierInFull is how much more of the cores a package gets in its long form, which has more pods and the race detector.
-const busierInFull = 1.3
-
 const needsComment = "//suite:needs "
 
 // errNoLab says that the tests of a package start no clusters: they are among the unit tests.

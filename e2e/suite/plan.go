@@ -46,6 +46,19 @@ func inOrder(packages []testPackage) {
 	})
 }
 
+// busierInFull is how much more of the cores a package gets in its long form, which has more pods and the race detector.
+const busierInFull = 1.3
+
+// inLongForm gives sorted packages more room. Those that run alone come first: their bounds are the narrowest, so they fail first.
+func inLongForm(packages []testPackage) []testPackage {
+	alone := max(0, slices.IndexFunc(packages, func(p testPackage) bool { return p.alone }))
+	packages = slices.Concat(packages[alone:], packages[:alone])
+	for i := range packages {
+		packages[i].cores *= busierInFull
+	}
+	return packages
+}
+
 // next is the index of the package that can begin now; -1 when all have to wait. The clusters that are handed on get their tunnel after
 // those have had them who want none.
 func next(waiting []testPackage, running []needs, room needs) int {

@@ -136,6 +136,13 @@ func TestNext_Precedence(t *testing.T) {
 	}
 }
 
+func TestInLongForm(t *testing.T) {
+	got := inLongForm([]testPackage{{needs: needs{cores: 1}}, {needs: needs{alone: true}}})
+	if len(got) != 2 || !got[0].alone || got[1].cores <= 1 {
+		t.Errorf("got %+v, want first the one that runs alone, and more cores for the other", got)
+	}
+}
+
 // TestShare_WithoutCgroups: a folder that merely can be written to gives none, and nothing is left in it.
 func TestShare_WithoutCgroups(t *testing.T) {
 	folder := t.TempDir()

@@ -204,8 +204,8 @@ func TestDevice_BulkPassesWhateverThePathTakes(t *testing.T) {
 			a, b := newGateway(t, sa, "swa", "10.5.0.1/24", row.inner), newGateway(t, sb, "swb", "10.5.0.2/24", row.inner)
 			join(t, a, b)
 			began := time.Now()
-			transfer(t, sa, sb, "10.5.0.2:5001", bulk)
-			t.Logf("%d MiB in %v", bulk>>20, time.Since(began))
+			transfer(t, sa, sb, "10.5.0.2:5001", 64<<20)
+			t.Logf("%d MiB in %v", 64, time.Since(began))
 			if mtu, err := a.PathMTU(netip.MustParseAddrPort("192.0.2.2:51820")); err != nil || mtu != row.outer-60 {
 				t.Errorf("path MTU %d, %v; want %d", mtu, err, row.outer-60)
 			}

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/spillway-dev/spillway/tunnel"
 )
 
 const (
@@ -27,16 +27,7 @@ type cores struct {
 }
 
 func newCores() *cores {
-	return &cores{all: runtime.SetDefaultGOMAXPROCS, one: func() { runtime.GOMAXPROCS(1) }, used: ownTime}
-}
-
-// ownTime is how long cores have worked for this process.
-func ownTime() time.Duration {
-	var u unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
-		return 0 // it knows the process
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	return &cores{all: runtime.SetDefaultGOMAXPROCS, one: func() { runtime.GOMAXPROCS(1) }, used: tunnel.OwnTime}
 }
 
 // work takes all cores at once: a gateway that takes a slot over has much to do, and everybody waits for it.
