@@ -181,7 +181,7 @@ func erase(ctx context.Context, name string) error {
 	if err := killMarked(ctx, name); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(Dir(name)); err != nil {
+	if err := removeDir(name); err != nil {
 		return fmt.Errorf("remove the files of lab %s: %w", name, err)
 	}
 	_ = os.Remove(Root()) // when this was the last one

@@ -54,6 +54,7 @@ const (
 	stateFile = "state.json"
 	lockFile  = "owner.lock"
 	// markEnv is set in the environment of every process of a lab, to its name.
+	// So labs need different names, also in different folders.
 	markEnv = "SPILLWAY_LAB"
 	// rootEnv moves the folder that holds the state directories.
 	rootEnv = "SPILLWAY_LAB_DIR"
@@ -126,6 +127,21 @@ func claim(s State) (*os.File, error) {
 		return nil, fmt.Errorf("%w: %s", ErrExists, s.Name)
 	}
 	return nil, fmt.Errorf("make the state directory of lab %s: %w", s.Name, err)
+}
+
+// removeDir takes the state directory out of sight first: others who look at the
+// lab would make its lock file again. If this process dies meanwhile, the rest
+// is swept like an unfinished claim.
+func removeDir(name string) error {
+	gone := filepath.Join(Root(), fmt.Sprintf(".new-%s-%d", name, time.Now().UnixNano()))
+	if err := os.Rename(Dir(name), gone); err != nil {
+		gone = Dir(name) // it is not there, or the disk is full
+	}
+	err := os.RemoveAll(gone)
+	if errors.Is(err, syscall.ENOTEMPTY) { // somebody was on the way in when it was renamed
+		return os.RemoveAll(gone)
+	}
+	return err
 }
 
 func fillNew(dir string, s State) (*os.File, error) {

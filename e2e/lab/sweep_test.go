@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -141,22 +142,22 @@ func TestDownNamed_FilesGone(t *testing.T) {
 
 func TestClaim(t *testing.T) {
 	t.Setenv(rootEnv, t.TempDir())
-	lock, err := claim(State{Name: "one"})
+	lock, err := claim(State{Name: "claimed"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := claim(State{Name: "one"}); !errors.Is(err, ErrExists) {
+	if _, err := claim(State{Name: "claimed"}); !errors.Is(err, ErrExists) {
 		t.Errorf("second claim: %v", err)
 	}
-	if !Alive("one") {
+	if !Alive("claimed") {
 		t.Error("not alive while the lock is held")
 	}
 	_ = lock.Close()
-	if Alive("one") {
+	if Alive("claimed") {
 		t.Error("alive though nobody holds the lock")
 	}
 	names, err := Names()
-	if err != nil || len(names) != 1 || names[0] != "one" {
+	if err != nil || len(names) != 1 || names[0] != "claimed" {
 		t.Errorf("names: %v %v", names, err)
 	}
 	if err := Sweep(t.Context()); err != nil {
@@ -164,5 +165,30 @@ func TestClaim(t *testing.T) {
 	}
 	if names, _ := Names(); len(names) != 0 {
 		t.Errorf("left: %v", names)
+	}
+}
+
+// TestRemoveDir_WhileOthersLook: whoever asks whether a lab lives makes its lock file, if that is missing.
+func TestRemoveDir_WhileOthersLook(t *testing.T) {
+	t.Setenv(rootEnv, t.TempDir())
+	const name = "looked-at"
+	var looking sync.WaitGroup
+	t.Cleanup(looking.Wait)
+	looking.Go(func() {
+		for t.Context().Err() == nil {
+			Alive(name)
+		}
+	})
+	for range 200 {
+		lock, err := claim(State{Name: name})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(removeDir(name), lock.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if left, err := os.ReadDir(Root()); err != nil || len(left) > 0 {
+		t.Errorf("%v is left, %v", left, err)
 	}
 }
