@@ -54,6 +54,23 @@ func TestUntil_LooksLessOftenButInTime(t *testing.T) {
 	})
 }
 
+// TestUntil_AfterALookWithoutAnswer: two lost packets do not use up the whole time.
+func TestUntil_AfterALookWithoutAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		looks, began := 0, time.Now()
+		err := Until(t.Context(), 30*time.Second, func(context.Context) error {
+			if looks++; looks > 2 {
+				return nil
+			}
+			<-time.After(5 * time.Second)
+			return errors.New("no answer")
+		})
+		if took := time.Since(began); err != nil || took > 12*time.Second {
+			t.Errorf("got %v after %s", err, took)
+		}
+	})
+}
+
 // TestPool: tests have a world each, and those that come later get one that is free again.
 func TestPool(t *testing.T) {
 	var made atomic.Int32

@@ -18,6 +18,8 @@ const (
 	lookEvery = 50 * time.Millisecond
 	// restAfter is how long Until rests after a look, in looks: one that starts a program would else keep a core busy, which others need.
 	restAfter = 3
+	// restAfterMost ends that rest: a look that took long has mostly waited for an answer, and not computed.
+	restAfterMost = time.Second
 	// restMost is the longest rest of who waits for something, restBriefly that of who watches that something stays.
 	restMost, restBriefly = 500 * time.Millisecond, 200 * time.Millisecond
 )
@@ -47,7 +49,8 @@ func until(ctx context.Context, within, most time.Duration, holds func(context.C
 			last = err
 		}
 		waited := time.Since(started)
-		rest := time.NewTimer(max(lookEvery, restAfter*time.Since(began), min(waited/restPart(), most, (within-waited)/2)))
+		wanted := max(min(restAfter*time.Since(began), restAfterMost), min(waited/restPart(), most))
+		rest := time.NewTimer(max(lookEvery, min(wanted, (within-waited)/2)))
 		select {
 		case <-rest.C:
 		case <-ctx.Done():
@@ -63,6 +66,9 @@ func Eventually(t testing.TB, within time.Duration, what string, holds func(cont
 	took, err := waiting(t, func() error { return Until(context.WithoutCancel(t.Context()), within, holds) })
 	if err != nil {
 		t.Fatalf("%s: %v", what, err)
+	}
+	if took > within/2 {
+		t.Logf("near its limit: %s, after %s of %s", what, took.Round(time.Millisecond), within)
 	}
 	return took
 }
