@@ -262,9 +262,7 @@ func (x *exchange) names(t *testing.T) {
 	if _, err := configs.Update(t.Context(), config, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := kube.CoreV1().Pods(metav1.NamespaceSystem).DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"}); err != nil {
-		t.Fatal(err)
-	}
+	x.sides[east].replaceDNS(t)
 	c := x.pods[east]
 	duo.Eventually(t, time.Minute, "the import has a name", func(ctx context.Context) error {
 		to, err := x.address(ctx, east)
@@ -382,6 +380,7 @@ func (x *exchange) restarted(t *testing.T) {
 		if err := back(); err != nil {
 			t.Fatal(err)
 		}
+		x.sides[west].beginAnew(t)
 		x.answers(t, east, east, west)
 	}()
 	duo.Always(t, 5*time.Second, "calls are answered", func(context.Context) error {

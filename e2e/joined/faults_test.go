@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miekg/dns"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -231,17 +232,44 @@ func (w *world) restartAgents(t *testing.T) {
 	}
 }
 
-// recovered waits until a new Service leads to its pods again in both clusters. Kubernetes' own kubelets and proxies try again up to a minute after an
-// outage of their API server (the backoff of client-go's Reflector), so they begin anew: the next test must not pay for this one.
-func (w *world) recovered(t *testing.T, ns string, home []*caller, away *caller) {
+// beginAnew restarts the kubelets, the proxies and the DNS server of a cluster. After an outage of their API server they try again up to a minute later (the
+// backoff of client-go's Reflector), and the next test must not pay for that.
+func (s *side) beginAnew(t *testing.T) {
 	t.Helper()
-	for _, s := range []*side{w.sides[east], w.sides[west]} {
-		for _, node := range s.Nodes {
-			if err := errors.Join(s.Restart(t.Context(), node+"/"+realnode.Kubelet), s.Restart(t.Context(), node+"/"+realnode.KubeProxy)); err != nil {
-				t.Fatal(err)
-			}
+	for _, node := range s.Nodes {
+		if err := errors.Join(s.Restart(t.Context(), node+"/"+realnode.Kubelet), s.Restart(t.Context(), node+"/"+realnode.KubeProxy)); err != nil {
+			t.Fatal(err)
 		}
 	}
+	s.replaceDNS(t)
+}
+
+// replaceDNS deletes the cluster's DNS server and waits for the next one.
+func (s *side) replaceDNS(t *testing.T) {
+	t.Helper()
+	pods, servers := s.Kube.CoreV1().Pods(metav1.NamespaceSystem), metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"}
+	if err := pods.DeleteCollection(t.Context(), metav1.DeleteOptions{}, servers); err != nil {
+		t.Fatal(err)
+	}
+	duo.Eventually(t, time.Minute, "a new DNS server is ready in "+s.Name(), func(ctx context.Context) error {
+		list, err := pods.List(ctx, servers)
+		if err != nil {
+			return err
+		}
+		for _, pod := range list.Items {
+			if all := pod.Status.ContainerStatuses; pod.DeletionTimestamp == nil && len(all) > 0 && all[0].Ready {
+				return nil
+			}
+		}
+		return fmt.Errorf("none of %d pods is", len(list.Items))
+	})
+}
+
+// recovered waits until a new Service has a name and leads to its pods again in both clusters.
+func (w *world) recovered(t *testing.T, ns string, home []*caller, away *caller) {
+	t.Helper()
+	w.sides[east].beginAnew(t)
+	w.sides[west].beginAnew(t)
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "after"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "home"}, Ports: []corev1.ServicePort{{Port: podPort}}}}
 	svc, err := w.sides[east].Kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{})
@@ -259,6 +287,7 @@ func (w *world) recovered(t *testing.T, ns string, home []*caller, away *caller)
 			}
 			return nil
 		})
+		w.finds(t, c, dns.TypeA, svc.Name, svc.Name+"."+ns+".svc.cluster.local. A "+address)
 	}
 }
 
