@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -52,6 +53,13 @@ func (o *outcome) output() string {
 		b.WriteString(p.text)
 	}
 	return b.String()
+}
+
+// gist is how its last messages begin.
+func (o *outcome) gist() string {
+	const most = 6
+	messages := regexp.MustCompile(`(?m)^    \w+\.go:\d+: .{0,400}`).FindAllString(o.output(), -1)
+	return strings.Join(append(messages[max(0, len(messages)-most):], ""), "\n")
 }
 
 // read takes in the events until they end, and writes what was said to log.

@@ -140,7 +140,7 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	r.tell.line("there is room for %.0f busy cores and %d GiB", room.cores, room.memory>>30)
+	r.tell.line("there is room for %g busy cores and %d GiB", room.cores, room.memory>>30)
 	results, missed := r.all(ctx, packages, room)
 	if ctx.Err() != nil { // what was killed could not tidy up
 		if err := lab.Sweep(context.WithoutCancel(ctx)); err != nil {

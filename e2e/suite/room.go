@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// roomHere is what this machine has for scenarios. Cores that other programs keep busy do not count.
+// roomHere is what this machine has for scenarios. A core that another program keeps busy counts half, because Linux shares it.
 func roomHere() (needs, error) {
 	const looks, each = 4, 250 * time.Millisecond
-	all, free := float64(runtime.NumCPU()), 1.0
+	all, free := float64(runtime.NumCPU()), 0.0
 	for i := 0; i < looks && free < all; i++ { // what is over within a second takes no room
 		idle, err := idleCores(each)
 		if err != nil {
@@ -24,7 +24,7 @@ func roomHere() (needs, error) {
 		free = max(free, math.Round(idle))
 	}
 	memory, err := availableMemory()
-	return needs{cores: min(free, all), memory: memory}, err
+	return needs{cores: (all + min(free, all)) / 2, memory: memory}, err
 }
 
 // idleCores is how many do nothing for a while, on average.

@@ -207,6 +207,9 @@ func TestRead(t *testing.T) {
 			t.Errorf("it does not say %q:\n%s", words, out.String())
 		}
 	}
+	if _, end, _ := strings.Cut(out.String(), "the slowest tests"); !strings.Contains(end, "b_test.go:7: it is wrong\nTestD failed") {
+		t.Errorf("its end does not say what failed, and why:\n%s", end)
+	}
 	if err == nil || !strings.Contains(err.Error(), "not reached: e2e/y") {
 		t.Errorf("got %v", err)
 	}

@@ -49,6 +49,17 @@ func (t *teller) ended(r result) {
 	t.line("%s: everything that it said is in %s", r.path, r.log)
 }
 
+// failures repeats the gist of each, for who sees only the end of a run.
+func (t *teller) failures(results []result) {
+	for _, r := range results {
+		for _, test := range r.tests {
+			if test.action == "fail" {
+				fmt.Fprintf(t.out, "%s failed, see %s\n%s", test.name, r.log, test.gist())
+			}
+		}
+	}
+}
+
 // end sums up, and returns an error unless everything has run and passed.
 func (t *teller) end(results []result, missed []string) error {
 	count := map[string]int{}
@@ -64,6 +75,7 @@ func (t *teller) end(results []result, missed []string) error {
 	if len(results) > 0 {
 		t.line("the slowest tests:\n%s", strings.Join(slowest(results, 10), "\n"))
 	}
+	t.failures(results)
 	fmt.Fprintf(t.out, "%d passed, %d failed, %d skipped\n", count["pass"], count["fail"], count["skip"])
 	switch {
 	case len(results)+len(missed) == 0:
