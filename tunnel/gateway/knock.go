@@ -39,10 +39,10 @@ func (t *table) silent(now time.Time) map[string]netip.AddrPort {
 func (r *run) knock(ctx context.Context, name string, at netip.AddrPort) {
 	open := r.opens(ctx, at.String())
 	r.mu.Lock()
-	was := r.table.patient.slow[name]
+	was, known := r.table.patient.slow[name]
 	r.table.patient.slow[name] = open
 	r.mu.Unlock()
-	if was && !open {
+	if (was || !known) && !open {
 		signal(r.wake)
 	}
 }

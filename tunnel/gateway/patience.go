@@ -27,6 +27,7 @@ type gone struct {
 	at      time.Time // since when it is silent
 	session uint32
 	listens netip.AddrPort
+	lost    bool // this node had given it up itself
 }
 
 func newPatience() patience {
@@ -68,7 +69,7 @@ func (p *patience) left(name string, m *member, now time.Time) {
 	if m.misses > 0 {
 		now = m.silent
 	}
-	p.gone[name] = gone{now, m.said.session, netip.AddrPortFrom(m.addr, m.port)}
+	p.gone[name] = gone{now, m.said.session, netip.AddrPortFrom(m.addr, m.port), m.lost}
 }
 
 // took notes whose slot this node took: one that is silent, or another with several slots, which is m.
@@ -92,8 +93,13 @@ func (p *patience) heard(name string, session uint32, now time.Time) {
 	}
 }
 
-// mayReturn reports whether a holder that the pool counts as dead has been away for a moment only.
+// mayReturn reports whether a holder that the pool counts as dead has been away for a moment only. The pool also gives up members that
+// are only late, so the first knock is waited for.
 func (p *patience) mayReturn(name string, now time.Time) bool {
 	g, ok := p.gone[name]
-	return ok && now.Sub(g.at) < p.with(name, now)
+	wait := p.with(name, now)
+	if _, knocked := p.slow[name]; !knocked && !g.lost {
+		wait = max(wait, patienceFirst)
+	}
+	return ok && now.Sub(g.at) < wait
 }

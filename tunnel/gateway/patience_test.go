@@ -131,6 +131,28 @@ func TestPatience_Slow(t *testing.T) {
 	}
 }
 
+// TestPatience_KnocksFirst: the pool can give up a gateway that this node has just heard. Its node is asked before its slot is taken.
+func TestPatience_KnocksFirst(t *testing.T) {
+	for name, row := range map[string]struct {
+		slow  map[string]bool
+		after time.Duration
+		takes int
+	}{
+		"not asked yet":         {nil, patienceFirst / 2, 0},
+		"the knock never ends":  {nil, patienceFirst, 1},
+		"its node answers":      {map[string]bool{"b": true}, patienceFirst, 0},
+		"its process has ended": {map[string]bool{"b": false}, 0, 1},
+	} {
+		tab, now := newTestTable(1)
+		tab.hear("b", announcement{session: 2, version: 1, claims: claims(3)}, now)
+		tab.leave("b", now)
+		tab.patient.slow = row.slow
+		if due := tab.due(now.Add(row.after)); len(due) != row.takes {
+			t.Errorf("%s: takes %v after %s, want %d slots", name, due, row.after, row.takes)
+		}
+	}
+}
+
 // TestSilent_OnlyGatewaysAsk: the many nodes that can take no slot leave a gateway in peace that has just gone.
 func TestSilent_OnlyGatewaysAsk(t *testing.T) {
 	tab, now := newTestTable(1)

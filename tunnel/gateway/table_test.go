@@ -135,6 +135,7 @@ func TestTable_TakesWhatIsFree(t *testing.T) {
 		t.Fatalf("due %v though all is held", due)
 	}
 	tab.leave("c", now)
+	tab.patient.slow["c"] = false // its node has been asked
 	if h := tab.holders(now)[1]; h.Node != "c" {
 		t.Errorf("holder %+v, want c until there is another", h)
 	}
