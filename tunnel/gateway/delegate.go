@@ -14,8 +14,8 @@ import (
 const (
 	probeInterval  = 200 * time.Millisecond
 	probeTimeout   = 100 * time.Millisecond
-	gossipInterval = 50 * time.Millisecond // one that leaves has no more than leaveTime to say so, for example in an upgrade
-	packetSize     = 1200                  // passes wherever IPv6 does
+	gossipInterval = 200 * time.Millisecond // it wakes an idle agent each time; news of slots, and of one that leaves, do not wait for it
+	packetSize     = 1200                   // passes wherever IPv6 does
 )
 
 // settings are those of memberlist.

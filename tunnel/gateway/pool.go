@@ -178,7 +178,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	r.group.Go(func() { r.spread(inner) })
 	r.group.Go(func() { r.vouch(inner) })
 	r.loop(ctx, inner)
-	leave := list.Leave(leaveTime)
+	leave := r.leave()
 	stop()
 	r.group.Wait()
 	if err := errors.Join(leave, list.Shutdown()); err != nil {

@@ -345,7 +345,10 @@ func TestPool_LeavesGracefully(t *testing.T) {
 	})
 	n.stops[old.Node]()
 	t.Log("another holder after", took, "left after", time.Since(begin))
-	n.await("one member fewer", rest, func(_ string, p *Pool) bool { return len(p.Members()) == 2 })
+	took = n.await("one member fewer", rest, func(_ string, p *Pool) bool { return len(p.Members()) == 2 })
+	if suspected := 3 * probeInterval; took >= suspected {
+		t.Errorf("it has not said goodbye: the others knew after %s, as of one that was killed", took)
+	}
 }
 
 func TestPool_PartsAndRejoins(t *testing.T) {

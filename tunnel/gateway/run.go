@@ -167,7 +167,7 @@ func (r *run) spread(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(gossipInterval):
+			case <-time.After(publishTime / 2):
 			}
 		}
 	}
@@ -240,26 +240,28 @@ func (r *run) joinOthers(ctx context.Context) {
 func (r *run) missing(also bool) (addresses []string, ofGateways int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var gateways, others []string
+	var gateways, others []netip.Addr
 	for _, n := range r.table.nodes {
 		if _, ok := r.table.members[n.Name]; ok || n.Name == r.config.Node || !n.Addr.IsValid() {
 			continue
 		}
-		addr := netip.AddrPortFrom(n.Addr, r.config.Port).String()
 		if r.table.isGateway(n.Name) {
-			gateways = append(gateways, addr)
+			gateways = append(gateways, n.Addr)
 		} else {
-			others = append(others, addr)
+			others = append(others, n.Addr)
 		}
 	}
 	if len(gateways) == 0 && !also {
 		return nil, 0
 	}
-	for _, addresses := range [][]string{gateways, others} {
-		rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	for _, some := range [][]netip.Addr{gateways, others} {
+		rand.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
 	}
 	all := append(gateways, others...)
-	return all[:min(len(all), joinAtOnce)], min(len(gateways), joinAtOnce)
+	for _, addr := range all[:min(len(all), joinAtOnce)] {
+		addresses = append(addresses, netip.AddrPortFrom(addr, r.config.Port).String())
+	}
+	return addresses, min(len(gateways), joinAtOnce)
 }
 
 // watch notices the end of holders of slots in half a second, however large the pool is: each says that it lives, and who does not is pinged.
