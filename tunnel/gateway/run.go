@@ -266,16 +266,17 @@ func (r *run) missing(also bool) (addresses []string, ofGateways int) {
 
 // watch notices the end of holders of slots in half a second, however large the pool is: each says that it lives, and who does not is pinged.
 func (r *run) watch(ctx context.Context) {
-	ticker := time.NewTicker(signEvery)
-	defer ticker.Stop()
+	next := time.NewTimer(signEvery)
+	defer next.Stop()
 	pings, knocks := newErrands(), newErrands()
 	defer pings.group.Wait()
 	defer knocks.group.Wait()
-	for last := time.Now(); ; {
+	began := time.Now()
+	for last := began; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-next.C:
 		}
 		r.mu.Lock()
 		now := time.Now()
@@ -283,9 +284,9 @@ func (r *run) watch(ctx context.Context) {
 		r.mu.Unlock()
 		last = now
 		if len(names) > 0 {
-			ticker.Reset(pingEvery)
+			next.Reset(pingEvery)
 		} else {
-			ticker.Reset(signEvery)
+			next.Reset(signEvery - time.Since(began)%signEvery) // in step with memberlist, so that an idle agent wakes once for both
 		}
 		for _, name := range watchers {
 			r.send(name, note{kind: noteSign, from: r.config.Node})
