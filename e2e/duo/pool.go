@@ -29,6 +29,12 @@ type Pool[World any] struct {
 func (p *Pool[World]) Take(t *testing.T) World {
 	t.Helper()
 	t.Parallel()
+	return p.TakeAlone(t)
+}
+
+// TakeAlone is Take for a test that measures time: no other test of its package runs meanwhile.
+func (p *Pool[World]) TakeAlone(t *testing.T) World {
+	t.Helper()
 	w, err := p.take(context.WithoutCancel(t.Context()))
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ const followedIn = 2 * time.Second
 // TestCapacityFollows: the node's allocatable is what the provider has free for this consumer, followed within 2 s, and
 // the provider itself sees to it that the share is kept.
 func TestCapacityFollows(t *testing.T) {
-	s := begin(t)
+	s := beginOn(t, worlds.TakeAlone(t))
 	s.allocatable(soon, "128", "4 nodes of 32 CPUs are free")
 	t.Run("PodsOfOthers", func(t *testing.T) { s.at(t).podsOfOthers() })
 	t.Run("Cordon", func(t *testing.T) { s.at(t).cordoned() })

@@ -9,5 +9,5 @@
 //
 //suite:needs cores=0.55 memory=6GiB takes=12m
 //suite:needs precedence cores=0.55 memory=2GiB only=TestHungPeer takes=40s
-//suite:needs precedence cores=0.45 memory=3GiB only=TestCapacityFollows,TestPeer takes=45s
+//suite:needs precedence cores=0.45 memory=2GiB only=TestCapacityFollows,TestPeer,TestShareIsKept takes=50s
 package scenario

@@ -12,7 +12,7 @@ import (
 // TestPeer: a first peering takes less than 5 s, a second one changes and writes nothing, and un-peering leaves both
 // clusters as they were, although pods ran.
 func TestPeer(t *testing.T) {
-	s := bare(t, worlds.Take(t))
+	s := bare(t, worlds.TakeAlone(t))
 	s.ensurePeered()
 	s.eventually(time.Minute, "what former tests have left is gone", s.noneTerminating)
 	s.unpeer()

@@ -27,7 +27,7 @@ const (
 // TestShareIsKept: a tenant passes its home's scheduler over and starts pods in many namespaces at the same moment. At no moment does it get more than
 // its share, and it gets all of that.
 func TestShareIsKept(t *testing.T) {
-	s := begin(t)
+	s := beginOn(t, worlds.TakeAlone(t)) // the webhook has a second for each answer
 	if r := s.spillway(s.ctx, peerArgs("--share-resources", fmt.Sprintf("cpu=%d", sharedCPUs))...); r.code != 0 {
 		t.Fatalf("peer --share-resources: %s", r)
 	}
@@ -38,10 +38,10 @@ func TestShareIsKept(t *testing.T) {
 	})
 	s.allocatable(soon, fmt.Sprint(sharedCPUs), "the share is offered")
 	namespaces := s.manyNamespaces()
-	tenant := s.asTenant()
+	tenant, left := s.asTenant(), namespaces
 	s.eventually(soon, "the tenant has its rights in all namespaces", func(ctx context.Context) error {
-		for _, namespace := range namespaces {
-			_, err := tenant.CoreV1().Pods(namespace).Create(ctx, ofTenant("small", 1), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		for ; len(left) > 0; left = left[1:] {
+			_, err := tenant.CoreV1().Pods(left[0]).Create(ctx, ofTenant("small", 1), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 			if err != nil {
 				return err
 			}
