@@ -35,6 +35,9 @@ func follow(t *testing.T, page, labName string) {
 	if err != nil || len(all) == 0 {
 		t.Fatalf("%s has %d blocks of commands for the lab: %v", page, len(all), err)
 	}
+	if lab.Alive(labName) { // it may be somebody's who has followed the page
+		t.Fatalf("%s needs the name of a lab that runs, started by hand or by a test that was stopped: end it with `bin/lab down %s`", page, labName)
+	}
 	shell := newShell(t)
 	t.Cleanup(func() {
 		if err := lab.DownNamed(context.Background(), labName, true); err != nil {
