@@ -380,8 +380,8 @@ func (x *exchange) restarted(t *testing.T) {
 		if err := back(); err != nil {
 			t.Fatal(err)
 		}
-		x.sides[west].beginAnew(t)
 		x.answers(t, east, east, west)
+		x.sides[west].beginAnew(t)
 	}()
 	duo.Always(t, 5*time.Second, "calls are answered", func(context.Context) error {
 		if a := x.pods[east].call(call{Proto: "tcp", To: to, Size: 10, Brief: true}); a.Error != "" {

@@ -26,6 +26,8 @@ const (
 	mostRSS = 150 << 20
 	// slack is for what watches and renewals have open by chance.
 	slack = 12
+	// atOnce is how many streams are on their way to be open at the same time: a handshake of each has to be done in 3 s.
+	atOnce = 40
 )
 
 // load is streams that are all open.
@@ -49,8 +51,6 @@ func (w *world) open(t *testing.T, follows, execs int) *load {
 			go func() { l.ends <- w.execOne(ctx, alive) }()
 		}
 	}
-	// So many are on their way at a time. Each handshake has 3 s, and the question whether the peer lives waits behind them all.
-	atOnce := duo.Times(10, 40)
 	for n := range atOnce {
 		begin(n)
 	}

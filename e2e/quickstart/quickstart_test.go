@@ -35,8 +35,8 @@ func follow(t *testing.T, page, labName string) {
 	if err != nil || len(all) == 0 {
 		t.Fatalf("%s has %d blocks of commands for the lab: %v", page, len(all), err)
 	}
-	if lab.Alive(labName) { // it may be somebody's who has followed the page
-		t.Fatalf("%s needs the name of a lab that runs, started by hand or by a test that was stopped: end it with `bin/lab down %s`", page, labName)
+	if lab.Alive(labName) { // somebody may have started it by hand
+		t.Fatalf("lab %[1]s runs already, and %[2]s starts one of that name: end it with `bin/lab down %[1]s`", labName, page)
 	}
 	shell := newShell(t)
 	t.Cleanup(func() {
