@@ -8,5 +8,5 @@
 //	go test -v ./e2e/kubelet
 //	go test -v -run 'TestKubelet/(Logs|Exec)' ./e2e/kubelet
 //
-//suite:needs cores=0.4 memory=3GiB pair takes=2m
+//suite:needs precedence cores=0.4 memory=3GiB takes=100s
 package kubelet
