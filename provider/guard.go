@@ -39,7 +39,6 @@ type guards struct {
 	pods *live.Cache[*corev1.Pod]
 
 	opened chan struct{} // capacity 1: other namespaces may be open
-	turn   atomic.Int32  // counts how often guards were made anew
 
 	mu sync.Mutex
 	of map[string]*guard // guarded by mu; by peering, while it has a node
@@ -50,6 +49,9 @@ type guard struct {
 	all        *guards
 	peer, node string
 	wake       chan struct{} // capacity 1: something may have changed
+
+	turn  atomic.Int32 // counts how often it was made anew, also by earlier processes
+	stale atomic.Bool  // it is to be made anew
 
 	places  atomic.Int32 // on the node, that guards take
 	changed func()       // called when places has; does not block; set before run
@@ -191,11 +193,13 @@ func (g *guard) step(ctx context.Context, refused []reflector.Template) error {
 	if !known {
 		return errUnknown
 	}
+	have := g.all.pods.Index(guardPeer, g.peer)
+	g.turn.Store(nextTurn(g.turn.Load(), have, g.stale.Swap(false)))
 	want := g.pods(open, refused)
 	if now := int32(len(want)); g.places.Swap(now) != now {
 		g.changed()
 	}
-	return g.do(ctx, planGuards(want, g.all.pods.Index(guardPeer, g.peer)))
+	return g.do(ctx, planGuards(want, have))
 }
 
 // guardDeed is what to do next about the guard of a node.

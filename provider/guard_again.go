@@ -2,6 +2,7 @@ package provider
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
@@ -70,11 +71,37 @@ func (g *guards) tryAgain(ctx context.Context) {
 				g.cfg.Log.Debug("pods that wait were not looked at", zap.Error(err))
 			}
 			if waits {
-				g.turn.Add(1)
-				g.lookAll()
+				g.renew()
 			}
 		}
 	}
+}
+
+// renew has all guards made anew. It does not block.
+func (g *guards) renew() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, one := range g.of {
+		one.stale.Store(true)
+		one.look()
+	}
+}
+
+// nextTurn is the turn of the guard that should be there. It goes on from those that are: a restart is no reason for another guard.
+func nextTurn(turn int32, have []*corev1.Pod, anew bool) int32 {
+	for _, pod := range have {
+		for _, c := range pod.Spec.Containers {
+			for _, v := range c.Env {
+				if n, err := strconv.ParseInt(v.Value, 10, 31); err == nil && v.Name == turnVariable {
+					turn = max(turn, int32(n))
+				}
+			}
+		}
+	}
+	if anew {
+		turn++
+	}
+	return turn
 }
 
 // anyKeptOff says whether a pod of these namespaces found no node because others keep it off.

@@ -52,7 +52,7 @@ func (g *guard) pod(open []*corev1.Namespace) *corev1.Pod {
 			{Key: labelGeneration, Operator: metav1.LabelSelectorOpDoesNotExist},
 		}},
 		NamespaceSelector: closed(open),
-	}, g.all.turn.Load())
+	}, g.turn.Load())
 }
 
 // keepingOff is a guard that keeps off the pods that a term means. Its name follows from them, and from the turn.

@@ -220,6 +220,39 @@ func TestGuard_TryAgain(t *testing.T) {
 	}
 }
 
+// TestGuard_Restart: a new process leaves a guard alone that an earlier one has made anew, and can make it anew itself.
+func TestGuard_Restart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := livetest.NewClientset(namespaceWith("media", offloadEnabled))
+		pass := func() { <-time.After(10 * time.Second); synctest.Wait() }
+		process := func(meanwhile func(*Nodes)) string {
+			n := NewNodes(Config{
+				Client: client, ClusterID: "id-1", Rules: &openRules{open: map[string]bool{"media": true}}, VolumeNamespace: "spillway-system",
+				Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
+			})
+			ctx, cancel := context.WithCancel(t.Context())
+			ready, done := make(chan struct{}), make(chan struct{})
+			go func() { defer close(done); n.Run(ctx, ready) }()
+			defer func() { cancel(); <-done }()
+			<-ready
+			n.Ensure(peerNamed("cloud"))
+			pass()
+			meanwhile(n)
+			pass()
+			return theGuard(t, client).Name
+		}
+		renew := func(n *Nodes) { n.guards.renew() }
+		renewed := process(renew)
+		client.ClearActions()
+		if now := process(func(*Nodes) {}); now != renewed || slices.Contains(made(client), "create pods") {
+			t.Errorf("a restart has made %s of %s: %v", now, renewed, made(client))
+		}
+		if now := process(renew); now == renewed {
+			t.Errorf("%s was to be made anew after a restart, and is the same", now)
+		}
+	})
+}
+
 // made are the pods and nodes that were made or deleted, each once: a cache that is late has a guard made again, which does nothing.
 func made(client *fake.Clientset) (out []string) {
 	for _, a := range client.Actions() {
