@@ -8,5 +8,6 @@
 //
 //suite:needs cores=0.35 memory=3GiB pair=tunnel takes=2m
 //suite:needs precedence cores=0.55 memory=3GiB only=TestBurst takes=1m
-//suite:needs machine only=TestStagedMigration takes=100s
+//suite:needs core memory=3GiB only=TestStagedMigration takes=100s
+//suite:needs long machine only=TestStagedMigration takes=3m
 package burst

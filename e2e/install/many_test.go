@@ -15,19 +15,14 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-const (
-	manyNodes = 500
-	manyPods  = 20_000
-	// What an agent may have there.
-	manyAgent = 60 << 20 // bytes RSS
-)
+// manyAgent is what an agent may have there, in bytes of RSS.
+const manyAgent = 60 << 20
 
 // TestManyPods: home has 20 000 pods on 500 nodes, and its Nodes do not say where all of them are. A gateway, which has to know that, and an ordinary
-// node rest below 60 MiB and 1 % of a core.
+// node rest below 60 MiB and 1 % of a core. The short form has 200 pods on 10 nodes, and judges memory only: beside other scenarios the same work takes
+// more time of a core.
 func TestManyPods(t *testing.T) {
-	if !duo.Long() {
-		t.Skip("starts 20 000 pods; BenchmarkFinder in ./peering/podnet is what one costs: make test-long RUN=TestManyPods")
-	}
+	manyNodes, manyPods := duo.Times(10, 500), duo.Times(200, 20_000)
 	w := newIdleWorld(t, lab.ClusterOptions{Name: homeName, Real: 2, Network: realnode.Flat, PodCIDR: "10.128.0.0/14", Simulated: []lab.NodeGroup{{
 		Count: manyNodes, Taints: []corev1.Taint{{Key: "many", Effect: corev1.TaintEffectNoSchedule}},
 	}}})
@@ -73,12 +68,12 @@ func TestManyPods(t *testing.T) {
 		t.Fatalf("%d agents on %d real nodes: %v", len(agents), len(w.home.Nodes), err)
 	}
 	for _, pid := range agents {
-		got, err := watch([]int{pid}, 30*time.Second)
+		got, err := watch([]int{pid}, duo.Times(2*time.Second, 30*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("an agent: %s", got)
-		if got.rss >= manyAgent || got.core >= idleCore {
+		if got.rss >= manyAgent || duo.Long() && got.core >= idleCore {
 			t.Errorf("an agent has %s, which is more than 60 MiB and 1 %%", got)
 		}
 	}

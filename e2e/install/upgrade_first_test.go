@@ -3,10 +3,7 @@ package install
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,16 +18,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// firstRelease is the commit of the first version that people had.
-const firstRelease = "4473527"
-
 // TestUpgradeFromFirstRelease: pods that run in the peer since the first version stay as they are while one cluster after the other is
 // upgraded: nothing restarts, they keep their addresses, and the virtual node keeps the labels by which they were placed. Pods that are
-// made afterwards are held to the terms of today.
+// made afterwards are held to the terms of today. That no request fails meanwhile is shown by the long form, which has the machine for itself.
 func TestUpgradeFromFirstRelease(t *testing.T) {
-	if !duo.Long() {
-		t.Skip("compiles the first version; TestUpgrade goes the same way with two of today: make test-long RUN=TestUpgradeFromFirstRelease")
-	}
 	w := newWorld(t)
 	w.leave(t)
 	first := w.first(t)
@@ -66,7 +57,11 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 		}
 		w.tunnelIsUp(t)
 		what := "the upgrade of " + s.Name()
-		asked.noneFailed(t, what, began)
+		if duo.Long() {
+			asked.noneFailed(t, what, began)
+		} else {
+			asked.answered(t)
+		}
 		if now := w.twins(t, ns); !maps.Equal(now, twins) {
 			t.Errorf("%s: the offloaded pods were %v and are %v", what, twins, now)
 		}
@@ -147,19 +142,15 @@ func (w *world) leave(t *testing.T) {
 	w.left()
 }
 
-// first compiles the first version and puts its image on all nodes, as the one of this world's version. It returns its command line.
+// first puts the image of the first version on all nodes, as the one of this world's version. It returns its command line.
 func (w *world) first(t *testing.T) string {
 	t.Helper()
-	source, programs := t.TempDir(), t.TempDir()
-	for _, step := range []string{
-		fmt.Sprintf("git archive %s | tar -x -C %s", firstRelease, source),
-		fmt.Sprintf("cd %s && go build -ldflags '%s' -o %s/ ./cmd/spillway ./cmd/spillwayd", source, lab.VersionFlag(w.version), programs),
-	} {
-		cmd := exec.CommandContext(t.Context(), "bash", "-o", "pipefail", "-c", step)
-		cmd.Dir, cmd.Env = filepath.Join("..", ".."), append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("make the first version: %v\n%s", err, out)
-		}
+	programs, err := lab.BuildFirstRelease(t.Context())
+	if errors.Is(err, lab.ErrNoHistory) && !duo.Long() {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 	if err := w.load(t.Context(), w.version, filepath.Join(programs, "spillwayd")); err != nil {
 		t.Fatal(err)

@@ -8,16 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
 // TestWrongClock: containers have their whole grace period, and no more, although the clock of spillwayd is ten minutes ahead or behind.
 func TestWrongClock(t *testing.T) {
-	if !duo.Long() {
-		t.Skip("compiles spillwayd and all of Go's packages with another clock; go test ./internal/clock ./reflector goes by one that is set: " +
-			"make test-long RUN=TestWrongClock")
-	}
 	s := begin(t)
 	program, err := lab.BuildWithClock(s.ctx)
 	s.check(err)

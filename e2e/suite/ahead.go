@@ -2,28 +2,29 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 
+	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// buildAhead builds what the long form of some tests runs. They would do it themselves, and keep all cores busy for minutes while others measure time.
+// buildAhead builds what some tests on real nodes run. They would do it themselves, and keep all cores busy for minutes while others measure time.
 func (r *runner) buildAhead(ctx context.Context, packages []testPackage) error {
-	if !r.long {
-		return nil
-	}
 	for _, program := range []struct {
 		test, what string
+		wanted     bool
 		build      func(context.Context) (string, error)
 	}{
-		{"TestWrongClock", "spillwayd with a clock that can be wrong", lab.BuildWithClock},
-		{"TestExchange", "ExternalDNS", lab.BuildExternalDNS},
+		{"TestUpgradeFromFirstRelease", "the first version of Spillway", true, lab.BuildFirstRelease},
+		{"TestExchange", "ExternalDNS", r.long, lab.BuildExternalDNS},
 	} {
-		if !slices.ContainsFunc(packages, func(p testPackage) bool { return slices.Contains(p.tests, program.test) }) {
+		runs := slices.ContainsFunc(packages, func(p testPackage) bool { return slices.Contains(p.tests, program.test) })
+		if !runs || !program.wanted || len(duo.Missing()) > 0 {
 			continue
 		}
 		r.tell.line("building %s for %s, which takes minutes the first time", program.what, program.test)
-		if _, err := program.build(ctx); err != nil {
+		if _, err := program.build(ctx); err != nil && !errors.Is(err, lab.ErrNoHistory) { // the test says that
 			return err
 		}
 	}

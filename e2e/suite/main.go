@@ -9,8 +9,9 @@
 //	//suite:needs cores=0.7 memory=2GiB takes=4m
 //	//suite:needs machine only=TestFailover,TestSpeed takes=2m
 //
-// The second line is about two tests that measure time: they get the machine for themselves. Where times have more to spare, precedence is
-// enough: such a package gets the cores before others, and runs alone only where that cannot be arranged. What is given for takes decides who begins first.
+// The second line is about two tests that measure time: they get the machine for themselves. Where times have more to spare, a core is enough:
+// such packages run beside each other only, one for each free core. With still more, precedence is: such a package gets the cores before others. Both kinds
+// run alone where that cannot be arranged. What is given for takes decides who begins first.
 //
 // Packages that say pair, or pair=tunnel, get the same two peered clusters in turn (duo.Start gives them), and have to leave them as
 // they found them.
@@ -117,7 +118,7 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	for i, p := range packages {
-		if p.alone || p.first {
+		if p.timed() {
 			packages[i].share, packages[i].alone = r.first, p.alone || r.first == ""
 		}
 	}

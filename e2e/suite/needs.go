@@ -19,6 +19,7 @@ type needs struct {
 	cores  float64 // how busy it keeps them on average
 	memory int64   // bytes, of everything that it starts
 	alone  bool    // it measures time: nothing else may run
+	core   bool    // no request may fail: it has a core for itself, and nothing runs but others of its kind
 	first  bool    // it measures time with more to spare: it gets the cores before others, which use what it leaves
 	pair   bool    // it uses the two clusters that are handed from package to package
 	tunnel bool    // and they are to be joined by a tunnel
@@ -55,6 +56,7 @@ func needsOf(folder string, files []string, long bool) ([]needs, error) {
 			}
 		}
 	}
+	all = longFirst(all)
 	slices.SortStableFunc(all, func(a, b needs) int { return cmp.Compare(len(a.only), len(b.only)) })
 	switch {
 	case len(all) == 0:
@@ -70,6 +72,22 @@ func needsOf(folder string, files []string, long bool) ([]needs, error) {
 	return all, nil
 }
 
+// longFirst takes the tests of lines about the long form out of the other lines, and drops those that are left without any.
+func longFirst(all []needs) (out []needs) {
+	moved := func(test string) bool {
+		return slices.ContainsFunc(all, func(n needs) bool { return n.long && slices.Contains(n.only, test) })
+	}
+	for _, n := range all {
+		if !n.long && len(n.only) > 0 {
+			if n.only = slices.DeleteFunc(slices.Clone(n.only), moved); len(n.only) == 0 {
+				continue
+			}
+		}
+		out = append(out, n)
+	}
+	return out
+}
+
 // parseNeeds reads `cores=0.7 memory=2GiB takes=4m` or `machine only=TestA,TestB takes=2m`.
 func parseNeeds(text string) (needs, error) {
 	n := needs{memory: 256 << 20, takes: time.Second}
@@ -79,6 +97,8 @@ func parseNeeds(text string) (needs, error) {
 		switch key {
 		case "machine":
 			n.alone = true
+		case "core":
+			n.core, n.cores = true, 1
 		case "precedence":
 			n.first = true
 		case "long":
@@ -98,13 +118,13 @@ func parseNeeds(text string) (needs, error) {
 		case "only":
 			n.only = strings.Split(value, ",")
 		default:
-			err = errors.New("the words are machine, precedence, pair, long, cores=, memory=, takes= and only=")
+			err = errors.New("the words are machine, core, precedence, pair, long, cores=, memory=, takes= and only=")
 		}
 		if err != nil {
 			return n, fmt.Errorf("%s%s: %q: %w", needsComment, text, word, err)
 		}
 	}
-	if (n.alone || n.first) && n.pair {
+	if n.timed() && n.pair {
 		return n, fmt.Errorf("%s%s: tests that measure time start clusters of their own, so leave out pair", needsComment, text)
 	}
 	if n.long && len(n.only) == 0 {
@@ -113,12 +133,15 @@ func parseNeeds(text string) (needs, error) {
 	return n, nil
 }
 
+// timed says whether it measures time.
+func (n needs) timed() bool { return n.alone || n.core || n.first }
+
 // inTurn says whether it needs something that one package has at a time.
 func (n needs) inTurn() bool { return n.first || n.pair }
 
 // excludes says whether two never run together, however large the machine is.
 func (n needs) excludes(o needs) bool {
-	return n.alone || o.alone || n.first && o.first || n.pair && o.pair
+	return n.alone || o.alone || n.core != o.core || n.first && o.first || n.pair && o.pair
 }
 
 // fits says whether one more can run beside others.

@@ -27,23 +27,24 @@ func (p testPackage) name() string {
 }
 
 // inOrder sorts packages as they begin: those first that have precedence or the shared clusters in turn, then the longest, so that none is left over at
-// the end; those that need the machine for themselves come last.
+// the end; those that need a core or the machine for themselves come last.
 func inOrder(packages []testPackage) {
 	slices.SortStableFunc(packages, func(a, b testPackage) int {
-		if a.alone != b.alone {
-			if a.alone {
-				return 1
-			}
-			return -1
-		}
-		if a.inTurn() != b.inTurn() {
-			if a.inTurn() {
-				return -1
-			}
-			return 1
-		}
-		return cmp.Or(cmp.Compare(b.takes, a.takes), cmp.Compare(a.path, b.path))
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(b.takes, a.takes), cmp.Compare(a.path, b.path))
 	})
+}
+
+// rank is the place of its kind in that order.
+func (n needs) rank() int {
+	switch {
+	case n.alone:
+		return 3
+	case n.core:
+		return 2
+	case n.inTurn():
+		return 0
+	}
+	return 1
 }
 
 // busierInFull is how much more of the cores a package gets in its long form, which has more pods and the race detector.

@@ -17,6 +17,7 @@ func TestParseNeeds(t *testing.T) {
 		"cores=0.7 memory=2GiB takes=4m":     {cores: 0.7, memory: 2 << 30, takes: 4 * time.Minute},
 		"machine takes=90s only=TestA,TestB": {alone: true, memory: 256 << 20, takes: 90 * time.Second, only: []string{"TestA", "TestB"}},
 		"precedence":                         {first: true, memory: 256 << 20, takes: time.Second},
+		"core":                               {core: true, cores: 1, memory: 256 << 20, takes: time.Second},
 		"pair=tunnel":                        {pair: true, tunnel: true, memory: 256 << 20, takes: time.Second},
 	} {
 		if got, err := parseNeeds(text); err != nil || !reflect.DeepEqual(got, want) {
@@ -133,6 +134,35 @@ func TestNext_Precedence(t *testing.T) {
 		if got := next([]testPackage{timed, small}, []needs{row.running}, needs{cores: 2}); got != row.want {
 			t.Errorf("%s: package %d begins, want %d", name, got, row.want)
 		}
+	}
+}
+
+// TestNext_Core: packages that have a core run beside each other as far as there are free cores, and beside nobody else.
+func TestNext_Core(t *testing.T) {
+	own, small := needs{core: true, cores: 1}, needs{cores: 0.2}
+	for name, row := range map[string]struct {
+		waits, runs needs
+		cores       float64
+		begins      bool
+	}{
+		"beside one of its kind":            {own, own, 2, true},
+		"while a program has a core":        {own, own, 1.5, false},
+		"beside a small one":                {own, small, 8, false},
+		"a small one beside it":             {small, own, 8, false},
+		"beside one that needs the machine": {own, needs{alone: true}, 8, false},
+	} {
+		if got := next([]testPackage{{needs: row.waits}}, []needs{row.runs}, needs{cores: row.cores}) == 0; got != row.begins {
+			t.Errorf("%s: it begins: %v, want %v", name, got, row.begins)
+		}
+	}
+}
+
+// TestLongFirst: a test that two lines name runs once, as the line about the long form says.
+func TestLongFirst(t *testing.T) {
+	long := needs{long: true, alone: true, only: []string{"TestB", "TestC"}}
+	got := longFirst([]needs{{cores: 1}, {only: []string{"TestA", "TestB"}}, {core: true, only: []string{"TestC"}}, long})
+	if want := []needs{{cores: 1}, {only: []string{"TestA"}}, long}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
