@@ -59,20 +59,13 @@ func (w *world) ask(t *testing.T, namespace, url string) *asked {
 	var read sync.WaitGroup
 	read.Go(func() { _, _ = io.Copy(a, lines) }) // a test that finds no more seconds says so
 	t.Cleanup(func() { _ = lines.Close(); read.Wait() })
-	a.answered(t)
-	return a
-}
-
-// answered waits until all requests of some seconds from now on have been answered.
-func (a *asked) answered(t *testing.T) {
-	t.Helper()
-	began := time.Now()
 	duo.Eventually(t, soon, "requests are answered", func(context.Context) error {
-		if sum := a.Since(time.Now().Add(-min(4*time.Second, time.Since(began)))); sum.Seconds < 3 || sum.Failed > 0 {
+		if sum := a.Since(time.Now().Add(-4 * time.Second)); sum.Seconds < 3 || sum.Failed > 0 {
 			return fmt.Errorf("%s", sum)
 		}
 		return nil
 	})
+	return a
 }
 
 // noneFailed waits until all requests of this moment are known, and fails the test when one failed since began, or when there were too

@@ -142,6 +142,9 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	r.tell.line("there is room for %g busy cores and %d GiB", room.cores, room.memory>>30)
+	if !r.long { // figures come from the long form
+		asBatch()
+	}
 	results, missed := r.all(ctx, packages, room)
 	if ctx.Err() != nil { // what was killed could not tidy up
 		if err := lab.Sweep(context.WithoutCancel(ctx)); err != nil {

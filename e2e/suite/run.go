@@ -101,7 +101,7 @@ func (r *runner) one(ctx context.Context, p testPackage, environment []string) r
 	cmd.Env = append(cmd.Env, p.share.environment()...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Linux shares busy cores between sessions: in one, a package that computes would hold up all
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	events, end, err := r.translated(cmd, p.path)
+	events, end, err := r.translated(cmd, p)
 	if err != nil {
 		res.broken = fmt.Errorf("start the tests: %w", err)
 		return res
@@ -135,14 +135,14 @@ const lastWords = 10 * time.Second
 
 // translated starts tests and gives what they say as events, until end is called. The tests are no children of test2json: that would have them ignore SIGINT,
 // and all that they start.
-func (r *runner) translated(tests *exec.Cmd, path string) (events io.Reader, end func(), err error) {
+func (r *runner) translated(tests *exec.Cmd, p testPackage) (events io.Reader, end func(), err error) {
 	from, to, err := os.Pipe()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer from.Close()
 	defer to.Close()
-	translator := exec.Command(r.translator(), "-t", "-p", path)
+	translator := exec.Command(r.translator(), "-t", "-p", p.path)
 	translator.Stdin = from
 	if events, err = translator.StdoutPipe(); err != nil {
 		return nil, nil, err
@@ -155,7 +155,12 @@ func (r *runner) translated(tests *exec.Cmd, path string) (events io.Reader, end
 		_ = translator.Wait()
 	})
 	tests.Stdout, tests.Stderr = to, to
-	if err := tests.Start(); err != nil {
+	if p.timed() {
+		err = notAsBatch(tests.Start)
+	} else {
+		err = tests.Start()
+	}
+	if err != nil {
 		end()
 		return nil, nil, err
 	}
