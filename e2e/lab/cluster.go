@@ -240,7 +240,9 @@ func (c *Cluster) start(component string, args []string) error {
 	if err != nil {
 		return err
 	}
-	p, err := c.lab.startProcess(Process{Name: c.Name() + "-" + component, Path: path, Args: args, Dir: c.layout.dir, thrifty: true})
+	p, err := c.lab.startProcess(Process{
+		Name: c.Name() + "-" + component, Path: path, Args: args, Dir: c.layout.dir, thrifty: true, favoured: component == APIServer,
+	})
 	if err != nil {
 		return err
 	}

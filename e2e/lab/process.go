@@ -31,7 +31,8 @@ type Process struct {
 	// Dir is the working folder; empty means the state directory.
 	Dir string
 
-	thrifty bool // it is a program of Kubernetes, see package thrift
+	thrifty  bool // it is a program of Kubernetes, see package thrift
+	favoured bool // it is an API server
 }
 
 // Proc is a process of a lab: in a session of its own (so Ctrl-C reaches only
@@ -116,7 +117,11 @@ func (p Process) start(cmd *exec.Cmd) error {
 		return cmd.Start()
 	}
 	cmd.Env = slices.Concat(cmd.Env, thrift.Env())
-	return thrift.WithLateTimers(cmd.Start)
+	err := thrift.WithLateTimers(cmd.Start)
+	if err == nil && p.favoured {
+		thrift.Favour(cmd.Process.Pid)
+	}
+	return err
 }
 
 func (r *run) ended() bool {

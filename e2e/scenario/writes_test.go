@@ -58,11 +58,11 @@ func (w *writes) read(ctx context.Context) (map[string]int64, error) {
 	return out, nil
 }
 
-// TestWriteBudget: what starting and ending 100 pods costs in API writes, what a restart of spillwayd costs, and what
+// TestWriteBudget: what starting and ending 100 pods (30 in the short form) costs in API writes, what a restart of spillwayd costs, and what
 // idle time.
 func TestWriteBudget(t *testing.T) {
 	s := begin(t)
-	s.startAndEnd(100)
+	s.startAndEnd(duo.Times[int64](30, 100))
 	s.restartWritesNothing(20)
 	s.idle(duo.Times(20*time.Second, time.Minute))
 }

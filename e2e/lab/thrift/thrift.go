@@ -8,6 +8,7 @@
 package thrift
 
 import (
+	"fmt"
 	"os"
 	"runtime"
 	"time"
@@ -43,6 +44,14 @@ func WithLateTimers(start func() error) error {
 		defer setSlack(time.Duration(before))
 	}
 	return start()
+}
+
+// Favour gives a program that leads a session of its own the part of busy cores that three others get. It is for API servers, which have a third of
+// all work and for which everybody waits: with an equal part, one that gets 100 requests at once does not answer for seconds, and counts as lost.
+func Favour(pid int) {
+	if asked() {
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte("-5"), 0) // takes root; without it no scenario has precedence either
+	}
 }
 
 // setSlack: where that is not allowed, programs only wake more often.
