@@ -62,9 +62,11 @@ func (v view) warnings(pod *corev1.Pod, events []corev1.Event) {
 	}
 }
 
-// byLuck says whether a probe came before the program listened, or found a busy machine.
+// byLuck says whether a probe came before the program listened, or found a busy machine; or whether a kubelet asked for something of a pod
+// before the API server's authorizer knew that the pod is on its node.
 func byLuck(message string) bool {
-	return strings.Contains(message, "connection refused") || strings.Contains(message, "timed out") || strings.Contains(message, "Timeout exceeded")
+	return slices.ContainsFunc([]string{"connection refused", "timed out", "Timeout exceeded", "no relationship found between node"},
+		func(words string) bool { return strings.Contains(message, words) })
 }
 
 func (v view) warned(why string) bool {
