@@ -49,7 +49,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	ns := w.namespace(t, offloadable())
 	url := w.offloadedService(t, ns, 3)
 	twins, addresses := w.twins(t, ns), w.addresses(t, ns)
-	asked := w.ask(t, ns, url)
+	served := w.keepAsking(t, ns, url)
 	for _, s := range w.sides() {
 		began := time.Now()
 		if _, err := w.command(t.Context(), next.cli, "upgrade", "--chart", next.chart, "--context", s.Name()); err != nil {
@@ -57,11 +57,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 		}
 		w.tunnelIsUp(t)
 		what := "the upgrade of " + s.Name()
-		if duo.Long() {
-			asked.noneFailed(t, what, began)
-		} else {
-			asked.answered(t)
-		}
+		served(what, began)
 		if now := w.twins(t, ns); !maps.Equal(now, twins) {
 			t.Errorf("%s: the offloaded pods were %v and are %v", what, twins, now)
 		}
@@ -87,6 +83,28 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	w.newKeys(t, ns, url)
 }
 
+// keepAsking starts the pod "asks" at home, and returns what judges a step: in the long form none of its many requests has failed since the step
+// began, in the short form it gets an answer afterwards.
+func (w *world) keepAsking(t *testing.T, namespace, url string) func(step string, began time.Time) {
+	t.Helper()
+	if duo.Long() {
+		asked := w.ask(t, namespace, url)
+		return func(step string, began time.Time) { asked.noneFailed(t, step, began) }
+	}
+	w.start(t, namespace, appPod("asks", duo.On(w.home.Nodes[0])))
+	w.reaches(t, namespace, url, "a pod reaches the peer")
+	return func(step string, _ time.Time) { w.reaches(t, namespace, url, "a pod reaches the peer after "+step) }
+}
+
+// reaches waits until the pod "asks" gets an answer, and says how long that took.
+func (w *world) reaches(t *testing.T, namespace, url, what string) time.Duration {
+	t.Helper()
+	return duo.Eventually(t, soon, what, func(ctx context.Context) error {
+		_, err := w.command(ctx, w.kubectl, "--context", homeName, "-n", namespace, "exec", "asks", "--", "/app", "get", url)
+		return err
+	})
+}
+
 // newKeys: all nodes read the keys of the gateways since the first version. The status says so, and once the Secret that it names is deleted, the
 // tunnel comes up with keys that only gateways read, and pods of the namespace reach what runs away again.
 func (w *world) newKeys(t *testing.T, namespace, url string) {
@@ -104,10 +122,7 @@ func (w *world) newKeys(t *testing.T, namespace, url string) {
 		return nil
 	})
 	w.tunnelIsUp(t)
-	again := duo.Eventually(t, soon, "a pod reaches the peer again", func(ctx context.Context) error {
-		_, err := w.command(ctx, w.kubectl, "--context", homeName, "-n", namespace, "exec", "asks", "--", "/app", "get", url)
-		return err
-	})
+	again := w.reaches(t, namespace, url, "a pod reaches the peer again")
 	t.Logf("the peer knew the new key after %.1f s, and a pod reached it %.1f s later", took.Seconds(), again.Seconds())
 	if err := w.mayRead(t, w.activeGateway(t)); err != nil {
 		t.Errorf("the agent of a gateway does not read its keys: %v", err)

@@ -82,14 +82,14 @@ func (w *world) release(t *testing.T) release {
 		t.Fatal(err)
 	}
 	next := now.WithMinor(now.Minor() + 1).WithPatch(0).String()
-	folder := t.TempDir()
-	if err := lab.BuildPrograms(t.Context(), next, folder); err != nil {
+	folder, err := lab.ProgramsAs(t.Context(), next)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := w.lab.LoadSpillwayd(t.Context(), filepath.Join(folder, "spillwayd"), next); err != nil {
 		t.Fatal(err)
 	}
-	chart := filepath.Join(folder, "chart")
+	chart := filepath.Join(t.TempDir(), "chart")
 	if err := os.CopyFS(chart, charts.Spillway()); err != nil {
 		t.Fatal(err)
 	}

@@ -41,19 +41,32 @@ func Programs(ctx context.Context, progress io.Writer) (folder string, err error
 	if folder, err = programFolder("programs"); err != nil || os.Getenv(builtEnv) != "" {
 		return folder, err
 	}
+	return folder, buildInTurn(ctx, version, folder, progress)
+}
+
+// ProgramsAs is Programs with another version, for upgrades.
+func ProgramsAs(ctx context.Context, version string) (folder string, err error) {
+	if folder, err = programFolder("programs-" + version); err != nil {
+		return "", err
+	}
+	return folder, buildInTurn(ctx, version, folder, nil)
+}
+
+// buildInTurn is buildPrograms into a folder that other processes may build into as well.
+func buildInTurn(ctx context.Context, version, folder string, progress io.Writer) error {
 	var lock *os.File
-	err = poll(ctx, 100*time.Millisecond, func(context.Context) (bool, error) {
+	err := poll(ctx, 100*time.Millisecond, func(context.Context) (held bool, err error) {
 		lock, err = lockNow(filepath.Join(folder, "lock"))
 		return err == nil, err
 	})
 	if err != nil {
-		return "", fmt.Errorf("wait for another process that builds spillway: %w", err)
+		return fmt.Errorf("wait for another process that builds spillway: %w", err)
 	}
 	defer lock.Close()
 	if progress != nil {
 		defer every(15*time.Second, func() { fmt.Fprintln(progress, "still building spillway and spillwayd") })()
 	}
-	return folder, BuildPrograms(ctx, version, folder)
+	return buildPrograms(ctx, version, folder)
 }
 
 // programFolder makes a folder in bin of the checkout.
@@ -69,8 +82,8 @@ func programFolder(name string) (string, error) {
 	return folder, nil
 }
 
-// BuildPrograms builds spillway and spillwayd of the checkout into folder; they say that they are of this version.
-func BuildPrograms(ctx context.Context, version, folder string) error {
+// buildPrograms builds spillway and spillwayd of the checkout into folder; they say that they are of this version.
+func buildPrograms(ctx context.Context, version, folder string) error {
 	root, err := checkout()
 	if err != nil {
 		return err
