@@ -26,8 +26,7 @@ import (
 
 const (
 	webPods       = 10
-	rate          = 200
-	leastRate     = rate / 2 // that must have been answered for a judgement to count: one in every 10 ms sees each gap, also on a busy machine
+	leastRate     = 100 // requests per second that must have been answered for a judgement to count: one in every 10 ms sees each gap, also on a busy machine
 	oneMigration  = 3 * time.Minute
 	rollbackAfter = time.Minute
 )
@@ -150,12 +149,12 @@ func conditionOf(m *v1alpha1.Migration, kind string) *metav1.Condition {
 	return nil
 }
 
-// ask has a pod at home ask a URL 200 times per second until the test is over.
+// ask has a pod at home ask a URL at a steady rate until the test is over.
 func (s *scenario) ask(url string) *load.Tally {
 	s.Helper()
 	tally := &load.Tally{}
 	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To[int64](3), Containers: []corev1.Container{{
-		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(rate), "5s"},
+		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(duo.RequestRate()), "5s"},
 	}}}
 	pods := s.Home.CoreV1().Pods(s.ns)
 	_, err := pods.Create(s.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client", Labels: labelled("client")}, Spec: spec}, metav1.CreateOptions{})
@@ -192,7 +191,7 @@ func (s *scenario) noneFailed(what string, asked *load.Tally, began time.Time) {
 		s.Errorf("%s: %d requests failed", what, sum.Failed)
 	}
 	if sum.Rate() < leastRate {
-		s.Errorf("%s: %.0f requests per second were made, want %d: too few to judge by", what, sum.Rate(), rate)
+		s.Errorf("%s: %.0f requests per second were made, want %d: too few to judge by", what, sum.Rate(), duo.RequestRate())
 	}
 }
 

@@ -15,3 +15,7 @@ func Times[N any](short, long N) N {
 	}
 	return short
 }
+
+// RequestRate is how many requests a second are made where none may fail. Each has a connection of its own, so 200 take up to half a core; two short
+// forms run side by side.
+func RequestRate() int { return Times(120, 200) }

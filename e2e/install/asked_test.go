@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	rate           = 200      // requests per second
-	leastRate      = rate / 2 // that must have been answered for a judgement to count: one in every 10 ms sees each gap, also on a busy machine
+	leastRate      = 100 // requests per second that must have been answered for a judgement to count: one in every 10 ms sees each gap, also on a busy machine
 	requestTimeout = 5 * time.Second
 )
 
@@ -50,7 +49,7 @@ func (w *world) ask(t *testing.T, namespace, url string) *asked {
 	a := &asked{}
 	pod := appPod("asks", map[string]string{corev1.LabelHostname: w.home.Nodes[0]})
 	pod.Spec.Containers[0].ReadinessProbe = nil
-	pod.Spec.Containers[0].Args = []string{"load", url, fmt.Sprint(rate), requestTimeout.String()}
+	pod.Spec.Containers[0].Args = []string{"load", url, fmt.Sprint(duo.RequestRate()), requestTimeout.String()}
 	w.start(t, namespace, pod)
 	lines, err := w.home.Kube.CoreV1().Pods(namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Follow: true}).Stream(context.Background())
 	if err != nil {
@@ -85,6 +84,6 @@ func (a *asked) noneFailed(t *testing.T, what string, began time.Time) {
 		t.Errorf("%s: %d requests failed", what, sum.Failed)
 	}
 	if sum.Rate() < leastRate {
-		t.Errorf("%s: %.0f requests per second were made, want %d: too few to judge by", what, sum.Rate(), rate)
+		t.Errorf("%s: %.0f requests per second were made, want %d: too few to judge by", what, sum.Rate(), duo.RequestRate())
 	}
 }
