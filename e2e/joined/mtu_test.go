@@ -21,7 +21,7 @@ const (
 )
 
 // pathRate limits the way of every test of bulk, so that the network is measured and not the processor: small packets
-// cost one machine that plays all ends more than large ones. In the short form more scenarios share that processor.
+// cost one machine that plays all ends more than large ones. The short form also has to pass while another program takes a core.
 func pathRate() string { return duo.Times("20mbit", "50mbit") }
 
 // TestPathMTU: bulk TCP passes at 80 % of its speed or more whatever the path carries, also where nobody says so; and no
