@@ -31,7 +31,7 @@ const (
 	rollbackAfter = time.Minute
 )
 
-// TestStagedMigration: a Deployment of 10 moves to the peer in three steps and comes home in one, while 200 requests per second go
+// TestStagedMigration: a Deployment of 10 moves to the peer in three steps and comes home in one, while 200 requests per second (120 in the short form) go
 // through its Service from a pod at home; then a gate that fails in the second step takes back what has moved. No request fails.
 func TestStagedMigration(t *testing.T) {
 	s := begin(t)

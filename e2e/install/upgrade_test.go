@@ -23,7 +23,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// TestUpgrade: while 200 requests per second go from a pod at home to a Service whose pods run away, Spillway is upgraded in one cluster
+// TestUpgrade: while 200 requests per second (120 in the short form) go from a pod at home to a Service whose pods run away, Spillway is upgraded in one cluster
 // after the other and then rolled back in both. No request fails, no offloaded pod is restarted, and all of Spillway's pods are new each
 // time. The short form does so at home only.
 //
