@@ -464,7 +464,7 @@ func TestRegister(t *testing.T) {
 		t.Fatal(err)
 	}
 	server.cert.current.Store(&pair{ca: []byte("ca")})
-	before, err := server.register(t.Context(), "")
+	before, err := server.register(t.Context(), written{})
 	if err != nil {
 		t.Fatal(err)
 	}

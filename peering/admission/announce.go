@@ -47,7 +47,7 @@ func (s *Server) announce(ctx context.Context, namespace string) {
 		return
 	}
 	if s.expect(namespace, time.Now()) {
-		if _, err := s.register(ctx, ""); err != nil {
+		if _, err := s.register(ctx, written{}); err != nil {
 			s.cfg.Log.Warn("policy not announced", zap.String("namespace", namespace), zap.Error(err))
 			return
 		}

@@ -143,13 +143,15 @@ func (s *Server) Register(ctx context.Context) {
 	defer s.cfg.Policies.Notify(func(string) { s.wake() })()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var before string
+	var before written
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			before = "" // somebody may have changed it
+			if !before.stands(s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, metav1.GetOptions{})) {
+				before = written{}
+			}
 		case <-s.changed:
 		}
 		err := s.cert.ensure(ctx, time.Now())
@@ -159,7 +161,7 @@ func (s *Server) Register(ctx context.Context) {
 		if err != nil {
 			s.cfg.Log.Warn("webhook not registered", zap.Error(err))
 		}
-		if err != nil || before == "" {
+		if err != nil || before.what == "" {
 			timer.Reset(registerAgain)
 		} else {
 			timer.Reset(registerEvery)
@@ -168,25 +170,26 @@ func (s *Server) Register(ctx context.Context) {
 }
 
 // register makes the registration, which comes with the installation and is empty at first, be as the policies say, unless that is what before, a result of it, was for. Empty: not yet.
-func (s *Server) register(ctx context.Context, before string) (string, error) {
+func (s *Server) register(ctx context.Context, before written) (written, error) {
 	cert := s.cert.current.Load()
 	if cert == nil || !s.cfg.Policies.Synced() {
-		return "", nil
+		return written{}, nil
 	}
 	questions := s.questions(time.Now())
 	now := fmt.Sprintf("%+v %s", questions, cert.ca)
-	if now == before {
-		return now, nil
+	if now == before.what {
+		return before, nil
 	}
 	registrations := s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations()
 	want := registrationac.MutatingWebhookConfiguration(v1alpha1.WebhookName).WithWebhooks(s.policies(cert.ca))
 	for _, q := range questions {
 		want.WithWebhooks(s.pods(q, cert.ca))
 	}
-	if _, err := registrations.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
-		return "", fmt.Errorf("apply MutatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
+	have, err := registrations.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
+	if err != nil {
+		return written{}, fmt.Errorf("apply MutatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
 	}
-	return now, nil
+	return written{what: now, version: have.ResourceVersion}, nil
 }
 
 // policies asks about new policies: see announce. Spillway being away does not keep anybody from making one.

@@ -31,17 +31,21 @@ func (s *Server) Judge(ctx context.Context, shares Shares) {
 	defer s.shares.Store(nil)
 	ticker := time.NewTicker(lendsEvery)
 	defer ticker.Stop()
-	var before string // what was registered last, and when
-	var registered time.Time
+	var before written
+	var looked time.Time
 	for {
 		lends, known := shares.Lends()
 		if cert := s.cert.current.Load(); known && cert != nil {
 			now := fmt.Sprintf("%t %s %s", lends, cert.shareKey, cert.ca)
-			if now != before || time.Since(registered) > registerEvery {
-				before, registered = now, time.Now()
-				err := s.registerShares(ctx, cert, lends)
+			if now != before.what || time.Since(looked) > registerEvery {
+				if now != before.what {
+					before = written{what: now}
+				}
+				looked = time.Now()
+				var err error
+				before.version, err = s.registerShares(ctx, cert, lends, before)
 				if err != nil && !apierrors.IsForbidden(err) { // a right that is missing comes with an upgrade
-					before = ""
+					before = written{}
 				}
 				if err != nil && lends && ctx.Err() == nil {
 					s.cfg.Log.Warn("tenants that start pods in many namespaces at the same moment can exceed their share", zap.Error(err))
@@ -56,20 +60,25 @@ func (s *Server) Judge(ctx context.Context, shares Shares) {
 	}
 }
 
-// registerShares makes the API server ask about pods of tenants, or not. It comes with the installation and is empty at first.
-func (s *Server) registerShares(ctx context.Context, cert *pair, lend bool) error {
+// registerShares makes the API server ask about pods of tenants, or not, unless the registration is as it was left before. That comes with the
+// installation and is empty at first.
+func (s *Server) registerShares(ctx context.Context, cert *pair, lend bool, before written) (version string, err error) {
 	registrations := s.cfg.Client.AdmissionregistrationV1().ValidatingWebhookConfigurations()
+	have, err := registrations.Get(ctx, v1alpha1.WebhookName, metav1.GetOptions{})
+	if before.stands(have, err) {
+		return before.version, nil
+	}
 	want := registrationac.ValidatingWebhookConfiguration(v1alpha1.WebhookName)
 	if lend {
 		want.WithWebhooks(s.shareWebhook(cert))
-	} else if have, err := registrations.Get(ctx, v1alpha1.WebhookName, metav1.GetOptions{}); apierrors.IsNotFound(err) || err == nil && len(have.Webhooks) == 0 {
-		return nil // who does not lend writes nothing
+	} else if apierrors.IsNotFound(err) || err == nil && len(have.Webhooks) == 0 {
+		return "", nil // who does not lend writes nothing
 	}
-	_, err := registrations.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
+	have, err = registrations.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {
-		return fmt.Errorf("apply ValidatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
+		return "", fmt.Errorf("apply ValidatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
 	}
-	return nil
+	return have.ResourceVersion, nil
 }
 
 // shareWebhook asks about pods in namespaces of tenants, as they are about to be stored. Nobody's pod is held up when no answer comes.

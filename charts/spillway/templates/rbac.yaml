@@ -45,7 +45,7 @@ rules:
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations]
     resourceNames: [spillway-webhook]
-    verbs: [patch]
+    verbs: [get, patch]
   # As provider, the API server asks whether new pods of tenants fit into their share.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations]
