@@ -123,7 +123,8 @@ func (w *world) leaveTerminal(t *testing.T, e end, mark string) {
 	if _, err := io.WriteString(typed, "here\n"); err != nil {
 		t.Errorf("type: %v", err)
 	}
-	if _, err := echo.Read(make([]byte, 1)); err != nil {
+	// The terminal's echo and the program's copy: with output still on its way, an API server may drop the client's goodbye.
+	if _, err := io.ReadFull(echo, make([]byte, 2*len("here\r\n"))); err != nil {
 		t.Errorf("read what was typed: %v", err)
 	}
 	go func() { _, _ = io.Copy(io.Discard, echo) }()
