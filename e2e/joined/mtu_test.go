@@ -15,14 +15,13 @@ import (
 )
 
 const (
+	// pathRate limits the way of every test of bulk, so that the network is measured and not the processor: small packets
+	// cost one machine that plays all ends more than large ones.
+	pathRate = "50mbit"
 	cleanMTU = 1500
 	bulkFor  = time.Second
 	bulkWait = 20 * time.Second
 )
-
-// pathRate limits the way of every test of bulk, so that the network is measured and not the processor: small packets
-// cost one machine that plays all ends more than large ones. The short form also has to pass while another program takes a core.
-func pathRate() string { return duo.Times("20mbit", "50mbit") }
 
 // TestPathMTU: bulk TCP passes at 80 % of its speed or more whatever the path carries, also where nobody says so; and no
 // status says up while it does not pass. The path shrinks under a tunnel that had found it larger.
@@ -37,14 +36,14 @@ func TestPathMTU(t *testing.T) {
 	defer w.path(t, cleanMTU, true)
 	for _, c := range []string{east, west} {
 		device := w.planOf(c).Bridge
-		w.router(t, "tc qdisc replace dev "+device+" root tbf rate "+pathRate()+" burst 64kb latency 50ms")
+		w.router(t, "tc qdisc replace dev "+device+" root tbf rate "+pathRate+" burst 64kb latency 50ms")
 		defer w.router(t, "tc qdisc del dev "+device+" root")
 	}
 	clean, err := w.speed(t, home[0], away[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("path of %d bytes at %s: %s there, %s back", cleanMTU, pathRate(), megabytes(clean[0]), megabytes(clean[1]))
+	t.Logf("path of %d bytes at %s: %s there, %s back", cleanMTU, pathRate, megabytes(clean[0]), megabytes(clean[1]))
 	for _, told := range []bool{false, true} {
 		for _, mtu := range duo.Times([]int{9000, 1280}, []int{9000, cleanMTU, 1400, 1280}) {
 			w.path(t, mtu, told)
