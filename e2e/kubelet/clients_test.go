@@ -123,7 +123,7 @@ func (w *world) leaveTerminal(t *testing.T, e end, mark string) {
 	if _, err := io.WriteString(typed, "here\n"); err != nil {
 		t.Errorf("type: %v", err)
 	}
-	// The terminal's echo and the program's copy: with output still on its way, a proxy between may drop the client's goodbye, ours too (docs/limits.md).
+	// The terminal's echo and the program's copy: with output still on its way, an API server may drop the client's goodbye.
 	if _, err := io.ReadFull(echo, make([]byte, 2*len("here\r\n"))); err != nil {
 		t.Errorf("read what was typed: %v", err)
 	}

@@ -95,6 +95,39 @@ func TestStreams_OneEndEndsTheOther(t *testing.T) {
 	}
 }
 
+// A peer that talks while a caller says its last hears all of it.
+func TestStreams_GoodbyeArrives(t *testing.T) {
+	const size = 8 << 20
+	remote, conns := switcher(t)
+	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: remote}
+	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: node, Auth: everyone{}, Log: zap.NewNop()}))
+	s.StartTLS()
+	t.Cleanup(s.Close)
+	client, response := upgrade(t, s)
+	if response.StatusCode != http.StatusSwitchingProtocols {
+		t.Fatal(response.Status)
+	}
+	peer := <-conns
+	defer func() { _ = peer.Close() }()
+	go func() { _, _ = io.Copy(io.Discard, client) }()
+	go func() {
+		_, _ = client.Write(make([]byte, size))
+		_ = client.(*tls.Conn).CloseWrite()
+	}()
+	_ = peer.SetDeadline(time.Now().Add(time.Minute))
+	heard, piece := 0, make([]byte, 512) // slower than the caller, so the last is still on its way when that ends
+	var err error
+	for err == nil {
+		var n int
+		n, err = peer.Read(piece)
+		heard += n
+		_, _ = peer.Write([]byte("ping"))
+	}
+	if heard != size || err != io.EOF {
+		t.Errorf("the peer heard %d of %d bytes, and then: %v", heard, size, err)
+	}
+}
+
 // A caller that pings while a peer says its last, as SPDY's and WebSocket's do every five seconds, hears all of it.
 func TestStreams_LastWordsArrive(t *testing.T) {
 	const size = 8 << 20
