@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// limit is how long no shape at all may come to rest. How long all of them take depends on what other scenarios leave of the cores.
-const limit = 3 * time.Minute
+// limit of all shapes together, from the first create: two cores without other work need a fifth of it.
+const limit = 8 * time.Minute
 
 const namespace = "fidelity"
 
@@ -47,7 +47,6 @@ type suite struct {
 	seen  map[reason]bool // what differed by design
 	passing
 	began time.Time
-	moved time.Time // when a shape last came to rest
 }
 
 // TestFidelity makes the pods of the table twice, and waits until each pair shows the same.
@@ -58,13 +57,8 @@ func TestFidelity(t *testing.T) {
 		s.pairs = append(s.pairs, &pair{shape: shape, wrong: "it was not compared", done: shape.skip != ""})
 	}
 	s.follow(t)
-	s.began, s.moved = time.Now(), time.Now()
-	err := wait.PollUntilContextCancel(t.Context(), 500*time.Millisecond, true, func(ctx context.Context) (bool, error) {
-		if time.Since(s.moved) > limit {
-			return false, fmt.Errorf("none has for %s", limit)
-		}
-		ctx, cancel := context.WithTimeout(ctx, limit)
-		defer cancel()
+	s.began = time.Now()
+	err := wait.PollUntilContextTimeout(t.Context(), 500*time.Millisecond, limit, true, func(ctx context.Context) (bool, error) {
 		if err := s.fill(ctx); err != nil {
 			return false, err
 		}
@@ -161,7 +155,7 @@ func (s *suite) judge(ctx context.Context) (bool, error) {
 			p.took = time.Since(s.began)
 		}
 		if p.open && p.done {
-			p.open, s.moved = false, time.Now()
+			p.open = false
 			if err := s.remove(ctx, p); err != nil {
 				return false, err
 			}

@@ -69,7 +69,7 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 		ns := w.namespace(t, offloadable())
 		w.leaves(t, ns, "web", 2)
 		w.steered(t, ns, "steered")
-		out, err := w.run(t.Context(), "uninstall", "--context", homeName, "--yes")
+		out, err := w.run(t.Context(), "uninstall", "--context", homeName, "--yes", "--timeout", "80s")
 		if err == nil {
 			t.Fatalf("uninstall does not refuse:\n%s", out)
 		}
@@ -82,7 +82,7 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 			}
 		}
 		began := time.Now()
-		t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes"))
+		t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes", "--timeout", "80s"))
 		t.Logf("uninstall at %s took %.1f s", homeName, time.Since(began).Seconds())
 		w.left()
 		duo.Eventually(t, time.Minute, "the pods serve at home", func(ctx context.Context) error {
@@ -95,7 +95,7 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 			return nil
 		})
 	})
-	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
+	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes", "--timeout", "80s"))
 	for _, s := range w.sides() {
 		w.asBefore(t, s, w.before[s.Name()])
 	}
@@ -115,7 +115,7 @@ func (w *world) uninstallWithoutPeer(t *testing.T) {
 				t.Error(err)
 			}
 		}()
-		out := w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes")
+		out := w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes", "--timeout", "80s")
 		w.left()
 		if !strings.Contains(out, awayName) {
 			t.Errorf("nothing is said of what stays at %s:\n%s", awayName, out)
@@ -123,7 +123,7 @@ func (w *world) uninstallWithoutPeer(t *testing.T) {
 		t.Log(out)
 	})
 	w.asBefore(t, w.home, w.before[homeName])
-	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
+	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes", "--timeout", "80s"))
 	w.asBefore(t, w.away, w.before[awayName])
 }
 

@@ -152,8 +152,8 @@ func (w *world) leave(t *testing.T) {
 	if !w.peered {
 		return
 	}
-	t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes"))
-	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
+	t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes", "--timeout", "80s"))
+	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes", "--timeout", "80s"))
 	w.left()
 }
 
