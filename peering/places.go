@@ -40,12 +40,7 @@ func newPlaces(cfg *Config, caches *tenant.Caches, wake func()) *places {
 	return p
 }
 
-func (p *places) changed() {
-	select {
-	case p.changes <- struct{}{}:
-	default:
-	}
-}
+func (p *places) changed() { nudge(p.changes) }
 
 func (p *places) nodeChanged(name string, node *corev1.Node) {
 	if node != nil && node.Labels[v1alpha1.LabelPeer] != "" {

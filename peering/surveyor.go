@@ -26,7 +26,7 @@ import (
 
 const (
 	// surveyEvery is how often what hardly ever changes is read: the ranges of Services, the address of the API server,
-	// and a sample of pods. surveyAgain is when that is tried again after an error.
+	// and a sample of pods. surveyAgain is when that is read again after an error, and at the earliest after a sample has ended.
 	surveyEvery = time.Minute
 	surveyAgain = 5 * time.Second
 	// surveyPods is how many pods are looked at for addresses outside of the known ranges.
@@ -45,6 +45,7 @@ type surveyor struct {
 	seen     map[string][]address.Alias // by Peering: as what its peer is seen since the last pass; belongs to the worker
 	keys     *keyring
 	places   *places
+	named    *sampleWatch
 	own      []netip.Prefix // ranges of this cluster's pods and Services; belongs to the worker; nil: not known
 
 	mu     sync.Mutex
@@ -55,14 +56,15 @@ type surveyor struct {
 type survey struct {
 	services []netip.Prefix
 	api      []netip.Addr
-	apiAt    []netip.Addr          // where the API servers listen
-	pods     []netip.Prefix        // around the addresses of some pods with a network of their own
-	samples  map[string]netip.Addr // of each node one of them
-	dns      []netip.AddrPort      // of the cluster, where it has to be looked for
+	apiAt    []netip.Addr      // where the API servers listen
+	pods     []netip.Prefix    // around the addresses of some pods with a network of their own
+	samples  map[string]sample // of each node one of them
+	dns      []netip.AddrPort  // of the cluster, where it has to be looked for
 }
 
 func newSurveyor(cfg *Config, caches *tenant.Caches, wake func()) *surveyor {
-	n := &surveyor{cfg: cfg, caches: caches, wake: wake, seen: map[string][]address.Alias{}, keys: newKeyring(cfg, wake), places: newPlaces(cfg, caches, wake)}
+	n := &surveyor{cfg: cfg, caches: caches, wake: wake, seen: map[string][]address.Alias{}, keys: newKeyring(cfg, wake), places: newPlaces(cfg, caches, wake),
+		named: newSampleWatch(cfg.Client)}
 	core, ns := cfg.Client.CoreV1(), v1alpha1.SystemNamespace
 	n.services = live.New(live.Options[*corev1.Service]{
 		Name: "gateway services", ListWatch: live.ListWatch(cfg.Client, core.Services(ns), nil),
@@ -104,7 +106,7 @@ func sameRoutes(a, b *coordinationv1.Lease) bool { return slices.Equal(routesOf(
 // run watches until ctx ends.
 func (n *surveyor) run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){n.caches.RunNodes, n.keys.run, n.services.Run, n.leases.Run, n.keepSurveying, n.places.run} {
+	for _, run := range []func(context.Context){n.caches.RunNodes, n.keys.run, n.services.Run, n.leases.Run, n.keepSurveying, n.places.run, n.named.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()
@@ -118,7 +120,7 @@ func (n *surveyor) synced() bool {
 	return surveyed && outside && n.caches.Nodes.HasSynced() && n.keys.synced() && n.services.HasSynced() && n.leases.HasSynced() && n.places.synced()
 }
 
-// look gathers what is known. Call it when synced, from the worker.
+// look gathers what is known, and has the pods watched that it names as samples. Call it when synced, from the worker.
 func (n *surveyor) look() network.Surroundings {
 	n.mu.Lock()
 	found := *n.survey
@@ -127,7 +129,10 @@ func (n *surveyor) look() network.Surroundings {
 	s := network.Surroundings{
 		Gateways: n.cfg.Network.Gateways, Pods: n.cfg.Network.PodRanges, Services: found.services, API: found.api,
 		PodNets: found.pods, Service: map[int]*corev1.Service{}, Holder: map[int]string{}, Port: n.cfg.Network.Port,
-		Reserved: slices.Clone(n.cfg.Network.Reserved), Outside: outside, Places: n.places.nodes(), Samples: found.samples,
+		Reserved: slices.Clone(n.cfg.Network.Reserved), Outside: outside, Places: n.places.nodes(), Samples: map[string]netip.Addr{},
+	}
+	for node, pod := range found.samples {
+		s.Samples[node] = pod.addr
 	}
 	for _, a := range found.apiAt {
 		s.Reserved = append(s.Reserved, network.Single(a))
@@ -138,6 +143,11 @@ func (n *surveyor) look() network.Surroundings {
 		}
 	}
 	slices.SortFunc(s.Nodes, func(a, b *corev1.Node) int { return strings.Compare(a.Name, b.Name) })
+	var named []sample
+	for _, node := range s.Sampled() {
+		named = append(named, found.samples[node.Name])
+	}
+	n.named.set(named)
 	for _, svc := range n.services.List() {
 		if slot, ok := network.SlotOf(svc.Name); ok && svc.DeletionTimestamp == nil {
 			s.Service[slot] = svc
@@ -173,6 +183,10 @@ func (n *surveyor) keepSurveying(ctx context.Context) {
 	case <-n.caches.Nodes.Synced(): // they tell which pods are here
 	}
 	for ctx.Err() == nil {
+		select {
+		case <-n.named.stale: // this survey sees it
+		default:
+		}
 		wait := surveyEvery
 		if found, err := n.read(ctx); err != nil {
 			wait = surveyAgain
@@ -182,9 +196,15 @@ func (n *surveyor) keepSurveying(ctx context.Context) {
 		} else if n.note(found) {
 			n.wake()
 		}
+		rested := time.After(surveyAgain)
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait):
+		case <-n.named.stale:
+			select {
+			case <-ctx.Done():
+			case <-rested:
+			}
 		}
 	}
 }
@@ -242,32 +262,6 @@ func (n *surveyor) read(ctx context.Context) (*survey, error) {
 	}
 	found.pods, found.samples = address.Merge(found.pods), samplePods(pods.Items)
 	return found, nil
-}
-
-// samplePods takes of each node the pod that seems to stay longest: one of a DaemonSet, or the oldest. Pure.
-func samplePods(pods []corev1.Pod) map[string]netip.Addr {
-	best := map[string]*corev1.Pod{}
-	daemon := func(pod *corev1.Pod) int {
-		if owner := metav1.GetControllerOf(pod); owner != nil && owner.Kind == "DaemonSet" {
-			return 0
-		}
-		return 1
-	}
-	for i := range pods {
-		pod := &pods[i]
-		if pod.Spec.HostNetwork || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil || len(network.PodAddrs(pod)) == 0 {
-			continue
-		}
-		other := best[pod.Spec.NodeName]
-		if other == nil || cmp.Or(daemon(pod)-daemon(other), pod.CreationTimestamp.Compare(other.CreationTimestamp.Time), strings.Compare(string(pod.UID), string(other.UID))) < 0 {
-			best[pod.Spec.NodeName] = pod
-		}
-	}
-	out := map[string]netip.Addr{}
-	for node, pod := range best {
-		out[node] = network.PodAddrs(pod)[0]
-	}
-	return out
 }
 
 // apiServers are the addresses at which the API servers of this cluster listen, sorted.

@@ -54,6 +54,10 @@ func TestNothingRemains(t *testing.T) {
 		}
 		peer(context.Background())
 	})
+	duo.Eventually(t, 15*time.Second, "west names pods by the addresses that they have since the boot", func(ctx context.Context) error {
+		_, err := w.sampledNodes(ctx, west, east)
+		return err
+	})
 	for _, provider := range []string{west, far} {
 		duo.Eventually(t, soon, "the tunnel to "+provider+" is up", w.sides[east].is(true, provider))
 	}

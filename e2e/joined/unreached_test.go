@@ -8,36 +8,28 @@ import (
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/e2e/duo"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // TestPodsUnreached: something on a node of the provider drops what is for its pods, as a firewall does, and the tunnel itself works. A gateway that
 // has never reached them says so within seconds.
 func TestPodsUnreached(t *testing.T) {
 	w := theWorld(t)
-	at := w.sides[west]
 	duo.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
-	p, err := at.Peerings.Get(t.Context(), east, metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	samples := p.Status.Tunnel.Local.SamplePods
-	pods, err := at.Kube.CoreV1().Pods("").List(t.Context(), metav1.ListOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
 	node := ""
-	for _, pod := range pods.Items {
-		if slices.ContainsFunc(samples, func(s v1alpha1.SamplePod) bool { return s.Address == pod.Status.PodIP }) {
-			node = pod.Spec.NodeName
+	duo.Eventually(t, soon, "west names pods that run", func(ctx context.Context) error {
+		nodes, err := w.sampledNodes(ctx, west, east)
+		if err == nil && len(nodes) == 0 {
+			err = errors.New("it names none")
 		}
-	}
-	if node == "" {
-		t.Fatalf("%v are samples, and no pod has such an address", samples)
-	}
+		if err == nil {
+			node = nodes[0]
+		}
+		return err
+	})
 	mend := func() { _, _ = w.look(context.Background(), node, "nft delete table inet firewall") }
 	defer mend()
 	if out, err := w.look(t.Context(), node, "nft 'add table inet firewall; add chain inet firewall pods { type filter hook forward priority -50; }; "+
@@ -58,4 +50,24 @@ func TestPodsUnreached(t *testing.T) {
 	mend()
 	back := duo.Eventually(t, soon, "the tunnel is up again", w.sides[east].is(true, west))
 	t.Logf("pods on %s cut off: seen after %s, their return after %s", node, round(cut), round(back))
+}
+
+// sampledNodes are the nodes of the pods that a cluster names to a peer. It is an error if one of these does not run.
+func (w *world) sampledNodes(ctx context.Context, cluster, peer string) (nodes []string, err error) {
+	p, err := w.sides[cluster].Peerings.Get(ctx, peer, metav1.GetOptions{})
+	if err != nil {
+		return nil, err
+	}
+	pods, err := w.sides[cluster].Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Running"})
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range p.Status.Tunnel.Local.SamplePods {
+		i := slices.IndexFunc(pods.Items, func(pod corev1.Pod) bool { return pod.Status.PodIP == s.Address && pod.DeletionTimestamp == nil })
+		if i < 0 {
+			return nil, fmt.Errorf("%v is a sample, and no pod has that address", s)
+		}
+		nodes = append(nodes, pods.Items[i].Spec.NodeName)
+	}
+	return nodes, nil
 }

@@ -353,16 +353,21 @@ func (s Surroundings) samples() []string {
 	return append(slices.Clip(out), others[:min(len(others), mostSamples-len(out))]...)
 }
 
-// samplePods names a pod on each of some nodes that answer, those that are no gateways first: packets to their pods have the longest way.
-func (s Surroundings) samplePods() (out []v1alpha1.SamplePod) {
+// Sampled are the nodes of which a pod is named: some that answer, those that are no gateways first. Packets to their pods have the longest way.
+func (s Surroundings) Sampled() (out []*corev1.Node) {
 	for _, gateways := range []bool{false, true} {
 		for _, n := range s.Nodes {
-			a, ok := s.Samples[n.Name]
-			at := nodeAddresses(n, corev1.NodeInternalIP)
-			if ok && len(at) > 0 && Ready(n) && IsGateway(n) == gateways && len(out) < mostSamples {
-				out = append(out, v1alpha1.SamplePod{Address: a.String(), Node: at[0].String()})
+			if _, ok := s.Samples[n.Name]; ok && len(out) < mostSamples && Ready(n) && IsGateway(n) == gateways && len(nodeAddresses(n, corev1.NodeInternalIP)) > 0 {
+				out = append(out, n)
 			}
 		}
+	}
+	return out
+}
+
+func (s Surroundings) samplePods() (out []v1alpha1.SamplePod) {
+	for _, n := range s.Sampled() {
+		out = append(out, v1alpha1.SamplePod{Address: s.Samples[n.Name].String(), Node: nodeAddresses(n, corev1.NodeInternalIP)[0].String()})
 	}
 	return out
 }
