@@ -67,14 +67,30 @@ func TestManyPods(t *testing.T) {
 	if err != nil || len(agents) != len(w.home.Nodes) {
 		t.Fatalf("%d agents on %d real nodes: %v", len(agents), len(w.home.Nodes), err)
 	}
+	var watching sync.WaitGroup
 	for _, pid := range agents {
+		watching.Go(func() { rests(t, pid) })
+	}
+	watching.Wait()
+}
+
+// rests judges an agent. While the host of a virtual machine takes its cores away, each waking up costs up to twice the time: a sample of such a
+// while is taken again, whatever it says. The last one counts in any case, and memory counts in all.
+func rests(t *testing.T, pid int) {
+	const samples, calm = 10, 0.02
+	for i := 1; ; i++ {
 		got, err := watch([]int{pid}, duo.Times(2*time.Second, 30*time.Second))
 		if err != nil {
-			t.Fatal(err)
+			t.Error(err)
+			return
 		}
 		t.Logf("an agent: %s", got)
-		if got.rss >= manyAgent || duo.Long() && got.core >= idleCore {
+		counts := !duo.Long() || got.stolen < calm || i == samples
+		if got.rss >= manyAgent || duo.Long() && counts && got.core >= idleCore {
 			t.Errorf("an agent has %s, which is more than 60 MiB and 1 %%", got)
+		}
+		if counts {
+			return
 		}
 	}
 }

@@ -3,6 +3,7 @@ package install
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -60,18 +61,23 @@ func appetiteOf(pid int) (appetite, error) {
 type watched struct {
 	rss, anon int64   // the most that was seen of all of them together, bytes
 	core      float64 // share of one core, 0.01 is 1 %
+	stolen    float64 // share of this machine's cores that its host gave to others meanwhile
 	took      time.Duration
 }
 
 func (w watched) String() string {
-	return fmt.Sprintf("%.1f MiB RSS (%.1f MiB of it anonymous), %.2f %% of a core over %.0f s",
-		float64(w.rss)/(1<<20), float64(w.anon)/(1<<20), 100*w.core, w.took.Seconds())
+	return fmt.Sprintf("%.1f MiB RSS (%.1f MiB of it anonymous), %.2f %% of a core over %.0f s (the host took %.0f %% of the machine)",
+		float64(w.rss)/(1<<20), float64(w.anon)/(1<<20), 100*w.core, w.took.Seconds(), 100*w.stolen)
 }
 
 // watch looks at processes once a second for a while.
 func watch(pids []int, while time.Duration) (watched, error) {
 	var out watched
 	var first time.Duration
+	before, err := stolenTime()
+	if err != nil {
+		return out, err
+	}
 	began := time.Now()
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -90,8 +96,20 @@ func watch(pids []int, while time.Duration) (watched, error) {
 		out.rss, out.anon = max(out.rss, now.rss), max(out.anon, now.anon)
 		if out.took = time.Since(began); out.took >= while {
 			out.core = (now.cpu - first).Seconds() / out.took.Seconds()
-			return out, nil
+			after, err := stolenTime()
+			out.stolen = (after - before).Seconds() / out.took.Seconds() / float64(runtime.NumCPU())
+			return out, err
 		}
 		<-ticker.C
 	}
+}
+
+// stolenTime is how long the cores of this virtual machine have waited for its host, all together.
+func stolenTime() (time.Duration, error) {
+	stat, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0, err
+	}
+	ticks, err := strconv.ParseInt(strings.Fields(string(stat))[8], 10, 64)
+	return time.Duration(ticks) * tick, err
 }
