@@ -236,8 +236,29 @@ func (s *scenario) providerNodeDies() {
 	})
 	s.eventually(toldIn, "others run for them", func(ctx context.Context) error { return s.scaled(ctx, "web", crowd()) })
 	s.check(s.neverTwice(s.ctx))
-	s.check(s.provider.Restart(s.ctx, dead))
+	s.reviveNode(dead)
 	s.whole()
+}
+
+// reviveNode starts a node of the provider again, and keeps new pods off it until the node controller has seen that. Before, the controller marks them
+// as not Ready: a kubelet takes that back, and a simulated node never does.
+func (s *scenario) reviveNode(name string) {
+	s.Helper()
+	nodes := s.provider.Kube.CoreV1().Nodes()
+	cordon := func(on bool) {
+		_, err := nodes.Patch(s.ctx, name, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, on), metav1.PatchOptions{})
+		s.check(err)
+	}
+	cordon(true)
+	defer cordon(false)
+	s.check(s.provider.Restart(s.ctx, name))
+	s.eventually(time.Minute, "the node controller has seen that "+name+" is back", func(ctx context.Context) error {
+		node, err := nodes.Get(ctx, name, metav1.GetOptions{})
+		if err == nil && slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
+			err = fmt.Errorf("it has the taints %v", node.Spec.Taints)
+		}
+		return err
+	})
 }
 
 // neverTwice: no name of the StatefulSet is that of two twins.
