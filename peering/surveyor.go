@@ -26,7 +26,7 @@ import (
 
 const (
 	// surveyEvery is how often what hardly ever changes is read: the ranges of Services, the address of the API server,
-	// and a sample of pods. surveyAgain is when that is read again after an error, and at the earliest after a sample has ended.
+	// and a sample of pods. surveyAgain is the shortest time between two surveys: after an error, or when a sample has ended.
 	surveyEvery = time.Minute
 	surveyAgain = 5 * time.Second
 	// surveyPods is how many pods are looked at for addresses outside of the known ranges.

@@ -244,16 +244,11 @@ func (s *scenario) providerNodeDies() {
 // as not Ready: a kubelet takes that back, and a simulated node never does.
 func (s *scenario) reviveNode(name string) {
 	s.Helper()
-	nodes := s.provider.Kube.CoreV1().Nodes()
-	cordon := func(on bool) {
-		_, err := nodes.Patch(s.ctx, name, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, on), metav1.PatchOptions{})
-		s.check(err)
-	}
-	cordon(true)
-	defer cordon(false)
+	s.cordonProvider(true, name)
+	defer s.cordonProvider(false, name)
 	s.check(s.provider.Restart(s.ctx, name))
 	s.eventually(time.Minute, "the node controller has seen that "+name+" is back", func(ctx context.Context) error {
-		node, err := nodes.Get(ctx, name, metav1.GetOptions{})
+		node, err := s.provider.Kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
 		if err == nil && slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
 			err = fmt.Errorf("it has the taints %v", node.Spec.Taints)
 		}

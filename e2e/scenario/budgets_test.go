@@ -44,8 +44,8 @@ func (s *scenario) drainWithBudget() {
 		return err
 	})
 
-	s.cordonProvider(true)
-	s.Cleanup(func() { s.cordonProvider(false) })
+	s.cordonProvider(true, s.provider.Nodes...)
+	s.Cleanup(func() { s.cordonProvider(false, s.provider.Nodes...) })
 	begun := time.Now()
 	if ended, err := s.evictTwins("web"); ended != 1 || !apierrors.IsTooManyRequests(err) {
 		s.Errorf("the drain has ended %d pods at once, home allows 1: %v", ended, err)
@@ -59,7 +59,7 @@ func (s *scenario) drainWithBudget() {
 	if took := time.Since(begun); took < holdDrains-time.Second {
 		s.Errorf("it went on after %s, the provider has patience for %s", took, holdDrains)
 	}
-	s.cordonProvider(false)
+	s.cordonProvider(false, s.provider.Nodes...)
 	s.whole()
 }
 
@@ -70,9 +70,10 @@ func (s *scenario) share(patch string) {
 	s.check(err)
 }
 
-func (s *scenario) cordonProvider(closed bool) {
+// cordonProvider closes nodes of the provider to new pods, or opens them.
+func (s *scenario) cordonProvider(closed bool, nodes ...string) {
 	s.Helper()
-	for _, node := range s.provider.Nodes {
+	for _, node := range nodes {
 		_, err := s.provider.Kube.CoreV1().Nodes().Patch(s.ctx, node, types.MergePatchType,
 			fmt.Appendf(nil, `{"spec":{"unschedulable":%v}}`, closed), metav1.PatchOptions{})
 		s.check(err)

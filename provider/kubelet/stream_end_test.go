@@ -95,14 +95,21 @@ func TestStreams_OneEndEndsTheOther(t *testing.T) {
 	}
 }
 
-// A peer that talks while a caller says its last hears all of it.
-func TestStreams_GoodbyeArrives(t *testing.T) {
-	const size = 8 << 20
+// beforeSwitcher serves a node whose streams lead to a switcher, and gives the peer's end of each.
+func beforeSwitcher(t *testing.T) (*httptest.Server, <-chan net.Conn) {
+	t.Helper()
 	remote, conns := switcher(t)
 	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: remote}
 	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: node, Auth: everyone{}, Log: zap.NewNop()}))
 	s.StartTLS()
 	t.Cleanup(s.Close)
+	return s, conns
+}
+
+// A peer that talks while a caller says its last hears all of it.
+func TestStreams_GoodbyeArrives(t *testing.T) {
+	const size = 8 << 20
+	s, conns := beforeSwitcher(t)
 	client, response := upgrade(t, s)
 	if response.StatusCode != http.StatusSwitchingProtocols {
 		t.Fatal(response.Status)
@@ -131,11 +138,7 @@ func TestStreams_GoodbyeArrives(t *testing.T) {
 // A caller that pings while a peer says its last, as SPDY's and WebSocket's do every five seconds, hears all of it.
 func TestStreams_LastWordsArrive(t *testing.T) {
 	const size = 8 << 20
-	remote, conns := switcher(t)
-	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: remote}
-	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: node, Auth: everyone{}, Log: zap.NewNop()}))
-	s.StartTLS()
-	t.Cleanup(s.Close)
+	s, conns := beforeSwitcher(t)
 	for name, polite := range map[string]bool{"a peer that still listens": true, "a peer that is gone": false} {
 		t.Run(name, func(t *testing.T) {
 			client, response := upgrade(t, s)
