@@ -2,18 +2,14 @@ package peering
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/netip"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
-	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 	corev1 "k8s.io/api/core/v1"
-	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -77,6 +73,7 @@ type Controller struct {
 	cfg      Config
 	client   peeringclient.Peerings
 	peerings *live.Cache[*v1alpha1.Peering]
+	status   *statusWriter
 	queue    workqueue.TypedRateLimitingInterface[string]
 	caches   *tenant.Caches
 	tenants  *tenant.Tenants
@@ -98,7 +95,7 @@ func New(cfg Config) (*Controller, error) {
 		return nil, err
 	}
 	c := &Controller{
-		cfg: cfg, client: peerings, links: map[string]*link.Link{}, last: map[string]Node{},
+		cfg: cfg, client: peerings, status: newStatusWriter(peerings), links: map[string]*link.Link{}, last: map[string]Node{},
 		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[string](50*time.Millisecond, 10*time.Second),
 			workqueue.TypedRateLimitingQueueConfig[string]{Name: "peerings", MetricsProvider: metrics.Queues{}}),
@@ -216,8 +213,10 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 			c.services.Forget(name)
 		}
 		delete(c.network.seen, name)
+		c.status.forget(name)
 		return 0, nil
 	}
+	p = c.status.newest(p)
 	deleting := p.DeletionTimestamp != nil
 	if first := firstWith(p, c.peerings.List()); first != nil && !deleting {
 		return c.second(ctx, p, first)
@@ -257,7 +256,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 	if shares {
 		c.far.Set(p.Spec.ClusterID, network.Down(status.Conditions), network.ReachedDirectly(p, c.peerings.List()))
 	}
-	return tenant.Soonest(after, removing), c.writeStatus(ctx, p, status)
+	return tenant.Soonest(after, removing), c.status.write(ctx, p, status)
 }
 
 // share is the provider's half of a pass.
@@ -352,31 +351,6 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	c.last[p.Name] = last
 	c.cfg.Policies.SetPlace(last.Peer, last.NodeName, last.Labels, s.Remote == nil || len(s.Remote.Status.NodeLabels) > 0) // else the Node itself was read
 	c.cfg.Nodes.Ensure(last)
-	return nil
-}
-
-// writeStatus writes the status if it differs, as a merge patch of the difference.
-func (c *Controller) writeStatus(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) error {
-	if apiequality.Semantic.DeepEqual(&p.Status, status) {
-		return nil
-	}
-	before, err := json.Marshal(v1alpha1.Peering{Status: p.Status})
-	if err != nil {
-		return err
-	}
-	after, err := json.Marshal(v1alpha1.Peering{Status: *status})
-	if err != nil {
-		return err
-	}
-	patch, err := jsonpatch.CreateMergePatch(before, after)
-	if err != nil || reflect.DeepEqual(patch, []byte("{}")) {
-		return err
-	}
-	_, err = c.client.Patch(ctx, p.Name, types.MergePatchType, patch,
-		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
-	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("write status of Peering %s: %w", p.Name, err)
-	}
 	return nil
 }
 

@@ -51,7 +51,7 @@ func (c *Controller) tellHeld(ctx context.Context, p *v1alpha1.Peering) error {
 	for _, kind := range []string{v1alpha1.ConditionTenantReady, v1alpha1.ConditionReady} {
 		set(&status.Conditions, kind, held, p.Generation)
 	}
-	return c.writeStatus(ctx, p, status)
+	return c.status.write(ctx, p, status)
 }
 
 // removeNode takes the virtual node and its pods away; when the peer answers, its namespaces are handed back too.

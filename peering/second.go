@@ -70,7 +70,7 @@ func (c *Controller) second(ctx context.Context, p, first *v1alpha1.Peering) (ti
 	status.ObservedGeneration, status.ClusterID = p.Generation, c.cfg.ClusterID
 	set(&status.Conditions, v1alpha1.ConditionReady, verdict{metav1.ConditionFalse, v1alpha1.ReasonDuplicate, fmt.Sprintf(
 		"Peering %s %s and counts: this one does nothing. Delete it: kubectl delete peering %s", first.Name, why, p.Name)}, p.Generation)
-	return secondEvery, c.writeStatus(ctx, p, status)
+	return secondEvery, c.status.write(ctx, p, status)
 }
 
 // removeSecond takes away the virtual node that a Peering which does nothing may have from an earlier version. Pods of the first one are

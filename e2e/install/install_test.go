@@ -3,6 +3,7 @@ package install
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -78,16 +80,28 @@ func (w *world) onePortServesAll(t *testing.T) {
 
 // tunnelIsUp waits until both sides say so.
 func (w *world) tunnelIsUp(t *testing.T) {
+	w.tunnelIsUpWith(t)
+}
+
+// tunnelIsUpWith is tunnelIsUp while some sides run the first version. Its controller can leave TunnelUp false after a path was down for a moment,
+// so there the word of the gateway counts.
+func (w *world) tunnelIsUpWith(t *testing.T, first ...*side) {
 	for peer, s := range map[string]*side{awayName: w.home, homeName: w.away} {
 		duo.Eventually(t, soon, "the tunnel of "+s.Name()+" is up", func(ctx context.Context) error {
 			p, err := s.Peerings.Get(ctx, peer, metav1.GetOptions{})
 			if err != nil {
 				return err
 			}
-			if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp); c == nil || c.Status != metav1.ConditionTrue {
-				return fmt.Errorf("TunnelUp: %+v", c)
+			c, paths := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp), network.Paths(&p.Status)
+			switch {
+			case c == nil:
+			case c.Status == metav1.ConditionTrue:
+				return nil
+			case slices.Contains(first, s) && c.Reason == v1alpha1.ReasonProbesLost && len(paths) == 1 && paths[0].Up:
+				t.Logf("%s, of the first version, says %q although its gateway says that the path is up", s.Name(), c.Message)
+				return nil
 			}
-			return nil
+			return fmt.Errorf("TunnelUp: %+v; paths: %+v", c, paths)
 		})
 	}
 }

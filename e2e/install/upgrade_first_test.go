@@ -44,18 +44,18 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.peered = true
-	w.tunnelIsUp(t)
+	w.tunnelIsUpWith(t, w.sides()...)
 	next := w.release(t)
 	ns := w.namespace(t, offloadable())
 	url := w.offloadedService(t, ns, 3)
 	twins, addresses := w.twins(t, ns), w.addresses(t, ns)
 	served := w.keepAsking(t, ns, url)
-	for _, s := range w.sides() {
+	for i, s := range w.sides() {
 		began := time.Now()
 		if _, err := w.command(t.Context(), next.cli, "upgrade", "--chart", next.chart, "--context", s.Name()); err != nil {
 			t.Fatal(err)
 		}
-		w.tunnelIsUp(t)
+		w.tunnelIsUpWith(t, w.sides()[i+1:]...)
 		what := "the upgrade of " + s.Name()
 		served(what, began)
 		if now := w.twins(t, ns); !maps.Equal(now, twins) {
