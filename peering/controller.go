@@ -216,7 +216,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 		c.status.forget(name)
 		return 0, nil
 	}
-	p = c.status.newest(p)
+	p = c.status.current(ctx, p)
 	deleting := p.DeletionTimestamp != nil
 	if first := firstWith(p, c.peerings.List()); first != nil && !deleting {
 		return c.second(ctx, p, first)

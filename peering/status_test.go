@@ -21,10 +21,12 @@ type storedPeering struct {
 	now     *v1alpha1.Peering
 	version int
 	writes  int
+	reads   int
 	silent  bool // it stores a patch, and its answer is lost
 }
 
 func (s *storedPeering) Get(context.Context, string, metav1.GetOptions) (*v1alpha1.Peering, error) {
+	s.reads++
 	return s.now.DeepCopy(), nil
 }
 
@@ -69,7 +71,7 @@ func (s *storedPeering) saysUp() bool {
 
 // followPath is a pass that makes TunnelUp follow the path.
 func followPath(ctx context.Context, w *statusWriter, watched *v1alpha1.Peering) error {
-	p := w.newest(watched)
+	p := w.current(ctx, watched)
 	status, v := p.Status.DeepCopy(), verdict{metav1.ConditionFalse, v1alpha1.ReasonProbesLost, ""}
 	if status.Tunnel.Paths[0].Up {
 		v = verdict{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp, ""}
@@ -106,20 +108,29 @@ func TestStatus_IsTakenBackThoughTheWatchIsBehind(t *testing.T) {
 	}
 }
 
-func TestStatus_TheWatchCountsOnceItIsAheadOrShowsAnotherPeering(t *testing.T) {
+func TestStatus_IsNotReadWhileTheWatchKeepsUp(t *testing.T) {
 	server := &storedPeering{now: &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "away", UID: "a"}}}
 	w := newStatusWriter(server)
-	for _, next := range []func() *v1alpha1.Peering{
-		func() *v1alpha1.Peering { return server.measure(true) },
-		func() *v1alpha1.Peering {
-			return &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "away", UID: "b", ResourceVersion: "1"}}
-		},
-	} {
-		if err := followPath(t.Context(), w, server.measure(!server.saysUp())); err != nil {
-			t.Fatal(err)
+	for _, up := range []bool{true, false, true} {
+		if err := followPath(t.Context(), w, server.measure(up)); err != nil || server.saysUp() != up {
+			t.Fatalf("with the path up: %v, the status is %+v: %v", up, server.now.Status, err)
 		}
-		if watched := next(); w.newest(watched) != watched || len(w.wrote) != 0 {
-			t.Errorf("an earlier write hides %+v", watched.ObjectMeta)
-		}
+	}
+	if server.reads != 0 {
+		t.Errorf("%d reads", server.reads)
+	}
+}
+
+func TestStatus_IsWrittenAgainAfterABackupCameBack(t *testing.T) {
+	server := &storedPeering{now: &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "away", UID: "a"}}}
+	w := newStatusWriter(server)
+	backup := server.measure(true)
+	server.version += 1000
+	if err := followPath(t.Context(), w, backup); err != nil {
+		t.Fatal(err)
+	}
+	server.now, server.version = backup.DeepCopy(), 1
+	if err := followPath(t.Context(), w, backup); err != nil || !server.saysUp() {
+		t.Errorf("the status is %+v: %v", server.now.Status, err)
 	}
 }
