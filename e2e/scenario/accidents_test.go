@@ -173,24 +173,35 @@ func (s *scenario) restored(on *side) {
 	old := s.whole()
 	s.check(on.Backup(s.ctx))
 	s.keepSpillwaydRunning(on)
-	for _, uid := range slices.Collect(maps.Keys(old))[:3] {
+	deleted := slices.Collect(maps.Keys(old))[:3]
+	for _, uid := range deleted {
 		s.deleteByUID(uid)
 	}
-	s.whole()
+	s.keptTwins("after the backup was made", old, s.whole(), deleted)
 	s.writeMuch(on) // else the versions of objects were soon what they had been
 	s.check(on.RestoreBackup(s.ctx))
 	s.keepSpillwaydRunning(on)
 	begun := time.Now()
 	now := s.whole()
 	s.Logf("%s after the backup all is in order", time.Since(begun).Round(time.Second))
-	kept := 0
+	s.keptTwins("after the backup came back", old, now, deleted)
+}
+
+// keptTwins: but for those that were deleted, all pods are still there and have the twins that they had. Of any other it tells what Kubernetes noted.
+func (s *scenario) keptTwins(when string, old, now map[types.UID]types.UID, deleted []types.UID) {
+	s.Helper()
 	for local, twin := range old {
-		if now[local] == twin {
-			kept++
+		if now[local] == twin || slices.Contains(deleted, local) {
+			continue
 		}
-	}
-	if want := len(old) - 3; kept < want {
-		s.Errorf("%d pods have kept their twins, want %d", kept, want)
+		s.Errorf("%s: pod %s had the twin %s and has %q", when, local, twin, now[local])
+		for on, uid := range map[*side]types.UID{s.consumer: local, s.provider: twin} {
+			events, err := on.Kube.CoreV1().Events(metav1.NamespaceAll).List(s.ctx, metav1.ListOptions{FieldSelector: "involvedObject.uid=" + string(uid)})
+			s.check(err)
+			for _, e := range events.Items {
+				s.Logf("%s, %s: %s: %s: %s", on.Name(), e.CreationTimestamp.Format(time.TimeOnly), e.InvolvedObject.Name, e.Reason, e.Message)
+			}
+		}
 	}
 }
 
