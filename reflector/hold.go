@@ -14,19 +14,28 @@ import (
 // gives every pod five minutes; after that the taint manager would delete it, although it runs on in the peer. The API
 // server lets the seconds of a toleration change while a pod runs (core/v1 ValidatePodUpdate). JSON merge patch; nil
 // when the pod already tolerates it, or when its author chose otherwise by leaving the toleration out.
+//
+// More seconds alone are not enough: once the node has its taint, the taint manager keeps the time that it has set for a pod. It drops that only if
+// the first toleration that matches has no seconds (processPodOnNode in pkg/controller/tainteviction). So such a one is put before each.
 func holdPatch(local *corev1.Pod) ([]byte, error) {
-	limited := func(t corev1.Toleration) bool {
-		return t.TolerationSeconds != nil && *t.TolerationSeconds < translate.HeldSeconds && t.Effect == corev1.TaintEffectNoExecute &&
-			(t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable)
+	var held []corev1.Toleration
+	for _, t := range local.Spec.Tolerations {
+		endless := t
+		endless.TolerationSeconds = nil
+		if limited(t) && !slices.Contains(held, endless) {
+			t.TolerationSeconds = new(translate.Held(*t.TolerationSeconds))
+			held = append(held, endless)
+		}
+		held = append(held, t)
 	}
-	if !slices.ContainsFunc(local.Spec.Tolerations, limited) {
+	if len(held) == len(local.Spec.Tolerations) {
 		return nil, nil
 	}
-	tolerations := slices.Clone(local.Spec.Tolerations)
-	for i := range tolerations {
-		if limited(tolerations[i]) {
-			tolerations[i].TolerationSeconds = new(translate.Held(*tolerations[i].TolerationSeconds))
-		}
-	}
-	return json.Marshal(map[string]any{"spec": map[string]any{"tolerations": tolerations}})
+	return json.Marshal(map[string]any{"spec": map[string]any{"tolerations": held}})
+}
+
+// limited says that a pod leaves a node that does not answer after some time.
+func limited(t corev1.Toleration) bool {
+	return t.TolerationSeconds != nil && *t.TolerationSeconds < translate.HeldSeconds && t.Effect == corev1.TaintEffectNoExecute &&
+		(t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable)
 }

@@ -381,8 +381,8 @@ func TestLoop_LostPeer(t *testing.T) {
 		l.tell(func(s *State) { s.Lost, s.Since = true, time.Now() })
 		l.pass(time.Hour)
 		l.wrote("the pod is held", []string{"patch pods shop/web"}, nil)
-		if s := l.localPod().Spec.Tolerations[0].TolerationSeconds; *s != translate.HeldSeconds {
-			l.Errorf("the pod tolerates the outage for %d s, want %d", *s, translate.HeldSeconds)
+		if has := l.localPod().Spec.Tolerations; has[0].TolerationSeconds != nil || *has[1].TolerationSeconds != translate.HeldSeconds {
+			l.Errorf("the pod tolerates %v, want the outage without an end and then for %d s", has, translate.HeldSeconds)
 		}
 		now, grace := metav1.NewTime(time.Now()), int64(30)
 		l.put(l.home, "pods", changed(l.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {

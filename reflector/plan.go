@@ -97,6 +97,9 @@ func plan(local, twin *corev1.Pod, env planEnv) step {
 		return endOrphan(twin)
 	case twin != nil && originUID(twin) != local.UID:
 		// The twin of an earlier pod of the same name, or of a later one that the cache does not show yet.
+		if env.peerLost { // it cannot be ended now, and the pod has to get through the outage like any other
+			return plan(local, nil, env)
+		}
 		return endOrphan(twin)
 	case env.recreateIn < 0 && !terminal(local):
 		return recreate(local, env.apiNow())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -77,6 +78,8 @@ func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration,
 	if meanwhile != nil {
 		meanwhile()
 		s.leaseIsRenewed()
+	} else {
+		s.heldAfterTheTaint(prefix + "-impatient")
 	}
 	s.create(s.remotePod(prefix + "-late"))
 	duo.Always(s, max(during-time.Since(begun), 2*time.Second), "no pod changes", func(ctx context.Context) error {
@@ -104,6 +107,29 @@ func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration,
 	pods, err := s.localPods(s.ctx)
 	s.check(err)
 	s.check(s.oneTwinEach(s.ctx, pods))
+}
+
+// heldAfterTheTaint: a pod stays although Kubernetes had set the time for its end before Spillway could hold it.
+func (s *scenario) heldAfterTheTaint(name string) {
+	s.Helper()
+	s.eventually(soon, "the node has the taint that ends pods", func(ctx context.Context) error {
+		node, err := s.node(ctx)
+		if err == nil && !slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
+			err = fmt.Errorf("it has %v", node.Spec.Taints)
+		}
+		return err
+	})
+	s.create(s.remotePod(name, func(pod *corev1.Pod) {
+		pod.Spec.NodeName = nodeName
+		impatient(&pod.Spec)
+	}))
+	duo.Always(s, 7*time.Second, "a pod that bears the taint for 5 s stays", func(ctx context.Context) error {
+		pod, err := s.local(ctx, name)
+		if err == nil && pod.DeletionTimestamp != nil {
+			err = errors.New("it was deleted")
+		}
+		return err
+	})
 }
 
 // leaseIsRenewed waits for the next renewal. A spillwayd that has just begun takes the node over once it has given up on the peer.

@@ -38,6 +38,7 @@ func hardwareSelector(selector map[string]string) map[string]string {
 // travellingTolerations keeps how long the user lets a pod stay on a node that does not answer. All else that a pod tolerates are
 // taints of home: in the peer they may mean other nodes, such as those of databases. list is changed in place.
 func travellingTolerations(list []corev1.Toleration) []corev1.Toleration {
+	list = withoutHolds(list)
 	for i := range list {
 		if t := &list[i]; t.TolerationSeconds != nil && *t.TolerationSeconds > HeldSeconds {
 			t.TolerationSeconds = new(*t.TolerationSeconds - HeldSeconds)
@@ -46,6 +47,17 @@ func travellingTolerations(list []corev1.Toleration) []corev1.Toleration {
 	list = slices.DeleteFunc(list, func(t corev1.Toleration) bool { return !tolerationTravels(&t) })
 	if len(list) == 0 {
 		return nil
+	}
+	return list
+}
+
+// withoutHolds drops the toleration without seconds that Spillway puts right before one that is Held. list is changed in place.
+func withoutHolds(list []corev1.Toleration) []corev1.Toleration {
+	for i := len(list) - 2; i >= 0; i-- {
+		next := &list[i+1]
+		if list[i].TolerationSeconds == nil && list[i].MatchToleration(next) && next.TolerationSeconds != nil && *next.TolerationSeconds >= HeldSeconds {
+			list = slices.Delete(list, i, i+1)
+		}
 	}
 	return list
 }
