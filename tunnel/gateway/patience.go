@@ -84,7 +84,6 @@ func (p *patience) took(name string, m *member) {
 // heard is called when a member says something of itself.
 func (p *patience) heard(name string, session uint32, now time.Time) {
 	delete(p.gone, name)
-	delete(p.slow, name)
 	if was, ok := p.from[name]; ok {
 		delete(p.from, name)
 		if was == session { // else it had ended, and is back

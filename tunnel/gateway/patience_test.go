@@ -1,10 +1,7 @@
 package gateway
 
 import (
-	"errors"
-	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -167,35 +164,22 @@ func TestSilent_OnlyGatewaysAsk(t *testing.T) {
 	}
 }
 
-// TestKnocked: who gets little time to run itself does not take a gateway for dead that has answered.
-func TestKnocked(t *testing.T) {
-	for name, row := range map[string]struct {
-		takes []time.Duration // each try until it fails; the one after them succeeds
-		tries int
-		want  bool
-	}{
-		"it answers":                  {nil, 1, true},
-		"its process has ended":       {[]time.Duration{time.Millisecond, time.Millisecond}, 1, false},
-		"its node is dead":            {[]time.Duration{knockTime, knockTime}, 1, false},
-		"this process was late":       {[]time.Duration{knockTime + 90*time.Millisecond}, 2, true},
-		"this process is always late": {[]time.Duration{time.Second, time.Second, time.Second, time.Second}, knocks, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				tries := 0
-				got := knocked(func() (net.Conn, error) {
-					tries++
-					if tries > len(row.takes) {
-						ours, _ := net.Pipe()
-						return ours, nil
-					}
-					<-time.After(row.takes[tries-1])
-					return nil, errors.New("no answer")
-				})
-				if got != row.want || tries != row.tries {
-					t.Errorf("open %t after %d tries, want %t after %d", got, tries, row.want, row.tries)
-				}
-			})
-		})
+// TestPatience_KnockUnderWay: pings can fail faster than a knock ends, and gossip of a gateway does not undo what its node has answered.
+func TestPatience_KnockUnderWay(t *testing.T) {
+	for name, gossip := range map[string]bool{"nothing is heard": false, "gossip comes between": true} {
+		tab, now := newTestTable(1)
+		said := announcement{session: 2, version: 1, claims: claims(3)}
+		tab.hear("b", said, now)
+		tab.pinged("b", false, now)
+		tab.silent(now)
+		if gossip {
+			tab.hear("b", said, now)
+		}
+		for range lostAfter {
+			tab.pinged("b", false, now)
+		}
+		if due := tab.due(now); len(due) != 0 {
+			t.Errorf("%s: takes %v before the knock has ended", name, due)
+		}
 	}
 }

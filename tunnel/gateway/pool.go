@@ -51,7 +51,8 @@ type Config struct {
 	Changed func()
 	Log     *zap.Logger
 
-	transport memberlist.Transport // for tests
+	transport memberlist.Transport      // for tests
+	opens     func(netip.AddrPort) bool // for tests
 }
 
 // Member is a node of the pool.
@@ -81,6 +82,9 @@ type Pool struct {
 func New(c Config) *Pool {
 	if c.Log == nil {
 		c.Log = zap.NewNop()
+	}
+	if c.opens == nil {
+		c.opens = opens
 	}
 	p := &Pool{
 		config: c, log: c.Log,

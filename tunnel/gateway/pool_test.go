@@ -101,6 +101,8 @@ func (g gate) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (n
 	return g.DialTimeout(a.Addr, timeout)
 }
 
+func (g gate) opens(at netip.AddrPort) bool { return !g.shut(at.String()) && opens(at) }
+
 func newNetwork(t *testing.T, names ...string) *network {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -131,9 +133,10 @@ func (n *network) start(name string, slots int, key []byte) *Pool {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	door := gate{by, n, n.addr(name).String()}
 	p := New(Config{
 		Node: name, Addr: n.addr(name), Port: n.port, Key: key, Fence: n.fence, Log: zaptest.NewLogger(n.t, zaptest.Level(zap.InfoLevel)).Named(name),
-		Changed: func() { signal(n.changed) }, transport: gate{by, n, n.addr(name).String()},
+		Changed: func() { signal(n.changed) }, transport: door, opens: door.opens,
 	})
 	var gateways []string
 	var nodes []NodeAddr

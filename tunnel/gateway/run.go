@@ -295,7 +295,7 @@ func (r *run) watch(ctx context.Context) {
 			pings.run(name, func() { r.ping(name) })
 		}
 		for name, at := range silent {
-			knocks.run(name, func() { r.knock(ctx, name, at) })
+			knocks.run(name, func() { r.knock(name, at) })
 		}
 	}
 }

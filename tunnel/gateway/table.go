@@ -124,6 +124,9 @@ func (t *table) hear(name string, a announcement, now time.Time) {
 	}
 	m.said = a
 	t.patient.heard(name, a.session, now)
+	if m.misses == 0 { // else it is still silent, and this is gossip
+		delete(t.patient.slow, name)
+	}
 	for slot, epoch := range a.claims {
 		t.observe(slot, Holder{Node: name, Epoch: epoch}, now)
 	}
