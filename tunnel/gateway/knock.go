@@ -11,8 +11,8 @@ import (
 // knockTime is how long a node may take to answer for its processes: less than a gateway has to be silent before its slot is taken.
 const knockTime = 200 * time.Millisecond
 
-// silent returns where the holders of slots listen that do not answer, or that the pool has just counted as dead. Who cannot take a slot need not
-// know, and a cluster has many nodes. Each counts as slow until its first knock has ended, however late this process gets to that.
+// silent returns where the holders of slots listen that do not answer, or that the pool has just counted as dead. It marks them as slow until
+// their first knock has ended. A node that cannot take a slot gets none: it need not know, and a cluster has many nodes.
 func (t *table) silent(now time.Time) map[string]netip.AddrPort {
 	out := map[string]netip.AddrPort{}
 	if !t.isGateway(t.self) {

@@ -41,8 +41,20 @@ func TestKnocked(t *testing.T) {
 		t.Error("not open where a process listens and gets no time to accept")
 	}
 	began := time.Now()
-	if open := opens(at); open || time.Since(began) < knockTime/2 { // one connection waits, and the kernel drops what comes after it
-		t.Errorf("open %t after %s where nothing answers", open, time.Since(began))
+	open := opens(at) // one connection waits, and the kernel drops what comes after it
+	if took := time.Since(began); open || took < knockTime/2 || took > patienceMost/2 {
+		t.Errorf("open %t after %s where nothing answers", open, took)
+	}
+}
+
+func TestKnocked_IPv6(t *testing.T) {
+	listener, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skipf("this machine has no IPv6: %v", err)
+	}
+	defer listener.Close()
+	if !opens(netip.MustParseAddrPort(listener.Addr().String())) {
+		t.Error("not open where a process listens")
 	}
 }
 

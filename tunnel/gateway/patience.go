@@ -19,7 +19,7 @@ type patience struct {
 	alarm  time.Time         // the last one
 	from   map[string]uint32 // gateways whose slot this node took since they were silent → their sessions
 	gone   map[string]gone   // holders of slots that were members
-	slow   map[string]bool   // silent gateways that live, see knock
+	slow   map[string]bool   // silent gateways that live, or whose first knock is under way
 }
 
 // gone is a member that did not say goodbye.
