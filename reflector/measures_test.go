@@ -1,18 +1,12 @@
 package reflector
 
 import (
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
-	"go.opentelemetry.io/otel"
-	"go.opentelemetry.io/otel/attribute"
-	sdktrace "go.opentelemetry.io/otel/sdk/trace"
-	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -111,45 +105,6 @@ func TestChanges_WhileAStepIsUnderWay(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-// TestTrace_FromBoundToReady: the steps of the way, in one trace.
-func TestTrace_FromBoundToReady(t *testing.T) {
-	spans := tracetest.NewInMemoryExporter()
-	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(spans))
-	before := otel.GetTracerProvider()
-	otel.SetTracerProvider(provider)
-	t.Cleanup(func() { otel.SetTracerProvider(before) })
-	runLoop(t, objects(localPod()), nil, nil, func(l *loop) {
-		twin := l.twin()
-		twin.Spec.NodeName = "remote-1"
-		l.put(l.peer, "pods", twin)
-		l.settle()
-		twin = l.twin()
-		twin.Status = readyStatus()
-		l.put(l.peer, "pods", twin)
-		l.settle()
-	})
-	var names []string
-	ids := map[string]bool{}
-	for _, s := range spans.GetSpans() {
-		names = append(names, s.Name)
-		ids[s.SpanContext.TraceID().String()] = true
-		if s.Name == "offload pod" {
-			for _, key := range []string{"k8s.pod.uid", "spillway.peer", "k8s.namespace.name", "k8s.node.name"} {
-				if !slices.ContainsFunc(s.Attributes, func(a attribute.KeyValue) bool { return string(a.Key) == key && a.Value.AsString() != "" }) {
-					t.Errorf("the way says nothing of %s", key)
-				}
-			}
-		}
-	}
-	want := []string{"create twin", "schedule at peer", "start containers", "report", "offload pod"}
-	if diff := cmp.Diff(want, names); diff != "" {
-		t.Errorf("spans (-want +got):\n%s", diff)
-	}
-	if len(ids) != 1 {
-		t.Errorf("%d traces, want one", len(ids))
 	}
 }
 

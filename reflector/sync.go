@@ -87,7 +87,7 @@ func (p *Pair) syncPod(ctx context.Context, k key) (time.Duration, error) {
 		p.changes.settled(k)
 	}
 	defer p.tidy(k)
-	err := p.do(p.ways.into(ctx, local), s, local, twin, todo)
+	err := p.do(ctx, s, local, twin, todo)
 	if err == nil {
 		p.wrote.sent(k, todo, env.now)
 		if todo.kind == stepCreate {
@@ -223,7 +223,7 @@ func (p *Pair) do(ctx context.Context, s *space, local, twin *corev1.Pod, todo s
 		p.home.queue.AddAfter(k, echoWithin)
 		return nil
 	}
-	err := p.doNow(ctx, s, local, twin, todo)
+	err := p.doNow(p.takesStep(ctx, todo, local), s, local, twin, todo)
 	p.stepped(k, todo, began, err)
 	if err == nil {
 		p.tookStep(todo, local, twin)

@@ -18,6 +18,7 @@ const coarse = 2 * time.Second
 // way is that of a pod from its binding until it is Ready at home for the first time.
 type way struct {
 	bound   time.Time // to the virtual node
+	asked   bool      // for the twin, and neither the answer nor the watch has shown it since
 	created time.Time // the twin; zero before
 	placed  time.Time // the twin was seen on a node of the peer; zero before
 	ready   time.Time // the twin was seen Ready; zero before
@@ -25,6 +26,8 @@ type way struct {
 }
 
 // ways are those that pods are on, by the UID of the local pod. A pod that is there leaves them with its first Ready, its end, or its object.
+//
+// The watches and the worker learn of the same things in any order: whoever knows first takes the step.
 type ways struct {
 	pair   *Pair
 	tracer *tracing.Tracer
@@ -46,8 +49,8 @@ func (w *ways) begin(local *corev1.Pod) {
 	bound := boundAt(local, now)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.open[local.UID] != nil {
-		return
+	if there, ok := w.pair.local.Get(local.Namespace, local.Name); !ok || there.UID != local.UID || w.open[local.UID] != nil {
+		return // nobody would end the way of a pod that is gone
 	}
 	w.open[local.UID] = &way{bound: bound, trace: w.trace(local, bound)}
 }
@@ -79,7 +82,7 @@ func boundAt(local *corev1.Pod, now time.Time) time.Time {
 
 // into makes API requests with the context steps of a pod's way.
 func (w *ways) into(ctx context.Context, local *corev1.Pod) context.Context {
-	if w.tracer == nil || local == nil {
+	if w.tracer == nil {
 		return ctx
 	}
 	w.mu.Lock()
@@ -90,34 +93,60 @@ func (w *ways) into(ctx context.Context, local *corev1.Pod) context.Context {
 	return ctx
 }
 
-// made is called when the provider has taken the twin.
+// asks is called before the provider is asked to take the twin.
+func (w *ways) asks(local *corev1.Pod) {
+	if !w.pair.seenGone(local.UID) {
+		w.begin(local)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if this := w.open[local.UID]; this != nil {
+		this.asked = true
+	}
+}
+
+// made is called when the provider has answered that it took the twin.
 func (w *ways) made(local types.UID, namespace string) {
-	now := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if this := w.open[local]; this != nil {
-		this.trace.Step("create twin", this.bound, now, tracing.Text("spillway.remote.namespace", namespace))
-		this.created = now
+		this.taken(namespace, time.Now())
 	}
 }
 
 // sawTwin is called when a twin came or changed.
 func (w *ways) sawTwin(twin *corev1.Pod) {
-	now := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	this := w.open[originUID(twin)]
-	if this == nil {
-		return
+	if this := w.open[originUID(twin)]; this != nil {
+		this.reach(twin, time.Now())
 	}
-	if this.placed.IsZero() && twin.Spec.NodeName != "" {
-		this.placed = now
-		this.trace.Step("schedule at peer", this.created, now, tracing.Text("spillway.remote.node", twin.Spec.NodeName))
+}
+
+// taken takes the step that ends when the twin exists.
+func (w *way) taken(namespace string, now time.Time) {
+	if w.asked {
+		w.asked, w.created = false, now
+		w.trace.Step("create twin", w.bound, now, tracing.Text("spillway.remote.namespace", namespace))
 	}
-	if c := translate.Condition(twin.Status.Conditions, corev1.PodReady); this.ready.IsZero() && c != nil && c.Status == corev1.ConditionTrue {
-		this.ready = now
-		this.trace.Step("start containers", this.placed, now)
+}
+
+// reach takes the steps that a twin has behind it.
+func (w *way) reach(twin *corev1.Pod, now time.Time) {
+	w.taken(twin.Namespace, now)
+	if w.placed.IsZero() && twin.Spec.NodeName != "" {
+		w.placed = now
+		w.trace.Step("schedule at peer", w.created, now, tracing.Text("spillway.remote.node", twin.Spec.NodeName))
 	}
+	if w.ready.IsZero() && twinReady(twin) {
+		w.ready = now
+		w.trace.Step("start containers", w.placed, now)
+	}
+}
+
+func twinReady(twin *corev1.Pod) bool {
+	c := translate.Condition(twin.Status.Conditions, corev1.PodReady)
+	return c != nil && c.Status == corev1.ConditionTrue
 }
 
 // told is called when the status of a local pod was written as that of its twin, which may be nil.
@@ -125,24 +154,33 @@ func (w *ways) told(local, twin *corev1.Pod) {
 	if twin == nil {
 		return
 	}
-	now := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	this := w.open[local.UID]
-	switch {
-	case this == nil:
+	this, now := w.open[local.UID], time.Now()
+	if this == nil {
 		return
+	}
+	this.reach(twin, now)
+	switch {
 	case terminal(twin):
 		this.trace.Step("report", this.ready, now)
 		this.trace.Note("ended", now, tracing.Text("k8s.pod.phase", string(twin.Status.Phase)))
-	case this.ready.IsZero():
-		return
+	case !twinReady(twin):
+		return // even if the watch has seen a later twin that is
 	default:
 		this.trace.Step("report", this.ready, now)
 		w.pair.measures.ready.Observe(now.Sub(this.bound).Seconds())
 	}
 	this.trace.End(now)
 	delete(w.open, local.UID)
+}
+
+// takesStep says on the way of a pod that a step begins, and gives the context for its requests.
+func (p *Pair) takesStep(ctx context.Context, todo step, local *corev1.Pod) context.Context {
+	if todo.kind == stepCreate {
+		p.ways.asks(local)
+	}
+	return p.ways.into(ctx, local)
 }
 
 // tookStep says on the way of a pod that a step was done.
