@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/google/nftables"
+	"github.com/vishvananda/netlink"
 	"go.uber.org/zap"
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
@@ -27,13 +28,15 @@ import (
 const roleVariable = "SPILLWAY_TUNNEL_TEST_ROLE"
 
 func TestMain(m *testing.M) {
-	switch os.Getenv(roleVariable) {
-	case "node":
-		os.Exit(nodeMain())
-	case "pod":
-		os.Exit(podMain())
+	role := map[string]func() int{"node": nodeMain, "pod": podMain}[os.Getenv(roleVariable)]
+	if role == nil {
+		os.Exit(m.Run())
 	}
-	os.Exit(m.Run())
+	// Before the first socket: Go tries IPv6 once, on the loopback device. If that is just coming up, it listens on IPv4 alone.
+	if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
+		os.Exit(fail(err))
+	}
+	os.Exit(role())
 }
 
 // nodeMain runs an Engine: each line of stdin is a Topology, or a word; each answer is a line.
