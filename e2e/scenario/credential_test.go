@@ -27,7 +27,8 @@ func TestCredential(t *testing.T) {
 	})
 	t.Run("DeletedAtProvider", func(t *testing.T) {
 		s.at(t).locksOut(v1alpha1.ReasonCredentialRejected, true, func() {
-			for _, name := range []string{"renewal", "consumer"} { // Kubernetes deletes their tokens
+			// Kubernetes deletes their tokens. In this order: once that of renewal is gone, spillwayd replaces consumer by itself.
+			for _, name := range []string{"consumer", "renewal"} {
 				s.check(core.ServiceAccounts("spillway-tenant-"+east).Delete(s.ctx, name, metav1.DeleteOptions{}))
 			}
 		})
