@@ -17,6 +17,9 @@ import (
 // bootAndRun bounds the whole: 20 s on two idle cores.
 const bootAndRun = 5 * time.Minute
 
+// kernelOptions are those of the guest. Without no_timer_check it counts timer ticks while it boots, and panics when a busy host delays them.
+const kernelOptions = "console=ttyS0 panic=-1 quiet no_timer_check"
+
 func TestKernelWireGuard(t *testing.T) {
 	qemu, err := exec.LookPath("qemu-system-x86_64")
 	if err != nil {
@@ -71,7 +74,7 @@ func boot(t *testing.T, qemu, kernel, initrd string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), bootAndRun)
 	defer cancel()
 	vm := exec.CommandContext(ctx, qemu, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "512", "-nographic", "-no-reboot", "-nic", "none",
-		"-kernel", kernel, "-initrd", initrd, "-append", "console=ttyS0 panic=-1 quiet")
+		"-kernel", kernel, "-initrd", initrd, "-append", kernelOptions)
 	out, err := vm.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
