@@ -42,6 +42,8 @@ type call struct {
 	Kind   uint16
 	// Brief tries once and not for long: nobody is expected to answer.
 	Brief bool
+	// Tell makes a stream answer twice: when its first bytes have come, and at its end.
+	Tell bool
 }
 
 // answered is what came of it.
@@ -88,7 +90,7 @@ func podMain() int {
 		if in.Decode(&c) != nil {
 			return 0
 		}
-		_ = out.Encode(c.do())
+		_ = out.Encode(c.do(func() { _ = out.Encode(answered{}) }))
 	}
 }
 
@@ -139,14 +141,14 @@ func serveUDP(u *net.UDPConn) {
 	}
 }
 
-func (c call) do() answered {
+func (c call) do(tell func()) answered {
 	switch c.Proto {
 	case "icmp":
 		return c.ping()
 	case "https":
 		return c.https()
 	case "stream":
-		return c.stream()
+		return c.stream(tell)
 	case "flood":
 		return c.flood()
 	case "dns":
@@ -187,7 +189,7 @@ func (c call) do() answered {
 	return answered{Error: err.Error()}
 }
 
-func (c call) stream() answered {
+func (c call) stream(tell func()) answered {
 	conn, err := net.DialTimeout("tcp", c.To.String(), 2*time.Second)
 	if err != nil {
 		return answered{Error: err.Error()}
@@ -207,6 +209,9 @@ func (c call) stream() answered {
 		if err != nil {
 			a.Error = err.Error()
 			return a
+		}
+		if c.Tell && a.Bytes == 0 {
+			tell()
 		}
 		now := time.Now()
 		a.Gap, a.Bytes, last = max(a.Gap, now.Sub(last)), a.Bytes+n, now
@@ -340,6 +345,15 @@ func (c *caller) start(t *testing.T, cmd *exec.Cmd) {
 }
 
 func (c *caller) begin(what call) error { return json.NewEncoder(c.in).Encode(what) }
+
+// streaming begins a stream and returns when it flows, so that what the test does next falls into it. A stream that is still
+// connecting would measure nothing of that.
+func (c *caller) streaming(t *testing.T, to *caller, lasts time.Duration) {
+	t.Helper()
+	if a := c.call(call{Proto: "stream", To: netip.AddrPortFrom(to.addr, podPort), For: lasts, Tell: true}); a.Error != "" {
+		t.Fatalf("no stream from %s to %s: %s", c.pod, to.pod, a.Error)
+	}
+}
 
 func (c *caller) result() (answered, error) {
 	var a answered

@@ -121,11 +121,8 @@ func TestFailover(t *testing.T) {
 	worst := time.Duration(0)
 	for i := range duo.Times(2, 4) {
 		holder := w.holder(t, east)
-		stream := call{Proto: "stream", To: netip.AddrPortFrom(away[0].addr, podPort), For: 5 * time.Second}
 		for _, h := range home {
-			if err := h.begin(stream); err != nil {
-				t.Fatal(err)
-			}
+			h.streaming(t, away[0], 5*time.Second)
 		}
 		if err := w.agents[holder].kill(t.Context()); err != nil {
 			t.Fatal(err)
@@ -160,9 +157,7 @@ func TestGatewayNodeKilled(t *testing.T) {
 	if other.node == holder {
 		other = home[1]
 	}
-	if err := other.begin(call{Proto: "stream", To: netip.AddrPortFrom(away[0].addr, podPort), For: 6 * time.Second}); err != nil {
-		t.Fatal(err)
-	}
+	other.streaming(t, away[0], 6*time.Second)
 	if err := w.sides[east].Kill(t.Context(), holder); err != nil {
 		t.Fatal(err)
 	}
@@ -173,6 +168,9 @@ func TestGatewayNodeKilled(t *testing.T) {
 	t.Logf("node %s killed: the way of %s on %s was gone for %s, its TCP stream for %s", holder, other.pod, other.node, round(a.Outage), round(a.Gap))
 	if max(a.Outage, a.Gap/2) > outageAtMost {
 		t.Errorf("gone for %s, want %s at most", round(max(a.Outage, a.Gap/2)), outageAtMost)
+	}
+	if a.Error == "" && a.Outage < outageAtLeast {
+		t.Errorf("gone for %s only: the stream did not pass %s when it was killed", round(a.Outage), holder)
 	}
 	if err := w.sides[east].Restart(t.Context(), holder); err != nil {
 		t.Fatal(err)

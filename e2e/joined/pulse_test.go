@@ -8,7 +8,9 @@ import (
 const (
 	// outageAtMost is how long the way may be gone when the active gateway dies.
 	outageAtMost = 1500 * time.Millisecond
-	pulseEvery   = 20 * time.Millisecond
+	// outageAtLeast is less than the others need to notice that its node is dead.
+	outageAtLeast = 200 * time.Millisecond
+	pulseEvery    = 20 * time.Millisecond
 )
 
 // pulses asks by UDP every 20 ms while the call lasts, and gives the longest time without an answer: how long the way was gone. A stream
