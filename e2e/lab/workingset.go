@@ -1,0 +1,118 @@
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const cgroupRoot = "/sys/fs/cgroup"
+
+// ContainerUsage is the resource usage of a container.
+type ContainerUsage struct {
+	WorkingSet int64         // bytes, as the kubelet defines it: the cgroup's usage minus inactive_file
+	CPU        time.Duration // user and system, since the container started
+}
+
+// ContainerUsage reads the current usage of the single container of a pod on a real node. It reads the container's cgroup,
+// because the kubelet's summary is cached for seconds.
+func (c *Cluster) ContainerUsage(ctx context.Context, namespace, pod string) (ContainerUsage, error) {
+	cgroup, err := c.ContainerCgroup(ctx, namespace, pod)
+	if err != nil {
+		return ContainerUsage{}, err
+	}
+	return cgroup.Usage()
+}
+
+// ContainerCgroup is the cgroup of a running container. It is valid until the container terminates.
+type ContainerCgroup struct {
+	memoryDir, cpuDir string
+	v2                bool
+}
+
+// ContainerCgroup finds the cgroup of the single container of a pod on a real node, for callers that sample its usage often.
+func (c *Cluster) ContainerCgroup(ctx context.Context, namespace, pod string) (ContainerCgroup, error) {
+	p, err := c.client().CoreV1().Pods(namespace).Get(ctx, pod, metav1.GetOptions{})
+	if err != nil {
+		return ContainerCgroup{}, fmt.Errorf("get pod %s/%s: %w", namespace, pod, err)
+	}
+	statuses := p.Status.ContainerStatuses
+	if len(statuses) != 1 || statuses[0].State.Running == nil {
+		return ContainerCgroup{}, fmt.Errorf("pod %s/%s does not have exactly one running container", namespace, pod)
+	}
+	_, id, _ := strings.Cut(statuses[0].ContainerID, "://")
+	files, err := filepath.Glob("/proc/[0-9]*/cgroup")
+	if err != nil {
+		return ContainerCgroup{}, fmt.Errorf("list processes: %w", err)
+	}
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // the process may have exited
+		if strings.Contains(string(text), fmt.Sprintf("/pod%s/%s\n", p.UID, id)) {
+			return parseProcCgroup(string(text)), nil
+		}
+	}
+	return ContainerCgroup{}, fmt.Errorf("pod %s/%s has no process on this machine: it must run on a real node", namespace, pod)
+}
+
+// parseProcCgroup parses /proc/PID/cgroup. On a host with both versions, the v1 controllers do the accounting.
+func parseProcCgroup(text string) ContainerCgroup {
+	var v1, v2 ContainerCgroup
+	for line := range strings.Lines(text) {
+		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
+		list, path, _ := strings.Cut(rest, ":")
+		if list == "" {
+			dir := filepath.Join(cgroupRoot, path)
+			v2 = ContainerCgroup{memoryDir: dir, cpuDir: dir, v2: true}
+		}
+		controllers := strings.Split(list, ",")
+		if slices.Contains(controllers, "memory") {
+			v1.memoryDir = filepath.Join(cgroupRoot, "memory", path)
+		}
+		if slices.Contains(controllers, "cpuacct") {
+			v1.cpuDir = filepath.Join(cgroupRoot, "cpuacct", path)
+		}
+	}
+	if v1.memoryDir != "" {
+		return v1
+	}
+	return v2
+}
+
+// Usage reads the container's current usage.
+func (g ContainerCgroup) Usage() (ContainerUsage, error) {
+	memoryFile, inactiveKey := "memory.usage_in_bytes", "total_inactive_file "
+	cpuFile, cpuKey, cpuUnit := "cpuacct.usage", "", time.Nanosecond
+	if g.v2 {
+		memoryFile, inactiveKey = "memory.current", "inactive_file "
+		cpuFile, cpuKey, cpuUnit = "cpu.stat", "usage_usec ", time.Microsecond
+	}
+	memory, err1 := readCgroupValue(filepath.Join(g.memoryDir, memoryFile), "")
+	inactive, err2 := readCgroupValue(filepath.Join(g.memoryDir, "memory.stat"), inactiveKey)
+	cpu, err3 := readCgroupValue(filepath.Join(g.cpuDir, cpuFile), cpuKey)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return ContainerUsage{}, fmt.Errorf("read the usage of a container: %w", err)
+	}
+	return ContainerUsage{WorkingSet: max(0, memory-inactive), CPU: time.Duration(cpu) * cpuUnit}, nil
+}
+
+// readCgroupValue returns the number on the first line of a file that starts with prefix.
+func readCgroupValue(file, prefix string) (int64, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(text)) {
+		if value, ok := strings.CutPrefix(line, prefix); ok {
+			return strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+		}
+	}
+	return 0, fmt.Errorf("%s has no line that starts with %q", file, prefix)
+}
