@@ -31,6 +31,8 @@ type Second struct {
 	At     time.Time `json:"at"`
 	OK     int       `json:"ok"`
 	Failed int       `json:"failed"`
+	// Settled is a time before which every request that began has ended, and is counted in this line or an earlier one.
+	Settled time.Time `json:"settled"`
 	// Nodes and Pods are who gave the answers.
 	Nodes map[string]int `json:"nodes,omitempty"`
 	Pods  map[string]int `json:"pods,omitempty"`
@@ -47,9 +49,41 @@ const (
 
 // answer is what came of one request.
 type answer struct {
+	id        int
 	node, pod string
 	took      time.Duration
 	err       error
+}
+
+// inFlight has the start times of the requests that are not counted yet.
+type inFlight struct {
+	mu    sync.Mutex
+	began map[int]time.Time // guarded by mu; by request
+}
+
+func (f *inFlight) add(id int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.began[id] = time.Now()
+}
+
+func (f *inFlight) remove(id int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.began, id)
+}
+
+// oldest returns the earliest start time, or the current time if no request is in flight.
+func (f *inFlight) oldest() time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	oldest := time.Now()
+	for _, began := range f.began {
+		if began.Before(oldest) {
+			oldest = began
+		}
+	}
+	return oldest
 }
 
 // Run asks until ctx ends, and writes a line for each second. What is under way then is waited for.
@@ -57,13 +91,20 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 	client := &http.Client{Timeout: o.Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	ended := make(chan answer, o.Rate)
 	told := make(chan error, 1)
-	go func() { told <- tell(ended, out) }()
+	pending := &inFlight{began: map[int]time.Time{}}
+	go func() { told <- tell(ended, pending, out) }()
 	var asked sync.WaitGroup
 	pace := time.NewTicker(tick)
 	defer pace.Stop()
 	for began, sent := time.Now(), 0; ctx.Err() == nil; {
 		for due := int(time.Since(began).Seconds() * float64(o.Rate)); sent < due; sent++ {
-			asked.Go(func() { ended <- ask(client, o.URL) })
+			id := sent
+			pending.add(id)
+			asked.Go(func() {
+				a := ask(client, o.URL)
+				a.id = id
+				ended <- a
+			})
 		}
 		select {
 		case <-ctx.Done():
@@ -76,7 +117,7 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 }
 
 // tell writes a line for each second until there are no more answers.
-func tell(ended <-chan answer, out io.Writer) error {
+func tell(ended <-chan answer, pending *inFlight, out io.Writer) error {
 	lines := json.NewEncoder(out)
 	every := time.NewTicker(time.Second)
 	defer every.Stop()
@@ -86,11 +127,13 @@ func tell(ended <-chan answer, out io.Writer) error {
 		case a, more := <-ended:
 			if more {
 				now.add(a)
+				pending.remove(a.id)
 				continue
 			}
-			now.At = time.Now()
+			now.At, now.Settled = time.Now(), pending.oldest()
 			return lines.Encode(now)
 		case now.At = <-every.C:
+			now.Settled = pending.oldest()
 			if err := lines.Encode(now); err != nil {
 				return err
 			}

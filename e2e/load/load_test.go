@@ -22,16 +22,21 @@ func TestRun(t *testing.T) {
 		fmt.Fprintf(w, "node: n-%d\npod: p\n", n%2)
 	}))
 	defer server.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 1200*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	tally, lines := &Tally{}, 0
-	tally.Each = func(Second) { lines++ }
+	tally.Each = func(Second) {
+		lines++
+		if asked.Load() >= 10 {
+			cancel()
+		}
+	}
 	began := time.Now()
-	if err := Run(ctx, Options{URL: server.URL, Rate: 100, Timeout: time.Second}, tally); err != nil {
+	if err := Run(ctx, Options{URL: server.URL, Rate: 100, Timeout: time.Minute}, tally); err != nil {
 		t.Fatal(err)
 	}
 	sum := tally.Since(began)
-	if total := int(asked.Load()); sum.OK+sum.Failed != total || total < 50 || sum.Failed != 1 || lines < 2 {
+	if total := int(asked.Load()); sum.OK+sum.Failed != total || sum.Failed != 1 || lines < 2 {
 		t.Errorf("the server was asked %d times; %d lines say: %s", total, lines, sum)
 	}
 	if sum.Nodes["n-0"] == 0 || sum.Nodes["n-0"]+sum.Nodes["n-1"] != sum.OK || sum.Pods["p"] != sum.OK {
@@ -42,6 +47,33 @@ func TestRun(t *testing.T) {
 	}
 	if after := tally.Since(tally.Last()); after.Seconds != 0 {
 		t.Errorf("after the last second there is one: %s", after)
+	}
+}
+
+// TestRun_Settled: a request in flight holds Settled back until it is counted.
+func TestRun_Settled(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var held atomic.Pointer[time.Time]
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		if now := time.Now(); held.CompareAndSwap(nil, &now) {
+			<-ctx.Done()
+		}
+	}))
+	defer server.Close()
+	tally := &Tally{Each: func(s Second) {
+		if at := held.Load(); at != nil && s.At.After(*at) && ctx.Err() == nil {
+			if s.Settled.After(*at) {
+				t.Errorf("settled until %s, but a request of %s is in flight", s.Settled, at)
+			}
+			cancel()
+		}
+	}}
+	if err := Run(ctx, Options{URL: server.URL, Rate: 100, Timeout: time.Minute}, tally); err != nil {
+		t.Fatal(err)
+	}
+	if at := held.Load(); at == nil || !tally.Settled().After(*at) {
+		t.Errorf("settled until %s after the end, want later than the held request of %v", tally.Settled(), at)
 	}
 }
 

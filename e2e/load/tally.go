@@ -76,6 +76,17 @@ func (t *Tally) Last() time.Time {
 	return t.seconds[len(t.seconds)-1].At
 }
 
+// Settled returns a time before which every request that began is counted; zero before the first line. Waiting for it is quicker
+// than waiting for the timeout of a request.
+func (t *Tally) Settled() time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.seconds) == 0 {
+		return time.Time{}
+	}
+	return t.seconds[len(t.seconds)-1].Settled
+}
+
 // Sum is what came of some seconds.
 type Sum struct {
 	Seconds, OK, Failed int
