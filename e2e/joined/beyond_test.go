@@ -28,8 +28,8 @@ func TestBetweenPeers(t *testing.T) {
 		from *caller
 		to   string
 	}{{inWest, "in-far"}, {inFar, "in-west"}} {
-		duo.Eventually(t, time.Minute, row.from.pod+" calls "+row.to, func(context.Context) error {
-			_, err := row.from.callService(row.to)
+		duo.Eventually(t, soon, row.from.pod+" calls "+row.to, func(context.Context) error {
+			_, err := row.from.callService(row.to, 0)
 			return err
 		})
 	}
@@ -40,9 +40,9 @@ func TestBetweenPeersThatKnowEachOther(t *testing.T) {
 	w := theWorld(t)
 	ns := w.namespace(t, "in-west", "in-far")
 	inWest, inFar := w.pods(t, ns, "in-west", west, 1)[0], w.pods(t, ns, "in-far", far, 1)[0]
-	seenAs := func(from, to *caller, name string, directly bool) func(context.Context) error {
+	seenAs := func(from, to *caller, name string, directly bool, timeout time.Duration) func(context.Context) error {
 		return func(context.Context) error {
-			as, err := from.callService(name)
+			as, err := from.callService(name, timeout)
 			if err != nil {
 				return err
 			}
@@ -57,8 +57,8 @@ func TestBetweenPeersThatKnowEachOther(t *testing.T) {
 			return nil
 		}
 	}
-	duo.Eventually(t, time.Minute, "west reaches far by way of home", seenAs(inWest, inFar, "in-far", false))
-	if out, err := w.spillway(t.Context(), "peer", "--context", west, "--remote-context", far, "--timeout", "60s"); err != nil {
+	duo.Eventually(t, soon, "west reaches far by way of home", seenAs(inWest, inFar, "in-far", false, 0))
+	if out, err := w.spillway(t.Context(), "peer", "--context", west, "--remote-context", far, "--timeout", soon.String()); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
 	unpeer := func(t *testing.T) {
@@ -72,9 +72,8 @@ func TestBetweenPeersThatKnowEachOther(t *testing.T) {
 			unpeer(t)
 		}
 	}()
-	took := duo.Eventually(t, time.Minute, "west reaches far directly", seenAs(inWest, inFar, "in-far", true))
-	duo.Eventually(t, time.Minute, "far reaches west directly", seenAs(inFar, inWest, "in-west", true))
-	t.Logf("%s after they were peered", round(took))
+	duo.Eventually(t, soon, "west reaches far directly", seenAs(inWest, inFar, "in-far", true, 0))
+	duo.Eventually(t, soon, "far reaches west directly", seenAs(inFar, inWest, "in-west", true, 0))
 
 	short := w.shortcut(t, west, far, inFar.addr)
 	stranger := w.neighbour(t, w.sides[west].Nodes[0])
@@ -89,7 +88,11 @@ func TestBetweenPeersThatKnowEachOther(t *testing.T) {
 		"a pod of west calls it as far's own":       {stranger, netip.AddrPortFrom(w.seenHost(t, west, far, inFar.addr), podPort), false},
 		"home's pod calls it in the name of nobody": {inWest, netip.AddrPortFrom(w.seenHost(t, west, far, inFar.addr), podPort), false},
 	} {
-		if a := row.from.call(call{Proto: "tcp", To: row.to, Size: 10, Brief: true}); (a.Error == "") != row.opens {
+		request := call{Proto: "tcp", To: row.to, Size: 10, Brief: true}
+		if row.opens {
+			request.Timeout = requestTimeout
+		}
+		if a := row.from.call(request); (a.Error == "") != row.opens {
 			t.Errorf("%s at %s: %q", name, row.to, a.Error)
 		}
 	}
@@ -101,12 +104,12 @@ func TestBetweenPeersThatKnowEachOther(t *testing.T) {
 		}
 		duo.Eventually(t, soon, "west sees home's tunnel down", w.sides[west].is(false, east))
 		duo.Eventually(t, soon, "far sees home's tunnel down", w.sides[far].is(false, east))
-		duo.Always(t, 3*time.Second, "west reaches far", seenAs(inWest, inFar, "in-far", true))
+		neverFails(t, 3*time.Second, "west reaches far", seenAs(inWest, inFar, "in-far", true, requestTimeout))
 	})
 	duo.Eventually(t, soon, "west sees home again", w.sides[west].is(true, east))
 	unpeer(t)
 	peered = false
-	duo.Eventually(t, time.Minute, "west reaches far by way of home again", seenAs(inWest, inFar, "in-far", false))
+	duo.Eventually(t, soon, "west reaches far by way of home again", seenAs(inWest, inFar, "in-far", false, 0))
 }
 
 // shortcut is the address under which pods of home in one peer reach a pod of home in another, given as home sees it.
@@ -148,13 +151,14 @@ func host(a netip.Addr, in netip.Prefix) netip.Addr {
 }
 
 // callService looks a Service up as programs do, and calls it. It says as what the Service's pod sees the caller.
-func (c *caller) callService(name string) (string, error) {
-	found := c.call(call{Proto: "lookup", Name: name, Kind: dns.TypeA, Resolv: c.resolv()})
+// A timeout of zero is for callers that poll.
+func (c *caller) callService(name string, timeout time.Duration) (string, error) {
+	found := c.call(call{Proto: "lookup", Name: name, Kind: dns.TypeA, Resolv: c.resolv(), Timeout: timeout})
 	a, err := netip.ParseAddr(found.Source[strings.LastIndexByte(found.Source, ' ')+1:])
 	if err != nil {
 		return "", fmt.Errorf("%s leads to %q: %s", name, found.Source, found.Error)
 	}
-	got := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(a, podPort), Size: 3000, Brief: true})
+	got := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(a, podPort), Size: 3000, Brief: true, Timeout: timeout})
 	if got.Error != "" {
 		return "", fmt.Errorf("%s at %s: %s", name, a, got.Error)
 	}
@@ -172,10 +176,10 @@ func (x *exchange) offloaded(t *testing.T) {
 	open(`"enabled"`)
 	defer open("null")
 	away := x.world.pods(t, x.ns, "away", west, 1)[0]
-	duo.Eventually(t, time.Minute, "a pod in west finds what east and west export", func(context.Context) error {
+	duo.Eventually(t, soon, "a pod in west finds what east and west export", func(context.Context) error {
 		seen := map[string]bool{}
 		for range 12 {
-			as, err := away.callService("web." + x.ns + ".svc.clusterset.local.")
+			as, err := away.callService("web."+x.ns+".svc.clusterset.local.", 0)
 			if err != nil {
 				return err
 			}
@@ -187,7 +191,7 @@ func (x *exchange) offloaded(t *testing.T) {
 		return nil
 	})
 	web := x.world.pods(t, x.ns, "web", west, 1)[0]
-	duo.Eventually(t, time.Minute, "far reaches what east exports, also where it runs in west", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "far reaches what east exports, also where it runs in west", func(ctx context.Context) error {
 		to, err := x.address(ctx, far)
 		if err != nil {
 			return err
@@ -210,7 +214,7 @@ func (x *exchange) offloaded(t *testing.T) {
 		if err := pods.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		duo.Eventually(t, time.Minute, name+" is gone", func(ctx context.Context) error {
+		duo.Eventually(t, soon, name+" is gone", func(ctx context.Context) error {
 			if _, err := pods.Get(ctx, name, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 				return fmt.Errorf("it is still there: %v", err)
 			}

@@ -14,14 +14,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/internal/netbench"
 )
 
 const (
-	tryFor  = 300 * time.Millisecond
-	tryWait = 2*tryFor + 2*time.Second
+	tryFor = 300 * time.Millisecond
+	// tryTimeout ends an attempt that is stuck, so that the caller can retry with a new connection.
+	tryTimeout = 10 * time.Second
 )
 
 // podPID is a process in the network namespace of a pod, as the machine sees it; 0 when there is none.
@@ -46,7 +46,7 @@ func (w *world) bulkCommand(ctx context.Context, c *caller, args ...string) (*ex
 }
 
 // bulkServer makes a pod the passive end of bulk until the test ends.
-func (w *world) bulkServer(t *testing.T, c *caller) {
+func (w *world) bulkServer(t testing.TB, c *caller) {
 	t.Helper()
 	cmd, err := w.bulkCommand(t.Context(), c, "serve")
 	if err != nil {
@@ -78,24 +78,16 @@ func (w *world) bulk(ctx context.Context, from, to *caller, long time.Duration) 
 	return r.UpBitsPerSecond / 8, r.DownBitsPerSecond / 8, nil
 }
 
-// bulkServing waits until the passive end is there.
-func (w *world) bulkServing(t *testing.T, from, to *caller) {
-	t.Helper()
-	duo.Eventually(t, soon, "bulk begins", func(ctx context.Context) error {
-		return w.tryBulk(ctx, from, to)
-	})
-}
-
-// tryBulk is bulk for a moment. An error: it did not pass within tryWait.
+// tryBulk is bulk for a moment. An error: it did not pass within tryTimeout.
 func (w *world) tryBulk(ctx context.Context, from, to *caller) error {
-	ctx, cancel := context.WithTimeout(ctx, tryWait)
+	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	_, _, err := w.bulk(ctx, from, to, tryFor)
 	return err
 }
 
 // router runs a shell line in the wide-area network.
-func (w *world) router(t *testing.T, line string) {
+func (w *world) router(t testing.TB, line string) {
 	t.Helper()
 	cmd, err := w.lab.RealNodes().RouterCommand(context.Background(), "sh", "-ec", line)
 	if err != nil {
@@ -107,7 +99,7 @@ func (w *world) router(t *testing.T, line string) {
 }
 
 // onNode is look for what has to succeed.
-func (w *world) onNode(t *testing.T, node, line string) {
+func (w *world) onNode(t testing.TB, node, line string) {
 	t.Helper()
 	if out, err := w.look(context.Background(), node, line); err != nil {
 		t.Fatalf("on %s: %v: %s\n%s", node, err, out, line)
@@ -122,6 +114,3 @@ func (w *world) planOf(cluster string) realnode.ClusterPlan {
 	}
 	return realnode.ClusterPlan{}
 }
-
-// megabytes of a rate, for people.
-func megabytes(rate float64) string { return fmt.Sprintf("%.2f MB/s", rate/1e6) }

@@ -2,7 +2,6 @@ package joined
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,10 +29,10 @@ const roleVariable = "SPILLWAY_JOINED_ROLE"
 
 // call is what a pod is to try.
 type call struct {
-	Proto string // tcp, udp, icmp, stream: gaps of a long-lived TCP connection, flood: bytes of Size TCP connections at once
+	Proto string // tcp, udp, icmp, stream and endstream: a long-lived TCP connection, flood: bytes of Size TCP connections at once
 	To    netip.AddrPort
 	Size  int
-	For   time.Duration // of a stream or flood; of a Brief call: how long it waits
+	For   time.Duration // of a flood
 	Name  string        // to ask the DNS for; of api: the path
 	Token string        // of api
 	CA    string        // of api, PEM
@@ -42,16 +41,16 @@ type call struct {
 	Kind   uint16
 	// Brief tries once and not for long: nobody is expected to answer.
 	Brief bool
-	// Tell makes a stream answer twice: when its first bytes have come, and at its end.
-	Tell bool
+	// Timeout replaces the default of a few seconds, which suits a caller that polls.
+	Timeout time.Duration
 }
 
 // answered is what came of it.
 type answered struct {
 	Source string // as the server saw it; "echo" for icmp
 	Error  string
-	Gap    time.Duration // the longest of a stream
-	Outage time.Duration // how long the way was gone meanwhile, see pulses
+	Stall  time.Duration // of a stream: its longest round trip
+	Outage time.Duration // of a stream: the longest time without a UDP reply
 	Bytes  int
 }
 
@@ -85,17 +84,17 @@ func podMain() int {
 	go serveUDP(u)
 	fmt.Println("ready")
 	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	var open stream
 	for {
 		var c call
 		if in.Decode(&c) != nil {
 			return 0
 		}
-		_ = out.Encode(c.do(func() { _ = out.Encode(answered{}) }))
+		_ = out.Encode(c.do(&open))
 	}
 }
 
-// serveTCP answers the source it saw and echoes; one who sends "stream" gets a message every 10 ms, one who sends "flood!"
-// as much as passes.
+// serveTCP replies with the source address and then echoes. A client that sends "flood!" receives as much data as the path carries.
 func serveTCP(l net.Listener) {
 	for {
 		c, err := l.Accept()
@@ -113,14 +112,6 @@ func serveTCP(l net.Listener) {
 			case "flood!":
 				for data := make([]byte, 65536); err == nil; {
 					_, err = c.Write(data)
-				}
-			case "stream":
-				tick := time.NewTicker(10 * time.Millisecond)
-				defer tick.Stop()
-				for range tick.C {
-					if _, err := c.Write(make([]byte, 100)); err != nil {
-						return
-					}
 				}
 			default:
 				_, _ = c.Write(first)
@@ -141,14 +132,16 @@ func serveUDP(u *net.UDPConn) {
 	}
 }
 
-func (c call) do(tell func()) answered {
+func (c call) do(open *stream) answered {
 	switch c.Proto {
 	case "icmp":
 		return c.ping()
 	case "https":
 		return c.https()
 	case "stream":
-		return c.stream(tell)
+		return open.start(c.To)
+	case "endstream":
+		return open.end()
 	case "flood":
 		return c.flood()
 	case "dns":
@@ -163,7 +156,13 @@ func (c call) do(tell func()) answered {
 		patience = 5 * time.Second // it sends again itself
 	}
 	if c.Brief {
-		dial, tries = cmp.Or(c.For, briefly), 1
+		dial, tries = briefly, 1
+	}
+	if c.Timeout > 0 {
+		dial, tries = c.Timeout, max(tries, int(c.Timeout/patience))
+		if c.Proto == "tcp" {
+			patience = max(patience, c.Timeout)
+		}
 	}
 	conn, err := net.DialTimeout(c.Proto, c.To.String(), dial)
 	if err != nil {
@@ -189,37 +188,6 @@ func (c call) do(tell func()) answered {
 	return answered{Error: err.Error()}
 }
 
-func (c call) stream(tell func()) answered {
-	conn, err := net.DialTimeout("tcp", c.To.String(), 2*time.Second)
-	if err != nil {
-		return answered{Error: err.Error()}
-	}
-	defer conn.Close()
-	if _, err := conn.Write([]byte("stream")); err != nil {
-		return answered{Error: err.Error()}
-	}
-	outage := make(chan time.Duration, 1)
-	go func() { outage <- c.pulses() }()
-	var a answered
-	buf := make([]byte, 65536)
-	began := time.Now()
-	for last := began; time.Since(began) < c.For; {
-		_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
-		n, err := conn.Read(buf)
-		if err != nil {
-			a.Error = err.Error()
-			return a
-		}
-		if c.Tell && a.Bytes == 0 {
-			tell()
-		}
-		now := time.Now()
-		a.Gap, a.Bytes, last = max(a.Gap, now.Sub(last)), a.Bytes+n, now
-	}
-	a.Outage = <-outage
-	return a
-}
-
 // resolve asks the DNS server c.To.
 func (c call) resolve() answered {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
@@ -242,7 +210,7 @@ func (c call) flood() answered {
 	begin := time.Now().Add(time.Second)
 	for range c.Size {
 		wg.Go(func() {
-			conn, err := net.DialTimeout("tcp", c.To.String(), 2*time.Second)
+			conn, err := net.DialTimeout("tcp", c.To.String(), requestTimeout)
 			if err != nil {
 				failed <- err
 				return
@@ -280,7 +248,8 @@ func (c call) ping() answered {
 	if err != nil {
 		return answered{Error: err.Error()}
 	}
-	tries := 3
+	const interval = 500 * time.Millisecond
+	tries := max(3, int(c.Timeout/interval))
 	if c.Brief {
 		tries = 1
 	}
@@ -288,7 +257,7 @@ func (c call) ping() answered {
 		if _, err = conn.WriteTo(data, &net.IPAddr{IP: c.To.Addr().AsSlice()}); err != nil {
 			continue
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
+		_ = conn.SetReadDeadline(time.Now().Add(interval))
 		for buf := make([]byte, 65536); ; {
 			var n int
 			var from net.Addr
@@ -304,7 +273,7 @@ func (c call) ping() answered {
 }
 
 // enter starts a caller in the network namespace of a pod's process.
-func enter(t *testing.T, pod, node string, addr netip.Addr) *caller {
+func enter(t testing.TB, pod, node string, addr netip.Addr) *caller {
 	t.Helper()
 	pid := 0
 	duo.Eventually(t, soon, "the process of pod "+pod+" runs", func(context.Context) error {
@@ -319,7 +288,7 @@ func enter(t *testing.T, pod, node string, addr netip.Addr) *caller {
 }
 
 // start starts the caller by a command that runs this program elsewhere.
-func (c *caller) start(t *testing.T, cmd *exec.Cmd) {
+func (c *caller) start(t testing.TB, cmd *exec.Cmd) {
 	t.Helper()
 	cmd.Env = append(os.Environ(), roleVariable+"=pod")
 	cmd.Stderr = os.Stderr
@@ -345,15 +314,6 @@ func (c *caller) start(t *testing.T, cmd *exec.Cmd) {
 }
 
 func (c *caller) begin(what call) error { return json.NewEncoder(c.in).Encode(what) }
-
-// streaming begins a stream and returns when it flows, so that what the test does next falls into it. A stream that is still
-// connecting would measure nothing of that.
-func (c *caller) streaming(t *testing.T, to *caller, lasts time.Duration) {
-	t.Helper()
-	if a := c.call(call{Proto: "stream", To: netip.AddrPortFrom(to.addr, podPort), For: lasts, Tell: true}); a.Error != "" {
-		t.Fatalf("no stream from %s to %s: %s", c.pod, to.pod, a.Error)
-	}
-}
 
 func (c *caller) result() (answered, error) {
 	var a answered

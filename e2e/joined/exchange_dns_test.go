@@ -85,7 +85,9 @@ func (x *exchange) publicName(t *testing.T) {
 		}
 		return nil
 	})
-	t.Run("ExternalDNS", func(t *testing.T) { x.readByExternalDNS(t, east, name, address, clusterset.Name(id)) })
+	if duo.Long() { // it compiles ExternalDNS
+		t.Run("ExternalDNS", func(t *testing.T) { x.readByExternalDNS(t, east, name, address, clusterset.Name(id)) })
+	}
 	if err := exports.Delete(t.Context(), "public", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}

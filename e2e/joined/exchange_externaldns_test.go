@@ -9,16 +9,12 @@ import (
 
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
 // readByExternalDNS has ExternalDNS itself read the records of a cluster, once, for a provider in its memory. It is to make the record that has all
 // these words.
 func (x *exchange) readByExternalDNS(t *testing.T, cluster string, words ...string) {
-	if !duo.Long() {
-		t.Skip("compiles ExternalDNS: make test-long RUN=TestExchange")
-	}
 	program, err := lab.BuildExternalDNS(t.Context())
 	if err != nil {
 		t.Fatal(err)

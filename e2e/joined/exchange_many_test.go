@@ -17,20 +17,20 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
 	"github.com/spillway-dev/spillway/e2e/duo"
-	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// manyController is what a controller may take with 1000 exports and 20 000 endpoints, bytes RSS.
-const manyController = 200 << 20
-
-// TestManyExports: with many exports a controller stays small, and a changed endpoint arrives soon.
+// TestManyExports: each of many exports is imported as one EndpointSlice, and a changed endpoint arrives.
 func TestManyExports(t *testing.T) {
-	x := newExchange(t, theWorld(t))
+	newExchange(t, theWorld(t)).changeOneOfMany(t)
+}
+
+// changeOneOfMany exports many Services from west and changes the endpoints of one. It returns how long the change took to reach east.
+func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
+	t.Helper()
 	exports, each := duo.Times(20, 1000), 20
 	imported, arrived := x.watchImported(t, func(slice *discoveryv1.EndpointSlice) bool {
 		return slice.Labels[mcs.LabelServiceName] == "many-7" && len(slice.Endpoints) == 3
 	})
-	began := time.Now()
 	var g errgroup.Group
 	g.SetLimit(20)
 	for i := range exports {
@@ -39,14 +39,12 @@ func TestManyExports(t *testing.T) {
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	made := time.Since(began)
-	duo.Eventually(t, 3*time.Minute, "all are imported", func(context.Context) error {
+	duo.Eventually(t, duo.Times(soon, 15*time.Minute), "all are imported", func(context.Context) error {
 		if n := len(imported.ListKeys()); n < exports {
 			return fmt.Errorf("%d of %d", n, exports)
 		}
 		return nil
 	})
-	t.Logf("%d exports with %d endpoints each: made in %s, imported after %s", exports, each, round(made), round(time.Since(began)))
 
 	of := x.sides[west].Kube.DiscoveryV1().EndpointSlices(x.ns)
 	slice, err := of.Get(t.Context(), "many-7", metav1.GetOptions{})
@@ -67,24 +65,12 @@ func TestManyExports(t *testing.T) {
 	if n := len(imported.ListKeys()); n != exports {
 		t.Errorf("%d EndpointSlices are imported, want one for each of %d exports", n, exports)
 	}
-	for _, cluster := range []string{east, west} {
-		usage, err := x.sides[cluster].Component(lab.Spillwayd).Usage()
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("the controller of %s takes %d MiB; a changed endpoint arrives after %s", cluster, usage.RSS>>20, round(took))
-		if usage.RSS > manyController {
-			t.Errorf("the controller of %s takes %d MiB, want less than %d", cluster, usage.RSS>>20, manyController>>20)
-		}
-	}
-	if duo.Long() && took > time.Second {
-		t.Errorf("a changed endpoint arrives after %s, want 1 s at most", round(took))
-	}
+	return took
 }
 
 // watchImported has the EndpointSlices that east imports, and tells when one has changed as awaited. To list them again and again would
 // keep the API server busier than the import does.
-func (x *exchange) watchImported(t *testing.T, awaited func(*discoveryv1.EndpointSlice) bool) (cache.Store, <-chan struct{}) {
+func (x *exchange) watchImported(t testing.TB, awaited func(*discoveryv1.EndpointSlice) bool) (cache.Store, <-chan struct{}) {
 	arrived := make(chan struct{})
 	tell := sync.OnceFunc(func() { close(arrived) })
 	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{

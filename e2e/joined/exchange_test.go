@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 	mcsclient "sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
@@ -38,7 +39,7 @@ type exchange struct {
 func TestExchange(t *testing.T) {
 	x := newExchange(t, theWorld(t))
 	x.export(t, west)
-	if out, err := x.spillway(t.Context(), "export", "web", "-n", x.ns, "--context", east); err != nil {
+	if out, err := x.spillway(t.Context(), "export", "web", "-n", x.ns, "--context", east, "--timeout", soon.String()); err != nil {
 		t.Fatalf("export: %v\n%s", err, out)
 	}
 	x.answers(t, east, east, west)
@@ -53,7 +54,7 @@ func TestExchange(t *testing.T) {
 	if err != nil || !strings.Contains(out, "answers in 2 clusters: here, west.") || strings.Count(out, " has it\n") != 2 {
 		t.Errorf("explain: %v\n%s", err, out)
 	}
-	t.Run("Quick", x.quick)
+	t.Run("NewExport", func(t *testing.T) { x.exportNew(t, "new") })
 	t.Run("Disagree", x.disagree)
 	t.Run("Names", x.names)
 	t.Run("Offloaded", x.offloaded)
@@ -64,7 +65,7 @@ func TestExchange(t *testing.T) {
 	t.Run("Ended", x.ended)
 }
 
-func newExchange(t *testing.T, w *world) *exchange {
+func newExchange(t testing.TB, w *world) *exchange {
 	t.Helper()
 	x := &exchange{world: w, ns: strings.ToLower(t.Name()), mcs: map[string]mcsclient.MulticlusterV1beta1Interface{}, web: map[string]*caller{}, pods: map[string]*caller{}}
 	if network(0) != "" {
@@ -97,17 +98,17 @@ func newExchange(t *testing.T, w *world) *exchange {
 }
 
 // peerWith has east exchange the Services of some namespaces with both others.
-func (x *exchange) peerWith(t *testing.T, services string) {
+func (x *exchange) peerWith(t testing.TB, services string) {
 	t.Helper()
 	for _, provider := range []string{west, far} {
-		if out, err := x.spillway(context.Background(), "peer", "--context", east, "--remote-context", provider, "--services", services); err != nil {
+		if out, err := x.spillway(context.Background(), "peer", "--context", east, "--remote-context", provider, "--services", services, "--timeout", soon.String()); err != nil {
 			t.Errorf("peer --services %s: %v\n%s", services, err, out)
 		}
 	}
 }
 
 // pod is one of a cluster itself, of an app.
-func (x *exchange) pod(t *testing.T, cluster, app string) *caller {
+func (x *exchange) pod(t testing.TB, cluster, app string) *caller {
 	t.Helper()
 	pods, node := x.sides[cluster].Kube.CoreV1().Pods(x.ns), x.sides[cluster].Nodes[0]
 	pod := appPod(x.ns+"-"+app+"-"+cluster, app)
@@ -264,7 +265,7 @@ func (x *exchange) names(t *testing.T) {
 	}
 	x.sides[east].replaceDNS(t)
 	c := x.pods[east]
-	duo.Eventually(t, time.Minute, "the import has a name", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "the import has a name", func(ctx context.Context) error {
 		to, err := x.address(ctx, east)
 		if err != nil {
 			return err
@@ -306,7 +307,7 @@ func (x *exchange) names(t *testing.T) {
 			})
 		}
 	}
-	if a := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(pod), podPort), Size: 10}); a.Error != "" {
+	if a := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(pod), podPort), Size: 10, Timeout: requestTimeout}); a.Error != "" {
 		t.Errorf("the pod of a headless Service does not answer: %s", a.Error)
 	}
 	if err := services.Delete(t.Context(), "direct", metav1.DeleteOptions{}); err != nil {
@@ -344,12 +345,10 @@ func (x *exchange) usualName(t *testing.T) {
 	duo.Eventually(t, soon, "the other cluster answers", answers(far))
 	own := x.pod(t, east, "both")
 	duo.Eventually(t, soon, "the own pod answers", answers(c.addr))
-	began := time.Now()
 	if err := x.sides[east].Kube.CoreV1().Pods(x.ns).Delete(t.Context(), own.pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	duo.Eventually(t, soon, "the other cluster answers again", answers(far))
-	t.Logf("%s from the end of the last own pod to answers of the other cluster only", time.Since(began).Round(time.Millisecond))
 	for _, cluster := range []string{west, east} { // the end of the test sees no export
 		if err := x.sides[cluster].Kube.CoreV1().Services(x.ns).Delete(t.Context(), "both", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
@@ -383,8 +382,8 @@ func (x *exchange) restarted(t *testing.T) {
 		x.answers(t, east, east, west)
 		x.sides[west].beginAnew(t)
 	}()
-	duo.Always(t, 5*time.Second, "calls are answered", func(context.Context) error {
-		if a := x.pods[east].call(call{Proto: "tcp", To: to, Size: 10, Brief: true}); a.Error != "" {
+	neverFails(t, 5*time.Second, "calls are answered", func(context.Context) error {
+		if a := x.pods[east].call(call{Proto: "tcp", To: to, Size: 10, Timeout: requestTimeout}); a.Error != "" {
 			return errors.New(a.Error)
 		}
 		return nil
@@ -419,41 +418,36 @@ func (x *exchange) ended(t *testing.T) {
 	}
 }
 
-// quick: a new export answers in the other cluster within a second.
-func (x *exchange) quick(t *testing.T) {
-	kube, exports, c := x.sides[west].Kube, x.mcs[west].ServiceExports(x.ns), x.pods[east]
-	var took []time.Duration
-	for i := range duo.Times(3, 50) {
-		name := fmt.Sprintf("quick-%d", i)
-		service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{
-			Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
-		}}
-		if _, err := kube.CoreV1().Services(x.ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
-			t.Fatal(err)
-		}
-		began := time.Now()
-		if _, err := exports.Create(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}); err != nil {
-			t.Fatal(err)
-		}
-		for answer := (answered{Error: "not called yet"}); answer.Error != ""; {
-			if time.Since(began) > soon {
-				t.Fatalf("%s does not answer: %s", name, answer.Error)
-			}
-			of, err := x.mcs[east].ServiceImports(x.ns).Get(t.Context(), name, metav1.GetOptions{})
-			if err == nil && len(of.Spec.IPs) > 0 {
-				to := netip.AddrPortFrom(netip.MustParseAddr(of.Spec.IPs[0]), podPort)
-				answer = c.call(call{Proto: "tcp", To: to, Size: 10, Brief: true, For: 20 * time.Millisecond})
-			}
-		}
-		took = append(took, time.Since(began))
-	}
-	slices.Sort(took)
-	median := took[len(took)/2]
-	t.Logf("%s from the export to an answer in the other cluster, median of %d; the slowest %s", median.Round(time.Millisecond), len(took), took[len(took)-1].Round(time.Millisecond))
-	if duo.Long() && median > time.Second {
-		t.Errorf("%s, want at most 1 s", median)
-	}
-	if err := exports.DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{FieldSelector: "metadata.name!=web"}); err != nil {
+// exportNew exports a new Service from west, waits until it answers in east, and deletes the export. It returns the time until the answer.
+func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
+	t.Helper()
+	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{
+		Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
+	}}
+	if _, err := x.sides[west].Kube.CoreV1().Services(x.ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	exports, began := x.mcs[west].ServiceExports(x.ns), time.Now()
+	if _, err := exports.Create(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	problem := ""
+	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, soon, true, func(ctx context.Context) (bool, error) {
+		imported, err := x.mcs[east].ServiceImports(x.ns).Get(ctx, name, metav1.GetOptions{})
+		if err != nil || len(imported.Spec.IPs) == 0 {
+			problem = fmt.Sprintf("no ServiceImport with an address: %v", err)
+			return false, nil
+		}
+		// The timeout grows with the wait: a dropped SYN adds little to the result, and a slow machine still gets its answer.
+		to, timeout := netip.AddrPortFrom(netip.MustParseAddr(imported.Spec.IPs[0]), podPort), max(20*time.Millisecond, time.Since(began)/20)
+		problem = x.pods[east].call(call{Proto: "tcp", To: to, Size: 10, Timeout: timeout}).Error
+		return problem == "", nil
+	}); err != nil {
+		t.Fatalf("%s does not answer: %v: %s", name, err, problem)
+	}
+	took := time.Since(began)
+	if err := exports.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	return took
 }

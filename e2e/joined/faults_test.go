@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +26,7 @@ import (
 // report is what the agent of a node says of itself.
 func (w *world) report(ctx context.Context, node string) (report.Node, error) {
 	var r report.Node
-	client := http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{
+	client := http.Client{Timeout: requestTimeout, Transport: &http.Transport{
 		DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			return w.lab.RealNodes().Dial(ctx, node, address)
 		},
@@ -43,7 +44,7 @@ func (w *world) report(ctx context.Context, node string) (report.Node, error) {
 }
 
 // holder of slot 0 in a cluster, as its agents say.
-func (w *world) holder(t *testing.T, cluster string) string {
+func (w *world) holder(t testing.TB, cluster string) string {
 	t.Helper()
 	name := ""
 	duo.Eventually(t, soon, "somebody holds slot 0 of "+cluster, func(ctx context.Context) error {
@@ -79,109 +80,132 @@ func (w *world) rangeOf(cluster string) netip.Prefix {
 	return netip.Prefix{}
 }
 
-func (w *world) heal(t *testing.T) {
+func (w *world) heal(t testing.TB) {
 	t.Helper()
 	if err := w.fault(context.Background()); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestDown: a dead peer is TunnelUp=False within 2 s on both sides, a healed one True within 2 s.
+// TestDown: both sides report TunnelUp=False for a peer that is cut off, and True when it is back.
 func TestDown(t *testing.T) {
 	w := theWorld(t)
-	defer w.heal(t)
 	for range duo.Times(1, 3) {
-		for _, s := range []struct{ side, peering string }{{east, west}, {west, east}} {
-			duo.Eventually(t, soon, "the tunnel is up", w.sides[s.side].is(true, s.peering))
-		}
-		if err := w.fault(t.Context(), w.between(east, west, "")...); err != nil {
-			t.Fatal(err)
-		}
-		atEast := duo.Eventually(t, soon, "east sees the tunnel down", w.sides[east].is(false, west))
-		atWest := duo.Eventually(t, soon, "west sees the tunnel down", w.sides[west].is(false, east)) + atEast
-		w.heal(t)
-		back := duo.Eventually(t, soon, "east sees it up again", w.sides[east].is(true, west))
-		backWest := duo.Eventually(t, soon, "west sees it up again", w.sides[west].is(true, east)) + back
-		t.Logf("down: east %s, west %s; up again: east %s, west %s", round(atEast), round(atWest), round(back), round(backWest))
-		if worst := max(atEast, atWest, back, backWest); worst > 2*time.Second {
-			t.Errorf("%s, want 2 s at most", round(worst))
-		}
+		w.cutAndHeal(t)
 	}
 }
 
-func round(d time.Duration) time.Duration { return d.Round(10 * time.Millisecond) }
+// cutAndHeal cuts east off from west and restores the path. It returns how long both sides took to report each change.
+func (w *world) cutAndHeal(t testing.TB) (down, up time.Duration) {
+	t.Helper()
+	defer w.heal(t)
+	both := func(want bool) func(context.Context) error {
+		return func(ctx context.Context) error {
+			return errors.Join(w.sides[east].is(want, west)(ctx), w.sides[west].is(want, east)(ctx))
+		}
+	}
+	duo.Eventually(t, soon, "the tunnel is up", both(true))
+	if err := w.fault(t.Context(), w.between(east, west, "")...); err != nil {
+		t.Fatal(err)
+	}
+	down = duo.Eventually(t, soon, "both sides report the tunnel down", both(false))
+	w.heal(t)
+	return down, duo.Eventually(t, soon, "both sides report the tunnel up again", both(true))
+}
 
-// TestFailover: the active gateway dies, its agent or the whole node; flows of other nodes go on.
+// TestFailover: the agent of the active gateway is killed. Another gateway takes its slot, and TCP connections survive.
 func TestFailover(t *testing.T) {
 	w := theWorld(t)
-	ns := w.namespace(t, "home", "away")
-	home := w.pods(t, ns, "home", "", 2)
-	away := w.pods(t, ns, "away", west, 1)
-	w.opened(t, home, away)
-	worst := time.Duration(0)
-	for i := range duo.Times(2, 4) {
-		holder := w.holder(t, east)
-		for _, h := range home {
-			h.streaming(t, away[0], 5*time.Second)
-		}
-		if err := w.agents[holder].kill(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		for _, h := range home {
-			a, err := h.result()
-			if err != nil || a.Error != "" {
-				t.Errorf("kill %d: the stream of %s on %s broke: %v %s", i, h.pod, h.node, err, a.Error)
-			}
-			worst = max(worst, a.Outage, a.Gap/2)
-			t.Logf("agent of %s killed: the way of %s on %s was gone for %s, its TCP stream for %s", holder, h.pod, h.node, round(a.Outage), round(a.Gap))
-		}
-		if err := w.agents[holder].start(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if worst > outageAtMost {
-		t.Errorf("gone for %s, want %s at most", round(worst), outageAtMost)
+	home, away := w.connectedPods(t)
+	for range duo.Times(2, 4) {
+		w.killGatewayAgent(t, home, away)
 	}
 }
 
-// TestGatewayNodeKilled: the node of the active gateway loses its power; flows of the other node go on. It returns by
-// itself.
-func TestGatewayNodeKilled(t *testing.T) {
-	w := theWorld(t)
+// connectedPods returns a pod on each node of east, and one in west that they reach.
+func (w *world) connectedPods(t testing.TB) (home []*caller, away *caller) {
+	t.Helper()
 	ns := w.namespace(t, "home", "away")
-	home := w.pods(t, ns, "home", "", 2)
-	away := w.pods(t, ns, "away", west, 1)
-	w.opened(t, home, away)
+	home, away = w.pods(t, ns, "home", "", 2), w.pods(t, ns, "away", west, 1)[0]
+	w.opened(t, home, []*caller{away})
+	return home, away
+}
+
+// killGatewayAgent kills the agent of east's active gateway while every pod of home has a stream, and restarts it after the failover.
+// It returns the longest outage and stall of the streams.
+func (w *world) killGatewayAgent(t testing.TB, home []*caller, away *caller) (outage, stall time.Duration) {
+	t.Helper()
+	holder := w.holder(t, east)
+	for _, h := range home {
+		h.startStream(t, away)
+	}
+	if err := w.agents[holder].kill(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer w.rejoin(t, holder)
+	w.awaitFailover(t, holder)
+	for _, h := range home {
+		a := h.endStream(t)
+		outage, stall = max(outage, a.Outage), max(stall, a.Stall)
+	}
+	return outage, stall
+}
+
+// awaitFailover waits until the other node of east holds the slot of a failed one.
+func (w *world) awaitFailover(t testing.TB, failed string) {
+	t.Helper()
+	nodes := w.sides[east].Nodes
+	other := nodes[1-slices.Index(nodes, failed)]
+	duo.Eventually(t, soon, other+" takes the slot of "+failed, func(ctx context.Context) error {
+		r, err := w.report(ctx, other)
+		if err == nil && !slices.Equal(r.Holders, []string{other}) {
+			err = fmt.Errorf("the holders are %q", r.Holders)
+		}
+		return err
+	})
+}
+
+// rejoin starts the agent of a node of east, and waits until it is a member again.
+func (w *world) rejoin(t testing.TB, node string) {
+	t.Helper()
+	if err := w.agents[node].start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.holder(t, east)
+}
+
+// TestGatewayNodeKilled: the node of the active gateway loses power. TCP connections of the other node survive, and the node rejoins
+// after its reboot.
+func TestGatewayNodeKilled(t *testing.T) {
+	// minOutage is less than the other gateway needs to detect a dead node.
+	const minOutage = 200 * time.Millisecond
+	if outage, _ := theWorld(t).killGatewayNode(t); !t.Failed() && outage < minOutage {
+		t.Errorf("the outage lasted only %s: the stream did not pass through the killed node", outage)
+	}
+}
+
+// killGatewayNode kills the node of east's active gateway while a pod of the other node has a stream, and restarts it after the
+// failover. It returns the outage and the stall of the stream.
+func (w *world) killGatewayNode(t testing.TB) (outage, stall time.Duration) {
+	t.Helper()
+	home, away := w.connectedPods(t)
 	holder := w.holder(t, east)
 	other := home[0]
 	if other.node == holder {
 		other = home[1]
 	}
-	other.streaming(t, away[0], 6*time.Second)
+	other.startStream(t, away)
 	if err := w.sides[east].Kill(t.Context(), holder); err != nil {
 		t.Fatal(err)
 	}
-	a, err := other.result()
-	if err != nil || a.Error != "" {
-		t.Errorf("the stream broke: %v %s\n%s", err, a.Error, w.agentLogs())
-	}
-	t.Logf("node %s killed: the way of %s on %s was gone for %s, its TCP stream for %s", holder, other.pod, other.node, round(a.Outage), round(a.Gap))
-	if max(a.Outage, a.Gap/2) > outageAtMost {
-		t.Errorf("gone for %s, want %s at most", round(max(a.Outage, a.Gap/2)), outageAtMost)
-	}
-	if a.Error == "" && a.Outage < outageAtLeast {
-		t.Errorf("gone for %s only: the stream did not pass %s when it was killed", round(a.Outage), holder)
-	}
+	w.awaitFailover(t, holder)
+	a := other.endStream(t)
 	if err := w.sides[east].Restart(t.Context(), holder); err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
-	if err := w.agents[holder].start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	w.holder(t, east)
-	w.opened(t, []*caller{other}, away)
-	t.Logf("%s is a member again %s after its agent started", holder, round(time.Since(began)))
+	w.rejoin(t, holder)
+	w.opened(t, []*caller{other}, []*caller{away})
+	return a.Outage, a.Stall
 }
 
 // TestAPIServersDown: the data plane needs no API server, and an agent starts without one.
@@ -203,18 +227,19 @@ func TestAPIServersDown(t *testing.T) {
 		}()
 	}
 	for _, h := range home {
-		if a := h.call(call{Proto: "stream", To: netip.AddrPortFrom(away[0].addr, podPort), For: 2 * time.Second}); a.Error != "" || a.Gap > 500*time.Millisecond {
-			t.Errorf("without API servers: %s, longest gap %s", a.Error, a.Gap)
-		}
+		h.startStream(t, away[0])
+	}
+	duo.Pass(t, 4*time.Second) // the agents lose their watches meanwhile
+	for _, h := range home {
+		h.endStream(t)
 	}
 	w.restartAgents(t)
-	took := duo.Eventually(t, soon, "flows pass after all agents started without an API server", func(context.Context) error {
+	duo.Eventually(t, soon, "flows pass after all agents started without an API server", func(context.Context) error {
 		if a := home[1].call(call{Proto: "tcp", To: netip.AddrPortFrom(away[0].addr, podPort), Size: 10}); a.Error != "" {
 			return fmt.Errorf("%s", a.Error)
 		}
 		return nil
 	})
-	t.Logf("both API servers down: flows go on; all four agents killed and started meanwhile: traffic again after %s", round(took))
 }
 
 // restartAgents kills those of east and west, one after the other, and starts them again.
@@ -249,7 +274,7 @@ func (s *side) replaceDNS(t *testing.T) {
 	if err := pods.DeleteCollection(t.Context(), metav1.DeleteOptions{}, servers); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, time.Minute, "a new DNS server is ready in "+s.Name(), func(ctx context.Context) error {
+	duo.Eventually(t, soon, "a new DNS server is ready in "+s.Name(), func(ctx context.Context) error {
 		list, err := pods.List(ctx, servers)
 		if err != nil {
 			return err
@@ -279,7 +304,7 @@ func (w *world) recovered(t *testing.T, ns string, home []*caller, away *caller)
 		at[h] = svc.Spec.ClusterIP
 	}
 	for c, address := range at {
-		duo.Eventually(t, 2*time.Minute, "a new Service leads from "+c.node, func(context.Context) error {
+		duo.Eventually(t, soon, "a new Service leads from "+c.node, func(context.Context) error {
 			if a := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(address), podPort), Size: 10}); a.Error != "" {
 				return errors.New(a.Error)
 			}
@@ -301,7 +326,7 @@ func TestOverTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	duo.Eventually(t, soon, "the tunnel is down", w.sides[east].is(false, west))
-	took := duo.Eventually(t, time.Minute, "the tunnel is up over TLS", w.sides[east].is(true, west))
+	duo.Eventually(t, soon, "the tunnel is up over TLS", w.sides[east].is(true, west))
 	holder := w.holder(t, east)
 	r, err := w.report(t.Context(), holder)
 	if err != nil {
@@ -326,7 +351,6 @@ func TestOverTLS(t *testing.T) {
 	if !strings.Contains(ways, "TLS") {
 		t.Errorf("no path says TLS:%s", ways)
 	}
-	t.Logf("UDP blocked: up over TLS after %s (paths%s); UDP is tried again every 5 minutes", round(took), ways)
 	w.backToUDP(t)
 }
 

@@ -46,7 +46,7 @@ func TestAddressesOfHome(t *testing.T) {
 		if same := here == svc.Spec.ClusterIP; same != (provider == west) {
 			t.Errorf("at %s, Service %s of home has the address %s", provider, svc.Spec.ClusterIP, here)
 		}
-		took := w.reaches(t, away, "a Service by home's address", address)
+		w.reaches(t, away, "a Service by home's address", address)
 		full := "home." + ns + ".svc.cluster.local."
 		w.finds(t, away, dns.TypeA, "home", full+" A "+here)
 		ptr, err := dns.ReverseAddr(svc.Spec.ClusterIP)
@@ -55,18 +55,18 @@ func TestAddressesOfHome(t *testing.T) {
 		}
 		w.finds(t, away, dns.TypePTR, ptr, ptr+" PTR "+full)
 		legacy := netip.AddrPortFrom(netip.MustParseAddr(w.serviceAt(t, provider, remote, "legacy")), podPort)
-		t.Logf("%s: %s after %s, the machine %s after %s", provider, address, took, machine, w.reaches(t, away, "a machine outside", legacy))
+		w.reaches(t, away, "a machine outside", legacy)
 	}
 }
 
-func (w *world) reaches(t *testing.T, from *caller, what string, to netip.AddrPort) (took string) {
+func (w *world) reaches(t *testing.T, from *caller, what string, to netip.AddrPort) {
 	t.Helper()
-	return round(duo.Eventually(t, soon, from.pod+" reaches "+what, func(context.Context) error {
+	duo.Eventually(t, soon, from.pod+" reaches "+what, func(context.Context) error {
 		if got := from.call(call{Proto: "tcp", To: to, Size: 3000}); got.Error != "" {
 			return fmt.Errorf("%s: %s", to, got.Error)
 		}
 		return nil
-	})).String()
+	})
 }
 
 // legacy has a machine outside answer behind a Service without selector.

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -63,7 +62,7 @@ func TestMatrix(t *testing.T) {
 }
 
 // opened waits until all filters have heard of the pods: their addresses come by way of the API servers.
-func (w *world) opened(t *testing.T, home, away []*caller) {
+func (w *world) opened(t testing.TB, home, away []*caller) {
 	t.Helper()
 	done := false
 	defer func() {
@@ -86,6 +85,7 @@ func (w *world) opened(t *testing.T, home, away []*caller) {
 
 func (w *world) cell(t *testing.T, from *caller, what call, source netip.Addr) {
 	t.Helper()
+	what.Timeout = requestTimeout
 	want := source.String()
 	if what.Proto == "icmp" {
 		want = "echo"
@@ -113,7 +113,7 @@ func (w *world) apiServer(t *testing.T, from *caller, provider string) {
 
 // https asks for /version; nobody's certificate is checked here.
 func (c call) https() answered {
-	client := http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	client := http.Client{Timeout: requestTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	resp, err := client.Get("https://" + c.To.String() + "/version")
 	if err != nil {
 		return answered{Error: err.Error()}

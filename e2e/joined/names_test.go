@@ -1,6 +1,7 @@
 package joined
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -54,10 +55,9 @@ func TestNamesOfHomeRenamed(t *testing.T) {
 		{dns.TypeA, "front." + remote + ".svc.cluster.local.", "front." + remote + ".svc.cluster.local. A " + front},
 	}
 	for _, row := range wants {
-		took := w.finds(t, away, row.kind, row.name, row.want)
-		t.Logf("%s is %s after %s", row.name, row.want, round(took))
+		w.finds(t, away, row.kind, row.name, row.want)
 	}
-	if got := away.call(call{Proto: "lookup", Name: "none", Kind: dns.TypeA, Resolv: away.resolv()}); !strings.Contains(got.Error, "NXDOMAIN") {
+	if got := away.call(call{Proto: "lookup", Name: "none", Kind: dns.TypeA, Resolv: away.resolv(), Timeout: requestTimeout}); !strings.Contains(got.Error, "NXDOMAIN") {
 		t.Errorf("a Service that is not there: %+v", got)
 	}
 	if here, there := home.searches(t), away.searches(t); !slices.Equal(there, here[:min(len(here), len(there))]) {
@@ -72,9 +72,7 @@ func TestNamesOfHomeRenamed(t *testing.T) {
 	if err := w.agents[node].start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	// Who asks while nobody listens is told so at first, and then, as the kernel tells no more than a few, has to wait in vain.
-	took := w.finds(t, away, dns.TypeA, "front", full+" A "+front)
-	t.Logf("the agent of %s died and began again: answers after %s", node, round(took))
+	w.finds(t, away, dns.TypeA, "front", full+" A "+front)
 }
 
 // headless makes a Service without address and a pod of it that runs at west.
@@ -125,7 +123,7 @@ func (w *world) ownNames(t *testing.T, ns, node, name string) {
 	if svc, err = kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, time.Minute, "the ServiceAccount of the provider's namespace", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "the ServiceAccount of the provider's namespace", func(ctx context.Context) error {
 		_, err := kube.CoreV1().ServiceAccounts(ns).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
@@ -137,18 +135,16 @@ func (w *world) ownNames(t *testing.T, ns, node, name string) {
 	own := enterPod(t, kube.CoreV1().Pods(ns), pod.Name)
 	want := name + " A " + svc.Spec.ClusterIP
 	w.finds(t, own, dns.TypeA, name, want) // by the cluster's DNS
-	began := time.Now()
-	got := own.call(call{Proto: "lookup", Name: name, Kind: dns.TypeA, To: netip.MustParseAddrPort(forwarder + ":53")})
+	got := own.call(call{Proto: "lookup", Name: name, Kind: dns.TypeA, To: netip.MustParseAddrPort(forwarder + ":53"), Timeout: requestTimeout})
 	if got.Source != want {
 		t.Errorf("a pod of the provider itself: %s is %+v, want %s", name, got, want)
 	}
-	t.Logf("a pod of the provider itself asked the forwarder: %s after %s", got.Source, round(time.Since(began)))
 }
 
 // finds waits until a pod gets this answer as its own resolver's configuration has it ask.
-func (w *world) finds(t *testing.T, c *caller, kind uint16, name, want string) time.Duration {
+func (w *world) finds(t *testing.T, c *caller, kind uint16, name, want string) {
 	t.Helper()
-	return duo.Eventually(t, soon, c.pod+" finds "+name, func(context.Context) error {
+	duo.Eventually(t, soon, c.pod+" finds "+name, func(context.Context) error {
 		if got := c.call(call{Proto: "lookup", Name: name, Kind: kind, Resolv: c.resolv()}); got.Source != want {
 			return fmt.Errorf("%s is %q, want %q: %s", name, got.Source, want, got.Error)
 		}
@@ -179,7 +175,7 @@ func (c call) lookup() answered {
 		}
 		names, at = config.NameList(c.Name), net.JoinHostPort(config.Servers[0], config.Port)
 	}
-	client, last := dns.Client{Timeout: 5 * time.Second}, ""
+	client, last := dns.Client{Timeout: cmp.Or(c.Timeout, 5*time.Second)}, ""
 	for _, name := range names {
 		answer, _, err := client.Exchange((&dns.Msg{}).SetQuestion(name, c.Kind), at)
 		if err != nil {

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -21,7 +20,7 @@ func TestNATOnOneSide(t *testing.T) {
 	w := theWorld(t)
 	defer func() {
 		w.heal(t)
-		if out, err := w.spillway(context.Background(), "peer", "--context", east, "--remote-context", west, "--remote-endpoint", "auto", "--timeout", "60s"); err != nil {
+		if out, err := w.spillway(context.Background(), "peer", "--context", east, "--remote-context", west, "--remote-endpoint", "auto", "--timeout", soon.String()); err != nil {
 			t.Errorf("back without NAT: %v\n%s", err, out)
 		}
 	}()
@@ -30,10 +29,10 @@ func TestNATOnOneSide(t *testing.T) {
 	away := w.pods(t, ns, "away", west, 1)
 	w.opened(t, home, away)
 	w.translator(t, "40000-41000")
-	if out, err := w.spillway(t.Context(), "peer", "--context", east, "--remote-context", west, "--remote-endpoint", "none", "--timeout", "60s"); err != nil {
+	if out, err := w.spillway(t.Context(), "peer", "--context", east, "--remote-context", west, "--remote-endpoint", "none", "--timeout", soon.String()); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
-	took := w.passes(t, home[0], away[0])
+	w.passes(t, home[0], away[0])
 	for _, h := range home {
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
 			for _, size := range []int{10, 3000} {
@@ -43,14 +42,13 @@ func TestNATOnOneSide(t *testing.T) {
 		}
 	}
 	w.translator(t, "50000-51000")
-	again := w.passes(t, home[0], away[0])
-	t.Logf("%s behind NAT: traffic after %s, 24 cells both ways; translator forgets and maps anew: traffic again after %s", west, round(took), round(again))
+	w.passes(t, home[0], away[0])
 }
 
 // passes waits until a home pod reaches an away pod.
-func (w *world) passes(t *testing.T, home, away *caller) time.Duration {
+func (w *world) passes(t *testing.T, home, away *caller) {
 	t.Helper()
-	return duo.Eventually(t, time.Minute, "traffic passes", func(context.Context) error {
+	duo.Eventually(t, soon, "traffic passes", func(context.Context) error {
 		if a := home.call(call{Proto: "tcp", To: netip.AddrPortFrom(away.addr, podPort), Size: 10}); a.Error != "" {
 			return fmt.Errorf("%s", a.Error)
 		}

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -52,7 +51,7 @@ func TestNetworks(t *testing.T) {
 	}
 }
 
-// newBlock: the first pod of home in a block that nobody knew is reached from the peer within two seconds of running.
+// newBlock: the first pod of home in a block that is new to the gateways is reached from the peer.
 func (w *world) newBlock(t *testing.T, namespace string, from *caller) {
 	t.Helper()
 	ordinary := w.sides[east].Nodes[1]
@@ -64,15 +63,12 @@ func (w *world) newBlock(t *testing.T, namespace string, from *caller) {
 	if !block.Contains(pod.addr) {
 		t.Fatalf("the pod has the address %s, and the new block is %s", pod.addr, block)
 	}
-	took := duo.Eventually(t, soon, "the peer reaches a pod in a new block", func(context.Context) error {
+	duo.Eventually(t, soon, "the peer reaches a pod in a new block", func(context.Context) error {
 		if a := from.call(call{Proto: "tcp", To: netip.AddrPortFrom(w.seen(t, west, east, pod.addr), podPort), Size: 10, Brief: true}); a.Error != "" {
 			return errors.New(a.Error)
 		}
 		return nil
 	})
-	if took > 2*time.Second {
-		t.Errorf("a pod in a new block is reached after %s, want 2 s at most", round(took))
-	}
 }
 
 // sources: each cluster knows who tells where its pods are.

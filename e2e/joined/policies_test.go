@@ -16,17 +16,17 @@ import (
 
 // TestPolicies: a NetworkPolicy of home holds on the packets of a provider that enforces them. It lets in whom it names, from home and from the same peer,
 // and nobody else. The provider's own policies for tenants let both through before.
+//
+// Only the labs of TestNetworks have such a provider. Elsewhere the policy reaches the provider and its guests keep their access.
 func TestPolicies(t *testing.T) {
-	if network(2) == "" {
-		t.Skip("no provider enforces policies here: TestNetworks runs it where one does")
-	}
 	w := theWorld(t)
 	ns := w.namespace(t, "server", "guest", "other")
 	server := w.pods(t, ns, "server", far, 1)[0]
 	stays := func(pod *corev1.Pod) { pod.Name += "-stays" }
 	guests := append(w.pods(t, ns, "guest", far, 1), w.pods(t, ns, "guest", "", 1, stays)...)
 	others := append(w.pods(t, ns, "other", far, 1), w.pods(t, ns, "other", "", 1, stays)...)
-	twin, err := w.sides[far].Kube.CoreV1().Pods(w.remoteNamespace(t, far, ns)).Get(t.Context(), server.pod, metav1.GetOptions{})
+	remote := w.remoteNamespace(t, far, ns)
+	twin, err := w.sides[far].Kube.CoreV1().Pods(remote).Get(t.Context(), server.pod, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,15 @@ func TestPolicies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all("only guests are let in", map[*caller]bool{guests[0]: true, guests[1]: true, others[0]: false, others[1]: false})
+	duo.Eventually(t, soon, "the policy is at the provider", func(ctx context.Context) error {
+		_, err := w.sides[far].Kube.NetworkingV1().NetworkPolicies(remote).Get(ctx, "guests", metav1.GetOptions{})
+		return err
+	})
+	want := map[*caller]bool{guests[0]: true, guests[1]: true}
+	if enforced := network(2) != ""; enforced {
+		want[others[0]], want[others[1]] = false, false
+	}
+	all("the policy holds", want)
 	if err := policies.Delete(t.Context(), "guests", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}

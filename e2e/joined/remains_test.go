@@ -54,7 +54,7 @@ func TestNothingRemains(t *testing.T) {
 		}
 		peer(context.Background())
 	})
-	duo.Eventually(t, 15*time.Second, "west names pods by the addresses that they have since the boot", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "west names pods by the addresses that they have since the boot", func(ctx context.Context) error {
 		_, err := w.sampledNodes(ctx, west, east)
 		return err
 	})

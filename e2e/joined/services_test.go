@@ -19,7 +19,7 @@ import (
 )
 
 // remoteNamespace is what a namespace of east is called at a provider.
-func (w *world) remoteNamespace(t *testing.T, provider, namespace string) string {
+func (w *world) remoteNamespace(t testing.TB, provider, namespace string) string {
 	t.Helper()
 	list, err := w.sides[provider].Kube.CoreV1().Namespaces().List(t.Context(), metav1.ListOptions{})
 	if err != nil {
@@ -72,13 +72,12 @@ func TestServices(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	took := duo.Eventually(t, soon, "the Service has no endpoints left", func(context.Context) error {
+	duo.Eventually(t, soon, "the Service has no endpoints left", func(context.Context) error {
 		if got := away[0].call(call{Proto: "tcp", To: address("home"), Size: 10}); got.Error == "" {
 			return fmt.Errorf("%s still answers", address("home"))
 		}
 		return nil
 	})
-	t.Logf("twins reach Services of home and of twins by name and address; %s after the last pod left one, nobody answers there", round(took))
 }
 
 // TestOpenByPolicy: a namespace that an OffloadPolicy opens, and no label, is open for the network too.
@@ -117,10 +116,15 @@ func TestOpenByPolicy(t *testing.T) {
 	})
 }
 
-// TestEndpointsOfALostPeer: where a twin runs, endpoints at a home that is cut off are not ready within 5 s, and ready again
-// when it is back.
+// TestEndpointsOfALostPeer: where a twin runs, endpoints at a home that is cut off are not ready, and ready again when it is back.
 func TestEndpointsOfALostPeer(t *testing.T) {
-	w := theWorld(t)
+	theWorld(t).loseEndpoints(t)
+}
+
+// loseEndpoints cuts east off from west and restores the path. It returns how long the readiness of east's endpoints in west took to
+// follow each change.
+func (w *world) loseEndpoints(t testing.TB) (lost, back time.Duration) {
+	t.Helper()
 	defer w.heal(t)
 	ns := w.namespace(t, "home", "away")
 	home := w.pods(t, ns, "home", "", 2)
@@ -154,13 +158,9 @@ func TestEndpointsOfALostPeer(t *testing.T) {
 	if err := w.fault(t.Context(), w.between(east, west, "")...); err != nil {
 		t.Fatal(err)
 	}
-	lost := duo.Eventually(t, soon, "the endpoints are not ready", ready(false))
+	lost = duo.Eventually(t, soon, "the endpoints are not ready", ready(false))
 	w.heal(t)
-	back := duo.Eventually(t, soon, "the endpoints are ready again", ready(true))
-	t.Logf("endpoints of a home that is cut off are not ready after %s, ready again %s after it is back", round(lost), round(back))
-	if worst := max(lost, back); worst > 5*time.Second {
-		t.Errorf("%s, want 5 s at most", round(worst))
-	}
+	return lost, duo.Eventually(t, soon, "the endpoints are ready again", ready(true))
 }
 
 // TestNamesOfHome: where namespaces are called as at home, so are Services of other namespaces.

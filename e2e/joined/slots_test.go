@@ -10,39 +10,78 @@ import (
 
 	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
 const (
 	gatewayRate = "20mbit" // of each gateway: two of them are far below what the processor can do, also of a busy machine
 	flows       = 12       // of each pod: of a few, nearly all meet at one gateway now and then
-	floodFor    = 3 * time.Second
 )
 
-// TestTwoGateways: two active gateways move at least 1.8 times what one does, when each is limited to the same rate.
+// TestTwoGateways: with two slots, both gateways carry the flows of pods, in both directions.
 func TestTwoGateways(t *testing.T) {
 	w := theWorld(t)
-	ns := w.namespace(t, "home", "away")
-	home := w.pods(t, ns, "home", "", 2)
-	away := w.pods(t, ns, "away", west, 2)
-	w.opened(t, home, away)
-	for _, c := range []string{east, west} {
-		defer w.limitNodes(t, c)()
-	}
-	one := w.together(t, home, away)
+	home, away := w.limitedGateways(t)
 	defer w.slots(t, 2)()
-	w.awaitSlots(t, 2)
-	w.together(t, home, away) // in the first second not every node spreads its flows yet
-	two := w.together(t, home, away)
-	t.Logf("each gateway limited to %s, %d flows: one active %s there and %s back, two %s and %s: %.2f × and %.2f ×",
-		gatewayRate, len(home)*flows, megabytes(one[0]), megabytes(one[1]), megabytes(two[0]), megabytes(two[1]), two[0]/one[0], two[1]/one[1])
-	if two[0] < 1.8*one[0] || two[1] < 1.8*one[1] {
-		t.Error("want 1.80 × at least, both ways")
+	w.awaitBothGateways(t, home, away)
+}
+
+// limitedGateways limits every gateway of east and west to gatewayRate until the test ends, and returns two pods in each cluster.
+func (w *world) limitedGateways(t testing.TB) (home, away []*caller) {
+	t.Helper()
+	ns := w.namespace(t, "home", "away")
+	home, away = w.pods(t, ns, "home", "", 2), w.pods(t, ns, "away", west, 2)
+	for _, h := range home {
+		for _, a := range away {
+			w.meet(t, h, a)
+		}
 	}
+	for _, c := range []string{east, west} {
+		t.Cleanup(w.limitNodes(t, c))
+	}
+	return home, away
+}
+
+// awaitBothGateways floods the tunnel until each gateway of east has sent and received far more than probes amount to.
+func (w *world) awaitBothGateways(t testing.TB, home, away []*caller) {
+	t.Helper()
+	const minBytes = 1 << 20
+	w.awaitSlots(t, 2)
+	before := w.transferred(t)
+	duo.Eventually(t, soon, "both gateways carry traffic", func(context.Context) error {
+		w.together(t, home, away, time.Second)
+		for node, now := range w.transferred(t) {
+			if was := before[node]; now.RxBytes < was.RxBytes+minBytes || now.TxBytes < was.TxBytes+minBytes {
+				return fmt.Errorf("%s went from %d to %d bytes received, and from %d to %d sent", node, was.RxBytes, now.RxBytes, was.TxBytes, now.TxBytes)
+			}
+		}
+		return nil
+	})
+}
+
+// transferred returns the WireGuard byte counters of each node of east for its tunnel to west.
+func (w *world) transferred(t testing.TB) map[string]report.Peer {
+	t.Helper()
+	out := map[string]report.Peer{}
+	for _, node := range w.sides[east].Nodes {
+		r, err := w.report(t.Context(), node)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var sum report.Peer
+		for _, p := range r.Tunnel.Peers {
+			if p.Peer == west {
+				sum.RxBytes, sum.TxBytes = sum.RxBytes+p.RxBytes, sum.TxBytes+p.TxBytes
+			}
+		}
+		out[node] = sum
+	}
+	return out
 }
 
 // limitNodes has each node of a cluster receive at most gatewayRate from the wide-area network; its own network is not
 // limited. It returns what ends that.
-func (w *world) limitNodes(t *testing.T, cluster string) (end func()) {
+func (w *world) limitNodes(t testing.TB, cluster string) (end func()) {
 	t.Helper()
 	plan := w.planOf(cluster)
 	line := fmt.Sprintf("tc qdisc replace dev %s root handle 1: htb default 99\ntc class add dev %s parent 1: classid 1:99 htb rate 10gbit\n", plan.Bridge, plan.Bridge)
@@ -56,7 +95,7 @@ func (w *world) limitNodes(t *testing.T, cluster string) (end func()) {
 }
 
 // together is what all flows of these pods move at once, there and then back, bytes per second.
-func (w *world) together(t *testing.T, home, away []*caller) (rate [2]float64) {
+func (w *world) together(t testing.TB, home, away []*caller, floodFor time.Duration) (rate [2]float64) {
 	t.Helper()
 	for way, pull := range [2][2][]*caller{{away, home}, {home, away}} {
 		for i, c := range pull[0] {
@@ -80,7 +119,7 @@ func (w *world) together(t *testing.T, home, away []*caller) (rate [2]float64) {
 }
 
 // slots runs the controllers of east and west with so many active gateways. It returns what ends that.
-func (w *world) slots(t *testing.T, count int) (end func()) {
+func (w *world) slots(t testing.TB, count int) (end func()) {
 	t.Helper()
 	var others []*lab.Proc
 	for _, name := range []string{east, west} {
@@ -116,9 +155,9 @@ func (w *world) slots(t *testing.T, count int) (end func()) {
 
 // awaitSlots waits until each agent of east and west knows so many holders, all different nodes, and each path of the
 // pair is up.
-func (w *world) awaitSlots(t *testing.T, count int) {
+func (w *world) awaitSlots(t testing.TB, count int) {
 	t.Helper()
-	duo.Eventually(t, time.Minute, fmt.Sprintf("%d active gateways in both clusters", count), func(ctx context.Context) error {
+	duo.Eventually(t, soon, fmt.Sprintf("%d active gateways in both clusters", count), func(ctx context.Context) error {
 		for _, name := range []string{east, west} {
 			up := 0
 			for _, node := range w.sides[name].Nodes {

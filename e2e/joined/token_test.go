@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -69,7 +68,7 @@ func TestHomeAPI(t *testing.T) {
 func (c call) api() answered {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(c.CA))
-	client := http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{
+	client := http.Client{Timeout: requestTimeout, Transport: &http.Transport{
 		TLSClientConfig: &tls.Config{RootCAs: roots},
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, network, c.To.String())

@@ -15,7 +15,7 @@ import (
 )
 
 // TestPodsUnreached: something on a node of the provider drops what is for its pods, as a firewall does, and the tunnel itself works. A gateway that
-// has never reached them says so within seconds.
+// has never reached them says so.
 func TestPodsUnreached(t *testing.T) {
 	w := theWorld(t)
 	duo.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
@@ -40,7 +40,7 @@ func TestPodsUnreached(t *testing.T) {
 	if err := errors.Join(holder.kill(t.Context()), holder.start(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	cut := duo.Eventually(t, soon, "east sees that pods are cut off", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "east sees that pods are cut off", func(ctx context.Context) error {
 		up, words, err := w.sides[east].up(ctx, west)
 		if err == nil && (up || !strings.Contains(words, "PodsUnreached")) {
 			err = fmt.Errorf("TunnelUp is %t: %s", up, words)
@@ -48,8 +48,7 @@ func TestPodsUnreached(t *testing.T) {
 		return err
 	})
 	mend()
-	back := duo.Eventually(t, soon, "the tunnel is up again", w.sides[east].is(true, west))
-	t.Logf("pods on %s cut off: seen after %s, their return after %s", node, round(cut), round(back))
+	duo.Eventually(t, soon, "the tunnel is up again", w.sides[east].is(true, west))
 }
 
 // sampledNodes are the nodes of the pods that a cluster names to a peer. It is an error if one of these does not run.

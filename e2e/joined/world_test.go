@@ -32,7 +32,11 @@ const (
 	west = "west"  // a provider with the ranges of east
 	far  = "far"   // a provider whose pod range overlaps theirs in part
 
-	soon     = 30 * time.Second
+	// soon is the deadline of a wait. It allows for saturated cores.
+	soon = 2 * time.Minute
+	// requestTimeout is the timeout of a request that has to succeed and is not retried.
+	requestTimeout = 30 * time.Second
+
 	labImage = "spillway.dev/lab/app:v1"
 )
 
@@ -62,7 +66,7 @@ type side struct {
 }
 
 // theWorld starts the lab once: every node but that of far is a gateway, and each cluster has one slot.
-func theWorld(t *testing.T) *world {
+func theWorld(t testing.TB) *world {
 	t.Helper()
 	duo.NeedsRealNodes(t)
 	w := shared.Get(t)
@@ -124,7 +128,7 @@ func samePools() string {
 
 // peer joins east with a provider, which calls namespaces as home does if it is far.
 func (w *world) peer(ctx context.Context, provider string) (string, error) {
-	return w.spillway(ctx, "peer", "--context", east, "--remote-context", provider, "--timeout", "60s", fmt.Sprintf("--same-namespaces=%v", provider == far))
+	return w.spillway(ctx, "peer", "--context", east, "--remote-context", provider, "--timeout", soon.String(), fmt.Sprintf("--same-namespaces=%v", provider == far))
 }
 
 func (w *world) addSide(ctx context.Context, c *lab.Cluster) error {
@@ -149,6 +153,18 @@ func (w *world) addSide(ctx context.Context, c *lab.Cluster) error {
 		}
 	}
 	return nil
+}
+
+// neverFails calls request repeatedly for a duration. Unlike duo.Always, it also counts a request that fails after the duration is over.
+func neverFails(t testing.TB, during time.Duration, what string, request func(context.Context) error) {
+	t.Helper()
+	tick := time.NewTicker(50 * time.Millisecond)
+	defer tick.Stop()
+	for end := time.Now().Add(during); time.Now().Before(end); <-tick.C {
+		if err := request(t.Context()); err != nil {
+			t.Fatalf("%s: %v", what, err)
+		}
+	}
 }
 
 // explain says what agents see.
@@ -212,7 +228,7 @@ func (s *side) is(want bool, peering string) func(context.Context) error {
 }
 
 // seen maps an address of one cluster to what another sees.
-func (w *world) seen(t *testing.T, by, of string, a netip.Addr) netip.Addr {
+func (w *world) seen(t testing.TB, by, of string, a netip.Addr) netip.Addr {
 	t.Helper()
 	p, err := w.sides[by].Peerings.Get(t.Context(), of, metav1.GetOptions{})
 	if err != nil {
@@ -229,7 +245,7 @@ func (w *world) seen(t *testing.T, by, of string, a netip.Addr) netip.Addr {
 
 // pods makes one pod per node of a cluster, or pods of east on the virtual node of a provider, each an endpoint of the
 // Service of its name, and enters them.
-func (w *world) pods(t *testing.T, namespace, name, provider string, count int, changes ...func(*corev1.Pod)) []*caller {
+func (w *world) pods(t testing.TB, namespace, name, provider string, count int, changes ...func(*corev1.Pod)) []*caller {
 	t.Helper()
 	home := w.sides[east]
 	var out []*caller
@@ -256,10 +272,10 @@ func (w *world) pods(t *testing.T, namespace, name, provider string, count int, 
 }
 
 // running waits until a pod runs and has an address.
-func running(t *testing.T, pods typedcore.PodInterface, name string) *corev1.Pod {
+func running(t testing.TB, pods typedcore.PodInterface, name string) *corev1.Pod {
 	t.Helper()
 	var pod *corev1.Pod
-	duo.Eventually(t, time.Minute, "pod "+name+" runs", func(ctx context.Context) (err error) {
+	duo.Eventually(t, soon, "pod "+name+" runs", func(ctx context.Context) (err error) {
 		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil && (pod.Status.PodIP == "" || pod.Status.Phase != corev1.PodRunning) {
 			err = fmt.Errorf("phase %s, address %q %s %s", pod.Status.Phase, pod.Status.PodIP, pod.Status.Reason, pod.Status.Message)
 		}
@@ -269,7 +285,7 @@ func running(t *testing.T, pods typedcore.PodInterface, name string) *corev1.Pod
 }
 
 // enterPod waits until a pod runs, and starts a caller in it.
-func enterPod(t *testing.T, pods typedcore.PodInterface, name string) *caller {
+func enterPod(t testing.TB, pods typedcore.PodInterface, name string) *caller {
 	t.Helper()
 	pod := running(t, pods, name)
 	return enter(t, name, pod.Spec.NodeName, netip.MustParseAddr(pod.Status.PodIP))
@@ -286,7 +302,7 @@ func appPod(name, app string) *corev1.Pod {
 }
 
 // namespace makes one that may leave, with a Service per app, and takes it away at the end.
-func (w *world) namespace(t *testing.T, apps ...string) string {
+func (w *world) namespace(t testing.TB, apps ...string) string {
 	t.Helper()
 	kube := w.sides[east].Kube
 	name := strings.ToLower(strings.ReplaceAll(t.Name(), "/", "-"))
@@ -307,7 +323,7 @@ func (w *world) namespace(t *testing.T, apps ...string) string {
 			t.Fatal(err)
 		}
 	}
-	duo.Eventually(t, time.Minute, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
+	duo.Eventually(t, soon, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
 		_, err := kube.CoreV1().ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
