@@ -20,14 +20,9 @@ type times struct {
 	installed, peered, ready time.Duration
 }
 
-func (t times) String() string {
-	return fmt.Sprintf("installed in both after %.1f s, peered after %.1f s, an offloaded pod Ready after %.1f s",
-		t.installed.Seconds(), t.peered.Seconds(), t.ready.Seconds())
-}
-
 // arrive brings Spillway into both clusters and peers them, if that has not been done or has been undone (see left), and waits for a
 // Ready offloaded pod.
-func (w *world) arrive(t *testing.T) {
+func (w *world) arrive(t testing.TB) {
 	t.Helper()
 	if w.peered {
 		return
@@ -44,17 +39,13 @@ func (w *world) arrive(t *testing.T) {
 		t.Fatal(err)
 	}
 	now.installed = time.Since(begun)
-	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName)
+	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--timeout", soon.String())
 	now.peered = time.Since(begun)
-	t.Run("FirstPod", func(t *testing.T) {
-		ns := w.namespace(t, offloadable())
-		w.start(t, ns, offloadedPod("first"))
-		now.ready = time.Since(begun)
-	})
-	if t.Failed() {
-		t.FailNow()
-	}
-	t.Log(now)
+	const ns = "first-pod"
+	defer w.deleteNamespace(ns)
+	w.createNamespace(t, ns, offloadable())
+	w.start(t, ns, offloadedPod("first"))
+	now.ready = time.Since(begun)
 	w.peered = true
 	if w.took == nil {
 		w.took = &now
@@ -65,7 +56,7 @@ func (w *world) arrive(t *testing.T) {
 func (w *world) left() { w.peered = false }
 
 // start makes a pod at home and waits until it is Ready.
-func (w *world) start(t *testing.T, namespace string, pod *corev1.Pod) *corev1.Pod {
+func (w *world) start(t testing.TB, namespace string, pod *corev1.Pod) *corev1.Pod {
 	t.Helper()
 	if _, err := w.home.Kube.CoreV1().Pods(namespace).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
@@ -74,10 +65,10 @@ func (w *world) start(t *testing.T, namespace string, pod *corev1.Pod) *corev1.P
 }
 
 // started waits until a pod at home is Ready.
-func (w *world) started(t *testing.T, namespace, name string) *corev1.Pod {
+func (w *world) started(t testing.TB, namespace, name string) *corev1.Pod {
 	t.Helper()
 	var now *corev1.Pod
-	duo.Eventually(t, time.Minute, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
+	duo.Eventually(t, soon, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
 		now, err = readyPod(ctx, w.home.Kube, namespace, name)
 		return err
 	})
@@ -99,7 +90,7 @@ func readyPod(ctx context.Context, kube kubernetes.Interface, namespace, name st
 }
 
 func ready() *corev1.Probe {
-	return &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{
+	return &corev1.Probe{PeriodSeconds: 1, TimeoutSeconds: 30, ProbeHandler: corev1.ProbeHandler{
 		HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt32(8080)},
 	}}
 }

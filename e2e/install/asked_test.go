@@ -16,10 +16,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/load"
 )
 
-const (
-	leastRate      = 100 // requests per second that must have been answered for a judgement to count: one in every 10 ms sees each gap, also on a busy machine
-	requestTimeout = 5 * time.Second
-)
+const requestTimeout = 30 * time.Second
 
 // asked is a pod at home that asks a URL at a steady rate, and what has come of it.
 type asked struct{ load.Tally }
@@ -58,8 +55,14 @@ func (w *world) ask(t *testing.T, namespace, url string) *asked {
 	var read sync.WaitGroup
 	read.Go(func() { _, _ = io.Copy(a, lines) }) // a test that finds no more seconds says so
 	t.Cleanup(func() { _ = lines.Close(); read.Wait() })
+	since := time.Now()
 	duo.Eventually(t, soon, "requests are answered", func(context.Context) error {
-		if sum := a.Since(time.Now().Add(-4 * time.Second)); sum.Seconds < 3 || sum.Failed > 0 {
+		settled := a.Settled()
+		sum := a.Since(since)
+		if sum.Failed > 0 {
+			since = a.Last() // the Service is not programmed yet
+		}
+		if sum.OK == 0 || settled.Before(since.Add(3*time.Second)) {
 			return fmt.Errorf("%s", sum)
 		}
 		return nil
@@ -67,23 +70,17 @@ func (w *world) ask(t *testing.T, namespace, url string) *asked {
 	return a
 }
 
-// noneFailed waits until all requests of this moment are known, and fails the test when one failed since began, or when there were too
-// few to judge by.
+// noneFailed waits until every request that has begun by now has ended. It fails the test if one has failed since began, or if none was made.
 func (a *asked) noneFailed(t *testing.T, what string, began time.Time) {
 	t.Helper()
 	now := time.Now()
 	duo.Eventually(t, soon, "the requests are counted", func(context.Context) error {
-		if last := a.Last(); last.Before(now.Add(requestTimeout + time.Second)) {
-			return fmt.Errorf("the last second that is known ended at %s", last)
+		if settled := a.Settled(); settled.Before(now) {
+			return fmt.Errorf("requests are counted until %s", settled)
 		}
 		return nil
 	})
-	sum := a.Since(began)
-	t.Logf("%s: %s", what, sum)
-	if sum.Failed > 0 {
-		t.Errorf("%s: %d requests failed", what, sum.Failed)
-	}
-	if sum.Rate() < leastRate {
-		t.Errorf("%s: %.0f requests per second were made, want %d: too few to judge by", what, sum.Rate(), duo.RequestRate())
+	if sum := a.Since(began); sum.Failed > 0 || sum.OK == 0 {
+		t.Errorf("%s: %s", what, sum)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -72,9 +71,7 @@ func (b *bed) run(args ...string) (result said, steps string) {
 	args = append(args, "-o", "json", "--kubeconfig", b.config, "--context", b.cluster.Name())
 	cmd := exec.CommandContext(b.t.Context(), b.program, args...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	began := time.Now()
 	err := cmd.Run()
-	b.t.Logf("spillway %s took %.1f s", strings.Join(args[:len(args)-6], " "), time.Since(began).Seconds())
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &result); err != nil {
 			b.t.Fatalf("%s: %v\n%s", args, err, &out)

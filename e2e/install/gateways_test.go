@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -21,9 +20,6 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
-
-// keysWithin is how soon a node has the keys that has been made a gateway.
-const keysWithin = 2 * time.Second
 
 // TestGatewayKeys: an agent reads the keys of the gateways while its node is one, and not otherwise; no node makes itself a gateway, neither by its
 // label nor in what peers are told; and a node that has just become a gateway takes over from the one that ends.
@@ -42,7 +38,7 @@ func TestGatewayKeys(t *testing.T) {
 
 	w.label(t, other, "null")
 	t.Cleanup(func() { w.label(t, other, `""`) })
-	duo.Eventually(t, keysWithin, "a node that is no gateway any more gets no keys", func(context.Context) error {
+	duo.Eventually(t, soon, "a node that is no gateway any more gets no keys", func(context.Context) error {
 		if err := w.mayRead(t, other); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "is no gateway") {
 			return fmt.Errorf("the answer is %w", errors.Join(err, errors.New("that is not the refusal of the policy")))
 		}
@@ -55,8 +51,7 @@ func TestGatewayKeys(t *testing.T) {
 	w.refusals(t, other)
 
 	w.label(t, other, `""`)
-	took := duo.Eventually(t, keysWithin, "a new gateway has the keys", func(ctx context.Context) error { return w.keeps(ctx, other, v1alpha1.MaxSlots) })
-	t.Logf("a new gateway had the keys after %.2f s", took.Seconds())
+	duo.Eventually(t, soon, "a new gateway has the keys", func(ctx context.Context) error { return w.keeps(ctx, other, v1alpha1.MaxSlots) })
 	w.kube(t, "--context", homeName, "-n", lab.AgentNamespace, "delete", "pod", "--field-selector", "spec.nodeName="+active, "--wait=false")
 	duo.Eventually(t, soon, "the other gateway takes over, and packets pass", func(ctx context.Context) error {
 		p, err := w.home.Peerings.Get(ctx, awayName, metav1.GetOptions{})
@@ -119,7 +114,7 @@ func (w *world) activeGateway(t *testing.T) string {
 }
 
 // label gives a node of home the label of gateways; null takes it away.
-func (w *world) label(t *testing.T, node, value string) {
+func (w *world) label(t testing.TB, node, value string) {
 	t.Helper()
 	data := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, v1alpha1.LabelGateway, value)
 	if _, err := w.home.Kube.CoreV1().Nodes().Patch(context.WithoutCancel(t.Context()), node, types.MergePatchType, data, metav1.PatchOptions{}); err != nil {

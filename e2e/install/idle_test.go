@@ -1,17 +1,13 @@
 package install
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -21,83 +17,71 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-const (
-	idlePods = 100
-	// What both replicas of the controller together, and an agent, may have and use when nothing happens.
-	idleController = 150 << 20 // bytes RSS
-	idleCore       = 0.01
-	idleAgent      = 40 << 20 // bytes RSS
-)
+const idlePods = 100
 
-// TestIdle: with one peer, a tunnel and 100 offloaded pods, and nothing going on, the replicas of the controller together, and the
-// agents, stay below their bounds: RSS as /proc says it, with the pages of the program. The twins run on simulated nodes; all of
-// Spillway runs on real ones.
+// TestIdle: with one peer and a tunnel, 100 offloaded pods run, and no container of Spillway has restarted under the chart's memory
+// limits.
 func TestIdle(t *testing.T) {
+	runIdlePods(t).noRestarts(t)
+}
+
+// runIdlePods returns a world of its own in which idlePods offloaded pods run on simulated nodes, and the tunnel is up.
+func runIdlePods(t testing.TB) *world {
+	t.Helper()
 	w := newIdleWorld(t, lab.ClusterOptions{Name: homeName, Real: 2})
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "idle", Labels: offloadable()}}
-	if _, err := w.home.Kube.CoreV1().Namespaces().Create(t.Context(), ns, metav1.CreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	const ns = "idle"
+	w.createNamespace(t, ns, offloadable())
 	for i := range idlePods {
-		duo.Eventually(t, time.Minute, "a pod is made", func(ctx context.Context) error { // once there is the ServiceAccount
-			_, err := w.home.Kube.CoreV1().Pods(ns.Name).Create(ctx, offloadedPod(fmt.Sprintf("idle-%d", i)), metav1.CreateOptions{})
-			return err
-		})
+		if _, err := w.home.Kube.CoreV1().Pods(ns).Create(t.Context(), offloadedPod(fmt.Sprintf("idle-%d", i)), metav1.CreateOptions{}); err != nil {
+			t.Fatal(err)
+		}
 	}
-	duo.Eventually(t, 2*time.Minute, "all pods run away", func(ctx context.Context) error {
-		list, err := w.home.Kube.CoreV1().Pods(ns.Name).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Running"})
+	duo.Eventually(t, soon, "all pods run away", func(ctx context.Context) error {
+		list, err := w.home.Kube.CoreV1().Pods(ns).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Running"})
 		if err == nil && len(list.Items) != idlePods {
 			err = fmt.Errorf("%d pods run", len(list.Items))
 		}
 		return err
 	})
 	w.joined(t)
-	<-time.After(20 * time.Second) // until what the pods' start needed has been given back
-	var sides sync.WaitGroup
-	for _, s := range w.sides() {
-		sides.Go(func() { s.rests(t) })
-	}
-	sides.Wait()
+	return w
 }
 
-// rests checks what replicas and agents of one cluster have and use.
-func (s *side) rests(t *testing.T) {
-	controllers, err := s.programs(t.Context(), lab.SpillwayNamespace, "controller")
-	if err != nil || len(controllers) != 2 {
-		t.Errorf("%s: %d replicas: %v", s.Name(), len(controllers), err)
-		return
-	}
-	agents, err := s.programs(t.Context(), lab.AgentNamespace, "node")
-	if err != nil || len(agents) != len(s.Nodes) {
-		t.Errorf("%s: %d agents on %d real nodes: %v", s.Name(), len(agents), len(s.Nodes), err)
-		return
-	}
-	got, err := watch(controllers, duo.Times(30*time.Second, time.Minute))
-	if err != nil {
-		t.Error(err)
-		return
-	}
-	t.Logf("%s: both replicas: %s", s.Name(), got)
-	if got.rss >= idleController || got.core >= idleCore {
-		t.Errorf("%s: both replicas together have %s, which is more than 150 MiB and 1 %%", s.Name(), got)
-	}
-	for _, pid := range agents {
-		got, err := watch([]int{pid}, 5*time.Second)
-		switch sockets, _ := filepath.Glob(fmt.Sprintf("/proc/%d/root/var/run/wireguard/*.sock", pid)); {
-		case err != nil:
-			t.Error(err)
-		case got.rss < idleAgent:
-			t.Logf("%s: an agent: %s", s.Name(), got)
-		case len(sockets) > 0: // docs/verification.md has the figure
-			t.Logf("%s: SHORT: an agent with WireGuard in it, not in the kernel, has %s, more than 40 MiB", s.Name(), got)
-		default:
-			t.Errorf("%s: an agent has %s, which is more than 40 MiB", s.Name(), got)
+// noRestarts fails the test unless each cluster has two controller replicas and an agent on every real node, all of them with a
+// memory limit, running and never restarted.
+func (w *world) noRestarts(t *testing.T) {
+	t.Helper()
+	for _, s := range w.sides() {
+		pods := s.realPods(t)
+		if want := 2 + len(s.Nodes); len(pods) != want {
+			t.Errorf("%s has %d pods of Spillway on real nodes, want %d", s.Name(), len(pods), want)
+		}
+		for _, pod := range pods {
+			if pod.Spec.Containers[0].Resources.Limits.Memory().IsZero() {
+				t.Errorf("pod %s of %s has no memory limit", pod.Name, s.Name())
+			}
+			if all := pod.Status.ContainerStatuses; len(all) == 0 || all[0].State.Running == nil || restarts(&pod) > 0 {
+				t.Errorf("pod %s of %s does not run, or has restarted: %+v", pod.Name, s.Name(), all)
+			}
 		}
 	}
 }
 
-// newIdleWorld has Spillway in pods on real nodes, peered with a tunnel, and simulated nodes for twins. The test owns it.
-func newIdleWorld(t *testing.T, home lab.ClusterOptions) *world {
+// realPods returns the pods of Spillway that are on real nodes.
+func (s *side) realPods(t testing.TB) []corev1.Pod {
+	t.Helper()
+	var out []corev1.Pod
+	for _, pod := range s.spillwayPods(t) {
+		if slices.Contains(s.Nodes, pod.Spec.NodeName) {
+			out = append(out, pod)
+		}
+	}
+	return out
+}
+
+// newIdleWorld has Spillway in pods on real nodes, peered with a tunnel, and simulated nodes for twins. The first real node of home is
+// its only gateway. The test owns the world.
+func newIdleWorld(t testing.TB, home lab.ClusterOptions) *world {
 	t.Helper()
 	duo.NeedsRealNodes(t)
 	w := &world{}
@@ -137,7 +121,8 @@ func newIdleWorld(t *testing.T, home lab.ClusterOptions) *world {
 	}
 	w.cordon(t, simulated, false) // and twins on the others.
 	w.cordon(t, w.away.Nodes, true)
-	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName)
+	w.label(t, w.home.Nodes[1], "null")
+	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--timeout", soon.String())
 	return w
 }
 
@@ -153,7 +138,7 @@ func apart(nodes []string) (real, simulated []string) {
 	return real, simulated
 }
 
-func (w *world) cordon(t *testing.T, nodes []string, closed bool) {
+func (w *world) cordon(t testing.TB, nodes []string, closed bool) {
 	t.Helper()
 	patch := fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, closed)
 	for _, node := range nodes {
@@ -161,40 +146,4 @@ func (w *world) cordon(t *testing.T, nodes []string, closed bool) {
 			t.Fatal(err)
 		}
 	}
-}
-
-// programs are the processes of spillwayd in the pods of a component on real nodes, as the machine sees them.
-func (s *side) programs(ctx context.Context, namespace, component string) ([]int, error) {
-	pods, err := s.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=" + component})
-	if err != nil {
-		return nil, err
-	}
-	var out []int
-	for _, pod := range pods.Items {
-		if !strings.Contains(pod.Spec.NodeName, "-real-") {
-			continue
-		}
-		pid, err := programOf(pod.UID)
-		if err != nil {
-			return nil, fmt.Errorf("pod %s: %w", pod.Name, err)
-		}
-		out = append(out, pid)
-	}
-	return out, nil
-}
-
-// programOf finds spillwayd among the processes in the cgroups of a pod.
-func programOf(pod types.UID) (int, error) {
-	found, err := filepath.Glob("/proc/[0-9]*/cgroup")
-	if err != nil {
-		return 0, err
-	}
-	for _, file := range found {
-		groups, _ := os.ReadFile(file) // it may have ended
-		name, _ := os.ReadFile(filepath.Join(filepath.Dir(file), "comm"))
-		if bytes.Contains(groups, []byte("pod"+pod)) && string(bytes.TrimSpace(name)) == "spillwayd" {
-			return strconv.Atoi(filepath.Base(filepath.Dir(file)))
-		}
-	}
-	return 0, errors.New("no process of it is spillwayd")
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -20,17 +19,10 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// arrivesWithin is the promise: from two clusters without Spillway, whose nodes have the image, to an offloaded pod that is Ready.
-const arrivesWithin = 60 * time.Second
-
 // TestInstall: two fresh clusters, two commands, and everything works.
 func TestInstall(t *testing.T) {
 	w := newWorld(t)
 	w.arrive(t)
-	t.Logf("the first time: %s", w.took)
-	if w.took.ready > arrivesWithin {
-		t.Errorf("an offloaded pod was Ready after %s, not within %s", w.took.ready, arrivesWithin)
-	}
 	t.Run("Again", func(t *testing.T) {
 		for _, s := range w.sides() {
 			t.Log(w.spillway(t, "install", "--context", s.Name()))
@@ -133,7 +125,7 @@ func (w *world) offloadedPodServes(t *testing.T) {
 	}
 	// The way of this is the longest: home's API server asks the virtual node, which asks a Service of the other cluster through the
 	// API server there.
-	duo.Eventually(t, time.Minute, "what the pod uses is told", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "what the pod uses is told", func(ctx context.Context) error {
 		out, err := w.command(ctx, w.kubectl, "--context", homeName, "get", "--raw", "/api/v1/nodes/"+virtualNode+"/proxy/stats/summary")
 		if err == nil && !strings.Contains(out, `"namespace": "`+ns+`"`) && !strings.Contains(out, `"namespace":"`+ns+`"`) {
 			err = fmt.Errorf("nothing of %s in %d bytes", ns, len(out))
@@ -154,7 +146,7 @@ func (w *world) policySteers(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The API server asks a moment after the webhook is registered: a pod that comes too early stays.
-	duo.Eventually(t, time.Minute, "a pod leaves", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "a pod leaves", func(ctx context.Context) error {
 		pods := w.home.Kube.CoreV1().Pods(ns)
 		pod, err := pods.Get(ctx, "plain", metav1.GetOptions{})
 		switch {

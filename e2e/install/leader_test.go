@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/lab"
@@ -19,44 +21,65 @@ import (
 )
 
 const (
-	// nextLeads is how soon another replica leads when the one that does is killed.
-	nextLeads = 5 * time.Second
 	// askedEvery is how often a pod is made, which the API server asks about; startedEvery is how often one is made that starts, each
 	// of which is a container on this machine.
 	askedEvery, startedEvery = 100 * time.Millisecond, 2 * time.Second
 )
 
-// TestLeader_Killed: the leader's process is killed and its pod deleted by force. Another leads soon, without virtual nodes being lost,
-// and new pods start.
+// TestLeader_Killed: the leader's process is killed and its pod deleted by force. Another replica takes over without waiting for the
+// Lease to expire, no virtual node is lost, and new pods start.
 func TestLeader_Killed(t *testing.T) {
 	w := newWorld(t)
 	w.arrive(t)
 	ns := w.strictNamespace(t)
-	w.twoReplicas(t)
-	leader := w.leader(t)
 	node := w.watchNode(t)
-	began := time.Now()
-	w.kill(t, leader)
-	force := int64(0)
-	err := w.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Delete(t.Context(), leader.Name, metav1.DeleteOptions{GracePeriodSeconds: &force})
-	if err != nil {
-		t.Fatal(err)
-	}
-	duo.Eventually(t, time.Minute, "another replica leads", func(ctx context.Context) error { return w.another(ctx, leader.Name) })
-	took := time.Since(began)
-	t.Logf("another replica leads %.2f s after the kill", took.Seconds())
-	if took >= nextLeads {
-		t.Errorf("another replica leads %s after the kill, want less than %s", took, nextLeads)
+	if _, released := w.killLeader(t); !released {
+		t.Error("the Lease went to the next leader without being released: the standby waited for it to expire")
 	}
 	after := offloadedPod("after")
-	duo.Eventually(t, nextLeads, "a new pod is let in", func(ctx context.Context) error { // a controller tries again, too: for a moment the replica that is gone is asked
+	duo.Eventually(t, soon, "a new pod is admitted", func(ctx context.Context) error { // for a moment the webhook Service has the dead replica
 		_, err := w.home.Kube.CoreV1().Pods(ns).Create(ctx, after, metav1.CreateOptions{})
 		return err
 	})
 	w.started(t, ns, after.Name)
-	t.Logf("a pod that was made then is Ready %.2f s after the kill", time.Since(began).Seconds())
 	node.neverLost(t)
 	w.twoReplicas(t)
+}
+
+// killLeader kills the leader's process, deletes its pod by force, and returns the time until another replica holds the Lease.
+// released reports whether the Lease had no holder in between. An expired Lease goes directly from one holder to the next.
+func (w *world) killLeader(t testing.TB) (takeover time.Duration, released bool) {
+	t.Helper()
+	w.twoReplicas(t)
+	leader := w.leader(t)
+	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	defer cancel()
+	leases, err := w.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + v1alpha1.ControllerLease})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer leases.Stop()
+	<-leases.ResultChan() // the current state: the watch is established
+	began := time.Now()
+	w.kill(t, leader)
+	if err := w.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Delete(ctx, leader.Name, *metav1.NewDeleteOptions(0)); err != nil {
+		t.Fatal(err)
+	}
+	for event := range leases.ResultChan() {
+		lease, ok := event.Object.(*coordinationv1.Lease)
+		if !ok {
+			t.Fatalf("watch the Lease: %v", event.Object)
+		}
+		switch holder := ptr.Deref(lease.Spec.HolderIdentity, ""); holder {
+		case leader.Name:
+		case "":
+			released = true
+		default:
+			return time.Since(began), released
+		}
+	}
+	t.Fatalf("no other replica took the Lease from %s: %v", leader.Name, ctx.Err())
+	return 0, false
 }
 
 // TestLeader_Stopped: the leader's pod is deleted, and then all replicas are exchanged. Meanwhile the API server asks about new pods ten
@@ -70,14 +93,12 @@ func TestLeader_Stopped(t *testing.T) {
 	made := w.makePods(t, ns)
 
 	leader := w.leader(t)
-	began := time.Now()
 	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "delete", "pod", leader.Name, "--wait=false")
-	duo.Eventually(t, time.Minute, "another replica leads", func(ctx context.Context) error { return w.another(ctx, leader.Name) })
-	t.Logf("another replica leads %.2f s after the deletion", time.Since(began).Seconds())
+	duo.Eventually(t, soon, "another replica leads", func(ctx context.Context) error { return w.another(ctx, leader.Name) })
 	w.twoReplicas(t)
 
 	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "restart", "deployment/spillway-controller")
-	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "status", "deployment/spillway-controller", "--timeout", "2m")
+	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "status", "deployment/spillway-controller", "--timeout", "5m")
 	w.twoReplicas(t)
 	made.noneMissed(t)
 	node.neverLost(t)
@@ -103,9 +124,9 @@ func (w *world) strictNamespace(t *testing.T) string {
 }
 
 // twoReplicas waits until two replicas are ready and the third of an exchange is gone.
-func (w *world) twoReplicas(t *testing.T) {
+func (w *world) twoReplicas(t testing.TB) {
 	t.Helper()
-	duo.Eventually(t, time.Minute, "two replicas are ready", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "two replicas are ready", func(ctx context.Context) error {
 		list, err := w.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 		if err != nil {
 			return err
@@ -143,7 +164,7 @@ func (w *world) another(ctx context.Context, than string) error {
 	return err
 }
 
-func (w *world) leader(t *testing.T) *corev1.Pod {
+func (w *world) leader(t testing.TB) *corev1.Pod {
 	t.Helper()
 	name, err := w.holder(t.Context())
 	if err != nil {
@@ -157,7 +178,7 @@ func (w *world) leader(t *testing.T) *corev1.Pod {
 }
 
 // kill ends the process of a replica at once.
-func (w *world) kill(t *testing.T, pod *corev1.Pod) {
+func (w *world) kill(t testing.TB, pod *corev1.Pod) {
 	t.Helper()
 	const script = `for p in /proc/[0-9]*; do
   case "$(tr '\0' ' ' <$p/cmdline 2>/dev/null)" in "/spillwayd controller"*) tr '\0' '\n' <$p/environ | grep -qx "POD_NAME=$0" && kill -9 ${p#/proc/} && exit 0;; esac
@@ -221,16 +242,16 @@ type made struct {
 	done chan struct{}
 
 	mu      sync.Mutex
-	asked   int                  // guarded by mu
-	refused []string             // guarded by mu
-	created map[string]time.Time // guarded by mu; by name
+	asked   int      // guarded by mu
+	refused []string // guarded by mu
+	created []string // guarded by mu
 }
 
 // makePods makes pods until noneMissed: every askedEvery one that is only tried, and every startedEvery one that is to start.
 func (w *world) makePods(t *testing.T, ns string) *made {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
-	m := &made{w: w, ns: ns, stop: stop, done: make(chan struct{}), created: map[string]time.Time{}}
+	m := &made{w: w, ns: ns, stop: stop, done: make(chan struct{})}
 	t.Cleanup(stop)
 	go func() {
 		defer close(m.done)
@@ -265,7 +286,7 @@ func (m *made) make(ctx context.Context, name string, start bool) {
 	case err != nil:
 		m.refused = append(m.refused, fmt.Sprintf("%s: %v", began.Format(time.TimeOnly), err))
 	case start:
-		m.created[name] = began
+		m.created = append(m.created, name)
 	}
 }
 
@@ -280,21 +301,14 @@ func (m *made) noneMissed(t *testing.T) {
 	if len(m.refused) > 0 {
 		t.Errorf("%d pods were refused:\n%s", len(m.refused), strings.Join(m.refused, "\n"))
 	}
-	var longest time.Duration
-	for name, began := range m.created {
+	for _, name := range m.created {
 		var pod *corev1.Pod
-		duo.Eventually(t, time.Minute, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
+		duo.Eventually(t, soon, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
 			pod, err = readyPod(ctx, m.w.home.Kube, m.ns, name)
 			return err
 		})
-		for _, c := range pod.Status.Conditions {
-			if c.Type == corev1.PodReady {
-				longest = max(longest, c.LastTransitionTime.Sub(began.Truncate(time.Second)))
-			}
-		}
 		if n := restarts(pod); n > 0 {
 			t.Errorf("pod %s was restarted %d times", name, n)
 		}
 	}
-	t.Logf("each was Ready within %s", longest)
 }

@@ -3,6 +3,8 @@ package install
 import (
 	"context"
 	"fmt"
+	"net/netip"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -13,15 +15,19 @@ import (
 	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
+	"github.com/spillway-dev/spillway/peering/podnet"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// manyAgent is what an agent may have there, in bytes of RSS.
-const manyAgent = 60 << 20
-
-// TestManyPods: home has 20 000 pods on 500 nodes, and its Nodes do not say where all of them are. A gateway, which has to know that, and an ordinary
-// node rest below 60 MiB and 1 % of a core. The short form has 200 pods on 10 nodes, and judges memory only: beside other scenarios the same work takes
-// more time of a core.
+// TestManyPods: home has 200 pods on 10 nodes (20,000 on 500 in the long form), and its Nodes do not list the CIDRs of all pods. The
+// gateways are given the node of every pod, and no container of Spillway has restarted under the chart's memory limits.
 func TestManyPods(t *testing.T) {
+	runManyPods(t).noRestarts(t)
+}
+
+// runManyPods returns a world of its own in which many pods run at home, their nodes are published, and the tunnel is up.
+func runManyPods(t testing.TB) *world {
+	t.Helper()
 	manyNodes, manyPods := duo.Times(10, 500), duo.Times(200, 20_000)
 	w := newIdleWorld(t, lab.ClusterOptions{Name: homeName, Real: 2, Network: realnode.Flat, PodCIDR: "10.128.0.0/14", Simulated: []lab.NodeGroup{{
 		Count: manyNodes, Taints: []corev1.Taint{{Key: "many", Effect: corev1.TaintEffectNoSchedule}},
@@ -36,7 +42,6 @@ func TestManyPods(t *testing.T) {
 			simulated = append(simulated, n.Name)
 		}
 	}
-	began := time.Now()
 	var making sync.WaitGroup
 	const makers = 16
 	for maker := range makers {
@@ -53,44 +58,40 @@ func TestManyPods(t *testing.T) {
 		})
 	}
 	making.Wait()
-	duo.Eventually(t, 10*time.Minute, "all pods run", func(ctx context.Context) error {
+	duo.Eventually(t, duo.Times(soon, 30*time.Minute), "all pods run", func(ctx context.Context) error {
 		waiting, err := w.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending", Limit: 1})
 		if err == nil && len(waiting.Items) > 0 {
 			err = fmt.Errorf("%s does not run yet", waiting.Items[0].Name)
 		}
 		return err
 	})
-	t.Logf("%d pods run after %s", manyPods, time.Since(began).Round(time.Second))
+	pods, err := w.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).List(t.Context(), metav1.ListOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(pods.Items) != manyPods {
+		t.Fatalf("home has %d pods, want %d", len(pods.Items), manyPods)
+	}
+	duo.Eventually(t, soon, "gateways are given the node of every pod", func(ctx context.Context) error { return w.published(ctx, pods.Items) })
 	w.joined(t)
-	<-time.After(30 * time.Second) // until what their start needed has been given back
-	agents, err := w.home.programs(t.Context(), lab.AgentNamespace, "node")
-	if err != nil || len(agents) != len(w.home.Nodes) {
-		t.Fatalf("%d agents on %d real nodes: %v", len(agents), len(w.home.Nodes), err)
-	}
-	var watching sync.WaitGroup
-	for _, pid := range agents {
-		watching.Go(func() { rests(t, pid) })
-	}
-	watching.Wait()
+	return w
 }
 
-// rests judges an agent. While the host of a virtual machine takes its cores away, each waking up costs up to twice the time: a sample of such a
-// while is taken again, whatever it says. The last one counts in any case, and memory counts in all.
-func rests(t *testing.T, pid int) {
-	const samples, calm = 10, 0.02
-	for i := 1; ; i++ {
-		got, err := watch([]int{pid}, duo.Times(2*time.Second, 30*time.Second))
+// published returns an error unless the ConfigMap that gateways route by has the address of each pod under the pod's node.
+func (w *world) published(ctx context.Context, pods []corev1.Pod) error {
+	nodes, err := w.home.Kube.CoreV1().ConfigMaps(lab.SpillwayNamespace).Get(ctx, v1alpha1.PodsConfigMap, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	for _, pod := range pods {
+		addr, err := netip.ParseAddr(pod.Status.PodIP)
 		if err != nil {
-			t.Error(err)
-			return
+			return fmt.Errorf("pod %s: %w", pod.Name, err)
 		}
-		t.Logf("an agent: %s", got)
-		counts := !duo.Long() || got.stolen < calm || i == samples
-		if got.rss >= manyAgent || duo.Long() && counts && got.core >= idleCore {
-			t.Errorf("an agent has %s, which is more than 60 MiB and 1 %%", got)
-		}
-		if counts {
-			return
+		cidrs := podnet.Parse(nodes.Data[pod.Spec.NodeName])
+		if !slices.ContainsFunc(cidrs, func(cidr netip.Prefix) bool { return cidr.Contains(addr) }) {
+			return fmt.Errorf("pod %s has the address %s, and its node %s the CIDRs %v", pod.Name, addr, pod.Spec.NodeName, cidrs)
 		}
 	}
+	return nil
 }

@@ -35,8 +35,8 @@ func (w *world) servicesAreExchanged(t *testing.T) {
 		}
 		return err
 	})
-	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", ns)
-	out := w.spillway(t, "export", "web", "-n", ns, "--context", awayName)
+	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", ns, "--timeout", soon.String())
+	out := w.spillway(t, "export", "web", "-n", ns, "--context", awayName, "--timeout", soon.String())
 	name := "web." + ns + ".svc.clusterset.local"
 	if !strings.Contains(out, name) {
 		t.Errorf("export does not name %s:\n%s", name, out)
@@ -49,5 +49,5 @@ func (w *world) servicesAreExchanged(t *testing.T) {
 		}
 		return err
 	})
-	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", "none")
+	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", "none", "--timeout", soon.String())
 }

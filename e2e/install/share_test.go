@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -37,7 +36,7 @@ func TestShare_AnyReplica(t *testing.T) {
 		}
 		return fmt.Errorf("it is none of %d", len(list.Items))
 	})
-	duo.Eventually(t, time.Minute, "both replicas are asked", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "both replicas are asked", func(ctx context.Context) error {
 		controller, err := w.away.Kube.AppsV1().Deployments(lab.SpillwayNamespace).Get(ctx, "spillway-controller", metav1.GetOptions{})
 		if err == nil && controller.Status.ReadyReplicas != 2 {
 			err = fmt.Errorf("%d are ready", controller.Status.ReadyReplicas)

@@ -60,7 +60,7 @@ func differences(before, now traces) []string {
 func (w *world) asBefore(t *testing.T, s *side, before traces) {
 	t.Helper()
 	var now traces
-	took := duo.Eventually(t, 2*time.Minute, s.Name()+" is as it was before the installation", func(ctx context.Context) (err error) {
+	duo.Eventually(t, 5*time.Minute, s.Name()+" is as it was before the installation", func(ctx context.Context) (err error) {
 		if now, err = w.look(ctx, s); err != nil {
 			return err
 		}
@@ -69,8 +69,8 @@ func (w *world) asBefore(t *testing.T, s *side, before traces) {
 		}
 		return nil
 	})
-	t.Logf("%s: %d objects in the cluster, %d things on %d nodes: all as before the installation (looked at for %.1f s)",
-		s.Name(), len(now["cluster"]), now.size()-len(now["cluster"]), len(s.Nodes), took.Seconds())
+	t.Logf("%s: %d objects in the cluster, %d things on %d nodes: all as before the installation",
+		s.Name(), len(now["cluster"]), now.size()-len(now["cluster"]), len(s.Nodes))
 }
 
 // lookAtAll takes down both clusters as they are before anything is installed.

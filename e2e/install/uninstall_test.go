@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -47,10 +46,10 @@ func TestUninstall(t *testing.T) {
 }
 
 // joined waits until both sides say that the tunnel is up.
-func (w *world) joined(t *testing.T) {
+func (w *world) joined(t testing.TB) {
 	t.Helper()
 	for _, s := range w.sides() {
-		duo.Eventually(t, time.Minute, "the tunnel of "+s.Name(), func(ctx context.Context) error {
+		duo.Eventually(t, soon, "the tunnel of "+s.Name(), func(ctx context.Context) error {
 			list, err := s.Peerings.List(ctx, metav1.ListOptions{})
 			if err != nil || len(list.Items) != 1 {
 				return errors.Join(err, fmt.Errorf("%d Peerings", len(list.Items)))
@@ -69,7 +68,7 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 		ns := w.namespace(t, offloadable())
 		w.leaves(t, ns, "web", 2)
 		w.steered(t, ns, "steered")
-		out, err := w.run(t.Context(), "uninstall", "--context", homeName, "--yes", "--timeout", "80s")
+		out, err := w.run(t.Context(), "uninstall", "--context", homeName, "--yes")
 		if err == nil {
 			t.Fatalf("uninstall does not refuse:\n%s", out)
 		}
@@ -81,11 +80,9 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 				t.Errorf("pod %s is on %s: the refusal moved it", pod.Name, pod.Spec.NodeName)
 			}
 		}
-		began := time.Now()
-		t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes", "--timeout", "80s"))
-		t.Logf("uninstall at %s took %.1f s", homeName, time.Since(began).Seconds())
+		t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes"))
 		w.left()
-		duo.Eventually(t, time.Minute, "the pods serve at home", func(ctx context.Context) error {
+		duo.Eventually(t, soon, "the pods serve at home", func(ctx context.Context) error {
 			for name, replicas := range map[string]int32{"web": 2, "steered": 1} {
 				d, err := w.home.Kube.AppsV1().Deployments(ns).Get(ctx, name, metav1.GetOptions{})
 				if err != nil || d.Status.ReadyReplicas != replicas {
@@ -95,7 +92,7 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 			return nil
 		})
 	})
-	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes", "--timeout", "80s"))
+	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
 	for _, s := range w.sides() {
 		w.asBefore(t, s, w.before[s.Name()])
 	}
@@ -115,7 +112,7 @@ func (w *world) uninstallWithoutPeer(t *testing.T) {
 				t.Error(err)
 			}
 		}()
-		out := w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes", "--timeout", "80s")
+		out := w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes")
 		w.left()
 		if !strings.Contains(out, awayName) {
 			t.Errorf("nothing is said of what stays at %s:\n%s", awayName, out)
@@ -123,7 +120,7 @@ func (w *world) uninstallWithoutPeer(t *testing.T) {
 		t.Log(out)
 	})
 	w.asBefore(t, w.home, w.before[homeName])
-	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes", "--timeout", "80s"))
+	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
 	w.asBefore(t, w.away, w.before[awayName])
 }
 
@@ -145,7 +142,7 @@ func (w *world) leaves(t *testing.T, namespace, name string, replicas int32) {
 	if _, err := w.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(), deployment, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, time.Minute, "the pods run away", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "the pods run away", func(ctx context.Context) error {
 		pods, err := w.home.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil || len(pods.Items) != int(replicas) {
 			return errors.Join(err, fmt.Errorf("%d pods", len(pods.Items)))
@@ -178,7 +175,7 @@ func (w *world) steered(t *testing.T, namespace, name string) {
 	}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, time.Minute, "the policy sends a pod away", func(ctx context.Context) error {
+	duo.Eventually(t, soon, "the policy sends a pod away", func(ctx context.Context) error {
 		for _, p := range w.podsOf(t, namespace, name) {
 			switch {
 			case p.Spec.NodeName == virtualNode && p.Status.Phase == corev1.PodRunning:

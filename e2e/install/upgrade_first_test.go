@@ -18,18 +18,16 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
+// firstVersion is the appVersion of the first release's chart, and so the tag of the image that it runs.
+const firstVersion = "0.2.0"
+
 // TestUpgradeFromFirstRelease: pods that run in the peer since the first version stay as they are while one cluster after the other is
 // upgraded: nothing restarts, they keep their addresses, and the virtual node keeps the labels by which they were placed. Pods that are
-// made afterwards are held to the terms of today. That no request fails meanwhile is shown by the long form, which has the machine for itself.
+// made afterwards are held to the terms of today. That no request fails meanwhile is shown by the long form.
 func TestUpgradeFromFirstRelease(t *testing.T) {
 	w := newWorld(t)
 	w.leave(t)
 	first := w.first(t)
-	t.Cleanup(func() {
-		if err := w.load(context.Background(), w.version, filepath.Join(w.bin, "spillwayd")); err != nil {
-			t.Error(err)
-		}
-	})
 	g, ctx := errgroup.WithContext(t.Context())
 	for _, s := range w.sides() {
 		g.Go(func() error {
@@ -40,21 +38,18 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.command(t.Context(), first, "peer", "--context", homeName, "--remote-context", awayName); err != nil {
+	if _, err := w.command(t.Context(), first, "peer", "--context", homeName, "--remote-context", awayName, "--timeout", soon.String()); err != nil {
 		t.Fatal(err)
 	}
 	w.peered = true
 	w.tunnelIsUpWith(t, w.sides()...)
-	next := w.release(t)
 	ns := w.namespace(t, offloadable())
 	url := w.offloadedService(t, ns, 3)
 	twins, addresses := w.twins(t, ns), w.addresses(t, ns)
 	served := w.keepAsking(t, ns, url)
 	for i, s := range w.sides() {
 		began := time.Now()
-		if _, err := w.command(t.Context(), next.cli, "upgrade", "--chart", next.chart, "--context", s.Name()); err != nil {
-			t.Fatal(err)
-		}
+		w.spillway(t, "upgrade", "--chart", w.chart, "--context", s.Name())
 		w.tunnelIsUpWith(t, w.sides()[i+1:]...)
 		what := "the upgrade of " + s.Name()
 		served(what, began)
@@ -96,10 +91,10 @@ func (w *world) keepAsking(t *testing.T, namespace, url string) func(step string
 	return func(step string, _ time.Time) { w.reaches(t, namespace, url, "a pod reaches the peer after "+step) }
 }
 
-// reaches waits until the pod "asks" gets an answer, and says how long that took.
-func (w *world) reaches(t *testing.T, namespace, url, what string) time.Duration {
+// reaches waits until the pod "asks" gets an answer.
+func (w *world) reaches(t *testing.T, namespace, url, what string) {
 	t.Helper()
-	return duo.Eventually(t, soon, what, func(ctx context.Context) error {
+	duo.Eventually(t, soon, what, func(ctx context.Context) error {
 		_, err := w.command(ctx, w.kubectl, "--context", homeName, "-n", namespace, "exec", "asks", "--", "/app", "get", url)
 		return err
 	})
@@ -115,15 +110,14 @@ func (w *world) newKeys(t *testing.T, namespace, url string) {
 	}
 	before := w.knownKey(t)
 	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "delete", "secret", v1alpha1.TunnelSecret)
-	took := duo.Eventually(t, soon, "the peer knows the new key", func(context.Context) error {
+	duo.Eventually(t, soon, "the peer knows the new key", func(context.Context) error {
 		if w.knownKey(t) == before {
 			return errors.New("it has the old one")
 		}
 		return nil
 	})
 	w.tunnelIsUp(t)
-	again := w.reaches(t, namespace, url, "a pod reaches the peer again")
-	t.Logf("the peer knew the new key after %.1f s, and a pod reached it %.1f s later", took.Seconds(), again.Seconds())
+	w.reaches(t, namespace, url, "a pod reaches the peer again")
 	if err := w.mayRead(t, w.activeGateway(t)); err != nil {
 		t.Errorf("the agent of a gateway does not read its keys: %v", err)
 	}
@@ -152,12 +146,12 @@ func (w *world) leave(t *testing.T) {
 	if !w.peered {
 		return
 	}
-	t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes", "--timeout", "80s"))
-	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes", "--timeout", "80s"))
+	t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes"))
+	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
 	w.left()
 }
 
-// first puts the image of the first version on all nodes, as the one of this world's version. It returns its command line.
+// first puts the image of the first version on all nodes. It returns its command line.
 func (w *world) first(t *testing.T) string {
 	t.Helper()
 	programs, err := lab.BuildFirstRelease(t.Context())
@@ -167,7 +161,7 @@ func (w *world) first(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := w.load(t.Context(), w.version, filepath.Join(programs, "spillwayd")); err != nil {
+	if err := w.load(t.Context(), firstVersion, filepath.Join(programs, "spillwayd")); err != nil {
 		t.Fatal(err)
 	}
 	return filepath.Join(programs, "spillway")

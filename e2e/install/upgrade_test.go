@@ -56,7 +56,7 @@ func TestUpgrade(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("%s took %s:\n%s", what, time.Since(began).Round(100*time.Millisecond), out)
+		t.Logf("%s:\n%s", what, out)
 		step.of.allRun(t, step.to, old)
 		w.tunnelIsUp(t)
 		asked.noneFailed(t, what, began)
@@ -121,7 +121,7 @@ func (s *side) listSpillwayPods(ctx context.Context) (podsOfSpillway, error) {
 	return found, nil
 }
 
-func (s *side) spillwayPods(t *testing.T) podsOfSpillway {
+func (s *side) spillwayPods(t testing.TB) podsOfSpillway {
 	t.Helper()
 	found, err := s.listSpillwayPods(t.Context())
 	if err != nil {
@@ -134,7 +134,7 @@ func (s *side) spillwayPods(t *testing.T) podsOfSpillway {
 func (s *side) allRun(t *testing.T, want string, old podsOfSpillway) {
 	t.Helper()
 	var now podsOfSpillway
-	duo.Eventually(t, time.Minute, "the pods of Spillway before are gone from "+s.Name(), func(ctx context.Context) (err error) {
+	duo.Eventually(t, soon, "the pods of Spillway before are gone from "+s.Name(), func(ctx context.Context) (err error) {
 		if now, err = s.listSpillwayPods(ctx); err != nil {
 			return err
 		}

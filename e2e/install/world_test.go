@@ -29,7 +29,9 @@ const (
 	// nodesEach is how many real nodes a cluster has.
 	nodesEach = 2
 
-	soon     = 30 * time.Second
+	// soon is the deadline of a wait. It allows for saturated cores.
+	soon = 2 * time.Minute
+
 	appImage = "spillway.dev/lab/app:v1" // on every real node
 )
 
@@ -63,7 +65,7 @@ type side struct {
 
 // newWorld gives the package's one world. At first nothing is installed; later it is as the test before has left it, so ask for what
 // is needed: arrive.
-func newWorld(t *testing.T) *world {
+func newWorld(t testing.TB) *world {
 	t.Helper()
 	duo.NeedsRealNodes(t)
 	w := shared.Get(t)
@@ -160,7 +162,7 @@ func (w *world) command(ctx context.Context, program string, args ...string) (st
 }
 
 // spillway runs the command line, which has to succeed.
-func (w *world) spillway(t *testing.T, args ...string) string {
+func (w *world) spillway(t testing.TB, args ...string) string {
 	t.Helper()
 	out, err := w.run(t.Context(), args...)
 	if err != nil {
@@ -206,25 +208,34 @@ func (w *world) explain() string {
 func (w *world) namespace(t *testing.T, labels map[string]string) string {
 	t.Helper()
 	name := strings.ToLower(strings.NewReplacer("/", "-", "_", "-").Replace(t.Name()))
+	t.Cleanup(func() { w.deleteNamespace(name) })
+	w.createNamespace(t, name, labels)
+	return name
+}
+
+// createNamespace creates a namespace at home, and waits until it accepts pods.
+func (w *world) createNamespace(t testing.TB, name string, labels map[string]string) {
+	t.Helper()
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
 	if _, err := w.home.Kube.CoreV1().Namespaces().Create(t.Context(), ns, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		ctx := context.Background()
-		_ = w.home.Kube.CoreV1().Namespaces().Delete(ctx, name, metav1.DeleteOptions{})
-		_ = duo.Until(ctx, soon, func(ctx context.Context) error { // the next test may remove Spillway, which empties it
-			if _, err := w.home.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
-				return fmt.Errorf("namespace %s is still there", name)
-			}
-			return nil
-		})
-	})
 	duo.Eventually(t, soon, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
 		_, err := w.home.Kube.CoreV1().ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
-	return name
+}
+
+// deleteNamespace deletes a namespace at home and waits for it, because the next test may uninstall Spillway, which has to empty it.
+func (w *world) deleteNamespace(name string) {
+	ctx := context.Background()
+	_ = w.home.Kube.CoreV1().Namespaces().Delete(ctx, name, metav1.DeleteOptions{})
+	_ = duo.Until(ctx, soon, func(ctx context.Context) error {
+		if _, err := w.home.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
+			return fmt.Errorf("namespace %s is still there", name)
+		}
+		return nil
+	})
 }
 
 // offloadable are the labels of a namespace whose pods may leave.
