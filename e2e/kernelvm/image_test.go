@@ -2,6 +2,7 @@ package kernelvm
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -30,7 +31,7 @@ func fetchKernel(t *testing.T) kernel {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		t.Skipf("no cache folder: %v", err)
+		t.Fatalf("no cache folder: %v", err)
 	}
 	dir := filepath.Join(cache, "spillway-lab", "kernelvm")
 	if k, ok := findKernel(dir); ok {
@@ -47,7 +48,7 @@ func fetchKernel(t *testing.T) kernel {
 	}
 	name := regexp.MustCompile(`linux-image-\d[^ ,]*`).FindString(string(depends))
 	if name == "" {
-		t.Skipf("linux-image-cloud-amd64 depends on no kernel:\n%s", depends)
+		t.Fatalf("linux-image-cloud-amd64 depends on no kernel:\n%s", depends)
 	}
 	download := t.TempDir()
 	if err := os.Chmod(download, 0o777); err != nil { // apt downloads as a user without rights
@@ -170,8 +171,11 @@ func moduleData(t *testing.T, path string) []byte {
 		return data
 	}
 	data, err := exec.CommandContext(t.Context(), "xz", "-dc", path).Output()
+	if errors.Is(err, exec.ErrNotFound) {
+		t.Skip("no xz (Debian: xz-utils) to unpack kernel modules")
+	}
 	if err != nil {
-		t.Skipf("unpack kernel module %s: %v", path, err)
+		t.Fatalf("unpack kernel module %s: %v", path, err)
 	}
 	return data
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -24,9 +23,6 @@ func TestKernelWireGuard(t *testing.T) {
 	qemu, err := exec.LookPath("qemu-system-x86_64")
 	if err != nil {
 		t.Skip("no qemu-system-x86_64 (Debian: qemu-system-x86): the kernel's WireGuard is not tried")
-	}
-	if runtime.GOARCH != "amd64" {
-		t.Skip("the guest is for amd64: the kernel's WireGuard is not tried")
 	}
 	k := fetchKernel(t)
 	dir := t.TempDir()

@@ -15,11 +15,11 @@ import (
 
 const (
 	root = "../.." // of the module
-	// longest is how long one block may take on a busy machine.
-	longest = 5 * time.Minute
+	// blockTimeout is the deadline of one block, which may compile the programs on saturated cores.
+	blockTimeout = 20 * time.Minute
 )
 
-// TestReadme and TestQuickstart do what the pages say. Building is not counted: some day a reader downloads the program.
+// TestReadme and TestQuickstart do what the pages say.
 func TestReadme(t *testing.T)     { follow(t, "README.md", "try") }
 func TestQuickstart(t *testing.T) { follow(t, "docs/quickstart.md", "quickstart") }
 
@@ -44,22 +44,16 @@ func follow(t *testing.T, page, labName string) {
 			t.Log(err) // the page has taken it down
 		}
 	})
-	begun := time.Now()
-	for i, s := range all {
-		from := time.Now()
+	for _, s := range all {
 		got, err := shell.run(s.script)
-		t.Logf("line %d, %.1f s:\n%s\n%s", s.line, time.Since(from).Seconds(), s.script, got)
+		t.Logf("line %d:\n%s\n%s", s.line, s.script, got)
 		if err != nil {
 			t.Fatalf("%s, line %d: %v", page, s.line, err)
 		}
 		if line := missing(s.want, got); line != "" {
 			t.Errorf("%s, line %d: the page shows a line that is not printed: %q", page, s.line, line)
 		}
-		if i == 0 {
-			begun = time.Now()
-		}
 	}
-	t.Logf("the whole page took %.0f s", time.Since(begun).Seconds())
 }
 
 // shell runs one block after the other as one terminal would: exported variables stay.
@@ -83,7 +77,7 @@ func newShell(t *testing.T) *shell {
 }
 
 func (s *shell) run(script string) (string, error) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), longest)
+	ctx, cancel := context.WithTimeout(s.t.Context(), blockTimeout)
 	defer cancel()
 	whole := fmt.Sprintf("set -eo pipefail\nif [ -f %[1]s ]; then . %[1]s; fi\n%s\nexport -p >%[1]s\n", s.state, script)
 	cmd := exec.CommandContext(ctx, "bash", "-c", whole)
