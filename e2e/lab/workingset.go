@@ -32,26 +32,26 @@ func (c *Cluster) ContainerUsage(ctx context.Context, namespace, pod string) (Co
 	return cgroup.Usage()
 }
 
-// ContainerCgroup is the cgroup of a running container. It is valid until the container terminates.
-type ContainerCgroup struct {
+// Cgroup is the cgroup of a running container or of a real node. It is valid until that terminates.
+type Cgroup struct {
 	memoryDir, cpuDir string
 	v2                bool
 }
 
 // ContainerCgroup finds the cgroup of the single container of a pod on a real node, for callers that sample its usage often.
-func (c *Cluster) ContainerCgroup(ctx context.Context, namespace, pod string) (ContainerCgroup, error) {
+func (c *Cluster) ContainerCgroup(ctx context.Context, namespace, pod string) (Cgroup, error) {
 	p, err := c.client().CoreV1().Pods(namespace).Get(ctx, pod, metav1.GetOptions{})
 	if err != nil {
-		return ContainerCgroup{}, fmt.Errorf("get pod %s/%s: %w", namespace, pod, err)
+		return Cgroup{}, fmt.Errorf("get pod %s/%s: %w", namespace, pod, err)
 	}
 	statuses := p.Status.ContainerStatuses
 	if len(statuses) != 1 || statuses[0].State.Running == nil {
-		return ContainerCgroup{}, fmt.Errorf("pod %s/%s does not have exactly one running container", namespace, pod)
+		return Cgroup{}, fmt.Errorf("pod %s/%s does not have exactly one running container", namespace, pod)
 	}
 	_, id, _ := strings.Cut(statuses[0].ContainerID, "://")
 	files, err := filepath.Glob("/proc/[0-9]*/cgroup")
 	if err != nil {
-		return ContainerCgroup{}, fmt.Errorf("list processes: %w", err)
+		return Cgroup{}, fmt.Errorf("list processes: %w", err)
 	}
 	for _, file := range files {
 		text, _ := os.ReadFile(file) // the process may have exited
@@ -59,18 +59,18 @@ func (c *Cluster) ContainerCgroup(ctx context.Context, namespace, pod string) (C
 			return parseProcCgroup(string(text)), nil
 		}
 	}
-	return ContainerCgroup{}, fmt.Errorf("pod %s/%s has no process on this machine: it must run on a real node", namespace, pod)
+	return Cgroup{}, fmt.Errorf("pod %s/%s has no process on this machine: it must run on a real node", namespace, pod)
 }
 
 // parseProcCgroup parses /proc/PID/cgroup. On a host with both versions, the v1 controllers do the accounting.
-func parseProcCgroup(text string) ContainerCgroup {
-	var v1, v2 ContainerCgroup
+func parseProcCgroup(text string) Cgroup {
+	var v1, v2 Cgroup
 	for line := range strings.Lines(text) {
 		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		list, path, _ := strings.Cut(rest, ":")
 		if list == "" {
 			dir := filepath.Join(cgroupRoot, path)
-			v2 = ContainerCgroup{memoryDir: dir, cpuDir: dir, v2: true}
+			v2 = Cgroup{memoryDir: dir, cpuDir: dir, v2: true}
 		}
 		controllers := strings.Split(list, ",")
 		if slices.Contains(controllers, "memory") {
@@ -86,8 +86,15 @@ func parseProcCgroup(text string) ContainerCgroup {
 	return v2
 }
 
-// Usage reads the container's current usage.
-func (g ContainerCgroup) Usage() (ContainerUsage, error) {
+// Node returns the cgroup of the container's node, which includes the kubelet, containerd and all pods.
+func (g Cgroup) Node() Cgroup {
+	g.memoryDir, _, _ = strings.Cut(g.memoryDir, "/kubepods/")
+	g.cpuDir, _, _ = strings.Cut(g.cpuDir, "/kubepods/")
+	return g
+}
+
+// Usage reads the cgroup's current usage.
+func (g Cgroup) Usage() (ContainerUsage, error) {
 	memoryFile, inactiveKey := "memory.usage_in_bytes", "total_inactive_file "
 	cpuFile, cpuKey, cpuUnit := "cpuacct.usage", "", time.Nanosecond
 	if g.v2 {
@@ -98,7 +105,7 @@ func (g ContainerCgroup) Usage() (ContainerUsage, error) {
 	inactive, err2 := readCgroupValue(filepath.Join(g.memoryDir, "memory.stat"), inactiveKey)
 	cpu, err3 := readCgroupValue(filepath.Join(g.cpuDir, cpuFile), cpuKey)
 	if err := errors.Join(err1, err2, err3); err != nil {
-		return ContainerUsage{}, fmt.Errorf("read the usage of a container: %w", err)
+		return ContainerUsage{}, fmt.Errorf("read the usage of a cgroup: %w", err)
 	}
 	return ContainerUsage{WorkingSet: max(0, memory-inactive), CPU: time.Duration(cpu) * cpuUnit}, nil
 }
