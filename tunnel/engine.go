@@ -26,7 +26,7 @@ type Options struct {
 	Userspace bool
 	// Sysctls is the folder with the kernel's network settings. Default: Sysctls.
 	Sysctls string
-	// Interval at which kernel state is compared with what is wanted. Default 3 s.
+	// Interval at which kernel state is compared with what is wanted. Default 3 s. It grows with the size of the cluster.
 	Interval time.Duration
 	// Changed, if set, is called after each round that changed the kernel, succeeded for the first time with a Topology,
 	// or has another error than the one before. It must not block.
@@ -131,7 +131,6 @@ func (e *Engine) Run(ctx context.Context) error {
 	timer := time.NewTimer(e.o.Interval)
 	defer timer.Stop()
 	defer e.closeDevices()
-	var look time.Duration // what the next round will cost
 	for {
 		select {
 		case <-ctx.Done():
@@ -148,14 +147,16 @@ func (e *Engine) Run(ctx context.Context) error {
 		case <-e.wake:
 		case <-timer.C:
 		}
-		took := work(e.round)
-		e.mu.Lock()
-		if e.status.recurs() {
-			look = took
-		}
-		e.mu.Unlock()
-		timer.Reset(rest(e.o.Interval, look, len(e.last.config.Neighbors)))
+		e.round()
+		timer.Reset(resyncInterval(e.o.Interval, len(e.last.config.Neighbors)))
 	}
+}
+
+// resyncInterval stretches the base interval in large clusters, because each resync lists every neighbor entry. Deleted
+// links, addresses, routes and rules do not wait for it: netlink reports them.
+func resyncInterval(base time.Duration, neighbors int) time.Duration {
+	const neighborsPerInterval, maxInterval = 100, time.Minute
+	return max(base, min(base*time.Duration(neighbors)/neighborsPerInterval, maxInterval))
 }
 
 func (e *Engine) closeDevices() {

@@ -3,7 +3,6 @@ package tunnel
 import (
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
@@ -33,22 +32,6 @@ func TestSizes(t *testing.T) {
 	} {
 		if got := known.changed(row.message); got != row.want {
 			t.Errorf("message %d: %v, want %v", i, got, row.want)
-		}
-	}
-}
-
-// TestRest: a node of a large cluster looks less often, but every minute.
-func TestRest(t *testing.T) {
-	for _, row := range []struct {
-		took      time.Duration
-		neighbors int
-		want      time.Duration
-	}{
-		{time.Millisecond, 4, 10 * time.Second}, {100 * time.Millisecond, 4, 20 * time.Second}, {time.Second, 4, time.Minute},
-		{30 * time.Millisecond, 1000, 30 * time.Second}, {time.Second, 1000, time.Minute},
-	} {
-		if got := rest(10*time.Second, row.took, row.neighbors); got != row.want {
-			t.Errorf("after a look of %s at %d neighbours the next one comes after %s, want %s", row.took, row.neighbors, got, row.want)
 		}
 	}
 }

@@ -116,7 +116,6 @@ func runController(ctx context.Context, o controllerOptions) error {
 	if o.debugAddress != "" {
 		go serveDebug(ctx, o.debugAddress, log)
 	}
-	go giveBackMemory(ctx, controllerSettles)
 	clusterID, err := peeringclient.OwnID(ctx, client)
 	if err != nil {
 		return err

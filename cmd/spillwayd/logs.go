@@ -91,7 +91,6 @@ func runLogs(ctx context.Context, o logsOptions) error {
 			}
 		})
 	}
-	go giveBackMemory(ctx, controllerSettles)
 	err = logs.New(logs.Config{Client: client, Nodes: spillwayNodes, Store: store, Namespace: systemNamespace, Log: log}).Run(ctx)
 	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, context.Canceled) {
 		return cause

@@ -115,8 +115,6 @@ func runNode(ctx context.Context, o nodeOptions) error {
 	if o.debugAddress != "" {
 		go serveDebug(ctx, o.debugAddress, log)
 	}
-	keepHeapSmall()
-	go giveBackMemory(ctx, agentSettles)
 	log = log.With(zap.String("node", o.node))
 	guard, err := guardOf(o.access, config, log)
 	if err != nil {

@@ -198,8 +198,6 @@ func (a *Agent) passes(ctx context.Context) {
 	timer := time.NewTimer(settle)
 	defer timer.Stop()
 	a.passed.Store(time.Now().UnixNano())
-	cores := newCores()
-	defer cores.all()
 	for {
 		select {
 		case <-ctx.Done():
@@ -207,7 +205,6 @@ func (a *Agent) passes(ctx context.Context) {
 		case <-ticker.C:
 			if a.calm(time.Now()) {
 				a.mind(a.mine)
-				cores.look(time.Now())
 				a.passed.Store(time.Now().UnixNano())
 				continue
 			}
@@ -219,10 +216,7 @@ func (a *Agent) passes(ctx context.Context) {
 			case <-timer.C:
 			}
 		}
-		if a.pass(ctx) {
-			cores.work()
-		}
-		cores.look(time.Now())
+		a.pass(ctx)
 		a.passed.Store(time.Now().UnixNano())
 	}
 }
@@ -234,16 +228,16 @@ func (a *Agent) calm(now time.Time) bool {
 	return len(a.saved.Nodes) >= manyNodes && now.Sub(a.whole) < wholeEvery && !a.stale.Load() && len(a.problems) == 0 && !a.relays.failing()
 }
 
-// pass hands everybody what they are to do now, and says whether another node has a slot. It waits for nothing outside the process.
-func (a *Agent) pass(ctx context.Context) (taken bool) {
+// pass hands the desired state to each component of the agent. It waits for nothing outside the process.
+func (a *Agent) pass(ctx context.Context) {
 	s, ok := a.look()
 	if !ok {
-		return false
+		return
 	}
 	a.ensurePool(ctx, s)
 	f := a.facts(s)
 	a.mu.Lock()
-	if taken = !slices.Equal(a.holders, f.holders); taken {
+	if !slices.Equal(a.holders, f.holders) {
 		select {
 		case a.taken <- struct{}{}:
 		default:
@@ -267,7 +261,6 @@ func (a *Agent) pass(ctx context.Context) (taken bool) {
 	a.note("relay", a.relays.set(ctx, f.held()))
 	a.mine, a.whole = mine, time.Now()
 	a.mind(mine)
-	return taken
 }
 
 // mind does what depends on the time, and not on news alone.
