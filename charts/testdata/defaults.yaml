@@ -8,10 +8,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 value: 1000000000
 globalDefault: false
 description: "Spillway's controller: while it is away, no pod is put to or taken from peers."
@@ -25,10 +25,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 value: 1000000000
 globalDefault: false
 description: "Spillway's agents: while one is away, its node learns nothing new about peers."
@@ -43,10 +43,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 value: -1000000
 preemptionPolicy: Never
 globalDefault: false
@@ -63,10 +63,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
     pod-security.kubernetes.io/enforce: privileged
     pod-security.kubernetes.io/audit: privileged
     pod-security.kubernetes.io/warn: privileged
@@ -82,10 +82,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -119,10 +119,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 spec:
   hard: {pods: "1000"}
   scopeSelector:
@@ -140,10 +140,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -164,10 +164,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -181,10 +181,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -198,10 +198,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -215,10 +215,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 automountServiceAccountToken: false
 ---
 # Source: templates/storageclass.yaml
@@ -231,10 +231,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 provisioner: spillway.dev/volumes
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
@@ -252,10 +252,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # Peerings: read what is wanted, write what was seen.
   - apiGroups: [spillway.dev]
@@ -456,10 +456,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # Who is to be joined and how; what gateways measure goes into the status.
   - apiGroups: [spillway.dev]
@@ -496,10 +496,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # `spillway doctor` reads the reports of the agents, with a token that it requests for ten minutes.
   - nonResourceURLs: [/report]
@@ -515,10 +515,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # Its pods, and what can change of one that runs.
   - apiGroups: [""]
@@ -562,10 +562,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   - apiGroups: [""]
     resources: [serviceaccounts/token]
@@ -586,10 +586,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   - apiGroups: [""]
     resources: [serviceaccounts/token]
@@ -606,10 +606,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   - apiGroups: [""]
     resources: [services/proxy]
@@ -626,10 +626,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -648,10 +648,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies, migrations]
@@ -666,10 +666,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -688,10 +688,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -710,10 +710,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -734,10 +734,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # The guards of virtual nodes. Its rights on all pods cover the rest: reading them, showing them as running, and deleting them.
   - apiGroups: [""]
@@ -756,10 +756,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # The claims behind volumes whose first pod stays at home.
   - apiGroups: [""]
@@ -795,10 +795,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # The key of the membership that all agents share. Installations from an early version have the keys of the gateways there too.
   - apiGroups: [""]
@@ -832,10 +832,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # The private keys of the gateways.
   - apiGroups: [""]
@@ -853,10 +853,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   # A token to read the keys of the gateways with. The policy spillway-gateway-tokens refuses it to agents on all other nodes.
   - apiGroups: [""]
@@ -875,10 +875,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 rules:
   - apiGroups: [""]
     resources: [services]
@@ -895,10 +895,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -919,10 +919,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -942,10 +942,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -965,10 +965,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -988,10 +988,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1011,10 +1011,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1034,10 +1034,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1058,10 +1058,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 spec:
   selector:
     app.kubernetes.io/name: spillway
@@ -1081,10 +1081,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1106,10 +1106,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 spec:
   revisionHistoryLimit: 3
   selector:
@@ -1129,10 +1129,10 @@ spec:
         app.kubernetes.io/name: spillway
         app.kubernetes.io/instance: spillway
         app.kubernetes.io/component: node
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/part-of: spillway
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: spillway-0.2.0
+        helm.sh/chart: spillway-0.3.0
       annotations:
         kubectl.kubernetes.io/default-container: spillwayd
     spec:
@@ -1161,7 +1161,7 @@ spec:
                   - {key: type, operator: NotIn, values: [virtual-kubelet]}
       containers:
         - name: spillwayd
-          image: "ghcr.io/spillway-dev/spillwayd:0.2.0"
+          image: "ghcr.io/spillway-dev/spillwayd:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - node
@@ -1175,6 +1175,10 @@ spec:
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: MEMORY_LIMIT_MIB
+              valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}
+            - name: GOMEMLIMIT
+              value: $(MEMORY_LIMIT_MIB)000000
           ports:
             - {name: http, containerPort: 9640, hostPort: 9640}
           # On a node whose cores are full answers come late: slow is not dead.
@@ -1240,10 +1244,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -1262,10 +1266,10 @@ spec:
         app.kubernetes.io/name: spillway
         app.kubernetes.io/instance: spillway
         app.kubernetes.io/component: controller
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/part-of: spillway
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: spillway-0.2.0
+        helm.sh/chart: spillway-0.3.0
       annotations:
         kubectl.kubernetes.io/default-container: spillwayd
     spec:
@@ -1309,7 +1313,7 @@ spec:
               app.kubernetes.io/component: controller
       containers:
         - name: spillwayd
-          image: "ghcr.io/spillway-dev/spillwayd:0.2.0"
+          image: "ghcr.io/spillway-dev/spillwayd:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -1332,6 +1336,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: MEMORY_LIMIT_MIB
+              valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}
+            - name: GOMEMLIMIT
+              value: $(MEMORY_LIMIT_MIB)000000
           ports:
             - {name: http, containerPort: 9641}
             - {name: webhook, containerPort: 9443}
@@ -1375,10 +1383,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 spec:
   attachRequired: false
   podInfoOnMount: false
@@ -1394,10 +1402,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
 ---
 # Source: templates/admission.yaml
 # Only gateways read the keys of the gateways. The controller writes on the namespace of the agents which nodes those are, and the token of
@@ -1409,10 +1417,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-gateway-tokens
 spec:
   failurePolicy: Fail
@@ -1451,10 +1459,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-gateway-label
 spec:
   failurePolicy: Fail
@@ -1484,10 +1492,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-node-status
 spec:
   failurePolicy: Fail
@@ -1527,10 +1535,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant
 spec:
   failurePolicy: Fail
@@ -1566,10 +1574,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-ingress
 spec:
   failurePolicy: Fail
@@ -1625,10 +1633,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-ingress-names
 spec:
   failurePolicy: Fail
@@ -1664,10 +1672,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-service-names
 spec:
   failurePolicy: Fail
@@ -1704,10 +1712,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-endpoints
 spec:
   failurePolicy: Fail
@@ -1744,10 +1752,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-networkpolicies
 spec:
   failurePolicy: Fail
@@ -1780,10 +1788,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-claims
 spec:
   failurePolicy: Fail
@@ -1819,10 +1827,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-finalizers
 spec:
   failurePolicy: Fail
@@ -1853,10 +1861,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-tokens
 spec:
   failurePolicy: Fail
@@ -1891,10 +1899,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-pods
 spec:
   failurePolicy: Fail
@@ -1970,10 +1978,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-gateway-tokens
 spec:
   policyName: spillway-gateway-tokens
@@ -1987,10 +1995,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-gateway-label
 spec:
   policyName: spillway-gateway-label
@@ -2004,10 +2012,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-node-status
 spec:
   policyName: spillway-node-status
@@ -2021,10 +2029,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant
 spec:
   policyName: spillway-tenant
@@ -2038,10 +2046,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-ingress
 spec:
   policyName: spillway-tenant-ingress
@@ -2055,10 +2063,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-ingress-names
 spec:
   policyName: spillway-tenant-ingress-names
@@ -2075,10 +2083,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-service-names
 spec:
   policyName: spillway-tenant-service-names
@@ -2095,10 +2103,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-endpoints
 spec:
   policyName: spillway-tenant-endpoints
@@ -2112,10 +2120,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-networkpolicies
 spec:
   policyName: spillway-tenant-networkpolicies
@@ -2129,10 +2137,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-claims
 spec:
   policyName: spillway-tenant-claims
@@ -2146,10 +2154,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-finalizers
 spec:
   policyName: spillway-tenant-finalizers
@@ -2163,10 +2171,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-tokens
 spec:
   policyName: spillway-tenant-tokens
@@ -2180,10 +2188,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0
   name: spillway-tenant-pods
 spec:
   policyName: spillway-tenant-pods
@@ -2199,7 +2207,7 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.2.0
+    helm.sh/chart: spillway-0.3.0

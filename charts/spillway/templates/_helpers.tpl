@@ -149,3 +149,24 @@ nodeAffinity:
           {{- toYaml . | nindent 10 }}
           {{- end }}
 {{- end }}
+
+{{/*
+The environment that follows a container's own variables: GOMEMLIMIT, then extraEnv. Call it with the values of a component.
+GOMEMLIMIT is 95 % of the container's memory limit (its MiB counted as MB), which leaves headroom for memory outside the Go runtime.
+It follows a limit that a LimitRange or an autoscaler sets. A GOMEMLIMIT in extraEnv replaces it.
+*/}}
+{{- define "spillway.env" -}}
+{{- $overridden := false -}}
+{{- range .extraEnv -}}
+{{- $overridden = or $overridden (eq .name "GOMEMLIMIT") -}}
+{{- end -}}
+{{- if not $overridden }}
+- name: MEMORY_LIMIT_MIB
+  valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}
+- name: GOMEMLIMIT
+  value: $(MEMORY_LIMIT_MIB)000000
+{{- end }}
+{{- with .extraEnv }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}

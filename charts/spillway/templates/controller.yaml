@@ -157,9 +157,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            {{- with $c.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "spillway.env" $c | trim | nindent 12 }}
           ports:
             - {name: http, containerPort: 9641}
             - {name: webhook, containerPort: {{ include "spillway.webhookPort" . }}}

@@ -70,9 +70,8 @@ spec:
             {{- with .extraArgs }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          {{- with .extraEnv }}
-          env: {{- toYaml . | nindent 12 }}
-          {{- end }}
+          env:
+            {{- include "spillway.env" . | trim | nindent 12 }}
           ports:
             - {name: http, containerPort: 9641}
           # It is well while the log store is away: a restart would not help.

@@ -91,9 +91,7 @@ spec:
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            {{- with $n.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "spillway.env" $n | trim | nindent 12 }}
           ports:
             - {name: http, containerPort: {{ $n.httpPort }}, hostPort: {{ $n.httpPort }}}
           # On a node whose cores are full answers come late: slow is not dead.
