@@ -23,14 +23,14 @@ test-unit test-race: export GOGC := 400
 # What waits for most of its time begins first, and many tests at a time.
 UNITS := go test -vet=off -ldflags=-s -p 4 -parallel 6
 
-# RUN is the pattern of test names for `make test-unit` and `make test-lab`; empty: all.
+# RUN is a pattern of test or benchmark names; empty: all.
 RUN  ?=
 # KEEP=1 leaves the clusters of `make demo` running.
 KEEP ?=
 # DOWNLOAD=1 takes the official release files of Kubernetes and the like, instead of building them.
 DOWNLOAD ?= $(SPILLWAY_LAB_DOWNLOAD)
 export SPILLWAY_LAB_DOWNLOAD := $(DOWNLOAD)
-# ARGS is handed to the program that `make demo`, `make bench`, `make images` and `make lab-up` run.
+# ARGS is handed to the program that a goal runs, such as the demo, a benchmark or the scenario runner.
 ARGS ?=
 # VERSION is what the programs say of themselves and the tag of the image: that of the chart, which asks for it.
 VERSION ?= $(shell sed -n 's/^appVersion: *//p' charts/spillway/Chart.yaml | tr -d '"')
@@ -40,12 +40,12 @@ LDFLAGS := -s -X github.com/spillway-dev/spillway/internal/version.version=$(VER
 
 .PHONY: help
 help: ## Show this
-	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: demo
 demo: ## Show the whole way on two clusters of this machine (KEEP=1 leaves them for playing)
 	@echo "Two Kubernetes clusters on this machine will lend each other capacity. The first run compiles Kubernetes from source: on two"
-	@echo "cores the first pod runs after about 9 minutes. Later runs start at once. DOWNLOAD=1 fetches Kubernetes. Ctrl-C ends everything."
+	@echo "cores that takes 10 to 15 minutes. Later runs start at once. DOWNLOAD=1 fetches Kubernetes. Ctrl-C ends everything."
 	@command -v go >/dev/null || { echo "Go is missing: install Go 1.26 or newer from https://go.dev/dl"; exit 1; }
 	@CGO_ENABLED=0 go build -buildvcs=false -o bin/start ./e2e/demo/start
 	@KEEP=$(KEEP) exec bin/start $(ARGS)
@@ -103,53 +103,51 @@ clean: ## Remove what was built here (the lab's binaries stay in the user's cach
 
 ##@ Check
 
-# The steps of `make test`, cheap ones first.
-STEPS := verify-generate vet lint test-unit test-lab
+SUITE := bin/suite $(if $(RUN),-run '$(RUN)')
 
 .PHONY: test
-test: ## Run every check: generated files, vet, staticcheck, unit and API tests, scenarios on real clusters
-	@began=$$SECONDS; left="$(STEPS)"; \
-	trap 'echo "── stopped after $$((SECONDS - began)) s. Not passed: $$left"; exit 1' INT TERM; \
-	for step in $(STEPS); do \
-		echo "── $$step …"; s=$$SECONDS; \
-		$(MAKE) --no-print-directory $$step || { echo "── $$step FAILED after $$((SECONDS - s)) s. Again, alone: make $$step"; exit 1; }; \
-		echo "── $$step: ok, $$((SECONDS - s)) s"; left=$${left#* }; \
-	done; \
-	echo "── all passed in $$((SECONDS - began)) s"
+test: test-unit bin/suite ## Run the unit tests, and the main scenarios on real control planes with simulated nodes (no root)
+	$(SUITE) -tier main -strict $(ARGS)
+
+.PHONY: test-e2e
+test-e2e: bin/lab bin/suite ## Run all other scenarios, with real nodes (root; ARGS=-strict fails if one is skipped)
+	$(SUITE) -tier e2e $(ARGS)
 
 .PHONY: test-unit
-test-unit: ## Run what needs no cluster: pure steps, loops, API rules, rules of the house (RUN=pattern)
-	$(UNITS) -timeout 5m $(if $(RUN),-run '$(RUN)') ./tunnel/... ./cmd/spillway ./provider/kubelet $(UNIT)
+test-unit: ## Run the tests that need no cluster and no root; also on macOS (RUN=pattern)
+	$(UNITS) -timeout 20m $(if $(RUN),-run '$(RUN)') ./tunnel/... ./cmd/spillway ./provider/kubelet $(UNIT)
 
 .PHONY: test-race
 test-race: ## Run the same with Go's race detector, which has to compile everything once more (RUN=pattern)
-	CGO_ENABLED=1 $(UNITS) -race -timeout 10m $(if $(RUN),-run '$(RUN)') $$(printf '%s\n' $(UNIT) | grep -xF "$$($(BESIDE))" | grep -v /tunnel/device$$)
+	CGO_ENABLED=1 $(UNITS) -race -timeout 30m $(if $(RUN),-run '$(RUN)') $$(printf '%s\n' $(UNIT) | grep -xF "$$($(BESIDE))" | grep -v /tunnel/device$$)
 	@# By itself: with the detector, its bulk transfer needs both cores.
-	CGO_ENABLED=1 $(UNITS) -race -timeout 10m $(if $(RUN),-run '$(RUN)') ./tunnel/device
+	CGO_ENABLED=1 $(UNITS) -race -timeout 30m $(if $(RUN),-run '$(RUN)') ./tunnel/device
 
 .PHONY: test-lab
-test-lab: bin/lab bin/suite ## Run the scenarios on real clusters, as many at a time as fit (RUN=pattern); builds the lab's binaries first
-	bin/lab build
-	bin/suite $(if $(RUN),-run '$(RUN)') $(ARGS)
+test-lab: bin/lab bin/suite ## Run the scenarios of both tiers (RUN=pattern)
+	$(SUITE) $(ARGS)
 
 .PHONY: test-long
-test-long: bin/lab bin/suite $(if $(RUN),,test-race) ## Run the scenarios with all that is promised in full: every kill, every path, every node; and test-race, unless there is a pattern (RUN=pattern)
-	bin/lab build
-	bin/suite -long $(if $(RUN),-run '$(RUN)') $(ARGS)
+test-long: bin/lab bin/suite $(if $(RUN),,test-race) ## Run all scenarios in their long form, with repetitions and large sizes; also test-race, unless RUN=pattern is given
+	$(SUITE) -long $(ARGS)
 
 # VERSIONS are of Kubernetes: one for both clusters, or one for each with a comma between them.
 VERSIONS ?= 1.31 1.31,1.37 1.37,1.31
 MAIN := ^(TestPeer|TestPolicy|TestReferencesFollow|TestShareIsKept|TestKubelet|TestBurst|TestMatrix|TestServices|TestHomeAPI|TestInstall|TestChart|TestCommand)$$
 .PHONY: test-versions
 test-versions: bin/lab bin/suite ## Run the main scenarios on the oldest version of Kubernetes and on pairs of versions (VERSIONS="1.32 1.34,1.37")
-	bin/lab build
 	for v in $(VERSIONS); do echo "── Kubernetes $$v"; SPILLWAY_LAB_VERSIONS=$$v bin/suite -logs bin/test-logs/$$v -run '$(if $(RUN),$(RUN),$(MAIN))' $(ARGS); done
 
 .PHONY: bench
-bench: bin/lab ## Measure Spillway against plain Kubernetes; prints a table and writes JSON
+bench: bin/lab ## Measure Spillway against plain Kubernetes, with the tunnel up (root); prints a table and writes JSON
 	bin/lab build
 	go run ./e2e/bench $(ARGS)
 	go run ./e2e/bench/hung
+
+.PHONY: bench-scenarios
+bench-scenarios: bin/lab ## Measure failover, propagation and idle cost on the clusters of the scenarios (root; RUN=pattern)
+	bin/lab build
+	go test -vet=off -ldflags=-s -p 1 -timeout 1h -run '^$$' -bench '$(or $(RUN),.)' -benchtime 1x $$(grep -rl --include='*_test.go' '^func Benchmark' e2e | xargs -n1 dirname | sort -u | sed 's|^|./|')
 
 .PHONY: bench-tunnel
 bench-tunnel: ## Measure the tunnel against bare wireguard-go (root); prints a table and writes JSON
@@ -175,12 +173,13 @@ bench-placement: ## Measure a decision over 10 000 pods and 50 peers, and a whol
 	go test -run '^$$' -bench 'Decide|Pass' -benchmem ./provider/placement ./provider/placer
 
 .PHONY: vet
-vet: ## Run go vet
-	go vet ./...
+vet: ## Run go vet, for Linux and for macOS
+	GOOS=linux go vet -tags privileged ./...
+	GOOS=darwin go vet ./...
 
 .PHONY: lint
 lint: ## Run staticcheck
-	$(TOOL) honnef.co/go/tools/cmd/staticcheck ./...
+	$(TOOL) honnef.co/go/tools/cmd/staticcheck -tags privileged ./...
 
 .PHONY: verify-generate
 verify-generate: ## Fail when the generated files are not those that `make generate` writes

@@ -6,8 +6,6 @@
 //
 //	go test -v -run TestStagedMigration ./e2e/burst
 //
-//suite:needs cores=0.35 memory=3GiB pair=tunnel takes=2m
-//suite:needs precedence cores=0.55 memory=3GiB only=TestBurst takes=1m
-//suite:needs core memory=3GiB only=TestStagedMigration takes=100s
-//suite:needs long machine only=TestStagedMigration takes=3m
+//suite:needs cores=0.4 memory=3GiB pair=tunnel takes=3m
+//suite:needs cores=0.9 memory=3GiB only=TestStagedMigration takes=100s
 package burst

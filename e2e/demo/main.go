@@ -21,8 +21,6 @@ import (
 	"time"
 
 	"k8s.io/klog/v2"
-
-	"github.com/spillway-dev/spillway/e2e/lab/hugepages"
 )
 
 // Exit codes.
@@ -47,8 +45,6 @@ func run(ctx context.Context, args []string) int {
 	if err := f.Parse(args); err != nil || f.NArg() > 0 {
 		return exitUsage
 	}
-	restore, _ := hugepages.ForAll()
-	defer restore()
 	show := newShow(os.Stdout)
 	d := &demo{show: show, keep: os.Getenv("KEEP") != "" && os.Getenv("KEEP") != "0", simulated: *simulated}
 	if began, err := time.Parse(time.RFC3339, os.Getenv("SPILLWAY_DEMO_BEGAN")); err == nil {

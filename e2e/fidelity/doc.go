@@ -8,7 +8,6 @@
 //
 //	go test -v ./e2e/fidelity
 //
-//suite:needs cores=0.3 memory=3GiB pair takes=3m
+//suite:needs cores=0.3 memory=3GiB pair takes=4m
 //suite:needs cores=0.8 memory=3GiB pair only=TestFidelity takes=4m
-//suite:needs precedence cores=0.3 memory=3GiB only=TestMountedFiles takes=35s
 package fidelity

@@ -73,7 +73,7 @@ func pageComplaints(page, text, makefile string, tests []string) []string {
 			complaints = append(complaints, fmt.Sprintf("%s links to %s#%s, and no heading there is called so: correct the part behind the #", name, link[1], link[2]))
 		}
 	}
-	for _, goal := range regexp.MustCompile("(?m)(?:^|`)make ([a-z][a-z-]*)").FindAllStringSubmatch(text, -1) {
+	for _, goal := range regexp.MustCompile("(?m)(?:^|`)make ([a-z][a-z0-9-]*)").FindAllStringSubmatch(text, -1) {
 		if !regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(goal[1]) + `:`).MatchString(makefile) {
 			complaints = append(complaints, fmt.Sprintf("%s says make %s, which the Makefile does not have: readers type what they read", name, goal[1]))
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -274,9 +275,9 @@ func ours(paths ...string) []string {
 // listPackages asks the go command for every package of this module.
 func listPackages(t *testing.T) []pkg {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-e",
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-tags=privileged",
 		"-json=ImportPath,Imports,TestImports,XTestImports,Deps", "./...")
-	cmd.Dir = root
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "GOOS=linux") // all packages, also on macOS
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

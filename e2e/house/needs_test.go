@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestScenarios_SayWhatTheyNeed: without that they would run among the unit tests, which have five minutes in all.
+// TestScenarios_SayWhatTheyNeed: without that they would run among the unit tests, which must need no cluster.
 func TestScenarios_SayWhatTheyNeed(t *testing.T) {
 	for _, complaint := range needsComplaints(readSources(t)) {
 		t.Error(complaint)

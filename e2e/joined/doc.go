@@ -5,8 +5,6 @@
 //
 //	go test -v -run TestMatrix ./e2e/joined
 //
-//suite:needs precedence cores=0.6 memory=5GiB takes=8m
-//suite:needs precedence cores=0.55 memory=4GiB only=TestNetworks takes=90s
-//suite:needs machine only=TestDown,TestFailover,TestGatewayNodeKilled,TestPathMTU,TestTwoGateways takes=100s
-//suite:needs long machine only=TestManyExports takes=3m
+//suite:needs cores=0.7 memory=5GiB takes=12m
+//suite:needs cores=0.6 memory=4GiB only=TestNetworks takes=2m
 package joined

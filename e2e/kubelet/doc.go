@@ -8,5 +8,5 @@
 //	go test -v ./e2e/kubelet
 //	go test -v -run 'TestKubelet/(Logs|Exec)' ./e2e/kubelet
 //
-//suite:needs precedence cores=0.4 memory=3GiB takes=100s
+//suite:needs cores=0.5 memory=3GiB takes=3m
 package kubelet

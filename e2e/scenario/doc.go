@@ -7,7 +7,6 @@
 //
 //	go test -v -run TestForeignPod ./e2e/scenario
 //
-//suite:needs cores=0.55 memory=6GiB takes=12m
-//suite:needs precedence cores=0.55 memory=2GiB only=TestHungPeer takes=40s
-//suite:needs precedence cores=0.45 memory=2GiB only=TestCapacityFollows,TestPeer,TestShareIsKept takes=50s
+//suite:needs cores=0.6 memory=6GiB takes=10m
+//suite:needs main cores=0.6 memory=6GiB takes=4m only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestEverydayMoves,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestWriteBudget
 package scenario

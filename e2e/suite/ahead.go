@@ -9,7 +9,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// buildAhead builds what some tests on real nodes run. They would do it themselves, and keep all cores busy for minutes while others measure time.
+// buildAhead builds what some tests on real nodes run. They would do it themselves, and keep all cores busy for minutes while others run.
 func (r *runner) buildAhead(ctx context.Context, packages []testPackage) error {
 	for _, program := range []struct {
 		test, what string

@@ -19,6 +19,9 @@ import (
 
 const module = "github.com/spillway-dev/spillway/"
 
+// privilegedTag enables the tests outside e2e that need root.
+const privilegedTag = "-tags=privileged"
+
 // compiled compiles the tests of the packages, and gives the parts of which a test is to be run. Nothing runs meanwhile: it keeps all cores busy.
 func (r *runner) compiled(ctx context.Context, packages []testPackage) ([]testPackage, error) {
 	parts := map[string][]*testPackage{}
@@ -39,8 +42,8 @@ func (r *runner) compiled(ctx context.Context, packages []testPackage) ([]testPa
 }
 
 // listed are the packages with tests, and what each needs.
-func listed(ctx context.Context, patterns []string, long bool) ([]testPackage, error) {
-	cmd := exec.CommandContext(ctx, "go", append([]string{"list", "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles"}, patterns...)...)
+func listed(ctx context.Context, patterns []string) ([]testPackage, error) {
+	cmd := exec.CommandContext(ctx, "go", append([]string{"list", privilegedTag, "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles"}, patterns...)...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -62,7 +65,7 @@ func listed(ctx context.Context, patterns []string, long bool) ([]testPackage, e
 		if len(tests) == 0 {
 			continue
 		}
-		n, err := needsOf(p.Dir, append(p.GoFiles, tests...), long)
+		n, err := needsOf(p.Dir, append(p.GoFiles, tests...))
 		if errors.Is(err, errNoLab) {
 			continue
 		}
@@ -81,7 +84,7 @@ func listed(ctx context.Context, patterns []string, long bool) ([]testPackage, e
 func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
 	p := parts[0]
 	binary := filepath.Join(r.work, strings.ReplaceAll(p.path, "/", "-")+".test")
-	args := []string{"test", "-c", "-vet=off", gobuild.QuickLink, "-o", binary}
+	args := []string{"test", "-c", "-vet=off", privilegedTag, gobuild.QuickLink, "-o", binary}
 	if r.long {
 		args = append(args, "-race")
 	}

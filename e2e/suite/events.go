@@ -28,6 +28,7 @@ type result struct {
 	took   time.Duration
 	busy   time.Duration // of processors, with all that the tests started and waited for
 	tests  []*outcome    // in the order of their ends
+	skips  []string      // the skipped tests and subtests, each with its reason
 	broken error         // the tests did not run as they should
 	said   string        // outside of tests, when something failed
 
@@ -39,7 +40,6 @@ type outcome struct {
 	name         string
 	action       string // pass, fail or skip
 	took, waited time.Duration
-	reason       string // of a skipped test: the last that it said
 	said         []part // what it and its parts said, but for those that passed
 }
 
@@ -53,6 +53,16 @@ func (o *outcome) output() string {
 		b.WriteString(p.text)
 	}
 	return b.String()
+}
+
+// lastMessage returns the last line that the test or subtest of this name logged.
+func (o *outcome) lastMessage(name string) string {
+	for _, p := range slices.Backward(o.said) {
+		if line := strings.TrimSpace(p.text); p.name == name && line != "" && !strings.HasPrefix(line, "---") && !strings.HasPrefix(line, "===") {
+			return line
+		}
+	}
+	return ""
 }
 
 // gist is how its last messages begin.
@@ -103,14 +113,14 @@ func (r *result) note(e event) {
 	switch e.Action {
 	case "output":
 		t.said = append(t.said, part{e.Test, e.Output})
-		if line := strings.TrimSpace(e.Output); line != "" && !strings.HasPrefix(line, "---") && !strings.HasPrefix(line, "===") {
-			t.reason = line
-		}
 	case "attr":
 		if waited, err := time.ParseDuration(e.Value); err == nil && e.Key == duo.WaitedAttribute {
 			t.waited += waited
 		}
 	case "pass", "fail", "skip":
+		if e.Action == "skip" {
+			r.skips = append(r.skips, e.Test+" was skipped: "+t.lastMessage(e.Test))
+		}
 		if e.Action != "fail" {
 			t.said = slices.DeleteFunc(t.said, func(p part) bool { return p.name == e.Test })
 		}
@@ -121,6 +131,14 @@ func (r *result) note(e event) {
 		delete(r.open, name)
 		r.tests = append(r.tests, t)
 	}
+}
+
+// skipError returns an error if a test or subtest was skipped.
+func (r *result) skipError() error {
+	if len(r.skips) == 0 {
+		return nil
+	}
+	return fmt.Errorf("no test may be skipped in this run:\n%s", strings.Join(r.skips, "\n"))
 }
 
 func (r *result) failed() bool {

@@ -1,19 +1,19 @@
-// Command suite runs the scenarios of this folder side by side: as many packages at a time as the machine has room for.
+// Command suite runs the scenarios side by side: as many packages at a time as fit the machine's cores and memory.
 //
-//	go run ./e2e/suite                      every package below e2e that has tests
+//	go run ./e2e/suite                      every scenario
+//	go run ./e2e/suite -tier main           those of `make test`, which need no root
 //	go run ./e2e/suite -run TestPeer        the tests of that name, wherever they are
-//	go run ./e2e/suite -long ./e2e/joined   one package, with everything that is repeated many times
+//	go run ./e2e/suite -long ./e2e/joined   one package in its long form
 //
-// A package says what it needs in a comment of one of its files:
+// A package declares what it needs in a comment in one of its files:
 //
 //	//suite:needs cores=0.7 memory=2GiB takes=4m
-//	//suite:needs machine only=TestFailover,TestSpeed takes=2m
+//	//suite:needs main cores=0.5 only=TestPeer,TestPolicy takes=2m
 //
-// The second line is about two tests that measure time: they get the machine for themselves. Where times have more to spare, a core is enough:
-// such packages run beside each other only, one for each free core. With still more, precedence is: such a package gets the cores before others. Both kinds
-// run alone where that cannot be arranged. What is given for takes decides who begins first.
+// A line with only= runs those tests in a process of their own, and main puts them into the main tier. Cores and memory limit how many
+// packages run at once; they reserve nothing. The package that takes longest starts first.
 //
-// Packages that say pair, or pair=tunnel, get the same two peered clusters in turn (duo.Start gives them), and have to leave them as
+// Packages that say pair, or pair=tunnel, get the same two peered clusters in turn (duo.Start returns them), and have to leave them as
 // they found them.
 package main
 
@@ -31,18 +31,26 @@ import (
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/lab"
-	"github.com/spillway-dev/spillway/e2e/lab/hugepages"
 	"github.com/spillway-dev/spillway/e2e/lab/thrift"
 )
 
 // options are the command's flags and arguments.
 type options struct {
 	run      string        // pattern of test names; empty: all
+	tier     string        // tierMain, tierE2E or tierAll
+	strict   bool          // a skipped test is a failure
 	long     bool          // the long form of tests that repeat something
 	logs     string        // folder for a log of each package
 	timeout  time.Duration // of one package
 	patterns []string      // of packages
 }
+
+// The tiers of scenarios.
+const (
+	tierMain = "main" // on simulated nodes, without root
+	tierE2E  = "e2e"  // all others
+	tierAll  = "all"
+)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
@@ -59,24 +67,29 @@ func parse(args []string, out io.Writer) (options, error) {
 	flags := flag.NewFlagSet("suite", flag.ContinueOnError)
 	flags.SetOutput(out)
 	flags.StringVar(&o.run, "run", "", "run only tests whose names match this `pattern`")
+	flags.StringVar(&o.tier, "tier", tierAll, "run only the scenarios of this `tier`: main (no root needed), e2e (all others) or all")
+	flags.BoolVar(&o.strict, "strict", false, "fail if a test or subtest is skipped, for example for lack of root")
 	flags.BoolVar(&o.long, "long", false, "run everything that is repeated many times in full")
 	flags.StringVar(&o.logs, "logs", filepath.Join("bin", "test-logs"), "`folder` that gets a log of each package")
-	flags.DurationVar(&o.timeout, "timeout", 0, "how long one package may take (default 25m, and 1h with -long)")
+	flags.DurationVar(&o.timeout, "timeout", 0, "how long one package may take (default 40m, and 1h with -long)")
 	flags.Usage = func() {
-		fmt.Fprintln(out, "Runs the scenarios side by side: as many packages at a time as the machine has room for.\n\n"+
-			"  go run ./e2e/suite [flags] [packages, ./e2e/... if there are none]\n\nExamples:\n"+
+		fmt.Fprintln(out, "Runs the scenarios side by side: as many packages at a time as fit the machine.\n\n"+
+			"  go run ./e2e/suite [flags] [packages, ./e2e/... and ./tunnel/... by default]\n\nExamples:\n"+
 			"  go run ./e2e/suite -run TestPeer\n  go run ./e2e/suite -long ./e2e/joined\n\nFlags:")
 		flags.PrintDefaults()
 	}
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
+	if o.tier != tierMain && o.tier != tierE2E && o.tier != tierAll {
+		return o, fmt.Errorf("-tier %q is unknown: use %s, %s or %s", o.tier, tierMain, tierE2E, tierAll)
+	}
 	if o.long {
 		o.timeout = cmp.Or(o.timeout, time.Hour)
 	}
-	o.timeout = cmp.Or(o.timeout, 25*time.Minute)
+	o.timeout = cmp.Or(o.timeout, 40*time.Minute)
 	if o.patterns = flags.Args(); len(o.patterns) == 0 {
-		o.patterns = []string{"./e2e/..."}
+		o.patterns = []string{"./e2e/...", "./tunnel/..."}
 	}
 	return o, nil
 }
@@ -97,34 +110,31 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	if err := os.MkdirAll(o.logs, 0o755); err != nil {
 		return fmt.Errorf("make the folder for logs: %w", err)
 	}
-	r := &runner{options: o, work: work, tell: newTeller(out), pair: newPair(o.logs), first: newShare(cgroups)}
+	r := &runner{options: o, work: work, tell: newTeller(out), pair: newPair(o.logs)}
 	defer func() {
-		if err := errors.Join(r.pair.down(context.WithoutCancel(ctx)), r.first.remove()); err != nil {
+		if err := r.pair.down(context.WithoutCancel(ctx)); err != nil {
 			r.tell.line("what packages share could not be removed wholly: %v", err)
 		}
 	}()
 	if err := os.Setenv(thrift.Variable, "1"); err != nil {
 		return err
 	}
-	restore, _ := hugepages.ForAll()
-	defer restore()
 	return r.everything(ctx, out)
 }
 
 // everything builds and runs what was asked for, and sums up.
 func (r *runner) everything(ctx context.Context, out io.Writer) error {
-	packages, err := listed(ctx, r.patterns, r.long)
+	packages, err := listed(ctx, r.patterns)
 	if err != nil {
 		return err
 	}
-	for i, p := range packages {
-		if p.timed() {
-			packages[i].share, packages[i].alone = r.first, p.alone || r.first == ""
-		}
+	packages = plan(packages, r.tier, r.long)
+	programs := lab.AllBinaryNames()
+	if r.tier == tierMain {
+		programs = lab.BinaryNames(false)
 	}
-	inOrder(packages)
-	if r.long {
-		packages = inLongForm(packages)
+	if _, err := lab.Binaries(ctx, out, programs...); err != nil {
+		return err
 	}
 	r.tell.line("building spillway and spillwayd")
 	if r.environment, err = lab.Build(ctx, out); err != nil {
@@ -141,10 +151,7 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	r.tell.line("there is room for %g busy cores and %d GiB", room.cores, room.memory>>30)
-	if !r.long { // figures come from the long form
-		asBatch()
-	}
+	r.tell.line("the machine has %g cores and %d GiB available", room.cores, room.memory>>30)
 	results, missed := r.all(ctx, packages, room)
 	if ctx.Err() != nil { // what was killed could not tidy up
 		if err := lab.Sweep(context.WithoutCancel(ctx)); err != nil {

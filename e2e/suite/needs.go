@@ -18,12 +18,9 @@ import (
 type needs struct {
 	cores  float64 // how busy it keeps them on average
 	memory int64   // bytes, of everything that it starts
-	alone  bool    // it measures time: nothing else may run
-	core   bool    // no request may fail: it has a core for itself, and nothing runs but others of its kind
-	first  bool    // it measures time with more to spare: it gets the cores before others, which use what it leaves
+	main   bool    // it belongs to the main tier
 	pair   bool    // it uses the two clusters that are handed from package to package
 	tunnel bool    // and they are to be joined by a tunnel
-	long   bool    // this is about the long form only
 	takes  time.Duration
 	// only are the tests that this is about, if not all; not are those that it is not about.
 	only, not []string
@@ -35,7 +32,7 @@ const needsComment = "//suite:needs "
 var errNoLab = errors.New("it does not say what it needs")
 
 // needsOf reads what a package says in its files: once for all of its tests, and once more for each part that needs something else.
-func needsOf(folder string, files []string, long bool) ([]needs, error) {
+func needsOf(folder string, files []string) ([]needs, error) {
 	var all []needs
 	for _, name := range files {
 		text, err := os.ReadFile(filepath.Join(folder, name))
@@ -51,12 +48,9 @@ func needsOf(folder string, files []string, long bool) ([]needs, error) {
 			if err != nil {
 				return nil, err
 			}
-			if long || !n.long {
-				all = append(all, n)
-			}
+			all = append(all, n)
 		}
 	}
-	all = longFirst(all)
 	slices.SortStableFunc(all, func(a, b needs) int { return cmp.Compare(len(a.only), len(b.only)) })
 	switch {
 	case len(all) == 0:
@@ -72,37 +66,15 @@ func needsOf(folder string, files []string, long bool) ([]needs, error) {
 	return all, nil
 }
 
-// longFirst takes the tests of lines about the long form out of the other lines, and drops those that are left without any.
-func longFirst(all []needs) (out []needs) {
-	moved := func(test string) bool {
-		return slices.ContainsFunc(all, func(n needs) bool { return n.long && slices.Contains(n.only, test) })
-	}
-	for _, n := range all {
-		if !n.long && len(n.only) > 0 {
-			if n.only = slices.DeleteFunc(slices.Clone(n.only), moved); len(n.only) == 0 {
-				continue
-			}
-		}
-		out = append(out, n)
-	}
-	return out
-}
-
-// parseNeeds reads `cores=0.7 memory=2GiB takes=4m` or `machine only=TestA,TestB takes=2m`.
+// parseNeeds reads `cores=0.7 memory=2GiB takes=4m` or `main only=TestA,TestB takes=2m`.
 func parseNeeds(text string) (needs, error) {
 	n := needs{memory: 256 << 20, takes: time.Second}
 	for _, word := range strings.Fields(text) {
 		key, value, _ := strings.Cut(word, "=")
 		var err error
 		switch key {
-		case "machine":
-			n.alone = true
-		case "core":
-			n.core, n.cores = true, 1
-		case "precedence":
-			n.first = true
-		case "long":
-			n.long = true
+		case "main":
+			n.main = true
 		case "cores":
 			n.cores, err = strconv.ParseFloat(value, 64)
 		case "memory":
@@ -118,30 +90,16 @@ func parseNeeds(text string) (needs, error) {
 		case "only":
 			n.only = strings.Split(value, ",")
 		default:
-			err = errors.New("the words are machine, core, precedence, pair, long, cores=, memory=, takes= and only=")
+			err = errors.New("the words are main, pair, cores=, memory=, takes= and only=")
 		}
 		if err != nil {
 			return n, fmt.Errorf("%s%s: %q: %w", needsComment, text, word, err)
 		}
 	}
-	if n.timed() && n.pair {
-		return n, fmt.Errorf("%s%s: tests that measure time start clusters of their own, so leave out pair", needsComment, text)
-	}
-	if n.long && len(n.only) == 0 {
-		return n, fmt.Errorf("%s%s: say with only= which tests need that in their long form", needsComment, text)
+	if n.main && n.pair {
+		return n, fmt.Errorf("%s%s: the shared pair has real nodes, which the main tier must not need", needsComment, text)
 	}
 	return n, nil
-}
-
-// timed says whether it measures time.
-func (n needs) timed() bool { return n.alone || n.core || n.first }
-
-// inTurn says whether it needs something that one package has at a time.
-func (n needs) inTurn() bool { return n.first || n.pair }
-
-// excludes says whether two never run together, however large the machine is.
-func (n needs) excludes(o needs) bool {
-	return n.alone || o.alone || n.core != o.core || n.first && o.first || n.pair && o.pair
 }
 
 // fits says whether one more can run beside others.
@@ -150,9 +108,6 @@ func (n needs) fits(room needs, others []needs) bool {
 		return true // nobody else will ever leave more room
 	}
 	for _, o := range others {
-		if n.excludes(o) {
-			return false
-		}
 		room.cores -= o.cores
 		room.memory -= o.memory
 	}

@@ -14,64 +14,55 @@ type testPackage struct {
 	folder string
 	binary string   // its compiled tests
 	tests  []string // the names of those to run
-	share  share    // if it measures time
 	needs
 }
 
 // name is what people call it, and a part of it.
 func (p testPackage) name() string {
-	if len(p.only) == 0 {
+	switch {
+	case len(p.only) == 0:
 		return p.path
+	case p.main:
+		return p.path + " " + tierMain
 	}
 	return p.path + " " + strings.Join(p.only, ",")
 }
 
-// inOrder sorts packages as they begin: those first that have precedence or the shared clusters in turn, then the longest, so that none is left over at
-// the end; those that need a core or the machine for themselves come last.
-func inOrder(packages []testPackage) {
-	slices.SortStableFunc(packages, func(a, b testPackage) int {
-		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(b.takes, a.takes), cmp.Compare(a.path, b.path))
-	})
-}
+// longFormCores is the factor by which a package needs more cores in its long form, which has more pods and the race detector.
+const longFormCores = 1.3
 
-// rank is the place of its kind in that order.
-func (n needs) rank() int {
-	switch {
-	case n.alone:
-		return 3
-	case n.core:
-		return 2
-	case n.inTurn():
-		return 0
+// plan returns the packages of a tier in the order in which they start: the users of the shared pair, which cannot overlap, then the longest.
+func plan(packages []testPackage, tier string, long bool) []testPackage {
+	packages = slices.DeleteFunc(slices.Clone(packages), func(p testPackage) bool { return tier != tierAll && p.main != (tier == tierMain) })
+	rank := func(p testPackage) int {
+		if p.pair {
+			return 0
+		}
+		return 1
 	}
-	return 1
-}
-
-// busierInFull is how much more of the cores a package gets in its long form, which has more pods and the race detector.
-const busierInFull = 1.3
-
-// inLongForm gives sorted packages more room. Those that run alone come first: their bounds are the narrowest, so they fail first.
-func inLongForm(packages []testPackage) []testPackage {
-	alone := max(0, slices.IndexFunc(packages, func(p testPackage) bool { return p.alone }))
-	packages = slices.Concat(packages[alone:], packages[:alone])
-	for i := range packages {
-		packages[i].cores *= busierInFull
+	slices.SortStableFunc(packages, func(a, b testPackage) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(b.takes, a.takes), cmp.Compare(a.path, b.path))
+	})
+	if long {
+		for i := range packages {
+			packages[i].cores *= longFormCores
+		}
 	}
 	return packages
 }
 
-// next is the index of the package that can begin now; -1 when all have to wait. The clusters that are handed on get their tunnel after
-// those have had them who want none.
+// next returns the index of the package that can start now, or -1. The shared pair gets its tunnel after all packages that want none have used it.
 func next(waiting []testPackage, running []needs, room needs) int {
 	without := slices.ContainsFunc(waiting, func(p testPackage) bool { return p.pair && !p.tunnel })
+	pairInUse := slices.ContainsFunc(running, func(n needs) bool { return n.pair })
 	for i, p := range waiting {
-		if p.tunnel && without || slices.ContainsFunc(running, p.excludes) {
+		if p.tunnel && without || p.pair && pairInUse {
 			continue
 		}
 		if p.fits(room, running) {
 			return i
 		}
-		if p.inTurn() { // smaller ones would take its room again and again, and others wait behind it
+		if p.pair { // smaller packages would starve it, and with it all later users of the pair
 			break
 		}
 	}

@@ -20,10 +20,9 @@ import (
 // runner runs the tests of packages.
 type runner struct {
 	options
-	work  string // folder for compiled tests; they stay, and the go command knows which need not be linked again
-	tell  *teller
-	pair  *pair
-	first share // of the package that has precedence
+	work string // folder for compiled tests; they stay, and the go command knows which need not be linked again
+	tell *teller
+	pair *pair
 	// environment tells the tests what has been built.
 	environment []string
 }
@@ -79,6 +78,9 @@ func (r *runner) inTurn(ctx context.Context, p testPackage) result {
 		res = r.one(ctx, p, environment)
 	}
 	res.broken = errors.Join(res.broken, r.pair.back(ctx, p.needs))
+	if r.strict {
+		res.broken = errors.Join(res.broken, res.skipError())
+	}
 	res.took = time.Since(began)
 	return res
 }
@@ -98,7 +100,6 @@ func (r *runner) one(ctx context.Context, p testPackage, environment []string) r
 	if cmd.Env = slices.Concat(os.Environ(), r.environment, environment); r.long {
 		cmd.Env = append(cmd.Env, duo.LongForm+"=1")
 	}
-	cmd.Env = append(cmd.Env, p.share.environment()...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Linux shares busy cores between sessions: in one, a package that computes would hold up all
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	events, end, err := r.translated(cmd, p)
@@ -106,13 +107,12 @@ func (r *runner) one(ctx context.Context, p testPackage, environment []string) r
 		res.broken = fmt.Errorf("start the tests: %w", err)
 		return res
 	}
-	given := p.share.give(cmd.Process.Pid)
 	ended := make(chan error, 1)
 	go func() {
 		ended <- cmd.Wait()
 		time.AfterFunc(lastWords, end) // somebody that the tests have left may hold their output
 	}()
-	res.broken = errors.Join(given, res.read(events, log))
+	res.broken = res.read(events, log)
 	end()
 	if err := <-ended; err != nil && !res.failed() {
 		res.broken = errors.Join(res.broken, err)
@@ -155,12 +155,7 @@ func (r *runner) translated(tests *exec.Cmd, p testPackage) (events io.Reader, e
 		_ = translator.Wait()
 	})
 	tests.Stdout, tests.Stderr = to, to
-	if p.timed() {
-		err = notAsBatch(tests.Start)
-	} else {
-		err = tests.Start()
-	}
-	if err != nil {
+	if err := tests.Start(); err != nil {
 		end()
 		return nil, nil, err
 	}

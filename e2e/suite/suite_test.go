@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,17 +16,15 @@ import (
 
 func TestParseNeeds(t *testing.T) {
 	for text, want := range map[string]needs{
-		"cores=0.7 memory=2GiB takes=4m":     {cores: 0.7, memory: 2 << 30, takes: 4 * time.Minute},
-		"machine takes=90s only=TestA,TestB": {alone: true, memory: 256 << 20, takes: 90 * time.Second, only: []string{"TestA", "TestB"}},
-		"precedence":                         {first: true, memory: 256 << 20, takes: time.Second},
-		"core":                               {core: true, cores: 1, memory: 256 << 20, takes: time.Second},
-		"pair=tunnel":                        {pair: true, tunnel: true, memory: 256 << 20, takes: time.Second},
+		"cores=0.7 memory=2GiB takes=4m":  {cores: 0.7, memory: 2 << 30, takes: 4 * time.Minute},
+		"main takes=90s only=TestA,TestB": {main: true, memory: 256 << 20, takes: 90 * time.Second, only: []string{"TestA", "TestB"}},
+		"pair=tunnel":                     {pair: true, tunnel: true, memory: 256 << 20, takes: time.Second},
 	} {
 		if got, err := parseNeeds(text); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %+v, %v, want %+v", text, got, err, want)
 		}
 	}
-	for text, want := range map[string]string{"cpus=1": "the words are", "memory=lots": "memory=lots", "pair=of socks": "without one", "takes=4": "takes=4", "machine pair": "of their own"} {
+	for text, want := range map[string]string{"cpus=1": "the words are", "memory=lots": "memory=lots", "pair=of socks": "without one", "takes=4": "takes=4", "main pair": "real nodes"} {
 		if _, err := parseNeeds(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want a word about %q", text, err, want)
 		}
@@ -34,31 +34,25 @@ func TestParseNeeds(t *testing.T) {
 func TestNeedsOf_SaidInAnyFile(t *testing.T) {
 	folder := t.TempDir()
 	for name, text := range map[string]string{
-		"a.go": "package x\n", "b.go": "// Package x.\n//\n//suite:needs cores=1\r\npackage x\n", "c.go": "//suite:needs machine\npackage x\n",
-		"d.go": "//suite:needs machine only=TestA,TestC\npackage x\n", "e.go": "//suite:needs long machine only=TestB\npackage x\n",
-		"f.go": "//suite:needs long machine\npackage x\n",
+		"a.go": "package x\n", "b.go": "// Package x.\n//\n//suite:needs cores=1\r\npackage x\n", "c.go": "//suite:needs main\npackage x\n",
+		"d.go": "//suite:needs main only=TestA,TestC\npackage x\n",
 	} {
 		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if all, err := needsOf(folder, []string{"a.go", "b.go"}, false); err != nil || len(all) != 1 || all[0].cores != 1 {
+	if all, err := needsOf(folder, []string{"a.go", "b.go"}); err != nil || len(all) != 1 || all[0].cores != 1 {
 		t.Errorf("got %+v, %v", all, err)
 	}
-	if _, err := needsOf(folder, []string{"a.go"}, false); err != errNoLab {
+	if _, err := needsOf(folder, []string{"a.go"}); err != errNoLab {
 		t.Errorf("a package that says nothing: %v", err)
 	}
-	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only what a part": {"a.go", "d.go"}, "long form": {"f.go"}} {
-		if _, err := needsOf(folder, files, false); err == nil || !strings.Contains(err.Error(), want) {
+	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only what a part": {"a.go", "d.go"}} {
+		if _, err := needsOf(folder, files); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want a word about %q", files, err, want)
 		}
 	}
-	for long, apart := range map[bool]int{false: 0, true: 1} {
-		if all, err := needsOf(folder, []string{"b.go", "e.go"}, long); err != nil || len(all) != 1+apart || len(all[0].not) != apart {
-			t.Errorf("long form %v: got %+v, %v; want %d tests apart from the others", long, all, err, apart)
-		}
-	}
-	all, err := needsOf(folder, []string{"d.go", "b.go"}, false)
+	all, err := needsOf(folder, []string{"d.go", "b.go"})
 	if err != nil || len(all) != 2 {
 		t.Fatalf("got %+v, %v", all, err)
 	}
@@ -74,15 +68,50 @@ func TestNeedsOf_SaidInAnyFile(t *testing.T) {
 	}
 }
 
+// TestPlan: each package is in exactly one of the tiers main and e2e.
+func TestPlan(t *testing.T) {
+	packages := []testPackage{{path: "a", needs: needs{cores: 1}}, {path: "b", needs: needs{main: true}}, {path: "c", needs: needs{pair: true}}}
+	for tier, want := range map[string]string{tierMain: "b", tierE2E: "ca", tierAll: "cab"} {
+		got := ""
+		for _, p := range plan(packages, tier, false) {
+			got += p.path
+		}
+		if got != want {
+			t.Errorf("tier %s runs %q, want %q", tier, got, want)
+		}
+	}
+	if got := plan(packages[:1], tierAll, true); got[0].cores <= 1 {
+		t.Errorf("the long form gets %g cores, want more than the short form", got[0].cores)
+	}
+}
+
+// TestSkipError: -strict also finds a skipped subtest of a test that passes.
+func TestSkipError(t *testing.T) {
+	const passes = `{"Action":"pass","Test":"TestA"}`
+	const skips = `{"Action":"output","Test":"TestA/B","Output":"    a_test.go:7: needs root\n"}
+{"Action":"output","Test":"TestA/C","Output":"    a_test.go:9: something else\n"}
+{"Action":"skip","Test":"TestA/B"}`
+	var clean, skipped result
+	if err := errors.Join(clean.read(strings.NewReader(passes), io.Discard), skipped.read(strings.NewReader(skips+passes), io.Discard)); err != nil {
+		t.Fatal(err)
+	}
+	if err := clean.skipError(); err != nil {
+		t.Errorf("without a skip: %v", err)
+	}
+	if err := skipped.skipError(); err == nil || !strings.Contains(err.Error(), "TestA/B was skipped: a_test.go:7: needs root") {
+		t.Errorf("got %v, want the subtest and its reason", err)
+	}
+}
+
 // TestNext follows the order in which packages begin on two cores, the first of which ends whenever none can begin.
 func TestNext(t *testing.T) {
 	pkg := func(path string, n needs) testPackage { return testPackage{path: path, needs: n} }
 	waiting := []testPackage{
-		pkg("small", needs{cores: 0.2, takes: time.Second}), pkg("timed", needs{alone: true, takes: time.Hour}),
+		pkg("small", needs{cores: 0.2, takes: time.Second}),
 		pkg("long", needs{cores: 1.2, takes: 4 * time.Minute}), pkg("greedy", needs{cores: 5, takes: 3 * time.Minute}),
 		pkg("large", needs{cores: 0.1, memory: 9, takes: 2 * time.Minute}), pkg("wide", needs{cores: 0.1, memory: 9, takes: 2 * time.Minute}),
 	}
-	inOrder(waiting)
+	waiting = plan(waiting, tierAll, false)
 	var steps []string
 	var running []testPackage
 	for len(waiting) > 0 {
@@ -99,7 +128,7 @@ func TestNext(t *testing.T) {
 		steps = append(steps, strings.TrimSpace(names))
 		waiting = append(waiting[:i:i], waiting[i+1:]...)
 	}
-	want := []string{"long", "long large", "long large small", "small wide", "greedy", "timed"}
+	want := []string{"long", "long large", "long large small", "small wide", "greedy"}
 	if d := cmp.Diff(want, steps); d != "" {
 		t.Errorf("what runs together (-want +got):\n%s", d)
 	}
@@ -117,78 +146,6 @@ func TestNext_Pair(t *testing.T) {
 	}
 	if i := next([]testPackage{joined}, nil, room); i != 0 {
 		t.Errorf("got %d: the one with a tunnel never begins", i)
-	}
-}
-
-// TestNext_Precedence: one package at a time has it, others run beside that one, and none takes the room that the next one waits for.
-func TestNext_Precedence(t *testing.T) {
-	timed, small := testPackage{needs: needs{first: true, cores: 1}}, testPackage{needs: needs{cores: 0.2}}
-	for name, row := range map[string]struct {
-		running needs
-		want    int
-	}{
-		"beside a small one":             {small.needs, 0},
-		"beside one with precedence":     {timed.needs, 1},
-		"beside one that takes its room": {needs{cores: 1.5}, -1},
-	} {
-		if got := next([]testPackage{timed, small}, []needs{row.running}, needs{cores: 2}); got != row.want {
-			t.Errorf("%s: package %d begins, want %d", name, got, row.want)
-		}
-	}
-}
-
-// TestNext_Core: packages that have a core run beside each other as far as there are free cores, and beside nobody else.
-func TestNext_Core(t *testing.T) {
-	own, small := needs{core: true, cores: 1}, needs{cores: 0.2}
-	for name, row := range map[string]struct {
-		waits, runs needs
-		cores       float64
-		begins      bool
-	}{
-		"beside one of its kind":            {own, own, 2, true},
-		"while a program has a core":        {own, own, 1.5, false},
-		"beside a small one":                {own, small, 8, false},
-		"a small one beside it":             {small, own, 8, false},
-		"beside one that needs the machine": {own, needs{alone: true}, 8, false},
-	} {
-		if got := next([]testPackage{{needs: row.waits}}, []needs{row.runs}, needs{cores: row.cores}) == 0; got != row.begins {
-			t.Errorf("%s: it begins: %v, want %v", name, got, row.begins)
-		}
-	}
-}
-
-// TestLongFirst: a test that two lines name runs once, as the line about the long form says.
-func TestLongFirst(t *testing.T) {
-	long := needs{long: true, alone: true, only: []string{"TestB", "TestC"}}
-	got := longFirst([]needs{{cores: 1}, {only: []string{"TestA", "TestB"}}, {core: true, only: []string{"TestC"}}, long})
-	if want := []needs{{cores: 1}, {only: []string{"TestA"}}, long}; !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
-	}
-}
-
-func TestInLongForm(t *testing.T) {
-	got := inLongForm([]testPackage{{needs: needs{cores: 1}}, {needs: needs{alone: true}}})
-	if len(got) != 2 || !got[0].alone || got[1].cores <= 1 {
-		t.Errorf("got %+v, want first the one that runs alone, and more cores for the other", got)
-	}
-}
-
-// TestShare_WithoutCgroups: a folder that merely can be written to gives none, and nothing is left in it.
-func TestShare_WithoutCgroups(t *testing.T) {
-	folder := t.TempDir()
-	s := newShare(folder)
-	if left, _ := os.ReadDir(folder); s != "" || s.environment() != nil || len(left) > 0 || s.give(1) != nil || s.remove() != nil {
-		t.Errorf("got %q, and %v is left", s, left)
-	}
-}
-
-func TestIdleTime(t *testing.T) {
-	stat := filepath.Join(t.TempDir(), "stat")
-	if err := os.WriteFile(stat, []byte("cpu  900 1 80 250 50 0 7 0 0 0\ncpu0 450 1 40 125 25 0 7 0 0 0\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := idleTime(stat); err != nil || got != 3*time.Second {
-		t.Errorf("got %s, %v, want 3 s", got, err)
 	}
 }
 

@@ -22,18 +22,11 @@ func (t *teller) line(format string, args ...any) {
 
 // ended tells of a package: all that failed tests said, why tests were skipped.
 func (t *teller) ended(r result) {
-	var passed, skipped int
-	for _, test := range r.tests {
-		switch test.action {
-		case "pass":
-			passed++
-		case "skip":
-			skipped++
-			t.line("%s: %s was skipped: %s", r.path, test.name, test.reason)
-		}
+	for _, skip := range r.skips {
+		t.line("%s: %s", r.path, skip)
 	}
 	if !r.failed() {
-		t.line("%s: ok, %s, %d tests, %.1f cores busy", r.path, round(r.took), passed+skipped, r.busy.Seconds()/r.took.Seconds())
+		t.line("%s: ok, %s, %d tests, %.1f cores busy", r.path, round(r.took), len(r.tests), r.busy.Seconds()/r.took.Seconds())
 		return
 	}
 	t.line("%s: FAILED after %s", r.path, round(r.took))
@@ -52,6 +45,9 @@ func (t *teller) ended(r result) {
 // failures repeats the gist of each, for who sees only the end of a run.
 func (t *teller) failures(results []result) {
 	for _, r := range results {
+		if r.broken != nil {
+			fmt.Fprintf(t.out, "%s failed: %v\n", r.path, r.broken)
+		}
 		for _, test := range r.tests {
 			if test.action == "fail" {
 				fmt.Fprintf(t.out, "%s failed, see %s\n%s", test.name, r.log, test.gist())

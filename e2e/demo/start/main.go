@@ -20,7 +20,6 @@ import (
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/demo/compile"
-	"github.com/spillway-dev/spillway/e2e/lab/hugepages"
 )
 
 // Exit codes.
@@ -54,11 +53,6 @@ func say(line string) { fmt.Println(line) }
 func prepare(ctx context.Context, args []string) error {
 	if err := os.Setenv(beganEnv, time.Now().Format(time.RFC3339)); err != nil {
 		return err
-	}
-	restore, changed := hugepages.ForAll()
-	defer restore() // the demo does the same
-	if changed {
-		say("Until the demo ends, all programs get huge pages (" + hugepages.File + "): compilers are quicker with them.")
 	}
 	installed := make(chan struct{})
 	go func() {

@@ -2,7 +2,6 @@ package realnode
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,7 +73,6 @@ func hierarchies(group string) ([]nodespec.Cgroup, error) {
 
 // makeGroups makes a node's group in each hierarchy.
 func makeGroups(groups []nodespec.Cgroup) error {
-	asked, _ := strconv.Atoi(os.Getenv(WeightVariable)) // anything but a number asks for nothing
 	for _, cg := range groups {
 		for _, dir := range []string{filepath.Dir(cg.Path()), cg.Path()} {
 			if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -84,35 +82,29 @@ func makeGroups(groups []nodespec.Cgroup) error {
 				return err
 			}
 		}
-		if _, err := Weigh(filepath.Dir(cg.Path()), cmp.Or(asked, usualWeight)); err != nil {
+		if err := setCPUWeight(filepath.Dir(cg.Path())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// usualWeight is how many processes of the machine the nodes of a lab count as together when cores are busy. A group counts as one unless told otherwise:
-// beside a few API servers, everything that runs on nodes would stand still for seconds. With much more, API servers would.
-const usualWeight = 4
+// nodesCPUWeight is the CPU weight of all real nodes of a lab together, in processes. By default a cgroup weighs as much as one
+// process, so a few API servers beside it would starve every kubelet and pod.
+const nodesCPUWeight = 4
 
-// WeightVariable of the environment names another.
-const WeightVariable = "SPILLWAY_LAB_WEIGHT"
-
-// Weigh gives a group the part of busy cores that so many processes get. It says whether the group is one of the hierarchy that
-// divides them: the files have these names in v1 and v2.
-func Weigh(dir string, weight int) (bool, error) {
-	for name, one := range map[string]int{"cpu.shares": 1024, "cpu.weight": 100} {
+// setCPUWeight does nothing in a hierarchy without the cpu controller.
+func setCPUWeight(dir string) error {
+	for name, perProcess := range map[string]int{"cpu.shares": 1024, "cpu.weight": 100} { // v1, v2
 		file := filepath.Join(dir, name)
 		if _, err := os.Stat(file); err != nil {
 			continue
 		}
-		err := os.WriteFile(file, []byte(strconv.Itoa(weight*one)), 0)
-		if err != nil && !errors.Is(err, fs.ErrPermission) {
-			return false, fmt.Errorf("weigh cgroup: %w", err)
+		if err := os.WriteFile(file, []byte(strconv.Itoa(nodesCPUWeight*perProcess)), 0); err != nil && !errors.Is(err, fs.ErrPermission) {
+			return fmt.Errorf("set CPU weight of cgroup: %w", err)
 		}
-		return err == nil, nil
 	}
-	return false, nil
+	return nil
 }
 
 // openGroup does what each kind of hierarchy asks for before a group can be used.

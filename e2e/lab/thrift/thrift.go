@@ -50,7 +50,7 @@ func WithLateTimers(start func() error) error {
 // all work and for which everybody waits: with an equal part, one that gets 100 requests at once does not answer for seconds, and counts as lost.
 func Favour(pid int) {
 	if asked() {
-		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte("-5"), 0) // takes root; without it no scenario has precedence either
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte("-5"), 0) // needs root; best effort
 	}
 }
 
