@@ -24,17 +24,13 @@ type Pool[World any] struct {
 	free []World // guarded by mu
 }
 
-// Take gives the test a world until its cleanups have run. A test that failed may have left anything: nobody gets its world. The test
-// becomes a parallel one, see Main.
-func (p *Pool[World]) Take(t *testing.T) World {
+// Take lends a world to a test or a benchmark until its cleanups have run. The world of one that failed is taken down, because it can be in
+// any state. A test becomes a parallel one, see Main.
+func (p *Pool[World]) Take(t testing.TB) World {
 	t.Helper()
-	t.Parallel()
-	return p.TakeAlone(t)
-}
-
-// TakeAlone is Take for a test that measures time: no other test of its package runs meanwhile.
-func (p *Pool[World]) TakeAlone(t *testing.T) World {
-	t.Helper()
+	if test, ok := t.(*testing.T); ok {
+		test.Parallel()
+	}
 	w, err := p.take(context.WithoutCancel(t.Context()))
 	if err != nil {
 		t.Fatal(err)

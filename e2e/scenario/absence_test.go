@@ -118,7 +118,7 @@ func (s *scenario) homeForgets() {
 	s.check(err)
 	s.check(s.consumer.spillwayd.Kill())
 	s.check(here.Namespaces().Delete(s.ctx, young.Name, metav1.DeleteOptions{}))
-	s.eventually(time.Minute, "home has no such namespace", func(ctx context.Context) error {
+	s.eventually(slow, "home has no such namespace", func(ctx context.Context) error {
 		if _, err := here.Namespaces().Get(ctx, young.Name, getOptions()); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("it is there: %w", err)
 		}
@@ -126,7 +126,7 @@ func (s *scenario) homeForgets() {
 	})
 	s.inPlace("home has forgotten a namespace", func() {
 		s.check(s.consumer.spillwayd.Restart())
-		s.eventually(time.Minute, "spillwayd works again", s.consumer.led)
+		s.eventually(slow, "spillwayd works again", s.consumer.led)
 	})
 	claim, err := there.PersistentVolumeClaims(remote).Get(s.ctx, "data", getOptions())
 	s.check(err)
@@ -144,7 +144,7 @@ func (s *scenario) homeForgets() {
 		return nil
 	})
 	s.check(there.PersistentVolumeClaims(remote).Delete(s.ctx, "data", metav1.DeleteOptions{}))
-	s.eventually(time.Minute, "without the claim the namespace goes", func(ctx context.Context) error {
+	s.eventually(slow, "without the claim the namespace goes", func(ctx context.Context) error {
 		if _, err := there.Namespaces().Get(ctx, remote, getOptions()); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("it is there: %w", err)
 		}

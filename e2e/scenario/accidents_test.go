@@ -21,11 +21,8 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-const (
-	toldIn     = 15 * time.Second // after it has happened a pod says what has
-	nodeBackIn = 5 * time.Second  // after somebody has deleted a virtual node
-	members    = 3                // of the StatefulSet
-)
+// members is the number of pods of the StatefulSet.
+const members = 3
 
 // crowd is how many pods are on the virtual node when an accident happens, beside those of a StatefulSet.
 func crowd() int32 { return duo.Times[int32](17, 97) }
@@ -61,7 +58,7 @@ func impatient(spec *corev1.PodSpec) {
 func (s *scenario) whole() map[types.UID]types.UID {
 	s.Helper()
 	var twinOf map[types.UID]types.UID
-	s.eventually(time.Minute, "all pods run, each with one twin", func(ctx context.Context) (err error) {
+	s.eventually(slow, "all pods run, each with one twin", func(ctx context.Context) (err error) {
 		twinOf, err = s.allRun(ctx)
 		return err
 	})
@@ -111,7 +108,7 @@ func (s *scenario) nodeDeleted() {
 		old, err := s.node(s.ctx)
 		s.check(err)
 		s.check(s.consumer.Kube.CoreV1().Nodes().Delete(s.ctx, nodeName, metav1.DeleteOptions{}))
-		s.eventually(nodeBackIn, fmt.Sprintf("the node is back, peer cut: %v", cut), func(ctx context.Context) error {
+		s.eventually(soon, fmt.Sprintf("the node is back, peer cut: %v", cut), func(ctx context.Context) error {
 			node, err := s.node(ctx)
 			if err == nil && node.UID == old.UID {
 				return errors.New("it is still the old one")
@@ -136,7 +133,7 @@ func (s *scenario) evictionStorm() {
 			ObjectMeta: metav1.ObjectMeta{Name: twin.Name, Namespace: twin.Namespace},
 		}))
 	}
-	s.eventually(toldIn, "each pod says so", func(ctx context.Context) error { return s.allTold(ctx, slices.Collect(maps.Keys(before)), "MadeAgain") })
+	s.eventually(soon, "each pod says so", func(ctx context.Context) error { return s.allTold(ctx, slices.Collect(maps.Keys(before)), "MadeAgain") })
 	s.sameAtHome(before, s.whole())
 }
 
@@ -242,10 +239,10 @@ func (s *scenario) providerNodeDies() {
 	}
 	s.check(s.provider.Kill(s.ctx, dead))
 	s.Cleanup(func() { s.check(s.provider.Restart(s.ctx, dead)) })
-	s.eventually(2*time.Minute, fmt.Sprintf("the %d pods on the dead node say so", len(on[dead])), func(ctx context.Context) error {
+	s.eventually(slow, fmt.Sprintf("the %d pods on the dead node say so", len(on[dead])), func(ctx context.Context) error {
 		return s.allTold(ctx, on[dead], "NodeTaintedAtProvider")
 	})
-	s.eventually(toldIn, "others run for them", func(ctx context.Context) error { return s.scaled(ctx, "web", crowd()) })
+	s.eventually(soon, "others run for them", func(ctx context.Context) error { return s.scaled(ctx, "web", crowd()) })
 	s.check(s.neverTwice(s.ctx))
 	s.reviveNode(dead)
 	s.whole()
@@ -258,7 +255,7 @@ func (s *scenario) reviveNode(name string) {
 	s.cordonProvider(true, name)
 	defer s.cordonProvider(false, name)
 	s.check(s.provider.Restart(s.ctx, name))
-	s.eventually(time.Minute, "the node controller has seen that "+name+" is back", func(ctx context.Context) error {
+	s.eventually(slow, "the node controller has seen that "+name+" is back", func(ctx context.Context) error {
 		node, err := s.provider.Kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
 		if err == nil && slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
 			err = fmt.Errorf("it has the taints %v", node.Spec.Taints)

@@ -37,7 +37,7 @@ type badInput struct {
 // TestBadInput: a sentence says what is wrong, another what to do, and nothing changes in either cluster.
 func TestBadInput(t *testing.T) {
 	s := begin(t)
-	s.eventually(time.Minute, "what former tests have left is gone", s.noneTerminating) // else it goes while clusters are compared
+	s.eventually(slow, "what former tests have left is gone", s.noneTerminating) // else it goes while clusters are compared
 	file := s.badContexts()
 	third := s.thirdCluster()
 	with := func(args ...string) []string { return append(args, "--kubeconfig", file) }

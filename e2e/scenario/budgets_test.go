@@ -50,7 +50,7 @@ func (s *scenario) drainWithBudget() {
 	if ended, err := s.evictTwins("web"); ended != 1 || !apierrors.IsTooManyRequests(err) {
 		s.Errorf("the drain has ended %d pods at once, home allows 1: %v", ended, err)
 	}
-	s.eventually(holdDrains+toldIn, "the drain goes on", func(ctx context.Context) error {
+	s.eventually(holdDrains+soon, "the drain goes on", func(ctx context.Context) error {
 		if ended, err := s.evictTwins("web"); ended == 0 {
 			return errors.Join(errors.New("none was evicted"), err)
 		}

@@ -14,14 +14,10 @@ import (
 	"github.com/spillway-dev/spillway/e2e/duo"
 )
 
-// followedIn is how fast the virtual node follows what the provider has free.
-const followedIn = 2 * time.Second
-
-// TestCapacityFollows: the node's allocatable is what the provider has free for this consumer, followed within 2 s, and
-// the provider itself sees to it that the share is kept.
+// TestCapacityFollows: the node's allocatable follows what the provider has free for this consumer, and the provider enforces the share.
 func TestCapacityFollows(t *testing.T) {
-	s := beginOn(t, worlds.TakeAlone(t))
-	s.allocatable(soon, "128", "4 nodes of 32 CPUs are free")
+	s := begin(t)
+	s.allocatable("128", "4 nodes of 32 CPUs are free")
 	t.Run("PodsOfOthers", func(t *testing.T) { s.at(t).podsOfOthers() })
 	t.Run("Cordon", func(t *testing.T) { s.at(t).cordoned() })
 	t.Run("OwnPodsDoNotShrinkIt", func(t *testing.T) { s.at(t).ownPods() })
@@ -30,10 +26,10 @@ func TestCapacityFollows(t *testing.T) {
 }
 
 // allocatable waits until the virtual node offers that many CPUs.
-func (s *scenario) allocatable(within time.Duration, cpu, why string) {
+func (s *scenario) allocatable(cpu, why string) {
 	s.Helper()
 	want := resource.MustParse(cpu)
-	s.eventually(within, why, func(ctx context.Context) error {
+	s.eventually(soon, why, func(ctx context.Context) error {
 		node, err := s.node(ctx)
 		if err != nil {
 			return err
@@ -51,16 +47,16 @@ func (s *scenario) podsOfOthers() {
 	requesting("5")(other)
 	_, err := pods.Create(s.ctx, other, metav1.CreateOptions{})
 	s.check(err)
-	s.allocatable(followedIn, "123", "the provider's own pod takes 5 CPUs")
+	s.allocatable("123", "the provider's own pod takes 5 CPUs")
 	s.check(pods.Delete(s.ctx, "other", byForce()))
-	s.allocatable(followedIn, "128", "the provider's own pod is gone")
+	s.allocatable("128", "the provider's own pod is gone")
 }
 
 func (s *scenario) cordoned() {
 	s.cordon(west+"-node-1", true)
-	s.allocatable(followedIn, "96", "a node is cordoned")
+	s.allocatable("96", "a node is cordoned")
 	s.cordon(west+"-node-1", false)
-	s.allocatable(followedIn, "128", "the node takes pods again")
+	s.allocatable("128", "the node takes pods again")
 }
 
 func (s *scenario) cordon(node string, on bool) {
@@ -73,7 +69,7 @@ func (s *scenario) cordon(node string, on bool) {
 func (s *scenario) ownPods() {
 	s.create(s.remotePod("own", requesting("3")))
 	s.running("own")
-	duo.Always(s, 2*followedIn, "the node's allocatable includes what this consumer uses", func(ctx context.Context) error {
+	duo.Always(s, 4*time.Second, "the node's allocatable includes what this consumer uses", func(ctx context.Context) error {
 		node, err := s.node(ctx)
 		if err != nil {
 			return err
@@ -90,11 +86,11 @@ func (s *scenario) shareOfHalf() {
 	if r := s.spillway(s.ctx, peerArgs("--share", "50")...); r.code != 0 {
 		s.Fatalf("peer --share 50: %s", r)
 	}
-	s.allocatable(followedIn, "64", "half of 128 CPUs is shared")
+	s.allocatable("64", "half of 128 CPUs is shared")
 	if r := s.spillway(s.ctx, peerArgs("--share", "100")...); r.code != 0 {
 		s.Fatalf("peer --share 100: %s", r)
 	}
-	s.allocatable(followedIn, "128", "everything is shared")
+	s.allocatable("128", "everything is shared")
 }
 
 // quotaOverTwoNamespaces: the scheduler at home is passed over, as a consumer could that does not keep to the offer.
@@ -107,7 +103,7 @@ func (s *scenario) quotaOverTwoNamespaces() {
 	if r := s.spillway(s.ctx, peerArgs("--share-resources", "cpu=4")...); r.code != 0 {
 		s.Fatalf("peer --share-resources cpu=4: %s", r)
 	}
-	s.allocatable(followedIn, "4", "no more than 4 CPUs are shared")
+	s.allocatable("4", "no more than 4 CPUs are shared")
 	onNode := func(pod *corev1.Pod) { pod.Spec.NodeName = nodeName }
 	s.create(s.remotePod("first", onNode, requesting("3")))
 	s.running("first")
@@ -129,7 +125,7 @@ func (s *scenario) quotaOverTwoNamespaces() {
 func (s *scenario) quota(namespace, cpu, why string) {
 	s.Helper()
 	want := resource.MustParse(cpu)
-	s.eventually(followedIn, why, func(ctx context.Context) error {
+	s.eventually(soon, why, func(ctx context.Context) error {
 		quota, err := s.provider.Kube.CoreV1().ResourceQuotas(namespace).Get(ctx, "spillway", getOptions())
 		if err != nil {
 			return err

@@ -53,7 +53,7 @@ func (s *scenario) locksOut(reason string, twinsStay bool, do func()) {
 	before, err := s.twins(s.ctx)
 	s.check(err)
 	do()
-	s.eventually(toldIn, "home says why", func(ctx context.Context) error {
+	s.eventually(soon, "home says why", func(ctx context.Context) error {
 		p, err := s.consumer.Peerings.Get(ctx, west, getOptions())
 		if err != nil {
 			return err
@@ -63,7 +63,7 @@ func (s *scenario) locksOut(reason string, twinsStay bool, do func()) {
 		}
 		return nil
 	})
-	s.eventually(notReadyIn, "the node is NotReady", func(ctx context.Context) error { return s.nodeIs(ctx, corev1.ConditionFalse) })
+	s.eventually(soon, "the node is NotReady", func(ctx context.Context) error { return s.nodeIs(ctx, corev1.ConditionFalse) })
 	s.ensurePeered()
 	s.eventually(soon, "all pods run, each with one twin", func(ctx context.Context) error {
 		for _, pod := range pods {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -51,7 +50,7 @@ func TestEverydayMoves(t *testing.T) {
 		return fmt.Errorf("none of %d pods says that it is refused", len(pods))
 	})
 	s.check(s.scale("ballast", 0))
-	s.eventually(2*time.Minute, "all run at home", func(context.Context) error { return exactly(seen, "peak", burstFits+2, 0) })
+	s.eventually(slow, "all run at home", func(context.Context) error { return exactly(seen, "peak", burstFits+2, 0) })
 }
 
 // TestUnpeeredMigration: what a Migration moved to a peer runs at home once that is no peer any more, and moves no more with the next one.

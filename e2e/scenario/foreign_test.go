@@ -52,7 +52,7 @@ func TestForeignPod(t *testing.T) {
 	})
 
 	s.check(pods.Delete(s.ctx, "web", byForce()))
-	s.eventually(45*time.Second, "the local pod starts by itself", func(ctx context.Context) error {
+	s.eventually(slow, "the local pod starts by itself", func(ctx context.Context) error {
 		if local, err = s.local(ctx, "web"); err != nil {
 			return err
 		}

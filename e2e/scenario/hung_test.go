@@ -3,9 +3,7 @@ package scenario
 import (
 	"context"
 	"fmt"
-	"slices"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -52,24 +50,25 @@ func TestHungPeer(t *testing.T) {
 		s.create(s.remotePod(fmt.Sprintf("south-%d", i), to(south)))
 	}
 
-	var took []time.Duration
+	// If the peers shared their workers, a pod for the healthy one could start only after a request to the hung one has timed out.
+	overtook := false
 	for i := range duo.Times(10, 50) {
-		name, begun := fmt.Sprintf("west-%d", i), time.Now()
+		name, atHung := fmt.Sprintf("west-%d", i), s.countWrites(hung, "spillwayd")
 		s.create(s.remotePod(name))
 		s.running(name)
-		took = append(took, time.Since(begun))
+		finished, err := atHung.read(s.ctx)
+		s.check(err)
+		overtook = overtook || finished["create pods"] == 0
 	}
-	slices.Sort(took)
-	if median := took[len(took)/2]; median > time.Second {
-		t.Errorf("pods for the healthy peer start after %s, want at most 1 s: %v", median, took)
+	if !overtook {
+		t.Error("each pod for the healthy peer started only after a request to the hung peer had ended")
 	}
-	t.Logf("pods for the healthy peer start after %s (median), %s at most", took[len(took)/2], took[len(took)-1])
-	s.eventually(toldIn, "a pod says what it waits for", func(ctx context.Context) error { return s.refused(ctx, "south-0", "DelayedByProvider") })
+	s.eventually(soon, "a pod says what it waits for", func(ctx context.Context) error { return s.refused(ctx, "south-0", "DelayedByProvider") })
 
 	for i := range waiting {
 		s.deletePod(fmt.Sprintf("south-%d", i), byForce())
 	}
-	s.eventually(time.Minute, "the quota counts what is there", func(ctx context.Context) error { return s.quotaIsTrue(ctx, hung) })
+	s.eventually(2*soon, "the quota counts what is there", func(ctx context.Context) error { return s.quotaIsTrue(ctx, hung) })
 }
 
 // to sends a pod to another peer.

@@ -80,7 +80,7 @@ func TestKilledController(t *testing.T) {
 	}
 	t.Logf("%d kills within %s", kills(), time.Since(begun).Round(time.Second))
 	s.check(s.scale("wave", wavePods/2))
-	s.eventually(2*time.Minute, "everything comes to rest", func(ctx context.Context) error { return s.atRest(ctx, doomed) })
+	s.eventually(slow, "everything comes to rest", func(ctx context.Context) error { return s.atRest(ctx, doomed) })
 	s.judge(local, remote, doomed)
 }
 

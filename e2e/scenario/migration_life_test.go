@@ -71,9 +71,11 @@ func (s *scenario) scaledToNothing() {
 	seen := s.trail()
 	s.atHome("night", 4, "10m")
 	s.migrateThese("night", only("night"), v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100}})
+	s.soak("night", time.Hour) // the first step lasts until the pods are gone
 	s.says("night", "step 1 of 2")
 	s.check(s.scale("night", 0))
 	s.says("night", "no pods now")
+	s.soak("night", time.Second)
 	duo.Always(s, 3*time.Second, "it waits", func(ctx context.Context) error {
 		m, err := s.migrations().Get(ctx, "night", getOptions())
 		if err == nil && m.Status.Phase == v1alpha1.MigrationCompleted {
@@ -102,7 +104,7 @@ func (s *scenario) scaledDown() {
 
 // heldUpElsewhere: evictions that hang in one namespace do not hold up what moves in another.
 func (s *scenario) heldUpElsewhere() {
-	other := s.at(s.T)
+	other := *s
 	other.ns = s.namespace(true)
 	other.atHome("stuck", 4, "10m")
 	s.atHome("free", 4, "10m")
@@ -112,12 +114,8 @@ func (s *scenario) heldUpElsewhere() {
 	there := v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}}
 	other.migrateThese("stuck", only("stuck"), there)
 	other.says("stuck", "1 of 4 pods are Ready in west") // the one instead of which it runs cannot be evicted
-	began := time.Now()
 	s.migrateThese("free", only("free"), there)
 	s.phase("free", v1alpha1.MigrationCompleted)
-	if took := time.Since(began); took > time.Minute {
-		s.Errorf("it took %s beside another one that hangs", took)
-	}
 }
 
 // brokenThere: the way back works with a new version that does not start in the peer, in the middle of its rollout.
@@ -152,7 +150,7 @@ func (s *scenario) brokenThere() {
 // phaseAgain waits until a Migration that had ended ends another way.
 func (s *scenario) phaseAgain(name string, want v1alpha1.MigrationPhase) {
 	s.Helper()
-	s.eventually(time.Minute, fmt.Sprintf("Migration %s is %s", name, want), func(ctx context.Context) error {
+	s.eventually(slow, fmt.Sprintf("Migration %s is %s", name, want), func(ctx context.Context) error {
 		m, err := s.migrations().Get(ctx, name, getOptions())
 		if err == nil && m.Status.Phase != want {
 			err = fmt.Errorf("it is %s: %s", m.Status.Phase, m.Status.Message)

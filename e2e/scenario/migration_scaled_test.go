@@ -78,7 +78,7 @@ func (s *scenario) autoscaled(name string) {
 		},
 	}, metav1.CreateOptions{})
 	s.check(err)
-	s.eventually(time.Minute, "the autoscaler reads the queue", func(ctx context.Context) error {
+	s.eventually(slow, "the autoscaler reads the queue", func(ctx context.Context) error {
 		h, err := scalers.Get(ctx, name, getOptions())
 		if err == nil && !slices.ContainsFunc(h.Status.Conditions, func(c autoscalingv2.HorizontalPodAutoscalerCondition) bool {
 			return c.Type == autoscalingv2.ScalingActive && c.Status == "True"

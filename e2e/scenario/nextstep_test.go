@@ -37,7 +37,7 @@ func (s *scenario) waitsForPeers() {
 		wait   string
 		code   int
 	}{
-		{nil, "30s", 0}, {[]string{"cordon", west, "--context", east}, "3s", 1}, {[]string{"uncordon", west, "--context", east}, "30s", 0},
+		{nil, slow.String(), 0}, {[]string{"cordon", west, "--context", east}, "3s", 1}, {[]string{"uncordon", west, "--context", east}, slow.String(), 0},
 	} {
 		if step.before != nil {
 			if r := s.spillway(s.ctx, step.before...); r.code != 0 {

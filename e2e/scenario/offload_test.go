@@ -32,7 +32,7 @@ func TestOffloadOnlyWhereAllowed(t *testing.T) {
 // at is the same scenario in a subtest.
 func (s *scenario) at(t *testing.T) *scenario {
 	sub := *s
-	sub.T = t
+	sub.TB = t
 	return &sub
 }
 

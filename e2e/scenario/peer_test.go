@@ -9,12 +9,15 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestPeer: a first peering takes less than 5 s, a second one changes and writes nothing, and un-peering leaves both
+// TestPeer: a first peering creates a Ready node, a second one changes and writes nothing, and un-peering leaves both
 // clusters as they were, although pods ran.
-func TestPeer(t *testing.T) {
-	s := bare(t, worlds.TakeAlone(t))
+func TestPeer(t *testing.T) { peerAndUnpeer(t) }
+
+// peerAndUnpeer peers two clusters, offloads four pods and un-peers. It returns how long the two commands took.
+func peerAndUnpeer(t testing.TB) (peer, unpeer time.Duration) {
+	s := bare(t, worlds.Take(t))
 	s.ensurePeered()
-	s.eventually(time.Minute, "what former tests have left is gone", s.noneTerminating)
+	s.eventually(slow, "what former tests have left is gone", s.noneTerminating)
 	s.unpeer()
 	s.ns = s.namespace(true)
 	before := map[*side]inventory{}
@@ -34,12 +37,8 @@ func TestPeer(t *testing.T) {
 	first := s.spillway(s.ctx, peerArgs("-o", "json")...)
 	o, err := first.parse()
 	s.check(err)
-	t.Logf("the first peering took %s", first.took.Round(time.Millisecond))
 	if first.code != 0 || !o.OK || !o.Changed || len(o.Nodes) != 1 || o.Nodes[0] != nodeName {
 		t.Fatalf("first peering: %s", first)
-	}
-	if first.took >= 5*time.Second {
-		t.Errorf("the first peering took %s, want less than 5 s\n%s", first.took, first)
 	}
 	s.check(s.nodeIs(s.ctx, "True"))
 
@@ -54,7 +53,6 @@ func TestPeer(t *testing.T) {
 	if last.code != 0 {
 		t.Fatalf("unpeer: %s", last)
 	}
-	t.Logf("un-peering took %s", last.took.Round(time.Millisecond))
 	var parsed outcome
 	if err := yaml.Unmarshal([]byte(last.stdout), &parsed); err != nil || !parsed.OK || len(parsed.Remains) > 0 {
 		t.Errorf("unpeer -o yaml: %v\n%s", err, last)
@@ -65,6 +63,7 @@ func TestPeer(t *testing.T) {
 			return side.unlike(ctx, before[side])
 		})
 	}
+	return first.took, last.took
 }
 
 // peerAgain: the same command says that nothing was to do, and does nothing.

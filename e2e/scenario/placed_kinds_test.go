@@ -69,7 +69,7 @@ func TestBurstKinds(t *testing.T) {
 
 	s.check(s.scale("ballast", 0))
 	s.eventually(soon, "the ballast is gone", func(ctx context.Context) error { return s.scaled(ctx, "ballast", 0) })
-	if r := s.spillway(s.ctx, "repatriate", "set", "work", "-n", s.ns, "--context", east, "--timeout", "30s"); r.code != 0 {
+	if r := s.spillway(s.ctx, "repatriate", "set", "work", "-n", s.ns, "--context", east, "--timeout", slow.String()); r.code != 0 {
 		t.Errorf("spillway repatriate: %s", r)
 	}
 	s.placed(seen, "set", burstFits+1, 0)
@@ -196,7 +196,7 @@ func TestMigrationKinds(t *testing.T) {
 	if r := s.spillway(s.ctx, "migrate", "resume", "back", "-n", s.ns, "--context", east); r.code != 0 {
 		t.Errorf("spillway migrate resume: %s", r)
 	}
-	s.eventually(time.Minute, "it goes on to the end", func(ctx context.Context) error {
+	s.eventually(slow, "it goes on to the end", func(ctx context.Context) error {
 		m, err := s.migrations().Get(ctx, "back", getOptions())
 		if err == nil && m.Status.Phase != v1alpha1.MigrationCompleted {
 			err = fmt.Errorf("it is %q: %s", m.Status.Phase, m.Status.Message)

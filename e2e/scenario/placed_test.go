@@ -190,7 +190,7 @@ func (s *scenario) phase(name string, want v1alpha1.MigrationPhase) *v1alpha1.Mi
 	s.Helper()
 	var m *v1alpha1.Migration
 	final := []v1alpha1.MigrationPhase{v1alpha1.MigrationRefused, v1alpha1.MigrationRolledBack, v1alpha1.MigrationCompleted, v1alpha1.MigrationPaused}
-	s.eventually(2*time.Minute, "Migration "+name+" ends", func(ctx context.Context) (err error) {
+	s.eventually(slow, "Migration "+name+" ends", func(ctx context.Context) (err error) {
 		if m, err = s.migrations().Get(ctx, name, getOptions()); err != nil || slices.Contains(final, m.Status.Phase) {
 			return err
 		}
@@ -212,7 +212,7 @@ func exactly(seen *trail.Trail, app string, home, away int) error {
 // placed waits until an app has these Ready pods and no others.
 func (s *scenario) placed(seen *trail.Trail, app string, home, away int) {
 	s.Helper()
-	s.eventually(time.Minute, fmt.Sprintf("%d pods of %s at home, %d in the peer", home, app, away), func(context.Context) error {
+	s.eventually(slow, fmt.Sprintf("%d pods of %s at home, %d in the peer", home, app, away), func(context.Context) error {
 		return exactly(seen, app, home, away)
 	})
 }

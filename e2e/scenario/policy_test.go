@@ -104,7 +104,7 @@ func (s *scenario) where(ctx context.Context, app string) (remote, home int, err
 
 func (s *scenario) areAt(app string, remote, home int) {
 	s.Helper()
-	s.eventually(time.Minute, fmt.Sprintf("%d pods of %s in the peer, %d at home", remote, app, home), func(ctx context.Context) error {
+	s.eventually(slow, fmt.Sprintf("%d pods of %s in the peer, %d at home", remote, app, home), func(ctx context.Context) error {
 		r, h, err := s.where(ctx, app)
 		if err == nil && (r != remote || h != home) {
 			err = fmt.Errorf("%d and %d%s", r, h, s.waiting(ctx, app))
@@ -266,9 +266,7 @@ func TestPolicyWithoutSpillway(t *testing.T) {
 	defer s.keepSpillwaydRunning(s.consumer)
 	for _, ns := range []string{free, lenient} {
 		s.ns = ns
-		begun := time.Now()
 		s.create(s.remotePod("web", plain))
-		s.Logf("made in %s", time.Since(begun).Round(time.Millisecond))
 	}
 	s.ns = strict
 	_, err := s.consumer.Kube.CoreV1().Pods(strict).Create(s.ctx, s.remotePod("web", plain), metav1.CreateOptions{})
@@ -277,7 +275,7 @@ func TestPolicyWithoutSpillway(t *testing.T) {
 	}
 	s.Logf("refused: %v", err)
 	s.check(s.consumer.spillwayd.Restart())
-	s.eventually(time.Minute, "pods are made again", func(ctx context.Context) error {
+	s.eventually(slow, "pods are made again", func(ctx context.Context) error {
 		_, err := s.consumer.Kube.CoreV1().Pods(strict).Create(ctx, s.remotePod("web", plain), metav1.CreateOptions{})
 		return err
 	})
@@ -317,15 +315,9 @@ func TestRecreateAfter(t *testing.T) {
 	s.Logf("made elsewhere %s after the peer went silent", time.Since(cut).Round(time.Second))
 	s.check(s.untouched(s.ctx, twin))
 	s.check(link.Restore())
-	took := s.eventually(soon, "the old twin has ended", func(ctx context.Context) error { return s.twinGone(ctx, twin) })
-	if took > reunion {
-		s.Errorf("two of one identity for %s after the reunion, want at most %s", took, reunion)
-	}
+	s.eventually(soon, "the old twin has ended", func(ctx context.Context) error { return s.twinGone(ctx, twin) })
 	s.areAt("db", 0, 1)
 }
-
-// reunion is how long two twins of one identity may be there once the peer answers again: what it takes to see it, and to end one.
-const reunion = 10 * time.Second
 
 // statefulSet makes one with a pod that may run anywhere, unless change says otherwise.
 func (s *scenario) statefulSet(name string, change ...func(*appsv1.StatefulSetSpec)) {

@@ -31,9 +31,11 @@ type refusal struct {
 	undone bool // a spillwayd that starts puts back what heal changed, and other tests restart it
 }
 
-// looked is how long the test looks; attempts how often an object may be tried meanwhile: at first, and every 30 s.
+// looked is how long the test counts attempts at least.
 func looked() time.Duration { return duo.Times(10*time.Second, 35*time.Second) }
-func attempts() int64       { return 1 + int64(looked()/(30*time.Second)) }
+
+// retryInterval is the time between two attempts to create an object that the provider refuses.
+const retryInterval = 30 * time.Second
 
 // refusals are what a provider refuses pods for. "Name taken" is TestForeignPod.
 func refusals() []refusal {
@@ -151,6 +153,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	s.serviceFollows(remote) // from then on it is known which addresses Services have there
+	begun := time.Now()
 	tried := s.countWrites(s.provider, "spillwayd")
 	for _, r := range rows {
 		s.create(s.remotePod(r.name, r.change))
@@ -162,12 +165,14 @@ func TestRefusals(t *testing.T) {
 	duo.Pass(s, looked())
 	writes, err := tried.read(s.ctx)
 	s.check(err)
-	s.Logf("writes at the provider in %s: %v", looked(), writes)
-	if n, most := writes["create pods"], attempts()*int64(len(rows)); n > most {
+	elapsed := time.Since(begun)
+	attempts := 1 + int64(elapsed/retryInterval)
+	s.Logf("writes at the provider in %s: %v", elapsed.Round(time.Second), writes)
+	if n, most := writes["create pods"], attempts*int64(len(rows)); n > most {
 		s.Errorf("%d attempts to make %d pods, want at most %d", n, len(rows), most)
 	}
-	if n := writes["create services"]; n > attempts() {
-		s.Errorf("%d attempts to make a Service, want at most %d", n, attempts())
+	if n := writes["create services"]; n > attempts {
+		s.Errorf("%d attempts to make a Service, want at most %d", n, attempts)
 	}
 	for _, r := range rows {
 		s.check(s.told(s.ctx, r))
@@ -177,7 +182,7 @@ func TestRefusals(t *testing.T) {
 	}
 	s.check(s.provider.Kube.CoreV1().Services(remote).Delete(s.ctx, "taken", metav1.DeleteOptions{}))
 	for _, r := range rows {
-		s.eventually(45*time.Second, r.name+": it runs", func(ctx context.Context) error {
+		s.eventually(slow, r.name+": it runs", func(ctx context.Context) error {
 			pod, err := s.local(ctx, r.name)
 			if err == nil {
 				err = ready(pod)
@@ -188,7 +193,7 @@ func TestRefusals(t *testing.T) {
 			return err
 		})
 	}
-	s.eventually(45*time.Second, "the Service follows", func(ctx context.Context) error {
+	s.eventually(slow, "the Service follows", func(ctx context.Context) error {
 		svc, err := s.provider.Kube.CoreV1().Services(remote).Get(ctx, "taken", getOptions())
 		if err == nil && svc.Annotations["spillway.dev/origin-uid"] == "" {
 			err = errors.New("it is not ours")
@@ -259,7 +264,7 @@ func TestRefusedForGood(t *testing.T) {
 			{Weight: 100, Preference: corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpExists}}}},
 		}}}
 	})
-	took := s.eventually(90*time.Second, "they run at home", func(context.Context) error { return exactly(seen, "barred", 2, 0) })
+	s.eventually(slow, "they run at home", func(context.Context) error { return exactly(seen, "barred", 2, 0) })
 	events, err := s.consumer.Kube.CoreV1().Events(s.ns).List(s.ctx, metav1.ListOptions{FieldSelector: "reason=RefusedForGood"})
 	s.check(err)
 	if len(events.Items) == 0 {
@@ -268,10 +273,9 @@ func TestRefusedForGood(t *testing.T) {
 	if made, _, _ := seen.Count("barred"); made > 4 {
 		t.Errorf("%d pods were made for 2", made)
 	}
-	t.Logf("two pods that the peer refuses run at home after %s", took)
 }
 
-// TestWebhookAway: a policy engine of the provider is gone. Pods say so within 15 s, with its name, and start when it no longer stands in the way.
+// TestWebhookAway: a policy engine of the provider is gone. Pods say so, with its name, and start when it no longer stands in the way.
 func TestWebhookAway(t *testing.T) {
 	s := begin(t)
 	hooks := s.provider.Kube.AdmissionregistrationV1().ValidatingWebhookConfigurations()
@@ -305,13 +309,13 @@ func TestWebhookAway(t *testing.T) {
 		s.create(s.remotePod(name, change))
 	}
 	for name := range waiting {
-		s.eventually(15*time.Second, name+": the pod says what it waits for", func(ctx context.Context) error {
+		s.eventually(soon, name+": the pod says what it waits for", func(ctx context.Context) error {
 			return s.told(ctx, refusal{name: name, reason: "DelayedByProvider", words: "pods.policy.example"})
 		})
 	}
 	remove()
 	for name := range waiting {
-		s.eventually(45*time.Second, name+": it runs", func(ctx context.Context) error { // it is tried again every 30 s at the latest
+		s.eventually(slow, name+": it runs", func(ctx context.Context) error { // it is tried again every 30 s at the latest
 			pod, err := s.local(ctx, name)
 			if err == nil {
 				err = ready(pod)

@@ -19,12 +19,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// soon is how long something may take that takes milliseconds on a quiet machine.
-const soon = 20 * time.Second
+// Timeouts of waits. They end a test that is stuck, and say nothing about speed.
+const (
+	// soon is for what takes a few seconds at most on an idle machine.
+	soon = time.Minute
+	// slow is for what includes a retry interval, a rollout or a Kubernetes timer. It is below the five minutes after which Spillway and
+	// Kubernetes resync, which would hide a missed event.
+	slow = 4 * time.Minute
+)
 
-// scenario is one test on a world, with a namespace of its own in the consumer.
+// scenario is one test or benchmark on a world, with a namespace of its own in the consumer.
 type scenario struct {
-	*testing.T
+	testing.TB
 	*world
 	ctx context.Context // of the test; still alive in its cleanups
 	ns  string          // in the consumer; its pods may leave
@@ -46,9 +52,9 @@ func beginOn(t *testing.T, w *world) *scenario {
 }
 
 // bare returns a scenario that does not care for the peering and has no namespace.
-func bare(t *testing.T, w *world) *scenario {
+func bare(t testing.TB, w *world) *scenario {
 	t.Helper()
-	s := &scenario{T: t, world: w, ctx: context.WithoutCancel(t.Context())}
+	s := &scenario{TB: t, world: w, ctx: context.WithoutCancel(t.Context())}
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, side := range []*side{w.consumer, w.provider} {
@@ -127,7 +133,7 @@ func (s *scenario) dropNamespace(name string) {
 	}
 	last := *s
 	last.ns = name
-	if err := duo.Until(s.ctx, time.Minute, last.empty); err != nil {
+	if err := duo.Until(s.ctx, slow, last.empty); err != nil {
 		s.Errorf("namespace %s does not go: %v", name, err)
 	}
 }

@@ -34,15 +34,16 @@ func (s *scenario) ignoresTerm(grace int64) {
 		pod.Spec.Containers[0].Args = []string{"ignore-term"}
 	}))
 	_, twin := s.running("stubborn")
+	begun := time.Now()
 	s.deletePod("stubborn", metav1.DeleteOptions{})
-	lasted := s.eventually(soon, "the local object goes", func(ctx context.Context) error {
+	s.eventually(soon, "the local object goes", func(ctx context.Context) error {
 		gone := s.gone(ctx, "stubborn")
 		if gone == nil {
 			s.check(s.over(ctx, twin))
 		}
 		return gone
 	})
-	if earliest := time.Duration(grace-1) * time.Second; lasted < earliest {
+	if lasted, earliest := time.Since(begun), time.Duration(grace-1)*time.Second; lasted < earliest {
 		s.Errorf("it went after %s: its container had %d s", lasted, grace)
 	}
 	s.eventually(soon, "the twin is gone too", func(ctx context.Context) error { return s.twinGone(ctx, twin) })

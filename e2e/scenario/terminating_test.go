@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -30,7 +29,7 @@ func TestTenantNamespaceDeleted(t *testing.T) {
 	})
 	_, err = there.ConfigMaps(remote).Patch(s.ctx, "holds", types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
 	s.check(err)
-	s.eventually(90*time.Second, "both run in a namespace that was made again", func(ctx context.Context) error {
+	s.eventually(slow, "both run in a namespace that was made again", func(ctx context.Context) error {
 		for _, name := range []string{"before", "meanwhile"} {
 			pod, err := s.local(ctx, name)
 			if err != nil {

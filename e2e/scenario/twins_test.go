@@ -153,7 +153,7 @@ func TestOrphans(t *testing.T) {
 	s.check(s.consumer.Restart(s.ctx, lab.APIServer))
 	s.keepSpillwaydRunning(s.consumer)
 	s.create(s.remotePod("canary")) // when it runs, spillwayd has seen all pods anew
-	s.eventually(time.Minute, "work goes on", func(ctx context.Context) error {
+	s.eventually(slow, "work goes on", func(ctx context.Context) error {
 		pod, err := s.local(ctx, "canary")
 		if err != nil {
 			return err
@@ -199,5 +199,5 @@ func (s *scenario) keepSpillwaydRunning(on *side) {
 	if !on.spillwayd.Running() {
 		s.check(on.spillwayd.Restart())
 	}
-	s.eventually(time.Minute, "spillwayd of cluster "+on.Name()+" works", on.led)
+	s.eventually(slow, "spillwayd of cluster "+on.Name()+" works", on.led)
 }

@@ -16,11 +16,6 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-const (
-	notReadyIn = 15 * time.Second // after the provider went away
-	readyIn    = 5 * time.Second  // after it came back
-)
-
 // TestProviderUnreachable: the provider's API server cannot be reached for a while. No pod changes, the node says so, and
 // what was asked for meanwhile is done afterwards.
 func TestProviderUnreachable(t *testing.T) {
@@ -72,12 +67,13 @@ func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration,
 	s.deletePod(polite, metav1.DeleteOptions{})
 	s.deletePod(forced, byForce())
 	s.create(s.remotePod(prefix + "-early")) // the scheduler still takes the node for Ready
-	s.eventually(notReadyIn-time.Since(begun), "the node is NotReady", func(ctx context.Context) error {
+	s.eventually(soon, "the node is NotReady", func(ctx context.Context) error {
 		return s.nodeIs(ctx, corev1.ConditionFalse)
 	})
+	notReady := time.Now()
 	if meanwhile != nil {
 		meanwhile()
-		s.leaseIsRenewed()
+		s.leaseIsRenewed(time.Now()) // a new spillwayd takes the node over once it has given up on the peer
 	} else {
 		s.heldAfterTheTaint(prefix + "-impatient")
 	}
@@ -92,9 +88,9 @@ func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration,
 		s.Errorf("the deleted pod must stay until its twin has ended: %v", err)
 	}
 
-	s.leaseIsFresh()
+	s.leaseIsRenewed(notReady)
 	s.check(link.Restore())
-	s.eventually(readyIn, "the node is Ready", func(ctx context.Context) error { return s.nodeIs(ctx, corev1.ConditionTrue) })
+	s.eventually(soon, "the node is Ready", func(ctx context.Context) error { return s.nodeIs(ctx, corev1.ConditionTrue) })
 	s.eventually(soon, "the deleted pods are gone, and their twins", func(ctx context.Context) error {
 		return errors.Join(s.gone(ctx, polite), s.twinGone(ctx, twinBefore[polite]), s.twinGone(ctx, twinBefore[forced]))
 	})
@@ -132,10 +128,9 @@ func (s *scenario) heldAfterTheTaint(name string) {
 	})
 }
 
-// leaseIsRenewed waits for the next renewal. A spillwayd that has just begun takes the node over once it has given up on the peer.
-func (s *scenario) leaseIsRenewed() {
+// leaseIsRenewed waits for a renewal after since. Without renewals Kubernetes would mark the node Unknown and evict its pods.
+func (s *scenario) leaseIsRenewed(since time.Time) {
 	s.Helper()
-	since := time.Now()
 	s.eventually(soon, "the node's Lease is renewed", func(ctx context.Context) error {
 		lease, err := s.consumer.Kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, nodeName, getOptions())
 		if s.nodeIs(ctx, corev1.ConditionTrue) == nil {
@@ -146,14 +141,4 @@ func (s *scenario) leaseIsRenewed() {
 		}
 		return err
 	})
-}
-
-// leaseIsFresh: without renewals Kubernetes would call the node's state Unknown, its pods not Ready, and evict them.
-func (s *scenario) leaseIsFresh() {
-	s.Helper()
-	lease, err := s.consumer.Kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(s.ctx, nodeName, getOptions())
-	s.check(err)
-	if age := time.Since(lease.Spec.RenewTime.Time); age > 15*time.Second {
-		s.Errorf("the node's Lease was renewed %s ago, want at most 15 s", age.Round(time.Second))
-	}
 }

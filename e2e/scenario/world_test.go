@@ -105,7 +105,7 @@ func startSide(ctx context.Context, w *world, c *lab.Cluster) (*side, error) {
 // awaitLeaders waits until both spillwayd work: peering asks for that.
 func (w *world) awaitLeaders(ctx context.Context) error {
 	for _, s := range append([]*side{w.consumer, w.provider}, w.others...) {
-		if err := duo.Until(ctx, duo.Soon, s.led); err != nil {
+		if err := duo.Until(ctx, soon, s.led); err != nil {
 			return fmt.Errorf("wait for spillwayd in cluster %s: %w\n%s", s.Name(), err, logTail(s.spillwayd, 20))
 		}
 	}

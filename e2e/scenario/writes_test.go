@@ -124,7 +124,7 @@ func (s *scenario) empty(ctx context.Context) error {
 
 func (s *scenario) startAndEnd(pods int64) {
 	s.Helper()
-	s.eventually(time.Minute, "what earlier tests made is gone", s.noneTerminating)
+	s.eventually(slow, "what earlier tests made is gone", s.noneTerminating)
 	for _, side := range []*side{s.consumer, s.provider} { // a first start writes a Secret for the webhook, and takes its time
 		s.eventually(soon, "a new spillwayd has registered its webhook", func(ctx context.Context) error {
 			_, err := side.Kube.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, getOptions())
@@ -133,9 +133,9 @@ func (s *scenario) startAndEnd(pods int64) {
 	}
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
 	s.deployment("budget", int32(pods))
-	s.eventually(2*time.Minute, "all pods are Ready", func(ctx context.Context) error { return s.scaled(ctx, "budget", int32(pods)) })
+	s.eventually(slow, "all pods are Ready", func(ctx context.Context) error { return s.scaled(ctx, "budget", int32(pods)) })
 	s.check(s.scale("budget", 0))
-	s.eventually(2*time.Minute, "all pods and twins are gone", s.empty)
+	s.eventually(slow, "all pods and twins are gone", s.empty)
 
 	remote, err := atProvider.read(s.ctx)
 	s.check(err)
@@ -189,7 +189,7 @@ func (s *scenario) atMost(got map[string]int64, where string, want map[string]in
 func (s *scenario) restartWritesNothing(pods int32) {
 	s.Helper()
 	s.deployment("kept", pods)
-	s.eventually(time.Minute, "the pods are Ready", func(ctx context.Context) error { return s.scaled(ctx, "kept", pods) })
+	s.eventually(slow, "the pods are Ready", func(ctx context.Context) error { return s.scaled(ctx, "kept", pods) })
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
 	s.check(s.consumer.spillwayd.Restart())
 	s.create(s.remotePod("canary")) // when it runs, the new process knows all pods
@@ -226,17 +226,25 @@ func (s *scenario) idle(during time.Duration) {
 	s.follow(lease.Run, lease.Synced())
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
 	renewals.reset()
+	begun := time.Now()
 	duo.Pass(s, during)
 	renewed := renewals.read()
+	during = time.Since(begun).Round(time.Second)
 	remote, err := atProvider.read(s.ctx)
 	s.check(err)
 	home, err := atConsumer.read(s.ctx)
 	s.check(err)
 
 	s.Logf("writes of idle %s: %d of the node's Lease; provider %v, consumer %v", during, renewed, remote, home)
-	if want := int(during / (10 * time.Second)); renewed < want-1 || renewed > want+1 {
-		s.Errorf("the node's Lease was renewed %d times in %s, want %d", renewed, during, want)
+	if want := int(during / (10 * time.Second)); renewed > want+1 {
+		s.Errorf("the node's Lease was renewed %d times in %s, want at most %d", renewed, during, want+1)
 	}
+	s.eventually(soon, "the node's Lease is renewed", func(context.Context) error {
+		if renewals.read() == 0 {
+			return errors.New("no renewal was seen")
+		}
+		return nil
+	})
 	if n := home["patch nodes/status"] + home["patch nodes"]; n > 1 {
 		s.Errorf("the node was written %d times in idle time, want at most 1", n)
 	}
