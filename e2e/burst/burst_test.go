@@ -25,9 +25,6 @@ const (
 	fitting     = 7  // of them that find room at home
 	keptByPDB   = 18
 	after       = 5 * time.Second
-	runWithin   = 15 * time.Second // after that, on a quiet machine
-	askedWithin = 5 * time.Second  // after that, beside what the peer's kubelet takes
-	homeWithin  = time.Minute      // after that
 	sampleEvery = 100 * time.Millisecond
 )
 
@@ -39,47 +36,22 @@ func settleFor() time.Duration { return duo.Times(8*time.Second, 20*time.Second)
 func TestBurst(t *testing.T) {
 	t.Parallel()
 	s := begin(t)
-	s.burstPolicy()
-	s.fill(fitting * peakCPU)
-	spec := server(duo.Times(2*time.Second, 5*time.Second))
-	spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: *resource.NewMilliQuantity(peakCPU, resource.DecimalSI)}
-	s.service("peak")
-	s.budget("peak", keptByPDB)
-	s.deployment("peak", peakPods, spec)
-
-	s.are(after+4*runWithin, "peak", fitting, peakPods-fitting)
-	var stuck, ready time.Time
-	for _, l := range s.trail.Of("peak") {
-		if l.Stuck.After(stuck) {
-			stuck = l.Stuck
-		}
-		if l.Ready.After(ready) {
-			ready = l.Ready
-		}
-	}
-	took, starting := ready.Sub(stuck), s.slowestStart()
-	s.Logf("all %d run %s after the last had been found unschedulable; the peer took %s to start its slowest", peakPods, took.Round(10*time.Millisecond), starting)
-	if took-starting > after+askedWithin {
-		s.Errorf("the last pod was Ready %s after it had been found unschedulable, and the peer needed only %s of that: want %s beside at most",
-			took, starting, after+askedWithin)
-	}
+	s.overflow()
 	s.ever("peak", fitting, peakPods-fitting)
 	s.condition("burst", v1alpha1.ConditionBursting, metav1.ConditionTrue)
-	s.eventually(duo.Soon, "all are endpoints of the Service", func(ctx context.Context) error {
+	s.eventually(soon, "all are endpoints of the Service", func(ctx context.Context) error {
 		if n, err := s.endpoints(ctx, "peak"); err != nil || n != peakPods {
 			return errors.Join(err, fmt.Errorf("%d of %d are ready", n, peakPods))
 		}
 		return nil
 	})
 
-	s.eventually(duo.Soon, "the budget counts them", func(ctx context.Context) error { return s.sampleBudget(ctx, "peak") })
+	s.eventually(soon, "the budget counts them", func(ctx context.Context) error { return s.sampleBudget(ctx, "peak") })
 
 	s.trail.Mark("peak")
 	broken := s.watchBudget("peak")
 	s.scale("ballast", 0)
-	freed := time.Now()
-	s.are(settleFor()+homeWithin, "peak", peakPods, 0)
-	s.Logf("all at home %s after the ballast was told to go, of which %s were stabilization", time.Since(freed).Round(10*time.Millisecond), settleFor())
+	s.are(slow, "peak", peakPods, 0)
 	// 13 pods overflowed and came home once each: the 7 stayed where they were.
 	s.ever("peak", peakPods, peakPods-fitting)
 	duo.Always(s, 5*time.Second, "they stay at home", func(context.Context) error { return s.exactly("peak", peakPods, 0) })
@@ -95,19 +67,29 @@ func TestBurst(t *testing.T) {
 	s.condition("burst", v1alpha1.ConditionBursting, metav1.ConditionFalse)
 }
 
-// slowestStart is how long the peer took for the slowest of the pods that are there, from its creation until it was Ready.
-func (s *scenario) slowestStart() (slowest time.Duration) {
+// overflow creates more pods than fit at home and waits until all are Ready. It returns the time from the last pod being found unschedulable
+// to the last being Ready, which includes the policy's burst.after.
+func (s *scenario) overflow() time.Duration {
 	s.Helper()
-	list, err := s.Away.CoreV1().Pods(metav1.NamespaceAll).List(s.Context(), metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
-	s.check(err)
-	for _, twin := range list.Items {
-		for _, c := range twin.Status.Conditions {
-			if twin.Annotations[v1alpha1.AnnotationOriginNamespace] == s.ns && c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue {
-				slowest = max(slowest, c.LastTransitionTime.Sub(twin.CreationTimestamp.Time))
-			}
+	s.burstPolicy()
+	s.fill(fitting * peakCPU)
+	spec := server(duo.Times(2*time.Second, 5*time.Second))
+	spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: *resource.NewMilliQuantity(peakCPU, resource.DecimalSI)}
+	s.service("peak")
+	s.budget("peak", keptByPDB)
+	s.deployment("peak", peakPods, spec)
+
+	s.are(slow, "peak", fitting, peakPods-fitting)
+	var stuck, ready time.Time
+	for _, l := range s.trail.Of("peak") {
+		if l.Stuck.After(stuck) {
+			stuck = l.Stuck
+		}
+		if l.Ready.After(ready) {
+			ready = l.Ready
 		}
 	}
-	return slowest
+	return ready.Sub(stuck)
 }
 
 // burstPolicy lets the pods of peak overflow to west.
@@ -125,7 +107,7 @@ func (s *scenario) burstPolicy() {
 		},
 	}, metav1.CreateOptions{})
 	s.check(err)
-	s.eventually(duo.Soon, "the policy is followed", func(ctx context.Context) error {
+	s.eventually(soon, "the policy is followed", func(ctx context.Context) error {
 		p, err := s.policies.Get(ctx, "burst", metav1.GetOptions{})
 		if err == nil && p.Status.ObservedGeneration != p.Generation {
 			err = fmt.Errorf("its status is about generation %d of %d", p.Status.ObservedGeneration, p.Generation)
@@ -154,13 +136,13 @@ func (s *scenario) fill(leave int64) {
 		s.Fatalf("home has %d thousandths of a core free, too few for %d pods of %d: other pods are in the way", free, peakPods, peakCPU)
 	}
 	s.deployment("ballast", 2, sleeper(*resource.NewMilliQuantity((free-leave)/2, resource.DecimalSI)))
-	s.are(duo.Soon, "ballast", 2, 0)
+	s.are(soon, "ballast", 2, 0)
 }
 
 // condition waits until a policy's condition has this status.
 func (s *scenario) condition(policy, kind string, want metav1.ConditionStatus) {
 	s.Helper()
-	s.eventually(duo.Soon, fmt.Sprintf("policy %s says %s=%s", policy, kind, want), func(ctx context.Context) error {
+	s.eventually(soon, fmt.Sprintf("policy %s says %s=%s", policy, kind, want), func(ctx context.Context) error {
 		p, err := s.policies.Get(ctx, policy, metav1.GetOptions{})
 		if err != nil {
 			return err

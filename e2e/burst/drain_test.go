@@ -27,20 +27,20 @@ func TestDrain(t *testing.T) {
 		out, off func()
 	}{
 		{"spillway", func() { s.spillway("drain", duo.West) }, func() { s.spillway("uncordon", duo.West) }},
-		{"kubectl", func() { s.kubectl("drain", duo.VirtualNode, "--ignore-daemonsets", "--timeout", "60s") },
+		{"kubectl", func() { s.kubectl("drain", duo.VirtualNode, "--ignore-daemonsets", "--timeout", slow.String()) },
 			func() { s.kubectl("uncordon", duo.VirtualNode) }},
 	} {
 		s.away("web", drainPods)
 		s.trail.Mark("web")
 		drain.out()
-		s.are(time.Minute, "web", drainPods, 0)
+		s.are(slow, "web", drainPods, 0)
 		s.ever("web", (i+1)*drainPods, (i+1)*drainPods)
 		if least := s.trail.Least("web"); least < drainPods-1 {
 			s.Errorf("%s drain: at one moment %d pods were Ready, want %d at least", drain.name, least, drainPods-1)
 		}
 		drain.off()
 		s.scale("web", 0)
-		s.are(duo.Soon, "web", 0, 0)
+		s.are(soon, "web", 0, 0)
 	}
 }
 
@@ -50,7 +50,7 @@ func (s *scenario) away(name string, replicas int) {
 	s.cordon(s.Node, true)
 	defer s.cordon(s.Node, false)
 	s.scale(name, replicas)
-	s.are(time.Minute, name, 0, replicas)
+	s.are(slow, name, 0, replicas)
 }
 
 // home scales a Deployment with pods in the peer up to so many, of which the new ones start at home.
@@ -60,5 +60,5 @@ func (s *scenario) home(name string, replicas int) {
 	s.cordon(duo.VirtualNode, true)
 	defer s.cordon(duo.VirtualNode, false)
 	s.scale(name, replicas)
-	s.are(time.Minute, name, replicas-away, away)
+	s.are(slow, name, replicas-away, away)
 }

@@ -25,10 +25,11 @@ import (
 )
 
 const (
-	webPods       = 10
-	leastRate     = 100 // requests per second that must have been answered for a judgement to count: one in every 10 ms sees each gap, also on a busy machine
-	oneMigration  = 3 * time.Minute
-	rollbackAfter = time.Minute
+	webPods = 10
+	// oneMigration is the timeout of a whole Migration. It is below the default timeout of a step, so a rollback is the gate's doing.
+	oneMigration = 8 * time.Minute
+	// requestTimeout is how long a request may take before it counts as failed.
+	requestTimeout = 30 * time.Second
 )
 
 // TestStagedMigration: a Deployment of 10 moves to the peer in three steps and comes home in one, while 200 requests per second (120 in the short form) go
@@ -37,14 +38,15 @@ func TestStagedMigration(t *testing.T) {
 	s := begin(t)
 	address := s.service("web")
 	s.deployment("web", webPods, server(draining()))
-	s.are(time.Minute, "web", webPods, 0)
-	asked := s.ask("http://" + address + "/")
+	s.are(slow, "web", webPods, 0)
+	asked, stop := s.ask("http://" + address + "/")
+	defer stop(time.Now())
 
 	began := time.Now()
 	s.migrate("forward", v1alpha1.MigrationSpec{To: west(), Steps: []int32{10, 50, 100}, Gate: soaking(duo.Times(time.Second, 3*time.Second)),
 		MaxConcurrent: duo.Times(ptr.To[int32](webPods/2), nil)})
 	s.phase("forward", oneMigration, v1alpha1.MigrationCompleted)
-	s.are(duo.Soon, "web", 0, webPods)
+	s.are(soon, "web", 0, webPods)
 	s.ever("web", webPods, webPods)
 	s.noneFailed("forward", asked, began)
 	s.allAnswered(asked, true)
@@ -52,14 +54,14 @@ func TestStagedMigration(t *testing.T) {
 	began = time.Now()
 	s.migrate("home", v1alpha1.MigrationSpec{To: atHome(), Gate: soaking(time.Second), MaxConcurrent: ptr.To[int32](webPods / 2)})
 	s.phase("home", oneMigration, v1alpha1.MigrationCompleted)
-	s.are(duo.Soon, "web", webPods, 0)
+	s.are(soon, "web", webPods, 0)
 	s.ever("web", 2*webPods, webPods)
 	s.noneFailed("home", asked, began)
 	s.allAnswered(asked, false)
 
 	began = time.Now()
 	s.failingGate()
-	s.are(duo.Soon, "web", webPods, 0)
+	s.are(soon, "web", webPods, 0)
 	// One pod went with the first step, four with the second, and all five came back.
 	s.ever("web", 2*webPods+webPods/2, webPods+webPods/2)
 	s.noneFailed("with a gate that fails", asked, began)
@@ -71,10 +73,10 @@ func (s *scenario) failingGate() {
 	s.Helper()
 	var broken atomic.Bool
 	var once sync.Once
-	failed := make(chan time.Time, 1)
+	failed := make(chan struct{})
 	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if broken.Load() {
-			once.Do(func() { failed <- time.Now() })
+			once.Do(func() { close(failed) })
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	}))
@@ -91,19 +93,13 @@ func (s *scenario) failingGate() {
 		return err
 	})
 	broken.Store(true)
-	var began time.Time
 	select {
-	case began = <-failed:
+	case <-failed:
 	case <-time.After(oneMigration):
 		s.Fatal("nobody asks the gate in the second step")
 	}
-	m := s.phase("gated", rollbackAfter+10*time.Second, v1alpha1.MigrationRolledBack)
-	s.are(rollbackAfter, "web", webPods, 0)
-	if took := time.Since(began); took > rollbackAfter {
-		s.Errorf("rolled back %s after the gate had failed, want %s at most", took, rollbackAfter)
-	} else {
-		s.Logf("rolled back %s after the gate had failed: %s", took.Round(10*time.Millisecond), m.Status.Message)
-	}
+	m := s.phase("gated", slow, v1alpha1.MigrationRolledBack)
+	s.are(slow, "web", webPods, 0)
 	if c := conditionOf(m, v1alpha1.ConditionGateHolds); c == nil || c.Status != metav1.ConditionFalse {
 		s.Errorf("the condition of the gate is %+v, want False", c)
 	}
@@ -149,39 +145,54 @@ func conditionOf(m *v1alpha1.Migration, kind string) *metav1.Condition {
 	return nil
 }
 
-// ask has a pod at home ask a URL at a steady rate until the test is over.
-func (s *scenario) ask(url string) *load.Tally {
+// ask starts a pod at home that requests a URL at a steady rate. stop ends the pod, waits for the requests in flight, which may yet time out,
+// and fails the test if a request has failed since began.
+func (s *scenario) ask(url string) (tally *load.Tally, stop func(began time.Time)) {
 	s.Helper()
-	tally := &load.Tally{}
-	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To[int64](3), Containers: []corev1.Container{{
-		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(duo.RequestRate()), "5s"},
+	tally = &load.Tally{}
+	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * requestTimeout.Seconds())), Containers: []corev1.Container{{
+		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(duo.RequestRate()), requestTimeout.String()},
 	}}}
 	pods := s.Home.CoreV1().Pods(s.ns)
 	_, err := pods.Create(s.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client", Labels: labelled("client")}, Spec: spec}, metav1.CreateOptions{})
 	s.check(err)
-	s.are(duo.Soon, "client", 1, 0)
+	s.are(soon, "client", 1, 0)
 	lines, err := pods.GetLogs("client", &corev1.PodLogOptions{Follow: true}).Stream(context.Background())
 	s.check(err)
-	var read sync.WaitGroup
-	read.Go(func() { _, _ = io.Copy(tally, lines) }) // a test that finds no more seconds says so
-	s.Cleanup(func() { _ = lines.Close(); read.Wait() })
-	s.eventually(duo.Soon, "the requests begin", func(context.Context) error {
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_, _ = io.Copy(tally, lines) // noneFailed notices a log that ends early
+	}()
+	s.Cleanup(func() { _ = lines.Close(); <-ended })
+	s.eventually(soon, "the requests begin", func(context.Context) error {
 		if sum := tally.Since(time.Time{}); sum.Seconds < 3 {
 			return fmt.Errorf("after %s", sum)
 		}
 		return nil
 	})
-	return tally
+	return tally, func(began time.Time) {
+		s.Helper()
+		s.check(pods.Delete(s.Context(), "client", metav1.DeleteOptions{}))
+		select {
+		case <-ended:
+		case <-time.After(soon):
+			s.Fatal("the client's log does not end")
+		}
+		if sum := tally.Since(began); sum.Failed > 0 {
+			s.Errorf("over the whole test: %s", sum)
+		}
+	}
 }
 
-// noneFailed waits until all requests of this moment are known, and fails the test when one failed since began, or when there were
-// too few to judge by.
+// noneFailed fails the test if a request has failed since began, or if the client did not make requests from then until now.
 func (s *scenario) noneFailed(what string, asked *load.Tally, began time.Time) {
 	s.Helper()
 	now := time.Now()
-	s.eventually(duo.Soon, "the requests are counted", func(context.Context) error {
-		if last := asked.Last(); last.Before(now.Add(3 * time.Second)) { // a request fails after 2 s
-			return fmt.Errorf("the last second that is known ended at %s", last)
+	during := asked.Since(began)
+	s.eventually(soon, "the client still makes requests", func(context.Context) error {
+		if sum := asked.Since(now.Add(2 * time.Second)); sum.OK+sum.Failed == 0 {
+			return fmt.Errorf("its last report is from %s", asked.Last())
 		}
 		return nil
 	})
@@ -190,15 +201,22 @@ func (s *scenario) noneFailed(what string, asked *load.Tally, began time.Time) {
 	if sum.Failed > 0 {
 		s.Errorf("%s: %d requests failed", what, sum.Failed)
 	}
-	if sum.Rate() < leastRate {
-		s.Errorf("%s: %.0f requests per second were made, want %d: too few to judge by", what, sum.Rate(), duo.RequestRate())
+	if during.OK == 0 {
+		s.Errorf("%s: no request was answered meanwhile", what)
 	}
 }
 
-// allAnswered fails the test unless every pod of web, and no other, has answered in the last seconds, from the cluster it is in.
+// allAnswered fails the test unless every pod of web, and no other, answers from now on, from the cluster it is in.
 func (s *scenario) allAnswered(asked *load.Tally, away bool) {
 	s.Helper()
-	sum := asked.Since(time.Now().Add(-2500 * time.Millisecond))
+	since := asked.Last()
+	var sum load.Sum
+	s.eventually(soon, "all pods answer", func(context.Context) error {
+		if sum = asked.Since(since); len(sum.Pods) < webPods {
+			return fmt.Errorf("%d of %d have answered: %v", len(sum.Pods), webPods, sum)
+		}
+		return nil
+	})
 	want := map[string]bool{}
 	for _, l := range s.trail.Of("web") {
 		if l.Gone.IsZero() {

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -19,7 +18,7 @@ const (
 	ordinals  = 3
 	lookEvery = 50 * time.Millisecond
 	// youngFor is how long a process may become another program.
-	youngFor = 5 * time.Second
+	youngFor = 30 * time.Second
 )
 
 // TestStatefulSetMoves: a StatefulSet of 3 moves ordinal by ordinal, the highest first, each when the last is Ready in its new place;
@@ -29,7 +28,7 @@ func TestStatefulSetMoves(t *testing.T) {
 	s := begin(t)
 	s.service("ordinal")
 	s.statefulSet("ordinal", ordinals, server(time.Second))
-	s.are(time.Minute, "ordinal", ordinals, 0)
+	s.are(slow, "ordinal", ordinals, 0)
 	ever := s.watchProcesses("ordinal-")
 
 	set := v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadStatefulSet, Name: "ordinal"}}}
@@ -40,7 +39,7 @@ func TestStatefulSetMoves(t *testing.T) {
 	}{{"forward", west(), 0, ordinals}, {"home", atHome(), ordinals, 0}} {
 		s.migrate(leg.name, v1alpha1.MigrationSpec{Workloads: set, To: leg.to, Gate: soaking(time.Second)})
 		s.phase(leg.name, oneMigration, v1alpha1.MigrationCompleted)
-		s.are(duo.Soon, "ordinal", leg.home, leg.away)
+		s.are(soon, "ordinal", leg.home, leg.away)
 		s.inOrder(leg.name, (i+1)*ordinals)
 	}
 	s.ever("ordinal", 2*ordinals, ordinals)

@@ -30,7 +30,7 @@ func server(drain time.Duration) corev1.PodSpec {
 	c := corev1.Container{
 		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"serve"},
 		Env: []corev1.EnvVar{from("POD", "metadata.name"), from("NODE", "spec.nodeName")},
-		ReadinessProbe: &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{
+		ReadinessProbe: &corev1.Probe{PeriodSeconds: 1, TimeoutSeconds: 30, ProbeHandler: corev1.ProbeHandler{
 			HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt32(port)},
 		}},
 	}

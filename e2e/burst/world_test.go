@@ -21,6 +21,14 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
+// Timeouts of waits. They end a test that is stuck, and say nothing about speed.
+const (
+	// soon is for what takes a few seconds on an idle machine.
+	soon = 2 * time.Minute
+	// slow is for starting or moving many pods. It is below the default stabilization of five minutes, which the tests override.
+	slow = 4 * time.Minute
+)
+
 var shared = duo.Shared[*duo.Duo]{
 	Start: func(ctx context.Context) (*duo.Duo, error) {
 		return duo.Start(ctx, duo.Options{Tunnel: true, Progress: os.Stderr})
@@ -30,9 +38,9 @@ var shared = duo.Shared[*duo.Duo]{
 
 func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 
-// scenario is one test, with a namespace of its own at home.
+// scenario is one test or benchmark, with a namespace of its own at home.
 type scenario struct {
-	*testing.T
+	testing.TB
 	*duo.Duo
 	ns         string
 	trail      *trail.Trail
@@ -41,10 +49,10 @@ type scenario struct {
 }
 
 // begin returns a scenario on the shared world. Its namespace has no label: what may leave is said by policies and Migrations.
-func begin(t *testing.T) *scenario {
+func begin(t testing.TB) *scenario {
 	t.Helper()
 	duo.NeedsRealNodes(t)
-	s := &scenario{T: t, Duo: shared.Get(t), ns: strings.ToLower(t.Name())}
+	s := &scenario{TB: t, Duo: shared.Get(t), ns: strings.ToLower(t.Name())}
 	config := s.Lab.Cluster(duo.East).Config()
 	policies, err := peeringclient.NewPolicies(config)
 	s.check(err)
@@ -67,7 +75,7 @@ func (s *scenario) namespace() {
 	_, err := namespaces.Create(s.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: s.ns}}, metav1.CreateOptions{})
 	s.check(err)
 	s.Cleanup(func() { _ = namespaces.Delete(context.Background(), s.ns, metav1.DeleteOptions{}) })
-	s.eventually(duo.Soon, "namespace "+s.ns+" is usable", func(ctx context.Context) error {
+	s.eventually(soon, "namespace "+s.ns+" is usable", func(ctx context.Context) error {
 		_, err := s.Home.CoreV1().ServiceAccounts(s.ns).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
@@ -91,7 +99,7 @@ func (s *scenario) follow() {
 	s.Cleanup(func() { cancel(); done.Wait() })
 	select {
 	case <-s.trail.Synced():
-	case <-time.After(duo.Soon):
+	case <-time.After(soon):
 		s.Fatal("the watch of the pods does not start")
 	}
 }
