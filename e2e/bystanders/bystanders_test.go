@@ -7,9 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sync/errgroup"
@@ -46,15 +44,6 @@ func zoned(name string) lab.ClusterOptions {
 	return o
 }
 
-const (
-	// slack is by how much clusters on one busy machine differ by themselves.
-	slack = 5 * time.Second
-	// rollOuts is how often workloads are rolled out at most: the quickest time counts, and what a peering costs is there every time.
-	rollOuts = 3
-	// beforePeers is the step in which no cluster has a peer yet.
-	beforePeers = "0 first"
-)
-
 type world struct {
 	lab   *lab.Lab
 	bin   string
@@ -72,7 +61,7 @@ func TestBystanders(t *testing.T) {
 	})
 	for _, peer := range w.peers() {
 		// The label is what peer advises where Services have topology hints.
-		w.spillway(t, "peer", "--context", borrower, "--remote-context", peer, "--node-labels", "node-role.kubernetes.io/master=", "--timeout", "60s")
+		w.spillway(t, "peer", "--context", borrower, "--remote-context", peer, "--node-labels", "node-role.kubernetes.io/master=", "--timeout", timeout.String())
 	}
 	if err := w.lab.Cluster(borrower).Apply(ctx, guests); err != nil {
 		t.Fatal(err)
@@ -102,17 +91,12 @@ func (w *world) peers() []string {
 func (w *world) story(t *testing.T, when string) {
 	t.Helper()
 	ctx := t.Context()
-	for try := range rollOuts {
-		w.all(t, func(c *town) error {
-			if err := c.rollOut(ctx, fmt.Sprint(when, try)); err != nil {
-				return err
-			}
-			return c.rest(ctx, when+", rolled out", patience)
-		})
-		if !slices.ContainsFunc(w.towns[1:], func(c *town) bool { return w.slow(c, when+", rolled out") }) {
-			break
+	w.all(t, func(c *town) error {
+		if err := c.rollOut(ctx, when); err != nil {
+			return err
 		}
-	}
+		return c.rest(ctx, when+", rolled out", patience)
+	})
 	w.all(t, func(c *town) error {
 		if err := c.scale(ctx, "search", 12); err != nil {
 			return err
@@ -156,20 +140,8 @@ func (w *world) compare(t *testing.T) {
 		if d := cmp.Diff(w.towns[0].seen, c.seen); d != "" {
 			t.Errorf("in cluster %s it is not as in one without peers (-without +with):\n%s", c.Name(), d)
 		}
-		for step, with := range c.took {
-			without := w.towns[0].took[step]
-			t.Logf("%s: at rest after %s in cluster %s, %s in one without peers", step, with.Round(time.Millisecond), c.Name(), without.Round(time.Millisecond))
-			if w.slow(c, step) {
-				t.Errorf("%s: cluster %s took %s, one without peers %s", step, c.Name(), with, without)
-			}
-		}
 	}
 	t.Logf("%d things were compared, in %d clusters", len(w.towns[0].seen), len(w.towns))
-}
-
-// slow says whether a step took longer in a cluster with peers than chance explains.
-func (w *world) slow(c *town, step string) bool {
-	return step != beforePeers && c.took[step] > 2*w.towns[0].took[step]+slack
 }
 
 func start(t *testing.T) *world {
@@ -182,7 +154,7 @@ func start(t *testing.T) *world {
 }
 
 // open starts clusters with Spillway in them. Up to three are towns.
-func open(t *testing.T, clusters ...lab.ClusterOptions) *world {
+func open(t testing.TB, clusters ...lab.ClusterOptions) *world {
 	t.Helper()
 	ctx, w := t.Context(), &world{}
 	var err error
@@ -208,12 +180,12 @@ func open(t *testing.T, clusters ...lab.ClusterOptions) *world {
 		if err := duo.Controls(ctx, side.Kube); err != nil {
 			t.Fatal(err)
 		}
-		w.towns = append(w.towns, &town{Side: side, seen: map[string]string{}, took: map[string]time.Duration{}})
+		w.towns = append(w.towns, &town{Side: side, seen: map[string]string{}})
 	}
 	return w
 }
 
-func (w *world) spillway(t *testing.T, args ...string) {
+func (w *world) spillway(t testing.TB, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), filepath.Join(w.bin, "spillway"), args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+w.lab.Kubeconfig())

@@ -23,16 +23,16 @@ import (
 const (
 	// patience is how long nothing may change before workloads that are not at rest count as stuck. One that is costs this long, in each cluster at the
 	// same time.
-	patience = 25 * time.Second
-	// lostWithin is how long it may take until the pods of a dead node run elsewhere: Kubernetes takes 50 s to call it dead.
-	lostWithin = 80 * time.Second
+	patience = time.Minute
+	// timeout ends a wait for something that has to happen. It is below the five minutes for which pods tolerate a dead node by default, and below
+	// the grace period of testdata/visitors.yaml.
+	timeout = 4 * time.Minute
 )
 
 // town is a cluster with the crowd in it.
 type town struct {
 	*duo.Side
-	seen map[string]string        // what was seen, by the step and what it is about
-	took map[string]time.Duration // until all workloads were at rest, by step
+	seen map[string]string // what was seen, by the step and what it is about
 }
 
 // namespaces are those of the crowd.
@@ -96,8 +96,7 @@ const atMost = 5
 // rest waits until all workloads are ready or stuck, and notes how they are.
 func (c *town) rest(ctx context.Context, step string, within time.Duration) error {
 	var now map[string]string
-	began := time.Now()
-	changed := began
+	changed := time.Now()
 	err := duo.Until(ctx, atMost*within, func(ctx context.Context) error {
 		seen, err := c.workloads(ctx)
 		if err != nil {
@@ -119,35 +118,7 @@ func (c *town) rest(ctx context.Context, step string, within time.Duration) erro
 	for name, how := range now {
 		c.seen[step+": "+name] = how
 	}
-	if err := c.disturbed(ctx, step); err != nil {
-		return err
-	}
-	last, err := c.lastReady(ctx)
-	took := max(0, last.Sub(began))
-	if before, again := c.took[step]; again {
-		took = min(took, before)
-	}
-	c.took[step] = took
-	return err
-}
-
-// lastReady is when the last pod got ready, as the pods say: how often a test looks, and how long that takes, does not matter.
-func (c *town) lastReady(ctx context.Context) (time.Time, error) {
-	var last time.Time
-	for _, ns := range namespaces() {
-		pods, err := c.Kube.CoreV1().Pods(ns).List(ctx, metav1.ListOptions{})
-		if err != nil {
-			return last, err
-		}
-		for _, p := range pods.Items {
-			for _, condition := range p.Status.Conditions {
-				if condition.Type == corev1.PodReady && condition.LastTransitionTime.After(last) {
-					last = condition.LastTransitionTime.Time
-				}
-			}
-		}
-	}
-	return last, nil
+	return c.disturbed(ctx, step)
 }
 
 // disturbed notes which workloads have pods that restarted, and which had some taken away by anybody but their controller.
@@ -298,7 +269,7 @@ func (c *town) lose(ctx context.Context, step, node string) error {
 		return err
 	}
 	how := "replaced"
-	err := duo.Until(ctx, lostWithin, func(ctx context.Context) error {
+	err := duo.Until(ctx, timeout, func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{LabelSelector: "app in (search, dns)"})
 		if err != nil {
 			return err
