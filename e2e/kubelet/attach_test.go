@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -146,13 +145,11 @@ func (w *world) copies(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("there and back: -want +got:\n%s", diff)
 	}
-	began := time.Now()
 	cp := w.kubectl(t, w.home, "cp", "-c", "main", big, "tool:/tmp/big")
 	cp.Env = append(cp.Env, "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false") // SPDY, which takes half as long
 	if out, err := cp.CombinedOutput(); err != nil {
 		t.Fatalf("cp of %d MiB: %v\n%s", size>>20, err, out)
 	}
-	t.Logf("%d MiB in %s", size>>20, time.Since(began).Round(100*time.Millisecond))
 	f, err := os.Open(big)
 	if err != nil {
 		t.Fatal(err)

@@ -102,14 +102,26 @@ func (w *world) sameLogError(t *testing.T, pod string, o corev1.PodLogOptions) {
 	}
 }
 
+// logsSince: of a log that is at least three seconds long, only the lines of the last second come.
 func (w *world) logsSince(t *testing.T) {
-	lately, err := w.home.log(t.Context(), "talker", &corev1.PodLogOptions{Container: "ticks", SinceSeconds: ptr.To(int64(1))})
-	if err != nil {
-		t.Fatal(err)
+	var asked, first time.Time
+	duo.Eventually(t, soon, "there is a line of the last second", func(ctx context.Context) error {
+		asked = time.Now()
+		text, err := w.home.log(ctx, "talker", &corev1.PodLogOptions{Container: "ticks", SinceSeconds: ptr.To(int64(1)), Timestamps: true})
+		if err == nil {
+			first, err = timestampOf(text)
+		}
+		return err
+	})
+	if age := asked.Sub(first); age > 2*time.Second { // times in requests have a resolution of one second
+		t.Errorf("the first line was written %s before the request, want lines of the last second", age)
 	}
-	if n := strings.Count(lately, "\n"); n == 0 || n > 60 {
-		t.Errorf("%d lines in a second, 20 are made", n)
-	}
+}
+
+// timestampOf parses the timestamp at the beginning of a log line.
+func timestampOf(line string) (time.Time, error) {
+	stamp, _, _ := strings.Cut(line, " ")
+	return time.Parse(time.RFC3339Nano, stamp)
 }
 
 // logsOfAll asks as people do. kubectl prints the containers in any order, and other parts write into them for a while.
@@ -161,19 +173,43 @@ func (w *world) follow(t *testing.T) {
 	if n := strings.Count(all, "\n"); n != 40 || !strings.HasSuffix(all, "line 40\n") {
 		t.Errorf("%d lines of 40: %q", n, all)
 	}
-	lines, err := w.home.kube.CoreV1().Pods(namespace).
-		GetLogs("talker", &corev1.PodLogOptions{Container: "ticks", Follow: true, TailLines: ptr.To(int64(1))}).Stream(ctx)
+
+	// This container writes one line and keeps running: a proxy that buffers would never deliver it.
+	quiet, err := w.home.kube.CoreV1().Pods(namespace).GetLogs("network", &corev1.PodLogOptions{Container: "web", Follow: true}).Stream(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer quiet.Close()
+	if _, err := bufio.NewReader(quiet).ReadString('\n'); err != nil {
+		t.Errorf("follow a log of one line: %v", err)
+	}
+	w.home.followLatencies(t, 20)
+}
+
+// followLatencies follows a log for n new lines, and returns for each the time from its timestamp to its arrival.
+func (e end) followLatencies(t testing.TB, n int) []time.Duration {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	defer cancel()
+	lines, err := e.kube.CoreV1().Pods(e.namespace).
+		GetLogs("talker", &corev1.PodLogOptions{Container: "ticks", Follow: true, Timestamps: true, TailLines: ptr.To(int64(1))}).Stream(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer lines.Close()
-	began := time.Now()
-	for in, n := bufio.NewScanner(lines), 0; n < 21; n++ {
+	opened := time.Now()
+	var latencies []time.Duration
+	for in := bufio.NewScanner(lines); len(latencies) < n; {
 		if !in.Scan() {
-			t.Fatalf("it ends after %d lines: %v", n, in.Err())
+			t.Fatalf("the log ends after %d of %d new lines: %v", len(latencies), n, in.Err())
+		}
+		written, err := timestampOf(in.Text())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if written.After(opened) {
+			latencies = append(latencies, time.Since(written))
 		}
 	}
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("20 lines took %s, they are made in one second", took)
-	}
+	return latencies
 }

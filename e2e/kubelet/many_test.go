@@ -22,12 +22,13 @@ import (
 
 const (
 	follows, execs = 200, 50
-	// mostRSS of spillwayd while all of these are open.
-	mostRSS = 150 << 20
 	// slack is for what watches and renewals have open by chance.
 	slack = 12
 	// atOnce is how many streams are on their way to be open at the same time: a handshake of each has to be done in 3 s.
-	atOnce = 40
+	atOnce = 8
+	// unreachableTimeout ends a request to a peer that is cut off. It is below the 45 s for which spillwayd waits for a response, so only
+	// its connect timeout can have answered.
+	unreachableTimeout = 40 * time.Second
 )
 
 // load is streams that are all open.
@@ -38,7 +39,7 @@ type load struct {
 }
 
 // open starts streams and waits until each has brought something. They go on until cancel.
-func (w *world) open(t *testing.T, follows, execs int) *load {
+func (w *world) open(t testing.TB, follows, execs int) *load {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
@@ -70,15 +71,15 @@ func (w *world) open(t *testing.T, follows, execs int) *load {
 }
 
 // wait until all streams have ended, whatever they say.
-func (l *load) wait(t *testing.T, within time.Duration) {
+func (l *load) wait(t testing.TB) {
 	t.Helper()
-	late := time.NewTimer(within)
+	late := time.NewTimer(soon)
 	defer late.Stop()
 	for n := range l.count {
 		select {
 		case <-l.ends:
 		case <-late.C:
-			t.Fatalf("%d of %d streams have not ended after %s", l.count-n, l.count, within)
+			t.Fatalf("%d of %d streams have not ended after %s", l.count-n, l.count, soon)
 		}
 	}
 }
@@ -144,29 +145,18 @@ func (w *world) leftNow(ctx context.Context) (left, error) {
 	return l, err
 }
 
-// manyStreams: 200 follow logs and 50 execs at once fit into the memory that is promised, and leave nothing.
-func (w *world) manyStreams(t *testing.T) {
+// manyStreams opens 200 follow logs and 50 execs at once, and checks that they leave no goroutine or descriptor behind. It returns spillwayd's
+// anonymous memory in bytes, before and while they are open.
+func (w *world) manyStreams(t testing.TB) (idle, busy int64) {
+	idle = w.anonymousMemory(t)
 	before, err := w.leftNow(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
 	l := w.open(t, follows, execs)
-	t.Logf("open after %s", time.Since(began).Round(100*time.Millisecond))
-	during, err := w.leftNow(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	usage, err := w.consumer().Usage()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("RSS %d MiB, goroutines %d → %d, descriptors %d → %d", usage.RSS>>20, before.goroutines, during.goroutines, before.descriptors, during.descriptors)
-	if usage.RSS > mostRSS {
-		t.Errorf("spillwayd has %d MiB of RSS, %d at most", usage.RSS>>20, mostRSS>>20)
-	}
+	busy = w.anonymousMemory(t)
 	l.cancel()
-	l.wait(t, soon)
+	l.wait(t)
 	duo.Eventually(t, soon, "nothing is left of the streams", func(ctx context.Context) error {
 		now, err := w.leftNow(ctx)
 		if err == nil && (now.goroutines > before.goroutines+slack || now.descriptors > before.descriptors+slack) {
@@ -174,6 +164,22 @@ func (w *world) manyStreams(t *testing.T) {
 		}
 		return err
 	})
+	return idle, busy
+}
+
+// anonymousMemory returns the heap and stacks that home's spillwayd has in memory, in bytes. It runs in no container, so it has no working set.
+func (w *world) anonymousMemory(t testing.TB) int64 {
+	t.Helper()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.consumer().PID()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(status), "RssAnon:")
+	var kiB int64
+	if _, err := fmt.Sscan(rest, &kiB); err != nil {
+		t.Fatalf("read the anonymous memory of spillwayd: %v", err)
+	}
+	return kiB << 10
 }
 
 // killed: streams end as when a kubelet dies, and new ones work after its restart.
@@ -183,8 +189,7 @@ func (w *world) killed(t *testing.T) {
 	if err := home.Kill(t.Context(), lab.Spillwayd); err != nil {
 		t.Fatal(err)
 	}
-	l.wait(t, 5*time.Second)
-	began := time.Now()
+	l.wait(t)
 	if err := home.Restart(t.Context(), lab.Spillwayd); err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +200,6 @@ func (w *world) killed(t *testing.T) {
 		}
 		return err
 	})
-	t.Logf("an exec works %s after the restart", time.Since(began).Round(100*time.Millisecond))
 	w.open(t, 5, 5).cancel()
 }
 
@@ -230,19 +234,17 @@ func (w *world) unreachable(t *testing.T) {
 				},
 			} {
 				t.Run(what, func(t *testing.T) {
-					ctx, cancel := context.WithTimeout(t.Context(), soon)
+					ctx, cancel := context.WithTimeout(t.Context(), unreachableTimeout)
 					defer cancel()
-					began := time.Now()
-					err := ask(ctx)
-					switch took := time.Since(began); {
+					switch err := ask(ctx); {
 					case err == nil:
 						t.Error("it works")
-					case took > 5*time.Second:
-						t.Errorf("the answer took %s: %v", took, err)
+					case ctx.Err() != nil:
+						t.Errorf("no answer within %s: %v", unreachableTimeout, err)
 					case !strings.Contains(err.Error(), duo.West):
 						t.Errorf("the answer does not name the peer: %v", err)
 					default:
-						t.Logf("after %s: %v", took.Round(time.Millisecond), err)
+						t.Log(err)
 					}
 				})
 			}

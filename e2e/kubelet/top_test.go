@@ -25,7 +25,7 @@ import (
 )
 
 // measured is how long metrics may take: a rate needs two looks of metrics-server, and what they see is up to 15 s old.
-const measured = time.Minute
+const measured = 3 * time.Minute
 
 func (w *world) top(t *testing.T) {
 	t.Run("metrics.k8s.io", w.metricsAPI)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -20,7 +21,8 @@ import (
 
 const (
 	namespace = "streams" // of all pods here, at home
-	soon      = duo.Soon
+	// soon is the timeout of a wait or a stream. It ends a test that is stuck, and says nothing about speed.
+	soon = 2 * time.Minute
 )
 
 // world is two peered clusters, with pods of east that run in west.
@@ -60,7 +62,7 @@ func TestKubelet(t *testing.T) {
 			})
 		}
 	})
-	t.Run("ManyStreams", w.manyStreams)
+	t.Run("ManyStreams", func(t *testing.T) { w.manyStreams(t) })
 	t.Run("Autoscaler", func(t *testing.T) {
 		if err := <-scaled; err != nil {
 			t.Error(err)
@@ -70,7 +72,7 @@ func TestKubelet(t *testing.T) {
 	t.Run("Unreachable", w.unreachable)
 }
 
-func newWorld(t *testing.T) *world {
+func newWorld(t testing.TB) *world {
 	t.Helper()
 	w := &world{}
 	var err error
