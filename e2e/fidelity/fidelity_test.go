@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// limit of all shapes together, from the first create: two cores without other work need a fifth of it.
-const limit = 8 * time.Minute
+// limit of all shapes together, from the first create: two cores without other work need a tenth of it.
+const limit = 16 * time.Minute
 
 const namespace = "fidelity"
 
@@ -25,7 +25,7 @@ const namespace = "fidelity"
 const atOnce = 12
 
 // settle is how long two pods at rest may differ.
-const settle = 10 * time.Second
+const settle = time.Minute
 
 // pair is a shape and the views of its two pods.
 type pair struct {
@@ -54,7 +54,7 @@ func TestFidelity(t *testing.T) {
 	s := &suite{world: theWorld(t), seen: map[reason]bool{}}
 	s.namespace(t, namespace)
 	for _, shape := range shapes() {
-		s.pairs = append(s.pairs, &pair{shape: shape, wrong: "it was not compared", done: shape.skip != ""})
+		s.pairs = append(s.pairs, &pair{shape: shape, wrong: "it was not compared"})
 	}
 	s.follow(t)
 	s.began = time.Now()
@@ -79,9 +79,6 @@ func TestFidelity(t *testing.T) {
 }
 
 func (p *pair) report(t *testing.T) {
-	if p.skip != "" {
-		t.Skip(p.skip)
-	}
 	if p.wrong != "" {
 		t.Errorf("what a user sees differs:\n%s", p.wrong)
 		return

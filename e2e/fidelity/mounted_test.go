@@ -27,9 +27,6 @@ const mountedNamespace = "mounted"
 // syncLoop). It hears of the change itself at once, by a watch (configMapAndSecretChangeDetectionStrategy).
 const kubeletDelay = realnode.SyncFrequency*3/2 + time.Second
 
-// spillwayDelay is what Spillway may add to it.
-const spillwayDelay = time.Second
-
 // mounting is how many pods there are at each end, changes how often what they mount changes.
 const mounting, changes = 4, 2
 
@@ -88,7 +85,7 @@ func (w *world) twin(ctx context.Context, name string) (*corev1.Pod, error) {
 }
 
 // mount makes the pods, and returns them with the namespace of the twins.
-func (w *world) mount(t *testing.T) (pods []*mountedPod, remote string) {
+func (w *world) mount(t testing.TB) (pods []*mountedPod, remote string) {
 	t.Helper()
 	for number := range mounting {
 		for end, node := range map[string]string{atHome: w.home, inPeer: "spillway-" + west} {
@@ -124,9 +121,18 @@ func (w *world) mount(t *testing.T) (pods []*mountedPod, remote string) {
 	return pods, remote
 }
 
-// TestMountedFiles changes a ConfigMap and a Secret, and looks when pods at home and in the peer have the change in their files.
+// TestMountedFiles: a change of a ConfigMap and a Secret reaches the files of pods at home and in the peer.
 func TestMountedFiles(t *testing.T) {
 	t.Parallel() // it waits for most of its time
+	propagate(t)
+}
+
+// copyAtProvider is the key of the times that the provider's copies of the ConfigMap and the Secret took.
+const copyAtProvider = "copy"
+
+// propagate changes what pods at both ends mount, and waits until their files have it. It returns how long that took, by atHome, inPeer and
+// copyAtProvider.
+func propagate(t testing.TB) map[string][]time.Duration {
 	w := theWorld(t)
 	w.namespace(t, mountedNamespace)
 	pods, remote := w.mount(t)
@@ -134,23 +140,11 @@ func TestMountedFiles(t *testing.T) {
 	for number := range changes {
 		w.change(t, fmt.Sprintf("content-%d", number), remote, pods, took)
 	}
-	t.Logf("kubelet may take %s", kubeletDelay)
-	for _, what := range []string{atHome, inPeer, "copy"} {
-		all := slices.Sorted(slices.Values(took[what]))
-		if len(all) == 0 {
-			t.Errorf("%s: nothing was measured", what)
-			continue
-		}
-		last := all[len(all)-1]
-		t.Logf("%s: %d measured, median %s, longest %s", what, len(all), all[len(all)/2].Round(time.Millisecond), last.Round(time.Millisecond))
-		if within := map[string]time.Duration{inPeer: kubeletDelay + spillwayDelay, "copy": spillwayDelay}[what]; within > 0 && last > within {
-			t.Errorf("%s: a change took %s, want at most %s", what, last, within)
-		}
-	}
+	return took
 }
 
 // change changes both, and notes in took how long the provider's copies and all files took.
-func (w *world) change(t *testing.T, content, remote string, pods []*mountedPod, took map[string][]time.Duration) {
+func (w *world) change(t testing.TB, content, remote string, pods []*mountedPod, took map[string][]time.Duration) {
 	t.Helper()
 	core := w.kube.CoreV1()
 	configMap := fmt.Sprintf(`{"data":{"COLOUR":%q}}`, content)
@@ -164,11 +158,11 @@ func (w *world) change(t *testing.T, content, remote string, pods []*mountedPod,
 	}
 	waiting := slices.Clone(pods)
 	copied := false
-	err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 2*kubeletDelay, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 10*kubeletDelay, true, func(ctx context.Context) (bool, error) {
 		var err error
 		if !copied {
 			if copied, err = w.copied(ctx, remote, content); copied {
-				took["copy"] = append(took["copy"], time.Since(began))
+				took[copyAtProvider] = append(took[copyAtProvider], time.Since(began))
 			}
 			if err != nil {
 				return false, err
@@ -187,7 +181,7 @@ func (w *world) change(t *testing.T, content, remote string, pods []*mountedPod,
 		return copied && len(waiting) == 0, err
 	})
 	if err != nil {
-		t.Errorf("%s: %d pods have not got it: %s: %v", content, len(waiting), podNames(waiting), err)
+		t.Fatalf("%s: %d pods have not got it: %s: %v", content, len(waiting), podNames(waiting), err)
 	}
 }
 

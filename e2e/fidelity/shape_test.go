@@ -31,8 +31,6 @@ type shape struct {
 	differs map[string]reason
 	// refused is a pod that the peer does not take, since its pod security forbids it. It is not compared further.
 	refused bool
-	// skip says what is wrong with Spillway, so that the shape cannot be compared yet.
-	skip string
 }
 
 // The two ends of names. They are of one length, so that nothing is cut off in one only.

@@ -20,7 +20,9 @@ func identities() []shape {
 		{name: "dns-answers", spec: see("finds:kubernetes.default", "finds:kubernetes.default.svc", "finds:kubernetes.default.svc.cluster.local",
 			"finds:nobody", "finds:nobody.default.svc.cluster.local", "finds:nobody.invalid", "finds:front", "env:FRONT_SERVICE_PORT")},
 		{name: "dns-of-a-service-by-namespace", spec: see("finds:front.fidelity", "finds:front.fidelity.svc", "finds:front.fidelity.svc.cluster.local"),
-			skip: "twins do not search the domains of home yet"},
+			// Home's namespace names resolve in a peer only through the node agents, which this pair lacks. TestNamesOfHome in e2e/joined has them.
+			differs: map[string]reason{"app sees finds:front.fidelity": resolverFile, "app sees finds:front.fidelity.svc": resolverFile,
+				"app sees finds:front.fidelity.svc.cluster.local": resolverFile}},
 		{name: "dns-default", spec: once(resolver, "dnsPolicy: Default")},
 		{name: "dns-none", spec: once(resolver, "dnsPolicy: None\ndnsConfig: {nameservers: [192.0.2.53], searches: [example.org], options: [{name: ndots, value: \"3\"}]}")},
 		{name: "run-as-user", spec: once(who, "securityContext: {runAsUser: 1000, runAsGroup: 2000, supplementalGroups: [3000]}")},

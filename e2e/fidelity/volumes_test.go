@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -82,7 +81,7 @@ func TestVolumes(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.gone(t, ns, kept, remote[west])
-		if out, err := w.unpeer(t, "30s"); err != nil && !strings.Contains(out, "nothing to un-peer") { // what was begun may have ended
+		if out, err := w.unpeer(t, soon.String()); err != nil && !strings.Contains(out, "nothing to un-peer") { // what was begun may have ended
 			t.Errorf("not un-peered without: %v\n%s", err, out)
 		}
 	})
@@ -109,7 +108,7 @@ func (w *world) volumeOfDeadPeer(t *testing.T, ns string) {
 	if err := peer.Kill(t.Context(), lab.APIServer); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := w.unpeer(t, "30s"); err != nil {
+	if out, err := w.unpeer(t, soon.String()); err != nil {
 		t.Fatalf("a dead peer is not un-peered: %v\n%s", err, out)
 	}
 	w.gone(t, ns, lost)
@@ -156,7 +155,7 @@ func (w *world) revive(ctx context.Context, peer *lab.Cluster) error {
 	if _, err := pods.Create(ctx, probe, metav1.CreateOptions{}); err != nil {
 		return err
 	}
-	err := duo.Until(ctx, 2*time.Minute, func(ctx context.Context) error {
+	err := duo.Until(ctx, 3*soon, func(ctx context.Context) error {
 		pod, err := pods.Get(ctx, probe.Name, metav1.GetOptions{})
 		if err == nil && pod.Status.Phase != corev1.PodSucceeded {
 			err = fmt.Errorf("pod %s on %q is %s", pod.Name, pod.Spec.NodeName, pod.Status.Phase)

@@ -20,7 +20,8 @@ const (
 	east     = duo.East // home
 	west     = duo.West // the peer
 	appImage = "spillway.dev/lab/app:v1"
-	soon     = 30 * time.Second
+	// soon is the timeout of a wait. It ends a test that is stuck, and says nothing about speed.
+	soon = 2 * time.Minute
 )
 
 // world is two peered clusters with a real node each. Tests share it, and keep to their namespaces.
@@ -45,14 +46,14 @@ func start(ctx context.Context) (*world, error) {
 }
 
 // theWorld starts the two clusters once, for all tests.
-func theWorld(t *testing.T) *world {
+func theWorld(t testing.TB) *world {
 	t.Helper()
 	duo.NeedsRealNodes(t)
 	return shared.Get(t)
 }
 
 // namespace makes one that may leave, with what the pods refer to.
-func (w *world) namespace(t *testing.T, name string) {
+func (w *world) namespace(t testing.TB, name string) {
 	t.Helper()
 	core := w.kube.CoreV1()
 	err := w.Namespace(t.Context(), name)
