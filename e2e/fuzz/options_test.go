@@ -2,6 +2,7 @@ package fuzz
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -20,11 +21,17 @@ type options struct {
 }
 
 func TestMain(m *testing.M) {
-	flag.Uint64("seed", rand.Uint64N(1_000_000), "makes the pods; another one for each run if not given")
+	seed := flag.Uint64("seed", rand.Uint64N(1_000_000), "makes the pods; another one for each run if not given")
 	flag.Uint64("pods", duo.Times[uint64](1500, 10_000), "how many pods are made")
-	flag.String("pod", "", "the number of the pod that TestOne prints")
+	pod := flag.Int64("pod", -1, "print the pod with this number and its twin, and run no tests")
 	flag.Parse()
-	os.Exit(m.Run())
+	if *pod < 0 {
+		os.Exit(m.Run())
+	}
+	if err := printPod(*seed, uint64(*pod)); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
 }
 
 // theOptions returns what the flags say, and tells how to get the same pods again.
@@ -44,18 +51,16 @@ func number(t *testing.T, name string) uint64 {
 	return n
 }
 
-// TestOne prints one pod and its twin.
-func TestOne(t *testing.T) {
-	if flag.Lookup("pod").Value.String() == "" {
-		t.Skip("prints the pod that -pod names")
-	}
-	i := number(t, "pod")
-	local := newPod(theOptions(t).seed, i)
+// printPod prints pod number i of a seed and its twin as YAML.
+func printPod(seed, i uint64) error {
+	local := newPod(seed, i)
+	fmt.Printf("# seed %d, pod %d\n", seed, i)
 	for _, pod := range []any{local, translate.Twin(local, env(i))} {
 		text, err := yaml.Marshal(pod)
 		if err != nil {
-			t.Fatal(err)
+			return fmt.Errorf("print pod %d: %w", i, err)
 		}
-		t.Logf("\n%s", text)
+		fmt.Printf("---\n%s", text)
 	}
+	return nil
 }
