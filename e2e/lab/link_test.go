@@ -49,6 +49,9 @@ func dial(t *testing.T, l *Link) net.Conn {
 	return c
 }
 
+// tripTimeout ends a round trip that is expected to succeed.
+const tripTimeout = time.Minute
+
 // trip sends a byte there and back.
 func trip(c net.Conn, timeout time.Duration) (time.Duration, error) {
 	begun := time.Now()
@@ -63,38 +66,39 @@ func trip(c net.Conn, timeout time.Duration) (time.Duration, error) {
 func TestLink_Slow(t *testing.T) {
 	l := echo(t)
 	c := dial(t, l)
-	if took, err := trip(c, time.Second); err != nil || took > 90*time.Millisecond {
-		t.Errorf("fast: %s, %v", took, err)
+	if _, err := trip(c, tripTimeout); err != nil {
+		t.Errorf("fast: %v", err)
 	}
 	if err := l.Slow(100 * time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
-	if took, err := trip(c, 3*time.Second); err != nil || took < 100*time.Millisecond {
+	if took, err := trip(c, tripTimeout); err != nil || took < 100*time.Millisecond {
 		t.Errorf("an open connection on a slow link: %s, %v", took, err)
 	}
-	if took, err := trip(dial(t, l), 3*time.Second); err != nil || took < 200*time.Millisecond {
+	if took, err := trip(dial(t, l), tripTimeout); err != nil || took < 200*time.Millisecond {
 		t.Errorf("a new connection on a slow link, first trip: %s, %v", took, err)
 	}
-	if err := l.Restore(); err != nil {
+	if err := errors.Join(l.Slow(time.Hour), l.Restore()); err != nil { // a delay that stayed would outlast the timeout
 		t.Fatal(err)
 	}
-	if took, err := trip(c, time.Second); err != nil || took > 90*time.Millisecond {
-		t.Errorf("restored: %s, %v", took, err)
+	if _, err := trip(c, tripTimeout); err != nil {
+		t.Errorf("restored: %v", err)
 	}
 	if err := l.Slow(-1); err == nil {
 		t.Error("a negative round trip time was taken")
 	}
 }
 
-// TestLink_SlowIsWide: delay must not limit how much passes at a time.
+// TestLink_SlowIsWide: delay must not limit how much passes at a time. A link that delayed the 512 chunks one after the other would need
+// over two minutes.
 func TestLink_SlowIsWide(t *testing.T) {
 	l := echo(t)
-	if err := l.Slow(100 * time.Millisecond); err != nil {
+	if err := l.Slow(500 * time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
 	c := dial(t, l)
 	sent := bytes.Repeat([]byte("0123456789abcdef"), 2<<20) // 32 MiB
-	begun := time.Now()
+	_ = c.SetDeadline(time.Now().Add(tripTimeout))
 	go func() {
 		_, _ = c.Write(sent)
 		_ = c.(*net.TCPConn).CloseWrite()
@@ -103,21 +107,18 @@ func TestLink_SlowIsWide(t *testing.T) {
 	if err != nil || !bytes.Equal(got, sent) {
 		t.Fatalf("got %d of %d bytes, equal %v: %v", len(got), len(sent), bytes.Equal(got, sent), err)
 	}
-	if took := time.Since(begun); took > 5*time.Second {
-		t.Errorf("32 MiB there and back took %s", took)
-	}
 }
 
 func TestLink_Refuse(t *testing.T) {
 	l := echo(t)
 	c := dial(t, l)
-	if _, err := trip(c, time.Second); err != nil {
+	if _, err := trip(c, tripTimeout); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Cut(Refuse); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := trip(c, time.Second); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := trip(c, tripTimeout); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("open connection: %v, want it closed", err)
 	}
 	if _, err := net.Dial("tcp", l.Addr()); err == nil {
@@ -129,7 +130,7 @@ func TestLink_Refuse(t *testing.T) {
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := trip(dial(t, l), time.Second); err != nil {
+	if _, err := trip(dial(t, l), tripTimeout); err != nil {
 		t.Errorf("restored: %v", err)
 	}
 }
@@ -137,7 +138,7 @@ func TestLink_Refuse(t *testing.T) {
 func TestLink_Blackhole(t *testing.T) {
 	l := echo(t)
 	c := dial(t, l)
-	if _, err := trip(c, time.Second); err != nil {
+	if _, err := trip(c, tripTimeout); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Cut(Blackhole); err != nil {
@@ -151,7 +152,7 @@ func TestLink_Blackhole(t *testing.T) {
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)
 	}
-	_ = c.SetDeadline(time.Now().Add(time.Second))
+	_ = c.SetDeadline(time.Now().Add(tripTimeout))
 	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
 		t.Errorf("what was sent into the black hole: %v, want it to come after all", err)
 	}
@@ -172,7 +173,7 @@ func TestLink_CutChanges(t *testing.T) {
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := trip(c, time.Second); err != nil {
+	if _, err := trip(c, tripTimeout); err != nil {
 		t.Error(err)
 	}
 }

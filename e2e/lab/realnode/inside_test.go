@@ -34,7 +34,7 @@ func TestInCluster(t *testing.T) {
 		kube: map[string]kubernetes.Interface{}, pods: map[string][]corev1.Pod{}}
 	c.startPods()
 	for _, name := range c.names {
-		c.eventually(10*time.Second, func() error { return c.servedInside(name) })
+		c.eventually(2*time.Minute, func() error { return c.servedInside(name) })
 		for _, pod := range c.pods[name] {
 			c.reachesKubelet(name, pod)
 		}

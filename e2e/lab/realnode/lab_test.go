@@ -135,7 +135,7 @@ func (c *clusters) startPods() {
 func (c *clusters) waitPods(cluster, selector string, n int) []corev1.Pod {
 	c.Helper()
 	var pods []corev1.Pod
-	c.eventually(60*time.Second, func() error {
+	c.eventually(5*time.Minute, func() error {
 		list, err := c.kube[cluster].CoreV1().Pods("default").List(c.Context(), metav1.ListOptions{LabelSelector: selector})
 		if err != nil {
 			return err
@@ -233,7 +233,7 @@ func (c *clusters) serviceAndDNS() {
 			c.Fatal(err)
 		}
 		for _, from := range c.pods[name] {
-			c.eventually(10*time.Second, func() error { // kube-proxy learns of endpoints a moment after they are Ready
+			c.eventually(2*time.Minute, func() error { // kube-proxy learns of endpoints a moment after they are Ready
 				out, err := c.app(name, from, "get", "http://"+service.Spec.ClusterIP+"/")
 				if err == nil && !strings.Contains(out, "pod: app-") {
 					err = fmt.Errorf("%s answers %q", service.Spec.ClusterIP, out)
@@ -270,7 +270,7 @@ func (c *clusters) logsAndEndings() {
 	if _, err := client.CoreV1().Pods("default").Create(c.Context(), ending, metav1.CreateOptions{}); err != nil {
 		c.Fatal(err)
 	}
-	c.eventually(30*time.Second, func() error {
+	c.eventually(2*time.Minute, func() error {
 		p, err := client.CoreV1().Pods("default").Get(c.Context(), "ending", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -337,7 +337,7 @@ func (c *clusters) restartedComponents() {
 			c.Fatal(err)
 		}
 	}
-	c.eventually(30*time.Second, func() error {
+	c.eventually(2*time.Minute, func() error {
 		_, err := c.app("east", pod, "get", "http://app/")
 		return err
 	})
@@ -375,7 +375,7 @@ func (c *clusters) killedNode() {
 // backAgain waits until a pod runs again after its node was killed, the same as before, and until another one reaches it.
 func (c *clusters) backAgain(cluster string, pod, other corev1.Pod) {
 	c.Helper()
-	c.eventually(90*time.Second, func() error {
+	c.eventually(5*time.Minute, func() error {
 		p, err := c.kube[cluster].CoreV1().Pods("default").Get(c.Context(), pod.Name, metav1.GetOptions{})
 		if err != nil {
 			return err

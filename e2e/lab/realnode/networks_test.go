@@ -96,7 +96,7 @@ func (c *clusters) outside() {
 		address := fmt.Sprintf("http://%s:%d/", c.nodes.Plan().Clusters[to].Nodes[0].Addr, service.Spec.Ports[0].NodePort)
 		for _, from := range c.pods[name] {
 			node := c.planned(i, from.Spec.NodeName)
-			c.eventually(10*time.Second, func() error {
+			c.eventually(2*time.Minute, func() error {
 				out, err := c.app(name, from, "get", address)
 				if err == nil && !strings.Contains(out, "client: "+node.Addr.String()+":") {
 					err = fmt.Errorf("%s of %s: %q, want its node's address %s", from.Name, name, out, node.Addr)

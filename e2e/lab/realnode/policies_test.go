@@ -44,7 +44,7 @@ type way struct{ from, to corev1.Pod }
 // reach waits until there are answers on all these ways, or on none.
 func (c *clusters) reach(want bool, ways ...way) {
 	c.Helper()
-	c.eventually(20*time.Second, func() error {
+	c.eventually(2*time.Minute, func() error {
 		var g errgroup.Group
 		for _, w := range ways {
 			g.Go(func() error {

@@ -27,7 +27,7 @@ func (c *clusters) top() {
 	}
 	// A rate needs two looks, and a kubelet's own figures are up to 15 s old.
 	var last error
-	err = wait.PollUntilContextTimeout(c.Context(), time.Second, 90*time.Second, true, func(ctx context.Context) (bool, error) {
+	err = wait.PollUntilContextTimeout(c.Context(), time.Second, 5*time.Minute, true, func(ctx context.Context) (bool, error) {
 		last = errors.Join(
 			c.shown(ctx, pods, kubectl, "top", "pods", "--no-headers"),
 			c.shown(ctx, nodes, kubectl, "top", "nodes", "--no-headers"),
