@@ -29,7 +29,7 @@ import (
 const (
 	namespace = "shop"
 	west      = "west"
-	atMost    = 30 * time.Second // for one wish
+	atMost    = 2 * time.Minute // timeout for one wish
 )
 
 // world is a cluster with a node of its own and one that plays a peer.

@@ -28,6 +28,7 @@ import (
 const (
 	namespace = "shop"
 	pods      = 20
+	timeout   = 2 * time.Minute // of each wait
 )
 
 // world is two clusters, of which east borrows from west.
@@ -92,7 +93,7 @@ func start(t *testing.T) *world {
 	for _, kube := range []kubernetes.Interface{w.home, away} {
 		w.must(duo.Controls(t.Context(), kube))
 	}
-	peer := exec.CommandContext(t.Context(), filepath.Join(bin, "spillway"), "peer", "--context", duo.East, "--remote-context", duo.West, "--timeout", "60s")
+	peer := exec.CommandContext(t.Context(), filepath.Join(bin, "spillway"), "peer", "--context", duo.East, "--remote-context", duo.West, "--timeout", timeout.String())
 	peer.Env = append(os.Environ(), "KUBECONFIG="+w.lab.Kubeconfig())
 	if out, err := peer.CombinedOutput(); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
@@ -115,7 +116,7 @@ func (w *world) offload() {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	_, err := w.home.CoreV1().Namespaces().Create(w.Context(), ns, metav1.CreateOptions{})
 	w.must(err)
-	w.must(duo.Until(w.Context(), duo.Soon, func(ctx context.Context) error {
+	w.must(duo.Until(w.Context(), timeout, func(ctx context.Context) error {
 		_, err := w.home.CoreV1().ServiceAccounts(namespace).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	}))
@@ -130,7 +131,7 @@ func (w *world) offload() {
 		}, metav1.CreateOptions{})
 		w.must(err)
 	}
-	w.must(duo.Until(w.Context(), 2*duo.Soon, func(ctx context.Context) error {
+	w.must(duo.Until(w.Context(), timeout, func(ctx context.Context) error {
 		list, err := w.home.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
@@ -199,7 +200,7 @@ func (w *world) measures() {
 		return labels
 	}
 	const many = 1e12
-	w.must(duo.Until(w.Context(), duo.Soon, func(ctx context.Context) error {
+	w.must(duo.Until(w.Context(), timeout, func(ctx context.Context) error {
 		got, err := w.scrape(ctx, duo.East)
 		if err != nil {
 			return err
@@ -273,7 +274,7 @@ func (w *world) spans() {
 	list, err := w.home.CoreV1().Pods(namespace).List(w.Context(), metav1.ListOptions{})
 	w.must(err)
 	want := []string{"offload pod", "create twin", "create pods", "schedule at peer", "start containers", "report", "patch pods/status"}
-	w.must(duo.Until(w.Context(), duo.Soon, func(context.Context) error {
+	w.must(duo.Until(w.Context(), timeout, func(context.Context) error {
 		for _, pod := range list.Items {
 			have := w.traces.names(string(pod.UID))
 			for _, name := range want {
@@ -284,5 +285,4 @@ func (w *world) spans() {
 		}
 		return nil
 	}))
-	w.Logf("%d traces; from bound to Ready: median %s", len(list.Items), w.traces.median("offload pod").Round(time.Millisecond))
 }

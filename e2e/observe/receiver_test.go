@@ -7,11 +7,9 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	"google.golang.org/protobuf/proto"
@@ -23,11 +21,10 @@ type receiver struct {
 
 	mu     sync.Mutex
 	traces map[string]map[string]bool // guarded by mu; names by trace id
-	took   map[string][]time.Duration // guarded by mu; by name
 }
 
 func receive(t *testing.T) *receiver {
-	r := &receiver{traces: map[string]map[string]bool{}, took: map[string][]time.Duration{}}
+	r := &receiver{traces: map[string]map[string]bool{}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if err := r.take(request); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
@@ -62,7 +59,6 @@ func (r *receiver) take(request *http.Request) error {
 					r.traces[id] = map[string]bool{}
 				}
 				r.traces[id][s.Name] = true
-				r.took[s.Name] = append(r.took[s.Name], time.Duration(s.EndTimeUnixNano-s.StartTimeUnixNano))
 			}
 		}
 	}
@@ -78,15 +74,4 @@ func (r *receiver) names(uid string) map[string]bool {
 		out[name] = true
 	}
 	return out
-}
-
-// median is how long spans of a name took.
-func (r *receiver) median(name string) time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	took := slices.Sorted(slices.Values(r.took[name]))
-	if len(took) == 0 {
-		return 0
-	}
-	return took[len(took)/2]
 }

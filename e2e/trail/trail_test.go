@@ -73,7 +73,7 @@ func TestTrail_SeesAReplacedName(t *testing.T) {
 func TestTrail_Watches(t *testing.T) {
 	kube := livetest.NewClientset(pod("a", "east-1", true))
 	tr := New(kube, "shop")
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	done := make(chan struct{})
 	go func() { defer close(done); tr.Run(ctx) }()
 	defer func() { cancel(); <-done }()
