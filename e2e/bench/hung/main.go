@@ -33,7 +33,7 @@ const (
 	well      = "west"
 	hangs     = "south"
 
-	// most is what the time with a peer that hangs may be of that without.
+	// most is the target for the ratio of the times with and without a peer that hangs.
 	most = 1.1
 	// endless is how long a step may take before the program gives up.
 	endless = 5 * time.Minute
@@ -119,13 +119,13 @@ func (b *bed) measure(ctx context.Context, rounds int) error {
 	slices.Sort(alone)
 	slices.Sort(beside)
 	ratio := beside[rounds/2].Seconds() / alone[rounds/2].Seconds()
-	word := "ok"
+	word := "met"
 	if ratio > most {
-		word = "SHORT"
+		word = "missed"
 	}
 	fmt.Printf("%d pods for a healthy peer, Ready after (median of %d): %s; while %d for another hang: %s\n", b.pods, rounds,
 		alone[rounds/2].Round(time.Millisecond), b.pods, beside[rounds/2].Round(time.Millisecond))
-	fmt.Printf("ratio %.2f   at most %.2f   %s\n", ratio, most, word)
+	fmt.Printf("ratio %.2f   target: at most %.2f   %s\n", ratio, most, word)
 	return nil
 }
 

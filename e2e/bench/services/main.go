@@ -142,7 +142,6 @@ func (b *bed) measure(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	ok := true
 	for _, row := range []struct {
 		name  string
 		got   time.Duration
@@ -152,16 +151,13 @@ func (b *bed) measure(ctx context.Context, o options) error {
 		{fmt.Sprintf("the same, p99 while %d a second are made", o.rate), at(loaded, 99), 100 * time.Millisecond},
 		{fmt.Sprintf("Service of 1000 endpoints, slowest of %d", len(many)), at(many, 100), 300 * time.Millisecond},
 	} {
-		verdict := "ok"
+		verdict := "met"
 		if row.got > row.bound {
-			verdict, ok = "SHORT", false
+			verdict = "missed"
 		}
-		fmt.Printf("%-50s %8s   at most %6s   %s\n", row.name, row.got.Round(100*time.Microsecond), row.bound, verdict)
+		fmt.Printf("%-50s %8s   target: at most %6s   %s\n", row.name, row.got.Round(100*time.Microsecond), row.bound, verdict)
 	}
 	fmt.Printf("under load: median %s, p90 %s, slowest %s\n", at(loaded, 50).Round(time.Millisecond), at(loaded, 90).Round(time.Millisecond), at(loaded, 100).Round(time.Millisecond))
-	if !ok {
-		fmt.Println("Something falls short.")
-	}
 	return nil
 }
 

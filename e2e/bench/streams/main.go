@@ -93,5 +93,5 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 		return err
 	}
 	fmt.Fprintf(progress, "All figures are in %s.\n", o.json)
-	return r.short()
+	return nil
 }

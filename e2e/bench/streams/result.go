@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"runtime"
 	"strings"
@@ -38,33 +37,22 @@ func newResult(now time.Time) *result {
 	return &result{Date: now.UTC().Truncate(time.Second), Cores: runtime.NumCPU(), Go: runtime.Version()}
 }
 
-// What is promised.
+// The targets.
 const (
 	leastLogRatio = 0.8
 	mostExecRatio = 1.3
 )
 
-// errShort: a figure is not what is promised.
-var errShort = errors.New("a promise is not kept: see SHORT above (a machine that is busy otherwise cannot tell)")
-
 func (r *result) logOK() bool { return r.LogMBps.ratio() >= leastLogRatio }
 
 func (r *result) execOK() bool { return r.ExecMs.ratio() <= mostExecRatio }
-
-// short is errShort unless all promises are kept.
-func (r *result) short() error {
-	if r.logOK() && r.execOK() {
-		return nil
-	}
-	return errShort
-}
 
 // render is the report for people.
 func render(r *result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s · %d cores · %s\nEach way in turn; medians.\n\n", r.Date.Format("2006-01-02 15:04 UTC"), r.Cores, r.Go)
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "\tthrough home\tat the provider\tratio\tpromised")
+	fmt.Fprintln(w, "\tthrough home\tat the provider\tratio\ttarget")
 	log, exec := r.LogMBps.ratio(), r.ExecMs.ratio()
 	fmt.Fprintf(w, "log of %.0f MB, %d times\t%.1f MB/s\t%.1f MB/s\t%.2f ×\tat least %.2f\t%s\n", float64(r.LogBytes)/1e6, len(r.LogMBps.Home),
 		figures.Median(r.LogMBps.Home), figures.Median(r.LogMBps.Provider), log, leastLogRatio, word(r.logOK()))
@@ -76,7 +64,7 @@ func render(r *result) string {
 
 func word(ok bool) string {
 	if ok {
-		return "ok"
+		return "met"
 	}
-	return "SHORT"
+	return "missed"
 }

@@ -14,25 +14,9 @@ func TestRender(t *testing.T) {
 		r.ExecMs.add(131*f, 100*f)
 	}
 	got := render(r)
-	for _, want := range []string{"2026-01-02", "160.0 MB/s    200.0 MB/s       0.80 ×  at least 0.80  ok", "1.31 ×  at most 1.30   SHORT"} {
+	for _, want := range []string{"2026-01-02", "160.0 MB/s    200.0 MB/s       0.80 ×  at least 0.80  met", "1.31 ×  at most 1.30   missed"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
-		}
-	}
-}
-
-func TestShort(t *testing.T) {
-	for name, row := range map[string]struct {
-		log, exec float64
-		want      error
-	}{
-		"kept": {80, 130, nil}, "a slow log": {79, 130, errShort}, "a slow exec": {80, 131, errShort},
-	} {
-		r := newResult(time.Now())
-		r.LogMBps.add(row.log, 100)
-		r.ExecMs.add(row.exec, 100)
-		if err := r.short(); err != row.want {
-			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"io"
 	"math"
 	"os"
@@ -16,7 +17,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestRun_MeasuresEverything runs the whole for moments: figures of so short a time say nothing.
+// TestRun_MeasuresEverything runs the benchmark briefly. It checks that traffic passes, and not how fast.
 func TestRun_MeasuresEverything(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces")
@@ -33,11 +34,18 @@ func TestRun_MeasuresEverything(t *testing.T) {
 			t.Errorf("%q is not in the table", want)
 		}
 	}
-	if strings.Contains(out.String(), "–") {
-		t.Error("something was not measured")
+	data, err := os.ReadFile(figures)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if data, err := os.ReadFile(figures); err != nil || !strings.Contains(string(data), `"cpuSecondsPerGB"`) {
-		t.Errorf("figures: %v, %s", err, data)
+	var got result
+	if err := json.Unmarshal(data, &got); err != nil {
+		t.Fatal(err)
+	}
+	for _, w := range ways() {
+		if got.spreadOver(w.name, bits).max <= 0 || got.spreadOver(w.name, tcpMicros).max <= 0 || got.spreadOver(w.name, udpMicros).max <= 0 {
+			t.Errorf("no traffic passed for %s", w.name)
+		}
 	}
 }
 
@@ -84,8 +92,8 @@ func TestVerdict_JudgesWhatIsPrinted(t *testing.T) {
 		v    verdict
 		want string
 	}{
-		{verdict{figure: 0.896, bound: 0.9, least: true}, "ok"}, {verdict{figure: 0.894, bound: 0.9, least: true}, "SHORT"},
-		{verdict{figure: 1.004, bound: 1}, "ok"}, {verdict{figure: 1.006, bound: 1}, "SHORT"},
+		{verdict{figure: 0.896, bound: 0.9, least: true}, "met"}, {verdict{figure: 0.894, bound: 0.9, least: true}, "missed"},
+		{verdict{figure: 1.004, bound: 1}, "met"}, {verdict{figure: 1.006, bound: 1}, "missed"},
 	} {
 		if got := row.v.word(); got != row.want {
 			t.Errorf("%+v: %s, want %s", row.v, got, row.want)

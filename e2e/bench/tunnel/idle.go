@@ -15,11 +15,11 @@ import (
 
 // idle is what a gateway costs that has peers, all of which are up, and nothing to do.
 type idle struct {
-	Peers       int     `json:"peers"`
-	Seconds     float64 `json:"seconds"`
-	CorePercent float64 `json:"corePercent"`
-	memory
-	OtherCores float64 `json:"otherCores"`
+	Peers        int     `json:"peers"`
+	Seconds      float64 `json:"seconds"`
+	CorePercent  float64 `json:"corePercent"`
+	AnonymousMiB float64 `json:"anonymousMiB"`
+	OtherCores   float64 `json:"otherCores"`
 }
 
 // settling is how long an idle gateway is left alone before it is watched: what probes search for is found by then.
@@ -68,7 +68,7 @@ func watchIdle(ctx context.Context, o options, say *teller) (*idle, error) {
 	}
 	took := time.Since(began).Seconds()
 	out := &idle{Peers: o.idlePeers, Seconds: took, CorePercent: 100 * (after - before) / took, OtherCores: (foreignSeconds() - others) / took}
-	out.memory, err = readMemory(watched.pid())
+	out.AnonymousMiB, err = anonymousMiB(watched.pid())
 	return out, err
 }
 

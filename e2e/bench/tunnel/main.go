@@ -7,6 +7,8 @@
 //	go run ./e2e/bench/tunnel            # four minutes
 //	go run ./e2e/bench/tunnel -quick     # one, for a first impression
 //	go run ./e2e/bench/tunnel -rounds 1 -profiles /tmp/profiles
+//
+//suite:needs cores=0.5 memory=1GiB takes=30s
 package main
 
 import (

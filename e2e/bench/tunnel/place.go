@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"time"
 
 	"github.com/spillway-dev/spillway/internal/netbench"
 )
@@ -235,7 +234,7 @@ func (p *place) measure(from ends, bare bool, o options) (netbench.Result, error
 		client = p.nodePod
 	}
 	a, err := client.ask(order{Measure: &netbench.Options{
-		Target: netip.AddrPortFrom(target, netbench.DefaultPort), Duration: o.duration, Count: o.count, Wait: 20 * time.Second,
+		Target: netip.AddrPortFrom(target, netbench.DefaultPort), Duration: o.duration, Count: o.count, Wait: patience,
 	}})
 	return a.Result, err
 }

@@ -87,10 +87,10 @@ func idleLine(b *strings.Builder, i *idle) {
 	}
 	table(b, fmt.Sprintf("A gateway with %d idle peers, probes running, over %.0f s", i.Peers, i.Seconds),
 		fmt.Sprintf("processor\t%.2f %% of a core", i.CorePercent),
-		fmt.Sprintf("memory\t%.0f MiB resident, of which %.0f are its own", i.Resident, i.Own))
+		fmt.Sprintf("anonymous memory\t%.0f MiB", i.AnonymousMiB))
 }
 
-// verdictTable shows the promises that this run can judge.
+// verdictTable shows the targets that this run can judge.
 func verdictTable(b *strings.Builder, r *result) {
 	var rows []string
 	for _, v := range verdicts(r) {
@@ -99,7 +99,7 @@ func verdictTable(b *strings.Builder, r *result) {
 		}
 	}
 	if len(rows) > 0 {
-		table(b, "Promised", rows...)
+		table(b, "Targets", rows...)
 	}
 }
 

@@ -84,28 +84,19 @@ func foreignSeconds() float64 {
 	return total
 }
 
-// memory of a process, MiB: all of it that is in RAM, and that part which is not a file's.
-type memory struct {
-	Resident float64 `json:"residentMiB"`
-	Own      float64 `json:"ownMiB"`
-}
-
-func readMemory(pid int) (memory, error) {
-	var m memory
+// anonymousMiB is the resident memory of a process that no file backs. The process has no cgroup of its own, and so no working set.
+func anonymousMiB(pid int) (float64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		return m, fmt.Errorf("read the memory of a process: %w", err)
+		return 0, fmt.Errorf("read the memory of a process: %w", err)
 	}
 	for line := range strings.Lines(string(text)) {
 		var kib float64
-		if n, _ := fmt.Sscanf(line, "VmRSS: %f", &kib); n == 1 {
-			m.Resident = kib / 1024
-		}
 		if n, _ := fmt.Sscanf(line, "RssAnon: %f", &kib); n == 1 {
-			m.Own = kib / 1024
+			return kib / 1024, nil
 		}
 	}
-	return m, nil
+	return 0, fmt.Errorf("the status of process %d has no RssAnon", pid)
 }
 
 func (p *place) cpuSeconds() float64 {

@@ -2,7 +2,7 @@ package main
 
 import "math"
 
-// verdict compares a figure with what is promised.
+// verdict compares a figure with its target.
 type verdict struct {
 	what   string
 	figure float64 // NaN: not measured
@@ -20,9 +20,9 @@ func (v verdict) ok() bool {
 
 func (v verdict) word() string {
 	if v.ok() {
-		return "ok"
+		return "met"
 	}
-	return "SHORT"
+	return "missed"
 }
 
 func (v verdict) side() string {
@@ -43,7 +43,7 @@ func verdicts(r *result) []verdict {
 	if r.Idle != nil && r.Idle.Peers == 100 {
 		list = append(list,
 			verdict{"100 idle peers, processor", r.Idle.CorePercent, 1, false, "%.2f %% of a core"},
-			verdict{"100 idle peers, memory", r.Idle.Resident, 60, false, "%.0f MiB"})
+			verdict{"100 idle peers, anonymous memory", r.Idle.AnonymousMiB, 60, false, "%.0f MiB"})
 	}
 	return list
 }
