@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -14,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -28,15 +27,18 @@ const (
 
 	labelOffload, offloadEnabled = "spillway.dev/offload", "enabled"
 
+	consumerName, providerName = "east", "west"
+
 	// nodesPerCluster of 250 pods each have room for the largest load twice.
 	nodesPerCluster = 10
 )
 
 // side is one cluster as the bench sees it: straight, not through the link that is slowed down.
 type side struct {
-	client  kubernetes.Interface
-	tally   *tally
-	cluster *lab.Cluster // nil when it is not ours
+	client     kubernetes.Interface
+	tally      *tally
+	cluster    *lab.Cluster          // nil when it is not ours
+	containers map[string]lab.Cgroup // of Spillway, by role; nil when the cluster is not ours
 }
 
 // bed is a peered pair of clusters to measure on.
@@ -47,6 +49,7 @@ type bed struct {
 	lab                *lab.Lab // nil when the clusters are not ours
 	stop               context.CancelFunc
 	made               []madeNamespace
+	peaks              peakMemory
 }
 
 type madeNamespace struct {
@@ -91,36 +94,6 @@ func findClusters(o options) (consumer, provider *rest.Config, err error) {
 	return consumer, provider, err
 }
 
-// startClusters makes the lab and peers its clusters through the link to the provider.
-func (b *bed) startClusters(ctx context.Context, say *teller, audit bool) (consumer, provider *rest.Config, err error) {
-	b.lab, err = lab.Up(ctx, lab.Options{Clusters: lab.DefaultClusters(nodesPerCluster), Progress: say, Audit: audit})
-	if err != nil {
-		return nil, nil, err
-	}
-	if err := b.lab.StartSpillway(ctx, lab.SpillwayOptions{}); err != nil {
-		return nil, nil, err
-	}
-	if err := b.peer(ctx); err != nil {
-		return nil, nil, err
-	}
-	say.line("peered: west is a virtual node of east")
-	b.node = "spillway-west"
-	return b.lab.Cluster("east").Config(), b.lab.Cluster("west").Config(), nil
-}
-
-// peer runs the command that people run.
-func (b *bed) peer(ctx context.Context) error {
-	folder, err := lab.Programs(ctx, nil)
-	if err != nil {
-		return err
-	}
-	peer := exec.CommandContext(ctx, filepath.Join(folder, "spillway"), "peer", "--kubeconfig", b.lab.Kubeconfig(), "--context", "east", "--remote-context", "west")
-	if words, err := peer.CombinedOutput(); err != nil {
-		return fmt.Errorf("peer the clusters: %w\n%s", err, words)
-	}
-	return nil
-}
-
 // open makes clients, namespaces and watches.
 func (b *bed) open(ctx context.Context, consumer, provider *rest.Config) error {
 	watching, stop := context.WithCancel(ctx)
@@ -129,7 +102,7 @@ func (b *bed) open(ctx context.Context, consumer, provider *rest.Config) error {
 		to     **side
 		config *rest.Config
 		name   string
-	}{{&b.consumer, consumer, "east"}, {&b.provider, provider, "west"}} {
+	}{{&b.consumer, consumer, consumerName}, {&b.provider, provider, providerName}} {
 		config := rest.CopyConfig(s.config)
 		config.QPS = -1
 		config.ContentType = runtime.ContentTypeProtobuf
@@ -139,10 +112,19 @@ func (b *bed) open(ctx context.Context, consumer, provider *rest.Config) error {
 		if err != nil {
 			return fmt.Errorf("make a client for %s: %w", config.Host, err)
 		}
-		*s.to = &side{client: client, tally: newTally(watching, client)}
-		if b.lab != nil {
-			(*s.to).cluster = b.lab.Cluster(s.name)
+		side := &side{client: client}
+		*s.to = side
+		if b.lab == nil {
+			side.tally = newTally(watching, client, nil) // real kubelets fetch the tokens
+			continue
 		}
+		side.cluster, side.tally = b.lab.Cluster(s.name), newTally(watching, client, side.fetchToken)
+		if err := side.findContainers(ctx); err != nil {
+			return err
+		}
+	}
+	if b.lab != nil {
+		go wait.UntilWithContext(watching, b.samplePeaks, memorySampleInterval)
 	}
 	if err := b.makeNamespaces(ctx); err != nil {
 		return err

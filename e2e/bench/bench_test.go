@@ -3,18 +3,25 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"errors"
 	"flag"
 	"io"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -59,7 +66,7 @@ func TestJobs_TakeTurns(t *testing.T) {
 	o := options{pods: []int{10, 100}, rtts: []time.Duration{0, time.Second}}
 	for round, want := range [][]job{
 		{{plain, 10, 0}, {floor, 10, 0}, {spillway, 10, 0}, {plain, 100, 0}, {floor, 100, 0}, {spillway, 100, 0}, {spillway, 100, time.Second}},
-		{{floor, 10, 0}, {spillway, 10, 0}, {plain, 10, 0}, {floor, 100, 0}, {spillway, 100, 0}, {spillway, 100, time.Second}, {plain, 100, 0}},
+		{{floor, 10, 0}, {spillway, 10, 0}, {plain, 10, 0}, {floor, 100, 0}, {spillway, 100, 0}, {plain, 100, 0}},
 	} {
 		if diff := cmp.Diff(want, jobs(o, round), cmp.AllowUnexported(job{})); diff != "" {
 			t.Errorf("round %d (-want +got):\n%s", round, diff)
@@ -68,24 +75,83 @@ func TestJobs_TakeTurns(t *testing.T) {
 }
 
 func newTestTally() *tally {
-	return &tally{pods: map[types.UID]seen{}, ready: map[string]int{}, present: map[string]int{}}
+	return &tally{failed: make(chan error, 1), pods: map[types.UID]seen{}, ready: map[string]int{}, present: map[string]int{}}
+}
+
+func testPod(uid types.UID, load, node string, ready bool) *corev1.Pod {
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: uid, Labels: map[string]string{labelLoad: load}}, Spec: corev1.PodSpec{NodeName: node}}
+	if ready {
+		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	}
+	return pod
+}
+
+func TestTally_WaitsForOneTokenPerBoundPod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tl, results := newTestTally(), make(chan error)
+		var requests atomic.Int32
+		tl.fetchToken = func(context.Context, *corev1.Pod) error {
+			requests.Add(1)
+			return <-results
+		}
+		tl.note(t.Context(), testPod("unbound", plain, "", false))
+		tl.note(t.Context(), testPod("1", plain, "node", false))
+		tl.note(t.Context(), testPod("1", plain, "node", true))
+		synctest.Wait()
+		if requests.Load() != 1 || tl.ready[plain] != 0 {
+			t.Errorf("%d requests and %d Ready pods before the token arrives, want 1 and 0", requests.Load(), tl.ready[plain])
+		}
+		results <- nil
+		if _, err := tl.waitReady(t.Context(), plain, 1); err != nil {
+			t.Error(err)
+		}
+		tl.note(t.Context(), testPod("2", plain, "node", true))
+		results <- io.EOF
+		if _, err := tl.waitReady(t.Context(), plain, 2); !errors.Is(err, io.EOF) {
+			t.Errorf("got %v, want the error of the token request", err)
+		}
+	})
+}
+
+func TestReadTokenSecret(t *testing.T) {
+	secret := func(boundTo string) *corev1.Secret {
+		claims := base64.RawURLEncoding.EncodeToString([]byte(`{"kubernetes.io":{"pod":{"uid":"` + boundTo + `"}}}`))
+		return &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Name: translate.TokenSecretName("1")}, Data: map[string][]byte{"token-0": []byte("header." + claims + ".signature")},
+		}
+	}
+	twin := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{translate.AnnotationOriginUID: "1"}}}
+	for name, row := range map[string]struct {
+		secret  *corev1.Secret
+		wantErr bool
+	}{
+		"a token bound to the pod":     {secret("1"), false},
+		"a token bound to another pod": {secret("2"), true},
+		"a Secret without a token":     {&corev1.Secret{ObjectMeta: secret("1").ObjectMeta}, true},
+		"no token Secret":              {&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "other"}}, true},
+	} {
+		s := &side{client: fake.NewClientset(row.secret)}
+		if err := s.readTokenSecret(t.Context(), twin); (err != nil) != row.wantErr {
+			t.Errorf("%s: got error %v", name, err)
+		}
+	}
 }
 
 func TestTally_WaitsForItsOwnLoad(t *testing.T) {
 	tl := newTestTally()
-	tl.set("1", seen{plain, true})
-	tl.set("2", seen{floor, true})
-	tl.set("3", seen{plain, false})
+	tl.note(t.Context(), testPod("1", plain, "node", true))
+	tl.note(t.Context(), testPod("2", floor, "node", true))
+	tl.note(t.Context(), testPod("3", plain, "node", false))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := tl.waitReady(ctx, plain, 2); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "2 pods of the load plain are there, 1 of them Ready") {
 		t.Errorf("a pod that is not Ready was counted: %v", err)
 	}
-	tl.set("3", seen{plain, true})
+	tl.note(t.Context(), testPod("3", plain, "node", true))
 	if _, err := tl.waitReady(t.Context(), plain, 2); err != nil {
 		t.Error(err)
 	}
-	tl.set("3", seen{plain, false})
+	tl.note(t.Context(), testPod("3", plain, "node", false))
 	if tl.ready[plain] != 1 || tl.present[plain] != 2 {
 		t.Errorf("a pod that is Ready no more is still counted: %v", tl.ready)
 	}
@@ -153,18 +219,23 @@ func TestRender_Golden(t *testing.T) {
 	}
 }
 
+func exampleMemory(consumerLeader float64) *memory {
+	return &memory{map[string]float64{leader: consumerLeader, standby: 10, gateway: 20}, map[string]float64{leader: 40, standby: 11, gateway: 21}}
+}
+
 // exampleResult has round figures.
 func exampleResult() *result {
 	r := &result{
 		Date: time.Date(2030, 1, 2, 3, 4, 0, 0, time.UTC), TookSeconds: 500, Machine: machine{Cores: 2, MemoryGiB: 24, Kernel: "6.1.0"},
 		Spillway: "0123456", Kubernetes: "1.36.3", Go: "go1.26", Rounds: 2, Pods: []int{10, 1000}, RoundTrips: []float64{0, 50},
-		OnePodSeconds: map[string][]float64{plain: {0.012, 0.014}, spillway: {0.025, 0.03}},
-		PeakRSSMiB:    &memory{70, 41},
+		OnePodSeconds:     map[string][]float64{plain: {0.012, 0.014}, spillway: {0.025, 0.03}},
+		PeakWorkingSetMiB: exampleMemory(70),
 		Own: &ownWrites{1000,
-			map[string]int64{"patch pods/status": 1100, "delete pods": 1000, "delete pods (404)": 10}, map[string]int64{"create pods": 1000, "delete pods": 1000}},
+			map[string]int64{"patch pods/status": 1100, "delete pods": 1000, "delete pods (404)": 10, "create serviceaccounts/token": 1000},
+			map[string]int64{"create pods": 1000, "delete pods": 1000, "create secrets": 1000, "delete secrets": 1000}},
 	}
 	use := func(n float64) *costs {
-		c := cost{map[string]int64{"create pods": int64(4 * n)}, map[string]float64{lab.Spillwayd: n / 800, lab.APIServer: n / 100, lab.Etcd: n / 1000}}
+		c := cost{map[string]int64{"create pods": int64(4 * n)}, map[string]float64{leader: n / 800, lab.APIServer: n / 100, lab.Etcd: n / 1000}}
 		return &costs{c, c}
 	}
 	for round := range 2 {
@@ -172,10 +243,10 @@ func exampleResult() *result {
 			for i, load := range []string{plain, floor, spillway} {
 				seconds := float64(n*(i+1)*(round+1)) / 200
 				r.Samples = append(r.Samples, sample{Load: load, Pods: n, Round: round + 1, ReadySeconds: seconds, GoneSeconds: seconds / 2,
-					OtherCores: 0.2, Start: use(float64(n)), Whole: use(float64(2 * n)), RSSMiB: &memory{60, 40}})
+					OtherCores: 0.2, Start: use(float64(n)), Whole: use(float64(2 * n)), WorkingSetMiB: exampleMemory(60)})
 			}
 		}
-		r.Samples = append(r.Samples, sample{Load: spillway, Pods: 1000, RoundTripMs: 50, Round: round + 1, ReadySeconds: 17, GoneSeconds: 9})
 	}
+	r.Samples = append(r.Samples, sample{Load: spillway, Pods: 1000, RoundTripMs: 50, Round: 1, ReadySeconds: 17, GoneSeconds: 9})
 	return r
 }

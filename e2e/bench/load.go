@@ -70,7 +70,7 @@ func (b *bed) start(ctx context.Context, load string, n int) (time.Duration, err
 	return ended.Sub(began), err
 }
 
-// remove deletes what start made and returns how long it took until no pod was left, at home and in the provider.
+// remove deletes what start made and returns how long it took until no pod and no token Secret was left in either cluster.
 func (b *bed) remove(ctx context.Context, load string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
@@ -87,11 +87,17 @@ func (b *bed) remove(ctx context.Context, load string) (time.Duration, error) {
 		return 0, err
 	}
 	ended, err := b.latest(load, b.sides(), func(s *side) (time.Time, error) { return s.tally.waitGone(ctx, load) })
+	if err == nil && load == spillway && b.lab != nil {
+		ended, err = b.provider.waitTokenSecretsGone(ctx, ended)
+	}
 	return ended.Sub(began), err
 }
 
-// whereStarted are the clusters in which a load's pods are to become Ready for their owner.
+// whereStarted are the clusters in which a load's pods are to become Ready.
 func (b *bed) whereStarted(load string) []*side {
+	if load == spillway && b.lab != nil {
+		return b.sides() // the provider's tally reads the token Secrets
+	}
 	var sides []*side
 	for _, p := range b.places(load) {
 		sides = append(sides, p.side)
@@ -161,9 +167,9 @@ func (b *bed) single(ctx context.Context, load string) (time.Duration, error) {
 	if err != nil {
 		return 0, fmt.Errorf("create a pod: %w", err)
 	}
-	ready, err := p.side.tally.waitReady(ctx, label, 1)
+	ready, err := b.latest(label, b.whereStarted(load), func(s *side) (time.Time, error) { return s.tally.waitReady(ctx, label, 1) })
 	if err != nil {
-		return 0, fmt.Errorf("load %s: %w", label, err)
+		return 0, err
 	}
 	if err := pods.Delete(ctx, pod.Name, metav1.DeleteOptions{}); err != nil {
 		return 0, fmt.Errorf("delete pod %s: %w", pod.Name, err)

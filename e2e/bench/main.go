@@ -1,11 +1,13 @@
 // Command bench measures Spillway against plain Kubernetes on the same machine, in the same run.
 //
-// It knows loads (N pods made in one way and deleted again), what they cost, and how to compare them. It does not know
-// how Spillway works: it makes Deployments, and watches pods as any client can. Run it on a quiet machine:
+// In its own two clusters, Spillway is installed from the chart and runs in pods on one real node each, with the tunnel up. The
+// measured pods run on simulated nodes and have their ServiceAccount token. Run it on a quiet machine:
 //
-//	go run ./e2e/bench                                # two clusters of its own
-//	go run ./e2e/bench -quick                         # a minute, for a first impression
+//	go run ./e2e/bench                                # two clusters of its own; needs root
+//	go run ./e2e/bench -quick                         # for a first impression
 //	go run ./e2e/bench -kubeconfig ~/.kube/config -consumer-context home -provider-context cloud -node spillway-cloud
+//
+// A missed target is reported and is not an error.
 //
 // Three loads take turns, so that what disturbs the machine disturbs all of them:
 //
@@ -55,6 +57,9 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if err != nil {
 		return err
 	}
+	if !o.outside() && os.Geteuid() != 0 {
+		return errors.New("the benchmark runs Spillway on real nodes, which needs root: run it as root, or measure your own clusters (see -help)")
+	}
 	say := newTeller(progress)
 	result := newResult(o, time.Now())
 	if warning := result.Machine.busyWarning(); warning != "" {
@@ -98,6 +103,7 @@ func measure(ctx context.Context, o options, result *result, say *teller) error 
 	if err := s.rounds(ctx); err != nil {
 		return err
 	}
+	result.PeakWorkingSetMiB = b.peaks.get()
 	return s.onePod(ctx)
 }
 

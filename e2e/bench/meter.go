@@ -31,7 +31,7 @@ type costs struct {
 type meter struct {
 	bed      *bed
 	requests [2][]lab.RequestCount
-	usage    [2]map[string]lab.Usage
+	cpu      [2]map[string]time.Duration
 }
 
 // begin notes the present state. The requests are read first, since that itself costs CPU.
@@ -44,7 +44,7 @@ func (b *bed) begin(ctx context.Context) (*meter, error) {
 	if m.requests, err = b.requests(ctx); err != nil {
 		return nil, err
 	}
-	m.usage, err = b.usage()
+	m.cpu, err = b.cpuTimes()
 	return m, err
 }
 
@@ -53,7 +53,7 @@ func (m *meter) end(ctx context.Context) (*costs, error) {
 	if m.bed.lab == nil {
 		return nil, nil
 	}
-	usage, err := m.bed.usage()
+	cpu, err := m.bed.cpuTimes()
 	if err != nil {
 		return nil, err
 	}
@@ -64,8 +64,8 @@ func (m *meter) end(ctx context.Context) (*costs, error) {
 	var c [2]cost
 	for i := range c {
 		c[i] = cost{Writes: countWrites(lab.DiffRequests(m.requests[i], requests[i]), ""), CPUSeconds: map[string]float64{}}
-		for name, now := range usage[i] {
-			c[i].CPUSeconds[name] = (now.CPU - m.usage[i][name].CPU).Seconds()
+		for name, now := range cpu[i] {
+			c[i].CPUSeconds[name] = (now - m.cpu[i][name]).Seconds()
 		}
 	}
 	return &costs{Consumer: c[0], Provider: c[1]}, nil
@@ -80,15 +80,33 @@ func (b *bed) requests(ctx context.Context) (counts [2][]lab.RequestCount, err e
 	return counts, nil
 }
 
-// usage of every component of both clusters, by name.
-func (b *bed) usage() (all [2]map[string]lab.Usage, err error) {
+// restOfNode names the CPU time of a real node without Spillway's containers: mostly the kubelet and containerd.
+const restOfNode = "rest of the real node"
+
+// cpuTimes are the CPU times of both clusters, by component or role. No time is counted twice.
+func (b *bed) cpuTimes() (all [2]map[string]time.Duration, err error) {
 	for i, s := range b.sides() {
-		all[i] = map[string]lab.Usage{}
+		all[i] = map[string]time.Duration{}
 		for _, name := range s.cluster.Components() {
-			if all[i][name], err = s.cluster.Component(name).Usage(); err != nil {
+			usage, err := s.cluster.Component(name).Usage()
+			if err != nil {
 				return all, fmt.Errorf("read the usage of %s: %w", name, err)
 			}
+			all[i][name] = usage.CPU
 		}
+		for role, cgroup := range s.containers {
+			usage, err := cgroup.Usage()
+			if err != nil {
+				return all, fmt.Errorf("%s in %s: %w", role, s.cluster.Name(), err)
+			}
+			all[i][role] = usage.CPU
+			all[i][restOfNode] -= usage.CPU
+		}
+		node, err := s.containers[leader].Node().Usage()
+		if err != nil {
+			return all, fmt.Errorf("real node of %s: %w", s.cluster.Name(), err)
+		}
+		all[i][restOfNode] += node.CPU
 	}
 	return all, nil
 }
@@ -124,13 +142,13 @@ func (b *bed) busy() busy {
 		return now
 	}
 	now.ours = time.Duration(self.Utime.Nano() + self.Stime.Nano())
-	usage, err := b.usage()
+	cpu, err := b.cpuTimes()
 	if err != nil {
 		return busy{}
 	}
-	for _, side := range usage {
-		for _, u := range side {
-			now.ours += u.CPU
+	for _, side := range cpu {
+		for _, used := range side {
+			now.ours += used
 		}
 	}
 	now.machine = machineBusy()

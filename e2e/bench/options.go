@@ -44,7 +44,7 @@ func parse(args []string, w io.Writer) (options, error) {
 	f.SetOutput(w)
 	f.StringVar(&pods, "n", "10,100,1000", "numbers of pods")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each load is measured")
-	f.StringVar(&rtts, "rtt", "0,50ms,200ms", "round trips to the provider's API server, for the largest number of pods")
+	f.StringVar(&rtts, "rtt", "0,50ms,200ms", "round trips to the provider's API server, for the largest number of pods, in the first round")
 	f.IntVar(&o.single, "single", 20, "pods made one after another, of either kind")
 	f.BoolVar(&o.audit, "audit", true, "count what spillwayd alone writes, in a separate pass that is not timed")
 	f.BoolVar(&o.calm, "calm", false, "wait until other programs are at rest, and repeat (twice at most) what they disturbed")

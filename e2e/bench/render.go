@@ -16,6 +16,9 @@ import (
 func render(r *result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Spillway %s · Kubernetes %s · %s · %s\n%s\n", r.Spillway, r.Kubernetes, r.Go, r.Date.Format("2006-01-02 15:04 UTC"), r.Machine)
+	if !r.Outside {
+		b.WriteString("Spillway from the chart, in pods on real nodes, tunnel up. Measured pods on simulated nodes, each with its token.\n")
+	}
 	fmt.Fprintf(&b, "%d rounds, loads taking turns. Seconds as min / median / max; ratios are medians of each round's ratio.\n", r.Rounds)
 	loadTable(&b, r, "Until all pods are Ready", ready)
 	loadTable(&b, r, "Until all pods are gone", gone)
@@ -24,7 +27,8 @@ func render(r *result) string {
 	if !r.Outside {
 		writesTable(&b, r)
 		ownTable(&b, r.Own)
-		costTable(&b, r)
+		cpuTable(&b, r)
+		memoryTable(&b, r)
 	}
 	verdictTable(&b, r)
 	if !r.Outside {
@@ -67,10 +71,10 @@ func roundTripTable(b *strings.Builder, r *result) {
 		against := func(figure func(sample) float64) string {
 			return times(ratio(r.byRound(spillway, n, ms, figure), r.byRound(spillway, n, 0, figure)))
 		}
-		rows = append(rows, fmt.Sprintf("%.0f ms\t%s\t%s\t%s\t%s", ms,
-			r.spreadOver(spillway, n, ms, ready), against(ready), r.spreadOver(spillway, n, ms, gone), against(gone)))
+		rows = append(rows, fmt.Sprintf("%.0f ms\t%.2f\t%s\t%.2f\t%s", ms,
+			r.byRound(spillway, n, ms, ready)[1], against(ready), r.byRound(spillway, n, ms, gone)[1], against(gone)))
 	}
-	table(b, fmt.Sprintf("%d pods, with a longer way to the provider's API server", n), rows...)
+	table(b, fmt.Sprintf("%d pods, with a longer round trip to the provider's API server (first round)", n), rows...)
 }
 
 func onePodLine(b *strings.Builder, r *result) {
@@ -115,15 +119,16 @@ func ownTable(b *strings.Builder, own *ownWrites) {
 		line("consumer", own.Consumer), line("provider", own.Provider))
 }
 
-// costTable is about CPU and memory for the largest number of pods.
-func costTable(b *strings.Builder, r *result) {
+// cpuTable is about the largest number of pods.
+func cpuTable(b *strings.Builder, r *result) {
 	n := r.Pods[len(r.Pods)-1]
 	rows := []string{"\tplain\tfloor\tspillway\tplain\tfloor\tspillway"}
 	for _, row := range []struct {
 		title      string
 		components []string
 	}{
-		{"spillwayd", []string{lab.Spillwayd}},
+		{leader, []string{leader}},
+		{"standby replica and gateway agent", []string{standby, gateway}},
 		{"API server and etcd", []string{lab.APIServer, lab.Etcd}},
 		{"controller-manager and scheduler", []string{lab.ControllerManager, lab.Scheduler}},
 		{"simulated kubelets", []string{lab.Kwok}},
@@ -142,16 +147,21 @@ func costTable(b *strings.Builder, r *result) {
 		}
 	}
 	table(b, fmt.Sprintf("CPU seconds for %d pods (median): start, then start and delete", n), rows...)
-	if r.PeakRSSMiB == nil {
-		return
-	}
-	rss := func(pick func(sample) float64) float64 { return r.spreadOver(spillway, n, 0, pick).median }
-	table(b, "Memory of spillwayd, MiB",
-		fmt.Sprintf("consumer\t%.0f with %d pods Ready\t%.0f at most in the whole run", rss(func(s sample) float64 { return s.RSSMiB.Consumer }), n, r.PeakRSSMiB.Consumer),
-		fmt.Sprintf("provider\t%.0f with %d pods Ready\t%.0f at most in the whole run", rss(func(s sample) float64 { return s.RSSMiB.Provider }), n, r.PeakRSSMiB.Provider))
 }
 
-// verdictTable shows the promises that this run can judge.
+// memoryTable has the median with the largest number of pods Ready, and the peak.
+func memoryTable(b *strings.Builder, r *result) {
+	n, peak := r.Pods[len(r.Pods)-1], r.PeakWorkingSetMiB
+	rows := []string{fmt.Sprintf("\tconsumer: %d pods Ready\tpeak\tprovider: %d pods Ready\tpeak", n, n)}
+	for _, role := range roles() {
+		consumer := r.spreadOver(spillway, n, 0, func(s sample) float64 { return s.WorkingSetMiB.Consumer[role] })
+		provider := r.spreadOver(spillway, n, 0, func(s sample) float64 { return s.WorkingSetMiB.Provider[role] })
+		rows = append(rows, fmt.Sprintf("%s\t%.0f\t%.0f\t%.0f\t%.0f", role, consumer.median, peak.Consumer[role], provider.median, peak.Provider[role]))
+	}
+	table(b, "Working set of each container, MiB", rows...)
+}
+
+// verdictTable shows the targets that this run can judge.
 func verdictTable(b *strings.Builder, r *result) {
 	var rows []string
 	for _, v := range verdicts(r) {
@@ -160,10 +170,10 @@ func verdictTable(b *strings.Builder, r *result) {
 		}
 	}
 	if len(rows) == 0 {
-		fmt.Fprintf(b, "\nThe promises are about %d pods (-n %d): this run cannot judge them.\n", promisedPods, promisedPods)
+		fmt.Fprintf(b, "\nThe targets are about %d pods (-n %d): this run cannot judge them.\n", targetPods, targetPods)
 		return
 	}
-	table(b, "Promised", rows...)
+	table(b, "Targets", rows...)
 }
 
 func othersAtMost(r *result) float64 {

@@ -24,10 +24,10 @@ type result struct {
 	Pods        []int     `json:"pods"`
 	RoundTrips  []float64 `json:"roundTripsMs"`
 
-	Samples       []sample             `json:"samples"`
-	OnePodSeconds map[string][]float64 `json:"onePodSeconds"`
-	PeakRSSMiB    *memory              `json:"peakRSSMiB,omitempty"`
-	Own           *ownWrites           `json:"spillwaydWrites,omitempty"`
+	Samples           []sample             `json:"samples"`
+	OnePodSeconds     map[string][]float64 `json:"onePodSeconds"`
+	PeakWorkingSetMiB *memory              `json:"peakWorkingSetMiB,omitempty"`
+	Own               *ownWrites           `json:"spillwaydWrites,omitempty"`
 }
 
 // ownWrites is what the spillwayds of both clusters wrote to start and delete so many pods.

@@ -21,14 +21,8 @@ type sample struct {
 	// Start is what starting cost, Whole that and deleting, each until the clusters were at rest again.
 	Start *costs `json:"start,omitempty"`
 	Whole *costs `json:"whole,omitempty"`
-	// RSSMiB of the two spillwayds when all pods were Ready.
-	RSSMiB *memory `json:"rssMiB,omitempty"`
-}
-
-// memory of the two spillwayds.
-type memory struct {
-	Consumer float64 `json:"consumer"`
-	Provider float64 `json:"provider"`
+	// WorkingSetMiB is read when all pods are Ready.
+	WorkingSetMiB *memory `json:"workingSetMiB,omitempty"`
 }
 
 // series runs loads on a bed.
@@ -47,11 +41,12 @@ type job struct {
 }
 
 // jobs of one round. Loads that are compared are next to each other; which of them goes first changes with the round.
+// Only the first round has the longer round trips, which would otherwise take half of the run.
 func jobs(o options, round int) []job {
 	var all []job
 	for _, n := range o.pods {
 		group := []job{{plain, n, 0}, {floor, n, 0}, {spillway, n, 0}}
-		if n == o.mostPods() {
+		if n == o.mostPods() && round == 0 {
 			for _, rtt := range o.rtts[1:] {
 				group = append(group, job{spillway, n, rtt})
 			}
@@ -88,7 +83,7 @@ func (s *series) rounds(ctx context.Context) error {
 				j.pods, j.load, atRTT(j.rtt), sample.ReadySeconds, sample.GoneSeconds, disturbed(sample.OtherCores))
 		}
 	}
-	return s.notePeak()
+	return nil
 }
 
 // undisturbed measures a load; with -calm again while other programs took enough to be seen in the figures.
@@ -151,7 +146,7 @@ func (s *series) one(ctx context.Context, j job) (sample, error) {
 	if out.Start, err = meter.end(ctx); err != nil {
 		return out, err
 	}
-	if out.RSSMiB, err = s.memory(func(u lab.Usage) int64 { return u.RSS }); err != nil {
+	if out.WorkingSetMiB, err = s.bed.workingSets(); err != nil {
 		return out, err
 	}
 	before = s.bed.busy()
@@ -166,28 +161,6 @@ func (s *series) one(ctx context.Context, j job) (sample, error) {
 	out.Whole, err = meter.end(ctx)
 	out.ReadySeconds, out.GoneSeconds = ready.Seconds(), gone.Seconds()
 	return out, err
-}
-
-// memory of the two spillwayds, in MiB; nil when they are not ours.
-func (s *series) memory(pick func(lab.Usage) int64) (*memory, error) {
-	if s.bed.lab == nil {
-		return nil, nil
-	}
-	usage, err := s.bed.usage()
-	if err != nil {
-		return nil, err
-	}
-	const mib = 1 << 20
-	return &memory{
-		Consumer: float64(pick(usage[0][lab.Spillwayd])) / mib,
-		Provider: float64(pick(usage[1][lab.Spillwayd])) / mib,
-	}, nil
-}
-
-// notePeak notes the most memory that the spillwayds ever had in this run.
-func (s *series) notePeak() (err error) {
-	s.result.PeakRSSMiB, err = s.memory(func(u lab.Usage) int64 { return u.PeakRSS })
-	return err
 }
 
 // onePod measures pods one after another, taking turns.
@@ -224,6 +197,9 @@ func auditPass(ctx context.Context, o options, result *result, say *teller) erro
 	}
 	defer b.close(context.WithoutCancel(ctx))
 	n := o.mostPods()
+	if err := b.settle(ctx); err != nil {
+		return err
+	}
 	if _, err := b.start(ctx, spillway, min(10, n)); err != nil { // makes the tenant namespace
 		return err
 	}

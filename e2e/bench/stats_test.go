@@ -60,11 +60,11 @@ func TestVerdict_JudgesWhatIsPrinted(t *testing.T) {
 		figure, most float64
 		want         string
 	}{
-		"below":                   {1.1, 1.25, "ok"},
-		"exactly":                 {1.25, 1.25, "ok"},
-		"above":                   {1.26, 1.25, "SHORT"},
-		"above, but not in print": {1.002, 1, "ok"},
-		"more than nothing":       {0.01, 0, "SHORT"},
+		"below":                   {1.1, 1.25, "met"},
+		"exactly":                 {1.25, 1.25, "met"},
+		"above":                   {1.26, 1.25, "missed"},
+		"above, but not in print": {1.002, 1, "met"},
+		"more than nothing":       {0.01, 0, "missed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := (verdict{figure: row.figure, most: row.most}).word(); got != row.want {

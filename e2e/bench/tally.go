@@ -21,6 +21,9 @@ const labelLoad = "bench.spillway.dev/load"
 // tally counts the measured pods of one cluster as its one watch tells of them. Safe for concurrent use.
 type tally struct {
 	synced <-chan struct{}
+	// fetchToken runs once for each pod that is bound, and the pod counts as Ready only after it. Nil: no pod waits for it.
+	fetchToken func(context.Context, *corev1.Pod) error
+	failed     chan error // capacity 1: the first error of fetchToken
 
 	mu      sync.Mutex
 	pods    map[types.UID]seen // guarded by mu
@@ -31,9 +34,12 @@ type tally struct {
 
 // seen is what is known of a pod.
 type seen struct {
-	load  string
-	ready bool
+	load                     string
+	podReady                 bool
+	tokenRequested, hasToken bool
 }
+
+func (s seen) ready() bool { return s.podReady && s.hasToken }
 
 // waiter waits until done says so of the numbers of its load.
 type waiter struct {
@@ -43,15 +49,15 @@ type waiter struct {
 }
 
 // newTally watches until ctx ends. It returns at once.
-func newTally(ctx context.Context, client kubernetes.Interface) *tally {
-	t := &tally{pods: map[types.UID]seen{}, ready: map[string]int{}, present: map[string]int{}}
+func newTally(ctx context.Context, client kubernetes.Interface, fetchToken func(context.Context, *corev1.Pod) error) *tally {
+	t := &tally{fetchToken: fetchToken, failed: make(chan error, 1), pods: map[types.UID]seen{}, ready: map[string]int{}, present: map[string]int{}}
 	_, controller := cache.NewInformerWithOptions(cache.InformerOptions{
 		ListerWatcher: live.ListWatch(client, client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) { o.LabelSelector = labelLoad }),
 		ObjectType:    &corev1.Pod{},
 		Transform:     func(obj any) (any, error) { return trim(obj), nil },
 		Handler: cache.ResourceEventHandlerFuncs{
-			AddFunc:    func(obj any) { t.note(obj.(*corev1.Pod)) },
-			UpdateFunc: func(_, obj any) { t.note(obj.(*corev1.Pod)) },
+			AddFunc:    func(obj any) { t.note(ctx, obj.(*corev1.Pod)) },
+			UpdateFunc: func(_, obj any) { t.note(ctx, obj.(*corev1.Pod)) },
 			DeleteFunc: t.forget,
 		},
 	})
@@ -74,7 +80,8 @@ func trim(obj any) any {
 	}
 	kept := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		Name: pod.Name, Namespace: pod.Namespace, UID: pod.UID, ResourceVersion: pod.ResourceVersion, Labels: pod.Labels,
-	}}
+		Annotations: pod.Annotations,
+	}, Spec: corev1.PodSpec{NodeName: pod.Spec.NodeName}}
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodReady {
 			kept.Status.Conditions = []corev1.PodCondition{{Type: c.Type, Status: c.Status}}
@@ -83,33 +90,52 @@ func trim(obj any) any {
 	return kept
 }
 
-func (t *tally) note(pod *corev1.Pod) {
-	t.set(pod.UID, seen{
-		load:  pod.Labels[labelLoad],
-		ready: len(pod.Status.Conditions) == 1 && pod.Status.Conditions[0].Status == corev1.ConditionTrue,
-	})
-}
-
-func (t *tally) set(uid types.UID, now seen) {
+func (t *tally) note(ctx context.Context, pod *corev1.Pod) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	now := t.pods[pod.UID]
+	now.load = pod.Labels[labelLoad]
+	now.podReady = len(pod.Status.Conditions) == 1 && pod.Status.Conditions[0].Status == corev1.ConditionTrue
+	switch {
+	case t.fetchToken == nil:
+		now.hasToken = true
+	case pod.Spec.NodeName != "" && !now.tokenRequested:
+		now.tokenRequested = true
+		go func() { t.recordToken(pod.UID, t.fetchToken(ctx, pod)) }()
+	}
+	t.setLocked(pod.UID, now)
+}
+
+// recordToken records the result of fetchToken.
+func (t *tally) recordToken(uid types.UID, err error) {
+	if err != nil {
+		select {
+		case t.failed <- err:
+		default:
+		}
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now, known := t.pods[uid]; known {
+		now.hasToken = true
+		t.setLocked(uid, now)
+	}
+}
+
+func (t *tally) setLocked(uid types.UID, now seen) {
 	before, known := t.pods[uid]
 	t.pods[uid] = now
 	if !known {
 		t.present[now.load]++
 	}
-	if now.ready != before.ready {
-		t.countReadyLocked(now)
+	if before.ready() {
+		t.ready[now.load]--
+	}
+	if now.ready() {
+		t.ready[now.load]++
 	}
 	t.wakeLocked()
-}
-
-func (t *tally) countReadyLocked(now seen) {
-	if now.ready {
-		t.ready[now.load]++
-		return
-	}
-	t.ready[now.load]--
 }
 
 func (t *tally) forget(obj any) {
@@ -125,7 +151,7 @@ func (t *tally) forget(obj any) {
 	}
 	delete(t.pods, uid)
 	t.present[before.load]--
-	if before.ready {
+	if before.ready() {
 		t.ready[before.load]--
 	}
 	t.wakeLocked()
@@ -153,6 +179,8 @@ func (t *tally) wait(ctx context.Context, load string, done func(ready, present 
 	select {
 	case at := <-w.at:
 		return at, nil
+	case err := <-t.failed:
+		return time.Time{}, err
 	case <-ctx.Done():
 		t.mu.Lock()
 		defer t.mu.Unlock()

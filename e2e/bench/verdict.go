@@ -3,11 +3,9 @@ package main
 import (
 	"math"
 	"strings"
-
-	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// verdict compares a figure with what is promised.
+// verdict compares a figure with its target.
 type verdict struct {
 	what   string
 	figure float64 // NaN: not measured
@@ -23,17 +21,17 @@ func (v verdict) ok() bool {
 
 func (v verdict) word() string {
 	if v.ok() {
-		return "ok"
+		return "met"
 	}
-	return "SHORT"
+	return "missed"
 }
 
-// promisedPods is the number of pods that the promises are about.
-const promisedPods = 1000
+// targetPods is the number of pods that the targets are about.
+const targetPods = 1000
 
 // verdicts on what was measured; those about 1000 pods are judged by no other number.
 func verdicts(r *result) []verdict {
-	n := promisedPods
+	n := targetPods
 	compare := func(load string, rttMs float64, under string, figure func(sample) float64) float64 {
 		return ratio(r.byRound(load, n, rttMs, figure), r.byRound(under, n, 0, figure))
 	}
@@ -60,8 +58,11 @@ func ownVerdicts(own *ownWrites) []verdict {
 	consumer := func(o *ownWrites) map[string]int64 { return o.Consumer }
 	provider := func(o *ownWrites) map[string]int64 { return o.Provider }
 	return []verdict{
-		{"writes to the provider, creates per pod", perPod(provider, "create pods"), 1, "%.2f"},
-		{"writes to the provider, deletes per pod", perPod(provider, "delete pods"), 1, "%.2f"},
+		{"writes to the provider, pod creates per pod", perPod(provider, "create pods"), 1, "%.2f"},
+		{"writes to the provider, pod deletes per pod", perPod(provider, "delete pods"), 1, "%.2f"},
+		{"writes to the provider, Secret creates per pod", perPod(provider, "create secrets"), 1, "%.2f"},
+		{"writes to the provider, Secret deletes per pod", perPod(provider, "delete secrets"), 1, "%.2f"},
+		{"writes at home, TokenRequests per pod", perPod(consumer, "create serviceaccounts/token"), 1, "%.2f"},
 		{"writes at home, status patches per pod", perPod(consumer, "patch pods/status"), 2, "%.2f"},
 		{"writes at home, deletes per pod", perPod(consumer, "delete pods"), 1, "%.2f"},
 		{"writes to pods beyond these, per pod", perPod(consumer, otherPodWrites()...) + perPod(provider, append(otherPodWrites(), "patch pods/status")...), 0, "%.2f"},
@@ -87,25 +88,25 @@ func otherPodWrites() []string {
 func eventWrites() []string { return []string{"create events", "patch events"} }
 
 func costVerdicts(r *result, n int) []verdict {
-	spillwayd := func(pick func(sample) *cost) float64 {
+	leaderCPU := func(pick func(sample) *cost) float64 {
 		if r.Outside {
 			return math.NaN()
 		}
-		s := r.spreadOver(spillway, n, 0, cpu(pick, lab.Spillwayd))
+		s := r.spreadOver(spillway, n, 0, cpu(pick, leader))
 		if s.n == 0 {
 			return math.NaN()
 		}
 		return s.median
 	}
 	peak := math.NaN()
-	if r.PeakRSSMiB != nil && len(r.Pods) > 0 && r.Pods[len(r.Pods)-1] >= n {
-		peak = max(r.PeakRSSMiB.Consumer, r.PeakRSSMiB.Provider)
+	if r.PeakWorkingSetMiB != nil && len(r.Pods) > 0 && r.Pods[len(r.Pods)-1] >= n {
+		peak = max(r.PeakWorkingSetMiB.Consumer[leader], r.PeakWorkingSetMiB.Provider[leader])
 	}
 	return []verdict{
-		{"CPU of the consumer's spillwayd, start of 1000", spillwayd(startAtConsumer), 3, "%.2f s"},
-		{"CPU of the consumer's spillwayd, start and delete", spillwayd(wholeAtConsumer), 3, "%.2f s"},
-		{"CPU of the provider's spillwayd, start and delete", spillwayd(wholeAtProvider), 3, "%.2f s"},
-		{"memory of the larger spillwayd, peak of the whole run", peak, 100, "%.0f MiB"},
+		{"CPU of the consumer's leader, start of 1000", leaderCPU(startAtConsumer), 3, "%.2f s"},
+		{"CPU of the consumer's leader, start and delete", leaderCPU(wholeAtConsumer), 3, "%.2f s"},
+		{"CPU of the provider's leader, start and delete", leaderCPU(wholeAtProvider), 3, "%.2f s"},
+		{"working set of the larger leader, peak of all rounds", peak, 100, "%.0f MiB"},
 	}
 }
 

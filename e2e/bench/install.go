@@ -1,0 +1,113 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
+)
+
+const tunnelTimeout = 5 * time.Minute
+
+// startClusters starts the lab, installs the chart with its defaults, and peers the clusters through the link to the provider.
+// It returns when the tunnel is up.
+func (b *bed) startClusters(ctx context.Context, say *teller, audit bool) (consumer, provider *rest.Config, err error) {
+	simulated := []lab.NodeGroup{{Count: nodesPerCluster}}
+	b.lab, err = lab.Up(ctx, lab.Options{InCluster: true, Progress: say, Audit: audit, Clusters: []lab.ClusterOptions{
+		{Name: consumerName, Real: 1, Simulated: simulated}, {Name: providerName, Real: 1, Simulated: simulated},
+	}})
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := b.scheduleOn(ctx, true); err != nil { // Spillway's pods
+		return nil, nil, err
+	}
+	if err := b.lab.StartSpillway(ctx, lab.SpillwayOptions{InCluster: true, Agents: true}); err != nil {
+		return nil, nil, err
+	}
+	if err := b.scheduleOn(ctx, false); err != nil { // the measured pods
+		return nil, nil, err
+	}
+	if err := b.peer(ctx); err != nil {
+		return nil, nil, err
+	}
+	for _, c := range b.lab.Clusters() {
+		if err := waitForTunnel(ctx, c); err != nil {
+			return nil, nil, err
+		}
+	}
+	say.line("peered: %s is a virtual node of %s, and the tunnel is up", providerName, consumerName)
+	b.node = "spillway-" + providerName
+	return b.lab.Cluster(consumerName).Config(), b.lab.Cluster(providerName).Config(), nil
+}
+
+func isRealNode(name string) bool { return strings.Contains(name, "-real-") }
+
+// scheduleOn leaves either the real or the simulated nodes of both clusters schedulable, and cordons the others.
+func (b *bed) scheduleOn(ctx context.Context, realNodes bool) error {
+	for _, c := range b.lab.Clusters() {
+		client, err := kubernetes.NewForConfig(c.Config())
+		if err != nil {
+			return fmt.Errorf("create a client for %s: %w", c.Name(), err)
+		}
+		nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+		if err != nil {
+			return fmt.Errorf("list the nodes of %s: %w", c.Name(), err)
+		}
+		for _, node := range nodes.Items {
+			patch := fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, isRealNode(node.Name) != realNodes)
+			if _, err := client.CoreV1().Nodes().Patch(ctx, node.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+				return fmt.Errorf("patch node %s: %w", node.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// peer runs `spillway peer`.
+func (b *bed) peer(ctx context.Context) error {
+	folder, err := lab.Programs(ctx, nil)
+	if err != nil {
+		return err
+	}
+	peer := exec.CommandContext(ctx, filepath.Join(folder, "spillway"), "peer", "--kubeconfig", b.lab.Kubeconfig(),
+		"--context", consumerName, "--remote-context", providerName)
+	if out, err := peer.CombinedOutput(); err != nil {
+		return fmt.Errorf("peer the clusters: %w\n%s", err, out)
+	}
+	return nil
+}
+
+// waitForTunnel waits until the cluster's only Peering has the condition TunnelUp.
+func waitForTunnel(ctx context.Context, c *lab.Cluster) error {
+	peerings, err := peeringclient.New(c.Config())
+	if err != nil {
+		return fmt.Errorf("create a client for %s: %w", c.Name(), err)
+	}
+	var condition *metav1.Condition
+	err = wait.PollUntilContextTimeout(ctx, 200*time.Millisecond, tunnelTimeout, true, func(ctx context.Context) (bool, error) {
+		list, err := peerings.List(ctx, metav1.ListOptions{})
+		if err != nil || len(list.Items) != 1 {
+			return false, err
+		}
+		condition = meta.FindStatusCondition(list.Items[0].Status.Conditions, v1alpha1.ConditionTunnelUp)
+		return condition != nil && condition.Status == metav1.ConditionTrue, nil
+	})
+	if err != nil {
+		return fmt.Errorf("wait for the tunnel of %s (TunnelUp is %v): %w", c.Name(), condition, err)
+	}
+	return nil
+}
