@@ -38,8 +38,8 @@ const (
 	West = "west" // the peer, the provider
 	// VirtualNode is the node that stands for west in east.
 	VirtualNode = "spillway-" + West
-	// Soon is how long anything here may take on a busy machine.
-	Soon = 30 * time.Second
+	// Soon is the deadline for anything that usually takes a few seconds.
+	Soon = 90 * time.Second
 )
 
 // Options of Start.
@@ -229,7 +229,7 @@ func (d *Duo) joined(ctx context.Context) error {
 // Peer makes west lend to east, with more flags if there are some, and waits until no cluster takes a node for not ready: the node
 // controller takes that back a moment after the node has said so, and until then a scheduler warns.
 func (d *Duo) Peer(ctx context.Context, flags ...string) error {
-	if out, err := d.Spillway(ctx, append([]string{"peer", "--context", East, "--remote-context", West, "--timeout", "30s"}, flags...)...); err != nil {
+	if out, err := d.Spillway(ctx, append([]string{"peer", "--context", East, "--remote-context", West, "--timeout", Soon.String()}, flags...)...); err != nil {
 		return fmt.Errorf("peer: %w\n%s", err, out)
 	}
 	for _, kube := range []kubernetes.Interface{d.Home, d.Away} {

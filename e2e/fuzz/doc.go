@@ -6,7 +6,7 @@
 // namespace of a tenant, both as dry runs. The cluster has no nodes.
 //
 //	go test -v ./e2e/fuzz -args -seed 7 -pods 100000
-//	go test -v -run TestOne ./e2e/fuzz -args -seed 7 -pod 4711   # prints that pod and its twin
+//	go test -v ./e2e/fuzz -args -seed 7 -pod 4711   # prints that pod and its twin
 //
 //suite:needs cores=0.5 memory=1GiB takes=20s
 package fuzz
