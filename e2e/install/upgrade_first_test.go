@@ -18,9 +18,6 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// firstVersion is the appVersion of the first release's chart, and so the tag of the image that it runs.
-const firstVersion = "0.2.0"
-
 // TestUpgradeFromFirstRelease: pods that run in the peer since the first version stay as they are while one cluster after the other is
 // upgraded: nothing restarts, they keep their addresses, and the virtual node keeps the labels by which they were placed. Pods that are
 // made afterwards are held to the terms of today. That no request fails meanwhile is shown by the long form.
@@ -161,7 +158,7 @@ func (w *world) first(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := w.load(t.Context(), firstVersion, filepath.Join(programs, "spillwayd")); err != nil {
+	if err := w.load(t.Context(), lab.FirstReleaseVersion, filepath.Join(programs, "spillwayd")); err != nil {
 		t.Fatal(err)
 	}
 	return filepath.Join(programs, "spillway")

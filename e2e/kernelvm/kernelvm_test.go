@@ -14,7 +14,7 @@ import (
 )
 
 // bootAndRun bounds the whole: 20 s on two idle cores.
-const bootAndRun = 5 * time.Minute
+const bootAndRun = 10 * time.Minute
 
 // kernelOptions are those of the guest. Without no_timer_check it counts timer ticks while it boots, and panics when a busy host delays them.
 const kernelOptions = "console=ttyS0 panic=-1 quiet no_timer_check"

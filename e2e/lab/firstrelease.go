@@ -14,17 +14,16 @@ import (
 // firstRelease is the commit of the first version that people had.
 const firstRelease = "4473527"
 
+// FirstReleaseVersion is the appVersion of that commit's chart, and so the tag of the image that it runs.
+const FirstReleaseVersion = "0.2.0"
+
 // ErrNoHistory says that the checkout does not have the first version.
 var ErrNoHistory = errors.New("this checkout does not have commit " + firstRelease + ", the first version: clone it with its history, or run git fetch --unshallow")
 
-// BuildFirstRelease returns a folder with spillway and spillwayd of the first version, which say that they are of the version that today's chart asks for.
+// BuildFirstRelease returns a folder with spillway and spillwayd of the first version.
 // They have the libraries of their time, so the first call takes minutes. All checkouts share the result.
 func BuildFirstRelease(ctx context.Context) (folder string, err error) {
 	root, err := checkout()
-	if err != nil {
-		return "", err
-	}
-	version, err := chartVersion()
 	if err != nil {
 		return "", err
 	}
@@ -32,7 +31,7 @@ func BuildFirstRelease(ctx context.Context) (folder string, err error) {
 	if err != nil {
 		return "", err
 	}
-	folder = filepath.Join(cache, "spillway-"+firstRelease+"-as-"+version)
+	folder = filepath.Join(cache, "spillway-"+firstRelease+"-as-"+FirstReleaseVersion)
 	if _, err := os.Stat(folder); err == nil {
 		return folder, nil
 	}
@@ -51,7 +50,7 @@ func BuildFirstRelease(ctx context.Context) (folder string, err error) {
 	for _, step := range [][]string{
 		{"git", "-C", root, "archive", "-o", archive, firstRelease},
 		{"tar", "-xf", archive},
-		{"go", "build", "-buildvcs=false", gobuild.QuickLink + " " + VersionFlag(version), "-o", built + "/", "./cmd/spillway", "./cmd/" + Spillwayd},
+		{"go", "build", "-buildvcs=false", gobuild.QuickLink + " " + VersionFlag(FirstReleaseVersion), "-o", built + "/", "./cmd/spillway", "./cmd/" + Spillwayd},
 	} {
 		cmd := exec.CommandContext(ctx, step[0], step[1:]...)
 		cmd.Dir, cmd.Env = work, gobuild.Env(false)

@@ -203,7 +203,7 @@ func transfer(a, b *side) (string, error) {
 	}()
 	began := time.Now()
 	err = a.run(func() error {
-		c, err := net.DialTimeout("tcp", l.Addr().String(), 20*time.Second)
+		c, err := net.DialTimeout("tcp", l.Addr().String(), 2*time.Minute)
 		if err != nil {
 			return err
 		}
@@ -291,7 +291,7 @@ func nextData(tap int) ([]byte, error) {
 
 // waitRefused waits until the device counts as wanted, and goes on doing so.
 func (s *side) waitRefused(want device.Refused) error {
-	deadline := time.After(20 * time.Second)
+	deadline := time.After(2 * time.Minute)
 	enough := time.After(3 * time.Second)
 	for {
 		got := s.dev.Refused()

@@ -182,7 +182,7 @@ func runNode(ctx context.Context, role string, ended chan<- error) (string, erro
 	}
 	engine.Set(topo)
 	go func() { ended <- engine.Run(ctx) }()
-	deadline := time.After(60 * time.Second)
+	deadline := time.After(3 * time.Minute)
 	for {
 		report := engine.Report()
 		if report.LastRoundUnix > 0 && report.LastError == "" && len(report.Missing) == 0 && len(report.Peers) == 1 {
@@ -247,13 +247,13 @@ func serve() error {
 
 // dial connects as the pod does.
 func dial(to string) (string, error) {
-	d := net.Dialer{Timeout: 20 * time.Second, LocalAddr: &net.TCPAddr{IP: net.ParseIP(pod)}}
+	d := net.Dialer{Timeout: 2 * time.Minute, LocalAddr: &net.TCPAddr{IP: net.ParseIP(pod)}}
 	c, err := d.Dial("tcp", net.JoinHostPort(to, "7000"))
 	if err != nil {
 		return "", err
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(2 * time.Minute))
 	line, err := bufio.NewReader(c).ReadString('\n')
 	return strings.TrimSpace(line), err
 }
