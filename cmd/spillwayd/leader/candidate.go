@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -48,6 +49,7 @@ type Candidate struct {
 	cfg    Config
 	health *leaderelection.HealthzAdaptor
 	log    *zap.Logger
+	dial   func(ctx context.Context, network, address string) (net.Conn, error) // connects to the leader
 
 	mu     sync.Mutex
 	term   chan struct{} // guarded by mu; nil: this replica does not lead; closed when the term is over
@@ -57,7 +59,7 @@ type Candidate struct {
 
 // New returns a Candidate that stands for nothing before Run.
 func New(cfg Config) *Candidate {
-	return &Candidate{cfg: cfg, health: leaderelection.NewLeaderHealthzAdaptor(late), log: cfg.Log}
+	return &Candidate{cfg: cfg, health: leaderelection.NewLeaderHealthzAdaptor(late), log: cfg.Log, dial: (&net.Dialer{Timeout: dialWithin}).DialContext}
 }
 
 // Healthy says why this replica should be ended: it leads and has not renewed its Lease for longer than that lasts.

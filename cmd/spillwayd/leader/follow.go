@@ -187,7 +187,7 @@ func (c *Candidate) stream(ctx context.Context, ip string) (bool, error) {
 		return false, err
 	}
 	client := http.Client{Transport: &http.Transport{
-		DialContext:           (&net.Dialer{Timeout: dialWithin}).DialContext,
+		DialContext:           c.dial,
 		ResponseHeaderTimeout: dialWithin, DisableKeepAlives: true,
 	}}
 	response, err := client.Do(request)

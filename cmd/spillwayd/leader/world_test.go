@@ -7,7 +7,9 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,17 +25,19 @@ import (
 
 const namespace, lease = "spillway-system", "spillwayd"
 
+const port = 9641
+
 // world is an API server with one Lease, and replicas that have pods with addresses of their own and one port.
 type world struct {
-	t    *testing.T
-	port uint16
+	t *testing.T
 
-	mu      sync.Mutex
-	version int
-	lease   *coordinationv1.Lease
-	pods    map[string]*corev1.Pod
-	working []string      // guarded by mu; replicas whose work runs now
-	changed chan struct{} // guarded by mu; closed when working changes
+	mu        sync.Mutex
+	version   int
+	lease     *coordinationv1.Lease
+	pods      map[string]*corev1.Pod
+	listeners map[string]*pipeListener // by address and port
+	working   []string                 // guarded by mu; replicas whose work runs now
+	changed   chan struct{}            // guarded by mu; closed when working changes
 }
 
 // replica is a process.
@@ -47,17 +51,48 @@ type replica struct {
 	cut      func() // from the API server
 }
 
+// newWorld must be called in a synctest bubble.
 func newWorld(t *testing.T) *world {
-	t.Helper()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	return &world{t: t, pods: map[string]*corev1.Pod{}, listeners: map[string]*pipeListener{}, changed: make(chan struct{})}
+}
+
+// pipeListener is a [net.Listener] in memory.
+type pipeListener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
 	}
-	port := free.Addr().(*net.TCPAddr).Port
-	if err := free.Close(); err != nil {
-		t.Fatal(err)
+}
+
+func (l *pipeListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{Port: port} }
+
+// dial connects to the replica that listens at an address.
+func (w *world) dial(_ context.Context, network, address string) (net.Conn, error) {
+	w.mu.Lock()
+	l := w.listeners[address]
+	w.mu.Unlock()
+	if l != nil {
+		client, server := net.Pipe()
+		select {
+		case l.conns <- server:
+			return client, nil
+		case <-l.closed:
+		}
 	}
-	return &world{t: t, port: uint16(port), pods: map[string]*corev1.Pod{}, changed: make(chan struct{})}
+	return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
 }
 
 // client is one replica's. While cut is closed nothing is answered.
@@ -115,14 +150,16 @@ func (w *world) start(name, ip string, ending time.Duration) *replica {
 	r := &replica{
 		name: name, stop: stop, returned: make(chan error, 1), cut: sync.OnceFunc(func() { close(cut) }),
 		Candidate: New(Config{
-			Client: w.client(cut), Namespace: namespace, Lease: lease, Identity: name, Port: w.port, Log: zap.NewNop(),
+			Client: w.client(cut), Namespace: namespace, Lease: lease, Identity: name, Port: port, Log: zap.NewNop(),
 		}),
 	}
+	r.dial = w.dial
 	w.mu.Lock()
 	w.pods[name] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}, Status: corev1.PodStatus{PodIP: ip}}
 	w.mu.Unlock()
 	w.serve(r, ip)
-	go func() {
+	var running sync.WaitGroup
+	running.Go(func() {
 		r.returned <- r.Run(ctx, func(ctx context.Context) error {
 			w.note(name, true)
 			defer w.note(name, false)
@@ -130,20 +167,20 @@ func (w *world) start(name, ip string, ending time.Duration) *replica {
 			<-time.After(ending)
 			return nil
 		})
-	}()
+	})
 	w.t.Cleanup(func() {
 		stop()
+		running.Wait()
 		_ = r.server.Close()
 	})
 	return r
 }
 
 func (w *world) serve(r *replica, ip string) {
-	w.t.Helper()
-	listener, err := net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(int(w.port))))
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	listener := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+	w.mu.Lock()
+	w.listeners[net.JoinHostPort(ip, strconv.Itoa(port))] = listener
+	w.mu.Unlock()
 	mux := http.NewServeMux()
 	mux.Handle("GET "+Path, r)
 	r.server = &http.Server{Handler: mux, ReadHeaderTimeout: time.Second, WriteTimeout: time.Second}
@@ -200,6 +237,7 @@ func (w *world) followed(r *replica) {
 	w.t.Helper()
 	late := time.After(10 * time.Second)
 	for {
+		synctest.Wait()
 		r.mu.Lock()
 		held := r.held
 		r.mu.Unlock()
