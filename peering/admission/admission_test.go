@@ -208,31 +208,33 @@ func patched(t *testing.T, pod *corev1.Pod, patch []byte) (steered corev1.Pod) {
 // TestAnnounce: the first policy of a namespace is let in once its pods are asked about; a pod that comes before the policy is known
 // waits for it.
 func TestAnnounce(t *testing.T) {
-	client := livetest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
-	policies := &growing{fixed: fixed{}}
-	server, err := New(Config{Client: client, Policies: policies, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	server.cert.current.Store(&pair{ca: []byte("ca")})
-	server.announce(t.Context(), "shop")
-	got, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
-	if err != nil || len(got.Webhooks) != 2 || got.Webhooks[1].NamespaceSelector.MatchExpressions[0].Values[0] != "shop" {
-		t.Fatalf("not registered: %v %+v", err, got.Webhooks)
-	}
-	go func() {
-		<-time.After(50 * time.Millisecond)
-		policies.add("shop", set(v1alpha1.OffloadPolicySpec{}))
-	}()
-	answer := httptest.NewRecorder()
-	server.handle(answer, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(review(t, "shop", admissionv1.Create, &corev1.Pod{}))))
-	if !strings.Contains(answer.Body.String(), "patch") {
-		t.Errorf("the pod is not steered: %s", answer.Body)
-	}
-	if left := server.expected(time.Now()); len(left) > 0 {
-		t.Errorf("still announced: %v", left)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		client := livetest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
+			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
+		policies := &growing{fixed: fixed{}}
+		server, err := New(Config{Client: client, Policies: policies, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		server.cert.current.Store(&pair{ca: []byte("ca")})
+		server.announce(t.Context(), "shop")
+		got, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
+		if err != nil || len(got.Webhooks) != 2 || got.Webhooks[1].NamespaceSelector.MatchExpressions[0].Values[0] != "shop" {
+			t.Fatalf("not registered: %v %+v", err, got.Webhooks)
+		}
+		go func() {
+			<-time.After(50 * time.Millisecond)
+			policies.add("shop", set(v1alpha1.OffloadPolicySpec{}))
+		}()
+		answer := httptest.NewRecorder()
+		server.handle(answer, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(review(t, "shop", admissionv1.Create, &corev1.Pod{}))))
+		if !strings.Contains(answer.Body.String(), "patch") {
+			t.Errorf("the pod is not steered: %s", answer.Body)
+		}
+		if left := server.expected(time.Now()); len(left) > 0 {
+			t.Errorf("still announced: %v", left)
+		}
+	})
 }
 
 // TestAnnounce_WritesNothing: whoever can reach the webhook can send it reviews. Those of namespaces that are not there, or cannot be, have

@@ -5,12 +5,15 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"net"
+	"errors"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap/zaptest"
@@ -50,8 +53,20 @@ func (l *lender) Admit(pod *corev1.Pod, dryRun bool) string {
 	return ""
 }
 
-// replicas listen at one port of two addresses, as pods do, with one certificate.
-func replicas(t *testing.T, leader func() string) (leading, standing *Server) {
+// newReplica returns a Server with a certificate.
+func newReplica(t *testing.T, cert *pair, leader func() string) *Server {
+	t.Helper()
+	client := livetest.NewClientset(&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
+	s, err := New(Config{Client: client, Policies: fixed{}, Address: "127.0.0.1:0", URL: "https://127.0.0.1:9443", Leader: leader, Log: zaptest.NewLogger(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.listener.Close() })
+	s.cert.take(cert, time.Now())
+	return s
+}
+
+func newPair(t *testing.T) *pair {
 	t.Helper()
 	data, err := makeCertificate("127.0.0.1")
 	if err != nil {
@@ -61,29 +76,76 @@ func replicas(t *testing.T, leader func() string) (leading, standing *Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	start := func(address string, leader func() string) *Server {
-		client := livetest.NewClientset(&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
-		s, err := New(Config{Client: client, Policies: fixed{}, Address: address, URL: "https://127.0.0.1:9443", Leader: leader, Log: zaptest.NewLogger(t)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.cert.take(cert, time.Now())
-		ctx, stop := context.WithCancel(context.WithoutCancel(t.Context()))
-		var wg sync.WaitGroup
-		wg.Go(func() { s.Run(ctx) })
-		t.Cleanup(func() { stop(); wg.Wait() })
-		return s
+	return cert
+}
+
+// runReplica runs a replica on loopback until the test ends.
+func runReplica(t *testing.T) *Server {
+	t.Helper()
+	s := newReplica(t, newPair(t), nil)
+	ctx, stop := context.WithCancel(context.WithoutCancel(t.Context()))
+	var wg sync.WaitGroup
+	wg.Go(func() { s.Run(ctx) })
+	t.Cleanup(func() { stop(); wg.Wait() })
+	return s
+}
+
+const leadingIP, standingIP = "192.0.2.2", "192.0.2.3"
+
+// podNetwork is an [http.RoundTripper] that calls the handlers of replicas, so that they can run in virtual time.
+type podNetwork struct {
+	replicas map[string]*Server // by IP
+	handlers sync.WaitGroup
+}
+
+// newPodNetwork has two replicas with one certificate. The second takes leader for the IP of the one that leads.
+func newPodNetwork(t *testing.T, leader string) *podNetwork {
+	t.Helper()
+	cert := newPair(t)
+	n := &podNetwork{replicas: map[string]*Server{leadingIP: newReplica(t, cert, nil), standingIP: newReplica(t, cert, func() string { return leader })}}
+	n.replicas[standingIP].leader = leaderClient{cert: cert, http: &http.Client{Transport: n}}
+	t.Cleanup(n.handlers.Wait)
+	return n
+}
+
+func (n *podNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
+	s := n.replicas[r.URL.Hostname()]
+	if s == nil {
+		return nil, syscall.ECONNREFUSED
 	}
-	leading = start("127.0.0.2:0", nil)
-	_, port, _ := net.SplitHostPort(leading.listener.Addr().String())
-	return leading, start("127.0.0.3:"+port, leader)
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST "+sharePath+"{key}", s.handleShare)
+	answered := make(chan *http.Response, 1)
+	n.handlers.Go(func() {
+		w := httptest.NewRecorder()
+		mux.ServeHTTP(w, r.Clone(r.Context()))
+		answered <- w.Result()
+	})
+	select {
+	case response := <-answered:
+		return response, nil
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+}
+
+// asks sends the review of a new pod to the replica with an IP.
+func (n *podNetwork) asks(t *testing.T, ip string) (int, *admissionv1.AdmissionResponse) {
+	t.Helper()
+	url := "https://" + ip + sharePath + n.replicas[ip].cert.current.Load().shareKey
+	return postReview(t, &http.Client{Transport: n}, url, review(t, "shop", admissionv1.Create, &corev1.Pod{}))
 }
 
 // asks sends a review as an API server does.
 func asks(t *testing.T, s *Server, key string, body []byte) (int, *admissionv1.AdmissionResponse) {
 	t.Helper()
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // who answers is not what is tested
-	answer, err := client.Post("https://"+s.listener.Addr().String()+sharePath+key, "application/json", bytes.NewReader(body))
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // who answers is not what is tested
+	return postReview(t, client, "https://"+s.listener.Addr().String()+sharePath+key, body)
+}
+
+func postReview(t *testing.T, client *http.Client, url string, body []byte) (int, *admissionv1.AdmissionResponse) {
+	t.Helper()
+	answer, err := client.Post(url, "application/json", bytes.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,21 +161,37 @@ func asks(t *testing.T, s *Server, key string, body []byte) (int, *admissionv1.A
 
 // TestShare: whichever replica is asked, the one that leads counts.
 func TestShare(t *testing.T) {
-	leading, standing := replicas(t, func() string { return "127.0.0.2" })
-	shares := Shares(&lender{})
-	leading.shares.Store(&shares)
-	body, key := review(t, "shop", admissionv1.Create, &corev1.Pod{}), leading.cert.current.Load().shareKey
-	for i, row := range []struct {
-		asked *Server
-		want  bool
-	}{{leading, true}, {standing, true}, {standing, false}, {leading, false}} {
-		code, got := asks(t, row.asked, key, body)
-		if code != http.StatusOK || got.Allowed != row.want {
-			t.Fatalf("pod %d: code %d, %+v", i, code, got)
+	synctest.Test(t, func(t *testing.T) {
+		n := newPodNetwork(t, leadingIP)
+		shares := Shares(&lender{})
+		n.replicas[leadingIP].shares.Store(&shares)
+		for i, row := range []struct {
+			asked string
+			want  bool
+		}{{leadingIP, true}, {standingIP, true}, {standingIP, false}, {leadingIP, false}} {
+			code, got := n.asks(t, row.asked)
+			if code != http.StatusOK || got.Allowed != row.want {
+				t.Fatalf("pod %d: code %d, %+v", i, code, got)
+			}
+			if !row.want && (got.Result.Message != fullWords || got.Result.Reason != metav1.StatusReasonForbidden || got.Result.Code != http.StatusForbidden) {
+				t.Errorf("pod %d is not refused as a quota refuses: %+v", i, got.Result)
+			}
 		}
-		if !row.want && (got.Result.Message != fullWords || got.Result.Reason != metav1.StatusReasonForbidden || got.Result.Code != http.StatusForbidden) {
-			t.Errorf("pod %d is not refused as a quota refuses: %+v", i, got.Result)
-		}
+	})
+}
+
+// TestShare_ReplicasTrustEachOther: the client that forwards reviews accepts the certificate that all replicas share, and no other.
+func TestShare_ReplicasTrustEachOther(t *testing.T) {
+	leading := runReplica(t)
+	cert := leading.cert.current.Load()
+	standing := newReplica(t, cert, nil)
+	url, body := "https://"+leading.listener.Addr().String()+sharePath+cert.shareKey, review(t, "shop", admissionv1.Create, &corev1.Pod{})
+	if code, _ := postReview(t, standing.clientFor(cert), url, body); code != http.StatusOK {
+		t.Errorf("code %d", code)
+	}
+	_, err := standing.clientFor(newPair(t)).Post(url, "application/json", bytes.NewReader(body))
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); !ok {
+		t.Errorf("with another CA: error %v, want a failed verification", err)
 	}
 }
 
@@ -124,33 +202,35 @@ func TestShare_NobodyLeads(t *testing.T) {
 		shares *lender
 	}{
 		"none is known":             {"", nil},
-		"it has ended":              {"127.0.0.4", nil},
-		"it does not lead any more": {"127.0.0.2", nil},
-		"it is this one, still":     {"127.0.0.3", nil},
-		"it hangs":                  {"127.0.0.2", &lender{slow: 2 * leaderWithin}},
+		"it has ended":              {"192.0.2.4", nil},
+		"it does not lead any more": {leadingIP, nil},
+		"it is this one, still":     {standingIP, nil},
+		"it hangs":                  {leadingIP, &lender{slow: time.Hour}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			leading, standing := replicas(t, func() string { return row.leader })
-			if row.shares != nil {
-				row.shares.in.Store(2)
-				shares := Shares(row.shares)
-				leading.shares.Store(&shares)
-			}
-			began := time.Now()
-			code, got := asks(t, standing, leading.cert.current.Load().shareKey, review(t, "shop", admissionv1.Create, &corev1.Pod{}))
-			if code != http.StatusOK || !got.Allowed {
-				t.Errorf("code %d, %+v", code, got)
-			}
-			if took := time.Since(began); took > shareWithin*time.Second {
-				t.Errorf("it took %s: the API server has given up", took)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				n := newPodNetwork(t, row.leader)
+				if row.shares != nil {
+					row.shares.in.Store(2)
+					shares := Shares(row.shares)
+					n.replicas[leadingIP].shares.Store(&shares)
+				}
+				began := time.Now()
+				code, got := n.asks(t, standingIP)
+				if code != http.StatusOK || !got.Allowed {
+					t.Errorf("code %d, %+v", code, got)
+				}
+				if took := time.Since(began); took > shareWithin*time.Second {
+					t.Errorf("it took %s: the API server has given up", took)
+				}
+			})
 		})
 	}
 }
 
 // TestShare_Strangers: whoever reaches the webhook cannot use up the share of a tenant.
 func TestShare_Strangers(t *testing.T) {
-	leading, _ := replicas(t, nil)
+	leading := runReplica(t)
 	l := &lender{}
 	shares := Shares(l)
 	leading.shares.Store(&shares)
@@ -168,7 +248,7 @@ func TestShare_Strangers(t *testing.T) {
 
 // TestJudge: the API server is to ask about pods of tenants while there are some, and never waits long.
 func TestJudge(t *testing.T) {
-	leading, _ := replicas(t, nil)
+	leading := runReplica(t)
 	l := &lender{}
 	l.lends.Store(true)
 	ctx, stop := context.WithCancel(t.Context())
