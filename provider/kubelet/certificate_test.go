@@ -19,6 +19,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap/zaptest"
@@ -136,21 +137,23 @@ func TestCertificate_FromTheSigner(t *testing.T) {
 
 // TestCertificate_IsRenewed before it ends: what is signed is old, and lives for seconds.
 func TestCertificate_IsRenewed(t *testing.T) {
-	client, s := namingClient(), &signer{life: 8 * time.Second}
-	client.PrependReactor("update", "certificatesigningrequests", s.react)
-	c := asked(t, client, true, 0)
-	eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no certificate came" })
-	first, err := c.Get(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, func() bool {
-		now, err := c.Get(nil)
+	synctest.Test(t, func(t *testing.T) {
+		client, s := namingClient(), &signer{life: 8 * time.Second}
+		client.PrependReactor("update", "certificatesigningrequests", s.react)
+		c := asked(t, client, true, 0)
+		eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no certificate came" })
+		first, err := c.Get(nil)
 		if err != nil {
-			t.Fatal("there was no certificate between two")
+			t.Fatal(err)
 		}
-		return now.Leaf.SerialNumber.Cmp(first.Leaf.SerialNumber) != 0
-	}, func() string { return "the certificate was not renewed" })
+		eventually(t, func() bool {
+			now, err := c.Get(nil)
+			if err != nil {
+				t.Fatal("there was no certificate between two")
+			}
+			return now.Leaf.SerialNumber.Cmp(first.Leaf.SerialNumber) != 0
+		}, func() string { return "the certificate was not renewed" })
+	})
 }
 
 // TestCertificate_NotApproved: with --kubelet-approve=false, or without the right to approve, somebody else has to do it. Requests do not pile up.

@@ -148,7 +148,7 @@ func TestServer_NodesHaveTheirOwnPorts(t *testing.T) {
 // TestServer_Hundreds of nodes fit into a process, and all of them stop.
 func TestServer_Hundreds(t *testing.T) {
 	s, client := testServer(t), clientOf(t)
-	before, began := runtime.NumGoroutine(), time.Now()
+	before := runtime.NumGoroutine()
 	seen := map[uint16]bool{}
 	var stops []func()
 	for i := range 300 {
@@ -158,8 +158,7 @@ func TestServer_Hundreds(t *testing.T) {
 			wantName(t, client, port, "node-299")
 		}
 	}
-	took, goroutines := time.Since(began), runtime.NumGoroutine()-before
-	t.Logf("300 nodes in %s, with %d goroutines", took, goroutines)
+	goroutines := runtime.NumGoroutine() - before
 	if len(seen) != 300 {
 		t.Errorf("300 nodes have %d ports", len(seen))
 	}

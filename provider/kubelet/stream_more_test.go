@@ -8,13 +8,18 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/portforward"
 	"k8s.io/client-go/tools/remotecommand"
@@ -190,40 +195,59 @@ func TestStreams_RefusalsOfThePeerAreHandedOn(t *testing.T) {
 	}
 }
 
+// expectNoAnswer checks that exec and logs fail with the peer's name and the reason.
+func expectNoAnswer(t *testing.T, reason string, get func(path string) (code int, body string)) {
+	t.Helper()
+	for path, wantCode := range map[string]int{
+		"/exec/shop/web/main?command=true&output=1": http.StatusServiceUnavailable,
+		"/containerLogs/shop/web/main":              http.StatusBadGateway,
+	} {
+		if code, body := get(path); code != wantCode || !strings.HasPrefix(body, "peer west does not answer: ") || !strings.Contains(body, reason) {
+			t.Errorf("%s: %d %s", path, code, body)
+		}
+	}
+}
+
 func TestStreams_PeerThatDoesNotAnswerIsNamedInTime(t *testing.T) {
+	const host = "https://127.0.0.1:1"
 	hang := func(ctx context.Context, _, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
+	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
+	mute := func(context.Context, string, string) (net.Conn, error) { conn, _ := net.Pipe(); return conn, nil }
 	for name, row := range map[string]struct {
 		remote *rest.Config
 		lost   error
 		within time.Duration
 		want   string
 	}{
-		"lost":              {&rest.Config{Host: "https://127.0.0.1:1"}, errors.New("no answer for 40s"), time.Second, "no answer for 40s"},
-		"no client":         {nil, nil, time.Second, "there is no connection to it"},
-		"refused":           {&rest.Config{Host: "https://127.0.0.1:1"}, nil, time.Second, "connection refused"},
-		"black hole":        {&rest.Config{Host: "https://127.0.0.1:1", Dial: hang}, nil, 5 * time.Second, "nothing came within 3s"},
-		"no handshake":      {&rest.Config{Host: "https://" + silent(t)}, nil, 5 * time.Second, "nothing came within 4s"},
-		"not to be trusted": {&rest.Config{Host: newFakePeer(t).server.URL, Dial: (&net.Dialer{}).DialContext}, nil, time.Second, "certificate"},
+		"lost":         {&rest.Config{Host: host, Dial: hang}, errors.New("no answer for 40s"), time.Second, "no answer for 40s"},
+		"no client":    {nil, nil, time.Second, "there is no connection to it"},
+		"refused":      {&rest.Config{Host: host, Dial: refuse}, nil, time.Second, "connection refused"},
+		"black hole":   {&rest.Config{Host: host, Dial: hang}, nil, 5 * time.Second, "nothing came within 3s"},
+		"no handshake": {&rest.Config{Host: host, Dial: mute}, nil, 5 * time.Second, "nothing came within 4s"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t)
-			w.node.remote, w.node.lost = row.remote, row.lost
-			for path, wantCode := range map[string]int{
-				"/exec/shop/web/main?command=true&output=1": http.StatusServiceUnavailable,
-				"/containerLogs/shop/web/main":              http.StatusBadGateway,
-			} {
-				start := time.Now()
-				code, body := w.get(t, path, upgradeRequest())
-				if took := time.Since(start); took > row.within {
-					t.Errorf("%s took %s", path, took)
-				}
-				if code != wantCode || !strings.HasPrefix(body, "peer west does not answer: ") || !strings.Contains(body, row.want) {
-					t.Errorf("%s: %d %s", path, code, body)
-				}
-			}
+			synctest.Test(t, func(t *testing.T) {
+				node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: row.remote, lost: row.lost}
+				handler := NewHandler(HandlerConfig{Node: node, Auth: everyone{}, Log: zap.NewNop()})
+				expectNoAnswer(t, row.want, func(path string) (int, string) {
+					w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
+					r.Header = upgradeRequest()
+					start := time.Now()
+					handler.ServeHTTP(w, r)
+					if took := time.Since(start); took > row.within {
+						t.Errorf("%s took %s", path, took)
+					}
+					return w.Code, w.Body.String()
+				})
+			})
 		})
 	}
+}
+
+func TestStreams_UntrustedPeerIsNamed(t *testing.T) {
+	w := newWorld(t)
+	w.node.remote = &rest.Config{Host: w.peer.server.URL}
+	expectNoAnswer(t, "certificate", func(path string) (int, string) { return w.get(t, path, upgradeRequest()) })
 }
 
 func TestStreams_LogOptions(t *testing.T) {

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -43,7 +45,7 @@ func gating(gate v1alpha1.MigrationGate) *v1alpha1.Migration {
 // answer is what a gate says in the end.
 func answer(t *testing.T, g *gates, mg *v1alpha1.Migration) migration.GateView {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if _, restarted := g.view(mg); !restarted {
 		t.Error("a gate that nobody has asked does not say so")
@@ -65,9 +67,23 @@ func expectGate(t *testing.T, v migration.GateView, state migration.GateState, w
 	}
 }
 
+// handlerTransport is an [http.RoundTripper] that calls a handler, so that a gate can be asked in virtual time.
+type handlerTransport map[string]http.HandlerFunc // by host
+
+func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	handler := h[r.URL.Host]
+	if handler == nil {
+		return nil, syscall.ECONNREFUSED
+	}
+	w := httptest.NewRecorder()
+	handler(w, r)
+	return w.Result(), nil
+}
+
 func TestGate_HTTP(t *testing.T) {
+	const url = "http://shop.test"
 	var n atomic.Int32
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	transport := handlerTransport{"shop.test": func(w http.ResponseWriter, r *http.Request) {
 		switch nth := n.Add(1); {
 		case r.URL.Path == "/broken" && nth%2 == 0:
 			w.WriteHeader(http.StatusBadGateway)
@@ -79,27 +95,28 @@ func TestGate_HTTP(t *testing.T) {
 			case <-r.Context().Done():
 			}
 		}
-	}))
-	defer server.Close()
-	gone := httptest.NewServer(http.NotFoundHandler())
-	gone.Close()
+	}}
 	half := int32(60)
 	for name, row := range map[string]struct {
 		gate  v1alpha1.HTTPGate
 		state migration.GateState
 		why   string
 	}{
-		"all good":                  {v1alpha1.HTTPGate{URL: server.URL}, migration.GateHolds, "its pods were Ready for 300ms; 0 of 10 requests failed, p99 was"},
-		"not found is an answer":    {v1alpha1.HTTPGate{URL: server.URL + "/missing"}, migration.GateHolds, "0 of 10 requests failed"},
-		"every other fails":         {v1alpha1.HTTPGate{URL: server.URL + "/broken"}, migration.GateFails, "requests failed, 1% may"},
-		"every other fails and may": {v1alpha1.HTTPGate{URL: server.URL + "/broken", MaxErrorPercent: &half}, migration.GateHolds, "5 of 10 requests failed"},
-		"slow":                      {v1alpha1.HTTPGate{URL: server.URL + "/slow", MaxP99: &metav1.Duration{Duration: 100 * time.Millisecond}}, migration.GateFails, "100ms may be"},
-		"nobody answers":            {v1alpha1.HTTPGate{URL: gone.URL}, migration.GateFails, "requests failed, 1% may"},
+		"all good":                  {v1alpha1.HTTPGate{URL: url}, migration.GateHolds, "its pods were Ready for 300ms; 0 of 10 requests failed, p99 was"},
+		"not found is an answer":    {v1alpha1.HTTPGate{URL: url + "/missing"}, migration.GateHolds, "0 of 10 requests failed"},
+		"every other fails":         {v1alpha1.HTTPGate{URL: url + "/broken"}, migration.GateFails, "requests failed, 1% may"},
+		"every other fails and may": {v1alpha1.HTTPGate{URL: url + "/broken", MaxErrorPercent: &half}, migration.GateHolds, "5 of 10 requests failed"},
+		"slow":                      {v1alpha1.HTTPGate{URL: url + "/slow", MaxP99: &metav1.Duration{Duration: 100 * time.Millisecond}}, migration.GateFails, "100ms may be"},
+		"nobody answers":            {v1alpha1.HTTPGate{URL: "http://gone.test"}, migration.GateFails, "requests failed, 1% may"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n.Store(0)
-			mg := gating(v1alpha1.MigrationGate{Soak: &metav1.Duration{Duration: 300 * time.Millisecond}, HTTP: &row.gate})
-			expectGate(t, answer(t, migGates(t), mg), row.state, row.why)
+			synctest.Test(t, func(t *testing.T) {
+				n.Store(0)
+				g := migGates(t)
+				g.http.Transport = transport
+				mg := gating(v1alpha1.MigrationGate{Soak: &metav1.Duration{Duration: 300 * time.Millisecond}, HTTP: &row.gate})
+				expectGate(t, answer(t, g, mg), row.state, row.why)
+			})
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -276,7 +277,7 @@ func (c *migCluster) second() {
 	for range 2 {
 		c.m.pass(c.t.Context(), []*v1alpha1.Migration{c.mg})
 		c.clock.Step(500 * time.Millisecond)
-		<-time.After(200 * time.Microsecond) // gates are asked beside
+		synctest.Wait() // gates run in goroutines of their own
 	}
 	c.sweep()
 	c.act()
@@ -321,151 +322,165 @@ func toWest(steps ...int32) v1alpha1.MigrationSpec {
 }
 
 func TestMigrations_Whole(t *testing.T) {
-	c := newMigCluster(t, 10, toWest(10, 50, 100))
-	c.until(v1alpha1.MigrationCompleted)
-	c.expect(0, 10, 10)
-	want := "Moving 10% 0/10, Gating 10% 1/10, Moving 50% 1/10, Gating 50% 5/10, Moving 100% 5/10, Gating 100% 10/10, Completed 100% 10/10"
-	if have := strings.Join(c.log, ", "); have != want {
-		t.Errorf("phases %s\n want %s", have, want)
-	}
-	heard := c.heard()
-	for _, want := range []string{"Normal Moving step 1 of 3 (10%)", "Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed all has moved to west"} {
-		if !strings.Contains(heard, want) {
-			t.Errorf("no Event %q in\n%s", want, heard)
+	synctest.Test(t, func(t *testing.T) {
+		c := newMigCluster(t, 10, toWest(10, 50, 100))
+		c.until(v1alpha1.MigrationCompleted)
+		c.expect(0, 10, 10)
+		want := "Moving 10% 0/10, Gating 10% 1/10, Moving 50% 1/10, Gating 50% 5/10, Moving 100% 5/10, Gating 100% 10/10, Completed 100% 10/10"
+		if have := strings.Join(c.log, ", "); have != want {
+			t.Errorf("phases %s\n want %s", have, want)
 		}
-	}
-	if w, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web"); c.m.wished(w) {
-		t.Error("a completed Migration moves its workload")
-	}
-	version := c.mg.ResourceVersion
-	for range 20 {
-		c.second()
-	}
-	if c.mg.ResourceVersion != version || c.heard() != "" {
-		t.Error("a completed Migration is written")
-	}
-	c.spec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
-	c.until(v1alpha1.MigrationRolledBack)
-	c.expect(10, 0, 20)
+		heard := c.heard()
+		for _, want := range []string{"Normal Moving step 1 of 3 (10%)", "Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed all has moved to west"} {
+			if !strings.Contains(heard, want) {
+				t.Errorf("no Event %q in\n%s", want, heard)
+			}
+		}
+		if w, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web"); c.m.wished(w) {
+			t.Error("a completed Migration moves its workload")
+		}
+		version := c.mg.ResourceVersion
+		for range 20 {
+			c.second()
+		}
+		if c.mg.ResourceVersion != version || c.heard() != "" {
+			t.Error("a completed Migration is written")
+		}
+		c.spec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
+		c.until(v1alpha1.MigrationRolledBack)
+		c.expect(10, 0, 20)
+	})
 }
 
 func TestMigrations_FailingGateRollsBack(t *testing.T) {
-	var broken atomic.Bool
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if broken.Load() {
-			w.WriteHeader(http.StatusInternalServerError)
+	synctest.Test(t, func(t *testing.T) {
+		var broken atomic.Bool
+		shop := func(w http.ResponseWriter, _ *http.Request) {
+			if broken.Load() {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
 		}
-	}))
-	defer server.Close()
-	spec := toWest(50, 100)
-	spec.Gate.HTTP = &v1alpha1.HTTPGate{URL: server.URL}
-	c := newMigCluster(t, 10, spec)
-	for c.mg.Status.Step < 2 {
-		c.second()
-	}
-	broken.Store(true)
-	c.until(v1alpha1.MigrationRollingBack)
-	if took := c.until(v1alpha1.MigrationRolledBack); took > time.Minute {
-		t.Errorf("rolled back in %s", took)
-	}
-	c.expect(10, 0, 20)
-	if heard := c.heard(); !strings.Contains(heard, "Warning GateFailed step 2 of 2 (100%)") || !strings.Contains(heard, "Warning RolledBack rolled back: step 2 of 2") {
-		t.Errorf("Events\n%s", heard)
-	}
+		spec := toWest(50, 100)
+		spec.Gate.HTTP = &v1alpha1.HTTPGate{URL: "http://shop.test"}
+		c := newMigCluster(t, 10, spec)
+		c.m.gates.http.Transport = handlerTransport{"shop.test": shop}
+		for c.mg.Status.Step < 2 {
+			c.second()
+		}
+		broken.Store(true)
+		c.until(v1alpha1.MigrationRollingBack)
+		if took := c.until(v1alpha1.MigrationRolledBack); took > time.Minute {
+			t.Errorf("rolled back in %s", took)
+		}
+		c.expect(10, 0, 20)
+		if heard := c.heard(); !strings.Contains(heard, "Warning GateFailed step 2 of 2 (100%)") || !strings.Contains(heard, "Warning RolledBack rolled back: step 2 of 2") {
+			t.Errorf("Events\n%s", heard)
+		}
+	})
 }
 
 func TestMigrations_PauseAndResume(t *testing.T) {
-	c := newMigCluster(t, 10, toWest(50, 100))
-	w, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web")
-	if !c.m.wished(w) {
-		t.Error("before the first pass it is known that nothing moves")
-	}
-	for c.moved < 3 {
-		c.second()
-	}
-	if !c.m.wished(w) {
-		t.Error("the workload is not moved while it is")
-	}
-	c.spec(func(s *v1alpha1.MigrationSpec) { s.Paused = true })
-	c.until(v1alpha1.MigrationPaused)
-	for range 20 {
-		c.second() // those on their way arrive
-	}
-	moved := c.moved
-	for range 60 {
-		c.second()
-	}
-	if c.m.wished(w) {
-		t.Error("a paused Migration moves its workload")
-	}
-	if c.expect(10-moved, moved, moved); moved > 5 {
-		t.Errorf("%d were moved, while half of them may", moved)
-	}
-	c.spec(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
-	c.until(v1alpha1.MigrationCompleted)
-	c.expect(0, 10, 10)
+	synctest.Test(t, func(t *testing.T) {
+		c := newMigCluster(t, 10, toWest(50, 100))
+		w, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web")
+		if !c.m.wished(w) {
+			t.Error("before the first pass it is known that nothing moves")
+		}
+		for c.moved < 3 {
+			c.second()
+		}
+		if !c.m.wished(w) {
+			t.Error("the workload is not moved while it is")
+		}
+		c.spec(func(s *v1alpha1.MigrationSpec) { s.Paused = true })
+		c.until(v1alpha1.MigrationPaused)
+		for range 20 {
+			c.second() // those on their way arrive
+		}
+		moved := c.moved
+		for range 60 {
+			c.second()
+		}
+		if c.m.wished(w) {
+			t.Error("a paused Migration moves its workload")
+		}
+		if c.expect(10-moved, moved, moved); moved > 5 {
+			t.Errorf("%d were moved, while half of them may", moved)
+		}
+		c.spec(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
+		c.until(v1alpha1.MigrationCompleted)
+		c.expect(0, 10, 10)
+	})
 }
 
 // TestMigrations_Restarts: a process that starts anew at any moment goes on, and moves nothing twice.
 func TestMigrations_Restarts(t *testing.T) {
-	for every := 1; every < 12; every++ {
-		c := newMigCluster(t, 6, toWest(30, 100))
-		c.mg.Spec.Gate.Soak = &metav1.Duration{Duration: 4 * time.Second}
-		for i := range 200 {
-			if c.second(); i%every == 0 && i < 40 {
-				c.restart()
+	synctest.Test(t, func(t *testing.T) {
+		for every := 1; every < 12; every++ {
+			c := newMigCluster(t, 6, toWest(30, 100))
+			c.mg.Spec.Gate.Soak = &metav1.Duration{Duration: 4 * time.Second}
+			for i := range 200 {
+				if c.second(); i%every == 0 && i < 40 {
+					c.restart()
+				}
+				if c.mg.Status.Phase == v1alpha1.MigrationCompleted {
+					break
+				}
 			}
-			if c.mg.Status.Phase == v1alpha1.MigrationCompleted {
-				break
+			if c.mg.Status.Phase != v1alpha1.MigrationCompleted {
+				t.Errorf("restarted every %d seconds, it is %s: %s", every, c.mg.Status.Phase, c.mg.Status.Message)
 			}
+			c.expect(0, 6, 6)
 		}
-		if c.mg.Status.Phase != v1alpha1.MigrationCompleted {
-			t.Errorf("restarted every %d seconds, it is %s: %s", every, c.mg.Status.Phase, c.mg.Status.Message)
-		}
-		c.expect(0, 6, 6)
-	}
+	})
 }
 
 func TestMigrations_Refused(t *testing.T) {
-	c := newMigCluster(t, 2, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "east"}})
-	c.until(v1alpha1.MigrationRefused)
-	for range 20 {
-		c.second()
-	}
-	c.expect(2, 0, 0)
-	if heard := c.heard(); !strings.Contains(heard, "Warning Refused there is no peer east") || strings.Contains(heard, "\n") {
-		t.Errorf("Events\n%s", heard)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newMigCluster(t, 2, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "east"}})
+		c.until(v1alpha1.MigrationRefused)
+		for range 20 {
+			c.second()
+		}
+		c.expect(2, 0, 0)
+		if heard := c.heard(); !strings.Contains(heard, "Warning Refused there is no peer east") || strings.Contains(heard, "\n") {
+			t.Errorf("Events\n%s", heard)
+		}
+	})
 }
 
 // TestMigrations_WaitWhenNotWritten: nothing moves while the status cannot be written.
 func TestMigrations_WaitWhenNotWritten(t *testing.T) {
-	c := newMigCluster(t, 2, toWest(100))
-	c.stale = true
-	for range 30 {
-		c.second()
-	}
-	c.expect(2, 0, 0)
-	c.stale = false
-	c.until(v1alpha1.MigrationCompleted)
-	c.expect(0, 2, 2)
+	synctest.Test(t, func(t *testing.T) {
+		c := newMigCluster(t, 2, toWest(100))
+		c.stale = true
+		for range 30 {
+			c.second()
+		}
+		c.expect(2, 0, 0)
+		c.stale = false
+		c.until(v1alpha1.MigrationCompleted)
+		c.expect(0, 2, 2)
+	})
 }
 
 func TestMigrations_BudgetThatWaits(t *testing.T) {
-	c := newMigCluster(t, 2, toWest(100))
-	for _, pod := range c.pods {
-		c.faults[pod.Name] = true
-	}
-	for range 60 {
-		c.second()
-	}
-	c.expect(2, 0, 0)
-	if want := "step 1 of 1 (100%): 0 of 2 pods are Ready in west, 2 of 2 in all; a PodDisruptionBudget lets no more of them go now"; c.mg.Status.Message != want {
-		t.Errorf("says %q", c.mg.Status.Message)
-	}
-	clear(c.faults)
-	c.until(v1alpha1.MigrationCompleted)
-	c.expect(0, 2, 2)
+	synctest.Test(t, func(t *testing.T) {
+		c := newMigCluster(t, 2, toWest(100))
+		for _, pod := range c.pods {
+			c.faults[pod.Name] = true
+		}
+		for range 60 {
+			c.second()
+		}
+		c.expect(2, 0, 0)
+		if want := "step 1 of 1 (100%): 0 of 2 pods are Ready in west, 2 of 2 in all; a PodDisruptionBudget lets no more of them go now"; c.mg.Status.Message != want {
+			t.Errorf("says %q", c.mg.Status.Message)
+		}
+		clear(c.faults)
+		c.until(v1alpha1.MigrationCompleted)
+		c.expect(0, 2, 2)
+	})
 }
 
 func TestMigrations_NewestOwns(t *testing.T) {
