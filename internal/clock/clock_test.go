@@ -3,6 +3,7 @@ package clock
 import (
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -27,19 +28,22 @@ func TestServer_Now(t *testing.T) {
 		"a fifth of a second behind": {ahead: []time.Duration{-200 * time.Millisecond}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var s Server
-			for _, ahead := range row.ahead {
-				response, err := s.Transport(server{ahead}).RoundTrip(&http.Request{})
-				if err != nil {
-					t.Fatal(err)
+			synctest.Test(t, func(t *testing.T) {
+				<-time.After(700 * time.Millisecond) // the Date header drops the fraction of the second
+				var s Server
+				for _, ahead := range row.ahead {
+					response, err := s.Transport(server{ahead}).RoundTrip(&http.Request{})
+					if err != nil {
+						t.Fatal(err)
+					}
+					if response.Header.Get("Date") == "" {
+						t.Fatal("the answer does not pass")
+					}
 				}
-				if response.Header.Get("Date") == "" {
-					t.Fatal("the answer does not pass")
+				if off := time.Until(s.Now()) - row.want; off.Abs() > resolution {
+					t.Errorf("%s off", off)
 				}
-			}
-			if off := time.Until(s.Now()) - row.want; off.Abs() > resolution {
-				t.Errorf("%s off", off)
-			}
+			})
 		})
 	}
 }

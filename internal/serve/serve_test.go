@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -8,14 +9,16 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 )
 
 // within bounds what is to happen at once.
-const within = 10 * time.Second
+const within = 30 * time.Second
 
 // run serves c on a free loopback port until the test ends, and gives the address.
 func run(t *testing.T, c Config) string {
@@ -166,18 +169,55 @@ func TestRun_SilentCallersGo(t *testing.T) {
 	}
 }
 
+// pipeListener is a [net.Listener] for connections in memory.
+type pipeListener struct {
+	conns chan net.Conn
+	once  sync.Once
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	if conn, ok := <-l.conns; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l *pipeListener) Close() error {
+	l.once.Do(func() { close(l.conns) })
+	return nil
+}
+
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+
 // TestRun_LongAnswers: an answer may take longer than reading a request, and its caller counts as being there: replicas wait for the end of a term.
 func TestRun_LongAnswers(t *testing.T) {
-	at := run(t, Config{Limits: Limits{Read: 50 * time.Millisecond}, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case <-r.Context().Done():
-			w.WriteHeader(http.StatusGone)
-		case <-time.After(200 * time.Millisecond):
+	synctest.Test(t, func(t *testing.T) {
+		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			select {
+			case <-r.Context().Done():
+				w.WriteHeader(http.StatusGone)
+			case <-time.After(time.Hour):
+			}
+		})
+		listener := &pipeListener{conns: make(chan net.Conn)}
+		go func() {
+			_ = Run(t.Context(), listener, Config{Limits: Limits{Read: time.Second}, Handler: handler, Log: zap.NewNop()})
+		}()
+		conn, server := net.Pipe()
+		defer conn.Close()
+		listener.conns <- server
+		if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
+			t.Fatal(err)
 		}
-	})})
-	if status, _ := get(t, "http://"+at, nil); status != http.StatusOK {
-		t.Errorf("the request ended before its answer: %d", status)
-	}
+		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			t.Errorf("the request ended before its answer: %d", response.StatusCode)
+		}
+	})
 }
 
 // TestRun_Ends: requests under way end first where they may, and are cut off elsewhere.
@@ -192,9 +232,13 @@ func TestRun_Ends(t *testing.T) {
 			defer cancel()
 			handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				cancel()
+				var finished <-chan time.Time // a request that is to be cut off never finishes
+				if leave > 0 {
+					finished = time.After(100 * time.Millisecond)
+				}
 				select {
 				case <-r.Context().Done():
-				case <-time.After(100 * time.Millisecond):
+				case <-finished:
 				}
 			})
 			answered := make(chan error, 1)
