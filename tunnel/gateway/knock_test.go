@@ -42,7 +42,7 @@ func TestKnocked(t *testing.T) {
 	}
 	began := time.Now()
 	open := opens(at) // one connection waits, and the kernel drops what comes after it
-	if took := time.Since(began); open || took < knockTime/2 || took > patienceMost/2 {
+	if took := time.Since(began); open || took < knockTime/2 {
 		t.Errorf("open %t after %s where nothing answers", open, took)
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest"
 )
 
 // fence is a Fence in memory.
@@ -35,162 +35,6 @@ func (f *fence) Take(_ context.Context, slot int, node string) (uint64, error) {
 	return f.epoch[slot], nil
 }
 
-// network is a cluster whose nodes are cut off from each other at will.
-type network struct {
-	t       *testing.T
-	fence   *fence
-	port    uint16
-	names   []string
-	changed chan struct{}
-
-	mu    sync.Mutex
-	side  map[string]int           // by address; those of different sides do not hear each other, below 0 nobody
-	lag   map[string]time.Duration // by address; until what it says is heard
-	slow  map[string]time.Duration // by address; until it takes a connection
-	pools map[string]*Pool
-	stops map[string]func()
-}
-
-// gate is the transport of one node.
-type gate struct {
-	*transport
-	net  *network
-	self string
-}
-
-func (g gate) shut(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
-	g.net.mu.Lock()
-	defer g.net.mu.Unlock()
-	a, b := g.net.side[g.self], g.net.side[host]
-	return a != b || a < 0
-}
-
-func (g gate) WriteTo(b []byte, address string) (time.Time, error) {
-	if g.shut(address) {
-		return time.Now(), nil
-	}
-	g.net.mu.Lock()
-	lag := g.net.lag[g.self]
-	g.net.mu.Unlock()
-	if lag > 0 {
-		b = slices.Clone(b)
-		time.AfterFunc(lag, func() { _, _ = g.transport.WriteTo(b, address) }) // as the network: nobody hears of what is lost
-		return time.Now(), nil
-	}
-	return g.transport.WriteTo(b, address)
-}
-
-func (g gate) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	return g.WriteTo(b, a.Addr)
-}
-
-func (g gate) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
-	if g.shut(address) {
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: context.DeadlineExceeded}
-	}
-	host, _, _ := net.SplitHostPort(address)
-	g.net.mu.Lock()
-	slow := g.net.slow[host]
-	g.net.mu.Unlock()
-	<-time.After(slow)
-	return g.transport.DialTimeout(address, timeout)
-}
-
-func (g gate) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return g.DialTimeout(a.Addr, timeout)
-}
-
-func (g gate) opens(at netip.AddrPort) bool { return !g.shut(at.String()) && opens(at) }
-
-func newNetwork(t *testing.T, names ...string) *network {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	n := &network{t: t, fence: &fence{}, port: uint16(l.Addr().(*net.TCPAddr).Port), names: names, changed: make(chan struct{}, 1),
-		side: map[string]int{}, lag: map[string]time.Duration{}, slow: map[string]time.Duration{}, pools: map[string]*Pool{}, stops: map[string]func(){}}
-	t.Cleanup(func() {
-		var group sync.WaitGroup
-		for _, stop := range n.stops {
-			group.Go(stop)
-		}
-		group.Wait()
-	})
-	return n
-}
-
-func (n *network) addr(name string) netip.Addr {
-	return netip.AddrFrom4([4]byte{127, 0, 77, byte(1 + slices.Index(n.names, name))})
-}
-
-// start starts a node; those whose name begins with g are gateways.
-func (n *network) start(name string, slots int, key []byte) *Pool {
-	n.t.Helper()
-	by, err := newTransport(netip.AddrPortFrom(n.addr(name), n.port))
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	door := gate{by, n, n.addr(name).String()}
-	p := New(Config{
-		Node: name, Addr: n.addr(name), Port: n.port, Key: key, Fence: n.fence, Log: zaptest.NewLogger(n.t, zaptest.Level(zap.InfoLevel)).Named(name),
-		Changed: func() { signal(n.changed) }, transport: door, opens: door.opens,
-	})
-	var gateways []string
-	var nodes []NodeAddr
-	for _, other := range n.names {
-		if other[0] == 'g' {
-			gateways = append(gateways, other)
-		}
-		nodes = append(nodes, NodeAddr{other, n.addr(other)})
-	}
-	p.SetCluster(gateways, nodes, slots)
-	ctx, stop := context.WithCancel(n.t.Context())
-	done := make(chan error, 1)
-	go func() { done <- p.Run(ctx) }()
-	n.pools[name] = p
-	n.stops[name] = sync.OnceFunc(func() {
-		stop()
-		if err := <-done; err != nil {
-			n.t.Error(err)
-		}
-	})
-	return p
-}
-
-func (n *network) cut(side int, names ...string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, name := range names {
-		n.side[n.addr(name).String()] = side
-	}
-}
-
-// await waits until all the pools named see what is wanted, and returns how long it took.
-func (n *network) await(what string, names []string, seen func(name string, p *Pool) bool) time.Duration {
-	n.t.Helper()
-	begin := time.Now()
-	late := time.After(30 * time.Second)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if !slices.ContainsFunc(names, func(name string) bool { return !seen(name, n.pools[name]) }) {
-			return time.Since(begin)
-		}
-		select {
-		case <-n.changed:
-		case <-tick.C:
-		case <-late:
-			for _, name := range names {
-				n.t.Logf("%s: members %+v, holders %+v", name, n.pools[name].Members(), n.pools[name].Holders())
-			}
-			n.t.Fatalf("not seen: %s", what)
-		}
-	}
-}
-
 // held reports whether every slot has a holder that satisfies ok.
 func held(p *Pool, ok func(slot int, h Holder) bool) bool {
 	holders := p.Holders()
@@ -207,95 +51,119 @@ func anybody(int, Holder) bool { return true }
 func TestPool_KilledHolderIsReplaced(t *testing.T) {
 	for _, names := range [][]string{{"g1", "g2", "n1"}, {"g1", "g2"}, {"g1", "g2", "g3", "n1", "n2", "n3"}} {
 		t.Run(fmt.Sprint(len(names), " nodes"), func(t *testing.T) {
-			n := newNetwork(t, names...)
-			for _, name := range names {
-				n.start(name, 1, make([]byte, 32))
-			}
-			t.Log("all members and held after", n.await("a holder", names, func(_ string, p *Pool) bool {
-				return len(p.Members()) == len(names) && held(p, anybody)
-			}))
-			old := n.pools[names[0]].Holders()[0]
-			alive := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
-			n.cut(-1, old.Node)
-			t.Log("another holder known to all after", n.await("another holder", alive, func(_ string, p *Pool) bool {
-				return held(p, func(_ int, h Holder) bool { return h.Node != old.Node && h.Epoch > old.Epoch })
-			}))
-			n.cut(0, old.Node)
-			t.Log("the old one follows after", n.await("following", names, func(_ string, p *Pool) bool {
-				return len(p.Members()) == len(names) && p.Holders()[0] == n.pools[alive[0]].Holders()[0]
-			}))
+			synctest.Test(t, func(t *testing.T) {
+				n := newNetwork(t, names...)
+				for _, name := range names {
+					n.start(name, 1, make([]byte, 32))
+				}
+				t.Log("all members and held after", n.await("a holder", names, func(_ string, p *Pool) bool {
+					return len(p.Members()) == len(names) && held(p, anybody)
+				}))
+				old := n.pools[names[0]].Holders()[0]
+				alive := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
+				n.cut(-1, old.Node)
+				t.Log("another holder known to all after", n.await("another holder", alive, func(_ string, p *Pool) bool {
+					return held(p, func(_ int, h Holder) bool { return h.Node != old.Node && h.Epoch > old.Epoch })
+				}))
+				n.cut(0, old.Node)
+				t.Log("the old one follows after", n.await("following", names, func(_ string, p *Pool) bool {
+					return len(p.Members()) == len(names) && p.Holders()[0] == n.pools[alive[0]].Holders()[0]
+				}))
+			})
 		})
 	}
 }
 
-// TestPool_BusyHolderStays: a gateway whose node is so busy that each answer comes late keeps its slot, also of two.
-func TestPool_BusyHolderStays(t *testing.T) {
-	names := []string{"g1", "g2"}
-	n := newNetwork(t, names...)
+// TestPool_OverSockets: with the real transport, nodes find each other and take over the slot of a gateway that stops.
+func TestPool_OverSockets(t *testing.T) {
+	names := []string{"g1", "g2", "n1"}
+	n := newSocketNetwork(t, names...)
 	for _, name := range names {
 		n.start(name, 1, make([]byte, 32))
 	}
 	n.await("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == len(names) && held(p, anybody) })
-	before := n.pools["g1"].Holders()[0]
-	n.mu.Lock()
-	n.lag[n.addr(before.Node).String()] = 2 * probeTimeout
-	n.mu.Unlock()
-	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); <-time.After(tickEvery) {
+	old := n.pools["n1"].Holders()[0].Node
+	n.stops[old]()
+	rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old })
+	n.await("another holder", rest, func(_ string, p *Pool) bool {
+		return len(p.Members()) == len(rest) && held(p, func(_ int, h Holder) bool { return h.Node != old })
+	})
+}
+
+// TestPool_BusyHolderStays: a gateway whose node is so busy that each answer comes late keeps its slot, also of two.
+func TestPool_BusyHolderStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"g1", "g2"}
+		n := newNetwork(t, names...)
 		for _, name := range names {
-			if now := n.pools[name].Holders()[0]; now != before {
-				t.Fatalf("%s says that %+v has the slot, want still %+v", name, now, before)
+			n.start(name, 1, make([]byte, 32))
+		}
+		n.await("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == len(names) && held(p, anybody) })
+		before := n.pools["g1"].Holders()[0]
+		n.mu.Lock()
+		n.lag[n.addr(before.Node).String()] = 2 * probeTimeout
+		n.mu.Unlock()
+		for end := time.Now().Add(3 * time.Second); time.Now().Before(end); <-time.After(tickEvery) {
+			for _, name := range names {
+				if now := n.pools[name].Holders()[0]; now != before {
+					t.Fatalf("%s says that %+v has the slot, want still %+v", name, now, before)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestPool_SlotsAreSpreadAndMoveBack(t *testing.T) {
-	names := []string{"g1", "g2", "n1"}
-	n := newNetwork(t, names...)
-	for _, name := range names {
-		n.start(name, 2, make([]byte, 32))
-	}
-	spread := func(_ string, p *Pool) bool {
-		return held(p, anybody) && p.Holders()[0].Node != p.Holders()[1].Node
-	}
-	n.await("both slots held", names, spread)
-	n.stops["g2"]()
-	rest := []string{"g1", "n1"}
-	n.await("one gateway holds both", rest, func(_ string, p *Pool) bool {
-		return held(p, func(_ int, h Holder) bool { return h.Node == "g1" })
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"g1", "g2", "n1"}
+		n := newNetwork(t, names...)
+		for _, name := range names {
+			n.start(name, 2, make([]byte, 32))
+		}
+		spread := func(_ string, p *Pool) bool {
+			return held(p, anybody) && p.Holders()[0].Node != p.Holders()[1].Node
+		}
+		n.await("both slots held", names, spread)
+		n.stops["g2"]()
+		rest := []string{"g1", "n1"}
+		n.await("one gateway holds both", rest, func(_ string, p *Pool) bool {
+			return held(p, func(_ int, h Holder) bool { return h.Node == "g1" })
+		})
+		kept := n.pools["n1"].Holders()[0]
+		n.start("g2", 2, make([]byte, 32))
+		t.Log("spread again after", n.await("spread again", names, spread))
+		if got := n.pools["n1"].Holders()[0]; got != kept {
+			t.Errorf("slot 0 has moved to %+v", got)
+		}
 	})
-	kept := n.pools["n1"].Holders()[0]
-	n.start("g2", 2, make([]byte, 32))
-	t.Log("spread again after", n.await("spread again", names, spread))
-	if got := n.pools["n1"].Holders()[0]; got != kept {
-		t.Errorf("slot 0 has moved to %+v", got)
-	}
 }
 
 // TestPool_BackAtOnce: a gateway that is back at once hears first from a node that has not been told all yet.
 func TestPool_BackAtOnce(t *testing.T) {
-	names := []string{"g1", "g2", "n1"}
-	n := newNetwork(t, names...)
-	for _, name := range names {
-		n.start(name, 2, make([]byte, 32))
-	}
-	n.await("both slots held", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && held(p, anybody) })
-	n.mu.Lock()
-	n.slow[n.addr("g1").String()] = 600 * time.Millisecond
-	n.mu.Unlock()
-	n.stops["g2"]()
-	n.await("one gateway holds both", []string{"n1"}, func(_ string, p *Pool) bool {
-		return held(p, func(_ int, h Holder) bool { return h.Node == "g1" })
-	})
-	kept := n.pools["n1"].Holders()
-	n.start("g2", 2, make([]byte, 32))
-	for range 40 {
-		signal(n.pools["n1"].join)
-		<-time.After(20 * time.Millisecond)
-		if got := n.pools["n1"].Holders(); !slices.Equal(got, kept) {
-			t.Fatalf("holders are %+v, want still %+v", got, kept)
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"g1", "g2", "n1"}
+		n := newNetwork(t, names...)
+		for _, name := range names {
+			n.start(name, 2, make([]byte, 32))
 		}
-	}
+		n.await("both slots held", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && held(p, anybody) })
+		n.mu.Lock()
+		n.slow[n.addr("g1").String()] = 600 * time.Millisecond
+		n.mu.Unlock()
+		n.stops["g2"]()
+		n.await("one gateway holds both", []string{"n1"}, func(_ string, p *Pool) bool {
+			return held(p, func(_ int, h Holder) bool { return h.Node == "g1" })
+		})
+		kept := n.pools["n1"].Holders()
+		n.start("g2", 2, make([]byte, 32))
+		for range 40 {
+			signal(n.pools["n1"].join)
+			<-time.After(20 * time.Millisecond)
+			if got := n.pools["n1"].Holders(); !slices.Equal(got, kept) {
+				t.Fatalf("holders are %+v, want still %+v", got, kept)
+			}
+		}
+	})
 }
 
 // forgetful is a memberlist that is busy with something else when the first update comes.
@@ -333,104 +201,114 @@ func TestPool_SaysItAgain(t *testing.T) {
 }
 
 func TestPool_LeavesGracefully(t *testing.T) {
-	names := []string{"g1", "g2", "n1"}
-	n := newNetwork(t, names...)
-	for _, name := range names {
-		n.start(name, 1, make([]byte, 32))
-	}
-	n.await("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && held(p, anybody) })
-	old := n.pools["n1"].Holders()[0]
-	rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
-	begin := time.Now()
-	go n.stops[old.Node]()
-	took := n.await("another holder", rest, func(_ string, p *Pool) bool {
-		return held(p, func(_ int, h Holder) bool { return h.Node != old.Node })
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"g1", "g2", "n1"}
+		n := newNetwork(t, names...)
+		for _, name := range names {
+			n.start(name, 1, make([]byte, 32))
+		}
+		n.await("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && held(p, anybody) })
+		old := n.pools["n1"].Holders()[0]
+		rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
+		begin := time.Now()
+		go n.stops[old.Node]()
+		took := n.await("another holder", rest, func(_ string, p *Pool) bool {
+			return held(p, func(_ int, h Holder) bool { return h.Node != old.Node })
+		})
+		n.stops[old.Node]()
+		t.Log("another holder after", took, "left after", time.Since(begin))
+		took = n.await("one member fewer", rest, func(_ string, p *Pool) bool { return len(p.Members()) == 2 })
+		if suspected := 3 * probeInterval; took >= suspected {
+			t.Errorf("it has not said goodbye: the others knew after %s, as of one that was killed", took)
+		}
 	})
-	n.stops[old.Node]()
-	t.Log("another holder after", took, "left after", time.Since(begin))
-	took = n.await("one member fewer", rest, func(_ string, p *Pool) bool { return len(p.Members()) == 2 })
-	if suspected := 3 * probeInterval; took >= suspected {
-		t.Errorf("it has not said goodbye: the others knew after %s, as of one that was killed", took)
-	}
 }
 
 func TestPool_PartsAndRejoins(t *testing.T) {
-	names := []string{"g1", "g2"}
-	n := newNetwork(t, names...)
-	for _, name := range names {
-		n.start(name, 1, make([]byte, 32))
-	}
-	n.await("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 2 && held(p, anybody) })
-	n.cut(1, "g2")
-	n.await("parted", names, func(_ string, p *Pool) bool { return len(p.Members()) == 1 })
-	n.cut(0, "g2")
-	t.Log("rejoined after", n.await("rejoined, of one mind", names, func(_ string, p *Pool) bool {
-		return len(p.Members()) == 2 && held(p, anybody) && p.Holders()[0] == n.pools["g1"].Holders()[0]
-	}))
-	claiming := 0
-	for _, m := range n.pools["g1"].Members() {
-		claiming += len(m.Slots)
-	}
-	if claiming != 1 {
-		t.Errorf("members %+v", n.pools["g1"].Members())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"g1", "g2"}
+		n := newNetwork(t, names...)
+		for _, name := range names {
+			n.start(name, 1, make([]byte, 32))
+		}
+		n.await("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 2 && held(p, anybody) })
+		n.cut(1, "g2")
+		n.await("parted", names, func(_ string, p *Pool) bool { return len(p.Members()) == 1 })
+		n.cut(0, "g2")
+		t.Log("rejoined after", n.await("rejoined, of one mind", names, func(_ string, p *Pool) bool {
+			return len(p.Members()) == 2 && held(p, anybody) && p.Holders()[0] == n.pools["g1"].Holders()[0]
+		}))
+		claiming := 0
+		for _, m := range n.pools["g1"].Members() {
+			claiming += len(m.Slots)
+		}
+		if claiming != 1 {
+			t.Errorf("members %+v", n.pools["g1"].Members())
+		}
+	})
 }
 
 func TestPool_FenceOutOfReach(t *testing.T) {
-	names := []string{"g1", "g2", "g3"}
-	n := newNetwork(t, names...)
-	n.fence.away = true
-	for _, name := range names {
-		n.start(name, 1, make([]byte, 32))
-	}
-	n.await("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && held(p, anybody) })
-	old := n.pools["g1"].Holders()[0]
-	rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
-	n.cut(-1, old.Node)
-	t.Log("another holder after", n.await("another holder", rest, func(_ string, p *Pool) bool {
-		return held(p, func(_ int, h Holder) bool { return h.Node != old.Node })
-	}))
-	if h := n.pools[old.Node].Holders()[0]; h != old {
-		t.Errorf("the one that is cut off sees %+v", h)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"g1", "g2", "g3"}
+		n := newNetwork(t, names...)
+		n.fence.away = true
+		for _, name := range names {
+			n.start(name, 1, make([]byte, 32))
+		}
+		n.await("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && held(p, anybody) })
+		old := n.pools["g1"].Holders()[0]
+		rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
+		n.cut(-1, old.Node)
+		t.Log("another holder after", n.await("another holder", rest, func(_ string, p *Pool) bool {
+			return held(p, func(_ int, h Holder) bool { return h.Node != old.Node })
+		}))
+		if h := n.pools[old.Node].Holders()[0]; h != old {
+			t.Errorf("the one that is cut off sees %+v", h)
+		}
+	})
 }
 
 func TestPool_ComesBackUnderItsName(t *testing.T) {
-	names := []string{"g1", "n1", "n2"}
-	n := newNetwork(t, names...)
-	for _, name := range names {
-		n.start(name, 1, make([]byte, 32))
-	}
-	n.await("all members", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 })
-	for _, noticed := range []bool{false, true} { // by the others, before the return
-		n.cut(-1, "n2") // as if killed: no word of goodbye
-		n.stops["n2"]()
-		rest := []string{"g1", "n1"}
-		if noticed {
-			n.await("noticed", rest, func(_ string, p *Pool) bool { return len(p.Members()) == 2 })
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"g1", "n1", "n2"}
+		n := newNetwork(t, names...)
+		for _, name := range names {
+			n.start(name, 1, make([]byte, 32))
 		}
-		n.cut(0, "n2")
-		again := n.start("n2", 1, make([]byte, 32))
-		t.Log("accepted after", n.await("the new process", rest, func(_ string, p *Pool) bool {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			m, ok := p.table.members["n2"]
-			return ok && m.said.session == again.table.session
-		}))
-		n.await("held", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && held(p, anybody) })
-	}
+		n.await("all members", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 })
+		for _, noticed := range []bool{false, true} { // by the others, before the return
+			n.cut(-1, "n2") // as if killed: no word of goodbye
+			n.stops["n2"]()
+			rest := []string{"g1", "n1"}
+			if noticed {
+				n.await("noticed", rest, func(_ string, p *Pool) bool { return len(p.Members()) == 2 })
+			}
+			n.cut(0, "n2")
+			again := n.start("n2", 1, make([]byte, 32))
+			t.Log("accepted after", n.await("the new process", rest, func(_ string, p *Pool) bool {
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				m, ok := p.table.members["n2"]
+				return ok && m.said.session == again.table.session
+			}))
+			n.await("held", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && held(p, anybody) })
+		}
+	})
 }
 
 func TestPool_WrongKeyIsRefused(t *testing.T) {
-	n := newNetwork(t, "g1", "n1", "n2")
-	n.start("g1", 1, make([]byte, 32))
-	n.start("n1", 1, make([]byte, 32))
-	wrong := n.start("n2", 1, append(make([]byte, 31), 1))
-	n.await("two members", []string{"g1", "n1"}, func(_ string, p *Pool) bool { return len(p.Members()) == 2 && held(p, anybody) })
-	<-time.After(2 * joinEvery) // it tries
-	if members := n.pools["g1"].Members(); len(members) != 2 || len(wrong.Members()) != 1 {
-		t.Errorf("members %+v, and %+v of the one with the wrong key", members, wrong.Members())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, "g1", "n1", "n2")
+		n.start("g1", 1, make([]byte, 32))
+		n.start("n1", 1, make([]byte, 32))
+		wrong := n.start("n2", 1, append(make([]byte, 31), 1))
+		n.await("two members", []string{"g1", "n1"}, func(_ string, p *Pool) bool { return len(p.Members()) == 2 && held(p, anybody) })
+		<-time.After(2 * joinEvery) // it tries
+		if members := n.pools["g1"].Members(); len(members) != 2 || len(wrong.Members()) != 1 {
+			t.Errorf("members %+v, and %+v of the one with the wrong key", members, wrong.Members())
+		}
+	})
 }
 
 func TestPool_PortInUse(t *testing.T) {

@@ -5,46 +5,74 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
-// TestPool_ThirtyNodes says how long a pool of thirty takes to follow, and what a node costs. Both depend on the machine:
-// all thirty share it here. With the race detector they are ten: thirty would need a core of their own.
-func TestPool_ThirtyNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes its time")
-	}
+// thirtyNodes returns the names of three gateways and 27 other nodes.
+func thirtyNodes() []string {
 	names := []string{"g1", "g2", "g3"}
-	others := 27
-	if raceDetector {
-		others = 7
-	}
-	for k := range others {
+	for k := range 27 {
 		names = append(names, fmt.Sprint("n", k))
 	}
-	n := newNetwork(t, names...)
-	for _, name := range names {
-		n.start(name, 2, make([]byte, 32))
-	}
-	same := func(_ string, p *Pool) bool {
-		return len(p.Members()) == len(names) && held(p, anybody) && slices.Equal(p.Holders(), n.pools["g1"].Holders())
-	}
-	t.Log("all together after", n.await("all together", names, same))
-	begin, cpu := time.Now(), cpuTime(t)
-	<-time.After(3 * time.Second)
-	t.Logf("a node costs %.2f %% of a core", 100*(cpuTime(t)-cpu).Seconds()/time.Since(begin).Seconds()/float64(len(names)))
-	old := n.pools["g1"].Holders()[0]
-	alive := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
-	n.cut(-1, old.Node)
-	t.Log("another holder known to all after", n.await("another holder", alive, func(_ string, p *Pool) bool {
-		return held(p, func(_ int, h Holder) bool { return h.Node != old.Node })
-	}))
+	return names
 }
 
-func cpuTime(t *testing.T) time.Duration {
+// converge starts all nodes with two slots, and returns how long they take to agree on members and holders.
+func (n *network) converge() time.Duration {
+	n.t.Helper()
+	for _, name := range n.names {
+		n.start(name, 2, make([]byte, 32))
+	}
+	return n.await("all together", n.names, func(_ string, p *Pool) bool {
+		return len(p.Members()) == len(n.names) && held(p, anybody) && slices.Equal(p.Holders(), n.pools["g1"].Holders())
+	})
+}
+
+// failOver cuts off the holder of slot 0, and returns how long the other nodes take to learn of its successor.
+func (n *network) failOver() time.Duration {
+	n.t.Helper()
+	old := n.pools["g1"].Holders()[0]
+	alive := slices.DeleteFunc(slices.Clone(n.names), func(name string) bool { return name == old.Node })
+	n.cut(-1, old.Node)
+	return n.await("another holder", alive, func(_ string, p *Pool) bool {
+		return held(p, func(_ int, h Holder) bool { return h.Node != old.Node })
+	})
+}
+
+// TestPool_ThirtyNodes: thirty nodes agree on the holders, and replace one that fails.
+func TestPool_ThirtyNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, thirtyNodes()...)
+		n.converge()
+		n.failOver()
+	})
+}
+
+// BenchmarkPool_ThirtyNodes measures thirty nodes over loopback: the time to converge, the CPU use of an idle node, and the time to fail over.
+func BenchmarkPool_ThirtyNodes(b *testing.B) {
+	var converge, failover time.Duration
+	var cores float64
+	for b.Loop() {
+		n := newSocketNetwork(b, thirtyNodes()...)
+		converge += n.converge()
+		begin, cpu := time.Now(), cpuTime(b)
+		<-time.After(3 * time.Second)
+		cores += (cpuTime(b) - cpu).Seconds() / time.Since(begin).Seconds() / float64(len(n.names))
+		failover += n.failOver()
+		n.stopAll()
+	}
+	runs := float64(b.N)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(float64(converge.Milliseconds())/runs, "converge-ms")
+	b.ReportMetric(100*cores/runs, "%core/node")
+	b.ReportMetric(float64(failover.Milliseconds())/runs, "failover-ms")
+}
+
+func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		t.Fatal(err)
+		b.Fatal(err)
 	}
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
