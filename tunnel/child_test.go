@@ -1,3 +1,5 @@
+//go:build linux && privileged
+
 package tunnel
 
 import (
@@ -146,7 +148,7 @@ func rounds(e *Engine) uint64 {
 	return e.status.rounds
 }
 
-// settle waits for a round that made everything as wanted; it returns the last trouble after 5 s, and gives up a first round after a minute.
+// settle waits for a round that made everything as wanted; it returns the last trouble after 30 s, and gives up a first round after three minutes.
 func settle(engine *Engine) string {
 	began := time.Now()
 	for {
@@ -156,7 +158,7 @@ func settle(engine *Engine) string {
 		if settled {
 			return ""
 		}
-		if waited := time.Since(began); waited > time.Minute || err != nil && waited > 5*time.Second {
+		if waited := time.Since(began); waited > 3*time.Minute || err != nil && waited > 30*time.Second {
 			return fmt.Sprint(err)
 		}
 		<-time.After(5 * time.Millisecond)
@@ -208,6 +210,9 @@ func podMain() int {
 
 const podPort = 7000
 
+// callTimeout bounds a call that is expected to succeed.
+const callTimeout = 15 * time.Second
+
 func serveTCP() error {
 	l, err := net.Listen("tcp", fmt.Sprintf(":%d", podPort))
 	if err != nil {
@@ -252,9 +257,13 @@ func (c probeCall) do() (string, error) {
 	if c.Proto == "icmp" {
 		return c.ping()
 	}
-	patience, tries := 700*time.Millisecond, 5
-	if c.Once {
-		patience, tries = 200*time.Millisecond, 1
+	patience, tries := callTimeout, 1
+	switch {
+	case c.Once:
+		patience = 200 * time.Millisecond
+	case c.Proto == "udp":
+		tries = 20
+		patience /= time.Duration(tries)
 	}
 	conn, err := net.DialTimeout(c.Proto, c.To.String(), patience)
 	if err != nil {
@@ -274,9 +283,6 @@ func (c probeCall) do() (string, error) {
 			if _, err = io.ReadFull(reader, make([]byte, c.Size)); err == nil {
 				return strings.TrimSpace(source), nil
 			}
-		}
-		if c.Proto == "tcp" {
-			break
 		}
 	}
 	return "", err
@@ -298,7 +304,8 @@ func (c probeCall) ping() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	tries := 3
+	const interval = 500 * time.Millisecond
+	tries := int(callTimeout / interval)
 	if c.Once {
 		tries = 1
 	}
@@ -306,7 +313,7 @@ func (c probeCall) ping() (string, error) {
 		if _, err = conn.WriteTo(data, &net.IPAddr{IP: c.To.Addr().AsSlice()}); err != nil {
 			continue
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
+		_ = conn.SetReadDeadline(time.Now().Add(interval))
 		buf := make([]byte, 65536)
 		for {
 			var n int

@@ -1,10 +1,13 @@
+//go:build linux && privileged
+
 package tunnel
 
 import (
 	"crypto/sha256"
 	"fmt"
 	"net/netip"
-	"os"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -37,37 +40,74 @@ func crowd(peers, slots, reachable int) Topology {
 	return t
 }
 
-// TestManyPeers: a gateway with 250 peers is set up within seconds and costs little while nothing changes, also where
-// another program changes nftables all the time.
+// crowdedGateway starts a node and returns a topology with 250 peers for it.
+func crowdedGateway(t testing.TB, slots int) (*process, Topology) {
+	t.Helper()
+	n := start(t, "node")
+	plug(t, start(t, "node"), "wan", n, "eth0")
+	n.addr("eth0", "192.0.2.1/24")
+	return n, crowd(250, slots, 10)
+}
+
+// churnNftables creates and deletes an unrelated table, about ten times a second.
+func (p *process) churnNftables(times int) {
+	p.command("sh", "-c", fmt.Sprintf("for i in $(seq %d); do nft add table ip other; nft delete table ip other; sleep 0.1; done", times))
+}
+
+// TestManyPeers: a gateway applies a topology with 250 peers, and a change to it while another program changes nftables.
 func TestManyPeers(t *testing.T) {
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: network namespaces")
-	}
 	for _, slots := range []int{1, 2} {
 		t.Run(fmt.Sprintf("%d slots", slots), func(t *testing.T) {
 			t.Parallel()
-			n := start(t, "node")
-			plug(t, start(t, "node"), "wan", n, "eth0")
-			n.addr("eth0", "192.0.2.1/24")
-			topo := crowd(250, slots, 10)
-			began := time.Now()
+			n, topo := crowdedGateway(t, slots)
 			n.set(topo)
-			t.Logf("set up in %s", time.Since(began).Round(time.Millisecond))
+			var churn sync.WaitGroup
+			defer churn.Wait()
+			churn.Go(func() { n.churnNftables(10) })
+			const added = "10.1.77.7"
+			topo.Peers[17].Reachable = append(topo.Peers[17].Reachable, netip.MustParseAddr(added))
+			n.set(topo)
+			churn.Wait()
+			if sets := n.command("nft", "list", "sets", "inet"); !strings.Contains(sets, added) {
+				t.Errorf("no nftables set contains %s", added)
+			}
+		})
+	}
+}
+
+// BenchmarkManyPeers measures a gateway with 250 peers: the time to apply the topology and to add one address, and the CPU time of a
+// reconciliation that finds nothing to do, with and without another program changing nftables.
+func BenchmarkManyPeers(b *testing.B) {
+	for _, slots := range []int{1, 2} {
+		b.Run(fmt.Sprintf("slots=%d", slots), func(b *testing.B) {
+			var setup, update time.Duration
 			var idle, busy int
-			n.ask("cost", &idle)
-			topo.Peers[17].Reachable = append(topo.Peers[17].Reachable, netip.MustParseAddr("10.1.77.7"))
-			began = time.Now()
-			n.set(topo)
-			t.Logf("one more address: in %s", time.Since(began).Round(time.Millisecond))
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				n.command("sh", "-c", "for i in $(seq 50); do nft add table ip other; nft delete table ip other; sleep 0.1; done")
-			}()
-			n.ask("cost", &busy)
-			<-done
-			t.Logf("a round costs %d µs, and %d µs while others change nftables", idle, busy)
+			for b.Loop() {
+				n, topo := crowdedGateway(b, slots)
+				began := time.Now()
+				n.set(topo)
+				setup += time.Since(began)
+				var micros int
+				n.ask("cost", &micros)
+				idle += micros
+				topo.Peers[17].Reachable = append(topo.Peers[17].Reachable, netip.MustParseAddr("10.1.77.7"))
+				began = time.Now()
+				n.set(topo)
+				update += time.Since(began)
+				var churn sync.WaitGroup
+				churn.Go(func() { n.churnNftables(50) })
+				n.ask("cost", &micros)
+				churn.Wait()
+				busy += micros
+				_ = n.in.Close() // ends the node
+			}
+			runs := float64(b.N)
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(float64(setup.Milliseconds())/runs, "setup-ms")
+			b.ReportMetric(float64(update.Milliseconds())/runs, "update-ms")
+			b.ReportMetric(float64(idle)/runs, "idle-cpu-µs/round")
+			b.ReportMetric(float64(busy)/runs, "churn-cpu-µs/round")
 		})
 	}
 }

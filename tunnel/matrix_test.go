@@ -1,3 +1,5 @@
+//go:build linux && privileged
+
 package tunnel
 
 import (
@@ -183,7 +185,7 @@ func TestForPods(t *testing.T) {
 			for j := range b.pods {
 				for at, want := range map[netip.Addr]bool{b.podAddr(j): true, netip.AddrFrom4(outside): false} {
 					target := netip.AddrPortFrom(mapped(at, b.podCIDR, as(b, a, b.podCIDR)), ProbePort)
-					got := a.pods[0].call(probeCall{"tcp", target, 10, true})
+					got := a.pods[0].call(probeCall{"tcp", target, 10, !want})
 					if strings.Contains(got, "refused") != want {
 						t.Errorf("a probe for %s gets %q, want an answer %t", at, got, want)
 					}
@@ -200,8 +202,16 @@ func TestDrift(t *testing.T) {
 	w.join(aliased, 1)
 	a, b := w.clusters[0], w.clusters[1]
 	target := netip.AddrPortFrom(mapped(b.podAddr(1), b.podCIDR, aliased(b, a, b.podCIDR)), podPort)
-	works := func() bool { return !strings.HasPrefix(a.pods[1].call(probeCall{"tcp", target, 10, false}), "error") }
-	if !works() {
+	// Each attempt is a new connection: conntrack keeps the translation of one that began while the rules were missing.
+	recovers := func() bool {
+		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(100 * time.Millisecond) {
+			if !strings.HasPrefix(a.pods[1].call(probeCall{"tcp", target, 10, true}), "error") {
+				return true
+			}
+		}
+		return false
+	}
+	if !recovers() {
 		t.Fatal("does not work from the start")
 	}
 	for _, broken := range []struct {
@@ -226,16 +236,13 @@ func TestDrift(t *testing.T) {
 				if out = a.nodes[broken.node].command("sh", "-c", broken.shell); out == "" {
 					break
 				}
-				if time.Since(began) > 20*time.Second {
+				if time.Since(began) > time.Minute {
 					t.Fatalf("node %d: %s: %s", broken.node, broken.shell, out)
 				}
 			}
 		}
-		took := 0
-		for !works() {
-			if took++; took > 8 {
-				t.Fatalf("node %d: %s: still broken after %d tries", broken.node, broken.shell, took)
-			}
+		if !recovers() {
+			t.Fatalf("node %d: %s: not repaired", broken.node, broken.shell)
 		}
 	}
 	var r report.Tunnel

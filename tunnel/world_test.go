@@ -1,3 +1,6 @@
+//go:build linux && privileged
+
+//suite:needs cores=0.5 memory=1GiB takes=1m
 package tunnel
 
 import (
@@ -22,15 +25,23 @@ import (
 
 // process is a child in a network namespace of its own.
 type process struct {
-	t   *testing.T
+	t   testing.TB
 	cmd *exec.Cmd
 	in  io.WriteCloser
 	out *bufio.Reader
 	h   *netlink.Handle
 }
 
-func start(t *testing.T, role string) *process {
+func start(t testing.TB, role string) *process {
 	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: network namespaces")
+	}
+	for _, program := range []string{"ip", "nft", "sysctl", "nsenter", "bridge"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip("needs " + program + ": it sets up the network and breaks it")
+		}
+	}
 	p := &process{t: t, cmd: exec.CommandContext(t.Context(), os.Args[0])}
 	p.cmd.Env = append(os.Environ(), roleVariable+"="+role)
 	p.cmd.Stderr = os.Stderr
@@ -134,7 +145,7 @@ func (p *process) route(dst, via, dev string) {
 }
 
 // plug joins two namespaces with a pair of links.
-func plug(t *testing.T, a *process, nameA string, b *process, nameB string) {
+func plug(t testing.TB, a *process, nameA string, b *process, nameB string) {
 	t.Helper()
 	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: nameA}, PeerName: nameB, PeerNamespace: netlink.NsPid(b.cmd.Process.Pid)}
 	if err := a.h.LinkAdd(v); err != nil {
@@ -182,14 +193,6 @@ func (c *cluster) podAddr6(i int) netip.Addr {
 
 func newWorld(t *testing.T, podCIDRs ...string) *world {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: network namespaces")
-	}
-	for _, program := range []string{"ip", "nft", "sysctl", "nsenter", "bridge"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("needs " + program + ": it sets up the network and breaks it")
-		}
-	}
 	w := &world{t: t, wan: start(t, "node")}
 	for i, cidr := range podCIDRs {
 		c := &cluster{number: i, id: fmt.Sprintf("id-%d", i), podCIDR: netip.MustParsePrefix(cidr)}

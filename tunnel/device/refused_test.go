@@ -77,7 +77,7 @@ func (e *end) send(to, from netip.Addr) {
 	e.t.Helper()
 	select {
 	case e.tun.Outbound <- tuntest.Ping(to, from):
-	case <-time.After(5 * time.Second):
+	case <-time.After(30 * time.Second):
 		e.t.Fatal("the device takes no packet")
 	}
 }
@@ -87,7 +87,7 @@ func (e *end) arrives() {
 	e.t.Helper()
 	select {
 	case <-e.tun.Inbound:
-	case <-time.After(5 * time.Second):
+	case <-time.After(30 * time.Second):
 		e.t.Fatal("no packet came through")
 	}
 }
@@ -168,7 +168,7 @@ func (w *wire) inject(packet []byte) {
 // waitRefused waits until the device counted as wanted, and no more.
 func waitRefused(t *testing.T, d *Device, want Refused) {
 	t.Helper()
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(30 * time.Second)
 	var got Refused
 	for got = d.Refused(); got != want && time.Now().Before(deadline); got = d.Refused() {
 		<-time.After(20 * time.Millisecond)

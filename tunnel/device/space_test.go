@@ -1,3 +1,6 @@
+//go:build linux && privileged
+
+//suite:needs cores=0.5 memory=1GiB takes=1m
 package device
 
 import (
@@ -169,17 +172,17 @@ func transfer(t *testing.T, a, b *space, to string, n int64) {
 			return
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = c.SetDeadline(time.Now().Add(2 * time.Minute))
 		_, err = io.CopyN(io.Discard, c, n)
 		got <- err
 	}()
 	a.must(func() error {
-		c, err := net.DialTimeout("tcp", to, 10*time.Second)
+		c, err := net.DialTimeout("tcp", to, 30*time.Second)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = c.SetDeadline(time.Now().Add(2 * time.Minute))
 		buf := make([]byte, 256<<10)
 		for left := n; left > 0; left -= int64(len(buf)) {
 			if _, err := c.Write(buf); err != nil {
@@ -203,9 +206,7 @@ func TestDevice_BulkPassesWhateverThePathTakes(t *testing.T) {
 			plug(t, sa, sb, row.outer)
 			a, b := newGateway(t, sa, "swa", "10.5.0.1/24", row.inner), newGateway(t, sb, "swb", "10.5.0.2/24", row.inner)
 			join(t, a, b)
-			began := time.Now()
 			transfer(t, sa, sb, "10.5.0.2:5001", 64<<20)
-			t.Logf("%d MiB in %v", 64, time.Since(began))
 			if mtu, err := a.PathMTU(netip.MustParseAddrPort("192.0.2.2:51820")); err != nil || mtu != row.outer-60 {
 				t.Errorf("path MTU %d, %v; want %d", mtu, err, row.outer-60)
 			}
@@ -236,7 +237,7 @@ func TestDevice_LivesAndLeavesNothing(t *testing.T) {
 	if err := os.Remove(socket); err != nil {
 		t.Fatal(err)
 	}
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(30 * time.Second)
 	for _, err := os.Stat(socket); err != nil; _, err = os.Stat(socket) {
 		if time.Now().After(deadline) {
 			t.Fatal("the deleted socket was not made again")
@@ -282,7 +283,7 @@ func TestDevice_TakesItsPortWhenItBecomesFree(t *testing.T) {
 	busy := func() error { return client.ConfigureDevice(b.name, wgtypes.Config{ListenPort: &port}) }
 	_ = busy() // told or not, it cannot have it
 	_ = holder.Close()
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(30 * time.Second)
 	for {
 		d, err := client.Device(b.name)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -254,49 +255,25 @@ func TestServer_OthersSeeTheirOwn(t *testing.T) {
 // TestServer_WaitsForANewPod: a pod that asks before its address is known gets the names of its home; one that is never
 // known is waited for once.
 func TestServer_WaitsForANewPod(t *testing.T) {
-	u := newUpstream(t, zone())
-	s, at := start(t)
-	answers := make(chan *dns.Msg, 1)
-	ask := func() {
-		client := dns.Client{Timeout: 10 * time.Second}
-		answer, _, _ := client.Exchange(question("svc.app.svc.cluster.local.", dns.TypeA), at.String())
-		answers <- answer
-	}
-	waits := func() {
-		t.Helper()
-		for s.Stats().Asked == 0 {
-			select {
-			case <-t.Context().Done():
-			case <-time.After(time.Millisecond):
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Options{Log: zap.NewNop(), Domain: "cluster.local"})
+		known := tenantOf(&upstream{}, "app-1")
+		unknown := known
+		unknown.Askers = nil
+		expect := func(what string, want *Names, wait time.Duration) {
+			t.Helper()
+			began := time.Now()
+			if _, got := s.who(t.Context(), loopback); got != want || time.Since(began) != wait {
+				t.Errorf("%s: names %v after %s, want %v after %s", what, got, time.Since(began), want, wait)
 			}
 		}
-		select {
-		case m := <-answers:
-			t.Fatalf("answered %v", m)
-		default:
-		}
-	}
-	go ask()
-	waits() // there is no table
-	unknown := tenantOf(u, "app-1")
-	unknown.Askers = nil
-	s.Set(unknown)
-	waits() // there is no such pod
-	s.Set(tenantOf(u, "app-1"))
-	if m := <-answers; m == nil || len(m.Answer) != 1 || m.Answer[0].(*dns.A).A.String() != "10.2.0.1" {
-		t.Fatalf("answered %v", m)
-	}
-
-	s.Set(unknown)
-	go ask()
-	if m := <-answers; m == nil || len(m.Answer) != 1 || m.Answer[0].(*dns.A).A.String() != "10.2.0.99" {
-		t.Fatalf("a stranger is answered %v", m)
-	}
-	began := time.Now()
-	go ask()
-	if <-answers; time.Since(began) > patience/2 {
-		t.Errorf("waited again for a stranger, %s", time.Since(began))
-	}
+		time.AfterFunc(patience/3, func() { s.Set(unknown) })
+		time.AfterFunc(patience/2, func() { s.Set(known) })
+		expect("a new pod", known.Askers[loopback], patience/2)
+		s.Set(unknown)
+		expect("an unknown pod", nil, patience)
+		expect("the unknown pod again", nil, 0)
+	})
 }
 
 // TestServer_AsksAgain: a question that is lost on the way is asked again; one that nobody answers fails.

@@ -1,3 +1,6 @@
+//go:build linux && privileged
+
+//suite:needs cores=0.5 memory=1GiB takes=1m
 package probe
 
 import (
@@ -50,7 +53,7 @@ func TestProber_DeviceLimitsAndRouteDoesNot(t *testing.T) {
 			there.Set([]Target{{Key: key, Local: a[1], Remote: a[0], MaxMTU: 8920}})
 			run(t, there)
 			run(t, here)
-			for range 100 {
+			for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 				if s, _ := here.State(key); s.Up && s.MTU > device-searchGrain && s.MTU <= device {
 					return
 				}

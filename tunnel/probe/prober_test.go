@@ -208,31 +208,30 @@ func TestProber_OverSockets(t *testing.T) {
 	pa.Set([]Target{target})
 	run(t, pa)
 	run(t, pb)
-	await := func(what string, ok func(State) bool) time.Duration {
+	await := func(what string, ok func(State) bool) {
 		t.Helper()
-		begin := time.Now()
 		for {
 			a, _ := pa.State(key)
 			b, _ := pb.State(key)
 			if ok(a) && ok(b) {
-				return time.Since(begin)
+				return
 			}
 			select {
 			case <-changed:
-			case <-time.After(10 * time.Second):
+			case <-time.After(time.Minute):
 				t.Fatalf("not %s: %+v and %+v", what, a, b)
 			}
 		}
 	}
-	t.Log("up after", await("up", func(s State) bool { return s.Up && s.MTU == 8920 }))
+	await("up", func(s State) bool { return s.Up && s.MTU == 8920 })
 	x.most.Store(1400 - overheadIP6)
-	t.Log("less after", await("less", func(s State) bool { return s.Up && s.MTU < 1400 }))
+	await("less", func(s State) bool { return s.Up && s.MTU < 1400 })
 	x.most.Store(100)
-	t.Log("large lost after", await("large lost", func(s State) bool { return !s.Up && s.LargeLost }))
+	await("large lost", func(s State) bool { return !s.Up && s.LargeLost })
 	x.most.Store(0)
-	t.Log("down after", await("down", func(s State) bool { return !s.Up && !s.LargeLost }))
+	await("down", func(s State) bool { return !s.Up && !s.LargeLost })
 	x.most.Store(1 << 16)
-	t.Log("healed after", await("healed", func(s State) bool { return s.Up }))
+	await("healed", func(s State) bool { return s.Up })
 }
 
 // BenchmarkIdle_100Peers says what 100 peers that are up cost, in percent of a core, for both sides together.

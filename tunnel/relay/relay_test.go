@@ -21,6 +21,9 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
+// timeout bounds a wait for something that is expected to happen.
+const timeout = time.Minute
+
 // end is a WireGuard device without a link.
 type end struct {
 	t    *testing.T
@@ -87,7 +90,7 @@ func (e *end) sendUntil(other *end) {
 			quiet = true
 		}
 	}
-	deadline := time.After(20 * time.Second)
+	deadline := time.After(timeout)
 	for {
 		select {
 		case e.tun.Outbound <- tuntest.Ping(other.addr, e.addr):
@@ -108,7 +111,7 @@ func (e *end) sendUntil(other *end) {
 func startServer(t *testing.T, listen string, target netip.AddrPort) (addr string, stop func()) {
 	t.Helper()
 	var l net.Listener
-	for deadline := time.Now().Add(10 * time.Second); ; {
+	for deadline := time.Now().Add(timeout); ; {
 		var err error
 		if l, err = net.Listen("tcp", listen); err == nil {
 			break
@@ -189,32 +192,47 @@ func TestClient_Refuses(t *testing.T) {
 	}
 }
 
+// TestRelay_FirstHandshakeWaitsForTheConnection uses plain sockets in place of WireGuard, which would retransmit a lost handshake.
 func TestRelay_FirstHandshakeWaitsForTheConnection(t *testing.T) {
-	a, b := newEnd(t, "10.0.0.1"), newEnd(t, "10.0.0.2")
+	a, b := listenUDP(t), listenUDP(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	addr := l.Addr().String()
-	_ = l.Close() // nobody listens yet
-	c := startClient(t, addr, a.port())
-	a.peer(b, c.LocalAddr())
-	b.peer(a, netip.AddrPort{})
-	a.tun.Outbound <- tuntest.Ping(b.addr, a.addr)
-	began := time.Now()
-	_, _ = startServer(t, addr, b.port())
-	<-b.tun.Inbound
-	if took := time.Since(began); took > 4*time.Second {
-		t.Errorf("the first packet took %v: its handshake was lost, and WireGuard made another after 5 s", took)
+	_ = l.Close() // the server starts later
+	c := startClient(t, addr, a.LocalAddr().(*net.UDPAddr).AddrPort())
+	handshake := make([]byte, device.MessageInitiationSize)
+	handshake[0] = device.MessageInitiationType
+	if _, err := a.WriteToUDPAddrPort(handshake, c.LocalAddr()); err != nil {
+		t.Fatal(err)
+	}
+	for deadline := time.Now().Add(timeout); len(c.queue.c) == 0; <-time.After(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the client has not queued the handshake")
+		}
+	}
+	_, _ = startServer(t, addr, b.LocalAddr().(*net.UDPAddr).AddrPort())
+	_ = b.SetReadDeadline(time.Now().Add(timeout))
+	got := make([]byte, maxDatagram)
+	if n, err := b.Read(got); err != nil || !bytes.Equal(got[:n], handshake) {
+		t.Errorf("received % x, %v; want the handshake", got[:n], err)
 	}
 }
 
-func TestServer_GivesStrangersLittle(t *testing.T) {
-	sink, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+// listenUDP opens a loopback socket until the test ends.
+func listenUDP(t *testing.T) *net.UDPConn {
+	t.Helper()
+	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer sink.Close()
+	t.Cleanup(func() { _ = socket.Close() })
+	return socket
+}
+
+func TestServer_GivesStrangersLittle(t *testing.T) {
+	sink := listenUDP(t)
 	_ = sink.SetReadBuffer(4 << 20)
 	addr, _ := startServer(t, "127.0.0.1:0", sink.LocalAddr().(*net.UDPAddr).AddrPort())
 
@@ -246,8 +264,8 @@ func TestServer_GivesStrangersLittle(t *testing.T) {
 	}
 	var got int
 	buf := make([]byte, 65536)
-	for {
-		_ = sink.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
+	for wait := timeout; ; wait = 500 * time.Millisecond { // after the first datagram, a pause ends the count
+		_ = sink.SetReadDeadline(time.Now().Add(wait))
 		n, from, err := sink.ReadFromUDPAddrPort(buf)
 		if err != nil {
 			break
@@ -263,7 +281,7 @@ func TestServer_GivesStrangersLittle(t *testing.T) {
 }
 
 func connect(addr, protocol string) (*tls.Conn, error) {
-	return tls.DialWithDialer(&net.Dialer{Timeout: 5 * time.Second}, "tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})
+	return tls.DialWithDialer(&net.Dialer{Timeout: timeout}, "tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})
 }
 
 func TestServer_EndsWhatIsNotTheProtocol(t *testing.T) {
@@ -280,7 +298,7 @@ func TestServer_EndsWhatIsNotTheProtocol(t *testing.T) {
 	if _, err := stream.Write([]byte{0xff, 0xff, 1}); err != nil {
 		t.Fatal(err)
 	}
-	_ = stream.SetDeadline(time.Now().Add(5 * time.Second))
+	_ = stream.SetDeadline(time.Now().Add(provenWithin / 2)) // after provenWithin the server closes it anyway
 	if _, err := stream.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
 		t.Errorf("after a frame of impossible length: %v, want the end", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.zx2c4.com/wireguard/tun/tuntest"
@@ -19,20 +20,19 @@ func pour(t *testing.T, a, b *end, n int) int {
 	t.Helper()
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
-	got := 0
-	for quiet := time.After(15 * time.Second); ; {
+	sent, got := 0, 0
+	for end := time.After(timeout); ; {
 		select {
 		case <-b.tun.Inbound:
-			got++
+			if got++; sent == n && got >= n {
+				end = time.After(300 * time.Millisecond) // a packet from before may have been counted
+			}
 		case <-ticker.C:
-			if n--; n < 0 {
-				continue
+			if sent < n {
+				a.tun.Outbound <- tuntest.Ping(b.addr, a.addr)
+				sent++
 			}
-			a.tun.Outbound <- tuntest.Ping(b.addr, a.addr)
-			if n == 0 {
-				quiet = time.After(300 * time.Millisecond)
-			}
-		case <-quiet:
+		case <-end:
 			return got
 		}
 	}
@@ -40,12 +40,7 @@ func pour(t *testing.T, a, b *end, n int) int {
 
 func silentPort(t *testing.T) netip.AddrPort {
 	t.Helper()
-	hole, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = hole.Close() })
-	return hole.LocalAddr().(*net.UDPAddr).AddrPort()
+	return listenUDP(t).LocalAddr().(*net.UDPAddr).AddrPort()
 }
 
 func TestTry_BlockedUDPCostsNoPacket(t *testing.T) {
@@ -145,25 +140,26 @@ func TestRenew_ConnectsAnew(t *testing.T) {
 }
 
 func TestClient_CloseEndsATry(t *testing.T) {
-	c, err := Dial(Options{Server: "127.0.0.1:9", WireGuard: silentPort(t)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan error, 1)
-	go func() {
-		_, err := c.Try(t.Context(), []netip.AddrPort{silentPort(t)})
-		done <- err
-	}()
-	_ = c.Close()
-	_ = c.Close()
-	select {
-	case err := <-done:
-		if !errors.Is(err, errNoAnswer) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := Dial(Options{Server: "127.0.0.1:9", WireGuard: silentPort(t)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		done := make(chan error, 1)
+		go func() {
+			_, err := c.Try(t.Context(), []netip.AddrPort{silentPort(t)})
+			done <- err
+		}()
+		_ = c.Close()
+		_ = c.Close()
+		began := time.Now()
+		if err := <-done; !errors.Is(err, errNoAnswer) {
 			t.Error(err)
 		}
-	case <-time.After(tryFor / 2):
-		t.Error("the try goes on")
-	}
+		if waited := time.Since(began); waited != 0 {
+			t.Errorf("the try went on for %s", waited)
+		}
+	})
 }
 
 // FuzzReadFrame shows that no stream makes a reader take more than there is room for or believe that a frame is whole
