@@ -65,7 +65,7 @@ prerequisites: ## Install the Debian packages that real nodes need (root; simula
 ##@ Build
 
 .PHONY: build
-build: bin/spillway bin/spillwayd bin/kubectl-spillway bin/lab ## Build all programs into bin/
+build: bin/spillway bin/kubectl-spillway $(if $(filter Linux,$(shell uname -s)),bin/spillwayd bin/lab) ## Build all programs into bin/ (on macOS only the CLI)
 
 # The go command knows best whether something has changed.
 .PHONY: bin/spillway bin/spillwayd bin/lab bin/suite
@@ -119,9 +119,7 @@ test-unit: ## Run the tests that need no cluster and no root; also on macOS (RUN
 
 .PHONY: test-race
 test-race: ## Run the same with Go's race detector, which has to compile everything once more (RUN=pattern)
-	CGO_ENABLED=1 $(UNITS) -race -timeout 30m $(if $(RUN),-run '$(RUN)') $$(printf '%s\n' $(UNIT) | grep -xF "$$($(BESIDE))" | grep -v /tunnel/device$$)
-	@# By itself: with the detector, its bulk transfer needs both cores.
-	CGO_ENABLED=1 $(UNITS) -race -timeout 30m $(if $(RUN),-run '$(RUN)') ./tunnel/device
+	CGO_ENABLED=1 $(UNITS) -race -timeout 30m $(if $(RUN),-run '$(RUN)') $$(printf '%s\n' $(UNIT) | grep -xF "$$($(BESIDE))")
 
 .PHONY: test-lab
 test-lab: bin/lab bin/suite ## Run the scenarios of both tiers (RUN=pattern)

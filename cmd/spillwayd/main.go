@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command spillwayd is what runs in a cluster that lends or borrows capacity.
 //
 //	spillwayd controller     peerings, virtual nodes and the pods on them (a Deployment; one leader)

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command bench measures Spillway against plain Kubernetes on the same machine, in the same run.
 //
 // In its own two clusters, Spillway is installed from the chart and runs in pods on one real node each, with the tunnel up. The

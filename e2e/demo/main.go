@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command demo shows the whole way of Spillway on two Kubernetes clusters of this machine: peer, run, scale, heal, overflow
 // and come home, migrate and come back, un-peer, nothing left. It checks each thing it claims, and ends with 1 when one does
 // not come true.

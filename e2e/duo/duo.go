@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package duo starts what tests and benches of offloaded pods stand on: two clusters with a real node each, Spillway in both, and
 // the second, west, lends to the first, east. It knows nothing of the pods that then run there.
 //

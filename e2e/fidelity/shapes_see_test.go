@@ -1,3 +1,5 @@
+//go:build linux
+
 package fidelity
 
 // environment: variables of every origin.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package fuzz
 
 import corev1 "k8s.io/api/core/v1"

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package lab starts real Kubernetes clusters on one Linux machine, without
 // Docker and without images: etcd, kube-apiserver, kube-controller-manager and
 // kube-scheduler per cluster, as plain processes on the loopback device.

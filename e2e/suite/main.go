@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command suite runs the scenarios side by side: as many packages at a time as fit the machine's cores and memory.
 //
 //	go run ./e2e/suite                      every scenario

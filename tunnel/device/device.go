@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package device opens one WireGuard device by name: the kernel's where the kernel has WireGuard, else wireguard-go
 // inside this process, with a configuration socket so that wgctrl treats both alike. It counts the packets a device
 // refused and knows how much room a path has. It sets no keys, peers, addresses or routes.

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package endpoint decides where the packets for the gateways of a peer are sent: to which of the addresses it
 // announced, and over UDP or, where UDP is blocked, over TLS (package relay). It resolves names. It does not know
 // whether a path is up: it is told, by who probes the path.

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package gateway lets the nodes of a cluster agree on which gateway fills which slot of the tunnel, within a second
 // and without an API server.
 //

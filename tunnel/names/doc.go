@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package names is a DNS forwarder that gives each asking pod the names of its own home. A namespace that a tenant has
 // here may have another name than at its home; a pod of that tenant asks for SERVICE.NAMESPACE.svc.DOMAIN as at home, the
 // cluster's own DNS is asked for the name here, and what it answers is given back under the name of home.

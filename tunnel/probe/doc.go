@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package probe finds out whether packets really pass between two places of a tunnel: small ones and full-size ones, in
 // both directions, how long they take, how many are lost and how large they may be. It is the only judge of a path.
 //

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package relay carries WireGuard's datagrams over TLS on one TCP connection, for where UDP is blocked: UDP on loopback
 // at one end, frames of a two-byte length (network order) and a datagram in between, UDP on loopback at the other. Both
 // ends of the tunnel see a peer on loopback, so that the kernel's WireGuard and wireguard-go can use it alike.

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package agent is `spillwayd node`: it joins what the API says of peerings (peering/view), who holds the gateway slots
 // (tunnel/gateway), where peers are reached (tunnel/endpoint) and what probes measured (tunnel/probe) into the topology
 // that the engine of package tunnel builds on this node. It only wires: each decision is in one of those packages or in

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Program hung measures what a peer whose API server hangs costs pods for another peer: in the lab, by turns with it and without.
 //
 //	make bench-hung

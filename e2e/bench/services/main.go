@@ -1,3 +1,5 @@
+//go:build linux
+
 // Program services measures how soon a Service of home is at the provider: in the lab, with everything on.
 //
 //	make bench-services

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command streams measures what the way through home costs: the log of an offloaded pod, and an exec into it, against the provider's
 // own API server for the same pod, in turn, in the same run. In the lab, two clusters with a real node each. As root, on a quiet
 // machine:

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command tunnel measures Spillway's tunnel against wireguard-go as it comes, on the same machine, in the same run.
 //
 // Every gateway, node and pod is a process in a network namespace of its own: pod – gateway – gateway – pod, over pairs

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package compile runs the go command for people who wait for it. It says every few seconds how far the compiler is, ends at once
 // when it is interrupted, and leaves nothing but what Go caches.
 //

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command start begins `make demo` while nothing is compiled yet. It compiles Spillway and the demo, says how far it is, and
 // meanwhile installs the Debian packages that real nodes need. Then it becomes the demo.
 //

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command guest is the first program of the virtual machine of package kernelvm. It loads the kernel's modules, runs
 // each scenario, writes one line with the outcome of each to the console, and switches the machine off.
 package main

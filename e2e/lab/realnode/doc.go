@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package realnode gives the clusters of a lab real nodes: containerd, runc, kubelet and kube-proxy in namespaces of one machine, and
 // a router namespace that plays the wide-area network between the clusters.
 //

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package thrift starts the programs of Kubernetes so that many of them share few cores. Left to itself, Go's runtime takes up to half of their time:
 // it wakes a second thread for every message, looks after them every 20 µs, and collects garbage. What the programs do stays the same.
 //

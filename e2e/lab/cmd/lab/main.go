@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command lab starts real Kubernetes clusters on this machine, without Docker,
 // and takes them away again. See package lab for what they are made of.
 //

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command nodeinit is the first process of a lab's node.
 //
 //	nodeinit launch SPEC   joins the node's cgroups, starts "nodeinit init SPEC" in new namespaces, prints its pid and ends
