@@ -140,7 +140,6 @@ test-versions: bin/lab bin/suite ## Run the main scenarios on the oldest version
 bench: bin/lab ## Measure Spillway against plain Kubernetes, with the tunnel up (root); prints a table and writes JSON
 	bin/lab build
 	go run ./e2e/bench $(ARGS)
-	go run ./e2e/bench/hung
 
 .PHONY: bench-scenarios
 bench-scenarios: bin/lab ## Measure failover, propagation and idle cost on the clusters of the scenarios (root; RUN=pattern)
