@@ -31,7 +31,7 @@ import (
 const (
 	namespace = "shop"
 	west      = "west"
-	atMost    = 2 * time.Minute // timeout for one wish
+	atMost    = 2 * time.Minute // timeout for one request
 )
 
 // world is a cluster with a node of its own and one that plays a peer.

@@ -27,7 +27,7 @@ type network struct {
 	memory  *memory // nil: loopback sockets
 
 	mu    sync.Mutex
-	side  map[string]int           // by address; those of different sides do not hear each other, below 0 nobody
+	side  map[string]int           // by address; nodes on different sides are partitioned, and a negative side is isolated
 	lag   map[string]time.Duration // by address; until what it says is heard
 	slow  map[string]time.Duration // by address; until it takes a connection
 	pools map[string]*Pool
@@ -58,7 +58,7 @@ func (g gate) WriteTo(b []byte, address string) (time.Time, error) {
 	g.net.mu.Unlock()
 	if lag > 0 {
 		b = slices.Clone(b)
-		time.AfterFunc(lag, func() { _, _ = g.Transport.WriteTo(b, address) }) // as the network: nobody hears of what is lost
+		time.AfterFunc(lag, func() { _, _ = g.Transport.WriteTo(b, address) }) // like UDP: a lost packet is not reported
 		return time.Now(), nil
 	}
 	return g.Transport.WriteTo(b, address)

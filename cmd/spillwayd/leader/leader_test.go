@@ -78,7 +78,7 @@ func TestSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		a := w.start("a", "192.0.2.2", 0)
-		_ = a.server.Close() // as by a policy that refuses: nobody has ever seen it answer
+		_ = a.server.Close() // like a NetworkPolicy that rejects: no replica has ever reached the leader
 		w.await(promised, "a")
 		b := w.start("b", "192.0.2.3", 0)
 		select {
