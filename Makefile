@@ -7,7 +7,7 @@ SHELL       := /bin/bash -o pipefail
 # Packages that say what they need (//suite:needs) start clusters, and are run by e2e/suite. All others have unit tests.
 UNIT := $$(go list ./... | grep -vxF "$$(grep -rl --include='*.go' '^//suite:needs' e2e | xargs -n1 dirname | sed 's|^|github.com/spillway-dev/spillway/|')")
 # Of these, the packages in which one thing can run beside another. In the others the race detector finds nothing, and takes five times as long.
-BESIDE := grep -rlE --include='*.go' '(^|[[:space:]])go (func|[a-zA-Z_.]+\()|[.]Go[(]|httptest|livetest|informers|[.]Parallel[(][)]' . | xargs -n1 dirname | sort -u | sed 's|^[.]|github.com/spillway-dev/spillway|'
+BESIDE := grep -rlE --include='*.go' '(^|[[:space:]])go (func|[a-zA-Z_.]+\()|[.]Go[(]|httptest|informertest|informers|[.]Parallel[(][)]' . | xargs -n1 dirname | sort -u | sed 's|^[.]|github.com/spillway-dev/spillway|'
 # Not `go tool`, which ignores the flags below and so compiles everything once more.
 TOOL := go run -modfile=tools/go.mod
 CONTROLLER_GEN := $(TOOL) sigs.k8s.io/controller-tools/cmd/controller-gen

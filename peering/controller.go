@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/workqueue"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/metrics"
 	"github.com/spillway-dev/spillway/peering/exchange"
 	"github.com/spillway-dev/spillway/peering/link"
@@ -27,12 +27,6 @@ import (
 	"github.com/spillway-dev/spillway/peering/tenant"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
-)
-
-// Finalizers: each is taken off by the controller of the cluster that holds the Peering, and needs nothing of the peer.
-const (
-	finalizerConsumer = "spillway.dev/consumer" // the virtual node and its pods are to be taken away first
-	finalizerProvider = "spillway.dev/provider" // the tenant's namespaces and rights are to be taken away first
 )
 
 const (
@@ -73,7 +67,7 @@ type Config struct {
 type Controller struct {
 	cfg      Config
 	client   peeringclient.Peerings
-	peerings *live.Cache[*v1alpha1.Peering]
+	peerings *informer.Cache[*v1alpha1.Peering]
 	status   *statusWriter
 	audit    inventoryWriter
 	queue    workqueue.TypedRateLimitingInterface[string]
@@ -110,8 +104,8 @@ func New(cfg Config) (*Controller, error) {
 	c.tenants = &tenant.Tenants{Client: cfg.Client, Caches: c.caches, Made: map[string]*tenant.State{}, Callers: func(p *v1alpha1.Peering) []string {
 		return network.Callers(p, c.peerings.List())
 	}}
-	c.peerings = live.New(live.Options[*v1alpha1.Peering]{
-		Name: "peerings", ListWatch: live.ListWatch(peerings, peerings, nil), Trim: trimPeering,
+	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
+		Name: "peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimPeering,
 		Changed: func(before, now *v1alpha1.Peering) {
 			if before == nil || now == nil || !sameWish(before, now) {
 				c.queue.Add(nameOf(before, now))

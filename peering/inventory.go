@@ -17,7 +17,7 @@ import (
 	metav1ac "k8s.io/client-go/applyconfigurations/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -54,7 +54,7 @@ func (c *Controller) reachableWithoutNode(ctx context.Context, p *v1alpha1.Peeri
 		ns, known := c.cfg.Nodes.Namespace(name)
 		keep := !known || residency.Decide(c.cfg.Policies.GrantWithoutNode(ns, p).WithActive(true), residency.Object{Kind: residency.Traffic}) != residency.Remove
 		if !keep {
-			if err := live.Each(ctx, c.cfg.Client.CoreV1().Pods(name).List, onNode, func(pod *corev1.Pod) bool {
+			if err := informer.Each(ctx, c.cfg.Client.CoreV1().Pods(name).List, onNode, func(pod *corev1.Pod) bool {
 				keep = runsInPeer(pod)
 				return !keep
 			}); err != nil {

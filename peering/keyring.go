@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -21,8 +21,8 @@ import (
 // keyring keeps the Secrets with the keys of the tunnel, and says on the namespace of the agents which nodes may have those of gateways.
 type keyring struct {
 	cfg       *Config
-	secrets   map[string]*live.Cache[*corev1.Secret] // by the name of the one that each has
-	namespace *live.Cache[*corev1.Namespace]         // of the agents
+	secrets   map[string]*informer.Cache[*corev1.Secret] // by the name of the one that each has
+	namespace *informer.Cache[*corev1.Namespace]         // of the agents
 
 	versions string   // of the Secrets that public was made from; belongs to the worker
 	public   []string // belongs to the worker
@@ -35,15 +35,15 @@ func newKeyring(cfg *Config, wake func()) *keyring {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name).String()
 		}
 	}
-	k := &keyring{cfg: cfg, secrets: map[string]*live.Cache[*corev1.Secret]{}}
+	k := &keyring{cfg: cfg, secrets: map[string]*informer.Cache[*corev1.Secret]{}}
 	for _, name := range []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret} {
-		k.secrets[name] = live.New(live.Options[*corev1.Secret]{
-			Name: "keys in " + name, ListWatch: live.ListWatch(cfg.Client, cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace), named(name)),
+		k.secrets[name] = informer.New(informer.Options[*corev1.Secret]{
+			Name: "keys in " + name, ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace), named(name)),
 			Changed: func(_, _ *corev1.Secret) { wake() },
 		})
 	}
-	k.namespace = live.New(live.Options[*corev1.Namespace]{
-		Name: "namespace of the agents", ListWatch: live.ListWatch(cfg.Client, cfg.Client.CoreV1().Namespaces(), named(v1alpha1.AgentNamespace)),
+	k.namespace = informer.New(informer.Options[*corev1.Namespace]{
+		Name: "namespace of the agents", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Namespaces(), named(v1alpha1.AgentNamespace)),
 		Changed: func(_, _ *corev1.Namespace) { wake() },
 	})
 	return k

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -35,7 +35,7 @@ func TestController_TenantDNS(t *testing.T) {
 		"beside a cluster that has no names": {"", nil, nil, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			client := livetest.NewClientset(row.services...)
+			client := informertest.NewClientset(row.services...)
 			cfg := Config{Client: client, Network: network.Config{DNS: network.DNSConfig{Nameservers: []netip.Addr{netip.MustParseAddr("169.254.83.53")}, Domain: "cluster.local"}}}
 			if row.own != "" {
 				cfg.Network.DNS.Upstream = []netip.AddrPort{netip.MustParseAddrPort(row.own)}

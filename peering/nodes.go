@@ -83,14 +83,6 @@ type NodeState struct {
 	Inventory *residency.Inventory
 }
 
-const (
-	// labelZone and labelRegion on a virtual node say where the provider is, where it tells one place. They are not those by which home spreads
-	// its pods and judges its own nodes: the peer is no zone of home.
-	labelZone, labelRegion = "spillway.dev/zone", "spillway.dev/region"
-	// annotationPeerVersion is on a virtual node: which Kubernetes the peer has.
-	annotationPeerVersion = "spillway.dev/peer-version"
-)
-
 // lastKnown is the virtual node as an earlier process left it, for a peer that has not answered this one: the node is
 // kept, with its pods, and says that the peer is lost.
 func lastKnown(p *v1alpha1.Peering, l *link.Link, node *corev1.Node, s link.State) Node {
@@ -99,7 +91,7 @@ func lastKnown(p *v1alpha1.Peering, l *link.Link, node *corev1.Node, s link.Stat
 		Remote: l.Client, RemoteConfig: l.Access, Namespaces: map[string]string{},
 		// Capacity is what was offered; what can be allocated counts a place that the peer does not give. Earlier versions showed the peer's version
 		// as that of the kubelet.
-		Version: cmp.Or(node.Annotations[annotationPeerVersion], node.Status.NodeInfo.KubeletVersion), Offer: node.Status.Capacity,
+		Version: cmp.Or(node.Annotations[v1alpha1.AnnotationPeerVersion], node.Status.NodeInfo.KubeletVersion), Offer: node.Status.Capacity,
 		TwinSecurity: node.Annotations[v1alpha1.AnnotationPodSecurity], Features: node.Status.DeclaredFeatures,
 		Lost: true, Since: silentSince(node, s), Reason: "PeerUnreachable", Message: lostMessage(l.Server(), s.Err),
 	}
@@ -125,7 +117,7 @@ func (c *Controller) atHome(namespace string) bool {
 func wantedNode(p *v1alpha1.Peering, l *link.Link, s link.State, atHome func(namespace string) bool) Node {
 	said := believe(&s.Remote.Status, atHome)
 	labels := maps.Clone(said.NodeLabels)
-	for own, told := range map[string]string{labelZone: corev1.LabelTopologyZone, labelRegion: corev1.LabelTopologyRegion} {
+	for own, told := range map[string]string{v1alpha1.LabelZone: corev1.LabelTopologyZone, v1alpha1.LabelRegion: corev1.LabelTopologyRegion} {
 		if place := labels[told]; place != "" {
 			labels[own] = place
 		}

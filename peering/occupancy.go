@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/tenant"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -48,7 +49,7 @@ func (o Occupancy) Tenant(identity string) (namespaces map[string]bool, ok bool)
 func (o Occupancy) Nodes() (nodes []*corev1.Node, tenants map[string]map[string]bool) {
 	tenants = map[string]map[string]bool{}
 	for _, pod := range o.c.caches.Pods.List() {
-		if pod.Spec.NodeName == "" || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+		if pod.Spec.NodeName == "" || podstatus.IsTerminal(pod) {
 			continue
 		}
 		if _, ok := o.c.caches.Namespaces.Get("", pod.Namespace); !ok {

@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/tenant"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -30,7 +30,7 @@ func TestOccupancy(t *testing.T) {
 		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Spec: corev1.PodSpec{NodeName: node},
 			Status: corev1.PodStatus{Phase: phase}}
 	}
-	client := livetest.NewClientset(
+	client := informertest.NewClientset(
 		marked("spillway-tenant-home", "id-1"), marked("shop-1", "id-1"), marked("shop-2", "id-2"), marked("spillway-tenant-odd", "id-2"),
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Status: corev1.NodeStatus{
 			DaemonEndpoints: corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: 10250}}}},
@@ -44,7 +44,7 @@ func TestOccupancy(t *testing.T) {
 	borrows.Spec.Share = nil
 	c := &Controller{}
 	c.caches = tenant.NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
-	c.peerings = live.New(live.Options[*v1alpha1.Peering]{Name: "peerings", ListWatch: fixed(client, share("home", "id-1"), share("odd", "id-4"), borrows)})
+	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings", ListWatch: fixed(client, share("home", "id-1"), share("odd", "id-4"), borrows)})
 	o := c.Occupancy()
 	if o.Synced() {
 		t.Error("synced before anything is known")

@@ -19,16 +19,16 @@ import (
 // removeUnwanted takes away what a Peering no longer wants, and then its finalizer.
 func (c *Controller) removeUnwanted(ctx context.Context, p *v1alpha1.Peering, borrows, shares bool,
 	status *v1alpha1.PeeringStatus) (time.Duration, error) {
-	if !borrows && slices.Contains(p.Finalizers, finalizerConsumer) {
+	if !borrows && slices.Contains(p.Finalizers, v1alpha1.FinalizerConsumer) {
 		gone, after, err := c.removeNode(ctx, p)
-		if err == nil && !gone && !shares && awaitsVolumes(p) && slices.Contains(p.Finalizers, finalizerProvider) {
+		if err == nil && !gone && !shares && awaitsVolumes(p) && slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider) {
 			_, err = c.removeTenant(ctx, p, status) // waiting for our volumes must not delay the removal of the tenant
 		}
 		if err != nil || !gone {
 			return after, err
 		}
 		status.Nodes, status.OpenNamespaces, status.OpenServices, status.Violations = nil, nil, "", nil
-		return 0, c.dropFinalizer(ctx, p, finalizerConsumer)
+		return 0, c.dropFinalizer(ctx, p, v1alpha1.FinalizerConsumer)
 	}
 	if err := c.clearVolumesCondition(ctx, p); err != nil {
 		return 0, err
@@ -38,7 +38,7 @@ func (c *Controller) removeUnwanted(ctx context.Context, p *v1alpha1.Peering, bo
 			return 0, err
 		}
 	}
-	if !shares && slices.Contains(p.Finalizers, finalizerProvider) {
+	if !shares && slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider) {
 		gone, err := c.removeTenant(ctx, p, status)
 		if err == nil && !gone {
 			return removeEvery, c.tellHeld(ctx, p)
@@ -54,7 +54,7 @@ func (c *Controller) removeTenant(ctx context.Context, p *v1alpha1.Peering, stat
 		return false, err
 	}
 	status.Offer, status.Tenant, status.NodeLabels, status.NodeFeatures = nil, nil, nil, nil
-	return true, c.dropFinalizer(ctx, p, finalizerProvider)
+	return true, c.dropFinalizer(ctx, p, v1alpha1.FinalizerProvider)
 }
 
 // tellHeld says in the Peering what keeps its tenant, if anything does.
@@ -155,11 +155,11 @@ func (c *Controller) resumeNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 
 func (c *Controller) addFinalizers(ctx context.Context, p *v1alpha1.Peering, borrows, shares bool) (bool, error) {
 	wanted := slices.Clone(p.Finalizers)
-	if borrows && !slices.Contains(wanted, finalizerConsumer) {
-		wanted = append(wanted, finalizerConsumer)
+	if borrows && !slices.Contains(wanted, v1alpha1.FinalizerConsumer) {
+		wanted = append(wanted, v1alpha1.FinalizerConsumer)
 	}
-	if shares && !slices.Contains(wanted, finalizerProvider) {
-		wanted = append(wanted, finalizerProvider)
+	if shares && !slices.Contains(wanted, v1alpha1.FinalizerProvider) {
+		wanted = append(wanted, v1alpha1.FinalizerProvider)
 	}
 	if len(wanted) == len(p.Finalizers) {
 		return false, nil

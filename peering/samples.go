@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/network"
 )
 
@@ -110,9 +110,9 @@ func (w *sampleWatch) run(ctx context.Context) {
 // follow tells whenever the pod is not as it was named, until ctx ends. It may be gone before the watch begins.
 func (w *sampleWatch) follow(ctx context.Context, named sample) {
 	changed := make(chan struct{}, 1)
-	pods := live.New(live.Options[*corev1.Pod]{
+	pods := informer.New(informer.Options[*corev1.Pod]{
 		Name: "sample pod",
-		ListWatch: live.ListWatch(w.client, w.client.CoreV1().Pods(named.namespace), func(o *metav1.ListOptions) {
+		ListWatch: informer.ListWatch(w.client, w.client.CoreV1().Pods(named.namespace), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, named.name).String()
 		}),
 		Changed: func(_, _ *corev1.Pod) { nudge(changed) },

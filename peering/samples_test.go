@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/tenant"
 )
 
@@ -39,7 +39,7 @@ func sampled(nodes int) *fake.Clientset {
 				Spec: corev1.PodSpec{NodeName: fmt.Sprint(n)}, Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: fmt.Sprintf("10.1.%d.%d", n, i+1)}}}})
 		}
 	}
-	return livetest.NewClientset(objects...)
+	return informertest.NewClientset(objects...)
 }
 
 // surveying runs a surveyor until the test ends, and returns when it has read once.
@@ -59,7 +59,7 @@ func surveying(t *testing.T, client *fake.Clientset) *surveyor {
 // podRequests counts the surveys of pods, and the watches of single ones.
 func podRequests(client *fake.Clientset) (surveys, watches int) {
 	for _, a := range client.Actions() {
-		if list, ok := a.(clienttesting.ListActionImpl); ok && a.Matches("list", "pods") && list.ListOptions.Limit == live.EachPageSize {
+		if list, ok := a.(clienttesting.ListActionImpl); ok && a.Matches("list", "pods") && list.ListOptions.Limit == informer.EachPageSize {
 			surveys++
 		}
 		if a.Matches("watch", "pods") && a.GetNamespace() != "" {

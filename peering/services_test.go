@@ -19,8 +19,8 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/exchange"
 	"github.com/spillway-dev/spillway/peering/link"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -28,11 +28,11 @@ import (
 
 // TestExchangeServices_Withdraws: a consumer without spec.services deletes its exports at a provider that still exchanges Services.
 func TestExchangeServices_Withdraws(t *testing.T) {
-	provider := livetest.NewClientset(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
+	provider := informertest.NewClientset(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
 		Namespace: "tenant", Name: "service-consumer-97375646b1deb3d2d5c4", Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
 		Annotations: map[string]string{v1alpha1.AnnotationExchanged: "shop/web"},
 	}})
-	remote := live.New(live.Options[*v1alpha1.Peering]{ListWatch: cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
+	remote := informer.New(informer.Options[*v1alpha1.Peering]{ListWatch: cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(context.Context, metav1.ListOptions) (runtime.Object, error) {
 			return &v1alpha1.PeeringList{Items: []v1alpha1.Peering{{ // without a name, as the empty Link looks it up
 				Spec: v1alpha1.PeeringSpec{Services: &v1alpha1.ServiceExchange{}}, Status: v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{Exchange: true}},
@@ -43,7 +43,7 @@ func TestExchangeServices_Withdraws(t *testing.T) {
 	withoutKinds := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(withoutKinds.Close)
 	services, err := exchange.New(exchange.Config{
-		REST: &rest.Config{Host: withoutKinds.URL, QPS: -1}, Client: livetest.NewClientset(), ClusterID: "id-home", Log: zap.NewNop(),
+		REST: &rest.Config{Host: withoutKinds.URL, QPS: -1}, Client: informertest.NewClientset(), ClusterID: "id-home", Log: zap.NewNop(),
 		Expected: func() ([]string, bool) { return nil, true },
 	})
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/address"
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/tenant"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -40,8 +40,8 @@ type surveyor struct {
 	wake   func()         // called when look may give something else; does not block
 
 	start    sync.Once
-	services *live.Cache[*corev1.Service] // of the system namespace
-	leases   *live.Cache[*coordinationv1.Lease]
+	services *informer.Cache[*corev1.Service] // of the system namespace
+	leases   *informer.Cache[*coordinationv1.Lease]
 	seen     map[string][]address.Alias // by Peering: as what its peer is seen since the last pass; belongs to the worker
 	keys     *keyring
 	places   *places
@@ -66,16 +66,16 @@ func newSurveyor(cfg *Config, caches *tenant.Caches, wake func()) *surveyor {
 	n := &surveyor{cfg: cfg, caches: caches, wake: wake, seen: map[string][]address.Alias{}, keys: newKeyring(cfg, wake), places: newPlaces(cfg, caches, wake),
 		named: newSampleWatch(cfg.Client)}
 	core, ns := cfg.Client.CoreV1(), v1alpha1.SystemNamespace
-	n.services = live.New(live.Options[*corev1.Service]{
-		Name: "gateway services", ListWatch: live.ListWatch(cfg.Client, core.Services(ns), nil),
+	n.services = informer.New(informer.Options[*corev1.Service]{
+		Name: "gateway services", ListWatch: informer.ListWatch(cfg.Client, core.Services(ns), nil),
 		Changed: func(before, now *corev1.Service) {
 			if _, ok := network.SlotOf(cmp.Or(now, before).Name); ok {
 				wake()
 			}
 		},
 	})
-	n.leases = live.New(live.Options[*coordinationv1.Lease]{
-		Name: "gateway leases", ListWatch: live.ListWatch(cfg.Client, cfg.Client.CoordinationV1().Leases(ns), nil),
+	n.leases = informer.New(informer.Options[*coordinationv1.Lease]{
+		Name: "gateway leases", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoordinationV1().Leases(ns), nil),
 		Changed: func(before, now *coordinationv1.Lease) {
 			name := cmp.Or(now, before).Name
 			if _, ok := network.SlotOf(name); ok && holderOf(before) != holderOf(now) || name == v1alpha1.RoutesLease && !sameRoutes(before, now) {
@@ -266,7 +266,7 @@ func (n *surveyor) read(ctx context.Context) (*survey, error) {
 
 // firstPods returns surveyPods pods, with the fields that a survey reads.
 func (n *surveyor) firstPods(ctx context.Context) (pods []corev1.Pod, err error) {
-	err = live.Each(ctx, n.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{}, func(pod *corev1.Pod) bool {
+	err = informer.Each(ctx, n.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{}, func(pod *corev1.Pod) bool {
 		kept := corev1.Pod{ObjectMeta: pod.ObjectMeta, Spec: corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork}, Status: pod.Status}
 		kept.Labels, kept.Annotations, kept.ManagedFields = nil, nil, nil
 		pods = append(pods, kept)

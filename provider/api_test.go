@@ -22,7 +22,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	certutil "k8s.io/client-go/util/cert"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/provider/kubelet"
 )
 
@@ -82,7 +82,7 @@ func runNodes(t *testing.T, client kubernetes.Interface, s *kubelet.Server) (n *
 
 func peerNamed(name string) Peer {
 	p := peerWithOffer()
-	p.Peer, p.NodeName, p.Remote = name, "spillway-"+name, livetest.NewClientset()
+	p.Peer, p.NodeName, p.Remote = name, "spillway-"+name, informertest.NewClientset()
 	p.RemoteConfig, p.Namespaces = &rest.Config{Host: "https://" + name}, map[string]string{"shop": "shop-1f2e"}
 	return p
 }
@@ -128,7 +128,7 @@ func wantTold(t *testing.T, port int32, want string) {
 
 // TestNodes_KubeletAPI: it is told where the peer is now, and lasts until the node is gone.
 func TestNodes_KubeletAPI(t *testing.T) {
-	client := livetest.NewClientset(&corev1.Pod{
+	client := informertest.NewClientset(&corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.PodSpec{NodeName: "spillway-east"},
 	})
 	s, first := kubelets(t)
@@ -184,7 +184,7 @@ func TestNodes_KubeletAPI(t *testing.T) {
 
 // TestNodes_KeepTheirPorts: after a restart each node has the port it had, in whichever order they come; the object is not written.
 func TestNodes_KeepTheirPorts(t *testing.T) {
-	client := livetest.NewClientset()
+	client := informertest.NewClientset()
 	s, first := kubelets(t)
 	n, stop := runNodes(t, client, s)
 	before := map[string]int32{}

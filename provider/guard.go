@@ -9,7 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
 )
 
@@ -24,13 +25,13 @@ const guardPeer = "peer"
 type guards struct {
 	cfg  *Config
 	home *reflector.Home
-	pods *live.Cache[*corev1.Pod]
+	pods *informer.Cache[*corev1.Pod]
 
 	added     chan struct{} // capacity 1: there is a virtual node
 	ready     chan struct{} // closed once pods has synced, and template and karpenter are set
 	template  *corev1.Pod
 	karpenter atomic.Bool
-	boundPods *live.Cache[*corev1.Pod] // runs only with Karpenter
+	boundPods *informer.Cache[*corev1.Pod] // runs only with Karpenter
 
 	opened chan struct{} // capacity 1: other namespaces may be open
 
@@ -45,18 +46,18 @@ func newGuards(cfg *Config) *guards {
 	}
 	g := &guards{cfg: cfg, of: map[string]*guard{}, opened: make(chan struct{}, 1), added: make(chan struct{}, 1), ready: make(chan struct{})}
 	g.boundPods = newBoundPods(cfg, g.lookAll)
-	g.pods = live.New(live.Options[*corev1.Pod]{
+	g.pods = informer.New(informer.Options[*corev1.Pod]{
 		Name: "guards of virtual nodes",
-		ListWatch: live.ListWatch(cfg.Client, cfg.Client.CoreV1().Pods(cfg.VolumeNamespace), func(o *metav1.ListOptions) {
-			o.LabelSelector = reflector.LabelGuard
+		ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Pods(cfg.VolumeNamespace), func(o *metav1.ListOptions) {
+			o.LabelSelector = v1alpha1.LabelGuard
 		}),
 		Indexers: cache.Indexers{guardPeer: func(obj any) ([]string, error) {
-			return []string{obj.(*corev1.Pod).Labels[reflector.LabelGuard]}, nil
+			return []string{obj.(*corev1.Pod).Labels[v1alpha1.LabelGuard]}, nil
 		}},
 		Changed: func(before, now *corev1.Pod) {
 			for _, pod := range []*corev1.Pod{before, now} {
 				if pod != nil {
-					g.look(pod.Labels[reflector.LabelGuard])
+					g.look(pod.Labels[v1alpha1.LabelGuard])
 				}
 			}
 		},

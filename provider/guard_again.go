@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 // Kubernetes' scheduler looks again at a pod that a guard has kept off when that guard goes, and else after five minutes. No guard goes when a
@@ -106,7 +106,7 @@ func nextTurn(turn int32, have []*corev1.Pod, anew bool) int32 {
 
 // anyKeptOff says whether a pod of these namespaces found no node because others keep it off.
 func (g *guards) anyKeptOff(ctx context.Context, namespaces map[string]bool) (found bool, err error) {
-	err = live.Each(ctx, g.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: "spec.nodeName="}, func(pod *corev1.Pod) bool {
+	err = informer.Each(ctx, g.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: "spec.nodeName="}, func(pod *corev1.Pod) bool {
 		found = namespaces[pod.Namespace] && wasKeptOff(pod)
 		return !found
 	})

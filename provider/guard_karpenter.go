@@ -15,7 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
 )
 
@@ -56,7 +58,7 @@ func karpenterTopologyKeys() []string {
 // on the node: if real nodes had the same value, the guard would keep pods off them too.
 func topologyKey(karpenter bool, userLabels map[string]string) string {
 	if !karpenter {
-		return LabelPeer
+		return v1alpha1.LabelPeer
 	}
 	for _, key := range karpenterTopologyKeys() {
 		if _, taken := userLabels[key]; !taken {
@@ -68,7 +70,7 @@ func topologyKey(karpenter bool, userLabels map[string]string) string {
 
 // topologyValue returns the value of a topology key on a peer's virtual node.
 func topologyValue(key, peer string) string {
-	if key == LabelPeer {
+	if key == v1alpha1.LabelPeer {
 		return peer
 	}
 	return "spillway." + peer
@@ -110,14 +112,14 @@ func (g *guards) pollKarpenter(ctx context.Context) {
 
 // newBoundPods returns a cache of the pods that pendingPods does not select. It calls changed when the set of pods that
 // tolerate the taint changes.
-func newBoundPods(cfg *Config, changed func()) *live.Cache[*corev1.Pod] {
-	return live.New(live.Options[*corev1.Pod]{
+func newBoundPods(cfg *Config, changed func()) *informer.Cache[*corev1.Pod] {
+	return informer.New(informer.Options[*corev1.Pod]{
 		Name: "bound pods",
-		ListWatch: live.ListWatch(cfg.Client, cfg.Client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
-			o.LabelSelector = labelBound + ",!" + labelGeneration + ",!" + reflector.LabelGuard
+		ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
+			o.LabelSelector = labelBound + ",!" + labelGeneration + ",!" + v1alpha1.LabelGuard
 		}),
 		Trim:     trimBoundPod,
-		PageSize: live.UserPageSize,
+		PageSize: informer.UserPageSize,
 		Indexers: cache.Indexers{indexTolerating: func(obj any) ([]string, error) {
 			if toleratesTaint(obj.(*corev1.Pod)) {
 				return []string{indexTolerating}, nil
@@ -135,7 +137,7 @@ func newBoundPods(cfg *Config, changed func()) *live.Cache[*corev1.Pod] {
 // trimBoundPod keeps only what toleratesTaint and toleratingPodTerms read.
 func trimBoundPod(pod *corev1.Pod) {
 	trimmed := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, ResourceVersion: pod.ResourceVersion}}
-	if toleratesTaint(pod) && pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
+	if toleratesTaint(pod) && !podstatus.IsTerminal(pod) {
 		trimmed.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
 		if t, ok := revisionOf(pod); ok {
 			trimmed.Labels = map[string]string{t.Label: t.Value}
@@ -147,7 +149,7 @@ func trimBoundPod(pod *corev1.Pod) {
 // toleratesTaint reports whether a pod, which may be nil, tolerates the taint of any virtual node.
 func toleratesTaint(pod *corev1.Pod) bool {
 	return pod != nil && slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
-		return (t.Key == "" || t.Key == Taint) && (t.Effect == "" || t.Effect == corev1.TaintEffectNoSchedule)
+		return (t.Key == "" || t.Key == v1alpha1.TaintVirtualNode) && (t.Effect == "" || t.Effect == corev1.TaintEffectNoSchedule)
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // selectedByGuards evaluates the anti-affinity of guards as schedulers do.
@@ -51,7 +53,7 @@ func TestGuard_SelectionWithKarpenter(t *testing.T) {
 		"bound, excluded, no toleration":     {boundPod("excluded", "b"), false},
 		"bound, tolerates only NoExecute":    {boundPod("closed", "c", corev1.Toleration{Effect: corev1.TaintEffectNoExecute}), false},
 		"bound, tolerates every taint":       {boundPod("closed", "d", all), true},
-		"bound, excluded, tolerates ours":    {boundPod("excluded", "e", corev1.Toleration{Key: Taint}), true},
+		"bound, excluded, tolerates ours":    {boundPod("excluded", "e", corev1.Toleration{Key: v1alpha1.TaintVirtualNode}), true},
 		"bound, open, tolerates every taint": {boundPod("open", "f", all), false},
 		"bound, without a template":          {boundPod("jobs", "", all), true},
 		"finished":                           {finished, false},

@@ -11,12 +11,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
 )
 
 const (
-	// labelOffload on a namespace opens it for offloading with the value offloadEnabled.
-	labelOffload, offloadEnabled = "spillway.dev/offload", "enabled"
 	// labelGeneration is on every pod of a DaemonSet, and on no other. Those are let through: without a pod on each node that they tolerate,
 	// their DaemonSet is never whole.
 	labelGeneration = "pod-template-generation"
@@ -38,7 +37,7 @@ func (g *guard) pods(in guardInput) []*corev1.Pod {
 		return nil
 	}
 	selector, terms := notOfDaemonSets(), templateTerms(in.refused)
-	if in.topologyKey != LabelPeer {
+	if in.topologyKey != v1alpha1.LabelPeer {
 		selector, terms = pendingPods(), append(terms, toleratingPodTerms(in)...)
 	}
 	if len(in.excluded) > 0 {
@@ -85,7 +84,7 @@ func antiAffinityTerms(pod *corev1.Pod) []corev1.PodAffinityTerm {
 // pod returns the guard against the pods that term selects. Its name has a hash of its spec, which includes the turn.
 func (g *guard) pod(topologyKey string, term corev1.PodAffinityTerm, turn int32) *corev1.Pod {
 	pod := g.all.template.DeepCopy()
-	pod.Namespace, pod.Labels[reflector.LabelGuard], pod.Spec.NodeName = g.all.cfg.VolumeNamespace, g.peer, g.node
+	pod.Namespace, pod.Labels[v1alpha1.LabelGuard], pod.Spec.NodeName = g.all.cfg.VolumeNamespace, g.peer, g.node
 	term.TopologyKey = topologyKey
 	pod.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{term},
@@ -102,11 +101,11 @@ func (g *guard) pod(topologyKey string, term corev1.PodAffinityTerm, turn int32)
 // closed selects the namespaces that are not open. Those that are open by their label need not be named: a new one is let in at once.
 func closed(open []*corev1.Namespace) *metav1.LabelSelector {
 	selector := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
-		{Key: labelOffload, Operator: metav1.LabelSelectorOpNotIn, Values: []string{offloadEnabled}},
+		{Key: v1alpha1.LabelOffload, Operator: metav1.LabelSelectorOpNotIn, Values: []string{v1alpha1.OffloadEnabled}},
 	}}
 	var names []string
 	for _, ns := range open {
-		if ns.Labels[labelOffload] != offloadEnabled {
+		if ns.Labels[v1alpha1.LabelOffload] != v1alpha1.OffloadEnabled {
 			names = append(names, ns.Name)
 		}
 	}

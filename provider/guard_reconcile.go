@@ -19,6 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
 )
 
@@ -142,7 +143,7 @@ func (g *guard) reconcile(ctx context.Context, refused []reflector.Template) err
 	if err != nil {
 		return err
 	}
-	if !g.syncNodeLabels(in.topologyKey) || in.topologyKey != LabelPeer && !podsSynced {
+	if !g.syncNodeLabels(in.topologyKey) || in.topologyKey != v1alpha1.LabelPeer && !podsSynced {
 		return nil // an event follows
 	}
 	if in.topologyKey == "" {

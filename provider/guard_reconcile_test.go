@@ -20,8 +20,8 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
-	"github.com/spillway-dev/spillway/reflector"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // runWithGuards runs the node of peer cloud, in a synctest bubble, until the test ends.
@@ -49,7 +49,7 @@ func guardedDomains(t *testing.T, client *fake.Clientset) (domains []string, nod
 	<-time.After(time.Minute)
 	synctest.Wait()
 	node, err := client.CoreV1().Nodes().Get(t.Context(), "spillway-cloud", metav1.GetOptions{})
-	guards, listErr := client.CoreV1().Pods("spillway-system").List(t.Context(), metav1.ListOptions{LabelSelector: reflector.LabelGuard})
+	guards, listErr := client.CoreV1().Pods("spillway-system").List(t.Context(), metav1.ListOptions{LabelSelector: v1alpha1.LabelGuard})
 	if err := errors.Join(err, listErr); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func failWhile(client *fake.Clientset, verb, resource string, err error) *atomic
 func TestGuard_TopologyKeyChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const instanceType = corev1.LabelInstanceTypeStable
-		client := livetest.NewClientset()
+		client := informertest.NewClientset()
 		client.Resources = serves(karpenterAPI, karpenterNodePools)
 		noKarpenter := failWhile(client, "get", "resource", apierrors.NewNotFound(corev1.Resource(""), ""))
 		noNodeWrites := failWhile(client, "patch", "nodes", apierrors.NewServiceUnavailable("down"))
@@ -87,10 +87,10 @@ func TestGuard_TopologyKeyChanges(t *testing.T) {
 			peer.Labels, peer.OwnLabels = labels, labels
 			n.Ensure(peer)
 		}
-		expect("without Karpenter", "", LabelPeer+"=cloud")
+		expect("without Karpenter", "", v1alpha1.LabelPeer+"=cloud")
 		noNodeWrites.Store(true)
 		noKarpenter.Store(false)
-		expect("before the node has the label", "", LabelPeer+"=cloud")
+		expect("before the node has the label", "", v1alpha1.LabelPeer+"=cloud")
 		noNodeWrites.Store(false)
 		expect("with Karpenter", "spillway.cloud", instanceType+"=spillway.cloud")
 
@@ -114,7 +114,7 @@ func TestGuard_TopologyKeyChanges(t *testing.T) {
 		}
 		setLabels(nil)
 		noKarpenter.Store(true)
-		expect("after Karpenter is removed", "", LabelPeer+"=cloud")
+		expect("after Karpenter is removed", "", v1alpha1.LabelPeer+"=cloud")
 	})
 }
 
@@ -127,12 +127,12 @@ func TestGuard_Denied(t *testing.T) {
 		want     []string
 	}{
 		"the node is registered without a guard":  {},
-		"an equivalent old guard stays":           {existing: []runtime.Object{old}, want: []string{LabelPeer + "=cloud"}},
+		"an equivalent old guard stays":           {existing: []runtime.Object{old}, want: []string{v1alpha1.LabelPeer + "=cloud"}},
 		"an old guard that blocks Karpenter goes": {existing: []runtime.Object{old}, served: serves(karpenterAPI, karpenterNodePools)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				client := livetest.NewClientset(row.existing...)
+				client := informertest.NewClientset(row.existing...)
 				client.Resources = row.served
 				denied := failWhile(client, "create", "pods", apierrors.NewBadRequest("denied"))
 				denied.Store(true)
@@ -153,7 +153,7 @@ func TestGuard_Denied(t *testing.T) {
 
 func TestGuard_ResemblesTheController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := livetest.NewClientset(&corev1.Pod{
+		client := informertest.NewClientset(&corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "spillway-system", Name: "controller", Labels: map[string]string{
 				"team": "platform", "app.kubernetes.io/name": "spillway", "app.kubernetes.io/component": "controller", "pod-template-hash": "a",
 			}},
@@ -168,7 +168,7 @@ func TestGuard_ResemblesTheController(t *testing.T) {
 		runWithGuards(t, client)
 		guardedDomains(t, client)
 		guard := theGuard(t, client)
-		want := map[string]string{"team": "platform", "app.kubernetes.io/name": "spillway-guard", "app.kubernetes.io/component": "guard", reflector.LabelGuard: "cloud"}
+		want := map[string]string{"team": "platform", "app.kubernetes.io/name": "spillway-guard", "app.kubernetes.io/component": "guard", v1alpha1.LabelGuard: "cloud"}
 		if diff := cmp.Diff(want, guard.Labels); diff != "" {
 			t.Errorf("labels (-want +got):\n%s", diff)
 		}

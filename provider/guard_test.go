@@ -17,8 +17,9 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
 )
 
@@ -28,13 +29,13 @@ func testGuard() *guard {
 
 // namespaceGuard returns the guard against closed namespaces, in a cluster without Karpenter.
 func namespaceGuard(open []*corev1.Namespace) *corev1.Pod {
-	return testGuard().pods(guardInput{topologyKey: LabelPeer, open: open})[0]
+	return testGuard().pods(guardInput{topologyKey: v1alpha1.LabelPeer, open: open})[0]
 }
 
 func namespaceWith(name, offload string) *corev1.Namespace {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelMetadataName: name}}}
 	if offload != "" {
-		ns.Labels[labelOffload] = offload
+		ns.Labels[v1alpha1.LabelOffload] = offload
 	}
 	return ns
 }
@@ -132,7 +133,7 @@ func (r *openRules) Namespace(ns *corev1.Namespace) NamespaceRules {
 // TestGuard_Life: it is there before its node, another takes its place when a namespace is opened, and it comes back when somebody deletes it.
 func TestGuard_Life(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := livetest.NewClientset(namespaceWith("media", ""), namespaceWith("kube-system", ""))
+		client := informertest.NewClientset(namespaceWith("media", ""), namespaceWith("kube-system", ""))
 		rules := &openRules{open: map[string]bool{}}
 		n := NewNodes(Config{
 			Client: client, ClusterID: "id-1", Rules: rules, VolumeNamespace: "spillway-system",
@@ -194,7 +195,7 @@ func TestGuard_TryAgain(t *testing.T) {
 			waits := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "media"}, Status: corev1.PodStatus{Conditions: []corev1.PodCondition{
 				{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: message},
 			}}}
-			client := livetest.NewClientset(namespaceWith("media", ""), waits)
+			client := informertest.NewClientset(namespaceWith("media", ""), waits)
 			rules := &openRules{open: map[string]bool{}}
 			n := NewNodes(Config{
 				Client: client, ClusterID: "id-1", Rules: rules, VolumeNamespace: "spillway-system",
@@ -212,7 +213,7 @@ func TestGuard_TryAgain(t *testing.T) {
 			rules.mu.Lock()
 			rules.open["media"] = true
 			rules.mu.Unlock()
-			open := namespaceWith("media", offloadEnabled)
+			open := namespaceWith("media", v1alpha1.OffloadEnabled)
 			if _, err := client.CoreV1().Namespaces().Update(t.Context(), open, metav1.UpdateOptions{}); err != nil {
 				t.Fatal(err)
 			}
@@ -229,7 +230,7 @@ func TestGuard_TryAgain(t *testing.T) {
 // TestGuard_Restart: a new process leaves a guard alone that an earlier one has made anew, and can make it anew itself.
 func TestGuard_Restart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := livetest.NewClientset(namespaceWith("media", offloadEnabled))
+		client := informertest.NewClientset(namespaceWith("media", v1alpha1.OffloadEnabled))
 		pass := func() { <-time.After(10 * time.Second); synctest.Wait() }
 		process := func(meanwhile func(*Nodes)) string {
 			n := NewNodes(Config{
@@ -272,7 +273,7 @@ func made(client *fake.Clientset) (out []string) {
 
 func theGuard(t *testing.T, client *fake.Clientset) *corev1.Pod {
 	t.Helper()
-	list, err := client.CoreV1().Pods("spillway-system").List(t.Context(), metav1.ListOptions{LabelSelector: reflector.LabelGuard})
+	list, err := client.CoreV1().Pods("spillway-system").List(t.Context(), metav1.ListOptions{LabelSelector: v1alpha1.LabelGuard})
 	if err != nil || len(list.Items) != 1 {
 		t.Fatalf("%d guards, %v", len(list.Items), err)
 	}
@@ -287,7 +288,7 @@ func TestGuard_OneTermEach(t *testing.T) {
 		{Namespace: "shop", Label: "pod-template-hash", Value: "b"},
 	}
 	g := testGuard()
-	guards := g.pods(guardInput{topologyKey: LabelPeer, open: []*corev1.Namespace{namespaceWith("media", ""), namespaceWith("shop", "")}, refused: refused})
+	guards := g.pods(guardInput{topologyKey: v1alpha1.LabelPeer, open: []*corev1.Namespace{namespaceWith("media", ""), namespaceWith("shop", "")}, refused: refused})
 	if len(guards) != 3 {
 		t.Errorf("%d guards, want one for namespaces and one for each kind of template", len(guards))
 	}
@@ -320,9 +321,9 @@ func (excludingRules) Grant(*corev1.Namespace, string) residency.Grant {
 // TestGuard_Residency: a second guard keeps off the namespaces that may not use the peer, for as long as their rule says so.
 func TestGuard_Residency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		restricted := namespaceWith("shop", offloadEnabled)
+		restricted := namespaceWith("shop", v1alpha1.OffloadEnabled)
 		restricted.Annotations = map[string]string{residency.Annotation: "region=eu"}
-		client := livetest.NewClientset(restricted, namespaceWith("media", offloadEnabled))
+		client := informertest.NewClientset(restricted, namespaceWith("media", v1alpha1.OffloadEnabled))
 		n := NewNodes(Config{
 			Client: client, ClusterID: "id-1", Rules: excludingRules{}, VolumeNamespace: "spillway-system",
 			Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
@@ -346,7 +347,7 @@ func TestGuard_Residency(t *testing.T) {
 		if got := keptOff(); !slices.Equal(got, []string{"shop"}) {
 			t.Errorf("the guards name %v, want shop", got)
 		}
-		if _, err := client.CoreV1().Namespaces().Update(t.Context(), namespaceWith("shop", offloadEnabled), metav1.UpdateOptions{}); err != nil {
+		if _, err := client.CoreV1().Namespaces().Update(t.Context(), namespaceWith("shop", v1alpha1.OffloadEnabled), metav1.UpdateOptions{}); err != nil {
 			t.Error(err)
 		}
 		if got := keptOff(); len(got) > 0 {

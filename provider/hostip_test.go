@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
 // serves is what an API server says of a group in which it has these kinds.
@@ -36,12 +36,12 @@ func offloaded(hostIP string) *fake.Clientset {
 	if hostIP != "" {
 		pod.Status.HostIPs = []corev1.HostIP{{IP: hostIP}}
 	}
-	return livetest.NewClientset(pod, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
+	return informertest.NewClientset(pod, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
 }
 
 // runsAnything is a peer whose pods run on a node as soon as they are made.
 func runsAnything() *fake.Clientset {
-	peer := livetest.NewClientset()
+	peer := informertest.NewClientset()
 	peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		pod := a.(clienttesting.CreateAction).GetObject().(*corev1.Pod)
 		pod.UID = types.UID("twin-of-" + pod.Name)

@@ -6,6 +6,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 
 	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/reflector"
 )
 
@@ -78,7 +79,7 @@ func (c counted) tell(s *metrics.Sink) {
 	list, _ := c.pair.Pods()
 	for _, pod := range list {
 		phases[pod.Status.Phase]++
-		if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+		if podstatus.IsTerminal(pod) {
 			continue
 		}
 		if isReady(pod) {

@@ -18,7 +18,8 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const (
@@ -33,21 +34,12 @@ const (
 
 // Labels and taint of every virtual node, besides those every node has.
 const (
-	// LabelPeer carries the name of the peering.
-	LabelPeer = "spillway.dev/peer"
-	// Taint keeps off every pod that does not tolerate it. Its value is the name of the peering, so that a toleration can mean one
-	// peer alone.
-	Taint = "spillway.dev/virtual-node"
 	// labelType is what other virtual kubelets carry too: system DaemonSets are commonly written to avoid it.
 	labelType      = "type"
 	labelTypeValue = "virtual-kubelet"
 	// labelNoDisruption keeps home's node controller from counting the node among those that may have failed together: a peer says nothing
 	// about home's nodes.
 	labelNoDisruption = "node.kubernetes.io/exclude-disruption"
-	// AnnotationPeerVersion says which Kubernetes the peer has: the Node shows that of home as its kubelet's.
-	AnnotationPeerVersion = "spillway.dev/peer-version"
-	// AnnotationPodSecurity says which Pod Security Standard pods there have to meet.
-	AnnotationPodSecurity = "spillway.dev/pod-security"
 	// annotationResourcePath tells metrics-server what to ask for, where several nodes answer at one port.
 	annotationResourcePath = "metrics.k8s.io/resource-metrics-path"
 )
@@ -77,7 +69,7 @@ type node struct {
 	name    string
 	client  kubernetes.Interface
 
-	observed func() *live.Cache[*corev1.Node] // the Node's metadata
+	observed func() *informer.Cache[*corev1.Node] // the Node's metadata
 
 	mu         sync.Mutex
 	state      nodeState      // guarded by mu
@@ -208,11 +200,11 @@ func (n *node) statusFailed(ctx context.Context, err error) error {
 }
 
 // newCache watches the Node. A deleted Node must be recreated within 40 s, or its pods are garbage collected.
-func (n *node) newCache() *live.Cache[*corev1.Node] {
+func (n *node) newCache() *informer.Cache[*corev1.Node] {
 	nodes := n.client.CoreV1().Nodes()
-	return live.New(live.Options[*corev1.Node]{
+	return informer.New(informer.Options[*corev1.Node]{
 		Name: "node " + n.name,
-		ListWatch: live.ListWatch(n.client, nodes, func(o *metav1.ListOptions) {
+		ListWatch: informer.ListWatch(n.client, nodes, func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, n.name).String()
 		}),
 		Trim: func(o *corev1.Node) {
@@ -295,9 +287,9 @@ func (n *node) object() *corev1.Node {
 	}
 	maps.Copy(labels, n.state.labels)
 	maps.Copy(labels, n.guard.nodeLabels(n.state.labels))
-	annotations := map[string]string{AnnotationPeerVersion: n.state.version}
+	annotations := map[string]string{v1alpha1.AnnotationPeerVersion: n.state.version}
 	if n.state.security != "" {
-		annotations[AnnotationPodSecurity] = n.state.security
+		annotations[v1alpha1.AnnotationPodSecurity] = n.state.security
 	}
 	if n.usageAt != "" {
 		annotations[annotationResourcePath] = n.usageAt
@@ -307,7 +299,7 @@ func (n *node) object() *corev1.Node {
 		ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: labels, Annotations: annotations},
 		Spec: corev1.NodeSpec{
 			ProviderID: providerID(n.name),
-			Taints:     []corev1.Taint{{Key: Taint, Value: n.state.labels[LabelPeer], Effect: corev1.TaintEffectNoSchedule}},
+			Taints:     []corev1.Taint{{Key: v1alpha1.TaintVirtualNode, Value: n.state.labels[v1alpha1.LabelPeer], Effect: corev1.TaintEffectNoSchedule}},
 		},
 		Status: corev1.NodeStatus{
 			Capacity:    n.state.allocatable,

@@ -12,14 +12,15 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // TestNode_NamesItsTaint: a Node that an earlier version made says whose it is, once, and keeps what others wrote on it.
 func TestNode_NamesItsTaint(t *testing.T) {
 	other := corev1.Taint{Key: "maintenance", Value: "tonight", Effect: corev1.TaintEffectNoExecute}
-	ours := corev1.Taint{Key: Taint, Effect: corev1.TaintEffectNoSchedule}
-	named := corev1.Taint{Key: Taint, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}
+	ours := corev1.Taint{Key: v1alpha1.TaintVirtualNode, Effect: corev1.TaintEffectNoSchedule}
+	named := corev1.Taint{Key: v1alpha1.TaintVirtualNode, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}
 	for name, row := range map[string]struct {
 		before, want []corev1.Taint
 		writes       int
@@ -30,7 +31,7 @@ func TestNode_NamesItsTaint(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			peer := peerWithOffer()
-			client := livetest.NewClientset(&corev1.Node{
+			client := informertest.NewClientset(&corev1.Node{
 				ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName}, Spec: corev1.NodeSpec{Taints: row.before, Unschedulable: true},
 			})
 			n := newNode(peer.NodeName, client, wantedState(peer), func() {})
@@ -57,7 +58,7 @@ func TestNode_NamesItsTaint(t *testing.T) {
 			}
 		})
 	}
-	there, err := newNode("new", livetest.NewClientset(), wantedState(peerWithOffer()), func() {}).adopt(t.Context())
+	there, err := newNode("new", informertest.NewClientset(), wantedState(peerWithOffer()), func() {}).adopt(t.Context())
 	if err != nil || there {
 		t.Errorf("a Node that is not there yet: there %v, error %v", there, err)
 	}
@@ -69,7 +70,7 @@ func TestNode_KeepsOldPlaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := map[string]string{corev1.LabelHostname: "spillway-cloud", corev1.LabelTopologyZone: "eu-1", "gone": "yes"}
 		peer := peerWithOffer()
-		client := livetest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName, Labels: old, Annotations: map[string]string{
+		client := informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName, Labels: old, Annotations: map[string]string{
 			appliedMeta: `{"name":"spillway-cloud","labels":{"kubernetes.io/hostname":"spillway-cloud","topology.kubernetes.io/zone":"eu-1","gone":"yes"}}`,
 			"virtual-kubelet.io/last-applied-node-status": `{}`,
 		}}})
@@ -105,7 +106,7 @@ func TestNode_KeepsItsProviderID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const old = "spillway://5f0f3d0e-2a38-4b6c-9f5d-6b1c3f1f8a11"
 		peer := peerWithOffer()
-		client := livetest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName}, Spec: corev1.NodeSpec{ProviderID: old}})
+		client := informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName}, Spec: corev1.NodeSpec{ProviderID: old}})
 		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
 		go n.run(t.Context())
 		<-time.After(time.Minute)

@@ -22,7 +22,8 @@ import (
 	nodeutil "k8s.io/component-helpers/node/util"
 	"sigs.k8s.io/yaml"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -31,7 +32,7 @@ func peerWithOffer() Peer {
 	return Peer{
 		Peer: "cloud", NodeName: "spillway-cloud", Version: "v1.36.3",
 		Labels: map[string]string{
-			corev1.LabelArchStable: "arm64", LabelPeer: "of the user", corev1.LabelTopologyZone: "eu-1", corev1.LabelTopologyRegion: "eu", "spillway.dev/zone": "eu-1",
+			corev1.LabelArchStable: "arm64", v1alpha1.LabelPeer: "of the user", corev1.LabelTopologyZone: "eu-1", corev1.LabelTopologyRegion: "eu", "spillway.dev/zone": "eu-1",
 		},
 		Offer: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")},
 	}
@@ -54,8 +55,8 @@ func TestWantedState(t *testing.T) {
 			if s.ready != row.ready || s.reason != row.reason {
 				t.Errorf("ready %v, reason %s; want %v, %s", s.ready, s.reason, row.ready, row.reason)
 			}
-			if s.labels[LabelPeer] != "cloud" {
-				t.Errorf("label %s is %q: a user's label must not replace it", LabelPeer, s.labels[LabelPeer])
+			if s.labels[v1alpha1.LabelPeer] != "cloud" {
+				t.Errorf("label %s is %q: a user's label must not replace it", v1alpha1.LabelPeer, s.labels[v1alpha1.LabelPeer])
 			}
 		})
 	}
@@ -64,7 +65,7 @@ func TestWantedState(t *testing.T) {
 func TestNodeObject(t *testing.T) {
 	n := newNode("spillway-cloud", nil, wantedState(peerWithOffer()), func() {})
 	node := n.object()
-	if len(node.Spec.Taints) != 1 || node.Spec.Taints[0] != (corev1.Taint{Key: Taint, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}) {
+	if len(node.Spec.Taints) != 1 || node.Spec.Taints[0] != (corev1.Taint{Key: v1alpha1.TaintVirtualNode, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}) {
 		t.Errorf("taints %v: pods that do not ask for it must stay off", node.Spec.Taints)
 	}
 	for label, want := range map[string]string{
@@ -117,7 +118,7 @@ func TestNode_AddressOfOpenShift(t *testing.T) {
 	for want, resources := range map[corev1.NodeAddressType][]*metav1.APIResourceList{
 		corev1.NodeHostName: nil, corev1.NodeInternalIP: {{GroupVersion: openShift}},
 	} {
-		client := livetest.NewClientset()
+		client := informertest.NewClientset()
 		client.Resources = resources
 		n := newNode("spillway-cloud", client, wantedState(peerWithOffer()), func() {})
 		n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
@@ -170,7 +171,7 @@ func TestNodeObject_Golden(t *testing.T) {
 // minutes, one when the state changes and none when it is handed over again.
 func TestNode_WritesOnlyDifferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := livetest.NewClientset()
+		client := informertest.NewClientset()
 		peer := peerWithOffer()
 		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
 		go n.run(t.Context())
@@ -225,7 +226,7 @@ func TestNode_WritesOnlyDifferences(t *testing.T) {
 // TestNode_ComesBack: somebody deletes the node; it is there again at once, also while its peer is away.
 func TestNode_ComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := livetest.NewClientset()
+		client := informertest.NewClientset()
 		peer := peerWithOffer()
 		peer.Lost, peer.Reason = true, "PeerUnreachable"
 		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
@@ -253,7 +254,7 @@ func TestNode_ComesBack(t *testing.T) {
 func TestNode_EndsWithoutAPIServer(t *testing.T) {
 	for away := 10 * time.Second; away < 40*time.Second; away += 3 * time.Second {
 		synctest.Test(t, func(t *testing.T) {
-			client, down := livetest.NewClientset(), atomic.Bool{}
+			client, down := informertest.NewClientset(), atomic.Bool{}
 			client.PrependReactor("*", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 				return down.Load(), nil, errors.New("connection refused")
 			})
@@ -279,7 +280,7 @@ func TestNode_EndsWithoutAPIServer(t *testing.T) {
 func TestNode_WithoutRoute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		peer := peerWithOffer()
-		client := livetest.NewClientset()
+		client := informertest.NewClientset()
 		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
 		go n.run(t.Context())
 		said := 0

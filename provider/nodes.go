@@ -20,6 +20,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/address"
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/kubelet"
 	"github.com/spillway-dev/spillway/reflector"
 )
@@ -244,7 +245,7 @@ func wantedState(peer Peer) nodeState {
 			delete(labels, key)
 		}
 	}
-	labels[LabelPeer], labels[reflector.LabelPeerPrefix+peer.Peer] = peer.Peer, ""
+	labels[v1alpha1.LabelPeer], labels[v1alpha1.LabelPeerPrefix+peer.Peer] = peer.Peer, ""
 	s := nodeState{
 		labels: labels, allocatable: peer.Offer, version: peer.Version, security: peer.TwinSecurity, features: peer.Features,
 		ready: true, reason: "PeerReady", message: "peer " + peer.Peer + " answers and takes pods",

@@ -8,7 +8,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector"
 )
 
@@ -20,7 +20,7 @@ func busyPod(pod *corev1.Pod) bool { return !reflector.Idle(pod) }
 // endPods ends the pods of a node that which means, at once, and says how many there were.
 func (n *Nodes) endPods(ctx context.Context, nodeName string, which func(*corev1.Pod) bool) (ended int, err error) {
 	var pods []metav1.ObjectMeta
-	if err := live.Each(ctx, n.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: "spec.nodeName=" + nodeName}, func(pod *corev1.Pod) bool {
+	if err := informer.Each(ctx, n.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: "spec.nodeName=" + nodeName}, func(pod *corev1.Pod) bool {
 		if which(pod) {
 			pods = append(pods, metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID})
 		}

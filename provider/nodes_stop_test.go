@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
 type clientWithDiscovery struct {
@@ -38,7 +38,7 @@ func TestNodes_StopDuringDiscovery(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 	hanging := discovery.NewDiscoveryClientForConfigOrDie(&rest.Config{Host: server.URL, Timeout: time.Hour})
-	nodes, stop := runNodes(t, clientWithDiscovery{livetest.NewClientset(), hanging}, nil)
+	nodes, stop := runNodes(t, clientWithDiscovery{informertest.NewClientset(), hanging}, nil)
 	nodes.Ensure(peerNamed("cloud"))
 
 	timeout := time.After(time.Minute)

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/eviction"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -20,10 +21,6 @@ const (
 	// node that starts again or a rollout that needs room for a moment, is over by then; and a pod of a home node that is lost waits ten
 	// times as long.
 	placeless = 30 * time.Second
-	// annotationAgain is on twins that are made for a pod whose twin the provider has taken away.
-	annotationAgain = "spillway.dev/again"
-	// annotationPlacement is on pods whose place a Migration or a bursting policy has chosen, and annotationBurst on those of the latter.
-	annotationPlacement, annotationBurst = "spillway.dev/placement", "spillway.dev/burst"
 	// reasonPlaceLost is that of the Event on a pod that is removed for want of a place, and reasonNodeLeft that on one whose node at the
 	// provider has a taint that it does not tolerate, or no longer: that of a dead node, for example.
 	reasonPlaceLost, reasonNodeLeft = "PlaceLost", "NodeTaintedAtProvider"
@@ -61,19 +58,19 @@ func (a *away) from(pod types.UID, is bool, now time.Time) time.Time {
 // allows none.
 func displaced(local, twin *corev1.Pod, twinSeenGone bool) bool {
 	if twin == nil {
-		refused := translate.Condition(local.Status.Conditions, translate.ConditionOffloaded)
+		refused := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
 		return twinSeenGone && refused != nil && refused.Reason == reasonRefused
 	}
 	placed := translate.Condition(twin.Status.Conditions, corev1.PodScheduled)
-	return twin.Annotations[annotationAgain] != "" && twin.DeletionTimestamp == nil && twin.Spec.NodeName == "" &&
+	return twin.Annotations[v1alpha1.AnnotationRescheduleCount] != "" && twin.DeletionTimestamp == nil && twin.Spec.NodeName == "" &&
 		placed != nil && placed.Status == corev1.ConditionFalse && placed.Reason == corev1.PodReasonUnschedulable
 }
 
 // replaceable says whether another pod may find a place elsewhere: a controller makes one, no volume draws it to the same peer, and no
 // Migration sends it there.
 func replaceable(local *corev1.Pod) bool {
-	_, placed := local.Annotations[annotationPlacement]
-	_, sent := local.Annotations[annotationBurst]
+	_, placed := local.Annotations[v1alpha1.AnnotationPlacement]
+	_, sent := local.Annotations[v1alpha1.AnnotationBurst]
 	return metav1.GetControllerOfNoCopy(local) != nil && len(translate.Claims(&local.Spec)) == 0 && (sent || !placed)
 }
 

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -40,8 +41,8 @@ func TestReplaceable(t *testing.T) {
 		"of a ReplicaSet":           {localPod(controlled), true},
 		"of nobody":                 {localPod(), false},
 		"with a volume at the peer": {localPod(controlled, mounting), false},
-		"sent there by a Migration": {localPod(controlled, annotated(annotationPlacement)), false},
-		"sent there by bursting":    {localPod(controlled, annotated(annotationPlacement), annotated(annotationBurst)), true},
+		"sent there by a Migration": {localPod(controlled, annotated(v1alpha1.AnnotationPlacement)), false},
+		"sent there by bursting":    {localPod(controlled, annotated(v1alpha1.AnnotationPlacement), annotated(v1alpha1.AnnotationBurst)), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := replaceable(row.pod); got != row.want {
@@ -61,9 +62,9 @@ func TestDisplaced(t *testing.T) {
 		gone, want  bool
 	}{
 		"its first twin finds no node":             {localPod(), twinOf(localPod(), unschedulable), false, false},
-		"its next twin finds no node":              {localPod(), twinOf(localPod(), annotated(annotationAgain), unschedulable), false, true},
-		"its next twin is about to be scheduled":   {localPod(), twinOf(localPod(), annotated(annotationAgain)), false, false},
-		"its next twin runs":                       {localPod(), twinOf(localPod(), annotated(annotationAgain), running), false, false},
+		"its next twin finds no node":              {localPod(), twinOf(localPod(), annotated(v1alpha1.AnnotationRescheduleCount), unschedulable), false, true},
+		"its next twin is about to be scheduled":   {localPod(), twinOf(localPod(), annotated(v1alpha1.AnnotationRescheduleCount)), false, false},
+		"its next twin runs":                       {localPod(), twinOf(localPod(), annotated(v1alpha1.AnnotationRescheduleCount), running), false, false},
 		"its first twin is refused":                {refused, nil, false, false},
 		"its next twin is refused, over the quota": {refused, nil, true, true},
 		"its next twin is not made yet":            {localPod(running), nil, true, false},

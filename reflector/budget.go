@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 const (
@@ -155,7 +155,7 @@ func (s *space) tooLarge(k key) hindrance {
 }
 
 // watchedCopies completes the options of a cache of the tenant namespace: its objects count against the budget of the peer.
-func watchedCopies[T live.Object](s *space, k kind, o live.Options[T]) *live.Cache[T] {
+func watchedCopies[T informer.Object](s *space, k kind, o informer.Options[T]) *informer.Cache[T] {
 	p, trim, changed := s.pair, o.Trim, o.Changed
 	keyOf := func(o T) key { return key{p.cfg.Node, k, s.local, o.GetName()} }
 	o.Trim = func(o T) {
@@ -171,7 +171,7 @@ func watchedCopies[T live.Object](s *space, k kind, o live.Options[T]) *live.Cac
 		}
 		changed(before, now)
 	}
-	return live.New(o)
+	return informer.New(o)
 }
 
 // suspend stops all watches of a peer that sends more than its budget, so that it cannot exhaust the memory of the process that serves the

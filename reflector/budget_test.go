@@ -20,8 +20,9 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -32,11 +33,11 @@ func largeSecret(namespace, name string) *corev1.Secret {
 }
 
 // cachedBytes returns the serialized size of what home's cache of a kind holds.
-func cachedBytes[T live.Object](l *loop, k kind) int {
+func cachedBytes[T informer.Object](l *loop, k kind) int {
 	return bytesIn(l.pair.home.loops[k].(*typedLoop[T]))
 }
 
-func bytesIn[T live.Object](l *typedLoop[T]) (size int) {
+func bytesIn[T informer.Object](l *typedLoop[T]) (size int) {
 	for _, o := range l.here.List() {
 		size += cost(o) - objectOverhead
 	}
@@ -69,7 +70,7 @@ func TestLoop_CachesHoldOnlyWhatIsOffloaded(t *testing.T) {
 
 func TestHome_WithoutPeersWatchesNoObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server := livetest.NewClientset(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "tenant"}})
+		server := informertest.NewClientset(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "tenant"}})
 		home := NewHome(HomeConfig{Client: server, Rules: &testRules{}, Log: zaptest.NewLogger(t)})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -108,7 +109,7 @@ func TestLoop_NamespaceBudget(t *testing.T) {
 		l.settle()
 		l.wroteAtPeer("beyond the limit", "create secrets blog-1f2e/key", "create pods blog-1f2e/web")
 		pod, _ := l.pair.Pod("shop", "second")
-		if c := translate.Condition(pod.Status.Conditions, translate.ConditionOffloaded); c == nil || c.Reason != reasonTooLarge {
+		if c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil || c.Reason != reasonTooLarge {
 			t.Errorf("the waiting pod says %v", c)
 		}
 		l.remove(l.home, "pods", "shop", "web")
@@ -121,7 +122,7 @@ func TestLoop_PeerBudget(t *testing.T) {
 	var flood []runtime.Object
 	for i := range 10 {
 		secret := largeSecret("shop-1f2e", fmt.Sprint("flood-", i))
-		secret.Labels = map[string]string{translate.LabelOrigin: "consumer-1"}
+		secret.Labels = map[string]string{v1alpha1.LabelOrigin: "consumer-1"}
 		flood = append(flood, secret)
 	}
 	runLoop(t, objects(localPod()), flood, func(l *loop) { l.pair.budget.total = 5 * large }, func(l *loop) {
@@ -152,7 +153,7 @@ func largePodNamed(namespace, name string) *corev1.Pod {
 func (l *loop) waitingReasons(namespace string) map[string]int {
 	counts := map[string]int{}
 	for _, pod := range l.pair.local.Index(cache.NamespaceIndex, namespace) {
-		if c := translate.Condition(pod.Status.Conditions, translate.ConditionOffloaded); c != nil && l.pair.twinOf(pod) == nil {
+		if c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded); c != nil && l.pair.twinOf(pod) == nil {
 			counts[c.Reason]++
 		}
 		if cost(pod) > large {
@@ -203,7 +204,7 @@ func TestLoop_LargePods(t *testing.T) {
 func TestLoop_StubWithTwinKeepsItsSecret(t *testing.T) {
 	pod := changed(largePodNamed("closed", "web"), []func(*corev1.Pod){using("key")})
 	secret, copied := secretNamed("key"), secretNamed("key")
-	secret.Namespace, copied.Namespace, copied.Labels = "closed", "shop-1f2e", map[string]string{translate.LabelOrigin: "consumer-1"}
+	secret.Namespace, copied.Namespace, copied.Labels = "closed", "shop-1f2e", map[string]string{v1alpha1.LabelOrigin: "consumer-1"}
 	var unavailable atomic.Bool
 	unavailable.Store(true)
 	prepare := func(l *loop) {

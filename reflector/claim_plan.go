@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -80,7 +81,7 @@ func (f *twinFacts) unusable() error {
 		return volumeErrorf(reasonVolumeUnavailable, "it is not bound to a volume: see its Events, and let the scheduler choose the pod's node")
 	}
 	return volumeErrorf(reasonVolumeUnavailable, "its volume %s is at home, and only volumes of the provisioner %s can be in a peer: "+
-		"run the pod at home, or give it a new PVC with the StorageClass spillway", f.local.Spec.VolumeName, translate.VolumeProvisioner)
+		"run the pod at home, or give it a new PVC with the StorageClass spillway", f.local.Spec.VolumeName, v1alpha1.VolumeProvisioner)
 }
 
 // planTwin decides what the peer should have for a PVC. With leave or an error, nothing is written. Otherwise a nil want means
@@ -106,14 +107,14 @@ func planTwin(f *twinFacts, env translate.Env) (want *corev1.PersistentVolumeCla
 			f.pv.Name, namespaceOf(f.pv))
 	case f.twin == nil:
 		return nil, true, volumeErrorf(reasonVolumeLost, "the PVC that held its data there is gone: have the provider restore it, "+
-			"or start with an empty volume: kubectl annotate pv %s --overwrite %s=%s", f.pv.Name, annotationTwinState, twinPending)
+			"or start with an empty volume: kubectl annotate pv %s --overwrite %s=%s", f.pv.Name, v1alpha1.AnnotationTwinState, twinPending)
 	case f.twin.DeletionTimestamp != nil && state == twinPending:
 		return nil, true, nil
 	case f.twin.DeletionTimestamp != nil:
 		return nil, true, volumeErrorf(reasonVolumeLost, "the provider is deleting the PVC that holds its data: copy the data while a pod still mounts it")
 	}
 	want = twinNamed(f, f.twin.Name, env)
-	want.Annotations[translate.AnnotationOriginUID] = string(originUID(f.twin))
+	want.Annotations[v1alpha1.AnnotationOriginUID] = string(originUID(f.twin))
 	// A retained volume can be bound to a PVC that requests less than it has, and volumes do not shrink.
 	if requested := storage(want.Spec.Resources.Requests); requested.Cmp(storage(f.twin.Status.Capacity)) <= 0 {
 		want.Spec.Resources.Requests = f.twin.Spec.Resources.Requests.DeepCopy()
@@ -138,7 +139,7 @@ func newTwin(f *twinFacts, env translate.Env) (want *corev1.PersistentVolumeClai
 		name = volumeName(volumeID(f.pv))
 	}
 	want = twinNamed(f, name, env)
-	want.Annotations[translate.AnnotationOriginUID] = string(volumeID(f.pv))
+	want.Annotations[v1alpha1.AnnotationOriginUID] = string(volumeID(f.pv))
 	if f.source != nil {
 		f.source.apply(&want.Spec)
 	}
@@ -147,13 +148,13 @@ func newTwin(f *twinFacts, env translate.Env) (want *corev1.PersistentVolumeClai
 
 // twinName is the preferred name for a new twin. A replaced twin keeps its name, because pods in the peer refer to it.
 func twinName(pv *corev1.PersistentVolume, local *corev1.PersistentVolumeClaim) string {
-	return cmp.Or(pv.Annotations[annotationTwinName], local.Name)
+	return cmp.Or(pv.Annotations[v1alpha1.AnnotationTwinName], local.Name)
 }
 
 func twinNamed(f *twinFacts, name string, env translate.Env) *corev1.PersistentVolumeClaim {
 	twin := translate.PersistentVolumeClaim(f.local, classOf(f.pv), env)
 	if name != twin.Name {
-		twin.Annotations[translate.AnnotationOriginName], twin.Name = twin.Name, name
+		twin.Annotations[v1alpha1.AnnotationOriginName], twin.Name = twin.Name, name
 	}
 	return twin
 }

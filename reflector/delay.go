@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/clock"
+	"github.com/spillway-dev/spillway/internal/serverclock"
 )
 
 const (
@@ -40,7 +40,7 @@ func (p *Pair) tellDelay(ctx context.Context, local *corev1.Pod, words string) {
 	if p.lost() {
 		return // its node says so
 	}
-	todo := refuse(local, reasonDelayed, p.cfg.Node+": "+words, clock.Home.Now())
+	todo := refuse(local, reasonDelayed, p.cfg.Node+": "+words, serverclock.Home.Now())
 	if err := p.do(ctx, nil, local, nil, todo); err != nil {
 		p.home.cfg.Log.Debug("a pod does not say what it waits for", zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
 	}

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -82,7 +83,7 @@ func TestLoop_EssentialFields(t *testing.T) {
 			l.Fatalf("getting the twin returned %v, want NotFound", err)
 		}
 		const want = "far: the pod would run without spec.hostUsers:"
-		c := translate.Condition(l.localPod().Status.Conditions, translate.ConditionOffloaded)
+		c := translate.Condition(l.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
 		if c == nil || c.Reason != reasonRefused || !strings.HasPrefix(c.Message, want) {
 			l.Errorf("got condition %v, want %s: %s", c, reasonRefused, want)
 		}

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -64,8 +64,8 @@ func (l *eventLoop) run(ctx context.Context) {
 func (s *space) watchEvents(ctx context.Context) {
 	client := s.pair.cfg.Remote
 	warnings := fields.Set{"type": corev1.EventTypeWarning, "involvedObject.kind": "Pod"}.String()
-	lw := live.ListWatch(client, client.CoreV1().Events(s.remote), func(o *metav1.ListOptions) { o.FieldSelector = warnings })
-	live.Stream(ctx, "events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.hear(s, e) })
+	lw := informer.ListWatch(client, client.CoreV1().Events(s.remote), func(o *metav1.ListOptions) { o.FieldSelector = warnings })
+	informer.Stream(ctx, "events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.hear(s, e) })
 }
 
 // watchPVCEvents watches the Events about PVCs in the tenant namespace, from its first volume until ctx ends. Normal ones are
@@ -76,8 +76,8 @@ func (s *space) watchPVCEvents(ctx context.Context) {
 	}
 	client := s.pair.cfg.Remote
 	pvcs := fields.OneTermEqualSelector("involvedObject.kind", pvcKind).String()
-	lw := live.ListWatch(client, client.CoreV1().Events(s.remote), func(o *metav1.ListOptions) { o.FieldSelector = pvcs })
-	live.Stream(ctx, "PVC events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.hear(s, e) })
+	lw := informer.ListWatch(client, client.CoreV1().Events(s.remote), func(o *metav1.ListOptions) { o.FieldSelector = pvcs })
+	informer.Stream(ctx, "PVC events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.hear(s, e) })
 }
 
 // startPVCEvents lets watchPVCEvents begin. It does not block.

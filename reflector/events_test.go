@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -128,7 +129,7 @@ func TestLoop_NormalEvents(t *testing.T) {
 			l.Errorf("nobody has asked for %v", told)
 		}
 		l.put(l.home, "pods", changed(l.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
-			pod.Annotations = map[string]string{translate.KeyEvents: "all"}
+			pod.Annotations = map[string]string{v1alpha1.KeyEvents: "all"}
 		}}))
 		l.settle()
 		if diff := cmp.Diff([]string{"Pulled x1 pulled image web:1"}, l.told()); diff != "" {
@@ -235,6 +236,6 @@ func TestLoop_EventsHoldUpNothing(t *testing.T) {
 }
 
 func TestLoop_UnknownValueOfEventsAnnotation(t *testing.T) {
-	pod := localPod(func(pod *corev1.Pod) { pod.Annotations = map[string]string{translate.KeyEvents: "true"} })
-	runLoop(t, objects(pod), nil, nil, func(l *loop) { l.recorded("UnsupportedValue", translate.KeyEvents, `"true"`) })
+	pod := localPod(func(pod *corev1.Pod) { pod.Annotations = map[string]string{v1alpha1.KeyEvents: "true"} })
+	runLoop(t, objects(pod), nil, nil, func(l *loop) { l.recorded("UnsupportedValue", v1alpha1.KeyEvents, `"true"`) })
 }

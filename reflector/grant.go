@@ -8,6 +8,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -100,7 +101,7 @@ func reportedRunning(pod *corev1.Pod) bool {
 }
 
 func notAllowed(pod *corev1.Pod) bool {
-	c := translate.Condition(pod.Status.Conditions, translate.ConditionOffloaded)
+	c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded)
 	return c != nil && c.Reason == reasonNotAllowed
 }
 

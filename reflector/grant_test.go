@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -172,7 +173,7 @@ func TestLoop_DisabledSecret(t *testing.T) {
 
 func TestLoop_NamespaceWithPVCIsKept(t *testing.T) {
 	retained := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{
-		Name: "data", Namespace: "shop-1f2e", Labels: map[string]string{translate.LabelOrigin: "consumer-1"},
+		Name: "data", Namespace: "shop-1f2e", Labels: map[string]string{v1alpha1.LabelOrigin: "consumer-1"},
 	}}
 	runLoop(t, nil, objects(retained), nil, func(l *loop) {
 		l.closeShop()
@@ -234,7 +235,7 @@ func TestLoop_ForgedSecretGetsNoTokens(t *testing.T) {
 		l.rules.none = map[string]bool{"token": true}
 	}
 	forged := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{
-		Name: translate.TokenSecretName(pod.UID), Namespace: "shop-1f2e", Labels: map[string]string{translate.LabelOrigin: "consumer-1"},
+		Name: translate.TokenSecretName(pod.UID), Namespace: "shop-1f2e", Labels: map[string]string{v1alpha1.LabelOrigin: "consumer-1"},
 	}}
 	runLoop(t, there, objects(twinOf(pod, running), forged), prepare, func(l *loop) {
 		l.pass(time.Hour)

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -80,7 +80,7 @@ func (s *space) failure(err error) string {
 
 // objectFailed says why an object does not follow, and when it is tried again. The user hears of an object that follows by itself from its
 // own Event, and of another from those of its pods.
-func objectFailed[T live.Object](s *space, k key, o objectPair[T], err error) (time.Duration, error) {
+func objectFailed[T informer.Object](s *space, k key, o objectPair[T], err error) (time.Duration, error) {
 	var none T
 	p := s.pair
 	why, refused, told := s.whyNot(k, err)

@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -42,7 +42,7 @@ type Home struct {
 	cfg   HomeConfig
 	queue *lanes
 
-	namespaces *live.Cache[*corev1.Namespace]
+	namespaces *informer.Cache[*corev1.Namespace]
 	loops      map[kind]objectLoop // never changed
 	events     *eventLoop
 	policies   *typedLoop[*networkingv1.NetworkPolicy]
@@ -64,8 +64,8 @@ func NewHome(cfg HomeConfig) *Home {
 	h.need = sync.OnceFunc(func() { close(h.needed) })
 	h.queue = newLanes("twins", h.work)
 	core := cfg.Client.CoreV1()
-	h.namespaces = live.New(live.Options[*corev1.Namespace]{
-		Name: "namespaces", ListWatch: live.ListWatch(cfg.Client, core.Namespaces(), nil),
+	h.namespaces = informer.New(informer.Options[*corev1.Namespace]{
+		Name: "namespaces", ListWatch: informer.ListWatch(cfg.Client, core.Namespaces(), nil),
 		Trim: trimNamespace, Changed: h.namespaceChanged,
 	})
 	h.pods, h.policies = newHomePods(h), newObjectLoop(h, h.networkPolicies())

@@ -9,27 +9,22 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/clock"
+	"github.com/spillway-dev/spillway/internal/serverclock"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
-
-// LabelPeerPrefix and the name of a peering are the key of a label on its virtual node. The value is empty.
-const LabelPeerPrefix = "peer.spillway.dev/"
-
-// LabelGuard is on the pods that keep others off virtual nodes (package provider makes them). They are not seen here.
-const LabelGuard = "spillway.dev/guard"
 
 // Idle says that a pod on a virtual node runs nowhere: one of a DaemonSet, which has a pod on every node that its pods tolerate, or one
 // that keeps others off. Nobody waits for it, and its controller makes it again as long as there is the node.
 func Idle(pod *corev1.Pod) bool {
-	_, guards := pod.Labels[LabelGuard]
+	_, guards := pod.Labels[v1alpha1.LabelGuard]
 	owner := metav1.GetControllerOfNoCopy(pod)
 	return guards || owner != nil && owner.Kind == "DaemonSet"
 }
 
 // syncIdle does the next step for a pod of a DaemonSet. It needs no peer and no tenant namespace.
 func (p *Pair) syncIdle(ctx context.Context, local *corev1.Pod) (time.Duration, error) {
-	todo := planIdle(local, clock.Home.Now())
+	todo := planIdle(local, serverclock.Home.Now())
 	if todo.err != nil {
 		return 0, todo.err
 	}

@@ -6,8 +6,8 @@ import (
 
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/spillway-dev/spillway/internal/fairqueue"
 	"github.com/spillway-dev/spillway/internal/metrics"
-	"github.com/spillway-dev/spillway/internal/turns"
 )
 
 // kind of object that a key names.
@@ -54,7 +54,7 @@ type backoff struct {
 func newQueue(name string) workQueue { return newQueueMeasured(name, metrics.Queues{}) }
 
 func newQueueMeasured(name string, by workqueue.MetricsProvider) workQueue {
-	return turns.New(name, by, newBackoff(), func(k key) string { return k.namespace })
+	return fairqueue.New(name, by, newBackoff(), func(k key) string { return k.namespace })
 }
 
 func newBackoff() backoff {

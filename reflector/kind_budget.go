@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -34,7 +34,7 @@ func (b *budgets) kind() objectKind[*policyv1.PodDisruptionBudget] {
 		kind:  kindBudget,
 		spare: true,
 		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
-			return live.IfAllowed(live.ListWatch(c, c.PolicyV1().PodDisruptionBudgets(namespace), tweak))
+			return informer.IfAllowed(informer.ListWatch(c, c.PolicyV1().PodDisruptionBudgets(namespace), tweak))
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*policyv1.PodDisruptionBudget] {
 			return c.PolicyV1().PodDisruptionBudgets(namespace)

@@ -12,8 +12,9 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -28,7 +29,7 @@ func newPVCLoop(v *volumes) *pvcLoop {
 	return &pvcLoop{volumes: v, typedLoop: newObjectLoop(v.home, objectKind[*corev1.PersistentVolumeClaim]{
 		kind: kindClaim,
 		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
-			return live.ListWatch(c, c.CoreV1().PersistentVolumeClaims(namespace), tweak)
+			return informer.ListWatch(c, c.CoreV1().PersistentVolumeClaims(namespace), tweak)
 		},
 		byName: true,
 		client: func(c kubernetes.Interface, namespace string) objectClient[*corev1.PersistentVolumeClaim] {
@@ -136,7 +137,7 @@ func (s *space) twinOfVolume(pv *corev1.PersistentVolume) *corev1.PersistentVolu
 	for _, id := range volumeIDs(pv) {
 		// A backup tool at the provider may copy a PVC with its annotations.
 		twins := slices.DeleteFunc(s.twinPVCs().Index(indexUID, string(id)), func(twin *corev1.PersistentVolumeClaim) bool {
-			return stateOf(pv) == twinCreated && twin.Name != pv.Annotations[annotationTwinName]
+			return stateOf(pv) == twinCreated && twin.Name != pv.Annotations[v1alpha1.AnnotationTwinName]
 		})
 		if len(twins) > 0 {
 			return slices.MinFunc(twins, func(a, b *corev1.PersistentVolumeClaim) int {

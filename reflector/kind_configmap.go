@@ -6,7 +6,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -14,7 +14,7 @@ func configMaps() objectKind[*corev1.ConfigMap] {
 	return objectKind[*corev1.ConfigMap]{
 		kind: kindConfigMap,
 		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
-			return live.ListWatch(c, c.CoreV1().ConfigMaps(namespace), tweak)
+			return informer.ListWatch(c, c.CoreV1().ConfigMaps(namespace), tweak)
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*corev1.ConfigMap] {
 			return c.CoreV1().ConfigMaps(namespace)

@@ -7,7 +7,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -18,7 +18,7 @@ func endpointSlices() objectKind[*discoveryv1.EndpointSlice] {
 		// The peer's own controller gives its slices the labels of the Service.
 		mark: labels.Set{discoveryv1.LabelManagedBy: translate.ManagedBySpillway},
 		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
-			return live.ListWatch(c, c.DiscoveryV1().EndpointSlices(namespace), tweak)
+			return informer.ListWatch(c, c.DiscoveryV1().EndpointSlices(namespace), tweak)
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*discoveryv1.EndpointSlice] {
 			return c.DiscoveryV1().EndpointSlices(namespace)

@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -22,7 +22,7 @@ func ingresses() objectKind[*networkingv1.Ingress] {
 		spare:    true,
 		byItself: true,
 		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
-			return live.ListWatch(c, c.NetworkingV1().Ingresses(namespace), tweak)
+			return informer.ListWatch(c, c.NetworkingV1().Ingresses(namespace), tweak)
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*networkingv1.Ingress] {
 			return c.NetworkingV1().Ingresses(namespace)

@@ -6,7 +6,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -16,7 +16,7 @@ func (h *Home) networkPolicies() objectKind[*networkingv1.NetworkPolicy] {
 		spare:    true,
 		byItself: true,
 		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
-			return live.ListWatch(c, c.NetworkingV1().NetworkPolicies(namespace), tweak)
+			return informer.ListWatch(c, c.NetworkingV1().NetworkPolicies(namespace), tweak)
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*networkingv1.NetworkPolicy] {
 			return c.NetworkingV1().NetworkPolicies(namespace)

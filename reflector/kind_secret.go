@@ -7,7 +7,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -15,7 +15,7 @@ func secrets() objectKind[*corev1.Secret] {
 	return objectKind[*corev1.Secret]{
 		kind: kindSecret,
 		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
-			return live.ListWatch(c, c.CoreV1().Secrets(namespace), tweak)
+			return informer.ListWatch(c, c.CoreV1().Secrets(namespace), tweak)
 		},
 		atHome: func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermNotEqualSelector("type", "helm.sh/release.v1").String() // large, and never offloaded

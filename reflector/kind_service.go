@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -82,7 +82,7 @@ func (h *Home) services() objectKind[*corev1.Service] {
 		kind:     kindService,
 		byItself: true,
 		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
-			return live.ListWatch(c, c.CoreV1().Services(namespace), tweak)
+			return informer.ListWatch(c, c.CoreV1().Services(namespace), tweak)
 		},
 		byName: true,
 		client: func(c kubernetes.Interface, namespace string) objectClient[*corev1.Service] {

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -51,8 +52,8 @@ func TestLoop_ServiceAddress(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if twin.Spec.ClusterIP != row.want || twin.Annotations[translate.AnnotationOriginAddress] != row.noted {
-					t.Errorf("the twin has the address %q and notes %q", twin.Spec.ClusterIP, twin.Annotations[translate.AnnotationOriginAddress])
+				if twin.Spec.ClusterIP != row.want || twin.Annotations[v1alpha1.AnnotationOriginAddress] != row.noted {
+					t.Errorf("the twin has the address %q and notes %q", twin.Spec.ClusterIP, twin.Annotations[v1alpha1.AnnotationOriginAddress])
 				}
 				told := false
 				for len(l.events.Events) > 0 {
@@ -148,10 +149,10 @@ func TestLoop_ServiceHints(t *testing.T) {
 // TestKeepMarks: what was noted of an address stays, until home makes its Service again with another one.
 func TestKeepMarks(t *testing.T) {
 	service := func(uid, address, noted string) *corev1.Service {
-		svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{}, Annotations: map[string]string{translate.AnnotationOriginUID: uid}},
+		svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{}, Annotations: map[string]string{v1alpha1.AnnotationOriginUID: uid}},
 			Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: address}}
 		if noted != "" {
-			svc.Annotations[translate.AnnotationOriginAddress] = noted
+			svc.Annotations[v1alpha1.AnnotationOriginAddress] = noted
 		}
 		return svc
 	}
@@ -168,7 +169,7 @@ func TestKeepMarks(t *testing.T) {
 	} {
 		want := service(row.uid, "", "")
 		translate.KeepMarks(want, row.have, service(row.uid, "10.96.0.7", ""))
-		if got := want.Annotations[translate.AnnotationOriginAddress]; got != row.want {
+		if got := want.Annotations[v1alpha1.AnnotationOriginAddress]; got != row.want {
 			t.Errorf("%s: %q is noted, want %q", name, got, row.want)
 		}
 	}

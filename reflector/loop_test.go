@@ -20,7 +20,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -48,7 +48,7 @@ func runLoop(t *testing.T, atHome, atPeer []runtime.Object, prepare func(*loop),
 	synctest.Test(t, func(t *testing.T) {
 		allowed := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{"leave": "yes"}}}
 		l := &loop{
-			T: t, home: livetest.NewClientset(append(atHome, allowed)...), peer: livetest.NewClientset(atPeer...),
+			T: t, home: informertest.NewClientset(append(atHome, allowed)...), peer: informertest.NewClientset(atPeer...),
 			events: record.NewFakeRecorder(100), read: map[*fake.Clientset]int{},
 		}
 		made := 0

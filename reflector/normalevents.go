@@ -8,7 +8,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -42,7 +43,7 @@ func (n normalEvents) ask(before, now *corev1.Pod) {
 func (s *space) watchNormalEvents(ctx context.Context) {
 	client := s.pair.cfg.Remote
 	normal := fields.Set{"type": corev1.EventTypeNormal, "involvedObject.kind": "Pod"}.String()
-	lw := live.ListWatch(client, client.CoreV1().Events(s.remote), func(o *metav1.ListOptions) { o.FieldSelector = normal })
+	lw := informer.ListWatch(client, client.CoreV1().Events(s.remote), func(o *metav1.ListOptions) { o.FieldSelector = normal })
 	stop := func() {}
 	for {
 		select {
@@ -56,16 +57,16 @@ func (s *space) watchNormalEvents(ctx context.Context) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			live.Stream(hearing, "normal events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.hear(s, e) })
+			informer.Stream(hearing, "normal events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.hear(s, e) })
 		}()
 		stop = func() { cancel(); <-done }
 	}
 }
 
-// checkEventsAnnotation warns of a value of translate.KeyEvents that has no effect.
+// checkEventsAnnotation warns of a value of v1alpha1.KeyEvents that has no effect.
 func (p *Pair) checkEventsAnnotation(local *corev1.Pod) {
-	if value, set := local.Annotations[translate.KeyEvents]; set && !translate.HearsAll(local) {
+	if value, set := local.Annotations[v1alpha1.KeyEvents]; set && !translate.HearsAll(local) {
 		p.home.cfg.Events.Eventf(local, corev1.EventTypeWarning, "UnsupportedValue", "the annotation %s has no effect: its only value is %s, not %.64q",
-			translate.KeyEvents, translate.EventsAll, value)
+			v1alpha1.KeyEvents, v1alpha1.EventsAll, value)
 	}
 }

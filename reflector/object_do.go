@@ -10,12 +10,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // objectPair is one object, here and at the peer. The zero value of T stands for absent.
-type objectPair[T live.Object] struct {
+type objectPair[T informer.Object] struct {
 	objectKind[T]
 	local      T     // at home
 	want, have T     // the wanted twin and the twin there is
@@ -26,7 +27,7 @@ type objectPair[T live.Object] struct {
 }
 
 // planObject decides the one next step for a reflected object: none, create, patch (by update) or delete twin.
-func planObject[T live.Object](o objectPair[T]) stepKind {
+func planObject[T informer.Object](o objectPair[T]) stepKind {
 	var none T
 	switch {
 	case o.leave, o.err != nil, o.want == none && o.have == none:
@@ -53,7 +54,7 @@ func (p *Pair) syncObject(ctx context.Context, k key) (time.Duration, error) {
 }
 
 // doObject performs the one step of a reflected object.
-func doObject[T live.Object](ctx context.Context, s *space, k key, o objectPair[T]) (time.Duration, error) {
+func doObject[T informer.Object](ctx context.Context, s *space, k key, o objectPair[T]) (time.Duration, error) {
 	var none T
 	p, err := s.pair, o.err
 	if o.want != none && (o.have != none && o.have.GetName() != o.want.GetName() || p.wrote.otherwise(k)) {
@@ -198,16 +199,16 @@ func (o objectPair[T]) unhinted(twin T, write func(T) (T, error)) (T, error) {
 
 // ownObject is called when a name is taken: it returns nil when the object is the twin of the local one, which the cache does not show yet, and
 // errForeign when it is another.
-func ownObject[T live.Object](ctx context.Context, client objectClient[T], name, local, origin string) error {
+func ownObject[T informer.Object](ctx context.Context, client objectClient[T], name, local, origin string) error {
 	have, err := client.Get(ctx, name, metav1.GetOptions{})
-	if err == nil && (have.GetLabels()[translate.LabelOrigin] != origin || translate.OriginName(have) != local) {
+	if err == nil && (have.GetLabels()[v1alpha1.LabelOrigin] != origin || translate.OriginName(have) != local) {
 		return errForeign
 	}
 	return err
 }
 
 // answer is what the peer's API server made of an object that it was sent, where that is something else: its admission has decided so.
-type answer[T live.Object] struct{ sent, got T }
+type answer[T informer.Object] struct{ sent, got T }
 
 // decided says whether what differs is what the provider's admission has made of the same object. To write it again would change nothing.
 func (o objectPair[T]) decided(last any) bool {

@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -54,7 +54,7 @@ type objectCopies interface {
 }
 
 // objectKind says how one kind follows. T is a pointer to its API type; the zero value stands for absent.
-type objectKind[T live.Object] struct {
+type objectKind[T informer.Object] struct {
 	kind kind
 	// byItself: every object of an offloaded namespace follows. Otherwise those that pods on the virtual node refer to do.
 	byItself bool
@@ -103,7 +103,7 @@ type objectKind[T live.Object] struct {
 }
 
 // wish is what a new twin asks for and the peer's API server may refuse.
-type wish[T live.Object] struct {
+type wish[T informer.Object] struct {
 	// ask adds it to the twin, and says whether there is anything.
 	ask func(twin, local T) bool
 	// granted says whether an error is about something else, and otherwise what the user has to know.
@@ -114,7 +114,7 @@ type wish[T live.Object] struct {
 }
 
 // ownRules are those of a kind whose objects do not go because nobody uses them: they hold data.
-type ownRules[T live.Object] struct {
+type ownRules[T informer.Object] struct {
 	// indexers of the copy at home.
 	indexers cache.Indexers
 	// twinIndexers are those of the caches of tenant namespaces.
@@ -139,13 +139,13 @@ type objectClient[T any] interface {
 }
 
 // typedLoop is the objectLoop of every kind.
-type typedLoop[T live.Object] struct {
+type typedLoop[T informer.Object] struct {
 	objectKind[T]
 	home *Home
-	here *live.Cache[T]
+	here *informer.Cache[T]
 }
 
-func newObjectLoop[T live.Object](h *Home, of objectKind[T]) *typedLoop[T] {
+func newObjectLoop[T informer.Object](h *Home, of objectKind[T]) *typedLoop[T] {
 	l := &typedLoop[T]{objectKind: of, home: h}
 	indexers := cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc}
 	maps.Copy(indexers, of.index)
@@ -155,9 +155,9 @@ func newObjectLoop[T live.Object](h *Home, of objectKind[T]) *typedLoop[T] {
 	if of.secrets != nil {
 		indexers[indexSecrets] = l.indexSecrets
 	}
-	l.here = live.New(live.Options[T]{
+	l.here = informer.New(informer.Options[T]{
 		Name: string(of.kind) + "s", ListWatch: of.watch(h.cfg.Client, "", of.atHome), Changed: l.changed,
-		Indexers: indexers, Trim: l.trimLocal, PageSize: live.UserPageSize,
+		Indexers: indexers, Trim: l.trimLocal, PageSize: informer.UserPageSize,
 	})
 	return l
 }
@@ -284,8 +284,8 @@ func (l *typedLoop[T]) naming(namespace, secret string) bool {
 }
 
 // typedCopies are the objectCopies of every kind.
-type typedCopies[T live.Object] struct {
-	*live.Cache[T]
+type typedCopies[T informer.Object] struct {
+	*informer.Cache[T]
 	namespace string
 }
 
@@ -323,13 +323,13 @@ func (c *typedCopies[T]) names() []string {
 func (l *typedLoop[T]) open(s *space) objectCopies {
 	lw := l.watch(s.pair.cfg.Remote, s.remote, s.ours(l.mark))
 	if l.spare {
-		lw = live.IfAllowed(lw)
+		lw = informer.IfAllowed(lw)
 	}
 	var indexers cache.Indexers
 	if l.own != nil {
 		indexers = maps.Clone(l.own.twinIndexers)
 	}
-	return &typedCopies[T]{namespace: s.remote, Cache: watchedCopies(s, l.kind, live.Options[T]{
+	return &typedCopies[T]{namespace: s.remote, Cache: watchedCopies(s, l.kind, informer.Options[T]{
 		Name: string(l.kind) + "s in " + s.remote, Trim: l.trim,
 		ListWatch: lw, Indexers: indexers,
 		Changed: func(before, now T) {

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -101,7 +102,7 @@ func TestLoop_ObjectThatDoesNotFollow(t *testing.T) {
 	}
 	runLoop(t, objects(localPod(reading("settings")), configMap("shop", "settings", "blue")), nil, webhook, func(l *loop) {
 		l.pass(15 * time.Second)
-		c := translate.Condition(l.localPod().Status.Conditions, translate.ConditionOffloaded)
+		c := translate.Condition(l.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
 		if c == nil || c.Reason != reasonDelayed || !strings.Contains(c.Message, "policy.example") {
 			t.Fatalf("the pod says %v", c)
 		}
@@ -117,7 +118,7 @@ func TestLoop_ObjectThatDoesNotFollow(t *testing.T) {
 // nowhere else stays and says why.
 func TestLoop_RefusedForGood(t *testing.T) {
 	template := func(pod *corev1.Pod) { pod.Labels = map[string]string{"pod-template-hash": "abc"} }
-	pinned := func(pod *corev1.Pod) { pod.Spec.NodeSelector = map[string]string{translate.LabelPeer: "west"} }
+	pinned := func(pod *corev1.Pod) { pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: "west"} }
 	job := func(pod *corev1.Pod) { pod.OwnerReferences[0].Kind = "Job" }
 	for name, row := range map[string]struct {
 		pod   *corev1.Pod
@@ -143,7 +144,7 @@ func TestLoop_RefusedForGood(t *testing.T) {
 				})
 			}
 			runLoop(t, objects(row.pod), nil, refuses, func(l *loop) {
-				if c := translate.Condition(l.localPod().Status.Conditions, translate.ConditionOffloaded); c == nil || !strings.Contains(c.Message, row.says) {
+				if c := translate.Condition(l.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil || !strings.Contains(c.Message, row.says) {
 					t.Errorf("the pod says %v", c)
 				}
 				if kept, _ := l.pair.home.Unwelcome("far"); len(kept) > 0 {

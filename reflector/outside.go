@@ -7,6 +7,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -23,7 +24,7 @@ func leadsOutside(obj any) ([]string, error) {
 
 // customEndpointsOn returns the addresses of a slice's custom endpoints on the matching nodes.
 func customEndpointsOn(slice *discoveryv1.EndpointSlice, matches func(node string) bool) []netip.Addr {
-	if !translate.CustomEndpoints(slice) || slice.Labels[translate.LabelOrigin] != "" {
+	if !translate.CustomEndpoints(slice) || slice.Labels[v1alpha1.LabelOrigin] != "" {
 		return nil
 	}
 	var out []netip.Addr
@@ -42,7 +43,7 @@ func customEndpointsOn(slice *discoveryv1.EndpointSlice, matches func(node strin
 
 // machinesOf are the private addresses of endpoints without a node: others are the same from everywhere, and pods of other clusters are no machines.
 func machinesOf(slice *discoveryv1.EndpointSlice) []netip.Addr {
-	if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[translate.LabelOrigin] != "" || slice.Labels[translate.LabelExchange] != "" || translate.OfAPIServer(slice) {
+	if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[v1alpha1.LabelOrigin] != "" || slice.Labels[v1alpha1.LabelExchange] != "" || translate.OfAPIServer(slice) {
 		return nil
 	}
 	var out []netip.Addr

@@ -15,8 +15,9 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -28,7 +29,7 @@ const holdStatus = 75 * time.Millisecond
 type PairConfig struct {
 	// Node is the name of the virtual node.
 	Node string
-	// Peer is the name of the peer, the value of translate.LabelPeer on the virtual node. Volumes stay at a peer, whichever of
+	// Peer is the name of the peer, the value of v1alpha1.LabelPeer on the virtual node. Volumes stay at a peer, whichever of
 	// its nodes a pod is on.
 	Peer string
 	// Remote reaches the peer's API server with rights inside the tenant namespaces only. It must have no rate limit.
@@ -41,7 +42,7 @@ type PairConfig struct {
 type Pair struct {
 	home  *Home
 	cfg   PairConfig
-	local *live.Cache[*corev1.Pod]
+	local *informer.Cache[*corev1.Pod]
 
 	measures  *measures
 	changes   *changes
@@ -74,10 +75,10 @@ func newPair(h *Home, cfg PairConfig) *Pair {
 	p.budget, p.uncounted = newPeerBudget(), make(chan struct{}, 1)
 	p.recount()
 	p.ways = newWays(p)
-	p.local = live.New(live.Options[*corev1.Pod]{
+	p.local = informer.New(informer.Options[*corev1.Pod]{
 		Name: "pods on " + cfg.Node,
-		ListWatch: live.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
-			o.FieldSelector, o.LabelSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String(), "!"+LabelGuard
+		ListWatch: informer.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
+			o.FieldSelector, o.LabelSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String(), "!"+v1alpha1.LabelGuard
 		}),
 		Indexers: cache.Indexers{
 			cache.NamespaceIndex:  cache.MetaNamespaceIndexFunc,
@@ -87,7 +88,7 @@ func newPair(h *Home, cfg PairConfig) *Pair {
 			string(kindToken):     ofBusy(tokenIndex),
 			string(kindClaim):     ofBusy(claimIndex),
 		},
-		Trim: p.trimPod, Changed: p.localChanged, PageSize: live.UserPageSize,
+		Trim: p.trimPod, Changed: p.localChanged, PageSize: informer.UserPageSize,
 	})
 	return p
 }

@@ -7,6 +7,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -238,7 +240,7 @@ func planAbsent(local *corev1.Pod, env planEnv) step {
 	}
 	twin := translate.Twin(local, env.Env)
 	if started(local) || env.twinSeenGone {
-		twin.Annotations[annotationAgain] = "true"
+		twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
 	}
 	return step{kind: stepCreate, twin: twin}
 }
@@ -315,7 +317,7 @@ func started(local *corev1.Pod) bool {
 
 // terminal says that the pod has ended for good.
 func terminal(pod *corev1.Pod) bool {
-	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+	return podstatus.IsTerminal(pod)
 }
 
 // settled says that a twin's status is worth writing at once; others are held a moment, since the next change usually
@@ -333,7 +335,7 @@ func settled(twin *corev1.Pod) bool {
 }
 
 func originUID(twin metav1.Object) types.UID {
-	return types.UID(twin.GetAnnotations()[translate.AnnotationOriginUID])
+	return types.UID(twin.GetAnnotations()[v1alpha1.AnnotationOriginUID])
 }
 
 func ptrOr[T any](p *T, otherwise T) T {

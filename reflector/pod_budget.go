@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 )
 
@@ -37,7 +37,7 @@ func twinCost(local *corev1.Pod) int { return 2 * cost(local) }
 
 // trimPod turns a large pod into its stub, unless it is needed in full.
 func (p *Pair) trimPod(pod *corev1.Pod) {
-	live.DropManagedFields(pod)
+	informer.DropManagedFields(pod)
 	size := cost(pod)
 	if isStub(pod) || size <= largePod || p.reservePod(pod, size) {
 		return

@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -29,7 +29,7 @@ const holdPolicy = 100 * time.Millisecond
 // homePods are the pods on real nodes of home, as far as NetworkPolicies speak of them. They are watched from the moment that
 // the first policy needs them, since it is the one watch that grows with everything that runs at home.
 type homePods struct {
-	*live.Cache[*corev1.Pod]
+	*informer.Cache[*corev1.Pod]
 	once   sync.Once
 	needed chan struct{}
 }
@@ -39,13 +39,13 @@ func newHomePods(h *Home) *homePods {
 		fields.OneTermNotEqualSelector("status.phase", string(corev1.PodSucceeded)),
 		fields.OneTermNotEqualSelector("status.phase", string(corev1.PodFailed)),
 	).String()
-	return &homePods{needed: make(chan struct{}), Cache: live.New(live.Options[*corev1.Pod]{
+	return &homePods{needed: make(chan struct{}), Cache: informer.New(informer.Options[*corev1.Pod]{
 		Name: "pods that policies name",
-		ListWatch: live.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
+		ListWatch: informer.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
 			o.FieldSelector = notEnded
 		}),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
-		Trim:     trimHomePod, Changed: h.homePodChanged, PageSize: live.UserPageSize,
+		Trim:     trimHomePod, Changed: h.homePodChanged, PageSize: informer.UserPageSize,
 	})}
 }
 

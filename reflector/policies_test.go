@@ -17,6 +17,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -244,8 +245,8 @@ func TestLoop_IsolatedTwins(t *testing.T) {
 	local := localPod(func(pod *corev1.Pod) { pod.Labels = web })
 	runLoop(t, objects(local, webPolicy()), nil, nil, func(l *loop) {
 		l.writes(l.peer)
-		if got := l.twin().Labels[translate.LabelIsolated]; got != translate.IsolatedIngress {
-			t.Errorf("a twin that a policy selects has %s=%q", translate.LabelIsolated, got)
+		if got := l.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
+			t.Errorf("a twin that a policy selects has %s=%q", v1alpha1.LabelIsolated, got)
 		}
 		other := webPolicy()
 		other.Spec.PodSelector = *label("app", "db")
@@ -254,13 +255,13 @@ func TestLoop_IsolatedTwins(t *testing.T) {
 		if w := strings.Join(l.writes(l.peer), ", "); !strings.Contains(w, "patch pods shop-1f2e/web") {
 			t.Errorf("the policy selects others: %s", w)
 		}
-		if got, ok := l.twin().Labels[translate.LabelIsolated]; ok {
-			t.Errorf("the policy selects others, and the twin has %s=%q", translate.LabelIsolated, got)
+		if got, ok := l.twin().Labels[v1alpha1.LabelIsolated]; ok {
+			t.Errorf("the policy selects others, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
 		l.setPolicy(webPolicy())
 		l.pass(time.Minute)
-		if got := l.twin().Labels[translate.LabelIsolated]; got != translate.IsolatedIngress {
-			t.Errorf("the policy selects it again, and the twin has %s=%q", translate.LabelIsolated, got)
+		if got := l.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
+			t.Errorf("the policy selects it again, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
 		l.writes(l.peer)
 		l.pass(time.Hour)

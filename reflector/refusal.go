@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/spillway-dev/spillway/internal/clock"
+	"github.com/spillway-dev/spillway/internal/serverclock"
 )
 
 // creationFailed turns a refusal by the provider into something the user sees; anything else is retried.
@@ -34,7 +34,7 @@ func (p *Pair) creationFailed(ctx context.Context, s *space, local, twin *corev1
 		p.refusedForGood(local, err) // the first refusal may pass, as while the provider changes its terms
 	}
 	message := fmt.Sprintf("%s: %s", p.cfg.Node, s.words(err))
-	todo := refuse(local, reason, message, clock.Home.Now())
+	todo := refuse(local, reason, message, serverclock.Home.Now())
 	if err := p.do(ctx, nil, local, nil, todo); err != nil {
 		return 0, err
 	}

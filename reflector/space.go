@@ -10,8 +10,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -20,7 +21,7 @@ import (
 type space struct {
 	pair          *Pair
 	local, remote string // names of the namespace here and there
-	twins         *live.Cache[*corev1.Pod]
+	twins         *informer.Cache[*corev1.Pod]
 	copies        map[kind]objectCopies // never changed
 	ready         atomic.Bool           // all caches are complete
 	closed        atomic.Bool           // the tenant namespace is no longer watched
@@ -32,8 +33,8 @@ type space struct {
 func newSpace(p *Pair, local, remote string) *space {
 	s := &space{pair: p, local: local, remote: remote, stop: func() {}, normal: newNormalEvents(), hasVolumes: make(chan struct{}, 1)}
 	client, core := p.cfg.Remote, p.cfg.Remote.CoreV1()
-	s.twins = watchedCopies(s, kindPod, live.Options[*corev1.Pod]{
-		Name: "twins in " + remote, ListWatch: live.ListWatch(client, core.Pods(remote), s.ours(nil)),
+	s.twins = watchedCopies(s, kindPod, informer.Options[*corev1.Pod]{
+		Name: "twins in " + remote, ListWatch: informer.ListWatch(client, core.Pods(remote), s.ours(nil)),
 		Trim: translate.TrimTwin, Changed: s.twinChanged,
 	})
 	s.copies = make(map[kind]objectCopies, len(p.home.loops))
@@ -45,7 +46,7 @@ func newSpace(p *Pair, local, remote string) *space {
 
 // ours narrows a watch to what carries our origin label, and mark.
 func (s *space) ours(mark labels.Set) func(*metav1.ListOptions) {
-	selector := labels.Merge(labels.Set{translate.LabelOrigin: s.pair.home.cfg.Origin}, mark).String()
+	selector := labels.Merge(labels.Set{v1alpha1.LabelOrigin: s.pair.home.cfg.Origin}, mark).String()
 	return func(o *metav1.ListOptions) { o.LabelSelector = selector }
 }
 

@@ -11,7 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 )
 
@@ -29,7 +29,7 @@ func stubCost(o metav1.Object) int {
 
 func isStub(o metav1.Object) bool { return o.GetSelfLink() != "" }
 
-func shallowCopy[T live.Object](o T) T {
+func shallowCopy[T informer.Object](o T) T {
 	to := reflect.New(reflect.TypeOf(o).Elem())
 	to.Elem().Set(reflect.ValueOf(o).Elem())
 	return to.Interface().(T)
@@ -42,7 +42,7 @@ func (l *typedLoop[T]) localKey(o T) key {
 
 // trimLocal turns an object into its stub, unless a peer gets it and it fits into the budget of its namespace.
 func (l *typedLoop[T]) trimLocal(o T) {
-	live.DropManagedFields(o)
+	informer.DropManagedFields(o)
 	if l.own != nil {
 		l.own.trim(o)
 		return

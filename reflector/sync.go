@@ -13,7 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/internal/clock"
+	"github.com/spillway-dev/spillway/internal/serverclock"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -162,7 +163,7 @@ func sooner(a, b time.Duration) time.Duration {
 
 // podEnv is what the plan for a pod depends on. Of a pod that has a twin little needs to be known.
 func (p *Pair) podEnv(s *space, local, twin *corev1.Pod) planEnv {
-	env := planEnv{Env: s.env(), now: time.Now(), ahead: clock.Home.Ahead(), peerLost: p.lost()}
+	env := planEnv{Env: s.env(), now: time.Now(), ahead: serverclock.Home.Ahead(), peerLost: p.lost()}
 	if local == nil {
 		return env
 	}
@@ -194,7 +195,7 @@ func (p *Pair) planWithoutSpace(ctx context.Context, local *corev1.Pod) (time.Du
 		return 0, nil
 	}
 	if state := p.state.Load(); local.DeletionTimestamp != nil && !state.Lost && state.Namespaces != nil && state.Namespaces[local.Namespace] == "" {
-		todo := planDeletingWithoutNamespace(local, planEnv{now: time.Now(), ahead: clock.Home.Ahead()})
+		todo := planDeletingWithoutNamespace(local, planEnv{now: time.Now(), ahead: serverclock.Home.Ahead()})
 		return todo.again, p.do(ctx, nil, local, nil, todo)
 	}
 	if terminal(local) {
@@ -204,7 +205,7 @@ func (p *Pair) planWithoutSpace(ctx context.Context, local *corev1.Pod) (time.Du
 	in := p.recreateIn(local, rules, now)
 	switch {
 	case in < 0:
-		return 0, p.do(ctx, nil, local, nil, recreate(local, clock.Home.Now()))
+		return 0, p.do(ctx, nil, local, nil, recreate(local, serverclock.Home.Now()))
 	case local.DeletionTimestamp != nil:
 		return in, nil
 	case p.lost():
@@ -213,13 +214,13 @@ func (p *Pair) planWithoutSpace(ctx context.Context, local *corev1.Pod) (time.Du
 		return 0, nil
 	}
 	if why := p.refusal(local, rules); why != "" {
-		return 0, p.do(ctx, nil, local, nil, refuse(local, reasonNotAllowed, why, clock.Home.Now()))
+		return 0, p.do(ctx, nil, local, nil, refuse(local, reasonNotAllowed, why, serverclock.Home.Now()))
 	}
 	if wait := p.patience(local, now); wait > 0 {
 		return wait, nil
 	}
 	why := fmt.Sprintf("%s: there is no namespace for the pods of %s yet: `spillway status` says why", p.cfg.Node, local.Namespace)
-	return 0, p.do(ctx, nil, local, nil, refuse(local, reasonDelayed, why, clock.Home.Now()))
+	return 0, p.do(ctx, nil, local, nil, refuse(local, reasonDelayed, why, serverclock.Home.Now()))
 }
 
 // remote says whether the step needs the peer.
@@ -338,7 +339,7 @@ func (p *Pair) adopt(ctx context.Context, local, twin *corev1.Pod) (*corev1.Pod,
 	switch {
 	case err != nil:
 		return nil, err
-	case have.Labels[translate.LabelOrigin] != p.home.cfg.Origin:
+	case have.Labels[v1alpha1.LabelOrigin] != p.home.cfg.Origin:
 		return nil, errForeign
 	case originUID(have) != local.UID:
 		return nil, fmt.Errorf("the twin of an earlier pod, uid %s, is still there", originUID(have))
@@ -428,7 +429,7 @@ func (p *Pair) twinExists(ctx context.Context, s *space, local *corev1.Pod) (boo
 	if err != nil {
 		return false, fmt.Errorf("get pod %s/%s on %s: %w", s.remote, local.Name, p.cfg.Node, err)
 	}
-	return twin.Labels[translate.LabelOrigin] == p.home.cfg.Origin && originUID(twin) == local.UID, nil
+	return twin.Labels[v1alpha1.LabelOrigin] == p.home.cfg.Origin && originUID(twin) == local.UID, nil
 }
 
 // localExists asks the home API server itself whether the pod with this UID is still there.

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -136,13 +137,13 @@ func (u *unwelcome) drop(t Template) bool {
 
 // mayGoElsewhere says whether another pod may be made for one that a peer refuses. Bursting has its own ways with pods that it has sent.
 func mayGoElsewhere(local *corev1.Pod) bool {
-	_, sent := local.Annotations[annotationBurst]
+	_, sent := local.Annotations[v1alpha1.AnnotationBurst]
 	return replaceable(local) && !sent
 }
 
 // isUnwelcome says whether a pod without a twin is to leave the node, since its peer refuses it.
 func (p *Pair) isUnwelcome(local *corev1.Pod) bool {
-	refused := translate.Condition(local.Status.Conditions, translate.ConditionOffloaded)
+	refused := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
 	if refused == nil || refused.Reason != reasonRefused || !mayGoElsewhere(local) || ofJob(local) {
 		return false
 	}
@@ -174,8 +175,8 @@ func (p *Pair) elsewhere(local *corev1.Pod) bool {
 			return
 		}
 		fits, err := wants.Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: o.cfg.Node, Labels: map[string]string{
-			translate.LabelPeer: o.cfg.Peer, labelType: virtualKubelet, corev1.LabelHostname: o.cfg.Node, corev1.LabelOSStable: string(corev1.Linux),
-			LabelPeerPrefix + o.cfg.Peer: "",
+			v1alpha1.LabelPeer: o.cfg.Peer, labelType: virtualKubelet, corev1.LabelHostname: o.cfg.Node, corev1.LabelOSStable: string(corev1.Linux),
+			v1alpha1.LabelPeerPrefix + o.cfg.Peer: "",
 		}}})
 		other = other || err == nil && fits
 	})
@@ -185,7 +186,7 @@ func (p *Pair) elsewhere(local *corev1.Pod) bool {
 // wantsVirtual says whether a pod demands a virtual node.
 func (p *Pair) wantsVirtual(spec *corev1.PodSpec) bool {
 	selector := spec.NodeSelector
-	if selector[translate.LabelPeer] != "" || selector[labelType] == virtualKubelet || selector[corev1.LabelHostname] == p.cfg.Node {
+	if selector[v1alpha1.LabelPeer] != "" || selector[labelType] == virtualKubelet || selector[corev1.LabelHostname] == p.cfg.Node {
 		return true
 	}
 	if spec.Affinity == nil || spec.Affinity.NodeAffinity == nil || spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
@@ -200,7 +201,7 @@ func (p *Pair) wantsVirtual(spec *corev1.PodSpec) bool {
 func (p *Pair) virtualOnly(r corev1.NodeSelectorRequirement) bool {
 	in := r.Operator == corev1.NodeSelectorOpIn
 	switch r.Key {
-	case translate.LabelPeer:
+	case v1alpha1.LabelPeer:
 		return in || r.Operator == corev1.NodeSelectorOpExists
 	case labelType:
 		return in && slices.Equal(r.Values, []string{virtualKubelet})

@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/reflector/translate"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const (
@@ -28,16 +28,16 @@ const (
 type volumes struct {
 	home   *Home
 	claims *pvcLoop
-	pvs    *live.Cache[*corev1.PersistentVolume] // those with our label
+	pvs    *informer.Cache[*corev1.PersistentVolume] // those with our label
 }
 
 func newVolumes(h *Home) *volumes {
 	v := &volumes{home: h}
 	v.claims = newPVCLoop(v)
-	v.pvs = live.New(live.Options[*corev1.PersistentVolume]{
+	v.pvs = informer.New(informer.Options[*corev1.PersistentVolume]{
 		Name: "volumes",
-		ListWatch: live.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().PersistentVolumes(), func(o *metav1.ListOptions) {
-			o.LabelSelector = translate.LabelPeer // volumes at home have it too, without a value
+		ListWatch: informer.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().PersistentVolumes(), func(o *metav1.ListOptions) {
+			o.LabelSelector = v1alpha1.LabelPeer // volumes at home have it too, without a value
 		}),
 		Indexers: cache.Indexers{
 			indexPeer: func(obj any) ([]string, error) { return []string{peerOf(obj.(*corev1.PersistentVolume))}, nil },
@@ -170,7 +170,7 @@ func volumeName(claim types.UID) string { return "pvc-" + string(claim) }
 func claimUID(name string) types.UID { return types.UID(name[min(len(name), len("pvc-")):]) }
 
 // peerOf is where the volume is: a peer, or home when empty.
-func peerOf(pv *corev1.PersistentVolume) string { return pv.Labels[translate.LabelPeer] }
+func peerOf(pv *corev1.PersistentVolume) string { return pv.Labels[v1alpha1.LabelPeer] }
 
 // claimOf is the claim a volume was made for; nothing when somebody has taken that away to use its data anew.
 func claimOf(pv *corev1.PersistentVolume) corev1.ObjectReference {
@@ -182,5 +182,5 @@ func claimOf(pv *corev1.PersistentVolume) corev1.ObjectReference {
 
 // ours says whether the cluster's controller has handed the claim to our provisioner.
 func ours(claim *corev1.PersistentVolumeClaim) bool {
-	return claim.Annotations[annotationProvisioner] == translate.VolumeProvisioner
+	return claim.Annotations[annotationProvisioner] == v1alpha1.VolumeProvisioner
 }

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -105,7 +106,7 @@ func (l *loop) podHeld(reason, pvc string) {
 	if _, err := l.peer.CoreV1().Pods(tenantNamespace).Get(l.Context(), "web", metav1.GetOptions{}); err == nil {
 		l.Error("the pod has a twin")
 	}
-	c := translate.Condition(l.localPod().Status.Conditions, translate.ConditionOffloaded)
+	c := translate.Condition(l.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
 	if c == nil || c.Reason != reason || !strings.Contains(c.Message, pvc) {
 		l.Errorf("the pod's condition is %+v, want reason %s and PVC %s", c, reason, pvc)
 	}
@@ -285,7 +286,7 @@ func TestLoop_PodWaitsForTheRecord(t *testing.T) {
 func unrecordedVolume() (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, *corev1.PersistentVolumeClaim) {
 	pvc := waitingClaim("far")
 	pv := planVolume(volumeFacts{claim: pvc, class: volumeClass(nil), node: nodeOf("far", "west")}).pv
-	pv.Annotations, pv.Status.Phase = map[string]string{annotationMadeBy: translate.VolumeProvisioner}, corev1.VolumeBound
+	pv.Annotations, pv.Status.Phase = map[string]string{annotationMadeBy: v1alpha1.VolumeProvisioner}, corev1.VolumeBound
 	pvc.Spec.VolumeName, pvc.Status = pv.Name, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: gigabytes(1)}
 	twin := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: tenantNamespace})
 	twin.UID, twin.Spec.VolumeName = "t1", "disk-1"
@@ -492,14 +493,14 @@ func TestLoop_RemoteClassCanBeCorrected(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			pvc := waitingClaim("far")
-			pvc.Annotations[translate.KeyRemoteClass] = "fsat"
+			pvc.Annotations[v1alpha1.KeyRemoteClass] = "fsat"
 			runLoop(t, objects(pvc, volumeClass(nil), nodeOf("far", "west")), nil, nil, func(l *loop) {
 				l.bind()
 				if row.bound {
 					l.provisionTwin("data", "disks.example.com")
 				}
 				before, pvc := l.twinPVC("data").UID, l.pvc("data")
-				pvc.Annotations[translate.KeyRemoteClass] = row.class
+				pvc.Annotations[v1alpha1.KeyRemoteClass] = row.class
 				l.put(l.home, pvcResource, pvc)
 				l.pass(time.Minute)
 				twin := l.twinPVC("data")
@@ -516,7 +517,7 @@ func TestLoop_RemoteClassCanBeCorrected(t *testing.T) {
 func TestLoop_RestoredTwinIsNotReplaced(t *testing.T) {
 	withRemoteVolume(t, func(l *loop) {
 		pvc, restored := l.pvc("data"), l.twinPVC("data")
-		pvc.Annotations[translate.KeyRemoteClass] = "fast"
+		pvc.Annotations[v1alpha1.KeyRemoteClass] = "fast"
 		l.put(l.home, pvcResource, pvc)
 		if err := l.peer.CoreV1().PersistentVolumeClaims(tenantNamespace).Delete(l.Context(), "data", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)

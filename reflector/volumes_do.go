@@ -15,8 +15,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/internal/clock"
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/internal/serverclock"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -49,7 +50,7 @@ func (v *volumes) provision(ctx context.Context, claim *corev1.PersistentVolumeC
 // facts reads what planVolume needs. These reads are live: there are few of them, and watches of classes and nodes would be
 // for them alone.
 func (v *volumes) facts(ctx context.Context, claim *corev1.PersistentVolumeClaim) (f volumeFacts, err error) {
-	f = volumeFacts{claim: claim, namespace: v.home.cfg.VolumeNamespace, now: clock.Home.Now()}
+	f = volumeFacts{claim: claim, namespace: v.home.cfg.VolumeNamespace, now: serverclock.Home.Now()}
 	client := v.home.cfg.Client
 	f.class, err = client.StorageV1().StorageClasses().Get(ctx, *claim.Spec.StorageClassName, metav1.GetOptions{})
 	if err != nil {
@@ -124,7 +125,7 @@ func (v *volumes) factsAtHome(ctx context.Context, f *volumeFacts) error {
 // localClass is the class of volumes at home that ours stands for; nil when none is known.
 func (v *volumes) localClass(ctx context.Context, class *storagev1.StorageClass) (*storagev1.StorageClass, error) {
 	classes := v.home.cfg.Client.StorageV1().StorageClasses()
-	if named := class.Parameters[translate.KeyLocalClass]; named != "" {
+	if named := class.Parameters[v1alpha1.KeyLocalClass]; named != "" {
 		local, err := classes.Get(ctx, named, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			return nil, nil
@@ -329,14 +330,14 @@ func (v *volumes) twinGone(ctx context.Context, pv *corev1.PersistentVolume) (bo
 		v.home.queue.Add(key{s.pair.cfg.Node, kindClaim, s.local, twin.Name})
 		return !v.reclaims(s, twin), nil // another PersistentVolume may still lead to the twin
 	}
-	names := []string{cmp.Or(pv.Annotations[annotationTwinName], claimOf(pv).Name), volumeName(volumeID(pv))}
+	names := []string{cmp.Or(pv.Annotations[v1alpha1.AnnotationTwinName], claimOf(pv).Name), volumeName(volumeID(pv))}
 	for _, name := range names {
 		twin, err := s.pair.cfg.Remote.CoreV1().PersistentVolumeClaims(s.remote).Get(ctx, name, metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):
 		case err != nil:
 			return false, fmt.Errorf("get claim %s/%s on %s: %w", s.remote, name, s.pair.cfg.Node, err)
-		case twin.Labels[translate.LabelOrigin] == v.home.cfg.Origin && slices.Contains(volumeIDs(pv), originUID(twin)):
+		case twin.Labels[v1alpha1.LabelOrigin] == v.home.cfg.Origin && slices.Contains(volumeIDs(pv), originUID(twin)):
 			return false, fmt.Errorf("claim %s/%s on %s is still there", s.remote, name, s.pair.cfg.Node)
 		}
 	}
@@ -351,7 +352,7 @@ func (v *volumes) unpeered(ctx context.Context, peer string) (bool, error) {
 		return false, nil
 	}
 	nodes, err := v.home.cfg.Client.CoreV1().Nodes().List(ctx,
-		metav1.ListOptions{LabelSelector: translate.LabelPeer + "=" + peer, Limit: 1})
+		metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + peer, Limit: 1})
 	if err != nil {
 		return false, fmt.Errorf("list nodes of peer %s: %w", peer, err)
 	}
@@ -362,8 +363,8 @@ func (v *volumes) unpeered(ctx context.Context, peer string) (bool, error) {
 func (v *volumes) remove(ctx context.Context, pv *corev1.PersistentVolume) error {
 	var err error
 	switch {
-	case slices.Contains(pv.Finalizers, finalizer):
-		others := slices.DeleteFunc(slices.Clone(pv.Finalizers), func(f string) bool { return f == finalizer })
+	case slices.Contains(pv.Finalizers, v1alpha1.FinalizerVolume):
+		others := slices.DeleteFunc(slices.Clone(pv.Finalizers), func(f string) bool { return f == v1alpha1.FinalizerVolume })
 		err = v.patchVolume(ctx, pv.Name, object{"metadata": object{
 			"uid": pv.UID, "resourceVersion": pv.ResourceVersion, "finalizers": others,
 		}})
@@ -409,5 +410,5 @@ func (h *Home) DropVolumes(ctx context.Context, peer string) (done bool, err err
 
 // dropped says whether a volume is deleted and no longer waits for the peer. Kubernetes keeps the object while its PVC exists.
 func dropped(pv *corev1.PersistentVolume) bool {
-	return pv.DeletionTimestamp != nil && !slices.Contains(pv.Finalizers, finalizer)
+	return pv.DeletionTimestamp != nil && !slices.Contains(pv.Finalizers, v1alpha1.FinalizerVolume)
 }

@@ -10,16 +10,13 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/reflector/translate"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const (
 	annotationProvisioner  = "volume.kubernetes.io/storage-provisioner" // on a claim, by the cluster's controller
 	annotationSelectedNode = "volume.kubernetes.io/selected-node"       // on a claim, by the scheduler
 	annotationMadeBy       = "pv.kubernetes.io/provisioned-by"          // on a volume; that controller then leaves its end to us
-
-	// finalizer keeps a volume that somebody deletes until what is behind it is gone, or is to be retained.
-	finalizer = "spillway.dev/volume"
 
 	// driver is the CSI driver that volumes at a peer name. No node has it, so that no kubelet mounts them; the chart's CSIDriver
 	// says that they need no attaching (the attach-detach controller would make a VolumeAttachment, which nobody
@@ -104,7 +101,7 @@ func planVolume(f volumeFacts) volumeStep {
 	}
 	peer := targetPeer(f)
 	switch {
-	case peer == "" && f.node.Labels[translate.LabelPeer] != "":
+	case peer == "" && f.node.Labels[v1alpha1.LabelPeer] != "":
 		step := tell("the source PVC is at home and can be cloned only there, but the pod was scheduled to %s: run the pod at home", f.node.Name)
 		step.kind = volumeReschedule
 		return step
@@ -114,7 +111,7 @@ func planVolume(f volumeFacts) volumeStep {
 		return tell("no volume is created at peer %s: %s", peer, f.refusal)
 	}
 	step := volumeStep{kind: volumeCreate, pv: remoteVolume(f, peer)}
-	if peer != f.node.Labels[translate.LabelPeer] {
+	if peer != f.node.Labels[v1alpha1.LabelPeer] {
 		step.reason = reasonClonedAtSource
 		step.message = fmt.Sprintf("the clone cannot be created for node %s: it is created at peer %s, where its source is, and its pods must run there", f.node.Name, peer)
 	}
@@ -123,7 +120,7 @@ func planVolume(f volumeFacts) volumeStep {
 
 // unsupported returns why no node can get the volume that a PVC asks for. An empty volume would be the wrong answer to it.
 func unsupported(f volumeFacts) error {
-	named := f.claim.Annotations[translate.KeyRemoteClass]
+	named := f.claim.Annotations[v1alpha1.KeyRemoteClass]
 	switch {
 	case f.cloneErr != nil:
 		return f.cloneErr
@@ -132,7 +129,7 @@ func unsupported(f volumeFacts) error {
 	case ptrOr(f.claim.Spec.VolumeAttributesClassName, "") != "":
 		return errors.New("this StorageClass does not support volumeAttributesClassName: create the PVC without it")
 	case f.clone != nil && peerOf(f.clone.pv) != "" && named != "" && named != remoteClass(f):
-		return fmt.Errorf("a clone has the StorageClass of its source, %s: remove the annotation %s", remoteClass(f), translate.KeyRemoteClass)
+		return fmt.Errorf("a clone has the StorageClass of its source, %s: remove the annotation %s", remoteClass(f), v1alpha1.KeyRemoteClass)
 	}
 	return nil
 }
@@ -143,26 +140,26 @@ func targetPeer(f volumeFacts) string {
 	if f.clone != nil {
 		return peerOf(f.clone.pv)
 	}
-	return f.node.Labels[translate.LabelPeer]
+	return f.node.Labels[v1alpha1.LabelPeer]
 }
 
 // remoteVolume returns the PersistentVolume that stands for a volume in a peer.
 func remoteVolume(f volumeFacts, peer string) *corev1.PersistentVolume {
 	pv := newVolume(f)
-	pv.Labels[translate.LabelPeer], pv.Annotations[annotationTwinState] = peer, string(twinPending)
+	pv.Labels[v1alpha1.LabelPeer], pv.Annotations[v1alpha1.AnnotationTwinState] = peer, string(twinPending)
 	if f.ephemeral {
-		pv.Annotations[annotationTwinState] = string(twinEphemeral)
+		pv.Annotations[v1alpha1.AnnotationTwinState] = string(twinEphemeral)
 	}
 	attributes := map[string]string{}
 	if class := remoteClass(f); class != "" {
-		attributes[translate.KeyRemoteClass] = class
+		attributes[v1alpha1.KeyRemoteClass] = class
 	}
 	pv.Spec.PersistentVolumeSource.CSI = &corev1.CSIPersistentVolumeSource{
 		Driver: driver, VolumeHandle: pv.Name, VolumeAttributes: attributes,
 	}
 	pv.Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{ // a peer may have several nodes
 		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{
-			Key: translate.LabelPeer, Operator: corev1.NodeSelectorOpIn, Values: []string{peer},
+			Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpIn, Values: []string{peer},
 		}}}},
 	}}
 	return pv
@@ -173,7 +170,7 @@ func remoteClass(f volumeFacts) string {
 	if f.clone != nil {
 		return ptrOr(f.clone.backing.Spec.StorageClassName, "")
 	}
-	return cmp.Or(f.claim.Annotations[translate.KeyRemoteClass], f.ruled, f.class.Parameters[translate.KeyRemoteClass])
+	return cmp.Or(f.claim.Annotations[v1alpha1.KeyRemoteClass], f.ruled, f.class.Parameters[v1alpha1.KeyRemoteClass])
 }
 
 // planAtHome: the first pod lands on a real node. A claim of an ordinary class stands behind ours, and our volume is the
@@ -183,10 +180,10 @@ func planAtHome(f volumeFacts) volumeStep {
 	case f.clone != nil: // it has the class of its source
 	case f.namespace == "" || f.local == nil:
 		return tell("node %s is at home, and no StorageClass for volumes there is known: mark one as default, "+
-			"or name one in parameter %s of StorageClass %s", f.node.Name, translate.KeyLocalClass, f.class.Name)
+			"or name one in parameter %s of StorageClass %s", f.node.Name, v1alpha1.KeyLocalClass, f.class.Name)
 	case onlyByScheduler(f.local):
 		return tell("node %s is at home, where volumes of StorageClass %s are made by hand and chosen by the scheduler: name another "+
-			"in parameter %s of StorageClass %s", f.node.Name, f.local.Name, translate.KeyLocalClass, f.class.Name)
+			"in parameter %s of StorageClass %s", f.node.Name, f.local.Name, v1alpha1.KeyLocalClass, f.class.Name)
 	}
 	return volumeStep{kind: volumeBack, behind: claimBehind(f)}
 }
@@ -216,7 +213,7 @@ func planBacking(f volumeFacts) volumeStep {
 // localVolume returns a second PersistentVolume for the storage of a bound backing PVC.
 func localVolume(f volumeFacts) *corev1.PersistentVolume {
 	pv := newVolume(f)
-	pv.Labels[translate.LabelPeer] = ""
+	pv.Labels[v1alpha1.LabelPeer] = ""
 	pv.Spec.PersistentVolumeSource = *f.source.Spec.PersistentVolumeSource.DeepCopy()
 	pv.Spec.NodeAffinity = realNodes(f.source.Spec.NodeAffinity)
 	pv.Spec.MountOptions = f.source.Spec.MountOptions
@@ -229,7 +226,7 @@ func localVolume(f volumeFacts) *corev1.PersistentVolume {
 func defaultClass(classes []storagev1.StorageClass) (newest *storagev1.StorageClass) {
 	for i := range classes {
 		c := &classes[i]
-		if c.Annotations["storageclass.kubernetes.io/is-default-class"] != "true" || c.Provisioner == translate.VolumeProvisioner {
+		if c.Annotations["storageclass.kubernetes.io/is-default-class"] != "true" || c.Provisioner == v1alpha1.VolumeProvisioner {
 			continue
 		}
 		if newest == nil || newest.CreationTimestamp.Before(&c.CreationTimestamp) {
@@ -253,7 +250,7 @@ func realNodes(affinity *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffinity {
 	}
 	for i := range terms {
 		terms[i].MatchExpressions = append(terms[i].MatchExpressions,
-			corev1.NodeSelectorRequirement{Key: translate.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist})
+			corev1.NodeSelectorRequirement{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist})
 	}
 	return &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: terms}}
 }
@@ -264,9 +261,9 @@ func claimBehind(f volumeFacts) *corev1.PersistentVolumeClaim {
 		ObjectMeta: metav1.ObjectMeta{
 			Name: volumeName(f.claim.UID), Namespace: f.namespace,
 			Annotations: map[string]string{
-				annotationSelectedNode:              f.node.Name,
-				translate.AnnotationOriginUID:       string(f.claim.UID),
-				translate.AnnotationOriginNamespace: f.claim.Namespace,
+				annotationSelectedNode:             f.node.Name,
+				v1alpha1.AnnotationOriginUID:       string(f.claim.UID),
+				v1alpha1.AnnotationOriginNamespace: f.claim.Namespace,
 			},
 		},
 		Spec: corev1.PersistentVolumeClaimSpec{
@@ -290,8 +287,8 @@ func newVolume(f volumeFacts) *corev1.PersistentVolume {
 	}
 	return &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: volumeName(f.claim.UID), Labels: map[string]string{}, Finalizers: []string{finalizer},
-			Annotations: map[string]string{annotationMadeBy: translate.VolumeProvisioner},
+			Name: volumeName(f.claim.UID), Labels: map[string]string{}, Finalizers: []string{v1alpha1.FinalizerVolume},
+			Annotations: map[string]string{annotationMadeBy: v1alpha1.VolumeProvisioner},
 		},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:    corev1.ResourceList{corev1.ResourceStorage: claim.Resources.Requests[corev1.ResourceStorage]},

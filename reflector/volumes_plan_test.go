@@ -7,16 +7,16 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/reflector/translate"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func TestPlanVolume(t *testing.T) {
 	annotated := waitingClaim("far")
-	annotated.Annotations[translate.KeyRemoteClass] = "precious"
+	annotated.Annotations[v1alpha1.KeyRemoteClass] = "precious"
 	backing := waitingClaim("n1")
 	backing.Name, backing.Spec.StorageClassName = "pvc-c0", new("disk")
 	cloneFrom := func(peer string) *cloneSource {
-		return &cloneSource{&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{translate.LabelPeer: peer}}}, backing}
+		return &cloneSource{&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: peer}}}, backing}
 	}
 	immediate := volumeClass(nil)
 	immediate.VolumeBindingMode = nil
@@ -47,11 +47,11 @@ func TestPlanVolume(t *testing.T) {
 			volumeCreate, "south", "disk"},
 		"a clone that names another class": {volumeFacts{claim: annotated, class: volumeClass(nil), node: nodeOf("far", "west"), clone: cloneFrom("west")},
 			volumeTell, "", ""},
-		"the class names one": {volumeFacts{claim: waitingClaim("far"), class: volumeClass(map[string]string{translate.KeyRemoteClass: "fast"}), node: nodeOf("far", "west")},
+		"the class names one": {volumeFacts{claim: waitingClaim("far"), class: volumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: nodeOf("far", "west")},
 			volumeCreate, "west", "fast"},
-		"a policy names one": {volumeFacts{ruled: "cheap", claim: waitingClaim("far"), class: volumeClass(map[string]string{translate.KeyRemoteClass: "fast"}), node: nodeOf("far", "west")},
+		"a policy names one": {volumeFacts{ruled: "cheap", claim: waitingClaim("far"), class: volumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: nodeOf("far", "west")},
 			volumeCreate, "west", "cheap"},
-		"the claim names one": {volumeFacts{claim: annotated, class: volumeClass(map[string]string{translate.KeyRemoteClass: "fast"}), node: nodeOf("far", "west")},
+		"the claim names one": {volumeFacts{claim: annotated, class: volumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: nodeOf("far", "west")},
 			volumeCreate, "west", "precious"},
 		"lands at home, no class there": {volumeFacts{claim: waitingClaim("n1"), class: volumeClass(nil), node: nodeOf("n1", ""), namespace: "sys"}, volumeTell, "", ""},
 		"lands at home, disks are made by hand": {volumeFacts{claim: waitingClaim("n1"), class: volumeClass(nil), node: nodeOf("n1", ""), namespace: "sys", local: byHand},
@@ -88,7 +88,7 @@ func TestPlanVolume(t *testing.T) {
 				}
 			}
 			only := got.pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions
-			if len(only) != 1 || only[0].Key != translate.LabelPeer || only[0].Operator != op {
+			if len(only) != 1 || only[0].Key != v1alpha1.LabelPeer || only[0].Operator != op {
 				t.Errorf("nodes: %v", only)
 			}
 		})
@@ -104,7 +104,7 @@ func TestPlanGrowth(t *testing.T) {
 	}
 	volume := func(peer string, has int64) *corev1.PersistentVolume {
 		return &corev1.PersistentVolume{
-			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{translate.LabelPeer: peer}},
+			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: peer}},
 			Spec:       corev1.PersistentVolumeSpec{Capacity: gigabytes(has)},
 		}
 	}

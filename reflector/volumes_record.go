@@ -8,18 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/reflector/translate"
-)
-
-// A PersistentVolume whose data is in a peer records which twin PVC holds that data. The record outlives the PVC that the
-// volume was provisioned for, so a retained volume can be bound to a PVC of any name.
-const (
-	// annotationTwinState is the twinState of a PersistentVolume.
-	annotationTwinState = "spillway.dev/twin-state"
-	// annotationTwinName is the name of the twin PVC. The PersistentVolume also has the origin annotations of that PVC.
-	annotationTwinName = "spillway.dev/twin-name"
-	// annotationTwinUID is the UID that the twin PVC had when it was recorded. One that the provider has restored has another.
-	annotationTwinUID = "spillway.dev/twin-uid"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // twinState says whether the twin PVC of a PersistentVolume may hold data.
@@ -39,7 +28,7 @@ const (
 )
 
 func stateOf(pv *corev1.PersistentVolume) twinState {
-	return twinState(pv.Annotations[annotationTwinState])
+	return twinState(pv.Annotations[v1alpha1.AnnotationTwinState])
 }
 
 // volumeID identifies the data of a volume. It is the UID of the PVC that the volume was provisioned for, and the origin
@@ -66,15 +55,15 @@ func namespaceOf(pv *corev1.PersistentVolume) string {
 	if stateOf(pv) == twinPending {
 		return claimOf(pv).Namespace
 	}
-	return cmp.Or(pv.Annotations[translate.AnnotationOriginNamespace], claimOf(pv).Namespace)
+	return cmp.Or(pv.Annotations[v1alpha1.AnnotationOriginNamespace], claimOf(pv).Namespace)
 }
 
 // classOf returns the StorageClass of a volume at its peer; empty for the peer's default.
 func classOf(pv *corev1.PersistentVolume) string {
-	if class, corrected := pv.Annotations[translate.KeyRemoteClass]; corrected || pv.Spec.CSI == nil {
+	if class, corrected := pv.Annotations[v1alpha1.KeyRemoteClass]; corrected || pv.Spec.CSI == nil {
 		return class
 	}
-	return pv.Spec.CSI.VolumeAttributes[translate.KeyRemoteClass]
+	return pv.Spec.CSI.VolumeAttributes[v1alpha1.KeyRemoteClass]
 }
 
 // ephemeralOwner returns the pod that a PVC may be a generic ephemeral volume of, or nil. Only the pod's spec can confirm
@@ -93,7 +82,7 @@ func classCorrectable(pv *corev1.PersistentVolume, twin *corev1.PersistentVolume
 	if twin == nil {
 		return stateOf(pv) == twinPending
 	}
-	return stateOf(pv) == twinCreated && empty(twin) && string(twin.UID) == pv.Annotations[annotationTwinUID]
+	return stateOf(pv) == twinCreated && empty(twin) && string(twin.UID) == pv.Annotations[v1alpha1.AnnotationTwinUID]
 }
 
 // empty reports whether a PVC is unbound and is not being restored or cloned.
@@ -107,14 +96,14 @@ func planRecord(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClaim,
 	state := stateOf(pv)
 	switch {
 	case classCorrectable(pv, twin) && class != classOf(pv):
-		return map[string]string{annotationTwinState: string(twinReplacing), translate.KeyRemoteClass: class}
+		return map[string]string{v1alpha1.AnnotationTwinState: string(twinReplacing), v1alpha1.KeyRemoteClass: class}
 	case twin == nil && state == twinReplacing:
-		return map[string]string{annotationTwinState: string(twinPending)}
+		return map[string]string{v1alpha1.AnnotationTwinState: string(twinPending)}
 	case twin == nil || twin.DeletionTimestamp != nil || state == twinCreated || state == twinReplacing && empty(twin):
 		return nil
 	}
 	return map[string]string{
-		annotationTwinState: string(twinCreated), annotationTwinName: twin.Name, annotationTwinUID: string(twin.UID),
-		translate.AnnotationOriginUID: string(originUID(twin)), translate.AnnotationOriginNamespace: namespace,
+		v1alpha1.AnnotationTwinState: string(twinCreated), v1alpha1.AnnotationTwinName: twin.Name, v1alpha1.AnnotationTwinUID: string(twin.UID),
+		v1alpha1.AnnotationOriginUID: string(originUID(twin)), v1alpha1.AnnotationOriginNamespace: namespace,
 	}
 }

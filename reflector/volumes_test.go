@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -24,7 +25,7 @@ func waitingClaim(node string) *corev1.PersistentVolumeClaim {
 	claim := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: "data", Namespace: "shop", UID: "c1",
-			Annotations: map[string]string{annotationProvisioner: translate.VolumeProvisioner},
+			Annotations: map[string]string{annotationProvisioner: v1alpha1.VolumeProvisioner},
 		},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			StorageClassName: &class, AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
@@ -41,7 +42,7 @@ func waitingClaim(node string) *corev1.PersistentVolumeClaim {
 func volumeClass(parameters map[string]string) *storagev1.StorageClass {
 	mode, retain := storagev1.VolumeBindingWaitForFirstConsumer, corev1.PersistentVolumeReclaimDelete
 	return &storagev1.StorageClass{
-		ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: translate.VolumeProvisioner, VolumeBindingMode: &mode,
+		ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner, VolumeBindingMode: &mode,
 		ReclaimPolicy: &retain, Parameters: parameters,
 	}
 }
@@ -49,7 +50,7 @@ func volumeClass(parameters map[string]string) *storagev1.StorageClass {
 func nodeOf(name, peer string) *corev1.Node {
 	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{}}}
 	if peer != "" {
-		n.Labels[translate.LabelPeer] = peer
+		n.Labels[v1alpha1.LabelPeer] = peer
 	}
 	return n
 }

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
 // TestWatchesAtHome: with 100 open namespaces and 3 peers, home has one watch for each kind and one for each peer; none for a namespace.
@@ -28,7 +28,7 @@ func TestWatchesAtHome(t *testing.T) {
 				&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "settings", Namespace: name}})
 			mapping[name] = name + "-1f2e"
 		}
-		server := livetest.NewClientset(objects...)
+		server := informertest.NewClientset(objects...)
 		home := NewHome(HomeConfig{
 			Client: server, Origin: "consumer-1", Events: record.NewFakeRecorder(1), Rules: &testRules{all: map[string]bool{"configmap": true}},
 			Log: zaptest.NewLogger(t),
@@ -39,7 +39,7 @@ func TestWatchesAtHome(t *testing.T) {
 		defer cancel()
 		running.Go(func() { home.Run(ctx) })
 		for i := range peers {
-			pair := home.Attach(PairConfig{Node: fmt.Sprintf("far-%d", i), Remote: livetest.NewClientset()})
+			pair := home.Attach(PairConfig{Node: fmt.Sprintf("far-%d", i), Remote: informertest.NewClientset()})
 			pair.Set(State{Namespaces: mapping})
 			running.Go(func() { pair.Run(ctx) })
 		}

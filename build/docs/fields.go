@@ -11,7 +11,7 @@ import (
 	apiextensions "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/spillway-dev/spillway/internal/manual"
+	"github.com/spillway-dev/spillway/internal/clidoc"
 )
 
 const fieldsHead = `<!-- make generate writes this page from the CRDs, and those from peering/v1alpha1. -->
@@ -273,7 +273,7 @@ func rulesText(rules []apiextensions.ValidationRule) string {
 
 // ruleText is the message that a user is given; a rule that looks at the old value is about changes.
 func ruleText(rule apiextensions.ValidationRule) string {
-	text := strings.TrimRight(manual.Cell(rule.Message), ".") + "."
+	text := strings.TrimRight(clidoc.Cell(rule.Message), ".") + "."
 	if strings.Contains(rule.Rule, "oldSelf") {
 		return "*Immutable:* " + text
 	}
@@ -281,7 +281,7 @@ func ruleText(rule apiextensions.ValidationRule) string {
 }
 
 // sentences is a description on one line.
-func sentences(text string) string { return manual.Cell(text) }
+func sentences(text string) string { return clidoc.Cell(text) }
 
 // paragraphs is a description as prose.
 func paragraphs(text string) string {

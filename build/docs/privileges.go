@@ -6,7 +6,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/spillway-dev/spillway/internal/manual"
+	"github.com/spillway-dev/spillway/internal/clidoc"
 )
 
 // privilegesText lists, for each workload of the chart, what its pods have that the Pod Security level restricted forbids.
@@ -27,7 +27,7 @@ func privilegesText(objects []object) (string, error) {
 			if p.why == "" {
 				return "", fmt.Errorf("%s has %s, and no comment says why", workload, p.what)
 			}
-			fmt.Fprintf(&b, "| %s | %s | %s |\n", workload, p.what, manual.Cell(p.why))
+			fmt.Fprintf(&b, "| %s | %s | %s |\n", workload, p.what, clidoc.Cell(p.why))
 		}
 	}
 	return b.String(), nil

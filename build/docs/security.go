@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/spillway-dev/spillway/charts"
-	"github.com/spillway-dev/spillway/internal/manual"
+	"github.com/spillway-dev/spillway/internal/clidoc"
 )
 
 // securityPage puts what the chart grants into the page old, with the comments of the templates as reasons. The collector of logs is in it, which
@@ -217,7 +217,7 @@ func grantsTable(grants []grant) string {
 	var b strings.Builder
 	b.WriteString("| in | may | why |\n|---|---|---|\n")
 	for _, g := range grants {
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", g.scope, strings.Join(g.rights, "<br>"), manual.Cell(g.why))
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", g.scope, strings.Join(g.rights, "<br>"), clidoc.Cell(g.why))
 	}
 	return b.String()
 }
@@ -235,7 +235,7 @@ func tenantText(objects []object) (string, error) {
 		}
 		fmt.Fprintf(&b, "\n**`%s`**: %s\n\n| may | why |\n|---|---|\n", role.name, role.why)
 		for _, g := range grants {
-			why := manual.Cell(g.why)
+			why := clidoc.Cell(g.why)
 			if g.why == role.why {
 				why = ""
 			}
@@ -271,9 +271,9 @@ func refusalsText(objects []object, group string) string {
 		}
 		var words []string
 		for _, validation := range items(o.node, "spec", "validations") {
-			words = append(words, manual.Cell(text(validation, "message")))
+			words = append(words, clidoc.Cell(text(validation, "message")))
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", o.name, strings.Join(words, "<br>"), manual.Cell(o.why))
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", o.name, strings.Join(words, "<br>"), clidoc.Cell(o.why))
 	}
 	return b.String()
 }

@@ -39,7 +39,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/status"
 	"github.com/spillway-dev/spillway/cmd/spillway/uninstall"
 	"github.com/spillway-dev/spillway/cmd/spillway/unpeer"
-	"github.com/spillway-dev/spillway/internal/manual"
+	"github.com/spillway-dev/spillway/internal/clidoc"
 )
 
 // Exit codes.
@@ -193,7 +193,7 @@ func commands(term console.Terminal) []*cobra.Command {
 		move.MigrateCommand(term), move.SwitchCommand(term), move.RepatriateCommand(term),
 		move.CordonCommand(term), move.UncordonCommand(term), move.DrainCommand(term),
 		services.ExportCommand(term), services.UnexportCommand(term),
-		audit.Command(term), versionCommand(term), manual.Command(),
+		audit.Command(term), versionCommand(term), clidoc.Command(),
 	}
 }
 

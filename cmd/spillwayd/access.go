@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
@@ -29,7 +29,7 @@ func addAccess(f *pflag.FlagSet, access *string, paths string) {
 }
 
 // guardOf examines callers at the cluster of config; nil: everybody may read everything.
-func guardOf(access string, config *rest.Config, log *zap.Logger) (*serve.Guard, error) {
+func guardOf(access string, config *rest.Config, log *zap.Logger) (*httpserver.Guard, error) {
 	switch access {
 	case accessEverybody:
 		return nil, nil
@@ -37,15 +37,15 @@ func guardOf(access string, config *rest.Config, log *zap.Logger) (*serve.Guard,
 	default:
 		return nil, fmt.Errorf("--http-access %q: give %s or %s", access, accessEverybody, accessAuthorized)
 	}
-	client, err := serve.ReviewClient(config)
+	client, err := httpserver.ReviewClient(config)
 	if err != nil {
 		return nil, err
 	}
-	reviews, err := serve.NewReviews(client, nil)
+	reviews, err := httpserver.NewReviews(client, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &serve.Guard{Reviews: reviews, Header: report.TokenHeader, Audience: report.Audience, Log: log.Named("http")}, nil
+	return &httpserver.Guard{Reviews: reviews, Header: report.TokenHeader, Audience: report.Audience, Log: log.Named("http")}, nil
 }
 
 // serveDebug serves profiles until ctx ends. How long one takes is up to who asks.
@@ -55,11 +55,11 @@ func serveDebug(ctx context.Context, address string, log *zap.Logger) {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	limits := serve.Small()
+	limits := httpserver.Small()
 	limits.Write = 0
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 	if err == nil {
-		err = serve.Run(ctx, listener, serve.Config{Handler: mux, Limits: limits, Log: log.Named("debug")})
+		err = httpserver.Run(ctx, listener, httpserver.Config{Handler: mux, Limits: limits, Log: log.Named("debug")})
 	}
 	if err != nil {
 		log.Warn("profiles are not served", zap.Error(err))

@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/cmd/spillwayd/leader"
+	"github.com/spillway-dev/spillway/internal/leader"
 )
 
 // far has all connections come from another machine.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 	"github.com/spillway-dev/spillway/tunnel"
 )
 
@@ -103,7 +103,7 @@ func (o *cleanOptions) cleanAndStay(ctx context.Context) error {
 	}
 	served := make(chan error, 1)
 	go func() {
-		served <- o.serve(ctx, serve.Config{Handler: mux, Limits: serve.Small(), Log: log})
+		served <- o.serve(ctx, httpserver.Config{Handler: mux, Limits: httpserver.Small(), Log: log})
 	}()
 	again := time.NewTicker(cleanAgain)
 	defer again.Stop()
@@ -126,13 +126,13 @@ func (o *cleanOptions) cleanAndStay(ctx context.Context) error {
 }
 
 // serve answers until ctx ends; it waits for the port, which the agent that this replaces may still have.
-func (o *cleanOptions) serve(ctx context.Context, answers serve.Config) error {
+func (o *cleanOptions) serve(ctx context.Context, answers httpserver.Config) error {
 	again := time.NewTicker(cleanAgain)
 	defer again.Stop()
 	for {
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort("", strconv.Itoa(int(o.httpPort))))
 		if err == nil {
-			return serve.Run(ctx, listener, answers)
+			return httpserver.Run(ctx, listener, answers)
 		}
 		_, _ = fmt.Fprintln(o.err, "spillwayd: trying again:", err)
 		select {

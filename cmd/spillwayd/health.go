@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/cmd/spillwayd/leader"
+	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/leader"
 	"github.com/spillway-dev/spillway/internal/metrics"
-	"github.com/spillway-dev/spillway/internal/serve"
 )
 
 const (
@@ -48,8 +48,8 @@ func (o *healthOptions) addTo(f *pflag.FlagSet) {
 
 // health answers whether this replica lives and is ready. Its methods are safe for concurrent use.
 type health struct {
-	listener net.Listener // nil: nobody is to be told
-	guard    *serve.Guard // of what is not for everybody
+	listener net.Listener      // nil: nobody is to be told
+	guard    *httpserver.Guard // of what is not for everybody
 	// alive and ready say why this replica is not.
 	alive, ready func(*http.Request) error
 	log          *zap.Logger
@@ -86,11 +86,11 @@ func (h *health) run(ctx context.Context, candidate *leader.Candidate) error {
 	mux.HandleFunc("GET /healthz", answer(h.alive))
 	mux.HandleFunc("GET /readyz", answer(h.ready))
 	mux.Handle("GET "+leader.Path, candidate)
-	cert, err := serve.SelfSigned()
+	cert, err := httpserver.SelfSigned()
 	if err != nil {
 		return err
 	}
-	return serve.Run(ctx, h.listener, serve.Config{Handler: mux, Limits: serve.Small(), TLS: cert, Plain: true, Log: h.log.Named("http")})
+	return httpserver.Run(ctx, h.listener, httpserver.Config{Handler: mux, Limits: httpserver.Small(), TLS: cert, Plain: true, Log: h.log.Named("http")})
 }
 
 // answer says ok, or why not.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/spillway-dev/spillway/internal/httpserver"
 	"github.com/spillway-dev/spillway/internal/metrics"
-	"github.com/spillway-dev/spillway/internal/serve"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/logs"
 )
@@ -102,7 +102,7 @@ func runLogs(ctx context.Context, o logsOptions) error {
 
 // runLogs answers the kubelet and Prometheus until ctx ends. A collector whose store is away is well: a restart would not help.
 func (h *health) runLogs(ctx context.Context) error {
-	cert, err := serve.SelfSigned()
+	cert, err := httpserver.SelfSigned()
 	if err != nil {
 		return err
 	}
@@ -111,5 +111,5 @@ func (h *health) runLogs(ctx context.Context) error {
 	mux.Handle("GET /metrics", h.guard.Protect(metrics.Handler()))
 	mux.HandleFunc("GET /healthz", well)
 	mux.HandleFunc("GET /readyz", well)
-	return serve.Run(ctx, h.listener, serve.Config{Handler: mux, Limits: serve.Small(), TLS: cert, Plain: true, Log: h.log.Named("http")})
+	return httpserver.Run(ctx, h.listener, httpserver.Config{Handler: mux, Limits: httpserver.Small(), TLS: cert, Plain: true, Log: h.log.Named("http")})
 }

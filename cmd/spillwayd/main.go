@@ -23,7 +23,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/spillway-dev/spillway/internal/manual"
+	"github.com/spillway-dev/spillway/internal/clidoc"
 	"github.com/spillway-dev/spillway/internal/version"
 )
 
@@ -39,7 +39,7 @@ func run() int {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(controllerCommand(), nodeCommand(), logsCommand(), netbenchCommand(), preDeleteCommand(), versionCommand(), manual.Command())
+	root.AddCommand(controllerCommand(), nodeCommand(), logsCommand(), netbenchCommand(), preDeleteCommand(), versionCommand(), clidoc.Command())
 	if err := root.ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "spillwayd: "+err.Error())
 		return 1

@@ -5,8 +5,8 @@ package main
 import (
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/clock"
 	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/serverclock"
 	"github.com/spillway-dev/spillway/internal/tracing"
 )
 
@@ -22,7 +22,7 @@ func leading() (stopped func()) {
 
 // measureHome counts and traces what this process asks of its own cluster's API server, and learns from the answers what time it is there.
 func measureHome(config *rest.Config) {
-	config.Wrap(clock.Home.Transport)
+	config.Wrap(serverclock.Home.Transport)
 	config.Wrap(metrics.Transport(metrics.Home, ""))
 	config.Wrap(tracing.Transport(metrics.Home, ""))
 }

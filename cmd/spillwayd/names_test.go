@@ -7,8 +7,6 @@ import (
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/peering/view"
-	"github.com/spillway-dev/spillway/provider"
-	"github.com/spillway-dev/spillway/reflector"
 )
 
 // TestNames: the import table keeps some packages apart that must agree on a name.
@@ -16,11 +14,11 @@ func TestNames(t *testing.T) {
 	for got, want := range map[string]string{
 		systemNamespace:           v1alpha1.SystemNamespace,
 		leaseName:                 v1alpha1.ControllerLease,
-		provider.LabelPeer:        v1alpha1.LabelPeer,
-		reflector.LabelPeerPrefix: v1alpha1.LabelPeerPrefix,
-		provider.Taint:            v1alpha1.TaintVirtualNode,
-		reflector.LabelGuard:      v1alpha1.LabelGuard,
-		view.LabelGateway:         v1alpha1.LabelGateway,
+		v1alpha1.LabelPeer:        v1alpha1.LabelPeer,
+		v1alpha1.LabelPeerPrefix:  v1alpha1.LabelPeerPrefix,
+		v1alpha1.TaintVirtualNode: v1alpha1.TaintVirtualNode,
+		v1alpha1.LabelGuard:       v1alpha1.LabelGuard,
+		v1alpha1.LabelGateway:     v1alpha1.LabelGateway,
 		view.SecretName:           v1alpha1.TunnelSecret,
 		view.LeaseName(3):         v1alpha1.GatewayPrefix + "3",
 	} {

@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/cmd/spillwayd/agent"
+	"github.com/spillway-dev/spillway/internal/agent"
 	"github.com/spillway-dev/spillway/tunnel"
 )
 

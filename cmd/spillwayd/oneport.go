@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 	"github.com/spillway-dev/spillway/peering/admission"
 	"github.com/spillway-dev/spillway/peering/usage"
 	"github.com/spillway-dev/spillway/provider/kubelet"
@@ -55,7 +55,7 @@ func (o *controllerOptions) openOnePort() (*onePort, error) {
 // share has a listener answer for everything.
 func (o *controllerOptions) share(listener net.Listener) *onePort {
 	one := &onePort{port: uint16(listener.Addr().(*net.TCPAddr).Port)}
-	o.webhook.listener, one.others = serve.ByName(listener, admission.ServiceHost)
+	o.webhook.listener, one.others = httpserver.ByName(listener, admission.ServiceHost)
 	o.kubelet.sharedPort, o.usage.one = one.port, one
 	return one
 }
@@ -72,12 +72,12 @@ func (p *onePort) run(ctx context.Context, kubelets *kubelets, log *zap.Logger) 
 		return
 	}
 	certificate, nodes := kubelets.shared()
-	own, err := serve.SelfSigned()
+	own, err := httpserver.SelfSigned()
 	if certificate == nil && err == nil {
 		certificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &own.Certificates[0], nil }
 	}
 	if err == nil {
-		err = serve.Run(ctx, p.others, kubelet.ServeConfig(p.handler(nodes), certificate, log.Named("one-port")))
+		err = httpserver.Run(ctx, p.others, kubelet.ServeConfig(p.handler(nodes), certificate, log.Named("one-port")))
 	}
 	if err != nil {
 		log.Error("the API server gets no answers at the one port", zap.Error(err))

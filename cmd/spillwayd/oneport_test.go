@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 	"github.com/spillway-dev/spillway/peering/admission"
 )
 
@@ -51,7 +51,7 @@ func TestOnePort(t *testing.T) {
 	if o.kubelet.sharedPort != one.port || o.usage.one != one || o.webhook.listener.Addr().String() != listener.Addr().String() {
 		t.Errorf("the options do not say port %d: %+v", one.port, o)
 	}
-	config, err := serve.SelfSigned()
+	config, err := httpserver.SelfSigned()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestOnePort(t *testing.T) {
 	running.Go(func() { one.run(ctx, nil, zap.NewNop()) })
 	running.Go(func() {
 		steer := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "webhook") })
-		if err := serve.Run(ctx, o.webhook.listener, serve.Config{Handler: steer, Limits: serve.Small(), TLS: config, Log: zap.NewNop()}); err != nil {
+		if err := httpserver.Run(ctx, o.webhook.listener, httpserver.Config{Handler: steer, Limits: httpserver.Small(), TLS: config, Log: zap.NewNop()}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/ready"
 )
@@ -50,17 +50,17 @@ func (o *readyOptions) start(ctx context.Context, cfg peering.Config, running *s
 
 // tellStrangers answers until ctx ends, by HTTP and HTTPS.
 func tellStrangers(ctx context.Context, listener net.Listener, services http.Handler, log *zap.Logger) error {
-	cert, err := serve.SelfSigned()
+	cert, err := httpserver.SelfSigned()
 	if err != nil {
 		_ = listener.Close() // nobody has been told of it
 		return err
 	}
-	return serve.Run(ctx, listener, serve.Config{Handler: services, Limits: readyLimits(), TLS: cert, Plain: true, Log: log, Level: zap.DebugLevel})
+	return httpserver.Run(ctx, listener, httpserver.Config{Handler: services, Limits: readyLimits(), TLS: cert, Plain: true, Log: log, Level: zap.DebugLevel})
 }
 
 // readyLimits are for strangers: each asks one thing at a time. Those behind a load balancer have one address together.
-func readyLimits() serve.Limits {
-	limits := serve.Small()
+func readyLimits() httpserver.Limits {
+	limits := httpserver.Small()
 	limits.Write, limits.Idle = 5*time.Second, time.Second
 	limits.Connections, limits.PerCaller = 256, 128
 	return limits

@@ -23,6 +23,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -122,7 +123,7 @@ func TestReadTokenSecret(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{Name: translate.TokenSecretName("1")}, Data: map[string][]byte{"token-0": []byte("header." + claims + ".signature")},
 		}
 	}
-	twin := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{translate.AnnotationOriginUID: "1"}}}
+	twin := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationOriginUID: "1"}}}
 	for name, row := range map[string]struct {
 		secret  *corev1.Secret
 		wantErr bool

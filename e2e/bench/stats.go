@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/spillway-dev/spillway/e2e/bench/figures"
+	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
 )
 
 // spread sums up several measurements of one thing. The zero value has none.
@@ -19,7 +19,7 @@ func spreadOf(values []float64) spread {
 	if len(values) == 0 {
 		return spread{}
 	}
-	return spread{slices.Min(values), figures.Median(values), slices.Max(values), len(values)}
+	return spread{slices.Min(values), benchutil.Median(values), slices.Max(values), len(values)}
 }
 
 // ratio is the median of the ratios of each round: what disturbs a round disturbs both. NaN when no round has both.
@@ -33,7 +33,7 @@ func ratio(over, under map[int]float64) float64 {
 	if len(ratios) == 0 {
 		return math.NaN()
 	}
-	return figures.Median(ratios)
+	return benchutil.Median(ratios)
 }
 
 // byRound picks one figure of the samples of a load, by round.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/spillway-dev/spillway/e2e/bench/figures"
+	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
 )
 
 func TestSpreadOf(t *testing.T) {
@@ -31,7 +31,7 @@ func TestSpreadOf(t *testing.T) {
 
 func TestMedian_LeavesItsArgumentAlone(t *testing.T) {
 	values := []float64{3, 1, 2}
-	figures.Median(values)
+	benchutil.Median(values)
 	if values[0] != 3 {
 		t.Errorf("the values were sorted in place: %v", values)
 	}

@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 // labelLoad is on every pod that is measured, and so on its twin. Its value is the load it belongs to.
@@ -54,7 +54,7 @@ type waiter struct {
 func newTally(ctx context.Context, client kubernetes.Interface, fetchToken func(context.Context, *corev1.Pod) error) *tally {
 	t := &tally{fetchToken: fetchToken, failed: make(chan error, 1), pods: map[types.UID]seen{}, ready: map[string]int{}, present: map[string]int{}}
 	_, controller := cache.NewInformerWithOptions(cache.InformerOptions{
-		ListerWatcher: live.ListWatch(client, client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) { o.LabelSelector = labelLoad }),
+		ListerWatcher: informer.ListWatch(client, client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) { o.LabelSelector = labelLoad }),
 		ObjectType:    &corev1.Pod{},
 		Transform:     func(obj any) (any, error) { return trim(obj), nil },
 		Handler: cache.ResourceEventHandlerFuncs{

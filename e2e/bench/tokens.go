@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -48,7 +49,7 @@ func (s *side) requestToken(ctx context.Context, pod *corev1.Pod) error {
 // readTokenSecret reads the Secret from which a twin mounts its token. It fails unless the Secret holds a token that is bound
 // to the consumer's pod, which only a TokenRequest for that pod yields.
 func (s *side) readTokenSecret(ctx context.Context, twin *corev1.Pod) error {
-	uid := types.UID(twin.Annotations[translate.AnnotationOriginUID])
+	uid := types.UID(twin.Annotations[v1alpha1.AnnotationOriginUID])
 	secret, err := s.client.CoreV1().Secrets(twin.Namespace).Get(ctx, translate.TokenSecretName(uid), metav1.GetOptions{})
 	if err != nil {
 		return fmt.Errorf("get the token Secret of offloaded pod %s: %w", twin.Name, err)
@@ -78,7 +79,7 @@ func (s *side) waitTokenSecretsGone(ctx context.Context, podsGone time.Time) (ti
 	polls := 0
 	err := wait.PollUntilContextCancel(ctx, 20*time.Millisecond, true, func(ctx context.Context) (bool, error) {
 		polls++
-		list, err := s.client.CoreV1().Secrets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: translate.LabelOrigin, Limit: 10})
+		list, err := s.client.CoreV1().Secrets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin, Limit: 10})
 		return err == nil && !slices.ContainsFunc(list.Items, func(s corev1.Secret) bool { return translate.IsTokenSecret(s.Name) }), err
 	})
 	if err != nil {

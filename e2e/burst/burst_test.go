@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -31,7 +31,7 @@ const (
 )
 
 // settleFor is the policy's stabilization.
-func settleFor() time.Duration { return duo.Times(8*time.Second, 20*time.Second) }
+func settleFor() time.Duration { return framework.Times(8*time.Second, 20*time.Second) }
 
 // TestBurst: 20 pods of which 7 fit at home; the others overflow. When there is room at home again all of them come home, and nobody
 // who asks them, and no PodDisruptionBudget, notices.
@@ -56,7 +56,7 @@ func TestBurst(t *testing.T) {
 	s.are(slow, "peak", peakPods, 0)
 	// 13 pods overflowed and came home once each: the 7 stayed where they were.
 	s.ever("peak", peakPods, peakPods-fitting)
-	duo.Always(s, 5*time.Second, "they stay at home", func(context.Context) error { return s.exactly("peak", peakPods, 0) })
+	framework.Always(s, 5*time.Second, "they stay at home", func(context.Context) error { return s.exactly("peak", peakPods, 0) })
 	s.ever("peak", peakPods, peakPods-fitting)
 	if samples, err := broken(); err != nil {
 		s.Errorf("of %d samples: %v", samples, err)
@@ -75,7 +75,7 @@ func (s *scenario) overflow() time.Duration {
 	s.Helper()
 	s.burstPolicy()
 	s.fill(fitting * peakCPU)
-	spec := server(duo.Times(2*time.Second, 5*time.Second))
+	spec := server(framework.Times(2*time.Second, 5*time.Second))
 	spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: *resource.NewMilliQuantity(peakCPU, resource.DecimalSI)}
 	s.service("peak")
 	s.budget("peak", keptByPDB)
@@ -101,7 +101,7 @@ func (s *scenario) burstPolicy() {
 		ObjectMeta: metav1.ObjectMeta{Name: "burst", Namespace: s.ns},
 		Spec: v1alpha1.OffloadPolicySpec{
 			PodSelector: metav1.LabelSelector{MatchLabels: labelled("peak")}, When: v1alpha1.OffloadBurst,
-			Peers: []v1alpha1.PeerChoice{{Name: duo.West}},
+			Peers: []v1alpha1.PeerChoice{{Name: framework.West}},
 			Burst: &v1alpha1.Burst{
 				After:    &metav1.Duration{Duration: after},
 				ComeHome: v1alpha1.ComeHome{Stabilization: &metav1.Duration{Duration: settleFor()}},

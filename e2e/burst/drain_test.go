@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -28,9 +28,9 @@ func TestDrain(t *testing.T) {
 		name     string
 		out, off func()
 	}{
-		{"spillway", func() { s.spillway("drain", duo.West) }, func() { s.spillway("uncordon", duo.West) }},
-		{"kubectl", func() { s.kubectl("drain", duo.VirtualNode, "--ignore-daemonsets", "--timeout", slow.String()) },
-			func() { s.kubectl("uncordon", duo.VirtualNode) }},
+		{"spillway", func() { s.spillway("drain", framework.West) }, func() { s.spillway("uncordon", framework.West) }},
+		{"kubectl", func() { s.kubectl("drain", framework.VirtualNode, "--ignore-daemonsets", "--timeout", slow.String()) },
+			func() { s.kubectl("uncordon", framework.VirtualNode) }},
 	} {
 		s.away("web", drainPods)
 		s.trail.Mark("web")
@@ -59,8 +59,8 @@ func (s *scenario) away(name string, replicas int) {
 func (s *scenario) home(name string, replicas int) {
 	s.Helper()
 	_, away, _ := s.trail.Now(name)
-	s.cordon(duo.VirtualNode, true)
-	defer s.cordon(duo.VirtualNode, false)
+	s.cordon(framework.VirtualNode, true)
+	defer s.cordon(framework.VirtualNode, false)
 	s.scale(name, replicas)
 	s.are(slow, name, replicas-away, away)
 }

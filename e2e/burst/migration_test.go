@@ -20,7 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/e2e/load"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -45,8 +45,8 @@ func TestStagedMigration(t *testing.T) {
 	defer stop(time.Now())
 
 	began := time.Now()
-	s.migrate("forward", v1alpha1.MigrationSpec{To: west(), Steps: []int32{10, 50, 100}, Gate: soaking(duo.Times(time.Second, 3*time.Second)),
-		MaxConcurrent: duo.Times(ptr.To[int32](webPods/2), nil)})
+	s.migrate("forward", v1alpha1.MigrationSpec{To: west(), Steps: []int32{10, 50, 100}, Gate: soaking(framework.Times(time.Second, 3*time.Second)),
+		MaxConcurrent: framework.Times(ptr.To[int32](webPods/2), nil)})
 	s.phase("forward", oneMigration, v1alpha1.MigrationCompleted)
 	s.are(soon, "web", 0, webPods)
 	s.ever("web", webPods, webPods)
@@ -86,7 +86,7 @@ func (s *scenario) failingGate() {
 	holds := soaking(3 * time.Second)
 	holds.HTTP = &v1alpha1.HTTPGate{URL: gate.URL + "/"}
 	s.migrate("gated", v1alpha1.MigrationSpec{To: west(), Steps: []int32{10, 50, 100}, Gate: holds,
-		MaxConcurrent: duo.Times(ptr.To[int32](webPods/2), nil)})
+		MaxConcurrent: framework.Times(ptr.To[int32](webPods/2), nil)})
 	s.eventually(oneMigration, "the second step begins", func(ctx context.Context) error {
 		m, err := s.migrations.Get(ctx, "gated", metav1.GetOptions{})
 		if err == nil && m.Status.Step < 2 {
@@ -153,7 +153,7 @@ func (s *scenario) ask(url string) (tally *load.Tally, stop func(began time.Time
 	s.Helper()
 	tally = &load.Tally{}
 	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * requestTimeout.Seconds())), Containers: []corev1.Container{{
-		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(duo.RequestRate()), requestTimeout.String()},
+		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), requestTimeout.String()},
 	}}}
 	pods := s.Home.CoreV1().Pods(s.ns)
 	_, err := pods.Create(s.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client", Labels: labelled("client")}, Spec: spec}, metav1.CreateOptions{})
@@ -238,7 +238,7 @@ func (s *scenario) allAnswered(asked *load.Tally, away bool) {
 		s.Errorf("%s have not answered: %v", strings.Join(slices.Sorted(maps.Keys(want)), ", "), sum)
 	}
 	for node := range sum.Nodes {
-		if strings.Contains(node, duo.West) != away {
+		if strings.Contains(node, framework.West) != away {
 			s.Errorf("answers came from node %s: %v", node, sum)
 		}
 	}

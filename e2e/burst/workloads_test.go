@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
@@ -21,7 +21,7 @@ const port = 8080
 
 // draining is how long a pod goes on to serve when it is told to end: longer than it takes until nobody is sent to it any more, wherever
 // it runs.
-func draining() time.Duration { return duo.Times(5*time.Second, 8*time.Second) }
+func draining() time.Duration { return framework.Times(5*time.Second, 8*time.Second) }
 
 // server serves, says who it is, and goes on to serve for a while when it is told to end. It requests nothing: what is tested here must
 // not depend on room unless a test says so.

@@ -16,9 +16,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
-	"github.com/spillway-dev/spillway/e2e/trail"
+	"github.com/spillway-dev/spillway/e2e/podhistory"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -31,11 +31,11 @@ const (
 	slow = 4 * time.Minute
 )
 
-var shared = duo.Shared[*duo.Duo]{
-	Start: func(ctx context.Context) (*duo.Duo, error) {
-		return duo.Start(ctx, duo.Options{Tunnel: true, Progress: os.Stderr})
+var shared = framework.Shared[*framework.Duo]{
+	Start: func(ctx context.Context) (*framework.Duo, error) {
+		return framework.Start(ctx, framework.Options{Tunnel: true, Progress: os.Stderr})
 	},
-	Down: func(ctx context.Context, d *duo.Duo) error { return d.Down(ctx) },
+	Down: func(ctx context.Context, d *framework.Duo) error { return d.Down(ctx) },
 }
 
 func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
@@ -43,9 +43,9 @@ func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 // scenario is one test or benchmark, with a namespace of its own at home.
 type scenario struct {
 	testing.TB
-	*duo.Duo
+	*framework.Duo
 	ns         string
-	trail      *trail.Trail
+	trail      *podhistory.Trail
 	policies   peeringclient.Policies
 	migrations peeringclient.Migrations
 }
@@ -53,9 +53,9 @@ type scenario struct {
 // begin returns a scenario on the shared world. Its namespace has no label: what may leave is said by policies and Migrations.
 func begin(t testing.TB) *scenario {
 	t.Helper()
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	s := &scenario{TB: t, Duo: shared.Get(t), ns: strings.ToLower(t.Name())}
-	config := s.Lab.Cluster(duo.East).Config()
+	config := s.Lab.Cluster(framework.East).Config()
 	policies, err := peeringclient.NewPolicies(config)
 	s.check(err)
 	migrations, err := peeringclient.NewMigrations(config)
@@ -94,7 +94,7 @@ func (s *scenario) open() {
 // follow writes down what becomes of the pods of the namespace, until the test is over.
 func (s *scenario) follow() {
 	s.Helper()
-	s.trail = trail.New(s.Home, s.ns)
+	s.trail = podhistory.New(s.Home, s.ns)
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() { s.trail.Run(ctx) })
@@ -108,8 +108,8 @@ func (s *scenario) follow() {
 
 // explain tells all that is known of the scenario's namespace, and the last words of spillwayd.
 func (s *scenario) explain() string {
-	text := s.trail.String() + trail.Explain(context.Background(), s.Lab.Cluster(duo.East).Config(), s.ns)
-	for _, cluster := range []string{duo.East, duo.West} {
+	text := s.trail.String() + podhistory.Explain(context.Background(), s.Lab.Cluster(framework.East).Config(), s.ns)
+	for _, cluster := range []string{framework.East, framework.West} {
 		log, _ := os.ReadFile(s.Lab.Cluster(cluster).Component(lab.Spillwayd).Log())
 		lines := strings.Split(strings.TrimSpace(string(log)), "\n")
 		text += fmt.Sprintf("the end of the log of spillwayd in %s:\n%s\n", cluster, strings.Join(lines[max(0, len(lines)-30):], "\n"))
@@ -128,7 +128,7 @@ func (s *scenario) check(err error) {
 // eventually waits until holds returns nil, and returns how long that took.
 func (s *scenario) eventually(within time.Duration, what string, holds func(context.Context) error) time.Duration {
 	s.Helper()
-	took := duo.Eventually(s, within, what, holds)
+	took := framework.Eventually(s, within, what, holds)
 	s.Logf("%s: after %s", what, took.Round(10*time.Millisecond))
 	return took
 }
@@ -176,7 +176,7 @@ func (s *scenario) cordon(node string, on bool) {
 // spillway runs the command for people at home, and fails the test when it does not succeed.
 func (s *scenario) spillway(args ...string) {
 	s.Helper()
-	out, err := s.Duo.Spillway(s.Context(), append(args, "--context", duo.East)...)
+	out, err := s.Duo.Spillway(s.Context(), append(args, "--context", framework.East)...)
 	s.Logf("spillway %s:\n%s", strings.Join(args, " "), out)
 	if err != nil {
 		s.Fatalf("spillway %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -188,7 +188,7 @@ func (s *scenario) kubectl(args ...string) {
 	s.Helper()
 	path, err := lab.Binary(s.Context(), "kubectl", os.Stderr)
 	s.check(err)
-	cmd := exec.CommandContext(s.Context(), path, append(args, "--context", duo.East)...)
+	cmd := exec.CommandContext(s.Context(), path, append(args, "--context", framework.East)...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+s.Lab.Kubeconfig())
 	out, err := cmd.CombinedOutput()
 	s.Logf("kubectl %s:\n%s", strings.Join(args, " "), out)
@@ -198,7 +198,7 @@ func (s *scenario) kubectl(args ...string) {
 }
 
 // west is where pods overflow and migrate to.
-func west() v1alpha1.Destination { return v1alpha1.Destination{Peer: duo.West} }
+func west() v1alpha1.Destination { return v1alpha1.Destination{Peer: framework.West} }
 
 // atHome is where they come back to.
 func atHome() v1alpha1.Destination { return v1alpha1.Destination{Home: true} }

@@ -16,7 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -149,7 +149,7 @@ func (w *world) compare(t *testing.T) {
 func start(t *testing.T) *world {
 	t.Helper()
 	clusters := []lab.ClusterOptions{zoned(alone), zoned(borrower), zoned(lender)}
-	if duo.Long() {
+	if framework.Long() {
 		clusters = append(clusters, zoned("cloud2"), zoned("cloud3"))
 	}
 	return open(t, clusters...)
@@ -175,11 +175,11 @@ func open(t testing.TB, clusters ...lab.ClusterOptions) *world {
 		t.Fatal(err)
 	}
 	for _, c := range w.lab.Clusters()[:min(3, len(clusters))] {
-		side, err := duo.NewSide(ctx, c, "bystanders")
+		side, err := framework.NewSide(ctx, c, "bystanders")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := duo.Controls(ctx, side.Kube); err != nil {
+		if err := framework.Controls(ctx, side.Kube); err != nil {
 			t.Fatal(err)
 		}
 		w.towns = append(w.towns, &town{Side: side, seen: map[string]string{}})

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -31,7 +31,7 @@ func (w *world) peerWithDeniedGuard(t *testing.T) {
 	if err := home.Apply(t.Context(), registryPolicy); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, patience, "the policy is enforced", func(ctx context.Context) error {
+	framework.Eventually(t, patience, "the policy is enforced", func(ctx context.Context) error {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "probe"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}}
 		_, err := home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if !strings.Contains(fmt.Sprint(err), denial) {
@@ -47,7 +47,7 @@ func (w *world) peerWithDeniedGuard(t *testing.T) {
 		t.Fatal(err)
 	}
 	home.awaitGuard(t, corev1.LabelInstanceTypeStable)
-	duo.Eventually(t, patience, "the condition is removed", func(ctx context.Context) error {
+	framework.Eventually(t, patience, "the condition is removed", func(ctx context.Context) error {
 		p, err := home.Peerings.Get(ctx, lender, metav1.GetOptions{})
 		if err == nil && meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionNodeGuarded) != nil {
 			err = fmt.Errorf("the conditions are %v", p.Status.Conditions)
@@ -84,7 +84,7 @@ func (w *world) upgradeGuards(t *testing.T) {
 // awaitGuard waits until there is exactly one guard, with this topology key.
 func (c *town) awaitGuard(t *testing.T, key string) {
 	t.Helper()
-	duo.Eventually(t, 2*patience, "the guard has the topology key "+key, func(ctx context.Context) error {
+	framework.Eventually(t, 2*patience, "the guard has the topology key "+key, func(ctx context.Context) error {
 		guards, err := c.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelGuard})
 		if err != nil {
 			return err

@@ -21,7 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -93,7 +93,7 @@ func (c *town) patchNodePool(ctx context.Context, patch string) error {
 
 // awaitPlacement waits until the sorted values of placement are want.
 func (c *town) awaitPlacement(ctx context.Context, want ...string) (got map[string]string, err error) {
-	err = duo.Until(ctx, timeout, func(ctx context.Context) (err error) {
+	err = framework.Until(ctx, timeout, func(ctx context.Context) (err error) {
 		if err := c.triggerConsolidation(ctx); err != nil {
 			return err
 		}

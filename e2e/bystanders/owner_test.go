@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -33,7 +33,7 @@ const granted = 5 * time.Second
 // minutes that they ask for; and home says where its pods went.
 func TestOwnerComesFirst(t *testing.T) {
 	home, _ := preempt(t)
-	duo.Eventually(t, timeout, "home has other pods for those that lost their place", func(ctx context.Context) error {
+	framework.Eventually(t, timeout, "home has other pods for those that lost their place", func(ctx context.Context) error {
 		run := home.running("travel", "app=visitors", 7)(ctx)
 		events, err := home.Kube.CoreV1().Events("travel").List(ctx, metav1.ListOptions{FieldSelector: "reason=PlaceLost"})
 		if err != nil {
@@ -63,14 +63,14 @@ func preempt(t testing.TB) (home *town, took time.Duration) {
 	if err := home.Apply(ctx, visitors); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, timeout, "pods of home fill the provider", home.running("travel", "app=visitors", 7))
+	framework.Eventually(t, timeout, "pods of home fill the provider", home.running("travel", "app=visitors", 7))
 	if err := home.cordon(ctx, own, false); err != nil {
 		t.Fatal(err)
 	}
 	if err := cloud.Apply(ctx, owner); err != nil {
 		t.Fatal(err)
 	}
-	return home, duo.Eventually(t, timeout, "the provider's own pods run", cloud.running("default", "app=owner", 3))
+	return home, framework.Eventually(t, timeout, "the provider's own pods run", cloud.running("default", "app=owner", 3))
 }
 
 // small is a cluster with one node of 4 CPUs.

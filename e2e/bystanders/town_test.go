@@ -19,7 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 const (
@@ -33,7 +33,7 @@ const (
 
 // town is a cluster with the crowd in it.
 type town struct {
-	*duo.Side
+	*framework.Side
 	seen map[string]string // what was seen, by the step and what it is about
 }
 
@@ -99,7 +99,7 @@ const atMost = 5
 func (c *town) rest(ctx context.Context, step string, within time.Duration) error {
 	var now map[string]string
 	changed := time.Now()
-	err := duo.Until(ctx, atMost*within, func(ctx context.Context) error {
+	err := framework.Until(ctx, atMost*within, func(ctx context.Context) error {
 		seen, err := c.workloads(ctx)
 		if err != nil {
 			return err
@@ -159,7 +159,7 @@ var errNotAtRest = errors.New("not all workloads are ready")
 // hints notes whether the endpoints of the Service search have topology hints.
 func (c *town) hints(ctx context.Context, step string) error {
 	has := ""
-	err := duo.Until(ctx, patience, func(ctx context.Context) error {
+	err := framework.Until(ctx, patience, func(ctx context.Context) error {
 		slices, err := c.Kube.DiscoveryV1().EndpointSlices("shop").List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=search"})
 		if err != nil {
 			return err
@@ -221,7 +221,7 @@ func (c *town) drain(ctx context.Context, step, node string) error {
 		return err
 	}
 	how, before, changed := "drained", 0, time.Now()
-	err := duo.Until(ctx, atMost*patience, func(ctx context.Context) error {
+	err := framework.Until(ctx, atMost*patience, func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
 		if err != nil {
 			return err
@@ -271,7 +271,7 @@ func (c *town) lose(ctx context.Context, step, node string) error {
 		return err
 	}
 	how := "replaced"
-	err := duo.Until(ctx, timeout, func(ctx context.Context) error {
+	err := framework.Until(ctx, timeout, func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{LabelSelector: "app in (search, dns)"})
 		if err != nil {
 			return err

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -207,7 +207,7 @@ func (d *demo) freeAtHome(ctx context.Context) (map[string]int64, error) {
 		free[n.Name] = n.Status.Allocatable.Cpu().MilliValue()
 	}
 	for _, p := range pods.Items {
-		if _, ours := free[p.Spec.NodeName]; !ours || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
+		if _, ours := free[p.Spec.NodeName]; !ours || podstatus.IsTerminal(&p) {
 			continue
 		}
 		for _, c := range p.Spec.Containers {

@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
@@ -102,7 +102,7 @@ func (w *world) mount(t testing.TB) (pods []*mountedPod, remote string) {
 		}
 	}
 	for _, p := range pods {
-		duo.Eventually(t, soon, "the pod runs", func(ctx context.Context) error {
+		framework.Eventually(t, soon, "the pod runs", func(ctx context.Context) error {
 			pod, err := w.kube.CoreV1().Pods(mountedNamespace).Get(ctx, p.name, metav1.GetOptions{})
 			if err == nil && !ready(pod) {
 				err = fmt.Errorf("pod %s is not ready", p.name)

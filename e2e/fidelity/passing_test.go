@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 // passing has the pods as each change left them: a busy machine looks at them so seldom that a restart comes and goes between two looks.
@@ -19,8 +19,8 @@ type passing struct {
 
 // follow notes every change of a pod of the table, until the test is over.
 func (s *suite) follow(t *testing.T) {
-	pods := live.New(live.Options[*corev1.Pod]{
-		Name: "pods", ListWatch: live.ListWatch(s.kube, s.kube.CoreV1().Pods(namespace), nil), Changed: func(_, now *corev1.Pod) { s.passing.note(now) },
+	pods := informer.New(informer.Options[*corev1.Pod]{
+		Name: "pods", ListWatch: informer.ListWatch(s.kube, s.kube.CoreV1().Pods(namespace), nil), Changed: func(_, now *corev1.Pod) { s.passing.note(now) },
 	})
 	go pods.Run(t.Context())
 	<-pods.Synced()

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestTakenNames: a mesh and a secret copier run in both clusters, and each puts the same two names into every namespace of its own. A pod in the peer
@@ -55,7 +55,7 @@ func TestTakenNames(t *testing.T) {
 // remote waits for the namespace of the peer that stands for one of home.
 func (w *world) remote(t *testing.T, ns string) (remote string) {
 	t.Helper()
-	duo.Eventually(t, soon, "the peer has a namespace for "+ns, func(ctx context.Context) (err error) {
+	framework.Eventually(t, soon, "the peer has a namespace for "+ns, func(ctx context.Context) (err error) {
 		remote, err = w.Remote(ctx, ns)
 		return err
 	})
@@ -97,14 +97,14 @@ func TestReadinessGates(t *testing.T) {
 			return nil
 		}
 	}
-	duo.Eventually(t, soon, "nobody is led to the pod", leads(false))
+	framework.Eventually(t, soon, "nobody is led to the pod", leads(false))
 	for _, open := range []bool{true, false} {
 		status := map[bool]string{true: "True", false: "False"}[open]
 		patch := fmt.Sprintf(`{"status":{"conditions":[{"type":%q,"status":%q}]}}`, gate, status)
 		if _, err := core.Pods(ns).Patch(t.Context(), pod.Name, types.StrategicMergePatchType, []byte(patch), metav1.PatchOptions{}, "status"); err != nil {
 			t.Fatal(err)
 		}
-		took := duo.Eventually(t, soon, "both clusters follow the gate", leads(open))
+		took := framework.Eventually(t, soon, "both clusters follow the gate", leads(open))
 		t.Logf("the gate is %s: both clusters know after %s", status, took)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 const membersNamespace = "members"
@@ -81,7 +81,7 @@ func (w *world) membersAlike(t *testing.T, before map[string]types.UID) map[stri
 	now := map[string]types.UID{}
 	began := time.Now()
 	// They start one after the other.
-	duo.Eventually(t, members*soon, "the members are alike", func(ctx context.Context) error {
+	framework.Eventually(t, members*soon, "the members are alike", func(ctx context.Context) error {
 		var wrong error
 		for ordinal := range members {
 			var views []view
@@ -179,7 +179,7 @@ func (w *world) runLookups(t *testing.T, resolver shape, end, node string) (resu
 	if _, err := pods.Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "pod "+pod.Name+" terminates", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "pod "+pod.Name+" terminates", func(ctx context.Context) error {
 		current, err := pods.Get(ctx, pod.Name, metav1.GetOptions{})
 		if err != nil {
 			return err

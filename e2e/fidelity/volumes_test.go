@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -157,7 +157,7 @@ func (w *world) revive(ctx context.Context, peer *lab.Cluster) error {
 	if _, err := pods.Create(ctx, probe, metav1.CreateOptions{}); err != nil {
 		return err
 	}
-	err := duo.Until(ctx, 3*soon, func(ctx context.Context) error {
+	err := framework.Until(ctx, 3*soon, func(ctx context.Context) error {
 		pod, err := pods.Get(ctx, probe.Name, metav1.GetOptions{})
 		if err == nil && pod.Status.Phase != corev1.PodSucceeded {
 			err = fmt.Errorf("pod %s on %q is %s", pod.Name, pod.Spec.NodeName, pod.Status.Phase)
@@ -276,7 +276,7 @@ func (w *world) run(t *testing.T, ns, name, node string, volume corev1.VolumeSou
 		Volumes: []corev1.Volume{{Name: "data", VolumeSource: volume}},
 	}}
 	if node != "" {
-		pod.Spec.NodeSelector = duo.On(node)
+		pod.Spec.NodeSelector = framework.On(node)
 	}
 	pods := w.kube.CoreV1().Pods(ns)
 	if _, err := pods.Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
@@ -287,7 +287,7 @@ func (w *world) run(t *testing.T, ns, name, node string, volume corev1.VolumeSou
 			t.Log(w.events(ns))
 		}
 	}()
-	duo.Eventually(t, soon, "the pod has succeeded", func(ctx context.Context) (err error) {
+	framework.Eventually(t, soon, "the pod has succeeded", func(ctx context.Context) (err error) {
 		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil && pod.Status.Phase != corev1.PodSucceeded {
 			err = fmt.Errorf("pod %s on %q is %s: %s %+v", name, pod.Spec.NodeName, pod.Status.Phase, message(pod), pod.Status.Conditions)
 		}
@@ -296,7 +296,7 @@ func (w *world) run(t *testing.T, ns, name, node string, volume corev1.VolumeSou
 	if err := pods.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the pod is gone", func(ctx context.Context) error { return absent(pods.Get(ctx, name, metav1.GetOptions{})) })
+	framework.Eventually(t, soon, "the pod is gone", func(ctx context.Context) error { return absent(pods.Get(ctx, name, metav1.GetOptions{})) })
 	return pod
 }
 
@@ -306,7 +306,7 @@ func (w *world) gone(t *testing.T, ns string, claim *corev1.PersistentVolumeClai
 	if err := w.kube.CoreV1().PersistentVolumeClaims(ns).Delete(t.Context(), claim.Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the volume is gone", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the volume is gone", func(ctx context.Context) error {
 		if err := absent(w.kube.CoreV1().PersistentVolumes().Get(ctx, claim.Spec.VolumeName, metav1.GetOptions{})); err != nil {
 			return err
 		}

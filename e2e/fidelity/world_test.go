@@ -13,14 +13,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
 const (
-	root     = "../.."  // of the module
-	east     = duo.East // home
-	west     = duo.West // the peer
+	root     = "../.."        // of the module
+	east     = framework.East // home
+	west     = framework.West // the peer
 	appImage = "spillway.dev/lab/app:v1"
 	// soon is the timeout of a wait. It ends a test that is stuck, and says nothing about speed.
 	soon = 2 * time.Minute
@@ -28,19 +28,19 @@ const (
 
 // world is two peered clusters with a real node each. Tests share it, and keep to their namespaces.
 type world struct {
-	*duo.Duo
+	*framework.Duo
 	lab  *lab.Lab
 	kube kubernetes.Interface // home's
 	away kubernetes.Interface // the peer's
 	home string               // the real node of home
 }
 
-var shared = duo.Shared[*world]{Start: start, Down: func(ctx context.Context, w *world) error { return w.Down(ctx) }}
+var shared = framework.Shared[*world]{Start: start, Down: func(ctx context.Context, w *world) error { return w.Down(ctx) }}
 
 func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 
 func start(ctx context.Context) (*world, error) {
-	d, err := duo.Start(ctx, duo.Options{Progress: os.Stderr})
+	d, err := framework.Start(ctx, framework.Options{Progress: os.Stderr})
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func start(ctx context.Context) (*world, error) {
 // theWorld starts the two clusters once, for all tests.
 func theWorld(t testing.TB) *world {
 	t.Helper()
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	return shared.Get(t)
 }
 

@@ -15,8 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/footprint"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
@@ -63,11 +63,11 @@ func TestLab(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "guest"}, Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace,
 		Containers: []corev1.Container{{Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"serve"}}}}}
 	pods := kube.CoreV1().Pods("default")
-	duo.Eventually(t, 3*time.Minute, "the ServiceAccount is there", func(ctx context.Context) error {
+	framework.Eventually(t, 3*time.Minute, "the ServiceAccount is there", func(ctx context.Context) error {
 		_, err := pods.Create(ctx, pod, metav1.CreateOptions{})
 		return err
 	})
-	duo.Eventually(t, 3*time.Minute, "the pod runs", func(ctx context.Context) error {
+	framework.Eventually(t, 3*time.Minute, "the pod runs", func(ctx context.Context) error {
 		now, err := pods.Get(ctx, "guest", metav1.GetOptions{})
 		if err == nil && now.Status.Phase != corev1.PodRunning {
 			err = errors.New(string(now.Status.Phase))
@@ -82,7 +82,7 @@ func TestLab(t *testing.T) {
 	if err := pods.Delete(t.Context(), "guest", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, 3*time.Minute, "all is as before", func(context.Context) error {
+	framework.Eventually(t, 3*time.Minute, "all is as before", func(context.Context) error {
 		nowCluster, nowNode := look()
 		if d := append(footprint.Diff(cluster, nowCluster), footprint.Diff(node, nowNode)...); len(d) > 0 {
 			return errors.New(strings.Join(d, "\n"))

@@ -12,7 +12,7 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -24,7 +24,7 @@ type options struct {
 
 func TestMain(m *testing.M) {
 	seed := flag.Uint64("seed", rand.Uint64N(1_000_000), "makes the pods; another one for each run if not given")
-	flag.Uint64("pods", duo.Times[uint64](1500, 10_000), "how many pods are made")
+	flag.Uint64("pods", framework.Times[uint64](1500, 10_000), "how many pods are made")
 	pod := flag.Int64("pod", -1, "print the pod with this number and its twin, and run no tests")
 	flag.Parse()
 	if *pod < 0 {

@@ -13,6 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -121,7 +122,7 @@ func brokenNames(local, twin *corev1.Pod) []string {
 		}
 	})
 	for key, value := range twin.Annotations {
-		if key != translate.AnnotationOriginNamespace && strings.Contains(value, homeNamespace) {
+		if key != v1alpha1.AnnotationOriginNamespace && strings.Contains(value, homeNamespace) {
 			words = append(words, fmt.Sprintf("annotation %s names home's namespace", key))
 		}
 	}

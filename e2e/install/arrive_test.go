@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // times are how long after the beginning the steps of arrive were done.
@@ -70,7 +70,7 @@ func (w *world) start(t testing.TB, namespace string, pod *corev1.Pod) *corev1.P
 func (w *world) started(t testing.TB, namespace, name string) *corev1.Pod {
 	t.Helper()
 	var now *corev1.Pod
-	duo.Eventually(t, soon, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
+	framework.Eventually(t, soon, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
 		now, err = readyPod(ctx, w.home.Kube, namespace, name)
 		return err
 	})
@@ -100,7 +100,7 @@ func ready() *corev1.Probe {
 // remote is the namespace at away that stands for one of home.
 func (w *world) remote(t *testing.T, local string) string {
 	t.Helper()
-	name, err := (&duo.Duo{Home: w.home.Kube, Away: w.away.Kube}).Remote(t.Context(), local)
+	name, err := (&framework.Duo{Home: w.home.Kube, Away: w.away.Kube}).Remote(t.Context(), local)
 	if err != nil {
 		t.Fatal(err)
 	}

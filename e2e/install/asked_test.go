@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/load"
 )
 
@@ -48,7 +48,7 @@ func (w *world) ask(t *testing.T, namespace, url string) *asked {
 	a := &asked{}
 	pod := appPod("asks", map[string]string{corev1.LabelHostname: w.home.Nodes[0]})
 	pod.Spec.Containers[0].ReadinessProbe = nil
-	pod.Spec.Containers[0].Args = []string{"load", url, fmt.Sprint(duo.RequestRate()), requestTimeout.String()}
+	pod.Spec.Containers[0].Args = []string{"load", url, fmt.Sprint(framework.RequestRate()), requestTimeout.String()}
 	w.start(t, namespace, pod)
 	lines, err := w.home.Kube.CoreV1().Pods(namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Follow: true}).Stream(context.Background())
 	if err != nil {
@@ -58,7 +58,7 @@ func (w *world) ask(t *testing.T, namespace, url string) *asked {
 	read.Go(func() { _, _ = io.Copy(a, lines) }) // a test that finds no more seconds says so
 	t.Cleanup(func() { _ = lines.Close(); read.Wait() })
 	since := time.Now()
-	duo.Eventually(t, soon, "requests are answered", func(context.Context) error {
+	framework.Eventually(t, soon, "requests are answered", func(context.Context) error {
 		settled := a.Settled()
 		sum := a.Since(since)
 		if sum.Failed > 0 {
@@ -76,7 +76,7 @@ func (w *world) ask(t *testing.T, namespace, url string) *asked {
 func (a *asked) noneFailed(t *testing.T, what string, began time.Time) {
 	t.Helper()
 	now := time.Now()
-	duo.Eventually(t, soon, "the requests are counted", func(context.Context) error {
+	framework.Eventually(t, soon, "the requests are counted", func(context.Context) error {
 		if settled := a.Settled(); settled.Before(now) {
 			return fmt.Errorf("requests are counted until %s", settled)
 		}

@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -54,7 +54,7 @@ func (w *world) reportUsage(b *testing.B) {
 		return usage, time.Now()
 	}
 	before, began := sample()
-	duo.Pass(b, duo.Times(30*time.Second, time.Minute))
+	framework.Pass(b, framework.Times(30*time.Second, time.Minute))
 	after, ended := sample()
 	b.ReportMetric(0, "ns/op")
 	for role, usage := range after {

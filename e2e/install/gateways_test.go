@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -40,22 +40,22 @@ func TestGatewayKeys(t *testing.T) {
 
 	w.label(t, other, "null")
 	t.Cleanup(func() { w.label(t, other, `""`) })
-	duo.Eventually(t, soon, "a node that is no gateway any more gets no keys", func(context.Context) error {
+	framework.Eventually(t, soon, "a node that is no gateway any more gets no keys", func(context.Context) error {
 		if err := w.mayRead(t, other); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "is no gateway") {
 			return fmt.Errorf("the answer is %w", errors.Join(err, errors.New("that is not the refusal of the policy")))
 		}
 		return nil
 	})
-	duo.Eventually(t, soon, "it keeps none", func(ctx context.Context) error { return w.keeps(ctx, other, 0) })
+	framework.Eventually(t, soon, "it keeps none", func(ctx context.Context) error { return w.keeps(ctx, other, 0) })
 	if _, err := w.agent(t, other).CoreV1().Secrets(lab.SpillwayNamespace).Get(t.Context(), v1alpha1.GatewaySecret, metav1.GetOptions{}); !apierrors.IsForbidden(err) {
 		t.Errorf("its agent reads the keys itself: %v", err)
 	}
 	w.refusals(t, other)
 
 	w.label(t, other, `""`)
-	duo.Eventually(t, soon, "a new gateway has the keys", func(ctx context.Context) error { return w.keeps(ctx, other, v1alpha1.MaxSlots) })
+	framework.Eventually(t, soon, "a new gateway has the keys", func(ctx context.Context) error { return w.keeps(ctx, other, v1alpha1.MaxSlots) })
 	w.kube(t, "--context", homeName, "-n", lab.AgentNamespace, "delete", "pod", "--field-selector", "spec.nodeName="+active, "--wait=false")
-	duo.Eventually(t, soon, "the other gateway takes over, and packets pass", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the other gateway takes over, and packets pass", func(ctx context.Context) error {
 		p, err := w.home.Peerings.Get(ctx, awayName, metav1.GetOptions{})
 		if err != nil {
 			return err

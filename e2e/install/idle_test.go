@@ -15,7 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -38,7 +38,7 @@ func runIdlePods(t testing.TB) *world {
 			t.Fatal(err)
 		}
 	}
-	duo.Eventually(t, soon, "all pods run away", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "all pods run away", func(ctx context.Context) error {
 		list, err := w.home.Kube.CoreV1().Pods(ns).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Running"})
 		if err == nil && len(list.Items) != idlePods {
 			err = fmt.Errorf("%d pods run", len(list.Items))
@@ -85,7 +85,7 @@ func (s *side) realPods(t testing.TB) []corev1.Pod {
 // its only gateway. The test owns the world.
 func newIdleWorld(t testing.TB, home lab.ClusterOptions) *world {
 	t.Helper()
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	w := &world{}
 	var err error
 	if w.bin, err = lab.Programs(t.Context(), os.Stderr); err != nil {

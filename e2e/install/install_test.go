@@ -15,7 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -50,7 +50,7 @@ func (w *world) onePortServesAll(t *testing.T) {
 		}
 	}
 	set(t, port, "--set", "services.enabled=true", "--edit-coredns")
-	duo.Eventually(t, soon, "the virtual node is at the one port", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the virtual node is at the one port", func(ctx context.Context) error {
 		node, err := w.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -65,7 +65,7 @@ func (w *world) onePortServesAll(t *testing.T) {
 	t.Run("Steered", w.policySteers)
 	t.Run("Services", w.servicesAreExchanged)
 	set(t, 0)
-	duo.Eventually(t, soon, "metrics-server is told no path any more", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "metrics-server is told no path any more", func(ctx context.Context) error {
 		node, err := w.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
 		if path, there := node.GetAnnotations()["metrics.k8s.io/resource-metrics-path"]; err == nil && there {
 			err = fmt.Errorf("it is told %s", path)
@@ -84,7 +84,7 @@ func (w *world) tunnelIsUp(t *testing.T) {
 // so there the word of the gateway counts.
 func (w *world) tunnelIsUpWith(t *testing.T, first ...*side) {
 	for peer, s := range map[string]*side{awayName: w.home, homeName: w.away} {
-		duo.Eventually(t, soon, "the tunnel of "+s.Name()+" is up", func(ctx context.Context) error {
+		framework.Eventually(t, soon, "the tunnel of "+s.Name()+" is up", func(ctx context.Context) error {
 			p, err := s.Peerings.Get(ctx, peer, metav1.GetOptions{})
 			if err != nil {
 				return err
@@ -115,7 +115,7 @@ func (w *world) offloadedPodServes(t *testing.T) {
 	}
 	w.start(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: w.home.Nodes[0]}))
 	w.start(t, ns, offloadedPod("web"))
-	duo.Eventually(t, soon, "the Service answers at home", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the Service answers at home", func(ctx context.Context) error {
 		out, err := w.command(ctx, w.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get", "http://web."+ns+"/")
 		if err == nil && !strings.Contains(out, "web") {
 			err = fmt.Errorf("somebody else answers: %s", out)
@@ -130,7 +130,7 @@ func (w *world) offloadedPodServes(t *testing.T) {
 	}
 	// The way of this is the longest: home's API server asks the virtual node, which asks a Service of the other cluster through the
 	// API server there.
-	duo.Eventually(t, soon, "what the pod uses is told", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "what the pod uses is told", func(ctx context.Context) error {
 		out, err := w.command(ctx, w.kubectl, "--context", homeName, "get", "--raw", "/api/v1/nodes/"+virtualNode+"/proxy/stats/summary")
 		if err == nil && !strings.Contains(out, `"namespace": "`+ns+`"`) && !strings.Contains(out, `"namespace":"`+ns+`"`) {
 			err = fmt.Errorf("nothing of %s in %d bytes", ns, len(out))
@@ -151,7 +151,7 @@ func (w *world) policySteers(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The API server asks a moment after the webhook is registered: a pod that comes too early stays.
-	duo.Eventually(t, soon, "a pod leaves", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "a pod leaves", func(ctx context.Context) error {
 		pods := w.home.Kube.CoreV1().Pods(ns)
 		pod, err := pods.Get(ctx, "plain", metav1.GetOptions{})
 		switch {

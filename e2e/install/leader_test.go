@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -41,7 +41,7 @@ func TestLeader_Killed(t *testing.T) {
 		t.Error("the Lease went to the next leader without being released: the standby waited for it to expire")
 	}
 	after := offloadedPod("after")
-	duo.Eventually(t, soon, "a new pod is admitted", func(ctx context.Context) error { // for a moment the webhook Service has the dead replica
+	framework.Eventually(t, soon, "a new pod is admitted", func(ctx context.Context) error { // for a moment the webhook Service has the dead replica
 		_, err := w.home.Kube.CoreV1().Pods(ns).Create(ctx, after, metav1.CreateOptions{})
 		return err
 	})
@@ -98,7 +98,7 @@ func TestLeader_Stopped(t *testing.T) {
 
 	leader := w.leader(t)
 	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "delete", "pod", leader.Name, "--wait=false")
-	duo.Eventually(t, soon, "another replica leads", func(ctx context.Context) error { return w.another(ctx, leader.Name) })
+	framework.Eventually(t, soon, "another replica leads", func(ctx context.Context) error { return w.another(ctx, leader.Name) })
 	w.twoReplicas(t)
 
 	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "restart", "deployment/spillway-controller")
@@ -130,7 +130,7 @@ func (w *world) strictNamespace(t *testing.T) string {
 // twoReplicas waits until two replicas are ready and the third of an exchange is gone.
 func (w *world) twoReplicas(t testing.TB) {
 	t.Helper()
-	duo.Eventually(t, soon, "two replicas are ready", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "two replicas are ready", func(ctx context.Context) error {
 		list, err := w.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 		if err != nil {
 			return err
@@ -265,7 +265,7 @@ func (w *world) makePods(t *testing.T, ns string) *made {
 		wait.NonSlidingUntil(func() {
 			name := "made-" + rand.String(5)
 			m.make(t.Context(), name, true)
-			_ = duo.Until(ctx, soon, func(ctx context.Context) error { // noneMissed reports a pod that does not start
+			_ = framework.Until(ctx, soon, func(ctx context.Context) error { // noneMissed reports a pod that does not start
 				_, err := readyPod(ctx, w.home.Kube, ns, name)
 				return err
 			})
@@ -305,7 +305,7 @@ func (m *made) noneMissed(t *testing.T) {
 	}
 	for _, name := range m.created {
 		var pod *corev1.Pod
-		duo.Eventually(t, soon, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
+		framework.Eventually(t, soon, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
 			pod, err = readyPod(ctx, m.w.home.Kube, m.ns, name)
 			return err
 		})

@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/peering/podnet"
@@ -30,7 +30,7 @@ func TestManyPods(t *testing.T) {
 // runManyPods returns a world of its own in which many pods run at home, their nodes are published, and the tunnel is up.
 func runManyPods(t testing.TB) *world {
 	t.Helper()
-	manyNodes, manyPods := duo.Times(10, 500), duo.Times(200, 20_000)
+	manyNodes, manyPods := framework.Times(10, 500), framework.Times(200, 20_000)
 	w := newIdleWorld(t, lab.ClusterOptions{Name: homeName, Real: 2, Network: realnode.Flat, PodCIDR: "10.128.0.0/14", Simulated: []lab.NodeGroup{{
 		Count: manyNodes, Taints: []corev1.Taint{{Key: "many", Effect: corev1.TaintEffectNoSchedule}},
 	}}})
@@ -60,7 +60,7 @@ func runManyPods(t testing.TB) *world {
 		})
 	}
 	making.Wait()
-	duo.Eventually(t, duo.Times(soon, 30*time.Minute), "all pods run", func(ctx context.Context) error {
+	framework.Eventually(t, framework.Times(soon, 30*time.Minute), "all pods run", func(ctx context.Context) error {
 		waiting, err := w.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending", Limit: 1})
 		if err == nil && len(waiting.Items) > 0 {
 			err = fmt.Errorf("%s does not run yet", waiting.Items[0].Name)
@@ -74,7 +74,7 @@ func runManyPods(t testing.TB) *world {
 	if len(pods.Items) != manyPods {
 		t.Fatalf("home has %d pods, want %d", len(pods.Items), manyPods)
 	}
-	duo.Eventually(t, soon, "gateways are given the node of every pod", func(ctx context.Context) error { return w.published(ctx, pods.Items) })
+	framework.Eventually(t, soon, "gateways are given the node of every pod", func(ctx context.Context) error { return w.published(ctx, pods.Items) })
 	w.joined(t)
 	return w
 }

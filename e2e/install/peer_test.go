@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -48,7 +48,7 @@ func (w *world) interruptedPeerResumes(t *testing.T) {
 	if _, err := w.home.Peerings.Patch(t.Context(), awayName, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the controller waits for spillway peer", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the controller waits for spillway peer", func(ctx context.Context) error {
 		p, err := w.home.Peerings.Get(ctx, awayName, metav1.GetOptions{})
 		if err != nil {
 			return err

@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // servicesAreExchanged: with what docs/services.md says, a pod of home finds a Service of the other cluster by its name.
@@ -30,7 +30,7 @@ func (w *world) servicesAreExchanged(t *testing.T) {
 	if _, err := away.Services(ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the pod is made", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the pod is made", func(ctx context.Context) error {
 		_, err := away.Pods(ns).Create(ctx, appPod("web", nil), metav1.CreateOptions{}) // its ServiceAccount comes a moment after the namespace
 		if apierrors.IsAlreadyExists(err) {
 			return nil
@@ -44,7 +44,7 @@ func (w *world) servicesAreExchanged(t *testing.T) {
 		t.Errorf("export does not name %s:\n%s", name, out)
 	}
 	w.start(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: w.home.Nodes[0]}))
-	duo.Eventually(t, soon, "the Service of the other cluster answers at home", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the Service of the other cluster answers at home", func(ctx context.Context) error {
 		out, err := w.command(ctx, w.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get", "http://"+name+"/")
 		if err == nil && !strings.Contains(out, "web") {
 			err = fmt.Errorf("somebody else answers: %s", out)

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -27,7 +27,7 @@ func TestShare_AnyReplica(t *testing.T) {
 	w.createNamespace(t, ns+"-second", offloadable()) // the API server does not ask about a tenant with one namespace
 	t.Cleanup(func() { w.deleteNamespace(ns + "-second") })
 	var remote string
-	duo.Eventually(t, soon, "the namespace is at the provider", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the namespace is at the provider", func(ctx context.Context) error {
 		list, err := w.away.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 		if err != nil {
 			return err
@@ -40,7 +40,7 @@ func TestShare_AnyReplica(t *testing.T) {
 		}
 		return fmt.Errorf("it is none of %d", len(list.Items))
 	})
-	duo.Eventually(t, soon, "both replicas are asked", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "both replicas are asked", func(ctx context.Context) error {
 		controller, err := w.away.Kube.AppsV1().Deployments(lab.SpillwayNamespace).Get(ctx, "spillway-controller", metav1.GetOptions{})
 		if err == nil && controller.Status.ReadyReplicas != 2 {
 			err = fmt.Errorf("%d are ready", controller.Status.ReadyReplicas)
@@ -50,7 +50,7 @@ func TestShare_AnyReplica(t *testing.T) {
 	no, pod := false, appPod("large", nil)
 	pod.Spec.PriorityClassName, pod.Spec.AutomountServiceAccountToken = "spillway-tenant", &no
 	pod.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("5k")}
-	duo.Eventually(t, soon, "every question is judged", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "every question is judged", func(ctx context.Context) error {
 		answers := make(chan error, questions)
 		for range questions {
 			go func() {

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/footprint"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // traces are the footprints of a cluster and of its real nodes, by name; that of the cluster has the name "cluster".
@@ -62,7 +62,7 @@ func differences(before, now traces) []string {
 func (w *world) asBefore(t *testing.T, s *side, before traces) {
 	t.Helper()
 	var now traces
-	duo.Eventually(t, 5*time.Minute, s.Name()+" is as it was before the installation", func(ctx context.Context) (err error) {
+	framework.Eventually(t, 5*time.Minute, s.Name()+" is as it was before the installation", func(ctx context.Context) (err error) {
 		if now, err = w.look(ctx, s); err != nil {
 			return err
 		}

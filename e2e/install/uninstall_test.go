@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -52,7 +52,7 @@ func TestUninstall(t *testing.T) {
 func (w *world) joined(t testing.TB) {
 	t.Helper()
 	for _, s := range w.sides() {
-		duo.Eventually(t, soon, "the tunnel of "+s.Name(), func(ctx context.Context) error {
+		framework.Eventually(t, soon, "the tunnel of "+s.Name(), func(ctx context.Context) error {
 			list, err := s.Peerings.List(ctx, metav1.ListOptions{})
 			if err != nil || len(list.Items) != 1 {
 				return errors.Join(err, fmt.Errorf("%d Peerings", len(list.Items)))
@@ -85,7 +85,7 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 		}
 		t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes"))
 		w.left()
-		duo.Eventually(t, soon, "the pods serve at home", func(ctx context.Context) error {
+		framework.Eventually(t, soon, "the pods serve at home", func(ctx context.Context) error {
 			for name, replicas := range map[string]int32{"web": 2, "steered": 1} {
 				d, err := w.home.Kube.AppsV1().Deployments(ns).Get(ctx, name, metav1.GetOptions{})
 				if err != nil || d.Status.ReadyReplicas != replicas {
@@ -145,7 +145,7 @@ func (w *world) leaves(t *testing.T, namespace, name string, replicas int32) {
 	if _, err := w.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(), deployment, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the pods run away", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the pods run away", func(ctx context.Context) error {
 		pods, err := w.home.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil || len(pods.Items) != int(replicas) {
 			return errors.Join(err, fmt.Errorf("%d pods", len(pods.Items)))
@@ -178,7 +178,7 @@ func (w *world) steered(t *testing.T, namespace, name string) {
 	}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the policy sends a pod away", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the policy sends a pod away", func(ctx context.Context) error {
 		for _, p := range w.podsOf(t, namespace, name) {
 			switch {
 			case p.Spec.NodeName == virtualNode && p.Status.Phase == corev1.PodRunning:

@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -54,7 +54,7 @@ func TestUpgradeRemovesCopies(t *testing.T) {
 func (u *upgradeLab) awaitCopies(provider, namespace string, want ...string) (uids map[string]types.UID) {
 	u.t.Helper()
 	core, ours := u.sides[provider].Kube.CoreV1(), metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin}
-	duo.Eventually(u.t, soon, fmt.Sprintf("%s has %v of %s", provider, want, namespace), func(ctx context.Context) error {
+	framework.Eventually(u.t, soon, fmt.Sprintf("%s has %v of %s", provider, want, namespace), func(ctx context.Context) error {
 		var has []string
 		uids = map[string]types.UID{}
 		add := func(kind string, o metav1.ObjectMeta) {

@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -26,7 +26,7 @@ import (
 // That no request fails meanwhile is shown by the long form.
 func TestUpgradeFromFirstRelease(t *testing.T) {
 	w := newWorld(t)
-	if duo.Long() {
+	if framework.Long() {
 		t.Run("PreviousRelease", w.upgradeAndRollBackAgents)
 	}
 	w.installRelease(t, lab.FirstRelease())
@@ -73,11 +73,11 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 // began, in the short form it gets an answer afterwards.
 func (w *world) keepAsking(t *testing.T, namespace, url string) func(step string, began time.Time) {
 	t.Helper()
-	if duo.Long() {
+	if framework.Long() {
 		asked := w.ask(t, namespace, url)
 		return func(step string, began time.Time) { asked.noneFailed(t, step, began) }
 	}
-	w.start(t, namespace, appPod("asks", duo.On(w.home.Nodes[0])))
+	w.start(t, namespace, appPod("asks", framework.On(w.home.Nodes[0])))
 	w.reaches(t, namespace, url, "a pod reaches the peer")
 	return func(step string, _ time.Time) { w.reaches(t, namespace, url, "a pod reaches the peer after "+step) }
 }
@@ -85,7 +85,7 @@ func (w *world) keepAsking(t *testing.T, namespace, url string) func(step string
 // reaches waits until the pod "asks" gets an answer.
 func (w *world) reaches(t *testing.T, namespace, url, what string) {
 	t.Helper()
-	duo.Eventually(t, soon, what, func(ctx context.Context) error {
+	framework.Eventually(t, soon, what, func(ctx context.Context) error {
 		_, err := w.command(ctx, w.kubectl, "--context", homeName, "-n", namespace, "exec", "asks", "--", "/app", "get", url)
 		return err
 	})
@@ -101,7 +101,7 @@ func (w *world) newKeys(t *testing.T, namespace, url string) {
 	}
 	before := w.knownKey(t)
 	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "delete", "secret", v1alpha1.TunnelSecret)
-	duo.Eventually(t, soon, "the peer knows the new key", func(context.Context) error {
+	framework.Eventually(t, soon, "the peer knows the new key", func(context.Context) error {
 		if w.knownKey(t) == before {
 			return errors.New("it has the old one")
 		}
@@ -112,7 +112,7 @@ func (w *world) newKeys(t *testing.T, namespace, url string) {
 	if err := w.mayRead(t, w.activeGateway(t)); err != nil {
 		t.Errorf("the agent of a gateway does not read its keys: %v", err)
 	}
-	duo.Eventually(t, soon, "the status no longer says that all nodes can read the keys", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the status no longer says that all nodes can read the keys", func(ctx context.Context) error {
 		out, err := w.run(ctx, "status", "--context", homeName)
 		if err == nil && strings.Contains(out, named) {
 			err = errors.New(out)
@@ -168,7 +168,7 @@ func (w *world) installRelease(t *testing.T, r lab.Release) {
 func (w *world) loadRelease(t *testing.T, r lab.Release) string {
 	t.Helper()
 	programs, err := r.Build(t.Context())
-	if errors.Is(err, lab.ErrNoHistory) && !duo.Long() {
+	if errors.Is(err, lab.ErrNoHistory) && !framework.Long() {
 		t.Skip(err)
 	}
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/vishvananda/netns"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -36,7 +36,7 @@ func (w *world) upgradeAndRollBackAgents(t *testing.T) {
 	w.installRelease(t, lab.PreviousRelease())
 	ns := w.namespace(t, offloadable())
 	url := w.offloadedService(t, ns, 1)
-	client := w.start(t, ns, appPod("asks", duo.On(w.home.Nodes[0])))
+	client := w.start(t, ns, appPod("asks", framework.On(w.home.Nodes[0])))
 	w.reaches(t, ns, url, "a pod reaches the peer")
 	stillOpen := w.holdConnection(t, client, url)
 	w.spillway(t, "upgrade", "--chart", w.chart, "--context", homeName)
@@ -52,7 +52,7 @@ func (w *world) upgradeAndRollBackAgents(t *testing.T) {
 func (w *world) expectLinks(t *testing.T, s *side, want, gone string) {
 	t.Helper()
 	for _, node := range s.Nodes {
-		duo.Eventually(t, soon, "the links of "+node+" match "+want, func(ctx context.Context) error {
+		framework.Eventually(t, soon, "the links of "+node+" match "+want, func(ctx context.Context) error {
 			out, err := w.nodeShell(ctx, node, "ip link && ip rule && ip -6 rule")
 			if err == nil && (!regexp.MustCompile(want).MatchString(out) || regexp.MustCompile(gone).MatchString(out)) {
 				err = errors.New(out)

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -47,14 +47,14 @@ type upgradeLab struct {
 	t           *testing.T
 	lab         *lab.Lab
 	current     string // the folder with the programs of the checkout
-	sides       map[string]*duo.Side
+	sides       map[string]*framework.Side
 	controllers map[string]*lab.Proc
 }
 
 // newUpgradeLab installs a release in all clusters, and peers the consumer with each provider.
 func newUpgradeLab(t *testing.T, from lab.Release, providers ...string) *upgradeLab {
 	t.Helper()
-	u := &upgradeLab{t: t, sides: map[string]*duo.Side{}, controllers: map[string]*lab.Proc{}}
+	u := &upgradeLab{t: t, sides: map[string]*framework.Side{}, controllers: map[string]*lab.Proc{}}
 	released, err := from.Build(t.Context())
 	u.check(err)
 	u.current, err = lab.Programs(t.Context(), os.Stderr)
@@ -67,7 +67,7 @@ func newUpgradeLab(t *testing.T, from lab.Release, providers ...string) *upgrade
 	u.check(err)
 	t.Cleanup(u.down)
 	for _, c := range u.lab.Clusters() {
-		u.sides[c.Name()], err = duo.NewSide(t.Context(), c, "upgrade-test")
+		u.sides[c.Name()], err = framework.NewSide(t.Context(), c, "upgrade-test")
 		u.check(err)
 		u.spillway(released, "install", "--context", c.Name(), "--no-wait", "--no-tunnel", "--set", "controller.enabled=false")
 		u.startController(c.Name(), released)
@@ -130,7 +130,7 @@ func (u *upgradeLab) startController(cluster, programs string) {
 		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", cluster, "--webhook-address", "127.0.0.1:0"},
 	})
 	u.check(err)
-	duo.Eventually(u.t, soon, "the controller of "+cluster+" leads", func(ctx context.Context) error {
+	framework.Eventually(u.t, soon, "the controller of "+cluster+" leads", func(ctx context.Context) error {
 		lease, err := s.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
 		if err == nil && !started.Before(lease.Spec.RenewTime) {
 			err = fmt.Errorf("the Lease was renewed at %v", lease.Spec.RenewTime)

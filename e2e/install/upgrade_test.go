@@ -21,7 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/version"
 
 	"github.com/spillway-dev/spillway/charts"
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -49,7 +49,7 @@ func TestUpgrade(t *testing.T) {
 		{w.away, w.version, []string{"rollback"}},
 		{w.home, w.version, []string{"rollback"}},
 	} {
-		if step.of == w.away && !duo.Long() {
+		if step.of == w.away && !framework.Long() {
 			continue
 		}
 		what := fmt.Sprintf("%s of %s to %s", step.args[0], step.of.Name(), step.to)
@@ -136,7 +136,7 @@ func (s *side) spillwayPods(t testing.TB) podsOfSpillway {
 func (s *side) allRun(t *testing.T, want string, old podsOfSpillway) {
 	t.Helper()
 	var now podsOfSpillway
-	duo.Eventually(t, soon, "the pods of Spillway before are gone from "+s.Name(), func(ctx context.Context) (err error) {
+	framework.Eventually(t, soon, "the pods of Spillway before are gone from "+s.Name(), func(ctx context.Context) (err error) {
 		if now, err = s.listSpillwayPods(ctx); err != nil {
 			return err
 		}

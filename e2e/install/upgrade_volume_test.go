@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -34,7 +34,7 @@ func (u *upgradeLab) mountVolume(w *workload, name string) (twinPVC types.UID) {
 	}}}
 	_, err := home.Kube.CoreV1().Pods(w.namespace).Create(u.t.Context(), pod, metav1.CreateOptions{})
 	u.check(err)
-	duo.Eventually(u.t, soon, "pod "+pod.Name+" has a twin with a PVC", func(ctx context.Context) error {
+	framework.Eventually(u.t, soon, "pod "+pod.Name+" has a twin with a PVC", func(ctx context.Context) error {
 		ns, err := u.tenantNamespace(ctx, w.provider, w.namespace)
 		if err != nil {
 			return err

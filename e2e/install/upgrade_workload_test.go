@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -69,7 +69,7 @@ func (u *upgradeLab) keepsWorking(w *workload, stage string) {
 			u.t.Errorf("%s: %s had the UID %s, and has %q", stage, name, uid, w.uids[name])
 		}
 	}
-	duo.Eventually(u.t, soon, stage+": all Peerings are Ready", u.peeringsReady)
+	framework.Eventually(u.t, soon, stage+": all Peerings are Ready", u.peeringsReady)
 }
 
 // addPod writes name into the workload's Secret and ConfigMap, and creates a pod of that name that uses both. It waits until all pods
@@ -84,12 +84,12 @@ func (u *upgradeLab) addPod(w *workload, name string) {
 		{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "key"}}},
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}},
 	}
-	duo.Eventually(u.t, soon, "pod "+name+" is accepted", func(ctx context.Context) error { // a new namespace has no ServiceAccount at first
+	framework.Eventually(u.t, soon, "pod "+name+" is accepted", func(ctx context.Context) error { // a new namespace has no ServiceAccount at first
 		_, err := home.Kube.CoreV1().Pods(w.namespace).Create(ctx, pod, metav1.CreateOptions{})
 		return err
 	})
 	w.pods = append(w.pods, name)
-	duo.Eventually(u.t, soon, "namespace "+w.namespace+" runs with pod "+name, func(ctx context.Context) error {
+	framework.Eventually(u.t, soon, "namespace "+w.namespace+" runs with pod "+name, func(ctx context.Context) error {
 		uids, err := u.copiesAt(ctx, w.provider, w.namespace, name)
 		if err != nil {
 			return err

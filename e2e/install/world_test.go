@@ -18,7 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/charts"
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -37,7 +37,7 @@ const (
 	appImage = "spillway.dev/lab/app:v1" // on every real node
 )
 
-var shared = duo.Shared[*world]{
+var shared = framework.Shared[*world]{
 	Start: startWorld, Down: func(ctx context.Context, w *world) error { return w.down(ctx) },
 }
 
@@ -62,14 +62,14 @@ type world struct {
 
 // side is one cluster, seen by its administrator.
 type side struct {
-	*duo.Side
+	*framework.Side
 }
 
 // newWorld gives the package's one world. At first nothing is installed; later it is as the test before has left it, so ask for what
 // is needed: arrive.
 func newWorld(t testing.TB) *world {
 	t.Helper()
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	w := shared.Get(t)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -124,7 +124,7 @@ func startWorld(ctx context.Context) (w *world, err error) {
 }
 
 func newSide(ctx context.Context, c *lab.Cluster) (*side, error) {
-	s, err := duo.NewSide(ctx, c, "install-test")
+	s, err := framework.NewSide(ctx, c, "install-test")
 	return &side{s}, err
 }
 
@@ -222,7 +222,7 @@ func (w *world) createNamespace(t testing.TB, name string, labels map[string]str
 	if _, err := w.home.Kube.CoreV1().Namespaces().Create(t.Context(), ns, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
 		_, err := w.home.Kube.CoreV1().ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
@@ -232,7 +232,7 @@ func (w *world) createNamespace(t testing.TB, name string, labels map[string]str
 func (w *world) deleteNamespace(name string) {
 	ctx := context.Background()
 	_ = w.home.Kube.CoreV1().Namespaces().Delete(ctx, name, metav1.DeleteOptions{})
-	_ = duo.Until(ctx, soon, func(ctx context.Context) error {
+	_ = framework.Until(ctx, soon, func(ctx context.Context) error {
 		if _, err := w.home.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
 			return fmt.Errorf("namespace %s is still there", name)
 		}
@@ -261,7 +261,7 @@ func appPod(name string, on map[string]string) *corev1.Pod {
 
 // offloadedPod is an appPod that runs away.
 func offloadedPod(name string) *corev1.Pod {
-	pod := appPod(name, duo.On(virtualNode))
+	pod := appPod(name, framework.On(virtualNode))
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	return pod
 }

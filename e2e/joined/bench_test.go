@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // Each benchmark runs its scenario once, whatever b.N is:
@@ -43,12 +43,12 @@ func BenchmarkEndpointsOfALostPeer(b *testing.B) {
 // to the imported EndpointSlice, among 20 exports (1,000 in the long form).
 func BenchmarkExchange(b *testing.B) {
 	x := newExchange(b, theWorld(b))
-	took := make([]time.Duration, duo.Times(5, 49))
+	took := make([]time.Duration, framework.Times(5, 49))
 	for i := range took {
 		took[i] = x.exportNew(b, fmt.Sprintf("new-%d", i))
 	}
 	slices.Sort(took)
-	duo.Eventually(b, soon, "the deleted exports are no longer imported", x.importsNoEndpoints)
+	framework.Eventually(b, soon, "the deleted exports are no longer imported", x.importsNoEndpoints)
 	reportMetrics(b, map[string]float64{"export-s": took[len(took)/2].Seconds(), "endpoint-s": x.changeOneOfMany(b).Seconds()})
 }
 

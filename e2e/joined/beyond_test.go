@@ -16,7 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/internal/address"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -30,7 +30,7 @@ func TestBetweenPeers(t *testing.T) {
 		from *caller
 		to   string
 	}{{inWest, "in-far"}, {inFar, "in-west"}} {
-		duo.Eventually(t, soon, row.from.pod+" calls "+row.to, func(context.Context) error {
+		framework.Eventually(t, soon, row.from.pod+" calls "+row.to, func(context.Context) error {
 			_, err := row.from.callService(row.to, 0)
 			return err
 		})
@@ -59,7 +59,7 @@ func TestBetweenPeersThatKnowEachOther(t *testing.T) {
 			return nil
 		}
 	}
-	duo.Eventually(t, soon, "west reaches far by way of home", seenAs(inWest, inFar, "in-far", false, 0))
+	framework.Eventually(t, soon, "west reaches far by way of home", seenAs(inWest, inFar, "in-far", false, 0))
 	if out, err := w.spillway(t.Context(), "peer", "--context", west, "--remote-context", far, "--timeout", soon.String()); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
@@ -74,8 +74,8 @@ func TestBetweenPeersThatKnowEachOther(t *testing.T) {
 			unpeer(t)
 		}
 	}()
-	duo.Eventually(t, soon, "west reaches far directly", seenAs(inWest, inFar, "in-far", true, 0))
-	duo.Eventually(t, soon, "far reaches west directly", seenAs(inFar, inWest, "in-west", true, 0))
+	framework.Eventually(t, soon, "west reaches far directly", seenAs(inWest, inFar, "in-far", true, 0))
+	framework.Eventually(t, soon, "far reaches west directly", seenAs(inFar, inWest, "in-west", true, 0))
 
 	short := w.shortcut(t, west, far, inFar.addr)
 	stranger := w.neighbour(t, w.sides[west].Nodes[0])
@@ -104,14 +104,14 @@ func TestBetweenPeersThatKnowEachOther(t *testing.T) {
 		if err := w.fault(t.Context(), append(w.between(east, west, ""), w.between(east, far, "")...)...); err != nil {
 			t.Fatal(err)
 		}
-		duo.Eventually(t, soon, "west sees home's tunnel down", w.sides[west].is(false, east))
-		duo.Eventually(t, soon, "far sees home's tunnel down", w.sides[far].is(false, east))
+		framework.Eventually(t, soon, "west sees home's tunnel down", w.sides[west].is(false, east))
+		framework.Eventually(t, soon, "far sees home's tunnel down", w.sides[far].is(false, east))
 		neverFails(t, 3*time.Second, "west reaches far", seenAs(inWest, inFar, "in-far", true, requestTimeout))
 	})
-	duo.Eventually(t, soon, "west sees home again", w.sides[west].is(true, east))
+	framework.Eventually(t, soon, "west sees home again", w.sides[west].is(true, east))
 	unpeer(t)
 	peered = false
-	duo.Eventually(t, soon, "west reaches far by way of home again", seenAs(inWest, inFar, "in-far", false, 0))
+	framework.Eventually(t, soon, "west reaches far by way of home again", seenAs(inWest, inFar, "in-far", false, 0))
 }
 
 // shortcut is the address under which pods of home in one peer reach a pod of home in another, given as home sees it.
@@ -178,7 +178,7 @@ func (x *exchange) offloaded(t *testing.T) {
 	open(`"enabled"`)
 	defer open("null")
 	away := x.world.pods(t, x.ns, "away", west, 1)[0]
-	duo.Eventually(t, soon, "a pod in west finds what east and west export", func(context.Context) error {
+	framework.Eventually(t, soon, "a pod in west finds what east and west export", func(context.Context) error {
 		seen := map[string]bool{}
 		for range 12 {
 			as, err := away.callService("web."+x.ns+".svc.clusterset.local.", 0)
@@ -193,7 +193,7 @@ func (x *exchange) offloaded(t *testing.T) {
 		return nil
 	})
 	web := x.world.pods(t, x.ns, "web", west, 1)[0]
-	duo.Eventually(t, soon, "far reaches what east exports, also where it runs in west", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "far reaches what east exports, also where it runs in west", func(ctx context.Context) error {
 		to, err := x.address(ctx, far)
 		if err != nil {
 			return err
@@ -216,7 +216,7 @@ func (x *exchange) offloaded(t *testing.T) {
 		if err := pods.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		duo.Eventually(t, soon, name+" is gone", func(ctx context.Context) error {
+		framework.Eventually(t, soon, name+" is gone", func(ctx context.Context) error {
 			if _, err := pods.Get(ctx, name, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 				return fmt.Errorf("it is still there: %v", err)
 			}

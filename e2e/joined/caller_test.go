@@ -23,7 +23,7 @@ import (
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // The test binary runs itself again in the network namespaces of pods.
@@ -287,7 +287,7 @@ func (c call) ping() answered {
 func enter(t testing.TB, pod, node string, addr netip.Addr) *caller {
 	t.Helper()
 	pid := 0
-	duo.Eventually(t, soon, "the process of pod "+pod+" runs", func(context.Context) error {
+	framework.Eventually(t, soon, "the process of pod "+pod+" runs", func(context.Context) error {
 		if pid = podPID(pod); pid > 0 {
 			return nil
 		}

@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -51,7 +51,7 @@ metadata: {name: db, namespace: NAMESPACE}
 func (c *caller) resolves(t *testing.T, query call, name string, kind uint16, suffixes ...string) (data string) {
 	t.Helper()
 	query.Proto, query.Name, query.Kind = "lookup", name, kind
-	duo.Eventually(t, soon, fmt.Sprintf("%s resolves %s %s", c.pod, dns.TypeToString[kind], name), func(context.Context) error {
+	framework.Eventually(t, soon, fmt.Sprintf("%s resolves %s %s", c.pod, dns.TypeToString[kind], name), func(context.Context) error {
 		got := c.call(query)
 		if got.Error != "" || !slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(got.Source, s) }) {
 			return fmt.Errorf("%q, want one of %q: %s", got.Source, suffixes, got.Error)
@@ -106,7 +106,7 @@ func (x *exchange) headless(t *testing.T) {
 	if err := pods.Delete(t.Context(), away.pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, away.pod+" is gone", func(ctx context.Context) error {
+	framework.Eventually(t, soon, away.pod+" is gone", func(ctx context.Context) error {
 		list, err := pods.List(ctx, metav1.ListOptions{LabelSelector: "app=resolver"})
 		if err == nil && len(list.Items) > 0 {
 			return fmt.Errorf("it is %s", list.Items[0].Status.Phase)
@@ -139,7 +139,7 @@ func (x *exchange) reported(t *testing.T) {
 	}
 	explains := func(cluster string, want ...string) {
 		t.Helper()
-		duo.Eventually(t, soon, "explain in "+cluster+" says "+want[0], func(ctx context.Context) error {
+		framework.Eventually(t, soon, "explain in "+cluster+" says "+want[0], func(ctx context.Context) error {
 			out, _ := x.spillway(ctx, "explain", "service/"+name, "-n", x.ns, "--context", cluster) // it fails if anything is wrong
 			if slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(out, text) }) {
 				return fmt.Errorf("want %q in:\n%s", want, out)
@@ -154,7 +154,7 @@ func (x *exchange) reported(t *testing.T) {
 	lift()
 	create(east, "remote", 80)
 	explains(east, `dropped: port `, "of cluster west", `service.cilium.io/affinity: "remote" is not supported`, "it exports no port of the import")
-	duo.Eventually(t, soon, "the Service has an Event", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the Service has an Event", func(ctx context.Context) error {
 		list, err := x.sides[east].Kube.CoreV1().Events(x.ns).List(ctx, metav1.ListOptions{FieldSelector: "involvedObject.kind=Service,reason=UnsupportedValue"})
 		if err == nil && len(list.Items) == 0 {
 			return fmt.Errorf("none in namespace %s", x.ns)
@@ -178,7 +178,7 @@ func (x *exchange) forbidImports(t *testing.T, cluster string) (lift func()) {
 	}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the quota is enforced", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the quota is enforced", func(ctx context.Context) error {
 		probe := &mcs.ServiceImport{ObjectMeta: metav1.ObjectMeta{Name: "probe"}, Spec: mcs.ServiceImportSpec{Type: mcs.Headless, Ports: []mcs.ServicePort{}}}
 		if _, err := x.mcs[cluster].ServiceImports(x.ns).Create(ctx, probe, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); !apierrors.IsForbidden(err) {
 			return fmt.Errorf("a dry run gives %v", err)

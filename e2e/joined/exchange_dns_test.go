@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -55,7 +55,7 @@ func (x *exchange) publicName(t *testing.T) {
 		t.Fatal(err)
 	}
 	endpoints := client.Resource(clusterset.DNSEndpoints()).Namespace(x.ns)
-	duo.Eventually(t, soon, "the kind is served", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the kind is served", func(ctx context.Context) error {
 		_, err := endpoints.List(ctx, metav1.ListOptions{})
 		return err
 	})
@@ -75,7 +75,7 @@ func (x *exchange) publicName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, name+" leads to "+address, func(ctx context.Context) error {
+	framework.Eventually(t, soon, name+" leads to "+address, func(ctx context.Context) error {
 		have, err := endpoints.Get(ctx, "public", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -87,13 +87,13 @@ func (x *exchange) publicName(t *testing.T) {
 		}
 		return nil
 	})
-	if duo.Long() { // it compiles ExternalDNS
+	if framework.Long() { // it compiles ExternalDNS
 		t.Run("ExternalDNS", func(t *testing.T) { x.readByExternalDNS(t, east, name, address, clusterset.Name(id)) })
 	}
 	if err := exports.Delete(t.Context(), "public", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the DNSEndpoint ends with the export", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the DNSEndpoint ends with the export", func(ctx context.Context) error {
 		if _, err := endpoints.Get(ctx, "public", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("it is still there: %v", err)
 		}

@@ -14,7 +14,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -45,7 +45,7 @@ func TestExporterLost(t *testing.T) {
 		if err := loss.lose(); err != nil {
 			t.Fatal(err)
 		}
-		duo.Eventually(t, soon, "far lost "+loss.of+": only east answers", x.onlyEastAnswers(t, 0))
+		framework.Eventually(t, soon, "far lost "+loss.of+": only east answers", x.onlyEastAnswers(t, 0))
 		loss.check()
 		neverFails(t, 3*time.Second, "far lost "+loss.of+": east keeps answering", x.onlyEastAnswers(t, requestTimeout))
 	}
@@ -56,12 +56,12 @@ func TestExporterLost(t *testing.T) {
 	if err := x.agents[node].start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the tunnel is up", func(ctx context.Context) error { return x.sides[east].is(true, far)(ctx) })
+	framework.Eventually(t, soon, "the tunnel is up", func(ctx context.Context) error { return x.sides[east].is(true, far)(ctx) })
 	pods := x.sides[far].Kube.CoreV1().Pods(x.ns)
 	if err := pods.Delete(t.Context(), x.web[far].pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the old pod is gone", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the old pod is gone", func(ctx context.Context) error {
 		_, err := pods.Get(ctx, x.web[far].pod, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			return nil

@@ -18,7 +18,7 @@ import (
 	"k8s.io/utils/ptr"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestManyExports: each of many exports is imported as one EndpointSlice, and a changed endpoint arrives.
@@ -29,7 +29,7 @@ func TestManyExports(t *testing.T) {
 // changeOneOfMany exports many Services from west and changes the endpoints of one. It returns how long the change took to reach east.
 func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
 	t.Helper()
-	exports, each := duo.Times(20, 1000), 20
+	exports, each := framework.Times(20, 1000), 20
 	imported, arrived := x.watchImported(t, func(slice *discoveryv1.EndpointSlice) bool {
 		return slice.Labels[mcs.LabelServiceName] == "many-7" && len(slice.Endpoints) == 3
 	})
@@ -41,7 +41,7 @@ func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, duo.Times(soon, 15*time.Minute), "all are imported", func(context.Context) error {
+	framework.Eventually(t, framework.Times(soon, 15*time.Minute), "all are imported", func(context.Context) error {
 		if n := len(imported.ListKeys()); n < exports {
 			return fmt.Errorf("%d of %d", n, exports)
 		}

@@ -21,7 +21,7 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 	mcsclient "sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -117,7 +117,7 @@ func (x *exchange) pod(t testing.TB, cluster, app string) *caller {
 	pods, node := x.sides[cluster].Kube.CoreV1().Pods(x.ns), x.sides[cluster].Nodes[0]
 	pod := appPod(x.ns+"-"+app+"-"+cluster, app)
 	pod.Spec.NodeName = node
-	duo.Eventually(t, soon, "pod "+pod.Name+" can be made", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "pod "+pod.Name+" can be made", func(ctx context.Context) error {
 		_, err := pods.Create(ctx, pod, metav1.CreateOptions{}) // the ServiceAccount comes a moment after the namespace
 		return err
 	})
@@ -160,7 +160,7 @@ func (x *exchange) answers(t *testing.T, cluster string, from ...string) {
 	if len(want) != len(from) {
 		t.Fatalf("clusters see the caller alike: %v", want)
 	}
-	duo.Eventually(t, soon, fmt.Sprintf("%v answer in %s", from, cluster), func(ctx context.Context) error {
+	framework.Eventually(t, soon, fmt.Sprintf("%v answer in %s", from, cluster), func(ctx context.Context) error {
 		to, err := x.address(ctx, cluster)
 		if err != nil {
 			return err
@@ -221,7 +221,7 @@ func (x *exchange) comesFrom(t *testing.T, cluster string, from ...string) {
 		want = append(want, id)
 	}
 	slices.Sort(want)
-	duo.Eventually(t, soon, fmt.Sprintf("%s imports from %v", cluster, from), func(ctx context.Context) error {
+	framework.Eventually(t, soon, fmt.Sprintf("%s imports from %v", cluster, from), func(ctx context.Context) error {
 		of, err := x.mcs[cluster].ServiceImports(x.ns).Get(ctx, "web", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -239,7 +239,7 @@ func (x *exchange) comesFrom(t *testing.T, cluster string, from ...string) {
 
 func (x *exchange) says(t *testing.T, cluster string, kind mcs.ServiceExportConditionType, status metav1.ConditionStatus, reason string) {
 	t.Helper()
-	duo.Eventually(t, soon, fmt.Sprintf("the export of %s is %s=%s, %s", cluster, kind, status, reason), func(ctx context.Context) error {
+	framework.Eventually(t, soon, fmt.Sprintf("the export of %s is %s=%s, %s", cluster, kind, status, reason), func(ctx context.Context) error {
 		wish, err := x.mcs[cluster].ServiceExports(x.ns).Get(ctx, "web", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -269,7 +269,7 @@ func (x *exchange) names(t *testing.T) {
 	}
 	x.sides[east].replaceDNS(t)
 	c := x.pods[east]
-	duo.Eventually(t, soon, "the import has a name", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the import has a name", func(ctx context.Context) error {
 		to, err := x.address(ctx, east)
 		if err != nil {
 			return err
@@ -303,7 +303,7 @@ func (x *exchange) names(t *testing.T) {
 	} {
 		for to, ask := range servers {
 			ask.Proto, ask.Name, ask.Kind = "lookup", row.name, row.kind
-			duo.Eventually(t, soon, row.name+" is known"+to, func(context.Context) error {
+			framework.Eventually(t, soon, row.name+" is known"+to, func(context.Context) error {
 				if got := c.call(ask); !strings.HasSuffix(got.Source, row.want) {
 					return fmt.Errorf("%q, want %q: %s", got.Source, row.want, got.Error)
 				}
@@ -346,13 +346,13 @@ func (x *exchange) usualName(t *testing.T) {
 			return nil
 		}
 	}
-	duo.Eventually(t, soon, "the other cluster answers", answers(far))
+	framework.Eventually(t, soon, "the other cluster answers", answers(far))
 	own := x.pod(t, east, "both")
-	duo.Eventually(t, soon, "the own pod answers", answers(c.addr))
+	framework.Eventually(t, soon, "the own pod answers", answers(c.addr))
 	if err := x.sides[east].Kube.CoreV1().Pods(x.ns).Delete(t.Context(), own.pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the other cluster answers again", answers(far))
+	framework.Eventually(t, soon, "the other cluster answers again", answers(far))
 	for _, cluster := range []string{west, east} { // the end of the test sees no export
 		if err := x.sides[cluster].Kube.CoreV1().Services(x.ns).Delete(t.Context(), "both", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
@@ -402,7 +402,7 @@ func (x *exchange) ended(t *testing.T) {
 	x.answers(t, west, west)
 	x.answers(t, east, west)
 	to := netip.AddrPortFrom(x.seen(t, west, east, x.web[east].addr), podPort)
-	duo.Eventually(t, soon, "the pod is closed", func(context.Context) error {
+	framework.Eventually(t, soon, "the pod is closed", func(context.Context) error {
 		if a := x.pods[west].call(call{Proto: "tcp", To: to, Size: 10, Brief: true}); a.Error == "" {
 			return fmt.Errorf("it answers at %s", to)
 		}
@@ -412,7 +412,7 @@ func (x *exchange) ended(t *testing.T) {
 		t.Fatal(err)
 	}
 	for cluster, client := range x.mcs {
-		duo.Eventually(t, soon, cluster+" imports nothing", func(ctx context.Context) error {
+		framework.Eventually(t, soon, cluster+" imports nothing", func(ctx context.Context) error {
 			list, err := client.ServiceImports(x.ns).List(ctx, metav1.ListOptions{})
 			if err == nil && len(list.Items) > 0 && !(cluster == far && len(list.Items[0].Status.Clusters) == 1) {
 				err = fmt.Errorf("%+v", list.Items[0].Status)

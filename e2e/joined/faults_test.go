@@ -19,7 +19,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/tunnel/report"
@@ -49,7 +49,7 @@ func (w *world) report(ctx context.Context, node string) (report.Node, error) {
 func (w *world) holder(t testing.TB, cluster string) string {
 	t.Helper()
 	name := ""
-	duo.Eventually(t, soon, "somebody holds slot 0 of "+cluster, func(ctx context.Context) error {
+	framework.Eventually(t, soon, "somebody holds slot 0 of "+cluster, func(ctx context.Context) error {
 		for _, node := range w.sides[cluster].Nodes {
 			r, err := w.report(ctx, node)
 			if err != nil {
@@ -92,7 +92,7 @@ func (w *world) heal(t testing.TB) {
 // TestDown: both sides report TunnelUp=False for a peer that is cut off, and True when it is back.
 func TestDown(t *testing.T) {
 	w := theWorld(t)
-	for range duo.Times(1, 3) {
+	for range framework.Times(1, 3) {
 		w.cutAndHeal(t)
 	}
 }
@@ -106,20 +106,20 @@ func (w *world) cutAndHeal(t testing.TB) (down, up time.Duration) {
 			return errors.Join(w.sides[east].is(want, west)(ctx), w.sides[west].is(want, east)(ctx))
 		}
 	}
-	duo.Eventually(t, soon, "the tunnel is up", both(true))
+	framework.Eventually(t, soon, "the tunnel is up", both(true))
 	if err := w.fault(t.Context(), w.between(east, west, "")...); err != nil {
 		t.Fatal(err)
 	}
-	down = duo.Eventually(t, soon, "both sides report the tunnel down", both(false))
+	down = framework.Eventually(t, soon, "both sides report the tunnel down", both(false))
 	w.heal(t)
-	return down, duo.Eventually(t, soon, "both sides report the tunnel up again", both(true))
+	return down, framework.Eventually(t, soon, "both sides report the tunnel up again", both(true))
 }
 
 // TestFailover: the agent of the active gateway is killed. Another gateway takes its slot, and TCP connections survive.
 func TestFailover(t *testing.T) {
 	w := theWorld(t)
 	home, away := w.connectedPods(t)
-	for range duo.Times(2, 4) {
+	for range framework.Times(2, 4) {
 		w.killGatewayAgent(t, home, away)
 	}
 }
@@ -158,7 +158,7 @@ func (w *world) awaitFailover(t testing.TB, failed string) {
 	t.Helper()
 	nodes := w.sides[east].Nodes
 	other := nodes[1-slices.Index(nodes, failed)]
-	duo.Eventually(t, soon, other+" takes the slot of "+failed, func(ctx context.Context) error {
+	framework.Eventually(t, soon, other+" takes the slot of "+failed, func(ctx context.Context) error {
 		r, err := w.report(ctx, other)
 		if err == nil && !slices.Equal(r.Holders, []string{other}) {
 			err = fmt.Errorf("the holders are %q", r.Holders)
@@ -231,12 +231,12 @@ func TestAPIServersDown(t *testing.T) {
 	for _, h := range home {
 		h.startStream(t, away[0])
 	}
-	duo.Pass(t, 4*time.Second) // the agents lose their watches meanwhile
+	framework.Pass(t, 4*time.Second) // the agents lose their watches meanwhile
 	for _, h := range home {
 		h.endStream(t)
 	}
 	w.restartAgents(t)
-	duo.Eventually(t, soon, "flows pass after all agents started without an API server", func(context.Context) error {
+	framework.Eventually(t, soon, "flows pass after all agents started without an API server", func(context.Context) error {
 		if a := home[1].call(call{Proto: "tcp", To: netip.AddrPortFrom(away[0].addr, podPort), Size: 10}); a.Error != "" {
 			return fmt.Errorf("%s", a.Error)
 		}
@@ -276,7 +276,7 @@ func (s *side) replaceDNS(t *testing.T) {
 	if err := pods.DeleteCollection(t.Context(), metav1.DeleteOptions{}, servers); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "a new DNS server is ready in "+s.Name(), func(ctx context.Context) error {
+	framework.Eventually(t, soon, "a new DNS server is ready in "+s.Name(), func(ctx context.Context) error {
 		list, err := pods.List(ctx, servers)
 		if err != nil {
 			return err
@@ -306,7 +306,7 @@ func (w *world) recovered(t *testing.T, ns string, home []*caller, away *caller)
 		at[h] = svc.Spec.ClusterIP
 	}
 	for c, address := range at {
-		duo.Eventually(t, soon, "a new Service leads from "+c.node, func(context.Context) error {
+		framework.Eventually(t, soon, "a new Service leads from "+c.node, func(context.Context) error {
 			if a := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(address), podPort), Size: 10}); a.Error != "" {
 				return errors.New(a.Error)
 			}
@@ -327,8 +327,8 @@ func TestOverTLS(t *testing.T) {
 	if err := w.fault(t.Context(), w.between(east, west, "meta l4proto udp")...); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the tunnel is down", w.sides[east].is(false, west))
-	duo.Eventually(t, soon, "the tunnel is up over TLS", w.sides[east].is(true, west))
+	framework.Eventually(t, soon, "the tunnel is down", w.sides[east].is(false, west))
+	framework.Eventually(t, soon, "the tunnel is up over TLS", w.sides[east].is(true, west))
 	holder := w.holder(t, east)
 	r, err := w.report(t.Context(), holder)
 	if err != nil {

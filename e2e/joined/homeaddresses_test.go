@@ -15,7 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // machine is outside of all clusters, in the network of home.
@@ -63,7 +63,7 @@ func TestAddressesOfHome(t *testing.T) {
 
 func (w *world) reaches(t *testing.T, from *caller, what string, to netip.AddrPort) {
 	t.Helper()
-	duo.Eventually(t, soon, from.pod+" reaches "+what, func(context.Context) error {
+	framework.Eventually(t, soon, from.pod+" reaches "+what, func(context.Context) error {
 		if got := from.call(call{Proto: "tcp", To: to, Size: 3000}); got.Error != "" {
 			return fmt.Errorf("%s: %s", to, got.Error)
 		}

@@ -16,7 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 const idlePort = 7100
@@ -31,7 +31,7 @@ func TestIdleConnections(t *testing.T) {
 	t.Cleanup(func() { x.peerWith(t, "none") })
 	home, away := w.pods(t, ns, "near", "", 2), w.pods(t, ns, "far", west, 1)
 	pods := slices.Concat(home, away)
-	duo.Eventually(t, soon, "west sees its own pods through east", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "west sees its own pods through east", func(ctx context.Context) error {
 		p, err := w.sides[east].Peerings.Get(ctx, west, metav1.GetOptions{})
 		if err == nil && !slices.ContainsFunc(p.Spec.Tunnel.Remote.SeenRanges, func(r string) bool { return netip.MustParsePrefix(r).Contains(away[0].addr) }) {
 			err = fmt.Errorf("it sees %v", p.Spec.Tunnel.Remote.SeenRanges)
@@ -49,7 +49,7 @@ func TestIdleConnections(t *testing.T) {
 		}
 		to := netip.AddrPortFrom(netip.MustParseAddr(service.Spec.ClusterIP), idlePort)
 		for _, client := range slices.Repeat(clients, 4) { // to reach the pods of both nodes
-			duo.Eventually(t, soon, client.pod+" connects to Service "+app, func(context.Context) error {
+			framework.Eventually(t, soon, client.pod+" connects to Service "+app, func(context.Context) error {
 				if got := client.call(call{Proto: "idle", Name: "dial", To: to}); got.Error != "" {
 					return errors.New(got.Error)
 				}
@@ -65,7 +65,7 @@ func TestIdleConnections(t *testing.T) {
 			w.holder(t, cluster)
 		}
 	}
-	duo.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
+	framework.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
 	for _, step := range []string{"push", "reply", "confirm"} {
 		idleStep(t, step, pods...)
 	}

@@ -18,7 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -60,7 +60,7 @@ func TestIPTables(t *testing.T) {
 // newWorldWithWorkers starts east with two gateways and west with one. The last node of each is not a gateway. They are not peered yet.
 func newWorldWithWorkers(t *testing.T) *world {
 	t.Helper()
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	w := &world{sides: map[string]*side{}, agents: map[string]*nodeAgent{}}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -99,7 +99,7 @@ func (w *world) simulateTailscale(t *testing.T, cluster string) {
 		w.runOnNode(t, node, "ip tuntap add tailscale0 mode tun; ip link set tailscale0 up; ip route add 100.100.100.100 dev tailscale0 table 52; "+
 			"iptables -A INPUT ! -i tailscale0 -s "+tailscaleCIDR+" -j DROP")
 	}
-	duo.Eventually(t, soon, "the agents report Tailscale's route", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the agents report Tailscale's route", func(ctx context.Context) error {
 		lease, err := s.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.RoutesLease, metav1.GetOptions{})
 		if err == nil && !slices.ContainsFunc(v1alpha1.ParseNodeRoutes(lease.Annotations).Ranges(), netip.MustParsePrefix(tailscaleCIDR).Overlaps) {
 			err = fmt.Errorf("the Lease has %v", lease.Annotations)
@@ -129,7 +129,7 @@ func (w *world) forwardPolicyDrop(t *testing.T, home, away *caller) {
 	}
 	advice := regexp.MustCompile(`(?s)fails at "forward policy".* on ` + gateway + " run `([^`]+)`")
 	var match []string
-	duo.Eventually(t, soon, "doctor names the node and the rules", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "doctor names the node and the rules", func(ctx context.Context) error {
 		out, err := w.doctor(ctx)
 		if match = advice.FindStringSubmatch(out); err == nil || match == nil {
 			return errors.New(out)
@@ -149,7 +149,7 @@ func (w *world) doctor(ctx context.Context) (string, error) {
 // awaitHealthy waits until doctor finds no problem. That includes probes between the nodes of both clusters.
 func (w *world) awaitHealthy(t *testing.T) {
 	t.Helper()
-	duo.Eventually(t, soon, "doctor finds no problem", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "doctor finds no problem", func(ctx context.Context) error {
 		if out, err := w.doctor(ctx); err != nil || strings.Contains(out, "has the policy DROP") {
 			return errors.Join(err, errors.New(out))
 		}

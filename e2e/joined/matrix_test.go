@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
@@ -47,7 +47,7 @@ func TestMatrix(t *testing.T) {
 			}
 			cells += 2
 			service := call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(svc.Spec.ClusterIP), podPort), Size: 3000}
-			duo.Eventually(t, soon, "the Service has reached "+h.node, func(context.Context) error {
+			framework.Eventually(t, soon, "the Service has reached "+h.node, func(context.Context) error {
 				if a := h.call(service); a.Error != "" {
 					return errors.New(a.Error)
 				}
@@ -74,7 +74,7 @@ func (w *world) opened(t testing.TB, home, away []*caller) {
 	}()
 	for _, h := range home {
 		for _, a := range away {
-			duo.Eventually(t, soon, h.pod+" on "+h.node+" reaches "+a.pod, func(context.Context) error {
+			framework.Eventually(t, soon, h.pod+" on "+h.node+" reaches "+a.pod, func(context.Context) error {
 				if r := h.call(call{Proto: "tcp", To: netip.AddrPortFrom(a.addr, podPort), Size: 10}); r.Error != "" {
 					return fmt.Errorf("%s → %s: %s", h.pod, a.pod, r.Error)
 				}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
@@ -24,7 +24,7 @@ func TestPathMTU(t *testing.T) {
 	w := theWorld(t)
 	home, away := w.limitedPath(t)
 	for _, icmp := range []bool{false, true} {
-		for _, mtu := range duo.Times([]int{9000, 1280}, []int{9000, cleanMTU, 1400, 1280}) {
+		for _, mtu := range framework.Times([]int{9000, 1280}, []int{9000, cleanMTU, 1400, 1280}) {
 			w.changePathMTU(t, mtu, icmp, home, away)
 		}
 	}
@@ -44,7 +44,7 @@ func (w *world) limitedPath(t testing.TB) (home []*caller, away *caller) {
 		w.router(t, "tc qdisc replace dev "+device+" root tbf rate "+pathRate+" burst 64kb latency 50ms")
 		t.Cleanup(func() { w.router(t, "tc qdisc del dev "+device+" root") })
 	}
-	duo.Eventually(t, soon, "bulk passes", func(ctx context.Context) error { return w.tryBulk(ctx, home[0], away) })
+	framework.Eventually(t, soon, "bulk passes", func(ctx context.Context) error { return w.tryBulk(ctx, home[0], away) })
 	return home, away
 }
 
@@ -54,9 +54,9 @@ func (w *world) changePathMTU(t testing.TB, mtu int, icmp bool, home []*caller, 
 	w.path(t, mtu, icmp)
 	what := fmt.Sprintf("path MTU %d, ICMP %t: ", mtu, icmp)
 	for _, h := range home {
-		duo.Eventually(t, soon, what+"bulk passes from "+h.node, func(ctx context.Context) error { return w.tryBulk(ctx, h, away) })
+		framework.Eventually(t, soon, what+"bulk passes from "+h.node, func(ctx context.Context) error { return w.tryBulk(ctx, h, away) })
 	}
-	duo.Eventually(t, soon, what+"the tunnel is up and needs no fragments", func(ctx context.Context) error {
+	framework.Eventually(t, soon, what+"the tunnel is up and needs no fragments", func(ctx context.Context) error {
 		if inside := w.inside(t); inside >= mtu {
 			return fmt.Errorf("the MTU inside the tunnel is %d", inside)
 		}

@@ -19,7 +19,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -89,7 +89,7 @@ func (w *world) headless(t *testing.T, ns string) {
 	}
 	pod := appPod("db-0", "db")
 	pod.Spec.Hostname, pod.Spec.Subdomain = "db-0", "db"
-	pod.Spec.NodeSelector = duo.On("spillway-" + west)
+	pod.Spec.NodeSelector = framework.On("spillway-" + west)
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	if _, err := kube.CoreV1().Pods(ns).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func (w *world) twin(t *testing.T, remote, name string) *corev1.Pod {
 func (w *world) serviceAt(t *testing.T, cluster, namespace, name string) string {
 	t.Helper()
 	var svc *corev1.Service
-	duo.Eventually(t, soon, "Service "+name+" is at "+cluster, func(ctx context.Context) (err error) {
+	framework.Eventually(t, soon, "Service "+name+" is at "+cluster, func(ctx context.Context) (err error) {
 		svc, err = w.sides[cluster].Kube.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
 		return err
 	})
@@ -125,7 +125,7 @@ func (w *world) ownNames(t *testing.T, ns, node, name string) {
 	if svc, err = kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the ServiceAccount of the provider's namespace", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the ServiceAccount of the provider's namespace", func(ctx context.Context) error {
 		_, err := kube.CoreV1().ServiceAccounts(ns).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
@@ -146,7 +146,7 @@ func (w *world) ownNames(t *testing.T, ns, node, name string) {
 // finds waits until a pod gets this answer as its own resolver's configuration has it ask.
 func (w *world) finds(t *testing.T, c *caller, kind uint16, name, want string) {
 	t.Helper()
-	duo.Eventually(t, soon, c.pod+" finds "+name, func(context.Context) error {
+	framework.Eventually(t, soon, c.pod+" finds "+name, func(context.Context) error {
 		if got := c.call(call{Proto: "lookup", Name: name, Kind: kind, Resolv: c.resolv()}); got.Source != want {
 			return fmt.Errorf("%s is %q, want %q: %s", name, got.Source, want, got.Error)
 		}

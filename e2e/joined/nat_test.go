@@ -13,7 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestNATOnOneSide: a provider behind an address translator announces no endpoint and begins itself; everything works,
@@ -50,7 +50,7 @@ func TestNATOnOneSide(t *testing.T) {
 // passes waits until a home pod reaches an away pod.
 func (w *world) passes(t *testing.T, home, away *caller) {
 	t.Helper()
-	duo.Eventually(t, soon, "traffic passes", func(context.Context) error {
+	framework.Eventually(t, soon, "traffic passes", func(context.Context) error {
 		if a := home.call(call{Proto: "tcp", To: netip.AddrPortFrom(away.addr, podPort), Size: 10}); a.Error != "" {
 			return fmt.Errorf("%s", a.Error)
 		}

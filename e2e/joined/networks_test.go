@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/peering/podnet"
 )
@@ -36,10 +36,10 @@ func network(cluster int) realnode.Network {
 // TestNetworks: the matrix on the networks that people have, each with pods where Node.spec.podCIDRs do not say. Another process runs it, with a lab of
 // its own. The first set of networks runs kube-proxy in nftables mode.
 func TestNetworks(t *testing.T) {
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	tests := "TestMatrix|TestHomeAPI|TestPolicies"
 	sets := [][]string{{"blocks", "flat", "pools"}}
-	if duo.Long() {
+	if framework.Long() {
 		tests += "|TestServices|TestIsolation|TestOpenByPolicy|TestNamesOfHome|TestFromOutside|TestAddressesOfHome"
 		sets = append(sets, []string{"blocks", "blocks", "blocks"}, []string{"pools", "pools", "pools"}, []string{"flat", "flat", "flat"})
 	}
@@ -71,7 +71,7 @@ func (w *world) newBlock(t *testing.T, namespace string, from *caller) {
 	if !block.Contains(pod.addr) {
 		t.Fatalf("the pod has the address %s, and the new block is %s", pod.addr, block)
 	}
-	duo.Eventually(t, soon, "the peer reaches a pod in a new block", func(context.Context) error {
+	framework.Eventually(t, soon, "the peer reaches a pod in a new block", func(context.Context) error {
 		if a := from.call(call{Proto: "tcp", To: netip.AddrPortFrom(w.seen(t, west, east, pod.addr), podPort), Size: 10, Brief: true}); a.Error != "" {
 			return errors.New(a.Error)
 		}

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestFromOutside: who is in no cluster reaches pods in a peer by the ways into home: a NodePort of any node, with session affinity too, and an
@@ -48,7 +48,7 @@ func TestFromOutside(t *testing.T) {
 			ways["external"] = netip.AddrPortFrom(nodes[0].Addr, podPort)
 		}
 		for way, to := range ways {
-			duo.Eventually(t, soon, name+" by "+way, func(context.Context) error {
+			framework.Eventually(t, soon, name+" by "+way, func(context.Context) error {
 				if got := outside.call(call{Proto: "tcp", To: to, Size: 3000}); got.Error != "" {
 					return fmt.Errorf("%s: %s", to, got.Error)
 				}

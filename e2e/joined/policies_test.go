@@ -13,7 +13,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestPolicies: a NetworkPolicy of home holds on the packets of a provider that enforces them. It lets in whom it names, from home and from the same peer,
@@ -42,7 +42,7 @@ func TestPolicies(t *testing.T) {
 	}
 	all := func(what string, want map[*caller]bool) {
 		t.Helper()
-		duo.Eventually(t, soon, what, func(context.Context) error {
+		framework.Eventually(t, soon, what, func(context.Context) error {
 			var wrong []error
 			for from, allowed := range want {
 				if problem := reach(from); (problem == "") != allowed {
@@ -65,7 +65,7 @@ func TestPolicies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the policy is at the provider", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the policy is at the provider", func(ctx context.Context) error {
 		_, err := w.sides[far].Kube.NetworkingV1().NetworkPolicies(remote).Get(ctx, "guests", metav1.GetOptions{})
 		return err
 	})

@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestRebootEveryNode: each node of both clusters loses its power and boots again, one after the other; traffic returns by
@@ -29,14 +29,14 @@ func TestRebootEveryNode(t *testing.T) {
 	for _, name := range []string{east, west} {
 		for _, node := range w.sides[name].Nodes {
 			active := w.holder(t, name) == node
-			if active != (name == east) && !duo.Long() {
+			if active != (name == east) && !framework.Long() {
 				continue
 			}
 			w.reboot(t, name, node)
 			if err := w.agents[node].start(t.Context()); err != nil { // where it is a DaemonSet, the kubelet does that
 				t.Fatal(err)
 			}
-			duo.Eventually(t, soon, "the tunnel is up", func(ctx context.Context) error {
+			framework.Eventually(t, soon, "the tunnel is up", func(ctx context.Context) error {
 				if err := w.sides[east].is(true, west)(ctx); err != nil {
 					return err
 				}
@@ -48,7 +48,7 @@ func TestRebootEveryNode(t *testing.T) {
 					w.meet(t, h, a)
 				}
 			}
-			if !duo.Long() {
+			if !framework.Long() {
 				break
 			}
 		}
@@ -69,7 +69,7 @@ func (w *world) reboot(t *testing.T, cluster, node string) {
 	if err := w.sides[cluster].Restart(t.Context(), node); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, node+" is Ready", func(ctx context.Context) error {
+	framework.Eventually(t, soon, node+" is Ready", func(ctx context.Context) error {
 		lease, err := kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, node, metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -100,7 +100,7 @@ func (w *world) again(t *testing.T, namespace string, old []*caller) []*caller {
 			continue
 		}
 		var addr netip.Addr
-		duo.Eventually(t, soon, "pod "+c.pod+" runs again", func(ctx context.Context) error {
+		framework.Eventually(t, soon, "pod "+c.pod+" runs again", func(ctx context.Context) error {
 			pod, err := w.sides[east].Kube.CoreV1().Pods(namespace).Get(ctx, c.pod, metav1.GetOptions{})
 			if err != nil {
 				return err
@@ -126,7 +126,7 @@ func (w *world) meet(t testing.TB, home, away *caller) {
 	w.opened(t, []*caller{home}, []*caller{away})
 	provider := strings.TrimPrefix(away.node, "spillway-")
 	back := call{Proto: "tcp", To: netip.AddrPortFrom(w.seen(t, provider, east, home.addr), podPort), Size: 3000}
-	duo.Eventually(t, soon, "pods reach each other backwards", func(context.Context) error {
+	framework.Eventually(t, soon, "pods reach each other backwards", func(context.Context) error {
 		if a := away.call(back); a.Error != "" {
 			return fmt.Errorf("%s → %s: %s", away.pod, home.pod, a.Error)
 		}

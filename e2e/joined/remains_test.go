@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestNothingRemains: un-peering and `spillwayd node clean` leave the kernels of all nodes as they were before the first
@@ -56,12 +56,12 @@ func TestNothingRemains(t *testing.T) {
 		}
 		peer(context.Background())
 	})
-	duo.Eventually(t, soon, "west names pods by the addresses that they have since the boot", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "west names pods by the addresses that they have since the boot", func(ctx context.Context) error {
 		_, err := w.sampledNodes(ctx, west, east)
 		return err
 	})
 	for _, provider := range []string{west, far} {
-		duo.Eventually(t, soon, "the tunnel to "+provider+" is up", w.sides[east].is(true, provider))
+		framework.Eventually(t, soon, "the tunnel to "+provider+" is up", w.sides[east].is(true, provider))
 	}
 	with := w.inventories(t, nodes)
 	for _, provider := range []string{west, far} {
@@ -128,7 +128,7 @@ func (w *world) inventories(t *testing.T, nodes []string) map[string][]string {
 	out := make(map[string][]string, len(nodes))
 	for _, node := range nodes {
 		last, since := "", time.Now()
-		duo.Eventually(t, soon, "the network of "+node+" is at rest", func(ctx context.Context) error {
+		framework.Eventually(t, soon, "the network of "+node+" is at rest", func(ctx context.Context) error {
 			text, err := w.look(ctx, node, inventory)
 			if err != nil {
 				return fmt.Errorf("%w: %s", err, text)

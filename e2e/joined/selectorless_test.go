@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestServicesWithoutSelector: clients at home and in both peers reach endpoints that an operator writes, wherever those pods run.
@@ -43,7 +43,7 @@ func TestServicesWithoutSelector(t *testing.T) {
 
 	for _, service := range []string{"home-0", "home-1", "west", "far", "patroni", "self"} {
 		for _, client := range []*caller{home[0], inWest[1], inFar} {
-			duo.Eventually(t, soon, client.pod+" reaches Service "+service, func(context.Context) error {
+			framework.Eventually(t, soon, client.pod+" reaches Service "+service, func(context.Context) error {
 				_, err := client.callService(service, 0)
 				return err
 			})
@@ -130,7 +130,7 @@ func (w *world) offloadedOperator(t *testing.T, ns string, pod *caller) (o opera
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: ns, Name: "default"}},
 	}, metav1.CreateOptions{}))
 	o.kube = kubernetes.NewForConfigOrDie(config)
-	duo.Eventually(t, soon, "the pod's token may read Services", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the pod's token may read Services", func(ctx context.Context) error {
 		if _, err := o.kube.CoreV1().Services(ns).List(ctx, metav1.ListOptions{}); err != nil {
 			return fmt.Errorf("list Services: %w", err)
 		}

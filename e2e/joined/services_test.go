@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -46,7 +46,7 @@ func TestServices(t *testing.T) {
 	remote := w.remoteNamespace(t, west, ns)
 	address := func(name string) netip.AddrPort {
 		var svc *corev1.Service
-		duo.Eventually(t, soon, "Service "+name+" is at "+west, func(ctx context.Context) (err error) {
+		framework.Eventually(t, soon, "Service "+name+" is at "+west, func(ctx context.Context) (err error) {
 			svc, err = w.sides[west].Kube.CoreV1().Services(remote).Get(ctx, name, metav1.GetOptions{})
 			return err
 		})
@@ -55,7 +55,7 @@ func TestServices(t *testing.T) {
 	for _, name := range []string{"home", "away"} {
 		to := address(name)
 		for _, a := range away {
-			duo.Eventually(t, soon, a.pod+" reaches Service "+name, func(context.Context) error {
+			framework.Eventually(t, soon, a.pod+" reaches Service "+name, func(context.Context) error {
 				if got := a.call(call{Proto: "tcp", To: to, Size: 3000}); got.Error != "" {
 					return fmt.Errorf("%s: %s", to, got.Error)
 				}
@@ -73,7 +73,7 @@ func TestServices(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	duo.Eventually(t, soon, "the Service has no endpoints left", func(context.Context) error {
+	framework.Eventually(t, soon, "the Service has no endpoints left", func(context.Context) error {
 		if got := away[0].call(call{Proto: "tcp", To: address("home"), Size: 10}); got.Error == "" {
 			return fmt.Errorf("%s still answers", address("home"))
 		}
@@ -111,22 +111,22 @@ func TestOpenByPolicy(t *testing.T) {
 			return nil
 		}
 	}
-	duo.Eventually(t, soon, "a pod in the peer reaches one at home, behind a Service", reaches(away[0], west, home[0], true))
+	framework.Eventually(t, soon, "a pod in the peer reaches one at home, behind a Service", reaches(away[0], west, home[0], true))
 	t.Run("Neighbours", func(t *testing.T) {
 		other := w.namespace(t, "home")
 		theirs, inWest, inFar := w.pods(t, other, "home", "", 1)[0], w.pods(t, other, "west", west, 1)[0], w.pods(t, other, "far", far, 1)[0]
-		duo.Eventually(t, soon, "the other peer reaches a namespace that is open to it", reaches(inFar, far, theirs, true))
+		framework.Eventually(t, soon, "the other peer reaches a namespace that is open to it", reaches(inFar, far, theirs, true))
 		if err := reaches(inFar, far, home[0], false)(t.Context()); err != nil {
 			t.Errorf("a peer that the policy does not name: %v", err)
 		}
 		if err := policies(ns).Delete(t.Context(), policy.Name, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		duo.Always(t, 3*time.Second, "the running pod keeps its access", reaches(away[0], west, home[0], true))
+		framework.Always(t, 3*time.Second, "the running pod keeps its access", reaches(away[0], west, home[0], true))
 		if err := w.sides[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away[0].pod, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		duo.Eventually(t, soon, "without policy and pod the peer has none", reaches(inWest, west, home[0], false))
+		framework.Eventually(t, soon, "without policy and pod the peer has none", reaches(inWest, west, home[0], false))
 	})
 }
 
@@ -167,14 +167,14 @@ func (w *world) loseEndpoints(t testing.TB) (lost, back time.Duration) {
 			return nil
 		}
 	}
-	duo.Eventually(t, soon, "the endpoints are ready", ready(true))
-	duo.Eventually(t, soon, "the tunnel is up", w.sides[west].is(true, east))
+	framework.Eventually(t, soon, "the endpoints are ready", ready(true))
+	framework.Eventually(t, soon, "the tunnel is up", w.sides[west].is(true, east))
 	if err := w.fault(t.Context(), w.between(east, west, "")...); err != nil {
 		t.Fatal(err)
 	}
-	lost = duo.Eventually(t, soon, "the endpoints are not ready", ready(false))
+	lost = framework.Eventually(t, soon, "the endpoints are not ready", ready(false))
 	w.heal(t)
-	return lost, duo.Eventually(t, soon, "the endpoints are ready again", ready(true))
+	return lost, framework.Eventually(t, soon, "the endpoints are ready again", ready(true))
 }
 
 // TestNamesOfHome: where namespaces are called as at home, so are Services of other namespaces.
@@ -200,7 +200,7 @@ func (w *world) resolves(t *testing.T, provider string, from *caller, name strin
 		t.Fatal(err)
 	}
 	to := netip.AddrPortFrom(netip.MustParseAddr(dns.Spec.ClusterIP), 53)
-	duo.Eventually(t, soon, "the DNS of "+provider+" knows "+name, func(context.Context) error {
+	framework.Eventually(t, soon, "the DNS of "+provider+" knows "+name, func(context.Context) error {
 		if got := from.call(call{Proto: "dns", To: to, Name: name}); got.Source != want.String() {
 			return fmt.Errorf("%s is %q, want %s: %s", name, got.Source, want, got.Error)
 		}

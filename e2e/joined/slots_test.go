@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
@@ -50,7 +50,7 @@ func (w *world) awaitBothGateways(t testing.TB, home, away []*caller) {
 	const minBytes = 1 << 20
 	w.awaitSlots(t, 2)
 	before := w.transferred(t)
-	duo.Eventually(t, soon, "both gateways carry traffic", func(context.Context) error {
+	framework.Eventually(t, soon, "both gateways carry traffic", func(context.Context) error {
 		w.together(t, home, away, time.Second)
 		for node, now := range w.transferred(t) {
 			if was := before[node]; now.RxBytes < was.RxBytes+minBytes || now.TxBytes < was.TxBytes+minBytes {
@@ -159,7 +159,7 @@ func (w *world) slots(t testing.TB, count int) (end func()) {
 // pair is up.
 func (w *world) awaitSlots(t testing.TB, count int) {
 	t.Helper()
-	duo.Eventually(t, soon, fmt.Sprintf("%d active gateways in both clusters", count), func(ctx context.Context) error {
+	framework.Eventually(t, soon, fmt.Sprintf("%d active gateways in both clusters", count), func(ctx context.Context) error {
 		for _, name := range []string{east, west} {
 			up := 0
 			for _, node := range w.sides[name].Nodes {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // Of each period a slow agent gets a twentieth, as on a machine whose cores are full.
@@ -27,7 +27,7 @@ func TestSlowAgents(t *testing.T) {
 	for _, node := range w.sides[east].Nodes {
 		pids[node] = w.agents[node].pid()
 	}
-	ctx, end := context.WithTimeout(t.Context(), time.Duration(duo.Times(20, 180))*time.Second)
+	ctx, end := context.WithTimeout(t.Context(), time.Duration(framework.Times(20, 180))*time.Second)
 	defer end()
 	for _, pid := range pids {
 		go starve(ctx, pid)
@@ -52,7 +52,7 @@ func TestSlowAgents(t *testing.T) {
 			t.Errorf("the agent of %s is another process: %d, was %d", node, now, pid)
 		}
 	}
-	duo.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
+	framework.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
 	wakeParents()
 }
 

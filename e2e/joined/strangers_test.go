@@ -10,7 +10,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestStrangers: a pod of the provider does not reach what home has opened for its own pods there.
@@ -22,7 +22,7 @@ func TestStrangers(t *testing.T) {
 	for _, node := range w.sides[west].Nodes {
 		stranger := w.neighbour(t, node)
 		to := netip.AddrPortFrom(w.seen(t, west, east, home[0].addr), podPort)
-		duo.Eventually(t, soon, stranger.pod+" is kept away", func(context.Context) error {
+		framework.Eventually(t, soon, stranger.pod+" is kept away", func(context.Context) error {
 			if a := stranger.call(call{Proto: "tcp", To: to, Size: 10, Brief: true}); a.Error == "" {
 				return fmt.Errorf("it reaches %s", to)
 			}

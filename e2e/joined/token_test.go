@@ -17,7 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestHomeAPI: a twin has a token of home, and reaches home's API server with it, as a client in a cluster does.
@@ -48,7 +48,7 @@ func TestHomeAPI(t *testing.T) {
 	}
 	ask := call{Proto: "api", To: at, Name: "/api/v1/namespaces/" + ns + "/pods", Token: string(secret.Data["token-0"]), CA: string(secret.Data["ca.crt"])}
 	who := "system:serviceaccount:" + ns + ":default"
-	duo.Eventually(t, soon, "home's API server answers", func(context.Context) error {
+	framework.Eventually(t, soon, "home's API server answers", func(context.Context) error {
 		if a := away.call(ask); !strings.Contains(a.Source, who) {
 			return fmt.Errorf("%s says %q %s", at, a.Source, a.Error)
 		}
@@ -57,7 +57,7 @@ func TestHomeAPI(t *testing.T) {
 	if err := w.sides[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away.pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the token goes with its pod", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the token goes with its pod", func(ctx context.Context) error {
 		if _, err := w.sides[west].Kube.CoreV1().Secrets(remote).Get(ctx, secret.Name, metav1.GetOptions{}); err == nil {
 			return fmt.Errorf("%s is still there", secret.Name)
 		}

@@ -13,16 +13,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestPodsUnreached: something on a node of the provider drops what is for its pods, as a firewall does, and the tunnel itself works. A gateway that
 // has never reached them says so.
 func TestPodsUnreached(t *testing.T) {
 	w := theWorld(t)
-	duo.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
+	framework.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
 	node := ""
-	duo.Eventually(t, soon, "west names pods that run", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "west names pods that run", func(ctx context.Context) error {
 		nodes, err := w.sampledNodes(ctx, west, east)
 		if err == nil && len(nodes) == 0 {
 			err = errors.New("it names none")
@@ -42,7 +42,7 @@ func TestPodsUnreached(t *testing.T) {
 	if err := errors.Join(holder.kill(t.Context()), holder.start(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "east sees that pods are cut off", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "east sees that pods are cut off", func(ctx context.Context) error {
 		up, words, err := w.sides[east].up(ctx, west)
 		if err == nil && (up || !strings.Contains(words, "PodsUnreached")) {
 			err = fmt.Errorf("TunnelUp is %t: %s", up, words)
@@ -50,7 +50,7 @@ func TestPodsUnreached(t *testing.T) {
 		return err
 	})
 	mend()
-	duo.Eventually(t, soon, "the tunnel is up again", w.sides[east].is(true, west))
+	framework.Eventually(t, soon, "the tunnel is up again", w.sides[east].is(true, west))
 }
 
 // sampledNodes are the nodes of the pods that a cluster names to a peer. It is an error if one of these does not run.

@@ -21,7 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/internal/address"
@@ -42,7 +42,7 @@ const (
 	labImage = "spillway.dev/lab/app:v1"
 )
 
-var shared = duo.Shared[*world]{
+var shared = framework.Shared[*world]{
 	Start: newWorld, Down: func(ctx context.Context, w *world) error { return w.down(ctx) },
 }
 
@@ -64,13 +64,13 @@ type world struct {
 }
 
 type side struct {
-	*duo.Side
+	*framework.Side
 }
 
 // theWorld starts the lab once: every node but that of far is a gateway, and each cluster has one slot.
 func theWorld(t testing.TB) *world {
 	t.Helper()
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	w := shared.Get(t)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -142,7 +142,7 @@ func (w *world) peer(ctx context.Context, provider string) (string, error) {
 
 // addSide labels the first nodes of a cluster as gateways, and starts an agent on every node.
 func (w *world) addSide(ctx context.Context, c *lab.Cluster, gateways int) error {
-	found, err := duo.NewSide(ctx, c, "joined")
+	found, err := framework.NewSide(ctx, c, "joined")
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (w *world) addSide(ctx context.Context, c *lab.Cluster, gateways int) error
 	return nil
 }
 
-// neverFails calls request repeatedly for a duration. Unlike duo.Always, it also counts a request that fails after the duration is over.
+// neverFails calls request repeatedly for a duration. Unlike framework.Always, it also counts a request that fails after the duration is over.
 func neverFails(t testing.TB, during time.Duration, what string, request func(context.Context) error) {
 	t.Helper()
 	tick := time.NewTicker(50 * time.Millisecond)
@@ -264,7 +264,7 @@ func (w *world) pods(t testing.TB, namespace, name, provider string, count int, 
 		if provider == "" {
 			pod.Spec.NodeName = home.Nodes[i]
 		} else {
-			pod.Spec.NodeSelector = duo.On("spillway-" + provider)
+			pod.Spec.NodeSelector = framework.On("spillway-" + provider)
 			pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 		}
 		for _, change := range changes {
@@ -285,7 +285,7 @@ func (w *world) pods(t testing.TB, namespace, name, provider string, count int, 
 func running(t testing.TB, pods typedcore.PodInterface, name string) *corev1.Pod {
 	t.Helper()
 	var pod *corev1.Pod
-	duo.Eventually(t, soon, "pod "+name+" runs", func(ctx context.Context) (err error) {
+	framework.Eventually(t, soon, "pod "+name+" runs", func(ctx context.Context) (err error) {
 		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil && (pod.Status.PodIP == "" || pod.Status.Phase != corev1.PodRunning) {
 			err = fmt.Errorf("phase %s, address %q %s %s", pod.Status.Phase, pod.Status.PodIP, pod.Status.Reason, pod.Status.Message)
 		}
@@ -333,7 +333,7 @@ func (w *world) namespace(t testing.TB, apps ...string) string {
 			t.Fatal(err)
 		}
 	}
-	duo.Eventually(t, soon, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
 		_, err := kube.CoreV1().ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})

@@ -16,7 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 func (w *world) attach(t *testing.T) {
@@ -95,7 +95,7 @@ func (w *world) debugged(t *testing.T) {
 	if _, err := pods.UpdateEphemeralContainers(t.Context(), p.Name, p, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the debugging container runs", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the debugging container runs", func(ctx context.Context) error {
 		p, err := pods.Get(ctx, "network", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -126,7 +126,7 @@ func (w *world) debugged(t *testing.T) {
 
 // copies: kubectl cp of a large file there, 1 GiB in the long form, and of a small file there and back.
 func (w *world) copies(t *testing.T) {
-	dir, size := t.TempDir(), duo.Times[int64](128<<20, 1<<30)
+	dir, size := t.TempDir(), framework.Times[int64](128<<20, 1<<30)
 	small, back, big := filepath.Join(dir, "small"), filepath.Join(dir, "back"), filepath.Join(dir, "big")
 	want := []byte{0, 1, 2, 0xff, '\n', '\r', 4}
 	if err := os.WriteFile(small, want, 0o644); err != nil {

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // BenchmarkStreams measures streams to offloaded pods on real nodes. Run it with -benchtime 1x.
 func BenchmarkStreams(b *testing.B) {
-	duo.NeedsRealNodes(b)
+	framework.NeedsRealNodes(b)
 	w := newWorld(b)
 	// The median time from a container writing a line to `logs -f` receiving it, through home and directly from the provider.
 	b.Run("FollowLogs", func(b *testing.B) {

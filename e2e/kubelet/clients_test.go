@@ -16,7 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // terminals are left by each end, and one of them may end: of a hundred programs whose client leaves the terminal right away, a provider
@@ -47,7 +47,7 @@ func (w *world) clients(t *testing.T) {
 		}
 	}
 	// A reader has its end of input. What has a terminal or reads nothing is told by nobody that the client is gone.
-	duo.Eventually(t, soon, "what reads has ended", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "what reads has ended", func(ctx context.Context) error {
 		running, err := w.away.output(ctx, "ps")
 		if err != nil {
 			return err
@@ -137,7 +137,7 @@ func (w *world) leaveTerminal(t *testing.T, e end, mark string) {
 // shows waits until the container has a process with that in its command line. Its client says when there is nothing to wait for.
 func (w *world) shows(t *testing.T, mark string, client func() error) {
 	t.Helper()
-	duo.Eventually(t, soon, "the program "+mark+" runs", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the program "+mark+" runs", func(ctx context.Context) error {
 		running, err := w.away.output(ctx, "ps")
 		if err == nil && !strings.Contains(running, mark) {
 			err = errors.Join(fmt.Errorf("no %s in %s", mark, running), client())

@@ -16,7 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // logs: each way of asking gives what the provider's API server gives.
@@ -72,7 +72,7 @@ func (w *world) logs(t *testing.T) {
 func (w *world) said(t *testing.T) (lines []string) {
 	t.Helper()
 	const ticks = 60 // of which 20 are made in a second
-	err := duo.Until(t.Context(), soon, func(ctx context.Context) error {
+	err := framework.Until(t.Context(), soon, func(ctx context.Context) error {
 		all, err := w.away.log(ctx, "talker", &corev1.PodLogOptions{Container: "lines"})
 		if err != nil || !strings.Contains(all, "00001999") {
 			return fmt.Errorf("not all lines are there: %v", err)
@@ -107,7 +107,7 @@ func (w *world) sameLogError(t *testing.T, pod string, o corev1.PodLogOptions) {
 // logsSince: of a log that is at least three seconds long, only the lines of the last second come.
 func (w *world) logsSince(t *testing.T) {
 	var asked, first time.Time
-	duo.Eventually(t, soon, "there is a line of the last second", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "there is a line of the last second", func(ctx context.Context) error {
 		asked = time.Now()
 		text, err := w.home.log(ctx, "talker", &corev1.PodLogOptions{Container: "ticks", SinceSeconds: ptr.To(int64(1)), Timestamps: true})
 		if err == nil {
@@ -128,7 +128,7 @@ func timestampOf(line string) (time.Time, error) {
 
 // logsOfAll asks as people do. kubectl prints the containers in any order, and other parts write into them for a while.
 func (w *world) logsOfAll(t *testing.T) {
-	err := duo.Until(t.Context(), soon, func(context.Context) error {
+	err := framework.Until(t.Context(), soon, func(context.Context) error {
 		var said [][]string
 		for _, e := range w.ends() {
 			out, err := w.kubectl(t, e, "logs", "tool", "--all-containers", "--prefix", "--tail=5").CombinedOutput()
@@ -159,7 +159,7 @@ func (w *world) follow(t *testing.T) {
 	if _, err := pods.Create(t.Context(), p, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the pod has ended", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the pod has ended", func(ctx context.Context) error {
 		p, err := pods.Get(ctx, "brief", metav1.GetOptions{})
 		if err == nil && p.Status.Phase != corev1.PodRunning && p.Status.Phase != corev1.PodSucceeded {
 			err = fmt.Errorf("it is %s", p.Status.Phase)

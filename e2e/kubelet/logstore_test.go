@@ -26,7 +26,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/charts"
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -75,7 +75,7 @@ func (w *world) logStore(t *testing.T) {
 		}
 		return nil
 	}
-	duo.Eventually(t, 2*soon, "the store has what kubectl logs shows", same)
+	framework.Eventually(t, 2*soon, "the store has what kubectl logs shows", same)
 
 	for _, p := range []*lab.Proc{collector, store} {
 		stop(t, p)
@@ -84,7 +84,7 @@ func (w *world) logStore(t *testing.T) {
 		}
 	}
 	before := time.Now()
-	duo.Eventually(t, 2*soon, "lines come again", func(ctx context.Context) error {
+	framework.Eventually(t, 2*soon, "lines come again", func(ctx context.Context) error {
 		ticks, err := stored(ctx, address, "talker")
 		if err == nil && !slices.ContainsFunc(ticks, func(l string) bool {
 			stamp, _, _ := strings.Cut(strings.TrimPrefix(l, "ticks "), " ")
@@ -122,7 +122,7 @@ func (w *world) shown(ctx context.Context, lines int) ([]string, error) {
 
 // stored is what the store has of a pod of home, in the same form.
 func stored(ctx context.Context, address, pod string) ([]string, error) {
-	query := url.Values{"query": {fmt.Sprintf(`{k8s.namespace.name=%q,k8s.pod.name=%q,k8s.node.name=%q}`, namespace, pod, duo.VirtualNode)}}
+	query := url.Values{"query": {fmt.Sprintf(`{k8s.namespace.name=%q,k8s.pod.name=%q,k8s.node.name=%q}`, namespace, pod, framework.VirtualNode)}}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/select/logsql/query?"+query.Encode(), nil)
 	if err != nil {
 		return nil, err

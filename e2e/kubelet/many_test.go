@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/tools/remotecommand"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -126,7 +126,7 @@ type left struct{ goroutines, descriptors int }
 
 func (w *world) leftNow(ctx context.Context) (left, error) {
 	var l left
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+w.Debug[duo.East]+"/debug/pprof/goroutine?debug=1", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+w.Debug[framework.East]+"/debug/pprof/goroutine?debug=1", nil)
 	if err != nil {
 		return l, err
 	}
@@ -159,7 +159,7 @@ func (w *world) manyStreams(t testing.TB) (idle, busy int64) {
 	busy = w.anonymousMemory(t)
 	l.cancel()
 	l.wait(t)
-	duo.Eventually(t, soon, "nothing is left of the streams", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "nothing is left of the streams", func(ctx context.Context) error {
 		now, err := w.leftNow(ctx)
 		if err == nil && (now.goroutines > before.goroutines+slack || now.descriptors > before.descriptors+slack) {
 			err = fmt.Errorf("goroutines %d, were %d; descriptors %d, were %d", now.goroutines, before.goroutines, now.descriptors, before.descriptors)
@@ -187,7 +187,7 @@ func (w *world) anonymousMemory(t testing.TB) int64 {
 // killed: streams end as when a kubelet dies, and new ones work after its restart.
 func (w *world) killed(t *testing.T) {
 	l := w.open(t, 25, 25)
-	home := w.Lab.Cluster(duo.East)
+	home := w.Lab.Cluster(framework.East)
 	if err := home.Kill(t.Context(), lab.Spillwayd); err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func (w *world) killed(t *testing.T) {
 	if err := home.Restart(t.Context(), lab.Spillwayd); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "a new stream works", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "a new stream works", func(ctx context.Context) error {
 		said, err := w.home.output(ctx, "say", "again", "", "0")
 		if err == nil && said != "again\n" {
 			err = fmt.Errorf("it says %q", said)
@@ -207,7 +207,7 @@ func (w *world) killed(t *testing.T) {
 
 // unreachable: while the way to the peer is cut, whoever asks is told so, and by whom nothing is heard.
 func (w *world) unreachable(t *testing.T) {
-	link := w.Lab.Cluster(duo.West).Link()
+	link := w.Lab.Cluster(framework.West).Link()
 	for _, mode := range []lab.CutMode{lab.Refuse, lab.Blackhole} {
 		t.Run(string(mode), func(t *testing.T) {
 			if err := link.Cut(mode); err != nil {
@@ -217,7 +217,7 @@ func (w *world) unreachable(t *testing.T) {
 				if err := link.Restore(); err != nil {
 					t.Error(err)
 				}
-				duo.Eventually(t, soon, "a new stream works", func(ctx context.Context) error {
+				framework.Eventually(t, soon, "a new stream works", func(ctx context.Context) error {
 					_, err := w.home.output(ctx, "true")
 					return err
 				})
@@ -243,7 +243,7 @@ func (w *world) unreachable(t *testing.T) {
 						t.Error("it works")
 					case ctx.Err() != nil:
 						t.Errorf("no answer within %s: %v", unreachableTimeout, err)
-					case !strings.Contains(err.Error(), duo.West):
+					case !strings.Contains(err.Error(), framework.West):
 						t.Errorf("the answer does not name the peer: %v", err)
 					default:
 						t.Log(err)

@@ -24,7 +24,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/spillway-dev/spillway/charts"
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -61,9 +61,9 @@ func (w *world) prometheus(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, w.beside(t, "prometheus", program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address))
-	duo.Eventually(t, 2*soon, "Prometheus has the pod", func(ctx context.Context) error {
+	framework.Eventually(t, 2*soon, "Prometheus has the pod", func(ctx context.Context) error {
 		return hasSeries(ctx, address, fmt.Sprintf(
-			`container_memory_working_set_bytes{job="kubelet",metrics_path="/metrics/cadvisor",node=%q,namespace=%q,pod="tool",container!=""}`, duo.VirtualNode, namespace))
+			`container_memory_working_set_bytes{job="kubelet",metrics_path="/metrics/cadvisor",node=%q,namespace=%q,pod="tool",container!=""}`, framework.VirtualNode, namespace))
 	})
 }
 

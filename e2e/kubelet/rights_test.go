@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/remotecommand"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -33,7 +33,7 @@ func (w *world) rights(t *testing.T) {
 // user is somebody of home with a certificate and no rights but those that bindings give.
 func (w *world) user(t *testing.T, name string) end {
 	t.Helper()
-	cert, key, err := w.Lab.Cluster(duo.East).Issue(name, nil, nil)
+	cert, key, err := w.Lab.Cluster(framework.East).Issue(name, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func (w *world) userAtHome(t *testing.T) {
 	if _, err := w.Home.RbacV1().RoleBindings(namespace).Create(t.Context(), binding, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	duo.Eventually(t, soon, "the reader may read", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the reader may read", func(ctx context.Context) error {
 		_, err := reader.log(ctx, "talker", &corev1.PodLogOptions{Container: "lines"})
 		return err
 	})
@@ -87,7 +87,7 @@ func forbidden(t *testing.T, what string, err error) {
 
 // atTheKubelet: it serves with a certificate of the cluster, and nobody without rights on nodes.
 func (w *world) atTheKubelet(t *testing.T) {
-	node, err := w.Home.CoreV1().Nodes().Get(t.Context(), duo.VirtualNode, metav1.GetOptions{})
+	node, err := w.Home.CoreV1().Nodes().Get(t.Context(), framework.VirtualNode, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func (w *world) atTheKubelet(t *testing.T) {
 	anonymous := rest.AnonymousClientConfig(w.home.config)
 	wrong, foreign := rest.CopyConfig(anonymous), rest.CopyConfig(anonymous)
 	wrong.BearerToken = "wrong"
-	cert, key, err := w.Lab.Cluster(duo.West).Issue("admin", []string{"system:masters"}, nil) // of the other cluster's authority
+	cert, key, err := w.Lab.Cluster(framework.West).Issue("admin", []string{"system:masters"}, nil) // of the other cluster's authority
 	if err != nil {
 		t.Fatal(err)
 	}

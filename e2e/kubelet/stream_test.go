@@ -24,7 +24,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/tools/remotecommand"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -121,7 +121,7 @@ func (w *watched) String() string {
 
 // has waits until something was written.
 func (w *watched) has(ctx context.Context, want string) error {
-	return duo.Until(ctx, soon, func(context.Context) error {
+	return framework.Until(ctx, soon, func(context.Context) error {
 		if got := w.String(); !strings.Contains(got, want) {
 			return fmt.Errorf("no %q in %q", want, got)
 		}

@@ -23,7 +23,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // measured is how long metrics may take: a rate needs two looks of metrics-server, and what they see is up to 15 s old.
@@ -55,10 +55,10 @@ func metricsOf(ctx context.Context, kube kubernetes.Interface, path string, into
 // metricsAPI: metrics-server of home shows the virtual node and each container of an offloaded pod.
 func (w *world) metricsAPI(t *testing.T) {
 	var p, n usage
-	duo.Eventually(t, measured, "figures are there", func(ctx context.Context) error {
+	framework.Eventually(t, measured, "figures are there", func(ctx context.Context) error {
 		return errors.Join(
 			metricsOf(ctx, w.Home, "namespaces/"+namespace+"/pods/tool", &p),
-			metricsOf(ctx, w.Home, "nodes/"+duo.VirtualNode, &n),
+			metricsOf(ctx, w.Home, "nodes/"+framework.VirtualNode, &n),
 		)
 	})
 	var names []string
@@ -77,7 +77,7 @@ func (w *world) metricsAPI(t *testing.T) {
 	}
 	for _, what := range [][]string{{"top", "pods"}, {"top", "pod", "tool", "--containers"}, {"top", "nodes"}} {
 		out, err := w.kubectl(t, w.home, what...).CombinedOutput()
-		if want := map[bool]string{true: duo.VirtualNode, false: "tool"}[what[1] == "nodes"]; err != nil || !strings.Contains(string(out), want) {
+		if want := map[bool]string{true: framework.VirtualNode, false: "tool"}[what[1] == "nodes"]; err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("%v: %v\n%s", what, err, out)
 		}
 	}
@@ -118,7 +118,7 @@ func (w *world) figures(t *testing.T) {
 	matched := map[string]bool{}
 	var lasting []string // series that the provider has shown each time
 	ever := map[string]bool{}
-	duo.Eventually(t, measured, "the figures are equal", func(ctx context.Context) error {
+	framework.Eventually(t, measured, "the figures are equal", func(ctx context.Context) error {
 		there, err := resourceMetrics(ctx, w.Away, real)
 		if err != nil {
 			return err
@@ -132,7 +132,7 @@ func (w *world) figures(t *testing.T) {
 			lasting = want
 		}
 		lasting = slices.DeleteFunc(lasting, func(series string) bool { return !slices.Contains(want, series) })
-		here, err := resourceMetrics(ctx, w.Home, duo.VirtualNode)
+		here, err := resourceMetrics(ctx, w.Home, framework.VirtualNode)
 		if err != nil {
 			return err
 		}
@@ -215,7 +215,7 @@ func (w *world) autoscale(ctx context.Context) error {
 
 // replicas waits until worker has so many ready pods and no others.
 func (w *world) replicas(ctx context.Context, want int32) error {
-	return duo.Until(ctx, 2*measured, func(ctx context.Context) error {
+	return framework.Until(ctx, 2*measured, func(ctx context.Context) error {
 		d, err := w.Home.AppsV1().Deployments(namespace).Get(ctx, "worker", metav1.GetOptions{})
 		if err != nil {
 			return err

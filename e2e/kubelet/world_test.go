@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -29,7 +29,7 @@ const (
 
 // world is two peered clusters, with pods of east that run in west.
 type world struct {
-	*duo.Duo
+	*framework.Duo
 	home, away end
 }
 
@@ -46,7 +46,7 @@ func (w *world) ends() []end { return []end{w.home, w.away} }
 
 // TestKubelet: the parts that leave others alone run at once; those that break things come last.
 func TestKubelet(t *testing.T) {
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	w := newWorld(t)
 	scaled := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -78,7 +78,7 @@ func newWorld(t testing.TB) *world {
 	t.Helper()
 	w := &world{}
 	var err error
-	if w.Duo, err = duo.Start(t.Context(), duo.Options{Metrics: true, Debug: true, Progress: os.Stderr}); err != nil {
+	if w.Duo, err = framework.Start(t.Context(), framework.Options{Metrics: true, Debug: true, Progress: os.Stderr}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -107,15 +107,15 @@ func (w *world) fill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	east, west := w.Lab.Cluster(duo.East).Config(), w.Lab.Cluster(duo.West).Config()
-	w.home = end{"home", east, kubernetes.NewForConfigOrDie(east), namespace, duo.East}
-	w.away = end{"provider", west, kubernetes.NewForConfigOrDie(west), remote, duo.West}
+	east, west := w.Lab.Cluster(framework.East).Config(), w.Lab.Cluster(framework.West).Config()
+	w.home = end{"home", east, kubernetes.NewForConfigOrDie(east), namespace, framework.East}
+	w.away = end{"provider", west, kubernetes.NewForConfigOrDie(west), remote, framework.West}
 	for _, p := range []*corev1.Pod{talker(), tool(), network(), again()} {
 		if err := w.running(ctx, p.Name); err != nil {
 			return err
 		}
 	}
-	return duo.Until(ctx, soon, func(ctx context.Context) error { // its first life is over
+	return framework.Until(ctx, soon, func(ctx context.Context) error { // its first life is over
 		p, err := pods.Get(ctx, again().Name, metav1.GetOptions{})
 		if err == nil && (len(p.Status.ContainerStatuses) == 0 || p.Status.ContainerStatuses[0].RestartCount == 0) {
 			err = fmt.Errorf("pod %s has not begun again", p.Name)
@@ -126,7 +126,7 @@ func (w *world) fill(ctx context.Context) error {
 
 // running waits until a pod of home is.
 func (w *world) running(ctx context.Context, name string) error {
-	return duo.Until(ctx, soon, func(ctx context.Context) error {
+	return framework.Until(ctx, soon, func(ctx context.Context) error {
 		p, err := w.Home.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 		if err == nil && p.Status.Phase != corev1.PodRunning {
 			err = fmt.Errorf("pod %s is %s: %+v", name, p.Status.Phase, p.Status)
@@ -148,7 +148,7 @@ func podSpec(containers ...corev1.Container) corev1.PodSpec {
 	grace := int64(1)
 	return corev1.PodSpec{
 		Containers: containers, TerminationGracePeriodSeconds: &grace,
-		NodeSelector: duo.On(duo.VirtualNode),
+		NodeSelector: framework.On(framework.VirtualNode),
 		Tolerations:  []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 	}
 }
@@ -185,4 +185,4 @@ func again() *corev1.Pod {
 }
 
 // consumer is the spillwayd of home.
-func (w *world) consumer() *lab.Proc { return w.Lab.Cluster(duo.East).Component(lab.Spillwayd) }
+func (w *world) consumer() *lab.Proc { return w.Lab.Cluster(framework.East).Component(lab.Spillwayd) }

@@ -18,8 +18,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spillway-dev/spillway/cmd/spillwayd/leader"
-	"github.com/spillway-dev/spillway/e2e/lab/thrift"
+	"github.com/spillway-dev/spillway/e2e/lab/tuning"
+	"github.com/spillway-dev/spillway/internal/leader"
 )
 
 // Process says what to run, see Lab.Start.
@@ -148,10 +148,10 @@ func (p Process) start(cmd *exec.Cmd) error {
 	if !p.thrifty {
 		return cmd.Start()
 	}
-	cmd.Env = slices.Concat(cmd.Env, thrift.Env())
-	err := thrift.WithLateTimers(cmd.Start)
+	cmd.Env = slices.Concat(cmd.Env, tuning.Env())
+	err := tuning.WithLateTimers(cmd.Start)
 	if err == nil && p.favoured {
-		thrift.Favour(cmd.Process.Pid)
+		tuning.Favour(cmd.Process.Pid)
 	}
 	return err
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/cmd/spillwayd/leader"
+	"github.com/spillway-dev/spillway/internal/leader"
 )
 
 // startFailingOnce starts a process whose first run prints message and exits, and whose later runs keep running. The channel

@@ -22,7 +22,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -79,7 +79,7 @@ func start(t *testing.T) *world {
 		}
 	})
 	arguments := map[string][]string{}
-	for _, cluster := range []string{duo.East, duo.West} {
+	for _, cluster := range []string{framework.East, framework.West} {
 		address := freeAddress(t)
 		w.metrics[cluster] = "http://" + address + "/metrics"
 		arguments[cluster] = []string{"--http-address", address, "--otlp-endpoint", w.traces.address, "--otlp-protocol", "http/protobuf",
@@ -88,14 +88,14 @@ func start(t *testing.T) *world {
 	w.must(w.lab.StartSpillway(t.Context(), lab.SpillwayOptions{
 		Binary: filepath.Join(bin, "spillwayd"), ArgsOf: func(cluster string) []string { return arguments[cluster] },
 	}))
-	w.home, err = kubernetes.NewForConfig(w.lab.Cluster(duo.East).Config())
+	w.home, err = kubernetes.NewForConfig(w.lab.Cluster(framework.East).Config())
 	w.must(err)
-	away, err := kubernetes.NewForConfig(w.lab.Cluster(duo.West).Config())
+	away, err := kubernetes.NewForConfig(w.lab.Cluster(framework.West).Config())
 	w.must(err)
 	for _, kube := range []kubernetes.Interface{w.home, away} {
-		w.must(duo.Controls(t.Context(), kube))
+		w.must(framework.Controls(t.Context(), kube))
 	}
-	peer := exec.CommandContext(t.Context(), filepath.Join(bin, "spillway"), "peer", "--context", duo.East, "--remote-context", duo.West, "--timeout", timeout.String())
+	peer := exec.CommandContext(t.Context(), filepath.Join(bin, "spillway"), "peer", "--context", framework.East, "--remote-context", framework.West, "--timeout", timeout.String())
 	peer.Env = append(os.Environ(), "KUBECONFIG="+w.lab.Kubeconfig())
 	if out, err := peer.CombinedOutput(); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
@@ -118,7 +118,7 @@ func (w *world) offload() {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	_, err := w.home.CoreV1().Namespaces().Create(w.Context(), ns, metav1.CreateOptions{})
 	w.must(err)
-	w.must(duo.Until(w.Context(), timeout, func(ctx context.Context) error {
+	w.must(framework.Until(w.Context(), timeout, func(ctx context.Context) error {
 		_, err := w.home.CoreV1().ServiceAccounts(namespace).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	}))
@@ -126,14 +126,14 @@ func (w *world) offload() {
 		_, err := w.home.CoreV1().Pods(namespace).Create(w.Context(), &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("web-%d", i)},
 			Spec: corev1.PodSpec{
-				AutomountServiceAccountToken: new(false), NodeSelector: map[string]string{v1alpha1.LabelPeer: duo.West},
+				AutomountServiceAccountToken: new(false), NodeSelector: map[string]string{v1alpha1.LabelPeer: framework.West},
 				Tolerations: []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 				Containers:  []corev1.Container{{Name: "app", Image: "app:1"}},
 			},
 		}, metav1.CreateOptions{})
 		w.must(err)
 	}
-	w.must(duo.Until(w.Context(), timeout, func(ctx context.Context) error {
+	w.must(framework.Until(w.Context(), timeout, func(ctx context.Context) error {
 		list, err := w.home.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
@@ -202,30 +202,30 @@ func (w *world) measures() {
 		return labels
 	}
 	const many = 1e12
-	w.must(duo.Until(w.Context(), timeout, func(ctx context.Context) error {
-		got, err := w.scrape(ctx, duo.East)
+	w.must(framework.Until(w.Context(), timeout, func(ctx context.Context) error {
+		got, err := w.scrape(ctx, framework.East)
 		if err != nil {
 			return err
 		}
 		for _, r := range []row{
 			{"spillway_leader", nil, 1, 1},
 			{"spillway_build_info", nil, 1, 1},
-			{"spillway_peering_condition", of("peer", duo.West, "condition", "Ready", "status", "true"), 1, 1},
-			{"spillway_virtual_node_registered", of("peer", duo.West), 1, 1},
-			{"spillway_peer_lost", of("peer", duo.West), 0, 0},
-			{"spillway_pods", of("peer", duo.West, "phase", "Running"), pods, pods},
-			{"spillway_pods_ready", of("peer", duo.West), pods, pods},
-			{"spillway_twins", of("peer", duo.West), pods, pods},
-			{"spillway_capacity_offered", of("peer", duo.West, "resource", "cpu", "unit", "core"), 0.001, many},
-			{"spillway_capacity_requested", of("peer", duo.West, "resource", "pods"), pods, pods},
-			{"spillway_pod_steps_total", of("peer", duo.West, "step", "create", "result", "done"), pods, pods},
-			{"spillway_pod_steps_total", of("peer", duo.West, "step", "set_status", "result", "done"), pods, 4 * pods},
-			{"spillway_reflection_duration_seconds", of("peer", duo.West, "direction", "to_peer", "kind", "pod"), pods, pods},
-			{"spillway_reflection_duration_seconds", of("peer", duo.West, "direction", "to_home", "kind", "pod"), pods, 4 * pods},
-			{"spillway_pod_ready_duration_seconds", of("peer", duo.West), pods, pods},
+			{"spillway_peering_condition", of("peer", framework.West, "condition", "Ready", "status", "true"), 1, 1},
+			{"spillway_virtual_node_registered", of("peer", framework.West), 1, 1},
+			{"spillway_peer_lost", of("peer", framework.West), 0, 0},
+			{"spillway_pods", of("peer", framework.West, "phase", "Running"), pods, pods},
+			{"spillway_pods_ready", of("peer", framework.West), pods, pods},
+			{"spillway_twins", of("peer", framework.West), pods, pods},
+			{"spillway_capacity_offered", of("peer", framework.West, "resource", "cpu", "unit", "core"), 0.001, many},
+			{"spillway_capacity_requested", of("peer", framework.West, "resource", "pods"), pods, pods},
+			{"spillway_pod_steps_total", of("peer", framework.West, "step", "create", "result", "done"), pods, pods},
+			{"spillway_pod_steps_total", of("peer", framework.West, "step", "set_status", "result", "done"), pods, 4 * pods},
+			{"spillway_reflection_duration_seconds", of("peer", framework.West, "direction", "to_peer", "kind", "pod"), pods, pods},
+			{"spillway_reflection_duration_seconds", of("peer", framework.West, "direction", "to_home", "kind", "pod"), pods, 4 * pods},
+			{"spillway_pod_ready_duration_seconds", of("peer", framework.West), pods, pods},
 			{"spillway_workqueue_depth", of("queue", "twins"), 0, 0},
 			{"spillway_workqueue_work_duration_seconds", of("queue", "twins"), pods, many},
-			{"spillway_api_watches", of("cluster", "peer", "peer", duo.West, "resource", "pods"), 1, 3},
+			{"spillway_api_watches", of("cluster", "peer", "peer", framework.West, "resource", "pods"), 1, 3},
 			{"spillway_api_request_duration_seconds", of("cluster", "home", "verb", "patch"), pods, many},
 			{"process_resident_memory_bytes", nil, 1, many},
 		} {
@@ -235,7 +235,7 @@ func (w *world) measures() {
 		}
 		return nil
 	}))
-	got, err := w.scrape(w.Context(), duo.East)
+	got, err := w.scrape(w.Context(), framework.East)
 	w.must(err)
 	series, values := 0, 0
 	for _, f := range got {
@@ -245,17 +245,17 @@ func (w *world) measures() {
 		}
 	}
 	w.Logf("a scrape of the consumer's controller has %d families, %d series and %d values", len(got), series, values)
-	if got, err = w.scrape(w.Context(), duo.West); err != nil {
+	if got, err = w.scrape(w.Context(), framework.West); err != nil {
 		w.Fatal(err)
 	}
-	if v := sum(got, "spillway_tenant_namespaces", of("peer", duo.East)); v != 1 {
+	if v := sum(got, "spillway_tenant_namespaces", of("peer", framework.East)); v != 1 {
 		w.Errorf("the provider keeps %v namespaces for its tenant, want 1", v)
 	}
 }
 
 // requests compares what spillwayd counted at the peer with what the API server there did.
 func (w *world) requests() {
-	requests, err := w.lab.Cluster(duo.West).Requests(w.Context())
+	requests, err := w.lab.Cluster(framework.West).Requests(w.Context())
 	w.must(err)
 	served := 0.0
 	for _, r := range requests {
@@ -263,9 +263,9 @@ func (w *world) requests() {
 			served += float64(r.Count)
 		}
 	}
-	got, err := w.scrape(w.Context(), duo.East)
+	got, err := w.scrape(w.Context(), framework.East)
 	w.must(err)
-	counted := sum(got, "spillway_api_requests_total", map[string]string{"cluster": "peer", "peer": duo.West, "verb": "create", "resource": "pods"})
+	counted := sum(got, "spillway_api_requests_total", map[string]string{"cluster": "peer", "peer": framework.West, "verb": "create", "resource": "pods"})
 	if served == 0 || counted != served {
 		w.Errorf("spillwayd counted %v creations of pods at the peer, whose API server served %v", counted, served)
 	}
@@ -276,7 +276,7 @@ func (w *world) spans() {
 	list, err := w.home.CoreV1().Pods(namespace).List(w.Context(), metav1.ListOptions{})
 	w.must(err)
 	want := []string{"offload pod", "create twin", "create pods", "schedule at peer", "start containers", "report", "patch pods/status"}
-	w.must(duo.Until(w.Context(), timeout, func(context.Context) error {
+	w.must(framework.Until(w.Context(), timeout, func(context.Context) error {
 		for _, pod := range list.Items {
 			have := w.traces.names(string(pod.UID))
 			for _, name := range want {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -28,7 +28,7 @@ func TestQuickstart(t *testing.T) { follow(t, "docs/quickstart.md", "quickstart"
 // follow runs the commands of a page one after the other, and looks whether they print what stands beside them.
 func follow(t *testing.T, page, labName string) {
 	t.Helper()
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	text, err := os.ReadFile(filepath.Join(root, page))
 	if err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -87,7 +87,7 @@ type clusters struct {
 
 // start runs the reflector until the returned function is called.
 func (c *clusters) start() (stop func()) {
-	c.server, c.remotes, c.pairs = livetest.NewClientset(), map[string]*fake.Clientset{}, map[string]*reflector.Pair{}
+	c.server, c.remotes, c.pairs = informertest.NewClientset(), map[string]*fake.Clientset{}, map[string]*reflector.Pair{}
 	c.server.PrependReactor("create", "serviceaccounts", func(clienttesting.Action) (bool, runtime.Object, error) {
 		return true, &authenticationv1.TokenRequest{Status: authenticationv1.TokenRequestStatus{Token: "t", ExpirationTimestamp: metav1.NewTime(time.Now().Add(time.Hour))}}, nil
 	})
@@ -111,7 +111,7 @@ func (c *clusters) start() (stop func()) {
 	ctx, cancel := context.WithCancel(c.Context())
 	var running sync.WaitGroup
 	for _, peer := range peerNames {
-		c.remotes[peer] = livetest.NewClientset()
+		c.remotes[peer] = informertest.NewClientset()
 		pair := c.home.Attach(reflector.PairConfig{Node: peer, Peer: peer, Remote: c.remotes[peer]})
 		c.pairs[peer] = pair
 		running.Go(func() { pair.Run(ctx) })

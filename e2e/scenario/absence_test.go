@@ -17,12 +17,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // inPeace is how long nothing may happen to what runs.
-func inPeace() time.Duration { return duo.Times(8*time.Second, 25*time.Second) }
+func inPeace() time.Duration { return framework.Times(8*time.Second, 25*time.Second) }
 
 // TestAbsence: that something is missing, at home or at the provider, deletes nothing there.
 func TestAbsence(t *testing.T) {
@@ -51,7 +51,7 @@ func (s *scenario) inPlace(why string, do func()) {
 	before, err := uids(s.ctx)
 	s.check(err)
 	do()
-	duo.Always(s, inPeace(), why, func(ctx context.Context) error {
+	framework.Always(s, inPeace(), why, func(ctx context.Context) error {
 		if now, err := uids(ctx); err == nil && !slices.Equal(before, now) {
 			return fmt.Errorf("the twins were %v and are %v", before, now)
 		}

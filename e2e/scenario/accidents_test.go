@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -27,7 +27,7 @@ import (
 const members = 3
 
 // crowd is how many pods are on the virtual node when an accident happens, beside those of a StatefulSet.
-func crowd() int32 { return duo.Times[int32](17, 97) }
+func crowd() int32 { return framework.Times[int32](17, 97) }
 
 // TestAccidents: the bad days of an operator, in turn. After each of them every pod that is to run does, none has two twins, and the pods
 // say what has happened to them.

@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestCapacityFollows: the node's allocatable follows what the provider has free for this consumer, and the provider enforces the share.
@@ -71,7 +71,7 @@ func (s *scenario) cordon(node string, on bool) {
 func (s *scenario) ownPods() {
 	s.create(s.remotePod("own", requesting("3")))
 	s.running("own")
-	duo.Always(s, 4*time.Second, "the node's allocatable includes what this consumer uses", func(ctx context.Context) error {
+	framework.Always(s, 4*time.Second, "the node's allocatable includes what this consumer uses", func(ctx context.Context) error {
 		node, err := s.node(ctx)
 		if err != nil {
 			return err

@@ -11,7 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -45,7 +45,7 @@ func TestForeignPod(t *testing.T) {
 	if local.Status.Phase != corev1.PodPending {
 		t.Errorf("the local pod is %s, want Pending", local.Status.Phase)
 	}
-	duo.Always(s, 2*time.Second, "the foreign pod is left alone", func(ctx context.Context) error {
+	framework.Always(s, 2*time.Second, "the foreign pod is left alone", func(ctx context.Context) error {
 		now, err := pods.Get(ctx, "web", getOptions())
 		if err == nil && now.ResourceVersion != foreign.ResourceVersion {
 			return fmt.Errorf("somebody changed it: resourceVersion %s, was %s", now.ResourceVersion, foreign.ResourceVersion)

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -44,7 +44,7 @@ func TestHungPeer(t *testing.T) {
 		}
 		return ready(pod)
 	})
-	stop, err := duo.HangPods(s.ctx, hung.Kube)
+	stop, err := framework.HangPods(s.ctx, hung.Kube)
 	t.Cleanup(func() { s.check(stop()) })
 	s.check(err)
 	const waiting = 80 // more than one peer has workers
@@ -54,7 +54,7 @@ func TestHungPeer(t *testing.T) {
 
 	// If the peers shared their workers, a pod for the healthy one could start only after a request to the hung one has timed out.
 	overtook := false
-	for i := range duo.Times(10, 50) {
+	for i := range framework.Times(10, 50) {
 		name, atHung := fmt.Sprintf("west-%d", i), s.countWrites(hung, "spillwayd")
 		s.create(s.remotePod(name))
 		s.running(name)

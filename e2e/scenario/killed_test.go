@@ -20,8 +20,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/e2e/framework"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 const (
@@ -34,7 +34,7 @@ const (
 )
 
 // kills is how often spillwayd is killed in one test.
-func kills() int { return duo.Times(6, 20) }
+func kills() int { return framework.Times(6, 20) }
 
 // dice are thrown anew in each run, and say how to repeat it; stream tells tests apart.
 func (s *scenario) dice(stream uint64) *rand.Rand {
@@ -67,7 +67,7 @@ func TestKilledController(t *testing.T) {
 	doomed := map[string]bool{}
 	begun := time.Now()
 	for i := range kills() {
-		duo.Pass(s, time.Duration(random.IntN(4000))*time.Millisecond)
+		framework.Pass(s, time.Duration(random.IntN(4000))*time.Millisecond)
 		s.check(s.consumer.spillwayd.Restart()) // kill -9, and a new one
 		switch i % 4 {
 		case 0:
@@ -197,8 +197,8 @@ type history struct {
 func (s *scenario) record(on *side, namespace string, origin func(*corev1.Pod) types.UID) *history {
 	s.Helper()
 	h := &history{lives: map[types.UID]*life{}}
-	pods := live.New(live.Options[*corev1.Pod]{
-		Name: "pods of " + namespace, ListWatch: live.ListWatch(on.Kube, on.Kube.CoreV1().Pods(namespace), nil),
+	pods := informer.New(informer.Options[*corev1.Pod]{
+		Name: "pods of " + namespace, ListWatch: informer.ListWatch(on.Kube, on.Kube.CoreV1().Pods(namespace), nil),
 		Changed: func(before, now *corev1.Pod) { h.note(before, now, origin) },
 	})
 	s.follow(pods.Run, pods.Synced())

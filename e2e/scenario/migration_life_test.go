@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -78,7 +78,7 @@ func (s *scenario) scaledToNothing() {
 	s.check(s.scale("night", 0))
 	s.says("night", "no pods now")
 	s.soak("night", time.Second)
-	duo.Always(s, 3*time.Second, "it waits", func(ctx context.Context) error {
+	framework.Always(s, 3*time.Second, "it waits", func(ctx context.Context) error {
 		m, err := s.migrations().Get(ctx, "night", getOptions())
 		if err == nil && m.Status.Phase == v1alpha1.MigrationCompleted {
 			err = errors.New("it has completed without a pod")
@@ -110,7 +110,7 @@ func (s *scenario) heldUpElsewhere() {
 	other.ns = s.namespace(true)
 	other.atHome("stuck", 4, "10m")
 	s.atHome("free", 4, "10m")
-	stop, err := duo.HangEvictions(s.ctx, s.consumer.Kube, other.ns)
+	stop, err := framework.HangEvictions(s.ctx, s.consumer.Kube, other.ns)
 	s.Cleanup(func() { s.check(stop()) })
 	s.check(err)
 	there := v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}}

@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -27,7 +27,7 @@ import (
 // while a Migration moves it. Its pods are as many as the queue wants, shared out as the step says, and nobody rolls it out anew.
 func TestOthersStayInCharge(t *testing.T) {
 	s := begin(t)
-	queue, err := duo.NewQueue(s.ctx, s.consumer.Kube)
+	queue, err := framework.NewQueue(s.ctx, s.consumer.Kube)
 	s.check(err)
 	s.Cleanup(func() { s.check(queue.Close(s.ctx)) })
 	seen := s.trail()
@@ -67,7 +67,7 @@ func (s *scenario) autoscaled(name string) {
 	s.Helper()
 	one := resource.MustParse("1")
 	metric := autoscalingv2.MetricSpec{Type: autoscalingv2.ExternalMetricSourceType, External: &autoscalingv2.ExternalMetricSource{
-		Metric: autoscalingv2.MetricIdentifier{Name: duo.QueueMetric},
+		Metric: autoscalingv2.MetricIdentifier{Name: framework.QueueMetric},
 		Target: autoscalingv2.MetricTarget{Type: autoscalingv2.AverageValueMetricType, AverageValue: &one},
 	}}
 	scalers := s.consumer.Kube.AutoscalingV2().HorizontalPodAutoscalers(s.ns)

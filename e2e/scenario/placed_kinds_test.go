@@ -20,7 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -104,7 +104,7 @@ func (s *scenario) autoscalerFirst() {
 		return names, err
 	}
 	s.eventually(soon, "two pods wait", list)
-	duo.Always(s, 3*time.Second, "they wait for the autoscaler", func(ctx context.Context) error {
+	framework.Always(s, 3*time.Second, "they wait for the autoscaler", func(ctx context.Context) error {
 		names, err := sent(ctx)
 		if err == nil && len(names) > 0 {
 			err = fmt.Errorf("%v were sent to a peer", names)

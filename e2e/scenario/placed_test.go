@@ -17,8 +17,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
-	"github.com/spillway-dev/spillway/e2e/trail"
+	"github.com/spillway-dev/spillway/e2e/framework"
+	"github.com/spillway-dev/spillway/e2e/podhistory"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -56,7 +56,7 @@ func TestKilledDuringBurstAndMigration(t *testing.T) {
 	s.phase("back", v1alpha1.MigrationCompleted)
 	s.placed(seen, "site", migratedPods, 0)
 	s.placed(seen, "peak", burstPods, 0)
-	duo.Always(s, 3*time.Second, "they stay", func(context.Context) error {
+	framework.Always(s, 3*time.Second, "they stay", func(context.Context) error {
 		return errors.Join(exactly(seen, "site", migratedPods, 0), exactly(seen, "peak", burstPods, 0))
 	})
 	s.everPlaced(seen, "site", 2*migratedPods, migratedPods)
@@ -74,20 +74,20 @@ func TestKilledDuringBurstAndMigration(t *testing.T) {
 func (s *scenario) kill(random *rand.Rand, times int) {
 	s.Helper()
 	for range times {
-		duo.Pass(s, time.Duration(random.IntN(3000))*time.Millisecond)
+		framework.Pass(s, time.Duration(random.IntN(3000))*time.Millisecond)
 		s.check(s.consumer.spillwayd.Restart())
 	}
 	s.keepSpillwaydRunning(s.consumer)
 }
 
 // trail writes down what becomes of the pods of the namespace, and tells it with all the rest when the test fails.
-func (s *scenario) trail() *trail.Trail {
+func (s *scenario) trail() *podhistory.Trail {
 	s.Helper()
-	seen := trail.New(s.consumer.Kube, s.ns)
+	seen := podhistory.New(s.consumer.Kube, s.ns)
 	s.follow(seen.Run, seen.Synced())
 	s.Cleanup(func() {
 		if s.Failed() {
-			s.Log(seen.String() + trail.Explain(s.ctx, s.consumer.Config(), s.ns))
+			s.Log(seen.String() + podhistory.Explain(s.ctx, s.consumer.Config(), s.ns))
 		}
 	})
 	return seen
@@ -204,7 +204,7 @@ func (s *scenario) phase(name string, want v1alpha1.MigrationPhase) *v1alpha1.Mi
 	return m
 }
 
-func exactly(seen *trail.Trail, app string, home, away int) error {
+func exactly(seen *podhistory.Trail, app string, home, away int) error {
 	if h, a, others := seen.Now(app); h != home || a != away || others > 0 {
 		return fmt.Errorf("%d Ready pods of %s are at home and %d in the peer, want %d and %d; %d others wait, begin or end", h, app, a, home, away, others)
 	}
@@ -212,7 +212,7 @@ func exactly(seen *trail.Trail, app string, home, away int) error {
 }
 
 // placed waits until an app has these Ready pods and no others.
-func (s *scenario) placed(seen *trail.Trail, app string, home, away int) {
+func (s *scenario) placed(seen *podhistory.Trail, app string, home, away int) {
 	s.Helper()
 	s.eventually(slow, fmt.Sprintf("%d pods of %s at home, %d in the peer", home, app, away), func(context.Context) error {
 		return exactly(seen, app, home, away)
@@ -220,7 +220,7 @@ func (s *scenario) placed(seen *trail.Trail, app string, home, away int) {
 }
 
 // everPlaced fails the test unless there were, over all the time, this many pods: each move makes one.
-func (s *scenario) everPlaced(seen *trail.Trail, app string, home, away int) {
+func (s *scenario) everPlaced(seen *podhistory.Trail, app string, home, away int) {
 	s.Helper()
 	if made, h, a := seen.Count(app); made != home+away || h != home || a != away {
 		s.Errorf("of %s there were %d pods in all, %d at home and %d in the peer; want %d: %d and %d", app, made, h, a, home+away, home, away)

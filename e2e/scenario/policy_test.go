@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/util/retry"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -308,7 +308,7 @@ func TestRecreateAfter(t *testing.T) {
 	s.Cleanup(func() { s.check(link.Restore()) })
 	cut := time.Now()
 	s.check(link.Cut(lab.Blackhole))
-	duo.Always(s, patience-probedEvery-time.Since(cut), "nothing is made elsewhere before its time", func(ctx context.Context) error {
+	framework.Always(s, patience-probedEvery-time.Since(cut), "nothing is made elsewhere before its time", func(ctx context.Context) error {
 		now, err := s.local(ctx, "db-0")
 		if err == nil && now.UID != before.UID {
 			err = fmt.Errorf("db-0 was made again %s after the peer went silent", time.Since(cut).Round(time.Second))

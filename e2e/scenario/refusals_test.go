@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -34,7 +34,7 @@ type refusal struct {
 }
 
 // looked is how long the test counts attempts at least.
-func looked() time.Duration { return duo.Times(10*time.Second, 35*time.Second) }
+func looked() time.Duration { return framework.Times(10*time.Second, 35*time.Second) }
 
 // retryInterval is the time between two attempts to create an object that the provider refuses.
 const retryInterval = 30 * time.Second
@@ -164,7 +164,7 @@ func TestRefusals(t *testing.T) {
 		s.eventually(soon, r.name+": the user is told", func(ctx context.Context) error { return s.told(ctx, r) })
 	}
 	s.foreignService(remote)
-	duo.Pass(s, looked())
+	framework.Pass(s, looked())
 	writes, err := tried.read(s.ctx)
 	s.check(err)
 	elapsed := time.Since(begun)

@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/discovery/cached/memory"
 	"k8s.io/client-go/restmapper"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -38,7 +38,7 @@ const (
 const realNode, usNode = "home-node-1", "home-node-2"
 
 // admissionCluster is a cluster with the chart's admission policies and without spillwayd.
-type admissionCluster struct{ *duo.Side }
+type admissionCluster struct{ *framework.Side }
 
 // TestResidencyAdmission: the API server enforces data residency rules without spillwayd, reads selectors as package residency does, and
 // refuses no other pod.
@@ -47,7 +47,7 @@ func TestResidencyAdmission(t *testing.T) {
 	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "home", Simulated: []lab.NodeGroup{{Count: 2}}}}, Progress: os.Stderr})
 	noError(t, err)
 	t.Cleanup(func() { noError(t, l.Down(context.WithoutCancel(t.Context()))) })
-	side, err := duo.NewSide(t.Context(), l.Clusters()[0], userAgent)
+	side, err := framework.NewSide(t.Context(), l.Clusters()[0], userAgent)
 	noError(t, err)
 	c := admissionCluster{side}
 
@@ -62,7 +62,7 @@ func TestResidencyAdmission(t *testing.T) {
 	}
 	_, err = c.InstallSpillway(t.Context())
 	noError(t, err)
-	duo.Eventually(t, soon, "pods are admitted without any Peering", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "pods are admitted without any Peering", func(ctx context.Context) error {
 		return errors.Join(c.place(ctx, "invalid", "spillway-eu", ""), c.place(ctx, "eu", usNode, ""), c.place(ctx, "free", realNode, ""))
 	})
 	t.Run("namespaces", c.testNamespaces)
@@ -146,7 +146,7 @@ func (c admissionCluster) place(ctx context.Context, namespace, node, want strin
 
 func (c admissionCluster) testNamespaces(t *testing.T) {
 	api := c.Kube.CoreV1().Namespaces()
-	duo.Eventually(t, soon, "an invalid selector is refused", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "an invalid selector is refused", func(ctx context.Context) error {
 		_, err := api.Create(ctx, namespaceWithRule("new", ""), dryRunCreate())
 		return deniedWith(err, deniedSelector)
 	})
@@ -176,7 +176,7 @@ func (c admissionCluster) testNamespaces(t *testing.T) {
 		}
 	}
 	noError(t, api.Delete(t.Context(), "deleted", metav1.DeleteOptions{}))
-	duo.Eventually(t, slow, "a namespace with an invalid selector is deleted", func(ctx context.Context) error {
+	framework.Eventually(t, slow, "a namespace with an invalid selector is deleted", func(ctx context.Context) error {
 		_, err := api.Get(ctx, "deleted", getOptions())
 		return deniedWith(err, "not found")
 	})
@@ -185,7 +185,7 @@ func (c admissionCluster) testNamespaces(t *testing.T) {
 // testTypeChecking runs the check that writes status.typeChecking. The lab's controller manager has that controller switched off.
 func (c admissionCluster) testTypeChecking(t *testing.T) {
 	schemas := &resolver.ClientDiscoveryResolver{Discovery: c.Kube.Discovery()}
-	duo.Eventually(t, soon, "the schema of Peerings is published", func(context.Context) error {
+	framework.Eventually(t, soon, "the schema of Peerings is published", func(context.Context) error {
 		_, err := schemas.ResolveSchema(v1alpha1.PeeringResource.GroupVersion().WithKind("Peering"))
 		return err
 	})
@@ -213,7 +213,7 @@ func (c admissionCluster) createPeerings(t *testing.T) {
 	_, err := c.Peerings.Patch(t.Context(), "former", types.MergePatchType, []byte(`{"status":{"nodes":[{"name":"former-1"},{"name":"former-2"}]}}`),
 		metav1.PatchOptions{}, "status")
 	noError(t, err)
-	duo.Eventually(t, slow, "the policy knows the Peerings", func(ctx context.Context) error { return c.place(ctx, "eu", "former-2", deniedExcluded) })
+	framework.Eventually(t, slow, "the policy knows the Peerings", func(ctx context.Context) error { return c.place(ctx, "eu", "former-2", deniedExcluded) })
 }
 
 func (c admissionCluster) testPlacement(t *testing.T) {
@@ -245,7 +245,7 @@ func (c admissionCluster) testIdlePods(t *testing.T) {
 		return []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: kind, Name: "agent", UID: "1", Controller: controller}}
 	}
 	for name, meta := range map[string]metav1.ObjectMeta{
-		"a guard":                            {Labels: map[string]string{reflector.LabelGuard: "us"}},
+		"a guard":                            {Labels: map[string]string{v1alpha1.LabelGuard: "us"}},
 		"other labels":                       {Labels: map[string]string{"pod-template-generation": "1"}},
 		"a DaemonSet as controller":          {OwnerReferences: owner("DaemonSet", new(true))},
 		"a DaemonSet that is no controller":  {OwnerReferences: owner("DaemonSet", new(false))},
@@ -283,7 +283,7 @@ func (c admissionCluster) testScheduler(t *testing.T) {
 		ds.Spec.Selector, ds.Spec.Template = template(name)
 		_, err := apps.DaemonSets("eu").Create(t.Context(), ds, metav1.CreateOptions{})
 		noError(t, err)
-		duo.Eventually(t, soon, "the DaemonSet's pod is Ready", func(ctx context.Context) error {
+		framework.Eventually(t, soon, "the DaemonSet's pod is Ready", func(ctx context.Context) error {
 			ds, err := apps.DaemonSets("eu").Get(ctx, name, getOptions())
 			if err == nil && ds.Status.NumberReady != 1 {
 				return fmt.Errorf("status: %+v", ds.Status)
@@ -291,7 +291,7 @@ func (c admissionCluster) testScheduler(t *testing.T) {
 			return err
 		})
 	}
-	duo.Eventually(t, soon, "the Deployment's pod reports the refusal", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the Deployment's pod reports the refusal", func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("eu").List(ctx, metav1.ListOptions{LabelSelector: "app=web"})
 		if err != nil || len(pods.Items) != 1 {
 			return errors.Join(errors.New("want one pod"), err)
@@ -308,12 +308,12 @@ func (c admissionCluster) testWithoutCRD(t *testing.T) {
 	const crd = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/peerings.spillway.dev"
 	client := c.Kube.Discovery().RESTClient()
 	noError(t, client.Delete().AbsPath(crd).Do(t.Context()).Error())
-	duo.Eventually(t, soon, "the CRD is deleted", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the CRD is deleted", func(ctx context.Context) error {
 		noError(t, c.place(t.Context(), "free", realNode, ""))
 		return deniedWith(client.Get().AbsPath(crd).Do(ctx).Error(), "not found")
 	})
 	noError(t, c.Restart(t.Context(), lab.APIServer))
-	duo.Eventually(t, soon, "the policies are loaded", func(ctx context.Context) error {
+	framework.Eventually(t, soon, "the policies are loaded", func(ctx context.Context) error {
 		_, err := c.Kube.CoreV1().Namespaces().Create(ctx, namespaceWithRule("new", ""), dryRunCreate())
 		return deniedWith(err, deniedSelector)
 	})

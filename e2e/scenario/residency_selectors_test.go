@@ -10,7 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -63,7 +63,7 @@ func generatedNamespaces() []*corev1.Namespace {
 		"region notin (" + strings.Repeat("a,", 500) + "eu)",
 	}
 	g := selectorGenerator{rand.New(rand.NewPCG(1, 1))}
-	for range duo.Times(200, 1000) {
+	for range framework.Times(200, 1000) {
 		selectors = append(selectors, g.selector())
 	}
 	namespaces := make([]*corev1.Namespace, len(selectors))

@@ -16,7 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // TestReflectedObjectsAtRest: objects of every kind that follow, and do not change, cost no write: not while time passes, and not
@@ -34,7 +34,7 @@ func TestReflectedObjectsAtRest(t *testing.T) {
 	}
 	s.eventually(soon, "all have followed", func(ctx context.Context) error { return s.followed(ctx, remote, each) })
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
-	duo.Pass(s, duo.Times(10*time.Second, 10*time.Minute))
+	framework.Pass(s, framework.Times(10*time.Second, 10*time.Minute))
 	s.noWrites("at rest", atProvider, atConsumer)
 	for _, side := range []*side{s.consumer, s.provider} {
 		s.check(side.spillwayd.Restart())
@@ -42,7 +42,7 @@ func TestReflectedObjectsAtRest(t *testing.T) {
 	}
 	s.create(s.remotePod("canary")) // when it runs, the new process knows the namespace
 	s.running("canary")
-	duo.Pass(s, 5*time.Second)
+	framework.Pass(s, 5*time.Second)
 	s.noWrites("over restarts", atProvider, atConsumer)
 }
 

@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/rand"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -102,7 +102,7 @@ func (s *scenario) check(err error) {
 // took.
 func (s *scenario) eventually(within time.Duration, what string, holds func(context.Context) error) time.Duration {
 	s.Helper()
-	took := duo.Eventually(s, within, what, holds)
+	took := framework.Eventually(s, within, what, holds)
 	s.Logf("%s: after %s", what, took.Round(time.Millisecond))
 	return took
 }
@@ -135,7 +135,7 @@ func (s *scenario) dropNamespace(name string) {
 	}
 	last := *s
 	last.ns = name
-	if err := duo.Until(s.ctx, slow, last.empty); err != nil {
+	if err := framework.Until(s.ctx, slow, last.empty); err != nil {
 		s.Errorf("namespace %s does not go: %v", name, err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
@@ -79,7 +79,7 @@ func (s *scenario) heldInProvider() {
 		}
 		return err
 	})
-	duo.Always(s, 5*time.Second, "the local object stays", func(ctx context.Context) error {
+	framework.Always(s, 5*time.Second, "the local object stays", func(ctx context.Context) error {
 		_, err := s.local(ctx, "held")
 		return err
 	})
@@ -118,7 +118,7 @@ func (s *scenario) forceDeleteDuringOutage() {
 	s.check(s.provider.Link().Cut(lab.Refuse))
 	s.deletePod("cut-off", byForce())
 	s.check(s.gone(s.ctx, "cut-off"))
-	duo.Always(s, 2*time.Second, "the twin runs on", func(ctx context.Context) error { return s.untouched(ctx, twin) })
+	framework.Always(s, 2*time.Second, "the twin runs on", func(ctx context.Context) error { return s.untouched(ctx, twin) })
 	s.check(s.provider.Link().Restore())
 	s.eventually(soon, "the twin goes when the provider answers", func(ctx context.Context) error { return s.twinGone(ctx, twin) })
 }

@@ -13,7 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -149,7 +149,7 @@ func TestOrphans(t *testing.T) {
 
 	// The consumer's API server being away is no evidence.
 	s.check(s.consumer.Kill(s.ctx, lab.APIServer))
-	duo.Always(s, 4*time.Second, "the twin stays while the consumer's API server is away", func(ctx context.Context) error {
+	framework.Always(s, 4*time.Second, "the twin stays while the consumer's API server is away", func(ctx context.Context) error {
 		return s.untouched(ctx, kept)
 	})
 	s.check(s.consumer.Restart(s.ctx, lab.APIServer))

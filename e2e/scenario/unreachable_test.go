@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -23,10 +23,10 @@ import (
 func TestProviderUnreachable(t *testing.T) {
 	s := begin(t)
 	t.Run("Lost", func(t *testing.T) {
-		s.at(t).outage("lost", lab.Blackhole, duo.Times(15*time.Second, 20*time.Second), nil)
+		s.at(t).outage("lost", lab.Blackhole, framework.Times(15*time.Second, 20*time.Second), nil)
 	})
 	t.Run("RefusedAndRestarted", func(t *testing.T) {
-		s.at(t).outage("refused", lab.Refuse, duo.Times(15*time.Second, time.Minute), func() { s.check(s.consumer.spillwayd.Restart()) })
+		s.at(t).outage("refused", lab.Refuse, framework.Times(15*time.Second, time.Minute), func() { s.check(s.consumer.spillwayd.Restart()) })
 	})
 }
 
@@ -80,7 +80,7 @@ func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration,
 		s.heldAfterTheTaint(prefix + "-impatient")
 	}
 	s.create(s.remotePod(prefix + "-late"))
-	duo.Always(s, max(during-time.Since(begun), 2*time.Second), "no pod changes", func(ctx context.Context) error {
+	framework.Always(s, max(during-time.Since(begun), 2*time.Second), "no pod changes", func(ctx context.Context) error {
 		if err := s.nodeIs(ctx, corev1.ConditionTrue); err == nil {
 			return errors.New("the node is Ready while the provider is away")
 		}
@@ -121,7 +121,7 @@ func (s *scenario) heldAfterTheTaint(name string) {
 		pod.Spec.NodeName = nodeName
 		impatient(&pod.Spec)
 	}))
-	duo.Always(s, 7*time.Second, "a pod that bears the taint for 5 s stays", func(ctx context.Context) error {
+	framework.Always(s, 7*time.Second, "a pod that bears the taint for 5 s stays", func(ctx context.Context) error {
 		pod, err := s.local(ctx, name)
 		if err == nil && pod.DeletionTimestamp != nil {
 			err = errors.New("it was deleted")

@@ -17,7 +17,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -32,7 +32,7 @@ const (
 )
 
 // worlds are what the tests run on, each on one of its own: some kill spillwayd or cut off a cluster.
-var worlds = duo.Pool[*world]{
+var worlds = framework.Pool[*world]{
 	Size:  3,
 	Start: func(ctx context.Context) (*world, error) { return newWorld(ctx, lab.DefaultClusters(4)) },
 	Down:  func(ctx context.Context, w *world) error { return w.lab.Down(ctx) },
@@ -50,7 +50,7 @@ type world struct {
 
 // side is one cluster of a world.
 type side struct {
-	*duo.Side
+	*framework.Side
 	id        string
 	spillwayd *lab.Proc
 }
@@ -85,7 +85,7 @@ func newWorld(ctx context.Context, clusters []lab.ClusterOptions) (w *world, err
 }
 
 func startSide(ctx context.Context, w *world, c *lab.Cluster) (*side, error) {
-	found, err := duo.NewSide(ctx, c, userAgent)
+	found, err := framework.NewSide(ctx, c, userAgent)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func startSide(ctx context.Context, w *world, c *lab.Cluster) (*side, error) {
 // awaitLeaders waits until both spillwayd work: peering asks for that.
 func (w *world) awaitLeaders(ctx context.Context) error {
 	for _, s := range append([]*side{w.consumer, w.provider}, w.others...) {
-		if err := duo.Until(ctx, soon, s.led); err != nil {
+		if err := framework.Until(ctx, soon, s.led); err != nil {
 			return fmt.Errorf("wait for spillwayd in cluster %s: %w\n%s", s.Name(), err, logTail(s.spillwayd, 20))
 		}
 	}

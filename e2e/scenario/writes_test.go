@@ -21,9 +21,9 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -67,9 +67,9 @@ func (w *writes) read(ctx context.Context) (map[string]int64, error) {
 // idle time.
 func TestWriteBudget(t *testing.T) {
 	s := begin(t)
-	s.startAndEnd(duo.Times[int64](30, 100))
+	s.startAndEnd(framework.Times[int64](30, 100))
 	s.restartWritesNothing(20)
-	s.idle(duo.Times(20*time.Second, time.Minute))
+	s.idle(framework.Times(20*time.Second, time.Minute))
 }
 
 // deployment runs pods on the virtual node.
@@ -248,9 +248,9 @@ func (s *scenario) idle(during time.Duration) {
 	s.Helper()
 	leases := s.consumer.Kube.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	renewals := newCounter()
-	lease := live.New(live.Options[*coordinationv1.Lease]{
+	lease := informer.New(informer.Options[*coordinationv1.Lease]{
 		Name: "lease of the virtual node",
-		ListWatch: live.ListWatch(s.consumer.Kube, leases, func(o *metav1.ListOptions) {
+		ListWatch: informer.ListWatch(s.consumer.Kube, leases, func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", nodeName).String()
 		}),
 		Changed: func(before, now *coordinationv1.Lease) { renewals.add(before != nil && now != nil) },
@@ -259,7 +259,7 @@ func (s *scenario) idle(during time.Duration) {
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
 	renewals.reset()
 	begun := time.Now()
-	duo.Pass(s, during)
+	framework.Pass(s, during)
 	renewed := renewals.read()
 	during = time.Since(begun).Round(time.Second)
 	remote, err := atProvider.read(s.ctx)

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -24,7 +24,7 @@ func (r *runner) buildAhead(ctx context.Context, packages []testPackage) error {
 		{"TestExchange", "ExternalDNS", r.long, lab.BuildExternalDNS},
 	} {
 		runs := slices.ContainsFunc(packages, func(p testPackage) bool { return slices.Contains(p.tests, program.test) })
-		if !runs || !program.wanted || len(duo.Missing()) > 0 {
+		if !runs || !program.wanted || len(framework.Missing()) > 0 {
 			continue
 		}
 		r.tell.line("building %s for %s, which takes minutes the first time", program.what, program.test)

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // event is a line of `go tool test2json`.
@@ -116,7 +116,7 @@ func (r *result) note(e event) {
 	case "output":
 		t.said = append(t.said, part{e.Test, e.Output})
 	case "attr":
-		if waited, err := time.ParseDuration(e.Value); err == nil && e.Key == duo.WaitedAttribute {
+		if waited, err := time.ParseDuration(e.Value); err == nil && e.Key == framework.WaitedAttribute {
 			t.waited += waited
 		}
 	case "pass", "fail", "skip":

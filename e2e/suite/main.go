@@ -33,7 +33,7 @@ import (
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/lab"
-	"github.com/spillway-dev/spillway/e2e/lab/thrift"
+	"github.com/spillway-dev/spillway/e2e/lab/tuning"
 )
 
 // options are the command's flags and arguments.
@@ -118,7 +118,7 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 			r.tell.line("what packages share could not be removed wholly: %v", err)
 		}
 	}()
-	if err := os.Setenv(thrift.Variable, "1"); err != nil {
+	if err := os.Setenv(tuning.Variable, "1"); err != nil {
 		return err
 	}
 	return r.everything(ctx, out)

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
 	"github.com/spillway-dev/spillway/e2e/footprint"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -28,7 +28,7 @@ type pair struct {
 
 	mu     sync.Mutex
 	users  int                            // guarded by mu; parts still to come
-	duo    *duo.Duo                       // guarded by mu; nil: not started
+	duo    *framework.Duo                 // guarded by mu; nil: not started
 	stop   func()                         // guarded by mu; ends what others reach it by
 	before map[string]footprint.Footprint // guarded by mu; of each cluster, when a package got it
 }
@@ -48,7 +48,7 @@ func (p *pair) expect(n needs, more int) {
 
 // take gives the environment by which a package finds the pair.
 func (p *pair) take(ctx context.Context, n needs) (environment []string, err error) {
-	if !n.pair || len(duo.Missing()) > 0 { // its tests say themselves what is missing
+	if !n.pair || len(framework.Missing()) > 0 { // its tests say themselves what is missing
 		return nil, nil
 	}
 	p.mu.Lock()
@@ -70,7 +70,7 @@ func (p *pair) take(ctx context.Context, n needs) (environment []string, err err
 	if p.before, err = p.lookLocked(ctx); err != nil {
 		return nil, err
 	}
-	return []string{duo.HandedPair + "=" + p.duo.Lab.Name()}, nil
+	return []string{framework.HandedPair + "=" + p.duo.Lab.Name()}, nil
 }
 
 func (p *pair) startLocked(ctx context.Context, tunnel bool) error {
@@ -79,7 +79,7 @@ func (p *pair) startLocked(ctx context.Context, tunnel bool) error {
 		return err
 	}
 	defer log.Close()
-	d, err := duo.Start(ctx, duo.Options{Metrics: true, Debug: true, Serve: true, Tunnel: tunnel, Progress: log})
+	d, err := framework.Start(ctx, framework.Options{Metrics: true, Debug: true, Serve: true, Tunnel: tunnel, Progress: log})
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (p *pair) back(ctx context.Context, n needs) error {
 	}
 	var left error
 	if ctx.Err() == nil {
-		left = duo.Until(ctx, tidied, p.cleanLocked)
+		left = framework.Until(ctx, tidied, p.cleanLocked)
 	}
 	if left == nil && p.users > 0 && ctx.Err() == nil {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // runner runs the tests of packages.
@@ -100,7 +100,7 @@ func (r *runner) one(ctx context.Context, p testPackage, environment []string) r
 	cmd := exec.CommandContext(ctx, p.binary, "-test.v=test2json", "-test.count=1", "-test.run="+p.pattern(r.run), "-test.timeout="+r.timeout.String())
 	cmd.Dir = p.folder
 	if cmd.Env = slices.Concat(os.Environ(), r.environment, environment); r.long {
-		cmd.Env = append(cmd.Env, duo.LongForm+"=1")
+		cmd.Env = append(cmd.Env, framework.LongForm+"=1")
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Linux shares busy cores between sessions: in one, a package that computes would hold up all
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -120,7 +120,7 @@ func (r *runner) one(ctx context.Context, p testPackage, environment []string) r
 		res.broken = errors.Join(res.broken, err)
 	}
 	if ctx.Err() != nil { // a killed process takes a moment to end, and until then its clusters count as somebody's
-		_ = duo.Until(context.WithoutCancel(ctx), 10*time.Second, func(context.Context) error {
+		_ = framework.Until(context.WithoutCancel(ctx), 10*time.Second, func(context.Context) error {
 			if err := syscall.Kill(-cmd.Process.Pid, 0); err == nil {
 				return errors.New("it is still there")
 			}

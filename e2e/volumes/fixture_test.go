@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -41,18 +41,18 @@ volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Retain
 `
 
-var clusters = duo.Shared[*duo.Duo]{
-	Start: func(ctx context.Context) (*duo.Duo, error) {
-		d, err := duo.Start(ctx, duo.Options{Storage: true, Progress: os.Stderr})
+var clusters = framework.Shared[*framework.Duo]{
+	Start: func(ctx context.Context) (*framework.Duo, error) {
+		d, err := framework.Start(ctx, framework.Options{Storage: true, Progress: os.Stderr})
 		if err != nil {
 			return nil, err
 		}
-		if err := d.Lab.Cluster(duo.East).Apply(ctx, []byte(retainClass)); err != nil {
+		if err := d.Lab.Cluster(framework.East).Apply(ctx, []byte(retainClass)); err != nil {
 			return nil, errors.Join(err, d.Down(ctx))
 		}
 		return d, nil
 	},
-	Down: func(ctx context.Context, d *duo.Duo) error { return d.Down(ctx) },
+	Down: func(ctx context.Context, d *framework.Duo) error { return d.Down(ctx) },
 }
 
 func TestMain(m *testing.M) {
@@ -66,7 +66,7 @@ func TestMain(m *testing.M) {
 // fixture is the namespace of one test.
 type fixture struct {
 	*testing.T
-	*duo.Duo
+	*framework.Duo
 	namespace, remote string
 	pods              typedcorev1.PodInterface
 	pvcs, twins       typedcorev1.PersistentVolumeClaimInterface
@@ -74,7 +74,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	duo.NeedsRealNodes(t)
+	framework.NeedsRealNodes(t)
 	t.Parallel()
 	name := strings.ToLower(strings.NewReplacer("Test", "", "/", "-", "_", "-").Replace(t.Name()))
 	f := &fixture{T: t, Duo: clusters.Get(t), namespace: name}
@@ -107,7 +107,7 @@ func (f *fixture) createPVC(name, metadata, spec string) {
 	if !strings.Contains(spec, "accessModes") {
 		spec += ", accessModes: [ReadWriteOnce]"
 	}
-	f.check(f.Lab.Cluster(duo.East).Apply(f.Context(), fmt.Appendf(nil, `
+	f.check(f.Lab.Cluster(framework.East).Apply(f.Context(), fmt.Appendf(nil, `
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: %s, namespace: %s, %s}
@@ -138,7 +138,7 @@ func (f *fixture) patchPV(name, patch string) {
 func (f *fixture) newPod(name, where, pvc string, args ...string) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(1)),
-		NodeSelector: map[string]map[string]string{home: duo.On(f.Node), peer: duo.On(duo.VirtualNode)}[where],
+		NodeSelector: map[string]map[string]string{home: framework.On(f.Node), peer: framework.On(framework.VirtualNode)}[where],
 		Tolerations:  []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 		Containers: []corev1.Container{{
 			Name: "app", Image: "spillway.dev/lab/app:v1", ImagePullPolicy: corev1.PullNever, Args: args,
@@ -160,7 +160,7 @@ func (f *fixture) createPod(pod *corev1.Pod) *corev1.Pod {
 // finish waits until a pod has succeeded, deletes it, and returns what it has reported.
 func (f *fixture) finish(name string) (report string) {
 	f.Helper()
-	duo.Eventually(f, timeout, "pod "+name+" succeeds", func(ctx context.Context) error {
+	framework.Eventually(f, timeout, "pod "+name+" succeeds", func(ctx context.Context) error {
 		pod, err := f.pods.Get(ctx, name, metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -201,7 +201,7 @@ func (f *fixture) read(where, pvc string) {
 // awaitEvent waits for an Event at home about the named pod or PVC, with this reason and a message that contains text.
 func (f *fixture) awaitEvent(name, reason, text string) {
 	f.Helper()
-	duo.Eventually(f, timeout, fmt.Sprintf("%s gets an Event %s with %q", name, reason, text), func(ctx context.Context) error {
+	framework.Eventually(f, timeout, fmt.Sprintf("%s gets an Event %s with %q", name, reason, text), func(ctx context.Context) error {
 		events, err := f.Home.CoreV1().Events(f.namespace).List(ctx, metav1.ListOptions{FieldSelector: "involvedObject.name=" + name + ",reason=" + reason})
 		if err != nil {
 			return err
@@ -218,7 +218,7 @@ func (f *fixture) awaitEvent(name, reason, text string) {
 // awaitGone waits until get returns NotFound.
 func awaitGone[T any](f *fixture, get func(context.Context, string, metav1.GetOptions) (T, error), name string) {
 	f.Helper()
-	duo.Eventually(f, timeout, name+" is gone", func(ctx context.Context) error {
+	framework.Eventually(f, timeout, name+" is gone", func(ctx context.Context) error {
 		if _, err := get(ctx, name, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			return errors.Join(errors.New("it exists"), err)
 		}

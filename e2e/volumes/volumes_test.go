@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
@@ -167,7 +167,7 @@ func TestResize(t *testing.T) {
 			f.awaitDetached("data")
 			f.patchPVC("data", requestMore)
 			awaitStatus := func(capacity string, pending bool) {
-				duo.Eventually(t, timeout, "the PVC has "+capacity, func(ctx context.Context) error {
+				framework.Eventually(t, timeout, "the PVC has "+capacity, func(ctx context.Context) error {
 					pvc, err := f.pvcs.Get(ctx, "data", metav1.GetOptions{})
 					if err == nil && (pvc.Status.Capacity.Storage().String() != capacity || resizePending(pvc) != pending) {
 						err = fmt.Errorf("its status is %+v", pvc.Status)
@@ -198,7 +198,7 @@ func (f *fixture) awaitDetached(pvc string) {
 	if twin, err := f.twins.Get(f.Context(), pvc, metav1.GetOptions{}); err == nil {
 		kube, volume = f.Away, twin.Spec.VolumeName
 	}
-	duo.Eventually(f, timeout, "volume "+volume+" is detached", func(ctx context.Context) error {
+	framework.Eventually(f, timeout, "volume "+volume+" is detached", func(ctx context.Context) error {
 		attachments, err := kube.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
 // TestAsk: an eviction that is put off for long counts as refused by a budget; other answers stay what they are.
@@ -30,7 +30,7 @@ func TestAsk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				client := livetest.NewClientset()
+				client := informertest.NewClientset()
 				client.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 					<-time.After(row.takes)
 					return true, nil, row.answer

@@ -15,6 +15,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -182,7 +183,7 @@ func (c checker) cannotFollow(cause string) Verdict {
 func (c checker) check(pvc *corev1.PersistentVolumeClaim) Verdict {
 	pv, bound := c.lister.PV(pvc.Spec.VolumeName)
 	if bound {
-		switch peer, ours := pv.GetLabels()[translate.LabelPeer]; {
+		switch peer, ours := pv.GetLabels()[v1alpha1.LabelPeer]; {
 		case ours && peer == "":
 			return c.verdict(BoundAtHome, "has its volume at home", "run the pod at home, or use a new PVC")
 		case ours:
@@ -209,8 +210,8 @@ func (c checker) otherProvisioner(pvc *corev1.PersistentVolumeClaim) string {
 		return "it has no StorageClass"
 	case class == nil:
 		return fmt.Sprintf("its StorageClass %s does not exist", name)
-	case class.Provisioner != translate.VolumeProvisioner:
-		return fmt.Sprintf("its StorageClass %s does not have the provisioner %s", name, translate.VolumeProvisioner)
+	case class.Provisioner != v1alpha1.VolumeProvisioner:
+		return fmt.Sprintf("its StorageClass %s does not have the provisioner %s", name, v1alpha1.VolumeProvisioner)
 	}
 	return ""
 }
@@ -275,7 +276,7 @@ func (c checker) checkSource(pvc *corev1.PersistentVolumeClaim) Verdict {
 	default:
 		return c.verdict(Unknown, clone+", which has no volume yet", "start a pod that mounts the source")
 	}
-	peer, ours := pv.GetLabels()[translate.LabelPeer]
+	peer, ours := pv.GetLabels()[v1alpha1.LabelPeer]
 	switch {
 	case !ours:
 		return unsupported

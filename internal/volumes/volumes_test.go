@@ -9,16 +9,16 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/reflector/translate"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func testSnapshot() *Snapshot {
 	s := &Snapshot{Classes: []*storagev1.StorageClass{
-		{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: translate.VolumeProvisioner},
+		{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner},
 		{ObjectMeta: metav1.ObjectMeta{Name: "nfs"}, Provisioner: "nfs.csi.k8s.io"},
 	}}
 	for name, labels := range map[string]map[string]string{
-		"pv-home": {translate.LabelPeer: ""}, "pv-west": {translate.LabelPeer: "west"}, "pv-east": {translate.LabelPeer: "east"}, "pv-nfs": nil,
+		"pv-home": {v1alpha1.LabelPeer: ""}, "pv-west": {v1alpha1.LabelPeer: "west"}, "pv-east": {v1alpha1.LabelPeer: "east"}, "pv-nfs": nil,
 	} {
 		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}})
 	}
@@ -112,17 +112,17 @@ func TestCheck_NewestDefaultClass(t *testing.T) {
 func TestCheck_AllowedTopologies(t *testing.T) {
 	s := testSnapshot()
 	s.Classes[0].AllowedTopologies = []corev1.TopologySelectorTerm{
-		{MatchLabelExpressions: []corev1.TopologySelectorLabelRequirement{{Key: translate.LabelPeer, Values: []string{"east"}}}},
+		{MatchLabelExpressions: []corev1.TopologySelectorLabelRequirement{{Key: v1alpha1.LabelPeer, Values: []string{"east"}}}},
 		{MatchLabelExpressions: []corev1.TopologySelectorLabelRequirement{{Key: "rack", Values: []string{"a", "b"}}}},
 	}
 	for _, row := range []struct {
 		pvc, key, value string
 		want            bool
 	}{
-		{"new", translate.LabelPeer, "east", true},
+		{"new", v1alpha1.LabelPeer, "east", true},
 		{"new", "rack", "b", true},
-		{"new", translate.LabelPeer, "west", false},
-		{"west", translate.LabelPeer, "west", true}, // provisioned already
+		{"new", v1alpha1.LabelPeer, "west", false},
+		{"west", v1alpha1.LabelPeer, "west", true}, // provisioned already
 	} {
 		if got := Check(s, podWith(row.pvc)).AllowsNode(map[string]string{row.key: row.value}); got != row.want {
 			t.Errorf("PVC %s on a node with %s=%s: got %v", row.pvc, row.key, row.value, got)

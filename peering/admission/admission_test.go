@@ -26,7 +26,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -211,7 +211,7 @@ func patched(t *testing.T, pod *corev1.Pod, patch []byte) (steered corev1.Pod) {
 // waits for it.
 func TestAnnounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := livetest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
+		client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
 			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
 		policies := &growing{fixed: fixed{}}
 		server, err := New(Config{Client: client, Policies: policies, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
@@ -252,7 +252,7 @@ func TestAnnounce_WritesNothing(t *testing.T) {
 		"there": {"blog", 1}, "has a policy for all pods": {"shop", 0}, "has one for some": {"bank", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			client := livetest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
+			client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
 				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog"}},
 				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "bank"}})
 			server, err := New(Config{Client: client, Policies: fixed{"shop": all, "bank": some}, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
@@ -402,7 +402,7 @@ func TestReview_Refuses(t *testing.T) {
 
 // TestCertificate: it is made once, is good for the host, and is made anew in good time, with the one before still trusted.
 func TestCertificate(t *testing.T) {
-	client := livetest.NewClientset()
+	client := informertest.NewClientset()
 	c := newCertificate(client, "127.0.0.1", func() {})
 	ctx := t.Context()
 	go c.secrets.Run(ctx)
@@ -457,7 +457,7 @@ func verify(cert tls.Certificate, roots *x509.CertPool) error {
 // TestRegister: the API server is to ask about the pods that policies or Migrations mean, and about no others.
 func TestRegister(t *testing.T) {
 	encoders := v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail, PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "encoder"}}}
-	client := livetest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
+	client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
 	policies := fixed{
 		"shop": set(v1alpha1.OffloadPolicySpec{}), "blog": set(v1alpha1.OffloadPolicySpec{}),
 		"bank": set(v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail}), "moves": migrating(0),
@@ -530,7 +530,7 @@ func TestQuestions(t *testing.T) {
 
 func TestNew_BadURL(t *testing.T) {
 	for _, url := range []string{"http://192.0.2.1:9443", "https://", "::"} {
-		if _, err := New(Config{Client: livetest.NewClientset(), Policies: fixed{}, Address: "127.0.0.1:0", URL: url}); err == nil {
+		if _, err := New(Config{Client: informertest.NewClientset(), Policies: fixed{}, Address: "127.0.0.1:0", URL: url}); err == nil {
 			t.Errorf("%q is taken", url)
 		}
 	}

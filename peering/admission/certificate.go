@@ -19,8 +19,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -38,7 +38,7 @@ type pair struct {
 type certificate struct {
 	client  kubernetes.Interface
 	host    string // that the API server calls
-	secrets *live.Cache[*corev1.Secret]
+	secrets *informer.Cache[*corev1.Secret]
 	current atomic.Pointer[pair] // of the Secret
 	served  atomic.Pointer[pair] // what callers are shown: current, or for a moment still the one before
 	changed func()               // called when current has changed
@@ -49,9 +49,9 @@ const trustWithin = 10 * time.Second
 
 func newCertificate(client kubernetes.Interface, host string, changed func()) *certificate {
 	c := &certificate{client: client, host: host, changed: changed}
-	c.secrets = live.New(live.Options[*corev1.Secret]{
+	c.secrets = informer.New(informer.Options[*corev1.Secret]{
 		Name: "certificate of the webhook",
-		ListWatch: live.ListWatch(client, client.CoreV1().Secrets(v1alpha1.SystemNamespace), func(o *metav1.ListOptions) {
+		ListWatch: informer.ListWatch(client, client.CoreV1().Secrets(v1alpha1.SystemNamespace), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.WebhookName).String()
 		}),
 		Changed: func(_, now *corev1.Secret) {
@@ -156,7 +156,7 @@ const lasts = 365 * 24 * time.Hour
 
 // makeCertificate makes what the Secret has.
 func makeCertificate(host string) (map[string][]byte, error) {
-	cert, key, err := serve.MakeCertificate(host, lasts)
+	cert, key, err := httpserver.MakeCertificate(host, lasts)
 	if err != nil {
 		return nil, fmt.Errorf("for the webhook: %w", err)
 	}

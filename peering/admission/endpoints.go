@@ -23,7 +23,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/spillway-dev/spillway/internal/address"
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -48,9 +49,9 @@ const (
 )
 
 // newPeeringCache caches the names of virtual nodes and the aliases of their peers. It calls changed when these change.
-func newPeeringCache(client peeringclient.Peerings, changed func()) *live.Cache[*v1alpha1.Peering] {
-	return live.New(live.Options[*v1alpha1.Peering]{
-		Name: "aliases of peerings", ListWatch: live.ListWatch(client, client, nil),
+func newPeeringCache(client peeringclient.Peerings, changed func()) *informer.Cache[*v1alpha1.Peering] {
+	return informer.New(informer.Options[*v1alpha1.Peering]{
+		Name: "aliases of peerings", ListWatch: informer.ListWatch(client, client, nil),
 		Trim: func(p *v1alpha1.Peering) { p.ManagedFields, p.Status = nil, v1alpha1.PeeringStatus{} },
 		Changed: func(before, now *v1alpha1.Peering) {
 			if before == nil || now == nil || !reflect.DeepEqual(aliasesByNode(before), aliasesByNode(now)) {
@@ -219,6 +220,6 @@ func (r endpointsReview) unusedAtHome(ctx context.Context, ip netip.Addr) bool {
 		FieldSelector: fields.OneTermEqualSelector("status.podIP", ip.String()).String(), ResourceVersion: "0",
 	})
 	return err == nil && !slices.ContainsFunc(pods.Items, func(pod corev1.Pod) bool {
-		return pod.Status.PodIP == ip.String() && pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed
+		return pod.Status.PodIP == ip.String() && !podstatus.IsTerminal(&pod)
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -63,7 +63,7 @@ func admitEndpoints(t *testing.T, client kubernetes.Interface, writer, object st
 }
 
 func TestEndpoints_TranslatesAddressesOfOffloadedPods(t *testing.T) {
-	client := livetest.NewClientset(
+	client := informertest.NewClientset(
 		podAt("db-0", "spillway-west", "100.64.0.5"), podAt("db-1", "spillway-west", "100.64.0.6"), podAt("db-2", "worker", "10.1.0.6"),
 	)
 	ref := func(pod string) string { return fmt.Sprintf(`, "targetRef": {"kind": "Pod", "name": %q}`, pod) }
@@ -96,7 +96,7 @@ func TestEndpoints_TranslatesAddressesOfOffloadedPods(t *testing.T) {
 func TestEndpoints_WaitsForThePodIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const object = `{"endpoints": [{"addresses": ["10.1.0.5"]}]}`
-		client := livetest.NewClientset(podAt("db-0", "spillway-west"))
+		client := informertest.NewClientset(podAt("db-0", "spillway-west"))
 		if got := admitEndpoints(t, client, "db-0", object); string(got) != object {
 			t.Errorf("without a pod IP: stored %s", got)
 		}
@@ -122,7 +122,7 @@ func TestAliasesByNode(t *testing.T) {
 
 func FuzzEndpointAddresses(f *testing.F) {
 	f.Add([]byte(`{"subsets": [{"addresses": [{"ip": "10.1.0.5"}]}], "endpoints": [{"addresses": ["10.1.0.5"], "targetRef": {"kind": "Pod"}}]}`))
-	client, aliases := livetest.NewClientset(), aliasesByNode(peeringWithAlias("west", "100.64.0.0/16"))
+	client, aliases := informertest.NewClientset(), aliasesByNode(peeringWithAlias("west", "100.64.0.0/16"))
 	f.Fuzz(func(t *testing.T, object []byte) {
 		request := &admissionv1.AdmissionRequest{Object: runtime.RawExtension{Raw: object}}
 		if response, err := (endpointsReview{client, aliases, request}).respond(t.Context()); err == nil && !response.Allowed {

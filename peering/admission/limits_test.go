@@ -16,7 +16,7 @@ import (
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -106,7 +106,7 @@ func TestRun_IdleConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := livetest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
+	client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
 	s, err := New(Config{Client: client, Policies: fixed{}, Listener: &firstClientListener{Listener: listener}, Log: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)

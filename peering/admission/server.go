@@ -20,8 +20,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/spillway-dev/spillway/internal/address"
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -70,8 +70,8 @@ type Server struct {
 	listener net.Listener
 	url      *url.URL // nil: by Service
 	cert     *certificate
-	peerings *live.Cache[*v1alpha1.Peering] // nil without Config.Peerings
-	changed  chan struct{}                  // has one when policies or the certificate have changed
+	peerings *informer.Cache[*v1alpha1.Peering] // nil without Config.Peerings
+	changed  chan struct{}                      // has one when policies or the certificate have changed
 	leaving  atomic.Bool
 	shares   atomic.Pointer[Shares] // nil: another replica leads
 
@@ -149,9 +149,9 @@ func (s *Server) Run(ctx context.Context) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+path, s.handle)
 	mux.HandleFunc("POST "+sharePath+"{key}", s.handleShare)
-	err := serve.Run(ctx, s.listener, serve.Config{
+	err := httpserver.Run(ctx, s.listener, httpserver.Config{
 		Handler: mux, Log: s.cfg.Log.Named("webhook"), Leave: shutdown, // who takes longer asks another replica
-		Limits: serve.Limits{
+		Limits: httpserver.Limits{
 			Read: answerWithin * time.Second, Write: 2 * answerWithin * time.Second, Idle: idle, MaxHeader: maxHeader, Connections: maxConnections,
 		},
 		TLS: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: s.cert.get},

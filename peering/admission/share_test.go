@@ -22,7 +22,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -56,7 +56,7 @@ func (l *lender) Admit(pod *corev1.Pod, dryRun bool) string {
 // newReplica returns a Server with a certificate.
 func newReplica(t *testing.T, cert *pair, leader func() string) *Server {
 	t.Helper()
-	client := livetest.NewClientset(&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
+	client := informertest.NewClientset(&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
 	s, err := New(Config{Client: client, Policies: fixed{}, Address: "127.0.0.1:0", URL: "https://127.0.0.1:9443", Leader: leader, Log: zaptest.NewLogger(t)})
 	if err != nil {
 		t.Fatal(err)

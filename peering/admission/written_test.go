@@ -11,7 +11,7 @@ import (
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -19,7 +19,7 @@ import (
 func TestRegistrations_AreWrittenWhenTheyDiffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		meta := metav1.ObjectMeta{Name: v1alpha1.WebhookName, ResourceVersion: "1"}
-		client := livetest.NewClientset(
+		client := informertest.NewClientset(
 			&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: meta}, &admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: meta})
 		s := serving(fixed{})
 		s.cfg.Client, s.cfg.Log, s.cert = client, zaptest.NewLogger(t), newCertificate(client, ServiceHost, s.wake)

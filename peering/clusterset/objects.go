@@ -17,22 +17,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// AnnotationExportedType is on the EndpointSlices of a headless import that hold this cluster's own endpoints, if its own export is not headless.
-// The value is that export's type. The agents then open only the Service's ports.
-const AnnotationExportedType = "spillway.dev/exported-type"
-
-// LabelHostnamesOf is on the EndpointSlices of a headless import that have the pods' real hostnames. Its value is the
-// source cluster. Unlike labels of the Multi-Cluster Services API and of spillway.dev it is copied to peers, where
-// agents need these slices to reverse HostName.
-const LabelHostnamesOf = "exchange.spillway.dev/hostnames-of"
-
 const (
 	derivedPrefix = "derived-"
 	hostsSuffix   = "-hosts"
 )
-
-// ConditionComplete is on a ServiceImport, with status False, only while it omits endpoints because an export exceeds MaxSize.
-const ConditionComplete = "spillway.dev/Complete"
 
 // hash is short enough for every name.
 func hash(of ...string) string {
@@ -116,7 +104,7 @@ func (i Import) EndpointSlices(of *mcs.ServiceImport, own, reach string) []*disc
 			// No Service has this name. CoreDNS builds a PTR record from the label, and without it fails every reverse
 			// lookup of these pods.
 			labels[discoveryv1.LabelServiceName] = ServiceName(i.Name) + hostsSuffix
-			labels[corev1.IsHeadlessService], labels[LabelHostnamesOf] = "", s.Cluster
+			labels[corev1.IsHeadlessService], labels[v1alpha1.LabelHostnamesOf] = "", s.Cluster
 		} else {
 			labels[discoveryv1.LabelServiceName] = ServiceName(i.Name)
 		}
@@ -137,8 +125,8 @@ func (i Import) EndpointSlices(of *mcs.ServiceImport, own, reach string) []*disc
 		setHostnames(slice.Endpoints, s.Origins)
 		named := i.named(slice, s)
 		if s.Cluster == own && i.Types[own] == mcs.ClusterSetIP {
-			metav1.SetMetaDataAnnotation(&slice.ObjectMeta, AnnotationExportedType, string(mcs.ClusterSetIP))
-			metav1.SetMetaDataAnnotation(&named.ObjectMeta, AnnotationExportedType, string(mcs.ClusterSetIP))
+			metav1.SetMetaDataAnnotation(&slice.ObjectMeta, v1alpha1.AnnotationExportedType, string(mcs.ClusterSetIP))
+			metav1.SetMetaDataAnnotation(&named.ObjectMeta, v1alpha1.AnnotationExportedType, string(mcs.ClusterSetIP))
 		}
 		out = append(out, named)
 	}

@@ -12,10 +12,6 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// ConditionEffective is on a ServiceExport, with status False, only while a setting of the export or of its Service has
-// no effect. Its reason lists those of the Warnings, separated by commas.
-const ConditionEffective = "spillway.dev/Effective"
-
 // Reasons of a Warning, which are also those of its Event.
 const (
 	// ReasonUnsupportedValue means that an annotation or label has a value that Spillway cannot honour.

@@ -65,7 +65,7 @@ func TestEndpointSlices_Hostnames(t *testing.T) {
 		west.Export = west.Export.Seen(alias, false)
 		merged, got := Merge([]From{west}), map[string]string{}
 		for _, s := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "") {
-			got[s.Labels[LabelHostnamesOf]] = *s.Endpoints[0].Hostname
+			got[s.Labels[v1alpha1.LabelHostnamesOf]] = *s.Endpoints[0].Hostname
 			if service := s.Labels[discoveryv1.LabelServiceName]; !IsDerived(service) {
 				t.Errorf("slice %s belongs to the Service %q", s.Name, service)
 			}

@@ -241,11 +241,11 @@ func (e *Exchange) applyStatus(ctx context.Context, want wantedImport, have *mcs
 	}
 	meta.SetStatusCondition(&changed.Status.Conditions, ready)
 	if len(want.truncated) == 0 {
-		meta.RemoveStatusCondition(&changed.Status.Conditions, clusterset.ConditionComplete)
+		meta.RemoveStatusCondition(&changed.Status.Conditions, v1alpha1.ConditionExportComplete)
 	} else {
 		limit := clusterset.MaxSize()
 		meta.SetStatusCondition(&changed.Status.Conditions, metav1.Condition{
-			Type: clusterset.ConditionComplete, Status: metav1.ConditionFalse, Reason: "ExportTooLarge",
+			Type: v1alpha1.ConditionExportComplete, Status: metav1.ConditionFalse, Reason: "ExportTooLarge",
 			Message: fmt.Sprintf("%s are not imported: an export may have %d EndpointSlices and %d addresses, so split the Service",
 				strings.Join(want.truncated, ", "), limit.Slices, limit.Addresses),
 		})

@@ -23,8 +23,8 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 	mcsclient "sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/turns"
+	"github.com/spillway-dev/spillway/internal/fairqueue"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -59,12 +59,12 @@ type Exchange struct {
 	mcs   mcsclient.MulticlusterV1beta1Interface
 	queue workqueue.TypedRateLimitingInterface[types.NamespacedName]
 
-	exports *live.Cache[*mcs.ServiceExport]
-	imports *live.Cache[*mcs.ServiceImport]
+	exports *informer.Cache[*mcs.ServiceExport]
+	imports *informer.Cache[*mcs.ServiceImport]
 	// These run from the first export or import on.
-	services   *live.Cache[*corev1.Service]
-	endpoints  *live.Cache[*discoveryv1.EndpointSlice]
-	namespaces *live.Cache[*corev1.Namespace]
+	services   *informer.Cache[*corev1.Service]
+	endpoints  *informer.Cache[*discoveryv1.EndpointSlice]
+	namespaces *informer.Cache[*corev1.Namespace]
 	needed     chan struct{}
 	need       sync.Once
 
@@ -94,15 +94,15 @@ func New(cfg Config) (*Exchange, error) {
 func newExchange(cfg Config, client mcsclient.MulticlusterV1beta1Interface) *Exchange {
 	e := &Exchange{
 		cfg: cfg, self: clusterset.Name(cfg.ClusterID), mcs: client, needed: make(chan struct{}), peers: map[string]*mailbox{},
-		queue: turns.OfNames("exchange", 50*time.Millisecond, 30*time.Second), warnings: newWarningRecorder(cfg.Log),
+		queue: fairqueue.OfNames("exchange", 50*time.Millisecond, 30*time.Second), warnings: newWarningRecorder(cfg.Log),
 	}
-	e.exports = live.New(live.Options[*mcs.ServiceExport]{
-		Name: "serviceexports", ListWatch: live.IfServed(live.ListWatch(client, client.ServiceExports(metav1.NamespaceAll), nil)),
+	e.exports = informer.New(informer.Options[*mcs.ServiceExport]{
+		Name: "serviceexports", ListWatch: informer.IfServed(informer.ListWatch(client, client.ServiceExports(metav1.NamespaceAll), nil)),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
 		Changed:  func(before, now *mcs.ServiceExport) { e.wake(cmp.Or(now, before)) },
 	})
-	e.imports = live.New(live.Options[*mcs.ServiceImport]{
-		Name: "serviceimports", ListWatch: live.IfServed(live.ListWatch(client, client.ServiceImports(metav1.NamespaceAll), nil)),
+	e.imports = informer.New(informer.Options[*mcs.ServiceImport]{
+		Name: "serviceimports", ListWatch: informer.IfServed(informer.ListWatch(client, client.ServiceImports(metav1.NamespaceAll), nil)),
 		Changed: func(before, now *mcs.ServiceImport) { e.wake(cmp.Or(now, before)) },
 	})
 	e.watchObjects()
@@ -112,9 +112,9 @@ func newExchange(cfg Config, client mcsclient.MulticlusterV1beta1Interface) *Exc
 // watchObjects makes the caches of what exports and imports consist of.
 func (e *Exchange) watchObjects() {
 	core, discovery := e.cfg.Client.CoreV1(), e.cfg.Client.DiscoveryV1()
-	e.services = live.New(live.Options[*corev1.Service]{
-		Name: "services to exchange", ListWatch: live.ListWatch(e.cfg.Client, core.Services(metav1.NamespaceAll), nil),
-		Trim: e.trimService, PageSize: live.UserPageSize,
+	e.services = informer.New(informer.Options[*corev1.Service]{
+		Name: "services to exchange", ListWatch: informer.ListWatch(e.cfg.Client, core.Services(metav1.NamespaceAll), nil),
+		Trim: e.trimService, PageSize: informer.UserPageSize,
 		Changed: func(before, now *corev1.Service) {
 			o := cmp.Or(now, before)
 			if hasSharing(o) || hasSharing(before) {
@@ -124,9 +124,9 @@ func (e *Exchange) watchObjects() {
 			e.touched(o, o.Name)
 		},
 	})
-	e.endpoints = live.New(live.Options[*discoveryv1.EndpointSlice]{
-		Name: "endpoints to exchange", ListWatch: live.ListWatch(e.cfg.Client, discovery.EndpointSlices(metav1.NamespaceAll), nil),
-		Trim: e.trimSlice, PageSize: live.UserPageSize,
+	e.endpoints = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
+		Name: "endpoints to exchange", ListWatch: informer.ListWatch(e.cfg.Client, discovery.EndpointSlices(metav1.NamespaceAll), nil),
+		Trim: e.trimSlice, PageSize: informer.UserPageSize,
 		Indexers: cache.Indexers{indexService: func(obj any) ([]string, error) {
 			o := obj.(*discoveryv1.EndpointSlice)
 			if o.Labels[v1alpha1.LabelExchange] == v1alpha1.ExchangeJoined {
@@ -142,8 +142,8 @@ func (e *Exchange) watchObjects() {
 			e.touched(o, o.Labels[discoveryv1.LabelServiceName])
 		},
 	})
-	e.namespaces = live.New(live.Options[*corev1.Namespace]{
-		Name: "namespaces to exchange", ListWatch: live.ListWatch(e.cfg.Client, core.Namespaces(), nil),
+	e.namespaces = informer.New(informer.Options[*corev1.Namespace]{
+		Name: "namespaces to exchange", ListWatch: informer.ListWatch(e.cfg.Client, core.Namespaces(), nil),
 		Trim: trimNamespace,
 		Changed: func(before, now *corev1.Namespace) {
 			if before == nil || now == nil || before.UID != now.UID || !maps.Equal(before.Annotations, now.Annotations) {

@@ -21,7 +21,7 @@ import (
 	mcsclient "sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/spillway-dev/spillway/internal/address"
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -46,9 +46,9 @@ func newBench(t *testing.T, objects ...runtime.Object) *bench {
 		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name), Labels: labels}}
 	}
 	objects = append(objects, namespace("shop", nil), namespace("guests", map[string]string{v1alpha1.LabelTenant: "id-other"}))
-	core := livetest.NewClientset(objects...)
+	core := informertest.NewClientset(objects...)
 	kinds := fake.NewSimpleClientset()
-	livetest.Versioned(&kinds.Fake, kinds.Tracker())
+	informertest.Versioned(&kinds.Fake, kinds.Tracker())
 	return &bench{T: t, core: core, kinds: unstreamed{kinds.MulticlusterV1beta1()}, place: &Place{Client: core, Namespace: "spillway-tenant-west", Provider: true}}
 }
 

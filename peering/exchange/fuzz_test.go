@@ -170,7 +170,7 @@ func checkOpened(t *testing.T, s *discoveryv1.EndpointSlice) {
 	}
 	_, isHeadless := s.Labels[corev1.IsHeadlessService]
 	otherPort := slices.ContainsFunc(s.Ports, func(p discoveryv1.EndpointPort) bool { return ptr.Deref(p.Port, 0) != 8080 })
-	if own && (otherPort || isHeadless && s.Annotations[clusterset.AnnotationExportedType] != string(mcs.ClusterSetIP)) {
+	if own && (otherPort || isHeadless && s.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP)) {
 		t.Errorf("our pods are open beyond port 8080: %+v", s)
 	}
 }

@@ -300,10 +300,10 @@ func TestExchange_MaxSize(t *testing.T) {
 	e, end := b.begin()
 	defer end()
 	e.Set(b.peer(nil))
-	b.expect("the import", "False ExportTooLarge: 2 endpoints of west are not imported", b.importCondition("old", clusterset.ConditionComplete))
+	b.expect("the import", "False ExportTooLarge: 2 endpoints of west are not imported", b.importCondition("old", v1alpha1.ConditionExportComplete))
 	b.expect("its endpoints", fmt.Sprintf("<%d slices", limit+5), b.imported("old", "id-west"))
 	b.write(v1alpha1.ExchangeConsumer, exportOf("old", limit, 1))
-	b.expect("the import within the limit", "", b.importCondition("old", clusterset.ConditionComplete))
+	b.expect("the import within the limit", "", b.importCondition("old", v1alpha1.ConditionExportComplete))
 	b.expect("the limit afterwards", fmt.Sprint(clusterset.MaxSize()), func() string { return fmt.Sprint(e.sizeLimit(inShop("old"), "id-west")) })
 }
 

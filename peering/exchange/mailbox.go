@@ -23,8 +23,8 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/internal/address"
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/turns"
+	"github.com/spillway-dev/spillway/internal/fairqueue"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -72,7 +72,7 @@ type Place struct {
 type mailbox struct {
 	name     string
 	exchange *Exchange
-	letters  *live.Cache[*corev1.ConfigMap] // of both sides; nil without a place
+	letters  *informer.Cache[*corev1.ConfigMap] // of both sides; nil without a place
 	outbox   workqueue.TypedRateLimitingInterface[types.NamespacedName]
 	quota    *importQuota
 	cancel   context.CancelFunc
@@ -150,7 +150,7 @@ func samePlace(a, b *Place) bool { return a == b || a != nil && b != nil && *a =
 func newMailbox(e *Exchange, p Peer) *mailbox {
 	m := &mailbox{
 		name: p.Name, exchange: e, peer: p, failed: map[types.NamespacedName]string{}, cancel: func() {},
-		quota: newImportQuota(), outbox: turns.OfNames("exports", 50*time.Millisecond, 30*time.Second),
+		quota: newImportQuota(), outbox: fairqueue.OfNames("exports", 50*time.Millisecond, 30*time.Second),
 	}
 	if p.Place == nil {
 		return m
@@ -158,9 +158,9 @@ func newMailbox(e *Exchange, p Peer) *mailbox {
 	client := p.Place.Client
 	_, theirs := p.Place.sides()
 	budget := &mailboxBudget{theirs: theirs, sizes: map[string]cost{}, used: map[bool]int{}}
-	m.letters = live.New(live.Options[*corev1.ConfigMap]{
-		Name: "services exchanged with " + p.Name, Trim: budget.trim, PageSize: live.UserPageSize,
-		ListWatch: live.ListWatch(client, client.CoreV1().ConfigMaps(p.Place.Namespace), func(o *metav1.ListOptions) {
+	m.letters = informer.New(informer.Options[*corev1.ConfigMap]{
+		Name: "services exchanged with " + p.Name, Trim: budget.trim, PageSize: informer.UserPageSize,
+		ListWatch: informer.ListWatch(client, client.CoreV1().ConfigMaps(p.Place.Namespace), func(o *metav1.ListOptions) {
 			o.LabelSelector = v1alpha1.LabelExchange
 		}),
 		Indexers: cache.Indexers{indexLetter: func(obj any) ([]string, error) { return []string{addressee(obj.(*corev1.ConfigMap)).String()}, nil }},

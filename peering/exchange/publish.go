@@ -16,8 +16,8 @@ import (
 	"k8s.io/client-go/util/workqueue"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/turns"
+	"github.com/spillway-dev/spillway/internal/fairqueue"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -34,8 +34,8 @@ type publisher struct {
 	exchange  *Exchange
 	client    dynamic.NamespaceableResourceInterface
 	queue     workqueue.TypedRateLimitingInterface[types.NamespacedName]
-	endpoints *live.Cache[*unstructured.Unstructured] // DNSEndpoints; none while the kind is not served
-	ingresses *live.Cache[*networkingv1.Ingress]
+	endpoints *informer.Cache[*unstructured.Unstructured] // DNSEndpoints; none while the kind is not served
+	ingresses *informer.Cache[*networkingv1.Ingress]
 	needed    chan struct{}
 	need      sync.Once
 
@@ -54,10 +54,10 @@ type published struct {
 func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 	p := &publisher{
 		exchange: e, client: client.Resource(clusterset.DNSEndpoints()), needed: make(chan struct{}), seen: map[types.NamespacedName]published{},
-		queue: turns.OfNames("public-names", 50*time.Millisecond, 30*time.Second),
+		queue: fairqueue.OfNames("public-names", 50*time.Millisecond, 30*time.Second),
 	}
-	p.endpoints = live.New(live.Options[*unstructured.Unstructured]{
-		Name: "dnsendpoints", ListWatch: live.IfServed(live.ListWatch(client, p.client.Namespace(metav1.NamespaceAll), nil)),
+	p.endpoints = informer.New(informer.Options[*unstructured.Unstructured]{
+		Name: "dnsendpoints", ListWatch: informer.IfServed(informer.ListWatch(client, p.client.Namespace(metav1.NamespaceAll), nil)),
 		Changed: func(before, now *unstructured.Unstructured) {
 			if now == nil {
 				now = before
@@ -65,8 +65,8 @@ func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 			p.queue.Add(types.NamespacedName{Namespace: now.GetNamespace(), Name: now.GetName()})
 		},
 	})
-	p.ingresses = live.New(live.Options[*networkingv1.Ingress]{
-		Name: "ingresses of public names", ListWatch: live.ListWatch(e.cfg.Client, e.cfg.Client.NetworkingV1().Ingresses(metav1.NamespaceAll), nil),
+	p.ingresses = informer.New(informer.Options[*networkingv1.Ingress]{
+		Name: "ingresses of public names", ListWatch: informer.ListWatch(e.cfg.Client, e.cfg.Client.NetworkingV1().Ingresses(metav1.NamespaceAll), nil),
 		Indexers: cache.Indexers{indexBackend: func(obj any) ([]string, error) {
 			var out []string
 			for _, key := range backends(obj.(*networkingv1.Ingress)) {

@@ -46,7 +46,7 @@ func (e *Exchange) tell(ctx context.Context, wish *mcs.ServiceExport, result out
 	if len(result.warnings) > 0 {
 		conditions = append(conditions, effectiveCondition(result.warnings))
 	} else {
-		meta.RemoveStatusCondition(&changed.Status.Conditions, clusterset.ConditionEffective)
+		meta.RemoveStatusCondition(&changed.Status.Conditions, v1alpha1.ConditionExportEffective)
 	}
 	for _, c := range conditions {
 		c.ObservedGeneration = wish.Generation
@@ -80,7 +80,7 @@ func effectiveCondition(warnings []clusterset.Warning) metav1.Condition {
 		}
 	}
 	return metav1.Condition{
-		Type: clusterset.ConditionEffective, Status: metav1.ConditionFalse, Reason: strings.Join(reasons, ","), Message: strings.Join(messages, ". "),
+		Type: v1alpha1.ConditionExportEffective, Status: metav1.ConditionFalse, Reason: strings.Join(reasons, ","), Message: strings.Join(messages, ". "),
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	mcsfake "sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/fake"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -22,7 +22,7 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 		large := strings.Repeat("x", 100<<10)
 		annotated := metav1.ObjectMeta{Namespace: "shop", Name: "web", Annotations: map[string]string{"text": large, v1alpha1.AnnotationJoin: v1alpha1.JoinAlways}}
 		forged := metav1.ObjectMeta{Namespace: "tenant", Name: "web", Labels: map[string]string{v1alpha1.LabelExchange: large}}
-		e := newExchange(Config{Client: livetest.NewClientset(
+		e := newExchange(Config{Client: informertest.NewClientset(
 			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "tenant", Labels: map[string]string{v1alpha1.LabelTenant: "home"}}},
 			&corev1.Service{ObjectMeta: annotated}, &corev1.Service{ObjectMeta: forged},
 			&discoveryv1.EndpointSlice{ObjectMeta: annotated}, &discoveryv1.EndpointSlice{ObjectMeta: forged},

@@ -124,7 +124,7 @@ func TestExchange_ImportReadiness(t *testing.T) {
 	b.expect("with a node-local policy", "False InternalTrafficPolicyLocal", ready)
 	b.export("web")
 	b.addSlice("web", 0, 1)
-	b.expect("our export under that policy", "False InternalTrafficPolicyLocal", b.exportCondition("web", clusterset.ConditionEffective))
+	b.expect("our export under that policy", "False InternalTrafficPolicyLocal", b.exportCondition("web", v1alpha1.ConditionExportEffective))
 	b.expect("our export's conflict", "Local of cluster west, the oldest export, is used; dropped: Cluster of this cluster",
 		b.exportCondition("web", string(mcs.ServiceExportConditionConflict)))
 	e.Set(b.peer(func(p *Peer) { p.Down = true }))
@@ -143,7 +143,7 @@ func TestExchange_ReportsUnknownPeer(t *testing.T) {
 	e, end := b.begin()
 	defer end()
 	e.Set(b.peer(nil))
-	effective := b.exportCondition("web", clusterset.ConditionEffective)
+	effective := b.exportCondition("web", v1alpha1.ConditionExportEffective)
 	b.expect("the condition", `False UnknownPeer: the annotation spillway.dev/export-to names "nroth"`, effective)
 	b.expect("the Event", "Warning UnknownPeer ServiceExport/web", b.events)
 	b.expect("the export to the other peer", "True Exported: exported to west", b.exportReady("web"))
@@ -164,7 +164,7 @@ func TestExchange_ReportsUnsupportedValues(t *testing.T) {
 	defer end()
 	e.Set(b.peer(nil))
 	b.expect("an exported Service", `Warning UnsupportedValue Service/web: service.cilium.io/affinity: "remote"`, b.events)
-	b.expect("its ServiceExport", "False UnsupportedValue", b.exportCondition("web", clusterset.ConditionEffective))
+	b.expect("its ServiceExport", "False UnsupportedValue", b.exportCondition("web", v1alpha1.ConditionExportEffective))
 	b.expect("a Service without export or import", `Warning UnsupportedValue Service/db: spillway.dev/join: "Allways"`, b.events)
 }
 

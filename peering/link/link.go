@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/transport"
 	"k8s.io/client-go/util/connrotation"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/metrics"
 	"github.com/spillway-dev/spillway/internal/tracing"
 	"github.com/spillway-dev/spillway/peering/network"
@@ -51,7 +51,7 @@ type Link struct {
 	Client  kubernetes.Interface
 	dialer  *connrotation.Dialer // of client: its connections end when the peer is lost, and again when it is back
 	streams *connrotation.Dialer // of access: logs and execs outlast an outage, as TCP does
-	Peering *live.Cache[*v1alpha1.Peering]
+	Peering *informer.Cache[*v1alpha1.Peering]
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
@@ -99,9 +99,9 @@ func Dial(ctx context.Context, p *v1alpha1.Peering, renewal string, log *zap.Log
 		cancel()
 		return nil, fmt.Errorf("make client for peer %s: %w", p.Name, err)
 	}
-	l.Peering = live.New(live.Options[*v1alpha1.Peering]{
+	l.Peering = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peering at " + p.Name,
-		ListWatch: live.ListWatch(peerings, peerings, func(o *metav1.ListOptions) {
+		ListWatch: informer.ListWatch(peerings, peerings, func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", l.endpoint.PeeringName).String()
 		}),
 		Changed: func(_, _ *v1alpha1.Peering) { note() },

@@ -20,7 +20,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/util/connrotation"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -81,7 +81,7 @@ func TestLink_SameWay(t *testing.T) {
 func TestCourier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		box := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.NetworkConfigMap, Namespace: "spillway-tenant-home"}}
-		peer := livetest.NewClientset(box)
+		peer := informertest.NewClientset(box)
 		var broken atomic.Bool
 		broken.Store(true)
 		peer.PrependReactor("patch", "configmaps", func(clienttesting.Action) (bool, runtime.Object, error) {

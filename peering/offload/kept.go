@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/utils/lru"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -41,7 +41,7 @@ func (m *Misfits) reportKept(ctx context.Context, borrowed func() []string) {
 		m.cfg.Log.Error("pods that are kept at home get no Events", zap.Error(err))
 		return
 	}
-	pods := live.ListWatch(client, client.Resource(corev1.SchemeGroupVersion.WithResource("pods")),
+	pods := informer.ListWatch(client, client.Resource(corev1.SchemeGroupVersion.WithResource("pods")),
 		func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelKeptAtHome })
 	streamKept(ctx, pods, m.cfg.Client, m.cfg.Log)
 }
@@ -52,7 +52,7 @@ func streamKept(ctx context.Context, pods cache.ListerWatcher, client kubernetes
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
-		live.Stream(ctx, "pods kept at home", pods, func(pod *metav1.PartialObjectMetadata) {
+		informer.Stream(ctx, "pods kept at home", pods, func(pod *metav1.PartialObjectMetadata) {
 			_, done := reported.Get(pod.UID)
 			if done || time.Since(pod.CreationTimestamp.Time) > keptMaxAge || pod.Annotations[v1alpha1.AnnotationPlacement] == "" {
 				return

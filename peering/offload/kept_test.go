@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -24,7 +24,7 @@ func TestStreamKept_OneEventForEachNewPod(t *testing.T) {
 			return metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name),
 				CreationTimestamp: metav1.NewTime(time.Now().Add(-age)), Annotations: map[string]string{v1alpha1.AnnotationPlacement: "needs secret keys"}}}
 		}
-		young, old, client := kept("young", time.Second), kept("old", 2*time.Hour), livetest.NewClientset()
+		young, old, client := kept("young", time.Second), kept("old", 2*time.Hour), informertest.NewClientset()
 		for process := 1; process <= 2; process++ {
 			changes := watch.NewFake()
 			pods := cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{

@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/internal/eviction"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -142,7 +143,7 @@ func (m *Misfits) count(p *v1alpha1.OffloadPolicy, namespace *corev1.Namespace, 
 	var g governed
 	for _, pod := range pods {
 		verdict, sure := m.cfg.Policies.judge(namespace, pod, pod.Spec.NodeName)
-		if verdict.Policy != p.Name || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+		if verdict.Policy != p.Name || podstatus.IsTerminal(pod) {
 			continue
 		}
 		g.all++

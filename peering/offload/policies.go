@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -26,8 +26,8 @@ import (
 // it once. Safe for concurrent use.
 type Policies struct {
 	client     func(namespace string) peeringclient.Policies
-	cache      *live.Cache[*v1alpha1.OffloadPolicy]
-	migrations *live.Cache[*v1alpha1.Migration]
+	cache      *informer.Cache[*v1alpha1.OffloadPolicy]
+	migrations *informer.Cache[*v1alpha1.Migration]
 	residency  *restrictions
 	storage    *storage
 
@@ -76,8 +76,8 @@ func newPolicies(client func(namespace string) peeringclient.Policies, migration
 		client: client, sets: map[string]policy.Set{}, places: map[string]place{}, changed: map[*func(string)]func(string){},
 	}
 	all := client("")
-	p.cache = live.New(live.Options[*v1alpha1.OffloadPolicy]{
-		Name: "offload policies", ListWatch: live.ListWatch(all, all, nil),
+	p.cache = informer.New(informer.Options[*v1alpha1.OffloadPolicy]{
+		Name: "offload policies", ListWatch: informer.ListWatch(all, all, nil),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc}, Trim: keepTimes,
 		Changed: func(before, now *v1alpha1.OffloadPolicy) {
 			if before == nil || now == nil || before.Generation != now.Generation || before.UID != now.UID ||
@@ -103,9 +103,9 @@ func keepTimes(p *v1alpha1.OffloadPolicy) {
 
 // followMigrations is a cache of Migrations that tells namespaces in which one has come, gone, or sends pods another way. A cluster
 // that has an older installation, without the kind or the right to see it, has none.
-func followMigrations(all peeringclient.Migrations, changed func(namespace string)) *live.Cache[*v1alpha1.Migration] {
-	return live.New(live.Options[*v1alpha1.Migration]{
-		Name: "migrations", ListWatch: live.IfServed(live.IfAllowed(live.ListWatch(all, all, nil))),
+func followMigrations(all peeringclient.Migrations, changed func(namespace string)) *informer.Cache[*v1alpha1.Migration] {
+	return informer.New(informer.Options[*v1alpha1.Migration]{
+		Name: "migrations", ListWatch: informer.IfServed(informer.IfAllowed(informer.ListWatch(all, all, nil))),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
 		Changed: func(before, now *v1alpha1.Migration) {
 			if before == nil || now == nil || before.Generation != now.Generation || before.UID != now.UID || !policy.SameCourse(before, now) {

@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -66,7 +66,7 @@ func (onePolicy) Watch(context.Context, metav1.ListOptions) (watch.Interface, er
 // follow runs Policies until the test ends, and returns them once they know everything, with what they tell.
 func follow(t *testing.T, s served) (*Policies, <-chan string) {
 	t.Helper()
-	p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, s, servedPeerings{}, metadataClient(), livetest.NewClientset())
+	p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, s, servedPeerings{}, metadataClient(), informertest.NewClientset())
 	told := make(chan string, 100)
 	p.Notify(func(namespace string) { told <- namespace })
 	var running sync.WaitGroup

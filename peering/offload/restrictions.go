@@ -12,20 +12,20 @@ import (
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-type metadataCache = live.Cache[*metav1.PartialObjectMetadata]
+type metadataCache = informer.Cache[*metav1.PartialObjectMetadata]
 
 // restrictions watches what data residency rules consist of: the annotation of namespaces, the labels of Peerings, and the names of the
 // Secrets and ConfigMaps that stay at home.
 type restrictions struct {
 	namespaces *metadataCache
-	peerings   *live.Cache[*v1alpha1.Peering]
+	peerings   *informer.Cache[*v1alpha1.Peering]
 	disabled   map[residency.Kind]*metadataCache
 
 	mu     sync.Mutex
@@ -36,9 +36,9 @@ type restrictions struct {
 func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings, changed func(namespace string)) *restrictions {
 	r := &restrictions{disabled: map[residency.Kind]*metadataCache{}, counts: map[string]int{}}
 	watch := func(resource, selector string) cache.ListerWatcher {
-		return live.ListWatch(client, client.Resource(corev1.SchemeGroupVersion.WithResource(resource)), func(o *metav1.ListOptions) { o.LabelSelector = selector })
+		return informer.ListWatch(client, client.Resource(corev1.SchemeGroupVersion.WithResource(resource)), func(o *metav1.ListOptions) { o.LabelSelector = selector })
 	}
-	r.namespaces = live.New(live.Options[*metav1.PartialObjectMetadata]{
+	r.namespaces = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
 		Name: "data residency rules", ListWatch: watch("namespaces", ""), Trim: trimToRules,
 		Changed: func(before, now *metav1.PartialObjectMetadata) {
 			if before == nil || now == nil || !maps.Equal(before.Labels, now.Labels) || !maps.Equal(before.Annotations, now.Annotations) {
@@ -46,8 +46,8 @@ func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings,
 			}
 		},
 	})
-	r.peerings = live.New(live.Options[*v1alpha1.Peering]{
-		Name: "labels of peerings", ListWatch: live.ListWatch(peerings, peerings, nil), Trim: trimToGrant,
+	r.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
+		Name: "labels of peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimToGrant,
 		Changed: func(before, now *v1alpha1.Peering) {
 			if !sameGrant(before, now) {
 				for _, ns := range r.namespaces.List() {
@@ -57,7 +57,7 @@ func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings,
 		},
 	})
 	for _, kind := range []residency.Kind{residency.Secret, residency.ConfigMap} {
-		r.disabled[kind] = live.New(live.Options[*metav1.PartialObjectMetadata]{
+		r.disabled[kind] = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
 			Name: string(kind) + "s that stay at home", Trim: trimToRules,
 			ListWatch: watch(string(kind)+"s", residency.DisabledSelector),
 			Changed: func(before, now *metav1.PartialObjectMetadata) {

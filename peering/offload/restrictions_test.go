@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/metadata/fake"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -56,7 +56,7 @@ func TestPolicies_FollowsResidencyRules(t *testing.T) {
 			&metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"}, ObjectMeta: key})
 		west := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "west"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 		peerings := servedPeerings{items: []v1alpha1.Peering{west}, changes: watch.NewFake()}
-		p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, served{changes: watch.NewFake()}, peerings, objects, livetest.NewClientset())
+		p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, served{changes: watch.NewFake()}, peerings, objects, informertest.NewClientset())
 		p.SetPlace("west", "far", map[string]string{"region": "eu"}, true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup

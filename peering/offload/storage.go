@@ -11,34 +11,34 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // storage is a volumes.Lister of caches. Every replica has one, because every replica serves the webhook.
 type storage struct {
-	pvcs    *live.Cache[*corev1.PersistentVolumeClaim]
+	pvcs    *informer.Cache[*corev1.PersistentVolumeClaim]
 	pvs     *metadataCache
-	classes *live.Cache[*storagev1.StorageClass]
+	classes *informer.Cache[*storagev1.StorageClass]
 	handler atomic.Pointer[func()]
 }
 
 func newStorage(kube kubernetes.Interface, objects metadata.Interface) *storage {
 	s := &storage{}
-	s.pvcs = live.New(live.Options[*corev1.PersistentVolumeClaim]{
-		Name: "PVCs of pods to steer", ListWatch: live.ListWatch(kube, kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll), nil),
-		Trim: trimPVC, PageSize: live.UserPageSize, Changed: func(_, _ *corev1.PersistentVolumeClaim) { s.notify() },
+	s.pvcs = informer.New(informer.Options[*corev1.PersistentVolumeClaim]{
+		Name: "PVCs of pods to steer", ListWatch: informer.ListWatch(kube, kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll), nil),
+		Trim: trimPVC, PageSize: informer.UserPageSize, Changed: func(_, _ *corev1.PersistentVolumeClaim) { s.notify() },
 	})
-	s.pvs = live.New(live.Options[*metav1.PartialObjectMetadata]{
-		Name: "locations of volumes", ListWatch: live.ListWatch(objects, objects.Resource(corev1.SchemeGroupVersion.WithResource("persistentvolumes")), nil),
+	s.pvs = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
+		Name: "locations of volumes", ListWatch: informer.ListWatch(objects, objects.Resource(corev1.SchemeGroupVersion.WithResource("persistentvolumes")), nil),
 		Trim: func(pv *metav1.PartialObjectMetadata) {
 			pv.ObjectMeta = metav1.ObjectMeta{Name: pv.Name, ResourceVersion: pv.ResourceVersion, Labels: onlyKeys(pv.Labels, v1alpha1.LabelPeer)}
 		},
 		Changed: func(_, _ *metav1.PartialObjectMetadata) { s.notify() },
 	})
-	s.classes = live.New(live.Options[*storagev1.StorageClass]{
-		Name: "storage classes", ListWatch: live.ListWatch(kube, kube.StorageV1().StorageClasses(), nil),
+	s.classes = informer.New(informer.Options[*storagev1.StorageClass]{
+		Name: "storage classes", ListWatch: informer.ListWatch(kube, kube.StorageV1().StorageClasses(), nil),
 		Changed: func(_, _ *storagev1.StorageClass) { s.notify() },
 	})
 	return s

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -29,7 +29,7 @@ type unreadable struct {
 	client   kubernetes.Interface
 	log      *zap.Logger
 	policies *Policies
-	peerings *live.Cache[*v1alpha1.Peering]
+	peerings *informer.Cache[*v1alpha1.Peering]
 	patch    func(ctx context.Context, s subject, status []byte) error // of the status
 }
 
@@ -50,7 +50,7 @@ func newUnreadable(cfg MisfitsConfig) (*unreadable, error) {
 		return nil, err
 	}
 	u := &unreadable{client: cfg.Client, log: cfg.Log, policies: cfg.Policies}
-	u.peerings = live.New(live.Options[*v1alpha1.Peering]{Name: "peerings that may be unreadable", ListWatch: live.ListWatch(peerings, peerings, nil)})
+	u.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings that may be unreadable", ListWatch: informer.ListWatch(peerings, peerings, nil)})
 	u.patch = func(ctx context.Context, s subject, status []byte) (err error) {
 		opts := metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}
 		switch s.kind {

@@ -20,7 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -109,7 +109,7 @@ func TestPolicies_OneCannotBeRead(t *testing.T) {
 
 // TestUnreadable_Tells: the condition is written once, with one Event, and goes when the object is mended.
 func TestUnreadable_Tells(t *testing.T) {
-	client := livetest.NewClientset()
+	client := informertest.NewClientset()
 	var written []string
 	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "typo", Namespace: "shop", UID: "u", ResourceVersion: "1", Generation: 2}}
 	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionFits, Status: metav1.ConditionTrue}}

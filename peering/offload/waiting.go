@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/spillway-dev/spillway/internal/eviction"
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 // steeredWithin is how long after a change new pods may still be steered by what a policy said before: those that wait are looked at until then.
@@ -54,7 +54,7 @@ func (m *Misfits) renew(ctx context.Context) {
 	}
 	for _, namespace := range m.changes.due(time.Now()) {
 		set, waiting := m.cfg.Policies.Set(namespace), metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", "").String()}
-		err := live.Each(ctx, m.cfg.Client.CoreV1().Pods(namespace).List, waiting, func(pod *corev1.Pod) bool {
+		err := informer.Each(ctx, m.cfg.Client.CoreV1().Pods(namespace).List, waiting, func(pod *corev1.Pod) bool {
 			if !replaceable(pod) || !set.Outdated(pod) {
 				return true
 			}

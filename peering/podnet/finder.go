@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 )
 
 // Finder keeps what is known of nodes and pods. Make it with NewFinder. Safe for concurrent use; nothing of it blocks.
@@ -92,7 +93,7 @@ func (f *Finder) declare(source Source, object, node string, parts []netip.Prefi
 // SetPod takes a pod as it is; nil: it is gone. One whose address is where it is expected changes nothing.
 func (f *Finder) SetPod(uid types.UID, pod *corev1.Pod) {
 	f.mu.Lock()
-	if pod == nil || pod.Spec.HostNetwork || pod.Spec.NodeName == "" || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+	if pod == nil || pod.Spec.HostNetwork || pod.Spec.NodeName == "" || podstatus.IsTerminal(pod) {
 		delete(f.seats, uid) // that its address is free matters when another node has it
 		f.mu.Unlock()
 		return

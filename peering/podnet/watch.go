@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 // lookEvery is how often it is looked whether a kind is served that was not: a network plug-in is installed once.
@@ -107,9 +107,9 @@ func (o *Objects) served(ctx context.Context, k kind) (bool, error) {
 	return false, nil
 }
 
-func (o *Objects) cache(k kind) *live.Cache[*unstructured.Unstructured] {
-	return live.New(live.Options[*unstructured.Unstructured]{
-		Name: k.resource.Resource, ListWatch: live.IfAllowed(live.ListWatch(o.client, o.client.Resource(k.resource), nil)),
+func (o *Objects) cache(k kind) *informer.Cache[*unstructured.Unstructured] {
+	return informer.New(informer.Options[*unstructured.Unstructured]{
+		Name: k.resource.Resource, ListWatch: informer.IfAllowed(informer.ListWatch(o.client, o.client.Resource(k.resource), nil)),
 		Trim: trim,
 		Changed: func(before, now *unstructured.Unstructured) {
 			if now == nil {

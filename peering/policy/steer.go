@@ -17,8 +17,6 @@ const defaultTolerationSeconds = 300
 const (
 	// autoscalerDelay is how the Kubernetes cluster autoscaler is told to leave a new pod alone for a time.
 	autoscalerDelay = "cluster-autoscaler.kubernetes.io/pod-scale-up-delay"
-	// labelOfNoNode is required of nodes where none is to match.
-	labelOfNoNode = "spillway.dev/no-node"
 	// defaultAutoscalerWait is how long the one who goes second waits.
 	defaultAutoscalerWait = 2 * time.Minute
 )
@@ -231,7 +229,7 @@ func (r *rule) requirements(i int) []corev1.NodeSelectorRequirement {
 	}
 	if selectsNothing, _ := r.peers[i].Requirements(); len(selectsNothing) == 0 && len(c.MatchLabels)+len(c.MatchExpressions) > 0 {
 		// An invalid selector matches no node. Karpenter would take a contradiction for DoesNotExist, and provision one.
-		return []corev1.NodeSelectorRequirement{{Key: labelOfNoNode, Operator: corev1.NodeSelectorOpExists}}
+		return []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelNoNode, Operator: corev1.NodeSelectorOpExists}}
 	}
 	var out []corev1.NodeSelectorRequirement
 	for _, key := range slices.Sorted(maps.Keys(c.MatchLabels)) {

@@ -11,12 +11,11 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 func testVolumes() *volumes.Snapshot {
 	s := &volumes.Snapshot{Classes: []*storagev1.StorageClass{
-		{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: translate.VolumeProvisioner}, {ObjectMeta: metav1.ObjectMeta{Name: "shared"}},
+		{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner}, {ObjectMeta: metav1.ObjectMeta{Name: "shared"}},
 	}}
 	for name, peer := range map[string]string{"home": "", "west": "west"} {
 		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelPeer: peer}}})

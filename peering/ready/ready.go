@@ -21,7 +21,7 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 	mcsclient "sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -33,9 +33,9 @@ const indexService = "service"
 
 // Services are those of one cluster. Safe for concurrent use.
 type Services struct {
-	exports *live.Cache[*mcs.ServiceExport]
+	exports *informer.Cache[*mcs.ServiceExport]
 	// endpoints runs from the first public name on.
-	endpoints *live.Cache[*discoveryv1.EndpointSlice]
+	endpoints *informer.Cache[*discoveryv1.EndpointSlice]
 	needed    chan struct{}
 	need      sync.Once
 }
@@ -51,18 +51,18 @@ func New(config *rest.Config, client kubernetes.Interface) (*Services, error) {
 
 func newServices(kinds mcsclient.MulticlusterV1beta1Interface, client kubernetes.Interface) *Services {
 	s := &Services{needed: make(chan struct{})}
-	s.exports = live.New(live.Options[*mcs.ServiceExport]{
-		Name: "serviceexports with public names", ListWatch: live.IfServed(live.ListWatch(kinds, kinds.ServiceExports(metav1.NamespaceAll), nil)),
+	s.exports = informer.New(informer.Options[*mcs.ServiceExport]{
+		Name: "serviceexports with public names", ListWatch: informer.IfServed(informer.ListWatch(kinds, kinds.ServiceExports(metav1.NamespaceAll), nil)),
 		Changed: func(_, now *mcs.ServiceExport) {
 			if public(now) {
 				s.need.Do(func() { close(s.needed) })
 			}
 		},
 	})
-	s.endpoints = live.New(live.Options[*discoveryv1.EndpointSlice]{
+	s.endpoints = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
 		Name: "endpoints of public names",
 		// Those that Spillway makes lead to other clusters.
-		ListWatch: live.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll), func(o *metav1.ListOptions) { o.LabelSelector = "!" + v1alpha1.LabelExchange }),
+		ListWatch: informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll), func(o *metav1.ListOptions) { o.LabelSelector = "!" + v1alpha1.LabelExchange }),
 		Trim: func(o *discoveryv1.EndpointSlice) {
 			o.Annotations, o.ManagedFields, o.OwnerReferences, o.Ports = nil, nil, nil, nil
 			for i := range o.Endpoints {

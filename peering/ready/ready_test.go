@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/fake"
 	mcsclient "sigs.k8s.io/mcs-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -29,7 +29,7 @@ func (unstreamed) IsWatchListSemanticsUnSupported() bool { return true }
 
 func newKinds() unstreamed {
 	client := fake.NewSimpleClientset()
-	livetest.Versioned(&client.Fake, client.Tracker())
+	informertest.Versioned(&client.Fake, client.Tracker())
 	return unstreamed{client.MulticlusterV1beta1()}
 }
 
@@ -48,7 +48,7 @@ func TestServices(t *testing.T) {
 	elsewhere := slice("idle", true)
 	elsewhere.Name, elsewhere.Labels[v1alpha1.LabelExchange] = "joined", v1alpha1.ExchangeJoined
 	synctest.Test(t, func(t *testing.T) {
-		core := livetest.NewClientset(slice("web", true, false, true), slice("idle", false), elsewhere, slice("private", true), slice("alone", true),
+		core := informertest.NewClientset(slice("web", true, false, true), slice("idle", false), elsewhere, slice("private", true), slice("alone", true),
 			&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "alone"}})
 		kinds := newKinds()
 		for name, public := range map[string]string{"web": "shop.example.com", "idle": "idle.example.com", "private": "", "wrong": "a_b"} {
@@ -104,7 +104,7 @@ func TestServices(t *testing.T) {
 // TestServices_Idle: without a public name no endpoints are watched.
 func TestServices_Idle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		core := livetest.NewClientset()
+		core := informertest.NewClientset()
 		services := newServices(newKinds(), core)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup

@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/podnet"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -24,14 +24,14 @@ const indexTenant = "tenant"
 // Caches is what a provider watches in its own cluster. A cluster that shares nothing does not run them.
 type Caches struct {
 	ledger     *ledger
-	Nodes      *live.Cache[*corev1.Node]      // the tunnel needs them too
-	nodesOnce  sync.Once                      // runs nodes
-	Pods       *live.Cache[*corev1.Pod]       // so it does, on some networks
-	podsOnce   sync.Once                      // runs pods
-	Namespaces *live.Cache[*corev1.Namespace] // those of tenants
-	Requests   *live.Cache[*corev1.ConfigMap] // what tenants ask for
-	renewals   *live.Cache[*corev1.Secret]    // their long-lived credentials, without the tokens
-	quotas     *live.Cache[*corev1.ResourceQuota]
+	Nodes      *informer.Cache[*corev1.Node]      // the tunnel needs them too
+	nodesOnce  sync.Once                          // runs nodes
+	Pods       *informer.Cache[*corev1.Pod]       // so it does, on some networks
+	podsOnce   sync.Once                          // runs pods
+	Namespaces *informer.Cache[*corev1.Namespace] // those of tenants
+	Requests   *informer.Cache[*corev1.ConfigMap] // what tenants ask for
+	renewals   *informer.Cache[*corev1.Secret]    // their long-lived credentials, without the tokens
+	quotas     *informer.Cache[*corev1.ResourceQuota]
 	recounts   recounts
 	closed     closedNodes
 	readiness  *readiness
@@ -52,16 +52,16 @@ func NewCaches(client kubernetes.Interface, requested func(), nodeChanged func(b
 	})
 	core := client.CoreV1()
 	ofTenants := func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelTenant }
-	c.Nodes = live.New(live.Options[*corev1.Node]{
-		Name: "nodes", ListWatch: live.ListWatch(client, core.Nodes(), nil), Trim: trimNode,
+	c.Nodes = informer.New(informer.Options[*corev1.Node]{
+		Name: "nodes", ListWatch: informer.ListWatch(client, core.Nodes(), nil), Trim: trimNode,
 		Changed: func(before, now *corev1.Node) {
 			c.ledger.setNode(cmp.Or(now, before).Name, now)
 			c.closed.note(cmp.Or(now, before).Name, now, time.Now())
 			nodeChanged(before, now)
 		},
 	})
-	c.Pods = live.New(live.Options[*corev1.Pod]{
-		Name: "pods", ListWatch: live.ListWatch(client, core.Pods(metav1.NamespaceAll), nil), Trim: trimPod, PageSize: live.UserPageSize,
+	c.Pods = informer.New(informer.Options[*corev1.Pod]{
+		Name: "pods", ListWatch: informer.ListWatch(client, core.Pods(metav1.NamespaceAll), nil), Trim: trimPod, PageSize: informer.UserPageSize,
 		Changed: func(before, now *corev1.Pod) {
 			if before != nil && (now == nil || before.UID != now.UID) {
 				c.ledger.setPod(before.UID, nil)
@@ -74,8 +74,8 @@ func NewCaches(client kubernetes.Interface, requested func(), nodeChanged func(b
 			}
 		},
 	})
-	c.Namespaces = live.New(live.Options[*corev1.Namespace]{
-		Name: "tenant namespaces", ListWatch: live.ListWatch(client, core.Namespaces(), ofTenants),
+	c.Namespaces = informer.New(informer.Options[*corev1.Namespace]{
+		Name: "tenant namespaces", ListWatch: informer.ListWatch(client, core.Namespaces(), ofTenants),
 		Indexers: cache.Indexers{indexTenant: func(obj any) ([]string, error) {
 			return []string{obj.(*corev1.Namespace).Labels[v1alpha1.LabelTenant]}, nil
 		}},
@@ -86,8 +86,8 @@ func NewCaches(client kubernetes.Interface, requested func(), nodeChanged func(b
 			requested()
 		},
 	})
-	c.Requests = live.New(live.Options[*corev1.ConfigMap]{
-		Name: "tenant requests", ListWatch: live.ListWatch(client, core.ConfigMaps(metav1.NamespaceAll), ofTenants), Trim: trimRequests,
+	c.Requests = informer.New(informer.Options[*corev1.ConfigMap]{
+		Name: "tenant requests", ListWatch: informer.ListWatch(client, core.ConfigMaps(metav1.NamespaceAll), ofTenants), Trim: trimRequests,
 		Changed: func(before, now *corev1.ConfigMap) {
 			if isRequests(cmp.Or(now, before)) {
 				requested()
@@ -101,8 +101,8 @@ func NewCaches(client kubernetes.Interface, requested func(), nodeChanged func(b
 // watchGiven makes the caches of what tenants were given and may lose: credentials and quotas.
 func (c *Caches) watchGiven(client kubernetes.Interface, ofTenants func(*metav1.ListOptions), requested func()) {
 	core := client.CoreV1()
-	c.renewals = live.New(live.Options[*corev1.Secret]{
-		Name: "tenant credentials", ListWatch: live.ListWatch(client, core.Secrets(metav1.NamespaceAll), func(o *metav1.ListOptions) {
+	c.renewals = informer.New(informer.Options[*corev1.Secret]{
+		Name: "tenant credentials", ListWatch: informer.ListWatch(client, core.Secrets(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 			ofTenants(o)
 			o.FieldSelector = fields.OneTermEqualSelector("type", string(corev1.SecretTypeServiceAccountToken)).String()
 		}),
@@ -113,8 +113,8 @@ func (c *Caches) watchGiven(client kubernetes.Interface, ofTenants func(*metav1.
 			}
 		},
 	})
-	c.quotas = live.New(live.Options[*corev1.ResourceQuota]{
-		Name: "tenant quotas", ListWatch: live.IfAllowed(live.ListWatch(client, core.ResourceQuotas(metav1.NamespaceAll), ofTenants)),
+	c.quotas = informer.New(informer.Options[*corev1.ResourceQuota]{
+		Name: "tenant quotas", ListWatch: informer.IfAllowed(informer.ListWatch(client, core.ResourceQuotas(metav1.NamespaceAll), ofTenants)),
 		Trim: trimQuota,
 		Changed: func(before, now *corev1.ResourceQuota) {
 			if storageIn(before) != storageIn(now) || budgetsIn(now) > 0 || refusesBudgets(before) != refusesBudgets(now) {

@@ -21,8 +21,8 @@ import (
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/turns"
+	"github.com/spillway-dev/spillway/internal/fairqueue"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -38,7 +38,7 @@ const indexOrigin = "origin"
 type FarEndpoints struct {
 	client kubernetes.Interface
 	log    *zap.Logger
-	slices *live.Cache[*discoveryv1.EndpointSlice]
+	slices *informer.Cache[*discoveryv1.EndpointSlice]
 	queue  workqueue.TypedRateLimitingInterface[types.NamespacedName]
 
 	mu   sync.Mutex
@@ -52,13 +52,13 @@ type lostHome struct{ beside []netip.Prefix }
 func NewFarEndpoints(client kubernetes.Interface, log *zap.Logger) *FarEndpoints {
 	f := &FarEndpoints{
 		client: client, log: log, lost: map[string]lostHome{},
-		queue: turns.OfNames("endpoints", 20*time.Millisecond, 10*time.Second),
+		queue: fairqueue.OfNames("endpoints", 20*time.Millisecond, 10*time.Second),
 	}
 	reflected := labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}.String()
-	f.slices = live.New(live.Options[*discoveryv1.EndpointSlice]{
+	f.slices = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
 		Name:      "reflected endpointslices",
-		ListWatch: live.ListWatch(client, client.DiscoveryV1().EndpointSlices(""), func(o *metav1.ListOptions) { o.LabelSelector = reflected }),
-		Trim:      trimSlice, PageSize: live.UserPageSize,
+		ListWatch: informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(""), func(o *metav1.ListOptions) { o.LabelSelector = reflected }),
+		Trim:      trimSlice, PageSize: informer.UserPageSize,
 		Indexers: cache.Indexers{indexOrigin: func(obj any) ([]string, error) {
 			return []string{obj.(*discoveryv1.EndpointSlice).Labels[v1alpha1.LabelOrigin]}, nil
 		}},

@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -32,7 +32,7 @@ func TestFarEndpoints(t *testing.T) {
 				},
 			}
 		}
-		client := livetest.NewClientset(slice("web", "lost"), slice("db", "well"))
+		client := informertest.NewClientset(slice("web", "lost"), slice("db", "well"))
 		f := NewFarEndpoints(client, zaptest.NewLogger(t))
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup

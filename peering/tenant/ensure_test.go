@@ -8,14 +8,14 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // TestTenants_Identity: it is made once, and nothing of it stays in namespaces that stay.
 func TestTenants_Identity(t *testing.T) {
 	other := &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "spillwayd"}}
-	client := livetest.NewClientset(other)
+	client := informertest.NewClientset(other)
 	tenants := &Tenants{Client: client, Made: map[string]*State{}}
 	state, want := &State{}, Tenant{Peering: "home", consumer: "id-1"}
 	bindings := func() (names []string) {
@@ -55,7 +55,7 @@ func TestTenants_Identity(t *testing.T) {
 
 // TestTenants_NewCredential: who deletes the long-lived credential gets another one, and ends the tokens that came from the old one.
 func TestTenants_NewCredential(t *testing.T) {
-	client, want := livetest.NewClientset(), Tenant{Peering: "home", consumer: "id-1"}
+	client, want := informertest.NewClientset(), Tenant{Peering: "home", consumer: "id-1"}
 	tenants, core := &Tenants{Client: client, Made: map[string]*State{}}, client.CoreV1()
 	for _, step := range []struct {
 		what    string

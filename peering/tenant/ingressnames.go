@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/tools/pager"
 	"k8s.io/client-go/util/workqueue"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/turns"
+	"github.com/spillway-dev/spillway/internal/fairqueue"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 // Admission policies keep a tenant's Ingresses from leading to Services of type ExternalName. They judge one object by what the API server has seen of
@@ -30,19 +30,19 @@ const namesSettle = 2 * time.Second
 // external are the Services of type ExternalName of this cluster. There are few.
 type external struct {
 	client   kubernetes.Interface
-	services *live.Cache[*corev1.Service]
+	services *informer.Cache[*corev1.Service]
 	queue    workqueue.TypedRateLimitingInterface[types.NamespacedName]
 	refused  func(namespace string) bool // whether Ingresses there must not lead to them
 }
 
 func newExternal(client kubernetes.Interface, refused func(namespace string) bool) *external {
-	e := &external{client: client, refused: refused, queue: turns.OfNames("external-names", 20*time.Millisecond, 10*time.Second)}
-	e.services = live.New(live.Options[*corev1.Service]{
-		Name: "external names", ListWatch: live.ListWatch(client, client.CoreV1().Services(metav1.NamespaceAll), func(o *metav1.ListOptions) {
+	e := &external{client: client, refused: refused, queue: fairqueue.OfNames("external-names", 20*time.Millisecond, 10*time.Second)}
+	e.services = informer.New(informer.Options[*corev1.Service]{
+		Name: "external names", ListWatch: informer.ListWatch(client, client.CoreV1().Services(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("spec.type", string(corev1.ServiceTypeExternalName)).String()
 		}),
 		Trim:     func(s *corev1.Service) { *s = corev1.Service{ObjectMeta: trimmedMeta(&s.ObjectMeta)} },
-		PageSize: live.UserPageSize,
+		PageSize: informer.UserPageSize,
 		Changed: func(before, now *corev1.Service) {
 			if before == nil {
 				e.queue.AddAfter(types.NamespacedName{Namespace: now.Namespace, Name: now.Name}, namesSettle)

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -85,7 +85,7 @@ func TestExternal(t *testing.T) {
 		v1alpha1.ExternalNamesRefused: {"other"}, v1alpha1.ExternalNamesAllowed: {"both", "other"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			client := livetest.NewClientset(servedNamespace(names))
+			client := informertest.NewClientset(servedNamespace(names))
 			c := NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
 			ctx, cancel := context.WithCancel(t.Context())
 			var done sync.WaitGroup

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -42,7 +42,7 @@ func TestStorageLeft(t *testing.T) {
 			Status:     corev1.ResourceQuotaStatus{Used: corev1.ResourceList{requestsStorage: resource.MustParse(row.used)}},
 		})
 	}
-	caches := runningCaches(t, livetest.NewClientset(objects...), func() {})
+	caches := runningCaches(t, informertest.NewClientset(objects...), func() {})
 	<-caches.quotas.Synced()
 	for share, want := range map[string]map[string]string{
 		"10Gi": {"shop": "6Gi", "blog": "7Gi", "new": "3Gi"},

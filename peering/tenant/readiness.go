@@ -13,8 +13,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/spillway-dev/spillway/internal/fairqueue"
 	"github.com/spillway-dev/spillway/internal/metrics"
-	"github.com/spillway-dev/spillway/internal/turns"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -35,7 +35,7 @@ type gatedPod struct {
 }
 
 func newReadiness(client kubernetes.Interface) *readiness {
-	return &readiness{client: client, queue: turns.New("readiness", metrics.Queues{},
+	return &readiness{client: client, queue: fairqueue.New("readiness", metrics.Queues{},
 		workqueue.NewTypedItemExponentialFailureRateLimiter[gatedPod](20*time.Millisecond, 10*time.Second),
 		func(pod gatedPod) string { return pod.namespace })}
 }

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -20,7 +20,7 @@ func TestReadiness(t *testing.T) {
 	}
 	plain := gated.DeepCopy()
 	plain.Name, plain.UID, plain.Spec.ReadinessGates = "plain", "2", nil
-	client := livetest.NewClientset(gated, plain)
+	client := informertest.NewClientset(gated, plain)
 	r := newReadiness(client)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})

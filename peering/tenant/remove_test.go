@@ -10,7 +10,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -54,7 +54,7 @@ func TestTenants_PodsThatTakeYears(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			since := metav1.NewTime(began)
-			client := livetest.NewClientset(ending("years", 10*365*24*time.Hour), ending("soon", 9*time.Minute), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
+			client := informertest.NewClientset(ending("years", 10*365*24*time.Hour), ending("soon", 9*time.Minute), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 				Name: "shop-1", UID: "2", DeletionTimestamp: &since, Finalizers: []string{"kubernetes"}, Labels: map[string]string{v1alpha1.LabelTenant: "id-1"}}})
 			tenants := &Tenants{Client: client, Made: map[string]*State{}}
 			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{ClusterID: "id-1", Share: &row.share}}

@@ -20,7 +20,7 @@ import (
 	ktesting "k8s.io/client-go/testing"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/peeringtest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -131,7 +131,7 @@ func TestTenants_Enforces(t *testing.T) {
 		"the provider says yes":                               {said: ptr.To(true), told: before, want: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			client := livetest.NewClientset(append(row.pods, namespace("shop-1", "id-1"), namespace("shop-2", "id-2"))...)
+			client := informertest.NewClientset(append(row.pods, namespace("shop-1", "id-1"), namespace("shop-2", "id-2"))...)
 			tenants := &Tenants{Client: client, Caches: runningCaches(t, client, func() {})}
 			want := &Tenant{Peering: "home", consumer: "id-1", share: v1alpha1.Share{EnforceTerms: row.said}}
 			if got := tenants.enforces(want, &termsState{}, row.told); got != row.want {
@@ -161,7 +161,7 @@ func TestTenants_PriorityClass(t *testing.T) {
 		"another one that we may not see": {wished: "guests", forbidden: true, refusal: "get PriorityClass guests"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			client := livetest.NewClientset(row.there...)
+			client := informertest.NewClientset(row.there...)
 			if row.forbidden {
 				client.PrependReactor("get", "priorityclasses", func(ktesting.Action) (bool, runtime.Object, error) {
 					return true, nil, apierrors.NewForbidden(schedulingv1.Resource("priorityclasses"), "", nil)
@@ -191,7 +191,7 @@ func TestTenants_TellTerms(t *testing.T) {
 	share := v1alpha1.Share{NodeSelector: map[string]string{"pool": "lend"}, MaxGracePeriodSeconds: ptr.To[int64](60)}
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{ClusterID: "id-1", Share: &share}}
 	want := Tenant{Peering: "home", consumer: "id-1"}
-	client := livetest.NewClientset(
+	client := informertest.NewClientset(
 		&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.TenantPriorityClass}, Value: -1000000},
 		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.RequestsConfigMap, Namespace: want.Namespace(), Labels: want.labels()},
 			Data: map[string]string{"shop": ""}},

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -35,7 +35,7 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 			requests := corev1.ResourceList{corev1.ResourceName(fmt.Sprint("example.com/r", i)): resource.MustParse("1")}
 			pod.Spec.Containers = append(pod.Spec.Containers, corev1.Container{Resources: corev1.ResourceRequirements{Requests: requests}})
 		}
-		client := livetest.NewClientset(pod,
+		client := informertest.NewClientset(pod,
 			&corev1.ConfigMap{ObjectMeta: meta("shop", v1alpha1.RequestsConfigMap), Data: map[string]string{"a": large}},
 			&corev1.ConfigMap{ObjectMeta: meta("spillway-tenant-home", v1alpha1.RequestsConfigMap), Data: map[string]string{"a": large}},
 			&corev1.ConfigMap{ObjectMeta: meta("spillway-tenant-home", v1alpha1.NetworkConfigMap), Data: map[string]string{"a": large}},

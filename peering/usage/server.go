@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
 const (
@@ -80,7 +80,7 @@ type Server struct {
 
 // New listens. Nothing is answered before Run. An address that is taken is an error.
 func New(cfg Config) (*Server, error) {
-	reviews, err := serve.ReviewClient(cfg.REST)
+	reviews, err := httpserver.ReviewClient(cfg.REST)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	cert, err := serve.SelfSigned() // nobody can check it: the API server takes any of a Service
+	cert, err := httpserver.SelfSigned() // nobody can check it: the API server takes any of a Service
 	if err != nil {
 		return nil, err
 	}
@@ -127,9 +127,9 @@ func (s *Server) Run(ctx context.Context) {
 
 // listen answers at a port of its own until ctx ends.
 func (s *Server) listen(ctx context.Context) {
-	err := serve.Run(ctx, s.listener, serve.Config{
+	err := httpserver.Run(ctx, s.listener, httpserver.Config{
 		Handler: s.handler(), Log: s.cfg.Log.Named("usage"), Leave: shutdown,
-		Limits: serve.Limits{
+		Limits: httpserver.Limits{
 			Header: headerTimeout, Read: headerTimeout, Write: answerTimeout, Idle: idleTimeout, MaxHeader: mostHeader,
 			Connections: mostConnections, PerCaller: mostConnections / 2,
 		},

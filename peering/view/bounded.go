@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 )
 
 // Limits of one boundedCache, in estimated bytes of trimmed objects.
@@ -54,9 +54,9 @@ func (b *budget) set(key types.NamespacedName, size int) bool {
 	return fits
 }
 
-// boundedCache holds objects that tenants, peers or namespace users can create in any number. Unlike a live.Cache, it stores nothing of an object that
+// boundedCache holds objects that tenants, peers or namespace users can create in any number. Unlike a informer.Cache, it stores nothing of an object that
 // the agent does not need, and refuses objects beyond a budget. Safe for concurrent use.
-type boundedCache[T live.Object] struct {
+type boundedCache[T informer.Object] struct {
 	name    string
 	log     *zap.Logger
 	lw      cache.ListerWatcher
@@ -73,7 +73,7 @@ type boundedCache[T live.Object] struct {
 
 var _ cache.TransformingStore = (*boundedCache[*corev1.Pod])(nil)
 
-func newBoundedCache[T live.Object](cfg Config, name string, lw cache.ListerWatcher, trim func(T) int) *boundedCache[T] {
+func newBoundedCache[T informer.Object](cfg Config, name string, lw cache.ListerWatcher, trim func(T) int) *boundedCache[T] {
 	return &boundedCache[T]{
 		name: name, log: cmp.Or(cfg.Log, zap.NewNop()), lw: lw, trim: trim, changed: cfg.Changed,
 		objects: map[string]map[string]T{}, refused: map[string]bool{},

@@ -88,7 +88,7 @@ func nodesOf(nodes []*corev1.Node) []Node {
 			continue
 		}
 		node := Node{Name: n.Name}
-		_, node.Gateway = n.Labels[LabelGateway]
+		_, node.Gateway = n.Labels[v1alpha1.LabelGateway]
 		for _, a := range n.Status.Addresses {
 			addr, err := netip.ParseAddr(a.Address)
 			same := func(b netip.Addr) bool { return b.Is4() == addr.Is4() }

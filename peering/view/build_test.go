@@ -183,7 +183,7 @@ func example() input {
 			}},
 		}},
 		nodes: []*corev1.Node{
-			node("worker-1", "192.0.2.1", "10.1.1.0/24", map[string]string{LabelGateway: ""}), node("worker-2", "192.0.2.2", "10.1.2.0/24", nil),
+			node("worker-1", "192.0.2.1", "10.1.1.0/24", map[string]string{v1alpha1.LabelGateway: ""}), node("worker-2", "192.0.2.2", "10.1.2.0/24", nil),
 		},
 		secrets: network.Secrets{v1alpha1.TunnelSecret: {"gossip": []byte("gossip")}, v1alpha1.GatewaySecret: {"slot-0": []byte("private")}},
 		pods: []*corev1.Pod{{

@@ -8,7 +8,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -19,7 +19,7 @@ func TestEnter(t *testing.T) {
 			{Name: "udp", Protocol: corev1.ProtocolUDP, Port: 51820}, {Name: "tls", Protocol: corev1.ProtocolTCP, Port: 443},
 		}},
 	}
-	client := livetest.NewClientset(service)
+	client := informertest.NewClientset(service)
 	v := &View{cfg: Config{Client: client, Node: "worker-1"}}
 	if there, err := v.Enter(t.Context(), 1, netip.MustParseAddr("192.0.2.1"), 51821); there || err != nil {
 		t.Errorf("a slot without Service: %v, %v; want nothing done", there, err)

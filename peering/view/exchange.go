@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -31,7 +31,7 @@ type exchanged struct {
 func newExchanged(cfg Config, trim func(*discoveryv1.EndpointSlice) int) *exchanged {
 	return &exchanged{
 		start: make(chan struct{}),
-		slices: newBoundedCache(cfg, "EndpointSlices of exchanged Services", live.ListWatch(cfg.Client, cfg.Client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
+		slices: newBoundedCache(cfg, "EndpointSlices of exchanged Services", informer.ListWatch(cfg.Client, cfg.Client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
 			func(o *metav1.ListOptions) { o.LabelSelector = mcs.LabelSourceCluster }), trim),
 	}
 }
@@ -106,7 +106,7 @@ func mayExchange(p *v1alpha1.Peering, slice *discoveryv1.EndpointSlice, all []*v
 // endpoints the type of its own export counts.
 func headless(slice *discoveryv1.EndpointSlice) bool {
 	_, labelled := slice.Labels[corev1.IsHeadlessService]
-	return labelled && slice.Annotations[clusterset.AnnotationExportedType] != string(mcs.ClusterSetIP)
+	return labelled && slice.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP)
 }
 
 func letIn(a netip.Addr, slice *discoveryv1.EndpointSlice, whole []netip.Addr, ports []Door) ([]netip.Addr, []Door) {

@@ -11,8 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/clusterset"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // Hostnames reverses clusterset.HostName for the pods of headless imports, this cluster's and those of its tenants. It
@@ -34,8 +35,8 @@ func NewHostnames(log *zap.Logger) *Hostnames {
 
 // Run watches the EndpointSlices until ctx ends. Call it once.
 func (h *Hostnames) Run(ctx context.Context, client kubernetes.Interface) {
-	h.slices.lw = live.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
-		func(o *metav1.ListOptions) { o.LabelSelector = clusterset.LabelHostnamesOf })
+	h.slices.lw = informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
+		func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelHostnamesOf })
 	h.slices.run(ctx)
 }
 
@@ -46,7 +47,7 @@ func (h *Hostnames) Lookup(hash string) string {
 	if h.stale.Swap(false) {
 		h.byHash = map[string]string{}
 		for _, s := range h.slices.list() {
-			cluster := s.Labels[clusterset.LabelHostnamesOf]
+			cluster := s.Labels[v1alpha1.LabelHostnamesOf]
 			for _, e := range s.Endpoints {
 				h.byHash[clusterset.HostName(*e.Hostname, cluster)] = *e.Hostname + "." + cluster
 			}
@@ -63,8 +64,8 @@ func trimHostnames(s *discoveryv1.EndpointSlice) int {
 			endpoints = append(endpoints, discoveryv1.Endpoint{Hostname: e.Hostname})
 		}
 	}
-	*s = discoveryv1.EndpointSlice{ObjectMeta: trimMeta(&s.ObjectMeta, clusterset.LabelHostnamesOf), Endpoints: endpoints}
-	if len(endpoints) == 0 || len(validation.IsDNS1123Label(s.Labels[clusterset.LabelHostnamesOf])) > 0 {
+	*s = discoveryv1.EndpointSlice{ObjectMeta: trimMeta(&s.ObjectMeta, v1alpha1.LabelHostnamesOf), Endpoints: endpoints}
+	if len(endpoints) == 0 || len(validation.IsDNS1123Label(s.Labels[v1alpha1.LabelHostnamesOf])) > 0 {
 		return 0
 	}
 	return objectBytes + len(endpoints)*2*addressBytes // the endpoint, and its entry in byHash

@@ -10,19 +10,20 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/clusterset"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func TestHostnames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slice := func(cluster string) *discoveryv1.EndpointSlice {
 			return &discoveryv1.EndpointSlice{
-				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: cluster, Labels: map[string]string{clusterset.LabelHostnamesOf: cluster}},
+				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: cluster, Labels: map[string]string{v1alpha1.LabelHostnamesOf: cluster}},
 				Endpoints:  []discoveryv1.Endpoint{{Hostname: ptr.To("db-0")}, {}},
 			}
 		}
-		client, h := livetest.NewClientset(slice("east"), slice("west"), slice("no.label")), NewHostnames(nil)
+		client, h := informertest.NewClientset(slice("east"), slice("west"), slice("no.label")), NewHostnames(nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()

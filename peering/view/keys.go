@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -35,7 +35,7 @@ type slotKeys struct {
 	onDemand
 	reader  *keyReader
 	changed func()
-	secrets atomic.Pointer[live.Cache[*corev1.Secret]] // nil while it does not watch
+	secrets atomic.Pointer[informer.Cache[*corev1.Secret]] // nil while it does not watch
 }
 
 func newSlotKeys(cfg Config) *slotKeys {
@@ -45,7 +45,7 @@ func newSlotKeys(cfg Config) *slotKeys {
 // run watches while needed says so, until ctx ends.
 func (k *slotKeys) run(ctx context.Context, needed func() bool) {
 	k.onDemand.run(ctx, needed, func(ctx context.Context) {
-		secrets := live.New(live.Options[*corev1.Secret]{
+		secrets := informer.New(informer.Options[*corev1.Secret]{
 			Name: "keys of the gateway slots", ListWatch: k.reader, Trim: trimSecret, Changed: func(_, _ *corev1.Secret) { k.changed() },
 		})
 		k.secrets.Store(secrets)
@@ -95,7 +95,7 @@ func newKeyReader(cfg Config) *keyReader {
 }
 
 func keysBy(client kubernetes.Interface) cache.ListerWatcher {
-	return live.ListWatch(client, client.CoreV1().Secrets(v1alpha1.SystemNamespace), func(o *metav1.ListOptions) {
+	return informer.ListWatch(client, client.CoreV1().Secrets(v1alpha1.SystemNamespace), func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.GatewaySecret).String()
 	})
 }

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/podnet"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -19,7 +19,7 @@ import (
 type places struct {
 	onDemand
 	cfg  Config
-	told atomic.Pointer[live.Cache[*corev1.ConfigMap]]
+	told atomic.Pointer[informer.Cache[*corev1.ConfigMap]]
 }
 
 func newPlaces(cfg Config) *places { return &places{cfg: cfg, onDemand: newOnDemand()} }
@@ -27,7 +27,7 @@ func newPlaces(cfg Config) *places { return &places{cfg: cfg, onDemand: newOnDem
 // run watches while needed says so, until ctx ends.
 func (p *places) run(ctx context.Context, needed func() bool) {
 	p.onDemand.run(ctx, needed, func(ctx context.Context) {
-		told := watched(p.cfg, "where pods are", live.ListWatch(p.cfg.Client, p.cfg.Client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace),
+		told := watched(p.cfg, "where pods are", informer.ListWatch(p.cfg.Client, p.cfg.Client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace),
 			func(o *metav1.ListOptions) {
 				o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.PodsConfigMap).String()
 			}), trimConfigMap)

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -57,7 +57,7 @@ func TestAddRoutes(t *testing.T) {
 
 // TestTellRoutes: nodes with the same routes write once in all.
 func TestTellRoutes(t *testing.T) {
-	client := livetest.NewClientset()
+	client := informertest.NewClientset()
 	company := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	for _, node := range []string{"a", "b", "c"} {
 		v := &View{cfg: Config{Client: client, Node: node}}

@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -19,7 +19,7 @@ import (
 // guarded Peering on.
 type neighbours struct {
 	pods        *boundedCache[*corev1.Pod]
-	controllers *live.Cache[*corev1.Namespace]
+	controllers *informer.Cache[*corev1.Namespace]
 
 	once  sync.Once
 	asked atomic.Bool
@@ -30,11 +30,11 @@ func newNeighbours(cfg Config) *neighbours {
 	core := cfg.Client.CoreV1()
 	return &neighbours{
 		start: make(chan struct{}),
-		pods: newBoundedCache(cfg, "other pods on this node", live.ListWatch(cfg.Client, core.Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
+		pods: newBoundedCache(cfg, "other pods on this node", informer.ListWatch(cfg.Client, core.Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String()
 			o.LabelSelector = "!" + v1alpha1.LabelOrigin
 		}), trimPod),
-		controllers: watched(cfg, "namespaces of ingress controllers", live.ListWatch(cfg.Client, core.Namespaces(),
+		controllers: watched(cfg, "namespaces of ingress controllers", informer.ListWatch(cfg.Client, core.Namespaces(),
 			func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelIngressController }), trimNamespace),
 	}
 }

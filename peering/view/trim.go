@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -87,7 +86,7 @@ func trimNode(n *corev1.Node) {
 		}
 	}
 	*n = corev1.Node{
-		ObjectMeta: trimMeta(&n.ObjectMeta, LabelGateway, v1alpha1.LabelPeer),
+		ObjectMeta: trimMeta(&n.ObjectMeta, v1alpha1.LabelGateway, v1alpha1.LabelPeer),
 		Spec:       corev1.NodeSpec{PodCIDRs: n.Spec.PodCIDRs}, Status: corev1.NodeStatus{Addresses: internal},
 	}
 }
@@ -137,7 +136,7 @@ func trimTenantService(s *corev1.Service) int {
 // trimSlice keeps the endpoints on this node, and those that may be outside the cluster. It returns the size of the EndpointSlice, and 0 if no
 // endpoint remains. isReal reports whether a node is known and not virtual.
 func trimSlice(s *discoveryv1.EndpointSlice, self string, isReal func(node string) bool) int {
-	annotations := pick(s.Annotations, v1alpha1.AnnotationExportedTo, clusterset.AnnotationExportedType)
+	annotations := pick(s.Annotations, v1alpha1.AnnotationExportedTo, v1alpha1.AnnotationExportedType)
 	s.ObjectMeta = trimMeta(&s.ObjectMeta, discoveryv1.LabelServiceName, discoveryv1.LabelManagedBy, corev1.IsHeadlessService, mcs.LabelSourceCluster,
 		v1alpha1.LabelOrigin, v1alpha1.LabelCustomEndpoints)
 	// A tenant's copies have no endpoints here, except custom ones.

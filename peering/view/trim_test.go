@@ -22,8 +22,8 @@ import (
 	"k8s.io/utils/ptr"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/internal/live"
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -42,7 +42,7 @@ func trimmed(in input) input {
 func always[T any](trim func(T)) func(T) int { return func(o T) int { trim(o); return 1 } }
 
 // kept trims twice, as a streaming list does.
-func kept[T live.Object](objects []T, trim func(T) int) (out []T) {
+func kept[T informer.Object](objects []T, trim func(T) int) (out []T) {
 	for _, o := range objects {
 		o = o.DeepCopyObject().(T)
 		if first := trim(o); first > 0 && trim(o) > 0 {
@@ -74,7 +74,7 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 	elsewhere.Endpoints[0].NodeName = ptr.To("worker-2")
 	running := corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.1.1.5"}}, Message: unread}
 	service := corev1.ServiceSpec{ClusterIP: "10.96.0.9", Selector: map[string]string{unread: ""}}
-	client := livetest.NewClientset(
+	client := informertest.NewClientset(
 		&corev1.Node{ObjectMeta: meta("", "worker-2"), Spec: corev1.NodeSpec{ProviderID: unread}},
 		&corev1.Namespace{ObjectMeta: meta("", "shop", v1alpha1.LabelOffload, v1alpha1.OffloadEnabled, v1alpha1.LabelIngressController, "public")},
 		&corev1.Secret{ObjectMeta: meta(v1alpha1.SystemNamespace, SecretName)},
@@ -217,9 +217,9 @@ func TestBoundedCache_Limits(t *testing.T) {
 // TestBoundedCache_Watch: only changes of stored objects cause a pass, and a refused object is stored once it fits.
 func TestBoundedCache_Watch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := livetest.NewClientset(sizedService("shop", 0, maxNamespaceBytes))
+		client := informertest.NewClientset(sizedService("shop", 0, maxNamespaceBytes))
 		services, passes := client.CoreV1().Services("shop"), 0
-		c := newBoundedCache(Config{Changed: func() { passes++ }}, "Services", live.ListWatch(client, services, nil), bySize)
+		c := newBoundedCache(Config{Changed: func() { passes++ }}, "Services", informer.ListWatch(client, services, nil), bySize)
 		go c.run(t.Context())
 		expect := func(what string, err error, wantPasses int, want ...string) {
 			t.Helper()

@@ -16,14 +16,12 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
 const (
-	// LabelGateway on a Node makes it a gateway. Its value does not matter.
-	LabelGateway = "spillway.dev/gateway"
 
 	// SecretName is the Secret in the system namespace that all agents read.
 	SecretName = "spillway-tunnel"
@@ -48,14 +46,14 @@ type Config struct {
 type View struct {
 	cfg        Config
 	client     peeringclient.Peerings
-	peerings   *live.Cache[*v1alpha1.Peering]
-	nodes      *live.Cache[*corev1.Node]
-	secrets    *live.Cache[*corev1.Secret]
+	peerings   *informer.Cache[*v1alpha1.Peering]
+	nodes      *informer.Cache[*corev1.Node]
+	secrets    *informer.Cache[*corev1.Secret]
 	pods       *boundedCache[*corev1.Pod]
-	namespaces *live.Cache[*corev1.Namespace]
+	namespaces *informer.Cache[*corev1.Namespace]
 	apiSlices  *boundedCache[*discoveryv1.EndpointSlice]
 	slices     *boundedCache[*discoveryv1.EndpointSlice] // run only when this cluster borrows, or opens shortcuts
-	dns        *live.Cache[*corev1.Service]              // run only when this cluster shares, as byAddress
+	dns        *informer.Cache[*corev1.Service]          // run only when this cluster shares, as byAddress
 	byAddress  *boundedCache[*corev1.Service]            // of tenants, with another address than at home
 	neighbours *neighbours
 	exchanged  *exchanged
@@ -79,8 +77,8 @@ func New(cfg Config) (*View, error) {
 	v := &View{cfg: cfg, keys: keys, places: places, client: client, start: make(chan struct{}), lend: make(chan struct{}), neighbours: newNeighbours(cfg)}
 	v.exchanged = newExchanged(cfg, v.trimSlice)
 	core, discovery := cfg.Client.CoreV1(), cfg.Client.DiscoveryV1()
-	v.peerings = live.New(live.Options[*v1alpha1.Peering]{
-		Name: "peerings", ListWatch: live.ListWatch(client, client, nil), Trim: trimPeering,
+	v.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
+		Name: "peerings", ListWatch: informer.ListWatch(client, client, nil), Trim: trimPeering,
 		Changed: func(before, now *v1alpha1.Peering) {
 			if sameContent(before, now) {
 				return
@@ -98,30 +96,30 @@ func New(cfg Config) (*View, error) {
 			cfg.Changed()
 		},
 	})
-	v.nodes = watched(cfg, "nodes", live.ListWatch(cfg.Client, core.Nodes(), nil), trimNode)
-	v.secrets = watched(cfg, "tunnel secret", live.ListWatch(cfg.Client, core.Secrets(v1alpha1.SystemNamespace),
+	v.nodes = watched(cfg, "nodes", informer.ListWatch(cfg.Client, core.Nodes(), nil), trimNode)
+	v.secrets = watched(cfg, "tunnel secret", informer.ListWatch(cfg.Client, core.Secrets(v1alpha1.SystemNamespace),
 		func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", SecretName).String()
 		}), trimSecret)
-	v.pods = newBoundedCache(cfg, "twins on this node", live.ListWatch(cfg.Client, core.Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
+	v.pods = newBoundedCache(cfg, "twins on this node", informer.ListWatch(cfg.Client, core.Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String()
 		o.LabelSelector = v1alpha1.LabelOrigin
 	}), trimPod)
-	v.namespaces = watched(cfg, "namespaces with Services for peers", live.ListWatch(cfg.Client, core.Namespaces(),
+	v.namespaces = watched(cfg, "namespaces with Services for peers", informer.ListWatch(cfg.Client, core.Namespaces(),
 		func(o *metav1.ListOptions) {
 			o.LabelSelector = fmt.Sprintf("%s in (%s,%s)", v1alpha1.LabelOffload, v1alpha1.OffloadEnabled, v1alpha1.OffloadServices)
 		}), trimNamespace)
-	v.apiSlices = newBoundedCache(cfg, "EndpointSlices of the API server", live.ListWatch(cfg.Client, discovery.EndpointSlices(metav1.NamespaceDefault),
+	v.apiSlices = newBoundedCache(cfg, "EndpointSlices of the API server", informer.ListWatch(cfg.Client, discovery.EndpointSlices(metav1.NamespaceDefault),
 		func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelServiceName + "=kubernetes" }),
 		func(s *discoveryv1.EndpointSlice) int {
 			return trimSlice(s, cfg.Node, func(string) bool { return false })
 		})
-	v.slices = newBoundedCache(cfg, "EndpointSlices", live.ListWatch(cfg.Client, discovery.EndpointSlices(metav1.NamespaceAll), nil), v.trimSlice)
-	v.dns = watched(cfg, "the cluster's DNS", live.ListWatch(cfg.Client, core.Services(dnsNamespace),
+	v.slices = newBoundedCache(cfg, "EndpointSlices", informer.ListWatch(cfg.Client, discovery.EndpointSlices(metav1.NamespaceAll), nil), v.trimSlice)
+	v.dns = watched(cfg, "the cluster's DNS", informer.ListWatch(cfg.Client, core.Services(dnsNamespace),
 		func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", dnsService).String()
 		}), trimDNSService)
-	v.byAddress = newBoundedCache(cfg, "Services of tenants", live.IfAllowed(live.ListWatch(cfg.Client, core.Services(metav1.NamespaceAll),
+	v.byAddress = newBoundedCache(cfg, "Services of tenants", informer.IfAllowed(informer.ListWatch(cfg.Client, core.Services(metav1.NamespaceAll),
 		func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelByAddress })), trimTenantService)
 	return v, nil
 }
@@ -134,8 +132,8 @@ func (v *View) trimSlice(s *discoveryv1.EndpointSlice) int {
 }
 
 // watched is a cache of objects that only administrators and Spillway create. It reports changes of the fields that trim keeps.
-func watched[T live.Object](cfg Config, name string, lw cache.ListerWatcher, trim func(T)) *live.Cache[T] {
-	return live.New(live.Options[T]{
+func watched[T informer.Object](cfg Config, name string, lw cache.ListerWatcher, trim func(T)) *informer.Cache[T] {
+	return informer.New(informer.Options[T]{
 		Name: name, ListWatch: lw, Trim: trim,
 		Changed: func(before, now T) {
 			if !sameContent(before, now) {
@@ -146,7 +144,7 @@ func watched[T live.Object](cfg Config, name string, lw cache.ListerWatcher, tri
 }
 
 // sameContent reports whether two objects both exist and differ at most in their resource version.
-func sameContent[T live.Object](a, b T) bool {
+func sameContent[T informer.Object](a, b T) bool {
 	var none T
 	if a == none || b == none {
 		return false

@@ -11,14 +11,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // TestView_WaitsForTenantServices: a Snapshot without them would stop translating the cluster IPs of home, and reset connections.
 func TestView_WaitsForTenantServices(t *testing.T) {
 	var lists atomic.Int32
-	client := livetest.NewClientset()
+	client := informertest.NewClientset()
 	client.PrependReactor("list", "services", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		ofTenants := a.(clienttesting.ListAction).GetListRestrictions().Labels.String() == v1alpha1.LabelByAddress
 		return ofTenants && lists.Add(1) <= 3, nil, errors.New("the API server is busy")

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apiserver/pkg/server/dynamiccertificates"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
 // Access says who a caller of a node's kubelet API is and what he may do. virtual-kubelet's nodeutil.Auth is one too. Safe for
@@ -33,11 +33,11 @@ type AuthConfig struct {
 }
 
 // Auth examines the callers of all kubelet APIs of this process, so that they share its caches. Safe for concurrent use.
-type Auth struct{ reviews serve.Reviews }
+type Auth struct{ reviews httpserver.Reviews }
 
 // NewAuth lets callers in as a kubelet does with --anonymous-auth=false, webhook authentication and webhook authorisation.
 func NewAuth(config AuthConfig) (*Auth, error) {
-	reviews, err := serve.NewReviews(config.Client, config.ClientCA)
+	reviews, err := httpserver.NewReviews(config.Client, config.ClientCA)
 	if err != nil {
 		return nil, fmt.Errorf("examine callers of kubelets: %w", err)
 	}

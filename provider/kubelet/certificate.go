@@ -22,7 +22,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/util/certificate"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
 const (
@@ -178,7 +178,7 @@ func (c *Certificate) signItself() error {
 	if c.own.Load() != nil {
 		return nil
 	}
-	cert, key, err := serve.MakeCertificate(c.cfg.Address.String(), ownLasts)
+	cert, key, err := httpserver.MakeCertificate(c.cfg.Address.String(), ownLasts)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/client-go/util/connrotation"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
 const (
@@ -107,7 +107,7 @@ func (s *Server) Serve(ctx context.Context, node Node, listening func(port uint1
 	listening(port)
 	config := ServeConfig(requests.counted(handler), s.cfg.Certificate, s.cfg.Log)
 	config.Base = base
-	err = serve.Run(ctx, trackedListener{listener, conns}, config)
+	err = httpserver.Run(ctx, trackedListener{listener, conns}, config)
 	requests.end(func() { conns.CloseAll(); release() })
 	if err != nil {
 		return fmt.Errorf("serve the kubelet API of node %s: %w", node.Name(), err)
@@ -120,10 +120,10 @@ func (s *Server) bind(port uint16) (net.Listener, error) {
 }
 
 // ServeConfig is set up as the server of a kubelet: clients may show a certificate, which the handler judges. Streams have no time limit.
-func ServeConfig(handler http.Handler, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), log *zap.Logger) serve.Config {
-	return serve.Config{
+func ServeConfig(handler http.Handler, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), log *zap.Logger) httpserver.Config {
+	return httpserver.Config{
 		Handler: handler, Log: log, Level: zap.DebugLevel, // what strangers send is not worth more
-		Limits: serve.Limits{Header: headerTimeout, Idle: idleTimeout, MaxHeader: maxHeaderBytes, Connections: maxConnections},
+		Limits: httpserver.Limits{Header: headerTimeout, Idle: idleTimeout, MaxHeader: maxHeaderBytes, Connections: maxConnections},
 		TLS:    &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: certificate, ClientAuth: tls.RequestClientCert},
 	}
 }

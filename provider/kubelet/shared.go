@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
 // nodesPath is what paths begin with that name their node. Each node knows its own, and Shared those of all.
@@ -192,7 +192,7 @@ func (n *sharedNode) end() {
 	n.mu.Lock()
 	n.ended = true
 	for request := range n.requests {
-		serve.Cut(request.w, request.r)
+		httpserver.Cut(request.w, request.r)
 		request.cancel()
 	}
 	n.mu.Unlock()

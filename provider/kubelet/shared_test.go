@@ -18,7 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/authentication/authenticator"
 
-	"github.com/spillway-dev/spillway/internal/serve"
+	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
 // podNode is a Node that has a name and pods, each made so many seconds after the beginning.
@@ -61,7 +61,7 @@ func newSharedWorld(t *testing.T) sharedWorld {
 	var running sync.WaitGroup
 	running.Go(func() {
 		config := ServeConfig(shared, func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair, nil }, zap.NewNop())
-		if err := serve.Run(ctx, listener, config); err != nil {
+		if err := httpserver.Run(ctx, listener, config); err != nil {
 			t.Error(err)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/reflector"
 )
 
@@ -69,9 +69,9 @@ func (c *Collector) Run(ctx context.Context) error {
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	c.running.Go(func() { c.places.keep(reading) })
-	nodes := live.New(live.Options[*corev1.Node]{
+	nodes := informer.New(informer.Options[*corev1.Node]{
 		Name:      "virtual nodes",
-		ListWatch: live.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Nodes(), func(o *metav1.ListOptions) { o.LabelSelector = c.cfg.Nodes }),
+		ListWatch: informer.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Nodes(), func(o *metav1.ListOptions) { o.LabelSelector = c.cfg.Nodes }),
 		Changed:   func(before, now *corev1.Node) { c.nodeChanged(reading, before, now) },
 	})
 	c.running.Go(func() { nodes.Run(reading) })
@@ -105,9 +105,9 @@ func (c *Collector) watchPods(ctx context.Context, name string) *node {
 	watching, stop := context.WithCancel(ctx)
 	n := &node{name: name, opening: make(chan struct{}, maxOpeningPerNode), stop: stop, pods: sets.New[types.UID]()}
 	selector := fields.OneTermEqualSelector("spec.nodeName", name).String()
-	pods := live.New(live.Options[*corev1.Pod]{
+	pods := informer.New(informer.Options[*corev1.Pod]{
 		Name: fmt.Sprintf("pods on %s", name),
-		ListWatch: live.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Pods(metav1.NamespaceAll),
+		ListWatch: informer.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Pods(metav1.NamespaceAll),
 			func(o *metav1.ListOptions) { o.FieldSelector = selector }),
 		Trim: trim, Changed: func(before, now *corev1.Pod) { c.podChanged(ctx, n, before, now) },
 	})

@@ -24,7 +24,7 @@ import (
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
 // world is a home with one virtual node, a peer's kubelet behind it, and a log store.
@@ -60,7 +60,7 @@ type run struct {
 
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, boxes: map[string]*box{}}
-	w.home = livetest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{"virtual": ""}}})
+	w.home = informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{"virtual": ""}}})
 	w.Interface = w.home
 	w.logs = kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://home", Transport: kubeletOf{w}, QPS: -1})
 	store, err := NewStore(StoreConfig{URL: "http://store", Format: OTLP})

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/podaffinity"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -78,7 +79,7 @@ type claim struct {
 func (p *pass) gather() {
 	for i := range p.in.Pods {
 		pod := &p.in.Pods[i]
-		if pod.Pod != nil && pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
+		if pod.Pod != nil && !podstatus.IsTerminal(pod.Pod) {
 			p.claims = append(p.claims, p.claim(*pod))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -37,7 +38,7 @@ func lookAt(w Workload, wish Wish, now time.Time) *moveView {
 	v := &moveView{Workload: w, wish: wish, now: now}
 	for _, m := range w.Members {
 		switch {
-		case m.Status.Phase == corev1.PodSucceeded || m.Status.Phase == corev1.PodFailed:
+		case podstatus.IsTerminal(m.Pod):
 		case m.DeletionTimestamp != nil:
 			v.anyEnding = true
 			if now.Before(m.DeletionTimestamp.Add(endingSlack)) {
@@ -162,7 +163,7 @@ func Ready(pod *corev1.Pod) bool {
 
 // Ended says that a pod takes no room any more, or soon none.
 func Ended(pod *corev1.Pod) bool {
-	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed || pod.DeletionTimestamp != nil
+	return podstatus.IsTerminal(pod) || pod.DeletionTimestamp != nil
 }
 
 // Released says that the controller of a pod was made to let go of it.

@@ -8,10 +8,9 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-)
 
-// ConditionOffloaded is the condition that a pod has, always False, while its peer does not run it, with the peer's words.
-const ConditionOffloaded corev1.PodConditionType = "spillway.dev/Offloaded"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
 
 const (
 	// startsFor is how long a pod may take to get Ready before anybody is told why it is not.
@@ -27,7 +26,7 @@ func WhyNotReady(pod *corev1.Pod) string {
 	}
 	for _, c := range pod.Status.Conditions {
 		unscheduled := c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable
-		if c.Status == corev1.ConditionFalse && (unscheduled || c.Type == ConditionOffloaded) {
+		if c.Status == corev1.ConditionFalse && (unscheduled || c.Type == v1alpha1.PodConditionOffloaded) {
 			return reasonWords(c.Reason, c.Message)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func TestWhyNotReady(t *testing.T) {
@@ -28,7 +30,7 @@ func TestWhyNotReady(t *testing.T) {
 		"a reason without words": {waits("CrashLoopBackOff", ""), "CrashLoopBackOff"},
 		"a whole answer":         {waits("ErrImagePull", strings.Repeat("ä", 1000)), "ErrImagePull: " + strings.Repeat("ä", 286) + "…"},
 		"no node":                {says(corev1.PodScheduled, corev1.PodReasonUnschedulable, "0/2 nodes"), "Unschedulable: 0/2 nodes"},
-		"the peer refuses":       {says(ConditionOffloaded, "RefusedByProvider", "exceeded quota"), "RefusedByProvider: exceeded quota"},
+		"the peer refuses":       {says(v1alpha1.PodConditionOffloaded, "RefusedByProvider", "exceeded quota"), "RefusedByProvider: exceeded quota"},
 	} {
 		if got := WhyNotReady(&corev1.Pod{Status: row.status}); got != row.want {
 			t.Errorf("%s: %q, want %q", name, got, row.want)

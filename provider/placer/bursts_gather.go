@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-helpers/resource"
 
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -55,7 +56,7 @@ func (b *bursts) gather(ctx context.Context, pods []*corev1.Pod, w *wakeup) *gat
 		}
 	}
 	for _, pod := range pods {
-		if pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
+		if !podstatus.IsTerminal(pod) {
 			b.addPod(g, pod, sets[pod.Namespace])
 		}
 	}

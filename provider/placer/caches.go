@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -26,11 +26,11 @@ const (
 // Caches is what placement goes by in this cluster: its pods and nodes, and the controllers behind the pods. Objects it returns are
 // shared: copy before changing them. Safe for concurrent use.
 type Caches struct {
-	pods         *live.Cache[*corev1.Pod]
-	nodes        *live.Cache[*corev1.Node]
-	replicaSets  *live.Cache[*appsv1.ReplicaSet]
-	deployments  *live.Cache[*appsv1.Deployment]
-	statefulSets *live.Cache[*appsv1.StatefulSet]
+	pods         *informer.Cache[*corev1.Pod]
+	nodes        *informer.Cache[*corev1.Node]
+	replicaSets  *informer.Cache[*appsv1.ReplicaSet]
+	deployments  *informer.Cache[*appsv1.Deployment]
+	statefulSets *informer.Cache[*appsv1.StatefulSet]
 }
 
 // NewCaches returns caches that are empty until Run. changed is called when anything has changed that matters for placement. It must not
@@ -39,33 +39,33 @@ func NewCaches(client kubernetes.Interface, changed func()) *Caches {
 	core, apps := client.CoreV1(), client.AppsV1()
 	all := metav1.NamespaceAll
 	return &Caches{
-		pods: live.New(live.Options[*corev1.Pod]{
-			Name: "pods to place", ListWatch: live.ListWatch(client, core.Pods(all), nil), Trim: trimPod, PageSize: live.UserPageSize,
+		pods: informer.New(informer.Options[*corev1.Pod]{
+			Name: "pods to place", ListWatch: informer.ListWatch(client, core.Pods(all), nil), Trim: trimPod, PageSize: informer.UserPageSize,
 			Changed: ifMatters(samePod, changed), Indexers: cache.Indexers{
 				indexOwner: podOwner, indexOrphan: podOrphan, indexMoving: podMoving,
 			},
 		}),
-		nodes: live.New(live.Options[*corev1.Node]{
-			Name: "nodes to place on", ListWatch: live.ListWatch(client, core.Nodes(), nil), Trim: trimNode,
+		nodes: informer.New(informer.Options[*corev1.Node]{
+			Name: "nodes to place on", ListWatch: informer.ListWatch(client, core.Nodes(), nil), Trim: trimNode,
 			Changed: ifMatters(sameNode, changed),
 		}),
-		replicaSets: live.New(live.Options[*appsv1.ReplicaSet]{
-			Name: "replicasets", ListWatch: live.ListWatch(client, apps.ReplicaSets(all), nil), Trim: trimReplicaSet, PageSize: live.UserPageSize,
+		replicaSets: informer.New(informer.Options[*appsv1.ReplicaSet]{
+			Name: "replicasets", ListWatch: informer.ListWatch(client, apps.ReplicaSets(all), nil), Trim: trimReplicaSet, PageSize: informer.UserPageSize,
 			Changed: ifMatters(sameReplicaSet, changed), Indexers: cache.Indexers{indexOwner: controllerUID, indexUID: ownUID},
 		}),
-		deployments: live.New(live.Options[*appsv1.Deployment]{
-			Name: "deployments", ListWatch: live.ListWatch(client, apps.Deployments(all), nil), Trim: trimDeployment, PageSize: live.UserPageSize,
+		deployments: informer.New(informer.Options[*appsv1.Deployment]{
+			Name: "deployments", ListWatch: informer.ListWatch(client, apps.Deployments(all), nil), Trim: trimDeployment, PageSize: informer.UserPageSize,
 			Changed: ifMatters(sameSpec[*appsv1.Deployment], changed),
 		}),
-		statefulSets: live.New(live.Options[*appsv1.StatefulSet]{
-			Name: "statefulsets", ListWatch: live.ListWatch(client, apps.StatefulSets(all), nil), Trim: trimStatefulSet, PageSize: live.UserPageSize,
+		statefulSets: informer.New(informer.Options[*appsv1.StatefulSet]{
+			Name: "statefulsets", ListWatch: informer.ListWatch(client, apps.StatefulSets(all), nil), Trim: trimStatefulSet, PageSize: informer.UserPageSize,
 			Changed: ifMatters(sameSpec[*appsv1.StatefulSet], changed),
 		}),
 	}
 }
 
 // ifMatters calls changed for what comes, goes, or is not the same as before.
-func ifMatters[T live.Object](same func(before, now T) bool, changed func()) func(before, now T) {
+func ifMatters[T informer.Object](same func(before, now T) bool, changed func()) func(before, now T) {
 	var none T
 	return func(before, now T) {
 		if before == none || now == none || before.GetUID() != now.GetUID() || !same(before, now) {

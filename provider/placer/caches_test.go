@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
@@ -115,7 +115,7 @@ func shopObjects() []runtime.Object {
 
 // runCaches follows an API server in memory, inside a synctest bubble.
 func runCaches(t *testing.T, changed func(), objects ...runtime.Object) (*Caches, *fake.Clientset) {
-	client := livetest.NewClientset(objects...)
+	client := informertest.NewClientset(objects...)
 	c := NewCaches(client, changed)
 	if c.Synced() {
 		t.Error("caches that have not run say that they know everything")

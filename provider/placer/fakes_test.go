@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	clocktesting "k8s.io/utils/clock/testing"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -137,7 +137,7 @@ func newWorld(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ...*corev
 			node("home-1", ""), node("spillway-west", "west"), node("spillway-east", "east"), node("home-2", ""),
 		}},
 		mover: &fakeMover{refuse: map[string]bool{}}, status: &fakeStatus{},
-		client: livetest.NewClientset(objects...), events: record.NewFakeRecorder(100),
+		client: informertest.NewClientset(objects...), events: record.NewFakeRecorder(100),
 		clock: clocktesting.NewFakeClock(time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)),
 	}
 	cfg := Config{

@@ -20,13 +20,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/utils/clock"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
 
 func migGates(t *testing.T, objects ...*batchv1.CronJob) *gates {
-	client := livetest.NewClientset()
+	client := informertest.NewClientset()
 	for _, o := range objects {
 		if err := client.Tracker().Add(o); err != nil {
 			t.Fatal(err)

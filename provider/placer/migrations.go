@@ -15,7 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -48,7 +48,7 @@ type migrations struct {
 	mover  Mover
 	client func(namespace string) client.Migrations
 	broken error // why there is no client
-	cache  *live.Cache[*v1alpha1.Migration]
+	cache  *informer.Cache[*v1alpha1.Migration]
 	gates  *gates
 	woken  chan struct{}
 
@@ -87,8 +87,8 @@ func newMigrations(cfg Config, seen migrationCaches, mover Mover) *migrations {
 		return m
 	}
 	all := m.client("")
-	m.cache = live.New(live.Options[*v1alpha1.Migration]{
-		Name: "migrations", ListWatch: live.ListWatch(all, all, nil), Changed: func(_, _ *v1alpha1.Migration) { m.wake() },
+	m.cache = informer.New(informer.Options[*v1alpha1.Migration]{
+		Name: "migrations", ListWatch: informer.ListWatch(all, all, nil), Changed: func(_, _ *v1alpha1.Migration) { m.wake() },
 	})
 	return m
 }

@@ -31,7 +31,7 @@ import (
 	"k8s.io/utils/clock"
 	clocktesting "k8s.io/utils/clock/testing"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/internal/reachability/reachabilitytest"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -62,7 +62,7 @@ type migCluster struct {
 }
 
 func newMigCluster(t *testing.T, replicas int32, spec v1alpha1.MigrationSpec) *migCluster {
-	c := &migCluster{t: t, clock: clocktesting.NewFakeClock(time.Date(2026, 1, 2, 15, 0, 0, 0, time.UTC)), client: livetest.NewClientset(),
+	c := &migCluster{t: t, clock: clocktesting.NewFakeClock(time.Date(2026, 1, 2, 15, 0, 0, 0, time.UTC)), client: informertest.NewClientset(),
 		events: record.NewFakeRecorder(1000), replicas: int(replicas), begun: map[string]int{}, faults: map[string]bool{}}
 	c.rules = func(m *v1alpha1.Migration) policy.Set { return policy.NewSet(nil, []*v1alpha1.Migration{m}) }
 	spec.Workloads = v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}

@@ -22,7 +22,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
@@ -127,7 +127,7 @@ func TestMover_Move(t *testing.T) {
 				there = row.now.DeepCopy()
 			}
 			there.ResourceVersion = "8"
-			client, events := livetest.NewClientset(there), record.NewFakeRecorder(10)
+			client, events := informertest.NewClientset(there), record.NewFakeRecorder(10)
 			writes := movesDone(client, nil)
 			if refused, err := NewMover(client, events).Move(t.Context(), row.move); err != nil || refused {
 				t.Fatalf("refused %v, %v", refused, err)
@@ -165,7 +165,7 @@ func TestMover_Answers(t *testing.T) {
 			{Kind: placement.Evict, Pod: cachedPod("web-0", "node-1", nil)},
 			{Kind: placement.Release, Pod: cachedPod("web-0", "node-1", ownerOf("apps/v1", "ReplicaSet", "web")), Moving: &placement.Moving{}},
 		} {
-			client, events := livetest.NewClientset(move.Pod), record.NewFakeRecorder(10)
+			client, events := informertest.NewClientset(move.Pod), record.NewFakeRecorder(10)
 			movesDone(client, row.says)
 			refused, err := NewMover(client, events).Move(t.Context(), move)
 			if row.patch && move.Kind == placement.Evict || apierrors.IsTooManyRequests(row.says) && move.Kind != placement.Evict {
@@ -179,7 +179,7 @@ func TestMover_Answers(t *testing.T) {
 			}
 		}
 	}
-	if _, err := NewMover(livetest.NewClientset(), record.NewFakeRecorder(1)).Move(t.Context(), placement.Move{Pod: &corev1.Pod{}}); err == nil {
+	if _, err := NewMover(informertest.NewClientset(), record.NewFakeRecorder(1)).Move(t.Context(), placement.Move{Pod: &corev1.Pod{}}); err == nil {
 		t.Error("a move of no kind was carried out")
 	}
 }

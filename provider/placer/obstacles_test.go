@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	clocktesting "k8s.io/utils/clock/testing"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
@@ -19,7 +19,7 @@ func TestObstacles(t *testing.T) {
 	quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "small"}, Status: corev1.ResourceQuotaStatus{
 		Hard: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("4")}, Used: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("4")},
 	}}
-	client, clock, mover := livetest.NewClientset(quota), clocktesting.NewFakeClock(time.Unix(1000, 0)), &fakeMover{}
+	client, clock, mover := informertest.NewClientset(quota), clocktesting.NewFakeClock(time.Unix(1000, 0)), &fakeMover{}
 	o := newObstacles(Config{Client: client, Clock: clock, Log: zap.NewNop()}, mover)
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-1", UID: "1"}, Status: corev1.PodStatus{
 		Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}},

@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/podaffinity"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -159,10 +159,10 @@ func (p *Placer) await(ctx context.Context, changed *bell) bool {
 
 // watchPending rings when an unscheduled pod needs the placer because of its PVCs or its affinity. It caches nothing.
 func (p *Placer) watchPending(ctx context.Context, needed *bell) {
-	pending := live.ListWatch(p.cfg.Client, p.cfg.Client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
+	pending := informer.ListWatch(p.cfg.Client, p.cfg.Client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 		o.FieldSelector = "spec.nodeName="
 	})
-	live.Stream(ctx, "unscheduled pods", pending, func(pod *corev1.Pod) {
+	informer.Stream(ctx, "unscheduled pods", pending, func(pod *corev1.Pod) {
 		if needsPlacer(p.cfg.Policies.Set(pod.Namespace), pod) {
 			needed.ring()
 		}
@@ -197,7 +197,7 @@ func wanted(sets map[string]policy.Set) bool {
 // Migration that is gone by now.
 func leftBehind(ctx context.Context, client kubernetes.Interface) (found bool, err error) {
 	for _, o := range []metav1.ListOptions{{LabelSelector: v1alpha1.LabelMoving}, {FieldSelector: "spec.nodeName="}} {
-		if err := live.Each(ctx, client.CoreV1().Pods(metav1.NamespaceAll).List, o, func(pod *corev1.Pod) bool {
+		if err := informer.Each(ctx, client.CoreV1().Pods(metav1.NamespaceAll).List, o, func(pod *corev1.Pod) bool {
 			_, released := pod.Labels[v1alpha1.LabelMoving]
 			found = found || released || placement.Gated(pod)
 			return !found

@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/rest"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -41,7 +41,7 @@ func TestPlacer_BeginsWhenItIsNeeded(t *testing.T) {
 				if row.policy != nil {
 					policies.sets["shop"] = policy.NewSet([]*v1alpha1.OffloadPolicy{row.policy}, nil)
 				}
-				client := livetest.NewClientset(row.pods...)
+				client := informertest.NewClientset(row.pods...)
 				failures := 2
 				client.PrependReactor("list", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 					failures--

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/live/livetest"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -39,7 +39,7 @@ func TestPlacer_StartsForPendingPods(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				rule, client := burstPolicy(), livetest.NewClientset()
+				rule, client := burstPolicy(), informertest.NewClientset()
 				rule.Spec.When = row.when
 				set := policy.NewSet([]*v1alpha1.OffloadPolicy{rule}, nil).WithVolumes(&volumes.Snapshot{})
 				p, err := New(Config{Client: client, REST: &rest.Config{}, Policies: &fakePolicies{sets: map[string]policy.Set{"shop": set}}, Log: zap.NewNop()})

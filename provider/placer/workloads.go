@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
@@ -150,7 +151,7 @@ func (c *Caches) members(controller types.UID) []placement.Member {
 }
 
 func (c *Caches) appendMember(members []placement.Member, pod *corev1.Pod) []placement.Member {
-	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+	if podstatus.IsTerminal(pod) {
 		return members
 	}
 	return append(members, placement.Member{Pod: pod, Place: placement.PlaceOf(pod, c.PeerOf)})

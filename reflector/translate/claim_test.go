@@ -7,6 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func dataClaim(change ...func(*corev1.PersistentVolumeClaim)) *corev1.PersistentVolumeClaim {
@@ -16,8 +18,8 @@ func dataClaim(change ...func(*corev1.PersistentVolumeClaim)) *corev1.Persistent
 			Name: "data", Namespace: "shop", UID: "claim-1", Labels: map[string]string{"app": "db"},
 			Finalizers: []string{"kubernetes.io/pvc-protection"},
 			Annotations: map[string]string{
-				"note": "mine", KeyRemoteClass: "fast", "pv.kubernetes.io/bind-completed": "yes",
-				"volume.kubernetes.io/selected-node": "far", "volume.beta.kubernetes.io/storage-provisioner": VolumeProvisioner,
+				"note": "mine", v1alpha1.KeyRemoteClass: "fast", "pv.kubernetes.io/bind-completed": "yes",
+				"volume.kubernetes.io/selected-node": "far", "volume.beta.kubernetes.io/storage-provisioner": v1alpha1.VolumeProvisioner,
 			},
 		},
 		Spec: corev1.PersistentVolumeClaimSpec{
@@ -47,8 +49,8 @@ func TestPersistentVolumeClaim(t *testing.T) {
 			local := dataClaim()
 			want := &corev1.PersistentVolumeClaim{
 				ObjectMeta: metav1.ObjectMeta{
-					Name: "data", Namespace: "shop-1f2e", Labels: map[string]string{"app": "db", LabelOrigin: "consumer-1"},
-					Annotations: leftAlone(map[string]string{"note": "mine", AnnotationOriginUID: "claim-1", AnnotationOriginNamespace: "shop"}),
+					Name: "data", Namespace: "shop-1f2e", Labels: map[string]string{"app": "db", v1alpha1.LabelOrigin: "consumer-1"},
+					Annotations: leftAlone(map[string]string{"note": "mine", v1alpha1.AnnotationOriginUID: "claim-1", v1alpha1.AnnotationOriginNamespace: "shop"}),
 				},
 				Spec: corev1.PersistentVolumeClaimSpec{
 					AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, VolumeMode: &mode, StorageClassName: row.want,

@@ -7,6 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // fromTwin says whether a condition tells what a kubelet sees, so that local's is the twin's. PodScheduled is home's own, and
@@ -44,7 +46,7 @@ func conditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed int64) 
 	have := local.Status.Conditions
 	list := make([]corev1.PodCondition, 0, len(have)+len(twin.Status.Conditions)+1)
 	for i := range have {
-		if !fromTwin(have[i].Type) && have[i].Type != ConditionOffloaded {
+		if !fromTwin(have[i].Type) && have[i].Type != v1alpha1.PodConditionOffloaded {
 			list = append(list, homes(local, twin, i, observed))
 		} else if c := wanted(local, twin, have[i].Type, observed); c != nil {
 			list = append(list, *c)
@@ -81,7 +83,7 @@ func homes(local, twin *corev1.Pod, i int, observed int64) corev1.PodCondition {
 
 // wanted returns the condition that local should have of a kind that is not home's own, nil for none.
 func wanted(local, twin *corev1.Pod, kind corev1.PodConditionType, observed int64) *corev1.PodCondition {
-	if kind == ConditionOffloaded {
+	if kind == v1alpha1.PodConditionOffloaded {
 		return unschedulable(local, twin)
 	}
 	remote := Condition(twin.Status.Conditions, kind)
@@ -146,10 +148,10 @@ func unschedulable(local, twin *corev1.Pod) *corev1.PodCondition {
 		return nil
 	}
 	return &corev1.PodCondition{
-		Type: ConditionOffloaded, Status: corev1.ConditionFalse,
+		Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse,
 		Reason: ReasonUnschedulable, Message: AtHome(remote.Message, twin.Namespace, local.Namespace),
 		LastTransitionTime: remote.LastTransitionTime,
-		ObservedGeneration: homeGeneration(local, ConditionOffloaded, 0, 0),
+		ObservedGeneration: homeGeneration(local, v1alpha1.PodConditionOffloaded, 0, 0),
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // declined are wishes of home that a provider has not taken, as patches say them.
@@ -19,7 +21,7 @@ type declined struct {
 // change nothing, or overrule the provider. answer is the twin as the provider's API server gave it back for a write, subresources are those that
 // the write was for: for a new twin, the pod itself ("") and SubresourceResize. Nil when there is nothing new to note.
 func Declined(local, answer *corev1.Pod, subresources ...string) ([]byte, error) {
-	now, was := declinedBy(answer), answer.Annotations[AnnotationDeclined]
+	now, was := declinedBy(answer), answer.Annotations[v1alpha1.AnnotationDeclined]
 	if slices.Contains(subresources, "") {
 		now.Pod = podWishes(local, answer)
 	}
@@ -37,7 +39,7 @@ func Declined(local, answer *corev1.Pod, subresources ...string) ([]byte, error)
 	if value == nil && was == "" || value == was {
 		return nil, nil
 	}
-	return json.Marshal(object{"metadata": object{"annotations": object{AnnotationDeclined: value}}})
+	return json.Marshal(object{"metadata": object{"annotations": object{v1alpha1.AnnotationDeclined: value}}})
 }
 
 // podWishes is what of podDrift is home's own to say.
@@ -60,7 +62,7 @@ func podWishes(local, twin *corev1.Pod) object {
 
 // declinedBy reads what was noted on a twin. What cannot be read says nothing.
 func declinedBy(twin *corev1.Pod) (d declined) {
-	if text := twin.Annotations[AnnotationDeclined]; text != "" && json.Unmarshal([]byte(text), &d) != nil {
+	if text := twin.Annotations[v1alpha1.AnnotationDeclined]; text != "" && json.Unmarshal([]byte(text), &d) != nil {
 		return declined{}
 	}
 	return d

@@ -6,6 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // noted is a twin after the patch of Declined, which may be nil.
@@ -88,7 +90,7 @@ func TestDeclined(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text := noted(t, twin, patch).Annotations[AnnotationDeclined]; text != "" {
+	if text := noted(t, twin, patch).Annotations[v1alpha1.AnnotationDeclined]; text != "" {
 		t.Errorf("the provider has taken everything, and the twin says %s", text)
 	}
 }

@@ -21,77 +21,12 @@ import (
 // Names that this package writes on, or reads from, objects. Those that are API have the same value in peering/v1alpha1,
 // which this package may not import; a test compares them.
 const (
-	// LabelOrigin is on every twin: the consumer's cluster id.
-	LabelOrigin = "spillway.dev/origin"
-
-	// LabelNode is on every twin of a pod: the virtual node the local pod is bound to.
-	LabelNode = "spillway.dev/virtual-node"
-
-	// LabelPeer is on every virtual node.
-	LabelPeer = "spillway.dev/peer"
-
-	// LabelIsolated is on every twin of a pod that a NetworkPolicy of home selects for Ingress; its value is IsolatedIngress.
-	// What the provider lets in by itself is then not let in: the reflected policies say what is.
-	LabelIsolated = "spillway.dev/isolated"
 
 	// IsolatedIngress is the value of LabelIsolated.
 	IsolatedIngress = "ingress"
 
-	// LabelTerms is on every twin of a pod that was made to the provider's terms; its value is TermsKept. The provider then knows that
-	// home keeps to them, and refuses other pods.
-	LabelTerms = "spillway.dev/terms"
-
 	// TermsKept is the value of LabelTerms.
 	TermsKept = "kept"
-
-	// AnnotationOriginUID is on every twin: the UID of the local object.
-	AnnotationOriginUID = "spillway.dev/origin-uid"
-
-	// LabelByAddress is on the twin of a Service that could not get home's address, since the peer's Services have other ranges, and
-	// AnnotationOriginAddress says which that is. The peer's nodes then lead twins from there to the twin.
-	LabelByAddress          = "spillway.dev/by-address"
-	AnnotationOriginAddress = "spillway.dev/origin-address"
-
-	// AnnotationOriginNamespace is on every twin: the namespace of the local object.
-	AnnotationOriginNamespace = "spillway.dev/origin-namespace"
-
-	// AnnotationOriginName is on a twin whose own name is taken at the peer: the name of the local object.
-	AnnotationOriginName = "spillway.dev/origin-name"
-
-	// AnnotationImages is on every twin of a pod: a hash of each image that the local pod asked for when it was last
-	// written. As long as it is the local pod's, that image is not compared: a provider whose admission rewrites images (a
-	// registry mirror) would otherwise be written to for ever.
-	AnnotationImages = "spillway.dev/origin-images"
-
-	// AnnotationDeclined is on the twin of a pod where the provider's admission has made something else of what home wanted: that wish, which
-	// is not sent again. See Declined.
-	AnnotationDeclined = "spillway.dev/declined"
-
-	// ConditionReadyAtHome is the one readiness gate of a twin whose pod has some: their conditions are at home. The provider writes it as
-	// AnnotationReadyAtHome says, true or false.
-	ConditionReadyAtHome  = "spillway.dev/ReadyAtHome"
-	AnnotationReadyAtHome = "spillway.dev/ready-at-home"
-
-	// AnnotationEndpointsSaid is on a reflected EndpointSlice while its provider does not reach the endpoints: it has turned
-	// them not ready, and will turn them back.
-	AnnotationEndpointsSaid = "spillway.dev/endpoints-said"
-
-	// VolumeProvisioner is the provisioner of StorageClasses whose volumes are made where the first pod lands.
-	VolumeProvisioner = "spillway.dev/volumes"
-
-	// KeyEvents is an annotation on a pod. With the value EventsAll, home hears everything that the peer says of it, not only Warnings.
-	KeyEvents, EventsAll = "spillway.dev/events", "All"
-
-	// KeyRemoteClass is a parameter of such a StorageClass and an annotation on a claim: the class of the volume at the
-	// peer. Default: that of the peer.
-	KeyRemoteClass = "spillway.dev/remote-class"
-
-	// KeyLocalClass is a parameter of such a StorageClass: the class of volumes whose first pod stays at home. Default: the
-	// default class of home.
-	KeyLocalClass = "spillway.dev/local-class"
-
-	// TaintVirtualNode is the taint of virtual nodes.
-	TaintVirtualNode = "spillway.dev/virtual-node"
 
 	// HeldSeconds is how long pods on virtual nodes tolerate that their node is away, once Spillway has said so: a hundred years,
 	// in seconds, which tells it from what a user says. What is above it is what the user had said, see Held.
@@ -101,11 +36,6 @@ const (
 	// (managedFields) is what Drift goes by when a label or annotation disappears at home.
 	FieldManager = "spillway"
 )
-
-// ConditionOffloaded is the type of the condition that a local pod has while the peer does not run it, with the provider's
-// words as its message. It is only ever False and is removed when the twin has a node.
-// Reasons: those given to Refused, and ReasonUnschedulable.
-const ConditionOffloaded = "spillway.dev/Offloaded"
 
 // Reasons of conditions and statuses that this package makes up.
 const (

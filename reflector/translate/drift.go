@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // Subresources of pods that Drift patches.
@@ -72,7 +75,7 @@ func drift(local, twin *corev1.Pod, env Env) (patch object, subresource string) 
 
 // ended says whether the phase is final.
 func ended(pod *corev1.Pod) bool {
-	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+	return podstatus.IsTerminal(pod)
 }
 
 // set puts value at key, making the object if there is none.
@@ -91,22 +94,22 @@ func podDrift(local, twin *corev1.Pod, env Env) object {
 	if len(twin.ManagedFields) > 0 {
 		labels, annotations = staleKeys(local, twin, labels, annotations)
 	}
-	if twin.Labels[LabelNode] != env.NodeName {
-		labels = set(labels, LabelNode, env.NodeName)
+	if twin.Labels[v1alpha1.LabelNode] != env.NodeName {
+		labels = set(labels, v1alpha1.LabelNode, env.NodeName)
 	}
-	if have, is := twin.Labels[LabelIsolated]; isolated(local, env) {
+	if have, is := twin.Labels[v1alpha1.LabelIsolated]; isolated(local, env) {
 		if have != IsolatedIngress {
-			labels = set(labels, LabelIsolated, IsolatedIngress)
+			labels = set(labels, v1alpha1.LabelIsolated, IsolatedIngress)
 		}
 	} else if is {
-		labels = set(labels, LabelIsolated, nil)
+		labels = set(labels, v1alpha1.LabelIsolated, nil)
 	}
-	if ready := readyAtHome(local); asksHome(twin) && twin.Annotations[AnnotationReadyAtHome] != ready {
-		annotations = set(annotations, AnnotationReadyAtHome, ready)
+	if ready := readyAtHome(local); asksHome(twin) && twin.Annotations[v1alpha1.AnnotationReadyAtHome] != ready {
+		annotations = set(annotations, v1alpha1.AnnotationReadyAtHome, ready)
 	}
 	spec := specDrift(&local.Spec, &twin.Spec)
 	if images := imageDrift(local, twin, &spec); images != "" {
-		annotations = set(annotations, AnnotationImages, images)
+		annotations = set(annotations, v1alpha1.AnnotationImages, images)
 	}
 
 	var meta, patch object
@@ -196,7 +199,7 @@ func specDrift(local, twin *corev1.PodSpec) object {
 }
 
 // imageDrift adds to the patch of the spec the images that home has changed since they were last written. It returns the
-// AnnotationImages to write with them, "" if there are none.
+// v1alpha1.AnnotationImages to write with them, "" if there are none.
 func imageDrift(local, twin *corev1.Pod, spec *object) string {
 	inits := otherImages(local.Spec.InitContainers, twin.Spec.InitContainers)
 	mains := otherImages(local.Spec.Containers, twin.Spec.Containers)
@@ -204,7 +207,7 @@ func imageDrift(local, twin *corev1.Pod, spec *object) string {
 		return ""
 	}
 	hashes := imageHashes(&local.Spec)
-	now, then := strings.Split(hashes, "-"), strings.Split(twin.Annotations[AnnotationImages], "-")
+	now, then := strings.Split(hashes, "-"), strings.Split(twin.Annotations[v1alpha1.AnnotationImages], "-")
 	changed := func(i int) bool { return len(now) != len(then) || now[i] != then[i] }
 	var initPatch, mainPatch []object
 	for _, i := range inits {

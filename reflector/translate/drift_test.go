@@ -9,6 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // web is a small local pod.
@@ -27,7 +29,7 @@ func web() *corev1.Pod {
 				{Name: "web", Image: "web:1", Resources: resources("100m", "64Mi")},
 				{Name: "log", Image: "log:1"},
 			},
-			Tolerations: []corev1.Toleration{{Key: TaintVirtualNode, Operator: corev1.TolerationOpExists}},
+			Tolerations: []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 		},
 		Status: corev1.PodStatus{Phase: corev1.PodPending},
 	}
@@ -108,7 +110,7 @@ func TestDrift(t *testing.T) {
 		"another image, and nothing is known of the last one": {
 			change: func(p pods) {
 				p.local.Spec.Containers[0].Image = "web:2"
-				delete(p.twin.Annotations, AnnotationImages)
+				delete(p.twin.Annotations, v1alpha1.AnnotationImages)
 			},
 			patch: `{"metadata":{"annotations":{"spillway.dev/origin-images":"HASHES"}},` +
 				`"spec":{"containers":[{"image":"web:2","name":"web"},{"image":"log:1","name":"log"}]}}`,
@@ -135,14 +137,14 @@ func TestDrift(t *testing.T) {
 		},
 		"names of ours on the local pod stay at home": {
 			change: func(p pods) {
-				p.local.Labels[LabelOrigin] = "another consumer"
-				p.local.Annotations[AnnotationOriginUID] = "2222"
+				p.local.Labels[v1alpha1.LabelOrigin] = "another consumer"
+				p.local.Annotations[v1alpha1.AnnotationOriginUID] = "2222"
 				p.local.Annotations[corev1.LastAppliedConfigAnnotation] = "{}"
 				p.local.Labels[corev1.LabelTopologyZone] = "home-1a"
 			},
 		},
 		"the label of the virtual node was taken off": {
-			change: func(p pods) { delete(p.twin.Labels, LabelNode) },
+			change: func(p pods) { delete(p.twin.Labels, v1alpha1.LabelNode) },
 			patch:  `{"metadata":{"labels":{"spillway.dev/virtual-node":"spillway-peer"}}}`,
 		},
 		"a deadline is set": {
@@ -181,7 +183,7 @@ func TestDrift(t *testing.T) {
 		"a twin from before has what binds autoscalers at home": {
 			change: func(p pods) {
 				binding := map[string]string{annotationSafeToEvict: "false", "karpenter.sh/do-not-disrupt": "true", "note": "hello"}
-				p.local.Annotations, p.twin.Annotations = binding, map[string]string{AnnotationImages: imageHashes(&p.local.Spec)}
+				p.local.Annotations, p.twin.Annotations = binding, map[string]string{v1alpha1.AnnotationImages: imageHashes(&p.local.Spec)}
 				for key, value := range binding {
 					p.twin.Annotations[key] = value
 				}

@@ -10,6 +10,8 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func TestUnsupportedFields(t *testing.T) {
@@ -43,7 +45,7 @@ func TestUnsupportedFields(t *testing.T) {
 		"choice of the virtual node":  {spec: "nodeSelector: {pool: a}, schedulerName: other, priorityClassName: high, tolerations: [{key: a}]"},
 		"hard spread over hosts":      {spec: spread("kubernetes.io/hostname", "DoNotSchedule"), want: "spec.topologySpreadConstraints.whenUnsatisfiable"},
 		"soft spread over hosts":      {spec: spread("kubernetes.io/hostname", "ScheduleAnyway")},
-		"hard spread over peers":      {spec: spread(LabelPeer, "DoNotSchedule")},
+		"hard spread over peers":      {spec: spread(v1alpha1.LabelPeer, "DoNotSchedule")},
 		"anti-affinity by host":       {spec: affinity("podAntiAffinity", "topologyKey: kubernetes.io/hostname, namespaces: [shop]")},
 		"anti-affinity by zone": {
 			spec: affinity("podAntiAffinity", "topologyKey: topology.kubernetes.io/zone"), want: "spec.affinity.podAntiAffinity." + required,

@@ -6,17 +6,13 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // ManagedBySpillway is the value of discoveryv1.LabelManagedBy on EndpointSlices that are twins: the peer's own controller then leaves
 // them alone.
 const ManagedBySpillway = "spillway.dev"
-
-// LabelExchange is on everything that stands for a Service which clusters export to each other.
-const LabelExchange = "spillway.dev/exchange"
-
-// LabelCustomEndpoints is on the twins of EndpointSlices for which CustomEndpoints is true.
-const LabelCustomEndpoints = "spillway.dev/custom-endpoints"
 
 // managedByKubernetes is the value of discoveryv1.LabelManagedBy on EndpointSlices that are derived from a Service's selector.
 const managedByKubernetes = "endpointslice-controller.k8s.io"
@@ -24,7 +20,7 @@ const managedByKubernetes = "endpointslice-controller.k8s.io"
 // CustomEndpoints reports whether a user or an operator chose the endpoints of a slice, directly or in an Endpoints object that
 // Kubernetes mirrors.
 func CustomEndpoints(slice *discoveryv1.EndpointSlice) bool {
-	return slice.Labels[discoveryv1.LabelManagedBy] != managedByKubernetes && slice.Labels[LabelExchange] == ""
+	return slice.Labels[discoveryv1.LabelManagedBy] != managedByKubernetes && slice.Labels[v1alpha1.LabelExchange] == ""
 }
 
 // EndpointSlice returns the twin of local: what of its endpoints the peer cannot find by itself, under the addresses that the
@@ -40,7 +36,7 @@ func EndpointSlice(local *discoveryv1.EndpointSlice, env Env) *discoveryv1.Endpo
 	twin := &discoveryv1.EndpointSlice{ObjectMeta: twinMeta(&local.ObjectMeta, env), AddressType: local.AddressType}
 	twin.Labels[discoveryv1.LabelManagedBy] = ManagedBySpillway
 	if CustomEndpoints(local) {
-		twin.Labels[LabelCustomEndpoints] = "true"
+		twin.Labels[v1alpha1.LabelCustomEndpoints] = "true"
 	}
 	for i := range local.Endpoints {
 		if e := twinEndpoint(&local.Endpoints[i], local, env); e != nil {
@@ -62,7 +58,7 @@ func OfAPIServer(local *discoveryv1.EndpointSlice) bool {
 }
 
 func twinEndpoint(local *discoveryv1.Endpoint, of *discoveryv1.EndpointSlice, env Env) *discoveryv1.Endpoint {
-	exported := of.Labels[LabelExchange] != "" // what stands for it at the peer has no selector: its controller finds nothing
+	exported := of.Labels[v1alpha1.LabelExchange] != "" // what stands for it at the peer has no selector: its controller finds nothing
 	there := local.NodeName != nil && *local.NodeName == env.NodeName
 	if there && !exported && !CustomEndpoints(of) {
 		return nil
@@ -119,7 +115,7 @@ func Private(a netip.Addr) bool {
 // EndpointSliceEqual says whether have needs no write to be want (a result of EndpointSlice). While the provider says that it does
 // not reach the endpoints, their conditions are its own.
 func EndpointSliceEqual(want, have *discoveryv1.EndpointSlice) bool {
-	if _, ok := have.Annotations[AnnotationEndpointsSaid]; ok && len(want.Endpoints) == len(have.Endpoints) {
+	if _, ok := have.Annotations[v1alpha1.AnnotationEndpointsSaid]; ok && len(want.Endpoints) == len(have.Endpoints) {
 		want = want.DeepCopy()
 		for i := range want.Endpoints {
 			want.Endpoints[i].Conditions = have.Endpoints[i].Conditions

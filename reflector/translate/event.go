@@ -10,6 +10,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // EventComponent is what reports Events of Spillway.
@@ -53,7 +55,7 @@ func eventAbout(remote *corev1.Event, local *metav1.ObjectMeta, env Env) *corev1
 
 // HearsAll says whether home wants to hear everything that the peer says of a pod.
 func HearsAll(local *corev1.Pod) bool {
-	return strings.EqualFold(local.Annotations[KeyEvents], EventsAll)
+	return strings.EqualFold(local.Annotations[v1alpha1.KeyEvents], v1alpha1.EventsAll)
 }
 
 // EventSeen returns when what an Event says was seen first and last, in whole seconds.

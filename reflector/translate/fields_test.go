@@ -12,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/randfill"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 //go:embed fields.md
@@ -303,7 +305,7 @@ func nameVolumes(spec *corev1.PodSpec, c randfill.Continue) {
 
 // nameStatus gives the keys of lists that are maps in the API different values.
 func nameStatus(s *corev1.PodStatus, c randfill.Continue) {
-	kinds := []corev1.PodConditionType{corev1.PodScheduled, corev1.PodReady, corev1.ContainersReady, corev1.DisruptionTarget, ConditionOffloaded, "example.com/gate"}
+	kinds := []corev1.PodConditionType{corev1.PodScheduled, corev1.PodReady, corev1.ContainersReady, corev1.DisruptionTarget, v1alpha1.PodConditionOffloaded, "example.com/gate"}
 	shift := c.Intn(len(kinds))
 	for i := range s.Conditions {
 		s.Conditions[i].Type = kinds[(i+shift)%len(kinds)]

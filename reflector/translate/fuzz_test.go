@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/randfill"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // nonsensePods is how many pods TestNonsense tries.
@@ -80,7 +82,7 @@ func answers(local, twin *corev1.Pod) (wrong string) {
 func nonsense(seed int64) *randfill.Filler {
 	words := []string{ // few, so that names meet
 		"", "a", "b", "kube-api-access-x", corev1.LabelHostname, "metadata.uid", "spec.serviceAccountName", "10.0.0.1", "::1", "-", "\x00\xff",
-		LabelOrigin, AnnotationImages, TaintVirtualNode,
+		v1alpha1.LabelOrigin, v1alpha1.AnnotationImages, v1alpha1.TaintVirtualNode,
 	}
 	return randfill.NewWithSeed(seed).NilChance(0.7).NumElements(0, 2).MaxDepth(11).Funcs(
 		func(s *string, c randfill.Continue) { *s = pick(c, words) },
@@ -88,7 +90,7 @@ func nonsense(seed int64) *randfill.Filler {
 			*p = pick(c, []corev1.PodPhase{"", "else", corev1.PodPending, corev1.PodRunning, corev1.PodSucceeded, corev1.PodFailed})
 		},
 		func(k *corev1.PodConditionType, c randfill.Continue) {
-			*k = pick(c, []corev1.PodConditionType{"", "else", corev1.PodReady, corev1.ContainersReady, corev1.PodScheduled, corev1.DisruptionTarget, ConditionOffloaded})
+			*k = pick(c, []corev1.PodConditionType{"", "else", corev1.PodReady, corev1.ContainersReady, corev1.PodScheduled, corev1.DisruptionTarget, v1alpha1.PodConditionOffloaded})
 		},
 		func(o *corev1.TolerationOperator, c randfill.Continue) {
 			*o = pick(c, []corev1.TolerationOperator{"", "else", corev1.TolerationOpExists, corev1.TolerationOpEqual})

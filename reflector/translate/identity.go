@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // apiAccessPrefix begins the name of the volume that the ServiceAccount admission adds to pods.
@@ -59,11 +61,11 @@ func dropMounts(c *corev1.Container, volumes []string) {
 func seenAtHome(path string) string {
 	switch path {
 	case "metadata.namespace":
-		return "metadata.annotations['" + AnnotationOriginNamespace + "']"
+		return "metadata.annotations['" + v1alpha1.AnnotationOriginNamespace + "']"
 	case "metadata.uid":
-		return "metadata.annotations['" + AnnotationOriginUID + "']"
+		return "metadata.annotations['" + v1alpha1.AnnotationOriginUID + "']"
 	case "spec.nodeName":
-		return "metadata.labels['" + LabelNode + "']"
+		return "metadata.labels['" + v1alpha1.LabelNode + "']"
 	}
 	return path
 }

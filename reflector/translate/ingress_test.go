@@ -7,6 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func toService(name string) networkingv1.IngressBackend {
@@ -103,8 +105,8 @@ func TestIngress(t *testing.T) {
 			before := local.DeepCopy()
 			want := localIngress(nil)
 			want.ObjectMeta = metav1.ObjectMeta{
-				Name: "web", Namespace: env.RemoteNamespace, Labels: map[string]string{"app": "web", LabelOrigin: env.Origin},
-				Annotations: leftAlone(map[string]string{AnnotationOriginUID: "ingress-1", AnnotationOriginNamespace: "shop"}),
+				Name: "web", Namespace: env.RemoteNamespace, Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: env.Origin},
+				Annotations: leftAlone(map[string]string{v1alpha1.AnnotationOriginUID: "ingress-1", v1alpha1.AnnotationOriginNamespace: "shop"}),
 			}
 			want.Spec.IngressClassName, want.Status = new("tenants"), networkingv1.IngressStatus{}
 			if row.want != nil {

@@ -8,20 +8,20 @@ import (
 
 func TestNames_AreThoseOfTheAPI(t *testing.T) {
 	for ours, api := range map[string]string{
-		LabelOrigin:               v1alpha1.LabelOrigin,
-		LabelNode:                 v1alpha1.LabelNode,
-		LabelPeer:                 v1alpha1.LabelPeer,
-		LabelIsolated:             v1alpha1.LabelIsolated,
-		IsolatedIngress:           v1alpha1.IsolatedIngress,
-		LabelTerms:                v1alpha1.LabelTerms,
-		TermsKept:                 v1alpha1.TermsKept,
-		AnnotationOriginUID:       v1alpha1.AnnotationOriginUID,
-		AnnotationEndpointsSaid:   v1alpha1.AnnotationEndpointsSaid,
-		ManagedBySpillway:         v1alpha1.ManagedBySpillway,
-		LabelExchange:             v1alpha1.LabelExchange,
-		AnnotationOriginNamespace: v1alpha1.AnnotationOriginNamespace,
-		FieldManager:              v1alpha1.FieldManager,
-		tokenSecretPrefix:         v1alpha1.TokenSecretPrefix,
+		v1alpha1.LabelOrigin:               v1alpha1.LabelOrigin,
+		v1alpha1.LabelNode:                 v1alpha1.LabelNode,
+		v1alpha1.LabelPeer:                 v1alpha1.LabelPeer,
+		v1alpha1.LabelIsolated:             v1alpha1.LabelIsolated,
+		IsolatedIngress:                    v1alpha1.IsolatedIngress,
+		v1alpha1.LabelTerms:                v1alpha1.LabelTerms,
+		TermsKept:                          v1alpha1.TermsKept,
+		v1alpha1.AnnotationOriginUID:       v1alpha1.AnnotationOriginUID,
+		v1alpha1.AnnotationEndpointsSaid:   v1alpha1.AnnotationEndpointsSaid,
+		ManagedBySpillway:                  v1alpha1.ManagedBySpillway,
+		v1alpha1.LabelExchange:             v1alpha1.LabelExchange,
+		v1alpha1.AnnotationOriginNamespace: v1alpha1.AnnotationOriginNamespace,
+		FieldManager:                       v1alpha1.FieldManager,
+		tokenSecretPrefix:                  v1alpha1.TokenSecretPrefix,
 	} {
 		if ours != api {
 			t.Errorf("%q is %q in peering/v1alpha1", ours, api)
@@ -30,7 +30,7 @@ func TestNames_AreThoseOfTheAPI(t *testing.T) {
 	if HeldSeconds != v1alpha1.HeldSeconds {
 		t.Errorf("HeldSeconds %d is %d in peering/v1alpha1", HeldSeconds, v1alpha1.HeldSeconds)
 	}
-	if TaintVirtualNode != v1alpha1.TaintVirtualNode {
-		t.Errorf("taint %q is %q in peering/v1alpha1", TaintVirtualNode, v1alpha1.TaintVirtualNode)
+	if v1alpha1.TaintVirtualNode != v1alpha1.TaintVirtualNode {
+		t.Errorf("taint %q is %q in peering/v1alpha1", v1alpha1.TaintVirtualNode, v1alpha1.TaintVirtualNode)
 	}
 }

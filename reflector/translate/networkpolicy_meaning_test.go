@@ -14,6 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	pointer "k8s.io/utils/ptr"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // face is how a NetworkPolicy of one cluster sees somebody. Without labels it is an address only.
@@ -297,14 +299,14 @@ func lossy(p *networkingv1.NetworkPolicy) bool {
 // providersOwn are the policies that a provider makes in a tenant namespace.
 func (w *world) providersOwn(remote string) []*networkingv1.NetworkPolicy {
 	open := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: remote}}
-	open.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: LabelIsolated, Operator: metav1.LabelSelectorOpDoesNotExist}}
+	open.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: v1alpha1.LabelIsolated, Operator: metav1.LabelSelectorOpDoesNotExist}}
 	from := []networkingv1.NetworkPolicyPeer{{NamespaceSelector: withLabel("spillway.dev/tenant", "id")}}
 	for _, v := range []View{w.views[0], w.views[2]} {
 		from = append(from, networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: v.Peer.String()}})
 	}
 	open.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{From: from}}
 	shut := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: remote}}
-	shut.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: LabelIsolated, Operator: metav1.LabelSelectorOpExists}}
+	shut.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: v1alpha1.LabelIsolated, Operator: metav1.LabelSelectorOpExists}}
 	return []*networkingv1.NetworkPolicy{open, shut}
 }
 

@@ -11,6 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // policyEnv is a home with namespaces shop and blog, which are offloaded, and kube-system and monitoring, which are not. A pod
@@ -188,7 +190,7 @@ func TestNetworkPolicy_Spec(t *testing.T) {
 	if diff := gocmp.Diff(*want, twin.Spec); diff != "" {
 		t.Errorf("spec (-want +got):\n%s", diff)
 	}
-	if twin.Namespace != "tenant-shop" || twin.Labels[LabelOrigin] == "" || twin.Labels["team"] != "blue" || twin.Annotations[AnnotationOriginUID] != "np-1" {
+	if twin.Namespace != "tenant-shop" || twin.Labels[v1alpha1.LabelOrigin] == "" || twin.Labels["team"] != "blue" || twin.Annotations[v1alpha1.AnnotationOriginUID] != "np-1" {
 		t.Errorf("metadata %+v", twin.ObjectMeta)
 	}
 	local.Spec.PodSelector.MatchLabels[corev1.LabelTopologyZone] = "a"
@@ -219,7 +221,7 @@ func TestNetworkPolicyEqual(t *testing.T) {
 			p.Spec.Ingress[0].From = []networkingv1.NetworkPolicyPeer{{PodSelector: withLabel("app", "db")}}
 		},
 		"port":   func(p *networkingv1.NetworkPolicy) { p.Spec.Egress[0].Ports = nil },
-		"origin": func(p *networkingv1.NetworkPolicy) { p.Annotations[AnnotationOriginUID] = "other" },
+		"origin": func(p *networkingv1.NetworkPolicy) { p.Annotations[v1alpha1.AnnotationOriginUID] = "other" },
 	} {
 		have := stored.DeepCopy()
 		change(have)

@@ -7,6 +7,8 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func selector(pairs ...string) *metav1.LabelSelector {
@@ -27,7 +29,7 @@ func leftAlone(annotations map[string]string) map[string]string {
 func settings() *corev1.ConfigMap {
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "shop", Name: "settings", UID: "1111", ResourceVersion: "7", Labels: map[string]string{"app": "web", LabelOrigin: "x"},
+			Namespace: "shop", Name: "settings", UID: "1111", ResourceVersion: "7", Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: "x"},
 			Annotations:     map[string]string{corev1.LastAppliedConfigAnnotation: "{}", "note": "hello"},
 			OwnerReferences: []metav1.OwnerReference{{Name: "owner"}}, Finalizers: []string{"f"},
 		},
@@ -38,8 +40,8 @@ func settings() *corev1.ConfigMap {
 func TestConfigMap(t *testing.T) {
 	want := &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "tenant-shop", Name: "settings", Labels: map[string]string{"app": "web", LabelOrigin: "0a1b2c3d-consumer"},
-			Annotations: leftAlone(map[string]string{"note": "hello", AnnotationOriginUID: "1111", AnnotationOriginNamespace: "shop"}),
+			Namespace: "tenant-shop", Name: "settings", Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: "0a1b2c3d-consumer"},
+			Annotations: leftAlone(map[string]string{"note": "hello", v1alpha1.AnnotationOriginUID: "1111", v1alpha1.AnnotationOriginNamespace: "shop"}),
 		},
 		Data: map[string]string{"a": "1"}, BinaryData: map[string][]byte{"b": {2}},
 	}
@@ -106,7 +108,7 @@ func TestSecret(t *testing.T) {
 		Type: corev1.SecretTypeServiceAccountToken, Data: map[string][]byte{"token": []byte("t")},
 	}
 	got := Secret(local, testEnv())
-	want := leftAlone(map[string]string{"note": "x", AnnotationOriginUID: "", AnnotationOriginNamespace: "shop"})
+	want := leftAlone(map[string]string{"note": "x", v1alpha1.AnnotationOriginUID: "", v1alpha1.AnnotationOriginNamespace: "shop"})
 	if got.Type != corev1.SecretTypeOpaque || !maps.Equal(got.Annotations, want) {
 		t.Errorf("type %s, annotations %v: the provider's token controller would take it", got.Type, got.Annotations)
 	}

@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // Both clusters may have an object of the same name in each of their namespaces: a pull secret, or the certificate of a mesh. The peer's stays, and
@@ -32,14 +34,14 @@ func GiveOtherName(twin metav1.Object) {
 	if annotations == nil {
 		annotations = map[string]string{}
 	}
-	annotations[AnnotationOriginName] = twin.GetName()
+	annotations[v1alpha1.AnnotationOriginName] = twin.GetName()
 	twin.SetAnnotations(annotations)
 	twin.SetName(OtherName(twin.GetName()))
 }
 
 // OriginName is the name at home of what a twin is the twin of.
 func OriginName(twin metav1.Object) string {
-	return cmp.Or(twin.GetAnnotations()[AnnotationOriginName], twin.GetName())
+	return cmp.Or(twin.GetAnnotations()[v1alpha1.AnnotationOriginName], twin.GetName())
 }
 
 // byOtherNames has a twin name ConfigMaps and Secrets as they are called at the peer. spec is changed in place.

@@ -11,11 +11,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-)
 
-// ownPrefix begins every label and annotation of Spillway. None is ever copied: a local pod may itself be a twin of
-// another consumer's.
-const ownPrefix = "spillway.dev/"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
 
 // Twin returns the pod that the peer should run for local: a new object that shares nothing with local, ready to be
 // created (no resourceVersion, no status). Ephemeral containers are not in it, since the API takes them only by
@@ -25,11 +23,11 @@ func Twin(local *corev1.Pod, env Env) *corev1.Pod {
 		ObjectMeta: twinMeta(&local.ObjectMeta, env),
 		Spec:       *twinSpec(local, env),
 	}
-	twin.Labels[LabelNode] = env.NodeName
+	twin.Labels[v1alpha1.LabelNode] = env.NodeName
 	if isolated(local, env) {
-		twin.Labels[LabelIsolated] = IsolatedIngress
+		twin.Labels[v1alpha1.LabelIsolated] = IsolatedIngress
 	}
-	twin.Annotations[AnnotationImages] = imageHashes(&local.Spec)
+	twin.Annotations[v1alpha1.AnnotationImages] = imageHashes(&local.Spec)
 	twin.Annotations[annotationSafeToEvict] = "true" // whatever home said, and although it may have local volumes
 	keepTerms(twin, env)
 	askHomeWhetherReady(twin, local, env)
@@ -60,9 +58,9 @@ func twinMeta(local *metav1.ObjectMeta, env Env) metav1.ObjectMeta {
 			meta.Annotations[key] = value
 		}
 	}
-	meta.Labels[LabelOrigin] = env.Origin
-	meta.Annotations[AnnotationOriginUID] = string(local.UID)
-	meta.Annotations[AnnotationOriginNamespace] = local.Namespace
+	meta.Labels[v1alpha1.LabelOrigin] = env.Origin
+	meta.Annotations[v1alpha1.AnnotationOriginUID] = string(local.UID)
+	meta.Annotations[v1alpha1.AnnotationOriginNamespace] = local.Namespace
 	leaveAlone(meta.Annotations)
 	return meta
 }
@@ -76,7 +74,7 @@ func labelTravels(key string) bool {
 		// The API server writes them on a pod when it is bound, from its node (KEP-4742); so does the provider's.
 		return false
 	}
-	return !strings.HasPrefix(key, ownPrefix) && !strings.HasPrefix(key, exportedPrefix)
+	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !strings.HasPrefix(key, exportedPrefix)
 }
 
 func annotationTravels(key string) bool {
@@ -91,7 +89,7 @@ func annotationTravels(key string) bool {
 		"kubernetes.io/config.seen": // the peer's kubelet would take the twin for the mirror of a static pod
 		return false
 	}
-	return !strings.HasPrefix(key, ownPrefix) && !bindsNodes(key) && !instructsTools(key)
+	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !bindsNodes(key) && !instructsTools(key)
 }
 
 // twinSpec returns a copy of the spec of local minus what is true at home only. See fields.md.

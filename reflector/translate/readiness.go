@@ -5,20 +5,22 @@ import (
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // askHomeWhetherReady gives a new twin a readiness gate in place of its pod's, whose conditions are at home. Without one, Services of the provider
 // would lead to a pod that home has taken out of its own.
 func askHomeWhetherReady(twin, local *corev1.Pod, env Env) {
 	if env.Terms.Readiness && len(local.Spec.ReadinessGates) > 0 {
-		twin.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: ConditionReadyAtHome}}
-		twin.Annotations[AnnotationReadyAtHome] = readyAtHome(local)
+		twin.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}
+		twin.Annotations[v1alpha1.AnnotationReadyAtHome] = readyAtHome(local)
 	}
 }
 
 // asksHome says whether a twin has that gate.
 func asksHome(twin *corev1.Pod) bool {
-	return slices.ContainsFunc(twin.Spec.ReadinessGates, func(g corev1.PodReadinessGate) bool { return g.ConditionType == ConditionReadyAtHome })
+	return slices.ContainsFunc(twin.Spec.ReadinessGates, func(g corev1.PodReadinessGate) bool { return g.ConditionType == v1alpha1.ConditionReadyAtHome })
 }
 
 // readyAtHome is what home's gates say together.

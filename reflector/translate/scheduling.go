@@ -6,6 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // The rule for everything that says where a pod may run: home's scheduler has already obeyed it when it chose the virtual
@@ -180,7 +182,7 @@ func keepOffVirtualNodes(node *corev1.NodeAffinity) *corev1.NodeAffinity {
 	for i := range required.NodeSelectorTerms {
 		term := &required.NodeSelectorTerms[i]
 		term.MatchExpressions = append(term.MatchExpressions,
-			corev1.NodeSelectorRequirement{Key: LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist})
+			corev1.NodeSelectorRequirement{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist})
 	}
 	return node
 }

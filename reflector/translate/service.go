@@ -6,6 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // Service returns the twin of local: a new object that shares nothing with it; nil for Services that every cluster has.
@@ -91,14 +93,14 @@ func AskForAddress(twin, local *corev1.Service) bool {
 func LeadFromAddress(twin, local *corev1.Service) { leadFrom(twin, local.Spec.ClusterIP) }
 
 func leadFrom(twin *corev1.Service, address string) {
-	twin.Labels[LabelByAddress], twin.Annotations[AnnotationOriginAddress] = "true", address
+	twin.Labels[v1alpha1.LabelByAddress], twin.Annotations[v1alpha1.AnnotationOriginAddress] = "true", address
 }
 
 // KeepMarks takes into want what was noted on have when it was made. If home has made its Service again meanwhile, with another address, that is
 // noted.
 func KeepMarks(want, have, local *corev1.Service) {
-	address := have.Annotations[AnnotationOriginAddress]
-	if again := want.Annotations[AnnotationOriginUID] != have.Annotations[AnnotationOriginUID]; again {
+	address := have.Annotations[v1alpha1.AnnotationOriginAddress]
+	if again := want.Annotations[v1alpha1.AnnotationOriginUID] != have.Annotations[v1alpha1.AnnotationOriginUID]; again {
 		address = ""
 		if AskForAddress(want.DeepCopy(), local) && have.Spec.ClusterIP != local.Spec.ClusterIP {
 			address = local.Spec.ClusterIP

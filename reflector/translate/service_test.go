@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -92,7 +93,7 @@ func TestService(t *testing.T) {
 			if diff := cmp.Diff(want, twin.Spec); diff != "" {
 				t.Errorf("spec (-want +got):\n%s", diff)
 			}
-			if twin.Namespace != "shop-1f2e" || twin.Name != "web" || twin.Labels[translate.LabelOrigin] != "consumer-1" || twin.Labels["app"] != "web" {
+			if twin.Namespace != "shop-1f2e" || twin.Name != "web" || twin.Labels[v1alpha1.LabelOrigin] != "consumer-1" || twin.Labels["app"] != "web" {
 				t.Errorf("metadata %+v", twin.ObjectMeta)
 			}
 		})
@@ -175,7 +176,7 @@ func TestEndpointSlice(t *testing.T) {
 	if diff := cmp.Diff(want, twin.Endpoints); diff != "" {
 		t.Errorf("endpoints (-want +got):\n%s", diff)
 	}
-	if l := twin.Labels; l[discoveryv1.LabelServiceName] != "web" || l[discoveryv1.LabelManagedBy] != "spillway.dev" || l[translate.LabelOrigin] != "consumer-1" {
+	if l := twin.Labels; l[discoveryv1.LabelServiceName] != "web" || l[discoveryv1.LabelManagedBy] != "spillway.dev" || l[v1alpha1.LabelOrigin] != "consumer-1" {
 		t.Errorf("labels %v", l)
 	}
 	if !translate.EndpointSliceEqual(twin, twin.DeepCopy()) {
@@ -186,7 +187,7 @@ func TestEndpointSlice(t *testing.T) {
 	if translate.EndpointSliceEqual(twin, gone) {
 		t.Error("readiness is no difference")
 	}
-	gone.Annotations[translate.AnnotationEndpointsSaid] = "[]"
+	gone.Annotations[v1alpha1.AnnotationEndpointsSaid] = "[]"
 	if !translate.EndpointSliceEqual(twin, gone) {
 		t.Error("what the provider says of readiness is a difference")
 	}
@@ -204,7 +205,7 @@ func TestEndpointSlice(t *testing.T) {
 // them. The peer reaches them by way of home.
 func TestEndpointSlice_Exported(t *testing.T) {
 	slice := localSlice(endpoint("home-1", "10.1.2.3"), endpoint("far", "10.3.2.4"), endpoint("", "10.3.2.5"), endpoint("", "8.8.8.8"))
-	slice.Labels[translate.LabelExchange], slice.Labels["multicluster.kubernetes.io/service-name"] = "import", "web"
+	slice.Labels[v1alpha1.LabelExchange], slice.Labels["multicluster.kubernetes.io/service-name"] = "import", "web"
 	twin := translate.EndpointSlice(slice, serviceEnv)
 	var got []string
 	for _, e := range twin.Endpoints {

@@ -5,6 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // StandIn returns the status of a local pod for which nothing runs, and for which nobody is to wait: Running and Ready, so that its
@@ -23,7 +25,7 @@ func StandIn(local *corev1.Pod, reason, message string, now metav1.Time) corev1.
 		s.Conditions = lasting(s.Conditions, corev1.PodCondition{Type: kind, Status: corev1.ConditionTrue, LastTransitionTime: now})
 	}
 	s.Conditions = lasting(s.Conditions, corev1.PodCondition{
-		Type: ConditionOffloaded, Status: corev1.ConditionFalse, Reason: reason, Message: message, LastTransitionTime: now,
+		Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse, Reason: reason, Message: message, LastTransitionTime: now,
 	})
 	return s
 }

@@ -6,6 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // PodStatus returns the status that local should have while twin runs it. The result shares memory with both: read it,
@@ -208,7 +210,7 @@ func Over(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
 			lose(&list[i], now)
 		}
 	}
-	s.Conditions = slices.DeleteFunc(s.Conditions, func(c corev1.PodCondition) bool { return c.Type == ConditionOffloaded })
+	s.Conditions = slices.DeleteFunc(s.Conditions, func(c corev1.PodCondition) bool { return c.Type == v1alpha1.PodConditionOffloaded })
 	for _, kind := range [...]corev1.PodConditionType{corev1.ContainersReady, corev1.PodReady} {
 		s.Conditions = setCondition(s.Conditions, corev1.PodCondition{
 			Type: kind, Status: corev1.ConditionFalse, Reason: "PodFailed", LastTransitionTime: now,
@@ -243,10 +245,10 @@ func Refused(local *corev1.Pod, reason, message string, now metav1.Time) corev1.
 	}
 	s := PodStatus(local, &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending}}, Env{})
 	refusal := corev1.PodCondition{
-		Type: ConditionOffloaded, Status: corev1.ConditionFalse, Reason: reason, Message: message,
+		Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse, Reason: reason, Message: message,
 		LastTransitionTime: now.Rfc3339Copy(),
 	}
-	if old := Condition(local.Status.Conditions, ConditionOffloaded); old != nil {
+	if old := Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded); old != nil {
 		refusal.ObservedGeneration = old.ObservedGeneration
 		if old.Status == refusal.Status {
 			refusal.LastTransitionTime = old.LastTransitionTime

@@ -10,6 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func at(seconds int64) metav1.Time { return metav1.Unix(1.7e9+seconds, 0) }
@@ -191,15 +193,15 @@ func TestPodStatus_UnschedulableComesAndGoes(t *testing.T) {
 
 	local.Status = PodStatus(local, twin, testEnv())
 	want := c
-	want.Type = ConditionOffloaded
-	if diff := gocmp.Diff(&want, Condition(local.Status.Conditions, ConditionOffloaded)); diff != "" {
+	want.Type = v1alpha1.PodConditionOffloaded
+	if diff := gocmp.Diff(&want, Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)); diff != "" {
 		t.Errorf("condition (-want +got):\n%s", diff)
 	}
 	if s := Condition(local.Status.Conditions, corev1.PodScheduled).Status; s != corev1.ConditionTrue {
 		t.Errorf("PodScheduled is %s, but home has scheduled the pod", s)
 	}
 	patch, _ := StatusPatch(local, PodStatus(local, running(local), testEnv()))
-	if c := Condition(apply(t, local, patch).Status.Conditions, ConditionOffloaded); c != nil {
+	if c := Condition(apply(t, local, patch).Status.Conditions, v1alpha1.PodConditionOffloaded); c != nil {
 		t.Errorf("the condition stays when the twin runs: %v", c)
 	}
 }
@@ -368,8 +370,8 @@ func TestReadiness_AtHome(t *testing.T) {
 	}
 	env.Terms.Readiness = true
 	twin := Twin(local, env)
-	if !asksHome(twin) || twin.Annotations[AnnotationReadyAtHome] != "false" {
-		t.Fatalf("gates %v, home says %q", twin.Spec.ReadinessGates, twin.Annotations[AnnotationReadyAtHome])
+	if !asksHome(twin) || twin.Annotations[v1alpha1.AnnotationReadyAtHome] != "false" {
+		t.Fatalf("gates %v, home says %q", twin.Spec.ReadinessGates, twin.Annotations[v1alpha1.AnnotationReadyAtHome])
 	}
 	twin.Status.Phase = corev1.PodRunning
 	twin.Status.Conditions = []corev1.PodCondition{{Type: corev1.ContainersReady, Status: corev1.ConditionTrue}, {Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: gatesNotReady}}

@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // annotationSafeToEvict tells the cluster autoscaler whether a pod may be evicted so that its node can go.
@@ -49,7 +51,7 @@ func keepTerms(twin *corev1.Pod, env Env) {
 		return
 	}
 	spec.Tolerations = slices.DeleteFunc(spec.Tolerations, func(t corev1.Toleration) bool { return !tolerable(&t, terms.Taints) })
-	twin.Labels[LabelTerms] = TermsKept
+	twin.Labels[v1alpha1.LabelTerms] = TermsKept
 	twin.OwnerReferences = []metav1.OwnerReference{namespaceOwner(env)}
 }
 

@@ -7,6 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // termsEnv is testEnv with a provider that asks for all that it can.
@@ -40,8 +42,8 @@ func TestTwin_Terms(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			twin := Twin(local, row.env)
-			if twin.Spec.PriorityClassName != row.class || twin.Labels[LabelTerms] != row.label {
-				t.Errorf("class %q, want %q; label %q, want %q", twin.Spec.PriorityClassName, row.class, twin.Labels[LabelTerms], row.label)
+			if twin.Spec.PriorityClassName != row.class || twin.Labels[v1alpha1.LabelTerms] != row.label {
+				t.Errorf("class %q, want %q; label %q, want %q", twin.Spec.PriorityClassName, row.class, twin.Labels[v1alpha1.LabelTerms], row.label)
 			}
 			if diff := gocmp.Diff(row.nodes, twin.Spec.NodeSelector); diff != "" {
 				t.Errorf("node selector (-want +got):\n%s", diff)

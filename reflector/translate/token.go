@@ -10,14 +10,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const (
 	// tokenSecretPrefix begins the names of the Secrets that hold the tokens of one pod each.
 	tokenSecretPrefix = "spillway-token-"
-
-	// AnnotationRenewAt is on such a Secret: when its tokens are to be replaced, RFC 3339.
-	AnnotationRenewAt = "spillway.dev/renew-at"
 
 	// caKey is the key of home's certificate authority in such a Secret.
 	caKey = "ca.crt"
@@ -66,7 +65,7 @@ func IsTokenSecret(name string) bool { return strings.HasPrefix(name, tokenSecre
 // TokenSecret returns the Secret with the tokens of local, by Token.Key, and home's certificate authority, PEM.
 func TokenSecret(local *corev1.Pod, env Env, tokens map[string]string, authority string, renewAt time.Time) *corev1.Secret {
 	meta := twinMeta(&metav1.ObjectMeta{Name: TokenSecretName(local.UID), Namespace: local.Namespace, UID: local.UID}, env)
-	meta.Annotations[AnnotationRenewAt] = renewAt.UTC().Format(time.RFC3339)
+	meta.Annotations[v1alpha1.AnnotationRenewAt] = renewAt.UTC().Format(time.RFC3339)
 	data := map[string][]byte{caKey: []byte(authority)}
 	for key, token := range tokens {
 		data[key] = []byte(token)
@@ -76,7 +75,7 @@ func TokenSecret(local *corev1.Pod, env Env, tokens map[string]string, authority
 
 // RenewAt is when the tokens of a TokenSecret are to be replaced; the zero time when it does not say.
 func RenewAt(s *corev1.Secret) time.Time {
-	at, err := time.Parse(time.RFC3339, s.Annotations[AnnotationRenewAt])
+	at, err := time.Parse(time.RFC3339, s.Annotations[v1alpha1.AnnotationRenewAt])
 	if err != nil {
 		return time.Time{}
 	}

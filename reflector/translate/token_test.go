@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -68,7 +69,7 @@ func TestTwin_Tokens(t *testing.T) {
 func TestTokenSecret(t *testing.T) {
 	at := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	s := translate.TokenSecret(podWithToken(), serviceEnv, map[string]string{"token-0": "abc"}, "PEM", at)
-	if s.Name != "spillway-token-1111" || s.Namespace != "shop-1f2e" || s.Labels[translate.LabelOrigin] != "consumer-1" ||
+	if s.Name != "spillway-token-1111" || s.Namespace != "shop-1f2e" || s.Labels[v1alpha1.LabelOrigin] != "consumer-1" ||
 		string(s.Data["token-0"]) != "abc" || string(s.Data["ca.crt"]) != "PEM" || !translate.IsTokenSecret(s.Name) || !translate.RenewAt(s).Equal(at) {
 		t.Errorf("%+v", s)
 	}

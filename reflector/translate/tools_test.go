@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -22,14 +23,14 @@ func TestTwin_InstructsNoTools(t *testing.T) {
 	}
 	want := map[string]string{
 		"prometheus.io/scrape": "true", "argocd.argoproj.io/compare-options": "IgnoreExtraneous", "argocd.argoproj.io/sync-options": "Prune=false",
-		translate.AnnotationOriginUID: "1", translate.AnnotationOriginNamespace: "shop",
+		v1alpha1.AnnotationOriginUID: "1", v1alpha1.AnnotationOriginNamespace: "shop",
 	}
 	pod := &corev1.Pod{ObjectMeta: meta}
 	twin := translate.Twin(pod, serviceEnv)
 	if patch, _, err := translate.Drift(pod, twin, serviceEnv); patch != nil || err != nil {
 		t.Errorf("a fresh twin is written again: %s, %v", patch, err)
 	}
-	delete(twin.Annotations, translate.AnnotationImages)
+	delete(twin.Annotations, v1alpha1.AnnotationImages)
 	delete(twin.Annotations, "cluster-autoscaler.kubernetes.io/safe-to-evict")
 	for kind, got := range map[string]metav1.ObjectMeta{
 		"Pod": twin.ObjectMeta, "ConfigMap": translate.ConfigMap(&corev1.ConfigMap{ObjectMeta: meta}, serviceEnv).ObjectMeta,

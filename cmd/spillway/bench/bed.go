@@ -23,7 +23,6 @@ import (
 
 const (
 	BedPrefix = "spillway-bench-" // of the temporary namespace
-	bedLabel  = "spillway.dev/bench"
 	benchPort = 5201
 
 	// cleanTimeout bounds taking the namespace away at the end, twins included.
@@ -61,7 +60,7 @@ func NewBed(ctx context.Context, c *cluster.Cluster, peering *v1alpha1.Peering, 
 	}
 	made, err := c.Kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 		Name:   BedPrefix + fmt.Sprintf("%x", time.Now().UnixNano()&0xffffffff),
-		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled, cluster.LabelManagedBy: cluster.ManagedBy, bedLabel: "network"},
+		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled, cluster.LabelManagedBy: cluster.ManagedBy, v1alpha1.LabelBench: "network"},
 	}}, metav1.CreateOptions{})
 	if err != nil {
 		return b, cluster.Explain(c, "create a temporary namespace", err)
@@ -118,7 +117,7 @@ func (b *Bed) add(ctx context.Context, wish benchPod) error {
 // pod is what wish asks for. It satisfies the level restricted of the Pod Security Standards.
 func (b *Bed) pod(wish benchPod) *corev1.Pod {
 	yes, no, user, deadline, grace := true, false, int64(65532), int64(900), int64(1)
-	labels := map[string]string{bedLabel: wish.name, cluster.LabelManagedBy: cluster.ManagedBy}
+	labels := map[string]string{v1alpha1.LabelBench: wish.name, cluster.LabelManagedBy: cluster.ManagedBy}
 	spec := corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, ActiveDeadlineSeconds: &deadline, TerminationGracePeriodSeconds: &grace,
 		AutomountServiceAccountToken: &no, EnableServiceLinks: &no,
@@ -143,7 +142,7 @@ func (b *Bed) pod(wish benchPod) *corev1.Pod {
 	default:
 		spec.Affinity.PodAntiAffinity = &corev1.PodAntiAffinity{PreferredDuringSchedulingIgnoredDuringExecution: []corev1.WeightedPodAffinityTerm{{
 			Weight: 100, PodAffinityTerm: corev1.PodAffinityTerm{TopologyKey: corev1.LabelHostname,
-				LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{bedLabel: nearServer}}},
+				LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelBench: nearServer}}},
 		}}}
 	}
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: wish.name, Namespace: b.namespace, Labels: labels}, Spec: spec}
@@ -153,7 +152,7 @@ func (b *Bed) pod(wish benchPod) *corev1.Pod {
 func (b *Bed) expose(ctx context.Context) error {
 	_, err := b.c.Kube.CoreV1().Services(b.namespace).Create(ctx, &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Name: nearServer, Namespace: b.namespace, Labels: map[string]string{cluster.LabelManagedBy: cluster.ManagedBy}},
-		Spec: corev1.ServiceSpec{Selector: map[string]string{bedLabel: nearServer}, ClusterIP: corev1.ClusterIPNone,
+		Spec: corev1.ServiceSpec{Selector: map[string]string{v1alpha1.LabelBench: nearServer}, ClusterIP: corev1.ClusterIPNone,
 			Ports: []corev1.ServicePort{{Port: benchPort}}},
 	}, metav1.CreateOptions{})
 	return cluster.Explain(b.c, fmt.Sprintf("create Service %s/%s", b.namespace, nearServer), err)

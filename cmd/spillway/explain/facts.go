@@ -13,13 +13,12 @@ import (
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	"github.com/spillway-dev/spillway/provider/placement"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // What a pod says of its offloading: conditions and reasons that the controller writes on it.
 const (
-	conditionOffloaded = placement.ConditionOffloaded
+	conditionOffloaded = v1alpha1.PodConditionOffloaded
 
 	offloadNotAllowed = "OffloadNotAllowed"
 	offloadRefused    = "RefusedByProvider"

@@ -167,7 +167,7 @@ func (f serviceFacts) warnings() []clusterset.Warning {
 			}
 		}
 		out = clusterset.ExportWarnings(f.export, mcs.ServiceImportSpec{}, peers) // judgeNodeLocal covers the import
-	} else if c := f.said(clusterset.ConditionEffective); c != nil && c.Status == metav1.ConditionFalse {
+	} else if c := f.said(v1alpha1.ConditionExportEffective); c != nil && c.Status == metav1.ConditionFalse {
 		return []clusterset.Warning{{Reason: c.Reason, Message: c.Message}}
 	}
 	out = append(out, clusterset.ServiceWarnings(f.service)...)

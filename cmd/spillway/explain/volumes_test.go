@@ -14,13 +14,12 @@ import (
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // explainWithPVC returns the verdict and the advice for a pod that mounts a PVC. With the empty name, volumes may not be read.
 func explainWithPVC(when v1alpha1.OffloadWhen, pvc string, change func(*podFacts)) string {
 	s := &volumes.Snapshot{
-		Classes: []*storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: translate.VolumeProvisioner}, {ObjectMeta: metav1.ObjectMeta{Name: "nfs"}}},
+		Classes: []*storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner}, {ObjectMeta: metav1.ObjectMeta{Name: "nfs"}}},
 		PVs:     []*corev1.PersistentVolume{{ObjectMeta: metav1.ObjectMeta{Name: "pv", Labels: map[string]string{v1alpha1.LabelPeer: "edge"}}}},
 	}
 	for name, spec := range map[string]corev1.PersistentVolumeClaimSpec{

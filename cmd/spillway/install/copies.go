@@ -112,7 +112,7 @@ func newTenantNamespace(peer legacyPeer, home *homeNamespace) *tenantNamespace {
 
 // hasTwin reports whether the status of a pod that has not terminated shows a twin, be it one that the peer cannot schedule.
 func hasTwin(pod *corev1.Pod) bool {
-	c := translate.Condition(pod.Status.Conditions, translate.ConditionOffloaded)
+	c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded)
 	unschedulable := c != nil && c.Reason == translate.ReasonUnschedulable
 	return !cluster.Ended(pod) && (unschedulable || pod.Status.Phase == corev1.PodRunning || pod.Status.StartTime != nil)
 }

@@ -104,7 +104,7 @@ func TestObsoleteCopies(t *testing.T) {
 			s.namespaces["batch"].Annotations = map[string]string{residency.Annotation: "region=eu"}
 		}, "namespace/batch " + everything},
 		"an unschedulable twin keeps what it uses": {func(s *shop) {
-			s.bind(corev1.PodPending, "db").Status.Conditions = []corev1.PodCondition{{Type: translate.ConditionOffloaded, Reason: translate.ReasonUnschedulable}}
+			s.bind(corev1.PodPending, "db").Status.Conditions = []corev1.PodCondition{{Type: v1alpha1.PodConditionOffloaded, Reason: translate.ReasonUnschedulable}}
 		}, ""},
 		"a terminated pod keeps nothing": {func(s *shop) { s.bind(corev1.PodSucceeded, "db").Status.StartTime = &metav1.Time{} }, withDB},
 		"a DaemonSet's pod uses nothing": {func(s *shop) {

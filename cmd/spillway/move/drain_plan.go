@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement/migration"
@@ -56,7 +57,7 @@ func planDrain(f drainFacts) drainPlan {
 	for i := range f.pods {
 		pod := &f.pods[i]
 		owner := metav1.GetControllerOf(pod)
-		over := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+		over := podstatus.IsTerminal(pod)
 		_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
 		name := pod.Namespace + "/" + pod.Name
 		if mirror || owner != nil && owner.Kind == "DaemonSet" && !over {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -255,7 +256,7 @@ func (r *repatriateRun) away(pods map[string]*corev1.Pod, sets map[string]policy
 	for _, pod := range pods {
 		owner := metav1.GetControllerOf(pod)
 		moves := owner != nil && (owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet") || pod.Labels[v1alpha1.LabelMoving] != ""
-		over := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+		over := podstatus.IsTerminal(pod)
 		if !moves || over || !r.virtual[pod.Spec.NodeName] || pod.CreationTimestamp.After(r.at) {
 			continue
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/move"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -150,7 +151,7 @@ func useOf(pods []corev1.Pod, offered corev1.ResourceList) *use {
 	u := &use{Offered: offered, Used: corev1.ResourceList{}}
 	for i := range pods {
 		phase := pods[i].Status.Phase
-		if phase == corev1.PodSucceeded || phase == corev1.PodFailed {
+		if podstatus.IsTerminalPhase(phase) {
 			continue
 		}
 		u.Pods++

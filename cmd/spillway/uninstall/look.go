@@ -19,12 +19,12 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/install"
 	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const (
-	volumeProvisioner = "spillway.dev/volumes" // of StorageClasses whose claims Spillway serves
-	controllerUser    = "system:serviceaccount:" + v1alpha1.SystemNamespace + ":spillwayd"
+	controllerUser = "system:serviceaccount:" + v1alpha1.SystemNamespace + ":spillwayd"
 
 	// preDeleteJob identifies the chart's hook. It stays after it has refused a helm uninstall, and is in no manifest of the release.
 	preDeleteJob = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: spillway-check-no-peerings, namespace: " + v1alpha1.SystemNamespace + "}\n"
@@ -178,7 +178,7 @@ func (u *uninstallRun) lookAtGuests(ctx context.Context, t *traces) error {
 		return cluster.Explain(u.home, "list the pods of tenants", err)
 	}
 	for i := range pods.Items {
-		if pod := &pods.Items[i]; pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
+		if pod := &pods.Items[i]; !podstatus.IsTerminal(pod) {
 			t.Guests = append(t.Guests, fmt.Sprintf("%s/%s (of %s)", pod.Namespace, pod.Name, pod.Labels[v1alpha1.LabelOrigin]))
 		}
 	}
@@ -201,7 +201,7 @@ func (u *uninstallRun) lookAtClaims(ctx context.Context, t *traces) error {
 	}
 	ours := map[string]bool{}
 	for i := range classes.Items {
-		ours[classes.Items[i].Name] = classes.Items[i].Provisioner == volumeProvisioner
+		ours[classes.Items[i].Name] = classes.Items[i].Provisioner == v1alpha1.VolumeProvisioner
 	}
 	claims, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {

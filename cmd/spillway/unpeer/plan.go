@@ -13,6 +13,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/move"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -42,7 +43,7 @@ func judgePods(pods []corev1.Pod) fates {
 		pod := &pods[i]
 		owner := metav1.GetControllerOf(pod)
 		switch {
-		case pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed:
+		case podstatus.IsTerminal(pod):
 			f.Finished++
 		case owner != nil:
 			counts[fmt.Sprintf("%s %s/%s", owner.Kind, pod.Namespace, owner.Name)]++

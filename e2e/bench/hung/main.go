@@ -24,7 +24,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -132,7 +132,7 @@ func (b *bed) measure(ctx context.Context, rounds int) error {
 }
 
 func (b *bed) startBesideHung(ctx context.Context) (took time.Duration, err error) {
-	stop, err := duo.HangPods(ctx, b.hung)
+	stop, err := framework.HangPods(ctx, b.hung)
 	defer func() { err = errors.Join(err, stop()) }()
 	if err != nil {
 		return 0, err

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/live"
+	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -36,17 +36,17 @@ type bed struct {
 func (b *bed) watch(ctx context.Context) error {
 	b.waiting = map[string]chan time.Time{}
 	ours := labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}.String()
-	slices := live.New(live.Options[*discoveryv1.EndpointSlice]{
+	slices := informer.New(informer.Options[*discoveryv1.EndpointSlice]{
 		Name:      "slices",
-		ListWatch: live.ListWatch(b.peer, b.peer.DiscoveryV1().EndpointSlices(b.remote), func(o *metav1.ListOptions) { o.LabelSelector = ours }),
+		ListWatch: informer.ListWatch(b.peer, b.peer.DiscoveryV1().EndpointSlices(b.remote), func(o *metav1.ListOptions) { o.LabelSelector = ours }),
 		Changed: func(before, now *discoveryv1.EndpointSlice) {
 			if before == nil {
 				b.came(now.Name)
 			}
 		},
 	})
-	services := live.New(live.Options[*corev1.Service]{
-		Name: "services", ListWatch: live.ListWatch(b.peer, b.peer.CoreV1().Services(b.remote), nil),
+	services := informer.New(informer.Options[*corev1.Service]{
+		Name: "services", ListWatch: informer.ListWatch(b.peer, b.peer.CoreV1().Services(b.remote), nil),
 		Changed: func(before, now *corev1.Service) {
 			if before == nil {
 				b.came(now.Name)

@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/tools/remotecommand"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -40,7 +40,7 @@ type bed struct {
 const lineBytes = 100
 
 // newBed starts the pod and waits until its log is complete.
-func newBed(ctx context.Context, d *duo.Duo, lines int) (*bed, error) {
+func newBed(ctx context.Context, d *framework.Duo, lines int) (*bed, error) {
 	if err := d.Namespace(ctx, namespace); err != nil {
 		return nil, err
 	}
@@ -52,11 +52,11 @@ func newBed(ctx context.Context, d *duo.Duo, lines int) (*bed, error) {
 		return nil, err
 	}
 	b := &bed{
-		home:     way{d.Lab.Cluster(duo.East).Config(), d.Home, namespace},
-		provider: way{d.Lab.Cluster(duo.West).Config(), d.Away, remote},
+		home:     way{d.Lab.Cluster(framework.East).Config(), d.Home, namespace},
+		provider: way{d.Lab.Cluster(framework.West).Config(), d.Away, remote},
 		size:     int64(lines) * lineBytes,
 	}
-	err = duo.Until(ctx, 4*duo.Soon, func(ctx context.Context) error {
+	err = framework.Until(ctx, 4*framework.Soon, func(ctx context.Context) error {
 		p, err := d.Home.CoreV1().Pods(namespace).Get(ctx, podName, metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -78,7 +78,7 @@ func subject(lines int) *corev1.Pod {
 	}
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: podName}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: ptr.To(int64(1)),
-		NodeSelector: duo.On(duo.VirtualNode),
+		NodeSelector: framework.On(framework.VirtualNode),
 		Tolerations:  []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 		Containers:   []corev1.Container{container("log", "fill", strconv.Itoa(lines)), container("main", "sleep")},
 	}}

@@ -20,8 +20,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/bench/figures"
-	"github.com/spillway-dev/spillway/e2e/duo"
+	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // errUsage marks a command line that cannot be used; what is wrong has been printed.
@@ -73,11 +73,11 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 	if err != nil {
 		return err
 	}
-	if missing := duo.Missing(); len(missing) > 0 {
+	if missing := framework.Missing(); len(missing) > 0 {
 		fmt.Fprintln(out, "Streams are not measured: "+strings.Join(missing, "; "))
 		return nil
 	}
-	d, err := duo.Start(ctx, duo.Options{Progress: progress})
+	d, err := framework.Start(ctx, framework.Options{Progress: progress})
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 		return err
 	}
 	fmt.Fprint(out, render(r))
-	if err := figures.Write(o.json, r); err != nil {
+	if err := benchutil.Write(o.json, r); err != nil {
 		return err
 	}
 	fmt.Fprintf(progress, "All figures are in %s.\n", o.json)

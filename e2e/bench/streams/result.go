@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/bench/figures"
+	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
 )
 
 // result is everything that was measured; it is what the JSON file holds.
@@ -33,7 +33,7 @@ func (s *series) add(home, provider float64) {
 }
 
 // ratio of the medians.
-func (s *series) ratio() float64 { return figures.Median(s.Home) / figures.Median(s.Provider) }
+func (s *series) ratio() float64 { return benchutil.Median(s.Home) / benchutil.Median(s.Provider) }
 
 func newResult(now time.Time) *result {
 	return &result{Date: now.UTC().Truncate(time.Second), Cores: runtime.NumCPU(), Go: runtime.Version()}
@@ -57,9 +57,9 @@ func render(r *result) string {
 	fmt.Fprintln(w, "\tthrough home\tat the provider\tratio\ttarget")
 	log, exec := r.LogMBps.ratio(), r.ExecMs.ratio()
 	fmt.Fprintf(w, "log of %.0f MB, %d times\t%.1f MB/s\t%.1f MB/s\t%.2f ×\tat least %.2f\t%s\n", float64(r.LogBytes)/1e6, len(r.LogMBps.Home),
-		figures.Median(r.LogMBps.Home), figures.Median(r.LogMBps.Provider), log, leastLogRatio, word(r.logOK()))
+		benchutil.Median(r.LogMBps.Home), benchutil.Median(r.LogMBps.Provider), log, leastLogRatio, word(r.logOK()))
 	fmt.Fprintf(w, "exec of true, %d times\t%.1f ms\t%.1f ms\t%.2f ×\tat most %.2f\t%s\n", len(r.ExecMs.Home),
-		figures.Median(r.ExecMs.Home), figures.Median(r.ExecMs.Provider), exec, mostExecRatio, word(r.execOK()))
+		benchutil.Median(r.ExecMs.Home), benchutil.Median(r.ExecMs.Provider), exec, mostExecRatio, word(r.execOK()))
 	_ = w.Flush() // a strings.Builder does not fail
 	return b.String()
 }

@@ -23,7 +23,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spillway-dev/spillway/e2e/bench/figures"
+	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
 )
 
 func main() {
@@ -72,7 +72,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	result.TookSeconds = time.Since(say.start).Seconds()
 	report := render(result)
 	fmt.Fprint(out, report)
-	if err := figures.Write(o.json, result); err != nil {
+	if err := benchutil.Write(o.json, result); err != nil {
 		return err
 	}
 	fmt.Fprintf(progress, "All figures are in %s.\n", o.json)

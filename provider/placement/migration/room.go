@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	resourcehelpers "k8s.io/component-helpers/resource"
 
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
@@ -53,7 +54,7 @@ func (c *check) free() []corev1.ResourceList {
 		free[i], index[n.Name] = n.Status.Allocatable.DeepCopy(), i
 	}
 	for _, pod := range c.in.Pods {
-		if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+		if podstatus.IsTerminal(pod) {
 			continue
 		}
 		i, bound := index[pod.Spec.NodeName]

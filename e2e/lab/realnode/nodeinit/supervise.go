@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
-	"github.com/spillway-dev/spillway/e2e/lab/thrift"
+	"github.com/spillway-dev/spillway/e2e/lab/tuning"
 )
 
 // restartAfter keeps a component that dies at once from eating a core.
@@ -129,7 +129,7 @@ func (s *supervisor) start(c *component) error {
 	fork := func() (err error) {
 		pid, err = syscall.ForkExec(c.Args[0], c.Args, &syscall.ProcAttr{
 			Dir:   "/",
-			Env:   append(os.Environ(), thrift.Env()...),
+			Env:   append(os.Environ(), tuning.Env()...),
 			Files: []uintptr{null.Fd(), log.Fd(), log.Fd()},
 			Sys:   &syscall.SysProcAttr{Setsid: true},
 		})
@@ -138,7 +138,7 @@ func (s *supervisor) start(c *component) error {
 	if c.StartsPods { // they would inherit late timers, but not the environment
 		err = fork()
 	} else {
-		err = thrift.WithLateTimers(fork)
+		err = tuning.WithLateTimers(fork)
 	}
 	if err != nil {
 		return fmt.Errorf("start %s: %w", c.Name, err)

@@ -1,0 +1,109 @@
+//go:build linux
+
+package framework
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes"
+)
+
+const (
+	// QueueMetric is the name of the external metric that a Queue is.
+	QueueMetric = "queue"
+
+	queueService = "queue"
+	queueAPI     = "external.metrics.k8s.io/v1beta1"
+	services     = "/apis/apiregistration.k8s.io/v1/apiservices"
+)
+
+// Queue is a length that the autoscalers of a cluster read, through its API server, as they read what KEDA knows of queues.
+type Queue struct {
+	length atomic.Int64
+	kube   kubernetes.Interface
+	server *httptest.Server
+}
+
+// NewQueue serves an empty queue until Close. A cluster has one at a time.
+func NewQueue(ctx context.Context, kube kubernetes.Interface) (*Queue, error) {
+	q := &Queue{kube: kube}
+	q.server = httptest.NewTLSServer(q)
+	address := q.server.Listener.Addr().(*net.TCPAddr)
+	_, err := kube.CoreV1().Services(metav1.NamespaceSystem).Create(ctx, &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{Name: queueService},
+		Spec:       corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: address.IP.String()},
+	}, metav1.CreateOptions{})
+	if err != nil {
+		return nil, errors.Join(err, q.Close(ctx))
+	}
+	group, version, _ := strings.Cut(queueAPI, "/")
+	registration, err := json.Marshal(map[string]any{
+		"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": map[string]any{"name": version + "." + group},
+		"spec": map[string]any{
+			"service": map[string]any{"name": queueService, "namespace": metav1.NamespaceSystem, "port": address.Port},
+			"group":   group, "version": version, "insecureSkipTLSVerify": true, "groupPriorityMinimum": 100, "versionPriority": 100,
+		},
+	})
+	if err == nil {
+		err = kube.Discovery().RESTClient().Post().AbsPath(services).Body(registration).Do(ctx).Error()
+	}
+	if err != nil {
+		return nil, errors.Join(err, q.Close(ctx))
+	}
+	return q, Until(ctx, Soon, func(ctx context.Context) error {
+		return kube.Discovery().RESTClient().Get().AbsPath("/apis/" + queueAPI).Do(ctx).Error()
+	})
+}
+
+// Set says how long the queue is.
+func (q *Queue) Set(length int64) { q.length.Store(length) }
+
+// Close takes the metric away. Autoscalers that read it stay as they are.
+func (q *Queue) Close(ctx context.Context) error {
+	group, version, _ := strings.Cut(queueAPI, "/")
+	gone := q.kube.Discovery().RESTClient().Delete().AbsPath(services, version+"."+group).Do(ctx).Error()
+	if apierrors.IsNotFound(gone) {
+		gone = nil
+	}
+	err := q.kube.CoreV1().Services(metav1.NamespaceSystem).Delete(ctx, queueService, metav1.DeleteOptions{})
+	if apierrors.IsNotFound(err) {
+		err = nil
+	}
+	q.server.Close()
+	return errors.Join(gone, err)
+}
+
+// ServeHTTP says which metrics there are, or how long the queue is.
+func (q *Queue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", runtime.ContentTypeJSON)
+	var answer any = metav1.APIResourceList{
+		TypeMeta: metav1.TypeMeta{Kind: "APIResourceList", APIVersion: "v1"}, GroupVersion: queueAPI,
+		APIResources: []metav1.APIResource{{Name: QueueMetric, Namespaced: true, Kind: "ExternalMetricValueList", Verbs: metav1.Verbs{"get"}}},
+	}
+	if strings.HasSuffix(r.URL.Path, "/"+QueueMetric) {
+		answer = map[string]any{
+			"kind": "ExternalMetricValueList", "apiVersion": queueAPI, "metadata": map[string]any{},
+			"items": []any{map[string]any{
+				"metricName": QueueMetric, "metricLabels": map[string]string{}, "timestamp": time.Now().UTC().Format(time.RFC3339),
+				"value": fmt.Sprint(q.length.Load()),
+			}},
+		}
+	} else if strings.TrimSuffix(r.URL.Path, "/") != "/apis/"+queueAPI {
+		http.NotFound(w, r)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(answer) // whoever has gone needs none
+}

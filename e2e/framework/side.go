@@ -1,0 +1,45 @@
+//go:build linux
+
+package framework
+
+import (
+	"context"
+	"fmt"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/e2e/lab"
+	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
+)
+
+// Side is one cluster of a lab, seen by its administrator.
+type Side struct {
+	*lab.Cluster
+	Kube     kubernetes.Interface
+	Peerings peeringclient.Peerings
+	Nodes    []string // its own, when the Side was made
+}
+
+// NewSide reaches a cluster's API server directly, under this name.
+func NewSide(ctx context.Context, c *lab.Cluster, userAgent string) (*Side, error) {
+	s := &Side{Cluster: c}
+	config := rest.CopyConfig(c.Config())
+	config.UserAgent = userAgent
+	var err error
+	if s.Kube, err = kubernetes.NewForConfig(config); err != nil {
+		return nil, err
+	}
+	if s.Peerings, err = peeringclient.New(config); err != nil {
+		return nil, err
+	}
+	list, err := s.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("list the nodes of cluster %s: %w", c.Name(), err)
+	}
+	for _, n := range list.Items {
+		s.Nodes = append(s.Nodes, n.Name)
+	}
+	return s, nil
+}

@@ -1,0 +1,29 @@
+//go:build linux
+
+package agent
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/spillway-dev/spillway/internal/httpserver"
+)
+
+// TestHandler_Guards: nobody from elsewhere reads what an agent says of tenants and gateways without credentials. Whether it lives is for all.
+func TestHandler_Guards(t *testing.T) {
+	a := &Agent{cfg: Config{Guard: &httpserver.Guard{Log: zap.NewNop()}}}
+	a.passed.Store(time.Now().Add(-2 * hungAfter).UnixNano())
+	for path, want := range map[string]int{
+		"/report": http.StatusUnauthorized, "/metrics": http.StatusUnauthorized, "/healthz": http.StatusServiceUnavailable,
+	} {
+		w := httptest.NewRecorder()
+		a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil)) // from 192.0.2.1
+		if w.Code != want {
+			t.Errorf("%s: %d, want %d", path, w.Code, want)
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package informertest
+
+import (
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes/fake"
+)
+
+// TestVersioned: what is stale is refused, and the status and the rest do not overwrite each other.
+func TestVersioned(t *testing.T) {
+	client := fake.NewSimpleClientset() //nolint:staticcheck // It stands for generated fakes that have nothing better.
+	Versioned(&client.Fake, client.Tracker())
+	pods, ctx := client.CoreV1().Pods("shop"), t.Context()
+	first, err := pods.Create(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, metav1.CreateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	labelled := first.DeepCopy()
+	labelled.Labels, labelled.Status.Phase = map[string]string{"app": "web"}, corev1.PodFailed
+	second, err := pods.Update(ctx, labelled, metav1.UpdateOptions{})
+	if err != nil || second.Status.Phase != "" {
+		t.Fatalf("an update of the rest changed the status to %q: %v", second.Status.Phase, err)
+	}
+	if _, err := pods.UpdateStatus(ctx, first, metav1.UpdateOptions{}); !apierrors.IsConflict(err) {
+		t.Errorf("a stale status: %v", err)
+	}
+
+	running := second.DeepCopy()
+	running.Labels, running.Status.Phase = nil, corev1.PodRunning
+	if _, err := pods.UpdateStatus(ctx, running, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if now, err := pods.Get(ctx, "web", metav1.GetOptions{}); err != nil || now.Status.Phase != corev1.PodRunning || now.Labels["app"] != "web" {
+		t.Errorf("now %v: %v", now, err)
+	}
+}

@@ -1,0 +1,63 @@
+package serverclock
+
+import (
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+type server struct{ ahead time.Duration }
+
+func (s server) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{Header: http.Header{"Date": {time.Now().Add(s.ahead).UTC().Format(http.TimeFormat)}}}, nil
+}
+
+// TestServer_Now: a clock that is minutes off is noticed to the second, one that may be right is taken as right.
+func TestServer_Now(t *testing.T) {
+	for name, row := range map[string]struct {
+		ahead []time.Duration // of the server, with each answer
+		want  time.Duration
+	}{
+		"no answer yet":              {},
+		"equal clocks":               {ahead: []time.Duration{0, 0}},
+		"ten minutes ahead":          {ahead: []time.Duration{10 * time.Minute}, want: 10 * time.Minute},
+		"ten minutes behind":         {ahead: []time.Duration{-10 * time.Minute, -10 * time.Minute}, want: -10 * time.Minute},
+		"somebody has put it right":  {ahead: []time.Duration{-10 * time.Minute, 0}},
+		"somebody has set it wrong":  {ahead: []time.Duration{0, time.Hour}, want: time.Hour},
+		"a fifth of a second behind": {ahead: []time.Duration{-200 * time.Millisecond}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				<-time.After(700 * time.Millisecond) // the Date header drops the fraction of the second
+				var s Server
+				for _, ahead := range row.ahead {
+					response, err := s.Transport(server{ahead}).RoundTrip(&http.Request{})
+					if err != nil {
+						t.Fatal(err)
+					}
+					if response.Header.Get("Date") == "" {
+						t.Fatal("the answer does not pass")
+					}
+				}
+				if off := time.Until(s.Now()) - row.want; off.Abs() > resolution {
+					t.Errorf("%s off", off)
+				}
+			})
+		})
+	}
+}
+
+// TestServer_Narrows: many answers tell more than one.
+func TestServer_Narrows(t *testing.T) {
+	var s Server
+	here := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
+	const ahead = time.Minute + 300*time.Millisecond
+	for range 100 {
+		here = here.Add(970 * time.Millisecond)
+		s.learn(here.Add(ahead).Truncate(time.Second), here.Add(-time.Millisecond), here.Add(time.Millisecond))
+	}
+	if off := s.Ahead() - ahead; off.Abs() > 50*time.Millisecond {
+		t.Errorf("%s off", off)
+	}
+}

@@ -1,0 +1,8 @@
+package view
+
+import "github.com/spillway-dev/spillway/peering/v1alpha1"
+
+const (
+	// Deprecated: Use v1alpha1.LabelGateway.
+	LabelGateway = v1alpha1.LabelGateway
+)
