@@ -7,7 +7,7 @@ import (
 )
 
 func BenchmarkTwin(b *testing.B) {
-	local := web()
+	local := webPod()
 	b.ReportAllocs()
 	for b.Loop() {
 		Twin(local, testEnv())
@@ -15,8 +15,8 @@ func BenchmarkTwin(b *testing.B) {
 }
 
 func BenchmarkDrift_None(b *testing.B) {
-	local := web()
-	twin := admitted(local)
+	local := webPod()
+	twin := admittedTwin(local)
 	b.ReportAllocs()
 	for b.Loop() {
 		if patch, _, err := Drift(local, twin, testEnv()); patch != nil || err != nil {
@@ -26,20 +26,20 @@ func BenchmarkDrift_None(b *testing.B) {
 }
 
 func BenchmarkStatus_Equal(b *testing.B) {
-	local := bound()
-	twin := running(local)
-	local.Status = overTheWire(b, PodStatus(local, twin, testEnv()))
+	local := boundPod()
+	twin := runningTwin(local)
+	local.Status = roundTrip(b, PodStatus(local, twin, testEnv()))
 	benchmarkStatus(b, local, twin, false)
 }
 
 func BenchmarkStatus_PendingToRunning(b *testing.B) {
-	local := bound()
-	benchmarkStatus(b, local, running(local), true)
+	local := boundPod()
+	benchmarkStatus(b, local, runningTwin(local), true)
 }
 
 func BenchmarkStatus_PendingToPending(b *testing.B) {
-	local := bound()
-	twin := admitted(local)
+	local := boundPod()
+	twin := admittedTwin(local)
 	twin.Status.Phase = corev1.PodPending
 	benchmarkStatus(b, local, twin, false)
 }

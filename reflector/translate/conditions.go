@@ -11,9 +11,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// fromTwin says whether a condition tells what a kubelet sees, so that local's is the twin's. PodScheduled is home's own, and
-// what others put on local stays.
-func fromTwin(kind corev1.PodConditionType) bool {
+// isKubeletCondition reports whether the kubelet owns a condition type, in which case the local pod mirrors the twin.
+// PodScheduled and the conditions of other controllers belong to home.
+func isKubeletCondition(kind corev1.PodConditionType) bool {
 	switch kind {
 	case corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady,
 		corev1.PodResizePending, corev1.PodResizeInProgress, corev1.AllContainersRestarting:
@@ -22,7 +22,7 @@ func fromTwin(kind corev1.PodConditionType) bool {
 	return false
 }
 
-// Condition returns the condition of a type, or nil.
+// Condition returns the condition of the given type, or nil.
 func Condition(list []corev1.PodCondition, kind corev1.PodConditionType) *corev1.PodCondition {
 	for i := range list {
 		if list[i].Type == kind {
@@ -32,7 +32,7 @@ func Condition(list []corev1.PodCondition, kind corev1.PodConditionType) *corev1
 	return nil
 }
 
-// setCondition puts c in place of the condition of its type, or at the end. list is changed in place.
+// setCondition replaces the condition of the same type with c, or appends c. It modifies list in place.
 func setCondition(list []corev1.PodCondition, c corev1.PodCondition) []corev1.PodCondition {
 	if old := Condition(list, c.Type); old != nil {
 		*old = c
@@ -41,50 +41,51 @@ func setCondition(list []corev1.PodCondition, c corev1.PodCondition) []corev1.Po
 	return append(list, c)
 }
 
-// conditions returns the conditions of local, in their order; new ones come last.
-func conditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed int64) []corev1.PodCondition {
+// desiredConditions returns the conditions that local should have. Existing conditions keep their order and new ones
+// are appended.
+func desiredConditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed int64) []corev1.PodCondition {
 	have := local.Status.Conditions
 	list := make([]corev1.PodCondition, 0, len(have)+len(twin.Status.Conditions)+1)
 	for i := range have {
-		if !fromTwin(have[i].Type) && have[i].Type != v1alpha1.PodConditionOffloaded {
-			list = append(list, homes(local, twin, i, observed))
-		} else if c := wanted(local, twin, have[i].Type, observed); c != nil {
+		if !isKubeletCondition(have[i].Type) && have[i].Type != v1alpha1.PodConditionOffloaded {
+			list = append(list, localCondition(local, twin, i, observed))
+		} else if c := mirroredCondition(local, twin, have[i].Type, observed); c != nil {
 			list = append(list, *c)
 		}
 	}
 	for i := range twin.Status.Conditions {
 		kind := twin.Status.Conditions[i].Type
-		if !fromTwin(kind) || Condition(list, kind) != nil {
+		if !isKubeletCondition(kind) || Condition(list, kind) != nil {
 			continue
 		}
-		if c := wanted(local, twin, kind, observed); c != nil {
+		if c := mirroredCondition(local, twin, kind, observed); c != nil {
 			list = append(list, *c)
 		}
 	}
-	if c := unschedulable(local, twin); c != nil {
+	if c := unschedulableCondition(local, twin); c != nil {
 		list = setCondition(list, *c)
 	}
-	if c := disruption(local, twin, phase, observed); c != nil {
+	if c := disruptionCondition(local, twin, phase, observed); c != nil {
 		list = setCondition(list, *c)
 	}
 	return list
 }
 
-// homes returns the i-th condition of local, one that is home's own: a kubelet would only write the generation that it has seen
-// into PodScheduled.
-func homes(local, twin *corev1.Pod, i int, observed int64) corev1.PodCondition {
+// localCondition returns the i-th condition of local, which home owns. Like a kubelet, it only updates the
+// observedGeneration of PodScheduled.
+func localCondition(local, twin *corev1.Pod, i int, observed int64) corev1.PodCondition {
 	c := local.Status.Conditions[i]
 	remote := Condition(twin.Status.Conditions, c.Type)
 	if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionTrue && remote != nil && remote.Status == corev1.ConditionTrue {
-		c.ObservedGeneration = homeGeneration(local, c.Type, remote.ObservedGeneration, observed)
+		c.ObservedGeneration = conditionGeneration(local, c.Type, remote.ObservedGeneration, observed)
 	}
 	return c
 }
 
-// wanted returns the condition that local should have of a kind that is not home's own, nil for none.
-func wanted(local, twin *corev1.Pod, kind corev1.PodConditionType, observed int64) *corev1.PodCondition {
+// mirroredCondition derives a condition of local from the twin. It returns nil if local should not have the condition.
+func mirroredCondition(local, twin *corev1.Pod, kind corev1.PodConditionType, observed int64) *corev1.PodCondition {
 	if kind == v1alpha1.PodConditionOffloaded {
-		return unschedulable(local, twin)
+		return unschedulableCondition(local, twin)
 	}
 	remote := Condition(twin.Status.Conditions, kind)
 	if remote == nil {
@@ -93,26 +94,27 @@ func wanted(local, twin *corev1.Pod, kind corev1.PodConditionType, observed int6
 	c := *remote
 	c.Message = AtHome(c.Message, twin.Namespace, local.Namespace)
 	if kind == corev1.PodReady && len(local.Spec.ReadinessGates) > 0 {
-		c = gatedReady(local, beforeGates(twin, c))
+		c = applyReadinessGates(local, readyIgnoringGate(twin, c))
 	}
-	c.ObservedGeneration = homeGeneration(local, kind, remote.ObservedGeneration, observed)
+	c.ObservedGeneration = conditionGeneration(local, kind, remote.ObservedGeneration, observed)
 	return &c
 }
 
-// homeGeneration returns the observedGeneration of a condition that remote knows for the twin's generations.
-func homeGeneration(local *corev1.Pod, kind corev1.PodConditionType, remote, observed int64) int64 {
+// conditionGeneration returns the observedGeneration for a condition of local. remote is the value on the twin's
+// condition; if it is 0, local keeps its current value.
+func conditionGeneration(local *corev1.Pod, kind corev1.PodConditionType, remote, observed int64) int64 {
 	if remote != 0 {
 		return observed
 	}
 	if old := Condition(local.Status.Conditions, kind); old != nil {
-		return old.ObservedGeneration // the API does not let it be taken away
+		return old.ObservedGeneration // the API server does not allow clearing it
 	}
 	return 0
 }
 
-// gatedReady returns local's Ready condition when it has readiness gates: their conditions are at home, so ready, which is the twin's without
-// any gate, is only half of the answer. The words are the kubelet's.
-func gatedReady(local *corev1.Pod, ready corev1.PodCondition) corev1.PodCondition {
+// applyReadinessGates combines ready, the twin's Ready condition without any gate, with the readiness gates of local,
+// whose conditions are set at home. The reason and messages match the kubelet's.
+func applyReadinessGates(local *corev1.Pod, ready corev1.PodCondition) corev1.PodCondition {
 	if ready.Status != corev1.ConditionTrue {
 		return ready
 	}
@@ -131,7 +133,7 @@ func gatedReady(local *corev1.Pod, ready corev1.PodCondition) corev1.PodConditio
 	}
 	if len(missing) > 0 {
 		ready.Status = corev1.ConditionFalse
-		ready.Reason = "ReadinessGatesNotReady"
+		ready.Reason = reasonReadinessGatesNotReady
 		ready.Message = strings.Join(missing, ", ")
 	}
 	ready.LastTransitionTime = since
@@ -141,8 +143,9 @@ func gatedReady(local *corev1.Pod, ready corev1.PodCondition) corev1.PodConditio
 	return ready
 }
 
-// unschedulable returns ConditionOffloaded while the provider's scheduler finds no node for the twin, nil otherwise.
-func unschedulable(local, twin *corev1.Pod) *corev1.PodCondition {
+// unschedulableCondition returns the Offloaded condition while the provider's scheduler cannot place the twin, and nil
+// otherwise.
+func unschedulableCondition(local, twin *corev1.Pod) *corev1.PodCondition {
 	remote := Condition(twin.Status.Conditions, corev1.PodScheduled)
 	if remote == nil || remote.Status != corev1.ConditionFalse || remote.Reason != corev1.PodReasonUnschedulable {
 		return nil
@@ -151,35 +154,37 @@ func unschedulable(local, twin *corev1.Pod) *corev1.PodCondition {
 		Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse,
 		Reason: ReasonUnschedulable, Message: AtHome(remote.Message, twin.Namespace, local.Namespace),
 		LastTransitionTime: remote.LastTransitionTime,
-		ObservedGeneration: homeGeneration(local, v1alpha1.PodConditionOffloaded, 0, 0),
+		ObservedGeneration: conditionGeneration(local, v1alpha1.PodConditionOffloaded, 0, 0),
 	}
 }
 
-// disruption returns the DisruptionTarget condition of a pod that fails now because of the peer, not of its program: the
-// twin's own, or one that says that the twin was deleted. Nil otherwise: as long as a pod lives the condition is home's.
-func disruption(local, twin *corev1.Pod, phase corev1.PodPhase, observed int64) *corev1.PodCondition {
+// disruptionCondition returns the DisruptionTarget condition for a pod that is failing because of the peer: the twin's
+// own condition, or a new one if the twin was deleted. It returns nil otherwise; until the pod fails, home owns the
+// condition.
+func disruptionCondition(local, twin *corev1.Pod, phase corev1.PodPhase, observed int64) *corev1.PodCondition {
 	if phase != corev1.PodFailed || local.DeletionTimestamp != nil {
 		return nil
 	}
 	if remote := Condition(twin.Status.Conditions, corev1.DisruptionTarget); remote != nil && remote.Status == corev1.ConditionTrue {
 		c := *remote
 		c.Message = AtHome(c.Message, twin.Namespace, local.Namespace)
-		c.ObservedGeneration = homeGeneration(local, c.Type, remote.ObservedGeneration, observed)
+		c.ObservedGeneration = conditionGeneration(local, c.Type, remote.ObservedGeneration, observed)
 		return &c
 	}
-	if !takenAway(local, twin) {
+	if !isDeletedByProvider(local, twin) {
 		return nil
 	}
 	return &corev1.PodCondition{
 		Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: ReasonDeletionByProvider,
 		Message:            "the pod was deleted in the cluster that ran it",
-		LastTransitionTime: deletedSince(twin),
-		ObservedGeneration: homeGeneration(local, corev1.DisruptionTarget, 0, 0),
+		LastTransitionTime: deletionStartTime(twin),
+		ObservedGeneration: conditionGeneration(local, corev1.DisruptionTarget, 0, 0),
 	}
 }
 
-// deletedSince returns when the deletion of a pod began: its deletionTimestamp is when the grace period ends.
-func deletedSince(pod *corev1.Pod) metav1.Time {
+// deletionStartTime returns when the pod's deletion was requested. The deletionTimestamp is the end of the grace
+// period.
+func deletionStartTime(pod *corev1.Pod) metav1.Time {
 	at := *pod.DeletionTimestamp
 	if grace := pod.DeletionGracePeriodSeconds; grace != nil {
 		at = metav1.NewTime(at.Add(-time.Duration(*grace) * time.Second))

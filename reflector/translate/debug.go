@@ -7,15 +7,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// DebugWithLess returns a patch that adds a container for debugging without the capabilities that it asks for, and these.
-func DebugWithLess(patch []byte) (less []byte, dropped []string, err error) {
+// DropDebugCapabilities removes the added capabilities from a patch that adds ephemeral containers. It returns the new
+// patch and the removed capabilities.
+func DebugWithLess(patch []byte) (reduced []byte, dropped []string, err error) {
 	var wanted struct {
 		Spec struct {
 			EphemeralContainers []corev1.EphemeralContainer `json:"ephemeralContainers"`
 		} `json:"spec"`
 	}
 	if err := json.Unmarshal(patch, &wanted); err != nil {
-		return nil, nil, fmt.Errorf("read the patch of a container for debugging: %w", err)
+		return nil, nil, fmt.Errorf("decode ephemeral container patch: %w", err)
 	}
 	for _, c := range wanted.Spec.EphemeralContainers {
 		if c.SecurityContext == nil || c.SecurityContext.Capabilities == nil {
@@ -26,6 +27,6 @@ func DebugWithLess(patch []byte) (less []byte, dropped []string, err error) {
 		}
 		c.SecurityContext.Capabilities.Add = nil
 	}
-	less, err = json.Marshal(wanted)
-	return less, dropped, err
+	reduced, err = json.Marshal(wanted)
+	return reduced, dropped, err
 }

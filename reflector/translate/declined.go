@@ -11,133 +11,135 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// declined are wishes of home that a provider has not taken, as patches say them.
-type declined struct {
-	Pod    object `json:"pod,omitempty"`
-	Resize object `json:"resize,omitempty"`
+// declinedChanges holds, in patch form, the changes that the provider's admission did not accept.
+type declinedChanges struct {
+	Pod    patchMap `json:"pod,omitempty"`
+	Resize patchMap `json:"resize,omitempty"`
 }
 
-// Declined returns the patch that notes on a twin what its provider's admission has made otherwise than home wants it: to send that again would
-// change nothing, or overrule the provider. answer is the twin as the provider's API server gave it back for a write, subresources are those that
-// the write was for: for a new twin, the pod itself ("") and SubresourceResize. Nil when there is nothing new to note.
-func Declined(local, answer *corev1.Pod, subresources ...string) ([]byte, error) {
-	now, was := declinedBy(answer), answer.Annotations[v1alpha1.AnnotationDeclined]
+// Declined returns a patch that records on the twin which values the provider's admission overrode. Sending those
+// values again would either have no effect or overrule the provider. stored is the twin that the provider's API server
+// returned for a write to the given subresources; for a create, pass "" (the pod itself) and SubresourceResize. The
+// patch is nil if the record is up to date.
+func Declined(local, stored *corev1.Pod, subresources ...string) ([]byte, error) {
+	changes, recorded := parseDeclined(stored), stored.Annotations[v1alpha1.AnnotationDeclined]
 	if slices.Contains(subresources, "") {
-		now.Pod = podWishes(local, answer)
+		changes.Pod = declinablePodDrift(local, stored)
 	}
 	if slices.Contains(subresources, SubresourceResize) {
-		now.Resize = resizeDrift(&local.Spec, &answer.Spec)
+		changes.Resize = resizeDrift(&local.Spec, &stored.Spec)
 	}
-	var value any // none
-	if now.Pod != nil || now.Resize != nil {
-		text, err := json.Marshal(now)
+	var value any // nil removes the annotation
+	if changes.Pod != nil || changes.Resize != nil {
+		text, err := json.Marshal(changes)
 		if err != nil {
-			return nil, fmt.Errorf("encode what was declined of pod %s/%s: %w", local.Namespace, local.Name, err)
+			return nil, fmt.Errorf("encode declined changes of pod %s/%s: %w", local.Namespace, local.Name, err)
 		}
 		value = string(text)
 	}
-	if value == nil && was == "" || value == was {
+	if value == nil && recorded == "" || value == recorded {
 		return nil, nil
 	}
-	return json.Marshal(object{"metadata": object{"annotations": object{v1alpha1.AnnotationDeclined: value}}})
+	return json.Marshal(patchMap{"metadata": patchMap{"annotations": patchMap{v1alpha1.AnnotationDeclined: value}}})
 }
 
-// podWishes is what of podDrift is home's own to say.
-func podWishes(local, twin *corev1.Pod) object {
-	var meta, wishes object
-	if labels := mapDrift(local.Labels, twin.Labels, labelTravels); labels != nil {
-		meta = set(meta, "labels", labels)
+// declinablePodDrift returns the part of podDrift that the provider may decline. It omits images, removals and
+// Spillway's own keys.
+func declinablePodDrift(local, twin *corev1.Pod) patchMap {
+	var meta, patch patchMap
+	if labels := mapDrift(local.Labels, twin.Labels, isReflectedLabel); labels != nil {
+		meta = setKey(meta, "labels", labels)
 	}
-	if annotations := mapDrift(local.Annotations, twin.Annotations, annotationFollows); annotations != nil {
-		meta = set(meta, "annotations", annotations)
+	if annotations := mapDrift(local.Annotations, twin.Annotations, isSyncedAnnotation); annotations != nil {
+		meta = setKey(meta, "annotations", annotations)
 	}
 	if meta != nil {
-		wishes = set(wishes, "metadata", meta)
+		patch = setKey(patch, "metadata", meta)
 	}
 	if spec := specDrift(&local.Spec, &twin.Spec); spec != nil {
-		wishes = set(wishes, "spec", spec)
+		patch = setKey(patch, "spec", spec)
 	}
-	return wishes
+	return patch
 }
 
-// declinedBy reads what was noted on a twin. What cannot be read says nothing.
-func declinedBy(twin *corev1.Pod) (d declined) {
+// parseDeclined decodes AnnotationDeclined. A malformed value counts as empty.
+func parseDeclined(twin *corev1.Pod) (d declinedChanges) {
 	if text := twin.Annotations[v1alpha1.AnnotationDeclined]; text != "" && json.Unmarshal([]byte(text), &d) != nil {
-		return declined{}
+		return declinedChanges{}
 	}
 	return d
 }
 
-// without takes out of a patch what is in another; nil when nothing is left.
-func without(patch, other object) object {
+// subtractPatch returns patch without the entries that other also has, or nil if none remain.
+func subtractPatch(patch, other patchMap) patchMap {
 	if patch == nil || len(other) == 0 {
 		return patch
 	}
-	plain, err := fieldsOf(patch)
+	plain, err := toPatchMap(patch)
 	if err != nil {
-		return patch // whoever encodes it will say so
+		return patch // the caller reports the error when it encodes the patch
 	}
-	return minus(plain, other)
+	return subtractFields(plain, other)
 }
 
-func minus(fields, other object) object {
-	var left object
+func subtractFields(fields, other patchMap) patchMap {
+	var remaining patchMap
 	for key, value := range fields {
-		if rest := minusValue(value, other[key]); rest != nil || value == nil && !has(other, key) {
-			left = set(left, key, rest)
+		if rest := subtractValue(value, other[key]); rest != nil || value == nil && !hasKey(other, key) {
+			remaining = setKey(remaining, key, rest)
 		}
 	}
-	return left
+	return remaining
 }
 
-func has(in object, key string) bool {
+func hasKey(in patchMap, key string) bool {
 	_, ok := in[key]
 	return ok
 }
 
-// minusValue returns what is left of a value, nil if nothing is.
-func minusValue(value, other any) any {
+// subtractValue returns the part of value that differs from other, or nil.
+func subtractValue(value, other any) any {
 	if reflect.DeepEqual(value, other) {
 		return nil
 	}
 	switch v := value.(type) {
 	case map[string]any:
 		if o, ok := other.(map[string]any); ok {
-			if left := minus(v, o); left != nil {
-				return map[string]any(left)
+			if remaining := subtractFields(v, o); remaining != nil {
+				return map[string]any(remaining)
 			}
 			return nil
 		}
 	case []any:
-		if o, ok := other.([]any); ok && haveNames(v) && haveNames(o) {
-			return minusNamed(v, o)
+		if o, ok := other.([]any); ok && isNamedList(v) && isNamedList(o) {
+			return subtractNamedList(v, o)
 		}
 	}
 	return value
 }
 
-// haveNames says whether all of a list are objects with names: such lists are merged by them.
-func haveNames(list []any) bool {
+// isNamedList reports whether every item is an object with a name. Such lists are merged by name.
+func isNamedList(list []any) bool {
 	return !slices.ContainsFunc(list, func(item any) bool {
 		fields, ok := item.(map[string]any)
 		return !ok || fields["name"] == nil
 	})
 }
 
-func minusNamed(list, other []any) any {
-	var left []any
+func subtractNamedList(list, other []any) any {
+	var remaining []any
 	for _, item := range list {
 		fields := item.(map[string]any)
 		i := slices.IndexFunc(other, func(o any) bool { return o.(map[string]any)["name"] == fields["name"] })
 		if i < 0 {
-			left = append(left, item)
-		} else if rest := minus(fields, other[i].(map[string]any)); rest != nil {
+			remaining = append(remaining, item)
+		} else if rest := subtractFields(fields, other[i].(map[string]any)); rest != nil {
 			rest["name"] = fields["name"]
-			left = append(left, map[string]any(rest))
+			remaining = append(remaining, map[string]any(rest))
 		}
 	}
-	if left == nil {
+	if remaining == nil {
 		return nil
 	}
-	return left
+	return remaining
 }

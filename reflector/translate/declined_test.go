@@ -10,22 +10,22 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// noted is a twin after the patch of Declined, which may be nil.
-func noted(t *testing.T, twin *corev1.Pod, patch []byte) *corev1.Pod {
+// applyDeclined returns the twin after applying a patch from Declined, which may be nil.
+func applyDeclined(t *testing.T, twin *corev1.Pod, patch []byte) *corev1.Pod {
 	t.Helper()
 	if patch == nil {
 		return twin
 	}
-	var what struct {
+	var decoded struct {
 		Metadata struct {
 			Annotations map[string]*string `json:"annotations"`
 		} `json:"metadata"`
 	}
-	if err := json.Unmarshal(patch, &what); err != nil {
+	if err := json.Unmarshal(patch, &decoded); err != nil {
 		t.Fatal(err)
 	}
 	twin = twin.DeepCopy()
-	for key, value := range what.Metadata.Annotations {
+	for key, value := range decoded.Metadata.Annotations {
 		if value == nil {
 			delete(twin.Annotations, key)
 		} else {
@@ -35,7 +35,7 @@ func noted(t *testing.T, twin *corev1.Pod, patch []byte) *corev1.Pod {
 	return twin
 }
 
-func drifts(t *testing.T, local, twin *corev1.Pod) string {
+func driftString(t *testing.T, local, twin *corev1.Pod) string {
 	t.Helper()
 	patch, subresource, err := Drift(local, twin, testEnv())
 	if err != nil {
@@ -47,40 +47,41 @@ func drifts(t *testing.T, local, twin *corev1.Pod) string {
 	return subresource + string(patch)
 }
 
-// TestDeclined: what the provider's admission changes on a new twin stays, and what home changes later still follows.
+// TestDeclined checks that changes by the provider's admission are kept, and that later changes at home are still
+// synced.
 func TestDeclined(t *testing.T) {
-	local := web()
+	local := webPod()
 	local.Labels["team"] = "green"
-	answer := Twin(local, testEnv())
-	answer.Labels["team"] = "guests"
-	answer.Annotations["note"] = "seen"
-	answer.Spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse("50m")
-	if drifts(t, local, answer) == "" {
-		t.Fatal("nothing differs: the test shows nothing")
+	stored := Twin(local, testEnv())
+	stored.Labels["team"] = "guests"
+	stored.Annotations["note"] = "seen"
+	stored.Spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse("50m")
+	if driftString(t, local, stored) == "" {
+		t.Fatal("the fixture has no drift")
 	}
-	patch, err := Declined(local, answer, "", SubresourceResize)
+	patch, err := Declined(local, stored, "", SubresourceResize)
 	if err != nil || patch == nil {
-		t.Fatalf("nothing is noted: %v", err)
+		t.Fatalf("nothing was recorded: %v", err)
 	}
-	twin := noted(t, answer, patch)
-	if got := drifts(t, local, twin); got != "" {
+	twin := applyDeclined(t, stored, patch)
+	if got := driftString(t, local, twin); got != "" {
 		t.Errorf("the provider's decision is overruled: %s", got)
 	}
 	if patch, err := Declined(local, twin, "", SubresourceResize); err != nil || patch != nil {
-		t.Errorf("it is noted again: %s %v", patch, err)
+		t.Errorf("recorded twice: %s %v", patch, err)
 	}
 
 	local.Labels["version"] = "2"
-	if got, want := drifts(t, local, twin), `{"metadata":{"labels":{"version":"2"}}}`; got != want {
+	if got, want := driftString(t, local, twin), `{"metadata":{"labels":{"version":"2"}}}`; got != want {
 		t.Errorf("another label changes: %s, want %s", got, want)
 	}
 	local.Labels["team"] = "red"
-	if got, want := drifts(t, local, twin), `{"metadata":{"labels":{"team":"red","version":"2"}}}`; got != want {
-		t.Errorf("home wants something else: %s, want %s", got, want)
+	if got, want := driftString(t, local, twin), `{"metadata":{"labels":{"team":"red","version":"2"}}}`; got != want {
+		t.Errorf("new value at home: %s, want %s", got, want)
 	}
 	local.Spec.Containers[0].Resources.Requests[corev1.ResourceMemory] = resource.MustParse("1Gi")
 	twin.Labels["team"], twin.Labels["version"] = "red", "2"
-	if got, want := drifts(t, local, twin), `resize{"spec":{"containers":[{"name":"web","resources":{"requests":{"memory":"1Gi"}}}]}}`; got != want {
+	if got, want := driftString(t, local, twin), `resize{"spec":{"containers":[{"name":"web","resources":{"requests":{"memory":"1Gi"}}}]}}`; got != want {
 		t.Errorf("more memory: %s, want %s", got, want)
 	}
 
@@ -90,28 +91,28 @@ func TestDeclined(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text := noted(t, twin, patch).Annotations[v1alpha1.AnnotationDeclined]; text != "" {
-		t.Errorf("the provider has taken everything, and the twin says %s", text)
+	if text := applyDeclined(t, twin, patch).Annotations[v1alpha1.AnnotationDeclined]; text != "" {
+		t.Errorf("the provider accepted everything, but the annotation is %s", text)
 	}
 }
 
-// TestDeclined_NothingOnAdmission: what providers add is no decision against home, and costs no write.
-func TestDeclined_NothingOnAdmission(t *testing.T) {
-	if patch, err := Declined(web(), admitted(web()), "", SubresourceResize); err != nil || patch != nil {
-		t.Errorf("noted: %s %v", patch, err)
+// TestDeclined_IgnoresAdditions checks that fields added by the provider do not count as declined and cause no write.
+func TestDeclined_IgnoresAdditions(t *testing.T) {
+	if patch, err := Declined(webPod(), admittedTwin(webPod()), "", SubresourceResize); err != nil || patch != nil {
+		t.Errorf("unexpected patch: %s %v", patch, err)
 	}
 }
 
-func TestDebugWithLess(t *testing.T) {
-	asked := `{"spec":{"ephemeralContainers":[{"name":"debugger-x","image":"busybox","securityContext":{"capabilities":{"add":["SYS_PTRACE"]}},"targetContainerName":"app"}]}}`
-	less, dropped, err := DebugWithLess([]byte(asked))
+func TestDropDebugCapabilities(t *testing.T) {
+	patch := `{"spec":{"ephemeralContainers":[{"name":"debugger-x","image":"busybox","securityContext":{"capabilities":{"add":["SYS_PTRACE"]}},"targetContainerName":"app"}]}}`
+	reduced, dropped, err := DebugWithLess([]byte(patch))
 	if err != nil || len(dropped) != 1 || dropped[0] != "SYS_PTRACE" {
 		t.Fatalf("dropped %v, %v", dropped, err)
 	}
 	var got struct {
 		Spec struct{ EphemeralContainers []corev1.EphemeralContainer }
 	}
-	if err := json.Unmarshal(less, &got); err != nil {
+	if err := json.Unmarshal(reduced, &got); err != nil {
 		t.Fatal(err)
 	}
 	c := got.Spec.EphemeralContainers[0]
@@ -120,9 +121,9 @@ func TestDebugWithLess(t *testing.T) {
 	}
 }
 
-// TestReplaceVariables: a policy's variables take the place of a container's own, wherever those come from.
-func TestReplaceVariables(t *testing.T) {
-	local := web()
+// TestTwin_OverridesEnv checks that a policy's variables replace a container's own, including those with valueFrom.
+func TestTwin_OverridesEnv(t *testing.T) {
+	local := webPod()
 	local.Spec.Containers[0].Env = []corev1.EnvVar{
 		{Name: "HOST_IP", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "status.hostIP"}}},
 		{Name: "AGENT", Value: "http://$(HOST_IP):4318/$(REGION)"},
@@ -134,7 +135,7 @@ func TestReplaceVariables(t *testing.T) {
 	for _, v := range variables {
 		names = append(names, v.Name+"="+v.Value)
 	}
-	at := func(text string) int {
+	indexOf := func(text string) int {
 		for i, n := range names {
 			if n == text {
 				return i
@@ -143,7 +144,7 @@ func TestReplaceVariables(t *testing.T) {
 		t.Errorf("there is no %s: %q", text, names)
 		return -1
 	}
-	if at("REGION=eu") > at("AGENT=http://$(HOST_IP):4318/$(REGION)") || at("HOST_IP=collector.telemetry.svc") > at("AGENT=http://$(HOST_IP):4318/$(REGION)") {
+	if indexOf("REGION=eu") > indexOf("AGENT=http://$(HOST_IP):4318/$(REGION)") || indexOf("HOST_IP=collector.telemetry.svc") > indexOf("AGENT=http://$(HOST_IP):4318/$(REGION)") {
 		t.Errorf("a variable comes after one that refers to it: %q", names)
 	}
 	if local.Spec.Containers[0].Env[0].ValueFrom == nil {

@@ -53,4 +53,14 @@ const (
 	TaintVirtualNode = v1alpha1.TaintVirtualNode
 	// Deprecated: Use v1alpha1.PodConditionOffloaded.
 	ConditionOffloaded = v1alpha1.PodConditionOffloaded
+	// Deprecated: Use v1alpha1.IsolatedIngress.
+	IsolatedIngress = v1alpha1.IsolatedIngress
+	// Deprecated: Use v1alpha1.TermsKept.
+	TermsKept = v1alpha1.TermsKept
+	// Deprecated: Use v1alpha1.HeldSeconds.
+	HeldSeconds = v1alpha1.HeldSeconds
+	// Deprecated: Use v1alpha1.FieldManager.
+	FieldManager = v1alpha1.FieldManager
+	// Deprecated: Use v1alpha1.ManagedBySpillway.
+	ManagedBySpillway = v1alpha1.ManagedBySpillway
 )

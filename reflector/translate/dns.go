@@ -9,95 +9,95 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Limits of the API on the DNS of a pod.
+// API limits on a pod's dnsConfig.
 const (
-	mostNameservers   = 3
-	mostSearches      = 32
-	longestSearchList = 2048 // with a space between two
+	maxNameservers     = 3
+	maxSearches        = 32
+	maxSearchListChars = 2048 // including separating spaces
 )
 
-// DNS is what answers twins under the names of home.
+// DNS describes the nameservers in the peer that resolve home's names for twins.
 type DNS struct {
-	// Nameservers of the peer that do, best first. None: twins ask the peer's own DNS.
+	// Nameservers are their addresses, in order of preference. If empty, twins use the peer's cluster DNS.
 	Nameservers []netip.Addr
-	// Domain is that of the peer's Services, for example cluster.local.
+	// Domain is the peer's cluster domain, for example cluster.local.
 	Domain string
-	// AtHome says whether home's own DNS answers at an address. Nil: nobody knows.
+	// AtHome reports whether an address belongs to home's cluster DNS. It is nil if that is unknown.
 	AtHome func(netip.Addr) bool
 }
 
-// domain is that of the peer's Services, or the usual one where the peer does not say.
+// domain returns the peer's cluster domain, which defaults to cluster.local.
 func (d DNS) domain() string { return cmp.Or(d.Domain, "cluster.local") }
 
-// askForHome has a twin whose namespace has another name at the peer ask for the names of home, and see in its resolver's
-// configuration what it would see there. A pod on the host's network keeps what it has: nobody could tell by its address
-// whose it is. spec is changed in place.
-func askForHome(spec *corev1.PodSpec, namespace string, env Env) {
+// configureDNS gives a twin the resolver configuration it would have at home, if its namespace has a different name in
+// the peer. Host-network pods are skipped because the nameserver cannot identify them by source address. It modifies
+// spec in place.
+func configureDNS(spec *corev1.PodSpec, namespace string, env Env) {
 	replaceNameservers(spec.DNSConfig, env.DNS)
-	follows := spec.DNSPolicy == corev1.DNSClusterFirst || spec.DNSPolicy == corev1.DNSClusterFirstWithHostNet || spec.DNSPolicy == ""
-	if !follows || spec.HostNetwork || namespace == env.RemoteNamespace || len(env.DNS.Nameservers) == 0 {
+	usesClusterDNS := spec.DNSPolicy == corev1.DNSClusterFirst || spec.DNSPolicy == corev1.DNSClusterFirstWithHostNet || spec.DNSPolicy == ""
+	if !usesClusterDNS || spec.HostNetwork || namespace == env.RemoteNamespace || len(env.DNS.Nameservers) == 0 {
 		return
 	}
-	own := spec.DNSConfig
-	if own == nil {
-		own = &corev1.PodDNSConfig{}
+	podConfig := spec.DNSConfig
+	if podConfig == nil {
+		podConfig = &corev1.PodDNSConfig{}
 	}
 	config := &corev1.PodDNSConfig{}
 	for _, a := range env.DNS.Nameservers {
 		config.Nameservers = append(config.Nameservers, a.String())
 	}
-	config.Nameservers = firstOfEach(append(config.Nameservers, own.Nameservers...), mostNameservers)
+	config.Nameservers = uniquePrefix(append(config.Nameservers, podConfig.Nameservers...), maxNameservers)
 	services := "svc." + env.DNS.Domain
-	searches := append([]string{namespace + "." + services, services, env.DNS.Domain}, own.Searches...)
-	config.Searches = fittingSearches(firstOfEach(searches, mostSearches))
-	config.Options = dnsOptions(own.Options)
+	searches := append([]string{namespace + "." + services, services, env.DNS.Domain}, podConfig.Searches...)
+	config.Searches = truncateSearches(uniquePrefix(searches, maxSearches))
+	config.Options = dnsOptions(podConfig.Options)
 	spec.DNSPolicy, spec.DNSConfig = corev1.DNSNone, config
 }
 
-// replaceNameservers puts those that answer for home's DNS in its place, where a pod names that by its address: to have a search list of its own, or
-// fewer dots.
-func replaceNameservers(own *corev1.PodDNSConfig, by DNS) {
-	if own == nil || by.AtHome == nil || len(by.Nameservers) == 0 {
+// replaceNameservers substitutes the peer's nameservers for home's cluster DNS in a pod that lists the latter by
+// address, usually to set its own search list or ndots.
+func replaceNameservers(podConfig *corev1.PodDNSConfig, dns DNS) {
+	if podConfig == nil || dns.AtHome == nil || len(dns.Nameservers) == 0 {
 		return
 	}
 	var servers []string
-	for _, text := range own.Nameservers {
+	for _, text := range podConfig.Nameservers {
 		a, err := netip.ParseAddr(text)
-		if err != nil || !by.AtHome(a) {
+		if err != nil || !dns.AtHome(a) {
 			servers = append(servers, text)
 			continue
 		}
-		for _, there := range by.Nameservers {
-			servers = append(servers, there.String())
+		for _, replacement := range dns.Nameservers {
+			servers = append(servers, replacement.String())
 		}
 	}
-	own.Nameservers = firstOfEach(servers, mostNameservers)
+	podConfig.Nameservers = uniquePrefix(servers, maxNameservers)
 }
 
-// firstOfEach drops what comes again and what is beyond the first few, as kubelets do.
-func firstOfEach(list []string, most int) []string {
+// uniquePrefix removes duplicates and truncates the list to limit, as the kubelet does.
+func uniquePrefix(list []string, limit int) []string {
 	var out []string
 	for _, s := range list {
-		if !slices.Contains(out, s) && len(out) < most {
+		if !slices.Contains(out, s) && len(out) < limit {
 			out = append(out, s)
 		}
 	}
 	return out
 }
 
-// fittingSearches leaves as many of the first ones as the API takes.
-func fittingSearches(searches []string) []string {
-	for len(strings.Join(searches, " ")) > longestSearchList {
+// truncateSearches drops search domains from the end until the list fits in maxSearchListChars.
+func truncateSearches(searches []string) []string {
+	for len(strings.Join(searches, " ")) > maxSearchListChars {
 		searches = searches[:len(searches)-1]
 	}
 	return searches
 }
 
-// dnsOptions are those that kubelets give a pod of this policy, and the pod's own, which win.
-func dnsOptions(own []corev1.PodDNSConfigOption) []corev1.PodDNSConfigOption {
+// dnsOptions adds the kubelet's default for ClusterFirst, ndots:5, unless the pod sets ndots itself.
+func dnsOptions(podConfig []corev1.PodDNSConfigOption) []corev1.PodDNSConfigOption {
 	dots, value := "ndots", "5"
-	if slices.ContainsFunc(own, func(o corev1.PodDNSConfigOption) bool { return o.Name == dots }) {
-		return own
+	if slices.ContainsFunc(podConfig, func(o corev1.PodDNSConfigOption) bool { return o.Name == dots }) {
+		return podConfig
 	}
-	return append([]corev1.PodDNSConfigOption{{Name: dots, Value: &value}}, own...)
+	return append([]corev1.PodDNSConfigOption{{Name: dots, Value: &value}}, podConfig...)
 }

@@ -12,50 +12,50 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func namesEnv() Env {
+func dnsEnv() Env {
 	env := testEnv()
 	env.DNS = DNS{Nameservers: []netip.Addr{netip.MustParseAddr("169.254.83.53")}, Domain: "cluster.local",
 		AtHome: func(a netip.Addr) bool { return a == netip.MustParseAddr("10.96.0.10") }}
 	return env
 }
 
-func TestTwin_AsksForNamesOfHome(t *testing.T) {
-	usual := func() *corev1.PodDNSConfig {
+func TestTwin_DNS(t *testing.T) {
+	defaults := func() *corev1.PodDNSConfig {
 		return &corev1.PodDNSConfig{
 			Nameservers: []string{"169.254.83.53"},
 			Searches:    []string{"shop.svc.cluster.local", "svc.cluster.local", "cluster.local"},
-			Options:     []corev1.PodDNSConfigOption{{Name: "ndots", Value: text("5")}},
+			Options:     []corev1.PodDNSConfigOption{{Name: "ndots", Value: stringPtr("5")}},
 		}
 	}
 	with := func(edit func(*corev1.PodDNSConfig)) *corev1.PodDNSConfig {
-		config := usual()
+		config := defaults()
 		edit(config)
 		return config
 	}
-	own := &corev1.PodDNSConfig{Nameservers: []string{"192.0.2.1"}, Searches: []string{"example.com"}}
+	custom := &corev1.PodDNSConfig{Nameservers: []string{"192.0.2.1"}, Searches: []string{"example.com"}}
 	for name, row := range map[string]struct {
 		spec   corev1.PodSpec
 		env    func(*Env)
 		policy corev1.DNSPolicy
 		want   *corev1.PodDNSConfig
 	}{
-		"the usual policy": {spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, policy: corev1.DNSNone, want: usual()},
-		"no policy":        {policy: corev1.DNSNone, want: usual()},
-		"for the host's network, without it": {
-			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirstWithHostNet}, policy: corev1.DNSNone, want: usual(),
+		"ClusterFirst": {spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, policy: corev1.DNSNone, want: defaults()},
+		"no policy":    {policy: corev1.DNSNone, want: defaults()},
+		"ClusterFirstWithHostNet without hostNetwork": {
+			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirstWithHostNet}, policy: corev1.DNSNone, want: defaults(),
 		},
-		"on the host's network": {
+		"hostNetwork": {
 			spec:   corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirstWithHostNet, HostNetwork: true},
 			policy: corev1.DNSClusterFirstWithHostNet,
 		},
-		"the node's policy": {spec: corev1.PodSpec{DNSPolicy: corev1.DNSDefault}, policy: corev1.DNSDefault},
-		"a policy of its own": {
-			spec: corev1.PodSpec{DNSPolicy: corev1.DNSNone, DNSConfig: own}, policy: corev1.DNSNone, want: own,
+		"Default": {spec: corev1.PodSpec{DNSPolicy: corev1.DNSDefault}, policy: corev1.DNSDefault},
+		"None with a custom config": {
+			spec: corev1.PodSpec{DNSPolicy: corev1.DNSNone, DNSConfig: custom}, policy: corev1.DNSNone, want: custom,
 		},
-		"the same name at the peer": {
+		"same namespace name in the peer": {
 			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, env: func(e *Env) { e.RemoteNamespace = "shop" }, policy: corev1.DNSClusterFirst,
 		},
-		"a peer that does not answer": {
+		"peer without nameservers": {
 			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, env: func(e *Env) { e.DNS = DNS{} }, policy: corev1.DNSClusterFirst,
 		},
 		"home's DNS by its address": {
@@ -65,7 +65,7 @@ func TestTwin_AsksForNamesOfHome(t *testing.T) {
 			policy: corev1.DNSNone,
 			want:   &corev1.PodDNSConfig{Nameservers: []string{"169.254.83.53", "192.0.2.1"}, Searches: []string{"svc.cluster.local"}},
 		},
-		"additions of the pod": {
+		"pod adds nameservers, searches and options": {
 			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst, DNSConfig: &corev1.PodDNSConfig{
 				Nameservers: []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}, Searches: []string{"example.com", "svc.cluster.local"},
 				Options: []corev1.PodDNSConfigOption{{Name: "edns0"}},
@@ -77,18 +77,18 @@ func TestTwin_AsksForNamesOfHome(t *testing.T) {
 				c.Options = append(c.Options, corev1.PodDNSConfigOption{Name: "edns0"})
 			}),
 		},
-		"an option of the pod wins": {
+		"pod's ndots wins": {
 			spec: corev1.PodSpec{DNSConfig: &corev1.PodDNSConfig{
-				Options: []corev1.PodDNSConfigOption{{Name: "timeout", Value: text("1")}, {Name: "ndots", Value: text("1")}},
+				Options: []corev1.PodDNSConfigOption{{Name: "timeout", Value: stringPtr("1")}, {Name: "ndots", Value: stringPtr("1")}},
 			}},
 			policy: corev1.DNSNone,
 			want: with(func(c *corev1.PodDNSConfig) {
-				c.Options = []corev1.PodDNSConfigOption{{Name: "timeout", Value: text("1")}, {Name: "ndots", Value: text("1")}}
+				c.Options = []corev1.PodDNSConfigOption{{Name: "timeout", Value: stringPtr("1")}, {Name: "ndots", Value: stringPtr("1")}}
 			}),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			env := namesEnv()
+			env := dnsEnv()
 			if row.env != nil {
 				row.env(&env)
 			}
@@ -108,22 +108,22 @@ func TestTwin_AsksForNamesOfHome(t *testing.T) {
 	}
 }
 
-// TestTwin_DNSFits: what the API would refuse is cut off the end.
-func TestTwin_DNSFits(t *testing.T) {
+// TestTwin_TruncatesSearches checks that search domains beyond the API's limits are dropped from the end.
+func TestTwin_TruncatesSearches(t *testing.T) {
 	many := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}, Spec: corev1.PodSpec{DNSConfig: &corev1.PodDNSConfig{}}}
-	for i := range mostSearches {
+	for i := range maxSearches {
 		many.Spec.DNSConfig.Searches = append(many.Spec.DNSConfig.Searches, fmt.Sprintf("s%d.example.com", i))
 	}
-	if got := Twin(many, namesEnv()).Spec.DNSConfig.Searches; len(got) != mostSearches || got[0] != "shop.svc.cluster.local" {
+	if got := Twin(many, dnsEnv()).Spec.DNSConfig.Searches; len(got) != maxSearches || got[0] != "shop.svc.cluster.local" {
 		t.Errorf("%d searches: %q", len(got), got)
 	}
 	long := many.DeepCopy()
 	for i := range long.Spec.DNSConfig.Searches {
 		long.Spec.DNSConfig.Searches[i] = strings.Repeat("a", 60) + fmt.Sprintf("%02d", i)
 	}
-	if got := strings.Join(Twin(long, namesEnv()).Spec.DNSConfig.Searches, " "); len(got) > longestSearchList {
+	if got := strings.Join(Twin(long, dnsEnv()).Spec.DNSConfig.Searches, " "); len(got) > maxSearchListChars {
 		t.Errorf("%d characters", len(got))
 	}
 }
 
-func text(s string) *string { return &s }
+func stringPtr(s string) *string { return &s }

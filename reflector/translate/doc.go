@@ -1,13 +1,13 @@
-// Package translate says what a local object looks like in the peer, and what the peer's answer looks like at home.
+// Package translate converts local objects into their twins in a peer, and the status of twins back into local status.
 //
-// It knows the fields of pods, ConfigMaps, Secrets, Services, EndpointSlices, NetworkPolicies, Ingresses and Events. It knows no client, clock,
-// logger or global: every function is pure, safe for concurrent use, and gives the same bytes for the same input. fields.md beside this file says, field by
-// field, what is copied, dropped, changed or kept following, and why; a test fails on a field that is not in it.
+// It covers pods, ConfigMaps, Secrets, PVCs, PodDisruptionBudgets, Services, EndpointSlices, NetworkPolicies, Ingresses
+// and Events. It uses no client, clock, logger or global state: every function is deterministic and safe for concurrent
+// use. fields.md lists what happens to each field of a pod and why; a test fails if a field is missing from it.
 //
-//	twin := translate.Twin(local, env)                          // create it
-//	patch, sub, err := translate.Drift(local, twin, env)        // patch it, while patch is not nil
-//	want := translate.PodStatus(local, twin, env)               // what home should show
-//	patch, err := translate.StatusPatch(local, want)            // patch pods/status, if not nil
+//	twin := translate.Twin(local, env)                   // the pod to create
+//	patch, sub, err := translate.Drift(local, twin, env) // apply and repeat until patch is nil
+//	want := translate.PodStatus(local, twin, env)        // the desired local status
+//	patch, err := translate.StatusPatch(local, want)     // apply to pods/status unless nil
 package translate
 
 import (
@@ -18,139 +18,122 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Names that this package writes on, or reads from, objects. Those that are API have the same value in peering/v1alpha1,
-// which this package may not import; a test compares them.
+// Reasons that this package sets on pod statuses and conditions.
 const (
-
-	// IsolatedIngress is the value of LabelIsolated.
-	IsolatedIngress = "ingress"
-
-	// TermsKept is the value of LabelTerms.
-	TermsKept = "kept"
-
-	// HeldSeconds is how long pods on virtual nodes tolerate that their node is away, once Spillway has said so: a hundred years,
-	// in seconds, which tells it from what a user says. What is above it is what the user had said, see Held.
-	HeldSeconds = 100 * 365 * 24 * 3600
-
-	// FieldManager is the manager under which twins are written. The API server's record of what it wrote
-	// (managedFields) is what Drift goes by when a label or annotation disappears at home.
-	FieldManager = "spillway"
-)
-
-// Reasons of conditions and statuses that this package makes up.
-const (
-	// ReasonUnschedulable (of ConditionOffloaded): the provider's scheduler finds no node for the twin.
+	// ReasonUnschedulable on the Offloaded condition means that the provider's scheduler cannot place the twin.
 	ReasonUnschedulable = "Unschedulable"
 
-	// ReasonDeletionByProvider (of DisruptionTarget): the twin was deleted in the provider, not from home.
+	// ReasonDeletionByProvider on the DisruptionTarget condition means that the provider, not home, deleted the twin.
 	ReasonDeletionByProvider = "DeletionByProvider"
 )
 
-// TwinPatch is what the twin of a pod has beside, and before, what its pod has. Shared: it is not changed.
+// TwinPatch holds settings that are added to a pod's twin and override the pod's own. Its maps and slices are shared
+// and never modified.
 type TwinPatch struct {
-	NodeSelector     map[string]string   // of the peer's nodes
-	Tolerations      []corev1.Toleration // of taints of the peer's nodes
-	RuntimeClassName *string             // nil: the pod's own
-	Env              map[string]string   // variables of all containers
+	NodeSelector     map[string]string   // selects the peer's nodes
+	Tolerations      []corev1.Toleration // for taints of the peer's nodes
+	RuntimeClassName *string             // nil keeps the pod's runtime class
+	Env              map[string]string   // environment variables for all containers
 }
 
-// Terms are what the peer asks of twins. They are taken when a twin is made.
+// Terms are the provider's requirements for twins. They apply only when a twin is created.
 type Terms struct {
-	PriorityClass string            // that it names; empty: none
-	Nodes         map[string]string // labels of the nodes on which it may run; empty: all. Shared: it is not changed
-	Grace         int64             // how many seconds it may take to end; 0: as many as it wants
-	Taints        []string          // of nodes that it may tolerate, as KEY or KEY=VALUE. Shared: it is not changed
-	Readiness     bool              // that home says whether a pod with readiness gates is ready, see ConditionReadyAtHome
-	Namespace     types.UID         // of the tenant namespace; empty: not known
+	PriorityClass string            // required PriorityClass; empty for none
+	Nodes         map[string]string // required node selector; shared, never modified
+	Grace         int64             // maximum termination grace period in seconds; 0 for no limit
+	Taints        []string          // taints that twins may tolerate, as KEY or KEY=VALUE; shared, never modified
+	Readiness     bool              // whether the provider supports v1alpha1.ConditionReadyAtHome
+	Namespace     types.UID         // UID of the tenant namespace; empty if unknown
 }
 
-// Env is what the translation of one virtual node's objects depends on. Copy it freely.
+// Env holds the inputs for translating the objects of one virtual node. It is safe to copy.
 type Env struct {
 	// Origin is the consumer's cluster id.
 	Origin string
 
-	// NodeName is the virtual node. Twins of ConfigMaps and Secrets do not depend on it.
+	// NodeName is the name of the virtual node. Twins of ConfigMaps and Secrets do not depend on it.
 	NodeName string
 
-	// RemoteNamespace is the twin of the local object's namespace.
+	// RemoteNamespace is the tenant namespace for the local object's namespace.
 	RemoteNamespace string
 
-	// NodeIPs are the addresses that local pods show as hostIP and hostIPs, best first; those of the virtual node. The
-	// twin's own are the peer's and mean nothing at home. Empty: local pods show none.
+	// NodeIPs are the virtual node's addresses, in order of preference. Local pods report them as hostIP and hostIPs,
+	// because the twin's host addresses are meaningless at home. If empty, local pods report none.
 	NodeIPs []netip.Addr
 
-	// MapIP gives the address under which home reaches a pod of the peer. Nil: unchanged. An invalid result hides the
-	// address. It must be pure.
+	// MapIP returns the address at which home reaches a pod in the peer. An invalid result hides the address. If nil,
+	// addresses are unchanged. It must be pure.
 	MapIP func(netip.Addr) netip.Addr
 
-	// MapOwn gives the address under which the peer reaches an address of home. Nil: unchanged. An invalid result: not at
-	// all. It must be pure.
+	// MapOwn returns the address at which the peer reaches an address of home, or an invalid address if it is
+	// unreachable. If nil, addresses are unchanged. It must be pure.
 	MapOwn func(netip.Addr) netip.Addr
 
-	// HomeAPI is where twins reach home's API server; not valid when they do not. Pods then get no tokens.
+	// HomeAPI is the address at which twins reach home's API server. If it is invalid, twins get no tokens.
 	HomeAPI netip.AddrPort
 
-	// HasKey says whether a ConfigMap or Secret in the namespace of the local object has a key. Nil: none has.
+	// HasKey reports whether a ConfigMap or Secret in the local object's namespace has a key. If nil, none does.
 	HasKey func(secret bool, name, key string) bool
 
-	// OtherName gives the name at the peer of a ConfigMap or Secret in the namespace of the local object: another one where its own is
-	// taken. Nil: all have their own. It must be pure.
+	// OtherName returns the name in the peer of a ConfigMap or Secret in the local object's namespace: its fallback
+	// name if its own is taken. If nil, names are unchanged. It must be pure.
 	OtherName func(secret bool, name string) string
 
-	// Patch is how the twin of a pod differs in this peer. It is taken when the twin is made.
+	// Patch holds the overrides for twins in this peer. It applies only when a twin is created.
 	Patch TwinPatch
 
-	// Terms are what the peer asks of the twin of a pod.
+	// Terms are the provider's requirements for twins.
 	Terms Terms
 
-	// IngressClass is the class by which the peer serves Ingresses of home; empty: it serves none.
+	// IngressClass is the class with which the peer serves reflected Ingresses. If empty, it serves none.
 	IngressClass string
 
-	// OnlyName says whether a Service in the namespace of an Ingress is of type ExternalName, and the peer does not let Ingresses lead to such. Nil:
-	// it lets them.
+	// OnlyName reports whether a Service in the Ingress's namespace has type ExternalName and the peer forbids such
+	// backends. If nil, they are allowed.
 	OnlyName func(service string) bool
 
-	// EphemeralClass gives the class (empty: the default one) that the peer has for the claim of an ephemeral volume, which
-	// home knows by this name in the pod's namespace. Known is false for classes that travel as they are. Nil: all do. It
-	// must be pure.
+	// EphemeralClass returns the peer's StorageClass for an ephemeral volume, given the name of its PVC at home. An
+	// empty class means the peer's default. If known is false or the function is nil, the class is unchanged. It must
+	// be pure.
 	EphemeralClass func(claim string) (class string, known bool)
 
-	// ClaimName gives the name of the twin that holds the data of a PVC in the namespace of the local object. Nil: all twins have
-	// the name of their PVC. It must be pure.
+	// ClaimName returns the name of the twin that holds the data of a PVC in the local object's namespace. If nil,
+	// twins have the name of their PVC. It must be pure.
 	ClaimName func(name string) string
 
-	// DNS answers twins under the names of home where namespaces have others at the peer.
+	// DNS resolves home's names for twins whose namespace has a different name in the peer.
 	DNS DNS
 
-	// Skip are subresources that Drift passes over, since the peer has just refused what it would send there: one refusal does
-	// not hold up the rest.
+	// Skip lists subresources that Drift ignores because the peer recently rejected a patch to them, so that one
+	// rejection does not block other updates.
 	Skip []string
 
-	// Virtual says whether a node of home is a virtual one. Nil: none but NodeName is.
+	// Virtual reports whether a node at home is a virtual node. If nil, only NodeName is.
 	Virtual func(node string) bool
 
-	// Isolated says whether a NetworkPolicy for Ingress at home selects a pod with these labels, in the namespace of the local
-	// object. Nil: none does.
+	// Isolated reports whether an ingress NetworkPolicy in the local object's namespace selects a pod with these
+	// labels. If nil, none does.
 	Isolated func(podLabels map[string]string) bool
 
-	// Views are the ranges that look different from both sides. They do not overlap each other, neither as home sees them nor
-	// as the peer does. Nil: every address is the same for both.
+	// Views returns the CIDRs that home and the peer see under different addresses. They must not overlap on either
+	// side. If nil, both clusters see the same addresses.
 	Views func() []View
 
-	// HomePods are the addresses, as home sees them, of the pods on real nodes of home in a namespace that match: with a
-	// network of their own, and not ended. Nil: none.
+	// HomePods returns the addresses, as home sees them, of the matching pods in a namespace that run on real nodes at
+	// home. It omits host-network and terminated pods. If nil, there are none.
 	HomePods func(namespace string, pods labels.Selector) []netip.Addr
 
-	// HomeRanges are ranges, as home sees them, in which every address is one that HomePods may name. Where all pods of home are
-	// named they stand for those in them, so that a policy does not change with every pod. Nil: not known.
+	// HomeRanges returns CIDRs, as home sees them, that contain only addresses that HomePods could return. A policy
+	// that selects all pods uses these CIDRs, so that it does not change with every pod. It is nil if they are unknown.
 	HomeRanges func() []netip.Prefix
 
-	// Namespaces are the names of the namespaces of home that match. Nil: none.
+	// Namespaces returns the names of the matching namespaces at home. If nil, there are none.
 	Namespaces func(labels.Selector) []string
 
-	// TenantNamespace is how a namespace of home is called at the peer; false when it has none there. Nil: none has.
+	// TenantNamespace returns the tenant namespace for a local namespace, or false if it has none. If nil, none has.
 	TenantNamespace func(local string) (remote string, ok bool)
 }
 
-// View is a range of pods, of home or of the peer, as both see it: of one size and family, host bits are the same.
+// View is a pod CIDR of either cluster as home and the peer see it. Both prefixes have the same size and IP family, and
+// an address keeps its host bits.
 type View struct{ Home, Peer netip.Prefix }

@@ -18,36 +18,42 @@ const (
 	SubresourceEphemeralContainers = "ephemeralcontainers"
 )
 
-// Subresources are all that Drift patches, the pod itself ("") among them.
+// Subresources returns every subresource that Drift patches, including "" for the pod itself.
 func Subresources() []string {
 	return []string{"", SubresourceEphemeralContainers, SubresourceResize}
 }
 
-// object is a piece of a patch. Marshalling sorts its keys.
-type object map[string]any
+// patchMap is a JSON object within a patch. Marshalling sorts its keys.
+type patchMap map[string]any
 
-// Drift returns the next patch that makes what may change on a pod follow from local to twin, nil when there is none.
-// It is a strategic merge patch without resourceVersion, for the subresource: "" (the pod itself),
-// SubresourceEphemeralContainers, SubresourceResize, in this order, one per call: call again with the twin that the patch
-// gave. Write it as FieldManager.
+// Drift returns the next patch that brings the mutable fields of twin in line with local, or nil if they match. It is a
+// strategic merge patch without a resourceVersion; send it as v1alpha1.FieldManager. Each call returns a patch for one
+// subresource, in the order "" (the pod itself), SubresourceEphemeralContainers, SubresourceResize. Call Drift again
+// with the patched twin.
 //
-// It sees only what home owns, so that what the provider's API server, admission and people put on the twin is never a
-// difference: images (see AnnotationImages), a new or shorter activeDeadlineSeconds, added tolerations of nodes that do not
-// answer, a negative terminationGracePeriodSeconds that became 1, labels and annotations, requests and limits of cpu and
-// memory that local has, added ephemeral containers. A label or annotation that local does not have is removed only if the twin's
-// managedFields say that FieldManager wrote it; without managedFields (TrimTwin keeps what is needed) none is removed.
+// Drift compares only what home owns, so additions by the provider's API server, admission or administrators are
+// ignored. It covers:
+//   - images (see v1alpha1.AnnotationImages)
+//   - a new or shorter activeDeadlineSeconds
+//   - added not-ready and unreachable tolerations
+//   - a negative terminationGracePeriodSeconds that became 1
+//   - labels and annotations
+//   - the CPU and memory requests and limits that local sets
+//   - added ephemeral containers
 //
-// What the provider has declined (AnnotationDeclined) is not sent again until home wants something else.
+// A label or annotation that local lacks is removed only if the twin's managedFields show that Spillway wrote it.
+// Without managedFields nothing is removed; TrimTwin keeps the entries that are needed.
 //
-// The provider's terms (Env.Terms) are for new twins: one that runs was made to those of its day, and is left alone.
+// Changes that the provider declined (v1alpha1.AnnotationDeclined) are not sent again until the value at home changes.
+// Env.Terms are ignored: an existing twin keeps the terms that it was created with. There is no patch once either pod
+// is terminal or being deleted.
 //
-// Twins that are being deleted or have ended, and twins of pods that are, no longer follow. The caller has checked that
-// the twin is local's (AnnotationOriginUID).
+// The caller must have checked that twin belongs to local (v1alpha1.AnnotationOriginUID).
 func Drift(local, twin *corev1.Pod, env Env) (patch []byte, subresource string, err error) {
-	if ended(local) || ended(twin) || local.DeletionTimestamp != nil || twin.DeletionTimestamp != nil {
+	if podstatus.IsTerminal(local) || podstatus.IsTerminal(twin) || local.DeletionTimestamp != nil || twin.DeletionTimestamp != nil {
 		return nil, "", nil
 	}
-	next, subresource := drift(local, twin, env)
+	next, subresource := nextPatch(local, twin, env)
 	if next == nil {
 		return nil, "", nil
 	}
@@ -58,111 +64,106 @@ func Drift(local, twin *corev1.Pod, env Env) (patch []byte, subresource string, 
 	return patch, subresource, nil
 }
 
-func drift(local, twin *corev1.Pod, env Env) (patch object, subresource string) {
-	wanted := func(subresource string) bool { return !slices.Contains(env.Skip, subresource) }
-	declined := declinedBy(twin)
-	if pod := without(podDrift(local, twin, env), declined.Pod); pod != nil && wanted("") {
+func nextPatch(local, twin *corev1.Pod, env Env) (patch patchMap, subresource string) {
+	enabled := func(subresource string) bool { return !slices.Contains(env.Skip, subresource) }
+	declined := parseDeclined(twin)
+	if pod := subtractPatch(podDrift(local, twin, env), declined.Pod); pod != nil && enabled("") {
 		return pod, ""
 	}
-	if added := ephemeralDrift(local, twin, env); added != nil && wanted(SubresourceEphemeralContainers) {
-		return object{"spec": object{"ephemeralContainers": added}}, SubresourceEphemeralContainers
+	if added := ephemeralDrift(local, twin, env); added != nil && enabled(SubresourceEphemeralContainers) {
+		return patchMap{"spec": patchMap{"ephemeralContainers": added}}, SubresourceEphemeralContainers
 	}
-	if spec := without(resizeDrift(&local.Spec, &twin.Spec), declined.Resize); spec != nil && wanted(SubresourceResize) {
-		return object{"spec": spec}, SubresourceResize
+	if spec := subtractPatch(resizeDrift(&local.Spec, &twin.Spec), declined.Resize); spec != nil && enabled(SubresourceResize) {
+		return patchMap{"spec": spec}, SubresourceResize
 	}
 	return nil, ""
 }
 
-// ended says whether the phase is final.
-func ended(pod *corev1.Pod) bool {
-	return podstatus.IsTerminal(pod)
-}
-
-// set puts value at key, making the object if there is none.
-func set(in object, key string, value any) object {
+// setKey sets key to value, allocating the map if it is nil.
+func setKey(in patchMap, key string, value any) patchMap {
 	if in == nil {
-		in = object{}
+		in = patchMap{}
 	}
 	in[key] = value
 	return in
 }
 
-// podDrift returns the patch of the pod itself, nil if none.
-func podDrift(local, twin *corev1.Pod, env Env) object {
-	labels := mapDrift(local.Labels, twin.Labels, labelTravels)
-	annotations := mapDrift(local.Annotations, twin.Annotations, annotationFollows)
+// podDrift returns the patch for the pod itself, or nil.
+func podDrift(local, twin *corev1.Pod, env Env) patchMap {
+	labels := mapDrift(local.Labels, twin.Labels, isReflectedLabel)
+	annotations := mapDrift(local.Annotations, twin.Annotations, isSyncedAnnotation)
 	if len(twin.ManagedFields) > 0 {
-		labels, annotations = staleKeys(local, twin, labels, annotations)
+		labels, annotations = removeStaleKeys(local, twin, labels, annotations)
 	}
 	if twin.Labels[v1alpha1.LabelNode] != env.NodeName {
-		labels = set(labels, v1alpha1.LabelNode, env.NodeName)
+		labels = setKey(labels, v1alpha1.LabelNode, env.NodeName)
 	}
-	if have, is := twin.Labels[v1alpha1.LabelIsolated]; isolated(local, env) {
-		if have != IsolatedIngress {
-			labels = set(labels, v1alpha1.LabelIsolated, IsolatedIngress)
+	if have, labeled := twin.Labels[v1alpha1.LabelIsolated]; isIsolated(local, env) {
+		if have != v1alpha1.IsolatedIngress {
+			labels = setKey(labels, v1alpha1.LabelIsolated, v1alpha1.IsolatedIngress)
 		}
-	} else if is {
-		labels = set(labels, v1alpha1.LabelIsolated, nil)
+	} else if labeled {
+		labels = setKey(labels, v1alpha1.LabelIsolated, nil)
 	}
-	if ready := readyAtHome(local); asksHome(twin) && twin.Annotations[v1alpha1.AnnotationReadyAtHome] != ready {
-		annotations = set(annotations, v1alpha1.AnnotationReadyAtHome, ready)
+	if ready := readyAtHome(local); hasReadyAtHomeGate(twin) && twin.Annotations[v1alpha1.AnnotationReadyAtHome] != ready {
+		annotations = setKey(annotations, v1alpha1.AnnotationReadyAtHome, ready)
 	}
 	spec := specDrift(&local.Spec, &twin.Spec)
 	if images := imageDrift(local, twin, &spec); images != "" {
-		annotations = set(annotations, v1alpha1.AnnotationImages, images)
+		annotations = setKey(annotations, v1alpha1.AnnotationImages, images)
 	}
 
-	var meta, patch object
+	var meta, patch patchMap
 	if labels != nil {
-		meta = set(meta, "labels", labels)
+		meta = setKey(meta, "labels", labels)
 	}
 	if annotations != nil {
-		meta = set(meta, "annotations", annotations)
+		meta = setKey(meta, "annotations", annotations)
 	}
 	if meta != nil {
-		patch = set(patch, "metadata", meta)
+		patch = setKey(patch, "metadata", meta)
 	}
 	if spec != nil {
-		patch = set(patch, "spec", spec)
+		patch = setKey(patch, "spec", spec)
 	}
 	return patch
 }
 
-// annotationFollows is annotationTravels minus what the API lets nobody change.
-func annotationFollows(key string) bool {
-	return annotationTravels(key) && !strings.HasPrefix(key, corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix)
+// isSyncedAnnotation reports whether an annotation is reflected and may be updated. AppArmor annotations are immutable.
+func isSyncedAnnotation(key string) bool {
+	return isReflectedAnnotation(key) && !strings.HasPrefix(key, corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix)
 }
 
-// mapDrift returns what must be set so that have has everything of want that follows.
-func mapDrift(want, have map[string]string, follows func(string) bool) object {
-	var patch object
+// mapDrift returns the entries of want that are synced and are missing or different in have.
+func mapDrift(want, have map[string]string, isSynced func(string) bool) patchMap {
+	var patch patchMap
 	for key, value := range want {
-		if old, ok := have[key]; (!ok || old != value) && follows(key) {
-			patch = set(patch, key, value)
+		if old, ok := have[key]; (!ok || old != value) && isSynced(key) {
+			patch = setKey(patch, key, value)
 		}
 	}
 	return patch
 }
 
-// staleKeys adds to the patches the removal of what we wrote on the twin and local no longer has, and of annotations for home's
-// tools that an earlier version copied.
-func staleKeys(local, twin *corev1.Pod, labels, annotations object) (object, object) {
-	staleLabel := func(key string) bool { return lacks(local.Labels, key, labelTravels) }
+// removeStaleKeys adds removals to the patches for the keys that Spillway wrote on the twin and local no longer has. It
+// also removes tool annotations, which twins created by older versions may have.
+func removeStaleKeys(local, twin *corev1.Pod, labels, annotations patchMap) (patchMap, patchMap) {
+	staleLabel := func(key string) bool { return isStale(local.Labels, key, isReflectedLabel) }
 	staleAnnotation := func(key string) bool {
-		return lacks(local.Annotations, key, annotationFollows) || instructsTools(key) && key != argoCompareOptions && key != argoSyncOptions
+		return isStale(local.Annotations, key, isSyncedAnnotation) || isToolAnnotation(key) && key != argoCompareOptions && key != argoSyncOptions
 	}
 	if !anyKey(twin.Labels, staleLabel) && !anyKey(twin.Annotations, staleAnnotation) {
 		return labels, annotations
 	}
-	ours := written(twin.ManagedFields)
+	managed := parseManagedKeys(twin.ManagedFields)
 	for key := range twin.Labels {
-		if staleLabel(key) && ours.hasLabel(key) {
-			labels = set(labels, key, nil)
+		if staleLabel(key) && managed.hasLabel(key) {
+			labels = setKey(labels, key, nil)
 		}
 	}
 	for key := range twin.Annotations {
-		if staleAnnotation(key) && ours.hasAnnotation(key) {
-			annotations = set(annotations, key, nil)
+		if staleAnnotation(key) && managed.hasAnnotation(key) {
+			annotations = setKey(annotations, key, nil)
 		}
 	}
 	return labels, annotations
@@ -177,39 +178,39 @@ func anyKey(m map[string]string, matches func(string) bool) bool {
 	return false
 }
 
-func lacks(want map[string]string, key string, follows func(string) bool) bool {
+func isStale(want map[string]string, key string, isSynced func(string) bool) bool {
 	_, ok := want[key]
-	return !ok && follows(key)
+	return !ok && isSynced(key)
 }
 
-// specDrift returns what changes in the spec besides images, nil if nothing.
-func specDrift(local, twin *corev1.PodSpec) object {
-	var spec object
+// specDrift returns the patch for the spec, excluding images, or nil.
+func specDrift(local, twin *corev1.PodSpec) patchMap {
+	var spec patchMap
 	if want, have := local.ActiveDeadlineSeconds, twin.ActiveDeadlineSeconds; want != nil && (have == nil || *want < *have) {
-		spec = set(spec, "activeDeadlineSeconds", *want)
+		spec = setKey(spec, "activeDeadlineSeconds", *want)
 	}
 	want, have := local.TerminationGracePeriodSeconds, twin.TerminationGracePeriodSeconds
 	if want != nil && have != nil && *want == 1 && *have < 0 {
-		spec = set(spec, "terminationGracePeriodSeconds", *want)
+		spec = setKey(spec, "terminationGracePeriodSeconds", *want)
 	}
 	if list := tolerationDrift(local.Tolerations, twin.Tolerations); list != nil {
-		spec = set(spec, "tolerations", list)
+		spec = setKey(spec, "tolerations", list)
 	}
 	return spec
 }
 
-// imageDrift adds to the patch of the spec the images that home has changed since they were last written. It returns the
-// v1alpha1.AnnotationImages to write with them, "" if there are none.
-func imageDrift(local, twin *corev1.Pod, spec *object) string {
-	inits := otherImages(local.Spec.InitContainers, twin.Spec.InitContainers)
-	mains := otherImages(local.Spec.Containers, twin.Spec.Containers)
+// imageDrift adds to the spec patch the images that changed at home since they were last written. It returns the new
+// value of v1alpha1.AnnotationImages, or "" if no image changed.
+func imageDrift(local, twin *corev1.Pod, spec *patchMap) string {
+	inits := differingImages(local.Spec.InitContainers, twin.Spec.InitContainers)
+	mains := differingImages(local.Spec.Containers, twin.Spec.Containers)
 	if inits == nil && mains == nil {
 		return ""
 	}
 	hashes := imageHashes(&local.Spec)
-	now, then := strings.Split(hashes, "-"), strings.Split(twin.Annotations[v1alpha1.AnnotationImages], "-")
-	changed := func(i int) bool { return len(now) != len(then) || now[i] != then[i] }
-	var initPatch, mainPatch []object
+	current, previous := strings.Split(hashes, "-"), strings.Split(twin.Annotations[v1alpha1.AnnotationImages], "-")
+	changed := func(i int) bool { return len(current) != len(previous) || current[i] != previous[i] }
+	var initPatch, mainPatch []patchMap
 	for _, i := range inits {
 		if changed(i) {
 			initPatch = append(initPatch, imagePatch(&local.Spec.InitContainers[i]))
@@ -224,32 +225,32 @@ func imageDrift(local, twin *corev1.Pod, spec *object) string {
 		return ""
 	}
 	if initPatch != nil {
-		*spec = set(*spec, "initContainers", initPatch)
+		*spec = setKey(*spec, "initContainers", initPatch)
 	}
 	if mainPatch != nil {
-		*spec = set(*spec, "containers", mainPatch)
+		*spec = setKey(*spec, "containers", mainPatch)
 	}
 	return hashes
 }
 
-func imagePatch(c *corev1.Container) object { return object{"name": c.Name, "image": c.Image} }
+func imagePatch(c *corev1.Container) patchMap { return patchMap{"name": c.Name, "image": c.Image} }
 
-// otherImages returns the indexes in want of the containers that have another image in have.
-func otherImages(want, have []corev1.Container) []int {
+// differingImages returns the indexes in want of the containers that have a different image in have.
+func differingImages(want, have []corev1.Container) []int {
 	var list []int
 	for i := range want {
-		if c := byName(have, i, want[i].Name); c != nil && c.Image != want[i].Image {
+		if c := findContainer(have, i, want[i].Name); c != nil && c.Image != want[i].Image {
 			list = append(list, i)
 		}
 	}
 	return list
 }
 
-// byName returns the container with the name; guess is where it should be, but the provider's admission may have added
-// containers of its own.
-func byName(list []corev1.Container, guess int, name string) *corev1.Container {
-	if guess < len(list) && list[guess].Name == name {
-		return &list[guess]
+// findContainer returns the named container, or nil. hint is its expected index, which is wrong if the provider's
+// admission injected containers.
+func findContainer(list []corev1.Container, hint int, name string) *corev1.Container {
+	if hint < len(list) && list[hint].Name == name {
+		return &list[hint]
 	}
 	if i := slices.IndexFunc(list, func(c corev1.Container) bool { return c.Name == name }); i >= 0 {
 		return &list[i]
@@ -257,11 +258,11 @@ func byName(list []corev1.Container, guess int, name string) *corev1.Container {
 	return nil
 }
 
-// tolerationDrift returns the whole list that the twin should have, nil if it has every toleration of local that travels.
-// The API allows additions and another tolerationSeconds, no removal.
+// tolerationDrift returns the twin's complete new list of tolerations, or nil if it already has every reflected
+// toleration of local. The API allows adding tolerations and changing tolerationSeconds, but not removing them.
 func tolerationDrift(local, twin []corev1.Toleration) []corev1.Toleration {
 	var list []corev1.Toleration
-	for _, wanted := range travellingTolerations(slices.Clone(local)) {
+	for _, wanted := range reflectedTolerations(slices.Clone(local)) {
 		want := &wanted
 		if slices.ContainsFunc(twin, func(t corev1.Toleration) bool { return sameToleration(&t, want) }) {
 			continue
@@ -286,25 +287,25 @@ func sameToleration(a, b *corev1.Toleration) bool {
 	return a.MatchToleration(b) && (a.TolerationSeconds == nil || *a.TolerationSeconds == *b.TolerationSeconds)
 }
 
-// ephemeralDrift returns the last ephemeral container that the twin lacks, as the twin should have it, in a list; nil if none.
-// One at a time and the last first, since they can never be taken away at home: one that the provider refuses, a privileged
-// one for example, would otherwise keep all later ones away.
+// ephemeralDrift returns the newest ephemeral container that the twin lacks, translated, as a list of one, or nil.
+// Ephemeral containers cannot be removed, so they are sent one at a time, newest first. Otherwise one that the provider
+// rejects, such as a privileged one, would block all later ones.
 func ephemeralDrift(local, twin *corev1.Pod, env Env) []corev1.EphemeralContainer {
 	for i := range slices.Backward(local.Spec.EphemeralContainers) {
 		want := &local.Spec.EphemeralContainers[i]
-		there := slices.ContainsFunc(twin.Spec.EphemeralContainers,
+		exists := slices.ContainsFunc(twin.Spec.EphemeralContainers,
 			func(c corev1.EphemeralContainer) bool { return c.Name == want.Name })
-		if there {
+		if exists {
 			continue
 		}
 		added := want.DeepCopy()
 		c := (*corev1.Container)(&added.EphemeralContainerCommon)
-		if knowsHome(&twin.Spec) && TokensFollow(env) {
-			nameHome(c, env)
+		if hasAPIServerAlias(&twin.Spec) && TokensFollow(env) {
+			setAPIServerEnv(c, env)
 		}
-		asSeenAtHome(c.Env, local)
+		translateDownwardAPIEnv(c.Env, local)
 		if env.OtherName != nil {
-			env.renaming().ofContainer(c)
+			env.referenceRenamer().visitContainer(c)
 		}
 		c.VolumeMounts = slices.DeleteFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool {
 			return !slices.ContainsFunc(twin.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name })
@@ -314,58 +315,58 @@ func ephemeralDrift(local, twin *corev1.Pod, env Env) []corev1.EphemeralContaine
 	return nil
 }
 
-// resizeDrift returns the resources that differ, nil if none.
-func resizeDrift(local, twin *corev1.PodSpec) object {
-	var spec object
+// resizeDrift returns the spec patch for the resources that differ, or nil.
+func resizeDrift(local, twin *corev1.PodSpec) patchMap {
+	var spec patchMap
 	if local.Resources != nil {
 		have := twin.Resources
 		if have == nil {
 			have = &corev1.ResourceRequirements{}
 		}
 		if changed := resourcesDrift(local.Resources, have); changed != nil {
-			spec = set(spec, "resources", changed)
+			spec = setKey(spec, "resources", changed)
 		}
 	}
-	if list := containersResize(local.Containers, twin.Containers); list != nil {
-		spec = set(spec, "containers", list)
+	if list := containerResourcesDrift(local.Containers, twin.Containers); list != nil {
+		spec = setKey(spec, "containers", list)
 	}
-	if list := containersResize(local.InitContainers, twin.InitContainers); list != nil {
-		spec = set(spec, "initContainers", list)
+	if list := containerResourcesDrift(local.InitContainers, twin.InitContainers); list != nil {
+		spec = setKey(spec, "initContainers", list)
 	}
 	return spec
 }
 
-func containersResize(local, twin []corev1.Container) []object {
-	var list []object
+func containerResourcesDrift(local, twin []corev1.Container) []patchMap {
+	var list []patchMap
 	for i := range local {
-		have := byName(twin, i, local[i].Name)
+		have := findContainer(twin, i, local[i].Name)
 		if have == nil {
 			continue
 		}
 		if changed := resourcesDrift(&local[i].Resources, &have.Resources); changed != nil {
-			list = append(list, object{"name": local[i].Name, "resources": changed})
+			list = append(list, patchMap{"name": local[i].Name, "resources": changed})
 		}
 	}
 	return list
 }
 
-func resourcesDrift(want, have *corev1.ResourceRequirements) object {
-	var changed object
+func resourcesDrift(want, have *corev1.ResourceRequirements) patchMap {
+	var changed patchMap
 	if list := quantitiesDrift(want.Requests, have.Requests); list != nil {
-		changed = set(changed, "requests", list)
+		changed = setKey(changed, "requests", list)
 	}
 	if list := quantitiesDrift(want.Limits, have.Limits); list != nil {
-		changed = set(changed, "limits", list)
+		changed = setKey(changed, "limits", list)
 	}
 	return changed
 }
 
-// quantitiesDrift compares what the API lets a resize change.
-func quantitiesDrift(want, have corev1.ResourceList) object {
-	var changed object
+// quantitiesDrift compares CPU and memory, the only resources that can be resized.
+func quantitiesDrift(want, have corev1.ResourceList) patchMap {
+	var changed patchMap
 	for _, name := range [...]corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
 		if q, ok := want[name]; ok && q.Cmp(have[name]) != 0 {
-			changed = set(changed, string(name), q)
+			changed = setKey(changed, string(name), q)
 		}
 	}
 	return changed

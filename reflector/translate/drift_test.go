@@ -13,8 +13,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// web is a small local pod.
-func web() *corev1.Pod {
+// webPod returns a small local pod.
+func webPod() *corev1.Pod {
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: "web", UID: "1111", Generation: 1,
@@ -41,10 +41,10 @@ func resources(cpu, memory string) corev1.ResourceRequirements {
 	}}
 }
 
-// admitted returns the twin of local after a provider has put all it likes on it.
-func admitted(local *corev1.Pod) *corev1.Pod {
+// admittedTwin returns the twin of local after extensive mutation by the provider's admission.
+func admittedTwin(local *corev1.Pod) *corev1.Pod {
 	twin := Twin(local, testEnv())
-	twin.ManagedFields = wrote(local)
+	twin.ManagedFields = managedFieldsFor(local)
 	grace, seconds := int64(30), int64(300)
 	twin.Labels["provider/team"] = "blue"
 	twin.Annotations["cni/ip"] = "10.0.0.7"
@@ -69,8 +69,8 @@ func admitted(local *corev1.Pod) *corev1.Pod {
 	return twin
 }
 
-// wrote is the API server's record of the labels and annotations that we wrote on local's twin.
-func wrote(local *corev1.Pod) []metav1.ManagedFieldsEntry {
+// managedFieldsFor returns the managedFields that record Spillway as the writer of local's labels and annotations.
+func managedFieldsFor(local *corev1.Pod) []metav1.ManagedFieldsEntry {
 	fields := `{"f:metadata":{"f:labels":{".":{}`
 	for key := range local.Labels {
 		fields += `,"f:` + key + `":{}`
@@ -82,7 +82,7 @@ func wrote(local *corev1.Pod) []metav1.ManagedFieldsEntry {
 	fields += `}}}`
 	return []metav1.ManagedFieldsEntry{
 		{Manager: "kubelet", Subresource: "status", FieldsV1: &metav1.FieldsV1{}},
-		{Manager: FieldManager, Operation: metav1.ManagedFieldsOperationUpdate, FieldsV1: metav1.NewFieldsV1(fields)},
+		{Manager: v1alpha1.FieldManager, Operation: metav1.ManagedFieldsOperationUpdate, FieldsV1: metav1.NewFieldsV1(fields)},
 	}
 }
 
@@ -93,21 +93,21 @@ func TestDrift(t *testing.T) {
 		patch       string
 		subresource string
 	}{
-		"what the provider adds is no drift": {},
-		"a pod that already runs elsewhere in its status": {
+		"additions by the provider are ignored": {},
+		"status is ignored": {
 			change: func(p pods) { p.twin.Status.Phase = corev1.PodRunning },
 		},
-		"another image": {
+		"changed image": {
 			change: func(p pods) { p.local.Spec.Containers[0].Image = "web:2" },
 			patch: `{"metadata":{"annotations":{"spillway.dev/origin-images":"HASHES"}},` +
 				`"spec":{"containers":[{"image":"web:2","name":"web"}]}}`,
 		},
-		"another image of an init container": {
+		"changed init container image": {
 			change: func(p pods) { p.local.Spec.InitContainers[0].Image = "setup:2" },
 			patch: `{"metadata":{"annotations":{"spillway.dev/origin-images":"HASHES"}},` +
 				`"spec":{"initContainers":[{"image":"setup:2","name":"setup"}]}}`,
 		},
-		"another image, and nothing is known of the last one": {
+		"changed image without recorded hashes": {
 			change: func(p pods) {
 				p.local.Spec.Containers[0].Image = "web:2"
 				delete(p.twin.Annotations, v1alpha1.AnnotationImages)
@@ -122,20 +122,20 @@ func TestDrift(t *testing.T) {
 			},
 			patch: `{"metadata":{"annotations":{"note":"bye"},"labels":{"tier":"front"}}}`,
 		},
-		"a label and an annotation go": {
+		"a label and an annotation are removed": {
 			change: func(p pods) { p.local.Labels, p.local.Annotations = nil, nil },
 			patch:  `{"metadata":{"annotations":{"note":null},"labels":{"app":null}}}`,
 		},
-		"without the record of who wrote what no label goes": {
+		"nothing is removed without managedFields": {
 			change: func(p pods) { p.local.Labels, p.local.Annotations, p.twin.ManagedFields = nil, nil, nil },
 		},
-		"a record that nobody can read removes nothing": {
+		"nothing is removed with malformed managedFields": {
 			change: func(p pods) {
 				p.local.Labels = nil
 				p.twin.ManagedFields[1].FieldsV1 = metav1.NewFieldsV1(`{"f:metadata":[`)
 			},
 		},
-		"names of ours on the local pod stay at home": {
+		"reserved keys on the local pod are not reflected": {
 			change: func(p pods) {
 				p.local.Labels[v1alpha1.LabelOrigin] = "another consumer"
 				p.local.Annotations[v1alpha1.AnnotationOriginUID] = "2222"
@@ -143,7 +143,7 @@ func TestDrift(t *testing.T) {
 				p.local.Labels[corev1.LabelTopologyZone] = "home-1a"
 			},
 		},
-		"the label of the virtual node was taken off": {
+		"the virtual node label was removed": {
 			change: func(p pods) { delete(p.twin.Labels, v1alpha1.LabelNode) },
 			patch:  `{"metadata":{"labels":{"spillway.dev/virtual-node":"spillway-peer"}}}`,
 		},
@@ -174,29 +174,29 @@ func TestDrift(t *testing.T) {
 				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, corev1.Toleration{Key: "gpu", Operator: corev1.TolerationOpExists})
 			},
 		},
-		"a twin from before tolerates what home does": {
+		"a twin from an older version has all local tolerations": {
 			change: func(p pods) {
 				all := corev1.Toleration{Operator: corev1.TolerationOpExists}
 				p.local.Spec.Tolerations, p.twin.Spec.Tolerations = []corev1.Toleration{all}, []corev1.Toleration{all}
 			},
 		},
-		"a twin from before has what binds autoscalers at home": {
+		"a twin from an older version has autoscaler annotations": {
 			change: func(p pods) {
-				binding := map[string]string{annotationSafeToEvict: "false", "karpenter.sh/do-not-disrupt": "true", "note": "hello"}
-				p.local.Annotations, p.twin.Annotations = binding, map[string]string{v1alpha1.AnnotationImages: imageHashes(&p.local.Spec)}
-				for key, value := range binding {
+				annotations := map[string]string{annotationSafeToEvict: "false", "karpenter.sh/do-not-disrupt": "true", "note": "hello"}
+				p.local.Annotations, p.twin.Annotations = annotations, map[string]string{v1alpha1.AnnotationImages: imageHashes(&p.local.Spec)}
+				for key, value := range annotations {
 					p.twin.Annotations[key] = value
 				}
-				p.twin.ManagedFields = wrote(p.local)
+				p.twin.ManagedFields = managedFieldsFor(p.local)
 			},
 		},
-		"home binds autoscalers, or no longer does": {
+		"autoscaler annotations are added or removed at home": {
 			change: func(p pods) {
 				p.local.Annotations["karpenter.sh/do-not-disrupt"] = "true"
 				p.twin.Annotations["karpenter.sh/do-not-evict"] = "true"
 			},
 		},
-		"a toleration gets other seconds": {
+		"tolerationSeconds changes": {
 			change: func(p pods) {
 				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, corev1.Toleration{
 					Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](10),
@@ -204,12 +204,12 @@ func TestDrift(t *testing.T) {
 			},
 			patch: `{"spec":{"tolerations":[{"key":"node.kubernetes.io/not-ready","operator":"Exists","effect":"NoExecute","tolerationSeconds":10}]}}`,
 		},
-		"the pod was told to outlast an outage": {
+		"the pod is held during an outage": {
 			change: func(p pods) {
-				patience := corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](10)}
-				p.twin.Spec.Tolerations = append(p.twin.Spec.Tolerations, patience)
-				patience.TolerationSeconds = ptr.To[int64](Held(10))
-				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, patience)
+				toleration := corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](10)}
+				p.twin.Spec.Tolerations = append(p.twin.Spec.Tolerations, toleration)
+				toleration.TolerationSeconds = ptr.To[int64](Held(10))
+				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, toleration)
 			},
 		},
 		"resources change": {
@@ -217,12 +217,12 @@ func TestDrift(t *testing.T) {
 			patch:       `{"spec":{"containers":[{"name":"web","resources":{"requests":{"cpu":"200m"}}}]}}`,
 			subresource: SubresourceResize,
 		},
-		"resources of the whole pod change": {
+		"pod-level resources change": {
 			change:      func(p pods) { r := resources("1", "1Gi"); p.local.Spec.Resources = &r },
 			patch:       `{"spec":{"resources":{"requests":{"cpu":"1","memory":"1Gi"}}}}`,
 			subresource: SubresourceResize,
 		},
-		"an ephemeral container, without the mounts that the twin has not": {
+		"an ephemeral container loses the mounts of dropped volumes": {
 			change: func(p pods) {
 				p.local.Spec.EphemeralContainers = []corev1.EphemeralContainer{{
 					TargetContainerName: "web",
@@ -241,16 +241,16 @@ func TestDrift(t *testing.T) {
 			},
 			patch: `{"metadata":{"labels":{"tier":"front"}}}`,
 		},
-		"a twin that is being deleted does not follow": {
+		"a terminating twin is not patched": {
 			change: func(p pods) { p.local.Labels["tier"] = "front"; p.twin.DeletionTimestamp = &metav1.Time{} },
 		},
-		"a twin that has ended does not follow": {
+		"a terminal twin is not patched": {
 			change: func(p pods) { p.local.Labels["tier"] = "front"; p.twin.Status.Phase = corev1.PodSucceeded },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := pods{local: web()}
-			p.twin = admitted(p.local)
+			p := pods{local: webPod()}
+			p.twin = admittedTwin(p.local)
 			if row.change != nil {
 				row.change(p)
 			}
@@ -263,24 +263,25 @@ func TestDrift(t *testing.T) {
 				t.Errorf("subresource %q, want %q; patch (-want +got):\n%s", subresource, row.subresource, diff)
 			}
 			if patch != nil {
-				settles(t, p.local, apply(t, p.twin, patch), subresource)
+				checkConverged(t, p.local, applyPatch(t, p.twin, patch), subresource)
 			}
 		})
 	}
 }
 
-// settles checks that after a patch the same subresource has nothing left to say.
-func settles(t *testing.T, local, twin *corev1.Pod, subresource string) {
+// checkConverged checks that the subresource needs no further patch.
+func checkConverged(t *testing.T, local, twin *corev1.Pod, subresource string) {
 	t.Helper()
-	if patch, again, _ := Drift(local, twin, testEnv()); patch != nil && again == subresource {
+	if patch, next, _ := Drift(local, twin, testEnv()); patch != nil && next == subresource {
 		t.Errorf("after the patch there is still %s", patch)
 	}
 }
 
-// TestDrift_LastEphemeralContainerFirst: an earlier one, which the provider may refuse for ever, keeps no later one away.
+// TestDrift_LastEphemeralContainerFirst checks that an earlier container, which the provider may always reject, does
+// not block later ones.
 func TestDrift_LastEphemeralContainerFirst(t *testing.T) {
-	local := web()
-	twin := admitted(local)
+	local := webPod()
+	twin := admittedTwin(local)
 	for _, name := range []string{"privileged", "debug"} {
 		local.Spec.EphemeralContainers = append(local.Spec.EphemeralContainers, corev1.EphemeralContainer{
 			EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: name, Image: "box"},
@@ -294,17 +295,17 @@ func TestDrift_LastEphemeralContainerFirst(t *testing.T) {
 		if text := `{"spec":{"ephemeralContainers":[{"name":"` + want + `","image":"box","resources":{}}]}}`; string(patch) != text || subresource != SubresourceEphemeralContainers {
 			t.Errorf("patch %s of %q, want %s", patch, subresource, text)
 		}
-		twin = apply(t, twin, patch)
+		twin = applyPatch(t, twin, patch)
 	}
 	if patch, _, err := Drift(local, twin, testEnv()); patch != nil || err != nil {
 		t.Errorf("still drifts by %s (%v)", patch, err)
 	}
 }
 
-// TestDrift_RandomPodsSettle: a new twin needs at most the ephemeral containers, and from any pod to any other a few
-// patches are enough.
-func TestDrift_RandomPodsSettle(t *testing.T) {
-	fill := filler(3)
+// TestDrift_RandomPodsConverge checks that a new twin has no drift, and that random changes converge within two
+// patches.
+func TestDrift_RandomPodsConverge(t *testing.T) {
+	fill := validFiller(3)
 	for range randomPods / 4 {
 		var local, other corev1.Pod
 		fill.Fill(&local)
@@ -334,7 +335,7 @@ func TestDrift_RandomPodsSettle(t *testing.T) {
 			if round == 2 {
 				t.Fatalf("still drifts by %s", patch)
 			}
-			twin = apply(t, twin, patch)
+			twin = applyPatch(t, twin, patch)
 		}
 	}
 }
@@ -348,12 +349,12 @@ func nameContainers(pod *corev1.Pod) {
 	}
 }
 
-func TestTrimTwin_KeepsOurRecord(t *testing.T) {
-	local := web()
-	twin := admitted(local)
+func TestTrimTwin_KeepsSpillwayEntry(t *testing.T) {
+	local := webPod()
+	twin := admittedTwin(local)
 	TrimTwin(twin)
 	if len(twin.ManagedFields) != 1 {
-		t.Errorf("%d entries are left, want ours", len(twin.ManagedFields))
+		t.Errorf("%d entries are left, want only Spillway's", len(twin.ManagedFields))
 	}
 	local.Labels = nil
 	patch, _, _ := Drift(local, twin, testEnv())

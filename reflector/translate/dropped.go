@@ -12,8 +12,8 @@ import (
 )
 
 // UnsupportedFields returns the paths of the fields of local that Twin drops or relaxes although the pod may depend on
-// them, and of those that refer to objects that stay at home. It omits fields that only select the virtual node, and what
-// every pod gets by default: the token volume and the grace period.
+// them, and of those that refer to objects that stay at home. It omits fields that only select the virtual node, and
+// the defaults that every pod gets: the token volume and the grace period.
 func UnsupportedFields(local *corev1.Pod, env Env) []string {
 	spec, paths := &local.Spec, sets.New[string]()
 	add := func(path string, unsupported bool) {
@@ -30,7 +30,7 @@ func UnsupportedFields(local *corev1.Pod, env Env) []string {
 		for _, source := range volume.Projected.Sources {
 			add(prefix+"podCertificate", source.PodCertificate != nil)
 			add(prefix+"clusterTrustBundle", source.ClusterTrustBundle != nil)
-			add(prefix+"serviceAccountToken", asksForToken(source) && !TokensFollow(env) && !strings.HasPrefix(volume.Name, apiAccessPrefix))
+			add(prefix+"serviceAccountToken", projectsToken(source) && !TokensFollow(env) && !strings.HasPrefix(volume.Name, apiAccessPrefix))
 		}
 	}
 	add("evictionResponders", len(spec.EvictionResponders) > 0)
@@ -39,7 +39,7 @@ func UnsupportedFields(local *corev1.Pod, env Env) []string {
 	grace := ptr.Deref(spec.TerminationGracePeriodSeconds, defaultGrace)
 	add("terminationGracePeriodSeconds", grace != defaultGrace && env.Terms.Grace > 0 && grace > env.Terms.Grace)
 	for _, c := range spec.TopologySpreadConstraints {
-		add("topologySpreadConstraints.whenUnsatisfiable", c.WhenUnsatisfiable == corev1.DoNotSchedule && isTopology(c.TopologyKey))
+		add("topologySpreadConstraints.whenUnsatisfiable", c.WhenUnsatisfiable == corev1.DoNotSchedule && isWellKnownTopologyKey(c.TopologyKey))
 	}
 	const required = ".requiredDuringSchedulingIgnoredDuringExecution"
 	if a := spec.Affinity; a != nil && a.PodAffinity != nil {
@@ -54,8 +54,8 @@ func UnsupportedFields(local *corev1.Pod, env Env) []string {
 // anyTermRelaxed reports whether a required term about hosts, zones or regions is no longer required of the twin.
 func anyTermRelaxed(local *corev1.Pod, terms []corev1.PodAffinityTerm) bool {
 	return slices.ContainsFunc(terms, func(term corev1.PodAffinityTerm) bool {
-		kept, _ := podTerms(local, []corev1.PodAffinityTerm{*term.DeepCopy()}, nil)
-		return isTopology(term.TopologyKey) && len(kept) == 0
+		kept, _ := translateAffinityTerms(local, []corev1.PodAffinityTerm{*term.DeepCopy()}, nil)
+		return isWellKnownTopologyKey(term.TopologyKey) && len(kept) == 0
 	})
 }
 

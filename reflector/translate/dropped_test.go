@@ -32,7 +32,7 @@ func TestUnsupportedFields(t *testing.T) {
 	}{
 		"pod certificate":             {spec: volume("tls", "podCertificate"), tokens: true, want: "spec.volumes[tls].projected.sources.podCertificate"},
 		"token that stays at home":    {spec: volume("vault", "serviceAccountToken"), want: "spec.volumes[vault].projected.sources.serviceAccountToken"},
-		"token that follows":          {spec: volume("vault", "serviceAccountToken"), tokens: true},
+		"token that is delivered":     {spec: volume("vault", "serviceAccountToken"), tokens: true},
 		"default token":               {spec: volume("kube-api-access-x", "serviceAccountToken")},
 		"trust bundle":                {spec: volume("ca", "clusterTrustBundle"), want: "spec.volumes[ca].projected.sources.clusterTrustBundle"},
 		"resource claims":             {spec: "resourceClaims: [{name: gpu}]", want: "spec.resourceClaims"},
@@ -55,7 +55,7 @@ func TestUnsupportedFields(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local, env := web(), testEnv()
+			local, env := webPod(), testEnv()
 			local.Spec, env.Terms.Grace = *parseSpec(t, tc.spec), tc.maxGrace
 			if tc.tokens {
 				env.HomeAPI = netip.MustParseAddrPort("192.0.2.1:443")
@@ -128,14 +128,14 @@ func TestFields_AreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	table, inSpec := fieldTable(t, fieldsTable), map[string]bool{}
-	undecided(reflect.TypeFor[corev1.PodSpec](), "spec", table, inSpec, func(string, string) {})
+	findUnlistedFields(reflect.TypeFor[corev1.PodSpec](), "spec", table, inSpec, func(string, string) {})
 	paths := sets.New[string]()
 	for field := range inSpec {
 		if table[field] == "dropped" || table[field] == "changed" {
 			paths.Insert(field)
 		}
 	}
-	fill := filler(1)
+	fill := validFiller(1)
 	for range randomPods / 10 {
 		var local corev1.Pod
 		fill.Fill(&local)

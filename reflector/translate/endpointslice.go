@@ -10,10 +10,6 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// ManagedBySpillway is the value of discoveryv1.LabelManagedBy on EndpointSlices that are twins: the peer's own controller then leaves
-// them alone.
-const ManagedBySpillway = "spillway.dev"
-
 // managedByKubernetes is the value of discoveryv1.LabelManagedBy on EndpointSlices that are derived from a Service's selector.
 const managedByKubernetes = "endpointslice-controller.k8s.io"
 
@@ -23,18 +19,19 @@ func CustomEndpoints(slice *discoveryv1.EndpointSlice) bool {
 	return slice.Labels[discoveryv1.LabelManagedBy] != managedByKubernetes && slice.Labels[v1alpha1.LabelExchange] == ""
 }
 
-// EndpointSlice returns the twin of local: what of its endpoints the peer cannot find by itself, under the addresses that the
-// peer reaches them at. Nil when that is none.
+// EndpointSlice returns the twin of an EndpointSlice, or nil if it would be empty. The twin lists the endpoints that
+// the peer cannot discover itself, at the addresses at which the peer reaches them.
 //
-// It omits the twins that the peer's own controller finds by the Service's selector, and private addresses that the peer does not see.
-// The peer reaches pods in other clusters through home. So it does twins that no selector finds, because a provider does not admit
-// EndpointSlices with addresses of its own pod CIDR. Nodes and zones are home's and dropped.
+// It omits twins that the peer's controller finds through the Service's selector, and private addresses that the peer
+// cannot reach. Pods in other clusters are reached through home. So are twins that no selector matches, because a
+// provider rejects EndpointSlices with addresses in its own pod CIDR. Node names and zones apply only at home and are
+// dropped.
 func EndpointSlice(local *discoveryv1.EndpointSlice, env Env) *discoveryv1.EndpointSlice {
 	if local.Labels[discoveryv1.LabelServiceName] == "" || OfAPIServer(local) {
 		return nil
 	}
 	twin := &discoveryv1.EndpointSlice{ObjectMeta: twinMeta(&local.ObjectMeta, env), AddressType: local.AddressType}
-	twin.Labels[discoveryv1.LabelManagedBy] = ManagedBySpillway
+	twin.Labels[discoveryv1.LabelManagedBy] = v1alpha1.ManagedBySpillway // so that the peer's controller ignores the slice
 	if CustomEndpoints(local) {
 		twin.Labels[v1alpha1.LabelCustomEndpoints] = "true"
 	}
@@ -52,25 +49,26 @@ func EndpointSlice(local *discoveryv1.EndpointSlice, env Env) *discoveryv1.Endpo
 	return twin
 }
 
-// OfAPIServer says whether a slice says where home's API servers are.
+// IsAPIServerSlice reports whether a slice belongs to the default/kubernetes Service.
 func OfAPIServer(local *discoveryv1.EndpointSlice) bool {
 	return local.Namespace == metav1.NamespaceDefault && local.Labels[discoveryv1.LabelServiceName] == "kubernetes"
 }
 
-func twinEndpoint(local *discoveryv1.Endpoint, of *discoveryv1.EndpointSlice, env Env) *discoveryv1.Endpoint {
-	exported := of.Labels[v1alpha1.LabelExchange] != "" // what stands for it at the peer has no selector: its controller finds nothing
-	there := local.NodeName != nil && *local.NodeName == env.NodeName
-	if there && !exported && !CustomEndpoints(of) {
+func twinEndpoint(local *discoveryv1.Endpoint, slice *discoveryv1.EndpointSlice, env Env) *discoveryv1.Endpoint {
+	// an imported Service has no selector, so the peer finds no endpoints itself
+	exported := slice.Labels[v1alpha1.LabelExchange] != ""
+	inThisPeer := local.NodeName != nil && *local.NodeName == env.NodeName
+	if inThisPeer && !exported && !CustomEndpoints(slice) {
 		return nil
 	}
-	elsewhere := there || exported && local.NodeName == nil || local.NodeName != nil && env.Virtual != nil && env.Virtual(*local.NodeName)
-	if there && !exported && env.MapOwn == nil {
-		elsewhere = false // without a tunnel, home shows the twin's own address
+	outsideHome := inThisPeer || exported && local.NodeName == nil || local.NodeName != nil && env.Virtual != nil && env.Virtual(*local.NodeName)
+	if inThisPeer && !exported && env.MapOwn == nil {
+		outsideHome = false // without a tunnel, home shows the twin's own address
 	}
 	var addresses []string
 	for _, a := range local.Addresses {
-		if of.AddressType != discoveryv1.AddressTypeFQDN {
-			a = addressAtPeer(a, elsewhere, env)
+		if slice.AddressType != discoveryv1.AddressTypeFQDN {
+			a = addressAtPeer(a, outsideHome, env)
 		}
 		if a != "" {
 			addresses = append(addresses, a)
@@ -87,33 +85,33 @@ func twinEndpoint(local *discoveryv1.Endpoint, of *discoveryv1.EndpointSlice, en
 	return e
 }
 
-// addressAtPeer is where the peer reaches an address of an endpoint; empty when it does not. One that is a pod in another cluster is reached by way of
-// home only.
-func addressAtPeer(text string, elsewhere bool, env Env) string {
+// addressAtPeer returns the address at which the peer reaches an endpoint, or "" if it cannot. A pod that runs outside
+// home is reachable only through home.
+func addressAtPeer(text string, outsideHome bool, env Env) string {
 	a, err := netip.ParseAddr(text)
 	switch {
-	case elsewhere && (err != nil || env.MapOwn == nil):
+	case outsideHome && (err != nil || env.MapOwn == nil):
 		return ""
 	case err != nil || env.MapOwn == nil:
 		return text
 	}
-	if there := env.MapOwn(a); there.IsValid() {
-		return there.String()
+	if mapped := env.MapOwn(a); mapped.IsValid() {
+		return mapped.String()
 	}
-	if elsewhere || Private(a) || !a.IsGlobalUnicast() {
+	if outsideHome || Private(a) || !a.IsGlobalUnicast() {
 		return ""
 	}
-	return text // on the internet, the same from everywhere
+	return text // a public address is the same in every cluster
 }
 
-// Private says whether an address means something else in each network. The space that carriers share, and some clouds give to pods (RFC 6598),
-// does too, though Go does not count it so.
+// Private reports whether an address is meaningful only within one network. Unlike netip.Addr.IsPrivate, it includes
+// the shared address space of RFC 6598, which some clouds use for pods.
 func Private(a netip.Addr) bool {
 	return a.IsPrivate() || netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10).Contains(a)
 }
 
-// EndpointSliceEqual says whether have needs no write to be want (a result of EndpointSlice). While the provider says that it does
-// not reach the endpoints, their conditions are its own.
+// EndpointSliceEqual reports whether have already matches want, a result of EndpointSlice. Endpoint conditions are
+// ignored while the provider overrides them because it cannot reach the endpoints.
 func EndpointSliceEqual(want, have *discoveryv1.EndpointSlice) bool {
 	if _, ok := have.Annotations[v1alpha1.AnnotationEndpointsSaid]; ok && len(want.Endpoints) == len(have.Endpoints) {
 		want = want.DeepCopy()
@@ -125,7 +123,7 @@ func EndpointSliceEqual(want, have *discoveryv1.EndpointSlice) bool {
 		apiequality.Semantic.DeepEqual(want.Ports, have.Ports) && apiequality.Semantic.DeepEqual(want.Endpoints, have.Endpoints)
 }
 
-// EndpointSliceReplace says whether the API refuses to update have to want.
+// EndpointSliceReplace reports whether have must be recreated because the address type is immutable.
 func EndpointSliceReplace(want, have *discoveryv1.EndpointSlice) bool {
 	return want.AddressType != have.AddressType
 }

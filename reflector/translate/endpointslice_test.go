@@ -9,7 +9,8 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// TestEndpointSlice_CustomEndpoints: without a selector the peer finds no twins itself, so the slice lists them too.
+// TestEndpointSlice_CustomEndpoints checks that the slice also lists twins, which the peer cannot find without a
+// selector.
 func TestEndpointSlice_CustomEndpoints(t *testing.T) {
 	external := serviceEnv
 	external.MapOwn = nil

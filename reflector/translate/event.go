@@ -14,30 +14,31 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// EventComponent is what reports Events of Spillway.
+// EventComponent is the reporting component of Spillway's Events.
 const EventComponent = "spillway"
 
-// Event returns the Event at home, about local, that says what remote says about its twin; nil when remote is none that
-// home wants to see: only Warnings about pods are, unless the pod asks for all (KeyEvents). Its name follows from local,
-// the reason and the message, so that the same words about the same pod are one object, also for another process. It has
-// a count and times of whole seconds, in the manner of core/v1, whichever API remote was written by (events.k8s.io has a
-// series: KEP-383).
+// Event translates an Event about a twin into an Event about the local pod. It returns nil unless remote is about a pod
+// and is either a Warning or the pod requests all Events (v1alpha1.KeyEvents).
 //
-// The caller has checked that remote is about the twin of local that there is now.
+// The name is derived from the pod, the reason and the message, so repeats map to the same object, even in another
+// process. The result has a core/v1 count and timestamps in whole seconds, even if remote has an events.k8s.io series
+// (KEP-383).
+//
+// The caller must have checked that remote is about the current twin of local.
 func Event(remote *corev1.Event, local *corev1.Pod, env Env) *corev1.Event {
 	if remote.Type != corev1.EventTypeWarning && !HearsAll(local) || remote.InvolvedObject.Kind != "Pod" {
 		return nil
 	}
-	return eventAbout(remote, &local.ObjectMeta, env)
+	return localEvent(remote, &local.ObjectMeta, env)
 }
 
-// PersistentVolumeClaimEvent is Event for a PVC. Events of both types come home.
+// PersistentVolumeClaimEvent is like Event for a PVC, but translates Normal Events as well as Warnings.
 func PersistentVolumeClaimEvent(remote *corev1.Event, local *corev1.PersistentVolumeClaim, env Env) *corev1.Event {
-	return eventAbout(remote, &local.ObjectMeta, env)
+	return localEvent(remote, &local.ObjectMeta, env)
 }
 
-// eventAbout returns remote as an Event about local, which has the kind of the object that remote is about.
-func eventAbout(remote *corev1.Event, local *metav1.ObjectMeta, env Env) *corev1.Event {
+// localEvent returns remote as an Event about local, which must be of the same kind as remote's involved object.
+func localEvent(remote *corev1.Event, local *metav1.ObjectMeta, env Env) *corev1.Event {
 	message := AtHome(remote.Message, env.RemoteNamespace, local.Namespace)
 	first, last := EventSeen(remote)
 	return &corev1.Event{
@@ -53,12 +54,12 @@ func eventAbout(remote *corev1.Event, local *metav1.ObjectMeta, env Env) *corev1
 	}
 }
 
-// HearsAll says whether home wants to hear everything that the peer says of a pod.
+// WantsAllEvents reports whether a pod requests its twin's Normal Events as well as the Warnings.
 func HearsAll(local *corev1.Pod) bool {
 	return strings.EqualFold(local.Annotations[v1alpha1.KeyEvents], v1alpha1.EventsAll)
 }
 
-// EventSeen returns when what an Event says was seen first and last, in whole seconds.
+// EventSeen returns when an Event was first and last observed, truncated to seconds.
 func EventSeen(e *corev1.Event) (first, last metav1.Time) {
 	first, last = e.FirstTimestamp, e.LastTimestamp
 	if first.IsZero() {
@@ -84,13 +85,13 @@ func eventCount(e *corev1.Event) int32 {
 	return n
 }
 
-// eventName is that of an object and a hash of what makes two Events the same.
+// eventName returns the object's name followed by a hash of the fields that identify an Event.
 func eventName(local *metav1.ObjectMeta, reason, message string) string {
 	hash := fnv.New128a()
 	for _, part := range [...]string{EventComponent, string(local.UID), reason, message} {
 		_, _ = io.WriteString(hash, strconv.Itoa(len(part))+":"+part) // a hash never fails
 	}
 	suffix := "." + hex.EncodeToString(hash.Sum(nil))
-	const longest = 253
-	return strings.TrimRight(local.Name[:min(len(local.Name), longest-len(suffix))], ".-") + suffix
+	const maxNameLength = 253
+	return strings.TrimRight(local.Name[:min(len(local.Name), maxNameLength-len(suffix))], ".-") + suffix
 }

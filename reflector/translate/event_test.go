@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-func backOff() *corev1.Event {
+func backOffEvent() *corev1.Event {
 	return &corev1.Event{
 		ObjectMeta:     metav1.ObjectMeta{Name: "web.18", Namespace: "tenant-shop"},
 		InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: "tenant-shop", Name: "web", UID: "twin-1", FieldPath: "spec.containers{web}"},
@@ -23,8 +23,8 @@ func backOff() *corev1.Event {
 }
 
 func TestEvent(t *testing.T) {
-	local := bound()
-	usual := corev1.Event{
+	local := boundPod()
+	base := corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Namespace: local.Namespace},
 		InvolvedObject: corev1.ObjectReference{
 			APIVersion: "v1", Kind: "Pod", Namespace: local.Namespace, Name: local.Name, UID: local.UID, FieldPath: "spec.containers{web}",
@@ -47,7 +47,7 @@ func TestEvent(t *testing.T) {
 			},
 			want: func(e *corev1.Event) { e.Count, e.FirstTimestamp, e.LastTimestamp = 1, at(20), at(20) },
 		},
-		"by the scheduler, again": {
+		"by the scheduler, as a series": {
 			remote: func(e *corev1.Event) {
 				e.Count, e.FirstTimestamp, e.LastTimestamp = 0, metav1.Time{}, metav1.Time{}
 				e.EventTime = metav1.NewMicroTime(at(20).Time)
@@ -61,11 +61,11 @@ func TestEvent(t *testing.T) {
 			},
 			want: func(e *corev1.Event) { e.FirstTimestamp, e.LastTimestamp = at(5), at(5) },
 		},
-		"of success":         {remote: func(e *corev1.Event) { e.Type = corev1.EventTypeNormal }, none: true},
+		"Normal type":        {remote: func(e *corev1.Event) { e.Type = corev1.EventTypeNormal }, none: true},
 		"about another kind": {remote: func(e *corev1.Event) { e.InvolvedObject.Kind = "Service" }, none: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			remote, want := backOff(), usual.DeepCopy()
+			remote, want := backOffEvent(), base.DeepCopy()
 			if row.remote != nil {
 				row.remote(remote)
 			}
@@ -89,25 +89,25 @@ func TestEvent(t *testing.T) {
 	}
 }
 
-// TestEvent_Name: what makes two Events the same is the pod, the reason and the words.
+// TestEvent_Name checks that the name depends only on the pod, the reason and the message.
 func TestEvent_Name(t *testing.T) {
 	name := func(change func(remote *corev1.Event, local *corev1.Pod)) string {
-		remote, local := backOff(), bound()
+		remote, local := backOffEvent(), boundPod()
 		change(remote, local)
 		return Event(remote, local, testEnv()).Name
 	}
-	usual := name(func(*corev1.Event, *corev1.Pod) {})
+	base := name(func(*corev1.Event, *corev1.Pod) {})
 	for what, row := range map[string]struct {
 		change func(*corev1.Event, *corev1.Pod)
 		same   bool
 	}{
 		"another object, count and time": {func(e *corev1.Event, _ *corev1.Pod) { e.Name, e.Count, e.LastTimestamp = "web.19", 9, at(99) }, true},
-		"other words":                    {func(e *corev1.Event, _ *corev1.Pod) { e.Message += "." }, false},
+		"another message":                {func(e *corev1.Event, _ *corev1.Pod) { e.Message += "." }, false},
 		"another reason":                 {func(e *corev1.Event, _ *corev1.Pod) { e.Reason = "Failed" }, false},
-		"another pod of the name":        {func(_ *corev1.Event, local *corev1.Pod) { local.UID += "2" }, false},
+		"another pod with the same name": {func(_ *corev1.Event, local *corev1.Pod) { local.UID += "2" }, false},
 	} {
-		if got := name(row.change); (got == usual) != row.same {
-			t.Errorf("%s: name %s, that of the first is %s", what, got, usual)
+		if got := name(row.change); (got == base) != row.same {
+			t.Errorf("%s: name %s, original name %s", what, got, base)
 		}
 	}
 	long := name(func(_ *corev1.Event, local *corev1.Pod) {

@@ -22,7 +22,7 @@ var fieldsTable string
 // randomPods is how many random pods the property tests try.
 const randomPods = 2000
 
-// fieldTable reads fields.md: the word for every "Type.field".
+// fieldTable parses fields.md into a map from "Type.field" to its action.
 func fieldTable(t *testing.T, text string) map[string]string {
 	t.Helper()
 	table := map[string]string{}
@@ -31,24 +31,24 @@ func fieldTable(t *testing.T, text string) map[string]string {
 		if len(cells) < 5 || !strings.Contains(cells[1], ".") {
 			continue
 		}
-		field, word := strings.TrimSpace(cells[1]), strings.TrimSpace(cells[2])
-		switch word {
+		field, action := strings.TrimSpace(cells[1]), strings.TrimSpace(cells[2])
+		switch action {
 		case "copied", "follows", "dropped", "changed", "inside", "twin", "home":
 		default:
-			t.Errorf("fields.md: %s: unknown word %q", field, word)
+			t.Errorf("fields.md: %s: unknown action %q", field, action)
 		}
 		if _, twice := table[field]; twice {
-			t.Errorf("fields.md: %s is there twice", field)
+			t.Errorf("fields.md: %s is listed twice", field)
 		}
-		if (word == "dropped" || word == "changed") && strings.TrimSpace(cells[3]) == "" {
-			t.Errorf("fields.md: %s is %s, but nobody says why", field, word)
+		if (action == "dropped" || action == "changed") && strings.TrimSpace(cells[3]) == "" {
+			t.Errorf("fields.md: %s is %s, but has no explanation", field, action)
 		}
-		table[field] = word
+		table[field] = action
 	}
 	return table
 }
 
-// fieldName returns the JSON name of a struct field, and whether its type is written inline.
+// fieldName returns the JSON name of a struct field, and whether the field is inlined.
 func fieldName(f reflect.StructField) (name string, inline bool) {
 	name, _, _ = strings.Cut(f.Tag.Get("json"), ",")
 	return name, name == "" && f.Anonymous
@@ -57,13 +57,14 @@ func fieldName(f reflect.StructField) (name string, inline bool) {
 // typeName returns the name under which fields.md lists the fields of a type.
 func typeName(t reflect.Type) string {
 	if t == reflect.TypeFor[corev1.EphemeralContainerCommon]() {
-		return "Container" // the compiler knows that they have the same fields: see eachContainer
+		return "Container" // the conversion in eachContainer guarantees the same fields
 	}
 	return t.Name()
 }
 
-// undecided walks a type and calls report for each field that is not in the table. used collects those that are.
-func undecided(t reflect.Type, path string, table map[string]string, used map[string]bool, report func(path, key string)) {
+// findUnlistedFields walks a type and calls report for each field that is not in the table. It adds the other fields to
+// used.
+func findUnlistedFields(t reflect.Type, path string, table map[string]string, used map[string]bool, report func(path, key string)) {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
 	}
@@ -71,11 +72,11 @@ func undecided(t reflect.Type, path string, table map[string]string, used map[st
 		f := t.Field(i)
 		name, inline := fieldName(f)
 		if inline {
-			undecided(f.Type, path, table, used, report)
+			findUnlistedFields(f.Type, path, table, used, report)
 			continue
 		}
 		key := typeName(t) + "." + name
-		word, ok := table[key]
+		action, ok := table[key]
 		if !ok {
 			report(path+"."+name, key)
 			continue
@@ -84,18 +85,18 @@ func undecided(t reflect.Type, path string, table map[string]string, used map[st
 			continue
 		}
 		used[key] = true
-		if word == "inside" {
-			undecided(f.Type, path+"."+name, table, used, report)
+		if action == "inside" {
+			findUnlistedFields(f.Type, path+"."+name, table, used, report)
 		}
 	}
 }
 
-// TestFields fails when the API has a field that nobody decided about.
+// TestFields fails when the API has a field that fields.md does not list.
 func TestFields(t *testing.T) {
 	table := fieldTable(t, fieldsTable)
 	used := map[string]bool{}
 	report := func(path, key string) {
-		t.Errorf("%s: nobody has decided what happens to it. Add a row for %s to fields.md, and do what it says.", path, key)
+		t.Errorf("%s is not handled. Add a row for %s to fields.md and implement it.", path, key)
 	}
 	for path, kind := range map[string]reflect.Type{
 		"metadata":                 reflect.TypeFor[metav1.ObjectMeta](),
@@ -103,7 +104,7 @@ func TestFields(t *testing.T) {
 		"status":                   reflect.TypeFor[corev1.PodStatus](),
 		"spec.ephemeralContainers": reflect.TypeFor[corev1.EphemeralContainer](),
 	} {
-		undecided(kind, path, table, used, report)
+		findUnlistedFields(kind, path, table, used, report)
 	}
 	for key := range table {
 		if !used[key] {
@@ -122,18 +123,18 @@ func TestFields_NewFieldIsReported(t *testing.T) {
 	}
 	table := map[string]string{"Thing.probes": "inside", "Probe.old": "copied"}
 	var got []string
-	undecided(reflect.TypeFor[Thing](), "thing", table, map[string]bool{}, func(path, key string) { got = append(got, path+" "+key) })
+	findUnlistedFields(reflect.TypeFor[Thing](), "thing", table, map[string]bool{}, func(path, key string) { got = append(got, path+" "+key) })
 	if want := []string{"thing.probes.new Probe.new"}; !reflect.DeepEqual(got, want) {
 		t.Errorf("reported %q, want %q", got, want)
 	}
 }
 
-// heldBySpec checks the rows of one struct: what is copied is equal, what is dropped is zero.
-func heldBySpec(table map[string]string, local, twin reflect.Value, path string) error {
+// checkFields checks one struct against the table: copied fields must be equal and dropped fields zero.
+func checkFields(table map[string]string, local, twin reflect.Value, path string) error {
 	for i := range local.NumField() {
 		name, inline := fieldName(local.Type().Field(i))
 		if inline {
-			if err := heldBySpec(table, local.Field(i), twin.Field(i), path); err != nil {
+			if err := checkFields(table, local.Field(i), twin.Field(i), path); err != nil {
 				return err
 			}
 			continue
@@ -152,10 +153,10 @@ func heldBySpec(table map[string]string, local, twin reflect.Value, path string)
 	return nil
 }
 
-// TestTwin_RandomPodsKeepTheTable holds fields.md against random pods.
-func TestTwin_RandomPodsKeepTheTable(t *testing.T) {
+// TestTwin_RandomPodsMatchFieldTable checks fields.md against the twins of random pods.
+func TestTwin_RandomPodsMatchFieldTable(t *testing.T) {
 	table := fieldTable(t, fieldsTable)
-	fill := filler(1)
+	fill := validFiller(1)
 	for range randomPods {
 		var local corev1.Pod
 		fill.Fill(&local)
@@ -167,7 +168,7 @@ func TestTwin_RandomPodsKeepTheTable(t *testing.T) {
 		for path, pair := range map[string][2]any{
 			"metadata": {local.ObjectMeta, twin.ObjectMeta}, "spec": {local.Spec, twin.Spec},
 		} {
-			if err := heldBySpec(table, reflect.ValueOf(pair[0]), reflect.ValueOf(pair[1]), path); err != nil {
+			if err := checkFields(table, reflect.ValueOf(pair[0]), reflect.ValueOf(pair[1]), path); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -179,10 +180,10 @@ func TestTwin_RandomPodsKeepTheTable(t *testing.T) {
 func checkContainers(t *testing.T, table map[string]string, local, twin *corev1.PodSpec) {
 	t.Helper()
 	if len(local.Containers) != len(twin.Containers) || len(local.InitContainers) != len(twin.InitContainers) {
-		t.Fatal("the twin has another number of containers")
+		t.Fatal("the twin has a different number of containers")
 	}
 	for i := range local.Containers {
-		if err := heldBySpec(table, reflect.ValueOf(local.Containers[i]), reflect.ValueOf(twin.Containers[i]), "container"); err != nil {
+		if err := checkFields(table, reflect.ValueOf(local.Containers[i]), reflect.ValueOf(twin.Containers[i]), "container"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -192,17 +193,17 @@ func checkContainers(t *testing.T, table map[string]string, local, twin *corev1.
 			mounted[m.Name] = true
 		}
 		for _, e := range c.Env {
-			if e.ValueFrom != nil && e.ValueFrom.FieldRef != nil && seenAtHome(e.ValueFrom.FieldRef.FieldPath) != e.ValueFrom.FieldRef.FieldPath {
+			if e.ValueFrom != nil && e.ValueFrom.FieldRef != nil && twinFieldPath(e.ValueFrom.FieldRef.FieldPath) != e.ValueFrom.FieldRef.FieldPath {
 				t.Fatalf("the twin's environment reads %s of the peer", e.ValueFrom.FieldRef.FieldPath)
 			}
 		}
 	})
 	for _, v := range local.Volumes {
-		gone := true
+		dropped := true
 		for _, kept := range twin.Volumes {
-			gone = gone && kept.Name != v.Name
+			dropped = dropped && kept.Name != v.Name
 		}
-		if gone && mounted[v.Name] {
+		if dropped && mounted[v.Name] {
 			t.Fatalf("the twin mounts volume %s, which was dropped", v.Name)
 		}
 	}
@@ -218,7 +219,7 @@ func checkVolumes(t *testing.T, table map[string]string, local, twin *corev1.Pod
 			}
 			next++
 		}
-		if err := heldBySpec(table, reflect.ValueOf(local.Volumes[next]), reflect.ValueOf(kept), "volume"); err != nil {
+		if err := checkFields(table, reflect.ValueOf(local.Volumes[next]), reflect.ValueOf(kept), "volume"); err != nil {
 			t.Fatal(err)
 		}
 		next++
@@ -227,15 +228,15 @@ func checkVolumes(t *testing.T, table map[string]string, local, twin *corev1.Pod
 		}
 		for _, s := range kept.Projected.Sources {
 			if s.ServiceAccountToken != nil || s.PodCertificate != nil {
-				t.Fatalf("the twin asks for an identity in volume %s", kept.Name)
+				t.Fatalf("the twin projects a token or certificate in volume %s", kept.Name)
 			}
 		}
 	}
 }
 
-// filler returns a source of random objects that the API could hold: volumes have one source and a name of their own,
-// conditions a type of their own, mounts and paths point to something.
-func filler(seed int64) *randfill.Filler {
+// validFiller returns a generator of mostly valid objects: volumes have one source and a unique name, condition types
+// are unique, and mounts and field paths resolve.
+func validFiller(seed int64) *randfill.Filler {
 	paths := []string{"metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName", "status.podIP", "metadata.name"}
 	keys := []string{corev1.LabelHostname, corev1.LabelTopologyZone, corev1.LabelArchStable, corev1.LabelOSStable, "disk", ""}
 	pick := func(c randfill.Continue, list []string) string { return list[c.Intn(len(list))] }
@@ -269,12 +270,12 @@ func filler(seed int64) *randfill.Filler {
 		},
 		func(s *corev1.PodStatus, c randfill.Continue) {
 			c.FillNoCustom(s)
-			nameStatus(s, c)
+			setUniqueListKeys(s, c)
 		},
 	)
 }
 
-// oneOf leaves one of the pointers of a union.
+// oneOf leaves exactly one member of a union set.
 func oneOf(union any, c randfill.Continue) {
 	v := reflect.ValueOf(union).Elem()
 	keep := c.Intn(v.NumField())
@@ -303,8 +304,8 @@ func nameVolumes(spec *corev1.PodSpec, c randfill.Continue) {
 	})
 }
 
-// nameStatus gives the keys of lists that are maps in the API different values.
-func nameStatus(s *corev1.PodStatus, c randfill.Continue) {
+// setUniqueListKeys makes the merge keys of the lists in a status unique.
+func setUniqueListKeys(s *corev1.PodStatus, c randfill.Continue) {
 	kinds := []corev1.PodConditionType{corev1.PodScheduled, corev1.PodReady, corev1.ContainersReady, corev1.DisruptionTarget, v1alpha1.PodConditionOffloaded, "example.com/gate"}
 	shift := c.Intn(len(kinds))
 	for i := range s.Conditions {

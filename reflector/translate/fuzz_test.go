@@ -13,44 +13,45 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// nonsensePods is how many pods TestNonsense tries.
-const nonsensePods = 10_000
+// invalidPods is how many pods TestInvalidPods tries.
+const invalidPods = 10_000
 
-// TestNonsense gives every function pods that no API server would keep: unions with many members or none, references to
-// nothing, names twice. They must answer, whatever they say, with something that can be encoded.
-func TestNonsense(t *testing.T) {
+// TestInvalidPods passes pods that an API server would reject: unions with several members or none, dangling
+// references, duplicate names. No function may panic, fail or return invalid JSON.
+func TestInvalidPods(t *testing.T) {
 	const seed = 4
-	fill := nonsense(seed)
-	for i := range nonsensePods {
+	fill := invalidFiller(seed)
+	for i := range invalidPods {
 		var local, twin corev1.Pod
 		fill.Fill(&local)
 		switch i % 3 {
-		case 0: // of something else altogether
+		case 0: // an unrelated pod
 			fill.Fill(&twin)
-		case 1: // as it was made
+		case 1: // a new twin
 			twin = *Twin(&local, testEnv())
-		case 2: // as it was made, with a status of its own and without what somebody took away
+		case 2: // a twin with a random status and missing fields
 			twin = *Twin(&local, testEnv())
 			fill.Fill(&twin.Status)
 			twin.Spec.Containers = twin.Spec.Containers[:len(twin.Spec.Containers)/2]
 			twin.Labels, twin.Annotations = nil, nil
 		}
-		if err := answers(&local, &twin); err != "" {
+		if err := callAll(&local, &twin); err != "" {
 			t.Fatalf("pod %d of seed %d: %s", i, seed, err)
 		}
 	}
 }
 
-// answers calls every function that takes pods. It returns what went wrong, with the stack of a panic; empty if nothing did.
-func answers(local, twin *corev1.Pod) (wrong string) {
+// callAll calls the functions that take pods. It returns a description of the first failure, with the stack for a
+// panic, or "".
+func callAll(local, twin *corev1.Pod) (failure string) {
 	defer func() {
 		if r := recover(); r != nil {
-			wrong = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
+			failure = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
 		}
 	}()
 	env, now := testEnv(), metav1.Unix(1.7e9, 0)
-	made := Twin(local, env)
-	if made.ResourceVersion != "" || made.UID != "" || len(made.Spec.EphemeralContainers) > 0 {
+	created := Twin(local, env)
+	if created.ResourceVersion != "" || created.UID != "" || len(created.Spec.EphemeralContainers) > 0 {
 		return "the twin cannot be created"
 	}
 	References(&local.Spec)
@@ -62,7 +63,7 @@ func answers(local, twin *corev1.Pod) (wrong string) {
 	}
 	patches = append(patches, patch)
 	for _, want := range []corev1.PodStatus{
-		PodStatus(local, twin, env), Gone(local, now), Refused(local, "Reason", "words", now),
+		PodStatus(local, twin, env), Gone(local, now), Refused(local, "Reason", "message", now),
 	} {
 		if patch, err = StatusPatch(local, want); err != nil {
 			return "status patch: " + err.Error()
@@ -77,15 +78,15 @@ func answers(local, twin *corev1.Pod) (wrong string) {
 	return ""
 }
 
-// nonsense returns a source of pods of which only the types are right. Most pointers are nil and lists are short, so that
-// ten thousand of them take a second.
-func nonsense(seed int64) *randfill.Filler {
-	words := []string{ // few, so that names meet
+// invalidFiller returns a generator of arbitrary pods. Most pointers are nil and lists are short, so that 10,000 pods
+// take about a second.
+func invalidFiller(seed int64) *randfill.Filler {
+	values := []string{ // few values, so that names collide
 		"", "a", "b", "kube-api-access-x", corev1.LabelHostname, "metadata.uid", "spec.serviceAccountName", "10.0.0.1", "::1", "-", "\x00\xff",
 		v1alpha1.LabelOrigin, v1alpha1.AnnotationImages, v1alpha1.TaintVirtualNode,
 	}
 	return randfill.NewWithSeed(seed).NilChance(0.7).NumElements(0, 2).MaxDepth(11).Funcs(
-		func(s *string, c randfill.Continue) { *s = pick(c, words) },
+		func(s *string, c randfill.Continue) { *s = pick(c, values) },
 		func(p *corev1.PodPhase, c randfill.Continue) {
 			*p = pick(c, []corev1.PodPhase{"", "else", corev1.PodPending, corev1.PodRunning, corev1.PodSucceeded, corev1.PodFailed})
 		},

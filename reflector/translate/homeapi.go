@@ -11,42 +11,44 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// apiHost is a name that the certificate of every API server has. A twin finds home's under it.
+// apiHost is a name in every API server's certificate. In a twin it resolves to home's API server.
 const apiHost = "kubernetes.default.svc"
 
-// leadHome has every way by which a pod finds its API server lead to that of home: its names, the variables that a kubelet sets, and the
-// certificate authority. What the user has set wins. spec is changed in place.
-func leadHome(spec *corev1.PodSpec, local *corev1.Pod, env Env) {
+// useHomeAPIServer points a twin at home's API server through host aliases, the kubelet's environment variables and the
+// root CA. Values that the user set take precedence. It modifies spec in place.
+func useHomeAPIServer(spec *corev1.PodSpec, local *corev1.Pod, env Env) {
 	for i := range spec.Volumes {
-		trustHome(&spec.Volumes[i].VolumeSource, local.UID)
+		redirectRootCAVolume(&spec.Volumes[i].VolumeSource, local.UID)
 	}
-	eachContainer(spec, func(c *corev1.Container) { readHomeAuthority(c.Env, local.UID) })
+	eachContainer(spec, func(c *corev1.Container) { redirectRootCAEnv(c.Env, local.UID) })
 	if spec.HostNetwork {
-		return // a host's own file of names is not ours to change
+		return // leave the host's /etc/hosts alone
 	}
-	spec.HostAliases = append(spec.HostAliases, corev1.HostAlias{IP: env.HomeAPI.Addr().String(), Hostnames: apiNames(local.Namespace, env.DNS.domain())})
-	eachContainer(spec, func(c *corev1.Container) { nameHome(c, env) })
+	spec.HostAliases = append(spec.HostAliases, corev1.HostAlias{IP: env.HomeAPI.Addr().String(), Hostnames: apiServerHostnames(local.Namespace, env.DNS.domain())})
+	eachContainer(spec, func(c *corev1.Container) { setAPIServerEnv(c, env) })
 }
 
-// nameHome sets the variables by which a container finds home's API server. They come first, since a variable may refer to those before it.
-func nameHome(c *corev1.Container, env Env) {
-	own := c.Env
+// setAPIServerEnv sets the environment variables that locate home's API server. They come first so that the container's
+// own variables can refer to them.
+func setAPIServerEnv(c *corev1.Container, env Env) {
+	userEnv := c.Env
 	c.Env = nil
-	for _, v := range apiVariables(strconv.Itoa(int(env.HomeAPI.Port()))) {
-		if !setsVariable(own, c.EnvFrom, v.Name, env) {
+	for _, v := range apiServerEnv(strconv.Itoa(int(env.HomeAPI.Port()))) {
+		if !hasEnvVar(userEnv, c.EnvFrom, v.Name, env) {
 			c.Env = append(c.Env, v)
 		}
 	}
-	c.Env = append(c.Env, own...)
+	c.Env = append(c.Env, userEnv...)
 }
 
-// knowsHome says whether the names of home's API server lead a twin there.
-func knowsHome(twin *corev1.PodSpec) bool {
+// hasAPIServerAlias reports whether a twin has the host alias for home's API server.
+func hasAPIServerAlias(twin *corev1.PodSpec) bool {
 	return slices.ContainsFunc(twin.HostAliases, func(a corev1.HostAlias) bool { return slices.Contains(a.Hostnames, apiHost) })
 }
 
-// apiNames are those of home's API server in a namespace, as long as the peer's own DNS does not know them for home's.
-func apiNames(namespace, domain string) []string {
+// apiServerHostnames returns the names by which a pod in the namespace can address the API server. They need a host
+// alias because the peer's DNS resolves them to its own API server.
+func apiServerHostnames(namespace, domain string) []string {
 	names := []string{apiHost, "kubernetes.default", apiHost + "." + domain}
 	if namespace == metav1.NamespaceDefault {
 		names = append(names, "kubernetes")
@@ -54,9 +56,9 @@ func apiNames(namespace, domain string) []string {
 	return names
 }
 
-// apiVariables are those that a kubelet sets for the Service of the API server. They name it, where a kubelet has its address: the
-// certificate holds for the name.
-func apiVariables(port string) []corev1.EnvVar {
+// apiServerEnv returns the variables that the kubelet sets for the kubernetes Service. They hold a name where the
+// kubelet uses an IP address, because the certificate is valid for the name.
+func apiServerEnv(port string) []corev1.EnvVar {
 	link := "tcp://" + net.JoinHostPort(apiHost, port)
 	return []corev1.EnvVar{
 		{Name: "KUBERNETES_SERVICE_HOST", Value: apiHost},
@@ -70,70 +72,72 @@ func apiVariables(port string) []corev1.EnvVar {
 	}
 }
 
-// setsVariable says whether the user gives a container a variable, by itself or with all of a ConfigMap or Secret.
-func setsVariable(own []corev1.EnvVar, all []corev1.EnvFromSource, name string, env Env) bool {
-	if slices.ContainsFunc(own, func(e corev1.EnvVar) bool { return e.Name == name }) {
+// hasEnvVar reports whether the user sets a variable, either in env or through envFrom.
+func hasEnvVar(userEnv []corev1.EnvVar, envFrom []corev1.EnvFromSource, name string, env Env) bool {
+	if slices.ContainsFunc(userEnv, func(e corev1.EnvVar) bool { return e.Name == name }) {
 		return true
 	}
-	return env.HasKey != nil && slices.ContainsFunc(all, func(from corev1.EnvFromSource) bool {
+	return env.HasKey != nil && slices.ContainsFunc(envFrom, func(from corev1.EnvFromSource) bool {
 		key, ok := strings.CutPrefix(name, from.Prefix)
 		return ok && (from.ConfigMapRef != nil && env.HasKey(false, from.ConfigMapRef.Name, key) ||
 			from.SecretRef != nil && env.HasKey(true, from.SecretRef.Name, key))
 	})
 }
 
-// AsksForHome says whether a pod needs a Secret with what only home can give it: tokens, or the certificate authority of home's API server.
+// NeedsTokenSecret reports whether a pod uses ServiceAccount tokens or the root CA, which its twin reads from a
+// TokenSecret.
 func AsksForHome(spec *corev1.PodSpec) bool {
-	if slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return asksForAuthority(&v.VolumeSource) }) {
+	if slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return mountsRootCA(&v.VolumeSource) }) {
 		return true
 	}
-	asks := len(Tokens(spec)) > 0
-	eachContainer(spec, func(c *corev1.Container) { asks = asks || slices.ContainsFunc(c.Env, readsAuthority) })
-	return asks
+	needed := len(Tokens(spec)) > 0
+	eachContainer(spec, func(c *corev1.Container) { needed = needed || slices.ContainsFunc(c.Env, readsRootCA) })
+	return needed
 }
 
-func asksForAuthority(v *corev1.VolumeSource) bool {
-	return v.ConfigMap != nil && v.ConfigMap.Name == rootCA || v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, projectsAuthority)
+func mountsRootCA(v *corev1.VolumeSource) bool {
+	return v.ConfigMap != nil && v.ConfigMap.Name == rootCAConfigMap || v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, projectsRootCA)
 }
 
-func projectsAuthority(s corev1.VolumeProjection) bool {
-	return s.ConfigMap != nil && s.ConfigMap.Name == rootCA
+func projectsRootCA(s corev1.VolumeProjection) bool {
+	return s.ConfigMap != nil && s.ConfigMap.Name == rootCAConfigMap
 }
 
-func readsAuthority(e corev1.EnvVar) bool {
-	return e.ValueFrom != nil && e.ValueFrom.ConfigMapKeyRef != nil && e.ValueFrom.ConfigMapKeyRef.Name == rootCA
+func readsRootCA(e corev1.EnvVar) bool {
+	return e.ValueFrom != nil && e.ValueFrom.ConfigMapKeyRef != nil && e.ValueFrom.ConfigMapKeyRef.Name == rootCAConfigMap
 }
 
-// trustHome has a volume take the certificate authority of home from the pod's Secret.
-func trustHome(volume *corev1.VolumeSource, uid types.UID) {
-	if of := volume.ConfigMap; of != nil && of.Name == rootCA {
+// redirectRootCAVolume makes a volume that mounts kube-root-ca.crt read home's CA from the pod's token Secret.
+func redirectRootCAVolume(volume *corev1.VolumeSource, uid types.UID) {
+	if configMap := volume.ConfigMap; configMap != nil && configMap.Name == rootCAConfigMap {
 		*volume = corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{
-			SecretName: TokenSecretName(uid), Items: authorityFiles(of.Items), DefaultMode: of.DefaultMode, Optional: of.Optional,
+			SecretName: TokenSecretName(uid), Items: rootCAItems(configMap.Items), DefaultMode: configMap.DefaultMode, Optional: configMap.Optional,
 		}}
 	}
 	if volume.Projected == nil {
 		return
 	}
 	for i := range volume.Projected.Sources {
-		if source := &volume.Projected.Sources[i]; projectsAuthority(*source) {
-			*source = fromTokenSecret(uid, authorityFiles(source.ConfigMap.Items)...)
+		if source := &volume.Projected.Sources[i]; projectsRootCA(*source) {
+			*source = fromTokenSecret(uid, rootCAItems(source.ConfigMap.Items)...)
 		}
 	}
-	volume.Projected.Sources = lastOfEachPath(volume.Projected.Sources)
+	volume.Projected.Sources = dropShadowedPaths(volume.Projected.Sources)
 }
 
-// authorityFiles are the files that a ConfigMap with a certificate authority would have: never all keys of a Secret that also has tokens.
-func authorityFiles(items []corev1.KeyToPath) []corev1.KeyToPath {
+// rootCAItems returns the items to mount from the token Secret. It is never empty, since that would mount the tokens
+// too.
+func rootCAItems(items []corev1.KeyToPath) []corev1.KeyToPath {
 	if len(items) == 0 {
 		return []corev1.KeyToPath{{Key: caKey, Path: caKey}}
 	}
 	return items
 }
 
-// readHomeAuthority is trustHome for variables. They are changed in place.
-func readHomeAuthority(variables []corev1.EnvVar, uid types.UID) {
+// redirectRootCAEnv is like redirectRootCAVolume for environment variables. It modifies them in place.
+func redirectRootCAEnv(variables []corev1.EnvVar, uid types.UID) {
 	for i := range variables {
-		if !readsAuthority(variables[i]) {
+		if !readsRootCA(variables[i]) {
 			continue
 		}
 		ref := variables[i].ValueFrom.ConfigMapKeyRef

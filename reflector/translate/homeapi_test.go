@@ -12,8 +12,8 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// variables are those of a container by name, as a kubelet computes them: each may refer to those before it.
-func variables(c *corev1.Container) map[string]string {
+// expandEnv returns a container's variables by name, expanded as the kubelet does: each can refer to earlier ones.
+func expandEnv(c *corev1.Container) map[string]string {
 	out := map[string]string{}
 	for _, e := range c.Env {
 		var known []string
@@ -25,8 +25,9 @@ func variables(c *corev1.Container) map[string]string {
 	return out
 }
 
-// TestTwin_FindsHome: every variable, name and file by which a pod finds its API server leads home, and what the user set wins.
-func TestTwin_FindsHome(t *testing.T) {
+// TestTwin_UsesHomeAPIServer checks that variables, host names and the CA point to home's API server, unless the user
+// set them.
+func TestTwin_UsesHomeAPIServer(t *testing.T) {
 	env := serviceEnv
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:6443")
 	env.HasKey = func(secret bool, name, key string) bool {
@@ -48,7 +49,7 @@ func TestTwin_FindsHome(t *testing.T) {
 		"KUBERNETES_PORT_443_TCP": "tcp://kubernetes.default.svc:6443", "KUBERNETES_PORT_443_TCP_PROTO": "tcp", "KUBERNETES_PORT_443_TCP_PORT": "6443",
 		"KUBERNETES_PORT_443_TCP_ADDR": "10.0.0.1", "URL": "https://kubernetes.default.svc:6443", "CA": "",
 	}
-	if diff := cmp.Diff(want, variables(&spec.Containers[0])); diff != "" {
+	if diff := cmp.Diff(want, expandEnv(&spec.Containers[0])); diff != "" {
 		t.Errorf("variables (-want +got):\n%s", diff)
 	}
 	last := spec.Containers[0].Env[len(spec.Containers[0].Env)-1].ValueFrom
@@ -61,18 +62,18 @@ func TestTwin_FindsHome(t *testing.T) {
 	}
 }
 
-// TestTwin_TrustsHome: the certificate authority in a volume of its own is that of home, and nothing else of the Secret is mounted.
-func TestTwin_TrustsHome(t *testing.T) {
+// TestTwin_MountsHomeCA checks that a kube-root-ca.crt volume gets home's CA and no other key of the token Secret.
+func TestTwin_MountsHomeCA(t *testing.T) {
 	env := serviceEnv
 	local := podWithToken()
 	local.Spec.Volumes = []corev1.Volume{{Name: "ca", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{
 		LocalObjectReference: corev1.LocalObjectReference{Name: "kube-root-ca.crt"}, DefaultMode: ptr.To(int32(0o400)),
 	}}}}
 	if !translate.AsksForHome(&local.Spec) {
-		t.Error("the pod does not ask for what only home has")
+		t.Error("the pod should need a token Secret")
 	}
 	if got := translate.Twin(local, env).Spec.Volumes[0]; got.ConfigMap == nil {
-		t.Errorf("without a way home the pod has %+v", got)
+		t.Errorf("without access to home's API server, the volume is %+v", got)
 	}
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
 	want := &corev1.SecretVolumeSource{
@@ -83,8 +84,7 @@ func TestTwin_TrustsHome(t *testing.T) {
 	}
 }
 
-// TestDrift_DebugFindsHome: a container that is added later finds home's API server too.
-func TestDrift_DebugFindsHome(t *testing.T) {
+func TestDrift_EphemeralContainerUsesHomeAPIServer(t *testing.T) {
 	env := serviceEnv
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
 	local := podWithToken()
@@ -96,7 +96,8 @@ func TestDrift_DebugFindsHome(t *testing.T) {
 	}
 }
 
-// TestTwin_FitsHostname: what starts at home starts in a peer, although the namespace has a longer name there.
+// TestTwin_FitsHostname checks that a host name that is valid at home stays valid although the tenant namespace has a
+// longer name.
 func TestTwin_FitsHostname(t *testing.T) {
 	env := serviceEnv
 	env.RemoteNamespace = "messaging-1f2e3d4c"

@@ -10,14 +10,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// apiAccessPrefix begins the name of the volume that the ServiceAccount admission adds to pods.
+// apiAccessPrefix is the name prefix of the volume that the ServiceAccount admission plugin adds to pods.
 const apiAccessPrefix = "kube-api-access-"
 
-// rootCA is the ConfigMap that every namespace of every cluster has.
-const rootCA = "kube-root-ca.crt"
+// rootCAConfigMap is the ConfigMap that Kubernetes publishes in every namespace.
+const rootCAConfigMap = "kube-root-ca.crt"
 
-// dropIdentity takes from spec what the peer would fill with an identity of its own cluster: the service account, and
-// every token or certificate that a volume would ask for.
+// dropIdentity removes everything that would give the twin an identity in the peer: the ServiceAccount, and projected
+// tokens and certificates.
 func dropIdentity(spec *corev1.PodSpec) {
 	no := false
 	spec.ServiceAccountName = ""
@@ -37,8 +37,8 @@ func dropIdentity(spec *corev1.PodSpec) {
 	}
 }
 
-// dropIdentitySources takes tokens and certificates out of a projected volume. It says whether nothing that makes sense
-// without them is left.
+// dropIdentitySources removes tokens and certificates from a projected volume. It reports whether the whole volume
+// should be dropped, because it became empty or was the default token volume.
 func dropIdentitySources(volume *corev1.ProjectedVolumeSource, name string) bool {
 	before := len(volume.Sources)
 	token := false
@@ -56,9 +56,9 @@ func dropMounts(c *corev1.Container, volumes []string) {
 	})
 }
 
-// seenAtHome returns the field of a twin that holds what path says of its local pod; path itself where both are the same or
-// the twin's is the truer one (podIP and hostIP: its containers live there).
-func seenAtHome(path string) string {
+// twinFieldPath maps a downward API path to the field of the twin that holds the local pod's value. It returns path
+// itself if both pods have the same value, or if the twin's is the correct one, as for podIP and hostIP.
+func twinFieldPath(path string) string {
 	switch path {
 	case "metadata.namespace":
 		return "metadata.annotations['" + v1alpha1.AnnotationOriginNamespace + "']"
@@ -70,8 +70,8 @@ func seenAtHome(path string) string {
 	return path
 }
 
-// asSeenAtHome makes the downward API in env tell what it would tell at home. env is changed in place.
-func asSeenAtHome(env []corev1.EnvVar, local *corev1.Pod) {
+// translateDownwardAPIEnv makes downward API variables yield the local pod's values. It modifies env in place.
+func translateDownwardAPIEnv(env []corev1.EnvVar, local *corev1.Pod) {
 	for i := range env {
 		if env[i].ValueFrom == nil || env[i].ValueFrom.FieldRef == nil {
 			continue
@@ -81,30 +81,30 @@ func asSeenAtHome(env []corev1.EnvVar, local *corev1.Pod) {
 			env[i].ValueFrom, env[i].Value = nil, local.Spec.ServiceAccountName
 			continue
 		}
-		ref.FieldPath = seenAtHome(ref.FieldPath)
+		ref.FieldPath = twinFieldPath(ref.FieldPath)
 	}
 }
 
-// volumesAsSeenAtHome makes the downward API in volumes tell what it would tell at home. They are changed in place.
-func volumesAsSeenAtHome(volumes []corev1.Volume) {
+// translateDownwardAPIVolumes makes downward API volumes yield the local pod's values. It modifies volumes in place.
+func translateDownwardAPIVolumes(volumes []corev1.Volume) {
 	for i := range volumes {
 		if source := volumes[i].DownwardAPI; source != nil {
-			filesAsSeenAtHome(source.Items)
+			translateDownwardAPIFiles(source.Items)
 		}
 		if volumes[i].Projected == nil {
 			continue
 		}
 		for _, source := range volumes[i].Projected.Sources {
 			if source.DownwardAPI != nil {
-				filesAsSeenAtHome(source.DownwardAPI.Items)
+				translateDownwardAPIFiles(source.DownwardAPI.Items)
 			}
 		}
 	}
 }
 
-// claimsAsSeenAtHome makes the claims of ephemeral volumes look for their data source in the twin's own namespace when home's
-// would look in the pod's, and have a class that the peer knows. Other PVCs get the names of their twins. They are changed in place.
-func claimsAsSeenAtHome(volumes []corev1.Volume, local *corev1.Pod, env Env) {
+// translatePVCVolumes replaces PVC names with those of their twins. Ephemeral volumes get the peer's StorageClass, and
+// a data source in the pod's namespace becomes one in the twin's. It modifies volumes in place.
+func translatePVCVolumes(volumes []corev1.Volume, local *corev1.Pod, env Env) {
 	for i := range volumes {
 		if pvc := volumes[i].PersistentVolumeClaim; pvc != nil && env.ClaimName != nil {
 			pvc.ClaimName = env.ClaimName(pvc.ClaimName)
@@ -114,7 +114,7 @@ func claimsAsSeenAtHome(volumes []corev1.Volume, local *corev1.Pod, env Env) {
 			continue
 		}
 		template := source.VolumeClaimTemplate
-		classAsSeenByPeer(ephemeralClaim(&local.ObjectMeta, volumes[i].Name), template, env)
+		mapEphemeralClass(ephemeralPVCName(&local.ObjectMeta, volumes[i].Name), template, env)
 		if ref := template.Spec.DataSourceRef; ref != nil && ref.Namespace != nil && *ref.Namespace == local.Namespace {
 			ref.Namespace = nil
 		}
@@ -122,26 +122,26 @@ func claimsAsSeenAtHome(volumes []corev1.Volume, local *corev1.Pod, env Env) {
 	}
 }
 
-func filesAsSeenAtHome(files []corev1.DownwardAPIVolumeFile) {
+func translateDownwardAPIFiles(files []corev1.DownwardAPIVolumeFile) {
 	for i := range files {
 		if files[i].FieldRef != nil {
-			files[i].FieldRef.FieldPath = seenAtHome(files[i].FieldRef.FieldPath)
+			files[i].FieldRef.FieldPath = twinFieldPath(files[i].FieldRef.FieldPath)
 		}
 	}
 }
 
-// longestHostname is what a kernel takes.
-const longestHostname = 64
+// maxHostnameLength is the Linux kernel's limit.
+const maxHostnameLength = 64
 
-// fitHostname gives a twin its pod's host name as home spells it, where the one with the namespace's name at the peer would be too long
-// for its containers to start. spec is changed in place.
+// fitHostname gives a twin the FQDN that its pod has at home, if the FQDN with the tenant namespace would be too long
+// for its containers to start. It modifies spec in place.
 func fitHostname(spec *corev1.PodSpec, local *corev1.Pod, env Env) {
 	if spec.SetHostnameAsFQDN == nil || !*spec.SetHostnameAsFQDN || spec.Subdomain == "" {
 		return
 	}
 	host, domain := cmp.Or(spec.Hostname, local.Name), env.DNS.domain()
-	name := func(namespace string) string { return host + "." + spec.Subdomain + "." + namespace + ".svc." + domain }
-	if here := name(local.Namespace); len(name(env.RemoteNamespace)) > longestHostname && len(here) <= longestHostname {
-		spec.SetHostnameAsFQDN, spec.HostnameOverride = nil, &here
+	fqdn := func(namespace string) string { return host + "." + spec.Subdomain + "." + namespace + ".svc." + domain }
+	if localFQDN := fqdn(local.Namespace); len(fqdn(env.RemoteNamespace)) > maxHostnameLength && len(localFQDN) <= maxHostnameLength {
+		spec.SetHostnameAsFQDN, spec.HostnameOverride = nil, &localFQDN
 	}
 }

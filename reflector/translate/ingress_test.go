@@ -11,11 +11,11 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func toService(name string) networkingv1.IngressBackend {
+func serviceBackend(name string) networkingv1.IngressBackend {
 	return networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: name, Port: networkingv1.ServiceBackendPort{Number: 80}}}
 }
 
-func toBucket() networkingv1.IngressBackend {
+func resourceBackend() networkingv1.IngressBackend {
 	return networkingv1.IngressBackend{Resource: &corev1.TypedLocalObjectReference{APIGroup: new("k8s.example.org"), Kind: "Bucket", Name: "static"}}
 }
 
@@ -27,12 +27,12 @@ func ruleFor(host string, backends ...networkingv1.IngressBackend) networkingv1.
 	return networkingv1.IngressRule{Host: host, IngressRuleValue: networkingv1.IngressRuleValue{HTTP: http}}
 }
 
-// localIngress is an Ingress as the API server of home returns it.
+// localIngress returns an Ingress as the API server at home stores it.
 func localIngress(change func(*networkingv1.Ingress)) *networkingv1.Ingress {
 	in := &networkingv1.Ingress{
 		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "ingress-1", Labels: map[string]string{"app": "web"}},
 		Spec: networkingv1.IngressSpec{
-			IngressClassName: new("nginx"), Rules: []networkingv1.IngressRule{ruleFor("shop.example.org", toService("web"))},
+			IngressClassName: new("nginx"), Rules: []networkingv1.IngressRule{ruleFor("shop.example.org", serviceBackend("web"))},
 			TLS: []networkingv1.IngressTLS{{Hosts: []string{"shop.example.org"}, SecretName: "web-tls"}},
 		},
 		Status: networkingv1.IngressStatus{LoadBalancer: networkingv1.IngressLoadBalancerStatus{Ingress: []networkingv1.IngressLoadBalancerIngress{{IP: "192.0.2.1"}}}},
@@ -51,18 +51,18 @@ func TestIngress(t *testing.T) {
 		want  func(*networkingv1.Ingress)
 		none  bool
 	}{
-		"usual": {},
-		"of no class": {
+		"basic": {},
+		"no class": {
 			local: func(in *networkingv1.Ingress) { in.Spec.IngressClassName = nil },
 		},
-		"of a class by annotation": {
+		"class annotation": {
 			local: func(in *networkingv1.Ingress) {
 				in.Spec.IngressClassName = nil
 				in.Annotations = map[string]string{"kubernetes.io/ingress.class": "nginx", "example.org/team": "blue"}
 			},
 			want: func(in *networkingv1.Ingress) { in.Annotations["example.org/team"] = "blue" },
 		},
-		"with a certificate that home gets": {
+		"cert-manager annotations": {
 			local: func(in *networkingv1.Ingress) {
 				in.Annotations = map[string]string{
 					"cert-manager.io/cluster-issuer": "acme", "acme.cert-manager.io/http01-edit-in-place": "true", "not-cert-manager.io/x": "y",
@@ -70,32 +70,32 @@ func TestIngress(t *testing.T) {
 			},
 			want: func(in *networkingv1.Ingress) { in.Annotations["not-cert-manager.io/x"] = "y" },
 		},
-		"with a rule that leads to a resource": {
+		"rule with a resource backend": {
 			local: func(in *networkingv1.Ingress) {
-				in.Spec.Rules = append(in.Spec.Rules, ruleFor("static.example.org", toService("web"), toBucket()), ruleFor("db.example.org", toService("db")))
+				in.Spec.Rules = append(in.Spec.Rules, ruleFor("static.example.org", serviceBackend("web"), resourceBackend()), ruleFor("db.example.org", serviceBackend("db")))
 			},
 			want: func(in *networkingv1.Ingress) {
-				in.Spec.Rules = append(in.Spec.Rules, ruleFor("db.example.org", toService("db")))
+				in.Spec.Rules = append(in.Spec.Rules, ruleFor("db.example.org", serviceBackend("db")))
 			},
 		},
-		"with a resource for everything else": {
-			local: func(in *networkingv1.Ingress) { in.Spec.DefaultBackend = new(toBucket()) },
+		"resource as default backend": {
+			local: func(in *networkingv1.Ingress) { in.Spec.DefaultBackend = new(resourceBackend()) },
 		},
-		"with a Service for everything else": {
-			local: func(in *networkingv1.Ingress) { in.Spec.DefaultBackend = new(toService("rest")) },
-			want:  func(in *networkingv1.Ingress) { in.Spec.DefaultBackend = new(toService("rest")) },
+		"Service as default backend": {
+			local: func(in *networkingv1.Ingress) { in.Spec.DefaultBackend = new(serviceBackend("rest")) },
+			want:  func(in *networkingv1.Ingress) { in.Spec.DefaultBackend = new(serviceBackend("rest")) },
 		},
-		"with a host alone": {
+		"rule with only a host": {
 			local: func(in *networkingv1.Ingress) {
-				in.Spec.DefaultBackend, in.Spec.Rules = new(toService("rest")), []networkingv1.IngressRule{{Host: "shop.example.org"}}
+				in.Spec.DefaultBackend, in.Spec.Rules = new(serviceBackend("rest")), []networkingv1.IngressRule{{Host: "shop.example.org"}}
 			},
 			want: func(in *networkingv1.Ingress) {
-				in.Spec.DefaultBackend, in.Spec.Rules = new(toService("rest")), []networkingv1.IngressRule{{Host: "shop.example.org"}}
+				in.Spec.DefaultBackend, in.Spec.Rules = new(serviceBackend("rest")), []networkingv1.IngressRule{{Host: "shop.example.org"}}
 			},
 		},
-		"that leads to resources only": {
+		"only resource backends": {
 			local: func(in *networkingv1.Ingress) {
-				in.Spec.Rules = []networkingv1.IngressRule{ruleFor("static.example.org", toBucket())}
+				in.Spec.Rules = []networkingv1.IngressRule{ruleFor("static.example.org", resourceBackend())}
 			},
 			none: true,
 		},
@@ -106,7 +106,7 @@ func TestIngress(t *testing.T) {
 			want := localIngress(nil)
 			want.ObjectMeta = metav1.ObjectMeta{
 				Name: "web", Namespace: env.RemoteNamespace, Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: env.Origin},
-				Annotations: leftAlone(map[string]string{v1alpha1.AnnotationOriginUID: "ingress-1", v1alpha1.AnnotationOriginNamespace: "shop"}),
+				Annotations: withArgoIgnore(map[string]string{v1alpha1.AnnotationOriginUID: "ingress-1", v1alpha1.AnnotationOriginNamespace: "shop"}),
 			}
 			want.Spec.IngressClassName, want.Status = new("tenants"), networkingv1.IngressStatus{}
 			if row.want != nil {
@@ -120,7 +120,7 @@ func TestIngress(t *testing.T) {
 				t.Errorf("twin (-want +got):\n%s", diff)
 			}
 			if diff := gocmp.Diff(before, local); diff != "" {
-				t.Errorf("the local one was changed:\n%s", diff)
+				t.Errorf("the local Ingress was modified:\n%s", diff)
 			}
 			if got != nil && !IngressEqual(got, got.DeepCopy()) {
 				t.Error("a twin is not equal to itself")
@@ -141,7 +141,8 @@ func TestIngressSecrets(t *testing.T) {
 	}
 }
 
-// TestIngress_AnnotatedSecrets: Secrets that only annotations name go along, and are found under the namespace's name at the peer.
+// TestIngress_AnnotatedSecrets checks that Secrets named in annotations are reflected, and that the annotations use the
+// tenant namespace.
 func TestIngress_AnnotatedSecrets(t *testing.T) {
 	const nginx = "nginx.ingress.kubernetes.io/"
 	local := &networkingv1.Ingress{

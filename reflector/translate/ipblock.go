@@ -7,30 +7,30 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
-// block is an IPBlock: the addresses of cidr without those of except.
-type block struct {
+// ipBlock is a parsed networkingv1.IPBlock.
+type ipBlock struct {
 	cidr   netip.Prefix
 	except []netip.Prefix
 }
 
-// parseBlock returns false for a block that cannot be read, which is nobody.
-func parseBlock(b *networkingv1.IPBlock) (block, bool) {
+// parseIPBlock returns false for a malformed block, which matches no address.
+func parseIPBlock(b *networkingv1.IPBlock) (ipBlock, bool) {
 	cidr, err := netip.ParsePrefix(b.CIDR)
 	if err != nil {
-		return block{}, false
+		return ipBlock{}, false
 	}
-	out := block{cidr: cidr.Masked()}
+	out := ipBlock{cidr: cidr.Masked()}
 	for _, text := range b.Except {
 		except, err := netip.ParsePrefix(text)
 		if err != nil {
-			return block{}, false
+			return ipBlock{}, false
 		}
 		out.except = append(out.except, except.Masked())
 	}
 	return out, true
 }
 
-func (b block) api() *networkingv1.IPBlock {
+func (b ipBlock) toAPI() *networkingv1.IPBlock {
 	out := &networkingv1.IPBlock{CIDR: b.cidr.String()}
 	for _, e := range b.except {
 		out.Except = append(out.Except, e.String())
@@ -38,75 +38,76 @@ func (b block) api() *networkingv1.IPBlock {
 	return out
 }
 
-// within says whether all of p lies in q.
-func within(p, q netip.Prefix) bool { return q.Bits() <= p.Bits() && q.Contains(p.Addr()) }
+// isSubnet reports whether p is contained in q.
+func isSubnet(p, q netip.Prefix) bool { return q.Bits() <= p.Bits() && q.Contains(p.Addr()) }
 
-// overlaps says whether the block names an address of p, or may: that excepts together cover all of p is not noticed.
-func (b block) overlaps(p netip.Prefix) bool {
-	return b.cidr.Overlaps(p) && !slices.ContainsFunc(b.except, func(e netip.Prefix) bool { return within(p, e) || within(b.cidr, e) })
+// overlaps reports whether the block may match an address in p. It does not detect several exceptions that together
+// cover p.
+func (b ipBlock) overlaps(p netip.Prefix) bool {
+	return b.cidr.Overlaps(p) && !slices.ContainsFunc(b.except, func(e netip.Prefix) bool { return isSubnet(p, e) || isSubnet(b.cidr, e) })
 }
 
-// holds says whether the block names every address of p.
-func (b block) holds(p netip.Prefix) bool {
-	return within(p, b.cidr) && !slices.ContainsFunc(b.except, p.Overlaps)
+// covers reports whether the block matches every address in p.
+func (b ipBlock) covers(p netip.Prefix) bool {
+	return isSubnet(p, b.cidr) && !slices.ContainsFunc(b.except, p.Overlaps)
 }
 
-// image returns what of the block lies in the range of a view, as the peer sees it; false when nothing does.
-func (b block) image(v View) (block, bool) {
+// translate returns the part of the block that lies in v.Home, in the peer's addresses, or false if there is none.
+func (b ipBlock) translate(v View) (ipBlock, bool) {
 	if !b.overlaps(v.Home) {
-		return block{}, false
+		return ipBlock{}, false
 	}
-	out := block{cidr: v.Peer}
-	if within(b.cidr, v.Home) {
-		out.cidr = moved(b.cidr, v)
+	out := ipBlock{cidr: v.Peer}
+	if isSubnet(b.cidr, v.Home) {
+		out.cidr = translatePrefix(b.cidr, v)
 	}
 	for _, e := range b.except {
-		if !within(e, v.Home) {
-			continue // outside the range
+		if !isSubnet(e, v.Home) {
+			continue // outside the view
 		}
-		e = moved(e, v)
-		if within(out.cidr, e) {
-			return block{}, false
+		e = translatePrefix(e, v)
+		if isSubnet(out.cidr, e) {
+			return ipBlock{}, false
 		}
 		out.except = append(out.except, e)
 	}
 	return out, true
 }
 
-// moved returns where the peer sees a part of v.Home.
-func moved(p netip.Prefix, v View) netip.Prefix {
+// translatePrefix maps a subnet of v.Home to the corresponding subnet of v.Peer.
+func translatePrefix(p netip.Prefix, v View) netip.Prefix {
 	out, host, base := v.Peer.Addr().AsSlice(), p.Addr().AsSlice(), v.Home.Addr().AsSlice()
 	for i := range out {
 		out[i] |= host[i] &^ base[i]
 	}
-	a, _ := netip.AddrFromSlice(out) // of the length that it had
+	a, _ := netip.AddrFromSlice(out) // the length is unchanged, so this cannot fail
 	return netip.PrefixFrom(a, p.Bits())
 }
 
-// blocksAtPeer returns the blocks that name at the peer who is named at home. A block means what home sees: of the ranges that
-// look different from both sides, the part that it names is named as the peer sees it, and what happens to have such an address
-// at the peer is not. Everything else is the same from everywhere.
-func blocksAtPeer(b block, views []View) []block {
-	var images []block
-	rest, alien := b, false // alien: nothing of the block is the same from both sides
+// translateIPBlock returns the blocks that match in the peer the same endpoints that b matches at home. Within a view,
+// it translates the matched part to the peer's addresses, and excludes unrelated endpoints that happen to have a
+// matching address in the peer. Addresses outside the views are the same in both clusters.
+func translateIPBlock(b ipBlock, views []View) []ipBlock {
+	var translated []ipBlock
+	rest, insideView := b, false // insideView: no address of b is the same in both clusters
 	for _, v := range views {
 		if v.Home == v.Peer {
 			continue
 		}
-		alien = alien || within(b.cidr, v.Home) || within(b.cidr, v.Peer)
-		all := b.holds(v.Home)
-		if all && b.holds(v.Peer) {
-			continue // the rest names it
+		insideView = insideView || isSubnet(b.cidr, v.Home) || isSubnet(b.cidr, v.Peer)
+		coversHome := b.covers(v.Home)
+		if coversHome && b.covers(v.Peer) {
+			continue // rest already matches the view
 		}
-		if image, named := b.image(v); named {
-			images = append(images, image)
+		if part, named := b.translate(v); named {
+			translated = append(translated, part)
 		}
-		if !all && within(v.Peer, b.cidr) && b.overlaps(v.Peer) {
+		if !coversHome && isSubnet(v.Peer, b.cidr) && b.overlaps(v.Peer) {
 			rest.except = append(slices.Clone(rest.except), v.Peer)
 		}
 	}
-	if alien {
-		return images
+	if insideView {
+		return translated
 	}
-	return append([]block{rest}, images...)
+	return append([]ipBlock{rest}, translated...)
 }

@@ -11,26 +11,27 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// NetworkPolicy returns the twin of local: a new object that shares nothing with it and means for twins what local means for
-// their pods. Twins have the labels of their pods, so selectors travel; in addition
-//   - pods on real nodes of home that a selector of pods or namespaces names are named one by one, by the addresses at which
-//     the peer sees them (env.HomePods, env.MapOwn), or by their ranges where all pods are named (env.HomeRanges);
-//   - a selector of namespaces is resolved at home (env.Namespaces) and becomes the names of the tenant namespaces. Who may
-//     reach kube-system of home, where DNS is, may reach that of the peer;
-//   - blocks of addresses mean what home sees (env.Views).
+// NetworkPolicy returns the twin of a NetworkPolicy, which has the same effect on twins as local has on their pods. The
+// result shares no memory with local. Twins keep the labels of their pods, so pod selectors are copied. In addition:
+//   - Selected pods on real nodes at home are listed by the addresses that the peer sees (env.HomePods, env.MapOwn), or
+//     by CIDR if all pods are selected (env.HomeRanges).
+//   - Namespace selectors are resolved at home (env.Namespaces) and replaced with the names of the tenant namespaces.
+//     Egress to kube-system at home, where DNS runs, also allows egress to the peer's kube-system.
+//   - IP blocks are translated from home's addresses (env.Views).
 //
-// Where the meaning cannot be kept, less is allowed and never more: pods on other virtual nodes are named nowhere, since two
-// peers of one cluster need not reach each other. A selector that speaks of labels that do not travel names no twin as a peer;
-// as the policy's own it is made wider, and then nothing is allowed to whom it selects. A rule whose peers are all gone goes
-// too, since a rule without peers means everybody; the policy then denies by its types, which are always written out.
+// If the meaning cannot be preserved, the twin allows less, never more. Pods on other virtual nodes are never listed,
+// because two peers of a cluster need not reach each other. A rule's selector that uses unreflected labels matches no
+// twin. If spec.podSelector uses such labels, it is widened and the policy allows nothing. A rule that loses all its
+// peers is dropped, because a rule without peers allows all traffic; policyTypes is always set, so the policy still
+// denies.
 func NetworkPolicy(local *networkingv1.NetworkPolicy, env Env) *networkingv1.NetworkPolicy {
 	twin := &networkingv1.NetworkPolicy{ObjectMeta: twinMeta(&local.ObjectMeta, env)}
 	twin.Spec.PodSelector, twin.Spec.PolicyTypes = *local.Spec.PodSelector.DeepCopy(), policyTypes(&local.Spec)
-	if !selectorTravels(&local.Spec.PodSelector) {
-		widen(&twin.Spec.PodSelector)
+	if !isReflectedSelector(&local.Spec.PodSelector) {
+		dropUnreflectedLabels(&twin.Spec.PodSelector)
 		return twin
 	}
-	t := policyTranslation{Env: env, namespace: local.Namespace}
+	t := policyTranslator{Env: env, namespace: local.Namespace}
 	if env.Views != nil {
 		t.views = env.Views()
 	}
@@ -54,7 +55,7 @@ func NetworkPolicy(local *networkingv1.NetworkPolicy, env Env) *networkingv1.Net
 	return twin
 }
 
-// policyTypes are those of the API's defaults where the policy has none.
+// policyTypes returns spec.policyTypes, defaulted as the API server does.
 func policyTypes(spec *networkingv1.NetworkPolicySpec) []networkingv1.PolicyType {
 	if len(spec.PolicyTypes) > 0 {
 		return slices.Clone(spec.PolicyTypes)
@@ -66,17 +67,17 @@ func policyTypes(spec *networkingv1.NetworkPolicySpec) []networkingv1.PolicyType
 	return types
 }
 
-// IsolatesIngress says whether the pods that a policy selects are reached only by whom policies name.
+// IsolatesIngress reports whether a policy restricts ingress to the pods that it selects.
 func IsolatesIngress(policy *networkingv1.NetworkPolicy) bool {
 	return slices.Contains(policyTypes(&policy.Spec), networkingv1.PolicyTypeIngress)
 }
 
-// SelectsNamespaces says whether a peer of the policy is named by the labels of its namespace.
+// SelectsNamespaces reports whether any rule of the policy has a namespaceSelector.
 func SelectsNamespaces(policy *networkingv1.NetworkPolicy) bool {
 	return slices.ContainsFunc(peersOf(policy), func(p networkingv1.NetworkPolicyPeer) bool { return p.NamespaceSelector != nil })
 }
 
-// NamesNamespace says whether a peer of the policy is named by the labels of its namespace, and these are such labels.
+// MatchesNamespace reports whether a namespaceSelector of the policy matches a namespace with the given labels.
 func NamesNamespace(policy *networkingv1.NetworkPolicy, namespace labels.Set) bool {
 	return slices.ContainsFunc(peersOf(policy), func(p networkingv1.NetworkPolicyPeer) bool {
 		selector, err := metav1.LabelSelectorAsSelector(p.NamespaceSelector) // nil matches nothing
@@ -84,8 +85,8 @@ func NamesNamespace(policy *networkingv1.NetworkPolicy, namespace labels.Set) bo
 	})
 }
 
-// SelectsPods says whether a peer of the policy is named by labels, of its own or of its namespace. Only then does the twin
-// depend on the pods of home.
+// SelectsPods reports whether any rule of the policy has a podSelector or namespaceSelector. Only then does the twin
+// depend on the pods at home.
 func SelectsPods(policy *networkingv1.NetworkPolicy) bool {
 	return slices.ContainsFunc(peersOf(policy), func(p networkingv1.NetworkPolicyPeer) bool {
 		return p.NamespaceSelector != nil || p.PodSelector != nil
@@ -103,43 +104,44 @@ func peersOf(policy *networkingv1.NetworkPolicy) []networkingv1.NetworkPolicyPee
 	return all
 }
 
-// policyTranslation is what the translation of the peers of one policy rests on.
-type policyTranslation struct {
+// policyTranslator translates the NetworkPolicyPeers of one policy.
+type policyTranslator struct {
 	Env
-	namespace string // of the policy, at home
+	namespace string // the policy's namespace at home
 	views     []View
-	egress    bool // the peers are who may be reached, not who may reach
+	egress    bool // whether egress rules are being translated
 }
 
-// peers returns who is named at the peer; false when nobody is. No peers at all name everybody.
-func (t *policyTranslation) peers(local []networkingv1.NetworkPolicyPeer) (twins []networkingv1.NetworkPolicyPeer, ok bool) {
+// peers translates the peers of one rule. It returns false if none remain. An empty list matches all traffic and stays
+// empty.
+func (t *policyTranslator) peers(local []networkingv1.NetworkPolicyPeer) (twins []networkingv1.NetworkPolicyPeer, ok bool) {
 	if len(local) == 0 {
 		return nil, true
 	}
 	for i := range local {
 		if local[i].IPBlock != nil {
-			twins = append(twins, t.blocks(local[i].IPBlock)...)
+			twins = append(twins, t.ipBlockPeers(local[i].IPBlock)...)
 		} else {
-			twins = append(twins, t.selected(&local[i])...)
+			twins = append(twins, t.selectorPeers(&local[i])...)
 		}
 	}
 	return twins, len(twins) > 0
 }
 
-func (t *policyTranslation) blocks(local *networkingv1.IPBlock) []networkingv1.NetworkPolicyPeer {
-	b, ok := parseBlock(local)
+func (t *policyTranslator) ipBlockPeers(local *networkingv1.IPBlock) []networkingv1.NetworkPolicyPeer {
+	b, ok := parseIPBlock(local)
 	if !ok {
 		return nil
 	}
 	var out []networkingv1.NetworkPolicyPeer
-	for _, b := range blocksAtPeer(b, t.views) {
-		out = append(out, networkingv1.NetworkPolicyPeer{IPBlock: b.api()})
+	for _, b := range translateIPBlock(b, t.views) {
+		out = append(out, networkingv1.NetworkPolicyPeer{IPBlock: b.toAPI()})
 	}
 	return out
 }
 
-// selected translates a peer that is named by labels: twins by the same labels, pods of home by their addresses.
-func (t *policyTranslation) selected(local *networkingv1.NetworkPolicyPeer) []networkingv1.NetworkPolicyPeer {
+// selectorPeers translates a peer with selectors. Twins are matched by the same labels, and pods at home by address.
+func (t *policyTranslator) selectorPeers(local *networkingv1.NetworkPolicyPeer) []networkingv1.NetworkPolicyPeer {
 	pods := labels.Everything()
 	if local.PodSelector != nil {
 		var err error
@@ -149,32 +151,32 @@ func (t *policyTranslation) selected(local *networkingv1.NetworkPolicyPeer) []ne
 	}
 	namespaces := []string{t.namespace}
 	if local.NamespaceSelector != nil {
-		namespaces = t.namespacesOf(local.NamespaceSelector)
+		namespaces = t.matchingNamespaces(local.NamespaceSelector)
 	}
 	var out []networkingv1.NetworkPolicyPeer
-	if selectorTravels(local.PodSelector) {
-		out = t.twins(local, namespaces)
+	if isReflectedSelector(local.PodSelector) {
+		out = t.twinPeers(local, namespaces)
 	}
-	var whole []netip.Prefix
-	if everybody(local) && t.HomeRanges != nil {
-		whole = t.HomeRanges()
+	var homeCIDRs []netip.Prefix
+	if selectsAllPods(local) && t.HomeRanges != nil {
+		homeCIDRs = t.HomeRanges()
 	}
-	for _, r := range t.known(whole) {
-		out = append(out, t.blocks(&networkingv1.IPBlock{CIDR: r.String()})...)
+	for _, r := range t.reachableCIDRs(homeCIDRs) {
+		out = append(out, t.ipBlockPeers(&networkingv1.IPBlock{CIDR: r.String()})...)
 	}
-	return append(out, blocksOf(t.addresses(namespaces, pods, whole))...)
+	return append(out, addressPeers(t.homePodAddresses(namespaces, pods, homeCIDRs))...)
 }
 
-// everybody says whether a peer is all pods of all namespaces.
-func everybody(p *networkingv1.NetworkPolicyPeer) bool {
-	all := func(s *metav1.LabelSelector) bool { return len(s.MatchLabels)+len(s.MatchExpressions) == 0 }
-	return p.NamespaceSelector != nil && all(p.NamespaceSelector) && (p.PodSelector == nil || all(p.PodSelector))
+// selectsAllPods reports whether a peer matches all pods in all namespaces.
+func selectsAllPods(p *networkingv1.NetworkPolicyPeer) bool {
+	isEmpty := func(s *metav1.LabelSelector) bool { return len(s.MatchLabels)+len(s.MatchExpressions) == 0 }
+	return p.NamespaceSelector != nil && isEmpty(p.NamespaceSelector) && (p.PodSelector == nil || isEmpty(p.PodSelector))
 }
 
-// known are those of the ranges of home that the peer sees.
-func (t *policyTranslation) known(ranges []netip.Prefix) []netip.Prefix {
+// reachableCIDRs returns those of home's CIDRs that the peer can reach.
+func (t *policyTranslator) reachableCIDRs(cidrs []netip.Prefix) []netip.Prefix {
 	var out []netip.Prefix
-	for _, r := range ranges {
+	for _, r := range cidrs {
 		if t.MapOwn == nil || t.MapOwn(r.Addr()).IsValid() {
 			out = append(out, r)
 		}
@@ -182,7 +184,7 @@ func (t *policyTranslation) known(ranges []netip.Prefix) []netip.Prefix {
 	return out
 }
 
-func (t *policyTranslation) namespacesOf(selector *metav1.LabelSelector) []string {
+func (t *policyTranslator) matchingNamespaces(selector *metav1.LabelSelector) []string {
 	matching, err := metav1.LabelSelectorAsSelector(selector)
 	if err != nil || t.Namespaces == nil {
 		return nil
@@ -190,8 +192,8 @@ func (t *policyTranslation) namespacesOf(selector *metav1.LabelSelector) []strin
 	return t.Namespaces(matching)
 }
 
-// twins returns the peers that name twins in the tenant namespaces of namespaces of home.
-func (t *policyTranslation) twins(local *networkingv1.NetworkPolicyPeer, namespaces []string) []networkingv1.NetworkPolicyPeer {
+// twinPeers returns the peers that select twins in the tenant namespaces of the given local namespaces.
+func (t *policyTranslator) twinPeers(local *networkingv1.NetworkPolicyPeer, namespaces []string) []networkingv1.NetworkPolicyPeer {
 	if local.NamespaceSelector == nil {
 		return []networkingv1.NetworkPolicyPeer{{PodSelector: local.PodSelector.DeepCopy()}}
 	}
@@ -205,7 +207,7 @@ func (t *policyTranslation) twins(local *networkingv1.NetworkPolicyPeer, namespa
 		}
 		if t.egress && ns == metav1.NamespaceSystem {
 			names = append(names, ns)
-			nameservers = blocksOf(t.DNS.Nameservers)
+			nameservers = addressPeers(t.DNS.Nameservers)
 		}
 	}
 	if len(names) == 0 {
@@ -220,8 +222,8 @@ func (t *policyTranslation) twins(local *networkingv1.NetworkPolicyPeer, namespa
 	}}, nameservers...)
 }
 
-// blocksOf names addresses as peers of a policy.
-func blocksOf(addresses []netip.Addr) []networkingv1.NetworkPolicyPeer {
+// addressPeers returns one single-address IPBlock peer for each address.
+func addressPeers(addresses []netip.Addr) []networkingv1.NetworkPolicyPeer {
 	var out []networkingv1.NetworkPolicyPeer
 	for _, a := range addresses {
 		out = append(out, networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: netip.PrefixFrom(a, a.BitLen()).String()}})
@@ -229,8 +231,9 @@ func blocksOf(addresses []netip.Addr) []networkingv1.NetworkPolicyPeer {
 	return out
 }
 
-// addresses are those, sorted, at which the peer sees pods on real nodes of home; without those of pods in some ranges.
-func (t *policyTranslation) addresses(namespaces []string, pods labels.Selector, but []netip.Prefix) []netip.Addr {
+// homePodAddresses returns the sorted addresses at which the peer sees the matching pods on real nodes at home. It
+// omits pods in the excluded CIDRs.
+func (t *policyTranslator) homePodAddresses(namespaces []string, pods labels.Selector, exclude []netip.Prefix) []netip.Addr {
 	if t.HomePods == nil {
 		return nil
 	}
@@ -238,7 +241,7 @@ func (t *policyTranslation) addresses(namespaces []string, pods labels.Selector,
 	for _, ns := range namespaces {
 		for _, a := range t.HomePods(ns, pods) {
 			a = a.Unmap().WithZone("")
-			if slices.ContainsFunc(but, func(r netip.Prefix) bool { return r.Contains(a) }) {
+			if slices.ContainsFunc(exclude, func(r netip.Prefix) bool { return r.Contains(a) }) {
 				continue
 			}
 			if t.MapOwn != nil {
@@ -253,39 +256,39 @@ func (t *policyTranslation) addresses(namespaces []string, pods labels.Selector,
 	return slices.Compact(out)
 }
 
-// selectorTravels says whether a selector means for twins what it means for their pods. Nil does.
-func selectorTravels(s *metav1.LabelSelector) bool {
+// isReflectedSelector reports whether a selector uses only reflected labels, so that it matches twins exactly as it
+// matches their pods. It returns true for nil.
+func isReflectedSelector(s *metav1.LabelSelector) bool {
 	if s == nil {
 		return true
 	}
 	for key := range s.MatchLabels {
-		if !labelTravels(key) {
+		if !isReflectedLabel(key) {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(s.MatchExpressions, requirementStays)
+	return !slices.ContainsFunc(s.MatchExpressions, usesUnreflectedLabel)
 }
 
-func requirementStays(r metav1.LabelSelectorRequirement) bool { return !labelTravels(r.Key) }
+func usesUnreflectedLabel(r metav1.LabelSelectorRequirement) bool { return !isReflectedLabel(r.Key) }
 
-// widen drops from a selector what it says of labels that do not travel.
-func widen(s *metav1.LabelSelector) {
+// dropUnreflectedLabels widens a selector by removing its requirements on labels that twins do not get.
+func dropUnreflectedLabels(s *metav1.LabelSelector) {
 	for key := range s.MatchLabels {
-		if !labelTravels(key) {
+		if !isReflectedLabel(key) {
 			delete(s.MatchLabels, key)
 		}
 	}
-	s.MatchExpressions = slices.DeleteFunc(s.MatchExpressions, requirementStays)
+	s.MatchExpressions = slices.DeleteFunc(s.MatchExpressions, usesUnreflectedLabel)
 }
 
-// NetworkPolicyEqual says whether have needs no write to be want (a result of NetworkPolicy). The API's defaults are no
-// difference.
+// NetworkPolicyEqual reports whether have already matches want, a result of NetworkPolicy, after defaulting.
 func NetworkPolicyEqual(want, have *networkingv1.NetworkPolicy) bool {
 	return sameMeta(&want.ObjectMeta, &have.ObjectMeta) &&
 		apiequality.Semantic.DeepEqual(withDefaults(&want.Spec), withDefaults(&have.Spec))
 }
 
-// withDefaults returns spec as the API server stores it; what is default is not shared with it.
+// withDefaults returns a shallow copy of spec with the API server's defaults. It does not modify spec.
 func withDefaults(spec *networkingv1.NetworkPolicySpec) *networkingv1.NetworkPolicySpec {
 	out := *spec
 	out.PolicyTypes = policyTypes(spec)

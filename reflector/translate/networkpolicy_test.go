@@ -15,9 +15,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// policyEnv is a home with namespaces shop and blog, which are offloaded, and kube-system and monitoring, which are not. A pod
-// app=web is in each, at 10.1.0.1 and so on in their order; pods of home are seen from 100.71.0.0/16. Both clusters use
-// 10.1.0.0/16, and home sees the peer's as 100.64.0.0/16.
+// policyEnv describes a home with the offloaded namespaces shop and blog, and the local namespaces kube-system and
+// monitoring. Each has a pod app=web, at 10.1.0.1 to 10.1.0.4 in that order. Both clusters use 10.1.0.0/16 for pods.
+// The peer sees home's pods as 100.71.0.0/16, and home sees the peer's as 100.64.0.0/16.
 func policyEnv() Env {
 	env := testEnv()
 	env.DNS.Nameservers = []netip.Addr{netip.MustParseAddr("169.254.83.53")}
@@ -66,7 +66,7 @@ func withLabel(key, value string) *metav1.LabelSelector {
 	return &metav1.LabelSelector{MatchLabels: map[string]string{key: value}}
 }
 
-// peerText says who a peer is: "NAMESPACES/POD LABELS", or "CIDR-EXCEPT…".
+// peerText formats a peer as "NAMESPACES/POD LABELS" or "CIDR-EXCEPT…".
 func peerText(p networkingv1.NetworkPolicyPeer) string {
 	if p.IPBlock != nil {
 		return strings.Join(append([]string{p.IPBlock.CIDR}, p.IPBlock.Except...), "-")
@@ -78,20 +78,20 @@ func peerText(p networkingv1.NetworkPolicyPeer) string {
 	return text + "/" + metav1.FormatLabelSelector(p.PodSelector)
 }
 
-// TestNetworkPolicy_Peers says what becomes of one peer, as one who may reach (in) and as one who may be reached (out).
+// TestNetworkPolicy_Peers translates one peer in an ingress rule (in) and in an egress rule (out).
 func TestNetworkPolicy_Peers(t *testing.T) {
 	for name, row := range map[string]struct {
 		peer    networkingv1.NetworkPolicyPeer
-		in, out string // the peers, with spaces; empty: the rule is gone
+		in, out string // space-separated peers; empty if the rule is dropped
 	}{
 		"pods of the namespace": {
 			peer: networkingv1.NetworkPolicyPeer{PodSelector: withLabel("app", "web")},
 			in:   "here/app=web 100.71.0.1/32", out: "here/app=web 100.71.0.1/32",
 		},
-		"pods that home has none of": {
+		"no matching pods at home": {
 			peer: networkingv1.NetworkPolicyPeer{PodSelector: withLabel("app", "db")}, in: "here/app=db", out: "here/app=db",
 		},
-		"pods by a label that stays at home": {
+		"pods by an unreflected label": {
 			peer: networkingv1.NetworkPolicyPeer{PodSelector: withLabel(corev1.LabelTopologyZone, "a")},
 		},
 		"all namespaces": {
@@ -111,7 +111,7 @@ func TestNetworkPolicy_Peers(t *testing.T) {
 			out:  "kube-system/k8s-app=kube-dns 169.254.83.53/32",
 		},
 		"no such namespace": {peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: namespaceNamed("nowhere")}},
-		"a selector that cannot be read": {
+		"invalid selector": {
 			peer: networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "app", Operator: "Like"}}}},
 		},
 		"a block": {
@@ -140,7 +140,7 @@ func TestNetworkPolicy_Peers(t *testing.T) {
 				t.Errorf("in and out (-want +got):\n%s", diff)
 			}
 			if len(twin.Spec.Ingress) != min(len(in), 1) || len(twin.Spec.Egress) != min(len(out), 1) || len(twin.Spec.PolicyTypes) != 2 {
-				t.Errorf("a rule whose peers are gone means everybody: %+v", twin.Spec)
+				t.Errorf("a rule without peers would allow all traffic: %+v", twin.Spec)
 			}
 			if diff := gocmp.Diff(before, local); diff != "" {
 				t.Errorf("the argument changed:\n%s", diff)
@@ -149,7 +149,7 @@ func TestNetworkPolicy_Peers(t *testing.T) {
 	}
 }
 
-// TestNetworkPolicy_AllPods: where all pods of home are named, the policy does not change with each of them.
+// TestNetworkPolicy_AllPods checks that a rule for all pods uses CIDRs, so that it does not change with every pod.
 func TestNetworkPolicy_AllPods(t *testing.T) {
 	env := policyEnv()
 	env.HomeRanges = func() []netip.Prefix {
@@ -175,7 +175,7 @@ func TestNetworkPolicy_AllPods(t *testing.T) {
 	}
 }
 
-// TestNetworkPolicy_Spec: what the policy says beside its peers.
+// TestNetworkPolicy_Spec covers the fields other than peers.
 func TestNetworkPolicy_Spec(t *testing.T) {
 	udp, port, end := corev1.ProtocolUDP, intstr.FromString("dns"), int32(60)
 	local := &networkingv1.NetworkPolicy{
@@ -196,11 +196,11 @@ func TestNetworkPolicy_Spec(t *testing.T) {
 	local.Spec.PodSelector.MatchLabels[corev1.LabelTopologyZone] = "a"
 	twin = NetworkPolicy(local, policyEnv())
 	if got := metav1.FormatLabelSelector(&twin.Spec.PodSelector); got != "app=web" || len(twin.Spec.Ingress) != 0 || len(twin.Spec.PolicyTypes) != 1 {
-		t.Errorf("of pods named by a label that stays at home: %s %+v", got, twin.Spec)
+		t.Errorf("podSelector with an unreflected label: %s %+v", got, twin.Spec)
 	}
 }
 
-// TestNetworkPolicyEqual: what the API server writes in is no difference; everything that means something is.
+// TestNetworkPolicyEqual checks that API defaults are ignored and all other differences are detected.
 func TestNetworkPolicyEqual(t *testing.T) {
 	local := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: networkingv1.NetworkPolicySpec{
 		Ingress: []networkingv1.NetworkPolicyIngressRule{{Ports: []networkingv1.NetworkPolicyPort{{}}}},
@@ -212,7 +212,7 @@ func TestNetworkPolicyEqual(t *testing.T) {
 	stored.Spec.Ingress[0].From = []networkingv1.NetworkPolicyPeer{}
 	stored.UID, stored.Labels["provider/team"] = "made-1", "red"
 	if !NetworkPolicyEqual(want, stored) {
-		t.Error("the API's defaults are taken for a difference")
+		t.Error("API defaults count as a difference")
 	}
 	for name, change := range map[string]func(*networkingv1.NetworkPolicy){
 		"type":     func(p *networkingv1.NetworkPolicy) { p.Spec.PolicyTypes = p.Spec.PolicyTypes[:1] },
@@ -226,42 +226,41 @@ func TestNetworkPolicyEqual(t *testing.T) {
 		have := stored.DeepCopy()
 		change(have)
 		if NetworkPolicyEqual(want, have) {
-			t.Errorf("another %s is no difference", name)
+			t.Errorf("a different %s is not detected", name)
 		}
 	}
 }
 
-// TestBlocksAtPeer: a block means what home sees.
-func TestBlocksAtPeer(t *testing.T) {
+func TestTranslateIPBlock(t *testing.T) {
 	for name, row := range map[string]struct {
 		block string // "CIDR-EXCEPT…"
-		want  string // the blocks, with spaces
+		want  string // space-separated blocks
 	}{
-		"the internet":                       {"192.0.2.0/24", "192.0.2.0/24"},
-		"everywhere":                         {"0.0.0.0/0", "0.0.0.0/0"},
-		"everywhere in IPv6":                 {"::/0", "::/0"},
-		"everywhere but pods of home":        {"0.0.0.0/0-10.1.0.0/16", "0.0.0.0/0-10.1.0.0/16-100.71.0.0/16 10.1.0.0/16"},
-		"everywhere but some pods of home":   {"0.0.0.0/0-10.1.2.0/24", "0.0.0.0/0-10.1.2.0/24-100.71.0.0/16 100.71.0.0/16-100.71.2.0/24 10.1.0.0/16"},
-		"everywhere but pods of the peer":    {"0.0.0.0/0-100.64.0.0/16", "0.0.0.0/0-100.64.0.0/16-10.1.0.0/16"},
-		"everywhere but private addresses":   {"0.0.0.0/0-10.0.0.0/8", "0.0.0.0/0-10.0.0.0/8-100.71.0.0/16 10.1.0.0/16"},
-		"private addresses":                  {"10.0.0.0/8", "10.0.0.0/8-10.1.0.0/16 100.71.0.0/16"},
-		"all pods of home":                   {"10.1.0.0/16", "100.71.0.0/16"},
-		"one pod of home":                    {"10.1.2.3/32", "100.71.2.3/32"},
-		"some pods of home but some":         {"10.1.2.0/23-10.1.3.0/24", "100.71.2.0/23-100.71.3.0/24"},
-		"some pods of the peer":              {"100.64.9.0/24", "10.1.9.0/24"},
-		"what at the peer are pods of home":  {"100.71.9.0/24", ""},
-		"more than what are pods of home":    {"100.0.0.0/8", "100.0.0.0/8-100.71.0.0/16 10.1.0.0/16"},
-		"a block that is not written masked": {"192.0.2.7/24", "192.0.2.0/24"},
+		"the internet":                           {"192.0.2.0/24", "192.0.2.0/24"},
+		"all addresses":                          {"0.0.0.0/0", "0.0.0.0/0"},
+		"all IPv6 addresses":                     {"::/0", "::/0"},
+		"all except home's pods":                 {"0.0.0.0/0-10.1.0.0/16", "0.0.0.0/0-10.1.0.0/16-100.71.0.0/16 10.1.0.0/16"},
+		"all except some of home's pods":         {"0.0.0.0/0-10.1.2.0/24", "0.0.0.0/0-10.1.2.0/24-100.71.0.0/16 100.71.0.0/16-100.71.2.0/24 10.1.0.0/16"},
+		"all except the peer's pods":             {"0.0.0.0/0-100.64.0.0/16", "0.0.0.0/0-100.64.0.0/16-10.1.0.0/16"},
+		"all except private addresses":           {"0.0.0.0/0-10.0.0.0/8", "0.0.0.0/0-10.0.0.0/8-100.71.0.0/16 10.1.0.0/16"},
+		"private addresses":                      {"10.0.0.0/8", "10.0.0.0/8-10.1.0.0/16 100.71.0.0/16"},
+		"all pods of home":                       {"10.1.0.0/16", "100.71.0.0/16"},
+		"one pod of home":                        {"10.1.2.3/32", "100.71.2.3/32"},
+		"some of home's pods, with an exception": {"10.1.2.0/23-10.1.3.0/24", "100.71.2.0/23-100.71.3.0/24"},
+		"some pods of the peer":                  {"100.64.9.0/24", "10.1.9.0/24"},
+		"inside the alias of home's pods":        {"100.71.9.0/24", ""},
+		"superset of the alias of home's pods":   {"100.0.0.0/8", "100.0.0.0/8-100.71.0.0/16 10.1.0.0/16"},
+		"CIDR with host bits":                    {"192.0.2.7/24", "192.0.2.0/24"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			parts := strings.Split(row.block, "-")
-			b, ok := parseBlock(&networkingv1.IPBlock{CIDR: parts[0], Except: parts[1:]})
+			b, ok := parseIPBlock(&networkingv1.IPBlock{CIDR: parts[0], Except: parts[1:]})
 			if !ok {
-				t.Fatal("not read")
+				t.Fatal("invalid block")
 			}
 			var got []string
-			for _, b := range blocksAtPeer(b, policyEnv().Views()) {
-				got = append(got, peerText(networkingv1.NetworkPolicyPeer{IPBlock: b.api()}))
+			for _, b := range translateIPBlock(b, policyEnv().Views()) {
+				got = append(got, peerText(networkingv1.NetworkPolicyPeer{IPBlock: b.toAPI()}))
 			}
 			if diff := gocmp.Diff(row.want, strings.Join(got, " ")); diff != "" {
 				t.Errorf("blocks (-want +got):\n%s", diff)
@@ -270,7 +269,7 @@ func TestBlocksAtPeer(t *testing.T) {
 	}
 }
 
-// TestDrift_Isolated: the label follows the policies of home.
+// TestDrift_Isolated checks that the label tracks the policies at home.
 func TestDrift_Isolated(t *testing.T) {
 	yes, no := testEnv(), testEnv()
 	yes.Isolated = func(l map[string]string) bool { return l["app"] == "web" }
@@ -278,11 +277,11 @@ func TestDrift_Isolated(t *testing.T) {
 		before, now Env
 		want        string
 	}{
-		"a policy comes": {no, yes, `{"metadata":{"labels":{"spillway.dev/isolated":"ingress"}}}`},
-		"a policy goes":  {yes, no, `{"metadata":{"labels":{"spillway.dev/isolated":null}}}`},
-		"nothing":        {yes, yes, ""},
+		"policy added":   {no, yes, `{"metadata":{"labels":{"spillway.dev/isolated":"ingress"}}}`},
+		"policy removed": {yes, no, `{"metadata":{"labels":{"spillway.dev/isolated":null}}}`},
+		"no change":      {yes, yes, ""},
 	} {
-		patch, _, err := Drift(web(), Twin(web(), row.before), row.now)
+		patch, _, err := Drift(webPod(), Twin(webPod(), row.before), row.now)
 		if err != nil || string(patch) != row.want {
 			t.Errorf("%s: %s, %v, want %s", name, patch, err, row.want)
 		}

@@ -8,15 +8,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ConfigMap returns the twin of local: a new object that shares nothing with it.
+// ConfigMap returns the twin of a ConfigMap. The result shares no memory with local.
 func ConfigMap(local *corev1.ConfigMap, env Env) *corev1.ConfigMap {
 	twin := local.DeepCopy()
 	twin.ObjectMeta = twinMeta(&local.ObjectMeta, env)
 	return twin
 }
 
-// Secret returns the twin of local: a new object that shares nothing with it. Service account tokens become Opaque, or
-// the peer's token controller would take them for its own and delete them.
+// Secret returns the twin of a Secret. The result shares no memory with local. ServiceAccount token Secrets become
+// Opaque, because the peer's token controller would otherwise delete them.
 func Secret(local *corev1.Secret, env Env) *corev1.Secret {
 	twin := local.DeepCopy()
 	twin.ObjectMeta = twinMeta(&local.ObjectMeta, env)
@@ -28,37 +28,37 @@ func Secret(local *corev1.Secret, env Env) *corev1.Secret {
 	return twin
 }
 
-// ConfigMapEqual says whether have needs no write to be want (a result of ConfigMap). Labels and annotations that others
-// put on have are no difference; those that FieldManager put there are.
+// ConfigMapEqual reports whether have already matches want, a result of ConfigMap. Extra labels and annotations on have
+// are ignored unless Spillway wrote them.
 func ConfigMapEqual(want, have *corev1.ConfigMap) bool {
 	return sameMeta(&want.ObjectMeta, &have.ObjectMeta) && isTrue(want.Immutable) == isTrue(have.Immutable) &&
-		sameConfig(want, have)
+		sameConfigMapData(want, have)
 }
 
-// SecretEqual says whether have needs no write to be want (a result of Secret), like ConfigMapEqual.
+// SecretEqual is like ConfigMapEqual for a result of Secret.
 func SecretEqual(want, have *corev1.Secret) bool {
 	return sameMeta(&want.ObjectMeta, &have.ObjectMeta) && isTrue(want.Immutable) == isTrue(have.Immutable) &&
-		sameSecret(want, have)
+		sameSecretData(want, have)
 }
 
-// ConfigMapReplace says whether the API refuses to update have to want, since have is immutable: delete it by UID and create
-// want. It is false for a difference in labels and annotations only.
+// ConfigMapReplace reports whether have is immutable and must be deleted (by UID) and recreated to match want. It
+// returns false if only labels and annotations differ.
 func ConfigMapReplace(want, have *corev1.ConfigMap) bool {
-	return isTrue(have.Immutable) && (!isTrue(want.Immutable) || !sameConfig(want, have))
+	return isTrue(have.Immutable) && (!isTrue(want.Immutable) || !sameConfigMapData(want, have))
 }
 
-// SecretReplace says whether the API refuses to update have to want, since have is immutable or of another type: delete
-// it by UID and create want.
+// SecretReplace reports whether have is immutable or of a different type, and must be deleted (by UID) and recreated to
+// match want.
 func SecretReplace(want, have *corev1.Secret) bool {
 	return secretType(want) != secretType(have) ||
-		isTrue(have.Immutable) && (!isTrue(want.Immutable) || !sameSecret(want, have))
+		isTrue(have.Immutable) && (!isTrue(want.Immutable) || !sameSecretData(want, have))
 }
 
-func sameConfig(a, b *corev1.ConfigMap) bool {
+func sameConfigMapData(a, b *corev1.ConfigMap) bool {
 	return maps.Equal(a.Data, b.Data) && maps.EqualFunc(a.BinaryData, b.BinaryData, bytes.Equal)
 }
 
-func sameSecret(a, b *corev1.Secret) bool {
+func sameSecretData(a, b *corev1.Secret) bool {
 	return secretType(a) == secretType(b) && maps.EqualFunc(a.Data, b.Data, bytes.Equal)
 }
 
@@ -71,29 +71,29 @@ func secretType(s *corev1.Secret) corev1.SecretType {
 
 func isTrue(b *bool) bool { return b != nil && *b }
 
-// sameMeta says whether have carries the labels and annotations of want and nothing else that we wrote.
+// sameMeta reports whether have has the labels and annotations of want, and no others that Spillway wrote.
 func sameMeta(want, have *metav1.ObjectMeta) bool {
-	if !contains(have.Labels, want.Labels) || !contains(have.Annotations, want.Annotations) {
+	if !containsAll(have.Labels, want.Labels) || !containsAll(have.Annotations, want.Annotations) {
 		return false
 	}
 	if len(have.Labels) == len(want.Labels) && len(have.Annotations) == len(want.Annotations) {
 		return true
 	}
-	ours := written(have.ManagedFields)
+	managed := parseManagedKeys(have.ManagedFields)
 	for key := range have.Labels {
-		if _, ok := want.Labels[key]; !ok && ours.hasLabel(key) {
+		if _, ok := want.Labels[key]; !ok && managed.hasLabel(key) {
 			return false
 		}
 	}
 	for key := range have.Annotations {
-		if _, ok := want.Annotations[key]; !ok && ours.hasAnnotation(key) {
+		if _, ok := want.Annotations[key]; !ok && managed.hasAnnotation(key) {
 			return false
 		}
 	}
 	return true
 }
 
-func contains(have, want map[string]string) bool {
+func containsAll(have, want map[string]string) bool {
 	for key, value := range want {
 		if got, ok := have[key]; !ok || got != value {
 			return false

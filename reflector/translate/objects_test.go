@@ -20,13 +20,13 @@ func selector(pairs ...string) *metav1.LabelSelector {
 	return s
 }
 
-// leftAlone adds what every twin has for the provider's Argo CD.
-func leftAlone(annotations map[string]string) map[string]string {
-	leaveAlone(annotations)
+// withArgoIgnore adds the Argo CD annotations that every twin has.
+func withArgoIgnore(annotations map[string]string) map[string]string {
+	setArgoIgnore(annotations)
 	return annotations
 }
 
-func settings() *corev1.ConfigMap {
+func settingsConfigMap() *corev1.ConfigMap {
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: "settings", UID: "1111", ResourceVersion: "7", Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: "x"},
@@ -41,11 +41,11 @@ func TestConfigMap(t *testing.T) {
 	want := &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "tenant-shop", Name: "settings", Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: "0a1b2c3d-consumer"},
-			Annotations: leftAlone(map[string]string{"note": "hello", v1alpha1.AnnotationOriginUID: "1111", v1alpha1.AnnotationOriginNamespace: "shop"}),
+			Annotations: withArgoIgnore(map[string]string{"note": "hello", v1alpha1.AnnotationOriginUID: "1111", v1alpha1.AnnotationOriginNamespace: "shop"}),
 		},
 		Data: map[string]string{"a": "1"}, BinaryData: map[string][]byte{"b": {2}},
 	}
-	local := settings()
+	local := settingsConfigMap()
 	got := ConfigMap(local, testEnv())
 	if diff := gocmp.Diff(want, got); diff != "" {
 		t.Errorf("twin (-want +got):\n%s", diff)
@@ -62,15 +62,15 @@ func TestConfigMapEqual(t *testing.T) {
 		change         func(local, have *corev1.ConfigMap)
 		equal, replace bool
 	}{
-		"new":                {equal: true},
-		"others write on it": {change: func(_, have *corev1.ConfigMap) { have.Labels["provider/x"] = "y" }, equal: true},
-		"data":               {change: func(local, _ *corev1.ConfigMap) { local.Data["a"] = "2" }},
-		"binary data":        {change: func(local, _ *corev1.ConfigMap) { local.BinaryData["b"][0] = 3 }},
-		"a label goes":       {change: func(local, _ *corev1.ConfigMap) { delete(local.Labels, "app") }},
-		"an annotation goes": {change: func(local, _ *corev1.ConfigMap) { delete(local.Annotations, "note") }},
-		"a label is added":   {change: func(local, _ *corev1.ConfigMap) { local.Labels["new"] = "x" }},
-		"made again at home": {change: func(local, _ *corev1.ConfigMap) { local.UID = "2222" }},
-		"becomes immutable":  {change: func(local, _ *corev1.ConfigMap) { local.Immutable = &yes }},
+		"new":                      {equal: true},
+		"provider adds a label":    {change: func(_, have *corev1.ConfigMap) { have.Labels["provider/x"] = "y" }, equal: true},
+		"data":                     {change: func(local, _ *corev1.ConfigMap) { local.Data["a"] = "2" }},
+		"binary data":              {change: func(local, _ *corev1.ConfigMap) { local.BinaryData["b"][0] = 3 }},
+		"a label is removed":       {change: func(local, _ *corev1.ConfigMap) { delete(local.Labels, "app") }},
+		"an annotation is removed": {change: func(local, _ *corev1.ConfigMap) { delete(local.Annotations, "note") }},
+		"a label is added":         {change: func(local, _ *corev1.ConfigMap) { local.Labels["new"] = "x" }},
+		"recreated at home":        {change: func(local, _ *corev1.ConfigMap) { local.UID = "2222" }},
+		"becomes immutable":        {change: func(local, _ *corev1.ConfigMap) { local.Immutable = &yes }},
 		"was immutable, other data": {change: func(local, have *corev1.ConfigMap) {
 			local.Immutable, have.Immutable = &yes, &yes
 			local.Data["a"] = "2"
@@ -82,9 +82,9 @@ func TestConfigMapEqual(t *testing.T) {
 		"is mutable again": {change: func(_, have *corev1.ConfigMap) { have.Immutable = &yes }, replace: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local := settings()
+			local := settingsConfigMap()
 			have := ConfigMap(local, testEnv())
-			have.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: FieldManager, FieldsV1: metav1.NewFieldsV1(
+			have.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: v1alpha1.FieldManager, FieldsV1: metav1.NewFieldsV1(
 				`{"f:metadata":{"f:labels":{"f:app":{}},"f:annotations":{"f:note":{}}}}`)}}
 			if row.change != nil {
 				row.change(local, have)
@@ -108,22 +108,22 @@ func TestSecret(t *testing.T) {
 		Type: corev1.SecretTypeServiceAccountToken, Data: map[string][]byte{"token": []byte("t")},
 	}
 	got := Secret(local, testEnv())
-	want := leftAlone(map[string]string{"note": "x", v1alpha1.AnnotationOriginUID: "", v1alpha1.AnnotationOriginNamespace: "shop"})
+	want := withArgoIgnore(map[string]string{"note": "x", v1alpha1.AnnotationOriginUID: "", v1alpha1.AnnotationOriginNamespace: "shop"})
 	if got.Type != corev1.SecretTypeOpaque || !maps.Equal(got.Annotations, want) {
-		t.Errorf("type %s, annotations %v: the provider's token controller would take it", got.Type, got.Annotations)
+		t.Errorf("type %s, annotations %v: the provider's token controller would delete the Secret", got.Type, got.Annotations)
 	}
 	have := got.DeepCopy()
 	have.Type = ""
 	if !SecretEqual(got, have) || SecretReplace(got, have) {
-		t.Error("no type is not Opaque")
+		t.Error("an empty type should equal Opaque")
 	}
 	have.Type = corev1.SecretTypeTLS
 	if SecretEqual(got, have) || !SecretReplace(got, have) {
-		t.Error("another type can be updated")
+		t.Error("a different type should need a replacement")
 	}
 	have = got.DeepCopy()
 	have.Data["token"] = []byte("u")
 	if SecretEqual(got, have) || SecretReplace(got, have) {
-		t.Error("other data is no update")
+		t.Error("different data should need an update")
 	}
 }

@@ -15,32 +15,33 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Twin returns the pod that the peer should run for local: a new object that shares nothing with local, ready to be
-// created (no resourceVersion, no status). Ephemeral containers are not in it, since the API takes them only by
-// subresource: Drift adds them.
+// Twin returns the pod that the peer should run for local. The result shares no memory with local and is ready to be
+// created: it has no resourceVersion or status. Ephemeral containers can be added only through their subresource, so
+// Drift adds them later.
 func Twin(local *corev1.Pod, env Env) *corev1.Pod {
 	twin := &corev1.Pod{
 		ObjectMeta: twinMeta(&local.ObjectMeta, env),
 		Spec:       *twinSpec(local, env),
 	}
 	twin.Labels[v1alpha1.LabelNode] = env.NodeName
-	if isolated(local, env) {
-		twin.Labels[v1alpha1.LabelIsolated] = IsolatedIngress
+	if isIsolated(local, env) {
+		twin.Labels[v1alpha1.LabelIsolated] = v1alpha1.IsolatedIngress
 	}
 	twin.Annotations[v1alpha1.AnnotationImages] = imageHashes(&local.Spec)
-	twin.Annotations[annotationSafeToEvict] = "true" // whatever home said, and although it may have local volumes
-	keepTerms(twin, env)
-	askHomeWhetherReady(twin, local, env)
+	twin.Annotations[annotationSafeToEvict] = "true" // regardless of the local annotation and of local storage
+	applyTerms(twin, env)
+	addReadyAtHomeGate(twin, local, env)
 	return twin
 }
 
-// isolated says whether the twin is to have LabelIsolated.
-func isolated(local *corev1.Pod, env Env) bool {
+// isIsolated reports whether the twin needs v1alpha1.LabelIsolated.
+func isIsolated(local *corev1.Pod, env Env) bool {
 	return env.Isolated != nil && env.Isolated(local.Labels)
 }
 
-// twinMeta returns the metadata of the twin of any object: its name, its labels and annotations, and our own. Owners and
-// finalizers stay at home, since what they name does not exist in the peer. See keepTerms for the owner of a pod's twin.
+// twinMeta returns the metadata for the twin of any object: its name, its reflected labels and annotations, and
+// Spillway's own. Owner references and finalizers are dropped because their owners and controllers do not exist in the
+// peer. applyTerms sets the owner of a pod's twin.
 func twinMeta(local *metav1.ObjectMeta, env Env) metav1.ObjectMeta {
 	meta := metav1.ObjectMeta{
 		Name:        local.Name,
@@ -49,50 +50,51 @@ func twinMeta(local *metav1.ObjectMeta, env Env) metav1.ObjectMeta {
 		Annotations: make(map[string]string, len(local.Annotations)+5),
 	}
 	for key, value := range local.Labels {
-		if labelTravels(key) {
+		if isReflectedLabel(key) {
 			meta.Labels[key] = value
 		}
 	}
 	for key, value := range local.Annotations {
-		if annotationTravels(key) {
+		if isReflectedAnnotation(key) {
 			meta.Annotations[key] = value
 		}
 	}
 	meta.Labels[v1alpha1.LabelOrigin] = env.Origin
 	meta.Annotations[v1alpha1.AnnotationOriginUID] = string(local.UID)
 	meta.Annotations[v1alpha1.AnnotationOriginNamespace] = local.Namespace
-	leaveAlone(meta.Annotations)
+	setArgoIgnore(meta.Annotations)
 	return meta
 }
 
-// exportedPrefix is that of labels by which DNS servers find what clusters export to each other: at the peer that is for the peer to say.
-const exportedPrefix = "multicluster.kubernetes.io/"
+// multiclusterLabelPrefix is the prefix of the labels by which DNS servers find exported Services. They are not
+// reflected, because the peer manages its own exports.
+const multiclusterLabelPrefix = "multicluster.kubernetes.io/"
 
-func labelTravels(key string) bool {
+func isReflectedLabel(key string) bool {
 	switch key {
 	case corev1.LabelTopologyZone, corev1.LabelTopologyRegion:
-		// The API server writes them on a pod when it is bound, from its node (KEP-4742); so does the provider's.
+		// Each API server copies these from the node when it binds a pod (KEP-4742).
 		return false
 	}
-	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !strings.HasPrefix(key, exportedPrefix)
+	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !strings.HasPrefix(key, multiclusterLabelPrefix)
 }
 
-func annotationTravels(key string) bool {
+func isReflectedAnnotation(key string) bool {
 	switch key {
-	case corev1.LastAppliedConfigAnnotation: // kubectl in the peer would take it for its own
+	case corev1.LastAppliedConfigAnnotation: // would mislead kubectl apply in the peer
 		return false
-	case "kubernetes.io/limit-ranger": // tells of limits of home's namespace
+	case "kubernetes.io/limit-ranger": // describes the LimitRange at home
 		return false
-	case "openshift.io/scc", "security.openshift.io/validated-scc-subject-type": // the result of home's admission; the peer's records its own
+	case "openshift.io/scc", "security.openshift.io/validated-scc-subject-type": // set by admission in each cluster
 		return false
 	case "kubernetes.io/config.mirror", "kubernetes.io/config.source", "kubernetes.io/config.hash",
-		"kubernetes.io/config.seen": // the peer's kubelet would take the twin for the mirror of a static pod
+		"kubernetes.io/config.seen": // the peer's kubelet would treat the twin as a mirror pod
 		return false
 	}
-	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !bindsNodes(key) && !instructsTools(key)
+	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !isAutoscalerAnnotation(key) && !isToolAnnotation(key)
 }
 
-// twinSpec returns a copy of the spec of local minus what is true at home only. See fields.md.
+// twinSpec returns a copy of local's spec, translated for the peer. See fields.md.
 func twinSpec(local *corev1.Pod, env Env) *corev1.PodSpec {
 	spec := withoutEphemeral(&local.Spec)
 	spec.NodeName = ""
@@ -105,21 +107,21 @@ func twinSpec(local *corev1.Pod, env Env) *corev1.PodSpec {
 	spec.PreemptionPolicy = nil
 	spec.Overhead = nil
 	spec.ReadinessGates = nil
-	spec.NodeSelector = hardwareSelector(spec.NodeSelector)
-	spec.Tolerations = travellingTolerations(spec.Tolerations)
+	spec.NodeSelector = platformSelector(spec.NodeSelector)
+	spec.Tolerations = reflectedTolerations(spec.Tolerations)
 	spec.Affinity = twinAffinity(local, spec)
-	spec.TopologySpreadConstraints = softSpread(local, spec.TopologySpreadConstraints)
+	spec.TopologySpreadConstraints = softSpreadConstraints(local, spec.TopologySpreadConstraints)
 	if TokensFollow(env) {
-		deliverTokens(spec, local.UID)
-		leadHome(spec, local, env)
+		redirectTokenVolumes(spec, local.UID)
+		useHomeAPIServer(spec, local, env)
 	}
-	askForHome(spec, local.Namespace, env)
+	configureDNS(spec, local.Namespace, env)
 	fitHostname(spec, local, env)
 	dropIdentity(spec)
-	eachContainer(spec, func(c *corev1.Container) { asSeenAtHome(c.Env, local) })
-	volumesAsSeenAtHome(spec.Volumes)
-	claimsAsSeenAtHome(spec.Volumes, local, env)
-	byOtherNames(spec, env)
+	eachContainer(spec, func(c *corev1.Container) { translateDownwardAPIEnv(c.Env, local) })
+	translateDownwardAPIVolumes(spec.Volumes)
+	translatePVCVolumes(spec.Volumes, local, env)
+	renameReferences(spec, env)
 	zeroContainerRequests(spec)
 	patchSpec(spec, env.Patch)
 	return spec
@@ -147,7 +149,7 @@ func zeroContainerRequests(spec *corev1.PodSpec) {
 	}
 }
 
-// patchSpec puts what the peer needs on the spec of a twin.
+// patchSpec applies a TwinPatch to the spec of a twin.
 func patchSpec(spec *corev1.PodSpec, patch TwinPatch) {
 	if len(patch.NodeSelector) > 0 {
 		if spec.NodeSelector == nil {
@@ -173,21 +175,22 @@ func patchSpec(spec *corev1.PodSpec, patch TwinPatch) {
 		name := *patch.RuntimeClassName
 		spec.RuntimeClassName = &name
 	}
-	eachContainer(spec, func(c *corev1.Container) { replaceVariables(c, patch.Env) })
+	eachContainer(spec, func(c *corev1.Container) { overrideEnv(c, patch.Env) })
 }
 
-// replaceVariables gives a container variables in place of its own. One that it has keeps its place, and a new one comes first: others may refer to it.
-func replaceVariables(c *corev1.Container, variables map[string]string) {
+// overrideEnv sets environment variables on a container. Existing variables keep their position. New ones come first so
+// that others can refer to them.
+func overrideEnv(c *corev1.Container, variables map[string]string) {
 	var added []corev1.EnvVar
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
-		set := corev1.EnvVar{Name: name, Value: variables[name]}
+		override := corev1.EnvVar{Name: name, Value: variables[name]}
 		if !slices.ContainsFunc(c.Env, func(e corev1.EnvVar) bool { return e.Name == name }) {
-			added = append(added, set)
+			added = append(added, override)
 			continue
 		}
 		for i := range c.Env {
 			if c.Env[i].Name == name {
-				c.Env[i] = set
+				c.Env[i] = override
 			}
 		}
 	}
@@ -201,7 +204,7 @@ func withoutEphemeral(spec *corev1.PodSpec) *corev1.PodSpec {
 	return shallow.DeepCopy()
 }
 
-// eachContainer calls f for every container of spec: init, ordinary and ephemeral.
+// eachContainer calls f for every init, regular and ephemeral container of spec.
 func eachContainer(spec *corev1.PodSpec, f func(*corev1.Container)) {
 	for i := range spec.InitContainers {
 		f(&spec.InitContainers[i])
@@ -214,8 +217,8 @@ func eachContainer(spec *corev1.PodSpec, f func(*corev1.Container)) {
 	}
 }
 
-// imageHashes returns the value of AnnotationImages for a local pod: a hash for each container, init containers first. Their
-// order never changes.
+// imageHashes returns the value of v1alpha1.AnnotationImages for a local pod: one hash per container, init containers
+// first. The order of a pod's containers never changes.
 func imageHashes(spec *corev1.PodSpec) string {
 	hashes := make([]byte, 0, 14*(len(spec.InitContainers)+len(spec.Containers)))
 	for _, list := range [...][]corev1.Container{spec.InitContainers, spec.Containers} {

@@ -22,7 +22,7 @@ func TestTwin_PodLevelRequests(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local, want := web(), parseSpec(t, tc.want)
+			local, want := webPod(), parseSpec(t, tc.want)
 			local.Spec = *parseSpec(t, tc.spec)
 			twin := Twin(local, testEnv())
 			if diff := gocmp.Diff(append(want.InitContainers, want.Containers...), append(twin.Spec.InitContainers, twin.Spec.Containers...)); diff != "" {

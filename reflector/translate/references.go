@@ -7,16 +7,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Reference is a ConfigMap or Secret that a pod names in its own namespace.
+// Reference is a ConfigMap or Secret that a pod refers to in its own namespace.
 type Reference struct {
-	Secret   bool // else a ConfigMap
+	Secret   bool // false for a ConfigMap
 	Name     string
-	Optional bool // the pod starts without it
+	Optional bool // the pod can start without it
 }
 
-// References returns the names of the ConfigMaps and Secrets that pod needs from its namespace, optional ones too, sorted,
-// each once; local's spec and its twin's give the same. The ConfigMap kube-root-ca.crt is not among them: every
-// namespace of the peer has its own.
+// References returns the names of the ConfigMaps and Secrets that a pod refers to, including optional ones, sorted and
+// without duplicates. It accepts the spec of a local pod or of a twin. It omits kube-root-ca.crt, which every namespace
+// in the peer already has.
 func References(pod *corev1.PodSpec) (configMaps, secrets []string) {
 	for _, r := range Referred(pod) {
 		if r.Secret {
@@ -28,62 +28,63 @@ func References(pod *corev1.PodSpec) (configMaps, secrets []string) {
 	return configMaps, secrets
 }
 
-// Referred returns the same with more: ConfigMaps first, sorted by name, each once, and optional only if nobody needs it.
+// ListReferences is like References but returns one list: ConfigMaps first, then Secrets, each sorted by name. A
+// reference is optional only if all its uses are.
 func Referred(pod *corev1.PodSpec) []Reference {
 	var out []Reference
-	references(func(secret bool, name *string, optional *bool) {
+	referenceVisitor(func(secret bool, name *string, optional *bool) {
 		out = append(out, Reference{Secret: secret, Name: *name, Optional: isTrue(optional)})
-	}).ofPod(pod)
+	}).visitPod(pod)
 	slices.SortFunc(out, func(a, b Reference) int {
-		return cmp.Or(rank(a.Secret)-rank(b.Secret), cmp.Compare(a.Name, b.Name), rank(a.Optional)-rank(b.Optional))
+		return cmp.Or(boolToInt(a.Secret)-boolToInt(b.Secret), cmp.Compare(a.Name, b.Name), boolToInt(a.Optional)-boolToInt(b.Optional))
 	})
 	return slices.CompactFunc(out, func(a, b Reference) bool { return a.Secret == b.Secret && a.Name == b.Name })
 }
 
-func rank(later bool) int {
-	if later {
+func boolToInt(b bool) int {
+	if b {
 		return 1
 	}
 	return 0
 }
 
-// references is called for each place where something names a ConfigMap or Secret of its namespace. It may change the name.
-type references func(secret bool, name *string, optional *bool)
+// referenceVisitor is called for each reference to a ConfigMap or Secret. It may modify the name.
+type referenceVisitor func(secret bool, name *string, optional *bool)
 
-func (r references) ofPod(pod *corev1.PodSpec) {
+func (r referenceVisitor) visitPod(pod *corev1.PodSpec) {
 	optional := true
 	for i := range pod.ImagePullSecrets {
-		r.secret(&pod.ImagePullSecrets[i], &optional)
+		r.visitSecret(&pod.ImagePullSecrets[i], &optional)
 	}
-	eachContainer(pod, r.ofContainer)
+	eachContainer(pod, r.visitContainer)
 	for i := range pod.Volumes {
-		r.ofVolume(&pod.Volumes[i].VolumeSource)
+		r.visitVolume(&pod.Volumes[i].VolumeSource)
 	}
 }
 
-func (r references) found(secret bool, name *string, optional *bool) {
-	if *name != "" && (secret || *name != rootCA) {
+func (r referenceVisitor) visit(secret bool, name *string, optional *bool) {
+	if *name != "" && (secret || *name != rootCAConfigMap) {
 		r(secret, name, optional)
 	}
 }
 
-func (r references) configMap(ref *corev1.LocalObjectReference, optional *bool) {
-	r.found(false, &ref.Name, optional)
+func (r referenceVisitor) visitConfigMap(ref *corev1.LocalObjectReference, optional *bool) {
+	r.visit(false, &ref.Name, optional)
 }
 
-func (r references) secret(ref *corev1.LocalObjectReference, optional *bool) {
+func (r referenceVisitor) visitSecret(ref *corev1.LocalObjectReference, optional *bool) {
 	if ref != nil {
-		r.found(true, &ref.Name, optional)
+		r.visit(true, &ref.Name, optional)
 	}
 }
 
-func (r references) ofContainer(c *corev1.Container) {
+func (r referenceVisitor) visitContainer(c *corev1.Container) {
 	for i := range c.EnvFrom {
 		if ref := c.EnvFrom[i].ConfigMapRef; ref != nil {
-			r.configMap(&ref.LocalObjectReference, ref.Optional)
+			r.visitConfigMap(&ref.LocalObjectReference, ref.Optional)
 		}
 		if ref := c.EnvFrom[i].SecretRef; ref != nil {
-			r.secret(&ref.LocalObjectReference, ref.Optional)
+			r.visitSecret(&ref.LocalObjectReference, ref.Optional)
 		}
 	}
 	for i := range c.Env {
@@ -92,53 +93,53 @@ func (r references) ofContainer(c *corev1.Container) {
 			continue
 		}
 		if ref := from.ConfigMapKeyRef; ref != nil {
-			r.configMap(&ref.LocalObjectReference, ref.Optional)
+			r.visitConfigMap(&ref.LocalObjectReference, ref.Optional)
 		}
 		if ref := from.SecretKeyRef; ref != nil {
-			r.secret(&ref.LocalObjectReference, ref.Optional)
+			r.visitSecret(&ref.LocalObjectReference, ref.Optional)
 		}
 	}
 }
 
-func (r references) ofVolume(source *corev1.VolumeSource) {
+func (r referenceVisitor) visitVolume(source *corev1.VolumeSource) {
 	if source.ConfigMap != nil {
-		r.configMap(&source.ConfigMap.LocalObjectReference, source.ConfigMap.Optional)
+		r.visitConfigMap(&source.ConfigMap.LocalObjectReference, source.ConfigMap.Optional)
 	}
 	if source.Projected != nil {
 		for i := range source.Projected.Sources {
 			if s := source.Projected.Sources[i].ConfigMap; s != nil {
-				r.configMap(&s.LocalObjectReference, s.Optional)
+				r.visitConfigMap(&s.LocalObjectReference, s.Optional)
 			}
 			if s := source.Projected.Sources[i].Secret; s != nil {
-				r.secret(&s.LocalObjectReference, s.Optional)
+				r.visitSecret(&s.LocalObjectReference, s.Optional)
 			}
 		}
 	}
-	r.secretOf(source)
+	r.visitVolumeSecret(source)
 }
 
-// secretOf adds the Secret that a volume of any kind names in the pod's own namespace.
-func (r references) secretOf(source *corev1.VolumeSource) {
+// visitVolumeSecret visits the Secret, if any, that a volume source refers to directly.
+func (r referenceVisitor) visitVolumeSecret(source *corev1.VolumeSource) {
 	switch {
 	case source.Secret != nil:
-		r.found(true, &source.Secret.SecretName, source.Secret.Optional)
+		r.visit(true, &source.Secret.SecretName, source.Secret.Optional)
 	case source.CSI != nil:
-		r.secret(source.CSI.NodePublishSecretRef, nil)
+		r.visitSecret(source.CSI.NodePublishSecretRef, nil)
 	case source.AzureFile != nil:
-		r.found(true, &source.AzureFile.SecretName, nil)
+		r.visit(true, &source.AzureFile.SecretName, nil)
 	case source.CephFS != nil:
-		r.secret(source.CephFS.SecretRef, nil)
+		r.visitSecret(source.CephFS.SecretRef, nil)
 	case source.Cinder != nil:
-		r.secret(source.Cinder.SecretRef, nil)
+		r.visitSecret(source.Cinder.SecretRef, nil)
 	case source.FlexVolume != nil:
-		r.secret(source.FlexVolume.SecretRef, nil)
+		r.visitSecret(source.FlexVolume.SecretRef, nil)
 	case source.ISCSI != nil:
-		r.secret(source.ISCSI.SecretRef, nil)
+		r.visitSecret(source.ISCSI.SecretRef, nil)
 	case source.RBD != nil:
-		r.secret(source.RBD.SecretRef, nil)
+		r.visitSecret(source.RBD.SecretRef, nil)
 	case source.ScaleIO != nil:
-		r.secret(source.ScaleIO.SecretRef, nil)
+		r.visitSecret(source.ScaleIO.SecretRef, nil)
 	case source.StorageOS != nil:
-		r.secret(source.StorageOS.SecretRef, nil)
+		r.visitSecret(source.StorageOS.SecretRef, nil)
 	}
 }

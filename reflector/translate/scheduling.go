@@ -10,16 +10,17 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// The rule for everything that says where a pod may run: home's scheduler has already obeyed it when it chose the virtual
-// node, over home's nodes and home's labels. In the peer only that is repeated which means the same there: the hardware
-// (architecture, operating system), and which twins share a machine. What concerns zones and regions stays as a wish
-// that cannot keep a twin from running. The rest is dropped. What the provider says of its nodes comes on top: see keepTerms.
+// The scheduler at home has already applied a pod's scheduling constraints, to home's nodes and labels, when it chose
+// the virtual node. A twin keeps only the constraints that mean the same in the peer: the platform (architecture and
+// operating system), and which twins share a node. Zone and region constraints become preferences, so that they cannot
+// block a twin. All others are dropped. applyTerms then adds the provider's constraints.
 
-// defaultTolerationSeconds is what the DefaultTolerationSeconds admission gives to pods that say nothing.
+// defaultTolerationSeconds is the value that the DefaultTolerationSeconds admission plugin sets.
 const defaultTolerationSeconds = 300
 
-// isHardware says whether a node label tells what a container image needs, in any cluster.
-func isHardware(key string) bool {
+// isPlatformLabel reports whether a node label describes the architecture or operating system that an image needs. Such
+// labels mean the same in every cluster.
+func isPlatformLabel(key string) bool {
 	switch key {
 	case corev1.LabelArchStable, corev1.LabelOSStable, corev1.LabelWindowsBuild,
 		"beta.kubernetes.io/arch", "beta.kubernetes.io/os":
@@ -28,61 +29,64 @@ func isHardware(key string) bool {
 	return false
 }
 
-// hardwareSelector keeps of a node selector what isHardware. selector is changed in place.
-func hardwareSelector(selector map[string]string) map[string]string {
-	maps.DeleteFunc(selector, func(key, _ string) bool { return !isHardware(key) })
+// platformSelector reduces a node selector to its platform labels. It modifies selector in place.
+func platformSelector(selector map[string]string) map[string]string {
+	maps.DeleteFunc(selector, func(key, _ string) bool { return !isPlatformLabel(key) })
 	if len(selector) == 0 {
 		return nil
 	}
 	return selector
 }
 
-// travellingTolerations keeps how long the user lets a pod stay on a node that does not answer. All else that a pod tolerates are
-// taints of home: in the peer they may mean other nodes, such as those of databases. list is changed in place.
-func travellingTolerations(list []corev1.Toleration) []corev1.Toleration {
-	list = withoutHolds(list)
+// reflectedTolerations keeps only the user's not-ready and unreachable tolerations, with their original
+// tolerationSeconds. Other tolerations are for taints at home, and could admit the twin to unrelated nodes in the peer,
+// such as dedicated database nodes. It modifies list in place.
+func reflectedTolerations(list []corev1.Toleration) []corev1.Toleration {
+	list = dropHoldTolerations(list)
 	for i := range list {
-		if t := &list[i]; t.TolerationSeconds != nil && *t.TolerationSeconds > HeldSeconds {
-			t.TolerationSeconds = new(*t.TolerationSeconds - HeldSeconds)
+		if t := &list[i]; t.TolerationSeconds != nil && *t.TolerationSeconds > v1alpha1.HeldSeconds {
+			t.TolerationSeconds = new(*t.TolerationSeconds - v1alpha1.HeldSeconds)
 		}
 	}
-	list = slices.DeleteFunc(list, func(t corev1.Toleration) bool { return !tolerationTravels(&t) })
+	list = slices.DeleteFunc(list, func(t corev1.Toleration) bool { return !isReflectedToleration(&t) })
 	if len(list) == 0 {
 		return nil
 	}
 	return list
 }
 
-// withoutHolds drops the toleration without seconds that Spillway puts right before one that is Held. list is changed in place.
-func withoutHolds(list []corev1.Toleration) []corev1.Toleration {
+// dropHoldTolerations removes the unlimited toleration that Spillway inserts before each held one (see
+// HeldTolerationSeconds). It modifies list in place.
+func dropHoldTolerations(list []corev1.Toleration) []corev1.Toleration {
 	for i := len(list) - 2; i >= 0; i-- {
 		next := &list[i+1]
-		if list[i].TolerationSeconds == nil && list[i].MatchToleration(next) && next.TolerationSeconds != nil && *next.TolerationSeconds >= HeldSeconds {
+		if list[i].TolerationSeconds == nil && list[i].MatchToleration(next) && next.TolerationSeconds != nil && *next.TolerationSeconds >= v1alpha1.HeldSeconds {
 			list = slices.Delete(list, i, i+1)
 		}
 	}
 	return list
 }
 
-// Held is how long, in seconds, a pod tolerates the outage of its virtual node that is to tolerate it for so long: for ever, and the twin
-// still learns what the user said.
+// HeldTolerationSeconds returns the tolerationSeconds that holds a pod on an unavailable virtual node indefinitely. The
+// user's value is encoded as the excess over v1alpha1.HeldSeconds (100 years), so that the twin can still get it.
 func Held(seconds int64) int64 {
 	if seconds == defaultTolerationSeconds {
-		return HeldSeconds
+		return v1alpha1.HeldSeconds
 	}
-	return HeldSeconds + seconds
+	return v1alpha1.HeldSeconds + seconds
 }
 
-// tolerationTravels is false too for what home's admission added by default, since the provider's adds its own.
-func tolerationTravels(t *corev1.Toleration) bool {
+// isReflectedToleration reports whether t is a not-ready or unreachable toleration other than the default that
+// admission added at home. The provider's admission adds its own default.
+func isReflectedToleration(t *corev1.Toleration) bool {
 	if t.Key != corev1.TaintNodeNotReady && t.Key != corev1.TaintNodeUnreachable {
 		return false
 	}
 	return t.Operator != corev1.TolerationOpExists || t.Effect != corev1.TaintEffectNoExecute ||
-		t.TolerationSeconds == nil || *t.TolerationSeconds != defaultTolerationSeconds && *t.TolerationSeconds != HeldSeconds
+		t.TolerationSeconds == nil || *t.TolerationSeconds != defaultTolerationSeconds && *t.TolerationSeconds != v1alpha1.HeldSeconds
 }
 
-// toleratesAll says whether a pod with these tolerations could be scheduled to any virtual node of the provider.
+// toleratesAll reports whether the tolerations would admit a pod to every virtual node of the provider.
 func toleratesAll(list []corev1.Toleration) bool {
 	return slices.ContainsFunc(list, func(t corev1.Toleration) bool {
 		return t.Key == "" && t.Operator == corev1.TolerationOpExists &&
@@ -90,16 +94,16 @@ func toleratesAll(list []corev1.Toleration) bool {
 	})
 }
 
-// twinAffinity returns the affinity of the twin. spec is the twin's so far, with local's affinity, which is changed in
-// place.
+// twinAffinity returns the twin's affinity. spec is the twin's spec, which still has a copy of local's affinity; that
+// copy is modified in place.
 func twinAffinity(local *corev1.Pod, spec *corev1.PodSpec) *corev1.Affinity {
 	affinity := spec.Affinity
 	if affinity == nil {
 		affinity = &corev1.Affinity{}
 	}
-	affinity.NodeAffinity = hardwareAffinity(affinity.NodeAffinity)
+	affinity.NodeAffinity = platformAffinity(affinity.NodeAffinity)
 	if a := affinity.PodAffinity; a != nil {
-		hard, soft := podTerms(local, a.RequiredDuringSchedulingIgnoredDuringExecution,
+		hard, soft := translateAffinityTerms(local, a.RequiredDuringSchedulingIgnoredDuringExecution,
 			a.PreferredDuringSchedulingIgnoredDuringExecution)
 		affinity.PodAffinity = nil
 		if len(hard)+len(soft) > 0 {
@@ -110,7 +114,7 @@ func twinAffinity(local *corev1.Pod, spec *corev1.PodSpec) *corev1.Affinity {
 		}
 	}
 	if a := affinity.PodAntiAffinity; a != nil {
-		hard, soft := podTerms(local, a.RequiredDuringSchedulingIgnoredDuringExecution,
+		hard, soft := translateAffinityTerms(local, a.RequiredDuringSchedulingIgnoredDuringExecution,
 			a.PreferredDuringSchedulingIgnoredDuringExecution)
 		affinity.PodAntiAffinity = nil
 		if len(hard)+len(soft) > 0 {
@@ -126,15 +130,15 @@ func twinAffinity(local *corev1.Pod, spec *corev1.PodSpec) *corev1.Affinity {
 	return affinity
 }
 
-// hardwareAffinity keeps of a node affinity what isHardware. A required term that says nothing about hardware allows
-// any, and so does the whole requirement, for terms are alternatives.
-func hardwareAffinity(node *corev1.NodeAffinity) *corev1.NodeAffinity {
+// platformAffinity reduces a node affinity to its platform labels. Required terms are ORed, so a term without platform
+// labels matches every node and removes the whole requirement.
+func platformAffinity(node *corev1.NodeAffinity) *corev1.NodeAffinity {
 	if node == nil {
 		return nil
 	}
 	if required := node.RequiredDuringSchedulingIgnoredDuringExecution; required != nil {
 		for i := range required.NodeSelectorTerms {
-			if !hardwareTerm(&required.NodeSelectorTerms[i]) {
+			if !keepPlatformLabels(&required.NodeSelectorTerms[i]) {
 				node.RequiredDuringSchedulingIgnoredDuringExecution = nil
 				break
 			}
@@ -142,9 +146,9 @@ func hardwareAffinity(node *corev1.NodeAffinity) *corev1.NodeAffinity {
 	}
 	node.PreferredDuringSchedulingIgnoredDuringExecution = slices.DeleteFunc(
 		node.PreferredDuringSchedulingIgnoredDuringExecution,
-		func(p corev1.PreferredSchedulingTerm) bool { return !isHardwareTerm(&p.Preference) })
+		func(p corev1.PreferredSchedulingTerm) bool { return !hasPlatformLabel(&p.Preference) })
 	for i := range node.PreferredDuringSchedulingIgnoredDuringExecution {
-		hardwareTerm(&node.PreferredDuringSchedulingIgnoredDuringExecution[i].Preference)
+		keepPlatformLabels(&node.PreferredDuringSchedulingIgnoredDuringExecution[i].Preference)
 	}
 	if len(node.PreferredDuringSchedulingIgnoredDuringExecution) == 0 {
 		node.PreferredDuringSchedulingIgnoredDuringExecution = nil
@@ -155,21 +159,21 @@ func hardwareAffinity(node *corev1.NodeAffinity) *corev1.NodeAffinity {
 	return node
 }
 
-func isHardwareTerm(term *corev1.NodeSelectorTerm) bool {
+func hasPlatformLabel(term *corev1.NodeSelectorTerm) bool {
 	return slices.ContainsFunc(term.MatchExpressions,
-		func(r corev1.NodeSelectorRequirement) bool { return isHardware(r.Key) })
+		func(r corev1.NodeSelectorRequirement) bool { return isPlatformLabel(r.Key) })
 }
 
-// hardwareTerm keeps of a term what isHardware and says whether anything is left.
-func hardwareTerm(term *corev1.NodeSelectorTerm) bool {
+// keepPlatformLabels reduces a term to its platform labels and reports whether any remain.
+func keepPlatformLabels(term *corev1.NodeSelectorTerm) bool {
 	term.MatchFields = nil
 	term.MatchExpressions = slices.DeleteFunc(term.MatchExpressions,
-		func(r corev1.NodeSelectorRequirement) bool { return !isHardware(r.Key) })
+		func(r corev1.NodeSelectorRequirement) bool { return !isPlatformLabel(r.Key) })
 	return len(term.MatchExpressions) > 0
 }
 
-// keepOffVirtualNodes makes a twin that tolerates every taint stay on real nodes: two clusters that peer both ways
-// would otherwise hand it to each other for ever.
+// keepOffVirtualNodes restricts a twin that tolerates every taint to real nodes. Otherwise two clusters that peer in
+// both directions could offload it to each other endlessly.
 func keepOffVirtualNodes(node *corev1.NodeAffinity) *corev1.NodeAffinity {
 	if node == nil {
 		node = &corev1.NodeAffinity{}
@@ -187,16 +191,16 @@ func keepOffVirtualNodes(node *corev1.NodeAffinity) *corev1.NodeAffinity {
 	return node
 }
 
-// podTerms returns the terms of a pod affinity or anti-affinity that mean something in the peer. They are changed in
-// place.
-func podTerms(local *corev1.Pod, hard []corev1.PodAffinityTerm, soft []corev1.WeightedPodAffinityTerm) (
+// translateAffinityTerms returns the pod affinity or anti-affinity terms that apply in the peer. It modifies the terms
+// in place.
+func translateAffinityTerms(local *corev1.Pod, hard []corev1.PodAffinityTerm, soft []corev1.WeightedPodAffinityTerm) (
 	[]corev1.PodAffinityTerm, []corev1.WeightedPodAffinityTerm,
 ) {
 	var keepHard []corev1.PodAffinityTerm
 	var keepSoft []corev1.WeightedPodAffinityTerm
 	for i := range hard {
 		switch {
-		case !termTravels(local, &hard[i]):
+		case !translateAffinityTerm(local, &hard[i]):
 		case hard[i].TopologyKey == corev1.LabelHostname:
 			keepHard = append(keepHard, hard[i])
 		default:
@@ -204,17 +208,17 @@ func podTerms(local *corev1.Pod, hard []corev1.PodAffinityTerm, soft []corev1.We
 		}
 	}
 	for i := range soft {
-		if termTravels(local, &soft[i].PodAffinityTerm) {
+		if translateAffinityTerm(local, &soft[i].PodAffinityTerm) {
 			keepSoft = append(keepSoft, soft[i])
 		}
 	}
 	return keepHard, keepSoft
 }
 
-// termTravels says whether the peer knows the topology of a term and the pods it speaks of: those of the pod's own
-// namespace. It makes the term independent of home's namespace names.
-func termTravels(local *corev1.Pod, term *corev1.PodAffinityTerm) bool {
-	if !isTopology(term.TopologyKey) || term.NamespaceSelector != nil {
+// translateAffinityTerm reports whether a term applies in the peer, which requires a well-known topology key and no
+// namespace other than the pod's. If so, it removes the namespace names and merges the label keys into the selector.
+func translateAffinityTerm(local *corev1.Pod, term *corev1.PodAffinityTerm) bool {
+	if !isWellKnownTopologyKey(term.TopologyKey) || term.NamespaceSelector != nil {
 		return false
 	}
 	for _, namespace := range term.Namespaces {
@@ -229,8 +233,8 @@ func termTravels(local *corev1.Pod, term *corev1.PodAffinityTerm) bool {
 	return true
 }
 
-// isTopology says whether nodes of every cluster carry the label.
-func isTopology(key string) bool {
+// isWellKnownTopologyKey reports whether nodes in every cluster have the label.
+func isWellKnownTopologyKey(key string) bool {
 	switch key {
 	case corev1.LabelHostname, corev1.LabelTopologyZone, corev1.LabelTopologyRegion:
 		return true
@@ -238,8 +242,8 @@ func isTopology(key string) bool {
 	return false
 }
 
-// mergeLabelKeys writes the values that matchLabelKeys and mismatchLabelKeys stand for into the selector, as the API
-// server has done at home where the feature is on. It refuses a pod that has both.
+// mergeLabelKeys adds the pod's values for matchLabelKeys or mismatchLabelKeys to the selector, unless the API server
+// at home has already done so. The API rejects a new pod that has a key in both places.
 func mergeLabelKeys(selector *metav1.LabelSelector, keys []string, op metav1.LabelSelectorOperator, labels map[string]string) {
 	if selector == nil {
 		return
@@ -256,18 +260,18 @@ func mergeLabelKeys(selector *metav1.LabelSelector, keys []string, op metav1.Lab
 	}
 }
 
-// softSpread keeps the spreading over machines, zones and regions as a wish. The hard form counts nodes that home's
-// scheduler has not seen, and could keep a twin from running for ever. list is changed in place.
-func softSpread(local *corev1.Pod, list []corev1.TopologySpreadConstraint) []corev1.TopologySpreadConstraint {
+// softSpreadConstraints keeps the constraints on hosts, zones and regions, as ScheduleAnyway. DoNotSchedule would count
+// nodes that the scheduler at home has not seen, and could leave a twin Pending forever. It modifies list in place.
+func softSpreadConstraints(local *corev1.Pod, list []corev1.TopologySpreadConstraint) []corev1.TopologySpreadConstraint {
 	var keep []corev1.TopologySpreadConstraint
 	for i := range list {
 		c := list[i]
-		again := slices.ContainsFunc(keep, func(k corev1.TopologySpreadConstraint) bool { return k.TopologyKey == c.TopologyKey })
-		if !isTopology(c.TopologyKey) || again { // the API takes one soft constraint per key
+		duplicate := slices.ContainsFunc(keep, func(k corev1.TopologySpreadConstraint) bool { return k.TopologyKey == c.TopologyKey })
+		if !isWellKnownTopologyKey(c.TopologyKey) || duplicate { // the API allows one ScheduleAnyway constraint per key
 			continue
 		}
 		c.WhenUnsatisfiable = corev1.ScheduleAnyway
-		c.MinDomains = nil // allowed in the hard form only
+		c.MinDomains = nil // valid only with DoNotSchedule
 		mergeLabelKeys(c.LabelSelector, c.MatchLabelKeys, metav1.LabelSelectorOpIn, local.Labels)
 		c.MatchLabelKeys = nil
 		keep = append(keep, c)

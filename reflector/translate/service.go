@@ -10,38 +10,39 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Service returns the twin of local: a new object that shares nothing with it; nil for Services that every cluster has.
-// The name, the ports and the selector are those of home. The cluster IP is the peer's own. A Service that home shows to the
-// outside (NodePort, LoadBalancer, external addresses) is a ClusterIP at the peer: home is where it is shown.
+// Service returns the twin of a Service, or nil for default/kubernetes. The result shares no memory with local. It
+// keeps the name, ports and selector; the peer allocates the cluster IP. NodePort and LoadBalancer Services become
+// ClusterIP and external IPs are dropped, because only home exposes the Service.
 //
-// Twins have the labels of their pods, so the peer itself finds those that run there, also while home is away; EndpointSlice
-// adds the others.
+// Twins keep the labels of their pods, so the peer finds the endpoints that run there, even while home is unreachable.
+// EndpointSlice supplies the others.
 func Service(local *corev1.Service, env Env) *corev1.Service {
 	if local.Namespace == metav1.NamespaceDefault && local.Name == "kubernetes" {
 		return nil
 	}
-	twin := &corev1.Service{ObjectMeta: twinMeta(&local.ObjectMeta, env), Spec: twinService(&local.Spec)}
-	twin.Spec.ExternalName = nameAtPeer(twin.Spec.ExternalName, env)
+	twin := &corev1.Service{ObjectMeta: twinMeta(&local.ObjectMeta, env), Spec: twinServiceSpec(&local.Spec)}
+	twin.Spec.ExternalName = translateExternalName(twin.Spec.ExternalName, env)
 	return twin
 }
 
-// nameAtPeer is a name under which the peer finds what home calls name: that of a Service in an open namespace may be another there.
-func nameAtPeer(name string, env Env) string {
+// translateExternalName rewrites the DNS name of a Service in an offloaded namespace to use the tenant namespace. Other
+// names are unchanged.
+func translateExternalName(name string, env Env) string {
 	domain := env.DNS.domain()
 	service, isService := strings.CutSuffix(strings.TrimSuffix(name, "."), ".svc."+domain)
 	dot := strings.LastIndexByte(service, '.')
 	if !isService || dot < 0 || env.TenantNamespace == nil {
 		return name
 	}
-	remote, open := env.TenantNamespace(service[dot+1:])
-	if !open {
+	remote, ok := env.TenantNamespace(service[dot+1:])
+	if !ok {
 		return name
 	}
 	return service[:dot+1] + remote + ".svc." + domain
 }
 
-// twinService is what of a Service's spec is home's to say. That of a twin gives itself.
-func twinService(local *corev1.ServiceSpec) corev1.ServiceSpec {
+// twinServiceSpec returns the fields of a Service spec that home owns. It is idempotent.
+func twinServiceSpec(local *corev1.ServiceSpec) corev1.ServiceSpec {
 	copied := local.DeepCopy()
 	spec := corev1.ServiceSpec{
 		Type: corev1.ServiceTypeClusterIP, Ports: copied.Ports, Selector: copied.Selector,
@@ -54,33 +55,33 @@ func twinService(local *corev1.ServiceSpec) corev1.ServiceSpec {
 	switch {
 	case local.Type == corev1.ServiceTypeExternalName:
 		spec.Type, spec.ExternalName = local.Type, local.ExternalName
-	case headless(local):
+	case isHeadless(local):
 		spec.ClusterIP = corev1.ClusterIPNone
 	}
 	if len(local.IPFamilies) > 1 && local.Type != corev1.ServiceTypeExternalName {
-		both := corev1.IPFamilyPolicyPreferDualStack // the peer may have one family only
-		spec.IPFamilyPolicy = &both
+		preferDualStack := corev1.IPFamilyPolicyPreferDualStack // the peer may be single-stack
+		spec.IPFamilyPolicy = &preferDualStack
 	}
 	return spec
 }
 
-func headless(s *corev1.ServiceSpec) bool { return s.ClusterIP == corev1.ClusterIPNone }
+func isHeadless(s *corev1.ServiceSpec) bool { return s.ClusterIP == corev1.ClusterIPNone }
 
-// ServiceEqual says whether have needs no write to be want (a result of Service). What the peer's API server adds is no
-// difference.
+// ServiceEqual reports whether have already matches want, a result of Service. It ignores the fields that the peer's
+// API server sets.
 func ServiceEqual(want, have *corev1.Service) bool {
-	decided := twinService(&have.Spec)
-	decided.IPFamilyPolicy = want.Spec.IPFamilyPolicy
-	return sameMeta(&want.ObjectMeta, &have.ObjectMeta) && apiequality.Semantic.DeepEqual(want.Spec, decided)
+	owned := twinServiceSpec(&have.Spec)
+	owned.IPFamilyPolicy = want.Spec.IPFamilyPolicy
+	return sameMeta(&want.ObjectMeta, &have.ObjectMeta) && apiequality.Semantic.DeepEqual(want.Spec, owned)
 }
 
-// ServiceReplace says whether the API refuses to update have to want: a cluster IP neither comes nor goes.
+// ServiceReplace reports whether have must be recreated, because a Service cannot become or stop being headless.
 func ServiceReplace(want, have *corev1.Service) bool {
-	return want.Spec.Type == have.Spec.Type && headless(&want.Spec) != headless(&have.Spec)
+	return want.Spec.Type == have.Spec.Type && isHeadless(&want.Spec) != isHeadless(&have.Spec)
 }
 
-// AskForAddress has a new twin get home's address, so that pods which know the Service by that find it in the peer too: many clusters have the same
-// range of Services. It says whether there is one to ask for.
+// RequestHomeClusterIP sets the cluster IP of a new twin to that of local, so that pods that use the IP directly also
+// work in the peer. Many clusters have the same Service CIDR. It reports whether there was an IP to request.
 func AskForAddress(twin, local *corev1.Service) bool {
 	if twin.Spec.Type != corev1.ServiceTypeClusterIP || twin.Spec.ClusterIP != "" || local.Spec.ClusterIP == "" {
 		return false
@@ -89,29 +90,30 @@ func AskForAddress(twin, local *corev1.Service) bool {
 	return true
 }
 
-// LeadFromAddress notes on a new twin which address home's Service has, where the peer's have another range.
-func LeadFromAddress(twin, local *corev1.Service) { leadFrom(twin, local.Spec.ClusterIP) }
+// SetOriginAddress records the cluster IP of local on a new twin that cannot have it because the peer has a different
+// Service CIDR. Nodes redirect that IP to the twin.
+func LeadFromAddress(twin, local *corev1.Service) { setOriginAddress(twin, local.Spec.ClusterIP) }
 
-func leadFrom(twin *corev1.Service, address string) {
+func setOriginAddress(twin *corev1.Service, address string) {
 	twin.Labels[v1alpha1.LabelByAddress], twin.Annotations[v1alpha1.AnnotationOriginAddress] = "true", address
 }
 
-// KeepMarks takes into want what was noted on have when it was made. If home has made its Service again meanwhile, with another address, that is
-// noted.
+// KeepOriginAddress copies the origin address recorded on have to want. If the local Service has been recreated, it
+// records the new cluster IP instead, unless the twin has that IP.
 func KeepMarks(want, have, local *corev1.Service) {
 	address := have.Annotations[v1alpha1.AnnotationOriginAddress]
-	if again := want.Annotations[v1alpha1.AnnotationOriginUID] != have.Annotations[v1alpha1.AnnotationOriginUID]; again {
+	if recreated := want.Annotations[v1alpha1.AnnotationOriginUID] != have.Annotations[v1alpha1.AnnotationOriginUID]; recreated {
 		address = ""
 		if AskForAddress(want.DeepCopy(), local) && have.Spec.ClusterIP != local.Spec.ClusterIP {
 			address = local.Spec.ClusterIP
 		}
 	}
 	if address != "" {
-		leadFrom(want, address)
+		setOriginAddress(want, address)
 	}
 }
 
-// KeepService takes into want the addresses and defaults that the peer's API server has given have.
+// KeepService copies to want the addresses and defaults that the peer's API server set on have.
 func KeepService(want, have *corev1.Service) {
 	if want.Spec.Type != have.Spec.Type || want.Spec.Type == corev1.ServiceTypeExternalName {
 		return

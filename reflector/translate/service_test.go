@@ -19,7 +19,7 @@ import (
 var serviceEnv = translate.Env{
 	Origin: "consumer-1", NodeName: "far", RemoteNamespace: "shop-1f2e",
 	MapOwn: func(a netip.Addr) netip.Addr {
-		if b := a.As4(); a.Is4() && b[0] == 10 && (b[1] == 1 || b[1] == 3) { // pods of home, and those of another peer
+		if b := a.As4(); a.Is4() && b[0] == 10 && (b[1] == 1 || b[1] == 3) { // pods at home and in another peer
 			b[0], b[1] = 100, b[1]+70
 			return netip.AddrFrom4(b)
 		}
@@ -28,7 +28,7 @@ var serviceEnv = translate.Env{
 	Virtual: func(node string) bool { return node == "far" || node == "other" },
 }
 
-// localService is a Service as the API server of home returns it.
+// localService returns a Service as the API server at home stores it.
 func localService(change func(*corev1.ServiceSpec)) *corev1.Service {
 	s := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "svc-1", Labels: map[string]string{"app": "web"}},
@@ -46,7 +46,7 @@ func localService(change func(*corev1.ServiceSpec)) *corev1.Service {
 }
 
 func TestService(t *testing.T) {
-	usual := corev1.ServiceSpec{
+	base := corev1.ServiceSpec{
 		Type: corev1.ServiceTypeClusterIP, Selector: map[string]string{"app": "web"}, SessionAffinity: corev1.ServiceAffinityNone,
 		Ports: []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80, TargetPort: intstr.FromInt32(8080)}},
 	}
@@ -85,7 +85,7 @@ func TestService(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			want := *usual.DeepCopy()
+			want := *base.DeepCopy()
 			if row.want != nil {
 				row.want(&want)
 			}
@@ -99,13 +99,13 @@ func TestService(t *testing.T) {
 		})
 	}
 	if twin := translate.Service(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "kubernetes"}}, serviceEnv); twin != nil {
-		t.Errorf("the Service of the API server follows: %+v", twin)
+		t.Errorf("default/kubernetes has a twin: %+v", twin)
 	}
 }
 
-// TestServiceEqual: what the peer's API server adds is no difference, and is kept when something else is written.
+// TestServiceEqual checks that fields set by the peer's API server are ignored, and are kept in an update.
 func TestServiceEqual(t *testing.T) {
-	made := func(change func(*corev1.ServiceSpec)) *corev1.Service {
+	stored := func(change func(*corev1.ServiceSpec)) *corev1.Service {
 		twin := translate.Service(localService(change), serviceEnv)
 		if twin.Spec.ClusterIP == "" {
 			twin.Spec.ClusterIP, twin.Spec.ClusterIPs = "10.9.0.1", []string{"10.9.0.1"}
@@ -115,19 +115,19 @@ func TestServiceEqual(t *testing.T) {
 		return twin
 	}
 	headless := func(s *corev1.ServiceSpec) { s.ClusterIP, s.ClusterIPs = "None", []string{"None"} }
-	other := func(s *corev1.ServiceSpec) { s.Ports[0].Port = 81 }
+	changePort := func(s *corev1.ServiceSpec) { s.Ports[0].Port = 81 }
 	for name, row := range map[string]struct {
 		want, have     func(*corev1.ServiceSpec)
 		equal, replace bool
 	}{
-		"the same":          {nil, nil, true, false},
-		"the same headless": {headless, headless, true, false},
-		"another port":      {other, nil, false, false},
-		"became headless":   {headless, nil, false, true},
-		"became usual":      {nil, headless, false, true},
+		"the same":           {nil, nil, true, false},
+		"the same headless":  {headless, headless, true, false},
+		"another port":       {changePort, nil, false, false},
+		"became headless":    {headless, nil, false, true},
+		"no longer headless": {nil, headless, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			want, have := translate.Service(localService(row.want), serviceEnv), made(row.have)
+			want, have := translate.Service(localService(row.want), serviceEnv), stored(row.have)
 			if got := translate.ServiceEqual(want, have); got != row.equal {
 				t.Errorf("equal %v, want %v", got, row.equal)
 			}
@@ -136,7 +136,7 @@ func TestServiceEqual(t *testing.T) {
 			}
 		})
 	}
-	want, have := translate.Service(localService(other), serviceEnv), made(nil)
+	want, have := translate.Service(localService(changePort), serviceEnv), stored(nil)
 	translate.KeepService(want, have)
 	if want.Spec.ClusterIP != "10.9.0.1" || want.Spec.Ports[0].Port != 81 || len(want.Spec.IPFamilies) != 1 {
 		t.Errorf("kept %+v", want.Spec)
@@ -182,27 +182,27 @@ func TestEndpointSlice(t *testing.T) {
 	if !translate.EndpointSliceEqual(twin, twin.DeepCopy()) {
 		t.Error("a slice differs from itself")
 	}
-	gone := twin.DeepCopy()
-	gone.Endpoints[0].Conditions.Ready = ptr.To(false)
-	if translate.EndpointSliceEqual(twin, gone) {
-		t.Error("readiness is no difference")
+	unready := twin.DeepCopy()
+	unready.Endpoints[0].Conditions.Ready = ptr.To(false)
+	if translate.EndpointSliceEqual(twin, unready) {
+		t.Error("a readiness change is not detected")
 	}
-	gone.Annotations[v1alpha1.AnnotationEndpointsSaid] = "[]"
-	if !translate.EndpointSliceEqual(twin, gone) {
-		t.Error("what the provider says of readiness is a difference")
+	unready.Annotations[v1alpha1.AnnotationEndpointsSaid] = "[]"
+	if !translate.EndpointSliceEqual(twin, unready) {
+		t.Error("readiness set by the provider counts as a difference")
 	}
 	if twin := translate.EndpointSlice(localSlice(endpoint("far", "10.1.2.4")), serviceEnv); twin != nil {
-		t.Errorf("a slice of twins only follows: %+v", twin)
+		t.Errorf("a slice that lists only twins is reflected: %+v", twin)
 	}
-	as := serviceEnv
-	as.MapOwn = nil
-	if twin := translate.EndpointSlice(localSlice(endpoint("", "192.168.7.7")), as); twin.Endpoints[0].Addresses[0] != "192.168.7.7" {
-		t.Errorf("where no addresses are mapped: %+v", twin.Endpoints)
+	unmapped := serviceEnv
+	unmapped.MapOwn = nil
+	if twin := translate.EndpointSlice(localSlice(endpoint("", "192.168.7.7")), unmapped); twin.Endpoints[0].Addresses[0] != "192.168.7.7" {
+		t.Errorf("without address mapping: %+v", twin.Endpoints)
 	}
 }
 
-// TestEndpointSlice_Exported: what stands for an exported Service has no selector, so that its twin has the pods of every cluster, the peer's own among
-// them. The peer reaches them by way of home.
+// TestEndpointSlice_Exported checks that the twin lists the pods of every cluster, including the peer's own, because an
+// imported Service has no selector. The peer reaches them through home.
 func TestEndpointSlice_Exported(t *testing.T) {
 	slice := localSlice(endpoint("home-1", "10.1.2.3"), endpoint("far", "10.3.2.4"), endpoint("", "10.3.2.5"), endpoint("", "8.8.8.8"))
 	slice.Labels[v1alpha1.LabelExchange], slice.Labels["multicluster.kubernetes.io/service-name"] = "import", "web"
@@ -216,12 +216,13 @@ func TestEndpointSlice_Exported(t *testing.T) {
 	}
 	for key := range twin.Labels {
 		if strings.Contains(key, "exchange") || strings.Contains(key, "multicluster") {
-			t.Errorf("the peer takes the twin for an export of its own: %s", key)
+			t.Errorf("the peer would treat the twin as its own export: %s", key)
 		}
 	}
 }
 
-// TestService_ExternalName: a name that stands for a Service of an open namespace leads to its twin, whatever that namespace is called there.
+// TestService_ExternalName checks that the name of a Service in an offloaded namespace is rewritten to that of its
+// twin.
 func TestService_ExternalName(t *testing.T) {
 	env := serviceEnv
 	env.TenantNamespace = func(local string) (string, bool) { return local + "-1f2e", local == "data" }
@@ -244,7 +245,7 @@ func TestService_ExternalName(t *testing.T) {
 			t.Errorf("%s is %s at the peer, want %s", name, twin.Spec.ExternalName, want)
 		}
 		if !translate.ServiceEqual(translate.Service(local, env), twin) {
-			t.Errorf("%s is written again and again", name)
+			t.Errorf("%s would be updated endlessly", name)
 		}
 	}
 }

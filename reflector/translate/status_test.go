@@ -16,24 +16,24 @@ import (
 
 func at(seconds int64) metav1.Time { return metav1.Unix(1.7e9+seconds, 0) }
 
-func is(kind corev1.PodConditionType, status corev1.ConditionStatus, since int64) corev1.PodCondition {
+func podCondition(kind corev1.PodConditionType, status corev1.ConditionStatus, since int64) corev1.PodCondition {
 	return corev1.PodCondition{Type: kind, Status: status, LastTransitionTime: at(since)}
 }
 
-// bound is web() as home's scheduler leaves it.
-func bound() *corev1.Pod {
-	local := web()
+// boundPod returns webPod after the scheduler at home has bound it.
+func boundPod() *corev1.Pod {
+	local := webPod()
 	local.Status = corev1.PodStatus{
 		Phase: corev1.PodPending, QOSClass: corev1.PodQOSBurstable,
-		Conditions: []corev1.PodCondition{is(corev1.PodScheduled, corev1.ConditionTrue, 1)},
+		Conditions: []corev1.PodCondition{podCondition(corev1.PodScheduled, corev1.ConditionTrue, 1)},
 	}
 	return local
 }
 
-// running is its twin as the peer's kubelet reports it, with a container that the provider added.
-func running(local *corev1.Pod) *corev1.Pod {
+// runningTwin returns the twin of local as the peer's kubelet reports it, with a container that the provider injected.
+func runningTwin(local *corev1.Pod) *corev1.Pod {
 	start, yes := at(3), true
-	twin := admitted(local)
+	twin := admittedTwin(local)
 	twin.Generation = 1
 	status := func(name string) corev1.ContainerStatus {
 		return corev1.ContainerStatus{
@@ -47,15 +47,15 @@ func running(local *corev1.Pod) *corev1.Pod {
 		PodIP: "10.0.0.7", PodIPs: []corev1.PodIP{{IP: "10.0.0.7"}, {IP: "fd00::7"}},
 		ContainerStatuses: []corev1.ContainerStatus{status("log"), status("mesh"), status("web")},
 		Conditions: []corev1.PodCondition{
-			is(corev1.PodReadyToStartContainers, corev1.ConditionTrue, 3), is(corev1.PodReady, corev1.ConditionTrue, 5),
-			is(corev1.ContainersReady, corev1.ConditionTrue, 5), is(corev1.PodScheduled, corev1.ConditionTrue, 2),
-			is("provider.example/checked", corev1.ConditionTrue, 5),
+			podCondition(corev1.PodReadyToStartContainers, corev1.ConditionTrue, 3), podCondition(corev1.PodReady, corev1.ConditionTrue, 5),
+			podCondition(corev1.ContainersReady, corev1.ConditionTrue, 5), podCondition(corev1.PodScheduled, corev1.ConditionTrue, 2),
+			podCondition("provider.example/checked", corev1.ConditionTrue, 5),
 		},
 	}
 	return twin
 }
 
-func kinds(list []corev1.PodCondition) []string {
+func formatConditions(list []corev1.PodCondition) []string {
 	var s []string
 	for _, c := range list {
 		s = append(s, string(c.Type)+"="+string(c.Status)+" "+c.Reason)
@@ -64,8 +64,8 @@ func kinds(list []corev1.PodCondition) []string {
 }
 
 func TestPodStatus_Running(t *testing.T) {
-	local := bound()
-	twin := running(local)
+	local := boundPod()
+	twin := runningTwin(local)
 	env := testEnv()
 	env.NodeIPs = []netip.Addr{netip.MustParseAddr("172.16.0.1"), netip.MustParseAddr("172.16.0.2"), netip.MustParseAddr("fd01::1")}
 	env.MapIP = func(ip netip.Addr) netip.Addr {
@@ -81,8 +81,8 @@ func TestPodStatus_Running(t *testing.T) {
 		PodIP: "10.0.0.8", PodIPs: []corev1.PodIP{{IP: "10.0.0.8"}},
 		ContainerStatuses: []corev1.ContainerStatus{twin.Status.ContainerStatuses[0], twin.Status.ContainerStatuses[2]},
 		Conditions: []corev1.PodCondition{
-			is(corev1.PodScheduled, corev1.ConditionTrue, 1), is(corev1.PodReadyToStartContainers, corev1.ConditionTrue, 3),
-			is(corev1.PodReady, corev1.ConditionTrue, 5), is(corev1.ContainersReady, corev1.ConditionTrue, 5),
+			podCondition(corev1.PodScheduled, corev1.ConditionTrue, 1), podCondition(corev1.PodReadyToStartContainers, corev1.ConditionTrue, 3),
+			podCondition(corev1.PodReady, corev1.ConditionTrue, 5), podCondition(corev1.ContainersReady, corev1.ConditionTrue, 5),
 		},
 	}
 	if diff := gocmp.Diff(want, got, cmpopts.EquateEmpty()); diff != "" {
@@ -90,7 +90,7 @@ func TestPodStatus_Running(t *testing.T) {
 	}
 	local.Status = got
 	if patch, _ := StatusPatch(local, PodStatus(local, twin, env)); patch != nil {
-		t.Errorf("a second look gives %s", patch)
+		t.Errorf("a second sync gives %s", patch)
 	}
 }
 
@@ -106,13 +106,13 @@ func TestPodStatus_Phase(t *testing.T) {
 		"a terminal phase at home is final": {
 			change: func(local, _ *corev1.Pod) { local.Status.Phase = corev1.PodSucceeded }, phase: corev1.PodSucceeded,
 		},
-		"an unknown phase is not believed": {
+		"phase Unknown is ignored": {
 			change: func(_, twin *corev1.Pod) { twin.Status.Phase = corev1.PodUnknown }, phase: corev1.PodPending,
 		},
 		"a twin evicted by its kubelet": {
 			change: func(_, twin *corev1.Pod) {
 				twin.Status.Phase, twin.Status.Reason = corev1.PodFailed, "Evicted"
-				c := is(corev1.DisruptionTarget, corev1.ConditionTrue, 6)
+				c := podCondition(corev1.DisruptionTarget, corev1.ConditionTrue, 6)
 				c.Reason = corev1.PodReasonTerminationByKubelet
 				twin.Status.Conditions = append(twin.Status.Conditions, c)
 			},
@@ -120,11 +120,11 @@ func TestPodStatus_Phase(t *testing.T) {
 		},
 		"a twin about to be evicted is not yet a disruption at home": {
 			change: func(_, twin *corev1.Pod) {
-				twin.Status.Conditions = append(twin.Status.Conditions, is(corev1.DisruptionTarget, corev1.ConditionTrue, 6))
+				twin.Status.Conditions = append(twin.Status.Conditions, podCondition(corev1.DisruptionTarget, corev1.ConditionTrue, 6))
 			},
 			phase: corev1.PodRunning,
 		},
-		"a twin deleted in the provider, always restarted: it is made again": {
+		"a twin deleted in the provider is recreated with restartPolicy Always": {
 			change: func(local, twin *corev1.Pod) {
 				local.Status.Phase = corev1.PodRunning
 				end := at(40)
@@ -132,7 +132,7 @@ func TestPodStatus_Phase(t *testing.T) {
 			},
 			phase: corev1.PodRunning,
 		},
-		"a twin deleted in the provider, of a job": {
+		"a Job's twin deleted in the provider": {
 			change: func(local, twin *corev1.Pod) {
 				end := at(40)
 				local.Spec.RestartPolicy = corev1.RestartPolicyNever
@@ -150,8 +150,8 @@ func TestPodStatus_Phase(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local := bound()
-			twin := running(local)
+			local := boundPod()
+			twin := runningTwin(local)
 			if row.change != nil {
 				row.change(local, twin)
 			}
@@ -171,12 +171,12 @@ func TestPodStatus_Phase(t *testing.T) {
 }
 
 func TestPodStatus_TwinNotYetScheduled_NothingToWrite(t *testing.T) {
-	local := bound()
+	local := boundPod()
 	for name, conditions := range map[string][]corev1.PodCondition{
-		"just made": nil,
-		"scheduled": {is(corev1.PodScheduled, corev1.ConditionTrue, 2)},
+		"just created": nil,
+		"scheduled":    {podCondition(corev1.PodScheduled, corev1.ConditionTrue, 2)},
 	} {
-		twin := admitted(local)
+		twin := admittedTwin(local)
 		twin.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: corev1.PodQOSBurstable, Conditions: conditions}
 		if patch, _ := StatusPatch(local, PodStatus(local, twin, testEnv())); patch != nil {
 			t.Errorf("%s: patch %s", name, patch)
@@ -184,10 +184,10 @@ func TestPodStatus_TwinNotYetScheduled_NothingToWrite(t *testing.T) {
 	}
 }
 
-func TestPodStatus_UnschedulableComesAndGoes(t *testing.T) {
-	local := bound()
-	twin := admitted(local)
-	c := is(corev1.PodScheduled, corev1.ConditionFalse, 2)
+func TestPodStatus_UnschedulableIsSetAndCleared(t *testing.T) {
+	local := boundPod()
+	twin := admittedTwin(local)
+	c := podCondition(corev1.PodScheduled, corev1.ConditionFalse, 2)
 	c.Reason, c.Message = corev1.PodReasonUnschedulable, "0/3 nodes are available: 3 Insufficient cpu."
 	twin.Status = corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{c}}
 
@@ -200,23 +200,23 @@ func TestPodStatus_UnschedulableComesAndGoes(t *testing.T) {
 	if s := Condition(local.Status.Conditions, corev1.PodScheduled).Status; s != corev1.ConditionTrue {
 		t.Errorf("PodScheduled is %s, but home has scheduled the pod", s)
 	}
-	patch, _ := StatusPatch(local, PodStatus(local, running(local), testEnv()))
-	if c := Condition(apply(t, local, patch).Status.Conditions, v1alpha1.PodConditionOffloaded); c != nil {
+	patch, _ := StatusPatch(local, PodStatus(local, runningTwin(local), testEnv()))
+	if c := Condition(applyPatch(t, local, patch).Status.Conditions, v1alpha1.PodConditionOffloaded); c != nil {
 		t.Errorf("the condition stays when the twin runs: %v", c)
 	}
 }
 
-func TestPodStatus_TwinMadeAgain_NoAddressIsLeft(t *testing.T) {
-	local := bound()
-	local.Status = PodStatus(local, running(local), testEnv())
-	again := admitted(local)
-	again.Status = corev1.PodStatus{Phase: corev1.PodPending}
-	patch, err := StatusPatch(local, PodStatus(local, again, testEnv()))
+func TestPodStatus_TwinRecreated_ClearsAddresses(t *testing.T) {
+	local := boundPod()
+	local.Status = PodStatus(local, runningTwin(local), testEnv())
+	recreated := admittedTwin(local)
+	recreated.Status = corev1.PodStatus{Phase: corev1.PodPending}
+	patch, err := StatusPatch(local, PodStatus(local, recreated, testEnv()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := apply(t, local, patch).Status
-	want := bound().Status
+	got := applyPatch(t, local, patch).Status
+	want := boundPod().Status
 	want.ObservedGeneration = 1
 	if diff := gocmp.Diff(want, got); diff != "" {
 		t.Errorf("status (-want +got):\n%s", diff)
@@ -231,24 +231,24 @@ func TestPodStatus_ReadinessGates(t *testing.T) {
 		reason                   string
 		since                    int64
 	}{
-		"no condition":           {containers: "True", want: "False", reason: "ReadinessGatesNotReady", since: 5},
-		"condition is false":     {containers: "True", gate: "False", want: "False", reason: "ReadinessGatesNotReady", since: 8},
-		"condition is true":      {containers: "True", gate: "True", want: "True", since: 8},
-		"containers not ready":   {containers: "False", gate: "True", want: "False", reason: "ContainersNotReady", since: 5},
-		"ready as before":        {containers: "True", gate: "True", before: "True", want: "True", since: 6},
-		"not ready as before":    {containers: "True", gate: "False", before: "False", want: "False", reason: "ReadinessGatesNotReady", since: 6},
-		"a gate closes later on": {containers: "True", gate: "False", before: "True", want: "False", reason: "ReadinessGatesNotReady", since: 8},
+		"no condition":         {containers: "True", want: "False", reason: "ReadinessGatesNotReady", since: 5},
+		"condition is false":   {containers: "True", gate: "False", want: "False", reason: "ReadinessGatesNotReady", since: 8},
+		"condition is true":    {containers: "True", gate: "True", want: "True", since: 8},
+		"containers not ready": {containers: "False", gate: "True", want: "False", reason: "ContainersNotReady", since: 5},
+		"ready as before":      {containers: "True", gate: "True", before: "True", want: "True", since: 6},
+		"not ready as before":  {containers: "True", gate: "False", before: "False", want: "False", reason: "ReadinessGatesNotReady", since: 6},
+		"a gate becomes false": {containers: "True", gate: "False", before: "True", want: "False", reason: "ReadinessGatesNotReady", since: 8},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local := bound()
+			local := boundPod()
 			local.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: gate}}
 			if row.gate != "" {
-				local.Status.Conditions = append(local.Status.Conditions, is(gate, row.gate, 8))
+				local.Status.Conditions = append(local.Status.Conditions, podCondition(gate, row.gate, 8))
 			}
 			if row.before != "" {
-				local.Status.Conditions = append(local.Status.Conditions, is(corev1.PodReady, row.before, 6))
+				local.Status.Conditions = append(local.Status.Conditions, podCondition(corev1.PodReady, row.before, 6))
 			}
-			twin := running(local)
+			twin := runningTwin(local)
 			ready := Condition(twin.Status.Conditions, corev1.PodReady)
 			ready.Status = row.containers
 			if row.containers == corev1.ConditionFalse {
@@ -269,16 +269,16 @@ func TestPodStatus_ObservedGeneration(t *testing.T) {
 		change func(local, twin *corev1.Pod)
 		want   int64
 	}{
-		"the twin has everything and its kubelet has seen it": {want: 4},
-		"the kubelet has not seen it yet":                     {change: func(_, twin *corev1.Pod) { twin.Generation++ }, want: 3},
-		"the twin lacks something":                            {change: func(local, _ *corev1.Pod) { local.Spec.ActiveDeadlineSeconds = ptr.To[int64](9) }, want: 3},
-		"a kubelet that does not tell":                        {change: func(_, twin *corev1.Pod) { twin.Status.ObservedGeneration = 0 }, want: 3},
-		"a deletion alone is not worth a write":               {change: func(local, _ *corev1.Pod) { local.DeletionTimestamp = ptrTime(at(9)) }, want: 3},
+		"the twin is up to date and its kubelet has observed it": {want: 4},
+		"the kubelet has not seen it yet":                        {change: func(_, twin *corev1.Pod) { twin.Generation++ }, want: 3},
+		"the twin is out of date":                                {change: func(local, _ *corev1.Pod) { local.Spec.ActiveDeadlineSeconds = ptr.To[int64](9) }, want: 3},
+		"the kubelet does not report observedGeneration":         {change: func(_, twin *corev1.Pod) { twin.Status.ObservedGeneration = 0 }, want: 3},
+		"a deletion alone causes no write":                       {change: func(local, _ *corev1.Pod) { local.DeletionTimestamp = ptrTime(at(9)) }, want: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local := bound()
+			local := boundPod()
 			local.Generation, local.Status.ObservedGeneration = 4, 3
-			twin := running(local)
+			twin := runningTwin(local)
 			for i := range twin.Status.Conditions {
 				twin.Status.Conditions[i].ObservedGeneration = 1
 			}
@@ -295,18 +295,18 @@ func TestPodStatus_ObservedGeneration(t *testing.T) {
 	}
 }
 
-func TestGone(t *testing.T) {
-	local := bound()
-	local.Status = PodStatus(local, running(local), testEnv())
+func TestTwinDeletedStatus(t *testing.T) {
+	local := boundPod()
+	local.Status = PodStatus(local, runningTwin(local), testEnv())
 	local.Status.ContainerStatuses[0].State = corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 3}}
 	before := local.DeepCopy()
 	got := Gone(local, at(60))
 	if diff := gocmp.Diff(before, local); diff != "" {
-		t.Errorf("Gone changed its input:\n%s", diff)
+		t.Errorf("TwinDeletedStatus changed its input:\n%s", diff)
 	}
 	want := []string{"PodScheduled=True ", "PodReadyToStartContainers=True ", "Ready=False PodFailed", "ContainersReady=False PodFailed",
 		"DisruptionTarget=True DeletionByProvider"}
-	if diff := gocmp.Diff(want, kinds(got.Conditions)); diff != "" || got.Phase != corev1.PodFailed {
+	if diff := gocmp.Diff(want, formatConditions(got.Conditions)); diff != "" || got.Phase != corev1.PodFailed {
 		t.Errorf("phase %s, conditions (-want +got):\n%s", got.Phase, diff)
 	}
 	done, lost := got.ContainerStatuses[0].State.Terminated, got.ContainerStatuses[1].State.Terminated
@@ -315,82 +315,83 @@ func TestGone(t *testing.T) {
 	}
 	local.Status = got
 	if patch, _ := StatusPatch(local, Gone(local, at(99))); patch != nil {
-		t.Errorf("gone twice gives %s", patch)
+		t.Errorf("a second call gives %s", patch)
 	}
 }
 
-func TestRefused(t *testing.T) {
-	local := bound()
+func TestRejectedStatus(t *testing.T) {
+	local := boundPod()
 	local.Status = Refused(local, "Forbidden", "exceeded quota: share", metav1.Now())
 	want := []string{"PodScheduled=True ", "spillway.dev/Offloaded=False Forbidden"}
-	if diff := gocmp.Diff(want, kinds(local.Status.Conditions)); diff != "" || local.Status.Phase != corev1.PodPending {
+	if diff := gocmp.Diff(want, formatConditions(local.Status.Conditions)); diff != "" || local.Status.Phase != corev1.PodPending {
 		t.Errorf("phase %s, conditions (-want +got):\n%s", local.Status.Phase, diff)
 	}
 	if patch, _ := StatusPatch(local, Refused(local, "Forbidden", "exceeded quota: share", at(1e6))); patch != nil {
-		t.Errorf("the same words again give %s", patch)
+		t.Errorf("the same message gives %s", patch)
 	}
-	if patch, _ := StatusPatch(local, Refused(local, "Forbidden", "other words", at(1e6))); patch == nil {
-		t.Error("other words give no patch")
+	if patch, _ := StatusPatch(local, Refused(local, "Forbidden", "another message", at(1e6))); patch == nil {
+		t.Error("another message gives no patch")
 	}
-	ran := bound()
-	ran.Status = PodStatus(ran, running(ran), testEnv())
+	ran := boundPod()
+	ran.Status = PodStatus(ran, runningTwin(ran), testEnv())
 	if s := Refused(ran, "Forbidden", "exceeded quota", at(9)); s.PodIP != "" || Condition(s.Conditions, corev1.PodReady) != nil {
-		t.Errorf("a pod that ran and is refused now keeps its address or is Ready: %v", s)
+		t.Errorf("a pod that ran and is now rejected keeps its address or is Ready: %v", s)
 	}
 }
 
-// TestPodStatus_RandomPodsSettle: what PodStatus wants is stable once it is written, and needs no input changed.
-func TestPodStatus_RandomPodsSettle(t *testing.T) {
-	fill := filler(4)
+// TestPodStatus_RandomPodsConverge checks that the status is stable once written, and that the input is not modified.
+func TestPodStatus_RandomPodsConverge(t *testing.T) {
+	fill := validFiller(4)
 	for range randomPods {
 		var local, twin corev1.Pod
 		fill.Fill(&local)
 		fill.Fill(&twin)
 		local.Status.Phase, twin.Status.Phase = corev1.PodRunning, corev1.PodRunning
-		was := local.DeepCopy()
+		before := local.DeepCopy()
 		want := PodStatus(&local, &twin, testEnv())
-		if !equality.Semantic.DeepEqual(was.Status, local.Status) {
-			t.Fatalf("PodStatus changed its input:\n%s", gocmp.Diff(was.Status, local.Status))
+		if !equality.Semantic.DeepEqual(before.Status, local.Status) {
+			t.Fatalf("PodStatus changed its input:\n%s", gocmp.Diff(before.Status, local.Status))
 		}
 		local.Status = keepGenerations(local.Status, want)
 		if patch, _ := StatusPatch(&local, PodStatus(&local, &twin, testEnv())); patch != nil {
-			t.Fatalf("a second look gives %s", patch)
+			t.Fatalf("a second sync gives %s", patch)
 		}
 	}
 }
 
-// TestReadiness_AtHome: a twin whose pod has readiness gates is ready when home says so too, and home's Ready does not wait for that.
+// TestReadiness_AtHome checks that a twin waits for the readiness gates at home, and that the local Ready condition
+// does not wait for the twin's gate.
 func TestReadiness_AtHome(t *testing.T) {
 	const gate = "example.com/in-service"
-	local := web()
+	local := webPod()
 	local.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: gate}}
 	env := testEnv()
 	if twin := Twin(local, env); len(twin.Spec.ReadinessGates) > 0 {
-		t.Error("a provider that does not know the gate gets it")
+		t.Error("the twin has the gate although the provider does not support it")
 	}
 	env.Terms.Readiness = true
 	twin := Twin(local, env)
-	if !asksHome(twin) || twin.Annotations[v1alpha1.AnnotationReadyAtHome] != "false" {
-		t.Fatalf("gates %v, home says %q", twin.Spec.ReadinessGates, twin.Annotations[v1alpha1.AnnotationReadyAtHome])
+	if !hasReadyAtHomeGate(twin) || twin.Annotations[v1alpha1.AnnotationReadyAtHome] != "false" {
+		t.Fatalf("gates %v, annotation %q", twin.Spec.ReadinessGates, twin.Annotations[v1alpha1.AnnotationReadyAtHome])
 	}
 	twin.Status.Phase = corev1.PodRunning
-	twin.Status.Conditions = []corev1.PodCondition{{Type: corev1.ContainersReady, Status: corev1.ConditionTrue}, {Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: gatesNotReady}}
+	twin.Status.Conditions = []corev1.PodCondition{{Type: corev1.ContainersReady, Status: corev1.ConditionTrue}, {Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: reasonReadinessGatesNotReady}}
 	ready := func() corev1.ConditionStatus {
 		return Condition(PodStatus(local, twin, env).Conditions, corev1.PodReady).Status
 	}
 	if ready() != corev1.ConditionFalse {
-		t.Error("home is ready although its gate is closed")
+		t.Error("the local pod is ready although its gate is not satisfied")
 	}
 	local.Status.Conditions = []corev1.PodCondition{{Type: gate, Status: corev1.ConditionTrue}}
 	if ready() != corev1.ConditionTrue {
 		t.Error("home waits for the provider, which waits for home")
 	}
-	twin.Status.Conditions[1].Reason = "" // as Kubernetes leaves it when the node does not answer: its containers count as ready for ever
+	twin.Status.Conditions[1].Reason = "" // as for an unreachable node, where ContainersReady stays True
 	if ready() != corev1.ConditionFalse {
-		t.Error("home is ready although the twin's node is dead")
+		t.Error("the local pod is ready although the twin's node is unreachable")
 	}
 	patch, _, err := Drift(local, twin, env)
 	if want := `{"metadata":{"annotations":{"spillway.dev/ready-at-home":"true"}}}`; err != nil || string(patch) != want {
-		t.Errorf("the twin hears %s %v, want %s", patch, err, want)
+		t.Errorf("patch %s %v, want %s", patch, err, want)
 	}
 }

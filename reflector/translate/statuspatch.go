@@ -9,9 +9,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// StatusPatch returns the smallest strategic merge patch for pods/status, without resourceVersion, that turns the
-// status of local into want; nil when they are equal. The order of conditions is no difference, and neither is an
-// observedGeneration of 0 in want, here and in conditions: the API server keeps the old one.
+// StatusPatch returns the smallest strategic merge patch for pods/status that changes the status of local to want, or
+// nil if they are equal. The patch has no resourceVersion. It ignores the order of conditions, and an
+// observedGeneration of 0 in want or its conditions, since the API server keeps the old value.
 func StatusPatch(local *corev1.Pod, want corev1.PodStatus) ([]byte, error) {
 	status, err := statusDrift(&local.Status, &want)
 	if err == nil && status == nil {
@@ -19,7 +19,7 @@ func StatusPatch(local *corev1.Pod, want corev1.PodStatus) ([]byte, error) {
 	}
 	var patch []byte
 	if err == nil {
-		patch, err = json.Marshal(object{"status": status})
+		patch, err = json.Marshal(patchMap{"status": status})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("encode status patch of pod %s/%s: %w", local.Namespace, local.Name, err)
@@ -27,26 +27,26 @@ func StatusPatch(local *corev1.Pod, want corev1.PodStatus) ([]byte, error) {
 	return patch, nil
 }
 
-// statusDrift returns the fields of a status that differ, nil if none. What is a list without a patch strategy in the API is
-// replaced whole; the others say so with a directive, or they would be merged.
-func statusDrift(have, want *corev1.PodStatus) (object, error) {
-	var p object
+// statusDrift returns the status fields that differ, or nil. Lists are replaced as a whole, with a $patch directive if
+// the API would otherwise merge them.
+func statusDrift(have, want *corev1.PodStatus) (patchMap, error) {
+	var p patchMap
 	if want.ObservedGeneration != 0 && want.ObservedGeneration != have.ObservedGeneration {
-		p = set(p, "observedGeneration", want.ObservedGeneration)
+		p = setKey(p, "observedGeneration", want.ObservedGeneration)
 	}
-	p = textDrift(p, "phase", have.Phase, want.Phase)
-	p = textDrift(p, "message", have.Message, want.Message)
-	p = textDrift(p, "reason", have.Reason, want.Reason)
-	p = textDrift(p, "nominatedNodeName", have.NominatedNodeName, want.NominatedNodeName)
-	p = textDrift(p, "hostIP", have.HostIP, want.HostIP)
-	p = textDrift(p, "podIP", have.PodIP, want.PodIP)
-	p = textDrift(p, "qosClass", have.QOSClass, want.QOSClass)
-	p = textDrift(p, "resize", have.Resize, want.Resize)
+	p = stringDrift(p, "phase", have.Phase, want.Phase)
+	p = stringDrift(p, "message", have.Message, want.Message)
+	p = stringDrift(p, "reason", have.Reason, want.Reason)
+	p = stringDrift(p, "nominatedNodeName", have.NominatedNodeName, want.NominatedNodeName)
+	p = stringDrift(p, "hostIP", have.HostIP, want.HostIP)
+	p = stringDrift(p, "podIP", have.PodIP, want.PodIP)
+	p = stringDrift(p, "qosClass", have.QOSClass, want.QOSClass)
+	p = stringDrift(p, "resize", have.Resize, want.Resize)
 	if !have.StartTime.Equal(want.StartTime) {
-		p = set(p, "startTime", want.StartTime)
+		p = setKey(p, "startTime", want.StartTime)
 	}
 	if conditions := conditionsDrift(have.Conditions, want.Conditions); conditions != nil {
-		p = set(p, "conditions", conditions)
+		p = setKey(p, "conditions", conditions)
 	}
 	p = mergedListDrift(p, "hostIPs", have.HostIPs, want.HostIPs)
 	p = mergedListDrift(p, "podIPs", have.PodIPs, want.PodIPs)
@@ -67,69 +67,69 @@ func statusDrift(have, want *corev1.PodStatus) (object, error) {
 	return p, err
 }
 
-func textDrift[S ~string](p object, key string, have, want S) object {
+func stringDrift[S ~string](p patchMap, key string, have, want S) patchMap {
 	switch want {
 	case have:
 		return p
 	case "":
-		return set(p, key, nil)
+		return setKey(p, key, nil)
 	}
-	return set(p, key, want)
+	return setKey(p, key, want)
 }
 
-// listDrift is for lists that a patch replaces.
-func listDrift[T any](p object, key string, have, want []T) object {
+// listDrift handles lists without a merge strategy, which a patch replaces.
+func listDrift[T any](p patchMap, key string, have, want []T) patchMap {
 	switch {
 	case len(have) == 0 && len(want) == 0 || equality.Semantic.DeepEqual(have, want):
 		return p
 	case len(want) == 0:
-		return set(p, key, nil)
+		return setKey(p, key, nil)
 	}
-	return set(p, key, want)
+	return setKey(p, key, want)
 }
 
-// mergedListDrift is for lists that a patch merges unless it is told not to.
-func mergedListDrift[T any](p object, key string, have, want []T) object {
+// mergedListDrift handles lists with a merge strategy, which need the replace directive.
+func mergedListDrift[T any](p patchMap, key string, have, want []T) patchMap {
 	switch {
 	case len(have) == 0 && len(want) == 0 || equality.Semantic.DeepEqual(have, want):
 		return p
 	case len(want) == 0:
-		return set(p, key, nil)
+		return setKey(p, key, nil)
 	case len(have) == 0:
-		return set(p, key, want)
+		return setKey(p, key, want)
 	}
 	list := make([]any, 0, len(want)+1)
-	list = append(list, object{"$patch": "replace"})
+	list = append(list, patchMap{"$patch": "replace"})
 	for i := range want {
 		list = append(list, want[i])
 	}
-	return set(p, key, list)
+	return setKey(p, key, list)
 }
 
-// structDrift is for objects and maps, which a patch merges unless it is told not to.
-func structDrift[T any](p object, key string, have, want *T) (object, error) {
+// structDrift handles structs and maps, which need the replace directive.
+func structDrift[T any](p patchMap, key string, have, want *T) (patchMap, error) {
 	if equality.Semantic.DeepEqual(have, want) {
 		return p, nil
 	}
-	old, err := fieldsOf(have)
+	old, err := toPatchMap(have)
 	if err != nil {
 		return nil, err
 	}
-	fields, err := fieldsOf(want)
+	fields, err := toPatchMap(want)
 	if err != nil {
 		return nil, err
 	}
 	if fields == nil {
-		return set(p, key, nil), nil
+		return setKey(p, key, nil), nil
 	}
-	if len(old) > 0 { // the directive would be taken for a deletion where there is nothing to replace
+	if len(old) > 0 { // with nothing to replace, the directive would act as a deletion
 		fields["$patch"] = "replace"
 	}
-	return set(p, key, fields), nil
+	return setKey(p, key, fields), nil
 }
 
-// fieldsOf returns a value as JSON has it, nil for null.
-func fieldsOf(value any) (fields object, err error) {
+// toPatchMap converts a value to its JSON object form. It returns nil for null.
+func toPatchMap(value any) (fields patchMap, err error) {
 	text, err := json.Marshal(value)
 	if err == nil {
 		err = json.Unmarshal(text, &fields)
@@ -137,46 +137,46 @@ func fieldsOf(value any) (fields object, err error) {
 	return fields, err
 }
 
-// conditionsDrift returns the patch of conditions, which are merged by type.
-func conditionsDrift(have, want []corev1.PodCondition) []object {
-	var list []object
+// conditionsDrift returns the patch for conditions, which are merged by type.
+func conditionsDrift(have, want []corev1.PodCondition) []patchMap {
+	var list []patchMap
 	for i := range want {
 		old := Condition(have, want[i].Type)
 		if old == nil {
 			old = &corev1.PodCondition{}
 		}
 		if c := conditionDrift(old, &want[i]); c != nil {
-			list = append(list, set(c, "type", want[i].Type))
+			list = append(list, setKey(c, "type", want[i].Type))
 		}
 	}
 	for i := range have {
 		if Condition(want, have[i].Type) == nil {
-			list = append(list, object{"$patch": "delete", "type": have[i].Type})
+			list = append(list, patchMap{"$patch": "delete", "type": have[i].Type})
 		}
 	}
 	return list
 }
 
-// conditionDrift returns the fields of a condition that differ, nil if none.
-func conditionDrift(have, want *corev1.PodCondition) object {
-	var p object
+// conditionDrift returns the fields of a condition that differ, or nil.
+func conditionDrift(have, want *corev1.PodCondition) patchMap {
+	var p patchMap
 	if have.Type == "" {
-		p = object{}
+		p = patchMap{}
 	}
 	if want.ObservedGeneration != 0 && want.ObservedGeneration != have.ObservedGeneration {
-		p = set(p, "observedGeneration", want.ObservedGeneration)
+		p = setKey(p, "observedGeneration", want.ObservedGeneration)
 	}
-	p = textDrift(p, "status", have.Status, want.Status)
+	p = stringDrift(p, "status", have.Status, want.Status)
 	p = timeDrift(p, "lastProbeTime", &have.LastProbeTime, &want.LastProbeTime)
 	p = timeDrift(p, "lastTransitionTime", &have.LastTransitionTime, &want.LastTransitionTime)
-	p = textDrift(p, "reason", have.Reason, want.Reason)
-	return textDrift(p, "message", have.Message, want.Message)
+	p = stringDrift(p, "reason", have.Reason, want.Reason)
+	return stringDrift(p, "message", have.Message, want.Message)
 }
 
 // timeDrift writes null for the zero time, as the API does.
-func timeDrift(p object, key string, have, want *metav1.Time) object {
+func timeDrift(p patchMap, key string, have, want *metav1.Time) patchMap {
 	if have.Equal(want) {
 		return p
 	}
-	return set(p, key, *want)
+	return setKey(p, key, *want)
 }

@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 )
 
-// apply returns pod after a strategic merge patch, as the API server computes it.
-func apply(t testing.TB, pod *corev1.Pod, patch []byte) *corev1.Pod {
+// applyPatch returns pod after a strategic merge patch, as the API server computes it.
+func applyPatch(t testing.TB, pod *corev1.Pod, patch []byte) *corev1.Pod {
 	t.Helper()
 	before, err := json.Marshal(pod)
 	if err != nil {
@@ -32,7 +32,7 @@ func apply(t testing.TB, pod *corev1.Pod, patch []byte) *corev1.Pod {
 	return patched
 }
 
-// sameStatus says whether two statuses are equal but for the order of conditions.
+// sameStatus reports whether two statuses are equal, ignoring the order of conditions.
 func sameStatus(a, b corev1.PodStatus) bool {
 	for _, s := range []*corev1.PodStatus{&a, &b} {
 		s.Conditions = slices.Clone(s.Conditions)
@@ -41,8 +41,8 @@ func sameStatus(a, b corev1.PodStatus) bool {
 	return equality.Semantic.DeepEqual(a, b)
 }
 
-// overTheWire returns a status as a client reads it: without the empty things that JSON does not write.
-func overTheWire(t testing.TB, s corev1.PodStatus) (read corev1.PodStatus) {
+// roundTrip returns a status after JSON encoding and decoding, which drops empty values.
+func roundTrip(t testing.TB, s corev1.PodStatus) (read corev1.PodStatus) {
 	t.Helper()
 	text, err := json.Marshal(s)
 	if err == nil {
@@ -54,7 +54,7 @@ func overTheWire(t testing.TB, s corev1.PodStatus) (read corev1.PodStatus) {
 	return read
 }
 
-// keepGenerations does what the API server does with an observedGeneration that is taken away.
+// keepGenerations imitates the API server, which keeps an observedGeneration that an update clears.
 func keepGenerations(have, want corev1.PodStatus) corev1.PodStatus {
 	want = *want.DeepCopy()
 	if want.ObservedGeneration == 0 {
@@ -68,15 +68,16 @@ func keepGenerations(have, want corev1.PodStatus) corev1.PodStatus {
 	return want
 }
 
-// TestStatusPatch_RandomStatuses: applying the patch gives what was wanted, twice gives nothing, and bytes are stable.
+// TestStatusPatch_RandomStatuses checks that a patch is deterministic, yields the desired status and leaves no
+// difference.
 func TestStatusPatch_RandomStatuses(t *testing.T) {
-	fill := filler(2)
+	fill := validFiller(2)
 	for range randomPods / 4 { // four patches each; slow under -race
 		local := &corev1.Pod{}
 		var want corev1.PodStatus
 		fill.Fill(&local.Status)
 		fill.Fill(&want)
-		local.Status, want = overTheWire(t, local.Status), overTheWire(t, want)
+		local.Status, want = roundTrip(t, local.Status), roundTrip(t, want)
 		checkStatusPatch(t, local, want)
 		checkStatusPatch(t, local, corev1.PodStatus{})
 		checkStatusPatch(t, &corev1.Pod{}, want)
@@ -96,7 +97,7 @@ func checkStatusPatch(t *testing.T, local *corev1.Pod, want corev1.PodStatus) {
 	}
 	again, _ := StatusPatch(local, *want.DeepCopy())
 	if !bytes.Equal(patch, again) {
-		t.Fatalf("two patches for the same: %s and %s", patch, again)
+		t.Fatalf("different patches for the same input: %s and %s", patch, again)
 	}
 	want = keepGenerations(local.Status, want)
 	if patch == nil {
@@ -105,7 +106,7 @@ func checkStatusPatch(t *testing.T, local *corev1.Pod, want corev1.PodStatus) {
 		}
 		return
 	}
-	patched := apply(t, local, patch)
+	patched := applyPatch(t, local, patch)
 	if !sameStatus(patched.Status, want) {
 		t.Fatalf("patch %s gives (-got +want):\n%s", patch, gocmp.Diff(patched.Status, want))
 	}
@@ -133,7 +134,7 @@ func TestStatusPatch(t *testing.T) {
 			want:  corev1.PodStatus{Conditions: []corev1.PodCondition{scheduled, ready}},
 			patch: `{"status":{"conditions":[{"reason":null,"status":"True","type":"Ready"}]}}`,
 		},
-		"a condition goes": {
+		"a condition is removed": {
 			have:  corev1.PodStatus{Conditions: []corev1.PodCondition{scheduled, unready}},
 			want:  corev1.PodStatus{Conditions: []corev1.PodCondition{scheduled}},
 			patch: `{"status":{"conditions":[{"$patch":"delete","type":"Ready"}]}}`,
@@ -143,7 +144,7 @@ func TestStatusPatch(t *testing.T) {
 			want:  corev1.PodStatus{PodIP: "10.0.0.2", PodIPs: []corev1.PodIP{{IP: "10.0.0.2"}}},
 			patch: `{"status":{"podIP":"10.0.0.2","podIPs":[{"$patch":"replace"},{"ip":"10.0.0.2"}]}}`,
 		},
-		"the address goes": {
+		"the address is removed": {
 			have:  corev1.PodStatus{PodIP: "10.0.0.1", PodIPs: []corev1.PodIP{{IP: "10.0.0.1"}}},
 			patch: `{"status":{"podIP":null,"podIPs":null}}`,
 		},

@@ -12,15 +12,15 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// annotationSafeToEvict tells the cluster autoscaler whether a pod may be evicted so that its node can go.
+// annotationSafeToEvict tells the cluster autoscaler whether it may evict a pod to scale down a node.
 const annotationSafeToEvict = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 
-// defaultGrace is what the API server writes into a pod that does not say how long it may take to end.
+// defaultGrace is the API server's default for terminationGracePeriodSeconds.
 const defaultGrace int64 = corev1.DefaultTerminationGracePeriodSeconds
 
-// bindsNodes says whether an annotation tells an autoscaler or a descheduler what to do with a pod's node. Those of home are about
-// nodes of home: whether a node of the provider stays is the provider's decision.
-func bindsNodes(key string) bool {
+// isAutoscalerAnnotation reports whether an annotation controls a node autoscaler or the descheduler. These are not
+// reflected, because only the provider decides whether to keep its nodes.
+func isAutoscalerAnnotation(key string) bool {
 	for _, prefix := range [...]string{
 		"cluster-autoscaler.kubernetes.io/", "autoscaling.x-k8s.io/", "karpenter.sh/", "descheduler.alpha.kubernetes.io/",
 	} {
@@ -31,9 +31,9 @@ func bindsNodes(key string) bool {
 	return false
 }
 
-// keepTerms writes the provider's terms into a new twin. They win over what home's policies say: the provider refuses pods that do
-// not keep to them.
-func keepTerms(twin *corev1.Pod, env Env) {
+// applyTerms applies the provider's terms to a new twin. They override policies at home, because the provider rejects
+// pods that violate them.
+func applyTerms(twin *corev1.Pod, env Env) {
 	terms, spec := env.Terms, &twin.Spec
 	spec.PriorityClassName = terms.PriorityClass
 	if len(terms.Nodes) > 0 {
@@ -50,14 +50,14 @@ func keepTerms(twin *corev1.Pod, env Env) {
 	if terms.Namespace == "" {
 		return
 	}
-	spec.Tolerations = slices.DeleteFunc(spec.Tolerations, func(t corev1.Toleration) bool { return !tolerable(&t, terms.Taints) })
-	twin.Labels[v1alpha1.LabelTerms] = TermsKept
+	spec.Tolerations = slices.DeleteFunc(spec.Tolerations, func(t corev1.Toleration) bool { return !isAllowedToleration(&t, terms.Taints) })
+	twin.Labels[v1alpha1.LabelTerms] = v1alpha1.TermsKept
 	twin.OwnerReferences = []metav1.OwnerReference{namespaceOwner(env)}
 }
 
-// tolerable says whether the provider lets a twin tolerate this: what it lists, and that a node is not well. Twins do without the others:
-// they stay off nodes that are kept for somebody else.
-func tolerable(t *corev1.Toleration, taints []string) bool {
+// isAllowedToleration reports whether the provider allows a toleration: one for a listed taint, or for a not-ready,
+// unreachable or memory-pressure node. Others are dropped, which keeps twins off reserved nodes.
+func isAllowedToleration(t *corev1.Toleration, taints []string) bool {
 	switch t.Key {
 	case "":
 		return false
@@ -67,8 +67,9 @@ func tolerable(t *corev1.Toleration, taints []string) bool {
 	return slices.Contains(taints, t.Key) || t.Operator != corev1.TolerationOpExists && slices.Contains(taints, t.Key+"="+t.Value)
 }
 
-// namespaceOwner makes the twin's own namespace its controller. Without one, `kubectl drain` refuses to evict the twin, and
-// autoscalers keep its node. Nothing waits for the twin: the namespace ends its pods anyway.
+// namespaceOwner returns a controller reference to the twin's namespace. Without a controller, `kubectl drain` refuses
+// to evict the twin and autoscalers keep its node. It does not block owner deletion, because deleting a namespace
+// terminates its pods anyway.
 func namespaceOwner(env Env) metav1.OwnerReference {
 	controller, block := true, false
 	return metav1.OwnerReference{

@@ -11,7 +11,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// termsEnv is testEnv with a provider that asks for all that it can.
+// termsEnv returns testEnv with a provider that enforces terms.
 func termsEnv() Env {
 	env := testEnv()
 	env.Terms = Terms{PriorityClass: "spillway-tenant", Nodes: map[string]string{"pool": "lend"}, Grace: 60, Namespace: "ns-uid"}
@@ -19,7 +19,7 @@ func termsEnv() Env {
 }
 
 func TestTwin_Terms(t *testing.T) {
-	local := web()
+	local := webPod()
 	local.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web", UID: "rs"}}
 	local.Annotations[annotationSafeToEvict] = "false"
 	local.Annotations["karpenter.sh/do-not-disrupt"] = "true"
@@ -36,7 +36,7 @@ func TestTwin_Terms(t *testing.T) {
 		label string
 	}{
 		"a provider with terms": {
-			env: termsEnv(), class: "spillway-tenant", nodes: map[string]string{corev1.LabelArchStable: "arm64", "pool": "lend"}, owner: owner, label: TermsKept,
+			env: termsEnv(), class: "spillway-tenant", nodes: map[string]string{corev1.LabelArchStable: "arm64", "pool": "lend"}, owner: owner, label: v1alpha1.TermsKept,
 		},
 		"a provider of an earlier version": {env: testEnv(), nodes: map[string]string{corev1.LabelArchStable: "arm64"}},
 	} {
@@ -51,51 +51,51 @@ func TestTwin_Terms(t *testing.T) {
 			if diff := gocmp.Diff(row.owner, twin.OwnerReferences); diff != "" {
 				t.Errorf("owners (-want +got):\n%s", diff)
 			}
-			if _, binds := twin.Annotations["karpenter.sh/do-not-disrupt"]; binds || twin.Annotations[annotationSafeToEvict] != "true" {
-				t.Errorf("the provider's nodes are kept by %v", twin.Annotations)
+			if _, pinned := twin.Annotations["karpenter.sh/do-not-disrupt"]; pinned || twin.Annotations[annotationSafeToEvict] != "true" {
+				t.Errorf("these annotations block scale-down in the provider: %v", twin.Annotations)
 			}
 		})
 	}
 }
 
-// TestTwin_TermsWin: over what a policy of home says. The map of the terms is shared.
-func TestTwin_TermsWin(t *testing.T) {
+// TestTwin_TermsOverridePatch checks that terms override a policy's patch, and that the shared maps are not modified.
+func TestTwin_TermsOverridePatch(t *testing.T) {
 	env := termsEnv()
 	env.Patch.NodeSelector = map[string]string{"pool": "gpu", "gpu": "yes"}
-	got := Twin(web(), env).Spec.NodeSelector
+	got := Twin(webPod(), env).Spec.NodeSelector
 	if diff := gocmp.Diff(map[string]string{"pool": "lend", "gpu": "yes"}, got); diff != "" {
 		t.Errorf("node selector (-want +got):\n%s", diff)
 	}
 	if len(env.Terms.Nodes) != 1 || len(env.Patch.NodeSelector) != 2 {
-		t.Errorf("Twin changed what is shared: %v, %v", env.Terms.Nodes, env.Patch.NodeSelector)
+		t.Errorf("Twin modified shared maps: %v, %v", env.Terms.Nodes, env.Patch.NodeSelector)
 	}
 }
 
 func TestTwin_Grace(t *testing.T) {
 	for name, row := range map[string]struct {
-		wants *int64
-		most  int64
-		has   *int64
+		requested *int64
+		limit     int64
+		has       *int64
 	}{
-		"longer than allowed":                     {ptr.To[int64](3600), 60, ptr.To[int64](60)},
-		"as long as allowed":                      {ptr.To[int64](60), 60, ptr.To[int64](60)},
-		"shorter":                                 {ptr.To[int64](5), 60, ptr.To[int64](5)},
-		"not said, and the default is too long":   {nil, 10, ptr.To[int64](10)},
-		"not said, and the default is not":        {nil, 60, nil},
-		"the provider allows as long as it wants": {ptr.To[int64](3600), 0, ptr.To[int64](3600)},
+		"longer than allowed":             {ptr.To[int64](3600), 60, ptr.To[int64](60)},
+		"as long as allowed":              {ptr.To[int64](60), 60, ptr.To[int64](60)},
+		"shorter":                         {ptr.To[int64](5), 60, ptr.To[int64](5)},
+		"unset, default over the limit":   {nil, 10, ptr.To[int64](10)},
+		"unset, default within the limit": {nil, 60, nil},
+		"no limit":                        {ptr.To[int64](3600), 0, ptr.To[int64](3600)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local, env := web(), testEnv()
-			local.Spec.TerminationGracePeriodSeconds, env.Terms.Grace = row.wants, row.most
+			local, env := webPod(), testEnv()
+			local.Spec.TerminationGracePeriodSeconds, env.Terms.Grace = row.requested, row.limit
 			if diff := gocmp.Diff(row.has, Twin(local, env).Spec.TerminationGracePeriodSeconds); diff != "" {
-				t.Errorf("time to end (-want +got):\n%s", diff)
+				t.Errorf("grace period (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
 func TestTwin_Tolerations(t *testing.T) {
-	local := web()
+	local := webPod()
 	unreachable := corev1.Toleration{Key: corev1.TaintNodeUnreachable, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](5)}
 	guests := corev1.Toleration{Key: "guests", Operator: corev1.TolerationOpExists}
 	local.Spec.Tolerations = []corev1.Toleration{
@@ -107,9 +107,9 @@ func TestTwin_Tolerations(t *testing.T) {
 		terms Terms
 		want  []corev1.Toleration
 	}{
-		"a provider of an earlier version": {Terms{}, []corev1.Toleration{unreachable, guests}},
-		"one that lets twins do so":        {Terms{Namespace: "ns-uid", Taints: []string{"guests"}}, []corev1.Toleration{unreachable, guests}},
-		"one that does not":                {Terms{Namespace: "ns-uid", Taints: []string{"guests=many"}}, []corev1.Toleration{unreachable}},
+		"a provider of an earlier version":       {Terms{}, []corev1.Toleration{unreachable, guests}},
+		"the provider allows the taint":          {Terms{Namespace: "ns-uid", Taints: []string{"guests"}}, []corev1.Toleration{unreachable, guests}},
+		"the provider allows only another value": {Terms{Namespace: "ns-uid", Taints: []string{"guests=many"}}, []corev1.Toleration{unreachable}},
 	} {
 		env.Terms = row.terms
 		if diff := gocmp.Diff(row.want, Twin(local, env).Spec.Tolerations); diff != "" {
@@ -118,16 +118,17 @@ func TestTwin_Tolerations(t *testing.T) {
 	}
 }
 
-// TestDrift_TermsAreForNewTwins: a provider that is upgraded, or changes its mind, makes no twin anew and writes to none.
+// TestDrift_TermsAreForNewTwins checks that existing twins are not patched when the provider is upgraded or changes its
+// terms.
 func TestDrift_TermsAreForNewTwins(t *testing.T) {
 	other := termsEnv()
 	other.Terms = Terms{PriorityClass: "other", Nodes: map[string]string{"pool": "other"}, Grace: 1, Namespace: "other"}
-	for name, made := range map[string]Env{"made without terms": testEnv(), "made to the same terms": termsEnv(), "made to other terms": other} {
+	for name, createEnv := range map[string]Env{"created without terms": testEnv(), "created with the same terms": termsEnv(), "created with other terms": other} {
 		t.Run(name, func(t *testing.T) {
-			local := web()
+			local := webPod()
 			local.Spec.TerminationGracePeriodSeconds = ptr.To[int64](3600)
-			twin := Twin(local, made)
-			twin.ManagedFields = wrote(local)
+			twin := Twin(local, createEnv)
+			twin.ManagedFields = managedFieldsFor(local)
 			if patch, subresource, err := Drift(local, twin, termsEnv()); patch != nil || err != nil {
 				t.Errorf("drifts by %s of %q (%v)", patch, subresource, err)
 			}

@@ -15,25 +15,22 @@ import (
 )
 
 const (
-	// tokenSecretPrefix begins the names of the Secrets that hold the tokens of one pod each.
-	tokenSecretPrefix = "spillway-token-"
-
-	// caKey is the key of home's certificate authority in such a Secret.
+	// caKey is the key of home's CA certificate in a token Secret.
 	caKey = "ca.crt"
 
-	// leastTokenSeconds is the shortest life that the API gives a token, and usualTokenSeconds the longest that it gives
-	// without making it a year (which it does for the 3607 seconds of the usual volume).
-	leastTokenSeconds, usualTokenSeconds = 600, 3600
+	// minTokenSeconds is the shortest token lifetime that the API allows. maxTokenSeconds stays below the 3607 seconds
+	// of the default token volume, which the API server would extend to a year.
+	minTokenSeconds, maxTokenSeconds = 600, 3600
 )
 
-// Token is one token of its ServiceAccount that a pod mounts.
+// Token describes a projected ServiceAccount token of a pod.
 type Token struct {
-	Key      string // in the pod's Secret
-	Audience string // empty: the API server
-	Seconds  int64  // how long it is to be good
+	Key      string // key in the pod's token Secret
+	Audience string // empty for the API server
+	Seconds  int64  // requested lifetime
 }
 
-// Tokens lists what the volumes of a local pod ask for, in their order.
+// Tokens returns the tokens that a local pod's volumes project, in order.
 func Tokens(spec *corev1.PodSpec) []Token {
 	var out []Token
 	for i := range spec.Volumes {
@@ -42,9 +39,9 @@ func Tokens(spec *corev1.PodSpec) []Token {
 		}
 		for _, source := range spec.Volumes[i].Projected.Sources {
 			if t := source.ServiceAccountToken; t != nil {
-				seconds := int64(usualTokenSeconds)
+				seconds := int64(maxTokenSeconds)
 				if t.ExpirationSeconds != nil {
-					seconds = min(max(*t.ExpirationSeconds, leastTokenSeconds), usualTokenSeconds)
+					seconds = min(max(*t.ExpirationSeconds, minTokenSeconds), maxTokenSeconds)
 				}
 				out = append(out, Token{Key: "token-" + strconv.Itoa(len(out)), Audience: t.Audience, Seconds: seconds})
 			}
@@ -53,27 +50,31 @@ func Tokens(spec *corev1.PodSpec) []Token {
 	return out
 }
 
-// TokensFollow says whether tokens of home reach the twins of env's node: only where twins reach home's API server.
+// CanDeliverTokens reports whether twins get ServiceAccount tokens from home, which requires that they can reach home's
+// API server.
 func TokensFollow(env Env) bool { return env.HomeAPI.IsValid() }
 
-// TokenSecretName is the name, in the tenant namespace, of the Secret that holds the tokens of the local pod with this UID.
-func TokenSecretName(uid types.UID) string { return tokenSecretPrefix + string(uid) }
+// TokenSecretName returns the name of the Secret in the tenant namespace that holds the tokens of the local pod with
+// this UID.
+func TokenSecretName(uid types.UID) string { return v1alpha1.TokenSecretPrefix + string(uid) }
 
-// IsTokenSecret tells such a Secret, which has no counterpart at home, from the twin of a Secret.
-func IsTokenSecret(name string) bool { return strings.HasPrefix(name, tokenSecretPrefix) }
+// IsTokenSecret reports whether name is that of a token Secret, which has no counterpart at home.
+func IsTokenSecret(name string) bool { return strings.HasPrefix(name, v1alpha1.TokenSecretPrefix) }
 
-// TokenSecret returns the Secret with the tokens of local, by Token.Key, and home's certificate authority, PEM.
-func TokenSecret(local *corev1.Pod, env Env, tokens map[string]string, authority string, renewAt time.Time) *corev1.Secret {
+// TokenSecret returns the Secret that holds the tokens of local, keyed by Token.Key, and home's PEM-encoded CA
+// certificate.
+func TokenSecret(local *corev1.Pod, env Env, tokens map[string]string, caPEM string, renewAt time.Time) *corev1.Secret {
 	meta := twinMeta(&metav1.ObjectMeta{Name: TokenSecretName(local.UID), Namespace: local.Namespace, UID: local.UID}, env)
 	meta.Annotations[v1alpha1.AnnotationRenewAt] = renewAt.UTC().Format(time.RFC3339)
-	data := map[string][]byte{caKey: []byte(authority)}
+	data := map[string][]byte{caKey: []byte(caPEM)}
 	for key, token := range tokens {
 		data[key] = []byte(token)
 	}
 	return &corev1.Secret{ObjectMeta: meta, Type: corev1.SecretTypeOpaque, Data: data}
 }
 
-// RenewAt is when the tokens of a TokenSecret are to be replaced; the zero time when it does not say.
+// RenewAt returns when the tokens of a TokenSecret must be renewed, or the zero time if the annotation is missing or
+// invalid.
 func RenewAt(s *corev1.Secret) time.Time {
 	at, err := time.Parse(time.RFC3339, s.Annotations[v1alpha1.AnnotationRenewAt])
 	if err != nil {
@@ -82,12 +83,13 @@ func RenewAt(s *corev1.Secret) time.Time {
 	return at
 }
 
-// deliverTokens has the volumes of a twin take tokens from the pod's Secret. spec is changed in place.
-func deliverTokens(spec *corev1.PodSpec, uid types.UID) {
+// redirectTokenVolumes makes projected volumes read their tokens from the pod's token Secret. It modifies spec in
+// place.
+func redirectTokenVolumes(spec *corev1.PodSpec, uid types.UID) {
 	mode, count := tokenMode(spec), 0
 	for i := range spec.Volumes {
 		projected := spec.Volumes[i].Projected
-		if projected == nil || !slices.ContainsFunc(projected.Sources, asksForToken) {
+		if projected == nil || !slices.ContainsFunc(projected.Sources, projectsToken) {
 			continue
 		}
 		for j := range projected.Sources {
@@ -97,31 +99,32 @@ func deliverTokens(spec *corev1.PodSpec, uid types.UID) {
 				count++
 			}
 		}
-		projected.Sources = lastOfEachPath(projected.Sources)
+		projected.Sources = dropShadowedPaths(projected.Sources)
 	}
 }
 
-// tokenMode is who may read a token: nil for what the volume says. A kubelet gives a token to the user that all containers run as, if there is
-// one and no group owns the volume. Files of a Secret are root's, so that user reads it as everybody else in the pod.
+// tokenMode returns the file mode for tokens, or nil for the volume's default. If all containers run as the same user
+// and there is no fsGroup, the kubelet makes that user the owner of a token. Secret files belong to root, so they must
+// be world-readable for that user to read them.
 func tokenMode(spec *corev1.PodSpec) *int32 {
 	pod := spec.SecurityContext
 	if pod != nil && pod.FSGroup != nil {
 		return nil
 	}
-	var user int64 // 0: root, who reads everything
+	var user int64 // 0 is root, which can read any file
 	for _, list := range [...][]corev1.Container{spec.InitContainers, spec.Containers} {
 		for i := range list {
-			var own *int64
+			var runAsUser *int64
 			if c := list[i].SecurityContext; c != nil {
-				own = c.RunAsUser
+				runAsUser = c.RunAsUser
 			}
-			if own == nil && pod != nil {
-				own = pod.RunAsUser
+			if runAsUser == nil && pod != nil {
+				runAsUser = pod.RunAsUser
 			}
-			if own == nil || user != 0 && user != *own {
+			if runAsUser == nil || user != 0 && user != *runAsUser {
 				return nil
 			}
-			user = *own
+			user = *runAsUser
 		}
 	}
 	if user == 0 {
@@ -130,7 +133,7 @@ func tokenMode(spec *corev1.PodSpec) *int32 {
 	return new(int32(0o444))
 }
 
-func asksForToken(s corev1.VolumeProjection) bool { return s.ServiceAccountToken != nil }
+func projectsToken(s corev1.VolumeProjection) bool { return s.ServiceAccountToken != nil }
 
 func fromTokenSecret(uid types.UID, files ...corev1.KeyToPath) corev1.VolumeProjection {
 	return corev1.VolumeProjection{Secret: &corev1.SecretProjection{
@@ -138,30 +141,30 @@ func fromTokenSecret(uid types.UID, files ...corev1.KeyToPath) corev1.VolumeProj
 	}}
 }
 
-// lastOfEachPath leaves of files with the same path the last, which is the one that a kubelet lets a container see. The API
-// takes a token on the path of another file, but no Secret. sources is changed in place.
-func lastOfEachPath(sources []corev1.VolumeProjection) []corev1.VolumeProjection {
+// dropShadowedPaths keeps only the last file for each path, which is the one that the kubelet exposes. The API allows a
+// token to share a path with another file, but not a Secret item. It modifies sources in place.
+func dropShadowedPaths(sources []corev1.VolumeProjection) []corev1.VolumeProjection {
 	seen := map[string]bool{}
-	again := func(path string) bool {
-		was := seen[path]
+	isDuplicate := func(path string) bool {
+		duplicate := seen[path]
 		seen[path] = true
-		return was
+		return duplicate
 	}
 	for i := len(sources) - 1; i >= 0; i-- {
-		s, hidden := &sources[i], false
+		s, shadowed := &sources[i], false
 		switch {
 		case s.Secret != nil && len(s.Secret.Items) > 0:
-			s.Secret.Items = slices.DeleteFunc(s.Secret.Items, func(k corev1.KeyToPath) bool { return again(k.Path) })
-			hidden = len(s.Secret.Items) == 0 // which would mean all keys
+			s.Secret.Items = slices.DeleteFunc(s.Secret.Items, func(k corev1.KeyToPath) bool { return isDuplicate(k.Path) })
+			shadowed = len(s.Secret.Items) == 0 // no items would mean all keys
 		case s.ConfigMap != nil && len(s.ConfigMap.Items) > 0:
-			s.ConfigMap.Items = slices.DeleteFunc(s.ConfigMap.Items, func(k corev1.KeyToPath) bool { return again(k.Path) })
-			hidden = len(s.ConfigMap.Items) == 0
+			s.ConfigMap.Items = slices.DeleteFunc(s.ConfigMap.Items, func(k corev1.KeyToPath) bool { return isDuplicate(k.Path) })
+			shadowed = len(s.ConfigMap.Items) == 0
 		case s.DownwardAPI != nil:
-			s.DownwardAPI.Items = slices.DeleteFunc(s.DownwardAPI.Items, func(f corev1.DownwardAPIVolumeFile) bool { return again(f.Path) })
+			s.DownwardAPI.Items = slices.DeleteFunc(s.DownwardAPI.Items, func(f corev1.DownwardAPIVolumeFile) bool { return isDuplicate(f.Path) })
 		case s.ClusterTrustBundle != nil:
-			hidden = again(s.ClusterTrustBundle.Path)
+			shadowed = isDuplicate(s.ClusterTrustBundle.Path)
 		}
-		if hidden {
+		if shadowed {
 			*s = corev1.VolumeProjection{}
 		}
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// podWithToken mounts what the ServiceAccount admission adds to pods, and a token for another audience.
+// podWithToken returns a pod with the default token volume and a token for another audience.
 func podWithToken() *corev1.Pod {
-	usual := []corev1.VolumeProjection{
+	defaultSources := []corev1.VolumeProjection{
 		{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{ExpirationSeconds: ptr.To(int64(3607)), Path: "token"}},
 		{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "kube-root-ca.crt"},
 			Items: []corev1.KeyToPath{{Key: "ca.crt", Path: "ca.crt"}}}},
@@ -32,19 +32,19 @@ func podWithToken() *corev1.Pod {
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "1111"},
 		Spec: corev1.PodSpec{
-			ServiceAccountName: "web", Volumes: []corev1.Volume{volume("kube-api-access-x", usual), volume("vault", vault)},
+			ServiceAccountName: "web", Volumes: []corev1.Volume{volume("kube-api-access-x", defaultSources), volume("vault", vault)},
 			Containers: []corev1.Container{{Name: "app", Env: []corev1.EnvVar{{Name: "KUBERNETES_SERVICE_PORT", Value: "1"}},
 				VolumeMounts: []corev1.VolumeMount{{Name: "kube-api-access-x", MountPath: "/var/run/secrets/kubernetes.io/serviceaccount"}}}},
 		},
 	}
 }
 
-// TestTwin_Tokens: where home's API server is reached, a twin has home's tokens, authority and address; elsewhere nothing
-// of them.
+// TestTwin_Tokens checks that a twin gets home's tokens, CA and API server address only if it can reach that API
+// server.
 func TestTwin_Tokens(t *testing.T) {
 	env := serviceEnv
 	if spec := translate.Twin(podWithToken(), env).Spec; len(spec.Volumes) != 0 || len(spec.HostAliases) != 0 || len(spec.Containers[0].VolumeMounts) != 0 {
-		t.Errorf("without a way home: %+v", spec)
+		t.Errorf("without access to home's API server: %+v", spec)
 	}
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
 	spec := translate.Twin(podWithToken(), env).Spec
@@ -74,12 +74,13 @@ func TestTokenSecret(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	if !translate.RenewAt(&corev1.Secret{}).IsZero() {
-		t.Error("a Secret that does not say when has a time")
+		t.Error("a Secret without the annotation has a renewal time")
 	}
 }
 
-// TestTwin_TokensOnThePathOfOthers: a kubelet shows the last of two files with the same path. The API does not take two.
-func TestTwin_TokensOnThePathOfOthers(t *testing.T) {
+// TestTwin_TokenPathCollision checks that only the last file for a path is kept. The kubelet exposes that one, and the
+// API rejects duplicate Secret paths.
+func TestTwin_TokenPathCollision(t *testing.T) {
 	env := serviceEnv
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
 	item := func(path string) []corev1.KeyToPath { return []corev1.KeyToPath{{Key: "key", Path: path}} }
@@ -102,7 +103,8 @@ func TestTwin_TokensOnThePathOfOthers(t *testing.T) {
 	}
 }
 
-// TestTwin_TokenForOneUser: at home a kubelet gives a token to the user that all containers run as. Files of a Secret belong to root.
+// TestTwin_TokenForOneUser checks that a token is readable when all containers run as one non-root user, although
+// Secret files belong to root.
 func TestTwin_TokenForOneUser(t *testing.T) {
 	env := serviceEnv
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
@@ -113,9 +115,9 @@ func TestTwin_TokenForOneUser(t *testing.T) {
 		"one user": {func(s *corev1.PodSpec) {
 			s.SecurityContext = &corev1.PodSecurityContext{RunAsUser: ptr.To(int64(1000))}
 		}, ptr.To(int32(0o444))},
-		"root":                 {func(s *corev1.PodSpec) { s.SecurityContext = &corev1.PodSecurityContext{RunAsUser: ptr.To(int64(0))} }, nil},
-		"the image says which": {func(*corev1.PodSpec) {}, nil},
-		"a group owns it": {func(s *corev1.PodSpec) {
+		"root":                {func(s *corev1.PodSpec) { s.SecurityContext = &corev1.PodSecurityContext{RunAsUser: ptr.To(int64(0))} }, nil},
+		"user from the image": {func(*corev1.PodSpec) {}, nil},
+		"fsGroup": {func(s *corev1.PodSpec) {
 			s.SecurityContext = &corev1.PodSecurityContext{RunAsUser: ptr.To(int64(1000)), FSGroup: ptr.To(int64(2000))}
 		}, nil},
 		"two users": {func(s *corev1.PodSpec) {

@@ -2,11 +2,10 @@ package translate
 
 import "strings"
 
-// Tools of a cluster read on objects what to do with them. What home says there is for home's own tools: the Argo CD of a provider would otherwise
-// take a copy for an object of its application of the same name, its external-dns would publish home's names, and copiers would copy the copy.
-
-// instructsTools says whether an annotation tells such a tool what to do.
-func instructsTools(key string) bool {
+// isToolAnnotation reports whether an annotation configures a cluster tool. These are meant for the tools at home and
+// are not reflected. Otherwise the provider's Argo CD would adopt a twin into an application of the same name, its
+// external-dns would publish home's names, and Secret replicators would copy the twin.
+func isToolAnnotation(key string) bool {
 	prefix, _, _ := strings.Cut(key, "/")
 	switch prefix {
 	case "argocd.argoproj.io", "kustomize.toolkit.fluxcd.io", "helm.toolkit.fluxcd.io", "meta.helm.sh",
@@ -18,15 +17,15 @@ func instructsTools(key string) bool {
 	return false
 }
 
-// Annotations that leaveAlone sets.
+// Annotations that setArgoIgnore sets.
 const (
 	argoCompareOptions = "argocd.argoproj.io/compare-options"
 	argoSyncOptions    = "argocd.argoproj.io/sync-options"
 )
 
-// leaveAlone has Argo CD leave an object alone that has the label of one of its applications: it neither deletes it nor says that the application
-// differs.
-func leaveAlone(annotations map[string]string) {
+// setArgoIgnore keeps Argo CD from pruning a twin that has the label of one of its applications, and from reporting
+// that application as out of sync.
+func setArgoIgnore(annotations map[string]string) {
 	annotations[argoCompareOptions] = "IgnoreExtraneous"
 	annotations[argoSyncOptions] = "Prune=false"
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// TestTwin_InstructsNoTools: what home tells its own tools stays at home, and a provider's Argo CD leaves all twins alone.
-func TestTwin_InstructsNoTools(t *testing.T) {
+// TestTwin_DropsToolAnnotations checks that tool annotations are not reflected, and that every twin tells Argo CD to
+// ignore it.
+func TestTwin_DropsToolAnnotations(t *testing.T) {
 	meta := metav1.ObjectMeta{
 		Name: "web", Namespace: "shop", UID: "1", Labels: map[string]string{"app.kubernetes.io/instance": "shop"},
 		Annotations: map[string]string{
@@ -28,7 +29,7 @@ func TestTwin_InstructsNoTools(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: meta}
 	twin := translate.Twin(pod, serviceEnv)
 	if patch, _, err := translate.Drift(pod, twin, serviceEnv); patch != nil || err != nil {
-		t.Errorf("a fresh twin is written again: %s, %v", patch, err)
+		t.Errorf("a new twin drifts: %s, %v", patch, err)
 	}
 	delete(twin.Annotations, v1alpha1.AnnotationImages)
 	delete(twin.Annotations, "cluster-autoscaler.kubernetes.io/safe-to-evict")
@@ -40,7 +41,7 @@ func TestTwin_InstructsNoTools(t *testing.T) {
 			t.Errorf("%s (-want +got):\n%s", kind, diff)
 		}
 		if got.Labels["app.kubernetes.io/instance"] != "shop" {
-			t.Errorf("%s has lost a label by which Services select: %v", kind, got.Labels)
+			t.Errorf("%s lost a label that Services select on: %v", kind, got.Labels)
 		}
 	}
 }

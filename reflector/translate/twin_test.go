@@ -15,16 +15,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 )
 
-// update returns whether golden files are to be written: go test ./reflector/translate -args -update.
+// update reports whether to rewrite the golden files: go test ./reflector/translate -args -update.
 func update() bool { return flag.Lookup("update").Value.String() == "true" }
 
 func TestMain(m *testing.M) {
-	flag.Bool("update", false, "write the golden files of testdata/twin anew")
+	flag.Bool("update", false, "rewrite the golden files in testdata/twin")
 	flag.Parse()
 	os.Exit(m.Run())
 }
 
-// TestTwin compares the twins of real-world pods with golden text.
+// TestTwin compares the twins of realistic pods with golden files.
 func TestTwin(t *testing.T) {
 	files, err := filepath.Glob("testdata/twin/*.txtar")
 	if err != nil || len(files) == 0 {
@@ -68,9 +68,10 @@ func asYAML(t *testing.T, pod *corev1.Pod) string {
 	return text.String()
 }
 
-// TestTwin_KeepsMatchLabelKeysMerged: the API server at home has merged them already, or has not.
+// TestTwin_MatchLabelKeys checks that the keys are merged exactly once, whether or not the API server at home merged
+// them.
 func TestTwin_MatchLabelKeys(t *testing.T) {
-	local := web()
+	local := webPod()
 	local.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{
 		{TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.DoNotSchedule, LabelSelector: selector("app", "web"), MatchLabelKeys: []string{"app"}},
 		{TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.ScheduleAnyway, LabelSelector: selector("app", "web")},
@@ -94,15 +95,16 @@ func TestTwin_MatchLabelKeys(t *testing.T) {
 	}
 }
 
-// TestTwin_DataSourceOfItsOwnNamespace: home's name for that namespace would be another's in the peer.
-func TestTwin_DataSourceOfItsOwnNamespace(t *testing.T) {
+// TestTwin_DataSourceInOwnNamespace checks that the local namespace's name is removed, because it could be an unrelated
+// namespace in the peer.
+func TestTwin_DataSourceInOwnNamespace(t *testing.T) {
 	source := func(namespace string) corev1.Volume {
 		ref := &corev1.TypedObjectReference{Kind: "PersistentVolumeClaim", Name: "data", Namespace: &namespace}
 		return corev1.Volume{Name: "from-" + namespace, VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{
 			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: corev1.PersistentVolumeClaimSpec{DataSourceRef: ref}},
 		}}}
 	}
-	local := web()
+	local := webPod()
 	local.Spec.Volumes = []corev1.Volume{source(local.Namespace), source("other"), {Name: "none", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}}}
 	volumes := Twin(local, testEnv()).Spec.Volumes
 	if got := volumes[0].Ephemeral.VolumeClaimTemplate.Spec.DataSourceRef.Namespace; got != nil {
@@ -132,7 +134,7 @@ func TestReferences(t *testing.T) {
 	}
 	for _, source := range []corev1.VolumeSource{
 		{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: *secret("c-vol")}},
-		{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: *secret(rootCA)}},
+		{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: *secret(rootCAConfigMap)}},
 		{Secret: &corev1.SecretVolumeSource{SecretName: "twice"}},
 		{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{
 			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: *secret("c-proj")}},

@@ -7,8 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestCalls: names of Services in every form that people write, and nothing that only looks like one.
-func TestCalls(t *testing.T) {
+// TestServiceRefs checks that all common forms of a Service's name are found, and that similar strings are not.
+func TestServiceRefs(t *testing.T) {
 	exists := func(service, namespace string) bool {
 		return slices.Contains([]string{"vault.vault", "db.data", "web.shop", "otel.telemetry"}, service+"."+namespace)
 	}
@@ -26,7 +26,7 @@ func TestCalls(t *testing.T) {
 		"a list: x, otel.telemetry.svc ; and something behind": "otel.telemetry.svc",
 	} {
 		t.Run(text, func(t *testing.T) {
-			spec := web().Spec
+			spec := webPod().Spec
 			spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: text}}
 			got := Calls("shop", &spec, nil, exists)
 			if len(got) > 1 || (len(got) == 0) != (want == "") || len(got) == 1 && got[0].String() != want {
@@ -34,7 +34,7 @@ func TestCalls(t *testing.T) {
 			}
 		})
 	}
-	spec := web().Spec
+	spec := webPod().Spec
 	spec.Containers[0].Args = []string{"serve", "--db", "db.data.svc"}
 	spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
 	got := Calls("shop", &spec, map[string]map[string]string{"settings": {"again": "db.data", "vault": "vault.vault.svc"}, "other": {"x": "otel.telemetry"}}, exists)

@@ -8,8 +8,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestStandIn_SaysItOnce: the same words later are no difference, and home's own conditions stay.
-func TestStandIn_SaysItOnce(t *testing.T) {
+// TestPlaceholderStatus_IsStable checks that a later call causes no write, and that existing conditions are kept.
+func TestPlaceholderStatus_IsStable(t *testing.T) {
 	now := metav1.Unix(1_800_000_000, 0)
 	local := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{
 		{Type: corev1.PodScheduled, Status: corev1.ConditionTrue}, {Type: corev1.PodReady, Status: corev1.ConditionFalse},
@@ -28,6 +28,6 @@ func TestStandIn_SaysItOnce(t *testing.T) {
 	local.Status = s
 	patch, err := StatusPatch(local, StandIn(local, "OffloadNotAllowed", "real nodes only", metav1.NewTime(now.Add(time.Hour))))
 	if patch != nil || err != nil {
-		t.Errorf("the same an hour later is written again: %s, %v", patch, err)
+		t.Errorf("the same call an hour later gives a patch: %s, %v", patch, err)
 	}
 }

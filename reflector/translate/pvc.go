@@ -8,9 +8,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// PersistentVolumeClaim returns the twin of local: a new object that shares nothing with it. The peer makes its volume, of the
-// named class, or of its default class when class is empty. What the claim of home was bound to, or is to be filled from,
-// is home's: a volume, a selector of volumes, a snapshot or another claim of home do not exist there.
+// PersistentVolumeClaim returns the twin of a PVC. The result shares no memory with local. The peer provisions the
+// volume from the given StorageClass, or from its default if class is empty. The volume name, selector and data source
+// are dropped because they refer to objects at home.
 func PersistentVolumeClaim(local *corev1.PersistentVolumeClaim, class string, env Env) *corev1.PersistentVolumeClaim {
 	from := local.Spec.DeepCopy()
 	twin := &corev1.PersistentVolumeClaim{ObjectMeta: twinMeta(&local.ObjectMeta, env), Spec: corev1.PersistentVolumeClaimSpec{
@@ -21,46 +21,46 @@ func PersistentVolumeClaim(local *corev1.PersistentVolumeClaim, class string, en
 		twin.Spec.StorageClassName = &class
 	}
 	for key := range twin.Annotations {
-		if isVolumeRecord(key) {
+		if isVolumeControllerAnnotation(key) {
 			delete(twin.Annotations, key)
 		}
 	}
 	return twin
 }
 
-// isVolumeRecord says whether an annotation is what a cluster's own controllers keep of a claim: which node and provisioner
-// it has, and that it is bound.
-func isVolumeRecord(key string) bool {
+// isVolumeControllerAnnotation reports whether a cluster's own controllers set the annotation on a PVC, to record the
+// selected node, the provisioner or the binding.
+func isVolumeControllerAnnotation(key string) bool {
 	domain, _, _ := strings.Cut(key, "/")
 	return domain == "pv.kubernetes.io" || domain == "volume.kubernetes.io" || domain == "volume.beta.kubernetes.io"
 }
 
-// PersistentVolumeClaimEqual says whether have needs no write to be want (a result of PersistentVolumeClaim). Only what the
-// API lets anybody change of a claim counts: the request, labels and annotations.
+// PersistentVolumeClaimEqual reports whether have already matches want, a result of PersistentVolumeClaim. It compares
+// only mutable fields: the storage request, labels and annotations.
 func PersistentVolumeClaimEqual(want, have *corev1.PersistentVolumeClaim) bool {
-	wanted, has := want.Spec.Resources.Requests[corev1.ResourceStorage], have.Spec.Resources.Requests[corev1.ResourceStorage]
-	return sameMeta(&want.ObjectMeta, &have.ObjectMeta) && wanted.Cmp(has) == 0
+	wantSize, haveSize := want.Spec.Resources.Requests[corev1.ResourceStorage], have.Spec.Resources.Requests[corev1.ResourceStorage]
+	return sameMeta(&want.ObjectMeta, &have.ObjectMeta) && wantSize.Cmp(haveSize) == 0
 }
 
-// PersistentVolumeClaimReplace is never true: to make a claim anew is to lose its data.
+// PersistentVolumeClaimReplace always returns false, because recreating a PVC would lose its data.
 func PersistentVolumeClaimReplace(_, _ *corev1.PersistentVolumeClaim) bool { return false }
 
-// KeepPersistentVolumeClaim takes into want everything of have but the request, labels and annotations of ours: the volume,
-// the class that the peer has chosen, and what protects the claim while pods use it.
+// KeepPersistentVolumeClaim prepares want for an update of have. It copies the fields that the peer owns: the spec
+// except for the requests, the finalizers, the owners and the volume controllers' annotations.
 func KeepPersistentVolumeClaim(want, have *corev1.PersistentVolumeClaim) {
 	requests := want.Spec.Resources.Requests
 	want.Spec = *have.Spec.DeepCopy()
 	want.Spec.Resources.Requests = requests
 	want.Finalizers, want.OwnerReferences = have.Finalizers, have.OwnerReferences
 	for key, value := range have.Annotations {
-		if isVolumeRecord(key) {
+		if isVolumeControllerAnnotation(key) {
 			want.Annotations[key] = value
 		}
 	}
 }
 
-// PersistentVolumeClaimConditions returns the conditions that local should have: the resize conditions of its twin in the
-// namespace remote, and its own of other types.
+// PersistentVolumeClaimConditions returns the desired conditions of local: the resize conditions of its twin, which is
+// in the namespace remote, plus its own conditions of other types.
 func PersistentVolumeClaimConditions(local, twin *corev1.PersistentVolumeClaim, remote string) []corev1.PersistentVolumeClaimCondition {
 	resize := []corev1.PersistentVolumeClaimConditionType{
 		corev1.PersistentVolumeClaimResizing, corev1.PersistentVolumeClaimFileSystemResizePending,
@@ -68,29 +68,29 @@ func PersistentVolumeClaimConditions(local, twin *corev1.PersistentVolumeClaim, 
 	}
 	pending := slices.Clone(twin.Status.Conditions)
 	var conditions []corev1.PersistentVolumeClaimCondition
-	take := func(kind corev1.PersistentVolumeClaimConditionType) {
+	copyFromTwin := func(kind corev1.PersistentVolumeClaimConditionType) {
 		sameType := func(c corev1.PersistentVolumeClaimCondition) bool { return c.Type == kind }
 		if i := slices.IndexFunc(pending, sameType); i >= 0 {
 			c := pending[i]
-			c.Reason, c.Message = short(c.Reason), AtHome(c.Message, remote, local.Namespace)
+			c.Reason, c.Message = truncateMessage(c.Reason), AtHome(c.Message, remote, local.Namespace)
 			conditions, pending = append(conditions, c), slices.DeleteFunc(pending, sameType)
 		}
 	}
-	for _, c := range local.Status.Conditions { // in their order, so that equal conditions cause no write
+	for _, c := range local.Status.Conditions { // keep the order, so that equal conditions cause no write
 		if slices.Contains(resize, c.Type) {
-			take(c.Type)
+			copyFromTwin(c.Type)
 		} else {
 			conditions = append(conditions, c)
 		}
 	}
 	for _, kind := range resize {
-		take(kind)
+		copyFromTwin(kind)
 	}
 	return conditions
 }
 
-// Claims returns the names of the claims that a pod mounts, each as often as it does. Those of its ephemeral volumes are not
-// among them: each cluster makes them itself.
+// Claims returns the name of the PVC of each persistentVolumeClaim volume, including duplicates. Ephemeral volumes are
+// omitted because each cluster creates their PVCs itself.
 func Claims(pod *corev1.PodSpec) []string {
 	var claims []string
 	for i := range pod.Volumes {
@@ -101,25 +101,25 @@ func Claims(pod *corev1.PodSpec) []string {
 	return claims
 }
 
-// EphemeralClaims returns the names of the claims that home's controller makes for the ephemeral volumes of a pod.
+// EphemeralClaims returns the names of the PVCs that the controller at home creates for a pod's ephemeral volumes.
 func EphemeralClaims(pod *corev1.Pod) []string {
 	var claims []string
 	for i := range pod.Spec.Volumes {
 		if pod.Spec.Volumes[i].Ephemeral != nil {
-			claims = append(claims, ephemeralClaim(&pod.ObjectMeta, pod.Spec.Volumes[i].Name))
+			claims = append(claims, ephemeralPVCName(&pod.ObjectMeta, pod.Spec.Volumes[i].Name))
 		}
 	}
 	return claims
 }
 
-func ephemeralClaim(pod *metav1.ObjectMeta, volume string) string { return pod.Name + "-" + volume }
+func ephemeralPVCName(pod *metav1.ObjectMeta, volume string) string { return pod.Name + "-" + volume }
 
-// classAsSeenByPeer turns the class of an ephemeral volume that only home has into the peer's.
-func classAsSeenByPeer(claim string, template *corev1.PersistentVolumeClaimTemplate, env Env) {
+// mapEphemeralClass replaces a StorageClass that exists only at home with its equivalent in the peer.
+func mapEphemeralClass(pvcName string, template *corev1.PersistentVolumeClaimTemplate, env Env) {
 	if env.EphemeralClass == nil {
 		return
 	}
-	class, known := env.EphemeralClass(claim)
+	class, known := env.EphemeralClass(pvcName)
 	switch {
 	case !known:
 	case class == "":
@@ -129,7 +129,7 @@ func classAsSeenByPeer(claim string, template *corev1.PersistentVolumeClaimTempl
 	}
 }
 
-// renameCloneSource makes the template of an ephemeral volume that clones a PVC name the twin of that PVC.
+// renameCloneSource points the data source of an ephemeral volume that clones a PVC at the twin of that PVC.
 func renameCloneSource(spec *corev1.PersistentVolumeClaimSpec, env Env) {
 	isPVC := func(group *string, kind string) bool {
 		return env.ClaimName != nil && (group == nil || *group == "") && kind == "PersistentVolumeClaim"

@@ -9,27 +9,27 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-func TestOtherName(t *testing.T) {
+func TestFallbackName(t *testing.T) {
 	long := strings.Repeat("a", validation.DNS1123SubdomainMaxLength)
 	for _, name := range []string{"regcred", "kube.conf", long, long[:len(long)-1] + "b", strings.Repeat("a.", 126) + "a"} {
-		other := OtherName(name)
-		if problems := validation.IsDNS1123Subdomain(other); len(problems) > 0 || other == name {
-			t.Errorf("%s is called %s: %v", name, other, problems)
+		fallback := OtherName(name)
+		if problems := validation.IsDNS1123Subdomain(fallback); len(problems) > 0 || fallback == name {
+			t.Errorf("%s has fallback name %s: %v", name, fallback, problems)
 		}
 		twin := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}}
-		if GiveOtherName(twin); twin.Name != other || OriginName(twin) != name {
-			t.Errorf("the twin of %s is %s and says that it is that of %s", name, twin.Name, OriginName(twin))
+		if GiveOtherName(twin); twin.Name != fallback || OriginName(twin) != name {
+			t.Errorf("the twin of %s is %s, with origin name %s", name, twin.Name, OriginName(twin))
 		}
 	}
 	if OtherName(long) == OtherName(long[:len(long)-1]+"b") {
-		t.Error("two long names are called the same")
+		t.Error("two long names have the same fallback name")
 	}
 }
 
-// TestTwin_OtherNames: a twin refers to everything by the name that it has at the peer, wherever a pod can name it, and to nothing else.
-func TestTwin_OtherNames(t *testing.T) {
+// TestTwin_FallbackNames checks that every reference to a ConfigMap or Secret uses its name in the peer.
+func TestTwin_FallbackNames(t *testing.T) {
 	ref := func(name string) corev1.LocalObjectReference { return corev1.LocalObjectReference{Name: name} }
-	local := web()
+	local := webPod()
 	local.Spec.ImagePullSecrets = []corev1.LocalObjectReference{ref("regcred")}
 	local.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref("mesh")}}, {SecretRef: &corev1.SecretEnvSource{LocalObjectReference: ref("regcred")}},
@@ -41,7 +41,7 @@ func TestTwin_OtherNames(t *testing.T) {
 		{Name: "b", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "regcred"}}},
 		{Name: "c", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "own"}}},
 		{Name: "d", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{
-			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref("mesh")}}, {ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref(rootCA)}},
+			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref("mesh")}}, {ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref(rootCAConfigMap)}},
 		}}}},
 	}
 	env := testEnv()

@@ -11,9 +11,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func dataClaim(change ...func(*corev1.PersistentVolumeClaim)) *corev1.PersistentVolumeClaim {
+func dataPVC(change ...func(*corev1.PersistentVolumeClaim)) *corev1.PersistentVolumeClaim {
 	class, block, group := "spillway", corev1.PersistentVolumeFilesystem, "snapshot.storage.k8s.io"
-	claim := &corev1.PersistentVolumeClaim{
+	pvc := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: "data", Namespace: "shop", UID: "claim-1", Labels: map[string]string{"app": "db"},
 			Finalizers: []string{"kubernetes.io/pvc-protection"},
@@ -30,9 +30,9 @@ func dataClaim(change ...func(*corev1.PersistentVolumeClaim)) *corev1.Persistent
 		},
 	}
 	for _, change := range change {
-		change(claim)
+		change(pvc)
 	}
-	return claim
+	return pvc
 }
 
 func TestPersistentVolumeClaim(t *testing.T) {
@@ -46,11 +46,11 @@ func TestPersistentVolumeClaim(t *testing.T) {
 		"a named class":      {"fast", &fast},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local := dataClaim()
+			local := dataPVC()
 			want := &corev1.PersistentVolumeClaim{
 				ObjectMeta: metav1.ObjectMeta{
 					Name: "data", Namespace: "shop-1f2e", Labels: map[string]string{"app": "db", v1alpha1.LabelOrigin: "consumer-1"},
-					Annotations: leftAlone(map[string]string{"note": "mine", v1alpha1.AnnotationOriginUID: "claim-1", v1alpha1.AnnotationOriginNamespace: "shop"}),
+					Annotations: withArgoIgnore(map[string]string{"note": "mine", v1alpha1.AnnotationOriginUID: "claim-1", v1alpha1.AnnotationOriginNamespace: "shop"}),
 				},
 				Spec: corev1.PersistentVolumeClaimSpec{
 					AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, VolumeMode: &mode, StorageClassName: row.want,
@@ -60,17 +60,17 @@ func TestPersistentVolumeClaim(t *testing.T) {
 			if diff := cmp.Diff(want, PersistentVolumeClaim(local, row.class, env)); diff != "" {
 				t.Errorf("twin (-want +got):\n%s", diff)
 			}
-			if diff := cmp.Diff(dataClaim(), local); diff != "" {
-				t.Errorf("the local claim was changed:\n%s", diff)
+			if diff := cmp.Diff(dataPVC(), local); diff != "" {
+				t.Errorf("the local PVC was modified:\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestPersistentVolumeClaim_Update: only what the API lets anybody change is compared, and nothing else is written.
+// TestPersistentVolumeClaim_Update checks that only mutable fields are compared and written.
 func TestPersistentVolumeClaim_Update(t *testing.T) {
 	env := Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e"}
-	have := PersistentVolumeClaim(dataClaim(), "", env)
+	have := PersistentVolumeClaim(dataPVC(), "", env)
 	class := "standard"
 	have.Finalizers = []string{"kubernetes.io/pvc-protection"}
 	have.Annotations["pv.kubernetes.io/bind-completed"] = "yes"
@@ -82,30 +82,30 @@ func TestPersistentVolumeClaim_Update(t *testing.T) {
 		change func(*corev1.PersistentVolumeClaim)
 		equal  bool
 	}{
-		"bound there":   {func(*corev1.PersistentVolumeClaim) {}, true},
-		"asks for more": {grow, false},
-		"asks for as much": {func(c *corev1.PersistentVolumeClaim) {
+		"bound in the peer": {func(*corev1.PersistentVolumeClaim) {}, true},
+		"larger request":    {grow, false},
+		"equivalent request": {func(c *corev1.PersistentVolumeClaim) {
 			c.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("1024Mi")
 		}, true},
-		"has a label more":        {func(c *corev1.PersistentVolumeClaim) { c.Labels["tier"] = "1" }, false},
-		"has another access mode": {func(c *corev1.PersistentVolumeClaim) { c.Spec.AccessModes[0] = corev1.ReadOnlyMany }, true},
+		"added label":           {func(c *corev1.PersistentVolumeClaim) { c.Labels["tier"] = "1" }, false},
+		"different access mode": {func(c *corev1.PersistentVolumeClaim) { c.Spec.AccessModes[0] = corev1.ReadOnlyMany }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			want := PersistentVolumeClaim(dataClaim(row.change), "", env)
+			want := PersistentVolumeClaim(dataPVC(row.change), "", env)
 			if got := PersistentVolumeClaimEqual(want, have); got != row.equal {
 				t.Errorf("equal: %v", got)
 			}
 			if PersistentVolumeClaimReplace(want, have) {
-				t.Error("would be made anew")
+				t.Error("the PVC would be recreated")
 			}
 		})
 	}
 	expected := have.DeepCopy()
 	grow(expected)
-	want := PersistentVolumeClaim(dataClaim(grow), "", env)
+	want := PersistentVolumeClaim(dataPVC(grow), "", env)
 	KeepPersistentVolumeClaim(want, have)
 	if diff := cmp.Diff(expected, want); diff != "" {
-		t.Errorf("what would be written (-want +got):\n%s", diff)
+		t.Errorf("update (-want +got):\n%s", diff)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestTwin_EphemeralClass(t *testing.T) {
 		}})
 	}
 	if diff := cmp.Diff([]string{"web-default", "web-fast", "web-theirs"}, EphemeralClaims(local)); diff != "" {
-		t.Errorf("claims (-want +got):\n%s", diff)
+		t.Errorf("PVCs (-want +got):\n%s", diff)
 	}
 	twin := Twin(local, Env{EphemeralClass: func(claim string) (string, bool) {
 		switch claim {
