@@ -7,18 +7,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Bursts returns the policies of the set with when: Burst, in the order in which they are read. Shared: do not change them.
+// BurstPolicies returns the readable policies with when: Burst, in order of precedence. They must not be modified.
 func (s Set) Bursts() []*v1alpha1.OffloadPolicy {
 	var out []*v1alpha1.OffloadPolicy
 	for _, r := range s.rules {
-		if r.policy.Spec.When == v1alpha1.OffloadBurst && !r.unread {
+		if r.policy.Spec.When == v1alpha1.OffloadBurst && !r.unreadable {
 			out = append(out, r.policy)
 		}
 	}
 	return out
 }
 
-// Others returns the policies of the set that have another when. Shared: do not change them.
+// NonBurstPolicies returns the policies with any other value of when. They must not be modified.
 func (s Set) Others() []*v1alpha1.OffloadPolicy {
 	var out []*v1alpha1.OffloadPolicy
 	for _, r := range s.rules {
@@ -29,14 +29,15 @@ func (s Set) Others() []*v1alpha1.OffloadPolicy {
 	return out
 }
 
-// Chosen is a peer that a policy lets its pods run in, and the entry of spec.peers that means it; nil when the policy names none.
+// PeerMatch is a peer that a policy allows, with the matching entry of spec.peers. Choice is nil if spec.peers is
+// empty.
 type Chosen struct {
 	Peer   string
 	Choice *v1alpha1.PeerChoice
 }
 
-// Chosen returns which of the virtual nodes a policy of the set means, in the order of spec.peers and, where an entry means several,
-// of their names. Each peer is there once, unless a data residency rule excludes it.
+// MatchingPeers returns the peers of the virtual nodes that the named policy allows, without duplicates, ordered by
+// spec.peers and then by name. It omits peers that a data residency rule excludes.
 func (s Set) Chosen(name string, places []Place) []Chosen {
 	i := slices.IndexFunc(s.rules, func(r rule) bool { return r.policy.Name == name })
 	if i < 0 {
@@ -44,9 +45,9 @@ func (s Set) Chosen(name string, places []Place) []Chosen {
 	}
 	r := &s.rules[i]
 	var out []Chosen
-	for _, at := range places {
-		if c, ok := r.choice(at); ok && s.Excluded(at.Peer) == "" && !slices.ContainsFunc(out, func(o Chosen) bool { return o.Peer == at.Peer }) {
-			out = append(out, Chosen{Peer: at.Peer, Choice: c})
+	for _, node := range places {
+		if c, ok := r.matchPeer(node); ok && s.Excluded(node.Peer) == "" && !slices.ContainsFunc(out, func(o Chosen) bool { return o.Peer == node.Peer }) {
+			out = append(out, Chosen{Peer: node.Peer, Choice: c})
 		}
 	}
 	rank := func(c Chosen) int {

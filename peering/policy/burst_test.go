@@ -9,7 +9,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestChosen(t *testing.T) {
+func TestMatchingPeers(t *testing.T) {
 	eu := &metav1.LabelSelector{MatchLabels: map[string]string{"region": "eu"}}
 	places := []Place{
 		{Peer: "west", Labels: map[string]string{"region": "us"}},
@@ -20,13 +20,13 @@ func TestChosen(t *testing.T) {
 		peers []v1alpha1.PeerChoice
 		want  []string
 	}{
-		"none named: all by name":                      {nil, []string{"north", "south", "west"}},
-		"one by name":                                  {[]v1alpha1.PeerChoice{{Name: "south"}}, []string{"south"}},
-		"one that is not there":                        {[]v1alpha1.PeerChoice{{Name: "moon"}}, nil},
-		"in the order of the entries":                  {[]v1alpha1.PeerChoice{{Name: "west"}, {Name: "north"}}, []string{"west", "north"}},
-		"those of a selector by name, after the first": {[]v1alpha1.PeerChoice{{Name: "west"}, {Selector: eu}}, []string{"west", "north", "south"}},
-		"a peer of two entries counts in the first":    {[]v1alpha1.PeerChoice{{Name: "south"}, {Selector: eu}}, []string{"south", "north"}},
-		"name and selector both hold":                  {[]v1alpha1.PeerChoice{{Name: "west", Selector: eu}}, nil},
+		"no entries: all peers by name":             {nil, []string{"north", "south", "west"}},
+		"one by name":                               {[]v1alpha1.PeerChoice{{Name: "south"}}, []string{"south"}},
+		"an unknown peer":                           {[]v1alpha1.PeerChoice{{Name: "moon"}}, nil},
+		"in the order of the entries":               {[]v1alpha1.PeerChoice{{Name: "west"}, {Name: "north"}}, []string{"west", "north"}},
+		"a selector's peers follow, sorted by name": {[]v1alpha1.PeerChoice{{Name: "west"}, {Selector: eu}}, []string{"west", "north", "south"}},
+		"the first matching entry counts":           {[]v1alpha1.PeerChoice{{Name: "south"}, {Selector: eu}}, []string{"south", "north"}},
+		"name and selector must both match":         {[]v1alpha1.PeerChoice{{Name: "west", Selector: eu}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "p"},
@@ -40,7 +40,7 @@ func TestChosen(t *testing.T) {
 				t.Errorf("peers (-want +got):\n%s", diff)
 			}
 			if len(set.Bursts()) != 1 || len(set.Others()) != 0 || set.Chosen("q", places) != nil {
-				t.Error("the policy is not the only one of its kind")
+				t.Error("want exactly one policy, a Burst policy named p")
 			}
 		})
 	}

@@ -1,8 +1,8 @@
-// Package policy says what the OffloadPolicies and Migrations of a namespace mean for its pods. It knows no client, clock or global: every
-// function is pure, given what its listers return, and safe for concurrent use.
+// Package policy evaluates the OffloadPolicies and Migrations of a namespace for its pods. It uses no client, clock or
+// global state: every function depends only on its arguments and listers, and is safe for concurrent use.
 //
-//	set := policy.NewSet(policies, migrations)      // those of one namespace
-//	why := set.Closed(namespace)                    // empty: its pods may leave
-//	steered, ok := set.Steer(pod)                   // at admission
-//	verdict := set.Judge(namespace, pod, place)     // once it has a virtual node
+//	set := policy.NewSet(policies, migrations)    // of one namespace
+//	reason := set.ClosedReason(namespace)         // empty if its pods may be offloaded
+//	steered, ok := set.Steer(pod)                 // at admission
+//	verdict := set.Evaluate(namespace, pod, node) // once the pod is bound to a virtual node
 package policy

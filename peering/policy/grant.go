@@ -9,51 +9,53 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Grant returns what the namespace allows towards the peer of a Peering, whose virtual node is at. labelsKnown is false while the peer
-// reports no node labels: a selector that does not match then closes nothing.
-func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, at Place, labelsKnown bool) residency.Grant {
+// Grant returns what the namespace allows for a Peering and its virtual node. labelsKnown is false while the peer
+// reports no node labels; a selector that does not match then makes the grant uncertain instead of revoking it.
+func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node Place, labelsKnown bool) residency.Grant {
 	g := residency.Grant{Rule: residency.Check(namespace, peering)}
 	label := namespace.Labels[v1alpha1.LabelOffload]
 	g.Services = label == v1alpha1.OffloadServices
 	if s.Closed(namespace) != "" {
 		if !g.Services {
-			g.All, g.None = kindsOf(s.reflect)
+			g.All, g.None = reflectedKinds(s.reflect)
 		}
 		return g
 	}
 	g.ServicesIfActive = v1alpha1.OpenServicesOf(peering) == v1alpha1.OpenServicesAll
-	naming, uncertain := s.naming(at, labelsKnown)
-	migrates := s.migratesWith(at.Peer)
-	g.Pods = label == v1alpha1.OffloadEnabled || migrates || len(naming) > 0
+	allowing, uncertain := s.rulesAllowing(node, labelsKnown)
+	migrates := s.migratesWith(node.Peer)
+	g.Pods = label == v1alpha1.OffloadEnabled || migrates || len(allowing) > 0
 	if !g.Pods && len(uncertain) > 0 {
-		g.Pods, g.Uncertain, naming = true, true, uncertain
+		g.Pods, g.Uncertain, allowing = true, true, uncertain
 	}
 	reflect := s.reflect
 	switch {
-	case len(naming) > 0:
-		// Pods of one policy use the Services of another, so these and the NetworkPolicies are the same in all peers. So are tokens:
-		// running pods of earlier releases have them wherever any policy allows them, and home has no record of which.
-		reflect = reflectOf(naming)
+	case len(allowing) > 0:
+		// Pods of one policy use the Services of another, so Services and NetworkPolicies are the same in all peers. So
+		// are tokens: running pods from earlier releases have them if any policy allows them, and home has no record of
+		// which one did.
+		reflect = mergeReflect(allowing)
 		reflect.Services, reflect.NetworkPolicies, reflect.Tokens = s.reflect.Services, s.reflect.NetworkPolicies, s.reflect.Tokens
-	case !migrates && slices.ContainsFunc(s.rules, func(r rule) bool { return !r.never() }):
-		reflect.Secrets, reflect.ConfigMaps = v1alpha1.ReflectUsed, v1alpha1.ReflectUsed // All is for the peers that its policy names
+	case !migrates && slices.ContainsFunc(s.rules, func(r rule) bool { return !r.isNever() }):
+		// All applies only to the peers that its policy names
+		reflect.Secrets, reflect.ConfigMaps = v1alpha1.ReflectUsed, v1alpha1.ReflectUsed
 	}
-	g.All, g.None = kindsOf(reflect)
+	g.All, g.None = reflectedKinds(reflect)
 	return g
 }
 
-// naming returns the policies that let pods run at a place, and those that might.
-func (s Set) naming(at Place, labelsKnown bool) (certain, uncertain []rule) {
-	selects := func(c v1alpha1.PeerChoice) bool { return c.Selector != nil && (c.Name == "" || c.Name == at.Peer) }
+// rulesAllowing returns the policies that allow pods on a virtual node, and those that might.
+func (s Set) rulesAllowing(node Place, labelsKnown bool) (certain, uncertain []rule) {
+	hasSelector := func(c v1alpha1.PeerChoice) bool { return c.Selector != nil && (c.Name == "" || c.Name == node.Peer) }
 	for _, r := range s.rules {
-		_, matches := r.choice(at)
+		_, matches := r.matchPeer(node)
 		switch {
-		case r.never():
-		case r.unread && v1alpha1.Unreadable(r.policy, "spec.peers") != "":
+		case r.isNever():
+		case r.unreadable && v1alpha1.Unreadable(r.policy, "spec.peers") != "":
 			uncertain = append(uncertain, r)
 		case matches:
 			certain = append(certain, r)
-		case !labelsKnown && slices.ContainsFunc(r.policy.Spec.Peers, selects):
+		case !labelsKnown && slices.ContainsFunc(r.policy.Spec.Peers, hasSelector):
 			uncertain = append(uncertain, r)
 		}
 	}
@@ -62,16 +64,16 @@ func (s Set) naming(at Place, labelsKnown bool) (certain, uncertain []rule) {
 
 // migratesWith reports whether a Migration moves pods to or from a peer.
 func (s Set) migratesWith(peer string) bool {
-	for _, c := range s.courses {
-		if c.welcomes(peer) {
+	for _, c := range s.placements {
+		if c.allowsPeer(peer) {
 			return true
 		}
 	}
 	return false
 }
 
-// kindsOf returns the kinds of which every object is copied, and those of which none is.
-func kindsOf(r v1alpha1.Reflect) (all, none map[string]bool) {
+// reflectedKinds returns the kinds of which every object is copied, and the kinds that are never copied.
+func reflectedKinds(r v1alpha1.Reflect) (all, none map[string]bool) {
 	add := func(to map[string]bool, kind residency.Kind, applies bool) map[string]bool {
 		if applies {
 			if to == nil {
@@ -91,5 +93,6 @@ func kindsOf(r v1alpha1.Reflect) (all, none map[string]bool) {
 	return all, none
 }
 
-// Kinds returns the kinds, in lower case, of which every object is copied to some peer, and those of which none is copied to any.
-func (s Set) Kinds() (all, none map[string]bool) { return kindsOf(s.reflect) }
+// Kinds returns the lower-case kinds of which every object is copied to some peer, and the kinds that are never copied
+// to any.
+func (s Set) Kinds() (all, none map[string]bool) { return reflectedKinds(s.reflect) }

@@ -16,26 +16,28 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// whole is the share at which a workload belongs at the destination altogether.
-const whole = 100
+// fullShare is the percentage at which the whole workload belongs at the destination.
+const fullShare = 100
 
-// Course is where a Migration sends the pods of a workload. What it points at is shared: do not change it.
+// MigrationPlacement is where a Migration sends the pods of a workload. The Migration is shared and must not be
+// modified.
 type Course struct {
 	Migration *v1alpha1.Migration
 	Workload  v1alpha1.MigratedWorkload
-	// Place is where new pods go: a peer, or empty for home. It means nothing while they are Divided.
+	// Place is the peer for new pods, or empty for home. It is meaningless if Divided is true.
 	Place string
-	// Divided says that some go to the destination and others to where the workload was: each waits until it is assigned.
+	// Divided is true if the pods are split between source and destination. Each pod is then gated until it is
+	// assigned.
 	Divided bool
 
 	excluded bool // the namespace's data residency rule excludes Place
 }
 
-// WorkloadOf says which workload made a pod, by what the pod itself says, also when its ReplicaSet was made to let go of it; false when
-// it is none that can be migrated.
+// WorkloadOf derives a pod's workload from the pod's own metadata, even after the pod was released from its ReplicaSet.
+// It returns false if the pod belongs to no workload that can be migrated.
 func WorkloadOf(pod metav1.Object) (v1alpha1.WorkloadName, bool) {
 	if pod.GetLabels()[v1alpha1.LabelMoving] != "" {
-		return released(pod)
+		return releasedPodWorkload(pod)
 	}
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil {
@@ -44,31 +46,32 @@ func WorkloadOf(pod metav1.Object) (v1alpha1.WorkloadName, bool) {
 	kind := schema.FromAPIVersionAndKind(owner.APIVersion, owner.Kind)
 	switch kind.GroupKind() {
 	case appsv1.SchemeGroupVersion.WithKind("ReplicaSet").GroupKind():
-		return deployment(owner.Name, pod.GetLabels()[appsv1.DefaultDeploymentUniqueLabelKey])
+		return deploymentOf(owner.Name, pod.GetLabels()[appsv1.DefaultDeploymentUniqueLabelKey])
 	case appsv1.SchemeGroupVersion.WithKind("StatefulSet").GroupKind():
 		return v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: owner.Name}, true
 	case batchv1.SchemeGroupVersion.WithKind("Job").GroupKind():
-		// A CronJob names its Jobs by the minute they are due in.
-		at := strings.LastIndexByte(owner.Name, '-')
-		if at < 1 || at == len(owner.Name)-1 || strings.Trim(owner.Name[at+1:], "0123456789") != "" {
+		// A CronJob's Jobs are named CRONJOB-SCHEDULEDMINUTE.
+		dash := strings.LastIndexByte(owner.Name, '-')
+		if dash < 1 || dash == len(owner.Name)-1 || strings.Trim(owner.Name[dash+1:], "0123456789") != "" {
 			return v1alpha1.WorkloadName{}, false
 		}
-		return v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: owner.Name[:at]}, true
+		return v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: owner.Name[:dash]}, true
 	}
 	return v1alpha1.WorkloadName{}, false
 }
 
-// released is the Deployment of a pod that its ReplicaSet was made to let go of; its labels no longer tell.
-func released(pod metav1.Object) (v1alpha1.WorkloadName, bool) {
-	var had struct{ Controller, Hash string }
-	if json.Unmarshal([]byte(pod.GetAnnotations()[v1alpha1.AnnotationMoving]), &had) != nil {
+// releasedPodWorkload returns the Deployment of a pod that was released from its ReplicaSet, whose labels no longer
+// identify it.
+func releasedPodWorkload(pod metav1.Object) (v1alpha1.WorkloadName, bool) {
+	var original struct{ Controller, Hash string }
+	if json.Unmarshal([]byte(pod.GetAnnotations()[v1alpha1.AnnotationMoving]), &original) != nil {
 		return v1alpha1.WorkloadName{}, false
 	}
-	return deployment(had.Controller, had.Hash)
+	return deploymentOf(original.Controller, original.Hash)
 }
 
-// deployment is the one that named a ReplicaSet by the hash of its template.
-func deployment(replicaSet, hash string) (v1alpha1.WorkloadName, bool) {
+// deploymentOf derives a Deployment's name from its ReplicaSet's name and pod template hash.
+func deploymentOf(replicaSet, hash string) (v1alpha1.WorkloadName, bool) {
 	name, ok := strings.CutSuffix(replicaSet, "-"+hash)
 	if !ok || hash == "" || name == "" {
 		return v1alpha1.WorkloadName{}, false
@@ -76,48 +79,50 @@ func deployment(replicaSet, hash string) (v1alpha1.WorkloadName, bool) {
 	return v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: name}, true
 }
 
-// standing are those of the Migrations that have a say or may get one, the newest first, of two of one second the first by name.
-func standing(migrations []*v1alpha1.Migration) []*v1alpha1.Migration {
-	out := slices.DeleteFunc(slices.Clone(migrations), func(m *v1alpha1.Migration) bool { return !stands(m) })
+// activeMigrations returns the active Migrations, newest first, with ties broken by name.
+func activeMigrations(migrations []*v1alpha1.Migration) []*v1alpha1.Migration {
+	out := slices.DeleteFunc(slices.Clone(migrations), func(m *v1alpha1.Migration) bool { return !isActive(m) })
 	slices.SortFunc(out, func(a, b *v1alpha1.Migration) int {
 		return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 	})
 	return out
 }
 
-// coursesOf says where the workloads of standing Migrations go: the first that names a workload counts.
-func (r restrictions) coursesOf(standing []*v1alpha1.Migration) map[v1alpha1.WorkloadName]Course {
+// placementsOf returns the placement of each workload. The first Migration that names a workload wins.
+func (r restrictions) placementsOf(migrations []*v1alpha1.Migration) map[v1alpha1.WorkloadName]Course {
 	out := map[v1alpha1.WorkloadName]Course{}
-	for _, m := range standing {
+	for _, m := range migrations {
 		if m.Status.Phase == "" {
-			continue // nobody has looked at it
+			continue // not reconciled yet
 		}
 		for _, w := range m.Status.Workloads {
 			if _, taken := out[w.WorkloadName]; !taken {
-				out[w.WorkloadName] = r.course(m, w)
+				out[w.WorkloadName] = r.placement(m, w)
 			}
 		}
 	}
 	return out
 }
 
-// stands says whether a Migration was not refused, is not being deleted, and says where to.
-func stands(m *v1alpha1.Migration) bool {
+// isActive reports whether a Migration can affect placement: it is neither refused nor being deleted, and its
+// destination is readable. A finished Migration is still active.
+func isActive(m *v1alpha1.Migration) bool {
 	return m.DeletionTimestamp == nil && m.Status.Phase != v1alpha1.MigrationRefused && v1alpha1.Unreadable(m, "spec.to") == ""
 }
 
-// course sends no pod to an excluded peer. Until the Migration has ended, those pods go to its other end, if they may run there.
-func (r restrictions) course(m *v1alpha1.Migration, w v1alpha1.MigratedWorkload) Course {
-	closed := func(place string) bool { return unpeered(m, place) || r.excludes(place) }
+// placement returns the placement of one workload. It sends no pod to an excluded peer: until the Migration has
+// finished, those pods go to its other end if they may run there.
+func (r restrictions) placement(m *v1alpha1.Migration, w v1alpha1.MigratedWorkload) Course {
+	unavailable := func(place string) bool { return isUnpeered(m, place) || r.excludes(place) }
 	c := Course{Migration: m, Workload: w, Place: w.From}
-	switch share := share(m); {
-	case share >= whole || w.From == m.Spec.To.Peer:
+	switch share := destinationShare(m); {
+	case share >= fullShare || w.From == m.Spec.To.Peer:
 		c.Place = m.Spec.To.Peer
-	case share > 0 && w.Kind != v1alpha1.WorkloadCronJob: // a run is one pod, or few: CronJobs go over with the last step
+	case share > 0 && w.Kind != v1alpha1.WorkloadCronJob: // a run has few pods, so CronJobs move in the last step
 		switch {
-		case closed(w.From):
+		case unavailable(w.From):
 			c.Place = m.Spec.To.Peer
-		case !closed(m.Spec.To.Peer):
+		case !unavailable(m.Spec.To.Peer):
 			c.Divided = true
 		}
 	}
@@ -125,109 +130,114 @@ func (r restrictions) course(m *v1alpha1.Migration, w v1alpha1.MigratedWorkload)
 	if c.Place == w.From {
 		other = m.Spec.To.Peer
 	}
-	if r.excludes(c.Place) && !ended(m) && !closed(other) {
+	if r.excludes(c.Place) && !isFinished(m) && !unavailable(other) {
 		c.Place = other
 	}
 	c.excluded = r.excludes(c.Place)
 	return c
 }
 
-// unpeered says that a place of a Migration is a peer from which this cluster borrows no more.
-func unpeered(m *v1alpha1.Migration, place string) bool {
+// isUnpeered reports whether a Migration's source or destination is a peer from which this cluster no longer borrows.
+func isUnpeered(m *v1alpha1.Migration, place string) bool {
 	return place != "" && slices.Contains(m.Status.Unpeered, place)
 }
 
-// share is the part that belongs at the destination: how a Migration ended says more than its figure.
-func share(m *v1alpha1.Migration) int32 {
+// destinationShare returns the percentage of pods that belong at the destination. Completion or rollback overrides
+// status.share.
+func destinationShare(m *v1alpha1.Migration) int32 {
 	switch m.Status.Phase {
 	case v1alpha1.MigrationCompleted:
-		return whole
+		return fullShare
 	case v1alpha1.MigrationRollingBack, v1alpha1.MigrationRolledBack:
 		return 0
 	}
 	return m.Status.Share
 }
 
-// SameCourse says whether two states of a Migration send pods the same way, whatever the progress they tell of.
+// SameMigrationPlacement reports whether two versions of a Migration place pods in the same way, regardless of their
+// progress.
 func SameCourse(a, b *v1alpha1.Migration) bool {
-	return stands(a) == stands(b) && (a.Status.Phase == "") == (b.Status.Phase == "") && ended(a) == ended(b) && share(a) == share(b) && a.Spec.To == b.Spec.To && a.CreationTimestamp.Equal(&b.CreationTimestamp) &&
+	return isActive(a) == isActive(b) && (a.Status.Phase == "") == (b.Status.Phase == "") && isFinished(a) == isFinished(b) && destinationShare(a) == destinationShare(b) && a.Spec.To == b.Spec.To && a.CreationTimestamp.Equal(&b.CreationTimestamp) &&
 		slices.Equal(a.Status.Unpeered, b.Status.Unpeered) &&
 		slices.EqualFunc(a.Status.Workloads, b.Status.Workloads, func(v, w v1alpha1.MigratedWorkload) bool {
 			return v.WorkloadName == w.WorkloadName && v.From == w.From
 		})
 }
 
-// Migrations returns those that have a say, and those that nobody has looked at yet, the newest first. Their progress may be old.
-// Shared: do not change them.
+// Migrations returns the active Migrations, including those that are not reconciled yet, newest first. Their progress
+// may be stale. They must not be modified.
 func (s Set) Migrations() []*v1alpha1.Migration { return s.migrations }
 
-// Course returns where the Migration that governs a pod sends new pods of its workload; false when none governs it.
+// MigrationPlacement returns where a Migration sends new pods of the pod's workload, or false if no Migration governs
+// the pod.
 func (s Set) Course(pod metav1.Object) (Course, bool) {
-	if len(s.courses) == 0 {
+	if len(s.placements) == 0 {
 		return Course{}, false
 	}
 	w, ok := WorkloadOf(pod)
 	if !ok {
 		return Course{}, false
 	}
-	c, ok := s.courses[w]
+	c, ok := s.placements[w]
 	return c, ok
 }
 
-// Migration returns the one that governs a pod; nil when none does. Its progress may be old. Shared: do not change it.
+// Migration returns the Migration that governs a pod, or nil. Its progress may be stale. It must not be modified.
 func (s Set) Migration(pod metav1.Object) *v1alpha1.Migration {
 	c, _ := s.Course(pod)
 	return c.Migration
 }
 
-// welcomes says that the pods of the workload may be in a peer: where they go, and where they come from.
-func (c Course) welcomes(peer string) bool {
+// allowsPeer reports whether a peer is the workload's source or destination.
+func (c Course) allowsPeer(peer string) bool {
 	return peer != "" && (peer == c.Migration.Spec.To.Peer || peer == c.Workload.From)
 }
 
-// Over says that the Migration has no say over new pods of the workload, so that their OffloadPolicy has: it has ended and they are home's
-// again, or they would go to a peer from which this cluster borrows no more, or which a data residency rule excludes.
+// YieldsToPolicy reports whether new pods of the workload follow their OffloadPolicy instead of the Migration. That is
+// the case if the Migration has finished with the pods at home, or if they would go to a peer that is unpeered or that
+// a data residency rule excludes.
 func (c Course) Over() bool {
-	if !c.Divided && (c.excluded || unpeered(c.Migration, c.Place)) {
+	if !c.Divided && (c.excluded || isUnpeered(c.Migration, c.Place)) {
 		return true
 	}
-	return ended(c.Migration) && !c.Divided && c.Place == ""
+	return isFinished(c.Migration) && !c.Divided && c.Place == ""
 }
 
-func ended(m *v1alpha1.Migration) bool {
+func isFinished(m *v1alpha1.Migration) bool {
 	return m.Status.Phase == v1alpha1.MigrationCompleted || m.Status.Phase == v1alpha1.MigrationRolledBack
 }
 
-// leaves says that pods of the workload are, or will be, in a peer.
-func (c Course) leaves() bool { return c.Migration.Spec.To.Peer != "" || c.Workload.From != "" }
+// involvesPeer reports whether pods of the workload are or will be in a peer.
+func (c Course) involvesPeer() bool { return c.Migration.Spec.To.Peer != "" || c.Workload.From != "" }
 
-// steer is how a new pod of the workload must differ. One that is divided waits: whether it leaves is said when it is assigned.
+// steer returns the changes for a new pod of the workload. A pod of a divided workload is only gated; it is placed
+// later.
 func (c Course) steer(pod *corev1.Pod) Steered {
 	out := unsteered(pod)
-	out.Annotations = map[string]string{v1alpha1.AnnotationPlacement: c.why()}
+	out.Annotations = map[string]string{v1alpha1.AnnotationPlacement: c.message()}
 	switch {
 	case c.Divided:
-		out.Gates = gated(pod)
+		out.Gates = withPlacementGate(pod)
 	case c.Place == "":
 		out.Affinity = StayHome(pod)
 	default:
 		out.Tolerations = ToleratePeer(out.Tolerations, c.Place)
-		here := isVirtual(corev1.NodeSelectorOpIn)
-		here[0].Values = []string{c.Place}
-		out.Affinity = narrow(out.Affinity, []corev1.NodeSelectorTerm{{MatchExpressions: here}})
+		onPeer := peerLabelRequirement(corev1.NodeSelectorOpIn)
+		onPeer[0].Values = []string{c.Place}
+		out.Affinity = requireAnyOf(out.Affinity, []corev1.NodeSelectorTerm{{MatchExpressions: onPeer}})
 	}
 	return out
 }
 
-// why is the sentence on pods that the Migration places.
-func (c Course) why() string {
+// message returns the value of v1alpha1.AnnotationPlacement for pods that the Migration places.
+func (c Course) message() string {
 	name, to := c.Migration.Name, c.Migration.Spec.To.Peer
 	switch {
 	case c.Divided && to == "":
-		return fmt.Sprintf("Migration %s brings %d%% of %s %s home: this pod waits to be told its place", name, share(c.Migration),
+		return fmt.Sprintf("Migration %s brings %d%% of %s %s home: this pod is waiting for placement", name, destinationShare(c.Migration),
 			strings.ToLower(string(c.Workload.Kind)), c.Workload.Name)
 	case c.Divided:
-		return fmt.Sprintf("Migration %s sends %d%% of %s %s to %s: this pod waits to be told its place", name, share(c.Migration),
+		return fmt.Sprintf("Migration %s sends %d%% of %s %s to %s: this pod is waiting for placement", name, destinationShare(c.Migration),
 			strings.ToLower(string(c.Workload.Kind)), c.Workload.Name, to)
 	case c.Place != to && c.Place == "":
 		return fmt.Sprintf("Migration %s leaves it at home", name)

@@ -10,30 +10,30 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// steeredLate is how much later than its policy was changed a pod may be created and still have what the policy said before: those who steer
-// pods learn of the change a moment later, and API servers tell times in whole seconds.
-const steeredLate = 2 * time.Second
+// policyPropagationDelay is how long after a policy change a new pod may still be steered by the old policy. The
+// webhook's cache lags, and API timestamps have a resolution of one second.
+const policyPropagationDelay = 2 * time.Second
 
-// Outdated says whether a pod that waits for a node demands what a policy wanted that governs it no more, or that was changed since. Nobody
-// can take a demand out of a pod again. One that no policy has steered, or that a Migration governs, is outdated only if
-// the data residency rules have changed.
+// Outdated reports whether an unscheduled pod has constraints from a policy that has since changed or no longer governs
+// it. Such constraints cannot be removed from a pod. A pod that no policy steered, or that a Migration governs, is
+// outdated only if the data residency rules have changed.
 func (s Set) Outdated(pod *corev1.Pod) bool {
-	if !bound(pod) && s.restrictionsChanged(pod) {
+	if !hasAssignedNode(pod) && s.restrictionsChanged(pod) {
 		return true
 	}
-	by := pod.Annotations[v1alpha1.AnnotationPolicy]
-	if _, migrates := s.Course(pod); by == "" || migrates || bound(pod) || s.former(pod.Labels) != nil {
+	steeredBy := pod.Annotations[v1alpha1.AnnotationPolicy]
+	if _, migrates := s.Course(pod); steeredBy == "" || migrates || hasAssignedNode(pod) || s.formerRuleFor(pod.Labels) != nil {
 		return false
 	}
-	r := s.rule(pod.Labels)
-	if r == nil || r.policy.Name != by {
+	r := s.ruleFor(pod.Labels)
+	if r == nil || r.policy.Name != steeredBy {
 		return true
 	}
-	return !pod.CreationTimestamp.After(r.written().Add(steeredLate)) && !r.wouldSteer(pod)
+	return !pod.CreationTimestamp.After(r.lastModified().Add(policyPropagationDelay)) && !r.steersSame(pod)
 }
 
-// written is when somebody last changed what the policy says.
-func (r *rule) written() time.Time {
+// lastModified returns the time of the last write to the policy, excluding its status.
+func (r *rule) lastModified() time.Time {
 	var last time.Time
 	for _, e := range r.policy.ManagedFields {
 		if e.Subresource == "" && e.Time != nil && e.Time.After(last) {
@@ -43,39 +43,39 @@ func (r *rule) written() time.Time {
 	return last
 }
 
-// wouldSteer says whether the policy would make the same demands of a pod today that it made when the pod was created.
-func (r *rule) wouldSteer(pod *corev1.Pod) bool {
-	author := &corev1.Pod{} // what it gets is the policy's part alone
-	if r.never() && slices.ContainsFunc(pod.Spec.Tolerations, toleratesVirtualNodes) {
-		author.Spec.Tolerations = pod.Spec.Tolerations
+// steersSame reports whether the current policy would add the constraints that the pod got when it was created.
+func (r *rule) steersSame(pod *corev1.Pod) bool {
+	blank := &corev1.Pod{} // steering an empty pod yields only the policy's constraints
+	if r.isNever() && slices.ContainsFunc(pod.Spec.Tolerations, toleratesVirtualNodes) {
+		blank.Spec.Tolerations = pod.Spec.Tolerations
 	}
-	today, _ := r.steer(author)
-	if slices.ContainsFunc(today.Tolerations, toleratesAll) && !slices.ContainsFunc(pod.Spec.Tolerations, toleratesAll) {
+	current, _ := r.steer(blank)
+	if slices.ContainsFunc(current.Tolerations, toleratesAllPeers) && !slices.ContainsFunc(pod.Spec.Tolerations, toleratesAllPeers) {
 		return false
 	}
-	wanted := requiredOfNode(today.Affinity)
-	for _, has := range requiredOfNode(pod.Spec.Affinity) {
-		if peers := avoided(pod); len(peers) > 0 {
-			has.MatchExpressions = slices.DeleteFunc(slices.Clone(has.MatchExpressions), func(e corev1.NodeSelectorRequirement) bool {
+	wanted := requiredNodeTerms(current.Affinity)
+	for _, podTerm := range requiredNodeTerms(pod.Spec.Affinity) {
+		if peers := avoidedPeers(pod); len(peers) > 0 {
+			podTerm.MatchExpressions = slices.DeleteFunc(slices.Clone(podTerm.MatchExpressions), func(e corev1.NodeSelectorRequirement) bool {
 				return slices.ContainsFunc(peers, func(peer string) bool { return e.Key == v1alpha1.LabelPeerPrefix+peer })
 			})
 		}
-		if len(wanted) == 0 && slices.ContainsFunc(has.MatchExpressions, func(e corev1.NodeSelectorRequirement) bool { return e.Key == v1alpha1.LabelPeer }) {
+		if len(wanted) == 0 && slices.ContainsFunc(podTerm.MatchExpressions, func(e corev1.NodeSelectorRequirement) bool { return e.Key == v1alpha1.LabelPeer }) {
 			return false
 		}
-		ends := func(term corev1.NodeSelectorTerm) bool {
-			at := len(has.MatchExpressions) - len(term.MatchExpressions)
-			return at >= 0 && apiequality.Semantic.DeepEqual(has.MatchExpressions[at:], term.MatchExpressions)
+		isSuffix := func(term corev1.NodeSelectorTerm) bool {
+			start := len(podTerm.MatchExpressions) - len(term.MatchExpressions)
+			return start >= 0 && apiequality.Semantic.DeepEqual(podTerm.MatchExpressions[start:], term.MatchExpressions)
 		}
-		if len(wanted) > 0 && !slices.ContainsFunc(wanted, ends) {
+		if len(wanted) > 0 && !slices.ContainsFunc(wanted, isSuffix) {
 			return false
 		}
 	}
-	return len(wanted) == 0 || len(requiredOfNode(pod.Spec.Affinity)) > 0
+	return len(wanted) == 0 || len(requiredNodeTerms(pod.Spec.Affinity)) > 0
 }
 
-// requiredOfNode are the terms of which a node must meet one.
-func requiredOfNode(affinity *corev1.Affinity) []corev1.NodeSelectorTerm {
+// requiredNodeTerms returns the terms of the required node affinity.
+func requiredNodeTerms(affinity *corev1.Affinity) []corev1.NodeSelectorTerm {
 	if affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return nil
 	}

@@ -9,81 +9,83 @@ import (
 )
 
 const (
-	// maxNeeds is how many parts the pods of one namespace are told apart by, at most.
-	maxNeeds = 16
-	// maxTerms and maxTermBytes bound the selector of one part. The parts of all namespaces are stored in one webhook configuration, and
-	// dividing by a selector takes cubic time in its terms.
+	// maxPartitions limits the number of partitions per namespace.
+	maxPartitions = 16
+	// maxTerms and maxTermBytes limit the selector of one partition. All namespaces' partitions are stored in one
+	// webhook configuration, and splitting by a selector takes time cubic in its number of terms.
 	maxTerms     = 64
 	maxTermBytes = 4 << 10
 )
 
-// Need is a part of a namespace's new pods: those with all of these labels, and what becomes of them while nobody steers them.
+// Partition is a subset of a namespace's new pods, with its behavior when the webhook is unavailable.
 type Need struct {
-	Pods   []metav1.LabelSelectorRequirement // empty: all
-	Strict bool                              // they are not made
+	Pods   []metav1.LabelSelectorRequirement // empty selects all pods
+	Strict bool                              // reject the pods if they cannot be steered
 }
 
-// Needs says which new pods have to be steered. No pod belongs to two of them, so that each is steered once, by the words of the policy
-// that governs it. With rest, those that no policy selects are among them, as they are while there is a Migration: it names its pods by
-// their controllers, not by labels. So they are where data residency rules restrict a namespace that its label opens.
-// Selectors that would make too many or too large parts are not told apart: all pods are then one.
-func (s Set) Needs(rest bool) []Need {
+// Partitions returns the new pods that need steering, as disjoint subsets, so that each pod is steered once and with
+// the failurePolicy of its own policy.
+//
+// Pods that no policy selects are included if includeRest is true, if there is a Migration (which identifies pods by
+// controller, not by label), or if data residency rules restrict a namespace that its label opens. If the selectors
+// would yield too many or too large partitions, the result is one partition of all pods.
+func (s Set) Needs(includeRest bool) []Need {
 	var out []Need
 	undivided := []Need{{Strict: s.Strict()}}
-	steering := slices.DeleteFunc(slices.Concat(s.rules, s.unread), func(r rule) bool { return r.unread && !r.demands() && !r.never() })
+	steering := slices.DeleteFunc(slices.Concat(s.rules, s.unreadable), func(r rule) bool { return r.unreadable && !r.isStrict() && !r.isNever() })
 	slices.SortFunc(steering, func(a, b rule) int { return cmp.Compare(a.policy.Name, b.policy.Name) })
-	steering = slices.CompactFunc(steering, func(a, b rule) bool { return a.policy == b.policy }) // one may be in both
-	left := []terms{nil}                                                                          // parts that no policy before selects
+	// a policy can be in both lists
+	steering = slices.CompactFunc(steering, func(a, b rule) bool { return a.policy == b.policy })
+	remaining := []conjunction{nil} // pods that no earlier policy selects
 	for _, r := range steering {
 		if _, selects := r.pods.Requirements(); !selects {
 			continue
 		}
-		var after []terms
-		wanted := termsOf(&r.policy.Spec.PodSelector)
-		if len(left) > 0 && wanted.tooLarge() {
+		var next []conjunction
+		selector := conjunctionOf(&r.policy.Spec.PodSelector)
+		if len(remaining) > 0 && selector.isTooLarge() {
 			return undivided
 		}
-		for _, part := range left {
-			mine := part.and(wanted...)
-			if mine.tooLarge() {
+		for _, part := range remaining {
+			selected := part.and(selector...)
+			if selected.isTooLarge() {
 				return undivided
 			}
-			if mine.possible() {
-				out = append(out, Need{Pods: mine, Strict: r.demands()})
+			if selected.isSatisfiable() {
+				out = append(out, Need{Pods: selected, Strict: r.isStrict()})
 			}
-			after = append(after, part.without(wanted)...)
+			next = append(next, part.subtract(selector)...)
 		}
-		if left = after; len(out)+len(left) > maxNeeds {
+		if remaining = next; len(out)+len(remaining) > maxPartitions {
 			return undivided
 		}
 	}
-	if !rest && !s.everyPod && len(s.migrations) == 0 {
+	if !includeRest && !s.steerAllPods && len(s.migrations) == 0 {
 		return out
 	}
-	for _, part := range left {
+	for _, part := range remaining {
 		out = append(out, Need{Pods: part})
 	}
 	return out
 }
 
-// terms are demands on labels that all have to hold.
-type terms []metav1.LabelSelectorRequirement
+// conjunction is a list of label requirements that must all hold.
+type conjunction []metav1.LabelSelectorRequirement
 
-// termsOf are those of a selector.
-func termsOf(s *metav1.LabelSelector) terms {
-	var out terms
+func conjunctionOf(s *metav1.LabelSelector) conjunction {
+	var out conjunction
 	for _, key := range slices.Sorted(maps.Keys(s.MatchLabels)) {
 		out = append(out, metav1.LabelSelectorRequirement{Key: key, Operator: metav1.LabelSelectorOpIn, Values: []string{s.MatchLabels[key]}})
 	}
 	return append(out, s.MatchExpressions...)
 }
 
-func (t terms) tooLarge() bool {
+func (t conjunction) isTooLarge() bool {
 	return len(t) > maxTerms || (&metav1.LabelSelector{MatchExpressions: t}).Size() > maxTermBytes
 }
 
-// and adds demands, those that are there already left out.
-func (t terms) and(more ...metav1.LabelSelectorRequirement) terms {
+// and returns a copy of t with more requirements, skipping duplicates.
+func (t conjunction) and(more ...metav1.LabelSelectorRequirement) conjunction {
 	out := slices.Clone(t)
 	for _, m := range more {
 		same := func(r metav1.LabelSelectorRequirement) bool {
@@ -96,19 +98,19 @@ func (t terms) and(more ...metav1.LabelSelectorRequirement) terms {
 	return out
 }
 
-// without returns what is left of a part when what others select is taken away: for each demand of theirs, what meets those before it and
-// not this one. The parts have nothing in common.
-func (t terms) without(others terms) []terms {
-	var out []terms
+// subtract returns disjoint conjunctions that together match what t matches and others does not. The i-th one satisfies
+// the first i requirements of others and negates the next.
+func (t conjunction) subtract(others conjunction) []conjunction {
+	var out []conjunction
 	for i, o := range others {
-		if part := t.and(others[:i]...).and(opposite(o)); part.possible() {
+		if part := t.and(others[:i]...).and(negate(o)); part.isSatisfiable() {
 			out = append(out, part)
 		}
 	}
 	return out
 }
 
-func opposite(r metav1.LabelSelectorRequirement) metav1.LabelSelectorRequirement {
+func negate(r metav1.LabelSelectorRequirement) metav1.LabelSelectorRequirement {
 	r.Operator = map[metav1.LabelSelectorOperator]metav1.LabelSelectorOperator{
 		metav1.LabelSelectorOpIn: metav1.LabelSelectorOpNotIn, metav1.LabelSelectorOpNotIn: metav1.LabelSelectorOpIn,
 		metav1.LabelSelectorOpExists: metav1.LabelSelectorOpDoesNotExist, metav1.LabelSelectorOpDoesNotExist: metav1.LabelSelectorOpExists,
@@ -116,12 +118,13 @@ func opposite(r metav1.LabelSelectorRequirement) metav1.LabelSelectorRequirement
 	return r
 }
 
-// possible says whether labels can meet all demands: whether those on each key leave it a value, or let it be absent.
-func (t terms) possible() bool {
+// isSatisfiable reports whether any label set meets all requirements, that is, whether each key can have a value or be
+// absent.
+func (t conjunction) isSatisfiable() bool {
 	return !slices.ContainsFunc(t, func(r metav1.LabelSelectorRequirement) bool {
 		switch r.Operator {
 		case metav1.LabelSelectorOpIn:
-			return !slices.ContainsFunc(r.Values, func(value string) bool { return t.take(r.Key, value) })
+			return !slices.ContainsFunc(r.Values, func(value string) bool { return t.allowsValue(r.Key, value) })
 		case metav1.LabelSelectorOpExists:
 			return slices.ContainsFunc(t, func(o metav1.LabelSelectorRequirement) bool {
 				return o.Key == r.Key && o.Operator == metav1.LabelSelectorOpDoesNotExist
@@ -131,8 +134,8 @@ func (t terms) possible() bool {
 	})
 }
 
-// take says whether all demands on a key allow a value.
-func (t terms) take(key, value string) bool {
+// allowsValue reports whether all requirements on a key allow a value.
+func (t conjunction) allowsValue(key, value string) bool {
 	return !slices.ContainsFunc(t, func(r metav1.LabelSelectorRequirement) bool {
 		if r.Key != key {
 			return false

@@ -12,10 +12,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// asked are the needs that a pod with these labels belongs to, as an API server has it.
-func asked(t *testing.T, needs []Need, pod labels.Set) (out []Need) {
+// matchingPartitions returns the partitions that select a pod with these labels, as the API server evaluates them.
+func matchingPartitions(t *testing.T, partitions []Need, pod labels.Set) (out []Need) {
 	t.Helper()
-	for _, n := range needs {
+	for _, n := range partitions {
 		selector, err := metav1.LabelSelectorAsSelector(&metav1.LabelSelector{MatchExpressions: n.Pods})
 		if err != nil {
 			t.Fatalf("%v: %v", n.Pods, err)
@@ -27,62 +27,62 @@ func asked(t *testing.T, needs []Need, pod labels.Set) (out []Need) {
 	return out
 }
 
-// TestNeeds: whatever the selectors, a pod that a policy governs belongs to one need, which is as strict as the policy, and any other to
-// none; with the rest, to one that is not strict.
-func TestNeeds(t *testing.T) {
-	dice := rand.New(rand.NewPCG(1, 2))
-	value := func() string { return string(rune('a' + dice.IntN(3))) }
+// TestPartitions checks with random selectors that a governed pod is in exactly one partition, which is as strict as
+// its policy. Any other pod is in none or, with includeRest, in one that is not strict.
+func TestPartitions(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	value := func() string { return string(rune('a' + random.IntN(3))) }
 	selector := func() metav1.LabelSelector {
 		s := metav1.LabelSelector{MatchLabels: map[string]string{}}
-		for range dice.IntN(3) {
+		for range random.IntN(3) {
 			s.MatchLabels["k"+value()] = value()
 		}
-		if dice.IntN(2) == 0 {
+		if random.IntN(2) == 0 {
 			s.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: "k" + value(), Operator: metav1.LabelSelectorOpNotIn, Values: []string{value(), value()}}}
 		}
-		if dice.IntN(3) == 0 {
-			op := []metav1.LabelSelectorOperator{metav1.LabelSelectorOpExists, metav1.LabelSelectorOpDoesNotExist}[dice.IntN(2)]
+		if random.IntN(3) == 0 {
+			op := []metav1.LabelSelectorOperator{metav1.LabelSelectorOpExists, metav1.LabelSelectorOpDoesNotExist}[random.IntN(2)]
 			s.MatchExpressions = append(s.MatchExpressions, metav1.LabelSelectorRequirement{Key: "k" + value(), Operator: op})
 		}
 		return s
 	}
-	apart := 0
+	partitioned := 0
 	for range 300 {
 		var policies []*v1alpha1.OffloadPolicy
-		for i := range 1 + dice.IntN(4) {
+		for i := range 1 + random.IntN(4) {
 			spec := v1alpha1.OffloadPolicySpec{PodSelector: selector()}
-			if dice.IntN(2) == 0 {
+			if random.IntN(2) == 0 {
 				spec.FailurePolicy = v1alpha1.FailurePolicyFail
 			}
 			policies = append(policies, policyOf(fmt.Sprint("p", i), spec))
 		}
 		set := NewSet(policies, nil)
-		needs, all := set.Needs(false), set.Needs(true)
-		if len(needs) == 1 && len(needs[0].Pods) == 0 {
-			continue // not told apart
+		partitions, all := set.Needs(false), set.Needs(true)
+		if len(partitions) == 1 && len(partitions[0].Pods) == 0 {
+			continue // a single partition of all pods
 		}
-		apart++
+		partitioned++
 		for range 30 {
 			pod := labels.Set{}
-			for range dice.IntN(4) {
+			for range random.IntN(4) {
 				pod["k"+value()] = value()
 			}
-			governs := set.For(pod)
-			got, gotAll := asked(t, needs, pod), asked(t, all, pod)
-			if want := min(1, len(got)); (governs != nil) != (want == 1) || len(got) != want || len(gotAll) != 1 {
-				t.Fatalf("pod %v, governed by %v: in %v, with the rest in %v", pod, governs, got, gotAll)
+			policy := set.For(pod)
+			got, gotAll := matchingPartitions(t, partitions, pod), matchingPartitions(t, all, pod)
+			if want := min(1, len(got)); (policy != nil) != (want == 1) || len(got) != want || len(gotAll) != 1 {
+				t.Fatalf("pod %v, governed by %v: in %v, with the rest in %v", pod, policy, got, gotAll)
 			}
-			if strict := governs != nil && governs.Spec.FailurePolicy == v1alpha1.FailurePolicyFail; gotAll[0].Strict != strict || governs != nil && got[0].Strict != strict {
-				t.Fatalf("pod %v, governed by %v: strict %v", pod, governs, gotAll)
+			if strict := policy != nil && policy.Spec.FailurePolicy == v1alpha1.FailurePolicyFail; gotAll[0].Strict != strict || policy != nil && got[0].Strict != strict {
+				t.Fatalf("pod %v, governed by %v: strict %v", pod, policy, gotAll)
 			}
 		}
 	}
-	if apart < 100 {
-		t.Errorf("only %d of 300 sets were told apart", apart)
+	if partitioned < 100 {
+		t.Errorf("only %d of 300 sets were partitioned", partitioned)
 	}
 }
 
-func TestNeeds_Plain(t *testing.T) {
+func TestPartitions_Examples(t *testing.T) {
 	in := func(op metav1.LabelSelectorOperator, values ...string) metav1.LabelSelectorRequirement {
 		return metav1.LabelSelectorRequirement{Key: "app", Operator: op, Values: values}
 	}
@@ -90,7 +90,7 @@ func TestNeeds_Plain(t *testing.T) {
 	everything := policyOf("rest", v1alpha1.OffloadPolicySpec{})
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "m"}}
 	var many []*v1alpha1.OffloadPolicy
-	for i := range maxNeeds + 1 {
+	for i := range maxPartitions + 1 {
 		many = append(many, policyOf(fmt.Sprint("p", i), v1alpha1.OffloadPolicySpec{PodSelector: selector("app", fmt.Sprint(i))}))
 	}
 	encoders := Need{Pods: []metav1.LabelSelectorRequirement{in(metav1.LabelSelectorOpIn, "encoder")}, Strict: true}
@@ -99,15 +99,15 @@ func TestNeeds_Plain(t *testing.T) {
 		set  Set
 		want []Need
 	}{
-		"none":                      {NewSet(nil, nil), nil},
-		"one":                       {NewSet([]*v1alpha1.OffloadPolicy{encoder}, nil), []Need{encoders}},
-		"one, and one for the rest": {NewSet([]*v1alpha1.OffloadPolicy{encoder, everything}, nil), []Need{encoders, others}},
-		"one, and a Migration":      {NewSet([]*v1alpha1.OffloadPolicy{encoder}, []*v1alpha1.Migration{m}), []Need{encoders, others}},
-		"all":                       {NewSet([]*v1alpha1.OffloadPolicy{everything}, nil), []Need{{}}},
-		"more than are told apart":  {NewSet(many, nil), []Need{{}}},
-		"and one of them is strict": {NewSet(append(many, encoder), nil), []Need{{Strict: true}}},
-		"one that cannot be read":   {NewSet([]*v1alpha1.OffloadPolicy{unreadable(t, everything.DeepCopy(), "spec.burst.after", true)}, nil), nil},
-		"one that demands to steer": {NewSet([]*v1alpha1.OffloadPolicy{unreadable(t, encoder.DeepCopy(), "spec.burst.after", true)}, nil), []Need{encoders}},
+		"none":                                  {NewSet(nil, nil), nil},
+		"one":                                   {NewSet([]*v1alpha1.OffloadPolicy{encoder}, nil), []Need{encoders}},
+		"one, and one for the rest":             {NewSet([]*v1alpha1.OffloadPolicy{encoder, everything}, nil), []Need{encoders, others}},
+		"one, and a Migration":                  {NewSet([]*v1alpha1.OffloadPolicy{encoder}, []*v1alpha1.Migration{m}), []Need{encoders, others}},
+		"all":                                   {NewSet([]*v1alpha1.OffloadPolicy{everything}, nil), []Need{{}}},
+		"too many policies":                     {NewSet(many, nil), []Need{{}}},
+		"too many policies, one of them strict": {NewSet(append(many, encoder), nil), []Need{{Strict: true}}},
+		"an unreadable policy":                  {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, everything.DeepCopy(), "spec.burst.after", true)}, nil), nil},
+		"an unreadable strict policy":           {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, encoder.DeepCopy(), "spec.burst.after", true)}, nil), []Need{encoders}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if diff := cmp.Diff(row.want, row.set.Needs(false)); diff != "" {
@@ -117,8 +117,9 @@ func TestNeeds_Plain(t *testing.T) {
 	}
 }
 
-// TestNeeds_LargeSelectors: beyond the limits all pods of the namespace are one part, which is strict if a policy is.
-func TestNeeds_LargeSelectors(t *testing.T) {
+// TestPartitions_LargeSelectors checks that beyond the limits all pods form one partition, which is strict if any
+// policy is.
+func TestPartitions_LargeSelectors(t *testing.T) {
 	withLabels := func(n int) []*v1alpha1.OffloadPolicy {
 		s := metav1.LabelSelector{MatchLabels: map[string]string{}}
 		for i := range n {
@@ -147,7 +148,7 @@ func TestNeeds_LargeSelectors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := NewSet(row.policies, nil).Needs(false); len(got) != 1 || len(got[0].Pods) > 0 || got[0].Strict != row.want.Strict {
-				t.Errorf("%d parts, want only %+v", len(got), row.want)
+				t.Errorf("%d partitions, want only %+v", len(got), row.want)
 			}
 		})
 	}

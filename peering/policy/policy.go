@@ -14,52 +14,53 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// recreateAfter is how long a peer has to be silent when RecreateAfter does not say.
-const recreateAfter = 5 * time.Minute
+// defaultRecreateAfter is the default of spec.onPeerLost.after.
+const defaultRecreateAfter = 5 * time.Minute
 
-// Set are the policies and Migrations of one namespace. The zero value has none. Copy it freely.
+// Set holds the policies and Migrations of one namespace. The zero value is empty. It is safe to copy.
 type Set struct {
-	rules      []rule                           // that govern pods, or did
-	unread     []rule                           // that cannot be read
-	known      int                              // how many policies there are, whatever they say
-	migrations []*v1alpha1.Migration            // that stand, the newest first
-	courses    map[v1alpha1.WorkloadName]Course // of the Migrations; not changed once made
-	reflect    v1alpha1.Reflect
-	remote     *v1alpha1.RemoteNamespace
-	volumes    volumes.Lister // nil: not known
+	rules       []rule                           // policies that govern pods, or did until they became unreadable
+	unreadable  []rule                           // policies with an unreadable field
+	policyCount int                              // number of policies, readable or not
+	migrations  []*v1alpha1.Migration            // active Migrations, newest first
+	placements  map[v1alpha1.WorkloadName]Course // never modified once built
+	reflect     v1alpha1.Reflect
+	remote      *v1alpha1.RemoteNamespace
+	volumes     volumes.Lister // nil if PVCs are unknown
 	restrictions
 }
 
-// rule is a policy with its selectors read. The policy is shared: it is not changed.
+// rule is a policy with its selectors parsed. The policy is shared and never modified.
 type rule struct {
-	policy  *v1alpha1.OffloadPolicy
-	pods    labels.Selector // selects nothing when the policy's cannot be read
-	peers   []labels.Selector
-	problem string // why a selector cannot be read; empty when all can
-	unread  bool   // a field of the policy cannot be read
+	policy     *v1alpha1.OffloadPolicy
+	pods       labels.Selector // matches nothing if the policy's selector is invalid
+	peers      []labels.Selector
+	problem    string // why a selector is invalid; empty if all are valid
+	unreadable bool   // a field of the policy could not be decoded
 }
 
-// NewSet returns the policies and Migrations of one namespace, in any order. They are kept: do not change them.
+// NewSet returns a Set of one namespace's policies and Migrations, which may be in any order. The Set retains the
+// objects, so the caller must not modify them.
 func NewSet(policies []*v1alpha1.OffloadPolicy, migrations []*v1alpha1.Migration) Set {
-	s := Set{migrations: standing(migrations)}
-	s.courses = s.coursesOf(s.migrations)
+	s := Set{migrations: activeMigrations(migrations)}
+	s.placements = s.placementsOf(s.migrations)
 	for _, p := range policies {
 		if p.DeletionTimestamp != nil {
 			continue
 		}
-		s.known++
+		s.policyCount++
 		r := newRule(p)
-		if r.legible() || r.inForce() {
+		if r.isUsable() || r.wasReadable() {
 			s.rules = append(s.rules, r)
 		}
-		if r.unread {
-			s.unread = append(s.unread, r)
+		if r.unreadable {
+			s.unreadable = append(s.unreadable, r)
 		}
 	}
-	for _, rules := range [][]rule{s.rules, s.unread} {
+	for _, rules := range [][]rule{s.rules, s.unreadable} {
 		slices.SortFunc(rules, func(a, b rule) int { return cmp.Compare(a.policy.Name, b.policy.Name) })
 	}
-	s.reflect = reflectOf(s.rules)
+	s.reflect = mergeReflect(s.rules)
 	for _, r := range s.rules {
 		if s.remote == nil {
 			s.remote = r.policy.Spec.Namespace
@@ -69,39 +70,39 @@ func NewSet(policies []*v1alpha1.OffloadPolicy, migrations []*v1alpha1.Migration
 }
 
 func newRule(p *v1alpha1.OffloadPolicy) rule {
-	r := rule{policy: p, unread: v1alpha1.Unreadable(p, "") != ""}
-	read := func(s *metav1.LabelSelector, what string) labels.Selector {
+	r := rule{policy: p, unreadable: v1alpha1.Unreadable(p, "") != ""}
+	parse := func(s *metav1.LabelSelector, field string) labels.Selector {
 		selector, err := metav1.LabelSelectorAsSelector(s)
 		if err != nil {
-			r.problem = fmt.Sprintf("%s cannot be read: %v", what, err)
+			r.problem = fmt.Sprintf("%s cannot be read: %v", field, err)
 			return labels.Nothing()
 		}
 		return selector
 	}
-	r.pods = read(&p.Spec.PodSelector, "spec.podSelector")
+	r.pods = parse(&p.Spec.PodSelector, "spec.podSelector")
 	if v1alpha1.Unreadable(p, "spec.podSelector") != "" {
-		r.pods = labels.Nothing() // what is left of it selects others too
+		r.pods = labels.Nothing() // a partially decoded selector would match too many pods
 	}
 	for i, c := range p.Spec.Peers {
 		selector := labels.Everything()
 		if c.Selector != nil {
-			selector = read(c.Selector, fmt.Sprintf("spec.peers[%d].selector", i))
+			selector = parse(c.Selector, fmt.Sprintf("spec.peers[%d].selector", i))
 		}
 		r.peers = append(r.peers, selector)
 	}
 	return r
 }
 
-// reflectOf returns, for each kind, the setting of some policies that copies the most.
-func reflectOf(rules []rule) v1alpha1.Reflect {
+// mergeReflect returns, for each kind, the policies' setting that copies the most.
+func mergeReflect(rules []rule) v1alpha1.Reflect {
 	order := []v1alpha1.ReflectWhat{v1alpha1.ReflectNone, v1alpha1.ReflectUsed, v1alpha1.ReflectAll}
-	widest := func(otherwise v1alpha1.ReflectWhat, of func(v1alpha1.Reflect) v1alpha1.ReflectWhat) v1alpha1.ReflectWhat {
+	widest := func(defaultValue v1alpha1.ReflectWhat, get func(v1alpha1.Reflect) v1alpha1.ReflectWhat) v1alpha1.ReflectWhat {
 		best := -1
 		for _, r := range rules {
-			best = max(best, slices.Index(order, cmp.Or(of(r.policy.Spec.Reflect), otherwise)))
+			best = max(best, slices.Index(order, cmp.Or(get(r.policy.Spec.Reflect), defaultValue)))
 		}
 		if best < 0 {
-			return otherwise
+			return defaultValue
 		}
 		return order[best]
 	}
@@ -115,44 +116,46 @@ func reflectOf(rules []rule) v1alpha1.Reflect {
 	}
 }
 
-// Reflect says which objects of the namespace follow; no field is empty.
+// Reflect returns which objects of the namespace are reflected. Every field is set.
 func (s Set) Reflect() v1alpha1.Reflect { return s.reflect }
 
-// Remote is how the namespace wants to be called at a provider; nil when no policy says. Shared: do not change it.
+// Remote returns the requested settings for the tenant namespace, or nil if no policy has any. The result must not be
+// modified.
 func (s Set) Remote() *v1alpha1.RemoteNamespace { return s.remote }
 
-// Strict says that new pods are not to be made while nobody steers them.
+// Strict reports whether any policy rejects new pods that cannot be steered.
 func (s Set) Strict() bool {
-	return slices.ContainsFunc(slices.Concat(s.rules, s.unread), func(r rule) bool { return r.demands() })
+	return slices.ContainsFunc(slices.Concat(s.rules, s.unreadable), func(r rule) bool { return r.isStrict() })
 }
 
-// Len is the number of policies.
-func (s Set) Len() int { return s.known }
+// Len returns the number of policies.
+func (s Set) Len() int { return s.policyCount }
 
-// Empty says that no pod is steered, and none will be: there is no policy, no Migration that was not refused, and no data residency rule
-// in a namespace that its label opens.
-func (s Set) Empty() bool { return s.known+len(s.migrations) == 0 && !s.everyPod }
+// Empty reports whether no pod needs steering: there is no policy, no active Migration, and no data residency rule in a
+// namespace that its label opens.
+func (s Set) Empty() bool { return s.policyCount+len(s.migrations) == 0 && !s.steerAllPods }
 
-// Closed says why no pod of the namespace may leave, and what to do; empty when pods may: by the namespace's label, by a policy, or
-// since a Migration takes some to a peer or has them from one.
+// ClosedReason returns why no pod of the namespace may be offloaded, and what to do. It returns "" if the namespace's
+// label, a policy, or a Migration to or from a peer allows offloading.
 func (s Set) Closed(namespace *corev1.Namespace) string {
-	if !shut(namespace) {
-		for _, c := range s.courses {
-			if c.leaves() {
+	if !isClosedByLabel(namespace) {
+		for _, c := range s.placements {
+			if c.involvesPeer() {
 				return ""
 			}
 		}
 	}
-	return s.closed(namespace)
+	return s.closedReasonIgnoringMigrations(namespace)
 }
 
-// Serves says whether pods in peers may use the Services of the namespace: where its own may leave, and where its label gives Services only.
+// SharesServices reports whether pods in peers may use the namespace's Services, because it allows offloading or is
+// labelled to share only Services.
 func (s Set) Serves(namespace *corev1.Namespace) bool {
 	return namespace.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices || s.Closed(namespace) == ""
 }
 
-// shut says that nothing opens the namespace but its label.
-func shut(namespace *corev1.Namespace) bool {
+// isClosedByLabel reports whether the namespace's label forbids offloading, regardless of policies and Migrations.
+func isClosedByLabel(namespace *corev1.Namespace) bool {
 	switch namespace.Labels[v1alpha1.LabelOffload] {
 	case v1alpha1.OffloadDisabled, v1alpha1.OffloadServices:
 		return true
@@ -160,8 +163,8 @@ func shut(namespace *corev1.Namespace) bool {
 	return false
 }
 
-// closed says what Closed says, to pods that no Migration governs.
-func (s Set) closed(namespace *corev1.Namespace) string {
+// closedReasonIgnoringMigrations is like ClosedReason for pods that no Migration governs.
+func (s Set) closedReasonIgnoringMigrations(namespace *corev1.Namespace) string {
 	switch namespace.Labels[v1alpha1.LabelOffload] {
 	case v1alpha1.OffloadEnabled:
 		return ""
@@ -169,7 +172,7 @@ func (s Set) closed(namespace *corev1.Namespace) string {
 		return fmt.Sprintf("namespace %s is closed for offloading by its label %s=%s", namespace.Name,
 			v1alpha1.LabelOffload, v1alpha1.OffloadDisabled)
 	case v1alpha1.OffloadServices:
-		return fmt.Sprintf("namespace %s gives only its Services to peers, by its label %s=%s", namespace.Name,
+		return fmt.Sprintf("namespace %s shares only its Services with peers, by its label %s=%s", namespace.Name,
 			v1alpha1.LabelOffload, v1alpha1.OffloadServices)
 	}
 	for _, r := range s.rules {
@@ -180,21 +183,23 @@ func (s Set) closed(namespace *corev1.Namespace) string {
 	if len(s.rules) > 0 {
 		return fmt.Sprintf("the OffloadPolicies of namespace %s keep its pods at home", namespace.Name)
 	}
-	return fmt.Sprintf("namespace %s does not allow offloading: kubectl label namespace %s %s=%s, or make an OffloadPolicy in it",
+	return fmt.Sprintf("namespace %s does not allow offloading: kubectl label namespace %s %s=%s, or create an OffloadPolicy in it",
 		namespace.Name, namespace.Name, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
 }
 
-// For returns the policy that governs pods with these labels; nil when none does. Shared: do not change it.
+// For returns the policy that governs pods with these labels, or nil. The result must not be modified.
 func (s Set) For(podLabels map[string]string) *v1alpha1.OffloadPolicy {
-	if r := s.rule(podLabels); r != nil {
+	if r := s.ruleFor(podLabels); r != nil {
 		return r.policy
 	}
 	return nil
 }
 
-func (s Set) rule(podLabels map[string]string) *rule { return s.first(podLabels, (*rule).legible) }
+func (s Set) ruleFor(podLabels map[string]string) *rule {
+	return s.firstMatch(podLabels, (*rule).isUsable)
+}
 
-// Problem says why a policy of the set cannot be followed wholly; empty when it can.
+// Problem returns why a selector of the named policy is invalid, or "".
 func (s Set) Problem(name string) string {
 	for _, r := range s.rules {
 		if r.policy.Name == name {
@@ -204,55 +209,56 @@ func (s Set) Problem(name string) string {
 	return ""
 }
 
-// Place is a virtual node.
+// VirtualNode identifies a virtual node by its peer and labels.
 type Place struct {
 	Peer   string            // name of the Peering
-	Labels map[string]string // of the Node
+	Labels map[string]string // labels of the Node
 }
 
-// Verdict is what the policies say about a pod on a virtual node. What it points at is shared: do not change it.
+// Verdict is the result of evaluating the policies for a pod on a virtual node. Patch is shared and must not be
+// modified.
 type Verdict struct {
-	// Policy that governs the pod; empty when none does.
+	// Policy names the policy that governs the pod, if any.
 	Policy string
-	// Migration that brings the pod there or takes it from there, whichever peers the policy names; empty when none does.
+	// Migration names the Migration, if any, that moves the pod to or from the peer. It overrides the policy's peers.
 	Migration string
-	// Refusal says why the pod may not be there; empty when it may.
+	// Refusal is why the pod may not run on the node; empty if it may.
 	Refusal string
-	// Patch is how its twin differs there. May be nil.
+	// Patch holds the overrides for the pod's twin in this peer. It may be nil.
 	Patch *v1alpha1.TwinPatch
-	// RecreateAfter is how long the peer has to be silent before the pod is made elsewhere; zero: never.
+	// RecreateAfter is how long the peer must be unreachable before the pod is recreated elsewhere. Zero means never.
 	RecreateAfter time.Duration
 }
 
-// Judge says whether a pod, by its metadata, may be on a virtual node and what follows from its being there.
-func (s Set) Judge(namespace *corev1.Namespace, pod metav1.Object, at Place) Verdict {
-	v := s.JudgeByPolicies(namespace, pod, at)
-	v.Refusal = cmp.Or(v.Refusal, s.Excluded(at.Peer))
+// Evaluate returns whether a pod may run on a virtual node, and with which settings. It uses only the pod's metadata.
+func (s Set) Judge(namespace *corev1.Namespace, pod metav1.Object, node Place) Verdict {
+	v := s.JudgeByPolicies(namespace, pod, node)
+	v.Refusal = cmp.Or(v.Refusal, s.Excluded(node.Peer))
 	return v
 }
 
-// JudgeByPolicies is Judge without data residency rules.
-func (s Set) JudgeByPolicies(namespace *corev1.Namespace, pod metav1.Object, at Place) Verdict {
-	r := s.rule(pod.GetLabels())
+// EvaluatePolicies is like Evaluate but ignores data residency rules.
+func (s Set) JudgeByPolicies(namespace *corev1.Namespace, pod metav1.Object, node Place) Verdict {
+	r := s.ruleFor(pod.GetLabels())
 	var v Verdict
 	if r != nil {
 		v.Policy, v.RecreateAfter = r.policy.Name, r.recreateAfter()
 	}
-	if c, ok := s.Course(pod); ok && c.welcomes(at.Peer) && !r.never() && !shut(namespace) {
+	if c, ok := s.Course(pod); ok && c.allowsPeer(node.Peer) && !r.isNever() && !isClosedByLabel(namespace) {
 		v.Migration = c.Migration.Name
 		if r != nil {
-			if choice, _ := r.choice(at); choice != nil {
+			if choice, _ := r.matchPeer(node); choice != nil {
 				v.Patch = choice.Patch
 			}
 		}
 		return v
 	}
-	if v.Refusal = s.closed(namespace); v.Refusal != "" {
+	if v.Refusal = s.closedReasonIgnoringMigrations(namespace); v.Refusal != "" {
 		return v
 	}
-	if before := s.former(pod.GetLabels()); before != nil {
-		choice, _ := before.choice(at)
-		if v = (Verdict{Policy: before.policy.Name}); choice != nil {
+	if previous := s.formerRuleFor(pod.GetLabels()); previous != nil {
+		choice, _ := previous.matchPeer(node)
+		if v = (Verdict{Policy: previous.policy.Name}); choice != nil {
 			v.Patch = choice.Patch
 		}
 		return v
@@ -264,24 +270,24 @@ func (s Set) JudgeByPolicies(namespace *corev1.Namespace, pod metav1.Object, at 
 		}
 		return v
 	}
-	if r.never() {
+	if r.isNever() {
 		v.Refusal = fmt.Sprintf("OffloadPolicy %s keeps this pod at home", r.policy.Name)
 		return v
 	}
-	choice, ok := r.choice(at)
+	choice, ok := r.matchPeer(node)
 	if !ok {
-		v.Refusal = fmt.Sprintf("OffloadPolicy %s does not let this pod run in peer %s", r.policy.Name, at.Peer)
+		v.Refusal = fmt.Sprintf("OffloadPolicy %s does not let this pod run in peer %s", r.policy.Name, node.Peer)
 	} else if choice != nil {
 		v.Patch = choice.Patch
 	}
 	return v
 }
 
-// StorageClass is the class for claims of the namespace at a virtual node: of the first policy that says one; empty when none does. A
-// claim has its class before a pod has it, so the policies' podSelectors do not count.
-func (s Set) StorageClass(at Place) string {
+// StorageClass returns the class for the namespace's PVCs on a virtual node, from the first policy that sets one, or
+// "". Pod selectors are ignored, because a PVC gets its class before any pod uses it.
+func (s Set) StorageClass(node Place) string {
 	for i := range s.rules {
-		c, _ := s.rules[i].choice(at)
+		c, _ := s.rules[i].matchPeer(node)
 		if c != nil && c.Patch != nil && c.Patch.StorageClassName != nil {
 			return *c.Patch.StorageClassName
 		}
@@ -289,14 +295,15 @@ func (s Set) StorageClass(at Place) string {
 	return ""
 }
 
-// choice returns the first entry of spec.peers that means the place; nil and true when every place will do.
-func (r *rule) choice(at Place) (*v1alpha1.PeerChoice, bool) {
+// matchPeer returns the first entry of spec.peers that matches the node. It returns nil and true if spec.peers is
+// empty.
+func (r *rule) matchPeer(node Place) (*v1alpha1.PeerChoice, bool) {
 	if len(r.policy.Spec.Peers) == 0 {
 		return nil, true
 	}
 	for i := range r.policy.Spec.Peers {
 		c := &r.policy.Spec.Peers[i]
-		if (c.Name == "" || c.Name == at.Peer) && r.peers[i].Matches(labels.Set(at.Labels)) {
+		if (c.Name == "" || c.Name == node.Peer) && r.peers[i].Matches(labels.Set(node.Labels)) {
 			return c, true
 		}
 	}
@@ -309,7 +316,7 @@ func (r *rule) recreateAfter() time.Duration {
 	case lost.Action != v1alpha1.PeerLostRecreateAfter:
 		return 0
 	case lost.After == nil:
-		return recreateAfter
+		return defaultRecreateAfter
 	}
 	return lost.After.Duration
 }

@@ -34,8 +34,8 @@ func namespace(label string) *corev1.Namespace {
 	return ns
 }
 
-// places are the nodes of a cluster with two peers.
-func places() map[string]map[string]string {
+// testNodes returns the node labels, by node name, of a cluster with two peers.
+func nodes() map[string]map[string]string {
 	return map[string]map[string]string{
 		"worker": {"kubernetes.io/hostname": "worker"},
 		"east":   {v1alpha1.LabelPeer: "east", "topology.kubernetes.io/region": "eu", "tier": "gold"},
@@ -48,9 +48,9 @@ func byRegion(region string) *metav1.LabelSelector {
 	return &s
 }
 
-// TestPlaces: where a pod may run is the same by admission (toleration and affinity, as the scheduler reads them) and by
-// verdict.
-func TestPlaces(t *testing.T) {
+// TestSteerAndEvaluateAgree checks that the scheduler, given the tolerations and affinity from Steer, allows the same
+// peers as Evaluate.
+func TestSteerAndEvaluateAgree(t *testing.T) {
 	always, allowed, never := v1alpha1.OffloadAlways, v1alpha1.OffloadAllowed, v1alpha1.OffloadNever
 	unreadable := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "a", Operator: "Near"}}}
 	notGold := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
@@ -73,9 +73,9 @@ func TestPlaces(t *testing.T) {
 		"never":                    {v1alpha1.OffloadPolicySpec{When: never}, corev1.PodSpec{}, []string{"worker"}},
 		"never, although it tolerates all": {v1alpha1.OffloadPolicySpec{When: never}, corev1.PodSpec{
 			Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}}, []string{"worker"}},
-		"the pod's own wish stays": {v1alpha1.OffloadPolicySpec{When: always}, corev1.PodSpec{Affinity: required(
+		"the pod's own affinity is kept": {v1alpha1.OffloadPolicySpec{When: always}, corev1.PodSpec{Affinity: required(
 			term("tier", corev1.NodeSelectorOpExists), term("kubernetes.io/hostname", corev1.NodeSelectorOpExists))}, []string{"east"}},
-		"an empty wish is no place": {v1alpha1.OffloadPolicySpec{When: always},
+		"an empty term matches no node": {v1alpha1.OffloadPolicySpec{When: always},
 			corev1.PodSpec{Affinity: required(corev1.NodeSelectorTerm{})}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -88,14 +88,14 @@ func TestPlaces(t *testing.T) {
 				}
 				pod.Spec.Tolerations, pod.Spec.Affinity = s.Tolerations, s.Affinity
 			}
-			if diff := cmp.Diff(row.want, schedulable(pod), cmp.Transformer("sort", sorted)); diff != "" {
-				t.Errorf("by the scheduler: %s", diff)
+			if diff := cmp.Diff(row.want, schedulable(pod), cmp.Transformer("sort", toSet)); diff != "" {
+				t.Errorf("schedulable nodes: %s", diff)
 			}
 			if row.pod.Affinity != nil {
 				return // the verdict is about policies only
 			}
 			var fit []string
-			for peer, labels := range places() {
+			for peer, labels := range nodes() {
 				if labels[v1alpha1.LabelPeer] == "" {
 					continue
 				}
@@ -103,14 +103,14 @@ func TestPlaces(t *testing.T) {
 					fit = append(fit, peer)
 				}
 			}
-			if diff := cmp.Diff(peersOnly(row.want), fit, cmp.Transformer("sort", sorted)); diff != "" {
+			if diff := cmp.Diff(peersOnly(row.want), fit, cmp.Transformer("sort", toSet)); diff != "" {
 				t.Errorf("by verdict: %s", diff)
 			}
 		})
 	}
 }
 
-func sorted(in []string) map[string]bool {
+func toSet(in []string) map[string]bool {
 	out := map[string]bool{}
 	for _, s := range in {
 		out[s] = true
@@ -137,10 +137,10 @@ func required(terms ...corev1.NodeSelectorTerm) *corev1.Affinity {
 		RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: terms}}}
 }
 
-// schedulable are the nodes that the scheduler's own rules allow.
+// schedulable returns the nodes that the scheduler's affinity and taint checks allow.
 func schedulable(pod *corev1.Pod) []string {
 	var out []string
-	for name, labels := range places() {
+	for name, labels := range nodes() {
 		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
 		fits, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(node)
 		peer := labels[v1alpha1.LabelPeer]
@@ -152,13 +152,13 @@ func schedulable(pod *corev1.Pod) []string {
 	return out
 }
 
-// tolerates says whether a pod may run on the virtual node of a peer to which the cloud has made no route.
+// tolerates reports whether a pod tolerates a peer's virtual node that also has the network-unavailable taint.
 func tolerates(pod *corev1.Pod, peer string) bool {
-	_, repelled := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), []corev1.Taint{
+	_, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), []corev1.Taint{
 		{Key: v1alpha1.TaintVirtualNode, Value: peer, Effect: corev1.TaintEffectNoSchedule},
 		{Key: corev1.TaintNodeNetworkUnavailable, Effect: corev1.TaintEffectNoSchedule},
 	}, pod.Spec.Tolerations, nil, false)
-	return !repelled
+	return !untolerated
 }
 
 func TestSteer_LeavesAlone(t *testing.T) {
@@ -185,7 +185,7 @@ func TestSteer_LeavesAlone(t *testing.T) {
 	}
 }
 
-func TestOrderIsAWish(t *testing.T) {
+func TestSteer_PeerOrderIsAPreference(t *testing.T) {
 	set := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{
 		Peers: []v1alpha1.PeerChoice{{Name: "west"}, {Name: "east"}, {Name: "far"}}})}, nil)
 	s, _ := set.Steer(&corev1.Pod{})
@@ -211,19 +211,19 @@ func TestVerdicts(t *testing.T) {
 		policyOf("a-db", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever, PodSelector: selector("app", "db")}),
 	}, nil)
 	web, db := map[string]string{"app": "web"}, map[string]string{"app": "db"}
-	east := Place{"east", places()["east"]}
+	east := Place{"east", nodes()["east"]}
 	for name, row := range map[string]struct {
 		set   Set
 		label string
 		pod   map[string]string
 		want  Verdict
 	}{
-		"the first choice that means the peer": {set, "", web, Verdict{Policy: "b-rest", Patch: patch, RecreateAfter: time.Minute}},
-		"the first policy that selects":        {set, "enabled", db, Verdict{Policy: "a-db", Refusal: "OffloadPolicy a-db keeps this pod at home"}},
+		"the first entry that matches the peer": {set, "", web, Verdict{Policy: "b-rest", Patch: patch, RecreateAfter: time.Minute}},
+		"the first policy that selects":         {set, "enabled", db, Verdict{Policy: "a-db", Refusal: "OffloadPolicy a-db keeps this pod at home"}},
 		"a closed namespace": {set, "disabled", web, Verdict{Policy: "b-rest", RecreateAfter: time.Minute,
 			Refusal: "namespace shop is closed for offloading by its label spillway.dev/offload=disabled"}},
 		"no policy, open":   {Set{}, "enabled", web, Verdict{}},
-		"no policy, closed": {Set{}, "", web, Verdict{Refusal: "namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled, or make an OffloadPolicy in it"}},
+		"no policy, closed": {Set{}, "", web, Verdict{Refusal: "namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled, or create an OffloadPolicy in it"}},
 		"not selected": {NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "db")})}, nil), "", web,
 			Verdict{Refusal: "no OffloadPolicy of namespace shop selects this pod: change a podSelector, or label the namespace spillway.dev/offload=enabled"}},
 		"not selected, open by label": {NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "db")})}, nil), "enabled", web, Verdict{}},
@@ -238,7 +238,7 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-func TestReflect_WidestCounts(t *testing.T) {
+func TestReflect_WidestWins(t *testing.T) {
 	set := NewSet([]*v1alpha1.OffloadPolicy{
 		policyOf("a", v1alpha1.OffloadPolicySpec{Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll, Services: v1alpha1.ReflectNone, Tokens: v1alpha1.ReflectNone}}),
 		policyOf("b", v1alpha1.OffloadPolicySpec{Reflect: v1alpha1.Reflect{Services: v1alpha1.ReflectNone, Ingresses: v1alpha1.ReflectNone, Tokens: v1alpha1.ReflectNone}}),

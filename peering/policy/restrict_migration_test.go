@@ -6,8 +6,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestCourse_ExcludedPeers(t *testing.T) {
-	peerings := []*v1alpha1.Peering{regional("eu", "eu"), regional("us", "us")}
+func TestMigrationPlacement_ExcludedPeers(t *testing.T) {
+	peerings := []*v1alpha1.Peering{peeringInRegion("eu", "eu"), peeringInRegion("us", "us")}
 	for name, row := range map[string]struct {
 		selector, from, to string
 		phase              v1alpha1.MigrationPhase
@@ -28,7 +28,7 @@ func TestCourse_ExcludedPeers(t *testing.T) {
 		m.Status = v1alpha1.MigrationStatus{Phase: row.phase, Share: row.share, Workloads: []v1alpha1.MigratedWorkload{
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, From: row.from}}}
 		pod := webPod()
-		c, _ := NewSet(nil, []*v1alpha1.Migration{m}).Restrict(shopWith("", row.selector), peerings, nil).Course(&pod)
+		c, _ := NewSet(nil, []*v1alpha1.Migration{m}).Restrict(shopNamespace("", row.selector), peerings, nil).Course(&pod)
 		got := "to " + c.Place
 		switch {
 		case c.Over():
@@ -42,9 +42,9 @@ func TestCourse_ExcludedPeers(t *testing.T) {
 	}
 }
 
-func TestNeeds_RestrictedNamespace(t *testing.T) {
-	set := setOf().Restrict(shopWith(v1alpha1.OffloadEnabled, "region=eu"), []*v1alpha1.Peering{regional("us", "us")}, nil)
-	if needs := set.Needs(false); len(needs) != 1 || len(needs[0].Pods) > 0 || needs[0].Strict {
-		t.Errorf("needs %+v, want one for all pods", needs)
+func TestPartitions_RestrictedNamespace(t *testing.T) {
+	set := setOf().Restrict(shopNamespace(v1alpha1.OffloadEnabled, "region=eu"), []*v1alpha1.Peering{peeringInRegion("us", "us")}, nil)
+	if partitions := set.Needs(false); len(partitions) != 1 || len(partitions[0].Pods) > 0 || partitions[0].Strict {
+		t.Errorf("partitions %+v, want one for all pods", partitions)
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func regional(name, region string) *v1alpha1.Peering {
+func peeringInRegion(name, region string) *v1alpha1.Peering {
 	return &v1alpha1.Peering{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"region": region}}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}},
 	}
 }
 
-func shopWith(label, selector string) *corev1.Namespace {
+func shopNamespace(label, selector string) *corev1.Namespace {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{v1alpha1.LabelOffload: label}}}
 	if selector != "" {
 		ns.Annotations = map[string]string{residency.Annotation: selector}
@@ -36,7 +36,7 @@ func setOf(specs ...v1alpha1.OffloadPolicySpec) Set {
 func TestGrant(t *testing.T) {
 	type spec = v1alpha1.OffloadPolicySpec
 	allToCloud := spec{Peers: []v1alpha1.PeerChoice{{Name: "cloud"}}, Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll}}
-	noKeysToEdge := spec{Peers: []v1alpha1.PeerChoice{{Name: "edge"}}, Reflect: v1alpha1.Reflect{Ingresses: v1alpha1.ReflectNone}}
+	noIngressesToEdge := spec{Peers: []v1alpha1.PeerChoice{{Name: "edge"}}, Reflect: v1alpha1.Reflect{Ingresses: v1alpha1.ReflectNone}}
 	byArch := spec{Peers: []v1alpha1.PeerChoice{{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"arch": "arm64"}}}}}
 	type result struct{ pods, services, ifActive, uncertain, allSecrets, noIngresses bool }
 	for name, row := range map[string]struct {
@@ -45,30 +45,30 @@ func TestGrant(t *testing.T) {
 		old, noLabels bool
 		want          result
 	}{
-		"a policy names another peer":            {set: setOf(allToCloud)},
-		"the same with an old Peering":           {set: setOf(allToCloud), old: true, want: result{ifActive: true}},
-		"a closed namespace with an old Peering": {set: setOf(), old: true},
-		"the label opens, but not for All":       {set: setOf(allToCloud), label: v1alpha1.OffloadEnabled, want: result{pods: true}},
-		"each peer gets what its policy says":    {set: setOf(allToCloud, noKeysToEdge), want: result{pods: true, noIngresses: true}},
-		"no peers means all":                     {set: setOf(spec{Reflect: allToCloud.Reflect}), want: result{pods: true, allSecrets: true}},
-		"when: Never opens nothing":              {set: setOf(spec{When: v1alpha1.OffloadNever}, allToCloud)},
-		"the label for Services":                 {set: setOf(spec{}), label: v1alpha1.OffloadServices, want: result{services: true}},
-		"the label closes":                       {set: setOf(spec{}), label: v1alpha1.OffloadDisabled},
-		"a selector that does not match":         {set: setOf(byArch)},
-		"a selector, and no labels are known":    {set: setOf(byArch), noLabels: true, want: result{pods: true, uncertain: true}},
+		"a policy names another peer":              {set: setOf(allToCloud)},
+		"the same with an old Peering":             {set: setOf(allToCloud), old: true, want: result{ifActive: true}},
+		"a closed namespace with an old Peering":   {set: setOf(), old: true},
+		"the label opens, but not for All":         {set: setOf(allToCloud), label: v1alpha1.OffloadEnabled, want: result{pods: true}},
+		"each peer gets its own policy's settings": {set: setOf(allToCloud, noIngressesToEdge), want: result{pods: true, noIngresses: true}},
+		"no peers means all":                       {set: setOf(spec{Reflect: allToCloud.Reflect}), want: result{pods: true, allSecrets: true}},
+		"when: Never opens nothing":                {set: setOf(spec{When: v1alpha1.OffloadNever}, allToCloud)},
+		"the label for Services":                   {set: setOf(spec{}), label: v1alpha1.OffloadServices, want: result{services: true}},
+		"the label closes":                         {set: setOf(spec{}), label: v1alpha1.OffloadDisabled},
+		"a selector that does not match":           {set: setOf(byArch)},
+		"a selector, and no labels are known":      {set: setOf(byArch), noLabels: true, want: result{pods: true, uncertain: true}},
 	} {
-		peering := regional("edge", "eu")
+		peering := peeringInRegion("edge", "eu")
 		if row.old {
 			peering.Status.Nodes = []v1alpha1.VirtualNode{{Name: "spillway-edge"}}
 		}
-		g := row.set.Grant(shopWith(row.label, ""), peering, Place{Peer: "edge"}, !row.noLabels)
+		g := row.set.Grant(shopNamespace(row.label, ""), peering, Place{Peer: "edge"}, !row.noLabels)
 		if got := (result{g.Pods, g.Services, g.ServicesIfActive, g.Uncertain, g.All["secret"], g.None["ingress"]}); got != row.want {
 			t.Errorf("%s: %+v, want %+v", name, got, row.want)
 		}
 	}
 }
 
-// admitted returns the pod as the webhook leaves it.
+// admitted returns the pod as the webhook would mutate it.
 func admitted(set Set, pod *corev1.Pod) *corev1.Pod {
 	pod = pod.DeepCopy()
 	if s, ok := set.Steer(pod); ok {
@@ -81,15 +81,15 @@ func admitted(set Set, pod *corev1.Pod) *corev1.Pod {
 	return pod
 }
 
-// placesFor returns where the scheduler may put a pod: h for home, e for eu, u for us.
-func placesFor(pod *corev1.Pod) (out string) {
+// allowedClusters returns where the scheduler may put a pod: h for home, e for eu, u for us.
+func allowedClusters(pod *corev1.Pod) (out string) {
 	for _, peer := range []string{"home", "eu", "us"} {
 		node, tolerated := &corev1.Node{}, peer == "home"
 		if peer != "home" {
 			node.Labels = map[string]string{v1alpha1.LabelPeer: peer, v1alpha1.LabelPeerPrefix + peer: ""}
 		}
 		for _, t := range pod.Spec.Tolerations {
-			tolerated = tolerated || toleratesAll(t)
+			tolerated = tolerated || toleratesAllPeers(t)
 		}
 		if fits, _ := nodeaffinity.GetRequiredNodeAffinity(pod).Match(node); fits && tolerated {
 			out += peer[:1]
@@ -99,7 +99,7 @@ func placesFor(pod *corev1.Pod) (out string) {
 }
 
 func TestSteer_Residency(t *testing.T) {
-	peerings := []*v1alpha1.Peering{regional("eu", "eu"), regional("us", "us")}
+	peerings := []*v1alpha1.Peering{peeringInRegion("eu", "eu"), peeringInRegion("us", "us")}
 	when := func(w v1alpha1.OffloadWhen) Set { return setOf(v1alpha1.OffloadPolicySpec{When: w}) }
 	plain := &corev1.Pod{Spec: corev1.PodSpec{ImagePullSecrets: []corev1.LocalObjectReference{{Name: "key"}}}}
 	tolerant := plain.DeepCopy()
@@ -122,24 +122,24 @@ func TestSteer_Residency(t *testing.T) {
 		if row.keyDisabled {
 			disabled = func(kind residency.Kind, name string) bool { return kind == residency.Secret && name == "key" }
 		}
-		open := row.set.Restrict(shopWith(row.label, ""), peerings, nil)
-		restricted := row.set.Restrict(shopWith(row.label, row.selector), peerings, disabled)
+		open := row.set.Restrict(shopNamespace(row.label, ""), peerings, nil)
+		restricted := row.set.Restrict(shopNamespace(row.label, row.selector), peerings, disabled)
 		pod := admitted(restricted, row.pod)
-		if got := placesFor(pod); got != row.want {
+		if got := allowedClusters(pod); got != row.want {
 			t.Errorf("%s: may go to %q, want %q", name, got, row.want)
 		}
 		if _, kept := pod.Labels[v1alpha1.LabelKeptAtHome]; kept != row.keyDisabled {
 			t.Errorf("%s: labels %v", name, pod.Labels)
 		}
 		if restricted.Outdated(pod) || !open.Outdated(pod) || !restricted.Outdated(admitted(open, row.pod)) {
-			t.Errorf("%s: a pending pod is to be outdated exactly when the rule has changed", name)
+			t.Errorf("%s: a pending pod should be outdated exactly when the rule has changed", name)
 		}
 	}
 }
 
 func TestResidency_OverridesPoliciesAndBursts(t *testing.T) {
-	ns := shopWith("", "region=eu")
-	set := setOf(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst}).Restrict(ns, []*v1alpha1.Peering{regional("eu", "eu"), regional("us", "us")}, nil)
+	ns := shopNamespace("", "region=eu")
+	set := setOf(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst}).Restrict(ns, []*v1alpha1.Peering{peeringInRegion("eu", "eu"), peeringInRegion("us", "us")}, nil)
 	if chosen := set.Chosen("a", []Place{{Peer: "eu"}, {Peer: "us"}}); len(chosen) != 1 || chosen[0].Peer != "eu" {
 		t.Errorf("bursts go to %v", chosen)
 	}

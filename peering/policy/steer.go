@@ -11,37 +11,38 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// defaultTolerationSeconds is what the DefaultTolerationSeconds admission gives to pods that say nothing.
+// defaultTolerationSeconds is the value that the DefaultTolerationSeconds admission plugin sets.
 const defaultTolerationSeconds = 300
 
 const (
-	// autoscalerDelay is how the Kubernetes cluster autoscaler is told to leave a new pod alone for a time.
-	autoscalerDelay = "cluster-autoscaler.kubernetes.io/pod-scale-up-delay"
-	// defaultAutoscalerWait is how long the one who goes second waits.
+	// annotationScaleUpDelay makes the cluster autoscaler ignore a new pod for a duration.
+	annotationScaleUpDelay = "cluster-autoscaler.kubernetes.io/pod-scale-up-delay"
+	// defaultAutoscalerWait is the default of spec.burst.autoscalerWait.
 	defaultAutoscalerWait = 2 * time.Minute
 )
 
-// Steered is what admission changes on a pod. Lists and objects are whole and share nothing with the pod.
+// Steered holds the changes that admission makes to a pod. Tolerations, Affinity, Spread and Gates replace the pod's
+// fields as a whole, and share no memory with the pod.
 type Steered struct {
-	Policy      string // that steers it; empty: a Migration does
+	Policy      string // name of the steering policy; empty for a Migration
 	Tolerations []corev1.Toleration
 	Affinity    *corev1.Affinity
-	Spread      []corev1.TopologySpreadConstraint // nil: as it is
+	Spread      []corev1.TopologySpreadConstraint // nil if unchanged
 	Gates       []corev1.PodSchedulingGate
-	Annotations map[string]string // those that are added, beside the policy's name
-	Labels      map[string]string // those that are added
+	Annotations map[string]string // added in addition to the policy's name
+	Labels      map[string]string // added to the pod's labels
 }
 
 // steer is Steer without data residency rules.
 func (s Set) steer(pod *corev1.Pod) (Steered, bool) {
-	r := s.rule(pod.Labels)
-	if c, ok := s.Course(pod); ok && !r.never() && !c.Over() {
+	r := s.ruleFor(pod.Labels)
+	if c, ok := s.Course(pod); ok && !r.isNever() && !c.Over() {
 		out := c.steer(pod)
 		if c.Divided || c.Place != "" {
-			out.spread(pod, placeKeys()...)
+			out.relaxSpread(pod, topologyKeys()...)
 		}
 		if !c.Divided && c.Place != "" {
-			out.join()
+			out.relaxPodAffinity()
 		}
 		return out, true
 	}
@@ -51,23 +52,23 @@ func (s Set) steer(pod *corev1.Pod) (Steered, bool) {
 	return r.steer(pod)
 }
 
-// StayHome is the affinity of a pod that is to stay at home for now. The taint of virtual nodes keeps it there, unless it tolerates that:
-// nobody could take a demand out again, and a pod that waits would not overflow once it may.
+// HomeAffinity returns the affinity for a pod that must stay at home for now. It excludes virtual nodes only if the pod
+// tolerates their taint. Required affinity cannot be removed, so it would keep a pending pod from bursting later.
 func StayHome(pod *corev1.Pod) *corev1.Affinity {
 	if !slices.ContainsFunc(pod.Spec.Tolerations, toleratesVirtualNodes) {
 		return pod.Spec.Affinity.DeepCopy()
 	}
-	return narrow(pod.Spec.Affinity.DeepCopy(), []corev1.NodeSelectorTerm{{MatchExpressions: isVirtual(corev1.NodeSelectorOpDoesNotExist)}})
+	return requireAnyOf(pod.Spec.Affinity.DeepCopy(), []corev1.NodeSelectorTerm{{MatchExpressions: peerLabelRequirement(corev1.NodeSelectorOpDoesNotExist)}})
 }
 
-// unsteered is what a pod has.
+// unsteered returns a Steered with the pod's current tolerations and affinity.
 func unsteered(pod *corev1.Pod) Steered {
 	return Steered{Tolerations: slices.Clone(pod.Spec.Tolerations), Affinity: pod.Spec.Affinity.DeepCopy()}
 }
 
-func (r *rule) never() bool { return r != nil && r.policy.Spec.When == v1alpha1.OffloadNever }
+func (r *rule) isNever() bool { return r != nil && r.policy.Spec.When == v1alpha1.OffloadNever }
 
-func (r *rule) peersOnly() bool {
+func (r *rule) isPeersOnly() bool {
 	return r != nil && (r.policy.Spec.When == v1alpha1.OffloadAlways || r.policy.Spec.When == "")
 }
 
@@ -79,62 +80,63 @@ func (r *rule) steer(pod *corev1.Pod) (Steered, bool) {
 	}
 	tolerated := slices.ContainsFunc(pod.Spec.Tolerations, toleratesVirtualNodes)
 	if r.policy.Spec.When == v1alpha1.OffloadBurst && !tolerated {
-		r.await(pod, &out)
-		out.spread(pod, corev1.LabelHostname)
+		r.prepareBurst(pod, &out)
+		out.relaxSpread(pod, corev1.LabelHostname)
 		return out, true
 	}
-	if r.never() {
+	if r.isNever() {
 		if !tolerated {
 			return Steered{}, false
 		}
 		out.Affinity = StayHome(pod)
 		return out, true
 	}
-	if !slices.ContainsFunc(pod.Spec.Tolerations, toleratesAll) {
+	if !slices.ContainsFunc(pod.Spec.Tolerations, toleratesAllPeers) {
 		out.Tolerations = append(out.Tolerations, toleration)
 	}
-	out.Tolerations = tolerateNoRoute(out.Tolerations)
-	terms := r.terms()
-	if r.peersOnly() {
-		hold(out.Tolerations)
-		out.Affinity = narrow(out.Affinity, terms)
-		out.spread(pod, placeKeys()...)
-		out.join()
+	out.Tolerations = tolerateNetworkUnavailable(out.Tolerations)
+	terms := r.nodeTerms()
+	if r.isPeersOnly() {
+		extendDefaultTolerations(out.Tolerations)
+		out.Affinity = requireAnyOf(out.Affinity, terms)
+		out.relaxSpread(pod, topologyKeys()...)
+		out.relaxPodAffinity()
 	} else {
 		if len(r.policy.Spec.Peers) > 0 {
-			home := corev1.NodeSelectorTerm{MatchExpressions: isVirtual(corev1.NodeSelectorOpDoesNotExist)}
-			out.Affinity = narrow(out.Affinity, append(slices.Clone(terms), home))
+			home := corev1.NodeSelectorTerm{MatchExpressions: peerLabelRequirement(corev1.NodeSelectorOpDoesNotExist)}
+			out.Affinity = requireAnyOf(out.Affinity, append(slices.Clone(terms), home))
 		}
-		out.spread(pod, corev1.LabelHostname)
+		out.relaxSpread(pod, corev1.LabelHostname)
 	}
 	if len(r.policy.Spec.Peers) > 1 {
-		out.Affinity = prefer(out.Affinity, terms)
+		out.Affinity = preferInOrder(out.Affinity, terms)
 	}
 	return out, true
 }
 
-// await leaves a pod to home's nodes: it gets the toleration of a peer when it has found no room for a while. One that counts against a
-// threshold waits until it was counted. Where autoscalers are to see only what peers leave, it waits until it is known whether home has room: some of
-// them act at once. One that knows how to wait is told to, for the case that the scheduler finds less room.
-func (r *rule) await(pod *corev1.Pod, out *Steered) {
+// prepareBurst prepares a pod of a Burst policy, which tolerates a peer only after it has been unschedulable at home
+// for a while. With a threshold, the pod is gated until it has been counted. If autoscalers go last, it is gated until
+// home's capacity has been checked, because some autoscalers react immediately. It also gets the cluster autoscaler's
+// scale-up delay, in case the scheduler finds less capacity than that check did.
+func (r *rule) prepareBurst(pod *corev1.Pod, out *Steered) {
 	burst := r.policy.Spec.Burst
 	if burst == nil {
 		return
 	}
 	if burst.Threshold != nil || burst.ClusterAutoscaler == v1alpha1.AutoscalerLast {
-		out.Gates = gated(pod)
+		out.Gates = withPlacementGate(pod)
 	}
-	if _, said := pod.Annotations[autoscalerDelay]; burst.ClusterAutoscaler == v1alpha1.AutoscalerLast && !said {
+	if _, hasDelay := pod.Annotations[annotationScaleUpDelay]; burst.ClusterAutoscaler == v1alpha1.AutoscalerLast && !hasDelay {
 		wait := defaultAutoscalerWait
 		if burst.AutoscalerWait != nil {
 			wait = burst.AutoscalerWait.Duration
 		}
-		out.Annotations = map[string]string{autoscalerDelay: wait.String()}
+		out.Annotations = map[string]string{annotationScaleUpDelay: wait.String()}
 	}
 }
 
-// gated are the gates of a pod that waits to be told its place.
-func gated(pod *corev1.Pod) []corev1.PodSchedulingGate {
+// withPlacementGate returns a copy of the pod's scheduling gates that includes v1alpha1.GatePlacement.
+func withPlacementGate(pod *corev1.Pod) []corev1.PodSchedulingGate {
 	gate := corev1.PodSchedulingGate{Name: v1alpha1.GatePlacement}
 	if slices.Contains(pod.Spec.SchedulingGates, gate) {
 		return slices.Clone(pod.Spec.SchedulingGates)
@@ -142,9 +144,10 @@ func gated(pod *corev1.Pod) []corev1.PodSchedulingGate {
 	return append(slices.Clone(pod.Spec.SchedulingGates), gate)
 }
 
-// hold makes pods that live on virtual nodes only outlast an outage of any length, also one in which no controller runs: where
-// the default admission gave them five minutes. What their author said stays.
-func hold(list []corev1.Toleration) {
+// extendDefaultTolerations replaces the default five-minute not-ready and unreachable tolerations with
+// v1alpha1.HeldSeconds. A pod on a virtual node then survives any outage, even while no controller runs. Other values
+// are kept.
+func extendDefaultTolerations(list []corev1.Toleration) {
 	for i := range list {
 		t := &list[i]
 		if (t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable) && t.Effect == corev1.TaintEffectNoExecute &&
@@ -155,36 +158,36 @@ func hold(list []corev1.Toleration) {
 	}
 }
 
-// bound says that something else has chosen the pod's node.
-func bound(pod *corev1.Pod) bool {
+// hasAssignedNode reports whether the pod's node is already decided: the pod is bound, a mirror pod or a DaemonSet pod.
+func hasAssignedNode(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
 	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
 	return pod.Spec.NodeName != "" || mirror || owner != nil && owner.Kind == "DaemonSet"
 }
 
-// toleratesVirtualNodes says that the pod's author has thought of virtual nodes: of some peers, or all.
+// toleratesVirtualNodes reports whether t tolerates the virtual nodes of at least one peer.
 func toleratesVirtualNodes(t corev1.Toleration) bool {
 	return (t.Key == v1alpha1.TaintVirtualNode || t.Key == "" && t.Operator == corev1.TolerationOpExists) &&
 		(t.Effect == "" || t.Effect == corev1.TaintEffectNoSchedule)
 }
 
-// ToleratePeer returns tolerations, of a new list, with that of one peer's virtual nodes, and lets the pod outlast an outage of any length
-// there. API servers let a pod that exists tolerate more, and for another time, and no less.
+// ToleratePeer returns a copy of list that tolerates one peer's virtual nodes, and outages of any length. The result is
+// valid for an existing pod: the API allows adding tolerations and changing tolerationSeconds.
 func ToleratePeer(list []corev1.Toleration, peer string) []corev1.Toleration {
 	out := slices.Clone(list)
-	hold(out)
+	extendDefaultTolerations(out)
 	toleration := corev1.Toleration{
 		Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpEqual, Value: peer, Effect: corev1.TaintEffectNoSchedule,
 	}
-	if !slices.ContainsFunc(out, func(t corev1.Toleration) bool { return toleratesAll(t) || t == toleration }) {
+	if !slices.ContainsFunc(out, func(t corev1.Toleration) bool { return toleratesAllPeers(t) || t == toleration }) {
 		out = append(out, toleration)
 	}
-	return tolerateNoRoute(out)
+	return tolerateNetworkUnavailable(out)
 }
 
-// tolerateNoRoute lets a pod onto nodes to which nobody has made a route. Every Node gets a range for pods, and a cloud that makes routes to these
-// ranges finds no machine behind a virtual node: it has the taint for good.
-func tolerateNoRoute(list []corev1.Toleration) []corev1.Toleration {
+// tolerateNetworkUnavailable adds a toleration for the network-unavailable taint. Every Node gets a pod CIDR, and a
+// cloud's route controller finds no machine behind a virtual node, so the node keeps that taint permanently.
+func tolerateNetworkUnavailable(list []corev1.Toleration) []corev1.Toleration {
 	toleration := corev1.Toleration{Key: corev1.TaintNodeNetworkUnavailable, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule}
 	tolerated := func(t corev1.Toleration) bool {
 		return (t.Key == toleration.Key || t.Key == "") && t.Operator == toleration.Operator && (t.Effect == "" || t.Effect == toleration.Effect)
@@ -195,40 +198,43 @@ func tolerateNoRoute(list []corev1.Toleration) []corev1.Toleration {
 	return append(list, toleration)
 }
 
-// toleratesAll says that a toleration means the virtual nodes of every peer: one with a value means one peer.
-func toleratesAll(t corev1.Toleration) bool {
+// toleratesAllPeers reports whether t tolerates the virtual nodes of every peer. A toleration with a value covers only
+// one.
+func toleratesAllPeers(t corev1.Toleration) bool {
 	return toleratesVirtualNodes(t) && t.Operator == corev1.TolerationOpExists
 }
 
-func isVirtual(op corev1.NodeSelectorOperator) []corev1.NodeSelectorRequirement {
+func peerLabelRequirement(op corev1.NodeSelectorOperator) []corev1.NodeSelectorRequirement {
 	return []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer, Operator: op}}
 }
 
-// terms says, one term for each entry of spec.peers, which nodes it means; any virtual node when there is no entry.
-func (r *rule) terms() []corev1.NodeSelectorTerm {
+// nodeTerms returns one node selector term for each entry of spec.peers, or a term for any virtual node if there are
+// none.
+func (r *rule) nodeTerms() []corev1.NodeSelectorTerm {
 	if len(r.policy.Spec.Peers) == 0 {
-		return []corev1.NodeSelectorTerm{{MatchExpressions: isVirtual(corev1.NodeSelectorOpExists)}}
+		return []corev1.NodeSelectorTerm{{MatchExpressions: peerLabelRequirement(corev1.NodeSelectorOpExists)}}
 	}
 	var terms []corev1.NodeSelectorTerm
 	for i := range r.policy.Spec.Peers {
 		c := &r.policy.Spec.Peers[i]
-		requirements := isVirtual(corev1.NodeSelectorOpExists)
+		requirements := peerLabelRequirement(corev1.NodeSelectorOpExists)
 		if c.Name != "" {
 			requirements[0].Operator, requirements[0].Values = corev1.NodeSelectorOpIn, []string{c.Name}
 		}
-		terms = append(terms, corev1.NodeSelectorTerm{MatchExpressions: append(requirements, r.requirements(i)...)})
+		terms = append(terms, corev1.NodeSelectorTerm{MatchExpressions: append(requirements, r.nodeRequirements(i)...)})
 	}
 	return terms
 }
 
-// requirements is the selector of an entry of spec.peers as a node affinity has it.
-func (r *rule) requirements(i int) []corev1.NodeSelectorRequirement {
+// nodeRequirements converts the selector of spec.peers[i] to node selector requirements.
+func (r *rule) nodeRequirements(i int) []corev1.NodeSelectorRequirement {
 	c := r.policy.Spec.Peers[i].Selector
 	if c == nil {
 		return nil
 	}
-	if selectsNothing, _ := r.peers[i].Requirements(); len(selectsNothing) == 0 && len(c.MatchLabels)+len(c.MatchExpressions) > 0 {
-		// An invalid selector matches no node. Karpenter would take a contradiction for DoesNotExist, and provision one.
+	if parsed, _ := r.peers[i].Requirements(); len(parsed) == 0 && len(c.MatchLabels)+len(c.MatchExpressions) > 0 {
+		// An invalid selector matches no node. Karpenter would treat contradictory requirements as DoesNotExist and
+		// provision a node.
 		return []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelNoNode, Operator: corev1.NodeSelectorOpExists}}
 	}
 	var out []corev1.NodeSelectorRequirement
@@ -237,41 +243,42 @@ func (r *rule) requirements(i int) []corev1.NodeSelectorRequirement {
 	}
 	for _, e := range c.MatchExpressions {
 		out = append(out, corev1.NodeSelectorRequirement{
-			Key: e.Key, Operator: corev1.NodeSelectorOperator(e.Operator), Values: slices.Clone(e.Values), // the same words
+			// the operators have the same names
+			Key: e.Key, Operator: corev1.NodeSelectorOperator(e.Operator), Values: slices.Clone(e.Values),
 		})
 	}
 	return out
 }
 
-// narrow demands one of the terms beside what the affinity demands already. Terms are alternatives: each of one list goes
-// with each of the other.
-func narrow(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *corev1.Affinity {
-	node := nodeAffinity(&affinity)
+// requireAnyOf adds to the required node affinity that one of the terms must match. Terms are ORed, so the result is
+// the cross product of the existing terms and the new ones.
+func requireAnyOf(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *corev1.Affinity {
+	node := ensureNodeAffinity(&affinity)
 	if node.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		node.RequiredDuringSchedulingIgnoredDuringExecution = &corev1.NodeSelector{NodeSelectorTerms: terms}
 		return affinity
 	}
 	required := node.RequiredDuringSchedulingIgnoredDuringExecution
-	var both []corev1.NodeSelectorTerm
-	for _, own := range required.NodeSelectorTerms {
-		if len(own.MatchExpressions)+len(own.MatchFields) == 0 {
-			both = append(both, own) // it means no node, and of a gated pod none may go
+	var product []corev1.NodeSelectorTerm
+	for _, existing := range required.NodeSelectorTerms {
+		if len(existing.MatchExpressions)+len(existing.MatchFields) == 0 {
+			product = append(product, existing) // an empty term matches no node, and cannot be removed from a gated pod
 			continue
 		}
 		for _, term := range terms {
-			both = append(both, corev1.NodeSelectorTerm{
-				MatchExpressions: slices.Concat(own.MatchExpressions, term.MatchExpressions),
-				MatchFields:      slices.Clone(own.MatchFields),
+			product = append(product, corev1.NodeSelectorTerm{
+				MatchExpressions: slices.Concat(existing.MatchExpressions, term.MatchExpressions),
+				MatchFields:      slices.Clone(existing.MatchFields),
 			})
 		}
 	}
-	required.NodeSelectorTerms = both
+	required.NodeSelectorTerms = product
 	return affinity
 }
 
-// prefer gives the terms weights, the first the greatest.
-func prefer(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *corev1.Affinity {
-	node := nodeAffinity(&affinity)
+// preferInOrder adds the terms to the preferred node affinity, with descending weights.
+func preferInOrder(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *corev1.Affinity {
+	node := ensureNodeAffinity(&affinity)
 	for i, term := range terms {
 		node.PreferredDuringSchedulingIgnoredDuringExecution = append(node.PreferredDuringSchedulingIgnoredDuringExecution,
 			corev1.PreferredSchedulingTerm{Weight: int32(100 - i*99/len(terms)), Preference: *term.DeepCopy()})
@@ -279,7 +286,7 @@ func prefer(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *corev1.
 	return affinity
 }
 
-func nodeAffinity(affinity **corev1.Affinity) *corev1.NodeAffinity {
+func ensureNodeAffinity(affinity **corev1.Affinity) *corev1.NodeAffinity {
 	if *affinity == nil {
 		*affinity = &corev1.Affinity{}
 	}

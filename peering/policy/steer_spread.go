@@ -8,20 +8,21 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Virtual nodes are no hosts and no zones of home, and have none of these labels unless the user gives them some. The scheduler puts no pod
-// with a hard spread over a label, or with a required affinity by it, on a node without it. Steered pods ask for less, so that they fit; their twins
-// ask the peer's scheduler for the same. A required anti-affinity holds where there is no label, and stays.
+// Virtual nodes have no hostname, zone or region label unless the user sets one. The scheduler rejects a node without
+// the topology label of a pod's DoNotSchedule spread constraint or required affinity. Steering relaxes these
+// constraints so that the pod fits, and the twin passes them on to the peer's scheduler. Required anti-affinity is
+// satisfied by a node without the label, so it is left unchanged.
 
-// placeKeys are the labels that say where a node is.
-func placeKeys() []string {
+// topologyKeys returns the well-known labels for a node's location.
+func topologyKeys() []string {
 	return []string{corev1.LabelHostname, corev1.LabelTopologyZone, corev1.LabelTopologyRegion}
 }
 
-// spread turns hard spreads over these labels into wishes. A pod that may also stay at home keeps those over zones: that they hold there
-// counts for more than that it can leave.
-func (s *Steered) spread(pod *corev1.Pod, over ...string) {
+// relaxSpread changes DoNotSchedule spread constraints on the keys to ScheduleAnyway. For a pod that may also run at
+// home, callers pass only the hostname key: zone spread at home matters more than being able to offload.
+func (s *Steered) relaxSpread(pod *corev1.Pod, keys ...string) {
 	hard := func(c corev1.TopologySpreadConstraint) bool {
-		return c.WhenUnsatisfiable == corev1.DoNotSchedule && slices.Contains(over, c.TopologyKey)
+		return c.WhenUnsatisfiable == corev1.DoNotSchedule && slices.Contains(keys, c.TopologyKey)
 	}
 	if !slices.ContainsFunc(pod.Spec.TopologySpreadConstraints, hard) {
 		return
@@ -29,30 +30,30 @@ func (s *Steered) spread(pod *corev1.Pod, over ...string) {
 	for _, c := range pod.Spec.TopologySpreadConstraints {
 		c = *c.DeepCopy()
 		if hard(c) {
-			c.WhenUnsatisfiable, c.MinDomains = corev1.ScheduleAnyway, nil // minDomains is for hard ones only
+			c.WhenUnsatisfiable, c.MinDomains = corev1.ScheduleAnyway, nil // minDomains is valid only with DoNotSchedule
 		}
 		same := func(o corev1.TopologySpreadConstraint) bool {
 			return o.TopologyKey == c.TopologyKey && o.WhenUnsatisfiable == c.WhenUnsatisfiable
 		}
-		if !slices.ContainsFunc(s.Spread, same) { // the API takes one of each kind
+		if !slices.ContainsFunc(s.Spread, same) { // the API allows one constraint per key and action
 			s.Spread = append(s.Spread, c)
 		}
 	}
 }
 
-// join has a pod that lives on virtual nodes only, and must be where others are, be in the same peer; that it is on the same host there becomes
-// a wish.
-func (s *Steered) join() {
+// relaxPodAffinity rewrites required pod affinity for a pod that runs only on virtual nodes. The same peer becomes
+// required, and the original host, zone or region becomes preferred.
+func (s *Steered) relaxPodAffinity() {
 	if s.Affinity == nil || s.Affinity.PodAffinity == nil {
 		return
 	}
-	with := s.Affinity.PodAffinity
-	for i := range with.RequiredDuringSchedulingIgnoredDuringExecution {
-		term := &with.RequiredDuringSchedulingIgnoredDuringExecution[i]
-		if !slices.Contains(placeKeys(), term.TopologyKey) {
+	affinity := s.Affinity.PodAffinity
+	for i := range affinity.RequiredDuringSchedulingIgnoredDuringExecution {
+		term := &affinity.RequiredDuringSchedulingIgnoredDuringExecution[i]
+		if !slices.Contains(topologyKeys(), term.TopologyKey) {
 			continue
 		}
-		with.PreferredDuringSchedulingIgnoredDuringExecution = append(with.PreferredDuringSchedulingIgnoredDuringExecution,
+		affinity.PreferredDuringSchedulingIgnoredDuringExecution = append(affinity.PreferredDuringSchedulingIgnoredDuringExecution,
 			corev1.WeightedPodAffinityTerm{Weight: 100, PodAffinityTerm: *term.DeepCopy()})
 		term.TopologyKey = v1alpha1.LabelPeer
 	}

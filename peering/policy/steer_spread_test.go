@@ -13,8 +13,9 @@ func spreadOver(key string, when corev1.UnsatisfiableConstraintAction) corev1.To
 	return corev1.TopologySpreadConstraint{TopologyKey: key, MaxSkew: 1, WhenUnsatisfiable: when}
 }
 
-// TestSpread: what a pod demands of labels that virtual nodes do not have becomes a wish where it may leave.
-func TestSpread(t *testing.T) {
+// TestRelaxSpread checks that hard constraints on labels that virtual nodes lack become soft for pods that may be
+// offloaded.
+func TestRelaxSpread(t *testing.T) {
 	const hard, soft = corev1.DoNotSchedule, corev1.ScheduleAnyway
 	host, zone := corev1.LabelHostname, corev1.LabelTopologyZone
 	domains := spreadOver(host, hard)
@@ -23,15 +24,15 @@ func TestSpread(t *testing.T) {
 	for name, row := range map[string]struct {
 		when v1alpha1.OffloadWhen
 		pod  constraints
-		want constraints // nil: as they are
+		want constraints // nil if unchanged
 	}{
 		"nothing hard":                 {v1alpha1.OffloadAlways, constraints{spreadOver(host, soft)}, nil},
 		"over another label":           {v1alpha1.OffloadAlways, constraints{spreadOver("rack", hard)}, nil},
 		"over hosts and zones":         {v1alpha1.OffloadAlways, constraints{spreadOver(host, hard), spreadOver(zone, hard)}, constraints{spreadOver(host, soft), spreadOver(zone, soft)}},
-		"with a number of hosts":       {v1alpha1.OffloadAlways, constraints{domains}, constraints{spreadOver(host, soft)}},
+		"with minDomains":              {v1alpha1.OffloadAlways, constraints{domains}, constraints{spreadOver(host, soft)}},
 		"hard and soft over one label": {v1alpha1.OffloadAlways, constraints{spreadOver(host, hard), spreadOver(host, soft)}, constraints{spreadOver(host, soft)}},
 		"a pod that may stay at home":  {v1alpha1.OffloadAllowed, constraints{spreadOver(host, hard), spreadOver(zone, hard)}, constraints{spreadOver(host, soft), spreadOver(zone, hard)}},
-		"a pod that may overflow":      {v1alpha1.OffloadBurst, constraints{spreadOver(host, hard)}, constraints{spreadOver(host, soft)}},
+		"a pod that may burst":         {v1alpha1.OffloadBurst, constraints{spreadOver(host, hard)}, constraints{spreadOver(host, soft)}},
 		"a pod that is kept at home":   {v1alpha1.OffloadNever, constraints{spreadOver(host, hard)}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -49,9 +50,9 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-// TestJoin: a pod that must be beside others is in the peer that has them, and wishes for their host.
-func TestJoin(t *testing.T) {
-	beside := func() *corev1.Affinity {
+// TestRelaxPodAffinity checks that required host affinity becomes required peer affinity plus preferred host affinity.
+func TestRelaxPodAffinity(t *testing.T) {
+	hostAffinity := func() *corev1.Affinity {
 		return &corev1.Affinity{PodAffinity: &corev1.PodAffinity{
 			RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{{TopologyKey: corev1.LabelHostname}}}}
 	}
@@ -59,14 +60,14 @@ func TestJoin(t *testing.T) {
 		v1alpha1.OffloadAlways: v1alpha1.LabelPeer, v1alpha1.OffloadAllowed: corev1.LabelHostname,
 	} {
 		set := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{When: when})}, nil)
-		s, _ := set.Steer(&corev1.Pod{Spec: corev1.PodSpec{Affinity: beside()}})
-		with := s.Affinity.PodAffinity
-		if got := with.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey; got != want {
-			t.Errorf("%s: beside them by %s, want %s", when, got, want)
+		s, _ := set.Steer(&corev1.Pod{Spec: corev1.PodSpec{Affinity: hostAffinity()}})
+		affinity := s.Affinity.PodAffinity
+		if got := affinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey; got != want {
+			t.Errorf("%s: topology key %s, want %s", when, got, want)
 		}
-		wishes := with.PreferredDuringSchedulingIgnoredDuringExecution
-		if when == v1alpha1.OffloadAlways && (len(wishes) != 1 || wishes[0].PodAffinityTerm.TopologyKey != corev1.LabelHostname) {
-			t.Errorf("wishes %v, want the host", wishes)
+		preferred := affinity.PreferredDuringSchedulingIgnoredDuringExecution
+		if when == v1alpha1.OffloadAlways && (len(preferred) != 1 || preferred[0].PodAffinityTerm.TopologyKey != corev1.LabelHostname) {
+			t.Errorf("preferred terms %v, want the hostname key", preferred)
 		}
 	}
 }

@@ -11,68 +11,70 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// A policy of which a field cannot be read governs no new pod: they are made as if it were not there. Two of its words are plain enough
-// to be kept all the same: when: Never, and failurePolicy: Fail, by which its pods are not made while nobody can steer them. What a
-// policy did before it was changed into such a one stays: the pods that it brought to peers run on, with what follows them.
+// A policy with an unreadable field governs no new pods: they are created as if it did not exist. Two settings are
+// still honored: when: Never, and failurePolicy: Fail, which rejects its pods because they cannot be steered. If a
+// policy becomes unreadable, the pods that it already offloaded keep running, with the objects reflected for them.
 
-// legible says whether a policy can say what becomes of new pods.
-func (r *rule) legible() bool { return !r.unread || r.never() }
+// isUsable reports whether the policy can govern new pods.
+func (r *rule) isUsable() bool { return !r.unreadable || r.isNever() }
 
-// inForce says that a policy could be read before: the status of those tells whether their pods fit.
-func (r *rule) inForce() bool {
+// wasReadable reports whether the policy was readable earlier. Only such policies have the Fits condition.
+func (r *rule) wasReadable() bool {
 	return meta.FindStatusCondition(r.policy.Status.Conditions, v1alpha1.ConditionFits) != nil
 }
 
-// demands says that pods of the policy are rather not made than made without being steered.
-func (r *rule) demands() bool { return r.policy.Spec.FailurePolicy == v1alpha1.FailurePolicyFail }
+// isStrict reports whether the policy rejects pods that cannot be steered.
+func (r *rule) isStrict() bool { return r.policy.Spec.FailurePolicy == v1alpha1.FailurePolicyFail }
 
-// former returns the policy that governed pods with these labels until it could not be read any more; nil when there is none, or another
-// comes first.
-func (s Set) former(podLabels map[string]string) *rule {
-	r := s.first(podLabels, func(*rule) bool { return true })
-	if r == nil || r.legible() {
+// formerRuleFor returns the policy that governed pods with these labels until it became unreadable. It returns nil if
+// there is none or another policy takes precedence.
+func (s Set) formerRuleFor(podLabels map[string]string) *rule {
+	r := s.firstMatch(podLabels, func(*rule) bool { return true })
+	if r == nil || r.isUsable() {
 		return nil
 	}
 	return r
 }
 
-// first returns the first of some policies that selects pods with these labels.
-func (s Set) first(podLabels map[string]string, of func(*rule) bool) *rule {
+// firstMatch returns the first policy that passes the filter and selects pods with these labels.
+func (s Set) firstMatch(podLabels map[string]string, filter func(*rule) bool) *rule {
 	for i := range s.rules {
-		if r := &s.rules[i]; of(r) && r.pods.Matches(labels.Set(podLabels)) {
+		if r := &s.rules[i]; filter(r) && r.pods.Matches(labels.Set(podLabels)) {
 			return r
 		}
 	}
 	return nil
 }
 
-// refuses returns the policy that has a new pod not made; nil when there is none, or another governs the pod.
-func (s Set) refuses(podLabels map[string]string) *rule {
-	i := slices.IndexFunc(s.unread, func(r rule) bool { return !r.legible() && r.demands() && r.pods.Matches(labels.Set(podLabels)) })
+// rejectingRule returns the unreadable strict policy that rejects a new pod with these labels. It returns nil if there
+// is none or another policy takes precedence.
+func (s Set) rejectingRule(podLabels map[string]string) *rule {
+	i := slices.IndexFunc(s.unreadable, func(r rule) bool { return !r.isUsable() && r.isStrict() && r.pods.Matches(labels.Set(podLabels)) })
 	if i < 0 {
 		return nil
 	}
-	if r := s.rule(podLabels); r != nil && r.policy.Name < s.unread[i].policy.Name {
+	if r := s.ruleFor(podLabels); r != nil && r.policy.Name < s.unreadable[i].policy.Name {
 		return nil
 	}
-	return &s.unread[i]
+	return &s.unreadable[i]
 }
 
-// Unsteerable says why a new pod is not to be made, and what to do: its policy demands that it is steered, and cannot be read. Empty when
-// it is to be made.
+// Unsteerable returns why a new pod must be rejected, and what to do, if its policy is unreadable and has
+// failurePolicy: Fail. Otherwise it returns "".
 func (s Set) Unsteerable(pod *corev1.Pod) string {
-	r := s.refuses(pod.Labels)
-	if r == nil || bound(pod) {
+	r := s.rejectingRule(pod.Labels)
+	if r == nil || hasAssignedNode(pod) {
 		return ""
 	}
-	return fmt.Sprintf("OffloadPolicy %s, which has failurePolicy: Fail, cannot be read: %s. Mend it, or set failurePolicy: Ignore",
+	return fmt.Sprintf("OffloadPolicy %s, which has failurePolicy: Fail, cannot be read: %s. Fix it, or set failurePolicy: Ignore",
 		r.policy.Name, v1alpha1.Unreadable(r.policy, ""))
 }
 
-// Unread names the policies that cannot be read and select pods with these labels, or may: their selector cannot be read either. By name.
+// UnreadablePolicies returns the sorted names of the unreadable policies that select pods with these labels, or whose
+// selector is itself unreadable.
 func (s Set) Unread(podLabels map[string]string) []string {
 	var out []string
-	for _, r := range s.unread {
+	for _, r := range s.unreadable {
 		if v1alpha1.Unreadable(r.policy, "spec.podSelector") != "" || r.pods.Matches(labels.Set(podLabels)) {
 			out = append(out, r.policy.Name)
 		}

@@ -14,7 +14,7 @@ func (s Set) WithVolumes(lister volumes.Lister) Set {
 	return s
 }
 
-// Volumes returns where the PVCs of a pod let it run. The pod needs its namespace.
+// Volumes returns where the PVCs of a pod allow it to run. The pod's namespace must be set.
 func (s Set) Volumes(pod *corev1.Pod) volumes.Verdict {
 	if s.volumes == nil {
 		return volumes.Verdict{}
@@ -24,11 +24,11 @@ func (s Set) Volumes(pod *corev1.Pod) volumes.Verdict {
 
 // PeersOnly reports whether the policy of a pod has when: Always, and neither a Migration nor a data residency rule overrides it.
 func (s Set) PeersOnly(pod *corev1.Pod) bool {
-	course, migrates := s.Course(pod)
-	return s.rule(pod.Labels).peersOnly() && (!migrates || course.Over()) && s.KeptAtHome(&pod.Spec) == ""
+	placement, migrates := s.Course(pod)
+	return s.ruleFor(pod.Labels).isPeersOnly() && (!migrates || placement.Over()) && s.KeptAtHome(&pod.Spec) == ""
 }
 
-// keptByVolume names the PVC because of which a pod that would be steered like this stays at home; empty if there is none.
+// keptByVolume returns a message that names the PVC that keeps a pod with the given steering at home, or "".
 func (s Set) keptByVolume(pod *corev1.Pod, out Steered) string {
 	v := s.Volumes(pod)
 	_, migrates := out.Annotations[v1alpha1.AnnotationPlacement]
@@ -42,10 +42,10 @@ func (s Set) keptByVolume(pod *corev1.Pod, out Steered) string {
 	return v.String()
 }
 
-// needsGate reports whether the scheduler could put a pod that a policy steers where it cannot run, so that the placer has to
-// see it first. Node affinity can be narrowed only while a pod is gated.
+// needsGate reports whether the scheduler could bind a steered pod to a node where it cannot run, so that the placer
+// must see the pod first. Node affinity can be narrowed only while a pod is gated.
 func (s Set) needsGate(pod *corev1.Pod) bool {
-	if s.rule(pod.Labels).never() {
+	if s.ruleFor(pod.Labels).isNever() {
 		return false
 	}
 	v := s.Volumes(pod)

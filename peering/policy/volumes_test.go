@@ -20,11 +20,11 @@ func testVolumes() *volumes.Snapshot {
 	for name, peer := range map[string]string{"home": "", "west": "west"} {
 		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelPeer: peer}}})
 	}
-	ours := new("spillway")
+	spillway := new("spillway")
 	for name, spec := range map[string]corev1.PersistentVolumeClaimSpec{
-		"uploads": {StorageClassName: new("shared")}, "data": {}, "new": {StorageClassName: ours},
-		"home": {StorageClassName: ours, VolumeName: "home"}, "west": {StorageClassName: ours, VolumeName: "west"},
-		"clone": {StorageClassName: ours, DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "west"}},
+		"uploads": {StorageClassName: new("shared")}, "data": {}, "new": {StorageClassName: spillway},
+		"home": {StorageClassName: spillway, VolumeName: "home"}, "west": {StorageClassName: spillway, VolumeName: "west"},
+		"clone": {StorageClassName: spillway, DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "west"}},
 	} {
 		s.PVCs = append(s.PVCs, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec})
 	}
@@ -91,7 +91,8 @@ func TestOutdated_KeptByPVC(t *testing.T) {
 	}
 }
 
-// TestSteer_PodAffinity: a pod that may stay at home keeps its affinity, and is gated only if it requires pods like itself.
+// TestSteer_PodAffinity checks that a pod that may stay at home keeps its affinity, and is gated only if the affinity
+// matches the pod itself.
 func TestSteer_PodAffinity(t *testing.T) {
 	for _, when := range []v1alpha1.OffloadWhen{v1alpha1.OffloadAllowed, v1alpha1.OffloadBurst} {
 		for partner, gated := range map[string]bool{"cache": false, "web": true} {
