@@ -6,7 +6,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Snapshot is a Lister of objects that were read once.
+// Snapshot is a Lister over a fixed set of objects.
 type Snapshot struct {
 	PVCs    []*corev1.PersistentVolumeClaim
 	PVs     []*corev1.PersistentVolume

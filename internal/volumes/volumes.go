@@ -26,22 +26,23 @@ const (
 	AnnotationDefaultClass = "storageclass.kubernetes.io/is-default-class"
 )
 
-// Lister gives the storage objects of the home cluster. They are shared and must not be changed.
+// Lister provides the storage objects of the home cluster. They are shared and must not be modified.
 type Lister interface {
 	PVC(namespace, name string) (*corev1.PersistentVolumeClaim, bool)
 	PV(name string) (metav1.Object, bool)
 	StorageClasses() []*storagev1.StorageClass
 }
 
-// Constraint is what a PVC requires of its pod's location. Among the PVCs of a pod, the greatest value counts.
+// Constraint is what a PVC requires of its pod's location. If a pod has several PVCs, the greatest value wins.
 type Constraint int
 
 // The constraints, in ascending order of precedence.
 const (
 	// None: the volume is provisioned wherever the pod is scheduled.
 	None Constraint = iota
-	// OrdinaryEphemeral: a generic ephemeral volume of another provisioner. It works in a peer only if home can bind its
-	// PVC for a virtual node, and the peer has the same class. A pod with a volume in a peer can only try there.
+	// OrdinaryEphemeral: a generic ephemeral volume of another provisioner. It works in a peer only if home can bind
+	// its PVC for a virtual node and the peer has the same class. It ranks below BoundInPeer because a pod with a
+	// volume in a peer cannot run anywhere else.
 	OrdinaryEphemeral
 	// BoundInPeer: the volume is in a peer. Its node affinity tells the scheduler so.
 	BoundInPeer
@@ -55,7 +56,7 @@ const (
 	CannotFollow
 )
 
-// Verdict is where the PVCs of a pod let it run. The zero value means anywhere.
+// Verdict describes where the PVCs of a pod allow it to run. The zero value means anywhere.
 type Verdict struct {
 	Constraint Constraint
 	// PVC is the name of the PVC that causes the constraint; empty for an ephemeral volume that has no PVC yet.
@@ -64,9 +65,10 @@ type Verdict struct {
 	Peer string
 	// Message names the PVC and gives the cause, and Advice says what to do. Neither ends with a period.
 	Message, Advice string
-	// Unbound are the pod's PVCs that have no volume yet. That of an ephemeral volume has no UID until it is created.
+	// Unbound lists the pod's PVCs that have no volume yet. The PVC of an ephemeral volume has no UID until it is
+	// created.
 	Unbound []*corev1.PersistentVolumeClaim
-	// Topologies are the allowedTopologies of the StorageClasses of Unbound that have any.
+	// Topologies holds the non-empty allowedTopologies of the StorageClasses of Unbound.
 	Topologies [][]corev1.TopologySelectorTerm
 }
 
@@ -104,12 +106,13 @@ func (v Verdict) String() string {
 	return v.Message + ": " + v.Advice
 }
 
-// HasPVC reports whether a pod mounts a PVC, its own or that of an ephemeral volume.
+// HasPVC reports whether a pod mounts a PVC, directly or through an ephemeral volume.
 func HasPVC(spec *corev1.PodSpec) bool {
 	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil })
 }
 
-// Check returns where the PVCs of a pod let it run. The pod needs its namespace, but neither a name nor a UID.
+// Check returns where the PVCs of a pod allow it to run. The pod's namespace must be set; its name and UID are
+// optional.
 func Check(l Lister, pod *corev1.Pod) Verdict {
 	var out Verdict
 	var unbound []*corev1.PersistentVolumeClaim
@@ -157,14 +160,14 @@ func checkVolume(l Lister, pod *corev1.Pod, volume *corev1.Volume) (Verdict, *co
 	}
 	c := checker{l, pod, "the PVC of ephemeral volume " + volume.Name}
 	v := c.check(pvc)
-	if c.otherProvisioner(pvc) != "" && v.Constraint == CannotFollow {
+	if c.notProvisionedReason(pvc) != "" && v.Constraint == CannotFollow {
 		v.Constraint = OrdinaryEphemeral
 	}
 	v.PVC = pvc.Name
 	return v, pvc
 }
 
-// checker checks one PVC of a pod. subject is how messages call it.
+// checker checks one PVC of a pod. subject is the PVC's name in messages.
 type checker struct {
 	lister  Lister
 	pod     *corev1.Pod
@@ -183,16 +186,16 @@ func (c checker) cannotFollow(cause string) Verdict {
 func (c checker) check(pvc *corev1.PersistentVolumeClaim) Verdict {
 	pv, bound := c.lister.PV(pvc.Spec.VolumeName)
 	if bound {
-		switch peer, ours := pv.GetLabels()[v1alpha1.LabelPeer]; {
-		case ours && peer == "":
+		switch peer, managed := pv.GetLabels()[v1alpha1.LabelPeer]; {
+		case managed && peer == "":
 			return c.verdict(BoundAtHome, "has its volume at home", "run the pod at home, or use a new PVC")
-		case ours:
+		case managed:
 			v := c.verdict(BoundInPeer, "has its volume in peer "+peer, "run the pod there")
 			v.Peer = peer
 			return v
 		}
 	}
-	switch cause := c.otherProvisioner(pvc); {
+	switch cause := c.notProvisionedReason(pvc); {
 	case cause != "":
 		return c.cannotFollow(cause)
 	case bound:
@@ -203,8 +206,8 @@ func (c checker) check(pvc *corev1.PersistentVolumeClaim) Verdict {
 	return c.checkSource(pvc)
 }
 
-// otherProvisioner says why Spillway does not provision a PVC; empty if it does.
-func (c checker) otherProvisioner(pvc *corev1.PersistentVolumeClaim) string {
+// notProvisionedReason returns why Spillway does not provision a PVC, or "" if it does.
+func (c checker) notProvisionedReason(pvc *corev1.PersistentVolumeClaim) string {
 	switch name, class := storageClass(c.lister, pvc); {
 	case name == "":
 		return "it has no StorageClass"
@@ -269,16 +272,16 @@ func (c checker) checkSource(pvc *corev1.PersistentVolumeClaim) Verdict {
 	pv, bound := c.lister.PV(source.Spec.VolumeName)
 	switch {
 	case bound:
-	case c.otherProvisioner(source) != "":
+	case c.notProvisionedReason(source) != "":
 		return unsupported
 	case slices.Contains(translate.Claims(&c.pod.Spec), source.Name):
 		return Verdict{} // this pod decides where both are provisioned
 	default:
 		return c.verdict(Unknown, clone+", which has no volume yet", "start a pod that mounts the source")
 	}
-	peer, ours := pv.GetLabels()[v1alpha1.LabelPeer]
+	peer, managed := pv.GetLabels()[v1alpha1.LabelPeer]
 	switch {
-	case !ours:
+	case !managed:
 		return unsupported
 	case peer == "":
 		return c.verdict(CannotFollow, clone+", whose volume is at home", "run the pod at home")

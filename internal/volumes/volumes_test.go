@@ -22,18 +22,18 @@ func testSnapshot() *Snapshot {
 	} {
 		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}})
 	}
-	ours, nfs := new("spillway"), new("nfs")
+	spillway, nfs := new("spillway"), new("nfs")
 	clone := func(source string) corev1.PersistentVolumeClaimSpec {
-		return corev1.PersistentVolumeClaimSpec{StorageClassName: ours, DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: source}}
+		return corev1.PersistentVolumeClaimSpec{StorageClassName: spillway, DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: source}}
 	}
 	for name, spec := range map[string]corev1.PersistentVolumeClaimSpec{
-		"new": {StorageClassName: ours}, "no-class": {}, "empty-class": {StorageClassName: new("")}, "typo": {StorageClassName: new("spilway")},
+		"new": {StorageClassName: spillway}, "no-class": {}, "empty-class": {StorageClassName: new("")}, "typo": {StorageClassName: new("spilway")},
 		"nfs": {StorageClassName: nfs}, "nfs-bound": {StorageClassName: nfs, VolumeName: "pv-nfs"},
-		"home": {StorageClassName: ours, VolumeName: "pv-home"}, "west": {StorageClassName: ours, VolumeName: "pv-west"},
+		"home": {StorageClassName: spillway, VolumeName: "pv-home"}, "west": {StorageClassName: spillway, VolumeName: "pv-west"},
 		"east":   {StorageClassName: new("deleted"), VolumeName: "pv-east"},
-		"static": {StorageClassName: ours, VolumeName: "pv-nfs"}, "binding": {StorageClassName: ours, VolumeName: "pv-missing"},
+		"static": {StorageClassName: spillway, VolumeName: "pv-nfs"}, "binding": {StorageClassName: spillway, VolumeName: "pv-missing"},
 		"clone-west": clone("west"), "clone-home": clone("home"), "clone-nfs": clone("nfs"), "clone-new": clone("new"), "clone-missing": clone("missing"),
-		"restore": {StorageClassName: ours, DataSourceRef: &corev1.TypedObjectReference{APIGroup: new("snapshot.storage.k8s.io"), Kind: "VolumeSnapshot", Name: "s"}},
+		"restore": {StorageClassName: spillway, DataSourceRef: &corev1.TypedObjectReference{APIGroup: new("snapshot.storage.k8s.io"), Kind: "VolumeSnapshot", Name: "s"}},
 	} {
 		s.PVCs = append(s.PVCs, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: spec})
 	}
@@ -55,28 +55,28 @@ func TestCheck(t *testing.T) {
 		want          Constraint
 		peer, message string
 	}{
-		"no PVC":                               {"", None, "", ""},
-		"unbound, of our class":                {"new", None, "", ""},
-		"of an ordinary class":                 {"nfs", CannotFollow, "", "PVC nfs cannot follow the pod to a peer, because its StorageClass nfs does not"},
-		"bound without node affinity":          {"nfs-bound", CannotFollow, "", "PVC nfs-bound cannot follow"},
-		"no class and no default":              {"no-class", CannotFollow, "", "has no StorageClass"},
-		"the empty class":                      {"empty-class", CannotFollow, "", "has no StorageClass"},
-		"a class that does not exist":          {"typo", CannotFollow, "", "spilway does not exist"},
-		"our class, but a static volume":       {"static", CannotFollow, "", "did not provision its volume pv-nfs"},
-		"bound at home":                        {"home", BoundAtHome, "", "PVC home has its volume at home"},
-		"bound in a peer":                      {"west", BoundInPeer, "west", "in peer west"},
-		"bound in a peer, class deleted":       {"east", BoundInPeer, "east", "in peer east"},
-		"the volume is not in the cache":       {"binding", Unknown, "", "pv-missing"},
-		"the PVC does not exist":               {"missing", Unknown, "", "PVC missing does not exist"},
-		"a clone of a volume in a peer":        {"clone-west", CloneInPeer, "west", "clone of PVC west, whose volume is in peer west"},
-		"a clone of a volume at home":          {"clone-home", CannotFollow, "", "whose volume is at home"},
-		"a clone of an ordinary PVC":           {"clone-nfs", CannotFollow, "", "cannot provision"},
-		"a clone of an unbound PVC":            {"clone-new", Unknown, "", "has no volume yet"},
-		"a clone of a missing PVC":             {"clone-missing", Unknown, "", "which does not exist"},
-		"a clone and its unbound source":       {"clone-new new", None, "", ""},
-		"a snapshot":                           {"restore", CannotFollow, "", "VolumeSnapshot s"},
-		"one that cannot follow among several": {"new missing nfs west", CannotFollow, "", "PVC nfs "},
-		"volumes in two peers":                 {"west east", CannotFollow, "", "in peer west, but PVC east has its volume in peer east"},
+		"no PVC":                                {"", None, "", ""},
+		"unbound, of Spillway's class":          {"new", None, "", ""},
+		"of an ordinary class":                  {"nfs", CannotFollow, "", "PVC nfs cannot follow the pod to a peer, because its StorageClass nfs does not"},
+		"bound without node affinity":           {"nfs-bound", CannotFollow, "", "PVC nfs-bound cannot follow"},
+		"no class and no default":               {"no-class", CannotFollow, "", "has no StorageClass"},
+		"the empty class":                       {"empty-class", CannotFollow, "", "has no StorageClass"},
+		"a class that does not exist":           {"typo", CannotFollow, "", "spilway does not exist"},
+		"Spillway's class, but a static volume": {"static", CannotFollow, "", "did not provision its volume pv-nfs"},
+		"bound at home":                         {"home", BoundAtHome, "", "PVC home has its volume at home"},
+		"bound in a peer":                       {"west", BoundInPeer, "west", "in peer west"},
+		"bound in a peer, class deleted":        {"east", BoundInPeer, "east", "in peer east"},
+		"the volume is not in the cache":        {"binding", Unknown, "", "pv-missing"},
+		"the PVC does not exist":                {"missing", Unknown, "", "PVC missing does not exist"},
+		"a clone of a volume in a peer":         {"clone-west", CloneInPeer, "west", "clone of PVC west, whose volume is in peer west"},
+		"a clone of a volume at home":           {"clone-home", CannotFollow, "", "whose volume is at home"},
+		"a clone of an ordinary PVC":            {"clone-nfs", CannotFollow, "", "cannot provision"},
+		"a clone of an unbound PVC":             {"clone-new", Unknown, "", "has no volume yet"},
+		"a clone of a missing PVC":              {"clone-missing", Unknown, "", "which does not exist"},
+		"a clone and its unbound source":        {"clone-new new", None, "", ""},
+		"a snapshot":                            {"restore", CannotFollow, "", "VolumeSnapshot s"},
+		"one that cannot follow among several":  {"new missing nfs west", CannotFollow, "", "PVC nfs "},
+		"volumes in two peers":                  {"west east", CannotFollow, "", "in peer west, but PVC east has its volume in peer east"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := Check(testSnapshot(), podWith(strings.Fields(row.pvcs)...))
@@ -92,7 +92,7 @@ func TestCheck_TerminatingPVC(t *testing.T) {
 	pvc, _ := s.PVC("shop", "nfs")
 	pvc.DeletionTimestamp = &metav1.Time{}
 	if got := Check(s, podWith("nfs")); got.Constraint != Unknown {
-		t.Errorf("got %d, but its successor may have another class", got.Constraint)
+		t.Errorf("got %d, but the recreated PVC may have another class", got.Constraint)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestCheck_AllowedTopologies(t *testing.T) {
 		{"new", v1alpha1.LabelPeer, "east", true},
 		{"new", "rack", "b", true},
 		{"new", v1alpha1.LabelPeer, "west", false},
-		{"west", v1alpha1.LabelPeer, "west", true}, // provisioned already
+		{"west", v1alpha1.LabelPeer, "west", true}, // already provisioned
 	} {
 		if got := Check(s, podWith(row.pvc)).AllowsNode(map[string]string{row.key: row.value}); got != row.want {
 			t.Errorf("PVC %s on a node with %s=%s: got %v", row.pvc, row.key, row.value, got)
@@ -146,7 +146,7 @@ func TestCheck_Ephemeral(t *testing.T) {
 		pod := ephemeral("nfs")
 		pod.Spec.Volumes = append(pod.Spec.Volumes, podWith(inPeer).Spec.Volumes...)
 		if got := Check(s, pod); got.Peer != "west" || got.HomeOnly() {
-			t.Errorf("an ordinary class beside PVC %s: got peer %q, %q", inPeer, got.Peer, got)
+			t.Errorf("an ordinary class together with PVC %s: got peer %q, %q", inPeer, got.Peer, got)
 		}
 	}
 	pvc := &corev1.PersistentVolumeClaim{
@@ -155,7 +155,7 @@ func TestCheck_Ephemeral(t *testing.T) {
 	}
 	s.PVCs = append(s.PVCs, pvc)
 	if got := Check(s, ephemeral("spillway")); got.Constraint != None || len(got.Unbound) != 1 {
-		t.Errorf("beside the PVC of an earlier pod: got %d with %d unbound PVCs", got.Constraint, len(got.Unbound))
+		t.Errorf("with the PVC of an earlier pod: got %d with %d unbound PVCs", got.Constraint, len(got.Unbound))
 	}
 	pvc.OwnerReferences[0].UID = "uid"
 	if got := Check(s, ephemeral("spillway")); got.Peer != "west" || len(got.Unbound) != 0 {
