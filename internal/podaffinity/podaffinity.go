@@ -1,8 +1,8 @@
-// Package podaffinity reads the required affinity and anti-affinity between pods as kube-scheduler does. It is pure, and
-// knows no node.
+// Package podaffinity evaluates required inter-pod affinity and anti-affinity as kube-scheduler does. It is pure and
+// does not consider nodes.
 //
 //	terms := podaffinity.Required(pod)
-//	partner := terms.MatchAll(other, labelsOfItsNamespace)
+//	matches := terms.MatchAll(other, otherNamespaceLabels)
 package podaffinity
 
 import (
@@ -44,8 +44,8 @@ func RequiredAnti(pod *corev1.Pod) Terms {
 func parse(pod *corev1.Pod, terms []corev1.PodAffinityTerm) (out Terms) {
 	for _, t := range terms {
 		term := Term{
-			TopologyKey: t.TopologyKey, pods: selector(t.LabelSelector), namespaces: t.Namespaces,
-			namespaceSelector: selector(t.NamespaceSelector), hasNamespaceSelector: t.NamespaceSelector != nil,
+			TopologyKey: t.TopologyKey, pods: parseSelector(t.LabelSelector), namespaces: t.Namespaces,
+			namespaceSelector: parseSelector(t.NamespaceSelector), hasNamespaceSelector: t.NamespaceSelector != nil,
 		}
 		if len(t.Namespaces) == 0 && t.NamespaceSelector == nil {
 			term.namespaces = []string{pod.Namespace}
@@ -55,8 +55,8 @@ func parse(pod *corev1.Pod, terms []corev1.PodAffinityTerm) (out Terms) {
 	return out
 }
 
-// selector selects nothing if s is nil or invalid.
-func selector(s *metav1.LabelSelector) labels.Selector {
+// parseSelector returns a selector that matches nothing if s is nil or invalid.
+func parseSelector(s *metav1.LabelSelector) labels.Selector {
 	parsed, err := metav1.LabelSelectorAsSelector(s)
 	if err != nil {
 		return labels.Nothing()
@@ -84,15 +84,16 @@ func (terms Terms) MatchAll(pod *corev1.Pod, namespace labels.Set) bool {
 	return len(terms) > 0 && !slices.ContainsFunc(terms, func(t Term) bool { return !t.Matches(pod, namespace) })
 }
 
-// NeedsBinding reports whether the scheduler rejects virtual nodes for a pod only because they lack a label that its required
-// affinity uses, so that Spillway has to bind it. Pods of other schedulers are left to those.
+// NeedsBinding reports whether Spillway has to bind a pod itself, because the scheduler rejects virtual nodes for
+// lacking the topology label of its required affinity. It returns false for pods of other schedulers.
 func NeedsBinding(pod *corev1.Pod) bool {
-	usual := pod.Spec.SchedulerName == "" || pod.Spec.SchedulerName == corev1.DefaultSchedulerName
-	return usual && slices.ContainsFunc(Required(pod), Term.ByLocation)
+	defaultScheduler := pod.Spec.SchedulerName == "" || pod.Spec.SchedulerName == corev1.DefaultSchedulerName
+	return defaultScheduler && slices.ContainsFunc(Required(pod), Term.ByLocation)
 }
 
-// Gate reports whether a pod has to be gated because it may require pods like itself. The scheduler does not count pods on a
-// node without the topology label. If the whole group is in a peer, it would start a second one at home.
+// NeedsGate reports whether a pod needs a scheduling gate because its required affinity may match the pod itself. The
+// scheduler ignores pods on nodes without the topology label, so if the whole group is in a peer, it would start a
+// second group at home.
 func Gate(pod *corev1.Pod) bool {
 	return NeedsBinding(pod) && !slices.ContainsFunc(Required(pod), func(t Term) bool { return !t.pods.Matches(labels.Set(pod.Labels)) })
 }

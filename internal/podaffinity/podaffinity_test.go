@@ -19,15 +19,15 @@ func TestMatchAll(t *testing.T) {
 		namespace string
 		want      bool
 	}{
-		"no terms":                        {nil, "shop", false},
-		"no selector":                     {terms{{}}, "shop", false},
-		"the pod's own namespace":         {terms{{LabelSelector: cache}}, "shop", true},
-		"another namespace":               {terms{{LabelSelector: cache}}, "blog", false},
-		"a listed namespace":              {terms{{LabelSelector: cache, Namespaces: []string{"blog"}}}, "blog", true},
-		"a list without the own one":      {terms{{LabelSelector: cache, Namespaces: []string{"blog"}}}, "shop", false},
-		"a selected namespace":            {terms{{LabelSelector: cache, NamespaceSelector: selecting("team", "a")}}, "blog", true},
-		"a selector without the own one":  {terms{{LabelSelector: cache, NamespaceSelector: selecting("team", "b")}}, "shop", false},
-		"only one of two terms select it": {terms{{LabelSelector: cache}, {LabelSelector: selecting("app", "db")}}, "shop", false},
+		"no terms":                               {nil, "shop", false},
+		"no selector":                            {terms{{}}, "shop", false},
+		"the pod's own namespace":                {terms{{LabelSelector: cache}}, "shop", true},
+		"another namespace":                      {terms{{LabelSelector: cache}}, "blog", false},
+		"a listed namespace":                     {terms{{LabelSelector: cache, Namespaces: []string{"blog"}}}, "blog", true},
+		"a list without the pod's namespace":     {terms{{LabelSelector: cache, Namespaces: []string{"blog"}}}, "shop", false},
+		"a selected namespace":                   {terms{{LabelSelector: cache, NamespaceSelector: selecting("team", "a")}}, "blog", true},
+		"a selector without the pod's namespace": {terms{{LabelSelector: cache, NamespaceSelector: selecting("team", "b")}}, "shop", false},
+		"only one of two terms matches":          {terms{{LabelSelector: cache}, {LabelSelector: selecting("app", "db")}}, "shop", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}
