@@ -1,9 +1,9 @@
 package residency
 
-// Kind is what may be in a peer.
+// Kind is a kind of resource that a peer can hold.
 type Kind string
 
-// The kinds of objects, in lower case, and two things that go with them.
+// Object kinds in lower case, plus Token and Traffic, which are not API kinds.
 const (
 	Pod                   Kind = "pod"
 	Secret                Kind = "secret"
@@ -22,7 +22,7 @@ const (
 	Traffic Kind = "traffic"
 )
 
-// Grant is what one namespace allows towards one peer. Its maps are shared: do not change them.
+// Grant is what one namespace allows for one peer. Its maps are shared and must not be modified.
 type Grant struct {
 	// Rule is the namespace's data residency rule. It overrides the other fields.
 	Rule Rule
@@ -34,7 +34,7 @@ type Grant struct {
 	ServicesIfActive bool
 	// Uncertain is true if the grant depends on labels that the peer does not report at the moment.
 	Uncertain bool
-	// All has the kinds of which every object is copied, and None those of which none is.
+	// All holds the kinds of which every object is copied. None holds the kinds that are never copied.
 	All, None map[string]bool
 }
 
@@ -44,13 +44,14 @@ func (g Grant) WithActive(active bool) Grant {
 	return g
 }
 
-// Object is what Decide has to know about an object of the namespace.
+// Object describes an object of the namespace to Decide.
 type Object struct {
 	Kind Kind
-	// Wanted is true for a pod that its policy allows in the peer, and for a Secret, ConfigMap or token that such a pod or a copied Ingress
-	// refers to. Other kinds are copied without being referred to.
+	// Wanted is true for a pod that its policy allows in the peer, and for a Secret, ConfigMap or token that such a pod
+	// or a copied Ingress refers to. Other kinds are copied without a reference.
 	Wanted bool
-	// InUse is true if a pod that runs in the peer depends on the object. For kinds that pods do not refer to, any pod of the namespace does.
+	// InUse is true if a pod running in the peer depends on the object. Every pod depends on the objects of its
+	// namespace that are copied without a reference.
 	InUse bool
 	// Present is true if the peer has the object.
 	Present bool
@@ -60,19 +61,19 @@ type Object struct {
 	OnlyIfWanted bool
 }
 
-// Action is what to do about an object at a peer.
+// Action is what to do with an object in a peer.
 type Action int
 
 const (
 	// Remove means that the peer must not have the object.
 	Remove Action = iota
-	// Retain means that a copy stays as it is. None is created, and none updated.
+	// Retain means that an existing copy is kept, but no copy is created or updated.
 	Retain
 	// Sync means that the peer gets the object and its updates.
 	Sync
 )
 
-// Decide says whether an object may be in a peer.
+// Decide returns the action for an object under a grant.
 func Decide(g Grant, o Object) Action {
 	granted := g.covers(o) && !o.Disabled && g.Rule.Verdict != Excluded
 	certain := g.Rule.Verdict == Allowed && !g.Uncertain

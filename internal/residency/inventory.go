@@ -9,36 +9,37 @@ import (
 const (
 	// InventoryKey is the key of the Inventory, as JSON, in the ConfigMap that the controller keeps for each peer.
 	InventoryKey = "inventory.json"
-	// MaxNames is how many names a Violation lists.
+	// MaxNames is the maximum number of names in a Violation.
 	MaxNames = 10
-	// maxInventoryBytes leaves room in a ConfigMap for its metadata.
+	// maxInventoryBytes leaves space in the ConfigMap for its metadata.
 	maxInventoryBytes = 900 << 10
 )
 
-// Inventory counts what this cluster has in one peer, as the controller's watches of that peer show it. It has no contents of objects.
+// Inventory counts this cluster's objects in one peer, according to the controller's watches. It holds no object
+// contents.
 type Inventory struct {
 	// ChangedAt is when the controller last saw a change.
 	ChangedAt metav1.Time `json:"changedAt"`
-	// Namespaces are those with a tenant namespace, by name.
+	// Namespaces lists the namespaces that have a tenant namespace, sorted by name.
 	Namespaces []NamespaceInventory `json:"namespaces"`
 	// Omitted is how many namespaces did not fit. Those with violations are omitted last.
 	Omitted int `json:"omitted,omitempty"`
 }
 
-// NamespaceInventory counts what one namespace has in a peer.
+// NamespaceInventory counts the objects of one namespace in a peer.
 type NamespaceInventory struct {
 	Namespace       string `json:"namespace"`
 	RemoteNamespace string `json:"remoteNamespace"`
-	// Objects has the number of objects of each kind that has any.
+	// Objects counts the objects by kind. Kinds without objects are omitted.
 	Objects    map[Kind]int `json:"objects,omitempty"`
 	Violations []Violation  `json:"violations,omitempty"`
 }
 
-// Violation is a group of objects of one kind that a data residency rule forbids in the peer, and that are still there.
+// Violation is a group of objects of one kind that are still in the peer although a data residency rule forbids it.
 type Violation struct {
 	Kind  Kind `json:"kind"`
 	Count int  `json:"count"`
-	// Names are the first MaxNames of them.
+	// Names lists the first MaxNames objects.
 	Names   []string `json:"names"`
 	Message string   `json:"message"`
 }

@@ -29,7 +29,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// What the admission policy accepts by Pattern, the controller can parse.
+// The controller must be able to parse every selector that the admission policy accepts.
 func TestPattern_IsASubsetOfLabelSelectors(t *testing.T) {
 	tokens := []string{"a", "b.c/d", "in", "notin", " in ", " notin ", "(", ")", ",", "=", "==", "!=", "!", " ", "-"}
 	random, matched := rand.New(rand.NewPCG(1, 2)), 0
@@ -90,7 +90,7 @@ func TestDecide(t *testing.T) {
 		"invalid: a pod":                          {invalid, Object{Kind: Pod, Wanted: true}, Retain},
 		"invalid: a Secret":                       {invalid, Object{Kind: Secret, Present: true}, Retain},
 		"invalid: a new Service":                  {invalid, Object{Kind: Service}, Retain},
-		"invalid: endpoints that are there":       {invalid, Object{Kind: EndpointSlice, Present: true}, Sync},
+		"invalid: existing endpoints":             {invalid, Object{Kind: EndpointSlice, Present: true}, Sync},
 		"unknown labels: a new tenant namespace":  {uncertain, Object{Kind: Namespace}, Retain},
 		"unknown labels: an old tenant namespace": {uncertain, Object{Kind: Namespace, Present: true}, Sync},
 	} {

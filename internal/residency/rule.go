@@ -23,14 +23,14 @@ const (
 	key         = `([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?` + name
 	requirement = ` *(! *` + key + `|` + key + `( *(=|==|!=) *` + name + `| +(in|notin) *[(] *` + name + `( *, *` + name + `)* *[)])?) *`
 
-	// Pattern matches the selectors that are valid: those of kubectl's --selector, without empty values, < and >. The chart's admission
-	// policies use the same expression, so that both layers read a selector alike.
+	// Pattern matches valid selectors: the syntax of kubectl's --selector, without empty values, < and >. The chart's
+	// admission policies use the same expression, so both accept the same selectors.
 	Pattern = `^` + requirement + `(,` + requirement + `)*$`
 )
 
 var pattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(Pattern) })
 
-// Verdict is what a namespace's rule says about a peer.
+// Verdict is the result of evaluating a namespace's rule for a peer.
 type Verdict int
 
 const (
@@ -42,7 +42,7 @@ const (
 	Invalid
 )
 
-// Rule is a Verdict with its explanation. The zero value allows.
+// Rule is a Verdict with its explanation. The zero value allows the peer.
 type Rule struct {
 	Verdict Verdict
 	// Message says why the peer is not allowed, and what to do.
@@ -77,8 +77,9 @@ func Check(namespace, peering metav1.Object) Rule {
 	return Rule{}
 }
 
-// Disabled reports whether a Secret or ConfigMap is labelled to stay at home. An unknown value counts, so that a typo sends no
-// data to a peer. The values that open a namespace do not, because tools such as Kustomize copy its labels to its objects.
+// Disabled reports whether a Secret or ConfigMap is labelled to stay at home. An unknown label value counts as
+// disabled, so that a typo sends no data to a peer. The values that open a namespace do not, because tools such as
+// Kustomize copy a namespace's labels to its objects.
 func Disabled(o metav1.Object) bool {
 	value, labelled := o.GetLabels()[v1alpha1.LabelOffload]
 	return labelled && value != v1alpha1.OffloadEnabled && value != v1alpha1.OffloadServices
@@ -87,15 +88,15 @@ func Disabled(o metav1.Object) bool {
 // DisabledSelector is the label selector of the objects for which Disabled is true.
 const DisabledSelector = v1alpha1.LabelOffload + "," + v1alpha1.LabelOffload + " notin (" + v1alpha1.OffloadEnabled + "," + v1alpha1.OffloadServices + ")"
 
-// DisabledLabels returns the labels for which Disabled is true.
+// DisabledLabels returns a label set for which Disabled is true.
 func DisabledLabels() map[string]string {
 	return map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadDisabled}
 }
 
-// DisabledInUse is the message of a violation by such an object.
+// DisabledInUse is the Violation message for disabled objects that running pods use.
 const DisabledInUse = "running pods use a Secret or ConfigMap with the label " + v1alpha1.LabelOffload + "=" + v1alpha1.OffloadDisabled
 
-// DisabledMessage explains why a pod that needs such an object stays at home.
+// DisabledMessage explains why a pod that needs a disabled object stays at home.
 func DisabledMessage(kind Kind, name string) string {
 	return fmt.Sprintf("this pod needs %s %s, which may not leave the cluster: it has the label %s=%s, or an unknown value of it", kind, name, v1alpha1.LabelOffload, v1alpha1.OffloadDisabled)
 }
