@@ -1,4 +1,4 @@
-// Package eviction asks for the end of pods, so that PodDisruptionBudgets hold.
+// Package eviction evicts pods through the Eviction API, which honors PodDisruptionBudgets.
 package eviction
 
 import (
@@ -14,21 +14,21 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// answersWithin is how long an eviction may take. While a budget is being processed the API server asks for another try after ten seconds,
-// and client-go waits for that up to ten times: until then nobody else would be evicted.
-const answersWithin = 3 * time.Second
+// evictionTimeout bounds one eviction request. While a PodDisruptionBudget is being processed, the API server responds
+// with a Retry-After of ten seconds, which client-go honors up to ten times. That would block all other evictions.
+const evictionTimeout = 3 * time.Second
 
-// Ask asks for the end of a pod, if it still is what the conditions say. One that has no answer in time counts as refused by a budget
-// (apierrors.IsTooManyRequests): ask again later.
-func Ask(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, conditions *metav1.Preconditions) error {
-	bounded, cancel := context.WithTimeout(ctx, answersWithin)
+// Evict evicts a pod if it meets the preconditions. A timeout is reported like a rejection by a PodDisruptionBudget
+// (apierrors.IsTooManyRequests), so the caller should retry later.
+func Ask(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, preconditions *metav1.Preconditions) error {
+	timeoutCtx, cancel := context.WithTimeout(ctx, evictionTimeout)
 	defer cancel()
-	err := client.PolicyV1().Evictions(pod.Namespace).Evict(bounded, &policyv1.Eviction{
+	err := client.PolicyV1().Evictions(pod.Namespace).Evict(timeoutCtx, &policyv1.Eviction{
 		ObjectMeta:    metav1.ObjectMeta{Name: pod.Name, Namespace: pod.Namespace},
-		DeleteOptions: &metav1.DeleteOptions{Preconditions: conditions},
+		DeleteOptions: &metav1.DeleteOptions{Preconditions: preconditions},
 	})
-	if err != nil && errors.Is(bounded.Err(), context.DeadlineExceeded) && ctx.Err() == nil {
-		return apierrors.NewTooManyRequests(fmt.Sprintf("no answer within %s: %v", answersWithin, err), 0)
+	if err != nil && errors.Is(timeoutCtx.Err(), context.DeadlineExceeded) && ctx.Err() == nil {
+		return apierrors.NewTooManyRequests(fmt.Sprintf("eviction timed out after %s: %v", evictionTimeout, err), 0)
 	}
 	return err
 }

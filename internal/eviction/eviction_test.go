@@ -15,29 +15,29 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
-// TestAsk: an eviction that is put off for long counts as refused by a budget; other answers stay what they are.
-func TestAsk(t *testing.T) {
-	gone := apierrors.NewNotFound(corev1.Resource("pods"), "web")
+// TestEvict checks that a timeout becomes TooManyRequests, and that other results are unchanged.
+func TestEvict(t *testing.T) {
+	notFound := apierrors.NewNotFound(corev1.Resource("pods"), "web")
 	for name, row := range map[string]struct {
-		takes  time.Duration
-		answer error
-		is     func(error) bool
+		latency time.Duration
+		err     error
+		check   func(error) bool
 	}{
-		"it is done":       {is: func(err error) bool { return err == nil }},
-		"the pod is gone":  {answer: gone, is: apierrors.IsNotFound},
-		"it is put off":    {takes: 2 * answersWithin, answer: context.DeadlineExceeded, is: apierrors.IsTooManyRequests},
-		"done at the last": {takes: 2 * answersWithin, is: func(err error) bool { return err == nil }},
+		"success":                    {check: func(err error) bool { return err == nil }},
+		"the pod is gone":            {err: notFound, check: apierrors.IsNotFound},
+		"timeout":                    {latency: 2 * evictionTimeout, err: context.DeadlineExceeded, check: apierrors.IsTooManyRequests},
+		"success after the deadline": {latency: 2 * evictionTimeout, check: func(err error) bool { return err == nil }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				client := informertest.NewClientset()
 				client.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
-					<-time.After(row.takes)
-					return true, nil, row.answer
+					<-time.After(row.latency)
+					return true, nil, row.err
 				})
 				pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
-				if err := Ask(t.Context(), client, pod, nil); !row.is(err) {
-					t.Errorf("the answer is %v", err)
+				if err := Ask(t.Context(), client, pod, nil); !row.check(err) {
+					t.Errorf("unexpected result: %v", err)
 				}
 			})
 		})
