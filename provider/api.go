@@ -18,33 +18,33 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-// serveRetry is how long to wait before a kubelet API that could not be served is tried again.
-const serveRetry = 10 * time.Second
+// serveRetryInterval is the delay before a kubelet API that failed to start is retried.
+const serveRetryInterval = 10 * time.Second
 
-// nodeAPI is the kubelet API of a virtual node. It lasts as long as the node, whichever client reaches the peer, and while the
-// peer is lost too: who asks then is told so. It implements kubelet.Node.
+// nodeAPI is the kubelet API of a virtual node. It lives as long as the node: it survives a change of the peer's
+// client, and keeps serving while the peer is lost so that callers get an explanation. It implements kubelet.Node.
 type nodeAPI struct {
 	node, peer string
-	behind     atomic.Pointer[behind] // never nil once it is served
+	backend    atomic.Pointer[backend] // never nil once the API is served
 
-	tried func()        // closes first; may be called again
-	first chan struct{} // closed once it is served, or could not be for a first time
-	port  atomic.Uint32 // where it is served; 0 before
+	markAttempted func()        // closes attempted; idempotent
+	attempted     chan struct{} // closed after the first attempt to serve, whether or not it succeeded
+	port          atomic.Uint32 // 0 until the API is served
 
-	begin sync.Once
-	stop  func() // ends it and waits; set by begin
+	startOnce sync.Once
+	stop      func() // stops the server and waits for it; set by startOnce
 }
 
-// behind is what is behind a virtual node now. Never changed.
-type behind struct {
+// backend is an immutable snapshot of a virtual node's connection to its peer.
+type backend struct {
 	pair   *reflector.Pair
 	remote *rest.Config
 	lost   error
 }
 
 func newNodeAPI(node, peer string) *nodeAPI {
-	a := &nodeAPI{node: node, peer: peer, first: make(chan struct{})}
-	a.tried = sync.OnceFunc(func() { close(a.first) })
+	a := &nodeAPI{node: node, peer: peer, attempted: make(chan struct{})}
+	a.markAttempted = sync.OnceFunc(func() { close(a.attempted) })
 	return a
 }
 
@@ -56,39 +56,41 @@ func (a *nodeAPI) Peer() string { return a.peer }
 
 // Pods implements kubelet.Node.
 func (a *nodeAPI) Pods() []*corev1.Pod {
-	pods, _ := a.behind.Load().pair.Pods()
+	pods, _ := a.backend.Load().pair.Pods()
 	return pods
 }
 
 // Pod implements kubelet.Node.
 func (a *nodeAPI) Pod(namespace, name string) (*corev1.Pod, bool) {
-	return a.behind.Load().pair.Pod(namespace, name)
+	return a.backend.Load().pair.Pod(namespace, name)
 }
 
 // RemoteNamespace implements kubelet.Node.
 func (a *nodeAPI) RemoteNamespace(local string) (remote string, ok bool) {
-	return a.behind.Load().pair.RemoteNamespace(local)
+	return a.backend.Load().pair.RemoteNamespace(local)
 }
 
 // Absent implements kubelet.Node.
-func (a *nodeAPI) Absent(pod *corev1.Pod) bool { return a.behind.Load().pair.Absent(pod) }
+func (a *nodeAPI) Absent(pod *corev1.Pod) bool { return a.backend.Load().pair.Absent(pod) }
 
 // Remote implements kubelet.Node.
-func (a *nodeAPI) Remote() *rest.Config { return a.behind.Load().remote }
+func (a *nodeAPI) Remote() *rest.Config { return a.backend.Load().remote }
 
 // Lost implements kubelet.Node.
-func (a *nodeAPI) Lost() error { return a.behind.Load().lost }
+func (a *nodeAPI) Lost() error { return a.backend.Load().lost }
 
-// await waits until it is known where the API is served, so that a node is never registered without it after it had it.
-func (a *nodeAPI) await(ctx context.Context) {
+// waitForFirstAttempt blocks until the API has been served or has failed to start, so that a restart does not register
+// the node without its endpoint.
+func (a *nodeAPI) waitForFirstAttempt(ctx context.Context) {
 	select {
-	case <-a.first:
+	case <-a.attempted:
 	case <-ctx.Done():
 	}
 }
 
-// apiOf gives the kubelet API of a peer's node, which may not be served yet; nil when nodes have none. mu is held.
-func (n *Nodes) apiOf(peer Peer) *nodeAPI {
+// apiForLocked returns the kubelet API of a peer's node, which may not be served yet. It returns nil if the kubelet API
+// is disabled.
+func (n *Nodes) apiForLocked(peer Peer) *nodeAPI {
 	if n.cfg.Kubelet == nil {
 		return nil
 	}
@@ -100,18 +102,18 @@ func (n *Nodes) apiOf(peer Peer) *nodeAPI {
 	return a
 }
 
-// ensureAPI serves the kubelet API of a peer's node, of what is behind it now. mu is held.
-func (n *Nodes) ensureAPI(peer Peer, pair *reflector.Pair) {
-	a := n.apiOf(peer)
+// ensureAPILocked updates the backend of a node's kubelet API, and starts serving on the first call.
+func (n *Nodes) ensureAPILocked(peer Peer, pair *reflector.Pair) {
+	a := n.apiForLocked(peer)
 	if a == nil {
 		return
 	}
-	now := &behind{pair: pair, remote: peer.RemoteConfig}
+	current := &backend{pair: pair, remote: peer.RemoteConfig}
 	if peer.Lost {
-		now.lost = fmt.Errorf("peer %s is lost: %s", peer.Peer, peer.Message)
+		current.lost = fmt.Errorf("peer %s is lost: %s", peer.Peer, peer.Message)
 	}
-	a.behind.Store(now)
-	a.begin.Do(func() {
+	a.backend.Store(current)
+	a.startOnce.Do(func() {
 		ctx, cancel := context.WithCancel(n.ctx)
 		var running sync.WaitGroup
 		n.wg.Add(1)
@@ -120,27 +122,27 @@ func (n *Nodes) ensureAPI(peer Peer, pair *reflector.Pair) {
 	})
 }
 
-// runAPI serves the kubelet API of a node until ctx ends.
+// runAPI serves the kubelet API of a node until ctx is done.
 func (n *Nodes) runAPI(ctx context.Context, a *nodeAPI) {
 	for ctx.Err() == nil {
-		err, again := n.keepPorts(ctx), registerRetry // the node is not registered before
+		err, retryAfter := n.reservePorts(ctx), registerRetryInterval // node registration waits for this to succeed
 		if err == nil {
-			err, again = n.cfg.Kubelet.Serve(ctx, a, func(port uint16) { n.served(a, port) }), serveRetry
-			a.tried()
+			err, retryAfter = n.cfg.Kubelet.Serve(ctx, a, func(port uint16) { n.onServing(a, port) }), serveRetryInterval
+			a.markAttempted()
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		n.cfg.Log.Warn("a virtual node has no kubelet API", zap.String("node", a.node), zap.Duration("again", again), zap.Error(err))
+		n.cfg.Log.Warn("cannot serve the kubelet API of a virtual node", zap.String("node", a.node), zap.Duration("again", retryAfter), zap.Error(err))
 		select {
 		case <-ctx.Done():
-		case <-time.After(again):
+		case <-time.After(retryAfter):
 		}
 	}
 }
 
-// served puts into the Node object where its kubelet API is.
-func (n *Nodes) served(a *nodeAPI, port uint16) {
+// onServing publishes the endpoint of the kubelet API in the Node.
+func (n *Nodes) onServing(a *nodeAPI, port uint16) {
 	n.cfg.Log.Info("kubelet API served", zap.String("node", a.node), zap.Uint16("port", port))
 	n.mu.Lock()
 	a.port.Store(uint32(port))
@@ -148,10 +150,10 @@ func (n *Nodes) served(a *nodeAPI, port uint16) {
 		v.node.setEndpoint(n.endpoint(a))
 	}
 	n.mu.Unlock()
-	a.tried()
+	a.markAttempted()
 }
 
-// endpoint is where the kubelet API of a node is; not valid while it is not served.
+// endpoint returns the address of a node's kubelet API, or the zero value while it is not served.
 func (n *Nodes) endpoint(a *nodeAPI) netip.AddrPort {
 	if a == nil || a.port.Load() == 0 {
 		return netip.AddrPort{}
@@ -159,11 +161,12 @@ func (n *Nodes) endpoint(a *nodeAPI) netip.AddrPort {
 	return netip.AddrPortFrom(n.cfg.Kubelet.Address(), uint16(a.port.Load()))
 }
 
-// keepPorts reads once which ports the virtual nodes have had, so that each gets its own again, whichever is served first.
-func (n *Nodes) keepPorts(ctx context.Context) error {
-	n.keeping.Lock()
-	defer n.keeping.Unlock()
-	if n.kept {
+// reservePorts reserves, once, the ports recorded in existing virtual nodes, so that each node keeps its port
+// regardless of startup order.
+func (n *Nodes) reservePorts(ctx context.Context) error {
+	n.portsMu.Lock()
+	defer n.portsMu.Unlock()
+	if n.portsReserved {
 		return nil
 	}
 	nodes, err := n.cfg.Client.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer})
@@ -176,11 +179,11 @@ func (n *Nodes) keepPorts(ctx context.Context) error {
 			n.cfg.Kubelet.Keep(node.Name, uint16(port))
 		}
 	}
-	n.kept = true
+	n.portsReserved = true
 	return nil
 }
 
-// closeAPI ends the kubelet API of a node that is gone.
+// closeAPI stops the kubelet API of a removed node.
 func (n *Nodes) closeAPI(peer string) {
 	n.mu.Lock()
 	a := n.apis[peer]

@@ -26,16 +26,16 @@ import (
 	"github.com/spillway-dev/spillway/provider/kubelet"
 )
 
-// noRules let everything leave.
-type noRules struct{}
+// allowAllRules allows everything to be offloaded.
+type allowAllRules struct{}
 
-func (noRules) Synced() bool                                        { return true }
-func (noRules) Namespace(*corev1.Namespace) NamespaceRules          { return NamespaceRules{} }
-func (noRules) StorageClass(string, string) string                  { return "" }
-func (noRules) Pod(*corev1.Namespace, *corev1.Pod, string) PodRules { return PodRules{} }
+func (allowAllRules) Synced() bool                                        { return true }
+func (allowAllRules) Namespace(*corev1.Namespace) NamespaceRules          { return NamespaceRules{} }
+func (allowAllRules) StorageClass(string, string) string                  { return "" }
+func (allowAllRules) Pod(*corev1.Namespace, *corev1.Pod, string) PodRules { return PodRules{} }
 
-// tellNode answers with what the handler sees of its node.
-func tellNode(n kubelet.Node) (http.Handler, error) {
+// describeNodeHandler responds with a description of its node.
+func describeNodeHandler(n kubelet.Node) (http.Handler, error) {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		remote, _ := n.RemoteNamespace("shop")
 		_, found := n.Pod("shop", "web")
@@ -43,8 +43,8 @@ func tellNode(n kubelet.Node) (http.Handler, error) {
 	}), nil
 }
 
-// kubelets is a Server at 127.0.0.1 from a free port on.
-func kubelets(t *testing.T) (s *kubelet.Server, first uint16) {
+// newKubeletServer returns a Server on 127.0.0.1 whose first port is free.
+func newKubeletServer(t *testing.T) (s *kubelet.Server, first uint16) {
 	t.Helper()
 	cert, key, err := certutil.GenerateSelfSignedCertKey("127.0.0.1", []net.IP{net.IPv4(127, 0, 0, 1)}, nil)
 	if err != nil {
@@ -61,16 +61,16 @@ func kubelets(t *testing.T) (s *kubelet.Server, first uint16) {
 	defer l.Close()
 	first = uint16(l.Addr().(*net.TCPAddr).Port)
 	return kubelet.NewServer(kubelet.ServerConfig{
-		Address: netip.MustParseAddr("127.0.0.1"), FirstPort: first, Handler: tellNode, Log: zaptest.NewLogger(t),
+		Address: netip.MustParseAddr("127.0.0.1"), FirstPort: first, Handler: describeNodeHandler, Log: zaptest.NewLogger(t),
 		Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &pair, nil },
 	}), first
 }
 
-// runNodes runs virtual nodes in the cluster of client until stop, which waits.
+// runNodes runs Nodes until stop is called. stop waits for Run to return.
 func runNodes(t *testing.T, client kubernetes.Interface, s *kubelet.Server) (n *Nodes, stop func()) {
 	t.Helper()
 	n = NewNodes(Config{
-		Client: client, ClusterID: "id-1", Rules: noRules{}, VolumeNamespace: "spillway-system", Kubelet: s,
+		Client: client, ClusterID: "id-1", Rules: allowAllRules{}, VolumeNamespace: "spillway-system", Kubelet: s,
 		Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 	})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -87,51 +87,51 @@ func peerNamed(name string) Peer {
 	return p
 }
 
-// nodePort waits until a node is registered, and gives the port of its kubelet API.
+// nodePort waits until a node is registered, and returns the port of its kubelet API.
 func nodePort(t *testing.T, client kubernetes.Interface, name string) int32 {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); ; {
+	for deadline := time.Now().Add(10 * time.Second); ; {
 		node, err := client.CoreV1().Nodes().Get(t.Context(), name, metav1.GetOptions{})
 		if err == nil {
 			return node.Status.DaemonEndpoints.KubeletEndpoint.Port
 		}
-		if time.Now().After(end) {
+		if time.Now().After(deadline) {
 			t.Fatalf("node %s: %v", name, err)
 		}
 		<-time.After(5 * time.Millisecond)
 	}
 }
 
-// told is what the kubelet API at a port answers; an error when nobody does.
-func told(t *testing.T, port int32) (string, error) {
+// getBody returns the response of the kubelet API at a port.
+func getBody(t *testing.T, port int32) (string, error) {
 	t.Helper()
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("https://127.0.0.1:%d/", port), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := transport.RoundTrip(request)
+	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return "", err
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
 	return string(body), err
 }
 
-func wantTold(t *testing.T, port int32, want string) {
+func expectBody(t *testing.T, port int32, want string) {
 	t.Helper()
-	if got, err := told(t, port); err != nil || got != want {
-		t.Errorf("port %d tells %q (%v), want %q", port, got, err, want)
+	if got, err := getBody(t, port); err != nil || got != want {
+		t.Errorf("port %d returned %q (%v), want %q", port, got, err, want)
 	}
 }
 
-// TestNodes_KubeletAPI: it is told where the peer is now, and lasts until the node is gone.
+// The kubelet API follows changes to the peer's connection, and is served until the node is removed.
 func TestNodes_KubeletAPI(t *testing.T) {
 	client := informertest.NewClientset(&corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.PodSpec{NodeName: "spillway-east"},
 	})
-	s, first := kubelets(t)
+	s, first := newKubeletServer(t)
 	n, stop := runNodes(t, client, s)
 	defer stop()
 	east := peerNamed("east")
@@ -140,16 +140,16 @@ func TestNodes_KubeletAPI(t *testing.T) {
 	if port < int32(first) {
 		t.Fatalf("the node has port %d, want one from %d on", port, first)
 	}
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); <-time.After(5 * time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); <-time.After(5 * time.Millisecond) {
 		if pods, complete := n.Pods(); complete && len(pods) == 1 {
 			break
 		}
 	}
-	wantTold(t, port, `spillway-east of east at https://east: 1 pods, web true, shop is "shop-1f2e", lost: <nil>`)
+	expectBody(t, port, `spillway-east of east at https://east: 1 pods, web true, shop is "shop-1f2e", lost: <nil>`)
 
 	east.Lost, east.Reason, east.Message = true, "PeerUnreachable", "https://east has not answered for 10s"
 	n.Ensure(east)
-	wantTold(t, port, `spillway-east of east at https://east: 1 pods, web true, shop is "shop-1f2e", lost: peer east is lost: https://east has not answered for 10s`)
+	expectBody(t, port, `spillway-east of east at https://east: 1 pods, web true, shop is "shop-1f2e", lost: peer east is lost: https://east has not answered for 10s`)
 
 	moved := peerNamed("east")
 	moved.RemoteConfig, moved.Namespaces = &rest.Config{Host: "https://moved"}, nil
@@ -160,32 +160,32 @@ func TestNodes_KubeletAPI(t *testing.T) {
 	defer conn.Close()
 	n.Ensure(moved)
 	fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: east\r\nConnection: close\r\n\r\n")
-	if answer, err := io.ReadAll(conn); err != nil || len(answer) == 0 {
-		t.Errorf("the connection was cut when the peer moved: %q, %v", answer, err)
+	if response, err := io.ReadAll(conn); err != nil || len(response) == 0 {
+		t.Errorf("the connection was closed when the peer moved: %q, %v", response, err)
 	}
-	if got, err := told(t, port); err != nil || !strings.Contains(got, "at https://moved") {
-		t.Errorf("told %q (%v), want where the peer is now", got, err)
+	if got, err := getBody(t, port); err != nil || !strings.Contains(got, "at https://moved") {
+		t.Errorf("got %q (%v), want the peer's new address", got, err)
 	}
 
-	for end := time.Now().Add(10 * time.Second); ; <-time.After(5 * time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); ; <-time.After(5 * time.Millisecond) {
 		gone, left, err := n.Remove(t.Context(), "east", "spillway-east", true)
 		if gone {
 			break
 		}
-		if time.Now().After(end) {
+		if time.Now().After(deadline) {
 			pods, _ := client.CoreV1().Pods("").List(t.Context(), metav1.ListOptions{})
 			t.Fatalf("the node is not gone: %d pods are left (%v), %v", left, pods.Items, err)
 		}
 	}
-	if got, err := told(t, port); err == nil {
-		t.Errorf("a node that is gone tells %q", got)
+	if got, err := getBody(t, port); err == nil {
+		t.Errorf("a removed node still returns %q", got)
 	}
 }
 
-// TestNodes_KeepTheirPorts: after a restart each node has the port it had, in whichever order they come; the object is not written.
-func TestNodes_KeepTheirPorts(t *testing.T) {
+// After a restart, each node keeps its port regardless of startup order, and the port is not patched again.
+func TestNodes_KeepPortsAcrossRestart(t *testing.T) {
 	client := informertest.NewClientset()
-	s, first := kubelets(t)
+	s, first := newKubeletServer(t)
 	n, stop := runNodes(t, client, s)
 	before := map[string]int32{}
 	for _, name := range []string{"east", "west"} {
@@ -193,20 +193,20 @@ func TestNodes_KeepTheirPorts(t *testing.T) {
 		before[name] = nodePort(t, client, "spillway-"+name)
 	}
 	stop()
-	if got, err := told(t, before["east"]); err == nil {
-		t.Errorf("east tells %q, and nobody leads", got)
+	if got, err := getBody(t, before["east"]); err == nil {
+		t.Errorf("east still returns %q after Run has stopped", got)
 	}
 
-	again := kubelet.NewServer(kubelet.ServerConfig{
-		Address: s.Address(), FirstPort: first, Handler: tellNode, Log: zaptest.NewLogger(t),
+	restarted := kubelet.NewServer(kubelet.ServerConfig{
+		Address: s.Address(), FirstPort: first, Handler: describeNodeHandler, Log: zaptest.NewLogger(t),
 		Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, io.EOF },
 	})
 	client.ClearActions()
-	n, stop = runNodes(t, client, again)
+	n, stop = runNodes(t, client, restarted)
 	defer stop()
 	for _, name := range []string{"north", "west", "east"} {
 		n.Ensure(peerNamed(name))
-		registered(t, n, name)
+		waitForRegistration(t, n, name)
 	}
 	for name, want := range before {
 		if got := nodePort(t, client, "spillway-"+name); got != want {
@@ -216,14 +216,14 @@ func TestNodes_KeepTheirPorts(t *testing.T) {
 	for _, a := range client.Actions() {
 		patch, ok := a.(clienttesting.PatchAction)
 		if ok && a.GetResource().Resource == "nodes" && patch.GetName() != "spillway-north" && strings.Contains(string(patch.GetPatch()), `"daemonEndpoints"`) {
-			t.Errorf("the port is written again: %s", patch.GetPatch())
+			t.Errorf("the port was patched again: %s", patch.GetPatch())
 		}
 	}
 }
 
-func registered(t *testing.T, n *Nodes, peer string) {
+func waitForRegistration(t *testing.T, n *Nodes, peer string) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); <-time.After(5 * time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); <-time.After(5 * time.Millisecond) {
 		if s, ok := n.State(peer); ok && s.Registered {
 			return
 		}

@@ -1,10 +1,12 @@
-// Package provider shows a peer as a virtual node of this cluster: the Node object, its Lease, what can be allocated on
-// it, the pods bound to it (through package reflector), and where its kubelet API is (package kubelet below).
+// Package provider represents a peer as a virtual node of this cluster. It manages the Node, its Lease and allocatable
+// resources, the pods bound to it (through package reflector), and its kubelet API endpoint (package kubelet).
 //
-// It is told the whole wanted state of a node as often as its caller likes (Nodes.Ensure) and says what is really there
-// (Nodes.State). It does not know how a peer is found, authenticated or watched: it gets a client that works.
+// The caller passes a node's complete desired state to Nodes.Ensure, as often as it likes, and reads the observed state
+// from Nodes.State. The package does not discover, authenticate or monitor peers: it is given a working client.
 //
 //	nodes := provider.NewNodes(provider.Config{Client: client, ClusterID: id, Log: log})
-//	go nodes.Run(ctx)
-//	nodes.Ensure(provider.Peer{Peer: "cloud", NodeName: "spillway-cloud", Remote: remote, Reachable: true, Offer: offer})
+//	ready := make(chan struct{})
+//	go nodes.Run(ctx, ready)
+//	<-ready
+//	nodes.Ensure(provider.Peer{Peer: "cloud", NodeName: "spillway-cloud", Remote: remote, Offer: offer})
 package provider

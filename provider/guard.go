@@ -14,50 +14,51 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-// The taint keeps off a virtual node what does not tolerate it. What tolerates every taint, such as the operators of network plug-ins, did
-// not ask to leave home either: a guard keeps it off. That is a pod on the node that runs nowhere, and whose anti-affinity the scheduler
-// obeys: no pod of a namespace that is closed for offloading comes to its node.
+// A virtual node's taint does not repel pods that tolerate every taint, such as CNI operators, although they did not
+// opt in to offloading. A guard does: it is a placeholder pod that is bound to the node but never runs, and whose
+// required anti-affinity keeps out the pods of namespaces that are closed for offloading.
 
-// guardPeer files guards by the peering of their node.
-const guardPeer = "peer"
+// indexByPeer indexes guard pods by the name of their Peering.
+const indexByPeer = "peer"
 
-// guards are those of all virtual nodes.
-type guards struct {
+// guardManager holds the caches and state that the guards of all virtual nodes share. A nil guardManager disables
+// guards.
+type guardManager struct {
 	cfg  *Config
 	home *reflector.Home
 	pods *informer.Cache[*corev1.Pod]
 
-	added     chan struct{} // capacity 1: there is a virtual node
+	nodeAdded chan struct{} // capacity 1; signaled when a virtual node is added
 	ready     chan struct{} // closed once pods has synced, and template and karpenter are set
 	template  *corev1.Pod
 	karpenter atomic.Bool
 	boundPods *informer.Cache[*corev1.Pod] // runs only with Karpenter
 
-	opened chan struct{} // capacity 1: other namespaces may be open
+	openChanges chan struct{} // capacity 1; signaled when the set of open namespaces may have changed
 
-	mu sync.Mutex
-	of map[string]*guard // guarded by mu; by peering, while it has a node
+	mu          sync.Mutex
+	reconcilers map[string]*guardReconciler // guarded by mu; by Peering name
 }
 
-// newGuards returns guards without any; nil where they have no namespace to be in.
-func newGuards(cfg *Config) *guards {
+// newGuardManager returns nil if no namespace is configured for guard pods.
+func newGuardManager(cfg *Config) *guardManager {
 	if cfg.VolumeNamespace == "" {
 		return nil
 	}
-	g := &guards{cfg: cfg, of: map[string]*guard{}, opened: make(chan struct{}, 1), added: make(chan struct{}, 1), ready: make(chan struct{})}
-	g.boundPods = newBoundPods(cfg, g.lookAll)
+	g := &guardManager{cfg: cfg, reconcilers: map[string]*guardReconciler{}, openChanges: make(chan struct{}, 1), nodeAdded: make(chan struct{}, 1), ready: make(chan struct{})}
+	g.boundPods = newBoundPods(cfg, g.enqueueAll)
 	g.pods = informer.New(informer.Options[*corev1.Pod]{
 		Name: "guards of virtual nodes",
 		ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Pods(cfg.VolumeNamespace), func(o *metav1.ListOptions) {
 			o.LabelSelector = v1alpha1.LabelGuard
 		}),
-		Indexers: cache.Indexers{guardPeer: func(obj any) ([]string, error) {
+		Indexers: cache.Indexers{indexByPeer: func(obj any) ([]string, error) {
 			return []string{obj.(*corev1.Pod).Labels[v1alpha1.LabelGuard]}, nil
 		}},
-		Changed: func(before, now *corev1.Pod) {
-			for _, pod := range []*corev1.Pod{before, now} {
+		Changed: func(oldPod, newPod *corev1.Pod) {
+			for _, pod := range []*corev1.Pod{oldPod, newPod} {
 				if pod != nil {
-					g.look(pod.Labels[v1alpha1.LabelGuard])
+					g.enqueue(pod.Labels[v1alpha1.LabelGuard])
 				}
 			}
 		},
@@ -65,22 +66,22 @@ func newGuards(cfg *Config) *guards {
 	return g
 }
 
-// run follows the guards until ctx ends.
-func (g *guards) run(ctx context.Context) {
+// run runs the shared caches and pollers until ctx is done.
+func (g *guardManager) run(ctx context.Context) {
 	if g == nil {
 		return
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { g.tryAgain(ctx) })
+	wg.Go(func() { g.retryRejectedPods(ctx) })
 	wg.Go(func() { g.pods.Run(ctx) })
-	if receive(ctx, g.added) && receive(ctx, g.pods.Synced()) {
+	if receive(ctx, g.nodeAdded) && receive(ctx, g.pods.Synced()) {
 		g.template = guardTemplate(controllerPod(ctx, g.cfg))
 		g.pollKarpenter(ctx)
 	}
 }
 
-// receive waits for a channel, and returns false if ctx ends first.
+// receive waits for a channel, and returns false if ctx is done first.
 func receive[T any](ctx context.Context, c <-chan T) bool {
 	select {
 	case <-c:
@@ -90,53 +91,53 @@ func receive[T any](ctx context.Context, c <-chan T) bool {
 	}
 }
 
-// add returns the guard of a peer's node. Nothing happens before its run.
-func (g *guards) add(peer string, n *node) *guard {
+// add registers and returns the reconciler for a peer's node. The caller must run it.
+func (g *guardManager) add(peer string, n *nodeController) *guardReconciler {
 	if g == nil {
 		return nil
 	}
-	one := &guard{all: g, peer: peer, node: n.name, owner: n, wake: make(chan struct{}, 1)}
-	one.places.Store(1)
+	reconciler := &guardReconciler{manager: g, peer: peer, node: n.name, owner: n, wake: make(chan struct{}, 1)}
+	reconciler.podCount.Store(1)
 	select {
-	case g.added <- struct{}{}:
+	case g.nodeAdded <- struct{}{}:
 	default:
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.of[peer] = one
-	return one
+	g.reconcilers[peer] = reconciler
+	return reconciler
 }
 
-// drop forgets the guard of a node that is gone.
-func (g *guards) drop(peer string) {
+// remove unregisters the reconciler of a deleted node.
+func (g *guardManager) remove(peer string) {
 	if g == nil {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.of, peer)
+	delete(g.reconcilers, peer)
 }
 
-// look has the guard of a peer's node looked at again. It does not block.
-func (g *guards) look(peer string) {
+// enqueue triggers a reconcile of the guards of a peer's node. It does not block.
+func (g *guardManager) enqueue(peer string) {
 	if g == nil {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if one := g.of[peer]; one != nil {
-		one.look()
+	if reconciler := g.reconcilers[peer]; reconciler != nil {
+		reconciler.enqueue()
 	}
 }
 
-// lookAll has all guards looked at again. It does not block.
-func (g *guards) lookAll() {
+// enqueueAll triggers a reconcile of all guards. It does not block.
+func (g *guardManager) enqueueAll() {
 	if g == nil {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, one := range g.of {
-		one.look()
+	for _, reconciler := range g.reconcilers {
+		reconciler.enqueue()
 	}
 }

@@ -37,8 +37,8 @@ const (
 	// karpenterPollInterval bounds how long a newly installed Karpenter is blocked by guards.
 	karpenterPollInterval = 10 * time.Second
 
-	// labelBound tells bound pods from pending ones: since Kubernetes 1.35, the API server copies it from the node at
-	// binding (KEP-4742), and all of Karpenter's nodes have it. Guards treat a pod without it as pending.
+	// labelBound distinguishes bound pods from pending ones: since Kubernetes 1.35, the API server copies it from the
+	// node at binding (KEP-4742), and all of Karpenter's nodes have it. Guards treat a pod without it as pending.
 	labelBound = corev1.LabelTopologyZone
 	// indexTolerating is both the name and the only value of the index of pods that tolerate the taint.
 	indexTolerating = "tolerating"
@@ -76,16 +76,16 @@ func topologyValue(key, peer string) string {
 	return "spillway." + peer
 }
 
-// pollKarpenter updates g.karpenter until ctx ends, and starts the cache of bound pods once Karpenter is found.
-// It closes g.ready after the first answer.
-func (g *guards) pollKarpenter(ctx context.Context) {
+// pollKarpenter updates g.karpenter until ctx is done, and starts the cache of bound pods once Karpenter is found. It
+// closes g.ready after the first successful discovery.
+func (g *guardManager) pollKarpenter(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	startCache := sync.OnceFunc(func() {
 		wg.Go(func() { g.boundPods.Run(ctx) })
 		wg.Go(func() {
 			if receive(ctx, g.boundPods.Synced()) {
-				g.lookAll()
+				g.enqueueAll()
 			}
 		})
 	})
@@ -93,14 +93,14 @@ func (g *guards) pollKarpenter(ctx context.Context) {
 	for {
 		interval := karpenterPollInterval
 		if found, err := servesResource(ctx, g.cfg.Client.Discovery(), karpenterAPI, karpenterNodePools); err != nil {
-			interval = registerRetry
+			interval = registerRetryInterval
 			g.cfg.Log.Debug("cannot discover Karpenter", zap.Error(err))
 		} else {
 			if found {
 				startCache()
 			}
 			if g.karpenter.Swap(found) != found {
-				g.lookAll()
+				g.enqueueAll()
 			}
 			markReady()
 		}
@@ -126,8 +126,8 @@ func newBoundPods(cfg *Config, changed func()) *informer.Cache[*corev1.Pod] {
 			}
 			return nil, nil
 		}},
-		Changed: func(before, now *corev1.Pod) {
-			if is := toleratesTaint(now); is != toleratesTaint(before) || is && !maps.Equal(before.Labels, now.Labels) {
+		Changed: func(oldPod, newPod *corev1.Pod) {
+			if tolerates := toleratesTaint(newPod); tolerates != toleratesTaint(oldPod) || tolerates && !maps.Equal(oldPod.Labels, newPod.Labels) {
 				changed()
 			}
 		},
@@ -166,7 +166,7 @@ func revisionOf(pod *corev1.Pod) (reflector.Template, bool) {
 
 // pendingPods selects the pods that are not bound and belong to no DaemonSet.
 func pendingPods() *metav1.LabelSelector {
-	selector := notOfDaemonSets()
+	selector := nonDaemonSetPods()
 	selector.MatchExpressions = append(selector.MatchExpressions,
 		metav1.LabelSelectorRequirement{Key: labelBound, Operator: metav1.LabelSelectorOpDoesNotExist})
 	return selector
@@ -198,7 +198,7 @@ func toleratingPodTerms(in guardInput) []corev1.PodAffinityTerm {
 	}
 	terms := templateTerms(templates.UnsortedList())
 	if len(namespaces) > 0 {
-		terms = append(terms, corev1.PodAffinityTerm{LabelSelector: notOfDaemonSets(), Namespaces: sets.List(namespaces)})
+		terms = append(terms, corev1.PodAffinityTerm{LabelSelector: nonDaemonSetPods(), Namespaces: sets.List(namespaces)})
 	}
 	return terms
 }

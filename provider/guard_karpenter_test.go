@@ -69,7 +69,7 @@ func TestGuard_SelectionWithKarpenter(t *testing.T) {
 			in.tolerating = append(in.tolerating, cached)
 		}
 	}
-	guards := testGuard().pods(in)
+	guards := testGuard().desiredPods(in)
 	for name, row := range rows {
 		if got := selectedByGuards(t, guards, row.pod); got != row.want {
 			t.Errorf("%s: selected is %v, want %v", name, got, row.want)

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// labelGeneration is on every pod of a DaemonSet, and on no other. Those are let through: without a pod on each node that they tolerate,
-	// their DaemonSet is never whole.
+	// labelGeneration is set on DaemonSet pods only. Guards let those pods through, because a DaemonSet never becomes
+	// fully ready without a pod on every node that it tolerates.
 	labelGeneration = "pod-template-generation"
 )
 
@@ -26,17 +26,17 @@ type guardInput struct {
 	topologyKey string               // empty: the node cannot have guards
 	open        []*corev1.Namespace  // open for offloading
 	excluded    []string             // namespaces whose data residency rule excludes the peer, sorted
-	refused     []reflector.Template // whose pods the peer refuses
+	rejected    []reflector.Template // templates whose pods the peer rejects
 	tolerating  []*corev1.Pod        // with Karpenter: bound pods that tolerate the taint
 }
 
-// pods returns the desired guards; the first is the one against closed namespaces. Each has a single term, because
-// after a guard's deletion the scheduler requeues only pods that match all of its terms.
-func (g *guard) pods(in guardInput) []*corev1.Pod {
+// desiredPods returns the desired guards; the first is the namespace guard, which repels closed namespaces. Each has a
+// single term, because after a guard's deletion the scheduler requeues only pods that match all of its terms.
+func (g *guardReconciler) desiredPods(in guardInput) []*corev1.Pod {
 	if in.topologyKey == "" {
 		return nil
 	}
-	selector, terms := notOfDaemonSets(), templateTerms(in.refused)
+	selector, terms := nonDaemonSetPods(), templateTerms(in.rejected)
 	if in.topologyKey != v1alpha1.LabelPeer {
 		selector, terms = pendingPods(), append(terms, toleratingPodTerms(in)...)
 	}
@@ -44,9 +44,9 @@ func (g *guard) pods(in guardInput) []*corev1.Pod {
 		// For pods that the webhook has not seen, the scheduler would keep choosing this node and have each binding refused.
 		terms = append(terms, corev1.PodAffinityTerm{LabelSelector: selector, Namespaces: in.excluded})
 	}
-	out := []*corev1.Pod{g.pod(in.topologyKey, corev1.PodAffinityTerm{LabelSelector: selector, NamespaceSelector: closed(in.open)}, g.turn.Load())}
+	out := []*corev1.Pod{g.newPod(in.topologyKey, corev1.PodAffinityTerm{LabelSelector: selector, NamespaceSelector: closedNamespaces(in.open)}, g.revision.Load())}
 	for _, term := range terms {
-		out = append(out, g.pod(in.topologyKey, term, 0))
+		out = append(out, g.newPod(in.topologyKey, term, 0))
 	}
 	return out
 }
@@ -69,7 +69,7 @@ func templateTerms(templates []reflector.Template) (terms []corev1.PodAffinityTe
 	return terms
 }
 
-func notOfDaemonSets() *metav1.LabelSelector {
+func nonDaemonSetPods() *metav1.LabelSelector {
 	return &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: labelGeneration, Operator: metav1.LabelSelectorOpDoesNotExist}}}
 }
 
@@ -81,25 +81,27 @@ func antiAffinityTerms(pod *corev1.Pod) []corev1.PodAffinityTerm {
 	return nil
 }
 
-// pod returns the guard against the pods that term selects. Its name has a hash of its spec, which includes the turn.
-func (g *guard) pod(topologyKey string, term corev1.PodAffinityTerm, turn int32) *corev1.Pod {
-	pod := g.all.template.DeepCopy()
-	pod.Namespace, pod.Labels[v1alpha1.LabelGuard], pod.Spec.NodeName = g.all.cfg.VolumeNamespace, g.peer, g.node
+// newPod returns a guard that repels the pods selected by term. Its name contains a hash of its spec, which includes
+// the revision.
+func (g *guardReconciler) newPod(topologyKey string, term corev1.PodAffinityTerm, revision int32) *corev1.Pod {
+	pod := g.manager.template.DeepCopy()
+	pod.Namespace, pod.Labels[v1alpha1.LabelGuard], pod.Spec.NodeName = g.manager.cfg.VolumeNamespace, g.peer, g.node
 	term.TopologyKey = topologyKey
 	pod.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{term},
 	}}
-	if turn > 0 {
-		pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: turnVariable, Value: fmt.Sprint(turn)}}
+	if revision > 0 {
+		pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: revisionEnvVar, Value: fmt.Sprint(revision)}}
 	}
 	hash := fnv.New32a()
-	_ = json.NewEncoder(hash).Encode(pod.Spec) // neither a hash nor plain values fail
+	_ = json.NewEncoder(hash).Encode(pod.Spec) // encoding a PodSpec into a hash cannot fail
 	pod.Name = fmt.Sprintf("guard-%s-%08x", g.peer, hash.Sum32())
 	return pod
 }
 
-// closed selects the namespaces that are not open. Those that are open by their label need not be named: a new one is let in at once.
-func closed(open []*corev1.Namespace) *metav1.LabelSelector {
+// closedNamespaces selects the namespaces that are not open for offloading. Those opened by label are not listed by
+// name, so a new one is admitted without replacing the guard.
+func closedNamespaces(open []*corev1.Namespace) *metav1.LabelSelector {
 	selector := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
 		{Key: v1alpha1.LabelOffload, Operator: metav1.LabelSelectorOpNotIn, Values: []string{v1alpha1.OffloadEnabled}},
 	}}
@@ -118,11 +120,11 @@ func closed(open []*corev1.Namespace) *metav1.LabelSelector {
 	return selector
 }
 
-// guardStatus is what a kubelet would say if the guard ran.
+// guardStatus returns the status that a kubelet would report for a running guard.
 func guardStatus(pod *corev1.Pod, now metav1.Time) corev1.PodStatus {
 	s := corev1.PodStatus{Phase: corev1.PodRunning, StartTime: &now}
-	for _, kind := range []corev1.PodConditionType{corev1.PodScheduled, corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady} {
-		s.Conditions = append(s.Conditions, corev1.PodCondition{Type: kind, Status: corev1.ConditionTrue, LastTransitionTime: now})
+	for _, conditionType := range []corev1.PodConditionType{corev1.PodScheduled, corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady} {
+		s.Conditions = append(s.Conditions, corev1.PodCondition{Type: conditionType, Status: corev1.ConditionTrue, LastTransitionTime: now})
 	}
 	for _, c := range pod.Spec.Containers {
 		s.ContainerStatuses = append(s.ContainerStatuses, corev1.ContainerStatus{

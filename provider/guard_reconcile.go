@@ -23,27 +23,27 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-// guardRetry is the delay after a failed reconcile.
-const guardRetry = 10 * time.Second
+// guardRetryInterval is the delay after a failed reconcile.
+const guardRetryInterval = 10 * time.Second
 
-var errUnknown = errors.New("the namespaces and their policies are not known yet")
+var errNotSynced = errors.New("namespaces and offload policies have not synced yet")
 
-// guard reconciles the guard pods of one virtual node.
-type guard struct {
-	all        *guards
+// guardReconciler reconciles the guard pods of one virtual node.
+type guardReconciler struct {
+	manager    *guardManager
 	peer, node string
-	owner      *node
-	wake       chan struct{} // capacity 1: something may have changed
+	owner      *nodeController
+	wake       chan struct{} // capacity 1; triggers a reconcile
 
-	turn   atomic.Int32 // how often the first guard was renewed, also by earlier processes
-	stale  atomic.Bool  // the first guard is to be renewed
-	places atomic.Int32 // the number of guards, which count against the node's allocatable pods
+	revision     atomic.Int32 // how often the namespace guard was renewed, including by earlier processes
+	needsRenewal atomic.Bool  // the namespace guard must be recreated
+	podCount     atomic.Int32 // the number of guards, which count against the node's allocatable pods
 
 	lastLabels map[string]string // the result of nodeLabels in the last reconcile
 }
 
-// look triggers a reconcile. It does not block.
-func (g *guard) look() {
+// enqueue triggers a reconcile. It does not block.
+func (g *guardReconciler) enqueue() {
 	if g == nil {
 		return
 	}
@@ -53,47 +53,47 @@ func (g *guard) look() {
 	}
 }
 
-// run reconciles until ctx ends.
-func (g *guard) run(ctx context.Context) {
-	if g == nil || !receive(ctx, g.all.ready) || !receive(ctx, g.owner.observed().Synced()) {
+// run reconciles until ctx is done.
+func (g *guardReconciler) run(ctx context.Context) {
+	if g == nil || !receive(ctx, g.manager.ready) || !receive(ctx, g.owner.observed().Synced()) {
 		return
 	}
 	for ctx.Err() == nil {
-		var again <-chan time.Time
-		refused, next := g.all.home.Unwelcome(g.node)
+		var requeue <-chan time.Time
+		rejected, next := g.manager.home.Unwelcome(g.node)
 		if !next.IsZero() {
-			again = time.After(time.Until(next))
+			requeue = time.After(time.Until(next))
 		}
-		err := g.reconcile(ctx, refused)
+		err := g.reconcile(ctx, rejected)
 		if err != nil {
-			again = time.After(guardRetry)
+			requeue = time.After(guardRetryInterval)
 		}
-		if !errors.Is(err, errUnknown) && ctx.Err() == nil {
+		if !errors.Is(err, errNotSynced) && ctx.Err() == nil {
 			g.report(err)
 		}
 		select {
 		case <-ctx.Done():
 		case <-g.wake:
-		case <-again:
+		case <-requeue:
 		}
 	}
 }
 
 // report publishes the result of a reconcile, and logs a new error.
-func (g *guard) report(err error) {
+func (g *guardReconciler) report(err error) {
 	if g.owner.setGuardErr(err) && err != nil {
-		g.all.cfg.Log.Warn("cannot reconcile the guards of a virtual node", zap.String("node", g.node), zap.Error(err))
+		g.manager.cfg.Log.Warn("cannot reconcile the guards of a virtual node", zap.String("node", g.node), zap.Error(err))
 	}
 }
 
 // nodeLabels returns the labels that the desired and the existing guards need on the node. The label of an existing
 // guard overrides the user's until that guard is deleted, because real nodes may have the user's value.
-func (g *guard) nodeLabels(userLabels map[string]string) map[string]string {
+func (g *guardReconciler) nodeLabels(userLabels map[string]string) map[string]string {
 	if g == nil {
 		return nil
 	}
-	keys := []string{topologyKey(g.all.karpenter.Load(), userLabels)}
-	for _, pod := range g.all.pods.Index(guardPeer, g.peer) {
+	keys := []string{topologyKey(g.manager.karpenter.Load(), userLabels)}
+	for _, pod := range g.manager.pods.Index(indexByPeer, g.peer) {
 		for _, term := range antiAffinityTerms(pod) {
 			keys = append(keys, term.TopologyKey)
 		}
@@ -107,39 +107,39 @@ func (g *guard) nodeLabels(userLabels map[string]string) map[string]string {
 	return labels
 }
 
-// input reads the caches. It returns errUnknown until the namespaces have synced.
-func (g *guard) input(refused []reflector.Template) (guardInput, error) {
-	open, known := g.all.home.Open()
+// input reads the caches. It returns errNotSynced until the namespaces have synced.
+func (g *guardReconciler) input(rejected []reflector.Template) (guardInput, error) {
+	open, known := g.manager.home.Open()
 	if !known {
-		return guardInput{}, errUnknown
+		return guardInput{}, errNotSynced
 	}
 	return guardInput{
-		topologyKey: topologyKey(g.all.karpenter.Load(), g.owner.labels()),
-		open:        open, excluded: g.all.home.Excluded(g.node), refused: refused,
-		tolerating: g.all.boundPods.Index(indexTolerating, indexTolerating),
+		topologyKey: topologyKey(g.manager.karpenter.Load(), g.owner.labels()),
+		open:        open, excluded: g.manager.home.Excluded(g.node), rejected: rejected,
+		tolerating: g.manager.boundPods.Index(indexTolerating, indexTolerating),
 	}, nil
 }
 
-// createBeforeNode creates the first guard of a node that does not exist yet, so that the scheduler never sees the node
-// without it. If the API server answers with an error, the node is registered anyway, and run retries.
-func (g *guard) createBeforeNode(ctx context.Context) error {
+// createBeforeNode creates the namespace guard of a node that does not exist yet, so that the scheduler never sees the
+// node without it. If the API server returns an error, the node is registered anyway, and run retries.
+func (g *guardReconciler) createBeforeNode(ctx context.Context) error {
 	in, err := g.input(nil)
 	if err != nil || in.topologyKey == "" {
 		return err
 	}
-	err = g.do(ctx, guardStep{guardMake, g.pods(in)[0]})
+	err = g.execute(ctx, guardStep{guardCreate, g.desiredPods(in)[0]})
 	if statusCode(err) == 0 {
 		return err
 	}
 	g.report(err)
-	g.look()
+	g.enqueue()
 	return nil
 }
 
 // reconcile makes at most one successful write, whose event triggers the next reconcile.
-func (g *guard) reconcile(ctx context.Context, refused []reflector.Template) error {
-	podsSynced := g.all.boundPods.HasSynced()
-	in, err := g.input(refused)
+func (g *guardReconciler) reconcile(ctx context.Context, rejected []reflector.Template) error {
+	podsSynced := g.manager.boundPods.HasSynced()
+	in, err := g.input(rejected)
 	if err != nil {
 		return err
 	}
@@ -149,31 +149,31 @@ func (g *guard) reconcile(ctx context.Context, refused []reflector.Template) err
 	if in.topologyKey == "" {
 		err = errNoTopologyKey
 	}
-	have := g.all.pods.Index(guardPeer, g.peer)
-	g.turn.Store(nextTurn(g.turn.Load(), have, g.stale.Swap(false)))
-	want := g.pods(in)
+	have := g.manager.pods.Index(indexByPeer, g.peer)
+	g.revision.Store(nextRevision(g.revision.Load(), have, g.needsRenewal.Swap(false)))
+	want := g.desiredPods(in)
 	for {
 		step := planGuards(want, have)
-		stepErr := g.do(ctx, step)
-		if err = cmp.Or(err, stepErr); step.deed != guardMake || !isDenied(stepErr) {
+		stepErr := g.execute(ctx, step)
+		if err = cmp.Or(err, stepErr); step.action != guardCreate || !isDenied(stepErr) {
 			break
 		}
 		want = withoutDenied(want, have, step.pod)
 	}
-	if now := int32(len(want)); g.places.Swap(now) != now {
-		g.owner.signal()
+	if count := int32(len(want)); g.podCount.Swap(count) != count {
+		g.owner.requestUpdate()
 	}
 	return err
 }
 
 // syncNodeLabels requests an update of the Node if the guards need other labels. It returns false while the Node lacks
 // the right value of the topology key: new guards would not protect it yet, so the old ones have to stay.
-func (g *guard) syncNodeLabels(key string) bool {
+func (g *guardReconciler) syncNodeLabels(key string) bool {
 	node, exists := g.owner.observed().Get("", g.node)
 	synced := !exists || key == "" || node.Labels[key] == topologyValue(key, g.peer)
 	if labels := g.nodeLabels(g.owner.labels()); !synced || !maps.Equal(labels, g.lastLabels) {
 		g.lastLabels = labels
-		g.owner.signal()
+		g.owner.requestUpdate()
 	}
 	return synced
 }
@@ -204,25 +204,25 @@ func withoutDenied(want, have []*corev1.Pod, denied *corev1.Pod) []*corev1.Pod {
 	return want
 }
 
-// guardDeed is what to do next about the guard of a node.
-type guardDeed string
+// guardAction is the kind of write that a guardStep performs.
+type guardAction string
 
 const (
-	guardNone   guardDeed = ""
-	guardMake   guardDeed = "create"
-	guardRemove guardDeed = "remove" // one that keeps off other namespaces
-	guardShow   guardDeed = "show"   // as running: it has no kubelet
-	guardBind   guardDeed = "bind"   // to its node, with which it goes
+	guardNone       guardAction = ""
+	guardCreate     guardAction = "create"
+	guardDelete     guardAction = "delete"
+	guardSetRunning guardAction = "update status of" // no kubelet reports a guard's status
+	guardSetOwner   guardAction = "set owner of"     // so that the guard is garbage collected with its Node
 )
 
 type guardStep struct {
-	deed guardDeed
-	pod  *corev1.Pod
+	action guardAction
+	pod    *corev1.Pod
 }
 
-// planGuards decides the one next step from the guards that should be there and those that are. Whom a pod keeps off cannot be changed, so
-// another takes its place, and is made first: while there are two, a namespace that was just opened is kept off for a moment longer, and
-// its pods are tried again as soon as the old guard is gone. The other way round, any pod could be scheduled in between.
+// planGuards returns the next step from the existing guards to the desired ones. A pod's anti-affinity is immutable, so
+// a guard is replaced, and the new one is created first: in the opposite order, any pod could be scheduled in between.
+// While both exist, a newly opened namespace stays blocked; its pods are retried as soon as the old guard is deleted.
 func planGuards(want, have []*corev1.Pod) guardStep {
 	find := func(list []*corev1.Pod, name string) *corev1.Pod {
 		if i := slices.IndexFunc(list, func(pod *corev1.Pod) bool { return pod.Name == name }); i >= 0 {
@@ -232,64 +232,64 @@ func planGuards(want, have []*corev1.Pod) guardStep {
 	}
 	for _, pod := range want {
 		if find(have, pod.Name) == nil {
-			return guardStep{guardMake, pod}
+			return guardStep{guardCreate, pod}
 		}
 	}
 	for _, pod := range have {
 		if find(want, pod.Name) == nil && pod.DeletionTimestamp == nil {
-			return guardStep{guardRemove, pod}
+			return guardStep{guardDelete, pod}
 		}
 	}
 	for _, pod := range want {
-		switch there := find(have, pod.Name); {
-		case there.DeletionTimestamp != nil: // it is made again when it is gone
-		case there.Status.Phase != corev1.PodRunning:
-			return guardStep{guardShow, there}
-		case len(there.OwnerReferences) == 0:
-			return guardStep{guardBind, there}
+		switch existing := find(have, pod.Name); {
+		case existing.DeletionTimestamp != nil: // recreated once it is gone
+		case existing.Status.Phase != corev1.PodRunning:
+			return guardStep{guardSetRunning, existing}
+		case len(existing.OwnerReferences) == 0:
+			return guardStep{guardSetOwner, existing}
 		}
 	}
 	return guardStep{}
 }
 
-func (g *guard) do(ctx context.Context, s guardStep) error {
-	if s.deed == guardNone {
+func (g *guardReconciler) execute(ctx context.Context, s guardStep) error {
+	if s.action == guardNone {
 		return nil
 	}
-	pods := g.all.cfg.Client.CoreV1().Pods(g.all.cfg.VolumeNamespace)
+	pods := g.manager.cfg.Client.CoreV1().Pods(g.manager.cfg.VolumeNamespace)
 	var err error
-	switch s.deed {
-	case guardMake:
+	switch s.action {
+	case guardCreate:
 		_, err = pods.Create(ctx, s.pod, metav1.CreateOptions{FieldManager: "spillway"})
 		if apierrors.IsAlreadyExists(err) {
 			return nil
 		}
-	case guardRemove:
+	case guardDelete:
 		err = pods.Delete(ctx, s.pod.Name, metav1.DeleteOptions{
 			GracePeriodSeconds: new(int64), Preconditions: metav1.NewUIDPreconditions(string(s.pod.UID)),
 		})
-	case guardShow:
+	case guardSetRunning:
 		err = g.patch(ctx, s.pod, map[string]any{"status": guardStatus(s.pod, metav1.Now())}, "status")
-	case guardBind:
+	case guardSetOwner:
 		var node *corev1.Node
-		if node, err = g.all.cfg.Client.CoreV1().Nodes().Get(ctx, g.node, metav1.GetOptions{}); err == nil {
+		if node, err = g.manager.cfg.Client.CoreV1().Nodes().Get(ctx, g.node, metav1.GetOptions{}); err == nil {
 			err = g.patch(ctx, s.pod, map[string]any{"metadata": map[string]any{"ownerReferences": []metav1.OwnerReference{
 				{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID, Controller: new(true)},
 			}}})
 		}
 	}
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
-		return fmt.Errorf("%s guard %s: %w", s.deed, s.pod.Name, err)
+		return fmt.Errorf("%s guard %s: %w", s.action, s.pod.Name, err)
 	}
 	return nil
 }
 
-func (g *guard) patch(ctx context.Context, pod *corev1.Pod, what map[string]any, subresources ...string) error {
-	raw, err := json.Marshal(what)
+func (g *guardReconciler) patch(ctx context.Context, pod *corev1.Pod, patch map[string]any, subresources ...string) error {
+	raw, err := json.Marshal(patch)
 	if err != nil {
 		return err
 	}
-	_, err = g.all.cfg.Client.CoreV1().Pods(pod.Namespace).Patch(ctx, pod.Name, types.StrategicMergePatchType, raw,
+	_, err = g.manager.cfg.Client.CoreV1().Pods(pod.Namespace).Patch(ctx, pod.Name, types.StrategicMergePatchType, raw,
 		metav1.PatchOptions{FieldManager: "spillway"}, subresources...)
 	return err
 }

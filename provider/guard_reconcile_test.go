@@ -43,7 +43,7 @@ func runWithGuards(t *testing.T, client *fake.Clientset) *Nodes {
 	return n
 }
 
-// guardedDomains lets a minute pass, and returns the topology key of each guard with its value on the node.
+// guardedDomains waits for a minute, and returns the topology key of each guard with its value on the node.
 func guardedDomains(t *testing.T, client *fake.Clientset) (domains []string, node *corev1.Node) {
 	t.Helper()
 	<-time.After(time.Minute)
@@ -60,7 +60,7 @@ func guardedDomains(t *testing.T, client *fake.Clientset) (domains []string, nod
 	return domains, node
 }
 
-// failWhile fails the requests with a verb and a resource while the result is true.
+// failWhile fails the requests with a verb and a resource while the returned flag is true.
 func failWhile(client *fake.Clientset, verb, resource string, err error) *atomic.Bool {
 	var failing atomic.Bool
 	client.PrependReactor(verb, resource, func(clienttesting.Action) (bool, runtime.Object, error) { return failing.Load(), nil, err })
@@ -71,7 +71,7 @@ func TestGuard_TopologyKeyChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const instanceType = corev1.LabelInstanceTypeStable
 		client := informertest.NewClientset()
-		client.Resources = serves(karpenterAPI, karpenterNodePools)
+		client.Resources = apiResources(karpenterAPI, karpenterNodePools)
 		noKarpenter := failWhile(client, "get", "resource", apierrors.NewNotFound(corev1.Resource(""), ""))
 		noNodeWrites := failWhile(client, "patch", "nodes", apierrors.NewServiceUnavailable("down"))
 		noPodCreates := failWhile(client, "create", "pods", apierrors.NewServiceUnavailable("down"))
@@ -126,9 +126,9 @@ func TestGuard_Denied(t *testing.T) {
 		served   []*metav1.APIResourceList
 		want     []string
 	}{
-		"the node is registered without a guard":  {},
-		"an equivalent old guard stays":           {existing: []runtime.Object{old}, want: []string{v1alpha1.LabelPeer + "=cloud"}},
-		"an old guard that blocks Karpenter goes": {existing: []runtime.Object{old}, served: serves(karpenterAPI, karpenterNodePools)},
+		"the node is registered without a guard":        {},
+		"an equivalent old guard stays":                 {existing: []runtime.Object{old}, want: []string{v1alpha1.LabelPeer + "=cloud"}},
+		"an old guard that blocks Karpenter is deleted": {existing: []runtime.Object{old}, served: apiResources(karpenterAPI, karpenterNodePools)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -143,15 +143,15 @@ func TestGuard_Denied(t *testing.T) {
 				}
 				denied.Store(false)
 				guardedDomains(t, client)
-				if state, _ := n.State("cloud"); theGuard(t, client).Name == old.Name || state.GuardErr != nil {
-					t.Errorf("once admitted: guard %s, error %v", theGuard(t, client).Name, state.GuardErr)
+				if state, _ := n.State("cloud"); onlyGuard(t, client).Name == old.Name || state.GuardErr != nil {
+					t.Errorf("once admitted: guard %s, error %v", onlyGuard(t, client).Name, state.GuardErr)
 				}
 			})
 		})
 	}
 }
 
-func TestGuard_ResemblesTheController(t *testing.T) {
+func TestGuard_CopiesControllerFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(&corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "spillway-system", Name: "controller", Labels: map[string]string{
@@ -167,7 +167,7 @@ func TestGuard_ResemblesTheController(t *testing.T) {
 		})
 		runWithGuards(t, client)
 		guardedDomains(t, client)
-		guard := theGuard(t, client)
+		guard := onlyGuard(t, client)
 		want := map[string]string{"team": "platform", "app.kubernetes.io/name": "spillway-guard", "app.kubernetes.io/component": "guard", v1alpha1.LabelGuard: "cloud"}
 		if diff := cmp.Diff(want, guard.Labels); diff != "" {
 			t.Errorf("labels (-want +got):\n%s", diff)

@@ -20,7 +20,7 @@ const (
 	controllerContainer = "spillwayd"
 )
 
-// controllerPod returns the pod of this process, or nil if it has none. It retries until ctx ends.
+// controllerPod returns the pod of this process, or nil if it has none. It retries until ctx is done.
 func controllerPod(ctx context.Context, cfg *Config) *corev1.Pod {
 	if cfg.PodName == "" {
 		return nil
@@ -31,7 +31,7 @@ func controllerPod(ctx context.Context, cfg *Config) *corev1.Pod {
 			return pod
 		}
 		cfg.Log.Warn("cannot get the controller's pod", zap.String("name", cfg.PodName), zap.Error(err))
-		if apierrors.IsNotFound(err) || !receive(ctx, time.After(registerRetry)) {
+		if apierrors.IsNotFound(err) || !receive(ctx, time.After(registerRetryInterval)) {
 			return nil
 		}
 	}
@@ -79,7 +79,7 @@ func guardTemplate(controller *corev1.Pod) *corev1.Pod {
 // admitted. Pull secrets are not among them: a mirror pod may not refer to Secrets.
 func copyPolicyFields(guard, controller *corev1.Pod) {
 	maps.Copy(guard.Labels, controller.Labels)
-	for _, key := range append(placeLabels(), appsv1.DefaultDeploymentUniqueLabelKey) {
+	for _, key := range append(topologyLabels(), appsv1.DefaultDeploymentUniqueLabelKey) {
 		delete(guard.Labels, key)
 	}
 	i := slices.IndexFunc(controller.Spec.Containers, func(c corev1.Container) bool { return c.Name == controllerContainer })

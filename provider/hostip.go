@@ -8,58 +8,59 @@ import (
 	"go.uber.org/zap"
 )
 
-// Cilium's operator has these objects served in every cluster whose pods have its network, whichever IPAM it uses. Tetragon, which runs on any
-// network, has only another version of the same group.
+// Cilium's operator registers this resource in every cluster that uses Cilium, in any IPAM mode. Tetragon, which runs
+// on any CNI, serves only another version of the same group.
 const (
 	ciliumAPI   = "cilium.io/v2"
 	ciliumNodes = "ciliumnodes"
 )
 
-// networkEvery is how often it is asked again whether the cluster has Cilium: it may get it later.
-const networkEvery = 5 * time.Minute
+// ciliumPollInterval is how often Cilium is rediscovered, since it may be installed later.
+const ciliumPollInterval = 5 * time.Minute
 
-// hostIPs are what pods on virtual nodes show as the addresses of their host: those of the node, which are the controller's. With Cilium they show
-// none: its agents send packets for a pod to the hostIP that it shows. They leave a pod without one to the routes of their node, which lead into the
-// tunnel. mu is held.
-func (n *Nodes) hostIPs() []netip.Addr {
+// hostIPsLocked returns the status.hostIPs of pods on virtual nodes: the node's address, which is the controller's.
+// With Cilium it returns none, because Cilium's agents send a pod's packets to its hostIP. For a pod without one they
+// use the node's routes, which lead into the tunnel.
+func (n *Nodes) hostIPsLocked() []netip.Addr {
 	if n.cfg.Kubelet == nil || n.cilium {
 		return nil
 	}
 	return []netip.Addr{n.cfg.Kubelet.Address()}
 }
 
-// awaitNetwork waits until it is known what pods show: whatever is written before may be wrong, and cost another write for each pod.
-func (n *Nodes) awaitNetwork(ctx context.Context) {
+// waitForCiliumDiscovery blocks until the host IPs are known. A pod status written earlier might have to be written
+// again.
+func (n *Nodes) waitForCiliumDiscovery(ctx context.Context) {
 	select {
-	case <-n.networkKnown:
+	case <-n.ciliumKnown:
 	case <-ctx.Done():
 	}
 }
 
-// watchNetwork keeps known whether the cluster has Cilium, until ctx ends.
-func (n *Nodes) watchNetwork(ctx context.Context) {
+// pollCilium discovers whether the cluster uses Cilium, until ctx is done.
+func (n *Nodes) pollCilium(ctx context.Context) {
 	for known := false; ctx.Err() == nil; {
-		again := networkEvery
+		interval := ciliumPollInterval
 		cilium, err := servesResource(ctx, n.cfg.Client.Discovery(), ciliumAPI, ciliumNodes)
 		switch {
 		case err == nil:
 			n.setCilium(cilium)
 			if !known {
 				known = true
-				close(n.networkKnown)
+				close(n.ciliumKnown)
 			}
 		case !known:
-			again = registerRetry
-			n.cfg.Log.Warn("pods on virtual nodes wait until the pod network is known", zap.Duration("again", again), zap.Error(err))
+			interval = registerRetryInterval
+			n.cfg.Log.Warn("cannot discover the CNI; pods on virtual nodes are not synced until it is known", zap.Duration("again", interval), zap.Error(err))
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(again):
+		case <-time.After(interval):
 		}
 	}
 }
 
-// setCilium has all pods on virtual nodes show what they should.
+// setCilium records whether the cluster uses Cilium, and updates the host IPs of all pods on virtual nodes.
 func (n *Nodes) setCilium(cilium bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -68,6 +69,6 @@ func (n *Nodes) setCilium(cilium bool) {
 	}
 	n.cilium = cilium
 	for _, v := range n.peers {
-		v.pair.Set(n.stateOf(v.peer))
+		v.pair.Set(n.reflectorStateLocked(v.peer))
 	}
 }

@@ -17,17 +17,17 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
-// serves is what an API server says of a group in which it has these kinds.
-func serves(version string, kinds ...string) []*metav1.APIResourceList {
+// apiResources returns the discovery information of a group version with the given resources.
+func apiResources(version string, resources ...string) []*metav1.APIResourceList {
 	list := &metav1.APIResourceList{GroupVersion: version}
-	for _, kind := range kinds {
-		list.APIResources = append(list.APIResources, metav1.APIResource{Name: kind})
+	for _, name := range resources {
+		list.APIResources = append(list.APIResources, metav1.APIResource{Name: name})
 	}
 	return []*metav1.APIResourceList{list}
 }
 
-// offloaded is a cluster with a pod on the node spillway-east that shows an address as that of its host.
-func offloaded(hostIP string) *fake.Clientset {
+// homeWithPod returns a cluster that has a pod with the given hostIP on the node spillway-east.
+func homeWithPod(hostIP string) *fake.Clientset {
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "web-1"},
 		Spec:       corev1.PodSpec{NodeName: "spillway-east", Containers: []corev1.Container{{Name: "app", Image: "app"}}},
@@ -39,8 +39,8 @@ func offloaded(hostIP string) *fake.Clientset {
 	return informertest.NewClientset(pod, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
 }
 
-// runsAnything is a peer whose pods run on a node as soon as they are made.
-func runsAnything() *fake.Clientset {
+// peerRunningPods returns a peer whose pods are Running as soon as they are created.
+func peerRunningPods() *fake.Clientset {
 	peer := informertest.NewClientset()
 	peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		pod := a.(clienttesting.CreateAction).GetObject().(*corev1.Pod)
@@ -54,10 +54,10 @@ func runsAnything() *fake.Clientset {
 	return peer
 }
 
-// runningAt waits until the pod runs and shows this as the address of its host.
-func runningAt(t *testing.T, home *fake.Clientset, hostIP string) {
+// waitForHostIP waits until the pod is Running with the given hostIP.
+func waitForHostIP(t *testing.T, home *fake.Clientset, hostIP string) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); ; <-time.After(5 * time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); ; <-time.After(5 * time.Millisecond) {
 		pod, err := home.CoreV1().Pods("shop").Get(t.Context(), "web", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -65,13 +65,13 @@ func runningAt(t *testing.T, home *fake.Clientset, hostIP string) {
 		if pod.Status.Phase == corev1.PodRunning && pod.Status.HostIP == hostIP && (len(pod.Status.HostIPs) > 0) == (hostIP != "") {
 			return
 		}
-		if time.Now().After(end) {
+		if time.Now().After(deadline) {
 			t.Fatalf("the pod is %s at %q %v, want it Running at %q", pod.Status.Phase, pod.Status.HostIP, pod.Status.HostIPs, hostIP)
 		}
 	}
 }
 
-// hostIPWrites are the patches that change what the pod shows as the address of its host.
+// hostIPWrites returns the patches that change the pod's hostIP.
 func hostIPWrites(home *fake.Clientset) (out []string) {
 	for _, a := range home.Actions() {
 		if p, ok := a.(clienttesting.PatchAction); ok && a.Matches("patch", "pods/status") && strings.Contains(string(p.GetPatch()), `"hostIP"`) {
@@ -81,42 +81,42 @@ func hostIPWrites(home *fake.Clientset) (out []string) {
 	return out
 }
 
-// TestNodes_HostIP: with Cilium, pods on virtual nodes show no address of a host, and those that did lose it in one write. An answer that comes late
-// costs none.
+// With Cilium, pods on virtual nodes have no hostIP, and an existing one is removed in a single write. Slow discovery
+// causes no extra write.
 func TestNodes_HostIP(t *testing.T) {
-	const here = "127.0.0.1" // that of the kubelet API
+	const nodeIP = "127.0.0.1" // the address of the kubelet API
 	for name, row := range map[string]struct {
 		served   []*metav1.APIResourceList
-		failures int32 // of the first questions
+		failures int32 // number of initial discovery requests that fail
 		before   string
 		want     string
 		writes   int
 	}{
-		"another network":                     {nil, 0, "", here, 1},
-		"another network, after a restart":    {nil, 1, here, here, 0},
-		"Tetragon on another network":         {serves("cilium.io/v1alpha1", "tracingpolicies"), 0, here, here, 0},
-		"Cilium":                              {serves(ciliumAPI, "ciliumendpoints", ciliumNodes), 0, "", "", 0},
-		"Cilium, and an upgrade of Spillway":  {serves(ciliumAPI, "ciliumendpoints", ciliumNodes), 0, here, "", 1},
-		"Cilium, and a server that is not up": {serves(ciliumAPI, "ciliumendpoints", ciliumNodes), 1, "", "", 0},
+		"another CNI":                         {nil, 0, "", nodeIP, 1},
+		"another CNI, after a restart":        {nil, 1, nodeIP, nodeIP, 0},
+		"Tetragon on another CNI":             {apiResources("cilium.io/v1alpha1", "tracingpolicies"), 0, nodeIP, nodeIP, 0},
+		"Cilium":                              {apiResources(ciliumAPI, "ciliumendpoints", ciliumNodes), 0, "", "", 0},
+		"Cilium, and an upgrade of Spillway":  {apiResources(ciliumAPI, "ciliumendpoints", ciliumNodes), 0, nodeIP, "", 1},
+		"Cilium, and a server that is not up": {apiResources(ciliumAPI, "ciliumendpoints", ciliumNodes), 1, "", "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			home := offloaded(row.before)
+			home := homeWithPod(row.before)
 			home.Resources = row.served
-			var asked atomic.Int32
+			var requests atomic.Int32
 			home.PrependReactor("get", "resource", func(clienttesting.Action) (bool, runtime.Object, error) {
-				if asked.Add(1) <= row.failures {
+				if requests.Add(1) <= row.failures {
 					return true, nil, errors.New("not up yet")
 				}
 				return false, nil, nil
 			})
-			s, _ := kubelets(t)
+			s, _ := newKubeletServer(t)
 			n, stop := runNodes(t, home, s)
 			defer stop()
 			east := peerNamed("east")
-			east.Remote = runsAnything()
+			east.Remote = peerRunningPods()
 			n.Ensure(east)
-			runningAt(t, home, row.want)
+			waitForHostIP(t, home, row.want)
 			stop()
 			if got := hostIPWrites(home); len(got) != row.writes {
 				t.Errorf("%d writes of hostIP, want %d: %q", len(got), row.writes, got)
@@ -125,21 +125,21 @@ func TestNodes_HostIP(t *testing.T) {
 	}
 }
 
-// TestNodes_CiliumLater: a cluster that gets Cilium, or loses it, while Spillway runs.
-func TestNodes_CiliumLater(t *testing.T) {
-	home := offloaded("")
-	s, _ := kubelets(t)
+// Cilium is installed and removed while Spillway runs.
+func TestNodes_CiliumInstalledLater(t *testing.T) {
+	home := homeWithPod("")
+	s, _ := newKubeletServer(t)
 	n, stop := runNodes(t, home, s)
 	defer stop()
 	east := peerNamed("east")
-	east.Remote = runsAnything()
+	east.Remote = peerRunningPods()
 	n.Ensure(east)
-	runningAt(t, home, "127.0.0.1")
+	waitForHostIP(t, home, "127.0.0.1")
 	n.setCilium(true)
-	runningAt(t, home, "")
+	waitForHostIP(t, home, "")
 	n.Ensure(east)
 	n.setCilium(false)
-	runningAt(t, home, "127.0.0.1")
+	waitForHostIP(t, home, "127.0.0.1")
 	if got := hostIPWrites(home); len(got) != 3 {
 		t.Errorf("%d writes of hostIP, want 3: %q", len(got), got)
 	}

@@ -23,33 +23,33 @@ import (
 )
 
 const (
-	// leaseSeconds and leaseEvery are those of a kubelet: six renewals a minute.
-	leaseSeconds = 40
-	leaseEvery   = 10 * time.Second
-	// statusEvery is how often the node's status is written when nothing changed.
-	statusEvery = 5 * time.Minute
-	// registerRetry is how long to wait before a node that could not be registered is tried again.
-	registerRetry = time.Second
+	// The Lease has the same duration and renewal interval as a kubelet's.
+	leaseDurationSeconds = 40
+	leaseRenewInterval   = 10 * time.Second
+	// statusUpdateInterval is how often an unchanged node status is written.
+	statusUpdateInterval = 5 * time.Minute
+	// registerRetryInterval is the delay before a failed node registration is retried.
+	registerRetryInterval = time.Second
 )
 
-// Labels and taint of every virtual node, besides those every node has.
+// Labels and annotations of virtual nodes, in addition to the well-known ones.
 const (
-	// labelType is what other virtual kubelets carry too: system DaemonSets are commonly written to avoid it.
+	// labelType is also set by other virtual kubelets. System DaemonSets commonly avoid nodes that have it.
 	labelType      = "type"
 	labelTypeValue = "virtual-kubelet"
-	// labelNoDisruption keeps home's node controller from counting the node among those that may have failed together: a peer says nothing
-	// about home's nodes.
-	labelNoDisruption = "node.kubernetes.io/exclude-disruption"
-	// annotationResourcePath tells metrics-server what to ask for, where several nodes answer at one port.
+	// labelExcludeDisruption keeps the node lifecycle controller from counting the node when it detects zone
+	// disruptions: a peer's health says nothing about the local nodes.
+	labelExcludeDisruption = "node.kubernetes.io/exclude-disruption"
+	// annotationResourcePath tells metrics-server which path to scrape when several nodes share a port.
 	annotationResourcePath = "metrics.k8s.io/resource-metrics-path"
 )
 
-// nodeState is what a Node object should say. Plain values; compare with equal.
+// nodeState is the desired state of a Node. Compare it with equal.
 type nodeState struct {
 	labels      map[string]string
 	allocatable corev1.ResourceList
 	version     string   // Kubernetes version of the peer
-	security    string   // Pod Security Standard there; empty: not known
+	podSecurity string   // Pod Security Standard that the peer enforces; empty if unknown
 	features    []string // declared features, sorted
 	ready       bool
 	reason      string
@@ -58,87 +58,87 @@ type nodeState struct {
 
 func (s nodeState) equal(o nodeState) bool {
 	return maps.Equal(s.labels, o.labels) && apiequality.Semantic.DeepEqual(s.allocatable, o.allocatable) && slices.Equal(s.features, o.features) &&
-		s.version == o.version && s.security == o.security && s.ready == o.ready && s.reason == o.reason && s.message == o.message
+		s.version == o.version && s.podSecurity == o.podSecurity && s.ready == o.ready && s.reason == o.reason && s.message == o.message
 }
 
-// node keeps one Node object and its Lease as its state says, through virtual-kubelet's NodeController. It implements
-// vknode.NodeProvider.
-type node struct {
-	guard   *guard // keeps strangers off it; set before run; nil: nobody does
-	usageAt string // path of /metrics/resource, where that is another; set before run
-	name    string
-	client  kubernetes.Interface
+// nodeController keeps one Node and its Lease in the desired state, using virtual-kubelet's NodeController. It
+// implements vknode.NodeProvider.
+type nodeController struct {
+	guard        *guardReconciler // set before run; nil if guards are disabled
+	resourcePath string           // replaces /metrics/resource if not empty; set before run
+	name         string
+	client       kubernetes.Interface
 
 	observed func() *informer.Cache[*corev1.Node] // the Node's metadata
 
-	mu         sync.Mutex
-	state      nodeState      // guarded by mu
-	here       surroundings   // guarded by mu
-	since      metav1.Time    // guarded by mu; when state.ready last changed
-	endpoint   netip.AddrPort // guarded by mu; of the kubelet API; not valid when there is none
-	registered bool           // guarded by mu
-	err        error          // guarded by mu; why the node could not be registered or updated
-	guardErr   error          // guarded by mu; why its guards are not as desired
-	changed    chan struct{}  // capacity 1: state differs from what was last handed to the NodeController
-	noteState  func()         // called when registered, err or guardErr changed
+	mu              sync.Mutex
+	state           nodeState      // guarded by mu
+	cluster         clusterInfo    // guarded by mu
+	readyTransition metav1.Time    // guarded by mu; when state.ready last changed
+	endpoint        netip.AddrPort // guarded by mu; the kubelet API's address, or the zero value
+	registered      bool           // guarded by mu
+	err             error          // guarded by mu; why the node could not be registered or updated
+	guardErr        error          // guarded by mu; why its guards are not as desired
+	changed         chan struct{}  // capacity 1; signaled when the NodeController needs a new desired Node
+	onStatusChange  func()         // called when registered, err or guardErr changed
 }
 
-func newNode(name string, client kubernetes.Interface, state nodeState, noteState func()) *node {
-	n := &node{
-		name: name, client: client, state: state, since: metav1.Now(),
-		here: surroundings{address: corev1.NodeHostName}, changed: make(chan struct{}, 1), noteState: noteState,
+func newNodeController(name string, client kubernetes.Interface, state nodeState, onStatusChange func()) *nodeController {
+	n := &nodeController{
+		name: name, client: client, state: state, readyTransition: metav1.Now(),
+		cluster: clusterInfo{addressType: corev1.NodeHostName}, changed: make(chan struct{}, 1), onStatusChange: onStatusChange,
 	}
 	n.observed = sync.OnceValue(n.newCache)
 	return n
 }
 
-// set hands over the whole wanted state. A change is written at once, an equal state costs nothing.
-func (n *node) set(state nodeState) {
+// setState replaces the desired state. A change is written immediately; an equal state causes no write.
+func (n *nodeController) setState(state nodeState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.state.equal(state) {
 		return
 	}
 	if n.state.ready != state.ready {
-		n.since = metav1.Now()
+		n.readyTransition = metav1.Now()
 	}
 	if !maps.Equal(n.state.labels, state.labels) {
-		n.guard.look()
+		n.guard.enqueue()
 	}
 	n.state = state
-	n.signal()
+	n.requestUpdate()
 }
 
 // labels returns the labels of the desired state. The caller must not change them.
-func (n *node) labels() map[string]string {
+func (n *nodeController) labels() map[string]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.state.labels
 }
 
-// setEndpoint says where the node's kubelet API is. The address is that of the node too.
-func (n *node) setEndpoint(at netip.AddrPort) {
+// setEndpoint sets the address of the node's kubelet API, which is also the node's address.
+func (n *nodeController) setEndpoint(endpoint netip.AddrPort) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.endpoint != at {
-		n.endpoint = at
-		n.signal()
+	if n.endpoint != endpoint {
+		n.endpoint = endpoint
+		n.requestUpdate()
 	}
 }
 
-func (n *node) signal() {
+func (n *nodeController) requestUpdate() {
 	select {
 	case n.changed <- struct{}{}:
 	default:
 	}
 }
 
-// run keeps the node registered until ctx ends.
-func (n *node) run(ctx context.Context) {
-	var minding sync.WaitGroup
-	defer minding.Wait()
-	minding.Go(func() { n.observed().Run(ctx) })
-	if n.guard != nil && !receive(ctx, n.guard.all.ready) {
+// run keeps the node registered until ctx is done.
+func (n *nodeController) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { n.observed().Run(ctx) })
+	if n.guard != nil && !receive(ctx, n.guard.manager.ready) {
 		return
 	}
 	for ctx.Err() == nil {
@@ -146,34 +146,34 @@ func (n *node) run(ctx context.Context) {
 		n.setRegistered(false, err)
 		select {
 		case <-ctx.Done():
-		case <-time.After(registerRetry):
+		case <-time.After(registerRetryInterval):
 		}
 	}
 }
 
-func (n *node) runOnce(ctx context.Context) error {
+func (n *nodeController) runOnce(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if err := n.lookAround(ctx); err != nil {
+	if err := n.discoverCluster(ctx); err != nil {
 		return err
 	}
 	select {
-	case <-n.changed: // is in the object
+	case <-n.changed: // desiredNode below includes the change
 	default:
 	}
-	there, err := n.adopt(ctx)
-	if err == nil && !there && n.guard != nil {
+	exists, err := n.adopt(ctx)
+	if err == nil && !exists && n.guard != nil {
 		err = n.guard.createBeforeNode(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	controller, err := vknode.NewNodeController(n, n.object(), n.client.CoreV1().Nodes(),
+	controller, err := vknode.NewNodeController(n, n.desiredNode(), n.client.CoreV1().Nodes(),
 		vknode.WithNodeEnableLeaseV1WithRenewInterval(
-			patientLeases{n.client.CoordinationV1().Leases(corev1.NamespaceNodeLease)}, leaseSeconds, leaseEvery),
-		vknode.WithNodePingInterval(leaseEvery),
-		vknode.WithNodeStatusUpdateInterval(statusEvery),
-		vknode.WithNodeStatusUpdateErrorHandler(n.statusFailed),
+			retryingLeaseClient{n.client.CoordinationV1().Leases(corev1.NamespaceNodeLease)}, leaseDurationSeconds, leaseRenewInterval),
+		vknode.WithNodePingInterval(leaseRenewInterval),
+		vknode.WithNodeStatusUpdateInterval(statusUpdateInterval),
+		vknode.WithNodeStatusUpdateErrorHandler(n.handleStatusError),
 	)
 	if err != nil {
 		return err
@@ -188,19 +188,19 @@ func (n *node) runOnce(ctx context.Context) error {
 	return controller.Run(ctx)
 }
 
-// statusFailed makes the node again when somebody deleted it, and sees to it that any other failed write is repeated
-// soon: the NodeController itself would wait for the next regular one.
-func (n *node) statusFailed(ctx context.Context, err error) error {
+// handleStatusError recreates a deleted Node. After any other error it schedules a retry, because the NodeController
+// would wait for the next periodic update.
+func (n *nodeController) handleStatusError(ctx context.Context, err error) error {
 	if !apierrors.IsNotFound(err) {
-		time.AfterFunc(registerRetry, n.signal)
+		time.AfterFunc(registerRetryInterval, n.requestUpdate)
 		return err
 	}
-	_, err = n.client.CoreV1().Nodes().Create(ctx, n.object(), metav1.CreateOptions{})
+	_, err = n.client.CoreV1().Nodes().Create(ctx, n.desiredNode(), metav1.CreateOptions{})
 	return err
 }
 
 // newCache watches the Node. A deleted Node must be recreated within 40 s, or its pods are garbage collected.
-func (n *node) newCache() *informer.Cache[*corev1.Node] {
+func (n *nodeController) newCache() *informer.Cache[*corev1.Node] {
 	nodes := n.client.CoreV1().Nodes()
 	return informer.New(informer.Options[*corev1.Node]{
 		Name: "node " + n.name,
@@ -210,91 +210,91 @@ func (n *node) newCache() *informer.Cache[*corev1.Node] {
 		Trim: func(o *corev1.Node) {
 			*o = corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: o.Name, UID: o.UID, ResourceVersion: o.ResourceVersion, Labels: o.Labels}}
 		},
-		Changed: func(before, now *corev1.Node) {
-			if now == nil {
-				n.signal() // writing its status finds out, and makes it again
-			} else if before == nil || !maps.Equal(before.Labels, now.Labels) {
-				n.guard.look()
+		Changed: func(oldNode, newNode *corev1.Node) {
+			if newNode == nil {
+				n.requestUpdate() // the status update fails with NotFound, and handleStatusError recreates the Node
+			} else if oldNode == nil || !maps.Equal(oldNode.Labels, newNode.Labels) {
+				n.guard.enqueue()
 			}
 		},
 	})
 }
 
 // setGuardErr records the result of reconciling the guards, and reports whether it has changed.
-func (n *node) setGuardErr(err error) bool {
+func (n *nodeController) setGuardErr(err error) bool {
 	n.mu.Lock()
 	changed := fmt.Sprint(n.guardErr) != fmt.Sprint(err)
 	n.guardErr = err
 	n.mu.Unlock()
 	if changed {
-		n.noteState()
+		n.onStatusChange()
 	}
 	return changed
 }
 
-func (n *node) guardError() error {
+func (n *nodeController) guardError() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.guardErr
 }
 
-func (n *node) setRegistered(registered bool, err error) {
+func (n *nodeController) setRegistered(registered bool, err error) {
 	n.mu.Lock()
 	same := n.registered == registered && n.err == err
 	n.registered, n.err = registered, err
 	n.mu.Unlock()
 	if !same {
-		n.guard.look()
-		n.noteState()
+		n.guard.enqueue()
+		n.onStatusChange()
 	}
 }
 
-func (n *node) status() (registered bool, err error) {
+func (n *nodeController) status() (registered bool, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.registered, n.err
 }
 
-// Ping implements vknode.NodeProvider. The Lease says that this process lives, not that the peer answers: that is what
-// the Ready condition says.
-func (n *node) Ping(ctx context.Context) error { return ctx.Err() }
+// Ping implements vknode.NodeProvider. The Lease shows only that this process is alive; the Ready condition shows
+// whether the peer is reachable.
+func (n *nodeController) Ping(ctx context.Context) error { return ctx.Err() }
 
 // NotifyNodeStatus implements vknode.NodeProvider.
-func (n *node) NotifyNodeStatus(ctx context.Context, notify func(*corev1.Node)) {
+func (n *nodeController) NotifyNodeStatus(ctx context.Context, notify func(*corev1.Node)) {
 	go func() {
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-n.changed:
-				notify(n.object())
-			case <-time.After(homeEvery):
-				_ = n.lookAround(ctx) // what was known holds on
+				notify(n.desiredNode())
+			case <-time.After(clusterInfoInterval):
+				_ = n.discoverCluster(ctx) // on error, keep the previous values
 			}
 		}
 	}()
 }
 
-// object is the wanted Node.
-func (n *node) object() *corev1.Node {
+// desiredNode builds the desired Node.
+func (n *nodeController) desiredNode() *corev1.Node {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	labels := map[string]string{
 		corev1.LabelOSStable:             "linux",
 		corev1.LabelNodeExcludeBalancers: "true",
-		labelNoDisruption:                "true",
+		labelExcludeDisruption:           "true",
 		labelType:                        labelTypeValue,
 	}
 	maps.Copy(labels, n.state.labels)
 	maps.Copy(labels, n.guard.nodeLabels(n.state.labels))
 	annotations := map[string]string{v1alpha1.AnnotationPeerVersion: n.state.version}
-	if n.state.security != "" {
-		annotations[v1alpha1.AnnotationPodSecurity] = n.state.security
+	if n.state.podSecurity != "" {
+		annotations[v1alpha1.AnnotationPodSecurity] = n.state.podSecurity
 	}
-	if n.usageAt != "" {
-		annotations[annotationResourcePath] = n.usageAt
+	if n.resourcePath != "" {
+		annotations[annotationResourcePath] = n.resourcePath
 	}
-	addresses, endpoints := addressesOf(n.name, n.endpoint, n.here.address)
+	addresses, endpoints := nodeAddresses(n.name, n.endpoint, n.cluster.addressType)
 	return &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: labels, Annotations: annotations},
 		Spec: corev1.NodeSpec{
@@ -303,49 +303,52 @@ func (n *node) object() *corev1.Node {
 		},
 		Status: corev1.NodeStatus{
 			Capacity:    n.state.allocatable,
-			Allocatable: n.allocatable(),
-			Conditions:  conditions(n.state, n.since),
+			Allocatable: n.allocatableLocked(),
+			Conditions:  nodeConditions(n.state, n.readyTransition),
 			Addresses:   addresses,
 
 			DaemonEndpoints:  endpoints,
 			DeclaredFeatures: n.state.features,
 			NodeInfo: corev1.NodeSystemInfo{
-				KubeletVersion: n.here.version, OperatingSystem: "linux", Architecture: n.state.labels[corev1.LabelArchStable],
+				KubeletVersion: n.cluster.version, OperatingSystem: "linux", Architecture: n.state.labels[corev1.LabelArchStable],
 			},
 		},
 	}
 }
 
-// providerID is the node's own: Karpenter files nodes by it. Nobody can change that of a Node that is there, and those that early versions made keep
-// that of their peer. It must have no further part: the cluster autoscaler for Compute Engine stops at an id that does not look like three.
+// providerID returns an ID that is unique to the node, because Karpenter indexes nodes by it. The field is immutable,
+// so Nodes created by early versions keep an ID derived from their peer. The ID must not have more path segments: the
+// cluster autoscaler for Compute Engine fails on an ID that does not split into three.
 func providerID(node string) string { return "spillway://" + node }
 
-// allocatable is what the peer offers, and the places of the guards, which take nothing of it. mu is held.
-func (n *node) allocatable() corev1.ResourceList {
+// allocatableLocked returns the peer's offer plus one pod for each guard, since guards use none of the peer's capacity.
+func (n *nodeController) allocatableLocked() corev1.ResourceList {
 	offered, bounded := n.state.allocatable[corev1.ResourcePods]
 	if n.guard == nil || !bounded {
 		return n.state.allocatable
 	}
 	out := maps.Clone(n.state.allocatable)
-	offered.Add(*resource.NewQuantity(int64(n.guard.places.Load()), resource.DecimalSI))
+	offered.Add(*resource.NewQuantity(int64(n.guard.podCount.Load()), resource.DecimalSI))
 	out[corev1.ResourcePods] = offered
 	return out
 }
 
-// addressesOf says where a node is. The API server asks its kubelet API at the first address of the type that it prefers; without a
-// port it would ask port 10250, where another machine's kubelet may be: a node without kubelet API has no address but its name. One
-// with it has no name among them, which nobody could resolve, but one address of the given type.
-func addressesOf(name string, endpoint netip.AddrPort, kind corev1.NodeAddressType) (addresses []corev1.NodeAddress, endpoints corev1.NodeDaemonEndpoints) {
+// nodeAddresses returns a node's addresses and kubelet port. The API server dials the first address of its preferred
+// type, at port 10250 by default, where a real kubelet may be listening. So a node without a kubelet API has only its
+// name as an address. A node with one has a single address of the given type, and omits its name, which does not
+// resolve.
+func nodeAddresses(name string, endpoint netip.AddrPort, addressType corev1.NodeAddressType) (addresses []corev1.NodeAddress, endpoints corev1.NodeDaemonEndpoints) {
 	if !endpoint.IsValid() {
 		return []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}}, endpoints
 	}
 	endpoints.KubeletEndpoint.Port = int32(endpoint.Port())
-	return []corev1.NodeAddress{{Type: kind, Address: endpoint.Addr().String()}}, endpoints
+	return []corev1.NodeAddress{{Type: addressType, Address: endpoint.Addr().String()}}, endpoints
 }
 
-// conditions are those of a kubelet. A peer has no disk or memory of its own to be short of. NetworkUnavailable is not among them: a cloud that
-// makes routes to nodes says it of a virtual one again after each write of ours, and pods that are sent there tolerate it.
-func conditions(s nodeState, since metav1.Time) []corev1.NodeCondition {
+// nodeConditions returns the conditions that a kubelet reports. The pressure conditions do not apply to a peer.
+// NetworkUnavailable is left out: a cloud's route controller would set it again after each of our updates, and
+// offloaded pods tolerate it.
+func nodeConditions(s nodeState, since metav1.Time) []corev1.NodeCondition {
 	ready := corev1.ConditionFalse
 	if s.ready {
 		ready = corev1.ConditionTrue

@@ -12,28 +12,30 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// appliedMeta is where the NodeController keeps the labels that it has written: what is in it and wanted no more, it takes away.
-const appliedMeta = "virtual-kubelet.io/last-applied-object-meta"
+// annotationLastAppliedMeta is where the NodeController records the labels that it has written. It removes those that
+// are recorded there and no longer desired.
+const annotationLastAppliedMeta = "virtual-kubelet.io/last-applied-object-meta"
 
-// adopt makes a Node that is there already what the NodeController, which writes the spec only when it makes one, would not: its taint gets
-// the name of its peering, and labels of places that an earlier version gave it are nobody's from now on, so that they stay until somebody
-// takes them away: pods may be selected by them. Other taints, and whether it is cordoned, stay. It says whether there is a Node.
-func (n *node) adopt(ctx context.Context) (there bool, err error) {
+// adopt updates an existing Node in ways that the NodeController does not, since it writes the spec only on creation.
+// It sets the taint's value to the Peering's name, and gives up ownership of topology labels set by an earlier version,
+// so that they stay until a user removes them: pods may select them. Other taints and spec.unschedulable are preserved.
+// It reports whether the Node exists.
+func (n *nodeController) adopt(ctx context.Context) (exists bool, err error) {
 	nodes := n.client.CoreV1().Nodes()
-	seen, err := nodes.Get(ctx, n.name, metav1.GetOptions{})
+	existing, err := nodes.Get(ctx, n.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return false, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("get node %s: %w", n.name, err)
 	}
-	wanted, patch := n.object(), map[string]any{}
-	meta := map[string]any{"resourceVersion": seen.ResourceVersion} // a taint added meanwhile is not lost
-	if taints, differs := namedTaints(seen.Spec.Taints, wanted.Spec.Taints[0]); differs {
+	desired, patch := n.desiredNode(), map[string]any{}
+	meta := map[string]any{"resourceVersion": existing.ResourceVersion} // fails rather than drop a concurrently added taint
+	if taints, changed := withTaintValue(existing.Spec.Taints, desired.Spec.Taints[0]); changed {
 		patch["spec"] = map[string]any{"taints": taints}
 	}
-	if applied, differs := withoutPlaces(seen.Annotations[appliedMeta], wanted.Labels); differs {
-		meta["annotations"] = map[string]any{appliedMeta: applied}
+	if applied, changed := withoutTopologyLabels(existing.Annotations[annotationLastAppliedMeta], desired.Labels); changed {
+		meta["annotations"] = map[string]any{annotationLastAppliedMeta: applied}
 	}
 	if len(patch) == 0 && len(meta) == 1 {
 		return true, nil
@@ -44,47 +46,49 @@ func (n *node) adopt(ctx context.Context) (there bool, err error) {
 		return true, err
 	}
 	if _, err := nodes.Patch(ctx, n.name, types.MergePatchType, raw, metav1.PatchOptions{FieldManager: "spillway"}); err != nil {
-		return true, fmt.Errorf("take over node %s: %w", n.name, err)
+		return true, fmt.Errorf("adopt node %s: %w", n.name, err)
 	}
 	return true, nil
 }
 
-// namedTaints returns the taints with the value that ours should have; false when it has it, or when somebody took ours away.
-func namedTaints(taints []corev1.Taint, ours corev1.Taint) (named []corev1.Taint, differs bool) {
-	named = slices.Clone(taints)
-	for i := range named {
-		if named[i].Key == ours.Key && named[i].Effect == ours.Effect && named[i].Value != ours.Value {
-			named[i].Value, differs = ours.Value, true
+// withTaintValue returns the taints with the value of ours corrected. changed is false if the value is already correct
+// or the taint was removed.
+func withTaintValue(taints []corev1.Taint, ours corev1.Taint) (updated []corev1.Taint, changed bool) {
+	updated = slices.Clone(taints)
+	for i := range updated {
+		if updated[i].Key == ours.Key && updated[i].Effect == ours.Effect && updated[i].Value != ours.Value {
+			updated[i].Value, changed = ours.Value, true
 		}
 	}
-	return named, differs
+	return updated, changed
 }
 
-// withoutPlaces returns what the NodeController has noted without the labels of places that are not wanted; false when it has none.
-func withoutPlaces(applied string, wanted map[string]string) (without string, differs bool) {
+// withoutTopologyLabels removes the topology labels that are not desired from the last-applied annotation. changed is
+// false if it has none.
+func withoutTopologyLabels(applied string, desired map[string]string) (updated string, changed bool) {
 	var meta map[string]any
 	if json.Unmarshal([]byte(applied), &meta) != nil {
-		return "", false // it is not there, and nothing is taken away
+		return "", false // without the annotation, the NodeController removes no labels
 	}
 	labels, _ := meta["labels"].(map[string]any)
-	for _, key := range placeLabels() {
-		if _, keep := wanted[key]; keep {
+	for _, key := range topologyLabels() {
+		if _, keep := desired[key]; keep {
 			continue
 		}
 		if _, has := labels[key]; has {
 			delete(labels, key)
-			differs = true
+			changed = true
 		}
 	}
-	if !differs {
+	if !changed {
 		return "", false
 	}
 	raw, err := json.Marshal(meta)
 	return string(raw), err == nil
 }
 
-// placeLabels are those by which home spreads its pods and judges its own nodes. A virtual node has them only if the user says so: it is no
-// host, and no zone of home.
-func placeLabels() []string {
+// topologyLabels returns the labels that the home cluster uses to spread pods and to evaluate the health of its zones.
+// A virtual node is neither a host nor part of a local zone, so it has them only if the user sets them.
+func topologyLabels() []string {
 	return []string{corev1.LabelHostname, corev1.LabelTopologyZone, corev1.LabelTopologyRegion}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestNode_NamesItsTaint: a Node that an earlier version made says whose it is, once, and keeps what others wrote on it.
-func TestNode_NamesItsTaint(t *testing.T) {
+// A Node created by an earlier version gets the taint's value in a single write, and keeps changes made by others.
+func TestNode_AdoptSetsTaintValue(t *testing.T) {
 	other := corev1.Taint{Key: "maintenance", Value: "tonight", Effect: corev1.TaintEffectNoExecute}
 	ours := corev1.Taint{Key: v1alpha1.TaintVirtualNode, Effect: corev1.TaintEffectNoSchedule}
 	named := corev1.Taint{Key: v1alpha1.TaintVirtualNode, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}
@@ -27,17 +27,17 @@ func TestNode_NamesItsTaint(t *testing.T) {
 	}{
 		"a taint without value":        {[]corev1.Taint{other, ours}, []corev1.Taint{other, named}, 1},
 		"a taint with the peer's name": {[]corev1.Taint{named, other}, []corev1.Taint{named, other}, 0},
-		"a taint that was taken away":  {[]corev1.Taint{other}, []corev1.Taint{other}, 0},
+		"a taint that was removed":     {[]corev1.Taint{other}, []corev1.Taint{other}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			peer := peerWithOffer()
 			client := informertest.NewClientset(&corev1.Node{
 				ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName}, Spec: corev1.NodeSpec{Taints: row.before, Unschedulable: true},
 			})
-			n := newNode(peer.NodeName, client, wantedState(peer), func() {})
+			n := newNodeController(peer.NodeName, client, desiredNodeState(peer), func() {})
 			for range 2 {
-				if there, err := n.adopt(t.Context()); err != nil || !there {
-					t.Fatalf("there: %v, error %v", there, err)
+				if exists, err := n.adopt(t.Context()); err != nil || !exists {
+					t.Fatalf("exists: %v, error %v", exists, err)
 				}
 			}
 			got, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
@@ -58,20 +58,19 @@ func TestNode_NamesItsTaint(t *testing.T) {
 			}
 		})
 	}
-	there, err := newNode("new", informertest.NewClientset(), wantedState(peerWithOffer()), func() {}).adopt(t.Context())
-	if err != nil || there {
-		t.Errorf("a Node that is not there yet: there %v, error %v", there, err)
+	exists, err := newNodeController("new", informertest.NewClientset(), desiredNodeState(peerWithOffer()), func() {}).adopt(t.Context())
+	if err != nil || exists {
+		t.Errorf("missing Node: exists %v, error %v", exists, err)
 	}
 }
 
-// TestNode_KeepsOldPlaces: the labels of places that an earlier version gave a Node stay on it when this one takes over, and whoever takes them
-// away is not contradicted.
-func TestNode_KeepsOldPlaces(t *testing.T) {
+// Topology labels set by an earlier version survive adoption, and are not restored after a user removes them.
+func TestNode_AdoptKeepsTopologyLabels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := map[string]string{corev1.LabelHostname: "spillway-cloud", corev1.LabelTopologyZone: "eu-1", "gone": "yes"}
 		peer := peerWithOffer()
 		client := informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName, Labels: old, Annotations: map[string]string{
-			appliedMeta: `{"name":"spillway-cloud","labels":{"kubernetes.io/hostname":"spillway-cloud","topology.kubernetes.io/zone":"eu-1","gone":"yes"}}`,
+			annotationLastAppliedMeta:                     `{"name":"spillway-cloud","labels":{"kubernetes.io/hostname":"spillway-cloud","topology.kubernetes.io/zone":"eu-1","gone":"yes"}}`,
 			"virtual-kubelet.io/last-applied-node-status": `{}`,
 		}}})
 		labels := func() map[string]string {
@@ -81,13 +80,13 @@ func TestNode_KeepsOldPlaces(t *testing.T) {
 			}
 			return node.Labels
 		}
-		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
+		n := newNodeController(peer.NodeName, client, desiredNodeState(peer), func() {})
 		go n.run(t.Context())
 		<-time.After(time.Minute)
 		synctest.Wait()
 		got := labels()
-		if got[corev1.LabelHostname] == "" || got[corev1.LabelTopologyZone] == "" || got["gone"] != "" || got[labelNoDisruption] == "" {
-			t.Errorf("labels %v: want the host name and the zone kept, what is no place and not wanted gone, and the new ones there", got)
+		if got[corev1.LabelHostname] == "" || got[corev1.LabelTopologyZone] == "" || got["gone"] != "" || got[labelExcludeDisruption] == "" {
+			t.Errorf("labels %v: want hostname and zone kept, other stale labels removed, and new labels added", got)
 		}
 		patch := []byte(`{"metadata":{"labels":{"kubernetes.io/hostname":null}}}`)
 		if _, err := client.CoreV1().Nodes().Patch(t.Context(), peer.NodeName, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
@@ -95,35 +94,35 @@ func TestNode_KeepsOldPlaces(t *testing.T) {
 		}
 		<-time.After(time.Hour)
 		synctest.Wait()
-		if name, back := labels()[corev1.LabelHostname]; back {
-			t.Errorf("the label %s is back", name)
+		if name, restored := labels()[corev1.LabelHostname]; restored {
+			t.Errorf("the label %s was restored", name)
 		}
 	})
 }
 
-// TestNode_KeepsItsProviderID: the API server refuses another one, so a Node that an early version made keeps its own, and nobody tries to change it.
-func TestNode_KeepsItsProviderID(t *testing.T) {
+// spec.providerID is immutable, so the controller must not try to change that of a Node created by an early version.
+func TestNode_KeepsProviderID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const old = "spillway://5f0f3d0e-2a38-4b6c-9f5d-6b1c3f1f8a11"
 		peer := peerWithOffer()
 		client := informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName}, Spec: corev1.NodeSpec{ProviderID: old}})
-		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
+		n := newNodeController(peer.NodeName, client, desiredNodeState(peer), func() {})
 		go n.run(t.Context())
 		<-time.After(time.Minute)
 		peer.Lost, peer.Reason = true, "PeerUnreachable"
-		n.set(wantedState(peer))
+		n.setState(desiredNodeState(peer))
 		<-time.After(time.Hour)
 		synctest.Wait()
 		node, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
-		if err != nil || node.Spec.ProviderID != old || ready(node) {
-			t.Errorf("the Node has the id %s, want %s; ready: %t; %v", node.Spec.ProviderID, old, ready(node), err)
+		if err != nil || node.Spec.ProviderID != old || isNodeReady(node) {
+			t.Errorf("providerID is %s, want %s; ready: %t; %v", node.Spec.ProviderID, old, isNodeReady(node), err)
 		}
 		for _, a := range client.Actions() {
 			if p, ok := a.(clienttesting.PatchAction); ok && strings.Contains(string(p.GetPatch()), "providerID") {
-				t.Errorf("the id is written: %s", p.GetPatch())
+				t.Errorf("providerID was patched: %s", p.GetPatch())
 			}
 			if a.Matches("update", "nodes") {
-				t.Errorf("the whole Node is written")
+				t.Errorf("the Node was updated instead of patched")
 			}
 		}
 	})

@@ -11,36 +11,38 @@ import (
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 )
 
-// patientLeases try again by themselves while the API server is away, and stop when they are told to. Virtual-kubelet's own loop sleeps up to 14 s
-// between two attempts, whatever its context says. Who has lost the Lease of the controller has to end sooner, or its process ends.
-type patientLeases struct {
+// retryingLeaseClient retries while the API server is unavailable, and stops as soon as the context is done.
+// virtual-kubelet's own retry loop sleeps for up to 14 s regardless of its context, but a controller that has lost
+// leadership must stop sooner, or its process exits.
+type retryingLeaseClient struct {
 	coordinationclient.LeaseInterface
 }
 
-// Get is of [coordinationclient.LeaseInterface].
-func (l patientLeases) Get(ctx context.Context, name string, o metav1.GetOptions) (*coordinationv1.Lease, error) {
-	return patiently(ctx, func() (*coordinationv1.Lease, error) { return l.LeaseInterface.Get(ctx, name, o) })
+// Get implements [coordinationclient.LeaseInterface].
+func (l retryingLeaseClient) Get(ctx context.Context, name string, o metav1.GetOptions) (*coordinationv1.Lease, error) {
+	return retryLeaseRequest(ctx, func() (*coordinationv1.Lease, error) { return l.LeaseInterface.Get(ctx, name, o) })
 }
 
-// Create is of [coordinationclient.LeaseInterface].
-func (l patientLeases) Create(ctx context.Context, lease *coordinationv1.Lease, o metav1.CreateOptions) (*coordinationv1.Lease, error) {
-	return patiently(ctx, func() (*coordinationv1.Lease, error) { return l.LeaseInterface.Create(ctx, lease, o) })
+// Create implements [coordinationclient.LeaseInterface].
+func (l retryingLeaseClient) Create(ctx context.Context, lease *coordinationv1.Lease, o metav1.CreateOptions) (*coordinationv1.Lease, error) {
+	return retryLeaseRequest(ctx, func() (*coordinationv1.Lease, error) { return l.LeaseInterface.Create(ctx, lease, o) })
 }
 
-// patiently returns what the API server answers. Where ctx ends first that is nothing: no Lease, and no error to sleep after.
-func patiently(ctx context.Context, ask func() (*coordinationv1.Lease, error)) (*coordinationv1.Lease, error) {
-	for said := false; ; said = true {
-		lease, err := ask()
+// retryLeaseRequest repeats request until it succeeds or fails with NotFound or AlreadyExists. If ctx is done first, it
+// returns nil, nil, because virtual-kubelet would sleep after an error.
+func retryLeaseRequest(ctx context.Context, request func() (*coordinationv1.Lease, error)) (*coordinationv1.Lease, error) {
+	for logged := false; ; logged = true {
+		lease, err := request()
 		if err == nil || apierrors.IsNotFound(err) || apierrors.IsAlreadyExists(err) {
 			return lease, err
 		}
-		if !said && ctx.Err() == nil {
-			log.G(ctx).WithError(err).Warn("the Lease of the node cannot be had; it is tried again every second")
+		if !logged && ctx.Err() == nil {
+			log.G(ctx).WithError(err).Warn("cannot get or create the node's Lease; retrying every second")
 		}
 		select {
 		case <-ctx.Done():
 			return nil, nil
-		case <-time.After(registerRetry):
+		case <-time.After(registerRetryInterval):
 		}
 	}
 }

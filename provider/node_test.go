@@ -38,7 +38,7 @@ func peerWithOffer() Peer {
 	}
 }
 
-func TestWantedState(t *testing.T) {
+func TestDesiredNodeState(t *testing.T) {
 	lost := peerWithOffer()
 	lost.Lost, lost.Reason, lost.Message = true, "PeerUnreachable", "no answer"
 	rows := map[string]struct {
@@ -46,12 +46,12 @@ func TestWantedState(t *testing.T) {
 		ready  bool
 		reason string
 	}{
-		"a peer that answers": {peerWithOffer(), true, "PeerReady"},
-		"a peer that is lost": {lost, false, "PeerUnreachable"},
+		"reachable peer": {peerWithOffer(), true, "PeerReady"},
+		"lost peer":      {lost, false, "PeerUnreachable"},
 	}
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) {
-			s := wantedState(row.peer)
+			s := desiredNodeState(row.peer)
 			if s.ready != row.ready || s.reason != row.reason {
 				t.Errorf("ready %v, reason %s; want %v, %s", s.ready, s.reason, row.ready, row.reason)
 			}
@@ -62,11 +62,11 @@ func TestWantedState(t *testing.T) {
 	}
 }
 
-func TestNodeObject(t *testing.T) {
-	n := newNode("spillway-cloud", nil, wantedState(peerWithOffer()), func() {})
-	node := n.object()
+func TestDesiredNode(t *testing.T) {
+	n := newNodeController("spillway-cloud", nil, desiredNodeState(peerWithOffer()), func() {})
+	node := n.desiredNode()
 	if len(node.Spec.Taints) != 1 || node.Spec.Taints[0] != (corev1.Taint{Key: v1alpha1.TaintVirtualNode, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}) {
-		t.Errorf("taints %v: pods that do not ask for it must stay off", node.Spec.Taints)
+		t.Errorf("taints %v: want only the virtual node taint", node.Spec.Taints)
 	}
 	for label, want := range map[string]string{
 		"type": "virtual-kubelet", corev1.LabelNodeExcludeBalancers: "true", "node.kubernetes.io/exclude-disruption": "true",
@@ -84,71 +84,71 @@ func TestNodeObject(t *testing.T) {
 	}
 }
 
-// TestProviderID: each node has its own, also two of one peer, and the cluster autoscaler for Compute Engine can read it: it leaves out "gce://" without
-// looking, and wants a project, a zone and a name.
+// Each node has a unique ID, even two nodes of one peer. The cluster autoscaler for Compute Engine must be able to
+// parse it: it strips len("gce://") bytes unchecked, and expects a project, a zone and a name.
 func TestProviderID(t *testing.T) {
 	seen := map[string]bool{}
 	for _, name := range []string{"spillway-cloud", "spillway-cloud-gpu", "far.example.org"} {
-		id := newNode(name, nil, wantedState(peerWithOffer()), func() {}).object().Spec.ProviderID
+		id := newNodeController(name, nil, desiredNodeState(peerWithOffer()), func() {}).desiredNode().Spec.ProviderID
 		if parts := strings.Split(id[len("gce://"):], "/"); len(parts) != 3 || seen[id] {
-			t.Errorf("node %s has the id %s: %d parts, want 3, and another node has it: %t", name, id, len(parts), seen[id])
+			t.Errorf("node %s has the id %s: %d parts, want 3, duplicate: %t", name, id, len(parts), seen[id])
 		}
 		seen[id] = true
 	}
 }
 
-// TestWantedState_Places: only the user makes a virtual node a host, or part of a zone of home.
-func TestWantedState_Places(t *testing.T) {
+// A virtual node gets topology labels only from the user.
+func TestDesiredNodeState_TopologyLabels(t *testing.T) {
 	peer := peerWithOffer()
 	peer.OwnLabels = map[string]string{corev1.LabelTopologyZone: "eu-1"}
-	labels := wantedState(peer).labels
+	labels := desiredNodeState(peer).labels
 	if labels[corev1.LabelTopologyZone] != "eu-1" {
 		t.Error("the zone that the user chose is not on the node")
 	}
-	if region, is := labels[corev1.LabelTopologyRegion]; is {
-		t.Errorf("the node is in region %s of home, and nobody said so", region)
+	if region, ok := labels[corev1.LabelTopologyRegion]; ok {
+		t.Errorf("the node has the region %s, which the user did not set", region)
 	}
 	if peer.Labels[corev1.LabelTopologyRegion] == "" {
 		t.Error("the labels of the peer were changed")
 	}
 }
 
-// TestNode_AddressOfOpenShift: its API servers look at an InternalIP only.
-func TestNode_AddressOfOpenShift(t *testing.T) {
+// OpenShift's API servers accept only an InternalIP.
+func TestNode_AddressOnOpenShift(t *testing.T) {
 	for want, resources := range map[corev1.NodeAddressType][]*metav1.APIResourceList{
-		corev1.NodeHostName: nil, corev1.NodeInternalIP: {{GroupVersion: openShift}},
+		corev1.NodeHostName: nil, corev1.NodeInternalIP: {{GroupVersion: openShiftAPI}},
 	} {
 		client := informertest.NewClientset()
 		client.Resources = resources
-		n := newNode("spillway-cloud", client, wantedState(peerWithOffer()), func() {})
+		n := newNodeController("spillway-cloud", client, desiredNodeState(peerWithOffer()), func() {})
 		n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
-		if err := n.lookAround(t.Context()); err != nil {
+		if err := n.discoverCluster(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		at := n.object().Status.Addresses
-		if len(at) != 1 || at[0] != (corev1.NodeAddress{Type: want, Address: "192.0.2.7"}) {
-			t.Errorf("addresses %v, want one %s", at, want)
+		addresses := n.desiredNode().Status.Addresses
+		if len(addresses) != 1 || addresses[0] != (corev1.NodeAddress{Type: want, Address: "192.0.2.7"}) {
+			t.Errorf("addresses %v, want one %s", addresses, want)
 		}
 	}
 }
 
-// TestNode_ResourcePath: metrics-server is told where to ask only where the usual path could mean another node.
+// The annotation for metrics-server is set only if the default path would be ambiguous.
 func TestNode_ResourcePath(t *testing.T) {
 	for _, path := range []string{"", "/nodes/spillway-cloud/metrics/resource"} {
-		n := newNode("spillway-cloud", nil, wantedState(peerWithOffer()), func() {})
-		n.usageAt = path
-		if got, there := n.object().Annotations["metrics.k8s.io/resource-metrics-path"]; got != path || there != (path != "") {
-			t.Errorf("the Node says %q (%t), want %q", got, there, path)
+		n := newNodeController("spillway-cloud", nil, desiredNodeState(peerWithOffer()), func() {})
+		n.resourcePath = path
+		if got, ok := n.desiredNode().Annotations["metrics.k8s.io/resource-metrics-path"]; got != path || ok != (path != "") {
+			t.Errorf("the annotation is %q (%t), want %q", got, ok, path)
 		}
 	}
 }
 
-// TestNodeObject_Golden is a node with a kubelet API as users see it.
-func TestNodeObject_Golden(t *testing.T) {
-	n := newNode("spillway-cloud", nil, wantedState(peerWithOffer()), func() {})
-	n.since, n.here.version = metav1.Unix(1_800_000_000, 0), "v1.37.1"
+// TestDesiredNode_Golden shows a node with a kubelet API as users see it.
+func TestDesiredNode_Golden(t *testing.T) {
+	n := newNodeController("spillway-cloud", nil, desiredNodeState(peerWithOffer()), func() {})
+	n.readyTransition, n.cluster.version = metav1.Unix(1_800_000_000, 0), "v1.37.1"
 	n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
-	got, err := yaml.Marshal(n.object())
+	got, err := yaml.Marshal(n.desiredNode())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,15 +167,15 @@ func TestNodeObject_Golden(t *testing.T) {
 	}
 }
 
-// TestNode_WritesOnlyDifferences counts the writes of a node's first half hour: registered once, one status every five
-// minutes, one when the state changes and none when it is handed over again.
+// TestNode_WritesOnlyDifferences counts status writes: one every five minutes, one for each change, and none for an
+// equal state.
 func TestNode_WritesOnlyDifferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset()
 		peer := peerWithOffer()
-		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
+		n := newNodeController(peer.NodeName, client, desiredNodeState(peer), func() {})
 		go n.run(t.Context())
-		statuses := func() int {
+		statusWrites := func() int {
 			count := 0
 			for _, a := range client.Actions() {
 				if a.Matches("patch", "nodes") {
@@ -185,51 +185,51 @@ func TestNode_WritesOnlyDifferences(t *testing.T) {
 			client.ClearActions()
 			return count
 		}
-		pass := func(d time.Duration) { <-time.After(d); synctest.Wait() }
+		advance := func(d time.Duration) { <-time.After(d); synctest.Wait() }
 
-		pass(time.Minute)
+		advance(time.Minute)
 		node, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
-		if err != nil || !ready(node) {
-			t.Fatalf("after a minute: %v, ready %v", err, ready(node))
+		if err != nil || !isNodeReady(node) {
+			t.Fatalf("after a minute: %v, ready %v", err, isNodeReady(node))
 		}
 		if registered, err := n.status(); !registered || err != nil {
 			t.Errorf("registered %v, error %v", registered, err)
 		}
-		statuses()
+		statusWrites()
 		for range 100 {
-			n.set(wantedState(peer))
+			n.setState(desiredNodeState(peer))
 		}
-		pass(time.Minute)
-		if got := statuses(); got != 0 {
+		advance(time.Minute)
+		if got := statusWrites(); got != 0 {
 			t.Errorf("%d statuses were written for an equal state, want none", got)
 		}
 		peer.Lost, peer.Reason = true, "PeerUnreachable"
-		n.set(wantedState(peer))
-		pass(time.Minute)
-		if got := statuses(); got != 1 {
+		n.setState(desiredNodeState(peer))
+		advance(time.Minute)
+		if got := statusWrites(); got != 1 {
 			t.Errorf("%d statuses were written for one change, want 1", got)
 		}
 		for range 100 {
 			n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
 		}
-		pass(time.Minute)
-		if got := statuses(); got != 1 {
+		advance(time.Minute)
+		if got := statusWrites(); got != 1 {
 			t.Errorf("%d statuses were written for a kubelet API, want 1", got)
 		}
-		pass(20 * time.Minute)
-		if got := statuses(); got < 3 || got > 4 {
+		advance(20 * time.Minute)
+		if got := statusWrites(); got < 3 || got > 4 {
 			t.Errorf("%d statuses were written in 20 quiet minutes, want one every five", got)
 		}
 	})
 }
 
-// TestNode_ComesBack: somebody deletes the node; it is there again at once, also while its peer is away.
-func TestNode_ComesBack(t *testing.T) {
+// A deleted Node is recreated immediately, even while its peer is unreachable.
+func TestNode_RecreatedAfterDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset()
 		peer := peerWithOffer()
 		peer.Lost, peer.Reason = true, "PeerUnreachable"
-		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
+		n := newNodeController(peer.NodeName, client, desiredNodeState(peer), func() {})
 		go n.run(t.Context())
 		<-time.After(time.Second)
 		synctest.Wait()
@@ -238,72 +238,72 @@ func TestNode_ComesBack(t *testing.T) {
 		}
 		<-time.After(time.Second)
 		synctest.Wait()
-		made := 0
+		creates := 0
 		for _, a := range client.Actions() {
 			if _, ok := a.(clienttesting.CreateAction); ok && a.Matches("create", "nodes") {
-				made++
+				creates++
 			}
 		}
-		if made != 2 {
-			t.Errorf("the node was made %d times, want 2", made)
+		if creates != 2 {
+			t.Errorf("the node was created %d times, want 2", creates)
 		}
 	})
 }
 
-// TestNode_EndsWithoutAPIServer: a controller that has lost its Lease, since nobody answers, has to end before another replica may lead.
-func TestNode_EndsWithoutAPIServer(t *testing.T) {
-	for away := 10 * time.Second; away < 40*time.Second; away += 3 * time.Second {
+// A controller that loses its Lease because the API server is down must stop before another replica becomes leader.
+func TestNode_StopsWithoutAPIServer(t *testing.T) {
+	for outage := 10 * time.Second; outage < 40*time.Second; outage += 3 * time.Second {
 		synctest.Test(t, func(t *testing.T) {
 			client, down := informertest.NewClientset(), atomic.Bool{}
 			client.PrependReactor("*", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 				return down.Load(), nil, errors.New("connection refused")
 			})
-			n := newNode("spillway-cloud", client, wantedState(peerWithOffer()), func() {})
-			ctx, end := context.WithCancel(t.Context())
-			ended := make(chan struct{})
-			go func() { defer close(ended); n.run(ctx) }()
+			n := newNodeController("spillway-cloud", client, desiredNodeState(peerWithOffer()), func() {})
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan struct{})
+			go func() { defer close(done); n.run(ctx) }()
 			<-time.After(time.Minute)
 			down.Store(true)
-			<-time.After(away)
-			began := time.Now()
-			end()
-			<-ended
-			if took := time.Since(began); took > time.Second {
-				t.Errorf("%s after the API server went away it ended within %s", away, took)
+			<-time.After(outage)
+			start := time.Now()
+			cancel()
+			<-done
+			if took := time.Since(start); took > time.Second {
+				t.Errorf("after an outage of %s, stopping took %s", outage, took)
 			}
 		})
 	}
 }
 
-// TestNode_WithoutRoute: a cloud that makes routes to the pods of each node finds no machine behind a virtual one, and says so on the Node at every
-// round on which nobody else has. Nobody contradicts it.
-func TestNode_WithoutRoute(t *testing.T) {
+// A cloud's route controller finds no instance for a virtual node, and sets NetworkUnavailable whenever it is not True.
+// The node controller must not revert that.
+func TestNode_KeepsNetworkUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		peer := peerWithOffer()
 		client := informertest.NewClientset()
-		n := newNode(peer.NodeName, client, wantedState(peer), func() {})
+		n := newNodeController(peer.NodeName, client, desiredNodeState(peer), func() {})
 		go n.run(t.Context())
-		said := 0
-		const round = 10 * time.Second
-		for at := time.Duration(0); at < time.Hour; at += round {
-			<-time.After(round)
+		conditionWrites := 0
+		const syncPeriod = 10 * time.Second
+		for elapsed := time.Duration(0); elapsed < time.Hour; elapsed += syncPeriod {
+			<-time.After(syncPeriod)
 			synctest.Wait()
-			if at%time.Minute == 0 { // the peer offers something else
-				peer.Offer = corev1.ResourceList{corev1.ResourceCPU: *resource.NewQuantity(int64(at/time.Minute)+1, resource.DecimalSI)}
-				n.set(wantedState(peer))
+			if elapsed%time.Minute == 0 { // the peer's offer changes
+				peer.Offer = corev1.ResourceList{corev1.ResourceCPU: *resource.NewQuantity(int64(elapsed/time.Minute)+1, resource.DecimalSI)}
+				n.setState(desiredNodeState(peer))
 				synctest.Wait()
 			}
 			node, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !ready(node) {
-				t.Fatalf("after %s the node is not Ready", at)
+			if !isNodeReady(node) {
+				t.Fatalf("after %s the node is not Ready", elapsed)
 			}
 			if _, c := nodeutil.GetNodeCondition(&node.Status, corev1.NodeNetworkUnavailable); c != nil && c.Status == corev1.ConditionTrue {
 				continue
 			}
-			said++
+			conditionWrites++
 			err = nodeutil.SetNodeCondition(client, types.NodeName(peer.NodeName), corev1.NodeCondition{
 				Type: corev1.NodeNetworkUnavailable, Status: corev1.ConditionTrue, Reason: "NoRouteCreated",
 			})
@@ -311,13 +311,13 @@ func TestNode_WithoutRoute(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if said != 1 {
-			t.Errorf("the cloud had to say %d times that there is no route, want once", said)
+		if conditionWrites != 1 {
+			t.Errorf("NetworkUnavailable was set %d times, want once", conditionWrites)
 		}
 	})
 }
 
-func ready(node *corev1.Node) bool {
+func isNodeReady(node *corev1.Node) bool {
 	for _, c := range node.Status.Conditions {
 		if c.Type == corev1.NodeReady {
 			return c.Status == corev1.ConditionTrue

@@ -25,20 +25,21 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-// Config says in which cluster the virtual nodes are shown.
+// Config describes the cluster in which the virtual nodes are registered.
 type Config struct {
-	// Client reaches this cluster's API server. It must have no rate limit.
+	// Client is a client for this cluster. It must not be rate limited.
 	Client kubernetes.Interface
-	// ClusterID of this cluster; it becomes the origin label of every twin.
+	// ClusterID identifies this cluster. It becomes the origin label of every twin.
 	ClusterID string
-	// Rules says what may leave the cluster.
+	// Rules decide what may be offloaded.
 	Rules Rules
-	// VolumeNamespace is where the claims are made behind volumes whose first pod stays at home, and the pods that keep others off virtual
-	// nodes. Empty: there are neither.
+	// VolumeNamespace holds the guard pods, and the PVCs that back volumes whose first pod runs in this cluster. If it
+	// is empty, both are disabled.
 	VolumeNamespace string
 	// PodName is the pod in VolumeNamespace that runs this process, if any. Guards copy its image and security context.
 	PodName string
-	// Kubelet serves the kubelet APIs of the nodes, whose address is then its; nil: they have none, and no address.
+	// Kubelet serves the kubelet APIs of the nodes, and its address becomes theirs. If it is nil, the nodes have no
+	// kubelet API and no IP address.
 	Kubelet *kubelet.Server
 	// Changed is called with the name of a peer whose State may have changed. It must not block.
 	Changed func(peer string)
@@ -46,122 +47,130 @@ type Config struct {
 	Log     *zap.Logger
 }
 
-// Peer is the wanted state of one virtual node: plain values and a client that works.
+// Peer is the desired state of one virtual node, with a working client for the peer.
 type Peer struct {
-	// Peer is the name of the peering, NodeName that of the virtual node (it cannot change).
+	// Peer is the name of the Peering. NodeName is the name of the virtual node, and must not change.
 	Peer, NodeName string
-	// Labels to put on the node. Those that say where the peer is (host name, zone, region) are put on it only if they are among OwnLabels,
-	// which the user chose.
+	// Labels are set on the node. Topology labels (hostname, zone, region, instance type, capacity type) are set only
+	// if they are also in OwnLabels, the labels that the user chose.
 	Labels, OwnLabels map[string]string
-	// Remote reaches the peer. A new client replaces the old one, with fresh watches.
+	// Remote is a client for the peer. Passing a different client restarts the watches.
 	Remote kubernetes.Interface
-	// RemoteConfig is that of Remote, for streams, which a client does not carry. It changes with Remote only. Shared: do not change it.
+	// RemoteConfig is the configuration of Remote, needed for streaming requests. It may change only together with
+	// Remote, and must not be modified.
 	RemoteConfig *rest.Config
-	// Version of Kubernetes at the peer.
+	// Version is the peer's Kubernetes version.
 	Version string
-	// Offer is what all pods on the node may request together.
+	// Offer is the capacity that the peer offers to the node's pods.
 	Offer corev1.ResourceList
 	// Namespaces maps local namespaces to tenant namespaces at the peer.
 	Namespaces map[string]string
-	// Addresses says as what the peer's pods are seen here. Nil: as they are. Addresses it does not map are not shown.
+	// Addresses maps the peer's pod IPs to their aliases in this cluster. Unmapped IPs are omitted from pod status. Nil
+	// means no translation.
 	Addresses *address.Table
-	// OwnAddresses says as what the peer sees addresses of this cluster. Nil: as they are. It does not see others.
+	// OwnAddresses maps this cluster's IPs to their aliases at the peer, which cannot reach unmapped ones. Nil means no
+	// translation.
 	OwnAddresses *address.Table
-	// OwnPods are the ranges, sorted, in which nobody but pods of this cluster has addresses; empty while not known.
+	// OwnPods are the sorted CIDRs that contain only pods of this cluster. It is empty while they are unknown.
 	OwnPods []netip.Prefix
-	// HomeAPI is where the peer's pods reach this cluster's API server; not valid when they do not.
+	// HomeAPI is the address at which the peer's pods reach this cluster's API server, or the zero value if they
+	// cannot.
 	HomeAPI netip.AddrPort
-	// Nameservers of the peer answer its pods under the names of here, best first; none: nobody does. ClusterDomain is that of
-	// the peer's Services.
+	// Nameservers are the DNS servers at the peer that resolve this cluster's names for twins, in order of preference;
+	// there may be none. ClusterDomain is the peer's cluster domain.
 	Nameservers   []netip.Addr
 	ClusterDomain string
-	// IngressClass is the class by which the peer serves Ingresses of this cluster; empty: it serves none.
+	// IngressClass is the class with which the peer serves this cluster's Ingresses, or empty if it serves none.
 	IngressClass string
-	// NoIngressToNames says that it serves none which lead to Services of type ExternalName.
+	// NoIngressToNames is true if the peer serves no Ingresses whose backends are ExternalName Services.
 	NoIngressToNames bool
-	// NamespaceUIDs are those of the tenant namespaces, by their names at the peer; one that is not there is not known.
+	// NamespaceUIDs maps the names of tenant namespaces to their UIDs, where known.
 	NamespaceUIDs map[string]types.UID
-	// TwinClass is the PriorityClass that the peer asks of twins; empty: none. TwinNodes are the labels of the nodes on which it
-	// lets them run; empty: all. TwinGrace is how many seconds it lets them take to end; 0: as many as they want.
+	// TwinClass is the PriorityClass that the peer requires for twins, if any. TwinNodes selects the nodes on which
+	// twins may run; empty means all. TwinGrace is their maximum termination grace period in seconds; 0 means no limit.
 	TwinClass string
 	TwinNodes map[string]string
 	TwinGrace int64
-	// TwinTaints are the taints of nodes that the peer lets twins tolerate, as KEY or KEY=VALUE.
+	// TwinTaints are the taints that the peer allows twins to tolerate, as KEY or KEY=VALUE.
 	TwinTaints []string
-	// TwinBudgets says whether the peer lets this cluster's PodDisruptionBudgets hold up its drains.
+	// TwinBudgets is true if the peer allows this cluster's PodDisruptionBudgets to block its drains.
 	TwinBudgets bool
-	// TwinReadiness says whether the peer has twins ready only while this cluster says so, where their pods have readiness gates.
+	// TwinReadiness is true if, for pods with readiness gates, the peer keeps a twin unready until this cluster reports
+	// it ready.
 	TwinReadiness bool
-	// TwinSecurity is the Pod Security Standard that the peer enforces; empty: not known.
+	// TwinSecurity is the Pod Security Standard that the peer enforces, or empty if unknown.
 	TwinSecurity string
 	// Features become the node's status.declaredFeatures. Sorted.
 	Features []string
-	// Lost: the peer has not answered for longer than the hysteresis, and last at Since; Reason and Message say more.
+	// Lost is true if the peer has been unreachable for longer than the hysteresis. Since is the time of its last
+	// response. Reason and Message go into the node's Ready condition.
 	Lost            bool
 	Since           time.Time
 	Reason, Message string
 }
 
-// What may leave the cluster, as package reflector has it.
+// Aliases of the reflector's offloading rules.
 type (
 	Rules          = reflector.Rules
 	NamespaceRules = reflector.NamespaceRules
 	PodRules       = reflector.PodRules
 )
 
-// Outside are the machines outside of this cluster to which Services lead that pods in peers may use, sorted; false while they are not known.
+// ExternalIPs returns the sorted external IPs behind the Services that offloaded pods may use. The second result is
+// false while they are unknown.
 func (n *Nodes) Outside() ([]netip.Addr, bool) { return n.home.Outside() }
 
-// State is what is really there of a virtual node.
+// State is the observed state of a virtual node.
 type State struct {
-	// Registered: the Node object exists and is kept up to date.
+	// Registered is true if the Node exists and is kept up to date.
 	Registered bool
-	// Err is why it is not, in the API server's words; nil while starting.
+	// Err is the error that prevents registering the node or syncing its pods. It is nil during startup.
 	Err error
-	// GuardErr is why the node's guards are missing or outdated. The node takes pods regardless.
+	// GuardErr is why the node's guards are missing or outdated. The node accepts pods regardless.
 	GuardErr error
-	// Wanted are the local namespaces that need a tenant namespace; nil while not known.
+	// Wanted lists the local namespaces that need a tenant namespace. It is nil while unknown.
 	Wanted []string
-	// Reachable has the namespaces whose endpoints the peer may reach; with the value false, only if it already does. Nil while not known.
+	// Reachable holds the namespaces whose endpoints the peer may reach. The value false keeps existing access but
+	// grants no new one. It is nil while unknown.
 	Reachable map[string]bool
-	// Inventory counts what is in the peer; nil while not known. Shared: do not change it.
+	// Inventory counts this cluster's objects in the peer. It is nil while unknown, and must not be modified.
 	Inventory *residency.Inventory
 }
 
-// Nodes keeps the virtual nodes of all peers. Safe for concurrent use.
+// Nodes manages the virtual nodes of all peers. It is safe for concurrent use.
 type Nodes struct {
 	cfg    Config
 	home   *reflector.Home
-	guards *guards
+	guards *guardManager
 
 	mu    sync.Mutex
-	ctx   context.Context         // guarded by mu; that of Run
-	peers map[string]*virtualNode // guarded by mu; by name of the peering
-	apis  map[string]*nodeAPI     // guarded by mu; by name of the peering; without cfg.Kubelet none
+	ctx   context.Context         // guarded by mu; the context of Run
+	peers map[string]*virtualNode // guarded by mu; by Peering name
+	apis  map[string]*nodeAPI     // guarded by mu; by Peering name; empty without cfg.Kubelet
 	wg    sync.WaitGroup
 
-	cilium       bool          // guarded by mu; this cluster's pods have Cilium's network
-	networkKnown chan struct{} // closed once cilium is right
+	cilium      bool          // guarded by mu; whether this cluster's CNI is Cilium
+	ciliumKnown chan struct{} // closed once cilium is valid
 
-	keeping sync.Mutex
-	kept    bool // guarded by keeping; cfg.Kubelet knows which ports nodes have had
+	portsMu       sync.Mutex
+	portsReserved bool // guarded by portsMu
 }
 
 // virtualNode is one running node and its pods.
 type virtualNode struct {
-	node   *node
+	node   *nodeController
 	pair   *reflector.Pair
 	remote kubernetes.Interface
-	peer   Peer   // guarded by Nodes.mu; as Ensure got it last
-	stop   func() // ends both and waits; may be called twice
+	peer   Peer   // guarded by Nodes.mu; the last argument of Ensure
+	stop   func() // stops node and pair and waits for them; idempotent
 }
 
-// NewNodes returns Nodes without any node. Nothing happens before Run.
+// NewNodes returns an empty Nodes. Call Run to start it.
 func NewNodes(cfg Config) *Nodes {
-	n := &Nodes{cfg: cfg, guards: newGuards(&cfg), peers: map[string]*virtualNode{}, apis: map[string]*nodeAPI{}, networkKnown: make(chan struct{})}
+	n := &Nodes{cfg: cfg, guards: newGuardManager(&cfg), peers: map[string]*virtualNode{}, apis: map[string]*nodeAPI{}, ciliumKnown: make(chan struct{})}
 	n.home = reflector.NewHome(reflector.HomeConfig{
 		Client: cfg.Client, Origin: cfg.ClusterID, Rules: cfg.Rules, Events: cfg.Events, Log: cfg.Log,
-		VolumeNamespace: cfg.VolumeNamespace, OpenChanged: n.guards.openChanged,
+		VolumeNamespace: cfg.VolumeNamespace, OpenChanged: n.guards.openNamespacesChanged,
 	})
 	if n.guards != nil {
 		n.guards.home = n.home
@@ -169,27 +178,28 @@ func NewNodes(cfg Config) *Nodes {
 	return n
 }
 
-// Run works until ctx ends and waits for its goroutines. The nodes stay registered. Ensure may be called once ready is
-// closed.
+// Run blocks until ctx is done and its goroutines have exited. The nodes stay registered. Ensure may be called once
+// ready is closed.
 func (n *Nodes) Run(ctx context.Context, ready chan<- struct{}) {
 	n.mu.Lock()
 	n.ctx = ctx
 	n.mu.Unlock()
-	defer scraped.Add(n.tell)()
+	defer registeredCollector.Add(n.collectMetrics)()
 	close(ready)
 	n.wg.Go(func() { n.guards.run(ctx) })
-	n.wg.Go(func() { n.watchNetwork(ctx) })
+	n.wg.Go(func() { n.pollCilium(ctx) })
 	n.home.Run(ctx)
 	n.wg.Wait()
 }
 
-// RulesChanged looks again at everything in a namespace, whose Rules may have changed. It does not block.
+// RulesChanged requeues everything in a namespace whose Rules may have changed. It does not block.
 func (n *Nodes) RulesChanged(namespace string) { n.home.RulesChanged(namespace) }
 
-// Namespace gives a namespace of this cluster; false while it is not known. Shared: do not change it.
+// Namespace returns a cached namespace of this cluster, which must not be modified. The second result is false if it is
+// not in the cache.
 func (n *Nodes) Namespace(name string) (*corev1.Namespace, bool) { return n.home.Namespace(name) }
 
-// Busy says whether pods run in a peer, or are to.
+// Busy reports whether any pods are bound to the virtual node of a peer.
 func (n *Nodes) Busy(peer string) bool {
 	n.mu.Lock()
 	v := n.peers[peer]
@@ -201,8 +211,8 @@ func (n *Nodes) Busy(peer string) bool {
 	return len(pods) > 0
 }
 
-// Pods lists the pods bound to virtual nodes, shared: do not change them. The second result is false while some are not
-// known.
+// Pods returns the cached pods that are bound to virtual nodes; they must not be modified. complete is false until all
+// caches have synced.
 func (n *Nodes) Pods() (pods []*corev1.Pod, complete bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -214,8 +224,8 @@ func (n *Nodes) Pods() (pods []*corev1.Pod, complete bool) {
 	return pods, complete
 }
 
-// Ensure makes the virtual node of a peer be as wanted. Idempotent; an equal state costs no write. The maps of peer
-// are kept: do not change them afterwards.
+// Ensure creates or updates the virtual node of a peer. It is idempotent: an equal state causes no write. It retains
+// the maps in peer, so the caller must not modify them afterwards.
 func (n *Nodes) Ensure(peer Peer) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -225,30 +235,30 @@ func (n *Nodes) Ensure(peer Peer) {
 		v = nil
 	}
 	if v == nil {
-		v = n.start(peer)
+		v = n.startLocked(peer)
 		n.peers[peer.Peer] = v
 	}
 	v.peer = peer
-	n.ensureAPI(peer, v.pair)
-	v.node.set(wantedState(peer))
-	v.pair.Set(n.stateOf(peer))
+	n.ensureAPILocked(peer, v.pair)
+	v.node.setState(desiredNodeState(peer))
+	v.pair.Set(n.reflectorStateLocked(peer))
 }
 
-// wantedState is what the Node object of a peer should say.
-func wantedState(peer Peer) nodeState {
+// desiredNodeState returns the desired state of a peer's Node.
+func desiredNodeState(peer Peer) nodeState {
 	labels := maps.Clone(peer.Labels)
 	if labels == nil {
 		labels = map[string]string{}
 	}
-	for _, key := range append(placeLabels(), karpenterTopologyKeys()...) {
+	for _, key := range append(topologyLabels(), karpenterTopologyKeys()...) {
 		if _, own := peer.OwnLabels[key]; !own {
 			delete(labels, key)
 		}
 	}
 	labels[v1alpha1.LabelPeer], labels[v1alpha1.LabelPeerPrefix+peer.Peer] = peer.Peer, ""
 	s := nodeState{
-		labels: labels, allocatable: peer.Offer, version: peer.Version, security: peer.TwinSecurity, features: peer.Features,
-		ready: true, reason: "PeerReady", message: "peer " + peer.Peer + " answers and takes pods",
+		labels: labels, allocatable: peer.Offer, version: peer.Version, podSecurity: peer.TwinSecurity, features: peer.Features,
+		ready: true, reason: "PeerReady", message: "peer " + peer.Peer + " is reachable and accepts pods",
 	}
 	if peer.Lost {
 		s.ready, s.reason, s.message = false, peer.Reason, peer.Message
@@ -256,10 +266,10 @@ func wantedState(peer Peer) nodeState {
 	return s
 }
 
-// stateOf is what the pair of a peer has to know of it. mu is held.
-func (n *Nodes) stateOf(peer Peer) reflector.State {
+// reflectorStateLocked returns the state for a peer's reflector.Pair.
+func (n *Nodes) reflectorStateLocked(peer Peer) reflector.State {
 	return reflector.State{
-		Namespaces: peer.Namespaces, NodeIPs: n.hostIPs(), Addresses: peer.Addresses, OwnAddresses: peer.OwnAddresses, OwnPods: peer.OwnPods, HomeAPI: peer.HomeAPI,
+		Namespaces: peer.Namespaces, NodeIPs: n.hostIPsLocked(), Addresses: peer.Addresses, OwnAddresses: peer.OwnAddresses, OwnPods: peer.OwnPods, HomeAPI: peer.HomeAPI,
 		Nameservers: peer.Nameservers, ClusterDomain: peer.ClusterDomain, IngressClass: peer.IngressClass,
 		NoIngressToNames: peer.NoIngressToNames, Lost: peer.Lost, Since: peer.Since,
 		Terms: reflector.Terms{
@@ -269,32 +279,32 @@ func (n *Nodes) stateOf(peer Peer) reflector.State {
 	}
 }
 
-// start runs a node and its pair. mu is held.
-func (n *Nodes) start(peer Peer) *virtualNode {
+// startLocked starts a peer's node controller, guard reconciler and reflector.Pair.
+func (n *Nodes) startLocked(peer Peer) *virtualNode {
 	ctx, cancel := context.WithCancel(n.ctx)
-	note := func() { n.cfg.Changed(peer.Peer) }
+	notify := func() { n.cfg.Changed(peer.Peer) }
 	v := &virtualNode{
-		node: newNode(peer.NodeName, n.cfg.Client, wantedState(peer), note),
+		node: newNodeController(peer.NodeName, n.cfg.Client, desiredNodeState(peer), notify),
 		pair: n.home.Attach(reflector.PairConfig{
-			Node: peer.NodeName, Peer: peer.Peer, Remote: peer.Remote, WantedChanged: note,
+			Node: peer.NodeName, Peer: peer.Peer, Remote: peer.Remote, WantedChanged: notify,
 		}),
 		remote: peer.Remote,
 	}
-	api := n.apiOf(peer)
+	api := n.apiForLocked(peer)
 	if v.node.setEndpoint(n.endpoint(api)); n.cfg.Kubelet != nil {
-		v.node.usageAt = n.cfg.Kubelet.ResourcePath(peer.NodeName)
+		v.node.resourcePath = n.cfg.Kubelet.ResourcePath(peer.NodeName)
 	}
-	v.pair.Set(n.stateOf(peer)) // before the first status is written
+	v.pair.Set(n.reflectorStateLocked(peer)) // before the first status is written
 	v.node.guard = n.guards.add(peer.Peer, v.node)
 	var wg sync.WaitGroup
 	runNode := func(ctx context.Context) {
 		if api != nil {
-			api.await(ctx)
+			api.waitForFirstAttempt(ctx)
 		}
 		v.node.run(ctx)
 	}
 	runPair := func(ctx context.Context) {
-		n.awaitNetwork(ctx)
+		n.waitForCiliumDiscovery(ctx)
 		v.pair.Run(ctx)
 	}
 	for _, run := range []func(context.Context){runNode, v.node.guard.run, runPair} {
@@ -309,7 +319,7 @@ func (n *Nodes) start(peer Peer) *virtualNode {
 	return v
 }
 
-// State says what is really there of the virtual node of a peer. The second result is false when there is none.
+// State returns the observed state of a peer's virtual node. The second result is false if the peer has none.
 func (n *Nodes) State(name string) (State, bool) {
 	n.mu.Lock()
 	v := n.peers[name]
@@ -325,9 +335,10 @@ func (n *Nodes) State(name string) (State, bool) {
 	return s, true
 }
 
-// Remove takes the virtual node of a peer away: no new pods, the pods on it are asked to end (with force at once,
-// without waiting for the peer), then the node goes. It does one round and returns whether all is gone; call it again
-// until then. The node stays while the peer has Volumes, also with force. Idempotent; a node without pair (after a restart) is dealt with too.
+// Remove cordons a peer's virtual node, deletes its pods, and then deletes the node. With force, it deletes the pods
+// immediately, without waiting for the peer. Each call makes one pass and returns the number of pods left; call it
+// again until gone is true. The node stays while the peer has Volumes, even with force. Remove is idempotent, and also
+// handles a node for which Ensure has not been called since a restart.
 func (n *Nodes) Remove(ctx context.Context, name, nodeName string, force bool) (gone bool, left int, err error) {
 	if err := n.cordon(ctx, nodeName); err != nil {
 		return false, 0, err
@@ -336,10 +347,10 @@ func (n *Nodes) Remove(ctx context.Context, name, nodeName string, force bool) (
 	v := n.peers[name]
 	n.mu.Unlock()
 	if v == nil {
-		left, err = n.endPods(ctx, nodeName, busyPod) // its peer was never reached: nobody waits for it
+		left, err = n.forceDeletePods(ctx, nodeName, isWorkloadPod) // the peer was never reached, so do not wait for it
 	} else {
 		left, err = v.pair.Drain(ctx, force)
-		left = max(left, v.twinsUnlessLost(force))
+		left = max(left, v.remainingTwins(force))
 	}
 	if err != nil || left > 0 {
 		return false, left, err
@@ -357,24 +368,24 @@ func (n *Nodes) Remove(ctx context.Context, name, nodeName string, force bool) (
 	if err != nil && !apierrors.IsNotFound(err) {
 		return false, 0, fmt.Errorf("delete node %s: %w", nodeName, err)
 	}
-	n.guards.drop(name)
-	if _, err := n.endPods(ctx, nodeName, everyPod); err != nil { // that ran nowhere: nothing else takes them away soon
+	n.guards.remove(name)
+	// pods that never ran; pod garbage collection would take too long
+	if _, err := n.forceDeletePods(ctx, nodeName, anyPod); err != nil {
 		return false, 0, err
 	}
 	n.closeAPI(name)
 	reflector.PeerGone(name)
-	return true, 0, nil // its Lease goes with it: the node owns it
+	return true, 0, nil // the Lease is garbage collected with the Node that owns it
 }
 
-// twinsUnlessLost counts what is left at the peer; with force nobody waits for that.
-func (v *virtualNode) twinsUnlessLost(force bool) int {
+// remainingTwins returns the number of twins to wait for, which is 0 with force.
+func (v *virtualNode) remainingTwins(force bool) int {
 	if force {
 		return 0
 	}
 	return v.pair.Twins()
 }
 
-// cordon keeps new pods off the node.
 func (n *Nodes) cordon(ctx context.Context, nodeName string) error {
 	_, err := n.cfg.Client.CoreV1().Nodes().Patch(ctx, nodeName, types.MergePatchType,
 		[]byte(`{"spec":{"unschedulable":true}}`), metav1.PatchOptions{FieldManager: "spillway"})

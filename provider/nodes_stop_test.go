@@ -21,8 +21,7 @@ type clientWithDiscovery struct {
 
 func (c clientWithDiscovery) Discovery() discovery.DiscoveryInterfaces { return c.discovery }
 
-// TestNodes_StopDuringDiscovery: an API server that is starting accepts requests without answering them, and a leader that
-// loses its Lease meanwhile has to stop.
+// A starting API server accepts requests without responding. A leader that loses its Lease meanwhile must still stop.
 func TestNodes_StopDuringDiscovery(t *testing.T) {
 	requested := make(chan string)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

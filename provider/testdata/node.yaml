@@ -28,7 +28,7 @@ status:
   conditions:
   - lastHeartbeatTime: null
     lastTransitionTime: "2027-01-15T08:00:00Z"
-    message: peer cloud answers and takes pods
+    message: peer cloud is reachable and accepts pods
     reason: PeerReady
     status: "True"
     type: Ready

@@ -12,16 +12,16 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-func everyPod(*corev1.Pod) bool { return true }
+func anyPod(*corev1.Pod) bool { return true }
 
-// busyPod leaves out those that run nowhere: as long as there is the node they are made again.
-func busyPod(pod *corev1.Pod) bool { return !reflector.Idle(pod) }
+// isWorkloadPod is false for pods that never run at the peer, which would be recreated as long as the node exists.
+func isWorkloadPod(pod *corev1.Pod) bool { return !reflector.Idle(pod) }
 
-// endPods ends the pods of a node that which means, at once, and says how many there were.
-func (n *Nodes) endPods(ctx context.Context, nodeName string, which func(*corev1.Pod) bool) (ended int, err error) {
+// forceDeletePods deletes the matching pods of a node without a grace period, and returns their number.
+func (n *Nodes) forceDeletePods(ctx context.Context, nodeName string, matches func(*corev1.Pod) bool) (deleted int, err error) {
 	var pods []metav1.ObjectMeta
 	if err := informer.Each(ctx, n.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: "spec.nodeName=" + nodeName}, func(pod *corev1.Pod) bool {
-		if which(pod) {
+		if matches(pod) {
 			pods = append(pods, metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID})
 		}
 		return true
@@ -35,12 +35,13 @@ func (n *Nodes) endPods(ctx context.Context, nodeName string, which func(*corev1
 		if err != nil && !apierrors.IsNotFound(err) {
 			return 0, fmt.Errorf("delete pod %s/%s: %w", pod.Namespace, pod.Name, err)
 		}
-		ended++
+		deleted++
 	}
-	return ended, nil
+	return deleted, nil
 }
 
-// Volumes names the volumes whose data is in a peer, sorted: each by its PVC's namespace/name, or by its own name if it has no PVC.
+// Volumes returns the sorted names of the volumes whose data is in a peer: the PVC's namespace/name, or the
+// PersistentVolume's name if it has no PVC.
 func (n *Nodes) Volumes(peer string) []string {
 	names, _ := n.home.Volumes(peer)
 	return names
