@@ -15,76 +15,75 @@ import (
 )
 
 const (
-	// approveEvery and approveWithin are how often and how long a request is tried to be approved: the certificate manager makes
-	// no other one for a quarter of an hour.
-	approveEvery  = 2 * time.Second
-	approveWithin = 5 * time.Minute
+	// approvalRetryInterval and approvalTimeout bound the retries of a CSR's approval. Retrying matters because the
+	// certificate manager waits 15 minutes before it creates another CSR.
+	approvalRetryInterval = 2 * time.Second
+	approvalTimeout       = 5 * time.Minute
 )
 
-// requested takes a request that the certificate manager has just made. Approving exactly what was made here needs no look at
-// the requests of others, which a watch of the signer's requests would bring.
-func (c *Certificate) requested(ctx context.Context, request *certificatesv1.CertificateSigningRequest) {
-	c.request.Store(&request.Name)
+// onCSRCreated records a CSR that the certificate manager has just created, and approves it if so configured. Approving
+// it here avoids watching the signer's CSRs, and so never considers those of other requesters.
+func (c *Certificate) onCSRCreated(ctx context.Context, csr *certificatesv1.CertificateSigningRequest) {
+	c.csrName.Store(&csr.Name)
 	if !c.cfg.Approve {
 		return
 	}
-	approved := request.DeepCopy()
+	approved := csr.DeepCopy()
 	approved.Status.Conditions = append(approved.Status.Conditions, certificatesv1.CertificateSigningRequestCondition{
 		Type: certificatesv1.CertificateApproved, Status: corev1.ConditionTrue, Reason: "SpillwayApproved",
-		Message: "made by spillwayd for the virtual nodes, and approved by it", LastUpdateTime: metav1.Now(),
+		Message: "created and approved by spillwayd for its virtual nodes", LastUpdateTime: metav1.Now(),
 	})
-	var last error
-	err := wait.PollUntilContextTimeout(ctx, approveEvery, approveWithin, true, func(ctx context.Context) (bool, error) {
-		_, last = c.cfg.Client.CertificatesV1().CertificateSigningRequests().
-			UpdateApproval(ctx, request.Name, approved, metav1.UpdateOptions{FieldManager: fieldManager})
-		if apierrors.IsForbidden(last) || apierrors.IsConflict(last) {
-			return true, nil // no right to, or somebody else was faster
+	var lastErr error
+	err := wait.PollUntilContextTimeout(ctx, approvalRetryInterval, approvalTimeout, true, func(ctx context.Context) (bool, error) {
+		_, lastErr = c.cfg.Client.CertificatesV1().CertificateSigningRequests().
+			UpdateApproval(ctx, csr.Name, approved, metav1.UpdateOptions{FieldManager: fieldManager})
+		if apierrors.IsForbidden(lastErr) || apierrors.IsConflict(lastErr) {
+			return true, nil // not permitted, or another approver was faster
 		}
-		return last == nil, nil
+		return lastErr == nil, nil
 	})
-	if err != nil || last != nil {
-		c.cfg.Log.Warn("certificate signing request not approved", zap.String("name", request.Name), zap.NamedError("error", last))
+	if err != nil || lastErr != nil {
+		c.cfg.Log.Warn("certificate signing request not approved", zap.String("name", csr.Name), zap.NamedError("error", lastErr))
 	}
 }
 
-// fieldManager is under which name objects are changed.
 const fieldManager = "spillway"
 
-// requestingClient is a client that tells of the certificate signing requests that are made with it.
-type requestingClient struct {
+// csrHookClient is a client that calls onCreate for each CSR created through it.
+type csrHookClient struct {
 	kubernetes.Interface
-	requested func(context.Context, *certificatesv1.CertificateSigningRequest)
+	onCreate func(context.Context, *certificatesv1.CertificateSigningRequest)
 }
 
-func (c requestingClient) CertificatesV1() certificatesclient.CertificatesV1Interface {
-	return requestingAPI{c.Interface.CertificatesV1(), c.requested}
+func (c csrHookClient) CertificatesV1() certificatesclient.CertificatesV1Interface {
+	return csrHookGroupClient{c.Interface.CertificatesV1(), c.onCreate}
 }
 
-// IsWatchListSemanticsUnSupported hands on what client-go's fakes say of themselves; clients of API servers say nothing.
-func (c requestingClient) IsWatchListSemanticsUnSupported() bool {
+// IsWatchListSemanticsUnSupported forwards the optional method that client-go's fake clients implement.
+func (c csrHookClient) IsWatchListSemanticsUnSupported() bool {
 	inner, ok := c.Interface.(interface{ IsWatchListSemanticsUnSupported() bool })
 	return ok && inner.IsWatchListSemanticsUnSupported()
 }
 
-type requestingAPI struct {
+type csrHookGroupClient struct {
 	certificatesclient.CertificatesV1Interface
-	requested func(context.Context, *certificatesv1.CertificateSigningRequest)
+	onCreate func(context.Context, *certificatesv1.CertificateSigningRequest)
 }
 
-func (a requestingAPI) CertificateSigningRequests() certificatesclient.CertificateSigningRequestInterface {
-	return requestingRequests{a.CertificatesV1Interface.CertificateSigningRequests(), a.requested}
+func (a csrHookGroupClient) CertificateSigningRequests() certificatesclient.CertificateSigningRequestInterface {
+	return csrHookResourceClient{a.CertificatesV1Interface.CertificateSigningRequests(), a.onCreate}
 }
 
-type requestingRequests struct {
+type csrHookResourceClient struct {
 	certificatesclient.CertificateSigningRequestInterface
-	requested func(context.Context, *certificatesv1.CertificateSigningRequest)
+	onCreate func(context.Context, *certificatesv1.CertificateSigningRequest)
 }
 
-// Create makes a request and tells of it.
-func (r requestingRequests) Create(ctx context.Context, request *certificatesv1.CertificateSigningRequest, o metav1.CreateOptions) (*certificatesv1.CertificateSigningRequest, error) {
-	made, err := r.CertificateSigningRequestInterface.Create(ctx, request, o)
+// Create creates a CSR and passes it to onCreate.
+func (r csrHookResourceClient) Create(ctx context.Context, csr *certificatesv1.CertificateSigningRequest, o metav1.CreateOptions) (*certificatesv1.CertificateSigningRequest, error) {
+	created, err := r.CertificateSigningRequestInterface.Create(ctx, csr, o)
 	if err == nil {
-		r.requested(ctx, made)
+		r.onCreate(ctx, created)
 	}
-	return made, err
+	return created, err
 }

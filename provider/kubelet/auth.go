@@ -16,72 +16,75 @@ import (
 	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
-// Access says who a caller of a node's kubelet API is and what he may do. virtual-kubelet's nodeutil.Auth is one too. Safe for
-// concurrent use.
+// Access authenticates and authorizes callers of a node's kubelet API. virtual-kubelet's nodeutil.Auth implements it
+// too. It must be safe for concurrent use.
 type Access interface {
 	authenticator.Request
 	authorizer.RequestAttributesGetter
 	authorizer.UnconditionalAuthorizer
 }
 
-// AuthConfig says with what callers are examined.
+// AuthConfig configures an Auth.
 type AuthConfig struct {
-	// Client asks this cluster's API server (TokenReview, SubjectAccessReview).
+	// Client sends TokenReviews and SubjectAccessReviews to this cluster.
 	Client kubernetes.Interface
-	// ClientCA signs the certificates of callers; API servers show one. It may change. Nil: certificates count for nothing.
+	// ClientCA verifies client certificates, such as those of API servers. Its content may change. If it is nil, client
+	// certificates are ignored.
 	ClientCA dynamiccertificates.CAContentProvider
 }
 
-// Auth examines the callers of all kubelet APIs of this process, so that they share its caches. Safe for concurrent use.
+// Auth authenticates and authorizes the callers of all kubelet APIs of this process, which share its caches. It is safe
+// for concurrent use.
 type Auth struct{ reviews httpserver.Reviews }
 
-// NewAuth lets callers in as a kubelet does with --anonymous-auth=false, webhook authentication and webhook authorisation.
+// NewAuth returns an Auth that behaves like a kubelet with --anonymous-auth=false, webhook authentication and webhook
+// authorization.
 func NewAuth(config AuthConfig) (*Auth, error) {
 	reviews, err := httpserver.NewReviews(config.Client, config.ClientCA)
 	if err != nil {
-		return nil, fmt.Errorf("examine callers of kubelets: %w", err)
+		return nil, fmt.Errorf("set up kubelet API authentication: %w", err)
 	}
 	return &Auth{reviews}, nil
 }
 
-// Node is the access to one node.
+// Node returns the Access for one node.
 func (a *Auth) Node(name string) Access {
 	return nodeAccess{Request: a.reviews.Request, authorizer: a.reviews.Authorizer, node: name}
 }
 
-// nodeAccess asks for rights on one Node, as k8s.io/kubernetes/pkg/kubelet/server/auth.go does since KEP-2862.
+// nodeAccess checks permissions on one Node, as k8s.io/kubernetes/pkg/kubelet/server/auth.go does since KEP-2862.
 type nodeAccess struct {
 	authenticator.Request
 	authorizer authorizer.Authorizer
 	node       string
 }
 
-// GetRequestAttributes asks for the narrowest right that lets a request through.
+// GetRequestAttributes returns the attributes of the narrowest permission that allows the request.
 func (a nodeAccess) GetRequestAttributes(u user.Info, r *http.Request) authorizer.Attributes {
 	return authorizer.AttributesRecord{
-		User: u, Verb: verb(r.Method), APIVersion: "v1", Resource: "nodes", Subresource: subresources(r.URL.Path)[0],
+		User: u, Verb: apiVerb(r.Method), APIVersion: "v1", Resource: "nodes", Subresource: subresources(r.URL.Path)[0],
 		Name: a.node, ResourceRequest: true, Path: r.URL.Path,
 	}
 }
 
-// Authorize asks for the right, then for the next wider one.
+// Authorize checks the given permission, and falls back to broader ones.
 func (a nodeAccess) Authorize(ctx context.Context, attributes authorizer.Attributes) (authorizer.Decision, string, error) {
 	decision, reason, err := a.authorizer.Authorize(ctx, attributes)
-	for _, wider := range subresources(attributes.GetPath())[1:] {
+	for _, broader := range subresources(attributes.GetPath())[1:] {
 		if err != nil || decision == authorizer.DecisionAllow {
 			break
 		}
 		decision, reason, err = a.authorizer.Authorize(ctx, authorizer.AttributesRecord{
 			User: attributes.GetUser(), Verb: attributes.GetVerb(), APIVersion: attributes.GetAPIVersion(),
-			Resource: attributes.GetResource(), Subresource: wider, Name: attributes.GetName(),
+			Resource: attributes.GetResource(), Subresource: broader, Name: attributes.GetName(),
 			ResourceRequest: true, Path: attributes.GetPath(),
 		})
 	}
 	return decision, reason, err
 }
 
-// verb of the API that a method of HTTP stands for. Also an exec over WebSocket, which is a GET, is a get (Kubernetes 1.36).
-func verb(method string) string {
+// apiVerb maps an HTTP method to an API verb. An exec over WebSocket is a GET, and so maps to get (Kubernetes 1.36).
+func apiVerb(method string) string {
 	switch method {
 	case http.MethodPost:
 		return "create"
@@ -97,7 +100,7 @@ func verb(method string) string {
 	return ""
 }
 
-// subresources of nodes on which a right is needed for a path, any of them, the narrowest first.
+// subresources returns the node subresources that grant access to a path, narrowest first. Any one of them suffices.
 func subresources(path string) []string {
 	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	switch first {
@@ -107,7 +110,7 @@ func subresources(path string) []string {
 		return []string{first, "proxy"}
 	case "stats", "metrics", "checkpoint", "statusz":
 		return []string{first}
-	case "logs": // those of the node itself
+	case "logs": // the node's own logs
 		return []string{"log"}
 	case "flagz":
 		return []string{"configz"}
@@ -115,25 +118,25 @@ func subresources(path string) []string {
 	return []string{"proxy"}
 }
 
-// examined passes on only what the caller may ask.
-func examined(access Access, log *zap.Logger, next http.Handler) http.Handler {
+// withAuth passes only authenticated and authorized requests to next.
+func withAuth(access Access, log *zap.Logger, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who, ok, err := access.AuthenticateRequest(r)
+		caller, ok, err := access.AuthenticateRequest(r)
 		if err != nil || !ok {
-			log.Debug("caller is not known", zap.String("path", r.URL.Path), zap.Error(err))
+			log.Debug("cannot authenticate caller", zap.String("path", r.URL.Path), zap.Error(err))
 			http.Error(w, "Unauthorized", http.StatusUnauthorized)
 			return
 		}
-		attributes := access.GetRequestAttributes(who.User, r)
+		attributes := access.GetRequestAttributes(caller.User, r)
 		decision, _, err := access.Authorize(r.Context(), attributes)
 		if err != nil {
-			log.Warn("cannot tell what a caller may do", zap.String("user", who.User.GetName()), zap.Error(err))
-			http.Error(w, fmt.Sprintf("Authorization error (user=%s, verb=%s, resource=%s, subresource=%s)", who.User.GetName(),
+			log.Warn("cannot authorize caller", zap.String("user", caller.User.GetName()), zap.Error(err))
+			http.Error(w, fmt.Sprintf("Authorization error (user=%s, verb=%s, resource=%s, subresource=%s)", caller.User.GetName(),
 				attributes.GetVerb(), attributes.GetResource(), attributes.GetSubresource()), http.StatusInternalServerError)
 			return
 		}
 		if decision != authorizer.DecisionAllow {
-			http.Error(w, fmt.Sprintf("Forbidden (user=%s, verb=%s, resource=%s, subresource(s)=%v)", who.User.GetName(),
+			http.Error(w, fmt.Sprintf("Forbidden (user=%s, verb=%s, resource=%s, subresource(s)=%v)", caller.User.GetName(),
 				attributes.GetVerb(), attributes.GetResource(), subresources(r.URL.Path)), http.StatusForbidden)
 			return
 		}

@@ -27,21 +27,21 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// reviews is an API server that only reviews: token "good-NAME" is of NAME, and who may do what is in rights.
-type reviews struct {
-	rights map[string]string // user → "verb subresource", separated by commas
+// fakeReviewServer serves TokenReviews and SubjectAccessReviews. The token "good-NAME" authenticates NAME.
+type fakeReviewServer struct {
+	permissions map[string]string // user → "verb subresource", separated by commas
 
-	mu    sync.Mutex
-	asked []string // guarded by mu; "user verb nodes/subresource of node", in order
-	calls int      // guarded by mu; TokenReviews
+	mu            sync.Mutex
+	accessReviews []string // guarded by mu; "user verb nodes/subresource of node", in order
+	tokenReviews  int      // guarded by mu
 }
 
-func (v *reviews) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (v *fakeReviewServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	w.Header().Set("Content-Type", "application/json")
 	if strings.HasSuffix(r.URL.Path, "/tokenreviews") {
-		v.calls++
+		v.tokenReviews++
 		var review authenticationv1.TokenReview
 		_ = json.NewDecoder(r.Body).Decode(&review)
 		name, ok := strings.CutPrefix(review.Spec.Token, "good-")
@@ -53,21 +53,21 @@ func (v *reviews) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var review authorizationv1.SubjectAccessReview
 	_ = json.NewDecoder(r.Body).Decode(&review)
 	a := review.Spec.ResourceAttributes
-	v.asked = append(v.asked, fmt.Sprintf("%s %s %s/%s of %s", review.Spec.User, a.Verb, a.Resource, a.Subresource, a.Name))
-	for right := range strings.SplitSeq(v.rights[review.Spec.User], ",") {
-		review.Status.Allowed = review.Status.Allowed || right == a.Verb+" "+a.Subresource
+	v.accessReviews = append(v.accessReviews, fmt.Sprintf("%s %s %s/%s of %s", review.Spec.User, a.Verb, a.Resource, a.Subresource, a.Name))
+	for permission := range strings.SplitSeq(v.permissions[review.Spec.User], ",") {
+		review.Status.Allowed = review.Status.Allowed || permission == a.Verb+" "+a.Subresource
 	}
 	w.WriteHeader(http.StatusCreated)
 	_ = json.NewEncoder(w).Encode(&review)
 }
 
-// authority signs the certificates of callers.
-type authority struct {
+// testCA signs client certificates.
+type testCA struct {
 	key  *ecdsa.PrivateKey
 	cert *x509.Certificate
 }
 
-func newAuthority(t *testing.T) authority {
+func newTestCA(t *testing.T) testCA {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -85,10 +85,10 @@ func newAuthority(t *testing.T) authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return authority{key, cert}
+	return testCA{key, cert}
 }
 
-func (a authority) provider(t *testing.T) dynamiccertificates.CAContentProvider {
+func (a testCA) provider(t *testing.T) dynamiccertificates.CAContentProvider {
 	t.Helper()
 	p, err := dynamiccertificates.NewStaticCAContent("client-ca", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw}))
 	if err != nil {
@@ -97,7 +97,7 @@ func (a authority) provider(t *testing.T) dynamiccertificates.CAContentProvider 
 	return p
 }
 
-func (a authority) client(t *testing.T, name string) tls.Certificate {
+func (a testCA) client(t *testing.T, name string) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -114,8 +114,8 @@ func (a authority) client(t *testing.T, name string) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// guarded is a kubelet API whose callers are reviewed by v.
-func guarded(t *testing.T, v *reviews, ca authority) *httptest.Server {
+// newServerWithAuth starts a kubelet API whose callers are reviewed by v.
+func newServerWithAuth(t *testing.T, v *fakeReviewServer, ca testCA) *httptest.Server {
 	t.Helper()
 	api := httptest.NewServer(v)
 	t.Cleanup(api.Close)
@@ -134,8 +134,8 @@ func guarded(t *testing.T, v *reviews, ca authority) *httptest.Server {
 	return s
 }
 
-// ask with a token, a certificate, or neither.
-func ask(t *testing.T, s *httptest.Server, method, path, token string, certs ...tls.Certificate) (int, string) {
+// doRequest sends a request with a token, a certificate, or neither.
+func doRequest(t *testing.T, s *httptest.Server, method, path, token string, certs ...tls.Certificate) (int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.URL+path, nil)
 	if err != nil {
@@ -158,7 +158,7 @@ func ask(t *testing.T, s *httptest.Server, method, path, token string, certs ...
 	return response.StatusCode, strings.TrimSpace(string(body[:n]))
 }
 
-func TestAuth_RightsAreThoseOfAKubelet(t *testing.T) {
+func TestAuth_AttributesMatchKubelet(t *testing.T) {
 	for _, row := range []struct{ method, path, want string }{
 		{"GET", "/exec/shop/web/main", "get nodes/proxy"}, // a WebSocket is a GET
 		{"POST", "/exec/shop/web/main", "create nodes/proxy"},
@@ -181,66 +181,66 @@ func TestAuth_RightsAreThoseOfAKubelet(t *testing.T) {
 		{"DELETE", "/pods", "delete nodes/pods, delete nodes/proxy"},
 	} {
 		t.Run(row.method+row.path, func(t *testing.T) {
-			v := &reviews{}
-			s := guarded(t, v, newAuthority(t))
-			code, body := ask(t, s, row.method, row.path, "good-bob")
+			v := &fakeReviewServer{}
+			s := newServerWithAuth(t, v, newTestCA(t))
+			code, body := doRequest(t, s, row.method, row.path, "good-bob")
 			if code != http.StatusForbidden || !strings.HasPrefix(body, "Forbidden (user=bob, verb=") {
 				t.Errorf("%d %s", code, body)
 			}
 			var want []string
-			for right := range strings.SplitSeq(row.want, ", ") {
-				want = append(want, "bob "+right+" of spillway-west")
+			for permission := range strings.SplitSeq(row.want, ", ") {
+				want = append(want, "bob "+permission+" of spillway-west")
 			}
-			if diff := cmp.Diff(want, v.asked); diff != "" {
-				t.Errorf("asked (-want +got):\n%s", diff)
+			if diff := cmp.Diff(want, v.accessReviews); diff != "" {
+				t.Errorf("access reviews (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-func TestAuth_WhoIsLetIn(t *testing.T) {
-	ca, other := newAuthority(t), newAuthority(t)
-	v := &reviews{rights: map[string]string{"narrow": "get pods", "wide": "get proxy", "scraper": "get metrics"}}
-	s := guarded(t, v, ca)
+func TestAuth_Decisions(t *testing.T) {
+	ca, other := newTestCA(t), newTestCA(t)
+	v := &fakeReviewServer{permissions: map[string]string{"narrow": "get pods", "wide": "get proxy", "scraper": "get metrics"}}
+	s := newServerWithAuth(t, v, ca)
 	for name, row := range map[string]struct {
 		path, token string
 		certs       []tls.Certificate
 		want        int
 	}{
-		"anonymous":                    {"/pods", "", nil, 401},
-		"anonymous health":             {"/healthz", "", nil, 401},
-		"anonymous nowhere":            {"/nowhere", "", nil, 401},
-		"bad token":                    {"/pods", "bad", nil, 401},
-		"narrow right":                 {"/pods", "good-narrow", nil, 200},
-		"narrow right, something else": {"/healthz", "good-narrow", nil, 403},
-		"wide right":                   {"/pods", "good-wide", nil, 200},
-		"wide right, health":           {"/healthz/ping", "good-wide", nil, 200},
-		"wide right, metrics":          {"/metrics", "good-wide", nil, 403},
-		"wide right, nowhere":          {"/nowhere", "good-wide", nil, 404},
-		"scraper":                      {"/metrics", "good-scraper", nil, 200},
-		"scraper that would exec":      {"/metrics/../exec/shop/web/main", "good-scraper", nil, 307},
-		"certificate":                  {"/pods", "", []tls.Certificate{ca.client(t, "wide")}, 200},
-		"certificate without rights":   {"/pods", "", []tls.Certificate{ca.client(t, "bob")}, 403},
-		"certificate of somebody else": {"/pods", "", []tls.Certificate{other.client(t, "wide")}, 401},
+		"anonymous":                         {"/pods", "", nil, 401},
+		"anonymous health":                  {"/healthz", "", nil, 401},
+		"anonymous, unknown path":           {"/nowhere", "", nil, 401},
+		"bad token":                         {"/pods", "bad", nil, 401},
+		"narrow permission":                 {"/pods", "good-narrow", nil, 200},
+		"narrow permission, something else": {"/healthz", "good-narrow", nil, 403},
+		"wide permission":                   {"/pods", "good-wide", nil, 200},
+		"wide permission, health":           {"/healthz/ping", "good-wide", nil, 200},
+		"wide permission, metrics":          {"/metrics", "good-wide", nil, 403},
+		"wide permission, nowhere":          {"/nowhere", "good-wide", nil, 404},
+		"scraper":                           {"/metrics", "good-scraper", nil, 200},
+		"scraper, path traversal":           {"/metrics/../exec/shop/web/main", "good-scraper", nil, 307},
+		"certificate":                       {"/pods", "", []tls.Certificate{ca.client(t, "wide")}, 200},
+		"certificate without permissions":   {"/pods", "", []tls.Certificate{ca.client(t, "bob")}, 403},
+		"certificate from another CA":       {"/pods", "", []tls.Certificate{other.client(t, "wide")}, 401},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if code, body := ask(t, s, http.MethodGet, row.path, row.token, row.certs...); code != row.want {
+			if code, body := doRequest(t, s, http.MethodGet, row.path, row.token, row.certs...); code != row.want {
 				t.Errorf("%d %s, want %d", code, body, row.want)
 			}
 		})
 	}
 }
 
-func TestAuth_AnswersAreKept(t *testing.T) {
-	v := &reviews{rights: map[string]string{"wide": "get proxy"}}
-	s := guarded(t, v, newAuthority(t))
+func TestAuth_CachesReviews(t *testing.T) {
+	v := &fakeReviewServer{permissions: map[string]string{"wide": "get proxy"}}
+	s := newServerWithAuth(t, v, newTestCA(t))
 	for range 5 {
-		if code, body := ask(t, s, http.MethodGet, "/pods", "good-wide"); code != http.StatusOK {
+		if code, body := doRequest(t, s, http.MethodGet, "/pods", "good-wide"); code != http.StatusOK {
 			t.Fatal(code, body)
 		}
 	}
 	want := []string{"wide get nodes/pods of spillway-west", "wide get nodes/proxy of spillway-west"}
-	if diff := cmp.Diff(want, v.asked); diff != "" || v.calls != 1 {
-		t.Errorf("%d TokenReviews, want 1; asked (-want +got):\n%s", v.calls, diff)
+	if diff := cmp.Diff(want, v.accessReviews); diff != "" || v.tokenReviews != 1 {
+		t.Errorf("%d TokenReviews, want 1; access reviews (-want +got):\n%s", v.tokenReviews, diff)
 	}
 }

@@ -10,21 +10,22 @@ import (
 	"k8s.io/client-go/tools/remotecommand"
 )
 
-// BenchmarkLog compares a log asked of the peer with the same asked of the node, in pieces as an API server writes it.
+// BenchmarkLog compares reading a log directly from the peer and through the node, in small chunks as an API server
+// writes them.
 func BenchmarkLog(b *testing.B) {
-	const size, piece = 64 << 20, 1 << 10
-	w := newWorld(b)
-	w.peer.log = func(rw http.ResponseWriter, _ *http.Request) {
-		line := make([]byte, piece)
+	const size, chunkSize = 64 << 20, 1 << 10
+	f := newFixture(b)
+	f.peer.log = func(rw http.ResponseWriter, _ *http.Request) {
+		line := make([]byte, chunkSize)
 		flush := http.NewResponseController(rw)
-		for range size / piece {
+		for range size / chunkSize {
 			if _, err := rw.Write(line); err != nil {
 				return
 			}
 			_ = flush.Flush()
 		}
 	}
-	direct, err := newPeer(w.node.remote, answerTimeout)
+	direct, err := newPeerClient(f.node.remote, streamResponseTimeout)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -33,8 +34,8 @@ func BenchmarkLog(b *testing.B) {
 		url string
 	}{
 		"peer, HTTP/1.1": {&http.Client{Transport: direct.logs}, direct.location("west-shop", "web", "log", nil).String()},
-		"peer, HTTP/2":   {w.peer.server.Client(), w.peer.server.URL + "/api/v1/namespaces/west-shop/pods/web/log"},
-		"node, HTTP/2":   {w.kubelet.Client(), w.kubelet.URL + "/containerLogs/shop/web/main"},
+		"peer, HTTP/2":   {f.peer.server.Client(), f.peer.server.URL + "/api/v1/namespaces/west-shop/pods/web/log"},
+		"node, HTTP/2":   {f.kubelet.Client(), f.kubelet.URL + "/containerLogs/shop/web/main"},
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.SetBytes(size)
@@ -58,15 +59,15 @@ func BenchmarkLog(b *testing.B) {
 	}
 }
 
-// BenchmarkExec compares an exec asked of the peer with the same asked of the node.
+// BenchmarkExec compares an exec directly at the peer and through the node.
 func BenchmarkExec(b *testing.B) {
-	w := newWorld(b)
+	f := newFixture(b)
 	for name, target := range map[string]struct {
 		config *rest.Config
 		url    string
 	}{
-		"peer": {w.peer.config(), w.peer.server.URL + "/api/v1/namespaces/west-shop/pods/web/exec?container=main&command=true&stdout=true"},
-		"node": {w.caller, w.kubelet.URL + "/exec/shop/web/main?command=true&output=1"},
+		"peer": {f.peer.config(), f.peer.server.URL + "/api/v1/namespaces/west-shop/pods/web/exec?container=main&command=true&stdout=true"},
+		"node": {f.caller, f.kubelet.URL + "/exec/shop/web/main?command=true&output=1"},
 	} {
 		u, err := url.Parse(target.url)
 		if err != nil {
@@ -81,7 +82,7 @@ func BenchmarkExec(b *testing.B) {
 				if err := e.StreamWithContext(b.Context(), remotecommand.StreamOptions{Stdout: io.Discard}); err != nil {
 					b.Fatal(err)
 				}
-				<-w.peer.ended
+				<-f.peer.exited
 			}
 		})
 	}

@@ -26,51 +26,53 @@ import (
 )
 
 const (
-	// complainAfter is how long a signer is waited for: then one that signs itself has to do, and the log says why; again after twice as long, up to
-	// complainAtMost.
-	complainAfter  = 30 * time.Second
-	complainAtMost = 15 * time.Minute
-	// ownLasts is longer than any process runs.
-	ownLasts = 10 * 365 * 24 * time.Hour
+	// signerTimeout is how long to wait for the signer before falling back to a self-signed certificate and logging a
+	// warning. The warning repeats with exponential backoff, up to maxWarningInterval.
+	signerTimeout      = 30 * time.Second
+	maxWarningInterval = 15 * time.Minute
+	// selfSignedValidity exceeds the lifetime of any process.
+	selfSignedValidity = 10 * 365 * 24 * time.Hour
 )
 
-// errNoCertificate ends handshakes; the client sees an internal error, as TLS has no better word.
-var errNoCertificate = errors.New("the kubelet API has no certificate yet: the log says why")
+// errNoCertificate aborts a handshake. The client sees a TLS internal error, since no alert is more specific.
+var errNoCertificate = errors.New("the kubelet API has no certificate yet; see the log for the reason")
 
-// CertificateConfig says where the certificate of all virtual nodes comes from: files, or the cluster's signer.
+// CertificateConfig selects the source of the certificate that all virtual nodes share: files, or a signer of the
+// cluster.
 type CertificateConfig struct {
-	// CertFile and KeyFile are PEM files, read again when they change. Both or none.
+	// CertFile and KeyFile are PEM files that are reloaded when they change. Set both or neither.
 	CertFile, KeyFile string
 
-	// Without files, what follows asks Signer for one certificate, which speaks for Address. Empty: kubernetes.io/kubelet-serving.
+	// Signer is the signerName of the CSR for Address; the default is kubernetes.io/kubelet-serving. It and the
+	// following fields apply only without files.
 	Signer string
-	// Client reaches the API server.
+	// Client creates and approves the CSRs.
 	Client kubernetes.Interface
 	// Name goes into the certificate's subject: system:node:Name.
 	Name    string
 	Address netip.Addr
-	// Approve says whether the requests are approved here, and not by somebody else.
+	// Approve makes this process approve its own CSRs.
 	Approve bool
 	Log     *zap.Logger
 }
 
-// Certificate keeps a certificate valid. Safe for concurrent use.
+// Certificate provides the serving certificate and rotates it. It is safe for concurrent use.
 type Certificate struct {
-	cfg      CertificateConfig
-	files    *dynamiccertificates.DynamicCertKeyPairContent // nil when the signer is asked
-	manager  atomic.Pointer[certificate.Manager]            // set while Run asks the signer
-	request  atomic.Pointer[string]                         // the name of the last one; nil before the first
-	own      atomic.Pointer[tls.Certificate]                // signs itself; nil while no signer was waited for too long
-	patience time.Duration                                  // complainAfter but for tests
+	cfg           CertificateConfig
+	files         *dynamiccertificates.DynamicCertKeyPairContent // nil if a signer is used
+	manager       atomic.Pointer[certificate.Manager]            // set by Run if a signer is used
+	csrName       atomic.Pointer[string]                         // name of the latest CSR; nil before the first
+	selfSigned    atomic.Pointer[tls.Certificate]                // nil unless the signer has timed out
+	signerTimeout time.Duration                                  // signerTimeout, except in tests
 
 	mu        sync.Mutex
-	cert, key []byte           // guarded by mu; of the files, as parsed is
+	cert, key []byte           // guarded by mu; the PEM that parsed was built from
 	parsed    *tls.Certificate // guarded by mu
 }
 
-// NewCertificate returns a certificate from files, which must be there and fit each other, or one that Run asks for.
+// NewCertificate loads the configured files, which must exist and match. Without files, Run requests a certificate.
 func NewCertificate(cfg CertificateConfig) (*Certificate, error) {
-	c := &Certificate{cfg: cfg, patience: complainAfter}
+	c := &Certificate{cfg: cfg, signerTimeout: signerTimeout}
 	if cfg.CertFile == "" && cfg.KeyFile == "" {
 		return c, nil
 	}
@@ -81,7 +83,7 @@ func NewCertificate(cfg CertificateConfig) (*Certificate, error) {
 	return c, nil
 }
 
-// Run keeps the certificate valid until ctx ends. Call it once.
+// Run rotates the certificate until ctx is done. Call it once.
 func (c *Certificate) Run(ctx context.Context) error {
 	if c.files != nil {
 		c.files.Run(ctx, 1)
@@ -89,7 +91,7 @@ func (c *Certificate) Run(ctx context.Context) error {
 	}
 	manager, err := certificate.NewManager(&certificate.Config{
 		ClientsetFn: func(*tls.Certificate) (kubernetes.Interface, error) {
-			return requestingClient{c.cfg.Client, c.requested}, nil
+			return csrHookClient{c.cfg.Client, c.onCSRCreated}, nil
 		},
 		Template: &x509.CertificateRequest{
 			Subject:     pkix.Name{CommonName: "system:node:" + c.cfg.Name, Organization: []string{"system:nodes"}},
@@ -99,37 +101,37 @@ func (c *Certificate) Run(ctx context.Context) error {
 		CertificateStore: &memoryStore{}, Ctx: &ctx,
 	})
 	if err != nil {
-		return fmt.Errorf("keep the certificate of the kubelet API: %w", err)
+		return fmt.Errorf("create the certificate manager of the kubelet API: %w", err)
 	}
 	c.manager.Store(&manager)
 	manager.Start()
-	c.complain(ctx)
+	c.runFallback(ctx)
 	return nil
 }
 
-// Get is the certificate for a new connection, as tls.Config.GetCertificate wants it. Shared: do not change it.
+// Get implements tls.Config.GetCertificate. The result must not be modified.
 func (c *Certificate) Get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if c.files != nil {
 		return c.parse(c.files.CurrentCertKeyContent())
 	}
-	if now := c.signed(); now != nil {
-		return now, nil
+	if cert := c.issued(); cert != nil {
+		return cert, nil
 	}
-	if own := c.own.Load(); own != nil {
-		return own, nil
+	if cert := c.selfSigned.Load(); cert != nil {
+		return cert, nil
 	}
 	return nil, errNoCertificate
 }
 
-// signed is what the signer gave; nil: nothing that is good now.
-func (c *Certificate) signed() *tls.Certificate {
+// issued returns the signer's certificate, or nil if there is no valid one.
+func (c *Certificate) issued() *tls.Certificate {
 	if manager := c.manager.Load(); manager != nil {
 		return (*manager).Current()
 	}
 	return nil
 }
 
-// parse reads PEM once, not with each connection.
+// parse caches the parsed key pair, so that it is not parsed for each connection.
 func (c *Certificate) parse(cert, key []byte) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,104 +146,104 @@ func (c *Certificate) parse(cert, key []byte) (*tls.Certificate, error) {
 	return c.parsed, nil
 }
 
-// complain has the API served with a certificate that signs itself when none comes, and says in the log why, until ctx ends. Most API servers do not
-// look at who signed for a kubelet.
-func (c *Certificate) complain(ctx context.Context) {
-	wait := c.patience
+// runFallback serves a self-signed certificate while the signer has not issued one, and logs why, until ctx is done.
+// Most API servers do not verify kubelet certificates.
+func (c *Certificate) runFallback(ctx context.Context) {
+	delay := c.signerTimeout
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(wait):
+		case <-time.After(delay):
 		}
-		if c.signed() != nil {
-			if c.own.Swap(nil) != nil {
-				c.cfg.Log.Info("the kubelet API has its certificate from the signer now")
+		if c.issued() != nil {
+			if c.selfSigned.Swap(nil) != nil {
+				c.cfg.Log.Info("the kubelet API now uses the signer's certificate")
 			}
-			signsItself.WithLabelValues().Set(0)
-			wait = c.patience
+			certificateSelfSigned.WithLabelValues().Set(0)
+			delay = c.signerTimeout
 			continue
 		}
-		if err := c.signItself(); err != nil {
-			c.cfg.Log.Error("the kubelet API has no certificate, so that nobody can connect", zap.Error(err))
+		if err := c.ensureSelfSigned(); err != nil {
+			c.cfg.Log.Error("the kubelet API has no certificate and cannot accept connections", zap.Error(err))
 		}
-		signsItself.WithLabelValues().Set(1)
-		c.cfg.Log.Warn("the certificate of the kubelet API signs itself: if logs and exec of pods in peers fail with x509, your API server verifies kubelets; "+
-			"then name a signer that it trusts (--kubelet-signer, controller.kubelet.signer of the chart), or supply a certificate (--kubelet-cert-file)",
-			zap.String("why", c.why(ctx)))
-		wait = min(2*wait, complainAtMost)
+		certificateSelfSigned.WithLabelValues().Set(1)
+		c.cfg.Log.Warn("the kubelet API uses a self-signed certificate: if logs and exec of offloaded pods fail with x509 errors, your API server verifies kubelets;"+
+			"set a signer that it trusts (--kubelet-signer, or controller.kubelet.signer in the chart), or provide a certificate (--kubelet-cert-file)",
+			zap.String("why", c.pendingReason(ctx)))
+		delay = min(2*delay, maxWarningInterval)
 	}
 }
 
-// signItself makes the certificate for as long as there is no other.
-func (c *Certificate) signItself() error {
-	if c.own.Load() != nil {
+// ensureSelfSigned generates the fallback certificate if it does not exist.
+func (c *Certificate) ensureSelfSigned() error {
+	if c.selfSigned.Load() != nil {
 		return nil
 	}
-	cert, key, err := httpserver.MakeCertificate(c.cfg.Address.String(), ownLasts)
+	cert, key, err := httpserver.MakeCertificate(c.cfg.Address.String(), selfSignedValidity)
 	if err != nil {
 		return err
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return fmt.Errorf("read the new certificate: %w", err)
+		return fmt.Errorf("parse the self-signed certificate: %w", err)
 	}
-	c.own.Store(&pair)
+	c.selfSigned.Store(&pair)
 	return nil
 }
 
-func (c *Certificate) why(ctx context.Context) string {
-	name := c.request.Load()
+func (c *Certificate) pendingReason(ctx context.Context) string {
+	name := c.csrName.Load()
 	if name == nil {
-		return "no certificate signing request could be made: client-go says above why"
+		return "no certificate signing request could be created; see the earlier errors from client-go"
 	}
-	request, err := c.cfg.Client.CertificatesV1().CertificateSigningRequests().Get(ctx, *name, metav1.GetOptions{})
+	csr, err := c.cfg.Client.CertificatesV1().CertificateSigningRequests().Get(ctx, *name, metav1.GetOptions{})
 	if err != nil {
-		return fmt.Sprintf("certificate signing request %s cannot be read: %s", *name, err)
+		return fmt.Sprintf("get certificate signing request %s: %s", *name, err)
 	}
-	return whyUnsigned(request)
+	return describePendingCSR(csr)
 }
 
-// whyUnsigned says in a sentence what a request waits for.
-func whyUnsigned(r *certificatesv1.CertificateSigningRequest) string {
-	what, approved := "certificate signing request "+r.Name, false
+// describePendingCSR explains why a CSR has not resulted in a valid certificate.
+func describePendingCSR(r *certificatesv1.CertificateSigningRequest) string {
+	subject, approved := "certificate signing request "+r.Name, false
 	for _, condition := range r.Status.Conditions {
 		switch condition.Type {
 		case certificatesv1.CertificateDenied:
-			return fmt.Sprintf("%s was denied: %s", what, condition.Message)
+			return fmt.Sprintf("%s was denied: %s", subject, condition.Message)
 		case certificatesv1.CertificateFailed:
-			return fmt.Sprintf("%s could not be signed: %s", what, condition.Message)
+			return fmt.Sprintf("%s could not be signed: %s", subject, condition.Message)
 		case certificatesv1.CertificateApproved:
 			approved = true
 		}
 	}
 	switch {
 	case !approved:
-		return fmt.Sprintf("nobody has approved %s: kubectl certificate approve %s", what, r.Name)
+		return fmt.Sprintf("%s is not approved: run kubectl certificate approve %s", subject, r.Name)
 	case len(r.Status.Certificate) == 0:
-		return what + " is approved and not signed: does this cluster sign for " + r.Spec.SignerName + "? If not, name one that does (--kubelet-signer), or give --kubelet-cert-file"
+		return subject + " is approved but not signed: does this cluster have a signer for " + r.Spec.SignerName + "? If not, set --kubelet-signer or --kubelet-cert-file"
 	}
-	return what + " was signed, but the certificate has ended"
+	return subject + " was signed, but the certificate has expired"
 }
 
-// memoryStore keeps a certificate as long as the process lives; a new one costs a request. It implements certificate.Store.
+// memoryStore implements certificate.Store in memory, so each restart costs one CSR.
 type memoryStore struct {
 	current atomic.Pointer[tls.Certificate]
 }
 
 func (s *memoryStore) Current() (*tls.Certificate, error) {
-	if now := s.current.Load(); now != nil {
-		return now, nil
+	if cert := s.current.Load(); cert != nil {
+		return cert, nil
 	}
-	none := certificate.NoCertKeyError("no certificate yet")
-	return nil, &none
+	noCert := certificate.NoCertKeyError("no certificate yet")
+	return nil, &noCert
 }
 
 func (s *memoryStore) Update(cert, key []byte) (*tls.Certificate, error) {
-	fresh, err := tls.X509KeyPair(cert, key)
+	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return nil, err
 	}
-	s.current.Store(&fresh)
-	return &fresh, nil
+	s.current.Store(&pair)
+	return &pair, nil
 }

@@ -33,31 +33,31 @@ import (
 	certutil "k8s.io/client-go/util/cert"
 )
 
-// signer signs requests as soon as they are approved, as kube-controller-manager does.
-type signer struct {
-	life    time.Duration
-	signed  atomic.Int32
-	request atomic.Pointer[certificatesv1.CertificateSigningRequest] // the last one
-	failed  atomic.Pointer[error]
+// fakeSigner signs CSRs as soon as they are approved, as kube-controller-manager does.
+type fakeSigner struct {
+	validity time.Duration
+	signed   atomic.Int32
+	request  atomic.Pointer[certificatesv1.CertificateSigningRequest] // the last one
+	failed   atomic.Pointer[error]
 }
 
-func (s *signer) react(a clienttesting.Action) (bool, runtime.Object, error) {
+func (s *fakeSigner) react(a clienttesting.Action) (bool, runtime.Object, error) {
 	if a.GetSubresource() != "approval" {
 		return false, nil, nil
 	}
 	request := a.(clienttesting.UpdateAction).GetObject().(*certificatesv1.CertificateSigningRequest)
 	s.request.Store(request.DeepCopy())
-	cert, err := sign(request.Spec.Request, s.life)
+	cert, err := sign(request.Spec.Request, s.validity)
 	if err != nil {
 		s.failed.Store(&err)
 		return true, nil, err
 	}
 	request.Status.Certificate = cert
 	s.signed.Add(1)
-	return false, nil, nil // the tracker keeps it
+	return false, nil, nil // let the tracker store it
 }
 
-func sign(request []byte, life time.Duration) ([]byte, error) {
+func sign(request []byte, validity time.Duration) ([]byte, error) {
 	block, _ := pem.Decode(request)
 	csr, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
@@ -71,7 +71,7 @@ func sign(request []byte, life time.Duration) ([]byte, error) {
 	now := time.Now()
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		SerialNumber: big.NewInt(now.UnixNano()), Subject: csr.Subject, IPAddresses: csr.IPAddresses,
-		NotBefore: now.Add(-30 * time.Second), NotAfter: now.Add(life),
+		NotBefore: now.Add(-30 * time.Second), NotAfter: now.Add(validity),
 	}, ca, csr.PublicKey, key)
 	if err != nil {
 		return nil, err
@@ -79,12 +79,13 @@ func sign(request []byte, life time.Duration) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: certutil.CertificateBlockType, Bytes: der}), nil
 }
 
-// namingClient is a fake that gives requests names, as an API server does. It has the last one only: it knows no field selectors.
-func namingClient() *fake.Clientset {
-	client, made := fake.NewClientset(), atomic.Int32{}
+// newCSRClient returns a fake client that implements generateName. It keeps only the latest CSR, because it ignores
+// field selectors.
+func newCSRClient() *fake.Clientset {
+	client, created := fake.NewClientset(), atomic.Int32{}
 	client.PrependReactor("create", "certificatesigningrequests", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		o := a.(clienttesting.CreateAction).GetObject().(*certificatesv1.CertificateSigningRequest)
-		n := made.Add(1)
+		n := created.Add(1)
 		o.Name = fmt.Sprint(o.GenerateName, n)
 		if n == 1 {
 			return false, nil, nil
@@ -95,8 +96,9 @@ func namingClient() *fake.Clientset {
 	return client
 }
 
-// asked is a Certificate that asks client's signer, running until the test ends. It waits for patience before it signs itself; 0: as long as users do.
-func asked(t *testing.T, client *fake.Clientset, approve bool, patience time.Duration) *Certificate {
+// runCertificate runs a Certificate that uses the client's signer until the test ends. A timeout of 0 means the default
+// signerTimeout.
+func runCertificate(t *testing.T, client *fake.Clientset, approve bool, timeout time.Duration) *Certificate {
 	t.Helper()
 	c, err := NewCertificate(CertificateConfig{
 		Client: client, Name: "spillway", Address: netip.MustParseAddr("192.0.2.7"), Approve: approve, Log: zaptest.NewLogger(t),
@@ -104,7 +106,7 @@ func asked(t *testing.T, client *fake.Clientset, approve bool, patience time.Dur
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.patience = cmp.Or(patience, c.patience)
+	c.signerTimeout = cmp.Or(timeout, c.signerTimeout)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- c.Run(ctx) }()
@@ -117,11 +119,11 @@ func asked(t *testing.T, client *fake.Clientset, approve bool, patience time.Dur
 	return c
 }
 
-func TestCertificate_FromTheSigner(t *testing.T) {
-	client, s := namingClient(), &signer{life: time.Hour}
+func TestCertificate_FromSigner(t *testing.T) {
+	client, s := newCSRClient(), &fakeSigner{validity: time.Hour}
 	client.PrependReactor("update", "certificatesigningrequests", s.react)
-	c := asked(t, client, true, 0)
-	eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no certificate came" })
+	c := runCertificate(t, client, true, 0)
+	eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no certificate was issued" })
 	cert, err := c.Get(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -131,43 +133,44 @@ func TestCertificate_FromTheSigner(t *testing.T) {
 	}
 	spec := s.request.Load().Spec
 	if spec.SignerName != "kubernetes.io/kubelet-serving" || cert.Leaf.Subject.String() != "CN=system:node:spillway,O=system:nodes" {
-		t.Errorf("asked %s for %s, which that signer does not sign", spec.SignerName, cert.Leaf.Subject)
+		t.Errorf("signer %s does not sign the requested subject %s", spec.SignerName, cert.Leaf.Subject)
 	}
 }
 
-// TestCertificate_IsRenewed before it ends: what is signed is old, and lives for seconds.
+// The certificate is renewed before it expires. The signer backdates certificates, and they are valid for seconds.
 func TestCertificate_IsRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client, s := namingClient(), &signer{life: 8 * time.Second}
+		client, s := newCSRClient(), &fakeSigner{validity: 8 * time.Second}
 		client.PrependReactor("update", "certificatesigningrequests", s.react)
-		c := asked(t, client, true, 0)
-		eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no certificate came" })
+		c := runCertificate(t, client, true, 0)
+		eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no certificate was issued" })
 		first, err := c.Get(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, func() bool {
-			now, err := c.Get(nil)
+			current, err := c.Get(nil)
 			if err != nil {
-				t.Fatal("there was no certificate between two")
+				t.Fatal("no certificate during renewal")
 			}
-			return now.Leaf.SerialNumber.Cmp(first.Leaf.SerialNumber) != 0
+			return current.Leaf.SerialNumber.Cmp(first.Leaf.SerialNumber) != 0
 		}, func() string { return "the certificate was not renewed" })
 	})
 }
 
-// TestCertificate_NotApproved: with --kubelet-approve=false, or without the right to approve, somebody else has to do it. Requests do not pile up.
+// With --kubelet-approve=false, or without permission to approve, the CSR waits for another approver. No further CSRs
+// are created.
 func TestCertificate_NotApproved(t *testing.T) {
-	for name, row := range map[string]struct{ approve bool }{"not wanted": {false}, "not allowed": {true}} {
+	for name, row := range map[string]struct{ approve bool }{"disabled": {false}, "not allowed": {true}} {
 		t.Run(name, func(t *testing.T) {
-			client := namingClient()
+			client := newCSRClient()
 			client.PrependReactor("update", "certificatesigningrequests", func(clienttesting.Action) (bool, runtime.Object, error) {
 				return true, nil, apierrors.NewForbidden(certificatesv1.Resource("certificatesigningrequests"), "", errors.New("no"))
 			})
-			c := asked(t, client, row.approve, 0)
-			eventually(t, func() bool { return c.request.Load() != nil && watched(client) }, func() string { return "nothing was asked for" })
-			if why := c.why(t.Context()); !strings.Contains(why, "kubectl certificate approve "+*c.request.Load()) {
-				t.Errorf("the log says %q", why)
+			c := runCertificate(t, client, row.approve, 0)
+			eventually(t, func() bool { return c.csrName.Load() != nil && isWatchingCSRs(client) }, func() string { return "no CSR was created" })
+			if reason := c.pendingReason(t.Context()); !strings.Contains(reason, "kubectl certificate approve "+*c.csrName.Load()) {
+				t.Errorf("the logged reason is %q", reason)
 			}
 			if _, err := c.Get(nil); !errors.Is(err, errNoCertificate) {
 				t.Errorf("error %v", err)
@@ -179,14 +182,14 @@ func TestCertificate_NotApproved(t *testing.T) {
 				}
 			}
 			if creates != 1 {
-				t.Errorf("%d requests were made, want 1", creates)
+				t.Errorf("%d CSRs were created, want 1", creates)
 			}
 		})
 	}
 }
 
-// watched says whether somebody waits for requests to be signed.
-func watched(client *fake.Clientset) bool {
+// isWatchingCSRs reports whether the certificate manager has started to wait for a signature.
+func isWatchingCSRs(client *fake.Clientset) bool {
 	for _, a := range client.Actions() {
 		if a.Matches("watch", "certificatesigningrequests") {
 			return true
@@ -195,26 +198,27 @@ func watched(client *fake.Clientset) bool {
 	return false
 }
 
-// TestCertificate_SignsItself while the signer refuses or says nothing, and uses the signer's as soon as there is one.
-func TestCertificate_SignsItself(t *testing.T) {
-	for name, refusal := range map[string]certificatesv1.RequestConditionType{
-		"denied": certificatesv1.CertificateDenied, "failed": certificatesv1.CertificateFailed, "never answered": "",
+// A self-signed certificate is used while the CSR is denied, failed or pending, and is replaced as soon as the signer
+// issues one.
+func TestCertificate_SelfSignedFallback(t *testing.T) {
+	for name, conditionType := range map[string]certificatesv1.RequestConditionType{
+		"denied": certificatesv1.CertificateDenied, "failed": certificatesv1.CertificateFailed, "pending": "",
 	} {
 		t.Run(name, func(t *testing.T) {
-			client, s := namingClient(), &signer{life: time.Hour}
-			var willing atomic.Bool
+			client, s := newCSRClient(), &fakeSigner{validity: time.Hour}
+			var signing atomic.Bool
 			client.PrependReactor("update", "certificatesigningrequests", func(a clienttesting.Action) (bool, runtime.Object, error) {
-				if willing.Load() {
+				if signing.Load() {
 					return s.react(a)
 				}
 				request := a.(clienttesting.UpdateAction).GetObject().(*certificatesv1.CertificateSigningRequest)
-				if refusal != "" {
-					request.Status.Conditions = []certificatesv1.CertificateSigningRequestCondition{{Type: refusal, Status: corev1.ConditionTrue, Message: "no"}}
+				if conditionType != "" {
+					request.Status.Conditions = []certificatesv1.CertificateSigningRequestCondition{{Type: conditionType, Status: corev1.ConditionTrue, Message: "no"}}
 				}
 				return false, nil, nil
 			})
-			c := asked(t, client, true, 50*time.Millisecond)
-			eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "nobody can connect" })
+			c := runCertificate(t, client, true, 50*time.Millisecond)
+			eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no fallback certificate" })
 			cert, err := c.Get(nil)
 			if err != nil {
 				t.Fatal(err)
@@ -222,10 +226,10 @@ func TestCertificate_SignsItself(t *testing.T) {
 			if err := errors.Join(cert.Leaf.VerifyHostname("192.0.2.7"), cert.Leaf.CheckSignatureFrom(cert.Leaf)); err != nil {
 				t.Error(err)
 			}
-			willing.Store(true)
-			if refusal == "" { // the same request is answered at last
+			signing.Store(true)
+			if conditionType == "" { // sign the pending CSR
 				requests := client.CertificatesV1().CertificateSigningRequests()
-				request, err := requests.Get(t.Context(), *c.request.Load(), metav1.GetOptions{})
+				request, err := requests.Get(t.Context(), *c.csrName.Load(), metav1.GetOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -234,15 +238,15 @@ func TestCertificate_SignsItself(t *testing.T) {
 				}
 			}
 			eventually(t, func() bool {
-				now, err := c.Get(nil)
-				return err == nil && now.Leaf.Subject.CommonName == "system:node:spillway"
+				current, err := c.Get(nil)
+				return err == nil && current.Leaf.Subject.CommonName == "system:node:spillway"
 			},
 				func() string { return "the signer's certificate is not used" })
 		})
 	}
 }
 
-func TestWhyUnsigned(t *testing.T) {
+func TestDescribePendingCSR(t *testing.T) {
 	condition := func(kind certificatesv1.RequestConditionType, message string) certificatesv1.CertificateSigningRequestStatus {
 		return certificatesv1.CertificateSigningRequestStatus{
 			Conditions: []certificatesv1.CertificateSigningRequestCondition{{Type: kind, Message: message}},
@@ -252,16 +256,16 @@ func TestWhyUnsigned(t *testing.T) {
 		status certificatesv1.CertificateSigningRequestStatus
 		want   string
 	}{
-		"nobody approves": {certificatesv1.CertificateSigningRequestStatus{}, "nobody has approved certificate signing request csr-1: kubectl certificate approve csr-1"},
-		"denied":          {condition(certificatesv1.CertificateDenied, "not today"), "certificate signing request csr-1 was denied: not today"},
-		"refused":         {condition(certificatesv1.CertificateFailed, "bad subject"), "certificate signing request csr-1 could not be signed: bad subject"},
-		"nobody signs": {condition(certificatesv1.CertificateApproved, ""), "certificate signing request csr-1 is approved and not signed: " +
-			"does this cluster sign for kubernetes.io/kubelet-serving? If not, name one that does (--kubelet-signer), or give --kubelet-cert-file"},
+		"not approved": {certificatesv1.CertificateSigningRequestStatus{}, "certificate signing request csr-1 is not approved: run kubectl certificate approve csr-1"},
+		"denied":       {condition(certificatesv1.CertificateDenied, "not today"), "certificate signing request csr-1 was denied: not today"},
+		"failed":       {condition(certificatesv1.CertificateFailed, "bad subject"), "certificate signing request csr-1 could not be signed: bad subject"},
+		"not signed": {condition(certificatesv1.CertificateApproved, ""), "certificate signing request csr-1 is approved but not signed: " +
+			"does this cluster have a signer for kubernetes.io/kubelet-serving? If not, set --kubelet-signer or --kubelet-cert-file"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &certificatesv1.CertificateSigningRequest{Status: row.status}
 			r.Name, r.Spec.SignerName = "csr-1", certificatesv1.KubeletServingSignerName
-			if got := whyUnsigned(r); got != row.want {
+			if got := describePendingCSR(r); got != row.want {
 				t.Errorf("got  %s\nwant %s", got, row.want)
 			}
 		})
@@ -269,8 +273,8 @@ func TestWhyUnsigned(t *testing.T) {
 }
 
 func TestCertificate_FromFiles(t *testing.T) {
-	folder := t.TempDir()
-	certFile, keyFile := filepath.Join(folder, "tls.crt"), filepath.Join(folder, "tls.key")
+	dir := t.TempDir()
+	certFile, keyFile := filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key")
 	write := func() {
 		cert, key, err := certutil.GenerateSelfSignedCertKey("127.0.0.1", []net.IP{net.IPv4(127, 0, 0, 1)}, nil)
 		if err := errors.Join(err, os.WriteFile(certFile, cert, 0o600), os.WriteFile(keyFile, key, 0o600)); err != nil {
@@ -278,7 +282,7 @@ func TestCertificate_FromFiles(t *testing.T) {
 		}
 	}
 	if _, err := NewCertificate(CertificateConfig{CertFile: certFile, KeyFile: keyFile}); err == nil {
-		t.Error("files that are not there are taken")
+		t.Error("missing files were accepted")
 	}
 	write()
 	c, err := NewCertificate(CertificateConfig{CertFile: certFile, KeyFile: keyFile})
@@ -297,5 +301,5 @@ func TestCertificate_FromFiles(t *testing.T) {
 		t.Error("the same files are parsed again")
 	}
 	write()
-	eventually(t, func() bool { now, err := c.Get(nil); return err == nil && now != first }, func() string { return "files that changed were not read" })
+	eventually(t, func() bool { current, err := c.Get(nil); return err == nil && current != first }, func() string { return "files that changed were not read" })
 }

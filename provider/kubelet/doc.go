@@ -1,8 +1,10 @@
-// Package kubelet answers as the kubelets of virtual nodes: logs, exec, attach and port-forward go on to the peer's API server,
-// what pods use comes from the peer's kubelets, and callers are let in as a kubelet lets them in.
+// Package kubelet serves the kubelet API of virtual nodes. It proxies logs, exec, attach and port-forward to the peer's
+// API server, reports pod resource usage from the peer's kubelets, and authenticates and authorizes callers as a
+// kubelet does.
 //
-// Streams are not taken apart here: an upgraded connection is handed on byte for byte, as an API server does with its kubelets,
-// so that every protocol that both ends speak works (SPDY, WebSocket, remotecommand v1 to v5), with its half-closes and exit codes.
+// Streams are not decoded. An upgraded connection is proxied byte for byte, as an API server does for its kubelets, so
+// every protocol that both ends support works (SPDY, WebSocket, remotecommand v1 to v5), including half-closes and exit
+// codes.
 package kubelet
 
 import (
@@ -13,32 +15,34 @@ import (
 	statsv1alpha1 "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
-// Node is a virtual node as its kubelet API sees it. Safe for concurrent use.
+// Node is the kubelet API's view of a virtual node. It must be safe for concurrent use.
 type Node interface {
-	// Name of the Node object.
+	// Name returns the name of the Node object.
 	Name() string
-	// Peer is the name of the peering.
+	// Peer returns the name of the Peering.
 	Peer() string
-	// Pods lists the local pods bound to the node. Shared: do not change them.
+	// Pods returns the local pods bound to the node. They must not be modified.
 	Pods() []*corev1.Pod
-	// Pod gives one of them; false when there is none of that name on the node. Shared: do not change it.
+	// Pod returns a local pod, which must not be modified, or false if the node has no such pod.
 	Pod(namespace, name string) (*corev1.Pod, bool)
-	// RemoteNamespace is where the twins of a local namespace's pods are, under the same names; false while there is none.
+	// RemoteNamespace returns the tenant namespace for a local namespace, or false if there is none yet. Twins have the
+	// same names as their pods.
 	RemoteNamespace(local string) (remote string, ok bool)
-	// Absent says that a pod has no twin at the peer: whatever has its name there is not to be taken for it. False while that is not
-	// known.
+	// Absent reports whether a pod is known to have no twin, in which case a remote pod of the same name must not be
+	// used.
 	Absent(pod *corev1.Pod) bool
-	// Remote reaches the peer's API server as this cluster's tenant. Shared: do not change it.
+	// Remote returns the tenant's configuration for the peer's API server. It must not be modified.
 	Remote() *rest.Config
-	// Lost says why the peer is not asked; nil while it answers.
+	// Lost returns why the peer is considered unreachable, or nil if it is reachable.
 	Lost() error
 }
 
-// Usage tells what the pods of a node use, under their home names and UIDs. Errors are sentences for whoever asked.
+// Usage reports the resource usage of a node's pods, under their local names and UIDs. Its errors are shown to HTTP
+// callers.
 type Usage interface {
-	// Resource is /metrics/resource, Cadvisor /metrics/cadvisor, in the text format of Prometheus.
+	// Resource and Cadvisor return /metrics/resource and /metrics/cadvisor in the Prometheus text format.
 	Resource(ctx context.Context, node Node) ([]byte, error)
 	Cadvisor(ctx context.Context, node Node) ([]byte, error)
-	// Summary is /stats/summary.
+	// Summary returns /stats/summary.
 	Summary(ctx context.Context, node Node) (*statsv1alpha1.Summary, error)
 }

@@ -12,74 +12,74 @@ import (
 	"k8s.io/apiserver/pkg/server/healthz"
 )
 
-// textMetrics is the content type of Prometheus' text format.
-const textMetrics = "text/plain; version=0.0.4; charset=utf-8"
+// contentTypeMetrics is the content type of the Prometheus text format.
+const contentTypeMetrics = "text/plain; version=0.0.4; charset=utf-8"
 
-// HandlerConfig is what the kubelet API of one virtual node is made of.
+// HandlerConfig configures the kubelet API of one virtual node.
 type HandlerConfig struct {
 	Node Node
-	// Auth says who may ask what; see Auth.Node.
+	// Auth authenticates and authorizes callers; see Auth.Node.
 	Auth Access
-	// Usage says what pods use. Nil: nobody knows.
+	// Usage reports the resource usage of pods. If it is nil, the usage endpoints return 503.
 	Usage Usage
 	Log   *zap.Logger
 }
 
-// NewHandler serves the kubelet API of a virtual node: to be called over TLS, by a server that asks for client certificates but
-// leaves their verification to Auth. Each path is also below /nodes/NODE. Answers that are no success are sentences in plain text.
+// NewHandler returns the kubelet API of a virtual node. Serve it over TLS, and request client certificates without
+// verifying them: Auth does that. Each path is also served under /nodes/NODE. Error responses are plain text.
 //
-// A stream ends with either of its connections, and with the context of its request. A server that shuts down does not know
-// of upgraded connections: it ends them through its BaseContext.
+// A stream ends when either of its connections is closed or its request's context is done. http.Server does not track
+// upgraded connections, so cancel its BaseContext to close them at shutdown.
 func NewHandler(config HandlerConfig) http.Handler {
 	log := config.Log.With(zap.String("node", config.Node.Name()), zap.String("peer", config.Node.Peer()))
 	mux := http.NewServeMux()
-	s := &streams{node: config.Node, log: log, answer: answerTimeout}
-	both := func(pattern string, h http.HandlerFunc) {
+	s := &streamProxy{node: config.Node, log: log, responseTimeout: streamResponseTimeout}
+	handleGetAndPost := func(pattern string, h http.HandlerFunc) {
 		mux.HandleFunc("GET "+pattern, h)
 		mux.HandleFunc("POST "+pattern, h)
 	}
-	exec, attach := s.upgraded("exec", execQuery), s.upgraded("attach", attachQuery)
-	forward := s.upgraded("portforward", portForwardQuery)
-	both("/exec/{namespace}/{pod}/{container}", exec)
-	both("/exec/{namespace}/{pod}/{uid}/{container}", exec)
-	both("/attach/{namespace}/{pod}/{container}", attach)
-	both("/attach/{namespace}/{pod}/{uid}/{container}", attach)
-	both("/portForward/{namespace}/{pod}", forward)
-	both("/portForward/{namespace}/{pod}/{uid}", forward)
-	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", s.logs)
+	exec, attach := s.upgradeHandler("exec", execQuery), s.upgradeHandler("attach", attachQuery)
+	forward := s.upgradeHandler("portforward", portForwardQuery)
+	handleGetAndPost("/exec/{namespace}/{pod}/{container}", exec)
+	handleGetAndPost("/exec/{namespace}/{pod}/{uid}/{container}", exec)
+	handleGetAndPost("/attach/{namespace}/{pod}/{container}", attach)
+	handleGetAndPost("/attach/{namespace}/{pod}/{uid}/{container}", attach)
+	handleGetAndPost("/portForward/{namespace}/{pod}", forward)
+	handleGetAndPost("/portForward/{namespace}/{pod}/{uid}", forward)
+	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", s.serveLogs)
 
-	i := inventory{config.Node, config.Usage}
-	mux.HandleFunc("GET /pods", i.list(everyPod))
-	mux.HandleFunc("GET /runningpods", i.list(runs))
-	mux.HandleFunc("GET /runningpods/{$}", i.list(runs))
-	both("/stats/summary", i.summary)
-	mux.HandleFunc("GET /metrics", i.own)
+	stats := statsHandler{config.Node, config.Usage}
+	mux.HandleFunc("GET /pods", stats.listPods(anyPod))
+	mux.HandleFunc("GET /runningpods", stats.listPods(isRunning))
+	mux.HandleFunc("GET /runningpods/{$}", stats.listPods(isRunning))
+	handleGetAndPost("/stats/summary", stats.summary)
+	mux.HandleFunc("GET /metrics", stats.kubeletMetrics)
 	mux.HandleFunc("GET /metrics/probes", func(w http.ResponseWriter, _ *http.Request) { writeMetrics(w, nil) })
-	mux.HandleFunc("GET /metrics/resource", i.text(Usage.Resource))
-	mux.HandleFunc("GET /metrics/cadvisor", i.text(Usage.Cadvisor))
+	mux.HandleFunc("GET /metrics/resource", stats.usageMetrics(Usage.Resource))
+	mux.HandleFunc("GET /metrics/cadvisor", stats.usageMetrics(Usage.Cadvisor))
 
-	// That the peer answers is what the Node's Ready condition says; health is that of this process.
+	// The health checks cover only this process. The Node's Ready condition shows whether the peer is reachable.
 	healthz.InstallHandler(mux, healthz.PingHealthz, healthz.NamedCheck("syncloop", func(*http.Request) error { return nil }))
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("the kubelet API of a virtual node has no %s", r.URL.Path), http.StatusNotFound)
 	})
-	return named(config.Node.Name(), examined(config.Auth, log, mux))
+	return withNodePrefix(config.Node.Name(), withAuth(config.Auth, log, mux))
 }
 
-// inventory answers what is on a node and what it uses.
-type inventory struct {
+// statsHandler serves a node's pod lists and metrics.
+type statsHandler struct {
 	node  Node
 	usage Usage
 }
 
-func everyPod(*corev1.Pod) bool { return true }
+func anyPod(*corev1.Pod) bool { return true }
 
-func runs(pod *corev1.Pod) bool { return pod.Status.Phase == corev1.PodRunning }
+func isRunning(pod *corev1.Pod) bool { return pod.Status.Phase == corev1.PodRunning }
 
-// pods are those for which keep holds. Shared: do not change what their fields point to.
-func (i inventory) pods(keep func(*corev1.Pod) bool) []corev1.Pod {
+// pods returns shallow copies of the pods that match keep. What their fields point to must not be modified.
+func (h statsHandler) pods(keep func(*corev1.Pod) bool) []corev1.Pod {
 	pods := []corev1.Pod{}
-	for _, pod := range i.node.Pods() {
+	for _, pod := range h.node.Pods() {
 		if keep(pod) {
 			pods = append(pods, *pod)
 		}
@@ -87,67 +87,68 @@ func (i inventory) pods(keep func(*corev1.Pod) bool) []corev1.Pod {
 	return pods
 }
 
-// list serves a PodList. virtual-kubelet's node/api would make a scheme of its own for each, 100 KiB per node.
-func (i inventory) list(keep func(*corev1.Pod) bool) http.HandlerFunc {
+// listPods serves a PodList. virtual-kubelet's node/api is not used, because it builds a scheme of 100 KiB for each
+// node.
+func (h statsHandler) listPods(keep func(*corev1.Pod) bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(&corev1.PodList{ // whoever went away needs no answer
-			TypeMeta: metav1.TypeMeta{Kind: "PodList", APIVersion: "v1"}, Items: i.pods(keep),
+		_ = json.NewEncoder(w).Encode(&corev1.PodList{ // fails only if the client has disconnected
+			TypeMeta: metav1.TypeMeta{Kind: "PodList", APIVersion: "v1"}, Items: h.pods(keep),
 		})
 	}
 }
 
-// own is /metrics: the families of a kubelet that dashboards join others with.
-func (i inventory) own(w http.ResponseWriter, _ *http.Request) {
+// kubeletMetrics serves /metrics with the kubelet metrics that dashboards join on.
+func (h statsHandler) kubeletMetrics(w http.ResponseWriter, _ *http.Request) {
 	writeMetrics(w, fmt.Appendf(nil, `# HELP kubelet_node_name [ALPHA] The node's name. The count is always 1.
 # TYPE kubelet_node_name gauge
 kubelet_node_name{node=%q} 1
 # HELP kubelet_running_pods [ALPHA] Number of pods that have a running pod sandbox
 # TYPE kubelet_running_pods gauge
 kubelet_running_pods %d
-`, i.node.Name(), len(i.pods(runs))))
+`, h.node.Name(), len(h.pods(isRunning))))
 }
 
-// text serves one of the two expositions of Usage.
-func (i inventory) text(read func(Usage, context.Context, Node) ([]byte, error)) http.HandlerFunc {
+// usageMetrics serves one of the two Prometheus endpoints of Usage.
+func (h statsHandler) usageMetrics(read func(Usage, context.Context, Node) ([]byte, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if i.usage == nil {
-			i.unknown(w)
+		if h.usage == nil {
+			h.usageUnavailable(w)
 			return
 		}
-		body, err := read(i.usage, r.Context(), i.node)
+		body, err := read(h.usage, r.Context(), h.node)
 		if err != nil {
-			answer(w, err)
+			writeError(w, err)
 			return
 		}
 		writeMetrics(w, body)
 	}
 }
 
-func (i inventory) summary(w http.ResponseWriter, r *http.Request) {
-	if i.usage == nil {
-		i.unknown(w)
+func (h statsHandler) summary(w http.ResponseWriter, r *http.Request) {
+	if h.usage == nil {
+		h.usageUnavailable(w)
 		return
 	}
-	summary, err := i.usage.Summary(r.Context(), i.node)
+	summary, err := h.usage.Summary(r.Context(), h.node)
 	if err != nil {
-		answer(w, err)
+		writeError(w, err)
 		return
 	}
 	body, err := json.Marshal(summary)
 	if err != nil {
-		answer(w, fmt.Errorf("write the summary of node %s: %w", i.node.Name(), err))
+		writeError(w, fmt.Errorf("encode the summary of node %s: %w", h.node.Name(), err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(body) // whoever went away needs no answer
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
-func (i inventory) unknown(w http.ResponseWriter) {
-	answer(w, refusal{http.StatusServiceUnavailable, fmt.Sprintf("peer %s tells not what pods use", i.node.Peer())})
+func (h statsHandler) usageUnavailable(w http.ResponseWriter) {
+	writeError(w, httpError{http.StatusServiceUnavailable, fmt.Sprintf("peer %s does not report resource usage", h.node.Peer())})
 }
 
 func writeMetrics(w http.ResponseWriter, body []byte) {
-	w.Header().Set("Content-Type", textMetrics)
-	_, _ = w.Write(body) // whoever went away needs no answer
+	w.Header().Set("Content-Type", contentTypeMetrics)
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }

@@ -15,7 +15,7 @@ import (
 	statsv1alpha1 "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
-// fakeUsage tells its name, or err.
+// fakeUsage returns the endpoint and node name, or err.
 type fakeUsage struct{ err error }
 
 func (u fakeUsage) Resource(_ context.Context, n Node) ([]byte, error) {
@@ -28,18 +28,18 @@ func (u fakeUsage) Summary(_ context.Context, n Node) (*statsv1alpha1.Summary, e
 	return &statsv1alpha1.Summary{Node: statsv1alpha1.NodeStats{NodeName: n.Name()}}, u.err
 }
 
-// serve asks the handler of a node with a running pod and one that waits.
+// respond sends a request to the handler of a node with one running and one pending pod.
 func respond(usage Usage, method, path string) *httptest.ResponseRecorder {
 	waiting := webPod()
 	waiting.Name, waiting.Status.Phase = "waiting", corev1.PodPending
 	node := &fakeNode{pods: []*corev1.Pod{webPod(), waiting}}
 	w := httptest.NewRecorder()
-	NewHandler(HandlerConfig{Node: node, Auth: everyone{}, Usage: usage, Log: zap.NewNop()}).ServeHTTP(w, httptest.NewRequest(method, path, nil))
+	NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Usage: usage, Log: zap.NewNop()}).ServeHTTP(w, httptest.NewRequest(method, path, nil))
 	return w
 }
 
-func TestHandler_Answers(t *testing.T) {
-	own := `# HELP kubelet_node_name [ALPHA] The node's name. The count is always 1.
+func TestHandler_Responses(t *testing.T) {
+	kubeletMetrics := `# HELP kubelet_node_name [ALPHA] The node's name. The count is always 1.
 # TYPE kubelet_node_name gauge
 kubelet_node_name{node="spillway-west"} 1
 # HELP kubelet_running_pods [ALPHA] Number of pods that have a running pod sandbox
@@ -47,27 +47,27 @@ kubelet_node_name{node="spillway-west"} 1
 kubelet_running_pods 1
 `
 	for path, row := range map[string]struct {
-		usage Usage
-		code  int
-		kind  string
-		body  string
+		usage       Usage
+		code        int
+		contentType string
+		body        string
 	}{
 		"/healthz":           {nil, 200, "text/plain; charset=utf-8", "ok"},
 		"/healthz/ping":      {nil, 200, "text/plain; charset=utf-8", "ok"},
 		"/healthz/syncloop":  {nil, 200, "text/plain; charset=utf-8", "ok"},
-		"/metrics":           {nil, 200, textMetrics, own},
-		"/metrics/probes":    {nil, 200, textMetrics, ""},
-		"/metrics/resource":  {fakeUsage{}, 200, textMetrics, "resource of spillway-west\n"},
-		"/metrics/cadvisor":  {fakeUsage{}, 200, textMetrics, "cadvisor of spillway-west\n"},
+		"/metrics":           {nil, 200, contentTypeMetrics, kubeletMetrics},
+		"/metrics/probes":    {nil, 200, contentTypeMetrics, ""},
+		"/metrics/resource":  {fakeUsage{}, 200, contentTypeMetrics, "resource of spillway-west\n"},
+		"/metrics/cadvisor":  {fakeUsage{}, 200, contentTypeMetrics, "cadvisor of spillway-west\n"},
 		"/metrics/cadvisor?": {fakeUsage{errors.New("peer west is lost")}, 503, "text/plain; charset=utf-8", "peer west is lost\n"},
-		"/metrics/resource?": {nil, 503, "text/plain; charset=utf-8", "peer west tells not what pods use\n"},
+		"/metrics/resource?": {nil, 503, "text/plain; charset=utf-8", "peer west does not report resource usage\n"},
 		"/stats/summary?":    {fakeUsage{errors.New("peer west is lost")}, 503, "text/plain; charset=utf-8", "peer west is lost\n"},
 		"/configz":           {nil, 404, "text/plain; charset=utf-8", "the kubelet API of a virtual node has no /configz\n"},
 	} {
 		t.Run(path, func(t *testing.T) {
 			w := respond(row.usage, http.MethodGet, path)
-			if w.Code != row.code || w.Header().Get("Content-Type") != row.kind {
-				t.Errorf("%d %s, want %d %s", w.Code, w.Header().Get("Content-Type"), row.code, row.kind)
+			if w.Code != row.code || w.Header().Get("Content-Type") != row.contentType {
+				t.Errorf("%d %s, want %d %s", w.Code, w.Header().Get("Content-Type"), row.code, row.contentType)
 			}
 			if diff := cmp.Diff(row.body, w.Body.String()); diff != "" {
 				t.Error(diff)

@@ -10,55 +10,57 @@ import (
 	"syscall"
 )
 
-// ports says which virtual node has which port. Safe for concurrent use.
-type ports struct {
+// portAllocator assigns ports to virtual nodes. It is safe for concurrent use.
+type portAllocator struct {
 	first uint16
 
-	mu sync.Mutex
-	of map[string]uint16 // guarded by mu; by node
+	mu     sync.Mutex
+	byNode map[string]uint16 // guarded by mu
 }
 
-func newPorts(first uint16) *ports { return &ports{first: first, of: map[string]uint16{}} }
-
-// keep notes the port that a node has had, so that it gets it again and no other node takes it before.
-func (p *ports) keep(node string, port uint16) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.of[node] = port
+func newPortAllocator(first uint16) *portAllocator {
+	return &portAllocator{first: first, byNode: map[string]uint16{}}
 }
 
-// forget lets others have the port of a node that is gone.
-func (p *ports) forget(node string) {
+// reserve records a node's previous port, so that the node gets it again and no other node takes it.
+func (p *portAllocator) reserve(node string, port uint16) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.of, node)
+	p.byNode[node] = port
 }
 
-// listen opens the port of a node with bind: the first of its candidates that nobody else on this machine has.
-func (p *ports) listen(node string, bind func(port uint16) (net.Listener, error)) (net.Listener, uint16, error) {
+// release frees the port of a deleted node.
+func (p *portAllocator) release(node string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for port := range candidates(p.first, p.of, node) {
+	delete(p.byNode, node)
+}
+
+// listen binds the first of the node's candidate ports that is not in use.
+func (p *portAllocator) listen(node string, bind func(port uint16) (net.Listener, error)) (net.Listener, uint16, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for port := range candidatePorts(p.first, p.byNode, node) {
 		listener, err := bind(port)
 		if err == nil {
-			p.of[node] = port
+			p.byNode[node] = port
 			return listener, port, nil
 		}
 		if !errors.Is(err, syscall.EADDRINUSE) {
 			return nil, 0, err
 		}
 	}
-	return nil, 0, fmt.Errorf("no port from %d on is free", p.first)
+	return nil, 0, fmt.Errorf("no free port at or above %d", p.first)
 }
 
-// candidates are the ports to try for a node, best first: the one it has had, then all from first on but those of other nodes.
-func candidates(first uint16, of map[string]uint16, node string) iter.Seq[uint16] {
+// candidatePorts yields the ports to try for a node: its previous port, then all unassigned ports from first upwards.
+func candidatePorts(first uint16, byNode map[string]uint16, node string) iter.Seq[uint16] {
 	return func(yield func(uint16) bool) {
-		own, taken := of[node], make(map[uint16]bool, len(of))
-		for _, port := range of {
+		previous, taken := byNode[node], make(map[uint16]bool, len(byNode))
+		for _, port := range byNode {
 			taken[port] = true
 		}
-		if own != 0 && !yield(own) {
+		if previous != 0 && !yield(previous) {
 			return
 		}
 		for port := uint(first); port <= math.MaxUint16; port++ {

@@ -11,21 +11,21 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestCandidates(t *testing.T) {
-	had := map[string]uint16{"east": 10351, "west": 10353}
+func TestCandidatePorts(t *testing.T) {
+	assigned := map[string]uint16{"east": 10351, "west": 10353}
 	for name, row := range map[string]struct {
 		node  string
 		first uint16
-		want  []uint16 // the beginning
+		want  []uint16 // the first three
 	}{
-		"a new node takes no port of others":      {"north", 10350, []uint16{10350, 10352, 10354}},
-		"a node keeps its port":                   {"east", 10350, []uint16{10351, 10350, 10352}},
-		"also when the first port is another now": {"east", 20000, []uint16{10351, 20000, 20001}},
-		"ports end": {"north", math.MaxUint16, []uint16{math.MaxUint16}},
+		"a new node skips assigned ports":    {"north", 10350, []uint16{10350, 10352, 10354}},
+		"a node keeps its port":              {"east", 10350, []uint16{10351, 10350, 10352}},
+		"even if the first port has changed": {"east", 20000, []uint16{10351, 20000, 20001}},
+		"end of the port range":              {"north", math.MaxUint16, []uint16{math.MaxUint16}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []uint16
-			for port := range candidates(row.first, had, row.node) {
+			for port := range candidatePorts(row.first, assigned, row.node) {
 				if got = append(got, port); len(got) == 3 {
 					break
 				}
@@ -37,8 +37,8 @@ func TestCandidates(t *testing.T) {
 	}
 }
 
-// TestPorts_Listen: ports in use are passed over, and any other error ends the search.
-func TestPorts_Listen(t *testing.T) {
+// Ports in use are skipped; any other error stops the search.
+func TestPortAllocator_Listen(t *testing.T) {
 	used := []uint16{10350, 10351}
 	var tried []uint16
 	bind := func(port uint16) (net.Listener, error) {
@@ -48,8 +48,8 @@ func TestPorts_Listen(t *testing.T) {
 		}
 		return nil, nil
 	}
-	p := newPorts(10350)
-	p.keep("east", 10352)
+	p := newPortAllocator(10350)
+	p.reserve("east", 10352)
 	for _, row := range []struct {
 		node string
 		want uint16
@@ -58,13 +58,13 @@ func TestPorts_Listen(t *testing.T) {
 			t.Errorf("node %s got port %d (%v), want %d; tried %v", row.node, got, err, row.want, tried)
 		}
 	}
-	p.forget("east")
+	p.release("east")
 	if _, got, err := p.listen("north", bind); err != nil || got != 10352 {
-		t.Errorf("got port %d (%v), want that of the node that is gone", got, err)
+		t.Errorf("got port %d (%v), want the released port", got, err)
 	}
-	notHere := &net.OpError{Op: "listen", Err: syscall.EADDRNOTAVAIL}
+	errNotAvailable := &net.OpError{Op: "listen", Err: syscall.EADDRNOTAVAIL}
 	tries := 0
-	_, _, err := p.listen("south", func(uint16) (net.Listener, error) { tries++; return nil, notHere })
+	_, _, err := p.listen("south", func(uint16) (net.Listener, error) { tries++; return nil, errNotAvailable })
 	if !errors.Is(err, syscall.EADDRNOTAVAIL) || tries != 1 {
 		t.Errorf("%d tries with an address of another machine: %v", tries, err)
 	}

@@ -17,66 +17,67 @@ import (
 )
 
 const (
-	// headerTimeout bounds the TLS handshake too: whoever says nothing does not hold a connection.
+	// headerTimeout also bounds the TLS handshake, so that a silent client cannot hold a connection.
 	headerTimeout = 10 * time.Second
-	// idleTimeout is that of a kubelet, longer than the interval of usual scrapers.
+	// idleTimeout matches the kubelet's, and exceeds common scrape intervals.
 	idleTimeout = 90 * time.Second
-	// maxHeaderBytes is that of a kubelet.
+	// maxHeaderBytes matches the kubelet's.
 	maxHeaderBytes = 1 << 20
-	// maxConnections of one node is more than people follow logs at a time, and less than would take all the memory.
+	// maxConnections is per node. It is well above normal use, but keeps connections from exhausting memory.
 	maxConnections = 4096
 )
 
-// ServerConfig says where the virtual nodes of a process are served, and by what.
+// ServerConfig configures a Server.
 type ServerConfig struct {
-	// Address is that of all nodes; FirstPort the first port to try for a node that has had none.
+	// Address is shared by all nodes. FirstPort is the first port to try for a node that has none yet.
 	Address   netip.Addr
 	FirstPort uint16
-	// Shared answers for all nodes at its port, so that no other is opened. Nil: each node has its own.
+	// Shared, if set, serves all nodes on its port. Otherwise each node gets its own port.
 	Shared *Shared
-	// Certificate gives the certificate of all nodes, for a new connection. Its errors end the handshake.
+	// Certificate returns the serving certificate for a new connection. An error aborts the handshake.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
-	// Handler answers for a node. It is called once per Serve.
+	// Handler builds the handler of a node. It is called once per Serve.
 	Handler func(Node) (http.Handler, error)
 	Log     *zap.Logger
 }
 
-// Server serves the kubelet APIs of virtual nodes, each on its own port or all on that of Shared. Safe for concurrent use.
+// Server serves the kubelet APIs of virtual nodes, each on its own port or all on that of Shared. It is safe for
+// concurrent use.
 type Server struct {
 	cfg   ServerConfig
-	ports *ports
+	ports *portAllocator
 }
 
-// NewServer returns a Server that listens nowhere yet.
+// NewServer returns a Server. It does not listen until Serve is called.
 func NewServer(cfg ServerConfig) *Server {
 	if cfg.Shared != nil {
-		cfg.Shared.begin()
+		cfg.Shared.resetKnown()
 	}
-	return &Server{cfg: cfg, ports: newPorts(cfg.FirstPort)}
+	return &Server{cfg: cfg, ports: newPortAllocator(cfg.FirstPort)}
 }
 
-// Address is where all nodes listen.
+// Address returns the address on which all nodes listen.
 func (s *Server) Address() netip.Addr { return s.cfg.Address }
 
-// Keep notes the port that a node has had: it gets it again if that is free, and no other node does.
+// ReservePort records a node's previous port. The node gets it again if it is free, and no other node does.
 func (s *Server) Keep(node string, port uint16) {
 	if s.cfg.Shared != nil {
-		s.cfg.Shared.know(node)
+		s.cfg.Shared.addKnown(node)
 		return
 	}
-	s.ports.keep(node, port)
+	s.ports.reserve(node, port)
 }
 
-// Forget is to be called when a node is gone for good, and no longer served.
+// Forget releases the port of a node that has been deleted and is no longer served.
 func (s *Server) Forget(node string) {
 	if s.cfg.Shared != nil {
-		s.cfg.Shared.forget(node)
+		s.cfg.Shared.removeKnown(node)
 		return
 	}
-	s.ports.forget(node)
+	s.ports.release(node)
 }
 
-// ResourcePath is where metrics-server finds what the pods of a node use; empty: where it looks by itself.
+// ResourcePath returns the path that metrics-server must scrape for a node, or "" if the default works.
 func (s *Server) ResourcePath(node string) string {
 	if s.cfg.Shared == nil {
 		return ""
@@ -84,13 +85,13 @@ func (s *Server) ResourcePath(node string) string {
 	return nodesPath + node + "/metrics/resource"
 }
 
-// Serve answers for a node until ctx ends, and tells listening its port as soon as connections are taken. Then it closes all
-// connections, those too that streams have taken over, and returns when the requests have ended. An error says why the node is
-// not served; nothing is left running then either.
+// Serve serves a node until ctx is done, and calls listening with the port once it accepts connections. It then closes
+// all connections, including hijacked ones, and waits for the handlers to return. Nothing is left running after an
+// error either.
 func (s *Server) Serve(ctx context.Context, node Node, listening func(port uint16)) error {
 	handler, err := s.cfg.Handler(node)
 	if err != nil {
-		return fmt.Errorf("make the kubelet API of node %s: %w", node.Name(), err)
+		return fmt.Errorf("create the kubelet API of node %s: %w", node.Name(), err)
 	}
 	if s.cfg.Shared != nil {
 		s.cfg.Shared.serve(ctx, node, handler, listening)
@@ -100,15 +101,15 @@ func (s *Server) Serve(ctx context.Context, node Node, listening func(port uint1
 	if err != nil {
 		return fmt.Errorf("listen for the kubelet API of node %s: %w", node.Name(), err)
 	}
-	// Requests see the end after their connections are cut: an answer that ended before would look complete.
-	base, release := context.WithCancel(context.WithoutCancel(ctx))
-	var requests requests
+	// Cancel requests only after their connections are closed, or a truncated response would look complete.
+	base, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
+	var inFlight requestTracker
 	conns := connrotation.NewConnectionTracker()
 	listening(port)
-	config := ServeConfig(requests.counted(handler), s.cfg.Certificate, s.cfg.Log)
+	config := ServeConfig(inFlight.wrap(handler), s.cfg.Certificate, s.cfg.Log)
 	config.Base = base
 	err = httpserver.Run(ctx, trackedListener{listener, conns}, config)
-	requests.end(func() { conns.CloseAll(); release() })
+	inFlight.shutdown(func() { conns.CloseAll(); cancelRequests() })
 	if err != nil {
 		return fmt.Errorf("serve the kubelet API of node %s: %w", node.Name(), err)
 	}
@@ -119,16 +120,17 @@ func (s *Server) bind(port uint16) (net.Listener, error) {
 	return net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(s.cfg.Address, port)))
 }
 
-// ServeConfig is set up as the server of a kubelet: clients may show a certificate, which the handler judges. Streams have no time limit.
+// ServeConfig returns a kubelet's server settings: client certificates are requested but verified by the handler, and
+// streams have no timeout.
 func ServeConfig(handler http.Handler, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), log *zap.Logger) httpserver.Config {
 	return httpserver.Config{
-		Handler: handler, Log: log, Level: zap.DebugLevel, // what strangers send is not worth more
+		Handler: handler, Log: log, Level: zap.DebugLevel, // unauthenticated clients can cause these errors
 		Limits: httpserver.Limits{Header: headerTimeout, Idle: idleTimeout, MaxHeader: maxHeaderBytes, Connections: maxConnections},
 		TLS:    &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: certificate, ClientAuth: tls.RequestClientCert},
 	}
 }
 
-// trackedListener notes its connections, so that those can be closed that http.Server gave away.
+// trackedListener tracks its connections, so that hijacked ones can be closed too.
 type trackedListener struct {
 	net.Listener
 	conns *connrotation.ConnectionTracker
@@ -142,35 +144,35 @@ func (l trackedListener) Accept() (net.Conn, error) {
 	return l.conns.Track(conn), nil
 }
 
-// requests counts those under way. The zero value takes them.
-type requests struct {
-	mu    sync.Mutex
-	ended bool // guarded by mu
-	wg    sync.WaitGroup
+// requestTracker tracks in-flight requests. The zero value accepts requests.
+type requestTracker struct {
+	mu      sync.Mutex
+	stopped bool // guarded by mu
+	wg      sync.WaitGroup
 }
 
-func (r *requests) begin() bool {
+func (r *requestTracker) tryAdd() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended {
+	if r.stopped {
 		return false
 	}
 	r.wg.Add(1)
 	return true
 }
 
-// end lets no request begin any more, calls interrupt, and waits for those under way.
-func (r *requests) end(interrupt func()) {
+// shutdown rejects new requests, calls interrupt, and waits for those in flight.
+func (r *requestTracker) shutdown(interrupt func()) {
 	r.mu.Lock()
-	r.ended = true
+	r.stopped = true
 	r.mu.Unlock()
 	interrupt()
 	r.wg.Wait()
 }
 
-func (r *requests) counted(handler http.Handler) http.Handler {
+func (r *requestTracker) wrap(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if r.begin() {
+		if r.tryAdd() {
 			defer r.wg.Done()
 			handler.ServeHTTP(w, request)
 		}

@@ -26,8 +26,8 @@ type namedNode struct {
 
 func (n namedNode) Name() string { return n.name }
 
-// sayName answers with the name of the node; /hang and /stream last until the connection ends.
-func sayName(n Node) (http.Handler, error) {
+// nodeNameHandler serves the node's name at /name. /hang and /stream block until the connection is closed.
+func nodeNameHandler(n Node) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/name", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, n.Name()) })
 	mux.HandleFunc("/hang", func(w http.ResponseWriter, r *http.Request) {
@@ -59,7 +59,7 @@ func selfSigned(t *testing.T) *tls.Certificate {
 	return &pair
 }
 
-// freePort is a port from which on some are free.
+// freePort returns a port that is currently free.
 func freePort(t *testing.T) uint16 {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -73,13 +73,13 @@ func freePort(t *testing.T) uint16 {
 func testServer(t *testing.T) *Server {
 	pair := selfSigned(t)
 	return NewServer(ServerConfig{
-		Address: netip.MustParseAddr("127.0.0.1"), FirstPort: freePort(t), Handler: sayName, Log: zaptest.NewLogger(t),
+		Address: netip.MustParseAddr("127.0.0.1"), FirstPort: freePort(t), Handler: nodeNameHandler, Log: zaptest.NewLogger(t),
 		Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair, nil },
 	})
 }
 
-// serve runs a node until stop, which waits.
-func listen(t *testing.T, s *Server, name string) (port uint16, stop func()) {
+// startNode serves a node until stop is called. stop waits for Serve to return.
+func startNode(t *testing.T, s *Server, name string) (port uint16, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	listening, done := make(chan uint16, 1), make(chan error, 1)
@@ -97,7 +97,7 @@ func listen(t *testing.T, s *Server, name string) (port uint16, stop func()) {
 	})
 }
 
-func clientOf(t *testing.T) *http.Client {
+func newHTTPClient(t *testing.T) *http.Client {
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
@@ -112,50 +112,50 @@ func get(t *testing.T, client *http.Client, port uint16, path string) (*http.Res
 	return client.Do(request)
 }
 
-func wantName(t *testing.T, client *http.Client, port uint16, name string) {
+func expectNodeName(t *testing.T, client *http.Client, port uint16, name string) {
 	t.Helper()
-	answer, err := get(t, client, port, "/name")
+	response, err := get(t, client, port, "/name")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	if body, err := io.ReadAll(answer.Body); err != nil || string(body) != name {
-		t.Errorf("port %d answers %q (%v), want %q", port, body, err, name)
+	defer response.Body.Close()
+	if body, err := io.ReadAll(response.Body); err != nil || string(body) != name {
+		t.Errorf("port %d returned %q (%v), want %q", port, body, err, name)
 	}
 }
 
 func TestServer_NodesHaveTheirOwnPorts(t *testing.T) {
-	s, client := testServer(t), clientOf(t)
-	east, stopEast := listen(t, s, "east")
-	west, stopWest := listen(t, s, "west")
+	s, client := testServer(t), newHTTPClient(t)
+	east, stopEast := startNode(t, s, "east")
+	west, stopWest := startNode(t, s, "west")
 	defer stopWest()
-	wantName(t, client, east, "east")
-	wantName(t, client, west, "west")
+	expectNodeName(t, client, east, "east")
+	expectNodeName(t, client, west, "west")
 
 	stopEast()
-	if answer, err := get(t, client, east, "/name"); err == nil {
-		answer.Body.Close()
-		t.Error("a node that is not served answers")
+	if response, err := get(t, client, east, "/name"); err == nil {
+		response.Body.Close()
+		t.Error("a stopped node still responds")
 	}
-	wantName(t, client, west, "west")
-	again, stop := listen(t, s, "east")
+	expectNodeName(t, client, west, "west")
+	restarted, stop := startNode(t, s, "east")
 	defer stop()
-	if again != east {
-		t.Errorf("the node has port %d now, had %d", again, east)
+	if restarted != east {
+		t.Errorf("the node has port %d now, had %d", restarted, east)
 	}
 }
 
-// TestServer_Hundreds of nodes fit into a process, and all of them stop.
-func TestServer_Hundreds(t *testing.T) {
-	s, client := testServer(t), clientOf(t)
+// Hundreds of nodes fit into one process, and all of them stop.
+func TestServer_ManyNodes(t *testing.T) {
+	s, client := testServer(t), newHTTPClient(t)
 	before := runtime.NumGoroutine()
 	seen := map[uint16]bool{}
 	var stops []func()
 	for i := range 300 {
-		port, stop := listen(t, s, fmt.Sprint("node-", i))
+		port, stop := startNode(t, s, fmt.Sprint("node-", i))
 		seen[port], stops = true, append(stops, stop)
 		if i == 299 {
-			wantName(t, client, port, "node-299")
+			expectNodeName(t, client, port, "node-299")
 		}
 	}
 	goroutines := runtime.NumGoroutine() - before
@@ -163,19 +163,19 @@ func TestServer_Hundreds(t *testing.T) {
 		t.Errorf("300 nodes have %d ports", len(seen))
 	}
 	if goroutines > 2*300 {
-		t.Errorf("300 nodes that nobody asks have %d goroutines", goroutines)
+		t.Errorf("300 idle nodes have %d goroutines", goroutines)
 	}
 	for _, stop := range stops {
 		stop()
 	}
 }
 
-// TestServer_StopLeavesNothing: requests, streams that left http.Server, idle connections and strangers that say nothing end.
-func TestServer_StopLeavesNothing(t *testing.T) {
-	s, client := testServer(t), clientOf(t)
+// Stopping closes in-flight requests, hijacked streams, idle connections and connections without a handshake.
+func TestServer_StopClosesAllConnections(t *testing.T) {
+	s, client := testServer(t), newHTTPClient(t)
 	before := runtime.NumGoroutine()
-	port, stop := listen(t, s, "east")
-	wantName(t, client, port, "east")
+	port, stop := startNode(t, s, "east")
+	expectNodeName(t, client, port, "east")
 
 	hanging, err := get(t, client, port, "/hang")
 	if err != nil {
@@ -200,7 +200,7 @@ func TestServer_StopLeavesNothing(t *testing.T) {
 
 	stop()
 	if _, err := io.ReadAll(hanging.Body); err == nil {
-		t.Error("a request that was cut ends as if it were complete")
+		t.Error("an aborted response looks complete")
 	}
 	if _, err := io.Copy(io.Discard, stream); err != nil && !strings.Contains(err.Error(), "EOF") && !strings.Contains(err.Error(), "reset") {
 		t.Errorf("the stream ends with %v", err)
@@ -212,40 +212,40 @@ func TestServer_StopLeavesNothing(t *testing.T) {
 	})
 }
 
-// TestServer_NoCertificate: the handshake fails, and works as soon as there is one.
+// The handshake fails without a certificate, and succeeds once there is one.
 func TestServer_NoCertificate(t *testing.T) {
-	s, client := testServer(t), clientOf(t)
+	s, client := testServer(t), newHTTPClient(t)
 	certificate, err := NewCertificate(CertificateConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	working := s.cfg.Certificate
 	s.cfg.Certificate = certificate.Get
-	port, stop := listen(t, s, "east")
+	port, stop := startNode(t, s, "east")
 	if _, err := get(t, client, port, "/name"); err == nil || !strings.Contains(err.Error(), "tls:") {
 		t.Errorf("without a certificate: %v", err)
 	}
 	stop()
 	s.cfg.Certificate = working
-	port, stop = listen(t, s, "east")
+	port, stop = startNode(t, s, "east")
 	defer stop()
-	wantName(t, client, port, "east")
+	expectNodeName(t, client, port, "east")
 }
 
 func TestServer_ErrorsNameTheNode(t *testing.T) {
 	s := testServer(t)
-	s.cfg.Address = netip.MustParseAddr("192.0.2.1") // nobody's (RFC 5737)
+	s.cfg.Address = netip.MustParseAddr("192.0.2.1") // not a local address (RFC 5737)
 	err := s.Serve(t.Context(), namedNode{name: "east"}, func(uint16) { t.Error("listens on an address of another machine") })
 	if err == nil || !strings.Contains(err.Error(), "node east") {
 		t.Errorf("error %v, want one that names the node", err)
 	}
 }
 
-func eventually(t *testing.T, is func() bool, otherwise func() string) {
+func eventually(t *testing.T, condition func() bool, failure func() string) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); !is(); {
-		if time.Now().After(end) {
-			t.Fatal(otherwise())
+	for deadline := time.Now().Add(10 * time.Second); !condition(); {
+		if time.Now().After(deadline) {
+			t.Fatal(failure())
 		}
 		<-time.After(5 * time.Millisecond)
 	}

@@ -15,25 +15,25 @@ import (
 	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
-// nodesPath is what paths begin with that name their node. Each node knows its own, and Shared those of all.
+// nodesPath is the prefix of paths that name their node. A node's handler serves its own name; Shared serves all.
 const nodesPath = "/nodes/"
 
-// named serves the paths below /nodes/NODE too, as if they were asked without.
-func named(node string, next http.Handler) http.Handler {
+// withNodePrefix also serves the paths of next under /nodes/NODE.
+func withNodePrefix(node string, next http.Handler) http.Handler {
 	prefix := nodesPath + node
-	short := http.StripPrefix(prefix, next)
+	stripped := http.StripPrefix(prefix, next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, prefix+"/") {
-			short.ServeHTTP(w, r)
+			stripped.ServeHTTP(w, r)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// Shared answers for the virtual nodes of a process at one port, in the place of a port for each: by the pod that a request names, or by the node,
-// as in /nodes/NODE/metrics/resource. It is a handler for a server that somebody else runs, as that of a Server is set up, and it answers while
-// nobody leads here too. Safe for concurrent use.
+// Shared serves all virtual nodes of a process on one port. It routes a request by the pod that it names, or by the
+// node, as in /nodes/NODE/metrics/resource. The caller runs the HTTP server, configured with ServeConfig, even while
+// this replica is not the leader. Shared is safe for concurrent use.
 type Shared struct {
 	port   uint16
 	access func(node string) Access
@@ -41,36 +41,36 @@ type Shared struct {
 
 	mu     sync.RWMutex
 	served map[string]*sharedNode // guarded by mu
-	known  map[string]bool        // guarded by mu; nodes of the cluster, served or not yet
+	known  map[string]bool        // guarded by mu; all virtual nodes, including those not served yet
 }
 
-// NewShared returns a Shared without nodes. Port is what Nodes say, access is that of a node.
+// NewShared returns a Shared without nodes. port is published in the Nodes, and access returns the Access for a node.
 func NewShared(port uint16, access func(node string) Access, log *zap.Logger) *Shared {
 	return &Shared{port: port, access: access, log: log, served: map[string]*sharedNode{}, known: map[string]bool{}}
 }
 
-// begin forgets what nodes there were when this process last led.
-func (s *Shared) begin() {
+// resetKnown forgets the nodes from this process's previous term as leader.
+func (s *Shared) resetKnown() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.known)
 }
 
-func (s *Shared) know(node string) {
+func (s *Shared) addKnown(node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.known[node] = true
 }
 
-func (s *Shared) forget(node string) {
+func (s *Shared) removeKnown(node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.known, node)
 }
 
-// serve answers for a node until ctx ends, and cuts off then what is under way.
+// serve serves a node until ctx is done, and then aborts its in-flight requests.
 func (s *Shared) serve(ctx context.Context, node Node, handler http.Handler, listening func(port uint16)) {
-	n := &sharedNode{node: node, handler: handler, requests: map[*underWay]bool{}}
+	n := &sharedNode{node: node, handler: handler, requests: map[*inFlightRequest]bool{}}
 	s.mu.Lock()
 	s.known[node.Name()], s.served[node.Name()] = true, n
 	s.mu.Unlock()
@@ -79,78 +79,81 @@ func (s *Shared) serve(ctx context.Context, node Node, handler http.Handler, lis
 	s.mu.Lock()
 	delete(s.served, node.Name())
 	s.mu.Unlock()
-	n.end()
+	n.shutdown()
 }
 
-// ServeHTTP finds out who is meant. Who is answered what is up to the node: strangers are not told which pods and nodes there are.
+// ServeHTTP routes a request to its node. Routing errors require authorization too, so that unauthorized callers cannot
+// discover pods and nodes.
 func (s *Shared) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	node, why := s.meant(r)
+	node, routeErr := s.route(r)
 	switch {
 	case node == nil:
-		answer(w, *why)
-	case why != nil:
-		examined(s.access(node.node.Name()), s.log, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, *why) })).ServeHTTP(w, r)
+		writeError(w, *routeErr)
+	case routeErr != nil:
+		withAuth(s.access(node.node.Name()), s.log, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeError(w, *routeErr) })).ServeHTTP(w, r)
 	default:
 		node.ServeHTTP(w, r)
 	}
 }
 
-// meant is the node that a request is for. With a refusal, it is one that knows whether the caller may be told that; nil: everybody may.
-func (s *Shared) meant(r *http.Request) (*sharedNode, *refusal) {
+// route returns the node that handles a request. With an error, the node serves only to authorize the caller; if it is
+// nil, any caller may see the error.
+func (s *Shared) route(r *http.Request) (*sharedNode, *httpError) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if len(s.served) == 0 {
-		return nil, &refusal{http.StatusServiceUnavailable, "no virtual node is served here: ask the replica of spillwayd that leads, whose address the Nodes have"}
+		return nil, &httpError{http.StatusServiceUnavailable, "no virtual node is served here: send the request to the spillwayd leader, whose address is in the Node objects"}
 	}
-	some := s.served[slices.Min(slices.Collect(maps.Keys(s.served)))]
+	fallback := s.served[slices.Min(slices.Collect(maps.Keys(s.served)))]
 	parts := strings.SplitN(strings.TrimPrefix(r.URL.Path, "/"), "/", 4)
 	switch {
 	case parts[0] == "healthz":
-		return some, nil
+		return fallback, nil
 	case parts[0] == "nodes" && len(parts) > 2:
 		if node := s.served[parts[1]]; node != nil {
 			return node, nil
 		}
-		return some, &refusal{http.StatusNotFound, fmt.Sprintf("virtual node %q is not served here", parts[1])}
+		return fallback, &httpError{http.StatusNotFound, fmt.Sprintf("virtual node %q is not served here", parts[1])}
 	case slices.Contains([]string{"exec", "attach", "portForward", "containerLogs"}, parts[0]) && len(parts) > 2:
-		if node := s.with(parts[1], parts[2]); node != nil {
+		if node := s.nodeForPodLocked(parts[1], parts[2]); node != nil {
 			return node, nil
 		}
 		if len(s.served) < len(s.known) {
-			return some, &refusal{http.StatusServiceUnavailable, fmt.Sprintf("pod %q is on no virtual node that is served yet: ask again", parts[2])}
+			return fallback, &httpError{http.StatusServiceUnavailable, fmt.Sprintf("pod %q is not on any virtual node that is served yet: try again", parts[2])}
 		}
-		return some, nil // which has no such pod, and says so
+		return fallback, nil // its handler reports that the pod does not exist
 	case len(s.known) > 1:
-		return some, &refusal{http.StatusBadRequest, fmt.Sprintf("%d virtual nodes answer at this port: ask %sNODE%s", len(s.known), nodesPath, r.URL.Path)}
+		return fallback, &httpError{http.StatusBadRequest, fmt.Sprintf("%d virtual nodes share this port: request %sNODE%s", len(s.known), nodesPath, r.URL.Path)}
 	}
-	return some, nil
+	return fallback, nil
 }
 
-// with is the node that has a pod: the newest of that name, as the old one may still be in the cache of another node. mu is held.
-func (s *Shared) with(namespace, name string) (has *sharedNode) {
+// nodeForPodLocked returns the node that has the newest pod of that name. An older one may still be in another node's
+// cache.
+func (s *Shared) nodeForPodLocked(namespace, name string) (found *sharedNode) {
 	var newest *corev1.Pod
 	for _, node := range s.served {
 		pod, ok := node.node.Pod(namespace, name)
 		if ok && (newest == nil || newest.CreationTimestamp.Before(&pod.CreationTimestamp)) {
-			has, newest = node, pod
+			found, newest = node, pod
 		}
 	}
-	return has
+	return found
 }
 
-// sharedNode is a node whose connections others have too, so that it has to end its requests one by one.
+// sharedNode is a node on the shared port. Its connections also carry requests for other nodes, so it must abort its
+// requests individually.
 type sharedNode struct {
 	node    Node
 	handler http.Handler
 
 	running  sync.WaitGroup
 	mu       sync.Mutex
-	ended    bool               // guarded by mu
-	requests map[*underWay]bool // guarded by mu
+	stopped  bool                      // guarded by mu
+	requests map[*inFlightRequest]bool // guarded by mu
 }
 
-// underWay is a request that is being answered.
-type underWay struct {
+type inFlightRequest struct {
 	w      http.ResponseWriter
 	r      *http.Request
 	cancel context.CancelFunc
@@ -159,19 +162,19 @@ type underWay struct {
 func (n *sharedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	request := &underWay{w, r, cancel}
-	if !n.begin(request) {
-		answer(w, refusal{http.StatusServiceUnavailable, fmt.Sprintf("virtual node %s is no longer served here: ask again", n.node.Name())})
+	request := &inFlightRequest{w, r, cancel}
+	if !n.tryAdd(request) {
+		writeError(w, httpError{http.StatusServiceUnavailable, fmt.Sprintf("virtual node %s is no longer served here: try again", n.node.Name())})
 		return
 	}
-	defer n.leave(request)
+	defer n.done(request)
 	n.handler.ServeHTTP(w, r.WithContext(ctx))
 }
 
-func (n *sharedNode) begin(request *underWay) bool {
+func (n *sharedNode) tryAdd(request *inFlightRequest) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.ended {
+	if n.stopped {
 		return false
 	}
 	n.running.Add(1)
@@ -179,18 +182,18 @@ func (n *sharedNode) begin(request *underWay) bool {
 	return true
 }
 
-func (n *sharedNode) leave(request *underWay) {
+func (n *sharedNode) done(request *inFlightRequest) {
 	n.mu.Lock()
 	delete(n.requests, request)
 	n.mu.Unlock()
 	n.running.Done()
 }
 
-// end cuts off the requests under way, and waits for them. Their handlers see the end after their callers: an answer that ended before would look
-// complete.
-func (n *sharedNode) end() {
+// shutdown aborts the in-flight requests and waits for them. Each response is aborted before its handler is canceled,
+// or a truncated response would look complete.
+func (n *sharedNode) shutdown() {
 	n.mu.Lock()
-	n.ended = true
+	n.stopped = true
 	for request := range n.requests {
 		httpserver.Cut(request.w, request.r)
 		request.cancel()

@@ -21,34 +21,34 @@ import (
 	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
-// podNode is a Node that has a name and pods, each made so many seconds after the beginning.
+// podNode is a Node with a name and pods. pods maps namespace/name to the creation time in Unix seconds.
 type podNode struct {
 	namedNode
 	pods map[string]int64
 }
 
 func (n podNode) Pod(namespace, name string) (*corev1.Pod, bool) {
-	made, ok := n.pods[namespace+"/"+name]
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.Unix(made, 0)}}, ok
+	created, ok := n.pods[namespace+"/"+name]
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.Unix(created, 0)}}, ok
 }
 
-// tokenOnly is access for who has a token.
-type tokenOnly struct{ everyone }
+// tokenOnly allows any caller that sends a token.
+type tokenOnly struct{ allowAll }
 
 func (tokenOnly) AuthenticateRequest(r *http.Request) (*authenticator.Response, bool, error) {
 	if r.Header.Get("Authorization") == "" {
 		return nil, false, nil
 	}
-	return everyone{}.AuthenticateRequest(r)
+	return allowAll{}.AuthenticateRequest(r)
 }
 
-// sharedWorld is a Server all of whose nodes are asked at one port.
-type sharedWorld struct {
+// sharedFixture is a Server whose nodes share one port.
+type sharedFixture struct {
 	*Server
 	port uint16
 }
 
-func newSharedWorld(t *testing.T) sharedWorld {
+func newSharedFixture(t *testing.T) sharedFixture {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -66,26 +66,26 @@ func newSharedWorld(t *testing.T) sharedWorld {
 		}
 	})
 	t.Cleanup(func() { stop(); running.Wait() })
-	return sharedWorld{port: port, Server: NewServer(ServerConfig{
+	return sharedFixture{port: port, Server: NewServer(ServerConfig{
 		Address: netip.MustParseAddr("127.0.0.1"), Shared: shared, Log: zap.NewNop(),
 		Handler: func(n Node) (http.Handler, error) {
-			mux, err := sayName(n)
+			mux, err := nodeNameHandler(n)
 			mux.(*http.ServeMux).HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, n.Name(), r.URL.Path) })
-			return named(n.Name(), examined(tokenOnly{}, zap.NewNop(), mux)), err
+			return withNodePrefix(n.Name(), withAuth(tokenOnly{}, zap.NewNop(), mux)), err
 		},
 	})}
 }
 
-// run serves a node until stop, which waits.
-func (w sharedWorld) run(t *testing.T, name string, pods map[string]int64) (stop func()) {
+// startNode serves a node until stop is called. stop waits for Serve to return.
+func (f sharedFixture) startNode(t *testing.T, name string, pods map[string]int64) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	listening, done := make(chan uint16, 1), make(chan error, 1)
 	go func() {
-		done <- w.Serve(ctx, podNode{namedNode{name: name}, pods}, func(port uint16) { listening <- port })
+		done <- f.Serve(ctx, podNode{namedNode{name: name}, pods}, func(port uint16) { listening <- port })
 	}()
-	if port := <-listening; port != w.port {
-		t.Errorf("node %s is at port %d, want %d", name, port, w.port)
+	if port := <-listening; port != f.port {
+		t.Errorf("node %s is at port %d, want %d", name, port, f.port)
 	}
 	return sync.OnceFunc(func() {
 		cancel()
@@ -95,82 +95,82 @@ func (w sharedWorld) run(t *testing.T, name string, pods map[string]int64) (stop
 	})
 }
 
-func (w sharedWorld) ask(t *testing.T, client *http.Client, path, token string) *http.Response {
+func (f sharedFixture) get(t *testing.T, client *http.Client, path, token string) *http.Response {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("https://127.0.0.1:%d%s", w.port, path), nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("https://127.0.0.1:%d%s", f.port, path), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if token != "" {
 		request.Header.Set("Authorization", token)
 	}
-	answer, err := client.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer
+	return response
 }
 
-func (w sharedWorld) want(t *testing.T, path, token string, status int, text string) {
+func (f sharedFixture) expect(t *testing.T, path, token string, status int, text string) {
 	t.Helper()
-	answer := w.ask(t, clientOf(t), path, token)
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
-	if err != nil || answer.StatusCode != status || !strings.Contains(string(body), text) {
-		t.Errorf("%s: %d %q (%v), want %d %q", path, answer.StatusCode, body, err, status, text)
+	response := f.get(t, newHTTPClient(t), path, token)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != status || !strings.Contains(string(body), text) {
+		t.Errorf("%s: %d %q (%v), want %d %q", path, response.StatusCode, body, err, status, text)
 	}
 }
 
-// TestShared_FindsTheNode: by the pod, or by the name of the node; and nobody is told another node's figures.
-func TestShared_FindsTheNode(t *testing.T) {
-	w := newSharedWorld(t)
-	w.want(t, "/containerLogs/shop/web/main", "alice", http.StatusServiceUnavailable, "no virtual node is served here")
-	w.Keep("east", 10351) // as the Node objects say
-	w.Keep("west", 10250)
-	defer w.run(t, "east", map[string]int64{"shop/web": 1, "shop/moved": 1})()
-	w.want(t, "/containerLogs/shop/db/main", "alice", http.StatusServiceUnavailable, "ask again")
-	w.want(t, "/metrics/resource", "alice", http.StatusBadRequest, "/nodes/NODE/metrics/resource")
-	stopWest := w.run(t, "west", map[string]int64{"shop/db": 1, "shop/moved": 2})
+// Requests are routed by pod or node name. Ambiguous requests fail rather than return another node's metrics.
+func TestShared_Routing(t *testing.T) {
+	f := newSharedFixture(t)
+	f.expect(t, "/containerLogs/shop/web/main", "alice", http.StatusServiceUnavailable, "no virtual node is served here")
+	f.Keep("east", 10351) // as recorded in the Node objects
+	f.Keep("west", 10250)
+	defer f.startNode(t, "east", map[string]int64{"shop/web": 1, "shop/moved": 1})()
+	f.expect(t, "/containerLogs/shop/db/main", "alice", http.StatusServiceUnavailable, "try again")
+	f.expect(t, "/metrics/resource", "alice", http.StatusBadRequest, "/nodes/NODE/metrics/resource")
+	stopWest := f.startNode(t, "west", map[string]int64{"shop/db": 1, "shop/moved": 2})
 
 	for path, want := range map[string]string{
 		"/containerLogs/shop/web/main":            "east/containerLogs/shop/web/main",
 		"/exec/shop/db/main?command=ls":           "west/exec/shop/db/main",
 		"/attach/shop/moved/uid/main":             "west/attach/shop/moved/uid/main",
 		"/portForward/shop/web":                   "east/portForward/shop/web",
-		"/containerLogs/shop/none/main":           "east/containerLogs/shop/none/main", // it says that there is none
+		"/containerLogs/shop/none/main":           "east/containerLogs/shop/none/main", // a real handler would return 404
 		"/nodes/east/metrics/resource":            "east/metrics/resource",
 		"/nodes/west/metrics/cadvisor":            "west/metrics/cadvisor",
 		"/nodes/west/containerLogs/shop/db/main":  "west/containerLogs/shop/db/main",
 		"/healthz":                                "east/healthz",
-		w.ResourcePath("west"):                    "west/metrics/resource",
+		f.ResourcePath("west"):                    "west/metrics/resource",
 		"/nodes/east/nodes/west/metrics/resource": "east/nodes/west/metrics/resource",
 	} {
-		w.want(t, path, "alice", http.StatusOK, want)
-		w.want(t, path, "", http.StatusUnauthorized, "Unauthorized")
+		f.expect(t, path, "alice", http.StatusOK, want)
+		f.expect(t, path, "", http.StatusUnauthorized, "Unauthorized")
 	}
 	for path, status := range map[string]int{
 		"/metrics": http.StatusBadRequest, "/metrics/cadvisor": http.StatusBadRequest, "/stats/summary": http.StatusBadRequest, "/pods": http.StatusBadRequest,
 		"/nodes/north/metrics": http.StatusNotFound,
 	} {
-		w.want(t, path, "alice", status, "virtual node")
-		w.want(t, path, "", http.StatusUnauthorized, "Unauthorized")
+		f.expect(t, path, "alice", status, "virtual node")
+		f.expect(t, path, "", http.StatusUnauthorized, "Unauthorized")
 	}
 	stopWest()
-	w.want(t, "/nodes/west/metrics", "alice", http.StatusNotFound, `"west" is not served here`)
-	w.Forget("west")
-	w.want(t, "/metrics/resource", "alice", http.StatusOK, "east/metrics/resource") // nobody else can be meant
+	f.expect(t, "/nodes/west/metrics", "alice", http.StatusNotFound, `"west" is not served here`)
+	f.Forget("west")
+	f.expect(t, "/metrics/resource", "alice", http.StatusOK, "east/metrics/resource") // unambiguous with one node
 }
 
-// TestShared_AnEndIsSeen: what is under way at a node that goes is cut off, whichever the protocol, and the other node's goes on.
-func TestShared_AnEndIsSeen(t *testing.T) {
+// Stopping a node aborts its in-flight requests, over HTTP/1.1 and HTTP/2, without affecting other nodes.
+func TestShared_StopAbortsRequests(t *testing.T) {
 	for _, protocol := range []string{"HTTP/1.1", "HTTP/2.0"} {
 		t.Run(protocol, func(t *testing.T) {
-			w := newSharedWorld(t)
-			client := clientOf(t)
+			f := newSharedFixture(t)
+			client := newHTTPClient(t)
 			client.Transport.(*http.Transport).ForceAttemptHTTP2 = protocol == "HTTP/2.0"
-			stopEast := w.run(t, "east", nil)
-			defer w.run(t, "west", nil)()
-			east, west := w.ask(t, client, "/nodes/east/hang", "alice"), w.ask(t, client, "/nodes/west/hang", "alice")
+			stopEast := f.startNode(t, "east", nil)
+			defer f.startNode(t, "west", nil)()
+			east, west := f.get(t, client, "/nodes/east/hang", "alice"), f.get(t, client, "/nodes/west/hang", "alice")
 			defer east.Body.Close()
 			ended := make(chan struct{})
 			go func() { defer close(ended); _, _ = io.Copy(io.Discard, west.Body) }()
@@ -179,7 +179,7 @@ func TestShared_AnEndIsSeen(t *testing.T) {
 			}
 			stopEast()
 			if _, err := io.ReadAll(east.Body); err == nil {
-				t.Error("a request that was cut ends as if it were complete")
+				t.Error("an aborted response looks complete")
 			}
 			select {
 			case <-ended:
@@ -192,11 +192,11 @@ func TestShared_AnEndIsSeen(t *testing.T) {
 	}
 }
 
-// TestShared_StreamsEnd: those too that have left the server.
-func TestShared_StreamsEnd(t *testing.T) {
-	w := newSharedWorld(t)
-	stop := w.run(t, "east", nil)
-	stream, err := tls.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", w.port), &tls.Config{InsecureSkipVerify: true})
+// Stopping a node also closes its hijacked connections.
+func TestShared_StopClosesStreams(t *testing.T) {
+	f := newSharedFixture(t)
+	stop := f.startNode(t, "east", nil)
+	stream, err := tls.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", f.port), &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,6 +211,6 @@ func TestShared_StreamsEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := io.Copy(io.Discard, stream); err != nil && strings.Contains(err.Error(), "timeout") {
-		t.Errorf("the stream goes on: %v", err)
+		t.Errorf("the stream is still open: %v", err)
 	}
 }

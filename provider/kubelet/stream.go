@@ -19,61 +19,59 @@ import (
 	"k8s.io/apimachinery/pkg/util/proxy"
 )
 
-// errNoAnswer: the peer took the connection and said nothing.
-var errNoAnswer = errors.New("it took the connection and said nothing")
+var errNoResponse = errors.New("it accepted the connection but did not respond")
 
-// errNoWay: nobody can be asked.
-var errNoWay = errors.New("there is no connection to it")
+var errNotConnected = errors.New("there is no connection to it")
 
-// refusal is an answer that needs no peer.
-type refusal struct {
-	code     int // of HTTP
-	sentence string
+// httpError is an error with the HTTP status code to respond with.
+type httpError struct {
+	code    int
+	message string
 }
 
-func (r refusal) Error() string { return r.sentence }
+func (e httpError) Error() string { return e.message }
 
-// streams hands requests for the containers of one node on to the peer. Safe for concurrent use.
-type streams struct {
-	node   Node
-	log    *zap.Logger
-	answer time.Duration // how long the peer may take; answerTimeout but for tests
+// streamProxy proxies the container streams of one node to its peer. It is safe for concurrent use.
+type streamProxy struct {
+	node            Node
+	log             *zap.Logger
+	responseTimeout time.Duration // streamResponseTimeout, except in tests
 
 	buffers sync.Pool // of *[]byte, for logs
 
 	mu   sync.Mutex
-	peer *peer // guarded by mu; nil before the first stream
+	peer *peerClient // guarded by mu; nil before the first stream
 }
 
-// target is what a request is about.
-type target struct {
-	namespace string // at the peer
+// streamTarget is the remote pod and container that a request addresses.
+type streamTarget struct {
+	namespace string // the tenant namespace
 	pod       string
-	container string // empty when the request is about none
+	container string // empty for port-forward
 }
 
-// find looks up what a request is about among the pods of the node.
-func (s *streams) find(r *http.Request) (target, error) {
+// findTarget resolves a request's path to the twin of one of the node's pods.
+func (s *streamProxy) findTarget(r *http.Request) (streamTarget, error) {
 	namespace, name, container := r.PathValue("namespace"), r.PathValue("pod"), r.PathValue("container")
 	pod, ok := s.node.Pod(namespace, name)
 	if !ok {
-		return target{}, refusal{http.StatusNotFound, fmt.Sprintf("pod %q does not exist", name)}
+		return streamTarget{}, httpError{http.StatusNotFound, fmt.Sprintf("pod %q does not exist", name)}
 	}
 	if uid := r.PathValue("uid"); uid != "" && types.UID(uid) != pod.UID {
-		return target{}, refusal{http.StatusNotFound, fmt.Sprintf("pod %q with uid %s not found", name, uid)}
+		return streamTarget{}, httpError{http.StatusNotFound, fmt.Sprintf("pod %q with uid %s not found", name, uid)}
 	}
 	if container != "" && !hasContainer(&pod.Spec, container) {
-		return target{}, refusal{http.StatusNotFound, fmt.Sprintf("container %q not found in pod %q", container, name)}
+		return streamTarget{}, httpError{http.StatusNotFound, fmt.Sprintf("container %q not found in pod %q", container, name)}
 	}
 	remote, ok := s.node.RemoteNamespace(namespace)
 	if !ok {
-		return target{}, refusal{http.StatusNotFound,
+		return streamTarget{}, httpError{http.StatusNotFound,
 			fmt.Sprintf("pod %q not found at peer %s: namespace %s is not offloaded there", name, s.node.Peer(), namespace)}
 	}
 	if s.node.Absent(pod) {
-		return target{}, refusal{http.StatusBadRequest, fmt.Sprintf("pod %q is waiting to start: it is not at peer %s yet", name, s.node.Peer())}
+		return streamTarget{}, httpError{http.StatusBadRequest, fmt.Sprintf("pod %q is waiting to start: it is not at peer %s yet", name, s.node.Peer())}
 	}
-	return target{namespace: remote, pod: name, container: container}, nil
+	return streamTarget{namespace: remote, pod: name, container: container}, nil
 }
 
 func hasContainer(spec *corev1.PodSpec, name string) bool {
@@ -92,21 +90,21 @@ func hasContainer(spec *corev1.PodSpec, name string) bool {
 	return false
 }
 
-// reach gives the way to the peer; the error says why there is none now.
-func (s *streams) reach() (*peer, error) {
+// client returns the cached client for the peer, or an error if the peer is unreachable.
+func (s *streamProxy) client() (*peerClient, error) {
 	if err := s.node.Lost(); err != nil {
 		return nil, err
 	}
 	config := s.node.Remote()
 	if config == nil {
-		return nil, errNoWay
+		return nil, errNotConnected
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.peer != nil && s.peer.config == config {
 		return s.peer, nil
 	}
-	p, err := newPeer(config, s.answer)
+	p, err := newPeerClient(config, s.responseTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -114,47 +112,49 @@ func (s *streams) reach() (*peer, error) {
 	return p, nil
 }
 
-// unreachable is what a caller is told when the peer is not.
-func (s *streams) unreachable(err error) string {
+// unreachableMessage returns the error message for callers when the peer is unreachable.
+func (s *streamProxy) unreachableMessage(err error) string {
 	return fmt.Sprintf("peer %s does not answer: %v", s.node.Peer(), err)
 }
 
-// way finds what a request is about and how the peer is reached. The error is a refusal; away is its code when the peer cannot be.
-func (s *streams) way(r *http.Request, away int) (target, *peer, error) {
-	t, err := s.find(r)
+// resolve returns the target of a request and the client for its peer. The error is an httpError, with unreachableCode
+// if the peer is unreachable.
+func (s *streamProxy) resolve(r *http.Request, unreachableCode int) (streamTarget, *peerClient, error) {
+	t, err := s.findTarget(r)
 	if err != nil {
 		return t, nil, err
 	}
-	p, err := s.reach()
+	p, err := s.client()
 	if err != nil {
-		return t, nil, refusal{away, s.unreachable(err)}
+		return t, nil, httpError{unreachableCode, s.unreachableMessage(err)}
 	}
 	return t, p, nil
 }
 
-// upgraded serves a subresource whose connection is handed over: exec, attach, portforward.
-func (s *streams) upgraded(subresource string, query func(url.Values, string) url.Values) http.HandlerFunc {
+// upgradeHandler serves a subresource that upgrades its connection: exec, attach or portforward.
+func (s *streamProxy) upgradeHandler(subresource string, query func(url.Values, string) url.Values) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		t, p, err := s.way(r, http.StatusServiceUnavailable)
+		t, p, err := s.resolve(r, http.StatusServiceUnavailable)
 		if err != nil {
-			s.refuse(w, subresource, err)
+			s.reject(w, subresource, err)
 			return
 		}
-		s.streaming(subresource, func() {
-			s.handOver(w, r, p, p.location(t.namespace, t.pod, subresource, query(r.URL.Query(), t.container)))
+		s.track(subresource, func() {
+			s.proxyUpgrade(w, r, p, p.location(t.namespace, t.pod, subresource, query(r.URL.Query(), t.container)))
 		})
 	}
 }
 
-// handOver joins the caller's connection with one to the peer, until either ends.
-func (s *streams) handOver(w http.ResponseWriter, r *http.Request, p *peer, location *url.URL) {
+// proxyUpgrade proxies the caller's connection to the peer until either side closes.
+func (s *streamProxy) proxyUpgrade(w http.ResponseWriter, r *http.Request, p *peerClient, location *url.URL) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	limit := time.AfterFunc(s.answer, func() { cancel(errNoAnswer) })
-	defer limit.Stop()
-	ctx = logr.NewContext(ctx, logr.Discard()) // what clients do to their connections is no error of ours
+	timeout := time.AfterFunc(s.responseTimeout, func() { cancel(errNoResponse) })
+	defer timeout.Stop()
+	ctx = logr.NewContext(ctx, logr.Discard()) // the proxy would log client disconnects as errors
 
-	// No RemoteAddr: the peer needs not know who the caller is. No body: what comes after the header belongs to the protocol.
+	// RemoteAddr is omitted to hide the caller from the peer. The body is omitted because the bytes after the header
+	// belong to the upgraded protocol.
 	out := (&http.Request{
 		Method: r.Method, URL: r.URL, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Host: location.Host,
 		Header: upgradeHeader(r.Header), Body: http.NoBody,
@@ -164,48 +164,48 @@ func (s *streams) handOver(w http.ResponseWriter, r *http.Request, p *peer, loca
 	}
 	handler := proxy.NewUpgradeAwareHandler(location, p.upgrade, false, true, s)
 	handler.UpgradeTransport, handler.UseLocationHost = p.upgrade, true
-	handler.ServeHTTP(answered{w, limit.Stop}, out)
+	handler.ServeHTTP(hijackWriter{w, timeout.Stop}, out)
 }
 
-// Error implements proxy.ErrorResponder, for everything that goes wrong before the connections are joined.
-func (s *streams) Error(w http.ResponseWriter, r *http.Request, err error) {
+// Error implements proxy.ErrorResponder. It handles failures before the upgrade.
+func (s *streamProxy) Error(w http.ResponseWriter, r *http.Request, err error) {
 	var status apierrors.APIStatus
 	switch cause := context.Cause(r.Context()); {
 	case errors.As(err, &status):
-		answer(w, refusal{int(status.Status().Code), status.Status().Message})
-	case errors.Is(cause, errNoAnswer):
-		answer(w, refusal{http.StatusServiceUnavailable, s.unreachable(errNoAnswer)})
-	case cause != nil: // nobody is there to be told
+		writeError(w, httpError{int(status.Status().Code), status.Status().Message})
+	case errors.Is(cause, errNoResponse):
+		writeError(w, httpError{http.StatusServiceUnavailable, s.unreachableMessage(errNoResponse)})
+	case cause != nil: // the caller has disconnected
 	default:
-		s.log.Debug("peer did not take a stream", zap.Error(err))
-		answer(w, refusal{http.StatusServiceUnavailable, s.unreachable(err)})
+		s.log.Debug("cannot open a stream to the peer", zap.Error(err))
+		writeError(w, httpError{http.StatusServiceUnavailable, s.unreachableMessage(err)})
 	}
 }
 
-// answered notes that the peer has answered: only then is the caller's connection taken over.
-type answered struct {
+// hijackWriter calls onHijack when the caller's connection is hijacked, which happens only once the peer has responded.
+type hijackWriter struct {
 	http.ResponseWriter
-	note func() bool
+	onHijack func() bool
 }
 
 // Unwrap is for http.ResponseController.
-func (a answered) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (w hijackWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // Hijack implements http.Hijacker.
-func (a answered) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	a.note()
-	conn, buffered, err := http.NewResponseController(a.ResponseWriter).Hijack()
+func (w hijackWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	w.onHijack()
+	conn, buffered, err := http.NewResponseController(w.ResponseWriter).Hijack()
 	if err != nil {
 		return nil, nil, err
 	}
-	return newCallerConn(conn), buffered, nil
+	return newLingeringConn(conn), buffered, nil
 }
 
-// answer tells a caller why there is nothing for him, in text as a kubelet does.
-func answer(w http.ResponseWriter, err error) {
+// writeError writes a plain-text error response, as a kubelet does.
+func writeError(w http.ResponseWriter, err error) {
 	code := http.StatusServiceUnavailable
-	if r, ok := errors.AsType[refusal](err); ok {
-		code = r.code
+	if httpErr, ok := errors.AsType[httpError](err); ok {
+		code = httpErr.code
 	}
 	http.Error(w, err.Error(), code)
 }

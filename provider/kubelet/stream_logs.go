@@ -14,64 +14,67 @@ import (
 )
 
 const (
-	// copyBuffer is what a log is copied through: all that was read ahead. maxError is how much of an error is read.
-	copyBuffer = aheadMost
-	maxError   = 64 << 10
+	// copyBufferSize holds everything that was read ahead. maxErrorBodySize limits how much of an error response is
+	// read.
+	copyBufferSize   = maxReadAhead
+	maxErrorBodySize = 64 << 10
 )
 
-// logs serves /containerLogs. Every piece goes on as it comes: a follower sees a line at once.
+// serveLogs serves /containerLogs, flushing each write so that a follower sees lines immediately.
 //
-// What is wrong with the peer is answered as 502 rather than 503: of that, API servers hand the sentence on to `kubectl logs`.
-func (s *streams) logs(w http.ResponseWriter, r *http.Request) {
-	t, p, err := s.way(r, http.StatusBadGateway)
+// An unreachable peer results in 502 rather than 503, because API servers pass the message of a 502 on to `kubectl
+// logs`.
+func (s *streamProxy) serveLogs(w http.ResponseWriter, r *http.Request) {
+	t, p, err := s.resolve(r, http.StatusBadGateway)
 	if err != nil {
-		s.refuse(w, "logs", err)
+		s.reject(w, "logs", err)
 		return
 	}
 	location := p.location(t.namespace, t.pod, "log", logQuery(r.URL.Query(), t.container))
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.URL, pr.Out.Host = location, location.Host
-			pr.Out.Header = http.Header{} // the credential comes with the transport
+			pr.Out.Header = http.Header{} // the transport adds the credential
 			pr.Out.Body, pr.Out.ContentLength = http.NoBody, 0
 		},
 		Transport: p.logs, FlushInterval: -1, BufferPool: s,
-		ModifyResponse: s.plain,
+		ModifyResponse: s.toKubeletResponse,
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			if r.Context().Err() == nil {
-				s.log.Debug("peer did not send a log", zap.Error(err))
-				answer(w, refusal{http.StatusBadGateway, s.unreachable(err)})
+				s.log.Debug("cannot get logs from the peer", zap.Error(err))
+				writeError(w, httpError{http.StatusBadGateway, s.unreachableMessage(err)})
 			}
 		},
 		ErrorLog: zap.NewStdLog(s.log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel))),
 	}
-	s.streaming("logs", func() { proxy.ServeHTTP(w, r) })
+	s.track("logs", func() { proxy.ServeHTTP(w, r) })
 }
 
-// plain makes an answer of the peer's API server one of a kubelet: text, and errors as sentences, not as Status objects.
-func (s *streams) plain(response *http.Response) error {
+// toKubeletResponse converts a response of the peer's API server to a kubelet's: plain text, also for errors, instead
+// of Status objects.
+func (s *streamProxy) toKubeletResponse(response *http.Response) error {
 	header := http.Header{"Content-Type": {"text/plain"}}
 	if length := response.Header.Get("Content-Length"); length != "" {
 		header.Set("Content-Length", length)
 	}
 	response.Header = header
 	if response.StatusCode < http.StatusBadRequest {
-		response.Body = newReadAhead(response.Body)
+		response.Body = newReadAheadReader(response.Body)
 		return nil
 	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxError))
-	_ = response.Body.Close() // read as far as wanted
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxErrorBodySize))
+	_ = response.Body.Close()
 	if err != nil {
 		return err
 	}
-	return s.refused(response, sentence(body))
+	return s.setErrorBody(response, statusMessage(body))
 }
 
-// refused puts a sentence in the place of a response's body.
-func (s *streams) refused(response *http.Response, text string) error {
-	if response.StatusCode == http.StatusUnauthorized { // not the caller's credential but ours
+// setErrorBody replaces the body of an error response with text.
+func (s *streamProxy) setErrorBody(response *http.Response, text string) error {
+	if response.StatusCode == http.StatusUnauthorized { // the tenant's credential was rejected, not the caller's
 		response.StatusCode = http.StatusBadGateway
-		text = fmt.Sprintf("peer %s refuses the credential of this cluster: %s", s.node.Peer(), text)
+		text = fmt.Sprintf("peer %s rejects the credential of this cluster: %s", s.node.Peer(), text)
 	}
 	response.Status = ""
 	response.Body = io.NopCloser(bytes.NewBufferString(text))
@@ -80,8 +83,8 @@ func (s *streams) refused(response *http.Response, text string) error {
 	return nil
 }
 
-// sentence of a Status object; anything else is one already.
-func sentence(body []byte) string {
+// statusMessage returns the message of a Status object, or the body itself if it is not one.
+func statusMessage(body []byte) string {
 	var status metav1.Status
 	if err := json.Unmarshal(body, &status); err == nil && status.Message != "" {
 		return status.Message
@@ -90,12 +93,12 @@ func sentence(body []byte) string {
 }
 
 // Get implements httputil.BufferPool.
-func (s *streams) Get() []byte {
+func (s *streamProxy) Get() []byte {
 	if b, ok := s.buffers.Get().(*[]byte); ok {
 		return *b
 	}
-	return make([]byte, copyBuffer)
+	return make([]byte, copyBufferSize)
 }
 
 // Put implements httputil.BufferPool.
-func (s *streams) Put(b []byte) { s.buffers.Put(&b) }
+func (s *streamProxy) Put(b []byte) { s.buffers.Put(&b) }

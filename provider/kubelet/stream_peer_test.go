@@ -9,11 +9,11 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// Most of a new connection's work is its TLS handshake; a session is resumed by whatever stream comes next.
-func TestPeer_SessionsAreResumed(t *testing.T) {
+// The TLS handshake is most of a connection's cost, so any later stream resumes the session.
+func TestPeerClient_ResumesTLSSessions(t *testing.T) {
 	fake := newFakePeer(t)
 	fake.log = func(http.ResponseWriter, *http.Request) {}
-	p, err := newPeer(fake.config(), answerTimeout)
+	p, err := newPeerClient(fake.config(), streamResponseTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestPeer_SessionsAreResumed(t *testing.T) {
 	}
 }
 
-func TestPeer_Location(t *testing.T) {
+func TestPeerClient_Location(t *testing.T) {
 	for host, want := range map[string]string{
 		"https://west.example":             "http://west.example:443/api/v1/namespaces/n/pods/p/exec?",
 		"https://west.example:6443/":       "http://west.example:6443/api/v1/namespaces/n/pods/p/exec?",
@@ -43,7 +43,7 @@ func TestPeer_Location(t *testing.T) {
 		"http://west.example":              "http://west.example:80/api/v1/namespaces/n/pods/p/exec?",
 		"west.example:8080":                "http://west.example:8080/api/v1/namespaces/n/pods/p/exec?",
 	} {
-		p, err := newPeer(&rest.Config{Host: host}, answerTimeout)
+		p, err := newPeerClient(&rest.Config{Host: host}, streamResponseTimeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,9 +53,9 @@ func TestPeer_Location(t *testing.T) {
 	}
 }
 
-// A config that names no CA is verified by those of the machine, not by nothing.
-func TestPeer_IsAlwaysVerified(t *testing.T) {
-	p, err := newPeer(&rest.Config{Host: "https://west.example"}, answerTimeout)
+// Without a CA in the configuration, the peer is verified against the system's CAs.
+func TestPeerClient_AlwaysVerifiesTLS(t *testing.T) {
+	p, err := newPeerClient(&rest.Config{Host: "https://west.example"}, streamResponseTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}

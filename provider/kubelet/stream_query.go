@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// tokenProtocol is how a browser hands over a bearer token: as one of the protocols of its WebSocket.
-const tokenProtocol = "base64url.bearer.authorization.k8s.io."
+// bearerProtocolPrefix marks the WebSocket subprotocol in which browsers pass a bearer token.
+const bearerProtocolPrefix = "base64url.bearer.authorization.k8s.io."
 
 // execQuery turns the query of a kubelet's /exec into PodExecOptions.
 func execQuery(query url.Values, container string) url.Values {
 	out := attachQuery(query, container)
 	if command := query["command"]; len(command) > 0 {
-		out["command"] = command // an empty word is one too
+		out["command"] = command // preserves empty arguments
 	}
 	return out
 }
@@ -22,16 +22,16 @@ func execQuery(query url.Values, container string) url.Values {
 // attachQuery turns the query of a kubelet's /attach into PodAttachOptions.
 func attachQuery(query url.Values, container string) url.Values {
 	out := url.Values{"container": {container}}
-	for there, here := range map[string]string{"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"} {
-		if query.Get(here) == "1" {
-			out.Set(there, "true")
+	for apiParam, kubeletParam := range map[string]string{"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"} {
+		if query.Get(kubeletParam) == "1" {
+			out.Set(apiParam, "true")
 		}
 	}
 	return out
 }
 
-// portForwardQuery turns the query of a kubelet's /portForward into PodPortForwardOptions. Only WebSocket clients name ports
-// here, others do so per stream.
+// portForwardQuery turns the query of a kubelet's /portForward into PodPortForwardOptions. Only WebSocket clients list
+// ports in the query; others set them per stream.
 func portForwardQuery(query url.Values, _ string) url.Values {
 	out := url.Values{}
 	for _, ports := range query["port"] {
@@ -40,12 +40,14 @@ func portForwardQuery(query url.Values, _ string) url.Values {
 	return out
 }
 
-// logQuery turns the query of a kubelet's /containerLogs into PodLogOptions, of which it has the names but for the old "tail".
+// logQuery turns the query of a kubelet's /containerLogs into PodLogOptions. The parameter names are the same, except
+// for the legacy "tail".
 func logQuery(query url.Values, container string) url.Values {
 	out := url.Values{"container": {container}}
 	for name, values := range query {
 		switch name {
-		case "container", "insecureSkipTLSVerifyBackend", "tail": // how the peer talks to its kubelets is not the caller's business
+		// callers must not control how the peer verifies its kubelets
+		case "container", "insecureSkipTLSVerifyBackend", "tail":
 		default:
 			out[name] = values
 		}
@@ -58,8 +60,8 @@ func logQuery(query url.Values, container string) url.Values {
 	return out
 }
 
-// upgradeHeader is what of a caller's header the peer sees: what the upgrade needs. Whatever says who the caller is, or who he
-// wants to be taken for, stays here: at the peer this cluster's tenant asks.
+// upgradeHeader returns only those of the caller's headers that the upgrade needs. Credentials and impersonation
+// headers are dropped, because the peer must see the request as the tenant's.
 func upgradeHeader(from http.Header) http.Header {
 	to := http.Header{"Connection": {"Upgrade"}}
 	for _, name := range []string{
@@ -72,7 +74,7 @@ func upgradeHeader(from http.Header) http.Header {
 	var protocols []string
 	for _, value := range from["Sec-Websocket-Protocol"] {
 		for protocol := range strings.SplitSeq(value, ",") {
-			if protocol = strings.TrimSpace(protocol); protocol != "" && !strings.HasPrefix(protocol, tokenProtocol) {
+			if protocol = strings.TrimSpace(protocol); protocol != "" && !strings.HasPrefix(protocol, bearerProtocolPrefix) {
 				protocols = append(protocols, protocol)
 			}
 		}

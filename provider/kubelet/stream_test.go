@@ -14,24 +14,24 @@ import (
 	"k8s.io/client-go/util/exec"
 )
 
-// executors are the two clients of kubectl.
-func executors(t *testing.T, w *world, path string) map[string]remotecommand.Executor {
+// executors returns the SPDY and WebSocket executors that kubectl uses.
+func executors(t *testing.T, f *fixture, path string) map[string]remotecommand.Executor {
 	t.Helper()
-	u := w.url(t, path)
-	spdy, err := remotecommand.NewSPDYExecutor(w.caller, http.MethodPost, u)
+	u := f.url(t, path)
+	spdy, err := remotecommand.NewSPDYExecutor(f.caller, http.MethodPost, u)
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket, err := remotecommand.NewWebSocketExecutor(w.caller, http.MethodGet, u.String())
+	socket, err := remotecommand.NewWebSocketExecutor(f.caller, http.MethodGet, u.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return map[string]remotecommand.Executor{"SPDY": spdy, "WebSocket": socket}
 }
 
-func TestStreams_ExecHandsOnOutputAndExitCode(t *testing.T) {
-	w := newWorld(t)
-	for name, e := range executors(t, w, "/exec/shop/web/main?command=fail&output=1&error=1") {
+func TestStreams_ExecForwardsOutputAndExitCode(t *testing.T) {
+	f := newFixture(t)
+	for name, e := range executors(t, f, "/exec/shop/web/main?command=fail&output=1&error=1") {
 		t.Run(name, func(t *testing.T) {
 			var out, errOut bytes.Buffer
 			err := e.StreamWithContext(t.Context(), remotecommand.StreamOptions{Stdout: &out, Stderr: &errOut})
@@ -43,9 +43,9 @@ func TestStreams_ExecHandsOnOutputAndExitCode(t *testing.T) {
 	}
 }
 
-func TestStreams_ExecKeepsEveryWordOfTheCommand(t *testing.T) {
-	w := newWorld(t)
-	for name, e := range executors(t, w, "/exec/shop/web/"+podUID+"/main?command=args&command=&command=a+b%26c%3D%00&command=&output=1") {
+func TestStreams_ExecPreservesArguments(t *testing.T) {
+	f := newFixture(t)
+	for name, e := range executors(t, f, "/exec/shop/web/"+podUID+"/main?command=args&command=&command=a+b%26c%3D%00&command=&output=1") {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
 			if err := e.StreamWithContext(t.Context(), remotecommand.StreamOptions{Stdout: &out}); err != nil {
@@ -58,14 +58,14 @@ func TestStreams_ExecKeepsEveryWordOfTheCommand(t *testing.T) {
 	}
 }
 
-// The process sees the end of its input and answers after it: each direction closes for itself.
-func TestStreams_StdinClosesAloneAndBytesStayThemselves(t *testing.T) {
-	w := newWorld(t)
+// The process sees EOF on stdin and can still write, because each direction closes independently.
+func TestStreams_HalfCloseAndBinaryData(t *testing.T) {
+	f := newFixture(t)
 	in := make([]byte, 8<<20)
 	random := rand.NewChaCha8([32]byte{1})
 	_, _ = random.Read(in)
 	for _, path := range []string{"/exec/shop/web/main?command=cat&input=1&output=1", "/attach/shop/web/main?input=1&output=1"} {
-		for name, e := range executors(t, w, path) {
+		for name, e := range executors(t, f, path) {
 			t.Run(name+path, func(t *testing.T) {
 				var out bytes.Buffer
 				err := e.StreamWithContext(t.Context(), remotecommand.StreamOptions{Stdin: bytes.NewReader(in), Stdout: &out})
@@ -80,9 +80,9 @@ func TestStreams_StdinClosesAloneAndBytesStayThemselves(t *testing.T) {
 	}
 }
 
-type sizes chan remotecommand.TerminalSize
+type sizeQueue chan remotecommand.TerminalSize
 
-func (s sizes) Next() *remotecommand.TerminalSize {
+func (s sizeQueue) Next() *remotecommand.TerminalSize {
 	if size, ok := <-s; ok {
 		return &size
 	}
@@ -90,10 +90,10 @@ func (s sizes) Next() *remotecommand.TerminalSize {
 }
 
 func TestStreams_TerminalIsResized(t *testing.T) {
-	w := newWorld(t)
-	for name, e := range executors(t, w, "/exec/shop/web/debug?command=size&output=1&tty=1") {
+	f := newFixture(t)
+	for name, e := range executors(t, f, "/exec/shop/web/debug?command=size&output=1&tty=1") {
 		t.Run(name, func(t *testing.T) {
-			queue := make(sizes, 2)
+			queue := make(sizeQueue, 2)
 			queue <- remotecommand.TerminalSize{Width: 80, Height: 24}
 			queue <- remotecommand.TerminalSize{Width: 132, Height: 50}
 			defer close(queue)
@@ -106,27 +106,27 @@ func TestStreams_TerminalIsResized(t *testing.T) {
 	}
 }
 
-func TestStreams_KilledClientEndsTheProcess(t *testing.T) {
-	w := newWorld(t)
-	for name, e := range executors(t, w, "/exec/shop/web/main?command=cat&input=1&output=1") {
+func TestStreams_ClientDisconnectStopsProcess(t *testing.T) {
+	f := newFixture(t)
+	for name, e := range executors(t, f, "/exec/shop/web/main?command=cat&input=1&output=1") {
 		t.Run(name, func(t *testing.T) {
 			ctx, kill := context.WithCancel(t.Context())
 			defer kill()
-			in, type_ := io.Pipe()
-			defer func() { _ = type_.Close() }()
+			in, keyboard := io.Pipe()
+			defer func() { _ = keyboard.Close() }()
 			out, screen := io.Pipe()
 			done := make(chan struct{})
 			go func() {
 				defer close(done)
 				_ = e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdin: in, Stdout: screen})
 			}()
-			_, _ = io.WriteString(type_, "x")
+			_, _ = io.WriteString(keyboard, "x")
 			if _, err := io.ReadFull(out, make([]byte, 1)); err != nil {
 				t.Fatal(err)
 			}
 			kill()
-			within(t, "the client ends", done)
-			within(t, "the process ends", w.peer.ended)
+			waitForSignal(t, "the client returns", done)
+			waitForSignal(t, "the process exits", f.peer.exited)
 		})
 	}
 }

@@ -10,19 +10,19 @@ import (
 	statsv1alpha1 "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
-// UsageConfig says how peers are asked.
+// UsageConfig configures how usage is fetched from peers.
 type UsageConfig struct {
-	// Interval is how long an answer of a peer is good for all readers and all its nodes. 0: 10 s.
+	// Interval is how long a peer's response is cached for all callers and all of the peer's nodes. The default is 10
+	// s.
 	Interval time.Duration
-	// Now is the clock; nil: time.Now.
+	// Now is the clock. The default is time.Now.
 	Now func() time.Time
 	Log *zap.Logger
 }
 
-// NewUsage tells what pods of virtual nodes use, as the usage service of their peer tells it: each peer is asked once per interval
-// and kind of answer for all readers and all its nodes, and never while nobody reads. An answer takes less than 5 s. Errors are
-// sentences that name the peer. One Usage serves the process; it keeps an answer for two intervals at most, and for each node the
-// CPU that its pods have used.
+// NewUsage returns a Usage that is backed by the peers' usage services. Each endpoint of a peer is scraped on demand,
+// once per interval for all callers and nodes. Calls return within 5 s, and errors name the peer. One Usage serves the
+// whole process. It retains responses for at most two intervals, and the cumulative CPU usage of each node.
 func NewUsage(cfg UsageConfig) Usage {
 	if cfg.Interval <= 0 {
 		cfg.Interval = 10 * time.Second
@@ -33,112 +33,112 @@ func NewUsage(cfg UsageConfig) Usage {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &usage{cfg: cfg, peers: map[string]*peerUsage{}, tallies: map[tallyKey]*tally{}}
+	return &usageCache{cfg: cfg, peers: map[string]*peerScraper{}, accumulators: map[accumulatorKey]*usageAccumulator{}}
 }
 
-// usage implements Usage.
-type usage struct {
+// usageCache implements Usage.
+type usageCache struct {
 	cfg UsageConfig
 
-	mu      sync.Mutex
-	peers   map[string]*peerUsage // guarded by mu; by name of the peering
-	scrapes uint64                // guarded by mu; numbers scrapes in the order of their beginning
-	tallies map[tallyKey]*tally   // guarded by mu, with what they point to
+	mu           sync.Mutex
+	peers        map[string]*peerScraper              // guarded by mu; by Peering name
+	lastSeq      uint64                               // guarded by mu; the sequence number of the latest scrape
+	accumulators map[accumulatorKey]*usageAccumulator // guarded by mu, including the values
 }
 
-// tallyKey: figures of the two kinds are taken at different times, so their sums are kept apart.
-type tallyKey struct {
+// accumulatorKey includes the kind, because the endpoints are scraped at different times and must be summed separately.
+type accumulatorKey struct {
 	node string
 	kind usageKind
 }
 
-// Resource implements Usage. The figures of pods are byte for byte those of the peer's kubelets, those of the node are their sums.
-func (u *usage) Resource(ctx context.Context, node Node) ([]byte, error) {
-	got, err := u.ask(ctx, node, kindResource)
+// Resource implements Usage. Pod samples are exactly those of the peer's kubelets; node samples are their sums.
+func (u *usageCache) Resource(ctx context.Context, node Node) ([]byte, error) {
+	result, err := u.scrape(ctx, node, kindResource)
 	if err != nil {
 		return nil, err
 	}
-	pods := podsOf(node)
-	uses := make([]podUse, len(pods))
+	pods := localPods(node)
+	usages := make([]podUsage, len(pods))
 	for i, pod := range pods {
-		uses[i] = got.page.use(pod)
+		usages[i] = result.metrics.podUsage(pod)
 	}
-	return got.page.render(pods, nodeFamilies(u.count(node, got, uses), got.partial)), nil
+	return result.metrics.render(pods, nodeFamilies(u.accumulate(node, result, usages), result.partial)), nil
 }
 
 // Cadvisor implements Usage.
-func (u *usage) Cadvisor(ctx context.Context, node Node) ([]byte, error) {
-	got, err := u.ask(ctx, node, kindCadvisor)
+func (u *usageCache) Cadvisor(ctx context.Context, node Node) ([]byte, error) {
+	result, err := u.scrape(ctx, node, kindCadvisor)
 	if err != nil {
 		return nil, err
 	}
-	return got.page.render(podsOf(node), nil), nil
+	return result.metrics.render(localPods(node), nil), nil
 }
 
-// Summary implements Usage. What its pods point to is shared: do not change it.
-func (u *usage) Summary(ctx context.Context, node Node) (*statsv1alpha1.Summary, error) {
-	got, err := u.ask(ctx, node, kindSummary)
+// Summary implements Usage. The pod stats point to shared data and must not be modified.
+func (u *usageCache) Summary(ctx context.Context, node Node) (*statsv1alpha1.Summary, error) {
+	result, err := u.scrape(ctx, node, kindSummary)
 	if err != nil {
 		return nil, err
 	}
-	pods := podsOf(node)
-	stats, uses := got.stats.of(pods)
-	return &statsv1alpha1.Summary{Node: nodeStats(node.Name(), u.count(node, got, uses)), Pods: stats}, nil
+	pods := localPods(node)
+	stats, usages := result.stats.forPods(pods)
+	return &statsv1alpha1.Summary{Node: nodeStats(node.Name(), u.accumulate(node, result, usages)), Pods: stats}, nil
 }
 
-// ask gets the newest answer of the node's peer.
-func (u *usage) ask(ctx context.Context, node Node, what usageKind) (*told, error) {
+// scrape returns the latest scrape of the node's peer.
+func (u *usageCache) scrape(ctx context.Context, node Node, kind usageKind) (*scrapeResult, error) {
 	if err := node.Lost(); err != nil {
 		return nil, fmt.Errorf("peer %s does not answer: %w", node.Peer(), err)
 	}
-	peer, err := u.peer(node)
+	scraper, err := u.scraperFor(node)
 	if err != nil {
 		return nil, err
 	}
-	peer.pods.Store(int64(len(node.Pods())))
-	return peer.get(ctx, what)
+	scraper.podCount.Store(int64(len(node.Pods())))
+	return scraper.get(ctx, kind)
 }
 
-// peer finds how to ask the node's peer. Another way to reach it replaces the one before.
-func (u *usage) peer(node Node) (*peerUsage, error) {
+// scraperFor returns the scraper for the node's peer, and replaces it if the peer's configuration has changed.
+func (u *usageCache) scraperFor(node Node) (*peerScraper, error) {
 	remote := node.Remote()
 	if remote == nil {
 		return nil, fmt.Errorf("peer %s is not connected yet", node.Peer())
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	have := u.peers[node.Peer()]
-	if have != nil && have.remote == remote {
-		return have, nil
+	existing := u.peers[node.Peer()]
+	if existing != nil && existing.remote == remote {
+		return existing, nil
 	}
-	fresh, err := newPeerUsage(node.Peer(), remote)
+	scraper, err := newPeerScraper(node.Peer(), remote)
 	if err != nil {
 		return nil, err
 	}
-	fresh.cfg, fresh.nextScrape = u.cfg, u.nextScrape
-	if have != nil {
-		have.close()
+	scraper.cfg, scraper.nextSeq = u.cfg, u.nextSeq
+	if existing != nil {
+		existing.close()
 	}
-	u.peers[node.Peer()] = fresh
-	return fresh, nil
+	u.peers[node.Peer()] = scraper
+	return scraper, nil
 }
 
-func (u *usage) nextScrape() uint64 {
+func (u *usageCache) nextSeq() uint64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.scrapes++
-	return u.scrapes
+	u.lastSeq++
+	return u.lastSeq
 }
 
-// count adds an answer to the sums of a node.
-func (u *usage) count(node Node, got *told, uses []podUse) nodeUse {
+// accumulate adds a scrape to the totals of a node.
+func (u *usageCache) accumulate(node Node, result *scrapeResult, usages []podUsage) nodeUsage {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	key := tallyKey{node.Name(), got.kind}
-	t := u.tallies[key]
-	if t == nil {
-		t = newTally(got.at)
-		u.tallies[key] = t
+	key := accumulatorKey{node.Name(), result.kind}
+	acc := u.accumulators[key]
+	if acc == nil {
+		acc = newUsageAccumulator(result.startedAt)
+		u.accumulators[key] = acc
 	}
-	return t.count(got.scrape, got.at, got.scraped, uses)
+	return acc.add(result.seq, result.startedAt, result.sampledMillis, usages)
 }

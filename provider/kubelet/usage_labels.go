@@ -6,12 +6,12 @@ import (
 	"github.com/spillway-dev/spillway/internal/exposition"
 )
 
-// uidLength is that of a UUID as text (RFC 9562).
+// uidLength is the length of a UUID in text form (RFC 9562).
 const uidLength = 36
 
-// readBlock finds in a label block whose it is and what has to be rewritten; false when it is not one. Namespaces and names of pods
-// need no escapes; a value with one is of no pod.
-func readBlock(text string) (b block, pod podName, ok bool) {
+// parseLabelBlock returns the pod that a label block names, and the offsets to rewrite. ok is false if the block is
+// malformed. Values are not unescaped, because valid namespace and pod names need no escapes.
+func parseLabelBlock(text string) (b labelBlock, pod podName, ok bool) {
 	b.text = text
 	labels := exposition.Block([]byte(text))
 	for labels.Next() {
@@ -22,8 +22,8 @@ func readBlock(text string) (b block, pod podName, ok bool) {
 		case "pod":
 			pod.name = value
 		case "id":
-			if at := uidInPath(value); at >= 0 {
-				b.uid = int32(from + at)
+			if offset := podUIDOffset(value); offset >= 0 {
+				b.uid = int32(from + offset)
 			}
 		}
 	}
@@ -31,22 +31,23 @@ func readBlock(text string) (b block, pod podName, ok bool) {
 	return b, pod, ok
 }
 
-// uidInPath is where in a cgroup's path the UID of its pod begins, -1 for nowhere: /kubepods/burstable/podUID/… with the cgroupfs
-// driver, /kubepods.slice/kubepods-burstable-podUID.slice/… with systemd's, which has _ in place of -, its own separator.
-func uidInPath(path string) int {
+// podUIDOffset returns the offset of the pod UID in a cgroup path, or -1. The path is /kubepods/burstable/podUID/… with
+// the cgroupfs driver, and /kubepods.slice/kubepods-burstable-podUID.slice/… with the systemd driver, which replaces
+// the UID's dashes with underscores.
+func podUIDOffset(path string) int {
 	for from := 0; ; {
-		at := strings.Index(path[from:], "pod")
-		if at < 0 {
+		offset := strings.Index(path[from:], "pod")
+		if offset < 0 {
 			return -1
 		}
-		from += at + len("pod")
+		from += offset + len("pod")
 		if len(path) >= from+uidLength && isUID(path[from:from+uidLength]) {
 			return from
 		}
 	}
 }
 
-// isUID says whether text is a UUID, its groups apart by - or by _.
+// isUID reports whether text is a UUID whose groups are separated by dashes or by underscores.
 func isUID(text string) bool {
 	separator := text[8]
 	if separator != '-' && separator != '_' {
@@ -67,8 +68,8 @@ func isUID(text string) bool {
 	return true
 }
 
-// appendBlock writes the block with the namespace and UID of home. The UID's groups are apart as those of the twin's were.
-func (b *block) appendBlock(out []byte, namespace, uid string) []byte {
+// appendRewritten appends the block with the local namespace and UID. The UID keeps the separator of the twin's.
+func (b *labelBlock) appendRewritten(out []byte, namespace, uid string) []byte {
 	last := int32(0)
 	putNamespace := func() {
 		out = append(append(out, b.text[last:b.namespace]...), namespace...)

@@ -10,11 +10,11 @@ import (
 	statsv1alpha1 "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
-// podStats are the pods of a peer's summary, by namespace and name at the peer. They do not change once read.
+// podStats holds the pods of a peer's summary, by remote namespace and name. It is immutable once parsed.
 type podStats map[podName]*statsv1alpha1.PodStats
 
-// readStats reads a Summary (JSON). What it says of a node is left out: it is none of ours.
-func readStats(r io.Reader) (*podStats, error) {
+// parseSummary parses a JSON Summary, and ignores its node stats, which do not describe a virtual node.
+func parseSummary(r io.Reader) (*podStats, error) {
 	var summary struct {
 		Pods []statsv1alpha1.PodStats `json:"pods"`
 	}
@@ -25,115 +25,117 @@ func readStats(r io.Reader) (*podStats, error) {
 	for i := range summary.Pods {
 		pod := &summary.Pods[i]
 		name := podName{pod.PodRef.Namespace, pod.PodRef.Name}
-		if other := stats[name]; other == nil || other.StartTime.Before(&pod.StartTime) { // else it was made anew on another machine
+		// a recreated pod may be reported by two nodes; keep the newer
+		if other := stats[name]; other == nil || other.StartTime.Before(&pod.StartTime) {
 			stats[name] = pod
 		}
 	}
 	return &stats, nil
 }
 
-// of gives what some pods use, under their names and UIDs at home, and what is to be summed of it.
-func (s podStats) of(pods []homePod) ([]statsv1alpha1.PodStats, []podUse) {
-	stats := make([]statsv1alpha1.PodStats, 0, len(pods)) // not nil: null is no list in JSON
-	uses := make([]podUse, 0, len(pods))
+// forPods returns the stats of the given pods under their local names and UIDs, and their contributions to the node's
+// totals.
+func (s podStats) forPods(pods []localPod) ([]statsv1alpha1.PodStats, []podUsage) {
+	stats := make([]statsv1alpha1.PodStats, 0, len(pods)) // not nil, so that it is encoded as [] rather than null
+	usages := make([]podUsage, 0, len(pods))
 	for _, pod := range pods {
 		twin, ok := s[pod.twin]
 		if !ok {
 			continue
 		}
-		home := *twin
-		home.PodRef = statsv1alpha1.PodReference{Name: pod.twin.name, Namespace: pod.namespace, UID: pod.uid}
-		home.VolumeStats = volumesAtHome(twin.VolumeStats, pod.namespace)
-		stats = append(stats, home)
-		uses = append(uses, useOfStats(podName{pod.namespace, pod.twin.name}, twin))
+		local := *twin
+		local.PodRef = statsv1alpha1.PodReference{Name: pod.twin.name, Namespace: pod.namespace, UID: pod.uid}
+		local.VolumeStats = withLocalPVCRefs(twin.VolumeStats, pod.namespace)
+		stats = append(stats, local)
+		usages = append(usages, usageFromStats(podName{pod.namespace, pod.twin.name}, twin))
 	}
-	return stats, uses
+	return stats, usages
 }
 
-// volumesAtHome says whose claims the volumes are at home: a twin's claim has its namespace, and its name.
-func volumesAtHome(volumes []statsv1alpha1.VolumeStats, namespace string) []statsv1alpha1.VolumeStats {
+// withLocalPVCRefs points the PVC references to the local namespace. A PVC has the same name in both clusters.
+func withLocalPVCRefs(volumes []statsv1alpha1.VolumeStats, namespace string) []statsv1alpha1.VolumeStats {
 	volumes = slices.Clone(volumes)
 	for i := range volumes {
-		if claim := volumes[i].PVCRef; claim != nil {
-			volumes[i].PVCRef = &statsv1alpha1.PVCReference{Name: claim.Name, Namespace: namespace}
+		if ref := volumes[i].PVCRef; ref != nil {
+			volumes[i].PVCRef = &statsv1alpha1.PVCReference{Name: ref.Name, Namespace: namespace}
 		}
 	}
 	return volumes
 }
 
-// useOfStats takes the figures of the pod, or the sums of its containers where it has none.
-func useOfStats(name podName, pod *statsv1alpha1.PodStats) podUse {
-	u := podUse{pod: name}
-	u.whole = pod.CPU != nil && pod.CPU.UsageCoreNanoSeconds != nil
-	if u.whole {
+// usageFromStats uses the pod-level stats, and falls back to the sum over the containers.
+func usageFromStats(name podName, pod *statsv1alpha1.PodStats) podUsage {
+	u := podUsage{pod: name}
+	u.podLevel = pod.CPU != nil && pod.CPU.UsageCoreNanoSeconds != nil
+	if u.podLevel {
 		u.addCPU(pod.CPU)
 	}
-	memory := pod.Memory != nil && pod.Memory.WorkingSetBytes != nil
-	if memory {
+	hasMemory := pod.Memory != nil && pod.Memory.WorkingSetBytes != nil
+	if hasMemory {
 		u.addMemory(pod.Memory)
 	}
-	swap := pod.Swap != nil && pod.Swap.SwapUsageBytes != nil
-	if swap {
+	hasSwap := pod.Swap != nil && pod.Swap.SwapUsageBytes != nil
+	if hasSwap {
 		u.addSwap(pod.Swap)
 	}
 	for i := range pod.Containers {
 		container := &pod.Containers[i]
-		if !u.whole && container.CPU != nil {
+		if !u.podLevel && container.CPU != nil {
 			u.addCPU(container.CPU)
 		}
-		if !memory && container.Memory != nil {
+		if !hasMemory && container.Memory != nil {
 			u.addMemory(container.Memory)
 		}
-		if !swap && container.Swap != nil {
+		if !hasSwap && container.Swap != nil {
 			u.addSwap(container.Swap)
 		}
 	}
 	return u
 }
 
-func (u *podUse) addCPU(stats *statsv1alpha1.CPUStats) {
-	u.cpu += valueOf(stats.UsageCoreNanoSeconds)
-	u.cores += valueOf(stats.UsageNanoCores)
+func (u *podUsage) addCPU(stats *statsv1alpha1.CPUStats) {
+	u.cpu += clampedValue(stats.UsageCoreNanoSeconds)
+	u.nanoCores += clampedValue(stats.UsageNanoCores)
 	u.cpuKnown = u.cpuKnown || stats.UsageCoreNanoSeconds != nil
-	u.at(stats.Time)
+	u.observeTime(stats.Time)
 }
 
-func (u *podUse) addMemory(stats *statsv1alpha1.MemoryStats) {
-	u.memory.add(memoryUse{valueOf(stats.WorkingSetBytes), valueOf(stats.UsageBytes), valueOf(stats.RSSBytes)})
-	u.at(stats.Time)
+func (u *podUsage) addMemory(stats *statsv1alpha1.MemoryStats) {
+	u.memory.add(memoryUsage{clampedValue(stats.WorkingSetBytes), clampedValue(stats.UsageBytes), clampedValue(stats.RSSBytes)})
+	u.observeTime(stats.Time)
 }
 
-func (u *podUse) addSwap(stats *statsv1alpha1.SwapStats) {
-	u.swap += valueOf(stats.SwapUsageBytes)
+func (u *podUsage) addSwap(stats *statsv1alpha1.SwapStats) {
+	u.swap += clampedValue(stats.SwapUsageBytes)
 	u.swapKnown = u.swapKnown || stats.SwapUsageBytes != nil
 }
 
-func (u *podUse) at(t metav1.Time) {
+func (u *podUsage) observeTime(t metav1.Time) {
 	if !t.IsZero() {
 		u.millis = max(u.millis, t.UnixMilli())
 	}
 }
 
-func valueOf(figure *uint64) uint64 {
-	if figure == nil {
+func clampedValue(value *uint64) uint64 {
+	if value == nil {
 		return 0
 	}
-	return min(*figure, maxFigure)
+	return min(*value, maxSampleValue)
 }
 
-// nodeStats are the sums of a node. Filesystems are left out, for pods of several nodes share those of the peer's, and so are
-// counters other than CPU, which would fall whenever a pod goes.
-func nodeStats(name string, use nodeUse) statsv1alpha1.NodeStats {
-	at := metav1.NewTime(time.UnixMilli(use.millis))
+// nodeStats returns the totals of a node. It omits filesystems, which are shared by the pods of several nodes, and
+// counters other than CPU, which would decrease whenever a pod is deleted.
+func nodeStats(name string, total nodeUsage) statsv1alpha1.NodeStats {
+	timestamp := metav1.NewTime(time.UnixMilli(total.millis))
 	stats := statsv1alpha1.NodeStats{
-		NodeName: name, StartTime: metav1.NewTime(use.started),
-		CPU: &statsv1alpha1.CPUStats{Time: at, UsageNanoCores: &use.cores, UsageCoreNanoSeconds: &use.cpu},
+		NodeName: name, StartTime: metav1.NewTime(total.started),
+		CPU: &statsv1alpha1.CPUStats{Time: timestamp, UsageNanoCores: &total.nanoCores, UsageCoreNanoSeconds: &total.cpu},
 		Memory: &statsv1alpha1.MemoryStats{
-			Time: at, UsageBytes: &use.memory.usage, WorkingSetBytes: &use.memory.workingSet, RSSBytes: &use.memory.rss,
+			Time: timestamp, UsageBytes: &total.memory.usage, WorkingSetBytes: &total.memory.workingSet, RSSBytes: &total.memory.rss,
 		},
 	}
-	if use.swapKnown {
-		stats.Swap = &statsv1alpha1.SwapStats{Time: at, SwapUsageBytes: &use.swap}
+	if total.swapKnown {
+		stats.Swap = &statsv1alpha1.SwapStats{Time: timestamp, SwapUsageBytes: &total.swap}
 	}
 	return stats
 }

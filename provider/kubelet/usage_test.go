@@ -23,7 +23,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// usageNode is a virtual node that does not change, unless its test does so between two questions.
+// usageNode is a Node whose fields a test may change between calls.
 type usageNode struct {
 	name, peer string
 	pods       []*corev1.Pod
@@ -54,8 +54,8 @@ func usagePod(namespace, name, uid string) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: types.UID(uid)}}
 }
 
-// westNodes are two virtual nodes of one peer, whose twins testdata/usage tells of. The peer tells of one pod more, and there is one
-// of which it does not tell.
+// westNodes returns two virtual nodes of the peer in testdata/usage. That peer reports one unknown pod, and omits a
+// pending one.
 func westNodes(remote *rest.Config) (a, b *usageNode) {
 	a = &usageNode{name: "west-a", peer: "west", remote: remote, pods: []*corev1.Pod{
 		usagePod("shop", "web-0", "aaaaaaaa-0000-4000-8000-000000000001"),
@@ -69,17 +69,17 @@ func westNodes(remote *rest.Config) (a, b *usageNode) {
 	return a, b
 }
 
-// answering is a config whose requests are answered here, without a network, by what serve writes.
-func answering(serve func(path string) (status int, body string)) *rest.Config {
-	return &rest.Config{Host: "http://west.example", Transport: trip(func(r *http.Request) (*http.Response, error) {
+// fakeRemote returns a configuration whose requests are handled by serve, without a network.
+func fakeRemote(serve func(path string) (status int, body string)) *rest.Config {
+	return &rest.Config{Host: "http://west.example", Transport: roundTripperFunc(func(r *http.Request) (*http.Response, error) {
 		status, body := serve(r.URL.Path)
 		return usageResponse(r, status, body), nil
 	})}
 }
 
-type trip func(*http.Request) (*http.Response, error)
+type roundTripperFunc func(*http.Request) (*http.Response, error)
 
-func (t trip) RoundTrip(r *http.Request) (*http.Response, error) { return t(r) }
+func (t roundTripperFunc) RoundTrip(r *http.Request) (*http.Response, error) { return t(r) }
 
 func usageResponse(r *http.Request, status int, body string) *http.Response {
 	return &http.Response{
@@ -92,9 +92,9 @@ type readCloser struct{ *strings.Reader }
 
 func (readCloser) Close() error { return nil }
 
-// fromFiles answers with testdata/usage.
-func fromFiles(t *testing.T) *rest.Config {
-	return answering(func(path string) (int, string) {
+// remoteFromTestdata serves the files in testdata/usage.
+func remoteFromTestdata(t *testing.T) *rest.Config {
+	return fakeRemote(func(path string) (int, string) {
 		name := map[string]string{"resource": "resource.txt", "cadvisor": "cadvisor.txt", "summary": "summary.json"}[filepath.Base(path)]
 		return http.StatusOK, readUsage(t, name)
 	})
@@ -126,7 +126,7 @@ func fixedClock() time.Time { return time.UnixMilli(1763740810000).UTC() }
 
 func TestUsage_Golden(t *testing.T) {
 	u := NewUsage(UsageConfig{Now: fixedClock})
-	a, b := westNodes(fromFiles(t))
+	a, b := westNodes(remoteFromTestdata(t))
 	for _, node := range []*usageNode{a, b, {name: "west-empty", peer: "west", remote: a.remote}} {
 		resource, err := u.Resource(t.Context(), node)
 		if err != nil {
@@ -150,10 +150,10 @@ func TestUsage_Golden(t *testing.T) {
 	}
 }
 
-// TestUsage_ValuesAreThoseOfThePeer reads input and output with Prometheus' own parser: over the two nodes, each series of their pods is
-// there once, with the same value and timestamp, and no other.
-func TestUsage_ValuesAreThoseOfThePeer(t *testing.T) {
-	a, b := westNodes(fromFiles(t))
+// TestUsage_PreservesPeerValues parses input and output with Prometheus' parser. Across the two nodes, each series of
+// their pods must appear exactly once, with the same value and timestamp.
+func TestUsage_PreservesPeerValues(t *testing.T) {
+	a, b := westNodes(remoteFromTestdata(t))
 	for name, read := range map[string]func(Usage, context.Context, Node) ([]byte, error){
 		"resource.txt": Usage.Resource, "cadvisor.txt": Usage.Cadvisor,
 	} {
@@ -161,7 +161,7 @@ func TestUsage_ValuesAreThoseOfThePeer(t *testing.T) {
 			want := seriesOf(t, []byte(readUsage(t, name)), func(labels map[string]string) bool {
 				labels["namespace"] = strings.TrimPrefix(labels["namespace"], "home-")
 				if id, ok := labels["id"]; ok {
-					labels["id"] = idAtHome(id)
+					labels["id"] = localCgroupID(id)
 				}
 				return labels["pod"] != "stray"
 			})
@@ -182,7 +182,7 @@ func TestUsage_ValuesAreThoseOfThePeer(t *testing.T) {
 	}
 }
 
-func idAtHome(id string) string {
+func localCgroupID(id string) string {
 	for twin, home := range map[string]string{
 		"0d9a4c1e-5b1f-4f0e-9b39-5a2f5f1f7a01": "aaaaaaaa-0000-4000-8000-000000000001",
 		"7c1b54a2-93de-4a55-8f3a-0e8a6b9d2c02": "bbbbbbbb-0000-4000-8000-000000000002",
@@ -194,7 +194,8 @@ func idAtHome(id string) string {
 	return id
 }
 
-// seriesOf writes each series that keep wants, with its type, labels, value and timestamp, sorted. keep may change the labels.
+// seriesOf returns the series that match keep, sorted, each with its type, labels, value and timestamp. keep may change
+// the labels.
 func seriesOf(t *testing.T, text []byte, keep func(map[string]string) bool) []string {
 	t.Helper()
 	parser := expfmt.NewTextParser(model.LegacyValidation)
@@ -222,9 +223,9 @@ func valueOfMetric(metric *dto.Metric) float64 {
 	return metric.GetCounter().GetValue() + metric.GetGauge().GetValue()
 }
 
-// TestUsage_KubeletOrder: HELP and TYPE come once for each family, and families come by name.
+// Families are sorted by name, and each has one HELP and TYPE line.
 func TestUsage_KubeletOrder(t *testing.T) {
-	_, b := westNodes(fromFiles(t))
+	_, b := westNodes(remoteFromTestdata(t))
 	text, err := NewUsage(UsageConfig{Now: fixedClock}).Resource(t.Context(), b)
 	if err != nil {
 		t.Fatal(err)
@@ -245,13 +246,13 @@ func TestUsage_KubeletOrder(t *testing.T) {
 	}
 }
 
-// TestUsage_Unusual has rows for text that no kubelet writes today.
-func TestUsage_Unusual(t *testing.T) {
+// TestUsage_UnusualInput covers text that no current kubelet writes.
+func TestUsage_UnusualInput(t *testing.T) {
 	node := &usageNode{name: "n", peer: "west", pods: []*corev1.Pod{usagePod("shop", "p", "aaaaaaaa-0000-4000-8000-000000000001")}}
 	for name, row := range map[string]struct{ in, want string }{
 		"nothing":      {"", ""},
 		"no namespace": {"a{pod=\"p\"} 1\nb 2\nc{} 3\n", ""},
-		"families apart and unsorted": {
+		"interleaved and unsorted families": {
 			"# HELP b B\n# TYPE b gauge\nb{namespace=\"home-shop\",pod=\"p\"} 1\n# TYPE a counter\na{namespace=\"home-shop\",pod=\"p\"} 2\n" +
 				"# HELP b other\n# TYPE b gauge\nb{namespace=\"home-shop\",pod=\"p\",x=\"2\"} 3\n",
 			"# TYPE a counter\na{namespace=\"shop\",pod=\"p\"} 2\n" +
@@ -266,7 +267,7 @@ func TestUsage_Unusual(t *testing.T) {
 		"namespace before id": {
 			`x{namespace="home-shop",pod="p",id="/podeeeeeeee-0000-4000-8000-000000000001/c"} 1` + "\n",
 			`x{namespace="shop",pod="p",id="/podaaaaaaaa-0000-4000-8000-000000000001/c"} 1` + "\n"},
-		"made anew on another machine": {
+		"recreated on another node": {
 			"x{namespace=\"home-shop\",pod=\"p\"} 9 100\nx{namespace=\"home-shop\",pod=\"p\"} 1 200\nx{namespace=\"home-shop\",pod=\"p\"} 8 150\n" +
 				"y{namespace=\"home-shop\",pod=\"p\"} 1\ny{namespace=\"home-shop\",pod=\"p\"} 2\n",
 			"x{namespace=\"shop\",pod=\"p\"} 1 200\ny{namespace=\"shop\",pod=\"p\"} 2\n"},
@@ -278,7 +279,7 @@ func TestUsage_Unusual(t *testing.T) {
 			`x{namespace="home-shop",other="home-shop",pod="p"} 1` + "\n", `x{namespace="shop",other="home-shop",pod="p"} 1` + "\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			node.remote = answering(func(string) (int, string) { return http.StatusOK, row.in })
+			node.remote = fakeRemote(func(string) (int, string) { return http.StatusOK, row.in })
 			got, err := NewUsage(UsageConfig{}).Cadvisor(t.Context(), node)
 			if err != nil {
 				t.Fatal(err)
@@ -290,14 +291,14 @@ func TestUsage_Unusual(t *testing.T) {
 	}
 }
 
-// TestUsage_SummaryOfTheNewest: while a pod is made anew on another machine, both tell of it.
-func TestUsage_SummaryOfTheNewest(t *testing.T) {
+// A recreated pod may be reported by two nodes.
+func TestUsage_SummaryUsesNewestPod(t *testing.T) {
 	for _, order := range []string{"%[1]s,%[2]s", "%[2]s,%[1]s"} {
 		older := `{"podRef":{"name":"p","namespace":"home-shop"},"startTime":"2025-11-21T15:00:00Z","cpu":{"time":null,"usageCoreNanoSeconds":100}}`
 		newest := `{"podRef":{"name":"p","namespace":"home-shop"},"startTime":"2025-11-21T16:00:00Z","cpu":{"time":null,"usageCoreNanoSeconds":3}}`
 		body := `{"pods":[` + fmt.Sprintf(order, older, newest) + `]}`
 		node := &usageNode{name: "n", peer: "west", pods: []*corev1.Pod{usagePod("shop", "p", "uid")}}
-		node.remote = answering(func(string) (int, string) { return http.StatusOK, body })
+		node.remote = fakeRemote(func(string) (int, string) { return http.StatusOK, body })
 		got, err := NewUsage(UsageConfig{}).Summary(t.Context(), node)
 		if err != nil {
 			t.Fatal(err)
@@ -308,7 +309,7 @@ func TestUsage_SummaryOfTheNewest(t *testing.T) {
 	}
 }
 
-func TestBlock_UID(t *testing.T) {
+func TestLabelBlock_RewritesUID(t *testing.T) {
 	const twin, home = "0d9a4c1e-5b1f-4f0e-9b39-5a2f5f1f7a01", "aaaaaaaa-0000-4000-8000-000000000001"
 	const twin_, home_ = "0d9a4c1e_5b1f_4f0e_9b39_5a2f5f1f7a01", "aaaaaaaa_0000_4000_8000_000000000001"
 	for name, row := range map[string]struct{ id, want string }{
@@ -317,7 +318,7 @@ func TestBlock_UID(t *testing.T) {
 		"systemd": {"/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod" + twin_ + ".slice/cri-containerd-abc.scope",
 			"/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod" + home_ + ".slice/cri-containerd-abc.scope"},
 		"systemd, guaranteed":  {"/kubepods.slice/kubepods-pod" + twin_ + ".slice", "/kubepods.slice/kubepods-pod" + home_ + ".slice"},
-		"below a machine":      {"/kubelet.slice/kubelet-kubepods.slice/pod" + twin + "/c", "/kubelet.slice/kubelet-kubepods.slice/pod" + home + "/c"},
+		"nested cgroup root":   {"/kubelet.slice/kubelet-kubepods.slice/pod" + twin + "/c", "/kubelet.slice/kubelet-kubepods.slice/pod" + home + "/c"},
 		"no pod":               {"/system.slice/kubelet.service", "/system.slice/kubelet.service"},
 		"too short":            {"/kubepods/pod" + twin[:35], "/kubepods/pod" + twin[:35]},
 		"mixed":                {"/pod0d9a4c1e-5b1f_4f0e-9b39-5a2f5f1f7a01", "/pod0d9a4c1e-5b1f_4f0e-9b39-5a2f5f1f7a01"},
@@ -325,30 +326,30 @@ func TestBlock_UID(t *testing.T) {
 		"empty":                {"", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, pod, ok := readBlock(`{id="` + row.id + `",namespace="home-shop",pod="p"}`)
+			b, pod, ok := parseLabelBlock(`{id="` + row.id + `",namespace="home-shop",pod="p"}`)
 			if !ok || pod != (podName{"home-shop", "p"}) {
 				t.Fatalf("%v %v", pod, ok)
 			}
 			want := `{id="` + row.want + `",namespace="shop",pod="p"}`
-			if got := string(b.appendBlock(nil, "shop", home)); got != want {
+			if got := string(b.appendRewritten(nil, "shop", home)); got != want {
 				t.Errorf("\n%s, want\n%s", got, want)
 			}
 		})
 	}
 }
 
-func FuzzReadPage(f *testing.F) {
+func FuzzParseMetrics(f *testing.F) {
 	f.Add(strings.Join(strings.SplitAfter(readUsage(f, "cadvisor.txt"), "\n")[:4], ""))
 	f.Add("# HELP x\nx{namespace=\"a\",pod=\"b\",id=\"pod\"} 1 2\n{\"\nx{=\"\"}\nx{,}")
 	f.Fuzz(func(t *testing.T, text string) {
-		p, err := readPage(strings.NewReader(text))
+		p, err := parseMetrics(strings.NewReader(text))
 		if err != nil {
 			return
 		}
-		var pods []homePod
+		var pods []localPod
 		for pod := range p.pods {
-			pods = append(pods, homePod{twin: pod, namespace: "n", uid: "u"})
-			p.use(pods[len(pods)-1])
+			pods = append(pods, localPod{twin: pod, namespace: "n", uid: "u"})
+			p.podUsage(pods[len(pods)-1])
 		}
 		p.render(pods, nil)
 	})

@@ -10,109 +10,110 @@ import (
 	"github.com/spillway-dev/spillway/internal/exposition"
 )
 
-// maxText bounds what a page may keep of one scrape: its offsets are 32 bits wide.
-const maxText = 1 << 31
+// maxIndexBytes bounds the text that a metricIndex retains, because its offsets have 32 bits.
+const maxIndexBytes = 1 << 31
 
 // podName is a pod's namespace and name.
 type podName struct{ namespace, name string }
 
-// page is one scrape of a peer in the text format of Prometheus, indexed by pod, so that a node's share is found without looking
-// at the rest. Label blocks are kept once: cAdvisor repeats the one of a container for each of its figures, and it is most of
-// the text. A page does not change once read.
-type page struct {
-	families []family
-	samples  []sample
-	lines    []line
-	blocks   []block
-	tails    []byte // what follows the label blocks, one after the other
-	pods     map[podName]int32
-	chains   []chain // by number of the pod
-	unread   int     // lines that are not in the text format
+// metricIndex is one scrape in the Prometheus text format, indexed by pod, so that a node's samples are found without a
+// scan. Label blocks are interned: cAdvisor repeats a container's labels for each metric, and they make up most of the
+// text. A metricIndex is immutable once parsed.
+type metricIndex struct {
+	families    []metricFamily
+	sampleNames []sampleName
+	lines       []sampleLine
+	blocks      []labelBlock
+	tails       []byte // the concatenated text after each label block
+	pods        map[podName]int32
+	podLines    []lineList // by pod index
+	malformed   int        // number of lines that could not be parsed
 }
 
-// family is what HELP and TYPE say, as scraped with their newlines. Rank is its place among the families sorted by name.
-type family struct {
-	name       string
-	help, kind string
-	typed      string // what TYPE says
-	rank       uint32
+// metricFamily holds a family's HELP and TYPE lines as scraped, including newlines. rank is its position when sorted by
+// name.
+type metricFamily struct {
+	name               string
+	helpLine, typeLine string
+	metricType         string
+	rank               uint32
 }
 
-// sample is a name before a label block. A histogram's family has several.
-type sample struct {
+// sampleName is the metric name before a label block. A histogram family has several.
+type sampleName struct {
 	name   string
 	family int32
-	figure figure
+	kind   metricKind
 }
 
-// line is one line with a pod: next is that of the same pod, -1 at the end.
-type line struct {
+// sampleLine is a line that belongs to a pod. next is the index of the pod's next line, or -1.
+type sampleLine struct {
 	sample, block, next int32
 	tail, tailEnd       uint32
 }
 
-// block is a label block with its braces, as scraped.
-type block struct {
+// labelBlock is a set of labels as scraped, including the braces.
+type labelBlock struct {
 	text string
-	pod  int32 // number of the pod; -1: it has none
-	last int32 // newest line with it, -1 before the first
-	// Where the value of namespace lies, and where in the value of id the pod's UID begins, 0 for nowhere.
+	pod  int32 // pod index, or -1
+	last int32 // index of the latest line with this block, or -1
+	// Offsets in text of the namespace label's value, and of the pod UID within the id label (0 if there is none).
 	namespace, namespaceEnd, uid int32
 }
 
-// chain is the first and last line of a pod.
-type chain struct{ first, last int32 }
+// lineList holds the ends of a pod's linked list of lines.
+type lineList struct{ first, last int32 }
 
-// tail is what follows the label block of line i: a blank, the value, and perhaps a blank and the timestamp.
-func (p *page) tail(i int32) []byte { return p.tails[p.lines[i].tail:p.lines[i].tailEnd] }
+// tail returns the text after the label block of line i: the value and an optional timestamp, each preceded by a space.
+func (p *metricIndex) tail(i int32) []byte { return p.tails[p.lines[i].tail:p.lines[i].tailEnd] }
 
-// first is the first line of a pod, -1 if it has none.
-func (p *page) first(pod podName) int32 {
-	if number, ok := p.pods[pod]; ok {
-		return p.chains[number].first
+// firstLine returns the index of a pod's first line, or -1.
+func (p *metricIndex) firstLine(pod podName) int32 {
+	if index, ok := p.pods[pod]; ok {
+		return p.podLines[index].first
 	}
 	return -1
 }
 
-// pageReader is what is needed only while a page is read.
-type pageReader struct {
-	*page
-	familyOf map[string]int32
-	sampleOf map[string]int32
-	blockOf  map[string]int32
-	family   int32 // of the last HELP or TYPE, -1 before the first
+// metricParser holds the state that is needed only while a metricIndex is built.
+type metricParser struct {
+	*metricIndex
+	familyIndex   map[string]int32
+	sampleIndex   map[string]int32
+	blockIndex    map[string]int32
+	currentFamily int32 // of the latest HELP or TYPE line, or -1
 }
 
-// readPage reads the text format as kubelets write it (version 0.0.4). Lines without a pod are left out, lines that are not of the
-// format are counted: one new thing that a kubelet prints must not cost the rest.
-func readPage(r io.Reader) (*page, error) {
-	in := &pageReader{
-		page:     &page{pods: map[podName]int32{}},
-		familyOf: map[string]int32{}, sampleOf: map[string]int32{}, blockOf: map[string]int32{}, family: -1,
+// parseMetrics parses the text format that kubelets write (version 0.0.4). It drops lines without a pod. Malformed
+// lines are only counted, so that new syntax in one line does not fail the scrape.
+func parseMetrics(r io.Reader) (*metricIndex, error) {
+	p := &metricParser{
+		metricIndex: &metricIndex{pods: map[podName]int32{}},
+		familyIndex: map[string]int32{}, sampleIndex: map[string]int32{}, blockIndex: map[string]int32{}, currentFamily: -1,
 	}
 	lines := exposition.Lines(r)
 	for lines.Scan() {
-		if !in.add(lines.Bytes()) {
-			in.unread++
+		if !p.parseLine(lines.Bytes()) {
+			p.malformed++
 		}
-		if len(in.tails) > maxText {
-			return nil, fmt.Errorf("more than %d bytes of figures", maxText)
+		if len(p.tails) > maxIndexBytes {
+			return nil, fmt.Errorf("more than %d bytes of samples", maxIndexBytes)
 		}
 	}
 	if err := lines.Err(); err != nil {
 		return nil, err
 	}
-	in.rank()
-	return in.page, nil
+	p.rankFamilies()
+	return p.metricIndex, nil
 }
 
-// add takes one line; false when it is not in the text format.
-func (in *pageReader) add(text []byte) bool {
+// parseLine returns false if the line is malformed.
+func (p *metricParser) parseLine(text []byte) bool {
 	if len(text) == 0 {
 		return true
 	}
 	if text[0] == '#' {
-		in.comment(text)
+		p.parseComment(text)
 		return true
 	}
 	open := bytes.IndexByte(text, '{')
@@ -124,137 +125,137 @@ func (in *pageReader) add(text []byte) bool {
 		return false
 	}
 	end += open
-	number, ok := in.block(text[open:end])
+	index, ok := p.internBlock(text[open:end])
 	if !ok {
 		return false
 	}
-	if in.blocks[number].pod < 0 {
+	if p.blocks[index].pod < 0 {
 		return true
 	}
-	if sample := in.sample(text[:open]); in.samples[sample].figure != figureNode {
-		in.keep(sample, number, text[end:])
+	if sample := p.internSampleName(text[:open]); p.sampleNames[sample].kind != metricNode {
+		p.addLine(sample, index, text[end:])
 	}
 	return true
 }
 
-// keep adds a line to those of its pod. A series that is there already is kept once, as it is newest: while a pod is made anew on
-// another machine, both tell of it.
-func (in *pageReader) keep(sample, number int32, tail []byte) {
-	b := &in.blocks[number]
-	if b.last >= 0 && in.lines[b.last].sample == sample {
-		if newer(tail, in.tail(b.last)) {
-			in.lines[b.last].tail, in.lines[b.last].tailEnd = in.put(tail)
+// addLine appends a line to its pod's list. Of a duplicate series it keeps the newest sample: a recreated pod may be
+// reported by two nodes.
+func (p *metricParser) addLine(sample, index int32, tail []byte) {
+	b := &p.blocks[index]
+	if b.last >= 0 && p.lines[b.last].sample == sample {
+		if isNewer(tail, p.tail(b.last)) {
+			p.lines[b.last].tail, p.lines[b.last].tailEnd = p.storeTail(tail)
 		}
 		return
 	}
-	here := int32(len(in.lines))
-	l := line{sample: sample, block: number, next: -1}
-	l.tail, l.tailEnd = in.put(tail)
-	in.lines = append(in.lines, l)
-	c := &in.chains[b.pod]
+	lineIndex := int32(len(p.lines))
+	l := sampleLine{sample: sample, block: index, next: -1}
+	l.tail, l.tailEnd = p.storeTail(tail)
+	p.lines = append(p.lines, l)
+	c := &p.podLines[b.pod]
 	if c.first < 0 {
-		c.first = here
+		c.first = lineIndex
 	} else {
-		in.lines[c.last].next = here
+		p.lines[c.last].next = lineIndex
 	}
-	c.last, b.last = here, here
+	c.last, b.last = lineIndex, lineIndex
 }
 
-// put keeps a tail and says where.
-func (in *pageReader) put(tail []byte) (from, to uint32) {
-	from = uint32(len(in.tails))
-	in.tails = append(in.tails, tail...)
-	return from, uint32(len(in.tails))
+// storeTail stores a tail and returns its offsets.
+func (p *metricParser) storeTail(tail []byte) (from, to uint32) {
+	from = uint32(len(p.tails))
+	p.tails = append(p.tails, tail...)
+	return from, uint32(len(p.tails))
 }
 
-// newer says whether one tail of a series is newer than another: by time, or else by value, which of a start is its time.
-func newer(one, other []byte) bool {
-	value, millis, ok := readTail(one)
-	before, millisBefore, okBefore := readTail(other)
-	return ok && (!okBefore || millis > millisBefore || millis == millisBefore && value > before)
+// isNewer compares two tails of a series by timestamp, and then by value, which orders start-time metrics.
+func isNewer(one, other []byte) bool {
+	value, millis, ok := parseValue(one)
+	otherValue, otherMillis, otherOK := parseValue(other)
+	return ok && (!otherOK || millis > otherMillis || millis == otherMillis && value > otherValue)
 }
 
-// comment takes a line of HELP or TYPE; the first of each family counts.
-func (in *pageReader) comment(text []byte) {
+// parseComment handles a HELP or TYPE line. The first of each per family wins.
+func (p *metricParser) parseComment(text []byte) {
 	h, ok := exposition.ReadHeading(text)
 	if !ok {
 		return
 	}
-	if in.family = -1; len(h.Family) == 0 {
+	if p.currentFamily = -1; len(h.Family) == 0 {
 		return
 	}
-	in.family = in.familyNamed(string(h.Family))
-	f := &in.families[in.family]
+	p.currentFamily = p.internFamily(string(h.Family))
+	f := &p.families[p.currentFamily]
 	switch {
-	case !h.IsType && f.help == "":
-		f.help = string(text) + "\n"
-	case h.IsType && f.kind == "":
-		f.kind, f.typed = string(text)+"\n", string(h.Text)
+	case !h.IsType && f.helpLine == "":
+		f.helpLine = string(text) + "\n"
+	case h.IsType && f.typeLine == "":
+		f.typeLine, f.metricType = string(text)+"\n", string(h.Text)
 	}
 }
 
-func (in *pageReader) familyNamed(name string) int32 {
-	number, ok := in.familyOf[name]
+func (p *metricParser) internFamily(name string) int32 {
+	index, ok := p.familyIndex[name]
 	if !ok {
-		number = int32(len(in.families))
-		in.families = append(in.families, family{name: name})
-		in.familyOf[name] = number
+		index = int32(len(p.families))
+		p.families = append(p.families, metricFamily{name: name})
+		p.familyIndex[name] = index
 	}
-	return number
+	return index
 }
 
-// sample finds the number of a sample's name.
-func (in *pageReader) sample(name []byte) int32 {
-	if number, ok := in.sampleOf[string(name)]; ok {
-		return number
+// internSampleName returns the index of a sample name, and adds it if it is new.
+func (p *metricParser) internSampleName(name []byte) int32 {
+	if index, ok := p.sampleIndex[string(name)]; ok {
+		return index
 	}
-	s := sample{name: string(name), figure: figureNamed(string(name)), family: in.family}
-	if s.family < 0 || !exposition.Belongs(name, in.families[s.family].name, in.families[s.family].typed) {
-		s.family = in.familyNamed(s.name)
+	s := sampleName{name: string(name), kind: metricKindOf(string(name)), family: p.currentFamily}
+	if s.family < 0 || !exposition.Belongs(name, p.families[s.family].name, p.families[s.family].metricType) {
+		s.family = p.internFamily(s.name)
 	}
-	number := int32(len(in.samples))
-	in.samples = append(in.samples, s)
-	in.sampleOf[s.name] = number
-	return number
+	index := int32(len(p.sampleNames))
+	p.sampleNames = append(p.sampleNames, s)
+	p.sampleIndex[s.name] = index
+	return index
 }
 
-// block finds the number of a label block; false when it is not one.
-func (in *pageReader) block(text []byte) (int32, bool) {
-	if number, ok := in.blockOf[string(text)]; ok {
-		return number, true
+// internBlock returns the index of a label block, and adds it if it is new. It returns false if the block is malformed.
+func (p *metricParser) internBlock(text []byte) (int32, bool) {
+	if index, ok := p.blockIndex[string(text)]; ok {
+		return index, true
 	}
-	b, pod, ok := readBlock(string(text))
+	b, pod, ok := parseLabelBlock(string(text))
 	if !ok {
 		return 0, false
 	}
 	b.pod, b.last = -1, -1
 	if pod.namespace != "" && pod.name != "" {
-		b.pod = in.podNumber(pod)
+		b.pod = p.internPod(pod)
 	}
-	number := int32(len(in.blocks))
-	in.blocks = append(in.blocks, b)
-	in.blockOf[b.text] = number
-	return number, true
+	index := int32(len(p.blocks))
+	p.blocks = append(p.blocks, b)
+	p.blockIndex[b.text] = index
+	return index, true
 }
 
-func (in *pageReader) podNumber(pod podName) int32 {
-	number, ok := in.pods[pod]
+func (p *metricParser) internPod(pod podName) int32 {
+	index, ok := p.pods[pod]
 	if !ok {
-		number = int32(len(in.chains))
-		in.chains = append(in.chains, chain{first: -1})
-		in.pods[pod] = number
+		index = int32(len(p.podLines))
+		p.podLines = append(p.podLines, lineList{first: -1})
+		p.pods[pod] = index
 	}
-	return number
+	return index
 }
 
-// rank sorts the families by name, as a registry prints them.
-func (in *pageReader) rank() {
-	order := make([]int, len(in.families))
+// rankFamilies orders the families by name, as a Prometheus registry does.
+func (p *metricParser) rankFamilies() {
+	order := make([]int, len(p.families))
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortFunc(order, func(a, b int) int { return strings.Compare(in.families[a].name, in.families[b].name) })
+	slices.SortFunc(order, func(a, b int) int { return strings.Compare(p.families[a].name, p.families[b].name) })
 	for rank, i := range order {
-		in.families[i].rank = uint32(rank)
+		p.families[i].rank = uint32(rank)
 	}
 }

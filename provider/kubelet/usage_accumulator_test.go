@@ -9,37 +9,37 @@ import (
 	"time"
 )
 
-func cpuOf(name string, seconds float64) podUse {
-	return podUse{pod: podName{"shop", name}, cpu: uint64(seconds * 1e9), cpuKnown: true, whole: true, millis: 1000}
+func podCPU(name string, seconds float64) podUsage {
+	return podUsage{pod: podName{"shop", name}, cpu: uint64(seconds * 1e9), cpuKnown: true, podLevel: true, millis: 1000}
 }
 
-// TestTally has a node's story in each row: what its pods had used at each scrape, and the sums in seconds.
-func TestTally(t *testing.T) {
+// Each row is a sequence of scrapes: the pods' CPU counters, and the node's expected total in seconds.
+func TestUsageAccumulator(t *testing.T) {
 	const minute = time.Minute
 	type step struct {
 		after time.Duration
-		pods  []podUse
+		pods  []podUsage
 		want  float64
 	}
-	containers := func(name string, seconds float64) podUse { u := cpuOf(name, seconds); u.whole = false; return u }
-	unknown := podUse{pod: podName{"shop", "a"}}
+	containers := func(name string, seconds float64) podUsage { u := podCPU(name, seconds); u.podLevel = false; return u }
+	unknown := podUsage{pod: podName{"shop", "a"}}
 	for name, steps := range map[string][]step{
-		"two pods work":                    {{0, []podUse{cpuOf("a", 1), cpuOf("b", 2)}, 3}, {minute, []podUse{cpuOf("a", 2), cpuOf("b", 4)}, 6}},
-		"a pod goes":                       {{0, []podUse{cpuOf("a", 1), cpuOf("b", 2)}, 3}, {minute, []podUse{cpuOf("b", 3)}, 4}, {10 * minute, []podUse{cpuOf("b", 4)}, 5}},
-		"all go":                           {{0, []podUse{cpuOf("a", 1)}, 1}, {10 * minute, nil, 1}, {10 * minute, nil, 1}},
-		"a pod is replaced":                {{0, []podUse{cpuOf("a", 10)}, 10}, {minute, []podUse{cpuOf("a", 1)}, 11}, {minute, []podUse{cpuOf("a", 2)}, 12}},
-		"a machine is silent for a while":  {{0, []podUse{cpuOf("a", 10)}, 10}, {minute, nil, 10}, {minute, []podUse{cpuOf("a", 12)}, 12}},
-		"a name comes again after long":    {{0, []podUse{cpuOf("a", 10)}, 10}, {6 * minute, nil, 10}, {minute, []podUse{cpuOf("a", 12)}, 22}},
-		"the pod's own figure is missing":  {{0, []podUse{cpuOf("a", 10)}, 10}, {minute, []podUse{containers("a", 9)}, 10}, {minute, []podUse{cpuOf("a", 11)}, 11}},
-		"the pod's own figure comes later": {{0, []podUse{containers("a", 10.5)}, 10.5}, {minute, []podUse{cpuOf("a", 10)}, 10.5}, {minute, []podUse{cpuOf("a", 11)}, 11}},
-		"a pod without figures":            {{0, []podUse{cpuOf("a", 10)}, 10}, {minute, []podUse{unknown}, 10}},
+		"two running pods":               {{0, []podUsage{podCPU("a", 1), podCPU("b", 2)}, 3}, {minute, []podUsage{podCPU("a", 2), podCPU("b", 4)}, 6}},
+		"a pod is deleted":               {{0, []podUsage{podCPU("a", 1), podCPU("b", 2)}, 3}, {minute, []podUsage{podCPU("b", 3)}, 4}, {10 * minute, []podUsage{podCPU("b", 4)}, 5}},
+		"all pods are deleted":           {{0, []podUsage{podCPU("a", 1)}, 1}, {10 * minute, nil, 1}, {10 * minute, nil, 1}},
+		"a pod is replaced":              {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, []podUsage{podCPU("a", 1)}, 11}, {minute, []podUsage{podCPU("a", 2)}, 12}},
+		"a node is briefly missing":      {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, nil, 10}, {minute, []podUsage{podCPU("a", 12)}, 12}},
+		"a name is reused much later":    {{0, []podUsage{podCPU("a", 10)}, 10}, {6 * minute, nil, 10}, {minute, []podUsage{podCPU("a", 12)}, 22}},
+		"pod-level sample is missing":    {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, []podUsage{containers("a", 9)}, 10}, {minute, []podUsage{podCPU("a", 11)}, 11}},
+		"pod-level sample appears later": {{0, []podUsage{containers("a", 10.5)}, 10.5}, {minute, []podUsage{podCPU("a", 10)}, 10.5}, {minute, []podUsage{podCPU("a", 11)}, 11}},
+		"a pod without samples":          {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, []podUsage{unknown}, 10}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := time.Unix(1e9, 0)
-			tally := newTally(now)
+			tally := newUsageAccumulator(now)
 			for i, step := range steps {
 				now = now.Add(step.after)
-				if got := tally.count(uint64(i+1), now, 0, step.pods); got.cpu != uint64(step.want*1e9) {
+				if got := tally.add(uint64(i+1), now, 0, step.pods); got.cpu != uint64(step.want*1e9) {
 					t.Errorf("scrape %d: %d ns, want %g s", i+1, got.cpu, step.want)
 				}
 			}
@@ -47,42 +47,42 @@ func TestTally(t *testing.T) {
 	}
 }
 
-// TestTally_ScrapesInAnyOrder: a reader that is late with an old scrape is told what the newest says, and spoils nothing.
-func TestTally_ScrapesInAnyOrder(t *testing.T) {
+// An outdated scrape returns the latest totals and does not change them.
+func TestUsageAccumulator_IgnoresOutdatedScrapes(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	tally := newTally(now)
-	tally.count(2, now, 0, []podUse{cpuOf("a", 10)})
+	tally := newUsageAccumulator(now)
+	tally.add(2, now, 0, []podUsage{podCPU("a", 10)})
 	for _, scrape := range []uint64{1, 2} {
-		if got := tally.count(scrape, now, 0, []podUse{cpuOf("a", 5)}); got.cpu != 10e9 {
+		if got := tally.add(scrape, now, 0, []podUsage{podCPU("a", 5)}); got.cpu != 10e9 {
 			t.Errorf("scrape %d: %d", scrape, got.cpu)
 		}
 	}
-	if got := tally.count(3, now, 0, []podUse{cpuOf("a", 11)}); got.cpu != 11e9 {
+	if got := tally.add(3, now, 0, []podUsage{podCPU("a", 11)}); got.cpu != 11e9 {
 		t.Errorf("scrape 3: %d", got.cpu)
 	}
 }
 
-// TestTally_TimeDoesNotGoBack: a reader refuses a sample that is older than the one before.
-func TestTally_TimeDoesNotGoBack(t *testing.T) {
+// Scrapers reject a sample that is older than the previous one.
+func TestUsageAccumulator_TimestampIsMonotonic(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	tally := newTally(now)
+	tally := newUsageAccumulator(now)
 	for i, row := range []struct{ pod, scraped, want int64 }{{0, 500, 500}, {1000, 600, 1000}, {900, 700, 1000}, {0, 1500, 1500}} {
-		var pods []podUse
+		var pods []podUsage
 		if row.pod != 0 {
-			pods = append(pods, podUse{millis: row.pod})
+			pods = append(pods, podUsage{millis: row.pod})
 		}
-		if got := tally.count(uint64(i+1), now, row.scraped, pods); got.millis != row.want {
+		if got := tally.add(uint64(i+1), now, row.scraped, pods); got.millis != row.want {
 			t.Errorf("scrape %d: %d, want %d", i+1, got.millis, row.want)
 		}
 	}
 }
 
-// TestUsage_NodeNeverFalls lets pods come, work, be replaced and go at random, and reads all that is told of the node.
-func TestUsage_NodeNeverFalls(t *testing.T) {
+// The node's CPU counter never decreases on either endpoint while pods are randomly created, replaced and deleted.
+func TestUsage_NodeCPUIsMonotonic(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	now := fixedClock()
 	text := ""
-	node := &usageNode{name: "west", peer: "west", remote: answering(func(path string) (int, string) {
+	node := &usageNode{name: "west", peer: "west", remote: fakeRemote(func(path string) (int, string) {
 		if strings.HasSuffix(path, "summary") {
 			return http.StatusOK, summaryOf(text)
 		}
@@ -123,11 +123,11 @@ func TestUsage_NodeNeverFalls(t *testing.T) {
 		now = now.Add(10 * time.Second)
 	}
 	if lastText == 0 || lastSummary == 0 {
-		t.Error("nothing was told")
+		t.Error("no CPU usage was reported")
 	}
 }
 
-// summaryOf is a summary with the pods and CPU of some text.
+// summaryOf converts the pod CPU samples in text to a JSON Summary.
 func summaryOf(text string) string {
 	var pods []string
 	for line := range strings.Lines(text) {
@@ -153,7 +153,7 @@ func nodeCPU(t *testing.T, u Usage, node Node) (value float64) {
 	return value
 }
 
-// peerText is what a peer with as many pods of two containers tells, twenty to a namespace.
+// peerText returns the resource metrics of a peer whose pods have two containers each, with twenty pods per namespace.
 func peerText(pods int) string {
 	var text strings.Builder
 	for _, family := range []string{"container_cpu_usage_seconds_total", "container_memory_working_set_bytes", "container_start_time_seconds", "container_swap_usage_bytes"} {
@@ -171,10 +171,10 @@ func peerText(pods int) string {
 	return text.String()
 }
 
-// BenchmarkUsage_Resource is a node of 100 pods of a peer with 10 000.
+// BenchmarkUsage_Resource renders a node with 100 of a peer's 10,000 pods.
 func BenchmarkUsage_Resource(b *testing.B) {
 	text := peerText(10_000)
-	node := &usageNode{name: "west", peer: "west", remote: answering(func(string) (int, string) { return http.StatusOK, text })}
+	node := &usageNode{name: "west", peer: "west", remote: fakeRemote(func(string) (int, string) { return http.StatusOK, text })}
 	for i := range 100 {
 		node.pods = append(node.pods, usagePod(fmt.Sprint("ns", i*5), fmt.Sprint("pod-", i*100), "aaaaaaaa-0000-4000-8000-000000000001"))
 	}
@@ -187,13 +187,13 @@ func BenchmarkUsage_Resource(b *testing.B) {
 	}
 }
 
-// BenchmarkReadPage is the peer's whole answer, once per interval.
-func BenchmarkReadPage(b *testing.B) {
+// BenchmarkParseMetrics parses a peer's whole response, which happens once per interval.
+func BenchmarkParseMetrics(b *testing.B) {
 	text := peerText(10_000)
 	b.SetBytes(int64(len(text)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := readPage(strings.NewReader(text)); err != nil {
+		if _, err := parseMetrics(strings.NewReader(text)); err != nil {
 			b.Fatal(err)
 		}
 	}

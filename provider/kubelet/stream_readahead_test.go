@@ -10,14 +10,14 @@ import (
 )
 
 func TestReadAhead_KeepsBytesInOrder(t *testing.T) {
-	want := make([]byte, 3*aheadMost+17)
+	want := make([]byte, 3*maxReadAhead+17)
 	random := rand.NewChaCha8([32]byte{1})
 	_, _ = random.Read(want)
 	for name, body := range map[string]io.Reader{
 		"whole": bytes.NewReader(want), "halves": iotest.HalfReader(bytes.NewReader(want)), "end with data": iotest.DataErrReader(bytes.NewReader(want)),
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := newReadAhead(io.NopCloser(body))
+			a := newReadAheadReader(io.NopCloser(body))
 			got, err := io.ReadAll(iotest.OneByteReader(io.LimitReader(a, 100)))
 			if err != nil {
 				t.Fatal(err)
@@ -33,9 +33,9 @@ func TestReadAhead_KeepsBytesInOrder(t *testing.T) {
 	}
 }
 
-func TestReadAhead_ErrorComesAfterWhatWasRead(t *testing.T) {
+func TestReadAhead_ReturnsDataBeforeError(t *testing.T) {
 	broken := errors.New("broken")
-	a := newReadAhead(io.NopCloser(io.MultiReader(bytes.NewReader([]byte("half")), iotest.ErrReader(broken))))
+	a := newReadAheadReader(io.NopCloser(io.MultiReader(bytes.NewReader([]byte("half")), iotest.ErrReader(broken))))
 	got, err := io.ReadAll(a)
 	if string(got) != "half" || !errors.Is(err, broken) {
 		t.Errorf("%q, %v", got, err)
@@ -43,13 +43,13 @@ func TestReadAhead_ErrorComesAfterWhatWasRead(t *testing.T) {
 	_ = a.Close()
 }
 
-// Close ends a goroutine that waits for the body, and one that waits for its reader.
-func TestReadAhead_CloseWaitsForNobody(t *testing.T) {
-	idle, end := io.Pipe()
-	defer func() { _ = end.Close() }()
-	_ = newReadAhead(idle).Close()
+// Close stops the goroutine whether it is blocked on the body or on a full buffer.
+func TestReadAhead_CloseDoesNotBlock(t *testing.T) {
+	idle, writer := io.Pipe()
+	defer func() { _ = writer.Close() }()
+	_ = newReadAheadReader(idle).Close()
 
-	full := newReadAhead(io.NopCloser(bytes.NewReader(make([]byte, 4*aheadMost))))
+	full := newReadAheadReader(io.NopCloser(bytes.NewReader(make([]byte, 4*maxReadAhead))))
 	if _, err := full.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}

@@ -28,13 +28,13 @@ import (
 )
 
 func TestStreams_PortForward(t *testing.T) {
-	w := newWorld(t)
-	u := w.url(t, "/portForward/shop/web")
-	transport, upgrader, err := spdy.RoundTripperFor(w.caller)
+	f := newFixture(t)
+	u := f.url(t, "/portForward/shop/web")
+	transport, upgrader, err := spdy.RoundTripperFor(f.caller)
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket, err := portforward.NewSPDYOverWebsocketDialerForStreaming(u, w.caller)
+	socket, err := portforward.NewSPDYOverWebsocketDialerForStreaming(u, f.caller)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,12 +50,12 @@ func TestStreams_PortForward(t *testing.T) {
 			}
 			ended := make(chan error, 1)
 			go func() { ended <- f.ForwardPorts() }()
-			within(t, "ready", ready)
+			waitForSignal(t, "the forwarder is ready", ready)
 			ports, err := f.GetPorts()
 			if err != nil {
 				t.Fatal(err)
 			}
-			for range 2 { // one after the other through the same stream
+			for range 2 { // sequential connections over the same stream
 				expectEcho(t, fmt.Sprintf("127.0.0.1:%d", ports[0].Local))
 			}
 			close(stop)
@@ -85,8 +85,8 @@ func expectEcho(t *testing.T, address string) {
 	}
 }
 
-// hostile is what a caller sends who would like to be somebody else at the peer.
-func hostile() http.Header {
+// identityHeaders returns headers that could identify the caller to the peer, or impersonate another user.
+func identityHeaders() http.Header {
 	return http.Header{
 		"Authorization": {"Bearer caller-token"}, "Cookie": {"session=1"}, "Impersonate-User": {"admin"},
 		"Impersonate-Group": {"system:masters"}, "Impersonate-Uid": {"1"}, "Impersonate-Extra-Scopes": {"all"},
@@ -97,14 +97,14 @@ func hostile() http.Header {
 	}
 }
 
-func TestStreams_CallerStaysUnknownToThePeer(t *testing.T) {
+func TestStreams_StripsCallerHeaders(t *testing.T) {
 	for name, row := range map[string]struct {
 		path  string
 		extra http.Header
 		want  http.Header
 	}{
 		"log": {"/containerLogs/shop/web/main", nil, http.Header{"Connection": {"close"}}},
-		"log that asks for an upgrade": {"/containerLogs/shop/web/main",
+		"log with upgrade headers": {"/containerLogs/shop/web/main",
 			http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}, http.Header{"Connection": {"close"}}},
 		"SPDY": {"/exec/shop/web/init?command=true&output=1",
 			http.Header{"Connection": {"Upgrade, Impersonate-User"}, "Upgrade": {"SPDY/3.1"}, "X-Stream-Protocol-Version": {"v4.channel.k8s.io"}},
@@ -116,14 +116,14 @@ func TestStreams_CallerStaysUnknownToThePeer(t *testing.T) {
 				"Sec-Websocket-Protocol": {"v5.channel.k8s.io, v4.channel.k8s.io"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.peer.log = func(http.ResponseWriter, *http.Request) {}
-			header := hostile()
+			f := newFixture(t)
+			f.peer.log = func(http.ResponseWriter, *http.Request) {}
+			header := identityHeaders()
 			for name, values := range row.extra {
 				header[name] = values
 			}
-			w.get(t, row.path, header)
-			requests := w.peer.seen()
+			f.get(t, row.path, header)
+			requests := f.peer.receivedRequests()
 			if len(requests) != 1 {
 				t.Fatalf("%d requests at the peer, want 1", len(requests))
 			}
@@ -132,7 +132,7 @@ func TestStreams_CallerStaysUnknownToThePeer(t *testing.T) {
 			if diff := cmp.Diff(row.want, requests[0].Header); diff != "" {
 				t.Errorf("header at the peer (-want +got):\n%s", diff)
 			}
-			if requests[0].Host != strings.TrimPrefix(w.peer.server.URL, "https://") {
+			if requests[0].Host != strings.TrimPrefix(f.peer.server.URL, "https://") {
 				t.Errorf("Host %q", requests[0].Host)
 			}
 		})
@@ -143,14 +143,14 @@ func upgradeRequest() http.Header {
 	return http.Header{"Connection": {"Upgrade"}, "Upgrade": {"SPDY/3.1"}, "X-Stream-Protocol-Version": {"v4.channel.k8s.io"}}
 }
 
-func TestStreams_WhatIsNotThereIsSaidWithoutThePeer(t *testing.T) {
+func TestStreams_RejectsUnknownTargetsLocally(t *testing.T) {
 	for path, want := range map[string]string{
-		"/exec/shop/nobody/main?command=true&output=1":      `404 pod "nobody" does not exist`,
+		"/exec/shop/missing/main?command=true&output=1":     `404 pod "missing" does not exist`,
 		"/exec/other/web/main?command=true&output=1":        `404 pod "web" does not exist`,
 		"/exec/shop/web/nothing?command=true&output=1":      `404 container "nothing" not found in pod "web"`,
 		"/attach/shop/web/other-uid/main?output=1":          `404 pod "web" with uid other-uid not found`,
 		"/portForward/shop/web/other-uid":                   `404 pod "web" with uid other-uid not found`,
-		"/containerLogs/shop/nobody/main":                   `404 pod "nobody" does not exist`,
+		"/containerLogs/shop/missing/main":                  `404 pod "missing" does not exist`,
 		"/containerLogs/shop/web/nothing":                   `404 container "nothing" not found in pod "web"`,
 		"/containerLogs/alone/web/main":                     `404 pod "web" not found at peer west: namespace alone is not offloaded there`,
 		"/run/shop/web/main":                                `404 the kubelet API of a virtual node has no /run/shop/web/main`,
@@ -159,44 +159,44 @@ func TestStreams_WhatIsNotThereIsSaidWithoutThePeer(t *testing.T) {
 		"/exec/shop/web/main%2F..?command=true&output=1":    `404 container "main/.." not found in pod "web"`,
 	} {
 		t.Run(path, func(t *testing.T) {
-			w := newWorld(t)
+			f := newFixture(t)
 			alone, early := webPod(), webPod()
 			alone.Namespace, early.Name = "alone", "early"
-			w.node.pods = append(w.node.pods, alone, early)
-			code, body := w.get(t, path, upgradeRequest())
+			f.node.pods = append(f.node.pods, alone, early)
+			code, body := f.get(t, path, upgradeRequest())
 			if got := fmt.Sprintf("%d %s", code, body); got != want {
 				t.Errorf("%s, want %s", got, want)
 			}
-			if n := len(w.peer.seen()); n != 0 {
+			if n := len(f.peer.receivedRequests()); n != 0 {
 				t.Errorf("%d requests at the peer", n)
 			}
 		})
 	}
 }
 
-func TestStreams_RefusalsOfThePeerAreHandedOn(t *testing.T) {
-	w := newWorld(t)
-	code, body := w.get(t, "/exec/shop/web/init?command=true&output=1", upgradeRequest())
+func TestStreams_ForwardsPeerErrors(t *testing.T) {
+	f := newFixture(t)
+	code, body := f.get(t, "/exec/shop/web/init?command=true&output=1", upgradeRequest())
 	if code != http.StatusForbidden || !strings.Contains(body, `"message":"pods \"web\" is forbidden: not this one"`) {
 		t.Errorf("exec: %d %s", code, body)
 	}
-	code, body = w.get(t, "/containerLogs/shop/web/init", nil)
+	code, body = f.get(t, "/containerLogs/shop/web/init", nil)
 	if code != http.StatusForbidden || body != `pods "web" is forbidden: not this one` {
 		t.Errorf("log: %d %s", code, body)
 	}
-	if code, body = w.get(t, "/exec/shop/web/main?command=true", nil); code != http.StatusBadRequest || body != "Upgrade request required" {
+	if code, body = f.get(t, "/exec/shop/web/main?command=true", nil); code != http.StatusBadRequest || body != "Upgrade request required" {
 		t.Errorf("no upgrade: %d %s", code, body)
 	}
-	remote := w.peer.config()
+	remote := f.peer.config()
 	remote.BearerToken = "stale"
-	w.node.remote = remote // a new credential needs no new handler
-	if code, body = w.get(t, "/containerLogs/shop/web/main", nil); code != http.StatusBadGateway || body != "peer west refuses the credential of this cluster: who are you" {
+	f.node.remote = remote // a new credential needs no new handler
+	if code, body = f.get(t, "/containerLogs/shop/web/main", nil); code != http.StatusBadGateway || body != "peer west rejects the credential of this cluster: who are you" {
 		t.Errorf("stale credential: %d %s", code, body)
 	}
 }
 
-// expectNoAnswer checks that exec and logs fail with the peer's name and the reason.
-func expectNoAnswer(t *testing.T, reason string, get func(path string) (code int, body string)) {
+// expectUnreachable checks that exec and logs fail with the peer's name and the reason.
+func expectUnreachable(t *testing.T, reason string, get func(path string) (code int, body string)) {
 	t.Helper()
 	for path, wantCode := range map[string]int{
 		"/exec/shop/web/main?command=true&output=1": http.StatusServiceUnavailable,
@@ -208,33 +208,33 @@ func expectNoAnswer(t *testing.T, reason string, get func(path string) (code int
 	}
 }
 
-func TestStreams_PeerThatDoesNotAnswerIsNamedInTime(t *testing.T) {
+func TestStreams_UnreachablePeer(t *testing.T) {
 	const host = "https://127.0.0.1:1"
 	hang := func(ctx context.Context, _, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 	mute := func(context.Context, string, string) (net.Conn, error) { conn, _ := net.Pipe(); return conn, nil }
 	for name, row := range map[string]struct {
-		remote *rest.Config
-		lost   error
-		within time.Duration
-		want   string
+		remote  *rest.Config
+		lost    error
+		timeout time.Duration
+		want    string
 	}{
 		"lost":         {&rest.Config{Host: host, Dial: hang}, errors.New("no answer for 40s"), time.Second, "no answer for 40s"},
 		"no client":    {nil, nil, time.Second, "there is no connection to it"},
 		"refused":      {&rest.Config{Host: host, Dial: refuse}, nil, time.Second, "connection refused"},
-		"black hole":   {&rest.Config{Host: host, Dial: hang}, nil, 5 * time.Second, "nothing came within 3s"},
-		"no handshake": {&rest.Config{Host: host, Dial: mute}, nil, 5 * time.Second, "nothing came within 4s"},
+		"black hole":   {&rest.Config{Host: host, Dial: hang}, nil, 5 * time.Second, "timed out after 3s"},
+		"no handshake": {&rest.Config{Host: host, Dial: mute}, nil, 5 * time.Second, "timed out after 4s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: row.remote, lost: row.lost}
-				handler := NewHandler(HandlerConfig{Node: node, Auth: everyone{}, Log: zap.NewNop()})
-				expectNoAnswer(t, row.want, func(path string) (int, string) {
+				handler := NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Log: zap.NewNop()})
+				expectUnreachable(t, row.want, func(path string) (int, string) {
 					w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
 					r.Header = upgradeRequest()
 					start := time.Now()
 					handler.ServeHTTP(w, r)
-					if took := time.Since(start); took > row.within {
+					if took := time.Since(start); took > row.timeout {
 						t.Errorf("%s took %s", path, took)
 					}
 					return w.Code, w.Body.String()
@@ -244,15 +244,15 @@ func TestStreams_PeerThatDoesNotAnswerIsNamedInTime(t *testing.T) {
 	}
 }
 
-func TestStreams_UntrustedPeerIsNamed(t *testing.T) {
-	w := newWorld(t)
-	w.node.remote = &rest.Config{Host: w.peer.server.URL}
-	expectNoAnswer(t, "certificate", func(path string) (int, string) { return w.get(t, path, upgradeRequest()) })
+func TestStreams_UntrustedPeer(t *testing.T) {
+	f := newFixture(t)
+	f.node.remote = &rest.Config{Host: f.peer.server.URL}
+	expectUnreachable(t, "certificate", func(path string) (int, string) { return f.get(t, path, upgradeRequest()) })
 }
 
 func TestStreams_LogOptions(t *testing.T) {
-	w := newWorld(t)
-	w.peer.log = func(rw http.ResponseWriter, r *http.Request) {
+	f := newFixture(t)
+	f.peer.log = func(rw http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(rw, r.URL.Path+" "+r.URL.RawQuery)
 	}
 	for query, want := range map[string]string{
@@ -262,17 +262,18 @@ func TestStreams_LogOptions(t *testing.T) {
 		"?container=other&insecureSkipTLSVerifyBackend=true&tail=3":                                        "container=main&tailLines=3",
 		"?tail=all&tailLines=4": "container=main",
 	} {
-		if _, body := w.get(t, "/containerLogs/shop/web/main"+query, nil); body != "/api/v1/namespaces/west-shop/pods/web/log "+want {
+		if _, body := f.get(t, "/containerLogs/shop/web/main"+query, nil); body != "/api/v1/namespaces/west-shop/pods/web/log "+want {
 			t.Errorf("%s: %s, want %s", query, body, want)
 		}
 	}
 }
 
-// A follower has the header before there is a line, each line as it is written, and the peer ends when the follower does.
-func TestStreams_LogIsFollowed(t *testing.T) {
-	w := newWorld(t)
+// A follower gets the header before the first line, and each line as it is written. Disconnecting cancels the peer's
+// request.
+func TestStreams_FollowLog(t *testing.T) {
+	f := newFixture(t)
 	lines, gone := make(chan string), make(chan struct{})
-	w.peer.log = func(rw http.ResponseWriter, r *http.Request) {
+	f.peer.log = func(rw http.ResponseWriter, r *http.Request) {
 		defer close(gone)
 		rw.WriteHeader(http.StatusOK)
 		for {
@@ -287,11 +288,11 @@ func TestStreams_LogIsFollowed(t *testing.T) {
 	}
 	ctx, kill := context.WithCancel(t.Context())
 	defer kill()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, w.kubelet.URL+"/containerLogs/shop/web/main?follow=true", nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, f.kubelet.URL+"/containerLogs/shop/web/main?follow=true", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := w.kubelet.Client().Do(r)
+	response, err := f.kubelet.Client().Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -304,37 +305,37 @@ func TestStreams_LogIsFollowed(t *testing.T) {
 		}
 	}
 	kill()
-	within(t, "the peer is told", gone)
+	waitForSignal(t, "the peer's request is canceled", gone)
 }
 
-// A log that breaks off at the peer breaks off here: it must not look complete.
-func TestStreams_BrokenLogIsNoWholeOne(t *testing.T) {
-	w := newWorld(t)
-	w.peer.log = func(rw http.ResponseWriter, _ *http.Request) {
+// A log that is aborted at the peer must not look complete to the caller.
+func TestStreams_TruncatedLogIsAnError(t *testing.T) {
+	f := newFixture(t)
+	f.peer.log = func(rw http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(rw, "half")
 		_ = http.NewResponseController(rw).Flush()
 		panic(http.ErrAbortHandler)
 	}
-	response, err := w.kubelet.Client().Get(w.kubelet.URL + "/containerLogs/shop/web/main")
+	response, err := f.kubelet.Client().Get(f.kubelet.URL + "/containerLogs/shop/web/main")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
 	if body, err := io.ReadAll(response.Body); err == nil {
-		t.Errorf("%q came without an error", body)
+		t.Errorf("%q was returned without an error", body)
 	}
 }
 
-// Nothing is left of streams, whether they ended well, were killed, or found nobody.
-func TestStreams_LeaveNoGoroutine(t *testing.T) {
-	w := newWorld(t)
-	w.peer.log = func(rw http.ResponseWriter, r *http.Request) {
+// Streams leak no goroutines, whether they complete or are canceled.
+func TestStreams_NoGoroutineLeak(t *testing.T) {
+	f := newFixture(t)
+	f.peer.log = func(rw http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(rw).Flush()
 		<-r.Context().Done()
 	}
 	use := func(n int) {
 		for range n {
-			for _, e := range executors(t, w, "/exec/shop/web/main?command=cat&input=1&output=1") {
+			for _, e := range executors(t, f, "/exec/shop/web/main?command=cat&input=1&output=1") {
 				_ = e.StreamWithContext(t.Context(), remotecommand.StreamOptions{Stdin: strings.NewReader("x"), Stdout: &bytes.Buffer{}})
 				ctx, kill := context.WithTimeout(t.Context(), 20*time.Millisecond)
 				in, hold := io.Pipe()
@@ -343,8 +344,8 @@ func TestStreams_LeaveNoGoroutine(t *testing.T) {
 				_ = hold.Close()
 			}
 			ctx, kill := context.WithTimeout(t.Context(), 20*time.Millisecond)
-			r, _ := http.NewRequestWithContext(ctx, http.MethodGet, w.kubelet.URL+"/containerLogs/shop/web/main?follow=true", nil)
-			if response, err := w.kubelet.Client().Do(r); err == nil {
+			r, _ := http.NewRequestWithContext(ctx, http.MethodGet, f.kubelet.URL+"/containerLogs/shop/web/main?follow=true", nil)
+			if response, err := f.kubelet.Client().Do(r); err == nil {
 				_, _ = io.Copy(io.Discard, response.Body)
 				_ = response.Body.Close()
 			}
@@ -354,7 +355,7 @@ func TestStreams_LeaveNoGoroutine(t *testing.T) {
 	use(10)
 	deadline := time.After(10 * time.Second)
 	for tick := time.NewTicker(20 * time.Millisecond); ; {
-		left := goroutinesIn("kubelet.(*streams)", "kubelet.(*peer)", "tryUpgrade", "httputil.(*ReverseProxy)", "http.(*persistConn)")
+		left := goroutinesIn("kubelet.(*streamProxy)", "kubelet.(*peerClient)", "tryUpgrade", "httputil.(*ReverseProxy)", "http.(*persistConn)")
 		if left == "" {
 			return
 		}
@@ -366,7 +367,8 @@ func TestStreams_LeaveNoGoroutine(t *testing.T) {
 	}
 }
 
-// goroutinesIn gives the stacks with one of the functions. A fake peer keeps some of its own for a while, as a real one does.
+// goroutinesIn returns the stacks that contain one of the functions. Other goroutines are ignored, because the fake
+// peer keeps some for a while, as a real one does.
 func goroutinesIn(functions ...string) string {
 	stacks := make([]byte, 4<<20)
 	var found []string

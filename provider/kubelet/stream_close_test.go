@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// upgrade sends an exec over a connection of its own and gives that back after the header of the answer.
+// upgrade sends an exec request over a new connection, and returns the connection after reading the response header.
 func upgrade(t *testing.T, server *httptest.Server) (net.Conn, *http.Response) {
 	t.Helper()
 	conn, err := tls.Dial("tcp", strings.TrimPrefix(server.URL, "https://"), &tls.Config{InsecureSkipVerify: true})
@@ -35,8 +35,8 @@ func upgrade(t *testing.T, server *httptest.Server) (net.Conn, *http.Response) {
 	return conn, response
 }
 
-// ended fails the test when a connection is not closed soon.
-func ended(t *testing.T, conn net.Conn) {
+// expectClosed fails the test if the connection is not closed within 10 s.
+func expectClosed(t *testing.T, conn net.Conn) {
 	t.Helper()
 	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
 	if _, err := io.Copy(io.Discard, conn); err != nil {
@@ -44,8 +44,8 @@ func ended(t *testing.T, conn net.Conn) {
 	}
 }
 
-// switcher is a peer that takes every upgrade and hands its connections out.
-func switcher(t *testing.T) (*rest.Config, <-chan net.Conn) {
+// newUpgradingPeer starts a peer that accepts every upgrade, and returns its connections on a channel.
+func newUpgradingPeer(t *testing.T) (*rest.Config, <-chan net.Conn) {
 	t.Helper()
 	conns := make(chan net.Conn, 1)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -60,18 +60,18 @@ func switcher(t *testing.T) (*rest.Config, <-chan net.Conn) {
 	return &rest.Config{Host: s.URL}, conns
 }
 
-func TestStreams_OneEndEndsTheOther(t *testing.T) {
+func TestStreams_ClosePropagates(t *testing.T) {
 	ctx, shutdown := context.WithCancel(t.Context())
 	defer shutdown()
-	remote, conns := switcher(t)
+	remote, conns := newUpgradingPeer(t)
 	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: remote}
-	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: node, Auth: everyone{}, Log: zap.NewNop()}))
+	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Log: zap.NewNop()}))
 	s.Config.BaseContext = func(net.Listener) context.Context { return ctx }
 	s.StartTLS()
 	t.Cleanup(s.Close)
 	for _, row := range []struct {
-		name string
-		end  func(client, peer net.Conn)
+		name      string
+		closeSide func(client, peer net.Conn)
 	}{
 		{"client", func(client, _ net.Conn) { _ = client.Close() }},
 		{"peer", func(_, peer net.Conn) { _ = peer.Close() }},
@@ -84,32 +84,32 @@ func TestStreams_OneEndEndsTheOther(t *testing.T) {
 			}
 			peer := <-conns
 			defer func() { _ = peer.Close() }()
-			row.end(client, peer)
+			row.closeSide(client, peer)
 			if row.name != "client" {
-				ended(t, client)
+				expectClosed(t, client)
 			}
 			if row.name != "peer" {
-				ended(t, peer)
+				expectClosed(t, peer)
 			}
 		})
 	}
 }
 
-// beforeSwitcher serves a node whose streams lead to a switcher, and gives the peer's end of each.
-func beforeSwitcher(t *testing.T) (*httptest.Server, <-chan net.Conn) {
+// newNodeWithUpgradingPeer serves a node whose peer accepts every upgrade, and returns the peer's side of each stream.
+func newNodeWithUpgradingPeer(t *testing.T) (*httptest.Server, <-chan net.Conn) {
 	t.Helper()
-	remote, conns := switcher(t)
+	remote, conns := newUpgradingPeer(t)
 	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: remote}
-	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: node, Auth: everyone{}, Log: zap.NewNop()}))
+	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Log: zap.NewNop()}))
 	s.StartTLS()
 	t.Cleanup(s.Close)
 	return s, conns
 }
 
-// A peer that talks while a caller says its last hears all of it.
-func TestStreams_GoodbyeArrives(t *testing.T) {
+// The peer receives all of the caller's data, even if it is still writing when the caller closes.
+func TestStreams_PeerReceivesAllData(t *testing.T) {
 	const size = 8 << 20
-	s, conns := beforeSwitcher(t)
+	s, conns := newNodeWithUpgradingPeer(t)
 	client, response := upgrade(t, s)
 	if response.StatusCode != http.StatusSwitchingProtocols {
 		t.Fatal(response.Status)
@@ -122,24 +122,25 @@ func TestStreams_GoodbyeArrives(t *testing.T) {
 		_ = client.(*tls.Conn).CloseWrite()
 	}()
 	_ = peer.SetDeadline(time.Now().Add(time.Minute))
-	heard, piece := 0, make([]byte, 512) // slower than the caller, so the last is still on its way when that ends
+	received, buffer := 0, make([]byte, 512) // read slowly, so that data is still in flight when the caller closes
 	var err error
 	for err == nil {
 		var n int
-		n, err = peer.Read(piece)
-		heard += n
+		n, err = peer.Read(buffer)
+		received += n
 		_, _ = peer.Write([]byte("ping"))
 	}
-	if heard != size || err != io.EOF {
-		t.Errorf("the peer heard %d of %d bytes, and then: %v", heard, size, err)
+	if received != size || err != io.EOF {
+		t.Errorf("the peer received %d of %d bytes, and then: %v", received, size, err)
 	}
 }
 
-// A caller that pings while a peer says its last, as SPDY's and WebSocket's do every five seconds, hears all of it.
-func TestStreams_LastWordsArrive(t *testing.T) {
+// The caller receives all of the peer's data, even if it sends pings while the peer closes, as SPDY and WebSocket
+// clients do every five seconds.
+func TestStreams_CallerReceivesAllData(t *testing.T) {
 	const size = 8 << 20
-	s, conns := beforeSwitcher(t)
-	for name, polite := range map[string]bool{"a peer that still listens": true, "a peer that is gone": false} {
+	s, conns := newNodeWithUpgradingPeer(t)
+	for name, drains := range map[string]bool{"peer keeps reading": true, "peer has closed": false} {
 		t.Run(name, func(t *testing.T) {
 			client, response := upgrade(t, s)
 			if response.StatusCode != http.StatusSwitchingProtocols {
@@ -149,7 +150,7 @@ func TestStreams_LastWordsArrive(t *testing.T) {
 			go func() {
 				_, _ = peer.Write(make([]byte, size))
 				_ = peer.CloseWrite()
-				if polite {
+				if drains {
 					_, _ = io.Copy(io.Discard, peer)
 				}
 				_ = peer.Close()
@@ -161,17 +162,17 @@ func TestStreams_LastWordsArrive(t *testing.T) {
 					}
 				}
 			}()
-			slower := time.NewTicker(100 * time.Microsecond) // than the peer
-			defer slower.Stop()
+			throttle := time.NewTicker(100 * time.Microsecond) // read more slowly than the peer writes
+			defer throttle.Stop()
 			var got int
 			for buffer := make([]byte, 64<<10); ; {
 				n, err := client.Read(buffer)
 				if got += n; err != nil {
 					break
 				}
-				<-slower.C
+				<-throttle.C
 			}
-			if polite && got != size {
+			if drains && got != size {
 				t.Errorf("got %d of %d bytes", got, size)
 			}
 			t.Logf("%d of %d bytes", got, size)
@@ -179,11 +180,12 @@ func TestStreams_LastWordsArrive(t *testing.T) {
 	}
 }
 
-// A peer that takes the connection and then says nothing is not waited for without end, nor longer than the client.
+// A request to a peer that accepts the connection but never responds ends at the timeout, or when the client cancels
+// it.
 func TestStreams_SilentPeer(t *testing.T) {
-	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: &rest.Config{Host: "http://" + silent(t)}}
-	s := &streams{node: node, log: zap.NewNop(), answer: 100 * time.Millisecond}
-	for name, h := range map[string]http.HandlerFunc{"exec": s.upgraded("exec", execQuery), "logs": s.logs} {
+	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: &rest.Config{Host: "http://" + silentListener(t)}}
+	s := &streamProxy{node: node, log: zap.NewNop(), responseTimeout: 100 * time.Millisecond}
+	for name, h := range map[string]http.HandlerFunc{"exec": s.upgradeHandler("exec", execQuery), "logs": s.serveLogs} {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.Header = upgradeRequest()
 		r.SetPathValue("namespace", "shop")
@@ -194,10 +196,10 @@ func TestStreams_SilentPeer(t *testing.T) {
 		if got := fmt.Sprintf("%d %s", w.Code, w.Body.String()); w.Code < 502 || !strings.Contains(got, "peer west does not answer: ") {
 			t.Errorf("%s: %s", name, got)
 		}
-		s.peer, s.answer = nil, time.Hour
-		ctx, leave := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		h(httptest.NewRecorder(), r.WithContext(ctx)) // returns
-		leave()
-		s.peer, s.answer = nil, 100*time.Millisecond
+		s.peer, s.responseTimeout = nil, time.Hour
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		h(httptest.NewRecorder(), r.WithContext(ctx)) // must not block
+		cancel()
+		s.peer, s.responseTimeout = nil, 100*time.Millisecond
 	}
 }

@@ -32,7 +32,7 @@ func onePodNode(name string, remote *rest.Config) *usageNode {
 	return &usageNode{name: name, peer: "west", remote: remote, pods: []*corev1.Pod{usagePod("shop", "p", "aaaaaaaa-0000-4000-8000-000000000001")}}
 }
 
-// TestUsage_RepeatsTheToken goes through a real server, for it is the order of client-go's wrappers that counts.
+// This test uses a real server, because it depends on the order of client-go's transport wrappers.
 func TestUsage_RepeatsTheToken(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte("of-a-file\n"), 0o600); err != nil {
@@ -62,7 +62,7 @@ func TestUsage_RepeatsTheToken(t *testing.T) {
 			config := row.config
 			config.Host, config.CAData, config.DisableCompression = server.URL, certificateOf(server), true
 			node := onePodNode("west", &config)
-			u := NewUsage(UsageConfig{}).(*usage)
+			u := NewUsage(UsageConfig{}).(*usageCache)
 			defer func() { u.peers["west"].close() }()
 			if _, err := u.Resource(t.Context(), node); err != nil {
 				t.Fatal(err)
@@ -77,7 +77,7 @@ func TestUsage_RepeatsTheToken(t *testing.T) {
 				t.Errorf("%s, want %s", path, want)
 			}
 			if !strings.Contains(seen.Get("Accept-Encoding"), "gzip") {
-				t.Error("gzip is not asked for")
+				t.Error("gzip was not requested")
 			}
 		})
 	}
@@ -87,7 +87,7 @@ func certificateOf(server *httptest.Server) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 }
 
-// TestUsage_TokenIsNotRedirected: a redirect would carry it elsewhere.
+// Following a redirect would leak the token.
 func TestUsage_TokenIsNotRedirected(t *testing.T) {
 	var other atomic.Int32
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { other.Add(1) }))
@@ -117,16 +117,16 @@ func TestUsage_Gzip(t *testing.T) {
 		t.Errorf("%v\n%s", err, got)
 	}
 	if !strings.HasSuffix(string(got), "resource_scrape_error 1\n") {
-		t.Errorf("two machines are missing, and nobody is told:\n%s", got)
+		t.Errorf("two nodes failed, but resource_scrape_error is not 1:\n%s", got)
 	}
 	node = &usageNode{name: "empty", peer: "west", remote: node.remote}
 	if got, err = u.Resource(t.Context(), node); err != nil || !strings.Contains(string(got), "node_cpu_usage_seconds_total 0 1234\n") {
-		t.Errorf("an empty node is of the time of the scrape: %v\n%s", err, got)
+		t.Errorf("an empty node must have the scrape's timestamp: %v\n%s", err, got)
 	}
 }
 
-// TestUsage_OneRequestForAllReaders: two hundred readers of ten nodes at a time.
-func TestUsage_OneRequestForAllReaders(t *testing.T) {
+// 200 concurrent callers across ten nodes cause one request per endpoint.
+func TestUsage_CallersShareOneRequest(t *testing.T) {
 	var requests sync.Map
 	release := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -158,30 +158,30 @@ func TestUsage_OneRequestForAllReaders(t *testing.T) {
 	readers.Wait()
 	for _, kind := range []string{"resource", "cadvisor", "summary"} {
 		if count, ok := requests.Load(kind); !ok || count.(*atomic.Int32).Load() != 1 {
-			t.Errorf("%s was not asked for once", kind)
+			t.Errorf("%s was not requested exactly once", kind)
 		}
 	}
 }
 
-// CloseIdleConnections is what is called of a transport that is no longer used.
-func (t trip) CloseIdleConnections() {}
+// CloseIdleConnections is called when a transport is discarded.
+func (t roundTripperFunc) CloseIdleConnections() {}
 
-// counting answers with serve and counts requests.
-func counting(requests *atomic.Int32, serve func(*http.Request) (*http.Response, error)) *rest.Config {
-	return &rest.Config{Host: "http://west.example", Transport: trip(func(r *http.Request) (*http.Response, error) {
+// countingConfig returns a configuration whose requests are counted and handled by serve.
+func countingConfig(requests *atomic.Int32, serve func(*http.Request) (*http.Response, error)) *rest.Config {
+	return &rest.Config{Host: "http://west.example", Transport: roundTripperFunc(func(r *http.Request) (*http.Response, error) {
 		requests.Add(1)
 		return serve(r)
 	})}
 }
 
-func TestUsage_AsksOncePerInterval(t *testing.T) {
+func TestUsage_ScrapesOncePerInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var requests atomic.Int32
-		node := onePodNode("west", counting(&requests, func(r *http.Request) (*http.Response, error) {
+		node := onePodNode("west", countingConfig(&requests, func(r *http.Request) (*http.Response, error) {
 			return usageResponse(r, http.StatusOK, onePod), nil
 		}))
-		u := NewUsage(UsageConfig{}).(*usage)
-		ask := func(want int32) {
+		u := NewUsage(UsageConfig{}).(*usageCache)
+		expectRequests := func(want int32) {
 			t.Helper()
 			if _, err := u.Resource(t.Context(), node); err != nil {
 				t.Fatal(err)
@@ -190,96 +190,96 @@ func TestUsage_AsksOncePerInterval(t *testing.T) {
 				t.Errorf("%d requests, want %d", got, want)
 			}
 		}
-		ask(1)
-		waitFor(9 * time.Second)
-		ask(1)
-		waitFor(time.Second)
-		ask(2)
-		waitFor(time.Hour) // nobody reads
+		expectRequests(1)
+		sleep(9 * time.Second)
+		expectRequests(1)
+		sleep(time.Second)
+		expectRequests(2)
+		sleep(time.Hour) // no callers
 		if got := requests.Load(); got != 2 {
-			t.Errorf("%d requests while nobody read", got-2)
+			t.Errorf("%d requests without callers", got-2)
 		}
 		synctest.Wait()
 		peer := u.peers["west"]
 		peer.mu.Lock()
-		kept := len(peer.answers)
+		cached := len(peer.results)
 		peer.mu.Unlock()
-		if kept != 0 {
-			t.Errorf("%d answers kept while nobody read", kept)
+		if cached != 0 {
+			t.Errorf("%d results still cached without callers", cached)
 		}
-		ask(3)
-		node.remote = rest.CopyConfig(node.remote) // another way to the peer
-		ask(4)
-		waitFor(time.Hour)
+		expectRequests(3)
+		node.remote = rest.CopyConfig(node.remote) // a new configuration
+		expectRequests(4)
+		sleep(time.Hour)
 	})
 }
 
-// TestUsage_CountsThePeersInterval: what the peer told after seven seconds is good for three more.
-func TestUsage_CountsThePeersInterval(t *testing.T) {
-	for name, row := range map[string]struct{ age, good time.Duration }{
+// Samples that the peer has cached for seven seconds are cached for only three more.
+func TestUsage_SubtractsSampleAge(t *testing.T) {
+	for name, row := range map[string]struct{ age, ttl time.Duration }{
 		"just scraped": {0, 10 * time.Second}, "scraped before": {7 * time.Second, 3 * time.Second},
-		"scraped long before": {time.Hour, askAtMost}, "a clock that goes back": {-time.Hour, 10 * time.Second},
+		"scraped long before": {time.Hour, minScrapeInterval}, "a clock that goes back": {-time.Hour, 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var requests atomic.Int32
 				u := NewUsage(UsageConfig{})
-				node := onePodNode("west", counting(&requests, func(r *http.Request) (*http.Response, error) {
-					there := time.Now().Add(-5 * time.Hour) // by the peer's clock
-					answer := usageResponse(r, http.StatusOK, onePod)
-					answer.Header.Set("Date", there.UTC().Format(http.TimeFormat))
-					answer.Header.Set(headerScraped, fmt.Sprint(there.Add(-row.age).UnixMilli()))
-					return answer, nil
+				node := onePodNode("west", countingConfig(&requests, func(r *http.Request) (*http.Response, error) {
+					peerNow := time.Now().Add(-5 * time.Hour) // the peer's clock is skewed
+					response := usageResponse(r, http.StatusOK, onePod)
+					response.Header.Set("Date", peerNow.UTC().Format(http.TimeFormat))
+					response.Header.Set(headerScraped, fmt.Sprint(peerNow.Add(-row.age).UnixMilli()))
+					return response, nil
 				}))
-				ask := func(want int32) {
+				expectRequests := func(want int32) {
 					t.Helper()
 					if _, err := u.Resource(t.Context(), node); err != nil || requests.Load() != want {
 						t.Errorf("%v, %d requests, want %d", err, requests.Load(), want)
 					}
 				}
-				ask(1)
-				waitFor(row.good - time.Nanosecond)
-				ask(1)
-				waitFor(time.Nanosecond)
-				ask(2)
-				waitFor(time.Minute)
+				expectRequests(1)
+				sleep(row.ttl - time.Nanosecond)
+				expectRequests(1)
+				sleep(time.Nanosecond)
+				expectRequests(2)
+				sleep(time.Minute)
 			})
 		})
 	}
 }
 
-// waitFor waits in a bubble's time.
-func waitFor(d time.Duration) { <-time.After(d) }
+// sleep advances the fake time of a synctest bubble.
+func sleep(d time.Duration) { <-time.After(d) }
 
 func TestUsage_Errors(t *testing.T) {
 	status := func(code int, message string) string {
 		return fmt.Sprintf(`{"kind":"Status","apiVersion":"v1","status":"Failure","message":%q,"code":%d}`, message, code)
 	}
-	const older = "peer west tells no usage: its Spillway is older or runs without --usage-address "
+	const noUsage = "peer west does not report usage: its Spillway is too old or runs without --usage-address "
 	for name, row := range map[string]struct {
-		code  int
-		body  string
-		want  string
-		again time.Duration // when the peer is asked again
+		code int
+		body string
+		want string
+		ttl  time.Duration // how long the error is cached
 	}{
 		"no service": {404, status(404, `services "https:spillway-usage:usage" not found`),
-			older + `(services "https:spillway-usage:usage" not found)`, 10 * time.Second},
-		"no right": {403, status(403, `services is forbidden`), older + `(services is forbidden)`, 10 * time.Second},
+			noUsage + `(services "https:spillway-usage:usage" not found)`, 10 * time.Second},
+		"forbidden": {403, status(403, `services is forbidden`), noUsage + `(services is forbidden)`, 10 * time.Second},
 		"no endpoints": {503, status(503, `no endpoints available for service "https:spillway-usage:usage"`),
-			older + `(no endpoints available for service "https:spillway-usage:usage")`, 10 * time.Second},
-		"token refused": {401, status(401, "Unauthorized"), "ask peer west for resource: its API server answers 401 Unauthorized: Unauthorized", 2 * time.Second},
+			noUsage + `(no endpoints available for service "https:spillway-usage:usage")`, 10 * time.Second},
+		"token refused": {401, status(401, "Unauthorized"), "scrape peer west (resource): its API server returned 401 Unauthorized: Unauthorized", 2 * time.Second},
 		"the service itself": {503, "none of the 2 kubelets with pods of yours answered\n",
-			"ask peer west for resource: its usage service answers 503 Service Unavailable: none of the 2 kubelets with pods of yours answered", 2 * time.Second},
-		"a line without end": {200, strings.Repeat("x", 1<<20+1), "ask peer west for resource: bufio.Scanner: token too long", 2 * time.Second},
+			"scrape peer west (resource): its usage service returned 503 Service Unavailable: none of the 2 kubelets with pods of yours answered", 2 * time.Second},
+		"line too long": {200, strings.Repeat("x", 1<<20+1), "scrape peer west (resource): bufio.Scanner: token too long", 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var requests atomic.Int32
-				node := onePodNode("west", counting(&requests, func(r *http.Request) (*http.Response, error) {
+				node := onePodNode("west", countingConfig(&requests, func(r *http.Request) (*http.Response, error) {
 					return usageResponse(r, row.code, row.body), nil
 				}))
 				u := NewUsage(UsageConfig{})
-				ask := func(want int32) {
+				expectRequests := func(want int32) {
 					t.Helper()
 					_, err := u.Resource(t.Context(), node)
 					if diff := cmp.Diff(row.want, fmt.Sprint(err)); diff != "" {
@@ -289,12 +289,12 @@ func TestUsage_Errors(t *testing.T) {
 						t.Errorf("%d requests, want %d", got, want)
 					}
 				}
-				ask(1)
-				waitFor(row.again - time.Nanosecond)
-				ask(1)
-				waitFor(time.Nanosecond)
-				ask(2)
-				waitFor(time.Minute)
+				expectRequests(1)
+				sleep(row.ttl - time.Nanosecond)
+				expectRequests(1)
+				sleep(time.Nanosecond)
+				expectRequests(2)
+				sleep(time.Minute)
 			})
 		})
 	}
@@ -302,7 +302,7 @@ func TestUsage_Errors(t *testing.T) {
 
 func TestUsage_Lost(t *testing.T) {
 	var requests atomic.Int32
-	node := onePodNode("west", counting(&requests, func(r *http.Request) (*http.Response, error) { return usageResponse(r, 200, onePod), nil }))
+	node := onePodNode("west", countingConfig(&requests, func(r *http.Request) (*http.Response, error) { return usageResponse(r, 200, onePod), nil }))
 	u := NewUsage(UsageConfig{})
 	node.lost = errors.New("no answer since 12:00")
 	if _, err := u.Summary(t.Context(), node); fmt.Sprint(err) != "peer west does not answer: no answer since 12:00" {
@@ -313,11 +313,11 @@ func TestUsage_Lost(t *testing.T) {
 		t.Error(err)
 	}
 	if requests.Load() != 0 {
-		t.Error("a peer was asked that does not answer")
+		t.Error("an unreachable peer was scraped")
 	}
 }
 
-// TestUsage_SlowPeer: whoever asks has an answer within 5 s, whatever it is that takes long.
+// Callers get a result within 5 s, whichever step is slow.
 func TestUsage_SlowPeer(t *testing.T) {
 	stuck := func(r *http.Request) (*http.Response, error) { <-r.Context().Done(); return nil, r.Context().Err() }
 	for name, row := range map[string]struct {
@@ -325,26 +325,26 @@ func TestUsage_SlowPeer(t *testing.T) {
 		after time.Duration
 		want  string
 	}{
-		"no connection": {stuck, beginWithin, "ask peer west for resource: no answer in time"},
-		"an answer without end": {func(r *http.Request) (*http.Response, error) {
-			answer := usageResponse(r, http.StatusOK, "")
-			answer.Body = stuckBody{r.Context()}
-			return answer, nil
-		}, answerWithin, "ask peer west for resource: no answer in time"},
-		"a token that does not come": {func(*http.Request) (*http.Response, error) { waitFor(20 * time.Second); return nil, errors.New("late") },
-			answerWithin, "ask peer west for resource: no answer in time"},
+		"no connection": {stuck, scrapeHeaderTimeout, "scrape peer west (resource): request timed out"},
+		"the body never ends": {func(r *http.Request) (*http.Response, error) {
+			response := usageResponse(r, http.StatusOK, "")
+			response.Body = stuckBody{r.Context()}
+			return response, nil
+		}, scrapeTimeout, "scrape peer west (resource): request timed out"},
+		"the token source blocks": {func(*http.Request) (*http.Response, error) { sleep(20 * time.Second); return nil, errors.New("late") },
+			scrapeTimeout, "scrape peer west (resource): request timed out"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var requests atomic.Int32
 				u := NewUsage(UsageConfig{})
-				node := onePodNode("west", counting(&requests, row.serve))
+				node := onePodNode("west", countingConfig(&requests, row.serve))
 				start := time.Now()
 				_, err := u.Resource(t.Context(), node)
 				if diff := cmp.Diff(row.want, fmt.Sprint(err)); diff != "" || time.Since(start) != row.after {
 					t.Errorf("after %s, want %s; -want +got:\n%s", time.Since(start), row.after, diff)
 				}
-				waitFor(time.Minute) // and then nothing is left: a bubble does not end before its goroutines
+				sleep(time.Minute) // also checks for leaks: the bubble waits for its goroutines
 			})
 		})
 	}
@@ -355,12 +355,12 @@ type stuckBody struct{ ctx context.Context }
 func (b stuckBody) Read([]byte) (int, error) { <-b.ctx.Done(); return 0, b.ctx.Err() }
 func (b stuckBody) Close() error             { return nil }
 
-// TestUsage_ReaderLeaves: others still have their answer.
-func TestUsage_ReaderLeaves(t *testing.T) {
+// A caller that gives up does not cancel the scrape for other callers.
+func TestUsage_CallerCancels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var requests atomic.Int32
 		u := NewUsage(UsageConfig{})
-		node := onePodNode("west", counting(&requests, func(r *http.Request) (*http.Response, error) {
+		node := onePodNode("west", countingConfig(&requests, func(r *http.Request) (*http.Response, error) {
 			select {
 			case <-r.Context().Done():
 				return nil, r.Context().Err()
@@ -376,19 +376,19 @@ func TestUsage_ReaderLeaves(t *testing.T) {
 		if _, err := u.Resource(t.Context(), node); err != nil || requests.Load() != 1 {
 			t.Errorf("%v after %d requests", err, requests.Load())
 		}
-		waitFor(time.Minute)
+		sleep(time.Minute)
 	})
 }
 
-func TestBounded(t *testing.T) {
-	text, err := io.ReadAll(&bounded{from: strings.NewReader("12345"), left: 4})
-	if string(text) != "1234" || !errors.Is(err, errLong) {
+func TestLimitedReader(t *testing.T) {
+	text, err := io.ReadAll(&limitedReader{reader: strings.NewReader("12345"), remaining: 4})
+	if string(text) != "1234" || !errors.Is(err, errResponseTooLarge) {
 		t.Errorf("%q, %v", text, err)
 	}
 }
 
-// TestUsage_CutOff: half an answer is none.
-func TestUsage_CutOff(t *testing.T) {
+// A truncated response is an error.
+func TestUsage_TruncatedResponse(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, onePod)
 		_ = http.NewResponseController(w).Flush()
@@ -400,6 +400,6 @@ func TestUsage_CutOff(t *testing.T) {
 	config := &rest.Config{Host: server.URL}
 	config.CAData = certificateOf(server)
 	if text, err := NewUsage(UsageConfig{}).Resource(t.Context(), onePodNode("west", config)); err == nil {
-		t.Errorf("taken for a whole answer:\n%s", text)
+		t.Errorf("a truncated response was accepted:\n%s", text)
 	}
 }

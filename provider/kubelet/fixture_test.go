@@ -38,29 +38,29 @@ const (
 	podUID      = "6f1c2b8e-0000-4000-8000-000000000001"
 )
 
-// world is a caller's config for a kubelet API, its node, and the peer behind it.
-type world struct {
+// fixture is a kubelet API with its node, its peer, and a caller's configuration.
+type fixture struct {
 	caller  *rest.Config
 	node    *fakeNode
 	peer    *fakePeer
 	kubelet *httptest.Server
 }
 
-func newWorld(t testing.TB) *world {
+func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	w := &world{peer: newFakePeer(t)}
-	w.node = &fakeNode{pods: []*corev1.Pod{webPod()}, remote: w.peer.config()}
-	w.kubelet = httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: w.node, Auth: everyone{}, Log: zap.NewNop()}))
-	w.kubelet.EnableHTTP2 = true
-	w.kubelet.StartTLS()
-	t.Cleanup(w.kubelet.Close)
-	w.caller = &rest.Config{Host: w.kubelet.URL, BearerToken: "caller-token", TLSClientConfig: rest.TLSClientConfig{Insecure: true}}
-	return w
+	f := &fixture{peer: newFakePeer(t)}
+	f.node = &fakeNode{pods: []*corev1.Pod{webPod()}, remote: f.peer.config()}
+	f.kubelet = httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: f.node, Auth: allowAll{}, Log: zap.NewNop()}))
+	f.kubelet.EnableHTTP2 = true
+	f.kubelet.StartTLS()
+	t.Cleanup(f.kubelet.Close)
+	f.caller = &rest.Config{Host: f.kubelet.URL, BearerToken: "caller-token", TLSClientConfig: rest.TLSClientConfig{Insecure: true}}
+	return f
 }
 
-func (w *world) url(t *testing.T, path string) *url.URL {
+func (f *fixture) url(t *testing.T, path string) *url.URL {
 	t.Helper()
-	u, err := url.Parse(w.kubelet.URL + path)
+	u, err := url.Parse(f.kubelet.URL + path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func webPod() *corev1.Pod {
 	}
 }
 
-// fakeNode is a Node with fixed answers. Its peer is called west, and namespace shop is west-shop there.
+// fakeNode is a static Node. Its peer is west, where the namespace shop maps to west-shop.
 type fakeNode struct {
 	pods   []*corev1.Pod
 	remote *rest.Config
@@ -102,24 +102,24 @@ func (n *fakeNode) Pod(namespace, name string) (*corev1.Pod, bool) {
 func (n *fakeNode) Absent(pod *corev1.Pod) bool                 { return pod.Name == "early" }
 func (n *fakeNode) RemoteNamespace(local string) (string, bool) { return "west-shop", local == "shop" }
 
-// everyone lets everyone in.
-type everyone struct{}
+// allowAll is an Access that allows every request.
+type allowAll struct{}
 
-func (everyone) AuthenticateRequest(*http.Request) (*authenticator.Response, bool, error) {
+func (allowAll) AuthenticateRequest(*http.Request) (*authenticator.Response, bool, error) {
 	return &authenticator.Response{User: &user.DefaultInfo{Name: "alice"}}, true, nil
 }
-func (everyone) GetRequestAttributes(u user.Info, _ *http.Request) authorizer.Attributes {
+func (allowAll) GetRequestAttributes(u user.Info, _ *http.Request) authorizer.Attributes {
 	return authorizer.AttributesRecord{User: u}
 }
-func (everyone) Authorize(context.Context, authorizer.Attributes) (authorizer.Decision, string, error) {
+func (allowAll) Authorize(context.Context, authorizer.Attributes) (authorizer.Decision, string, error) {
 	return authorizer.DecisionAllow, "", nil
 }
 
-// fakePeer is an API server over TLS with a kubelet's streaming server behind it, both made of the code of the real ones.
+// fakePeer is a TLS API server in front of a CRI streaming server, both built from upstream code.
 type fakePeer struct {
 	server *httptest.Server
 	cri    streaming.Server
-	ended  chan struct{} // a process saw its stdin or its client go
+	exited chan struct{} // receives a value when a process exits
 
 	log func(w http.ResponseWriter, r *http.Request) // serves logs
 
@@ -129,7 +129,7 @@ type fakePeer struct {
 
 func newFakePeer(t testing.TB) *fakePeer {
 	t.Helper()
-	p := &fakePeer{ended: make(chan struct{}, 100)}
+	p := &fakePeer{exited: make(chan struct{}, 100)}
 	var cri http.Handler
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { cri.ServeHTTP(w, r) }))
 	t.Cleanup(backend.Close)
@@ -150,14 +150,14 @@ func newFakePeer(t testing.TB) *fakePeer {
 	return p
 }
 
-// config is that of the tenant.
+// config returns the tenant's client configuration.
 func (p *fakePeer) config() *rest.Config {
 	return &rest.Config{
 		Host: p.server.URL, BearerToken: tenantToken, UserAgent: "spillwayd", TLSClientConfig: rest.TLSClientConfig{Insecure: true},
 	}
 }
 
-func (p *fakePeer) seen() []*http.Request {
+func (p *fakePeer) receivedRequests() []*http.Request {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return append([]*http.Request(nil), p.requests...)
@@ -213,27 +213,27 @@ func (p *fakePeer) criURL(sub string, q url.Values, o apiproxy.Options) (*url.UR
 	var address string
 	switch sub {
 	case "exec":
-		answer, err := p.cri.GetExec(&runtimeapi.ExecRequest{
+		response, err := p.cri.GetExec(&runtimeapi.ExecRequest{
 			ContainerId: q.Get("container"), Cmd: q["command"], Tty: o.Tty, Stdin: o.Stdin, Stdout: o.Stdout, Stderr: o.Stderr,
 		})
 		if err != nil {
 			return nil, err
 		}
-		address = answer.Url
+		address = response.Url
 	case "attach":
-		answer, err := p.cri.GetAttach(&runtimeapi.AttachRequest{
+		response, err := p.cri.GetAttach(&runtimeapi.AttachRequest{
 			ContainerId: q.Get("container"), Tty: o.Tty, Stdin: o.Stdin, Stdout: o.Stdout, Stderr: o.Stderr,
 		})
 		if err != nil {
 			return nil, err
 		}
-		address = answer.Url
+		address = response.Url
 	default:
-		answer, err := p.cri.GetPortForward(&runtimeapi.PortForwardRequest{PodSandboxId: "sandbox"})
+		response, err := p.cri.GetPortForward(&runtimeapi.PortForwardRequest{PodSandboxId: "sandbox"})
 		if err != nil {
 			return nil, err
 		}
-		address = answer.Url
+		address = response.Url
 	}
 	return url.Parse(address)
 }
@@ -246,7 +246,7 @@ func (responder) Error(w http.ResponseWriter, _ *http.Request, err error) {
 
 // Exec implements streaming.Runtime with a few commands.
 func (p *fakePeer) Exec(_ context.Context, _ string, cmd []string, in io.Reader, out, errOut io.WriteCloser, _ bool, resize <-chan remotecommand.TerminalSize) error {
-	defer func() { p.ended <- struct{}{} }()
+	defer func() { p.exited <- struct{}{} }()
 	switch cmd[0] {
 	case "cat":
 		_, err := io.Copy(out, in)
@@ -266,34 +266,34 @@ func (p *fakePeer) Exec(_ context.Context, _ string, cmd []string, in io.Reader,
 	return nil
 }
 
-// Attach implements streaming.Runtime: what comes in goes out.
+// Attach implements streaming.Runtime by echoing its input.
 func (p *fakePeer) Attach(_ context.Context, _ string, in io.Reader, out, _ io.WriteCloser, _ bool, _ <-chan remotecommand.TerminalSize) error {
-	defer func() { p.ended <- struct{}{} }()
+	defer func() { p.exited <- struct{}{} }()
 	_, err := io.Copy(out, in)
 	return err
 }
 
-// PortForward implements streaming.Runtime: what comes in goes out, after the number of the port.
+// PortForward implements streaming.Runtime by writing the port number and then echoing its input.
 func (p *fakePeer) PortForward(_ context.Context, _ string, port int32, stream io.ReadWriteCloser) error {
 	_, _ = fmt.Fprintf(stream, "%d:", port)
 	_, err := io.Copy(stream, stream)
 	return err
 }
 
-// within fails the test when ch says nothing for long.
-func within(t *testing.T, what string, ch <-chan struct{}) {
+// waitForSignal fails the test if ch does not deliver within 10 s.
+func waitForSignal(t *testing.T, what string, ch <-chan struct{}) {
 	t.Helper()
 	select {
 	case <-ch:
 	case <-time.After(10 * time.Second):
-		t.Fatal("never: " + what)
+		t.Fatal("timed out waiting until" + what)
 	}
 }
 
-// get asks over a connection of its own.
-func (w *world) get(t *testing.T, path string, header http.Header) (code int, body string) {
+// get sends a request over a new connection.
+func (f *fixture) get(t *testing.T, path string, header http.Header) (code int, body string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, w.kubelet.URL+path, nil)
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.kubelet.URL+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -315,8 +315,8 @@ func (w *world) get(t *testing.T, path string, header http.Header) (code int, bo
 	return response.StatusCode, strings.TrimSpace(string(text))
 }
 
-// silent is a listener that takes connections and says nothing.
-func silent(t *testing.T) string {
+// silentListener returns the address of a listener that never responds.
+func silentListener(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
