@@ -19,104 +19,104 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-// Config says what is read and where it goes.
+// Config configures a Collector.
 type Config struct {
-	// Client reaches home's API server. Make it with Client, or streams that nobody reads take much memory.
+	// Client is a client for the home cluster. Create it with Client, or blocked streams use a lot of memory.
 	Client kubernetes.Interface
-	// Nodes selects the nodes whose pods are read, by labels.
+	// Nodes is a label selector for the nodes whose pods' logs are collected.
 	Nodes string
-	// Store takes the lines.
+	// Store receives the lines.
 	Store *Store
-	// Namespace has the ConfigMap that says what was sent.
+	// Namespace holds the checkpoint ConfigMap.
 	Namespace string
 	Log       *zap.Logger
 }
 
-// Collector reads the logs of all containers on virtual nodes, and sends them. Use Run once.
+// Collector reads the logs of all containers on virtual nodes, and sends them to a log store. Call Run only once.
 type Collector struct {
-	cfg     Config
-	chunks  chan *chunk // unbuffered: who waits longest is next
-	places  *places
-	running sync.WaitGroup
+	cfg         Config
+	chunks      chan *chunk // unbuffered, so that readers take turns in FIFO order
+	checkpoints *checkpointStore
+	running     sync.WaitGroup
 
 	mu      sync.Mutex
-	nodes   map[string]*node              // guarded by mu; those whose pods are watched
-	readers map[string]map[string]*reader // guarded by mu; by UID of the pod and name of the container
+	nodes   map[string]*watchedNode                // guarded by mu; by node name
+	readers map[string]map[string]*containerReader // guarded by mu; by pod UID and container name
 }
 
-// node is a virtual node whose pods are watched.
-type node struct {
-	name    string
-	opening chan struct{}       // has an item for each log request that waits for its response
-	stop    func()              // ends the watch
-	pods    sets.Set[types.UID] // guarded by Collector.mu
-	deleted bool                // guarded by Collector.mu; the Node no longer exists
+// watchedNode is a virtual node whose pods are watched.
+type watchedNode struct {
+	name      string
+	openSlots chan struct{}       // semaphore for log requests that await their response
+	stop      func()              // stops the watch
+	pods      sets.Set[types.UID] // guarded by Collector.mu
+	deleted   bool                // guarded by Collector.mu; the Node no longer exists
 }
 
-// New makes a Collector that does nothing until Run.
+// New returns a Collector. Call Run to start it.
 func New(cfg Config) *Collector {
 	return &Collector{
-		cfg: cfg, chunks: make(chan *chunk), places: newPlaces(cfg),
-		nodes: map[string]*node{}, readers: map[string]map[string]*reader{},
+		cfg: cfg, chunks: make(chan *chunk), checkpoints: newCheckpointStore(cfg),
+		nodes: map[string]*watchedNode{}, readers: map[string]map[string]*containerReader{},
 	}
 }
 
-// Run reads and sends until ctx ends. Then it sends what it has in hand, and notes what was sent.
+// Run collects logs until ctx is done. It then flushes the current batch and saves the checkpoints.
 func (c *Collector) Run(ctx context.Context) error {
-	if err := c.places.load(ctx); err != nil {
+	if err := c.checkpoints.load(ctx); err != nil {
 		return err
 	}
-	reading, stop := context.WithCancel(ctx)
+	readCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	c.running.Go(func() { c.places.keep(reading) })
+	c.running.Go(func() { c.checkpoints.run(readCtx) })
 	nodes := informer.New(informer.Options[*corev1.Node]{
 		Name:      "virtual nodes",
 		ListWatch: informer.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Nodes(), func(o *metav1.ListOptions) { o.LabelSelector = c.cfg.Nodes }),
-		Changed:   func(before, now *corev1.Node) { c.nodeChanged(reading, before, now) },
+		Changed:   func(oldObj, newObj *corev1.Node) { c.nodeChanged(readCtx, oldObj, newObj) },
 	})
-	c.running.Go(func() { nodes.Run(reading) })
-	(&sender{chunks: c.chunks, store: c.cfg.Store, places: c.places, log: c.cfg.Log}).run(ctx)
+	c.running.Go(func() { nodes.Run(readCtx) })
+	(&sender{chunks: c.chunks, store: c.cfg.Store, checkpoints: c.checkpoints, log: c.cfg.Log}).run(ctx)
 	c.running.Wait()
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
+	saveCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
-	return c.places.save(last)
+	return c.checkpoints.save(saveCtx)
 }
 
-// lastWords is how long the end may take for what is in hand, and again for noting it.
-const lastWords = 5 * time.Second
+// shutdownTimeout bounds the final flush and, separately, the final save of the checkpoints.
+const shutdownTimeout = 5 * time.Second
 
 // nodeChanged starts the watch of a new node's pods, and records that a Node is deleted.
-func (c *Collector) nodeChanged(ctx context.Context, before, now *corev1.Node) {
+func (c *Collector) nodeChanged(ctx context.Context, oldObj, newObj *corev1.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	name := cmp.Or(now, before).Name
+	name := cmp.Or(newObj, oldObj).Name
 	n := c.nodes[name]
 	if n == nil {
 		n = c.watchPods(ctx, name)
 		c.nodes[name] = n
 	}
-	n.deleted = now == nil
-	c.stopIfUnused(n)
+	n.deleted = newObj == nil
+	c.stopIfUnusedLocked(n)
 }
 
 // watchPods starts the watch of a node's pods. Their readers run with ctx, so they finish after the watch has stopped.
-func (c *Collector) watchPods(ctx context.Context, name string) *node {
+func (c *Collector) watchPods(ctx context.Context, name string) *watchedNode {
 	c.cfg.Log.Info("reading the logs of a virtual node", zap.String("node", name))
-	watching, stop := context.WithCancel(ctx)
-	n := &node{name: name, opening: make(chan struct{}, maxOpeningPerNode), stop: stop, pods: sets.New[types.UID]()}
+	watchCtx, stop := context.WithCancel(ctx)
+	n := &watchedNode{name: name, openSlots: make(chan struct{}, maxOpeningPerNode), stop: stop, pods: sets.New[types.UID]()}
 	selector := fields.OneTermEqualSelector("spec.nodeName", name).String()
 	pods := informer.New(informer.Options[*corev1.Pod]{
 		Name: fmt.Sprintf("pods on %s", name),
 		ListWatch: informer.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Pods(metav1.NamespaceAll),
 			func(o *metav1.ListOptions) { o.FieldSelector = selector }),
-		Trim: trim, Changed: func(before, now *corev1.Pod) { c.podChanged(ctx, n, before, now) },
+		Trim: trimPod, Changed: func(oldObj, newObj *corev1.Pod) { c.podChanged(ctx, n, oldObj, newObj) },
 	})
-	c.running.Go(func() { pods.Run(watching) })
+	c.running.Go(func() { pods.Run(watchCtx) })
 	return n
 }
 
-// stopIfUnused stops the watch of a deleted Node once its pods, which can outlast it, are gone too. It needs mu.
-func (c *Collector) stopIfUnused(n *node) {
+// stopIfUnusedLocked stops the watch of a deleted Node once its pods, which can outlast it, are gone too.
+func (c *Collector) stopIfUnusedLocked(n *watchedNode) {
 	if n.deleted && n.pods.Len() == 0 {
 		n.stop()
 		delete(c.nodes, n.name)
@@ -124,24 +124,24 @@ func (c *Collector) stopIfUnused(n *node) {
 }
 
 // podChanged tracks the pods of a node, and updates their readers.
-func (c *Collector) podChanged(ctx context.Context, n *node, before, now *corev1.Pod) {
+func (c *Collector) podChanged(ctx context.Context, n *watchedNode, oldObj, newObj *corev1.Pod) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.nodes[n.name] != n {
 		return // a late event of a stopped watch
 	}
-	if before != nil {
-		n.pods.Delete(before.UID)
+	if oldObj != nil {
+		n.pods.Delete(oldObj.UID)
 	}
-	if now != nil {
-		n.pods.Insert(now.UID)
+	if newObj != nil {
+		n.pods.Insert(newObj.UID)
 	}
-	c.see(ctx, n, before, now)
-	c.stopIfUnused(n)
+	c.syncReadersLocked(ctx, n, oldObj, newObj)
+	c.stopIfUnusedLocked(n)
 }
 
-// trim leaves what is needed to read a log and to say whose it is.
-func trim(pod *corev1.Pod) {
+// trimPod keeps only the fields that are needed to read and label logs.
+func trimPod(pod *corev1.Pod) {
 	pod.ManagedFields = nil
 	if service := pod.Annotations[annotationService]; service != "" {
 		pod.Annotations = map[string]string{annotationService: service}
@@ -155,37 +155,37 @@ func trim(pod *corev1.Pod) {
 	}
 }
 
-// see passes a change of a pod on to the readers of its containers, and makes those that it has not. It needs mu.
-func (c *Collector) see(ctx context.Context, n *node, before, now *corev1.Pod) {
-	if before != nil && (now == nil || now.UID != before.UID) {
-		for _, r := range c.readers[string(before.UID)] {
-			r.tell(nil)
+// syncReadersLocked passes a pod event to the readers of its containers, and starts missing readers.
+func (c *Collector) syncReadersLocked(ctx context.Context, n *watchedNode, oldObj, newObj *corev1.Pod) {
+	if oldObj != nil && (newObj == nil || newObj.UID != oldObj.UID) {
+		for _, r := range c.readers[string(oldObj.UID)] {
+			r.update(nil)
 		}
-		delete(c.readers, string(before.UID))
+		delete(c.readers, string(oldObj.UID))
 	}
-	if now == nil || reflector.Idle(now) {
+	if newObj == nil || reflector.Idle(newObj) {
 		return
 	}
-	of := c.readers[string(now.UID)]
-	if of == nil {
-		of = map[string]*reader{}
-		c.readers[string(now.UID)] = of
+	readers := c.readers[string(newObj.UID)]
+	if readers == nil {
+		readers = map[string]*containerReader{}
+		c.readers[string(newObj.UID)] = readers
 	}
-	for s := range statuses(now) {
-		if r := of[s.Name]; r != nil {
-			r.tell(now)
+	for s := range allContainerStatuses(newObj) {
+		if r := readers[s.Name]; r != nil {
+			r.update(newObj)
 			continue
 		}
-		if _, ok := next(s, ended{}); !ok {
-			continue // it has not begun
+		if _, ok := nextRequest(s, completedLogs{}); !ok {
+			continue // the container has not started
 		}
-		r := &reader{c: c, container: s.Name, pod: now, opening: n.opening, changed: make(chan struct{}, 1)}
-		r.place = c.places.of(string(now.UID) + "/" + s.Name)
-		of[s.Name] = r
+		r := &containerReader{collector: c, container: s.Name, pod: newObj, openSlots: n.openSlots, changed: make(chan struct{}, 1)}
+		r.checkpoint = c.checkpoints.claim(string(newObj.UID) + "/" + s.Name)
+		readers[s.Name] = r
 		c.running.Go(func() {
 			r.run(ctx)
 			if ctx.Err() == nil {
-				c.places.leave(r.place)
+				c.checkpoints.release(r.checkpoint)
 			}
 		})
 	}

@@ -17,39 +17,40 @@ const (
 	probeText      = "The log store answered 500 to lines of this pod. Spillway sent this line to check whether the store is available."
 )
 
-// deliver sends a batch until the store has accepted or refused every line. When ctx has ended, it tries for a last moment.
+// deliver sends a batch until the store has accepted or refused every line. After ctx is done, it keeps trying for
+// shutdownTimeout.
 //
-// errMaybePermanent can mean an outage, or a line that the store will never accept. A probe tells them apart: only while the
-// store accepts probes is the batch split, and are the lines that still fail dropped.
+// errMaybePermanent can mean an outage, or a line that the store will never accept. A probe distinguishes them: the
+// batch is split, and lines that still fail are dropped, only while the store accepts probes.
 func (s *sender) deliver(ctx context.Context, batch []*chunk) {
 	sendCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })()
-	pending, backoff, acceptedProbes := [][]*chunk{batch}, pauses(), 0
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(shutdownTimeout, cancel) })()
+	pending, backoff, acceptedProbes := [][]*chunk{batch}, newBackoff(), 0
 	for attempt := 1; ; attempt++ {
 		var err error
 		if pending, err = s.sendParts(sendCtx, pending, acceptedProbes > 0); err == nil {
 			break
 		}
-		if attempt >= attemptsBeforeProbe && errors.Is(err, errMaybePermanent) && s.probe(sendCtx, pending[0][0].of) {
+		if attempt >= attemptsBeforeProbe && errors.Is(err, errMaybePermanent) && s.probe(sendCtx, pending[0][0].source) {
 			acceptedProbes++
 		} else {
 			acceptedProbes = 0
-			s.tell(Failed, err)
+			s.reportOutcome(Failed, err)
 		}
 		if acceptedProbes > rejectionsBeforeDrop {
-			s.tell(Refused, err)
-			s.account(slices.Concat(pending...), Refused)
+			s.reportOutcome(Refused, err)
+			s.recordLines(slices.Concat(pending...), Refused)
 			break
 		}
 		if acceptedProbes > 0 {
-			backoff = pauses()
+			backoff = newBackoff()
 		}
-		if !waited(sendCtx, &backoff) {
+		if !sleep(sendCtx, &backoff) {
 			return
 		}
 	}
-	s.places.sent(batch)
+	s.checkpoints.markSent(batch)
 }
 
 // sendParts sends the parts of a batch in order, and returns those to retry with the last error. It stops at the first failure,
@@ -62,7 +63,7 @@ func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) 
 			return append(retry, parts...), err
 		}
 		if outcome == Failed || outcome == TooLarge {
-			if first, second := halves(part); second != nil {
+			if first, second := splitBatch(part); second != nil {
 				parts = slices.Replace(parts, 0, 1, first, second)
 				continue
 			}
@@ -75,10 +76,10 @@ func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) 
 		case TooLarge:
 			outcome = Refused
 		}
-		s.tell(outcome, err)
-		s.account(part, outcome)
+		s.reportOutcome(outcome, err)
+		s.recordLines(part, outcome)
 		if len(retry) == 0 { // the checkpoint must not pass a line that is still pending
-			s.places.sent(part)
+			s.checkpoints.markSent(part)
 		}
 	}
 	return retry, lastErr
@@ -89,7 +90,7 @@ func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) 
 func (s *sender) probe(ctx context.Context, src *source) bool {
 	probe := *src
 	probe.container, probe.labels = probeContainer, nil
-	outcome, err := s.send(ctx, []*chunk{{of: &probe, lines: []line{{at: time.Now().UnixNano(), text: probeText}}}})
+	outcome, err := s.send(ctx, []*chunk{{source: &probe, lines: []line{{timestamp: time.Now().UnixNano(), text: probeText}}}})
 	return outcome == Taken && err == nil
 }
 
@@ -97,6 +98,6 @@ func (s *sender) probe(ctx context.Context, src *source) bool {
 func (s *sender) send(ctx context.Context, batch []*chunk) (Outcome, error) {
 	start := time.Now()
 	outcome, err := s.store.Send(ctx, batch)
-	requests.WithLabelValues(outcome.String()).Observe(time.Since(start).Seconds())
+	requestDuration.WithLabelValues(outcome.String()).Observe(time.Since(start).Seconds())
 	return outcome, err
 }

@@ -17,12 +17,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// scriptedStore is an OTLP store that answers with the result of status. Requests are numbered from 0.
+// scriptedStore is an OTLP store that responds with the result of status. Requests are numbered from 0.
 type scriptedStore struct {
 	status func(request int, lines []string) int
 	bodies [][]byte
 	stored []string // without probes
-	probes int      // that were stored
+	probes int      // number of stored probes
 }
 
 func (s *scriptedStore) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -63,15 +63,15 @@ func (s *scriptedStore) deliver(t *testing.T, texts ...string) (checkpointed boo
 			t.Fatal(err)
 		}
 		store.client.Transport = s
-		out := &sender{store: store, places: newPlaces(Config{}), log: zap.NewNop()}
-		c := &chunk{of: &source{}, place: out.places.of("web"), spans: []span{{1, 9, 1}}}
+		out := &sender{store: store, checkpoints: newCheckpointStore(Config{}), log: zap.NewNop()}
+		c := &chunk{source: &source{}, checkpoint: out.checkpoints.claim("web"), spans: []span{{1, 9, 1}}}
 		for i, text := range texts {
-			c.lines = append(c.lines, line{at: int64(i + 1), text: text})
+			c.lines = append(c.lines, line{timestamp: int64(i + 1), text: text})
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
 		defer cancel()
 		out.deliver(ctx, []*chunk{c})
-		checkpointed = c.place.sent != nil
+		checkpointed = c.checkpoint.sent != nil
 	})
 	return checkpointed
 }
@@ -83,7 +83,7 @@ func statusIf(condition bool, code int) int {
 	return http.StatusOK
 }
 
-// Loki may store part of a request that it answers with 429, and deduplicates only identical records.
+// Loki may store part of a request for which it returns 429, and deduplicates only identical records.
 func TestDeliver_RetryIsIdentical(t *testing.T) {
 	store := &scriptedStore{status: func(n int, _ []string) int { return statusIf(n == 0, http.StatusTooManyRequests) }}
 	store.deliver(t, "a", "b")

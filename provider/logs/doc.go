@@ -1,30 +1,31 @@
-// Package logs brings what pods on virtual nodes write into the log store of home.
+// Package logs ships the logs of pods on virtual nodes to the home cluster's log store.
 //
-// Log collectors read the files of their own node, and a virtual node has none. This package reads as kubectl logs does: through the API server of
-// home, with home's names. It knows neither peers nor twins.
+// Log agents read the files of their own node, and a virtual node has none. This package reads logs as kubectl logs
+// does: through the home cluster's API server, under local names. It knows nothing about peers or twins.
 //
-//	c, err := logs.New(logs.Config{Client: client, Store: store, Nodes: "spillway.dev/peer", Namespace: "spillway-system", Log: log})
-//	…
-//	err = c.Run(ctx)
+//	c := logs.New(logs.Config{Client: client, Store: store, Nodes: "spillway.dev/peer", Namespace: "spillway-system", Log: log})
+//	err := c.Run(ctx)
 //
-// Each container has a reader, and one sender takes from them in turn. There is no queue: while the store takes nothing, nobody reads.
+// Each container has a reader, and a single sender serves the readers in turn. There is no queue: while the store is
+// unavailable, the readers block.
 package logs
 
 import "time"
 
 const (
-	// maxLine is the longest line that is sent in one piece. Stores refuse or cut longer ones: Loki and VictoriaLogs from 256 KiB on, with labels.
-	maxLine = 128 << 10
-	// maxChunk is how much a reader hands over in its turn, so that a container that writes much does not keep others waiting.
-	maxChunk = 64 << 10
-	// maxBatch is the size of a request before it is compressed. Proxies commonly refuse more than 1 MiB.
-	maxBatch = 1000 << 10
-	// maxRecords is how many lines a request has at most.
-	maxRecords = 10_000
-	// linger is how long a request that is not full waits for more lines.
-	linger = time.Second
-	// readBuffer is what an idle reader holds.
-	readBuffer = 4 << 10
+	// maxLineSize is the size above which a line is split. Stores reject or truncate long lines: Loki and VictoriaLogs
+	// from 256 KiB, including labels.
+	maxLineSize = 128 << 10
+	// maxChunkSize is how much a reader passes to the sender per turn, so that a noisy container cannot starve others.
+	maxChunkSize = 64 << 10
+	// maxBatchSize is the uncompressed size of a request. Proxies commonly reject more than 1 MiB.
+	maxBatchSize = 1000 << 10
+	// maxBatchLines is the number of lines at which a batch is full.
+	maxBatchLines = 10_000
+	// batchTimeout is how long a partial batch waits for more lines.
+	batchTimeout = time.Second
+	// readBufferSize is the buffer that each reader holds, even when idle.
+	readBufferSize = 4 << 10
 	// maxOpeningPerNode is how many streams of one virtual node are requested at a time. Nodes share no limit, so a slow peer delays only
 	// its own logs.
 	maxOpeningPerNode = 32

@@ -10,74 +10,77 @@ import (
 	"unicode/utf8"
 )
 
-// line is a line of a container, or a piece of a long one.
+// line is a container's log line, or a fragment of a long one.
 type line struct {
-	at   int64 // nanoseconds since 1970
-	text string
-	// more says that the line goes on in the next piece.
-	more bool
+	timestamp int64 // Unix nanoseconds
+	text      string
+	// partial is true if the line continues in the next fragment.
+	partial bool
 }
 
-// lines takes the answer of a kubelet apart, which writes a time before each line.
-type lines struct {
-	in  *bufio.Reader
-	buf []byte
-	at  int64 // of the line that was read last; zero: none
-	// within says that the last piece was not the end of its line.
-	within bool
+// lineScanner parses a kubelet's log stream, in which each line starts with a timestamp.
+type lineScanner struct {
+	in        *bufio.Reader
+	buf       []byte
+	timestamp int64 // of the last line; zero before the first
+	// midLine is true if the last fragment did not end its line.
+	midLine bool
 }
 
-func newLines(r io.Reader) *lines { return &lines{in: bufio.NewReaderSize(r, readBuffer)} }
+func newLineScanner(r io.Reader) *lineScanner {
+	return &lineScanner{in: bufio.NewReaderSize(r, readBufferSize)}
+}
 
-// errOpenEnd comes with a last line that has no end. Either the container wrote it so, or the stream broke within it.
-var errOpenEnd = errors.New("the last line has no end")
+// errUnterminatedLine accompanies a last line that has no newline. Either the container wrote none, or the stream
+// broke.
+var errUnterminatedLine = errors.New("the last line has no newline")
 
-// next gives the next line. Text before the first time is skipped: it is the rest of a line that began earlier than asked for, or the kubelet's own
-// words.
-func (l *lines) next() (line, error) {
+// next returns the next line. It skips text before the first timestamp, which is either the rest of a line from before
+// sinceTime or a message from the kubelet.
+func (l *lineScanner) next() (line, error) {
 	for {
 		err := l.fill()
 		if len(l.buf) == 0 || err != nil && !errors.Is(err, io.EOF) {
 			return line{}, err
 		}
 		text := l.buf
-		if !l.within {
+		if !l.midLine {
 			if stamp, rest, ok := bytes.Cut(text, []byte(" ")); ok {
-				if at, bad := time.Parse(time.RFC3339Nano, string(stamp)); bad == nil {
-					l.at, text = at.UnixNano(), rest
+				if parsed, parseErr := time.Parse(time.RFC3339Nano, string(stamp)); parseErr == nil {
+					l.timestamp, text = parsed.UnixNano(), rest
 				}
 			}
 		}
-		text, whole := bytes.CutSuffix(text, []byte("\n"))
-		l.within = !whole && err == nil
-		if l.at == 0 {
+		text, terminated := bytes.CutSuffix(text, []byte("\n"))
+		l.midLine = !terminated && err == nil
+		if l.timestamp == 0 {
 			if err != nil {
 				return line{}, err
 			}
 			continue
 		}
-		out := line{at: l.at, text: strings.ToValidUTF8(string(text), "\uFFFD"), more: l.within}
-		if !whole && err != nil {
-			return out, errOpenEnd
+		out := line{timestamp: l.timestamp, text: strings.ToValidUTF8(string(text), "\uFFFD"), partial: l.midLine}
+		if !terminated && err != nil {
+			return out, errUnterminatedLine
 		}
 		return out, nil
 	}
 }
 
-// fill reads a line into buf, or the next piece of a long one.
-func (l *lines) fill() error {
+// fill reads a line, or the next fragment of a long one, into buf.
+func (l *lineScanner) fill() error {
 	l.buf = l.buf[:0]
-	if cap(l.buf) > 4*readBuffer {
-		l.buf = nil // few lines are long
+	if cap(l.buf) > 4*readBufferSize {
+		l.buf = nil // long lines are rare; release the memory
 	}
-	for len(l.buf) < maxLine {
+	for len(l.buf) < maxLineSize {
 		part, err := l.in.ReadSlice('\n')
 		l.buf = append(l.buf, part...)
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return err
 		}
 	}
-	for !endsWhole(l.buf) {
+	for !endsAtRuneBoundary(l.buf) {
 		b, err := l.in.ReadByte()
 		if err != nil {
 			return err
@@ -87,8 +90,8 @@ func (l *lines) fill() error {
 	return nil
 }
 
-// endsWhole says that text does not end within a character.
-func endsWhole(text []byte) bool {
+// endsAtRuneBoundary reports whether text does not end in the middle of a UTF-8 sequence.
+func endsAtRuneBoundary(text []byte) bool {
 	for i := len(text) - 1; i >= max(0, len(text)-utf8.UTFMax); i-- {
 		if utf8.RuneStart(text[i]) {
 			return utf8.FullRune(text[i:])
@@ -97,8 +100,8 @@ func endsWhole(text []byte) bool {
 	return true
 }
 
-// waiting says whether a whole line has arrived already.
-func (l *lines) waiting() bool {
-	have, _ := l.in.Peek(l.in.Buffered()) // as much as there is
-	return bytes.IndexByte(have, '\n') >= 0
+// hasBufferedLine reports whether a complete line is already buffered.
+func (l *lineScanner) hasBufferedLine() bool {
+	buffered, _ := l.in.Peek(l.in.Buffered()) // cannot fail
+	return bytes.IndexByte(buffered, '\n') >= 0
 }

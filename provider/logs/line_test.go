@@ -14,27 +14,27 @@ import (
 
 const stamp = "2026-01-02T03:04:05.000000006Z "
 
-func TestLines(t *testing.T) {
+func TestLineScanner(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC).UnixNano()
-	long := strings.Repeat("ä", maxLine) // twice as many bytes
+	long := strings.Repeat("ä", maxLineSize) // twice as many bytes
 	for name, row := range map[string]struct {
 		in   string
 		want []line
 		err  error
 	}{
-		"lines":                 {stamp + "one\n" + stamp + "\n" + stamp + " a b\r\n", []line{{at, "one", false}, {at, "", false}, {at, " a b\r", false}}, io.EOF},
-		"the rest of a line":    {"rest\n" + stamp + "one\n", []line{{at, "one", false}}, io.EOF},
-		"words of the kubelet":  {"unable to retrieve container logs for containerd://x", nil, io.EOF},
-		"no UTF-8":              {stamp + "a\xff\xfeb\n", []line{{at, "a\uFFFDb", false}}, io.EOF},
-		"no end":                {stamp + "one\n" + stamp + "tw", []line{{at, "one", false}, {at, "tw", false}}, errOpenEnd},
-		"a line without a time": {stamp + "one\ntwo\n", []line{{at, "one", false}, {at, "two", false}}, io.EOF},
-		"nothing":               {"", nil, io.EOF},
+		"lines":                      {stamp + "one\n" + stamp + "\n" + stamp + " a b\r\n", []line{{at, "one", false}, {at, "", false}, {at, " a b\r", false}}, io.EOF},
+		"the rest of a line":         {"rest\n" + stamp + "one\n", []line{{at, "one", false}}, io.EOF},
+		"a kubelet message":          {"unable to retrieve container logs for containerd://x", nil, io.EOF},
+		"invalid UTF-8":              {stamp + "a\xff\xfeb\n", []line{{at, "a\uFFFDb", false}}, io.EOF},
+		"no newline":                 {stamp + "one\n" + stamp + "tw", []line{{at, "one", false}, {at, "tw", false}}, errUnterminatedLine},
+		"a line without a timestamp": {stamp + "one\ntwo\n", []line{{at, "one", false}, {at, "two", false}}, io.EOF},
+		"nothing":                    {"", nil, io.EOF},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for how, in := range map[string]io.Reader{
 				"at once": strings.NewReader(row.in), "byte by byte": iotest.OneByteReader(strings.NewReader(row.in)),
 			} {
-				got, err := readAll(newLines(in))
+				got, err := readAll(newLineScanner(in))
 				if diff := cmp.Diff(row.want, got, cmp.AllowUnexported(line{})); diff != "" || !errors.Is(err, row.err) {
 					t.Errorf("%s: %v, -want +got:\n%s", how, err, diff)
 				}
@@ -42,24 +42,24 @@ func TestLines(t *testing.T) {
 		})
 	}
 	t.Run("a long line", func(t *testing.T) {
-		got, _ := readAll(newLines(strings.NewReader(stamp + long + "\n" + stamp + "short\n")))
+		got, _ := readAll(newLineScanner(strings.NewReader(stamp + long + "\n" + stamp + "short\n")))
 		var whole strings.Builder
 		for i, l := range got[:len(got)-1] {
-			if len(l.text) > maxLine || l.more != (i < len(got)-2) || l.at != at {
-				t.Errorf("piece %d has %d bytes, more %t", i, len(l.text), l.more)
+			if len(l.text) > maxLineSize || l.partial != (i < len(got)-2) || l.timestamp != at {
+				t.Errorf("fragment %d has %d bytes, partial %t", i, len(l.text), l.partial)
 			}
 			whole.WriteString(l.text)
 		}
 		if whole.String() != long || got[len(got)-1].text != "short" {
-			t.Errorf("the pieces of the line are %d bytes, it has %d", whole.Len(), len(long))
+			t.Errorf("the fragments total %d bytes, want %d", whole.Len(), len(long))
 		}
 	})
 }
 
-func readAll(l *lines) (all []line, err error) {
+func readAll(l *lineScanner) (all []line, err error) {
 	for {
 		next, err := l.next()
-		if err != nil && !errors.Is(err, errOpenEnd) {
+		if err != nil && !errors.Is(err, errUnterminatedLine) {
 			return all, err
 		}
 		all = append(all, next)
@@ -69,7 +69,7 @@ func readAll(l *lines) (all []line, err error) {
 	}
 }
 
-func BenchmarkLines(b *testing.B) {
+func BenchmarkLineScanner(b *testing.B) {
 	var text strings.Builder
 	for i := range 10_000 {
 		fmt.Fprintf(&text, "%s%d %s\n", stamp, i, strings.Repeat("x", 100))
@@ -77,7 +77,7 @@ func BenchmarkLines(b *testing.B) {
 	b.SetBytes(int64(text.Len()))
 	b.ReportAllocs()
 	for b.Loop() {
-		if all, _ := readAll(newLines(strings.NewReader(text.String()))); len(all) != 10_000 {
+		if all, _ := readAll(newLineScanner(strings.NewReader(text.String()))); len(all) != 10_000 {
 			b.Fatalf("%d lines", len(all))
 		}
 	}

@@ -11,19 +11,20 @@ type lokiStream struct {
 	Values [][2]string       `json:"values"`
 }
 
-// encodeLoki writes a request of Loki's push API, with the labels that Promtail and Alloy give pods, which most dashboards ask for.
+// encodeLoki encodes a request for Loki's push API. It uses the pod labels of Promtail and Alloy, which most dashboards
+// query.
 func encodeLoki(batch []*chunk) ([]byte, error) {
 	var streams []*lokiStream
-	of := map[*source]*lokiStream{}
+	bySource := map[*source]*lokiStream{}
 	for _, c := range batch {
-		s := of[c.of]
+		s := bySource[c.source]
 		if s == nil {
-			s = &lokiStream{Stream: lokiLabels(c.of)}
-			of[c.of] = s
+			s = &lokiStream{Stream: lokiLabels(c.source)}
+			bySource[c.source] = s
 			streams = append(streams, s)
 		}
 		for _, l := range c.lines {
-			s.Values = append(s.Values, [2]string{strconv.FormatInt(l.at, 10), l.text})
+			s.Values = append(s.Values, [2]string{strconv.FormatInt(l.timestamp, 10), l.text})
 		}
 	}
 	return json.Marshal(map[string]any{"streams": streams})

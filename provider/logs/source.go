@@ -8,19 +8,19 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// source is one run of a container, as the store is to know it.
+// source identifies one instance of a container to the log store.
 type source struct {
 	namespace, pod, uid, container, node string
 	restarts                             int32
-	// labels are those of the pod that say which application it is.
+	// labels are the pod's application labels.
 	labels map[string]string
-	// service is the name under which tracing and metrics know the application.
+	// service is the application's name in traces and metrics.
 	service string
-	// kind and owner are the workload of the pod; empty: none that is known.
+	// kind and owner identify the pod's workload. They are empty if it is unknown.
 	kind, owner string
 }
 
-// Labels of a pod that say which application it is.
+// Pod labels that identify an application.
 const (
 	labelApp       = "app"
 	labelName      = "app.kubernetes.io/name"
@@ -33,10 +33,10 @@ func appLabels() []string {
 	return []string{labelApp, labelName, labelInstance, labelComponent, labelVersion}
 }
 
-// annotationService is OpenTelemetry's own way to name a service.
+// annotationService is OpenTelemetry's annotation for the service name.
 const annotationService = "resource.opentelemetry.io/service.name"
 
-func sourceOf(pod *corev1.Pod, container string, restarts int32) *source {
+func newSource(pod *corev1.Pod, container string, restarts int32) *source {
 	s := &source{
 		namespace: pod.Namespace, pod: pod.Name, uid: string(pod.UID), container: container, node: pod.Spec.NodeName,
 		restarts: restarts, labels: map[string]string{},
@@ -46,13 +46,14 @@ func sourceOf(pod *corev1.Pod, container string, restarts int32) *source {
 			s.labels[name] = value
 		}
 	}
-	s.kind, s.owner = workload(pod)
+	s.kind, s.owner = workloadOf(pod)
 	s.service = cmp.Or(pod.Annotations[annotationService], pod.Labels[labelName], pod.Labels[labelApp], s.owner, s.pod)
 	return s
 }
 
-// workload is what people know a pod by: of a ReplicaSet, its Deployment, whose name the ReplicaSet has before the hash of the template.
-func workload(pod *corev1.Pod) (kind, name string) {
+// workloadOf returns the pod's workload. For a ReplicaSet, it derives the Deployment's name by removing the pod
+// template hash.
+func workloadOf(pod *corev1.Pod) (kind, name string) {
 	owner := metav1.GetControllerOfNoCopy(pod)
 	if owner == nil {
 		return "", ""

@@ -17,18 +17,19 @@ import (
 	"time"
 )
 
-// Outcome is what a store makes of a request.
+// Outcome is the result of a request to a store.
 type Outcome int
 
-// Outcomes.
+// The outcomes of a request.
 const (
-	// Failed: the store is away, overloaded, or knows neither the address nor the credential. The same may be sent again.
+	// Failed means that the store is unreachable or overloaded, or that the URL or credentials are wrong. The request
+	// may be retried.
 	Failed Outcome = iota
-	// Taken: it has the lines.
+	// Taken means that the store accepted the lines.
 	Taken
-	// Refused: it will not take these lines.
+	// Refused means that the store permanently rejected the lines.
 	Refused
-	// TooLarge: it would take less.
+	// TooLarge means that the store might accept a smaller request.
 	TooLarge
 )
 
@@ -40,7 +41,7 @@ func (o Outcome) String() string {
 // but stores and proxies also return it during an outage.
 var errMaybePermanent = errors.New("the error may be permanent")
 
-// Formats that stores take.
+// The supported request formats.
 const (
 	// OTLP is OpenTelemetry's protocol over HTTP, in protobuf.
 	OTLP = "otlp"
@@ -48,15 +49,16 @@ const (
 	Loki = "loki"
 )
 
-// StoreConfig says where a store is.
+// StoreConfig configures a Store.
 type StoreConfig struct {
-	// URL takes the lines. Without a path it gets the usual one of its format.
+	// URL is the ingestion endpoint. If it has no path, the format's default path is used.
 	URL string
 	// Format is OTLP or Loki.
 	Format string
-	// HeadersDir has a file for each header of a request, as a Secret is mounted: its name is that of the header. They are read again each time. Empty: none.
+	// HeadersDir is an optional directory, such as a mounted Secret, with one file per request header, named after the
+	// header. It is read for each request.
 	HeadersDir string
-	// CAFile has authorities that the store's certificate may be of, in PEM, beside those of the system. Empty: none.
+	// CAFile is an optional PEM file with CAs to trust in addition to the system's.
 	CAFile string
 }
 
@@ -68,44 +70,45 @@ type Store struct {
 	client *http.Client
 }
 
-// format is how lines are written for a store.
+// format describes the wire format of a store.
 type format struct {
 	path, contentType string
 	encode            func([]*chunk) ([]byte, error)
-	// refused reads from a good answer why the store left out lines; nil: none.
-	refused func(answer []byte) error
+	// partialError returns an error if a successful response reports dropped lines.
+	partialError func(body []byte) error
 }
 
 const (
-	// answerWithin is how long a store may take for a request.
-	answerWithin = 30 * time.Second
-	// maxAnswer is how much of an answer is read, and maxSaid how much of it is told: some proxies answer with a whole page.
-	maxAnswer, maxSaid = 4 << 10, 300
+	// requestTimeout bounds a request to the store.
+	requestTimeout = 30 * time.Second
+	// maxResponseSize limits how much of a response is read, and maxErrorTextSize how much of it goes into an error:
+	// some proxies return a whole HTML page.
+	maxResponseSize, maxErrorTextSize = 4 << 10, 300
 )
 
-// NewStore checks the configuration. It does not ask the store.
+// NewStore validates the configuration. It does not contact the store.
 func NewStore(cfg StoreConfig) (*Store, error) {
 	formats := map[string]format{
-		OTLP: {"/v1/logs", "application/x-protobuf", encodeOTLP, refusedOTLP},
+		OTLP: {"/v1/logs", "application/x-protobuf", encodeOTLP, otlpPartialSuccess},
 		Loki: {"/loki/api/v1/push", "application/json", encodeLoki, func([]byte) error { return nil }},
 	}
 	f, ok := formats[cfg.Format]
 	if !ok {
-		return nil, fmt.Errorf("format %q: give %s or %s", cfg.Format, OTLP, Loki)
+		return nil, fmt.Errorf("invalid format %q: must be %s or %s", cfg.Format, OTLP, Loki)
 	}
 	u, err := url.Parse(cfg.URL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return nil, fmt.Errorf("address %q: give a URL such as http://loki.monitoring:3100/otlp/v1/logs", cfg.URL)
+		return nil, fmt.Errorf("invalid address %q: must be a URL such as http://loki.monitoring:3100/otlp/v1/logs", cfg.URL)
 	}
 	if strings.Trim(u.Path, "/") == "" {
 		u.Path = f.path
 	}
-	roots, err := rootsWith(cfg.CAFile)
+	roots, err := loadRootCAs(cfg.CAFile)
 	if err != nil {
 		return nil, err
 	}
 	return &Store{cfg: cfg, url: u.String(), format: f, client: &http.Client{
-		Timeout: answerWithin,
+		Timeout: requestTimeout,
 		Transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true,
 			MaxIdleConnsPerHost: 1, IdleConnTimeout: time.Minute,
@@ -115,28 +118,28 @@ func NewStore(cfg StoreConfig) (*Store, error) {
 	}}, nil
 }
 
-// rootsWith gives the system's authorities and those of a file; nil: the system's.
-func rootsWith(file string) (*x509.CertPool, error) {
+// loadRootCAs returns the system's CAs plus those in file. Without a file it returns nil, which selects the system's.
+func loadRootCAs(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
 	pem, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("read the authorities of the log store: %w", err)
+		return nil, fmt.Errorf("read the CA file of the log store: %w", err)
 	}
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		roots = x509.NewCertPool()
 	}
 	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s has no certificate in PEM", file)
+		return nil, fmt.Errorf("%s contains no PEM certificate", file)
 	}
 	return roots, nil
 }
 
-// Send makes one request. The error says why the store has not taken all.
+// Send makes one request. The error explains why the store did not accept every line.
 func (s *Store) Send(ctx context.Context, batch []*chunk) (Outcome, error) {
-	text, err := s.format.encode(batch)
+	encoded, err := s.format.encode(batch)
 	if err != nil {
 		return Refused, fmt.Errorf("encode %d chunks: %w", len(batch), err)
 	}
@@ -145,7 +148,7 @@ func (s *Store) Send(ctx context.Context, batch []*chunk) (Outcome, error) {
 	if err != nil {
 		return Refused, err
 	}
-	if _, err := zip.Write(text); err != nil {
+	if _, err := zip.Write(encoded); err != nil {
 		return Refused, err
 	}
 	if err := zip.Close(); err != nil {
@@ -155,7 +158,7 @@ func (s *Store) Send(ctx context.Context, batch []*chunk) (Outcome, error) {
 	if err != nil {
 		return Failed, err
 	}
-	if err := s.header(request.Header); err != nil {
+	if err := s.setHeaders(request.Header); err != nil {
 		return Failed, err
 	}
 	response, err := s.client.Do(request)
@@ -163,31 +166,32 @@ func (s *Store) Send(ctx context.Context, batch []*chunk) (Outcome, error) {
 		return Failed, err
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
 	if err != nil {
-		return Failed, fmt.Errorf("read answer of %s: %w", s.url, err)
+		return Failed, fmt.Errorf("read response from %s: %w", s.url, err)
 	}
-	return s.judge(response.StatusCode, answer)
+	return s.classify(response.StatusCode, responseBody)
 }
 
-// judge says what follows from an answer. Only these codes are about the lines: others are about the address, the credential or the store.
-func (s *Store) judge(code int, answer []byte) (Outcome, error) {
-	said := fmt.Errorf("%s answers %d: %s", s.url, code, strings.TrimSpace(strings.ToValidUTF8(string(answer[:min(len(answer), maxSaid)]), "")))
+// classify maps a response to an Outcome. Only 400, 413 and 422 are about the lines; other errors concern the URL, the
+// credentials or the store.
+func (s *Store) classify(code int, body []byte) (Outcome, error) {
+	statusErr := fmt.Errorf("%s returned %d: %s", s.url, code, strings.TrimSpace(strings.ToValidUTF8(string(body[:min(len(body), maxErrorTextSize)]), "")))
 	switch {
 	case code/100 == 2:
-		return Taken, s.format.refused(answer)
+		return Taken, s.format.partialError(body)
 	case code == http.StatusRequestEntityTooLarge:
-		return TooLarge, said
+		return TooLarge, statusErr
 	case code == http.StatusBadRequest, code == http.StatusUnprocessableEntity:
-		return Refused, said
+		return Refused, statusErr
 	case code == http.StatusInternalServerError && s.cfg.Format == OTLP:
-		return Failed, fmt.Errorf("%w (%w)", said, errMaybePermanent)
+		return Failed, fmt.Errorf("%w (%w)", statusErr, errMaybePermanent)
 	}
-	return Failed, said
+	return Failed, statusErr
 }
 
-// header reads the configured headers each time, so that a token that was renewed counts.
-func (s *Store) header(h http.Header) error {
+// setHeaders rereads the configured headers for each request, so that rotated tokens take effect.
+func (s *Store) setHeaders(h http.Header) error {
 	if s.cfg.HeadersDir != "" {
 		files, err := os.ReadDir(s.cfg.HeadersDir)
 		if err != nil {
@@ -195,7 +199,7 @@ func (s *Store) header(h http.Header) error {
 		}
 		for _, f := range files {
 			if strings.HasPrefix(f.Name(), ".") {
-				continue // Kubernetes' own, in mounted Secrets
+				continue // the kubelet's bookkeeping in a mounted Secret
 			}
 			value, err := os.ReadFile(filepath.Join(s.cfg.HeadersDir, f.Name()))
 			if err != nil {

@@ -58,10 +58,10 @@ func TestStore_Request(t *testing.T) {
 		},
 		Spec: corev1.PodSpec{NodeName: "spillway-cloud"},
 	}
-	of := sourceOf(pod, "main", 1)
+	src := newSource(pod, "main", 1)
 	for _, token := range []string{"Bearer one", "Bearer two"} {
 		write("Authorization", token)
-		outcome, err := store.Send(t.Context(), []*chunk{{of: of, lines: []line{{at: 5, text: "a"}, {at: 6, text: "b \"c\""}}}})
+		outcome, err := store.Send(t.Context(), []*chunk{{source: src, lines: []line{{timestamp: 5, text: "a"}, {timestamp: 6, text: "b \"c\""}}}})
 		if outcome != Taken || err != nil {
 			t.Fatal(outcome, err)
 		}
@@ -83,7 +83,7 @@ func TestStore_Request(t *testing.T) {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 	var names []string
-	for _, a := range attributes(of) {
+	for _, a := range resourceAttributes(src) {
 		names = append(names, a.Key+"="+a.Value.GetStringValue())
 	}
 	if diff := cmp.Diff([]string{
@@ -94,17 +94,17 @@ func TestStore_Request(t *testing.T) {
 	}
 }
 
-func TestNewStore_Refuses(t *testing.T) {
+func TestNewStore_InvalidConfig(t *testing.T) {
 	for name, row := range map[string]struct {
 		cfg  StoreConfig
 		want string
 	}{
-		"no scheme":      {StoreConfig{URL: "loki:3100", Format: OTLP}, "give a URL"},
-		"another scheme": {StoreConfig{URL: "grpc://loki:3100", Format: OTLP}, "give a URL"},
-		"nothing":        {StoreConfig{Format: OTLP}, "give a URL"},
-		"a format":       {StoreConfig{URL: "http://loki", Format: "gelf"}, "give otlp or loki"},
-		"no such file":   {StoreConfig{URL: "http://loki", Format: OTLP, CAFile: "/none"}, "read the authorities"},
-		"no certificate": {StoreConfig{URL: "http://loki", Format: OTLP, CAFile: "store_test.go"}, "no certificate in PEM"},
+		"no scheme":      {StoreConfig{URL: "loki:3100", Format: OTLP}, "must be a URL"},
+		"another scheme": {StoreConfig{URL: "grpc://loki:3100", Format: OTLP}, "must be a URL"},
+		"nothing":        {StoreConfig{Format: OTLP}, "must be a URL"},
+		"a format":       {StoreConfig{URL: "http://loki", Format: "gelf"}, "must be otlp or loki"},
+		"no such file":   {StoreConfig{URL: "http://loki", Format: OTLP, CAFile: "/none"}, "read the CA file"},
+		"no certificate": {StoreConfig{URL: "http://loki", Format: OTLP, CAFile: "store_test.go"}, "no PEM certificate"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, err := NewStore(row.cfg); err == nil || !strings.Contains(err.Error(), row.want) {
@@ -114,7 +114,7 @@ func TestNewStore_Refuses(t *testing.T) {
 	}
 }
 
-func TestStore_Judge(t *testing.T) {
+func TestStore_Classify(t *testing.T) {
 	store, err := NewStore(StoreConfig{URL: "http://store", Format: OTLP})
 	if err != nil {
 		t.Fatal(err)
@@ -122,13 +122,13 @@ func TestStore_Judge(t *testing.T) {
 	for code, want := range map[int]Outcome{
 		200: Taken, 204: Taken, 301: Failed, 400: Refused, 401: Failed, 403: Failed, 404: Failed, 408: Failed, 413: TooLarge, 422: Refused, 429: Failed, 500: Failed, 503: Failed,
 	} {
-		if got, _ := store.judge(code, nil); got != want {
+		if got, _ := store.classify(code, nil); got != want {
 			t.Errorf("%d: %s, want %s", code, got, want)
 		}
 	}
 }
 
-// TestSender_TooLarge: a store that takes less than we send gets it in parts, and of what it never takes it gets the rest.
+// A batch that is too large is split, and only a line that is too large by itself is dropped.
 func TestSender_TooLarge(t *testing.T) {
 	var got []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -161,23 +161,23 @@ func TestSender_TooLarge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &sender{store: store, places: newPlaces(Config{}), log: zap.NewNop()}
-	at := s.places.of("web")
-	of, spans := &source{}, []span{{1, 9, 1}}
+	s := &sender{store: store, checkpoints: newCheckpointStore(Config{}), log: zap.NewNop()}
+	cp := s.checkpoints.claim("web")
+	src, spans := &source{}, []span{{1, 9, 1}}
 	s.deliver(t.Context(), []*chunk{
-		{of: of, lines: []line{{text: "aaaa"}, {text: "bbbb"}, {text: strings.Repeat("x", 11)}, {text: "cccc"}}, place: at, spans: spans},
-		{of: of, lines: []line{{text: "dddd"}}, place: s.places.of("other"), spans: spans},
+		{source: src, lines: []line{{text: "aaaa"}, {text: "bbbb"}, {text: strings.Repeat("x", 11)}, {text: "cccc"}}, checkpoint: cp, spans: spans},
+		{source: src, lines: []line{{text: "dddd"}}, checkpoint: s.checkpoints.claim("other"), spans: spans},
 	})
 	if want := []string{"aaaa", "bbbb", "cccc", "dddd"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if diff := cmp.Diff(spans, at.sent); diff != "" {
-		t.Errorf("noted: -want +got:\n%s", diff)
+	if diff := cmp.Diff(spans, cp.sent); diff != "" {
+		t.Errorf("checkpoint: -want +got:\n%s", diff)
 	}
 }
 
-// TestPlaces_Bounded: the places of 3000 containers fit easily, and of too many the silent ones go.
-func TestPlaces_Bounded(t *testing.T) {
+// The checkpoints of 3000 containers fit easily. Above the limit, the least recently active ones are dropped.
+func TestCheckpoints_SizeLimit(t *testing.T) {
 	all := map[string][]span{}
 	now := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC).UnixNano()
 	for i := range 3000 {
@@ -185,36 +185,36 @@ func TestPlaces_Bounded(t *testing.T) {
 		all[fmt.Sprintf("%08x-%04x-4fff-8fff-%012x/main", uint32(i)*2654435761, i*40503&0xffff, int64(i)*11400714819323&0xffffffffffff)] = []span{
 			{at, at + 777_777_777, 1}, {at + 888_888_888, at + 999_999_999, 2}}
 	}
-	text, dropped, err := encodePlaces(all, placesMax)
-	if err != nil || dropped > 0 || len(text) > placesMax/3 {
+	text, dropped, err := encodeCheckpoints(all, maxCheckpointSize)
+	if err != nil || dropped > 0 || len(text) > maxCheckpointSize/3 {
 		t.Errorf("%d bytes, %d dropped, %v", len(text), dropped, err)
 	}
-	back, err := decodePlaces(text)
-	if diff := cmp.Diff(all, back); err != nil || diff != "" {
+	decoded, err := decodeCheckpoints(text)
+	if diff := cmp.Diff(all, decoded); err != nil || diff != "" {
 		t.Errorf("%v, -want +got:\n%s", err, diff)
 	}
-	text, dropped, err = encodePlaces(all, 50_000)
+	text, dropped, err = encodeCheckpoints(all, 50_000)
 	if err != nil || len(text) > 50_000 || len(text) < 35_000 {
 		t.Errorf("%d bytes of 50000, %v", len(text), err)
 	}
-	if back, err = decodePlaces(text); err != nil || len(back) != 3000-dropped {
-		t.Errorf("%d places, %d dropped, %v", len(back), dropped, err)
+	if decoded, err = decodeCheckpoints(text); err != nil || len(decoded) != 3000-dropped {
+		t.Errorf("%d checkpoints, %d dropped, %v", len(decoded), dropped, err)
 	}
-	for _, spans := range back {
+	for _, spans := range decoded {
 		if spans[0].From < now+int64(dropped)*1_234_567_891 {
-			t.Fatal("one that was silent for longer than others is kept")
+			t.Fatal("a less recently active checkpoint was kept")
 		}
 	}
-	if _, err := decodePlaces(bytes.Repeat([]byte("x"), 10)); err == nil {
-		t.Error("nonsense is read")
+	if _, err := decodeCheckpoints(bytes.Repeat([]byte("x"), 10)); err == nil {
+		t.Error("invalid data was decoded")
 	}
 }
 
 func BenchmarkEncodeOTLP(b *testing.B) {
-	of := &source{namespace: "shop", pod: "web", container: "main"}
-	c := &chunk{of: of}
+	src := &source{namespace: "shop", pod: "web", container: "main"}
+	c := &chunk{source: src}
 	for i := range 10_000 {
-		c.lines = append(c.lines, line{at: int64(i), text: strings.Repeat("x", 100)})
+		c.lines = append(c.lines, line{timestamp: int64(i), text: strings.Repeat("x", 100)})
 	}
 	b.SetBytes(10_000 * 100)
 	b.ReportAllocs()
