@@ -93,7 +93,7 @@ func (a *Agent) Report() report.Node {
 		Node: a.cfg.Node, Cluster: s.ClusterID, Slots: f.held(), Holders: holders, MTU: a.engine.MTU(),
 		Tunnel: a.engine.Report(), Problems: problems, Offline: offline, PublicKeys: publicKeys(s),
 	}
-	r.Kernel = r.Tunnel.Kernel
+	r.Kernel, r.Cause = r.Tunnel.Kernel, causeOf(r)
 	for _, n := range s.Nodes {
 		r.Gateway = r.Gateway || n.Name == a.cfg.Node && n.Gateway
 	}

@@ -26,13 +26,16 @@ const reasonWithheld mcs.ServiceExportConditionReason = "DataResidency"
 // tell writes into a ServiceExport what has become of it.
 func (e *Exchange) tell(ctx context.Context, wish *mcs.ServiceExport, result outcome) (time.Duration, error) {
 	valid := condition(mcs.ServiceExportConditionValid, metav1.ConditionTrue, mcs.ServiceExportReasonValid, "")
-	ready, waiting := e.delivered(wish)
+	deliveries := e.deliveries(wish)
+	ready, waiting := deliveries.readyCondition(wish)
 	switch {
 	case result.refusal != nil:
+		deliveries.peers = nil
 		valid = condition(mcs.ServiceExportConditionValid, metav1.ConditionFalse, result.refusal.Reason, result.refusal.Message)
 		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonPending, "there is nothing to export"), false
 	case result.failure != "" && len(e.ownSlices(types.NamespacedName{Namespace: wish.Namespace, Name: wish.Name})) == 0:
 		// Agents admit peers only to the endpoints in this cluster's own import.
+		deliveries.peers = nil
 		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonFailed, "peers cannot connect: "+result.failure), false
 	}
 	if age := time.Since(wish.CreationTimestamp.Time); waiting && age >= 0 && age < 2*settle {
@@ -41,7 +44,10 @@ func (e *Exchange) tell(ctx context.Context, wish *mcs.ServiceExport, result out
 	changed := wish.DeepCopy()
 	var conditions []metav1.Condition
 	if !result.unsure { // what is remembered says nothing of conflicts
-		conditions = []metav1.Condition{valid, ready, conflictCondition(result.conflict)}
+		conditions = append([]metav1.Condition{valid, ready, conflictCondition(result.conflict)}, deliveries.peerConditions()...)
+		changed.Status.Conditions = slices.DeleteFunc(changed.Status.Conditions, func(c metav1.Condition) bool {
+			return strings.HasPrefix(c.Type, v1alpha1.ConditionExportPeerPrefix) && meta.FindStatusCondition(conditions, c.Type) == nil
+		})
 	}
 	if len(result.warnings) > 0 {
 		conditions = append(conditions, effectiveCondition(result.warnings))
@@ -84,66 +90,113 @@ func effectiveCondition(warnings []clusterset.Warning) metav1.Condition {
 	}
 }
 
-// delivered says which peers know of an export. waiting: it is on its way, and nothing is wrong so far.
-func (e *Exchange) delivered(wish *mcs.ServiceExport) (ready metav1.Condition, waiting bool) {
-	key := types.NamespacedName{Namespace: wish.Namespace, Name: wish.Name}
-	var at, missing, lacking, withheld, notes []string
-	waiting = true
+// peerDelivery is the state of an export at one peer.
+type peerDelivery struct {
+	peer    string
+	reason  string // one of v1alpha1.ReasonExport...; empty for a withheld export
+	message string
+}
+
+// exportDeliveries is the state of an export at all peers.
+type exportDeliveries struct {
+	peers    []peerDelivery // the peers that the export is addressed to
+	withheld []peerDelivery // the peers that a data residency rule excludes
+	omitted  int            // endpoints that did not fit into the export
+}
+
+func (e *Exchange) deliveries(export *mcs.ServiceExport) exportDeliveries {
+	key := types.NamespacedName{Namespace: export.Namespace, Name: export.Name}
+	var all exportDeliveries
 	for _, m := range e.mailboxes() {
-		gets, why := m.gets(wish)
-		if !gets {
+		if addressed, why := m.gets(export); !addressed {
 			if why != "" {
-				withheld = append(withheld, m.name+": "+why)
+				all.withheld = append(all.withheld, peerDelivery{peer: m.name, message: why})
 			}
 			continue
 		}
+		d := peerDelivery{peer: m.name}
 		switch sent, omitted := m.sent(key); {
 		case sent && m.lacks(key.Namespace):
-			lacking = append(lacking, m.name)
+			d.reason, d.message = v1alpha1.ReasonExportNamespaceMissing, "the peer has no namespace "+key.Namespace
 		case sent && m.refuses(key):
-			missing, waiting = append(missing, m.name+": it refuses the import: see the condition ServicesExchanged of the Peering there"), false
+			d.reason, d.message = v1alpha1.ReasonExportImportRefused, "it refuses the import: see the condition ServicesExchanged of the Peering there"
 		case sent:
-			if at = append(at, m.name); omitted > 0 {
-				notes = []string{fmt.Sprintf("%d endpoints are left out, because an export may have %d endpoints and 1 MiB: split the Service", omitted, clusterset.MostEndpoints)}
-			}
+			d.reason, all.omitted = v1alpha1.ReasonExportDelivered, max(all.omitted, omitted)
 		case m.current().Place == nil:
-			missing, waiting = append(missing, m.name+": "+m.current().Why), false
+			d.reason, d.message = v1alpha1.ReasonExportSendFailed, m.current().Why
 		case m.failure(key) != "":
-			missing, waiting = append(missing, m.name+": "+m.failure(key)), false
+			d.reason, d.message = v1alpha1.ReasonExportSendFailed, m.failure(key)
 		default:
-			missing = append(missing, m.name+": on its way")
+			d.reason, d.message = v1alpha1.ReasonExportPending, "on its way"
+		}
+		all.peers = append(all.peers, d)
+	}
+	return all
+}
+
+// peerConditions returns one condition for each peer that the export is addressed to.
+func (all exportDeliveries) peerConditions() []metav1.Condition {
+	var conditions []metav1.Condition
+	for _, d := range all.peers {
+		c := metav1.Condition{Type: v1alpha1.ConditionExportPeerPrefix + d.peer, Status: metav1.ConditionFalse, Reason: d.reason, Message: d.message}
+		if d.reason == v1alpha1.ReasonExportDelivered {
+			c.Status = metav1.ConditionTrue
+		}
+		conditions = append(conditions, c)
+	}
+	return conditions
+}
+
+// readyCondition summarizes the deliveries. waiting is true if some are pending and none has failed.
+func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready metav1.Condition, waiting bool) {
+	var delivered, undelivered, noNamespace, notes []string
+	waiting = true
+	for _, d := range all.peers {
+		switch d.reason {
+		case v1alpha1.ReasonExportDelivered:
+			delivered = append(delivered, d.peer)
+		case v1alpha1.ReasonExportNamespaceMissing:
+			noNamespace = append(noNamespace, d.peer)
+		default:
+			undelivered, waiting = append(undelivered, d.peer+": "+d.message), waiting && d.reason == v1alpha1.ReasonExportPending
 		}
 	}
-	no := func(message string) metav1.Condition {
+	pending := func(message string) metav1.Condition {
 		return condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonPending, message)
 	}
-	switch none := len(at)+len(missing)+len(lacking) == 0; {
-	case none && len(withheld) > 0:
-		return condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, reasonWithheld, "withheld from "+listWithheld(withheld)), false
-	case none:
-		return no("no peer gets it: list the namespace " + wish.Namespace + " in spec.services.namespaces of a Peering" + narrowed(wish)), false
-	case len(missing) > 0:
-		return no(strings.TrimSuffix("not known yet to "+strings.Join(missing, "; ")+"; "+listWithheld(withheld), "; ")), waiting
+	withheld := listWithheld(all.withheld)
+	switch {
+	case len(all.peers) == 0 && withheld != "":
+		return condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, reasonWithheld, "withheld from "+withheld), false
+	case len(all.peers) == 0:
+		return pending("no peer gets it: list the namespace " + export.Namespace + " in spec.services.namespaces of a Peering" + narrowed(export)), false
+	case len(undelivered) > 0:
+		return pending(strings.TrimSuffix("not known yet to "+strings.Join(undelivered, "; ")+"; "+withheld, "; ")), waiting
 	}
-	if len(at) > 0 {
-		notes = append([]string{"exported to " + strings.Join(at, ", ")}, notes...)
+	if len(delivered) > 0 {
+		notes = append(notes, "exported to "+strings.Join(delivered, ", "))
 	}
-	if len(lacking) > 0 {
-		notes = append(notes, fmt.Sprintf("%s: no namespace %s there, so that nothing is imported until somebody makes it", strings.Join(lacking, ", "), wish.Namespace))
+	if all.omitted > 0 {
+		notes = append(notes, fmt.Sprintf("%d endpoints are left out, because an export may have %d endpoints and 1 MiB: split the Service", all.omitted, clusterset.MostEndpoints))
 	}
-	if len(withheld) > 0 {
-		notes = append(notes, "withheld from "+listWithheld(withheld))
+	if len(noNamespace) > 0 {
+		notes = append(notes, fmt.Sprintf("%s: no namespace %s there, so that nothing is imported until somebody makes it", strings.Join(noNamespace, ", "), export.Namespace))
+	}
+	if withheld != "" {
+		notes = append(notes, "withheld from "+withheld)
 	}
 	return condition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, mcs.ServiceExportReasonExported, strings.Join(notes, ". ")), false
 }
 
-// listWithheld joins entries of the form "peer: reason". Each reason quotes the selector, so only the first few are given in full.
-func listWithheld(entries []string) string {
+// listWithheld formats the peers as "peer: reason". Each reason quotes the selector, so only the first few are given in full.
+func listWithheld(withheld []peerDelivery) string {
 	const maxReasons = 3
-	entries = slices.Clone(entries)
-	for i := maxReasons; i < len(entries); i++ {
-		peer, _, _ := strings.Cut(entries[i], ": ")
-		entries[i] = peer + ": by the same rule"
+	var entries []string
+	for i, d := range withheld {
+		if i >= maxReasons {
+			d.message = "by the same rule"
+		}
+		entries = append(entries, d.peer+": "+d.message)
 	}
 	return strings.Join(entries, "; ")
 }

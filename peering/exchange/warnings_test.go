@@ -101,6 +101,37 @@ func TestExchange_OwnImportRefused(t *testing.T) {
 	b.expect("the export", "False Failed: peers cannot connect: create ServiceImport shop/web", b.exportReady("web"))
 }
 
+func TestExchange_ReportsDeliveryPerPeer(t *testing.T) {
+	b := newBench(t)
+	b.export("web")
+	e, end := b.begin()
+	defer end()
+	west, north := b.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"west"), b.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"north")
+	e.Set(b.peer(nil))
+	e.Set(b.peer(func(p *Peer) { p.Name, p.ClusterID, p.Place, p.Why = "north", "id-north", nil, "no answer" }))
+	b.expect("a connected peer", "True Delivered", west)
+	b.expect("an unreachable peer", "False SendFailed: no answer", north)
+
+	report := &corev1.ConfigMap{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: b.place.Namespace, Name: missingPrefix + v1alpha1.ExchangeConsumer,
+			Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
+		},
+		Data: map[string]string{missingKey: `["shop"]`},
+	}
+	b.must(b.core.CoreV1().ConfigMaps(report.Namespace).Create(t.Context(), report, metav1.CreateOptions{}))
+	b.expect("a peer without the namespace", "False NamespaceMissing", west)
+	report.Data = map[string]string{missingKey: "[]", refusedKey: `["shop/web"]`}
+	b.must(b.core.CoreV1().ConfigMaps(report.Namespace).Update(t.Context(), report, metav1.UpdateOptions{}))
+	b.expect("a peer that refuses the import", "False ImportRefused", west)
+
+	export, err := b.kinds.ServiceExports("shop").Get(t.Context(), "web", metav1.GetOptions{})
+	b.must(nil, err)
+	export.Annotations = map[string]string{v1alpha1.AnnotationExportTo: "west"}
+	b.must(b.kinds.ServiceExports("shop").Update(t.Context(), export, metav1.UpdateOptions{}))
+	b.expect("a peer that is no longer addressed", "", north)
+}
+
 func TestExchange_ImportReadiness(t *testing.T) {
 	b := newBench(t)
 	export := exportOf("web", 1, 1)

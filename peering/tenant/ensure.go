@@ -166,6 +166,7 @@ func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alp
 		Namespace: want.Namespace(), RenewalSecretName: v1alpha1.RenewalSecret, IngressClassName: want.share.IngressClassName,
 		Namespaces: open, Terms: want.podTerms(), Exchange: exchanges,
 		MaxNamespaces: limit, TokenRenewal: want.tokenRenewal, IngressEndpoints: want.ingressEndpoints,
+		Warnings: state.warnings(limit),
 	}
 	status.Tenant.Terms.KeepsBudgets = t.keepsBudgets(want, state, told)
 	return !all || state.cursors.more(), errors.Join(termsErr, dropErr, namespacesErr, quotasErr, budgetsErr, openErr)

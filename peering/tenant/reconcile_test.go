@@ -271,6 +271,9 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 		if kept := p.tenants.Made["home"].Kept; !slices.Equal(kept, []string{name}) || labels[v1alpha1.LabelSole] != "" || labels[labelPodSecurity] != "restricted" {
 			t.Errorf("kept %v, with labels %v", kept, labels)
 		}
+		if got := p.peering.Status.Tenant.Warnings; len(got) != 1 || got[0].Reason != v1alpha1.ReasonNamespacesRetained {
+			t.Errorf("status.tenant.warnings = %v, want %s", got, v1alpha1.ReasonNamespacesRetained)
+		}
 		p.tenants.Caches.recounts.look(name, 1, 0, p.now)
 		for gone := false; !gone; {
 			var err error

@@ -76,7 +76,10 @@ func (t *Tenants) claimed(ctx context.Context, namespace string) (bool, error) {
 }
 
 // KeptWords say which namespaces are kept for the claims in them, and what to do about them; nothing when there are none.
-func KeptWords(kept []string) string {
+func KeptWords(kept []string) string { return asSuffix(retainedMessage(kept)) }
+
+// retainedMessage names the namespaces that are kept for their PVCs. It is empty if there are none.
+func retainedMessage(kept []string) string {
 	if len(kept) == 0 {
 		return ""
 	}
@@ -84,7 +87,7 @@ func KeptWords(kept []string) string {
 	if more := len(kept) - len(named); more > 0 {
 		others = fmt.Sprintf(" and %d more", more)
 	}
-	return fmt.Sprintf("; the tenant no longer uses %s%s, kept for the volumes in it: to delete them too, kubectl delete namespace %s",
+	return fmt.Sprintf("the tenant no longer uses %s%s, kept for the volumes in it: to delete them too, kubectl delete namespace %s",
 		strings.Join(named, ", "), others, strings.Join(named, " "))
 }
 

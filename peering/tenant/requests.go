@@ -86,7 +86,10 @@ func within(needed []string, have []*corev1.Namespace, limit int32) (may, over [
 }
 
 // OverWords say which namespaces the tenant does not get; nothing when it gets all.
-func OverWords(over []string, most *int32) string {
+func OverWords(over []string, most *int32) string { return asSuffix(overLimitMessage(over, most)) }
+
+// overLimitMessage names the namespaces that the tenant does not get. It is empty if there are none.
+func overLimitMessage(over []string, most *int32) string {
 	if len(over) == 0 || most == nil {
 		return ""
 	}
@@ -95,5 +98,5 @@ func OverWords(over []string, most *int32) string {
 	if more := len(over) - named; more > 0 {
 		list += fmt.Sprintf(" and %d more", more)
 	}
-	return fmt.Sprintf("; the tenant does not get %s: it may have %d namespaces (share.maxNamespaces)", list, *most)
+	return fmt.Sprintf("the tenant does not get %s: it may have %d namespaces (share.maxNamespaces)", list, *most)
 }

@@ -300,6 +300,10 @@ type MigrationStatus struct {
 	// +optional
 	Message string `json:"message,omitempty"`
 
+	// detail is message without the leading phase and current step, for clients that show phase and step themselves.
+	// +optional
+	Detail string `json:"detail,omitempty"`
+
 	// workloads that are moved, found when it began.
 	// +optional
 	// +listType=atomic

@@ -368,7 +368,31 @@ type Tenant struct {
 	// ingressEndpoints is the effective value of share.ingressEndpoints.
 	// +optional
 	IngressEndpoints IngressEndpoints `json:"ingressEndpoints,omitempty"`
+
+	// warnings lists problems that do not make the TenantReady condition False.
+	// +optional
+	// +listType=map
+	// +listMapKey=reason
+	Warnings []TenantWarning `json:"warnings,omitempty"`
 }
+
+// TenantWarning describes a problem of a tenant that is otherwise ready.
+type TenantWarning struct {
+	// reason identifies the problem. NamespacesRetained: namespaces that the tenant has released are kept because they
+	// contain PVCs. NamespaceLimitExceeded: the tenant requests more namespaces than share.maxNamespaces allows.
+	// +required
+	Reason string `json:"reason"`
+
+	// message is a human-readable description of the problem.
+	// +required
+	Message string `json:"message"`
+}
+
+// Reasons of a TenantWarning.
+const (
+	ReasonNamespacesRetained     = "NamespacesRetained"
+	ReasonNamespaceLimitExceeded = "NamespaceLimitExceeded"
+)
 
 // TenantDNS is where every node of a provider answers DNS for the pods of its tenants on it.
 type TenantDNS struct {

@@ -35,11 +35,26 @@ type Node struct {
 	PublicKeys []string `json:"publicKeys"`
 	// Problems in words, each with what to do.
 	Problems []string `json:"problems"`
+	// Cause classifies Problems and Tunnel.LastError. It is empty if there are none or their cause is unknown.
+	Cause Cause `json:"cause,omitempty"`
 	// Offline says that the API server has not been read since the start and the last known view is used.
 	Offline bool `json:"offline"`
 	// ForwardDrops are the firewall's chains that do not accept the tunnel's links.
 	ForwardDrops []ForwardDrop `json:"forwardDrops,omitempty"`
 }
+
+// Cause is a machine-readable reason why an agent cannot set up its node. Readers must tolerate unknown values.
+type Cause string
+
+// Causes of an agent's problems.
+const (
+	CauseForwardingDisabled  Cause = "ForwardingDisabled"  // IP forwarding is off and cannot be enabled
+	CauseTUNUnavailable      Cause = "TUNUnavailable"      // neither kernel WireGuard nor /dev/net/tun is usable
+	CausePermissionDenied    Cause = "PermissionDenied"    // the agent lacks CAP_NET_ADMIN
+	CauseVXLANUnavailable    Cause = "VXLANUnavailable"    // the VXLAN link cannot be created
+	CauseNftablesUnavailable Cause = "NftablesUnavailable" // the nftables table cannot be read or written
+	CausePortInUse           Cause = "PortInUse"           // another process listens on one of the agent's ports
+)
 
 // ForwardDrop is a forward chain of the node's firewall whose policy is DROP.
 type ForwardDrop struct {

@@ -144,9 +144,9 @@ func (a *advance) step() {
 	case phase == v1alpha1.MigrationPaused:
 		a.resume()
 	case a.seen.TakenOver != "":
-		a.pause(becauseTakenOver, a.seen.TakenOver)
+		a.pause(becauseTakenOver, plain(a.seen.TakenOver))
 	case a.spec.Paused:
-		a.pause(becausePaused, "paused: pods on their way arrive, no more leave")
+		a.pause(becausePaused, prefixed("paused", "pods on their way arrive, no more leave"))
 	case a.forbiddenAhead() != "":
 		a.pauseByRule()
 	default:
@@ -161,9 +161,9 @@ func (a *advance) begin() {
 	case a.spec.Rollback:
 		a.end(v1alpha1.MigrationRolledBack, becauseAsked, "rolled back before anything had moved")
 	case a.spec.Paused:
-		a.pause(becausePaused, "paused before anything has moved")
+		a.pause(becausePaused, plain("paused before anything has moved"))
 	case v == nil:
-		a.progress(v1alpha1.MigrationPending, becausePending, "what it names is being looked at")
+		a.progress(v1alpha1.MigrationPending, becausePending, plain("what it names is being looked at"))
 	case len(v.Refusals) > 0:
 		a.is.To = placeWord(v.To)
 		a.end(v1alpha1.MigrationRefused, becauseRefused, strings.Join(v.Refusals, "; "))
@@ -197,7 +197,7 @@ func (a *advance) work() {
 	}
 	if a.empty() {
 		a.is.ReadyTime, a.is.Step = nil, max(a.is.Step, 1)
-		a.progress(v1alpha1.MigrationMoving, becauseNoPods, a.stepWord()+": its workloads have no pods now, which proves nothing: it waits until they have")
+		a.progress(v1alpha1.MigrationMoving, becauseNoPods, a.inStep("its workloads have no pods now, which proves nothing: it waits until they have"))
 		return
 	}
 	if because := meta.FindStatusCondition(a.m.Status.Conditions, v1alpha1.ConditionProgressing); because != nil && because.Reason == becauseNoPods {
@@ -207,7 +207,8 @@ func (a *advance) work() {
 		a.is.ReadyTime = nil
 		a.move()
 		if limit := a.stepTimeout(); a.now.Sub(a.lastProgress()) >= limit {
-			a.fail(becauseStepFailed, fmt.Sprintf("%s has taken longer than %s: %s%s", a.stepWord(), limit, a.counts(), a.held()))
+			timedOut := fmt.Sprintf("has taken longer than %s: %s%s", limit, a.counts(), a.held())
+			a.fail(becauseStepFailed, statusText{message: a.stepWord() + " " + timedOut, detail: "the step " + timedOut})
 		}
 		return
 	}
@@ -215,22 +216,22 @@ func (a *advance) work() {
 		// The status has whole seconds: rounded up, so that no pod soaks too short.
 		ready := metav1.NewTime(a.now.Add(time.Second - 1).Truncate(time.Second))
 		a.is.ReadyTime = &ready
-		a.progress(v1alpha1.MigrationGating, becauseSoaking, fmt.Sprintf("%s: %s; they soak for %s", a.stepWord(), a.counts(), Soak(a.spec)))
+		a.progress(v1alpha1.MigrationGating, becauseSoaking, a.inStep(fmt.Sprintf("%s; they soak for %s", a.counts(), Soak(a.spec))))
 		return
 	}
 	soaked := a.now.Sub(a.is.ReadyTime.Time) - Soak(a.spec)
 	switch {
 	case a.seen.Gate.State == GateFails:
-		a.fail(becauseGateFailed, a.stepWord()+": "+a.seen.Gate.Why)
+		a.fail(becauseGateFailed, a.inStep(a.seen.Gate.Why))
 	case soaked < 0:
 	case a.seen.Gate.State == GateHolds:
 		a.pass()
 	case soaked > a.stepTimeout():
-		a.fail(becauseGateFailed, fmt.Sprintf("%s: the gate has not answered in %s", a.stepWord(), a.stepTimeout()))
+		a.fail(becauseGateFailed, a.inStep(fmt.Sprintf("the gate has not answered in %s", a.stepTimeout())))
 	default:
 		why := a.seen.Gate.Why
 		why = cmp.Or(why, "the gate is asked")
-		a.progress(v1alpha1.MigrationGating, becauseSoaking, a.stepWord()+": "+why)
+		a.progress(v1alpha1.MigrationGating, becauseSoaking, a.inStep(why))
 	}
 }
 
@@ -253,21 +254,22 @@ func (a *advance) pass() {
 }
 
 // fail does what spec.onFailure says.
-func (a *advance) fail(reason, why string) {
+func (a *advance) fail(reason string, why statusText) {
 	if reason == becauseGateFailed {
-		a.condition(v1alpha1.ConditionGateHolds, metav1.ConditionFalse, reason, why)
+		a.condition(v1alpha1.ConditionGateHolds, metav1.ConditionFalse, reason, why.message)
 	}
 	if a.spec.OnFailure == v1alpha1.FailurePause {
-		a.pause(reason, why+"; change the spec, or set paused and take it away again, to try once more, or set rollback")
+		const advice = "; change the spec, or set paused and take it away again, to try once more, or set rollback"
+		a.pause(reason, statusText{message: why.message + advice, detail: why.detail + advice})
 		return
 	}
-	a.rollback(reason, why)
+	a.rollback(reason, why.message)
 }
 
-func (a *advance) pause(reason, why string) {
-	a.is.ReadyTime = nil
-	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, reason, why)
-	a.is.Phase, a.is.Message = v1alpha1.MigrationPaused, why
+func (a *advance) pause(reason string, why statusText) {
+	a.is.Phase, a.is.ReadyTime = v1alpha1.MigrationPaused, nil
+	a.setText(why)
+	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, reason, why.message)
 }
 
 // resume tries the step once more when the spec says so: it was paused by it and is not any more, or it has paused itself and its
@@ -277,9 +279,9 @@ func (a *advance) resume() {
 	bySpec := because != nil && because.Reason == becausePaused
 	switch {
 	case a.spec.Paused && !bySpec:
-		a.pause(becausePaused, "paused: "+a.is.Message)
+		a.pause(becausePaused, statusText{message: "paused: " + a.is.Message, detail: a.is.Detail})
 	case WaitsForRule(a.m) && a.seen.TakenOver != "":
-		a.pause(becauseTakenOver, a.seen.TakenOver)
+		a.pause(becauseTakenOver, plain(a.seen.TakenOver))
 	case a.spec.Paused, a.seen.TakenOver != "":
 	case bySpec || WaitsForRule(a.m) || a.m.Generation != a.is.ObservedGeneration:
 		if a.forbiddenAhead() != "" {
@@ -288,7 +290,7 @@ func (a *advance) resume() {
 			a.enter(a.is.Step)
 		}
 	case because != nil && because.Reason == becauseTakenOver:
-		a.pause(becauseTakenOver, "no newer Migration moves its workloads any more: spillway migrate resume goes on with it, spillway migrate rollback takes it back")
+		a.pause(becauseTakenOver, plain("no newer Migration moves its workloads any more: spillway migrate resume goes on with it, spillway migrate rollback takes it back"))
 	}
 }
 
@@ -316,7 +318,7 @@ func (a *advance) goBack() {
 		why, reason = c.Message, c.Reason
 	}
 	a.end(v1alpha1.MigrationRolledBack, reason, why)
-	a.is.Message = "rolled back: " + why
+	a.setText(prefixed("rolled back", why))
 	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, becauseRolledBack, a.is.Message)
 }
 
@@ -330,18 +332,20 @@ func (a *advance) end(phase v1alpha1.MigrationPhase, reason, why string) {
 	a.condition(v1alpha1.ConditionCompleted, completed, reason, why)
 	a.condition(v1alpha1.ConditionReady, completed, reason, why)
 	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, string(phase), why)
-	a.is.Phase, a.is.Message = phase, why
+	a.is.Phase = phase
+	a.setText(plain(why))
 }
 
 // progress says what it does now.
-func (a *advance) progress(phase v1alpha1.MigrationPhase, reason, why string) {
-	a.is.Phase, a.is.Message = phase, why
-	a.condition(v1alpha1.ConditionReady, metav1.ConditionFalse, reason, why)
-	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionTrue, reason, why)
+func (a *advance) progress(phase v1alpha1.MigrationPhase, reason string, why statusText) {
+	a.is.Phase = phase
+	a.setText(why)
+	a.condition(v1alpha1.ConditionReady, metav1.ConditionFalse, reason, why.message)
+	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionTrue, reason, why.message)
 }
 
 func (a *advance) move() {
-	a.progress(v1alpha1.MigrationMoving, becauseMoving, a.stepWord()+": "+a.counts()+a.held())
+	a.progress(v1alpha1.MigrationMoving, becauseMoving, a.inStep(a.counts()+a.held()))
 }
 
 func (a *advance) returning() {
@@ -360,7 +364,7 @@ func (a *advance) returning() {
 		}
 	}
 	a.progress(v1alpha1.MigrationRollingBack, becauseRollingBack,
-		fmt.Sprintf("rolls back: %d of %d pods are Ready where they were%s%s", back, all, a.held(), a.rolling()))
+		prefixed("rolls back", fmt.Sprintf("%d of %d pods are Ready where they were%s%s", back, all, a.held(), a.rolling())))
 }
 
 func (a *advance) condition(kind string, status metav1.ConditionStatus, reason, message string) {

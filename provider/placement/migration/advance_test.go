@@ -145,6 +145,28 @@ func TestAdvance_FailingGateRollsBack(t *testing.T) {
 	}
 }
 
+func TestAdvance_DetailOmitsPhaseAndStep(t *testing.T) {
+	x := newWorld(4, 50, 100)
+	expect := func(phase v1alpha1.MigrationPhase, messagePrefix string) {
+		t.Helper()
+		x.until(t, phase)
+		if s := x.m.Status; s.Detail == "" || s.Message != messagePrefix+s.Detail {
+			t.Errorf("%s: message %q, detail %q; want them to differ by the prefix %q", phase, s.Message, s.Detail, messagePrefix)
+		}
+	}
+	const step = "step 1 of 2 (50%): "
+	x.m.Spec.OnFailure, x.gate = v1alpha1.FailurePause, GateView{State: GateFails, Why: "too many errors"}
+	expect(v1alpha1.MigrationMoving, step)
+	expect(v1alpha1.MigrationGating, step)
+	expect(v1alpha1.MigrationPaused, step)
+	x.m.Spec.Paused, x.m.Generation = true, 2
+	x.pass()
+	expect(v1alpha1.MigrationPaused, "paused: "+step)
+	x.m.Spec.Rollback, x.m.Generation = true, 3
+	expect(v1alpha1.MigrationRollingBack, "rolls back: ")
+	expect(v1alpha1.MigrationRolledBack, "rolled back: ")
+}
+
 func TestAdvance_PauseAndResume(t *testing.T) {
 	x := newWorld(10, 50, 100)
 	x.until(t, v1alpha1.MigrationGating)

@@ -103,14 +103,14 @@ func (a *advance) forbiddenBack() string {
 }
 
 func (a *advance) pauseByRule() {
-	why := "paused: " + a.forbiddenAhead() + ". It goes on when the rule allows it; spillway migrate rollback takes it back"
+	why := prefixed("paused", a.forbiddenAhead()+". It goes on when the rule allows it; spillway migrate rollback takes it back")
 	a.pause(becauseNotAllowed, why)
-	a.condition(v1alpha1.ConditionReady, metav1.ConditionFalse, becauseNotAllowed, why)
+	a.condition(v1alpha1.ConditionReady, metav1.ConditionFalse, becauseNotAllowed, why.message)
 }
 
 // pauseRollback keeps the phase RollingBack, which is the only record of the direction.
 func (a *advance) pauseRollback(rule string) {
-	a.is.Message = "the rollback is paused: " + rule + ". It goes on when the rule allows it; delete the Migration to leave the pods where they are"
+	a.setText(plain("the rollback is paused: " + rule + ". It goes on when the rule allows it; delete the Migration to leave the pods where they are"))
 	a.condition(v1alpha1.ConditionReady, metav1.ConditionFalse, becauseNotAllowed, a.is.Message)
 	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, becauseNotAllowed, a.is.Message)
 }

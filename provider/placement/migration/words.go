@@ -10,16 +10,34 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
+// statusText holds status.message and status.detail.
+type statusText struct {
+	message string
+	detail  string // message without the leading phase or step
+}
+
+func plain(detail string) statusText { return statusText{message: detail, detail: detail} }
+
+func prefixed(prefix, detail string) statusText {
+	return statusText{message: prefix + ": " + detail, detail: detail}
+}
+
+// inStep prefixes the message with the current step.
+func (a *advance) inStep(detail string) statusText { return prefixed(a.stepWord(), detail) }
+
+func (a *advance) setText(text statusText) { a.is.Message, a.is.Detail = text.message, text.detail }
+
 func (a *advance) arrived() string { return "all has moved to " + a.is.To }
 
 // remember says what a Migration that has completed still means.
 func (a *advance) remember() {
-	a.is.Message = a.arrived()
+	message := a.arrived()
 	if slices.Contains(a.is.Unpeered, a.spec.To.Peer) {
-		a.is.Message += ", with which this cluster is no longer peered: new pods go where their OffloadPolicy says"
+		message += ", with which this cluster is no longer peered: new pods go where their OffloadPolicy says"
 	} else if why := forbidsPod(a.seen.Residency, &corev1.PodSpec{}, placeOf(a.spec.To)); why != "" {
-		a.is.Message += "; new pods go where their OffloadPolicy says, or stay at home, because " + why
+		message += "; new pods go where their OffloadPolicy says, or stay at home, because " + why
 	}
+	a.setText(plain(message))
 }
 
 // held says what keeps pods from going.

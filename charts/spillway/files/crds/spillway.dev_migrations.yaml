@@ -384,6 +384,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              detail:
+                description: detail is message without the leading phase and current
+                  step, for clients that show phase and step themselves.
+                type: string
               message:
                 description: message says what the Migration does or waits for, or
                   why it ended.

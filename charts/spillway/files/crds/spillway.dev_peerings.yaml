@@ -995,6 +995,30 @@ spec:
                   tokenRenewal:
                     description: tokenRenewal is the effective value of share.tokenRenewal.
                     type: string
+                  warnings:
+                    description: warnings lists problems that do not make the TenantReady
+                      condition False.
+                    items:
+                      description: TenantWarning describes a problem of a tenant that
+                        is otherwise ready.
+                      properties:
+                        message:
+                          description: message is a human-readable description of
+                            the problem.
+                          type: string
+                        reason:
+                          description: |-
+                            reason identifies the problem. NamespacesRetained: namespaces that the tenant has released are kept because they
+                            contain PVCs. NamespaceLimitExceeded: the tenant requests more namespaces than share.maxNamespaces allows.
+                          type: string
+                      required:
+                      - message
+                      - reason
+                      type: object
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - reason
+                    x-kubernetes-list-type: map
                 required:
                 - namespace
                 type: object
