@@ -15,20 +15,20 @@ import (
 	"golang.zx2c4.com/wireguard/device"
 )
 
-// arrivals counts the packets that come to the UDP port of a kernel device. The kernel drops most of what it refuses
-// without a word; what arrived and is not among the received packets of the link was refused.
-type arrivals struct {
-	port     uint16
-	accepted uint64 // by the device when counting began
+// arrivalCounter counts the packets that arrive at the UDP port of a kernel device. The kernel drops most invalid
+// packets without counting them, so they are derived as arrivals minus the link's received packets.
+type arrivalCounter struct {
+	port            uint16
+	acceptedAtStart uint64 // the link's count when counting started
 }
 
-// CountingTable is the name of the nftables table of family inet in which a kernel device of that name has its packets
-// counted. It goes with Close; who removes a device that an earlier process left removes it too.
+// CountingTable returns the name of the nftables table, in family inet, that counts the packets for a kernel device.
+// Close deletes it. A caller that removes a device left by an earlier process must delete the table too.
 func CountingTable(device string) string { return "spillway-count-" + device }
 
-// CountArrivals has the packets to a kernel device's UDP port counted, which Refused needs to know of more than foreign
-// sources. Call it after the port was configured, and as often as you like: it writes only what is missing. For a
-// userspace device, or port 0, it does nothing.
+// CountArrivals starts counting the packets that arrive at a kernel device's UDP port. Without it, Refused knows only
+// the errors that the link counts itself. Call it after configuring the port. It is idempotent, and does nothing for a
+// userspace device or port 0.
 func (d *Device) CountArrivals(port uint16) error {
 	if !d.kernel || port == 0 {
 		return nil
@@ -37,7 +37,7 @@ func (d *Device) CountArrivals(port uint16) error {
 	defer d.mu.Unlock()
 	return d.netNS.run(func() error {
 		if d.arrivals != nil && d.arrivals.port == port {
-			if _, err := d.arrived(); err == nil {
+			if _, err := d.readArrivals(); err == nil {
 				return nil
 			}
 		}
@@ -46,75 +46,77 @@ func (d *Device) CountArrivals(port uint16) error {
 			return err
 		}
 		if err := d.replaceTable(port); err != nil {
-			return fmt.Errorf("count the packets to device %s: %w", d.name, err)
+			return fmt.Errorf("set up the packet counter of device %s: %w", d.name, err)
 		}
-		d.arrivals = &arrivals{port: port, accepted: accepted}
-		d.refused.restart()
+		d.arrivals = &arrivalCounter{port: port, acceptedAtStart: accepted}
+		d.drops.restart()
 		return nil
 	})
 }
 
-// linkCounts are the packets that the kernel's device took, of whatever type, and those it refused and counts itself.
-func (d *Device) linkCounts() (accepted uint64, own Refused, err error) {
+// linkCounts returns the number of packets of any type that the kernel device processed, and the drops that it counts
+// itself.
+func (d *Device) linkCounts() (accepted uint64, dropped Refused, err error) {
 	link, err := netlink.LinkByName(d.name)
 	if err != nil {
-		return 0, own, fmt.Errorf("read the counters of device %s: %w", d.name, err)
+		return 0, dropped, fmt.Errorf("read the counters of device %s: %w", d.name, err)
 	}
 	s := link.Attrs().Statistics
 	if s == nil {
-		return 0, own, fmt.Errorf("read the counters of device %s: there are none", d.name)
+		return 0, dropped, fmt.Errorf("read the counters of device %s: the link has no statistics", d.name)
 	}
 	return s.RxPackets + s.RxErrors, Refused{Sources: s.RxFrameErrors, Data: s.RxErrors - min(s.RxErrors, s.RxFrameErrors)}, nil
 }
 
-// kernelRefused reads what is known of a kernel device.
+// kernelRefused returns the drop counters of a kernel device.
 func (d *Device) kernelRefused(now time.Time) Refused {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var out Refused
 	_ = d.netNS.run(func() error { // zero when the link is gone
-		_, own, err := d.linkCounts()
-		out = own
+		_, dropped, err := d.linkCounts()
+		out = dropped
 		if err != nil || d.arrivals == nil {
 			return err
 		}
-		for range samples {
-			came, err := d.arrived()
+		for range samplesPerRead {
+			arrived, err := d.readArrivals()
 			if err != nil {
-				return err // somebody removed the table; CountArrivals makes it again
+				return err // the table was deleted; CountArrivals recreates it
 			}
 			accepted, _, err := d.linkCounts()
 			if err != nil {
 				return err
 			}
-			accepted -= d.arrivals.accepted
-			d.refused.lower(came - min(came, accepted))
+			accepted -= d.arrivals.acceptedAtStart
+			d.drops.observeGap(arrived - min(arrived, accepted))
 		}
-		out.Data += d.refused.settled(now)
+		out.Data += d.drops.dataDrops(now)
 		return nil
 	})
 	return out
 }
 
-// samples in a row: packets that are on their way through the device at one are not at another.
-const samples = 3
+// samplesPerRead is the number of consecutive samples, so that a packet in flight during one is not counted as dropped.
+const samplesPerRead = 3
 
 func (d *Device) table() *nftables.Table {
 	return &nftables.Table{Family: nftables.TableFamilyINet, Name: CountingTable(d.name)}
 }
 
 func (d *Device) chain(table *nftables.Table) *nftables.Chain {
-	priority := nftables.ChainPriority(*nftables.ChainPriorityFilter + 100) // what a firewall drops does not arrive
+	// after the firewall, whose drops must not count
+	priority := nftables.ChainPriority(*nftables.ChainPriorityFilter + 100)
 	return &nftables.Chain{Name: "arrivals", Table: table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: &priority}
 }
 
-// replaceTable begins to count at zero.
+// replaceTable recreates the counting table, which resets the counter.
 func (d *Device) replaceTable(port uint16) error {
 	conn, err := nftables.New()
 	if err != nil {
 		return err
 	}
-	table := conn.AddTable(d.table()) // so that there is one to remove
+	table := conn.AddTable(d.table()) // deleting a table that does not exist is an error
 	conn.DelTable(table)
 	table = conn.AddTable(d.table())
 	chain := conn.AddChain(d.chain(table))
@@ -124,7 +126,7 @@ func (d *Device) replaceTable(port uint16) error {
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.BigEndian.PutUint16(port)},
 	}
-	// Cookies are not counted by the device either.
+	// The device does not count cookie replies, so skip them here too.
 	notCookie := []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 8, Len: 1},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte{device.MessageCookieReplyType}},
@@ -133,8 +135,8 @@ func (d *Device) replaceTable(port uint16) error {
 	return conn.Flush()
 }
 
-// arrived reads the counter.
-func (d *Device) arrived() (uint64, error) {
+// readArrivals reads the nftables counter.
+func (d *Device) readArrivals() (uint64, error) {
 	conn, err := nftables.New()
 	if err != nil {
 		return 0, err
@@ -151,10 +153,10 @@ func (d *Device) arrived() (uint64, error) {
 			}
 		}
 	}
-	return 0, errors.New("nobody counts the packets of the device")
+	return 0, errors.New("the counting table has no counter")
 }
 
-// stopCounting leaves nothing behind.
+// stopCounting deletes the counting table.
 func (d *Device) stopCounting() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

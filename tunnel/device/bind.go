@@ -17,64 +17,65 @@ import (
 
 var _ conn.Bind = (*bind)(nil)
 
-// bind is wireguard-go's own UDP sockets with four additions: they open in the right namespace, packets are counted, a
-// batch that is too large for the path is sent unsegmented, and a source address that is no longer ours is forgotten.
+// bind wraps wireguard-go's UDP sockets. It opens them in the right network namespace, counts packets, sends a batch
+// unsegmented if it is too large for the path, and drops a source address that the node no longer has.
 //
-// One segment above the path MTU fails a whole batch, and would do so for ever: ping works and bulk TCP is dead. Sent
-// one by one, the kernel fragments what does not fit. wireguard-go watches routes to forget source addresses only for
-// sockets that are nobody's wrapper, so that a failure is the sign here.
+// One segment above the path MTU fails the whole batch, every time: ping works, but bulk TCP stalls. When the packets
+// are sent separately, the kernel fragments them. wireguard-go watches routes to clear stale source addresses only for
+// an unwrapped bind, so a send error is the signal here.
 type bind struct {
 	conn.Bind
 	d *Device
 
 	mu     sync.Mutex
-	narrow map[netip.Addr]narrow // guarded by mu; few, and rarely any
+	limits map[netip.Addr]segmentLimit // guarded by mu; usually empty
 }
 
-// narrow is a path that refused to take segments.
-type narrow struct {
-	from  int // bytes of the smallest packet that was refused
-	until time.Time
+// segmentLimit records that a segmented send on a path failed.
+type segmentLimit struct {
+	size    int // bytes of the smallest packet that failed
+	expires time.Time
 }
 
-// narrowFor is how long a path is held to be narrow. Trying again costs one failed system call.
-const narrowFor = 10 * time.Second
+// segmentLimitTTL is how long a segmentLimit applies. Trying again costs one failed system call.
+const segmentLimitTTL = 10 * time.Second
 
 func newBind(d *Device) *bind {
-	return &bind{Bind: conn.NewStdNetBind(), d: d, narrow: map[netip.Addr]narrow{}}
+	return &bind{Bind: conn.NewStdNetBind(), d: d, limits: map[netip.Addr]segmentLimit{}}
 }
 
-// Open opens the sockets. A port that somebody else has is tried again: wireguard-go would leave the device down.
+// Open opens the sockets. On failure, such as a port in use, it schedules a retry, because wireguard-go would leave the
+// device down.
 func (b *bind) Open(port uint16) (fns []conn.ReceiveFunc, actual uint16, err error) {
 	err = b.d.netNS.run(func() error {
 		fns, actual, err = b.Bind.Open(port)
 		return err
 	})
 	if err != nil {
-		b.d.log.Warn("udp port cannot be opened", zap.Uint16("port", port), zap.Error(err))
+		b.d.log.Warn("failed to open UDP port", zap.Uint16("port", port), zap.Error(err))
 		b.d.wg.Go(b.reopen)
 		return nil, 0, err
 	}
 	for i, receive := range fns {
-		fns[i] = b.counting(receive)
+		fns[i] = b.withCounting(receive)
 	}
 	return fns, actual, nil
 }
 
-// reopen brings the device up again after a while. The port is then any; who configures the device sees that, sets it
-// again, and gets the error if there still is one.
+// reopen brings the device up again after retryInterval, on a random port. The caller that configures the device
+// notices that, sets the port again, and gets the error if the port is still in use.
 func (b *bind) reopen() {
 	select {
 	case <-b.d.closing:
-	case <-time.After(retryAfter):
+	case <-time.After(retryInterval):
 		b.d.mu.Lock()
-		user := b.d.user
+		user := b.d.userspace
 		b.d.mu.Unlock()
 		_ = user.Up() // Open logs an error
 	}
 }
 
-func (b *bind) counting(receive conn.ReceiveFunc) conn.ReceiveFunc {
+func (b *bind) withCounting(receive conn.ReceiveFunc) conn.ReceiveFunc {
 	return func(packets [][]byte, sizes []int, eps []conn.Endpoint) (int, error) {
 		n, err := receive(packets, sizes, eps)
 		data := uint64(0)
@@ -83,7 +84,7 @@ func (b *bind) counting(receive conn.ReceiveFunc) conn.ReceiveFunc {
 				data++
 			}
 		}
-		b.d.refused.received.Add(data)
+		b.d.drops.received.Add(data)
 		return n, err
 	}
 }
@@ -98,32 +99,32 @@ func (b *bind) Send(bufs [][]byte, to conn.Endpoint) error {
 		largest = max(largest, len(buf))
 	}
 	addr := to.DstIP()
-	if b.isNarrow(addr, largest) {
-		return b.Bind.Send(apart(bufs), to)
+	if b.exceedsSegmentLimit(addr, largest) {
+		return b.Bind.Send(clipBuffers(bufs), to)
 	}
 	err := b.Bind.Send(bufs, to)
 	switch {
 	case errors.Is(err, syscall.EMSGSIZE), len(bufs) > 1 && errors.Is(err, syscall.EINVAL): // EINVAL before Linux 5.16
-		b.setNarrow(addr, largest)
-		err = b.Bind.Send(apart(bufs), to)
+		b.setSegmentLimit(addr, largest)
+		err = b.Bind.Send(clipBuffers(bufs), to)
 	}
-	if err != nil && lostSource(err) && to.SrcIP().IsValid() {
-		if fresh, parseErr := b.ParseEndpoint(to.DstToString()); parseErr == nil {
-			return b.Bind.Send(bufs, fresh)
+	if err != nil && isStaleSourceError(err) && to.SrcIP().IsValid() {
+		if withoutSource, parseErr := b.ParseEndpoint(to.DstToString()); parseErr == nil {
+			return b.Bind.Send(bufs, withoutSource)
 		}
 	}
 	return err
 }
 
-// lostSource says that err may come from a source address or link that is no more.
-func lostSource(err error) bool {
+// isStaleSourceError reports whether err may be caused by a source address or link that no longer exists.
+func isStaleSourceError(err error) bool {
 	return errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.ENODEV) ||
 		errors.Is(err, syscall.ENETUNREACH)
 }
 
-// apart returns bufs without spare room behind them: wireguard-go then cannot join them to one segmented message, and
-// sends them as they are in one system call.
-func apart(bufs [][]byte) [][]byte {
+// clipBuffers returns bufs without spare capacity. wireguard-go then cannot coalesce them into one segmented message,
+// and sends them as separate datagrams in one system call.
+func clipBuffers(bufs [][]byte) [][]byte {
 	out := make([][]byte, len(bufs))
 	for i, buf := range bufs {
 		out[i] = buf[:len(buf):len(buf)]
@@ -131,27 +132,27 @@ func apart(bufs [][]byte) [][]byte {
 	return out
 }
 
-func (b *bind) isNarrow(to netip.Addr, size int) bool {
+func (b *bind) exceedsSegmentLimit(to netip.Addr, size int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.narrow) == 0 {
+	if len(b.limits) == 0 {
 		return false
 	}
-	path, ok := b.narrow[to]
-	if ok && time.Now().After(path.until) {
-		delete(b.narrow, to)
+	limit, ok := b.limits[to]
+	if ok && time.Now().After(limit.expires) {
+		delete(b.limits, to)
 		return false
 	}
-	return ok && size >= path.from
+	return ok && size >= limit.size
 }
 
-func (b *bind) setNarrow(to netip.Addr, size int) {
+func (b *bind) setSegmentLimit(to netip.Addr, size int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if path, ok := b.narrow[to]; ok {
-		size = min(size, path.from)
+	if limit, ok := b.limits[to]; ok {
+		size = min(size, limit.size)
 	} else {
-		b.d.log.Debug("path takes no segments of this size", zap.Stringer("to", to), zap.Int("bytes", size))
+		b.d.log.Debug("segments exceed the path MTU, sending unsegmented", zap.Stringer("to", to), zap.Int("bytes", size))
 	}
-	b.narrow[to] = narrow{from: size, until: time.Now().Add(narrowFor)}
+	b.limits[to] = segmentLimit{size: size, expires: time.Now().Add(segmentLimitTTL)}
 }

@@ -8,20 +8,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The kernel leaves checksums to wireguard-go, which writes one that comes to zero as zero. For UDP that says "none", and IPv6 drops such a
-// datagram: one in 65 536, and the same one each time it is sent again. It has to be written as 0xffff (RFC 8200, 8.1).
+// The kernel offloads checksums to wireguard-go, which writes a computed checksum of zero as zero. In UDP that means
+// "no checksum", and IPv6 drops the datagram. This affects one datagram in 65,536, and every retransmission of it. The
+// checksum must be written as 0xffff (RFC 8200, section 8.1).
 
-// Read gives the packets that go into the device.
+// Read returns outbound packets, with their UDP checksums fixed.
 func (t *countingTUN) Read(bufs [][]byte, sizes []int, offset int) (int, error) {
 	n, err := t.Device.Read(bufs, sizes, offset)
 	for i := range n {
-		mendChecksum(bufs[i][offset : offset+sizes[i]])
+		fixZeroChecksum(bufs[i][offset : offset+sizes[i]])
 	}
 	return n, err
 }
 
-// mendChecksum changes nothing but a zero that is the right sum of UDP over IPv6: some tunnels send no checksum on purpose.
-func mendChecksum(packet []byte) {
+// fixZeroChecksum rewrites a zero checksum of UDP over IPv6 only if zero is the correct sum: some tunnels omit the
+// checksum on purpose.
+func fixZeroChecksum(packet []byte) {
 	const nextHeader, addresses, udp, checksum = 6, 8, 40, 46
 	if len(packet) < checksum+2 || packet[0]>>4 != 6 || packet[nextHeader] != unix.IPPROTO_UDP || binary.BigEndian.Uint16(packet[checksum:]) != 0 {
 		return

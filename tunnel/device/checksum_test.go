@@ -12,19 +12,19 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// onePacket is a device that gives one packet.
-type onePacket struct {
+// fakeTUN returns the same packet from every Read.
+type fakeTUN struct {
 	tun.Device
 	packet []byte
 }
 
-func (d onePacket) Read(bufs [][]byte, sizes []int, offset int) (int, error) {
+func (d fakeTUN) Read(bufs [][]byte, sizes []int, offset int) (int, error) {
 	sizes[0] = copy(bufs[0][offset:], d.packet)
 	return 1, nil
 }
 
-// TestRead_ChecksumOfZero: the datagram to port 41966 is one that never arrived.
-func TestRead_ChecksumOfZero(t *testing.T) {
+// TestRead_ZeroChecksum uses a datagram whose checksum computes to zero for port 41966.
+func TestRead_ZeroChecksum(t *testing.T) {
 	datagram := func(protocol byte, port, checksum uint16) []byte {
 		const text = "fd10:a002:1::9\nxxxxxxxxxx"
 		out := slices.Concat([]byte{0x60, 0, 0, 0, 0, 8 + byte(len(text)), protocol, 64},
@@ -35,15 +35,15 @@ func TestRead_ChecksumOfZero(t *testing.T) {
 		return append(out, text...)
 	}
 	for name, row := range map[string]struct{ packet, want []byte }{
-		"comes to zero":    {datagram(17, 41966, 0), datagram(17, 41966, 0xffff)},
-		"has none":         {datagram(17, 41965, 0), datagram(17, 41965, 0)},
-		"has another":      {datagram(17, 41965, 1), datagram(17, 41965, 1)},
-		"is not UDP":       {datagram(6, 41966, 0), datagram(6, 41966, 0)},
-		"is cut off early": {datagram(17, 41966, 0)[:47], datagram(17, 41966, 0)[:47]},
+		"computes to zero":  {datagram(17, 41966, 0), datagram(17, 41966, 0xffff)},
+		"checksum omitted":  {datagram(17, 41965, 0), datagram(17, 41965, 0)},
+		"non-zero checksum": {datagram(17, 41965, 1), datagram(17, 41965, 1)},
+		"not UDP":           {datagram(6, 41966, 0), datagram(6, 41966, 0)},
+		"truncated":         {datagram(17, 41966, 0)[:47], datagram(17, 41966, 0)[:47]},
 	} {
 		const offset = 16
 		bufs, sizes := [][]byte{make([]byte, 200)}, []int{0}
-		if _, err := (&countingTUN{Device: onePacket{packet: row.packet}}).Read(bufs, sizes, offset); err != nil {
+		if _, err := (&countingTUN{Device: fakeTUN{packet: row.packet}}).Read(bufs, sizes, offset); err != nil {
 			t.Fatal(err)
 		}
 		if got := bufs[0][offset : offset+sizes[0]]; !bytes.Equal(got, row.want) {

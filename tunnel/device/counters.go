@@ -9,89 +9,89 @@ import (
 	"time"
 )
 
-// Refused is how many packets a device refused since it was opened (the kernel's: since the link was made, or counting
-// began), by reason.
+// Refused counts the packets that a device dropped since it was opened, by reason. For a kernel device, counting starts
+// when the link is created or CountArrivals is called.
 type Refused struct {
-	// Handshakes with a key the device does not know, replayed or forged ones, and packets that are not WireGuard's.
-	// Of a kernel device they are among Data: nothing tells them apart.
+	// Handshakes counts handshakes that are replayed, forged or from an unknown key, and packets that are not
+	// WireGuard. A kernel device cannot tell these apart and counts them under Data.
 	Handshakes uint64
-	// Sources outside the ranges of the peer that sent the packet.
+	// Sources counts packets whose source is outside the allowed IPs of the peer that sent them.
 	Sources uint64
-	// Data packets that were replayed, forged or of no session. A few after a restart of either side are normal: the
-	// other side still uses the session of before. Both devices drop them without a word: it is what was received less
-	// what came out, known two seconds late.
+	// Data counts data packets that are replayed, forged or of an unknown session. A few are normal after either side
+	// restarts, while the other still uses the old session. Both implementations drop them silently, so the count is
+	// packets received minus packets delivered, and lags by two seconds.
 	Data uint64
 }
 
-// Refused reads the counters. Zero when the link is gone.
+// Refused returns the counters. They are zero if the link is gone.
 func (d *Device) Refused() Refused {
 	if d.kernel {
 		return d.kernelRefused(time.Now())
 	}
-	return d.refused.read(time.Now())
+	return d.drops.read(time.Now())
 }
 
-// refused counts what happens in a userspace device.
-type refused struct {
-	received, accepted  atomic.Uint64 // data packets that came in; those that came out or are counted elsewhere
+// dropCounters tracks the packets that a device drops.
+type dropCounters struct {
+	received, accepted  atomic.Uint64 // data packets received; those delivered or counted elsewhere
 	handshakes, sources atomic.Uint64
-	least               atomic.Uint64 // difference of the first two since opened, plus one; 0: no sample yet
+	minGap              atomic.Uint64 // 1 + the minimum of received-accepted in this window; 0: no sample
 
-	mu     sync.Mutex
-	data   uint64    // guarded by mu; what settled says
-	before uint64    // guarded by mu; what was counted before a restart
-	opened time.Time // guarded by mu; when least began
+	mu          sync.Mutex
+	data        uint64    // guarded by mu; the last result of dataDrops
+	base        uint64    // guarded by mu; the count before the last restart
+	windowStart time.Time // guarded by mu
 }
 
-// settle is how long the difference of received and accepted packets is watched: at its least, none was on the way
-// through the device.
-const settle = 2 * time.Second
+// sampleWindow is the period over which the gap between received and accepted packets is sampled. At its minimum, no
+// packet is assumed to be in flight inside the device.
+const sampleWindow = 2 * time.Second
 
-// sample notes how many packets were received and not accepted. Some of them may still be on their way.
-func (r *refused) sample() {
-	out := r.accepted.Load() // before received: the difference is then never too small
-	r.lower(r.received.Load() - out)
+// sample records the number of packets received but not accepted. Some of them may still be in flight.
+func (r *dropCounters) sample() {
+	accepted := r.accepted.Load() // load before received, so that the gap is never too small
+	r.observeGap(r.received.Load() - accepted)
 }
 
-func (r *refused) lower(missing uint64) {
+func (r *dropCounters) observeGap(gap uint64) {
 	for {
-		least := r.least.Load()
-		if least != 0 && least <= missing+1 || r.least.CompareAndSwap(least, missing+1) {
+		current := r.minGap.Load()
+		if current != 0 && current <= gap+1 || r.minGap.CompareAndSwap(current, gap+1) {
 			return
 		}
 	}
 }
 
-func (r *refused) read(now time.Time) Refused {
+func (r *dropCounters) read(now time.Time) Refused {
 	r.sample()
-	return Refused{Handshakes: r.handshakes.Load(), Sources: r.sources.Load(), Data: r.settled(now)}
+	return Refused{Handshakes: r.handshakes.Load(), Sources: r.sources.Load(), Data: r.dataDrops(now)}
 }
 
-// settled is the least number of packets that were missing for a whole while.
-func (r *refused) settled(now time.Time) uint64 {
+// dataDrops returns the number of packets that stayed missing for a whole sampleWindow. It never decreases.
+func (r *dropCounters) dataDrops(now time.Time) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.opened.IsZero() {
-		r.opened = now
+	if r.windowStart.IsZero() {
+		r.windowStart = now
 	}
-	if now.Sub(r.opened) >= settle {
-		r.data = max(r.data, r.before+r.least.Swap(0)-1)
-		r.opened = now
+	if now.Sub(r.windowStart) >= sampleWindow {
+		r.data = max(r.data, r.base+r.minGap.Swap(0)-1)
+		r.windowStart = now
 	}
 	return r.data
 }
 
-// restart keeps what was counted and takes missing packets from zero.
-func (r *refused) restart() {
+// restart keeps the count so far, and measures the gap from zero again.
+func (r *dropCounters) restart() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.before, r.opened = r.data, time.Time{}
-	r.least.Store(0)
+	r.base, r.windowStart = r.data, time.Time{}
+	r.minGap.Store(0)
 }
 
-// note counts what wireguard-go says of packets. The words are its own, the only sign it gives; a test with such packets
-// fails when they change.
-func (r *refused) note(format string, _ ...any) {
+// countLogMessage counts packets by wireguard-go's log messages, which are the only signal that it gives.
+// TestRefused_EachReasonIsCounted fails if their wording changes.
+func (r *dropCounters) countLogMessage(format string, _ ...any) {
 	switch {
 	case strings.HasSuffix(format, "Receiving keepalive packet"):
 		r.accepted.Add(1)

@@ -1,8 +1,8 @@
 //go:build linux
 
-// Package device opens one WireGuard device by name: the kernel's where the kernel has WireGuard, else wireguard-go
-// inside this process, with a configuration socket so that wgctrl treats both alike. It counts the packets a device
-// refused and knows how much room a path has. It sets no keys, peers, addresses or routes.
+// Package device opens a WireGuard device by name. It uses the kernel's implementation if there is one, and otherwise
+// runs wireguard-go in this process, with a configuration socket so that wgctrl works with both. It counts dropped
+// packets and reads path MTUs. It does not configure keys, peers, addresses or routes.
 //
 //	d, err := device.Open(device.Options{Name: "cni-spill0", MTU: 1420, Log: log})
 //	defer d.Close()
@@ -21,19 +21,19 @@ import (
 	"golang.zx2c4.com/wireguard/device"
 )
 
-// Options says which device.
+// Options configures a Device.
 type Options struct {
-	// Name of the link, at most 15 characters. A userspace device also has the socket /var/run/wireguard/NAME.sock,
-	// where wgctrl and the wg program look for it: two processes that share /run must not use one name, even in
-	// different network namespaces. Nodes have a /run each; tests mount one.
+	// Name is the link name, at most 15 characters. A userspace device also has the socket
+	// /var/run/wireguard/NAME.sock, which wgctrl and wg use. Two processes that share /run must therefore use different
+	// names, even in different network namespaces. Each node has its own /run; tests mount one.
 	Name string
-	// MTU of the link, bytes.
+	// MTU is the link's MTU, in bytes.
 	MTU int
-	// ForceUserspace does not try the kernel.
+	// ForceUserspace uses wireguard-go even if the kernel has WireGuard.
 	ForceUserspace bool
 	Log            *zap.Logger
-	// NetNS runs a function in the network namespace in which link and sockets are to be. Nil: in that of the caller,
-	// which must then be that of the whole process, as wireguard-go opens sockets on any thread.
+	// NetNS runs a function in the network namespace of the link and its sockets. If nil, the caller's namespace is
+	// used. That must be the namespace of the whole process, because wireguard-go opens sockets on any thread.
 	NetNS NetNS
 }
 
@@ -53,36 +53,36 @@ type Device struct {
 	netNS  NetNS
 	kernel bool
 
-	refused *refused
+	drops *dropCounters
 
-	// Of a userspace device only.
-	user    *device.Device // set once; guarded by mu until Open returns
-	log     *zap.Logger
-	wg      sync.WaitGroup
-	closing chan struct{}
-	once    sync.Once
+	// These fields are used by userspace devices only.
+	userspace *device.Device // set once; guarded by mu until Open returns
+	log       *zap.Logger
+	wg        sync.WaitGroup
+	closing   chan struct{}
+	once      sync.Once
 
 	mu     sync.Mutex
 	socket net.Listener          // guarded by mu
 	conns  map[net.Conn]struct{} // guarded by mu
 
-	arrivals *arrivals // guarded by mu; of a kernel device; nil: not counted
+	arrivals *arrivalCounter // guarded by mu; kernel devices only; nil until CountArrivals
 }
 
-// Open makes the link; it is down and has no address. A kernel device of that name that is left from an earlier process
-// is taken over with its sessions; a link of another kind is an error. Where the kernel has no WireGuard, and only then,
-// the device is wireguard-go's.
+// Open creates the link, down and without addresses. It adopts a kernel device of that name left by an earlier process,
+// including its sessions; a link of another kind is an error. It falls back to wireguard-go only if the kernel has no
+// WireGuard.
 func Open(o Options) (*Device, error) {
 	if !o.ForceUserspace {
 		err := o.NetNS.run(func() error { return openKernel(o) })
 		if err == nil {
-			return &Device{name: o.Name, netNS: o.NetNS, kernel: true, refused: &refused{}}, nil
+			return &Device{name: o.Name, netNS: o.NetNS, kernel: true, drops: &dropCounters{}}, nil
 		}
-		if !absent(err) {
+		if !isUnsupported(err) {
 			return nil, err
 		}
 	}
-	return openUser(o)
+	return openUserspace(o)
 }
 
 func openKernel(o Options) error {
@@ -90,32 +90,33 @@ func openKernel(o Options) error {
 		if old.Type() == "wireguard" {
 			return nil
 		}
-		return fmt.Errorf("make WireGuard device %s: a link of that name and kind %s is there", o.Name, old.Type())
+		return fmt.Errorf("create WireGuard device %s: a link of kind %s already has that name", o.Name, old.Type())
 	}
 	link := &netlink.Wireguard{LinkAttrs: netlink.LinkAttrs{Name: o.Name, MTU: o.MTU}}
 	if err := netlink.LinkAdd(link); err != nil {
-		return fmt.Errorf("make WireGuard device %s: %w", o.Name, err)
+		return fmt.Errorf("create WireGuard device %s: %w", o.Name, err)
 	}
 	return nil
 }
 
-// absent says that the kernel does not know links of this kind.
-func absent(err error) bool {
+// isUnsupported reports whether err means that the kernel does not support the link kind.
+func isUnsupported(err error) bool {
 	return errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, syscall.EPROTONOSUPPORT)
 }
 
-// Kernel says that the device is the kernel's.
+// Kernel reports whether the device uses the kernel's WireGuard.
 func (d *Device) Kernel() bool { return d.kernel }
 
-// Done is closed when a userspace device has ended, as after somebody deleted its link; nil for the kernel's.
+// Done returns a channel that is closed when a userspace device stops, for example because its link was deleted. It
+// returns nil for a kernel device.
 func (d *Device) Done() <-chan struct{} {
-	if d.user == nil {
+	if d.userspace == nil {
 		return nil
 	}
-	return d.user.Wait()
+	return d.userspace.Wait()
 }
 
-// SetMTU sets the MTU of the link, bytes.
+// SetMTU sets the link's MTU, in bytes.
 func (d *Device) SetMTU(mtu int) error {
 	return d.netNS.run(func() error {
 		link, err := netlink.LinkByName(d.name)
@@ -138,7 +139,7 @@ func (d *Device) Close() error {
 			return
 		}
 		close(d.closing)
-		d.user.Close()
+		d.userspace.Close()
 		d.closeSocket()
 		d.wg.Wait()
 	})
@@ -148,7 +149,7 @@ func (d *Device) Close() error {
 func (d *Device) removeLink() error {
 	link, err := netlink.LinkByName(d.name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
-		return nil // somebody else removed it
+		return nil // already deleted
 	}
 	if err == nil {
 		err = netlink.LinkDel(link)
@@ -159,5 +160,5 @@ func (d *Device) removeLink() error {
 	return nil
 }
 
-// retryAfter is how long what failed for want of something that others hold (a port, a socket file) waits.
-const retryAfter = time.Second
+// retryInterval is the delay before retrying to open the UDP port or the configuration socket.
+const retryInterval = time.Second

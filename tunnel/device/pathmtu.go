@@ -16,9 +16,10 @@ const (
 	overhead6 = 40 + 8 + 32
 )
 
-// PathMTU is the largest packet inside the tunnel that a path to a peer's endpoint takes, bytes, as far as the kernel
-// knows: the MTU of the route, or less where a router has said so (RFC 1191, RFC 8201) in the last ten minutes. Larger
-// packets pass in fragments, slowly, so that probes do not show it. It sends nothing.
+// PathMTU returns the size in bytes of the largest inner packet that reaches an endpoint unfragmented, according to the
+// kernel. It is based on the route's MTU, or on a lower one that a router reported in the last ten minutes (RFC 1191,
+// RFC 8201). Probes cannot detect the limit, because larger packets still pass, slowly, as fragments. PathMTU sends no
+// packets.
 func (d *Device) PathMTU(to netip.AddrPort) (mtu int, err error) {
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	err = d.netNS.run(func() error {
@@ -34,7 +35,7 @@ func (d *Device) PathMTU(to netip.AddrPort) (mtu int, err error) {
 	return mtu - overhead6, nil
 }
 
-// outerMTU reads it off a connected socket.
+// outerMTU reads the path MTU from a connected socket.
 func outerMTU(to netip.AddrPort) (int, error) {
 	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// end is a userspace device without a link.
-type end struct {
+// testDevice is a userspace device without a link.
+type testDevice struct {
 	*Device
 	t    *testing.T
 	tun  *tuntest.ChannelTUN
@@ -30,24 +30,24 @@ type end struct {
 	port int
 }
 
-func newEnd(t *testing.T, addr string) *end {
+func newTestDevice(t *testing.T, addr string) *testDevice {
 	t.Helper()
 	key, err := wgtypes.GeneratePrivateKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &end{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
-	e.Device = newUser(Options{Name: addr, Log: zap.NewNop()}, e.tun.TUN())
+	e := &testDevice{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
+	e.Device = newUserspace(Options{Name: addr, Log: zap.NewNop()}, e.tun.TUN())
 	t.Cleanup(func() { _ = e.Close() })
 	e.set("private_key=%s\nlisten_port=0\n", hexOf(key))
-	if err := e.user.Up(); err != nil {
+	if err := e.userspace.Up(); err != nil {
 		t.Fatal(err)
 	}
-	said, err := e.user.IpcGet()
+	config, err := e.userspace.IpcGet()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range bytes.Lines([]byte(said)) {
+	for line := range bytes.Lines([]byte(config)) {
 		_, _ = fmt.Sscanf(string(line), "listen_port=%d", &e.port)
 	}
 	return e
@@ -55,14 +55,14 @@ func newEnd(t *testing.T, addr string) *end {
 
 func hexOf(key wgtypes.Key) string { return hex.EncodeToString(key[:]) }
 
-func (e *end) set(format string, args ...any) {
+func (e *testDevice) set(format string, args ...any) {
 	e.t.Helper()
-	if err := e.user.IpcSet(fmt.Sprintf(format, args...)); err != nil {
+	if err := e.userspace.IpcSet(fmt.Sprintf(format, args...)); err != nil {
 		e.t.Fatal(err)
 	}
 }
 
-func (e *end) peer(key wgtypes.Key, endpoint netip.AddrPort, allowed ...string) {
+func (e *testDevice) setPeer(key wgtypes.Key, endpoint netip.AddrPort, allowed ...string) {
 	e.t.Helper()
 	text := fmt.Sprintf("public_key=%s\nreplace_allowed_ips=true\n", hexOf(key))
 	if endpoint.IsValid() {
@@ -74,44 +74,44 @@ func (e *end) peer(key wgtypes.Key, endpoint netip.AddrPort, allowed ...string) 
 	e.set("%s", text)
 }
 
-// send puts a packet into the device as if its node sent it.
-func (e *end) send(to, from netip.Addr) {
+// send writes a packet to the device as if its node had sent it.
+func (e *testDevice) send(to, from netip.Addr) {
 	e.t.Helper()
 	select {
 	case e.tun.Outbound <- tuntest.Ping(to, from):
 	case <-time.After(30 * time.Second):
-		e.t.Fatal("the device takes no packet")
+		e.t.Fatal("timed out sending a packet")
 	}
 }
 
-// arrives waits for a packet that comes out of the device.
-func (e *end) arrives() {
+// waitForPacket waits until the device delivers a packet.
+func (e *testDevice) waitForPacket() {
 	e.t.Helper()
 	select {
 	case <-e.tun.Inbound:
 	case <-time.After(30 * time.Second):
-		e.t.Fatal("no packet came through")
+		e.t.Fatal("timed out waiting for a packet")
 	}
 }
 
-// wire forwards datagrams to one address and keeps what passes. Answers take the way of the sender's NAT: none is needed.
-type wire struct {
+// udpProxy forwards datagrams to a target and records them. Replies go to the most recent sender.
+type udpProxy struct {
 	t      *testing.T
 	socket *net.UDPConn
 	target netip.AddrPort
 
-	mu     sync.Mutex
-	passed [][]byte       // guarded by mu; towards target
-	from   netip.AddrPort // guarded by mu; who sent last
+	mu       sync.Mutex
+	recorded [][]byte       // guarded by mu; datagrams sent to target
+	from     netip.AddrPort // guarded by mu; the most recent sender
 }
 
-func newWire(t *testing.T, port int) *wire {
+func newUDPProxy(t *testing.T, port int) *udpProxy {
 	t.Helper()
 	socket, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &wire{t: t, socket: socket, target: netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port))}
+	w := &udpProxy{t: t, socket: socket, target: netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port))}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -124,7 +124,7 @@ func newWire(t *testing.T, port int) *wire {
 	return w
 }
 
-func (w *wire) run() {
+func (w *udpProxy) run() {
 	buf := make([]byte, 65536)
 	for {
 		n, from, err := w.socket.ReadFromUDPAddrPort(buf)
@@ -137,37 +137,37 @@ func (w *wire) run() {
 			to = w.from
 		} else {
 			w.from = from
-			w.passed = append(w.passed, bytes.Clone(buf[:n]))
+			w.recorded = append(w.recorded, bytes.Clone(buf[:n]))
 		}
 		w.mu.Unlock()
 		_, _ = w.socket.WriteToUDPAddrPort(buf[:n], to)
 	}
 }
 
-func (w *wire) addr() netip.AddrPort { return w.socket.LocalAddr().(*net.UDPAddr).AddrPort() }
+func (w *udpProxy) addr() netip.AddrPort { return w.socket.LocalAddr().(*net.UDPAddr).AddrPort() }
 
-// last returns the last packet of a type that passed.
-func (w *wire) last(kind uint32) []byte {
+// last returns the last recorded packet of a message type.
+func (w *udpProxy) last(kind uint32) []byte {
 	w.t.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, p := range slices.Backward(w.passed) {
+	for _, p := range slices.Backward(w.recorded) {
 		if binary.LittleEndian.Uint32(p) == kind && (kind != device.MessageTransportType || len(p) > device.MessageKeepaliveSize) {
 			return bytes.Clone(p)
 		}
 	}
-	w.t.Fatalf("no packet of type %d passed", kind)
+	w.t.Fatalf("no packet of type %d was recorded", kind)
 	return nil
 }
 
-func (w *wire) inject(packet []byte) {
+func (w *udpProxy) inject(packet []byte) {
 	w.t.Helper()
 	if _, err := w.socket.WriteToUDPAddrPort(packet, w.target); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// waitRefused waits until the device counted as wanted, and no more.
+// waitRefused waits until the device's counters equal want.
 func waitRefused(t *testing.T, d *Device, want Refused) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
@@ -182,94 +182,94 @@ func waitRefused(t *testing.T, d *Device, want Refused) {
 
 func TestRefused_EachReasonIsCounted(t *testing.T) {
 	for name, row := range map[string]struct {
-		do   func(t *testing.T, a, b *end, w *wire)
+		do   func(t *testing.T, a, b *testDevice, w *udpProxy)
 		want Refused
 	}{
-		"nothing but good packets": {func(t *testing.T, a, b *end, w *wire) {
+		"only valid packets": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
 			for range 100 {
 				a.send(b.addr, a.addr)
-				b.arrives()
+				b.waitForPacket()
 			}
 		}, Refused{}},
-		"a replayed packet": {func(t *testing.T, a, b *end, w *wire) {
+		"a replayed packet": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
 			packet := w.last(device.MessageTransportType)
 			w.inject(packet)
 			w.inject(packet)
 		}, Refused{Data: 2}},
-		"a forged packet": {func(t *testing.T, a, b *end, w *wire) {
+		"a forged packet": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
 			packet := w.last(device.MessageTransportType)
 			packet[device.MessageTransportOffsetCounter] += 7 // not seen before
 			w.inject(packet)
 			packet[len(packet)-1] ^= 1
 			w.inject(packet)
 		}, Refused{Data: 2}},
-		"a forged keepalive": {func(t *testing.T, a, b *end, w *wire) {
+		"a forged keepalive": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
 			w.inject(w.last(device.MessageTransportType)[:device.MessageKeepaliveSize])
 		}, Refused{Data: 1}},
-		"a packet of no session": {func(t *testing.T, a, b *end, w *wire) {
+		"a packet of an unknown session": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
 			packet := w.last(device.MessageTransportType)
 			packet[device.MessageTransportOffsetReceiver] ^= 0xff
 			w.inject(packet)
 		}, Refused{Data: 1}},
-		"a source outside the peer's ranges": {func(t *testing.T, a, b *end, w *wire) {
+		"a source outside the allowed IPs": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
 			a.send(b.addr, netip.MustParseAddr("10.9.9.9"))
 			a.send(b.addr, a.addr)
-			b.arrives()
+			b.waitForPacket()
 		}, Refused{Sources: 1}},
-		"a key nobody knows": {func(t *testing.T, a, b *end, w *wire) {
-			stranger := newEnd(t, "10.0.0.3")
-			stranger.peer(b.key.PublicKey(), w.addr(), "10.0.0.2/32")
-			stranger.send(b.addr, stranger.addr)
+		"a handshake from an unknown key": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
+			unknown := newTestDevice(t, "10.0.0.3")
+			unknown.setPeer(b.key.PublicKey(), w.addr(), "10.0.0.2/32")
+			unknown.send(b.addr, unknown.addr)
 		}, Refused{Handshakes: 1}},
-		"a key that is not ours": {func(t *testing.T, a, b *end, w *wire) {
-			stranger := newEnd(t, "10.0.0.3")
-			stranger.peer(stranger.key.PublicKey(), w.addr()) // ignored: its own
-			other := newEnd(t, "10.0.0.4")
-			stranger.peer(other.key.PublicKey(), w.addr(), "10.0.0.2/32")
-			stranger.send(b.addr, stranger.addr)
+		"a handshake for another key": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
+			unknown := newTestDevice(t, "10.0.0.3")
+			unknown.setPeer(unknown.key.PublicKey(), w.addr()) // ignored: the device's own key
+			other := newTestDevice(t, "10.0.0.4")
+			unknown.setPeer(other.key.PublicKey(), w.addr(), "10.0.0.2/32")
+			unknown.send(b.addr, unknown.addr)
 		}, Refused{Handshakes: 1}},
-		"a replayed handshake": {func(t *testing.T, a, b *end, w *wire) {
+		"a replayed handshake": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
 			w.inject(w.last(device.MessageInitiationType))
 		}, Refused{Handshakes: 1}},
-		"what is not WireGuard's": {func(t *testing.T, a, b *end, w *wire) {
+		"not a WireGuard packet": {func(t *testing.T, a, b *testDevice, w *udpProxy) {
 			w.inject(bytes.Repeat([]byte("x"), 100))
 		}, Refused{Handshakes: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, b := newEnd(t, "10.0.0.1"), newEnd(t, "10.0.0.2")
-			w := newWire(t, b.port)
-			a.peer(b.key.PublicKey(), w.addr(), "10.0.0.2/32")
-			b.peer(a.key.PublicKey(), netip.AddrPort{}, "10.0.0.1/32")
+			a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+			w := newUDPProxy(t, b.port)
+			a.setPeer(b.key.PublicKey(), w.addr(), "10.0.0.2/32")
+			b.setPeer(a.key.PublicKey(), netip.AddrPort{}, "10.0.0.1/32")
 			a.send(b.addr, a.addr)
-			b.arrives()
+			b.waitForPacket()
 			row.do(t, a, b, w)
 			waitRefused(t, b.Device, row.want)
 			a.send(b.addr, a.addr)
-			b.arrives()
+			b.waitForPacket()
 			waitRefused(t, b.Device, row.want)
 		})
 	}
 }
 
-func TestRefused_PacketsOnTheirWayAreNotRefused(t *testing.T) {
-	var r refused
+func TestRefused_IgnoresPacketsInFlight(t *testing.T) {
+	var r dropCounters
 	now := time.Unix(0, 0)
-	for name, step := range []struct {
+	for i, step := range []struct {
 		received, accepted uint64
 		after              time.Duration
 		want               uint64
 	}{
 		{received: 10, want: 0},
-		{received: 5, accepted: 12, after: settle, want: 3},    // 3 were missing at one moment
-		{received: 100, accepted: 40, after: settle, want: 63}, // missing all the time
-		{accepted: 63, after: settle, want: 63},                // never less than was said
+		{received: 5, accepted: 12, after: sampleWindow, want: 3},    // the minimum gap was 3
+		{received: 100, accepted: 40, after: sampleWindow, want: 63}, // missing for the whole window
+		{accepted: 63, after: sampleWindow, want: 63},                // the count never decreases
 	} {
 		r.received.Add(step.received)
 		r.accepted.Add(step.accepted)
 		now = now.Add(step.after)
 		if got := r.read(now).Data; got != step.want {
-			t.Errorf("step %d: %d refused, want %d", name, got, step.want)
+			t.Errorf("step %d: %d refused, want %d", i, got, step.want)
 		}
 	}
 }

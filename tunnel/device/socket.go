@@ -12,11 +12,11 @@ import (
 	"syscall"
 )
 
-// socketDirectory is where wireguard-go has its configuration sockets, and wgctrl looks for them.
+// socketDirectory is where wireguard-go creates its configuration sockets and wgctrl looks for them.
 const socketDirectory = "/var/run/wireguard"
 
-// RemoveSocket removes the configuration socket that a process which was killed left of a userspace device, and the directory when
-// nothing else is in it. One that somebody still answers at stays. No error if there is none.
+// RemoveSocket removes the configuration socket that a killed process left for a userspace device, and the directory if
+// it is then empty. It keeps a socket that still has a listener. A missing socket is not an error.
 func RemoveSocket(name string) error { return removeSocket(socketDirectory, name) }
 
 func removeSocket(directory, name string) error {
@@ -35,7 +35,8 @@ func removeSocket(directory, name string) error {
 	}
 	err = os.Remove(directory)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTEMPTY) && !errors.Is(err, syscall.EBUSY) &&
-		!errors.Is(err, syscall.EROFS) && !errors.Is(err, fs.ErrPermission) { // somebody else's, or a mount of the container
+		// owned by another user, or a mount of the container
+		!errors.Is(err, syscall.EROFS) && !errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("remove %s: %w", directory, err)
 	}
 	return nil

@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-func TestRemoveSocket_OnlyOneThatNobodyAnswersAt(t *testing.T) {
+func TestRemoveSocket_OnlyIfStale(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "wireguard")
 	if err := removeSocket(dir, "spillway0"); err != nil {
-		t.Errorf("none: %v", err)
+		t.Errorf("missing socket: %v", err)
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -23,18 +23,18 @@ func TestRemoveSocket_OnlyOneThatNobodyAnswersAt(t *testing.T) {
 	}
 	listener.SetUnlinkOnClose(false) // as after SIGKILL
 	if err := removeSocket(dir, "spillway0"); err != nil {
-		t.Errorf("one that is used: %v", err)
+		t.Errorf("socket in use: %v", err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "spillway0.sock")); err != nil {
-		t.Errorf("one that is used is gone: %v", err)
+		t.Errorf("the socket in use was removed: %v", err)
 	}
 	if err := listener.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := removeSocket(dir, "spillway0"); err != nil {
-		t.Errorf("one that is left: %v", err)
+		t.Errorf("stale socket: %v", err)
 	}
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
-		t.Errorf("the directory is there: %v", err)
+		t.Errorf("the directory was not removed: %v", err)
 	}
 }

@@ -16,49 +16,50 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// openUser makes a TUN link with wireguard-go behind it. TUN checksum and segmentation offload and UDP segmentation
-// offload are wireguard-go's own and stay on: each of them doubles the throughput.
-func openUser(o Options) (*Device, error) {
+// openUserspace creates a TUN link served by wireguard-go. It keeps wireguard-go's TUN checksum and segmentation
+// offload and its UDP segmentation offload enabled: each doubles the throughput.
+func openUserspace(o Options) (*Device, error) {
 	var link tun.Device
 	err := o.NetNS.run(func() (err error) {
 		link, err = tun.CreateTUN(o.Name, o.MTU)
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make device %s: %w", o.Name, advised(err))
+		return nil, fmt.Errorf("create device %s: %w", o.Name, withTUNHint(err))
 	}
-	d := newUser(o, link)
+	d := newUserspace(o, link)
 	if err := d.listen(); err != nil {
-		d.user.Close()
+		d.userspace.Close()
 		return nil, err
 	}
 	d.wg.Go(d.serve)
 	return d, nil
 }
 
-// advised adds what to do to the error of a container runtime that keeps the device from the agent. Some do: crun, unlike runc.
-func advised(err error) error {
+// withTUNHint adds a remedy to the error from a container runtime that denies access to /dev/net/tun. crun does that;
+// runc does not.
+func withTUNHint(err error) error {
 	if !errors.Is(err, syscall.EPERM) {
 		return err
 	}
-	return fmt.Errorf("%w (the node's container runtime does not let containers use /dev/net/tun: load the kernel module wireguard on the node, which needs none)", err)
+	return fmt.Errorf("%w (the node's container runtime does not let containers use /dev/net/tun: load the kernel module wireguard on the node, which does not need it)", err)
 }
 
-// newUser starts wireguard-go behind link.
-func newUser(o Options, link tun.Device) *Device {
+// newUserspace starts wireguard-go on a TUN link.
+func newUserspace(o Options, link tun.Device) *Device {
 	d := &Device{
 		name: o.Name, netNS: o.NetNS, log: o.Log.With(zap.String("device", o.Name)),
-		refused: &refused{}, closing: make(chan struct{}), conns: map[net.Conn]struct{}{},
+		drops: &dropCounters{}, closing: make(chan struct{}), conns: map[net.Conn]struct{}{},
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.user = device.NewDevice(&countingTUN{Device: link, netNS: o.NetNS, refused: d.refused}, newBind(d),
-		&device.Logger{Verbosef: d.refused.note, Errorf: d.noteError})
+	d.userspace = device.NewDevice(&countingTUN{Device: link, netNS: o.NetNS, drops: d.drops}, newBind(d),
+		&device.Logger{Verbosef: d.drops.countLogMessage, Errorf: d.logError})
 	return d
 }
 
-// noteError logs what wireguard-go calls an error. A peer that cannot be reached is none: the probes say it better.
-func (d *Device) noteError(format string, args ...any) {
+// logError logs wireguard-go's errors. It skips those about unreachable peers, which the probes report better.
+func (d *Device) logError(format string, args ...any) {
 	for _, a := range args {
 		if err, ok := a.(error); ok && (errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EHOSTUNREACH) ||
 			errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EADDRINUSE)) {
@@ -70,11 +71,11 @@ func (d *Device) noteError(format string, args ...any) {
 	}
 }
 
-// listen makes the configuration socket.
+// listen creates the configuration socket.
 func (d *Device) listen() error {
 	file, err := ipc.UAPIOpen(d.name)
 	if err != nil {
-		return fmt.Errorf("make the configuration socket of device %s: %w", d.name, err)
+		return fmt.Errorf("create the configuration socket of device %s: %w", d.name, err)
 	}
 	defer file.Close() // UAPIListen has its own copy
 	socket, err := ipc.UAPIListen(d.name, file)
@@ -87,7 +88,7 @@ func (d *Device) listen() error {
 	return nil
 }
 
-// serve answers wgctrl until Close, and makes the socket again when somebody has deleted it.
+// serve accepts wgctrl connections until Close, and recreates the socket if it is deleted.
 func (d *Device) serve() {
 	for {
 		d.mu.Lock()
@@ -95,23 +96,23 @@ func (d *Device) serve() {
 		d.mu.Unlock()
 		c, err := socket.Accept()
 		if err == nil {
-			d.wg.Go(func() { d.answer(c) })
+			d.wg.Go(func() { d.handleConn(c) })
 			continue
 		}
-		_ = socket.Close() // it has ended
+		_ = socket.Close() // already broken
 		for err != nil {
 			select {
 			case <-d.closing:
 				return
-			case <-time.After(retryAfter):
+			case <-time.After(retryInterval):
 			}
 			err = d.listen()
 		}
-		d.log.Warn("the configuration socket was gone and is there again")
+		d.log.Warn("recreated the deleted configuration socket")
 	}
 }
 
-func (d *Device) answer(c net.Conn) {
+func (d *Device) handleConn(c net.Conn) {
 	d.mu.Lock()
 	d.conns[c] = struct{}{}
 	d.mu.Unlock()
@@ -120,41 +121,41 @@ func (d *Device) answer(c net.Conn) {
 		_ = c.Close()
 	default:
 	}
-	d.user.IpcHandle(c) // closes c
+	d.userspace.IpcHandle(c) // closes c
 	d.mu.Lock()
 	delete(d.conns, c)
 	d.mu.Unlock()
 }
 
-// closeSocket ends serve and the answers that somebody still waits for.
+// closeSocket closes the listener and all open connections.
 func (d *Device) closeSocket() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.socket != nil {
-		_ = d.socket.Close() // removes the file too; nothing is to be done about an error
+		_ = d.socket.Close() // also removes the file
 	}
 	for c := range d.conns {
 		_ = c.Close()
 	}
 }
 
-// countingTUN counts the packets that come out of a device.
+// countingTUN counts the packets that a device delivers.
 type countingTUN struct {
 	tun.Device
-	netNS   NetNS
-	refused *refused
+	netNS NetNS
+	drops *dropCounters
 }
 
 func (t *countingTUN) Write(bufs [][]byte, offset int) (int, error) {
 	n, err := t.Device.Write(bufs, offset)
-	t.refused.accepted.Add(uint64(len(bufs)))
-	t.refused.sample()
+	t.drops.accepted.Add(uint64(len(bufs)))
+	t.drops.sample()
 	return n, err
 }
 
 func (t *countingTUN) MTU() (mtu int, err error) {
 	err = t.netNS.run(func() error {
-		mtu, err = t.Device.MTU() // asks by name, where it runs
+		mtu, err = t.Device.MTU() // looks the link up by name in the current namespace
 		return err
 	})
 	return mtu, err

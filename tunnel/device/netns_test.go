@@ -24,41 +24,41 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// space is a network namespace without a name; it ends with the test.
-type space struct {
-	t *testing.T
-	h netns.NsHandle
+// namespace is an anonymous network namespace that lasts until the test ends.
+type namespace struct {
+	t      *testing.T
+	handle netns.NsHandle
 }
 
-func newSpace(t *testing.T) *space {
+func newNamespace(t *testing.T) *namespace {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces")
 	}
-	s := &space{t: t}
-	made := make(chan error)
-	go func() { // its thread ends with it
+	s := &namespace{t: t}
+	created := make(chan error)
+	go func() { // the locked thread exits with the goroutine
 		runtime.LockOSThread()
 		err := unix.Unshare(unix.CLONE_NEWNET)
 		if err == nil {
-			s.h, err = netns.Get()
+			s.handle, err = netns.Get()
 		}
-		made <- err
+		created <- err
 	}()
-	if err := <-made; err != nil {
-		t.Skipf("no network namespace can be made: %v", err)
+	if err := <-created; err != nil {
+		t.Skipf("cannot create a network namespace: %v", err)
 	}
-	t.Cleanup(func() { _ = s.h.Close() })
-	s.must(func() error { return setUp("lo") })
+	t.Cleanup(func() { _ = s.handle.Close() })
+	s.must(func() error { return setLinkUp("lo") })
 	return s
 }
 
-// run runs f in the namespace, on a thread that ends with it.
-func (s *space) run(f func() error) error {
+// run runs f in the namespace, on a thread that exits afterwards.
+func (s *namespace) run(f func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread()
-		err := netns.Set(s.h)
+		err := netns.Set(s.handle)
 		if err == nil {
 			err = f()
 		}
@@ -67,14 +67,14 @@ func (s *space) run(f func() error) error {
 	return <-done
 }
 
-func (s *space) must(f func() error) {
+func (s *namespace) must(f func() error) {
 	s.t.Helper()
 	if err := s.run(f); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func setUp(name string) error {
+func setLinkUp(name string) error {
 	link, err := netlink.LinkByName(name)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func setUp(name string) error {
 	return netlink.LinkSetUp(link)
 }
 
-func address(name, prefix string) error {
+func addAddr(name, prefix string) error {
 	link, err := netlink.LinkByName(name)
 	if err != nil {
 		return err
@@ -95,31 +95,31 @@ func address(name, prefix string) error {
 	return errors.Join(netlink.AddrAdd(link, a), netlink.LinkSetUp(link))
 }
 
-// plug joins two namespaces by links eth0 of an MTU, with addresses 192.0.2.1 and .2.
-func plug(t *testing.T, a, b *space, mtu int) {
+// connectVeth connects two namespaces with a veth pair named eth0, with the addresses 192.0.2.1 and 192.0.2.2.
+func connectVeth(t *testing.T, a, b *namespace, mtu int) {
 	t.Helper()
 	a.must(func() error {
-		v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", MTU: mtu}, PeerName: "eth0", PeerMTU: uint32(mtu), PeerNamespace: netlink.NsFd(b.h)}
-		return errors.Join(netlink.LinkAdd(v), address("eth0", "192.0.2.1/24"))
+		v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", MTU: mtu}, PeerName: "eth0", PeerMTU: uint32(mtu), PeerNamespace: netlink.NsFd(b.handle)}
+		return errors.Join(netlink.LinkAdd(v), addAddr("eth0", "192.0.2.1/24"))
 	})
-	b.must(func() error { return address("eth0", "192.0.2.2/24") })
+	b.must(func() error { return addAddr("eth0", "192.0.2.2/24") })
 }
 
 // gateway is an open userspace device with a link, in a namespace.
 type gateway struct {
 	*Device
-	*space
+	*namespace
 	name string
 	key  wgtypes.Key
 }
 
-func newGateway(t *testing.T, s *space, name, addr string, mtu int) *gateway {
+func newGateway(t *testing.T, s *namespace, name, addr string, mtu int) *gateway {
 	t.Helper()
 	key, err := wgtypes.GeneratePrivateKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &gateway{space: s, name: fmt.Sprintf("%s-%d", name, os.Getpid()%1e6), key: key}
+	g := &gateway{namespace: s, name: fmt.Sprintf("%s-%d", name, os.Getpid()%1e6), key: key}
 	log := zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel))
 	g.Device, err = Open(Options{Name: g.name, MTU: mtu, ForceUserspace: true, Log: log, NetNS: s.run})
 	if err != nil {
@@ -130,12 +130,12 @@ func newGateway(t *testing.T, s *space, name, addr string, mtu int) *gateway {
 			t.Error(err)
 		}
 	})
-	s.must(func() error { return address(g.name, addr) })
+	s.must(func() error { return addAddr(g.name, addr) })
 	return g
 }
 
-// join tells two devices of each other, the way an Engine does.
-func join(t *testing.T, a, b *gateway) {
+// configurePeers makes two devices each other's peer, as an Engine does.
+func configurePeers(t *testing.T, a, b *gateway) {
 	t.Helper()
 	client, err := wgctrl.New()
 	if err != nil {
@@ -155,8 +155,8 @@ func join(t *testing.T, a, b *gateway) {
 	}
 }
 
-// transfer moves n bytes by TCP from a to b.
-func transfer(t *testing.T, a, b *space, to string, n int64) {
+// transfer sends n bytes over TCP from a to b.
+func transfer(t *testing.T, a, b *namespace, to string, n int64) {
 	t.Helper()
 	var l net.Listener
 	b.must(func() (err error) {
@@ -196,29 +196,29 @@ func transfer(t *testing.T, a, b *space, to string, n int64) {
 	}
 }
 
-func TestDevice_BulkPassesWhateverThePathTakes(t *testing.T) {
+func TestDevice_BulkTransferAtAnyPathMTU(t *testing.T) {
 	for name, row := range map[string]struct{ outer, inner int }{
-		"room enough":              {1500, 1440},
-		"a path that is too small": {1280, 1440},
+		"path MTU is sufficient": {1500, 1440},
+		"path MTU is too small":  {1280, 1440},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sa, sb := newSpace(t), newSpace(t)
-			plug(t, sa, sb, row.outer)
+			sa, sb := newNamespace(t), newNamespace(t)
+			connectVeth(t, sa, sb, row.outer)
 			a, b := newGateway(t, sa, "swa", "10.5.0.1/24", row.inner), newGateway(t, sb, "swb", "10.5.0.2/24", row.inner)
-			join(t, a, b)
+			configurePeers(t, a, b)
 			transfer(t, sa, sb, "10.5.0.2:5001", 64<<20)
 			if mtu, err := a.PathMTU(netip.MustParseAddrPort("192.0.2.2:51820")); err != nil || mtu != row.outer-60 {
 				t.Errorf("path MTU %d, %v; want %d", mtu, err, row.outer-60)
 			}
 			if r := b.Refused(); r != (Refused{}) {
-				t.Errorf("refused %+v of good packets", r)
+				t.Errorf("valid packets were refused: %+v", r)
 			}
 		})
 	}
 }
 
-func TestDevice_LivesAndLeavesNothing(t *testing.T) {
-	s := newSpace(t)
+func TestDevice_Lifecycle(t *testing.T) {
+	s := newNamespace(t)
 	g := newGateway(t, s, "swc", "10.5.0.1/24", 1420)
 	socket := "/var/run/wireguard/" + g.name + ".sock"
 	if _, err := os.Stat(socket); err != nil {
@@ -240,11 +240,11 @@ func TestDevice_LivesAndLeavesNothing(t *testing.T) {
 	deadline := time.Now().Add(30 * time.Second)
 	for _, err := os.Stat(socket); err != nil; _, err = os.Stat(socket) {
 		if time.Now().After(deadline) {
-			t.Fatal("the deleted socket was not made again")
+			t.Fatal("the deleted socket was not recreated")
 		}
 		<-time.After(20 * time.Millisecond)
 	}
-	idle, err := net.Dial("unix", socket) // must not hold up Close
+	idle, err := net.Dial("unix", socket) // must not block Close
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -265,9 +265,9 @@ func TestDevice_LivesAndLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestDevice_TakesItsPortWhenItBecomesFree(t *testing.T) {
-	sa, sb := newSpace(t), newSpace(t)
-	plug(t, sa, sb, 1500)
+func TestDevice_RetriesPortInUse(t *testing.T) {
+	sa, sb := newNamespace(t), newNamespace(t)
+	connectVeth(t, sa, sb, 1500)
 	var holder *net.UDPConn
 	sb.must(func() (err error) {
 		holder, err = net.ListenUDP("udp4", &net.UDPAddr{Port: 51820})
@@ -280,8 +280,8 @@ func TestDevice_TakesItsPortWhenItBecomesFree(t *testing.T) {
 	}
 	defer client.Close()
 	port := 51820
-	busy := func() error { return client.ConfigureDevice(b.name, wgtypes.Config{ListenPort: &port}) }
-	_ = busy() // told or not, it cannot have it
+	setPort := func() error { return client.ConfigureDevice(b.name, wgtypes.Config{ListenPort: &port}) }
+	_ = setPort() // the port is in use, whether or not that is reported
 	_ = holder.Close()
 	deadline := time.Now().Add(30 * time.Second)
 	for {
@@ -292,11 +292,11 @@ func TestDevice_TakesItsPortWhenItBecomesFree(t *testing.T) {
 		if d.ListenPort == port {
 			break
 		}
-		if err := busy(); err != nil && !errors.Is(err, syscall.EADDRINUSE) && time.Now().After(deadline) {
+		if err := setPort(); err != nil && !errors.Is(err, syscall.EADDRINUSE) && time.Now().After(deadline) {
 			t.Fatal(err)
 		}
 		<-time.After(50 * time.Millisecond)
 	}
-	join(t, a, b)
+	configurePeers(t, a, b)
 	transfer(t, sa, sb, "10.5.0.2:5001", 1<<20)
 }
