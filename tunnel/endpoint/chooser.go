@@ -12,25 +12,26 @@ import (
 	"go.uber.org/zap"
 )
 
-// Key names a path: a peer and a gateway slot.
+// Key identifies a path: a peer and a gateway slot.
 type Key struct {
 	Peer string
 	Slot int
 }
 
-// Candidates are where the peer says that the holder of the slot may be reached, as HOST:PORT in order of preference.
-// None at all: the peer begins.
+// Candidates are the endpoints that a peer announces for a slot, as HOST:PORT in order of preference. If there are
+// none, the peer initiates the connection.
 type Candidates struct{ UDP, TLS []string }
 
-// The transports of a Way.
+// The transports of a Selection.
 const (
 	UDP = "UDP"
 	TLS = "TLS"
 )
 
-// Way is what a path uses.
+// Selection is the endpoint that a path uses.
 type Way struct {
-	// Addr is WireGuard's endpoint: the peer's, or over TLS a port of this process on loopback. Not valid: none is known.
+	// Addr is the WireGuard endpoint: the peer's address for UDP, or a loopback port of this process for TLS. It is
+	// invalid if no endpoint is known.
 	Addr netip.AddrPort
 	// Transport is UDP, TLS, or empty.
 	Transport string
@@ -38,35 +39,37 @@ type Way struct {
 	Name string
 }
 
-// Options of a Chooser.
+// Options configures a Chooser.
 type Options struct {
 	Log *zap.Logger
-	// Port is the UDP port of WireGuard for slot 0 on this node; slot k has Port+k. Nobody else is heard by a relay.
+	// Port is WireGuard's UDP port for slot 0 on this node; slot k uses Port+k. A relay accepts packets only from that
+	// port.
 	Port uint16
-	// Near lets peers be at addresses of this machine and its links. Only tests have them there.
+	// Near allows loopback, link-local, multicast and unspecified addresses as peer endpoints. It is for tests.
 	Near bool
-	// Changed is called after Current of a key has changed, and when the relay that it led to before has ended: WireGuard is
-	// to be told again then. It is not called concurrently with itself, and may call the Chooser.
+	// Changed is called when the result of Current changes for a key, and again when the key's previous relay has
+	// stopped. In both cases the caller must configure WireGuard's endpoint. Calls are not concurrent, and may use the
+	// Chooser.
 	Changed func(Key)
 }
 
-// Chooser chooses ways. Safe for concurrent use; no call blocks but Run.
+// Chooser selects an endpoint for each path. It is safe for concurrent use, and only Run blocks.
 type Chooser struct {
-	o        Options
+	opts     Options
 	wake     chan struct{}
 	excluded atomic.Pointer[[]netip.Prefix] // relays read it without mu
 
 	mu      sync.Mutex
-	entries map[Key]*entry     // guarded by mu, with what they point to
-	hosts   map[string]*lookup // guarded by mu; by HOST
+	entries map[Key]*entry        // guarded by mu, including the entries
+	hosts   map[string]*hostEntry // guarded by mu; by HOST
 }
 
 // entry is one path.
 type entry struct {
-	key    Key
-	wanted Candidates
-	choice choice
-	way    Way
+	key        Key
+	candidates Candidates
+	state      pathState
+	selection  Way
 }
 
 // New returns a Chooser without paths.
@@ -74,7 +77,7 @@ func New(o Options) *Chooser {
 	if o.Log == nil {
 		o.Log = zap.NewNop()
 	}
-	c := &Chooser{o: o, wake: make(chan struct{}, 1), entries: map[Key]*entry{}, hosts: map[string]*lookup{}}
+	c := &Chooser{opts: o, wake: make(chan struct{}, 1), entries: map[Key]*entry{}, hosts: map[string]*hostEntry{}}
 	c.excluded.Store(&[]netip.Prefix{})
 	return c
 }
@@ -90,84 +93,84 @@ func (c *Chooser) Exclude(cidrs []netip.Prefix) {
 	cidrs = slices.Clone(cidrs)
 	c.excluded.Store(&cidrs)
 	for _, e := range c.entries {
-		c.feedLocked(time.Now(), e)
+		c.updateCandidatesLocked(time.Now(), e)
 	}
-	c.poke()
+	c.enqueue()
 }
 
-// refuses reports whether an address cannot be a peer's: it is excluded, or belongs to this machine or its links.
-func (c *Chooser) refuses(a netip.Addr) bool {
+// isForbidden reports whether an address cannot be a peer's: it is excluded, or local to this node or its links.
+func (c *Chooser) isForbidden(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
-	return !c.o.Near && (a.IsUnspecified() || a.IsLoopback() || a.IsLinkLocalUnicast() || a.IsMulticast()) ||
+	return !c.opts.Near && (a.IsUnspecified() || a.IsLoopback() || a.IsLinkLocalUnicast() || a.IsMulticast()) ||
 		slices.ContainsFunc(*c.excluded.Load(), func(cidr netip.Prefix) bool { return cidr.Contains(a) })
 }
 
-// Set hands over all paths there are to be, as often as the caller likes. A path that stays keeps what is known of it,
-// and while it is up what it uses. A candidate that is not HOST:PORT is passed over.
-func (c *Chooser) Set(all map[Key]Candidates) {
+// Set replaces the set of paths, and may be called repeatedly. An existing path keeps its state, and keeps its endpoint
+// while it is up. Candidates that are not HOST:PORT are ignored.
+func (c *Chooser) Set(paths map[Key]Candidates) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
 	changed := false
-	for key, wanted := range all {
+	for key, candidates := range paths {
 		e := c.entries[key]
-		if e != nil && slices.Equal(e.wanted.UDP, wanted.UDP) && slices.Equal(e.wanted.TLS, wanted.TLS) {
+		if e != nil && slices.Equal(e.candidates.UDP, candidates.UDP) && slices.Equal(e.candidates.TLS, candidates.TLS) {
 			continue
 		}
 		if e == nil {
 			e = &entry{key: key}
 			c.entries[key] = e
 		}
-		e.wanted = Candidates{UDP: slices.Clone(wanted.UDP), TLS: slices.Clone(wanted.TLS)}
-		c.feedLocked(now, e)
+		e.candidates = Candidates{UDP: slices.Clone(candidates.UDP), TLS: slices.Clone(candidates.TLS)}
+		c.updateCandidatesLocked(now, e)
 		changed = true
 	}
 	for key := range c.entries {
-		if _, ok := all[key]; !ok {
+		if _, ok := paths[key]; !ok {
 			delete(c.entries, key)
 			changed = true
 		}
 	}
 	if changed {
-		c.poke()
+		c.enqueue()
 	}
 }
 
-// feedLocked hands an entry's choice what there is to choose from now.
-func (c *Chooser) feedLocked(now time.Time, e *entry) {
-	udp, waiting := c.targetsLocked(e.wanted.UDP)
+// updateCandidatesLocked passes an entry's valid, resolved candidates to its state machine.
+func (c *Chooser) updateCandidatesLocked(now time.Time, e *entry) {
+	udp, hasUDP := c.targetsLocked(e.candidates.UDP)
 	var tls []string
-	for _, name := range e.wanted.TLS {
-		if _, _, ok := split(name); ok && !slices.Contains(tls, name) {
+	for _, name := range e.candidates.TLS {
+		if _, _, ok := splitHostPort(name); ok && !slices.Contains(tls, name) {
 			tls = append(tls, name)
 		}
 	}
-	e.choice.set(now, udp, tls, waiting)
+	e.state.setCandidates(now, udp, tls, hasUDP)
 }
 
-// Report tells whether packets pass on a path now. Call it often: what is unchanged costs nothing. A path that Set does
-// not know is none of this Chooser's.
+// Report records whether a path carries traffic. Repeating the same state is cheap. Unknown keys are ignored.
 func (c *Chooser) Report(key Key, up bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e := c.entries[key]; e != nil && e.choice.up != up {
-		e.choice.report(time.Now(), up)
-		c.poke()
+	if e := c.entries[key]; e != nil && e.state.up != up {
+		e.state.setUp(time.Now(), up)
+		c.enqueue()
 	}
 }
 
-// Current is what a path is to use now; the zero Way when nothing is known: then the peer begins.
+// Current returns the endpoint that a path should use. The zero value means that none is known, and the peer must
+// initiate.
 func (c *Chooser) Current(key Key) Way {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.entries[key]; e != nil {
-		return e.way
+		return e.selection
 	}
 	return Way{}
 }
 
-// poke has Run look at everything.
-func (c *Chooser) poke() {
+// enqueue makes Run reconcile all paths.
+func (c *Chooser) enqueue() {
 	select {
 	case c.wake <- struct{}{}:
 	default:

@@ -24,52 +24,52 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/relay"
 )
 
-// world is a Chooser at work.
-type world struct {
+// fixture is a running Chooser.
+type fixture struct {
 	t       *testing.T
-	c       *Chooser
+	chooser *Chooser
 	mu      sync.Mutex
 	changed map[Key]int // guarded by mu
-	news    chan struct{}
+	notify  chan struct{}
 }
 
-func newWorld(t *testing.T, port uint16) *world {
+func newFixture(t *testing.T, port uint16) *fixture {
 	t.Helper()
-	w := &world{t: t, changed: map[Key]int{}, news: make(chan struct{}, 1)}
-	w.c = New(Options{Port: port, Near: true, Changed: func(key Key) {
+	w := &fixture{t: t, changed: map[Key]int{}, notify: make(chan struct{}, 1)}
+	w.chooser = New(Options{Port: port, Near: true, Changed: func(key Key) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.changed[key]++
 		select {
-		case w.news <- struct{}{}:
+		case w.notify <- struct{}{}:
 		default:
 		}
 	}})
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
-	wg.Go(func() { w.c.Run(ctx) })
+	wg.Go(func() { w.chooser.Run(ctx) })
 	t.Cleanup(func() { cancel(); wg.Wait() })
 	return w
 }
 
-// wait waits until the way of a key is right.
-func (w *world) wait(key Key, what string, right func(Way) bool) Way {
+// waitForSelection waits until the selection for a key satisfies cond.
+func (w *fixture) waitForSelection(key Key, what string, cond func(Way) bool) Way {
 	w.t.Helper()
 	deadline := time.After(15 * time.Second)
 	for {
-		if way := w.c.Current(key); right(way) {
-			return way
+		if sel := w.chooser.Current(key); cond(sel) {
+			return sel
 		}
 		select {
-		case <-w.news:
+		case <-w.notify:
 		case <-deadline:
-			w.t.Fatalf("%s: the way is %+v", what, w.c.Current(key))
+			w.t.Fatalf("%s: timed out with selection %+v", what, w.chooser.Current(key))
 		}
 	}
 }
 
-// told waits until a key was told of as changed so many times.
-func (w *world) told(key Key, times int) {
+// waitForChanged waits until Changed has been called for a key the given number of times.
+func (w *fixture) waitForChanged(key Key, times int) {
 	w.t.Helper()
 	deadline := time.After(15 * time.Second)
 	for {
@@ -80,71 +80,72 @@ func (w *world) told(key Key, times int) {
 			return
 		}
 		select {
-		case <-w.news:
+		case <-w.notify:
 		case <-deadline:
-			w.t.Fatalf("told %d times of a change, want %d", n, times)
+			w.t.Fatalf("Changed was called %d times, want %d", n, times)
 		}
 	}
 }
 
-// later makes what is due in a while due now.
-func (w *world) later(key Key, d time.Duration) {
-	w.c.mu.Lock()
-	defer w.c.mu.Unlock()
-	choice := &w.c.entries[key].choice
-	for _, t := range []*time.Time{&choice.turned, &choice.began, &choice.try, &choice.tried} {
+// advance simulates the passing of time for one path.
+func (w *fixture) advance(key Key, d time.Duration) {
+	w.chooser.mu.Lock()
+	defer w.chooser.mu.Unlock()
+	state := &w.chooser.entries[key].state
+	for _, t := range []*time.Time{&state.attemptStart, &state.udpStart, &state.nextProbe, &state.lastProbe} {
 		if !t.IsZero() {
 			*t = t.Add(-d)
 		}
 	}
-	w.c.poke()
+	w.chooser.enqueue()
 }
 
-func TestChooser_ChangedIsCalledAndSetTakesAway(t *testing.T) {
+func TestChooser_NotifiesAndRemovesPaths(t *testing.T) {
 	key, other := Key{Peer: "berlin"}, Key{Peer: "berlin", Slot: 1}
-	w := newWorld(t, 51820)
+	w := newFixture(t, 51820)
 	want := Way{Addr: netip.MustParseAddrPort("192.0.2.1:51820"), Transport: UDP, Name: "192.0.2.1:51820"}
-	wanted := map[Key]Candidates{key: {UDP: []string{"nonsense", "192.0.2.1:51820", "[2001:db8::1]:51820", "192.0.2.1:0"}}, other: {}}
-	w.c.Set(wanted)
-	w.wait(key, "first candidate", func(way Way) bool { return way == want })
-	w.c.Report(Key{Peer: "nobody"}, true)
-	w.c.Report(key, false)
-	w.later(key, udpTurn)
-	w.wait(key, "second candidate", func(way Way) bool { return way.Name == "[2001:db8::1]:51820" })
-	if way := w.c.Current(other); way != (Way{}) {
-		t.Errorf("a peer that begins has the way %+v", way)
+	paths := map[Key]Candidates{key: {UDP: []string{"nonsense", "192.0.2.1:51820", "[2001:db8::1]:51820", "192.0.2.1:0"}}, other: {}}
+	w.chooser.Set(paths)
+	w.waitForSelection(key, "first candidate", func(sel Way) bool { return sel == want })
+	w.chooser.Report(Key{Peer: "unknown"}, true)
+	w.chooser.Report(key, false)
+	w.advance(key, udpAttemptTimeout)
+	w.waitForSelection(key, "second candidate", func(sel Way) bool { return sel.Name == "[2001:db8::1]:51820" })
+	if sel := w.chooser.Current(other); sel != (Way{}) {
+		t.Errorf("a path without candidates has selection %+v", sel)
 	}
-	w.c.Set(wanted) // says nothing new
-	delete(wanted, key)
-	w.c.Set(wanted)
-	if way := w.c.Current(key); way != (Way{}) {
-		t.Errorf("a path that was taken away has the way %+v", way)
+	w.chooser.Set(paths) // no change
+	delete(paths, key)
+	w.chooser.Set(paths)
+	if sel := w.chooser.Current(key); sel != (Way{}) {
+		t.Errorf("a removed path has selection %+v", sel)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.changed[key] != 2 || w.changed[other] != 0 {
-		t.Errorf("told %v, want two changes of the first path only", w.changed)
+		t.Errorf("got Changed calls %v, want two changes of the first path only", w.changed)
 	}
 }
 
 func TestChooser_ResolvesNames(t *testing.T) {
 	key := Key{Peer: "berlin"}
-	w := newWorld(t, 51820)
-	w.c.Set(map[Key]Candidates{key: {UDP: []string{"localhost:51820"}}})
-	way := w.wait(key, "resolved", func(way Way) bool { return way.Addr.IsValid() })
-	if !way.Addr.Addr().IsLoopback() || way.Addr.Port() != 51820 || way.Name != "localhost:51820" {
-		t.Errorf("localhost is at %+v", way)
+	w := newFixture(t, 51820)
+	w.chooser.Set(map[Key]Candidates{key: {UDP: []string{"localhost:51820"}}})
+	sel := w.waitForSelection(key, "resolved", func(sel Way) bool { return sel.Addr.IsValid() })
+	if !sel.Addr.Addr().IsLoopback() || sel.Addr.Port() != 51820 || sel.Name != "localhost:51820" {
+		t.Errorf("localhost is at %+v", sel)
 	}
-	w.c.Set(nil)
-	w.c.Set(map[Key]Candidates{key: {UDP: []string{"nobody.invalid:51820"}, TLS: []string{"127.0.0.1:9"}}})
-	w.later(key, udpFor)
-	w.wait(key, "a name that does not resolve", func(way Way) bool { return way.Transport == TLS && way.Name == "127.0.0.1:9" })
+	w.chooser.Set(nil)
+	w.chooser.Set(map[Key]Candidates{key: {UDP: []string{"unknown.invalid:51820"}, TLS: []string{"127.0.0.1:9"}}})
+	w.advance(key, tlsFallbackDelay)
+	w.waitForSelection(key, "a name that does not resolve", func(sel Way) bool { return sel.Transport == TLS && sel.Name == "127.0.0.1:9" })
 }
 
-// TestChooser_StaysAway: a peer that names an address of this machine, or a name that leads there, gets no packet.
-func TestChooser_StaysAway(t *testing.T) {
+// TestChooser_SkipsLocalAddresses checks that an address local to this node is never a target, even if a name resolves
+// to it.
+func TestChooser_SkipsLocalAddresses(t *testing.T) {
 	c := New(Options{Port: 51820})
-	c.hosts["localhost"] = &lookup{addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("198.51.100.1")}}
+	c.hosts["localhost"] = &hostEntry{addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("198.51.100.1")}}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	got, _ := c.targetsLocked([]string{
@@ -152,7 +153,7 @@ func TestChooser_StaysAway(t *testing.T) {
 	})
 	want := []target{{"localhost:1", netip.MustParseAddrPort("198.51.100.1:1")}, {"192.0.2.1:1", netip.MustParseAddrPort("192.0.2.1:1")}}
 	if !slices.Equal(got, want) {
-		t.Errorf("packets go to %v, want %v", got, want)
+		t.Errorf("got targets %v, want %v", got, want)
 	}
 }
 
@@ -160,14 +161,14 @@ func TestChooser_StaysAway(t *testing.T) {
 func TestChooser_ExcludedCIDRs(t *testing.T) {
 	key, public := Key{Peer: "berlin"}, netip.MustParseAddr("198.51.100.1")
 	c := New(Options{Port: 51820})
-	c.hosts["peer.example"] = &lookup{addrs: []netip.Addr{
+	c.hosts["peer.example"] = &hostEntry{addrs: []netip.Addr{
 		netip.MustParseAddr("10.244.1.7"), netip.MustParseAddr("::ffff:10.244.1.8"), netip.MustParseAddr("fd00:10::7%eth0"), public,
 	}}
 	c.Set(map[Key]Candidates{key: {UDP: []string{"peer.example:1"}}})
 	c.Exclude([]netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00:10::/64")})
 	want := target{"peer.example:1", netip.AddrPortFrom(public, 1)}
-	if got := c.entries[key].choice; !slices.Equal(got.udp, []target{want}) || got.use != want {
-		t.Errorf("uses %v of %v, want only %v", got.use, got.udp, want)
+	if got := c.entries[key].state; !slices.Equal(got.udp, []target{want}) || got.udpTarget != want {
+		t.Errorf("uses %v of %v, want only %v", got.udpTarget, got.udp, want)
 	}
 }
 
@@ -181,7 +182,7 @@ func TestChooser_ExcludedCIDRs_TLS(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	c := New(Options{Port: uint16(listener.Addr().(*net.TCPAddr).Port), Near: true, Log: zap.New(core)})
 	c.Exclude([]netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")})
-	c.Set(map[Key]Candidates{{Peer: "berlin"}: {TLS: []string{fmt.Sprint("localhost:", c.o.Port)}}})
+	c.Set(map[Key]Candidates{{Peer: "berlin"}: {TLS: []string{fmt.Sprint("localhost:", c.opts.Port)}}})
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() { c.Run(t.Context()) })
@@ -196,8 +197,8 @@ func TestChooser_ExcludedCIDRs_TLS(t *testing.T) {
 	t.Fatal("the relay made no attempt")
 }
 
-// end is a WireGuard device without a link.
-type end struct {
+// testDevice is a WireGuard device without a link.
+type testDevice struct {
 	t    *testing.T
 	tun  *tuntest.ChannelTUN
 	dev  *device.Device
@@ -205,13 +206,13 @@ type end struct {
 	addr netip.Addr
 }
 
-func newEnd(t *testing.T, addr string) *end {
+func newTestDevice(t *testing.T, addr string) *testDevice {
 	t.Helper()
 	key, err := wgtypes.GeneratePrivateKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &end{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
+	e := &testDevice{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
 	e.dev = device.NewDevice(e.tun.TUN(), conn.NewStdNetBind(), device.NewLogger(device.LogLevelSilent, ""))
 	t.Cleanup(e.dev.Close)
 	e.set("private_key=%s\nlisten_port=0\n", hex.EncodeToString(key[:]))
@@ -221,21 +222,21 @@ func newEnd(t *testing.T, addr string) *end {
 	return e
 }
 
-func (e *end) set(format string, args ...any) {
+func (e *testDevice) set(format string, args ...any) {
 	e.t.Helper()
 	if err := e.dev.IpcSet(fmt.Sprintf(format, args...)); err != nil {
 		e.t.Fatal(err)
 	}
 }
 
-// get reads a value of the device.
-func (e *end) get(name string) string {
+// get returns a value from the device's configuration.
+func (e *testDevice) get(name string) string {
 	e.t.Helper()
-	said, err := e.dev.IpcGet()
+	config, err := e.dev.IpcGet()
 	if err != nil {
 		e.t.Fatal(err)
 	}
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(config) {
 		if value, ok := strings.CutPrefix(line, name+"="); ok {
 			return strings.TrimSpace(value)
 		}
@@ -243,12 +244,12 @@ func (e *end) get(name string) string {
 	return ""
 }
 
-func (e *end) listens() netip.AddrPort {
+func (e *testDevice) listenAddr() netip.AddrPort {
 	return netip.MustParseAddrPort("127.0.0.1:" + e.get("listen_port"))
 }
 
-// peer makes the peer anew, as the engine does when a way changes.
-func (e *end) peer(other *end, endpoint netip.AddrPort) {
+// resetPeer recreates the peer with an endpoint, as the engine does when the selection changes.
+func (e *testDevice) resetPeer(other *testDevice, endpoint netip.AddrPort) {
 	e.t.Helper()
 	key := other.key.PublicKey()
 	text := fmt.Sprintf("public_key=%s\nremove=true\npublic_key=%[1]s\nallowed_ip=%s/32\n", hex.EncodeToString(key[:]), other.addr)
@@ -258,15 +259,15 @@ func (e *end) peer(other *end, endpoint netip.AddrPort) {
 	e.set("%s", text)
 }
 
-// move tells where a peer is, as the engine does for one that packets led back to a relay.
-func (e *end) move(other *end, endpoint netip.AddrPort) {
+// setEndpoint updates a peer's endpoint, as the engine does when it has roamed back to a relay.
+func (e *testDevice) setEndpoint(other *testDevice, endpoint netip.AddrPort) {
 	e.t.Helper()
 	key := other.key.PublicKey()
 	e.set("public_key=%s\nupdate_only=true\nendpoint=%s\n", hex.EncodeToString(key[:]), endpoint)
 }
 
-// talk sends packets both ways, 20 ms apart, until the returned function is called, and counts what arrives at b.
-func talk(a, b *end) (arrived chan struct{}, stop func()) {
+// startTraffic sends packets in both directions every 20 ms until stop is called. It signals when one arrives at b.
+func startTraffic(a, b *testDevice) (arrived chan struct{}, stop func()) {
 	arrived = make(chan struct{}, 1)
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -299,13 +300,13 @@ func talk(a, b *end) (arrived chan struct{}, stop func()) {
 	return arrived, sync.OnceFunc(func() { close(done); wg.Wait() })
 }
 
-func await(t *testing.T, arrived <-chan struct{}, what string) {
+func waitForTraffic(t *testing.T, arrived <-chan struct{}, when string) {
 	t.Helper()
-	for range 2 { // the first may be of before
+	for range 2 { // the first signal may be stale
 		select {
 		case <-arrived:
 		case <-time.After(10 * time.Second):
-			t.Fatal("nothing arrives " + what)
+			t.Fatal("no packet arrived" + when)
 		}
 	}
 }
@@ -330,53 +331,54 @@ func startServer(t *testing.T, target netip.AddrPort) string {
 	return addr.String()
 }
 
-// TestChooser_GoesToTLSAndBack: UDP is silent, so that the tunnel goes over TLS; when UDP passes, it goes back.
-func TestChooser_GoesToTLSAndBack(t *testing.T) {
-	a, b := newEnd(t, "10.0.0.1"), newEnd(t, "10.0.0.2")
-	hole, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+// TestChooser_FallsBackToTLSAndRecovers checks that a path uses TLS while UDP is blocked, and returns to UDP when it
+// works.
+func TestChooser_FallsBackToTLSAndRecovers(t *testing.T) {
+	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	blackhole, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hole.Close()
-	server := startServer(t, b.listens())
+	defer blackhole.Close()
+	server := startServer(t, b.listenAddr())
 	key := Key{Peer: "berlin", Slot: 1}
-	w := newWorld(t, a.listens().Port()-1)
-	blocked := Candidates{UDP: []string{hole.LocalAddr().String()}, TLS: []string{server}}
-	w.c.Set(map[Key]Candidates{key: blocked})
-	w.wait(key, "at first", func(way Way) bool { return way.Transport == UDP })
-	w.later(key, udpFor)
-	way := w.wait(key, "UDP is silent", func(way Way) bool { return way.Transport == TLS })
-	if way.Name != server || !way.Addr.Addr().IsLoopback() {
-		t.Errorf("the way is %+v", way)
+	w := newFixture(t, a.listenAddr().Port()-1)
+	blocked := Candidates{UDP: []string{blackhole.LocalAddr().String()}, TLS: []string{server}}
+	w.chooser.Set(map[Key]Candidates{key: blocked})
+	w.waitForSelection(key, "at first", func(sel Way) bool { return sel.Transport == UDP })
+	w.advance(key, tlsFallbackDelay)
+	sel := w.waitForSelection(key, "UDP is blocked", func(sel Way) bool { return sel.Transport == TLS })
+	if sel.Name != server || !sel.Addr.Addr().IsLoopback() {
+		t.Errorf("got selection %+v, want the relay", sel)
 	}
-	b.peer(a, netip.AddrPort{}) // first: a begins at once, and again only after 5 s
-	a.peer(b, way.Addr)
-	arrived, stop := talk(a, b)
+	b.resetPeer(a, netip.AddrPort{}) // configure b first: a sends a handshake at once, and retries only after 5 s
+	a.resetPeer(b, sel.Addr)
+	arrived, stop := startTraffic(a, b)
 	defer stop()
-	await(t, arrived, "over TLS")
-	w.c.Report(key, true)
+	waitForTraffic(t, arrived, "over TLS")
+	w.chooser.Report(key, true)
 
-	open := Candidates{UDP: []string{hole.LocalAddr().String(), b.listens().String()}, TLS: []string{server}}
-	w.c.Set(map[Key]Candidates{key: open})
-	w.later(key, tryEvery)
-	way = w.wait(key, "UDP passes", func(way Way) bool { return way.Transport == UDP })
-	if way.Addr != b.listens() {
-		t.Errorf("back on UDP the way is %+v, want the address that answered", way)
+	open := Candidates{UDP: []string{blackhole.LocalAddr().String(), b.listenAddr().String()}, TLS: []string{server}}
+	w.chooser.Set(map[Key]Candidates{key: open})
+	w.advance(key, udpProbeInterval)
+	sel = w.waitForSelection(key, "UDP works", func(sel Way) bool { return sel.Transport == UDP })
+	if sel.Addr != b.listenAddr() {
+		t.Errorf("back on UDP the selection is %+v, want the address that answered", sel)
 	}
-	a.peer(b, way.Addr)
-	await(t, arrived, "over UDP again")
-	w.c.mu.Lock()
-	e := w.c.entries[key]
-	w.c.mu.Unlock()
-	w.told(key, 4) // UDP, TLS, UDP, and that the relay has ended
-	a.move(b, way.Addr)
+	a.resetPeer(b, sel.Addr)
+	waitForTraffic(t, arrived, "over UDP again")
+	w.chooser.mu.Lock()
+	e := w.chooser.entries[key]
+	w.chooser.mu.Unlock()
+	w.waitForChanged(key, 4) // UDP, TLS, UDP, and the relay stopping
+	a.setEndpoint(b, sel.Addr)
 	for range 20 {
-		await(t, arrived, "once the relay has ended")
+		waitForTraffic(t, arrived, "after the relay stopped")
 	}
-	if at := a.get("endpoint"); at != b.listens().String() || b.get("endpoint") != a.listens().String() {
-		t.Errorf("the devices are at %s and %s, want both at each other's own port", at, b.get("endpoint"))
+	if got := a.get("endpoint"); got != b.listenAddr().String() || b.get("endpoint") != a.listenAddr().String() {
+		t.Errorf("the devices are at %s and %s, want both at each other's own port", got, b.get("endpoint"))
 	}
-	if !e.choice.up {
-		t.Error("going back to UDP was noticed as an interruption")
+	if !e.state.up {
+		t.Error("the path went down when it returned to UDP")
 	}
 }

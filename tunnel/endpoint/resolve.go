@@ -14,23 +14,22 @@ import (
 )
 
 const (
-	// resolveEvery is how often names are looked up while a path is down, resolveAgain after an error, and when a path
-	// goes down whose name was not looked up since.
-	resolveEvery  = 30 * time.Second
-	resolveAgain  = 3 * time.Second
-	lookupTimeout = 5 * time.Second
+	// While a path is down, its host names are resolved every resolveInterval, or resolveRetryInterval after an error.
+	resolveInterval      = 30 * time.Second
+	resolveRetryInterval = 3 * time.Second
+	lookupTimeout        = 5 * time.Second
 )
 
-// lookup is what is known of a name.
-type lookup struct {
-	addrs   []netip.Addr // of the last answer
-	next    time.Time    // when to ask again, if a path is down
+// hostEntry caches the addresses of a host name.
+type hostEntry struct {
+	addrs   []netip.Addr // from the last successful lookup
+	next    time.Time    // when to resolve again, if a path is down
 	running bool
-	failing bool // already said
+	failing bool // the error has been logged
 }
 
-// split parses HOST:PORT.
-func split(name string) (host string, port uint16, ok bool) {
+// splitHostPort parses HOST:PORT.
+func splitHostPort(name string) (host string, port uint16, ok bool) {
 	host, text, err := net.SplitHostPort(name)
 	if err != nil || host == "" {
 		return "", 0, false
@@ -39,14 +38,15 @@ func split(name string) (host string, port uint16, ok bool) {
 	return host, uint16(n), err == nil && n != 0
 }
 
-// targetsLocked lists the addresses of UDP candidates as far as they are known. waiting: there are candidates.
-func (c *Chooser) targetsLocked(names []string) (targets []target, waiting bool) {
+// targetsLocked returns the known addresses of UDP candidates. hasUDP is true if any candidate is well-formed, resolved
+// or not.
+func (c *Chooser) targetsLocked(names []string) (targets []target, hasUDP bool) {
 	for _, name := range names {
-		host, port, ok := split(name)
+		host, port, ok := splitHostPort(name)
 		if !ok {
 			continue
 		}
-		waiting = true
+		hasUDP = true
 		var addrs []netip.Addr
 		if a, err := netip.ParseAddr(host); err == nil {
 			addrs = []netip.Addr{a}
@@ -55,37 +55,37 @@ func (c *Chooser) targetsLocked(names []string) (targets []target, waiting bool)
 		}
 		for _, a := range addrs {
 			t := target{name, netip.AddrPortFrom(a.Unmap(), port)}
-			if !c.refuses(a) && !slices.ContainsFunc(targets, func(o target) bool { return o.addr == t.addr }) {
+			if !c.isForbidden(a) && !slices.ContainsFunc(targets, func(o target) bool { return o.addr == t.addr }) {
 				targets = append(targets, t)
 			}
 		}
 	}
-	return targets, waiting
+	return targets, hasUDP
 }
 
-// resolveLocked starts the lookups that are due for paths that are down, and returns when the next one is; zero: none.
-// A name that no path has any more is forgotten.
+// resolveLocked starts the lookups that are due for paths that are down or unresolved, and returns when the next is
+// due, or zero. It evicts host names that no path uses.
 func (c *Chooser) resolveLocked(ctx context.Context, r *runner, now time.Time) time.Time {
 	var next time.Time
 	used := map[string]bool{}
 	for _, e := range c.entries {
-		for _, name := range e.wanted.UDP {
-			host, _, ok := split(name)
+		for _, name := range e.candidates.UDP {
+			host, _, ok := splitHostPort(name)
 			if _, err := netip.ParseAddr(host); !ok || err == nil {
 				continue
 			}
 			used[host] = true
 			l := c.hosts[host]
 			if l == nil {
-				l = &lookup{}
+				l = &hostEntry{}
 				c.hosts[host] = l
 			}
-			if l.running || e.choice.up && len(l.addrs) > 0 {
+			if l.running || e.state.up && len(l.addrs) > 0 {
 				continue
 			}
 			if !now.Before(l.next) {
 				l.running = true
-				r.wg.Go(func() { c.lookUp(ctx, host) })
+				r.wg.Go(func() { c.resolveHost(ctx, host) })
 			} else if next.IsZero() || l.next.Before(next) {
 				next = l.next
 			}
@@ -99,11 +99,11 @@ func (c *Chooser) resolveLocked(ctx context.Context, r *runner, now time.Time) t
 	return next
 }
 
-// lookUp asks for the addresses of a name once.
-func (c *Chooser) lookUp(ctx context.Context, host string) {
-	asking, cancel := context.WithTimeout(ctx, lookupTimeout)
+// resolveHost performs one lookup of a host name and updates the paths that use it.
+func (c *Chooser) resolveHost(ctx context.Context, host string) {
+	lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	addrs, err := net.DefaultResolver.LookupNetIP(asking, "ip", host)
+	addrs, err := net.DefaultResolver.LookupNetIP(lookupCtx, "ip", host)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
@@ -111,24 +111,24 @@ func (c *Chooser) lookUp(ctx context.Context, host string) {
 	if l == nil || ctx.Err() != nil {
 		return
 	}
-	l.running, l.next = false, now.Add(resolveEvery)
+	l.running, l.next = false, now.Add(resolveInterval)
 	if err != nil {
-		l.next = now.Add(resolveAgain)
+		l.next = now.Add(resolveRetryInterval)
 		if !l.failing {
-			c.o.Log.Warn("endpoint of a peer does not resolve", zap.String("host", host), zap.Error(err))
+			c.opts.Log.Warn("failed to resolve peer endpoint", zap.String("host", host), zap.Error(err))
 		}
 	} else {
-		if i := slices.IndexFunc(addrs, c.refuses); i >= 0 && !slices.Contains(l.addrs, addrs[i]) {
-			c.o.Log.Warn("endpoint of a peer resolves to an address of this node or cluster, which is not tried", zap.String("host", host),
+		if i := slices.IndexFunc(addrs, c.isForbidden); i >= 0 && !slices.Contains(l.addrs, addrs[i]) {
+			c.opts.Log.Warn("ignoring an address of a peer endpoint that belongs to this node or cluster", zap.String("host", host),
 				zap.Stringer("address", addrs[i]))
 		}
 		l.addrs = addrs
 	}
 	l.failing = err != nil
 	for _, e := range c.entries {
-		if slices.ContainsFunc(e.wanted.UDP, func(name string) bool { h, _, _ := split(name); return h == host }) {
-			c.feedLocked(now, e)
+		if slices.ContainsFunc(e.candidates.UDP, func(name string) bool { h, _, _ := splitHostPort(name); return h == host }) {
+			c.updateCandidatesLocked(now, e)
 		}
 	}
-	c.poke()
+	c.enqueue()
 }

@@ -14,49 +14,49 @@ import (
 )
 
 const (
-	// linger is how long a relay goes on after UDP took over: WireGuard is told a little later, and what is under way
-	// still arrives.
-	linger = time.Second
-	// openAgain is when the port of a relay is opened again that could not be.
-	openAgain = time.Second
+	// relayDrainPeriod is how long a relay keeps running after the switch to UDP. WireGuard is reconfigured slightly
+	// later, and packets in flight must still arrive.
+	relayDrainPeriod = time.Second
+	// relayRetryInterval is the delay before retrying to open a relay's local port.
+	relayRetryInterval = time.Second
 )
 
-// running is a relay client at work.
-type running struct {
-	name   string
-	client *relay.Client
-	turned time.Time // the turn of the choice that it serves
-	until  time.Time // zero: in use; else when it ends
+// activeRelay is a running relay client.
+type activeRelay struct {
+	name         string
+	client       *relay.Client
+	attemptStart time.Time // of the attempt that the relay serves
+	stopAt       time.Time // zero while the relay is in use
 }
 
-// runner is what Run owns. Its methods are called with Chooser.mu held.
+// runner is the state that Run owns. Its methods are called with Chooser.mu held.
 type runner struct {
-	c      *Chooser
-	wg     sync.WaitGroup
-	relays map[*entry]*running
-	next   time.Time // when to pass again; zero: when something is told
+	chooser *Chooser
+	wg      sync.WaitGroup
+	relays  map[*entry]*activeRelay
+	next    time.Time // when to reconcile again; zero: only when an input changes
 }
 
-// by notes that there is something to do at a time; zero: there is not.
-func (r *runner) by(t time.Time) {
+// requeueAt schedules a reconcile no later than t. It ignores the zero time.
+func (r *runner) requeueAt(t time.Time) {
 	if !t.IsZero() && (r.next.IsZero() || t.Before(r.next)) {
 		r.next = t
 	}
 }
 
-// Run chooses until ctx ends and returns when all relays have ended.
+// Run selects endpoints until ctx is done, and returns when all relays have stopped.
 func (c *Chooser) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &runner{c: c, relays: map[*entry]*running{}}
+	r := &runner{chooser: c, relays: map[*entry]*activeRelay{}}
 	defer r.wg.Wait()
 	defer cancel()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		changed := c.pass(ctx, r)
+		changed := c.reconcile(ctx, r)
 		for _, key := range changed {
-			if c.o.Changed != nil {
-				c.o.Changed(key)
+			if c.opts.Changed != nil {
+				c.opts.Changed(key)
 			}
 		}
 		var due <-chan time.Time
@@ -73,117 +73,117 @@ func (c *Chooser) Run(ctx context.Context) {
 	}
 }
 
-// pass does what is due for all paths and lists those whose way has changed.
-func (c *Chooser) pass(ctx context.Context, r *runner) []Key {
+// reconcile advances all paths, and returns the keys for which Changed must be called.
+func (c *Chooser) reconcile(ctx context.Context, r *runner) []Key {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
 	var changed []Key
 	r.next = time.Time{}
-	r.by(c.resolveLocked(ctx, r, now))
+	r.requeueAt(c.resolveLocked(ctx, r, now))
 	for key, e := range c.entries {
-		try := e.choice.step(now)
-		way := r.way(ctx, now, e)
-		if try {
-			r.try(ctx, e)
+		probeUDP := e.state.step(now)
+		selection := r.syncSelection(ctx, now, e)
+		if probeUDP {
+			r.startUDPProbe(ctx, e)
 		}
-		r.by(e.choice.due())
-		if way != e.way {
-			c.o.Log.Info("way to a peer", zap.String("peer", key.Peer), zap.Int("slot", key.Slot), zap.String("transport", way.Transport),
-				zap.String("endpoint", way.Name), zap.Stringer("address", way.Addr))
-			e.way = way
+		r.requeueAt(e.state.nextDeadline())
+		if selection != e.selection {
+			c.opts.Log.Info("selected peer endpoint", zap.String("peer", key.Peer), zap.Int("slot", key.Slot), zap.String("transport", selection.Transport),
+				zap.String("endpoint", selection.Name), zap.Stringer("address", selection.Addr))
+			e.selection = selection
 			changed = append(changed, key)
 		}
 	}
-	return append(changed, r.sweep(now)...)
+	return append(changed, r.stopUnusedRelays(now)...)
 }
 
-// way makes the way that is chosen, with its relay.
-func (r *runner) way(ctx context.Context, now time.Time, e *entry) Way {
-	choice := &e.choice
-	run := r.relays[e]
+// syncSelection returns a path's current selection, and starts or renews its relay if needed.
+func (r *runner) syncSelection(ctx context.Context, now time.Time, e *entry) Way {
+	state := &e.state
+	active := r.relays[e]
 	switch {
-	case !choice.onTLS && choice.use.addr.IsValid():
-		return Way{Addr: choice.use.addr, Transport: UDP, Name: choice.use.name}
-	case !choice.onTLS:
+	case !state.onTLS && state.udpTarget.addr.IsValid():
+		return Way{Addr: state.udpTarget.addr, Transport: UDP, Name: state.udpTarget.name}
+	case !state.onTLS:
 		return Way{}
-	case run != nil && run.name == choice.relay:
-		if !choice.up && run.turned != choice.turned {
-			run.client.Renew()
+	case active != nil && active.name == state.relay:
+		if !state.up && active.attemptStart != state.attemptStart {
+			active.client.Renew()
 		}
-		run.turned, run.until = choice.turned, time.Time{}
+		active.attemptStart, active.stopAt = state.attemptStart, time.Time{}
 	default:
-		if run = r.open(ctx, e); run == nil {
-			r.by(now.Add(openAgain))
+		if active = r.startRelay(ctx, e); active == nil {
+			r.requeueAt(now.Add(relayRetryInterval))
 			return Way{}
 		}
 	}
-	return Way{Addr: run.client.LocalAddr(), Transport: TLS, Name: run.name}
+	return Way{Addr: active.client.LocalAddr(), Transport: TLS, Name: active.name}
 }
 
-// open starts the relay that a path has chosen in place of its former one.
-func (r *runner) open(ctx context.Context, e *entry) *running {
+// startRelay starts the relay that a path has selected, replacing the previous one.
+func (r *runner) startRelay(ctx context.Context, e *entry) *activeRelay {
 	if old := r.relays[e]; old != nil {
 		_ = old.client.Close()
 		delete(r.relays, e)
 	}
 	o := relay.Options{
-		Server: e.choice.relay, Log: r.c.o.Log, Refuse: r.c.refuses,
-		WireGuard: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), r.c.o.Port+uint16(e.key.Slot)),
+		Server: e.state.relay, Log: r.chooser.opts.Log, Refuse: r.chooser.isForbidden,
+		WireGuard: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), r.chooser.opts.Port+uint16(e.key.Slot)),
 	}
 	client, err := relay.Dial(o)
 	if err != nil {
-		r.c.o.Log.Warn("no relay", zap.String("peer", e.key.Peer), zap.Int("slot", e.key.Slot), zap.Error(err))
+		r.chooser.opts.Log.Warn("failed to start relay client", zap.String("peer", e.key.Peer), zap.Int("slot", e.key.Slot), zap.Error(err))
 		return nil
 	}
-	run := &running{name: e.choice.relay, client: client, turned: e.choice.turned}
-	r.relays[e] = run
-	r.wg.Go(func() { _ = client.Run(ctx) }) // tries for ever
-	return run
+	active := &activeRelay{name: e.state.relay, client: client, attemptStart: e.state.attemptStart}
+	r.relays[e] = active
+	r.wg.Go(func() { _ = client.Run(ctx) }) // reconnects until it is closed
+	return active
 }
 
-// try has the relay of a path find out whether UDP passes by now.
-func (r *runner) try(ctx context.Context, e *entry) {
-	run := r.relays[e]
-	if run == nil {
-		e.choice.failed(time.Now())
+// startUDPProbe uses a path's relay to test whether UDP works again.
+func (r *runner) startUDPProbe(ctx context.Context, e *entry) {
+	active := r.relays[e]
+	if active == nil {
+		e.state.probeFailed(time.Now())
 		return
 	}
-	targets := e.choice.udp
+	targets := e.state.udp
 	var addrs []netip.AddrPort
 	for _, t := range targets {
 		addrs = append(addrs, t.addr)
 	}
 	r.wg.Go(func() {
-		i, err := run.client.Try(ctx, addrs)
-		r.c.mu.Lock()
-		defer r.c.mu.Unlock()
+		i, err := active.client.Try(ctx, addrs)
+		r.chooser.mu.Lock()
+		defer r.chooser.mu.Unlock()
 		if err == nil {
-			e.choice.passed(time.Now(), targets[i])
+			e.state.probeSucceeded(time.Now(), targets[i])
 		} else {
-			e.choice.failed(time.Now())
+			e.state.probeFailed(time.Now())
 		}
-		r.c.poke()
+		r.chooser.enqueue()
 	})
 }
 
-// sweep ends the relays that no path uses any more, and lists the paths that go on without: packets that were under way
-// may have led WireGuard back to the relay.
-func (r *runner) sweep(now time.Time) (without []Key) {
-	for e, run := range r.relays {
-		gone := r.c.entries[e.key] != e
+// stopUnusedRelays stops the relays that no path uses. It returns the keys of those paths that still exist, because
+// packets in flight may have made WireGuard roam back to the relay.
+func (r *runner) stopUnusedRelays(now time.Time) (keys []Key) {
+	for e, active := range r.relays {
+		removed := r.chooser.entries[e.key] != e
 		switch {
-		case gone, !run.until.IsZero() && !now.Before(run.until):
-			_ = run.client.Close() // its Run ends
+		case removed, !active.stopAt.IsZero() && !now.Before(active.stopAt):
+			_ = active.client.Close() // stops its Run
 			delete(r.relays, e)
-			if !gone {
-				without = append(without, e.key)
+			if !removed {
+				keys = append(keys, e.key)
 			}
 			continue
-		case run.until.IsZero() && !e.choice.onTLS:
-			run.until = now.Add(linger)
+		case active.stopAt.IsZero() && !e.state.onTLS:
+			active.stopAt = now.Add(relayDrainPeriod)
 		}
-		r.by(run.until)
+		r.requeueAt(active.stopAt)
 	}
-	return without
+	return keys
 }
