@@ -25,24 +25,26 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// The test binary runs itself again, once per network namespace: wireguard-go opens its sockets where its process is.
-const roleVariable = "SPILLWAY_TUNNEL_TEST_ROLE"
+// roleEnv selects the role of a child process. The test binary runs itself once per network namespace, because
+// wireguard-go opens its sockets in the namespace of its process.
+const roleEnv = "SPILLWAY_TUNNEL_TEST_ROLE"
 
 func TestMain(m *testing.M) {
-	role := map[string]func() int{"node": nodeMain, "pod": podMain}[os.Getenv(roleVariable)]
+	role := map[string]func() int{"node": nodeMain, "pod": podMain}[os.Getenv(roleEnv)]
 	if role == nil {
 		os.Exit(m.Run())
 	}
-	// Before the first socket: Go tries IPv6 once, on the loopback device. If that is just coming up, it listens on IPv4 alone.
+	// Bring loopback up before the first socket. Go probes for IPv6 once, on loopback, and listens only on IPv4 if that
+	// fails.
 	if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
 		os.Exit(fail(err))
 	}
 	os.Exit(role())
 }
 
-// nodeMain runs an Engine: each line of stdin is a Topology, or a word; each answer is a line.
+// nodeMain runs an Engine. Each line of stdin is a Topology or a command, and gets one line of JSON in reply.
 func nodeMain() int {
-	// A /run of its own: the configuration sockets of devices of one name would collide.
+	// Mount a private /run: the configuration sockets of devices with the same name would collide.
 	if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
 		return fail(err)
 	}
@@ -53,7 +55,7 @@ func nodeMain() int {
 	if err != nil {
 		return fail(err)
 	}
-	if err := serveTCP(); err != nil { // an API server, to some tests
+	if err := serveTCP(); err != nil { // stands in for an API server in some tests
 		return fail(err)
 	}
 	engine, stop, err := runEngine(log)
@@ -69,74 +71,74 @@ func nodeMain() int {
 			return 0
 		}
 		if target, is := strings.CutPrefix(strings.TrimSpace(line), "ping "); is {
-			got, err := probeCall{"icmp", netip.AddrPortFrom(netip.MustParseAddr(target), 0), 10, false}.do()
+			got, err := probeRequest{"icmp", netip.AddrPortFrom(netip.MustParseAddr(target), 0), 10, false}.do()
 			if err != nil {
 				got = err.Error()
 			}
-			answer(got)
+			writeReply(got)
 			continue
 		}
 		if step, is := strings.CutPrefix(line, "upgrade "); is {
-			answer(fmt.Sprint(legacy.handle(step, log)))
+			writeReply(fmt.Sprint(legacy.handle(step, log)))
 			continue
 		}
 		switch line = strings.TrimSpace(line); line {
 		case "report":
-			answer(engine.Report())
-		case "cost": // what a while of nothing to do costs, per round
-			before, done := usage(), rounds(engine)
-			for range 5 { // a node with much to look at looks seldom by itself
+			writeReply(engine.Report())
+		case "cost": // CPU time of an idle reconcile
+			before, done := cpuTime(), reconcileCount(engine)
+			for range 5 { // a large cluster rarely resyncs by itself
 				<-time.After(time.Second)
 				engine.Check()
 			}
 			<-time.After(time.Second)
-			answer((usage() - before).Microseconds() / int64(rounds(engine)-done))
-		case "strip": // as somebody would who does not know whose the device is
-			none := wgtypes.Config{ReplacePeers: true}
-			answer(fmt.Sprint(engine.wg.ConfigureDevice(DeviceName(0), none)))
+			writeReply((cpuTime() - before).Microseconds() / int64(reconcileCount(engine)-done))
+		case "strip": // remove all WireGuard peers, as another program might
+			noPeers := wgtypes.Config{ReplacePeers: true}
+			writeReply(fmt.Sprint(engine.wg.ConfigureDevice(DeviceName(0), noPeers)))
 		case "foreign":
 			routes, err := ForeignRoutes()
 			if err != nil {
 				return fail(err)
 			}
-			answer(routes)
-		case "successor": // what the next agent on this node would make the kernel forget
+			writeReply(routes)
+		case "successor": // the CIDRs whose conntrack entries the next agent on this node would delete
 			stop()
-			var next packetState
-			if _, err := next.ensure(engine.planned.Packets); err != nil {
+			var next tableSyncer
+			if _, err := next.sync(engine.planned.Packets); err != nil {
 				return fail(err)
 			}
 			for _, c := range next.stale.changes {
-				if !c.plain {
-					next.stale.ranges = append(next.stale.ranges, c.remote)
+				if !c.untranslatedOnly {
+					next.stale.cidrs = append(next.stale.cidrs, c.remote)
 				}
 			}
-			answer(next.stale.ranges)
+			writeReply(next.stale.cidrs)
 		case "restart":
 			stop()
 			if engine, stop, err = runEngine(log); err != nil {
 				return fail(err)
 			}
-			answer("")
+			writeReply("")
 		case "clean":
 			stop()
 			if err := Clean(context.Background()); err != nil {
-				answer(err.Error())
+				writeReply(err.Error())
 				continue
 			}
-			answer("")
+			writeReply("")
 		default:
 			var t Topology
 			if err := json.Unmarshal([]byte(line), &t); err != nil {
 				return fail(err)
 			}
 			engine.Set(t)
-			answer(settle(engine))
+			writeReply(waitForApplied(engine))
 		}
 	}
 }
 
-// runEngine starts an Engine. stop returns when it has ended.
+// runEngine starts an Engine. stop waits for it to exit.
 func runEngine(log *zap.Logger) (engine *Engine, stop func(), err error) {
 	if engine, err = New(Options{Log: log, Interval: time.Second, Userspace: true}); err != nil {
 		return nil, nil, err
@@ -147,8 +149,8 @@ func runEngine(log *zap.Logger) (engine *Engine, stop func(), err error) {
 	return engine, func() { cancel(); wg.Wait() }, nil
 }
 
-// usage is the processor time that this process has used.
-func usage() time.Duration {
+// cpuTime returns the CPU time that this process has used.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		panic(err)
@@ -156,23 +158,24 @@ func usage() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-func rounds(e *Engine) uint64 {
+func reconcileCount(e *Engine) uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.status.rounds
+	return e.status.reconciles
 }
 
-// settle waits for a round that made everything as wanted; it returns the last trouble after 30 s, and gives up a first round after three minutes.
-func settle(engine *Engine) string {
-	began := time.Now()
+// waitForApplied returns "" once the Topology is applied. It returns the last error after 30 s, and waits up to three
+// minutes for the first reconcile.
+func waitForApplied(engine *Engine) string {
+	start := time.Now()
 	for {
 		engine.mu.Lock()
-		settled, err := engine.topo == engine.status.settled, engine.status.err
+		applied, err := engine.topo == engine.status.applied, engine.status.err
 		engine.mu.Unlock()
-		if settled {
+		if applied {
 			return ""
 		}
-		if waited := time.Since(began); waited > 3*time.Minute || err != nil && waited > 30*time.Second {
+		if waited := time.Since(start); waited > 3*time.Minute || err != nil && waited > 30*time.Second {
 			return fmt.Sprint(err)
 		}
 		<-time.After(5 * time.Millisecond)
@@ -184,7 +187,7 @@ func fail(err error) int {
 	return 1
 }
 
-func answer(v any) {
+func writeReply(v any) {
 	data, err := json.Marshal(v)
 	if err != nil {
 		panic(err)
@@ -192,15 +195,16 @@ func answer(v any) {
 	fmt.Println(string(data))
 }
 
-// probeCall is what a pod is to try.
-type probeCall struct {
-	Proto string // tcp, udp, icmp or stream
-	To    netip.AddrPort
-	Size  int
-	Once  bool // the way is known to be up: a lost packet is refused
+// probeRequest asks a pod to send traffic.
+type probeRequest struct {
+	Proto   string // tcp, udp, icmp or stream
+	To      netip.AddrPort
+	Size    int
+	NoRetry bool // the path is known to be up, so a lost packet counts as filtered
 }
 
-// podMain answers on TCP and UDP port 7000 with the source it saw and what it got, and makes calls that stdin asks for.
+// podMain runs an echo server on TCP and UDP port 7000 that prefixes its reply with the client's address. It also
+// executes the probe requests from stdin.
 func podMain() int {
 	for _, serve := range []func() error{serveTCP, serveUDP} {
 		if err := serve(); err != nil {
@@ -214,23 +218,23 @@ func podMain() int {
 	fmt.Println("ready")
 	in, streams := json.NewDecoder(os.Stdin), echoStreams{}
 	for {
-		var c probeCall
+		var c probeRequest
 		if err := in.Decode(&c); err != nil {
 			return 0
 		}
 		if c.Proto == "stream" {
-			answer(fmt.Sprint(streams.check(c.To)))
+			writeReply(fmt.Sprint(streams.check(c.To)))
 			continue
 		}
 		if step, is := strings.CutPrefix(c.Proto, "idle "); is {
-			answer(fmt.Sprint(idle.do(step, c.To)))
+			writeReply(fmt.Sprint(idle.do(step, c.To)))
 			continue
 		}
 		source, err := c.do()
 		if err != nil {
 			source = "error: " + err.Error()
 		}
-		answer(source)
+		writeReply(source)
 	}
 }
 
@@ -278,28 +282,28 @@ func serveUDP() error {
 	return nil
 }
 
-// do makes the call and returns the source address that the other side saw.
-func (c probeCall) do() (string, error) {
+// do sends the probe and returns the source address that the server saw.
+func (c probeRequest) do() (string, error) {
 	if c.Proto == "icmp" {
 		return c.ping()
 	}
-	patience, tries := callTimeout, 1
+	timeout, tries := callTimeout, 1
 	switch {
-	case c.Once:
-		patience = 200 * time.Millisecond
+	case c.NoRetry:
+		timeout = 200 * time.Millisecond
 	case c.Proto == "udp":
 		tries = 20
-		patience /= time.Duration(tries)
+		timeout /= time.Duration(tries)
 	}
-	conn, err := net.DialTimeout(c.Proto, c.To.String(), patience)
+	conn, err := net.DialTimeout(c.Proto, c.To.String(), timeout)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
 	payload := []byte(strings.Repeat("x", c.Size))
-	// Each try of UDP waits a little: the first large one may be lost to path MTU discovery.
+	// UDP is retried with a short timeout: the first large datagram may be lost to path MTU discovery.
 	for range tries {
-		_ = conn.SetDeadline(time.Now().Add(patience))
+		_ = conn.SetDeadline(time.Now().Add(timeout))
 		if _, err = conn.Write(payload); err != nil {
 			continue
 		}
@@ -314,8 +318,8 @@ func (c probeCall) do() (string, error) {
 	return "", err
 }
 
-// ping needs the source from nobody: an echo shows that both ways pass.
-func (c probeCall) ping() (string, error) {
+// ping returns "echo" instead of a source address. An echo reply shows that both directions work.
+func (c probeRequest) ping() (string, error) {
 	network, proto, kind := "ip4:icmp", 1, icmp.Type(ipv4.ICMPTypeEcho)
 	if c.To.Addr().Is6() {
 		network, proto, kind = "ip6:ipv6-icmp", 58, ipv6.ICMPTypeEchoRequest
@@ -332,7 +336,7 @@ func (c probeCall) ping() (string, error) {
 	}
 	const interval = 500 * time.Millisecond
 	tries := int(callTimeout / interval)
-	if c.Once {
+	if c.NoRetry {
 		tries = 1
 	}
 	for range tries {

@@ -13,22 +13,22 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/device"
 )
 
-// Clean takes everything of ours out of the kernel of this network namespace: links with all they have, routes, rules, nftables
-// tables, the connections with peers that connection tracking would go on to translate, and configuration sockets that a process
-// which was killed has left. It may be called again. An Engine must not run at the same time.
+// Clean removes all tunnel state from this network namespace: links and their addresses, routes, rules, nftables
+// tables, conntrack entries of connections with peers, and configuration sockets left by a killed process. It is
+// idempotent. It must not be called while an Engine is running.
 func Clean(context.Context) error {
-	var all []error
+	var errs []error
 	have, err := observe()
 	if err != nil {
 		return err
 	}
 	for _, c := range Diff(have, Config{}) {
-		all = append(all, apply(c))
+		errs = append(errs, apply(c))
 	}
-	all = append(all, removeTable())
-	// Last: until then another packet would have made an entry again.
-	all = append(all, forgetConnections(stale{ranges: peerRanges(have.Routes)}))
-	return errors.Join(append(all, removeDeviceState(DeviceName), removeDeviceState(legacyDeviceName))...)
+	errs = append(errs, removeTable())
+	// Conntrack goes last: while the routes and the table exist, any packet recreates its entry.
+	errs = append(errs, deleteStaleFlows(staleFlows{cidrs: peerCIDRs(have.Routes)}))
+	return errors.Join(append(errs, removeDeviceState(DeviceName), removeDeviceState(legacyDeviceName))...)
 }
 
 func removeTable() error {
@@ -51,7 +51,7 @@ func removeDeviceState(deviceName func(slot int) string) error {
 	var errs []error
 	for slot := range MaxSlots {
 		table := &nftables.Table{Name: device.CountingTable(deviceName(slot)), Family: nftables.TableFamilyINet}
-		conn.AddTable(table) // so that there is one to delete
+		conn.AddTable(table) // deleting a table that does not exist is an error
 		conn.DelTable(table)
 		errs = append(errs, device.RemoveSocket(deviceName(slot)))
 	}
@@ -61,9 +61,9 @@ func removeDeviceState(deviceName func(slot int) string) error {
 	return errors.Join(errs...)
 }
 
-// peerRanges are what routes of ours lead to at peers; those back to pods of this cluster are not among them: its own connections
-// with each other are nobody's business.
-func peerRanges(routes []Route) []netip.Prefix {
+// peerCIDRs returns the destinations of the routes to peers. It skips the routes to this cluster's own pods, whose
+// connections with each other must not be touched.
+func peerCIDRs(routes []Route) []netip.Prefix {
 	var out []netip.Prefix
 	for _, r := range routes {
 		if r.Table == tableMain || r.Table >= tableSlot && r.Table < tableSlot+MaxSlots {

@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// Config is everything of ours that this node's kernel is to hold. Items of one list are comparable and unordered.
+// Config is the desired kernel state of one node. The items of a list are comparable and unordered.
 type Config struct {
 	Links     []Link
 	Addresses []Address
@@ -21,56 +21,57 @@ type Config struct {
 	Rules     []Rule
 	Devices   []Device
 	Packets   Packets
-	// LeftOut is what was asked for and is not here.
+	// LeftOut lists the peer CIDRs that were skipped because they contain an address of this cluster's nodes or API
+	// server.
 	LeftOut []report.LeftOut
 }
 
 // Link is a network device.
 type Link struct {
 	Name string
-	// VXLAN says that it leads to the other nodes; else it is a WireGuard device.
+	// VXLAN marks the link to the other nodes. A link that is neither VXLAN nor Dummy is a WireGuard device.
 	VXLAN bool
-	// Dummy says that it leads nowhere and has addresses at which this node answers its own pods.
+	// Dummy marks the link that only holds the addresses on which this node serves DNS to its pods.
 	Dummy bool
 	MTU   int
-	// Local is the outer source of a VXLAN link.
+	// Local is the outer source address of a VXLAN link.
 	Local netip.Addr
 }
 
-// Address is one of a Link.
+// Address is an IP address assigned to a Link.
 type Address struct {
 	Link string
 	Addr netip.Prefix
 }
 
-// Neighbor is another node on the VXLAN link: Addr is the next hop of routes, MAC its link address, Node where the
-// outer packets go.
+// Neighbor is another node on the VXLAN link. Addr is the next hop that routes use, MAC is its link-layer address, and
+// Node is the destination of the encapsulated packets.
 type Neighbor struct {
 	Addr netip.Addr
 	MAC  string
 	Node netip.Addr
 }
 
-// Route is one of ours: all carry routeProtocol and are in our tables.
+// Route is a route in one of the tunnel's routing tables. All of them carry routeProtocol.
 type Route struct {
 	Table int
 	Dst   netip.Prefix
 	Link  string
 	Via   netip.Addr // zero: directly on the link
 	Src   netip.Addr // zero: the kernel chooses
-	MTU   int        // 0: that of the link
-	// Metric: of two routes to one range the lower wins as long as its link is there.
+	MTU   int        // 0: the link's MTU
+	// Metric orders routes to the same destination: the lowest wins as long as its link exists.
 	Metric int
 	// Blackhole drops packets silently. Such a route has no Link.
 	Blackhole bool
 }
 
-// Rule selects a table.
+// Rule is a policy routing rule that selects a table.
 type Rule struct {
 	Priority int
 	IPv6     bool
-	Mark     uint32 // 0: any; else under markMask
-	From     string // link by which the packet came; empty: any
+	Mark     uint32 // 0: any; otherwise compared under markMask
+	From     string // input link; empty: any
 	Table    int
 }
 
@@ -87,62 +88,64 @@ type Device struct {
 type DevicePeer struct {
 	Peer     string
 	Key      wgtypes.Key
-	Endpoint netip.AddrPort // zero: its packets tell
+	Endpoint netip.AddrPort // zero: learned from the peer's packets
 	Allowed  []netip.Prefix
 }
 
-// Packets is what nftables does with packets. Every range and address is as its packet shows it where it is judged.
+// Packets is the desired content of the nftables table. Each CIDR and address is given as it appears in the packet at
+// the hook that evaluates it.
 type Packets struct {
 	// Deprecated: Resume has no effect.
 	Resume bool
-	// PodsAnswer has probes for pods go on to them, since this kernel cannot refuse packets aloud.
+	// PodsAnswer forwards pod probes to the pods themselves, because this kernel cannot reject packets.
 	PodsAnswer bool
-	// Devices are the WireGuard links of this node, Underlay the VXLAN link or "".
+	// Devices are the WireGuard links of this node. Underlay is the VXLAN link, or "".
 	Devices  []string
 	Underlay string
-	// Uplink is the link by which the node reaches others outside the VXLAN. Plan does not know it.
+	// Uplink is the link that has the node's address. The Engine sets it; Plan does not.
 	Uplink string
-	Own    []netip.Prefix // pods of this cluster
-	Nodes  []netip.Addr   // of this cluster, where its pods have addresses among theirs; else none
-	// Self are this node's own addresses and those of its slots: probes are for them.
+	Own    []netip.Prefix // this cluster's pod CIDRs
+	Nodes  []netip.Addr   // node addresses; set only if pods and nodes share a subnet
+	// Self are the addresses of this node and its slots, on which it accepts probes.
 	Self  []netip.Addr
 	Peers []PacketPeer
-	// API endpoints; Service as peers address it per peer.
+	// API are the endpoints of the API server. Peers reach them at PacketPeer.API and APIPort.
 	API     []netip.AddrPort
 	APIPort uint16
 }
 
-// PacketPeer is a peer as packets show it.
+// PacketPeer is the nftables configuration for one peer. See Peer for the fields that they have in common.
 type PacketPeer struct {
 	Name string
-	// Remote are the ranges its packets come from, SlotRange that of its gateways' probes.
+	// Remote are the source CIDRs of the peer's packets. SlotRange is the source CIDR of its gateways' probes.
 	Remote    []netip.Prefix
 	SlotRange netip.Prefix
 	Reachable []netip.Addr
 	Ports     []Door
-	Doors     []Door // none where this node is no gateway
+	Doors     []Door // empty unless this node holds a slot
 	Services  []ServiceAddress
-	Twins     []netip.Addr // none without Services
-	// Guarded says that Strangers may not begin connections to it.
+	Twins     []netip.Addr // empty without Services
+	// Guarded forbids Strangers to open connections to the peer.
 	Guarded   bool
 	Strangers []netip.Addr
-	// Exchanges says that they may to Offered, and to Offers.
+	// Exchanges exempts connections to Offered and Offers from Guarded.
 	Exchanges bool
 	Offered   []netip.Addr
 	Offers    []Door
-	// Shortcuts are among Remote; Opened are further ranges that stand for ours.
+	// Shortcuts are a subset of Remote. Opened are additional aliases of local CIDRs.
 	Shortcuts []Shortcut
 	Opened    []PacketOpened
-	// Translate are our ranges that it sees as others, and its ranges, to whose packets that applies.
+	// Translate are the aliases of local CIDRs that this node applies to packets to and from Remote.
 	Translate []address.Alias
-	// API is the address under which it sees our API server; zero: it may not.
+	// API is the address at which the peer reaches this cluster's API server. Zero means no access.
 	API netip.Addr
-	// Slots is how many slots flows to it spread over; First says that our end comes first in the hash.
+	// Slots is the number of slots over which flows to the peer are spread. First is true if the local end of a flow
+	// comes first in the hash.
 	Slots int
 	First bool
 }
 
-// PacketOpened is an Opened as packets show it. Translate is this node's part of it.
+// PacketAllowedCIDR is the nftables configuration for an AllowedCIDR. Translate is this node's part of the alias.
 type PacketOpened struct {
 	As        netip.Prefix
 	Translate []address.Alias

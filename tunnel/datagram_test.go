@@ -16,11 +16,11 @@ import (
 // TestLargeDatagrams checks the limits and the workaround in docs/tunnel.md, "Large UDP datagrams".
 func TestLargeDatagrams(t *testing.T) {
 	t.Parallel()
-	const mtu, statsD = 1400, 1432 // world.topology sets this MTU
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
-	w.join(aliased, 1)
+	const mtu, statsD = 1400, 1432 // testNetwork.topology sets this MTU
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 1)
 	a, b := w.clusters[0], w.clusters[1]
-	w.dialIdle(a, b, aliased) // waits for the tunnel
+	w.dialIdle(a, b, aliasAll) // waits for the tunnel
 	v4, v6 := podEndpoints(b, a, 1)[0], podEndpoints(b, a, 1)[1]
 	for _, row := range []struct {
 		name      string

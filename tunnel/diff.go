@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// Change is one step from what is there to what is wanted.
+// Change is one step from the current kernel state to the desired one.
 type Change struct {
-	// Add: Item is put there, in place of what has its key. Else it is taken away.
+	// Add creates Item, replacing any item with the same key. If false, Item is deleted.
 	Add bool
 	// Item is a Link, Address, Neighbor, Route or Rule.
 	Item fmt.Stringer
 }
 
-// String is what an operator would type.
+// String returns the equivalent ip command.
 func (c Change) String() string {
 	text := c.Item.String()
 	if c.Add {
@@ -31,33 +31,35 @@ func (c Change) String() string {
 	}
 }
 
-// Diff lists the steps from have to want: everything new before anything goes, links first and last. Pure. Devices and
-// Packets are not compared here: WireGuard and nftables have their own ways.
+// Diff returns the changes that turn have into want. All additions precede all deletions; links are added first and
+// deleted last. It has no side effects. Devices and Packets are not compared, because WireGuard and nftables are synced
+// separately.
 func Diff(have, want Config) []Change {
-	addLinks, delLinks := compare(have.Links, want.Links, func(l Link) any { return [3]any{l.Name, l.VXLAN, l.Dummy} })
-	addAddrs, delAddrs := compare(have.Addresses, want.Addresses, func(a Address) any { return a })
-	addNeighbors, delNeighbors := compare(have.Neighbors, want.Neighbors, func(n Neighbor) any { return n.Addr })
-	addRoutes, delRoutes := compare(have.Routes, want.Routes, func(r Route) any { return [3]any{r.Table, r.Dst, r.Metric} })
-	addRules, delRules := compare(have.Rules, want.Rules, func(r Rule) any { return r })
+	addLinks, delLinks := diffItems(have.Links, want.Links, func(l Link) any { return [3]any{l.Name, l.VXLAN, l.Dummy} })
+	addAddrs, delAddrs := diffItems(have.Addresses, want.Addresses, func(a Address) any { return a })
+	addNeighbors, delNeighbors := diffItems(have.Neighbors, want.Neighbors, func(n Neighbor) any { return n.Addr })
+	addRoutes, delRoutes := diffItems(have.Routes, want.Routes, func(r Route) any { return [3]any{r.Table, r.Dst, r.Metric} })
+	addRules, delRules := diffItems(have.Rules, want.Rules, func(r Rule) any { return r })
 	out := append(addLinks, addAddrs...)
 	out = append(append(append(out, addNeighbors...), addRoutes...), addRules...)
 	out = append(append(append(out, delRules...), delRoutes...), delNeighbors...)
 	return append(append(out, delAddrs...), delLinks...)
 }
 
-// compare tells what is new or differs under its key, and which keys go.
-func compare[T interface {
+// diffItems matches items by key. It returns additions for new or changed items, and deletions for keys that are not
+// wanted.
+func diffItems[T interface {
 	comparable
 	fmt.Stringer
 }](have, want []T, key func(T) any) (add, del []Change) {
-	there, wanted := make(map[any]T, len(have)), make(map[any]bool, len(want))
+	existing, wanted := make(map[any]T, len(have)), make(map[any]bool, len(want))
 	for _, item := range have {
-		there[key(item)] = item
+		existing[key(item)] = item
 	}
 	for _, item := range want {
 		k := key(item)
 		wanted[k] = true
-		if old, ok := there[k]; !ok || old != item {
+		if old, ok := existing[k]; !ok || old != item {
 			add = append(add, Change{Add: true, Item: item})
 		}
 	}

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package tunnel joins the pod networks of peered clusters on one node: a [Topology] (who the nodes, gateways and peers
-// are) becomes a [Config] (the links, WireGuard peers, routes, rules and nftables sets this node is to have), and an
-// [Engine] makes the kernel equal to it and keeps it so. It knows no Kubernetes and writes nothing but kernel state.
+// Package tunnel connects one node to the pod networks of peered clusters. [Plan] turns a [Topology] (nodes, gateways
+// and peers) into a [Config] (the node's links, WireGuard peers, routes, rules and nftables sets), and an [Engine]
+// reconciles the kernel with it. The package does not depend on Kubernetes and writes only kernel state.
 package tunnel

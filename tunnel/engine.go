@@ -21,73 +21,82 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/device"
 )
 
-// Options of an Engine.
+// Options configures an Engine.
 type Options struct {
 	Log *zap.Logger
 	// Userspace uses wireguard-go even where the kernel has WireGuard.
 	Userspace bool
-	// Sysctls is the folder with the kernel's network settings. Default: Sysctls.
+	// Sysctls is the directory of the network sysctls. Defaults to the constant Sysctls.
 	Sysctls string
-	// Interval at which kernel state is compared with what is wanted. Default 3 s. It grows with the size of the cluster.
+	// Interval is the time between resyncs of the kernel state. Defaults to 3 s, and grows with the size of the
+	// cluster.
 	Interval time.Duration
-	// Changed, if set, is called after each round that changed the kernel, succeeded for the first time with a Topology,
-	// or has another error than the one before. It must not block.
+	// Changed, if set, is called after each reconcile that changed the kernel, applied a Topology for the first time,
+	// or ended with a different error than the previous one. It must not block.
 	Changed func()
 }
 
-// defaultInterval leaves two seconds of the five within which what somebody took away must be back.
+// defaultInterval leaves a margin of 2 s on the goal of restoring deleted kernel state within 5 s.
 const defaultInterval = 3 * time.Second
 
-// Engine keeps the kernel of the network namespace it runs in equal to the last Topology. Make it with New, then Run it
+// Engine reconciles the kernel state of its network namespace with the latest Topology. Create it with New and call Run
 // once. Its other methods are safe for concurrent use.
 type Engine struct {
-	o      Options
-	wg     *wgctrl.Client
-	wake   chan struct{}
-	opened map[string]*device.Device // by link; belongs to Run
-	sent   map[string]map[wgtypes.Key]told
-	nft    packetState
-	last   plannedFor // belongs to Run
+	opts      Options
+	wg        *wgctrl.Client
+	wake      chan struct{}
+	opened    map[string]*device.Device // by link name; owned by Run
+	endpoints map[string]map[wgtypes.Key]configuredEndpoint
+	nft       tableSyncer
+	lastPlan  cachedPlan // owned by Run
 
-	legacyRemoved bool // belongs to Run; removeLegacyLinks has succeeded
+	legacyRemoved bool // owned by Run; removeLegacyLinks has succeeded
 
-	mu      sync.Mutex
-	topo    *Topology                 // guarded by mu; nil before Set
-	renew   map[[2]any]time.Time      // guarded by mu; {peer, slot} to renew → unless there is a session since
-	planned Config                    // guarded by mu; of the last round
-	status  roundStatus               // guarded by mu
-	devices map[string]*device.Device // guarded by mu; copy of opened for reports
-	stats   cachedStats               // guarded by mu
+	mu       sync.Mutex
+	topo     *Topology                 // guarded by mu; nil before Set
+	renewals map[[2]any]time.Time      // guarded by mu; the since argument of pending Renew calls, by {peer, slot}
+	planned  Config                    // guarded by mu; from the last reconcile
+	status   reconcileStatus           // guarded by mu
+	devices  map[string]*device.Device // guarded by mu; copy of opened for reports
+	stats    cachedStats               // guarded by mu
 }
 
-// roundStatus is what the last round found.
-type roundStatus struct {
-	at      time.Time
-	took    time.Duration
-	err     error
-	mtu     int
-	have    Config
-	repairs uint64
-	rounds  uint64
-	settled *Topology // with which a round has succeeded last
-	changed bool      // anything worth telling
+// reconcileStatus is the result of the last reconcile.
+type reconcileStatus struct {
+	startTime  time.Time
+	duration   time.Duration
+	err        error
+	mtu        int
+	observed   Config
+	repairs    uint64
+	reconciles uint64
+	applied    *Topology // the Topology, if the reconcile succeeded
+	changed    bool      // the kernel was changed, or a new Topology was applied
 }
 
-// New returns an Engine that does nothing before Run.
+// cachedPlan is the last result of Plan, with its inputs.
+type cachedPlan struct {
+	topo      *Topology
+	uplink    string
+	uplinkMTU int
+	config    Config
+}
+
+// New returns an Engine. It does nothing until Run is called.
 func New(o Options) (*Engine, error) {
 	o.Interval = cmp.Or(o.Interval, defaultInterval)
 	o.Sysctls = cmp.Or(o.Sysctls, Sysctls)
 	client, err := wgctrl.New()
 	if err != nil {
-		return nil, fmt.Errorf("open the way to WireGuard devices: %w", err)
+		return nil, fmt.Errorf("create WireGuard client: %w", err)
 	}
 	return &Engine{
-		o: o, wg: client, wake: make(chan struct{}, 1), opened: map[string]*device.Device{}, renew: map[[2]any]time.Time{},
-		sent: map[string]map[wgtypes.Key]told{},
+		opts: o, wg: client, wake: make(chan struct{}, 1), opened: map[string]*device.Device{}, renewals: map[[2]any]time.Time{},
+		endpoints: map[string]map[wgtypes.Key]configuredEndpoint{},
 	}, nil
 }
 
-// Set hands over what this node is to know. It does not block; handing over the same again costs a comparison.
+// Set replaces the desired Topology. It does not block, and setting an equal Topology costs only a comparison.
 func (e *Engine) Set(t Topology) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -95,53 +104,55 @@ func (e *Engine) Set(t Topology) {
 		return
 	}
 	e.topo = &t
-	e.kick()
+	e.enqueue()
 }
 
-// Renew begins a new session with a peer whose probes fail, unless both have begun one since. It does not block.
+// Renew starts a new WireGuard session with a peer whose probes fail, unless a handshake has completed after since. It
+// does not block.
 func (e *Engine) Renew(peer string, slot int, since time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.renew[[2]any{peer, slot}] = since
-	e.kick()
+	e.renewals[[2]any{peer, slot}] = since
+	e.enqueue()
 }
 
-// Check looks at the kernel soon, not only when its time has come. It does not block.
-func (e *Engine) Check() { e.kick() }
+// Check requests a reconcile without waiting for the next resync. It does not block.
+func (e *Engine) Check() { e.enqueue() }
 
-func (e *Engine) kick() {
+func (e *Engine) enqueue() {
 	select {
 	case e.wake <- struct{}{}:
 	default:
 	}
 }
 
-// MTU is the largest packet that fits into a tunnel from this node, bytes; 0 before the first round.
+// MTU returns the size in bytes of the largest packet that fits into a tunnel from this node, or 0 before the first
+// reconcile.
 func (e *Engine) MTU() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.status.mtu
 }
 
-// Run applies what was Set and repairs what others change, until ctx ends. WireGuard devices inside this process end
-// with it; everything else stays in the kernel.
+// Run applies the Topology and repairs drift until ctx is done. It then closes the userspace WireGuard devices and
+// leaves all other state in the kernel.
 func (e *Engine) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	losses, err := losses(ctx)
+	drift, err := watchDrift(ctx)
 	if err != nil {
 		return err
 	}
-	timer := time.NewTimer(e.o.Interval)
+	timer := time.NewTimer(e.opts.Interval)
 	defer timer.Stop()
 	defer e.closeDevices()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-losses:
-			// Many come at once, and some of them from ourselves.
-			timer.Reset(min(lossDelay, e.o.Interval))
+		case <-drift:
+			// Debounce: events come in bursts, and the Engine causes some of them itself.
+			timer.Reset(min(driftDebounce, e.opts.Interval))
 			select {
 			case <-ctx.Done():
 				return nil
@@ -151,8 +162,8 @@ func (e *Engine) Run(ctx context.Context) error {
 		case <-e.wake:
 		case <-timer.C:
 		}
-		e.round()
-		timer.Reset(resyncInterval(e.o.Interval, len(e.last.config.Neighbors)))
+		e.reconcile()
+		timer.Reset(resyncInterval(e.opts.Interval, len(e.lastPlan.config.Neighbors)))
 	}
 }
 
@@ -166,141 +177,142 @@ func resyncInterval(base time.Duration, neighbors int) time.Duration {
 func (e *Engine) closeDevices() {
 	for _, d := range e.opened {
 		if !d.Kernel() {
-			_ = d.Close() // the process ends
+			_ = d.Close() // the process is exiting
 		}
 	}
 	_ = e.wg.Close()
 }
 
-// round makes the kernel equal to what is wanted, as far as it goes: one thing that fails does not keep others away.
-func (e *Engine) round() {
+// reconcile applies the desired state to the kernel. A step that fails does not block the others.
+func (e *Engine) reconcile() {
 	e.mu.Lock()
-	topo, settled := e.topo, e.topo == e.status.settled
-	renewals := e.renew
-	e.renew = map[[2]any]time.Time{}
+	topo, alreadyApplied := e.topo, e.topo == e.status.applied
+	renewals := e.renewals
+	e.renewals = map[[2]any]time.Time{}
 	e.mu.Unlock()
 	if topo == nil {
 		return
 	}
-	began := time.Now()
-	uplink, underlay, err := underlayLinkOf(*topo)
+	start := time.Now()
+	uplink, uplinkMTU, err := findUplink(*topo)
 	if err != nil {
-		e.finish(roundStatus{at: began, err: err}, Config{}, 0)
+		e.finishReconcile(reconcileStatus{startTime: start, err: err}, Config{}, 0)
 		return
 	}
-	want := e.plan(topo, uplink, underlay)
+	want := e.plan(topo, uplink, uplinkMTU)
 	have, repaired, err := e.applyAll(want)
 	err = errors.Join(err, e.renewPeers(want, renewals))
-	status := roundStatus{at: began, took: time.Since(began), err: err, have: have}
+	status := reconcileStatus{startTime: start, duration: time.Since(start), err: err, observed: have}
 	if err == nil {
-		status.settled = topo
+		status.applied = topo
 	}
-	status.mtu = InnerMTU(underlay, selfAddrs(*topo))
-	status.changed = len(repaired) > 0 || !settled && err == nil
-	if !settled {
+	status.mtu = InnerMTU(uplinkMTU, selfAddrs(*topo))
+	status.changed = len(repaired) > 0 || !alreadyApplied && err == nil
+	if !alreadyApplied {
 		repaired = nil
 	}
 	if len(repaired) > 0 {
-		e.o.Log.Warn("kernel state was changed by somebody and put right", zap.Strings("repaired", repaired))
+		e.opts.Log.Warn("repaired kernel state that another program changed", zap.Strings("repaired", repaired))
 	}
-	e.finish(status, want, len(repaired))
+	e.finishReconcile(status, want, len(repaired))
 }
 
-// plan is Plan, which is asked again only when something is new.
-func (e *Engine) plan(topo *Topology, uplink string, underlay int) Config {
-	if p := e.last; p.topo == topo && p.uplink == uplink && p.underlay == underlay {
+// plan calls Plan, or returns the cached result if the inputs have not changed.
+func (e *Engine) plan(topo *Topology, uplink string, uplinkMTU int) Config {
+	if p := e.lastPlan; p.topo == topo && p.uplink == uplink && p.uplinkMTU == uplinkMTU {
 		return p.config
 	}
-	want := Plan(*topo, underlay)
+	want := Plan(*topo, uplinkMTU)
 	if len(want.Packets.Peers) > 0 {
 		want.Packets.Uplink = uplink
 	}
-	if len(want.LeftOut) > 0 && !slices.Equal(want.LeftOut, e.last.config.LeftOut) {
-		e.o.Log.Warn("ranges of peers hold addresses of this cluster's own machines: nothing is sent there", zap.Any("ranges", want.LeftOut))
+	if len(want.LeftOut) > 0 && !slices.Equal(want.LeftOut, e.lastPlan.config.LeftOut) {
+		e.opts.Log.Warn("not routing peer CIDRs that contain an address of this cluster's nodes or API server", zap.Any("ranges", want.LeftOut))
 	}
-	e.last = plannedFor{topo: topo, uplink: uplink, underlay: underlay, config: want}
+	e.lastPlan = cachedPlan{topo: topo, uplink: uplink, uplinkMTU: uplinkMTU, config: want}
 	return want
 }
 
-func (e *Engine) finish(s roundStatus, want Config, repairs int) {
-	if e.remember(s, want, repairs) && e.o.Changed != nil {
-		e.o.Changed()
+func (e *Engine) finishReconcile(s reconcileStatus, want Config, repairs int) {
+	if e.recordStatus(s, want, repairs) && e.opts.Changed != nil {
+		e.opts.Changed()
 	}
 }
 
-// remember keeps what a round found for reports; it says whether that is news.
-func (e *Engine) remember(s roundStatus, want Config, repairs int) (news bool) {
+// recordStatus stores the result of a reconcile for reports, and returns whether Options.Changed should be called.
+func (e *Engine) recordStatus(s reconcileStatus, want Config, repairs int) (changed bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	news = s.changed || fmt.Sprint(s.err) != fmt.Sprint(e.status.err)
+	changed = s.changed || fmt.Sprint(s.err) != fmt.Sprint(e.status.err)
 	if s.err != nil && (e.status.err == nil || e.status.err.Error() != s.err.Error()) {
-		e.o.Log.Warn("kernel state is not as wanted", zap.Error(s.err))
+		e.opts.Log.Warn("failed to reconcile kernel state", zap.Error(s.err))
 	}
-	s.repairs, s.rounds = e.status.repairs+uint64(repairs), e.status.rounds+1
+	s.repairs, s.reconciles = e.status.repairs+uint64(repairs), e.status.reconciles+1
 	s.mtu = cmp.Or(s.mtu, e.status.mtu)
 	e.status, e.planned, e.stats = s, want, cachedStats{}
 	e.devices = map[string]*device.Device{}
 	for name, d := range e.opened {
 		e.devices[name] = d
 	}
-	return news
+	return changed
 }
 
-// applyAll does one round; done names the differences it found, as an operator would type their repair.
-func (e *Engine) applyAll(want Config) (have Config, done []string, err error) {
+// applyAll applies want to the kernel. repaired describes each difference that it found, as an ip command where there
+// is one.
+func (e *Engine) applyAll(want Config) (have Config, repaired []string, err error) {
 	if !e.legacyRemoved {
-		if err := removeLegacyLinks(want, e.o.Log); err != nil {
+		if err := removeLegacyLinks(want, e.opts.Log); err != nil {
 			return have, nil, fmt.Errorf("remove the links of an earlier release: %w", err)
 		}
 		e.legacyRemoved = true
 	}
-	var all []error
-	note := func(what string, differs bool, err error) {
+	var errs []error
+	record := func(what string, differs bool, err error) {
 		if differs {
-			done = append(done, what)
+			repaired = append(repaired, what)
 		}
 		if err != nil {
-			all = append(all, err)
+			errs = append(errs, err)
 		}
 	}
 	opened, err := e.ensureDevices(want)
-	note("wireguard device", opened, err)
+	record("wireguard device", opened, err)
 	if have, err = observe(); err != nil {
-		return have, done, errors.Join(append(all, err)...)
+		return have, repaired, errors.Join(append(errs, err)...)
 	}
-	// Translations come before routes: the first packet of a connection decides how all of it is translated.
-	changed, err := e.nft.ensure(want.Packets)
-	note("nftables table", changed, err)
+	// NAT rules go before routes: a connection's first packet determines its NAT.
+	changed, err := e.nft.sync(want.Packets)
+	record("nftables table", changed, err)
 	changes := Diff(have, want)
 	added := 0
 	for added < len(changes) && changes[added].Add {
-		note(changes[added].String(), true, apply(changes[added]))
+		record(changes[added].String(), true, apply(changes[added]))
 		added++
 	}
-	note("", false, settings(e.o.Sysctls, want))
+	record("", false, applySysctls(e.opts.Sysctls, want))
 	for _, d := range want.Devices {
-		if e.sent[d.Link] == nil {
-			e.sent[d.Link] = map[wgtypes.Key]told{}
+		if e.endpoints[d.Link] == nil {
+			e.endpoints[d.Link] = map[wgtypes.Key]configuredEndpoint{}
 		}
-		changed, err := configure(e.wg, d, e.sent[d.Link])
-		note("wireguard peers of "+d.Link, changed, err)
+		changed, err := syncDevice(e.wg, d, e.endpoints[d.Link])
+		record("wireguard peers of "+d.Link, changed, err)
 		if opened := e.opened[d.Link]; opened != nil {
-			note("", false, opened.CountArrivals(d.Port))
+			record("", false, opened.CountArrivals(d.Port))
 		}
 	}
 	for _, c := range changes[added:] {
-		note(c.String(), true, apply(c))
+		record(c.String(), true, apply(c))
 	}
-	note("", false, e.nft.forget())
-	if len(done) > 0 { // the report is to say what is there now
-		if now, err := observe(); err == nil {
-			have = now
+	record("", false, e.nft.flushConntrack())
+	if len(repaired) > 0 { // reports must show the state after the changes
+		if current, err := observe(); err == nil {
+			have = current
 		}
 	}
-	return have, done, errors.Join(all...)
+	return have, repaired, errors.Join(errs...)
 }
 
-// ensureDevices opens the WireGuard devices that are wanted and closes the others.
+// ensureDevices opens the desired WireGuard devices and closes all others.
 func (e *Engine) ensureDevices(want Config) (changed bool, err error) {
 	wanted := map[string]int{}
 	for _, l := range want.Links {
@@ -308,52 +320,52 @@ func (e *Engine) ensureDevices(want Config) (changed bool, err error) {
 			wanted[l.Name] = l.MTU
 		}
 	}
-	var all []error
+	var errs []error
 	for name, d := range e.opened {
-		if _, ok := wanted[name]; ok && !ended(d, name) {
+		if _, ok := wanted[name]; ok && !isDeviceDeleted(d, name) {
 			continue
 		}
-		all = append(all, d.Close())
+		errs = append(errs, d.Close())
 		delete(e.opened, name)
-		delete(e.sent, name)
+		delete(e.endpoints, name)
 		changed = true
 	}
 	for name, mtu := range wanted {
 		if e.opened[name] != nil {
 			continue
 		}
-		d, err := device.Open(device.Options{Name: name, MTU: mtu, ForceUserspace: e.o.Userspace, Log: e.o.Log})
+		d, err := device.Open(device.Options{Name: name, MTU: mtu, ForceUserspace: e.opts.Userspace, Log: e.opts.Log})
 		changed = true
 		if err != nil {
-			all = append(all, err)
+			errs = append(errs, err)
 			continue
 		}
 		e.opened[name] = d
 	}
-	return changed, errors.Join(all...)
+	return changed, errors.Join(errs...)
 }
 
-// ended says that somebody removed the link of a device.
-func ended(d *device.Device, name string) bool {
+// isDeviceDeleted reports whether the device has stopped or its link no longer exists.
+func isDeviceDeleted(d *device.Device, name string) bool {
 	select {
 	case <-d.Done():
 		return true
 	default:
 	}
 	_, err := netlink.LinkByName(name)
-	return gone(err)
+	return isNotFound(err)
 }
 
 func (e *Engine) renewPeers(want Config, renewals map[[2]any]time.Time) error {
-	var all []error
+	var errs []error
 	for _, d := range want.Devices {
 		for _, p := range d.Peers {
 			if since, ok := renewals[[2]any{p.Peer, d.Slot}]; ok {
-				all = append(all, renew(e.wg, d, p, since))
+				errs = append(errs, renewSession(e.wg, d, p, since))
 			}
 		}
 	}
-	return errors.Join(all...)
+	return errors.Join(errs...)
 }
 
 func selfAddrs(t Topology) []netip.Addr {
@@ -365,8 +377,8 @@ func selfAddrs(t Topology) []netip.Addr {
 	return nil
 }
 
-// underlayLinkOf is the link that has this node's address, and its MTU.
-func underlayLinkOf(t Topology) (name string, mtu int, err error) {
+// findUplink returns the name and MTU of the link that has this node's address.
+func findUplink(t Topology) (name string, mtu int, err error) {
 	for _, self := range selfAddrs(t) {
 		addrs, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 		if err != nil {
@@ -385,8 +397,8 @@ func underlayLinkOf(t Topology) (name string, mtu int, err error) {
 	if len(t.Peers) == 0 {
 		return "", defaultMTU, nil
 	}
-	return "", 0, fmt.Errorf("no link of this node has an address of Node %s: is the agent on the host network, and is it told the right node?", t.Self)
+	return "", 0, fmt.Errorf("no link has an address of Node %s: check that the agent uses the host network and the correct node name", t.Self)
 }
 
-// defaultMTU is Ethernet's, bytes.
+// defaultMTU is the MTU of Ethernet, in bytes.
 const defaultMTU = 1500

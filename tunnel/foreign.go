@@ -15,37 +15,39 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// ForeignRoutes are the ranges to which this machine has routes that are not ours, in any table, sorted: what would no longer
-// be reached if a peer were seen there. The default route is not among them.
+// ForeignRoutes returns the sorted destinations of this node's routes in all tables, except the default route and the
+// tunnel's own. Using one of them for a peer would make it unreachable.
 func ForeignRoutes() ([]netip.Prefix, error) {
-	ours := map[int]bool{}
+	ownLinks := map[int]bool{}
 	links, err := netlink.LinkList()
 	if err != nil {
 		return nil, fmt.Errorf("list links: %w", err)
 	}
 	for _, l := range links {
-		ours[l.Attrs().Index] = isOwnLink(l.Attrs().Name)
+		ownLinks[l.Attrs().Index] = isOwnLink(l.Attrs().Name)
 	}
 	var out []netip.Prefix
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		every := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
-		err := netlink.RouteListFilteredIter(family, every, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
+		allTables := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
+		err := netlink.RouteListFilteredIter(family, allTables, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
 			dst, ok := prefixOf(r.Dst)
-			if ok && dst.Bits() > 0 && r.Protocol != routeProtocol && !ours[r.LinkIndex] && leads(r) {
+			if ok && dst.Bits() > 0 && r.Protocol != routeProtocol && !ownLinks[r.LinkIndex] && isUnicast(r) {
 				out = append(out, dst.Masked())
 			}
 			return true
 		})
-		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) { // then one that came or went meanwhile may be missing
-			return nil, fmt.Errorf("list the routes of this machine: %w", err)
+		// an interrupted dump may miss a route that changed meanwhile
+		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+			return nil, fmt.Errorf("list routes: %w", err)
 		}
 	}
 	slices.SortFunc(out, netip.Prefix.Compare)
 	return slices.Compact(out), nil
 }
 
-// leads says that a route is for packets to somebody. One that refuses them is too: somebody wants to keep them in.
-func leads(r netlink.Route) bool {
+// isUnicast reports whether a route applies to unicast packets. That includes blackhole, unreachable and prohibit
+// routes, which are there to keep such packets from leaving.
+func isUnicast(r netlink.Route) bool {
 	switch r.Type {
 	case unix.RTN_BROADCAST, unix.RTN_MULTICAST, unix.RTN_ANYCAST:
 		return false
@@ -53,15 +55,16 @@ func leads(r netlink.Route) bool {
 	return true
 }
 
-// guarded gives the peers of a Topology without the ranges that hold an address of a node or API server of this cluster, whoever
-// asked for them: with a route there a node loses its cluster, and nobody could tell it to take the route away.
-func guarded(t Topology) (peers []Peer, out []report.LeftOut) {
+// filterConflictingCIDRs returns the peers without the CIDRs that contain an address of this cluster's nodes or API
+// server, even if they were configured explicitly. Such a route would cut the node off from its cluster, so the node
+// could never learn that it should remove it.
+func filterConflictingCIDRs(t Topology) (peers []Peer, leftOut []report.LeftOut) {
 	var own []netip.Addr
 	for _, n := range t.Nodes {
 		own = append(own, n.Addrs...)
 	}
-	for _, at := range append(slices.Clone(t.API.Endpoints), t.API.Service) {
-		own = append(own, at.Addr())
+	for _, endpoint := range append(slices.Clone(t.API.Endpoints), t.API.Service) {
+		own = append(own, endpoint.Addr())
 	}
 	for _, peer := range t.Peers {
 		remote := make([]address.Alias, 0, len(peer.Remote))
@@ -71,10 +74,10 @@ func guarded(t Topology) (peers []Peer, out []report.LeftOut) {
 				remote = append(remote, m)
 				continue
 			}
-			out = append(out, report.LeftOut{Peer: peer.Name, Range: m.As, Holds: own[i]})
+			leftOut = append(leftOut, report.LeftOut{Peer: peer.Name, Range: m.As, Holds: own[i]})
 		}
 		peer.Remote = remote
 		peers = append(peers, peer)
 	}
-	return peers, out
+	return peers, leftOut
 }

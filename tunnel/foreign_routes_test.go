@@ -12,47 +12,47 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// TestOwnMachinesStayReachable: a peer that is to be seen as the network of our own nodes takes none of their packets, and what else
-// it has works.
-func TestOwnMachinesStayReachable(t *testing.T) {
-	w := newWorld(t, "10.1.0.0/16", "10.2.0.0/16")
-	w.join(real, 1)
+// TestConflictingCIDRKeepsNodesReachable checks that a peer CIDR equal to the node subnet is not routed, and that the
+// peer's other CIDRs still work.
+func TestConflictingCIDRKeepsNodesReachable(t *testing.T) {
+	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
+	w.join(aliasNodesOnly, 1)
 	a, b := w.clusters[0], w.clusters[1]
 	nodes := netip.PrefixFrom(a.nodeAddr(0), 24).Masked()
 	for j, n := range a.nodes {
-		topo := a.at(j)
+		topo := a.nodeTopology(j)
 		topo.Peers[0].Remote = append(topo.Peers[0].Remote, address.Alias{Range: nodes, As: nodes})
-		n.set(topo)
+		n.setTopology(topo)
 	}
 	for j, n := range a.nodes {
 		var got string
-		if n.ask("ping "+a.nodeAddr(1-j).String(), &got); got != "echo" {
-			t.Errorf("node %d does not reach the other: %s", j, got)
+		if n.request("ping "+a.nodeAddr(1-j).String(), &got); got != "echo" {
+			t.Errorf("node %d does not reach the other node: %s", j, got)
 		}
-		if got := a.pods[j].call(probeCall{"tcp", netip.AddrPortFrom(b.podAddr(1), podPort), 10, false}); got != a.podAddr(j).String() {
+		if got := a.pods[j].call(probeRequest{"tcp", netip.AddrPortFrom(b.podAddr(1), podPort), 10, false}); got != a.podAddr(j).String() {
 			t.Errorf("pod %d no longer reaches the peer: %s", j, got)
 		}
 		var r report.Tunnel
-		n.ask("report", &r)
+		n.request("report", &r)
 		if len(r.LeftOut) != 1 || r.LeftOut[0].Range != nodes || r.LeftOut[0].Peer != b.id {
-			t.Errorf("node %d says that it left out %v", j, r.LeftOut)
+			t.Errorf("node %d reports LeftOut %v, want only the node subnet", j, r.LeftOut)
 		}
 	}
 }
 
-// TestForeignRoutes: those of others count, in whatever table; those of ours, and the default route, do not.
+// TestForeignRoutes checks that routes in any table are listed, except the tunnel's own and the default route.
 func TestForeignRoutes(t *testing.T) {
-	w := newWorld(t, "10.1.0.0/16", "10.2.0.0/16")
+	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
 	n := w.clusters[0].nodes[0]
-	look := func() []netip.Prefix {
+	listRoutes := func() []netip.Prefix {
 		var out []netip.Prefix
-		n.ask("foreign", &out)
+		n.request("foreign", &out)
 		return out
 	}
-	before := look()
-	w.join(real, 1)
-	if after := look(); !slices.Equal(before, after) {
-		t.Errorf("a tunnel of ours makes routes of others: %v, before %v", after, before)
+	before := listRoutes()
+	w.join(aliasNodesOnly, 1)
+	if after := listRoutes(); !slices.Equal(before, after) {
+		t.Errorf("the tunnel's routes are listed as foreign: got %v, want %v", after, before)
 	}
 	if slices.ContainsFunc(before, func(p netip.Prefix) bool { return p.Bits() == 0 }) {
 		t.Errorf("the default route is among %v", before)
@@ -65,7 +65,7 @@ func TestForeignRoutes(t *testing.T) {
 			t.Fatalf("%s: %s", command, out)
 		}
 	}
-	after := look()
+	after := listRoutes()
 	for _, want := range []string{"10.101.77.0/24", "100.64.9.9/32", "172.20.0.0/16", "10.50.0.1/32", "fd00:77::/48"} {
 		if !slices.Contains(after, netip.MustParsePrefix(want)) {
 			t.Errorf("%s is not among %v", want, after)

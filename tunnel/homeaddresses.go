@@ -11,77 +11,78 @@ import (
 	"github.com/google/nftables/expr"
 )
 
-// A pod may know a Service by the address that it has at home: from a file, or from home's API. Where Services have other ranges here, packets of such
-// pods for that address go to what stands for the Service here, and answers come from where they were sent. Both is done to each packet, outside of
-// connection tracking, since that translates once only and the cluster's own translation of Services is still to come.
+// A twin may address a Service by its cluster IP at home, which it got from a file or from home's API server. If the
+// Service's copy has a different cluster IP here, the destination of such packets is rewritten to that IP, and the
+// source of the replies is rewritten back. The rewrite is stateless, because conntrack translates a connection only
+// once, and the cluster's own Service DNAT still has to follow.
 
-// byAddressMark is on connections that were made to an address of home, and for a moment on their packets: the bit beside those of markMask.
-const byAddressMark = 0x80
+// homeAddressMark marks connections to a home cluster IP, and briefly their packets. It is the bit next to markMask.
+const homeAddressMark = 0x80
 
 const (
-	beforeTracking = -310 // connection tracking is at -200
-	afterTracking  = -150
-	afterAll       = 300 // translations of sources are at 100
+	priorityBeforeConntrack = -310 // conntrack is at -200
+	priorityAfterConntrack  = -150
+	priorityAfterSNAT       = 300 // SNAT is at 100
 )
 
 func twinSet(peer int, f family) string    { return fmt.Sprintf("twins-%d-%s", peer, f.name) }
 func serviceMap(peer int, f family) string { return fmt.Sprintf("services-%d-%s", peer, f.name) }
-func answerMap(peer int, f family) string  { return fmt.Sprintf("answers-%d-%s", peer, f.name) }
+func replyMap(peer int, f family) string   { return fmt.Sprintf("answers-%d-%s", peer, f.name) }
 
-// homeAddresses makes the chains for that, if any peer has such Services.
-func (b *builder) homeAddresses() {
-	any := false
-	for i, p := range b.p.Peers {
+// addHomeAddressChains adds the chains that rewrite home cluster IPs, if any peer has such Services.
+func (b *tableBuilder) addHomeAddressChains() {
+	needed := false
+	for i, p := range b.packets.Peers {
 		if len(p.Services) == 0 {
 			continue
 		}
-		any = true
+		needed = true
 		for _, f := range families() {
-			there, back := f.serviceElements(p.Services)
-			b.set(&nftables.Set{Name: twinSet(i, f), KeyType: f.keyType()}, f.reach(p.Twins))
-			b.set(&nftables.Set{Name: serviceMap(i, f), IsMap: true, KeyType: f.keyType(), DataType: f.keyType()}, there)
-			b.set(&nftables.Set{Name: answerMap(i, f), IsMap: true, KeyType: f.keyType(), DataType: f.keyType()}, back)
+			toLocal, toHome := f.serviceElements(p.Services)
+			b.addSet(&nftables.Set{Name: twinSet(i, f), KeyType: f.keyType()}, f.addrElements(p.Twins))
+			b.addSet(&nftables.Set{Name: serviceMap(i, f), IsMap: true, KeyType: f.keyType(), DataType: f.keyType()}, toLocal)
+			b.addSet(&nftables.Set{Name: replyMap(i, f), IsMap: true, KeyType: f.keyType(), DataType: f.keyType()}, toHome)
 		}
 	}
-	if !any {
+	if !needed {
 		return
 	}
-	to := b.chain("home-addresses", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, beforeTracking)
-	noted := b.chain("home-connections", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, afterTracking)
-	from := b.chain("home-answers", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, afterAll)
-	b.rule(noted, marked(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}), mark(
+	requests := b.addChain("home-addresses", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityBeforeConntrack)
+	connections := b.addChain("home-connections", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAfterConntrack)
+	replies := b.addChain("home-answers", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityAfterSNAT)
+	b.addRule(connections, matchHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}), setHomeMark(
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}, true),
-		mark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, &expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, false))
-	for i, p := range b.p.Peers {
+		setHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, &expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, false))
+	for i, p := range b.packets.Peers {
 		if len(p.Services) == 0 {
 			continue
 		}
 		for _, f := range families() {
-			b.rule(to, f.is(), []expr.Any{f.source(1), in(twinSet(i, f)), f.destination(1),
-				&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: serviceMap(i, f)}, f.write(f.daddr)},
-				mark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, &expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, true))
-			b.rule(from, f.is(), marked(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}), []expr.Any{f.destination(1), in(twinSet(i, f)), f.source(1),
-				&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: answerMap(i, f)}, f.write(f.saddr)})
+			b.addRule(requests, f.match(), []expr.Any{f.loadSource(1), lookup(twinSet(i, f)), f.loadDestination(1),
+				&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: serviceMap(i, f)}, f.storeAddress(f.daddr)},
+				setHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, &expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, true))
+			b.addRule(replies, f.match(), matchHomeMark(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}), []expr.Any{f.loadDestination(1), lookup(twinSet(i, f)), f.loadSource(1),
+				&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: replyMap(i, f)}, f.storeAddress(f.saddr)})
 		}
 	}
 }
 
-// serviceElements are those of the maps from home's addresses to those here, and back.
-func (f family) serviceElements(services []ServiceAddress) (there, back []nftables.SetElement) {
+// serviceElements returns the map elements from home cluster IPs to local ones, and the reverse.
+func (f family) serviceElements(services []ServiceAddress) (toLocal, toHome []nftables.SetElement) {
 	element := func(from, to netip.Addr) nftables.SetElement {
 		return nftables.SetElement{Key: from.AsSlice(), Val: to.AsSlice()}
 	}
 	for _, s := range services {
 		if f.has(s.Home) {
-			there, back = append(there, element(s.Home, s.Here)), append(back, element(s.Here, s.Home))
+			toLocal, toHome = append(toLocal, element(s.Home, s.Here)), append(toHome, element(s.Here, s.Home))
 		}
 	}
-	return unique(there), unique(back)
+	return uniqueElements(toLocal), uniqueElements(toHome)
 }
 
-// write puts register 1 where an address of the packet is, and corrects the checksums.
-func (f family) write(offset uint32) expr.Any {
-	const pseudoHeader = 1 // NFT_PAYLOAD_L4CSUM_PSEUDOHDR: those of TCP, UDP and ICMPv6 cover the addresses
+// storeAddress writes register 1 to the address at the given header offset, and updates the checksums.
+func (f family) storeAddress(offset uint32) expr.Any {
+	const pseudoHeader = 1 // NFT_PAYLOAD_L4CSUM_PSEUDOHDR: TCP, UDP and ICMPv6 checksums cover the addresses
 	out := &expr.Payload{
 		OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: f.size, CsumFlags: pseudoHeader,
 	}
@@ -91,24 +92,24 @@ func (f family) write(offset uint32) expr.Any {
 	return out
 }
 
-// marked narrows a rule to what has byAddressMark in what load gives.
-func marked(load expr.Any) []expr.Any {
+// matchHomeMark matches if the mark that load reads has homeAddressMark.
+func matchHomeMark(load expr.Any) []expr.Any {
 	return []expr.Any{
 		load,
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(byAddressMark), Xor: make([]byte, 4)},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(homeAddressMark), Xor: make([]byte, 4)},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, 4)},
 	}
 }
 
-// mark sets byAddressMark or takes it away, and leaves the other bits.
-func mark(load, store expr.Any, set bool) []expr.Any {
+// setHomeMark sets or clears homeAddressMark and preserves the other bits.
+func setHomeMark(load, store expr.Any, set bool) []expr.Any {
 	bit := uint32(0)
 	if set {
-		bit = byAddressMark
+		bit = homeAddressMark
 	}
 	return []expr.Any{
 		load,
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(^uint32(byAddressMark)), Xor: binaryutil.NativeEndian.PutUint32(bit)},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(^uint32(homeAddressMark)), Xor: binaryutil.NativeEndian.PutUint32(bit)},
 		store,
 	}
 }

@@ -13,14 +13,14 @@ const (
 	linkPrefix = "cni-spill"
 	// underlayLink is the VXLAN link to the other nodes.
 	underlayLink = linkPrefix + "-vx"
-	// answerLink has the addresses at which this node answers DNS queries of its pods.
-	answerLink = linkPrefix + "-dns"
+	// dnsLink has the addresses on which this node serves DNS to its pods.
+	dnsLink = linkPrefix + "-dns"
 
 	// legacyLinkPrefix is the linkPrefix of earlier releases.
 	legacyLinkPrefix = "spillway"
 )
 
-// DeviceName is the WireGuard link of a slot.
+// DeviceName returns the name of a slot's WireGuard link.
 func DeviceName(slot int) string { return linkPrefix + strconv.Itoa(slot) }
 
 func legacyDeviceName(slot int) string { return legacyLinkPrefix + strconv.Itoa(slot) }

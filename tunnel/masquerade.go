@@ -36,7 +36,7 @@ const (
 func preserveMasqueraded(routes []Route) error {
 	var otherNodes []netip.Prefix
 	for _, r := range routes {
-		if r.Table == tableBack {
+		if r.Table == tableInbound {
 			otherNodes = append(otherNodes, r.Dst)
 		}
 	}
@@ -52,7 +52,7 @@ func preserveMasqueraded(routes []Route) error {
 		return fmt.Errorf("open conntrack: %w", err)
 	}
 	defer conn.Close()
-	peers := peerRanges(routes)
+	peers := peerCIDRs(routes)
 	for _, f := range flows {
 		if isEstablishedSNAT(f) && anyContains(peers, f.Forward.SrcIP) && anyContains(otherNodes, f.Reverse.SrcIP) {
 			err = cmp.Or(err, recreateFlow(conn, f))
@@ -109,7 +109,7 @@ func recreateFlow(conn *mdnetlink.Conn, f *netlink.ConntrackFlow) error {
 	}
 	_, deleteErr := conn.Receive()
 	_, createErr := conn.Receive()
-	return errors.Join(ignoreGone(deleteErr), createErr)
+	return errors.Join(ignoreNotFound(deleteErr), createErr)
 }
 
 func tupleAttr(kind int, src, dst net.IP, srcPort, dstPort uint16) *nl.RtAttr {

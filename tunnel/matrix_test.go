@@ -13,36 +13,36 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// aliased gives every range an alias that depends on who sees it: what differs least between the cases of a plan.
-func aliased(a, b *cluster, real netip.Prefix) netip.Prefix {
-	if real.Addr().Is6() {
-		bytes := real.Addr().As16()
-		bytes[2], bytes[3] = 0xa0+byte(b.number), byte(a.number)
-		return netip.PrefixFrom(netip.AddrFrom16(bytes), real.Bits())
+// aliasAll gives every CIDR an alias that is unique to the pair of clusters.
+func aliasAll(a, b *cluster, cidr netip.Prefix) netip.Prefix {
+	if cidr.Addr().Is6() {
+		bytes := cidr.Addr().As16()
+		bytes[2], bytes[3] = 0xa0+byte(b.index), byte(a.index)
+		return netip.PrefixFrom(netip.AddrFrom16(bytes), cidr.Bits())
 	}
-	if real.Bits() == 24 {
-		return netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 100, byte(10*b.number + a.number), 0}), 24)
+	if cidr.Bits() == 24 {
+		return netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 100, byte(10*b.index + a.index), 0}), 24)
 	}
-	return netip.PrefixFrom(netip.AddrFrom4([4]byte{100, byte(64 + 8*b.number + a.number), 0, 0}), 16)
+	return netip.PrefixFrom(netip.AddrFrom4([4]byte{100, byte(64 + 8*b.index + a.index), 0, 0}), 16)
 }
 
-// real shows pods as they are; nodes always have an alias.
-func real(a, b *cluster, r netip.Prefix) netip.Prefix {
+// aliasNodesOnly leaves pod CIDRs untranslated. Node CIDRs always have an alias.
+func aliasNodesOnly(a, b *cluster, r netip.Prefix) netip.Prefix {
 	if r.Bits() == 24 && r.Addr().Is4() {
-		return aliased(a, b, r)
+		return aliasAll(a, b, r)
 	}
 	return r
 }
 
-// oneSided: the first cluster has room for the second as it is, and not the other way round.
-func oneSided(a, b *cluster, r netip.Prefix) netip.Prefix {
-	if a.number == 0 {
-		return aliased(a, b, r)
+// aliasFirstCluster gives an alias to the pod CIDRs of the first cluster only.
+func aliasFirstCluster(a, b *cluster, r netip.Prefix) netip.Prefix {
+	if a.index == 0 {
+		return aliasAll(a, b, r)
 	}
-	return real(a, b, r)
+	return aliasNodesOnly(a, b, r)
 }
 
-func mapped(a netip.Addr, from, to netip.Prefix) netip.Addr {
+func mapAddr(a netip.Addr, from, to netip.Prefix) netip.Addr {
 	bytes, start := a.AsSlice(), to.Addr().AsSlice()
 	for i := range to.Bits() {
 		mask := byte(0x80 >> (i % 8))
@@ -52,30 +52,30 @@ func mapped(a netip.Addr, from, to netip.Prefix) netip.Addr {
 	return out
 }
 
-// TestMatrix: every pod reaches every pod of the other clusters by every protocol and size, and the server sees the
-// client 1:1.
+// TestMatrix checks that every pod reaches every pod of the other clusters with every protocol and packet size, and
+// that the server sees the client's address mapped 1:1.
 func TestMatrix(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		name  string
 		cidrs []string
-		as    seen
+		as    aliasFunc
 		slots int
 	}{
-		{"disjoint", []string{"10.1.0.0/16", "10.2.0.0/16"}, real, 1},
-		{"equal, three clusters", []string{"10.1.0.0/16", "10.1.0.0/16", "10.1.0.0/16"}, aliased, 1},
-		{"partly overlapping, one side has an alias", []string{"10.1.0.0/16", "10.2.0.0/16"}, oneSided, 1},
-		{"equal, two gateways", []string{"10.1.0.0/16", "10.1.0.0/16"}, aliased, 2},
-		{"disjoint, two gateways", []string{"10.1.0.0/16", "10.2.0.0/16"}, real, 2},
+		{"disjoint", []string{"10.1.0.0/16", "10.2.0.0/16"}, aliasNodesOnly, 1},
+		{"equal, three clusters", []string{"10.1.0.0/16", "10.1.0.0/16", "10.1.0.0/16"}, aliasAll, 1},
+		{"partly overlapping, one side has an alias", []string{"10.1.0.0/16", "10.2.0.0/16"}, aliasFirstCluster, 1},
+		{"equal, two gateways", []string{"10.1.0.0/16", "10.1.0.0/16"}, aliasAll, 2},
+		{"disjoint, two gateways", []string{"10.1.0.0/16", "10.2.0.0/16"}, aliasNodesOnly, 2},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, row.cidrs...)
+			w := newTestNetwork(t, row.cidrs...)
 			w.join(row.as, row.slots)
 			for _, from := range w.clusters {
 				for _, to := range w.clusters {
 					if from != to {
-						w.cell(from, to, row.as)
+						w.checkConnectivity(from, to, row.as)
 					}
 				}
 			}
@@ -83,8 +83,8 @@ func TestMatrix(t *testing.T) {
 	}
 }
 
-// cell tries all ways from one cluster to another.
-func (w *world) cell(from, to *cluster, as seen) {
+// checkConnectivity probes from every pod of one cluster to every pod of another.
+func (w *testNetwork) checkConnectivity(from, to *cluster, as aliasFunc) {
 	w.t.Helper()
 	for i, client := range from.pods {
 		for j := range to.pods {
@@ -93,9 +93,9 @@ func (w *world) cell(from, to *cluster, as seen) {
 				if v6 {
 					server, self, k = to.podAddr6(j), from.podAddr6(i), 1
 				}
-				target := mapped(server, to.ranges()[k], as(to, from, to.ranges()[k]))
-				want := mapped(self, from.ranges()[k], as(from, to, from.ranges()[k])).String()
-				for _, c := range []probeCall{
+				target := mapAddr(server, to.cidrs()[k], as(to, from, to.cidrs()[k]))
+				want := mapAddr(self, from.cidrs()[k], as(from, to, from.cidrs()[k])).String()
+				for _, c := range []probeRequest{
 					{"tcp", netip.AddrPortFrom(target, podPort), 10, false}, {"tcp", netip.AddrPortFrom(target, podPort), 3000, false},
 					{"udp", netip.AddrPortFrom(target, podPort), 10, false}, {"udp", netip.AddrPortFrom(target, podPort), 3000, false},
 					{"icmp", netip.AddrPortFrom(target, 0), 10, false}, {"icmp", netip.AddrPortFrom(target, 0), 3000, false},
@@ -113,43 +113,43 @@ func (w *world) cell(from, to *cluster, as seen) {
 	}
 }
 
-func (p *process) call(c probeCall) string {
+func (p *process) call(c probeRequest) string {
 	p.t.Helper()
 	data, err := json.Marshal(c)
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	var got string
-	p.ask(string(data), &got)
+	p.request(string(data), &got)
 	return got
 }
 
-// TestFilter: what is not opened is not reached, and counted; answers pass.
+// TestFilter checks that traffic that is not allowed is dropped and counted, and that replies pass.
 func TestFilter(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.2.0.0/16")
-	w.join(real, 1)
+	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
+	w.join(aliasNodesOnly, 1)
 	a, b := w.clusters[0], w.clusters[1]
 	for j, n := range b.nodes {
-		topo := b.at(j)
+		topo := b.nodeTopology(j)
 		topo.Peers[0].Reachable = nil
-		n.set(topo)
+		n.setTopology(topo)
 	}
 	for i, client := range a.pods {
 		for j := range b.pods {
-			if got := b.pods[j].call(probeCall{"tcp", netip.AddrPortFrom(a.podAddr(i), podPort), 3000, false}); got != b.podAddr(j).String() {
-				t.Errorf("an answer does not pass: %s", got)
+			if got := b.pods[j].call(probeRequest{"tcp", netip.AddrPortFrom(a.podAddr(i), podPort), 3000, false}); got != b.podAddr(j).String() {
+				t.Errorf("a reply was dropped: %s", got)
 			}
 			for _, proto := range []string{"tcp", "udp", "icmp"} {
-				if got := client.call(probeCall{proto, netip.AddrPortFrom(b.podAddr(j), podPort), 10, true}); !strings.HasPrefix(got, "error") {
-					t.Errorf("pod %d reaches pod %d of the peer by %s although it is not opened: %s", i, j, proto, got)
+				if got := client.call(probeRequest{proto, netip.AddrPortFrom(b.podAddr(j), podPort), 10, true}); !strings.HasPrefix(got, "error") {
+					t.Errorf("pod %d reaches pod %d of the peer over %s although it is not allowed: %s", i, j, proto, got)
 				}
 			}
 		}
 	}
 	for j, n := range b.nodes {
 		var r report.Tunnel
-		n.ask("report", &r)
+		n.request("report", &r)
 		refused := uint64(0)
 		for _, c := range r.Refused {
 			if c.Peer == a.id {
@@ -161,33 +161,34 @@ func TestFilter(t *testing.T) {
 		}
 	}
 	for _, target := range []string{"100.100.1.10", "100.100.1.11", "10.2.1.77", "10.2.0.8", "10.2.1.8"} {
-		if got := a.pods[1].call(probeCall{"icmp", netip.AddrPortFrom(netip.MustParseAddr(target), 0), 10, true}); got == "echo" {
-			t.Errorf("%s answers although it is not opened", target)
+		if got := a.pods[1].call(probeRequest{"icmp", netip.AddrPortFrom(netip.MustParseAddr(target), 0), 10, true}); got == "echo" {
+			t.Errorf("%s replies although it is not allowed", target)
 		}
 	}
 }
 
-// TestForPods: the node of a pod refuses probes for it aloud, and no pod has to be open for that. Nobody answers for an address that leads nowhere.
-func TestForPods(t *testing.T) {
+// TestPodProbes checks that a pod's node answers probes with a reset, even if the pod is not reachable for the peer. A
+// probe for an address that no node has gets no reply.
+func TestPodProbes(t *testing.T) {
 	t.Parallel()
-	for name, as := range map[string]seen{"disjoint": real, "equal": aliased} {
+	for name, as := range map[string]aliasFunc{"disjoint": aliasNodesOnly, "equal": aliasAll} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, "10.1.0.0/16", map[string]string{"disjoint": "10.2.0.0/16", "equal": "10.1.0.0/16"}[name])
+			w := newTestNetwork(t, "10.1.0.0/16", map[string]string{"disjoint": "10.2.0.0/16", "equal": "10.1.0.0/16"}[name])
 			w.join(as, 1)
 			a, b := w.clusters[0], w.clusters[1]
 			for j, n := range b.nodes {
-				topo := b.at(j)
+				topo := b.nodeTopology(j)
 				topo.Peers[0].Reachable = nil
-				n.set(topo)
+				n.setTopology(topo)
 			}
 			outside := b.podCIDR.Addr().As4()
-			outside[2] = 200 // of no node
+			outside[2] = 200 // in no node's pod CIDR
 			for j := range b.pods {
-				for at, want := range map[netip.Addr]bool{b.podAddr(j): true, netip.AddrFrom4(outside): false} {
-					target := netip.AddrPortFrom(mapped(at, b.podCIDR, as(b, a, b.podCIDR)), ProbePort)
-					got := a.pods[0].call(probeCall{"tcp", target, 10, !want})
+				for addr, want := range map[netip.Addr]bool{b.podAddr(j): true, netip.AddrFrom4(outside): false} {
+					target := netip.AddrPortFrom(mapAddr(addr, b.podCIDR, as(b, a, b.podCIDR)), ProbePort)
+					got := a.pods[0].call(probeRequest{"tcp", target, 10, !want})
 					if strings.Contains(got, "refused") != want {
-						t.Errorf("a probe for %s gets %q, want an answer %t", at, got, want)
+						t.Errorf("a probe for %s got %q, want a reset: %t", addr, got, want)
 					}
 				}
 			}
@@ -195,24 +196,24 @@ func TestForPods(t *testing.T) {
 	}
 }
 
-// TestDrift: what somebody takes away comes back.
+// TestDrift checks that kernel state deleted by another program is restored.
 func TestDrift(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
-	w.join(aliased, 1)
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 1)
 	a, b := w.clusters[0], w.clusters[1]
-	target := netip.AddrPortFrom(mapped(b.podAddr(1), b.podCIDR, aliased(b, a, b.podCIDR)), podPort)
+	target := netip.AddrPortFrom(mapAddr(b.podAddr(1), b.podCIDR, aliasAll(b, a, b.podCIDR)), podPort)
 	// Each attempt is a new connection: conntrack keeps the translation of one that began while the rules were missing.
 	recovers := func() bool {
 		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(100 * time.Millisecond) {
-			if !strings.HasPrefix(a.pods[1].call(probeCall{"tcp", target, 10, true}), "error") {
+			if !strings.HasPrefix(a.pods[1].call(probeRequest{"tcp", target, 10, true}), "error") {
 				return true
 			}
 		}
 		return false
 	}
 	if !recovers() {
-		t.Fatal("does not work from the start")
+		t.Fatal("no connectivity before any drift")
 	}
 	for _, broken := range []struct {
 		node  int
@@ -228,15 +229,16 @@ func TestDrift(t *testing.T) {
 	} {
 		var out string
 		if broken.shell == "strip" {
-			if a.nodes[broken.node].ask(broken.shell, &out); out != "<nil>" {
+			if a.nodes[broken.node].request(broken.shell, &out); out != "<nil>" {
 				t.Fatalf("node %d: %s: %s", broken.node, broken.shell, out)
 			}
 		} else {
-			for began := time.Now(); ; <-time.After(100 * time.Millisecond) { // what a row before has taken away may not be back yet
+			// the previous row's deletion may not be repaired yet
+			for start := time.Now(); ; <-time.After(100 * time.Millisecond) {
 				if out = a.nodes[broken.node].command("sh", "-c", broken.shell); out == "" {
 					break
 				}
-				if time.Since(began) > time.Minute {
+				if time.Since(start) > time.Minute {
 					t.Fatalf("node %d: %s: %s", broken.node, broken.shell, out)
 				}
 			}
@@ -246,46 +248,47 @@ func TestDrift(t *testing.T) {
 		}
 	}
 	var r report.Tunnel
-	a.nodes[0].ask("report", &r)
+	a.nodes[0].request("report", &r)
 	if r.Repairs == 0 || r.LastError != "" {
 		t.Errorf("%d repairs, last error %q; want some and none", r.Repairs, r.LastError)
 	}
 }
 
-// TestMatrix_NodeRangesUnknown: pods of other nodes are reached by the way of the cluster's own network.
-func TestMatrix_NodeRangesUnknown(t *testing.T) {
+// TestMatrix_NodePodCIDRsUnknown checks that pods on other nodes are reached over the cluster's own network.
+func TestMatrix_NodePodCIDRsUnknown(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
-	w.join(aliased, 1)
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 1)
 	for _, c := range w.clusters {
 		for i := range c.topo.Nodes {
 			c.topo.Nodes[i].PodCIDRs = nil
 		}
 		for j, n := range c.nodes {
-			n.set(c.at(j))
+			n.setTopology(c.nodeTopology(j))
 		}
 	}
-	w.cell(w.clusters[0], w.clusters[1], aliased)
+	w.checkConnectivity(w.clusters[0], w.clusters[1], aliasAll)
 	b := w.clusters[1]
 	for j, n := range b.nodes {
-		topo := b.at(j)
+		topo := b.nodeTopology(j)
 		topo.Peers[0].Reachable = nil
-		n.set(topo)
+		n.setTopology(topo)
 	}
 	a := w.clusters[0]
 	for j := range b.pods {
-		target := mapped(b.podAddr(j), b.podCIDR, aliased(b, a, b.podCIDR))
-		if got := a.pods[0].call(probeCall{"tcp", netip.AddrPortFrom(target, podPort), 10, true}); !strings.HasPrefix(got, "error") {
-			t.Errorf("pod %d is reached although it is not opened: %s", j, got)
+		target := mapAddr(b.podAddr(j), b.podCIDR, aliasAll(b, a, b.podCIDR))
+		if got := a.pods[0].call(probeRequest{"tcp", netip.AddrPortFrom(target, podPort), 10, true}); !strings.HasPrefix(got, "error") {
+			t.Errorf("pod %d is reachable although it is not allowed: %s", j, got)
 		}
 	}
 }
 
-// TestAPI: pods of a peer reach the API server wherever it listens, under the address that they see, and nothing beside it.
+// TestAPI checks that a peer's pods reach the API server at its alias, whichever node it runs on, and nothing else on
+// that node.
 func TestAPI(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
-	w.join(aliased, 1)
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 1)
 	a, b := w.clusters[0], w.clusters[1]
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
@@ -296,56 +299,56 @@ func TestAPI(t *testing.T) {
 		}
 		for _, c := range w.clusters {
 			for j, n := range c.nodes {
-				n.set(c.at(j))
+				n.setTopology(c.nodeTopology(j))
 			}
 		}
 		for i, pod := range a.pods {
-			if got := pod.call(probeCall{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 3000, false}); strings.HasPrefix(got, "error") {
+			if got := pod.call(probeRequest{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 3000, false}); strings.HasPrefix(got, "error") {
 				t.Errorf("pod %d does not reach the API server on node %d: %s", i, j, got)
 			}
-			for _, closed := range []probeCall{
+			for _, closed := range []probeRequest{
 				{"tcp", netip.AddrPortFrom(service.As.Addr(), 444), 10, true}, {"udp", netip.AddrPortFrom(service.As.Addr(), 443), 10, true},
 				{"icmp", netip.AddrPortFrom(service.As.Addr(), 0), 10, true},
-				{"tcp", netip.AddrPortFrom(mapped(b.nodeAddr(j), b.ranges()[2], aliased(b, a, b.ranges()[2])), podPort), 10, true},
+				{"tcp", netip.AddrPortFrom(mapAddr(b.nodeAddr(j), b.cidrs()[2], aliasAll(b, a, b.cidrs()[2])), podPort), 10, true},
 			} {
 				if got := pod.call(closed); !strings.HasPrefix(got, "error") {
-					t.Errorf("pod %d reaches %s port %d by %s: %s", i, closed.To.Addr(), closed.To.Port(), closed.Proto, got)
+					t.Errorf("pod %d reaches %s on closed port %d over %s: %s", i, closed.To.Addr(), closed.To.Port(), closed.Proto, got)
 				}
 			}
 		}
 	}
 }
 
-// TestClean: nothing of ours is left.
+// TestClean checks that removing the last peer, and Clean, each leave no state in the kernel.
 func TestClean(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
-	const look = "ip -o link | sed 's/@.*//' ; ip -o address | grep -v 'fe80'; ip rule; ip -6 rule; ip route show table all | grep -v ff00; ip -6 route show table all | grep -v 'fe80\\|ff00'; nft list ruleset | sed 's/packets.*//'; ls /run/wireguard/*.sock 2>/dev/null"
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	const dumpState = "ip -o link | sed 's/@.*//' ; ip -o address | grep -v 'fe80'; ip rule; ip -6 rule; ip route show table all | grep -v ff00; ip -6 route show table all | grep -v 'fe80\\|ff00'; nft list ruleset | sed 's/packets.*//'; ls /run/wireguard/*.sock 2>/dev/null"
 	a := w.clusters[0]
 	var before []string
 	for _, n := range a.nodes {
-		before = append(before, n.command("sh", "-c", look))
+		before = append(before, n.command("sh", "-c", dumpState))
 	}
-	w.join(aliased, 2)
+	w.join(aliasAll, 2)
 	for j, n := range a.nodes {
 		empty := Topology{ClusterID: a.id, Self: fmt.Sprintf("node-%d", j), Nodes: a.topo.Nodes}
-		if during := n.command("sh", "-c", look); during == before[j] {
-			t.Errorf("node %d: nothing was made", j)
+		if during := n.command("sh", "-c", dumpState); during == before[j] {
+			t.Errorf("node %d: no kernel state was created", j)
 		}
-		n.set(empty) // the last peer is gone
-		compareText(t, fmt.Sprintf("node %d after the last peer", j), before[j], n.command("sh", "-c", look))
-		n.set(a.at(j))
-		var trouble string
-		if n.ask("clean", &trouble); trouble != "" {
-			t.Error(trouble)
+		n.setTopology(empty) // the last peer is gone
+		compareText(t, fmt.Sprintf("node %d after the last peer", j), before[j], n.command("sh", "-c", dumpState))
+		n.setTopology(a.nodeTopology(j))
+		var failure string
+		if n.request("clean", &failure); failure != "" {
+			t.Error(failure)
 		}
-		compareText(t, fmt.Sprintf("node %d after clean", j), before[j], n.command("sh", "-c", look))
+		compareText(t, fmt.Sprintf("node %d after clean", j), before[j], n.command("sh", "-c", dumpState))
 	}
 }
 
 func compareText(t *testing.T, what, want, got string) {
 	t.Helper()
 	if want != got {
-		t.Errorf("%s: before\n%s\nnow\n%s", what, want, got)
+		t.Errorf("%s: want\n%s\ngot\n%s", what, want, got)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// observe reads what of ours is in the kernel.
+// observe reads the tunnel's links, addresses, neighbors, routes and rules from the kernel.
 func observe() (Config, error) {
 	var c Config
 	links, err := netlink.LinkList()
@@ -41,9 +41,9 @@ func linkOf(l netlink.Link) Link {
 		out.Local, _ = netip.AddrFromSlice(v.SrcAddr)
 		out.Local = out.Local.Unmap()
 	}
-	out.Dummy = leadsNowhere(l)
+	out.Dummy = isDummy(l)
 	if l.Attrs().Flags&net.FlagUp == 0 {
-		out.MTU = 0 // a link that is down is as good as none: it will be set up again
+		out.MTU = 0 // makes Diff add the link again, which brings it up
 	}
 	return out
 }
@@ -54,7 +54,7 @@ func (c *Config) observeLink(l netlink.Link) error {
 		return fmt.Errorf("list addresses of %s: %w", l.Attrs().Name, err)
 	}
 	for _, a := range addrs {
-		if p, ok := prefixOf(a.IPNet); ok && (a.Flags&unix.IFA_F_PERMANENT != 0) && !autoLinkLocal(l, p) {
+		if p, ok := prefixOf(a.IPNet); ok && (a.Flags&unix.IFA_F_PERMANENT != 0) && !isAutoLinkLocal(l, p) {
 			c.Addresses = append(c.Addresses, Address{l.Attrs().Name, p})
 		}
 	}
@@ -73,7 +73,7 @@ func (c *Config) observeLink(l netlink.Link) error {
 	}
 	neighbors, err := netlink.NeighList(l.Attrs().Index, netlink.FAMILY_ALL)
 	if err != nil {
-		return fmt.Errorf("list the neighbours on %s: %w", underlayLink, err)
+		return fmt.Errorf("list the neighbors on %s: %w", underlayLink, err)
 	}
 	for _, n := range neighbors {
 		if a, ok := netip.AddrFromSlice(n.IP); ok && n.State&unix.NUD_PERMANENT != 0 && n.Family != unix.AF_BRIDGE {
@@ -84,8 +84,8 @@ func (c *Config) observeLink(l netlink.Link) error {
 	return nil
 }
 
-// autoLinkLocal says that the kernel gave a WireGuard link the address by itself; ours on them are not of fe80::/10.
-func autoLinkLocal(l netlink.Link, p netip.Prefix) bool {
+// isAutoLinkLocal reports whether the kernel generated the address. The plan uses fe80::/10 only on the VXLAN link.
+func isAutoLinkLocal(l netlink.Link, p netip.Prefix) bool {
 	return p.Addr().Is6() && p.Addr().IsLinkLocalUnicast() && l.Attrs().Name != underlayLink
 }
 
@@ -140,8 +140,8 @@ func (c *Config) observeRules() error {
 			return fmt.Errorf("list rules: %w", err)
 		}
 		for _, r := range rules {
-			now, earlier := r.Priority >= priorityBack && r.Priority <= priorityMain, r.Priority >= earlierBack && r.Priority <= earlierMain
-			if r.Table >= tableBack && r.Table <= tableSlot+MaxSlots && (now || earlier) {
+			isCurrent, isLegacy := r.Priority >= priorityInbound && r.Priority <= priorityMain, r.Priority >= legacyPriorityMin && r.Priority <= legacyPriorityMax
+			if r.Table >= tableInbound && r.Table <= tableSlot+MaxSlots && (isCurrent || isLegacy) {
 				c.Rules = append(c.Rules, Rule{Priority: r.Priority, IPv6: v6, Mark: r.Mark, From: r.IifName, Table: r.Table})
 			}
 		}

@@ -11,31 +11,31 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// Numbers by which everything of ours is found again.
+// These numbers identify the tunnel's objects in the kernel.
 const (
 	vxlanID       = 5380
 	vxlanPort     = 5380
 	routeProtocol = 83
 
-	tableMain = 5380 // to peers, whatever the mark
-	tableSlot = 5381 // + slot: to peers, for flows of that slot
-	tableBack = 5379 // from a WireGuard link to pods of other nodes
+	tableMain    = 5380 // routes to peers, regardless of the mark
+	tableSlot    = 5381 // + slot: routes to peers for the flows of that slot
+	tableInbound = 5379 // routes from a WireGuard link to pods on other nodes
 
-	metricFirst     = 100
-	metricSecond    = 200 // taken when the link of the first is gone
-	metricBlackhole = 300 // taken when there is no other route to a peer
+	metricPrimary   = 100
+	metricFallback  = 200 // used when the link of the primary route is gone
+	metricBlackhole = 300 // used when there is no other route to a peer
 
-	// Before the rules by which the networks of clouds send what comes from a pod to the outside (1024 and more), and after those that lead to pods
-	// (512). Our tables have the ranges of peers and nothing else.
-	priorityBack = 960 // + slot
-	prioritySlot = 970 // + slot
-	priorityMain = 980
+	// The rules come after those with which cloud CNI plugins route to pods (512), and before those that route from
+	// pods to the outside (1024 and above). The tunnel's tables hold only routes for traffic with peers.
+	priorityInbound = 960 // + slot
+	prioritySlot    = 970 // + slot
+	priorityMain    = 980
 
-	earlierBack, earlierMain = 5360, 5380 // of versions that knew no such networks
+	legacyPriorityMin, legacyPriorityMax = 5360, 5380 // rule priorities of earlier releases
 
 	markMask  = 0x70
 	markShift = 4
-	// MaxSlots is how many slots a mark can tell apart.
+	// MaxSlots is the number of slots that the packet mark can encode.
 	MaxSlots = 7
 
 	vxlanOverhead4, vxlanOverhead6 = 50, 70
@@ -43,14 +43,15 @@ const (
 	wireguardOverhead6             = 80
 )
 
-// someAddress is on all our links, with the scope of the link so that nothing is ever sent from it: a link without any
-// address of IPv4 takes no packet whose way back leads elsewhere, even with a loose reverse path filter.
-func someAddress() netip.Prefix {
+// placeholderAddr is assigned to the WireGuard and VXLAN links, with link scope so that it is never used as a source. A
+// link without an IPv4 address drops packets whose reverse path is another link, even with loose reverse path
+// filtering.
+func placeholderAddr() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{169, 254, 83, 80}), 32)
 }
 
-// InnerMTU is the largest packet that fits a tunnel over an underlay of that MTU, bytes. A node that has IPv6 may have
-// to send over it.
+// InnerMTU returns the tunnel's MTU, in bytes, for an underlay MTU. If the node has an IPv6 address, it allows for an
+// outer IPv6 header.
 func InnerMTU(underlayMTU int, addrs []netip.Addr) int {
 	if slices.ContainsFunc(addrs, netip.Addr.Is6) {
 		return underlayMTU - wireguardOverhead6
@@ -58,81 +59,81 @@ func InnerMTU(underlayMTU int, addrs []netip.Addr) int {
 	return underlayMTU - wireguardOverhead4
 }
 
-// Plan says what a node is to have. Pure. underlayMTU is that of the link by which the node reaches others, bytes. A
-// Topology without peers gives an empty Config.
+// Plan returns the desired kernel state of a node. It has no side effects. underlayMTU is the MTU, in bytes, of the
+// link that has the node's address. A Topology without peers results in an empty Config.
 func Plan(t Topology, underlayMTU int) Config {
-	p := planner{t: t, underlay: underlayMTU}
+	p := planner{topo: t, underlayMTU: underlayMTU}
 	i := slices.IndexFunc(t.Nodes, func(n Node) bool { return n.Name == t.Self })
 	if len(t.Peers) == 0 || i < 0 || len(t.Nodes[i].Addrs) == 0 {
 		return Config{}
 	}
 	p.self = t.Nodes[i]
-	p.t.Peers, p.c.LeftOut = guarded(t)
-	p.links()
-	p.answer()
-	for _, peer := range p.t.Peers {
-		p.blackholeRoutes(peer)
-		p.peerRoutes(peer)
+	p.topo.Peers, p.config.LeftOut = filterConflictingCIDRs(t)
+	p.planLinks()
+	p.planDNSLink()
+	for _, peer := range p.topo.Peers {
+		p.planBlackholeRoutes(peer)
+		p.planPeerRoutes(peer)
 	}
-	p.backRoutes()
-	p.rules()
-	p.packets()
-	return p.c
+	p.planInboundRoutes()
+	p.planRules()
+	p.planPackets()
+	return p.config
 }
 
 type planner struct {
-	t        Topology
-	self     Node
-	underlay int
-	held     []int
-	c        Config
+	topo        Topology
+	self        Node
+	underlayMTU int
+	heldSlots   []int
+	config      Config
 }
 
 func (p *planner) node(name string) (Node, bool) {
-	i := slices.IndexFunc(p.t.Nodes, func(n Node) bool { return n.Name == name })
+	i := slices.IndexFunc(p.topo.Nodes, func(n Node) bool { return n.Name == name })
 	if i < 0 {
 		return Node{}, false
 	}
-	return p.t.Nodes[i], len(p.t.Nodes[i].Addrs) > 0
+	return p.topo.Nodes[i], len(p.topo.Nodes[i].Addrs) > 0
 }
 
-// links plans the devices of held slots and the way to the other nodes.
-func (p *planner) links() {
-	for k, slot := range p.t.Slots {
-		if slot.Holder != p.t.Self || k >= MaxSlots {
+// planLinks plans a WireGuard device for each slot that this node holds, and the VXLAN link to the other nodes.
+func (p *planner) planLinks() {
+	for k, slot := range p.topo.Slots {
+		if slot.Holder != p.topo.Self || k >= MaxSlots {
 			continue
 		}
-		p.held = append(p.held, k)
+		p.heldSlots = append(p.heldSlots, k)
 		name := DeviceName(k)
-		p.c.Links = append(p.c.Links, Link{Name: name, MTU: InnerMTU(p.underlay, p.self.Addrs)})
-		p.c.Addresses = append(p.c.Addresses, Address{name, netip.PrefixFrom(SlotAddr(p.t.ClusterID, k), 128)}, Address{name, someAddress()})
-		d := Device{Link: name, Slot: k, Key: slot.PrivateKey, Port: p.t.Port + uint16(k)}
-		for _, peer := range p.t.Peers {
+		p.config.Links = append(p.config.Links, Link{Name: name, MTU: InnerMTU(p.underlayMTU, p.self.Addrs)})
+		p.config.Addresses = append(p.config.Addresses, Address{name, netip.PrefixFrom(SlotAddr(p.topo.ClusterID, k), 128)}, Address{name, placeholderAddr()})
+		d := Device{Link: name, Slot: k, Key: slot.PrivateKey, Port: p.topo.Port + uint16(k)}
+		for _, peer := range p.topo.Peers {
 			if k < len(peer.Slots) {
 				d.Peers = append(d.Peers, devicePeer(peer, k))
 			}
 		}
-		p.c.Devices = append(p.c.Devices, d)
+		p.config.Devices = append(p.config.Devices, d)
 	}
-	if len(p.t.Nodes) < 2 {
+	if len(p.topo.Nodes) < 2 {
 		return
 	}
 	local := p.self.Addrs[0]
-	p.c.Links = append(p.c.Links, Link{Name: underlayLink, VXLAN: true, MTU: p.vxlanMTU(), Local: local})
-	p.c.Addresses = append(p.c.Addresses, Address{underlayLink, netip.PrefixFrom(linkLocal(local), 64)}, Address{underlayLink, someAddress()})
-	for _, n := range p.t.Nodes {
-		outer, ok := p.outer(n)
-		if !ok || n.Name == p.t.Self {
+	p.config.Links = append(p.config.Links, Link{Name: underlayLink, VXLAN: true, MTU: p.vxlanMTU(), Local: local})
+	p.config.Addresses = append(p.config.Addresses, Address{underlayLink, netip.PrefixFrom(linkLocal(local), 64)}, Address{underlayLink, placeholderAddr()})
+	for _, n := range p.topo.Nodes {
+		outer, ok := p.vxlanEndpoint(n)
+		if !ok || n.Name == p.topo.Self {
 			continue
 		}
 		for _, via := range []netip.Addr{nextHop(n, false), nextHop(n, true)} {
-			p.c.Neighbors = append(p.c.Neighbors, Neighbor{Addr: via, MAC: mac(n.Addrs[0]), Node: outer})
+			p.config.Neighbors = append(p.config.Neighbors, Neighbor{Addr: via, MAC: nodeMAC(n.Addrs[0]), Node: outer})
 		}
 	}
 }
 
-// outer is where packets to another node go, in the family that this node's VXLAN link speaks.
-func (p *planner) outer(n Node) (netip.Addr, bool) {
+// vxlanEndpoint returns another node's address in the family that this node's VXLAN link uses.
+func (p *planner) vxlanEndpoint(n Node) (netip.Addr, bool) {
 	i := slices.IndexFunc(n.Addrs, func(a netip.Addr) bool { return a.Is4() == p.self.Addrs[0].Is4() })
 	if i < 0 {
 		return netip.Addr{}, false
@@ -142,9 +143,9 @@ func (p *planner) outer(n Node) (netip.Addr, bool) {
 
 func (p *planner) vxlanMTU() int {
 	if p.self.Addrs[0].Is4() {
-		return p.underlay - vxlanOverhead4
+		return p.underlayMTU - vxlanOverhead4
 	}
-	return p.underlay - vxlanOverhead6
+	return p.underlayMTU - vxlanOverhead6
 }
 
 func devicePeer(peer Peer, k int) DevicePeer {
@@ -158,102 +159,107 @@ func devicePeer(peer Peer, k int) DevicePeer {
 	return d
 }
 
-// usable are the slots that both clusters have and somebody here holds.
-func (p *planner) usable(peer Peer) []int {
+// usableSlots returns the slots that both clusters have and that have a holder in this cluster.
+func (p *planner) usableSlots(peer Peer) []int {
 	var out []int
-	for k := range min(len(p.t.Slots), len(peer.Slots), MaxSlots) {
-		if p.t.Slots[k].Holder != "" {
+	for k := range min(len(p.topo.Slots), len(peer.Slots), MaxSlots) {
+		if p.topo.Slots[k].Holder != "" {
 			out = append(out, k)
 		}
 	}
 	return out
 }
 
-// shared is how many slots both clusters have: the number both hash by, whoever holds them.
-func (p *planner) shared(peer Peer) int { return min(len(p.t.Slots), len(peer.Slots), MaxSlots) }
+// sharedSlotCount returns the number of slots that both clusters have, held or not. Both sides hash flows modulo this
+// number.
+func (p *planner) sharedSlotCount(peer Peer) int {
+	return min(len(p.topo.Slots), len(peer.Slots), MaxSlots)
+}
 
-// blackholeRoutes keep packets for a peer off the default route while a link is missing or no slot has a known holder, as after each
-// start of the agent. They would leave the node unencrypted, and a firewall on that path could reset their connections.
-func (p *planner) blackholeRoutes(peer Peer) {
-	if p.shared(peer) == 0 {
+// planBlackholeRoutes keeps packets for a peer off the default route while a link is missing or no slot has a known
+// holder, as after each start of the agent. They would leave the node unencrypted, and a firewall on that path could
+// reset their connections.
+func (p *planner) planBlackholeRoutes(peer Peer) {
+	if p.sharedSlotCount(peer) == 0 {
 		return
 	}
 	for _, m := range peer.Remote {
-		p.c.Routes = append(p.c.Routes, Route{Table: tableMain, Dst: m.As, Blackhole: true, Metric: metricBlackhole})
+		p.config.Routes = append(p.config.Routes, Route{Table: tableMain, Dst: m.As, Blackhole: true, Metric: metricBlackhole})
 	}
 }
 
-func (p *planner) peerRoutes(peer Peer) {
-	for _, k := range p.held {
+func (p *planner) planPeerRoutes(peer Peer) {
+	for _, k := range p.heldSlots {
 		if k < len(peer.Slots) {
-			p.c.Routes = append(p.c.Routes, Route{
-				Table: tableMain, Dst: netip.PrefixFrom(SlotAddr(peer.ClusterID, k), 128), Link: DeviceName(k), Src: SlotAddr(p.t.ClusterID, k), Metric: metricFirst,
+			p.config.Routes = append(p.config.Routes, Route{
+				Table: tableMain, Dst: netip.PrefixFrom(SlotAddr(peer.ClusterID, k), 128), Link: DeviceName(k), Src: SlotAddr(p.topo.ClusterID, k), Metric: metricPrimary,
 			})
 		}
 	}
-	usable := p.usable(peer)
+	usable := p.usableSlots(peer)
 	if len(usable) == 0 {
 		return
 	}
 	preferred := usable[0]
 	for _, k := range usable {
-		if slices.Contains(p.held, k) {
+		if slices.Contains(p.heldSlots, k) {
 			preferred = k
 			break
 		}
 	}
 	for _, m := range peer.Remote {
-		p.routeVia(peer, m.As, tableMain, preferred)
-		for k := range p.shared(peer) {
-			if p.shared(peer) < 2 {
+		p.planRouteViaSlot(peer, m.As, tableMain, preferred)
+		for k := range p.sharedSlotCount(peer) {
+			if p.sharedSlotCount(peer) < 2 {
 				continue
 			}
 			slot := k
 			if !slices.Contains(usable, k) {
-				slot = preferred // nobody holds it: better another way than none
+				slot = preferred // the slot is vacant; an asymmetric path is better than none
 			}
-			p.routeVia(peer, m.As, tableSlot+k, slot)
+			p.planRouteViaSlot(peer, m.As, tableSlot+k, slot)
 		}
 	}
 }
 
-func (p *planner) routeVia(peer Peer, dst netip.Prefix, table, slot int) {
-	r := Route{Table: table, Dst: dst, MTU: max(peer.MTU, BaseMTU), Src: p.source(dst), Metric: metricFirst}
+func (p *planner) planRouteViaSlot(peer Peer, dst netip.Prefix, table, slot int) {
+	r := Route{Table: table, Dst: dst, MTU: max(peer.MTU, BaseMTU), Src: p.sourceAddr(dst), Metric: metricPrimary}
 	if peer.MTU > 0 {
 		r.MTU = peer.MTU
 	}
-	if slices.Contains(p.held, slot) {
+	if slices.Contains(p.heldSlots, slot) {
 		r.Link = DeviceName(slot)
-		r.MTU = min(r.MTU, InnerMTU(p.underlay, p.self.Addrs))
-		p.routeAside(r)
+		r.MTU = min(r.MTU, InnerMTU(p.underlayMTU, p.self.Addrs))
+		p.planFallbackRoute(r)
 	} else {
-		holder, ok := p.node(p.t.Slots[slot].Holder)
-		if _, reached := p.outer(holder); !ok || !reached {
+		holder, ok := p.node(p.topo.Slots[slot].Holder)
+		if _, reachable := p.vxlanEndpoint(holder); !ok || !reachable {
 			return
 		}
 		r.Link, r.Via = underlayLink, nextHop(holder, dst.Addr().Is6())
 		r.MTU = min(r.MTU, p.vxlanMTU())
 	}
-	p.c.Routes = append(p.c.Routes, r)
+	p.config.Routes = append(p.config.Routes, r)
 }
 
-// routeAside adds to a route over this node's own device one over another node, which leads on to whoever has the slot
-// then: when this process dies its device goes, and nobody is left here to change routes.
-func (p *planner) routeAside(r Route) {
-	for _, gateways := range []bool{true, false} {
-		for _, n := range p.t.Nodes {
-			if _, ok := p.outer(n); ok && n.Name != p.t.Self && n.Gateway == gateways {
-				r.Link, r.Via, r.Metric = underlayLink, nextHop(n, r.Dst.Addr().Is6()), metricSecond
+// planFallbackRoute backs up a route over this node's own device with one over another node, preferably a gateway,
+// which forwards to the slot's next holder. If this process dies, its device disappears and nothing on this node
+// updates the routes.
+func (p *planner) planFallbackRoute(r Route) {
+	for _, wantGateway := range []bool{true, false} {
+		for _, n := range p.topo.Nodes {
+			if _, ok := p.vxlanEndpoint(n); ok && n.Name != p.topo.Self && n.Gateway == wantGateway {
+				r.Link, r.Via, r.Metric = underlayLink, nextHop(n, r.Dst.Addr().Is6()), metricFallback
 				r.MTU = min(r.MTU, p.vxlanMTU())
-				p.c.Routes = append(p.c.Routes, r)
+				p.config.Routes = append(p.config.Routes, r)
 				return
 			}
 		}
 	}
 }
 
-// source is this node's own address for packets of its own.
-func (p *planner) source(dst netip.Prefix) netip.Addr {
+// sourceAddr returns the source address for packets that this node itself sends to dst.
+func (p *planner) sourceAddr(dst netip.Prefix) netip.Addr {
 	for _, a := range p.self.Addrs {
 		if a.Is4() == dst.Addr().Is4() {
 			return a
@@ -262,34 +268,34 @@ func (p *planner) source(dst netip.Prefix) netip.Addr {
 	return netip.Addr{}
 }
 
-// backRoutes lead what came out of a tunnel to pods of other nodes, under the names that peers have for them: the
-// cluster's own network may drop foreign sources.
-func (p *planner) backRoutes() {
-	if len(p.held) == 0 {
+// planInboundRoutes sends packets from the tunnel to pods on other nodes over the VXLAN link, because the cluster's own
+// network may drop foreign source addresses. The routes also cover the aliases that peers use for those pods.
+func (p *planner) planInboundRoutes() {
+	if len(p.heldSlots) == 0 {
 		return
 	}
-	there := map[netip.Prefix]bool{}
-	back := func(dst netip.Prefix, n Node) {
-		if !there[dst] {
-			there[dst] = true
-			p.c.Routes = append(p.c.Routes, Route{
-				Table: tableBack, Dst: dst, Link: underlayLink, Via: nextHop(n, dst.Addr().Is6()), Metric: metricFirst,
+	planned := map[netip.Prefix]bool{}
+	addRoute := func(dst netip.Prefix, n Node) {
+		if !planned[dst] {
+			planned[dst] = true
+			p.config.Routes = append(p.config.Routes, Route{
+				Table: tableInbound, Dst: dst, Link: underlayLink, Via: nextHop(n, dst.Addr().Is6()), Metric: metricPrimary,
 			})
 		}
 	}
-	for _, n := range p.t.Nodes {
-		if _, ok := p.outer(n); !ok || n.Name == p.t.Self {
+	for _, n := range p.topo.Nodes {
+		if _, ok := p.vxlanEndpoint(n); !ok || n.Name == p.topo.Self {
 			continue
 		}
-		for _, dst := range p.parts(n) {
-			back(dst, n)
-			for _, peer := range p.t.Peers {
+		for _, dst := range p.nodePrefixes(n) {
+			addRoute(dst, n)
+			for _, peer := range p.topo.Peers {
 				if alias, ok := aliasOf(peer.Local, dst); ok {
-					back(alias, n)
+					addRoute(alias, n)
 				}
 				for _, o := range peer.Opened {
 					if alias, ok := aliasOf([]address.Alias{o.Alias}, dst); ok {
-						back(alias, n)
+						addRoute(alias, n)
 					}
 				}
 			}
@@ -297,130 +303,131 @@ func (p *planner) backRoutes() {
 	}
 }
 
-// aliasOf is the part of an alias that stands for a part of one of our ranges.
-func aliasOf(local []address.Alias, part netip.Prefix) (netip.Prefix, bool) {
+// aliasOf maps a subnet of a local CIDR to the corresponding subnet of its alias.
+func aliasOf(local []address.Alias, subnet netip.Prefix) (netip.Prefix, bool) {
 	for _, m := range local {
-		if m.Range == m.As || !m.Range.Contains(part.Addr()) || m.Range.Bits() > part.Bits() {
+		if m.Range == m.As || !m.Range.Contains(subnet.Addr()) || m.Range.Bits() > subnet.Bits() {
 			continue
 		}
-		bytes, as := part.Addr().AsSlice(), m.As.Addr().AsSlice()
+		bytes, as := subnet.Addr().AsSlice(), m.As.Addr().AsSlice()
 		for bit := range m.As.Bits() {
 			mask := byte(0x80 >> (bit % 8))
 			bytes[bit/8] = bytes[bit/8]&^mask | as[bit/8]&mask
 		}
 		a, ok := netip.AddrFromSlice(bytes)
-		return netip.PrefixFrom(a, part.Bits()), ok
+		return netip.PrefixFrom(a, subnet.Bits()), ok
 	}
 	return netip.Prefix{}, false
 }
 
-func (p *planner) rules() {
+func (p *planner) planRules() {
 	slots := 0
-	for _, peer := range p.t.Peers {
-		slots = max(slots, p.shared(peer))
+	for _, peer := range p.topo.Peers {
+		slots = max(slots, p.sharedSlotCount(peer))
 	}
 	for _, v6 := range []bool{false, true} {
-		p.c.Rules = append(p.c.Rules, Rule{Priority: priorityMain, IPv6: v6, Table: tableMain})
-		for _, k := range p.held {
-			p.c.Rules = append(p.c.Rules, Rule{Priority: priorityBack + k, IPv6: v6, From: DeviceName(k), Table: tableBack})
+		p.config.Rules = append(p.config.Rules, Rule{Priority: priorityMain, IPv6: v6, Table: tableMain})
+		for _, k := range p.heldSlots {
+			p.config.Rules = append(p.config.Rules, Rule{Priority: priorityInbound + k, IPv6: v6, From: DeviceName(k), Table: tableInbound})
 		}
 		for k := range slots {
 			if slots > 1 {
-				p.c.Rules = append(p.c.Rules, Rule{Priority: prioritySlot + k, IPv6: v6, Mark: uint32(k+1) << markShift, Table: tableSlot + k})
+				p.config.Rules = append(p.config.Rules, Rule{Priority: prioritySlot + k, IPv6: v6, Mark: uint32(k+1) << markShift, Table: tableSlot + k})
 			}
 		}
 	}
 }
 
-func (p *planner) packets() {
-	out := Packets{Own: p.t.Pods, Self: slices.Clone(p.self.Addrs), API: p.t.API.Endpoints, APIPort: p.t.API.Service.Port()}
-	if len(p.t.Nodes) > 1 {
+func (p *planner) planPackets() {
+	out := Packets{Own: p.topo.Pods, Self: slices.Clone(p.self.Addrs), API: p.topo.API.Endpoints, APIPort: p.topo.API.Service.Port()}
+	if len(p.topo.Nodes) > 1 {
 		out.Underlay = underlayLink
 	}
-	for _, n := range p.t.Nodes {
-		if p.t.Told && len(p.t.Pods) == 0 {
+	for _, n := range p.topo.Nodes {
+		if p.topo.Told && len(p.topo.Pods) == 0 {
 			out.Nodes = append(out.Nodes, n.Addrs...)
 		}
 	}
-	for _, k := range p.held {
+	for _, k := range p.heldSlots {
 		out.Devices = append(out.Devices, DeviceName(k))
-		out.Self = append(out.Self, SlotAddr(p.t.ClusterID, k))
+		out.Self = append(out.Self, SlotAddr(p.topo.ClusterID, k))
 	}
-	for _, peer := range p.t.Peers {
+	for _, peer := range p.topo.Peers {
 		pp := PacketPeer{
 			Name: peer.Name, Reachable: peer.Reachable, Ports: peer.Ports, Services: peer.Services, Twins: peer.Twins, Guarded: peer.Guarded, Strangers: peer.Strangers,
 			Exchanges: peer.Exchanges, Offered: peer.Offered, Offers: peer.Offers, Shortcuts: peer.Shortcuts,
-			Slots: p.shared(peer), First: p.t.ClusterID < peer.ClusterID,
+			Slots: p.sharedSlotCount(peer), First: p.topo.ClusterID < peer.ClusterID,
 			SlotRange: netip.PrefixFrom(SlotAddr(peer.ClusterID, 0), 64).Masked(),
 		}
 		for _, m := range peer.Remote {
 			pp.Remote = append(pp.Remote, m.As)
 		}
-		if len(p.held) > 0 {
+		if len(p.heldSlots) > 0 {
 			pp.Doors = peer.Doors
 		}
 		for _, m := range peer.Local {
-			if m.Range.IsSingleIP() && m.Range.Addr() == p.t.API.Service.Addr() {
+			if m.Range.IsSingleIP() && m.Range.Addr() == p.topo.API.Service.Addr() {
 				pp.API = m.As.Addr()
 				continue
 			}
-			pp.Translate = append(pp.Translate, p.translate(m, pp.Doors)...)
+			pp.Translate = append(pp.Translate, p.nodeAliases(m, pp.Doors)...)
 		}
 		for _, o := range peer.Opened {
-			pp.Opened = append(pp.Opened, PacketOpened{o.As, p.translate(o.Alias, nil), o.Reachable, o.Ports})
+			pp.Opened = append(pp.Opened, PacketOpened{o.As, p.nodeAliases(o.Alias, nil), o.Reachable, o.Ports})
 		}
 		out.Peers = append(out.Peers, pp)
 	}
-	p.c.Packets = out
+	p.config.Packets = out
 }
 
-// translate is this node's part of an alias: it translates its own pods and addresses, so that both directions of a
-// connection meet the same connection tracking whatever gateway they pass. Where it is not known which pods are whose,
-// gateways translate for all, as they do for the machines behind doors.
-func (p *planner) translate(m address.Alias, doors []Door) []address.Alias {
+// nodeAliases returns the parts of an alias that this node translates: its own pod CIDRs and addresses. Both directions
+// of a connection then pass the same conntrack table, whichever gateway they use. Gateways also translate for external
+// endpoints, and for all pods if the nodes' pod CIDRs are unknown.
+func (p *planner) nodeAliases(m address.Alias, external []Door) []address.Alias {
 	if m.Range == m.As {
 		return nil
 	}
-	if p.ofPeer(m.Range) {
-		if len(p.held) == 0 {
+	if p.isTransitCIDR(m.Range) {
+		if len(p.heldSlots) == 0 {
 			return nil
 		}
-		return []address.Alias{m} // the gateway sends on what passes, in its own name
+		return []address.Alias{m} // the gateway forwards transit traffic with its own address
 	}
-	unknown := len(p.self.PodCIDRs) == 0 && len(p.held) > 0
-	if p.t.Told {
-		unknown = !p.self.Gateway // no packets for pods of other nodes pass here
+	translateAll := len(p.self.PodCIDRs) == 0 && len(p.heldSlots) > 0
+	if p.topo.Told {
+		translateAll = !p.self.Gateway // no packets for pods of other nodes pass here
 	}
-	if unknown {
+	if translateAll {
 		return []address.Alias{m}
 	}
-	own := p.parts(p.self)
-	parts, last := slices.Clone(own), netip.Addr{}
-	for _, d := range doors { // sorted by address
-		machine := netip.PrefixFrom(d.Addr, d.Addr.BitLen())
-		if d.Addr != last && m.Range.Contains(d.Addr) && !slices.Contains(own, machine) {
-			parts = append(parts, machine)
+	own := p.nodePrefixes(p.self)
+	subnets, last := slices.Clone(own), netip.Addr{}
+	for _, d := range external { // sorted by address
+		host := netip.PrefixFrom(d.Addr, d.Addr.BitLen())
+		if d.Addr != last && m.Range.Contains(d.Addr) && !slices.Contains(own, host) {
+			subnets = append(subnets, host)
 		}
 		last = d.Addr
 	}
 	var out []address.Alias
-	for _, part := range parts {
-		if alias, ok := aliasOf([]address.Alias{m}, part); ok {
-			out = append(out, address.Alias{Range: part, As: alias})
+	for _, subnet := range subnets {
+		if alias, ok := aliasOf([]address.Alias{m}, subnet); ok {
+			out = append(out, address.Alias{Range: subnet, As: alias})
 		}
 	}
 	return out
 }
 
-// ofPeer says whether a range is one in which peers are seen: another peer is told of it so that its pods reach those there by way of here.
-func (p *planner) ofPeer(r netip.Prefix) bool {
-	return slices.ContainsFunc(p.t.Peers, func(peer Peer) bool {
+// isTransitCIDR reports whether a CIDR overlaps a peer's. Such a CIDR is advertised to other peers, so that their pods
+// reach that peer through this cluster.
+func (p *planner) isTransitCIDR(r netip.Prefix) bool {
+	return slices.ContainsFunc(p.topo.Peers, func(peer Peer) bool {
 		return slices.ContainsFunc(peer.Remote, func(a address.Alias) bool { return a.As.Overlaps(r) })
 	})
 }
 
-// parts are the ranges of a node's pods and its own addresses.
-func (p *planner) parts(n Node) []netip.Prefix {
+// nodePrefixes returns a node's pod CIDRs and its own addresses.
+func (p *planner) nodePrefixes(n Node) []netip.Prefix {
 	out := slices.Clone(n.PodCIDRs)
 	for _, a := range n.Addrs {
 		out = append(out, netip.PrefixFrom(a, a.BitLen()))
@@ -428,7 +435,8 @@ func (p *planner) parts(n Node) []netip.Prefix {
 	return out
 }
 
-// nextHop is how routes name another node on the VXLAN link: its own address where it has one of the family.
+// nextHop returns the gateway address of routes to a node over the VXLAN link. That is the node's IPv4 address if
+// possible, and otherwise a link-local address derived from the node's address.
 func nextHop(n Node, v6 bool) netip.Addr {
 	if v6 {
 		return linkLocal(n.Addrs[0])
@@ -442,13 +450,13 @@ func nextHop(n Node, v6 bool) netip.Addr {
 	return netip.AddrFrom4([4]byte{169, 254, sum[0], sum[1]})
 }
 
-// mac is the link address of a node on the VXLAN link, computed alike by all nodes.
-func mac(node netip.Addr) string {
+// nodeMAC returns a node's MAC address on the VXLAN link. Every node derives the same value.
+func nodeMAC(node netip.Addr) string {
 	sum := sha256.Sum256(append([]byte("spillway vxlan"), node.AsSlice()...))
 	return net.HardwareAddr{0x02, sum[0], sum[1], sum[2], sum[3], sum[4]}.String()
 }
 
-// linkLocal is the next hop of IPv6 routes to a node.
+// linkLocal returns the next hop of IPv6 routes to a node.
 func linkLocal(node netip.Addr) netip.Addr {
 	sum := sha256.Sum256(append([]byte("spillway vxlan"), node.AsSlice()...))
 	a := [16]byte{0: 0xfe, 1: 0x80}

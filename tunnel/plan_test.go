@@ -15,7 +15,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/golden"
 )
 
-// String is the Config as an operator would read it.
+// String renders the Config as commands, for golden files.
 func (c Config) String() string {
 	var b strings.Builder
 	for _, change := range Diff(Config{}, c) {
@@ -39,12 +39,12 @@ func (c Config) String() string {
 	return b.String()
 }
 
-func same(cidr string) address.Alias {
+func identityAlias(cidr string) address.Alias {
 	return address.Alias{Range: netip.MustParsePrefix(cidr), As: netip.MustParsePrefix(cidr)}
 }
 
-func alias(real, as string) address.Alias {
-	return address.Alias{Range: netip.MustParsePrefix(real), As: netip.MustParsePrefix(as)}
+func alias(cidr, as string) address.Alias {
+	return address.Alias{Range: netip.MustParsePrefix(cidr), As: netip.MustParsePrefix(as)}
 }
 
 func addresses(text ...string) []netip.Addr {
@@ -55,8 +55,9 @@ func addresses(text ...string) []netip.Addr {
 	return out
 }
 
-// lent is a topology of IPv4: three nodes of which gw-1 holds slot 0, and a peer with ranges of its own.
-func lent(self string) Topology {
+// baseTopology returns an IPv4 topology with three nodes, of which gw-1 holds slot 0, and a peer with a disjoint pod
+// CIDR.
+func baseTopology(self string) Topology {
 	node := func(name, addr, pods string) Node {
 		return Node{Name: name, Gateway: name != "worker", Addrs: addresses(addr), PodCIDRs: []netip.Prefix{netip.MustParsePrefix(pods)}}
 	}
@@ -74,40 +75,40 @@ func lent(self string) Topology {
 		Peers: []Peer{{
 			Name: "east", ClusterID: "bbbb", MTU: 1380,
 			Slots:     []PeerSlot{{PublicKey: wgtypes.Key{2}, Endpoint: netip.MustParseAddrPort("203.0.113.1:51820")}},
-			Remote:    []address.Alias{same("10.2.0.0/16"), alias("192.0.2.0/24", "100.64.2.0/24")},
-			Local:     []address.Alias{same("10.1.0.0/16"), alias("192.0.2.0/24", "100.64.1.0/24"), alias("10.96.0.1/32", "100.64.9.1/32")},
+			Remote:    []address.Alias{identityAlias("10.2.0.0/16"), alias("192.0.2.0/24", "100.64.2.0/24")},
+			Local:     []address.Alias{identityAlias("10.1.0.0/16"), alias("192.0.2.0/24", "100.64.1.0/24"), alias("10.96.0.1/32", "100.64.9.1/32")},
 			Reachable: addresses("10.1.3.7"),
 		}},
 	}
 }
 
-func equalRanges(self string) Topology {
-	t := lent(self)
+func equalCIDRs(self string) Topology {
+	t := baseTopology(self)
 	t.Peers[0].Remote[0], t.Peers[0].Local[0] = alias("10.1.0.0/16", "10.72.0.0/16"), alias("10.1.0.0/16", "10.71.0.0/16")
 	return t
 }
 
 func twoSlots(self string) Topology {
-	t := lent(self)
+	t := baseTopology(self)
 	t.Slots = append(t.Slots, Slot{Holder: "gw-2", PrivateKey: wgtypes.Key{3}})
 	t.Peers[0].Slots = append(t.Peers[0].Slots, PeerSlot{PublicKey: wgtypes.Key{4}})
 	return t
 }
 
-func dual(self string) Topology {
-	t := lent(self)
+func dualStack(self string) Topology {
+	t := baseTopology(self)
 	for i := range t.Nodes {
 		t.Nodes[i].Addrs = append(t.Nodes[i].Addrs, netip.MustParseAddr(fmt.Sprintf("2001:db8::%d", i+1)))
 		t.Nodes[i].PodCIDRs = append(t.Nodes[i].PodCIDRs, netip.MustParsePrefix(fmt.Sprintf("fd00:1:%d::/64", i+1)))
 	}
 	t.Pods = append(t.Pods, netip.MustParsePrefix("fd00:1::/32"))
-	t.Peers[0].Remote = append(t.Peers[0].Remote, same("fd00:2::/32"))
+	t.Peers[0].Remote = append(t.Peers[0].Remote, identityAlias("fd00:2::/32"))
 	t.Peers[0].Local = append(t.Peers[0].Local, alias("fd00:1::/32", "fd00:71::/32"))
 	return t
 }
 
 func onlyIPv6(self string) Topology {
-	t := dual(self)
+	t := dualStack(self)
 	for i := range t.Nodes {
 		t.Nodes[i].Addrs, t.Nodes[i].PodCIDRs = t.Nodes[i].Addrs[1:], t.Nodes[i].PodCIDRs[1:]
 	}
@@ -116,7 +117,7 @@ func onlyIPv6(self string) Topology {
 	return t
 }
 
-func vacant(self string) Topology {
+func vacantSlot(self string) Topology {
 	t := twoSlots(self)
 	t.Slots[1].Holder = ""
 	return t
@@ -124,7 +125,7 @@ func vacant(self string) Topology {
 
 func TestPlan(t *testing.T) {
 	for name, topology := range map[string]func(self string) Topology{
-		"disjoint": lent, "equal": equalRanges, "two-slots": twoSlots, "dual": dual, "ipv6": onlyIPv6, "vacant-slot": vacant,
+		"disjoint": baseTopology, "equal": equalCIDRs, "two-slots": twoSlots, "dual": dualStack, "ipv6": onlyIPv6, "vacant-slot": vacantSlot,
 	} {
 		t.Run(name, func(t *testing.T) {
 			files := map[string]string{}
@@ -137,31 +138,31 @@ func TestPlan(t *testing.T) {
 }
 
 func TestPlan_NothingToDo(t *testing.T) {
-	alone, stranger := lent("gw-1"), lent("nobody")
-	alone.Peers = nil
-	for name, topology := range map[string]Topology{"no peers": alone, "not among the nodes": stranger} {
+	noPeers, unknownNode := baseTopology("gw-1"), baseTopology("unknown")
+	noPeers.Peers = nil
+	for name, topology := range map[string]Topology{"no peers": noPeers, "not among the nodes": unknownNode} {
 		if got := Diff(Config{}, Plan(topology, 1500)); len(got) > 0 {
 			t.Errorf("%s: %v, want nothing", name, got)
 		}
 	}
 }
 
-// Whatever way the MTU is known, no route carries more than the link below it takes.
+// TestPlan_RoutesFitTheirLinks checks that no route has a larger MTU than its link, whatever the peer's MTU.
 func TestPlan_RoutesFitTheirLinks(t *testing.T) {
-	for _, topology := range []func(string) Topology{lent, twoSlots, dual, onlyIPv6} {
+	for _, topology := range []func(string) Topology{baseTopology, twoSlots, dualStack, onlyIPv6} {
 		for _, underlay := range []int{1280, 1400, 1500, 9000} {
 			for _, mtu := range []int{0, 1200, 1380, 8900} {
 				for _, self := range []string{"gw-1", "worker"} {
 					top := topology(self)
 					top.Peers[0].MTU = mtu
 					c := Plan(top, underlay)
-					room := map[string]int{}
+					linkMTU := map[string]int{}
 					for _, l := range c.Links {
-						room[l.Name] = l.MTU
+						linkMTU[l.Name] = l.MTU
 					}
 					for _, r := range c.Routes {
-						if r.MTU > room[r.Link] {
-							t.Errorf("underlay %d, peer %d: %s is larger than its link's %d", underlay, mtu, r, room[r.Link])
+						if r.MTU > linkMTU[r.Link] {
+							t.Errorf("underlay %d, peer %d: %s is larger than its link's %d", underlay, mtu, r, linkMTU[r.Link])
 						}
 					}
 				}
@@ -173,12 +174,12 @@ func TestPlan_RoutesFitTheirLinks(t *testing.T) {
 func TestDiff(t *testing.T) {
 	files := map[string]string{}
 	for name, row := range map[string]struct{ from, to Topology }{
-		"the slot moves here":   {vacantFor("gw-2", "gw-1"), vacantFor("gw-2", "gw-2")},
-		"the slot moves away":   {vacantFor("gw-1", "gw-1"), vacantFor("gw-1", "gw-2")},
-		"a range of the peer":   {lent("worker"), equalRanges("worker")},
-		"a smaller path":        {lent("worker"), withMTU(lent("worker"), 1240)},
-		"the last peer goes":    {lent("worker"), withoutPeers(lent("worker"))},
-		"a second slot is used": {lent("worker"), twoSlots("worker")},
+		"the slot moves here":      {withHolder("gw-2", "gw-1"), withHolder("gw-2", "gw-2")},
+		"the slot moves away":      {withHolder("gw-1", "gw-1"), withHolder("gw-1", "gw-2")},
+		"a peer CIDR changes":      {baseTopology("worker"), equalCIDRs("worker")},
+		"the path MTU shrinks":     {baseTopology("worker"), withMTU(baseTopology("worker"), 1240)},
+		"the last peer is removed": {baseTopology("worker"), withoutPeers(baseTopology("worker"))},
+		"a second slot is used":    {baseTopology("worker"), twoSlots("worker")},
 	} {
 		var b strings.Builder
 		changes := Diff(Plan(row.from, 1500), Plan(row.to, 1500))
@@ -187,7 +188,7 @@ func TestDiff(t *testing.T) {
 		}
 		files[name] = b.String()
 		if !slices.IsSortedFunc(changes, func(a, b Change) int {
-			return strings.Compare(fmt.Sprint(!a.Add), fmt.Sprint(!b.Add)) // false, which adds, is first
+			return strings.Compare(fmt.Sprint(!a.Add), fmt.Sprint(!b.Add)) // additions sort first
 		}) {
 			t.Errorf("%s: something is deleted before everything was added:\n%s", name, b.String())
 		}
@@ -195,8 +196,8 @@ func TestDiff(t *testing.T) {
 	golden.Compare(t, "diff", files)
 }
 
-func vacantFor(self, holder string) Topology {
-	t := lent(self)
+func withHolder(self, holder string) Topology {
+	t := baseTopology(self)
 	t.Slots[0].Holder = holder
 	return t
 }
@@ -211,10 +212,10 @@ func withoutPeers(t Topology) Topology {
 	return t
 }
 
-// Applying a difference gives what was wanted, and no difference any more.
-func TestDiff_LeadsThere(t *testing.T) {
+// TestDiff_Converges checks that applying a diff results in the desired state.
+func TestDiff_Converges(t *testing.T) {
 	var all []Config
-	for _, topology := range []func(string) Topology{lent, equalRanges, twoSlots, dual, onlyIPv6, vacant} {
+	for _, topology := range []func(string) Topology{baseTopology, equalCIDRs, twoSlots, dualStack, onlyIPv6, vacantSlot} {
 		for _, self := range []string{"gw-1", "gw-2", "worker"} {
 			all = append(all, Plan(topology(self), 1500))
 		}
@@ -222,20 +223,20 @@ func TestDiff_LeadsThere(t *testing.T) {
 	all = append(all, Config{})
 	for _, have := range all {
 		for _, want := range all {
-			now := pretend(have, Diff(have, want))
-			if left := Diff(now, want); len(left) > 0 {
-				t.Fatalf("left after all changes: %v", left)
+			got := simulateChanges(have, Diff(have, want))
+			if left := Diff(got, want); len(left) > 0 {
+				t.Fatalf("changes remain after applying the diff: %v", left)
 			}
-			if len(now.Routes) != len(want.Routes) || len(now.Rules) != len(want.Rules) || len(now.Links) != len(want.Links) ||
-				len(now.Addresses) != len(want.Addresses) {
-				t.Fatalf("more is there than wanted: %v", now)
+			if len(got.Routes) != len(want.Routes) || len(got.Rules) != len(want.Rules) || len(got.Links) != len(want.Links) ||
+				len(got.Addresses) != len(want.Addresses) {
+				t.Fatalf("extra items remain after applying the diff: %v", got)
 			}
 		}
 	}
 }
 
-// pretend does changes as the kernel does.
-func pretend(have Config, changes []Change) Config {
+// simulateChanges applies changes to a Config as the kernel would.
+func simulateChanges(have Config, changes []Change) Config {
 	c := Config{
 		Links: slices.Clone(have.Links), Addresses: slices.Clone(have.Addresses), Neighbors: slices.Clone(have.Neighbors),
 		Routes: slices.Clone(have.Routes), Rules: slices.Clone(have.Rules),
@@ -243,21 +244,21 @@ func pretend(have Config, changes []Change) Config {
 	for _, change := range changes {
 		switch item := change.Item.(type) {
 		case Link:
-			c.Links = put(c.Links, item, change.Add, func(o Link) bool { return o.Name == item.Name })
+			c.Links = replaceOrDelete(c.Links, item, change.Add, func(o Link) bool { return o.Name == item.Name })
 		case Address:
-			c.Addresses = put(c.Addresses, item, change.Add, func(o Address) bool { return o == item })
+			c.Addresses = replaceOrDelete(c.Addresses, item, change.Add, func(o Address) bool { return o == item })
 		case Neighbor:
-			c.Neighbors = put(c.Neighbors, item, change.Add, func(o Neighbor) bool { return o.Addr == item.Addr })
+			c.Neighbors = replaceOrDelete(c.Neighbors, item, change.Add, func(o Neighbor) bool { return o.Addr == item.Addr })
 		case Route:
-			c.Routes = put(c.Routes, item, change.Add, func(o Route) bool { return o.Table == item.Table && o.Dst == item.Dst && o.Metric == item.Metric })
+			c.Routes = replaceOrDelete(c.Routes, item, change.Add, func(o Route) bool { return o.Table == item.Table && o.Dst == item.Dst && o.Metric == item.Metric })
 		case Rule:
-			c.Rules = put(c.Rules, item, change.Add, func(o Rule) bool { return o == item })
+			c.Rules = replaceOrDelete(c.Rules, item, change.Add, func(o Rule) bool { return o == item })
 		}
 	}
 	return c
 }
 
-func put[T any](list []T, item T, add bool, match func(T) bool) []T {
+func replaceOrDelete[T any](list []T, item T, add bool, match func(T) bool) []T {
 	list = slices.DeleteFunc(list, match)
 	if add {
 		list = append(list, item)

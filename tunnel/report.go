@@ -15,34 +15,34 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// cachedStats are device statistics that several readers may want within a moment.
+// cachedStats caches the WireGuard statistics, which several callers read in quick succession.
 type cachedStats struct {
 	at    time.Time
 	peers []report.Peer
 }
 
-// statsFor is how long statistics of devices are good.
-const statsFor = 500 * time.Millisecond
+// statsTTL is how long cachedStats is valid.
+const statsTTL = 500 * time.Millisecond
 
-// Report says what is there. It reads WireGuard's and nftables' counters.
+// Report returns the kernel state as of the last reconcile, with the WireGuard and nftables counters.
 func (e *Engine) Report() report.Tunnel {
 	e.mu.Lock()
 	status, planned, devices := e.status, e.planned, e.devices
 	e.mu.Unlock()
-	r := report.Tunnel{Repairs: status.repairs, LastRoundUnix: status.at.Unix(), TookMicros: status.took.Microseconds(), Peers: e.Peers()}
+	r := report.Tunnel{Repairs: status.repairs, LastRoundUnix: status.startTime.Unix(), TookMicros: status.duration.Microseconds(), Peers: e.Peers()}
 	if status.err != nil {
 		r.LastError = status.err.Error()
 	}
-	for _, l := range status.have.Links {
+	for _, l := range status.observed.Links {
 		r.Links = append(r.Links, l.String())
 	}
-	for _, route := range status.have.Routes {
+	for _, route := range status.observed.Routes {
 		r.Routes = append(r.Routes, route.String())
 	}
-	for _, rule := range status.have.Rules {
+	for _, rule := range status.observed.Rules {
 		r.Rules = append(r.Rules, rule.String())
 	}
-	for _, c := range Diff(status.have, planned) {
+	for _, c := range Diff(status.observed, planned) {
 		if c.Add {
 			r.Missing = append(r.Missing, c.String())
 		} else {
@@ -78,7 +78,7 @@ func (e *Engine) ForwardDrops() []report.ForwardDrop {
 	ipv6 := slices.ContainsFunc(planned.Packets.Own, func(p netip.Prefix) bool { return p.Addr().Is6() })
 	chains, err := firewall.Dropping(links, ipv6)
 	if err != nil {
-		e.o.Log.Warn("cannot check the firewall's forward policy", zap.Error(err))
+		e.opts.Log.Warn("cannot check the firewall's forward policy", zap.Error(err))
 	}
 	var out []report.ForwardDrop
 	for _, c := range chains {
@@ -87,18 +87,20 @@ func (e *Engine) ForwardDrops() []report.ForwardDrop {
 	return out
 }
 
-// LeftOut are the ranges of peers to which nothing is sent.
+// LeftOut returns the peer CIDRs that are not routed because they contain an address of this cluster's nodes or API
+// server.
 func (e *Engine) LeftOut() []report.LeftOut {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.planned.LeftOut
 }
 
-// Settled says when the last round was (zero: there was none, as nothing has been Set) and whether the kernel was as wanted after it.
+// LastReconcile returns the start time and the error of the last reconcile. The time is zero until a Topology has been
+// set and reconciled.
 func (e *Engine) Settled() (at time.Time, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.status.at, e.status.err
+	return e.status.startTime, e.status.err
 }
 
 func (e *Engine) refusedByFilter() []report.Refused {
@@ -107,16 +109,16 @@ func (e *Engine) refusedByFilter() []report.Refused {
 		return nil
 	}
 	var out []report.Refused
-	for peer, n := range e.nft.refused(conn) {
+	for peer, n := range e.nft.dropCounts(conn) {
 		out = append(out, report.Refused{Peer: peer, Reason: report.ByFilter, Packets: n})
 	}
 	slices.SortFunc(out, func(a, b report.Refused) int { return cmp.Compare(a.Peer, b.Peer) })
 	return out
 }
 
-// PathMTU is the largest packet inside the tunnel that the path to a peer takes in one piece, bytes, as far as the kernel
-// knows; 0: it does not, or this node does not hold the slot. Larger packets pass in pieces, slowly, so that probes do
-// not show it.
+// PathMTU returns the size in bytes of the largest inner packet that reaches a peer unfragmented, according to the
+// kernel. It returns 0 if the kernel does not know, or this node does not hold the slot. Probes cannot detect the
+// limit, because larger packets still pass, slowly, as fragments.
 func (e *Engine) PathMTU(peer string, slot int) int {
 	e.mu.Lock()
 	d := e.devices[DeviceName(slot)]
@@ -128,7 +130,7 @@ func (e *Engine) PathMTU(peer string, slot int) int {
 		if to, err := netip.ParseAddrPort(p.Endpoint); err == nil && p.Peer == peer && p.Slot == slot {
 			mtu, err := d.PathMTU(to)
 			if err != nil {
-				return 0 // no way there: the probes say it
+				return 0 // no route; the probes report that
 			}
 			return mtu
 		}
@@ -136,11 +138,11 @@ func (e *Engine) PathMTU(peer string, slot int) int {
 	return 0
 }
 
-// Peers says what the WireGuard devices say of their peers, at most half a second old.
+// Peers returns the statistics of the WireGuard peers. They are at most half a second old.
 func (e *Engine) Peers() []report.Peer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if time.Since(e.stats.at) < statsFor {
+	if time.Since(e.stats.at) < statsTTL {
 		return e.stats.peers
 	}
 	var out []report.Peer
@@ -151,7 +153,7 @@ func (e *Engine) Peers() []report.Peer {
 		}
 		have, err := e.wg.Device(d.Link)
 		if err != nil {
-			continue // the next round says it
+			continue // the next reconcile reports the error
 		}
 		for _, p := range have.Peers {
 			if names[p.PublicKey] == "" {

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// ports reads the ports that an nft set of the table "look" has collected.
-func (p *process) ports(set string) []int {
+// capturedPorts returns the ports that a set of the nftables table "capture" has collected.
+func (p *process) capturedPorts(set string) []int {
 	p.t.Helper()
 	var out struct {
 		Nftables []struct {
@@ -21,7 +21,7 @@ func (p *process) ports(set string) []int {
 			} `json:"set"`
 		} `json:"nftables"`
 	}
-	if err := json.Unmarshal([]byte(p.command("nft", "-j", "list", "set", "inet", "look", set)), &out); err != nil {
+	if err := json.Unmarshal([]byte(p.command("nft", "-j", "list", "set", "inet", "capture", set)), &out); err != nil {
 		p.t.Fatal(err)
 	}
 	var ports []int
@@ -38,45 +38,45 @@ func (p *process) ports(set string) []int {
 	return ports
 }
 
-// TestSlots_BothWaysOfAFlow: with two gateways in each cluster flows go over both, and the answers of each come by the
-// gateway by which it went: only that one knows its translation.
-func TestSlots_BothWaysOfAFlow(t *testing.T) {
+// TestSlots_SymmetricFlows checks that flows are spread over two gateways, and that replies return through the gateway
+// that forwarded the request, which alone has the conntrack entry.
+func TestSlots_SymmetricFlows(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
-	w.join(aliased, 2)
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 2)
 	for from, to := range map[int]int{0: 1, 1: 0} {
 		a, b := w.clusters[from], w.clusters[to]
 		for k, n := range a.nodes {
 			n.command("nft", fmt.Sprintf(`
-				add table inet look; delete table inet look; add table inet look
-				add set inet look went { type inet_service; flags dynamic; }
-				add set inet look came { type inet_service; flags dynamic; }
-				add chain inet look before { type filter hook prerouting priority -300; }
-				add chain inet look after { type filter hook postrouting priority 300; }
-				add rule inet look before iifname %[1]q tcp sport %[2]d add @came { tcp dport }
-				add rule inet look after oifname %[1]q tcp dport %[2]d add @went { tcp sport }`, DeviceName(k), podPort))
+				add table inet capture; delete table inet capture; add table inet capture
+				add set inet capture sent { type inet_service; flags dynamic; }
+				add set inet capture received { type inet_service; flags dynamic; }
+				add chain inet capture before { type filter hook prerouting priority -300; }
+				add chain inet capture after { type filter hook postrouting priority 300; }
+				add rule inet capture before iifname %[1]q tcp sport %[2]d add @received { tcp dport }
+				add rule inet capture after oifname %[1]q tcp dport %[2]d add @sent { tcp sport }`, DeviceName(k), podPort))
 		}
 		const calls = 60
 		for i := range calls {
 			family, j := i/2%2, i%2
-			target := mapped(b.podAddr(j), b.ranges()[0], aliased(b, a, b.ranges()[0]))
+			target := mapAddr(b.podAddr(j), b.cidrs()[0], aliasAll(b, a, b.cidrs()[0]))
 			if family == 1 {
-				target = mapped(b.podAddr6(j), b.ranges()[1], aliased(b, a, b.ranges()[1]))
+				target = mapAddr(b.podAddr6(j), b.cidrs()[1], aliasAll(b, a, b.cidrs()[1]))
 			}
-			if got := a.pods[i/4%2].call(probeCall{"tcp", netip.AddrPortFrom(target, podPort), 10, false}); strings.HasPrefix(got, "error") {
+			if got := a.pods[i/4%2].call(probeRequest{"tcp", netip.AddrPortFrom(target, podPort), 10, false}); strings.HasPrefix(got, "error") {
 				t.Errorf("%s does not answer: %s", target, got)
 			}
 		}
 		total := 0
 		for k, n := range a.nodes {
-			went, came := n.ports("went"), n.ports("came")
-			if !slices.Equal(went, came) {
-				t.Errorf("slot %d of %s: flows went from ports %v, answers came to %v", k, a.id, went, came)
+			sent, received := n.capturedPorts("sent"), n.capturedPorts("received")
+			if !slices.Equal(sent, received) {
+				t.Errorf("slot %d of %s: requests left from ports %v, replies arrived for ports %v", k, a.id, sent, received)
 			}
-			if len(went) < calls/5 {
-				t.Errorf("slot %d of %s has %d of %d flows: they are not shared", k, a.id, len(went), calls)
+			if len(sent) < calls/5 {
+				t.Errorf("slot %d of %s has %d of %d flows: they are not balanced", k, a.id, len(sent), calls)
 			}
-			total += len(went)
+			total += len(sent)
 		}
 		if total < calls-2 { // two pods may have used one port
 			t.Errorf("%d of %d flows were seen", total, calls)
@@ -84,30 +84,30 @@ func TestSlots_BothWaysOfAFlow(t *testing.T) {
 	}
 }
 
-// TestSlots_Move: one gateway takes the slot of the other, with its key: the peer follows it.
+// TestSlots_Move checks that the peer follows when a gateway takes over another's slot and key.
 func TestSlots_Move(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
-	w.join(aliased, 2)
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 2)
 	a, b := w.clusters[0], w.clusters[1]
-	w.cell(a, b, aliased)
+	w.checkConnectivity(a, b, aliasAll)
 	for _, holders := range [][2]int{{0, 0}, {1, 1}, {1, 0}} {
 		for k, node := range holders {
 			a.topo.Slots[k].Holder = a.topo.Nodes[node].Name
 		}
 		for _, j := range []int{0, 1} {
-			a.nodes[j].set(a.at(j))
+			a.nodes[j].setTopology(a.nodeTopology(j))
 		}
-		w.cell(a, b, aliased)
-		w.cell(b, a, aliased)
+		w.checkConnectivity(a, b, aliasAll)
+		w.checkConnectivity(b, a, aliasAll)
 	}
 }
 
 // TestAPI_TwoGateways: every connection to the API server works, whichever slot its source port selects.
 func TestAPI_TwoGateways(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
-	w.join(aliased, 2)
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 2)
 	a, b := w.clusters[0], w.clusters[1]
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
@@ -115,11 +115,11 @@ func TestAPI_TwoGateways(t *testing.T) {
 	b.topo.API = API{Service: netip.MustParseAddrPort("10.96.0.1:443"), Endpoints: []netip.AddrPort{netip.AddrPortFrom(b.nodeAddr(1), podPort)}}
 	for _, c := range w.clusters {
 		for j, n := range c.nodes {
-			n.set(c.at(j))
+			n.setTopology(c.nodeTopology(j))
 		}
 	}
 	for i := range 32 {
-		if got := a.pods[i%2].call(probeCall{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 10, false}); strings.HasPrefix(got, "error") {
+		if got := a.pods[i%2].call(probeRequest{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 10, false}); strings.HasPrefix(got, "error") {
 			t.Fatalf("connection %d: %s", i, got)
 		}
 	}

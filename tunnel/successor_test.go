@@ -7,15 +7,15 @@ import (
 	"testing"
 )
 
-// TestSuccessorForgetsNothing: the next agent reads from the kernel the same NAT rules that its predecessor wrote.
-func TestSuccessorForgetsNothing(t *testing.T) {
+// TestSuccessorKeepsConntrackEntries: the next agent reads from the kernel the same NAT rules that its predecessor wrote.
+func TestSuccessorKeepsConntrackEntries(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16", "10.1.0.0/16")
-	w.join(aliased, 1)
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 1)
 	for j, n := range w.clusters[0].nodes {
-		var forgotten []netip.Prefix
-		if n.ask("successor", &forgotten); len(forgotten) > 0 {
-			t.Errorf("the next agent of node %d would forget the connections with %v", j, forgotten)
+		var deleted []netip.Prefix
+		if n.request("successor", &deleted); len(deleted) > 0 {
+			t.Errorf("the next agent of node %d would delete the conntrack entries for %v", j, deleted)
 		}
 	}
 }

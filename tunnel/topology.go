@@ -11,8 +11,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// Topology is what one node must know to take its part in joining the networks of its cluster's peers. Plain values;
-// its receiver only reads it.
+// Topology is the input that one node needs to connect its cluster's network to the peers. This package never modifies
+// it.
 type Topology struct {
 	// ClusterID of this cluster.
 	ClusterID string
@@ -20,17 +20,19 @@ type Topology struct {
 	Self string
 	// Nodes of this cluster.
 	Nodes []Node
-	// Told says that only gateways know the PodCIDRs of nodes. Without it everybody does, as far as there are any.
+	// Told is true if only gateways know the PodCIDRs of the nodes, because the Node objects do not have them.
+	// Otherwise every node knows them, if there are any.
 	Told bool
-	// Slots are the places of active gateways. The index is the slot's number.
+	// Slots are the gateway slots, indexed by slot number.
 	Slots []Slot
-	// Peers of mode Tunnel. Their Remote ranges, as seen here, do not overlap each other nor our own.
+	// Peers are the peers in mode Tunnel. The aliases of their Remote CIDRs overlap neither each other nor this
+	// cluster's CIDRs.
 	Peers []Peer
-	// Pods and NodeRanges are this cluster's own ranges.
+	// Pods and NodeRanges are this cluster's pod and node CIDRs.
 	Pods, NodeRanges []netip.Prefix
-	// API is this cluster's API server as peers may reach it. Zero: they may not.
+	// API is this cluster's API server, for access by peers. The zero value means no access.
 	API API
-	// Answer are addresses at which this node itself answers its pods, each reachable on the node only.
+	// Answer are the node-local addresses on which this node serves DNS to its pods.
 	Answer []netip.Addr
 	// Port is the UDP port of slot 0; slot k listens on Port+k on every node that holds it.
 	Port uint16
@@ -39,17 +41,17 @@ type Topology struct {
 // Node is a node of this cluster.
 type Node struct {
 	Name string
-	// Addrs are its internal addresses, at most one per family. Other nodes reach it there.
+	// Addrs are the node's internal addresses, at most one per family.
 	Addrs []netip.Addr
-	// Gateway says that it may hold slots.
+	// Gateway is true if the node may hold slots.
 	Gateway bool
-	// PodCIDRs are its part of the pod ranges; empty when the CNI does not divide them by node.
+	// PodCIDRs are the node's pod CIDRs. They are empty if the CNI plugin does not allocate CIDRs per node.
 	PodCIDRs []netip.Prefix
 }
 
-// Slot is the place of an active gateway. Its key stays when another node takes it.
+// Slot is a gateway slot. It keeps its key when another node takes it over.
 type Slot struct {
-	// Holder is the name of the node that fills the slot; empty: nobody.
+	// Holder is the name of the node that holds the slot, or empty if the slot is vacant.
 	Holder string
 	// PrivateKey of the slot. Needed on the holder only.
 	PrivateKey wgtypes.Key
@@ -61,83 +63,89 @@ type Peer struct {
 	Name string
 	// ClusterID of the peer; unique.
 	ClusterID string
-	// Slots of the peer by number. Slot k speaks with our slot k; what only one side has carries nothing.
+	// Slots are the peer's slots, indexed by number. Slot k connects to local slot k; a slot that only one side has is
+	// unused.
 	Slots []PeerSlot
-	// Remote are the peer's ranges, and as what they are seen here: as they are where nothing overlaps.
+	// Remote are the peer's CIDRs and their aliases in this cluster. A CIDR that overlaps nothing is its own alias.
 	Remote []address.Alias
-	// Local are our ranges that the peer may address, and as what it sees them.
+	// Local are the CIDRs of this cluster that the peer may address, and their aliases in the peer.
 	Local []address.Alias
-	// Shortcuts are among Remote, each for the pods of one tenant here. Opened are further names that the peer has for ranges of ours: each leads to
-	// the pods of one tenant only.
+	// Shortcuts are the CIDRs in Remote that are reserved for the pods of one tenant of this cluster. Opened are
+	// additional aliases that the peer has for local CIDRs, each of which reaches the pods of one tenant only.
 	Shortcuts []Shortcut
 	Opened    []Opened
-	// MTU is the largest packet that passes inside the tunnel, bytes; 0: not known, BaseMTU is used.
+	// MTU is the path MTU inside the tunnel, in bytes. If it is 0, BaseMTU is used.
 	MTU int
-	// Reachable are the addresses of this node's pods (real) to which the peer may open connections, at every port; Ports those of its other
-	// pods, each with a port.
+	// Reachable are the real addresses of this node's pods to which the peer may connect on any port. Ports are the
+	// individual ports that it may reach on the node's other pods.
 	Reachable []netip.Addr
 	Ports     []Door
-	// Doors are machines outside of this cluster, each with a port, to which the peer may open connections: gateways let it through, in
-	// their own name.
+	// Doors are the external endpoints, outside this cluster, to which the peer may connect. Gateways masquerade that
+	// traffic.
 	Doors []Door
-	// Services are those of the peer that its pods here know by the address that they have at home; Twins are this node's among these pods.
+	// Services are the peer's Services that its twins address by their cluster IP at home. Twins are the addresses of
+	// those twins on this node.
 	Services []ServiceAddress
 	Twins    []netip.Addr
-	// Guarded says that only pods of the peer may open connections to it. Strangers are this node's other pods, as far as they are known.
+	// Guarded allows only the peer's own pods to connect to it. Strangers are the known addresses of all other pods on
+	// this node.
 	Guarded   bool
 	Strangers []netip.Addr
-	// Exchanges says that Strangers reach what the peer exports: Offered at every port, Offers each at its own.
+	// Exchanges allows Strangers to reach the peer's exported Services: the addresses in Offered on any port, and the
+	// ports in Offers.
 	Exchanges bool
 	Offered   []netip.Addr
 	Offers    []Door
 }
 
-// Shortcut is a range under which only pods of the peer of that name may send to another one.
+// Shortcut is an alias of a peer's CIDR to which only the pods of the named tenant may send.
 type Shortcut struct {
 	As     netip.Prefix
 	Tenant string
 }
 
-// Opened is a range under which a peer sees one of ours, and the pods of this node that it reaches there: at every port, or each at its own.
+// AllowedCIDR is an alias that a peer has for a local CIDR, with the pods of this node that the peer may reach through
+// it: Reachable on any port, and the individual Ports.
 type Opened struct {
 	address.Alias
 	Reachable []netip.Addr
 	Ports     []Door
 }
 
-// ServiceAddress is the address that a Service of a peer has at home, and that of what stands for it here.
+// ServiceAddress is the cluster IP of a peer's Service at home, and the cluster IP of its twin in this cluster.
 type ServiceAddress struct{ Home, Here netip.Addr }
 
-// Door is one port of an address: of a pod, or of a machine that is no part of the cluster.
+// AllowedPort is a port of a pod or an external host to which connections are allowed.
 type Door struct {
 	Addr     netip.Addr
-	Protocol uint8 // of IP: 6 is TCP
+	Protocol uint8 // IP protocol number; 6 is TCP
 	Port     uint16
 }
 
 // PeerSlot is a gateway slot of a peer.
 type PeerSlot struct {
 	PublicKey wgtypes.Key
-	// Endpoint to send to. The zero value: the peer begins, and its packets tell.
+	// Endpoint is the address to send to. If it is zero, the peer initiates the session and WireGuard learns the
+	// address from its packets.
 	Endpoint netip.AddrPort
 }
 
-// API is an API server behind a service address.
+// API is an API server behind a Service.
 type API struct {
-	// Service is the cluster-wide address of Service default/kubernetes, real.
+	// Service is the real cluster IP and port of the Service default/kubernetes.
 	Service netip.AddrPort
-	// Endpoints are where its API servers listen.
+	// Endpoints are the addresses on which the API servers listen.
 	Endpoints []netip.AddrPort
 }
 
-// BaseMTU passes inside every tunnel over a path that carries IPv6's least packet of 1280 bytes.
+// BaseMTU fits into a tunnel over any path that carries IPv6's minimum MTU of 1280 bytes.
 const BaseMTU = 1200
 
 // ProbePort is the UDP port of probes, on slot addresses and nodes.
 const ProbePort = 51899
 
-// SlotAddr is the address of a gateway slot inside the tunnel: from fd00::/8, computed alike by everyone from the id of
-// its cluster (RFC 4193 with the hash of the id as the random part), so that nobody has to agree on it.
+// SlotAddr returns the address of a gateway slot inside the tunnel. It is a unique local address (RFC 4193) whose
+// random part is a hash of the cluster ID, so every cluster can compute it without coordination.
 func SlotAddr(clusterID string, slot int) netip.Addr {
 	sum := sha256.Sum256([]byte("spillway slot address\n" + clusterID))
 	a := [16]byte{0: 0xfd, 15: byte(slot + 1)}

@@ -64,7 +64,7 @@ func (a *legacyAgent) handle(command string, log *zap.Logger) (err error) {
 
 func (a *legacyAgent) apply(c Config) error {
 	_, deviceErr := a.engine.ensureDevices(c)
-	_, tableErr := a.engine.nft.ensure(c.Packets)
+	_, tableErr := a.engine.nft.sync(c.Packets)
 	errs := []error{deviceErr, tableErr}
 	vxlan := &netlink.Vxlan{LinkAttrs: netlink.LinkAttrs{Name: "spillway-vx"}}
 	for _, change := range Diff(Config{}, c) {
@@ -74,10 +74,10 @@ func (a *legacyAgent) apply(c Config) error {
 		}
 	}
 	for _, d := range c.Devices {
-		_, err := configure(a.engine.wg, d, map[wgtypes.Key]told{})
+		_, err := syncDevice(a.engine.wg, d, map[wgtypes.Key]configuredEndpoint{})
 		errs = append(errs, err)
 	}
-	return errors.Join(append(errs, netlink.LinkDelAltName(vxlan, underlayLink), settings(Sysctls, c))...)
+	return errors.Join(append(errs, netlink.LinkDelAltName(vxlan, underlayLink), applySysctls(Sysctls, c))...)
 }
 
 // echoStreams are a pod's long-lived TCP connections, by destination. Each channel offers the results of its round trips.

@@ -28,7 +28,7 @@ func TestUpgradeReplacesLinks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newLegacyWorld(t, row.slots)
+			w := newLegacyNetwork(t, row.slots)
 			w.checkStreams("before the upgrade")
 			for _, c := range w.clusters {
 				// As with several API servers: a connection that loses its conntrack entry goes to another one, which resets it.
@@ -38,7 +38,7 @@ func TestUpgradeReplacesLinks(t *testing.T) {
 					w.checkStreams(fmt.Sprintf("after the upgrade of node %d of %s", j, c.id))
 				}
 			}
-			w.cell(w.clusters[0], w.clusters[1], aliased)
+			w.checkConnectivity(w.clusters[0], w.clusters[1], aliasAll)
 			for _, c := range w.clusters {
 				for j, n := range c.nodes {
 					if leaked := n.leakedPackets(); leaked > 0 {
@@ -52,11 +52,11 @@ func TestUpgradeReplacesLinks(t *testing.T) {
 
 func TestClean_LegacyLinks(t *testing.T) {
 	t.Parallel()
-	c := newLegacyWorld(t, 1).clusters[0]
+	c := newLegacyNetwork(t, 1).clusters[0]
 	for j, n := range c.nodes {
-		n.step(stopLegacy, c.at(j))
+		n.runUpgradeStep(stopLegacy, c.nodeTopology(j))
 		var failure string
-		if n.ask("clean", &failure); failure != "" {
+		if n.request("clean", &failure); failure != "" {
 			t.Error(failure)
 		}
 		n.expectNoLegacyNames()
@@ -88,12 +88,12 @@ func (p *process) leakedPackets() uint64 {
 	return counters[0].(*nftables.CounterObj).Packets
 }
 
-// newLegacyWorld returns two clusters that agents of an earlier release have joined. The second has an API server on node 1.
-func newLegacyWorld(t *testing.T, slots int) *world {
+// newLegacyNetwork returns two clusters that agents of an earlier release have joined. The second has an API server on node 1.
+func newLegacyNetwork(t *testing.T, slots int) *testNetwork {
 	t.Helper()
-	w := newWorld(t, "10.1.0.0/16", "10.1.0.0/16")
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	a, b := w.clusters[0], w.clusters[1]
-	a.topo, b.topo = w.topology(a, aliased, slots), w.topology(b, aliased, slots)
+	a.topo, b.topo = w.topology(a, aliasAll, slots), w.topology(b, aliasAll, slots)
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)
@@ -101,43 +101,43 @@ func newLegacyWorld(t *testing.T, slots int) *world {
 	for _, c := range w.clusters {
 		c.topo.Answer = []netip.Addr{netip.MustParseAddr("169.254.83.53"), netip.MustParseAddr("fd53::53")}
 		for j, n := range c.nodes {
-			n.route("::/0", c.nodeAddr6(9).String(), "eth0")
+			n.addRoute("::/0", c.nodeAddr6(9).String(), "eth0")
 			rules := fmt.Sprintf(countLeaks, c.topo.Peers[0].Remote[0].As, c.topo.Peers[0].Remote[1].As)
 			if out := n.command("nft", rules+"; add table inet spillway-count-spillway0"); out != "" {
 				t.Fatal(out)
 			}
-			n.step(startLegacy, c.at(j))
+			n.runUpgradeStep(startLegacy, c.nodeTopology(j))
 		}
 	}
 	return w
 }
 
-func (w *world) upgradeNode(c *cluster, j int, killed bool) {
+func (w *testNetwork) upgradeNode(c *cluster, j int, killed bool) {
 	w.t.Helper()
 	n := c.nodes[j]
-	starting := c.at(j) // a new agent does not know at first which nodes hold the slots
+	starting := c.nodeTopology(j) // a new agent does not know at first which nodes hold the slots
 	clear(starting.Slots)
-	n.step(stopLegacy, starting)
+	n.runUpgradeStep(stopLegacy, starting)
 	if killed {
-		n.step(interrupt, starting)
+		n.runUpgradeStep(interrupt, starting)
 		w.probeIsolation(c, j)
 	}
-	n.set(starting)
+	n.setTopology(starting)
 	w.probeIsolation(c, j)
-	n.set(c.at(j))
+	n.setTopology(c.nodeTopology(j))
 	w.probeIsolation(c, j)
 	n.expectNoLegacyNames()
 }
 
 // probeIsolation sends packets from the node's pod to the peer, for countLeaks, and checks that the peer cannot reach the node itself.
-func (w *world) probeIsolation(c *cluster, j int) {
+func (w *testNetwork) probeIsolation(c *cluster, j int) {
 	w.t.Helper()
-	peer := w.clusters[1-c.number]
+	peer := w.clusters[1-c.index]
 	for _, to := range podEndpoints(peer, c, 0) {
-		c.pods[j].call(probeCall{"udp", to, 10, true})
+		c.pods[j].call(probeRequest{"udp", to, 10, true})
 	}
-	node := mapped(c.nodeAddr(j), c.ranges()[2], aliased(c, peer, c.ranges()[2]))
-	if got := peer.pods[0].call(probeCall{"tcp", netip.AddrPortFrom(node, podPort), 10, true}); !strings.HasPrefix(got, "error") {
+	node := mapAddr(c.nodeAddr(j), c.cidrs()[2], aliasAll(c, peer, c.cidrs()[2]))
+	if got := peer.pods[0].call(probeRequest{"tcp", netip.AddrPortFrom(node, podPort), 10, true}); !strings.HasPrefix(got, "error") {
 		w.t.Errorf("the peer reaches node %d of %s", j, c.id)
 	}
 }
@@ -145,33 +145,33 @@ func (w *world) probeIsolation(c *cluster, j int) {
 // podEndpoints returns the IPv4 and IPv6 endpoints of pod j of c, as its peer sees them.
 func podEndpoints(c, peer *cluster, j int) (endpoints []netip.AddrPort) {
 	for k, addr := range []netip.Addr{c.podAddr(j), c.podAddr6(j)} {
-		endpoints = append(endpoints, netip.AddrPortFrom(mapped(addr, c.ranges()[k], aliased(c, peer, c.ranges()[k])), podPort))
+		endpoints = append(endpoints, netip.AddrPortFrom(mapAddr(addr, c.cidrs()[k], aliasAll(c, peer, c.cidrs()[k])), podPort))
 	}
 	return endpoints
 }
 
-func (w *world) checkStreams(when string) {
+func (w *testNetwork) checkStreams(when string) {
 	w.t.Helper()
 	a, b := w.clusters[0], w.clusters[1]
 	targets := append(podEndpoints(b, a, 0), podEndpoints(b, a, 1)...)
 	targets = append(targets, netip.MustParseAddrPort("100.101.1.1:443"))
 	for i, pod := range a.pods {
 		for _, to := range targets {
-			if got := pod.call(probeCall{Proto: "stream", To: to}); got != "<nil>" {
+			if got := pod.call(probeRequest{Proto: "stream", To: to}); got != "<nil>" {
 				w.t.Fatalf("%s: stream from pod %d to %s: %s", when, i, to, got)
 			}
 		}
 	}
 }
 
-func (p *process) step(action string, topo Topology) {
+func (p *process) runUpgradeStep(action string, topo Topology) {
 	p.t.Helper()
 	data, err := json.Marshal(upgradeStep{action, topo})
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	var got string
-	if p.ask("upgrade "+string(data), &got); got != "<nil>" {
+	if p.request("upgrade "+string(data), &got); got != "<nil>" {
 		p.t.Fatalf("%s on %s of %s: %s", action, topo.Self, topo.ClusterID, got)
 	}
 }

@@ -16,21 +16,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lossDelay is how long losses are collected before a round.
-const lossDelay = 250 * time.Millisecond
+// driftDebounce is how long netlink events are collected before a reconcile.
+const driftDebounce = 250 * time.Millisecond
 
-// losses tells when the kernel says that something of ours may have gone, or that a link takes packets of another size, until ctx ends. What the kernel does not tell, or tells too
-// often to be listened to (neighbours), the regular round finds.
-func losses(ctx context.Context) (<-chan struct{}, error) {
+// watchDrift signals, until ctx is done, when netlink reports that tunnel state may have been deleted or that a link's
+// MTU has changed. The periodic resync covers changes that netlink does not report, and neighbor events, which are too
+// frequent to watch.
+func watchDrift(ctx context.Context) (<-chan struct{}, error) {
 	socket, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR,
 		unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE)
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to changes of links, addresses, routes and rules: %w", err)
 	}
-	sizes := sizes{}
-	if links, err := netlink.LinkList(); err == nil { // else the first change of each link is not heard, and the regular round finds it
+	mtus := linkMTUs{}
+	if links, err := netlink.LinkList(); err == nil { // on error, a link's first MTU change is left to the resync
 		for _, link := range links {
-			sizes[int32(link.Attrs().Index)] = uint32(link.Attrs().MTU)
+			mtus[int32(link.Attrs().Index)] = uint32(link.Attrs().MTU)
 		}
 	}
 	stop := context.AfterFunc(ctx, socket.Close)
@@ -39,11 +40,11 @@ func losses(ctx context.Context) (<-chan struct{}, error) {
 		defer stop()
 		for ctx.Err() == nil {
 			messages, _, err := socket.Receive()
-			if err != nil && !errors.Is(err, syscall.ENOBUFS) { // which says that messages were lost
-				return // closed, or the regular rounds have to do
+			if err != nil && !errors.Is(err, syscall.ENOBUFS) { // ENOBUFS means that messages were dropped
+				return // the socket is closed or broken; resyncs continue
 			}
 			for _, m := range messages {
-				if resized := sizes.changed(m); resized || lost(m) {
+				if resized := mtus.update(m); resized || indicatesDrift(m) {
 					err = syscall.ENOBUFS
 				}
 			}
@@ -58,11 +59,11 @@ func losses(ctx context.Context) (<-chan struct{}, error) {
 	return out, nil
 }
 
-// sizes are the MTUs of links by their index.
-type sizes map[int32]uint32
+// linkMTUs maps link indexes to MTUs.
+type linkMTUs map[int32]uint32
 
-// changed notes what a message tells of a link's MTU, and says whether it was another one.
-func (s sizes) changed(m syscall.NetlinkMessage) bool {
+// update records the MTU in a link message, and reports whether it differs from a previously recorded one.
+func (s linkMTUs) update(m syscall.NetlinkMessage) bool {
 	if m.Header.Type != unix.RTM_NEWLINK && m.Header.Type != unix.RTM_DELLINK || len(m.Data) < unix.SizeofIfInfomsg {
 		return false
 	}
@@ -77,17 +78,17 @@ func (s sizes) changed(m syscall.NetlinkMessage) bool {
 	}
 	for _, a := range attributes {
 		if a.Attr.Type == unix.IFLA_MTU && len(a.Value) == 4 {
-			now := binary.NativeEndian.Uint32(a.Value)
+			mtu := binary.NativeEndian.Uint32(a.Value)
 			before, known := s[link]
-			s[link] = now
-			return known && before != now
+			s[link] = mtu
+			return known && before != mtu
 		}
 	}
 	return false
 }
 
-// lost says whether a message tells that something of ours has gone or changed.
-func lost(m syscall.NetlinkMessage) bool {
+// indicatesDrift reports whether a message may be about the deletion or change of tunnel state.
+func indicatesDrift(m syscall.NetlinkMessage) bool {
 	switch m.Header.Type {
 	case unix.RTM_DELRULE:
 		return true // rare

@@ -13,43 +13,43 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// keepalive holds the way through address translators open that forget a silent flow (RFC 4787: not before 2 minutes,
-// and in practice after 30 s).
-const keepalive = 25 * time.Second
+// keepaliveInterval keeps NAT mappings alive. RFC 4787 requires them to last 2 minutes, but in practice they can expire
+// after 30 s.
+const keepaliveInterval = 25 * time.Second
 
-// told is where a device was told to find a peer.
-type told struct {
-	endpoint netip.AddrPort
-	relay    netip.AddrPort // a relay of ours that it was told before: packets that were under way may lead it back there
+// configuredEndpoint is the endpoint that was last configured for a WireGuard peer.
+type configuredEndpoint struct {
+	endpoint      netip.AddrPort
+	previousRelay netip.AddrPort // a local relay used earlier; packets in flight can make WireGuard roam back to it
 }
 
-func (t told) then(endpoint netip.AddrPort) told {
-	if endpoint != t.endpoint && t.endpoint.Addr().IsLoopback() {
-		t.relay = t.endpoint
+func (c configuredEndpoint) update(endpoint netip.AddrPort) configuredEndpoint {
+	if endpoint != c.endpoint && c.endpoint.Addr().IsLoopback() {
+		c.previousRelay = c.endpoint
 	}
-	if t.relay == endpoint {
-		t.relay = netip.AddrPort{}
+	if c.previousRelay == endpoint {
+		c.previousRelay = netip.AddrPort{}
 	}
-	t.endpoint = endpoint
-	return t
+	c.endpoint = endpoint
+	return c
 }
 
-// configure makes a WireGuard device equal to what is wanted, touching only what differs: a peer that stays keeps its
-// session. sent is what it was told before: a peer that has moved since keeps the address it was seen at.
-// It reports whether anything differed.
-func configure(client *wgctrl.Client, want Device, sent map[wgtypes.Key]told) (bool, error) {
+// syncDevice updates a WireGuard device to match want, and reports whether anything differed. It writes only the
+// differences, so an unchanged peer keeps its session. configured holds the endpoints written earlier, so that a peer
+// that has roamed since keeps its new address.
+func syncDevice(client *wgctrl.Client, want Device, configured map[wgtypes.Key]configuredEndpoint) (bool, error) {
 	have, err := client.Device(want.Link)
 	if err != nil {
 		return false, fmt.Errorf("read WireGuard device %s: %w", want.Link, err)
 	}
 	var c wgtypes.Config
-	if have.PrivateKey != clamped(want.Key) {
+	if have.PrivateKey != clampKey(want.Key) {
 		c.PrivateKey = &want.Key
 	}
 	if port := int(want.Port); have.ListenPort != port {
 		c.ListenPort = &port
 	}
-	c.Peers = peerChanges(have.Peers, want.Peers, sent)
+	c.Peers = peerChanges(have.Peers, want.Peers, configured)
 	if c.PrivateKey == nil && c.ListenPort == nil && len(c.Peers) == 0 {
 		return false, nil
 	}
@@ -57,49 +57,50 @@ func configure(client *wgctrl.Client, want Device, sent map[wgtypes.Key]told) (b
 		return false, fmt.Errorf("configure WireGuard device %s: %w", want.Link, err)
 	}
 	for _, p := range want.Peers {
-		sent[p.Key] = sent[p.Key].then(p.Endpoint)
+		configured[p.Key] = configured[p.Key].update(p.Endpoint)
 	}
 	return true, nil
 }
 
-// clamped is how devices keep a private key (RFC 7748, section 5).
-func clamped(key wgtypes.Key) wgtypes.Key {
+// clampKey returns a private key in the form in which devices store it (RFC 7748, section 5).
+func clampKey(key wgtypes.Key) wgtypes.Key {
 	key[0] &= 248
 	key[31] = key[31]&127 | 64
 	return key
 }
 
-// peerChanges lists what is to be told to the device. Pure. Ranges move before their former peer goes.
-func peerChanges(have []wgtypes.Peer, want []DevicePeer, sent map[wgtypes.Key]told) []wgtypes.PeerConfig {
-	there := map[wgtypes.Key]wgtypes.Peer{}
+// peerChanges returns the peer updates for a device. It has no side effects. Allowed IPs move to their new peer before
+// the old one is removed.
+func peerChanges(have []wgtypes.Peer, want []DevicePeer, configured map[wgtypes.Key]configuredEndpoint) []wgtypes.PeerConfig {
+	existing := map[wgtypes.Key]wgtypes.Peer{}
 	for _, p := range have {
-		there[p.PublicKey] = p
+		existing[p.PublicKey] = p
 	}
 	var out []wgtypes.PeerConfig
 	wanted := map[wgtypes.Key]bool{}
-	every := keepalive
+	interval := keepaliveInterval
 	for _, p := range want {
 		wanted[p.Key] = true
-		old, ok := there[p.Key]
+		old, ok := existing[p.Key]
 		if ok && old.Endpoint == nil && p.Endpoint.IsValid() {
-			// It has tried to begin without knowing where to, and would try again only after five seconds.
+			// Recreate the peer: it has attempted a handshake without an endpoint, and would wait 5 s to retry.
 			out = append(out, wgtypes.PeerConfig{PublicKey: p.Key, Remove: true})
 			ok = false
 		}
-		told, known := sent[p.Key]
-		strayed := ok && old.Endpoint != nil && told.relay.IsValid() && old.Endpoint.AddrPort() == told.relay
+		last, known := configured[p.Key]
+		onPreviousRelay := ok && old.Endpoint != nil && last.previousRelay.IsValid() && old.Endpoint.AddrPort() == last.previousRelay
 		c := wgtypes.PeerConfig{PublicKey: p.Key, UpdateOnly: ok}
-		if !ok || !slices.Equal(allowedOf(old), p.Allowed) {
+		if !ok || !slices.Equal(allowedIPs(old), p.Allowed) {
 			c.ReplaceAllowedIPs = true
 			for _, r := range p.Allowed {
-				c.AllowedIPs = append(c.AllowedIPs, *netOf(r))
+				c.AllowedIPs = append(c.AllowedIPs, *toIPNet(r))
 			}
 		}
-		if p.Endpoint.IsValid() && (!ok || !known || strayed || told.endpoint != p.Endpoint) {
+		if p.Endpoint.IsValid() && (!ok || !known || onPreviousRelay || last.endpoint != p.Endpoint) {
 			c.Endpoint = net.UDPAddrFromAddrPort(p.Endpoint)
 		}
-		if !ok || old.PersistentKeepaliveInterval != keepalive {
-			c.PersistentKeepaliveInterval = &every
+		if !ok || old.PersistentKeepaliveInterval != keepaliveInterval {
+			c.PersistentKeepaliveInterval = &interval
 		}
 		if c.ReplaceAllowedIPs || c.Endpoint != nil || c.PersistentKeepaliveInterval != nil {
 			out = append(out, c)
@@ -113,7 +114,7 @@ func peerChanges(have []wgtypes.Peer, want []DevicePeer, sent map[wgtypes.Key]to
 	return out
 }
 
-func allowedOf(p wgtypes.Peer) []netip.Prefix {
+func allowedIPs(p wgtypes.Peer) []netip.Prefix {
 	var out []netip.Prefix
 	for _, n := range p.AllowedIPs {
 		if r, ok := prefixOf(&n); ok {
@@ -124,18 +125,18 @@ func allowedOf(p wgtypes.Peer) []netip.Prefix {
 	return out
 }
 
-// renew takes a peer off its device and puts it back: both begin a new session at once, which a peer whose session
-// belongs to a process that is gone does not do by itself for many seconds. A session that is younger than since stays: it may be that of
-// another gateway, which has just taken the place of the silent one.
-func renew(client *wgctrl.Client, d Device, p DevicePeer, since time.Time) error {
+// renewSession removes a peer from its device and adds it again, which starts a handshake at once. WireGuard by itself
+// takes many seconds to replace a session with a process that has exited. A session established after since is kept: it
+// may be with a gateway that has just replaced the failed one.
+func renewSession(client *wgctrl.Client, d Device, p DevicePeer, since time.Time) error {
 	have, err := client.Device(d.Link)
 	if err != nil {
 		return fmt.Errorf("read WireGuard device %s: %w", d.Link, err)
 	}
-	if agreedSince(have.Peers, p.Key, since) {
+	if hasHandshakeSince(have.Peers, p.Key, since) {
 		return nil
 	}
-	p.Endpoint = lastSeen(have.Peers, p)
+	p.Endpoint = renewalEndpoint(have.Peers, p)
 	c := append([]wgtypes.PeerConfig{{PublicKey: p.Key, Remove: true}}, peerChanges(nil, []DevicePeer{p}, nil)...)
 	if err := client.ConfigureDevice(d.Link, wgtypes.Config{Peers: c}); err != nil {
 		return fmt.Errorf("renew peer %s on %s: %w", p.Peer, d.Link, err)
@@ -143,21 +144,22 @@ func renew(client *wgctrl.Client, d Device, p DevicePeer, since time.Time) error
 	return nil
 }
 
-// lastSeen is where a peer is put back: at the address that it was last seen at, which may be that of another gateway than the device was told, or
-// after a while of silence the next one to try. A relay on this machine is no such address.
-func lastSeen(have []wgtypes.Peer, p DevicePeer) netip.AddrPort {
+// renewalEndpoint returns the endpoint with which a peer is added again. That is the device's current one, which may
+// belong to a different gateway than the configured one, or be the next candidate to try. If either is a local relay,
+// the configured endpoint wins.
+func renewalEndpoint(have []wgtypes.Peer, p DevicePeer) netip.AddrPort {
 	i := slices.IndexFunc(have, func(h wgtypes.Peer) bool { return h.PublicKey == p.Key && h.Endpoint != nil })
 	if i < 0 || !p.Endpoint.IsValid() || p.Endpoint.Addr().IsLoopback() {
 		return p.Endpoint
 	}
-	at := have[i].Endpoint.AddrPort()
-	if at.Addr().Unmap().IsLoopback() {
+	current := have[i].Endpoint.AddrPort()
+	if current.Addr().Unmap().IsLoopback() {
 		return p.Endpoint
 	}
-	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
+	return netip.AddrPortFrom(current.Addr().Unmap(), current.Port())
 }
 
-// agreedSince says whether a peer and this device have agreed on keys after since.
-func agreedSince(have []wgtypes.Peer, key wgtypes.Key, since time.Time) bool {
+// hasHandshakeSince reports whether the peer has completed a handshake after since.
+func hasHandshakeSince(have []wgtypes.Peer, key wgtypes.Key, since time.Time) bool {
 	return slices.ContainsFunc(have, func(p wgtypes.Peer) bool { return p.PublicKey == key && p.LastHandshakeTime.After(since) })
 }

@@ -18,7 +18,7 @@ import (
 func TestReroutedFlowStaysValid(t *testing.T) {
 	for _, cidr := range []string{"127.0.0.1/32", "::1/128"} {
 		t.Run(cidr, func(t *testing.T) {
-			node, remote := start(t, "node"), netip.MustParsePrefix(cidr)
+			node, remote := startProcess(t, "node"), netip.MustParsePrefix(cidr)
 			nft := func(script string) {
 				if out := node.command("nft", script); out != "" {
 					t.Fatal(out)
@@ -32,7 +32,7 @@ func TestReroutedFlowStaysValid(t *testing.T) {
 			nft("flush chain inet host bypass")
 
 			peers := []PacketPeer{{Name: "west", Remote: []netip.Prefix{remote}}}
-			if err := forgetConnections(retranslated(Packets{Peers: peers}, Packets{Peers: peers, Devices: []string{DeviceName(0)}})); err != nil {
+			if err := deleteStaleFlows(staleFlowsBetween(Packets{Peers: peers}, Packets{Peers: peers, Devices: []string{DeviceName(0)}})); err != nil {
 				t.Fatal(err)
 			}
 			roundTrip()

@@ -15,69 +15,69 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// flow is a connection as connection tracking has it: who asked whom, and whom the answer comes from and goes to.
-func flow(src, dst, answersFrom, answersTo string) *netlink.ConntrackFlow {
+// newFlow returns a conntrack entry with the given original and reply tuples.
+func newFlow(src, dst, replySrc, replyDst string) *netlink.ConntrackFlow {
 	tuple := func(src, dst string) netlink.IPTuple {
 		return netlink.IPTuple{SrcIP: net.ParseIP(src), DstIP: net.ParseIP(dst)}
 	}
-	return &netlink.ConntrackFlow{Forward: tuple(src, dst), Reverse: tuple(answersFrom, answersTo)}
+	return &netlink.ConntrackFlow{Forward: tuple(src, dst), Reverse: tuple(replySrc, replyDst)}
 }
 
-// TestRetranslated: a gateway forgets the connections that it has to translate otherwise, and none of the thousands beside them.
-func TestRetranslated(t *testing.T) {
+// TestStaleFlowsBetween checks that a gateway deletes exactly the conntrack entries whose NAT changes.
+func TestStaleFlowsBetween(t *testing.T) {
 	p := netip.MustParsePrefix
-	asIs := PacketPeer{Name: "west", Remote: []netip.Prefix{p("10.2.0.0/16"), p("100.64.1.0/24")},
+	base := PacketPeer{Name: "west", Remote: []netip.Prefix{p("10.2.0.0/16"), p("100.64.1.0/24")},
 		Translate: []address.Alias{{Range: p("192.0.2.0/24"), As: p("100.64.9.0/24")}}}
-	more := asIs
-	more.Translate = append([]address.Alias{{Range: p("10.1.0.0/16"), As: p("10.71.0.0/16")}}, asIs.Translate...)
-	wider := asIs
-	wider.Remote = append([]netip.Prefix{p("10.3.0.0/16")}, asIs.Remote...)
-	hairpin := asIs // a gateway forwards from the peer back to the peer
-	hairpin.Translate = append([]address.Alias{{Range: p("10.2.0.0/16"), As: p("100.80.0.0/16")}}, asIs.Translate...)
-	renumbered := asIs
+	withPodAlias := base
+	withPodAlias.Translate = append([]address.Alias{{Range: p("10.1.0.0/16"), As: p("10.71.0.0/16")}}, base.Translate...)
+	withExtraCIDR := base
+	withExtraCIDR.Remote = append([]netip.Prefix{p("10.3.0.0/16")}, base.Remote...)
+	hairpin := base // a gateway forwards from the peer back to the peer
+	hairpin.Translate = append([]address.Alias{{Range: p("10.2.0.0/16"), As: p("100.80.0.0/16")}}, base.Translate...)
+	renumbered := base
 	renumbered.Translate = []address.Alias{{Range: p("192.0.2.0/24"), As: p("100.64.8.0/24")}}
 	flows := map[string]*netlink.ConntrackFlow{
-		"pod to pod":               flow("10.1.0.5", "10.2.0.7", "10.2.0.7", "10.1.0.5"),
-		"pod to pod, as alias":     flow("10.1.0.5", "10.2.0.7", "10.2.0.7", "10.71.0.5"),
-		"pod to pod of 10.3":       flow("10.1.0.5", "10.3.0.7", "10.3.0.7", "10.1.0.5"),
-		"node to pod":              flow("192.0.2.1", "10.2.0.7", "10.2.0.7", "192.0.2.1"),
-		"pod to node, as alias":    flow("10.2.0.7", "100.64.9.1", "192.0.2.1", "10.2.0.7"),
-		"pod to pod of ours":       flow("10.1.0.5", "10.1.0.6", "10.1.0.6", "10.1.0.5"),
-		"peer's pod to its node":   flow("10.2.0.7", "100.64.1.3", "100.64.1.3", "10.2.0.7"),
-		"pod through ClusterIP":    flow("10.1.0.5", "10.200.0.1", "10.2.0.7", "10.1.0.5"),
-		"masqueraded as the node":  flow("203.0.113.1", "10.200.0.1", "10.2.0.7", "100.64.9.1"),
-		"nobody's business at all": flow("203.0.113.1", "192.0.2.1", "192.0.2.1", "203.0.113.1"),
+		"pod to pod":              newFlow("10.1.0.5", "10.2.0.7", "10.2.0.7", "10.1.0.5"),
+		"pod to pod, as alias":    newFlow("10.1.0.5", "10.2.0.7", "10.2.0.7", "10.71.0.5"),
+		"pod to pod of 10.3":      newFlow("10.1.0.5", "10.3.0.7", "10.3.0.7", "10.1.0.5"),
+		"node to pod":             newFlow("192.0.2.1", "10.2.0.7", "10.2.0.7", "192.0.2.1"),
+		"pod to node, as alias":   newFlow("10.2.0.7", "100.64.9.1", "192.0.2.1", "10.2.0.7"),
+		"pod to local pod":        newFlow("10.1.0.5", "10.1.0.6", "10.1.0.6", "10.1.0.5"),
+		"peer's pod to its node":  newFlow("10.2.0.7", "100.64.1.3", "100.64.1.3", "10.2.0.7"),
+		"pod through ClusterIP":   newFlow("10.1.0.5", "10.200.0.1", "10.2.0.7", "10.1.0.5"),
+		"masqueraded as the node": newFlow("203.0.113.1", "10.200.0.1", "10.2.0.7", "100.64.9.1"),
+		"unrelated to any peer":   newFlow("203.0.113.1", "192.0.2.1", "192.0.2.1", "203.0.113.1"),
 	}
 	packets := func(p PacketPeer, devices ...string) *Packets {
 		return &Packets{Devices: devices, Peers: []PacketPeer{p}}
 	}
 	for name, c := range map[string]struct {
-		before *Packets
-		now    *Packets
-		forgot []string
+		before  *Packets
+		after   *Packets
+		deleted []string
 	}{
-		"nothing new":                       {packets(asIs, "a"), packets(asIs, "a"), nil},
-		"a slot comes, pods go as they are": {packets(asIs), packets(asIs, "a"), []string{"node to pod"}},
-		"a slot comes, pods have an alias":  {packets(more), packets(more, "a"), []string{"node to pod", "pod to pod"}},
-		"a slot goes":                       {packets(more, "a"), packets(more), nil},
-		"pods get an alias":                 {packets(asIs, "a"), packets(more, "a"), []string{"pod to pod", "pod through ClusterIP"}},
-		"pods lose their alias":             {packets(more, "a"), packets(asIs, "a"), []string{"pod to pod, as alias"}},
-		"a slot with a hairpin goes":        {packets(hairpin, "a"), packets(asIs), nil},
-		"nodes get another alias":           {packets(asIs), packets(renumbered), []string{"pod to node, as alias", "masqueraded as the node"}},
-		"the peer has one more range":       {packets(asIs, "a"), packets(wider, "a"), []string{"pod to pod of 10.3"}},
-		"the peer is gone": {packets(asIs, "a"), &Packets{Devices: []string{"a"}}, []string{
+		"no change":                       {packets(base, "a"), packets(base, "a"), nil},
+		"slot gained, pods have no alias": {packets(base), packets(base, "a"), []string{"node to pod"}},
+		"slot gained, pods have an alias": {packets(withPodAlias), packets(withPodAlias, "a"), []string{"node to pod", "pod to pod"}},
+		"slot lost":                       {packets(withPodAlias, "a"), packets(withPodAlias), nil},
+		"pods get an alias":               {packets(base, "a"), packets(withPodAlias, "a"), []string{"pod to pod", "pod through ClusterIP"}},
+		"pods lose their alias":           {packets(withPodAlias, "a"), packets(base, "a"), []string{"pod to pod, as alias"}},
+		"slot with a hairpin lost":        {packets(hairpin, "a"), packets(base), nil},
+		"nodes get another alias":         {packets(base), packets(renumbered), []string{"pod to node, as alias", "masqueraded as the node"}},
+		"peer gains a CIDR":               {packets(base, "a"), packets(withExtraCIDR, "a"), []string{"pod to pod of 10.3"}},
+		"peer removed": {packets(base, "a"), &Packets{Devices: []string{"a"}}, []string{
 			"pod to pod", "pod to pod, as alias", "node to pod", "pod to node, as alias", "peer's pod to its node", "pod through ClusterIP", "masqueraded as the node",
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			want := map[string]bool{}
-			for _, f := range c.forgot {
+			for _, f := range c.deleted {
 				want[f] = true
 			}
-			stale := retranslated(*c.before, *c.now)
+			stale := staleFlowsBetween(*c.before, *c.after)
 			for f, flow := range flows {
 				if got := stale.MatchConntrackFlow(flow); got != want[f] {
-					t.Errorf("%s: forgotten %t, want %t", f, got, want[f])
+					t.Errorf("%s: deleted %t, want %t", f, got, want[f])
 				}
 			}
 		})
@@ -89,13 +89,13 @@ func TestRerouted(t *testing.T) {
 		return &Packets{Devices: devices, Peers: []PacketPeer{{Name: "west", Slots: slots, Remote: []netip.Prefix{netip.MustParsePrefix("10.2.0.0/16")}}}}
 	}
 	tcp := func(dst, endpoint string, state uint8) *netlink.ConntrackFlow {
-		f := flow("10.1.0.5", dst, endpoint, "10.1.0.5")
+		f := newFlow("10.1.0.5", dst, endpoint, "10.1.0.5")
 		f.Forward.Protocol, f.ProtoInfo = unix.IPPROTO_TCP, &netlink.ProtoInfoTCP{State: state}
 		return f
 	}
 	established := tcp("10.2.0.7", "10.2.0.7", nl.TCP_CONNTRACK_ESTABLISHED)
 	for name, row := range map[string]struct {
-		before, now       *Packets
+		before, after     *Packets
 		flow              *netlink.ConntrackFlow
 		rerouted, deleted bool
 	}{
@@ -108,7 +108,7 @@ func TestRerouted(t *testing.T) {
 		"a handshake with a Service": {packets(1), packets(1, "a"), tcp("10.96.0.9", "10.2.0.7", nl.TCP_CONNTRACK_SYN_SENT), true, false},
 		"a handshake in the cluster": {packets(1), packets(1, "a"), tcp("10.1.0.6", "10.1.0.6", nl.TCP_CONNTRACK_SYN_SENT), false, false},
 	} {
-		s := retranslated(*row.before, *row.now)
+		s := staleFlowsBetween(*row.before, *row.after)
 		if rerouted, deleted := s.isRerouted(row.flow), s.MatchConntrackFlow(row.flow); rerouted != row.rerouted || deleted != row.deleted {
 			t.Errorf("%s: rerouted %t and deleted %t, want %t and %t", name, rerouted, deleted, row.rerouted, row.deleted)
 		}
@@ -124,14 +124,14 @@ func TestNATGracePeriod(t *testing.T) {
 	}
 	direct, viaHome := route("10.71.0.0/16", Shortcut{As: p("10.2.0.0/16")}), route("10.72.0.0/16")
 	established := func(seenAs string) *netlink.ConntrackFlow {
-		f := flow("10.1.0.5", "10.2.0.7", "10.2.0.7", seenAs)
+		f := newFlow("10.1.0.5", "10.2.0.7", "10.2.0.7", seenAs)
 		f.Forward.Protocol, f.ProtoInfo = unix.IPPROTO_TCP, &netlink.ProtoInfoTCP{State: nl.TCP_CONNTRACK_ESTABLISHED}
 		return f
 	}
-	if !retranslated(viaHome, direct).MatchConntrackFlow(established("10.72.0.5")) {
+	if !staleFlowsBetween(viaHome, direct).MatchConntrackFlow(established("10.72.0.5")) {
 		t.Error("a connection through home outlives the change to a shortcut")
 	}
-	detour := retranslated(direct, viaHome)
+	detour := staleFlowsBetween(direct, viaHome)
 	if detour.MatchConntrackFlow(established("10.71.0.5")) {
 		t.Error("an established connection is deleted at once")
 	}
@@ -148,7 +148,7 @@ func TestNATGracePeriod(t *testing.T) {
 	} {
 		var periods gracePeriods
 		periods.start(detour.changes, time.Time{})
-		expired := stale{changes: periods.expire(row.rules.Peers, time.Time{}.Add(row.after))}
+		expired := staleFlows{changes: periods.expire(row.rules.Peers, time.Time{}.Add(row.after))}
 		if got := expired.MatchConntrackFlow(established(row.seenAs)); got != row.deleted {
 			t.Errorf("%s: deleted %t, want %t", name, got, row.deleted)
 		}

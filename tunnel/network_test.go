@@ -23,27 +23,27 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// process is a child in a network namespace of its own.
+// process is a child process in its own network namespace.
 type process struct {
-	t   testing.TB
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *bufio.Reader
-	h   *netlink.Handle
+	t      testing.TB
+	cmd    *exec.Cmd
+	in     io.WriteCloser
+	out    *bufio.Reader
+	handle *netlink.Handle
 }
 
-func start(t testing.TB, role string) *process {
+func startProcess(t testing.TB, role string) *process {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces")
 	}
 	for _, program := range []string{"ip", "nft", "sysctl", "nsenter", "bridge"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("needs " + program + ": it sets up the network and breaks it")
+			t.Skip("needs " + program + " to configure the test network")
 		}
 	}
 	p := &process{t: t, cmd: exec.CommandContext(t.Context(), os.Args[0])}
-	p.cmd.Env = append(os.Environ(), roleVariable+"="+role)
+	p.cmd.Env = append(os.Environ(), roleEnv+"="+role)
 	p.cmd.Stderr = os.Stderr
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS}
 	var err error
@@ -68,43 +68,43 @@ func start(t testing.TB, role string) *process {
 		t.Fatal(err)
 	}
 	defer ns.Close()
-	if p.h, err = netlink.NewHandleAt(ns); err != nil {
+	if p.handle, err = netlink.NewHandleAt(ns); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.h.Close)
+	t.Cleanup(p.handle.Close)
 	p.command("sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0", "net.ipv6.conf.all.accept_dad=0")
-	p.up("lo")
+	p.setLinkUp("lo")
 	return p
 }
 
-// ask sends a line and decodes the line that comes back.
-func (p *process) ask(question string, into any) {
+// request sends a line to the process and decodes its reply.
+func (p *process) request(command string, into any) {
 	p.t.Helper()
-	if _, err := fmt.Fprintln(p.in, question); err != nil {
+	if _, err := fmt.Fprintln(p.in, command); err != nil {
 		p.t.Fatal(err)
 	}
 	line, err := p.out.ReadString('\n')
 	if err != nil {
-		p.t.Fatalf("ask: %v", err)
+		p.t.Fatalf("read reply: %v", err)
 	}
 	if err := json.Unmarshal([]byte(line), into); err != nil {
-		p.t.Fatalf("answer %q: %v", line, err)
+		p.t.Fatalf("decode reply %q: %v", line, err)
 	}
 }
 
-func (p *process) set(topo Topology) {
+func (p *process) setTopology(topo Topology) {
 	p.t.Helper()
 	data, err := json.Marshal(topo)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	var trouble string
-	if p.ask(string(data), &trouble); trouble != "" {
-		p.t.Errorf("node %s of %s does not settle: %s", topo.Self, topo.ClusterID, trouble)
+	var failure string
+	if p.request(string(data), &failure); failure != "" {
+		p.t.Errorf("node %s of %s did not apply its topology: %s", topo.Self, topo.ClusterID, failure)
 	}
 }
 
-// command runs a program in the namespace, for looking and for breaking.
+// command runs a program in the process's namespaces and returns its output.
 func (p *process) command(args ...string) string {
 	out, _ := exec.CommandContext(p.t.Context(), "nsenter", append([]string{"-t", fmt.Sprint(p.cmd.Process.Pid), "-n", "-m"}, args...)...).CombinedOutput()
 	return string(out)
@@ -112,51 +112,52 @@ func (p *process) command(args ...string) string {
 
 func (p *process) link(name string) netlink.Link {
 	p.t.Helper()
-	l, err := p.h.LinkByName(name)
+	l, err := p.handle.LinkByName(name)
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	return l
 }
 
-func (p *process) up(name string) {
+func (p *process) setLinkUp(name string) {
 	p.t.Helper()
-	if err := p.h.LinkSetUp(p.link(name)); err != nil {
+	if err := p.handle.LinkSetUp(p.link(name)); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-func (p *process) addr(name, prefix string) {
+func (p *process) addAddr(name, prefix string) {
 	p.t.Helper()
-	if err := p.h.AddrReplace(p.link(name), &netlink.Addr{IPNet: netOf(netip.MustParsePrefix(prefix)), Flags: unix.IFA_F_NODAD}); err != nil {
+	if err := p.handle.AddrReplace(p.link(name), &netlink.Addr{IPNet: toIPNet(netip.MustParsePrefix(prefix)), Flags: unix.IFA_F_NODAD}); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-func (p *process) route(dst, via, dev string) {
+func (p *process) addRoute(dst, via, dev string) {
 	p.t.Helper()
-	r := &netlink.Route{Dst: netOf(netip.MustParsePrefix(dst)), LinkIndex: p.link(dev).Attrs().Index}
+	r := &netlink.Route{Dst: toIPNet(netip.MustParsePrefix(dst)), LinkIndex: p.link(dev).Attrs().Index}
 	if via != "" {
 		r.Gw = netip.MustParseAddr(via).AsSlice()
 	}
-	if err := p.h.RouteReplace(r); err != nil {
+	if err := p.handle.RouteReplace(r); err != nil {
 		p.t.Fatalf("route %s via %s: %v", dst, via, err)
 	}
 }
 
-// plug joins two namespaces with a pair of links.
-func plug(t testing.TB, a *process, nameA string, b *process, nameB string) {
+// connectVeth connects two namespaces with a veth pair.
+func connectVeth(t testing.TB, a *process, nameA string, b *process, nameB string) {
 	t.Helper()
 	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: nameA}, PeerName: nameB, PeerNamespace: netlink.NsPid(b.cmd.Process.Pid)}
-	if err := a.h.LinkAdd(v); err != nil {
+	if err := a.handle.LinkAdd(v); err != nil {
 		t.Fatal(err)
 	}
-	a.up(nameA)
-	b.up(nameB)
+	a.setLinkUp(nameA)
+	b.setLinkUp(nameB)
 }
 
-// world is a wide-area network with clusters. Each has a gateway and an ordinary node with a pod on each.
-type world struct {
+// testNetwork is a WAN that connects clusters. Each cluster has two nodes with one pod each; the first node is a
+// gateway.
+type testNetwork struct {
 	t        *testing.T
 	wan      *process
 	clusters []*cluster
@@ -164,7 +165,7 @@ type world struct {
 }
 
 type cluster struct {
-	number      int
+	index       int
 	id          string
 	nodes, pods []*process
 	podCIDR     netip.Prefix // a /16
@@ -175,12 +176,12 @@ type cluster struct {
 
 // nodeAddr and podAddr number nodes and pods from 0.
 func (c *cluster) nodeAddr(i int) netip.Addr {
-	return netip.MustParseAddr(fmt.Sprintf("192.168.%d.%d", 10+c.number, 10+i))
+	return netip.MustParseAddr(fmt.Sprintf("192.168.%d.%d", 10+c.index, 10+i))
 }
 
 // nodeAddr6 is known to the cluster's own network only.
 func (c *cluster) nodeAddr6(i int) netip.Addr {
-	return netip.MustParseAddr(fmt.Sprintf("fd99:%x::%x", c.number, 10+i))
+	return netip.MustParseAddr(fmt.Sprintf("fd99:%x::%x", c.index, 10+i))
 }
 
 func (c *cluster) podAddr(i int) netip.Addr {
@@ -193,11 +194,11 @@ func (c *cluster) podAddr6(i int) netip.Addr {
 	return netip.MustParseAddr(fmt.Sprintf("fd10:%x:%x::9", int(b[0])<<8|int(b[1]), i))
 }
 
-func newWorld(t *testing.T, podCIDRs ...string) *world {
+func newTestNetwork(t *testing.T, podCIDRs ...string) *testNetwork {
 	t.Helper()
-	w := &world{t: t, wan: start(t, "node")}
+	w := &testNetwork{t: t, wan: startProcess(t, "node")}
 	for i, cidr := range podCIDRs {
-		c := &cluster{number: i, id: fmt.Sprintf("id-%d", i), podCIDR: netip.MustParsePrefix(cidr)}
+		c := &cluster{index: i, id: fmt.Sprintf("id-%d", i), podCIDR: netip.MustParsePrefix(cidr)}
 		for range MaxSlots {
 			key, err := wgtypes.GeneratePrivateKey()
 			if err != nil {
@@ -207,18 +208,18 @@ func newWorld(t *testing.T, podCIDRs ...string) *world {
 		}
 		w.clusters = append(w.clusters, c)
 		bridge := fmt.Sprintf("br%d", i)
-		if err := w.wan.h.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridge}}); err != nil {
+		if err := w.wan.handle.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridge}}); err != nil {
 			t.Fatal(err)
 		}
-		w.wan.up(bridge)
-		w.wan.addr(bridge, fmt.Sprintf("192.168.%d.1/24", 10+i))
+		w.wan.setLinkUp(bridge)
+		w.wan.addAddr(bridge, fmt.Sprintf("192.168.%d.1/24", 10+i))
 		for j := range 2 {
 			w.addNode(c, bridge, j)
 		}
 		for j, n := range c.nodes {
 			other := 1 - j
-			n.route(fmt.Sprintf("%s/24", masked(c.podAddr(other), 24)), c.nodeAddr(other).String(), "eth0")
-			n.route(fmt.Sprintf("%s/64", masked(c.podAddr6(other), 64)), c.nodeAddr6(other).String(), "eth0")
+			n.addRoute(fmt.Sprintf("%s/24", masked(c.podAddr(other), 24)), c.nodeAddr(other).String(), "eth0")
+			n.addRoute(fmt.Sprintf("%s/64", masked(c.podAddr6(other), 64)), c.nodeAddr6(other).String(), "eth0")
 		}
 	}
 	w.wan.command("sysctl", "-qw", "net.ipv4.ip_forward=1")
@@ -227,54 +228,54 @@ func newWorld(t *testing.T, podCIDRs ...string) *world {
 
 func masked(a netip.Addr, bits int) netip.Addr { return netip.PrefixFrom(a, bits).Masked().Addr() }
 
-func (w *world) addNode(c *cluster, bridge string, j int) {
+func (w *testNetwork) addNode(c *cluster, bridge string, j int) {
 	w.t.Helper()
-	n := start(w.t, "node")
+	n := startProcess(w.t, "node")
 	c.nodes = append(c.nodes, n)
-	port := fmt.Sprintf("n%d-%d", c.number, j)
-	plug(w.t, w.wan, port, n, "eth0")
-	if err := w.wan.h.LinkSetMaster(w.wan.link(port), w.wan.link(bridge)); err != nil {
+	port := fmt.Sprintf("n%d-%d", c.index, j)
+	connectVeth(w.t, w.wan, port, n, "eth0")
+	if err := w.wan.handle.LinkSetMaster(w.wan.link(port), w.wan.link(bridge)); err != nil {
 		w.t.Fatal(err)
 	}
-	n.addr("eth0", c.nodeAddr(j).String()+"/24")
-	n.addr("eth0", c.nodeAddr6(j).String()+"/64")
-	n.route("0.0.0.0/0", fmt.Sprintf("192.168.%d.1", 10+c.number), "eth0")
+	n.addAddr("eth0", c.nodeAddr(j).String()+"/24")
+	n.addAddr("eth0", c.nodeAddr6(j).String()+"/64")
+	n.addRoute("0.0.0.0/0", fmt.Sprintf("192.168.%d.1", 10+c.index), "eth0")
 	n.command("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
-	// What CNIs do to packets that leave the cluster, and what must not happen to ours.
+	// CNI plugins masquerade packets that leave the cluster. Tunnel traffic must bypass that.
 	n.command("nft", "add table ip cni; add chain ip cni post { type nat hook postrouting priority srcnat; }; "+
 		fmt.Sprintf("add rule ip cni post ip saddr %s ip daddr != %s masquerade", c.podCIDR, c.podCIDR))
-	pod := start(w.t, "pod")
+	pod := startProcess(w.t, "pod")
 	c.pods = append(c.pods, pod)
-	plug(w.t, n, "pod0", pod, "eth0")
+	connectVeth(w.t, n, "pod0", pod, "eth0")
 	addr, addr6 := c.podAddr(j), c.podAddr6(j)
 	gateway := addr.Prev().String()
-	n.addr("pod0", gateway+"/24")
-	pod.addr("eth0", addr.String()+"/24")
-	pod.route("0.0.0.0/0", gateway, "eth0")
-	n.addr("pod0", addr6.Prev().String()+"/64")
-	pod.addr("eth0", addr6.String()+"/64")
-	pod.route("::/0", addr6.Prev().String(), "eth0")
+	n.addAddr("pod0", gateway+"/24")
+	pod.addAddr("eth0", addr.String()+"/24")
+	pod.addRoute("0.0.0.0/0", gateway, "eth0")
+	n.addAddr("pod0", addr6.Prev().String()+"/64")
+	pod.addAddr("eth0", addr6.String()+"/64")
+	pod.addRoute("::/0", addr6.Prev().String(), "eth0")
 	if line, err := pod.out.ReadString('\n'); err != nil || strings.TrimSpace(line) != "ready" {
 		w.t.Fatalf("pod: %q %v", line, err)
 	}
 }
 
-// seen maps a range of a to what b sees it as.
-type seen func(a, b *cluster, real netip.Prefix) netip.Prefix
+// aliasFunc returns the alias under which cluster b sees a CIDR of cluster a.
+type aliasFunc func(a, b *cluster, cidr netip.Prefix) netip.Prefix
 
-// join gives every node its topology. slots is how many active gateways there are: with two, both nodes hold one.
-func (w *world) join(as seen, slots int) {
+// join applies the topology on every node. slots is the number of active gateways; with two, each node holds a slot.
+func (w *testNetwork) join(as aliasFunc, slots int) {
 	w.t.Helper()
 	for _, c := range w.clusters {
 		c.topo = w.topology(c, as, slots)
 		for j, n := range c.nodes {
-			n.set(c.at(j))
+			n.setTopology(c.nodeTopology(j))
 		}
 	}
 }
 
-// at is the topology as node j gets it.
-func (c *cluster) at(j int) Topology {
+// nodeTopology returns the topology for node j.
+func (c *cluster) nodeTopology(j int) Topology {
 	t := c.topo
 	t.Self = t.Nodes[j].Name
 	t.Slots = nil
@@ -295,12 +296,12 @@ func (c *cluster) at(j int) Topology {
 	return t
 }
 
-func (c *cluster) ranges() []netip.Prefix {
+func (c *cluster) cidrs() []netip.Prefix {
 	return []netip.Prefix{c.podCIDR, netip.PrefixFrom(c.podAddr6(0), 32).Masked(), netip.PrefixFrom(c.nodeAddr(0), 24).Masked()}
 }
 
-func (w *world) topology(c *cluster, as seen, slots int) Topology {
-	t := Topology{ClusterID: c.id, Pods: c.ranges()[:2], NodeRanges: c.ranges()[2:], Port: 51820}
+func (w *testNetwork) topology(c *cluster, as aliasFunc, slots int) Topology {
+	t := Topology{ClusterID: c.id, Pods: c.cidrs()[:2], NodeRanges: c.cidrs()[2:], Port: 51820}
 	for j := range c.nodes {
 		t.Nodes = append(t.Nodes, Node{
 			Name: fmt.Sprintf("node-%d", j), Addrs: []netip.Addr{c.nodeAddr(j)},
@@ -320,10 +321,10 @@ func (w *world) topology(c *cluster, as seen, slots int) Topology {
 				PublicKey: o.keys[k].PublicKey(), Endpoint: netip.AddrPortFrom(o.nodeAddr(k), 51820+uint16(k)),
 			})
 		}
-		for _, r := range o.ranges() {
+		for _, r := range o.cidrs() {
 			p.Remote = append(p.Remote, address.Alias{Range: r, As: as(o, c, r)})
 		}
-		for _, r := range c.ranges() {
+		for _, r := range c.cidrs() {
 			p.Local = append(p.Local, address.Alias{Range: r, As: as(c, o, r)})
 		}
 		t.Peers = append(t.Peers, p)

@@ -14,8 +14,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// crowd is a topology with many peers, all with the ranges that we have.
-func crowd(peers, slots, reachable int) Topology {
+// manyPeersTopology returns a topology with many peers, all of which use the same CIDRs as this cluster.
+func manyPeersTopology(peers, slots, reachable int) Topology {
 	t := twoSlots("gw-1")
 	t.Slots = t.Slots[:slots]
 	t.Peers = nil
@@ -40,13 +40,13 @@ func crowd(peers, slots, reachable int) Topology {
 	return t
 }
 
-// crowdedGateway starts a node and returns a topology with 250 peers for it.
-func crowdedGateway(t testing.TB, slots int) (*process, Topology) {
+// startManyPeersGateway starts a node and returns a topology with 250 peers for it.
+func startManyPeersGateway(t testing.TB, slots int) (*process, Topology) {
 	t.Helper()
-	n := start(t, "node")
-	plug(t, start(t, "node"), "wan", n, "eth0")
-	n.addr("eth0", "192.0.2.1/24")
-	return n, crowd(250, slots, 10)
+	n := startProcess(t, "node")
+	connectVeth(t, startProcess(t, "node"), "wan", n, "eth0")
+	n.addAddr("eth0", "192.0.2.1/24")
+	return n, manyPeersTopology(250, slots, 10)
 }
 
 // churnNftables creates and deletes an unrelated table, about ten times a second.
@@ -60,14 +60,14 @@ func TestManyPeers(t *testing.T) {
 	for _, slots := range []int{1, 2} {
 		t.Run(fmt.Sprintf("%d slots", slots), func(t *testing.T) {
 			t.Parallel()
-			n, topo := crowdedGateway(t, slots)
-			n.set(topo)
+			n, topo := startManyPeersGateway(t, slots)
+			n.setTopology(topo)
 			var churn sync.WaitGroup
 			defer churn.Wait()
 			churn.Go(func() { n.churnNftables(10) })
 			const added = "10.1.77.7"
 			topo.Peers[17].Reachable = append(topo.Peers[17].Reachable, netip.MustParseAddr(added))
-			n.set(topo)
+			n.setTopology(topo)
 			churn.Wait()
 			if sets := n.command("nft", "list", "sets", "inet"); !strings.Contains(sets, added) {
 				t.Errorf("no nftables set contains %s", added)
@@ -84,23 +84,23 @@ func BenchmarkManyPeers(b *testing.B) {
 			var setup, update time.Duration
 			var idle, busy int
 			for b.Loop() {
-				n, topo := crowdedGateway(b, slots)
-				began := time.Now()
-				n.set(topo)
-				setup += time.Since(began)
+				n, topo := startManyPeersGateway(b, slots)
+				start := time.Now()
+				n.setTopology(topo)
+				setup += time.Since(start)
 				var micros int
-				n.ask("cost", &micros)
+				n.request("cost", &micros)
 				idle += micros
 				topo.Peers[17].Reachable = append(topo.Peers[17].Reachable, netip.MustParseAddr("10.1.77.7"))
-				began = time.Now()
-				n.set(topo)
-				update += time.Since(began)
+				start = time.Now()
+				n.setTopology(topo)
+				update += time.Since(start)
 				var churn sync.WaitGroup
 				churn.Go(func() { n.churnNftables(50) })
-				n.ask("cost", &micros)
+				n.request("cost", &micros)
 				churn.Wait()
 				busy += micros
-				_ = n.in.Close() // ends the node
+				_ = n.in.Close() // stops the node
 			}
 			runs := float64(b.N)
 			b.ReportMetric(0, "ns/op")

@@ -13,13 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// transactionSize is room for a whole table of thousands of peers, and for the kernel's answer to each message of it, bytes.
-const transactionSize = 32 << 20
+// nftBufferSize is the socket buffer size in bytes. It fits a table with thousands of peers, and the kernel's
+// acknowledgement of each message.
+const nftBufferSize = 32 << 20
 
-// openNftables gives a connection that takes our table in one transaction.
+// openNftables returns a connection that can write the whole table in one transaction.
 func openNftables() (*nftables.Conn, error) {
 	conn, err := nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error {
-		return errors.Join(c.SetWriteBuffer(transactionSize), c.SetReadBuffer(transactionSize))
+		return errors.Join(c.SetWriteBuffer(nftBufferSize), c.SetReadBuffer(nftBufferSize))
 	}))
 	if err != nil {
 		return nil, fmt.Errorf("open nftables: %w", err)
@@ -27,27 +28,28 @@ func openNftables() (*nftables.Conn, error) {
 	return conn, nil
 }
 
-// generation is the number of the kernel's nftables ruleset: every change by anybody makes it another.
-func generation() (uint32, error) {
+// rulesetGeneration returns the generation of the nftables ruleset, which the kernel increments on a change to any
+// table.
+func rulesetGeneration() (uint32, error) {
 	conn, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {
 		return 0, fmt.Errorf("open nftables: %w", err)
 	}
 	defer conn.Close()
-	answers, err := conn.Execute(netlink.Message{
+	replies, err := conn.Execute(netlink.Message{
 		Header: netlink.Header{Type: unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETGEN, Flags: netlink.Request},
 		Data:   make([]byte, 4), // nfgenmsg
 	})
 	if err != nil {
-		return 0, fmt.Errorf("ask for the generation of nftables: %w", err)
+		return 0, fmt.Errorf("get nftables generation: %w", err)
 	}
-	for _, m := range answers {
+	for _, m := range replies {
 		if len(m.Data) < 4 {
 			continue
 		}
 		attributes, err := netlink.UnmarshalAttributes(m.Data[4:])
 		if err != nil {
-			return 0, fmt.Errorf("read the generation of nftables: %w", err)
+			return 0, fmt.Errorf("parse nftables generation: %w", err)
 		}
 		for _, a := range attributes {
 			if a.Type == unix.NFTA_GEN_ID && len(a.Data) == 4 {
@@ -55,11 +57,11 @@ func generation() (uint32, error) {
 			}
 		}
 	}
-	return 0, fmt.Errorf("the kernel told no generation of nftables")
+	return 0, errors.New("the kernel returned no nftables generation")
 }
 
-// ruleHandles names the rules of our table by chain, in their order. It does not read what is in them: google/nftables
-// does, and cannot read all that it writes.
+// ruleHandles returns the handles of the table's rules in order, by chain. It avoids google/nftables, which also parses
+// the rules and cannot parse everything that it writes.
 func ruleHandles() (map[string][]uint64, error) {
 	conn, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {

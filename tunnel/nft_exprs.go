@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A rule is a list of expressions. Registers 1 to 4 hold 16 bytes each; register word0+i is the i-th word of register 1.
+// word0 is the first 32-bit register. Registers 1 to 4 hold 16 bytes each, and word0+i is the i-th word of register 1.
 const word0 = 8
 
-// metaOutKind is NFT_META_OIFKIND of linux/netfilter/nf_tables.h: the kind of the link by which a packet leaves.
+// metaOutKind is NFT_META_OIFKIND in linux/netfilter/nf_tables.h: the kind of a packet's output link.
 const metaOutKind expr.MetaKey = 27
 
-// family is how addresses of one family lie in a packet.
+// family describes the size and offsets of the addresses in an IPv4 or IPv6 header.
 type family struct {
 	name         string
 	proto        byte // NFPROTO
@@ -33,7 +33,7 @@ func families() [2]family {
 
 func (f family) has(a netip.Addr) bool { return a.Is4() == (f.size == 4) }
 
-// icmp is the number of the protocol by which hosts of the family are pinged.
+// icmp returns the protocol number of ICMP or ICMPv6.
 func (f family) icmp() byte {
 	if f.size == 4 {
 		return unix.IPPROTO_ICMP
@@ -41,27 +41,27 @@ func (f family) icmp() byte {
 	return unix.IPPROTO_ICMPV6
 }
 
-// is narrows a rule to packets of the family.
-func (f family) is() []expr.Any {
+// match matches packets of the family.
+func (f family) match() []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, equal([]byte{f.proto})}
 }
 
-func (f family) source(register uint32) expr.Any {
+func (f family) loadSource(register uint32) expr.Any {
 	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: f.saddr, Len: f.size}
 }
 
-func (f family) destination(register uint32) expr.Any {
+func (f family) loadDestination(register uint32) expr.Any {
 	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: f.daddr, Len: f.size}
 }
 
-// second is the register behind an address in register 1, for concatenations.
-func (f family) second() uint32 { return word0 + f.size/4 }
+// secondRegister returns the register that follows an address in register 1, for concatenations.
+func (f family) secondRegister() uint32 { return word0 + f.size/4 }
 
 func equal(value []byte) expr.Any {
 	return &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value}
 }
 
-func in(set string) expr.Any { return &expr.Lookup{SourceRegister: 1, SetName: set} }
+func lookup(set string) expr.Any { return &expr.Lookup{SourceRegister: 1, SetName: set} }
 
 func fromLink(name string) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, equal(linkName(name))}
@@ -77,20 +77,20 @@ func linkName(name string) []byte {
 	return b
 }
 
-func protocol(number byte) []expr.Any {
+func matchProtocol(number byte) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, equal([]byte{number})}
 }
 
-// port is the destination port of TCP or UDP.
-func port(number uint16) []expr.Any {
+// matchPort matches the TCP or UDP destination port.
+func matchPort(number uint16) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
 		equal(binaryutil.BigEndian.PutUint16(number)),
 	}
 }
 
-// connection narrows a rule to packets whose connection has one of the bits, in its state or its status.
-func connection(key expr.CtKey, bits uint32) []expr.Any {
+// matchConntrack matches packets whose conntrack state or status has any of the bits.
+func matchConntrack(key expr.CtKey, bits uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Key: key, Register: 1},
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(bits), Xor: make([]byte, 4)},
@@ -98,23 +98,22 @@ func connection(key expr.CtKey, bits uint32) []expr.Any {
 	}
 }
 
-// answers are packets of connections that this side began.
-func answers() []expr.Any {
-	return connection(expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED)
+// matchEstablished matches packets in conntrack state established or related, such as replies.
+func matchEstablished() []expr.Any {
+	return matchConntrack(expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED)
 }
 
-// began narrows a rule to packets of TCP connections whose first packet was for an address of the set and the port,
-// whatever it was translated to.
-func began(set string, port uint16) []expr.Any {
-	return append(protocol(unix.IPPROTO_TCP),
+// matchOriginalDst matches TCP connections whose destination before DNAT is an address in the set and the given port.
+func matchOriginalDst(set string, port uint16) []expr.Any {
+	return append(matchProtocol(unix.IPPROTO_TCP),
 		&expr.Ct{Key: expr.CtKeyPROTODST, Register: 1}, equal(binaryutil.BigEndian.PutUint16(port)),
-		&expr.Ct{Key: expr.CtKeyDST, Register: 1}, in(set))
+		&expr.Ct{Key: expr.CtKeyDST, Register: 1}, lookup(set))
 }
 
-// masqueradeMark is the mark of packets that kube-proxy, in each of its modes, wants to come from the node.
+// masqueradeMark is the mark with which kube-proxy, in every mode, requests masquerading.
 const masqueradeMark = 0x4000
 
-func masqueraded() []expr.Any {
+func matchMasqueradeMark() []expr.Any {
 	mark := binaryutil.NativeEndian.PutUint32(masqueradeMark)
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
@@ -125,16 +124,16 @@ func masqueraded() []expr.Any {
 func accept() expr.Any { return &expr.Verdict{Kind: expr.VerdictAccept} }
 func drop() expr.Any   { return &expr.Verdict{Kind: expr.VerdictDrop} }
 
-// prefixNAT translates by the range in register 1: least and largest address behind each other.
+// prefixNAT translates to the CIDR in register 1, which holds its first address followed by its last.
 func (f family) prefixNAT(kind expr.NATType) expr.Any {
-	return &expr.NAT{Type: kind, Family: uint32(f.proto), RegAddrMin: 1, RegAddrMax: f.second(), Prefix: true}
+	return &expr.NAT{Type: kind, Family: uint32(f.proto), RegAddrMin: 1, RegAddrMax: f.secondRegister(), Prefix: true}
 }
 
-// tcpSyn is the flag of segments that begin a connection (RFC 9293).
+// tcpSyn is the SYN flag (RFC 9293).
 const tcpSyn = 0x02
 
-// tcpFlag narrows a rule to TCP segments with the flag, or without.
-func tcpFlag(bit byte, set bool) []expr.Any {
+// matchTCPFlag matches TCP segments in which the flag is set, or unset.
+func matchTCPFlag(bit byte, set bool) []expr.Any {
 	op := expr.CmpOpEq
 	if set {
 		op = expr.CmpOpNeq
@@ -146,24 +145,24 @@ func tcpFlag(bit byte, set bool) []expr.Any {
 	}
 }
 
-// clamp lowers the segment size of a TCP connection that begins to what the routes of both directions carry.
-func clamp() []expr.Any {
-	return append(tcpFlag(tcpSyn, true),
+// clampMSS lowers the MSS option of a SYN segment to fit the routes in both directions.
+func clampMSS() []expr.Any {
+	return append(matchTCPFlag(tcpSyn, true),
 		&expr.Rt{Register: 1, Key: expr.RtTCPMSS},
 		&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 2, Size: 2},
 		&expr.Exthdr{SourceRegister: 1, Type: 2, Offset: 2, Len: 2, Op: expr.ExthdrOpTcpopt})
 }
 
-// flowHash puts the slot of a flow into register 1: a hash over the low bits of both ends, which aliases leave as they
-// are, in an order on which both clusters agree. Both directions of a flow give the same in both clusters.
+// flowHash loads the slot of a flow into register 1. It hashes the low bits of both addresses, which aliases preserve,
+// in an order that both clusters agree on. Both directions of a flow therefore select the same slot in both clusters.
 func (f family) flowHash(ports, first bool, slots int) []expr.Any {
-	low, mask := f.size-4, []byte{0, 0, 0, 0xff} // of a /24, the smallest range of IPv4 that gets an alias
+	low, mask := f.size-4, []byte{0, 0, 0, 0xff} // the host bits of a /24, the smallest IPv4 CIDR that gets an alias
 	if f.size == 16 {
 		mask = []byte{0, 0, 0xff, 0xff}
 	}
-	ours, theirs := uint32(word0), uint32(word0+1)
+	local, remote := uint32(word0), uint32(word0+1)
 	if !first {
-		ours, theirs = theirs, ours
+		local, remote = remote, local
 	}
 	word := func(register, offset uint32) []expr.Any {
 		return []expr.Any{
@@ -171,12 +170,12 @@ func (f family) flowHash(ports, first bool, slots int) []expr.Any {
 			&expr.Bitwise{SourceRegister: register, DestRegister: register, Len: 4, Mask: mask, Xor: make([]byte, 4)},
 		}
 	}
-	out := append(word(ours, f.saddr), word(theirs, f.daddr)...)
+	out := append(word(local, f.saddr), word(remote, f.daddr)...)
 	length := uint32(8)
 	if ports {
 		out = append(out,
-			&expr.Payload{DestRegister: ours + 2, Base: expr.PayloadBaseTransportHeader, Offset: 0, Len: 2},
-			&expr.Payload{DestRegister: theirs + 2, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2})
+			&expr.Payload{DestRegister: local + 2, Base: expr.PayloadBaseTransportHeader, Offset: 0, Len: 2},
+			&expr.Payload{DestRegister: remote + 2, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2})
 		length = 16
 	}
 	return append(out, &expr.Hash{
@@ -184,11 +183,11 @@ func (f family) flowHash(ports, first bool, slots int) []expr.Any {
 	})
 }
 
-// flowSeed is alike in all clusters, for ever: "spil".
+// flowSeed ("spil") must be the same in all clusters and all versions.
 const flowSeed = 0x7370696c
 
-// setMark writes the slot into our bits of the packet's mark and leaves the others.
-func setMark(slot int) []expr.Any {
+// setSlotMark writes the slot into the markMask bits of the packet mark and preserves the other bits.
+func setSlotMark(slot int) []expr.Any {
 	native := binaryutil.NativeEndian.PutUint32
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},

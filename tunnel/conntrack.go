@@ -37,9 +37,9 @@ func natRulesOf(peers []PacketPeer) natRules {
 	return rules
 }
 
-// stale are connections that connection tracking would go on to translate as before.
-type stale struct {
-	ranges  []netip.Prefix // an end is in one of these
+// staleFlows selects conntrack entries that a configuration change has made obsolete.
+type staleFlows struct {
+	cidrs   []netip.Prefix // selects every flow with an address in one of these
 	changes []natChange
 	// rerouted are CIDRs of peers whose TCP connections may have passed another gateway since this node last saw them.
 	rerouted []netip.Prefix
@@ -47,72 +47,73 @@ type stale struct {
 
 // natChange is a change of the aliases for connections with one CIDR of a peer.
 type natChange struct {
-	remote      netip.Prefix
-	before, now []address.Alias
-	plain       bool // selects only connections that are not translated at all
-	graceful    bool // established TCP connections get natGracePeriod
+	remote           netip.Prefix
+	before, after    []address.Alias
+	untranslatedOnly bool // selects only connections without any NAT
+	graceful         bool // established TCP connections get natGracePeriod
 }
 
-func (s stale) empty() bool { return len(s.ranges)+len(s.changes)+len(s.rerouted) == 0 }
+func (s staleFlows) isEmpty() bool { return len(s.cidrs)+len(s.changes)+len(s.rerouted) == 0 }
 
-func (s *stale) add(more stale) {
-	s.ranges, s.changes, s.rerouted = append(s.ranges, more.ranges...), append(s.changes, more.changes...), append(s.rerouted, more.rerouted...)
+func (s *staleFlows) add(other staleFlows) {
+	s.cidrs, s.changes, s.rerouted = append(s.cidrs, other.cidrs...), append(s.changes, other.changes...), append(s.rerouted, other.rerouted...)
 }
 
-// retranslated are the connections with peers whose addresses, or ours for them, are translated in another way than
-// before. A device that is new here takes over connections that another node has translated: this node knows them as
-// they pass on their way to that one. All others stay: to forget one costs a system call, and a gateway has thousands.
-func retranslated(before, now Packets) stale {
-	old, rules := natRulesOf(before.Peers), natRulesOf(now.Peers)
-	gained := slices.ContainsFunc(now.Devices, func(d string) bool { return !slices.Contains(before.Devices, d) })
-	lost := len(now.Devices) < len(before.Devices)
+// staleFlowsBetween selects the connections with peers whose NAT differs between two configurations. A node that gains
+// a device takes over connections that another gateway translated, and for which its own entries have no NAT. All other
+// entries are kept: deleting one costs a system call, and a gateway has thousands.
+func staleFlowsBetween(before, after Packets) staleFlows {
+	old, rules := natRulesOf(before.Peers), natRulesOf(after.Peers)
+	gained := slices.ContainsFunc(after.Devices, func(d string) bool { return !slices.Contains(before.Devices, d) })
+	lost := len(after.Devices) < len(before.Devices)
 	slots := map[string]int{}
 	for _, p := range before.Peers {
 		slots[p.Name] = p.Slots
 	}
-	var out stale
-	for _, p := range now.Peers {
+	var out staleFlows
+	for _, p := range after.Peers {
 		for _, remote := range p.Remote {
-			was, existed := old[remote]
+			oldRules, existed := old[remote]
 			delete(old, remote)
 			switch {
 			case !existed:
-				out.ranges = append(out.ranges, remote)
-			case !slices.Equal(was, rules[remote]):
+				out.cidrs = append(out.cidrs, remote)
+			case !slices.Equal(oldRules, rules[remote]):
 				// Moving to another gateway or to a shortcut is final, so connections are to resume or fail at once.
 				final := lost || slices.ContainsFunc(p.Shortcuts, func(s Shortcut) bool { return s.As == remote })
-				out.changes = append(out.changes, natChange{remote: remote, before: was, now: rules[remote], graceful: !final})
+				out.changes = append(out.changes, natChange{remote: remote, before: oldRules, after: rules[remote], graceful: !final})
 			}
-			if gained || len(now.Devices) > 0 && slots[p.Name] != p.Slots { // flows are hashed by the number of slots
+			if gained || len(after.Devices) > 0 && slots[p.Name] != p.Slots { // flows are hashed by the number of slots
 				out.rerouted = append(out.rerouted, remote)
 			}
 			if gained && len(rules[remote]) > 0 {
-				out.changes = append(out.changes, natChange{remote: remote, now: rules[remote], plain: true})
+				out.changes = append(out.changes, natChange{remote: remote, after: rules[remote], untranslatedOnly: true})
 			}
 		}
 	}
-	out.ranges = slices.AppendSeq(out.ranges, maps.Keys(old))
+	out.cidrs = slices.AppendSeq(out.cidrs, maps.Keys(old))
 	return out
 }
 
 // matches reports whether a flow has a translation that the change has made obsolete.
 func (c natChange) matches(flow *netlink.ConntrackFlow) bool {
 	ends := flowAddrs(flow)
-	client, called, server, seenAs := ends[0], ends[1], ends[2], ends[3]
-	if c.plain && (client != seenAs || called != server) {
+	client, dialed, server, seenAs := ends[0], ends[1], ends[2], ends[3]
+	if c.untranslatedOnly && (client != seenAs || dialed != server) {
 		return false
 	}
-	return c.remote.Contains(server) && c.obsoletes(client, seenAs) || c.remote.Contains(client) && c.obsoletes(server, called)
+	return c.remote.Contains(server) && c.obsoletes(client, seenAs) || c.remote.Contains(client) && c.obsoletes(server, dialed)
 }
 
-// obsoletes judges the local end of a flow, given its address in this cluster and the address that the peer sees.
+// obsoletes reports whether the change affects the local end of a flow, given its address in this cluster and the
+// address that the peer sees.
 func (c natChange) obsoletes(inside, outside netip.Addr) bool {
-	if toAlias(c.before, inside) == outside && toAlias(c.now, inside) != outside {
+	if toAlias(c.before, inside) == outside && toAlias(c.after, inside) != outside {
 		return true
 	}
 	// A flow that is masqueraded as this node depends on the node's alias.
-	now := fromAlias(c.now, outside)
-	return now != inside && now != fromAlias(c.before, outside)
+	current := fromAlias(c.after, outside)
+	return current != inside && current != fromAlias(c.before, outside)
 }
 
 func toAlias(aliases []address.Alias, addr netip.Addr) netip.Addr {
@@ -157,35 +158,35 @@ func (g *gracePeriods) expire(peers []PacketPeer, now time.Time) (changes []natC
 	rules := natRulesOf(peers)
 	for ; len(*g) > 0 && !now.Before((*g)[0].end); *g = (*g)[1:] {
 		if c := (*g)[0]; !slices.Equal(c.before, rules[c.remote]) {
-			changes = append(changes, natChange{remote: c.remote, before: c.before, now: rules[c.remote]})
+			changes = append(changes, natChange{remote: c.remote, before: c.before, after: rules[c.remote]})
 		}
 	}
 	return changes
 }
 
-// forgetConnections makes the kernel forget connections: it decided at their first packet how they are translated, and
-// would keep to that as long as they go on. Rerouted connections that stay lose their window check.
-func forgetConnections(s stale) error {
-	if s.empty() {
+// deleteStaleFlows deletes the selected conntrack entries. The kernel chooses a connection's NAT at its first packet
+// and keeps it for as long as the entry exists. Rerouted connections that are kept lose their TCP window check.
+func deleteStaleFlows(s staleFlows) error {
+	if s.isEmpty() {
 		return nil
 	}
-	h, err := netlink.NewHandle(unix.NETLINK_NETFILTER) // else each connection would cost a socket
+	h, err := netlink.NewHandle(unix.NETLINK_NETFILTER) // without a handle, each deletion opens a socket
 	if err != nil {
-		return fmt.Errorf("forget translated connections: %w", err)
+		return fmt.Errorf("delete stale conntrack entries: %w", err)
 	}
 	defer h.Close()
 	var kept []*netlink.ConntrackFlow
 	filter := flowFilter(func(flow *netlink.ConntrackFlow) bool {
-		forget := s.MatchConntrackFlow(flow)
-		if !forget && s.isRerouted(flow) {
+		isStale := s.MatchConntrackFlow(flow)
+		if !isStale && s.isRerouted(flow) {
 			kept = append(kept, flow)
 		}
-		return forget
+		return isStale
 	})
 	var errs []error
 	for _, family := range []netlink.InetFamily{unix.AF_INET, unix.AF_INET6} {
 		if _, err := h.ConntrackDeleteFilters(netlink.ConntrackTable, family, filter); err != nil {
-			errs = append(errs, fmt.Errorf("forget translated connections: %w", err))
+			errs = append(errs, fmt.Errorf("delete stale conntrack entries: %w", err))
 		}
 	}
 	return errors.Join(append(errs, disableWindowChecks(kept))...)
@@ -197,7 +198,7 @@ type flowFilter func(*netlink.ConntrackFlow) bool
 func (f flowFilter) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool { return f(flow) }
 
 // isRerouted reports whether conntrack may have missed segments of a TCP flow.
-func (s stale) isRerouted(flow *netlink.ConntrackFlow) bool {
+func (s staleFlows) isRerouted(flow *netlink.ConntrackFlow) bool {
 	ends := flowAddrs(flow)
 	return flow.Forward.Protocol == unix.IPPROTO_TCP &&
 		slices.ContainsFunc(s.rerouted, func(p netip.Prefix) bool { return slices.ContainsFunc(ends[:], p.Contains) })
@@ -211,17 +212,17 @@ func flowAddrs(flow *netlink.ConntrackFlow) (ends [4]netip.Addr) {
 	return ends
 }
 
-// MatchConntrackFlow is asked for each connection.
-func (s stale) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
-	there, back := flow.Forward, flow.Reverse
-	plain := there.SrcIP.Equal(back.DstIP) && there.DstIP.Equal(back.SrcIP)
+// MatchConntrackFlow implements netlink.CustomConntrackFilter.
+func (s staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
+	original, reply := flow.Forward, flow.Reverse
+	untranslated := original.SrcIP.Equal(reply.DstIP) && original.DstIP.Equal(reply.SrcIP)
 	tcp, isTCP := flow.ProtoInfo.(*netlink.ProtoInfoTCP)
-	if isTCP && tcp.State == nl.TCP_CONNTRACK_SYN_SENT && plain && s.isRerouted(flow) {
+	if isTCP && tcp.State == nl.TCP_CONNTRACK_SYN_SENT && untranslated && s.isRerouted(flow) {
 		return true // if the handshake ended on another gateway, every ACK is invalid in this state
 	}
 	ends := flowAddrs(flow)
-	has := func(p netip.Prefix) bool { return slices.ContainsFunc(ends[:], p.Contains) }
-	if slices.ContainsFunc(s.ranges, has) {
+	containsEnd := func(p netip.Prefix) bool { return slices.ContainsFunc(ends[:], p.Contains) }
+	if slices.ContainsFunc(s.cidrs, containsEnd) {
 		return true
 	}
 	established := isTCP && tcp.State == nl.TCP_CONNTRACK_ESTABLISHED

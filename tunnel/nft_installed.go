@@ -17,8 +17,8 @@ import (
 func installedNAT(conn *nftables.Conn) Packets {
 	var out Packets
 	for _, f := range families() {
-		remote, errRemote := conn.GetSetElements(&nftables.Set{Table: ourTable(), Name: "remote" + f.name})
-		snat, errSNAT := conn.GetSetElements(&nftables.Set{Table: ourTable(), Name: "out" + f.name})
+		remote, errRemote := conn.GetSetElements(&nftables.Set{Table: tunnelTable(), Name: "remote" + f.name})
+		snat, errSNAT := conn.GetSetElements(&nftables.Set{Table: tunnelTable(), Name: "out" + f.name})
 		if errRemote != nil || errSNAT != nil {
 			return Packets{}
 		}
@@ -30,7 +30,7 @@ func installedNAT(conn *nftables.Conn) Packets {
 	return out
 }
 
-// parseIntervals is the inverse of family.intervals.
+// parseIntervals is the inverse of family.intervalElements.
 func parseIntervals(elements []nftables.SetElement) []netip.Prefix {
 	var starts, ends []netip.Addr
 	for _, e := range elements {
@@ -52,7 +52,7 @@ func parseIntervals(elements []nftables.SetElement) []netip.Prefix {
 	return out
 }
 
-// parseTranslations is the inverse of the first result of family.translations.
+// parseTranslations is the inverse of the first result of family.natElements.
 func (f family) parseTranslations(elements []nftables.SetElement) natRules {
 	rules, n := natRules{}, int(f.size)
 	for _, e := range elements {

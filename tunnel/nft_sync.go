@@ -1,0 +1,250 @@
+//go:build linux
+
+package tunnel
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/nftables"
+	"golang.org/x/sys/unix"
+)
+
+// tableSyncer keeps the nftables table up to date, and carries its drop counters across replacements of the table.
+type tableSyncer struct {
+	written           *Packets // nil before the first successful write
+	fingerprint       string   // of the table as written
+	generation        uint32
+	grace             gracePeriods
+	stale             staleFlows // conntrack entries waiting for deletion
+	rejectUnsupported bool       // this kernel cannot reject packets
+
+	mu          sync.Mutex
+	savedCounts map[string]uint64 // guarded by mu; packets dropped by earlier tables, by peer; "" for no peer
+	peers       []string          // guarded by mu; peer names by chain index
+}
+
+func writeTable(conn *nftables.Conn, p Packets) error {
+	if err := replaceTable(conn, p); err != nil {
+		return err
+	}
+	return conn.Flush()
+}
+
+// sync updates the table to match want, and reports whether it had to change anything. If the ruleset has not changed
+// since the last call, it costs one netlink request.
+func (s *tableSyncer) sync(want Packets) (changed bool, err error) {
+	conn, err := openNftables()
+	if err != nil {
+		return false, err
+	}
+	want.PodsAnswer = s.rejectUnsupported
+	unchanged := s.written != nil && reflect.DeepEqual(*s.written, want)
+	if unchanged {
+		generation, err := rulesetGeneration()
+		if err == nil && generation == s.generation {
+			return false, nil
+		}
+		if current, err := tableFingerprint(conn); err == nil && current == s.fingerprint {
+			s.generation = generation
+			return false, nil
+		}
+	}
+	if s.written != nil {
+		s.stale.add(staleFlowsBetween(*s.written, want))
+	} else {
+		s.stale.add(staleFlowsBetween(installedNAT(conn), want))
+	}
+	if !unchanged && s.written != nil && differsOnlyInPods(*s.written, want) {
+		if err := s.updatePodSets(conn, want); err == nil {
+			return true, s.recordWrite(conn, want)
+		}
+	}
+	if s.written == nil && len(want.Peers) == 0 {
+		if t, err := conn.ListTableOfFamily(tableName, nftables.TableFamilyINet); err != nil || t == nil {
+			return false, nil // no table exists, and none is needed
+		}
+	}
+	s.saveCounts(conn, want)
+	err = writeTable(conn, want)
+	if errors.Is(err, unix.ENOENT) && !want.PodsAnswer { // for example, the nft_reject module is missing
+		s.rejectUnsupported, want.PodsAnswer = true, true
+		err = writeTable(conn, want)
+	}
+	if err != nil {
+		s.written = nil
+		return true, fmt.Errorf("write nftables table %s: %w", tableName, err)
+	}
+	return true, s.recordWrite(conn, want)
+}
+
+// flushConntrack deletes the conntrack entries whose NAT has changed since the last call. Scanning conntrack is slow on
+// a busy gateway, so call it after all changes that forwarding depends on.
+func (s *tableSyncer) flushConntrack() error {
+	stale := s.stale
+	s.stale = staleFlows{} // no retry: it would also delete newer, correct entries
+	now := time.Now()
+	s.grace.start(stale.changes, now)
+	if s.written != nil {
+		stale.changes = append(stale.changes, s.grace.expire(s.written.Peers, now)...)
+	}
+	return deleteStaleFlows(stale)
+}
+
+func (s *tableSyncer) recordWrite(conn *nftables.Conn, want Packets) error {
+	current, err := tableFingerprint(conn)
+	if err != nil {
+		return err
+	}
+	s.written, s.fingerprint = &want, current
+	s.generation, err = rulesetGeneration()
+	return err
+}
+
+// tableFingerprint summarizes the table: its chains, rule handles, sets and the number of elements in each set.
+func tableFingerprint(conn *nftables.Conn) (string, error) {
+	table, err := conn.ListTableOfFamily(tableName, nftables.TableFamilyINet)
+	if err != nil || table == nil {
+		return "", nil // no table
+	}
+	chains, err := conn.ListChainsOfTableFamily(nftables.TableFamilyINet)
+	if err != nil {
+		return "", fmt.Errorf("list nftables chains: %w", err)
+	}
+	rules, err := ruleHandles()
+	if err != nil {
+		return "", err
+	}
+	var parts []string
+	for _, c := range chains {
+		if c.Table.Name == tableName {
+			parts = append(parts, fmt.Sprint("chain ", c.Name, rules[c.Name]))
+		}
+	}
+	sets, err := conn.GetSets(tunnelTable())
+	if err != nil {
+		return "", fmt.Errorf("list nftables sets: %w", err)
+	}
+	for _, set := range sets {
+		elements, err := conn.GetSetElements(set)
+		if err != nil {
+			return "", fmt.Errorf("list nftables set %s: %w", set.Name, err)
+		}
+		parts = append(parts, fmt.Sprintf("set %s %d", set.Name, len(elements)))
+	}
+	slices.Sort(parts)
+	return fmt.Sprint(parts), nil
+}
+
+// differsOnlyInPods reports whether a and b are equal except for pod addresses and ports, so that only sets need
+// updating.
+func differsOnlyInPods(a, b Packets) bool {
+	withoutPods := func(p Packets) Packets {
+		p.Peers = slices.Clone(p.Peers)
+		for i := range p.Peers {
+			p.Peers[i].Reachable, p.Peers[i].Ports, p.Peers[i].Twins, p.Peers[i].Strangers = nil, nil, nil, nil
+			p.Peers[i].Offered, p.Peers[i].Offers, p.Peers[i].Opened = nil, nil, allowedCIDRsWithoutPods(p.Peers[i].Opened)
+		}
+		return p
+	}
+	return reflect.DeepEqual(withoutPods(a), withoutPods(b))
+}
+
+func (s *tableSyncer) updatePodSets(conn *nftables.Conn, want Packets) error {
+	for i, p := range want.Peers {
+		old := s.written.Peers[i]
+		for _, f := range families() {
+			for _, set := range []struct {
+				name      string
+				old, want []netip.Addr
+			}{{reachableSet(i, f), old.Reachable, p.Reachable}, {twinSet(i, f), old.Twins, p.Twins}, {nonTenantSet(i, f), old.Strangers, p.Strangers}} {
+				if slices.Equal(set.old, set.want) {
+					continue
+				}
+				if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: set.name, KeyType: f.keyType()}, f.addrElements(set.want)); err != nil {
+					return err
+				}
+			}
+		}
+		if !slices.Equal(old.Ports, p.Ports) {
+			if err := updatePortSets(conn, i, p.Ports); err != nil {
+				return err
+			}
+		}
+		if !reflect.DeepEqual(old.Opened, p.Opened) {
+			if err := updateAllowedCIDRSets(conn, i, p); err != nil {
+				return err
+			}
+		}
+		if p.Guarded && p.Exchanges && !(slices.Equal(old.Offers, p.Offers) && slices.Equal(old.Offered, p.Offered)) {
+			if err := updateExportSets(conn, i, p); err != nil {
+				return err
+			}
+		}
+	}
+	return conn.Flush()
+}
+
+func updatePortSets(conn *nftables.Conn, peer int, ports []Door) error {
+	for _, f := range families() {
+		if err := replaceElements(conn, f.newPortSet(portSet(peer, f)), f.portElements(ports)); err != nil {
+			return err
+		}
+		if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: pingSet(peer, f), KeyType: f.keyType()}, f.addrElements(addressesOf(ports))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replaceElements queues the replacement of all elements of a set.
+func replaceElements(conn *nftables.Conn, set *nftables.Set, want []nftables.SetElement) error {
+	conn.FlushSet(set)
+	for part := range slices.Chunk(want, maxElementsPerMessage) {
+		if err := conn.SetAddElements(set, part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// saveCounts saves the drop counters of the table that is about to be replaced.
+func (s *tableSyncer) saveCounts(conn *nftables.Conn, want Packets) {
+	counts := s.dropCounts(conn)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.savedCounts, s.peers = counts, nil
+	for _, p := range want.Peers {
+		s.peers = append(s.peers, p.Name)
+	}
+}
+
+// dropCounts returns the number of packets dropped since the start, by peer. The key "" counts packets of no peer.
+func (s *tableSyncer) dropCounts(conn *nftables.Conn) map[string]uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := map[string]uint64{}
+	for peer, n := range s.savedCounts {
+		out[peer] = n
+	}
+	objects, err := conn.GetObjects(tunnelTable())
+	if err != nil {
+		return out // no table
+	}
+	counts := map[string]uint64{}
+	for _, o := range objects {
+		if c, ok := o.(*nftables.CounterObj); ok {
+			counts[c.Name] = c.Packets
+		}
+	}
+	out[""] += counts[unattributedCounter]
+	for i, peer := range s.peers {
+		out[peer] += counts[refusedCounter(i)]
+	}
+	return out
+}
