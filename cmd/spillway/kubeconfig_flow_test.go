@@ -11,6 +11,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
+	"github.com/spillway-dev/spillway/cmd/spillway/console"
 )
 
 func (p *pair) editKubeconfig(t *testing.T, edit func(*clientcmdapi.Config)) {
@@ -74,5 +75,23 @@ func TestUnpeer_FindsProviderByCAFile(t *testing.T) {
 				t.Errorf("unpeer says:\n%s", out)
 			}
 		})
+	}
+}
+
+// Suggested commands repeat --context and --kubeconfig, in text, in errors and in JSON.
+func TestSuggestedCommands_RepeatClusterFlags(t *testing.T) {
+	p := newPair(t)
+	flags := " --context cloud --kubeconfig " + p.Kubeconfig
+	for command, want := range map[string]string{
+		"status":              "spillway peer" + flags + " --remote-context OTHER",
+		"cordon west":         "spillway peer" + flags + " --remote-context OTHER",
+		"cordon west -o json": `"action": "Make one with: spillway peer` + flags,
+		"migrate list":        "spillway migrate deployment/NAME --to PEER" + flags,
+	} {
+		var out strings.Builder
+		run(t.Context(), strings.Fields("spillway "+command+flags), console.Terminal{Out: &out, Err: &out})
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%s: output lacks %q:\n%s", command, want, &out)
+		}
 	}
 }

@@ -14,7 +14,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,13 +57,10 @@ func main() {
 
 // run executes the command line args (program name first) and returns the exit code.
 func run(ctx context.Context, args []string, term console.Terminal) int {
-	out, errs := &console.Output{Writer: term.Out}, &console.Output{Writer: term.Err}
-	term.Out, term.Err = out, errs
+	out := &console.Output{Writer: term.Out}
+	term.Out, term.Err = out, &console.Output{Writer: term.Err}
 	root := rootCommand(args[0], term)
-	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
-		out.Given, out.Exact = givenTo(cmd), machineFormat(cmd, args) != ""
-		errs.Given = out.Given
-	}
+	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { out.Exact = machineFormat(cmd, args) != "" }
 	root.SetArgs(args[1:])
 	root.SetOut(term.Out)
 	root.SetErr(term.Err)
@@ -82,19 +78,6 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 		return exitFailed
 	}
 	return exitUsage
-}
-
-// givenTo are the flags by which the user named clusters.
-func givenTo(cmd *cobra.Command) console.Given {
-	value := func(name string) string {
-		if flag := cmd.Flag(name); flag != nil {
-			return flag.Value.String()
-		}
-		return ""
-	}
-	g := console.Given{Context: value("context"), Kubeconfig: value("kubeconfig"), RemoteContext: value("remote-context")}
-	g.RemoteKubeconfig = cmp.Or(value("remote-kubeconfig"), g.Kubeconfig)
-	return g
 }
 
 // machineFormat is json or yaml when a machine reads along, also where the command line is wrong; else it is empty.

@@ -28,13 +28,15 @@ type build struct {
 type there struct {
 	Context string `json:"context"`
 	Version string `json:"version"`
+
+	ref cluster.KubeconfigRef
 }
 
 // lookWithin is how long the cluster may take to say its version: the command is run where there is none, too.
 const lookWithin = 2 * time.Second
 
 // installedAt asks a cluster for its version; nil: there is none, or it does not tell.
-func installedAt(ctx context.Context, at cluster.Access) *there {
+func installedAt(ctx context.Context, at cluster.KubeconfigRef) *there {
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
 	c, err := cluster.Open(at, "cluster")
@@ -42,7 +44,7 @@ func installedAt(ctx context.Context, at cluster.Access) *there {
 		return nil
 	}
 	if found := cluster.Installed(ctx, c); found != "" {
-		return &there{Context: c.Context, Version: found}
+		return &there{Context: c.Context, Version: found, ref: c.Ref()}
 	}
 	return nil
 }
@@ -67,7 +69,7 @@ func thisBuild() build {
 func versionCommand(term console.Terminal) *cobra.Command {
 	var format string
 	var client bool
-	var at cluster.Access
+	var at cluster.KubeconfigRef
 	cmd := &cobra.Command{
 		Use:     "version",
 		Short:   "Print the version of this program, and that of the cluster",
@@ -88,7 +90,7 @@ func versionCommand(term console.Terminal) *cobra.Command {
 				b.Platform, b.Kubernetes)
 			if b.Cluster != nil && err == nil {
 				_, err = fmt.Fprintf(term.Out, "in context %s: %s\n", b.Cluster.Context, b.Cluster.Version)
-				if words := cluster.Skew(b.Cluster.Version, b.Cluster.Context); words != "" {
+				if words := cluster.Skew(b.Cluster.Version, b.Cluster.ref); words != "" {
 					fmt.Fprintln(term.Err, words)
 				}
 			}

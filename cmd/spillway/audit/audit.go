@@ -23,7 +23,7 @@ import (
 const requestTimeout = 4 * cluster.ReachTimeout
 
 type options struct {
-	local     cluster.Access
+	local     cluster.KubeconfigRef
 	peer      string // empty: all
 	namespace string // empty: all
 	format    string
@@ -102,13 +102,13 @@ func gather(ctx context.Context, opts options) (report, error) {
 	if err != nil {
 		return report{}, err
 	}
-	r := report{Command: "audit", Context: c.Context, Namespace: opts.namespace, Peers: []peerReport{}, peerings: len(all)}
+	r := report{Command: "audit", Context: c.Context, Namespace: opts.namespace, Peers: []peerReport{}, peerings: len(all), ref: c.Ref()}
 	// A Peering whose spec.borrow was removed keeps its virtual node until the pods have left.
 	all = slices.DeleteFunc(all, func(p v1alpha1.Peering) bool { return p.Spec.Borrow == nil && len(p.Status.Nodes) == 0 })
 	if len(all) == 0 {
 		return r, nil
 	}
-	var in input
+	in := input{flags: c.Flags}
 	if alive, why, err := cluster.Alive(ctx, c, false); err == nil && !alive { // an auditor may lack the permission to read Leases
 		in.controllerDown = why
 	}

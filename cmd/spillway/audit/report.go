@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -25,6 +26,7 @@ type report struct {
 	Error     *console.Mishap `json:"error,omitempty"`
 
 	peerings int // selected Peerings, including those that only share
+	ref      cluster.KubeconfigRef
 }
 
 // The states of an inventory.
@@ -63,13 +65,16 @@ type violation struct {
 
 // input is what the cluster stores about one peer.
 type input struct {
+	flags          cluster.KubeconfigRef // for suggested commands
 	peering        *v1alpha1.Peering
 	configMap      map[string]string // data of the inventory ConfigMap
 	found          bool              // whether that ConfigMap exists
 	controllerDown string            // why no controller seems to run; empty if one does
 }
 
-const controllerLogs = "Check the controller's log: kubectl -n " + v1alpha1.SystemNamespace + " logs deploy/spillway-controller"
+func (in input) controllerLogs() string {
+	return "Check the controller's log: " + in.flags.ControllerLogs()
+}
 
 // reportPeer reports on one peer, and on one namespace unless that is empty.
 func reportPeer(in input, namespace string) peerReport {
@@ -85,7 +90,7 @@ func reportPeer(in input, namespace string) peerReport {
 		r.warn(action, "there is no inventory, because %s", why)
 	case err != nil:
 		r.Inventory, inventory = stateUnreadable, residency.Inventory{}
-		r.warn(controllerLogs, "%s in ConfigMap %s/%s is not an inventory: %v", residency.InventoryKey, v1alpha1.SystemNamespace, v1alpha1.InventoryPrefix+p.Name, err)
+		r.warn(in.controllerLogs(), "%s in ConfigMap %s/%s is not an inventory: %v", residency.InventoryKey, v1alpha1.SystemNamespace, v1alpha1.InventoryPrefix+p.Name, err)
 	case why != "":
 		r.Inventory = stateStale
 		r.warn(action, "the inventory of %s may be stale, because %s", inventory.ChangedAt.UTC().Format(time.RFC3339), why)
@@ -93,7 +98,7 @@ func reportPeer(in input, namespace string) peerReport {
 	r.ChangedAt = console.TimeOf(inventory.ChangedAt)
 	for _, ns := range inventory.Namespaces {
 		if namespace == "" || ns.Namespace == namespace {
-			r.addNamespace(p, ns)
+			r.addNamespace(in, ns)
 		}
 	}
 	if inventory.Omitted > 0 && (namespace == "" || len(r.Namespaces) == 0) {
@@ -105,16 +110,16 @@ func reportPeer(in input, namespace string) peerReport {
 	for _, v := range p.Status.Violations {
 		listed := slices.ContainsFunc(r.Violations, func(have violation) bool { return have.Namespace == v.Namespace })
 		if !listed && (namespace == "" || v.Namespace == namespace) {
-			r.Violations = append(r.Violations, fromStatus(p, v))
+			r.Violations = append(r.Violations, in.fromStatus(v))
 		}
 	}
 	return r
 }
 
 // fromStatus converts a violation of a Peering's status, which counts only pods.
-func fromStatus(p *v1alpha1.Peering, v v1alpha1.Violation) violation {
+func (in input) fromStatus(v v1alpha1.Violation) violation {
 	if v.Pods > 0 {
-		return violation{v.Namespace, residency.Pod, int(v.Pods), nil, v.Message, remedy(p, v.Namespace, residency.Pod)}
+		return violation{v.Namespace, residency.Pod, int(v.Pods), nil, v.Message, in.remedy(v.Namespace, residency.Pod)}
 	}
 	return violation{v.Namespace, residency.Namespace, 1, nil, v.Message,
 		"No running pod causes this. Check the namespace's annotation " + residency.Annotation + " and its PVCs"}
@@ -124,13 +129,13 @@ func (r *peerReport) warn(action, format string, args ...any) {
 	r.Warnings = append(r.Warnings, console.Mishap{Message: fmt.Sprintf(format, args...), Action: action})
 }
 
-func (r *peerReport) addNamespace(p *v1alpha1.Peering, ns residency.NamespaceInventory) {
+func (r *peerReport) addNamespace(in input, ns residency.NamespaceInventory) {
 	if ns.Objects == nil {
 		ns.Objects = map[residency.Kind]int{}
 	}
 	r.Namespaces = append(r.Namespaces, namespaceReport{ns.Namespace, ns.RemoteNamespace, ns.Objects})
 	for _, v := range ns.Violations {
-		r.Violations = append(r.Violations, violation{ns.Namespace, v.Kind, v.Count, v.Names, v.Message, remedy(p, ns.Namespace, v.Kind)})
+		r.Violations = append(r.Violations, violation{ns.Namespace, v.Kind, v.Count, v.Names, v.Message, in.remedy(ns.Namespace, v.Kind)})
 	}
 }
 
@@ -138,16 +143,16 @@ func (r *peerReport) addNamespace(p *v1alpha1.Peering, ns residency.NamespaceInv
 func (in input) whyNotUpdated() (why, action string) {
 	p := in.peering
 	if in.controllerDown != "" {
-		return "no controller is running (" + in.controllerDown + ")", "Check its pods: kubectl -n " + v1alpha1.SystemNamespace + " get pods"
+		return "no controller is running (" + in.controllerDown + ")", "Check its pods: " + in.flags.Kubectl("-n", v1alpha1.SystemNamespace, "get pods")
 	}
 	for _, conditionType := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady} {
 		c := meta.FindStatusCondition(p.Status.Conditions, conditionType)
 		if c != nil && c.Status != metav1.ConditionTrue && (c.Type == v1alpha1.ConditionAuthenticated || c.Reason == v1alpha1.ReasonUnreachable) {
-			return fmt.Sprintf("the controller cannot reach the peer (%s is %s: %s)", c.Type, c.Status, c.Reason), "For the cause and its fix: spillway status peering/" + p.Name
+			return fmt.Sprintf("the controller cannot reach the peer (%s is %s: %s)", c.Type, c.Status, c.Reason), "For the cause and its fix: " + in.flags.Spillway("status", "peering/"+p.Name)
 		}
 	}
 	if in.olderController() {
-		return "the controller is of a version that keeps none", "Upgrade it: spillway upgrade"
+		return "the controller is of a version that keeps none", "Upgrade it: " + in.flags.Spillway("upgrade")
 	}
 	return "", ""
 }
@@ -156,7 +161,7 @@ func (in input) whyMissing() (why, action string) {
 	if why, action = in.whyNotUpdated(); why != "" {
 		return why, action
 	}
-	return "the controller has not written it yet", "Repeat the command in a few seconds. " + controllerLogs
+	return "the controller has not written it yet", "Repeat the command in a few seconds. " + in.controllerLogs()
 }
 
 // olderController reports whether a controller without inventories wrote the status. Later ones set status.openServices.
@@ -166,16 +171,16 @@ func (in input) olderController() bool {
 }
 
 // remedy says how to get forbidden objects of a kind out of a peer.
-func remedy(p *v1alpha1.Peering, namespace string, kind residency.Kind) string {
+func (in input) remedy(namespace string, kind residency.Kind) string {
 	if kind == residency.PersistentVolumeClaim {
-		return "Spillway never deletes a PVC. Copy its data elsewhere, then delete it in this cluster. To list the PVCs: kubectl -n " + namespace + " get pvc"
+		return "Spillway never deletes a PVC. Copy its data elsewhere, then delete it in this cluster. To list the PVCs: " + in.flags.Kubectl("-n", namespace, "get pvc")
 	}
 	if kind == residency.Namespace { // the rule is invalid
-		return "Correct the selector: kubectl annotate namespace " + namespace + " --overwrite " + residency.Annotation + "=SELECTOR"
+		return "Correct the selector: " + in.flags.Kubectl("annotate namespace", namespace, "--overwrite", residency.Annotation+"=SELECTOR")
 	}
-	pods := "kubectl -n " + namespace + " get pods -o wide"
-	if len(p.Status.Nodes) == 1 {
-		pods = "kubectl -n " + namespace + " get pods --field-selector spec.nodeName=" + p.Status.Nodes[0].Name
+	pods := in.flags.Kubectl("-n", namespace, "get pods -o wide")
+	if nodes := in.peering.Status.Nodes; len(nodes) == 1 {
+		pods = in.flags.Kubectl("-n", namespace, "get pods --field-selector", "spec.nodeName="+nodes[0].Name)
 	}
 	return "Running pods keep what they use. Restart or delete them; their replacements do not go to this peer. To list them: " + pods
 }

@@ -18,7 +18,7 @@ import (
 func (r report) print(w io.Writer, opts options) error {
 	switch {
 	case r.peerings == 0:
-		fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", r.Context, peerings.HowToPeer(r.Context))
+		fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", r.Context, peerings.HowToPeer(r.ref))
 		return nil
 	case len(r.Peers) == 0:
 		fmt.Fprintf(w, "The cluster of context %s does not borrow from %s, so it has nothing there.\n", r.Context, cmp.Or(opts.peer, "any peer"))

@@ -185,7 +185,7 @@ func (b *Bed) measure(ctx context.Context, wish benchPod, address netip.Addr) (n
 	}
 	var result netbench.Figures
 	if pod.Status.Phase != corev1.PodSucceeded || json.Unmarshal([]byte(message), &result) != nil {
-		return netbench.Figures{}, pod, console.Problemf("Look at the tunnel: spillway doctor "+b.peering.Name+".", "pod %s on node %s measured nothing: %s",
+		return netbench.Figures{}, pod, console.Problemf("Look at the tunnel: "+b.c.Flags.Spillway("doctor", b.peering.Name)+".", "pod %s on node %s measured nothing: %s",
 			wish.name, console.OrDash(pod.Spec.NodeName), console.OrDash(message))
 	}
 	return result, pod, nil
@@ -237,7 +237,7 @@ func (b *Bed) Clear(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTimeout)
 	defer cancel()
-	command := fmt.Sprintf("kubectl --context %s delete namespace %s", b.c.Context, b.namespace)
+	command := b.c.Ref().Kubectl("delete namespace", b.namespace)
 	// Pods first: a namespace that goes asks nobody how long a pod of the peer may take to end.
 	pods := b.c.Kube.CoreV1().Pods(b.namespace)
 	if list, err := pods.List(ctx, metav1.ListOptions{}); err == nil {
@@ -251,7 +251,7 @@ func (b *Bed) Clear(ctx context.Context) error {
 	}
 	err = cluster.Follow(ctx, namespacesOf(b.c), cluster.Named(b.namespace), func(found map[string]*corev1.Namespace) bool { return len(found) == 0 })
 	if err != nil {
-		return console.Problemf("It goes by itself once its pods have; look at it with: kubectl --context "+b.c.Context+" get all -n "+b.namespace,
+		return console.Problemf("It goes by itself once its pods have; look at it with: "+b.c.Ref().Kubectl("get all -n", b.namespace),
 			"the temporary namespace %s was deleted and is still there", b.namespace)
 	}
 	return nil

@@ -21,7 +21,7 @@ import (
 
 // benchWish is what a user wants measured.
 type benchWish struct {
-	local    cluster.Access
+	local    cluster.KubeconfigRef
 	name     string // of the Peering; empty: the only one that borrows
 	image    string
 	duration time.Duration
@@ -194,7 +194,7 @@ func (r *benchRun) find(ctx context.Context) (*v1alpha1.Peering, error) {
 	if err != nil {
 		return nil, err
 	}
-	return peering, checkBench(peering)
+	return peering, checkBench(r.c.Flags, peering)
 }
 
 // pickBorrowing picks the only one of all that borrows.
@@ -211,17 +211,17 @@ func pickBorrowing(c *cluster.Cluster, all []v1alpha1.Peering) (*v1alpha1.Peerin
 	case len(found) > 1:
 		return nil, console.Problemf("Name one of: "+peerings.Names(found)+".", "%s borrows from %d clusters", c.Title(), len(found))
 	}
-	return nil, console.Problemf(peerings.HowToPeer(c.Context), "%s borrows from nobody, so no pod of it can run in a peer", c.Title())
+	return nil, console.Problemf(peerings.HowToPeer(c.Ref()), "%s borrows from nobody, so no pod of it can run in a peer", c.Title())
 }
 
 // checkBench says why pods of the two clusters do not reach each other.
-func checkBench(p *v1alpha1.Peering) error {
+func checkBench(ref cluster.KubeconfigRef, p *v1alpha1.Peering) error {
 	switch {
 	case peerings.ModeOf(p) == v1alpha1.TunnelModeOff:
 		return console.Problemf("Ask for a tunnel: spillway peer --tunnel Tunnel with both contexts.",
 			"the tunnel of Peering %q is Off, so its pods are not reached", p.Name)
 	case peerings.ModeOf(p) == v1alpha1.TunnelModeTunnel && !peerings.Holds(p, v1alpha1.ConditionTunnelUp):
-		what, do := peerings.WhyNot(p, []string{v1alpha1.ConditionTunnelUp})
+		what, do := peerings.WhyNot(ref, p, []string{v1alpha1.ConditionTunnelUp})
 		return console.Problemf(do, "the tunnel of Peering %q is not up: %s", p.Name, what)
 	}
 	return nil

@@ -71,7 +71,7 @@ func JudgeLease(lease *coordinationv1.Lease, now time.Time) (alive bool, why str
 
 // NoController is the problem that no controller works in c.
 func NoController(c *Cluster, why string) *console.Problem {
-	return console.Problemf(fmt.Sprintf("Install one: spillway install --context %s (or, beside the cluster: spillwayd controller --context %[1]s).", c.Context),
+	return console.Problemf(fmt.Sprintf("Install one: %s (or, beside the cluster: spillwayd controller --context %s).", c.Ref().Spillway("install"), c.Context),
 		"no spillwayd controller is running in %s: %s", c.Title(), why)
 }
 

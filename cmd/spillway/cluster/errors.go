@@ -24,7 +24,7 @@ func Explain(c *Cluster, deed string, err error) error {
 	case errors.As(err, &p):
 		return err
 	case apierrors.IsUnauthorized(err):
-		p = console.Problemf(fmt.Sprintf("Log in again or repair the user of that context; `kubectl --context %s auth whoami` shows whether it works.", c.Context),
+		p = console.Problemf("Log in again or repair the user of that context; `"+c.Ref().Kubectl("auth whoami")+"` shows whether it works.",
 			"the API server of %s at %s does not accept your credential: it is missing, expired or invalid", c.Title(), c.Server)
 	case apierrors.IsForbidden(err):
 		p = console.Problemf("Ask an administrator of that cluster for this right, or use a context that has it.",

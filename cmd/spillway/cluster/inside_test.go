@@ -19,7 +19,7 @@ func TestInside(t *testing.T) {
 	raw := inside(func() (*rest.Config, error) {
 		return &rest.Config{Host: "https://10.96.0.1:443", BearerTokenFile: token, TLSClientConfig: rest.TLSClientConfig{CAFile: ""}}, nil
 	})
-	c, err := OpenContext(raw, raw.CurrentContext, "cluster")
+	c, err := OpenContext(raw, KubeconfigRef{}, "cluster")
 	if err != nil || c.Server != "https://10.96.0.1:443" || c.Config.BearerTokenFile != token {
 		t.Errorf("%+v, %v", c, err)
 	}

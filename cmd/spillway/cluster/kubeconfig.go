@@ -29,22 +29,17 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Access says which context of which kubeconfig file to use. Empty: kubectl's defaults.
-type Access struct {
-	Kubeconfig string
-	Context    string
-}
-
 // Cluster is one cluster as the user reaches it.
 type Cluster struct {
-	Role     string       // what the cluster is in this command: consumer, provider or cluster; for messages
-	Context  string       // name of the kubeconfig context
-	Server   string       // URL of the API server as in the kubeconfig
-	CABundle []byte       // PEM; empty: the roots of the machine
-	Insecure bool         // the kubeconfig skips the check of the certificate
-	Proxied  string       // why Server leads to a login proxy, which takes no credential of the API server behind it; empty: it does not seem to
-	ID       string       // cluster id; empty until identify has read it
-	Config   *rest.Config // of the clients below; not to be changed
+	Role     string        // what the cluster is in this command: consumer, provider or cluster; for messages
+	Context  string        // name of the kubeconfig context
+	Flags    KubeconfigRef // as the user gave them; Flags.Context is empty for the current context
+	Server   string        // URL of the API server as in the kubeconfig
+	CABundle []byte        // PEM; empty: the roots of the machine
+	Insecure bool          // the kubeconfig skips the check of the certificate
+	Proxied  string        // why Server leads to a login proxy, which takes no credential of the API server behind it; empty: it does not seem to
+	ID       string        // cluster id; empty until identify has read it
+	Config   *rest.Config  // of the clients below; not to be changed
 	Kube     kubernetes.Interface
 	Peerings client.Peerings
 	Policies func(namespace string) client.Policies
@@ -56,13 +51,16 @@ type Cluster struct {
 	HasProxyURL   bool   // the kubeconfig reaches Server through an HTTP or SOCKS proxy
 }
 
+// Ref returns a reference to c that always names the context.
+func (c *Cluster) Ref() KubeconfigRef { return c.Flags.WithContext(c.Context) }
+
 // Title names the cluster in sentences, for example `provider (context "cloud")`.
 func (c *Cluster) Title() string {
 	return fmt.Sprintf("the %s (context %q)", c.Role, c.Context)
 }
 
 // AddFlags adds the flags that choose the cluster at home and the one on the other side.
-func AddFlags(flags *pflag.FlagSet, local, remote *Access) {
+func AddFlags(flags *pflag.FlagSet, local, remote *KubeconfigRef) {
 	flags.StringVar(&local.Context, "context", "", "kubeconfig context of this cluster (default: the current one)")
 	flags.StringVar(&local.Kubeconfig, "kubeconfig", "", "kubeconfig file (default: $KUBECONFIG or ~/.kube/config)")
 	if remote == nil {
@@ -74,7 +72,7 @@ func AddFlags(flags *pflag.FlagSet, local, remote *Access) {
 
 // RemoteAccess is where the other cluster is to be found, given the flags of both: the same file unless another is
 // named; the current context of the other file unless a context is named.
-func RemoteAccess(local, remote Access) Access {
+func RemoteAccess(local, remote KubeconfigRef) KubeconfigRef {
 	remote.Kubeconfig = cmp.Or(remote.Kubeconfig, local.Kubeconfig)
 	return remote
 }
@@ -128,35 +126,32 @@ func contextNames(raw *clientcmdapi.Config) []string {
 }
 
 // Open reads the kubeconfig that a names and makes the clients for its cluster. It does not talk to the cluster.
-func Open(a Access, role string) (*Cluster, error) {
+func Open(a KubeconfigRef, role string) (*Cluster, error) {
 	raw, err := Load(a.Kubeconfig)
 	if err != nil {
 		return nil, err
 	}
-	name, err := ContextName(raw, a.Context)
-	if err != nil {
-		return nil, err
-	}
-	return OpenContext(raw, name, role)
+	return OpenContext(raw, a, role)
 }
 
 // OpenIn is open for a command that works in one namespace: the one given, or that of the context.
-func OpenIn(a Access, namespace string) (c *Cluster, in string, err error) {
+func OpenIn(a KubeconfigRef, namespace string) (c *Cluster, in string, err error) {
 	raw, err := Load(a.Kubeconfig)
 	if err != nil {
 		return nil, "", err
 	}
-	name, err := ContextName(raw, a.Context)
-	if err != nil {
+	if c, err = OpenContext(raw, a, "cluster"); err != nil {
 		return nil, "", err
 	}
-	in = cmp.Or(namespace, raw.Contexts[name].Namespace, metav1.NamespaceDefault)
-	c, err = OpenContext(raw, name, "cluster")
-	return c, in, err
+	return c, cmp.Or(namespace, raw.Contexts[c.Context].Namespace, metav1.NamespaceDefault), nil
 }
 
-// OpenContext makes the clients for the context name of raw. It does not talk to the cluster.
-func OpenContext(raw *clientcmdapi.Config, name, role string) (*Cluster, error) {
+// OpenContext creates the clients for ref, whose kubeconfig is already loaded as raw. It sends no request.
+func OpenContext(raw *clientcmdapi.Config, ref KubeconfigRef, role string) (*Cluster, error) {
+	name, err := ContextName(raw, ref.Context)
+	if err != nil {
+		return nil, err
+	}
 	config, err := clientcmd.NewNonInteractiveClientConfig(*raw, name, &clientcmd.ConfigOverrides{}, nil).ClientConfig()
 	if err != nil {
 		return nil, console.Problemf("Correct that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
@@ -166,7 +161,7 @@ func OpenContext(raw *clientcmdapi.Config, name, role string) (*Cluster, error) 
 	if err != nil {
 		return nil, console.Problemf("Correct that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
-	c := &Cluster{Role: role, Context: name, Server: entry.Server, CABundle: ca, Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
+	c := &Cluster{Role: role, Context: name, Flags: ref, Server: entry.Server, CABundle: ca, Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
 	c.Proxied, c.TLSServerName, c.HasProxyURL = proxied(entry), entry.TLSServerName, entry.ProxyURL != ""
 	return c, c.Connect(config)
 }

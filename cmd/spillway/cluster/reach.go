@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"sync"
 	"time"
 
@@ -27,7 +26,7 @@ func Reach(ctx context.Context, c *Cluster) error {
 	defer cancel()
 	data, err := c.Get(ctx, "/apis/"+v1alpha1.GroupVersion.String())
 	if apierrors.IsNotFound(err) {
-		return console.Problemf(fmt.Sprintf("Install Spillway there: spillway install --context %s", c.Context),
+		return console.Problemf("Install Spillway there: "+c.Ref().Spillway("install"),
 			"Spillway's CRDs are not installed in %s", c.Title())
 	}
 	if apierrors.IsForbidden(err) {
@@ -48,7 +47,7 @@ func Reach(ctx context.Context, c *Cluster) error {
 			return nil
 		}
 	}
-	return console.Problemf(fmt.Sprintf("Install Spillway there: spillway install --context %s", c.Context),
+	return console.Problemf("Install Spillway there: "+c.Ref().Spillway("install"),
 		"the CRD for Peerings is not installed in %s", c.Title())
 }
 

@@ -33,9 +33,9 @@ func VersionOf(d *appsv1.Deployment) string {
 }
 
 // Skew says what to do when the version in a cluster is more than one minor away from that of this program; else it is empty.
-func Skew(installed, context string) string { return skew(installed, version.Version(), context) }
+func Skew(installed string, ref KubeconfigRef) string { return skew(installed, version.Version(), ref) }
 
-func skew(installed, own, context string) string {
+func skew(installed, own string, ref KubeconfigRef) string {
 	there, errThere := semver.ParseSemantic(installed)
 	here, errHere := semver.ParseSemantic(own)
 	if errThere != nil || errHere != nil || own == "0.0.0-dev" {
@@ -46,8 +46,8 @@ func skew(installed, own, context string) string {
 	case here.Major() == there.Major() && apart >= -1 && apart <= 1:
 		return ""
 	case there.LessThan(here):
-		return fmt.Sprintf("Spillway %s runs in context %s, and this program is %s: upgrade it one minor version at a time, with spillway upgrade --context %[2]s.",
-			installed, context, own)
+		return fmt.Sprintf("Spillway %s runs in context %s, and this program is %s: upgrade it one minor version at a time, with %s.",
+			installed, ref.Context, own, ref.Spillway("upgrade"))
 	}
-	return fmt.Sprintf("Spillway %s runs in context %s, and this program is %s: get the newer program.", installed, context, own)
+	return fmt.Sprintf("Spillway %s runs in context %s, and this program is %s: get the newer program.", installed, ref.Context, own)
 }

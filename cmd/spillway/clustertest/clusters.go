@@ -50,7 +50,7 @@ func New(t *testing.T) *Clusters {
 
 // Open makes clients for one of the clusters.
 func (p *Clusters) Open(t *testing.T, context string) *cluster.Cluster {
-	c, err := cluster.Open(cluster.Access{Kubeconfig: p.Kubeconfig, Context: context}, "cluster")
+	c, err := cluster.Open(cluster.KubeconfigRef{Kubeconfig: p.Kubeconfig, Context: context}, "cluster")
 	if err != nil {
 		t.Fatal(err)
 	}

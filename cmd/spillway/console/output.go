@@ -29,12 +29,11 @@ type Terminal struct {
 	Out, Err io.Writer
 }
 
-// Output is where a command writes. It adds the user's flags to the commands that it prints, and shows what would control the terminal as text.
+// Output is a writer that escapes terminal control characters.
 type Output struct {
 	io.Writer
 	Used  bool // something was written
-	Given Given
-	Exact bool // what is written is for machines, and stays as it is; Print adds the flags
+	Exact bool // the output is machine-readable and is not escaped
 }
 
 func (o *Output) Write(p []byte) (int, error) {
@@ -42,7 +41,7 @@ func (o *Output) Write(p []byte) (int, error) {
 	if o.Exact {
 		return o.Writer.Write(p)
 	}
-	_, err := o.Writer.Write([]byte(o.Given.Complete(printable(string(p)))))
+	_, err := o.Writer.Write([]byte(printable(string(p))))
 	return len(p), err
 }
 
@@ -65,11 +64,7 @@ func Print(w io.Writer, format string, value any) error {
 			return fmt.Errorf("encode result: %w", err)
 		}
 	}
-	text := strings.TrimRight(string(data), "\n")
-	if out, ok := w.(*Output); ok && out.Exact && !strings.ContainsAny(fmt.Sprint(out.Given), `"\`) {
-		text = out.Given.Complete(text)
-	}
-	_, err = fmt.Fprintln(w, text)
+	_, err = fmt.Fprintln(w, strings.TrimRight(string(data), "\n"))
 	return err
 }
 

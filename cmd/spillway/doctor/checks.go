@@ -124,7 +124,7 @@ func checkPeerings(in inspection) finding {
 func checkAlive(in inspection) finding {
 	for _, s := range in.sides {
 		if s.idle != "" {
-			return broken(fmt.Sprintf("Look at it: kubectl --context %s -n %s get deploy,pods; logs deploy/spillway-controller.", s.context, v1alpha1.SystemNamespace),
+			return broken("Look at it: "+s.ref().Kubectl("-n", v1alpha1.SystemNamespace, "get deploy,pods")+"; logs deploy/spillway-controller.",
 				"%s: no spillwayd controller works: %s", s.context, s.idle)
 		}
 	}
@@ -147,7 +147,7 @@ func checkNetworks(in inspection) finding {
 			return broken(again, "%s does not know the peer's network", s.context)
 		}
 		if up != nil && up.Reason == v1alpha1.ReasonKeyTaken {
-			return broken(peerings.NewKeys, "%s refuses the peer's keys: %s", s.context, up.Message)
+			return broken(peerings.NewKeys(s.flags), "%s refuses the peer's keys: %s", s.context, up.Message)
 		}
 		if up != nil && up.Reason == v1alpha1.ReasonRangesRefused {
 			return broken("Correct the ranges of the peer, then run spillway peer again.", "%s refuses the peer's addresses: %s", s.context, up.Message)
@@ -175,8 +175,8 @@ func checkAgents(in inspection) finding {
 				total++
 			case n.closed:
 				return broken(fmt.Sprintf("Ask an administrator of that cluster for the right to create serviceaccounts/token for %s in namespace %s. If there "+
-					"is no such ServiceAccount, spillway upgrade --context %s makes it.",
-					report.Reader, cluster.NodeNamespace, s.context), "%s: the agent of %s shows its report only to those it knows, and %s", s.context, n.name, n.why)
+					"is no such ServiceAccount, %s makes it.",
+					report.Reader, cluster.NodeNamespace, s.ref().Spillway("upgrade")), "%s: the agent of %s shows its report only to those it knows, and %s", s.context, n.name, n.why)
 			case n.ready:
 				silent = append(silent, fmt.Sprintf("%s (%s)", n.name, n.why))
 			default:
@@ -184,9 +184,9 @@ func checkAgents(in inspection) finding {
 			}
 		}
 		if len(silent) > 0 {
-			return broken(fmt.Sprintf("Look at the DaemonSet: kubectl --context %s -n %s get pods -o wide. The API server must reach TCP %d of the nodes, and you "+
+			return broken(fmt.Sprintf("Look at the DaemonSet: %s. The API server must reach TCP %d of the nodes, and you "+
 				"need the right to get nodes/proxy.",
-				s.context, cluster.NodeNamespace, cluster.AgentPort), "%s: no answer from the agent of %s", s.context, console.InShort(silent))
+				s.ref().Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), cluster.AgentPort), "%s: no answer from the agent of %s", s.context, console.InShort(silent))
 		}
 	}
 	if away > 0 {
@@ -208,7 +208,7 @@ func checkKernels(in inspection) finding {
 				words = append(slices.Clone(words), n.report.Tunnel.LastError)
 			}
 			if len(words) > 0 {
-				return broken(fixOfKernel(words, n), "%s, node %s: %s", s.context, n.name, console.InShort(words))
+				return broken(fixOfKernel(s.flags, words, n), "%s, node %s: %s", s.context, n.name, console.InShort(words))
 			}
 			if len(n.report.Slots) > 0 {
 				kind := "WireGuard in the agent"
@@ -226,7 +226,7 @@ func checkKernels(in inspection) finding {
 }
 
 // fixOfKernel turns the words of an agent into advice.
-func fixOfKernel(words []string, n nodeView) string {
+func fixOfKernel(ref cluster.KubeconfigRef, words []string, n nodeView) string {
 	text := strings.ToLower(strings.Join(words, "\n"))
 	for _, known := range []struct{ part, fix string }{
 		{"forward", "Turn forwarding on at that node: sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1."},
@@ -240,8 +240,8 @@ func fixOfKernel(words []string, n nodeView) string {
 			return known.fix
 		}
 	}
-	return fmt.Sprintf("Solve that problem; the agent tries again. Its log: kubectl -n %s get pods -o wide, and logs of the one on node %s.",
-		cluster.NodeNamespace, n.name)
+	return fmt.Sprintf("Solve that problem; the agent tries again. Its log: %s, and logs of the one on node %s.",
+		ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), n.name)
 }
 
 // checkNetwork names the pod networks, how Spillway knows where pods are, where the DNS of a provider answers, and what of their settings is in the
@@ -275,7 +275,7 @@ func checkGateways(in inspection) finding {
 	for _, s := range in.sides {
 		gateways := s.gateways()
 		if len(gateways) == 0 {
-			return broken(fmt.Sprintf("Make one: kubectl --context %s label node NODE %s=", s.context, v1alpha1.LabelGateway),
+			return broken("Make one: "+s.ref().Kubectl("label node NODE", v1alpha1.LabelGateway+"="),
 				"%s: no node is labelled as a gateway", s.context)
 		}
 		for slot := range in.slots() {

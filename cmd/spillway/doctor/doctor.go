@@ -20,7 +20,7 @@ import (
 
 // doctorWish is what a user wants examined.
 type doctorWish struct {
-	local, remote cluster.Access
+	local, remote cluster.KubeconfigRef
 	remoteGiven   bool
 	name          string // of the Peering; empty: the one with the remote, or the only one
 	pods          bool
@@ -89,7 +89,7 @@ func (w *doctorWish) complete() error {
 	if w.timeout <= 0 {
 		return console.Usagef("Give a time like 60s or 2m.", "--timeout %s is not a time to wait", w.timeout)
 	}
-	w.remoteGiven = w.remote != cluster.Access{}
+	w.remoteGiven = w.remote != cluster.KubeconfigRef{}
 	w.remote = cluster.RemoteAccess(w.local, w.remote)
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
@@ -173,10 +173,10 @@ func (d *doctorRun) examine(ctx context.Context) (in inspection, err error) {
 	if err := d.find(ctx); err != nil {
 		return in, err
 	}
-	in.sides = []sideView{{context: d.home.Context, peering: d.atHome}}
+	in.sides = []sideView{{context: d.home.Context, flags: d.home.Flags, peering: d.atHome}}
 	clusters := []*agents{{cluster: d.home}}
 	if d.remote != nil {
-		in.sides = append(in.sides, sideView{context: d.remote.Context, peering: d.atRemote})
+		in.sides = append(in.sides, sideView{context: d.remote.Context, flags: d.remote.Flags, peering: d.atRemote})
 		clusters = append(clusters, &agents{cluster: d.remote})
 	}
 	for i, a := range clusters {
@@ -220,7 +220,7 @@ func (d *doctorRun) find(ctx context.Context) error {
 		return cluster.Explain(d.home, "list Peerings", err)
 	}
 	if len(list.Items) == 0 {
-		return console.Problemf(peerings.HowToPeer(d.home.Context), "%s is not peered with any cluster", d.home.Title())
+		return console.Problemf(peerings.HowToPeer(d.home.Ref()), "%s is not peered with any cluster", d.home.Title())
 	}
 	if d.atHome, err = peerings.Pick(d.home, list.Items, d.wish.name, d.remote); err != nil || d.remote == nil {
 		return err

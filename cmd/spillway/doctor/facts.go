@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/bench"
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/podnetwork"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -18,15 +19,18 @@ type inspection struct {
 	pods  *bench.Trips // nil: not asked for
 }
 
+func (s sideView) ref() cluster.KubeconfigRef { return s.flags.WithContext(s.context) }
+
 // sideView is one cluster of the pair.
 type sideView struct {
 	context  string
-	peering  *v1alpha1.Peering   // nil: it has none for the other
-	idle     string              // why no controller works; empty: one does
-	nodes    []nodeView          // real ones, by name
-	network  string              // what seems to make the pod network; empty: not known
-	obstacle podnetwork.Obstacle // a setting of it that is in the way
-	names    []nameView          // DNS names among the peer's endpoints that this cluster uses
+	flags    cluster.KubeconfigRef // for suggested commands
+	peering  *v1alpha1.Peering     // nil: it has none for the other
+	idle     string                // why no controller works; empty: one does
+	nodes    []nodeView            // real ones, by name
+	network  string                // what seems to make the pod network; empty: not known
+	obstacle podnetwork.Obstacle   // a setting of it that is in the way
+	names    []nameView            // DNS names among the peer's endpoints that this cluster uses
 }
 
 // nodeView is one node.

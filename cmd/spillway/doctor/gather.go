@@ -118,7 +118,7 @@ func findNetwork(ctx context.Context, c *cluster.Cluster) (string, podnetwork.Ob
 		return "", podnetwork.Obstacle{}
 	}
 	sets := podnetwork.Scheduled(list.Items)
-	obstacle, err := podnetwork.Find(ctx, c.Kube, sets)
+	obstacle, err := podnetwork.Find(ctx, c, sets)
 	if err != nil {
 		return podnetwork.Name(sets), podnetwork.Obstacle{} // the hops will tell
 	}

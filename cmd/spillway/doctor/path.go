@@ -106,7 +106,7 @@ func (in inspection) deadDirection(slot int, near, far *report.Path) finding {
 	there = in.sides[1].context
 	switch {
 	case near.TxBytes == 0 && far.TxBytes == 0:
-		return broken("Check the endpoints of both (spillway status -o yaml) and the agents' logs on the gateways.",
+		return broken("Check the endpoints of both ("+in.sides[0].flags.Spillway("status -o yaml")+") and the agents' logs on the gateways.",
 			"slot %d: neither %s nor %s sends anything", slot, here, there)
 	case near.TxBytes > 0 && far.RxBytes == 0 && far.TxBytes > 0 && near.RxBytes == 0:
 		return broken(open(there, near.Endpoint)+" "+open(here, far.Endpoint)+" One of the two is enough.", "slot %d: both clusters send and neither receives", slot)
@@ -171,8 +171,8 @@ func checkAddresses(in inspection) finding {
 		}
 		for _, r := range remote.Ranges {
 			if !slices.Contains(local.SeenRanges, r.CIDR) {
-				return broken(fmt.Sprintf("The controller of %s has to find an address for it: see TunnelUp in spillway status, or set spec.tunnel.aliases by hand.",
-					s.context), "%s has not judged the peer's range %s yet", s.context, r.CIDR)
+				return broken(fmt.Sprintf("The controller of %s has to find an address for it: see TunnelUp in %s, or set spec.tunnel.aliases by hand.",
+					s.context, s.flags.Spillway("status")), "%s has not judged the peer's range %s yet", s.context, r.CIDR)
 			}
 		}
 		for _, r := range local.Ranges {

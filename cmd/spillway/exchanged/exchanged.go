@@ -6,7 +6,6 @@ package exchanged
 
 import (
 	"context"
-	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -61,11 +60,11 @@ func Domain(namespace, service string) string {
 }
 
 // HowToEnable is the command that lets a cluster exchange Services.
-func HowToEnable(context string) string {
-	return fmt.Sprintf("spillway upgrade --context %s --set services.enabled=true", context)
+func HowToEnable(ref cluster.KubeconfigRef) string {
+	return ref.Spillway("upgrade") + " --set services.enabled=true"
 }
 
 // NotServed is the problem that c does not know the kinds of the Multi-Cluster Services API.
 func NotServed(c *cluster.Cluster) *console.Problem {
-	return console.Problemf("Let Spillway exchange Services: "+HowToEnable(c.Context), "%s does not know the kind ServiceExport", c.Title())
+	return console.Problemf("Let Spillway exchange Services: "+HowToEnable(c.Ref()), "%s does not know the kind ServiceExport", c.Title())
 }

@@ -23,7 +23,7 @@ const explainTimeout = 30 * time.Second
 
 // explainWish is what a user wants explained.
 type explainWish struct {
-	local, remote cluster.Access
+	local, remote cluster.KubeconfigRef
 	remoteGiven   bool
 	namespace     string // empty: that of the context
 	kind          string // kindPod or kindService
@@ -114,7 +114,7 @@ func (w *explainWish) complete(args []string) error {
 	if w.namespace != "" && len(validation.IsDNS1123Label(w.namespace)) > 0 {
 		return console.Usagef("Use lower-case letters, digits and hyphens.", "--namespace %q cannot be the name of a namespace", w.namespace)
 	}
-	w.remoteGiven = w.remote != cluster.Access{}
+	w.remoteGiven = w.remote != cluster.KubeconfigRef{}
 	if w.remoteGiven && w.kind == kindService {
 		return console.Usagef("To see the Service from the other cluster, name that with --context.", "--remote-context is for pods only")
 	}

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/policy"
@@ -32,7 +33,8 @@ const (
 // podFacts is everything that the story of a pod is made of. Plain values; what the user may not read is absent.
 type podFacts struct {
 	now          time.Time
-	context      string // of the kubeconfig
+	context      string                // of the kubeconfig
+	flags        cluster.KubeconfigRef // for suggested commands
 	pod          *corev1.Pod
 	namespace    *corev1.Namespace // nil: it may not be read
 	policies     policy.Set        // of the namespace
@@ -57,13 +59,14 @@ type podFacts struct {
 // twinFacts is what the provider shows. Zero: nobody looked.
 type twinFacts struct {
 	looked    bool
-	hint      string         // a context of the kubeconfig that seems to lead to the provider, where the user named none
-	context   string         // of the kubeconfig; empty: the user named none
-	why       string         // why nothing could be read there
-	namespace string         // of the twin; empty: the provider has opened none
-	pod       *corev1.Pod    // nil: there is none
-	foreign   bool           // the pod of that name there is not the twin
-	events    []corev1.Event // of the twin
+	hint      string                // a context of the kubeconfig that seems to lead to the provider, where the user named none
+	context   string                // of the kubeconfig; empty: the user named none
+	flags     cluster.KubeconfigRef // for suggested commands
+	why       string                // why nothing could be read there
+	namespace string                // of the twin; empty: the provider has opened none
+	pod       *corev1.Pod           // nil: there is none
+	foreign   bool                  // the pod of that name there is not the twin
+	events    []corev1.Event        // of the twin
 }
 
 // presence says whether an object is somewhere.

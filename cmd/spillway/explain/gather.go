@@ -30,14 +30,10 @@ func openHome(ctx context.Context, wish explainWish) (raw *clientcmdapi.Config, 
 	if raw, err = cluster.Load(wish.local.Kubeconfig); err != nil {
 		return nil, nil, "", err
 	}
-	name, err := cluster.ContextName(raw, wish.local.Context)
-	if err != nil {
+	if home, err = cluster.OpenContext(raw, wish.local, "cluster"); err != nil {
 		return nil, nil, "", err
 	}
-	if home, err = cluster.OpenContext(raw, name, "cluster"); err != nil {
-		return nil, nil, "", err
-	}
-	return raw, home, cmp.Or(wish.namespace, raw.Contexts[name].Namespace, metav1.NamespaceDefault), cluster.Reach(ctx, home)
+	return raw, home, cmp.Or(wish.namespace, raw.Contexts[home.Context].Namespace, metav1.NamespaceDefault), cluster.Reach(ctx, home)
 }
 
 // gatherPod reads everything about the pod of wish.
@@ -46,7 +42,7 @@ func gatherPod(ctx context.Context, wish explainWish) (podFacts, error) {
 	if err != nil {
 		return podFacts{}, err
 	}
-	f := podFacts{context: home.Context}
+	f := podFacts{context: home.Context, flags: home.Flags}
 	if f.pod, err = readPod(ctx, home, namespace, wish.name); err != nil {
 		return f, err
 	}
@@ -89,7 +85,7 @@ func readPod(ctx context.Context, c *cluster.Cluster, namespace, name string) (*
 	for i := range list.Items {
 		names = append(names, list.Items[i].Name)
 	}
-	do := cmp.Or(meant("pod", name, namespaces, names), fmt.Sprintf("See which there are: kubectl --context %s get pods --all-namespaces", c.Context))
+	do := cmp.Or(meant("pod", name, namespaces, names), "See which there are: "+c.Ref().Kubectl("get pods --all-namespaces"))
 	return nil, console.Problemf(do, "there is no pod %q in namespace %q of %s", name, namespace, c.Title())
 }
 
@@ -252,11 +248,11 @@ func lookFor(ctx context.Context, c *cluster.Cluster, namespace string, n Need, 
 }
 
 // gatherTwin reads what the provider of the kubeconfig context knows of the pod. What goes wrong there is part of the story.
-func (f *podFacts) gatherTwin(ctx context.Context, home *cluster.Cluster, where cluster.Access) {
+func (f *podFacts) gatherTwin(ctx context.Context, home *cluster.Cluster, where cluster.KubeconfigRef) {
 	f.twin.looked = true
 	c, err := cluster.Open(where, "provider")
 	if err == nil {
-		f.twin.context = c.Context
+		f.twin.context, f.twin.flags = c.Context, c.Flags
 		err = f.gatherProvider(ctx, home, c)
 	}
 	if err != nil {
@@ -286,7 +282,7 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 	}
 	i := slices.IndexFunc(list.Items, func(p v1alpha1.Peering) bool { return p.Spec.ClusterID == home.ID })
 	if i < 0 {
-		return console.Problemf("Peer them: "+fmt.Sprintf("spillway peer --context %s --remote-context %s", home.Context, c.Context),
+		return console.Problemf("Peer them: "+home.Ref().SpillwayWithRemote(c.Ref(), "peer"),
 			"%s has no Peering for this cluster", c.Title())
 	}
 	if f.twin.namespace = tenantNamespace(&list.Items[i], f.pod.Namespace); f.twin.namespace == "" {

@@ -71,6 +71,6 @@ func (s Story) printMisses(text *strings.Builder) {
 			line(text, "", "%s", m.Why)
 			continue
 		}
-		line(text, "", "to change that: kubectl --context %s label namespace %s %s=%s", s.Context, m.Namespace, v1alpha1.LabelOffload, v1alpha1.OffloadServices)
+		line(text, "", "to change that: %s", s.flags.WithContext(s.Context).Kubectl("label namespace", m.Namespace, v1alpha1.LabelOffload+"="+v1alpha1.OffloadServices))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 	nodeutil "k8s.io/component-helpers/node/util"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -40,6 +41,8 @@ type Story struct {
 	Said      []saying     `json:"said,omitempty"`     // latest first
 
 	Traffic trafficReport `json:"trafficInPeer,omitzero"`
+
+	flags cluster.KubeconfigRef // for suggested commands
 }
 
 // whereabouts says where a pod is and where it could be.
@@ -111,7 +114,7 @@ type saying struct {
 // tell makes the story of a pod from what is known of it.
 func tell(f podFacts) Story {
 	v := judge(f)
-	s := Story{Command: "explain", OK: v.ok, Context: f.context, Namespace: f.pod.Namespace, Name: f.pod.Name,
+	s := Story{Command: "explain", OK: v.ok, Context: f.context, flags: f.flags, Namespace: f.pod.Namespace, Name: f.pod.Name,
 		Verdict: console.Sentence(fmt.Sprintf("Pod %s/%s %s", f.pod.Namespace, f.pod.Name, v.text)), Where: whereIs(f), Needs: f.needs, Follows: f.follows}
 	for _, next := range append(v.next, f.pvcAdvice()...) {
 		s.Next = append(s.Next, strings.TrimSpace(next))

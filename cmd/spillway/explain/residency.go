@@ -41,8 +41,8 @@ func (f podFacts) howToRelease() string {
 }
 
 func (f podFacts) howToAllow() string {
-	return fmt.Sprintf("To allow the peer, a cluster administrator changes the annotation %s of namespace %s, or the labels of the Peering: "+
-		"kubectl --context %s get peerings --show-labels", residency.Annotation, f.pod.Namespace, f.context)
+	return fmt.Sprintf("To allow the peer, a cluster administrator changes the annotation %s of namespace %s, or the labels of the Peering: %s",
+		residency.Annotation, f.pod.Namespace, f.ref().Kubectl("get peerings --show-labels"))
 }
 
 // exclusions returns the messages of the namespace's rule for the peers that the pod could use without it, and whether it may use any other.
@@ -119,7 +119,7 @@ func judgeViolation(f podFacts) *ruling {
 	}
 	if f.namespace != nil && f.peering != nil && residency.Check(f.namespace, f.peering).Verdict == residency.Invalid {
 		return &ruling{text: fmt.Sprintf("stays in the peer %s, but %s", f.peerName(), why),
-			next: []string{fmt.Sprintf("A cluster administrator corrects the annotation: kubectl --context %s edit namespace %s", f.context, f.pod.Namespace)}}
+			next: []string{"A cluster administrator corrects the annotation: " + f.ref().Kubectl("edit namespace", f.pod.Namespace)}}
 	}
 	return &ruling{text: fmt.Sprintf("is in the peer %s in violation of a data residency rule: %s", f.peerName(), why), next: []string{
 		"It keeps what it has there until it terminates. To move it: " + f.kubectl("delete pod", f.pod.Name) + "; spillway migrate moves a whole workload.",

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/exchanged"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/residency"
@@ -21,7 +22,8 @@ import (
 
 // serviceFacts is everything that the story of a Service is made of. Plain values.
 type serviceFacts struct {
-	context   string // of the kubeconfig
+	context   string                // of the kubeconfig
+	flags     cluster.KubeconfigRef // for suggested commands
 	namespace string
 	name      string
 	service   *corev1.Service   // nil: this cluster has none of that name
@@ -73,7 +75,7 @@ func (f serviceFacts) shares() []peerShare {
 			s.wanted = true
 			s.Has, s.Says = arrived(f.said(mcs.ServiceExportConditionReady), p.Name)
 			if s.Says == lacksNamespace {
-				s.next = "To import it in " + p.Name + ", create the namespace: kubectl --context " + f.contextOf(p) + " create namespace " + f.namespace
+				s.next = "To import it in " + p.Name + ", create the namespace: " + f.peerRef(p).Kubectl("create namespace", f.namespace)
 			}
 		}
 		list = append(list, s)
@@ -251,16 +253,16 @@ func (f serviceFacts) answering() []answer {
 }
 
 // whySilent says why no endpoint of a cluster is ready, and how to find out more.
-func (f serviceFacts) whySilent(cluster string) (why, next string) {
-	p := peerings.Find(f.clusters.Peerings, cluster)
+func (f serviceFacts) whySilent(name string) (why, next string) {
+	p := peerings.Find(f.clusters.Peerings, name)
 	switch {
-	case cluster == exchanged.Here && f.service != nil && len(f.service.Spec.Selector) > 0:
+	case name == exchanged.Here && f.service != nil && len(f.service.Spec.Selector) > 0:
 		return "none of its pods is Ready", "To see the pods of this cluster: " + f.kubectl("get pods -l "+labels.Set(f.service.Spec.Selector).String())
 	case p == nil:
 		return "none of its pods is Ready", ""
 	}
 	if up := peerings.Condition(p, v1alpha1.ConditionTunnelUp); up != nil && up.Status != metav1.ConditionTrue {
-		return "the tunnel to it is not up", peerings.Advise(p, *up)
+		return "the tunnel to it is not up", peerings.Advise(f.flags, p, *up)
 	}
-	return "none of its pods is Ready", "To see why none answers in " + cluster + ": spillway explain service/" + f.name + " -n " + f.namespace + " --context " + f.contextOf(p)
+	return "none of its pods is Ready", "To see why none answers in " + name + ": " + f.peerRef(p).Spillway("explain", "service/"+f.name, "-n", f.namespace)
 }

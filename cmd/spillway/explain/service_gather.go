@@ -31,7 +31,7 @@ func gatherService(ctx context.Context, wish explainWish) (serviceFacts, error) 
 	if err != nil {
 		return serviceFacts{}, err
 	}
-	f := serviceFacts{context: home.Context, namespace: namespace, name: wish.name}
+	f := serviceFacts{context: home.Context, flags: home.Flags, namespace: namespace, name: wish.name}
 	for _, read := range []func(context.Context, *cluster.Cluster) error{f.readService, f.readKinds} {
 		if err := read(ctx, home); err != nil {
 			return f, err
@@ -175,10 +175,10 @@ func (f serviceFacts) missing(ctx context.Context, c *cluster.Cluster) error {
 	if hint := meant("service", f.name, elsewhere, beside); hint != "" {
 		return console.Problemf(hint, "%s", what)
 	}
-	do := fmt.Sprintf("See which there are: spillway status services --context %s. If another cluster has it, export it there: spillway export %s -n %s --context OTHER",
-		f.context, f.name, f.namespace)
+	do := fmt.Sprintf("See which there are: %s. If another cluster has it, export it there: %s",
+		f.ref().Spillway("status services"), f.flags.WithContext("OTHER").Spillway("export", f.name, "-n", f.namespace))
 	if f.off {
-		do = "See which there are: " + f.kubectl("get services") + ". To use Services of other clusters: " + exchanged.HowToEnable(f.context)
+		do = "See which there are: " + f.kubectl("get services") + ". To use Services of other clusters: " + exchanged.HowToEnable(f.ref())
 	}
 	return console.Problemf(do, "%s", what)
 }

@@ -118,7 +118,7 @@ func judgeNodeLocal(f serviceFacts) *ruling {
 	}
 	return &ruling{
 		text: text + ": it is exported with internalTrafficPolicy: Local, which never leads to another cluster",
-		next: []string{"In each cluster that exports it: kubectl -n " + f.namespace + " patch service " + f.name + ` -p '{"spec":{"internalTrafficPolicy":"Cluster"}}'`},
+		next: []string{"In each cluster that exports it: " + f.flags.Kubectl("-n", f.namespace, "patch service", f.name) + ` -p '{"spec":{"internalTrafficPolicy":"Cluster"}}'`},
 	}
 }
 
@@ -169,7 +169,7 @@ func (f serviceFacts) trouble() (but string, next []string) {
 	switch {
 	case f.foreign() && !f.off:
 		return "another program manages its ServiceImport, and Spillway leaves that alone",
-			[]string{"Let only one program manage ServiceImports. To switch it off in Spillway: spillway upgrade --context " + f.context + " --set services.enabled=false"}
+			[]string{"Let only one program manage ServiceImports. To switch it off in Spillway: " + f.ref().Spillway("upgrade") + " --set services.enabled=false"}
 	case f.idle != "" && !f.foreign():
 		return "changes have no effect, because no spillwayd controller works here: " + f.idle, []string{f.logs()}
 	case f.refusal() != "":
@@ -190,12 +190,12 @@ func (f serviceFacts) trouble() (but string, next []string) {
 func (f serviceFacts) steps() []string {
 	var next []string
 	if f.off && !f.foreign() {
-		next = append(next, "To let Spillway exchange Services, here and in each peer: "+exchanged.HowToEnable(f.context))
+		next = append(next, "To let Spillway exchange Services, here and in each peer: "+exchanged.HowToEnable(f.ref()))
 	}
 	switch all := f.clusters.Peerings; {
 	case f.anyExchanges(), f.foreign():
 	case len(all) == 0:
-		next = append(next, fmt.Sprintf("To peer this cluster with another: spillway peer --context %s --remote-context OTHER --services %s", f.context, f.namespace))
+		next = append(next, "To peer this cluster with another: "+f.ref().Spillway("peer")+" --remote-context OTHER --services "+f.namespace)
 	case f.export == nil || f.off: // else each peer has its line
 		for i := range all {
 			next = append(next, f.howToExchange(&all[i]))

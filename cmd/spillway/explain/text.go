@@ -52,7 +52,7 @@ func (s Story) printWhere(text *strings.Builder) {
 		line(text, "policy", "OffloadPolicy %s governs the pod: %s", w.Policy, w.PolicyWhen)
 	}
 	if len(w.Unreadable) > 0 {
-		line(text, "unreadable", "OffloadPolicy %s, which is for this pod or may be: see spillway status", strings.Join(w.Unreadable, ", "))
+		line(text, "unreadable", "OffloadPolicy %s, which is for this pod or may be: see %s", strings.Join(w.Unreadable, ", "), s.flags.Spillway("status"))
 	}
 	if w.Migration != "" {
 		line(text, "migration", "Migration %s says where new pods of its workload go: %s, with a share of %d %%", w.Migration, w.MigrationAt, w.Share)

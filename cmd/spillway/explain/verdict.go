@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -83,7 +84,7 @@ func judgeUnbound(f podFacts) *ruling {
 	v := &ruling{text: "has no node yet", next: f.steer()}
 	if c := translate.Condition(f.pod.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		v.text += ": the scheduler finds none that fits"
-		v.next = append(v.next, "The scheduler's words below say why each node was passed over; what the peers offer shows: spillway status --context "+f.context)
+		v.next = append(v.next, "The scheduler's words below say why each node was passed over; what the peers offer shows: "+f.ref().Spillway("status"))
 	} else {
 		v.text += ": the scheduler has not looked at it"
 		v.next = append(v.next, "Wait a moment; if it stays, check that the pod's scheduler runs: "+schedulerOf(f.pod))
@@ -109,7 +110,7 @@ func schedulerOf(pod *corev1.Pod) string {
 // steer says what keeps the pod from every virtual node, each with what would change that.
 func (f podFacts) steer() []string {
 	if f.peeringsRead && len(f.borrowing) == 0 {
-		return []string{"This cluster borrows from no other. " + peerings.HowToPeer(f.context)}
+		return []string{"This cluster borrows from no other. " + peerings.HowToPeer(f.ref())}
 	}
 	if f.keptByVolume() != "" {
 		return []string{"It stays at home: " + console.Sentence(f.volumes.String())}
@@ -141,7 +142,7 @@ func (f podFacts) steer() []string {
 	}
 	for i := range f.borrowing {
 		if p := &f.borrowing[i]; !peerings.Holds(p, v1alpha1.ConditionNodeReady) {
-			what, do := peerings.WhyNot(p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+			what, do := peerings.WhyNot(f.flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 			next = append(next, fmt.Sprintf("The peer %s takes no pods: %s %s", p.Name, console.Sentence(what), do))
 		}
 	}
@@ -149,12 +150,14 @@ func (f podFacts) steer() []string {
 }
 
 func (f podFacts) labelNamespace() string {
-	return fmt.Sprintf("kubectl --context %s label --overwrite namespace %s %s=%s", f.context, f.pod.Namespace, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
+	return f.ref().Kubectl("label --overwrite namespace", f.pod.Namespace, v1alpha1.LabelOffload+"="+v1alpha1.OffloadEnabled)
 }
+
+func (f podFacts) ref() cluster.KubeconfigRef { return f.flags.WithContext(f.context) }
 
 // kubectl is a command for the pod's namespace.
 func (f podFacts) kubectl(verb, rest string) string {
-	return fmt.Sprintf("kubectl --context %s -n %s %s %s", f.context, f.pod.Namespace, verb, rest)
+	return f.ref().Kubectl("-n", f.pod.Namespace, verb, rest)
 }
 
 // judgeNodeGone: the pod is bound to a node that does not exist.

@@ -48,7 +48,7 @@ func judgeLost(f podFacts) *ruling {
 	what := fmt.Sprintf("belongs to the peer %s, but ", f.peerName())
 	if f.peering == nil && f.peeringsRead {
 		return &ruling{text: what + "there is no Peering of that name that borrows",
-			next: []string{"The virtual node is a remnant; look at the Peerings: spillway status --context " + f.context}}
+			next: []string{"The virtual node is a remnant; look at the Peerings: " + f.ref().Spillway("status")}}
 	}
 	var since string
 	if f.node != nil {
@@ -71,7 +71,7 @@ func judgeLost(f podFacts) *ruling {
 	if after := f.verdict().RecreateAfter; after > 0 {
 		v.text += fmt.Sprintf("; OffloadPolicy %s has another made elsewhere once the peer has been silent for %s", f.verdict().Policy, after)
 	}
-	why, do := peerings.WhyNot(f.peering, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+	why, do := peerings.WhyNot(f.flags, f.peering, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 	v.next = []string{console.Sentence(why) + " " + do}
 	if f.pod.DeletionTimestamp != nil {
 		v.next = append(v.next, "The pod is being deleted; it goes once the peer is back and its twin has ended.")
@@ -80,8 +80,7 @@ func judgeLost(f podFacts) *ruling {
 }
 
 func (f podFacts) startController() string {
-	return fmt.Sprintf("Pods of peers run on without it, but nothing follows. Look at it: kubectl --context %s -n %s logs deploy/spillway-controller",
-		f.context, v1alpha1.SystemNamespace)
+	return "Pods of peers run on without it, but nothing follows. Look at it: " + f.ref().ControllerLogs()
 }
 
 // judgeDeleting: the pod is to end.
@@ -120,7 +119,7 @@ func judgeRefused(f podFacts) *ruling {
 	switch c.Reason {
 	case offloadNoRoom:
 		return &ruling{text: fmt.Sprintf("has a twin in the peer %s for which the scheduler there finds no node: %s", peer, words),
-			next: []string{"Ask the provider which of its nodes have room and which taints they carry; spillway status shows what it offers in all. The twin starts " +
+			next: []string{"Ask the provider which of its nodes have room and which taints they carry; " + f.flags.Spillway("status") + " shows what it offers in all. The twin starts " +
 				"by itself when there is room."}}
 	case offloadVolumeLost, offloadVolumeUnavailable:
 		return &ruling{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, words)}
@@ -213,14 +212,13 @@ func judgeNoTwin(f podFacts) *ruling {
 		return nil
 	case f.twin.namespace == "":
 		return &ruling{text: fmt.Sprintf("waits for the peer %s to open a namespace for %s", f.peerName(), f.pod.Namespace),
-			next: []string{fmt.Sprintf("Wait some seconds; if it stays, look at the Peering there: spillway status --context %s", f.twin.context)}}
+			next: []string{"Wait some seconds; if it stays, look at the Peering there: " + f.twin.flags.WithContext(f.twin.context).Spillway("status")}}
 	case f.twin.foreign:
 		return &ruling{text: fmt.Sprintf("has no twin yet: the pod %s/%s of the provider belongs to another", f.twin.namespace, f.pod.Name),
 			next: []string{"The twin of an earlier pod of this name ends first. If the pod there is not Spillway's, let the provider remove it."}}
 	}
 	return &ruling{text: fmt.Sprintf("has no twin in the peer %s yet", f.peerName()),
-		next: []string{fmt.Sprintf("Wait some seconds; if it stays: kubectl --context %s -n %s logs deploy/spillway-controller", f.context,
-			v1alpha1.SystemNamespace)}}
+		next: []string{"Wait some seconds; if it stays: " + f.ref().ControllerLogs()}}
 }
 
 // judgeRunning: nothing known is in the way.

@@ -43,7 +43,7 @@ func (i *installRun) reportObsoleteCopies(ctx context.Context) {
 		count = "up to " + count
 	}
 	if !i.wish.dryRun {
-		i.steps.Note("the upgrade removes %s from peers that may not have them; afterwards, `spillway audit` lists what remains", count)
+		i.steps.Note("the upgrade removes %s from peers that may not have them; afterwards, `%s` lists what remains", count, i.home.Flags.Spillway("audit"))
 		return
 	}
 	i.steps.Note("the upgrade would remove %s from peers that may not have them; running pods keep what they use:", count)

@@ -15,6 +15,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/internal/residency"
@@ -192,6 +193,7 @@ func TestReportObsoleteCopies(t *testing.T) {
 			var out strings.Builder
 			run := &installRun{wish: installWish{dryRun: test.dryRun, timeout: time.Hour}, home: c.Open(t, "home"),
 				steps: console.NewSteps(console.Terminal{Out: &out}, ""), had: &release.Release{Chart: &chart.Chart{Metadata: &chart.Metadata{}}}}
+			run.home.Flags = cluster.KubeconfigRef{} // keeps the temporary path out of the suggested command
 			run.reportObsoleteCopies(t.Context())
 			if diff := cmp.Diff(test.want, out.String()); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)

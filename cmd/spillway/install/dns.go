@@ -53,7 +53,7 @@ func DetachCoreDNS(ctx context.Context, c *cluster.Cluster) (changed bool, err e
 		}
 		if requiresServiceImports(corefile) {
 			return false, console.Problemf(
-				fmt.Sprintf("Remove the option, then run this command again: kubectl --context %s -n kube-system edit configmap %s", c.Context, config.Name),
+				"Remove the option, then run this command again: "+c.Ref().Kubectl("-n kube-system edit configmap", config.Name),
 				"ConfigMap %s has the option multicluster, with which new pods of CoreDNS do not become ready once Spillway's RBAC is gone", config.Name)
 		}
 	}
@@ -128,8 +128,8 @@ func (i *installRun) checkNodeLocalDNS(ctx context.Context) {
 			continue
 		}
 		i.steps.Warned("NodeLocal DNSCache", "it does not forward "+clusterset.Domain+" to CoreDNS, so pods cannot resolve exported Services")
-		i.steps.Note("Add a server block for the zone to its Corefile (docs/services.md#nodelocal-dnscache): kubectl --context %s -n kube-system edit configmap %s",
-			i.home.Context, name)
+		i.steps.Note("Add a server block for the zone to its Corefile (docs/services.md#nodelocal-dnscache): %s",
+			i.home.Ref().Kubectl("-n kube-system edit configmap", name))
 		for line := range strings.Lines(block) {
 			i.steps.Note("  %s", strings.TrimSuffix(line, "\n"))
 		}
@@ -173,10 +173,11 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.ReachTimeout)
 	defer cancel()
 	if undo := i.revertDNS(late, edit); undo != nil {
-		return "", console.Problemf("Put its old configuration back: kubectl edit configmap "+config.Name+" -n kube-system",
+		return "", console.Problemf("Put its old configuration back: "+i.home.Flags.Kubectl("edit configmap", config.Name, "-n kube-system"),
 			"CoreDNS does not work with its new configuration (%s), and it could not be taken back: %s", err, undo)
 	}
-	return "", console.Problemf("See why in the logs of its pods: kubectl logs -n kube-system deployment/coredns", "CoreDNS does not start with its new configuration, and has its old one back: %s", err)
+	return "", console.Problemf("See why in the logs of its pods: "+i.home.Flags.Kubectl("logs -n kube-system deployment/coredns"),
+		"CoreDNS does not start with its new configuration, and has its old one back: %s", err)
 }
 
 func (i *installRun) revertDNS(ctx context.Context, edit *dnsEdit) error {

@@ -22,7 +22,7 @@ import (
 // installWish is what a user wants to be installed or upgraded.
 type installWish struct {
 	command       string // install or upgrade
-	local         cluster.Access
+	local         cluster.KubeconfigRef
 	values        valueFlags
 	chart         string   // a path; empty: the embedded one
 	gatewayNodes  []string // nil: chosen when there are none
@@ -351,7 +351,7 @@ func (i *installRun) farewell() {
 		text += " The command did not wait for its pods."
 	}
 	if i.had == nil {
-		text += fmt.Sprintf(" When the other cluster has it too:\n  spillway peer --context %s --remote-context OTHER", i.home.Context)
+		text += " When the other cluster has it too:\n  " + i.home.Ref().Spillway("peer") + " --remote-context OTHER"
 	}
 	i.steps.Headline("%s", text)
 }

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/charts"
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -69,7 +70,7 @@ func TestJudgeVersions(t *testing.T) {
 		"back to a candidate": {"0.3.0", "0.3.0-rc.1", "spillway rollback"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := judgeVersions(row.from, row.to)
+			err := judgeVersions(cluster.KubeconfigRef{}, row.from, row.to)
 			if row.bad == "" && err != nil || row.bad != "" && (err == nil || !strings.Contains(err.Error(), row.bad)) {
 				t.Errorf("error %v, want %q", err, row.bad)
 			}

@@ -136,7 +136,7 @@ func (i *installRun) dryRelease(ctx context.Context) (*release.Release, error) {
 func (i *installRun) checkVersion() error {
 	if i.had == nil {
 		if i.wish.command == "upgrade" {
-			return console.Problemf(fmt.Sprintf("Install it: spillway install --context %s.", i.home.Context), "there is no installation to upgrade in %s",
+			return console.Problemf("Install it: "+i.home.Ref().Spillway("install")+".", "there is no installation to upgrade in %s",
 				i.home.Title())
 		}
 		return nil
@@ -144,11 +144,11 @@ func (i *installRun) checkVersion() error {
 	if i.wish.force {
 		return nil
 	}
-	return judgeVersions(i.had.Chart.Metadata.Version, i.chart.Metadata.Version)
+	return judgeVersions(i.home.Flags, i.had.Chart.Metadata.Version, i.chart.Metadata.Version)
 }
 
 // judgeVersions refuses to go back, and to skip a minor version.
-func judgeVersions(from, to string) error {
+func judgeVersions(ref cluster.KubeconfigRef, from, to string) error {
 	old, errOld := semver.ParseSemantic(from)
 	wanted, errNew := semver.ParseSemantic(to)
 	if errOld != nil || errNew != nil {
@@ -156,7 +156,7 @@ func judgeVersions(from, to string) error {
 	}
 	switch {
 	case wanted.LessThan(old):
-		return console.Problemf("Use a newer spillway program; or go back to the release before with: spillway rollback. --force goes back all the same.",
+		return console.Problemf("Use a newer spillway program; or go back to the release before with: "+ref.Spillway("rollback")+". --force goes back all the same.",
 			"version %s is installed, which is newer than %s", from, to)
 	case wanted.Major() == old.Major() && wanted.Minor() > old.Minor()+1, wanted.Major() > old.Major()+1:
 		return console.Problemf(fmt.Sprintf("Upgrade to %d.%d first, with the spillway program of that version. --force skips it all the same.",
@@ -172,7 +172,7 @@ func (i *installRun) howToGoBack(err error) error {
 	if err == nil || i.had == nil || !i.steps.Changed || !errors.As(err, &p) {
 		return err
 	}
-	back := fmt.Sprintf("To go back to revision %d (version %s): spillway rollback --context %s.", i.had.Version, i.had.Chart.Metadata.Version, i.home.Context)
+	back := fmt.Sprintf("To go back to revision %d (version %s): %s.", i.had.Version, i.had.Chart.Metadata.Version, i.home.Ref().Spillway("rollback"))
 	return &console.Problem{What: p.What, Do: strings.TrimSpace(console.Sentence(p.Do) + " " + back), Cause: err}
 }
 

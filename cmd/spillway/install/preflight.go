@@ -18,8 +18,9 @@ import (
 // facts are what was seen of a cluster before an installation. The zero value of a field with an error beside it means that
 // it could not be read.
 type facts struct {
-	version      string   // of Kubernetes, for example v1.37.3
-	missing      []string // rights that the user lacks
+	flags        cluster.KubeconfigRef // for suggested commands
+	version      string                // of Kubernetes, for example v1.37.3
+	missing      []string              // rights that the user lacks
 	nodes        []corev1.Node
 	networks     []string // names of CNIs that seem to be at work
 	signer       string   // of the certificate of the kubelet APIs; empty: the user has another
@@ -139,13 +140,13 @@ func judgeNamespaces(f facts) console.Finding {
 		switch {
 		case !there:
 		case namespace.DeletionTimestamp != nil:
-			return console.Stop(check, fmt.Sprintf("Wait until it is gone; `kubectl get namespace %s -o yaml` says what holds it.", name),
+			return console.Stop(check, "Wait until it is gone; `"+f.flags.Kubectl("get namespace", name, "-o yaml")+"` says what holds it.",
 				"the namespace %s is being deleted", name)
 		case name == cluster.NodeNamespace && f.withAgents && level != "" && level != "privileged":
-			return console.Stop(check, fmt.Sprintf("Remove the label: kubectl label namespace %s %s-.", name, labelEnforce),
+			return console.Stop(check, "Remove the label: "+f.flags.Kubectl("label namespace", name, labelEnforce+"-")+".",
 				"the namespace %s admits pods of level %s only, and the agents need the host network", name, level)
 		case name == v1alpha1.SystemNamespace && level != "" && level != levelRestrict:
-			return console.Warn(check, fmt.Sprintf("It may be stricter: kubectl label --overwrite namespace %s %s=%s.", name, labelEnforce, levelRestrict),
+			return console.Warn(check, "It may be stricter: "+f.flags.Kubectl("label --overwrite namespace", name, labelEnforce+"="+levelRestrict)+".",
 				"the namespace %s admits pods of level %s", name, level)
 		}
 	}

@@ -63,6 +63,7 @@ func (i *installRun) gather(ctx context.Context) (facts, error) {
 		agent:      agentRequests(i.chart.Values, i.values),
 		namespaces: map[string]corev1.Namespace{}}}
 	g.facts.signer = signerOf(i.chart.Values, i.values)
+	g.facts.flags = i.home.Flags
 	if i.had != nil {
 		g.facts.release, g.facts.revision, g.facts.releasedAs = string(i.had.Info.Status), i.had.Version, i.had.Chart.Metadata.Version
 	}
@@ -231,7 +232,7 @@ func (g *gathering) readNodes(ctx context.Context) error {
 // readNetwork finds out where pods are, now that nodes and pods are known, and what may be in the way.
 func (g *gathering) readNetwork(ctx context.Context) error {
 	err := podnet.Look(ctx, g.cluster.Config, g.finder)
-	found, otherErr := podnetwork.Find(ctx, g.cluster.Kube, g.facts.networks)
+	found, otherErr := podnetwork.Find(ctx, g.cluster, g.facts.networks)
 	g.facts.obstacle, g.facts.places = found, g.finder.Network()
 	for _, node := range slices.Sorted(maps.Keys(g.facts.places.Nodes)) {
 		g.facts.podRanges = append(g.facts.podRanges, g.facts.places.Nodes[node]...)

@@ -88,7 +88,7 @@ func judgeNetwork(f facts) console.Finding {
 	case f.obstacle.What != "":
 		return console.Warn(check, f.obstacle.Fix, "%s", f.obstacle.What)
 	case name == "":
-		return console.Warn(check, "After you have peered, spillway doctor checks the path hop by hop.", "no known network plug-in was recognised; %s", how)
+		return console.Warn(check, "After you have peered, "+f.flags.Spillway("doctor")+" checks the path hop by hop.", "no known network plug-in was recognised; %s", how)
 	default:
 		return console.Good(check, "%s; %s", name, how)
 	}

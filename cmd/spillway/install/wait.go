@@ -154,8 +154,8 @@ func adviceOn(c *cluster.Cluster, r *Rollout) string {
 	case strings.Contains(words, "Unschedulable"):
 		return "Make room on the nodes, or change nodeSelector, tolerations or resources in the values."
 	}
-	return fmt.Sprintf("Their logs and events say more: kubectl --context %s -n %s get pods; kubectl --context %[1]s -n %[2]s describe pods. The same command "+
-		"waits again.", c.Context, namespace)
+	return fmt.Sprintf("Their logs and events say more: %s; %s. The same command waits again.",
+		c.Ref().Kubectl("-n", namespace, "get pods"), c.Ref().Kubectl("-n", namespace, "describe pods"))
 }
 
 // whyStuck says, once each, why pods do not start.
@@ -187,8 +187,7 @@ func (i *installRun) awaitLeader(ctx context.Context) error {
 		return alive, nil
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
-		return console.Problemf(fmt.Sprintf("Its log says more: kubectl --context %s -n %s logs deploy/%s.", i.home.Context, v1alpha1.SystemNamespace,
-			cluster.ControllerName),
+		return console.Problemf("Its log says more: "+i.home.Ref().ControllerLogs()+".",
 			"no controller has begun to work in time: %s", why)
 	}
 	return cluster.Explain(i.home, "read the controller's Lease", err)

@@ -18,7 +18,7 @@ import (
 
 // cordonWish is a peer that is to take new pods, or none.
 type cordonWish struct {
-	local  cluster.Access
+	local  cluster.KubeconfigRef
 	peer   string
 	shut   bool
 	dryRun bool
@@ -106,14 +106,14 @@ func nodesOfPeer(ctx context.Context, c *cluster.Cluster, peer string) ([]corev1
 	p := peerings.Find(list.Items, peer)
 	switch {
 	case p == nil && len(list.Items) == 0:
-		return nil, console.Problemf(peerings.HowToPeer(c.Context), "%s has no peer %q, nor any other", c.Title(), peer)
+		return nil, console.Problemf(peerings.HowToPeer(c.Ref()), "%s has no peer %q, nor any other", c.Title(), peer)
 	case p == nil:
 		return nil, console.Problemf("There are: "+peerings.Names(list.Items)+".", "%s has no peer %q", c.Title(), peer)
 	case p.Spec.Borrow == nil:
 		return nil, console.Problemf("Do it there: spillway cordon, in the cluster whose pods run here.",
 			"the Peering %q only shares: no pods of %s run there", peer, c.Title())
 	}
-	what, do := peerings.WhyNot(p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+	what, do := peerings.WhyNot(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 	return nil, console.Problemf(do, "the peer %s has no virtual node yet: %s", peer, what)
 }
 

@@ -19,7 +19,7 @@ import (
 
 // drainWish is a peer that all pods are to leave.
 type drainWish struct {
-	local         cluster.Access
+	local         cluster.KubeconfigRef
 	peer          string
 	maxConcurrent int
 	timeout       time.Duration
@@ -167,7 +167,7 @@ func (d *drainRun) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	d.steps.Headline("%s is empty and takes no new pods. To open it again: spillway uncordon %[1]s", d.wish.peer)
+	d.steps.Headline("%s is empty and takes no new pods. To open it again: %s", d.wish.peer, c.Flags.Spillway("uncordon", d.wish.peer))
 	return nil
 }
 

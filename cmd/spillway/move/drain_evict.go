@@ -215,7 +215,8 @@ func (d *drainRun) watchPods(ctx context.Context, news chan present) error {
 
 // late says how far a drain came that did not end.
 func (d *drainRun) late(ctx context.Context, words string) error {
-	do := fmt.Sprintf("The peer stays closed for new pods. To continue: spillway drain %s --timeout 30m. To open it: spillway uncordon %[1]s", d.wish.peer)
+	do := fmt.Sprintf("The peer stays closed for new pods. To continue: %s. To open it: %s",
+		d.home.Flags.Spillway("drain", d.wish.peer, "--timeout 30m"), d.home.Flags.Spillway("uncordon", d.wish.peer))
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return console.Problemf(do, "interrupted: %s", words)
 	}

@@ -19,7 +19,7 @@ import (
 // migrateWish is what a user wants to be moved.
 type migrateWish struct {
 	command   string // migrate or switch; for what is printed
-	local     cluster.Access
+	local     cluster.KubeconfigRef
 	namespace string // empty: that of the context
 	name      string // of the Migration; empty: one that says what it moves
 	choice    v1alpha1.WorkloadChoice

@@ -23,7 +23,7 @@ import (
 
 // controlWish is what a user wants of a Migration that is there.
 type controlWish struct {
-	local           cluster.Access
+	local           cluster.KubeconfigRef
 	namespace, name string
 	allNamespaces   bool
 	wait            waiting // of those that change it
@@ -108,7 +108,7 @@ func migrateStatusCommand(term console.Terminal) *cobra.Command {
 		if wish.format != "" {
 			return console.AsFailure(console.Print(term.Out, wish.format, RowOf(m)))
 		}
-		return console.AsFailure(printMigration(term.Out, m, c.Clock.Now()))
+		return console.AsFailure(printMigration(term.Out, c.Flags, m, c.Clock.Now()))
 	})
 }
 
@@ -138,7 +138,7 @@ func (w controlWish) read(ctx context.Context) (*cluster.Cluster, *v1alpha1.Migr
 	for i := range others {
 		names = append(names, others[i].Name)
 	}
-	do := "There is none. Those of other namespaces: spillway migrate list --all-namespaces"
+	do := "There is none. Those of other namespaces: " + c.Flags.Spillway("migrate list --all-namespaces")
 	if len(names) > 0 {
 		do = "There are: " + console.Shortened(names, 10) + "."
 	}
@@ -146,12 +146,12 @@ func (w controlWish) read(ctx context.Context) (*cluster.Cluster, *v1alpha1.Migr
 }
 
 // printMigration shows one Migration.
-func printMigration(w io.Writer, m *v1alpha1.Migration, now time.Time) error {
+func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migration, now time.Time) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Migration %s/%s to %s: %s\n", m.Namespace, m.Name, toOf(m), progressWords(m, true))
 	if why := v1alpha1.Unreadable(m, ""); why != "" {
-		fmt.Fprintf(&text, "  It pauses until it can be read: %s\n  → Correct it: kubectl edit migration %s -n %s\n", why, m.Name, m.Namespace)
-	} else if what := whatNext(m); what != "" {
+		fmt.Fprintf(&text, "  It pauses until it can be read: %s\n  → Correct it: %s\n", why, ref.Kubectl("edit migration", m.Name, "-n", m.Namespace))
+	} else if what := whatNext(ref, m); what != "" {
 		fmt.Fprintf(&text, "  → %s\n", what)
 	}
 	if m.Status.StepTime != nil && !IsOver(m) {
@@ -177,10 +177,10 @@ func printMigration(w io.Writer, m *v1alpha1.Migration, now time.Time) error {
 }
 
 // whatNext says what somebody may do about m; empty: nothing.
-func whatNext(m *v1alpha1.Migration) string {
+func whatNext(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 	switch phaseOf(m) {
 	case v1alpha1.MigrationPaused:
-		return fmt.Sprintf("To continue: spillway migrate resume %s -n %s; to go back: spillway migrate rollback %[1]s -n %[2]s", m.Name, m.Namespace)
+		return "To continue: " + subcommand(ref, "resume", m) + "; to go back: " + subcommand(ref, "rollback", m)
 	case v1alpha1.MigrationRefused:
 		return "Nothing has moved. Correct that and migrate again."
 	case v1alpha1.MigrationRolledBack:
@@ -234,16 +234,16 @@ func runMigrateList(ctx context.Context, term console.Terminal, wish controlWish
 	if wish.format != "" {
 		return console.Print(term.Out, wish.format, rows)
 	}
-	return printMigrations(term.Out, rows, namespace, c.Clock.Now())
+	return printMigrations(term.Out, c.Flags, rows, namespace, c.Clock.Now())
 }
 
-func printMigrations(w io.Writer, rows []Row, namespace string, now time.Time) error {
+func printMigrations(w io.Writer, ref cluster.KubeconfigRef, rows []Row, namespace string, now time.Time) error {
 	if len(rows) == 0 {
 		where := "in this cluster"
 		if namespace != "" {
 			where = "in namespace " + namespace
 		}
-		_, err := fmt.Fprintf(w, "There is no Migration %s. Make one with: spillway migrate deployment/NAME --to PEER\n", where)
+		_, err := fmt.Fprintf(w, "There is no Migration %s. Make one with: %s\n", where, ref.Spillway("migrate deployment/NAME --to PEER"))
 		return err
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)

@@ -2,7 +2,6 @@ package move
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -58,7 +57,7 @@ func gatherMigrate(ctx context.Context, c *cluster.Cluster, migration *v1alpha1.
 	ns := migration.Namespace
 	namespace, err := cluster.MayRead(c.Kube.CoreV1().Namespaces().Get(ctx, ns, metav1.GetOptions{}))
 	if apierrors.IsNotFound(err) {
-		return f, console.Problemf(fmt.Sprintf("See which there are: kubectl --context %s get namespaces", c.Context), "there is no namespace %q in %s", ns,
+		return f, console.Problemf("See which there are: "+c.Ref().Kubectl("get namespaces"), "there is no namespace %q in %s", ns,
 			c.Title())
 	}
 	if err != nil {
@@ -199,7 +198,7 @@ func (f *migrateFacts) gatherPlaces(ctx context.Context, c *cluster.Cluster) err
 func listMigrations(ctx context.Context, c *cluster.Cluster, namespace string) ([]v1alpha1.Migration, error) {
 	list, err := c.Migrations(namespace).List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
-		return nil, console.Problemf(fmt.Sprintf("Upgrade it: spillway upgrade --context %s", c.Context),
+		return nil, console.Problemf("Upgrade it: "+c.Ref().Spillway("upgrade"),
 			"%s does not know the kind Migration: its CRDs are of an older Spillway", c.Title())
 	}
 	if err != nil {

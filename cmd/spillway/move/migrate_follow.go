@@ -70,10 +70,10 @@ func (f *follower) until(ctx context.Context, what string, enough func(*v1alpha1
 
 // interrupted is what somebody is told who stops looking.
 func (f *follower) interrupted() error {
-	m := f.migration
-	return console.Problemf(fmt.Sprintf("To see its progress: %s. To stop it: spillway migrate pause %s -n %s. To go back: spillway migrate rollback %[2]s -n "+
-		"%[3]s",
-		lookAgain(m), m.Name, m.Namespace), "interrupted; the Migration %s continues (%s)", m.Name, phaseOf(m))
+	m, ref := f.migration, f.home.Flags
+	do := fmt.Sprintf("To see its progress: %s. To stop it: %s. To go back: %s",
+		subcommand(ref, "status", m), subcommand(ref, "pause", m), subcommand(ref, "rollback", m))
+	return console.Problemf(do, "interrupted; the Migration %s continues (%s)", m.Name, phaseOf(m))
 }
 
 // show tells what has changed: each step that is over with a line, what goes on now with a bar.
@@ -130,21 +130,16 @@ func movedOf(m *v1alpha1.Migration) (moved, of int32) {
 }
 
 // verdictOn is nil for a Migration that has completed, or goes on; for one that has ended badly or stands still it says why, and what to do.
-func verdictOn(m *v1alpha1.Migration) error {
-	command := func(verb string) string {
-		return fmt.Sprintf("spillway migrate %s %s -n %s", verb, m.Name, m.Namespace)
-	}
+func verdictOn(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 	switch {
 	case m.Status.Phase == v1alpha1.MigrationRefused:
-		return console.Problemf(fmt.Sprintf("Nothing has moved. Correct that and migrate again; delete this one: kubectl -n %s delete migration %s",
-			m.Namespace, m.Name),
+		return console.Problemf("Nothing has moved. Correct that and migrate again; delete this one: "+ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
 			"the Migration %s was refused: %s", m.Name, whyOf(m))
 	case m.Status.Phase == v1alpha1.MigrationRolledBack && IsOver(m):
-		return console.Problemf(fmt.Sprintf("Everything is back where it was. Correct that and migrate again; for details: kubectl -n %s describe migration %s",
-			m.Namespace, m.Name),
+		return console.Problemf("Everything is back where it was. Correct that and migrate again; for details: "+ref.Kubectl("-n", m.Namespace, "describe migration", m.Name),
 			"the Migration %s was rolled back: %s", m.Name, whyOf(m))
 	case stopped(m):
-		return console.Problemf("What has moved stays there. To continue: "+command("resume")+". To go back: "+command("rollback"),
+		return console.Problemf("What has moved stays there. To continue: "+subcommand(ref, "resume", m)+". To go back: "+subcommand(ref, "rollback", m),
 			"the Migration %s is paused: %s", m.Name, whyOf(m))
 	}
 	return nil

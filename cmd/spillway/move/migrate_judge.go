@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -14,12 +15,12 @@ import (
 
 // judgeMigration says what is wrong with what a user wants to be moved, going by what is there. It returns the Migrations that the
 // new one makes superfluous.
-func judgeMigration(f migrateFacts, context string) (superseded []string, err error) {
+func judgeMigration(f migrateFacts, c *cluster.Cluster) (superseded []string, err error) {
 	all := f.all()
-	if err := f.judgeTargets(all, context); err != nil {
+	if err := f.judgeTargets(all, c); err != nil {
 		return nil, err
 	}
-	if err := f.judgeDestination(context); err != nil {
+	if err := f.judgeDestination(c); err != nil {
 		return nil, err
 	}
 	if job := f.migration.Spec.Gate.Job; job != nil {
@@ -29,25 +30,25 @@ func judgeMigration(f migrateFacts, context string) (superseded []string, err er
 				f.migration.Namespace)
 		}
 	}
-	return f.judgeOthers(all)
+	return f.judgeOthers(all, c.Flags)
 }
 
 // judgeTargets refuses what is not there.
-func (f migrateFacts) judgeTargets(all []workload, context string) error {
+func (f migrateFacts) judgeTargets(all []workload, c *cluster.Cluster) error {
 	choice, ns := f.migration.Spec.Workloads, f.migration.Namespace
 	for _, name := range choice.Names {
 		if !slices.ContainsFunc(all, func(w workload) bool { return w.WorkloadName == name }) {
-			return console.Problemf(f.known(all, name.Kind), "there is no %s %q in namespace %q of context %q", name.Kind, name.Name, ns, context)
+			return console.Problemf(f.known(all, name.Kind), "there is no %s %q in namespace %q of context %q", name.Kind, name.Name, ns, c.Context)
 		}
 	}
 	if len(chosen(choice, all)) > 0 {
 		return nil
 	}
 	if choice.Selector != nil && len(all) > 0 {
-		return console.Problemf("Look at their labels: kubectl --context "+context+" -n "+ns+" get deployments,statefulsets,cronjobs --show-labels",
+		return console.Problemf("Look at their labels: "+c.Ref().Kubectl("-n", ns, "get deployments,statefulsets,cronjobs --show-labels"),
 			"the selector matches none of the %s of namespace %q", console.Plural(len(all), "workload"), ns)
 	}
-	return console.Problemf("Choose another with -n NAMESPACE.", "namespace %q of context %q has no Deployment, StatefulSet or CronJob", ns, context)
+	return console.Problemf("Choose another with -n NAMESPACE.", "namespace %q of context %q has no Deployment, StatefulSet or CronJob", ns, c.Context)
 }
 
 // known says which workloads of a kind there are.
@@ -65,7 +66,7 @@ func (f migrateFacts) known(all []workload, kind v1alpha1.WorkloadKind) string {
 }
 
 // judgeDestination refuses a peer that is not there, or takes no pods.
-func (f migrateFacts) judgeDestination(context string) error {
+func (f migrateFacts) judgeDestination(c *cluster.Cluster) error {
 	to := f.migration.Spec.To.Peer
 	if to == "" || !f.peeringsRead {
 		return nil
@@ -80,28 +81,28 @@ func (f migrateFacts) judgeDestination(context string) error {
 	p := peerings.Find(f.peerings, to)
 	switch {
 	case p == nil && len(names) == 0:
-		return console.Problemf(peerings.HowToPeer(context), "there is no peer %q, and this cluster borrows from no other", to)
+		return console.Problemf(peerings.HowToPeer(c.Ref()), "there is no peer %q, and this cluster borrows from no other", to)
 	case p == nil:
 		return console.Problemf("There are: "+strings.Join(names, ", ")+", and home.", "there is no peer %q", to)
 	case p.Spec.Borrow == nil:
-		return console.Problemf("Make it lend too: spillway peer --context "+context+" --remote-context OTHER",
+		return console.Problemf("Make it lend too: "+c.Ref().Spillway("peer")+" --remote-context OTHER",
 			"the Peering %q only shares: this cluster borrows nothing from that peer", to)
 	case p.DeletionTimestamp != nil:
 		return console.Problemf("Move to another.", "the Peering %q is being removed", to)
 	case !peerings.Holds(p, v1alpha1.ConditionNodeReady):
-		what, do := peerings.WhyNot(p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+		what, do := peerings.WhyNot(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 		return console.Problemf(do, "the peer %s takes no pods: %s", to, what)
 	}
 	own := slices.DeleteFunc(slices.Clone(f.nodes), func(n corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })
 	if len(own) > 0 && !slices.ContainsFunc(own, func(n corev1.Node) bool { return !n.Spec.Unschedulable }) {
-		return console.Problemf("Open it: spillway uncordon "+to, "the peer %s is cordoned", to)
+		return console.Problemf("Open it: "+c.Flags.Spillway("uncordon", to), "the peer %s is cordoned", to)
 	}
 	return nil
 }
 
 // judgeOthers refuses to move what another Migration moves at this moment, and names those that have ended and move nothing but
 // what the new one moves.
-func (f migrateFacts) judgeOthers(all []workload) (superseded []string, err error) {
+func (f migrateFacts) judgeOthers(all []workload, ref cluster.KubeconfigRef) (superseded []string, err error) {
 	mine := chosen(f.migration.Spec.Workloads, all)
 	is := func(name v1alpha1.WorkloadName) bool {
 		return slices.ContainsFunc(mine, func(w workload) bool { return w.WorkloadName == name })
@@ -113,8 +114,7 @@ func (f migrateFacts) judgeOthers(all []workload) (superseded []string, err erro
 		switch {
 		case shared < 0 || other.DeletionTimestamp != nil:
 		case !IsOver(other):
-			return nil, console.Problemf(fmt.Sprintf("Wait until it ends, or go back: spillway migrate status %s -n %s; spillway migrate rollback %[1]s -n %[2]s",
-				other.Name, other.Namespace),
+			return nil, console.Problemf("Wait until it ends, or go back: "+subcommand(ref, "status", other)+"; "+subcommand(ref, "rollback", other),
 				"the Migration %q moves %s already (%s)", other.Name, words(theirs[shared]), phaseOf(other))
 		case !slices.ContainsFunc(theirs, func(n v1alpha1.WorkloadName) bool { return !is(n) }):
 			superseded = append(superseded, other.Name)

@@ -3,7 +3,6 @@ package move
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -91,7 +90,7 @@ func (m *migrateRun) look(ctx context.Context) (result string, err error) {
 	taken := func(name string) bool {
 		return slices.ContainsFunc(m.facts.migrations, func(o v1alpha1.Migration) bool { return o.Name == name })
 	}
-	if m.superseded, err = judgeMigration(m.facts, m.home.Context); err != nil {
+	if m.superseded, err = judgeMigration(m.facts, m.home); err != nil {
 		return "", err
 	}
 	if taken(m.wish.name) {
@@ -146,7 +145,7 @@ func (m *migrateRun) do(ctx context.Context) error {
 		return m.leave(ctx, watched)
 	}
 	if err = watched.toTheEnd(ctx); err == nil {
-		err = verdictOn(watched.migration)
+		err = verdictOn(m.home.Flags, watched.migration)
 	}
 	if err == nil {
 		m.steps.Headline("%s in %s.", endWords(watched.migration), console.ShortDuration(m.steps.Took()))
@@ -168,15 +167,16 @@ func (m *migrateRun) leave(ctx context.Context, watched *follower) error {
 		return err
 	}
 	if watched.migration.Status.Phase == v1alpha1.MigrationRefused {
-		return verdictOn(watched.migration)
+		return verdictOn(m.home.Flags, watched.migration)
 	}
 	if late {
 		m.steps.Headline("It has not begun after %s.", beginTimeout)
 	}
 	for _, name := range m.superseded {
-		m.steps.Headline("The Migration %s has ended and no longer counts once this one has begun: kubectl -n %s delete migration %[1]s", name, m.migration.Namespace)
+		m.steps.Headline("The Migration %s has ended and no longer counts once this one has begun: %s", name,
+			m.home.Flags.Kubectl("-n", m.migration.Namespace, "delete migration", name))
 	}
-	m.steps.Headline("It continues without this command. To see its progress: %s", lookAgain(watched.migration))
+	m.steps.Headline("It continues without this command. To see its progress: %s", subcommand(m.home.Flags, "status", watched.migration))
 	return nil
 }
 
@@ -198,7 +198,7 @@ func (m *migrateRun) supersede(ctx context.Context, now *v1alpha1.Migration) {
 	}
 }
 
-// lookAgain is the command that shows a Migration.
-func lookAgain(m *v1alpha1.Migration) string {
-	return fmt.Sprintf("spillway migrate status %s -n %s", m.Name, m.Namespace)
+// subcommand returns the command `spillway migrate VERB` for m.
+func subcommand(ref cluster.KubeconfigRef, verb string, m *v1alpha1.Migration) string {
+	return ref.Spillway("migrate", verb, m.Name, "-n", m.Namespace)
 }

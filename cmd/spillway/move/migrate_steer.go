@@ -16,12 +16,12 @@ import (
 // steering is a change to a Migration that goes on.
 type steering struct {
 	name    string // of the command
-	refusal func(m *v1alpha1.Migration) error
+	refusal func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
 	writes  func(m *v1alpha1.Migration) []steerWrite
 	what    string // that is waited for
 	enough  func(now *v1alpha1.Migration) bool
-	verdict func(m *v1alpha1.Migration) error
-	done    func(m *v1alpha1.Migration) string // a sentence
+	verdict func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
+	done    func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string // a sentence
 }
 
 // steerWrite is a merge patch of a spec, and what it says.
@@ -61,7 +61,7 @@ func (r *steerRun) run(ctx context.Context, s steering) (err error) {
 	if r.home, r.m, err = r.wish.read(ctx); err != nil {
 		return err
 	}
-	if err := s.refusal(r.m); err != nil {
+	if err := s.refusal(r.home.Flags, r.m); err != nil {
 		return err
 	}
 	if err := someController(ctx, r.home); err != nil {
@@ -73,7 +73,7 @@ func (r *steerRun) run(ctx context.Context, s steering) (err error) {
 		}
 	}
 	if !r.wish.wait.stays() {
-		r.steps.Headline("It continues without this command. To see its progress: %s", lookAgain(r.m))
+		r.steps.Headline("It continues without this command. To see its progress: %s", subcommand(r.home.Flags, "status", r.m))
 		return nil
 	}
 	watched := &follower{steps: r.steps, home: r.home, migration: r.m}
@@ -83,10 +83,10 @@ func (r *steerRun) run(ctx context.Context, s steering) (err error) {
 	if r.m = watched.migration; err != nil {
 		return err
 	}
-	if err := s.verdict(r.m); err != nil {
+	if err := s.verdict(r.home.Flags, r.m); err != nil {
 		return err
 	}
-	r.steps.Headline("%s", s.done(r.m))
+	r.steps.Headline("%s", s.done(r.home.Flags, r.m))
 	return nil
 }
 
@@ -104,14 +104,14 @@ func (r *steerRun) patch(ctx context.Context, w steerWrite) error {
 }
 
 // notEnded refuses what an ended Migration cannot do any more.
-func notEnded(verb string) func(*v1alpha1.Migration) error {
-	return func(m *v1alpha1.Migration) error {
+func notEnded(verb string) func(cluster.KubeconfigRef, *v1alpha1.Migration) error {
+	return func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 		if IsOver(m) {
-			return console.Problemf("Create another with spillway migrate, or undo a completed one: spillway migrate rollback "+m.Name+" -n "+m.Namespace,
+			return console.Problemf("Create another with spillway migrate, or undo a completed one: "+subcommand(ref, "rollback", m),
 				"the Migration %s is %s: there is nothing to %s", m.Name, phaseOf(m), verb)
 		}
 		if m.Spec.Rollback {
-			return console.Problemf("Watch it: "+lookAgain(m), "the Migration %s is being rolled back, which cannot be undone", m.Name)
+			return console.Problemf("Watch it: "+subcommand(ref, "status", m), "the Migration %s is being rolled back, which cannot be undone", m.Name)
 		}
 		return nil
 	}
@@ -130,14 +130,14 @@ divided between both places. The command waits until no pod is moving.`,
 		writes:  func(*v1alpha1.Migration) []steerWrite { return []steerWrite{{"it is to pause", `{"paused":true}`}} },
 		what:    "paused",
 		enough:  func(now *v1alpha1.Migration) bool { return stopped(now) || IsOver(now) },
-		verdict: func(m *v1alpha1.Migration) error {
+		verdict: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 			if stopped(m) {
 				return nil
 			}
 			return console.Problemf("There is nothing left to pause.", "the Migration %s had ended before (%s)", m.Name, m.Status.Phase)
 		},
-		done: func(m *v1alpha1.Migration) string {
-			return fmt.Sprintf("It is paused: %s. To continue: spillway migrate resume %s -n %s", progressWords(m, false), m.Name, m.Namespace)
+		done: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
+			return fmt.Sprintf("It is paused: %s. To continue: %s", progressWords(m, false), subcommand(ref, "resume", m))
 		},
 	})
 }
@@ -151,12 +151,12 @@ again.`,
 		Example: `  spillway migrate resume web-to-cloud -n shop`,
 	}, steering{
 		name: "resume",
-		refusal: func(m *v1alpha1.Migration) error {
-			if err := notEnded("resume")(m); err != nil {
+		refusal: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
+			if err := notEnded("resume")(ref, m); err != nil {
 				return err
 			}
 			if !m.Spec.Paused && m.Status.Phase != v1alpha1.MigrationPaused {
-				return console.Problemf("Watch it: "+lookAgain(m), "the Migration %s is not paused (%s)", m.Name, phaseOf(m))
+				return console.Problemf("Watch it: "+subcommand(ref, "status", m), "the Migration %s is not paused (%s)", m.Name, phaseOf(m))
 			}
 			return nil
 		},
@@ -170,7 +170,7 @@ again.`,
 		what:    "ended",
 		enough:  func(now *v1alpha1.Migration) bool { return IsOver(now) || stopped(now) },
 		verdict: verdictOn,
-		done:    func(m *v1alpha1.Migration) string { return console.Sentence(endWords(m)) },
+		done:    func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string { return console.Sentence(endWords(m)) },
 	})
 }
 
@@ -183,13 +183,13 @@ You cannot undo it: to move again, create another Migration.`,
 		Example: `  spillway migrate rollback web-to-cloud -n shop`,
 	}, steering{
 		name: "rollback",
-		refusal: func(m *v1alpha1.Migration) error {
+		refusal: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 			switch {
 			case m.Status.Phase == v1alpha1.MigrationRefused:
-				return console.Problemf(fmt.Sprintf("Delete it: kubectl -n %s delete migration %s", m.Namespace, m.Name),
+				return console.Problemf("Delete it: "+ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
 					"the Migration %s was refused and has moved nothing", m.Name)
 			case m.Status.Phase == v1alpha1.MigrationRolledBack:
-				return console.Problemf("Look at it: "+lookAgain(m), "the Migration %s has been rolled back already", m.Name)
+				return console.Problemf("Look at it: "+subcommand(ref, "status", m), "the Migration %s has been rolled back already", m.Name)
 			}
 			return nil
 		},
@@ -200,8 +200,8 @@ You cannot undo it: to move again, create another Migration.`,
 		enough: func(now *v1alpha1.Migration) bool {
 			return IsOver(now) && now.Status.Phase != v1alpha1.MigrationCompleted
 		},
-		verdict: func(*v1alpha1.Migration) error { return nil },
-		done: func(m *v1alpha1.Migration) string {
+		verdict: func(cluster.KubeconfigRef, *v1alpha1.Migration) error { return nil },
+		done: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 			return "Everything is back where it was: " + console.Sentence(whyOf(m))
 		},
 	})

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 	"github.com/spillway-dev/spillway/internal/golden"
 	"github.com/spillway-dev/spillway/peering/policy"
@@ -61,10 +62,10 @@ func drained(f drainFacts) string {
 func shown(t *testing.T, change func(*v1alpha1.Migration)) string {
 	var text bytes.Buffer
 	m := clustertest.Migrated(change)
-	if err := printMigration(&text, m, clustertest.Ago(0).Time); err != nil {
+	if err := printMigration(&text, cluster.KubeconfigRef{}, m, clustertest.Ago(0).Time); err != nil {
 		t.Fatal(err)
 	}
-	if err := verdictOn(m); err != nil {
+	if err := verdictOn(cluster.KubeconfigRef{}, m); err != nil {
 		text.WriteString("error: " + err.Error() + "\n")
 	}
 	return text.String()

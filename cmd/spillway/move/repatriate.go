@@ -27,7 +27,7 @@ import (
 
 // repatriateWish are the policies whose pods are to come home.
 type repatriateWish struct {
-	local         cluster.Access
+	local         cluster.KubeconfigRef
 	namespace     string
 	allNamespaces bool
 	names         []string // of policies; none: all that burst
@@ -143,7 +143,7 @@ func (r *repatriateRun) run(ctx context.Context) error {
 		return cluster.Explain(home, "list OffloadPolicies", err)
 	}
 	r.policies = list.Items
-	meant, err := bursting(r.policies, r.wish.names, namespace)
+	meant, err := bursting(home.Flags, r.policies, r.wish.names, namespace)
 	if err != nil {
 		return err
 	}
@@ -151,14 +151,15 @@ func (r *repatriateRun) run(ctx context.Context) error {
 		return err
 	}
 	if !r.wish.wait.stays() {
-		r.steps.Headline("They come home as far as there is room. To see their progress: kubectl describe offloadpolicies, spillway explain pod/NAME")
+		r.steps.Headline("They come home as far as there is room. To see their progress: %s, %s",
+			home.Flags.Kubectl("describe offloadpolicies"), home.Flags.Spillway("explain pod/NAME"))
 		return nil
 	}
 	return r.steps.Run("the pods are home", func() (string, error) { return r.await(ctx, namespace) })
 }
 
 // bursting are the policies that are meant: those of these names, or all that burst.
-func bursting(policies []v1alpha1.OffloadPolicy, names []string, namespace string) ([]*v1alpha1.OffloadPolicy, error) {
+func bursting(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy, names []string, namespace string) ([]*v1alpha1.OffloadPolicy, error) {
 	var meant []*v1alpha1.OffloadPolicy
 	var all []string
 	for i := range policies {
@@ -167,7 +168,7 @@ func bursting(policies []v1alpha1.OffloadPolicy, names []string, namespace strin
 		if p.Spec.When == v1alpha1.OffloadBurst && (len(names) == 0 || slices.Contains(names, p.Name)) {
 			meant = append(meant, p)
 		} else if slices.Contains(names, p.Name) {
-			return nil, console.Problemf("Only pods that overflowed come home on request; kubectl edit offloadpolicy "+p.Name+" changes where the others may be.",
+			return nil, console.Problemf("Only pods that overflowed come home on request; "+ref.Kubectl("edit offloadpolicy", p.Name)+" changes where the others may be.",
 				"the OffloadPolicy %q does not burst (when: %s)", p.Name, p.Spec.When)
 		}
 	}
@@ -302,6 +303,6 @@ func (r *repatriateRun) stay(ctx context.Context, away map[string]int) error {
 		r.result.Stay = append(r.result.Stay, s)
 		lines = append(lines, fmt.Sprintf("%s of %s: %s", console.Plural(s.Pods, "pod"), name, s.Why))
 	}
-	return console.Problemf("They come home later, when there is room. To see where a pod is: spillway explain pod/NAME -n NAMESPACE",
+	return console.Problemf("They come home later, when there is room. To see where a pod is: "+r.home.Flags.Spillway("explain pod/NAME -n NAMESPACE"),
 		"%d of %s came home; there stay %s", r.result.Home, console.Plural(r.result.Pods, "pod"), strings.Join(lines, "; "))
 }

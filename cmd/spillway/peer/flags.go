@@ -20,7 +20,7 @@ const (
 
 // peerFlags are the flags of peer as they were typed.
 type peerFlags struct {
-	local, remote         cluster.Access
+	local, remote         cluster.KubeconfigRef
 	remoteServer          string
 	name, consumerName    string
 	share, shareResources string
@@ -42,7 +42,7 @@ type peerFlags struct {
 
 // peerWish is what a user wants of a peering. A nil pointer or map was not said and leaves alone what is there.
 type peerWish struct {
-	local, remote      cluster.Access
+	local, remote      cluster.KubeconfigRef
 	remoteServer       string // empty: as in the kubeconfig
 	name, consumerName string // empty: from the names of the contexts
 	percent            *int32
@@ -148,7 +148,7 @@ func (f *peerFlags) parse() (peerWish, error) {
 		local: f.local, remote: cluster.RemoteAccess(f.local, f.remote), remoteServer: f.remoteServer, timeout: f.timeout, format: f.format,
 		name: f.name, consumerName: f.consumerName, nodeName: f.nodeName,
 	}
-	if f.remote == (cluster.Access{}) {
+	if f.remote == (cluster.KubeconfigRef{}) {
 		return wish, console.Usagef("Name its kubeconfig context: --remote-context NAME (and --remote-kubeconfig FILE if it is in another file).",
 			"there is no cluster to peer with")
 	}

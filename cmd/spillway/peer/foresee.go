@@ -41,7 +41,7 @@ func (p *peerRun) foresee(ctx context.Context) (string, error) {
 		return "", err
 	}
 	borrow := wantBorrow(p.atConsumer, p.name, p.wish)
-	p.findings = judgeHints(home, v1alpha1.VirtualNodeOf(p.name, borrow), borrow.Labels, p.consumer.Context)
+	p.findings = judgeHints(home, v1alpha1.VirtualNodeOf(p.name, borrow), borrow.Labels, p.consumer.Ref())
 	if p.joining.joins() {
 		p.findings = append(p.findings, judgeOverlaps(p.consumer.Context, home.routes, p.provider.Context, away.nodes)...)
 		p.findings = append(p.findings, judgeOverlaps(p.provider.Context, away.routes, p.consumer.Context, home.nodes)...)

@@ -16,17 +16,17 @@ import (
 const masterLabel = "node-role.kubernetes.io/master"
 
 // judgeHints names the Services that lose their topology hints by the virtual node, and says how they keep them. Pure.
-func judgeHints(home ground, virtual string, labels map[string]string, context string) []console.Finding {
+func judgeHints(home ground, virtual string, labels map[string]string, ref cluster.KubeconfigRef) []console.Finding {
 	if _, has := labels[masterLabel]; has || len(home.hinted) == 0 {
 		return nil
 	}
-	advice := hintAdvice(home.nodes, virtual, context)
+	advice := hintAdvice(home.nodes, virtual, ref)
 	if advice == "" {
 		return nil
 	}
 	return []console.Finding{console.Warn("topology hints", advice,
 		"%s of %s share their endpoints among zones, which Kubernetes gives up with a node that tells no zone: %s",
-		console.Plural(len(home.hinted), "Service"), context, console.InShort(home.hinted))}
+		console.Plural(len(home.hinted), "Service"), ref.Context, console.InShort(home.hinted))}
 }
 
 // hinted are the Services that ask for endpoints by zone.
@@ -52,7 +52,7 @@ func hinted(ctx context.Context, c *cluster.Cluster) ([]string, error) {
 }
 
 // hintAdvice says what to do for topology hints; empty when the virtual node has the label. Pure.
-func hintAdvice(nodes []corev1.Node, virtual, context string) string {
+func hintAdvice(nodes []corev1.Node, virtual string, ref cluster.KubeconfigRef) string {
 	real := false
 	for i := range nodes {
 		_, has := nodes[i].Labels[masterLabel]
@@ -64,7 +64,7 @@ func hintAdvice(nodes []corev1.Node, virtual, context string) string {
 	if real {
 		return "Nodes of yours have the label " + masterLabel + ", so something may go by it: ask for trafficDistribution: PreferSameZone in these Services instead."
 	}
-	label := "kubectl --context " + context + " label node " + virtual
+	label := ref.Kubectl("label node", virtual)
 	return "To keep them, peer with --node-labels " + masterLabel + "=. To have them back afterwards: " +
 		label + " " + masterLabel + "= " + corev1.LabelTopologyZone + "=none && " +
 		label + " " + corev1.LabelTopologyZone + "- (Kubernetes looks again when the zone of a node changes)"

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 )
 
@@ -22,7 +23,7 @@ func TestHintAdvice(t *testing.T) {
 		"both, as on old installations": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled(masterLabel, "")),
 			clustertest.RealNode("spillway-cloud", clustertest.Labelled(masterLabel, ""))}, ""},
 	} {
-		if got := hintAdvice(row.nodes, "spillway-cloud", "home"); (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
+		if got := hintAdvice(row.nodes, "spillway-cloud", cluster.KubeconfigRef{Context: "home"}); (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
 			t.Errorf("%s: got %q, want %q", name, got, row.want)
 		}
 	}

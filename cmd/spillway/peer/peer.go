@@ -225,7 +225,7 @@ func (p *peerRun) lookAtNode(ctx context.Context) error {
 	if err != nil {
 		return cluster.Explain(p.consumer, "read node "+v1alpha1.VirtualNodeOf(p.name, want), err)
 	}
-	return checkNode(p.atConsumer, p.name, want, node)
+	return checkNode(p.consumer.Flags, p.atConsumer, p.name, want, node)
 }
 
 func (p *peerRun) lookAtSecret(ctx context.Context) error {
@@ -327,7 +327,7 @@ func (p *peerRun) await(ctx context.Context, c *cluster.Cluster, peering **v1alp
 		if done() {
 			return true
 		}
-		what, _ := peerings.WhyNot(now, types)
+		what, _ := peerings.WhyNot(c.Flags, now, types)
 		p.steps.Progress("%s", what)
 		return false
 	})
@@ -337,7 +337,7 @@ func (p *peerRun) await(ctx context.Context, c *cluster.Cluster, peering **v1alp
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		what, do := peerings.WhyNot(*peering, types)
+		what, do := peerings.WhyNot(c.Flags, *peering, types)
 		return console.Problemf(do, "the peering is not ready after %s; in %s %s", p.wish.timeout.Round(time.Second), c.Title(), what)
 	}
 	return cluster.Explain(c, "watch Peering "+name, err)
@@ -348,12 +348,12 @@ func (p *peerRun) farewell() {
 	if !p.steps.Changed {
 		verdict = "Peered already, nothing had to be changed"
 	}
-	p.steps.Headline("%s. Pods can run on node %s now. To move those of a Deployment there:\n  spillway migrate deployment/NAME -n NAMESPACE --to %s --context %s\n"+
-		"An OffloadPolicy sends new pods there: kubectl --context %[4]s explain offloadpolicies.spec",
-		verdict, v1alpha1.VirtualNodeOf(p.name, p.atConsumer.Spec.Borrow), p.name, p.consumer.Context)
+	p.steps.Headline("%s. Pods can run on node %s now. To move those of a Deployment there:\n  %s\nAn OffloadPolicy sends new pods there: %s",
+		verdict, v1alpha1.VirtualNodeOf(p.name, p.atConsumer.Spec.Borrow),
+		p.consumer.Ref().Spillway("migrate deployment/NAME -n NAMESPACE --to", p.name), p.consumer.Ref().Kubectl("explain offloadpolicies.spec"))
 	p.noteTunnel()
 	if c := peerings.Condition(p.atConsumer, v1alpha1.ConditionNodeGuarded); c != nil {
 		p.steps.Note("Warning: %s", c.Message)
-		p.steps.Note("%s", peerings.Advise(p.atConsumer, *c))
+		p.steps.Note("%s", peerings.Advise(p.consumer.Flags, p.atConsumer, *c))
 	}
 }

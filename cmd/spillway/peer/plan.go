@@ -20,14 +20,14 @@ func conflict(c *cluster.Cluster, flag string, existing []v1alpha1.Peering, name
 		p := &existing[i]
 		switch {
 		case p.Name == name && p.Spec.ClusterID != id:
-			return console.Problemf(fmt.Sprintf("Choose another name with %s, or remove that one first: spillway unpeer --context %s %s", flag, c.Context, name),
+			return console.Problemf(fmt.Sprintf("Choose another name with %s, or remove that one first: %s %s", flag, c.Ref().Spillway("unpeer"), name),
 				"%s already has a Peering %q, with another cluster (id %s, not %s)", c.Title(), name, p.Spec.ClusterID, id)
 		case p.Name != name && p.Spec.ClusterID == id:
-			return console.Problemf(fmt.Sprintf("Two clusters have one Peering: use %s %s to change that one, or remove it first: spillway unpeer --context %s %s",
-				flag, p.Name, c.Context, p.Name),
+			return console.Problemf(fmt.Sprintf("Two clusters have one Peering: use %s %s to change that one, or remove it first: %s %s",
+				flag, p.Name, c.Ref().Spillway("unpeer"), p.Name),
 				"%s is already peered with that cluster, under the name %q", c.Title(), p.Name)
 		case p.Name == name && p.DeletionTimestamp != nil:
-			return console.Problemf(fmt.Sprintf("Wait until it is gone (spillway unpeer --context %s %s shows how far it is), then try again.", c.Context, name),
+			return console.Problemf(fmt.Sprintf("Wait until it is gone (%s %s shows how far it is), then try again.", c.Ref().Spillway("unpeer"), name),
 				"the Peering %q of %s is being removed", name, c.Title())
 		}
 	}
@@ -111,11 +111,11 @@ func wantTLSServerName(existing *v1alpha1.Peering, server string, provider *clus
 }
 
 // checkNode says why the virtual node cannot have the name that want gives it. node is the Node of that name, or nil.
-func checkNode(existing *v1alpha1.Peering, name string, want *v1alpha1.Borrow, node *corev1.Node) error {
+func checkNode(ref cluster.KubeconfigRef, existing *v1alpha1.Peering, name string, want *v1alpha1.Borrow, node *corev1.Node) error {
 	wanted := v1alpha1.VirtualNodeOf(name, want)
 	if existing != nil && existing.Spec.Borrow != nil {
 		if old := v1alpha1.VirtualNodeOf(name, existing.Spec.Borrow); old != wanted {
-			return console.Problemf(fmt.Sprintf("Leave --node-name out, or start anew: spillway unpeer %s, then peer again.", name),
+			return console.Problemf("Leave --node-name out, or start anew: "+ref.Spillway("unpeer", name)+", then peer again.",
 				"the virtual node of Peering %q is called %q, and a node's name cannot be changed", name, old)
 		}
 	}

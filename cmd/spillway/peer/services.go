@@ -85,7 +85,7 @@ func (p *peerRun) reportExchange(ctx context.Context) error {
 	findings := p.exchangeFindings()
 	if len(findings) == 0 {
 		p.steps.OK("Services are exchanged", exchange.String())
-		p.steps.Note("To export one: spillway export SERVICE -n NAMESPACE --context %s", p.provider.Context)
+		p.steps.Note("To export one: %s", p.provider.Ref().Spillway("export SERVICE -n NAMESPACE"))
 		return nil
 	}
 	p.steps.Warned("the exchange of Services has a problem", exchange.String())
@@ -101,7 +101,7 @@ func (p *peerRun) exchangeFindings() []console.Finding {
 	var findings []console.Finding
 	for _, e := range p.ends() {
 		if peering := *e.peering; !peerings.Holds(peering, v1alpha1.ConditionServicesExchanged) {
-			what, do := peerings.WhyNot(peering, []string{v1alpha1.ConditionServicesExchanged})
+			what, do := peerings.WhyNot(e.cluster.Flags, peering, []string{v1alpha1.ConditionServicesExchanged})
 			if peering.Spec.Services == nil {
 				what, do = "the Peering has no spec.services", "Run this command again with --services."
 			}

@@ -82,7 +82,7 @@ func (p *peerRun) noteTunnel() {
 	}
 	p.steps.Note("Pods do not reach pods of the other cluster. To join the networks, make a node of each cluster a gateway and peer again:")
 	for _, c := range []*cluster.Cluster{p.consumer, p.provider} {
-		p.steps.Note("  kubectl --context %s label node NODE %s=", c.Context, v1alpha1.LabelGateway)
+		p.steps.Note("  %s", c.Ref().Kubectl("label node NODE", v1alpha1.LabelGateway+"="))
 	}
 }
 
@@ -143,8 +143,8 @@ func (p *peerRun) awaitTunnel(ctx context.Context, done func() bool) error {
 		return err
 	}
 	c, what, do := p.tunnelTrouble()
-	return console.Problemf(fmt.Sprintf("%s `spillway doctor %s --context %s --remote-context %s` walks the path and names the hop that fails.",
-		console.Sentence(do), p.name, p.consumer.Context, p.provider.Context),
+	return console.Problemf(fmt.Sprintf("%s `%s` walks the path and names the hop that fails.",
+		console.Sentence(do), p.consumer.Ref().SpillwayWithRemote(p.provider.Ref(), "doctor", p.name)),
 		"the tunnel is not up after %s; in %s %s", p.wish.timeout.Round(time.Second), c.Title(), what)
 }
 
@@ -152,10 +152,10 @@ func (p *peerRun) awaitTunnel(ctx context.Context, done func() bool) error {
 func (p *peerRun) tunnelTrouble() (c *cluster.Cluster, what, do string) {
 	types := []string{v1alpha1.ConditionTunnelUp}
 	if peerings.Holds(p.atConsumer, v1alpha1.ConditionTunnelUp) {
-		what, do = peerings.WhyNot(p.atProvider, types)
+		what, do = peerings.WhyNot(p.provider.Flags, p.atProvider, types)
 		return p.provider, what, do
 	}
-	what, do = peerings.WhyNot(p.atConsumer, types)
+	what, do = peerings.WhyNot(p.consumer.Flags, p.atConsumer, types)
 	return p.consumer, what, do
 }
 

@@ -9,27 +9,27 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Advise says what to do about a condition of p that is not True.
-func Advise(p *v1alpha1.Peering, c metav1.Condition) string {
+// Advise says what to do about a condition of p that is not True. ref is the cluster that holds p.
+func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) string {
 	server := "the peer's API server"
 	if p.Spec.API != nil {
 		server = p.Spec.API.Server
 	}
 	switch c.Reason {
 	case v1alpha1.ReasonTenantFailed:
-		return "Solve the problem in the message; spillwayd tries again. See also: kubectl -n " + v1alpha1.SystemNamespace + " logs deploy/spillway-controller"
+		return "Solve the problem in the message; spillwayd tries again. See also: " + ref.ControllerLogs()
 	case v1alpha1.ReasonCredentialMissing, v1alpha1.ReasonCredentialRejected:
 		return "Fetch a new credential by running `spillway peer` again with the same contexts."
 	case v1alpha1.ReasonForbidden:
 		return "Check that spillwayd runs in the peer and that its Peering there is TenantReady; then run `spillway peer` again."
 	case v1alpha1.ReasonWrongCluster:
-		return fmt.Sprintf("Check that %s is the peer; if it was rebuilt, run `spillway unpeer %s` and peer again.", server, p.Name)
+		return fmt.Sprintf("Check that %s is the peer; if it was rebuilt, run `%s` and peer again.", server, ref.Spillway("unpeer", p.Name))
 	case v1alpha1.ReasonUnreachable:
-		return adviseUnreachable(server)
+		return adviseUnreachable(ref, server)
 	case v1alpha1.ReasonNoOffer:
 		return "Check in the peer that spillwayd runs and that the nodes chosen by spec.share.nodeSelector exist and are schedulable (spillway status there)."
 	case v1alpha1.ReasonDuplicate:
-		return "Delete it: kubectl delete peering " + p.Name
+		return "Delete it: " + ref.Kubectl("delete peering", p.Name)
 	case v1alpha1.ReasonTenantHeld:
 		return "Look at the objects in the message. A finalizer waits for the program that set it: if that is gone, remove the finalizer from the object."
 	case v1alpha1.ReasonNodeFailed:
@@ -39,40 +39,42 @@ func Advise(p *v1alpha1.Peering, c metav1.Condition) string {
 			v1alpha1.SystemNamespace + " with the label " + v1alpha1.LabelGuard + ": they run no container."
 	case v1alpha1.ReasonStarting:
 		if c.Type == v1alpha1.ConditionTunnelUp {
-			return "Wait some seconds; if it stays, look at the agents of the gateways: kubectl -n " + cluster.NodeNamespace + " get pods -o wide"
+			return "Wait some seconds; if it stays, look at the agents of the gateways: " + ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide")
 		}
 		return "Wait some seconds."
 	}
 	if c.Type == v1alpha1.ConditionTunnelUp {
-		return adviseTunnel(p, c)
+		return adviseTunnel(ref, p, c)
 	}
-	return fmt.Sprintf("For details: kubectl describe peering %s; kubectl -n %s logs deploy/spillway-controller", p.Name, v1alpha1.SystemNamespace)
+	return "For details: " + ref.Kubectl("describe peering", p.Name) + "; " + ref.ControllerLogs()
 }
 
-func adviseUnreachable(server string) string {
+func adviseUnreachable(ref cluster.KubeconfigRef, server string) string {
 	advice := fmt.Sprintf("Check that the peer runs and that spillwayd of this cluster can reach %s; ", server)
 	if onlyHere(server) {
-		return advice + "in a pod that loopback address means the pod itself, so give one that pods can use: spillway peer --remote-server https://ADDRESS:PORT"
+		return advice + "in a pod that loopback address means the pod itself, so give one that pods can use: " + ref.Spillway("peer") + " --remote-server https://ADDRESS:PORT"
 	}
 	return advice + "if its pods need another address, run `spillway peer` again with --remote-server."
 }
 
 // NewKeys is what to do when two clusters have the same WireGuard keys, as a cluster and its copy do.
-const NewKeys = "If one of the two clusters is a copy of the other, give it keys of its own: kubectl -n " + v1alpha1.SystemNamespace +
-	" delete secret --ignore-not-found " + v1alpha1.TunnelSecret + " " + v1alpha1.GatewaySecret + "; " +
-	"then run `spillway peer` again."
+func NewKeys(ref cluster.KubeconfigRef) string {
+	return "If one of the two clusters is a copy of the other, give it keys of its own: " +
+		ref.Kubectl("-n", v1alpha1.SystemNamespace, "delete secret --ignore-not-found", v1alpha1.TunnelSecret, v1alpha1.GatewaySecret) +
+		"; then run `spillway peer` again."
+}
 
 // adviseTunnel says what to do about a tunnel that is not up.
-func adviseTunnel(p *v1alpha1.Peering, c metav1.Condition) string {
-	doctor := fmt.Sprintf("`spillway doctor %s --remote-context PEER` walks the path and names the hop that fails.", p.Name)
+func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) string {
+	doctor := "`" + ref.Spillway("doctor", p.Name) + " --remote-context PEER` walks the path and names the hop that fails."
 	switch c.Reason {
 	case v1alpha1.ReasonNoGateway:
-		return fmt.Sprintf("Make a node a gateway: kubectl label node NODE %s=", v1alpha1.LabelGateway)
+		return "Make a node a gateway: " + ref.Kubectl("label node NODE", v1alpha1.LabelGateway+"=")
 	case v1alpha1.ReasonNoNetwork:
 		return "Check that the peer's Peering has a tunnel too (spillway status there), and run `spillway peer` again with the same contexts, which tells each " +
 			"cluster of the other."
 	case v1alpha1.ReasonKeyTaken:
-		return NewKeys
+		return NewKeys(ref)
 	case v1alpha1.ReasonRangesRefused:
 		return "Correct the peer's CIDR or alias that the message names, then run `spillway peer` again."
 	case v1alpha1.ReasonAliasPending:
@@ -87,7 +89,7 @@ func adviseTunnel(p *v1alpha1.Peering, c metav1.Condition) string {
 
 // WhyNot tells of the first condition among types that p does not hold: a sentence and what to do. p may be nil: the
 // Peering was never seen.
-func WhyNot(p *v1alpha1.Peering, types []string) (what, do string) {
+func WhyNot(ref cluster.KubeconfigRef, p *v1alpha1.Peering, types []string) (what, do string) {
 	if p == nil {
 		return "its Peering cannot be seen", "Run the same command again."
 	}
@@ -98,13 +100,13 @@ func WhyNot(p *v1alpha1.Peering, types []string) (what, do string) {
 		c := Condition(p, conditionType)
 		if c == nil {
 			return fmt.Sprintf("%s has not been judged yet: spillwayd has not answered to the change", conditionType),
-				"Check that spillwayd works: kubectl -n " + v1alpha1.SystemNamespace + " logs deploy/spillway-controller"
+				"Check that spillwayd works: " + ref.ControllerLogs()
 		}
 		what = fmt.Sprintf("%s is %s (%s)", c.Type, c.Status, c.Reason)
 		if c.Message != "" {
 			what += ": " + c.Message
 		}
-		return what, Advise(p, *c)
+		return what, Advise(ref, p, *c)
 	}
 	return "everything is as it should be", "Run the same command again."
 }

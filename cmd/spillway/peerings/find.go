@@ -1,12 +1,11 @@
 // Package peerings says what a Peering means, for all commands alike: which one the user names, what it holds, and what to do about a
 // condition that is not True.
 //
-// It changes nothing. WhyNot(peering, types), for example, is what stands between the user and a Peering that is ready.
+// It changes nothing. WhyNot, for example, is what stands between the user and a Peering that is ready.
 package peerings
 
 import (
 	"context"
-	"fmt"
 	"sort"
 	"strings"
 
@@ -71,7 +70,7 @@ func List(ctx context.Context, c *cluster.Cluster, name string) ([]v1alpha1.Peer
 	}
 	found := Find(list.Items, name)
 	if found == nil && len(list.Items) == 0 {
-		return nil, console.Problemf(HowToPeer(c.Context), "%s has no Peering %q, nor any other", c.Title(), name)
+		return nil, console.Problemf(HowToPeer(c.Ref()), "%s has no Peering %q, nor any other", c.Title(), name)
 	}
 	if found == nil {
 		return nil, console.Problemf("There are: "+Names(list.Items)+".", "%s has no Peering %q", c.Title(), name)
@@ -80,8 +79,8 @@ func List(ctx context.Context, c *cluster.Cluster, name string) ([]v1alpha1.Peer
 }
 
 // HowToPeer is what to do where there is no Peering.
-func HowToPeer(context string) string {
-	return fmt.Sprintf("Make one with: spillway peer --context %s --remote-context OTHER", context)
+func HowToPeer(ref cluster.KubeconfigRef) string {
+	return "Make one with: " + ref.Spillway("peer") + " --remote-context OTHER"
 }
 
 // ModeOf is the tunnel mode of p; without a Peering nobody joins the networks.

@@ -9,6 +9,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 )
 
 const ciliumConfigName = "cilium-config"
@@ -56,8 +58,8 @@ func (c ciliumConfig) obstacle() Obstacle {
 	}
 }
 
-func ciliumObstacle(ctx context.Context, client kubernetes.Interface) (Obstacle, error) {
-	config, err := readCiliumConfig(ctx, client)
+func ciliumObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
+	config, err := readCiliumConfig(ctx, c.Kube)
 	if err != nil {
 		return Obstacle{}, err
 	}
@@ -66,8 +68,8 @@ func ciliumObstacle(ctx context.Context, client kubernetes.Interface) (Obstacle,
 
 // dataplaneV2Obstacle requires eBPF masquerading as well. The defaults of GKE's build of Cilium are not known, and a false obstacle
 // would stop doctor before it probes the path.
-func dataplaneV2Obstacle(ctx context.Context, client kubernetes.Interface) (Obstacle, error) {
-	config, err := readCiliumConfig(ctx, client)
+func dataplaneV2Obstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
+	config, err := readCiliumConfig(ctx, c.Kube)
 	if err != nil || !config.flag("enable-bpf-masquerade", false) {
 		return Obstacle{}, err
 	}

@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 )
 
 func TestFind_CiliumHostRouting(t *testing.T) {
@@ -36,7 +38,7 @@ func TestFind_CiliumHostRouting(t *testing.T) {
 				key, value, _ := strings.Cut(flag, "=")
 				config.Data[key] = value
 			}
-			got, err := Find(t.Context(), fake.NewClientset(config), strings.Fields(row.daemonSets))
+			got, err := Find(t.Context(), &cluster.Cluster{Kube: fake.NewClientset(config)}, strings.Fields(row.daemonSets))
 			if err != nil || strings.Contains(got.Fix, row.namespace+"/cilium-config") != row.want {
 				t.Errorf("Find() = %+v, %v; want an obstacle: %t", got, err, row.want)
 			}

@@ -14,13 +14,14 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/peering/podnet"
 )
 
 // plugin is a network plug-in that is recognised.
 type plugin struct {
 	part, name string // of the name of its DaemonSet, and what people call it
-	obstacle   func(context.Context, kubernetes.Interface) (Obstacle, error)
+	obstacle   func(context.Context, *cluster.Cluster) (Obstacle, error)
 }
 
 // Obstacle is a setting by which packets pass by what the tunnel needs. Empty: there is none.
@@ -91,13 +92,13 @@ func How(source podnet.Source) string {
 }
 
 // Find returns the first obstacle of any plug-in in the cluster. It skips settings that do not exist or that the user may not read.
-func Find(ctx context.Context, client kubernetes.Interface, daemonSets []string) (Obstacle, error) {
+func Find(ctx context.Context, c *cluster.Cluster, daemonSets []string) (Obstacle, error) {
 	var errs []error
 	for _, p := range plugins() {
 		if p.obstacle == nil || !slices.ContainsFunc(daemonSets, p.matches) {
 			continue
 		}
-		found, err := p.obstacle(ctx, client)
+		found, err := p.obstacle(ctx, c)
 		if found.What != "" {
 			return found, nil
 		}
@@ -109,23 +110,23 @@ func Find(ctx context.Context, client kubernetes.Interface, daemonSets []string)
 }
 
 // calicoObstacle reports Calico's eBPF data plane, which bypasses netfilter.
-func calicoObstacle(ctx context.Context, client kubernetes.Interface) (Obstacle, error) {
+func calicoObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 	var felix struct {
 		Spec struct {
 			BPFEnabled bool `json:"bpfEnabled"`
 		} `json:"spec"`
 	}
-	if err := read(ctx, client, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix); err != nil || !felix.Spec.BPFEnabled {
+	if err := read(ctx, c.Kube, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix); err != nil || !felix.Spec.BPFEnabled {
 		return Obstacle{}, err
 	}
 	return Obstacle{
 		"Calico's eBPF data plane leads packets past the tables of the host, where the tunnel is",
-		`Use its standard data plane: kubectl patch felixconfiguration default --type merge -p '{"spec":{"bpfEnabled":false}}', and run kube-proxy again.`,
+		"Use its standard data plane: " + c.Flags.Kubectl(`patch felixconfiguration default --type merge -p '{"spec":{"bpfEnabled":false}}'`) + ", and run kube-proxy again.",
 	}, nil
 }
 
 // ovnObstacle: what pods send to the outside passes by the host unless OVN-Kubernetes is told to route it there.
-func ovnObstacle(ctx context.Context, client kubernetes.Interface) (Obstacle, error) {
+func ovnObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 	var network struct {
 		Spec struct {
 			DefaultNetwork struct {
@@ -137,13 +138,13 @@ func ovnObstacle(ctx context.Context, client kubernetes.Interface) (Obstacle, er
 			} `json:"defaultNetwork"`
 		} `json:"spec"`
 	}
-	if err := read(ctx, client, "/apis/operator.openshift.io/v1/networks/cluster", &network); err != nil || network.Spec.DefaultNetwork.OVN.Gateway.ViaHost {
+	if err := read(ctx, c.Kube, "/apis/operator.openshift.io/v1/networks/cluster", &network); err != nil || network.Spec.DefaultNetwork.OVN.Gateway.ViaHost {
 		return Obstacle{}, err
 	}
 	return Obstacle{
 		"OVN-Kubernetes leads packets past the tables of the host, where the tunnel is",
-		`Route them there: kubectl patch networks.operator.openshift.io cluster --type merge -p ` +
-			`'{"spec":{"defaultNetwork":{"ovnKubernetesConfig":{"gatewayConfig":{"routingViaHost":true}}}}}'`,
+		"Route them there: " + c.Flags.Kubectl("patch networks.operator.openshift.io cluster --type merge -p",
+			`'{"spec":{"defaultNetwork":{"ovnKubernetesConfig":{"gatewayConfig":{"routingViaHost":true}}}}}'`),
 	}, nil
 }
 

@@ -9,6 +9,8 @@ import (
 
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 )
 
 // TestFind: a setting is named only where it leads packets past the host, and what may not be read is none.
@@ -49,7 +51,7 @@ func TestFind(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := Find(t.Context(), client, strings.Fields("kube-proxy "+row.set))
+			got, err := Find(t.Context(), &cluster.Cluster{Kube: client}, strings.Fields("kube-proxy "+row.set))
 			if err != nil {
 				t.Fatal(err)
 			}

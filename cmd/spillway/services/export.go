@@ -6,7 +6,6 @@ package services
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -26,7 +25,7 @@ import (
 
 // exportWish is a Service that peers are to get, or no longer.
 type exportWish struct {
-	local     cluster.Access
+	local     cluster.KubeconfigRef
 	namespace string
 	service   string
 	to        []string
@@ -132,7 +131,7 @@ func runExport(ctx context.Context, s *console.Steps, wish exportWish, out *Outc
 		return s.Run("ServiceExport", func() (string, error) { return unexport(ctx, c, s, exports, wish.service) })
 	}
 	if _, err := c.Kube.CoreV1().Services(namespace).Get(ctx, wish.service, metav1.GetOptions{}); apierrors.IsNotFound(err) {
-		return console.Problemf(fmt.Sprintf("See which there are: kubectl --context %s get services -n %s", c.Context, namespace),
+		return console.Problemf("See which there are: "+c.Ref().Kubectl("get services -n", namespace),
 			"there is no Service %s in namespace %s", wish.service, namespace)
 	}
 	if err := checkPeers(ctx, c, s, wish.to, out); err != nil {
@@ -189,7 +188,7 @@ func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names
 		switch {
 		case peerings.Find(list.Items, strings.TrimSpace(name)) != nil:
 		case len(list.Items) == 0:
-			return console.Problemf(peerings.HowToPeer(c.Context), "--to %q names no peer: %s has no Peerings", name, c.Title())
+			return console.Problemf(peerings.HowToPeer(c.Ref()), "--to %q names no peer: %s has no Peerings", name, c.Title())
 		default:
 			return console.Problemf("Its peers are: "+peerings.Names(list.Items), "--to %q names no peer of %s", name, c.Title())
 		}
@@ -272,7 +271,7 @@ func await(ctx context.Context, exports mcsclient.ServiceExportInterface, wish e
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return nil, ctx.Err()
 			}
-			return conditions, console.Problemf("See how it stands: spillway status services", "after %s not all peers know of it: %s", wish.timeout, why)
+			return conditions, console.Problemf("See how it stands: "+wish.local.Spillway("status services"), "after %s not all peers know of it: %s", wish.timeout, why)
 		case <-time.After(200 * time.Millisecond):
 		}
 	}

@@ -31,6 +31,8 @@ type Overview struct {
 	Context  string `json:"context"`
 	Services []row  `json:"services"`
 	Note     string `json:"note,omitempty"`
+
+	flags cluster.KubeconfigRef // for suggested commands
 }
 
 // row is one name that clusters export.
@@ -45,11 +47,11 @@ type row struct {
 }
 
 // shadowed tells of the Peering that one would see if there were no such command; empty: there is none.
-func shadowed(all []v1alpha1.Peering) string {
+func shadowed(ref cluster.KubeconfigRef, all []v1alpha1.Peering) string {
 	if peerings.Find(all, statusName) == nil {
 		return ""
 	}
-	return "There is also a Peering called " + statusName + ". To see it: spillway status peering/" + statusName
+	return "There is also a Peering called " + statusName + ". To see it: " + ref.Spillway("status", "peering/"+statusName)
 }
 
 // statusName is the name of the command below status.
@@ -57,7 +59,7 @@ const statusName = "services"
 
 // StatusCommand shows who exports what.
 func StatusCommand(term console.Terminal) *cobra.Command {
-	var access cluster.Access
+	var access cluster.KubeconfigRef
 	var namespace, format string
 	cmd := &cobra.Command{
 		Use:   statusName,
@@ -88,7 +90,7 @@ it, and where exports of one name disagree.`,
 	return cmd
 }
 
-func gather(ctx context.Context, access cluster.Access, namespace string) (Overview, error) {
+func gather(ctx context.Context, access cluster.KubeconfigRef, namespace string) (Overview, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout)
 	defer cancel()
 	c, err := cluster.Open(access, "cluster")
@@ -106,7 +108,7 @@ func gather(ctx context.Context, access cluster.Access, namespace string) (Overv
 	if err != nil {
 		return Overview{}, err
 	}
-	note := shadowed(clusters.Peerings)
+	note := shadowed(c.Flags, clusters.Peerings)
 	exports, err := client.ServiceExports(namespace).List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
 		p := exchanged.NotServed(c)
@@ -124,7 +126,7 @@ func gather(ctx context.Context, access cluster.Access, namespace string) (Overv
 	if err != nil {
 		return Overview{}, cluster.Explain(c, "list EndpointSlices", err)
 	}
-	return Overview{Context: c.Context, Services: rows(exports.Items, imports.Items, endpoints.Items, clusters), Note: note}, nil
+	return Overview{Context: c.Context, Services: rows(exports.Items, imports.Items, endpoints.Items, clusters), Note: note, flags: c.Flags}, nil
 }
 
 // rows joins what is exported and imported under one name. Pure.
@@ -192,7 +194,7 @@ func (o Overview) print(w io.Writer) error {
 
 func (o Overview) printServices(w io.Writer) error {
 	if len(o.Services) == 0 {
-		_, err := fmt.Fprintln(w, "No Service is exported or imported. To export one: spillway export SERVICE -n NAMESPACE")
+		_, err := fmt.Fprintln(w, "No Service is exported or imported. To export one: "+o.flags.Spillway("export SERVICE -n NAMESPACE"))
 		return err
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)

@@ -53,10 +53,11 @@ func (o Overview) printExchange(w io.Writer) {
 		separator = ""
 	}
 	for _, p := range o.ServiceProblems[:min(len(o.ServiceProblems), maxServiceProblems)] {
-		fmt.Fprintf(w, "\n%s %s/%s: %s is %s (%s): %s\n  → For details: spillway explain service/%[3]s -n %[2]s --context %[8]s\n",
-			p.Kind, p.Namespace, p.Name, p.Condition, p.Status, p.Reason, console.Sentence(console.OrDash(p.Message)), o.Context)
+		fmt.Fprintf(w, "\n%s %s/%s: %s is %s (%s): %s\n  → For details: %s\n",
+			p.Kind, p.Namespace, p.Name, p.Condition, p.Status, p.Reason, console.Sentence(console.OrDash(p.Message)),
+			o.ref().Spillway("explain", "service/"+p.Name, "-n", p.Namespace))
 	}
 	if more := len(o.ServiceProblems) - maxServiceProblems; more > 0 {
-		fmt.Fprintf(w, "\nFor %s of Services: spillway status services --context %s\n", console.Plural(more, "more problem"), o.Context)
+		fmt.Fprintf(w, "\nFor %s of Services: %s\n", console.Plural(more, "more problem"), o.ref().Spillway("status services"))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -26,7 +27,7 @@ type note struct {
 
 // notesOf names what spillwayd says of a tenant that is in place, such as namespaces that it keeps or does not give, and what an upgrade has left
 // as it was although new Peerings are stricter.
-func notesOf(p *v1alpha1.Peering) []note {
+func notesOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	var out []note
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTenantReady); c != nil && c.Status == metav1.ConditionTrue {
 		for said := range strings.SplitSeq(c.Message, "; ") {
@@ -35,49 +36,51 @@ func notesOf(p *v1alpha1.Peering) []note {
 			}
 		}
 	}
-	return slices.Concat(out, volumesNotes(p), ingressNotes(p), tenantNotes(p), portsNotes(p))
+	return slices.Concat(out, volumesNotes(ref, p), ingressNotes(ref, p), tenantNotes(ref, p), portsNotes(ref, p))
 }
 
 // clusterNotes names what an upgrade has left as it was for the whole cluster, by what spillwayd has written on the namespace of the agents.
-func clusterNotes(agents *corev1.Namespace) []note {
+func clusterNotes(ref cluster.KubeconfigRef, agents *corev1.Namespace) []note {
 	if agents.Annotations[v1alpha1.AnnotationKeyReaders] != v1alpha1.KeyReadersNodes {
 		return nil
 	}
 	return []note{{
 		What: "every node of this cluster can still read the keys of the gateways, so whoever is root on one node can act as a gateway",
-		Action: fmt.Sprintf("For new keys, which only gateways can read: kubectl -n %s delete secret %s; the tunnels are down for some seconds. "+
-			"If you reach a peer's API server only through the tunnel, then run `spillway peer` again", v1alpha1.SystemNamespace, v1alpha1.TunnelSecret),
+		Action: fmt.Sprintf("For new keys, which only gateways can read: %s; the tunnels are down for some seconds. "+
+			"If you reach a peer's API server only through the tunnel, then run `spillway peer` again", ref.Kubectl("-n", v1alpha1.SystemNamespace, "delete secret", v1alpha1.TunnelSecret)),
 	}}
 }
 
-// decide is the command that gives a field of a part of the spec its strict value, and how to keep the one that is in force.
-func decide(p *v1alpha1.Peering, part, field, strict, kept string) string {
-	return fmt.Sprintf(`kubectl patch peering %s --type merge -p '{"spec":{%q:{%q:%q}}}'. To keep it as it is: the same with %s`, p.Name, part, field, strict, kept)
+// decide returns the command that sets the field spec.PART.FIELD, given as "PART.FIELD", to its strict value, and how to keep the current one.
+func decide(ref cluster.KubeconfigRef, p *v1alpha1.Peering, path, strict, kept string) string {
+	part, field, _ := strings.Cut(path, ".")
+	patch := fmt.Sprintf(`'{"spec":{%q:{%q:%q}}}'`, part, field, strict)
+	return ref.Kubectl("patch peering", p.Name, "--type merge -p", patch) + ". To keep it as it is: the same with " + kept
 }
 
 // portsNotes names a Peering from before pods in the peer were kept to the ports of Services.
-func portsNotes(p *v1alpha1.Peering) []note {
+func portsNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	if p.Spec.Borrow == nil || p.Spec.Borrow.OpenPorts != "" || p.Status.Tunnel == nil || p.Status.Tunnel.OpenPorts != v1alpha1.OpenPortsAll {
 		return nil
 	}
 	return []note{{
 		What:   "pods in this peer may still use every port of the pods behind your Services, not only those of the Services",
-		Action: "To close the others, as for new Peerings: " + decide(p, "borrow", "openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
+		Action: "To close the others, as for new Peerings: " + decide(ref, p, "borrow.openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
 	}}
 }
 
-func volumesNotes(p *v1alpha1.Peering) []note {
+func volumesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	if p.Spec.Share == nil || p.Spec.Share.Volumes != "" || p.Status.Tenant == nil || p.Status.Tenant.Terms == nil ||
 		p.Status.Tenant.Terms.Volumes != v1alpha1.TenantVolumesAny {
 		return nil
 	}
 	return []note{{
 		What:   "pods of this tenant may still mount volumes from any server, such as NFS, with the access that your nodes have",
-		Action: "To forbid it, as for new tenants: " + decide(p, "share", "volumes", string(v1alpha1.TenantVolumesPortable), string(v1alpha1.TenantVolumesAny)),
+		Action: "To forbid it, as for new tenants: " + decide(ref, p, "share.volumes", string(v1alpha1.TenantVolumesPortable), string(v1alpha1.TenantVolumesAny)),
 	}}
 }
 
-func ingressNotes(p *v1alpha1.Peering) []note {
+func ingressNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	if p.Spec.Share == nil || p.Spec.Share.IngressExternalNames != "" || p.Spec.Share.IngressClassName == "" || p.Status.Tenant == nil ||
 		p.Status.Tenant.Terms == nil || p.Status.Tenant.Terms.IngressExternalNames != v1alpha1.ExternalNamesAllowed {
 		return nil
@@ -85,12 +88,12 @@ func ingressNotes(p *v1alpha1.Peering) []note {
 	return []note{{
 		What: "Ingresses of this tenant may still lead to Services of type ExternalName, which your ingress controller may follow to Services of yours",
 		Action: "To forbid it, as for new tenants: " +
-			decide(p, "share", "ingressExternalNames", string(v1alpha1.ExternalNamesRefused), string(v1alpha1.ExternalNamesAllowed)),
+			decide(ref, p, "share.ingressExternalNames", string(v1alpha1.ExternalNamesRefused), string(v1alpha1.ExternalNamesAllowed)),
 	}}
 }
 
 // installationNotes names what an upgrade of Spillway has left open. controller may be nil.
-func installationNotes(controller *appsv1.Deployment, context string) []note {
+func installationNotes(ref cluster.KubeconfigRef, controller *appsv1.Deployment) []note {
 	if controller == nil {
 		return nil
 	}
@@ -101,7 +104,7 @@ func installationNotes(controller *appsv1.Deployment, context string) []note {
 	}
 	return []note{{
 		What: "anybody who reaches your nodes and spillwayd can read /metrics and /report, which name pods and gateways",
-		Action: "To ask for credentials, as new installations do: spillway upgrade --context " + context +
+		Action: "To ask for credentials, as new installations do: " + ref.Spillway("upgrade") +
 			" --set metrics.access=Authorized. To keep it: the same with Everybody",
 	}}
 }

@@ -1,9 +1,12 @@
 package status
 
-import "github.com/spillway-dev/spillway/peering/v1alpha1"
+import (
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
 
 // tenantNotes names the defaults for tokens and EndpointSlices that a tenant keeps after an upgrade.
-func tenantNotes(p *v1alpha1.Peering) []note {
+func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	share, tenant := p.Spec.Share, p.Status.Tenant
 	if share == nil || tenant == nil {
 		return nil
@@ -13,14 +16,14 @@ func tenantNotes(p *v1alpha1.Peering) []note {
 		out = append(out, note{
 			What: "a stolen token of this tenant can still request its successor",
 			Action: "This ends when the consumer is upgraded. To end it now, which slows down the consumer for 12 minutes of each hour: " +
-				decide(p, "share", "tokenRenewal", string(v1alpha1.TokenRenewalCredential), string(v1alpha1.TokenRenewalAny)),
+				decide(ref, p, "share.tokenRenewal", string(v1alpha1.TokenRenewalCredential), string(v1alpha1.TokenRenewalAny)),
 		})
 	}
 	if share.IngressEndpoints == "" && share.IngressClassName != "" && tenant.IngressEndpoints == v1alpha1.IngressEndpointsAny {
 		out = append(out, note{
 			What: "EndpointSlices of this tenant may still lead your ingress controller to DNS names and, without a tunnel, to any address",
 			Action: "To forbid it, as for new tenants (with tunnel mode External, first set share.endpointCIDRs): " +
-				decide(p, "share", "ingressEndpoints", string(v1alpha1.IngressEndpointsRestricted), string(v1alpha1.IngressEndpointsAny)),
+				decide(ref, p, "share.ingressEndpoints", string(v1alpha1.IngressEndpointsRestricted), string(v1alpha1.IngressEndpointsAny)),
 		})
 	}
 	return out

@@ -27,7 +27,7 @@ func (o *Overview) addPolicy(p *v1alpha1.OffloadPolicy) {
 		return
 	}
 	o.Policies = append(o.Policies, policyRow{p.Namespace, p.Name, c.Reason, c.Message,
-		fmt.Sprintf("Correct it: kubectl --context %s edit offloadpolicy %s -n %s", o.Context, p.Name, p.Namespace)})
+		"Correct it: " + o.ref().Kubectl("edit offloadpolicy", p.Name, "-n", p.Namespace)})
 }
 
 // printPolicies writes which policies are not followed wholly, and how to mend them.

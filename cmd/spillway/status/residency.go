@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -14,15 +15,15 @@ type violation struct {
 	Action string `json:"action"`
 }
 
-func violationsOf(p *v1alpha1.Peering) []violation {
+func violationsOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []violation {
 	var out []violation
 	for _, v := range p.Status.Violations {
-		out = append(out, violation{v, fmt.Sprintf("For the objects and how to remove them: spillway audit %s -n %s", p.Name, v.Namespace)})
+		out = append(out, violation{v, "For the objects and how to remove them: " + ref.Spillway("audit", p.Name, "-n", v.Namespace)})
 	}
 	return out
 }
 
-func (r row) printViolations(w io.Writer) {
+func (r row) printViolations(w io.Writer, ref cluster.KubeconfigRef) {
 	for _, v := range r.Violations {
 		pods := ""
 		if v.Pods > 0 {
@@ -32,12 +33,12 @@ func (r row) printViolations(w io.Writer) {
 			console.Sentence(v.Action))
 	}
 	if len(r.Violations) >= v1alpha1.MaxViolations {
-		fmt.Fprintf(w, "\n%s: only the first %d namespaces with violations are shown.\n  → For all: spillway audit %[1]s.\n", r.Name, v1alpha1.MaxViolations)
+		fmt.Fprintf(w, "\n%s: only the first %d namespaces with violations are shown.\n  → For all: %s.\n", r.Name, v1alpha1.MaxViolations, ref.Spillway("audit", r.Name))
 	}
 }
 
 // servicesNotes names a Peering that has kept openServices: All through an upgrade. With a single provider, the two values hardly differ.
-func servicesNotes(p *v1alpha1.Peering, all []v1alpha1.Peering) []note {
+func servicesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering, all []v1alpha1.Peering) []note {
 	providers := 0
 	for i := range all {
 		if all[i].Spec.Borrow != nil {
@@ -50,6 +51,6 @@ func servicesNotes(p *v1alpha1.Peering, all []v1alpha1.Peering) []note {
 	return []note{{
 		What: "pods in this peer may still use the Services of namespaces that may run pods only in other peers",
 		Action: "To close these, as for new Peerings: " +
-			decide(p, "borrow", "openServices", string(v1alpha1.OpenServicesAllowed), string(v1alpha1.OpenServicesAll)),
+			decide(ref, p, "borrow.openServices", string(v1alpha1.OpenServicesAllowed), string(v1alpha1.OpenServicesAll)),
 	}}
 }

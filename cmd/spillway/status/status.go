@@ -21,7 +21,7 @@ import (
 
 // statusWish is what a user wants to see.
 type statusWish struct {
-	local   cluster.Access
+	local   cluster.KubeconfigRef
 	name    string // of one Peering; empty: all
 	format  string
 	wait    bool
@@ -121,7 +121,7 @@ func gather(ctx context.Context, wish statusWish) (Overview, *cluster.Cluster, e
 	if err != nil {
 		return Overview{}, nil, err
 	}
-	show := Overview{Context: c.Context, Peerings: []row{}}
+	show := Overview{Context: c.Context, Peerings: []row{}, flags: c.Flags}
 	alive, why, err := cluster.Alive(ctx, c, false)
 	if show.ControllerAlive = alive; !alive && err == nil {
 		show.ControllerWhy = why
@@ -131,7 +131,7 @@ func gather(ctx context.Context, wish statusWish) (Overview, *cluster.Cluster, e
 		if err != nil {
 			return Overview{}, nil, err
 		}
-		r.Notes = append(r.Notes, servicesNotes(&selected[i], all)...)
+		r.Notes = append(r.Notes, servicesNotes(c.Flags, &selected[i], all)...)
 		show.Peerings = append(show.Peerings, r)
 		show.addUnreadable(v1alpha1.PeeringKind, &selected[i])
 	}
@@ -142,9 +142,9 @@ func gather(ctx context.Context, wish statusWish) (Overview, *cluster.Cluster, e
 		return Overview{}, nil, err
 	}
 	controller := cluster.Controller(ctx, c)
-	show.Version, show.Notes = cluster.VersionOf(controller), installationNotes(controller, c.Context)
+	show.Version, show.Notes = cluster.VersionOf(controller), installationNotes(c.Ref(), controller)
 	if agents, err := c.Kube.CoreV1().Namespaces().Get(ctx, cluster.NodeNamespace, metav1.GetOptions{}); err == nil { // not everybody may read it
-		show.Notes = append(show.Notes, clusterNotes(agents)...)
+		show.Notes = append(show.Notes, clusterNotes(c.Flags, agents)...)
 	}
 	return show, c, nil
 }
@@ -176,5 +176,5 @@ func look(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (row, er
 			return row{}, err
 		}
 	}
-	return describe(p, nodes, pods, twins), nil
+	return describe(c.Flags, p, nodes, pods, twins), nil
 }

@@ -42,7 +42,11 @@ type Overview struct {
 	Notes []note `json:"notes,omitempty"`
 	// Error is, with --wait, why pods cannot be offloaded.
 	Error *console.Mishap `json:"error,omitempty"`
+
+	flags cluster.KubeconfigRef // for suggested commands
 }
+
+func (o Overview) ref() cluster.KubeconfigRef { return o.flags.WithContext(o.Context) }
 
 // row is one Peering.
 type row struct {
@@ -86,7 +90,7 @@ type trouble struct {
 }
 
 // describe sums up p: nodes are its virtual nodes, pods those bound to them, twins the peer's pods that run here.
-func describe(p *v1alpha1.Peering, nodes []corev1.Node, pods, twins []corev1.Pod) row {
+func describe(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev1.Node, pods, twins []corev1.Pod) row {
 	r := row{Name: p.Name, Role: peerings.RoleOf(p), Ready: "Unknown", Removing: p.DeletionTimestamp != nil, ClusterID: p.Spec.ClusterID}
 	if ready := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
 		r.Old = ready.ObservedGeneration < p.Generation
@@ -114,13 +118,13 @@ func describe(p *v1alpha1.Peering, nodes []corev1.Node, pods, twins []corev1.Pod
 			r.Tenant = p.Status.Tenant.Namespace
 		}
 	}
-	r.Tunnel, r.Violations = describeTunnel(p), violationsOf(p)
-	r.Troubles, r.Notes = troublesOf(p), notesOf(p)
+	r.Tunnel, r.Violations = describeTunnel(p), violationsOf(ref, p)
+	r.Troubles, r.Notes = troublesOf(ref, p), notesOf(ref, p)
 	return r
 }
 
 // troublesOf lists the conditions of p that are not True. Ready only repeats one of them, so it counts only alone.
-func troublesOf(p *v1alpha1.Peering) []trouble {
+func troublesOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []trouble {
 	var troubles []trouble
 	var ready *metav1.Condition
 	for i := range p.Status.Conditions {
@@ -130,21 +134,21 @@ func troublesOf(p *v1alpha1.Peering) []trouble {
 		case c.Type == v1alpha1.ConditionReady:
 			ready = c
 		default:
-			troubles = append(troubles, troubleOf(p, *c))
+			troubles = append(troubles, troubleOf(ref, p, *c))
 		}
 	}
 	if len(troubles) == 0 && ready != nil {
-		troubles = append(troubles, troubleOf(p, *ready))
+		troubles = append(troubles, troubleOf(ref, p, *ready))
 	}
 	if len(p.Status.Conditions) == 0 {
 		troubles = append(troubles, trouble{v1alpha1.ConditionReady, string(metav1.ConditionUnknown), "NotSeen", "spillwayd has not looked at this Peering yet",
-			"Check that spillwayd works: kubectl -n " + v1alpha1.SystemNamespace + " logs deploy/spillway-controller"})
+			"Check that spillwayd works: " + ref.ControllerLogs()})
 	}
 	return troubles
 }
 
-func troubleOf(p *v1alpha1.Peering, c metav1.Condition) trouble {
-	return trouble{c.Type, string(c.Status), c.Reason, c.Message, peerings.Advise(p, c)}
+func troubleOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) trouble {
+	return trouble{c.Type, string(c.Status), c.Reason, c.Message, peerings.Advise(ref, p, c)}
 }
 
 func useOf(pods []corev1.Pod, offered corev1.ResourceList) *use {
@@ -177,11 +181,11 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	if !o.ControllerAlive && o.ControllerWhy != "" {
 		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): what follows may be old.\n\n", o.Context, o.ControllerWhy)
 	}
-	if words := cluster.Skew(o.Version, o.Context); words != "" {
+	if words := cluster.Skew(o.Version, o.ref()); words != "" {
 		fmt.Fprintf(w, "%s\n\n", words)
 	}
 	if len(o.Peerings) == 0 {
-		_, err := fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", o.Context, peerings.HowToPeer(o.Context))
+		_, err := fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", o.Context, peerings.HowToPeer(o.ref()))
 		o.printPolicies(w)
 		o.printUnreadable(w)
 		printNotes(w, "Spillway in "+o.Context, o.Notes)
@@ -215,7 +219,7 @@ func (o Overview) print(w io.Writer, wide bool) error {
 			fmt.Fprintf(w, "\n%s: %s is %s (%s): %s\n  → %s\n", r.Name, t.Condition, t.Status, t.Reason, console.Sentence(console.OrDash(t.Message)),
 				console.Sentence(t.Action))
 		}
-		r.printViolations(w)
+		r.printViolations(w, o.flags)
 		printNotes(w, r.Name, r.Notes)
 	}
 	printNotes(w, "Spillway in "+o.Context, o.Notes)

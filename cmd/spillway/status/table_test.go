@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -28,7 +29,7 @@ func TestOverview_Print(t *testing.T) {
 	pod.Spec.Containers = []corev1.Container{{Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{"cpu": resource.MustParse("500m"),
 		"memory": resource.MustParse("512Mi")}}}}
 	ended := corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodSucceeded}}
-	o := Overview{Context: "home", ControllerAlive: true, Peerings: []row{describe(p, []corev1.Node{node}, []corev1.Pod{pod, ended}, nil)}}
+	o := Overview{Context: "home", ControllerAlive: true, Peerings: []row{describe(cluster.KubeconfigRef{}, p, []corev1.Node{node}, []corev1.Pod{pod, ended}, nil)}}
 	var text strings.Builder
 	if err := o.print(&text, false); err != nil {
 		t.Fatal(err)
@@ -59,7 +60,7 @@ func TestNotes(t *testing.T) {
 			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{Volumes: is.said}}}
 			p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Volumes: is.told}}
 			var text strings.Builder
-			o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []row{describe(p, nil, nil, nil)}}
+			o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []row{describe(cluster.KubeconfigRef{}, p, nil, nil, nil)}}
 			if err := o.print(&text, false); err != nil {
 				t.Fatal(err)
 			}
@@ -85,7 +86,7 @@ func TestNotes_Ingresses(t *testing.T) {
 	} {
 		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: is.class, IngressExternalNames: is.said}}}
 		p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{IngressExternalNames: is.told}}
-		if got := notesOf(p); len(got) != is.want {
+		if got := notesOf(cluster.KubeconfigRef{}, p); len(got) != is.want {
 			t.Errorf("%s: notes %v, want %d", name, got, is.want)
 		}
 	}
@@ -104,7 +105,7 @@ func TestNotes_Ports(t *testing.T) {
 	} {
 		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenPorts: is.said}}}
 		p.Status.Tunnel = &v1alpha1.TunnelStatus{OpenPorts: is.told}
-		if got := notesOf(p); len(got) != is.want {
+		if got := notesOf(cluster.KubeconfigRef{}, p); len(got) != is.want {
 			t.Errorf("%s: notes %v, want %d", name, got, is.want)
 		}
 	}
@@ -115,7 +116,7 @@ func TestNotes_OfTheCluster(t *testing.T) {
 	for readers, want := range map[string]int{"": 0, v1alpha1.KeyReadersNodes: 1} {
 		agents := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationKeyReaders: readers}}}
 		var text strings.Builder
-		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []row{{Name: "home"}}, Notes: clusterNotes(agents)}
+		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []row{{Name: "home"}}, Notes: clusterNotes(cluster.KubeconfigRef{}, agents)}
 		if err := o.print(&text, false); err != nil {
 			t.Fatal(err)
 		}
@@ -131,11 +132,11 @@ func TestNotes_OfTheTenant(t *testing.T) {
 	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTenantReady, Status: metav1.ConditionTrue,
 		Message: "identity, rights and namespaces are in place; the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)"}}
 	want := []note{{What: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)"}}
-	if diff := cmp.Diff(want, notesOf(p)); diff != "" {
+	if diff := cmp.Diff(want, notesOf(cluster.KubeconfigRef{}, p)); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 	p.Status.Conditions[0].Message = "identity, rights and namespaces are in place"
-	if got := notesOf(p); len(got) > 0 {
+	if got := notesOf(cluster.KubeconfigRef{}, p); len(got) > 0 {
 		t.Errorf("nothing is to be said, and it says %v", got)
 	}
 }

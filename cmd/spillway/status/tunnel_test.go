@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -33,7 +34,7 @@ func TestOverview_PrintTunnels(t *testing.T) {
 	apart := peering("apart", metav1.ConditionTrue, nil)
 	o := Overview{Context: "home", ControllerAlive: true}
 	for _, p := range []*v1alpha1.Peering{good, bad, apart} {
-		o.Peerings = append(o.Peerings, describe(p, nil, nil, nil))
+		o.Peerings = append(o.Peerings, describe(cluster.KubeconfigRef{}, p, nil, nil, nil))
 	}
 	var text strings.Builder
 	if err := o.print(&text, false); err != nil {

@@ -38,7 +38,7 @@ func (o Overview) printUnreadable(w io.Writer) {
 			v1alpha1.MigrationKind:     "it pauses",
 		}[r.Kind]
 		means = cmp.Or(means, "it goes by the rest")
-		fmt.Fprintf(w, "\n%s %s cannot be read, so %s: %s\n  → Correct it: kubectl --context %s edit %s %s%s\n",
-			r.Kind, name, means, r.Why, o.Context, strings.ToLower(r.Kind), r.Name, in)
+		fmt.Fprintf(w, "\n%s %s cannot be read, so %s: %s\n  → Correct it: %s\n",
+			r.Kind, name, means, r.Why, o.ref().Kubectl("edit", strings.ToLower(r.Kind), r.Name+in))
 	}
 }

@@ -57,9 +57,9 @@ func await(ctx context.Context, steps *console.Steps, wish statusWish) (Overview
 func (o Overview) whyNot() (why, do string) {
 	switch {
 	case !o.ControllerAlive && o.ControllerWhy != "": // else nobody knows, as who may not read Leases
-		return "no spillwayd controller works: " + o.ControllerWhy, "Install one: spillway install --context " + o.Context
+		return "no spillwayd controller works: " + o.ControllerWhy, "Install one: " + o.ref().Spillway("install")
 	case len(o.Peerings) == 0:
-		return "this cluster has no Peering", "Peer it: spillway peer --context " + o.Context + " --remote-context OTHER"
+		return "this cluster has no Peering", "Peer it: " + o.ref().Spillway("peer") + " --remote-context OTHER"
 	}
 	for _, r := range o.Peerings {
 		switch {
@@ -71,7 +71,7 @@ func (o Overview) whyNot() (why, do string) {
 		case r.Ready != string(metav1.ConditionTrue), r.Old:
 			return "spillwayd has not looked at Peering " + r.Name + " as it is now", "Wait a moment."
 		case r.Cordoned:
-			return "peer " + r.Name + " is cordoned", "Open it: spillway uncordon " + r.Name + " --context " + o.Context
+			return "peer " + r.Name + " is cordoned", "Open it: " + o.ref().Spillway("uncordon", r.Name)
 		}
 	}
 	return "", ""
@@ -93,7 +93,7 @@ func deadNodes(ctx context.Context, c *cluster.Cluster) (dead int32) {
 
 // unready says which of Spillway's own pods are not ready, and what to do; empty: all are, or the user may not see them.
 func unready(ctx context.Context, c *cluster.Cluster) (why, do string) {
-	look := "Look at them: kubectl --context " + c.Context + " -n %s get pods"
+	listPods := func(namespace string) string { return "Look at them: " + c.Ref().Kubectl("-n", namespace, "get pods") }
 	controller, err := cluster.MayRead(c.Kube.AppsV1().Deployments(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{}))
 	if err != nil {
 		return "the controller's Deployment cannot be read: " + err.Error(), "Run the same command again."
@@ -101,7 +101,7 @@ func unready(ctx context.Context, c *cluster.Cluster) (why, do string) {
 	if controller != nil {
 		i := slices.IndexFunc(controller.Items, func(d appsv1.Deployment) bool { return d.Name == cluster.ControllerName })
 		if i >= 0 && controller.Items[i].Status.ReadyReplicas == 0 {
-			return "no controller is ready", fmt.Sprintf(look, v1alpha1.SystemNamespace)
+			return "no controller is ready", listPods(v1alpha1.SystemNamespace)
 		}
 	}
 	agents, err := cluster.MayRead(c.Kube.AppsV1().DaemonSets(cluster.NodeNamespace).List(ctx, metav1.ListOptions{}))
@@ -112,7 +112,7 @@ func unready(ctx context.Context, c *cluster.Cluster) (why, do string) {
 		dead := deadNodes(ctx, c)
 		for _, d := range agents.Items {
 			if s := d.Status; d.Name == cluster.AgentName && (s.NumberReady+dead < s.DesiredNumberScheduled || s.ObservedGeneration < d.Generation) {
-				return fmt.Sprintf("%d of %d agents are ready", s.NumberReady, s.DesiredNumberScheduled), fmt.Sprintf(look, cluster.NodeNamespace)
+				return fmt.Sprintf("%d of %d agents are ready", s.NumberReady, s.DesiredNumberScheduled), listPods(cluster.NodeNamespace)
 			}
 		}
 	}

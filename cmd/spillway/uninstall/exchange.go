@@ -2,7 +2,6 @@ package uninstall
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -66,12 +65,12 @@ func (u *uninstallRun) tellExchange(ctx context.Context) {
 		return
 	}
 	for _, name := range install.ClustersetConfigMaps(ctx, u.home) {
-		u.remains = append(u.remains, fmt.Sprintf("The configuration of CoreDNS still has the zone clusterset.local. Remove the zone: "+
-			"kubectl --context %s -n kube-system edit configmap %s", u.home.Context, name))
+		u.remains = append(u.remains, "The configuration of CoreDNS still has the zone clusterset.local. Remove the zone: "+
+			u.home.Ref().Kubectl("-n kube-system edit configmap", name))
 	}
 	if len(u.seen.shared) > 0 {
-		u.remains = append(u.remains, fmt.Sprintf("The kinds ServiceExport and ServiceImport stay, with your own ServiceExports: other programs may use them. "+
-			"To delete them all: kubectl --context %s delete crd %s", u.home.Context, strings.Join(u.seen.shared, " ")))
+		u.remains = append(u.remains, "The kinds ServiceExport and ServiceImport stay, with your own ServiceExports: other programs may use them. "+
+			"To delete them all: "+u.home.Ref().Kubectl("delete crd", strings.Join(u.seen.shared, " ")))
 	}
 }
 

@@ -224,7 +224,7 @@ func (u *uninstallRun) await(ctx context.Context, what string, look func(context
 		return len(left) == 0, nil
 	})
 	if errors.Is(err, context.DeadlineExceeded) && len(left) > 0 {
-		return console.Problemf("To see why: kubectl get … -o yaml shows finalizers and conditions.",
+		return console.Problemf("To see why: "+u.home.Flags.Kubectl("get … -o yaml")+" shows finalizers and conditions.",
 			"%s after %s: %s", what, u.wish.timeout, console.InShort(left))
 	}
 	if err != nil && last != nil {

@@ -29,7 +29,7 @@ const (
 
 // uninstallWish is what a user wants to be taken out of a cluster.
 type uninstallWish struct {
-	local        cluster.Access
+	local        cluster.KubeconfigRef
 	pods         string // home or refuse
 	evictTenants bool
 	force        bool
@@ -181,7 +181,7 @@ func judgeUninstall(seen traces, wish uninstallWish, home *cluster.Cluster) erro
 	if len(seen.Offloaded) > 0 && wish.pods != podsHome {
 		var drains []string
 		for _, peer := range seen.away {
-			drains = append(drains, fmt.Sprintf("spillway drain %s --context %s", peer, home.Context))
+			drains = append(drains, home.Ref().Spillway("drain", peer))
 		}
 		return console.Problemf("Repeat the command with --pods home, so that their controllers create new ones here (pods without a controller are lost); or move them before, with "+
 			strings.Join(drains, "; ")+".",

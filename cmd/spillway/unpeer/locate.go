@@ -54,7 +54,7 @@ func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha
 		if slices.Contains(unreachable, at) {
 			continue
 		}
-		c, err := connect(ctx, raw, name)
+		c, err := connect(ctx, raw, u.Wish.Remote.WithContext(name))
 		switch {
 		case err == nil && c.ID == u.Peering.Spec.ClusterID:
 			result = u.inspect(ctx, c)
@@ -79,8 +79,8 @@ func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha
 }
 
 // connect opens a context and reads the ID of its cluster.
-func connect(ctx context.Context, raw *clientcmdapi.Config, name string) (*cluster.Cluster, error) {
-	c, err := cluster.OpenContext(raw, name, "other cluster")
+func connect(ctx context.Context, raw *clientcmdapi.Config, ref cluster.KubeconfigRef) (*cluster.Cluster, error) {
+	c, err := cluster.OpenContext(raw, ref, "other cluster")
 	if err != nil {
 		return nil, err
 	}
@@ -128,21 +128,20 @@ func (u *Run) leftover() string {
 	if borrows(u.Peering) {
 		return u.leftoverAtProvider()
 	}
-	context, name := u.otherArguments()
-	return fmt.Sprintf("The consumer still has its Peering and its virtual node, which turns NotReady. To remove them: "+
-		"spillway unpeer --context %s%s", context, name)
+	ref, name := u.otherArguments()
+	return "The consumer still has its Peering and its virtual node, which turns NotReady. To remove them: " + ref.Spillway("unpeer") + name
 }
 
 func (u *Run) leftoverAtProvider() string { return providerKeeps(u.otherArguments()) }
 
-func providerKeeps(context, name string) string {
+func providerKeeps(ref cluster.KubeconfigRef, name string) string {
 	return fmt.Sprintf("The provider still has its Peering%s and the namespaces it made for the consumer. To remove them later: "+
-		"spillway unpeer --context %s%[1]s (or peer again, which takes them over)", name, context)
+		"%s%[1]s (or peer again, which takes them over)", name, ref.Spillway("unpeer"))
 }
 
 // otherArguments returns the context of the other cluster, and the name of its Peering after a space if that is known.
-func (u *Run) otherArguments() (context, name string) {
-	context = "CONTEXT"
+func (u *Run) otherArguments() (ref cluster.KubeconfigRef, name string) {
+	context := "CONTEXT"
 	switch {
 	case u.other.cluster != nil:
 		context = u.other.cluster.Context
@@ -157,5 +156,5 @@ func (u *Run) otherArguments() (context, name string) {
 	case u.Peering.Spec.API != nil:
 		name = " " + u.Peering.Spec.API.PeeringName
 	}
-	return context, name
+	return u.Wish.Remote.WithContext(context), name
 }

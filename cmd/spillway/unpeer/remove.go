@@ -34,7 +34,7 @@ func (u *Run) Remove(ctx context.Context, finding <-chan Located) error {
 		}
 		consumerRemoved := u.other.peering != nil && len(u.Remains) == 0
 		if consumerRemoved && u.Wish.Force && u.leftData(ctx, u.other.cluster, u.other.peering) {
-			u.Remains = append(u.Remains, providerKeeps(u.Home.Context, " "+u.Peering.Name), removalDeletesData)
+			u.Remains = append(u.Remains, providerKeeps(u.Home.Ref(), " "+u.Peering.Name), removalDeletesData)
 			u.sayRemains(u.other.cluster)
 			return nil
 		}
@@ -241,8 +241,7 @@ func (u *Run) late(ctx context.Context, c *cluster.Cluster, err error, what stri
 	if err == nil || !errors.Is(err, context.DeadlineExceeded) {
 		return cluster.Explain(c, "watch the removal", err)
 	}
-	do := fmt.Sprintf("The removal continues: run the same command again to watch it. If it does not end: kubectl --context %s -n %s logs "+
-		"deploy/spillway-controller", c.Context, v1alpha1.SystemNamespace)
+	do := "The removal continues: run the same command again to watch it. If it does not end: " + c.Ref().ControllerLogs()
 	// The controller was alive at the beginning; it may have died on the way.
 	if alive, why, aliveErr := cluster.Alive(context.WithoutCancel(ctx), c, false); aliveErr == nil && !alive {
 		what += "; and spillwayd has stopped working there: " + why

@@ -23,7 +23,7 @@ import (
 
 // Wish is what a user wants to be un-peered.
 type Wish struct {
-	Local, Remote cluster.Access
+	Local, Remote cluster.KubeconfigRef
 	remoteGiven   bool   // the user named the other cluster
 	Name          string // of the Peering; empty: the one with the remote, or the only one
 	borrowOnly    bool
@@ -113,7 +113,7 @@ func (w *Wish) complete() error {
 	if w.Timeout <= 0 {
 		return console.Usagef("Give a time like 60s or 2m.", "--timeout %s is not a time to wait", w.Timeout)
 	}
-	w.remoteGiven = w.Remote != cluster.Access{}
+	w.remoteGiven = w.Remote != cluster.KubeconfigRef{}
 	w.Remote = cluster.RemoteAccess(w.Local, w.Remote)
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }

@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// KubeconfigRef selects a cluster as --kubeconfig and --context do. An empty field means kubectl's default.
+//
+// Its methods build the commands that the CLI suggests, so that a copied command reaches the same cluster. They join
+// their args with spaces and do not quote them.
+type KubeconfigRef struct {
+	Kubeconfig string
+	Context    string
+}
+
+// WithContext returns a reference to another context of the same kubeconfig.
+func (r KubeconfigRef) WithContext(name string) KubeconfigRef {
+	r.Context = name
+	return r
+}
+
+// Kubectl returns a kubectl command for the cluster. The flags precede args.
+func (r KubeconfigRef) Kubectl(args ...string) string {
+	return strings.Join(slices.Concat([]string{"kubectl"}, r.flags("--"), args), " ")
+}
+
+// Spillway returns a spillway command for the cluster. The flags follow args.
+func (r KubeconfigRef) Spillway(args ...string) string {
+	return strings.Join(slices.Concat([]string{"spillway"}, args, r.flags("--")), " ")
+}
+
+// SpillwayWithRemote returns a spillway command that acts on two clusters.
+func (r KubeconfigRef) SpillwayWithRemote(remote KubeconfigRef, args ...string) string {
+	if remote.Kubeconfig == r.Kubeconfig {
+		remote.Kubeconfig = "" // --remote-kubeconfig defaults to --kubeconfig
+	}
+	return strings.Join(append([]string{r.Spillway(args...)}, remote.flags("--remote-")...), " ")
+}
+
+// ControllerLogs returns the command that prints the log of the cluster's controller.
+func (r KubeconfigRef) ControllerLogs() string {
+	return r.Kubectl("-n", v1alpha1.SystemNamespace, "logs", "deploy/"+ControllerName)
+}
+
+func (r KubeconfigRef) flags(prefix string) []string {
+	var flags []string
+	if r.Context != "" {
+		flags = append(flags, prefix+"context", shellQuote(r.Context))
+	}
+	if r.Kubeconfig != "" {
+		flags = append(flags, prefix+"kubeconfig", shellQuote(r.Kubeconfig))
+	}
+	return flags
+}
+
+func shellQuote(word string) string {
+	if !strings.ContainsAny(word, " '\"$&;|<>()*?`\\") {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
