@@ -11,7 +11,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -76,7 +76,7 @@ func TestDrain_SaysWhatHolds(t *testing.T) {
 		!strings.Contains(errs, "The peer stays closed") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
-	var result move.Outcome
+	var result drain.Result
 	if err := json.Unmarshal([]byte(out), &result); err != nil {
 		t.Fatal(err)
 	}

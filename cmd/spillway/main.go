@@ -32,7 +32,9 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/doctor"
 	"github.com/spillway-dev/spillway/cmd/spillway/explain"
 	"github.com/spillway-dev/spillway/cmd/spillway/install"
-	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/repatriate"
 	"github.com/spillway-dev/spillway/cmd/spillway/peer"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/cmd/spillway/status"
@@ -173,8 +175,8 @@ func commands(term console.Terminal) []*cobra.Command {
 	return []*cobra.Command{
 		peer.Command(term), unpeer.Command(term), showing, status.CheckCommand(term), explain.Command(term), doctor.Command(term), bench.Command(term),
 		install.Command(term), install.UpgradeCommand(term), install.RollbackCommand(term), uninstall.Command(term),
-		move.MigrateCommand(term), move.SwitchCommand(term), move.RepatriateCommand(term),
-		move.CordonCommand(term), move.UncordonCommand(term), move.DrainCommand(term),
+		migrate.Command(term), migrate.SwitchCommand(term), repatriate.Command(term),
+		drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term),
 		services.ExportCommand(term), services.UnexportCommand(term),
 		audit.Command(term), versionCommand(term), clidoc.Command(),
 	}

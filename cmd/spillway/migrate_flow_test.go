@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -69,7 +69,7 @@ func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 	done := map[types.UID]int{}
 	var group sync.WaitGroup
 	group.Go(func() {
-		_ = cluster.Follow(ctx, move.MigrationsOf(c, "shop"), metav1.ListOptions{}, func(found map[string]*v1alpha1.Migration) bool {
+		_ = cluster.Follow(ctx, migrate.MigrationsOf(c, "shop"), metav1.ListOptions{}, func(found map[string]*v1alpha1.Migration) bool {
 			for _, m := range found {
 				if m.Labels["told"] != "" || done[m.UID] == len(stages) {
 					continue
@@ -217,7 +217,7 @@ func TestSwitch_MovesAllInOneStep(t *testing.T) {
 	p := withShop(t)
 	p.Home.Put("/apis/apps/v1/namespaces/shop/statefulsets/db", clustertest.Stored("shop", "db", nil, map[string]any{}))
 	p.runMigrations(t, at(v1alpha1.MigrationMoving, 1, 3, ""), at(v1alpha1.MigrationCompleted, 1, 10, ""))
-	var result move.Outcome
+	var result migrate.Result
 	if err := json.Unmarshal([]byte(p.must(t, "switch", "namespace", "shop", "--to", "cloud", "-o", "json")), &result); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestMigrate_Steered(t *testing.T) {
 		c := p.Open(t, "home")
 		ctx := t.Context()
 		go func() {
-			_ = cluster.Follow(ctx, move.MigrationsOf(c, "shop"), cluster.Named(name), func(found map[string]*v1alpha1.Migration) bool {
+			_ = cluster.Follow(ctx, migrate.MigrationsOf(c, "shop"), cluster.Named(name), func(found map[string]*v1alpha1.Migration) bool {
 				m := found["shop/"+name]
 				if m.Generation == 1 || m.Spec.Paused && phase != v1alpha1.MigrationPaused {
 					return false

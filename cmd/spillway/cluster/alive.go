@@ -7,6 +7,7 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
@@ -83,6 +84,14 @@ func RequireController(ctx context.Context, c *Cluster) error {
 	}
 	if !alive {
 		return NoController(c, why)
+	}
+	return nil
+}
+
+// RequireControllerIfVisible is RequireController, but succeeds if the user may not read the controller's Lease.
+func RequireControllerIfVisible(ctx context.Context, c *Cluster) error {
+	if err := RequireController(ctx, c); !apierrors.IsForbidden(err) {
+		return err
 	}
 	return nil
 }

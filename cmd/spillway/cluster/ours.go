@@ -13,3 +13,6 @@ const (
 
 // AgentPort is where the agent of a node answers. The API server leads there: nodes/NODE:9640/proxy.
 const AgentPort = 9640
+
+// MoveFieldManager is the field manager of the commands that move pods.
+const MoveFieldManager = "spillway-cli-moves"

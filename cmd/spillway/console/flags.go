@@ -60,3 +60,15 @@ func (i *inverse) Set(text string) error {
 	*i = inverse(!yes)
 	return err
 }
+
+// WaitFlags holds --wait and --no-wait of a command that starts work which continues without it.
+type WaitFlags struct{ wait, noWait bool }
+
+// AddFlags registers both flags. condition completes the help text "wait and show the progress, until".
+func (w *WaitFlags) AddFlags(flags *pflag.FlagSet, condition string) {
+	flags.BoolVar(&w.wait, "wait", true, "wait and show the progress, until "+condition)
+	flags.BoolVar(&w.noWait, "no-wait", false, "do not wait until it ends; it continues by itself")
+}
+
+// Enabled reports whether the command should wait.
+func (w WaitFlags) Enabled() bool { return w.wait && !w.noWait }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -38,8 +38,8 @@ func (o *Overview) lookAtMoves(ctx context.Context, c *cluster.Cluster, peer str
 	for i := 0; migrations != nil && i < len(migrations.Items); i++ {
 		m := &migrations.Items[i]
 		o.addUnreadable(v1alpha1.MigrationKind, m)
-		if !move.IsOver(m) && (peer == "" || concerns(m, peer)) {
-			o.Migrations = append(o.Migrations, move.RowOf(m))
+		if !migrate.IsFinished(m) && (peer == "" || concerns(m, peer)) {
+			o.Migrations = append(o.Migrations, migrate.RowOf(m))
 		}
 	}
 	policies, err := cluster.MayRead(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
@@ -55,7 +55,7 @@ func (o *Overview) lookAtMoves(ctx context.Context, c *cluster.Cluster, peer str
 			o.Bursts = append(o.Bursts, burstOf(p))
 		}
 	}
-	slices.SortFunc(o.Migrations, func(a, b move.Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
+	slices.SortFunc(o.Migrations, func(a, b migrate.Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	slices.SortFunc(o.Bursts, func(a, b burstRow) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/internal/podstatus"
@@ -25,13 +25,13 @@ import (
 
 // Overview is what status prints.
 type Overview struct {
-	Context         string     `json:"context"`
-	Version         string     `json:"version,omitempty"` // of Spillway in the cluster
-	ControllerAlive bool       `json:"controllerAlive"`
-	ControllerWhy   string     `json:"controllerWhy,omitempty"` // why one thinks that no controller works
-	Peerings        []row      `json:"peerings"`
-	Migrations      []move.Row `json:"migrations,omitempty"` // that go on
-	Bursts          []burstRow `json:"bursts,omitempty"`
+	Context         string        `json:"context"`
+	Version         string        `json:"version,omitempty"` // of Spillway in the cluster
+	ControllerAlive bool          `json:"controllerAlive"`
+	ControllerWhy   string        `json:"controllerWhy,omitempty"` // why one thinks that no controller works
+	Peerings        []row         `json:"peerings"`
+	Migrations      []migrate.Row `json:"migrations,omitempty"` // that go on
+	Bursts          []burstRow    `json:"bursts,omitempty"`
 	// Policies are those that cannot be followed wholly: they name a peer that is not there, for example.
 	Policies []policyRow `json:"policies,omitempty"`
 	// ServiceProblems are conditions of ServiceExports and ServiceImports that report a fault.

@@ -18,7 +18,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/install"
-	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
 	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -162,7 +162,7 @@ func (u *uninstallRun) lookAtNodes(ctx context.Context, t *traces) error {
 				if peer := node.Labels[v1alpha1.LabelPeer]; !slices.Contains(t.away, peer) {
 					t.away = append(t.away, peer)
 				}
-				if move.AsksForPeer(pod) != "" && metav1.GetControllerOfNoCopy(pod) != nil {
+				if drain.SelectedPeer(pod) != "" && metav1.GetControllerOfNoCopy(pod) != nil {
 					t.Stranded = append(t.Stranded, pod.Namespace+"/"+pod.Name)
 				}
 			}

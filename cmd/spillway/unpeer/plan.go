@@ -11,7 +11,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -24,7 +24,7 @@ type fates struct {
 	Lost      []string     `json:"lost"`      // namespace/name of pods that nothing makes again
 	Finished  int          `json:"finished"`  // ended already; only their records go
 
-	Pending []move.StrandedPod `json:"pending,omitempty"` // of those made again: they find no place elsewhere
+	Pending []drain.StrandedPod `json:"pending,omitempty"` // of those made again: they find no place elsewhere
 
 	Migrations []string `json:"migrations,omitempty"` // namespace/name of those that have moved pods there, or do
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/cmd/spillway/move"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -276,7 +276,7 @@ func (u *Run) preview(ctx context.Context) error {
 	}
 	u.fates = judgePods(bound)
 	if len(u.fates.Elsewhere) > 0 {
-		if u.fates.Pending, u.fates.Migrations, err = move.Foresee(ctx, u.Home, u.Peering.Name, nodes); err != nil {
+		if u.fates.Pending, u.fates.Migrations, err = drain.PredictUnpeer(ctx, u.Home, u.Peering.Name, nodes); err != nil {
 			return err
 		}
 	}

@@ -1,4 +1,8 @@
-package move
+// Package drain implements `spillway drain`, `spillway cordon` and `spillway uncordon`.
+//
+// The commands mark a peer's virtual nodes unschedulable and evict their pods; workload controllers create the
+// replacements.
+package drain
 
 import (
 	"context"
@@ -51,7 +55,7 @@ type drainRun struct {
 	left  []string
 }
 
-func DrainCommand(term console.Terminal) *cobra.Command {
+func Command(term console.Terminal) *cobra.Command {
 	var wish drainWish
 	cmd := &cobra.Command{
 		Use:   "drain PEER",
@@ -104,13 +108,13 @@ func runDrain(ctx context.Context, term console.Terminal, wish drainWish) error 
 	defer cancel()
 	d := &drainRun{wish: wish, steps: console.NewSteps(term, wish.format)}
 	err := d.run(ctx)
-	result := Outcome{Command: "drain", DryRun: wish.dryRun, Nodes: nodeNames(d.nodes), Drain: &drainOutcome{Pods: len(d.plan.evict), Gone: d.gone,
+	result := Result{Command: "drain", DryRun: wish.dryRun, Nodes: nodeNames(d.nodes), Drain: &drainOutcome{Pods: len(d.plan.evict), Gone: d.gone,
 		Ignored: d.plan.ignored, Bare: d.plan.bare, Jobs: d.plan.jobs, Stranded: d.plan.stuck, Waiting: d.left}}
 	return console.Finish(term, d.steps, wish.format, &result, err)
 }
 
-// Foresee says which pods of a peer that goes for good would have successors that could go nowhere else, and which Migrations lose it.
-func Foresee(ctx context.Context, c *cluster.Cluster, peer string, nodes []corev1.Node) (stuck []StrandedPod, migrations []string, err error) {
+// PredictUnpeer says which pods of a peer that goes for good would have successors that could go nowhere else, and which Migrations lose it.
+func PredictUnpeer(ctx context.Context, c *cluster.Cluster, peer string, nodes []corev1.Node) (stuck []StrandedPod, migrations []string, err error) {
 	d := &drainRun{home: c, wish: drainWish{peer: peer}, nodes: nodes}
 	if err := d.gather(ctx); err != nil {
 		return nil, nil, err
@@ -252,4 +256,23 @@ func (d *drainRun) gatherPolicies(ctx context.Context) error {
 		d.facts.namespaces[ns] = g
 	}
 	return nil
+}
+
+// Result is what drain, cordon and uncordon print with -o json or yaml.
+type Result struct {
+	Command string          `json:"command"`
+	OK      bool            `json:"ok"`
+	Changed bool            `json:"changed"` // something was written to the cluster
+	DryRun  bool            `json:"dryRun,omitempty"`
+	Drain   *drainOutcome   `json:"drain,omitempty"`
+	Nodes   []string        `json:"nodes,omitempty"` // cordoned or uncordoned
+	Steps   []console.Step  `json:"steps"`
+	Error   *console.Mishap `json:"error,omitempty"`
+	Seconds float64         `json:"seconds"`
+}
+
+// Ended records the steps and the error of the command.
+func (r *Result) Ended(s *console.Steps, failure *console.Mishap) {
+	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Took())
+	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
 }

@@ -1,8 +1,8 @@
-// Package move has the commands that decide where pods run: migrate, switch, repatriate, drain, cordon and uncordon.
+// Package migrate implements `spillway migrate` and `spillway switch`.
 //
-// They write Migrations and taints, or evict pods under their budgets; the controllers choose the new places. What a Migration may do is
-// judged by provider/placement/migration, as the controller judges it.
-package move
+// The commands create and patch Migrations and watch their progress; the controller moves the pods. The preflight
+// check is that of provider/placement/migration, which the controller also runs.
+package migrate
 
 import (
 	"context"
@@ -27,7 +27,7 @@ type migrateWish struct {
 	gates     gateFlags
 	spec      v1alpha1.MigrationSpec // made from all of the above
 	dryRun    bool
-	wait      waiting
+	wait      console.WaitFlags
 	format    string
 
 	allowUnreachable bool
@@ -47,17 +47,7 @@ func (d destination) name() string {
 	return d.peer
 }
 
-// waiting says whether a command stays until what it began has ended.
-type waiting struct{ wait, noWait bool }
-
-func (w *waiting) addFlags(flags *pflag.FlagSet, what string) {
-	flags.BoolVar(&w.wait, "wait", true, "wait and show the progress, until "+what)
-	flags.BoolVar(&w.noWait, "no-wait", false, "do not wait until it ends; it continues by itself")
-}
-
-func (w waiting) stays() bool { return w.wait && !w.noWait }
-
-func MigrateCommand(term console.Terminal) *cobra.Command {
+func Command(term console.Terminal) *cobra.Command {
 	wish := migrateWish{command: "migrate"}
 	var all bool
 	var selector, to string
@@ -124,13 +114,13 @@ func (w *migrateWish) addFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&w.allowUnreachable, "allow-unreachable", false,
 		"move pods even if a cloud load balancer, or a network policy under Cilium, would cut them off in the peer")
 	console.DryRunVar(flags, &w.dryRun, "only say what would move, what goes along, and what would break")
-	w.wait.addFlags(flags, "everything has moved")
+	w.wait.AddFlags(flags, "everything has moved")
 	flags.StringVarP(&w.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
 }
 
 // complete checks the flags and makes the spec of the Migration.
 func (w *migrateWish) complete(flags *pflag.FlagSet, to string) (err error) {
-	if err := checkNamespace(w.namespace); err != nil {
+	if err := cluster.CheckNamespace(w.namespace); err != nil {
 		return err
 	}
 	if err := checkMigrationName(w.name); err != nil {
@@ -205,27 +195,22 @@ func runMigrate(ctx context.Context, term console.Terminal, wish migrateWish) er
 	return console.Finish(term, m.steps, wish.format, &result, err)
 }
 
-// Outcome is what the commands that move things print with -o json or yaml.
-type Outcome struct {
+// Result is what the commands of this package print with -o json or yaml.
+type Result struct {
 	Command   string          `json:"command"`
 	OK        bool            `json:"ok"`
 	Changed   bool            `json:"changed"` // something was written to the cluster
 	DryRun    bool            `json:"dryRun,omitempty"`
 	Migration *Row            `json:"migration,omitempty"`
 	Check     *foresight      `json:"check,omitempty"`    // what would move where
-	Replaces  []string        `json:"replaces,omitempty"` // Migrations that the new one takes the place of
-	Drain     *drainOutcome   `json:"drain,omitempty"`
-	Return    *returnOutcome  `json:"return,omitempty"`
-	Nodes     []string        `json:"nodes,omitempty"` // cordoned or uncordoned
+	Replaces  []string        `json:"replaces,omitempty"` // Migrations that the new one supersedes
 	Steps     []console.Step  `json:"steps"`
 	Error     *console.Mishap `json:"error,omitempty"`
 	Seconds   float64         `json:"seconds"`
 }
 
-// Ended adds how the command went.
-func (o *Outcome) Ended(s *console.Steps, bad *console.Mishap) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Took())
-	if o.Steps == nil {
-		o.Steps = []console.Step{}
-	}
+// Ended records the steps and the error of the command.
+func (r *Result) Ended(s *console.Steps, failure *console.Mishap) {
+	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Took())
+	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
 }

@@ -1,4 +1,7 @@
-package move
+// Package repatriate implements `spillway repatriate`.
+//
+// The command annotates bursting OffloadPolicies and waits until the controller has moved their pods home.
+package repatriate
 
 import (
 	"context"
@@ -31,7 +34,7 @@ type repatriateWish struct {
 	namespace     string
 	allNamespaces bool
 	names         []string // of policies; none: all that burst
-	wait          waiting
+	wait          console.WaitFlags
 	timeout       time.Duration
 	format        string
 }
@@ -64,7 +67,7 @@ type repatriateRun struct {
 	result   returnOutcome
 }
 
-func RepatriateCommand(term console.Terminal) *cobra.Command {
+func Command(term console.Terminal) *cobra.Command {
 	var wish repatriateWish
 	cmd := &cobra.Command{
 		Use:   "repatriate [POLICY…]",
@@ -95,7 +98,7 @@ The command says which pods stay, and why. Pods of Jobs end where they are.`,
 	flags.SortFlags = false
 	flags.StringVarP(&wish.namespace, "namespace", "n", "", "namespace of the policies (default: that of the context)")
 	flags.BoolVarP(&wish.allNamespaces, "all-namespaces", "A", false, "the policies of all namespaces")
-	wish.wait.addFlags(flags, "all are home")
+	wish.wait.AddFlags(flags, "all are home")
 	flags.DurationVar(&wish.timeout, "timeout", 10*time.Minute, "how long to wait until it ends")
 	flags.StringVarP(&wish.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
 	cluster.AddFlags(flags, &wish.local, nil)
@@ -103,7 +106,7 @@ The command says which pods stay, and why. Pods of Jobs end where they are.`,
 }
 
 func (w repatriateWish) check() error {
-	if err := checkNamespace(w.namespace); err != nil {
+	if err := cluster.CheckNamespace(w.namespace); err != nil {
 		return err
 	}
 	if w.allNamespaces && (w.namespace != "" || len(w.names) > 0) {
@@ -120,7 +123,7 @@ func runRepatriate(ctx context.Context, term console.Terminal, wish repatriateWi
 	defer cancel()
 	r := &repatriateRun{wish: wish, steps: console.NewSteps(term, wish.format), meant: map[string]bool{}, virtual: map[string]bool{}}
 	err := r.run(ctx)
-	return console.Finish(term, r.steps, wish.format, &Outcome{Command: "repatriate", Return: &r.result}, err)
+	return console.Finish(term, r.steps, wish.format, &Result{Command: "repatriate", Return: &r.result}, err)
 }
 
 func (r *repatriateRun) run(ctx context.Context) error {
@@ -135,7 +138,7 @@ func (r *repatriateRun) run(ctx context.Context) error {
 	if err := r.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Reach(ctx, home) }); err != nil {
 		return err
 	}
-	if err := r.steps.Run("a controller works", func() (string, error) { return "", someController(ctx, home) }); err != nil {
+	if err := r.steps.Run("a controller works", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 		return err
 	}
 	list, err := home.Policies(namespace).List(ctx, metav1.ListOptions{})
@@ -150,7 +153,7 @@ func (r *repatriateRun) run(ctx context.Context) error {
 	if err := r.ask(ctx, meant); err != nil {
 		return err
 	}
-	if !r.wish.wait.stays() {
+	if !r.wish.wait.Enabled() {
 		r.steps.Headline("They come home as far as there is room. To see their progress: %s, %s",
 			home.Flags.Kubectl("describe offloadpolicies"), home.Flags.Spillway("explain pod/NAME"))
 		return nil
@@ -203,7 +206,7 @@ func (r *repatriateRun) ask(ctx context.Context, meant []*v1alpha1.OffloadPolicy
 	for _, p := range meant {
 		name := p.Namespace + "/" + p.Name
 		err := r.steps.Run("OffloadPolicy "+name+" is asked", func() (string, error) {
-			_, err := r.home.Policies(p.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: managerMoves})
+			_, err := r.home.Policies(p.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 			return "", cluster.Explain(r.home, "write OffloadPolicy "+name, err)
 		})
 		if err != nil {
@@ -305,4 +308,21 @@ func (r *repatriateRun) stay(ctx context.Context, away map[string]int) error {
 	}
 	return console.Problemf("They come home later, when there is room. To see where a pod is: "+r.home.Flags.Spillway("explain pod/NAME -n NAMESPACE"),
 		"%d of %s came home; there stay %s", r.result.Home, console.Plural(r.result.Pods, "pod"), strings.Join(lines, "; "))
+}
+
+// Result is what repatriate prints with -o json or yaml.
+type Result struct {
+	Command string          `json:"command"`
+	OK      bool            `json:"ok"`
+	Changed bool            `json:"changed"` // something was written to the cluster
+	Return  *returnOutcome  `json:"return,omitempty"`
+	Steps   []console.Step  `json:"steps"`
+	Error   *console.Mishap `json:"error,omitempty"`
+	Seconds float64         `json:"seconds"`
+}
+
+// Ended records the steps and the error of the command.
+func (r *Result) Ended(s *console.Steps, failure *console.Mishap) {
+	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Took())
+	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
 }

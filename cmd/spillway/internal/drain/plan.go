@@ -1,4 +1,4 @@
-package move
+package drain
 
 import (
 	"cmp"
@@ -94,7 +94,7 @@ func planDrain(f drainFacts) drainPlan {
 // stranded says why the successor of a pod could only go to the peer that is drained; empty when it could go elsewhere, as far as
 // policies and Migrations say: whether there is room is for the scheduler.
 func (f drainFacts) stranded(pod *corev1.Pod) string {
-	if AsksForPeer(pod) == f.peer {
+	if SelectedPeer(pod) == f.peer {
 		return "its own node selector asks for that peer"
 	}
 	ns := f.namespaces[pod.Namespace]
@@ -130,9 +130,9 @@ func (f drainFacts) stranded(pod *corev1.Pod) string {
 	return why
 }
 
-// AsksForPeer is the peer that a pod's author has chosen by a node selector; empty: none. Where Spillway has chosen the place, the selector may be
+// SelectedPeer is the peer that a pod's author has chosen by a node selector; empty: none. Where Spillway has chosen the place, the selector may be
 // its own, which the next pod does not have.
-func AsksForPeer(pod *corev1.Pod) string {
+func SelectedPeer(pod *corev1.Pod) string {
 	if migration.Placed(pod) {
 		return ""
 	}

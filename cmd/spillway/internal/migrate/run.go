@@ -1,4 +1,4 @@
-package move
+package migrate
 
 import (
 	"context"
@@ -16,9 +16,6 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// managerMoves is the field manager of what the commands that move pods write.
-const managerMoves = "spillway-cli-moves"
-
 // migrateRun is one run of migrate or switch.
 type migrateRun struct {
 	wish       migrateWish
@@ -30,8 +27,8 @@ type migrateRun struct {
 	facts      migrateFacts
 }
 
-func (m *migrateRun) outcome() Outcome {
-	result := Outcome{Command: m.wish.command, DryRun: m.wish.dryRun, Check: m.check, Replaces: m.superseded}
+func (m *migrateRun) outcome() Result {
+	result := Result{Command: m.wish.command, DryRun: m.wish.dryRun, Check: m.check, Replaces: m.superseded}
 	if m.migration != nil {
 		r := RowOf(m.migration)
 		result.Migration = &r
@@ -49,7 +46,7 @@ func (m *migrateRun) run(ctx context.Context) error {
 		return err
 	}
 	if !m.wish.dryRun {
-		if err := m.steps.Run("a controller works", func() (string, error) { return "", someController(ctx, home) }); err != nil {
+		if err := m.steps.Run("a controller works", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 			return err
 		}
 	}
@@ -69,15 +66,6 @@ func (m *migrateRun) run(ctx context.Context) error {
 		return nil
 	}
 	return m.do(ctx)
-}
-
-// someController is cluster.RequireController for those who may not read its Lease too: they find out by waiting.
-func someController(ctx context.Context, c *cluster.Cluster) error {
-	err := cluster.RequireController(ctx, c)
-	if apierrors.IsForbidden(err) {
-		return nil
-	}
-	return err
 }
 
 // look reads what the Migration is judged by, and judges what the user gave.
@@ -129,7 +117,7 @@ func (m *migrateRun) judge(ctx context.Context) error {
 // do makes the Migration and follows it.
 func (m *migrateRun) do(ctx context.Context) error {
 	err := m.steps.Run("Migration "+m.migration.Name, func() (string, error) {
-		got, err := m.home.Migrations(m.migration.Namespace).Create(ctx, m.migration, metav1.CreateOptions{FieldManager: managerMoves})
+		got, err := m.home.Migrations(m.migration.Namespace).Create(ctx, m.migration, metav1.CreateOptions{FieldManager: cluster.MoveFieldManager})
 		if err != nil {
 			return "", cluster.Explain(m.home, "make Migration "+m.migration.Name, err)
 		}
@@ -141,7 +129,7 @@ func (m *migrateRun) do(ctx context.Context) error {
 	}
 	watched := &follower{steps: m.steps, home: m.home, migration: m.migration, each: func(now *v1alpha1.Migration) { m.supersede(ctx, now) }}
 	defer func() { m.migration = watched.migration }()
-	if !m.wish.wait.stays() {
+	if !m.wish.wait.Enabled() {
 		return m.leave(ctx, watched)
 	}
 	if err = watched.toTheEnd(ctx); err == nil {
@@ -161,7 +149,7 @@ const beginTimeout = 30 * time.Second
 func (m *migrateRun) leave(ctx context.Context, watched *follower) error {
 	ctx, cancel := context.WithTimeout(ctx, beginTimeout)
 	defer cancel()
-	err := watched.until(ctx, "begins", func(now *v1alpha1.Migration) bool { return begun(now) || IsOver(now) })
+	err := watched.until(ctx, "begins", func(now *v1alpha1.Migration) bool { return begun(now) || IsFinished(now) })
 	late := errors.Is(err, context.DeadlineExceeded)
 	if err != nil && !late {
 		return err

@@ -1,4 +1,4 @@
-package move
+package migrate
 
 import (
 	"cmp"
@@ -26,7 +26,7 @@ type controlWish struct {
 	local           cluster.KubeconfigRef
 	namespace, name string
 	allNamespaces   bool
-	wait            waiting // of those that change it
+	wait            console.WaitFlags // of those that change it
 	format          string
 }
 
@@ -79,7 +79,7 @@ func controlCommand(cmd *cobra.Command, wish *controlWish, do func(context.Conte
 }
 
 func (w *controlWish) check() error {
-	if err := checkNamespace(w.namespace); err != nil {
+	if err := cluster.CheckNamespace(w.namespace); err != nil {
 		return err
 	}
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
@@ -154,7 +154,7 @@ func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migratio
 	} else if what := whatNext(ref, m); what != "" {
 		fmt.Fprintf(&text, "  → %s\n", what)
 	}
-	if m.Status.StepTime != nil && !IsOver(m) {
+	if m.Status.StepTime != nil && !IsFinished(m) {
 		fmt.Fprintf(&text, "  this step began %s ago\n", duration.HumanDuration(now.Sub(m.Status.StepTime.Time)))
 	}
 	for _, c := range m.Status.Conditions {

@@ -1,4 +1,4 @@
-package move
+package migrate
 
 import (
 	"fmt"
@@ -132,14 +132,6 @@ func parseSteps(text string) ([]int32, error) {
 		return nil, console.Usagef(how, "%d steps are more than the %d that a Migration may have", len(steps), maxSteps)
 	}
 	return steps, nil
-}
-
-// checkNamespace refuses what cannot be the name of a namespace; empty is that of the context.
-func checkNamespace(name string) error {
-	if name != "" && len(validation.IsDNS1123Label(name)) > 0 {
-		return console.Usagef("Use lower-case letters, digits and hyphens.", "%q cannot be the name of a namespace", name)
-	}
-	return nil
 }
 
 // checkMigrationName refuses what cannot be the name of a Migration; empty is one that is made up.

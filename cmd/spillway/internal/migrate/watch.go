@@ -1,4 +1,4 @@
-package move
+package migrate
 
 import (
 	"cmp"
@@ -32,7 +32,7 @@ type follower struct {
 
 // toTheEnd follows until the Migration has ended or paused.
 func (f *follower) toTheEnd(ctx context.Context) error {
-	return f.until(ctx, "ends", func(now *v1alpha1.Migration) bool { return IsOver(now) || stopped(now) })
+	return f.until(ctx, "ends", func(now *v1alpha1.Migration) bool { return IsFinished(now) || stopped(now) })
 }
 
 // stopped says whether m stands still until somebody does something.
@@ -110,7 +110,7 @@ func progressWords(m *v1alpha1.Migration, bar bool) string {
 	}
 	steps := stepsOf(m)
 	told := strings.HasPrefix(afterPhase(m.Status.Message), "step ")
-	if at := m.Status.Step; at >= 1 && int(at) <= len(steps) && !told && !IsOver(m) && m.Status.Phase != v1alpha1.MigrationRollingBack {
+	if at := m.Status.Step; at >= 1 && int(at) <= len(steps) && !told && !IsFinished(m) && m.Status.Phase != v1alpha1.MigrationRollingBack {
 		parts = append(parts, fmt.Sprintf("step %d of %d (%d %%)", at, len(steps), steps[at-1]))
 	}
 	text := string(phaseOf(m))
@@ -135,7 +135,7 @@ func verdictOn(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 	case m.Status.Phase == v1alpha1.MigrationRefused:
 		return console.Problemf("Nothing has moved. Correct that and migrate again; delete this one: "+ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
 			"the Migration %s was refused: %s", m.Name, whyOf(m))
-	case m.Status.Phase == v1alpha1.MigrationRolledBack && IsOver(m):
+	case m.Status.Phase == v1alpha1.MigrationRolledBack && IsFinished(m):
 		return console.Problemf("Everything is back where it was. Correct that and migrate again; for details: "+ref.Kubectl("-n", m.Namespace, "describe migration", m.Name),
 			"the Migration %s was rolled back: %s", m.Name, whyOf(m))
 	case stopped(m):

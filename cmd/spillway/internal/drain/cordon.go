@@ -1,4 +1,4 @@
-package move
+package drain
 
 import (
 	"context"
@@ -52,7 +52,7 @@ func cordoning(term console.Terminal, wish cordonWish, cmd *cobra.Command) *cobr
 		}
 		s := console.NewSteps(term, wish.format)
 		nodes, err := runCordon(cmd.Context(), s, wish)
-		return console.Finish(term, s, wish.format, &Outcome{Command: cmd.Name(), DryRun: wish.dryRun, Nodes: nodes}, err)
+		return console.Finish(term, s, wish.format, &Result{Command: cmd.Name(), DryRun: wish.dryRun, Nodes: nodes}, err)
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
@@ -137,7 +137,7 @@ func cordonNodes(ctx context.Context, c *cluster.Cluster, s *console.Steps, node
 			if !shut {
 				patch = `{"spec":{"unschedulable":null}}`
 			}
-			_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(patch), metav1.PatchOptions{FieldManager: managerMoves})
+			_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(patch), metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 			if err != nil {
 				return "", cluster.Explain(c, "change node "+nodes[i].Name, err)
 			}

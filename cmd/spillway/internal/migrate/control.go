@@ -1,4 +1,4 @@
-package move
+package migrate
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func steerCommand(term console.Terminal, cmd *cobra.Command, s steering) *cobra.
 		result := r.outcome(s)
 		return console.Finish(term, r.steps, wish.format, &result, err)
 	})
-	wish.wait.addFlags(cmd.Flags(), "it has "+s.what)
+	wish.wait.AddFlags(cmd.Flags(), "it has "+s.what)
 	return cmd
 }
 
@@ -48,8 +48,8 @@ type steerRun struct {
 	m     *v1alpha1.Migration // nil: it was not found
 }
 
-func (r *steerRun) outcome(s steering) Outcome {
-	result := Outcome{Command: "migrate " + s.name}
+func (r *steerRun) outcome(s steering) Result {
+	result := Result{Command: "migrate " + s.name}
 	if r.m != nil {
 		row := RowOf(r.m)
 		result.Migration = &row
@@ -64,7 +64,7 @@ func (r *steerRun) run(ctx context.Context, s steering) (err error) {
 	if err := s.refusal(r.home.Flags, r.m); err != nil {
 		return err
 	}
-	if err := someController(ctx, r.home); err != nil {
+	if err := cluster.RequireControllerIfVisible(ctx, r.home); err != nil {
 		return err
 	}
 	for _, w := range s.writes(r.m) {
@@ -72,7 +72,7 @@ func (r *steerRun) run(ctx context.Context, s steering) (err error) {
 			return err
 		}
 	}
-	if !r.wish.wait.stays() {
+	if !r.wish.wait.Enabled() {
 		r.steps.Headline("It continues without this command. To see its progress: %s", subcommand(r.home.Flags, "status", r.m))
 		return nil
 	}
@@ -94,7 +94,7 @@ func (r *steerRun) run(ctx context.Context, s steering) (err error) {
 func (r *steerRun) patch(ctx context.Context, w steerWrite) error {
 	return r.steps.Run(w.says, func() (string, error) {
 		got, err := r.home.Migrations(r.m.Namespace).Patch(ctx, r.m.Name, types.MergePatchType, []byte(`{"spec":`+w.spec+`}`),
-			metav1.PatchOptions{FieldManager: managerMoves})
+			metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 		if err != nil {
 			return "", cluster.Explain(r.home, "change Migration "+r.m.Name, err)
 		}
@@ -106,7 +106,7 @@ func (r *steerRun) patch(ctx context.Context, w steerWrite) error {
 // notEnded refuses what an ended Migration cannot do any more.
 func notEnded(verb string) func(cluster.KubeconfigRef, *v1alpha1.Migration) error {
 	return func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
-		if IsOver(m) {
+		if IsFinished(m) {
 			return console.Problemf("Create another with spillway migrate, or undo a completed one: "+subcommand(ref, "rollback", m),
 				"the Migration %s is %s: there is nothing to %s", m.Name, phaseOf(m), verb)
 		}
@@ -129,7 +129,7 @@ divided between both places. The command waits until no pod is moving.`,
 		refusal: notEnded("pause"),
 		writes:  func(*v1alpha1.Migration) []steerWrite { return []steerWrite{{"it is to pause", `{"paused":true}`}} },
 		what:    "paused",
-		enough:  func(now *v1alpha1.Migration) bool { return stopped(now) || IsOver(now) },
+		enough:  func(now *v1alpha1.Migration) bool { return stopped(now) || IsFinished(now) },
 		verdict: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 			if stopped(m) {
 				return nil
@@ -168,7 +168,7 @@ again.`,
 			return []steerWrite{goOn}
 		},
 		what:    "ended",
-		enough:  func(now *v1alpha1.Migration) bool { return IsOver(now) || stopped(now) },
+		enough:  func(now *v1alpha1.Migration) bool { return IsFinished(now) || stopped(now) },
 		verdict: verdictOn,
 		done:    func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string { return console.Sentence(endWords(m)) },
 	})
@@ -198,7 +198,7 @@ You cannot undo it: to move again, create another Migration.`,
 		},
 		what: "been rolled back",
 		enough: func(now *v1alpha1.Migration) bool {
-			return IsOver(now) && now.Status.Phase != v1alpha1.MigrationCompleted
+			return IsFinished(now) && now.Status.Phase != v1alpha1.MigrationCompleted
 		},
 		verdict: func(cluster.KubeconfigRef, *v1alpha1.Migration) error { return nil },
 		done: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string {

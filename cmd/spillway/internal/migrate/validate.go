@@ -1,4 +1,4 @@
-package move
+package migrate
 
 import (
 	"fmt"
@@ -113,7 +113,7 @@ func (f migrateFacts) judgeOthers(all []workload, ref cluster.KubeconfigRef) (su
 		shared := slices.IndexFunc(theirs, is)
 		switch {
 		case shared < 0 || other.DeletionTimestamp != nil:
-		case !IsOver(other):
+		case !IsFinished(other):
 			return nil, console.Problemf("Wait until it ends, or go back: "+subcommand(ref, "status", other)+"; "+subcommand(ref, "rollback", other),
 				"the Migration %q moves %s already (%s)", other.Name, words(theirs[shared]), phaseOf(other))
 		case !slices.ContainsFunc(theirs, func(n v1alpha1.WorkloadName) bool { return !is(n) }):
@@ -147,8 +147,8 @@ func phaseOf(m *v1alpha1.Migration) v1alpha1.MigrationPhase {
 	return m.Status.Phase
 }
 
-// IsOver says whether m has come to an end, and has seen all that was wished of it. A completed one that is to be rolled back has not.
-func IsOver(m *v1alpha1.Migration) bool {
+// IsFinished says whether m has come to an end, and has seen all that was wished of it. A completed one that is to be rolled back has not.
+func IsFinished(m *v1alpha1.Migration) bool {
 	if m.Status.ObservedGeneration < m.Generation {
 		return false
 	}

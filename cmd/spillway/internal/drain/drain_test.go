@@ -1,7 +1,6 @@
-package move
+package drain
 
 import (
-	"bytes"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 	"github.com/spillway-dev/spillway/internal/golden"
 	"github.com/spillway-dev/spillway/peering/policy"
@@ -58,20 +56,7 @@ func drained(f drainFacts) string {
 	return text
 }
 
-// shown is what migrate status prints of a Migration, and how migrate ends with it.
-func shown(t *testing.T, change func(*v1alpha1.Migration)) string {
-	var text bytes.Buffer
-	m := clustertest.Migrated(change)
-	if err := printMigration(&text, cluster.KubeconfigRef{}, m, clustertest.Ago(0).Time); err != nil {
-		t.Fatal(err)
-	}
-	if err := verdictOn(cluster.KubeconfigRef{}, m); err != nil {
-		text.WriteString("error: " + err.Error() + "\n")
-	}
-	return text.String()
-}
-
-func moves(t *testing.T) map[string]string {
+func planCases() map[string]string {
 	always := v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "cloud"}, {Name: "west"}}}
 	onlyWeb := func(pods []corev1.Pod) {
 		for i := range pods {
@@ -92,30 +77,11 @@ func moves(t *testing.T) map[string]string {
 		"drain, another peer is no choice": drained(manyPods(onlyWeb).ruled(always, nil, "north")),
 		"drain, a Migration holds":         drained(stays),
 		"drain, a Migration takes away":    drained(goes),
-		"status, gating":                   shown(t, func(*v1alpha1.Migration) {}),
-		"status, moving": shown(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Message = v1alpha1.MigrationMoving, "step 2 of 3 (50%): 6 of 7 pods are there"
-		}),
-		"status, new": shown(t, func(m *v1alpha1.Migration) { m.Status = v1alpha1.MigrationStatus{} }),
-		"status, paused": shown(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Message = v1alpha1.MigrationPaused, "paused: step 2 of 3 (50%): 12 % of the requests failed"
-		}),
-		"status, rolling back": shown(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Message = v1alpha1.MigrationRollingBack, "rolls back: 3 of 13 pods are Ready where they were"
-		}),
-		"status, rolled back": shown(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Message = v1alpha1.MigrationRolledBack, "" }),
-		"status, refused": shown(t, func(m *v1alpha1.Migration) {
-			m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationRefused, Message: "no room"}
-		}),
-		"status, completed": shown(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Step, m.Status.Workloads[0].Moved = v1alpha1.MigrationCompleted, 3, 10
-		}),
-		"status, to roll back": shown(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Generation = v1alpha1.MigrationCompleted, 2 }),
 	}
 }
 
-// TestMoves compares what drain and migrate say with testdata/moves.txtar.
-func TestMoves(t *testing.T) { golden.Compare(t, "moves", moves(t)) }
+// TestPlan compares the printed plans with testdata/plan.txtar.
+func TestPlan(t *testing.T) { golden.Compare(t, "plan", planCases()) }
 
 func TestEvictions_NeverMoreThanAllowed(t *testing.T) {
 	f := manyPods(nil)
@@ -151,39 +117,14 @@ func TestEvictions_NeverMoreThanAllowed(t *testing.T) {
 	}
 }
 
-func TestNameFor(t *testing.T) {
-	named := func(names ...string) (c v1alpha1.WorkloadChoice) {
-		for _, name := range names {
-			c.Names = append(c.Names, v1alpha1.WorkloadName{Name: name})
-		}
-		return c
-	}
-	for want, row := range map[string]struct {
-		choice v1alpha1.WorkloadChoice
-		peer   string
-	}{
-		"web-to-cloud":             {named("web"), "cloud"},
-		"web-and-2-more-to-home":   {named("web", "b", "c"), ""},
-		"shop-to-cloud":            {v1alpha1.WorkloadChoice{All: true}, "cloud"},
-		"selection-to-cloud":       {v1alpha1.WorkloadChoice{Selector: &metav1.LabelSelector{}}, "cloud"},
-		"taken-to-cloud-3":         {named("taken"), "cloud"},
-		"www-example-org-to-cloud": {named("www.example.org"), "cloud"},
-	} {
-		taken := func(name string) bool { return name == "taken-to-cloud" || name == "taken-to-cloud-2" }
-		if got := nameFor(row.choice, "shop", destination{peer: row.peer}, taken); got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-}
-
-// TestAsksForPeer: a selector that Spillway wrote, to divide a workload for example, is none of the pod's author.
-func TestAsksForPeer(t *testing.T) {
+// TestSelectedPeer: a selector that Spillway wrote, to divide a workload for example, is none of the pod's author.
+func TestSelectedPeer(t *testing.T) {
 	pod := &corev1.Pod{Spec: corev1.PodSpec{NodeSelector: map[string]string{v1alpha1.LabelPeer: "cloud"}}}
-	if got := AsksForPeer(pod); got != "cloud" {
+	if got := SelectedPeer(pod); got != "cloud" {
 		t.Errorf("by its author: %q", got)
 	}
 	pod.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration shop/go keeps 50% of deployment/web in cloud: this one goes to cloud"}
-	if got := AsksForPeer(pod); got != "" {
+	if got := SelectedPeer(pod); got != "" {
 		t.Errorf("by Spillway: %q", got)
 	}
 }

@@ -1,0 +1,27 @@
+package drain
+
+import (
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+func TestDrain_Residency(t *testing.T) {
+	for selector, stuck := range map[string]int{"region=us": 0, "region=eu": 2} {
+		d := &drainRun{home: clustertest.NewWithResidency(t, selector).Open(t, "home"), facts: manyPods(func(pods []corev1.Pod) {
+			pods[0].Spec.ImagePullSecrets = []corev1.LocalObjectReference{{Name: "keys"}} // its successor runs at home
+		})}
+		d.facts.others = []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: "edge"}}}}
+		if err := d.gatherPolicies(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if plan := planDrain(d.facts); len(plan.stuck) != stuck || stuck > 0 && !strings.Contains(plan.stuck[0].Why, "may not use peer edge") {
+			t.Errorf("%s: stuck are %+v, want %d", selector, plan.stuck, stuck)
+		}
+	}
+}

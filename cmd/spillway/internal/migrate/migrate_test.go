@@ -1,0 +1,76 @@
+package migrate
+
+import (
+	"bytes"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
+	"github.com/spillway-dev/spillway/internal/golden"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// shown is what migrate status prints of a Migration, and how migrate ends with it.
+func shown(t *testing.T, change func(*v1alpha1.Migration)) string {
+	var text bytes.Buffer
+	m := clustertest.Migrated(change)
+	if err := printMigration(&text, cluster.KubeconfigRef{}, m, clustertest.Ago(0).Time); err != nil {
+		t.Fatal(err)
+	}
+	if err := verdictOn(cluster.KubeconfigRef{}, m); err != nil {
+		text.WriteString("error: " + err.Error() + "\n")
+	}
+	return text.String()
+}
+
+// TestStatus compares the output of migrate status with testdata/status.txtar.
+func TestStatus(t *testing.T) {
+	golden.Compare(t, "status", map[string]string{
+		"status, gating": shown(t, func(*v1alpha1.Migration) {}),
+		"status, moving": shown(t, func(m *v1alpha1.Migration) {
+			m.Status.Phase, m.Status.Message = v1alpha1.MigrationMoving, "step 2 of 3 (50%): 6 of 7 pods are there"
+		}),
+		"status, new": shown(t, func(m *v1alpha1.Migration) { m.Status = v1alpha1.MigrationStatus{} }),
+		"status, paused": shown(t, func(m *v1alpha1.Migration) {
+			m.Status.Phase, m.Status.Message = v1alpha1.MigrationPaused, "paused: step 2 of 3 (50%): 12 % of the requests failed"
+		}),
+		"status, rolling back": shown(t, func(m *v1alpha1.Migration) {
+			m.Status.Phase, m.Status.Message = v1alpha1.MigrationRollingBack, "rolls back: 3 of 13 pods are Ready where they were"
+		}),
+		"status, rolled back": shown(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Message = v1alpha1.MigrationRolledBack, "" }),
+		"status, refused": shown(t, func(m *v1alpha1.Migration) {
+			m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationRefused, Message: "no room"}
+		}),
+		"status, completed": shown(t, func(m *v1alpha1.Migration) {
+			m.Status.Phase, m.Status.Step, m.Status.Workloads[0].Moved = v1alpha1.MigrationCompleted, 3, 10
+		}),
+		"status, to roll back": shown(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Generation = v1alpha1.MigrationCompleted, 2 }),
+	})
+}
+
+func TestNameFor(t *testing.T) {
+	named := func(names ...string) (c v1alpha1.WorkloadChoice) {
+		for _, name := range names {
+			c.Names = append(c.Names, v1alpha1.WorkloadName{Name: name})
+		}
+		return c
+	}
+	for want, row := range map[string]struct {
+		choice v1alpha1.WorkloadChoice
+		peer   string
+	}{
+		"web-to-cloud":             {named("web"), "cloud"},
+		"web-and-2-more-to-home":   {named("web", "b", "c"), ""},
+		"shop-to-cloud":            {v1alpha1.WorkloadChoice{All: true}, "cloud"},
+		"selection-to-cloud":       {v1alpha1.WorkloadChoice{Selector: &metav1.LabelSelector{}}, "cloud"},
+		"taken-to-cloud-3":         {named("taken"), "cloud"},
+		"www-example-org-to-cloud": {named("www.example.org"), "cloud"},
+	} {
+		taken := func(name string) bool { return name == "taken-to-cloud" || name == "taken-to-cloud-2" }
+		if got := nameFor(row.choice, "shop", destination{peer: row.peer}, taken); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
