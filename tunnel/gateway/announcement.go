@@ -7,29 +7,30 @@ import (
 	"errors"
 )
 
-// MaxSlots is how many slots there may be.
+// MaxSlots is the maximum number of gateway slots.
 const MaxSlots = 8
 
-// announcement is what a member says of itself. It fits into memberlist's 512 bytes of metadata.
+// announcement is the state that a member publishes about itself. It fits in memberlist's 512 bytes of metadata.
 type announcement struct {
-	session uint32 // of the process; random
-	version uint32 // grows with each change within the session
+	session uint32 // random ID of the process
+	version uint32 // incremented on each change within the session
 	gateway bool
-	leaving bool           // give my slots to others
+	leaving bool           // asks other gateways to take over the slots
 	claims  map[int]uint64 // slot → epoch
 }
 
 const (
-	announcementVersion = 1
-	announcementHead    = 11
-	claimSize           = 9
+	announcementVersion    = 1
+	announcementHeaderSize = 11
+	claimSize              = 9
 )
 
-var errAnnouncement = errors.New("announcement that cannot be read")
+var errMalformed = errors.New("malformed gateway pool message")
 
-// encode writes: version (1) flags (1) session (4) version (4) number of claims (1), then slot (1) epoch (8) each.
+// encode returns the wire format, with sizes in bytes: format version (1), flags (1), session (4), version (4), claim
+// count (1), then slot (1) and epoch (8) for each claim.
 func (a announcement) encode() []byte {
-	b := make([]byte, announcementHead, announcementHead+claimSize*len(a.claims))
+	b := make([]byte, announcementHeaderSize, announcementHeaderSize+claimSize*len(a.claims))
 	b[0] = announcementVersion
 	if a.gateway {
 		b[1] |= 1
@@ -50,23 +51,24 @@ func (a announcement) encode() []byte {
 }
 
 func decodeAnnouncement(b []byte) (announcement, error) {
-	if len(b) < announcementHead || b[0] != announcementVersion || len(b) != announcementHead+claimSize*int(b[10]) {
-		return announcement{}, errAnnouncement
+	if len(b) < announcementHeaderSize || b[0] != announcementVersion || len(b) != announcementHeaderSize+claimSize*int(b[10]) {
+		return announcement{}, errMalformed
 	}
 	a := announcement{
 		session: binary.BigEndian.Uint32(b[2:]), version: binary.BigEndian.Uint32(b[6:]),
 		gateway: b[1]&1 != 0, leaving: b[1]&2 != 0, claims: map[int]uint64{},
 	}
-	for b = b[announcementHead:]; len(b) > 0; b = b[claimSize:] {
+	for b = b[announcementHeaderSize:]; len(b) > 0; b = b[claimSize:] {
 		if b[0] >= MaxSlots {
-			return announcement{}, errAnnouncement
+			return announcement{}, errMalformed
 		}
 		a.claims[int(b[0])] = binary.BigEndian.Uint64(b[1:])
 	}
 	return a, nil
 }
 
-// encodeHolders writes: number (1), then epoch (8), length of the name (1), name each.
+// encodeHolders returns the wire format, with sizes in bytes: count (1), then epoch (8), name length (1) and name for
+// each holder.
 func encodeHolders(holders []Holder) []byte {
 	b := []byte{byte(len(holders))}
 	for _, h := range holders {
@@ -80,13 +82,13 @@ func encodeHolders(holders []Holder) []byte {
 
 func decodeHolders(b []byte) ([]Holder, error) {
 	if len(b) == 0 || b[0] > MaxSlots {
-		return nil, errAnnouncement
+		return nil, errMalformed
 	}
 	holders := make([]Holder, b[0])
 	b = b[1:]
 	for n := range holders {
 		if len(b) < 9 || len(b) < 9+int(b[8]) {
-			return nil, errAnnouncement
+			return nil, errMalformed
 		}
 		end := 9 + int(b[8])
 		holders[n] = Holder{Epoch: binary.BigEndian.Uint64(b), Node: string(b[9:end])}
@@ -95,32 +97,32 @@ func decodeHolders(b []byte) ([]Holder, error) {
 	return holders, nil
 }
 
-// note is a message between members outside of memberlist's own.
-type note struct {
+// message is an application message between members, carried as a memberlist user message.
+type message struct {
 	kind         byte
-	from         string // who sends it
-	about        string // noteAsk, noteAlive: the member in question
-	announcement []byte // noteClaims
+	from         string // the sender
+	target       string // msgPingRequest, msgPingAck: the member to ping
+	announcement []byte // msgAnnouncement: the encoded announcement
 }
 
 const (
-	noteClaims byte = 1 // the announcement of from, sent to everybody so that nobody waits for gossip
-	noteAsk    byte = 2 // do you reach about?
-	noteAlive  byte = 3 // from reaches about
-	noteSign   byte = 4 // from lives; early versions do not know it
+	msgAnnouncement byte = 1 // sent directly to every member, because gossip is slower
+	msgPingRequest  byte = 2 // asks the receiver to ping target (an indirect ping)
+	msgPingAck      byte = 3 // the sender reached target
+	msgHeartbeat    byte = 4 // the sender is alive; older versions ignore it
 )
 
-func (n note) encode() []byte {
-	b := []byte{n.kind, byte(len(n.from)), byte(len(n.about))}
-	b = append(b, n.from...)
-	b = append(b, n.about...)
-	return append(b, n.announcement...)
+func (m message) encode() []byte {
+	b := []byte{m.kind, byte(len(m.from)), byte(len(m.target))}
+	b = append(b, m.from...)
+	b = append(b, m.target...)
+	return append(b, m.announcement...)
 }
 
-func decodeNote(b []byte) (note, error) {
-	if len(b) < 3 || len(b) < 3+int(b[1])+int(b[2]) || b[0] < noteClaims || b[0] > noteSign {
-		return note{}, errAnnouncement
+func decodeMessage(b []byte) (message, error) {
+	if len(b) < 3 || len(b) < 3+int(b[1])+int(b[2]) || b[0] < msgAnnouncement || b[0] > msgHeartbeat {
+		return message{}, errMalformed
 	}
-	from, about := 3+int(b[1]), 3+int(b[1])+int(b[2])
-	return note{kind: b[0], from: string(b[3:from]), about: string(b[from:about]), announcement: append([]byte(nil), b[about:]...)}, nil
+	fromEnd, targetEnd := 3+int(b[1]), 3+int(b[1])+int(b[2])
+	return message{kind: b[0], from: string(b[3:fromEnd]), target: string(b[fromEnd:targetEnd]), announcement: append([]byte(nil), b[targetEnd:]...)}, nil
 }

@@ -4,19 +4,19 @@ package gateway
 
 import "slices"
 
-// candidate is a gateway that can hold slots.
+// candidate is a gateway that is eligible to hold slots.
 type candidate struct {
-	name    string
-	settled bool // there for a while: may take what another holds
+	name   string
+	stable bool // has been a member for stableAfter, so it may take a slot from another gateway
 }
 
-// assign says who shall take which slot: free ones, and one each for candidates without any from those that hold
-// several. holders has the name per slot, empty where it is free. What stays where it is, is not mentioned. Everybody
-// who sees the same decides the same.
+// assign returns the new holder of each slot that should move. Free slots go to the candidates with the fewest slots,
+// and each stable candidate without a slot takes one from a candidate that holds several. holders has the current
+// holder of each slot, or "" for a free slot. The result is deterministic, so nodes with the same input agree.
 func assign(candidates []candidate, holders []string) map[int]string {
-	takes := map[int]string{}
+	moves := map[int]string{}
 	if len(candidates) == 0 {
-		return takes
+		return moves
 	}
 	slices.SortFunc(candidates, func(a, b candidate) int {
 		if a.name < b.name {
@@ -32,38 +32,38 @@ func assign(candidates []candidate, holders []string) map[int]string {
 		if name != "" {
 			continue
 		}
-		least := candidates[0].name
+		leastLoaded := candidates[0].name
 		for _, c := range candidates {
-			if len(held[c.name]) < len(held[least]) {
-				least = c.name
+			if len(held[c.name]) < len(held[leastLoaded]) {
+				leastLoaded = c.name
 			}
 		}
-		takes[slot] = least
-		held[least] = append(held[least], slot)
+		moves[slot] = leastLoaded
+		held[leastLoaded] = append(held[leastLoaded], slot)
 	}
 	for _, c := range candidates {
-		if !c.settled || len(held[c.name]) > 0 {
+		if !c.stable || len(held[c.name]) > 0 {
 			continue
 		}
-		most := c.name
+		mostLoaded := c.name
 		for _, other := range candidates {
-			if len(held[other.name]) > len(held[most]) {
-				most = other.name
+			if len(held[other.name]) > len(held[mostLoaded]) {
+				mostLoaded = other.name
 			}
 		}
-		if len(held[most]) < 2 {
+		if len(held[mostLoaded]) < 2 {
 			break
 		}
-		slot := slices.Max(held[most])
-		takes[slot] = c.name
-		held[most] = slices.DeleteFunc(held[most], func(s int) bool { return s == slot })
+		slot := slices.Max(held[mostLoaded])
+		moves[slot] = c.name
+		held[mostLoaded] = slices.DeleteFunc(held[mostLoaded], func(s int) bool { return s == slot })
 		held[c.name] = []int{slot}
 	}
-	return takes
+	return moves
 }
 
-// majority reports whether those present may decide for all known gateways without the fence: most of them, or the
-// survivor of two.
-func majority(present, known int) bool {
+// hasQuorum reports whether the present gateways may claim slots without the fence. That takes a majority of the known
+// gateways, or the survivor of two.
+func hasQuorum(present, known int) bool {
 	return present > 0 && (2*present > known || known == 2)
 }

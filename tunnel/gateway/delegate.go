@@ -12,16 +12,16 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// The pace of the pool, "t200": of three members, the others know of one that was killed after 0.8–1.2 s.
+// Memberlist timing. In a pool of three, a killed member is detected after 0.8–1.2 s.
 const (
-	probeInterval  = 200 * time.Millisecond
-	probeTimeout   = 100 * time.Millisecond
-	gossipInterval = 200 * time.Millisecond // it wakes an idle agent each time; news of slots, and of one that leaves, do not wait for it
-	packetSize     = 1200                   // passes wherever IPv6 does
+	probeInterval = 200 * time.Millisecond
+	probeTimeout  = 100 * time.Millisecond
+	// Each gossip round wakes an idle agent. Slot changes and leave notices are sent without waiting for it.
+	gossipInterval = 200 * time.Millisecond
+	packetSize     = 1200 // fits the minimum IPv6 MTU
 )
 
-// settings are those of memberlist.
-func (p *Pool) settings(by memberlist.Transport) *memberlist.Config {
+func (p *Pool) memberlistConfig(tr memberlist.Transport) *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.Name = p.config.Node
 	c.BindAddr, c.AdvertiseAddr = p.config.Addr.String(), p.config.Addr.String()
@@ -33,18 +33,18 @@ func (p *Pool) settings(by memberlist.Transport) *memberlist.Config {
 	c.UDPBufferSize = packetSize
 	c.EnableCompression = false
 	c.SecretKey = p.config.Key
-	c.DeadNodeReclaimTime = time.Nanosecond // a name that is dead may come back elsewhere
-	c.Transport = by
-	c.LogOutput = logWriter{p.log.Named("memberlist"), p.seldom}
+	c.DeadNodeReclaimTime = time.Nanosecond // a dead member may rejoin from another address
+	c.Transport = tr
+	c.LogOutput = logWriter{p.log.Named("memberlist"), p.sampledLog}
 	d := delegate{p}
 	c.Delegate, c.Events, c.Conflict = d, d, d
 	return c
 }
 
-// delegate takes what memberlist tells. It is called under memberlist's lock.
+// delegate receives memberlist's callbacks, which run under memberlist's lock.
 type delegate struct{ pool *Pool }
 
-// NodeMeta is memberlist's.
+// NodeMeta implements [memberlist.Delegate].
 func (d delegate) NodeMeta(int) []byte {
 	defer d.pool.recovery.Recover()
 	d.pool.mu.Lock()
@@ -52,116 +52,118 @@ func (d delegate) NodeMeta(int) []byte {
 	return d.pool.table.announce().encode()
 }
 
-// NotifyMsg is memberlist's.
+// NotifyMsg implements [memberlist.Delegate].
 func (d delegate) NotifyMsg(b []byte) {
 	defer d.pool.recovery.Recover()
-	n, err := decodeNote(b)
+	msg, err := decodeMessage(b)
 	if err != nil {
-		d.pool.log.Debug("note in gateway pool", zap.Error(err))
+		d.pool.log.Debug("invalid message in gateway pool", zap.Error(err))
 		return
 	}
-	switch n.kind {
-	case noteClaims:
-		d.hear(n.from, n.announcement)
-	case noteAsk:
+	switch msg.kind {
+	case msgAnnouncement:
+		d.handleAnnouncement(msg.from, msg.announcement)
+	case msgPingRequest:
 		select {
-		case d.pool.asks <- n:
-		default: // one of many members that are asked, many times
+		case d.pool.pingRequests <- msg:
+		default: // dropping is safe: the request is repeated, and sent to other members too
 		}
-	case noteAlive:
-		d.pool.change(func(t *table, now time.Time) { t.vouched(n.about, now) })
-	case noteSign:
+	case msgPingAck:
+		d.pool.updateTable(func(t *slotTable, now time.Time) { t.recordIndirectAck(msg.target, now) })
+	case msgHeartbeat:
 		d.pool.mu.Lock()
 		defer d.pool.mu.Unlock()
-		if wasLost := d.pool.table.signed(n.from, time.Now()); wasLost {
+		if wasLost := d.pool.table.recordHeartbeat(msg.from, time.Now()); wasLost {
 			signal(d.pool.wake)
 		}
 	}
 }
 
-// GetBroadcasts is memberlist's.
+// GetBroadcasts implements [memberlist.Delegate].
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState is memberlist's: what is known of all slots, so that newcomers continue its epochs.
+// LocalState implements [memberlist.Delegate]. It returns the last known holder of each slot, so that new members
+// continue from its epoch.
 func (d delegate) LocalState(bool) []byte {
 	defer d.pool.recovery.Recover()
 	d.pool.mu.Lock()
 	defer d.pool.mu.Unlock()
-	return encodeHolders(d.pool.table.last[:])
+	return encodeHolders(d.pool.table.latest[:])
 }
 
-// MergeRemoteState is memberlist's.
+// MergeRemoteState implements [memberlist.Delegate].
 func (d delegate) MergeRemoteState(b []byte, _ bool) {
 	defer d.pool.recovery.Recover()
 	holders, err := decodeHolders(b)
 	if err != nil {
-		d.pool.log.Debug("state of gateway pool", zap.Error(err))
+		d.pool.log.Debug("invalid remote state in gateway pool", zap.Error(err))
 		return
 	}
-	d.pool.change(func(t *table, now time.Time) {
-		t.told = true
+	d.pool.updateTable(func(t *slotTable, now time.Time) {
+		t.synced = true
 		for slot, h := range holders {
 			t.observe(slot, h, now)
 		}
 	})
 }
 
-// NotifyJoin is memberlist's.
+// NotifyJoin implements [memberlist.EventDelegate].
 func (d delegate) NotifyJoin(n *memberlist.Node) {
 	defer d.pool.recovery.Recover()
 	if n.Name == d.pool.config.Node {
 		return
 	}
 	addr, _ := netip.AddrFromSlice(n.Addr)
-	d.pool.change(func(t *table, now time.Time) {
-		t.join(n.Name, member{addr: addr.Unmap(), port: n.Port, since: now})
+	d.pool.updateTable(func(t *slotTable, now time.Time) {
+		t.join(n.Name, member{addr: addr.Unmap(), port: n.Port, joinedAt: now})
 	})
-	d.hear(n.Name, n.Meta)
+	d.handleAnnouncement(n.Name, n.Meta)
 }
 
-// NotifyUpdate is memberlist's.
+// NotifyUpdate implements [memberlist.EventDelegate].
 func (d delegate) NotifyUpdate(n *memberlist.Node) {
 	defer d.pool.recovery.Recover()
-	d.hear(n.Name, n.Meta)
+	d.handleAnnouncement(n.Name, n.Meta)
 }
 
-// NotifyLeave is memberlist's.
+// NotifyLeave implements [memberlist.EventDelegate].
 func (d delegate) NotifyLeave(n *memberlist.Node) {
 	defer d.pool.recovery.Recover()
-	d.pool.change(func(t *table, now time.Time) { t.leave(n.Name, now) })
+	d.pool.updateTable(func(t *slotTable, now time.Time) { t.leave(n.Name, now) })
 }
 
-// NotifyConflict is memberlist's.
+// NotifyConflict implements [memberlist.ConflictDelegate].
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	defer d.pool.recovery.Recover()
-	d.pool.seldom.Warn("two nodes of one name in gateway pool; the second is not let in while the first lives",
+	d.pool.sampledLog.Warn("duplicate node name in gateway pool; the second node is rejected while the first is alive",
 		zap.String("node", existing.Name), zap.String("address", existing.Address()), zap.String("other", other.Address()))
 }
 
-func (d delegate) hear(name string, meta []byte) {
+func (d delegate) handleAnnouncement(name string, meta []byte) {
 	if name == d.pool.config.Node {
 		return
 	}
 	a, err := decodeAnnouncement(meta)
 	if err != nil {
-		d.pool.log.Debug("announcement in gateway pool", zap.String("node", name), zap.Error(err))
+		d.pool.log.Debug("invalid announcement in gateway pool", zap.String("node", name), zap.Error(err))
 		return
 	}
-	d.pool.change(func(t *table, now time.Time) { t.hear(name, a, now) })
+	d.pool.updateTable(func(t *slotTable, now time.Time) { t.recordAnnouncement(name, a, now) })
 }
 
-// logWriter takes memberlist's lines. What it calls an error is its everyday business: a member that is gone.
-type logWriter struct{ log, seldom *zap.Logger }
+// logWriter forwards memberlist's log to zap. Most lines are logged at debug level, because memberlist reports routine
+// events, such as a lost member, as errors.
+type logWriter struct{ log, sampledLog *zap.Logger }
 
-// Write is io.Writer's.
+// Write implements io.Writer.
 func (w logWriter) Write(line []byte) (int, error) {
 	text := bytes.TrimSpace(line)
-	if start := bytes.IndexByte(text, '['); start >= 0 { // after the time
+	if start := bytes.IndexByte(text, '['); start >= 0 { // skip the timestamp
 		text = text[start:]
 	}
 	if bytes.HasPrefix(text, []byte("[ERR]")) && bytes.Contains(text, []byte("ecrypt")) {
-		w.seldom.Warn("message with another key in gateway pool", zap.ByteString("line", text))
-	} else if entry := w.log.Check(zapcore.DebugLevel, "memberlist says"); entry != nil {
+		w.sampledLog.Warn("cannot decrypt message in gateway pool; the sender may use a different key", zap.ByteString("line", text))
+	} else if entry := w.log.Check(zapcore.DebugLevel, "memberlist log"); entry != nil {
 		entry.Write(zap.ByteString("line", text))
 	}
 	return len(line), nil

@@ -1,20 +1,22 @@
 //go:build linux
 
-// Package gateway lets the nodes of a cluster agree on which gateway fills which slot of the tunnel, within a second
-// and without an API server.
+// Package gateway elects the gateway that holds each gateway slot of the tunnel. Failover takes less than a second and
+// works without the API server.
 //
-// All nodes are members of one encrypted memberlist pool. A gateway claims slots in what it says of itself, each claim
-// with an epoch; of two claims to a slot the higher epoch counts, for everybody and at once. A [Fence] hands out
-// epochs, so that two gateways that do not hear each other cannot both win; while the fence is out of reach, most of the
-// known gateways must be together, or it is the survivor of two.
+// All nodes are members of one encrypted memberlist pool. A gateway claims slots in its announcement (its memberlist
+// metadata). Each claim has an epoch, and the claim with the higher epoch wins immediately on every node. A [Fence]
+// issues the epochs, so that two partitioned gateways cannot both win. While the fence is unreachable, a claim needs a
+// quorum: a majority of the known gateways, or the survivor of two.
 //
-// Who holds a slot tells the other gateways several times a second that it lives. Only those that are silent, or of an early version, are pinged.
+// A slot holder sends heartbeats to the other gateways several times a second. Holders are pinged only if their
+// heartbeats stop, or if they run an older version that sends none.
 //
-// Who should take what is decided alike by everyone, from who is there: free slots go to those with the fewest; a
-// gateway that returns to empty hands takes a slot from one that has several, never the only one of another. The new
-// holder claims before the old one lets go.
+// Every node computes the same assignment from the membership. A free slot goes to the gateway with the fewest slots. A
+// gateway that rejoins without a slot takes one from a gateway that holds several. The new holder claims the slot
+// before the old holder releases it.
 //
-// table is pure; [Pool] gives it a network and a clock. It knows neither WireGuard nor what a slot is good for.
+// slotTable is the pure state machine; [Pool] adds the network and the clock. The package does not know about WireGuard
+// or what a slot is used for.
 //
 //	p := gateway.New(gateway.Config{Node: "n1", Addr: addr, Port: 7947, Key: key, Gateway: true, Fence: leases, Changed: f})
 //	p.SetCluster([]string{"n1", "n2"}, nodes, 2)

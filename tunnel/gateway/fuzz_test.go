@@ -34,8 +34,8 @@ func FuzzDelegate(f *testing.F) {
 	join := fuzzCall(callJoin, 1, meta)
 	f.Add(slices.Concat(join, fuzzCall(callUpdate, 1, announcement{session: 2, version: 2, leaving: true}.encode()), fuzzCall(callLeave, 1, nil)))
 	f.Add(slices.Concat(fuzzCall(callMerge, 0, encodeHolders([]Holder{{"a", 7}, {"", 2}, {"x", 3}})), fuzzCall(callLeave, 2, nil)))
-	for kind := noteClaims; kind <= noteSign; kind++ {
-		f.Add(slices.Concat(join, fuzzCall(callMsg, 0, note{kind: kind, from: "b", about: "b", announcement: meta}.encode())))
+	for kind := msgAnnouncement; kind <= msgHeartbeat; kind++ {
+		f.Add(slices.Concat(join, fuzzCall(callMsg, 0, message{kind: kind, from: "b", target: "b", announcement: meta}.encode())))
 	}
 	f.Fuzz(func(t *testing.T, steps []byte) {
 		p := New(Config{Node: "a", Log: recoverytest.Forbid(t)})
@@ -51,12 +51,12 @@ func FuzzDelegate(f *testing.F) {
 			}[steps[0]%callbacks]()
 			steps = steps[end:]
 
-			for _, slot := range p.table.due(now) {
-				p.table.whyFree(slot, now)
-				p.table.taken(slot, 0, ErrUnreachable, now)
+			for _, slot := range p.table.slotsToTake(now) {
+				p.table.takeoverReason(slot, now)
+				p.table.finishTake(slot, 0, ErrUnreachable, now)
 			}
-			p.table.quiet(now, true)
-			p.table.silent(now)
+			p.table.pingTargets(now, true)
+			p.table.tcpProbeTargets(now)
 			p.Members()
 			if _, err := decodeAnnouncement(d.NodeMeta(memberlist.MetaMaxSize)); err != nil {
 				t.Fatalf("own announcement: %v", err)
@@ -73,7 +73,7 @@ func TestDelegate_RecoversFromPanic(t *testing.T) {
 	node := &memberlist.Node{Name: "b", Meta: announcement{}.encode()}
 	for name, call := range map[string]func(delegate){
 		"NodeMeta":         func(d delegate) { d.NodeMeta(0) },
-		"NotifyMsg":        func(d delegate) { d.NotifyMsg(note{kind: noteSign}.encode()) },
+		"NotifyMsg":        func(d delegate) { d.NotifyMsg(message{kind: msgHeartbeat}.encode()) },
 		"LocalState":       func(d delegate) { d.LocalState(false) },
 		"MergeRemoteState": func(d delegate) { d.MergeRemoteState(encodeHolders(nil), false) },
 		"NotifyJoin":       func(d delegate) { d.NotifyJoin(node) },

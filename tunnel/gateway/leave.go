@@ -4,34 +4,35 @@ package gateway
 
 import "time"
 
-// goodbyeEvery is how often a node that leaves sends packets for that news to go with.
-const goodbyeEvery = 10 * time.Millisecond
+// leavePingInterval is how often a leaving node sends pings to carry its leave notice.
+const leavePingInterval = 10 * time.Millisecond
 
-// leave tells the pool that this node ends. The next gossip may come too late for that, so it pings members: memberlist adds its news to each ping.
-func (r *run) leave() error {
+// leave announces that this node is leaving the pool. The next gossip round may come too late, so it also pings
+// members: memberlist piggybacks pending broadcasts on each ping.
+func (r *runner) leave() error {
 	left := make(chan error, 1)
-	r.group.Go(func() { left <- r.list.Leave(leaveTime) })
-	ticker := time.NewTicker(goodbyeEvery)
+	r.group.Go(func() { left <- r.list.Leave(leaveTimeout) })
+	ticker := time.NewTicker(leavePingInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case err := <-left:
-			if err != nil { // on a busy node the time can be over before anything was sent
-				r.wave()
+			if err != nil { // on a busy node the timeout can expire before anything was sent
+				r.sendLeavePings()
 			}
 			return err
 		case <-ticker.C:
-			r.wave()
+			r.sendLeavePings()
 		}
 	}
 }
 
-// wave pings some members.
-func (r *run) wave() {
+// sendLeavePings pings a few members.
+func (r *runner) sendLeavePings() {
 	r.mu.Lock()
-	names := r.table.neighbours(r.config.Node, len(r.table.members))
+	names := r.table.responsiveMembers(r.config.Node, len(r.table.members))
 	r.mu.Unlock()
-	for _, name := range names[max(0, len(names)-asked):] { // gateways are the last, and have to know first
-		r.group.Go(func() { r.reach(name) })
+	for _, name := range names[max(0, len(names)-indirectPingFanout):] { // gateways sort last, and need the notice most urgently
+		r.group.Go(func() { r.ping(name) })
 	}
 }

@@ -20,67 +20,69 @@ import (
 	"github.com/spillway-dev/spillway/internal/recovery"
 )
 
-// ErrUnreachable says that a Fence cannot be asked.
-var ErrUnreachable = errors.New("fence out of reach")
+// ErrUnreachable is returned by a Fence that cannot be reached.
+var ErrUnreachable = errors.New("fence is unreachable")
 
-// Fence decides who takes a slot when gateways do not hear each other.
+// Fence arbitrates slot ownership, even between gateways that cannot reach each other.
 type Fence interface {
-	// Take makes node the holder of the slot, whoever was it before, and returns an epoch higher than all it has returned
-	// for the slot. An error that is ErrUnreachable says that nobody was asked; any other that somebody else was faster,
-	// and it will be tried again. Called for one slot at a time, for several at once; also for a slot that node holds.
+	// Take makes node the holder of the slot, regardless of the previous holder, and returns an epoch higher than any
+	// it has returned for the slot. An error that wraps ErrUnreachable means that the fence was not reached. Any other
+	// error means that another node won the race, and the call is retried. Calls for one slot are serialized, but calls
+	// for different slots may be concurrent. Take is also called for a slot that node already holds.
 	Take(ctx context.Context, slot int, node string) (epoch uint64, err error)
 }
 
-// NodeAddr is where a node of the cluster can be joined.
+// NodeAddr is the address at which a node of the cluster can be joined.
 type NodeAddr struct {
 	Name string
 	Addr netip.Addr
 }
 
-// Config of a Pool.
+// Config configures a Pool.
 type Config struct {
-	// Node is the name of this node, Addr and Port where its members are reached, UDP and TCP. All nodes use the same port.
+	// Node is the name of this node. It listens for members on Addr and Port, over UDP and TCP. All nodes use the same
+	// port.
 	Node string
 	Addr netip.Addr
 	Port uint16
-	// Key of 16, 24 or 32 bytes, the same for all nodes.
+	// Key is the encryption key that all nodes share: 16, 24 or 32 bytes.
 	Key []byte
-	// Gateway says whether this node is one, until SetCluster is called.
+	// Gateway is whether this node is a gateway. It applies until SetCluster is called.
 	Gateway bool
-	// Fence; nil: always out of reach.
+	// Fence issues epochs. A nil Fence is always unreachable.
 	Fence Fence
-	// Known are the holders of an earlier run, by slot; they are believed until others are heard of.
+	// Known are the holders from a previous run, indexed by slot. They are trusted until newer claims arrive.
 	Known []Holder
-	// Changed is called after Holders or Members have changed; not concurrently with itself. It may call the Pool.
+	// Changed is called after Holders or Members have changed, never concurrently with itself. It may call the Pool.
 	Changed func()
 	Log     *zap.Logger
 
-	transport memberlist.Transport      // for tests
-	opens     func(netip.AddrPort) bool // for tests
+	transport  memberlist.Transport      // for tests
+	canConnect func(netip.AddrPort) bool // for tests
 }
 
-// Member is a node of the pool.
+// Member is a node in the pool.
 type Member struct {
 	Name    string
 	Addr    netip.Addr
 	Gateway bool
-	// Slots that it claims.
+	// Slots are the slots that the member claims.
 	Slots []int
 }
 
-// Pool is this node's part in the pool. Safe for concurrent use.
+// Pool is this node's membership in the gateway pool. It is safe for concurrent use.
 type Pool struct {
-	config   Config
-	log      *zap.Logger
-	recovery *recovery.Reporter
-	seldom   *zap.Logger   // for what comes again and again: once a minute
-	wake     chan struct{} // the table has changed
-	publish  chan struct{} // what this node says of itself has changed
-	join     chan struct{} // there may be somebody to join
-	asks     chan note     // whether this node reaches another
+	config       Config
+	log          *zap.Logger
+	recovery     *recovery.Reporter
+	sampledLog   *zap.Logger   // logs a repeated message once a minute
+	wake         chan struct{} // the table has changed
+	publish      chan struct{} // this node's announcement has changed
+	join         chan struct{} // there may be new nodes to join
+	pingRequests chan message  // indirect pings that other members requested
 
-	mu    sync.Mutex // guards table; never held while memberlist is called, which calls back under a lock of its own
-	table *table
+	mu    sync.Mutex // mu guards table. It is never held while calling memberlist, which calls back under its own lock.
+	table *slotTable
 }
 
 // New returns a Pool that does nothing until Run.
@@ -88,16 +90,16 @@ func New(c Config) *Pool {
 	if c.Log == nil {
 		c.Log = zap.NewNop()
 	}
-	if c.opens == nil {
-		c.opens = opens
+	if c.canConnect == nil {
+		c.canConnect = canConnect
 	}
 	p := &Pool{
 		config: c, log: c.Log, recovery: recovery.New(c.Log, "gossip"),
-		seldom: c.Log.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
+		sampledLog: c.Log.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
 			return zapcore.NewSamplerWithOptions(core, time.Minute, 1, 0)
 		})),
-		wake: make(chan struct{}, 1), publish: make(chan struct{}, 1), join: make(chan struct{}, 1), asks: make(chan note, 16),
-		table: newTable(c.Node, c.Gateway, rand.Uint32()|1, time.Now()),
+		wake: make(chan struct{}, 1), publish: make(chan struct{}, 1), join: make(chan struct{}, 1), pingRequests: make(chan message, 16),
+		table: newSlotTable(c.Node, c.Gateway, rand.Uint32()|1, time.Now()),
 	}
 	for slot, h := range c.Known {
 		p.table.observe(slot, h, time.Now())
@@ -106,15 +108,14 @@ func New(c Config) *Pool {
 	return p
 }
 
-// SetCluster hands over which nodes are gateways, where all nodes are, and how many slots there are. As often as the
-// caller likes.
+// SetCluster sets the names of the gateways, the addresses of all nodes and the number of slots. It is idempotent.
 func (p *Pool) SetCluster(gateways []string, nodes []NodeAddr, slots int) {
 	slots = min(max(slots, 0), MaxSlots)
 	p.mu.Lock()
 	t := p.table
-	same := t.known && t.slots == slots && slices.Equal(t.gateways, gateways) && slices.Equal(t.nodes, nodes)
+	same := t.clusterKnown && t.slots == slots && slices.Equal(t.gateways, gateways) && slices.Equal(t.nodes, nodes)
 	if !same {
-		t.known, t.gateways, t.nodes, t.slots = true, slices.Clone(gateways), slices.Clone(nodes), slots
+		t.clusterKnown, t.gateways, t.nodes, t.slots = true, slices.Clone(gateways), slices.Clone(nodes), slots
 	}
 	p.mu.Unlock()
 	if same {
@@ -124,90 +125,91 @@ func (p *Pool) SetCluster(gateways []string, nodes []NodeAddr, slots int) {
 	signal(p.wake)
 }
 
-// Holders returns who fills each slot. A holder that does not answer is named until there is another.
+// Holders returns the holder of each slot. An unresponsive holder is reported until it is replaced.
 func (p *Pool) Holders() []Holder {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.table.holders(time.Now())
 }
 
-// Members returns all that are reached, this node first.
+// Members returns the current members, starting with this node.
 func (p *Pool) Members() []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	members := []Member{p.table.member(p.config.Node, p.config.Addr, p.table.announce())}
+	members := []Member{p.table.toMember(p.config.Node, p.config.Addr, p.table.announce())}
 	for name, m := range p.table.members {
-		members = append(members, p.table.member(name, m.addr, m.said))
+		members = append(members, p.table.toMember(name, m.addr, m.announced))
 	}
 	slices.SortFunc(members[1:], func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	return members
 }
 
-func (t *table) member(name string, addr netip.Addr, said announcement) Member {
+func (t *slotTable) toMember(name string, addr netip.Addr, a announcement) Member {
 	m := Member{Name: name, Addr: addr, Gateway: t.isGateway(name)}
 	for slot := range MaxSlots {
-		if _, ok := said.claims[slot]; ok {
+		if _, ok := a.claims[slot]; ok {
 			m.Slots = append(m.Slots, slot)
 		}
 	}
 	return m
 }
 
-// Drop lets go of a slot of this node: the fence says that it is another's. It is not taken again for a while.
+// Drop releases a slot of this node that the fence has given to another node. This node backs off before it takes the
+// slot again.
 func (p *Pool) Drop(slot int) {
-	p.change(func(t *table, now time.Time) { t.drop(slot, now) })
+	p.updateTable(func(t *slotTable, now time.Time) { t.drop(slot, now) })
 }
 
-// Observe hands over a holder that was learned elsewhere, for example from the fence; it counts if its epoch is higher
-// than those known. It makes a node that is cut off from the pool follow.
+// Observe records a holder that was learned outside the pool, for example from the fence. The holder is accepted if its
+// epoch is the highest known. This keeps a node that is partitioned from the pool up to date.
 func (p *Pool) Observe(slot int, h Holder) {
-	p.change(func(t *table, now time.Time) { t.observe(slot, h, now) })
+	p.updateTable(func(t *slotTable, now time.Time) { t.observe(slot, h, now) })
 }
 
-// change changes the table and makes Run look at it.
-func (p *Pool) change(f func(t *table, now time.Time)) {
+// updateTable calls f under the lock and wakes the main loop.
+func (p *Pool) updateTable(f func(t *slotTable, now time.Time)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f(p.table, time.Now())
 	signal(p.wake)
 }
 
-// Run takes part in the pool until ctx ends; then it gives its slots to others, which takes 0.2 s at most, and leaves. An
-// error says that the pool cannot be entered.
+// Run participates in the pool until ctx is cancelled. It then hands over its slots and leaves, which takes at most 0.2
+// s. It returns an error if the pool cannot be opened.
 func (p *Pool) Run(ctx context.Context) error {
 	list, err := p.open()
 	if err != nil {
 		return fmt.Errorf("open gateway pool on %s port %d: %w", p.config.Addr, p.config.Port, err)
 	}
-	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
-	r := &run{Pool: p, list: list, gossip: make(chan struct{}, 1)}
-	r.group.Go(func() { r.joinOthers(inner) })
-	r.group.Go(func() { r.watch(inner) })
-	r.group.Go(func() { r.tell(inner) })
-	r.group.Go(func() { r.spread(inner) })
-	r.group.Go(func() { r.vouch(inner) })
-	r.loop(ctx, inner)
-	leave := r.leave()
+	workerCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	r := &runner{Pool: p, list: list, gossip: make(chan struct{}, 1)}
+	r.group.Go(func() { r.joinLoop(workerCtx) })
+	r.group.Go(func() { r.monitorLoop(workerCtx) })
+	r.group.Go(func() { r.publishLoop(workerCtx) })
+	r.group.Go(func() { r.gossipLoop(workerCtx) })
+	r.group.Go(func() { r.servePingRequests(workerCtx) })
+	r.loop(ctx, workerCtx)
+	leaveErr := r.leave()
 	stop()
 	r.group.Wait()
-	if err := errors.Join(leave, list.Shutdown()); err != nil {
+	if err := errors.Join(leaveErr, list.Shutdown()); err != nil {
 		p.log.Debug("leave gateway pool", zap.Error(err))
 	}
 	return nil
 }
 
 func (p *Pool) open() (*memberlist.Memberlist, error) {
-	by := p.config.transport
-	if by == nil {
-		own, err := newTransport(netip.AddrPortFrom(p.config.Addr, p.config.Port))
+	tr := p.config.transport
+	if tr == nil {
+		socketTransport, err := newTransport(netip.AddrPortFrom(p.config.Addr, p.config.Port))
 		if err != nil {
 			return nil, err
 		}
-		by = own
+		tr = socketTransport
 	}
-	list, err := memberlist.Create(p.settings(by))
+	list, err := memberlist.Create(p.memberlistConfig(tr))
 	if err != nil {
-		return nil, errors.Join(err, by.Shutdown())
+		return nil, errors.Join(err, tr.Shutdown())
 	}
 	return list, nil
 }

@@ -18,83 +18,83 @@ import (
 )
 
 const (
-	tickEvery   = 200 * time.Millisecond
-	quietAfter  = 30 * time.Second // without news, longer than anything that the table waits for; then
-	quietEvery  = time.Second      // is often enough
-	joinEvery   = time.Second      // a new agent that finds nobody takes slots after startGrace
-	joinAtOnce  = 4                // nodes
-	othersEvery = 30 * time.Second
-	fenceTime   = 500 * time.Millisecond
-	handTime    = 120 * time.Millisecond // for others to take the slots of one that leaves
-	leaveTime   = 80 * time.Millisecond
-	publishTime = 100 * time.Millisecond
+	tickInterval           = 200 * time.Millisecond
+	idleAfter              = 30 * time.Second // without changes; longer than any timeout of the table
+	idleTickInterval       = time.Second      // replaces tickInterval after idleAfter
+	joinInterval           = time.Second      // a new agent that finds no members takes slots after startupGracePeriod
+	maxJoinBatch           = 4                // nodes per attempt
+	nonGatewayJoinInterval = 30 * time.Second
+	fenceTimeout           = 500 * time.Millisecond
+	handoverTimeout        = 120 * time.Millisecond // for other gateways to take the slots of a leaving node
+	leaveTimeout           = 80 * time.Millisecond
+	gossipTimeout          = 100 * time.Millisecond
 )
 
-// run is a running Pool.
-type run struct {
+// runner is the state of a running Pool.
+type runner struct {
 	*Pool
 	list   *memberlist.Memberlist
 	group  sync.WaitGroup
-	gossip chan struct{} // as publish, after all have been told
+	gossip chan struct{} // the announcement was sent to all members and should be gossiped
 }
 
-// loop does what follows from the table until ctx ends and the slots are given away.
-func (r *run) loop(ctx, inner context.Context) {
-	tick := time.NewTimer(tickEvery)
+// loop reconciles the table until ctx is cancelled and the slots are handed over.
+func (r *runner) loop(ctx, workerCtx context.Context) {
+	tick := time.NewTimer(tickInterval)
 	defer tick.Stop()
-	done, news := ctx.Done(), time.Now()
-	var end <-chan time.Time
-	var before picture
+	done, lastChange := ctx.Done(), time.Now()
+	var handoverDeadline <-chan time.Time
+	var before snapshot
 	for {
-		every := tickEvery
-		if done != nil && time.Since(news) > quietAfter {
-			every = quietEvery
+		interval := tickInterval
+		if done != nil && time.Since(lastChange) > idleAfter {
+			interval = idleTickInterval
 		}
-		tick.Reset(every)
+		tick.Reset(interval)
 		select {
 		case <-done:
-			done, end = nil, time.After(handTime)
-			r.change(func(t *table, _ time.Time) { t.leaving = true })
+			done, handoverDeadline = nil, time.After(handoverTimeout)
+			r.updateTable(func(t *slotTable, _ time.Time) { t.leaving = true })
 			continue
-		case <-end:
+		case <-handoverDeadline:
 			return
 		case <-r.wake:
-			news = time.Now()
+			lastChange = time.Now()
 		case <-tick.C:
 		}
-		before = r.step(inner, before)
-		if done == nil && r.empty() {
+		before = r.reconcile(workerCtx, before)
+		if done == nil && r.isHandoverDone() {
 			return
 		}
 	}
 }
 
-// picture is what others are told of.
-type picture struct {
-	said    announcement
+// snapshot is the state whose changes are published to members and to Config.Changed.
+type snapshot struct {
+	own     announcement
 	holders []Holder
 	members []string
 }
 
-// step takes what is due, and tells of what has changed since before.
-func (r *run) step(ctx context.Context, before picture) picture {
+// reconcile starts taking the slots that are due, publishes what changed since before, and returns the new snapshot.
+func (r *runner) reconcile(ctx context.Context, before snapshot) snapshot {
 	r.mu.Lock()
 	now := time.Now()
-	for _, slot := range r.table.due(now) {
+	for _, slot := range r.table.slotsToTake(now) {
 		r.group.Go(func() { r.take(ctx, slot) })
 	}
-	after := picture{said: r.table.announce(), holders: r.table.holders(now), members: slices.Sorted(maps.Keys(r.table.members))}
-	said := before.said.leaving != after.said.leaving || before.said.gateway != after.said.gateway || !maps.Equal(before.said.claims, after.said.claims)
-	if said {
+	after := snapshot{own: r.table.announce(), holders: r.table.holders(now), members: slices.Sorted(maps.Keys(r.table.members))}
+	changed := before.own.leaving != after.own.leaving || before.own.gateway != after.own.gateway || !maps.Equal(before.own.claims, after.own.claims)
+	if changed {
 		r.table.version++
 	}
 	r.mu.Unlock()
-	if said {
+	if changed {
 		signal(r.publish)
 	}
-	for slot := range before.said.claims {
-		if _, still := after.said.claims[slot]; !still && !after.said.leaving && slot < len(after.holders) {
-			r.log.Info("gateway slot is another's now", zap.Int("slot", slot), zap.String("holder", after.holders[slot].Node))
+	for slot := range before.own.claims {
+		if _, held := after.own.claims[slot]; !held && !after.own.leaving && slot < len(after.holders) {
+			r.log.Info("lost gateway slot", zap.Int("slot", slot), zap.String("holder", after.holders[slot].Node))
 		}
 	}
 	if !slices.Equal(before.holders, after.holders) || !slices.Equal(before.members, after.members) {
@@ -105,41 +105,41 @@ func (r *run) step(ctx context.Context, before picture) picture {
 	return after
 }
 
-// empty reports whether this node has no slot left that somebody else could take.
-func (r *run) empty() bool {
+// isHandoverDone reports whether this node has no slot left that another gateway could take.
+func (r *runner) isHandoverDone() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.table.own) == 0 || len(r.table.candidates(time.Now())) == 0
 }
 
-// take asks the fence for a slot.
-func (r *run) take(ctx context.Context, slot int) {
+// take requests a slot from the fence.
+func (r *runner) take(ctx context.Context, slot int) {
 	epoch, err := uint64(0), ErrUnreachable
 	r.mu.Lock()
-	why := r.table.whyFree(slot, time.Now())
+	reason := r.table.takeoverReason(slot, time.Now())
 	r.mu.Unlock()
 	if r.config.Fence != nil {
-		ctx, stop := context.WithTimeout(ctx, fenceTime)
+		ctx, stop := context.WithTimeout(ctx, fenceTimeout)
 		epoch, err = r.config.Fence.Take(ctx, slot, r.config.Node)
 		stop()
 	}
 	r.mu.Lock()
 	_, held := r.table.own[slot]
-	ok := r.table.taken(slot, epoch, err, time.Now())
-	mine := r.table.own[slot]
+	ok := r.table.finishTake(slot, epoch, err, time.Now())
+	claim := r.table.own[slot]
 	r.mu.Unlock()
 	signal(r.wake)
 	switch {
 	case ok && !held:
-		r.log.Info("took gateway slot", zap.Int("slot", slot), zap.String("why", why), zap.Uint64("epoch", mine.epoch),
-			zap.Bool("fenced", mine.fenced))
+		r.log.Info("took gateway slot", zap.Int("slot", slot), zap.String("why", reason), zap.Uint64("epoch", claim.epoch),
+			zap.Bool("fenced", claim.fenced))
 	case err != nil && r.config.Fence != nil:
-		r.log.Debug("ask fence for gateway slot", zap.Int("slot", slot), zap.Error(err))
+		r.log.Debug("request gateway slot from fence", zap.Int("slot", slot), zap.Error(err))
 	}
 }
 
-// tell tells each member what this node says of itself, so that none waits for gossip.
-func (r *run) tell(ctx context.Context) {
+// publishLoop sends this node's announcement directly to each member when it changes, because gossip is slower.
+func (r *runner) publishLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -147,63 +147,64 @@ func (r *run) tell(ctx context.Context) {
 		case <-r.publish:
 		}
 		r.mu.Lock()
-		n := note{kind: noteClaims, from: r.config.Node, announcement: r.table.announce().encode()}
+		msg := message{kind: msgAnnouncement, from: r.config.Node, announcement: r.table.announce().encode()}
 		names := slices.Collect(maps.Keys(r.table.members))
 		r.mu.Unlock()
 		for _, name := range names {
-			r.send(name, n)
+			r.send(name, msg)
 		}
 		signal(r.gossip)
 	}
 }
 
-// spread gossips what this node says of itself, for those that have missed it and those to come.
-func (r *run) spread(ctx context.Context) {
+// gossipLoop gossips this node's announcement, for members that missed the direct message or join later.
+func (r *runner) gossipLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.gossip:
 		}
-		for !r.update(r.list) {
+		for !r.tryGossip(r.list) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(publishTime / 2):
+			case <-time.After(gossipTimeout / 2):
 			}
 		}
 	}
 }
 
-// gossiper is what spread needs of memberlist.
+// gossiper is the part of memberlist that tryGossip uses.
 type gossiper interface {
 	UpdateNode(timeout time.Duration) error
 	LocalNode() *memberlist.Node
 }
 
-// update gossips once, and reports whether memberlist has taken it. It forgets an update that comes while it tells others
-// that this node is not dead, as it does when one is back at once: then nobody would ever hear of its slots.
-func (p *Pool) update(list gossiper) bool {
-	if err := list.UpdateNode(publishTime); err != nil {
+// tryGossip gossips the announcement once and reports whether memberlist accepted it. Memberlist drops an update while
+// it refutes this node's death, as happens after a quick restart. Without a retry, other members would never learn of
+// this node's slots.
+func (p *Pool) tryGossip(list gossiper) bool {
+	if err := list.UpdateNode(gossipTimeout); err != nil {
 		p.log.Debug("gossip", zap.Error(err))
 	}
-	said := list.LocalNode().Meta
-	return bytes.Equal(said, delegate{p}.NodeMeta(memberlist.MetaMaxSize))
+	meta := list.LocalNode().Meta
+	return bytes.Equal(meta, delegate{p}.NodeMeta(memberlist.MetaMaxSize))
 }
 
-// send sends a note to a member.
-func (r *run) send(name string, n note) {
-	to, ok := r.node(name)
+// send sends a message to a member, best effort.
+func (r *runner) send(name string, msg message) {
+	to, ok := r.memberlistNode(name)
 	if !ok {
 		return
 	}
-	if err := r.list.SendBestEffort(&to, n.encode()); err != nil {
+	if err := r.list.SendBestEffort(&to, msg.encode()); err != nil {
 		r.log.Debug("send to gateway pool", zap.String("node", name), zap.Error(err))
 	}
 }
 
-// node returns a member as memberlist wants it.
-func (r *run) node(name string) (memberlist.Node, bool) {
+// memberlistNode returns the named member as a memberlist.Node.
+func (r *runner) memberlistNode(name string) (memberlist.Node, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m, ok := r.table.members[name]
@@ -213,15 +214,15 @@ func (r *run) node(name string) (memberlist.Node, bool) {
 	return memberlist.Node{Name: name, Addr: m.addr.AsSlice(), Port: m.port}, true
 }
 
-// joinOthers joins nodes that are no members, again and again: memberlist itself does not, after a partition.
-func (r *run) joinOthers(ctx context.Context) {
-	ticker := time.NewTicker(joinEvery)
+// joinLoop periodically joins nodes that are not members, because memberlist does not rejoin after a partition.
+func (r *runner) joinLoop(ctx context.Context) {
+	ticker := time.NewTicker(joinInterval)
 	defer ticker.Stop()
-	var others time.Time // when those were asked that are no gateways
+	var lastNonGatewayJoin time.Time
 	for {
-		missing, gateways := r.missing(time.Since(others) >= othersEvery)
+		missing, gateways := r.joinTargets(time.Since(lastNonGatewayJoin) >= nonGatewayJoinInterval)
 		if len(missing) > gateways {
-			others = time.Now()
+			lastNonGatewayJoin = time.Now()
 		}
 		if len(missing) > 0 {
 			if n, err := r.list.Join(missing); err != nil {
@@ -237,9 +238,10 @@ func (r *run) joinOthers(ctx context.Context) {
 	}
 }
 
-// missing returns some addresses of nodes that are no members, gateways first, and how many of these there are. Others come by themselves, and on some
-// nodes no agent can run: where all gateways are members, they are named only if also is set.
-func (r *run) missing(also bool) (addresses []string, ofGateways int) {
+// joinTargets returns the addresses of up to maxJoinBatch nodes that are not members, gateways first, and the number of
+// gateways among them. Other nodes join on their own, and some cannot run an agent. So if all gateways are members, it
+// returns other nodes only if includeOthers is set.
+func (r *runner) joinTargets(includeOthers bool) (addresses []string, gatewayCount int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var gateways, others []netip.Addr
@@ -253,26 +255,27 @@ func (r *run) missing(also bool) (addresses []string, ofGateways int) {
 			others = append(others, n.Addr)
 		}
 	}
-	if len(gateways) == 0 && !also {
+	if len(gateways) == 0 && !includeOthers {
 		return nil, 0
 	}
-	for _, some := range [][]netip.Addr{gateways, others} {
-		rand.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
+	for _, addrs := range [][]netip.Addr{gateways, others} {
+		rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 	}
 	all := append(gateways, others...)
-	for _, addr := range all[:min(len(all), joinAtOnce)] {
+	for _, addr := range all[:min(len(all), maxJoinBatch)] {
 		addresses = append(addresses, netip.AddrPortFrom(addr, r.config.Port).String())
 	}
-	return addresses, min(len(gateways), joinAtOnce)
+	return addresses, min(len(gateways), maxJoinBatch)
 }
 
-// watch notices the end of holders of slots in half a second, however large the pool is: each says that it lives, and who does not is pinged.
-func (r *run) watch(ctx context.Context) {
-	next := time.NewTimer(signEvery)
+// monitorLoop detects the failure of a slot holder within half a second, regardless of the pool's size. Holders send
+// heartbeats, and a holder whose heartbeat is overdue is pinged.
+func (r *runner) monitorLoop(ctx context.Context) {
+	next := time.NewTimer(heartbeatInterval)
 	defer next.Stop()
-	pings, knocks := newErrands(), newErrands()
+	pings, tcpProbes := newKeyedWorkers(), newKeyedWorkers()
 	defer pings.group.Wait()
-	defer knocks.group.Wait()
+	defer tcpProbes.group.Wait()
 	began := time.Now()
 	for last := began; ; {
 		select {
@@ -282,62 +285,65 @@ func (r *run) watch(ctx context.Context) {
 		}
 		r.mu.Lock()
 		now := time.Now()
-		names, watchers, silent := r.table.quiet(now, now.Sub(last) < freshFor), r.table.watchers(), r.table.silent(now)
+		pingTargets := r.table.pingTargets(now, now.Sub(last) < heartbeatTimeout)
+		heartbeatTargets, tcpProbeTargets := r.table.heartbeatTargets(), r.table.tcpProbeTargets(now)
 		r.mu.Unlock()
 		last = now
-		if len(names) > 0 {
-			next.Reset(pingEvery)
+		if len(pingTargets) > 0 {
+			next.Reset(pingInterval)
 		} else {
-			next.Reset(signEvery - time.Since(began)%signEvery) // in step with memberlist, so that an idle agent wakes once for both
+			// Align with memberlist's timers, so that an idle agent wakes once for both.
+			next.Reset(heartbeatInterval - time.Since(began)%heartbeatInterval)
 		}
-		for _, name := range watchers {
-			r.send(name, note{kind: noteSign, from: r.config.Node})
+		for _, name := range heartbeatTargets {
+			r.send(name, message{kind: msgHeartbeat, from: r.config.Node})
 		}
-		for _, name := range names {
-			pings.run(name, func() { r.ping(name) })
+		for _, name := range pingTargets {
+			pings.run(name, func() { r.checkMember(name) })
 		}
-		for name, at := range silent {
-			knocks.run(name, func() { r.knock(name, at) })
+		for name, addr := range tcpProbeTargets {
+			tcpProbes.run(name, func() { r.tcpProbe(name, addr) })
 		}
 	}
 }
 
-// errands are run side by side, one for each name at a time.
-type errands struct {
+// keyedWorkers runs functions concurrently, at most one per name at a time.
+type keyedWorkers struct {
 	group sync.WaitGroup
 	mu    sync.Mutex
 	busy  map[string]bool // guarded by mu
 }
 
-func newErrands() *errands { return &errands{busy: map[string]bool{}} }
+func newKeyedWorkers() *keyedWorkers { return &keyedWorkers{busy: map[string]bool{}} }
 
-// run does nothing while the last errand for the name has not ended.
-func (e *errands) run(name string, do func()) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.busy[name] {
+// run starts f, unless the previous function for name is still running.
+func (w *keyedWorkers) run(name string, f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.busy[name] {
 		return
 	}
-	e.busy[name] = true
-	e.group.Go(func() {
-		do()
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		delete(e.busy, name)
+	w.busy[name] = true
+	w.group.Go(func() {
+		f()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.busy, name)
 	})
 }
 
-// ping pings a member and draws the conclusions.
-func (r *run) ping(name string) {
-	answered, counts := r.reach(name)
-	if !counts {
+// checkMember pings a member and records the result. After repeated misses it requests indirect pings.
+func (r *runner) checkMember(name string) {
+	answered, conclusive := r.ping(name)
+	if !conclusive {
 		return
 	}
 	r.mu.Lock()
-	ask := r.table.pinged(name, answered, time.Now())
+	indirect := r.table.recordPing(name, answered, time.Now())
 	var others []string
-	if ask {
-		others = append(r.table.neighbours(name, asked), name) // itself, since a late answer is one too: its node may just be busy
+	if indirect {
+		// Include the member itself: if its node is merely busy, a late reply still proves that it is alive.
+		others = append(r.table.responsiveMembers(name, indirectPingFanout), name)
 	}
 	lost := false
 	if m, ok := r.table.members[name]; ok {
@@ -345,38 +351,38 @@ func (r *run) ping(name string) {
 	}
 	r.mu.Unlock()
 	for _, other := range others {
-		r.send(other, note{kind: noteAsk, from: r.config.Node, about: name})
+		r.send(other, message{kind: msgPingRequest, from: r.config.Node, target: name})
 	}
 	if lost {
 		signal(r.wake)
 	}
 }
 
-// vouch tells those who ask whether this node reaches another, or lives.
-func (r *run) vouch(ctx context.Context) {
+// servePingRequests answers indirect ping requests, including those that target this node.
+func (r *runner) servePingRequests(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case n := <-r.asks:
-			answered := n.about == r.config.Node
+		case req := <-r.pingRequests:
+			answered := req.target == r.config.Node
 			if !answered {
-				answered, _ = r.reach(n.about)
+				answered, _ = r.ping(req.target)
 			}
 			if answered {
-				r.send(n.from, note{kind: noteAlive, from: r.config.Node, about: n.about})
+				r.send(req.from, message{kind: msgPingAck, from: r.config.Node, target: req.target})
 			}
 		}
 	}
 }
 
-// reach reports whether a member answers a ping, and whether that counts: not if this process did not run meanwhile.
-func (r *run) reach(name string) (answered, counts bool) {
-	n, ok := r.node(name)
+// ping reports whether a member answers a ping. A miss is inconclusive if this process was stalled meanwhile.
+func (r *runner) ping(name string) (answered, conclusive bool) {
+	n, ok := r.memberlistNode(name)
 	if !ok {
 		return false, false
 	}
 	begin := time.Now()
 	_, err := r.list.Ping(name, &net.UDPAddr{IP: n.Addr, Port: int(n.Port)})
-	return err == nil, err == nil || time.Since(begin) < latePing
+	return err == nil, err == nil || time.Since(begin) < stalledPingThreshold
 }

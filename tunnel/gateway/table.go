@@ -12,86 +12,87 @@ import (
 )
 
 const (
-	startGrace   = 2 * time.Second        // for the other gateways to appear, before free slots are taken
-	unknownGrace = 5 * time.Second        // for a holder that one has only heard of
-	hearsayTime  = time.Second            // for a new holder to say so itself
-	settleTime   = 5 * time.Second        // before a gateway takes what another holds
-	unfitTime    = 5 * time.Second        // for others to take the slots of one that is no gateway any more
-	retryTime    = 250 * time.Millisecond // after the fence has refused
-	fenceAgain   = 5 * time.Second        // for a claim that was made without it
-	dropBackoff  = 10 * time.Second       // before a slot that was taken away is taken again; doubles
-	dropLongest  = 10 * time.Minute
+	startupGracePeriod      = 2 * time.Second        // for other gateways to join before free slots are taken
+	unseenHolderGracePeriod = 5 * time.Second        // for a holder that has never been a member to join
+	confirmationTimeout     = time.Second            // for a new holder to confirm its claim in its own announcement
+	stableAfter             = 5 * time.Second        // before a gateway may take a slot from another
+	demotionGracePeriod     = 5 * time.Second        // for others to take the slots of a node that is no longer a gateway
+	fenceRetryDelay         = 250 * time.Millisecond // after the fence rejected a request
+	refenceInterval         = 5 * time.Second        // between attempts to fence a claim made without the fence
+	initialDropBackoff      = 10 * time.Second       // before a dropped slot is taken again; doubles with each drop
+	maxDropBackoff          = 10 * time.Minute
 )
 
-// Holder is who fills a slot.
+// Holder identifies the node that holds a slot.
 type Holder struct {
-	// Node is its name; empty: nobody.
+	// Node is the node's name, or empty if the slot has no holder.
 	Node string
-	// Epoch of its claim. A later holder has a higher one.
+	// Epoch is the epoch of the node's claim. A later holder has a higher epoch.
 	Epoch uint64
 }
 
-// over reports whether h wins against other. Equal epochs come from claims without the fence.
-func (h Holder) over(other Holder) bool {
+// supersedes reports whether h wins against other. Claims made without the fence can have equal epochs; the lower node
+// name then wins.
+func (h Holder) supersedes(other Holder) bool {
 	return h.Epoch > other.Epoch || h.Epoch == other.Epoch && h.Node != "" && (other.Node == "" || h.Node < other.Node)
 }
 
-// member is another node of the pool.
+// member is the state of another node in the pool.
 type member struct {
-	addr   netip.Addr
-	port   uint16
-	said   announcement
-	since  time.Time
-	misses int       // pings without answer, in a row
-	silent time.Time // when the first of them was noted
-	spared time.Time // another member has reached it
-	sign   time.Time // of life, the last that it gave by itself
-	lost   bool      // neither we nor others reach it
+	addr            netip.Addr
+	port            uint16
+	announced       announcement
+	joinedAt        time.Time
+	misses          int       // consecutive unanswered pings
+	silentSince     time.Time // time of the first miss
+	lastIndirectAck time.Time // when another member last reached it
+	lastHeartbeat   time.Time
+	lost            bool // unreachable both directly and indirectly
 }
 
-// ownClaim is a claim of this node.
+// ownClaim is this node's claim to a slot.
 type ownClaim struct {
-	epoch  uint64
-	fenced bool
-	again  time.Time // when to ask the fence again, if not fenced
+	epoch     uint64
+	fenced    bool
+	refenceAt time.Time // when to retry the fence, if not fenced
 }
 
-// table is what this node knows of the pool, and what follows from it. Pure: the time is handed in. Not safe for
-// concurrent use.
-type table struct {
+// slotTable holds this node's view of the pool and decides which slots to take. It is pure: callers pass the time. It
+// is not safe for concurrent use.
+type slotTable struct {
 	self             string
-	role             bool // gateway, while the cluster is not known
+	initialGateway   bool // whether this node is a gateway, until clusterKnown
 	session, version uint32
 	start            time.Time
 	leaving          bool
-	unfit            time.Time // since when this node is no gateway though it holds slots
+	demotedAt        time.Time // when this node stopped being a gateway while it held slots
 
-	known    bool // the next three are
-	gateways []string
-	nodes    []NodeAddr
-	slots    int
+	clusterKnown bool // gateways, nodes and slots have been set
+	gateways     []string
+	nodes        []NodeAddr
+	slots        int
 
-	members map[string]*member
-	met     map[string]bool  // was a member since the start
-	told    bool             // a member has handed over all that it knows of holders
-	last    [MaxSlots]Holder // the best claim ever heard of
-	heard   [MaxSlots]time.Time
-	own     map[int]ownClaim
-	pending map[int]Holder    // takes under way → last at their beginning
-	wait    map[int]time.Time // not to be taken before
-	drops   map[int]int
-	patient patience
+	members    map[string]*member
+	seen       map[string]bool  // nodes that have been members since start
+	synced     bool             // a member has sent its full list of holders
+	latest     [MaxSlots]Holder // the winning claim to each slot
+	observedAt [MaxSlots]time.Time
+	own        map[int]ownClaim
+	pending    map[int]Holder    // slots with a fence request in flight → latest when the request began
+	notBefore  map[int]time.Time // earliest time to take each slot
+	drops      map[int]int
+	backoff    failoverBackoff
 }
 
-func newTable(self string, role bool, session uint32, start time.Time) *table {
-	return &table{
-		self: self, role: role, session: session, start: start, members: map[string]*member{}, met: map[string]bool{},
-		own: map[int]ownClaim{}, pending: map[int]Holder{}, wait: map[int]time.Time{}, drops: map[int]int{}, patient: newPatience(),
+func newSlotTable(self string, initialGateway bool, session uint32, start time.Time) *slotTable {
+	return &slotTable{
+		self: self, initialGateway: initialGateway, session: session, start: start, members: map[string]*member{}, seen: map[string]bool{},
+		own: map[int]ownClaim{}, pending: map[int]Holder{}, notBefore: map[int]time.Time{}, drops: map[int]int{}, backoff: newFailoverBackoff(),
 	}
 }
 
-// announce is what this node says of itself.
-func (t *table) announce() announcement {
+// announce returns this node's announcement.
+func (t *slotTable) announce() announcement {
 	a := announcement{session: t.session, version: t.version, gateway: t.isGateway(t.self), leaving: t.leaving, claims: map[int]uint64{}}
 	for slot, c := range t.own {
 		a.claims[slot] = c.epoch
@@ -99,62 +100,61 @@ func (t *table) announce() announcement {
 	return a
 }
 
-func (t *table) isGateway(name string) bool {
-	if t.known {
+func (t *slotTable) isGateway(name string) bool {
+	if t.clusterKnown {
 		return slices.Contains(t.gateways, name)
 	}
 	if name == t.self {
-		return t.role
+		return t.initialGateway
 	}
 	m, ok := t.members[name]
-	return ok && m.said.gateway
+	return ok && m.announced.gateway
 }
 
-// join notes a new member, leave one that is gone.
-func (t *table) join(name string, m member) { t.members[name], t.met[name] = &m, true }
+func (t *slotTable) join(name string, m member) { t.members[name], t.seen[name] = &m, true }
 
-func (t *table) leave(name string, now time.Time) {
-	t.patient.left(name, t.members[name], now)
+func (t *slotTable) leave(name string, now time.Time) {
+	t.backoff.recordDead(name, t.members[name], now)
 	delete(t.members, name)
 }
 
-// hear takes what a member says of itself.
-func (t *table) hear(name string, a announcement, now time.Time) {
+// recordAnnouncement records a member's announcement, unless it is older than the stored one.
+func (t *slotTable) recordAnnouncement(name string, a announcement, now time.Time) {
 	m, ok := t.members[name]
-	if !ok || a.session == m.said.session && a.version < m.said.version {
+	if !ok || a.session == m.announced.session && a.version < m.announced.version {
 		return
 	}
-	m.said = a
-	t.patient.heard(name, a.session, now)
-	if m.misses == 0 { // else it is still silent, and this is gossip
-		delete(t.patient.slow, name)
+	m.announced = a
+	t.backoff.recordAnnouncement(name, a.session, now)
+	if m.misses == 0 { // otherwise the member is still silent and the announcement came by gossip
+		delete(t.backoff.slow, name)
 	}
 	for slot, epoch := range a.claims {
 		t.observe(slot, Holder{Node: name, Epoch: epoch}, now)
 	}
 }
 
-// observe takes a claim. It ends one of ours to the same slot at once if it wins over it.
-func (t *table) observe(slot int, h Holder, now time.Time) {
-	if slot < 0 || slot >= MaxSlots || !h.over(t.last[slot]) {
+// observe records a claim. If it supersedes this node's claim to the slot, this node releases the slot immediately.
+func (t *slotTable) observe(slot int, h Holder, now time.Time) {
+	if slot < 0 || slot >= MaxSlots || !h.supersedes(t.latest[slot]) {
 		return
 	}
-	t.last[slot], t.heard[slot] = h, now
-	if _, mine := t.own[slot]; mine && h.Node != t.self {
-		if len(t.own) == 1 && !t.leaving && t.isGateway(t.self) { // of several, one is taken to be shared
-			t.patient.falseAlarm(now)
+	t.latest[slot], t.observedAt[slot] = h, now
+	if _, held := t.own[slot]; held && h.Node != t.self {
+		if len(t.own) == 1 && !t.leaving && t.isGateway(t.self) { // losing one of several slots is rebalancing
+			t.backoff.recordFalseAlarm(now)
 		}
 		delete(t.own, slot)
 	}
 }
 
-// holders returns who fills each slot: the last that is known to, even where it does not answer, until there is another;
-// nobody if it says itself that it does not.
-func (t *table) holders(now time.Time) []Holder {
+// holders returns the last known holder of each slot, even an unresponsive one, until it is replaced. A slot has no
+// holder if that node's own announcement does not claim it.
+func (t *slotTable) holders(now time.Time) []Holder {
 	holders := make([]Holder, t.slots)
 	for slot := range holders {
-		h := t.last[slot]
-		if !t.claims(h, slot) && (h.Node == t.self || now.Sub(t.heard[slot]) >= hearsayTime) {
+		h := t.latest[slot]
+		if !t.stillClaims(h, slot) && (h.Node == t.self || now.Sub(t.observedAt[slot]) >= confirmationTimeout) {
 			h.Node = ""
 		}
 		holders[slot] = h
@@ -162,75 +162,76 @@ func (t *table) holders(now time.Time) []Holder {
 	return holders
 }
 
-// claims reports whether h does not say that it does not fill the slot.
-func (t *table) claims(h Holder, slot int) bool {
+// stillClaims reports whether h claims the slot. It assumes so if no announcement of h is known.
+func (t *slotTable) stillClaims(h Holder, slot int) bool {
 	if h.Node == t.self {
 		c, ok := t.own[slot]
 		return ok && c.epoch == h.Epoch
 	}
 	m, ok := t.members[h.Node]
-	if !ok || m.said.session == 0 {
+	if !ok || m.announced.session == 0 {
 		return h.Node != ""
 	}
-	return m.said.claims[slot] == h.Epoch
+	return m.announced.claims[slot] == h.Epoch
 }
 
-// candidates are the gateways that are there.
-func (t *table) candidates(now time.Time) []candidate {
+// candidates returns the live gateways that can hold slots.
+func (t *slotTable) candidates(now time.Time) []candidate {
 	var present []candidate
 	if t.isGateway(t.self) && !t.leaving {
-		present = append(present, candidate{t.self, now.Sub(t.start) >= settleTime})
+		present = append(present, candidate{t.self, now.Sub(t.start) >= stableAfter})
 	}
 	for name, m := range t.members {
-		unable := m.said.session != 0 && !m.said.gateway && len(m.said.claims) == 0 // it has no keys, for example
-		if t.isGateway(name) && !unable && !m.said.leaving && !m.lost {
-			present = append(present, candidate{name, now.Sub(m.since) >= settleTime})
+		notReady := m.announced.session != 0 && !m.announced.gateway && len(m.announced.claims) == 0 // for example, it has no keys
+		if t.isGateway(name) && !notReady && !m.announced.leaving && !m.lost {
+			present = append(present, candidate{name, now.Sub(m.joinedAt) >= stableAfter})
 		}
 	}
 	return present
 }
 
-// due returns the slots that this node shall take now, and notes that it is about to.
-func (t *table) due(now time.Time) []int {
-	t.giveUp(now)
+// slotsToTake returns the slots to request from the fence now, and marks them as pending.
+func (t *slotTable) slotsToTake(now time.Time) []int {
+	t.releaseStale(now)
 	if t.leaving || !t.isGateway(t.self) {
 		return nil
 	}
 	var slots []int
-	for slot, to := range assign(t.free(now)) {
+	for slot, to := range assign(t.assignmentInput(now)) {
 		_, busy := t.pending[slot]
-		if to == t.self && !busy && !now.Before(t.wait[slot]) {
+		if to == t.self && !busy && !now.Before(t.notBefore[slot]) {
 			slots = append(slots, slot)
 		}
 	}
 	for slot, c := range t.own {
-		if _, busy := t.pending[slot]; !busy && !c.fenced && !now.Before(c.again) {
+		if _, busy := t.pending[slot]; !busy && !c.fenced && !now.Before(c.refenceAt) {
 			slots = append(slots, slot)
 		}
 	}
 	slices.Sort(slots)
 	for _, slot := range slots {
-		t.pending[slot] = t.last[slot]
+		t.pending[slot] = t.latest[slot]
 	}
 	return slots
 }
 
-// free returns the candidates, and who of them holds which slot.
-func (t *table) free(now time.Time) ([]candidate, []string) {
+// assignmentInput returns the arguments for assign: the candidates and the holder of each slot. A slot whose holder may
+// still join or return is reserved rather than free.
+func (t *slotTable) assignmentInput(now time.Time) ([]candidate, []string) {
 	present := t.candidates(now)
 	names := make([]string, len(present))
 	for n, c := range present {
 		names[n] = c.name
 	}
-	waiting := now.Sub(t.start) < startGrace && slices.ContainsFunc(t.gateways, func(g string) bool { return g != t.self && !(t.met[g] && t.told) })
-	const somebody = "\x00" // no name of a node
+	waiting := now.Sub(t.start) < startupGracePeriod && slices.ContainsFunc(t.gateways, func(g string) bool { return g != t.self && !(t.seen[g] && t.synced) })
+	const reserved = "\x00" // not a valid node name
 	holders := make([]string, t.slots)
 	for slot, h := range t.holders(now) {
 		holders[slot] = h.Node
 		switch {
 		case slices.Contains(names, h.Node):
-		case waiting || t.mayAppear(h, slot, now) || t.patient.mayReturn(h.Node, now):
-			holders[slot] = somebody
+		case waiting || t.mayJoin(h, slot, now) || t.backoff.mayReturn(h.Node, now):
+			holders[slot] = reserved
 		default:
 			holders[slot] = ""
 		}
@@ -238,58 +239,60 @@ func (t *table) free(now time.Time) ([]candidate, []string) {
 	return present, holders
 }
 
-// whyFree says why a slot is to be taken.
-func (t *table) whyFree(slot int, now time.Time) string {
-	holder := t.last[slot].Node
-	m, there := t.members[holder]
-	g, gone := t.patient.gone[holder]
+// takeoverReason explains, for the log, why a slot is being taken.
+func (t *slotTable) takeoverReason(slot int, now time.Time) string {
+	holder := t.latest[slot].Node
+	m, isMember := t.members[holder]
+	dead, isDead := t.backoff.dead[holder]
 	switch {
 	case holder == "" || holder == t.self:
-		return "nobody held it"
-	case there && m.said.leaving:
-		return "gateway " + holder + " ends"
-	case there && m.lost:
-		return fmt.Sprintf("gateway %s has not answered for %s", holder, now.Sub(m.silent).Round(10*time.Millisecond))
-	case there && !t.isGateway(holder):
-		return "node " + holder + " is no gateway any more"
-	case there && t.claims(t.last[slot], slot):
-		return "gateway " + holder + " has several"
-	case there:
-		return "gateway " + holder + " let go of it"
-	case gone:
-		return fmt.Sprintf("gateway %s is gone since %s", holder, now.Sub(g.at).Round(10*time.Millisecond))
+		return "slot had no holder"
+	case isMember && m.announced.leaving:
+		return "gateway " + holder + " is leaving"
+	case isMember && m.lost:
+		return fmt.Sprintf("gateway %s has not answered for %s", holder, now.Sub(m.silentSince).Round(10*time.Millisecond))
+	case isMember && !t.isGateway(holder):
+		return "node " + holder + " is no longer a gateway"
+	case isMember && t.stillClaims(t.latest[slot], slot):
+		return "gateway " + holder + " holds several slots"
+	case isMember:
+		return "gateway " + holder + " released the slot"
+	case isDead:
+		return fmt.Sprintf("gateway %s has been unreachable for %s", holder, now.Sub(dead.silentSince).Round(10*time.Millisecond))
 	}
-	return "gateway " + holder + " is not there"
+	return "gateway " + holder + " is not a member"
 }
 
-// mayAppear reports whether a holder that was no member so far may be one soon: somebody has told of it just now.
-func (t *table) mayAppear(h Holder, slot int, now time.Time) bool {
-	if h.Node == "" || h.Node == t.self || t.met[h.Node] {
+// mayJoin reports whether to wait for a holder that has never been a member: this node just started and only recently
+// learned of the claim.
+func (t *slotTable) mayJoin(h Holder, slot int, now time.Time) bool {
+	if h.Node == "" || h.Node == t.self || t.seen[h.Node] {
 		return false
 	}
-	return t.isGateway(h.Node) && now.Sub(t.start) < unknownGrace && now.Sub(t.heard[slot]) < unknownGrace
+	return t.isGateway(h.Node) && now.Sub(t.start) < unseenHolderGracePeriod && now.Sub(t.observedAt[slot]) < unseenHolderGracePeriod
 }
 
-// giveUp lets go of slots that are no more, and of all when this node has not been a gateway for a while.
-func (t *table) giveUp(now time.Time) {
+// releaseStale releases slots that no longer exist, and all slots once this node has not been a gateway for
+// demotionGracePeriod.
+func (t *slotTable) releaseStale(now time.Time) {
 	if t.isGateway(t.self) || len(t.own) == 0 {
-		t.unfit = time.Time{}
-	} else if t.unfit.IsZero() {
-		t.unfit = now
+		t.demotedAt = time.Time{}
+	} else if t.demotedAt.IsZero() {
+		t.demotedAt = now
 	}
 	for slot := range t.own {
-		if t.known && slot >= t.slots || !t.unfit.IsZero() && now.Sub(t.unfit) >= unfitTime {
+		if t.clusterKnown && slot >= t.slots || !t.demotedAt.IsZero() && now.Sub(t.demotedAt) >= demotionGracePeriod {
 			delete(t.own, slot)
 		}
 	}
 }
 
-// taken notes what the fence said to the take of a slot, and reports whether this node holds the slot by it.
-func (t *table) taken(slot int, epoch uint64, err error, now time.Time) bool {
+// finishTake records the fence's response for a slot and reports whether it resulted in a claim.
+func (t *slotTable) finishTake(slot int, epoch uint64, err error, now time.Time) bool {
 	before := t.pending[slot]
 	delete(t.pending, slot)
-	mine, held := t.own[slot]
-	other := t.last[slot] // if it has changed meanwhile: somebody else was faster
+	current, held := t.own[slot]
+	other := t.latest[slot] // differs from before if another node won the race
 	raced := !held && other != before
 	switch {
 	case t.leaving && !held:
@@ -298,41 +301,41 @@ func (t *table) taken(slot int, epoch uint64, err error, now time.Time) bool {
 		return false
 	case err == nil:
 		if held {
-			epoch = max(epoch, mine.epoch)
+			epoch = max(epoch, current.epoch)
 		} else {
 			epoch = max(epoch, other.Epoch+1)
-			t.patient.took(other.Node, t.members[other.Node])
+			t.backoff.recordTakeover(other.Node, t.members[other.Node])
 		}
 		t.claim(slot, ownClaim{epoch: epoch, fenced: true}, now)
 		return true
 	case !errors.Is(err, ErrUnreachable) && !errors.Is(err, context.DeadlineExceeded):
-		t.wait[slot] = now.Add(retryTime)
+		t.notBefore[slot] = now.Add(fenceRetryDelay)
 	case held:
-	case !raced && majority(len(t.candidates(now)), len(t.gateways)):
-		t.patient.took(other.Node, t.members[other.Node])
-		t.claim(slot, ownClaim{epoch: other.Epoch + 1, again: now.Add(fenceAgain)}, now)
+	case !raced && hasQuorum(len(t.candidates(now)), len(t.gateways)):
+		t.backoff.recordTakeover(other.Node, t.members[other.Node])
+		t.claim(slot, ownClaim{epoch: other.Epoch + 1, refenceAt: now.Add(refenceInterval)}, now)
 		return true
 	default:
-		t.wait[slot] = now.Add(2 * retryTime)
+		t.notBefore[slot] = now.Add(2 * fenceRetryDelay)
 	}
 	if held {
-		mine.again = now.Add(fenceAgain)
-		t.own[slot] = mine
+		current.refenceAt = now.Add(refenceInterval)
+		t.own[slot] = current
 	}
 	return false
 }
 
-func (t *table) claim(slot int, c ownClaim, now time.Time) {
+func (t *slotTable) claim(slot int, c ownClaim, now time.Time) {
 	t.own[slot] = c
-	t.last[slot], t.heard[slot] = Holder{Node: t.self, Epoch: c.epoch}, now
+	t.latest[slot], t.observedAt[slot] = Holder{Node: t.self, Epoch: c.epoch}, now
 }
 
-// drop lets go of a slot that was taken away, and does not take it back soon.
-func (t *table) drop(slot int, now time.Time) {
+// drop releases a slot that the fence gave to another node, and backs off before taking it again.
+func (t *slotTable) drop(slot int, now time.Time) {
 	if _, ok := t.own[slot]; !ok {
 		return
 	}
 	delete(t.own, slot)
-	t.wait[slot] = now.Add(min(dropBackoff<<min(t.drops[slot], 10), dropLongest))
+	t.notBefore[slot] = now.Add(min(initialDropBackoff<<min(t.drops[slot], 10), maxDropBackoff))
 	t.drops[slot]++
 }

@@ -15,41 +15,41 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// transport carries what members say to each other, UDP and TCP. Memberlist has one of its own, which takes 64 KiB for each packet that comes, of
-// about 100 bytes: all day long, an idle gateway would do little else than give them back.
+// transport is a [memberlist.Transport] over UDP and TCP. Memberlist's own allocates 64 KiB for every received packet
+// of about 100 bytes, so an idle gateway would spend most of its CPU time on garbage collection.
 type transport struct {
 	packets  *net.UDPConn
 	streams  *net.TCPListener
 	incoming chan *memberlist.Packet
 	accepted chan net.Conn
-	ended    chan struct{}
+	closed   chan struct{}
 	group    sync.WaitGroup
-	shut     func() error
-	buffered atomic.Int64 // by accepted streams
+	shutdown func() error
+	buffered atomic.Int64 // bytes read by open accepted streams
 }
 
 const (
-	receiveBuffer = 2 << 20 // bytes in the kernel, for when hundreds of members speak at once
-	acceptPause   = 100 * time.Millisecond
+	receiveBuffer    = 2 << 20 // socket buffer in bytes, for bursts from hundreds of members
+	acceptRetryDelay = 100 * time.Millisecond
 )
 
-// newTransport listens at an address of this node.
-func newTransport(at netip.AddrPort) (*transport, error) {
-	streams, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
+// newTransport listens on addr over UDP and TCP.
+func newTransport(addr netip.AddrPort) (*transport, error) {
+	streams, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(addr))
 	if err != nil {
 		return nil, fmt.Errorf("listen for members: %w", err)
 	}
-	packets, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(at))
+	packets, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(addr))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen for members: %w", err), streams.Close())
 	}
-	_ = packets.SetReadBuffer(receiveBuffer) // the kernel gives what it may
+	_ = packets.SetReadBuffer(receiveBuffer) // best effort: the kernel caps the size
 	t := &transport{
-		packets: packets, streams: streams, ended: make(chan struct{}),
+		packets: packets, streams: streams, closed: make(chan struct{}),
 		incoming: make(chan *memberlist.Packet), accepted: make(chan net.Conn),
 	}
-	t.shut = sync.OnceValue(func() error {
-		close(t.ended)
+	t.shutdown = sync.OnceValue(func() error {
+		close(t.closed)
 		err := errors.Join(streams.Close(), packets.Close())
 		t.group.Wait()
 		return err
@@ -67,7 +67,7 @@ func (t *transport) receive() {
 			return
 		}
 		if err != nil || n == 0 {
-			continue // what the network says of a packet that was sent before
+			continue // for example an ICMP error for an earlier packet
 		}
 		if buffer[0] != encryptionVersion {
 			continue
@@ -75,7 +75,7 @@ func (t *transport) receive() {
 		p := &memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}
 		select {
 		case t.incoming <- p:
-		case <-t.ended:
+		case <-t.closed:
 			return
 		}
 	}
@@ -87,33 +87,33 @@ func (t *transport) accept() {
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return
-		case err != nil: // too many files are open, for example
+		case err != nil: // for example, too many open files
 			select {
-			case <-time.After(acceptPause):
+			case <-time.After(acceptRetryDelay):
 				continue
-			case <-t.ended:
+			case <-t.closed:
 				return
 			}
 		}
 		select {
 		case t.accepted <- &stream{Conn: conn, buffered: &t.buffered}:
-		case <-t.ended:
+		case <-t.closed:
 			_ = conn.Close()
 			return
 		}
 	}
 }
 
-// FinalAdvertiseAddr is memberlist's: the address is always given.
+// FinalAdvertiseAddr implements [memberlist.Transport]. The address is always configured explicitly.
 func (t *transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	a, err := netip.ParseAddr(ip)
 	if err != nil {
-		return nil, 0, fmt.Errorf("where members reach this node: %w", err)
+		return nil, 0, fmt.Errorf("parse advertise address: %w", err)
 	}
 	return a.Unmap().AsSlice(), port, nil
 }
 
-// WriteTo is memberlist's.
+// WriteTo implements [memberlist.Transport].
 func (t *transport) WriteTo(b []byte, address string) (time.Time, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -123,30 +123,31 @@ func (t *transport) WriteTo(b []byte, address string) (time.Time, error) {
 	return time.Now(), err
 }
 
-// WriteToAddress is memberlist's.
+// WriteToAddress implements [memberlist.NodeAwareTransport].
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	return t.WriteTo(b, a.Addr)
 }
 
-// PacketCh is memberlist's.
+// PacketCh implements [memberlist.Transport].
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.incoming }
 
-// DialTimeout is memberlist's.
+// DialTimeout implements [memberlist.Transport].
 func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
 	conn, err := net.DialTimeout("tcp", address, timeout)
 	if err != nil {
 		return nil, err
 	}
-	return &stream{Conn: conn, buffered: &atomic.Int64{}}, nil // its own budget: accepted streams cannot keep this node from joining
+	// A dialed stream has its own budget, so that accepted streams cannot keep this node from joining.
+	return &stream{Conn: conn, buffered: &atomic.Int64{}}, nil
 }
 
-// DialAddressTimeout is memberlist's.
+// DialAddressTimeout implements [memberlist.NodeAwareTransport].
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// StreamCh is memberlist's.
+// StreamCh implements [memberlist.Transport].
 func (t *transport) StreamCh() <-chan net.Conn { return t.accepted }
 
-// Shutdown is memberlist's.
-func (t *transport) Shutdown() error { return t.shut() }
+// Shutdown implements [memberlist.Transport].
+func (t *transport) Shutdown() error { return t.shutdown() }

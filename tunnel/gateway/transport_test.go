@@ -29,12 +29,12 @@ func TestTransport_CorruptVersion(t *testing.T) {
 		response, _ := io.ReadAll(conn) // a reset also ends it
 		return response
 	}
-	message := exchange([]byte{0}) // the response is an encrypted error
-	if len(message) <= streamVersionAt || message[streamVersionAt] != encryptionVersion {
-		t.Fatalf("memberlist's stream format has changed: % x", message)
+	encrypted := exchange([]byte{0}) // the response is an encrypted error
+	if len(encrypted) <= streamVersionOffset || encrypted[streamVersionOffset] != encryptionVersion {
+		t.Fatalf("memberlist's stream format has changed: % x", encrypted)
 	}
-	message[streamVersionAt] = 0
-	exchange(message)
+	encrypted[streamVersionOffset] = 0
+	exchange(encrypted)
 	if len(exchange([]byte{0})) == 0 {
 		t.Error("the pool no longer answers")
 	}
@@ -61,7 +61,7 @@ func TestTransport_DropsPacketsOfOtherVersions(t *testing.T) {
 	}
 }
 
-// endlessConn delivers a message that does not end.
+// endlessConn delivers an endless message.
 type endlessConn struct{ net.Conn }
 
 func (endlessConn) Close() error { return nil }
@@ -80,11 +80,11 @@ func TestStream_SharesOneBudget(t *testing.T) {
 	if _, err := io.CopyN(io.Discard, first, maxBuffered-1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.CopyN(io.Discard, second, 100); !errors.Is(err, errBuffered) {
-		t.Errorf("beyond the budget: %v", err)
+	if _, err := io.CopyN(io.Discard, second, 100); !errors.Is(err, errBufferLimit) {
+		t.Errorf("read beyond the budget: got %v, want the buffer limit error", err)
 	}
 	_, _, _ = first.Close(), first.Close(), second.Close()
 	if left := buffered.Load(); left != 0 {
-		t.Errorf("%d bytes count after the streams were closed", left)
+		t.Errorf("%d bytes are still counted after the streams were closed", left)
 	}
 }

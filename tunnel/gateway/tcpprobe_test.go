@@ -17,8 +17,9 @@ import (
 	"time"
 )
 
-// TestKnocked: the node answers for a process that accepts nothing. It refuses for one that has ended, and a dead node is not waited for.
-func TestKnocked(t *testing.T) {
+// TestCanConnect: the kernel accepts a connection for a stalled process and refuses it for one that exited. A probe of
+// a dead node times out.
+func TestCanConnect(t *testing.T) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -32,40 +33,40 @@ func TestKnocked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := netip.AddrPortFrom(netip.AddrFrom4(loopback), uint16(bound.(*syscall.SockaddrInet4).Port))
-	if opens(at) {
-		t.Error("open where nobody listens")
+	addr := netip.AddrPortFrom(netip.AddrFrom4(loopback), uint16(bound.(*syscall.SockaddrInet4).Port))
+	if canConnect(addr) {
+		t.Error("connected to a closed port")
 	}
 	if err := syscall.Listen(fd, 0); err != nil {
 		t.Fatal(err)
 	}
-	if !opens(at) {
-		t.Error("not open where a process listens and gets no time to accept")
+	if !canConnect(addr) {
+		t.Error("cannot connect to a listener that does not call accept")
 	}
 	began := time.Now()
-	open := opens(at) // one connection waits, and the kernel drops what comes after it
-	if took := time.Since(began); open || took < knockTime/2 {
-		t.Errorf("open %t after %s where nothing answers", open, took)
+	open := canConnect(addr) // the backlog is full, so the kernel drops the SYN
+	if took := time.Since(began); open || took < tcpProbeTimeout/2 {
+		t.Errorf("connected=%t after %s, want a timeout", open, took)
 	}
 }
 
-func TestKnocked_IPv6(t *testing.T) {
+func TestCanConnect_IPv6(t *testing.T) {
 	listener, err := net.Listen("tcp", "[::1]:0")
 	if err != nil {
 		t.Skipf("this machine has no IPv6: %v", err)
 	}
 	defer listener.Close()
-	if !opens(netip.MustParseAddrPort(listener.Addr().String())) {
-		t.Error("not open where a process listens")
+	if !canConnect(netip.MustParseAddrPort(listener.Addr().String())) {
+		t.Error("cannot connect to a listener")
 	}
 }
 
-const knockAt = "SPILLWAY_TEST_KNOCK_AT"
+const probeAddrEnv = "SPILLWAY_TEST_KNOCK_AT"
 
-// TestKnock_WithoutTimeToRun: a process that is stopped for as long as a knock may take still learns that the other node has answered.
-func TestKnock_WithoutTimeToRun(t *testing.T) {
-	if at := os.Getenv(knockAt); at != "" {
-		knockAgainAndAgain(netip.MustParseAddrPort(at))
+// TestCanConnect_StalledCaller: a probe succeeds even if the probing process is stopped for the whole timeout.
+func TestCanConnect_StalledCaller(t *testing.T) {
+	if addr := os.Getenv(probeAddrEnv); addr != "" {
+		probeUntilEOF(netip.MustParseAddrPort(addr))
 		return
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -79,17 +80,17 @@ func TestKnock_WithoutTimeToRun(t *testing.T) {
 		}
 	}()
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
-	child.Env = append(os.Environ(), knockAt+"="+listener.Addr().String())
+	child.Env = append(os.Environ(), probeAddrEnv+"="+listener.Addr().String())
 	in, _ := child.StdinPipe()
 	out, _ := child.StdoutPipe()
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
 	lines := bufio.NewScanner(out)
-	lines.Scan() // it has begun
+	lines.Scan() // wait for the child to start
 	for range 10 {
 		_ = child.Process.Signal(syscall.SIGSTOP)
-		<-time.After(knockTime + time.Millisecond)
+		<-time.After(tcpProbeTimeout + time.Millisecond)
 		_ = child.Process.Signal(syscall.SIGCONT)
 		<-time.After(5 * time.Millisecond)
 	}
@@ -97,32 +98,32 @@ func TestKnock_WithoutTimeToRun(t *testing.T) {
 	lines.Scan()
 	var all, missed int
 	if _, err := fmt.Sscan(lines.Text(), &all, &missed); err != nil || all == 0 || missed > 0 {
-		t.Errorf("%d of %d knocks missed the answer (%v)", missed, all, err)
+		t.Errorf("%d of %d probes failed (%v)", missed, all, err)
 	}
 	if err := child.Wait(); err != nil {
 		t.Error(err)
 	}
 }
 
-// knockAgainAndAgain knocks until its input ends, and prints how often, and how often in vain.
-func knockAgainAndAgain(at netip.AddrPort) {
-	const knockers, most = 8, 250 // together fewer than a listener lets wait
+// probeUntilEOF sends TCP probes until stdin is closed, then prints the number of probes and failures.
+func probeUntilEOF(addr netip.AddrPort) {
+	const workers, maxProbes = 8, 250 // the product is below the listen backlog
 	var all, missed atomic.Int64
-	var ended atomic.Bool
+	var done atomic.Bool
 	var group sync.WaitGroup
-	for range knockers {
+	for range workers {
 		group.Go(func() {
-			for n := 0; n == 0 || n < most && !ended.Load(); n++ {
+			for n := 0; n == 0 || n < maxProbes && !done.Load(); n++ {
 				all.Add(1)
-				if !opens(at) {
+				if !canConnect(addr) {
 					missed.Add(1)
 				}
 			}
 		})
 	}
-	fmt.Println("knocking")
+	fmt.Println("probing")
 	_, _ = io.Copy(io.Discard, os.Stdin)
-	ended.Store(true)
+	done.Store(true)
 	group.Wait()
 	fmt.Println(all.Load(), missed.Load())
 }

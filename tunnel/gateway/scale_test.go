@@ -21,24 +21,24 @@ func thirtyNodes() []string {
 }
 
 // converge starts all nodes with two slots, and returns how long they take to agree on members and holders.
-func (n *network) converge() time.Duration {
+func (n *testNetwork) converge() time.Duration {
 	n.t.Helper()
 	for _, name := range n.names {
 		n.start(name, 2, make([]byte, 32))
 	}
-	return n.await("all together", n.names, func(_ string, p *Pool) bool {
-		return len(p.Members()) == len(n.names) && held(p, anybody) && slices.Equal(p.Holders(), n.pools["g1"].Holders())
+	return n.waitFor("convergence", n.names, func(_ string, p *Pool) bool {
+		return len(p.Members()) == len(n.names) && allHeld(p, anyHolder) && slices.Equal(p.Holders(), n.pools["g1"].Holders())
 	})
 }
 
-// failOver cuts off the holder of slot 0, and returns how long the other nodes take to learn of its successor.
-func (n *network) failOver() time.Duration {
+// failOver isolates the holder of slot 0, and returns how long the other nodes take to learn of its successor.
+func (n *testNetwork) failOver() time.Duration {
 	n.t.Helper()
 	old := n.pools["g1"].Holders()[0]
 	alive := slices.DeleteFunc(slices.Clone(n.names), func(name string) bool { return name == old.Node })
-	n.cut(-1, old.Node)
-	return n.await("another holder", alive, func(_ string, p *Pool) bool {
-		return held(p, func(_ int, h Holder) bool { return h.Node != old.Node })
+	n.setPartition(-1, old.Node)
+	return n.waitFor("another holder", alive, func(_ string, p *Pool) bool {
+		return allHeld(p, func(_ int, h Holder) bool { return h.Node != old.Node })
 	})
 }
 
