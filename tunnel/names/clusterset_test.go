@@ -11,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-func theSet() ClusterSet {
+func testClusterSet() ClusterSet {
 	return ClusterSet{
 		Domain: "clusterset.local", Service: func(name string) string { return "derived-" + name },
 		Host:    func(host, cluster string) string { return host + "-of-" + cluster },
@@ -20,73 +20,75 @@ func theSet() ClusterSet {
 	}
 }
 
-// TestClusterSet: names of exported Services are asked as those of the Services that stand for them, and what is answered has the names that were asked.
+// TestClusterSet: a query for an exported Service is forwarded for the derived Service, and the response has the
+// queried names.
 func TestClusterSet(t *testing.T) {
 	tenant := Of(map[string]string{"shop": "shop-1f2e"})
 	for name, row := range map[string]struct {
-		asked, sent string // sent is empty where nobody is asked
-		answer      string
-		want        string
+		qname, upstreamName string // upstreamName is empty if the query is not forwarded
+		answer              string
+		want                string
 	}{
 		"a Service": {"Web.shop.svc.clusterset.local.", "derived-web.shop-1f2e.svc.cluster.local.",
 			"derived-web.shop-1f2e.svc.cluster.local. 5 IN A 10.2.0.7", "Web.shop.svc.clusterset.local. 5 IN A 10.2.0.7"},
 		"a port": {"_http._tcp.web.shop.svc.clusterset.local.", "_http._tcp.derived-web.shop-1f2e.svc.cluster.local.",
 			"_http._tcp.derived-web.shop-1f2e.svc.cluster.local. 5 IN SRV 0 100 80 x1.derived-web.shop-1f2e.svc.cluster.local.",
 			"_http._tcp.web.shop.svc.clusterset.local. 5 IN SRV 0 100 80 x1.web.shop.svc.clusterset.local."},
-		"what a port led to": {"x1.web.shop.svc.clusterset.local.", "x1.derived-web.shop-1f2e.svc.cluster.local.",
+		"an SRV target": {"x1.web.shop.svc.clusterset.local.", "x1.derived-web.shop-1f2e.svc.cluster.local.",
 			"x1.derived-web.shop-1f2e.svc.cluster.local. 5 IN A 10.2.0.7", "x1.web.shop.svc.clusterset.local. 5 IN A 10.2.0.7"},
 		"a pod": {"db-0.East.web.shop.svc.clusterset.local.", "db-0-of-east.derived-web.shop-1f2e.svc.cluster.local.",
 			"db-0-of-east.derived-web.shop-1f2e.svc.cluster.local. 5 IN A 10.2.0.7", "db-0.East.web.shop.svc.clusterset.local. 5 IN A 10.2.0.7"},
-		"a namespace":  {asked: "shop.svc.clusterset.local."},
-		"the domain":   {asked: "clusterset.local."},
-		"no Service":   {asked: "web.shop.pod.clusterset.local."},
-		"another dot":  {asked: `web\.shop.svc.clusterset.local.`},
-		"what is near": {asked: "web.shop.svc.myclusterset.local."},
+		"a namespace":      {qname: "shop.svc.clusterset.local."},
+		"the domain":       {qname: "clusterset.local."},
+		"the pod zone":     {qname: "web.shop.pod.clusterset.local."},
+		"an escaped dot":   {qname: `web\.shop.svc.clusterset.local.`},
+		"a similar domain": {qname: "web.shop.svc.myclusterset.local."},
 	} {
 		t.Run(name, func(t *testing.T) {
-			i, ok := theSet().find(row.asked, "cluster.local")
-			if ok != (row.sent != "") {
-				t.Fatalf("found: %t", ok)
+			i, ok := testClusterSet().parse(row.qname, "cluster.local")
+			if ok != (row.upstreamName != "") {
+				t.Fatalf("parsed: %t", ok)
 			}
 			if !ok {
 				return
 			}
-			r := i.rename(zonesOf("cluster.local"), tenant, row.asked)
-			if r.sent != row.sent {
-				t.Errorf("asked as %s, want %s", r.sent, row.sent)
+			r := i.newRewrite(zonesOf("cluster.local"), tenant, row.qname)
+			if r.upstreamName != row.upstreamName {
+				t.Errorf("forwarded as %s, want %s", r.upstreamName, row.upstreamName)
 			}
 			m := &dns.Msg{Answer: records(t, []string{row.answer})}
-			r.answer(m)
-			if diff := cmp.Diff(text(records(t, []string{row.want})), text(m.Answer)); diff != "" {
+			r.restoreResponse(m)
+			if diff := cmp.Diff(recordStrings(records(t, []string{row.want})), recordStrings(m.Answer)); diff != "" {
 				t.Error(diff)
 			}
 		})
 	}
 }
 
-// TestServer_ClusterSet: pods and DNS servers find exported Services. A DNS server gets no other names here, or it would ask itself for ever.
+// TestServer_ClusterSet: pods and DNS servers resolve exported Services. DNS servers are refused other names, which
+// would loop.
 func TestServer_ClusterSet(t *testing.T) {
 	u := newUpstream(t, map[string][]string{
 		"derived-web.app-1.svc.cluster.local.": {"derived-web.app-1.svc.cluster.local. 5 IN A 10.2.0.1"},
 		"derived-web.app.svc.cluster.local.":   {"derived-web.app.svc.cluster.local. 5 IN A 10.2.0.2"},
 	})
-	s, pods, servers := startBoth(t)
-	s.Set(tenantOf(u, "app-1"))
+	s, pods, servers := startServerWithSetPort(t)
+	s.Set(tenantTable(u, "app-1"))
 	for name, row := range map[string]struct {
-		at    netip.AddrPort
-		asked string
+		addr  netip.AddrPort
+		qname string
 		code  int
 		want  string
 	}{
-		"a pod":                      {pods, "web.app.svc.clusterset.local.", dns.RcodeSuccess, "10.2.0.1"},
-		"a DNS server":               {servers, "web.app.svc.clusterset.local.", dns.RcodeSuccess, "10.2.0.2"},
-		"what is not exported":       {servers, "db.app.svc.clusterset.local.", dns.RcodeNameError, ""},
-		"no Service":                 {servers, "svc.clusterset.local.", dns.RcodeNameError, ""},
-		"another name of the server": {servers, "web.app.svc.cluster.local.", dns.RcodeRefused, ""},
+		"a pod":                          {pods, "web.app.svc.clusterset.local.", dns.RcodeSuccess, "10.2.0.1"},
+		"a DNS server":                   {servers, "web.app.svc.clusterset.local.", dns.RcodeSuccess, "10.2.0.2"},
+		"not exported":                   {servers, "db.app.svc.clusterset.local.", dns.RcodeNameError, ""},
+		"not a Service name":             {servers, "svc.clusterset.local.", dns.RcodeNameError, ""},
+		"outside the cluster set domain": {servers, "web.app.svc.cluster.local.", dns.RcodeRefused, ""},
 	} {
 		for _, protocol := range []string{"udp", "tcp"} {
 			t.Run(name+" over "+protocol, func(t *testing.T) {
-				got := exchange(t, protocol, row.at, question(row.asked, dns.TypeA))
+				got := exchange(t, protocol, row.addr, newQuery(row.qname, dns.TypeA))
 				address := ""
 				if len(got.Answer) > 0 {
 					address = got.Answer[0].(*dns.A).A.String()
@@ -113,11 +115,11 @@ func TestServer_HidesInternalNames(t *testing.T) {
 		},
 		"9.0.96.10.in-addr.arpa.": {"9.0.96.10.in-addr.arpa. 5 IN PTR " + derived},
 	})
-	s, at := start(t)
-	s.Set(tenantOf(u, "app-1"))
+	s, addr := startServer(t)
+	s.Set(tenantTable(u, "app-1"))
 	for name, row := range map[string]struct {
-		asked string
-		kind  uint16
+		qname string
+		qtype uint16
 		want  []string
 	}{
 		"SRV target and its address": {"_sql._tcp." + set, dns.TypeSRV,
@@ -129,8 +131,8 @@ func TestServer_HidesInternalNames(t *testing.T) {
 		"PTR of an import": {"9.0.96.10.in-addr.arpa.", dns.TypePTR, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := exchange(t, "udp", at, question(row.asked, row.kind))
-			if diff := cmp.Diff(text(records(t, row.want)), text(got.Answer)); diff != "" || (got.Rcode == dns.RcodeNameError) != (row.want == nil) {
+			got := exchange(t, "udp", addr, newQuery(row.qname, row.qtype))
+			if diff := cmp.Diff(recordStrings(records(t, row.want)), recordStrings(got.Answer)); diff != "" || (got.Rcode == dns.RcodeNameError) != (row.want == nil) {
 				t.Errorf("%s (-want +got): %s", dns.RcodeToString[got.Rcode], diff)
 			}
 		})

@@ -1,13 +1,13 @@
 //go:build linux
 
-// Package names is a DNS forwarder that gives each asking pod the names of its own home. A namespace that a tenant has
-// here may have another name than at its home; a pod of that tenant asks for SERVICE.NAMESPACE.svc.DOMAIN as at home, the
-// cluster's own DNS is asked for the name here, and what it answers is given back under the name of home.
+// Package names is a DNS forwarder that lets an offloaded pod resolve the names of its home cluster. A tenant namespace
+// may have a different name than the namespace at home. The pod queries SERVICE.NAMESPACE.svc.DOMAIN with the home
+// name; the forwarder queries the cluster DNS with the local name, and rewrites the response to the home name.
 //
-// It also knows what the cluster's DNS calls the Services that other clusters export. Pods ask for them as for others, and DNS servers that do not
-// know such names themselves can pass questions on to SetPort.
+// It also resolves the Services that other clusters export. Pods query them like any other name, and the cluster's DNS
+// servers can forward such queries to SetPort.
 //
-// It knows addresses, names and maps; it knows neither pods nor tenants nor where the table comes from.
+// The package works on addresses, names and maps. It does not know about pods, tenants or the source of the Table.
 //
 //	server := names.New(names.Options{Log: log, Domain: "cluster.local"})
 //	server.Set(names.Table{Upstream: upstream, Askers: map[netip.Addr]*names.Names{pod: names.Of(map[string]string{"app": "app-8f3c1d2e"})}})
@@ -21,60 +21,64 @@ import (
 )
 
 const (
-	// Port is where pods ask.
+	// Port is the port that pods query.
 	Port = 53
-	// SetPort is where the cluster's own DNS servers ask for names of exported Services.
+	// SetPort is the port to which the cluster's DNS servers forward queries for the cluster set domain.
 	SetPort = 5383
 )
 
-// Address4 is where pods of IPv4 ask, on every node: a link-local address, so that each asks the node it is on.
+// Address4 returns the IPv4 address that pods query. It is link-local and the same on every node, so each pod reaches
+// its own node.
 func Address4() netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 83, 53}) }
 
-// Address6 is where pods of IPv6 ask, on every node. It is a unique local address (RFC 4193), since a link-local one would
-// have to name the link.
+// Address6 returns the IPv6 address that pods query, which is the same on every node. It is a unique local address (RFC
+// 4193), because a link-local address would need a zone.
 func Address6() netip.Addr {
 	return netip.AddrFrom16([16]byte{0: 0xfd, 1: 0x53, 2: 0x70, 3: 0x69, 4: 0x6c, 5: 0x6c, 15: 0x53})
 }
 
-// Table is everything that answers depend on. It is not changed once handed over.
+// Table is the configuration of a Server. It must not be modified after it is passed to Set.
 type Table struct {
-	// Upstream is the cluster's own DNS, best first.
+	// Upstream are the addresses of the cluster DNS, in order of preference.
 	Upstream []netip.AddrPort
-	// Askers are the pods on this node with names of their own, by address. Others are answered as upstream does.
+	// Askers maps the address of each client pod on this node to its name translation. Queries from other clients are
+	// not translated.
 	Askers map[netip.Addr]*Names
-	// Pods are the ranges of the cluster's pods. A pod that has just begun to run may ask before its address is known: an
-	// asker of these ranges that is not in Askers is waited for.
+	// Pods are the cluster's pod CIDRs. A new pod may send a query before its address is known, so a query from these
+	// CIDRs waits for its source to appear in Askers.
 	Pods []netip.Prefix
 }
 
-// Names maps the namespaces of one tenant. Immutable once it is in a Table, shared by all its askers.
+// Names translates the namespaces and addresses of one tenant. The tenant's pods share it, so it must not be modified
+// once it is in a Table.
 type Names struct {
-	here map[string]string // by the name at home
-	home map[string]string // by the name here
-	// reverse are the names of reverse look-ups here, by those at home.
+	toLocal map[string]string // home namespace → local namespace
+	toHome  map[string]string // local namespace → home namespace
+	// reverse maps the reverse lookup name of a home address to that of the local address.
 	reverse map[string]string
 }
 
-// Of makes Names from a map of names at home to names here. Those that are the same need not be in it.
+// Of returns the Names for a map from home namespaces to local namespaces. Namespaces with equal names may be omitted.
 func Of(namespaces map[string]string) *Names {
-	n := &Names{here: make(map[string]string, len(namespaces)), home: make(map[string]string, len(namespaces))}
-	for home, here := range namespaces {
-		if home != here {
-			n.here[home], n.home[here] = here, home
+	n := &Names{toLocal: make(map[string]string, len(namespaces)), toHome: make(map[string]string, len(namespaces))}
+	for home, local := range namespaces {
+		if home != local {
+			n.toLocal[home], n.toHome[local] = local, home
 		}
 	}
 	return n
 }
 
-// Address says that what has an address at home has another one here, so that reverse look-ups of the former are answered.
-func (n *Names) Address(home, here netip.Addr) {
-	at, errHome := dns.ReverseAddr(home.String())
-	as, errHere := dns.ReverseAddr(here.String())
-	if errHome != nil || errHere != nil {
-		return // neither is none: both were parsed
+// Address records the local address that corresponds to a home address, so that reverse lookups of the home address
+// resolve.
+func (n *Names) Address(home, local netip.Addr) {
+	homeName, errHome := dns.ReverseAddr(home.String())
+	localName, errLocal := dns.ReverseAddr(local.String())
+	if errHome != nil || errLocal != nil {
+		return // only for an invalid address
 	}
 	if n.reverse == nil {
 		n.reverse = map[string]string{}
 	}
-	n.reverse[at] = as
+	n.reverse[homeName] = localName
 }

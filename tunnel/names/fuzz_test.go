@@ -82,7 +82,7 @@ func deliver(t *testing.T, s *Server, message []byte, tcp, setPort bool) []byte 
 }
 
 func TestServer_QueryWithoutQuestion(t *testing.T) {
-	s := New(Options{Log: recoverytest.Forbid(t), Domain: "cluster.local", Set: theSet()})
+	s := New(Options{Log: recoverytest.Forbid(t), Domain: "cluster.local", Set: testClusterSet()})
 	for _, tcp := range []bool{false, true} {
 		for _, setPort := range []bool{false, true} {
 			var got dns.Msg
@@ -100,9 +100,9 @@ func (addressOnly) RemoteAddr() net.Addr { return &net.UDPAddr{IP: loopback.AsSl
 
 func TestServer_RecoversFromPanic(t *testing.T) {
 	s := New(Options{Log: recoverytest.Expect(t, 1), Domain: "cluster.local"})
-	s.handle(t.Context(), addressOnly{}, question("example.com.", dns.TypeA), func(context.Context, netip.Addr, *dns.Msg, bool) *dns.Msg { panic("bug") }, false)
-	if s.gate.inside != 0 {
-		t.Errorf("%d queries still count against the limit", s.gate.inside)
+	s.handle(t.Context(), addressOnly{}, newQuery("example.com.", dns.TypeA), func(context.Context, netip.Addr, *dns.Msg, bool) *dns.Msg { panic("bug") }, false)
+	if s.queryLimiter.total != 0 {
+		t.Errorf("%d queries still count against the limit", s.queryLimiter.total)
 	}
 }
 
@@ -110,10 +110,10 @@ func TestServer_RecoversFromPanic(t *testing.T) {
 func FuzzServer(f *testing.F) {
 	seeds := [][]byte{nil, []byte(headerOnly), []byte(headerOnly + "\x00"), []byte(headerOnly + "\xc0\x0c\x00\x01\x00\x01")}
 	for _, m := range []*dns.Msg{
-		question("svc.app.svc.cluster.local.", dns.TypeA), question("out.app.svc.cluster.local.", dns.TypeA),
-		question("many.app.svc.cluster.local.", dns.TypeA).SetEdns0(600, true), question("1.0.2.10.in-addr.arpa.", dns.TypePTR),
-		question("pod.home.svc.app.svc.clusterset.local.", dns.TypeSRV), question(`a\.b.app.pod.cluster.local.`, dns.TypeANY),
-		question("cluster.local.", dns.TypeAXFR),
+		newQuery("svc.app.svc.cluster.local.", dns.TypeA), newQuery("out.app.svc.cluster.local.", dns.TypeA),
+		newQuery("many.app.svc.cluster.local.", dns.TypeA).SetEdns0(600, true), newQuery("1.0.2.10.in-addr.arpa.", dns.TypePTR),
+		newQuery("pod.home.svc.app.svc.clusterset.local.", dns.TypeSRV), newQuery(`a\.b.app.pod.cluster.local.`, dns.TypeANY),
+		newQuery("cluster.local.", dns.TypeAXFR),
 	} {
 		packed, err := m.Pack()
 		if err != nil {
@@ -122,17 +122,17 @@ func FuzzServer(f *testing.F) {
 		seeds = append(seeds, packed)
 	}
 	for _, seed := range seeds {
-		for way := range 4 {
-			f.Add(seed, way&1 != 0, way&2 != 0)
+		for mode := range 4 {
+			f.Add(seed, mode&1 != 0, mode&2 != 0)
 		}
 	}
-	table := tenantOf(newUpstream(f, zone()), "app-1")
+	table := tenantTable(newUpstream(f, testZone()), "app-1")
 	f.Fuzz(func(t *testing.T, message []byte, tcp, setPort bool) {
 		message = message[:min(len(message), dns.MaxMsgSize)]
-		s := New(Options{Log: recoverytest.Forbid(t), Domain: "cluster.local", Set: theSet()})
+		s := New(Options{Log: recoverytest.Forbid(t), Domain: "cluster.local", Set: testClusterSet()})
 		s.Set(table)
 		if response := deliver(t, s, message, tcp, setPort); len(response) > 0 && !slices.Equal(response[:2], message[:2]) {
-			t.Errorf("the response % x has another ID than the query", response)
+			t.Errorf("the response % x does not have the query's ID", response)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sockets are where questions of one kind come in.
+// sockets are the UDP and TCP sockets of one port.
 type sockets struct {
 	packets   []net.PacketConn
 	listeners []net.Listener
@@ -21,37 +21,38 @@ type sockets struct {
 
 func (s sockets) close() {
 	for _, p := range s.packets {
-		_ = p.Close() // nothing was served on it
+		_ = p.Close()
 	}
 	for _, l := range s.listeners {
-		_ = l.Close() // likewise
+		_ = l.Close()
 	}
 }
 
 func listen(ctx context.Context, addrs []netip.Addr, port uint16) (sockets, error) {
 	var out sockets
 	for _, a := range addrs {
-		at := netip.AddrPortFrom(a, port).String()
-		config := net.ListenConfig{Control: early}
-		p, err := config.ListenPacket(ctx, "udp", at)
+		addr := netip.AddrPortFrom(a, port).String()
+		config := net.ListenConfig{Control: setSocketOptions}
+		p, err := config.ListenPacket(ctx, "udp", addr)
 		if err == nil {
 			out.packets = append(out.packets, p)
 			var l net.Listener
-			if l, err = config.Listen(ctx, "tcp", at); err == nil {
+			if l, err = config.Listen(ctx, "tcp", addr); err == nil {
 				out.listeners = append(out.listeners, l)
 				continue
 			}
 		}
 		out.close()
-		return sockets{}, fmt.Errorf("listen for DNS on %s: %w (another DNS server of this node on all addresses?)", at, err)
+		return sockets{}, fmt.Errorf("listen for DNS on %s: %w (check whether another DNS server on this node listens on all addresses)", addr, err)
 	}
 	return out, nil
 }
 
-// early lets a socket have an address that is not there yet, and beside that of a process that ends.
-func early(network, _ string, raw syscall.RawConn) error {
+// setSocketOptions lets a socket bind to an address that is not assigned yet, and share its port with a terminating
+// agent.
+func setSocketOptions(network, _ string, raw syscall.RawConn) error {
 	var err error
-	wrong := raw.Control(func(fd uintptr) {
+	controlErr := raw.Control(func(fd uintptr) {
 		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1)
 		level, option := unix.SOL_IP, unix.IP_FREEBIND
 		if network == "udp6" || network == "tcp6" {
@@ -59,5 +60,5 @@ func early(network, _ string, raw syscall.RawConn) error {
 		}
 		err = errors.Join(err, unix.SetsockoptInt(int(fd), level, option, 1))
 	})
-	return errors.Join(wrong, err)
+	return errors.Join(controlErr, err)
 }

@@ -20,64 +20,63 @@ import (
 )
 
 const (
-	// giveUp is when an asker hears that there is no answer: before the 5 s after which resolvers ask again.
-	giveUp = 4500 * time.Millisecond
-	// attempt is how long upstream may take before a question over UDP goes out again, half as long again each time.
-	attempt = time.Second
-	// patience is how long an unknown asker of the pods' ranges is waited for: a kubelet tells the address of a new pod
-	// within a second or two of its start.
-	patience = 3 * time.Second
-	// strangerFor is how long an asker that was waited for in vain is not waited for again.
-	strangerFor   = time.Minute
-	mostStrangers = 1024
+	// queryTimeout is when a client gets SERVFAIL. It is below the 5 s after which resolvers retry.
+	queryTimeout = 4500 * time.Millisecond
+	// initialUDPTimeout is the timeout of the first upstream attempt over UDP. It grows by half with each retry.
+	initialUDPTimeout = time.Second
+	// newPodTimeout is how long a query from an unknown pod address waits for the table. The kubelet reports the IP of
+	// a new pod within a second or two of its start.
+	newPodTimeout = 3 * time.Second
+	// unknownClientTTL is how long queries from a client skip that wait after it has timed out.
+	unknownClientTTL  = time.Minute
+	maxUnknownClients = 1024
 
-	querySize = 4096 // of a question over UDP, bytes
+	maxUDPQuerySize = 4096 // bytes
 )
 
-// Options of a Server.
+// Options configures a Server.
 type Options struct {
 	Log *zap.Logger
-	// Domain is the cluster's, for example cluster.local.
+	// Domain is the cluster domain, for example cluster.local.
 	Domain string
-	// Set has the names of Services that other clusters export.
+	// Set translates the names of Services that other clusters export.
 	Set ClusterSet
 }
 
-// Stats counts since the start.
+// Stats are the cumulative query counters of a Server.
 type Stats struct {
-	// Asked are all questions, Renamed those that upstream was asked under another name, Failed those without an answer
-	// of upstream, Refused those that were dropped because too many waited for answers.
+	// Asked counts all queries, Renamed those forwarded under a different name, Failed those that upstream did not
+	// answer, and Refused those dropped by the concurrency limits.
 	Asked, Renamed, Failed, Refused uint64
 }
 
-// Server answers questions. Make it with New. Its methods are safe for concurrent use.
+// Server is a DNS forwarder. Create it with New. It is safe for concurrent use.
 type Server struct {
-	log      *zap.Logger
-	recovery *recovery.Reporter
-	zones    zones
-	// domain of the cluster, and the set of clusters that it is in
-	domain string
-	set    ClusterSet
-	gate   *gate
-	lines  *gate // TCP connections
+	log          *zap.Logger
+	recovery     *recovery.Reporter
+	zones        zones
+	domain       string
+	set          ClusterSet
+	queryLimiter *limiter
+	connLimiter  *limiter // TCP connections
 
-	asked, renamed, failed, refused atomic.Uint64
+	queries, rewritten, failed, refused atomic.Uint64
 
-	mu        sync.Mutex
-	table     *Table                   // guarded by mu; nil before Set
-	replaced  chan struct{}            // guarded by mu; closed when table is replaced
-	strangers map[netip.Addr]time.Time // guarded by mu; until when not to wait for them
+	mu             sync.Mutex
+	table          *Table                   // guarded by mu; nil before Set
+	replaced       chan struct{}            // guarded by mu; closed when table is replaced
+	unknownClients map[netip.Addr]time.Time // guarded by mu; the values are expiry times
 }
 
-// New returns a Server that answers nobody before Set and Run.
+// New returns a Server. It serves queries after Set and Run have been called.
 func New(o Options) *Server {
 	return &Server{
-		log: o.Log, recovery: recovery.New(o.Log, "dns"), zones: zonesOf(o.Domain), domain: o.Domain, set: o.Set, gate: newGate(mostQueries, mostQueriesPerSource),
-		lines: newGate(mostConnections, mostConnectionsPerSource), replaced: make(chan struct{}), strangers: map[netip.Addr]time.Time{},
+		log: o.Log, recovery: recovery.New(o.Log, "dns"), zones: zonesOf(o.Domain), domain: o.Domain, set: o.Set, queryLimiter: newLimiter(maxQueries, maxQueriesPerSource),
+		connLimiter: newLimiter(maxConnections, maxConnectionsPerSource), replaced: make(chan struct{}), unknownClients: map[netip.Addr]time.Time{},
 	}
 }
 
-// Set hands over the whole table; questions that come from now on are answered by it. It does not block.
+// Set replaces the table for subsequent queries. It does not block.
 func (s *Server) Set(t Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,13 +85,13 @@ func (s *Server) Set(t Table) {
 	s.replaced = make(chan struct{})
 }
 
-// Stats says what was done.
+// Stats returns the current counters.
 func (s *Server) Stats() Stats {
-	return Stats{Asked: s.asked.Load(), Renamed: s.renamed.Load(), Failed: s.failed.Load(), Refused: s.refused.Load()}
+	return Stats{Asked: s.queries.Load(), Renamed: s.rewritten.Load(), Failed: s.failed.Load(), Refused: s.refused.Load()}
 }
 
-// Run answers on these addresses over UDP and TCP until ctx ends: pods on Port, and DNS servers on SetPort. The addresses need not be there yet. While
-// another process is replaced by this one, both may listen.
+// Run serves DNS on addrs over UDP and TCP until ctx is cancelled: on Port for pods, and on SetPort for DNS servers.
+// The addresses need not be assigned yet. During a restart, the old and the new process may both listen.
 func (s *Server) Run(ctx context.Context, addrs []netip.Addr) error {
 	pods, err := listen(ctx, addrs, Port)
 	if err != nil {
@@ -100,173 +99,175 @@ func (s *Server) Run(ctx context.Context, addrs []netip.Addr) error {
 	}
 	servers, err := listen(ctx, addrs, SetPort)
 	if err != nil {
-		s.log.Warn("DNS servers of the cluster get no answers here", zap.Error(err)) // pods do
+		s.log.Warn("cannot serve cluster set queries from the cluster's DNS servers on this node", zap.Error(err)) // pods are still served
 	}
 	return s.serve(ctx, pods, servers)
 }
 
-// serve owns the sockets: those where pods ask, and those where DNS servers do.
+// serve serves pods and DNS servers on their sockets, and takes ownership of the sockets.
 func (s *Server) serve(ctx context.Context, pods, servers sockets) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	all, ctx := errgroup.WithContext(ctx)
-	start := func(server *dns.Server, answer answerer, tcp bool) {
-		server.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) { s.handle(ctx, w, m, answer, tcp) })
+	group, ctx := errgroup.WithContext(ctx)
+	start := func(server *dns.Server, respond queryHandler, tcp bool) {
+		server.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) { s.handle(ctx, w, m, respond, tcp) })
 		started := make(chan struct{})
 		server.NotifyStartedFunc = func() { close(started) }
 		done := make(chan struct{})
-		all.Go(func() error {
+		group.Go(func() error {
 			defer close(done)
 			return server.ActivateAndServe()
 		})
-		all.Go(func() error {
+		group.Go(func() error {
 			select {
-			case <-done: // it could not start, or has failed
+			case <-done: // the server failed or could not start
 				return nil
 			case <-started:
 			}
 			select {
 			case <-done:
 			case <-ctx.Done():
-				_ = server.Shutdown() // it has ended by itself meanwhile
+				_ = server.Shutdown() // fails only if the server has already stopped
 			}
 			return nil
 		})
 	}
-	for _, from := range []struct {
+	for _, port := range []struct {
 		sockets
-		answer answerer
-	}{{pods, s.answer}, {servers, s.answerServer}} {
-		for _, p := range from.packets {
-			start(&dns.Server{PacketConn: p, UDPSize: querySize}, from.answer, false)
+		respond queryHandler
+	}{{pods, s.servePod}, {servers, s.serveClusterDNS}} {
+		for _, p := range port.packets {
+			start(&dns.Server{PacketConn: p, UDPSize: maxUDPQuerySize}, port.respond, false)
 		}
-		for _, l := range from.listeners {
-			start(&dns.Server{Listener: limited{l, s.lines}}, from.answer, true)
+		for _, l := range port.listeners {
+			start(&dns.Server{Listener: limitedListener{l, s.connLimiter}}, port.respond, true)
 		}
 	}
-	if err := all.Wait(); err != nil && ctx.Err() == nil {
+	if err := group.Wait(); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("serve DNS: %w", err)
 	}
 	return nil
 }
 
-// answerer finds the answer to a query that has exactly one question.
-type answerer func(ctx context.Context, from netip.Addr, question *dns.Msg, tcp bool) *dns.Msg
+// queryHandler returns the response to a query that has exactly one question.
+type queryHandler func(ctx context.Context, from netip.Addr, query *dns.Msg, tcp bool) *dns.Msg
 
-// handle answers one question. Over UDP one too many is dropped, since the asker comes again; over TCP the connection ends.
-func (s *Server) handle(ctx context.Context, w dns.ResponseWriter, question *dns.Msg, find answerer, tcp bool) {
+// handle serves one query. A query over the limit is dropped, because UDP clients retry; a TCP connection is closed.
+func (s *Server) handle(ctx context.Context, w dns.ResponseWriter, query *dns.Msg, respond queryHandler, tcp bool) {
 	defer s.recovery.Recover()
 	from := sourceOf(w.RemoteAddr())
-	s.asked.Add(1)
-	if len(question.Question) != 1 { // package dns checks only the count in the header
-		_ = w.WriteMsg((&dns.Msg{}).SetRcodeFormatError(question)) // a malformed query is not worth a log line
+	s.queries.Add(1)
+	if len(query.Question) != 1 { // package dns checks only the count in the header
+		_ = w.WriteMsg((&dns.Msg{}).SetRcodeFormatError(query)) // a malformed query is not worth a log line
 		return
 	}
-	if !s.gate.enter(from) {
+	if !s.queryLimiter.tryAcquire(from) {
 		s.refused.Add(1)
 		if tcp {
-			_ = w.Close() // the asker sees it
+			_ = w.Close()
 		}
 		return
 	}
-	defer s.gate.leave(from)
-	ctx, cancel := context.WithTimeout(ctx, giveUp)
+	defer s.queryLimiter.release(from)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	answer := find(ctx, from, question, tcp)
-	fit(question, answer, tcp)
-	if err := w.WriteMsg(answer); err != nil {
-		s.log.Debug("dns answer not sent", zap.String("question", question.Question[0].Name), zap.Error(err))
+	resp := respond(ctx, from, query, tcp)
+	truncate(query, resp, tcp)
+	if err := w.WriteMsg(resp); err != nil {
+		s.log.Debug("cannot send DNS response", zap.String("question", query.Question[0].Name), zap.Error(err))
 	}
 }
 
-// answer asks upstream in the words of this cluster and gives back what the asker calls it.
-func (s *Server) answer(ctx context.Context, from netip.Addr, question *dns.Msg, tcp bool) *dns.Msg {
-	if !asks(question) {
-		return (&dns.Msg{}).SetRcode(question, dns.RcodeRefused)
+// servePod resolves a pod's query with the pod's name translation.
+func (s *Server) servePod(ctx context.Context, from netip.Addr, query *dns.Msg, tcp bool) *dns.Msg {
+	if !isForwardable(query) {
+		return (&dns.Msg{}).SetRcode(query, dns.RcodeRefused)
 	}
-	table, names := s.who(ctx, from)
-	return s.answerAs(ctx, table.Upstream, names, question, tcp)
+	table, names := s.lookupClient(ctx, from)
+	return s.forward(ctx, table.Upstream, names, query, tcp)
 }
 
-// answerServer answers DNS servers of this cluster, which ask for names of exported Services and for no others: they would ask themselves.
-func (s *Server) answerServer(ctx context.Context, _ netip.Addr, question *dns.Msg, tcp bool) *dns.Msg {
-	if !asks(question) || !s.set.ours(question.Question[0].Name) {
-		return (&dns.Msg{}).SetRcode(question, dns.RcodeRefused)
+// serveClusterDNS resolves queries from the cluster's DNS servers. It refuses names outside the cluster set domain,
+// because forwarding them would loop.
+func (s *Server) serveClusterDNS(ctx context.Context, _ netip.Addr, query *dns.Msg, tcp bool) *dns.Msg {
+	if !isForwardable(query) || !s.set.contains(query.Question[0].Name) {
+		return (&dns.Msg{}).SetRcode(query, dns.RcodeRefused)
 	}
 	s.mu.Lock()
 	table := s.table
 	s.mu.Unlock()
 	if table == nil {
-		return (&dns.Msg{}).SetRcode(question, dns.RcodeServerFailure)
+		return (&dns.Msg{}).SetRcode(query, dns.RcodeServerFailure)
 	}
-	return s.answerAs(ctx, table.Upstream, nil, question, tcp)
+	return s.forward(ctx, table.Upstream, nil, query, tcp)
 }
 
-// asks says whether a message is a question that can be passed on.
-func asks(question *dns.Msg) bool {
-	kind := question.Question[0].Qtype
-	return question.Opcode == dns.OpcodeQuery && kind != dns.TypeAXFR && kind != dns.TypeIXFR
+// isForwardable reports whether a message is a standard query other than a zone transfer.
+func isForwardable(query *dns.Msg) bool {
+	qtype := query.Question[0].Qtype
+	return query.Opcode == dns.OpcodeQuery && qtype != dns.TypeAXFR && qtype != dns.TypeIXFR
 }
 
-// answerAs answers somebody who has these names for things.
-func (s *Server) answerAs(ctx context.Context, upstream []netip.AddrPort, names *Names, question *dns.Msg, tcp bool) *dns.Msg {
-	r, ok := s.translate(names, question.Question[0].Name)
+// forward resolves a query upstream, translating it with names, which may be nil.
+func (s *Server) forward(ctx context.Context, upstream []netip.AddrPort, names *Names, query *dns.Msg, tcp bool) *dns.Msg {
+	r, ok := s.translate(names, query.Question[0].Name)
 	if !ok {
-		return (&dns.Msg{}).SetRcode(question, dns.RcodeNameError)
+		return (&dns.Msg{}).SetRcode(query, dns.RcodeNameError)
 	}
-	if r.sent != r.asked {
-		s.renamed.Add(1)
+	if r.upstreamName != r.clientName {
+		s.rewritten.Add(1)
 	}
-	if _, ok := dns.IsDomainName(r.sent); !ok { // too long here: there is none
-		return (&dns.Msg{}).SetRcode(question, dns.RcodeNameError)
+	if _, ok := dns.IsDomainName(r.upstreamName); !ok { // the local name is too long to exist
+		return (&dns.Msg{}).SetRcode(query, dns.RcodeNameError)
 	}
-	answer, err := s.resolve(ctx, upstream, r, question, tcp)
+	resp, err := s.resolve(ctx, upstream, r, query, tcp)
 	if err != nil {
 		s.failed.Add(1)
-		s.log.Debug("dns of the cluster does not answer", zap.String("question", r.sent), zap.Error(err))
-		return (&dns.Msg{}).SetRcode(question, dns.RcodeServerFailure)
+		s.log.Debug("cluster DNS query failed", zap.String("question", r.upstreamName), zap.Error(err))
+		return (&dns.Msg{}).SetRcode(query, dns.RcodeServerFailure)
 	}
-	s.set.hideDerived(answer, s.domain)
-	answer.Id, answer.Question = question.Id, slices.Clone(question.Question)
-	return answer
+	s.set.hideDerived(resp, s.domain)
+	resp.Id, resp.Question = query.Id, slices.Clone(query.Question)
+	return resp
 }
 
 // translate returns the upstream query for a name. ok is false for a name in the cluster set's zone that cannot exist.
-func (s *Server) translate(names *Names, name string) (r renaming, ok bool) {
-	if !s.set.ours(name) {
-		return rename(s.zones, names, name), true
+func (s *Server) translate(names *Names, name string) (r rewrite, ok bool) {
+	if !s.set.contains(name) {
+		return newRewrite(s.zones, names, name), true
 	}
-	i, ok := s.set.find(name, s.domain)
+	i, ok := s.set.parse(name, s.domain)
 	if !ok {
-		return renaming{}, false
+		return rewrite{}, false
 	}
-	return i.rename(s.zones, names, name), true
+	return i.newRewrite(s.zones, names, name), true
 }
 
-// fit cuts an answer to what the asker takes. Names of home may be longer than those here.
-func fit(question, answer *dns.Msg, tcp bool) {
+// truncate cuts a response to the size that the client accepts. Home names may be longer than local names.
+func truncate(query, resp *dns.Msg, tcp bool) {
 	size := dns.MinMsgSize
-	if opt := question.IsEdns0(); opt != nil {
+	if opt := query.IsEdns0(); opt != nil {
 		size = max(size, int(opt.UDPSize()))
 	}
 	if tcp {
 		size = dns.MaxMsgSize
 	}
-	answer.Truncate(size)
+	resp.Truncate(size)
 }
 
-// who finds what the asker calls things, nil: as they are called here. A pod that is not known yet is waited for.
-func (s *Server) who(ctx context.Context, from netip.Addr) (Table, *Names) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// lookupClient returns the table and the client's name translation, or nil if it has none. It waits up to newPodTimeout
+// for an unknown pod to appear in the table.
+func (s *Server) lookupClient(ctx context.Context, from netip.Addr) (Table, *Names) {
+	ctx, cancel := context.WithTimeout(ctx, newPodTimeout)
 	defer cancel()
 	for {
 		s.mu.Lock()
-		table, replaced, until := s.table, s.replaced, s.strangers[from]
+		table, replaced, until := s.table, s.replaced, s.unknownClients[from]
 		s.mu.Unlock()
 		if table != nil {
 			names, known := table.Askers[from]
-			ours := slices.ContainsFunc(table.Pods, func(p netip.Prefix) bool { return p.Contains(from) })
-			if known || !ours || time.Now().Before(until) {
+			isPod := slices.ContainsFunc(table.Pods, func(p netip.Prefix) bool { return p.Contains(from) })
+			if known || !isPod || time.Now().Before(until) {
 				return *table, names
 			}
 		}
@@ -276,19 +277,19 @@ func (s *Server) who(ctx context.Context, from netip.Addr) (Table, *Names) {
 			if table == nil {
 				return Table{}, nil
 			}
-			s.noteStranger(from)
+			s.recordUnknownClient(from)
 			return *table, nil
 		}
 	}
 }
 
-func (s *Server) noteStranger(a netip.Addr) {
+func (s *Server) recordUnknownClient(a netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.strangers) >= mostStrangers {
-		clear(s.strangers)
+	if len(s.unknownClients) >= maxUnknownClients {
+		clear(s.unknownClients)
 	}
-	s.strangers[a] = time.Now().Add(strangerFor)
+	s.unknownClients[a] = time.Now().Add(unknownClientTTL)
 }
 
 func sourceOf(a net.Addr) netip.Addr {

@@ -19,17 +19,17 @@ import (
 	"go.uber.org/zap"
 )
 
-// upstream is the cluster's DNS: a zone of records by lower-case name.
-type upstream struct {
-	at    netip.AddrPort
-	zone  map[string][]string
-	asked atomic.Uint64
-	drop  atomic.Int64                  // this many questions over UDP are not answered
-	hold  atomic.Pointer[chan struct{}] // nil, or answers wait until it is closed
+// fakeUpstream is a cluster DNS server. Its zone is keyed by lower-case name.
+type fakeUpstream struct {
+	addr    netip.AddrPort
+	zone    map[string][]string
+	queries atomic.Uint64
+	drop    atomic.Int64                  // number of UDP queries to drop
+	hold    atomic.Pointer[chan struct{}] // if set, responses wait until it is closed
 }
 
-func (u *upstream) ServeDNS(w dns.ResponseWriter, m *dns.Msg) {
-	u.asked.Add(1)
+func (u *fakeUpstream) ServeDNS(w dns.ResponseWriter, m *dns.Msg) {
+	u.queries.Add(1)
 	_, udp := w.RemoteAddr().(*net.UDPAddr)
 	if udp && u.drop.Add(-1) >= 0 {
 		return
@@ -37,16 +37,16 @@ func (u *upstream) ServeDNS(w dns.ResponseWriter, m *dns.Msg) {
 	if hold := u.hold.Load(); hold != nil {
 		<-*hold
 	}
-	answer := (&dns.Msg{}).SetReply(m)
+	resp := (&dns.Msg{}).SetReply(m)
 	size := dns.MinMsgSize
 	if opt := m.IsEdns0(); opt != nil {
 		size = int(opt.UDPSize())
-		answer.SetEdns0(1232, opt.Do())
+		resp.SetEdns0(1232, opt.Do())
 	}
 	name := m.Question[0].Name
 	lines, ok := u.zone[strings.ToLower(name)]
 	if !ok {
-		answer.Rcode = dns.RcodeNameError
+		resp.Rcode = dns.RcodeNameError
 	}
 	for _, line := range lines {
 		rr, _ := dns.NewRR(line)
@@ -56,18 +56,18 @@ func (u *upstream) ServeDNS(w dns.ResponseWriter, m *dns.Msg) {
 				continue
 			}
 		}
-		answer.Answer = append(answer.Answer, rr)
+		resp.Answer = append(resp.Answer, rr)
 	}
 	if udp {
-		answer.Truncate(size)
+		resp.Truncate(size)
 	}
-	_ = w.WriteMsg(answer)
+	_ = w.WriteMsg(resp)
 }
 
-// sockets are a UDP and a TCP one on the same port of loopback.
-func bound(t testing.TB) (net.PacketConn, net.Listener, netip.AddrPort) {
+// listenLoopback opens a UDP and a TCP socket on the same loopback port.
+func listenLoopback(t testing.TB) (net.PacketConn, net.Listener, netip.AddrPort) {
 	t.Helper()
-	var failed error
+	var lastErr error
 	for range 20 { // the port may be taken for the other protocol
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -77,18 +77,18 @@ func bound(t testing.TB) (net.PacketConn, net.Listener, netip.AddrPort) {
 		if err == nil {
 			return p, l, l.Addr().(*net.TCPAddr).AddrPort()
 		}
-		failed = err
+		lastErr = err
 		_ = l.Close()
 	}
-	t.Fatal(failed)
+	t.Fatal(lastErr)
 	return nil, nil, netip.AddrPort{}
 }
 
-func newUpstream(t testing.TB, zone map[string][]string) *upstream {
+func newUpstream(t testing.TB, zone map[string][]string) *fakeUpstream {
 	t.Helper()
-	u := &upstream{zone: zone}
-	p, l, at := bound(t)
-	u.at = at
+	u := &fakeUpstream{zone: zone}
+	p, l, addr := listenLoopback(t)
+	u.addr = addr
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait) // runs last
 	for _, s := range []*dns.Server{{PacketConn: p, Handler: u}, {Listener: l, Handler: u}} {
@@ -101,18 +101,18 @@ func newUpstream(t testing.TB, zone map[string][]string) *upstream {
 	return u
 }
 
-func start(t testing.TB) (*Server, netip.AddrPort) {
+func startServer(t testing.TB) (*Server, netip.AddrPort) {
 	t.Helper()
-	s, at, _ := startBoth(t)
-	return s, at
+	s, addr, _ := startServerWithSetPort(t)
+	return s, addr
 }
 
-// startBoth also says where DNS servers ask.
-func startBoth(t testing.TB) (s *Server, pods, servers netip.AddrPort) {
+// startServerWithSetPort is like startServer, and also returns the address for DNS servers.
+func startServerWithSetPort(t testing.TB) (s *Server, pods, servers netip.AddrPort) {
 	t.Helper()
-	s = New(Options{Log: zap.NewNop(), Domain: "cluster.local", Set: theSet()})
-	p, l, pods := bound(t)
-	ps, ls, servers := bound(t)
+	s = New(Options{Log: zap.NewNop(), Domain: "cluster.local", Set: testClusterSet()})
+	p, l, pods := listenLoopback(t)
+	ps, ls, servers := listenLoopback(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
@@ -127,28 +127,28 @@ func startBoth(t testing.TB) (s *Server, pods, servers netip.AddrPort) {
 	return s, pods, servers
 }
 
-func question(name string, kind uint16) *dns.Msg { return (&dns.Msg{}).SetQuestion(name, kind) }
+func newQuery(name string, qtype uint16) *dns.Msg { return (&dns.Msg{}).SetQuestion(name, qtype) }
 
-func exchange(t testing.TB, protocol string, at netip.AddrPort, m *dns.Msg) *dns.Msg {
+func exchange(t testing.TB, protocol string, addr netip.AddrPort, m *dns.Msg) *dns.Msg {
 	t.Helper()
 	client := dns.Client{Net: protocol, Timeout: 10 * time.Second}
-	answer, _, err := client.Exchange(m, at.String())
+	resp, _, err := client.Exchange(m, addr.String())
 	if err != nil {
 		t.Fatalf("%s over %s: %v", m.Question[0].Name, protocol, err)
 	}
-	return answer
+	return resp
 }
 
 var loopback = netip.MustParseAddr("127.0.0.1")
 
-func tenantOf(u *upstream, here string) Table {
+func tenantTable(u *fakeUpstream, localNamespace string) Table {
 	return Table{
-		Upstream: []netip.AddrPort{u.at}, Pods: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
-		Askers: map[netip.Addr]*Names{loopback: Of(map[string]string{"app": here})},
+		Upstream: []netip.AddrPort{u.addr}, Pods: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
+		Askers: map[netip.Addr]*Names{loopback: Of(map[string]string{"app": localNamespace})},
 	}
 }
 
-func zone() map[string][]string {
+func testZone() map[string][]string {
 	many := []string{}
 	for i := range 60 {
 		many = append(many, fmt.Sprintf("many.app-1.svc.cluster.local. 5 IN A 10.1.1.%d", i))
@@ -156,13 +156,13 @@ func zone() map[string][]string {
 	return map[string][]string{
 		"svc.app-1.svc.cluster.local.":  {"svc.app-1.svc.cluster.local. 5 IN A 10.2.0.1", "svc.app-1.svc.cluster.local. 5 IN AAAA fd00::1"},
 		"svc.app-2.svc.cluster.local.":  {"svc.app-2.svc.cluster.local. 5 IN A 10.2.0.2"},
-		"svc.app.svc.cluster.local.":    {"svc.app.svc.cluster.local. 5 IN A 10.2.0.99"}, // of the provider
+		"svc.app.svc.cluster.local.":    {"svc.app.svc.cluster.local. 5 IN A 10.2.0.99"}, // the provider's own Service
 		"many.app-1.svc.cluster.local.": many,
 		"_http._tcp.svc.app-1.svc.cluster.local.": {
 			"_http._tcp.svc.app-1.svc.cluster.local. 5 IN SRV 0 50 80 svc.app-1.svc.cluster.local."},
 		"1.0.2.10.in-addr.arpa.": {"1.0.2.10.in-addr.arpa. 5 IN PTR svc.app-1.svc.cluster.local."},
 		"out.app-1.svc.cluster.local.": {"out.app-1.svc.cluster.local. 5 IN CNAME svc.app.svc.cluster.local.",
-			"svc.app.svc.cluster.local. 5 IN A 10.2.0.99"}, // upstream follows it to the provider's own
+			"svc.app.svc.cluster.local. 5 IN A 10.2.0.99"}, // upstream follows the CNAME to the provider's own Service
 		"ring.app-1.svc.cluster.local.": {"ring.app-1.svc.cluster.local. 5 IN CNAME ring.app.svc.cluster.local."},
 		"web.app-1.svc.cluster.local.":  {"web.app-1.svc.cluster.local. 5 IN CNAME example.com.", "example.com. 5 IN A 192.0.2.1"},
 		"example.com.":                  {"example.com. 5 IN A 192.0.2.1"},
@@ -170,40 +170,40 @@ func zone() map[string][]string {
 }
 
 func TestServer_Renames(t *testing.T) {
-	u := newUpstream(t, zone())
-	s, at := start(t)
-	s.Set(tenantOf(u, "app-1"))
+	u := newUpstream(t, testZone())
+	s, addr := startServer(t)
+	s.Set(tenantTable(u, "app-1"))
 	for name, row := range map[string]struct {
-		ask  string
-		kind uint16
-		want []string
-		code int
+		ask   string
+		qtype uint16
+		want  []string
+		code  int
 	}{
-		"A":        {"svc.app.svc.cluster.local.", dns.TypeA, []string{"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.1"}, dns.RcodeSuccess},
-		"AAAA":     {"SVC.app.svc.cluster.local.", dns.TypeAAAA, []string{"SVC.app.svc.cluster.local.\t5\tIN\tAAAA\tfd00::1"}, dns.RcodeSuccess},
-		"SRV":      {"_http._tcp.svc.app.svc.cluster.local.", dns.TypeSRV, []string{"_http._tcp.svc.app.svc.cluster.local.\t5\tIN\tSRV\t0 50 80 svc.app.svc.cluster.local."}, dns.RcodeSuccess},
-		"PTR":      {"1.0.2.10.in-addr.arpa.", dns.TypePTR, []string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app.svc.cluster.local."}, dns.RcodeSuccess},
-		"NXDOMAIN": {"none.app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeNameError},
-		"no data":  {"svc.app.svc.cluster.local.", dns.TypeMX, nil, dns.RcodeSuccess},
-		"outside":  {"example.com.", dns.TypeA, []string{"example.com.\t5\tIN\tA\t192.0.2.1"}, dns.RcodeSuccess},
-		"an alias of home": {"out.app.svc.cluster.local.", dns.TypeA, []string{
+		"A":             {"svc.app.svc.cluster.local.", dns.TypeA, []string{"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.1"}, dns.RcodeSuccess},
+		"AAAA":          {"SVC.app.svc.cluster.local.", dns.TypeAAAA, []string{"SVC.app.svc.cluster.local.\t5\tIN\tAAAA\tfd00::1"}, dns.RcodeSuccess},
+		"SRV":           {"_http._tcp.svc.app.svc.cluster.local.", dns.TypeSRV, []string{"_http._tcp.svc.app.svc.cluster.local.\t5\tIN\tSRV\t0 50 80 svc.app.svc.cluster.local."}, dns.RcodeSuccess},
+		"PTR":           {"1.0.2.10.in-addr.arpa.", dns.TypePTR, []string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app.svc.cluster.local."}, dns.RcodeSuccess},
+		"NXDOMAIN":      {"none.app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeNameError},
+		"no data":       {"svc.app.svc.cluster.local.", dns.TypeMX, nil, dns.RcodeSuccess},
+		"external name": {"example.com.", dns.TypeA, []string{"example.com.\t5\tIN\tA\t192.0.2.1"}, dns.RcodeSuccess},
+		"CNAME to a home name": {"out.app.svc.cluster.local.", dns.TypeA, []string{
 			"out.app.svc.cluster.local.\t5\tIN\tCNAME\tsvc.app.svc.cluster.local.", "svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.1"}, dns.RcodeSuccess},
-		"an alias of the outside": {"web.app.svc.cluster.local.", dns.TypeA, []string{
+		"CNAME to an external name": {"web.app.svc.cluster.local.", dns.TypeA, []string{
 			"web.app.svc.cluster.local.\t5\tIN\tCNAME\texample.com.", "example.com.\t5\tIN\tA\t192.0.2.1"}, dns.RcodeSuccess},
-		"an alias itself":    {"out.app.svc.cluster.local.", dns.TypeCNAME, []string{"out.app.svc.cluster.local.\t5\tIN\tCNAME\tsvc.app.svc.cluster.local.", "svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.99"}, dns.RcodeSuccess},
-		"an alias of itself": {"ring.app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeServerFailure},
-		"too long":           {strings.Repeat("a23456789.", 23) + "app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeNameError},
-		"transfers":          {"cluster.local.", dns.TypeAXFR, nil, dns.RcodeRefused},
+		"CNAME query":   {"out.app.svc.cluster.local.", dns.TypeCNAME, []string{"out.app.svc.cluster.local.\t5\tIN\tCNAME\tsvc.app.svc.cluster.local.", "svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.99"}, dns.RcodeSuccess},
+		"CNAME loop":    {"ring.app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeServerFailure},
+		"too long":      {strings.Repeat("a23456789.", 23) + "app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeNameError},
+		"zone transfer": {"cluster.local.", dns.TypeAXFR, nil, dns.RcodeRefused},
 	} {
 		for _, protocol := range []string{"udp", "tcp"} {
 			t.Run(name+" over "+protocol, func(t *testing.T) {
-				m := question(row.ask, row.kind)
-				got := exchange(t, protocol, at, m)
-				if diff := cmp.Diff(row.want, text(got.Answer)); diff != "" || got.Rcode != row.code {
+				m := newQuery(row.ask, row.qtype)
+				got := exchange(t, protocol, addr, m)
+				if diff := cmp.Diff(row.want, recordStrings(got.Answer)); diff != "" || got.Rcode != row.code {
 					t.Errorf("%s: code %s (-want +got):\n%s", row.ask, dns.RcodeToString[got.Rcode], diff)
 				}
 				if got.Question[0] != m.Question[0] {
-					t.Errorf("the answer is to %v", got.Question)
+					t.Errorf("the response has question %v", got.Question)
 				}
 			})
 		}
@@ -213,108 +213,108 @@ func TestServer_Renames(t *testing.T) {
 	}
 }
 
-// TestServer_Truncates: what does not fit comes over TCP, or over UDP to who takes more.
+// TestServer_Truncates: a large response is truncated over UDP, and complete over TCP or with a larger EDNS size.
 func TestServer_Truncates(t *testing.T) {
-	u := newUpstream(t, zone())
-	s, at := start(t)
-	s.Set(tenantOf(u, "app-1"))
+	u := newUpstream(t, testZone())
+	s, addr := startServer(t)
+	s.Set(tenantTable(u, "app-1"))
 	const name = "many.app.svc.cluster.local."
-	short := exchange(t, "udp", at, question(name, dns.TypeA))
+	short := exchange(t, "udp", addr, newQuery(name, dns.TypeA))
 	if !short.Truncated || len(short.Answer) >= 60 || short.IsEdns0() != nil {
 		t.Errorf("truncated %v with %d answers, options %v", short.Truncated, len(short.Answer), short.IsEdns0())
 	}
-	if whole := exchange(t, "tcp", at, question(name, dns.TypeA)); whole.Truncated || len(whole.Answer) != 60 {
+	if whole := exchange(t, "tcp", addr, newQuery(name, dns.TypeA)); whole.Truncated || len(whole.Answer) != 60 {
 		t.Errorf("over TCP: truncated %v with %d answers", whole.Truncated, len(whole.Answer))
 	}
-	large := question(name, dns.TypeA)
+	large := newQuery(name, dns.TypeA)
 	large.SetEdns0(4096, true)
-	got := exchange(t, "udp", at, large)
+	got := exchange(t, "udp", addr, large)
 	if opt := got.IsEdns0(); got.Truncated || len(got.Answer) != 60 || opt == nil || opt.UDPSize() != 1232 || !opt.Do() {
 		t.Errorf("with 4096 bytes: truncated %v with %d answers, options %v", got.Truncated, len(got.Answer), opt)
 	}
 	for _, rr := range got.Answer {
 		if rr.Header().Name != name {
-			t.Fatalf("a record of %s", rr.Header().Name)
+			t.Fatalf("unexpected record for %s", rr.Header().Name)
 		}
 	}
 }
 
-// TestServer_OthersSeeTheirOwn: one that is no twin hears what upstream says.
-func TestServer_OthersSeeTheirOwn(t *testing.T) {
-	u := newUpstream(t, zone())
-	s, at := start(t)
-	s.Set(Table{Upstream: []netip.AddrPort{u.at}, Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
-	got := exchange(t, "udp", at, question("svc.app.svc.cluster.local.", dns.TypeA))
-	if diff := cmp.Diff([]string{"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.99"}, text(got.Answer)); diff != "" {
+// TestServer_DoesNotRewriteForOtherClients: a client that is not a twin gets upstream's response unchanged.
+func TestServer_DoesNotRewriteForOtherClients(t *testing.T) {
+	u := newUpstream(t, testZone())
+	s, addr := startServer(t)
+	s.Set(Table{Upstream: []netip.AddrPort{u.addr}, Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
+	got := exchange(t, "udp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA))
+	if diff := cmp.Diff([]string{"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.99"}, recordStrings(got.Answer)); diff != "" {
 		t.Error(diff)
 	}
-	got = exchange(t, "udp", at, question("1.0.2.10.in-addr.arpa.", dns.TypePTR))
-	if diff := cmp.Diff([]string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app-1.svc.cluster.local."}, text(got.Answer)); diff != "" {
+	got = exchange(t, "udp", addr, newQuery("1.0.2.10.in-addr.arpa.", dns.TypePTR))
+	if diff := cmp.Diff([]string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app-1.svc.cluster.local."}, recordStrings(got.Answer)); diff != "" {
 		t.Error(diff)
 	}
 }
 
-// TestServer_WaitsForANewPod: a pod that asks before its address is known gets the names of its home; one that is never
-// known is waited for once.
+// TestServer_WaitsForANewPod: a pod that sends a query before its address is known gets its home names. A pod that
+// never appears in the table waits only once.
 func TestServer_WaitsForANewPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Options{Log: zap.NewNop(), Domain: "cluster.local"})
-		known := tenantOf(&upstream{}, "app-1")
+		known := tenantTable(&fakeUpstream{}, "app-1")
 		unknown := known
 		unknown.Askers = nil
 		expect := func(what string, want *Names, wait time.Duration) {
 			t.Helper()
 			began := time.Now()
-			if _, got := s.who(t.Context(), loopback); got != want || time.Since(began) != wait {
+			if _, got := s.lookupClient(t.Context(), loopback); got != want || time.Since(began) != wait {
 				t.Errorf("%s: names %v after %s, want %v after %s", what, got, time.Since(began), want, wait)
 			}
 		}
-		time.AfterFunc(patience/3, func() { s.Set(unknown) })
-		time.AfterFunc(patience/2, func() { s.Set(known) })
-		expect("a new pod", known.Askers[loopback], patience/2)
+		time.AfterFunc(newPodTimeout/3, func() { s.Set(unknown) })
+		time.AfterFunc(newPodTimeout/2, func() { s.Set(known) })
+		expect("a new pod", known.Askers[loopback], newPodTimeout/2)
 		s.Set(unknown)
-		expect("an unknown pod", nil, patience)
+		expect("an unknown pod", nil, newPodTimeout)
 		expect("the unknown pod again", nil, 0)
 	})
 }
 
-// TestServer_AsksAgain: a question that is lost on the way is asked again; one that nobody answers fails.
-func TestServer_AsksAgain(t *testing.T) {
-	u := newUpstream(t, zone())
-	s, at := start(t)
-	s.Set(tenantOf(u, "app-1"))
+// TestServer_Retries: a lost query is retried, and a query that no upstream answers fails.
+func TestServer_Retries(t *testing.T) {
+	u := newUpstream(t, testZone())
+	s, addr := startServer(t)
+	s.Set(tenantTable(u, "app-1"))
 	u.drop.Store(1)
-	if got := exchange(t, "udp", at, question("svc.app.svc.cluster.local.", dns.TypeA)); len(got.Answer) != 1 {
+	if got := exchange(t, "udp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA)); len(got.Answer) != 1 {
 		t.Errorf("answered %v", got)
 	}
-	dead := tenantOf(u, "app-1")
-	p, l, nobody := bound(t)
+	dead := tenantTable(u, "app-1")
+	p, l, closedPort := listenLoopback(t)
 	_, _ = p.Close(), l.Close()
-	dead.Upstream = []netip.AddrPort{nobody}
+	dead.Upstream = []netip.AddrPort{closedPort}
 	s.Set(dead)
-	if got := exchange(t, "udp", at, question("svc.app.svc.cluster.local.", dns.TypeA)); got.Rcode != dns.RcodeServerFailure {
+	if got := exchange(t, "udp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA)); got.Rcode != dns.RcodeServerFailure {
 		t.Errorf("answered %v", got)
 	}
-	dead.Upstream = append(dead.Upstream, u.at)
+	dead.Upstream = append(dead.Upstream, u.addr)
 	s.Set(dead)
-	if got := exchange(t, "tcp", at, question("svc.app.svc.cluster.local.", dns.TypeA)); len(got.Answer) != 1 {
+	if got := exchange(t, "tcp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA)); len(got.Answer) != 1 {
 		t.Errorf("with a second upstream: answered %v", got)
 	}
 }
 
-// TestServer_Bounded: one asker gets no more than its places; the rest of its questions are dropped.
-func TestServer_Bounded(t *testing.T) {
-	u := newUpstream(t, zone())
+// TestServer_LimitsQueriesPerSource: queries beyond a client's limit are dropped.
+func TestServer_LimitsQueriesPerSource(t *testing.T) {
+	u := newUpstream(t, testZone())
 	hold := make(chan struct{})
 	u.hold.Store(&hold)
-	s, at := start(t)
-	s.Set(tenantOf(u, "app-1"))
-	conn, err := net.Dial("udp", at.String())
+	s, addr := startServer(t)
+	s.Set(tenantTable(u, "app-1"))
+	conn, err := net.Dial("udp", addr.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	packet, err := question("svc.app.svc.cluster.local.", dns.TypeA).Pack()
+	packet, err := newQuery("svc.app.svc.cluster.local.", dns.TypeA).Pack()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -323,20 +323,20 @@ func TestServer_Bounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.gate.mu.Lock()
-	got := s.gate.of[loopback]
-	s.gate.mu.Unlock()
+	s.queryLimiter.mu.Lock()
+	got := s.queryLimiter.bySource[loopback]
+	s.queryLimiter.mu.Unlock()
 	close(hold)
-	if got > mostQueriesPerSource {
-		t.Errorf("%d at a time", got)
+	if got > maxQueriesPerSource {
+		t.Errorf("%d concurrent queries exceed the limit", got)
 	}
 }
 
 // TestServer_TableReplacedWhileServing: each answer is from one table, and from the new one once it is set.
 func TestServer_TableReplacedWhileServing(t *testing.T) {
-	u := newUpstream(t, zone())
-	s, at := start(t)
-	s.Set(tenantOf(u, "app-1"))
+	u := newUpstream(t, testZone())
+	s, addr := startServer(t)
+	s.Set(tenantTable(u, "app-1"))
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -345,7 +345,7 @@ func TestServer_TableReplacedWhileServing(t *testing.T) {
 			case <-stop:
 				return
 			default:
-				s.Set(tenantOf(u, fmt.Sprintf("app-%d", 1+i%2)))
+				s.Set(tenantTable(u, fmt.Sprintf("app-%d", 1+i%2)))
 			}
 		}
 	})
@@ -353,7 +353,7 @@ func TestServer_TableReplacedWhileServing(t *testing.T) {
 		wg.Go(func() {
 			for range 50 {
 				client := dns.Client{Timeout: 10 * time.Second}
-				got, _, err := client.Exchange(question("svc.app.svc.cluster.local.", dns.TypeA), at.String())
+				got, _, err := client.Exchange(newQuery("svc.app.svc.cluster.local.", dns.TypeA), addr.String())
 				if err != nil || len(got.Answer) != 1 || got.Answer[0].Header().Name != "svc.app.svc.cluster.local." {
 					t.Errorf("answered %v, %v", got, err)
 				}
@@ -368,30 +368,30 @@ func TestServer_TableReplacedWhileServing(t *testing.T) {
 	}
 	close(stop)
 	wg.Wait()
-	s.Set(tenantOf(u, "app-2"))
-	if got := exchange(t, "udp", at, question("svc.app.svc.cluster.local.", dns.TypeA)); got.Answer[0].(*dns.A).A.String() != "10.2.0.2" {
+	s.Set(tenantTable(u, "app-2"))
+	if got := exchange(t, "udp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA)); got.Answer[0].(*dns.A).A.String() != "10.2.0.2" {
 		t.Errorf("answered %v", got)
 	}
 }
 
-// BenchmarkLatency compares a question to upstream with one through the forwarder.
+// BenchmarkLatency compares a direct query to upstream with one through the forwarder.
 func BenchmarkLatency(b *testing.B) {
-	u := newUpstream(b, zone())
-	s, at := start(b)
-	s.Set(tenantOf(u, "app-1"))
+	u := newUpstream(b, testZone())
+	s, addr := startServer(b)
+	s.Set(tenantTable(u, "app-1"))
 	for _, row := range []struct {
 		name, ask string
-		at        netip.AddrPort
-	}{{"upstream", "svc.app-1.svc.cluster.local.", u.at}, {"forwarder", "svc.app.svc.cluster.local.", at}} {
+		addr      netip.AddrPort
+	}{{"upstream", "svc.app-1.svc.cluster.local.", u.addr}, {"forwarder", "svc.app.svc.cluster.local.", addr}} {
 		b.Run(row.name, func(b *testing.B) {
 			client := dns.Client{}
-			conn, err := client.Dial(row.at.String())
+			conn, err := client.Dial(row.addr.String())
 			if err != nil {
 				b.Fatal(err)
 			}
 			defer conn.Close()
 			for b.Loop() {
-				if _, _, err := client.ExchangeWithConn(question(row.ask, dns.TypeA), conn); err != nil {
+				if _, _, err := client.ExchangeWithConn(newQuery(row.ask, dns.TypeA), conn); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -399,18 +399,18 @@ func BenchmarkLatency(b *testing.B) {
 	}
 }
 
-// TestServer_EachAskerItsOwn: pods of two tenants ask for the same name and find each its own.
-func TestServer_EachAskerItsOwn(t *testing.T) {
-	u := newUpstream(t, zone())
-	s, at := start(t)
-	table := tenantOf(u, "app-1")
+// TestServer_RewritesPerClient: pods of two tenants query the same name, and each resolves its own Service.
+func TestServer_RewritesPerClient(t *testing.T) {
+	u := newUpstream(t, testZone())
+	s, addr := startServer(t)
+	table := tenantTable(u, "app-1")
 	table.Askers[netip.MustParseAddr("127.0.0.2")] = Of(map[string]string{"app": "app-2"})
 	s.Set(table)
 	for from, want := range map[string]string{"127.0.0.1": "10.2.0.1", "127.0.0.2": "10.2.0.2"} {
 		client := dns.Client{Timeout: 10 * time.Second, Dialer: &net.Dialer{LocalAddr: &net.UDPAddr{IP: net.ParseIP(from)}}}
-		got, _, err := client.Exchange(question("svc.app.svc.cluster.local.", dns.TypeA), at.String())
+		got, _, err := client.Exchange(newQuery("svc.app.svc.cluster.local.", dns.TypeA), addr.String())
 		if err != nil || len(got.Answer) != 1 || got.Answer[0].(*dns.A).A.String() != want {
-			t.Errorf("%s is answered %v, %v, want %s", from, got, err, want)
+			t.Errorf("client %s got %v, %v, want %s", from, got, err, want)
 		}
 	}
 }

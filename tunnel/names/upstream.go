@@ -13,64 +13,63 @@ import (
 	"github.com/miekg/dns"
 )
 
-// errNoUpstream: the cluster's DNS is not known yet.
-var errNoUpstream = errors.New("the cluster's DNS is not known")
+var errNoUpstream = errors.New("cluster DNS address is not known yet")
 
-// answerSize is the largest answer over UDP that is taken from upstream where the asker named no size, bytes.
-const answerSize = 4096
+// maxUDPResponseSize is the largest upstream response over UDP, in bytes, if the client did not specify a size.
+const maxUDPResponseSize = 4096
 
-// udpTries is how often a question over UDP is put.
-const udpTries = 3
+// udpAttempts is how often a query is sent over UDP, unless there are more upstream servers than that.
+const udpAttempts = 3
 
-// ask puts a question to upstream until it is answered or ctx ends, over UDP again and again, to one after the other. The answer
-// belongs to the caller.
-func ask(ctx context.Context, upstream []netip.AddrPort, question *dns.Msg, tcp bool) (*dns.Msg, error) {
+// queryUpstream sends a query to the upstream servers in turn until one responds, the attempts are used up or ctx is
+// cancelled. The caller owns the response.
+func queryUpstream(ctx context.Context, upstream []netip.AddrPort, query *dns.Msg, tcp bool) (*dns.Msg, error) {
 	if len(upstream) == 0 {
 		return nil, errNoUpstream
 	}
-	client, tries, within := dns.Client{Net: "udp", UDPSize: answerSize, Timeout: giveUp}, max(udpTries, len(upstream)), attempt
+	client, attempts, timeout := dns.Client{Net: "udp", UDPSize: maxUDPResponseSize, Timeout: queryTimeout}, max(udpAttempts, len(upstream)), initialUDPTimeout
 	if tcp {
-		client.Net, tries, within = "tcp", len(upstream), giveUp/2
+		client.Net, attempts, timeout = "tcp", len(upstream), queryTimeout/2
 	}
-	var failed error
-	for i := range tries {
-		answer, err := askOne(ctx, &client, upstream[i%len(upstream)], question, within)
+	var lastErr error
+	for i := range attempts {
+		resp, err := queryServer(ctx, &client, upstream[i%len(upstream)], query, timeout)
 		if err == nil {
-			return answer, nil
+			return resp, nil
 		}
-		failed = err
+		lastErr = err
 		if ctx.Err() != nil {
 			break
 		}
-		within += within / 2
+		timeout += timeout / 2
 	}
-	return nil, failed
+	return nil, lastErr
 }
 
-func askOne(ctx context.Context, client *dns.Client, at netip.AddrPort, question *dns.Msg, within time.Duration) (*dns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, within)
+func queryServer(ctx context.Context, client *dns.Client, server netip.AddrPort, query *dns.Msg, timeout time.Duration) (*dns.Msg, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	conn, err := client.DialContext(ctx, at.String())
+	conn, err := client.DialContext(ctx, server.String())
 	if err != nil {
-		return nil, fmt.Errorf("reach DNS %s: %w", at, err)
+		return nil, fmt.Errorf("connect to DNS server %s: %w", server, err)
 	}
 	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends what waits
+	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // unblock the exchange
 	defer stop()
-	answer, _, err := client.ExchangeWithConnContext(ctx, question, conn)
+	resp, _, err := client.ExchangeWithConnContext(ctx, query, conn)
 	if err != nil {
-		return nil, fmt.Errorf("ask DNS %s: %w", at, err)
+		return nil, fmt.Errorf("query DNS server %s: %w", server, err)
 	}
-	if !answers(answer, question) {
-		return nil, fmt.Errorf("ask DNS %s: it answered another question", at)
+	if !isResponseTo(resp, query) {
+		return nil, fmt.Errorf("query DNS server %s: response does not match the query", server)
 	}
-	return answer, nil
+	return resp, nil
 }
 
-func answers(answer, question *dns.Msg) bool {
-	if !answer.Response || len(answer.Question) != 1 {
-		return answer.Response && len(answer.Question) == 0 && answer.Rcode != dns.RcodeSuccess
+func isResponseTo(resp, query *dns.Msg) bool {
+	if !resp.Response || len(resp.Question) != 1 {
+		return resp.Response && len(resp.Question) == 0 && resp.Rcode != dns.RcodeSuccess
 	}
-	a, q := answer.Question[0], question.Question[0]
+	a, q := resp.Question[0], query.Question[0]
 	return a.Qtype == q.Qtype && a.Qclass == q.Qclass && strings.EqualFold(a.Name, q.Name)
 }
