@@ -4,24 +4,24 @@ package probe
 
 import "time"
 
-// lateness is how late a timer may fire before the process counts as having slept.
-const lateness = 50 * time.Millisecond
+// stallThreshold is how late a timer may fire before the process counts as stalled.
+const stallThreshold = 50 * time.Millisecond
 
-// clock counts the time in which the process ran: while it is stopped, or its machine paused, the clock stands still. So
-// nothing is found lost for want of somebody to read the answer.
+// clock measures the time for which the process has been running. It pauses while the process is stopped or its machine
+// is suspended, so that probes do not time out merely because their replies were not read.
 type clock struct {
-	awake time.Duration
-	last  time.Time
-	due   time.Duration // when the next timer was to fire
+	elapsed time.Duration
+	last    time.Time
+	due     time.Duration // when the next timer should fire
 }
 
-// advance moves the clock to now and reports whether the process slept on the way there.
-func (c *clock) advance(now time.Time) (awake time.Duration, slept bool) {
+// advance moves the clock to now and reports whether the process stalled since the last call.
+func (c *clock) advance(now time.Time) (elapsed time.Duration, stalled bool) {
 	passed := now.Sub(c.last)
 	c.last = now
-	if most := max(c.due-c.awake, 0) + lateness; passed > most {
-		passed, slept = most, true
+	if limit := max(c.due-c.elapsed, 0) + stallThreshold; passed > limit {
+		passed, stalled = limit, true
 	}
-	c.awake += passed
-	return c.awake, slept
+	c.elapsed += passed
+	return c.elapsed, stalled
 }

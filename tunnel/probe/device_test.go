@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestProber_DeviceLimitsAndRouteDoesNot probes where the device takes less than is hoped for, and the route says that
-// packets must be smaller still: only the device counts.
-func TestProber_DeviceLimitsAndRouteDoesNot(t *testing.T) {
+// TestProber_UsesDeviceMTUNotRouteMTU: the device's MTU is below MaxMTU and the route's MTU is lower still. Only the
+// device's MTU limits the result.
+func TestProber_UsesDeviceMTUNotRouteMTU(t *testing.T) {
 	const device, route = 2000, 1300
 	if os.Getenv("PROBE_TEST_INSIDE") == "" {
 		inNewNamespace(t)
@@ -47,19 +47,19 @@ func TestProber_DeviceLimitsAndRouteDoesNot(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			here, there := New(Options{Port: 4001, remotePort: 4002}), New(Options{Port: 4002, remotePort: 4001})
+			local, remote := New(Options{Port: 4001, remotePort: 4002}), New(Options{Port: 4002, remotePort: 4001})
 			key := Key{Peer: "x"}
-			here.Set([]Target{{Key: key, Local: a[0], Remote: a[1], Initiate: true, MaxMTU: 8920}})
-			there.Set([]Target{{Key: key, Local: a[1], Remote: a[0], MaxMTU: 8920}})
-			run(t, there)
-			run(t, here)
+			local.Set([]Target{{Key: key, Local: a[0], Remote: a[1], Initiate: true, MaxMTU: 8920}})
+			remote.Set([]Target{{Key: key, Local: a[1], Remote: a[0], MaxMTU: 8920}})
+			startProber(t, remote)
+			startProber(t, local)
 			for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
-				if s, _ := here.State(key); s.Up && s.MTU > device-searchGrain && s.MTU <= device {
+				if s, _ := local.State(key); s.Up && s.MTU > device-searchPrecision && s.MTU <= device {
 					return
 				}
 				<-time.After(50 * time.Millisecond)
 			}
-			s, _ := here.State(key)
+			s, _ := local.State(key)
 			t.Errorf("state %+v, want up with nearly %d", s, device)
 		})
 	}

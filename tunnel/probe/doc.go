@@ -1,19 +1,19 @@
 //go:build linux
 
-// Package probe finds out whether packets really pass between two places of a tunnel: small ones and full-size ones, in
-// both directions, how long they take, how many are lost and how large they may be. It is the only judge of a path.
+// Package probe checks whether packets pass between two ends of a tunnel: small and full-size ones, in both directions.
+// It measures round-trip time, loss and path MTU, and is the only source of a path's health.
 //
-// One side of a pair, the initiator, sends questions padded to the size that is to be proven; the other answers each with
-// a packet of the same size. So an exchange speaks for both directions. Questions carry what the initiator has found out,
-// so that both sides know. A question that is not answered in time is followed by a few quick ones of several sizes;
-// five of them lost say that the path is down, large ones alone that it swallows large packets (RFC 8899, black hole).
-// Sizes are searched upward as in RFC 8899 from what every path carries.
+// One side of a pair, the initiator, sends requests padded to the size under test. The responder answers each with a
+// reply of the same size, so one exchange tests both directions. Requests carry the initiator's view of the path, so
+// both sides share it. A request that times out is followed by quick rounds of requests of several sizes. Five lost
+// rounds mean that the path is down; losing only the large requests means a black hole (RFC 8899). The MTU is searched
+// upward from tunnel.BaseMTU, as in RFC 8899.
 //
-// initiator and responder are pure: time and messages in, messages out. [Prober] gives them sockets and a clock that
-// stands still while the process does not run. It knows neither WireGuard nor routes.
+// initiator and responder are pure state machines: they take the time and messages, and return messages. [Prober] adds
+// sockets and a clock that pauses while the process is stalled. The package does not know about WireGuard or routes.
 //
 //	p := probe.New(probe.Options{Log: log, Changed: func(k probe.Key) { … }})
-//	p.Set([]probe.Target{{Key: probe.Key{Peer: "b"}, Local: here, Remote: there, Initiate: true, MaxMTU: 1420}})
+//	p.Set([]probe.Target{{Key: probe.Key{Peer: "b"}, Local: local, Remote: remote, Initiate: true, MaxMTU: 1420}})
 //	go p.Run(ctx)
 //	state, ok := p.State(probe.Key{Peer: "b"})
 package probe

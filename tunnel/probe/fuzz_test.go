@@ -20,15 +20,16 @@ const stepSize = 2 + headerSize
 func fuzzStep(delay, replyTo byte, m message) []byte {
 	step := make([]byte, stepSize)
 	step[0], step[1] = delay, replyTo
-	m.put(step[2:])
+	m.encode(step[2:])
 	return step
 }
 
-// FuzzMachines: no sequence of messages panics an initiator or a responder, at once or in a later tick, and no answer is larger than its question.
+// FuzzMachines: no sequence of messages panics an initiator or a responder, at once or in a later tick, and no reply is
+// larger than its request.
 func FuzzMachines(f *testing.F) {
 	for _, m := range []message{
-		{kind: answer, max: 1420, nonce: 9}, {kind: answer, max: 1, nonce: 9}, {kind: hello, size: 88, nonce: 9},
-		{kind: question, flags: flagUp, seq: 1, size: 1280, mtu: 1280, wait: time.Second, nonce: 9},
+		{kind: kindReply, maxMTU: 1420, nonce: 9}, {kind: kindReply, maxMTU: 1, nonce: 9}, {kind: kindHello, size: 88, nonce: 9},
+		{kind: kindRequest, flags: flagUp, seq: 1, size: 1280, mtu: 1280, wait: time.Second, nonce: 9},
 	} {
 		for role := range uint8(3) {
 			f.Add(slices.Repeat(fuzzStep(10, 1, m), 8), role)
@@ -38,13 +39,13 @@ func FuzzMachines(f *testing.F) {
 		a, b := addresses()
 		target := Target{Local: a, Remote: b, MaxMTU: 1420}
 		sample := Target{Key: Key{Slot: -1}, Local: a, Remote: b, MaxMTU: 1420}
-		m := []machine{newInitiator(target, 7, 0), newInitiator(sample, 7, 0), newResponder(target, 7, 0)}[role%3]
+		m := []stateMachine{newInitiator(target, 7, 0), newInitiator(sample, 7, 0), newResponder(target, 7, 0)}[role%3]
 		var now time.Duration
 		var sent []message
 		payload := make([]byte, maxPacket)
 		for ; len(steps) >= stepSize; steps = steps[stepSize:] {
 			until := now + time.Duration(steps[0])*10*time.Millisecond
-			for ; m.next() <= until && now <= until; now += time.Millisecond { // as Prober.due paces a machine
+			for ; m.next() <= until && now <= until; now += time.Millisecond { // as Prober.tickDue paces a state machine
 				now = max(now, m.next())
 				sent = m.tick(now, sent)
 			}
@@ -60,7 +61,7 @@ func FuzzMachines(f *testing.F) {
 			}
 			for _, out := range m.receive(now, in, nil) {
 				if out.size > in.size {
-					t.Fatalf("an answer of %d bytes to %d", out.size, in.size)
+					t.Fatalf("a reply of %d bytes to a request of %d", out.size, in.size)
 				}
 			}
 			if s := m.state(); s.LossPercent < 0 || s.LossPercent > 100 || s.MTU <= 0 {
@@ -73,7 +74,7 @@ func FuzzMachines(f *testing.F) {
 // replyTo makes a header refer to a message that was sent.
 func replyTo(header []byte, sent message) {
 	binary.BigEndian.PutUint64(header[32:], sent.nonce)
-	if sent.kind == question {
+	if sent.kind == kindRequest {
 		binary.BigEndian.PutUint32(header[8:], sent.seq)
 		binary.BigEndian.PutUint16(header[12:], uint16(sent.size))
 	}
@@ -104,7 +105,7 @@ func TestSocket_RecoversFromPanic(t *testing.T) {
 	}
 	defer conn.Close()
 	payload := make([]byte, headerSize)
-	message{kind: question, size: headerSize + overheadIP4, nonce: 1}.put(payload)
+	message{kind: kindRequest, size: headerSize + overheadIP4, nonce: 1}.encode(payload)
 	for n := range 2 {
 		if _, err := conn.Write(payload); err != nil {
 			t.Fatal(err)

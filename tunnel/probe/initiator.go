@@ -9,146 +9,149 @@ import (
 	"github.com/spillway-dev/spillway/tunnel"
 )
 
-// The times of probing. With a round trip below 50 ms a dead path is found after 1 + 0.1 + 4 × 0.1 s at most, and no
-// five packets lost within less than half a second pass for a dead path.
+// Probe timing. With an RTT below 50 ms, a dead path is detected within 1 + 0.1 + 4 × 0.1 s, and an outage shorter than
+// half a second does not mark the path down.
 const (
-	idleEvery    = time.Second
-	leastEvery   = 250 * time.Millisecond // where answers are slow
-	fastEvery    = 100 * time.Millisecond
-	downEvery    = 250 * time.Millisecond
-	sampleEvery  = 5 * time.Second
-	sampleDown   = time.Second
-	grid         = 250 * time.Millisecond // idle questions of targets with slow answers are sent on it, those of others every idleEvery: many at once cost less
-	minTimeout   = 100 * time.Millisecond
-	firstTimeout = 600 * time.Millisecond
-	maxTimeout   = time.Second
-	minSilence   = 550 * time.Millisecond // from the first lost question to "down": round trips may grow by that much at once
-	lostRounds   = 5
-	healRounds   = 2
-	graceWait    = 250 * time.Millisecond
-	keepSent     = 5 * time.Second // a late answer still counts
-	helloGap     = 50 * time.Millisecond
-	smallAgain   = 4 // rounds
+	idleInterval       = time.Second
+	minIdleInterval    = 250 * time.Millisecond // on paths with a high RTT
+	suspectInterval    = 100 * time.Millisecond
+	downInterval       = 250 * time.Millisecond
+	sampleInterval     = 5 * time.Second
+	sampleDownInterval = time.Second
+	// Idle requests are aligned to idleInterval, or to batchInterval on paths with a high RTT, because batches cost
+	// less CPU.
+	batchInterval        = 250 * time.Millisecond
+	minTimeout           = 100 * time.Millisecond
+	initialTimeout       = 600 * time.Millisecond
+	maxTimeout           = time.Second
+	minSilence           = 550 * time.Millisecond // from the first lost request to down; tolerates an RTT jump of that size
+	failureThreshold     = 5
+	successThreshold     = 2
+	responderGracePeriod = 250 * time.Millisecond
+	lateReplyWindow      = 5 * time.Second
+	minHelloGap          = 50 * time.Millisecond
+	smallProbePeriod     = 4 // rounds between small requests while the path is down
 
-	searchGap   = 50 * time.Millisecond
-	searchTries = 3
-	searchGrain = 8 // bytes
-	searchAgain = 5 * time.Minute
+	searchRetryInterval = 50 * time.Millisecond
+	searchAttempts      = 3
+	searchPrecision     = 8 // bytes
+	searchInterval      = 5 * time.Minute
 )
 
-// phase of an initiator.
+// phase is the state of an initiator.
 type phase uint8
 
 const (
 	down    phase = iota
-	idle          // all is well
-	suspect       // a question was not answered in time
+	idle          // the path is healthy
+	suspect       // a request timed out
 )
 
-// sentProbe is a question that waits for its answer.
+// sentProbe is a request that awaits its reply.
 type sentProbe struct {
 	seq          uint32
 	round        uint32
 	size         int
 	at, deadline time.Duration
-	pulse        bool // the one of its round that stands for all
+	primary      bool // the first request of its round; its loss counts as a lost round
 	search       bool
 	lost         bool // the deadline has passed
-	number       int  // in the window of losses, when lost
-	early        bool // sent before the path was up: its fate says nothing of the path as it is
-	untimed      bool // the process slept meanwhile
+	lossIndex    int  // index in the lossWindow, if lost
+	ignoreLoss   bool // sent before the path came up or the responder changed
+	ignoreRTT    bool // the process stalled while it was in flight
 }
 
-// initiator is the side that asks. Pure: all time is handed in. Not safe for concurrent use.
+// initiator is the state machine of the side that sends requests. It is pure: callers pass the time. It is not safe for
+// concurrent use.
 type initiator struct {
-	target      Target
-	nonce, peer uint64
-	seq, round  uint32
-	phase       phase
-	decided     bool // up or down, no longer unknown
-	up, ever    bool
-	largeLost   bool
-	mtu         int // relied on; sizes below base never are
-	peerMax     int // 0: not known
-	sent        []sentProbe
-	nextRound   time.Duration
-	lastRound   time.Duration
+	target           Target
+	nonce, peerNonce uint64
+	seq, round       uint32
+	phase            phase
+	decided          bool // the path is known to be up or down
+	up, everUp       bool
+	largeLost        bool
+	mtu              int // the MTU in use; never below baseMTU
+	peerMaxMTU       int // 0 if unknown
+	sent             []sentProbe
+	nextRound        time.Duration
+	lastRound        time.Duration
 
-	lostPulses, lostBase, lostFull int           // in a row
-	firstLost                      time.Duration // when the first of lostPulses was sent
-	heard                          bool          // something was answered since the phase began
-	healed                         int           // rounds whose base size was answered, in a row
-	healRound                      uint32
-	healFull                       bool
+	lostRounds, lostBase, lostFull int           // consecutive losses
+	firstLost                      time.Duration // when the first of lostRounds was sent
+	gotReply                       bool          // a reply arrived in this phase
+	passedRounds                   int           // consecutive rounds with a reply of at least baseMTU
+	lastPassedRound                uint32
+	passedFull                     bool
 
-	search search
-	trips  roundTrips
-	losses lossWindow
-	rate   bucket
+	search       mtuSearch
+	rtt          rttEstimator
+	losses       lossWindow
+	replyLimiter tokenBucket
 }
 
 func newInitiator(t Target, nonce uint64, now time.Duration) *initiator {
-	i := &initiator{target: t, nonce: nonce, nextRound: now + time.Duration(nonce%100)*time.Millisecond, lastRound: now - helloGap}
-	i.mtu = i.base()
+	i := &initiator{target: t, nonce: nonce, nextRound: now + time.Duration(nonce%100)*time.Millisecond, lastRound: now - minHelloGap}
+	i.mtu = i.baseMTU()
 	return i
 }
 
-// sample reports whether the target is a sample of two nodes, whose size is given and not searched for.
-func (i *initiator) sample() bool { return i.target.Slot < 0 }
+// isSample reports whether the target is a sampled pair of nodes, which is probed at a fixed size.
+func (i *initiator) isSample() bool { return i.target.Slot < 0 }
 
-// limit is the largest packet that both devices take.
-func (i *initiator) limit() int {
+// maxMTU returns the largest packet size that both devices support.
+func (i *initiator) maxMTU() int {
 	own := i.target.MaxMTU
 	own = cmp.Or(own, tunnel.BaseMTU)
-	if i.peerMax > 0 {
-		return min(own, i.peerMax)
+	if i.peerMaxMTU > 0 {
+		return min(own, i.peerMaxMTU)
 	}
 	return own
 }
 
-// base is the size that must pass for the path to be up.
-func (i *initiator) base() int {
-	if i.sample() {
-		return i.limit()
+// baseMTU returns the packet size that must pass for the path to be up.
+func (i *initiator) baseMTU() int {
+	if i.isSample() {
+		return i.maxMTU()
 	}
-	return min(tunnel.BaseMTU, i.limit())
+	return min(tunnel.BaseMTU, i.maxMTU())
 }
 
-// setTarget takes a changed target with the same addresses.
+// setTarget updates the target, whose addresses must be unchanged.
 func (i *initiator) setTarget(now time.Duration, t Target) {
 	raised := t.MaxMTU > i.target.MaxMTU
 	i.target = t
-	i.fit(now)
+	i.clampMTU(now)
 	if raised && !i.search.active {
 		i.search.stop(now)
 	}
 }
 
-// fit brings mtu within what the devices take.
-func (i *initiator) fit(now time.Duration) {
+// clampMTU keeps mtu between baseMTU and maxMTU.
+func (i *initiator) clampMTU(now time.Duration) {
 	switch {
-	case i.sample() && i.mtu != i.limit():
-		i.mtu, i.lostFull, i.lostBase = i.limit(), 0, 0
+	case i.isSample() && i.mtu != i.maxMTU():
+		i.mtu, i.lostFull, i.lostBase = i.maxMTU(), 0, 0
 		i.search.stop(now)
-	case i.mtu > i.limit(): // what passed was cut into pieces on the way, and says nothing of packets that are not
-		i.mtu, i.lostFull = i.base(), i.lostBase
+	case i.mtu > i.maxMTU(): // the larger packets passed as fragments, which proves nothing about whole ones
+		i.mtu, i.lostFull = i.baseMTU(), i.lostBase
 		i.search.stop(now)
 	}
-	i.mtu = max(i.mtu, i.base())
+	i.mtu = max(i.mtu, i.baseMTU())
 }
 
-// every is the time between questions while all is well.
-func (i *initiator) every() time.Duration {
-	if i.sample() {
-		return sampleEvery
+// interval returns the time between requests while the path is healthy.
+func (i *initiator) interval() time.Duration {
+	if i.isSample() {
+		return sampleInterval
 	}
-	return max(idleEvery-(i.trips.timeout()-minTimeout), leastEvery)
+	return max(idleInterval-(i.rtt.timeout()-minTimeout), minIdleInterval)
 }
 
 // next returns when tick must be called again.
 func (i *initiator) next() time.Duration {
 	next := i.nextRound
-	if i.phase == idle && (i.search.active || i.mtu < i.limit()) && !i.sample() {
+	if i.phase == idle && (i.search.active || i.mtu < i.maxMTU()) && !i.isSample() {
 		next = min(next, i.search.at)
 	}
 	for _, s := range i.sent {
@@ -156,82 +159,82 @@ func (i *initiator) next() time.Duration {
 			next = min(next, s.deadline)
 		}
 	}
-	if i.phase == suspect && i.lostPulses >= lostRounds {
+	if i.phase == suspect && i.lostRounds >= failureThreshold {
 		next = min(next, i.firstLost+minSilence)
 	}
 	return next
 }
 
-// tick does what is due and appends the messages to send.
+// tick processes timeouts and appends the requests that are due to out.
 func (i *initiator) tick(now time.Duration, out []message) []message {
 	i.expire(now)
-	i.judge(now)
+	i.evaluate(now)
 	if now >= i.nextRound {
-		out = i.ask(now, out)
+		out = i.sendRound(now, out)
 	}
-	if i.phase == idle && !i.sample() {
-		out = i.look(now, out)
+	if i.phase == idle && !i.isSample() {
+		out = i.stepSearch(now, out)
 	}
 	return out
 }
 
-// ask sends the questions of one round.
-func (i *initiator) ask(now time.Duration, out []message) []message {
+// sendRound appends the requests of one round to out.
+func (i *initiator) sendRound(now time.Duration, out []message) []message {
 	i.round++
 	i.lastRound = now
-	pulse := true
+	primary := true
 	send := func(size int) {
-		out = append(out, i.question(now, sentProbe{size: size, pulse: pulse}))
-		pulse = false
+		out = append(out, i.newRequest(now, sentProbe{size: size, primary: primary}))
+		primary = false
 	}
 	switch i.phase {
 	case idle:
 		send(i.mtu)
-		step := i.every()
-		if step < idleEvery {
-			step = grid
+		step := i.interval()
+		if step < idleInterval {
+			step = batchInterval
 		}
-		i.nextRound = max((now+i.every())/step*step, now+leastEvery/2)
+		i.nextRound = max((now+i.interval())/step*step, now+minIdleInterval/2)
 	case suspect:
-		send(i.small())
+		send(i.minPacketSize())
 		i.sendLarge(send)
-		i.nextRound = now + fastEvery
+		i.nextRound = now + suspectInterval
 	case down:
 		i.sendLarge(send)
-		if i.largeLost || i.heard || i.round%smallAgain == 0 {
-			send(i.small())
+		if i.largeLost || i.gotReply || i.round%smallProbePeriod == 0 {
+			send(i.minPacketSize())
 		}
-		i.nextRound = now + downEvery
-		if i.sample() && i.decided {
-			i.nextRound = now + sampleDown
+		i.nextRound = now + downInterval
+		if i.isSample() && i.decided {
+			i.nextRound = now + sampleDownInterval
 		}
 	}
 	return out
 }
 
 func (i *initiator) sendLarge(send func(int)) {
-	if i.mtu > i.base() {
+	if i.mtu > i.baseMTU() {
 		send(i.mtu)
 	}
-	send(i.base())
+	send(i.baseMTU())
 }
 
-func (i *initiator) small() int {
+func (i *initiator) minPacketSize() int {
 	if i.target.Remote.Is4() {
 		return headerSize + overheadIP4
 	}
 	return headerSize + overheadIP6
 }
 
-// question notes that s is sent and returns its message.
-func (i *initiator) question(now time.Duration, s sentProbe) message {
+// newRequest records s as sent and returns its message.
+func (i *initiator) newRequest(now time.Duration, s sentProbe) message {
 	i.seq++
-	timeout := i.trips.timeout()
+	timeout := i.rtt.timeout()
 	s.seq, s.round, s.at, s.deadline = i.seq, i.round, now, now+timeout
 	i.sent = append(i.sent, s)
 	return message{
-		kind: question, flags: i.flags(), loss: uint8(i.losses.percent()), seq: i.seq, size: s.size, max: i.target.MaxMTU, mtu: i.mtu,
-		wait: i.every() + timeout + (lostRounds-2)*fastEvery + graceWait, rtt: i.trips.median(), nonce: i.nonce, echo: i.peer,
+		kind: kindRequest, flags: i.flags(), loss: uint8(i.losses.percent()), seq: i.seq, size: s.size, maxMTU: i.target.MaxMTU, mtu: i.mtu,
+		wait: i.interval() + timeout + (failureThreshold-2)*suspectInterval + responderGracePeriod, rtt: i.rtt.median(), nonce: i.nonce, echo: i.peerNonce,
 	}
 }
 
@@ -240,8 +243,8 @@ func (i *initiator) flags() flags {
 	if i.up {
 		f |= flagUp
 	}
-	if i.ever {
-		f |= flagEver
+	if i.everUp {
+		f |= flagEverUp
 	}
 	if i.largeLost {
 		f |= flagLargeLost
@@ -252,35 +255,35 @@ func (i *initiator) flags() flags {
 	return f
 }
 
-// look takes a step of the search for a larger size.
-func (i *initiator) look(now time.Duration, out []message) []message {
+// stepSearch advances the search for a larger MTU.
+func (i *initiator) stepSearch(now time.Duration, out []message) []message {
 	if !i.search.active {
-		if now < i.search.at || i.mtu >= i.limit() {
+		if now < i.search.at || i.mtu >= i.maxMTU() {
 			return out
 		}
-		i.search.begin(now, i.mtu, i.limit())
+		i.search.begin(now, i.mtu, i.maxMTU())
 	}
-	size, done := i.search.step(now, i.trips.timeout())
+	size, done := i.search.step(now, i.rtt.timeout())
 	if done {
-		i.found(now)
+		i.finishSearch(now)
 	}
 	if size > 0 {
-		out = append(out, i.question(now, sentProbe{size: size, search: true}))
+		out = append(out, i.newRequest(now, sentProbe{size: size, search: true}))
 	}
 	return out
 }
 
-// found relies on what the search has proven.
-func (i *initiator) found(now time.Duration) {
-	if proven := min(i.search.lo, i.limit()); proven > i.mtu {
-		i.mtu, i.lostFull = proven, 0
+// finishSearch adopts the MTU that the search confirmed, and schedules the next search.
+func (i *initiator) finishSearch(now time.Duration) {
+	if confirmed := min(i.search.lo, i.maxMTU()); confirmed > i.mtu {
+		i.mtu, i.lostFull = confirmed, 0
 	}
-	i.search.stop(now + searchAgain)
+	i.search.stop(now + searchInterval)
 }
 
 func (i *initiator) state() State {
 	return State{
-		Up: i.up, Ever: i.ever, LargeLost: i.largeLost, RTT: i.trips.median(), LossPercent: i.losses.percent(), MTU: i.mtu, PeerMTU: i.peerMax,
+		Up: i.up, Ever: i.everUp, LargeLost: i.largeLost, RTT: i.rtt.median(), LossPercent: i.losses.percent(), MTU: i.mtu, PeerMTU: i.peerMaxMTU,
 		Undecided: !i.decided,
 	}
 }

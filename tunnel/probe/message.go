@@ -9,39 +9,39 @@ import (
 	"time"
 )
 
-// kind says what a message is for.
+// kind is the type of a message.
 type kind uint8
 
 const (
-	question kind = 1 // by the initiator; wants an answer of the same size
-	answer   kind = 2
-	hello    kind = 3 // by a responder that hears nothing: it makes the tunnel below find its way
+	kindRequest kind = 1 // sent by the initiator; the reply has the same size
+	kindReply   kind = 2
+	kindHello   kind = 3 // sent by a responder that gets no requests, so that the tunnel establishes a path
 )
 
-// flags are the sender's view.
+// flags carry the sender's view of the path.
 type flags uint8
 
 const (
 	flagUp flags = 1 << iota
-	flagEver
+	flagEverUp
 	flagLargeLost
-	flagUndecided // the initiator has just begun: its view says nothing yet
-	flagForPods   // the answering agent also answers at the addresses of its node's pods; those of earlier releases do not
+	flagUndecided      // the initiator just started and has no result yet
+	flagAnswersForPods // the agent also answers for the pods on its node; older releases do not
 )
 
-// message is one packet. The sender's padding fills it up to size.
+// message is the header of a probe packet. The sender pads the packet to size.
 type message struct {
-	kind  kind
-	flags flags
-	loss  uint8  // percent
-	seq   uint32 // of the question
-	size  int    // of the whole packet, with the headers of IP and UDP
-	max   int    // largest packet that the sender's device takes; 0: not said
-	mtu   int    // largest packet proven so far
-	wait  time.Duration
-	rtt   time.Duration
-	// nonce names the sender's session, echo the receiver's as the sender knows it (0: not yet). Who cannot read the
-	// packets of the other cannot make one that is believed.
+	kind   kind
+	flags  flags
+	loss   uint8  // percent
+	seq    uint32 // sequence number of the request
+	size   int    // size of the whole packet, including IP and UDP headers
+	maxMTU int    // MTU of the sender's device; 0 if unspecified
+	mtu    int    // largest confirmed packet size
+	wait   time.Duration
+	rtt    time.Duration
+	// nonce identifies the sender's session. echo is the receiver's nonce, or 0 if the sender does not know it yet. An
+	// off-path attacker cannot guess it, and so cannot forge a trusted message.
 	nonce, echo uint64
 }
 
@@ -54,24 +54,24 @@ const (
 )
 
 var (
-	errShort   = errors.New("shorter than a probe")
-	errForeign = errors.New("no probe")
-	errVersion = errors.New("probe of an unknown version")
-	errField   = errors.New("probe with an impossible field")
+	errShort   = errors.New("packet is shorter than a probe header")
+	errMagic   = errors.New("packet is not a probe")
+	errVersion = errors.New("unknown probe version")
+	errField   = errors.New("probe has an invalid field")
 )
 
-// put writes m into the first headerSize bytes of b:
+// encode writes m into the first headerSize bytes of b:
 //
 //	 0 magic (4) version (1) kind (1) flags (1) loss (1)
 //	 8 seq (4) size (2) max (2)
 //	16 mtu (2) wait, ms (2) rtt, µs (4)
 //	24 nonce (8) echo (8)
-func (m message) put(b []byte) {
+func (m message) encode(b []byte) {
 	binary.BigEndian.PutUint32(b, magic)
 	b[4], b[5], b[6], b[7] = version, byte(m.kind), byte(m.flags), m.loss
 	binary.BigEndian.PutUint32(b[8:], m.seq)
 	binary.BigEndian.PutUint16(b[12:], uint16(m.size))
-	binary.BigEndian.PutUint16(b[14:], uint16(min(m.max, 0xffff)))
+	binary.BigEndian.PutUint16(b[14:], uint16(min(m.maxMTU, 0xffff)))
 	binary.BigEndian.PutUint16(b[16:], uint16(min(m.mtu, 0xffff)))
 	binary.BigEndian.PutUint16(b[18:], uint16(min(m.wait.Milliseconds(), 0xffff)))
 	binary.BigEndian.PutUint32(b[20:], uint32(min(m.rtt.Microseconds(), 0xffffffff)))
@@ -79,39 +79,39 @@ func (m message) put(b []byte) {
 	binary.BigEndian.PutUint64(b[32:], m.echo)
 }
 
-// parse reads the payload of a UDP packet whose headers have overhead bytes. It takes nothing that put does not write.
+// parse decodes the payload of a UDP packet whose IP and UDP headers take overhead bytes. It rejects invalid headers.
 func parse(b []byte, overhead int) (message, error) {
 	if len(b) < headerSize {
 		return message{}, errShort
 	}
 	if binary.BigEndian.Uint32(b) != magic {
-		return message{}, errForeign
+		return message{}, errMagic
 	}
 	if b[4] != version {
 		return message{}, fmt.Errorf("%w: %d", errVersion, b[4])
 	}
 	m := message{
-		kind:  kind(b[5]),
-		flags: flags(b[6]),
-		loss:  b[7],
-		seq:   binary.BigEndian.Uint32(b[8:]),
-		size:  int(binary.BigEndian.Uint16(b[12:])),
-		max:   int(binary.BigEndian.Uint16(b[14:])),
-		mtu:   int(binary.BigEndian.Uint16(b[16:])),
-		wait:  time.Duration(binary.BigEndian.Uint16(b[18:])) * time.Millisecond,
-		rtt:   time.Duration(binary.BigEndian.Uint32(b[20:])) * time.Microsecond,
-		nonce: binary.BigEndian.Uint64(b[24:]),
-		echo:  binary.BigEndian.Uint64(b[32:]),
+		kind:   kind(b[5]),
+		flags:  flags(b[6]),
+		loss:   b[7],
+		seq:    binary.BigEndian.Uint32(b[8:]),
+		size:   int(binary.BigEndian.Uint16(b[12:])),
+		maxMTU: int(binary.BigEndian.Uint16(b[14:])),
+		mtu:    int(binary.BigEndian.Uint16(b[16:])),
+		wait:   time.Duration(binary.BigEndian.Uint16(b[18:])) * time.Millisecond,
+		rtt:    time.Duration(binary.BigEndian.Uint32(b[20:])) * time.Microsecond,
+		nonce:  binary.BigEndian.Uint64(b[24:]),
+		echo:   binary.BigEndian.Uint64(b[32:]),
 	}
-	if m.kind < question || m.kind > hello || m.loss > 100 || m.nonce == 0 && m.kind != answer || m.size != len(b)+overhead {
+	if m.kind < kindRequest || m.kind > kindHello || m.loss > 100 || m.nonce == 0 && m.kind != kindReply || m.size != len(b)+overhead {
 		return message{}, errField
 	}
 	return m, nil
 }
 
-// answerTo is the answer to q by somebody who has nothing to say of himself. It is as large as the question, never larger.
-func answerTo(q message) message {
-	return message{kind: answer, flags: flagForPods, seq: q.seq, size: q.size, echo: q.nonce}
+// newReply returns a reply to req that carries no state. It has the size of the request, to prevent amplification.
+func newReply(req message) message {
+	return message{kind: kindReply, flags: flagAnswersForPods, seq: req.seq, size: req.size, echo: req.nonce}
 }
 
-func (m message) answersForPods() bool { return m.kind == answer && m.flags&flagForPods != 0 }
+func (m message) answersForPods() bool { return m.kind == kindReply && m.flags&flagAnswersForPods != 0 }

@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-func TestMessage_ReadsWhatItWrites(t *testing.T) {
+func TestMessage_RoundTrip(t *testing.T) {
 	want := message{
-		kind: question, flags: flagUp | flagEver, loss: 7, seq: 12345, size: 1420, max: 8920, mtu: 1420,
+		kind: kindRequest, flags: flagUp | flagEverUp, loss: 7, seq: 12345, size: 1420, maxMTU: 8920, mtu: 1420,
 		wait: 1350 * time.Millisecond, rtt: 123 * time.Microsecond, nonce: 0xdeadbeefcafe, echo: 42,
 	}
 	b := make([]byte, want.size-overheadIP6)
-	want.put(b)
+	want.encode(b)
 	got, err := parse(b, overheadIP6)
 	if err != nil || got != want {
 		t.Errorf("parse: %+v, %v, want %+v", got, err, want)
 	}
 }
 
-func TestParse_RefusesWhatIsNoProbe(t *testing.T) {
+func TestParse_RejectsInvalidPackets(t *testing.T) {
 	good := func() []byte {
 		b := make([]byte, 100)
-		message{kind: question, size: 100 + overheadIP6, nonce: 1}.put(b)
+		message{kind: kindRequest, size: 100 + overheadIP6, nonce: 1}.encode(b)
 		return b
 	}
 	with := func(at int, value byte) []byte {
@@ -36,16 +36,16 @@ func TestParse_RefusesWhatIsNoProbe(t *testing.T) {
 		b    []byte
 		want error
 	}{
-		"a probe":            {good(), nil},
-		"nothing":            {nil, errShort},
-		"cut off":            {good()[:39], errShort},
-		"another protocol":   {with(0, 'x'), errForeign},
-		"a later version":    {with(4, 2), errVersion},
-		"no kind":            {with(5, 0), errField},
-		"an unknown kind":    {with(5, 4), errField},
-		"lost more than all": {with(7, 101), errField},
-		"another size":       {good()[:99], errField},
-		"no session":         {with(31, 0), errField},
+		"a probe":          {good(), nil},
+		"empty":            {nil, errShort},
+		"truncated":        {good()[:39], errShort},
+		"another protocol": {with(0, 'x'), errMagic},
+		"a later version":  {with(4, 2), errVersion},
+		"no kind":          {with(5, 0), errField},
+		"an unknown kind":  {with(5, 4), errField},
+		"loss above 100%":  {with(7, 101), errField},
+		"wrong size":       {good()[:99], errField},
+		"no nonce":         {with(31, 0), errField},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, err := parse(row.b, overheadIP6); !errors.Is(err, row.want) {
@@ -57,7 +57,7 @@ func TestParse_RefusesWhatIsNoProbe(t *testing.T) {
 
 func FuzzParse(f *testing.F) {
 	b := make([]byte, 100)
-	message{kind: question, size: 100 + overheadIP6, nonce: 1}.put(b)
+	message{kind: kindRequest, size: 100 + overheadIP6, nonce: 1}.encode(b)
 	f.Add(b)
 	f.Add(b[:39])
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -65,23 +65,24 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again := make([]byte, len(b))
-		m.put(again)
-		if got, err := parse(again, overheadIP6); err != nil || got != m {
+		encoded := make([]byte, len(b))
+		m.encode(encoded)
+		if got, err := parse(encoded, overheadIP6); err != nil || got != m {
 			t.Errorf("%+v became %+v, %v", m, got, err)
 		}
-		if a := answerTo(m); a.size > len(b)+overheadIP6 {
-			t.Errorf("an answer of %d bytes to %d", a.size, len(b)+overheadIP6)
+		if a := newReply(m); a.size > len(b)+overheadIP6 {
+			t.Errorf("a reply of %d bytes to a request of %d", a.size, len(b)+overheadIP6)
 		}
 	})
 }
 
-// TestAnswersForPods: during an upgrade, an agent of an earlier release answers for its node alone, so its pods are not judged.
+// TestAnswersForPods: during an upgrade, an agent of an older release answers only for its node, so its pods must not
+// count as unreachable.
 func TestAnswersForPods(t *testing.T) {
-	now := answerTo(message{kind: question, seq: 1, size: headerSize + overheadIP4, nonce: 1})
-	earlier := now
-	earlier.flags = 0
-	if !now.answersForPods() || earlier.answersForPods() {
-		t.Errorf("this release %t, an earlier one %t", now.answersForPods(), earlier.answersForPods())
+	current := newReply(message{kind: kindRequest, seq: 1, size: headerSize + overheadIP4, nonce: 1})
+	older := current
+	older.flags = 0
+	if !current.answersForPods() || older.answersForPods() {
+		t.Errorf("this release %t, an earlier one %t", current.answersForPods(), older.answersForPods())
 	}
 }

@@ -16,68 +16,69 @@ import (
 	"github.com/spillway-dev/spillway/tunnel"
 )
 
-// Pods answer no probes, and most drop what they did not ask for. So the node of a pod answers for it: its packet filter refuses a connection to port
-// [tunnel.ProbePort] of a pod aloud, once the kernel has found that it would go out to that pod. A node to which the packet was led by mistake has no such way.
+// Pods do not answer probes, and most drop unsolicited packets. So a pod's node answers for it: the node's packet
+// filter rejects a connection to the pod's [tunnel.ProbePort] after the kernel has routed it to that pod. A node that
+// receives the packet by mistake has no such route.
 
-// The times of asking for pods. One that was reached may just have ended, and be announced for a minute more; one that never was is cut off.
+// Timing of pod probes. A pod that was reachable may have just terminated and can stay advertised for another minute,
+// so it gets a grace period. A pod that was never reachable gets none.
 const (
-	podEvery  = 5 * time.Second
-	podSilent = 15 * time.Second // where no agent answers: there may never be one
-	podFirst  = 250 * time.Millisecond
-	podAnswer = time.Second
-	podNever  = 2 // answers of its node, and none for it
-	podGone   = 75 * time.Second
+	podProbeInterval           = 5 * time.Second
+	podProbeSilentNodeInterval = 15 * time.Second // the node may never get an agent
+	podProbeInitialInterval    = 250 * time.Millisecond
+	podProbeTimeout            = time.Second
+	podFailureThreshold        = 2 // probes that only the node answered
+	podGracePeriod             = 75 * time.Second
 )
 
-// A node without an agent answers for nobody, and is no reason to call its pods cut off.
-
-// Pod is a pod of a peer, by the address under which it is seen here, as its Node is. Local is where the question comes from.
+// Pod is a peer's pod to probe. Remote and Node are the addresses of the pod and its node as seen from this cluster.
+// Local is the source address of the probes.
 type Pod struct {
 	Peer                string
 	Local, Remote, Node netip.Addr
 }
 
-// found is what became of a question for a pod.
-type found uint8
+// podResult is the outcome of a pod probe.
+type podResult uint8
 
 const (
-	podReached found = iota
-	podCut           // its node answers, and not for it
-	nodeSilent
+	podReachable   podResult = iota
+	podUnreachable           // the node answers, but not for the pod
+	nodeSilent               // the node may have no agent, so the pod does not count as unreachable
 )
 
-// PodProber asks whether packets get to pods of peers. Make it with NewPodProber. Safe for concurrent use.
+// PodProber checks whether pods of peers are reachable. Create it with NewPodProber. It is safe for concurrent use.
 type PodProber struct {
 	changed func()
 	wake    chan struct{}
-	ask     func(context.Context, Pod) found // for tests another
+	probe   func(context.Context, Pod) podResult // replaced in tests
 
 	mu   sync.Mutex
 	pods map[Pod]*podState // guarded by mu
 }
 
 type podState struct {
-	since  time.Time // when it was answered last, or asked for the first time
-	ever   bool
-	asked  time.Time
-	asking bool
-	missed int  // questions in a row that only its node answered
-	silent bool // its node does not answer
-	told   bool // that it is cut off
+	lastReached         time.Time // initially, when the pod was added
+	everReached         bool
+	lastProbe           time.Time
+	inFlight            bool
+	missed              int // consecutive probes that only the node answered
+	nodeSilent          bool
+	reportedUnreachable bool
 }
 
-// NewPodProber returns a PodProber that asks for none. changed is called when something else is not reached.
+// NewPodProber returns a PodProber without pods. It calls changed when the result of Unreached may have changed.
 func NewPodProber(changed func()) *PodProber {
-	return &PodProber{changed: changed, ask: ask, wake: make(chan struct{}, 1), pods: map[Pod]*podState{}}
+	return &PodProber{changed: changed, probe: probePod, wake: make(chan struct{}, 1), pods: map[Pod]*podState{}}
 }
 
-// Set hands over all pods. What is known of one stays.
+// Set replaces the pods to probe. Pods that were already set keep their state.
 func (p *PodProber) Set(pods []Pod) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, pod := range pods {
 		if p.pods[pod] == nil {
-			p.pods[pod] = &podState{since: time.Now()}
+			p.pods[pod] = &podState{lastReached: time.Now()}
 			signal(p.wake)
 		}
 	}
@@ -88,8 +89,8 @@ func (p *PodProber) Set(pods []Pod) {
 	}
 }
 
-// Unreached are the pods of a peer that are cut off, sorted. Undecided says that one was asked for that may still answer for the first time.
-func (p *PodProber) Unreached(peer string) (cut []netip.Addr, undecided bool) {
+// Unreached returns the sorted addresses of a peer's unreachable pods. undecided is true if a pod has no result yet.
+func (p *PodProber) Unreached(peer string) (unreachable []netip.Addr, undecided bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -97,26 +98,26 @@ func (p *PodProber) Unreached(peer string) (cut []netip.Addr, undecided bool) {
 		if pod.Peer != peer {
 			continue
 		}
-		undecided = undecided || !s.ever && !s.silent && !s.cut(now)
-		if s.cut(now) {
-			cut = append(cut, pod.Remote)
+		undecided = undecided || !s.everReached && !s.nodeSilent && !s.isUnreachable(now)
+		if s.isUnreachable(now) {
+			unreachable = append(unreachable, pod.Remote)
 		}
 	}
-	slices.SortFunc(cut, netip.Addr.Compare)
-	return cut, undecided
+	slices.SortFunc(unreachable, netip.Addr.Compare)
+	return unreachable, undecided
 }
 
-func (s *podState) cut(now time.Time) bool {
-	if s.ever {
-		return s.missed > 0 && now.Sub(s.since) >= podGone
+func (s *podState) isUnreachable(now time.Time) bool {
+	if s.everReached {
+		return s.missed > 0 && now.Sub(s.lastReached) >= podGracePeriod
 	}
-	return s.missed >= podNever
+	return s.missed >= podFailureThreshold
 }
 
-// Run asks until ctx ends.
+// Run probes the pods until ctx is cancelled.
 func (p *PodProber) Run(ctx context.Context) {
-	var asking sync.WaitGroup
-	defer asking.Wait()
+	var probes sync.WaitGroup
+	defer probes.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -126,99 +127,99 @@ func (p *PodProber) Run(ctx context.Context) {
 		case <-p.wake:
 		case <-timer.C:
 		}
-		due, next := p.due(time.Now())
+		due, next := p.duePods(time.Now())
 		for _, pod := range due {
-			asking.Go(func() { p.note(pod, p.ask(ctx, pod)) })
+			probes.Go(func() { p.record(pod, p.probe(ctx, pod)) })
 		}
 		timer.Reset(next)
 	}
 }
 
-// due are the pods to ask for now, and how long there are no others. Those that are to be asked for soon are asked for with them: a node at rest
-// wakes up less often.
-func (p *PodProber) due(now time.Time) (out []Pod, next time.Duration) {
+// duePods returns the pods to probe now and the time until the next is due. It includes pods that are due soon, so that
+// an idle node wakes less often.
+func (p *PodProber) duePods(now time.Time) (out []Pod, next time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	next = podEvery
+	next = podProbeInterval
 	for pod, s := range p.pods {
-		every, early := podEvery, podEvery/2
+		interval, slack := podProbeInterval, podProbeInterval/2
 		switch {
-		case s.silent && now.Sub(s.since) >= podGone: // it does not just start
-			every = podSilent
-		case !s.ever && !s.cut(now):
-			every, early = podFirst, 0
+		case s.nodeSilent && now.Sub(s.lastReached) >= podGracePeriod: // the agent is not merely starting
+			interval = podProbeSilentNodeInterval
+		case !s.everReached && !s.isUnreachable(now):
+			interval, slack = podProbeInitialInterval, 0
 		}
 		switch {
-		case s.asking: // which wakes Run if it has to ask again soon
-		case now.Sub(s.asked) >= every-early:
-			s.asked, s.asking = now, true
+		case s.inFlight: // record wakes Run if a quick retry is needed
+		case now.Sub(s.lastProbe) >= interval-slack:
+			s.lastProbe, s.inFlight = now, true
 			out = append(out, pod)
 		default:
-			next = min(next, every-now.Sub(s.asked))
+			next = min(next, interval-now.Sub(s.lastProbe))
 		}
 	}
 	return out, next
 }
 
-func (p *PodProber) note(pod Pod, got found) {
+func (p *PodProber) record(pod Pod, result podResult) {
 	p.mu.Lock()
 	s, now := p.pods[pod], time.Now()
 	if s == nil {
 		p.mu.Unlock()
 		return
 	}
-	first := got == podReached && !s.ever || s.silent != (got == nodeSilent)
-	s.asking, s.silent = false, got == nodeSilent
-	switch got {
-	case podReached:
-		s.since, s.ever, s.missed = now, true, 0
-	case podCut:
+	statusChanged := result == podReachable && !s.everReached || s.nodeSilent != (result == nodeSilent)
+	s.inFlight, s.nodeSilent = false, result == nodeSilent
+	switch result {
+	case podReachable:
+		s.lastReached, s.everReached, s.missed = now, true, 0
+	case podUnreachable:
 		s.missed++
 	default:
 		s.missed = 0
 	}
-	news := first || s.cut(now) != s.told
-	s.told = s.cut(now)
+	changed := statusChanged || s.isUnreachable(now) != s.reportedUnreachable
+	s.reportedUnreachable = s.isUnreachable(now)
 	p.mu.Unlock()
-	if got != podReached {
+	if result != podReachable {
 		signal(p.wake)
 	}
-	if news {
+	if changed {
 		p.changed()
 	}
 }
 
-// ask begins a connection to a pod: anything that comes back will do, as a rule that nobody listens there.
-func ask(ctx context.Context, pod Pod) found {
-	dialer := net.Dialer{Timeout: podAnswer, LocalAddr: &net.TCPAddr{IP: pod.Local.AsSlice()}}
+// probePod opens a TCP connection to a pod. Any response, usually a refusal, shows that the pod is reachable.
+func probePod(ctx context.Context, pod Pod) podResult {
+	dialer := net.Dialer{Timeout: podProbeTimeout, LocalAddr: &net.TCPAddr{IP: pod.Local.AsSlice()}}
 	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(pod.Remote, tunnel.ProbePort).String())
 	switch {
 	case err == nil:
-		_ = conn.Close() // nothing was written that could be lost
-		return podReached
+		_ = conn.Close()
+		return podReachable
 	case errors.Is(err, unix.ECONNREFUSED):
-		return podReached
+		return podReachable
 	case nodeAnswers(ctx, pod):
-		return podCut
+		return podUnreachable
 	}
 	return nodeSilent
 }
 
-// nodeAnswers asks the agent of the pod's node. One that does not answer for pods says nothing about them.
+// nodeAnswers reports whether the agent on the pod's node replies to a probe and answers for its pods.
 func nodeAnswers(ctx context.Context, pod Pod) bool {
 	dialer := net.Dialer{LocalAddr: &net.UDPAddr{IP: pod.Local.AsSlice()}}
 	conn, err := dialer.DialContext(ctx, "udp", netip.AddrPortFrom(pod.Node, tunnel.ProbePort).String())
 	if err != nil {
 		return false
 	}
-	defer func() { _ = conn.Close() }() // nothing was written that could be lost
+	defer func() { _ = conn.Close() }()
 	overhead := overheadIP4
 	if pod.Node.Is6() {
 		overhead = overheadIP6
 	}
 	packet := make([]byte, headerSize)
-	message{kind: question, size: headerSize + overhead, nonce: 1}.put(packet)
-	_ = conn.SetDeadline(time.Now().Add(podAnswer))
+	message{kind: kindRequest, size: headerSize + overhead, nonce: 1}.encode(packet)
+	_ = conn.SetDeadline(time.Now().Add(podProbeTimeout))
 	if _, err := conn.Write(packet); err != nil {
 		return false
 	}
@@ -226,6 +227,6 @@ func nodeAnswers(ctx context.Context, pod Pod) bool {
 	if err != nil {
 		return false
 	}
-	got, err := parse(packet[:n], overhead)
-	return err == nil && got.answersForPods()
+	reply, err := parse(packet[:n], overhead)
+	return err == nil && reply.answersForPods()
 }

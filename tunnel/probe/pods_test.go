@@ -12,21 +12,22 @@ import (
 	"time"
 )
 
-// TestPodProber: a pod that never answers is cut off soon, one that did only when it cannot be a pod that has ended.
+// TestPodProber: a pod that never answers is soon reported as unreachable. A pod that has answered is reported only
+// after the grace period.
 func TestPodProber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var answers, silent atomic.Bool
-		told := 0
-		p := NewPodProber(func() { told++ })
-		p.ask = func(context.Context, Pod) found {
+		changes := 0
+		p := NewPodProber(func() { changes++ })
+		p.probe = func(context.Context, Pod) podResult {
 			if answers.Load() {
-				return podReached
+				return podReachable
 			}
-			<-time.After(podAnswer)
+			<-time.After(podProbeTimeout)
 			if silent.Load() {
 				return nodeSilent
 			}
-			return podCut
+			return podUnreachable
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -34,29 +35,29 @@ func TestPodProber(t *testing.T) {
 		defer func() { stop(); running.Wait() }()
 		pod := Pod{Peer: "cloud", Remote: netip.MustParseAddr("10.2.0.7")}
 		p.Set([]Pod{pod})
-		expect := func(after time.Duration, what string, cut int, undecided bool) {
+		expect := func(after time.Duration, what string, wantUnreachable int, wantUndecided bool) {
 			t.Helper()
 			<-time.After(after)
 			synctest.Wait()
-			got, open := p.Unreached("cloud")
-			if len(got) != cut || open != undecided {
-				t.Errorf("%s: %v are cut off, undecided %t; want %d, %t", what, got, open, cut, undecided)
+			got, undecided := p.Unreached("cloud")
+			if len(got) != wantUnreachable || undecided != wantUndecided {
+				t.Errorf("%s: %v are unreachable, undecided %t; want %d, %t", what, got, undecided, wantUnreachable, wantUndecided)
 			}
 		}
-		expect(podAnswer+podAnswer/2, "no answer yet", 0, true)
+		expect(podProbeTimeout+podProbeTimeout/2, "no answer yet", 0, true)
 		expect(2*time.Second, "no answer", 1, false)
 		answers.Store(true)
 		expect(6*time.Second, "it answers", 0, false)
 		answers.Store(false)
-		expect(time.Minute, "it may have ended", 0, false)
-		expect(time.Minute, "another would be announced by now", 1, false)
-		if told < 2 {
-			t.Errorf("told of %d changes", told)
+		expect(time.Minute, "within the grace period", 0, false)
+		expect(time.Minute, "after the grace period", 1, false)
+		if changes < 2 {
+			t.Errorf("%d change notifications, want at least 2", changes)
 		}
 		p.Set(nil)
-		expect(0, "nobody asks for it", 0, false)
+		expect(0, "pod removed", 0, false)
 		p.Set([]Pod{pod})
-		expect(podAnswer/2, "it is new again", 0, true)
+		expect(podProbeTimeout/2, "pod added again", 0, true)
 		silent.Store(true)
 		expect(10*time.Second, "its node has no agent", 0, false)
 		if other, _ := p.Unreached("other"); len(other) > 0 {

@@ -20,50 +20,50 @@ import (
 	"github.com/spillway-dev/spillway/tunnel"
 )
 
-// Options of a Prober.
+// Options configures a Prober.
 type Options struct {
 	Log *zap.Logger
-	// Changed is called after Up, LargeLost, Undecided or MTU of a target have changed; not concurrently with itself. It may
-	// call the Prober. The figures change without a call.
+	// Changed is called after a target's Up, LargeLost, Undecided or MTU has changed, never concurrently with itself.
+	// It may call the Prober. Changes of RTT and loss do not trigger it.
 	Changed func(Key)
-	// Port is the UDP port of all sides; 0: tunnel.ProbePort.
+	// Port is the UDP port on both sides. It defaults to tunnel.ProbePort.
 	Port uint16
 
-	remotePort uint16                               // for tests: not Port
-	links      func(tick func(packet)) []packetLink // for tests: instead of sockets
+	remotePort uint16                                  // for tests; defaults to Port
+	links      func(deliver func(packet)) []packetLink // for tests; replaces the sockets
 }
 
-// machine is an initiator or a responder.
-type machine interface {
+// stateMachine is an initiator or a responder.
+type stateMachine interface {
 	setTarget(now time.Duration, t Target)
 	next() time.Duration
 	tick(now time.Duration, out []message) []message
 	receive(now time.Duration, m message, out []message) []message
-	tooBig(now time.Duration, m message)
-	slept()
+	handleTooBig(now time.Duration, m message)
+	handleStall()
 	state() State
 }
 
-// Prober probes targets. Safe for concurrent use.
+// Prober probes a set of targets. It is safe for concurrent use.
 type Prober struct {
 	log     *zap.Logger
 	options Options
 	wake    chan struct{} // the queue has a new head
 	notify  chan struct{} // changed is not empty
 
-	mu      sync.Mutex // guards all below, and machines
-	clock   clock
-	entries map[Key]*entry
-	pairs   map[pair]*entry
-	queue   queue
-	sources []netip.Prefix // answered though no target
-	others  bucket
-	changed []Key
-	links   [2]packetLink // IPv4, IPv6
-	scratch []message
+	mu                sync.Mutex // guards the fields below and the state machines
+	clock             clock
+	entries           map[Key]*entry
+	pairs             map[addrPair]*entry
+	queue             queue
+	sources           []netip.Prefix // allowed sources of requests that match no target
+	untargetedLimiter tokenBucket
+	changed           []Key
+	links             [2]packetLink // IPv4, IPv6
+	scratch           []message
 }
 
-type pair struct{ local, remote netip.Addr }
+type addrPair struct{ local, remote netip.Addr }
 
 // New returns a Prober without targets.
 func New(o Options) *Prober {
@@ -74,12 +74,12 @@ func New(o Options) *Prober {
 	o.remotePort = cmp.Or(o.remotePort, o.Port)
 	return &Prober{
 		log: o.Log, options: o, wake: make(chan struct{}, 1), notify: make(chan struct{}, 1),
-		clock: clock{last: time.Now()}, entries: map[Key]*entry{}, pairs: map[pair]*entry{},
+		clock: clock{last: time.Now()}, entries: map[Key]*entry{}, pairs: map[addrPair]*entry{},
 	}
 }
 
-// Set hands over all targets, as often as the caller likes. What is known of a target stays while its addresses and
-// Initiate do. Of two targets between the same addresses the first counts.
+// Set replaces the targets. It is idempotent. A target keeps its state while its addresses and Initiate are unchanged.
+// If two targets have the same addresses, the first is used.
 func (p *Prober) Set(targets []Target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -96,7 +96,7 @@ func (p *Prober) Set(targets []Target) {
 			if e.target != t {
 				e.target = t
 				e.machine.setTarget(now, t)
-				p.settle(e)
+				p.syncEntry(e)
 			}
 			continue
 		}
@@ -108,18 +108,18 @@ func (p *Prober) Set(targets []Target) {
 			p.remove(e)
 		}
 	}
-	p.poke()
+	p.wakeIfEarlier()
 }
 
-// Answer says whose questions are answered though they come from no target: those of the nodes of peers, to nodes of
-// ours. Questions from elsewhere are dropped.
+// Answer sets the CIDRs whose requests are answered even if they match no target, such as those from a peer's nodes.
+// Other such requests are dropped.
 func (p *Prober) Answer(sources []netip.Prefix) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sources = slices.Clone(sources)
 }
 
-// State of a target; false if there is none of that key.
+// State returns the state of a target, or false if there is no target with that key.
 func (p *Prober) State(k Key) (State, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -127,21 +127,21 @@ func (p *Prober) State(k Key) (State, bool) {
 	if !ok {
 		return State{}, false
 	}
-	return e.report(), true
+	return e.state(), true
 }
 
-// States of all targets.
+// States returns the states of all targets.
 func (p *Prober) States() map[Key]State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	states := make(map[Key]State, len(p.entries))
 	for key, e := range p.entries {
-		states[key] = e.report()
+		states[key] = e.state()
 	}
 	return states
 }
 
-// Run probes until ctx ends. It returns an error when no socket can be opened.
+// Run probes until ctx is cancelled. It returns an error if no socket can be opened.
 func (p *Prober) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	var group sync.WaitGroup
@@ -151,7 +151,7 @@ func (p *Prober) Run(ctx context.Context) error {
 		return err
 	}
 	defer p.close()
-	group.Go(func() { p.tell(ctx) })
+	group.Go(func() { p.notifyLoop(ctx) })
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -161,39 +161,39 @@ func (p *Prober) Run(ctx context.Context) error {
 		case <-timer.C:
 		case <-p.wake:
 		}
-		timer.Reset(p.due())
+		timer.Reset(p.tickDue())
 	}
 }
 
-// open opens the sockets and begins to read them.
+// open opens the sockets and starts reading them.
 func (p *Prober) open(ctx context.Context, group *sync.WaitGroup) error {
 	var opened []packetLink
 	if p.options.links != nil {
-		opened = p.options.links(p.take1)
+		opened = p.options.links(p.handlePacket)
 	} else {
-		four, err4 := openSocket(false, p.options.Port)
-		six, err6 := openSocket(true, p.options.Port)
+		socket4, err4 := openSocket(false, p.options.Port)
+		socket6, err6 := openSocket(true, p.options.Port)
 		if err4 != nil && err6 != nil {
 			return fmt.Errorf("open probe sockets: %w", errors.Join(err4, err6))
 		}
 		for _, err := range []error{err4, err6} {
 			if err != nil {
-				p.log.Warn("probes of one address family are not possible", zap.Error(err))
+				p.log.Warn("cannot probe over one of the IP families", zap.Error(err))
 			}
 		}
-		for _, s := range []*udpSocket{four, six} {
+		for _, s := range []*udpSocket{socket4, socket6} {
 			if s == nil {
 				opened = append(opened, nil)
 				continue
 			}
 			opened = append(opened, s)
-			group.Go(func() { s.read(ctx, recovery.New(p.log, "probe"), p.take) })
+			group.Go(func() { s.read(ctx, recovery.New(p.log, "probe"), p.handlePackets) })
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	copy(p.links[:], opened)
-	p.clock = clock{awake: p.clock.awake, last: time.Now(), due: p.clock.due}
+	p.clock = clock{elapsed: p.clock.elapsed, last: time.Now(), due: p.clock.due}
 	return nil
 }
 
@@ -208,107 +208,106 @@ func (p *Prober) close() {
 	}
 }
 
-// due does everything that is due and returns how long to wait for the next.
-func (p *Prober) due() time.Duration {
+// tickDue ticks every state machine that is due, and returns the time until the next is due.
+func (p *Prober) tickDue() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.advance()
 	var out [2][]packet
-	for len(p.queue) > 0 && p.queue[0].at <= now {
+	for len(p.queue) > 0 && p.queue[0].nextTick <= now {
 		e := p.queue[0]
 		p.scratch = e.machine.tick(now, p.scratch[:0])
-		out[e.family()] = e.address(p.scratch, out[e.family()])
-		p.settle(e)
-		if e.at <= now { // a machine that is always due must not keep the others from theirs
-			e.at = now + time.Millisecond
+		out[e.family()] = e.appendPackets(p.scratch, out[e.family()])
+		p.syncEntry(e)
+		if e.nextTick <= now { // a state machine that is always due must not starve the others
+			e.nextTick = now + time.Millisecond
 			heap.Fix(&p.queue, e.index)
 		}
 	}
 	p.send(now, out)
 	p.clock.due = now + time.Hour
 	if len(p.queue) > 0 {
-		p.clock.due = p.queue[0].at
+		p.clock.due = p.queue[0].nextTick
 	}
 	return max(p.clock.due-now, 0)
 }
 
-// take1 takes one packet.
-func (p *Prober) take1(received packet) { p.take([]packet{received}) }
+func (p *Prober) handlePacket(received packet) { p.handlePackets([]packet{received}) }
 
-// take takes packets that came in.
-func (p *Prober) take(received []packet) {
+// handlePackets dispatches received packets to their state machines and sends the replies.
+func (p *Prober) handlePackets(received []packet) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.advance()
 	var out [2][]packet
 	for _, r := range received {
-		e, ok := p.pairs[pair{r.local, r.remote.Addr()}]
+		e, ok := p.pairs[addrPair{r.local, r.remote.Addr()}]
 		if !ok {
-			if a, ok := p.answerOther(now, r); ok {
-				out[family(r.local)] = append(out[family(r.local)], a)
+			if reply, ok := p.replyUntargeted(now, r); ok {
+				out[family(r.local)] = append(out[family(r.local)], reply)
 			}
 			continue
 		}
 		p.scratch = e.machine.receive(now, r.message, p.scratch[:0])
-		for _, m := range p.scratch { // answers go to where the question came from
+		for _, m := range p.scratch { // reply to the request's source port
 			out[e.family()] = append(out[e.family()], packet{local: r.local, remote: r.remote, message: m})
 		}
 		p.scratch = p.scratch[:0]
 		if e.machine.next() <= now {
 			p.scratch = e.machine.tick(now, p.scratch)
 		}
-		out[e.family()] = e.address(p.scratch, out[e.family()])
-		p.settle(e)
+		out[e.family()] = e.appendPackets(p.scratch, out[e.family()])
+		p.syncEntry(e)
 	}
 	p.send(now, out)
-	p.poke()
+	p.wakeIfEarlier()
 }
 
-// answerOther answers a question of somebody who is no target.
-func (p *Prober) answerOther(now time.Duration, r packet) (packet, bool) {
-	if r.message.kind != question || !slices.ContainsFunc(p.sources, func(s netip.Prefix) bool { return s.Contains(r.remote.Addr()) }) ||
-		!p.others.take(now, answersToOthers) {
+// replyUntargeted returns the reply to a request that matches no target, if its source is allowed.
+func (p *Prober) replyUntargeted(now time.Duration, r packet) (packet, bool) {
+	if r.message.kind != kindRequest || !slices.ContainsFunc(p.sources, func(s netip.Prefix) bool { return s.Contains(r.remote.Addr()) }) ||
+		!p.untargetedLimiter.allow(now, maxUntargetedReplies) {
 		return packet{}, false
 	}
-	return packet{local: r.local, remote: r.remote, message: answerTo(r.message)}, true
+	return packet{local: r.local, remote: r.remote, message: newReply(r.message)}, true
 }
 
-// send sends packets, and lets machines know of questions that are larger than the device takes.
+// send sends packets, and reports requests that exceed the device's MTU to their state machines.
 func (p *Prober) send(now time.Duration, out [2][]packet) {
 	for n, packets := range out {
 		if len(packets) == 0 || p.links[n] == nil {
 			continue
 		}
 		for _, refused := range p.links[n].write(packets) {
-			if e, ok := p.pairs[pair{refused.local, refused.remote.Addr()}]; ok && refused.message.kind == question {
-				e.machine.tooBig(now, refused.message)
-				p.settle(e)
+			if e, ok := p.pairs[addrPair{refused.local, refused.remote.Addr()}]; ok && refused.message.kind == kindRequest {
+				e.machine.handleTooBig(now, refused.message)
+				p.syncEntry(e)
 			}
 		}
 	}
 }
 
-// advance returns the time, and lets machines know of a sleep.
+// advance advances the clock and returns its time. It reports a stall to the state machines.
 func (p *Prober) advance() time.Duration {
-	now, slept := p.clock.advance(time.Now())
-	if slept {
+	now, stalled := p.clock.advance(time.Now())
+	if stalled {
 		for _, e := range p.entries {
-			e.machine.slept()
+			e.machine.handleStall()
 		}
 	}
 	return now
 }
 
-// poke makes Run look at the queue again if its head is earlier than what it waits for.
-func (p *Prober) poke() {
-	if len(p.queue) > 0 && p.queue[0].at < p.clock.due {
+// wakeIfEarlier wakes Run if the head of the queue is due before Run's timer.
+func (p *Prober) wakeIfEarlier() {
+	if len(p.queue) > 0 && p.queue[0].nextTick < p.clock.due {
 		signal(p.wake)
 	}
 }
 
 func (p *Prober) add(now time.Duration, t Target) {
-	if p.pairs[pair{t.Local, t.Remote}] != nil {
-		p.log.Warn("two targets between the same addresses", zap.String("peer", t.Peer), zap.Int("slot", t.Slot), zap.Stringer("remote", t.Remote))
+	if p.pairs[addrPair{t.Local, t.Remote}] != nil {
+		p.log.Warn("ignoring probe target with the same addresses as another", zap.String("peer", t.Peer), zap.Int("slot", t.Slot), zap.Stringer("remote", t.Remote))
 		return
 	}
 	e := &entry{target: t, to: netip.AddrPortFrom(t.Remote, p.options.remotePort), since: time.Now()}
@@ -319,8 +318,8 @@ func (p *Prober) add(now time.Duration, t Target) {
 		e.machine = newResponder(t, nonce, now)
 	}
 	e.last = e.machine.state()
-	e.at = e.machine.next()
-	p.entries[t.Key], p.pairs[pair{t.Local, t.Remote}] = e, e
+	e.nextTick = e.machine.next()
+	p.entries[t.Key], p.pairs[addrPair{t.Local, t.Remote}] = e, e
 	heap.Push(&p.queue, e)
 }
 
@@ -329,14 +328,14 @@ func (p *Prober) remove(e *entry) {
 		return
 	}
 	delete(p.entries, e.target.Key)
-	delete(p.pairs, pair{e.target.Local, e.target.Remote})
+	delete(p.pairs, addrPair{e.target.Local, e.target.Remote})
 	heap.Remove(&p.queue, e.index)
 }
 
-// settle puts e to its new place in the queue and notes whether its state has changed.
-func (p *Prober) settle(e *entry) {
-	if at := e.machine.next(); at != e.at {
-		e.at = at
+// syncEntry moves e to its new position in the queue, and schedules a notification if its state has changed.
+func (p *Prober) syncEntry(e *entry) {
+	if at := e.machine.next(); at != e.nextTick {
+		e.nextTick = at
 		heap.Fix(&p.queue, e.index)
 	}
 	s := e.machine.state()
@@ -350,8 +349,8 @@ func (p *Prober) settle(e *entry) {
 	e.last = s
 }
 
-// tell calls Changed.
-func (p *Prober) tell(ctx context.Context) {
+// notifyLoop calls Options.Changed outside the lock.
+func (p *Prober) notifyLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():

@@ -15,14 +15,14 @@ import (
 	"github.com/spillway-dev/spillway/tunnel"
 )
 
-// pipe is one end of a network in memory.
-type pipe struct {
+// memoryLink is one end of an in-memory network.
+type memoryLink struct {
 	deliver func(packet) // to the other end
 	pass    func(packet) bool
 	port    uint16
 }
 
-func (p *pipe) write(packets []packet) []packet {
+func (p *memoryLink) write(packets []packet) []packet {
 	for _, out := range packets {
 		if !p.pass(out) {
 			continue
@@ -34,28 +34,28 @@ func (p *pipe) write(packets []packet) []packet {
 	return nil
 }
 
-func (p *pipe) close() {}
+func (p *memoryLink) close() {}
 
-// joined returns two running probers whose packets pass while pass says so.
-func joined(t *testing.T, a, b Options, pass func(packet) bool) (*Prober, *Prober) {
+// newProberPair returns two connected, running probers. Packets for which pass returns false are dropped.
+func newProberPair(t *testing.T, a, b Options, pass func(packet) bool) (*Prober, *Prober) {
 	t.Helper()
 	var ends [2]func(packet)
 	connect := func(o *Options, self int) {
-		o.links = func(tick func(packet)) []packetLink {
-			ends[self] = tick
-			link := &pipe{deliver: func(p packet) { ends[1-self](p) }, pass: pass, port: tunnel.ProbePort}
+		o.links = func(deliver func(packet)) []packetLink {
+			ends[self] = deliver
+			link := &memoryLink{deliver: func(p packet) { ends[1-self](p) }, pass: pass, port: tunnel.ProbePort}
 			return []packetLink{link, link}
 		}
 	}
 	connect(&a, 0)
 	connect(&b, 1)
 	pa, pb := New(a), New(b)
-	run(t, pb)
-	run(t, pa)
+	startProber(t, pb)
+	startProber(t, pa)
 	return pa, pb
 }
 
-func run(t *testing.T, p *Prober) {
+func startProber(t *testing.T, p *Prober) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -68,13 +68,13 @@ func run(t *testing.T, p *Prober) {
 	})
 }
 
-func TestProber_TellsBothSides(t *testing.T) {
+func TestProber_NotifiesBothSides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var open atomic.Bool
 		open.Store(true)
-		var told [2]atomic.Int32
+		var changes [2]atomic.Int32
 		a, b := addresses()
-		pa, pb := joined(t, Options{Changed: func(Key) { told[0].Add(1) }}, Options{Changed: func(Key) { told[1].Add(1) }},
+		pa, pb := newProberPair(t, Options{Changed: func(Key) { changes[0].Add(1) }}, Options{Changed: func(Key) { changes[1].Add(1) }},
 			func(packet) bool { return open.Load() })
 		synctest.Wait()
 		ka, kb := Key{Peer: "b"}, Key{Peer: "a"}
@@ -97,40 +97,41 @@ func TestProber_TellsBothSides(t *testing.T) {
 		open.Store(true)
 		<-time.After(600 * time.Millisecond)
 		expect(true, 1400)
-		if told[0].Load() < 3 || told[1].Load() < 3 {
-			t.Errorf("told %d and %d times", told[0].Load(), told[1].Load())
+		if changes[0].Load() < 3 || changes[1].Load() < 3 {
+			t.Errorf("notified %d and %d times", changes[0].Load(), changes[1].Load())
 		}
-		pa.Set([]Target{{Key: ka, Local: a, Remote: b, Initiate: true, MaxMTU: 1300}}) // the same with another size stays up
+		// changing only MaxMTU keeps the path up
+		pa.Set([]Target{{Key: ka, Local: a, Remote: b, Initiate: true, MaxMTU: 1300}})
 		if s, _ := pa.State(ka); !s.Up || s.MTU != tunnel.BaseMTU {
-			t.Errorf("state %+v after a change of the size: until it is tried only the least one counts", s)
+			t.Errorf("state %+v after lowering MaxMTU, want up with the base MTU until the next search", s)
 		}
 		<-time.After(600 * time.Millisecond)
 		if s, _ := pa.State(ka); !s.Up || s.MTU != 1300 {
-			t.Errorf("state %+v a while after a change of the size", s)
+			t.Errorf("state %+v after the search, want up with the new MTU", s)
 		}
 		pa.Set(nil)
 		if s, ok := pa.State(ka); ok {
-			t.Errorf("state %+v of a target that is gone", s)
+			t.Errorf("state %+v of a removed target", s)
 		}
 		<-time.After(1900 * time.Millisecond)
 		if s, _ := pb.State(kb); s.Up {
-			t.Error("up though nobody asks")
+			t.Error("responder is up although no requests arrive")
 		}
 	})
 }
 
-func TestProber_AnswersWhomItIsTold(t *testing.T) {
+func TestProber_AnswersOnlyAllowedSources(t *testing.T) {
 	for name, row := range map[string]struct {
 		sources []netip.Prefix
 		want    bool
 	}{
-		"a node of a peer": {[]netip.Prefix{netip.MustParsePrefix("10.9.0.0/16")}, true},
-		"a stranger":       {[]netip.Prefix{netip.MustParsePrefix("10.8.0.0/16")}, false},
-		"by default":       {nil, false},
+		"a node of a peer":  {[]netip.Prefix{netip.MustParsePrefix("10.9.0.0/16")}, true},
+		"an unknown source": {[]netip.Prefix{netip.MustParsePrefix("10.8.0.0/16")}, false},
+		"by default":        {nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				pa, pb := joined(t, Options{}, Options{}, func(packet) bool { return true })
+				pa, pb := newProberPair(t, Options{}, Options{}, func(packet) bool { return true })
 				synctest.Wait()
 				pb.Answer(row.sources)
 				key := Key{Peer: "b", Slot: -1}
@@ -144,11 +145,11 @@ func TestProber_AnswersWhomItIsTold(t *testing.T) {
 	}
 }
 
-// proxy hands UDP packets between two ports of ::1 on, those that pass.
+// proxy forwards UDP packets between two ports of ::1, dropping those above maxPayload.
 type proxy struct {
-	conn *net.UDPConn
-	ends [2]netip.AddrPort
-	most atomic.Int64 // payload
+	conn       *net.UDPConn
+	ends       [2]netip.AddrPort
+	maxPayload atomic.Int64
 }
 
 func newProxy(t *testing.T) *proxy {
@@ -159,7 +160,7 @@ func newProxy(t *testing.T) *proxy {
 	}
 	t.Cleanup(func() { _ = conn.Close() })
 	x := &proxy{conn: conn}
-	x.most.Store(1 << 16)
+	x.maxPayload.Store(1 << 16)
 	return x
 }
 
@@ -176,13 +177,13 @@ func (x *proxy) serve() {
 		if from.Port() == to.Port() {
 			to = x.ends[1]
 		}
-		if int64(n) <= x.most.Load() {
+		if int64(n) <= x.maxPayload.Load() {
 			_, _ = x.conn.WriteToUDPAddrPort(buffer[:n], to)
 		}
 	}
 }
 
-// freePort returns a UDP port of ::1 that nobody uses.
+// freePort returns an unused UDP port.
 func freePort(t *testing.T) uint16 {
 	t.Helper()
 	conn, err := net.ListenUDP("udp6", &net.UDPAddr{})
@@ -201,15 +202,15 @@ func TestProber_OverSockets(t *testing.T) {
 	}
 	go x.serve()
 	changed := make(chan struct{}, 1)
-	tell := func(Key) { signal(changed) }
-	pa, pb := New(Options{Port: ports[0], remotePort: x.port(), Changed: tell}), New(Options{Port: ports[1], remotePort: x.port(), Changed: tell})
+	notify := func(Key) { signal(changed) }
+	pa, pb := New(Options{Port: ports[0], remotePort: x.port(), Changed: notify}), New(Options{Port: ports[1], remotePort: x.port(), Changed: notify})
 	key := Key{Peer: "other"}
 	target := Target{Key: key, Local: netip.IPv6Loopback(), Remote: netip.IPv6Loopback(), MaxMTU: 8920}
 	pb.Set([]Target{target})
 	target.Initiate = true
 	pa.Set([]Target{target})
-	run(t, pa)
-	run(t, pb)
+	startProber(t, pa)
+	startProber(t, pb)
 	await := func(what string, ok func(State) bool) {
 		t.Helper()
 		for {
@@ -226,20 +227,20 @@ func TestProber_OverSockets(t *testing.T) {
 		}
 	}
 	await("up", func(s State) bool { return s.Up && s.MTU == 8920 })
-	x.most.Store(1400 - overheadIP6)
-	await("less", func(s State) bool { return s.Up && s.MTU < 1400 })
-	x.most.Store(100)
+	x.maxPayload.Store(1400 - overheadIP6)
+	await("at a lower MTU", func(s State) bool { return s.Up && s.MTU < 1400 })
+	x.maxPayload.Store(100)
 	await("large lost", func(s State) bool { return !s.Up && s.LargeLost })
-	x.most.Store(0)
+	x.maxPayload.Store(0)
 	await("down", func(s State) bool { return !s.Up && !s.LargeLost })
-	x.most.Store(1 << 16)
-	await("healed", func(s State) bool { return s.Up })
+	x.maxPayload.Store(1 << 16)
+	await("recovered", func(s State) bool { return s.Up })
 }
 
-// BenchmarkIdle_100Peers says what 100 peers that are up cost, in percent of a core, for both sides together.
+// BenchmarkIdle_100Peers measures the CPU use of 100 healthy peers, in percent of a core, for both sides together.
 func BenchmarkIdle_100Peers(b *testing.B) {
-	const asking, answering = 40911, 40912
-	pa, pb := New(Options{Port: asking, remotePort: answering}), New(Options{Port: answering, remotePort: asking})
+	const initiatorPort, responderPort = 40911, 40912
+	pa, pb := New(Options{Port: initiatorPort, remotePort: responderPort}), New(Options{Port: responderPort, remotePort: initiatorPort})
 	var ta, tb []Target
 	for n := range 100 {
 		x, y := netip.AddrFrom4([4]byte{127, 1, 0, byte(n + 1)}), netip.AddrFrom4([4]byte{127, 2, 0, byte(n + 1)})

@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// entry is a target and what is known of it.
+// entry is a target and its probing state.
 type entry struct {
-	target  Target
-	to      netip.AddrPort
-	machine machine
-	last    State // as of the last call of settle, without Since
-	since   time.Time
-	at      time.Duration // of the next tick
-	index   int           // in the queue
+	target   Target
+	to       netip.AddrPort
+	machine  stateMachine
+	last     State // as of the last syncEntry, without Since
+	since    time.Time
+	nextTick time.Duration
+	index    int // in the queue
 }
 
-func (e *entry) report() State {
+func (e *entry) state() State {
 	s := e.machine.state()
 	s.Since = e.since
 	return s
@@ -27,8 +27,8 @@ func (e *entry) report() State {
 
 func (e *entry) family() int { return family(e.target.Local) }
 
-// address appends messages to the target as packets.
-func (e *entry) address(messages []message, out []packet) []packet {
+// appendPackets appends messages to out as packets addressed to the target.
+func (e *entry) appendPackets(messages []message, out []packet) []packet {
 	for _, m := range messages {
 		out = append(out, packet{local: e.target.Local, remote: e.to, message: m})
 	}
@@ -43,27 +43,27 @@ func family(a netip.Addr) int {
 	return 1
 }
 
-// queue holds all entries, the one that is due first at the front.
+// queue is a min-heap of entries, ordered by nextTick.
 type queue []*entry
 
 var _ heap.Interface = (*queue)(nil)
 
 func (q queue) Len() int           { return len(q) }
-func (q queue) Less(a, b int) bool { return q[a].at < q[b].at }
+func (q queue) Less(a, b int) bool { return q[a].nextTick < q[b].nextTick }
 
 func (q queue) Swap(a, b int) {
 	q[a], q[b] = q[b], q[a]
 	q[a].index, q[b].index = a, b
 }
 
-// Push is for container/heap.
+// Push implements heap.Interface.
 func (q *queue) Push(x any) {
 	e := x.(*entry)
 	e.index = len(*q)
 	*q = append(*q, e)
 }
 
-// Pop is for container/heap.
+// Pop implements heap.Interface.
 func (q *queue) Pop() any {
 	last := len(*q) - 1
 	e := (*q)[last]

@@ -9,27 +9,27 @@ import (
 )
 
 const (
-	helloEvery       = 250 * time.Millisecond
-	answersPerTarget = 200  // per second
-	answersToOthers  = 1000 // per second
+	helloInterval        = 250 * time.Millisecond
+	maxRepliesPerTarget  = 200  // per second
+	maxUntargetedReplies = 1000 // per second
 )
 
-// responder is the side that answers. It believes the view that comes with the questions, as long as they come. Pure:
-// all time is handed in. Not safe for concurrent use.
+// responder is the state machine of the side that replies. It adopts the initiator's view of the path for as long as
+// requests arrive. It is pure: callers pass the time. It is not safe for concurrent use.
 type responder struct {
-	target      Target
-	nonce, peer uint64
-	lastSeq     uint32
-	view        State
-	heard       time.Duration // last question that is believed
-	wait        time.Duration // without questions until the path counts as down
-	listening   bool          // questions come
-	nextHello   time.Duration
-	rate        bucket
+	target           Target
+	nonce, peerNonce uint64
+	lastSeq          uint32
+	view             State
+	lastRequest      time.Duration // time of the last trusted request
+	timeout          time.Duration // time without requests after which the path is down
+	receiving        bool          // requests are arriving
+	nextHello        time.Duration
+	replyLimiter     tokenBucket
 }
 
 func newResponder(t Target, nonce uint64, now time.Duration) *responder {
-	r := &responder{target: t, nonce: nonce, heard: now, nextHello: now + time.Duration(nonce%100)*time.Millisecond}
+	r := &responder{target: t, nonce: nonce, lastRequest: now, nextHello: now + time.Duration(nonce%100)*time.Millisecond}
 	r.view.MTU = tunnel.BaseMTU
 	r.view.Undecided = true
 	return r
@@ -38,28 +38,28 @@ func newResponder(t Target, nonce uint64, now time.Duration) *responder {
 func (r *responder) setTarget(_ time.Duration, t Target) { r.target = t }
 
 func (r *responder) next() time.Duration {
-	if r.listening {
-		return r.heard + r.wait
+	if r.receiving {
+		return r.lastRequest + r.timeout
 	}
 	return r.nextHello
 }
 
 func (r *responder) tick(now time.Duration, out []message) []message {
-	if r.listening && now >= r.heard+r.wait {
-		r.listening, r.nextHello = false, now
+	if r.receiving && now >= r.lastRequest+r.timeout {
+		r.receiving, r.nextHello = false, now
 		r.view.Up, r.view.LargeLost, r.view.LossPercent = false, false, 100
 	}
-	if !r.listening && now >= r.nextHello {
-		r.nextHello = now + helloEvery
-		out = append(out, message{kind: hello, size: r.small(), max: r.target.MaxMTU, nonce: r.nonce, echo: r.peer})
-		if now >= r.heard+firstTimeout+lostRounds*downEvery {
+	if !r.receiving && now >= r.nextHello {
+		r.nextHello = now + helloInterval
+		out = append(out, message{kind: kindHello, size: r.minPacketSize(), maxMTU: r.target.MaxMTU, nonce: r.nonce, echo: r.peerNonce})
+		if now >= r.lastRequest+initialTimeout+failureThreshold*downInterval {
 			r.view.Undecided = false
 		}
 	}
 	return out
 }
 
-func (r *responder) small() int {
+func (r *responder) minPacketSize() int {
 	if r.target.Remote.Is4() {
 		return headerSize + overheadIP4
 	}
@@ -67,41 +67,41 @@ func (r *responder) small() int {
 }
 
 func (r *responder) receive(now time.Duration, m message, out []message) []message {
-	if m.kind != question {
+	if m.kind != kindRequest {
 		return out
 	}
 	if m.echo == r.nonce {
-		r.believe(now, m)
+		r.adoptView(now, m)
 	}
-	if !r.rate.take(now, answersPerTarget) {
+	if !r.replyLimiter.allow(now, maxRepliesPerTarget) {
 		return out
 	}
-	a := answerTo(m)
-	a.nonce, a.max, a.mtu, a.loss = r.nonce, r.target.MaxMTU, r.view.MTU, uint8(r.view.LossPercent)
+	reply := newReply(m)
+	reply.nonce, reply.maxMTU, reply.mtu, reply.loss = r.nonce, r.target.MaxMTU, r.view.MTU, uint8(r.view.LossPercent)
 	if r.view.Up {
-		a.flags |= flagUp
+		reply.flags |= flagUp
 	}
-	return append(out, a)
+	return append(out, reply)
 }
 
-// believe takes over the view of an initiator that has proven to hear us.
-func (r *responder) believe(now time.Duration, m message) {
-	if m.nonce != r.peer {
-		r.peer, r.lastSeq = m.nonce, 0
+// adoptView adopts the view in a request that echoes this responder's nonce.
+func (r *responder) adoptView(now time.Duration, m message) {
+	if m.nonce != r.peerNonce {
+		r.peerNonce, r.lastSeq = m.nonce, 0
 	}
 	if m.seq <= r.lastSeq {
 		return
 	}
 	r.lastSeq = m.seq
 	if m.flags&flagUndecided != 0 {
-		return // it has just begun: what we know is worth more
+		return // the initiator just started, so the current view is more accurate
 	}
-	r.heard, r.wait, r.listening = now, max(m.wait, fastEvery), true
+	r.lastRequest, r.timeout, r.receiving = now, max(m.wait, suspectInterval), true
 	r.view.Undecided = false
 	r.view.Up = m.flags&flagUp != 0
 	r.view.Ever = r.view.Ever || r.view.Up
 	r.view.LargeLost = m.flags&flagLargeLost != 0
-	r.view.RTT, r.view.LossPercent, r.view.PeerMTU = m.rtt, int(m.loss), m.max
+	r.view.RTT, r.view.LossPercent, r.view.PeerMTU = m.rtt, int(m.loss), m.maxMTU
 	if m.mtu > 0 {
 		r.view.MTU = m.mtu
 	}
@@ -109,6 +109,6 @@ func (r *responder) believe(now time.Duration, m message) {
 
 func (r *responder) state() State { return r.view }
 
-func (r *responder) tooBig(time.Duration, message) {}
+func (r *responder) handleTooBig(time.Duration, message) {}
 
-func (r *responder) slept() {}
+func (r *responder) handleStall() {}

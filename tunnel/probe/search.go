@@ -4,74 +4,74 @@ package probe
 
 import "time"
 
-// search looks for the largest packet that passes, by packets of a size that is not relied on yet: their loss says
-// nothing about the path (RFC 8899, section 5.3). It tries the largest first, which is right most of the time, and then
-// halves what is left.
-type search struct {
-	active bool
-	at     time.Duration // active: of the next step; else: of the next search
-	lo, hi int           // lo passes, more than hi does not
-	size   int           // being tried
-	tries  int
-	falls  int // how often what it found did not hold, lately
-	fellAt time.Duration
+// mtuSearch finds the largest packet size that passes. Its probes exceed the current MTU, so their loss does not count
+// against the path (RFC 8899, section 5.3). It tries the upper limit first, which usually passes, and then bisects.
+type mtuSearch struct {
+	active       bool
+	at           time.Duration // time of the next step if active, otherwise of the next search
+	lo, hi       int           // lo passes; sizes above hi do not
+	size         int           // the size under test
+	attempts     int
+	fallbacks    int // recent fallbacks to the base MTU
+	lastFallback time.Duration
 }
 
-// begin starts a search between what passes and the limit.
-func (s *search) begin(now time.Duration, passes, limit int) {
-	s.active, s.at, s.lo, s.hi, s.size, s.tries = true, now, passes, limit, limit, 0
+// begin starts a search between a confirmed size and the limit.
+func (s *mtuSearch) begin(now time.Duration, confirmed, limit int) {
+	s.active, s.at, s.lo, s.hi, s.size, s.attempts = true, now, confirmed, limit, limit, 0
 }
 
-// stop ends a search without result; it starts again in due time.
-func (s *search) stop(again time.Duration) {
-	s.active, s.at = false, again
+// stop deactivates the search and schedules the next one.
+func (s *mtuSearch) stop(next time.Duration) {
+	s.active, s.at = false, next
 }
 
-// step returns the size of a probe to send now, or 0, and whether the search has ended.
-func (s *search) step(now, timeout time.Duration) (size int, done bool) {
+// step returns the size of the probe to send now, or 0, and whether the search is finished.
+func (s *mtuSearch) step(now, timeout time.Duration) (size int, done bool) {
 	if now < s.at {
 		return 0, false
 	}
-	if s.tries == searchTries {
-		return 0, s.failed(now, s.size)
+	if s.attempts == searchAttempts {
+		return 0, s.recordFailure(now, s.size)
 	}
-	s.tries++
-	s.at = now + searchGap
-	if s.tries == searchTries {
+	s.attempts++
+	s.at = now + searchRetryInterval
+	if s.attempts == searchAttempts {
 		s.at = now + timeout
 	}
 	return s.size, false
 }
 
-// failed notes that size does not pass, and reports whether the search has ended.
-func (s *search) failed(now time.Duration, size int) bool {
+// recordFailure records that size does not pass, and reports whether the search is finished.
+func (s *mtuSearch) recordFailure(now time.Duration, size int) bool {
 	s.hi = min(s.hi, size-1)
-	return s.choose(now)
+	return s.bisect(now)
 }
 
-// passed notes that size passes, and reports whether the search has ended.
-func (s *search) passed(now time.Duration, size int) bool {
+// recordSuccess records that size passes, and reports whether the search is finished.
+func (s *mtuSearch) recordSuccess(now time.Duration, size int) bool {
 	if size <= s.lo {
 		return false
 	}
 	s.lo = size
-	return s.choose(now)
+	return s.bisect(now)
 }
 
-func (s *search) choose(now time.Duration) bool {
-	if s.hi-s.lo < searchGrain {
+func (s *mtuSearch) bisect(now time.Duration) bool {
+	if s.hi-s.lo < searchPrecision {
 		return true
 	}
-	s.size, s.tries, s.at = (s.lo+s.hi+1)/2, 0, now
+	s.size, s.attempts, s.at = (s.lo+s.hi+1)/2, 0, now
 	return false
 }
 
-// fell returns when to search again after what was found did not hold: soon, then less and less often.
-func (s *search) fell(now time.Duration) time.Duration {
-	if now-s.fellAt > 2*searchAgain {
-		s.falls = 0
+// recordFallback records that a confirmed MTU stopped passing, and returns the time of the next search, with
+// exponential backoff.
+func (s *mtuSearch) recordFallback(now time.Duration) time.Duration {
+	if now-s.lastFallback > 2*searchInterval {
+		s.fallbacks = 0
 	}
-	s.falls++
-	s.fellAt = now
-	return now + min(time.Second<<min(s.falls-1, 10), searchAgain)
+	s.fallbacks++
+	s.lastFallback = now
+	return now + min(time.Second<<min(s.fallbacks-1, 10), searchInterval)
 }

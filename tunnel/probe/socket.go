@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/recovery"
 )
 
-// packet is a message between two addresses. remote has the port of the other side.
+// packet is a message with its local and remote address.
 type packet struct {
 	local   netip.Addr
 	remote  netip.AddrPort
@@ -26,41 +26,40 @@ type packet struct {
 
 // packetLink sends packets.
 type packetLink interface {
-	// write sends packets and returns those that are larger than the device takes. Others that could not be sent are lost
-	// like any packet on its way.
+	// write sends packets and returns those that exceed the device's MTU. Other send errors count as packet loss.
 	write(packets []packet) (tooBig []packet)
 	close()
 }
 
 const (
-	batch     = 32
-	maxPacket = 9216 // longer ones are cut off and so dropped
-	writeTime = 100 * time.Millisecond
+	maxBatch     = 32
+	maxPacket    = 9216 // longer packets are truncated and therefore dropped
+	writeTimeout = 100 * time.Millisecond
 )
 
-// udpSocket is a socket for one address family. Its packets are never fragmented, here or on the way, and of the limits
-// that the system knows only that of the device holds for them: they are there to find out about the others.
+// udpSocket is a socket for one IP family. Its packets are never fragmented, locally or in transit. Only the device's
+// MTU limits them: route MTUs and the cached path MTU are ignored, because the probes measure the path MTU.
 type udpSocket struct {
 	conn     *net.UDPConn
-	six      bool
+	isIPv6   bool
 	overhead int
-	four4    *ipv4.PacketConn
-	six6     *ipv6.PacketConn
+	conn4    *ipv4.PacketConn
+	conn6    *ipv6.PacketConn
 	out      []ipv6.Message
-	head     [batch][headerSize]byte
+	headers  [maxBatch][headerSize]byte
 	zeros    [maxPacket]byte
 }
 
-func openSocket(six bool, port uint16) (*udpSocket, error) {
+func openSocket(isIPv6 bool, port uint16) (*udpSocket, error) {
 	network, overhead := "udp4", overheadIP4
-	if six {
+	if isIPv6 {
 		network, overhead = "udp6", overheadIP6
 	}
 	conn, err := net.ListenUDP(network, &net.UDPAddr{Port: int(port)})
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s port %d: %w", network, port, err)
 	}
-	s := &udpSocket{conn: conn, six: six, overhead: overhead, out: make([]ipv6.Message, batch)}
+	s := &udpSocket{conn: conn, isIPv6: isIPv6, overhead: overhead, out: make([]ipv6.Message, maxBatch)}
 	if err := s.configure(); err != nil {
 		return nil, errors.Join(fmt.Errorf("configure %s socket: %w", network, err), conn.Close())
 	}
@@ -72,46 +71,46 @@ func (s *udpSocket) configure() error {
 	if err != nil {
 		return err
 	}
-	var set error
+	var setErr error
 	control := func(fd uintptr) {
-		if s.six {
-			set = errors.Join(unix.SetsockoptInt(int(fd), unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE),
+		if s.isIPv6 {
+			setErr = errors.Join(unix.SetsockoptInt(int(fd), unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE),
 				unix.SetsockoptInt(int(fd), unix.IPPROTO_IPV6, unix.IPV6_DONTFRAG, 1))
 			return
 		}
-		set = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
+		setErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
 	}
-	if err := errors.Join(raw.Control(control), set); err != nil {
+	if err := errors.Join(raw.Control(control), setErr); err != nil {
 		return err
 	}
-	if s.six {
-		s.six6 = ipv6.NewPacketConn(s.conn)
-		return s.six6.SetControlMessage(ipv6.FlagDst, true)
+	if s.isIPv6 {
+		s.conn6 = ipv6.NewPacketConn(s.conn)
+		return s.conn6.SetControlMessage(ipv6.FlagDst, true)
 	}
-	s.four4 = ipv4.NewPacketConn(s.conn)
-	return s.four4.SetControlMessage(ipv4.FlagDst, true)
+	s.conn4 = ipv4.NewPacketConn(s.conn)
+	return s.conn4.SetControlMessage(ipv4.FlagDst, true)
 }
 
 func (s *udpSocket) close() { _ = s.conn.Close() }
 
-// read hands over what comes in until the socket is closed or ctx ends. What is no probe is dropped.
-func (s *udpSocket) read(ctx context.Context, reporter *recovery.Reporter, take func([]packet)) {
-	in := make([]ipv6.Message, batch)
+// read passes received probes to deliver until the socket is closed or ctx is cancelled. It drops other packets.
+func (s *udpSocket) read(ctx context.Context, reporter *recovery.Reporter, deliver func([]packet)) {
+	in := make([]ipv6.Message, maxBatch)
 	for n := range in {
 		in[n].Buffers = [][]byte{make([]byte, maxPacket)}
 		in[n].OOB = make([]byte, 64)
 	}
-	packets := make([]packet, 0, batch)
+	packets := make([]packet, 0, maxBatch)
 	handle := func(messages []ipv6.Message) {
 		defer reporter.Recover()
 		packets = packets[:0]
 		for _, m := range messages {
-			if p, ok := s.received(m); ok {
+			if p, ok := s.parsePacket(m); ok {
 				packets = append(packets, p)
 			}
 		}
 		if len(packets) > 0 {
-			take(packets)
+			deliver(packets)
 		}
 	}
 	for {
@@ -119,7 +118,7 @@ func (s *udpSocket) read(ctx context.Context, reporter *recovery.Reporter, take 
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // for example an ICMP error; it is taken from the socket by reporting it
+		if err != nil { // for example an ICMP error, which the read has cleared
 			select {
 			case <-ctx.Done():
 				return
@@ -132,13 +131,13 @@ func (s *udpSocket) read(ctx context.Context, reporter *recovery.Reporter, take 
 }
 
 func (s *udpSocket) readBatch(in []ipv6.Message) (int, error) {
-	if s.six {
-		return s.six6.ReadBatch(in, 0)
+	if s.isIPv6 {
+		return s.conn6.ReadBatch(in, 0)
 	}
-	return s.four4.ReadBatch(in, 0)
+	return s.conn4.ReadBatch(in, 0)
 }
 
-func (s *udpSocket) received(in ipv6.Message) (packet, bool) {
+func (s *udpSocket) parsePacket(in ipv6.Message) (packet, bool) {
 	m, err := parse(in.Buffers[0][:in.N], s.overhead)
 	if err != nil {
 		return packet{}, false
@@ -156,10 +155,10 @@ func (s *udpSocket) received(in ipv6.Message) (packet, bool) {
 	}, true
 }
 
-// destination reads to which of our addresses a packet was sent.
+// destination returns a packet's local address from its control message.
 func (s *udpSocket) destination(oob []byte) netip.Addr {
 	var to net.IP
-	if s.six {
+	if s.isIPv6 {
 		var c ipv6.ControlMessage
 		if c.Parse(oob) == nil {
 			to = c.Dst
@@ -174,29 +173,29 @@ func (s *udpSocket) destination(oob []byte) netip.Addr {
 	return a.Unmap()
 }
 
-// source says from which of our addresses a packet goes.
-func (s *udpSocket) source(a netip.Addr) []byte {
-	if s.six {
+// sourceControl returns the control message that sets a packet's source address.
+func (s *udpSocket) sourceControl(a netip.Addr) []byte {
+	if s.isIPv6 {
 		return (&ipv6.ControlMessage{Src: a.AsSlice()}).Marshal()
 	}
 	return (&ipv4.ControlMessage{Src: a.AsSlice()}).Marshal()
 }
 
 func (s *udpSocket) write(packets []packet) (tooBig []packet) {
-	_ = s.conn.SetWriteDeadline(time.Now().Add(writeTime)) // a full queue must not hold up everything
+	_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // a full send buffer must not block the prober
 	for len(packets) > 0 {
-		n := min(len(packets), batch)
+		n := min(len(packets), maxBatch)
 		for k, p := range packets[:n] {
-			p.message.put(s.head[k][:])
+			p.message.encode(s.headers[k][:])
 			padding := min(max(p.message.size-s.overhead-headerSize, 0), maxPacket-headerSize)
-			s.out[k].Buffers = append(s.out[k].Buffers[:0], s.head[k][:])
+			s.out[k].Buffers = append(s.out[k].Buffers[:0], s.headers[k][:])
 			if padding > 0 {
 				s.out[k].Buffers = append(s.out[k].Buffers, s.zeros[:padding])
 			}
-			s.out[k].OOB, s.out[k].Addr = s.source(p.local), net.UDPAddrFromAddrPort(p.remote)
+			s.out[k].OOB, s.out[k].Addr = s.sourceControl(p.local), net.UDPAddrFromAddrPort(p.remote)
 		}
 		sent, err := s.writeBatch(s.out[:n])
-		if err != nil || sent == 0 { // it is the first one's
+		if err != nil || sent == 0 { // the error refers to the first packet
 			if errors.Is(err, unix.EMSGSIZE) {
 				tooBig = append(tooBig, packets[0])
 			}
@@ -208,8 +207,8 @@ func (s *udpSocket) write(packets []packet) (tooBig []packet) {
 }
 
 func (s *udpSocket) writeBatch(out []ipv6.Message) (int, error) {
-	if s.six {
-		return s.six6.WriteBatch(out, 0)
+	if s.isIPv6 {
+		return s.conn6.WriteBatch(out, 0)
 	}
-	return s.four4.WriteBatch(out, 0)
+	return s.conn4.WriteBatch(out, 0)
 }

@@ -7,44 +7,44 @@ import (
 	"time"
 )
 
-// Key names a target.
+// Key identifies a target.
 type Key struct {
 	Peer string
-	// Slot of the gateways. Below 0: a sample of two nodes, -1 for the first.
+	// Slot is the gateway slot. Negative values, starting at -1, identify samples: probes between two nodes.
 	Slot int
 }
 
-// Target is somebody to find out about.
+// Target is a path to probe.
 type Target struct {
 	Key
-	// Local and Remote are the addresses between which packets go, of the same family, as they are seen here.
+	// Local and Remote are the two ends of the path, as seen from this cluster. They must be of the same IP family.
 	Local, Remote netip.Addr
-	// Initiate says that this side asks; exactly one side of a pair must. The other learns what was found. For a sample the
-	// other side needs no Target, see [Prober.Answer].
+	// Initiate makes this side the initiator. Exactly one side of a pair must set it; the other learns the results from
+	// the requests. The other side of a sample needs no Target; see [Prober.Answer].
 	Initiate bool
-	// MaxMTU is the largest packet that the device towards Remote takes, up to which a larger size is searched for; 0:
-	// tunnel.BaseMTU. For a sample it is the size of the probes themselves.
+	// MaxMTU is the MTU of the device towards Remote, and the upper limit of the MTU search. It defaults to
+	// tunnel.BaseMTU. For a sample, it is the size of the probes.
 	MaxMTU int
 }
 
-// State is what is known of a target.
+// State is the probe result for a target.
 type State struct {
-	// Up: packets of size MTU pass in both directions.
+	// Up is true if packets of size MTU pass in both directions.
 	Up bool
-	// Ever: it was up since this process knows it.
+	// Ever is true if the path has been up since the target was added.
 	Ever bool
-	// LargeLost: not up, though small packets pass.
+	// LargeLost is true if the path is down although small packets pass.
 	LargeLost bool
-	// Undecided: just begun, Up says nothing yet.
+	// Undecided is true if probing has just started and Up is not meaningful yet.
 	Undecided bool
-	// Since when Up is as it is.
+	// Since is when Up last changed.
 	Since time.Time
-	// RTT is the median of the last 15 round trips; 0: none yet.
+	// RTT is the median of the last 15 round-trip times, or 0 if there are none.
 	RTT time.Duration
-	// LossPercent of the last 100 probes.
+	// LossPercent is the loss among the last 100 probes.
 	LossPercent int
-	// MTU is the size of the packets that were proven, with IP header. While not up, that of the last time.
+	// MTU is the confirmed packet size, including the IP header. While the path is down, it is the last confirmed size.
 	MTU int
-	// PeerMTU is what the device of the other side takes; 0: not known.
+	// PeerMTU is the MTU of the other side's device, or 0 if unknown.
 	PeerMTU int
 }

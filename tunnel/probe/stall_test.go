@@ -16,17 +16,17 @@ import (
 	"time"
 )
 
-// TestProber_StoppedProcessReportsNothing stops a process that probes, and lets it go on.
+// TestProber_StoppedProcessReportsNothing: a prober reports no change after SIGSTOP and SIGCONT.
 func TestProber_StoppedProcessReportsNothing(t *testing.T) {
 	target := Target{Key: Key{Peer: "x"}, Local: netip.IPv6Loopback(), Remote: netip.IPv6Loopback(), MaxMTU: 1420}
 	if ports := strings.Fields(os.Getenv("PROBE_TEST_PORTS")); len(ports) == 2 {
-		beStopped(t, target, ports)
+		runChildProber(t, target, ports)
 		return
 	}
 	ports := [2]uint16{freePort(t), freePort(t)}
 	p := New(Options{Port: ports[1], remotePort: ports[0]})
 	p.Set([]Target{target})
-	run(t, p)
+	startProber(t, p)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestProber_StoppedProcessReportsNothing$")
 	cmd.Env = append(os.Environ(), fmt.Sprintf("PROBE_TEST_PORTS=%d %d", ports[0], ports[1]))
 	out, err := cmd.StdoutPipe()
@@ -52,10 +52,10 @@ func TestProber_StoppedProcessReportsNothing(t *testing.T) {
 		}
 		<-time.After(s.then)
 	}
-	_ = in.Close() // the process ends by it
+	_ = in.Close() // makes the child exit
 	for lines.Scan() {
 		if strings.Contains(lines.Text(), "up=") {
-			t.Errorf("after the stop it said %q", lines.Text())
+			t.Errorf("after SIGSTOP the child reported %q", lines.Text())
 		}
 	}
 	if err := cmd.Wait(); err != nil {
@@ -63,8 +63,8 @@ func TestProber_StoppedProcessReportsNothing(t *testing.T) {
 	}
 }
 
-// beStopped probes and says every change until its input ends.
-func beStopped(t *testing.T, target Target, ports []string) {
+// runChildProber probes and prints every change until stdin is closed.
+func runChildProber(t *testing.T, target Target, ports []string) {
 	var p *Prober
 	number := func(text string) uint16 {
 		n, err := strconv.ParseUint(text, 10, 16)
@@ -79,6 +79,6 @@ func beStopped(t *testing.T, target Target, ports []string) {
 	}})
 	target.Initiate = true
 	p.Set([]Target{target})
-	run(t, p)
+	startProber(t, p)
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
