@@ -13,11 +13,12 @@ import (
 	"time"
 )
 
-// selfSigned makes a certificate that nobody checks; see the comment of the package. It says as little as it can.
-func selfSigned(now time.Time) (tls.Certificate, error) {
+// newSelfSignedCert returns a certificate without identifying fields. Clients do not verify it; see the package
+// comment.
+func newSelfSignedCert(now time.Time) (tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make the relay's key: %w", err)
+		return tls.Certificate{}, fmt.Errorf("generate relay key: %w", err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(now.UnixNano()),
@@ -28,7 +29,7 @@ func selfSigned(now time.Time) (tls.Certificate, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make the relay's certificate: %w", err)
+		return tls.Certificate{}, fmt.Errorf("create relay certificate: %w", err)
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }

@@ -20,64 +20,67 @@ import (
 	"github.com/spillway-dev/spillway/internal/recovery"
 )
 
-// Options of a Client.
+// Options configures a Client.
 type Options struct {
-	// Server is HOST:PORT of the other end, an IP address or a DNS name, which is resolved at every attempt.
+	// Server is the HOST:PORT of the relay server. A DNS name is resolved on every connection attempt.
 	Server string
-	// WireGuard is the port of this side's device on loopback, for example 127.0.0.1:51820. Nobody else is heard.
+	// WireGuard is the loopback address of the local device, for example 127.0.0.1:51820. Datagrams from other sources
+	// are ignored.
 	WireGuard netip.AddrPort
-	// Refuse, if set, says to which addresses no connection is made, whatever name led there.
+	// Refuse, if set, reports whether connecting to an address is forbidden. It is called after name resolution.
 	Refuse func(netip.Addr) bool
 	Log    *zap.Logger
 }
 
-// Client gives this side's WireGuard an endpoint on loopback behind which the peer is. Safe for concurrent use.
+// Client provides the local WireGuard device with a loopback endpoint that leads to the peer. It is safe for concurrent
+// use.
 type Client struct {
-	o         Options
+	options   Options
 	recovery  *recovery.Reporter
 	socket    *socket
 	queue     *queue
-	connected atomic.Pointer[tls.Conn] // nil: not
-	again     chan struct{}            // has one: do not wait before the next attempt
-	trial     atomic.Pointer[trial]    // nil: none runs
+	connected atomic.Pointer[tls.Conn] // nil while disconnected
+	reconnect chan struct{}            // skips the backoff before the next attempt
+	trial     atomic.Pointer[udpTrial] // nil unless UDP is being tried or used
 	closed    chan struct{}
 	once      sync.Once
 }
 
-// Dial opens the endpoint. It does not connect: Run does.
+// Dial opens the loopback endpoint. Run connects to the server.
 func Dial(o Options) (*Client, error) {
 	c, err := net.DialUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}, net.UDPAddrFromAddrPort(o.WireGuard))
 	if err != nil {
-		return nil, fmt.Errorf("open an endpoint for the relay by %s: %w", o.Server, err)
+		return nil, fmt.Errorf("open local endpoint for relay %s: %w", o.Server, err)
 	}
 	if o.Log == nil {
 		o.Log = zap.NewNop()
 	}
 	return &Client{
-		o: o, recovery: recovery.New(o.Log, "relay"), socket: newSocket(c), queue: newQueue(), again: make(chan struct{}, 1), closed: make(chan struct{}),
+		options: o, recovery: recovery.New(o.Log, "relay"), socket: newSocket(c), queue: newQueue(), reconnect: make(chan struct{}, 1), closed: make(chan struct{}),
 	}, nil
 }
 
-// LocalAddr is what WireGuard is to be told as the peer's endpoint.
+// LocalAddr returns the address to configure in WireGuard as the peer's endpoint.
 func (c *Client) LocalAddr() netip.AddrPort { return c.socket.LocalAddr().(*net.UDPAddr).AddrPort() }
 
-// Connected says that there is a connection to the server now. It does not say that anything useful listens behind it.
+// Connected reports whether the client is connected to the server. It does not imply that WireGuard is reachable behind
+// the server.
 func (c *Client) Connected() bool { return c.connected.Load() != nil }
 
-// Renew gives up the present connection, if there is one, for a new one, at once: who listens there may be gone or be
-// another. What Try found is forgotten. It does not block.
+// Renew drops the current connection, if any, and reconnects immediately, for when the server may have failed or moved.
+// It also discards the result of Try. It does not block.
 func (c *Client) Renew() {
 	c.endTrial()
 	select {
-	case c.again <- struct{}{}:
+	case c.reconnect <- struct{}{}:
 	default:
 	}
 	if stream := c.connected.Load(); stream != nil {
-		_ = stream.NetConn().Close() // its carry ends
+		_ = stream.NetConn().Close() // makes runConnection return
 	}
 }
 
-// Close ends Run and the endpoint. It may be called twice, and without Run.
+// Close stops Run and closes the endpoint. It is idempotent and may be called without Run.
 func (c *Client) Close() error {
 	var err error
 	c.once.Do(func() {
@@ -88,15 +91,15 @@ func (c *Client) Close() error {
 }
 
 const (
-	dialTimeout  = 5 * time.Second
-	firstBackoff = 100 * time.Millisecond
-	// maxBackoff is short: WireGuard's own retries are 5 s apart, and a peer comes back without notice.
+	dialTimeout    = 5 * time.Second
+	initialBackoff = 100 * time.Millisecond
+	// maxBackoff is short, because WireGuard retries every 5 s and a peer can return without notice.
 	maxBackoff = 5 * time.Second
-	// wellAfter is how long a connection must have lasted for the next attempt to come without delay.
-	wellAfter = 10 * time.Second
+	// backoffResetAfter is how long a connection must last to reset the backoff.
+	backoffResetAfter = 10 * time.Second
 )
 
-// Run connects and carries, again and again, until ctx ends or Close is called, and then closes the endpoint.
+// Run relays datagrams, reconnecting as needed, until ctx is cancelled or Close is called. It then closes the endpoint.
 func (c *Client) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -106,58 +109,58 @@ func (c *Client) Run(ctx context.Context) error {
 	defer cancel()
 	wg.Go(func() {
 		defer cancel()
-		_ = c.socket.receive(c.take) // ends with Close
+		_ = c.socket.receive(c.handleDatagram) // returns after Close
 	})
-	backoff := firstBackoff
+	backoff := initialBackoff
 	for {
 		began := time.Now()
-		err := c.carry(ctx)
+		err := c.runConnection(ctx)
 		c.connected.Store(nil)
-		if time.Since(began) > wellAfter {
-			backoff = firstBackoff
+		if time.Since(began) > backoffResetAfter {
+			backoff = initialBackoff
 		}
-		c.o.Log.Debug("relay is not connected", zap.String("server", c.o.Server), zap.Error(err))
+		c.options.Log.Debug("relay is not connected", zap.String("server", c.options.Server), zap.Error(err))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-c.closed:
 			return nil
-		case <-c.again:
-			backoff = firstBackoff
+		case <-c.reconnect:
+			backoff = initialBackoff
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
 		}
 		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
-// take takes what comes from WireGuard.
-func (c *Client) take(datagram []byte) {
+// handleDatagram forwards a datagram from WireGuard.
+func (c *Client) handleDatagram(datagram []byte) {
 	defer c.recovery.Recover()
-	if t := c.trial.Load(); t == nil || !t.take(datagram) {
+	if t := c.trial.Load(); t == nil || !t.send(datagram) {
 		c.queue.put(datagram)
 	}
 }
 
-// errRefused: no relay can be at that address.
-var errRefused = errors.New("no address of another machine")
+// errForbiddenAddress is returned for an address that Options.Refuse rejects.
+var errForbiddenAddress = errors.New("not the address of a remote host")
 
-// control is asked once a name has an address, before anything is sent there.
-func (c *Client) control(_, address string, _ syscall.RawConn) error {
-	at, err := netip.ParseAddrPort(address)
-	if err == nil && c.o.Refuse != nil && c.o.Refuse(at.Addr().Unmap()) {
-		return errRefused
+// checkAddress is the dialer's Control function. It runs after name resolution and before connecting.
+func (c *Client) checkAddress(_, address string, _ syscall.RawConn) error {
+	addr, err := netip.ParseAddrPort(address)
+	if err == nil && c.options.Refuse != nil && c.options.Refuse(addr.Addr().Unmap()) {
+		return errForbiddenAddress
 	}
 	return err
 }
 
-// carry is one connection from beginning to end.
-func (c *Client) carry(ctx context.Context) error {
-	host, _, err := net.SplitHostPort(c.o.Server)
+// runConnection connects to the server and relays datagrams until the connection fails or ctx is cancelled.
+func (c *Client) runConnection(ctx context.Context) error {
+	host, _, err := net.SplitHostPort(c.options.Server)
 	if err != nil {
 		return fmt.Errorf("parse the relay's address: %w", err)
 	}
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Control: c.control}, Config: &tls.Config{
-		// WireGuard inside knows the peer by its key; a certificate would only be one more thing to expire.
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Control: c.checkAddress}, Config: &tls.Config{
+		// WireGuard authenticates the peer by its key. A verified certificate would only add something that can expire.
 		InsecureSkipVerify: true,
 		ServerName:         host,
 		MinVersion:         tls.VersionTLS13,
@@ -165,16 +168,16 @@ func (c *Client) carry(ctx context.Context) error {
 	}}
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := dialer.DialContext(dialCtx, "tcp", c.o.Server)
+	conn, err := dialer.DialContext(dialCtx, "tcp", c.options.Server)
 	if err != nil {
-		return fmt.Errorf("connect to the relay at %s: %w", c.o.Server, err)
+		return fmt.Errorf("connect to the relay at %s: %w", c.options.Server, err)
 	}
 	stream := conn.(*tls.Conn)
 	if stream.ConnectionState().NegotiatedProtocol != Protocol {
-		return errors.Join(fmt.Errorf("connect to the relay at %s: it speaks something else", c.o.Server), stream.Close())
+		return errors.Join(fmt.Errorf("connect to the relay at %s: the server does not support the relay protocol", c.options.Server), stream.Close())
 	}
-	tune(stream.NetConn())
+	tuneTCP(stream.NetConn())
 	c.connected.Store(stream)
-	b := bridge{stream: stream, socket: c.socket, queue: c.queue, moved: func() {}, recovery: c.recovery}
+	b := bridge{stream: stream, socket: c.socket, queue: c.queue, onActivity: func() {}, recovery: c.recovery}
 	return b.run(ctx)
 }

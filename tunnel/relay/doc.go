@@ -1,16 +1,16 @@
 //go:build linux
 
-// Package relay carries WireGuard's datagrams over TLS on one TCP connection, for where UDP is blocked: UDP on loopback
-// at one end, frames of a two-byte length (network order) and a datagram in between, UDP on loopback at the other. Both
-// ends of the tunnel see a peer on loopback, so that the kernel's WireGuard and wireguard-go can use it alike.
+// Package relay carries WireGuard datagrams over one TLS connection, for networks that block UDP. Each end exchanges
+// UDP with its WireGuard device on loopback. On the connection, a frame is a two-byte big-endian length followed by a
+// datagram. Both devices see a peer on loopback, so the relay works with kernel WireGuard and with wireguard-go.
 //
-// TLS is here to pass firewalls that look for it, not to keep secrets: nobody's certificate is checked and anybody may
-// connect, as anybody may send UDP to a WireGuard port. WireGuard inside encrypts and authenticates. A server gives
-// little to sessions through which nothing valid has passed yet: see [Server].
+// TLS is used to pass firewalls, not for security; WireGuard encrypts and authenticates the traffic. Certificates are
+// not verified and any client may connect, just as any host may send UDP to a WireGuard port. The server limits
+// sessions that WireGuard has not authenticated yet; see [Server].
 //
 //	client, err := relay.Dial(relay.Options{Server: "gw.example.org:443", WireGuard: netip.MustParseAddrPort("127.0.0.1:51820")})
 //	go client.Run(ctx) // and give client.LocalAddr() to WireGuard as the peer's endpoint
 package relay
 
-// Protocol is the name by which both ends know each other (ALPN, RFC 7301).
+// Protocol is the relay's ALPN protocol ID (RFC 7301).
 const Protocol = "spillway-tunnel/1"

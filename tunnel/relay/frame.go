@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	// maxDatagram is the largest datagram of WireGuard on an ordinary link, jumbo frames included, with room to spare.
+	// maxDatagram exceeds the largest WireGuard datagram on common links, including those with jumbo frames.
 	maxDatagram = 16 << 10
 	headerSize  = 2
-	// streamBuffer takes about four TLS records: what is queued goes out in as few system calls as possible.
+	// streamBuffer holds about four TLS records, to minimize system calls.
 	streamBuffer = 64 << 10
 )
 
-// errFrame says that the other side does not speak the protocol.
-var errFrame = errors.New("frame of impossible length")
+// errFrameLength means that the other side does not speak the relay protocol.
+var errFrameLength = errors.New("invalid frame length")
 
-// appendFrame puts a datagram into a stream.
-func appendFrame(w *bufio.Writer, datagram []byte) error {
+// writeFrame writes a datagram as one frame.
+func writeFrame(w *bufio.Writer, datagram []byte) error {
 	var header [headerSize]byte
 	binary.BigEndian.PutUint16(header[:], uint16(len(datagram)))
 	if _, err := w.Write(header[:]); err != nil {
@@ -32,7 +32,7 @@ func appendFrame(w *bufio.Writer, datagram []byte) error {
 	return err
 }
 
-// readFrame reads the next datagram into buf, which has room for maxDatagram bytes.
+// readFrame reads the next datagram into buf, which must hold maxDatagram bytes.
 func readFrame(r *bufio.Reader, buf []byte) (int, error) {
 	var header [headerSize]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
@@ -40,14 +40,14 @@ func readFrame(r *bufio.Reader, buf []byte) (int, error) {
 	}
 	n := int(binary.BigEndian.Uint16(header[:]))
 	if n == 0 || n > maxDatagram {
-		return 0, fmt.Errorf("%w: %d", errFrame, n)
+		return 0, fmt.Errorf("%w: %d", errFrameLength, n)
 	}
 	_, err := io.ReadFull(r, buf[:n])
 	return n, err
 }
 
-// frameWaiting says that the whole next frame is in the buffer of r: reading it does not block.
-func frameWaiting(r *bufio.Reader) bool {
+// hasBufferedFrame reports whether the next frame can be read from r without blocking.
+func hasBufferedFrame(r *bufio.Reader) bool {
 	if r.Buffered() < headerSize {
 		return false
 	}

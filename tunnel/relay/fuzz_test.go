@@ -42,12 +42,12 @@ func sinkSocket(t testing.TB) *socket {
 	return newSocket(conn)
 }
 
-func bridgeOf(stream io.Reader, to *socket, log *zap.Logger, admit func([]byte) bool) *bridge {
-	return &bridge{stream: readOnlyConn{stream: stream}, socket: to, queue: newQueue(), admit: admit, moved: func() {}, recovery: recovery.New(log, "relay")}
+func newTestBridge(stream io.Reader, to *socket, log *zap.Logger, admit func([]byte) bool) *bridge {
+	return &bridge{stream: readOnlyConn{stream: stream}, socket: to, queue: newQueue(), admit: admit, onActivity: func() {}, recovery: recovery.New(log, "relay")}
 }
 
 func TestBridge_RecoversFromPanic(t *testing.T) {
-	b := bridgeOf(bytes.NewReader([]byte{0, 1, 7}), sinkSocket(t), recoverytest.Expect(t, 1), func([]byte) bool { panic("bug") })
+	b := newTestBridge(bytes.NewReader([]byte{0, 1, 7}), sinkSocket(t), recoverytest.Expect(t, 1), func([]byte) bool { panic("bug") })
 	if err := b.run(t.Context()); !errors.Is(err, errPanic) {
 		t.Errorf("the connection ended with %v", err)
 	}
@@ -58,7 +58,7 @@ func FuzzBridge(f *testing.F) {
 	f.Add([]byte{0, 1, 4, 0, 2, 7, 7, 0, 3, 2}, uint8(3))
 	f.Add([]byte{0, 1, 4, 0, 0, 0, 1, 4}, uint8(0))
 	f.Add([]byte{0x40, 1, 4}, uint8(255))
-	f.Add(slices.Repeat([]byte{0, 1, 4}, 3*batch), uint8(255))
+	f.Add(slices.Repeat([]byte{0, 1, 4}, 3*maxBatch), uint8(255))
 	to := sinkSocket(f)
 	f.Fuzz(func(t *testing.T, stream []byte, chunk uint8) {
 		var got, want [][]byte
@@ -69,9 +69,9 @@ func FuzzBridge(f *testing.F) {
 			}
 			want, rest = append(want, rest[:size]), rest[size:]
 		}
-		b := bridgeOf(&chunks{bytes.NewReader(stream), int(chunk) + 1}, to, recoverytest.Forbid(t), func(datagram []byte) bool {
+		b := newTestBridge(&chunkedReader{bytes.NewReader(stream), int(chunk) + 1}, to, recoverytest.Forbid(t), func(datagram []byte) bool {
 			got = append(got, bytes.Clone(datagram))
-			return valid(datagram) || datagram[0]%2 == 0
+			return isForKnownPeer(datagram) || datagram[0]%2 == 0
 		})
 		_ = b.run(t.Context()) // every stream ends with an error
 		if !slices.EqualFunc(got, want, bytes.Equal) {

@@ -6,54 +6,55 @@ import (
 	"net/netip"
 )
 
-// Limits of a server. A gateway has one session per peer cluster; the rest is for strangers, and for peers behind one
-// address translator.
+// Session limits of a server. A gateway has one session per peer. The headroom is for unknown clients and for peers
+// behind a shared NAT.
 const (
-	maxSessions          = 1024
-	maxUnproven          = 128
-	maxUnprovenPerSource = 8
+	maxSessions                 = 1024
+	maxUnauthenticated          = 128
+	maxUnauthenticatedPerSource = 8
 )
 
-// door counts sessions. Pure; not safe for concurrent use.
-type door struct {
-	sessions int
-	unproven int
-	bySource map[netip.Prefix]int // unproven sessions
+// sessionLimiter enforces the session limits. It is not safe for concurrent use.
+type sessionLimiter struct {
+	sessions        int
+	unauthenticated int
+	bySource        map[netip.Prefix]int // unauthenticated sessions
 }
 
-// source is what counts as one sender: an IPv4 address, or the /64 that one IPv6 host may use freely.
-func source(a netip.Addr) netip.Prefix {
+// sourcePrefix returns the prefix that counts as one client: an IPv4 address, or a /64, which one IPv6 host may use in
+// full.
+func sourcePrefix(a netip.Addr) netip.Prefix {
 	a = a.Unmap().WithZone("")
 	if a.Is4() {
 		return netip.PrefixFrom(a, 32)
 	}
-	p, _ := a.Prefix(64) // always fits
+	p, _ := a.Prefix(64) // cannot fail for IPv6
 	return p
 }
 
-// enter lets a session in, unproven, or does not.
-func (d *door) enter(from netip.Prefix) bool {
-	if d.sessions >= maxSessions || d.unproven >= maxUnproven || d.bySource[from] >= maxUnprovenPerSource {
+// tryAcquire admits a new, unauthenticated session if the limits allow it.
+func (l *sessionLimiter) tryAcquire(from netip.Prefix) bool {
+	if l.sessions >= maxSessions || l.unauthenticated >= maxUnauthenticated || l.bySource[from] >= maxUnauthenticatedPerSource {
 		return false
 	}
-	d.sessions++
-	d.unproven++
-	d.bySource[from]++
+	l.sessions++
+	l.unauthenticated++
+	l.bySource[from]++
 	return true
 }
 
-// prove notes that something valid has passed.
-func (d *door) prove(from netip.Prefix) {
-	d.unproven--
-	if d.bySource[from]--; d.bySource[from] == 0 {
-		delete(d.bySource, from)
+// markAuthenticated stops counting a session as unauthenticated.
+func (l *sessionLimiter) markAuthenticated(from netip.Prefix) {
+	l.unauthenticated--
+	if l.bySource[from]--; l.bySource[from] == 0 {
+		delete(l.bySource, from)
 	}
 }
 
-// leave ends a session.
-func (d *door) leave(from netip.Prefix, proven bool) {
-	if !proven {
-		d.prove(from)
+// release removes a session.
+func (l *sessionLimiter) release(from netip.Prefix, authenticated bool) {
+	if !authenticated {
+		l.markAuthenticated(from)
 	}
-	d.sessions--
+	l.sessions--
 }

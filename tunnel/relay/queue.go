@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 )
 
-// queueLength bounds what waits for the stream, in datagrams: about 40 ms at 100 Mb/s. A longer queue only adds delay;
-// the TCP inside the tunnel adapts to what is dropped.
+// queueLength is the capacity of a queue in datagrams: about 40 ms at 100 Mb/s. A longer queue would only add latency;
+// TCP inside the tunnel adapts to drops.
 const queueLength = 384
 
-// queue holds datagrams on their way into a stream. When it is full the oldest are dropped: the newest handshake is the
-// one that counts. Safe for concurrent use.
+// queue buffers datagrams for a stream. When it is full it drops the oldest, because only the newest handshake is
+// useful. It is safe for concurrent use.
 type queue struct {
 	c       chan []byte
 	pool    sync.Pool
@@ -26,10 +26,10 @@ func newQueue() *queue {
 // put copies a datagram into the queue. It does not block.
 func (q *queue) put(datagram []byte) {
 	buf := q.pool.Get().(*[maxDatagram]byte)
-	held := buf[:copy(buf[:], datagram)]
+	item := buf[:copy(buf[:], datagram)]
 	for {
 		select {
-		case q.c <- held:
+		case q.c <- item:
 			return
 		default:
 		}
@@ -42,5 +42,5 @@ func (q *queue) put(datagram []byte) {
 	}
 }
 
-// free takes back what was received from c.
-func (q *queue) free(held []byte) { q.pool.Put((*[maxDatagram]byte)(held[:maxDatagram])) }
+// free returns a buffer that was received from c to the pool.
+func (q *queue) free(item []byte) { q.pool.Put((*[maxDatagram]byte)(item[:maxDatagram])) }

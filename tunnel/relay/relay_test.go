@@ -26,8 +26,8 @@ import (
 // timeout bounds a wait for something that is expected to happen.
 const timeout = time.Minute
 
-// end is a WireGuard device without a link.
-type end struct {
+// testDevice is a WireGuard device with an in-memory TUN.
+type testDevice struct {
 	t    *testing.T
 	tun  *tuntest.ChannelTUN
 	dev  *device.Device
@@ -35,57 +35,57 @@ type end struct {
 	addr netip.Addr
 }
 
-func newEnd(t *testing.T, addr string) *end {
+func newTestDevice(t *testing.T, addr string) *testDevice {
 	t.Helper()
 	key, err := wgtypes.GeneratePrivateKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &end{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
-	e.dev = device.NewDevice(e.tun.TUN(), conn.NewStdNetBind(), device.NewLogger(device.LogLevelSilent, ""))
-	t.Cleanup(e.dev.Close)
-	e.set("private_key=%s\nlisten_port=0\n", hex.EncodeToString(key[:]))
-	if err := e.dev.Up(); err != nil {
+	d := &testDevice{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
+	d.dev = device.NewDevice(d.tun.TUN(), conn.NewStdNetBind(), device.NewLogger(device.LogLevelSilent, ""))
+	t.Cleanup(d.dev.Close)
+	d.set("private_key=%s\nlisten_port=0\n", hex.EncodeToString(key[:]))
+	if err := d.dev.Up(); err != nil {
 		t.Fatal(err)
 	}
-	return e
+	return d
 }
 
-func (e *end) set(format string, args ...any) {
-	e.t.Helper()
-	if err := e.dev.IpcSet(fmt.Sprintf(format, args...)); err != nil {
-		e.t.Fatal(err)
+func (d *testDevice) set(format string, args ...any) {
+	d.t.Helper()
+	if err := d.dev.IpcSet(fmt.Sprintf(format, args...)); err != nil {
+		d.t.Fatal(err)
 	}
 }
 
-// port is where the device listens, on loopback.
-func (e *end) port() netip.AddrPort {
-	e.t.Helper()
-	said, err := e.dev.IpcGet()
+// listenAddr returns the device's loopback address and port.
+func (d *testDevice) listenAddr() netip.AddrPort {
+	d.t.Helper()
+	config, err := d.dev.IpcGet()
 	if err != nil {
-		e.t.Fatal(err)
+		d.t.Fatal(err)
 	}
 	var port uint16
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(config) {
 		_, _ = fmt.Sscanf(line, "listen_port=%d", &port)
 	}
 	return netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), port)
 }
 
-func (e *end) peer(other *end, endpoint netip.AddrPort) {
-	e.t.Helper()
+func (d *testDevice) addPeer(other *testDevice, endpoint netip.AddrPort) {
+	d.t.Helper()
 	key := other.key.PublicKey()
 	text := fmt.Sprintf("public_key=%s\nallowed_ip=%s/32\n", hex.EncodeToString(key[:]), other.addr)
 	if endpoint.IsValid() {
 		text += fmt.Sprintf("endpoint=%s\n", endpoint)
 	}
-	e.set("%s", text)
+	d.set("%s", text)
 }
 
-// sendUntil sends packets to other until one arrives.
-func (e *end) sendUntil(other *end) {
-	e.t.Helper()
-	for quiet := false; !quiet; { // those of before do not count
+// pingUntilReceived sends packets to other until one arrives.
+func (d *testDevice) pingUntilReceived(other *testDevice) {
+	d.t.Helper()
+	for quiet := false; !quiet; { // drain earlier packets
 		select {
 		case <-other.tun.Inbound:
 		case <-time.After(50 * time.Millisecond):
@@ -95,16 +95,16 @@ func (e *end) sendUntil(other *end) {
 	deadline := time.After(timeout)
 	for {
 		select {
-		case e.tun.Outbound <- tuntest.Ping(other.addr, e.addr):
+		case d.tun.Outbound <- tuntest.Ping(other.addr, d.addr):
 		case <-deadline:
-			e.t.Fatal("the device takes no packet")
+			d.t.Fatal("the device does not accept packets")
 		}
 		select {
 		case <-other.tun.Inbound:
 			return
 		case <-time.After(20 * time.Millisecond):
 		case <-deadline:
-			e.t.Fatalf("no packet came from %s to %s", e.addr, other.addr)
+			d.t.Fatalf("no packet came from %s to %s", d.addr, other.addr)
 		}
 	}
 }
@@ -159,38 +159,38 @@ func startClient(t *testing.T, server string, wg netip.AddrPort) *Client {
 }
 
 func TestRelay_CarriesWireGuardBothWaysAndReconnects(t *testing.T) {
-	a, b := newEnd(t, "10.0.0.1"), newEnd(t, "10.0.0.2")
-	addr, stop := startServer(t, "127.0.0.1:0", b.port())
-	c := startClient(t, addr, a.port())
-	a.peer(b, c.LocalAddr())
-	b.peer(a, netip.AddrPort{})
-	a.sendUntil(b)
-	b.sendUntil(a)
+	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	addr, stop := startServer(t, "127.0.0.1:0", b.listenAddr())
+	c := startClient(t, addr, a.listenAddr())
+	a.addPeer(b, c.LocalAddr())
+	b.addPeer(a, netip.AddrPort{})
+	a.pingUntilReceived(b)
+	b.pingUntilReceived(a)
 	if !c.Connected() {
-		t.Error("packets pass over no connection")
+		t.Error("packets pass, but Connected is false")
 	}
 
 	stop()
-	_, _ = startServer(t, addr, b.port())
-	a.sendUntil(b)
-	b.sendUntil(a)
+	_, _ = startServer(t, addr, b.listenAddr())
+	a.pingUntilReceived(b)
+	b.pingUntilReceived(a)
 }
 
-// TestClient_Refuses: no connection is made to an address that is refused, though a name leads there.
-func TestClient_Refuses(t *testing.T) {
-	a := newEnd(t, "10.0.0.1")
-	addr, _ := startServer(t, "127.0.0.1:0", a.port())
+// TestClient_RefusesForbiddenAddress: Options.Refuse also applies to addresses that come from name resolution.
+func TestClient_RefusesForbiddenAddress(t *testing.T) {
+	a := newTestDevice(t, "10.0.0.1")
+	addr, _ := startServer(t, "127.0.0.1:0", a.listenAddr())
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := Dial(Options{Server: "localhost:" + port, WireGuard: a.port(), Refuse: netip.Addr.IsLoopback})
+	c, err := Dial(Options{Server: "localhost:" + port, WireGuard: a.listenAddr(), Refuse: netip.Addr.IsLoopback})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if err := c.carry(t.Context()); !errors.Is(err, errRefused) {
-		t.Errorf("error %v, want %v", err, errRefused)
+	if err := c.runConnection(t.Context()); !errors.Is(err, errForbiddenAddress) {
+		t.Errorf("error %v, want %v", err, errForbiddenAddress)
 	}
 }
 
@@ -233,16 +233,16 @@ func listenUDP(t *testing.T) *net.UDPConn {
 	return socket
 }
 
-func TestServer_GivesStrangersLittle(t *testing.T) {
+func TestServer_LimitsUnauthenticatedSessions(t *testing.T) {
 	sink := listenUDP(t)
 	_ = sink.SetReadBuffer(4 << 20)
 	addr, _ := startServer(t, "127.0.0.1:0", sink.LocalAddr().(*net.UDPAddr).AddrPort())
 
 	streams := []*tls.Conn{}
-	for i := range maxUnprovenPerSource + 1 {
+	for i := range maxUnauthenticatedPerSource + 1 {
 		stream, err := connect(addr, Protocol)
 		if err != nil {
-			if i < maxUnprovenPerSource {
+			if i < maxUnauthenticatedPerSource {
 				t.Fatalf("connection %d: %v", i, err)
 			}
 			break
@@ -250,14 +250,14 @@ func TestServer_GivesStrangersLittle(t *testing.T) {
 		defer stream.Close()
 		streams = append(streams, stream)
 	}
-	if len(streams) != maxUnprovenPerSource {
-		t.Errorf("%d unproven sessions of one source, want %d", len(streams), maxUnprovenPerSource)
+	if len(streams) != maxUnauthenticatedPerSource {
+		t.Errorf("%d unauthenticated sessions from one source, want %d", len(streams), maxUnauthenticatedPerSource)
 	}
 
 	w := bufio.NewWriter(streams[0])
 	datagram := make([]byte, 1024)
-	for range 2 * provenBytes / len(datagram) {
-		if err := appendFrame(w, datagram); err != nil {
+	for range 2 * maxUnauthenticatedBytes / len(datagram) {
+		if err := writeFrame(w, datagram); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -277,8 +277,8 @@ func TestServer_GivesStrangersLittle(t *testing.T) {
 		}
 		got += n
 	}
-	if got == 0 || got > provenBytes {
-		t.Errorf("%d bytes passed of a stranger, want at most %d", got, provenBytes)
+	if got == 0 || got > maxUnauthenticatedBytes {
+		t.Errorf("%d unauthenticated bytes were forwarded, want at most %d", got, maxUnauthenticatedBytes)
 	}
 }
 
@@ -286,11 +286,11 @@ func connect(addr, protocol string) (*tls.Conn, error) {
 	return tls.DialWithDialer(&net.Dialer{Timeout: timeout}, "tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})
 }
 
-func TestServer_EndsWhatIsNotTheProtocol(t *testing.T) {
+func TestServer_ClosesOnProtocolViolation(t *testing.T) {
 	addr, _ := startServer(t, "127.0.0.1:0", netip.MustParseAddrPort("127.0.0.1:9"))
 	if stream, err := connect(addr, "h2"); err == nil {
 		_ = stream.Close()
-		t.Error("another protocol was taken")
+		t.Error("another protocol was accepted")
 	}
 	stream, err := connect(addr, Protocol)
 	if err != nil {
@@ -300,48 +300,48 @@ func TestServer_EndsWhatIsNotTheProtocol(t *testing.T) {
 	if _, err := stream.Write([]byte{0xff, 0xff, 1}); err != nil {
 		t.Fatal(err)
 	}
-	_ = stream.SetDeadline(time.Now().Add(provenWithin / 2)) // after provenWithin the server closes it anyway
+	_ = stream.SetDeadline(time.Now().Add(authenticationTimeout / 2)) // after authenticationTimeout the server closes it anyway
 	if _, err := stream.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
-		t.Errorf("after a frame of impossible length: %v, want the end", err)
+		t.Errorf("after an invalid frame length: %v, want a closed connection", err)
 	}
 }
 
-func TestDoor(t *testing.T) {
-	d := door{bySource: map[netip.Prefix]int{}}
-	a, b := source(netip.MustParseAddr("2001:db8::1")), source(netip.MustParseAddr("::ffff:192.0.2.1"))
-	if a != source(netip.MustParseAddr("2001:db8::ffff:2")) || b != netip.MustParsePrefix("192.0.2.1/32") {
+func TestSessionLimiter(t *testing.T) {
+	l := sessionLimiter{bySource: map[netip.Prefix]int{}}
+	a, b := sourcePrefix(netip.MustParseAddr("2001:db8::1")), sourcePrefix(netip.MustParseAddr("::ffff:192.0.2.1"))
+	if a != sourcePrefix(netip.MustParseAddr("2001:db8::ffff:2")) || b != netip.MustParsePrefix("192.0.2.1/32") {
 		t.Errorf("sources %v %v", a, b)
 	}
-	for range maxUnprovenPerSource {
-		if !d.enter(a) {
+	for range maxUnauthenticatedPerSource {
+		if !l.tryAcquire(a) {
 			t.Fatal("refused below the limit")
 		}
 	}
-	if d.enter(a) {
-		t.Error("let in above the limit per source")
+	if l.tryAcquire(a) {
+		t.Error("admitted above the limit per source")
 	}
-	if !d.enter(b) {
-		t.Error("one source keeps another out")
+	if !l.tryAcquire(b) {
+		t.Error("one source blocks another")
 	}
-	d.prove(a)
-	if !d.enter(a) {
-		t.Error("a proven session still counts for its source")
+	l.markAuthenticated(a)
+	if !l.tryAcquire(a) {
+		t.Error("an authenticated session still counts for its source")
 	}
-	d.leave(a, true)
-	d.leave(b, false)
-	for range maxUnprovenPerSource {
-		d.leave(a, false)
+	l.release(a, true)
+	l.release(b, false)
+	for range maxUnauthenticatedPerSource {
+		l.release(a, false)
 	}
-	if d.sessions != 0 || d.unproven != 0 || len(d.bySource) != 0 {
-		t.Errorf("something is left: %+v", d)
+	if l.sessions != 0 || l.unauthenticated != 0 || len(l.bySource) != 0 {
+		t.Errorf("limiter is not empty: %+v", l)
 	}
-	for i := range maxUnproven {
-		if !d.enter(source(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}))) {
+	for i := range maxUnauthenticated {
+		if !l.tryAcquire(sourcePrefix(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}))) {
 			t.Fatalf("refused at %d", i)
 		}
 	}
-	if d.enter(b) {
-		t.Error("let in above the limit of all unproven")
+	if l.tryAcquire(b) {
+		t.Error("admitted above the total limit of unauthenticated sessions")
 	}
 }
 
@@ -350,7 +350,7 @@ func TestFrames_RoundTrip(t *testing.T) {
 	w := bufio.NewWriter(&stream)
 	sizes := []int{1, 32, 148, 1452, maxDatagram}
 	for _, n := range sizes {
-		if err := appendFrame(w, bytes.Repeat([]byte{byte(n)}, n)); err != nil {
+		if err := writeFrame(w, bytes.Repeat([]byte{byte(n)}, n)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -363,7 +363,7 @@ func TestFrames_RoundTrip(t *testing.T) {
 		if n, err := readFrame(r, buf); err != nil || n != want || buf[n-1] != byte(want) {
 			t.Fatalf("frame %d: %d bytes, %v; want %d", i, n, err, want)
 		}
-		if waiting := frameWaiting(r); waiting != (i < len(sizes)-1) {
+		if waiting := hasBufferedFrame(r); waiting != (i < len(sizes)-1) {
 			t.Errorf("after frame %d: waiting %v", i, waiting)
 		}
 	}

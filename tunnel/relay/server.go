@@ -20,14 +20,14 @@ import (
 	"github.com/spillway-dev/spillway/internal/recovery"
 )
 
-// Server takes connections and hands their datagrams to a WireGuard port on loopback, each connection from a source of
-// its own, so that WireGuard tells them apart and its limits per address hold.
+// Server accepts relay connections and forwards their datagrams to a WireGuard port on loopback. Each connection uses
+// its own source address and port, so that WireGuard can tell them apart and apply its per-address rate limits.
 //
-// A session is proven when WireGuard answers it with a handshake or data: it does so only to a peer it knows. Until then
-// a session may pass 1 MiB within 20 s, and there are few of them per source and in all. A proven one ends after three
-// silent minutes; WireGuard's keepalives come more often.
+// A session is authenticated once WireGuard sends it a handshake response or data, which it does only for a known peer.
+// Until then, the session is limited to 1 MiB and 20 s, and the number of such sessions is limited per source and in
+// total. An authenticated session is closed after three idle minutes; WireGuard's keepalives are more frequent.
 type Server struct {
-	// Listen is the TCP address; an unspecified one takes both families.
+	// Listen is the TCP address. An unspecified address listens on both IP families.
 	Listen netip.AddrPort
 	// Target is the WireGuard port, for example 127.0.0.1:51820.
 	Target netip.AddrPort
@@ -35,12 +35,12 @@ type Server struct {
 }
 
 const (
-	provenBytes  = 1 << 20
-	provenWithin = 20 * time.Second
-	idleAfter    = 3 * time.Minute
+	maxUnauthenticatedBytes = 1 << 20
+	authenticationTimeout   = 20 * time.Second
+	idleTimeout             = 3 * time.Minute
 )
 
-// Run listens until ctx ends, and then waits for all sessions.
+// Run serves until ctx is cancelled, and then waits for all sessions to finish.
 func (s Server) Run(ctx context.Context) error {
 	var config net.ListenConfig
 	address := s.Listen.String()
@@ -56,15 +56,15 @@ func (s Server) Run(ctx context.Context) error {
 
 // serve is Run with an open listener, which it closes.
 func (s Server) serve(ctx context.Context, l net.Listener) error {
-	cert, err := selfSigned(time.Now())
+	cert, err := newSelfSignedCert(time.Now())
 	if err != nil {
 		return errors.Join(err, l.Close())
 	}
 	if s.Log == nil {
 		s.Log = zap.NewNop()
 	}
-	h := &house{
-		Server: s, recovery: recovery.New(s.Log, "relay"), seed: maphash.MakeSeed(), door: door{bySource: map[netip.Prefix]int{}},
+	rs := &runningServer{
+		Server: s, recovery: recovery.New(s.Log, "relay"), seed: maphash.MakeSeed(), limiter: sessionLimiter{bySource: map[netip.Prefix]int{}},
 		config: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol}},
 	}
 	var wg sync.WaitGroup
@@ -76,130 +76,131 @@ func (s Server) serve(ctx context.Context, l net.Listener) error {
 		if errors.Is(err, net.ErrClosed) {
 			return nil
 		}
-		if err != nil { // out of files, most likely: others may end
-			s.Log.Warn("relay takes no connection", zap.Error(err))
+		if err != nil { // probably out of file descriptors; other sessions may free some
+			s.Log.Warn("relay cannot accept a connection", zap.Error(err))
 			select {
 			case <-ctx.Done():
 			case <-time.After(time.Second):
 			}
 			continue
 		}
-		from := source(c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr())
-		if !h.enter(from) {
-			_ = c.Close() // a stranger's
+		from := sourcePrefix(c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr())
+		if !rs.tryAcquire(from) {
+			_ = c.Close()
 			continue
 		}
-		wg.Go(func() { h.session(ctx, c, from) })
+		wg.Go(func() { rs.handleConn(ctx, c, from) })
 	}
 }
 
-// house is a running server.
-type house struct {
+// runningServer is the state of a running Server.
+type runningServer struct {
 	Server
 	config   *tls.Config
 	seed     maphash.Seed
 	recovery *recovery.Reporter
 
-	mu   sync.Mutex
-	door door // guarded by mu
+	mu      sync.Mutex
+	limiter sessionLimiter // guarded by mu
 }
 
-func (h *house) enter(from netip.Prefix) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.door.enter(from)
+func (rs *runningServer) tryAcquire(from netip.Prefix) bool {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return rs.limiter.tryAcquire(from)
 }
 
-// session is one connection from beginning to end.
-func (h *house) session(ctx context.Context, c net.Conn, from netip.Prefix) {
-	defer h.recovery.Recover()
-	v := &visit{from: from}
+// handleConn serves one connection until it is closed.
+func (rs *runningServer) handleConn(ctx context.Context, c net.Conn, from netip.Prefix) {
+	defer rs.recovery.Recover()
+	sess := &session{from: from}
 	defer func() {
 		_ = c.Close()
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.door.leave(from, v.proven.Load())
+		rs.mu.Lock()
+		defer rs.mu.Unlock()
+		rs.limiter.release(from, sess.authenticated.Load())
 	}()
-	tune(c)
-	_ = c.SetDeadline(time.Now().Add(provenWithin)) // a strict one until something valid passes
-	stream := tls.Server(c, h.config)
+	tuneTCP(c)
+	_ = c.SetDeadline(time.Now().Add(authenticationTimeout)) // extended once the session is authenticated
+	stream := tls.Server(c, rs.config)
 	if err := stream.HandshakeContext(ctx); err != nil {
-		return // a stranger's
+		return // not logged: any host can connect
 	}
 	if stream.ConnectionState().NegotiatedProtocol != Protocol {
 		return
 	}
-	udp, err := net.DialUDP("udp", h.localAddr(from), net.UDPAddrFromAddrPort(h.Target))
+	udp, err := net.DialUDP("udp", rs.localAddr(from), net.UDPAddrFromAddrPort(rs.Target))
 	if err != nil {
-		h.Log.Warn("relay cannot reach WireGuard", zap.Stringer("target", h.Target), zap.Error(err))
+		rs.Log.Warn("relay cannot reach WireGuard", zap.Stringer("target", rs.Target), zap.Error(err))
 		return
 	}
-	v.socket, v.stream, v.queue = newSocket(udp), c, newQueue()
-	err = h.pass(ctx, v, stream)
-	if v.proven.Load() {
-		h.Log.Debug("relay session ended", zap.Stringer("remote", from), zap.Error(err))
+	sess.socket, sess.stream, sess.queue = newSocket(udp), c, newQueue()
+	err = rs.forward(ctx, sess, stream)
+	if sess.authenticated.Load() {
+		rs.Log.Debug("relay session ended", zap.Stringer("remote", from), zap.Error(err))
 	}
 }
 
-// visit is what a session knows of itself.
-type visit struct {
-	from   netip.Prefix
-	stream net.Conn
-	socket *socket
-	queue  *queue
-	proven atomic.Bool
-	passed atomic.Int64 // bytes, until proven
-	idle   atomic.Int64 // when the deadline was last set, unix seconds
+// session is the state of one connection.
+type session struct {
+	from                 netip.Prefix
+	stream               net.Conn
+	socket               *socket
+	queue                *queue
+	authenticated        atomic.Bool
+	unauthenticatedBytes atomic.Int64
+	deadlineSetAt        atomic.Int64 // Unix seconds
 }
 
-func (h *house) pass(ctx context.Context, v *visit, stream net.Conn) error {
+func (rs *runningServer) forward(ctx context.Context, sess *session, stream net.Conn) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer v.socket.Close()
+	defer sess.socket.Close()
 	wg.Go(func() {
-		_ = v.socket.receive(func(datagram []byte) { // ends with the socket
-			defer h.recovery.Recover()
-			if !v.proven.Load() && valid(datagram) {
-				h.prove(v)
+		_ = sess.socket.receive(func(datagram []byte) { // returns when the socket is closed
+			defer rs.recovery.Recover()
+			if !sess.authenticated.Load() && isForKnownPeer(datagram) {
+				rs.markAuthenticated(sess)
 			}
-			v.queue.put(datagram)
+			sess.queue.put(datagram)
 		})
 	})
-	b := bridge{stream: stream, socket: v.socket, queue: v.queue, moved: v.moved, recovery: h.recovery, admit: func(datagram []byte) bool {
-		return v.proven.Load() || v.passed.Add(int64(len(datagram))) <= provenBytes
+	b := bridge{stream: stream, socket: sess.socket, queue: sess.queue, onActivity: sess.extendDeadline, recovery: rs.recovery, admit: func(datagram []byte) bool {
+		return sess.authenticated.Load() || sess.unauthenticatedBytes.Add(int64(len(datagram))) <= maxUnauthenticatedBytes
 	}}
 	return b.run(ctx)
 }
 
-// valid says that WireGuard sends such a datagram only to a peer it knows: a handshake's response or data. It answers
-// strangers with cookies, and begins handshakes with whoever it takes for a peer's address.
-func valid(datagram []byte) bool {
+// isForKnownPeer reports whether a datagram from WireGuard is a handshake response or data, which it sends only to
+// known peers. Cookie replies go to any sender, and handshake initiations to whichever address WireGuard has for a
+// peer.
+func isForKnownPeer(datagram []byte) bool {
 	return len(datagram) >= 32 && (datagram[0] == 2 || datagram[0] == 4)
 }
 
-func (h *house) prove(v *visit) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.door.prove(v.from)
-	v.proven.Store(true)
-	v.moved()
+func (rs *runningServer) markAuthenticated(sess *session) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.limiter.markAuthenticated(sess.from)
+	sess.authenticated.Store(true)
+	sess.extendDeadline()
 }
 
-// moved puts the end of a proven session off, at most once a second.
-func (v *visit) moved() {
+// extendDeadline postpones the idle timeout of an authenticated session, at most once a second.
+func (sess *session) extendDeadline() {
 	now := time.Now()
-	if last := v.idle.Load(); !v.proven.Load() || last == now.Unix() || !v.idle.CompareAndSwap(last, now.Unix()) {
+	if last := sess.deadlineSetAt.Load(); !sess.authenticated.Load() || last == now.Unix() || !sess.deadlineSetAt.CompareAndSwap(last, now.Unix()) {
 		return
 	}
-	_ = v.stream.SetDeadline(now.Add(idleAfter))
+	_ = sess.stream.SetDeadline(now.Add(idleTimeout))
 }
 
-// localAddr gives each source an address of its own in 127.0.0.0/8, so that WireGuard, which limits handshakes per
-// address under load, does not take all who come through the relay for one.
-func (h *house) localAddr(from netip.Prefix) *net.UDPAddr {
-	if !h.Target.Addr().Unmap().Is4() || !h.Target.Addr().Unmap().IsLoopback() {
+// localAddr maps each source to its own address in 127.0.0.0/8. Under load WireGuard limits handshakes per address, and
+// would otherwise treat all relay clients as one.
+func (rs *runningServer) localAddr(from netip.Prefix) *net.UDPAddr {
+	if !rs.Target.Addr().Unmap().Is4() || !rs.Target.Addr().Unmap().IsLoopback() {
 		return nil
 	}
-	n := maphash.Comparable(h.seed, from)
+	n := maphash.Comparable(rs.seed, from)
 	return &net.UDPAddr{IP: net.IPv4(127, 64|byte(n>>16)&63, byte(n>>8), 1+byte(n)%254)}
 }

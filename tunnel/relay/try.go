@@ -14,34 +14,35 @@ import (
 )
 
 const (
-	// tryFor is how long an answer is waited for: a quiet tunnel has a packet about every 0.75 s.
-	tryFor = 3 * time.Second
-	// copyEvery bounds what a trial sends twice.
-	copyEvery = 20 * time.Millisecond
+	// trialTimeout is how long Try waits for a reply. An idle tunnel carries a packet about every 0.75 s.
+	trialTimeout = 3 * time.Second
+	// duplicateInterval is the minimum time between datagrams that a trial duplicates.
+	duplicateInterval = 20 * time.Millisecond
 )
 
 // The errors of Try.
 var (
-	errNoAnswer = errors.New("no answer over UDP")
-	errTrying   = errors.New("UDP is being tried already")
+	errNoAnswer        = errors.New("no answer over UDP")
+	errTrialInProgress = errors.New("a UDP trial is already in progress")
 )
 
-// trial finds out whether UDP passes without harm to the tunnel: some datagrams are sent over UDP too, a moment before
-// they go into the stream. Where UDP is blocked nothing is lost. Where it passes, the first to arrive counts and the
-// second is dropped as a replay, so that the other side's WireGuard roams to where the first came from and answers there.
-type trial struct {
-	sockets  []*net.UDPConn // nil where none could be opened
-	wg       sync.WaitGroup
-	answered chan int // index of the socket that was answered first
-	winner   atomic.Pointer[net.UDPConn]
-	next     time.Time // belongs to who calls take
+// udpTrial tests whether UDP works, without disrupting the tunnel. It sends some datagrams over UDP just before they
+// are written to the stream. If UDP is blocked, nothing is lost. Otherwise the remote WireGuard accepts the copy that
+// arrives first, drops the other as a replay, and roams to the source of the first.
+type udpTrial struct {
+	sockets       []*net.UDPConn // an entry is nil if its socket could not be opened
+	wg            sync.WaitGroup
+	answered      chan int // index of the socket that was answered first
+	winner        atomic.Pointer[net.UDPConn]
+	nextDuplicate time.Time // accessed only by send
 }
 
-// newTrial opens sockets to addrs. What comes over them goes to WireGuard until close.
-func newTrial(addrs []netip.AddrPort, wireguard *socket) *trial {
-	t := &trial{answered: make(chan int, 1)}
+// newUDPTrial opens a socket to each address. Until close, it forwards what they receive to WireGuard.
+func newUDPTrial(addrs []netip.AddrPort, wireguard *socket) *udpTrial {
+	t := &udpTrial{answered: make(chan int, 1)}
 	for _, a := range addrs {
-		s, _ := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(a)) // an error: no route to that family, most likely
+		// usually fails because there is no route for the IP family
+		s, _ := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(a))
 		t.sockets = append(t.sockets, s)
 	}
 	for i, s := range t.sockets {
@@ -52,8 +53,8 @@ func newTrial(addrs []netip.AddrPort, wireguard *socket) *trial {
 	return t
 }
 
-// close may be called twice.
-func (t *trial) close() {
+// close is idempotent.
+func (t *udpTrial) close() {
 	for _, s := range t.sockets {
 		if s != nil {
 			_ = s.Close()
@@ -62,26 +63,26 @@ func (t *trial) close() {
 	t.wg.Wait()
 }
 
-// take sends a datagram over UDP; true: it need not go into the stream.
-func (t *trial) take(datagram []byte) bool {
+// send may send a datagram over UDP. It returns true if the datagram need not be written to the stream.
+func (t *udpTrial) send(datagram []byte) bool {
 	if w := t.winner.Load(); w != nil {
-		_, _ = w.Write(datagram) // lost at worst, as datagrams are
+		_, _ = w.Write(datagram) // best effort
 		return true
 	}
 	now := time.Now()
-	if now.Before(t.next) {
+	if now.Before(t.nextDuplicate) {
 		return false
 	}
-	t.next = now.Add(copyEvery)
+	t.nextDuplicate = now.Add(duplicateInterval)
 	for _, s := range t.sockets {
 		if s != nil {
-			_, _ = s.Write(datagram) // what does not pass is not answered
+			_, _ = s.Write(datagram) // a failure shows as a missing reply
 		}
 	}
 	return false
 }
 
-func (t *trial) listen(i int, wireguard *socket) {
+func (t *udpTrial) listen(i int, wireguard *socket) {
 	buf := make([]byte, maxDatagram)
 	for {
 		n, err := t.sockets[i].Read(buf)
@@ -89,9 +90,9 @@ func (t *trial) listen(i int, wireguard *socket) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			continue // ICMP said that nobody is there
+			continue // for example ICMP port unreachable
 		}
-		if valid(buf[:n]) {
+		if isForKnownPeer(buf[:n]) {
 			select {
 			case t.answered <- i:
 			default:
@@ -101,23 +102,23 @@ func (t *trial) listen(i int, wireguard *socket) {
 	}
 }
 
-// Try finds out whether WireGuard's datagrams are answered over UDP at one of the addresses, and returns the index of the
-// first that is. It takes up to 3 s and does not disturb the tunnel. When one is, all goes that way at once, until Renew or
-// Close; WireGuard is then to be given that address, and a new session, so that what is still under way through the relay
-// does not lead it back here.
+// Try tests whether WireGuard datagrams are answered over UDP at any of addrs, and returns the index of the first
+// address that answers. It takes up to 3 s and does not disrupt the tunnel. On success, all traffic goes to that
+// address until Renew or Close. The caller should then give WireGuard that endpoint and a new session, so that packets
+// still in flight through the relay do not make it roam back.
 func (c *Client) Try(ctx context.Context, addrs []netip.AddrPort) (int, error) {
-	t := newTrial(addrs, c.socket)
+	t := newUDPTrial(addrs, c.socket)
 	if !c.trial.CompareAndSwap(nil, t) {
 		t.close()
-		return 0, errTrying
+		return 0, errTrialInProgress
 	}
-	timer := time.NewTimer(tryFor)
+	timer := time.NewTimer(trialTimeout)
 	defer timer.Stop()
 	select {
 	case i := <-t.answered:
 		t.winner.Store(t.sockets[i])
 		select {
-		case <-c.closed: // Run may have ended before it saw this trial
+		case <-c.closed: // Run may have returned before it saw this trial
 		default:
 			return i, nil
 		}
@@ -129,7 +130,7 @@ func (c *Client) Try(ctx context.Context, addrs []netip.AddrPort) (int, error) {
 	return 0, fmt.Errorf("try %v: %w", addrs, errNoAnswer)
 }
 
-// endTrial has everything go into the stream again.
+// endTrial sends all traffic through the stream again.
 func (c *Client) endTrial() {
 	if t := c.trial.Swap(nil); t != nil {
 		t.close()

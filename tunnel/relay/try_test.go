@@ -17,24 +17,24 @@ import (
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 )
 
-// pour sends n packets from a to b, 10 ms apart, and returns how many arrive.
-func pour(t *testing.T, a, b *end, n int) int {
+// sendPackets sends n packets from a to b, 10 ms apart, and returns how many arrive.
+func sendPackets(t *testing.T, a, b *testDevice, n int) int {
 	t.Helper()
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
 	sent, got := 0, 0
-	for end := time.After(timeout); ; {
+	for deadline := time.After(timeout); ; {
 		select {
 		case <-b.tun.Inbound:
 			if got++; sent == n && got >= n {
-				end = time.After(300 * time.Millisecond) // a packet from before may have been counted
+				deadline = time.After(300 * time.Millisecond) // an earlier packet may have been counted
 			}
 		case <-ticker.C:
 			if sent < n {
 				a.tun.Outbound <- tuntest.Ping(b.addr, a.addr)
 				sent++
 			}
-		case <-end:
+		case <-deadline:
 			return got
 		}
 	}
@@ -45,31 +45,31 @@ func silentPort(t *testing.T) netip.AddrPort {
 	return listenUDP(t).LocalAddr().(*net.UDPAddr).AddrPort()
 }
 
-func TestTry_BlockedUDPCostsNoPacket(t *testing.T) {
-	a, b := newEnd(t, "10.0.0.1"), newEnd(t, "10.0.0.2")
-	addr, _ := startServer(t, "127.0.0.1:0", b.port())
-	c := startClient(t, addr, a.port())
-	b.peer(a, netip.AddrPort{})
-	a.peer(b, c.LocalAddr())
-	a.sendUntil(b)
+func TestTry_BlockedUDPLosesNoPackets(t *testing.T) {
+	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	addr, _ := startServer(t, "127.0.0.1:0", b.listenAddr())
+	c := startClient(t, addr, a.listenAddr())
+	b.addPeer(a, netip.AddrPort{})
+	a.addPeer(b, c.LocalAddr())
+	a.pingUntilReceived(b)
 	done := make(chan error, 1)
 	go func() {
 		_, err := c.Try(t.Context(), []netip.AddrPort{silentPort(t), netip.MustParseAddrPort("127.0.0.1:9")})
 		done <- err
 	}()
-	if got := pour(t, a, b, 100); got < 100 { // one more of sendUntil may come
+	if got := sendPackets(t, a, b, 100); got < 100 { // a late packet of pingUntilReceived may add one
 		t.Errorf("%d of 100 packets arrived", got)
 	}
 	if err := <-done; !errors.Is(err, errNoAnswer) {
-		t.Errorf("nobody answered, but: %v", err)
+		t.Errorf("got %v, want errNoAnswer", err)
 	}
-	if got := pour(t, a, b, 10); got != 10 {
+	if got := sendPackets(t, a, b, 10); got != 10 {
 		t.Errorf("%d of 10 packets arrived after the try", got)
 	}
 }
 
-// answer sends packets from b to a, 10 ms apart, until the returned function is called.
-func answer(b, a *end) (stop func()) {
+// startReplies sends packets from b to a, 10 ms apart, until the returned function is called.
+func startReplies(b, a *testDevice) (stop func()) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -88,60 +88,61 @@ func answer(b, a *end) (stop func()) {
 	return func() { close(done); wg.Wait() }
 }
 
-// TestTry_OpenUDPIsFoundWithoutLoss: until WireGuard is told, all goes through the client's own socket; Renew goes back.
+// TestTry_OpenUDPIsFoundWithoutLoss: until WireGuard is reconfigured, traffic uses the trial's socket. Renew returns to
+// the relay.
 func TestTry_OpenUDPIsFoundWithoutLoss(t *testing.T) {
-	a, b := newEnd(t, "10.0.0.1"), newEnd(t, "10.0.0.2")
-	addr, stop := startServer(t, "127.0.0.1:0", b.port())
-	c := startClient(t, addr, a.port())
-	b.peer(a, netip.AddrPort{})
-	a.peer(b, c.LocalAddr())
-	a.sendUntil(b)
-	b.sendUntil(a)
+	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	addr, stop := startServer(t, "127.0.0.1:0", b.listenAddr())
+	c := startClient(t, addr, a.listenAddr())
+	b.addPeer(a, netip.AddrPort{})
+	a.addPeer(b, c.LocalAddr())
+	a.pingUntilReceived(b)
+	b.pingUntilReceived(a)
 	found := make(chan int, 1)
 	go func() {
-		i, err := c.Try(t.Context(), []netip.AddrPort{silentPort(t), b.port()})
+		i, err := c.Try(t.Context(), []netip.AddrPort{silentPort(t), b.listenAddr()})
 		if err != nil {
 			t.Error(err)
 		}
 		found <- i
 	}()
-	stopAnswers := answer(b, a)
-	if got := pour(t, a, b, 50); got < 50 {
+	stopReplies := startReplies(b, a)
+	if got := sendPackets(t, a, b, 50); got < 50 {
 		t.Errorf("%d of 50 packets arrived", got)
 	}
 	if i := <-found; i != 1 {
-		t.Errorf("address %d is said to answer, want 1", i)
+		t.Errorf("Try returned address %d, want 1", i)
 	}
-	stopAnswers()
+	stopReplies()
 	stop() // the relay is not needed now
-	if got := pour(t, a, b, 10); got != 10 {
+	if got := sendPackets(t, a, b, 10); got != 10 {
 		t.Errorf("%d of 10 packets arrived over UDP", got)
 	}
-	_, _ = startServer(t, addr, b.port())
+	_, _ = startServer(t, addr, b.listenAddr())
 	c.Renew()
 	if c.trial.Load() != nil {
 		t.Error("the trial outlived Renew")
 	}
-	a.sendUntil(b)
-	b.sendUntil(a)
+	a.pingUntilReceived(b)
+	b.pingUntilReceived(a)
 }
 
-func TestRenew_ConnectsAnew(t *testing.T) {
-	a, b := newEnd(t, "10.0.0.1"), newEnd(t, "10.0.0.2")
-	addr, _ := startServer(t, "127.0.0.1:0", b.port())
-	c := startClient(t, addr, a.port())
-	b.peer(a, netip.AddrPort{})
-	a.peer(b, c.LocalAddr())
-	a.sendUntil(b)
+func TestRenew_Reconnects(t *testing.T) {
+	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	addr, _ := startServer(t, "127.0.0.1:0", b.listenAddr())
+	c := startClient(t, addr, a.listenAddr())
+	b.addPeer(a, netip.AddrPort{})
+	a.addPeer(b, c.LocalAddr())
+	a.pingUntilReceived(b)
 	before := c.connected.Load()
 	c.Renew()
-	a.sendUntil(b)
+	a.pingUntilReceived(b)
 	if after := c.connected.Load(); after == before {
-		t.Error("the connection is still the former one")
+		t.Error("the connection was not replaced")
 	}
 }
 
-func TestClient_CloseEndsATry(t *testing.T) {
+func TestClient_CloseCancelsTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := Dial(Options{Server: "127.0.0.1:9", WireGuard: silentPort(t)})
 		if err != nil {
@@ -159,28 +160,27 @@ func TestClient_CloseEndsATry(t *testing.T) {
 			t.Error(err)
 		}
 		if waited := time.Since(began); waited != 0 {
-			t.Errorf("the try went on for %s", waited)
+			t.Errorf("Try kept running for %s", waited)
 		}
 	})
 }
 
-// FuzzReadFrame shows that no stream makes a reader take more than there is room for or believe that a frame is whole
-// which is not.
+// FuzzReadFrame: no stream makes readFrame overflow its buffer, or hasBufferedFrame report an incomplete frame.
 func FuzzReadFrame(f *testing.F) {
 	f.Add([]byte{0, 1, 7, 0, 2, 7, 7}, uint8(3))
 	f.Add([]byte{0, 0}, uint8(1))
 	f.Add([]byte{0xff, 0xff, 1, 2, 3}, uint8(2))
 	f.Fuzz(func(t *testing.T, stream []byte, chunk uint8) {
 		source := bytes.NewReader(stream)
-		r := bufio.NewReaderSize(&chunks{source, int(chunk) + 1}, streamBuffer)
+		r := bufio.NewReaderSize(&chunkedReader{source, int(chunk) + 1}, streamBuffer)
 		buf := make([]byte, maxDatagram)
-		var again bytes.Buffer
-		w := bufio.NewWriter(&again)
+		var rewritten bytes.Buffer
+		w := bufio.NewWriter(&rewritten)
 		for {
-			waiting, left := frameWaiting(r), source.Len()
+			waiting, left := hasBufferedFrame(r), source.Len()
 			n, err := readFrame(r, buf)
 			if waiting && source.Len() != left {
-				t.Fatal("a frame was said to wait, and reading it had to read on")
+				t.Fatal("hasBufferedFrame was true, but readFrame read from the stream")
 			}
 			if err != nil {
 				break
@@ -188,21 +188,21 @@ func FuzzReadFrame(f *testing.F) {
 			if n <= 0 || n > maxDatagram {
 				t.Fatalf("frame of %d bytes", n)
 			}
-			if err := appendFrame(w, buf[:n]); err != nil {
+			if err := writeFrame(w, buf[:n]); err != nil {
 				t.Fatal(err)
 			}
 		}
 		_ = w.Flush()
-		if !bytes.HasPrefix(stream, again.Bytes()) {
-			t.Fatalf("read % x out of % x", again.Bytes(), stream)
+		if !bytes.HasPrefix(stream, rewritten.Bytes()) {
+			t.Fatalf("read % x out of % x", rewritten.Bytes(), stream)
 		}
 	})
 }
 
-// chunks gives at most n bytes at a time.
-type chunks struct {
+// chunkedReader returns at most n bytes per Read.
+type chunkedReader struct {
 	r io.Reader
 	n int
 }
 
-func (c *chunks) Read(p []byte) (int, error) { return c.r.Read(p[:min(c.n, len(p))]) }
+func (c *chunkedReader) Read(p []byte) (int, error) { return c.r.Read(p[:min(c.n, len(p))]) }
