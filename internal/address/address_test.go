@@ -21,8 +21,8 @@ func prefixes(texts ...string) []netip.Prefix {
 	return out
 }
 
-// text writes what cmp cannot look into.
-func text[T interface{ String() string }](list []T) []string {
+// toStrings formats values that cmp cannot compare.
+func toStrings[T interface{ String() string }](list []T) []string {
 	var out []string
 	for _, v := range list {
 		out = append(out, v.String())
@@ -30,7 +30,7 @@ func text[T interface{ String() string }](list []T) []string {
 	return out
 }
 
-func texts(list []Alias) []string {
+func aliasStrings(list []Alias) []string {
 	var out []string
 	for _, a := range list {
 		out = append(out, a.Range.String()+" as "+a.As.String())
@@ -40,30 +40,30 @@ func texts(list []Alias) []string {
 
 func TestMap(t *testing.T) {
 	for name, row := range map[string]struct{ addr, from, to, want string }{
-		"host bits stay":           {"10.244.3.7", "10.244.0.0/16", "100.71.0.0/16", "100.71.3.7"},
-		"a size between bytes":     {"10.244.201.7", "10.244.128.0/17", "100.71.0.0/17", "100.71.73.7"},
-		"one address":              {"10.96.0.1", "10.96.0.1/32", "100.127.3.9/32", "100.127.3.9"},
-		"IPv6":                     {"fd00:1::42", "fd00:1::/64", "fd12:3456:789a:5::/64", "fd12:3456:789a:5::42"},
-		"IPv6 between bytes":       {"fd00:1:0:9::42", "fd00:1::/60", "fd00:2::/60", "fd00:2:0:9::42"},
-		"not in the range":         {"10.245.0.1", "10.244.0.0/16", "100.71.0.0/16", ""},
-		"of another size":          {"10.244.0.1", "10.244.0.0/16", "100.71.0.0/17", ""},
-		"of another family":        {"10.244.0.1", "10.244.0.0/16", "fd00::/16", ""},
-		"an IPv6 address for IPv4": {"::ffff:10.244.0.1", "10.244.0.0/16", "100.71.0.0/16", ""},
+		"host bits are preserved":      {"10.244.3.7", "10.244.0.0/16", "100.71.0.0/16", "100.71.3.7"},
+		"prefix not byte-aligned":      {"10.244.201.7", "10.244.128.0/17", "100.71.0.0/17", "100.71.73.7"},
+		"one address":                  {"10.96.0.1", "10.96.0.1/32", "100.127.3.9/32", "100.127.3.9"},
+		"IPv6":                         {"fd00:1::42", "fd00:1::/64", "fd12:3456:789a:5::/64", "fd12:3456:789a:5::42"},
+		"IPv6 prefix not byte-aligned": {"fd00:1:0:9::42", "fd00:1::/60", "fd00:2::/60", "fd00:2:0:9::42"},
+		"outside the CIDR":             {"10.245.0.1", "10.244.0.0/16", "100.71.0.0/16", ""},
+		"different size":               {"10.244.0.1", "10.244.0.0/16", "100.71.0.0/17", ""},
+		"different family":             {"10.244.0.1", "10.244.0.0/16", "fd00::/16", ""},
+		"IPv4-mapped IPv6 address":     {"::ffff:10.244.0.1", "10.244.0.0/16", "100.71.0.0/16", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, ok := Map(netip.MustParseAddr(row.addr), prefix(row.from), prefix(row.to))
 			if want := row.want; ok != (want != "") || ok && got.String() != want {
-				t.Errorf("%s is seen as %s (%t), want %q", row.addr, got, ok, want)
+				t.Errorf("%s maps to %s (%t), want %q", row.addr, got, ok, want)
 			}
 		})
 	}
 }
 
-// TestTable_ThereAndBack: an address of a range has one other name, its host bits stay, and no two share one.
-func TestTable_ThereAndBack(t *testing.T) {
+// TestTable_RoundTrip: the mapping is one-to-one, reversible and preserves host bits.
+func TestTable_RoundTrip(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
-		aliases, err := Allocate(Request{Peer: "id", Ranges: randomRanges(random, 1+random.IntN(12)), Own: merged(randomRanges(random, 4))})
+		aliases, err := Allocate(Request{Peer: "id", Ranges: randomCIDRs(random, 1+random.IntN(12)), Own: merged(randomCIDRs(random, 4))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,21 +74,21 @@ func TestTable_ThereAndBack(t *testing.T) {
 		seen := map[netip.Addr]netip.Addr{}
 		for _, a := range aliases {
 			for range 20 {
-				there := randomAddr(random, a.Range)
-				here, ok := table.Map(there)
-				if !ok || !a.As.Contains(here) {
-					t.Fatalf("%s of %s is seen as %s, not in %s", there, a.Range, here, a.As)
+				remote := randomAddr(random, a.Range)
+				local, ok := table.Map(remote)
+				if !ok || !a.As.Contains(local) {
+					t.Fatalf("%s of %s maps to %s, not in %s", remote, a.Range, local, a.As)
 				}
-				if back, ok := table.Back(here); !ok || back != there {
-					t.Fatalf("%s is seen as %s, which is %s", there, here, back)
+				if back, ok := table.Back(local); !ok || back != remote {
+					t.Fatalf("%s maps to %s, which maps back to %s", remote, local, back)
 				}
-				if netip.PrefixFrom(there, a.Range.Bits()).Masked() == netip.PrefixFrom(here, a.As.Bits()).Masked() && there != here {
-					t.Fatalf("host bits of %s became %s", there, here)
+				if netip.PrefixFrom(remote, a.Range.Bits()).Masked() == netip.PrefixFrom(local, a.As.Bits()).Masked() && remote != local {
+					t.Fatalf("host bits of %s became %s", remote, local)
 				}
-				if other, taken := seen[here]; taken && other != there {
-					t.Fatalf("%s is both %s and %s", here, other, there)
+				if other, taken := seen[local]; taken && other != remote {
+					t.Fatalf("%s is both %s and %s", local, other, remote)
 				}
-				seen[here] = there
+				seen[local] = remote
 			}
 		}
 	}
@@ -105,7 +105,7 @@ func TestTable_Edges(t *testing.T) {
 	} {
 		got, ok := table.Map(netip.MustParseAddr(addr))
 		if ok != (want != "") || ok && got.String() != want {
-			t.Errorf("%s is seen as %s (%t), want %q", addr, got, ok, want)
+			t.Errorf("%s maps to %s (%t), want %q", addr, got, ok, want)
 		}
 	}
 	if _, ok := (&Table{}).Map(netip.MustParseAddr("10.1.0.1")); ok {
@@ -113,26 +113,26 @@ func TestTable_Edges(t *testing.T) {
 	}
 }
 
-func TestPlain(t *testing.T) {
+func TestIdentity(t *testing.T) {
 	table := Plain(prefixes("10.1.0.0/16", "fd00:1::/48"))
 	for addr, want := range map[string]bool{"10.1.2.3": false, "::ffff:10.1.2.3": false, "10.2.0.1": true, "fd00:1::7": false, "fd00:2::7": true} {
 		a := netip.MustParseAddr(addr)
 		got, ok := table.Map(a)
 		if back, okBack := table.Back(a); ok != want || okBack != want || ok && (got != a || back != a) {
-			t.Errorf("%s is seen as %s (%t), want %t", addr, got, ok, want)
+			t.Errorf("%s maps to %s (%t), want %t", addr, got, ok, want)
 		}
 	}
 	if !table.Equal(Plain(prefixes("fd00:1::/48", "10.1.0.0/16"))) || table.Equal(Plain(nil)) || table.Equal(&Table{}) || table.Equal(nil) || len(table.Aliases()) > 0 {
-		t.Error("a plain table is not equal to what maps alike, or is to what does not")
+		t.Error("Equal or Aliases is wrong for an identity table")
 	}
 }
 
-func TestNewTable_Refuses(t *testing.T) {
+func TestNewTable_RejectsInvalidAliases(t *testing.T) {
 	for name, list := range map[string][]Alias{
-		"two names for an address": {{prefix("10.0.0.0/8"), prefix("100.0.0.0/8")}, {prefix("10.1.0.0/16"), prefix("100.64.0.0/16")}},
-		"two addresses for a name": {{prefix("10.1.0.0/16"), prefix("100.64.0.0/16")}, {prefix("10.2.0.0/16"), prefix("100.64.0.0/16")}},
-		"sizes that differ":        {{prefix("10.1.0.0/16"), prefix("100.64.0.0/17")}},
-		"no range":                 {{}},
+		"overlapping CIDRs":   {{prefix("10.0.0.0/8"), prefix("100.0.0.0/8")}, {prefix("10.1.0.0/16"), prefix("100.64.0.0/16")}},
+		"overlapping aliases": {{prefix("10.1.0.0/16"), prefix("100.64.0.0/16")}, {prefix("10.2.0.0/16"), prefix("100.64.0.0/16")}},
+		"different sizes":     {{prefix("10.1.0.0/16"), prefix("100.64.0.0/17")}},
+		"zero value":          {{}},
 	} {
 		if _, err := NewTable(list); err == nil {
 			t.Errorf("%s: accepted", name)
@@ -141,33 +141,33 @@ func TestNewTable_Refuses(t *testing.T) {
 }
 
 func TestCheck(t *testing.T) {
-	for refused, why := range map[string]string{
+	for invalid, reason := range map[string]string{
 		"0.0.0.0/0": "the default route", "::/0": "the default route", "10.0.0.0/7": "larger than /8", "fd00::/15": "larger than /16",
 		"127.0.0.0/8": "loopback", "127.1.2.3/32": "loopback", "::1/128": "loopback", "224.0.0.0/8": "multicast", "ff02::/16": "multicast",
-		"169.254.169.254/32": "link-local", "fe80::/64": "link-local", "0.0.0.0/8": "this network", "10.1.2.3/16": "not written",
-		"255.255.255.255/32": "broadcast", "::ffff:10.0.0.0/104": "not written", "168.0.0.0/6": "larger",
+		"169.254.169.254/32": "link-local", "fe80::/64": "link-local", "0.0.0.0/8": "this network", "10.1.2.3/16": "not canonical",
+		"255.255.255.255/32": "broadcast", "::ffff:10.0.0.0/104": "not canonical", "168.0.0.0/6": "larger",
 	} {
-		if err := Check(prefixes(refused)); !errors.Is(err, ErrRefused) {
-			t.Errorf("%s (%s) was not refused: %v", refused, why, err)
+		if err := Check(prefixes(invalid)); !errors.Is(err, ErrRefused) {
+			t.Errorf("%s (%s) was not refused: %v", invalid, reason, err)
 		}
 	}
-	for _, fine := range []string{"10.0.0.0/8", "10.96.0.1/32", "192.168.1.0/24", "100.64.0.0/10", "fd00::/16", "2001:db8::/32", "203.0.113.0/24"} {
-		if err := Check(prefixes(fine)); err != nil {
-			t.Errorf("%s was refused: %v", fine, err)
+	for _, valid := range []string{"10.0.0.0/8", "10.96.0.1/32", "192.168.1.0/24", "100.64.0.0/10", "fd00::/16", "2001:db8::/32", "203.0.113.0/24"} {
+		if err := Check(prefixes(valid)); err != nil {
+			t.Errorf("%s was refused: %v", valid, err)
 		}
 	}
 	if err := Check(prefixes("10.0.0.0/8", "10.1.0.0/16")); !errors.Is(err, ErrRefused) {
-		t.Errorf("overlapping ranges were not refused: %v", err)
+		t.Errorf("overlapping CIDRs were not refused: %v", err)
 	}
 	many := make([]netip.Prefix, MaxRanges+1)
 	for i := range many {
 		many[i] = netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(i)}), 16)
 	}
 	if err := Check(many); !errors.Is(err, ErrRefused) {
-		t.Errorf("%d ranges were not refused: %v", len(many), err)
+		t.Errorf("%d CIDRs were not refused: %v", len(many), err)
 	}
 	if err := Check(many[1:]); err != nil {
-		t.Errorf("%d ranges were refused: %v", MaxRanges, err)
+		t.Errorf("%d CIDRs were refused: %v", MaxRanges, err)
 	}
 }
 
@@ -176,13 +176,13 @@ func TestMerge(t *testing.T) {
 		"nothing":                 {nil, nil},
 		"halves":                  {[]string{"10.0.1.0/24", "10.0.0.0/24"}, []string{"10.0.0.0/23"}},
 		"halves of halves":        {[]string{"10.0.0.0/24", "10.0.1.0/24", "10.0.2.0/23"}, []string{"10.0.0.0/22"}},
-		"neighbours of two":       {[]string{"10.0.1.0/24", "10.0.2.0/24"}, []string{"10.0.1.0/24", "10.0.2.0/24"}},
+		"adjacent but not halves": {[]string{"10.0.1.0/24", "10.0.2.0/24"}, []string{"10.0.1.0/24", "10.0.2.0/24"}},
 		"one within another":      {[]string{"10.0.5.0/24", "10.0.0.0/16", "10.0.5.0/24"}, []string{"10.0.0.0/16"}},
-		"host bits are no matter": {[]string{"10.0.5.9/24"}, []string{"10.0.5.0/24"}},
+		"host bits are ignored":   {[]string{"10.0.5.9/24"}, []string{"10.0.5.0/24"}},
 		"families":                {[]string{"fd00::/64", "10.0.0.0/24", "fd00:0:0:1::/64"}, []string{"10.0.0.0/24", "fd00::/63"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(row.want, text(Merge(prefixes(row.in...)))); diff != "" {
+			if diff := cmp.Diff(row.want, toStrings(Merge(prefixes(row.in...)))); diff != "" {
 				t.Errorf("merged (-want +got):\n%s", diff)
 			}
 		})
@@ -205,9 +205,9 @@ func TestMergeAliases(t *testing.T) {
 		"within another": {
 			aliases("10.0.0.0/32", "10.9.0.0/32", "10.0.0.9/32", "10.9.0.9/32", "10.0.0.0/24", "10.9.0.0/24"), aliases("10.0.0.0/24", "10.9.0.0/24"),
 		},
-		"IPv6":                     {aliases("fd00::/128", "fd09::/128", "fd00::1/128", "fd09::1/128"), aliases("fd00::/127", "fd09::/127")},
-		"not seen as halves":       {apart, apart},
-		"seen the other way round": {crossed, crossed},
+		"IPv6":                   {aliases("fd00::/128", "fd09::/128", "fd00::1/128", "fd09::1/128"), aliases("fd00::/127", "fd09::/127")},
+		"aliases are not halves": {apart, apart},
+		"aliases are swapped":    {crossed, crossed},
 	} {
 		if got := MergeAliases(row.in); !slices.Equal(got, row.want) {
 			t.Errorf("%s: got %v, want %v", name, got, row.want)
@@ -221,16 +221,16 @@ func TestCondense(t *testing.T) {
 		scattered = append(scattered, fmt.Sprintf("100.%d.%d.7/32", 64+i%64, i))
 	}
 	for name, row := range map[string]struct {
-		in   []string
-		most int
-		want []string
+		in    []string
+		limit int
+		want  []string
 	}{
-		"addresses stand for what is around them": {[]string{"10.1.2.3/32", "10.1.2.9/32", "fd00::7/128"}, 8, []string{"10.1.2.0/24", "fd00::/64"}},
-		"large ones stay as they are":             {[]string{"10.0.0.0/8", "172.17.0.0/16"}, 8, []string{"10.0.0.0/8", "172.17.0.0/16"}},
-		"many become few":                         {scattered, 1, []string{"100.64.0.0/10"}},
-		"nothing":                                 {nil, 1, nil},
+		"single addresses are widened": {[]string{"10.1.2.3/32", "10.1.2.9/32", "fd00::7/128"}, 8, []string{"10.1.2.0/24", "fd00::/64"}},
+		"large CIDRs are unchanged":    {[]string{"10.0.0.0/8", "172.17.0.0/16"}, 8, []string{"10.0.0.0/8", "172.17.0.0/16"}},
+		"widened to fit the limit":     {scattered, 1, []string{"100.64.0.0/10"}},
+		"nothing":                      {nil, 1, nil},
 	} {
-		if diff := cmp.Diff(row.want, text(Condense(prefixes(row.in...), 24, 64, row.most))); diff != "" {
+		if diff := cmp.Diff(row.want, toStrings(Condense(prefixes(row.in...), 24, 64, row.limit))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -247,8 +247,8 @@ func TestCover(t *testing.T) {
 	}
 }
 
-// randomRanges are ranges that a cluster may have, close together so that clusters often collide. They do not overlap.
-func randomRanges(random *rand.Rand, n int) []Range {
+// randomCIDRs returns n valid, disjoint CIDRs from a small space, so that those of different clusters often collide.
+func randomCIDRs(random *rand.Rand, n int) []Range {
 	var out []Range
 	for len(out) < n {
 		var p netip.Prefix
@@ -269,9 +269,9 @@ func randomRanges(random *rand.Rand, n int) []Range {
 	return out
 }
 
-func merged(ranges []Range) []netip.Prefix {
+func merged(cidrs []Range) []netip.Prefix {
 	var out []netip.Prefix
-	for _, r := range ranges {
+	for _, r := range cidrs {
 		out = append(out, r.Prefix)
 	}
 	return Merge(out)

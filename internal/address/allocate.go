@@ -10,80 +10,83 @@ import (
 	"slices"
 )
 
-// Range is a range of a peer.
+// PeerCIDR is a CIDR of a peer, with the constraints on its alias.
 type Range struct {
 	netip.Prefix
-	// Always says that it is never seen as it is.
+	// AlwaysAlias requires an alias that differs from the CIDR.
 	Always bool
-	// Unasked says that nobody agreed to seeing it as it is: it is only if it was before.
+	// Unapproved means that using the CIDR untranslated was not approved. It stays untranslated only if it already was.
 	Unasked bool
-	// Keep are ranges that its alias keeps away from, beside those of the Request.
+	// Avoid are CIDRs that its alias must not overlap, in addition to those in the Request.
 	Keep []netip.Prefix
 }
 
-// Request is what Allocate goes by. Plain values, only read.
+// Request is the input of Allocate, which does not modify it.
 type Request struct {
-	// Peer is the id of the cluster that has Ranges. It decides where in a pool the search begins, so that every cluster
-	// that peers with it finds the same alias if it can.
+	// Peer is the ID of the cluster that owns Ranges. It seeds the search in a pool, so that all clusters that peer
+	// with it choose the same alias if they can.
 	Peer   string
 	Ranges []Range
-	// Fixed are aliases set by hand, Previous those of an earlier call. What speaks of a range that is not among Ranges
-	// is passed over.
+	// Fixed are manually configured aliases, and Previous the result of an earlier call. Entries for CIDRs that are not
+	// in Ranges are ignored.
 	Fixed, Previous []Alias
-	// Own are the ranges of this cluster, Used those that no alias may overlap: under which it sees other peers, and those under
-	// which peers see it where it is for this cluster to give way. Avoid are ranges that no new alias is taken from.
+	// Own are this cluster's CIDRs. Used are CIDRs that no alias may overlap: the aliases of other peers, and the
+	// aliases that peers use for this cluster if it must yield in a conflict. Avoid are CIDRs from which no new alias
+	// is allocated.
 	Own, Used, Avoid []netip.Prefix
-	// Routed are ranges to which this cluster's machines have routes of their own. Nothing is chosen there; what is set by hand may
-	// lie there, but not as it is.
+	// Routed are CIDRs to which this cluster's nodes have their own routes. No alias is allocated there. A fixed alias
+	// may overlap them, unless it leaves the CIDR untranslated.
 	Routed []netip.Prefix
-	// Pools to take IPv4 aliases from, first to last. Nil: Pools(), without the CIDRs of OVN-Kubernetes and Tailscale.
+	// Pools are the pools of IPv4 aliases, in order of preference. Nil means DefaultPools(), without the CIDRs of
+	// OVN-Kubernetes and Tailscale.
 	Pools []netip.Prefix
 }
 
-// ErrTaken: an alias set by hand overlaps a range that is in use; ErrNoRoom: no pool has room.
+// ErrConflict means that a fixed alias overlaps a CIDR that is in use. ErrPoolsExhausted means that no pool has a free
+// block.
 var (
-	ErrTaken  = errors.New("overlaps a range that is in use")
-	ErrNoRoom = errors.New("no room for an alias")
+	ErrTaken  = errors.New("overlaps a CIDR that is in use")
+	ErrNoRoom = errors.New("no free CIDR for an alias")
 )
 
-// Pools are the default pools of IPv4 aliases: the addresses of carriers (RFC 6598) and the former class E (RFC 1112).
-// IPv6 aliases come from a /48 of the unique local addresses (RFC 4193), made of the peer's id.
+// DefaultPools returns the default pools of IPv4 aliases: the carrier-grade NAT space (RFC 6598) and the former class E
+// (RFC 1112). IPv6 aliases come from a unique local /48 (RFC 4193) that is derived from the peer's ID.
 func Pools() []netip.Prefix {
 	return []netip.Prefix{
 		netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10), netip.PrefixFrom(netip.AddrFrom4([4]byte{240}), 4),
 	}
 }
 
-// Allocate says as what each range of a peer is seen, sorted by range: as fixed, else as before if that still fits, else
-// as it is if somebody agreed and that overlaps nothing, else under an alias. No two results overlap, nor do they overlap Own
-// or Used. An alias from before that Routed overlaps stays only where there is no other place. The order of the inputs does
-// not matter.
+// Allocate returns an alias for each CIDR of a peer, sorted by CIDR. In order of preference, it uses the fixed alias,
+// the previous alias if it is still free, the CIDR itself if it is approved and free, or a block from a pool. The
+// results overlap neither each other nor Own or Used. A previous alias that overlaps Routed is kept only if no other
+// block is free. Allocate is pure, and the order of the inputs does not matter.
 //
-// Pure. Ranges that Check refuses give an ErrRefused and nothing else; ErrTaken and ErrNoRoom speak of single ranges
-// that are left out of the result.
+// If Check rejects the CIDRs, Allocate returns only an ErrInvalidCIDR. ErrConflict and ErrPoolsExhausted refer to
+// individual CIDRs, which are omitted from the result.
 func Allocate(r Request) ([]Alias, error) {
-	ranges := slices.Clone(r.Ranges)
-	slices.SortFunc(ranges, func(a, b Range) int { // large ones first: they find room hardest
+	cidrs := slices.Clone(r.Ranges)
+	slices.SortFunc(cidrs, func(a, b Range) int { // largest first: they are the hardest to place
 		if a.Bits() != b.Bits() {
 			return a.Bits() - b.Bits()
 		}
 		return a.Addr().Compare(b.Addr())
 	})
-	plain := make([]netip.Prefix, len(ranges))
-	for i, one := range ranges {
-		plain[i] = one.Prefix
+	prefixes := make([]netip.Prefix, len(cidrs))
+	for i, cidr := range cidrs {
+		prefixes[i] = cidr.Prefix
 	}
-	if err := Check(plain); err != nil {
+	if err := Check(prefixes); err != nil {
 		return nil, err
 	}
-	a := allocation{Request: r, real: plain, taken: slices.Concat(r.Own, r.Used), done: map[netip.Prefix]bool{}}
-	for _, step := range []func(Range) error{a.fixed, a.previous, a.asItIs, a.fromPool} {
-		for _, one := range ranges {
-			if a.done[one.Prefix] {
+	a := allocation{Request: r, peerCIDRs: prefixes, taken: slices.Concat(r.Own, r.Used), done: map[netip.Prefix]bool{}}
+	for _, step := range []func(Range) error{a.tryFixed, a.tryPrevious, a.tryUntranslated, a.tryPools} {
+		for _, cidr := range cidrs {
+			if a.done[cidr.Prefix] {
 				continue
 			}
-			if err := step(one); err != nil {
-				a.done[one.Prefix] = true
+			if err := step(cidr); err != nil {
+				a.done[cidr.Prefix] = true
 				a.errs = append(a.errs, err)
 			}
 		}
@@ -92,30 +95,32 @@ func Allocate(r Request) ([]Alias, error) {
 	return a.out, errors.Join(a.errs...)
 }
 
-// allocation is an Allocate under way.
+// allocation is the state of one call of Allocate.
 type allocation struct {
 	Request
-	real  []netip.Prefix // the peer's ranges
-	taken []netip.Prefix // what no alias may overlap
-	done  map[netip.Prefix]bool
-	out   []Alias
-	errs  []error
+	peerCIDRs []netip.Prefix
+	taken     []netip.Prefix // CIDRs that no alias may overlap
+	done      map[netip.Prefix]bool
+	out       []Alias
+	errs      []error
 }
 
-func (a *allocation) accept(one Range, as netip.Prefix) {
-	a.out = append(a.out, Alias{one.Prefix, as})
+func (a *allocation) accept(cidr Range, as netip.Prefix) {
+	a.out = append(a.out, Alias{cidr.Prefix, as})
 	a.taken = append(a.taken, as)
-	a.done[one.Prefix] = true
+	a.done[cidr.Prefix] = true
 }
 
-// open says that nobody has a range; free, that no machine has a route there either.
-func (a *allocation) open(as netip.Prefix) bool {
-	return refusal(as) == "" && overlapped(a.taken, as) == nil
+// isUnallocated reports whether a CIDR is valid and not taken. isFree also requires that no node has a route to it.
+func (a *allocation) isUnallocated(as netip.Prefix) bool {
+	return invalidReason(as) == "" && firstOverlap(a.taken, as) == nil
 }
 
-func (a *allocation) free(as netip.Prefix) bool { return a.open(as) && overlapped(a.Routed, as) == nil }
+func (a *allocation) isFree(as netip.Prefix) bool {
+	return a.isUnallocated(as) && firstOverlap(a.Routed, as) == nil
+}
 
-func overlapped(list []netip.Prefix, p netip.Prefix) *netip.Prefix {
+func firstOverlap(list []netip.Prefix, p netip.Prefix) *netip.Prefix {
 	i := slices.IndexFunc(list, p.Overlaps)
 	if i < 0 {
 		return nil
@@ -123,74 +128,74 @@ func overlapped(list []netip.Prefix, p netip.Prefix) *netip.Prefix {
 	return &list[i]
 }
 
-func lookUp(list []Alias, one Range) (netip.Prefix, bool) {
+func findAlias(list []Alias, cidr Range) (netip.Prefix, bool) {
 	for _, e := range list {
-		if e.Range == one.Prefix && fits(e) {
+		if e.Range == cidr.Prefix && isValidAlias(e) {
 			return e.As.Masked(), true
 		}
 	}
 	return netip.Prefix{}, false
 }
 
-func (a *allocation) fixed(one Range) error {
-	as, ok := lookUp(a.Fixed, one)
+func (a *allocation) tryFixed(cidr Range) error {
+	as, ok := findAlias(a.Fixed, cidr)
 	if !ok {
 		return nil
 	}
-	if why := refusal(as); why != "" {
-		return fmt.Errorf("%s as %s: %s: %w", one.Prefix, as, why, ErrTaken)
+	if reason := invalidReason(as); reason != "" {
+		return fmt.Errorf("map %s to %s: %s: %w", cidr.Prefix, as, reason, ErrTaken)
 	}
-	if other := overlapped(a.taken, as); other != nil {
-		return fmt.Errorf("%s as %s: %w: %s", one.Prefix, as, ErrTaken, other)
+	if other := firstOverlap(a.taken, as); other != nil {
+		return fmt.Errorf("map %s to %s: %w: %s", cidr.Prefix, as, ErrTaken, other)
 	}
-	if route := overlapped(a.Routed, as); route != nil && as == one.Prefix {
-		return fmt.Errorf("%s as it is: %w: machines of this cluster have a route to %s", one.Prefix, ErrTaken, route)
+	if route := firstOverlap(a.Routed, as); route != nil && as == cidr.Prefix {
+		return fmt.Errorf("use %s without translation: %w: nodes of this cluster have a route to %s", cidr.Prefix, ErrTaken, route)
 	}
-	a.accept(one, as)
+	a.accept(cidr, as)
 	return nil
 }
 
-func (a *allocation) previous(one Range) error {
-	if as, ok := lookUp(a.Previous, one); ok && a.free(as) && overlapped(one.Keep, as) == nil && !(one.Always && as == one.Prefix) {
-		a.accept(one, as)
-	}
-	return nil
-}
-
-func (a *allocation) asItIs(one Range) error {
-	if !one.Always && !one.Unasked && a.free(one.Prefix) {
-		a.accept(one, one.Prefix)
+func (a *allocation) tryPrevious(cidr Range) error {
+	if as, ok := findAlias(a.Previous, cidr); ok && a.isFree(as) && firstOverlap(cidr.Keep, as) == nil && !(cidr.Always && as == cidr.Prefix) {
+		a.accept(cidr, as)
 	}
 	return nil
 }
 
-func (a *allocation) fromPool(one Range) error {
-	taken := slices.Concat(a.taken, a.real, a.Avoid, a.Routed, one.Keep)
+func (a *allocation) tryUntranslated(cidr Range) error {
+	if !cidr.Always && !cidr.Unasked && a.isFree(cidr.Prefix) {
+		a.accept(cidr, cidr.Prefix)
+	}
+	return nil
+}
+
+func (a *allocation) tryPools(cidr Range) error {
+	taken := slices.Concat(a.taken, a.peerCIDRs, a.Avoid, a.Routed, cidr.Keep)
 	var as netip.Prefix
 	var ok bool
-	if one.Addr().Is6() {
-		as, ok = search(pool6(a.Peer, one.Bits()), one.Prefix, a.Peer, taken)
+	if cidr.Addr().Is6() {
+		as, ok = findFreeBlock(ipv6Pool(a.Peer, cidr.Bits()), cidr.Prefix, a.Peer, taken)
 	} else {
 		pools := a.Pools
 		if pools == nil {
-			pools, taken = Pools(), append(taken, usedByOthers(a.Routed)...)
+			pools, taken = Pools(), append(taken, usedByOtherSoftware(a.Routed)...)
 		}
 		for i := 0; i < len(pools) && !ok; i++ {
-			as, ok = search(pools[i], one.Prefix, a.Peer, taken)
+			as, ok = findFreeBlock(pools[i], cidr.Prefix, a.Peer, taken)
 		}
 	}
-	if before, had := lookUp(a.Previous, one); !ok && had && before != one.Prefix && a.open(before) {
-		as, ok = before, true
+	if previous, had := findAlias(a.Previous, cidr); !ok && had && previous != cidr.Prefix && a.isUnallocated(previous) {
+		as, ok = previous, true
 	}
 	if !ok {
-		return fmt.Errorf("%s: %w: the pools are full, or machines of this cluster have routes there", one.Prefix, ErrNoRoom)
+		return fmt.Errorf("%s: %w: the pools are full, or nodes of this cluster have routes to them", cidr.Prefix, ErrNoRoom)
 	}
-	a.accept(one, as)
+	a.accept(cidr, as)
 	return nil
 }
 
-// pool6 is the /48 of a peer, or all unique local addresses for a range that does not fit in there.
-func pool6(peer string, bits int) netip.Prefix {
+// ipv6Pool returns the peer's /48, or fd00::/8 for a CIDR that is a /48 or larger.
+func ipv6Pool(peer string, bits int) netip.Prefix {
 	sum := sha256.Sum256([]byte("spillway alias pool\n" + peer))
 	a := [16]byte{0: 0xfd}
 	if bits <= 48 {
@@ -200,65 +205,66 @@ func pool6(peer string, bits int) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom16(a), 48)
 }
 
-// smallFrom is the size from which an IPv4 range is small: small ones lie in the last quarter of a pool as long as there is
-// room, lest they leave no room for large ones.
-const smallFrom = 20
+// smallPrefixLen is the prefix length from which an IPv4 CIDR counts as small. Small CIDRs go to the last quarter of a
+// pool while it has space, so that they do not fragment the space for large ones.
+const smallPrefixLen = 20
 
-// search finds a free range of the size of real in a pool. It begins where a hash of peer and range says, and passes over
-// what is taken.
-func search(pool, real netip.Prefix, peer string, taken []netip.Prefix) (netip.Prefix, bool) {
+// findFreeBlock returns a block in pool that has the size of cidr and does not overlap taken. The search starts at a
+// hash of peer and cidr.
+func findFreeBlock(pool, cidr netip.Prefix, peer string, taken []netip.Prefix) (netip.Prefix, bool) {
 	var inPool []netip.Prefix
 	for _, t := range taken {
 		if t.Overlaps(pool) {
 			inPool = append(inPool, t)
 		}
 	}
-	for _, r := range reserved() {
+	for _, r := range reservedCIDRs() {
 		if r.prefix.Overlaps(pool) {
 			inPool = append(inPool, r.prefix)
 		}
 	}
-	if real.Bits() < pool.Bits() {
+	if cidr.Bits() < pool.Bits() {
 		return netip.Prefix{}, false
 	}
-	grain := min(real.Bits(), pool.Bits()+62) // in a vast pool not every place is tried
-	n := uint64(1) << (grain - pool.Bits())   // places
+	blockBits := min(cidr.Bits(), pool.Bits()+62) // in a huge pool, only some blocks are tried
+	n := uint64(1) << (blockBits - pool.Bits())   // number of blocks
 	parts := [][2]uint64{{0, n}}
-	if part := n / 4 * 3; real.Addr().Is4() && part > 0 {
+	if part := n / 4 * 3; cidr.Addr().Is4() && part > 0 {
 		parts = [][2]uint64{{0, part}, {part, n}}
-		if real.Bits() >= smallFrom {
+		if cidr.Bits() >= smallPrefixLen {
 			slices.Reverse(parts)
 		}
 	}
-	sum := sha256.Sum256([]byte("spillway alias\n" + peer + "\n" + real.String()))
+	sum := sha256.Sum256([]byte("spillway alias\n" + peer + "\n" + cidr.String()))
 	start := binary.BigEndian.Uint64(sum[:])
 	for _, part := range parts {
 		first := part[0] + start%(part[1]-part[0])
-		for _, stretch := range [][2]uint64{{first, part[1]}, {part[0], first}} {
-			for i := stretch[0]; i < stretch[1]; {
-				p := netip.PrefixFrom(place(pool, grain, i), real.Bits())
-				blocking := overlapped(inPool, p)
+		for _, span := range [][2]uint64{{first, part[1]}, {part[0], first}} {
+			for i := span[0]; i < span[1]; {
+				p := netip.PrefixFrom(blockAddr(pool, blockBits, i), cidr.Bits())
+				blocking := firstOverlap(inPool, p)
 				if blocking == nil {
 					return p, true
 				}
-				i = after(pool, grain, i, *blocking)
+				i = nextBlock(pool, blockBits, i, *blocking)
 			}
 		}
 	}
 	return netip.Prefix{}, false
 }
 
-// place is where the i-th range of a size begins in a pool.
-func place(pool netip.Prefix, size int, i uint64) netip.Addr {
+// blockAddr returns the first address of the i-th block with the given prefix length in pool.
+func blockAddr(pool netip.Prefix, prefixLen int, i uint64) netip.Addr {
 	a := pool.Masked().Addr().AsSlice()
-	add(a, size, i)
+	addToPrefix(a, prefixLen, i)
 	addr, _ := netip.AddrFromSlice(a)
 	return addr
 }
 
-// add adds i to the number that the first size bits of a are. It does not run over: i is below the places of a pool.
-func add(a []byte, size int, i uint64) {
-	shift := len(a)*8 - size
+// addToPrefix adds i to the number formed by the first prefixLen bits of a. It cannot overflow, because i is less than
+// the number of blocks in the pool.
+func addToPrefix(a []byte, prefixLen int, i uint64) {
+	shift := len(a)*8 - prefixLen
 	at := len(a) - 1 - shift/8
 	hi, lo := bits.Mul64(i, 1<<(shift%8))
 	carry := uint64(0)
@@ -270,14 +276,14 @@ func add(a []byte, size int, i uint64) {
 	}
 }
 
-// after is the place that follows both i and what blocks it.
-func after(pool netip.Prefix, size int, i uint64, blocking netip.Prefix) uint64 {
-	if blocking.Bits() >= size {
+// nextBlock returns the index of the first block after both block i and the CIDR that overlaps it.
+func nextBlock(pool netip.Prefix, prefixLen int, i uint64, blocking netip.Prefix) uint64 {
+	if blocking.Bits() >= prefixLen {
 		return i + 1
 	}
-	within := size - max(blocking.Bits(), pool.Bits()) // it takes 2^within places
-	if within >= 62 {
+	shift := prefixLen - max(blocking.Bits(), pool.Bits()) // blocking covers 2^shift blocks
+	if shift >= 62 {
 		return 1 << 62
 	}
-	return (i>>within + 1) << within
+	return (i>>shift + 1) << shift
 }

@@ -19,12 +19,12 @@ func TestAllocate_AvoidsOtherSoftware(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for id := range 500 {
-				got, err := Allocate(Request{Peer: fmt.Sprint(id), Ranges: ranges("?10.128.0.0/14", "?10.1.0.0/16", "!192.168.1.0/24"), Routed: row.routes})
+				got, err := Allocate(Request{Peer: fmt.Sprint(id), Ranges: peerCIDRs("?10.128.0.0/14", "?10.1.0.0/16", "!192.168.1.0/24"), Routed: row.routes})
 				if err != nil || len(got) != 3 {
 					t.Fatalf("peer %d: got %v, %v", id, got, err)
 				}
 				for _, a := range got {
-					if !prefix(row.pool).Overlaps(a.As) || overlapped(ovn, a.As) != nil {
+					if !prefix(row.pool).Overlaps(a.As) || firstOverlap(ovn, a.As) != nil {
 						t.Fatalf("peer %d: got %s, want an alias in %s outside %v", id, a.As, row.pool, ovn)
 					}
 				}
@@ -33,7 +33,7 @@ func TestAllocate_AvoidsOtherSoftware(t *testing.T) {
 	}
 }
 
-func TestAllocate_KeepsChoicesBesideOtherSoftware(t *testing.T) {
+func TestAllocate_ExplicitChoicesOverrideOtherSoftware(t *testing.T) {
 	want := Alias{prefix("10.1.0.0/16"), prefix("100.64.0.0/16")}
 	for name, request := range map[string]Request{
 		"a stored alias":    {Previous: []Alias{want}},
@@ -41,7 +41,7 @@ func TestAllocate_KeepsChoicesBesideOtherSoftware(t *testing.T) {
 		"a configured pool": {Pools: []netip.Prefix{want.As}},
 	} {
 		for _, routes := range [][]netip.Prefix{nil, prefixes("100.100.100.0/24")} {
-			request.Ranges, request.Routed = ranges("?10.1.0.0/16"), routes
+			request.Ranges, request.Routed = peerCIDRs("?10.1.0.0/16"), routes
 			if got, err := Allocate(request); err != nil || len(got) != 1 || got[0] != want {
 				t.Errorf("%s with routes %v: got %v, %v; want %v", name, routes, got, err, want)
 			}
