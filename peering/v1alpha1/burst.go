@@ -5,122 +5,128 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Burst says when pods overflow and when they come home.
+// Burst specifies when pods overflow to peers and when they return home.
 type Burst struct {
 	// after is how long a pod must be unschedulable at home before it overflows, and how long it waits for one peer
-	// before the next one is tried. Default 10s.
+	// before the next is tried. Defaults to 10s.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="after is a time such as 30s, 10m or 1h30m, and not negative"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="after must be a duration such as 30s, 10m or 1h30m, and not negative"
 	After *metav1.Duration `json:"after,omitempty"`
 
-	// threshold limits the pods of this policy at home. Others overflow at once, even if home has room. New pods then
-	// wait for Spillway at a scheduling gate, also while Spillway is not running.
+	// threshold limits this policy's pods at home. Pods beyond it overflow immediately, even if home has free capacity.
+	// With a threshold, new pods wait at a scheduling gate until Spillway places them, even while Spillway is down.
+	// Defaults to no limit.
 	// +optional
 	Threshold *BurstThreshold `json:"threshold,omitempty"`
 
-	// choose says which peer a pod overflows to, among those with room for it. InOrder: the first of spec.peers. Weighted: in
-	// proportion to their weights. Cheapest: the one with the lowest label spillway.dev/price; one without comes last.
-	// Default InOrder.
+	// choose selects one of the peers that have capacity for a pod. InOrder: the first in spec.peers. Weighted: in
+	// proportion to their weights. Cheapest: the one with the lowest spillway.dev/price label; peers without the label
+	// come last. Defaults to InOrder.
 	// +optional
 	// +kubebuilder:default=InOrder
 	// +kubebuilder:validation:Enum=InOrder;Weighted;Cheapest
 	Choose BurstChoice `json:"choose,omitempty"`
 
-	// clusterAutoscaler says who goes first if a cluster autoscaler adds nodes at home. None: there is none, or it does
-	// not matter. First: a pod overflows only if the autoscaler says that it adds no node (Event NotTriggerScaleUp), or
-	// after autoscalerWait. Last: new pods wait at a scheduling gate until Spillway knows whether home has room, and go to a
-	// peer otherwise, so that nodes are added only for pods that find no room in peers; they wait also while Spillway is not
-	// running. Those for home ask the autoscaler to wait for autoscalerWait, in case there is less room (annotation
-	// cluster-autoscaler.kubernetes.io/pod-scale-up-delay). Default None.
+	// clusterAutoscaler specifies whether a cluster autoscaler at home acts before or after Spillway. None: there is no
+	// coordination. First: a pod overflows only after the autoscaler declines to add a node (Event NotTriggerScaleUp),
+	// or after autoscalerWait. Last: nodes are added only for pods that fit in no peer. New pods then wait at a
+	// scheduling gate, even while Spillway is down, and go to a peer if home is full. Pods that stay at home ask the
+	// autoscaler to wait for autoscalerWait, in case they do not fit after all (annotation
+	// cluster-autoscaler.kubernetes.io/pod-scale-up-delay). Defaults to None.
 	// +optional
 	// +kubebuilder:default=None
 	// +kubebuilder:validation:Enum=None;First;Last
 	ClusterAutoscaler AutoscalerOrder `json:"clusterAutoscaler,omitempty"`
 
-	// autoscalerWait is how long Spillway or the autoscaler waits for the other. Default 2m.
+	// autoscalerWait is how long Spillway waits for the autoscaler (First), or the autoscaler for Spillway (Last).
+	// Defaults to 2m.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="autoscalerWait is a time such as 30s, 10m or 1h30m, and not negative"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="autoscalerWait must be a duration such as 30s, 10m or 1h30m, and not negative"
 	AutoscalerWait *metav1.Duration `json:"autoscalerWait,omitempty"`
 
-	// comeHome says when pods that overflowed come home.
+	// comeHome specifies when overflowed pods return home.
 	// +optional
 	ComeHome ComeHome `json:"comeHome,omitempty"`
 }
 
-// BurstThreshold is what pods may have at home; what is not named has no limit.
+// BurstThreshold limits the pods of a policy at home. Anything that is not listed is unlimited.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.pods) || has(self.requests)",message="say how many pods, or what they may request"
+// +kubebuilder:validation:XValidation:rule="has(self.pods) || has(self.requests)",message="set pods, requests or both"
 type BurstThreshold struct {
-	// pods at home.
+	// pods is the maximum number of pods at home. At least 0.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Pods *int32 `json:"pods,omitempty"`
 
-	// requests of the pods at home together.
+	// requests is the maximum sum of the resource requests of the pods at home.
 	// +optional
 	Requests corev1.ResourceList `json:"requests,omitempty"`
 }
 
-// ComeHome says when pods that overflowed come home. Only pods of controllers that make them anew do: those of Jobs end where they
-// are, and so do pods without a controller.
+// ComeHome specifies when overflowed pods return home. Only pods that a controller recreates can return. Pods of Jobs
+// and pods without a controller stay in the peer until they terminate.
 type ComeHome struct {
-	// when is Automatic (as soon as there is room) or OnRequest (spillway repatriate). Default Automatic.
+	// when is Automatic (as soon as home has capacity) or OnRequest (after `spillway repatriate`). Defaults to
+	// Automatic.
 	// +optional
 	// +kubebuilder:default=Automatic
 	// +kubebuilder:validation:Enum=Automatic;OnRequest
 	When ComeHomeWhen `json:"when,omitempty"`
 
-	// stabilization is how long home must have room without a break. Default 5m.
+	// stabilization is how long home must have free capacity without interruption before pods return. Defaults to 5m.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="stabilization is a time such as 30s, 10m or 1h30m, and not negative"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="stabilization must be a duration such as 30s, 10m or 1h30m, and not negative"
 	Stabilization *metav1.Duration `json:"stabilization,omitempty"`
 
-	// maxConcurrent is how many pods may move at the same time. Default 5.
+	// maxConcurrent is the maximum number of pods that move at the same time. At least 1. Defaults to 5.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MaxConcurrent *int32 `json:"maxConcurrent,omitempty"`
 
-	// headroomPercent is the part of home's capacity that must stay free when pods come home, so that they need not
-	// leave again soon. Default 10.
+	// headroomPercent is the percentage of home's capacity that must remain free after pods return, so that they do not
+	// overflow again soon. 0 to 90. Defaults to 10.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=90
 	HeadroomPercent *int32 `json:"headroomPercent,omitempty"`
 }
 
-// BurstChoice says which peer a pod overflows to.
+// BurstChoice is a strategy for selecting the peer that a pod overflows to.
 type BurstChoice string
 
-// Which peer a pod overflows to.
+// Values of BurstChoice.
 const (
 	BurstInOrder  BurstChoice = "InOrder"
 	BurstWeighted BurstChoice = "Weighted"
 	BurstCheapest BurstChoice = "Cheapest"
 )
 
-// AutoscalerOrder says who goes first.
+// AutoscalerOrder specifies whether the cluster autoscaler acts before or after Spillway.
 type AutoscalerOrder string
 
-// Who goes first.
+// Values of AutoscalerOrder.
 const (
 	AutoscalerNone  AutoscalerOrder = "None"
 	AutoscalerFirst AutoscalerOrder = "First"
 	AutoscalerLast  AutoscalerOrder = "Last"
 )
 
-// ComeHomeWhen says whether pods come home by themselves.
+// ComeHomeWhen specifies whether pods return home automatically.
 type ComeHomeWhen string
 
-// Whether pods come home by themselves.
+// Values of ComeHomeWhen.
 const (
 	ComeHomeAutomatic ComeHomeWhen = "Automatic"
 	ComeHomeOnRequest ComeHomeWhen = "OnRequest"
 )
 
-// ConditionBursting of an OffloadPolicy with when: Burst is True while pods of it are in peers because they found no room at home
-// (Overflowed; the message says where), else False (AtHome). The message also says why some of them wait.
+// Condition types of an OffloadPolicy with when: Burst.
 //
-// ConditionComingHome is True while pods come home (Returning), else False: NothingToReturn, or Held (the message says by what).
+// ConditionBursting is True (Overflowed) while some of its pods have overflowed to peers, and False (AtHome) otherwise.
+// The message names the peers, and explains why pods are pending.
+//
+// ConditionComingHome is True (Returning) while pods return home. False: NothingToReturn, or Held (the message names
+// the obstacle).
 const (
 	ConditionBursting   = "Bursting"
 	ConditionComingHome = "ComingHome"

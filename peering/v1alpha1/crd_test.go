@@ -25,19 +25,18 @@ const (
 	migrationCRD = "../../charts/spillway/files/crds/spillway.dev_migrations.yaml"
 )
 
-// TestCRD_AcceptedByAPIServer runs the validation that an API server runs when a CRD is created, the cost limits of the CEL
-// rules included.
+// TestCRD_AcceptedByAPIServer runs the API server's validation of a new CRD, including the CEL cost limits.
 func TestCRD_AcceptedByAPIServer(t *testing.T) {
 	for _, file := range []string{peeringCRD, policyCRD, migrationCRD} {
 		crd := loadCRD(t, file)
 		crd.Status.StoredVersions = []string{"v1alpha1"} // the API server fills this before it validates
 		for _, err := range crdvalidation.ValidateCustomResourceDefinition(t.Context(), crd) {
-			t.Errorf("an API server would refuse %s: %v", file, err)
+			t.Errorf("an API server would reject %s: %v", file, err)
 		}
 	}
 }
 
-// crdSchema answers as an API server that serves the generated CRD.
+// crdSchema defaults and validates objects like an API server that serves the generated CRD.
 type crdSchema struct {
 	structural *structuralschema.Structural
 	openAPI    validation.SchemaValidator
@@ -46,7 +45,7 @@ type crdSchema struct {
 
 func newSchema(t *testing.T, file string) crdSchema {
 	t.Helper()
-	props := loadCRD(t, file).Spec.Validation // one version only: the conversion moves its schema here
+	props := loadCRD(t, file).Spec.Validation // with a single version, the conversion moves its schema here
 	if props == nil {
 		t.Fatalf("%s has no schema", file)
 	}
@@ -79,7 +78,7 @@ func loadCRD(t *testing.T, file string) *apiextensions.CustomResourceDefinition 
 	return &crd
 }
 
-// defaulted is the stored form of p.
+// defaulted returns p in unstructured form, with the schema's defaults applied.
 func (s crdSchema) defaulted(t *testing.T, p any) map[string]any {
 	t.Helper()
 	data, err := json.Marshal(p)
@@ -94,7 +93,7 @@ func (s crdSchema) defaulted(t *testing.T, p any) map[string]any {
 	return object
 }
 
-// validate returns the refusals of object as an update of old, or as a new object if old is nil.
+// validate returns the validation errors of object as an update of old, or as a new object if old is nil.
 func (s crdSchema) validate(t *testing.T, object, old map[string]any) []string {
 	t.Helper()
 	var errs field.ErrorList
@@ -106,11 +105,11 @@ func (s crdSchema) validate(t *testing.T, object, old map[string]any) []string {
 		errs = validation.ValidateCustomResourceUpdate(nil, object, old, s.openAPI)
 	}
 	celErrs, _ := s.rules.Validate(t.Context(), nil, s.structural, object, oldObject, celconfig.RuntimeCELCostBudget)
-	return refusals(append(errs, celErrs...))
+	return errorMessages(append(errs, celErrs...))
 }
 
-// refusals are "field: message" of each error, sorted; "message" alone where it is about the whole object.
-func refusals(errs field.ErrorList) []string {
+// errorMessages formats errs as sorted "field: message" strings. An error about the whole object has no field.
+func errorMessages(errs field.ErrorList) []string {
 	var out []string
 	for _, err := range errs {
 		detail := strings.TrimPrefix(err.Detail, err.Field+" in body ")

@@ -1,8 +1,8 @@
-// Package v1alpha1 holds the kinds of the API group spillway.dev and the labels, annotations and taints that
-// Spillway writes on objects of other groups.
+// Package v1alpha1 contains the types of the spillway.dev API group, and the well-known labels, annotations, taints and
+// object names that Spillway uses.
 //
-// It knows types only: no client, no loop. Everything a user can do with Spillway can be done with these objects
-// alone; the command spillway only writes and reads them.
+// These types are Spillway's whole user interface: the spillway command only reads and writes them. Package client has
+// typed clients for them.
 //
 // +kubebuilder:object:generate=true
 // +groupName=spillway.dev

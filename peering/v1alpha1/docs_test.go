@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestDocs_ExamplesAreAccepted: what people copy from the pages is taken by an API server, and has no field that it would drop.
+// TestDocs_ExamplesAreAccepted checks that the manifests in the documentation are valid and have no unknown fields.
 func TestDocs_ExamplesAreAccepted(t *testing.T) {
 	kinds := map[string]struct {
 		schema crdSchema
@@ -40,7 +40,7 @@ func TestDocs_ExamplesAreAccepted(t *testing.T) {
 			}
 			kind, known := kinds[object["kind"].(string)]
 			if !known {
-				t.Errorf("%s: there is no kind %v", page, object["kind"])
+				t.Errorf("%s: unknown kind %v", page, object["kind"])
 				continue
 			}
 			typed := kind.typed()
@@ -54,8 +54,8 @@ func TestDocs_ExamplesAreAccepted(t *testing.T) {
 			if err := json.Unmarshal(data, &object); err != nil {
 				t.Fatal(err)
 			}
-			for _, refusal := range kind.schema.validate(t, kind.schema.defaulted(t, object), nil) {
-				t.Errorf("%s: %s in\n%s", page, refusal, example)
+			for _, message := range kind.schema.validate(t, kind.schema.defaulted(t, object), nil) {
+				t.Errorf("%s: %s in\n%s", page, message, example)
 			}
 			seen[object["kind"].(string)]++
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// With controller-runtime the scheme is that of the manager: v1alpha1.AddToScheme(mgr.GetScheme()). Its client then reads and writes these kinds.
+// With controller-runtime, call v1alpha1.AddToScheme(mgr.GetScheme()) to use these kinds with the manager's client.
 func ExampleAddToScheme() {
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {

@@ -4,10 +4,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Migration moves workloads of its namespace to a peer, or home, in steps. Each step moves its share of every workload,
-// waits for the gate, and then goes on, stops or rolls back. While a Migration exists, it decides where new pods of its
-// workloads go, also after it has completed. If you delete it, existing pods stay where they are, and OffloadPolicies
-// decide about new ones. If two Migrations name one workload, the newer one counts.
+// Migration moves workloads in its namespace to a peer, or back home, in steps. Each step moves a percentage of every
+// workload and waits for the gate. The Migration then continues, pauses or rolls back.
+//
+// As long as a Migration exists, even after it has completed, it decides where new pods of its workloads run. If you
+// delete it, existing pods stay where they are and OffloadPolicies apply to new ones. If two Migrations name the same
+// workload, the newer one takes precedence.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -22,82 +24,84 @@ type Migration struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	// spec is the wanted state.
+	// spec is the desired state of the migration.
 	// +required
 	Spec MigrationSpec `json:"spec"`
 
-	// status is the last known state. Only the controller writes it.
+	// status is the observed state of the migration. Read-only.
 	// +optional
 	// +kubebuilder:default:={"observedGeneration":-1}
 	Status MigrationStatus `json:"status,omitzero"`
 }
 
-// MigrationSpec says what is wanted. What is moved and where to cannot be changed: make another Migration.
+// MigrationSpec is the desired state of a Migration.
 //
-// +kubebuilder:validation:XValidation:rule="self.workloads == oldSelf.workloads && self.to == oldSelf.to",message="what is moved and where to cannot be changed: make another Migration"
-// +kubebuilder:validation:XValidation:rule="!(has(oldSelf.rollback) && oldSelf.rollback) || (has(self.rollback) && self.rollback)",message="a rollback cannot be taken back: make another Migration"
+// +kubebuilder:validation:XValidation:rule="self.workloads == oldSelf.workloads && self.to == oldSelf.to",message="workloads and to are immutable: create another Migration"
+// +kubebuilder:validation:XValidation:rule="!(has(oldSelf.rollback) && oldSelf.rollback) || (has(self.rollback) && self.rollback)",message="rollback cannot be unset: create another Migration"
 type MigrationSpec struct {
-	// workloads to move.
+	// workloads selects the workloads to move. Immutable.
 	// +required
 	Workloads WorkloadChoice `json:"workloads"`
 
-	// to is the destination.
+	// to is the destination. Immutable.
 	// +required
 	To Destination `json:"to"`
 
-	// steps are the percentages of each workload's pods that have moved after each step. They rise to 100. Default:
-	// 100.
+	// steps lists, for each step, the percentage of every workload's pods that is at the destination afterwards. The
+	// values must increase and end at 100. Defaults to [100].
 	// +optional
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=20
 	// +kubebuilder:validation:items:Minimum=1
 	// +kubebuilder:validation:items:Maximum=100
-	// +kubebuilder:validation:XValidation:rule="self[self.size()-1] == 100 && self.isSorted() && self.all(i, self.exists_one(j, j == i))",message="steps rise to 100, for example [10, 50, 100]"
+	// +kubebuilder:validation:XValidation:rule="self[self.size()-1] == 100 && self.isSorted() && self.all(i, self.exists_one(j, j == i))",message="steps must increase and end at 100, for example [10, 50, 100]"
 	// +listType=atomic
 	Steps []int32 `json:"steps,omitempty"`
 
-	// gate must hold after each step, before the next one begins or the Migration completes.
+	// gate specifies the checks that must pass after each step, including the last.
 	// +optional
 	Gate MigrationGate `json:"gate,omitempty"`
 
-	// onFailure says what happens if a step or its gate fails. Rollback: everything goes back. Pause: everything stays,
-	// until you set paused or rollback. Default Rollback.
+	// onFailure specifies what happens when a step or its gate fails. Rollback: move all pods back. Pause: leave the
+	// pods where they are until you change the spec. Defaults to Rollback.
 	// +optional
 	// +kubebuilder:default=Rollback
 	// +kubebuilder:validation:Enum=Rollback;Pause
 	OnFailure FailureAction `json:"onFailure,omitempty"`
 
-	// maxConcurrent is how many pods of one workload may move at the same time. Default: a quarter of them.
+	// maxConcurrent is the maximum number of pods of one workload that move at the same time. At least 1. Defaults to a
+	// quarter of its pods.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MaxConcurrent *int32 `json:"maxConcurrent,omitempty"`
 
-	// stepTimeout is how long a step may take without another pod becoming Ready. Default 10m.
+	// stepTimeout is how long a step may go without another pod becoming Ready before it fails. Defaults to 10m.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="stepTimeout is a time such as 30s, 10m or 1h30m, and not negative"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="stepTimeout must be a duration such as 30s, 10m or 1h30m, and not negative"
 	StepTimeout *metav1.Duration `json:"stepTimeout,omitempty"`
 
-	// allowUnreachable lets the Migration begin although its pods would lose traffic in the peer: that of a cloud load
-	// balancer that targets pod IPs, or that which Cilium allows by pod labels. It does not restart a refused Migration.
-	// Default false.
+	// allowUnreachable lets the Migration start even if its pods would lose traffic in the peer: traffic from a cloud
+	// load balancer that targets pod IPs, or traffic that Cilium allows by pod labels. Setting it does not restart a
+	// refused Migration. Defaults to false.
 	// +optional
 	AllowUnreachable bool `json:"allowUnreachable,omitempty"`
 
-	// paused stops the Migration where it is: pods that are already moving arrive, and no others leave. If a Migration
-	// has paused itself, set this to true and to false again to repeat the step.
+	// paused suspends the Migration: pods that are already moving finish, and no others start to move. To retry a step
+	// after the Migration has paused itself, set paused to true and back to false. Defaults to false.
 	// +optional
 	Paused bool `json:"paused,omitempty"`
 
-	// rollback moves everything back to where it was. You cannot undo it: create another Migration.
+	// rollback moves all pods back to where they were. It cannot be unset; create another Migration instead. Defaults
+	// to false.
 	// +optional
 	Rollback bool `json:"rollback,omitempty"`
 }
 
-// WorkloadChoice names workloads: one, those with labels, or all of the namespace.
+// WorkloadChoice selects workloads of a namespace. Exactly one field must be set.
 //
-// +kubebuilder:validation:XValidation:rule="(has(self.names) ? 1 : 0) + (has(self.selector) ? 1 : 0) + (has(self.all) && self.all ? 1 : 0) == 1",message="give names, or selector, or all: true"
+// +kubebuilder:validation:XValidation:rule="(has(self.names) ? 1 : 0) + (has(self.selector) ? 1 : 0) + (has(self.all) && self.all ? 1 : 0) == 1",message="set exactly one of names, selector and all"
 type WorkloadChoice struct {
-	// names of workloads.
+	// names selects workloads by kind and name.
 	// +optional
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=64
@@ -108,38 +112,38 @@ type WorkloadChoice struct {
 	// +optional
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
 
-	// all workloads of the namespace.
+	// all selects every workload in the namespace.
 	// +optional
 	All bool `json:"all,omitempty"`
 }
 
-// WorkloadName names a workload.
+// WorkloadName identifies a workload in a namespace.
 type WorkloadName struct {
-	// kind of it.
+	// kind is the kind of the workload.
 	// +required
 	// +kubebuilder:validation:Enum=Deployment;StatefulSet;CronJob
 	Kind WorkloadKind `json:"kind"`
 
-	// name of it.
+	// name is the name of the workload.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
 }
 
-// WorkloadKind is a kind of workloads that can be moved.
+// WorkloadKind is a kind of workload that a Migration can move.
 type WorkloadKind string
 
-// The kinds of workloads that can be moved.
+// Values of WorkloadKind.
 const (
 	WorkloadDeployment  WorkloadKind = "Deployment"
 	WorkloadStatefulSet WorkloadKind = "StatefulSet"
 	WorkloadCronJob     WorkloadKind = "CronJob"
 )
 
-// Destination is a peer, or home.
+// Destination is a peer or this cluster. Exactly one field must be set.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.peer) != (has(self.home) && self.home)",message="give peer, or home: true"
+// +kubebuilder:validation:XValidation:rule="has(self.peer) != (has(self.home) && self.home)",message="set exactly one of peer and home"
 type Destination struct {
 	// peer is the name of a Peering.
 	// +optional
@@ -147,101 +151,103 @@ type Destination struct {
 	// +kubebuilder:validation:MaxLength=40
 	Peer string `json:"peer,omitempty"`
 
-	// home is this cluster.
+	// home selects this cluster.
 	// +optional
 	Home bool `json:"home,omitempty"`
 }
 
-// MigrationGate has to hold, all of it.
+// MigrationGate specifies the checks that follow each step. All of them must pass.
 type MigrationGate struct {
-	// soak is how long all pods of the step must be Ready without a break. Default 10s.
+	// soak is how long all pods of the step must stay Ready without interruption. Defaults to 10s.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="soak is a time such as 30s, 10m or 1h30m, and not negative"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="soak must be a duration such as 30s, 10m or 1h30m, and not negative"
 	Soak *metav1.Duration `json:"soak,omitempty"`
 
-	// http asks a URL during the soak time.
+	// http probes a URL during the soak period.
 	// +optional
 	HTTP *HTTPGate `json:"http,omitempty"`
 
-	// prometheus asks a Prometheus API after the soak time.
+	// prometheus evaluates a query after the soak period.
 	// +optional
 	Prometheus *PrometheusGate `json:"prometheus,omitempty"`
 
-	// job runs after the soak time, and must succeed.
+	// job runs a Job after the soak period. The Job must succeed.
 	// +optional
 	Job *JobGate `json:"job,omitempty"`
 }
 
-// HTTPGate asks a URL with GET, ten times a second, while the pods soak. Answers of 5xx and none within a second are errors. Spillway
-// asks from where it runs: in a cluster, Services have names (http://web.shop.svc).
+// HTTPGate sends ten GET requests per second to a URL during the soak period. A 5xx response, or no response within one
+// second, counts as an error. The controller sends the requests, so Service names such as http://web.shop.svc work if
+// it runs in the cluster.
 type HTTPGate struct {
-	// url to ask.
+	// url is the http or https URL to probe.
 	// +required
 	// +kubebuilder:validation:Pattern=`^https?://.+`
 	// +kubebuilder:validation:MaxLength=2048
 	URL string `json:"url"`
 
-	// maxErrorPercent is how many percent of the requests may fail. Default 1.
+	// maxErrorPercent is the percentage of requests that may fail, 0 to 100. Defaults to 1.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=100
 	MaxErrorPercent *int32 `json:"maxErrorPercent,omitempty"`
 
-	// maxP99 is how long 99 percent of the requests may take at most. Default: no limit.
+	// maxP99 is the maximum 99th percentile of the request latency. Defaults to no limit.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="maxP99 is a time such as 300ms, 2s or 1m, and not negative"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="maxP99 must be a duration such as 300ms, 2s or 1m, and not negative"
 	MaxP99 *metav1.Duration `json:"maxP99,omitempty"`
 }
 
-// PrometheusGate asks a Prometheus API (GET URL/api/v1/query). The query has to give one number.
+// PrometheusGate evaluates an instant query (GET URL/api/v1/query). The query must return a single number.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.min) || has(self.max)",message="say min or max"
+// +kubebuilder:validation:XValidation:rule="has(self.min) || has(self.max)",message="set min, max or both"
 type PrometheusGate struct {
-	// url of the server, without /api/v1.
+	// url is the base URL of the Prometheus server, without /api/v1.
 	// +required
 	// +kubebuilder:validation:Pattern=`^https?://.+`
 	// +kubebuilder:validation:MaxLength=2048
 	URL string `json:"url"`
 
-	// query in PromQL.
+	// query is a PromQL expression.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=4096
 	Query string `json:"query"`
 
-	// min is the smallest allowed result, a decimal number.
+	// min is the lowest result that passes, as a decimal number. Defaults to no limit.
 	// +optional
 	// +kubebuilder:validation:Pattern=`^-?[0-9]+(\.[0-9]+)?$`
 	Min string `json:"min,omitempty"`
 
-	// max is the largest allowed result, a decimal number.
+	// max is the highest result that passes, as a decimal number. Defaults to no limit.
 	// +optional
 	// +kubebuilder:validation:Pattern=`^-?[0-9]+(\.[0-9]+)?$`
 	Max string `json:"max,omitempty"`
 }
 
-// JobGate runs the Job of a CronJob of the namespace once, as kubectl create job --from does. The CronJob may be suspended.
+// JobGate runs one Job from the template of a CronJob, like `kubectl create job --from`.
 type JobGate struct {
-	// fromCronJob is its name.
+	// fromCronJob is the name of a CronJob in the Migration's namespace. It may be suspended.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=52
 	FromCronJob string `json:"fromCronJob"`
 }
 
-// FailureAction says what happens when a step fails.
+// FailureAction is what a Migration does when a step fails.
 type FailureAction string
 
-// What happens when a step fails.
+// Values of FailureAction.
 const (
 	FailureRollback FailureAction = "Rollback"
 	FailurePause    FailureAction = "Pause"
 )
 
-// MigrationPhase is where a Migration stands.
+// MigrationPhase is a phase in the lifecycle of a Migration.
 type MigrationPhase string
 
-// Where a Migration stands. Refused, RolledBack and Completed are final. A refused one has moved nothing.
+// Values of MigrationPhase. Refused and RolledBack are final, and Completed is final unless spec.rollback is set. A
+// refused Migration has moved nothing.
 const (
 	MigrationPending     MigrationPhase = "Pending"
 	MigrationMoving      MigrationPhase = "Moving"
@@ -253,10 +259,12 @@ const (
 	MigrationCompleted   MigrationPhase = "Completed"
 )
 
-// ConditionReady of a Migration is True when it is Completed, for those who wait for it as for other objects.
+// Condition types of a Migration. It also has ConditionReady, which is True once it has completed, for `kubectl wait`
+// and GitOps tools.
 //
-// ConditionCompleted of a Migration is True when everything has moved and the last gate held, False with the reason when it was
-// refused or rolled back. ConditionProgressing says what it does now, or what it waits for. ConditionGateHolds is the last word of the gate.
+// ConditionCompleted is True when all pods have moved and the last gate has passed, and False when the Migration is
+// refused or rolled back. ConditionProgressing reports what it is doing or waiting for. ConditionGateHolds is the
+// latest result of the gate.
 const (
 	ConditionCompleted   = "Completed"
 	ConditionProgressing = "Progressing"
@@ -270,33 +278,34 @@ const (
 	ReasonUnreachableInPeer = "UnreachableInPeer"
 )
 
-// MigrationStatus says what was last seen.
+// MigrationStatus is the observed state of a Migration.
 type MigrationStatus struct {
-	// observedGeneration is the generation of the spec that this status is about.
+	// observedGeneration is the generation of the spec that this status is based on.
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 
-	// phase is where it stands.
+	// phase is Pending, Moving, Gating, Paused, RollingBack, Refused, RolledBack or Completed.
 	// +optional
 	Phase MigrationPhase `json:"phase,omitempty"`
 
-	// to is the peer, or home.
+	// to is the name of the destination peer, or "home".
 	// +optional
 	To string `json:"to,omitempty"`
 
-	// step is the number of the step that is being done, from 1.
+	// step is the number of the current step, starting at 1.
 	// +optional
 	Step int32 `json:"step,omitempty"`
 
-	// share is the part of each workload's pods, in percent, that belongs at the destination now. New pods are divided by it.
+	// share is the percentage of each workload's pods that should currently run at the destination. New pods are placed
+	// accordingly.
 	// +optional
 	Share int32 `json:"share,omitempty"`
 
-	// moved is how many pods run at the destination, of how many, for people: "5/10".
+	// moved is the number of pods at the destination and the total, for display: "5/10".
 	// +optional
 	Moved string `json:"moved,omitempty"`
 
-	// message says what the Migration does or waits for, or why it ended.
+	// message describes what the Migration is doing or waiting for, or why it ended.
 	// +optional
 	Message string `json:"message,omitempty"`
 
@@ -304,20 +313,21 @@ type MigrationStatus struct {
 	// +optional
 	Detail string `json:"detail,omitempty"`
 
-	// workloads that are moved, found when it began.
+	// workloads lists the workloads that were selected when the Migration started.
 	// +optional
 	// +listType=atomic
 	Workloads []MigratedWorkload `json:"workloads,omitempty"`
 
-	// startTime is when it began.
+	// startTime is when the Migration started.
 	// +optional
 	StartTime *metav1.Time `json:"startTime,omitempty"`
 
-	// stepTime is when this step began.
+	// stepTime is when the current step started.
 	// +optional
 	StepTime *metav1.Time `json:"stepTime,omitempty"`
 
-	// progressTime is when there were more Ready pods at the destination than ever in this step. stepTimeout counts from then.
+	// progressTime is when mostMoved last increased. stepTimeout is measured from this time or from stepTime, whichever
+	// is later.
 	// +optional
 	ProgressTime *metav1.Time `json:"progressTime,omitempty"`
 
@@ -325,21 +335,23 @@ type MigrationStatus struct {
 	// +optional
 	MostMoved int32 `json:"mostMoved,omitempty"`
 
-	// unpeered are peers of this Migration that you have un-peered. New pods go where their OffloadPolicy says instead.
+	// unpeered lists the peers of this Migration that this cluster no longer borrows from. New pods that would go there
+	// follow their OffloadPolicy instead.
 	// +optional
 	// +listType=set
 	Unpeered []string `json:"unpeered,omitempty"`
 
-	// readyTime is since when all pods of this step have been Ready; empty while they are not.
+	// readyTime is when all pods of this step became Ready. It is unset while any of them is not.
 	// +optional
 	ReadyTime *metav1.Time `json:"readyTime,omitempty"`
 
-	// completionTime is when it ended.
+	// completionTime is when the Migration reached a final phase.
 	// +optional
 	CompletionTime *metav1.Time `json:"completionTime,omitempty"`
 
-	// conditions are Ready, Completed, Progressing and GateHolds. Readable is there while a field of the Migration cannot be read.
-	// Reachable is present, and False, while a load balancer or a network policy cuts off its pods in the peer.
+	// conditions are Ready, Completed, Progressing and GateHolds. Two more are present only while they are False:
+	// Readable, if a field cannot be parsed, and Reachable, if a load balancer or a network policy cuts off the pods in
+	// the peer.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
@@ -350,15 +362,16 @@ type MigrationStatus struct {
 type MigratedWorkload struct {
 	WorkloadName `json:",inline"`
 
-	// from is where its pods were when it began: a peer, or empty for home. A rollback takes them there.
+	// from is the peer where the workload's pods ran when the Migration started, or empty for home. A rollback moves
+	// them back there.
 	// +optional
 	From string `json:"from,omitempty"`
 
-	// replicas it has.
+	// replicas is the workload's desired number of pods.
 	// +optional
 	Replicas int32 `json:"replicas"`
 
-	// moved is how many of its pods run at the destination, Ready.
+	// moved is the number of its pods that are Ready at the destination.
 	// +optional
 	Moved int32 `json:"moved"`
 }

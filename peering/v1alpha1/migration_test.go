@@ -7,8 +7,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// wholeMigration moves one Deployment to a peer.
-func wholeMigration(change func(*MigrationSpec)) *Migration {
+// validMigration returns a Migration of one Deployment to a peer, after applying change.
+func validMigration(change func(*MigrationSpec)) *Migration {
 	m := &Migration{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop"}, Spec: MigrationSpec{
 		Workloads: WorkloadChoice{Names: []WorkloadName{{Kind: WorkloadDeployment, Name: "web"}}}, To: Destination{Peer: "cloud"},
 	}}
@@ -16,36 +16,36 @@ func wholeMigration(change func(*MigrationSpec)) *Migration {
 	return m
 }
 
-// TestMigration has one row per rule. want are the refusals of the API server; none: accepted. Rows with before are updates.
+// TestMigration has one case per validation rule. Cases with before are updates.
 func TestMigration(t *testing.T) {
 	schema := newSchema(t, migrationCRD)
 	steps := func(s ...int32) func(*MigrationSpec) { return func(m *MigrationSpec) { m.Steps = s } }
-	rise := []string{"spec.steps: steps rise to 100, for example [10, 50, 100]"}
+	notIncreasing := []string{"spec.steps: steps must increase and end at 100, for example [10, 50, 100]"}
 	for name, row := range map[string]struct {
-		before, now func(*MigrationSpec)
-		want        []string
+		before, after func(*MigrationSpec)
+		want          []string
 	}{
 		"one Deployment is accepted":           {nil, steps(), nil},
-		"rising steps are accepted":            {nil, steps(10, 50, 100), nil},
-		"steps that end early are refused":     {nil, steps(10, 50), rise},
-		"steps that fall are refused":          {nil, steps(50, 10, 100), rise},
-		"a step twice is refused":              {nil, steps(10, 10, 100), rise},
-		"no destination is refused":            {nil, func(m *MigrationSpec) { m.To = Destination{} }, []string{"spec.to: give peer, or home: true"}},
-		"two destinations are refused":         {nil, func(m *MigrationSpec) { m.To.Home = true }, []string{"spec.to: give peer, or home: true"}},
-		"all and names are refused":            {nil, func(m *MigrationSpec) { m.Workloads.All = true }, []string{"spec.workloads: give names, or selector, or all: true"}},
-		"no workloads are refused":             {nil, func(m *MigrationSpec) { m.Workloads = WorkloadChoice{} }, []string{"spec.workloads: give names, or selector, or all: true"}},
+		"increasing steps are accepted":        {nil, steps(10, 50, 100), nil},
+		"steps that end early are rejected":    {nil, steps(10, 50), notIncreasing},
+		"decreasing steps are rejected":        {nil, steps(50, 10, 100), notIncreasing},
+		"a repeated step is rejected":          {nil, steps(10, 10, 100), notIncreasing},
+		"no destination is rejected":           {nil, func(m *MigrationSpec) { m.To = Destination{} }, []string{"spec.to: set exactly one of peer and home"}},
+		"two destinations are rejected":        {nil, func(m *MigrationSpec) { m.To.Home = true }, []string{"spec.to: set exactly one of peer and home"}},
+		"all together with names is rejected":  {nil, func(m *MigrationSpec) { m.Workloads.All = true }, []string{"spec.workloads: set exactly one of names, selector and all"}},
+		"no workloads are rejected":            {nil, func(m *MigrationSpec) { m.Workloads = WorkloadChoice{} }, []string{"spec.workloads: set exactly one of names, selector and all"}},
 		"a pause is accepted":                  {steps(), func(m *MigrationSpec) { m.Paused = true }, nil},
 		"a rollback is accepted":               {steps(), func(m *MigrationSpec) { m.Rollback = true }, nil},
-		"a rollback taken back is refused":     {func(m *MigrationSpec) { m.Rollback = true }, steps(), []string{"spec: a rollback cannot be taken back: make another Migration"}},
-		"another destination later is refused": {steps(), func(m *MigrationSpec) { m.To.Peer = "other" }, []string{"spec: what is moved and where to cannot be changed: make another Migration"}},
+		"unsetting rollback is rejected":       {func(m *MigrationSpec) { m.Rollback = true }, steps(), []string{"spec: rollback cannot be unset: create another Migration"}},
+		"changing the destination is rejected": {steps(), func(m *MigrationSpec) { m.To.Peer = "other" }, []string{"spec: workloads and to are immutable: create another Migration"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var before map[string]any
 			if row.before != nil {
-				before = schema.defaulted(t, wholeMigration(row.before))
+				before = schema.defaulted(t, validMigration(row.before))
 			}
-			if diff := cmp.Diff(row.want, schema.validate(t, schema.defaulted(t, wholeMigration(row.now)), before)); diff != "" {
-				t.Errorf("refusals (-want +got):\n%s", diff)
+			if diff := cmp.Diff(row.want, schema.validate(t, schema.defaulted(t, validMigration(row.after)), before)); diff != "" {
+				t.Errorf("validation errors (-want +got):\n%s", diff)
 			}
 		})
 	}

@@ -5,11 +5,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// OffloadPolicy says which pods of its namespace run in peers, in which, and how. It opens the namespace for offloading, as
-// the label spillway.dev/offload=enabled does; the value disabled of that label closes the namespace whatever policies say.
+// OffloadPolicy specifies which pods of its namespace run in peers, in which peers, and how. It enables offloading for
+// the namespace, like the label spillway.dev/offload=enabled. The label values disabled and services override all
+// policies.
 //
-// The policies of a namespace are read in the order of their names: the first whose podSelector selects a pod governs it.
-// A pod that none selects is governed by the namespace's label alone.
+// The policies of a namespace are evaluated in name order, and the first whose podSelector matches a pod applies to it.
+// For a pod that matches none, only the namespace's label applies.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -25,77 +26,80 @@ type OffloadPolicy struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	// spec is the wanted state.
+	// spec is the desired state of the policy.
 	// +required
 	Spec OffloadPolicySpec `json:"spec"`
 
-	// status is the last known state. Only the controller writes it.
+	// status is the observed state of the policy. Read-only.
 	// +optional
 	// +kubebuilder:default:={"observedGeneration":-1}
 	Status OffloadPolicyStatus `json:"status,omitzero"`
 }
 
-// OffloadPolicySpec says what is wanted.
+// OffloadPolicySpec is the desired state of an OffloadPolicy.
 //
-// +kubebuilder:validation:XValidation:rule="!has(self.burst) || self.when == 'Burst'",message="burst belongs to when: Burst"
-// +kubebuilder:validation:XValidation:rule="self.when == 'Burst' || !has(self.peers) || self.peers.all(p, !has(p.weight) && !has(p.maxPods) && !has(p.maxRequests))",message="weight, maxPods and maxRequests belong to when: Burst, since nobody else counts them"
+// +kubebuilder:validation:XValidation:rule="!has(self.burst) || self.when == 'Burst'",message="burst requires when: Burst"
+// +kubebuilder:validation:XValidation:rule="self.when == 'Burst' || !has(self.peers) || self.peers.all(p, !has(p.weight) && !has(p.maxPods) && !has(p.maxRequests))",message="weight, maxPods and maxRequests require when: Burst"
 type OffloadPolicySpec struct {
-	// podSelector selects pods of the namespace by their labels. Empty: all.
+	// podSelector selects pods in the namespace by their labels. Defaults to all pods.
 	// +optional
 	PodSelector metav1.LabelSelector `json:"podSelector,omitempty"`
 
-	// when says where new pods run. Always: in peers only; they wait if peers are full. Allowed: at home or in peers,
-	// as the scheduler decides. Burst: at home; if home is full, in peers, until there is room at home again. Never: at
-	// home only. Pods that run already stay where they are, see misfits. Default Always.
+	// when specifies where new pods run. Always: only in peers; pods stay pending if the peers are full. Allowed: at
+	// home or in peers, as the scheduler decides. Burst: at home, and in peers while home is full. Never: only at home.
+	// For pods that are already running, see misfits. Defaults to Always.
 	// +optional
 	// +kubebuilder:default=Always
 	// +kubebuilder:validation:Enum=Always;Allowed;Burst;Never
 	When OffloadWhen `json:"when,omitempty"`
 
-	// peers are where the pods may run, best first. Empty: any peer.
+	// peers lists the peers where the pods may run, in order of preference. Defaults to any peer.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	Peers []PeerChoice `json:"peers,omitempty"`
 
-	// burst says when pods overflow and when they come home, with when: Burst. Empty: by the defaults of its fields.
+	// burst specifies when pods overflow to peers and when they return. It requires when: Burst. If unset, the defaults
+	// of its fields apply.
 	// +optional
 	Burst *Burst `json:"burst,omitempty"`
 
-	// namespace chooses the name of this namespace at a provider, if the provider allows it (spec.share.namespaceNames
-	// of its Peering). A namespace that exists there keeps its name. The first policy with this field counts.
+	// namespace specifies the name of this namespace in a provider, if the provider allows it
+	// (spec.share.namespaceNames of its Peering). A namespace that already exists there is not renamed. If several
+	// policies set this field, the first applies.
 	// +optional
 	Namespace *RemoteNamespace `json:"namespace,omitempty"`
 
-	// reflect says what follows the pods. If policies of the namespace differ, the one that copies more counts.
+	// reflect specifies which objects are copied to peers. If the policies of a namespace differ, the setting that
+	// copies more applies.
 	// +optional
 	Reflect Reflect `json:"reflect,omitempty"`
 
-	// misfits says what happens to pods that run in a peer where this policy no longer allows them. Keep: they stay,
-	// and the status names them. Evict: Spillway moves them through the Eviction API, a few at a time, so that
-	// PodDisruptionBudgets hold. Default Keep.
+	// misfits specifies what happens to pods that run in a peer which this policy no longer allows. Keep: they keep
+	// running, and the status lists them. Evict: Spillway evicts them a few at a time, respecting PodDisruptionBudgets.
+	// Defaults to Keep.
 	// +optional
 	// +kubebuilder:default=Keep
 	// +kubebuilder:validation:Enum=Keep;Evict
 	Misfits MisfitAction `json:"misfits,omitempty"`
 
-	// failurePolicy says what happens to new pods of this policy while Spillway is not running. Ignore: they are
-	// created as if there were no policy, and stay at home unless they tolerate virtual nodes themselves. Fail: they
-	// are not created, and their controllers try again. Default Ignore.
+	// failurePolicy specifies what happens to new pods of this policy while Spillway is down. Ignore: they are created
+	// as if there were no policy, and stay at home unless they tolerate virtual nodes. Fail: their creation is
+	// rejected, and their controllers retry. Defaults to Ignore.
 	// +optional
 	// +kubebuilder:default=Ignore
 	// +kubebuilder:validation:Enum=Ignore;Fail
 	FailurePolicy FailurePolicy `json:"failurePolicy,omitempty"`
 
-	// onPeerLost says what happens to pods whose peer does not answer.
+	// onPeerLost specifies what happens to pods whose peer is unreachable.
 	// +optional
 	OnPeerLost PeerLost `json:"onPeerLost,omitempty"`
 }
 
-// OffloadWhen says whether pods leave the cluster.
+// OffloadWhen specifies when pods run in peers.
 type OffloadWhen string
 
-// When pods leave the cluster.
+// Values of OffloadWhen.
 const (
 	OffloadAlways  OffloadWhen = "Always"
 	OffloadAllowed OffloadWhen = "Allowed"
@@ -103,239 +107,249 @@ const (
 	OffloadNever   OffloadWhen = "Never"
 )
 
-// PeerChoice names peers, by name or by the labels of their virtual nodes, and how twins differ there.
+// PeerChoice selects peers, by name or by the labels of their virtual nodes, and holds the settings for them.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.name) || has(self.selector)",message="name a peer, or select peers by the labels of their virtual nodes"
+// +kubebuilder:validation:XValidation:rule="has(self.name) || has(self.selector)",message="set name, selector or both"
 type PeerChoice struct {
-	// name of a Peering.
+	// name is the name of a Peering.
 	// +optional
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=40
 	Name string `json:"name,omitempty"`
 
-	// selector selects virtual nodes by their labels, for example topology.kubernetes.io/region, or what
-	// spec.borrow.labels of the Peering says. With name, both must hold.
+	// selector selects virtual nodes by their labels, for example spillway.dev/region or a label from the Peering's
+	// spec.borrow.labels. If name is also set, both must match.
 	// +optional
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
 
-	// patch changes the twins in these peers.
+	// patch modifies the twins of pods in these peers.
 	// +optional
 	Patch *TwinPatch `json:"patch,omitempty"`
 
-	// weight is the part of the overflow that goes to each of these peers, with burst.choose: Weighted. Default 1.
+	// weight is the relative share of overflowing pods that each of these peers receives with burst.choose: Weighted. 1
+	// to 1000. Defaults to 1.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=1000
 	Weight *int32 `json:"weight,omitempty"`
 
-	// maxPods is how many pods of this policy may overflow to each of these peers.
+	// maxPods is the maximum number of this policy's pods that overflow to each of these peers. It requires when:
+	// Burst. Defaults to no limit.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	MaxPods *int32 `json:"maxPods,omitempty"`
 
-	// maxRequests is what the pods of this policy that overflow to each of these peers may request together, for example cpu: 40.
+	// maxRequests is the maximum sum of the resource requests of this policy's pods that overflow to each of these
+	// peers, for example cpu: 40. It requires when: Burst. Defaults to no limit.
 	// +optional
 	MaxRequests corev1.ResourceList `json:"maxRequests,omitempty"`
 }
 
-// TwinPatch is how a twin differs from its pod in one peer. It is taken when the twin is made.
+// TwinPatch specifies how a twin differs from its pod. It is applied when the twin is created.
 type TwinPatch struct {
-	// nodeSelector selects nodes of the provider, beside what the pod itself needs of its hardware.
+	// nodeSelector selects nodes of the provider, in addition to the pod's own hardware requirements.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=16
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
 
-	// tolerations are added for taints of the provider's nodes.
+	// tolerations are added to the twin, for taints of the provider's nodes.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	Tolerations []corev1.Toleration `json:"tolerations,omitempty"`
 
-	// runtimeClassName replaces the pod's, also where the pod has none.
+	// runtimeClassName sets the twin's RuntimeClass, overriding that of the pod.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	RuntimeClassName *string `json:"runtimeClassName,omitempty"`
 
-	// env has variables that every container of the pod gets in place of its own, such as the address of an agent that runs on each node at
-	// home and behind a Service in the peer.
+	// env sets environment variables in every container, overriding the pod's own. For example, it can redirect pods
+	// from a node-local agent at home to a Service in the peer.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=32
 	Env map[string]string `json:"env,omitempty"`
 
-	// storageClassName is the provider's class for volumes that are made there for claims of the namespace, unless a claim
-	// names one itself (annotation spillway.dev/remote-class). The first policy that says one counts.
+	// storageClassName is the provider's StorageClass for the PVCs of this namespace. The annotation
+	// spillway.dev/remote-class on a PVC overrides it. If several policies set this field, the first applies.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	StorageClassName *string `json:"storageClassName,omitempty"`
 }
 
-// RemoteNamespace says how a namespace is called at a provider.
+// RemoteNamespace specifies the name of a namespace in a provider.
 //
-// +kubebuilder:validation:XValidation:rule="(self.naming == 'Chosen') == has(self.name)",message="give a name with naming Chosen, and only then"
+// +kubebuilder:validation:XValidation:rule="(self.naming == 'Chosen') == has(self.name)",message="name must be set if and only if naming is Chosen"
 type RemoteNamespace struct {
-	// naming is Suffixed (the name at home and a suffix that tells consumers apart), SameIfFree (the name at home if it is
-	// free there, else with the suffix), or Chosen (name if it is free there, else as Suffixed).
+	// naming selects how the name is formed. Suffixed: the name at home, plus a suffix that identifies the consumer.
+	// SameIfFree: the name at home if it is available, otherwise Suffixed. Chosen: the value of name if it is
+	// available, otherwise Suffixed.
 	// +required
 	// +kubebuilder:validation:Enum=Suffixed;SameIfFree;Chosen
 	Naming RemoteNaming `json:"naming"`
 
-	// name at the provider, with naming Chosen.
+	// name is the requested name in the provider. Required if and only if naming is Chosen.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`
 	Name string `json:"name,omitempty"`
 }
 
-// RemoteNaming is a way to call a namespace at a provider.
+// RemoteNaming is a strategy for naming a namespace in a provider.
 type RemoteNaming string
 
-// The ways to call a namespace at a provider.
+// Values of RemoteNaming.
 const (
 	RemoteNamingSuffixed   RemoteNaming = "Suffixed"
 	RemoteNamingSameIfFree RemoteNaming = "SameIfFree"
 	RemoteNamingChosen     RemoteNaming = "Chosen"
 )
 
-// Reflect says which objects of the namespace follow to every peer that its pods may run in.
+// Reflect specifies which objects of the namespace are copied to each peer that its pods may run in.
 type Reflect struct {
-	// configMaps that follow. Used: those that pods in the peer refer to. All: every one. Default Used.
+	// configMaps selects the ConfigMaps to copy. Used: those that pods in the peer reference. All: all of them.
+	// Defaults to Used.
 	// +optional
 	// +kubebuilder:default=Used
 	// +kubebuilder:validation:Enum=Used;All
 	ConfigMaps ReflectWhat `json:"configMaps,omitempty"`
 
-	// secrets that follow. Used: those that pods or Ingresses in the peer use. All: every one. Even then, tokens of ServiceAccounts follow
-	// only if a pod mounts their Secret, and Helm's releases never. Default Used.
+	// secrets selects the Secrets to copy. Used: those that pods or Ingresses in the peer reference. All: all of them,
+	// except Helm releases and ServiceAccount tokens that no pod mounts. Defaults to Used.
 	// +optional
 	// +kubebuilder:default=Used
 	// +kubebuilder:validation:Enum=Used;All
 	Secrets ReflectWhat `json:"secrets,omitempty"`
 
-	// services that follow, with their EndpointSlices: All or None. Default All.
+	// services selects the Services to copy, with their EndpointSlices: All or None. Defaults to All.
 	// +optional
 	// +kubebuilder:default=All
 	// +kubebuilder:validation:Enum=All;None
 	Services ReflectWhat `json:"services,omitempty"`
 
-	// ingresses that follow, with the certificates and keys that they name, to providers that serve them: All or None. Default All.
+	// ingresses selects the Ingresses to copy, with their TLS Secrets, to providers that serve Ingresses: All or None.
+	// Defaults to All.
 	// +optional
 	// +kubebuilder:default=All
 	// +kubebuilder:validation:Enum=All;None
 	Ingresses ReflectWhat `json:"ingresses,omitempty"`
 
-	// networkPolicies that follow: All or None. Default All.
+	// networkPolicies selects the NetworkPolicies to copy: All or None. Defaults to All.
 	// +optional
 	// +kubebuilder:default=All
 	// +kubebuilder:validation:Enum=All;None
 	NetworkPolicies ReflectWhat `json:"networkPolicies,omitempty"`
 
-	// tokens of ServiceAccounts, which new pods get in the peer, good for an hour at most. Used: those that the pods mount. None: no pod
-	// there has any, and none reaches the API server of its home. Default Used.
+	// tokens selects the ServiceAccount tokens that new pods get in the peer. A token is valid for at most one hour.
+	// Used: those that the pods mount. None: no tokens, so the pods cannot use the API server at home. Defaults to
+	// Used.
 	// +optional
 	// +kubebuilder:default=Used
 	// +kubebuilder:validation:Enum=Used;None
 	Tokens ReflectWhat `json:"tokens,omitempty"`
 }
 
-// ReflectWhat says which objects of a kind follow.
+// ReflectWhat selects which objects of a kind are copied to peers.
 type ReflectWhat string
 
-// Which objects of a kind follow.
+// Values of ReflectWhat.
 const (
 	ReflectUsed ReflectWhat = "Used"
 	ReflectAll  ReflectWhat = "All"
 	ReflectNone ReflectWhat = "None"
 )
 
-// FailurePolicy says what becomes of pods that cannot be steered.
+// FailurePolicy specifies what happens to new pods while the webhook is unavailable.
 type FailurePolicy string
 
-// What becomes of pods that cannot be steered.
+// Values of FailurePolicy.
 const (
 	FailurePolicyIgnore FailurePolicy = "Ignore"
 	FailurePolicyFail   FailurePolicy = "Fail"
 )
 
-// MisfitAction says what happens to pods that run where they may not.
+// MisfitAction specifies what happens to pods that run in a peer which their policy does not allow.
 type MisfitAction string
 
-// What happens to pods that run where they may not.
+// Values of MisfitAction.
 const (
 	MisfitsKeep  MisfitAction = "Keep"
 	MisfitsEvict MisfitAction = "Evict"
 )
 
-// PeerLost says what happens to pods whose peer does not answer.
+// PeerLost specifies what happens to pods whose peer is unreachable.
 //
-// +kubebuilder:validation:XValidation:rule="!has(self.after) || self.action == 'RecreateAfter'",message="after belongs to action RecreateAfter"
+// +kubebuilder:validation:XValidation:rule="!has(self.after) || self.action == 'RecreateAfter'",message="after requires action: RecreateAfter"
 type PeerLost struct {
-	// action is Keep (pods stay as they are, however long it takes) or RecreateAfter: after the given time, Spillway
-	// removes pods that have a controller, and the controller creates new ones elsewhere. The old ones may still run in
-	// the peer; they end when it answers again. Default Keep.
+	// action is Keep or RecreateAfter. Keep: the pods stay bound to the peer indefinitely. RecreateAfter: after a
+	// timeout, Spillway deletes the pods that have a controller, which recreates them elsewhere. The old pods may keep
+	// running in the peer until it is reachable again. Defaults to Keep.
 	// +optional
 	// +kubebuilder:default=Keep
 	// +kubebuilder:validation:Enum=Keep;RecreateAfter
 	Action PeerLostAction `json:"action,omitempty"`
 
-	// after is how long the peer must be unreachable, with RecreateAfter. Default 5m, at least 10s.
+	// after is how long the peer must be unreachable before pods are recreated. It requires action: RecreateAfter. At
+	// least 10s, which is how long it takes to detect a lost peer. Defaults to 5m.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('10s')",message="after is a time such as 30s, 10m or 1h30m, and at least 10s, which is what it takes to call a peer lost"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('10s')",message="after must be a duration such as 30s, 10m or 1h30m, and at least 10s"
 	After *metav1.Duration `json:"after,omitempty"`
 }
 
-// PeerLostAction is what happens to pods whose peer does not answer.
+// PeerLostAction is the action taken for pods whose peer is unreachable.
 type PeerLostAction string
 
-// What happens to pods whose peer does not answer.
+// Values of PeerLostAction.
 const (
 	PeerLostKeep          PeerLostAction = "Keep"
 	PeerLostRecreateAfter PeerLostAction = "RecreateAfter"
 )
 
-// ConditionFits of an OffloadPolicy is True when every pod it governs that runs in a peer may run there. False: Misfits (the
-// message says how many and what to do), SelectorInvalid.
+// ConditionFits of an OffloadPolicy is True (AllFit) when all of its offloaded pods run in peers that it allows. False:
+// Misfits (the message gives their number and the remedy), SelectorInvalid.
 const ConditionFits = "Fits"
 
 // Reasons of ConditionFits.
 const (
 	ReasonAllFit  = "AllFit"
 	ReasonMisfits = "Misfits"
-	// ReasonSelectorInvalid: a selector of the policy cannot be read, and selects nothing; the message says which and why.
+	// ReasonSelectorInvalid means that a selector of the policy is invalid and matches nothing. The message names it.
 	ReasonSelectorInvalid = "SelectorInvalid"
 )
 
-// Reasons of ConditionReady of an OffloadPolicy. It is True when the policy can be followed wholly.
+// Reasons of the ConditionReady of an OffloadPolicy, which is True when the whole policy can be applied.
 const (
 	ReasonPolicyFollowed = "Followed"
-	// ReasonPeerUnknown: the policy names a peer that this cluster does not borrow from; the message says which there are.
+	// ReasonPeerUnknown means that the policy names a peer that this cluster does not borrow from. The message lists
+	// the known peers.
 	ReasonPeerUnknown = "PeerUnknown"
 )
 
-// MaxMisfits is how many pods a status names.
+// MaxMisfits is the maximum length of status.misfits.
 const MaxMisfits = 50
 
-// OffloadPolicyStatus says what was last seen.
+// OffloadPolicyStatus is the observed state of an OffloadPolicy.
 type OffloadPolicyStatus struct {
-	// observedGeneration is the generation of the spec that the status speaks of.
+	// observedGeneration is the generation of the spec that this status is based on.
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 
-	// conditions has Ready, Fits and, with when: Burst, Bursting and ComingHome. Readable is there while a field of the policy cannot be read.
-	// With when: Burst, Reachable is present, and False, while a load balancer or a network policy would cut off its pods in a peer.
+	// conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Two more are present only while they
+	// are False: Readable, if a field cannot be parsed, and, for when: Burst, Reachable, if a load balancer or a
+	// network policy would cut off the pods in a peer.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
-	// remotePods is how many pods that the policy governs are bound to virtual nodes.
+	// remotePods is the number of this policy's pods that are bound to virtual nodes.
 	// +optional
 	RemotePods int32 `json:"remotePods"`
 
-	// misfitCount is how many of them may not be where they are.
+	// misfitCount is the number of those pods that run in a peer which the policy does not allow.
 	// +optional
 	MisfitCount int32 `json:"misfitCount"`
 
-	// misfits names them, 50 at most, by name.
+	// misfits lists up to 50 of those pods, sorted by name.
 	// +optional
 	// +kubebuilder:validation:MaxItems=50
 	// +listType=map
@@ -343,17 +357,17 @@ type OffloadPolicyStatus struct {
 	Misfits []Misfit `json:"misfits,omitempty"`
 }
 
-// Misfit is a pod that runs where it may not.
+// Misfit is a pod that runs in a peer which its policy does not allow.
 type Misfit struct {
-	// pod is its name.
+	// pod is the name of the pod.
 	// +required
 	Pod string `json:"pod"`
 
-	// node it runs on.
+	// node is the virtual node that the pod is bound to.
 	// +required
 	Node string `json:"node"`
 
-	// message says why it may not be there.
+	// message explains why the pod is not allowed there.
 	// +required
 	Message string `json:"message"`
 }

@@ -6,11 +6,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Peering describes the relation of this cluster with one other cluster: who it is, how to reach it, what this
-// cluster borrows from it and what this cluster shares with it. Each of the two clusters holds its own Peering.
+// Peering describes this cluster's relationship with one other cluster: which cluster it is, how to reach it, and what
+// this cluster borrows from it or shares with it. Each of the two clusters has its own Peering.
 //
-// A cluster that borrows is the consumer: it shows the peer as a virtual node and runs pods there. A cluster that
-// shares is the provider. Both parts may be set; then pods go both ways.
+// A cluster that borrows is the consumer: it represents the peer as a virtual node and runs pods there. A cluster that
+// shares is the provider. A cluster can have both roles.
 //
 // +genclient:nonNamespaced
 // +kubebuilder:object:root=true
@@ -24,63 +24,63 @@ import (
 // +kubebuilder:printcolumn:name="Cluster",type=string,JSONPath=`.spec.clusterID`,priority=1
 // +kubebuilder:printcolumn:name="Message",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].message`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:validation:XValidation:rule="size(self.metadata.name) <= 40",message="the name of a Peering becomes part of node and namespace names: use at most 40 characters"
-// +kubebuilder:validation:XValidation:rule="!self.metadata.name.contains('.')",message="the name of a Peering becomes part of namespace names, which have no dots: use a-z, 0-9 and -"
+// +kubebuilder:validation:XValidation:rule="size(self.metadata.name) <= 40",message="name must have at most 40 characters, because it becomes part of node and namespace names"
+// +kubebuilder:validation:XValidation:rule="!self.metadata.name.contains('.')",message="name must not contain dots, because it becomes part of namespace names"
 type Peering struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	// spec is the wanted state.
+	// spec is the desired state of the peering.
 	// +required
 	Spec PeeringSpec `json:"spec"`
 
-	// status is the last known state. Only the controller writes it.
+	// status is the observed state of the peering. Read-only.
 	// +optional
 	// +kubebuilder:default:={"observedGeneration":-1}
 	Status PeeringStatus `json:"status,omitzero"`
 }
 
-// PeeringSpec says what is wanted of the relation with one other cluster.
+// PeeringSpec is the desired state of a Peering.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.borrow) || has(self.share)",message="set borrow (run pods in the peer), share (let the peer run pods here), or both"
-// +kubebuilder:validation:XValidation:rule="!has(self.borrow) || has(self.api)",message="borrow needs api: the address of the peer's API server and the Secret with the credential it gave out"
-// +kubebuilder:validation:XValidation:rule="!has(self.api) || !has(self.api.via) || self.api.via != 'Tunnel' || (has(self.tunnel) && (!has(self.tunnel.mode) || self.tunnel.mode == 'Tunnel'))",message="api.via Tunnel needs tunnel with mode Tunnel: otherwise there is no tunnel to go through"
+// +kubebuilder:validation:XValidation:rule="!has(self.borrow) || has(self.api)",message="borrow requires api: the address of the peer's API server and the Secret with its credential"
+// +kubebuilder:validation:XValidation:rule="!has(self.api) || !has(self.api.via) || self.api.via != 'Tunnel' || (has(self.tunnel) && (!has(self.tunnel.mode) || self.tunnel.mode == 'Tunnel'))",message="api.via: Tunnel requires tunnel.mode: Tunnel"
 type PeeringSpec struct {
-	// clusterID identifies the peer: the UID of its kube-system namespace, or its ClusterProperty
-	// cluster.clusterset.k8s.io (KEP-2149) where that is set. Immutable.
+	// clusterID identifies the peer. It is the value of the peer's ClusterProperty cluster.clusterset.k8s.io (KEP-2149)
+	// if that exists, otherwise the UID of its kube-system namespace. Immutable.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:Pattern=`^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$`
-	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="clusterID cannot be changed: a Peering is with one cluster for its whole life. Delete it and peer again"
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="clusterID is immutable: delete the Peering and peer again"
 	ClusterID string `json:"clusterID"`
 
-	// api says how this cluster reaches the API server of the peer. Needed with borrow.
+	// api specifies how this cluster reaches the peer's API server. Required if borrow is set.
 	// +optional
 	API *APIEndpoint `json:"api,omitempty"`
 
-	// borrow makes this cluster a consumer of the peer: the peer appears here as a virtual node.
+	// borrow makes this cluster a consumer: the peer appears in it as a virtual node.
 	// +optional
 	Borrow *Borrow `json:"borrow,omitempty"`
 
-	// share makes this cluster a provider for the peer: its pods may run here, within these limits.
+	// share makes this cluster a provider: the peer may run pods in it, within these limits.
 	// +optional
 	Share *Share `json:"share,omitempty"`
 
-	// tunnel says how the pod networks of the two clusters are joined. Absent: mode Off.
+	// tunnel specifies how the pod networks of the two clusters are connected. If unset, they are not (mode Off).
 	// +optional
 	Tunnel *Tunnel `json:"tunnel,omitempty"`
 
-	// services says which exported Services (multicluster.x-k8s.io) the two clusters exchange. Needs tunnel mode Tunnel, and the same field in the
-	// peer's Peering for this cluster. Absent: none.
+	// services specifies which exported Services (multicluster.x-k8s.io) the two clusters exchange. It requires tunnel
+	// mode Tunnel, and must also be set in the peer's Peering for this cluster. If unset, none are exchanged.
 	// +optional
 	Services *ServiceExchange `json:"services,omitempty"`
 }
 
-// ServiceExchange says which exported Services two clusters exchange.
+// ServiceExchange specifies which exported Services two clusters exchange.
 type ServiceExchange struct {
-	// namespaces are those whose exported Services the peer gets, and in which its exported Services appear here. The value * stands for all
-	// but those whose names begin with kube-, spillway- or openshift.
+	// namespaces lists the namespaces in which Services are exported to the peer and imported from it. "*" matches
+	// every namespace whose name does not start with kube-, spillway- or openshift.
 	// +required
 	// +listType=atomic
 	// +kubebuilder:validation:MinItems=1
@@ -89,142 +89,146 @@ type ServiceExchange struct {
 	// +kubebuilder:validation:items:Pattern=`^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$`
 	Namespaces []string `json:"namespaces"`
 
-	// maxImports is how many of the peer's exports this cluster imports, 1 to 5000. Each that is not headless takes a ClusterIP here. Imports that
-	// exist stay if the limit is lower; further exports are refused, and the condition ServicesExchanged says so. Default 1000.
+	// maxImports is the maximum number of Services imported from the peer, 1 to 5000. Each import that is not headless
+	// uses a ClusterIP. Lowering the limit keeps existing imports. Exports beyond it are rejected, which the
+	// ServicesExchanged condition reports. Defaults to 1000.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=5000
 	MaxImports int32 `json:"maxImports,omitempty"`
 }
 
-// APIEndpoint says how to reach an API server and which credential to show there.
+// APIEndpoint specifies how to reach an API server and authenticate to it.
 type APIEndpoint struct {
-	// server is the address of the peer's API server as seen from the pods of this cluster, for example
+	// server is the URL of the peer's API server as seen from this cluster's pods, for example
 	// https://203.0.113.7:6443.
 	// +required
 	// +kubebuilder:validation:MaxLength=512
 	// +kubebuilder:validation:XValidation:rule="isURL(self) && url(self).getScheme() == 'https'",message="server must be an https URL, for example https://203.0.113.7:6443"
 	Server string `json:"server"`
 
-	// caBundle is the PEM bundle that signs the certificate of server. Empty: the roots of the machine.
+	// caBundle is the PEM-encoded CA bundle used to verify the server's certificate. Defaults to the system's trust
+	// roots.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1048576
 	CABundle []byte `json:"caBundle,omitempty"`
 
-	// tlsServerName is the name that the certificate of server is checked against, as tls-server-name in a kubeconfig.
-	// It is not used with via Tunnel. Default: the host of server.
+	// tlsServerName is the name used to verify the server's certificate, like tls-server-name in a kubeconfig. It is
+	// ignored if via is Tunnel. Defaults to the host of server.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	TLSServerName string `json:"tlsServerName,omitempty"`
 
-	// secretName names the Secret in the namespace spillway-system of this cluster with the long-lived credential,
-	// under the key token. That credential can do one thing at the peer: request the short-lived token used for
-	// everything else.
+	// secretName is the name of the Secret in this cluster's spillway-system namespace that holds the long-lived
+	// credential under the key "token". The credential can only request the short-lived tokens that all other requests
+	// use.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	SecretName string `json:"secretName"`
 
-	// tenantNamespace is the namespace at the peer that holds this cluster's identity there.
+	// tenantNamespace is the namespace in the peer that holds this cluster's ServiceAccount.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	TenantNamespace string `json:"tenantNamespace"`
 
-	// peeringName is the name of the Peering at the peer that stands for this cluster. Its status carries the offer.
+	// peeringName is the name of the peer's Peering for this cluster. Its status contains the offer.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=40
 	PeeringName string `json:"peeringName"`
 
-	// via says which way this cluster's controller takes to the API server. Direct: to server. Tunnel: through the
-	// tunnel to the peer's Service default/kubernetes, so that no other port than the tunnel's must be open; needs
-	// tunnel mode Tunnel. Default Direct.
+	// via selects the controller's route to the API server. Direct: connect to server. Tunnel: connect through the
+	// tunnel to the peer's default/kubernetes Service, so that only the tunnel's port must be open; requires tunnel
+	// mode Tunnel. Defaults to Direct.
 	// +optional
 	// +kubebuilder:default=Direct
 	// +kubebuilder:validation:Enum=Direct;Tunnel
 	Via APIRoute `json:"via,omitempty"`
 }
 
-// APIRoute is a way to the peer's API server.
+// APIRoute is a route to the peer's API server.
 type APIRoute string
 
-// The ways to the peer's API server.
+// Values of APIRoute.
 const (
 	APIDirect    APIRoute = "Direct"
 	APIViaTunnel APIRoute = "Tunnel"
 )
 
-// Borrow says how the peer appears in this cluster.
+// Borrow specifies how the peer appears in this cluster.
 //
-// +kubebuilder:validation:XValidation:rule=`(has(self.nodeName) ? self.nodeName : "") == (has(oldSelf.nodeName) ? oldSelf.nodeName : "")`,fieldPath=".nodeName",message="nodeName cannot be changed while pods may be bound to the node. Delete the Peering and peer again"
+// +kubebuilder:validation:XValidation:rule=`(has(self.nodeName) ? self.nodeName : "") == (has(oldSelf.nodeName) ? oldSelf.nodeName : "")`,fieldPath=".nodeName",message="nodeName is immutable, because pods may be bound to the node: delete the Peering and peer again"
 type Borrow struct {
-	// nodeName is the name of the virtual node. Default: spillway- and the name of the Peering. Immutable.
+	// nodeName is the name of the virtual node. Defaults to "spillway-" followed by the name of the Peering. Immutable.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
-	// +kubebuilder:validation:XValidation:rule="size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="nodeName must be a name that a Node can have: a-z, 0-9, - and ., starting and ending with a letter or digit"
+	// +kubebuilder:validation:XValidation:rule="size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="nodeName must be a valid node name: a-z, 0-9, - and ., starting and ending with a letter or digit"
 	NodeName string `json:"nodeName,omitempty"`
 
-	// labels are put on the virtual node beside those that Spillway sets.
+	// labels are added to the virtual node, in addition to those that Spillway sets.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	Labels map[string]string `json:"labels,omitempty"`
 
-	// openPorts says at which ports pods in the peer reach the endpoints of your Services at home: Service (those of the Service; every port
-	// of a headless one) or All. It applies to tunnels of mode Tunnel. Default: Service; a Peering from before this field keeps All.
+	// openPorts specifies on which ports pods in the peer can reach the endpoints of this cluster's Services. Service:
+	// the Service's ports, or every port for a headless Service. All: every port. It applies only to tunnel mode
+	// Tunnel. Defaults to Service, or to All for a Peering that predates this field.
 	// +optional
 	// +kubebuilder:validation:Enum=Service;All
 	OpenPorts OpenPorts `json:"openPorts,omitempty"`
 
-	// openServices says whose Services the peer gets and reaches. Allowed: those of the namespaces that may run pods in this peer, and of
-	// those with the label spillway.dev/offload=services. All: also those of namespaces that may run pods only in other peers, as long as
-	// this peer runs pods of this cluster or may do so. Default: Allowed; a Peering from before this field keeps All.
+	// openServices specifies which namespaces' Services are copied to the peer and reachable from it. Allowed:
+	// namespaces that may run pods in this peer, and those labelled spillway.dev/offload=services. All: also namespaces
+	// that may run pods only in other peers, as long as this peer runs or may run pods of this cluster. Defaults to
+	// Allowed, or to All for a Peering that predates this field.
 	// +optional
 	// +kubebuilder:validation:Enum=Allowed;All
 	OpenServices OpenServices `json:"openServices,omitempty"`
 }
 
-// Conditions of a Peering. All have positive polarity: True is good. A condition that does not apply to the roles in
-// spec is absent.
+// Condition types of a Peering. All have positive polarity. A condition that does not apply to the spec is absent.
 const (
-	// ConditionTenantReady (with share) is True when the identity, the rights and the namespaces of the tenant are in
-	// place. Reasons: TenantReady; TenantFailed (the message carries the API server's words).
+	// ConditionTenantReady (with share) is True when the tenant's ServiceAccount, RBAC and namespaces exist. False:
+	// TenantFailed (the message has the API server's error), TenantHeld (see ConditionReady).
 	ConditionTenantReady = "TenantReady"
 
-	// ConditionAuthenticated (with borrow) is True when the peer accepted our credential and is the cluster
-	// that spec.clusterID names. False: CredentialMissing (the Secret or its key is not there), CredentialRejected
-	// (the peer does not know the token), Forbidden (the peer denies a right that peering needs),
-	// WrongCluster (another cluster answers at that address). Unknown: Unreachable, when the peer has not answered yet.
+	// ConditionAuthenticated (with borrow) is True when the peer accepts the credential and matches spec.clusterID.
+	// False: CredentialMissing (the Secret or its key does not exist), CredentialRejected (the peer does not accept the
+	// token), Forbidden (a required permission is missing), WrongCluster (another cluster answers at the address).
+	// Unknown: Starting or Unreachable (the peer has not answered yet).
 	ConditionAuthenticated = "Authenticated"
 
-	// ConditionNodeReady (with borrow) is True when the virtual node is registered and takes pods. False:
-	// Unreachable (the peer's API server has not answered for 10 s), NoOffer (the provider has not said what it
-	// offers), NodeFailed (the home API server refused the node; the message has its words). Unknown: Starting.
+	// ConditionNodeReady (with borrow) is True when the virtual node is registered and accepts pods. False: Unreachable
+	// (the peer's API server has not answered for 10s), NoOffer (the provider has not published an offer), NodeFailed
+	// (this cluster's API server rejected the node). Unknown: Starting.
 	ConditionNodeReady = "NodeReady"
 
-	// ConditionNodeGuarded (with borrow) is present, and False, while the guard pods of the virtual node cannot be
-	// reconciled, usually because admission denies them. It does not count for Ready. Reason: GuardFailed.
+	// ConditionNodeGuarded (with borrow) is present, and False, only while the guard pods of the virtual node cannot be
+	// reconciled, usually because admission denies them. It does not affect Ready. Reason: GuardFailed.
 	ConditionNodeGuarded = "NodeGuarded"
 
-	// ConditionTunnelUp (with tunnel mode Tunnel) is True while probes of the largest packet size pass in both
-	// directions between a gateway of each cluster. False: NoGateway (no node is labelled as gateway), NoNetwork (the
-	// peer's network is not known yet), RangesRefused (the peer announces ranges that no cluster can have),
-	// AliasPending (the peer has not yet said how it sees our pods' ranges), NoHandshake (no answer ever came: endpoint,
-	// firewall or key), ProbesLost (it worked before; no probe has passed for 2 s), LargePacketsLost (small ones pass).
-	// Unknown: Starting.
+	// ConditionTunnelUp (with tunnel mode Tunnel) is True while MTU-sized probes pass in both directions between a
+	// gateway of each cluster. False: NoGateway (no node has the gateway label), NoNetwork (the peer's network is not
+	// known yet), RangesRefused (the peer advertises invalid CIDRs), KeyTaken (the peer advertises a WireGuard key that
+	// is in use), AliasPending (the peer has not reported aliases for this cluster's pod CIDRs), NoHandshake (no reply
+	// ever: check the endpoint, firewall and key), ProbesLost (no probe has passed for 2s), LargePacketsLost (only
+	// small probes pass), PodsUnreached (the tunnel works, but the peer's pods are unreachable). Unknown: Starting.
 	ConditionTunnelUp = "TunnelUp"
 
-	// ConditionServicesExchanged (with services) is True when both clusters can tell each other which Services they export. It does not count for Ready.
-	// Reasons: ServicesExchanged; NotExchanged (the message says what is missing, or which exports of the peer are refused).
+	// ConditionServicesExchanged (with services) is True when the two clusters can send each other their exports. It
+	// does not affect Ready. False: NotExchanged (the message names what is missing, or the rejected exports).
 	ConditionServicesExchanged = "ServicesExchanged"
 
-	// ConditionReady is True when every other condition that applies is True. Its reason and message are those of
-	// the first condition that is not, or PeeringReady. Duplicate: an earlier Peering is with the same cluster,
-	// or has the same virtual node, and counts. TenantHeld: this one is being removed, and something keeps a namespace of its tenant.
+	// ConditionReady of a Peering is True, with reason PeeringReady, when TenantReady, Authenticated, TunnelUp and
+	// NodeReady are True or absent. Otherwise it repeats the first that is not. It is also False with Duplicate (an
+	// older Peering has the same cluster or virtual node, and takes precedence) and TenantHeld (the Peering is being
+	// deleted, and the removal of a tenant namespace is blocked).
 	ConditionReady = "Ready"
 )
 
-// Reasons of the conditions above.
+// Reasons of the conditions of a Peering.
 const (
 	ReasonTenantReady        = "TenantReady"
 	ReasonTenantFailed       = "TenantFailed"
@@ -255,105 +259,121 @@ const (
 	ReasonNotExchanged       = "NotExchanged"
 )
 
-// PeeringStatus says what was last seen of the relation.
+// The VolumesRemoved condition of a Peering, and its reasons.
+const (
+	// ConditionVolumesRemoved is present, and False, only while the removal of a virtual node waits for
+	// PersistentVolumes whose data is in the peer. On a Peering that is being deleted, Ready repeats it.
+	ConditionVolumesRemoved = "VolumesRemoved"
+
+	// ReasonVolumesInPeer means that the peer is reachable, and the removal continues once the PVCs are deleted.
+	ReasonVolumesInPeer = "VolumesInPeer"
+
+	// ReasonVolumesUnreachable means that the removal also waits for the peer, or for AnnotationAbandonVolumes.
+	ReasonVolumesUnreachable = "VolumesUnreachable"
+)
+
+// PeeringStatus is the observed state of a Peering.
 type PeeringStatus struct {
-	// observedGeneration is the generation of the spec that the status speaks of.
+	// observedGeneration is the generation of the spec that this status is based on.
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 
-	// clusterID is the id of the cluster that holds this object. A consumer compares it with what it expects.
+	// clusterID is the ID of the cluster that holds this Peering. A consumer uses it to verify the provider's identity.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
 
-	// conditions are TenantReady, Authenticated, NodeReady, TunnelUp and Ready. NodeGuarded is present only while it is False.
+	// conditions are Ready and, where they apply, TenantReady, Authenticated, NodeReady, TunnelUp and
+	// ServicesExchanged. NodeGuarded, VolumesRemoved and Readable are present only while they are False.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 
-	// nodes are the virtual nodes that stand for the peer (with borrow).
+	// nodes lists the virtual nodes that represent the peer. Set only with borrow.
 	// +optional
 	// +listType=map
 	// +listMapKey=name
 	Nodes []VirtualNode `json:"nodes,omitempty"`
 
-	// offer is what this cluster lets the tenant use in all, what it already uses included (with share). Written at
-	// most twice a second, and only when it changed.
+	// offer is the total capacity that the tenant may use, including what it already uses. It is updated at most once a
+	// second. Set only with share.
 	// +optional
 	Offer corev1.ResourceList `json:"offer,omitempty"`
 
-	// nodeLabels say what the offered nodes are: labels that all of them share, among kubernetes.io/arch,
-	// kubernetes.io/os and topology.kubernetes.io/region and zone (with share).
+	// nodeLabels are the labels that all offered nodes have in common, out of kubernetes.io/arch, kubernetes.io/os,
+	// topology.kubernetes.io/region and topology.kubernetes.io/zone. Set only with share.
 	// +optional
 	NodeLabels map[string]string `json:"nodeLabels,omitempty"`
 
-	// nodeFeatures are the features that all lent nodes have in status.declaredFeatures (with share).
+	// nodeFeatures lists the features that all offered nodes have in status.declaredFeatures. Set only with share.
 	// +optional
 	// +listType=atomic
 	NodeFeatures []string `json:"nodeFeatures,omitempty"`
 
-	// tenant is what this cluster has created for the peer (with share).
+	// tenant describes what this cluster has created for the peer. Set only with share.
 	// +optional
 	Tenant *Tenant `json:"tenant,omitempty"`
 
-	// openNamespaces are the namespaces of this cluster whose Service endpoints the peer may reach (with borrow).
+	// openNamespaces lists the namespaces of this cluster whose Service endpoints the peer may reach. Set only with
+	// borrow.
 	// +optional
 	// +listType=atomic
 	OpenNamespaces []string `json:"openNamespaces,omitempty"`
 
-	// openServices is the value of spec.borrow.openServices that is in effect (with borrow).
+	// openServices is the effective value of spec.borrow.openServices. Set only with borrow.
 	// +optional
 	OpenServices OpenServices `json:"openServices,omitempty"`
 
-	// violations are the first 20 namespaces that have something in the peer although a data residency rule forbids it (with borrow).
-	// `spillway audit` lists all.
+	// violations lists up to 20 namespaces that have objects in the peer although a data residency rule forbids it.
+	// `spillway audit` lists all of them. Set only with borrow.
 	// +optional
 	// +listType=map
 	// +listMapKey=namespace
 	Violations []Violation `json:"violations,omitempty"`
 
-	// tunnel says what the peer must know of this cluster's network, and what was measured (with tunnel).
+	// tunnel describes this cluster's network to the peer, and reports the state of the tunnel. Set only with
+	// spec.tunnel.
 	// +optional
 	Tunnel *TunnelStatus `json:"tunnel,omitempty"`
 }
 
-// VirtualNode is a Node of this cluster that stands for (part of) the peer.
+// VirtualNode is a Node of this cluster that represents the peer.
 type VirtualNode struct {
-	// name of the Node.
+	// name is the name of the Node.
 	// +required
 	Name string `json:"name"`
 }
 
-// Tenant is what a provider has made for one consumer.
+// Tenant describes what a provider has created for one consumer.
 type Tenant struct {
-	// namespace holds the tenant's identity and its requests for namespaces.
+	// namespace is the namespace that holds the tenant's ServiceAccount and its namespace requests.
 	// +required
 	Namespace string `json:"namespace"`
 
-	// renewalSecretName names the Secret in namespace with the long-lived credential to hand to the consumer.
+	// renewalSecretName is the name of the Secret in that namespace that holds the consumer's long-lived credential.
 	// +optional
 	RenewalSecretName string `json:"renewalSecretName,omitempty"`
 
-	// ingressClassName is the class by which Ingresses of the tenant are served. Empty: none are.
+	// ingressClassName is the IngressClass that serves the tenant's Ingresses. If empty, they are not served.
 	// +optional
 	IngressClassName string `json:"ingressClassName,omitempty"`
 
-	// namespaces are those the tenant asked for and may use.
+	// namespaces lists the namespaces that the tenant has requested and may use.
 	// +optional
 	// +listType=map
 	// +listMapKey=name
 	Namespaces []TenantNamespace `json:"namespaces,omitempty"`
 
-	// dns says where pods of the tenant are answered under the names of their home, although its namespaces may have other
-	// names here. Absent: they are not, and ask this cluster's own DNS.
+	// dns specifies the name servers that resolve the consumer's DNS names for the tenant's pods, even where its
+	// namespaces have other names in this cluster. If unset, the pods use this cluster's DNS.
 	// +optional
 	DNS *TenantDNS `json:"dns,omitempty"`
 
-	// terms are what this cluster asks of the tenant's pods. Absent: nothing.
+	// terms are the requirements that the tenant's pods must meet. If unset, there are none.
 	// +optional
 	Terms *PodTerms `json:"terms,omitempty"`
 
-	// exchange says that the consumer may say in namespace which Services it exports.
+	// exchange is true if the consumer may publish its exported Services in the namespace of its ServiceAccount.
 	// +optional
 	Exchange bool `json:"exchange,omitempty"`
 
@@ -394,9 +414,9 @@ const (
 	ReasonNamespaceLimitExceeded = "NamespaceLimitExceeded"
 )
 
-// TenantDNS is where every node of a provider answers DNS for the pods of its tenants on it.
+// TenantDNS specifies where the provider's nodes serve DNS to tenant pods.
 type TenantDNS struct {
-	// nameservers are IP addresses, best first.
+	// nameservers lists IP addresses, in order of preference.
 	// +required
 	// +listType=atomic
 	// +kubebuilder:validation:MinItems=1
@@ -404,14 +424,14 @@ type TenantDNS struct {
 	// +kubebuilder:validation:items:MaxLength=45
 	Nameservers []string `json:"nameservers"`
 
-	// clusterDomain is the domain of the provider's Services, for example cluster.local.
+	// clusterDomain is the provider's cluster domain, for example cluster.local.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	ClusterDomain string `json:"clusterDomain"`
 
-	// upstream is where the provider's own DNS answers its pods, as ADDRESS:PORT, best first: the agents of its nodes ask there. Absent: a controller of
-	// an earlier version does not say it, and they ask Service kube-system/kube-dns.
+	// upstream lists the provider's cluster DNS servers as ADDRESS:PORT, in order of preference. Node agents forward
+	// queries to them. If unset, they use the kube-system/kube-dns Service.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
@@ -421,15 +441,15 @@ type TenantDNS struct {
 
 // TenantNamespace maps a namespace of the consumer to its twin in the provider.
 type TenantNamespace struct {
-	// name of the namespace in the consumer.
+	// name is the name of the namespace in the consumer.
 	// +required
 	Name string `json:"name"`
 
-	// remoteName of the namespace in the provider.
+	// remoteName is the name of the namespace in the provider.
 	// +required
 	RemoteName string `json:"remoteName"`
 
-	// uid of the namespace in the provider. The pods there name it as their controller.
+	// uid is the UID of the namespace in the provider. Twin pods use it in their controller owner reference.
 	// +optional
 	UID types.UID `json:"uid,omitempty"`
 }

@@ -13,111 +13,111 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestPeering_Create has one row per rule. want are the refusals of the API server; none: accepted.
+// TestPeering_Create has one case per validation rule.
 func TestPeering_Create(t *testing.T) {
 	schema := newSchema(t, peeringCRD)
 	for name, row := range map[string]struct {
 		edit func(*Peering)
 		want []string
 	}{
-		"a consumer's Peering is accepted":  {edit: func(p *Peering) { p.Spec.Share = nil }},
-		"a provider's Peering is accepted":  {edit: func(p *Peering) { p.Spec.Borrow, p.Spec.API = nil, nil }},
-		"pods going both ways are accepted": {edit: func(*Peering) {}},
+		"a consumer's Peering is accepted":       {edit: func(p *Peering) { p.Spec.Share = nil }},
+		"a provider's Peering is accepted":       {edit: func(p *Peering) { p.Spec.Borrow, p.Spec.API = nil, nil }},
+		"borrow together with share is accepted": {edit: func(*Peering) {}},
 		"a name of 40 characters is accepted": {
 			edit: func(p *Peering) { p.Name = strings.Repeat("a", 40) },
 		},
-		"a name of 41 characters is refused": {
+		"a name of 41 characters is rejected": {
 			edit: func(p *Peering) { p.Name = strings.Repeat("a", 41) },
-			want: []string{"the name of a Peering becomes part of node and namespace names: use at most 40 characters"},
+			want: []string{"name must have at most 40 characters, because it becomes part of node and namespace names"},
 		},
-		"a name with a dot is refused": {
+		"a name with a dot is rejected": {
 			edit: func(p *Peering) { p.Name = "cloud.east" },
-			want: []string{"the name of a Peering becomes part of namespace names, which have no dots: use a-z, 0-9 and -"},
+			want: []string{"name must not contain dots, because it becomes part of namespace names"},
 		},
-		"neither borrow nor share is refused": {
+		"neither borrow nor share is rejected": {
 			edit: func(p *Peering) { p.Spec.Borrow, p.Spec.Share = nil, nil },
 			want: []string{"spec: set borrow (run pods in the peer), share (let the peer run pods here), or both"},
 		},
-		"borrow without api is refused": {
+		"borrow without api is rejected": {
 			edit: func(p *Peering) { p.Spec.API = nil },
-			want: []string{"spec: borrow needs api: the address of the peer's API server and the Secret with the credential it gave out"},
+			want: []string{"spec: borrow requires api: the address of the peer's API server and the Secret with its credential"},
 		},
-		"an empty cluster id is refused": {
+		"an empty cluster id is rejected": {
 			edit: func(p *Peering) { p.Spec.ClusterID = "" },
 			want: []string{"spec.clusterID: should be at least 1 chars long"},
 		},
-		"a cluster id that is no label value is refused": {
+		"a cluster id that is not a label value is rejected": {
 			edit: func(p *Peering) { p.Spec.ClusterID = "-east" },
 			want: []string{"spec.clusterID: should match '^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$'"},
 		},
-		"a cluster id longer than a label value is refused": {
+		"a cluster id longer than a label value is rejected": {
 			edit: func(p *Peering) { p.Spec.ClusterID = strings.Repeat("a", 64) },
 			want: []string{"spec.clusterID: may not be more than 63 bytes"},
 		},
-		"a server on http is refused": {
+		"an http server is rejected": {
 			edit: func(p *Peering) { p.Spec.API.Server = "http://203.0.113.7:6443" },
 			want: []string{"spec.api.server: server must be an https URL, for example https://203.0.113.7:6443"},
 		},
-		"a server without scheme is refused": {
+		"a server without scheme is rejected": {
 			edit: func(p *Peering) { p.Spec.API.Server = "203.0.113.7:6443" },
 			want: []string{"spec.api.server: server must be an https URL, for example https://203.0.113.7:6443"},
 		},
-		"a server of IPv6 is accepted": {
+		"an IPv6 server is accepted": {
 			edit: func(p *Peering) { p.Spec.API.Server = "https://[2001:db8::1]:6443" },
 		},
-		"an empty Secret name is refused": {
+		"an empty Secret name is rejected": {
 			edit: func(p *Peering) { p.Spec.API.SecretName = "" },
 			want: []string{"spec.api.secretName: should be at least 1 chars long"},
 		},
-		"an empty tenant namespace is refused": {
+		"an empty tenant namespace is rejected": {
 			edit: func(p *Peering) { p.Spec.API.TenantNamespace = "" },
 			want: []string{"spec.api.tenantNamespace: should be at least 1 chars long"},
 		},
-		"an empty name of the peer's Peering is refused": {
+		"an empty name of the peer's Peering is rejected": {
 			edit: func(p *Peering) { p.Spec.API.PeeringName = "" },
 			want: []string{"spec.api.peeringName: should be at least 1 chars long"},
 		},
-		"a node name that no Node can have is refused": {
+		"an invalid node name is rejected": {
 			edit: func(p *Peering) { p.Spec.Borrow.NodeName = "Cloud_1" },
-			want: []string{"spec.borrow.nodeName: nodeName must be a name that a Node can have: a-z, 0-9, - and ., starting and ending with a letter or digit"},
+			want: []string{"spec.borrow.nodeName: nodeName must be a valid node name: a-z, 0-9, - and ., starting and ending with a letter or digit"},
 		},
 		"a node name with dots is accepted": {edit: func(p *Peering) { p.Spec.Borrow.NodeName = "east.cloud" }},
 		"no node name is accepted":          {edit: func(p *Peering) { p.Spec.Borrow.NodeName = "" }},
-		"a node name of 64 characters is refused": {
+		"a node name of 64 characters is rejected": {
 			edit: func(p *Peering) { p.Spec.Borrow.NodeName = strings.Repeat("a", 64) },
 			want: []string{"spec.borrow.nodeName: may not be more than 63 bytes"},
 		},
-		"a share above 100 percent is refused": {
+		"a share above 100 percent is rejected": {
 			edit: func(p *Peering) { p.Spec.Share.Percent = 101 },
 			want: []string{"spec.share.percent: should be less than or equal to 100"},
 		},
-		"a share below 1 percent is refused": {
+		"a share below 1 percent is rejected": {
 			edit: func(p *Peering) { p.Spec.Share.Percent = -1 },
 			want: []string{"spec.share.percent: should be greater than or equal to 1"},
 		},
-		"an unknown pod security level is refused": {
+		"an unknown pod security level is rejected": {
 			edit: func(p *Peering) { p.Spec.Share.PodSecurity = "strict" },
 			want: []string{`spec.share.podSecurity: supported values: "privileged", "baseline", "restricted"`},
 		},
 		"an ingress class is accepted": {edit: func(p *Peering) { p.Spec.Share.IngressClassName = "nginx.tenants" }},
-		"what is no ingress class is refused": {
+		"an invalid ingress class is rejected": {
 			edit: func(p *Peering) { p.Spec.Share.IngressClassName = "Nginx" },
-			want: []string{"spec.share.ingressClassName: ingressClassName must be the name of an IngressClass: a-z, 0-9, - and ., starting and ending with a letter or digit"},
+			want: []string{"spec.share.ingressClassName: ingressClassName must be a valid IngressClass name: a-z, 0-9, - and ., starting and ending with a letter or digit"},
 		},
-		"an ingress class that is no label is refused": {
+		"an ingress class of 64 characters is rejected": {
 			edit: func(p *Peering) { p.Spec.Share.IngressClassName = strings.Repeat("a", 64) },
 			want: []string{"spec.share.ingressClassName: may not be more than 63 bytes"},
 		},
 		"the API through the tunnel is accepted": {edit: func(p *Peering) { p.Spec.API.Via = APIViaTunnel }},
-		"the API through a tunnel that is not there is refused": {
+		"the API through the tunnel without spec.tunnel is rejected": {
 			edit: func(p *Peering) { p.Spec.API.Via, p.Spec.Tunnel = APIViaTunnel, nil },
-			want: []string{"spec: api.via Tunnel needs tunnel with mode Tunnel: otherwise there is no tunnel to go through"},
+			want: []string{"spec: api.via: Tunnel requires tunnel.mode: Tunnel"},
 		},
-		"the API through the tunnel with mode External is refused": {
+		"the API through the tunnel with mode External is rejected": {
 			edit: func(p *Peering) { p.Spec.API.Via, p.Spec.Tunnel.Mode = APIViaTunnel, TunnelModeExternal },
-			want: []string{"spec: api.via Tunnel needs tunnel with mode Tunnel: otherwise there is no tunnel to go through"},
+			want: []string{"spec: api.via: Tunnel requires tunnel.mode: Tunnel"},
 		},
-		"an unknown way to the API is refused": {
+		"an unknown api.via is rejected": {
 			edit: func(p *Peering) { p.Spec.API.Via = "Pigeon" },
 			want: []string{`spec.api.via: supported values: "Direct", "Tunnel"`},
 		},
@@ -126,42 +126,42 @@ func TestPeering_Create(t *testing.T) {
 			p := validPeering()
 			row.edit(p)
 			if diff := cmp.Diff(row.want, schema.validate(t, schema.defaulted(t, p), nil)); diff != "" {
-				t.Errorf("refusals (-want +got):\n%s", diff)
+				t.Errorf("validation errors (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestPeering_Update has one row per transition rule, and one per change that must stay possible.
+// TestPeering_Update has one case per transition rule, and one per change that must remain possible.
 func TestPeering_Update(t *testing.T) {
-	const nodeNameFixed = "spec.borrow.nodeName: nodeName cannot be changed while pods may be bound to the node. Delete the Peering and peer again"
+	const nodeNameImmutable = "spec.borrow.nodeName: nodeName is immutable, because pods may be bound to the node: delete the Peering and peer again"
 	schema := newSchema(t, peeringCRD)
 	for name, row := range map[string]struct {
 		before, after func(*Peering)
 		want          []string
 	}{
-		"another cluster id is refused": {
+		"another cluster id is rejected": {
 			after: func(p *Peering) { p.Spec.ClusterID = "west" },
-			want:  []string{"spec.clusterID: clusterID cannot be changed: a Peering is with one cluster for its whole life. Delete it and peer again"},
+			want:  []string{"spec.clusterID: clusterID is immutable: delete the Peering and peer again"},
 		},
-		"another node name is refused": {
+		"another node name is rejected": {
 			after: func(p *Peering) { p.Spec.Borrow.NodeName = "other" },
-			want:  []string{nodeNameFixed},
+			want:  []string{nodeNameImmutable},
 		},
-		"taking the node name away is refused": {
+		"removing the node name is rejected": {
 			after: func(p *Peering) { p.Spec.Borrow.NodeName = "" },
-			want:  []string{nodeNameFixed},
+			want:  []string{nodeNameImmutable},
 		},
-		"giving a node name afterwards is refused": {
+		"adding a node name is rejected": {
 			before: func(p *Peering) { p.Spec.Borrow.NodeName = "" },
 			after:  func(p *Peering) { p.Spec.Borrow.NodeName = "other" },
-			want:   []string{nodeNameFixed},
+			want:   []string{nodeNameImmutable},
 		},
-		"other node labels are accepted":   {after: func(p *Peering) { p.Spec.Borrow.Labels = map[string]string{"price": "low"} }},
-		"another server is accepted":       {after: func(p *Peering) { p.Spec.API.Server = "https://203.0.113.8:6443" }},
-		"another share is accepted":        {after: func(p *Peering) { p.Spec.Share.Percent = 10 }},
-		"ending the borrowing is accepted": {after: func(p *Peering) { p.Spec.Borrow, p.Spec.API = nil, nil }},
-		"ending the sharing is accepted":   {after: func(p *Peering) { p.Spec.Share = nil }},
+		"other node labels are accepted": {after: func(p *Peering) { p.Spec.Borrow.Labels = map[string]string{"price": "low"} }},
+		"another server is accepted":     {after: func(p *Peering) { p.Spec.API.Server = "https://203.0.113.8:6443" }},
+		"another share is accepted":      {after: func(p *Peering) { p.Spec.Share.Percent = 10 }},
+		"removing borrow is accepted":    {after: func(p *Peering) { p.Spec.Borrow, p.Spec.API = nil, nil }},
+		"removing share is accepted":     {after: func(p *Peering) { p.Spec.Share = nil }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := validPeering()
@@ -171,34 +171,34 @@ func TestPeering_Update(t *testing.T) {
 			after := before.DeepCopy()
 			row.after(after)
 			if diff := cmp.Diff(row.want, schema.validate(t, schema.defaulted(t, after), schema.defaulted(t, before))); diff != "" {
-				t.Errorf("refusals (-want +got):\n%s", diff)
+				t.Errorf("validation errors (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestPeering_CreateUntyped has the mistakes that the Go types make impossible.
+// TestPeering_CreateUntyped covers mistakes that the Go types cannot express.
 func TestPeering_CreateUntyped(t *testing.T) {
 	schema := newSchema(t, peeringCRD)
 	for name, row := range map[string]struct {
 		path  []string
-		value any // nil takes the field away
+		value any // nil removes the field
 		want  []string
 	}{
-		"no spec is refused":          {path: []string{"spec"}, want: []string{"spec: Required value"}},
-		"no cluster id is refused":    {path: []string{"spec", "clusterID"}, want: []string{"spec.clusterID: Required value"}},
-		"no server is refused":        {path: []string{"spec", "api", "server"}, want: []string{"spec.api.server: Required value"}},
-		"no Secret is refused":        {path: []string{"spec", "api", "secretName"}, want: []string{"spec.api.secretName: Required value"}},
-		"no tenant is refused":        {path: []string{"spec", "api", "tenantNamespace"}, want: []string{"spec.api.tenantNamespace: Required value"}},
-		"no Peering there is refused": {path: []string{"spec", "api", "peeringName"}, want: []string{"spec.api.peeringName: Required value"}},
-		"an amount that is no quantity is refused": {
+		"no spec is rejected":        {path: []string{"spec"}, want: []string{"spec: Required value"}},
+		"no cluster id is rejected":  {path: []string{"spec", "clusterID"}, want: []string{"spec.clusterID: Required value"}},
+		"no server is rejected":      {path: []string{"spec", "api", "server"}, want: []string{"spec.api.server: Required value"}},
+		"no Secret is rejected":      {path: []string{"spec", "api", "secretName"}, want: []string{"spec.api.secretName: Required value"}},
+		"no tenant is rejected":      {path: []string{"spec", "api", "tenantNamespace"}, want: []string{"spec.api.tenantNamespace: Required value"}},
+		"no peeringName is rejected": {path: []string{"spec", "api", "peeringName"}, want: []string{"spec.api.peeringName: Required value"}},
+		"an invalid quantity is rejected": {
 			path: []string{"spec", "share", "resources", "cpu"}, value: "much",
 			want: []string{`spec.share.resources.cpu: should match '^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$'`},
 		},
-		"a whole number as an amount is accepted": {
+		"an integer quantity is accepted": {
 			path: []string{"spec", "share", "resources", "cpu"}, value: int64(4),
 		},
-		"an amount of 0 is accepted": {
+		"a quantity of 0 is accepted": {
 			path: []string{"spec", "share", "resources", "memory"}, value: "0",
 		},
 	} {
@@ -210,59 +210,59 @@ func TestPeering_CreateUntyped(t *testing.T) {
 				t.Fatal(err)
 			}
 			if diff := cmp.Diff(row.want, schema.validate(t, object, nil)); diff != "" {
-				t.Errorf("refusals (-want +got):\n%s", diff)
+				t.Errorf("validation errors (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestPeering_Tunnel has one row per rule of the tunnel. want are the refusals of the API server; none: accepted.
+// TestPeering_Tunnel has one case per validation rule of spec.tunnel.
 func TestPeering_Tunnel(t *testing.T) {
-	const sizes = "range and as must be ranges of the same size and family, for example 10.244.0.0/16 and 100.64.0.0/16"
-	const noRange = "cidr must be a range such as 10.244.0.0/16 or fd00:1::/48"
+	const invalidAlias = "range and as must be CIDRs of the same size and IP family, for example 10.244.0.0/16 and 100.64.0.0/16"
+	const invalidCIDR = "cidr must be a CIDR such as 10.244.0.0/16 or fd00:1::/48"
 	schema := newSchema(t, peeringCRD)
 	for name, row := range map[string]struct {
 		edit func(*Tunnel)
 		want []string
 	}{
-		"all parts are accepted":    {edit: func(*Tunnel) {}},
-		"an empty one is accepted":  {edit: func(tu *Tunnel) { *tu = Tunnel{} }},
-		"an alias of IPv6":          {edit: func(tu *Tunnel) { tu.Aliases = []Alias{{Range: "fd00:1::/64", As: "fd00:2::/64"}} }},
-		"a range seen as it is":     {edit: func(tu *Tunnel) { tu.Aliases = []Alias{{Range: "10.1.0.0/16", As: "10.1.0.0/16"}} }},
-		"no endpoint for ourselves": {edit: func(tu *Tunnel) { tu.Endpoints = []string{"none"} }},
-		"an unknown mode is refused": {
+		"all fields are accepted":       {edit: func(*Tunnel) {}},
+		"an empty tunnel is accepted":   {edit: func(tu *Tunnel) { *tu = Tunnel{} }},
+		"an IPv6 alias is accepted":     {edit: func(tu *Tunnel) { tu.Aliases = []Alias{{Range: "fd00:1::/64", As: "fd00:2::/64"}} }},
+		"an identity alias is accepted": {edit: func(tu *Tunnel) { tu.Aliases = []Alias{{Range: "10.1.0.0/16", As: "10.1.0.0/16"}} }},
+		"the endpoint none is accepted": {edit: func(tu *Tunnel) { tu.Endpoints = []string{"none"} }},
+		"an unknown mode is rejected": {
 			edit: func(tu *Tunnel) { tu.Mode = "Ferry" },
 			want: []string{`spec.tunnel.mode: supported values: "Tunnel", "External", "Off"`},
 		},
-		"an alias of another size is refused": {
+		"an alias of another size is rejected": {
 			edit: func(tu *Tunnel) { tu.Aliases[0].As = "100.64.0.0/15" },
-			want: []string{"spec.tunnel.aliases[0]: " + sizes},
+			want: []string{"spec.tunnel.aliases[0]: " + invalidAlias},
 		},
-		"an alias of another family is refused": {
+		"an alias of another family is rejected": {
 			edit: func(tu *Tunnel) { tu.Aliases[0].As = "fd00::/16" },
-			want: []string{"spec.tunnel.aliases[0]: " + sizes},
+			want: []string{"spec.tunnel.aliases[0]: " + invalidAlias},
 		},
-		"an alias that is no range is refused": {
+		"an alias that is not a CIDR is rejected": {
 			edit: func(tu *Tunnel) { tu.Aliases[0].As = "100.64.0.0" },
-			want: []string{"spec.tunnel.aliases[0]: " + sizes},
+			want: []string{"spec.tunnel.aliases[0]: " + invalidAlias},
 		},
-		"an alias of the peer of another size is refused": {
+		"a remote alias of another size is rejected": {
 			edit: func(tu *Tunnel) { tu.Remote.Aliases[0].As = "100.64.0.0/15" },
-			want: []string{"spec.tunnel.remote.aliases[0]: " + sizes},
+			want: []string{"spec.tunnel.remote.aliases[0]: " + invalidAlias},
 		},
-		"a range that is none is refused": {
+		"an invalid CIDR is rejected": {
 			edit: func(tu *Tunnel) { tu.Remote.Ranges[0].CIDR = "10.244.0.0" },
-			want: []string{"spec.tunnel.remote.ranges[0].cidr: " + noRange},
+			want: []string{"spec.tunnel.remote.ranges[0].cidr: " + invalidCIDR},
 		},
-		"a range of an unknown kind is refused": {
+		"a CIDR of an unknown kind is rejected": {
 			edit: func(tu *Tunnel) { tu.Remote.Ranges[0].Kind = "Services" },
 			want: []string{`spec.tunnel.remote.ranges[0].kind: supported values: "Pods", "Nodes", "API"`},
 		},
-		"a key that is none is refused": {
+		"an invalid key is rejected": {
 			edit: func(tu *Tunnel) { tu.Remote.Gateways[0].PublicKey = "short" },
 			want: []string{"spec.tunnel.remote.gateways[0].publicKey: should match '^[A-Za-z0-9+/]{43}=$'"},
 		},
-		"nine gateways are refused": {
+		"nine gateways are rejected": {
 			edit: func(tu *Tunnel) {
 				for len(tu.Remote.Gateways) < MaxSlots+1 {
 					tu.Remote.Gateways = append(tu.Remote.Gateways, tu.Remote.Gateways[0])
@@ -275,7 +275,7 @@ func TestPeering_Tunnel(t *testing.T) {
 			p := validPeering()
 			row.edit(p.Spec.Tunnel)
 			if diff := cmp.Diff(row.want, schema.validate(t, schema.defaulted(t, p), nil)); diff != "" {
-				t.Errorf("refusals (-want +got):\n%s", diff)
+				t.Errorf("validation errors (-want +got):\n%s", diff)
 			}
 		})
 	}

@@ -8,26 +8,17 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-const (
-	// RoutesLease is the Lease in SystemNamespace at which the agents say which routes their nodes have. Nobody holds it: it is what
-	// agents may write and all others read.
-	RoutesLease = "spillway-routes"
-
-	// AnnotationRoutes on it holds NodeRoutes as JSON.
-	AnnotationRoutes = "spillway.dev/routes"
-)
-
-// NodeRoutes are the ranges to which nodes of this cluster have routes that are not Spillway's, the default route aside. Nothing of
-// a peer is seen there. Nodes that have the same routes share an entry.
+// NodeRoutes is the set of CIDRs that this cluster's nodes have routes to, excluding default routes and Spillway's own.
+// No peer may use or be aliased to one of them. Nodes with the same route share an entry.
 type NodeRoutes map[string]NodeRoute
 
-// NodeRoute says who has a route, and when that was last written.
+// NodeRoute records a node that has a route, and when it last reported it.
 type NodeRoute struct {
 	Node string      `json:"node"`
 	Seen metav1.Time `json:"seen"`
 }
 
-// ParseNodeRoutes reads the annotation of the Lease. What cannot be read is as good as nothing: agents write it anew.
+// ParseNodeRoutes parses AnnotationRoutes. It returns nil for an invalid value, which the agents then overwrite.
 func ParseNodeRoutes(annotations map[string]string) NodeRoutes {
 	var out NodeRoutes
 	if json.Unmarshal([]byte(annotations[AnnotationRoutes]), &out) != nil {
@@ -36,7 +27,7 @@ func ParseNodeRoutes(annotations map[string]string) NodeRoutes {
 	return out
 }
 
-// Ranges lists them, sorted.
+// CIDRs returns the valid CIDRs, sorted.
 func (r NodeRoutes) Ranges() []netip.Prefix {
 	var out []netip.Prefix
 	for text := range r {
@@ -48,7 +39,8 @@ func (r NodeRoutes) Ranges() []netip.Prefix {
 	return out
 }
 
-// OlderThan says which of two Peerings was there first: what both claim is its.
+// OlderThan reports whether the Peering was created before other, with the name as tie-breaker. The older one wins
+// conflicts.
 func (in *Peering) OlderThan(other *Peering) bool {
 	if in.CreationTimestamp.Equal(&other.CreationTimestamp) {
 		return in.Name < other.Name
@@ -56,7 +48,8 @@ func (in *Peering) OlderThan(other *Peering) bool {
 	return in.CreationTimestamp.Before(&other.CreationTimestamp)
 }
 
-// Nowhere says that no other machine has an address: it is unspecified, loopback, link-local or multicast.
+// IsNonRoutable reports whether a cannot be the address of a remote host: it is unspecified, loopback, link-local or
+// multicast.
 func Nowhere(a netip.Addr) bool {
 	a = a.Unmap()
 	return a.IsUnspecified() || a.IsLoopback() || a.IsLinkLocalUnicast() || a.IsMulticast()

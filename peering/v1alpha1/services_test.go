@@ -16,7 +16,7 @@ func TestPeering_MaxImports(t *testing.T) {
 		p := validPeering()
 		p.Spec.Services = &ServiceExchange{Namespaces: []string{"*"}, MaxImports: limit}
 		if diff := cmp.Diff(want, schema.validate(t, schema.defaulted(t, p), nil)); diff != "" {
-			t.Errorf("maxImports %d: refusals (-want +got):\n%s", limit, diff)
+			t.Errorf("maxImports %d: validation errors (-want +got):\n%s", limit, diff)
 		}
 	}
 }

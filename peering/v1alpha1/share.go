@@ -2,158 +2,166 @@ package v1alpha1
 
 import corev1 "k8s.io/api/core/v1"
 
-// Share says how much of this cluster the peer may use and where.
+// Share specifies how much of this cluster the peer may use, and on what terms.
 type Share struct {
-	// percent of what the selected nodes have free for this tenant: allocatable minus the requests of all pods that
-	// are not the tenant's. 1 to 100, default 100.
+	// percent is the percentage of the selected nodes' free capacity that the tenant may use. Free capacity is
+	// allocatable minus the requests of all pods that are not the tenant's. 1 to 100. Defaults to 100.
 	// +optional
 	// +kubebuilder:default=100
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100
 	Percent int32 `json:"percent,omitempty"`
 
-	// resources is the most that the tenant may use, whatever is free. Resources that are not listed have no such
-	// limit. storage limits what the claims of the tenant request. Containers that request no CPU or memory then get a small request, so that they count too: a tenth of the
-	// limit, at most 100m and 128Mi.
+	// resources caps the tenant's total requests, regardless of free capacity. Resources that are not listed are not
+	// capped. "storage" caps the requests of the tenant's PVCs. If CPU or memory is capped, containers that do not
+	// request it get a default request of a tenth of the cap, at most 100m and 128Mi, so that they count too.
 	// +optional
 	Resources corev1.ResourceList `json:"resources,omitempty"`
 
-	// nodeSelector picks the nodes that are offered, by labels. Pods of the tenant run on no others. Empty: every schedulable
-	// node.
+	// nodeSelector selects the offered nodes by their labels. The tenant's pods run only on these nodes. Defaults to
+	// all schedulable nodes.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
 
-	// podSecurity is the Pod Security Standard that is enforced in the namespaces of the tenant. Default baseline.
+	// podSecurity is the Pod Security Standard enforced in the tenant's namespaces. Defaults to baseline.
 	// +optional
 	// +kubebuilder:default=baseline
 	// +kubebuilder:validation:Enum=privileged;baseline;restricted
 	PodSecurity PodSecurityLevel `json:"podSecurity,omitempty"`
 
-	// namespaceNames says how the namespaces of the tenant are called here. Suffixed (default): as at home, with a suffix
-	// that tells consumers apart. SameIfFree: as at home where no namespace of that name is here, so that
-	// SERVICE.NAMESPACE.svc.cluster.local means the same in both clusters; a tenant then takes names that you may want
-	// later. Names that Kubernetes or Spillway use are never given. A namespace keeps its name.
+	// namespaceNames specifies how the tenant's namespaces are named in this cluster. Suffixed: the consumer's name,
+	// plus a suffix that identifies the consumer. SameIfFree: the consumer's name if it is available, so that
+	// SERVICE.NAMESPACE.svc.cluster.local is the same in both clusters; the tenant can then take names that you may
+	// want later. Names that Kubernetes or Spillway reserve are never used, and existing namespaces are not renamed.
+	// Defaults to Suffixed.
 	// +optional
 	// +kubebuilder:default=Suffixed
 	// +kubebuilder:validation:Enum=Suffixed;SameIfFree
 	NamespaceNames NamespaceNames `json:"namespaceNames,omitempty"`
 
-	// ingressClassName is the class by which Ingresses of the tenant are served here: those of its offloaded namespaces
-	// follow, with their certificates, and can have no other class. The class must serve any host that the tenant names.
-	// Label the namespace of its controller spillway.dev/ingress-controller=CLASS, so that it reaches the tenant's pods, here and at
-	// home. Empty (default): none follow.
+	// ingressClassName is the IngressClass that serves the tenant's Ingresses. The Ingresses of its offloaded
+	// namespaces are copied with their TLS Secrets, and can use no other class. The class must serve any host that the
+	// tenant uses. Label the ingress controller's namespace with spillway.dev/ingress-controller=CLASS, so that it can
+	// reach the tenant's pods in both clusters. If empty (the default), no Ingresses are copied.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
-	// +kubebuilder:validation:XValidation:rule="size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="ingressClassName must be the name of an IngressClass: a-z, 0-9, - and ., starting and ending with a letter or digit"
+	// +kubebuilder:validation:XValidation:rule="size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="ingressClassName must be a valid IngressClass name: a-z, 0-9, - and ., starting and ending with a letter or digit"
 	IngressClassName string `json:"ingressClassName,omitempty"`
 
-	// ingressHosts are the hosts that Ingresses of the tenant may name, as HOST or *.DOMAIN. Each of its rules then needs one. Empty (default): any
-	// host.
+	// ingressHosts lists the hosts that the tenant's Ingresses may use, as HOST or *.DOMAIN. If set, every rule must
+	// have a host. Defaults to any host.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=253
-	// +kubebuilder:validation:XValidation:rule="self.all(h, h.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'))",message="ingressHosts are written like shop.example.com or *.example.com"
+	// +kubebuilder:validation:XValidation:rule="self.all(h, h.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'))",message="ingressHosts must be host names such as shop.example.com or *.example.com"
 	IngressHosts []string `json:"ingressHosts,omitempty"`
 
-	// ingressAnnotations are the annotations that Ingresses of the tenant may have, as NAME or PREFIX*, for example nginx.ingress.kubernetes.io/*.
-	// Many controllers obey them, also those of DNS and certificates. Empty (default): any.
+	// ingressAnnotations lists the annotations that the tenant's Ingresses may have, as NAME or PREFIX*, for example
+	// nginx.ingress.kubernetes.io/*. Many controllers act on such annotations, including DNS and certificate
+	// controllers. Defaults to any annotation.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=317
-	// +kubebuilder:validation:XValidation:rule="self.all(a, a.matches('^[a-zA-Z0-9][-a-zA-Z0-9_./]*[*]?$'))",message="ingressAnnotations are written like example.com/name or example.com/*"
+	// +kubebuilder:validation:XValidation:rule="self.all(a, a.matches('^[a-zA-Z0-9][-a-zA-Z0-9_./]*[*]?$'))",message="ingressAnnotations must be keys or prefixes such as example.com/name or example.com/*"
 	IngressAnnotations []string `json:"ingressAnnotations,omitempty"`
 
-	// ingressExternalNames says whether Ingresses of the tenant may lead to Services of type ExternalName. Your ingress controller may follow such a
-	// name to Services of yours. Refused: they may not, and rules with such a backend do not follow. Pods of the tenant can use these Services anyway.
-	// Default Refused; for a tenant from before an upgrade, Allowed.
+	// ingressExternalNames specifies whether the tenant's Ingresses may use ExternalName Services as backends. Your
+	// ingress controller may resolve such a name to one of your own Services. Refused: rules with such a backend are
+	// not copied; the tenant's pods can still use these Services. Allowed: they are copied. Defaults to Refused, or to
+	// Allowed for a tenant that predates this field.
 	// +optional
 	// +kubebuilder:validation:Enum=Refused;Allowed
 	IngressExternalNames ExternalNames `json:"ingressExternalNames,omitempty"`
 
-	// ingressEndpoints says where EndpointSlices of the tenant may lead if it has an ingressClassName. Your ingress controller connects to their
-	// addresses from inside this cluster. Restricted: to the tenant's cluster through the tunnel, to endpointCIDRs and to public addresses, and never
-	// to DNS names. Any: also to DNS names and, without a tunnel and endpointCIDRs, to any address. Default Restricted; for a tenant from before an
-	// upgrade, Any.
+	// ingressEndpoints restricts the addresses in the tenant's EndpointSlices if ingressClassName is set, because your
+	// ingress controller connects to them from inside this cluster. Restricted: only the tenant's cluster through the
+	// tunnel, endpointCIDRs and public addresses, and no DNS names. Any: also DNS names and, if there is neither a
+	// tunnel nor endpointCIDRs, any address. Defaults to Restricted, or to Any for a tenant that predates this field.
 	// +optional
 	// +kubebuilder:validation:Enum=Restricted;Any
 	IngressEndpoints IngressEndpoints `json:"ingressEndpoints,omitempty"`
 
-	// endpointCIDRs are the private CIDRs that EndpointSlices of the tenant may lead to, in addition to those of the tunnel. With tunnel mode
-	// External, list the pod CIDRs of the consumer. Other private addresses are then refused. Default: none.
+	// endpointCIDRs lists the private CIDRs that the tenant's EndpointSlices may point to, in addition to those of the
+	// tunnel. If set, other private addresses are rejected. With tunnel mode External, list the consumer's pod CIDRs.
+	// Defaults to none.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=49
-	// +kubebuilder:validation:XValidation:rule="self.all(c, isCIDR(c))",message="endpointCIDRs are written like 10.101.0.0/16"
+	// +kubebuilder:validation:XValidation:rule="self.all(c, isCIDR(c))",message="endpointCIDRs must be CIDRs such as 10.101.0.0/16"
 	EndpointCIDRs []string `json:"endpointCIDRs,omitempty"`
 
-	// tokenRenewal says what may request the tenant's one-hour tokens. Credential: only its long-lived credential, so a stolen token expires. Any:
-	// also a token itself, which early versions of Spillway at the consumer try first. With Credential they keep working, but are slower for 12
-	// minutes of each hour. Default Credential; for a tenant from before an upgrade, Any until its consumer is upgraded.
+	// tokenRenewal specifies what can request the tenant's one-hour tokens. Credential: only its long-lived credential,
+	// so that a stolen token expires. Any: also such a token. Consumers with an early version of Spillway try the token
+	// first; with Credential they keep working, but are slower for 12 minutes of each hour. Defaults to Credential. For
+	// a tenant that predates this field, defaults to Any until its consumer is upgraded.
 	// +optional
 	// +kubebuilder:validation:Enum=Credential;Any
 	TokenRenewal TokenRenewal `json:"tokenRenewal,omitempty"`
 
-	// volumes says which volumes pods of the tenant may mount. Portable: those that Kubernetes fills or makes for them, such as ConfigMaps, Secrets,
-	// claims and empty ones. Any: also those that a node mounts from a server which the pod names, such as NFS and iSCSI, with the node's own
-	// access to your network. Default Portable; for a tenant from before an upgrade, Any.
+	// volumes specifies which volume types the tenant's pods may mount. Portable: those that Kubernetes provides, such
+	// as ConfigMaps, Secrets, PVCs and emptyDir. Any: also those that the node mounts from a server named in the pod,
+	// such as NFS and iSCSI, using the node's access to your network. Defaults to Portable, or to Any for a tenant that
+	// predates this field.
 	// +optional
 	// +kubebuilder:validation:Enum=Portable;Any
 	Volumes TenantVolumes `json:"volumes,omitempty"`
 
-	// maxNamespaces is how many namespaces the tenant may have here. It keeps those that it has. A value above 4000 counts as 4000. Default
-	// 1000; for a tenant from before an upgrade, 4000.
+	// maxNamespaces is the maximum number of namespaces that the tenant may have. Lowering it keeps existing
+	// namespaces. At least 1; values above 4000 count as 4000. Defaults to 1000, or to 4000 for a tenant that predates
+	// this field.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MaxNamespaces *int32 `json:"maxNamespaces,omitempty"`
 
-	// priorityClassName is the PriorityClass that the pods of the tenant have. It must be below 0: then pods of this cluster,
-	// which have 0 unless they say otherwise, get room first, and evict pods of the tenant where there is none. A cluster
-	// autoscaler adds nodes for pods of the tenant only if it is -10 or more. Default spillway-tenant (-1000000), which comes
-	// with the installation.
+	// priorityClassName is the PriorityClass of the tenant's pods. Its value must be negative, so that this cluster's
+	// pods, whose default priority is 0, are scheduled first and can preempt them. A cluster autoscaler adds nodes for
+	// the tenant's pods only if the value is at least -10. Defaults to spillway-tenant (-1000000), which is installed
+	// with Spillway.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
-	// +kubebuilder:validation:XValidation:rule="size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="priorityClassName must be the name of a PriorityClass: a-z, 0-9, - and ., starting and ending with a letter or digit"
+	// +kubebuilder:validation:XValidation:rule="size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="priorityClassName must be a valid PriorityClass name: a-z, 0-9, - and ., starting and ending with a letter or digit"
 	PriorityClassName string `json:"priorityClassName,omitempty"`
 
-	// maxGracePeriodSeconds is how long pods of the tenant may take to end, in seconds, so that the drain of a node
-	// finishes. At least 1. Absent (default): no limit.
+	// maxGracePeriodSeconds is the maximum termination grace period of the tenant's pods, in seconds, so that node
+	// drains finish. At least 1. Defaults to no limit.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MaxGracePeriodSeconds *int64 `json:"maxGracePeriodSeconds,omitempty"`
 
-	// holdDrainsSeconds is how long PodDisruptionBudgets of the tenant may delay the drain of a node, in seconds after
-	// the node was cordoned. Then the drain continues without them. At least 1. Absent (default): the tenant can have
-	// no PodDisruptionBudgets. An autoscaler also returns such nodes later.
+	// holdDrainsSeconds is how long the tenant's PodDisruptionBudgets may block the drain of a node, in seconds since
+	// the node was cordoned. After that, the drain proceeds without them. They also delay scale-down by an autoscaler.
+	// At least 1. If unset (the default), the tenant cannot have PodDisruptionBudgets.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	HoldDrainsSeconds *int64 `json:"holdDrainsSeconds,omitempty"`
 
-	// tolerableTaints are the taints of nodes that pods of the tenant may tolerate, as KEY (with any value) or KEY=VALUE. Pods get
-	// such a toleration from the patch of an OffloadPolicy at home, or from this cluster's own admission. Nodes with these taints
-	// do not add to the offer. Empty (default): none, but that a node is not ready, not reachable or short of memory.
+	// tolerableTaints lists the node taints that the tenant's pods may tolerate, as KEY (any value) or KEY=VALUE. Pods
+	// get such tolerations from the patch of an OffloadPolicy, or from this cluster's admission. Nodes with these
+	// taints do not count towards the offer. Defaults to none. The not-ready, unreachable and memory-pressure taints
+	// may always be tolerated.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=381
-	// +kubebuilder:validation:XValidation:rule="self.all(t, t.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?(=([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?)?$'))",message="tolerableTaints are written KEY or KEY=VALUE, without effect, for example dedicated=tenants"
+	// +kubebuilder:validation:XValidation:rule="self.all(t, t.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?(=([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?)?$'))",message="tolerableTaints must have the form KEY or KEY=VALUE, without an effect, for example dedicated=tenants"
 	TolerableTaints []string `json:"tolerableTaints,omitempty"`
 
-	// enforceTerms says whether this cluster refuses pods of the tenant that break priorityClassName, nodeSelector,
-	// maxGracePeriodSeconds, tolerableTaints or volumes. Early versions of Spillway at the consumer do not know these, so all
-	// their new pods would be refused. Default: true; for a tenant from before an upgrade, as soon as its pods follow
-	// them.
+	// enforceTerms specifies whether this cluster rejects tenant pods that violate priorityClassName, nodeSelector,
+	// maxGracePeriodSeconds, tolerableTaints or volumes. Consumers with an early version of Spillway ignore these
+	// fields, so all their new pods would be rejected. Defaults to true. For a tenant that predates this field,
+	// defaults to false until its pods comply.
 	// +optional
 	EnforceTerms *bool `json:"enforceTerms,omitempty"`
 }
 
-// NamespaceNames says how the namespaces of a tenant are called at the provider.
+// NamespaceNames is a provider's strategy for naming the namespaces of a tenant.
 type NamespaceNames string
 
-// The ways to call the namespaces of a tenant.
+// Values of Share.NamespaceNames.
 const (
 	NamespaceNamesSuffixed   NamespaceNames = "Suffixed"
 	NamespaceNamesSameIfFree NamespaceNames = "SameIfFree"
@@ -162,14 +170,14 @@ const (
 // PodSecurityLevel is a level of the Pod Security Standards.
 type PodSecurityLevel string
 
-// The levels of the Pod Security Standards.
+// Values of PodSecurityLevel.
 const (
 	PodSecurityPrivileged PodSecurityLevel = "privileged"
 	PodSecurityBaseline   PodSecurityLevel = "baseline"
 	PodSecurityRestricted PodSecurityLevel = "restricted"
 )
 
-// TenantVolumes says which volumes pods of a tenant may mount.
+// TenantVolumes specifies which volume types a tenant's pods may mount.
 type TenantVolumes string
 
 // Values of Share.Volumes.
@@ -178,7 +186,7 @@ const (
 	TenantVolumesAny      TenantVolumes = "Any"
 )
 
-// ExternalNames says whether Ingresses of a tenant may lead to Services of type ExternalName.
+// ExternalNames specifies whether a tenant's Ingresses may use ExternalName Services as backends.
 type ExternalNames string
 
 // Values of Share.IngressExternalNames.
@@ -187,7 +195,7 @@ const (
 	ExternalNamesAllowed ExternalNames = "Allowed"
 )
 
-// IngressEndpoints says where the EndpointSlices of a tenant with an Ingress class may lead.
+// IngressEndpoints specifies which addresses the EndpointSlices of a tenant with an IngressClass may contain.
 type IngressEndpoints string
 
 // Values of Share.IngressEndpoints.
@@ -196,7 +204,7 @@ const (
 	IngressEndpointsAny        IngressEndpoints = "Any"
 )
 
-// TokenRenewal says what may request the short-lived tokens of a tenant.
+// TokenRenewal specifies what can request a tenant's short-lived tokens.
 type TokenRenewal string
 
 // Values of Share.TokenRenewal.
@@ -205,47 +213,47 @@ const (
 	TokenRenewalAny        TokenRenewal = "Any"
 )
 
-// PodTerms are what a provider asks of a tenant's pods. The consumer writes them into its twins.
+// PodTerms are a provider's requirements for a tenant's pods. The consumer applies them to its twins.
 type PodTerms struct {
-	// priorityClassName of the pods. Empty: they name none.
+	// priorityClassName is the PriorityClass that the pods must have. If empty, they have none.
 	// +optional
 	PriorityClassName string `json:"priorityClassName,omitempty"`
 
-	// nodeSelector has the labels of the nodes that are offered. Empty: every node is.
+	// nodeSelector holds the labels of the offered nodes. If empty, all nodes are offered.
 	// +optional
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
 
-	// maxGracePeriodSeconds is how long a pod may take to end. Absent: as long as it wants.
+	// maxGracePeriodSeconds is the maximum termination grace period, in seconds. If unset, there is no limit.
 	// +optional
 	MaxGracePeriodSeconds *int64 `json:"maxGracePeriodSeconds,omitempty"`
 
-	// tolerableTaints are the taints of nodes that a pod may tolerate, as KEY or KEY=VALUE.
+	// tolerableTaints lists the node taints that a pod may tolerate, as KEY or KEY=VALUE.
 	// +optional
 	// +listType=set
 	TolerableTaints []string `json:"tolerableTaints,omitempty"`
 
-	// keepsBudgets says that PodDisruptionBudgets of the consumer hold up drains here for a while.
+	// keepsBudgets is true if the consumer's PodDisruptionBudgets can delay node drains in the provider.
 	// +optional
 	KeepsBudgets bool `json:"keepsBudgets,omitempty"`
 
-	// podSecurity is the Pod Security Standard that pods have to meet. Empty: not known.
+	// podSecurity is the Pod Security Standard that the pods must meet. If empty, it is unknown.
 	// +optional
 	PodSecurity PodSecurityLevel `json:"podSecurity,omitempty"`
 
-	// volumes that pods may mount, as in share.volumes. Empty: any.
+	// volumes is the effective value of share.volumes. Empty means Any.
 	// +optional
 	Volumes TenantVolumes `json:"volumes,omitempty"`
 
-	// ingressExternalNames says whether Ingresses may lead to Services of type ExternalName, as in share.ingressExternalNames. Empty: they may.
+	// ingressExternalNames is the effective value of share.ingressExternalNames. Empty means Allowed.
 	// +optional
 	IngressExternalNames ExternalNames `json:"ingressExternalNames,omitempty"`
 
-	// homeReadiness says that pods can have the readiness gate spillway.dev/ReadyAtHome: its condition follows their annotation
-	// spillway.dev/ready-at-home.
+	// homeReadiness is true if the provider supports the readiness gate spillway.dev/ReadyAtHome. It sets that
+	// condition from a pod's spillway.dev/ready-at-home annotation.
 	// +optional
 	HomeReadiness bool `json:"homeReadiness,omitempty"`
 
-	// enforced says that pods which do not keep to these terms are refused.
+	// enforced is true if the provider rejects pods that violate these terms.
 	// +optional
 	Enforced bool `json:"enforced,omitempty"`
 }

@@ -2,43 +2,45 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// Tunnel says how the pod networks of the two clusters are joined.
+// Tunnel specifies how the pod networks of the two clusters are connected.
 type Tunnel struct {
-	// mode is Tunnel (Spillway joins the networks), External (the user routes between them; Spillway installs nothing
-	// and uses the addresses of the peer as they are) or Off (pods are not reached across clusters). Default Tunnel.
+	// mode is Tunnel, External or Off. Tunnel: Spillway connects the networks. External: you route between them;
+	// Spillway configures nothing and uses the peer's addresses untranslated. Off: pods cannot reach the other cluster.
+	// Defaults to Tunnel.
 	// +optional
 	// +kubebuilder:default=Tunnel
 	// +kubebuilder:validation:Enum=Tunnel;External;Off
 	Mode TunnelMode `json:"mode,omitempty"`
 
-	// remote is what the peer says of its network: status.tunnel.local of the peer's Peering. Written by `spillway
-	// peer` once and kept up by the controllers afterwards; it may be written by hand.
+	// remote describes the peer's network. It is a copy of status.tunnel.local of the peer's Peering. `spillway peer`
+	// writes it first, and the controllers keep it up to date. You can also set it by hand.
 	// +optional
 	Remote *ClusterNetwork `json:"remote,omitempty"`
 
-	// acceptedRanges are pod ranges of the peer that this cluster may use as they are: packets for them then go to the peer.
-	// `spillway peer` adds those that are free. A range that is not listed gets an alias, and so does one that overlaps a range of
-	// this cluster or of another peer, or a route of a node. Form: 10.101.0.0/16. Default: none.
+	// acceptedRanges lists the peer's pod CIDRs that this cluster may route to the peer without translation, for
+	// example 10.101.0.0/16. `spillway peer` adds those that are unused here. Any other CIDR gets an alias, as does one
+	// that overlaps a CIDR of this cluster or of another peer, or a route of a node. Defaults to none.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=49
 	AcceptedRanges []string `json:"acceptedRanges,omitempty"`
 
-	// aliases say under which range this cluster sees a range of the peer. The controller writes an entry for every range
-	// of the peer: with range and as the same where it is seen as it is (see acceptedRanges), otherwise with an as from a pool, as for
-	// the addresses of nodes and of the API server always. An entry stays as long as the peer has the range and neither a range of
-	// ours nor a route of one of our nodes overlaps it. One that is set by hand is left alone. While a range has no entry, nothing
-	// is sent to it.
+	// aliases maps each CIDR of the peer to the CIDR under which this cluster sees it. The controller adds the entries.
+	// If a CIDR needs no translation (see acceptedRanges), `as` equals `range`; otherwise `as` is allocated from a
+	// pool. Node and API server addresses are always translated. An entry is kept as long as the peer has the CIDR and
+	// the alias overlaps no CIDR or node route of this cluster. Entries that you set are never changed. No traffic is
+	// sent to a CIDR without an entry.
 	// +optional
 	// +listType=map
 	// +listMapKey=range
 	// +kubebuilder:validation:MaxItems=64
 	Aliases []Alias `json:"aliases,omitempty"`
 
-	// endpoints, where the peer reaches the gateways of this cluster, instead of those that are found (the addresses
-	// of the gateway nodes, or of the Services spillway-gateway-0, -1 …). Number 0 is of gateway slot 0. Form: HOST:PORT
-	// with an IP address or a DNS name. One entry "none" says that this cluster cannot be reached and begins itself.
+	// endpoints lists the addresses at which the peer reaches this cluster's gateways, one per gateway slot starting at
+	// slot 0, as HOST:PORT with an IP address or a DNS name. The single entry "none" means that this cluster accepts no
+	// inbound connections and initiates the tunnel itself. Defaults to the addresses of the gateway nodes, or of the
+	// Services spillway-gateway-0, spillway-gateway-1 and so on.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
@@ -46,87 +48,90 @@ type Tunnel struct {
 	Endpoints []string `json:"endpoints,omitempty"`
 }
 
-// ReasonKeyTaken of the condition TunnelUp: the peer announces a WireGuard key that this cluster or another peer has.
+// ReasonKeyTaken is a reason of ConditionTunnelUp: the peer advertises a WireGuard key that this cluster or another
+// peer uses.
 const ReasonKeyTaken = "KeyTaken"
 
-// TunnelMode says who joins the pod networks.
+// TunnelMode specifies what connects the pod networks.
 type TunnelMode string
 
-// The modes of a tunnel.
+// Values of TunnelMode.
 const (
 	TunnelModeTunnel   TunnelMode = "Tunnel"
 	TunnelModeExternal TunnelMode = "External"
 	TunnelModeOff      TunnelMode = "Off"
 )
 
-// ClusterNetwork is what one cluster must know of another's network to join it. It holds no secret.
+// ClusterNetwork is what one cluster (the advertiser) publishes about its network so that another (the recipient) can
+// connect to it. It contains no secrets.
 type ClusterNetwork struct {
-	// gateways are the gateway slots. Slot k of one cluster speaks with slot k of the other; those that only one of the
-	// two has carry nothing.
+	// gateways lists the advertiser's gateway slots. Slot k of one cluster connects to slot k of the other. Slots that
+	// exist in only one cluster carry no traffic.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
 	Gateways []GatewaySlot `json:"gateways,omitempty"`
 
-	// ranges of addresses in that cluster.
+	// ranges lists the advertiser's CIDRs.
 	// +optional
 	// +listType=map
 	// +listMapKey=cidr
 	// +kubebuilder:validation:MaxItems=64
 	Ranges []NetworkRange `json:"ranges,omitempty"`
 
-	// aliases say under which range that cluster sees a range of the reader. A range among seenRanges without entry is
-	// seen as it is.
+	// aliases maps CIDRs of the recipient to the CIDRs under which the advertiser sees them. A CIDR that is in
+	// seenRanges and has no entry is not translated.
 	// +optional
 	// +listType=map
 	// +listMapKey=range
 	// +kubebuilder:validation:MaxItems=64
 	Aliases []Alias `json:"aliases,omitempty"`
 
-	// seenRanges are the ranges of the reader that aliases speak of: the reader knows by it that its present ranges
-	// have been judged.
+	// seenRanges lists the CIDRs of the recipient that the advertiser has processed. The recipient uses it to check
+	// that aliases is up to date.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=49
 	SeenRanges []string `json:"seenRanges,omitempty"`
 
-	// sampleNodes are addresses of nodes of that cluster, as they are there: some gateways and some others. Nodes of the
-	// reader send probes to them, through everything that packets between nodes pass.
+	// sampleNodes lists the untranslated addresses of some of the advertiser's nodes, both gateways and others. The
+	// recipient's nodes probe them to test the whole path between nodes.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=8
 	// +kubebuilder:validation:items:MaxLength=45
 	SampleNodes []string `json:"sampleNodes,omitempty"`
 
-	// samplePods are pods on some nodes of that cluster. Gateways of the reader try whether packets get there.
+	// samplePods lists pods on some of the advertiser's nodes. The recipient's gateways probe them.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
 	SamplePods []SamplePod `json:"samplePods,omitempty"`
 
-	// takenRanges stand for other clusters there: the reader is to see that cluster under none of them. Named only while it does,
-	// since packets then cannot be told apart.
+	// takenRanges lists CIDRs that the advertiser already uses for other clusters, and that the recipient must not use
+	// as aliases for the advertiser. A CIDR is listed only while it collides with such an alias, which makes packets
+	// ambiguous.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=49
 	TakenRanges []string `json:"takenRanges,omitempty"`
 
-	// takesOthers says that the reader may name ranges of other clusters among its own, behind which its Services have pods: that
-	// cluster has room for their aliases. Those of early versions do not say so.
+	// takesOthers is true if the advertiser accepts transit CIDRs and can allocate aliases for them. Transit CIDRs
+	// belong to third clusters in which the recipient's Services have pods. Early versions of Spillway do not set it.
 	// +optional
 	TakesOthers bool `json:"takesOthers,omitempty"`
 
-	// shortcuts are asked for by that cluster where both know each other, and a third one has pods in both: these pods then reach each
-	// other directly, instead of by way of their own cluster.
+	// shortcuts lists the direct routes that the advertiser requests. If both clusters run pods of the same consumer, a
+	// shortcut lets these pods reach each other without a detour through that consumer.
 	// +optional
 	// +listType=map
 	// +listMapKey=as
 	// +kubebuilder:validation:MaxItems=64
 	Shortcuts []Shortcut `json:"shortcuts,omitempty"`
 
-	// openShortcuts are those of the reader that lead to pods in that cluster, by their as.
+	// openShortcuts lists the recipient's shortcuts that the advertiser has accepted, by their `as` CIDR.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=64
@@ -134,54 +139,59 @@ type ClusterNetwork struct {
 	OpenShortcuts []string `json:"openShortcuts,omitempty"`
 }
 
-// Shortcut is a range of the reader under which pods of one tenant reach those of the same tenant there, and what is exported to its cluster.
+// Shortcut is a direct route between two providers of the same tenant. It lets the tenant's pods in the advertiser
+// reach its pods in the recipient, and the Services that the recipient exports to the tenant's cluster.
 //
-// +kubebuilder:validation:XValidation:rule="isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength() == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family() == cidr(self.__as__).ip().family()",message="range and as must be ranges of the same size and family, for example 10.244.0.0/16 and 100.64.0.0/16"
+// +kubebuilder:validation:XValidation:rule="isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength() == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family() == cidr(self.__as__).ip().family()",message="range and as must be CIDRs of the same size and IP family, for example 10.244.0.0/16 and 100.64.0.0/16"
 type Shortcut struct {
-	// range as it is in the cluster of the reader.
+	// range is the CIDR in the recipient.
 	// +required
 	// +kubebuilder:validation:MaxLength=49
 	Range string `json:"range"`
 
-	// as these pods see it.
+	// as is the CIDR under which the tenant's pods see range.
 	// +required
 	// +kubebuilder:validation:MaxLength=49
 	As string `json:"as"`
 
-	// tenant is a digest of the range and the cluster whose pods these are. Who does not know both learns nothing from it.
+	// tenant is a hash of the CIDR and the tenant's cluster ID. It reveals nothing to a cluster that does not know
+	// both.
 	// +required
 	// +kubebuilder:validation:MaxLength=32
 	Tenant string `json:"tenant"`
 }
 
-// SamplePod is a pod of a cluster, as it is there.
+// SamplePod is a probe target. Its addresses are untranslated.
 type SamplePod struct {
-	// address of the pod.
+	// address is the IP address of the pod.
 	// +required
 	// +kubebuilder:validation:MaxLength=45
 	Address string `json:"address"`
 
-	// node is an address of its node.
+	// node is an IP address of the pod's node.
 	// +required
 	// +kubebuilder:validation:MaxLength=45
 	Node string `json:"node"`
 }
 
-// GatewaySlot is a place that one gateway of a cluster fills at a time. Its key stays when another gateway takes over.
+// GatewaySlot is a tunnel endpoint that one gateway node holds at a time. It keeps its key when another gateway takes
+// over.
 type GatewaySlot struct {
-	// publicKey is the WireGuard key of the slot, base64.
+	// publicKey is the slot's WireGuard public key, base64-encoded.
 	// +required
 	// +kubebuilder:validation:Pattern=`^[A-Za-z0-9+/]{43}=$`
 	PublicKey string `json:"publicKey"`
 
-	// endpoints, best first: HOST:PORT with an IP address or a DNS name, UDP. Empty: cannot be reached, begins itself.
+	// endpoints lists UDP addresses in order of preference, as HOST:PORT with an IP address or a DNS name. If empty,
+	// the slot accepts no inbound connections and initiates the tunnel itself.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
 	// +kubebuilder:validation:items:MaxLength=261
 	Endpoints []string `json:"endpoints,omitempty"`
 
-	// tlsEndpoints take the same packets over TLS on TCP, for where UDP is blocked. HOST:PORT, best first.
+	// tlsEndpoints lists TCP addresses in order of preference, as HOST:PORT. They carry the same packets over TLS where
+	// UDP is blocked.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
@@ -189,141 +199,146 @@ type GatewaySlot struct {
 	TLSEndpoints []string `json:"tlsEndpoints,omitempty"`
 }
 
-// RangeKind says what the addresses of a range are.
+// RangeKind specifies what the addresses of a CIDR are used for.
 type RangeKind string
 
-// The kinds of ranges.
+// Values of RangeKind.
 const (
 	RangePods  RangeKind = "Pods"
 	RangeNodes RangeKind = "Nodes"
-	// RangeAPI is the one address of the Service default/kubernetes.
+	// RangeAPI is the single address of the default/kubernetes Service.
 	RangeAPI RangeKind = "API"
 )
 
-// NetworkRange is a range of addresses in a cluster.
+// NetworkRange is a CIDR of a cluster.
 type NetworkRange struct {
-	// cidr, for example 10.244.0.0/16.
+	// cidr is the address range, for example 10.244.0.0/16.
 	// +required
 	// +kubebuilder:validation:MaxLength=49
-	// +kubebuilder:validation:XValidation:rule="isCIDR(self)",message="cidr must be a range such as 10.244.0.0/16 or fd00:1::/48"
+	// +kubebuilder:validation:XValidation:rule="isCIDR(self)",message="cidr must be a CIDR such as 10.244.0.0/16 or fd00:1::/48"
 	CIDR string `json:"cidr"`
 
-	// kind says what the addresses are.
+	// kind specifies what the addresses are used for: Pods, Nodes or API (the default/kubernetes Service).
 	// +required
 	// +kubebuilder:validation:Enum=Pods;Nodes;API
 	Kind RangeKind `json:"kind"`
 
-	// standsFor is there if the range is really one of a third cluster: a digest of both. Who does not know them learns nothing from it.
+	// standsFor is set on a transit CIDR. It is a hash of the third cluster's ID and its real CIDR, and reveals nothing
+	// to a cluster that does not know both.
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
 	StandsFor string `json:"standsFor,omitempty"`
 }
 
-// Alias maps a range to another of the same size, address by address: the host bits stay.
+// Alias maps a CIDR one-to-one to another of the same size, preserving the host bits.
 //
-// +kubebuilder:validation:XValidation:rule="isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength() == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family() == cidr(self.__as__).ip().family()",message="range and as must be ranges of the same size and family, for example 10.244.0.0/16 and 100.64.0.0/16"
+// +kubebuilder:validation:XValidation:rule="isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength() == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family() == cidr(self.__as__).ip().family()",message="range and as must be CIDRs of the same size and IP family, for example 10.244.0.0/16 and 100.64.0.0/16"
 type Alias struct {
-	// range as it is in the cluster that has it.
+	// range is the real CIDR, in the cluster that owns it.
 	// +required
 	// +kubebuilder:validation:MaxLength=49
 	Range string `json:"range"`
 
-	// as it is seen by the other cluster.
+	// as is the CIDR under which the other cluster sees range.
 	// +required
 	// +kubebuilder:validation:MaxLength=49
 	As string `json:"as"`
 }
 
-// TunnelStatus says what the peer must know of this cluster's network, and what was measured.
+// TunnelStatus describes this cluster's network to the peer, and reports the state of the tunnel.
 type TunnelStatus struct {
-	// local is what the peer must know: it belongs into spec.tunnel.remote of the peer's Peering. Written by the
-	// controller.
+	// local describes this cluster's network. It belongs in spec.tunnel.remote of the peer's Peering.
 	// +optional
 	Local *ClusterNetwork `json:"local,omitempty"`
 
-	// apiAddress is the address at which pods and nodes of this cluster reach the peer's API server through the
-	// tunnel, for example 100.127.3.9:443. Its certificate speaks for kubernetes.default.svc. Written by the controller.
+	// apiAddress is the address at which this cluster's pods and nodes reach the peer's API server through the tunnel,
+	// for example 100.127.3.9:443. The server's certificate is valid for kubernetes.default.svc.
 	// +optional
 	APIAddress string `json:"apiAddress,omitempty"`
 
-	// podSource says who tells which addresses the pods of each node have: PodCIDRs, the Nodes themselves; Calico, its BlockAffinities; Cilium, its
-	// CiliumNodes; OVN, an annotation of the Nodes; Pods, nobody but the pods. Empty: PodCIDRs. Written by the controller.
+	// podSource is where Spillway finds the pod addresses of each node. PodCIDRs: the Node's spec. Calico:
+	// BlockAffinities. Cilium: CiliumNodes. OVN: an annotation of the Node. Pods: the pods themselves. Empty means
+	// PodCIDRs.
 	// +optional
 	PodSource string `json:"podSource,omitempty"`
 
-	// openPorts is what is in force of spec.borrow.openPorts. Empty: All. Written by the controller.
+	// openPorts is the effective value of spec.borrow.openPorts. Empty means All.
 	// +optional
 	OpenPorts OpenPorts `json:"openPorts,omitempty"`
 
-	// paths are the tunnels between gateway slots, as measured by the gateway of this cluster that holds the slot.
-	// Written by gateways on a change, and at most once a minute for figures alone.
+	// paths reports the tunnel of each gateway slot, as measured by the gateway that holds the slot. A gateway updates
+	// its entry when the state changes, and at most once a minute for statistics alone.
 	// +optional
 	// +listType=map
 	// +listMapKey=slot
 	Paths []TunnelPath `json:"paths,omitempty"`
 }
 
-// OpenPorts are the ports at which a peer reaches endpoints.
+// OpenPorts specifies on which ports a peer can reach Service endpoints.
 type OpenPorts string
 
-// The values of OpenPorts.
+// Values of OpenPorts.
 const (
 	OpenPortsService OpenPorts = "Service"
 	OpenPortsAll     OpenPorts = "All"
 )
 
-// TunnelPath is the tunnel between gateway slots of the same number.
+// TunnelPath is the tunnel between the two clusters' gateway slots of the same number.
 type TunnelPath struct {
-	// slot number, from 0.
+	// slot is the number of the gateway slot, starting at 0.
 	// +required
 	Slot int32 `json:"slot"`
 
-	// node of this cluster that holds the slot.
+	// node is the node of this cluster that holds the slot.
 	// +required
 	Node string `json:"node"`
 
-	// up says that packets of the size mtu pass in both directions.
+	// up is true if packets of size mtu pass in both directions.
 	// +required
 	Up bool `json:"up"`
 
-	// reason why it is not up: NoHandshake, ProbesLost or LargePacketsLost, as in the condition TunnelUp. Empty while up.
+	// reason is why the path is down: NoHandshake, ProbesLost or LargePacketsLost, as in the TunnelUp condition. It is
+	// empty while the path is up.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Reason string `json:"reason,omitempty"`
 
-	// unreached are pods among the peer's samplePods to which no packet gets, as they are seen here.
+	// unreached lists the peer's samplePods that are unreachable, by their addresses as seen from this cluster.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
 	Unreached []string `json:"unreached,omitempty"`
 
-	// leadsOn says that the gateway leads packets of the peer on to pods in other peers. Those of early versions do not.
+	// leadsOn is true if the gateway forwards the peer's packets to pods in other peers. Early versions of Spillway do
+	// not.
 	// +optional
 	LeadsOn bool `json:"leadsOn,omitempty"`
 
-	// transport is UDP, or TLS where UDP did not pass.
+	// transport is UDP, or TLS if UDP is blocked.
 	// +optional
 	Transport string `json:"transport,omitempty"`
 
-	// endpoint of the peer in use, HOST:PORT.
+	// endpoint is the peer's address in use, as HOST:PORT.
 	// +optional
 	Endpoint string `json:"endpoint,omitempty"`
 
-	// rtt is the median round trip of the last probes.
+	// rtt is the median round-trip time of recent probes.
 	// +optional
 	RTT *metav1.Duration `json:"rtt,omitempty"`
 
-	// lossPercent of the last 100 probes.
+	// lossPercent is the percentage of the last 100 probes that were lost.
 	// +optional
 	LossPercent int32 `json:"lossPercent,omitempty"`
 
-	// mtu is the largest packet that passes inside the tunnel, bytes.
+	// mtu is the size of the largest packet that fits through the tunnel, in bytes.
 	// +optional
 	MTU int32 `json:"mtu,omitempty"`
 
-	// receivedBytes and sentBytes since the gateway took the slot.
+	// receivedBytes is the number of bytes received since the gateway acquired the slot.
 	// +optional
 	ReceivedBytes int64 `json:"receivedBytes,omitempty"`
+
+	// sentBytes is the number of bytes sent since the gateway acquired the slot.
 	// +optional
 	SentBytes int64 `json:"sentBytes,omitempty"`
 

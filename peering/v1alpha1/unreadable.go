@@ -9,18 +9,18 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ConditionReadable of an OffloadPolicy, a Migration or a Peering is there only while a field of the object cannot be read, and is False
-// then (FieldsUnreadable): the message names each such field and says what can stand there.
+// ConditionReadable of an OffloadPolicy, Migration or Peering is present, and False, only while a field of the object
+// cannot be parsed. The message names each such field and the values it accepts.
 const ConditionReadable = "Readable"
 
-// ReasonFieldsUnreadable is the reason of ConditionReadable, and of the Event that tells of it.
+// ReasonFieldsUnreadable is the reason of ConditionReadable and of the corresponding Event.
 const ReasonFieldsUnreadable = "FieldsUnreadable"
 
-// annotationUnreadable is in memory only, on objects that were read without some of their fields. API servers take no annotation of such
-// a name, so that nobody can write back an object that is not whole.
-const annotationUnreadable = "spillway.dev/not whole, mend it first"
+// annotationUnreadable exists only in memory, on objects that were decoded without some of their fields. The key is
+// deliberately invalid, so that the API server rejects an update that would drop those fields.
+const annotationUnreadable = "spillway.dev/has unreadable fields, fix them first"
 
-// SetUnreadable notes on an object which of its fields were left out, by path, and why.
+// SetUnreadable records on o the fields that were dropped during decoding, as a map from field path to reason.
 func SetUnreadable(o metav1.Object, fields map[string]string) error {
 	text, err := json.Marshal(fields)
 	if err != nil {
@@ -35,8 +35,8 @@ func SetUnreadable(o metav1.Object, fields map[string]string) error {
 	return nil
 }
 
-// Unreadable says which fields of an object, at or below a path such as spec.podSelector, were left out since they cannot be read, and
-// why; empty when none was. The empty path means the whole object.
+// Unreadable describes the fields of o at or below path, such as spec.podSelector, that were dropped during decoding.
+// It returns "" if there are none. An empty path means the whole object.
 func Unreadable(o metav1.Object, path string) string {
 	text, ok := o.GetAnnotations()[annotationUnreadable]
 	if !ok {
@@ -44,7 +44,7 @@ func Unreadable(o metav1.Object, path string) string {
 	}
 	fields := map[string]string{}
 	if json.Unmarshal([]byte(text), &fields) != nil {
-		return "" // nobody but SetUnreadable can have written it
+		return "" // unreachable: only SetUnreadable writes the annotation
 	}
 	var out []string
 	for _, field := range slices.Sorted(maps.Keys(fields)) {

@@ -1,5 +1,30 @@
 package v1alpha1
 
+// Condition types of pods.
+const (
+	// PodConditionOffloaded is present, and False, only while the peer does not run a pod that is bound to its virtual
+	// node. The message gives the cause.
+	PodConditionOffloaded = "spillway.dev/Offloaded"
+
+	// ConditionReadyAtHome is the readiness gate of a twin whose original has readiness gates. The provider sets it
+	// from AnnotationReadyAtHome.
+	ConditionReadyAtHome = "spillway.dev/ReadyAtHome"
+)
+
+// Condition types of ServiceExports and ServiceImports.
+const (
+	// ConditionPublished of a ServiceExport reports the state of the DNSEndpoint for AnnotationDNSName.
+	ConditionPublished = "spillway.dev/Published"
+
+	// ConditionExportEffective of a ServiceExport is present, and False, only while a setting of the export or of its
+	// Service has no effect. Its reason is a comma-separated list of the reasons of the corresponding Events.
+	ConditionExportEffective = "spillway.dev/Effective"
+
+	// ConditionExportComplete of a ServiceImport is present, and False, only while it omits endpoints because an export
+	// exceeds the size limit.
+	ConditionExportComplete = "spillway.dev/Complete"
+)
+
 // ConditionExportPeerPrefix, followed by the name of a Peering, is the type of a ServiceExport condition that reports
 // whether that peer has the export. There is one for each peer that the export is addressed to. The Ready condition
 // summarizes them.

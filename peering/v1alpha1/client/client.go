@@ -1,12 +1,10 @@
-// Package client reads and writes the kinds of peering/v1alpha1 over the Kubernetes API.
-//
-// It knows how to reach the API server, and nothing of what the objects mean:
+// Package client provides typed clients for the kinds in peering/v1alpha1:
 //
 //	peerings, err := client.New(config)
 //	peering, err := peerings.Get(ctx, "cloud", metav1.GetOptions{})
 //
-// An object with a field that cannot be read, such as a time of 1d, comes without that field, and v1alpha1.Unreadable names it. It is one
-// object's trouble: the others of a list, or of a watch, come whole.
+// If a field cannot be parsed, such as the duration "1d", the object is returned without that field, and
+// v1alpha1.Unreadable reports it. The other objects of a list or watch are not affected.
 package client
 
 import (
@@ -50,7 +48,7 @@ func New(config *rest.Config) (Peerings, error) {
 	), nil
 }
 
-// newREST returns a client that knows the kinds of v1alpha1, and their scheme.
+// newREST returns a REST client for the v1alpha1 group version, and its scheme.
 func newREST(config *rest.Config) (rest.Interface, *runtime.Scheme, error) {
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
@@ -61,10 +59,10 @@ func newREST(config *rest.Config) (rest.Interface, *runtime.Scheme, error) {
 	config.APIPath = "/apis"
 	config.ContentType = runtime.ContentTypeJSON // custom resources have no protobuf form
 	config.AcceptContentTypes = runtime.ContentTypeJSON
-	config.NegotiatedSerializer = codec{serializer.NewCodecFactory(scheme).WithoutConversion(), scheme}
+	config.NegotiatedSerializer = lenientCodec{serializer.NewCodecFactory(scheme).WithoutConversion(), scheme}
 	restClient, err := rest.RESTClientFor(config)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make client for %s: %w", config.Host, err)
+		return nil, nil, fmt.Errorf("create client for %s: %w", config.Host, err)
 	}
 	return restClient, scheme, nil
 }

@@ -13,35 +13,36 @@ import (
 
 const (
 	propertyGroup = "about.k8s.io"
-	// propertyOfID is the property that names a cluster within its cluster set (KEP-2149).
-	propertyOfID = "cluster.clusterset.k8s.io"
+	// clusterIDProperty is the ClusterProperty that identifies a cluster within its cluster set (KEP-2149).
+	clusterIDProperty = "cluster.clusterset.k8s.io"
 )
 
-// ClusterID reads the id of the cluster behind client: its ClusterProperty where one is set, else the UID of the
-// namespace kube-system. Errors are those of the API server. Who may not read a property that is there gets no id, since it would be
-// another than others have.
+// ClusterID returns the cluster's ID: its ClusterProperty if that is set, otherwise the UID of the kube-system
+// namespace. It fails if reading the property is forbidden, because a fallback could differ from the ID that other
+// clients see. Errors wrap those of the API server.
 func ClusterID(ctx context.Context, client kubernetes.Interface) (string, error) {
 	id, err := propertyID(ctx, client)
 	if err != nil {
-		return "", fmt.Errorf("read the ClusterProperty %s: %w", propertyOfID, err)
+		return "", fmt.Errorf("read the ClusterProperty %s: %w", clusterIDProperty, err)
 	}
 	if id != "" {
 		return id, nil
 	}
-	return systemUID(ctx, client)
+	return kubeSystemUID(ctx, client)
 }
 
-// OwnID is the id by which a cluster's own controller goes. One that was installed without the right to read a ClusterProperty is known to its
-// peers by the UID of kube-system, and stays so.
+// OwnID returns the ID that a cluster's controller uses. Unlike ClusterID, it falls back to the UID of kube-system if
+// reading the ClusterProperty is forbidden: a controller installed without that permission is known to its peers by the
+// UID.
 func OwnID(ctx context.Context, client kubernetes.Interface) (string, error) {
 	id, err := ClusterID(ctx, client)
 	if apierrors.IsForbidden(err) {
-		return systemUID(ctx, client)
+		return kubeSystemUID(ctx, client)
 	}
 	return id, err
 }
 
-func systemUID(ctx context.Context, client kubernetes.Interface) (string, error) {
+func kubeSystemUID(ctx context.Context, client kubernetes.Interface) (string, error) {
 	system, err := client.CoreV1().Namespaces().Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{})
 	if err != nil {
 		return "", fmt.Errorf("read the namespace %s: %w", metav1.NamespaceSystem, err)
@@ -49,7 +50,7 @@ func systemUID(ctx context.Context, client kubernetes.Interface) (string, error)
 	return string(system.UID), nil
 }
 
-// propertyID is empty where the API is not served, or the property not set.
+// propertyID returns the value of the ClusterProperty, or "" if the API is not served or the property is not set.
 func propertyID(ctx context.Context, client kubernetes.Interface) (string, error) {
 	read := func(path string, into any) error {
 		data, err := client.Discovery().RESTClient().Get().AbsPath(path).SetHeader("Accept", runtime.ContentTypeJSON).Do(ctx).Raw()
@@ -66,6 +67,6 @@ func propertyID(ctx context.Context, client kubernetes.Interface) (string, error
 		return "", err
 	}
 	var property struct{ Spec struct{ Value string } }
-	err := read("/apis/"+group.PreferredVersion.GroupVersion+"/clusterproperties/"+propertyOfID, &property)
+	err := read("/apis/"+group.PreferredVersion.GroupVersion+"/clusterproperties/"+clusterIDProperty, &property)
 	return property.Spec.Value, err
 }

@@ -13,82 +13,82 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// codec reads each object by itself: one with a field that cannot be read comes without that field, and v1alpha1.Unreadable says so. The
-// codec of a scheme gives up the whole list, and ends the watch, in which such an object is.
-type codec struct {
+// lenientCodec drops the fields of an object that cannot be parsed, and records them for v1alpha1.Unreadable. With the
+// default codec, one such object would fail the whole list and end the watch.
+type lenientCodec struct {
 	runtime.NegotiatedSerializer
 	scheme *runtime.Scheme
 }
 
-// DecoderToVersion is what clients decode answers and the objects of watch events with.
-func (c codec) DecoderToVersion(d runtime.Decoder, version runtime.GroupVersioner) runtime.Decoder {
-	return decoder{c.NegotiatedSerializer.DecoderToVersion(d, version), c.scheme}
+// DecoderToVersion returns the decoder for responses and for the objects of watch events.
+func (c lenientCodec) DecoderToVersion(d runtime.Decoder, version runtime.GroupVersioner) runtime.Decoder {
+	return lenientDecoder{c.NegotiatedSerializer.DecoderToVersion(d, version), c.scheme}
 }
 
-type decoder struct {
+type lenientDecoder struct {
 	runtime.Decoder
 	scheme *runtime.Scheme
 }
 
-// Decode looks at fields only after the object could not be read as a whole, which is rare.
-func (d decoder) Decode(data []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
+// Decode inspects individual fields only if normal decoding fails, which is rare.
+func (d lenientDecoder) Decode(data []byte, defaults *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
 	object, kind, err := d.Decoder.Decode(data, defaults, into)
 	if err == nil || kind == nil || kind.GroupVersion() != v1alpha1.GroupVersion {
 		return object, kind, err
 	}
-	example, unknown := d.scheme.New(*kind)
-	if unknown != nil {
+	prototype, schemeErr := d.scheme.New(*kind)
+	if schemeErr != nil {
 		return object, kind, err
 	}
-	rest, unfit := withoutUnreadable(data, reflect.TypeOf(example).Elem())
-	if unfit != nil {
+	pruned, pruneErr := pruneUnreadable(data, reflect.TypeOf(prototype).Elem())
+	if pruneErr != nil {
 		return object, kind, err
 	}
 	if into != nil {
-		reflect.ValueOf(into).Elem().SetZero() // the first try has left something there
+		reflect.ValueOf(into).Elem().SetZero() // discard the partial result of the first attempt
 	}
-	return d.Decoder.Decode(rest, defaults, into)
+	return d.Decoder.Decode(pruned, defaults, into)
 }
 
-// withoutUnreadable returns the JSON of an object, or of a list of objects, of a type without the fields that cannot be read. They are
-// noted on each object.
-func withoutUnreadable(data []byte, t reflect.Type) ([]byte, error) {
-	var whole map[string]any
-	numbers := json.NewDecoder(bytes.NewReader(data))
-	numbers.UseNumber()
-	if err := numbers.Decode(&whole); err != nil {
+// pruneUnreadable removes the fields that cannot be parsed from the JSON of an object or list of type t, and records
+// them on each object.
+func pruneUnreadable(data []byte, t reflect.Type) ([]byte, error) {
+	var root map[string]any
+	jsonDecoder := json.NewDecoder(bytes.NewReader(data))
+	jsonDecoder.UseNumber()
+	if err := jsonDecoder.Decode(&root); err != nil {
 		return nil, err
 	}
-	objects, each := []any{whole}, t
+	objects, itemType := []any{root}, t
 	if items, isList := t.FieldByName("Items"); isList {
-		objects, _ = whole["items"].([]any)
-		each = items.Type.Elem()
+		objects, _ = root["items"].([]any)
+		itemType = items.Type.Elem()
 	}
 	for _, object := range objects {
-		if err := clean(object, each); err != nil {
+		if err := pruneObject(object, itemType); err != nil {
 			return nil, err
 		}
 	}
-	return json.Marshal(whole)
+	return json.Marshal(root)
 }
 
-// clean takes out of an object what cannot be read, and notes it there.
-func clean(object any, t reflect.Type) error {
+// pruneObject removes the fields that cannot be parsed from one object, and records them in its annotations.
+func pruneObject(object any, t reflect.Type) error {
 	fields, ok := object.(map[string]any)
 	if !ok {
-		return fmt.Errorf("%T is no object", object)
+		return fmt.Errorf("%T is not an object", object)
 	}
-	left := leftOut{}
-	left.ofStruct(fields, t, "")
-	if len(left) == 0 {
+	dropped := droppedFields{}
+	dropped.pruneStruct(fields, t, "")
+	if len(dropped) == 0 {
 		return nil
 	}
 	metadata, ok := fields["metadata"].(map[string]any)
 	if !ok {
-		return fmt.Errorf("an object without metadata")
+		return fmt.Errorf("object has no metadata")
 	}
-	var note metav1.ObjectMeta
-	if err := v1alpha1.SetUnreadable(&note, left); err != nil {
+	var marker metav1.ObjectMeta
+	if err := v1alpha1.SetUnreadable(&marker, dropped); err != nil {
 		return err
 	}
 	annotations, ok := metadata["annotations"].(map[string]any)
@@ -96,7 +96,7 @@ func clean(object any, t reflect.Type) error {
 		annotations = map[string]any{}
 		metadata["annotations"] = annotations
 	}
-	for key, value := range note.Annotations {
+	for key, value := range marker.Annotations {
 		annotations[key] = value
 	}
 	return nil

@@ -13,8 +13,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Migrations reads and writes the Migrations of a namespace; of all, to list and watch, when it was made for the empty name.
-// Errors are those of the API server. Safe for concurrent use.
+// Migrations reads and writes the Migrations of one namespace. A client for metav1.NamespaceAll can list and watch all
+// of them. Errors are those of the API server. Safe for concurrent use.
 type Migrations interface {
 	Create(ctx context.Context, migration *v1alpha1.Migration, opts metav1.CreateOptions) (*v1alpha1.Migration, error)
 	Delete(ctx context.Context, name string, opts metav1.DeleteOptions) error
@@ -24,8 +24,7 @@ type Migrations interface {
 	Patch(ctx context.Context, name string, pt types.PatchType, data []byte, opts metav1.PatchOptions, subresources ...string) (*v1alpha1.Migration, error)
 }
 
-// NewMigrations returns a function that gives the client of a namespace, in the cluster that config points at. The config is
-// copied, not kept.
+// NewMigrations returns a function that returns the client for a namespace. The config is copied.
 func NewMigrations(config *rest.Config) (func(namespace string) Migrations, error) {
 	restClient, scheme, err := newREST(config)
 	if err != nil {

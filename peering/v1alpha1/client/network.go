@@ -8,8 +8,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// NetworkPatch is the merge patch that makes network all that p knows of its peer's, and accepted the ranges that it takes as they are, if p is
-// still as it was seen. What is nil stays.
+// NetworkPatch returns a merge patch that replaces spec.tunnel.remote with network and spec.tunnel.acceptedRanges with
+// accepted. A nil argument leaves its field unchanged. The patch applies only to p's resource version.
 func NetworkPatch(p *v1alpha1.Peering, network *v1alpha1.ClusterNetwork, accepted []string) ([]byte, error) {
 	tunnel := map[string]any{}
 	if network != nil {
@@ -17,16 +17,16 @@ func NetworkPatch(p *v1alpha1.Peering, network *v1alpha1.ClusterNetwork, accepte
 		if err != nil {
 			return nil, err
 		}
-		// What the peer no longer says has to go, and not to stay as it was.
-		whole := map[string]any{}
+		// Set omitted fields to null, or the merge patch would keep their old values.
+		remote := map[string]any{}
 		for field := range reflect.TypeFor[v1alpha1.ClusterNetwork]().Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			whole[name] = nil
+			remote[name] = nil
 		}
-		if err := json.Unmarshal(data, &whole); err != nil {
+		if err := json.Unmarshal(data, &remote); err != nil {
 			return nil, err
 		}
-		tunnel["remote"] = whole
+		tunnel["remote"] = remote
 	}
 	if accepted != nil {
 		tunnel["acceptedRanges"] = accepted

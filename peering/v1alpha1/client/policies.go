@@ -13,8 +13,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Policies reads and writes the OffloadPolicies of a namespace; of all, to list and watch, when it was made for the empty name.
-// Errors are those of the API server. Safe for concurrent use.
+// Policies reads and writes the OffloadPolicies of one namespace. A client for metav1.NamespaceAll can list and watch
+// all of them. Errors are those of the API server. Safe for concurrent use.
 type Policies interface {
 	Create(ctx context.Context, policy *v1alpha1.OffloadPolicy, opts metav1.CreateOptions) (*v1alpha1.OffloadPolicy, error)
 	Update(ctx context.Context, policy *v1alpha1.OffloadPolicy, opts metav1.UpdateOptions) (*v1alpha1.OffloadPolicy, error)
@@ -25,8 +25,7 @@ type Policies interface {
 	Patch(ctx context.Context, name string, pt types.PatchType, data []byte, opts metav1.PatchOptions, subresources ...string) (*v1alpha1.OffloadPolicy, error)
 }
 
-// NewPolicies returns a function that gives the client of a namespace, in the cluster that config points at. The config is
-// copied, not kept.
+// NewPolicies returns a function that returns the client for a namespace. The config is copied.
 func NewPolicies(config *rest.Config) (func(namespace string) Policies, error) {
 	restClient, scheme, err := newREST(config)
 	if err != nil {

@@ -42,10 +42,12 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          Migration moves workloads of its namespace to a peer, or home, in steps. Each step moves its share of every workload,
-          waits for the gate, and then goes on, stops or rolls back. While a Migration exists, it decides where new pods of its
-          workloads go, also after it has completed. If you delete it, existing pods stay where they are, and OffloadPolicies
-          decide about new ones. If two Migrations name one workload, the newer one counts.
+          Migration moves workloads in its namespace to a peer, or back home, in steps. Each step moves a percentage of every
+          workload and waits for the gate. The Migration then continues, pauses or rolls back.
+
+          As long as a Migration exists, even after it has completed, it decides where new pods of its workloads run. If you
+          delete it, existing pods stay where they are and OffloadPolicies apply to new ones. If two Migrations name the same
+          workload, the newer one takes precedence.
         properties:
           apiVersion:
             description: |-
@@ -65,39 +67,39 @@ spec:
           metadata:
             type: object
           spec:
-            description: spec is the wanted state.
+            description: spec is the desired state of the migration.
             properties:
               allowUnreachable:
                 description: |-
-                  allowUnreachable lets the Migration begin although its pods would lose traffic in the peer: that of a cloud load
-                  balancer that targets pod IPs, or that which Cilium allows by pod labels. It does not restart a refused Migration.
-                  Default false.
+                  allowUnreachable lets the Migration start even if its pods would lose traffic in the peer: traffic from a cloud
+                  load balancer that targets pod IPs, or traffic that Cilium allows by pod labels. Setting it does not restart a
+                  refused Migration. Defaults to false.
                 type: boolean
               gate:
-                description: gate must hold after each step, before the next one begins
-                  or the Migration completes.
+                description: gate specifies the checks that must pass after each step,
+                  including the last.
                 properties:
                   http:
-                    description: http asks a URL during the soak time.
+                    description: http probes a URL during the soak period.
                     properties:
                       maxErrorPercent:
-                        description: maxErrorPercent is how many percent of the requests
-                          may fail. Default 1.
+                        description: maxErrorPercent is the percentage of requests
+                          that may fail, 0 to 100. Defaults to 1.
                         format: int32
                         maximum: 100
                         minimum: 0
                         type: integer
                       maxP99:
-                        description: 'maxP99 is how long 99 percent of the requests
-                          may take at most. Default: no limit.'
+                        description: maxP99 is the maximum 99th percentile of the
+                          request latency. Defaults to no limit.
                         type: string
                         x-kubernetes-validations:
-                        - message: maxP99 is a time such as 300ms, 2s or 1m, and not
-                            negative
+                        - message: maxP99 must be a duration such as 300ms, 2s or
+                            1m, and not negative
                           rule: self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$')
                             && duration(self) >= duration('0s')
                       url:
-                        description: url to ask.
+                        description: url is the http or https URL to probe.
                         maxLength: 2048
                         pattern: ^https?://.+
                         type: string
@@ -105,10 +107,12 @@ spec:
                     - url
                     type: object
                   job:
-                    description: job runs after the soak time, and must succeed.
+                    description: job runs a Job after the soak period. The Job must
+                      succeed.
                     properties:
                       fromCronJob:
-                        description: fromCronJob is its name.
+                        description: fromCronJob is the name of a CronJob in the Migration's
+                          namespace. It may be suspended.
                         maxLength: 52
                         minLength: 1
                         type: string
@@ -116,25 +120,26 @@ spec:
                     - fromCronJob
                     type: object
                   prometheus:
-                    description: prometheus asks a Prometheus API after the soak time.
+                    description: prometheus evaluates a query after the soak period.
                     properties:
                       max:
-                        description: max is the largest allowed result, a decimal
-                          number.
+                        description: max is the highest result that passes, as a decimal
+                          number. Defaults to no limit.
                         pattern: ^-?[0-9]+(\.[0-9]+)?$
                         type: string
                       min:
-                        description: min is the smallest allowed result, a decimal
-                          number.
+                        description: min is the lowest result that passes, as a decimal
+                          number. Defaults to no limit.
                         pattern: ^-?[0-9]+(\.[0-9]+)?$
                         type: string
                       query:
-                        description: query in PromQL.
+                        description: query is a PromQL expression.
                         maxLength: 4096
                         minLength: 1
                         type: string
                       url:
-                        description: url of the server, without /api/v1.
+                        description: url is the base URL of the Prometheus server,
+                          without /api/v1.
                         maxLength: 2048
                         pattern: ^https?://.+
                         type: string
@@ -143,54 +148,57 @@ spec:
                     - url
                     type: object
                     x-kubernetes-validations:
-                    - message: say min or max
+                    - message: set min, max or both
                       rule: has(self.min) || has(self.max)
                   soak:
-                    description: soak is how long all pods of the step must be Ready
-                      without a break. Default 10s.
+                    description: soak is how long all pods of the step must stay Ready
+                      without interruption. Defaults to 10s.
                     type: string
                     x-kubernetes-validations:
-                    - message: soak is a time such as 30s, 10m or 1h30m, and not negative
+                    - message: soak must be a duration such as 30s, 10m or 1h30m,
+                        and not negative
                       rule: self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$')
                         && duration(self) >= duration('0s')
                 type: object
               maxConcurrent:
-                description: 'maxConcurrent is how many pods of one workload may move
-                  at the same time. Default: a quarter of them.'
+                description: |-
+                  maxConcurrent is the maximum number of pods of one workload that move at the same time. At least 1. Defaults to a
+                  quarter of its pods.
                 format: int32
                 minimum: 1
                 type: integer
               onFailure:
                 default: Rollback
                 description: |-
-                  onFailure says what happens if a step or its gate fails. Rollback: everything goes back. Pause: everything stays,
-                  until you set paused or rollback. Default Rollback.
+                  onFailure specifies what happens when a step or its gate fails. Rollback: move all pods back. Pause: leave the
+                  pods where they are until you change the spec. Defaults to Rollback.
                 enum:
                 - Rollback
                 - Pause
                 type: string
               paused:
                 description: |-
-                  paused stops the Migration where it is: pods that are already moving arrive, and no others leave. If a Migration
-                  has paused itself, set this to true and to false again to repeat the step.
+                  paused suspends the Migration: pods that are already moving finish, and no others start to move. To retry a step
+                  after the Migration has paused itself, set paused to true and back to false. Defaults to false.
                 type: boolean
               rollback:
-                description: 'rollback moves everything back to where it was. You
-                  cannot undo it: create another Migration.'
+                description: |-
+                  rollback moves all pods back to where they were. It cannot be unset; create another Migration instead. Defaults
+                  to false.
                 type: boolean
               stepTimeout:
-                description: stepTimeout is how long a step may take without another
-                  pod becoming Ready. Default 10m.
+                description: stepTimeout is how long a step may go without another
+                  pod becoming Ready before it fails. Defaults to 10m.
                 type: string
                 x-kubernetes-validations:
-                - message: stepTimeout is a time such as 30s, 10m or 1h30m, and not
-                    negative
+                - message: stepTimeout must be a duration such as 30s, 10m or 1h30m,
+                    and not negative
                   rule: self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$')
                     && duration(self) >= duration('0s')
               steps:
                 description: |-
-                  steps are the percentages of each workload's pods that have moved after each step. They rise to 100. Default:
-                  100.
+                  steps lists, for each step, the percentage of every workload's pods that is at the destination afterwards. The
+                  values must increase and end at 100. Defaults to [100].
                 items:
                   format: int32
                   maximum: 100
@@ -201,14 +209,15 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
-                - message: steps rise to 100, for example [10, 50, 100]
+                - message: steps must increase and end at 100, for example [10, 50,
+                    100]
                   rule: self[self.size()-1] == 100 && self.isSorted() && self.all(i,
                     self.exists_one(j, j == i))
               to:
-                description: to is the destination.
+                description: to is the destination. Immutable.
                 properties:
                   home:
-                    description: home is this cluster.
+                    description: home selects this cluster.
                     type: boolean
                   peer:
                     description: peer is the name of a Peering.
@@ -217,28 +226,28 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'give peer, or home: true'
+                - message: set exactly one of peer and home
                   rule: has(self.peer) != (has(self.home) && self.home)
               workloads:
-                description: workloads to move.
+                description: workloads selects the workloads to move. Immutable.
                 properties:
                   all:
-                    description: all workloads of the namespace.
+                    description: all selects every workload in the namespace.
                     type: boolean
                   names:
-                    description: names of workloads.
+                    description: names selects workloads by kind and name.
                     items:
-                      description: WorkloadName names a workload.
+                      description: WorkloadName identifies a workload in a namespace.
                       properties:
                         kind:
-                          description: kind of it.
+                          description: kind is the kind of the workload.
                           enum:
                           - Deployment
                           - StatefulSet
                           - CronJob
                           type: string
                         name:
-                          description: name of it.
+                          description: name is the name of the workload.
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -298,7 +307,7 @@ spec:
                     x-kubernetes-map-type: atomic
                 type: object
                 x-kubernetes-validations:
-                - message: 'give names, or selector, or all: true'
+                - message: set exactly one of names, selector and all
                   rule: '(has(self.names) ? 1 : 0) + (has(self.selector) ? 1 : 0)
                     + (has(self.all) && self.all ? 1 : 0) == 1'
             required:
@@ -306,26 +315,26 @@ spec:
             - workloads
             type: object
             x-kubernetes-validations:
-            - message: 'what is moved and where to cannot be changed: make another
-                Migration'
+            - message: 'workloads and to are immutable: create another Migration'
               rule: self.workloads == oldSelf.workloads && self.to == oldSelf.to
-            - message: 'a rollback cannot be taken back: make another Migration'
+            - message: 'rollback cannot be unset: create another Migration'
               rule: '!(has(oldSelf.rollback) && oldSelf.rollback) || (has(self.rollback)
                 && self.rollback)'
           status:
             default:
               observedGeneration: -1
-            description: status is the last known state. Only the controller writes
-              it.
+            description: status is the observed state of the migration. Read-only.
             properties:
               completionTime:
-                description: completionTime is when it ended.
+                description: completionTime is when the Migration reached a final
+                  phase.
                 format: date-time
                 type: string
               conditions:
                 description: |-
-                  conditions are Ready, Completed, Progressing and GateHolds. Readable is there while a field of the Migration cannot be read.
-                  Reachable is present, and False, while a load balancer or a network policy cuts off its pods in the peer.
+                  conditions are Ready, Completed, Progressing and GateHolds. Two more are present only while they are False:
+                  Readable, if a field cannot be parsed, and Reachable, if a load balancer or a network policy cuts off the pods in
+                  the peer.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -389,8 +398,8 @@ spec:
                   step, for clients that show phase and step themselves.
                 type: string
               message:
-                description: message says what the Migration does or waits for, or
-                  why it ended.
+                description: message describes what the Migration is doing or waiting
+                  for, or why it ended.
                 type: string
               mostMoved:
                 description: mostMoved is the highest number of Ready pods that the
@@ -398,83 +407,88 @@ spec:
                 format: int32
                 type: integer
               moved:
-                description: 'moved is how many pods run at the destination, of how
-                  many, for people: "5/10".'
+                description: 'moved is the number of pods at the destination and the
+                  total, for display: "5/10".'
                 type: string
               observedGeneration:
                 description: observedGeneration is the generation of the spec that
-                  this status is about.
+                  this status is based on.
                 format: int64
                 type: integer
               phase:
-                description: phase is where it stands.
+                description: phase is Pending, Moving, Gating, Paused, RollingBack,
+                  Refused, RolledBack or Completed.
                 type: string
               progressTime:
-                description: progressTime is when there were more Ready pods at the
-                  destination than ever in this step. stepTimeout counts from then.
+                description: |-
+                  progressTime is when mostMoved last increased. stepTimeout is measured from this time or from stepTime, whichever
+                  is later.
                 format: date-time
                 type: string
               readyTime:
-                description: readyTime is since when all pods of this step have been
-                  Ready; empty while they are not.
+                description: readyTime is when all pods of this step became Ready.
+                  It is unset while any of them is not.
                 format: date-time
                 type: string
               share:
-                description: share is the part of each workload's pods, in percent,
-                  that belongs at the destination now. New pods are divided by it.
+                description: |-
+                  share is the percentage of each workload's pods that should currently run at the destination. New pods are placed
+                  accordingly.
                 format: int32
                 type: integer
               startTime:
-                description: startTime is when it began.
+                description: startTime is when the Migration started.
                 format: date-time
                 type: string
               step:
-                description: step is the number of the step that is being done, from
-                  1.
+                description: step is the number of the current step, starting at 1.
                 format: int32
                 type: integer
               stepTime:
-                description: stepTime is when this step began.
+                description: stepTime is when the current step started.
                 format: date-time
                 type: string
               to:
-                description: to is the peer, or home.
+                description: to is the name of the destination peer, or "home".
                 type: string
               unpeered:
-                description: unpeered are peers of this Migration that you have un-peered.
-                  New pods go where their OffloadPolicy says instead.
+                description: |-
+                  unpeered lists the peers of this Migration that this cluster no longer borrows from. New pods that would go there
+                  follow their OffloadPolicy instead.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: set
               workloads:
-                description: workloads that are moved, found when it began.
+                description: workloads lists the workloads that were selected when
+                  the Migration started.
                 items:
                   description: MigratedWorkload is a workload that a Migration moves.
                   properties:
                     from:
-                      description: 'from is where its pods were when it began: a peer,
-                        or empty for home. A rollback takes them there.'
+                      description: |-
+                        from is the peer where the workload's pods ran when the Migration started, or empty for home. A rollback moves
+                        them back there.
                       type: string
                     kind:
-                      description: kind of it.
+                      description: kind is the kind of the workload.
                       enum:
                       - Deployment
                       - StatefulSet
                       - CronJob
                       type: string
                     moved:
-                      description: moved is how many of its pods run at the destination,
-                        Ready.
+                      description: moved is the number of its pods that are Ready
+                        at the destination.
                       format: int32
                       type: integer
                     name:
-                      description: name of it.
+                      description: name is the name of the workload.
                       maxLength: 253
                       minLength: 1
                       type: string
                     replicas:
-                      description: replicas it has.
+                      description: replicas is the workload's desired number of pods.
                       format: int32
                       type: integer
                   required:

@@ -45,11 +45,12 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          OffloadPolicy says which pods of its namespace run in peers, in which, and how. It opens the namespace for offloading, as
-          the label spillway.dev/offload=enabled does; the value disabled of that label closes the namespace whatever policies say.
+          OffloadPolicy specifies which pods of its namespace run in peers, in which peers, and how. It enables offloading for
+          the namespace, like the label spillway.dev/offload=enabled. The label values disabled and services override all
+          policies.
 
-          The policies of a namespace are read in the order of their names: the first whose podSelector selects a pod governs it.
-          A pod that none selects is governed by the namespace's label alone.
+          The policies of a namespace are evaluated in name order, and the first whose podSelector matches a pod applies to it.
+          For a pod that matches none, only the namespace's label applies.
         properties:
           apiVersion:
             description: |-
@@ -69,37 +70,39 @@ spec:
           metadata:
             type: object
           spec:
-            description: spec is the wanted state.
+            description: spec is the desired state of the policy.
             properties:
               burst:
-                description: 'burst says when pods overflow and when they come home,
-                  with when: Burst. Empty: by the defaults of its fields.'
+                description: |-
+                  burst specifies when pods overflow to peers and when they return. It requires when: Burst. If unset, the defaults
+                  of its fields apply.
                 properties:
                   after:
                     description: |-
                       after is how long a pod must be unschedulable at home before it overflows, and how long it waits for one peer
-                      before the next one is tried. Default 10s.
+                      before the next is tried. Defaults to 10s.
                     type: string
                     x-kubernetes-validations:
-                    - message: after is a time such as 30s, 10m or 1h30m, and not
-                        negative
+                    - message: after must be a duration such as 30s, 10m or 1h30m,
+                        and not negative
                       rule: self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$')
                         && duration(self) >= duration('0s')
                   autoscalerWait:
-                    description: autoscalerWait is how long Spillway or the autoscaler
-                      waits for the other. Default 2m.
+                    description: |-
+                      autoscalerWait is how long Spillway waits for the autoscaler (First), or the autoscaler for Spillway (Last).
+                      Defaults to 2m.
                     type: string
                     x-kubernetes-validations:
-                    - message: autoscalerWait is a time such as 30s, 10m or 1h30m,
-                        and not negative
+                    - message: autoscalerWait must be a duration such as 30s, 10m
+                        or 1h30m, and not negative
                       rule: self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$')
                         && duration(self) >= duration('0s')
                   choose:
                     default: InOrder
                     description: |-
-                      choose says which peer a pod overflows to, among those with room for it. InOrder: the first of spec.peers. Weighted: in
-                      proportion to their weights. Cheapest: the one with the lowest label spillway.dev/price; one without comes last.
-                      Default InOrder.
+                      choose selects one of the peers that have capacity for a pod. InOrder: the first in spec.peers. Weighted: in
+                      proportion to their weights. Cheapest: the one with the lowest spillway.dev/price label; peers without the label
+                      come last. Defaults to InOrder.
                     enum:
                     - InOrder
                     - Weighted
@@ -108,47 +111,49 @@ spec:
                   clusterAutoscaler:
                     default: None
                     description: |-
-                      clusterAutoscaler says who goes first if a cluster autoscaler adds nodes at home. None: there is none, or it does
-                      not matter. First: a pod overflows only if the autoscaler says that it adds no node (Event NotTriggerScaleUp), or
-                      after autoscalerWait. Last: new pods wait at a scheduling gate until Spillway knows whether home has room, and go to a
-                      peer otherwise, so that nodes are added only for pods that find no room in peers; they wait also while Spillway is not
-                      running. Those for home ask the autoscaler to wait for autoscalerWait, in case there is less room (annotation
-                      cluster-autoscaler.kubernetes.io/pod-scale-up-delay). Default None.
+                      clusterAutoscaler specifies whether a cluster autoscaler at home acts before or after Spillway. None: there is no
+                      coordination. First: a pod overflows only after the autoscaler declines to add a node (Event NotTriggerScaleUp),
+                      or after autoscalerWait. Last: nodes are added only for pods that fit in no peer. New pods then wait at a
+                      scheduling gate, even while Spillway is down, and go to a peer if home is full. Pods that stay at home ask the
+                      autoscaler to wait for autoscalerWait, in case they do not fit after all (annotation
+                      cluster-autoscaler.kubernetes.io/pod-scale-up-delay). Defaults to None.
                     enum:
                     - None
                     - First
                     - Last
                     type: string
                   comeHome:
-                    description: comeHome says when pods that overflowed come home.
+                    description: comeHome specifies when overflowed pods return home.
                     properties:
                       headroomPercent:
                         description: |-
-                          headroomPercent is the part of home's capacity that must stay free when pods come home, so that they need not
-                          leave again soon. Default 10.
+                          headroomPercent is the percentage of home's capacity that must remain free after pods return, so that they do not
+                          overflow again soon. 0 to 90. Defaults to 10.
                         format: int32
                         maximum: 90
                         minimum: 0
                         type: integer
                       maxConcurrent:
-                        description: maxConcurrent is how many pods may move at the
-                          same time. Default 5.
+                        description: maxConcurrent is the maximum number of pods that
+                          move at the same time. At least 1. Defaults to 5.
                         format: int32
                         minimum: 1
                         type: integer
                       stabilization:
-                        description: stabilization is how long home must have room
-                          without a break. Default 5m.
+                        description: stabilization is how long home must have free
+                          capacity without interruption before pods return. Defaults
+                          to 5m.
                         type: string
                         x-kubernetes-validations:
-                        - message: stabilization is a time such as 30s, 10m or 1h30m,
-                            and not negative
+                        - message: stabilization must be a duration such as 30s, 10m
+                            or 1h30m, and not negative
                           rule: self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$')
                             && duration(self) >= duration('0s')
                       when:
                         default: Automatic
-                        description: when is Automatic (as soon as there is room)
-                          or OnRequest (spillway repatriate). Default Automatic.
+                        description: |-
+                          when is Automatic (as soon as home has capacity) or OnRequest (after `spillway repatriate`). Defaults to
+                          Automatic.
                         enum:
                         - Automatic
                         - OnRequest
@@ -156,11 +161,13 @@ spec:
                     type: object
                   threshold:
                     description: |-
-                      threshold limits the pods of this policy at home. Others overflow at once, even if home has room. New pods then
-                      wait for Spillway at a scheduling gate, also while Spillway is not running.
+                      threshold limits this policy's pods at home. Pods beyond it overflow immediately, even if home has free capacity.
+                      With a threshold, new pods wait at a scheduling gate until Spillway places them, even while Spillway is down.
+                      Defaults to no limit.
                     properties:
                       pods:
-                        description: pods at home.
+                        description: pods is the maximum number of pods at home. At
+                          least 0.
                         format: int32
                         minimum: 0
                         type: integer
@@ -171,19 +178,20 @@ spec:
                           - type: string
                           pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
-                        description: requests of the pods at home together.
+                        description: requests is the maximum sum of the resource requests
+                          of the pods at home.
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: say how many pods, or what they may request
+                    - message: set pods, requests or both
                       rule: has(self.pods) || has(self.requests)
                 type: object
               failurePolicy:
                 default: Ignore
                 description: |-
-                  failurePolicy says what happens to new pods of this policy while Spillway is not running. Ignore: they are
-                  created as if there were no policy, and stay at home unless they tolerate virtual nodes themselves. Fail: they
-                  are not created, and their controllers try again. Default Ignore.
+                  failurePolicy specifies what happens to new pods of this policy while Spillway is down. Ignore: they are created
+                  as if there were no policy, and stay at home unless they tolerate virtual nodes. Fail: their creation is
+                  rejected, and their controllers retry. Defaults to Ignore.
                 enum:
                 - Ignore
                 - Fail
@@ -191,27 +199,30 @@ spec:
               misfits:
                 default: Keep
                 description: |-
-                  misfits says what happens to pods that run in a peer where this policy no longer allows them. Keep: they stay,
-                  and the status names them. Evict: Spillway moves them through the Eviction API, a few at a time, so that
-                  PodDisruptionBudgets hold. Default Keep.
+                  misfits specifies what happens to pods that run in a peer which this policy no longer allows. Keep: they keep
+                  running, and the status lists them. Evict: Spillway evicts them a few at a time, respecting PodDisruptionBudgets.
+                  Defaults to Keep.
                 enum:
                 - Keep
                 - Evict
                 type: string
               namespace:
                 description: |-
-                  namespace chooses the name of this namespace at a provider, if the provider allows it (spec.share.namespaceNames
-                  of its Peering). A namespace that exists there keeps its name. The first policy with this field counts.
+                  namespace specifies the name of this namespace in a provider, if the provider allows it
+                  (spec.share.namespaceNames of its Peering). A namespace that already exists there is not renamed. If several
+                  policies set this field, the first applies.
                 properties:
                   name:
-                    description: name at the provider, with naming Chosen.
+                    description: name is the requested name in the provider. Required
+                      if and only if naming is Chosen.
                     maxLength: 63
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   naming:
                     description: |-
-                      naming is Suffixed (the name at home and a suffix that tells consumers apart), SameIfFree (the name at home if it is
-                      free there, else with the suffix), or Chosen (name if it is free there, else as Suffixed).
+                      naming selects how the name is formed. Suffixed: the name at home, plus a suffix that identifies the consumer.
+                      SameIfFree: the name at home if it is available, otherwise Suffixed. Chosen: the value of name if it is
+                      available, otherwise Suffixed.
                     enum:
                     - Suffixed
                     - SameIfFree
@@ -221,45 +232,47 @@ spec:
                 - naming
                 type: object
                 x-kubernetes-validations:
-                - message: give a name with naming Chosen, and only then
+                - message: name must be set if and only if naming is Chosen
                   rule: (self.naming == 'Chosen') == has(self.name)
               onPeerLost:
-                description: onPeerLost says what happens to pods whose peer does
-                  not answer.
+                description: onPeerLost specifies what happens to pods whose peer
+                  is unreachable.
                 properties:
                   action:
                     default: Keep
                     description: |-
-                      action is Keep (pods stay as they are, however long it takes) or RecreateAfter: after the given time, Spillway
-                      removes pods that have a controller, and the controller creates new ones elsewhere. The old ones may still run in
-                      the peer; they end when it answers again. Default Keep.
+                      action is Keep or RecreateAfter. Keep: the pods stay bound to the peer indefinitely. RecreateAfter: after a
+                      timeout, Spillway deletes the pods that have a controller, which recreates them elsewhere. The old pods may keep
+                      running in the peer until it is reachable again. Defaults to Keep.
                     enum:
                     - Keep
                     - RecreateAfter
                     type: string
                   after:
-                    description: after is how long the peer must be unreachable, with
-                      RecreateAfter. Default 5m, at least 10s.
+                    description: |-
+                      after is how long the peer must be unreachable before pods are recreated. It requires action: RecreateAfter. At
+                      least 10s, which is how long it takes to detect a lost peer. Defaults to 5m.
                     type: string
                     x-kubernetes-validations:
-                    - message: after is a time such as 30s, 10m or 1h30m, and at least
-                        10s, which is what it takes to call a peer lost
+                    - message: after must be a duration such as 30s, 10m or 1h30m,
+                        and at least 10s
                       rule: self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$')
                         && duration(self) >= duration('10s')
                 type: object
                 x-kubernetes-validations:
-                - message: after belongs to action RecreateAfter
+                - message: 'after requires action: RecreateAfter'
                   rule: '!has(self.after) || self.action == ''RecreateAfter'''
               peers:
-                description: 'peers are where the pods may run, best first. Empty:
-                  any peer.'
+                description: peers lists the peers where the pods may run, in order
+                  of preference. Defaults to any peer.
                 items:
-                  description: PeerChoice names peers, by name or by the labels of
-                    their virtual nodes, and how twins differ there.
+                  description: PeerChoice selects peers, by name or by the labels
+                    of their virtual nodes, and holds the settings for them.
                   properties:
                     maxPods:
-                      description: maxPods is how many pods of this policy may overflow
-                        to each of these peers.
+                      description: |-
+                        maxPods is the maximum number of this policy's pods that overflow to each of these peers. It requires when:
+                        Burst. Defaults to no limit.
                       format: int32
                       minimum: 0
                       type: integer
@@ -270,47 +283,47 @@ spec:
                         - type: string
                         pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                         x-kubernetes-int-or-string: true
-                      description: 'maxRequests is what the pods of this policy that
-                        overflow to each of these peers may request together, for
-                        example cpu: 40.'
+                      description: |-
+                        maxRequests is the maximum sum of the resource requests of this policy's pods that overflow to each of these
+                        peers, for example cpu: 40. It requires when: Burst. Defaults to no limit.
                       type: object
                     name:
-                      description: name of a Peering.
+                      description: name is the name of a Peering.
                       maxLength: 40
                       minLength: 1
                       type: string
                     patch:
-                      description: patch changes the twins in these peers.
+                      description: patch modifies the twins of pods in these peers.
                       properties:
                         env:
                           additionalProperties:
                             type: string
                           description: |-
-                            env has variables that every container of the pod gets in place of its own, such as the address of an agent that runs on each node at
-                            home and behind a Service in the peer.
+                            env sets environment variables in every container, overriding the pod's own. For example, it can redirect pods
+                            from a node-local agent at home to a Service in the peer.
                           maxProperties: 32
                           type: object
                         nodeSelector:
                           additionalProperties:
                             type: string
                           description: nodeSelector selects nodes of the provider,
-                            beside what the pod itself needs of its hardware.
+                            in addition to the pod's own hardware requirements.
                           maxProperties: 16
                           type: object
                         runtimeClassName:
-                          description: runtimeClassName replaces the pod's, also where
-                            the pod has none.
+                          description: runtimeClassName sets the twin's RuntimeClass,
+                            overriding that of the pod.
                           maxLength: 253
                           type: string
                         storageClassName:
                           description: |-
-                            storageClassName is the provider's class for volumes that are made there for claims of the namespace, unless a claim
-                            names one itself (annotation spillway.dev/remote-class). The first policy that says one counts.
+                            storageClassName is the provider's StorageClass for the PVCs of this namespace. The annotation
+                            spillway.dev/remote-class on a PVC overrides it. If several policies set this field, the first applies.
                           maxLength: 253
                           type: string
                         tolerations:
-                          description: tolerations are added for taints of the provider's
-                            nodes.
+                          description: tolerations are added to the twin, for taints
+                            of the provider's nodes.
                           items:
                             description: |-
                               The pod this Toleration is attached to tolerates any taint that matches
@@ -354,8 +367,8 @@ spec:
                       type: object
                     selector:
                       description: |-
-                        selector selects virtual nodes by their labels, for example topology.kubernetes.io/region, or what
-                        spec.borrow.labels of the Peering says. With name, both must hold.
+                        selector selects virtual nodes by their labels, for example spillway.dev/region or a label from the Peering's
+                        spec.borrow.labels. If name is also set, both must match.
                       properties:
                         matchExpressions:
                           description: matchExpressions is a list of label selector
@@ -401,24 +414,23 @@ spec:
                       type: object
                       x-kubernetes-map-type: atomic
                     weight:
-                      description: 'weight is the part of the overflow that goes to
-                        each of these peers, with burst.choose: Weighted. Default
-                        1.'
+                      description: |-
+                        weight is the relative share of overflowing pods that each of these peers receives with burst.choose: Weighted. 1
+                        to 1000. Defaults to 1.
                       format: int32
                       maximum: 1000
                       minimum: 1
                       type: integer
                   type: object
                   x-kubernetes-validations:
-                  - message: name a peer, or select peers by the labels of their virtual
-                      nodes
+                  - message: set name, selector or both
                     rule: has(self.name) || has(self.selector)
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
               podSelector:
-                description: 'podSelector selects pods of the namespace by their labels.
-                  Empty: all.'
+                description: podSelector selects pods in the namespace by their labels.
+                  Defaults to all pods.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -464,30 +476,32 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               reflect:
-                description: reflect says what follows the pods. If policies of the
-                  namespace differ, the one that copies more counts.
+                description: |-
+                  reflect specifies which objects are copied to peers. If the policies of a namespace differ, the setting that
+                  copies more applies.
                 properties:
                   configMaps:
                     default: Used
-                    description: 'configMaps that follow. Used: those that pods in
-                      the peer refer to. All: every one. Default Used.'
+                    description: |-
+                      configMaps selects the ConfigMaps to copy. Used: those that pods in the peer reference. All: all of them.
+                      Defaults to Used.
                     enum:
                     - Used
                     - All
                     type: string
                   ingresses:
                     default: All
-                    description: 'ingresses that follow, with the certificates and
-                      keys that they name, to providers that serve them: All or None.
-                      Default All.'
+                    description: |-
+                      ingresses selects the Ingresses to copy, with their TLS Secrets, to providers that serve Ingresses: All or None.
+                      Defaults to All.
                     enum:
                     - All
                     - None
                     type: string
                   networkPolicies:
                     default: All
-                    description: 'networkPolicies that follow: All or None. Default
-                      All.'
+                    description: 'networkPolicies selects the NetworkPolicies to copy:
+                      All or None. Defaults to All.'
                     enum:
                     - All
                     - None
@@ -495,16 +509,16 @@ spec:
                   secrets:
                     default: Used
                     description: |-
-                      secrets that follow. Used: those that pods or Ingresses in the peer use. All: every one. Even then, tokens of ServiceAccounts follow
-                      only if a pod mounts their Secret, and Helm's releases never. Default Used.
+                      secrets selects the Secrets to copy. Used: those that pods or Ingresses in the peer reference. All: all of them,
+                      except Helm releases and ServiceAccount tokens that no pod mounts. Defaults to Used.
                     enum:
                     - Used
                     - All
                     type: string
                   services:
                     default: All
-                    description: 'services that follow, with their EndpointSlices:
-                      All or None. Default All.'
+                    description: 'services selects the Services to copy, with their
+                      EndpointSlices: All or None. Defaults to All.'
                     enum:
                     - All
                     - None
@@ -512,8 +526,9 @@ spec:
                   tokens:
                     default: Used
                     description: |-
-                      tokens of ServiceAccounts, which new pods get in the peer, good for an hour at most. Used: those that the pods mount. None: no pod
-                      there has any, and none reaches the API server of its home. Default Used.
+                      tokens selects the ServiceAccount tokens that new pods get in the peer. A token is valid for at most one hour.
+                      Used: those that the pods mount. None: no tokens, so the pods cannot use the API server at home. Defaults to
+                      Used.
                     enum:
                     - Used
                     - None
@@ -522,9 +537,9 @@ spec:
               when:
                 default: Always
                 description: |-
-                  when says where new pods run. Always: in peers only; they wait if peers are full. Allowed: at home or in peers,
-                  as the scheduler decides. Burst: at home; if home is full, in peers, until there is room at home again. Never: at
-                  home only. Pods that run already stay where they are, see misfits. Default Always.
+                  when specifies where new pods run. Always: only in peers; pods stay pending if the peers are full. Allowed: at
+                  home or in peers, as the scheduler decides. Burst: at home, and in peers while home is full. Never: only at home.
+                  For pods that are already running, see misfits. Defaults to Always.
                 enum:
                 - Always
                 - Allowed
@@ -533,22 +548,21 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: 'burst belongs to when: Burst'
+            - message: 'burst requires when: Burst'
               rule: '!has(self.burst) || self.when == ''Burst'''
-            - message: 'weight, maxPods and maxRequests belong to when: Burst, since
-                nobody else counts them'
+            - message: 'weight, maxPods and maxRequests require when: Burst'
               rule: self.when == 'Burst' || !has(self.peers) || self.peers.all(p,
                 !has(p.weight) && !has(p.maxPods) && !has(p.maxRequests))
           status:
             default:
               observedGeneration: -1
-            description: status is the last known state. Only the controller writes
-              it.
+            description: status is the observed state of the policy. Read-only.
             properties:
               conditions:
                 description: |-
-                  conditions has Ready, Fits and, with when: Burst, Bursting and ComingHome. Readable is there while a field of the policy cannot be read.
-                  With when: Burst, Reachable is present, and False, while a load balancer or a network policy would cut off its pods in a peer.
+                  conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Two more are present only while they
+                  are False: Readable, if a field cannot be parsed, and, for when: Burst, Reachable, if a load balancer or a
+                  network policy would cut off the pods in a peer.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -608,23 +622,25 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               misfitCount:
-                description: misfitCount is how many of them may not be where they
-                  are.
+                description: misfitCount is the number of those pods that run in a
+                  peer which the policy does not allow.
                 format: int32
                 type: integer
               misfits:
-                description: misfits names them, 50 at most, by name.
+                description: misfits lists up to 50 of those pods, sorted by name.
                 items:
-                  description: Misfit is a pod that runs where it may not.
+                  description: Misfit is a pod that runs in a peer which its policy
+                    does not allow.
                   properties:
                     message:
-                      description: message says why it may not be there.
+                      description: message explains why the pod is not allowed there.
                       type: string
                     node:
-                      description: node it runs on.
+                      description: node is the virtual node that the pod is bound
+                        to.
                       type: string
                     pod:
-                      description: pod is its name.
+                      description: pod is the name of the pod.
                       type: string
                   required:
                   - message
@@ -638,11 +654,11 @@ spec:
                 x-kubernetes-list-type: map
               observedGeneration:
                 description: observedGeneration is the generation of the spec that
-                  the status speaks of.
+                  this status is based on.
                 format: int64
                 type: integer
               remotePods:
-                description: remotePods is how many pods that the policy governs are
+                description: remotePods is the number of this policy's pods that are
                   bound to virtual nodes.
                 format: int32
                 type: integer

@@ -51,11 +51,11 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          Peering describes the relation of this cluster with one other cluster: who it is, how to reach it, what this
-          cluster borrows from it and what this cluster shares with it. Each of the two clusters holds its own Peering.
+          Peering describes this cluster's relationship with one other cluster: which cluster it is, how to reach it, and what
+          this cluster borrows from it or shares with it. Each of the two clusters has its own Peering.
 
-          A cluster that borrows is the consumer: it shows the peer as a virtual node and runs pods there. A cluster that
-          shares is the provider. Both parts may be set; then pods go both ways.
+          A cluster that borrows is the consumer: it represents the peer as a virtual node and runs pods there. A cluster that
+          shares is the provider. A cluster can have both roles.
         properties:
           apiVersion:
             description: |-
@@ -75,35 +75,36 @@ spec:
           metadata:
             type: object
           spec:
-            description: spec is the wanted state.
+            description: spec is the desired state of the peering.
             properties:
               api:
-                description: api says how this cluster reaches the API server of the
-                  peer. Needed with borrow.
+                description: api specifies how this cluster reaches the peer's API
+                  server. Required if borrow is set.
                 properties:
                   caBundle:
-                    description: 'caBundle is the PEM bundle that signs the certificate
-                      of server. Empty: the roots of the machine.'
+                    description: |-
+                      caBundle is the PEM-encoded CA bundle used to verify the server's certificate. Defaults to the system's trust
+                      roots.
                     format: byte
                     maxLength: 1048576
                     type: string
                   peeringName:
-                    description: peeringName is the name of the Peering at the peer
-                      that stands for this cluster. Its status carries the offer.
+                    description: peeringName is the name of the peer's Peering for
+                      this cluster. Its status contains the offer.
                     maxLength: 40
                     minLength: 1
                     type: string
                   secretName:
                     description: |-
-                      secretName names the Secret in the namespace spillway-system of this cluster with the long-lived credential,
-                      under the key token. That credential can do one thing at the peer: request the short-lived token used for
-                      everything else.
+                      secretName is the name of the Secret in this cluster's spillway-system namespace that holds the long-lived
+                      credential under the key "token". The credential can only request the short-lived tokens that all other requests
+                      use.
                     maxLength: 253
                     minLength: 1
                     type: string
                   server:
                     description: |-
-                      server is the address of the peer's API server as seen from the pods of this cluster, for example
+                      server is the URL of the peer's API server as seen from this cluster's pods, for example
                       https://203.0.113.7:6443.
                     maxLength: 512
                     type: string
@@ -111,23 +112,23 @@ spec:
                     - message: server must be an https URL, for example https://203.0.113.7:6443
                       rule: isURL(self) && url(self).getScheme() == 'https'
                   tenantNamespace:
-                    description: tenantNamespace is the namespace at the peer that
-                      holds this cluster's identity there.
+                    description: tenantNamespace is the namespace in the peer that
+                      holds this cluster's ServiceAccount.
                     maxLength: 63
                     minLength: 1
                     type: string
                   tlsServerName:
                     description: |-
-                      tlsServerName is the name that the certificate of server is checked against, as tls-server-name in a kubeconfig.
-                      It is not used with via Tunnel. Default: the host of server.
+                      tlsServerName is the name used to verify the server's certificate, like tls-server-name in a kubeconfig. It is
+                      ignored if via is Tunnel. Defaults to the host of server.
                     maxLength: 253
                     type: string
                   via:
                     default: Direct
                     description: |-
-                      via says which way this cluster's controller takes to the API server. Direct: to server. Tunnel: through the
-                      tunnel to the peer's Service default/kubernetes, so that no other port than the tunnel's must be open; needs
-                      tunnel mode Tunnel. Default Direct.
+                      via selects the controller's route to the API server. Direct: connect to server. Tunnel: connect through the
+                      tunnel to the peer's default/kubernetes Service, so that only the tunnel's port must be open; requires tunnel
+                      mode Tunnel. Defaults to Direct.
                     enum:
                     - Direct
                     - Tunnel
@@ -139,38 +140,40 @@ spec:
                 - tenantNamespace
                 type: object
               borrow:
-                description: 'borrow makes this cluster a consumer of the peer: the
-                  peer appears here as a virtual node.'
+                description: 'borrow makes this cluster a consumer: the peer appears
+                  in it as a virtual node.'
                 properties:
                   labels:
                     additionalProperties:
                       type: string
-                    description: labels are put on the virtual node beside those that
-                      Spillway sets.
+                    description: labels are added to the virtual node, in addition
+                      to those that Spillway sets.
                     maxProperties: 64
                     type: object
                   nodeName:
-                    description: 'nodeName is the name of the virtual node. Default:
-                      spillway- and the name of the Peering. Immutable.'
+                    description: nodeName is the name of the virtual node. Defaults
+                      to "spillway-" followed by the name of the Peering. Immutable.
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
-                    - message: 'nodeName must be a name that a Node can have: a-z,
-                        0-9, - and ., starting and ending with a letter or digit'
+                    - message: 'nodeName must be a valid node name: a-z, 0-9, - and
+                        ., starting and ending with a letter or digit'
                       rule: size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                   openPorts:
                     description: |-
-                      openPorts says at which ports pods in the peer reach the endpoints of your Services at home: Service (those of the Service; every port
-                      of a headless one) or All. It applies to tunnels of mode Tunnel. Default: Service; a Peering from before this field keeps All.
+                      openPorts specifies on which ports pods in the peer can reach the endpoints of this cluster's Services. Service:
+                      the Service's ports, or every port for a headless Service. All: every port. It applies only to tunnel mode
+                      Tunnel. Defaults to Service, or to All for a Peering that predates this field.
                     enum:
                     - Service
                     - All
                     type: string
                   openServices:
                     description: |-
-                      openServices says whose Services the peer gets and reaches. Allowed: those of the namespaces that may run pods in this peer, and of
-                      those with the label spillway.dev/offload=services. All: also those of namespaces that may run pods only in other peers, as long as
-                      this peer runs pods of this cluster or may do so. Default: Allowed; a Peering from before this field keeps All.
+                      openServices specifies which namespaces' Services are copied to the peer and reachable from it. Allowed:
+                      namespaces that may run pods in this peer, and those labelled spillway.dev/offload=services. All: also namespaces
+                      that may run pods only in other peers, as long as this peer runs or may run pods of this cluster. Defaults to
+                      Allowed, or to All for a Peering that predates this field.
                     enum:
                     - Allowed
                     - All
@@ -178,39 +181,39 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .nodeName
-                  message: nodeName cannot be changed while pods may be bound to the
-                    node. Delete the Peering and peer again
+                  message: 'nodeName is immutable, because pods may be bound to the
+                    node: delete the Peering and peer again'
                   rule: '(has(self.nodeName) ? self.nodeName : "") == (has(oldSelf.nodeName)
                     ? oldSelf.nodeName : "")'
               clusterID:
                 description: |-
-                  clusterID identifies the peer: the UID of its kube-system namespace, or its ClusterProperty
-                  cluster.clusterset.k8s.io (KEP-2149) where that is set. Immutable.
+                  clusterID identifies the peer. It is the value of the peer's ClusterProperty cluster.clusterset.k8s.io (KEP-2149)
+                  if that exists, otherwise the UID of its kube-system namespace. Immutable.
                 maxLength: 63
                 minLength: 1
                 pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                 type: string
                 x-kubernetes-validations:
-                - message: 'clusterID cannot be changed: a Peering is with one cluster
-                    for its whole life. Delete it and peer again'
+                - message: 'clusterID is immutable: delete the Peering and peer again'
                   rule: self == oldSelf
               services:
                 description: |-
-                  services says which exported Services (multicluster.x-k8s.io) the two clusters exchange. Needs tunnel mode Tunnel, and the same field in the
-                  peer's Peering for this cluster. Absent: none.
+                  services specifies which exported Services (multicluster.x-k8s.io) the two clusters exchange. It requires tunnel
+                  mode Tunnel, and must also be set in the peer's Peering for this cluster. If unset, none are exchanged.
                 properties:
                   maxImports:
                     description: |-
-                      maxImports is how many of the peer's exports this cluster imports, 1 to 5000. Each that is not headless takes a ClusterIP here. Imports that
-                      exist stay if the limit is lower; further exports are refused, and the condition ServicesExchanged says so. Default 1000.
+                      maxImports is the maximum number of Services imported from the peer, 1 to 5000. Each import that is not headless
+                      uses a ClusterIP. Lowering the limit keeps existing imports. Exports beyond it are rejected, which the
+                      ServicesExchanged condition reports. Defaults to 1000.
                     format: int32
                     maximum: 5000
                     minimum: 1
                     type: integer
                   namespaces:
                     description: |-
-                      namespaces are those whose exported Services the peer gets, and in which its exported Services appear here. The value * stands for all
-                      but those whose names begin with kube-, spillway- or openshift.
+                      namespaces lists the namespaces in which Services are exported to the peer and imported from it. "*" matches
+                      every namespace whose name does not start with kube-, spillway- or openshift.
                     items:
                       maxLength: 63
                       pattern: ^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
@@ -223,13 +226,14 @@ spec:
                 - namespaces
                 type: object
               share:
-                description: 'share makes this cluster a provider for the peer: its
-                  pods may run here, within these limits.'
+                description: 'share makes this cluster a provider: the peer may run
+                  pods in it, within these limits.'
                 properties:
                   endpointCIDRs:
                     description: |-
-                      endpointCIDRs are the private CIDRs that EndpointSlices of the tenant may lead to, in addition to those of the tunnel. With tunnel mode
-                      External, list the pod CIDRs of the consumer. Other private addresses are then refused. Default: none.
+                      endpointCIDRs lists the private CIDRs that the tenant's EndpointSlices may point to, in addition to those of the
+                      tunnel. If set, other private addresses are rejected. With tunnel mode External, list the consumer's pod CIDRs.
+                      Defaults to none.
                     items:
                       maxLength: 49
                       type: string
@@ -237,27 +241,28 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                     x-kubernetes-validations:
-                    - message: endpointCIDRs are written like 10.101.0.0/16
+                    - message: endpointCIDRs must be CIDRs such as 10.101.0.0/16
                       rule: self.all(c, isCIDR(c))
                   enforceTerms:
                     description: |-
-                      enforceTerms says whether this cluster refuses pods of the tenant that break priorityClassName, nodeSelector,
-                      maxGracePeriodSeconds, tolerableTaints or volumes. Early versions of Spillway at the consumer do not know these, so all
-                      their new pods would be refused. Default: true; for a tenant from before an upgrade, as soon as its pods follow
-                      them.
+                      enforceTerms specifies whether this cluster rejects tenant pods that violate priorityClassName, nodeSelector,
+                      maxGracePeriodSeconds, tolerableTaints or volumes. Consumers with an early version of Spillway ignore these
+                      fields, so all their new pods would be rejected. Defaults to true. For a tenant that predates this field,
+                      defaults to false until its pods comply.
                     type: boolean
                   holdDrainsSeconds:
                     description: |-
-                      holdDrainsSeconds is how long PodDisruptionBudgets of the tenant may delay the drain of a node, in seconds after
-                      the node was cordoned. Then the drain continues without them. At least 1. Absent (default): the tenant can have
-                      no PodDisruptionBudgets. An autoscaler also returns such nodes later.
+                      holdDrainsSeconds is how long the tenant's PodDisruptionBudgets may block the drain of a node, in seconds since
+                      the node was cordoned. After that, the drain proceeds without them. They also delay scale-down by an autoscaler.
+                      At least 1. If unset (the default), the tenant cannot have PodDisruptionBudgets.
                     format: int64
                     minimum: 1
                     type: integer
                   ingressAnnotations:
                     description: |-
-                      ingressAnnotations are the annotations that Ingresses of the tenant may have, as NAME or PREFIX*, for example nginx.ingress.kubernetes.io/*.
-                      Many controllers obey them, also those of DNS and certificates. Empty (default): any.
+                      ingressAnnotations lists the annotations that the tenant's Ingresses may have, as NAME or PREFIX*, for example
+                      nginx.ingress.kubernetes.io/*. Many controllers act on such annotations, including DNS and certificate
+                      controllers. Defaults to any annotation.
                     items:
                       maxLength: 317
                       type: string
@@ -265,44 +270,45 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                     x-kubernetes-validations:
-                    - message: ingressAnnotations are written like example.com/name
-                        or example.com/*
+                    - message: ingressAnnotations must be keys or prefixes such as
+                        example.com/name or example.com/*
                       rule: self.all(a, a.matches('^[a-zA-Z0-9][-a-zA-Z0-9_./]*[*]?$'))
                   ingressClassName:
                     description: |-
-                      ingressClassName is the class by which Ingresses of the tenant are served here: those of its offloaded namespaces
-                      follow, with their certificates, and can have no other class. The class must serve any host that the tenant names.
-                      Label the namespace of its controller spillway.dev/ingress-controller=CLASS, so that it reaches the tenant's pods, here and at
-                      home. Empty (default): none follow.
+                      ingressClassName is the IngressClass that serves the tenant's Ingresses. The Ingresses of its offloaded
+                      namespaces are copied with their TLS Secrets, and can use no other class. The class must serve any host that the
+                      tenant uses. Label the ingress controller's namespace with spillway.dev/ingress-controller=CLASS, so that it can
+                      reach the tenant's pods in both clusters. If empty (the default), no Ingresses are copied.
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
-                    - message: 'ingressClassName must be the name of an IngressClass:
+                    - message: 'ingressClassName must be a valid IngressClass name:
                         a-z, 0-9, - and ., starting and ending with a letter or digit'
                       rule: size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                   ingressEndpoints:
                     description: |-
-                      ingressEndpoints says where EndpointSlices of the tenant may lead if it has an ingressClassName. Your ingress controller connects to their
-                      addresses from inside this cluster. Restricted: to the tenant's cluster through the tunnel, to endpointCIDRs and to public addresses, and never
-                      to DNS names. Any: also to DNS names and, without a tunnel and endpointCIDRs, to any address. Default Restricted; for a tenant from before an
-                      upgrade, Any.
+                      ingressEndpoints restricts the addresses in the tenant's EndpointSlices if ingressClassName is set, because your
+                      ingress controller connects to them from inside this cluster. Restricted: only the tenant's cluster through the
+                      tunnel, endpointCIDRs and public addresses, and no DNS names. Any: also DNS names and, if there is neither a
+                      tunnel nor endpointCIDRs, any address. Defaults to Restricted, or to Any for a tenant that predates this field.
                     enum:
                     - Restricted
                     - Any
                     type: string
                   ingressExternalNames:
                     description: |-
-                      ingressExternalNames says whether Ingresses of the tenant may lead to Services of type ExternalName. Your ingress controller may follow such a
-                      name to Services of yours. Refused: they may not, and rules with such a backend do not follow. Pods of the tenant can use these Services anyway.
-                      Default Refused; for a tenant from before an upgrade, Allowed.
+                      ingressExternalNames specifies whether the tenant's Ingresses may use ExternalName Services as backends. Your
+                      ingress controller may resolve such a name to one of your own Services. Refused: rules with such a backend are
+                      not copied; the tenant's pods can still use these Services. Allowed: they are copied. Defaults to Refused, or to
+                      Allowed for a tenant that predates this field.
                     enum:
                     - Refused
                     - Allowed
                     type: string
                   ingressHosts:
                     description: |-
-                      ingressHosts are the hosts that Ingresses of the tenant may name, as HOST or *.DOMAIN. Each of its rules then needs one. Empty (default): any
-                      host.
+                      ingressHosts lists the hosts that the tenant's Ingresses may use, as HOST or *.DOMAIN. If set, every rule must
+                      have a host. Defaults to any host.
                     items:
                       maxLength: 253
                       type: string
@@ -310,29 +316,32 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                     x-kubernetes-validations:
-                    - message: ingressHosts are written like shop.example.com or *.example.com
+                    - message: ingressHosts must be host names such as shop.example.com
+                        or *.example.com
                       rule: self.all(h, h.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'))
                   maxGracePeriodSeconds:
                     description: |-
-                      maxGracePeriodSeconds is how long pods of the tenant may take to end, in seconds, so that the drain of a node
-                      finishes. At least 1. Absent (default): no limit.
+                      maxGracePeriodSeconds is the maximum termination grace period of the tenant's pods, in seconds, so that node
+                      drains finish. At least 1. Defaults to no limit.
                     format: int64
                     minimum: 1
                     type: integer
                   maxNamespaces:
                     description: |-
-                      maxNamespaces is how many namespaces the tenant may have here. It keeps those that it has. A value above 4000 counts as 4000. Default
-                      1000; for a tenant from before an upgrade, 4000.
+                      maxNamespaces is the maximum number of namespaces that the tenant may have. Lowering it keeps existing
+                      namespaces. At least 1; values above 4000 count as 4000. Defaults to 1000, or to 4000 for a tenant that predates
+                      this field.
                     format: int32
                     minimum: 1
                     type: integer
                   namespaceNames:
                     default: Suffixed
                     description: |-
-                      namespaceNames says how the namespaces of the tenant are called here. Suffixed (default): as at home, with a suffix
-                      that tells consumers apart. SameIfFree: as at home where no namespace of that name is here, so that
-                      SERVICE.NAMESPACE.svc.cluster.local means the same in both clusters; a tenant then takes names that you may want
-                      later. Names that Kubernetes or Spillway use are never given. A namespace keeps its name.
+                      namespaceNames specifies how the tenant's namespaces are named in this cluster. Suffixed: the consumer's name,
+                      plus a suffix that identifies the consumer. SameIfFree: the consumer's name if it is available, so that
+                      SERVICE.NAMESPACE.svc.cluster.local is the same in both clusters; the tenant can then take names that you may
+                      want later. Names that Kubernetes or Spillway reserve are never used, and existing namespaces are not renamed.
+                      Defaults to Suffixed.
                     enum:
                     - Suffixed
                     - SameIfFree
@@ -341,23 +350,23 @@ spec:
                     additionalProperties:
                       type: string
                     description: |-
-                      nodeSelector picks the nodes that are offered, by labels. Pods of the tenant run on no others. Empty: every schedulable
-                      node.
+                      nodeSelector selects the offered nodes by their labels. The tenant's pods run only on these nodes. Defaults to
+                      all schedulable nodes.
                     maxProperties: 64
                     type: object
                   percent:
                     default: 100
                     description: |-
-                      percent of what the selected nodes have free for this tenant: allocatable minus the requests of all pods that
-                      are not the tenant's. 1 to 100, default 100.
+                      percent is the percentage of the selected nodes' free capacity that the tenant may use. Free capacity is
+                      allocatable minus the requests of all pods that are not the tenant's. 1 to 100. Defaults to 100.
                     format: int32
                     maximum: 100
                     minimum: 1
                     type: integer
                   podSecurity:
                     default: baseline
-                    description: podSecurity is the Pod Security Standard that is
-                      enforced in the namespaces of the tenant. Default baseline.
+                    description: podSecurity is the Pod Security Standard enforced
+                      in the tenant's namespaces. Defaults to baseline.
                     enum:
                     - privileged
                     - baseline
@@ -365,14 +374,14 @@ spec:
                     type: string
                   priorityClassName:
                     description: |-
-                      priorityClassName is the PriorityClass that the pods of the tenant have. It must be below 0: then pods of this cluster,
-                      which have 0 unless they say otherwise, get room first, and evict pods of the tenant where there is none. A cluster
-                      autoscaler adds nodes for pods of the tenant only if it is -10 or more. Default spillway-tenant (-1000000), which comes
-                      with the installation.
+                      priorityClassName is the PriorityClass of the tenant's pods. Its value must be negative, so that this cluster's
+                      pods, whose default priority is 0, are scheduled first and can preempt them. A cluster autoscaler adds nodes for
+                      the tenant's pods only if the value is at least -10. Defaults to spillway-tenant (-1000000), which is installed
+                      with Spillway.
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
-                    - message: 'priorityClassName must be the name of a PriorityClass:
+                    - message: 'priorityClassName must be a valid PriorityClass name:
                         a-z, 0-9, - and ., starting and ending with a letter or digit'
                       rule: size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                   resources:
@@ -383,24 +392,26 @@ spec:
                       pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
                     description: |-
-                      resources is the most that the tenant may use, whatever is free. Resources that are not listed have no such
-                      limit. storage limits what the claims of the tenant request. Containers that request no CPU or memory then get a small request, so that they count too: a tenth of the
-                      limit, at most 100m and 128Mi.
+                      resources caps the tenant's total requests, regardless of free capacity. Resources that are not listed are not
+                      capped. "storage" caps the requests of the tenant's PVCs. If CPU or memory is capped, containers that do not
+                      request it get a default request of a tenth of the cap, at most 100m and 128Mi, so that they count too.
                     type: object
                   tokenRenewal:
                     description: |-
-                      tokenRenewal says what may request the tenant's one-hour tokens. Credential: only its long-lived credential, so a stolen token expires. Any:
-                      also a token itself, which early versions of Spillway at the consumer try first. With Credential they keep working, but are slower for 12
-                      minutes of each hour. Default Credential; for a tenant from before an upgrade, Any until its consumer is upgraded.
+                      tokenRenewal specifies what can request the tenant's one-hour tokens. Credential: only its long-lived credential,
+                      so that a stolen token expires. Any: also such a token. Consumers with an early version of Spillway try the token
+                      first; with Credential they keep working, but are slower for 12 minutes of each hour. Defaults to Credential. For
+                      a tenant that predates this field, defaults to Any until its consumer is upgraded.
                     enum:
                     - Credential
                     - Any
                     type: string
                   tolerableTaints:
                     description: |-
-                      tolerableTaints are the taints of nodes that pods of the tenant may tolerate, as KEY (with any value) or KEY=VALUE. Pods get
-                      such a toleration from the patch of an OffloadPolicy at home, or from this cluster's own admission. Nodes with these taints
-                      do not add to the offer. Empty (default): none, but that a node is not ready, not reachable or short of memory.
+                      tolerableTaints lists the node taints that the tenant's pods may tolerate, as KEY (any value) or KEY=VALUE. Pods
+                      get such tolerations from the patch of an OffloadPolicy, or from this cluster's admission. Nodes with these
+                      taints do not count towards the offer. Defaults to none. The not-ready, unreachable and memory-pressure taints
+                      may always be tolerated.
                     items:
                       maxLength: 381
                       type: string
@@ -408,28 +419,29 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                     x-kubernetes-validations:
-                    - message: tolerableTaints are written KEY or KEY=VALUE, without
-                        effect, for example dedicated=tenants
+                    - message: tolerableTaints must have the form KEY or KEY=VALUE,
+                        without an effect, for example dedicated=tenants
                       rule: self.all(t, t.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?(=([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?)?$'))
                   volumes:
                     description: |-
-                      volumes says which volumes pods of the tenant may mount. Portable: those that Kubernetes fills or makes for them, such as ConfigMaps, Secrets,
-                      claims and empty ones. Any: also those that a node mounts from a server which the pod names, such as NFS and iSCSI, with the node's own
-                      access to your network. Default Portable; for a tenant from before an upgrade, Any.
+                      volumes specifies which volume types the tenant's pods may mount. Portable: those that Kubernetes provides, such
+                      as ConfigMaps, Secrets, PVCs and emptyDir. Any: also those that the node mounts from a server named in the pod,
+                      such as NFS and iSCSI, using the node's access to your network. Defaults to Portable, or to Any for a tenant that
+                      predates this field.
                     enum:
                     - Portable
                     - Any
                     type: string
                 type: object
               tunnel:
-                description: 'tunnel says how the pod networks of the two clusters
-                  are joined. Absent: mode Off.'
+                description: tunnel specifies how the pod networks of the two clusters
+                  are connected. If unset, they are not (mode Off).
                 properties:
                   acceptedRanges:
                     description: |-
-                      acceptedRanges are pod ranges of the peer that this cluster may use as they are: packets for them then go to the peer.
-                      `spillway peer` adds those that are free. A range that is not listed gets an alias, and so does one that overlaps a range of
-                      this cluster or of another peer, or a route of a node. Form: 10.101.0.0/16. Default: none.
+                      acceptedRanges lists the peer's pod CIDRs that this cluster may route to the peer without translation, for
+                      example 10.101.0.0/16. `spillway peer` adds those that are unused here. Any other CIDR gets an alias, as does one
+                      that overlaps a CIDR of this cluster or of another peer, or a route of a node. Defaults to none.
                     items:
                       maxLength: 49
                       type: string
@@ -438,21 +450,23 @@ spec:
                     x-kubernetes-list-type: set
                   aliases:
                     description: |-
-                      aliases say under which range this cluster sees a range of the peer. The controller writes an entry for every range
-                      of the peer: with range and as the same where it is seen as it is (see acceptedRanges), otherwise with an as from a pool, as for
-                      the addresses of nodes and of the API server always. An entry stays as long as the peer has the range and neither a range of
-                      ours nor a route of one of our nodes overlaps it. One that is set by hand is left alone. While a range has no entry, nothing
-                      is sent to it.
+                      aliases maps each CIDR of the peer to the CIDR under which this cluster sees it. The controller adds the entries.
+                      If a CIDR needs no translation (see acceptedRanges), `as` equals `range`; otherwise `as` is allocated from a
+                      pool. Node and API server addresses are always translated. An entry is kept as long as the peer has the CIDR and
+                      the alias overlaps no CIDR or node route of this cluster. Entries that you set are never changed. No traffic is
+                      sent to a CIDR without an entry.
                     items:
-                      description: 'Alias maps a range to another of the same size,
-                        address by address: the host bits stay.'
+                      description: Alias maps a CIDR one-to-one to another of the
+                        same size, preserving the host bits.
                       properties:
                         as:
-                          description: as it is seen by the other cluster.
+                          description: as is the CIDR under which the other cluster
+                            sees range.
                           maxLength: 49
                           type: string
                         range:
-                          description: range as it is in the cluster that has it.
+                          description: range is the real CIDR, in the cluster that
+                            owns it.
                           maxLength: 49
                           type: string
                       required:
@@ -460,7 +474,7 @@ spec:
                       - range
                       type: object
                       x-kubernetes-validations:
-                      - message: range and as must be ranges of the same size and
+                      - message: range and as must be CIDRs of the same size and IP
                           family, for example 10.244.0.0/16 and 100.64.0.0/16
                         rule: isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength()
                           == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family()
@@ -472,9 +486,10 @@ spec:
                     x-kubernetes-list-type: map
                   endpoints:
                     description: |-
-                      endpoints, where the peer reaches the gateways of this cluster, instead of those that are found (the addresses
-                      of the gateway nodes, or of the Services spillway-gateway-0, -1 …). Number 0 is of gateway slot 0. Form: HOST:PORT
-                      with an IP address or a DNS name. One entry "none" says that this cluster cannot be reached and begins itself.
+                      endpoints lists the addresses at which the peer reaches this cluster's gateways, one per gateway slot starting at
+                      slot 0, as HOST:PORT with an IP address or a DNS name. The single entry "none" means that this cluster accepts no
+                      inbound connections and initiates the tunnel itself. Defaults to the addresses of the gateway nodes, or of the
+                      Services spillway-gateway-0, spillway-gateway-1 and so on.
                     items:
                       maxLength: 261
                       type: string
@@ -484,8 +499,9 @@ spec:
                   mode:
                     default: Tunnel
                     description: |-
-                      mode is Tunnel (Spillway joins the networks), External (the user routes between them; Spillway installs nothing
-                      and uses the addresses of the peer as they are) or Off (pods are not reached across clusters). Default Tunnel.
+                      mode is Tunnel, External or Off. Tunnel: Spillway connects the networks. External: you route between them;
+                      Spillway configures nothing and uses the peer's addresses untranslated. Off: pods cannot reach the other cluster.
+                      Defaults to Tunnel.
                     enum:
                     - Tunnel
                     - External
@@ -493,24 +509,25 @@ spec:
                     type: string
                   remote:
                     description: |-
-                      remote is what the peer says of its network: status.tunnel.local of the peer's Peering. Written by `spillway
-                      peer` once and kept up by the controllers afterwards; it may be written by hand.
+                      remote describes the peer's network. It is a copy of status.tunnel.local of the peer's Peering. `spillway peer`
+                      writes it first, and the controllers keep it up to date. You can also set it by hand.
                     properties:
                       aliases:
                         description: |-
-                          aliases say under which range that cluster sees a range of the reader. A range among seenRanges without entry is
-                          seen as it is.
+                          aliases maps CIDRs of the recipient to the CIDRs under which the advertiser sees them. A CIDR that is in
+                          seenRanges and has no entry is not translated.
                         items:
-                          description: 'Alias maps a range to another of the same
-                            size, address by address: the host bits stay.'
+                          description: Alias maps a CIDR one-to-one to another of
+                            the same size, preserving the host bits.
                           properties:
                             as:
-                              description: as it is seen by the other cluster.
+                              description: as is the CIDR under which the other cluster
+                                sees range.
                               maxLength: 49
                               type: string
                             range:
-                              description: range as it is in the cluster that has
-                                it.
+                              description: range is the real CIDR, in the cluster
+                                that owns it.
                               maxLength: 49
                               type: string
                           required:
@@ -518,8 +535,8 @@ spec:
                           - range
                           type: object
                           x-kubernetes-validations:
-                          - message: range and as must be ranges of the same size
-                              and family, for example 10.244.0.0/16 and 100.64.0.0/16
+                          - message: range and as must be CIDRs of the same size and
+                              IP family, for example 10.244.0.0/16 and 100.64.0.0/16
                             rule: isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength()
                               == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family()
                               == cidr(self.__as__).ip().family()
@@ -530,17 +547,17 @@ spec:
                         x-kubernetes-list-type: map
                       gateways:
                         description: |-
-                          gateways are the gateway slots. Slot k of one cluster speaks with slot k of the other; those that only one of the
-                          two has carry nothing.
+                          gateways lists the advertiser's gateway slots. Slot k of one cluster connects to slot k of the other. Slots that
+                          exist in only one cluster carry no traffic.
                         items:
-                          description: GatewaySlot is a place that one gateway of
-                            a cluster fills at a time. Its key stays when another
-                            gateway takes over.
+                          description: |-
+                            GatewaySlot is a tunnel endpoint that one gateway node holds at a time. It keeps its key when another gateway takes
+                            over.
                           properties:
                             endpoints:
-                              description: 'endpoints, best first: HOST:PORT with
-                                an IP address or a DNS name, UDP. Empty: cannot be
-                                reached, begins itself.'
+                              description: |-
+                                endpoints lists UDP addresses in order of preference, as HOST:PORT with an IP address or a DNS name. If empty,
+                                the slot accepts no inbound connections and initiates the tunnel itself.
                               items:
                                 maxLength: 261
                                 type: string
@@ -548,14 +565,14 @@ spec:
                               type: array
                               x-kubernetes-list-type: atomic
                             publicKey:
-                              description: publicKey is the WireGuard key of the slot,
-                                base64.
+                              description: publicKey is the slot's WireGuard public
+                                key, base64-encoded.
                               pattern: ^[A-Za-z0-9+/]{43}=$
                               type: string
                             tlsEndpoints:
-                              description: tlsEndpoints take the same packets over
-                                TLS on TCP, for where UDP is blocked. HOST:PORT, best
-                                first.
+                              description: |-
+                                tlsEndpoints lists TCP addresses in order of preference, as HOST:PORT. They carry the same packets over TLS where
+                                UDP is blocked.
                               items:
                                 maxLength: 261
                                 type: string
@@ -569,8 +586,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       openShortcuts:
-                        description: openShortcuts are those of the reader that lead
-                          to pods in that cluster, by their as.
+                        description: openShortcuts lists the recipient's shortcuts
+                          that the advertiser has accepted, by their `as` CIDR.
                         items:
                           maxLength: 49
                           type: string
@@ -578,29 +595,32 @@ spec:
                         type: array
                         x-kubernetes-list-type: set
                       ranges:
-                        description: ranges of addresses in that cluster.
+                        description: ranges lists the advertiser's CIDRs.
                         items:
-                          description: NetworkRange is a range of addresses in a cluster.
+                          description: NetworkRange is a CIDR of a cluster.
                           properties:
                             cidr:
-                              description: cidr, for example 10.244.0.0/16.
+                              description: cidr is the address range, for example
+                                10.244.0.0/16.
                               maxLength: 49
                               type: string
                               x-kubernetes-validations:
-                              - message: cidr must be a range such as 10.244.0.0/16
+                              - message: cidr must be a CIDR such as 10.244.0.0/16
                                   or fd00:1::/48
                                 rule: isCIDR(self)
                             kind:
-                              description: kind says what the addresses are.
+                              description: 'kind specifies what the addresses are
+                                used for: Pods, Nodes or API (the default/kubernetes
+                                Service).'
                               enum:
                               - Pods
                               - Nodes
                               - API
                               type: string
                             standsFor:
-                              description: 'standsFor is there if the range is really
-                                one of a third cluster: a digest of both. Who does
-                                not know them learns nothing from it.'
+                              description: |-
+                                standsFor is set on a transit CIDR. It is a hash of the third cluster's ID and its real CIDR, and reveals nothing
+                                to a cluster that does not know both.
                               maxLength: 32
                               type: string
                           required:
@@ -614,8 +634,8 @@ spec:
                         x-kubernetes-list-type: map
                       sampleNodes:
                         description: |-
-                          sampleNodes are addresses of nodes of that cluster, as they are there: some gateways and some others. Nodes of the
-                          reader send probes to them, through everything that packets between nodes pass.
+                          sampleNodes lists the untranslated addresses of some of the advertiser's nodes, both gateways and others. The
+                          recipient's nodes probe them to test the whole path between nodes.
                         items:
                           maxLength: 45
                           type: string
@@ -623,17 +643,18 @@ spec:
                         type: array
                         x-kubernetes-list-type: set
                       samplePods:
-                        description: samplePods are pods on some nodes of that cluster.
-                          Gateways of the reader try whether packets get there.
+                        description: samplePods lists pods on some of the advertiser's
+                          nodes. The recipient's gateways probe them.
                         items:
-                          description: SamplePod is a pod of a cluster, as it is there.
+                          description: SamplePod is a probe target. Its addresses
+                            are untranslated.
                           properties:
                             address:
-                              description: address of the pod.
+                              description: address is the IP address of the pod.
                               maxLength: 45
                               type: string
                             node:
-                              description: node is an address of its node.
+                              description: node is an IP address of the pod's node.
                               maxLength: 45
                               type: string
                           required:
@@ -645,8 +666,8 @@ spec:
                         x-kubernetes-list-type: atomic
                       seenRanges:
                         description: |-
-                          seenRanges are the ranges of the reader that aliases speak of: the reader knows by it that its present ranges
-                          have been judged.
+                          seenRanges lists the CIDRs of the recipient that the advertiser has processed. The recipient uses it to check
+                          that aliases is up to date.
                         items:
                           maxLength: 49
                           type: string
@@ -655,25 +676,26 @@ spec:
                         x-kubernetes-list-type: set
                       shortcuts:
                         description: |-
-                          shortcuts are asked for by that cluster where both know each other, and a third one has pods in both: these pods then reach each
-                          other directly, instead of by way of their own cluster.
+                          shortcuts lists the direct routes that the advertiser requests. If both clusters run pods of the same consumer, a
+                          shortcut lets these pods reach each other without a detour through that consumer.
                         items:
-                          description: Shortcut is a range of the reader under which
-                            pods of one tenant reach those of the same tenant there,
-                            and what is exported to its cluster.
+                          description: |-
+                            Shortcut is a direct route between two providers of the same tenant. It lets the tenant's pods in the advertiser
+                            reach its pods in the recipient, and the Services that the recipient exports to the tenant's cluster.
                           properties:
                             as:
-                              description: as these pods see it.
+                              description: as is the CIDR under which the tenant's
+                                pods see range.
                               maxLength: 49
                               type: string
                             range:
-                              description: range as it is in the cluster of the reader.
+                              description: range is the CIDR in the recipient.
                               maxLength: 49
                               type: string
                             tenant:
-                              description: tenant is a digest of the range and the
-                                cluster whose pods these are. Who does not know both
-                                learns nothing from it.
+                              description: |-
+                                tenant is a hash of the CIDR and the tenant's cluster ID. It reveals nothing to a cluster that does not know
+                                both.
                               maxLength: 32
                               type: string
                           required:
@@ -682,8 +704,8 @@ spec:
                           - tenant
                           type: object
                           x-kubernetes-validations:
-                          - message: range and as must be ranges of the same size
-                              and family, for example 10.244.0.0/16 and 100.64.0.0/16
+                          - message: range and as must be CIDRs of the same size and
+                              IP family, for example 10.244.0.0/16 and 100.64.0.0/16
                             rule: isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength()
                               == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family()
                               == cidr(self.__as__).ip().family()
@@ -694,8 +716,9 @@ spec:
                         x-kubernetes-list-type: map
                       takenRanges:
                         description: |-
-                          takenRanges stand for other clusters there: the reader is to see that cluster under none of them. Named only while it does,
-                          since packets then cannot be told apart.
+                          takenRanges lists CIDRs that the advertiser already uses for other clusters, and that the recipient must not use
+                          as aliases for the advertiser. A CIDR is listed only while it collides with such an alias, which makes packets
+                          ambiguous.
                         items:
                           maxLength: 49
                           type: string
@@ -704,8 +727,8 @@ spec:
                         x-kubernetes-list-type: set
                       takesOthers:
                         description: |-
-                          takesOthers says that the reader may name ranges of other clusters among its own, behind which its Services have pods: that
-                          cluster has room for their aliases. Those of early versions do not say so.
+                          takesOthers is true if the advertiser accepts transit CIDRs and can allocate aliases for them. Transit CIDRs
+                          belong to third clusters in which the recipient's Services have pods. Early versions of Spillway do not set it.
                         type: boolean
                     type: object
                 type: object
@@ -716,27 +739,26 @@ spec:
             - message: set borrow (run pods in the peer), share (let the peer run
                 pods here), or both
               rule: has(self.borrow) || has(self.share)
-            - message: 'borrow needs api: the address of the peer''s API server and
-                the Secret with the credential it gave out'
+            - message: 'borrow requires api: the address of the peer''s API server
+                and the Secret with its credential'
               rule: '!has(self.borrow) || has(self.api)'
-            - message: 'api.via Tunnel needs tunnel with mode Tunnel: otherwise there
-                is no tunnel to go through'
+            - message: 'api.via: Tunnel requires tunnel.mode: Tunnel'
               rule: '!has(self.api) || !has(self.api.via) || self.api.via != ''Tunnel''
                 || (has(self.tunnel) && (!has(self.tunnel.mode) || self.tunnel.mode
                 == ''Tunnel''))'
           status:
             default:
               observedGeneration: -1
-            description: status is the last known state. Only the controller writes
-              it.
+            description: status is the observed state of the peering. Read-only.
             properties:
               clusterID:
-                description: clusterID is the id of the cluster that holds this object.
-                  A consumer compares it with what it expects.
+                description: clusterID is the ID of the cluster that holds this Peering.
+                  A consumer uses it to verify the provider's identity.
                 type: string
               conditions:
-                description: conditions are TenantReady, Authenticated, NodeReady,
-                  TunnelUp and Ready. NodeGuarded is present only while it is False.
+                description: |-
+                  conditions are Ready and, where they apply, TenantReady, Authenticated, NodeReady, TunnelUp and
+                  ServicesExchanged. NodeGuarded, VolumesRemoved and Readable are present only while they are False.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -796,8 +818,8 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               nodeFeatures:
-                description: nodeFeatures are the features that all lent nodes have
-                  in status.declaredFeatures (with share).
+                description: nodeFeatures lists the features that all offered nodes
+                  have in status.declaredFeatures. Set only with share.
                 items:
                   type: string
                 type: array
@@ -806,18 +828,18 @@ spec:
                 additionalProperties:
                   type: string
                 description: |-
-                  nodeLabels say what the offered nodes are: labels that all of them share, among kubernetes.io/arch,
-                  kubernetes.io/os and topology.kubernetes.io/region and zone (with share).
+                  nodeLabels are the labels that all offered nodes have in common, out of kubernetes.io/arch, kubernetes.io/os,
+                  topology.kubernetes.io/region and topology.kubernetes.io/zone. Set only with share.
                 type: object
               nodes:
-                description: nodes are the virtual nodes that stand for the peer (with
-                  borrow).
+                description: nodes lists the virtual nodes that represent the peer.
+                  Set only with borrow.
                 items:
-                  description: VirtualNode is a Node of this cluster that stands for
-                    (part of) the peer.
+                  description: VirtualNode is a Node of this cluster that represents
+                    the peer.
                   properties:
                     name:
-                      description: name of the Node.
+                      description: name is the name of the Node.
                       type: string
                   required:
                   - name
@@ -828,7 +850,7 @@ spec:
                 x-kubernetes-list-type: map
               observedGeneration:
                 description: observedGeneration is the generation of the spec that
-                  the status speaks of.
+                  this status is based on.
                 format: int64
                 type: integer
               offer:
@@ -839,37 +861,38 @@ spec:
                   pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                   x-kubernetes-int-or-string: true
                 description: |-
-                  offer is what this cluster lets the tenant use in all, what it already uses included (with share). Written at
-                  most twice a second, and only when it changed.
+                  offer is the total capacity that the tenant may use, including what it already uses. It is updated at most once a
+                  second. Set only with share.
                 type: object
               openNamespaces:
-                description: openNamespaces are the namespaces of this cluster whose
-                  Service endpoints the peer may reach (with borrow).
+                description: |-
+                  openNamespaces lists the namespaces of this cluster whose Service endpoints the peer may reach. Set only with
+                  borrow.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
               openServices:
-                description: openServices is the value of spec.borrow.openServices
-                  that is in effect (with borrow).
+                description: openServices is the effective value of spec.borrow.openServices.
+                  Set only with borrow.
                 type: string
               tenant:
-                description: tenant is what this cluster has created for the peer
-                  (with share).
+                description: tenant describes what this cluster has created for the
+                  peer. Set only with share.
                 properties:
                   dns:
                     description: |-
-                      dns says where pods of the tenant are answered under the names of their home, although its namespaces may have other
-                      names here. Absent: they are not, and ask this cluster's own DNS.
+                      dns specifies the name servers that resolve the consumer's DNS names for the tenant's pods, even where its
+                      namespaces have other names in this cluster. If unset, the pods use this cluster's DNS.
                     properties:
                       clusterDomain:
-                        description: clusterDomain is the domain of the provider's
-                          Services, for example cluster.local.
+                        description: clusterDomain is the provider's cluster domain,
+                          for example cluster.local.
                         maxLength: 253
                         minLength: 1
                         type: string
                       nameservers:
-                        description: nameservers are IP addresses, best first.
+                        description: nameservers lists IP addresses, in order of preference.
                         items:
                           maxLength: 45
                           type: string
@@ -879,8 +902,8 @@ spec:
                         x-kubernetes-list-type: atomic
                       upstream:
                         description: |-
-                          upstream is where the provider's own DNS answers its pods, as ADDRESS:PORT, best first: the agents of its nodes ask there. Absent: a controller of
-                          an earlier version does not say it, and they ask Service kube-system/kube-dns.
+                          upstream lists the provider's cluster DNS servers as ADDRESS:PORT, in order of preference. Node agents forward
+                          queries to them. If unset, they use the kube-system/kube-dns Service.
                         items:
                           maxLength: 53
                           type: string
@@ -892,12 +915,12 @@ spec:
                     - nameservers
                     type: object
                   exchange:
-                    description: exchange says that the consumer may say in namespace
-                      which Services it exports.
+                    description: exchange is true if the consumer may publish its
+                      exported Services in the namespace of its ServiceAccount.
                     type: boolean
                   ingressClassName:
-                    description: 'ingressClassName is the class by which Ingresses
-                      of the tenant are served. Empty: none are.'
+                    description: ingressClassName is the IngressClass that serves
+                      the tenant's Ingresses. If empty, they are not served.
                     type: string
                   ingressEndpoints:
                     description: ingressEndpoints is the effective value of share.ingressEndpoints.
@@ -907,25 +930,26 @@ spec:
                     format: int32
                     type: integer
                   namespace:
-                    description: namespace holds the tenant's identity and its requests
-                      for namespaces.
+                    description: namespace is the namespace that holds the tenant's
+                      ServiceAccount and its namespace requests.
                     type: string
                   namespaces:
-                    description: namespaces are those the tenant asked for and may
-                      use.
+                    description: namespaces lists the namespaces that the tenant has
+                      requested and may use.
                     items:
                       description: TenantNamespace maps a namespace of the consumer
                         to its twin in the provider.
                       properties:
                         name:
-                          description: name of the namespace in the consumer.
+                          description: name is the name of the namespace in the consumer.
                           type: string
                         remoteName:
-                          description: remoteName of the namespace in the provider.
+                          description: remoteName is the name of the namespace in
+                            the provider.
                           type: string
                         uid:
-                          description: uid of the namespace in the provider. The pods
-                            there name it as their controller.
+                          description: uid is the UID of the namespace in the provider.
+                            Twin pods use it in their controller owner reference.
                           type: string
                       required:
                       - name
@@ -936,60 +960,59 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                   renewalSecretName:
-                    description: renewalSecretName names the Secret in namespace with
-                      the long-lived credential to hand to the consumer.
+                    description: renewalSecretName is the name of the Secret in that
+                      namespace that holds the consumer's long-lived credential.
                     type: string
                   terms:
-                    description: 'terms are what this cluster asks of the tenant''s
-                      pods. Absent: nothing.'
+                    description: terms are the requirements that the tenant's pods
+                      must meet. If unset, there are none.
                     properties:
                       enforced:
-                        description: enforced says that pods which do not keep to
-                          these terms are refused.
+                        description: enforced is true if the provider rejects pods
+                          that violate these terms.
                         type: boolean
                       homeReadiness:
                         description: |-
-                          homeReadiness says that pods can have the readiness gate spillway.dev/ReadyAtHome: its condition follows their annotation
-                          spillway.dev/ready-at-home.
+                          homeReadiness is true if the provider supports the readiness gate spillway.dev/ReadyAtHome. It sets that
+                          condition from a pod's spillway.dev/ready-at-home annotation.
                         type: boolean
                       ingressExternalNames:
-                        description: 'ingressExternalNames says whether Ingresses
-                          may lead to Services of type ExternalName, as in share.ingressExternalNames.
-                          Empty: they may.'
+                        description: ingressExternalNames is the effective value of
+                          share.ingressExternalNames. Empty means Allowed.
                         type: string
                       keepsBudgets:
-                        description: keepsBudgets says that PodDisruptionBudgets of
-                          the consumer hold up drains here for a while.
+                        description: keepsBudgets is true if the consumer's PodDisruptionBudgets
+                          can delay node drains in the provider.
                         type: boolean
                       maxGracePeriodSeconds:
-                        description: 'maxGracePeriodSeconds is how long a pod may
-                          take to end. Absent: as long as it wants.'
+                        description: maxGracePeriodSeconds is the maximum termination
+                          grace period, in seconds. If unset, there is no limit.
                         format: int64
                         type: integer
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: 'nodeSelector has the labels of the nodes that
-                          are offered. Empty: every node is.'
+                        description: nodeSelector holds the labels of the offered
+                          nodes. If empty, all nodes are offered.
                         type: object
                       podSecurity:
-                        description: 'podSecurity is the Pod Security Standard that
-                          pods have to meet. Empty: not known.'
+                        description: podSecurity is the Pod Security Standard that
+                          the pods must meet. If empty, it is unknown.
                         type: string
                       priorityClassName:
-                        description: 'priorityClassName of the pods. Empty: they name
-                          none.'
+                        description: priorityClassName is the PriorityClass that the
+                          pods must have. If empty, they have none.
                         type: string
                       tolerableTaints:
-                        description: tolerableTaints are the taints of nodes that
-                          a pod may tolerate, as KEY or KEY=VALUE.
+                        description: tolerableTaints lists the node taints that a
+                          pod may tolerate, as KEY or KEY=VALUE.
                         items:
                           type: string
                         type: array
                         x-kubernetes-list-type: set
                       volumes:
-                        description: 'volumes that pods may mount, as in share.volumes.
-                          Empty: any.'
+                        description: volumes is the effective value of share.volumes.
+                          Empty means Any.
                         type: string
                     type: object
                   tokenRenewal:
@@ -1023,34 +1046,35 @@ spec:
                 - namespace
                 type: object
               tunnel:
-                description: tunnel says what the peer must know of this cluster's
-                  network, and what was measured (with tunnel).
+                description: |-
+                  tunnel describes this cluster's network to the peer, and reports the state of the tunnel. Set only with
+                  spec.tunnel.
                 properties:
                   apiAddress:
                     description: |-
-                      apiAddress is the address at which pods and nodes of this cluster reach the peer's API server through the
-                      tunnel, for example 100.127.3.9:443. Its certificate speaks for kubernetes.default.svc. Written by the controller.
+                      apiAddress is the address at which this cluster's pods and nodes reach the peer's API server through the tunnel,
+                      for example 100.127.3.9:443. The server's certificate is valid for kubernetes.default.svc.
                     type: string
                   local:
-                    description: |-
-                      local is what the peer must know: it belongs into spec.tunnel.remote of the peer's Peering. Written by the
-                      controller.
+                    description: local describes this cluster's network. It belongs
+                      in spec.tunnel.remote of the peer's Peering.
                     properties:
                       aliases:
                         description: |-
-                          aliases say under which range that cluster sees a range of the reader. A range among seenRanges without entry is
-                          seen as it is.
+                          aliases maps CIDRs of the recipient to the CIDRs under which the advertiser sees them. A CIDR that is in
+                          seenRanges and has no entry is not translated.
                         items:
-                          description: 'Alias maps a range to another of the same
-                            size, address by address: the host bits stay.'
+                          description: Alias maps a CIDR one-to-one to another of
+                            the same size, preserving the host bits.
                           properties:
                             as:
-                              description: as it is seen by the other cluster.
+                              description: as is the CIDR under which the other cluster
+                                sees range.
                               maxLength: 49
                               type: string
                             range:
-                              description: range as it is in the cluster that has
-                                it.
+                              description: range is the real CIDR, in the cluster
+                                that owns it.
                               maxLength: 49
                               type: string
                           required:
@@ -1058,8 +1082,8 @@ spec:
                           - range
                           type: object
                           x-kubernetes-validations:
-                          - message: range and as must be ranges of the same size
-                              and family, for example 10.244.0.0/16 and 100.64.0.0/16
+                          - message: range and as must be CIDRs of the same size and
+                              IP family, for example 10.244.0.0/16 and 100.64.0.0/16
                             rule: isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength()
                               == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family()
                               == cidr(self.__as__).ip().family()
@@ -1070,17 +1094,17 @@ spec:
                         x-kubernetes-list-type: map
                       gateways:
                         description: |-
-                          gateways are the gateway slots. Slot k of one cluster speaks with slot k of the other; those that only one of the
-                          two has carry nothing.
+                          gateways lists the advertiser's gateway slots. Slot k of one cluster connects to slot k of the other. Slots that
+                          exist in only one cluster carry no traffic.
                         items:
-                          description: GatewaySlot is a place that one gateway of
-                            a cluster fills at a time. Its key stays when another
-                            gateway takes over.
+                          description: |-
+                            GatewaySlot is a tunnel endpoint that one gateway node holds at a time. It keeps its key when another gateway takes
+                            over.
                           properties:
                             endpoints:
-                              description: 'endpoints, best first: HOST:PORT with
-                                an IP address or a DNS name, UDP. Empty: cannot be
-                                reached, begins itself.'
+                              description: |-
+                                endpoints lists UDP addresses in order of preference, as HOST:PORT with an IP address or a DNS name. If empty,
+                                the slot accepts no inbound connections and initiates the tunnel itself.
                               items:
                                 maxLength: 261
                                 type: string
@@ -1088,14 +1112,14 @@ spec:
                               type: array
                               x-kubernetes-list-type: atomic
                             publicKey:
-                              description: publicKey is the WireGuard key of the slot,
-                                base64.
+                              description: publicKey is the slot's WireGuard public
+                                key, base64-encoded.
                               pattern: ^[A-Za-z0-9+/]{43}=$
                               type: string
                             tlsEndpoints:
-                              description: tlsEndpoints take the same packets over
-                                TLS on TCP, for where UDP is blocked. HOST:PORT, best
-                                first.
+                              description: |-
+                                tlsEndpoints lists TCP addresses in order of preference, as HOST:PORT. They carry the same packets over TLS where
+                                UDP is blocked.
                               items:
                                 maxLength: 261
                                 type: string
@@ -1109,8 +1133,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       openShortcuts:
-                        description: openShortcuts are those of the reader that lead
-                          to pods in that cluster, by their as.
+                        description: openShortcuts lists the recipient's shortcuts
+                          that the advertiser has accepted, by their `as` CIDR.
                         items:
                           maxLength: 49
                           type: string
@@ -1118,29 +1142,32 @@ spec:
                         type: array
                         x-kubernetes-list-type: set
                       ranges:
-                        description: ranges of addresses in that cluster.
+                        description: ranges lists the advertiser's CIDRs.
                         items:
-                          description: NetworkRange is a range of addresses in a cluster.
+                          description: NetworkRange is a CIDR of a cluster.
                           properties:
                             cidr:
-                              description: cidr, for example 10.244.0.0/16.
+                              description: cidr is the address range, for example
+                                10.244.0.0/16.
                               maxLength: 49
                               type: string
                               x-kubernetes-validations:
-                              - message: cidr must be a range such as 10.244.0.0/16
+                              - message: cidr must be a CIDR such as 10.244.0.0/16
                                   or fd00:1::/48
                                 rule: isCIDR(self)
                             kind:
-                              description: kind says what the addresses are.
+                              description: 'kind specifies what the addresses are
+                                used for: Pods, Nodes or API (the default/kubernetes
+                                Service).'
                               enum:
                               - Pods
                               - Nodes
                               - API
                               type: string
                             standsFor:
-                              description: 'standsFor is there if the range is really
-                                one of a third cluster: a digest of both. Who does
-                                not know them learns nothing from it.'
+                              description: |-
+                                standsFor is set on a transit CIDR. It is a hash of the third cluster's ID and its real CIDR, and reveals nothing
+                                to a cluster that does not know both.
                               maxLength: 32
                               type: string
                           required:
@@ -1154,8 +1181,8 @@ spec:
                         x-kubernetes-list-type: map
                       sampleNodes:
                         description: |-
-                          sampleNodes are addresses of nodes of that cluster, as they are there: some gateways and some others. Nodes of the
-                          reader send probes to them, through everything that packets between nodes pass.
+                          sampleNodes lists the untranslated addresses of some of the advertiser's nodes, both gateways and others. The
+                          recipient's nodes probe them to test the whole path between nodes.
                         items:
                           maxLength: 45
                           type: string
@@ -1163,17 +1190,18 @@ spec:
                         type: array
                         x-kubernetes-list-type: set
                       samplePods:
-                        description: samplePods are pods on some nodes of that cluster.
-                          Gateways of the reader try whether packets get there.
+                        description: samplePods lists pods on some of the advertiser's
+                          nodes. The recipient's gateways probe them.
                         items:
-                          description: SamplePod is a pod of a cluster, as it is there.
+                          description: SamplePod is a probe target. Its addresses
+                            are untranslated.
                           properties:
                             address:
-                              description: address of the pod.
+                              description: address is the IP address of the pod.
                               maxLength: 45
                               type: string
                             node:
-                              description: node is an address of its node.
+                              description: node is an IP address of the pod's node.
                               maxLength: 45
                               type: string
                           required:
@@ -1185,8 +1213,8 @@ spec:
                         x-kubernetes-list-type: atomic
                       seenRanges:
                         description: |-
-                          seenRanges are the ranges of the reader that aliases speak of: the reader knows by it that its present ranges
-                          have been judged.
+                          seenRanges lists the CIDRs of the recipient that the advertiser has processed. The recipient uses it to check
+                          that aliases is up to date.
                         items:
                           maxLength: 49
                           type: string
@@ -1195,25 +1223,26 @@ spec:
                         x-kubernetes-list-type: set
                       shortcuts:
                         description: |-
-                          shortcuts are asked for by that cluster where both know each other, and a third one has pods in both: these pods then reach each
-                          other directly, instead of by way of their own cluster.
+                          shortcuts lists the direct routes that the advertiser requests. If both clusters run pods of the same consumer, a
+                          shortcut lets these pods reach each other without a detour through that consumer.
                         items:
-                          description: Shortcut is a range of the reader under which
-                            pods of one tenant reach those of the same tenant there,
-                            and what is exported to its cluster.
+                          description: |-
+                            Shortcut is a direct route between two providers of the same tenant. It lets the tenant's pods in the advertiser
+                            reach its pods in the recipient, and the Services that the recipient exports to the tenant's cluster.
                           properties:
                             as:
-                              description: as these pods see it.
+                              description: as is the CIDR under which the tenant's
+                                pods see range.
                               maxLength: 49
                               type: string
                             range:
-                              description: range as it is in the cluster of the reader.
+                              description: range is the CIDR in the recipient.
                               maxLength: 49
                               type: string
                             tenant:
-                              description: tenant is a digest of the range and the
-                                cluster whose pods these are. Who does not know both
-                                learns nothing from it.
+                              description: |-
+                                tenant is a hash of the CIDR and the tenant's cluster ID. It reveals nothing to a cluster that does not know
+                                both.
                               maxLength: 32
                               type: string
                           required:
@@ -1222,8 +1251,8 @@ spec:
                           - tenant
                           type: object
                           x-kubernetes-validations:
-                          - message: range and as must be ranges of the same size
-                              and family, for example 10.244.0.0/16 and 100.64.0.0/16
+                          - message: range and as must be CIDRs of the same size and
+                              IP family, for example 10.244.0.0/16 and 100.64.0.0/16
                             rule: isCIDR(self.range) && isCIDR(self.__as__) && cidr(self.range).prefixLength()
                               == cidr(self.__as__).prefixLength() && cidr(self.range).ip().family()
                               == cidr(self.__as__).ip().family()
@@ -1234,8 +1263,9 @@ spec:
                         x-kubernetes-list-type: map
                       takenRanges:
                         description: |-
-                          takenRanges stand for other clusters there: the reader is to see that cluster under none of them. Named only while it does,
-                          since packets then cannot be told apart.
+                          takenRanges lists CIDRs that the advertiser already uses for other clusters, and that the recipient must not use
+                          as aliases for the advertiser. A CIDR is listed only while it collides with such an alias, which makes packets
+                          ambiguous.
                         items:
                           maxLength: 49
                           type: string
@@ -1244,82 +1274,88 @@ spec:
                         x-kubernetes-list-type: set
                       takesOthers:
                         description: |-
-                          takesOthers says that the reader may name ranges of other clusters among its own, behind which its Services have pods: that
-                          cluster has room for their aliases. Those of early versions do not say so.
+                          takesOthers is true if the advertiser accepts transit CIDRs and can allocate aliases for them. Transit CIDRs
+                          belong to third clusters in which the recipient's Services have pods. Early versions of Spillway do not set it.
                         type: boolean
                     type: object
                   openPorts:
-                    description: 'openPorts is what is in force of spec.borrow.openPorts.
-                      Empty: All. Written by the controller.'
+                    description: openPorts is the effective value of spec.borrow.openPorts.
+                      Empty means All.
                     type: string
                   paths:
                     description: |-
-                      paths are the tunnels between gateway slots, as measured by the gateway of this cluster that holds the slot.
-                      Written by gateways on a change, and at most once a minute for figures alone.
+                      paths reports the tunnel of each gateway slot, as measured by the gateway that holds the slot. A gateway updates
+                      its entry when the state changes, and at most once a minute for statistics alone.
                     items:
-                      description: TunnelPath is the tunnel between gateway slots
-                        of the same number.
+                      description: TunnelPath is the tunnel between the two clusters'
+                        gateway slots of the same number.
                       properties:
                         endpoint:
-                          description: endpoint of the peer in use, HOST:PORT.
+                          description: endpoint is the peer's address in use, as HOST:PORT.
                           type: string
                         lastChangeTime:
                           description: lastChangeTime is when up last changed.
                           format: date-time
                           type: string
                         leadsOn:
-                          description: leadsOn says that the gateway leads packets
-                            of the peer on to pods in other peers. Those of early
-                            versions do not.
+                          description: |-
+                            leadsOn is true if the gateway forwards the peer's packets to pods in other peers. Early versions of Spillway do
+                            not.
                           type: boolean
                         lossPercent:
-                          description: lossPercent of the last 100 probes.
+                          description: lossPercent is the percentage of the last 100
+                            probes that were lost.
                           format: int32
                           type: integer
                         mtu:
-                          description: mtu is the largest packet that passes inside
-                            the tunnel, bytes.
+                          description: mtu is the size of the largest packet that
+                            fits through the tunnel, in bytes.
                           format: int32
                           type: integer
                         node:
-                          description: node of this cluster that holds the slot.
+                          description: node is the node of this cluster that holds
+                            the slot.
                           type: string
                         reason:
-                          description: 'reason why it is not up: NoHandshake, ProbesLost
-                            or LargePacketsLost, as in the condition TunnelUp. Empty
-                            while up.'
+                          description: |-
+                            reason is why the path is down: NoHandshake, ProbesLost or LargePacketsLost, as in the TunnelUp condition. It is
+                            empty while the path is up.
                           maxLength: 64
                           type: string
                         receivedBytes:
-                          description: receivedBytes and sentBytes since the gateway
-                            took the slot.
+                          description: receivedBytes is the number of bytes received
+                            since the gateway acquired the slot.
                           format: int64
                           type: integer
                         rtt:
-                          description: rtt is the median round trip of the last probes.
+                          description: rtt is the median round-trip time of recent
+                            probes.
                           type: string
                         sentBytes:
+                          description: sentBytes is the number of bytes sent since
+                            the gateway acquired the slot.
                           format: int64
                           type: integer
                         slot:
-                          description: slot number, from 0.
+                          description: slot is the number of the gateway slot, starting
+                            at 0.
                           format: int32
                           type: integer
                         transport:
-                          description: transport is UDP, or TLS where UDP did not
-                            pass.
+                          description: transport is UDP, or TLS if UDP is blocked.
                           type: string
                         unreached:
-                          description: unreached are pods among the peer's samplePods
-                            to which no packet gets, as they are seen here.
+                          description: unreached lists the peer's samplePods that
+                            are unreachable, by their addresses as seen from this
+                            cluster.
                           items:
                             type: string
                           maxItems: 8
                           type: array
                           x-kubernetes-list-type: atomic
                         up:
-                          description: up says that packets of the size mtu pass in
-                            both directions.
+                          description: up is true if packets of size mtu pass in both
+                            directions.
                           type: boolean
                       required:
                       - node
@@ -1332,28 +1368,29 @@ spec:
                     x-kubernetes-list-type: map
                   podSource:
                     description: |-
-                      podSource says who tells which addresses the pods of each node have: PodCIDRs, the Nodes themselves; Calico, its BlockAffinities; Cilium, its
-                      CiliumNodes; OVN, an annotation of the Nodes; Pods, nobody but the pods. Empty: PodCIDRs. Written by the controller.
+                      podSource is where Spillway finds the pod addresses of each node. PodCIDRs: the Node's spec. Calico:
+                      BlockAffinities. Cilium: CiliumNodes. OVN: an annotation of the Node. Pods: the pods themselves. Empty means
+                      PodCIDRs.
                     type: string
                 type: object
               violations:
                 description: |-
-                  violations are the first 20 namespaces that have something in the peer although a data residency rule forbids it (with borrow).
-                  `spillway audit` lists all.
+                  violations lists up to 20 namespaces that have objects in the peer although a data residency rule forbids it.
+                  `spillway audit` lists all of them. Set only with borrow.
                 items:
-                  description: Violation is a namespace that has something in a peer
+                  description: Violation is a namespace that has objects in a peer
                     although a data residency rule forbids it.
                   properties:
                     message:
-                      description: message names the rule.
+                      description: message describes the violated rule.
                       type: string
                     namespace:
                       description: namespace is the name of the namespace in this
                         cluster.
                       type: string
                     pods:
-                      description: pods is how many running pods keep the violation
-                        in place.
+                      description: pods is the number of running pods that prevent
+                        the cleanup.
                       format: int32
                       type: integer
                   required:
@@ -1369,11 +1406,11 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - message: 'the name of a Peering becomes part of node and namespace names:
-            use at most 40 characters'
+        - message: name must have at most 40 characters, because it becomes part of
+            node and namespace names
           rule: size(self.metadata.name) <= 40
-        - message: 'the name of a Peering becomes part of namespace names, which have
-            no dots: use a-z, 0-9 and -'
+        - message: name must not contain dots, because it becomes part of namespace
+            names
           rule: '!self.metadata.name.contains(''.'')'
     served: true
     storage: true

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// VirtualNodeOf is the name of the virtual node that the Peering called peering has.
+// VirtualNodeOf returns the name of the virtual node of the named Peering. b may be nil.
 func VirtualNodeOf(peering string, b *Borrow) string {
 	if b != nil && b.NodeName != "" {
 		return b.NodeName
@@ -16,7 +16,7 @@ func VirtualNodeOf(peering string, b *Borrow) string {
 	return "spillway-" + peering
 }
 
-// TunnelModeOf is how the networks of a Peering are joined. t may be nil: nobody joins them.
+// TunnelModeOf returns the effective tunnel mode. A nil t means TunnelModeOff.
 func TunnelModeOf(t *Tunnel) TunnelMode {
 	if t == nil {
 		return TunnelModeOff
@@ -24,7 +24,7 @@ func TunnelModeOf(t *Tunnel) TunnelMode {
 	return cmp.Or(t.Mode, TunnelModeTunnel)
 }
 
-// Means returns a function that says whether a workload is among those of the choice.
+// Matcher returns a function that reports whether c selects a workload.
 func (c *WorkloadChoice) Means() (func(name WorkloadName, ls map[string]string) bool, error) {
 	selector, err := metav1.LabelSelectorAsSelector(c.Selector) // nil selects nothing
 	if err != nil {

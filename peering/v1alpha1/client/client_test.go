@@ -14,8 +14,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestNetworkPatch_IsWhole: what the peer no longer says goes, whichever field it is.
-func TestNetworkPatch_IsWhole(t *testing.T) {
+// TestNetworkPatch_ClearsOmittedFields checks that the patch removes every field that the peer no longer advertises.
+func TestNetworkPatch_ClearsOmittedFields(t *testing.T) {
 	data, err := NetworkPatch(&v1alpha1.Peering{}, &v1alpha1.ClusterNetwork{}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -30,43 +30,44 @@ func TestNetworkPatch_IsWhole(t *testing.T) {
 	}
 	for f := range reflect.TypeFor[v1alpha1.ClusterNetwork]().Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if value, there := patch.Spec.Tunnel.Remote[name]; !there || value != nil {
-			t.Errorf("field %s is not taken away: %s", name, data)
+		if value, found := patch.Spec.Tunnel.Remote[name]; !found || value != nil {
+			t.Errorf("field %s is not cleared: %s", name, data)
 		}
 	}
 }
 
-// TestClusterID: the property counts in whatever version it is served, and no id is made up where it may not be read.
+// TestClusterID checks that the ClusterProperty is read in the preferred version, and that only OwnID falls back when
+// it is forbidden.
 func TestClusterID(t *testing.T) {
 	const (
 		group    = `{"kind":"APIGroup","name":"about.k8s.io","preferredVersion":{"groupVersion":"about.k8s.io/v1"}}`
 		property = "/apis/about.k8s.io/v1/clusterproperties/cluster.clusterset.k8s.io"
 	)
 	for name, row := range map[string]struct {
-		served map[string]string // by path; empty: forbidden
-		want   string            // empty: an error
-		own    string            // for the cluster's own controller
+		served map[string]string // response body by path; an empty body means 403
+		want   string            // result of ClusterID; empty means an error
+		own    string            // result of OwnID
 	}{
 		"not served":       {map[string]string{}, "uid", "uid"},
 		"not set":          {map[string]string{"/apis/about.k8s.io": group}, "uid", "uid"},
 		"set":              {map[string]string{"/apis/about.k8s.io": group, property: `{"spec":{"value":"berlin-1"}}`}, "berlin-1", "berlin-1"},
-		"may not be read":  {map[string]string{"/apis/about.k8s.io": group, property: ""}, "", "uid"},
-		"no answer at all": {map[string]string{"/apis/about.k8s.io": "<html>"}, "", ""},
+		"forbidden":        {map[string]string{"/apis/about.k8s.io": group, property: ""}, "", "uid"},
+		"invalid response": {map[string]string{"/apis/about.k8s.io": "<html>"}, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				answer, there := row.served[r.URL.Path]
+				body, found := row.served[r.URL.Path]
 				if r.URL.Path == "/api/v1/namespaces/kube-system" {
-					answer, there = `{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"kube-system","uid":"uid"}}`, true
+					body, found = `{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"kube-system","uid":"uid"}}`, true
 				}
 				w.Header().Set("Content-Type", "application/json")
 				switch {
-				case !there:
+				case !found:
 					w.WriteHeader(http.StatusNotFound)
-				case answer == "":
+				case body == "":
 					w.WriteHeader(http.StatusForbidden)
 				}
-				_, _ = w.Write([]byte(answer))
+				_, _ = w.Write([]byte(body))
 			}))
 			defer server.Close()
 			kube, err := kubernetes.NewForConfig(&rest.Config{Host: server.URL})
@@ -74,10 +75,10 @@ func TestClusterID(t *testing.T) {
 				t.Fatal(err)
 			}
 			if id, err := ClusterID(t.Context(), kube); id != row.want || (err == nil) != (row.want != "") {
-				t.Errorf("id %q, %v; want %q", id, err, row.want)
+				t.Errorf("ClusterID() = %q, %v; want %q", id, err, row.want)
 			}
 			if id, err := OwnID(t.Context(), kube); id != row.own || (err == nil) != (row.own != "") {
-				t.Errorf("its controller goes by %q, %v; want %q", id, err, row.own)
+				t.Errorf("OwnID() = %q, %v; want %q", id, err, row.own)
 			}
 		})
 	}
