@@ -12,7 +12,7 @@ import (
 )
 
 // An annotation that an earlier version copied is removed with one write. The provider's own is kept.
-func TestLoop_ExistingCopiesLoseToolAnnotations(t *testing.T) {
+func TestPair_ExistingCopiesLoseToolAnnotations(t *testing.T) {
 	const key = "external-dns.kubernetes.io/hostname"
 	for manager, wantWrites := range map[string][]string{
 		fieldManager:       {"patch pods shop-1f2e/web", "update services shop-1f2e/web"},
@@ -29,8 +29,8 @@ func TestLoop_ExistingCopiesLoseToolAnnotations(t *testing.T) {
 					FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:` + key + `":{},"f:argocd.argoproj.io/sync-options":{}}}}`),
 				}}
 			}
-			runLoop(t, objects(pod, service), objects(twin, copied), nil, func(l *loop) {
-				l.pass(time.Hour)
+			runPair(t, objs(pod, service), objs(twin, copied), nil, func(l *testEnv) {
+				l.advance(time.Hour)
 				if got := slices.Sorted(slices.Values(l.writes(l.peer))); !slices.Equal(got, wantWrites) {
 					l.Errorf("writes: got %q, want %q", got, wantWrites)
 				}

@@ -17,33 +17,32 @@ import (
 )
 
 const (
-	// placeless is how long a pod that lost its place at the peer waits for another one there. What a provider does in passing, such as a
-	// node that starts again or a rollout that needs room for a moment, is over by then; and a pod of a home node that is lost waits ten
-	// times as long.
-	placeless = 30 * time.Second
-	// reasonPlaceLost is that of the Event on a pod that is removed for want of a place, and reasonNodeLeft that on one whose node at the
-	// provider has a taint that it does not tolerate, or no longer: that of a dead node, for example.
-	reasonPlaceLost, reasonNodeLeft = "PlaceLost", "NodeTaintedAtProvider"
-	// reasonAgain is that of the Event on a pod whose twin the provider has ended, and which has another.
-	reasonAgain = "MadeAgain"
-	// byTaint is the reason that Kubernetes gives when it deletes pods from such a node (pkg/controller/tainteviction).
-	byTaint = "DeletionByTaintManager"
+	// rescheduleTimeout is how long a displaced pod waits for the provider to schedule it again. It outlasts a node
+	// restart or a rollout at the provider, and is a tenth of what a pod on an unreachable real node waits.
+	rescheduleTimeout = 30 * time.Second
+	// reasonPlaceLost is the Event reason for a pod that is evicted after rescheduleTimeout. reasonNodeTainted is the
+	// one for a pod whose twin the provider's taint manager deletes, for example from a dead node.
+	reasonPlaceLost, reasonNodeTainted = "PlaceLost", "NodeTaintedAtProvider"
+	// reasonTwinRecreated is the Event reason for a pod whose twin was deleted by the provider and created again.
+	reasonTwinRecreated = "MadeAgain"
+	// reasonTaintManager is the DisruptionTarget reason that pkg/controller/tainteviction sets.
+	reasonTaintManager = "DeletionByTaintManager"
 )
 
-// away keeps since when pods have had no place at the peer, as far as this process has seen: the clock of the peer may be another. The
-// zero value is ready.
-type away struct {
+// displacedPods records when pods were first seen displaced. It uses the local clock, because the peer's may differ.
+// The zero value is ready to use.
+type displacedPods struct {
 	mu    sync.Mutex
-	since map[types.UID]time.Time // guarded by mu; by the UID of the local pod
+	since map[types.UID]time.Time // guarded by mu; by local pod UID
 }
 
-// from says since when a pod has had no place; is says whether it has none now.
-func (a *away) from(pod types.UID, is bool, now time.Time) time.Time {
+// observe records whether a pod is displaced now, and returns since when it has been.
+func (a *displacedPods) observe(pod types.UID, displaced bool, now time.Time) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	since, known := a.since[pod]
 	switch {
-	case !is:
+	case !displaced:
 		delete(a.since, pod)
 	case !known:
 		if a.since == nil {
@@ -54,85 +53,87 @@ func (a *away) from(pod types.UID, is bool, now time.Time) time.Time {
 	return since
 }
 
-// displaced says that the provider has taken the twin of a pod away, and has no place for another: its scheduler finds none, or its quota
-// allows none.
-func displaced(local, twin *corev1.Pod, twinSeenGone bool) bool {
+// isDisplaced reports whether the provider has deleted a pod's twin and has no capacity for a new one: the new twin is
+// unschedulable or was rejected.
+func isDisplaced(local, twin *corev1.Pod, twinSeenGone bool) bool {
 	if twin == nil {
-		refused := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
-		return twinSeenGone && refused != nil && refused.Reason == reasonRefused
+		offloaded := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
+		return twinSeenGone && offloaded != nil && offloaded.Reason == reasonRefused
 	}
-	placed := translate.Condition(twin.Status.Conditions, corev1.PodScheduled)
+	scheduled := translate.Condition(twin.Status.Conditions, corev1.PodScheduled)
 	return twin.Annotations[v1alpha1.AnnotationRescheduleCount] != "" && twin.DeletionTimestamp == nil && twin.Spec.NodeName == "" &&
-		placed != nil && placed.Status == corev1.ConditionFalse && placed.Reason == corev1.PodReasonUnschedulable
+		scheduled != nil && scheduled.Status == corev1.ConditionFalse && scheduled.Reason == corev1.PodReasonUnschedulable
 }
 
-// replaceable says whether another pod may find a place elsewhere: a controller makes one, no volume draws it to the same peer, and no
-// Migration sends it there.
-func replaceable(local *corev1.Pod) bool {
+// isReplaceable reports whether a replacement pod could run elsewhere: the pod has a controller, mounts no PVC, and was
+// not placed on the peer by a Migration.
+func isReplaceable(local *corev1.Pod) bool {
 	_, placed := local.Annotations[v1alpha1.AnnotationPlacement]
-	_, sent := local.Annotations[v1alpha1.AnnotationBurst]
-	return metav1.GetControllerOfNoCopy(local) != nil && len(translate.Claims(&local.Spec)) == 0 && (sent || !placed)
+	_, burst := local.Annotations[v1alpha1.AnnotationBurst]
+	return metav1.GetControllerOfNoCopy(local) != nil && len(translate.Claims(&local.Spec)) == 0 && (burst || !placed)
 }
 
-// leaveIn is how long a pod goes on waiting for a place at the peer before it is removed, so that its controller makes another: below
-// zero when it has waited, zero when it has a place, or stays.
-func (p *Pair) leaveIn(local, twin *corev1.Pod, env planEnv) time.Duration {
-	may := !env.peerLost && local.DeletionTimestamp == nil
-	is := may && displaced(local, twin, env.twinSeenGone) && replaceable(local)
-	since := p.away.from(local.UID, is, env.now)
+// evictIn returns how much longer a displaced pod waits before it is evicted. A negative value means now, and zero
+// means never.
+func (p *Pair) evictIn(local, twin *corev1.Pod, env planEnv) time.Duration {
+	evictable := !env.peerLost && local.DeletionTimestamp == nil
+	displaced := evictable && isDisplaced(local, twin, env.sawTwinDeleted) && isReplaceable(local)
+	since := p.displaced.observe(local.UID, displaced, env.now)
 	switch {
-	case may && twin == nil && p.isUnwelcome(local):
-		return -1 // the peer was asked twice
-	case !is:
+	case evictable && twin == nil && p.isPermanentlyRejected(local):
+		return -1 // the peer has rejected the pod twice
+	case !displaced:
 		return 0
 	}
-	if left := since.Add(placeless).Sub(env.now); left > 0 {
+	if left := since.Add(rescheduleTimeout).Sub(env.now); left > 0 {
 		return left
 	}
 	return -1
 }
 
-// leave removes a pod that has no place at the peer, or that it refuses for good.
-func leave(node string, twinSeenGone bool) step {
+// planEviction evicts a pod that is displaced or permanently rejected.
+func planEviction(node string, twinSeenGone bool) step {
 	if !twinSeenGone {
-		return step{kind: stepEvict, reason: reasonUnwelcome, message: fmt.Sprintf(
-			"%s refuses this pod for what it is: its controller makes another, which runs elsewhere", node)}
+		return step{kind: stepEvict, reason: reasonPermanentlyRejected, message: fmt.Sprintf(
+			"%s permanently rejects this pod: its controller creates a replacement, which runs elsewhere", node)}
 	}
 	return step{kind: stepEvict, reason: reasonPlaceLost, message: fmt.Sprintf(
-		"%s ended this pod and has had no room for it for %s: its controller makes another, which may run anywhere that its policy allows", node, placeless)}
+		"%s terminated this pod and has had no capacity for it for %s: its controller creates a replacement, which may run anywhere that its policy allows", node, rescheduleTimeout)}
 }
 
-// tainted says that a pod would be gone from its node if that were one of home, and another be made: Kubernetes does not wait for the end of
-// its containers, which a dead node never tells. A pod without controller stays, and is made again when its twin has ended.
-func tainted(local, twin *corev1.Pod) bool {
+// isTaintEvicted reports whether the provider's taint manager is deleting the twin of a pod that has a controller.
+// Kubernetes replaces such a pod without waiting for its containers, because a dead node never reports them. A bare pod
+// stays, and gets a new twin once the old one is gone.
+func isTaintEvicted(local, twin *corev1.Pod) bool {
 	target := translate.Condition(twin.Status.Conditions, corev1.DisruptionTarget)
-	return twin.DeletionTimestamp != nil && target != nil && target.Status == corev1.ConditionTrue && target.Reason == byTaint &&
+	return twin.DeletionTimestamp != nil && target != nil && target.Status == corev1.ConditionTrue && target.Reason == reasonTaintManager &&
 		metav1.GetControllerOfNoCopy(local) != nil
 }
 
-// leaveTainted deletes a pod as Kubernetes does, whatever the budgets say. Its object stays until its twin is gone, so that one of a
-// StatefulSet never runs twice.
-func leaveTainted(node string) step {
-	return step{kind: stepEvict, force: true, reason: reasonNodeLeft, message: fmt.Sprintf(
-		"the node of %s that this pod is on does not answer, or is to be emptied: its controller makes another pod", node)}
+// planTaintEviction deletes a pod as the taint manager does, ignoring PodDisruptionBudgets. The pod object stays until
+// its twin is gone, so that a StatefulSet pod never runs twice.
+func planTaintEviction(node string) step {
+	return step{kind: stepEvict, force: true, reason: reasonNodeTainted, message: fmt.Sprintf(
+		"the node of %s that runs this pod is unreachable or is being drained: the pod's controller creates a replacement", node)}
 }
 
-// evict asks for the end of a local pod, so that the budgets of home hold. One that they hold back is asked for again.
-func (p *Pair) evict(ctx context.Context, local *corev1.Pod, todo step) error {
-	only := metav1.NewUIDPreconditions(string(local.UID))
-	ask := func() error { return eviction.Ask(ctx, p.home.cfg.Client, local, only) }
-	if todo.force {
-		ask = func() error {
-			return p.home.cfg.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name, metav1.DeleteOptions{Preconditions: only})
+// evict uses the Eviction API, which honors PodDisruptionBudgets, unless the step is forced. A blocked eviction is
+// retried.
+func (p *Pair) evict(ctx context.Context, local *corev1.Pod, next step) error {
+	preconditions := metav1.NewUIDPreconditions(string(local.UID))
+	remove := func() error { return eviction.Ask(ctx, p.home.cfg.Client, local, preconditions) }
+	if next.force {
+		remove = func() error {
+			return p.home.cfg.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name, metav1.DeleteOptions{Preconditions: preconditions})
 		}
 	}
-	err := ask()
+	err := remove()
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("evict pod %s/%s: %w", local.Namespace, local.Name, err)
 	}
-	p.home.cfg.Events.Event(local, corev1.EventTypeWarning, todo.reason, todo.message)
+	p.home.cfg.Events.Event(local, corev1.EventTypeWarning, next.reason, next.message)
 	return nil
 }

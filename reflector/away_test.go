@@ -14,11 +14,11 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-func controlled(pod *corev1.Pod) {
+func ownedByReplicaSet(pod *corev1.Pod) {
 	pod.OwnerReferences = []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web", UID: "rs", Controller: new(true)}}
 }
 
-func annotated(key string) func(*corev1.Pod) {
+func withAnnotation(key string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		if pod.Annotations == nil {
 			pod.Annotations = map[string]string{}
@@ -27,33 +27,32 @@ func annotated(key string) func(*corev1.Pod) {
 	}
 }
 
-func mounting(pod *corev1.Pod) {
+func withPVC(pod *corev1.Pod) {
 	pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
 }
 
-// TestReplaceable: which pods another one may find a place for.
-func TestReplaceable(t *testing.T) {
+func TestIsReplaceable(t *testing.T) {
 	for name, row := range map[string]struct {
 		pod  *corev1.Pod
 		want bool
 	}{
-		"of a ReplicaSet":           {localPod(controlled), true},
-		"of nobody":                 {localPod(), false},
-		"with a volume at the peer": {localPod(controlled, mounting), false},
-		"sent there by a Migration": {localPod(controlled, annotated(v1alpha1.AnnotationPlacement)), false},
-		"sent there by bursting":    {localPod(controlled, annotated(v1alpha1.AnnotationPlacement), annotated(v1alpha1.AnnotationBurst)), true},
+		"of a ReplicaSet":           {localPod(ownedByReplicaSet), true},
+		"without a controller":      {localPod(), false},
+		"with a volume at the peer": {localPod(ownedByReplicaSet, withPVC), false},
+		"sent there by a Migration": {localPod(ownedByReplicaSet, withAnnotation(v1alpha1.AnnotationPlacement)), false},
+		"sent there by bursting":    {localPod(ownedByReplicaSet, withAnnotation(v1alpha1.AnnotationPlacement), withAnnotation(v1alpha1.AnnotationBurst)), true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := replaceable(row.pod); got != row.want {
+			if got := isReplaceable(row.pod); got != row.want {
 				t.Errorf("%v, want %v", got, row.want)
 			}
 		})
 	}
 }
 
-// TestDisplaced: a pod that never had a place has not lost it.
-func TestDisplaced(t *testing.T) {
+// A pod that was never scheduled is not displaced.
+func TestIsDisplaced(t *testing.T) {
 	refused := localPod(func(pod *corev1.Pod) {
 		pod.Status.Conditions = []corev1.PodCondition{{Type: "spillway.dev/Offloaded", Status: corev1.ConditionFalse, Reason: reasonRefused}}
 	})
@@ -62,56 +61,55 @@ func TestDisplaced(t *testing.T) {
 		gone, want  bool
 	}{
 		"its first twin finds no node":             {localPod(), twinOf(localPod(), unschedulable), false, false},
-		"its next twin finds no node":              {localPod(), twinOf(localPod(), annotated(v1alpha1.AnnotationRescheduleCount), unschedulable), false, true},
-		"its next twin is about to be scheduled":   {localPod(), twinOf(localPod(), annotated(v1alpha1.AnnotationRescheduleCount)), false, false},
-		"its next twin runs":                       {localPod(), twinOf(localPod(), annotated(v1alpha1.AnnotationRescheduleCount), running), false, false},
+		"its next twin finds no node":              {localPod(), twinOf(localPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount), unschedulable), false, true},
+		"its next twin is about to be scheduled":   {localPod(), twinOf(localPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount)), false, false},
+		"its next twin runs":                       {localPod(), twinOf(localPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount), running), false, false},
 		"its first twin is refused":                {refused, nil, false, false},
 		"its next twin is refused, over the quota": {refused, nil, true, true},
-		"its next twin is not made yet":            {localPod(running), nil, true, false},
+		"its next twin is not created yet":         {localPod(running), nil, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := displaced(row.local, row.twin, row.gone); got != row.want {
+			if got := isDisplaced(row.local, row.twin, row.gone); got != row.want {
 				t.Errorf("%v, want %v", got, row.want)
 			}
 		})
 	}
 }
 
-// TestLoop_TakenByTheProvider: a pod whose twin is drained, and finds no node again, is evicted at home once it has waited. One that nobody
-// would make again stays.
-func TestLoop_TakenByTheProvider(t *testing.T) {
+// A pod whose twin is drained and stays unschedulable is evicted at home after the timeout. A bare pod stays.
+func TestPair_DisplacedPodIsEvicted(t *testing.T) {
 	for name, row := range map[string]struct {
 		change func(*corev1.Pod)
 		want   []string
 	}{
-		"a pod of a ReplicaSet":    {controlled, []string{"create pods/eviction shop/web"}},
+		"a pod of a ReplicaSet":    {ownedByReplicaSet, []string{"create pods/eviction shop/web"}},
 		"a pod without controller": {func(*corev1.Pod) {}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			evicts := func(l *loop) {
+			evicts := func(l *testEnv) {
 				l.home.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
-					return a.GetSubresource() == "eviction", nil, nil // it ends later: the test looks at the question
+					return a.GetSubresource() == "eviction", nil, nil // keep the pod; the test checks only the request
 				})
 			}
 			local := localPod(running, row.change)
-			runLoop(t, objects(local), objects(twinOf(localPod(), running)), evicts, func(l *loop) {
+			runPair(t, objs(local), objs(twinOf(localPod(), running)), evicts, func(l *testEnv) {
 				l.remove(l.peer, "pods", "shop-1f2e", "web")
 				l.settle()
-				l.put(l.peer, "pods", changed(l.twin(), []func(*corev1.Pod){unschedulable}))
+				l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){unschedulable}))
 				l.settle()
 				l.writes(l.home)
 				l.writes(l.peer)
-				l.pass(placeless - 5*time.Second)
-				l.wrote("before it has waited", nil, nil)
-				l.pass(6 * time.Second)
+				l.advance(rescheduleTimeout - 5*time.Second)
+				l.expectWrites("before the timeout", nil, nil)
+				l.advance(6 * time.Second)
 				evictions := l.writes(l.home)
 				if len(evictions) > 1 {
-					evictions = evictions[:1] // it is asked again until it is gone
+					evictions = evictions[:1] // the eviction is repeated until the pod is gone
 				}
 				if strings.Join(evictions, ",") != strings.Join(row.want, ",") {
 					l.Errorf("writes at home %v, want %v", evictions, row.want)
 				}
-				if c := translate.Condition(l.localPod().Status.Conditions, "spillway.dev/Offloaded"); c == nil || !strings.Contains(c.Message, "no room") {
+				if c := translate.Condition(l.localPod().Status.Conditions, "spillway.dev/Offloaded"); c == nil || !strings.Contains(c.Message, "no capacity") {
 					l.Errorf("the pod does not say why it waits: %v", c)
 				}
 			})
@@ -119,42 +117,42 @@ func TestLoop_TakenByTheProvider(t *testing.T) {
 	}
 }
 
-// byTaintManager: Kubernetes deletes the pod from a node that it does not tolerate.
-func byTaintManager(pod *corev1.Pod) {
+// evictedByTaint marks a pod as deleted by the taint manager.
+func evictedByTaint(pod *corev1.Pod) {
 	deleted(5, 5)(pod)
-	pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: byTaint})
+	pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: reasonTaintManager})
 }
 
-// TestPlan_NodeTainted: a pod whose node at the provider dies is deleted at home, as Kubernetes does with those of its own nodes. Who ended
-// the twin otherwise has it made again.
+// A pod whose node at the provider dies is deleted at home, as on a real node. A twin that is deleted for another
+// reason is recreated.
 func TestPlan_NodeTainted(t *testing.T) {
-	ending := func(pod *corev1.Pod) { byTaintManager(pod); pod.Status.Conditions = pod.Status.Conditions[:1] }
+	deletedByUser := func(pod *corev1.Pod) { evictedByTaint(pod); pod.Status.Conditions = pod.Status.Conditions[:1] }
 	runPlan(t, map[string]planRow{
 		"a pod of a ReplicaSet": {
-			local: localPod(running, controlled), twin: twinOf(localPod(), running, byTaintManager),
-			want: planned{Kind: stepEvict, Reason: reasonNodeLeft},
+			local: localPod(running, ownedByReplicaSet), twin: twinOf(localPod(), running, evictedByTaint),
+			want: stepSummary{Kind: stepEvict, Reason: reasonNodeTainted},
 		},
-		"a pod that nobody makes again": {
-			local: localPod(running), twin: twinOf(localPod(), running, byTaintManager), want: planned{Kind: stepNone},
+		"a pod without a controller": {
+			local: localPod(running), twin: twinOf(localPod(), running, evictedByTaint), want: stepSummary{Kind: stepNone},
 		},
 		"it is deleted already, and its containers may run": {
-			local: localPod(running, controlled, deleted(5, 5)), twin: twinOf(localPod(), running, byTaintManager), want: planned{Kind: stepNone},
+			local: localPod(running, ownedByReplicaSet, deleted(5, 5)), twin: twinOf(localPod(), running, evictedByTaint), want: stepSummary{Kind: stepNone},
 		},
-		"deleted there by somebody else": {
-			local: localPod(running, controlled), twin: twinOf(localPod(), running, ending), want: planned{Kind: stepNone},
+		"deleted at the provider for another reason": {
+			local: localPod(running, ownedByReplicaSet), twin: twinOf(localPod(), running, deletedByUser), want: stepSummary{Kind: stepNone},
 		},
 	})
 }
 
-// TestLoop_NodeTainted: home's budgets do not hold up the end of such a pod.
-func TestLoop_NodeTainted(t *testing.T) {
-	local := localPod(running, controlled)
-	runLoop(t, objects(local), objects(twinOf(localPod(), running)), nil, func(l *loop) {
+// PodDisruptionBudgets do not delay the deletion of such a pod.
+func TestPair_NodeTainted(t *testing.T) {
+	local := localPod(running, ownedByReplicaSet)
+	runPair(t, objs(local), objs(twinOf(localPod(), running)), nil, func(l *testEnv) {
 		l.settle()
 		l.writes(l.home)
-		l.put(l.peer, "pods", changed(l.twin(), []func(*corev1.Pod){byTaintManager}))
+		l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){evictedByTaint}))
 		l.settle()
-		// This API server in memory removes a pod at once, which ends its twin too.
-		l.wrote("after the taint", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
+		// The fake API server removes the pod at once, so its twin is deleted too.
+		l.expectWrites("after the taint", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
 	})
 }

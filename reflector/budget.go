@@ -15,15 +15,15 @@ import (
 const (
 	// minMemory is the chart's default memory limit. All budgets grow with GOMEMLIMIT above it.
 	minMemory = 1 << 30
-	// namespaceShare and peerShare are the parts of the memory limit that the objects of one namespace, and those in one peer, may take.
+	// namespaceShare and peerShare divide the memory limit to give the budget of one namespace and of one peer.
 	namespaceShare, peerShare = 16, 4
 	// guaranteedBytes is what a namespace may send even if others have filled the budget of a peer, or the total.
 	guaranteedBytes = 1 << 20
 	// objectOverhead is what an object costs in a cache beside its serialized size.
 	objectOverhead = 1 << 10
-	// suspendFor is how long a peer that exceeded its budget is not watched.
-	suspendFor = 5 * time.Minute
-	// reasonTooLarge is that of the Event on a pod or object that does not fit into the budget of its namespace.
+	// suspendDuration is how long the watches of a peer that exceeded its budget stay stopped.
+	suspendDuration = 5 * time.Minute
+	// reasonTooLarge is the Event reason for a pod or object that does not fit into the budget of its namespace.
 	reasonTooLarge = "OffloadLimitExceeded"
 )
 
@@ -34,7 +34,7 @@ func memoryLimit() int {
 	return minMemory
 }
 
-// cost is how much of a budget an object takes.
+// cost returns how many bytes of a budget an object takes.
 func cost(o any) int { return o.(interface{ Size() int }).Size() + objectOverhead }
 
 // byteBudget limits the bytes that caches hold: for each namespace, for each virtual node, and in total. Safe for concurrent use.
@@ -71,7 +71,7 @@ func newPeerBudget() *byteBudget {
 	}
 }
 
-// fits reports whether an object may have this size.
+// fits reports whether reserve would succeed.
 func (b *byteBudget) fits(k key, size int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -79,18 +79,18 @@ func (b *byteBudget) fits(k key, size int) bool {
 }
 
 func (b *byteBudget) fitsLocked(k key, size int) bool {
-	used, more := 0, size
+	used, delta := 0, size
 	if ns := b.namespaces[k.namespace]; ns != nil {
-		used, more = ns.used, size-ns.objects[k]
+		used, delta = ns.used, size-ns.objects[k]
 	}
 	within := func(used, limit int) bool {
 		if k.kind == kindPod && b.limitsPods {
-			limit -= limit / 8 // for the endpoints and Secrets of the pods that run
+			limit -= limit / 8 // leave capacity for the endpoints and Secrets of running pods
 		}
-		return used+more <= limit
+		return used+delta <= limit
 	}
-	shared := used+more <= b.guaranteed || (k.node == "" || within(b.nodes[k.node], b.perNode)) && within(b.used, b.total)
-	return more <= 0 || within(used, b.perNamespace) && shared
+	shared := used+delta <= b.guaranteed || (k.node == "" || within(b.nodes[k.node], b.perNode)) && within(b.used, b.total)
+	return delta <= 0 || within(used, b.perNamespace) && shared
 }
 
 // reserve sets the size of an object. If that would exceed a limit, it changes nothing and returns false.
@@ -110,8 +110,8 @@ func (b *byteBudget) chargeLocked(k key, size int) {
 		ns = &namespaceUsage{objects: map[key]int{}}
 		b.namespaces[k.namespace] = ns
 	}
-	more := size - ns.objects[k]
-	b.used, b.nodes[k.node], ns.used, ns.objects[k] = b.used+more, b.nodes[k.node]+more, ns.used+more, size
+	delta := size - ns.objects[k]
+	b.used, b.nodes[k.node], ns.used, ns.objects[k] = b.used+delta, b.nodes[k.node]+delta, ns.used+delta, size
 }
 
 func (b *byteBudget) release(k key) {
@@ -147,15 +147,15 @@ func (b *byteBudget) releaseLocked(k key) {
 	}
 }
 
-// tooLarge is the hindrance of an object that does not fit into the budget.
-func (s *space) tooLarge(k key) hindrance {
+// budgetError returns the syncError of an object that does not fit into the budget.
+func (s *remoteNamespace) budgetError(k key) syncError {
 	b := s.pair.home.budget
-	return hindrance{reasonTooLarge, s.cannotFollow(k, fmt.Sprintf("offloaded objects may take %d MiB for each namespace, counted at home and in each peer, "+
+	return syncError{reasonTooLarge, s.copyFailedMessage(k, fmt.Sprintf("offloaded objects may take %d MiB for each namespace, counted at home and in each peer, "+
 		"%d MiB for each peer and %d MiB in total: offload less, or raise the memory limit of Spillway's controller", b.perNamespace>>20, b.perNode>>20, b.total>>20))}
 }
 
-// watchedCopies completes the options of a cache of the tenant namespace: its objects count against the budget of the peer.
-func watchedCopies[T informer.Object](s *space, k kind, o informer.Options[T]) *informer.Cache[T] {
+// newRemoteCache returns a cache of a tenant namespace whose objects count against the budget of the peer.
+func newRemoteCache[T informer.Object](s *remoteNamespace, k kind, o informer.Options[T]) *informer.Cache[T] {
 	p, trim, changed := s.pair, o.Trim, o.Changed
 	keyOf := func(o T) key { return key{p.cfg.Node, k, s.local, o.GetName()} }
 	o.Trim = func(o T) {
@@ -181,20 +181,20 @@ func (p *Pair) suspend() {
 		return
 	}
 	p.home.cfg.Log.Error("watches of a peer are suspended", zap.String("peer", p.cfg.Peer), zap.Error(p.Err()))
-	p.closeSpaces(nil)
-	p.noteWanted()
-	time.AfterFunc(suspendFor, func() {
+	p.closeNamespaces(nil)
+	p.notifyWantedChanged()
+	time.AfterFunc(suspendDuration, func() {
 		p.suspended.Store(false)
-		p.openSpaces(p.state.Load().Namespaces)
-		p.noteWanted()
+		p.openNamespaces(p.state.Load().Namespaces)
+		p.notifyWantedChanged()
 	})
 }
 
-// Err says why the pair does not work; nil when it does.
+// Err returns an error while the watches of the peer are suspended.
 func (p *Pair) Err() error {
 	if !p.suspended.Load() {
 		return nil
 	}
 	return fmt.Errorf("the objects in peer %s take more than %d MiB, so it is not reconciled for %s: offload less, or raise the memory limit of Spillway's controller",
-		p.cfg.Peer, p.budget.total>>20, suspendFor)
+		p.cfg.Peer, p.budget.total>>20, suspendDuration)
 }

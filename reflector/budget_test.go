@@ -33,30 +33,30 @@ func largeSecret(namespace, name string) *corev1.Secret {
 }
 
 // cachedBytes returns the serialized size of what home's cache of a kind holds.
-func cachedBytes[T informer.Object](l *loop, k kind) int {
-	return bytesIn(l.pair.home.loops[k].(*typedLoop[T]))
+func cachedBytes[T informer.Object](l *testEnv, k kind) int {
+	return bytesIn(l.pair.home.copiers[k].(*typedCopier[T]))
 }
 
-func bytesIn[T informer.Object](l *typedLoop[T]) (size int) {
-	for _, o := range l.here.List() {
+func bytesIn[T informer.Object](l *typedCopier[T]) (size int) {
+	for _, o := range l.local.List() {
 		size += cost(o) - objectOverhead
 	}
 	return size
 }
 
-func TestLoop_CachesHoldOnlyWhatIsOffloaded(t *testing.T) {
+func TestPair_CachesHoldOnlyWhatIsOffloaded(t *testing.T) {
 	text := map[string]string{"text": strings.Repeat("x", large)}
-	there := objects(localPod(using("used")), largeSecret("shop", "used"), largeSecret("shop", "unused"), largeSecret("closed", "other"),
+	atHome := objs(localPod(withSecrets("used")), largeSecret("shop", "used"), largeSecret("shop", "unused"), largeSecret("closed", "other"),
 		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "data", Namespace: "closed"}, Data: text},
 		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "annotated", Namespace: "shop", Annotations: text}},
 		&corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "annotated", Namespace: "closed", Annotations: text}},
 		&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "annotated", Namespace: "closed", Annotations: text}})
-	runLoop(t, there, nil, nil, func(l *loop) {
+	runPair(t, atHome, nil, nil, func(l *testEnv) {
 		largeObjects := func() int {
 			return (cachedBytes[*corev1.Secret](l, kindSecret) + cachedBytes[*corev1.ConfigMap](l, kindConfigMap) +
-				cachedBytes[*corev1.Service](l, kindService) + bytesIn(l.pair.home.volumes.claims.typedLoop)) / large
+				cachedBytes[*corev1.Service](l, kindService) + bytesIn(l.pair.home.volumes.pvcs.typedCopier)) / large
 		}
-		l.wroteAtPeer("start", "create secrets shop-1f2e/used", "create pods shop-1f2e/web")
+		l.expectPeerWrites("start", "create secrets shop-1f2e/used", "create pods shop-1f2e/web")
 		if n := largeObjects(); n != 1 {
 			t.Errorf("%d large objects are cached, want the Secret of the pod", n)
 		}
@@ -90,52 +90,52 @@ func TestHome_WithoutPeersWatchesNoObjects(t *testing.T) {
 	})
 }
 
-func TestLoop_NamespaceBudget(t *testing.T) {
-	second := localPod(using("second"), func(pod *corev1.Pod) { pod.Name, pod.UID = "second", "local-2" })
-	elsewhere := localPod(using("key"), func(pod *corev1.Pod) { pod.Namespace, pod.UID = "blog", "local-3" })
+func TestPair_NamespaceBudget(t *testing.T) {
+	second := localPod(withSecrets("second"), func(pod *corev1.Pod) { pod.Name, pod.UID = "second", "local-2" })
+	elsewhere := localPod(withSecrets("key"), func(pod *corev1.Pod) { pod.Namespace, pod.UID = "blog", "local-3" })
 	blog := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog", Labels: map[string]string{"leave": "yes"}}}
-	prepare := func(l *loop) {
+	prepare := func(l *testEnv) {
 		l.pair.home.budget.perNamespace = 3 * large // one Secret and its copy
-		l.tell(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "blog": "blog-1f2e"} })
+		l.setState(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "blog": "blog-1f2e"} })
 	}
-	there := objects(blog, localPod(using("first")), largeSecret("shop", "first"), largeSecret("shop", "second"), largeSecret("blog", "key"))
-	runLoop(t, there, nil, prepare, func(l *loop) {
+	atHome := objs(blog, localPod(withSecrets("first")), largeSecret("shop", "first"), largeSecret("shop", "second"), largeSecret("blog", "key"))
+	runPair(t, atHome, nil, prepare, func(l *testEnv) {
 		l.writes(l.peer)
-		for _, pod := range objects(second, elsewhere) {
+		for _, pod := range objs(second, elsewhere) {
 			if err := l.home.Tracker().Add(pod); err != nil {
 				t.Fatal(err)
 			}
 		}
 		l.settle()
-		l.wroteAtPeer("beyond the limit", "create secrets blog-1f2e/key", "create pods blog-1f2e/web")
+		l.expectPeerWrites("beyond the limit", "create secrets blog-1f2e/key", "create pods blog-1f2e/web")
 		pod, _ := l.pair.Pod("shop", "second")
 		if c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil || c.Reason != reasonTooLarge {
 			t.Errorf("the waiting pod says %v", c)
 		}
 		l.remove(l.home, "pods", "shop", "web")
-		l.pass(retryRefused + time.Second)
-		l.wroteAtPeer("there is room", "delete pods shop-1f2e/web", "delete secrets shop-1f2e/first", "create secrets shop-1f2e/second", "create pods shop-1f2e/second")
+		l.advance(rejectedRetryInterval + time.Second)
+		l.expectPeerWrites("the budget has capacity", "delete pods shop-1f2e/web", "delete secrets shop-1f2e/first", "create secrets shop-1f2e/second", "create pods shop-1f2e/second")
 	})
 }
 
-func TestLoop_PeerBudget(t *testing.T) {
+func TestPair_PeerBudget(t *testing.T) {
 	var flood []runtime.Object
 	for i := range 10 {
 		secret := largeSecret("shop-1f2e", fmt.Sprint("flood-", i))
 		secret.Labels = map[string]string{v1alpha1.LabelOrigin: "consumer-1"}
 		flood = append(flood, secret)
 	}
-	runLoop(t, objects(localPod()), flood, func(l *loop) { l.pair.budget.total = 5 * large }, func(l *loop) {
+	runPair(t, objs(localPod()), flood, func(l *testEnv) { l.pair.budget.total = 5 * large }, func(l *testEnv) {
 		if l.pair.Err() == nil || l.pair.Wanted() != nil || l.pair.budget.used != 0 {
 			t.Errorf("error %v, wanted %v, %d bytes held", l.pair.Err(), l.pair.Wanted(), l.pair.budget.used)
 		}
-		l.wroteAtPeer("suspended")
-		l.wants("suspended", nil, map[string]bool{"shop": true})
+		l.expectPeerWrites("suspended")
+		l.expectAccess("suspended", nil, map[string]bool{"shop": true})
 		for _, o := range flood {
 			l.remove(l.peer, "secrets", "shop-1f2e", o.(metav1.Object).GetName())
 		}
-		l.pass(suspendFor)
-		l.wroteAtPeer("resumed", "create pods shop-1f2e/web")
+		l.advance(suspendDuration)
+		l.expectPeerWrites("resumed", "create pods shop-1f2e/web")
 		if err := l.pair.Err(); err != nil {
 			t.Error(err)
 		}
@@ -150,9 +150,9 @@ func largePodNamed(namespace, name string) *corev1.Pod {
 }
 
 // waitingReasons counts the pods of a namespace by the reason of their condition Offloaded, and those that are cached in full.
-func (l *loop) waitingReasons(namespace string) map[string]int {
+func (l *testEnv) waitingReasons(namespace string) map[string]int {
 	counts := map[string]int{}
-	for _, pod := range l.pair.local.Index(cache.NamespaceIndex, namespace) {
+	for _, pod := range l.pair.pods.Index(cache.NamespaceIndex, namespace) {
 		if c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded); c != nil && l.pair.twinOf(pod) == nil {
 			counts[c.Reason]++
 		}
@@ -163,12 +163,12 @@ func (l *loop) waitingReasons(namespace string) map[string]int {
 	return counts
 }
 
-// Large pods of one namespace neither fill the cache nor suspend the peer, and start when there is room.
-func TestLoop_LargePods(t *testing.T) {
-	there := objects(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}, largePodNamed("shop", "first"))
-	prepare := func(l *loop) { l.pair.home.budget.perNamespace, l.pair.budget.total = 4*large, 5*large }
-	runLoop(t, there, nil, prepare, func(l *loop) {
-		l.wroteAtPeer("start", "create pods shop-1f2e/first")
+// Large pods of one namespace neither fill the cache nor suspend the peer, and start when the budget has capacity.
+func TestPair_LargePods(t *testing.T) {
+	atHome := objs(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}, largePodNamed("shop", "first"))
+	prepare := func(l *testEnv) { l.pair.home.budget.perNamespace, l.pair.budget.total = 4*large, 5*large }
+	runPair(t, atHome, nil, prepare, func(l *testEnv) {
+		l.expectPeerWrites("start", "create pods shop-1f2e/first")
 		for i := range 10 {
 			for _, namespace := range []string{"shop", "closed"} {
 				if err := l.home.Tracker().Add(largePodNamed(namespace, fmt.Sprint("pod-", i))); err != nil {
@@ -176,8 +176,8 @@ func TestLoop_LargePods(t *testing.T) {
 				}
 			}
 		}
-		l.pass(time.Minute)
-		l.wroteAtPeer("beyond the limit")
+		l.advance(time.Minute)
+		l.expectPeerWrites("beyond the limit")
 		for namespace, want := range map[string]map[string]int{"shop": {reasonTooLarge: 10, "cached": 1}, "closed": {reasonNotAllowed: 10}} {
 			if got := l.waitingReasons(namespace); !maps.Equal(got, want) {
 				t.Errorf("pods of %s: %v, want %v", namespace, got, want)
@@ -187,10 +187,10 @@ func TestLoop_LargePods(t *testing.T) {
 			l.remove(l.home, "pods", "shop", fmt.Sprint("pod-", i))
 		}
 		l.remove(l.home, "pods", "shop", "first")
-		l.pass(2 * retryRefused)
-		l.wroteAtPeer("there is room", "delete pods shop-1f2e/first", "create pods shop-1f2e/pod-9")
-		if twin, _ := l.pair.space("shop").twins.Get("shop-1f2e", "pod-9"); twin == nil || cost(twin) < large {
-			t.Error("the twin is not made from the whole pod")
+		l.advance(2 * rejectedRetryInterval)
+		l.expectPeerWrites("the budget has capacity", "delete pods shop-1f2e/first", "create pods shop-1f2e/pod-9")
+		if twin, _ := l.pair.namespace("shop").twins.Get("shop-1f2e", "pod-9"); twin == nil || cost(twin) < large {
+			t.Error("the twin is not created from the whole pod")
 		}
 		l.remove(l.home, "pods", "shop", "pod-9")
 		l.settle()
@@ -201,31 +201,31 @@ func TestLoop_LargePods(t *testing.T) {
 }
 
 // After a restart, a large pod of a closed namespace is listed as a stub. Its twin keeps its Secret while it is loaded.
-func TestLoop_StubWithTwinKeepsItsSecret(t *testing.T) {
-	pod := changed(largePodNamed("closed", "web"), []func(*corev1.Pod){using("key")})
+func TestPair_StubWithTwinKeepsItsSecret(t *testing.T) {
+	pod := modify(largePodNamed("closed", "web"), []func(*corev1.Pod){withSecrets("key")})
 	secret, copied := secretNamed("key"), secretNamed("key")
 	secret.Namespace, copied.Namespace, copied.Labels = "closed", "shop-1f2e", map[string]string{v1alpha1.LabelOrigin: "consumer-1"}
 	var unavailable atomic.Bool
 	unavailable.Store(true)
-	prepare := func(l *loop) {
-		l.tell(func(s *State) { s.Namespaces = map[string]string{} })
+	prepare := func(l *testEnv) {
+		l.setState(func(s *State) { s.Namespaces = map[string]string{} })
 		l.home.PrependReactor("get", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return unavailable.Load(), nil, errors.New("unavailable")
 		})
 	}
-	runLoop(t, objects(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}, pod, secret), objects(twinOf(pod), copied), prepare, func(l *loop) {
-		l.tell(func(s *State) { s.Namespaces = map[string]string{"closed": "shop-1f2e"} })
-		l.pass(10 * time.Second)
-		l.wroteAtPeer("while the pod is loaded")
+	runPair(t, objs(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}, pod, secret), objs(twinOf(pod), copied), prepare, func(l *testEnv) {
+		l.setState(func(s *State) { s.Namespaces = map[string]string{"closed": "shop-1f2e"} })
+		l.advance(10 * time.Second)
+		l.expectPeerWrites("while the pod is loaded")
 		unavailable.Store(false)
-		l.pass(time.Minute)
-		if now, _ := l.pair.Pod("closed", "web"); isStub(now) || !l.pair.space("closed").copies[kindSecret].has("key") {
+		l.advance(time.Minute)
+		if now, _ := l.pair.Pod("closed", "web"); isStub(now) || !l.pair.namespace("closed").copies[kindSecret].Has("key") {
 			t.Errorf("the pod is a stub: %t; writes at the peer: %v", isStub(now), l.writes(l.peer))
 		}
 	})
 }
 
-// A stub is judged and deleted like its pod.
+// A stub keeps the fields that policies and deletion depend on.
 func TestPodStub(t *testing.T) {
 	pod := largePodNamed("shop", "web")
 	pod.Labels, pod.Finalizers = map[string]string{"app": "web"}, []string{"batch.kubernetes.io/job-tracking"}
@@ -236,22 +236,22 @@ func TestPodStub(t *testing.T) {
 }
 
 // Many small pods are limited by their twins.
-func TestLoop_TwinsCountAgainstTheirNamespace(t *testing.T) {
-	prepare := func(l *loop) { l.pair.home.budget.perNamespace = twinCost(localPod()) * 3 / 2 }
-	runLoop(t, objects(localPod()), nil, prepare, func(l *loop) {
-		l.wroteAtPeer("start", "create pods shop-1f2e/web")
+func TestPair_TwinsCountAgainstTheirNamespace(t *testing.T) {
+	prepare := func(l *testEnv) { l.pair.home.budget.perNamespace = twinCost(localPod()) * 3 / 2 }
+	runPair(t, objs(localPod()), nil, prepare, func(l *testEnv) {
+		l.expectPeerWrites("start", "create pods shop-1f2e/web")
 		if err := l.home.Tracker().Add(localPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "second", "local-2" })); err != nil {
 			t.Fatal(err)
 		}
 		l.settle()
-		l.wroteAtPeer("beyond the limit")
+		l.expectPeerWrites("beyond the limit")
 		l.remove(l.home, "pods", "shop", "web")
-		l.pass(2 * retryRefused)
-		l.wroteAtPeer("there is room", "delete pods shop-1f2e/web", "create pods shop-1f2e/second")
+		l.advance(2 * rejectedRetryInterval)
+		l.expectPeerWrites("the budget has capacity", "delete pods shop-1f2e/web", "create pods shop-1f2e/second")
 	})
 }
 
-// Full namespaces stop below the budget at which a peer is suspended, and leave room for small ones.
+// Full namespaces stop below the budget at which a peer is suspended, and leave capacity for small ones.
 func TestSendBudget_SharedLimits(t *testing.T) {
 	b, sent := newSendBudget(), map[string]int{}
 	for _, node := range []string{"cloud", "edge", "lab", "spare"} {

@@ -25,16 +25,16 @@ func volumeErrorf(reason, format string, args ...any) error {
 	return &volumeError{reason, fmt.Sprintf(format, args...)}
 }
 
-// twinFacts are what the twin of one PVC in one peer depends on.
-type twinFacts struct {
+// twinInput is the input of planTwin for one PVC and one peer.
+type twinInput struct {
 	peer    string
 	local   *corev1.PersistentVolumeClaim // nil if home has none of that name
 	pv      *corev1.PersistentVolume      // Spillway's volume that local is bound to; may be nil
-	binding bool                          // local is about to be bound to a volume of Spillway's
+	binding bool                          // local is about to be bound to a Spillway volume
 	twin    *corev1.PersistentVolumeClaim // holds the data of pv; may be nil
 
-	used      bool // a pod on the virtual node mounts local
-	ownerHere bool // the pod that local is an ephemeral volume of is on the virtual node
+	used        bool // a pod on the virtual node mounts local
+	ownerOnNode bool // local is an ephemeral volume of a pod on the virtual node
 
 	// The following fields matter only to the creation of a twin.
 	allowed   bool // data residency rules and policies allow it
@@ -44,30 +44,31 @@ type twinFacts struct {
 	sourceErr error // why local has a data source and source is nil
 }
 
-// here reports whether the volume is in this peer.
-func (f *twinFacts) here() bool { return f.pv != nil && f.peer != "" && peerOf(f.pv) == f.peer }
+// isInPeer reports whether the volume is in this peer.
+func (f *twinInput) isInPeer() bool { return f.pv != nil && f.peer != "" && peerOf(f.pv) == f.peer }
 
-// ephemeral reports whether the peer creates the PVC itself, for the twin of a pod.
-func (f *twinFacts) ephemeral() bool {
+// isEphemeral reports whether the peer creates the PVC itself, for the twin of a pod.
+func (f *twinInput) isEphemeral() bool {
 	state := stateOf(f.pv)
 	return state == twinEphemeral || state == twinUnrecorded && f.twin == nil && ephemeralOwner(f.local) != nil
 }
 
-// mountable reports whether a pod in the peer that mounts the PVC gets the data of its volume. It does not depend on whether
+// isMountable reports whether a pod in the peer that mounts the PVC gets the data of its volume. It does not depend on whether
 // the twin is up to date.
-func (f *twinFacts) mountable() bool {
+func (f *twinInput) isMountable() bool {
 	switch {
-	case !f.here():
+	case !f.isInPeer():
 		return false
-	case f.ephemeral():
-		return f.ownerHere
+	case f.isEphemeral():
+		return f.ownerOnNode
 	}
 	state := stateOf(f.pv)
-	return f.twin != nil && f.twin.DeletionTimestamp == nil && (state == twinCreated || state == twinUnrecorded)
+	return f.twin != nil && f.twin.DeletionTimestamp == nil && (state == onTwinCreated || state == twinUnrecorded)
 }
 
-// unusable returns why a PVC whose volume is not in this peer cannot follow a pod; nil while that is not known.
-func (f *twinFacts) unusable() error {
+// unusableError returns why pods in this peer cannot use a PVC whose volume is elsewhere, or nil if that is not known
+// yet.
+func (f *twinInput) unusableError() error {
 	switch {
 	case f.local == nil:
 		return volumeErrorf(reasonVolumeUnavailable, "it does not exist")
@@ -84,24 +85,24 @@ func (f *twinFacts) unusable() error {
 		"run the pod at home, or give it a new PVC with the StorageClass spillway", f.local.Spec.VolumeName, v1alpha1.VolumeProvisioner)
 }
 
-// planTwin decides what the peer should have for a PVC. With leave or an error, nothing is written. Otherwise a nil want means
+// planTwin returns the desired twin of a PVC. With skip or an error, nothing is written. Otherwise a nil want means
 // that f.twin is deleted.
-func planTwin(f *twinFacts, env translate.Env) (want *corev1.PersistentVolumeClaim, leave bool, err error) {
-	if !f.here() {
+func planTwin(f *twinInput, env translate.Env) (want *corev1.PersistentVolumeClaim, skip bool, err error) {
+	if !f.isInPeer() {
 		if f.used {
-			return nil, true, f.unusable()
+			return nil, true, f.unusableError()
 		}
 		return nil, true, nil
 	}
 	switch state := stateOf(f.pv); {
-	case f.ephemeral() && f.used && !f.ownerHere:
+	case f.isEphemeral() && f.used && !f.ownerOnNode:
 		return nil, true, volumeErrorf(reasonVolumeLost, "it is an ephemeral volume, whose data in the peer lasts only as long as its pod")
-	case f.ephemeral():
+	case f.isEphemeral():
 		return nil, true, nil
 	case state == twinReplacing:
-		return nil, f.twin == nil || f.twin.DeletionTimestamp != nil || !empty(f.twin), nil
+		return nil, f.twin == nil || f.twin.DeletionTimestamp != nil || !isEmpty(f.twin), nil
 	case state == twinPending && f.twin == nil:
-		return newTwin(f, env)
+		return planNewTwin(f, env)
 	case namespaceOf(f.pv) != f.local.Namespace:
 		return nil, true, volumeErrorf(reasonVolumeUnavailable, "the data of volume %s belongs to namespace %s: bind the volume to a PVC there",
 			f.pv.Name, namespaceOf(f.pv))
@@ -113,7 +114,7 @@ func planTwin(f *twinFacts, env translate.Env) (want *corev1.PersistentVolumeCla
 	case f.twin.DeletionTimestamp != nil:
 		return nil, true, volumeErrorf(reasonVolumeLost, "the provider is deleting the PVC that holds its data: copy the data while a pod still mounts it")
 	}
-	want = twinNamed(f, f.twin.Name, env)
+	want = desiredTwin(f, f.twin.Name, env)
 	want.Annotations[v1alpha1.AnnotationOriginUID] = string(originUID(f.twin))
 	// A retained volume can be bound to a PVC that requests less than it has, and volumes do not shrink.
 	if requested := storage(want.Spec.Resources.Requests); requested.Cmp(storage(f.twin.Status.Capacity)) <= 0 {
@@ -122,8 +123,8 @@ func planTwin(f *twinFacts, env translate.Env) (want *corev1.PersistentVolumeCla
 	return want, false, nil
 }
 
-// newTwin is planTwin for a volume that has no data yet.
-func newTwin(f *twinFacts, env translate.Env) (want *corev1.PersistentVolumeClaim, leave bool, err error) {
+// planNewTwin is planTwin for a volume that has no data yet.
+func planNewTwin(f *twinInput, env translate.Env) (want *corev1.PersistentVolumeClaim, skip bool, err error) {
 	switch {
 	case !f.allowed || f.local.DeletionTimestamp != nil:
 		return nil, true, nil
@@ -138,7 +139,7 @@ func newTwin(f *twinFacts, env translate.Env) (want *corev1.PersistentVolumeClai
 	if f.nameTaken {
 		name = volumeName(volumeID(f.pv))
 	}
-	want = twinNamed(f, name, env)
+	want = desiredTwin(f, name, env)
 	want.Annotations[v1alpha1.AnnotationOriginUID] = string(volumeID(f.pv))
 	if f.source != nil {
 		f.source.apply(&want.Spec)
@@ -151,7 +152,7 @@ func twinName(pv *corev1.PersistentVolume, local *corev1.PersistentVolumeClaim) 
 	return cmp.Or(pv.Annotations[v1alpha1.AnnotationTwinName], local.Name)
 }
 
-func twinNamed(f *twinFacts, name string, env translate.Env) *corev1.PersistentVolumeClaim {
+func desiredTwin(f *twinInput, name string, env translate.Env) *corev1.PersistentVolumeClaim {
 	twin := translate.PersistentVolumeClaim(f.local, classOf(f.pv), env)
 	if name != twin.Name {
 		twin.Annotations[v1alpha1.AnnotationOriginName], twin.Name = twin.Name, name

@@ -12,8 +12,9 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// reasonDebugLess is that of the Event on a pod whose container for debugging runs with less than it asked for.
-const reasonDebugLess = "DebugWithLess"
+// reasonDebugRestricted is the Event reason for a pod whose debug container runs without the capabilities that it
+// requested.
+const reasonDebugRestricted = "DebugWithLess"
 
 // addEphemeralContainer sends a patch that adds an ephemeral container to the twin, and adapts it if the peer's admission rejects it.
 func (p *Pair) addEphemeralContainer(ctx context.Context, local, twin *corev1.Pod, patch []byte) error {
@@ -27,28 +28,28 @@ func (p *Pair) addEphemeralContainer(ctx context.Context, local, twin *corev1.Po
 			return fmt.Errorf("encode ephemeral container: %w", err)
 		}
 		if _, err := p.sendPatch(ctx, twin, body, translate.SubresourceEphemeralContainers); err != nil {
-			return p.debugWithLess(ctx, local, twin, body, err)
+			return p.retryWithoutCapabilities(ctx, local, twin, body, err)
 		}
 		return nil
 	})
 }
 
-// debugWithLess is called when the peer refuses a container for debugging: `kubectl debug` asks by itself for a capability that the usual level of
-// a tenant forbids. Most of what such a container is for needs none, so it is sent again without. It returns why there is still none.
-func (p *Pair) debugWithLess(ctx context.Context, local, twin *corev1.Pod, patch []byte, refused error) error {
-	if !apierrors.IsForbidden(refused) || !strings.Contains(refused.Error(), "PodSecurity") {
-		return refused
+// retryWithoutCapabilities resends a debug container that Pod Security admission has rejected. By default, `kubectl
+// debug` requests a capability that a tenant's usual level forbids, and that most debugging does not need.
+func (p *Pair) retryWithoutCapabilities(ctx context.Context, local, twin *corev1.Pod, patch []byte, rejection error) error {
+	if !apierrors.IsForbidden(rejection) || !strings.Contains(rejection.Error(), "PodSecurity") {
+		return rejection
 	}
-	less, dropped, err := translate.DebugWithLess(patch)
+	restricted, dropped, err := translate.DebugWithLess(patch)
 	if err != nil {
 		return err
 	}
 	if len(dropped) > 0 {
-		if _, err := p.sendPatch(ctx, twin, less, translate.SubresourceEphemeralContainers); err == nil {
-			p.home.cfg.Events.Event(local, corev1.EventTypeWarning, reasonDebugLess, fmt.Sprintf(
-				"%s does not allow %s: the container for debugging runs without, and cannot trace other processes or change the network", p.cfg.Node, strings.Join(dropped, ", ")))
+		if _, err := p.sendPatch(ctx, twin, restricted, translate.SubresourceEphemeralContainers); err == nil {
+			p.home.cfg.Events.Event(local, corev1.EventTypeWarning, reasonDebugRestricted, fmt.Sprintf(
+				"%s does not allow %s: the debug container runs without it, and cannot trace other processes or change the network", p.cfg.Node, strings.Join(dropped, ", ")))
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: try kubectl debug --profile=restricted", refused)
+	return fmt.Errorf("%w: try kubectl debug --profile=restricted", rejection)
 }

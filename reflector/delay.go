@@ -12,48 +12,50 @@ import (
 )
 
 const (
-	// createTimeout bounds a step, which may write to the peer. An admission webhook may take 30 s, and starts anew when nobody waits for it; what the
-	// quota counts for the pod is then lost until somebody counts again.
-	createTimeout = 35 * time.Second
-	// slowAfter is how long a creation may take before the pod says what it waits for.
-	slowAfter = 10 * time.Second
-	// reasonDelayed is that of the condition on a pod for which the provider has neither taken nor refused a twin.
+	// reconcileTimeout bounds a reconcile that may write to the peer. It exceeds the 30 s that an admission webhook may
+	// take: a canceled create starts over, and leaks the pod's quota usage until the quota is recalculated.
+	reconcileTimeout = 35 * time.Second
+	// slowRequestThreshold is how long a pod waits for the peer before its condition reports the delay.
+	slowRequestThreshold = 10 * time.Second
+	// reasonDelayed is the condition reason for a pod whose twin the provider has neither accepted nor rejected.
 	reasonDelayed = "DelayedByProvider"
 )
 
-// tellSlow has the pod say that the provider does not answer, should the creation of its twin take long. Call stop when it has ended.
-func (p *Pair) tellSlow(ctx context.Context, local *corev1.Pod) (stop func() bool) {
-	return time.AfterFunc(slowAfter, func() {
-		p.tellDelay(ctx, local, fmt.Sprintf("it does not say whether it takes this pod, which it was asked %s ago: an admission webhook there may be slow", slowAfter))
+// reportIfSlow sets the pod's condition if creating its twin takes longer than slowRequestThreshold. Call stop when the
+// request returns.
+func (p *Pair) reportIfSlow(ctx context.Context, local *corev1.Pod) (stop func() bool) {
+	return time.AfterFunc(slowRequestThreshold, func() {
+		p.reportDelay(ctx, local, fmt.Sprintf("the request to create this pod has had no response for %s: an admission webhook there may be slow", slowRequestThreshold))
 	}).Stop
 }
 
-// tellFailure has the pod say why its twin cannot be made at the moment, in the words of the provider's API server where it has any.
-func (p *Pair) tellFailure(ctx context.Context, s *space, local *corev1.Pod, err error) {
-	words := s.failure(err)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout) // that of the creation may have ended
+// reportCreateFailure sets the pod's condition to the reason why its twin cannot be created at the moment.
+func (p *Pair) reportCreateFailure(ctx context.Context, s *remoteNamespace, local *corev1.Pod, err error) {
+	message := s.failureMessage(err)
+	// the context of the create may have expired
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
-	p.tellDelay(ctx, local, words+": it is tried again")
+	p.reportDelay(ctx, local, message+": retrying")
 }
 
-func (p *Pair) tellDelay(ctx context.Context, local *corev1.Pod, words string) {
-	if p.lost() {
-		return // its node says so
+func (p *Pair) reportDelay(ctx context.Context, local *corev1.Pod, message string) {
+	if p.isLost() {
+		return // the virtual node already reports the outage
 	}
-	todo := refuse(local, reasonDelayed, p.cfg.Node+": "+words, serverclock.Home.Now())
-	if err := p.do(ctx, nil, local, nil, todo); err != nil {
-		p.home.cfg.Log.Debug("a pod does not say what it waits for", zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
+	next := planNotOffloaded(local, reasonDelayed, p.cfg.Node+": "+message, serverclock.Home.Now())
+	if err := p.apply(ctx, nil, local, nil, next); err != nil {
+		p.home.cfg.Log.Debug("cannot report the delay in the pod's status", zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
 	}
 }
 
-// patience is how much longer a pod may wait for its namespace at the peer without a word. A process that has just begun does not know yet which
-// there are.
-func (p *Pair) patience(local *corev1.Pod, now time.Time) time.Duration {
+// namespaceWaitLeft returns how much longer a pod waits for its tenant namespace before the delay is reported. The wait
+// restarts with the process, which does not know the tenant namespaces at first.
+func (p *Pair) namespaceWaitLeft(local *corev1.Pod, now time.Time) time.Duration {
 	since := boundAt(local, now)
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	if since.Before(p.began) {
-		since = p.began
+	if since.Before(p.startedAt) {
+		since = p.startedAt
 	}
-	return since.Add(slowAfter).Sub(now)
+	return since.Add(slowRequestThreshold).Sub(now)
 }

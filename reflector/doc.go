@@ -7,7 +7,7 @@
 // A worker takes a key, gathers what the caches say, asks a pure function (plan for pods, planObject for all other
 // kinds) for ONE next step, and does it. Volumes are made here too, where the first pod of a claim lands (volumes.go): only
 // this package knows where the twin of a claim is, and when it is gone. Warnings about twins are told at home by an
-// eventLoop beside it, which no pod waits for. The package does not know why a pod is on the node, how the peer is
+// eventController beside it, which no pod waits for. The package does not know why a pod is on the node, how the peer is
 // reached or who pays; it knows no kind of spillway.dev.
 //
 //	home := reflector.NewHome(reflector.HomeConfig{Client: client, Origin: clusterID, Log: log})

@@ -9,14 +9,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Drain asks every local pod on the node to end, so that its controller makes another elsewhere. With force their
-// objects go at once, without waiting for the peer: for a peer that does not answer. It returns how many pods are left;
-// call it again until none is. Idempotent.
+// Drain deletes the pods on the virtual node, so that their controllers create replacements elsewhere. With force, it
+// removes the pod objects at once, which is for an unreachable peer. It returns how many pods are left; call it again
+// until none is.
 func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
 	var errs []error
 	pods, synced := p.Pods()
 	if !synced {
-		return 0, fmt.Errorf("drain node %s: its pods are not known yet", p.cfg.Node)
+		return 0, fmt.Errorf("drain node %s: the pod cache has not synced yet", p.cfg.Node)
 	}
 	for _, pod := range pods {
 		if pod.DeletionTimestamp != nil && !force {

@@ -28,7 +28,7 @@ const prunedAdvice = "ask the provider to check its Kubernetes version, feature 
 const maxReportedFields = 8
 
 // reportDroppedFields records which fields of local were not sent to the peer, and which the peer did not store.
-func (s *space) reportDroppedFields(local, sent, stored *corev1.Pod) {
+func (s *remoteNamespace) reportDroppedFields(local, sent, stored *corev1.Pod) {
 	cfg, node := &s.pair.home.cfg, s.pair.cfg.Node
 	if paths := translate.UnsupportedFields(local, s.env()); len(paths) > 0 {
 		cfg.Events.Eventf(local, corev1.EventTypeWarning, reasonFieldsUnsupported,
@@ -62,9 +62,9 @@ func (p *Pair) checkEssentialFields(ctx context.Context, twin *corev1.Pod) error
 	return nil
 }
 
-// checkResizeServed turns the NotFound error of an API server without pods/resize into a BadRequest error, so that it is
+// checkResizeSupported turns the NotFound error of an API server without pods/resize into a BadRequest error, so that it is
 // not taken for a deleted twin. It returns other errors unchanged.
-func checkResizeServed(subresource string, err error) error {
+func checkResizeSupported(subresource string, err error) error {
 	var status apierrors.APIStatus
 	if subresource != translate.SubresourceResize || !apierrors.IsNotFound(err) || !errors.As(err, &status) {
 		return err

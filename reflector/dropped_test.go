@@ -21,7 +21,7 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-func TestLoop_DroppedFieldsAreReportedOnce(t *testing.T) {
+func TestPair_DroppedFieldsAreReportedOnce(t *testing.T) {
 	certificates := func(n int) func(*corev1.Pod) {
 		return func(pod *corev1.Pod) {
 			for i := range n {
@@ -31,7 +31,7 @@ func TestLoop_DroppedFieldsAreReportedOnce(t *testing.T) {
 			}
 		}
 	}
-	withoutHostnameOverride := func(l *loop) {
+	withoutHostnameOverride := func(l *testEnv) {
 		l.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			a.(clienttesting.CreateAction).GetObject().(*corev1.Pod).Spec.HostnameOverride = nil
 			return false, nil, nil
@@ -49,9 +49,9 @@ func TestLoop_DroppedFieldsAreReportedOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runLoop(t, objects(tc.pod), nil, withoutHostnameOverride, func(l *loop) {
-				l.put(l.peer, "pods", changed(l.twin(), []func(*corev1.Pod){running}))
-				l.pass(time.Hour)
+			runPair(t, objs(tc.pod), nil, withoutHostnameOverride, func(l *testEnv) {
+				l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){running}))
+				l.advance(time.Hour)
 				if got := len(l.events.Events); got != len(tc.want) {
 					l.Fatalf("got %d Events, want %d", got, len(tc.want))
 				}
@@ -65,10 +65,10 @@ func TestLoop_DroppedFieldsAreReportedOnce(t *testing.T) {
 	}
 }
 
-// TestLoop_EssentialFields: a peer that would drop such a field gets no twin, and gets one after it was upgraded.
-func TestLoop_EssentialFields(t *testing.T) {
+// A peer that would drop an essential field gets no twin until it is upgraded.
+func TestPair_EssentialFields(t *testing.T) {
 	var upgraded atomic.Bool
-	oldPeer := func(l *loop) {
+	oldPeer := func(l *testEnv) {
 		l.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			create := a.(clienttesting.CreateActionImpl)
 			pod := create.Object.(*corev1.Pod)
@@ -78,7 +78,7 @@ func TestLoop_EssentialFields(t *testing.T) {
 			return len(create.CreateOptions.DryRun) > 0, pod, nil
 		})
 	}
-	runLoop(t, objects(localPod(func(pod *corev1.Pod) { pod.Spec.HostUsers = new(false) })), nil, oldPeer, func(l *loop) {
+	runPair(t, objs(localPod(func(pod *corev1.Pod) { pod.Spec.HostUsers = new(false) })), nil, oldPeer, func(l *testEnv) {
 		if _, err := l.peer.CoreV1().Pods("shop-1f2e").Get(l.Context(), "web", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			l.Fatalf("getting the twin returned %v, want NotFound", err)
 		}
@@ -91,15 +91,15 @@ func TestLoop_EssentialFields(t *testing.T) {
 			l.Errorf("got Event %q, want %q", got, want)
 		}
 		upgraded.Store(true)
-		l.pass(2 * retryRefused)
+		l.advance(2 * rejectedRetryInterval)
 		if l.twin().Spec.HostUsers == nil {
 			l.Error("the twin has no user namespace")
 		}
 	})
 }
 
-// TestLoop_RefusedResize: the pod reports a pending resize until the peer accepts it.
-func TestLoop_RefusedResize(t *testing.T) {
+// The pod reports a pending resize until the peer accepts it.
+func TestPair_RefusedResize(t *testing.T) {
 	requesting := func(cpu string) func(*corev1.Pod) {
 		return func(pod *corev1.Pod) {
 			pod.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
@@ -111,18 +111,18 @@ func TestLoop_RefusedResize(t *testing.T) {
 	} {
 		t.Run(want, func(t *testing.T) {
 			var accepts atomic.Bool
-			refusing := func(l *loop) {
+			refusing := func(l *testEnv) {
 				l.peer.PrependReactor("patch", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 					return a.GetSubresource() == translate.SubresourceResize && !accepts.Load(), nil, refusal
 				})
 			}
-			runLoop(t, objects(localPod(requesting("1"))), nil, refusing, func(l *loop) {
+			runPair(t, objs(localPod(requesting("1"))), nil, refusing, func(l *testEnv) {
 				pending := func() *corev1.PodCondition {
 					return translate.Condition(l.localPod().Status.Conditions, corev1.PodResizePending)
 				}
-				l.put(l.peer, "pods", changed(l.twin(), []func(*corev1.Pod){running}))
+				l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){running}))
 				l.settle()
-				l.put(l.home, "pods", changed(l.localPod(), []func(*corev1.Pod){requesting("2")}))
+				l.update(l.home, "pods", modify(l.localPod(), []func(*corev1.Pod){requesting("2")}))
 				l.settle()
 				if c := pending(); c == nil || c.Status != corev1.ConditionTrue || c.Reason != corev1.PodReasonDeferred {
 					l.Errorf("got condition %v, want a deferred resize", c)
@@ -134,12 +134,12 @@ func TestLoop_RefusedResize(t *testing.T) {
 					l.Errorf("got Event %q, want %q", got, want)
 				}
 				l.writes(l.home)
-				l.pass(3 * retryRefused)
+				l.advance(3 * rejectedRetryInterval)
 				if got := l.writes(l.home); len(got) > 0 {
 					l.Errorf("retries wrote at home: %v", got)
 				}
 				accepts.Store(true)
-				l.pass(2 * retryRefused)
+				l.advance(2 * rejectedRetryInterval)
 				if cpu := l.twin().Spec.Containers[0].Resources.Requests.Cpu(); cpu.Value() != 2 || pending() != nil {
 					l.Errorf("the twin requests %v CPUs, and the pod has the condition %v", cpu, pending())
 				}
@@ -148,8 +148,8 @@ func TestLoop_RefusedResize(t *testing.T) {
 	}
 }
 
-func TestCheckResizeServed_DeletedTwin(t *testing.T) {
-	if err := checkResizeServed(translate.SubresourceResize, apierrors.NewNotFound(corev1.Resource("pods"), "web")); !apierrors.IsNotFound(err) {
+func TestCheckResizeSupported_DeletedTwin(t *testing.T) {
+	if err := checkResizeSupported(translate.SubresourceResize, apierrors.NewNotFound(corev1.Resource("pods"), "web")); !apierrors.IsNotFound(err) {
 		t.Errorf("got %v, want NotFound", err)
 	}
 }

@@ -10,102 +10,102 @@ import (
 )
 
 const (
-	// eventEvery is the shortest time between two writes of one Event.
-	eventEvery = 30 * time.Second
-	// A pod gets eventBurst new Events at once, then one every eventRefill: as client-go's EventSpamFilter allows a component
-	// for an object.
-	eventBurst  = 25
-	eventRefill = 5 * time.Minute
-	// eventLife is how long an API server keeps an Event that nobody writes to, by default. What was told longer ago need not
-	// be remembered: it is looked up again.
-	eventLife = time.Hour
-	// eventsRemembered is from how many Events of a pod on that happens.
-	eventsRemembered = 2 * eventBurst
+	// minPatchInterval is the shortest time between two writes of one Event.
+	minPatchInterval = 30 * time.Second
+	// An object gets eventBurst new Events at once, then one per eventRefillInterval, as with client-go's
+	// EventSourceObjectSpamFilter.
+	eventBurst          = 25
+	eventRefillInterval = 5 * time.Minute
+	// eventTTL is the API server's default time to live for Events. Older records can be pruned, and are read again if
+	// needed.
+	eventTTL = time.Hour
+	// pruneThreshold is the number of records of one object at which pruning starts.
+	pruneThreshold = 2 * eventBurst
 )
 
-// eventStep is what is to be done for an Event at home.
+// eventStep is the next request for an Event at home.
 type eventStep string
 
 const (
 	eventNone   eventStep = "none"
-	eventLook   eventStep = "get"
+	eventGet    eventStep = "get"
 	eventCreate eventStep = "create"
 	eventPatch  eventStep = "patch"
 )
 
-// toldPod is what home was told of one pod. It belongs to whoever holds the lock of the eventLoop.
-type toldPod struct {
-	events map[string]toldEvent // by name at home
-	tokens float64              // how many new ones it may have
-	at     time.Time            // when tokens was right
+// eventHistory records the Events that were forwarded for one pod or PVC. The Controller's mutex guards it.
+type eventHistory struct {
+	events     map[string]eventRecord // by name at home
+	tokens     float64                // token bucket for new Events
+	refilledAt time.Time
 }
 
-// toldEvent is what home has of one Event.
-type toldEvent struct {
-	state eventState
-	count int32
-	last  time.Time
-	wrote time.Time // by this process
+// eventRecord is the last known state of one Event at home.
+type eventRecord struct {
+	state         eventState
+	count         int32
+	lastTimestamp time.Time
+	writtenAt     time.Time // by this process
 }
 
 // eventState is what is known of an Event at home.
 type eventState int
 
 const (
-	eventNew    eventState = iota // nothing
-	eventAbsent                   // looked for, and not there
-	eventThere                    // there, and not looked at
-	eventKnown                    // there, as noted
+	eventUnknown  eventState = iota // not checked yet
+	eventAbsent                     // not found
+	eventExists                     // exists, but has not been read
+	eventRecorded                   // exists as recorded
 )
 
-func newToldPod(now time.Time) *toldPod {
-	return &toldPod{events: map[string]toldEvent{}, tokens: eventBurst, at: now}
+func newEventHistory(now time.Time) *eventHistory {
+	return &eventHistory{events: map[string]eventRecord{}, tokens: eventBurst, refilledAt: now}
 }
 
-// plan decides the one next step for an Event, or when to look again (0: never). What was seen before this process began,
-// at since, is likely to be told already: a read is cheaper for the API server than a refused write.
-func (t *toldPod) plan(want *corev1.Event, since, now time.Time) (todo eventStep, again time.Duration) {
-	have := t.events[want.Name]
+// plan returns the next step for an Event, or when to requeue it (0: never). An Event from before startedAt was
+// probably forwarded already, so it is read first: a read costs the API server less than a rejected write.
+func (h *eventHistory) plan(want *corev1.Event, startedAt, now time.Time) (next eventStep, requeueAfter time.Duration) {
+	have := h.events[want.Name]
 	switch {
-	case have.state == eventThere, have.state == eventNew && want.LastTimestamp.Time.Before(since):
-		return eventLook, 0
-	case have.state != eventKnown:
-		if t.refill(now); t.tokens < 1 {
+	case have.state == eventExists, have.state == eventUnknown && want.LastTimestamp.Time.Before(startedAt):
+		return eventGet, 0
+	case have.state != eventRecorded:
+		if h.refill(now); h.tokens < 1 {
 			return eventNone, 0
 		}
 		return eventCreate, 0
-	case want.Count <= have.count && !want.LastTimestamp.After(have.last):
+	case want.Count <= have.count && !want.LastTimestamp.After(have.lastTimestamp):
 		return eventNone, 0
 	}
-	if left := have.wrote.Add(eventEvery).Sub(now); left > 0 {
+	if left := have.writtenAt.Add(minPatchInterval).Sub(now); left > 0 {
 		return eventNone, left
 	}
-	// Another object of the peer may have counted further: the count never falls.
+	// Another Event of the peer may map to the same name and have a higher count. The count never decreases.
 	want.Count = max(want.Count, have.count)
-	if want.LastTimestamp.Time.Before(have.last) {
-		want.LastTimestamp = metav1.NewTime(have.last)
+	if want.LastTimestamp.Time.Before(have.lastTimestamp) {
+		want.LastTimestamp = metav1.NewTime(have.lastTimestamp)
 	}
 	return eventPatch, 0
 }
 
-// refill counts the tokens that came with time.
-func (t *toldPod) refill(now time.Time) {
-	t.tokens = min(eventBurst, t.tokens+float64(now.Sub(t.at))/float64(eventRefill))
-	t.at = now
+// refill adds the tokens that have accrued since the last refill.
+func (h *eventHistory) refill(now time.Time) {
+	h.tokens = min(eventBurst, h.tokens+float64(now.Sub(h.refilledAt))/float64(eventRefillInterval))
+	h.refilledAt = now
 }
 
-// note keeps what home has of an Event.
-func (t *toldPod) note(name string, told toldEvent) {
-	if before := t.events[name].state; told.state == eventKnown && !told.wrote.IsZero() && before != eventKnown {
-		t.tokens-- // it was made
+// record stores the state of an Event at home.
+func (h *eventHistory) record(name string, rec eventRecord) {
+	if before := h.events[name].state; rec.state == eventRecorded && !rec.writtenAt.IsZero() && before != eventRecorded {
+		h.tokens-- // the Event was created
 	}
-	if len(t.events) >= eventsRemembered {
-		maps.DeleteFunc(t.events, func(_ string, e toldEvent) bool { return e.last.Before(told.wrote.Add(-eventLife)) })
+	if len(h.events) >= pruneThreshold {
+		maps.DeleteFunc(h.events, func(_ string, e eventRecord) bool { return e.lastTimestamp.Before(rec.writtenAt.Add(-eventTTL)) })
 	}
-	t.events[name] = told
+	h.events[name] = rec
 }
 
-// eventPatchOf is the merge patch that makes an Event at home grow to want.
-func eventPatchOf(want *corev1.Event) ([]byte, error) {
+// countPatch returns the merge patch that updates the count and last timestamp of an Event.
+func countPatch(want *corev1.Event) ([]byte, error) {
 	return json.Marshal(map[string]any{"count": want.Count, "lastTimestamp": want.LastTimestamp})
 }

@@ -17,165 +17,164 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// awaitTwin is how long an Event is kept whose twin is not known: the watch of Events may be ahead of that of pods. Those
-// about pods that are gone, or that are not twins, end this way.
-const awaitTwin = 10 * time.Second
+// twinWaitTimeout is how long an Event waits for its twin to appear in the cache, because the Event watch may be ahead
+// of the pod watch. Events about deleted pods, or pods that are not twins, are dropped after it.
+const twinWaitTimeout = 10 * time.Second
 
 // pvcKind is the kind of a PVC in object references.
 const pvcKind = "PersistentVolumeClaim"
 
-// eventLoop takes Warnings of peers about twins home, for all pairs. It has a queue and a goroutine of its own: no step of a
-// pod waits for an Event.
-type eventLoop struct {
+// eventController forwards Events for all pairs. It has its own queue and worker, so that no pod waits for an Event.
+type eventController struct {
 	home  *Home
 	queue workQueue
 
-	mu    sync.Mutex
-	heard map[key]heardEvent     // guarded by mu; Events of peers until they are told at home
-	told  map[types.UID]*toldPod // guarded by mu; by local pod or PVC, until it is gone
-	since time.Time              // guarded by mu; start of the loop
+	mu        sync.Mutex
+	pending   map[key]pendingEvent        // guarded by mu; the peers' Events that are not forwarded yet
+	histories map[types.UID]*eventHistory // guarded by mu; by UID of the local pod or PVC, until it is deleted
+	startedAt time.Time                   // guarded by mu
 }
 
-// heardEvent is an Event of a peer that is to be told.
-type heardEvent struct {
-	event *corev1.Event
-	at    time.Time // when it came
+// pendingEvent is an Event of a peer that waits to be forwarded.
+type pendingEvent struct {
+	event      *corev1.Event
+	receivedAt time.Time
 }
 
-func newEventLoop(h *Home) *eventLoop {
-	return &eventLoop{
-		home: h, queue: newQueue("events"), heard: map[key]heardEvent{},
-		told: map[types.UID]*toldPod{},
+func newEventLoop(h *Home) *eventController {
+	return &eventController{
+		home: h, queue: newQueue("events"), pending: map[key]pendingEvent{},
+		histories: map[types.UID]*eventHistory{},
 	}
 }
 
-// run tells what is heard until ctx ends.
-func (l *eventLoop) run(ctx context.Context) {
+// run forwards Events until ctx is canceled.
+func (l *eventController) run(ctx context.Context) {
 	l.mu.Lock()
-	l.since = time.Now()
+	l.startedAt = time.Now()
 	l.mu.Unlock()
 	stop := context.AfterFunc(ctx, l.queue.ShutDown)
 	defer stop()
-	for l.work(ctx) {
+	for l.processNextItem(ctx) {
 	}
 }
 
-// watchEvents hears the Warnings about pods in the tenant namespace until ctx ends.
-func (s *space) watchEvents(ctx context.Context) {
+// watchWarnings watches the Warning Events about pods in the tenant namespace until ctx is canceled.
+func (s *remoteNamespace) watchWarnings(ctx context.Context) {
 	client := s.pair.cfg.Remote
 	warnings := fields.Set{"type": corev1.EventTypeWarning, "involvedObject.kind": "Pod"}.String()
 	lw := informer.ListWatch(client, client.CoreV1().Events(s.remote), func(o *metav1.ListOptions) { o.FieldSelector = warnings })
-	informer.Stream(ctx, "events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.hear(s, e) })
+	informer.Stream(ctx, "events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.enqueue(s, e) })
 }
 
-// watchPVCEvents watches the Events about PVCs in the tenant namespace, from its first volume until ctx ends. Normal ones are
-// included, because Kubernetes reports a missing provisioner or default StorageClass with that type.
-func (s *space) watchPVCEvents(ctx context.Context) {
-	if !await(ctx, s.hasVolumes) {
+// watchPVCEvents watches the Events about PVCs in the tenant namespace, from its first volume until ctx is canceled.
+// Normal Events are included, because Kubernetes reports a missing provisioner or default StorageClass with that type.
+func (s *remoteNamespace) watchPVCEvents(ctx context.Context) {
+	if !waitForAll(ctx, s.hasVolumes) {
 		return
 	}
 	client := s.pair.cfg.Remote
 	pvcs := fields.OneTermEqualSelector("involvedObject.kind", pvcKind).String()
 	lw := informer.ListWatch(client, client.CoreV1().Events(s.remote), func(o *metav1.ListOptions) { o.FieldSelector = pvcs })
-	informer.Stream(ctx, "PVC events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.hear(s, e) })
+	informer.Stream(ctx, "PVC events in "+s.remote, lw, func(e *corev1.Event) { s.pair.home.events.enqueue(s, e) })
 }
 
 // startPVCEvents lets watchPVCEvents begin. It does not block.
-func (s *space) startPVCEvents() {
+func (s *remoteNamespace) startPVCEvents() {
 	select {
 	case s.hasVolumes <- struct{}{}:
 	default:
 	}
 }
 
-// hear keeps an Event, in place of what was said before by the same object, until it is told.
-func (l *eventLoop) hear(s *space, e *corev1.Event) {
+// enqueue queues an Event. It replaces a pending version of the same Event.
+func (l *eventController) enqueue(s *remoteNamespace, e *corev1.Event) {
 	e.ManagedFields, e.Labels, e.Annotations, e.Related = nil, nil, nil, nil
 	k := key{s.pair.cfg.Node, kindEvent, s.local, e.Name}
 	l.mu.Lock()
-	l.heard[k] = heardEvent{e, time.Now()}
+	l.pending[k] = pendingEvent{e, time.Now()}
 	l.mu.Unlock()
 	l.queue.Add(k)
 }
 
-// work takes one key. It returns false when the queue is shut down.
-func (l *eventLoop) work(ctx context.Context) bool {
+// processNextItem returns false when the queue is shut down.
+func (l *eventController) processNextItem(ctx context.Context) bool {
 	k, quit := l.queue.Get()
 	if quit {
 		return false
 	}
 	defer l.queue.Done(k)
 	l.mu.Lock()
-	h, ok := l.heard[k]
+	event, ok := l.pending[k]
 	l.mu.Unlock()
 	if !ok {
 		return true
 	}
-	again, done, err := l.tell(ctx, k, h)
+	requeueAfter, done, err := l.reconcile(ctx, k, event)
 	switch {
-	case err != nil && !hopeless(err):
-		l.home.cfg.Log.Debug("event is not told yet", zap.String("node", k.node), zap.String("namespace", k.namespace),
+	case err != nil && !isPermanent(err):
+		l.home.cfg.Log.Debug("cannot forward event; retrying", zap.String("node", k.node), zap.String("namespace", k.namespace),
 			zap.String("name", k.name), zap.Error(err))
 		l.queue.AddRateLimited(k)
 	case err == nil && !done:
-		l.queue.AddAfter(k, again)
+		l.queue.AddAfter(k, requeueAfter)
 	default:
 		l.queue.Forget(k)
 		l.mu.Lock()
-		if l.heard[k] == h {
-			delete(l.heard, k)
+		if l.pending[k] == event {
+			delete(l.pending, k)
 		}
 		l.mu.Unlock()
 	}
 	return true
 }
 
-// hopeless says that home does not take an Event, whatever is tried: its namespace is going, for example.
-func hopeless(err error) bool {
-	_, refused := refusalReason(err)
-	return refused || apierrors.IsNotFound(err)
+// isPermanent reports whether retrying cannot help, for example because the namespace is terminating.
+func isPermanent(err error) bool {
+	_, rejected := rejectionReason(err)
+	return rejected || apierrors.IsNotFound(err)
 }
 
-// tell does one step for what was heard, if it is about a twin that there is. It returns whether it is done with, and
-// otherwise when to go on.
-func (l *eventLoop) tell(ctx context.Context, k key, h heardEvent) (again time.Duration, done bool, err error) {
+// reconcile performs one step for an Event about an existing twin. It returns whether the Event is done, and otherwise
+// when to requeue it.
+func (l *eventController) reconcile(ctx context.Context, k key, event pendingEvent) (requeueAfter time.Duration, done bool, err error) {
 	p := l.home.pair(k.node)
 	if p == nil {
 		return 0, true, nil
 	}
-	s := p.space(k.namespace)
+	s := p.namespace(k.namespace)
 	if s == nil {
 		return 0, true, nil
 	}
 	now := time.Now()
-	want, known := s.eventAtHome(h.event)
+	want, known := s.translateEvent(event.event)
 	if !known {
-		waits := !s.ready.Load() || !p.local.HasSynced() || now.Sub(h.at) < awaitTwin
-		return time.Second, !waits, nil
+		wait := !s.synced.Load() || !p.pods.HasSynced() || now.Sub(event.receivedAt) < twinWaitTimeout
+		return time.Second, !wait, nil
 	}
 	if want == nil {
 		return 0, true, nil
 	}
-	todo, again := l.plan(want, now)
-	if done = todo == eventNone && again == 0; todo != eventNone {
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	next, requeueAfter := l.plan(want, now)
+	if done = next == eventNone && requeueAfter == 0; next != eventNone {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		err = l.do(ctx, want, todo, now)
+		err = l.apply(ctx, want, next, now)
 	}
 	if !p.exists(want.InvolvedObject) {
-		l.forget(want.InvolvedObject.UID) // gone meanwhile, and forgotten
+		l.forget(want.InvolvedObject.UID) // the object was deleted during this step
 	}
-	return again, done, err
+	return requeueAfter, done, err
 }
 
-// eventAtHome translates an Event of the peer. known is false if it is about no twin that the caches have. want is nil if home
-// does not get such Events.
-func (s *space) eventAtHome(e *corev1.Event) (want *corev1.Event, known bool) {
+// translateEvent returns the Event to create at home. known is false if e is about no cached twin. want is nil if such
+// Events are not forwarded.
+func (s *remoteNamespace) translateEvent(e *corev1.Event) (want *corev1.Event, known bool) {
 	if e.InvolvedObject.Kind == pvcKind {
 		if local := s.localPVCOf(e); local != nil {
 			return translate.PersistentVolumeClaimEvent(e, local, s.env()), true
 		}
-	} else if local := s.localOf(e); local != nil {
+	} else if local := s.localPodOf(e); local != nil {
 		return translate.Event(e, local, s.env()), true
 	}
 	return nil, false
@@ -184,25 +183,25 @@ func (s *space) eventAtHome(e *corev1.Event) (want *corev1.Event, known bool) {
 // exists reports whether the caches have the pod or PVC at home that ref names.
 func (p *Pair) exists(ref corev1.ObjectReference) bool {
 	if ref.Kind == pvcKind {
-		pvc, ok := p.home.volumes.claims.here.Get(ref.Namespace, ref.Name)
+		pvc, ok := p.home.volumes.pvcs.local.Get(ref.Namespace, ref.Name)
 		return ok && pvc.UID == ref.UID
 	}
-	pod, ok := p.local.Get(ref.Namespace, ref.Name)
+	pod, ok := p.pods.Get(ref.Namespace, ref.Name)
 	return ok && pod.UID == ref.UID
 }
 
 // localPVCOf returns the PVC at home whose twin an Event is about, or nil.
-func (s *space) localPVCOf(e *corev1.Event) *corev1.PersistentVolumeClaim {
+func (s *remoteNamespace) localPVCOf(e *corev1.Event) *corev1.PersistentVolumeClaim {
 	v := s.pair.home.volumes
 	if twin, ok := s.twinPVCs().Get(s.remote, e.InvolvedObject.Name); ok {
-		if f := v.twinFacts(s, translate.OriginName(twin)); f.twin != nil && f.twin.UID == e.InvolvedObject.UID {
+		if f := v.twinInputFor(s, translate.OriginName(twin)); f.twin != nil && f.twin.UID == e.InvolvedObject.UID {
 			return f.local
 		}
 		return nil
 	}
 	// The peer's PVC of an ephemeral volume is in no cache. Its age tells it from that of an earlier pod with the same name.
-	f := v.twinFacts(s, e.InvolvedObject.Name)
-	if !f.here() || !f.ephemeral() || !f.ownerHere {
+	f := v.twinInputFor(s, e.InvolvedObject.Name)
+	if !f.isInPeer() || !f.isEphemeral() || !f.ownerOnNode {
 		return nil
 	}
 	if pod, ok := s.twins.Get(s.remote, ephemeralOwner(f.local).Name); ok && !e.CreationTimestamp.Before(&pod.CreationTimestamp) {
@@ -211,75 +210,75 @@ func (s *space) localPVCOf(e *corev1.Event) *corev1.PersistentVolumeClaim {
 	return nil
 }
 
-// localOf is the local pod of the twin that an Event is about; nil when there is none now.
-func (s *space) localOf(e *corev1.Event) *corev1.Pod {
+// localPodOf returns the local pod whose twin an Event is about, or nil.
+func (s *remoteNamespace) localPodOf(e *corev1.Event) *corev1.Pod {
 	twin, ok := s.twins.Get(s.remote, e.InvolvedObject.Name)
 	if !ok || twin.UID != e.InvolvedObject.UID {
 		return nil
 	}
-	local, ok := s.pair.local.Get(s.local, twin.Name)
+	local, ok := s.pair.pods.Get(s.local, twin.Name)
 	if !ok || local.UID != originUID(twin) {
 		return nil
 	}
 	return local
 }
 
-// plan decides about an Event from what was told of its pod.
-func (l *eventLoop) plan(want *corev1.Event, now time.Time) (todo eventStep, again time.Duration) {
+// plan returns the next step for an Event from the history of its object.
+func (l *eventController) plan(want *corev1.Event, now time.Time) (next eventStep, requeueAfter time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	pod := l.told[want.InvolvedObject.UID]
-	if pod == nil {
-		pod = newToldPod(now)
-		l.told[want.InvolvedObject.UID] = pod
+	history := l.histories[want.InvolvedObject.UID]
+	if history == nil {
+		history = newEventHistory(now)
+		l.histories[want.InvolvedObject.UID] = history
 	}
-	return pod.plan(want, l.since, now)
+	return history.plan(want, l.startedAt, now)
 }
 
-func (l *eventLoop) note(want *corev1.Event, told toldEvent) {
+func (l *eventController) record(want *corev1.Event, rec eventRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if pod := l.told[want.InvolvedObject.UID]; pod != nil {
-		pod.note(want.Name, told)
+	if history := l.histories[want.InvolvedObject.UID]; history != nil {
+		history.record(want.Name, rec)
 	}
 }
 
-// forget drops what was told of a local pod that is gone. Its Events go by themselves.
-func (l *eventLoop) forget(uid types.UID) {
+// forget drops the history of a deleted pod or PVC. Its Events expire by themselves.
+func (l *eventController) forget(uid types.UID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.told, uid)
+	delete(l.histories, uid)
 }
 
-// do performs one step, and notes what home has then.
-func (l *eventLoop) do(ctx context.Context, want *corev1.Event, todo eventStep, now time.Time) error {
+// apply performs one step and records the result.
+func (l *eventController) apply(ctx context.Context, want *corev1.Event, next eventStep, now time.Time) error {
 	client := l.home.cfg.Client.CoreV1().Events(want.Namespace)
-	told := toldEvent{state: eventKnown}
+	rec := eventRecord{state: eventRecorded}
 	var have *corev1.Event
 	var err error
-	switch todo {
-	case eventLook:
+	switch next {
+	case eventGet:
 		have, err = client.Get(ctx, want.Name, metav1.GetOptions{})
 	case eventCreate:
 		have, err = client.Create(ctx, want, metav1.CreateOptions{FieldManager: fieldManager})
-		told.wrote = now
+		rec.writtenAt = now
 	case eventPatch:
 		var patch []byte
-		if patch, err = eventPatchOf(want); err == nil {
+		if patch, err = countPatch(want); err == nil {
 			have, err = client.Patch(ctx, want.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager})
 		}
-		told.wrote = now
+		rec.writtenAt = now
 	}
 	switch {
 	case err == nil:
-		told.count, told.last = have.Count, have.LastTimestamp.Time
+		rec.count, rec.lastTimestamp = have.Count, have.LastTimestamp.Time
 	case apierrors.IsAlreadyExists(err):
-		told = toldEvent{state: eventThere}
-	case apierrors.IsNotFound(err) && todo != eventCreate: // Events live for an hour or so
-		told = toldEvent{state: eventAbsent}
+		rec = eventRecord{state: eventExists}
+	case apierrors.IsNotFound(err) && next != eventCreate: // the Event has expired
+		rec = eventRecord{state: eventAbsent}
 	default:
-		return fmt.Errorf("%s event %s/%s: %w", todo, want.Namespace, want.Name, err)
+		return fmt.Errorf("%s event %s/%s: %w", next, want.Namespace, want.Name, err)
 	}
-	l.note(want, told)
+	l.record(want, rec)
 	return nil
 }

@@ -18,26 +18,26 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// remoteWarning is what a kubelet says about the twin of localPod, n times so far.
-func remoteWarning(name, words string, n int32) *corev1.Event {
+// remoteWarning returns a kubelet's Warning, with count n, about the twin of LocalPod.
+func remoteWarning(name, message string, n int32) *corev1.Event {
 	now := metav1.NewTime(time.Now().Truncate(time.Second))
 	return &corev1.Event{
 		ObjectMeta:     metav1.ObjectMeta{Name: name, Namespace: "shop-1f2e", ResourceVersion: "1"},
 		InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: "shop-1f2e", Name: "web", UID: "twin-1"},
-		Type:           corev1.EventTypeWarning, Reason: "BackOff", Message: words, Count: n, FirstTimestamp: now, LastTimestamp: now,
+		Type:           corev1.EventTypeWarning, Reason: "BackOff", Message: message, Count: n, FirstTimestamp: now, LastTimestamp: now,
 	}
 }
 
-// say makes an Event at the peer, or lets it count further.
-func (l *loop) say(e *corev1.Event) {
+// emit creates or updates an Event at the peer.
+func (l *testEnv) emit(e *corev1.Event) {
 	l.Helper()
 	if err := l.peer.Tracker().Add(e); err != nil {
-		l.put(l.peer, "events", e)
+		l.update(l.peer, "events", e)
 	}
 }
 
-// told lists the Events at home: "reason xcount message".
-func (l *loop) told() []string {
+// forwardedEvents lists the Events at home as "reason xcount message".
+func (l *testEnv) forwardedEvents() []string {
 	l.Helper()
 	list, err := l.home.CoreV1().Events("shop").List(l.Context(), metav1.ListOptions{})
 	if err != nil {
@@ -53,8 +53,8 @@ func (l *loop) told() []string {
 	return out
 }
 
-// verbs counts the verbs of writes to Events at home since writes were last asked for.
-func (l *loop) verbs() map[string]int {
+// eventWrites counts, by verb, the writes to Events at home since the last call of writes.
+func (l *testEnv) eventWrites() map[string]int {
 	out := map[string]int{}
 	for _, w := range l.writes(l.home) {
 		if verb, what, _ := strings.Cut(w, " "); strings.HasPrefix(what, "events ") {
@@ -65,177 +65,177 @@ func (l *loop) verbs() map[string]int {
 }
 
 // withTwin runs test with a pod that runs at the peer.
-func withTwin(t *testing.T, prepare func(*loop), test func(*loop)) {
+func withTwin(t *testing.T, prepare func(*testEnv), test func(*testEnv)) {
 	twin := twinOf(localPod(), running)
 	twin.UID = "twin-1"
-	runLoop(t, objects(localPod(running)), objects(twin), prepare, test)
+	runPair(t, objs(localPod(running)), objs(twin), prepare, test)
 }
 
-// TestLoop_Events: a Warning about a twin is told about the local pod in home's words, once for the same words, and counts
-// at most every half minute.
-func TestLoop_Events(t *testing.T) {
-	withTwin(t, nil, func(l *loop) {
-		l.say(remoteWarning("web.1", "pod web_shop-1f2e(twin-1) failed", 1))
+// A Warning about a twin is forwarded to the local pod with the local namespace in its message. Equal messages share
+// one Event, which is patched at most every 30 seconds.
+func TestPair_Events(t *testing.T) {
+	withTwin(t, nil, func(l *testEnv) {
+		l.emit(remoteWarning("web.1", "pod web_shop-1f2e(twin-1) failed", 1))
 		l.settle()
-		if diff := cmp.Diff([]string{"BackOff x1 pod web_shop(twin-1) failed"}, l.told()); diff != "" {
-			l.Errorf("told (-want +got):\n%s", diff)
+		if diff := cmp.Diff([]string{"BackOff x1 pod web_shop(twin-1) failed"}, l.forwardedEvents()); diff != "" {
+			l.Errorf("Events (-want +got):\n%s", diff)
 		}
 		for n := range int32(20) {
-			l.say(remoteWarning("web.1", "pod web_shop-1f2e(twin-1) failed", n+2))
-			l.pass(time.Second)
+			l.emit(remoteWarning("web.1", "pod web_shop-1f2e(twin-1) failed", n+2))
+			l.advance(time.Second)
 		}
-		l.say(remoteWarning("web.2", "pod web_shop-1f2e(twin-1) failed", 1)) // a kubelet that was restarted counts anew
-		l.pass(time.Minute)
-		if diff := cmp.Diff([]string{"BackOff x21 pod web_shop(twin-1) failed"}, l.told()); diff != "" {
-			l.Errorf("told later (-want +got):\n%s", diff)
+		l.emit(remoteWarning("web.2", "pod web_shop-1f2e(twin-1) failed", 1)) // a restarted kubelet starts a new Event
+		l.advance(time.Minute)
+		if diff := cmp.Diff([]string{"BackOff x21 pod web_shop(twin-1) failed"}, l.forwardedEvents()); diff != "" {
+			l.Errorf("later Events (-want +got):\n%s", diff)
 		}
-		if diff := cmp.Diff(map[string]int{"create": 1, "patch": 2}, l.verbs()); diff != "" {
+		if diff := cmp.Diff(map[string]int{"create": 1, "patch": 2}, l.eventWrites()); diff != "" {
 			l.Errorf("writes in 80 seconds (-want +got):\n%s", diff)
 		}
-		l.pass(time.Hour)
-		if diff := cmp.Diff(map[string]int{}, l.verbs()); diff != "" {
-			l.Errorf("writes in an hour without news (-want +got):\n%s", diff)
+		l.advance(time.Hour)
+		if diff := cmp.Diff(map[string]int{}, l.eventWrites()); diff != "" {
+			l.Errorf("writes in an hour without changes (-want +got):\n%s", diff)
 		}
 	})
 }
 
-// TestLoop_EventsOfOthers: what is not about a twin that there is now stays where it is.
-func TestLoop_EventsOfOthers(t *testing.T) {
+// Events that are not about a current twin are not forwarded.
+func TestPair_UnrelatedEventsAreDropped(t *testing.T) {
 	earlier := remoteWarning("web.1", "an earlier twin", 1)
 	earlier.InvolvedObject.UID = "twin-0"
 	foreign := remoteWarning("db.1", "no twin", 1)
 	foreign.InvolvedObject.Name = "db"
 	normal := remoteWarning("web.2", "pulled", 1)
 	normal.Type = corev1.EventTypeNormal
-	withTwin(t, nil, func(l *loop) {
+	withTwin(t, nil, func(l *testEnv) {
 		for _, e := range []*corev1.Event{earlier, foreign, normal} {
-			l.say(e)
+			l.emit(e)
 		}
-		l.pass(time.Minute)
-		l.wrote("Events that are no business of home", nil, nil)
-		if n := len(l.pair.home.events.heard); n != 0 {
-			l.Errorf("%d Events are kept for ever", n)
+		l.advance(time.Minute)
+		l.expectWrites("unrelated Events", nil, nil)
+		if n := len(l.pair.home.events.pending); n != 0 {
+			l.Errorf("%d Events are still pending", n)
 		}
 	})
 }
 
-// TestLoop_NormalEvents: a pod that asks for all Events hears what went well too, also what was said before it asked.
-func TestLoop_NormalEvents(t *testing.T) {
+// A pod that opts in gets Normal Events too, including earlier ones.
+func TestPair_NormalEvents(t *testing.T) {
 	pulled := remoteWarning("web.1", "pulled image web:1", 1)
 	pulled.Type, pulled.Reason = corev1.EventTypeNormal, "Pulled"
-	withTwin(t, func(l *loop) { l.say(pulled) }, func(l *loop) {
-		l.pass(awaitTwin)
-		if told := l.told(); len(told) > 0 {
-			l.Errorf("nobody has asked for %v", told)
+	withTwin(t, func(l *testEnv) { l.emit(pulled) }, func(l *testEnv) {
+		l.advance(twinWaitTimeout)
+		if got := l.forwardedEvents(); len(got) > 0 {
+			l.Errorf("forwarded without opt-in: %v", got)
 		}
-		l.put(l.home, "pods", changed(l.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
+		l.update(l.home, "pods", modify(l.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
 			pod.Annotations = map[string]string{v1alpha1.KeyEvents: "all"}
 		}}))
 		l.settle()
-		if diff := cmp.Diff([]string{"Pulled x1 pulled image web:1"}, l.told()); diff != "" {
-			l.Errorf("told (-want +got):\n%s", diff)
+		if diff := cmp.Diff([]string{"Pulled x1 pulled image web:1"}, l.forwardedEvents()); diff != "" {
+			l.Errorf("Events (-want +got):\n%s", diff)
 		}
 	})
 }
 
-// TestLoop_EventAheadOfTwin: the watch of Events may be faster than that of pods.
-func TestLoop_EventAheadOfTwin(t *testing.T) {
+// The Event watch may be ahead of the pod watch.
+func TestPair_EventAheadOfTwin(t *testing.T) {
 	early := remoteWarning("web.1", "no node", 1)
-	early.InvolvedObject.UID = "made-1" // as runLoop calls what is made first
-	prepare := func(l *loop) { l.say(early) }
-	runLoop(t, objects(localPod()), nil, prepare, func(l *loop) {
-		l.pass(3 * time.Second)
-		if diff := cmp.Diff([]string{"BackOff x1 no node"}, l.told()); diff != "" {
-			l.Errorf("told (-want +got):\n%s", diff)
+	early.InvolvedObject.UID = "made-1" // the UID that runPair gives the first created object
+	prepare := func(l *testEnv) { l.emit(early) }
+	runPair(t, objs(localPod()), nil, prepare, func(l *testEnv) {
+		l.advance(3 * time.Second)
+		if diff := cmp.Diff([]string{"BackOff x1 no node"}, l.forwardedEvents()); diff != "" {
+			l.Errorf("Events (-want +got):\n%s", diff)
 		}
 	})
 }
 
-// TestLoop_EventsAfterRestart: what the process before has told costs no write, what it missed is made up for.
-func TestLoop_EventsAfterRestart(t *testing.T) {
-	env := translate.Env{NodeName: "far", RemoteNamespace: "shop-1f2e"}
-	prepare := func(l *loop) {
+// Events that the previous process forwarded cause no write, and missed ones are caught up.
+func TestPair_EventsAfterRestart(t *testing.T) {
+	translateEnv := translate.Env{NodeName: "far", RemoteNamespace: "shop-1f2e"}
+	prepare := func(l *testEnv) {
 		for name, n := range map[string]int32{"same": 1, "further": 4, "new": 1} {
 			e := remoteWarning("web."+name, name, n)
 			e.LastTimestamp = metav1.NewTime(e.LastTimestamp.Add(-time.Minute))
 			e.FirstTimestamp = e.LastTimestamp
-			l.say(e)
+			l.emit(e)
 			if name == "new" {
 				continue
 			}
-			told := translate.Event(e, localPod(), env)
-			told.Count = 1
-			if err := l.home.Tracker().Add(told); err != nil {
+			forwarded := translate.Event(e, localPod(), translateEnv)
+			forwarded.Count = 1
+			if err := l.home.Tracker().Add(forwarded); err != nil {
 				l.Fatal(err)
 			}
 		}
 	}
-	withTwin(t, prepare, func(l *loop) {
-		if diff := cmp.Diff(map[string]int{"create": 1, "patch": 1}, l.verbs()); diff != "" {
+	withTwin(t, prepare, func(l *testEnv) {
+		if diff := cmp.Diff(map[string]int{"create": 1, "patch": 1}, l.eventWrites()); diff != "" {
 			l.Errorf("writes after the start (-want +got):\n%s", diff)
 		}
-		if got := strings.Join(l.told(), ", "); !strings.Contains(got, "x4 further") || !strings.Contains(got, "x1 new") {
-			l.Errorf("told: %s", got)
+		if got := strings.Join(l.forwardedEvents(), ", "); !strings.Contains(got, "x4 further") || !strings.Contains(got, "x1 new") {
+			l.Errorf("Events: %s", got)
 		}
 	})
 }
 
-// TestLoop_EventsAreBounded: a pod that fails in ever new words does not fill home's API server.
-func TestLoop_EventsAreBounded(t *testing.T) {
-	withTwin(t, nil, func(l *loop) {
+// A pod that keeps failing with new messages does not fill home's API server.
+func TestPair_EventsAreBounded(t *testing.T) {
+	withTwin(t, nil, func(l *testEnv) {
 		for i := range 3 * eventBurst {
-			l.say(remoteWarning(fmt.Sprintf("web.%d", i), fmt.Sprintf("failure %d", i), 1))
+			l.emit(remoteWarning(fmt.Sprintf("web.%d", i), fmt.Sprintf("failure %d", i), 1))
 		}
-		l.pass(5 * time.Minute)
-		if n := l.verbs()["create"]; n != eventBurst {
+		l.advance(5 * time.Minute)
+		if n := l.eventWrites()["create"]; n != eventBurst {
 			l.Errorf("%d new Events of a pod in five minutes, want %d", n, eventBurst)
 		}
 		for i := range 20 {
-			l.say(remoteWarning(fmt.Sprintf("web.1%d", i), fmt.Sprintf("another failure %d", i), 1))
+			l.emit(remoteWarning(fmt.Sprintf("web.1%d", i), fmt.Sprintf("another failure %d", i), 1))
 		}
-		l.pass(time.Minute)
-		if n := l.verbs()["create"]; n != 1 {
+		l.advance(time.Minute)
+		if n := l.eventWrites()["create"]; n != 1 {
 			l.Errorf("%d new Events after five minutes, want 1", n)
 		}
 		l.remove(l.home, "pods", "shop", "web")
 		l.settle()
-		if n := len(l.pair.home.events.told); n != 0 {
+		if n := len(l.pair.home.events.histories); n != 0 {
 			l.Errorf("%d pods are remembered when none is left", n)
 		}
 	})
 }
 
-// TestLoop_EventsHoldUpNothing: without a right to watch Events, or with a home that takes none, pods are as usual.
-func TestLoop_EventsHoldUpNothing(t *testing.T) {
-	prepare := func(l *loop) {
+// Pods start even if Events cannot be watched at the peer or created at home.
+func TestPair_EventsBlockNoPod(t *testing.T) {
+	prepare := func(l *testEnv) {
 		for _, verb := range []string{"list", "watch"} {
 			l.peer.PrependReactor(verb, "events", func(clienttesting.Action) (bool, runtime.Object, error) {
 				return true, nil, apierrors.NewForbidden(corev1.Resource("events"), "", fmt.Errorf("no"))
 			})
 		}
 	}
-	runLoop(t, objects(localPod()), nil, prepare, func(l *loop) {
-		l.wrote("start", nil, []string{"create pods shop-1f2e/web"})
+	runPair(t, objs(localPod()), nil, prepare, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create pods shop-1f2e/web"})
 	})
-	var away atomic.Bool
-	away.Store(true)
-	slow := func(l *loop) {
+	var unavailable atomic.Bool
+	unavailable.Store(true)
+	slow := func(l *testEnv) {
 		l.home.PrependReactor("create", "events", func(clienttesting.Action) (bool, runtime.Object, error) {
-			return away.Load(), nil, apierrors.NewServiceUnavailable("away")
+			return unavailable.Load(), nil, apierrors.NewServiceUnavailable("away")
 		})
 	}
-	withTwin(t, slow, func(l *loop) {
-		l.say(remoteWarning("web.1", "failed", 1))
-		l.pass(time.Minute)
-		away.Store(false)
-		l.pass(time.Minute)
-		if diff := cmp.Diff([]string{"BackOff x1 failed"}, l.told()); diff != "" {
-			l.Errorf("told when home is back (-want +got):\n%s", diff)
+	withTwin(t, slow, func(l *testEnv) {
+		l.emit(remoteWarning("web.1", "failed", 1))
+		l.advance(time.Minute)
+		unavailable.Store(false)
+		l.advance(time.Minute)
+		if diff := cmp.Diff([]string{"BackOff x1 failed"}, l.forwardedEvents()); diff != "" {
+			l.Errorf("Events when home is back (-want +got):\n%s", diff)
 		}
 	})
 }
 
-func TestLoop_UnknownValueOfEventsAnnotation(t *testing.T) {
+func TestPair_UnknownValueOfEventsAnnotation(t *testing.T) {
 	pod := localPod(func(pod *corev1.Pod) { pod.Annotations = map[string]string{v1alpha1.KeyEvents: "true"} })
-	runLoop(t, objects(pod), nil, nil, func(l *loop) { l.recorded("UnsupportedValue", v1alpha1.KeyEvents, `"true"`) })
+	runPair(t, objs(pod), nil, nil, func(l *testEnv) { l.expectEvent("UnsupportedValue", v1alpha1.KeyEvents, `"true"`) })
 }

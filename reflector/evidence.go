@@ -9,45 +9,46 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// noteGone keeps the evidence that the twin of a local pod was seen deleted, and the provider's words for it, for as long as that pod exists.
-func (p *Pair) noteGone(namespace string, twin *corev1.Pod) {
+// recordTwinDeleted remembers that the watch has reported the deletion of a twin, and the provider's reason, for as
+// long as the local pod exists.
+func (p *Pair) recordTwinDeleted(namespace string, twin *corev1.Pod) {
 	uid := originUID(twin)
-	if local, ok := p.local.Get(namespace, twin.Name); !ok || local.UID != uid {
+	if local, ok := p.pods.Get(namespace, twin.Name); !ok || local.UID != uid {
 		return
 	}
-	why := "it was deleted there"
+	message := "it was deleted at the provider"
 	if target := translate.Condition(twin.Status.Conditions, corev1.DisruptionTarget); target != nil && target.Message != "" {
-		why = target.Message
+		message = target.Message
 	} else if twin.DeletionTimestamp == nil {
-		why = "it is no longer there"
+		message = "it no longer exists at the provider"
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.gone[uid] = why
+	p.deletedTwins[uid] = message
 }
 
-// whyGone are the words for the end of the twin of a local pod; empty when none was seen to end.
-func (p *Pair) whyGone(uid types.UID) string {
+// twinDeletionMessage returns why the twin of a local pod was deleted, or "" if no deletion was observed.
+func (p *Pair) twinDeletionMessage(uid types.UID) string {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.gone[uid]
+	return p.deletedTwins[uid]
 }
 
-func (p *Pair) seenGone(uid types.UID) bool { return p.whyGone(uid) != "" }
+func (p *Pair) sawTwinDeleted(uid types.UID) bool { return p.twinDeletionMessage(uid) != "" }
 
-// forget drops what was kept for a local pod that no longer exists.
+// forget drops all state of a deleted local pod.
 func (p *Pair) forget(local *corev1.Pod) {
 	p.home.events.forget(local.UID)
-	p.ways.end(local.UID)
-	p.away.from(local.UID, false, time.Time{})
-	p.wrote.forget(p.podKey(local.Namespace, local.Name))
+	p.traces.abort(local.UID)
+	p.displaced.observe(local.UID, false, time.Time{})
+	p.expectations.forget(p.podKey(local.Namespace, local.Name))
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.gone, local.UID)
+	delete(p.deletedTwins, local.UID)
 }
 
-func (p *Pair) forgetGone(uid types.UID) {
+func (p *Pair) forgetTwinDeleted(uid types.UID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.gone, uid)
+	delete(p.deletedTwins, uid)
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// This file collects the input of residency.Decide. No other code in the package decides whether something may go to a peer.
+// This file collects the input of residency.Decide. Only that function decides whether an object may go to a peer.
 
-// peerRules are Rules that tell peers apart.
+// peerRules is implemented by Rules that distinguish between peers.
 type peerRules interface {
 	// Grant returns what a namespace allows towards the peer of a virtual node.
 	Grant(namespace *corev1.Namespace, node string) residency.Grant
 }
 
-// grant returns what a namespace allows towards the peer of a virtual node. One that is not known allows nothing.
+// grant returns what a namespace allows towards the peer of a virtual node. An unknown namespace allows nothing.
 func (h *Home) grant(namespace, node string) residency.Grant {
 	ns, ok := h.namespaces.Get("", namespace)
 	if !ok {
@@ -49,10 +49,10 @@ func (h *Home) Excluded(node string) []string {
 	return names
 }
 
-// refusal says why a pod may not get a twin; empty when it may.
-func (p *Pair) refusal(local *corev1.Pod, rules PodRules) string {
+// podRefusal returns why a pod may not get a twin, or "" if it may.
+func (p *Pair) podRefusal(local *corev1.Pod, rules PodRules) string {
 	if _, ok := local.Annotations[corev1.MirrorPodAnnotationKey]; ok {
-		return "static pods belong to the kubelet that made them"
+		return "static pods belong to the kubelet that created them"
 	}
 	g, disabled := p.grant(local.Namespace), p.home.disabledReference(local)
 	if residency.Decide(g, residency.Object{Kind: residency.Pod, Wanted: rules.Refusal == "", Disabled: disabled != ""}) == residency.Sync {
@@ -61,27 +61,29 @@ func (p *Pair) refusal(local *corev1.Pod, rules PodRules) string {
 	return cmp.Or(rules.Refusal, g.Rule.Message, disabled, "namespace "+local.Namespace+" is not open towards peer "+p.cfg.Peer+": `spillway explain` says why")
 }
 
-// disabledReference names a ConfigMap or Secret of the pod that stays at home; empty when it has none.
+// disabledReference returns a message that names a ConfigMap or Secret of the pod that is labeled to stay at home, or
+// "".
 func (h *Home) disabledReference(pod *corev1.Pod) (message string) {
-	eachReference(pod, func(k kind, name string) {
-		if h.loops[k].disabled(pod.Namespace, name) {
+	forEachReference(pod, func(k kind, name string) {
+		if h.copiers[k].IsDisabled(pod.Namespace, name) {
 			message = residency.DisabledMessage(residency.Kind(k), name)
 		}
 	})
 	return message
 }
 
-// wants reports whether a pod's policy and its own objects let it run in the peer. The namespace's rule is left to residency.Decide.
-func (p *Pair) wants(pod *corev1.Pod) bool {
+// isWanted reports whether a pod's policy and the objects it references let it run in the peer. The namespace's rule is
+// left to residency.Decide.
+func (p *Pair) isWanted(pod *corev1.Pod) bool {
 	if _, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]; mirror {
 		return false
 	}
 	return p.podRules(pod).Refusal == "" && p.home.disabledReference(pod) == ""
 }
 
-// twinOf returns the twin of a pod; nil if it has none.
+// twinOf returns the twin of a pod, or nil.
 func (p *Pair) twinOf(pod *corev1.Pod) *corev1.Pod {
-	if s := p.space(pod.Namespace); s != nil && !Idle(pod) {
+	if s := p.namespace(pod.Namespace); s != nil && !Idle(pod) {
 		if twin, ok := s.twins.Get(s.remote, pod.Name); ok && originUID(twin) == pod.UID {
 			return twin
 		}
@@ -89,75 +91,76 @@ func (p *Pair) twinOf(pod *corev1.Pod) *corev1.Pod {
 	return nil
 }
 
-// runs reports whether a pod has a twin that has not terminated.
-func (p *Pair) runs(pod *corev1.Pod) bool {
+// isRunning reports whether a pod has a twin that has not terminated.
+func (p *Pair) isRunning(pod *corev1.Pod) bool {
 	twin := p.twinOf(pod)
 	return twin != nil && !terminal(twin)
 }
 
-// reportedRunning reports whether a pod's status says that it has a twin.
-func reportedRunning(pod *corev1.Pod) bool {
-	return pod != nil && !Idle(pod) && !terminal(pod) && started(pod) && !notAllowed(pod)
+// isReportedRunning reports whether a pod's status says that it has a twin.
+func isReportedRunning(pod *corev1.Pod) bool {
+	return pod != nil && !Idle(pod) && !terminal(pod) && hasStarted(pod) && !isNotAllowed(pod)
 }
 
-func notAllowed(pod *corev1.Pod) bool {
+func isNotAllowed(pod *corev1.Pod) bool {
 	c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded)
 	return c != nil && c.Reason == reasonNotAllowed
 }
 
-// runsIn reports whether a pod of a namespace runs in the peer. It starts from the pods of home, because a provider can forge twins. While
-// the twins are not known, the statuses at home count.
-func (p *Pair) runsIn(namespace string) bool {
-	runs := reportedRunning
-	if s := p.space(namespace); s != nil && s.ready.Load() {
-		runs = p.runs
+// hasRunningPods reports whether a pod of a namespace runs in the peer. It starts from the local pods, because a
+// provider can forge twins. Until the twins have synced, it uses the statuses of the local pods.
+func (p *Pair) hasRunningPods(namespace string) bool {
+	running := isReportedRunning
+	if s := p.namespace(namespace); s != nil && s.synced.Load() {
+		running = p.isRunning
 	}
-	return slices.ContainsFunc(p.local.Index(cache.NamespaceIndex, namespace), runs)
+	return slices.ContainsFunc(p.pods.Index(cache.NamespaceIndex, namespace), running)
 }
 
-// decide says what to do about an object of a namespace at the peer. It fills in Wanted and InUse.
+// decide returns what to do about an object at the peer. It fills in o.Wanted and o.InUse.
 func (p *Pair) decide(namespace, name string, o residency.Object) residency.Action {
 	g, k := p.grant(namespace), kind(o.Kind)
 	if k != kindSecret && k != kindConfigMap && k != kindToken {
 		if residency.Decide(g, o) == residency.Sync {
 			return residency.Sync
 		}
-		o.InUse = (o.Present || p.mayUseNew(namespace, k)) && p.runsIn(namespace)
+		o.InUse = (o.Present || p.needsNewObjects(namespace, k)) && p.hasRunningPods(namespace)
 		return residency.Decide(g, o)
 	}
-	users := p.users(k, namespace, name)
-	o.Wanted = slices.ContainsFunc(users, p.wants)
-	if k == kindSecret && p.namedByIngress(namespace, name) {
-		o.Wanted, o.InUse = true, o.Present && p.runsIn(namespace)
+	users := p.referencingPods(k, namespace, name)
+	o.Wanted = slices.ContainsFunc(users, p.isWanted)
+	if k == kindSecret && p.isIngressSecret(namespace, name) {
+		o.Wanted, o.InUse = true, o.Present && p.hasRunningPods(namespace)
 	}
 	if residency.Decide(g, o) == residency.Sync {
 		return residency.Sync
 	}
-	o.InUse = o.InUse || (o.Present || k != kindToken) && slices.ContainsFunc(users, p.runs)
+	o.InUse = o.InUse || (o.Present || k != kindToken) && slices.ContainsFunc(users, p.isRunning)
 	return residency.Decide(g, o)
 }
 
-// mayUseNew reports whether running pods depend on objects of a kind that the peer does not have yet. Services count only if the peer has
-// some: a policy that was deleted may have withheld them.
-func (p *Pair) mayUseNew(namespace string, k kind) bool {
+// needsNewObjects reports whether running pods depend on objects of a kind that the peer does not have yet. Services
+// count only if the peer has some: a deleted policy may have withheld them.
+func (p *Pair) needsNewObjects(namespace string, k kind) bool {
 	if k == kindService || k == kindEndpointSlice {
-		s := p.space(namespace)
+		s := p.namespace(namespace)
 		return s != nil && s.copies[kindService].Len() > 0
 	}
 	return k != kindIngress
 }
 
-// Access is what a peer needs of the namespaces of home.
+// Access describes which of home's namespaces a peer needs.
 type Access struct {
 	// Tenant lists, sorted, the namespaces that need a tenant namespace. Nil while the watches of the peer are suspended.
 	Tenant []string
-	// Reachable has the namespaces whose endpoints the peer may reach. The value false means: only if it already does.
+	// Reachable has the namespaces whose endpoints the peer may reach. With the value false, existing access is kept
+	// but none is added.
 	Reachable map[string]bool
 }
 
-// Access returns what the peer needs now. The second result is false while the caches are not complete.
+// Access returns what the peer needs now. The second result is false until the caches have synced.
 func (p *Pair) Access() (Access, bool) {
-	if !p.home.synced() || !p.local.HasSynced() {
+	if !p.home.hasSynced() || !p.pods.HasSynced() {
 		return Access{}, false
 	}
 	grants, held := p.grants(), p.heldNamespaces()
@@ -168,10 +171,10 @@ func (p *Pair) Access() (Access, bool) {
 		}
 	}
 	for namespace, g := range grants {
-		if residency.Decide(g, residency.Object{Kind: residency.Namespace, Present: p.space(namespace) != nil, InUse: held[namespace]}) == residency.Sync {
+		if residency.Decide(g, residency.Object{Kind: residency.Namespace, Present: p.namespace(namespace) != nil, InUse: held[namespace]}) == residency.Sync {
 			access.Tenant = append(access.Tenant, namespace)
 		}
-		traffic := residency.Object{Kind: residency.Traffic, InUse: held[namespace] && p.runsIn(namespace)}
+		traffic := residency.Object{Kind: residency.Traffic, InUse: held[namespace] && p.hasRunningPods(namespace)}
 		if action := residency.Decide(g, traffic); action != residency.Remove {
 			access.Reachable[namespace] = action == residency.Sync
 		}
@@ -183,9 +186,10 @@ func (p *Pair) Access() (Access, bool) {
 	return access, true
 }
 
-// grants returns those of all namespaces that are not terminating. It also notes whether the peer runs pods of home or may do so.
+// grants returns the grants of all namespaces that are not terminating. It also records whether the peer is active,
+// that is, runs pods of home or may do so.
 func (p *Pair) grants() map[string]residency.Grant {
-	grants, active := map[string]residency.Grant{}, slices.ContainsFunc(p.local.List(), func(pod *corev1.Pod) bool { return reportedRunning(pod) || p.runs(pod) })
+	grants, active := map[string]residency.Grant{}, slices.ContainsFunc(p.pods.List(), func(pod *corev1.Pod) bool { return isReportedRunning(pod) || p.isRunning(pod) })
 	for _, ns := range p.home.namespaces.List() {
 		if ns.DeletionTimestamp == nil {
 			g := p.home.grant(ns.Name, p.cfg.Node)
@@ -196,40 +200,42 @@ func (p *Pair) grants() map[string]residency.Grant {
 		grants[namespace] = g.WithActive(active)
 	}
 	if p.inactive.Swap(!active) == active {
-		for _, s := range p.readySpaces() {
+		for _, s := range p.syncedNamespaces() {
 			s.enqueueAll()
 		}
 	}
 	return grants
 }
 
-// heldNamespaces returns the namespaces whose tenant namespace must not be deleted: it has twins or PVCs, or may have.
+// heldNamespaces returns the namespaces whose tenant namespace must not be deleted, because it may contain twins or
+// PVCs.
 func (p *Pair) heldNamespaces() map[string]bool {
 	held := map[string]bool{}
-	for _, pod := range p.local.List() {
-		if reportedRunning(pod) {
+	for _, pod := range p.pods.List() {
+		if isReportedRunning(pod) {
 			held[pod.Namespace] = true
 		}
 	}
-	for _, pv := range p.home.volumes.of(p.cfg.Peer) {
+	for _, pv := range p.home.volumes.inPeer(p.cfg.Peer) {
 		if namespace := namespaceOf(pv); namespace != "" {
 			held[namespace] = true
 		}
 	}
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	for local, s := range p.spaces {
-		// PVCs of a namespace that home does not have are left to the provider, which keeps them and tells its administrator.
+	for local, s := range p.namespaces {
+		// PVCs of a namespace that home does not have are left to the provider, which keeps them and notifies its
+		// administrator.
 		_, exists := p.home.namespaces.Get("", local)
-		if !s.ready.Load() || s.twins.Len() > 0 || exists && s.copies[kindClaim].Len() > 0 {
+		if !s.synced.Load() || s.twins.Len() > 0 || exists && s.copies[kindPVC].Len() > 0 {
 			held[local] = true
 		}
 	}
 	return held
 }
 
-// Wanted lists, sorted, the local namespaces that need a tenant namespace at the peer: those that are open towards it, and those that
-// still have pods or PVCs there. Nil while the caches are not complete.
+// Wanted lists, sorted, the local namespaces that need a tenant namespace at the peer: those that are open towards it,
+// and those that still have pods or PVCs there. It returns nil until the caches have synced.
 func (p *Pair) Wanted() []string {
 	access, _ := p.Access()
 	return access.Tenant

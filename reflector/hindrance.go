@@ -12,95 +12,97 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// hindrance is why an object does not follow to the peer: a reason (CamelCase) and a sentence. The zero value: nothing hinders it.
-type hindrance struct{ reason, words string }
+// syncError explains to the user why an object is not copied to the peer. The zero value means no error.
+type syncError struct{ reason, message string }
 
-// hinder keeps what hinders an object, so that its pods can say so. It says whether that is news.
-func (p *Pair) hinder(k key, h hindrance) (news bool) {
+// setSyncError stores the error of an object, and enqueues the pods that reference it so that they report the error. It
+// returns whether the error has changed.
+func (p *Pair) setSyncError(k key, syncErr syncError) (changed bool) {
 	p.mu.Lock()
-	before := p.hindered[k]
-	if h == (hindrance{}) {
-		delete(p.hindered, k)
+	before := p.syncErrors[k]
+	if syncErr == (syncError{}) {
+		delete(p.syncErrors, k)
 	} else {
-		p.hindered[k] = h
+		p.syncErrors[k] = syncErr
 	}
 	p.mu.Unlock()
-	if before == h {
+	if before == syncErr {
 		return false
 	}
-	for _, pod := range p.users(k.kind, k.namespace, k.name) {
+	for _, pod := range p.referencingPods(k.kind, k.namespace, k.name) {
 		p.home.queue.Add(p.podKey(pod.Namespace, pod.Name))
 	}
 	return true
 }
 
-// hindranceOf is what hinders something that the pod needs; the zero value where nothing does. A PVC whose volume is in the
-// peer hinders no pod, even if the provider refuses an update of it.
-func (s *space) hindranceOf(local *corev1.Pod) (found hindrance) {
+// referenceError returns the syncError of an object that the pod references, or the zero value. A PVC whose volume is
+// in the peer blocks no pod, even if the provider rejects an update of it.
+func (s *remoteNamespace) referenceError(local *corev1.Pod) (found syncError) {
 	p := s.pair
-	look := func(k kind, name string) {
+	check := func(k kind, name string) {
 		p.mu.RLock()
-		h, ok := p.hindered[key{p.cfg.Node, k, local.Namespace, name}]
+		syncErr, ok := p.syncErrors[key{p.cfg.Node, k, local.Namespace, name}]
 		p.mu.RUnlock()
-		if ok && (k != kindClaim || p.home.volumes.claims.missing(s, name)) {
-			found = h
+		if ok && (k != kindPVC || p.home.volumes.pvcs.IsMissing(s, name)) {
+			found = syncErr
 		}
 	}
-	eachReference(local, look)
-	look(kindToken, translate.TokenSecretName(local.UID))
+	forEachReference(local, check)
+	check(kindToken, translate.TokenSecretName(local.UID))
 	return found
 }
 
-// whyNot says why a write to the peer failed, and whether only somebody's change can heal that; told is false as long as it may be over in
-// a moment.
-func (s *space) whyNot(k key, err error) (h hindrance, refused, told bool) {
-	p, tries := s.pair, s.pair.home.queue.NumRequeues(k)
-	reason, refused := refusalReason(err)
-	if refused && (!mayPass(err) || tries >= quickRetries) {
-		return hindrance{reason, s.cannotFollow(k, s.words(err))}, true, true
+// classifyError turns a failed write to the peer into a syncError. rejected means that a quick retry cannot help.
+// report is false while the failure may be transient.
+func (s *remoteNamespace) classifyError(k key, err error) (syncErr syncError, rejected, report bool) {
+	p, retries := s.pair, s.pair.home.queue.NumRequeues(k)
+	reason, rejected := rejectionReason(err)
+	if rejected && (!isRBACDenied(err) || retries >= maxQuickRetries) {
+		return syncError{reason, s.copyFailedMessage(k, s.peerMessage(err))}, true, true
 	}
-	return hindrance{reasonDelayed, s.cannotFollow(k, s.failure(err)+": it is tried again")}, false, tries >= quickRetries && !p.lost()
+	return syncError{reasonDelayed, s.copyFailedMessage(k, s.failureMessage(err)+": retrying")}, false, retries >= maxQuickRetries && !p.isLost()
 }
 
-func (s *space) cannotFollow(k key, why string) string {
+func (s *remoteNamespace) copyFailedMessage(k key, cause string) string {
 	name := fmt.Sprintf("%s %s", k.kind, k.name)
 	if k.kind == kindToken {
 		name = "the tokens of this pod"
 	}
-	return fmt.Sprintf("%s cannot follow to %s: %s", name, s.pair.cfg.Node, why)
+	return fmt.Sprintf("%s cannot be copied to %s: %s", name, s.pair.cfg.Node, cause)
 }
 
-// failure is what the peer's API server says, if it answers.
-func (s *space) failure(err error) string {
+// failureMessage returns the message of the peer's API server, if it responded.
+func (s *remoteNamespace) failureMessage(err error) string {
 	if status := apierrors.APIStatus(nil); errors.As(err, &status) {
-		return s.words(err)
+		return s.peerMessage(err)
 	}
-	return "its API server does not answer"
+	return "its API server is unreachable"
 }
 
-// objectFailed says why an object does not follow, and when it is tried again. The user hears of an object that follows by itself from its
-// own Event, and of another from those of its pods.
-func objectFailed[T informer.Object](s *space, k key, o objectPair[T], err error) (time.Duration, error) {
+// handleError reports why an object is not copied, and returns when to retry. An object that is copied only because
+// pods reference it gets no Event; those pods report the error.
+func handleError[T informer.Object](s *remoteNamespace, k key, o syncInput[T], err error) (time.Duration, error) {
 	var none T
 	p := s.pair
-	why, refused, told := s.whyNot(k, err)
-	if k.kind == kindClaim && o.want != none && o.have != none {
-		why.words = fmt.Sprintf("%s does not update the PVC, whose volume stays usable: %s", p.cfg.Node, s.failure(err))
+	syncErr, rejected, report := s.classifyError(k, err)
+	if k.kind == kindPVC && o.want != none && o.have != none {
+		syncErr.message = fmt.Sprintf("%s does not update the PVC, whose volume stays usable: %s", p.cfg.Node, s.failureMessage(err))
 	}
-	if told && p.hinder(k, why) && (o.byItself || o.own != nil) && o.local != none {
-		p.home.cfg.Events.Event(o.local, corev1.EventTypeWarning, why.reason, why.words)
+	if report && p.setSyncError(k, syncErr) && (o.copyAll || o.overrides != nil) && o.local != none {
+		p.home.cfg.Events.Event(o.local, corev1.EventTypeWarning, syncErr.reason, syncErr.message)
 	}
-	if refused {
-		return retryRefused, nil
+	if rejected {
+		return rejectedRetryInterval, nil
 	}
 	return 0, err
 }
 
-// tellSlowObject has the pods that wait for an object say so, should the peer take long to answer. Call stop when it has.
-func (p *Pair) tellSlowObject(k key) (stop func() bool) {
-	return time.AfterFunc(slowAfter, func() {
-		if s := p.space(k.namespace); s != nil && !p.lost() {
-			p.hinder(k, hindrance{reasonDelayed, s.cannotFollow(k, "it has not answered for "+slowAfter.String()+": an admission webhook there may be slow")})
+// reportIfObjectSlow sets the syncError of an object if the peer takes longer than slowRequestThreshold to respond.
+// Call stop when the request returns.
+func (p *Pair) reportIfObjectSlow(k key) (stop func() bool) {
+	return time.AfterFunc(slowRequestThreshold, func() {
+		if s := p.namespace(k.namespace); s != nil && !p.isLost() {
+			p.setSyncError(k, syncError{reasonDelayed, s.copyFailedMessage(k, "it has not responded for "+slowRequestThreshold.String()+": an admission webhook there may be slow")})
 		}
 	}).Stop
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// holdPatch makes the local pod tolerate the outage of its virtual node for as long as it takes (translate.Held, which does
-// not travel: the twin goes on leaving nodes of the provider that fail). The default admission
-// gives every pod five minutes; after that the taint manager would delete it, although it runs on in the peer. The API
-// server lets a pod that runs get more tolerations and other seconds (core/v1 ValidatePodUpdate). JSON merge patch; nil
-// when the pod already tolerates it, or when its author chose otherwise by leaving the toleration out.
+// holdPatch returns a JSON merge patch that makes a local pod tolerate an outage of its virtual node indefinitely. By
+// default the taint manager would delete the pod after five minutes, although it keeps running in the peer. The patch
+// is nil if the pod already tolerates the outage, or has no such toleration at all. The twin does not get the change
+// (see translate.Held), so it is still evicted from failed nodes of the provider.
 //
-// More seconds alone are not enough: once the node has its taint, the taint manager keeps the time that it has set for a pod. It drops that only if
-// the first toleration that matches has no seconds (processPodOnNode in pkg/controller/tainteviction). So each limited toleration gets a
-// copy without seconds in front of it.
+// The API server allows adding tolerations and changing their seconds (ValidatePodUpdate). More seconds are not enough:
+// once the node is tainted, the taint manager cancels a scheduled eviction only if the first matching toleration has no
+// seconds (processPodOnNode in pkg/controller/tainteviction). So each time-limited toleration gets an unlimited copy in
+// front of it.
 func holdPatch(local *corev1.Pod) ([]byte, error) {
 	var held []corev1.Toleration
 	for _, t := range local.Spec.Tolerations {
-		endless := t
-		endless.TolerationSeconds = nil
-		if limited(t) && !slices.Contains(held, endless) {
+		unlimited := t
+		unlimited.TolerationSeconds = nil
+		if isTimeLimited(t) && !slices.Contains(held, unlimited) {
 			t.TolerationSeconds = new(translate.Held(*t.TolerationSeconds))
-			held = append(held, endless)
+			held = append(held, unlimited)
 		}
 		held = append(held, t)
 	}
@@ -35,8 +35,8 @@ func holdPatch(local *corev1.Pod) ([]byte, error) {
 	return json.Marshal(map[string]any{"spec": map[string]any{"tolerations": held}})
 }
 
-// limited says that a pod leaves a node that does not answer after some time.
-func limited(t corev1.Toleration) bool {
+// isTimeLimited reports whether t tolerates a not-ready or unreachable node for a limited time only.
+func isTimeLimited(t corev1.Toleration) bool {
 	return t.TolerationSeconds != nil && *t.TolerationSeconds < translate.HeldSeconds && t.Effect == corev1.TaintEffectNoExecute &&
 		(t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable)
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-func TestHold_EndsKubernetesTimerAndDoesNotTravel(t *testing.T) {
+func TestHoldPatch_CancelsEvictionAndLeavesTwinUnchanged(t *testing.T) {
 	notReady := func(seconds *int64) corev1.Toleration {
 		return corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: seconds}
 	}
 	for name, own := range map[string][]corev1.Toleration{
-		"the default":          {notReady(new(int64(300)))},
-		"the user's seconds":   {notReady(new(int64(5)))},
-		"for ever":             {notReady(nil)},
-		"for ever comes first": {notReady(nil), notReady(new(int64(5)))},
-		"for ever comes last":  {notReady(new(int64(5))), notReady(nil)},
-		"two times":            {notReady(new(int64(5))), notReady(new(int64(9)))},
+		"the default":           {notReady(new(int64(300)))},
+		"the user's seconds":    {notReady(new(int64(5)))},
+		"unlimited":             {notReady(nil)},
+		"unlimited comes first": {notReady(nil), notReady(new(int64(5)))},
+		"unlimited comes last":  {notReady(new(int64(5))), notReady(nil)},
+		"two limits":            {notReady(new(int64(5))), notReady(new(int64(9)))},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := localPod(func(pod *corev1.Pod) { pod.Spec.Tolerations = own })
@@ -34,10 +34,10 @@ func TestHold_EndsKubernetesTimerAndDoesNotTravel(t *testing.T) {
 			}
 			after := localPod(func(pod *corev1.Pod) { pod.Spec.Tolerations = held.Spec.Tolerations })
 			if first := after.Spec.Tolerations[0]; first != notReady(nil) {
-				t.Errorf("Kubernetes goes by %v", first)
+				t.Errorf("the first toleration is %v, want an unlimited one", first)
 			}
-			if again, err := holdPatch(after); again != nil || err != nil {
-				t.Errorf("it is held once more: %s, %v", again, err)
+			if requeueAfter, err := holdPatch(after); requeueAfter != nil || err != nil {
+				t.Errorf("the patch is not idempotent: %s, %v", requeueAfter, err)
 			}
 			if diff := cmp.Diff(translate.Twin(before, translate.Env{}).Spec.Tolerations, translate.Twin(after, translate.Env{}).Spec.Tolerations); diff != "" {
 				t.Errorf("the twin tolerates something else (-before +after):\n%s", diff)
@@ -46,7 +46,7 @@ func TestHold_EndsKubernetesTimerAndDoesNotTravel(t *testing.T) {
 	}
 }
 
-func TestHold_IsForAPodThatWaitsForTheTwinOfAnEarlierOneToo(t *testing.T) {
+func TestPlan_HoldsPodBehindEarlierTwin(t *testing.T) {
 	earlier := twinOf(localPod(func(pod *corev1.Pod) { pod.UID = "earlier" }), running)
 	if got := plan(localPod(), earlier, planEnv{peerLost: true}); got.kind != stepHold {
 		t.Errorf("the step is %q", got.kind)

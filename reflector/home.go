@@ -20,19 +20,21 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// HomeConfig says which cluster is the consumer.
+// HomeConfig configures the consumer's side.
 type HomeConfig struct {
-	// Client reaches the consumer's API server.
+	// Client is a client for the consumer's API server.
 	Client kubernetes.Interface
-	// Origin is the consumer's cluster id, the value of the origin label on everything made in a peer.
+	// Origin is the consumer's cluster id. It is the value of the origin label on every object that is created in a
+	// peer.
 	Origin string
-	// Rules says what may leave the cluster.
+	// Rules decides what may leave the cluster.
 	Rules Rules
-	// VolumeNamespace is where the claims are made behind volumes whose first pod stays at home. Empty: there are none.
+	// VolumeNamespace is the namespace of the backing PVCs of volumes that are provisioned at home. If it is empty, no
+	// such volumes are provisioned.
 	VolumeNamespace string
 	// OpenChanged is called when Open may have changed. It must not block. May be nil.
 	OpenChanged func()
-	// Events receives what the user must act on.
+	// Events records Events for the user.
 	Events record.EventRecorder
 	Log    *zap.Logger
 }
@@ -40,19 +42,19 @@ type HomeConfig struct {
 // Home is the consumer's side of all pairs: what they share. Safe for concurrent use.
 type Home struct {
 	cfg   HomeConfig
-	queue *lanes
+	queue *perNodeQueues
 
 	namespaces *informer.Cache[*corev1.Namespace]
-	loops      map[kind]objectLoop // never changed
-	events     *eventLoop
-	policies   *typedLoop[*networkingv1.NetworkPolicy]
-	pods       *homePods // of the real nodes
-	volumes    *volumes
+	copiers    map[kind]objectCopier // never changed
+	events     *eventController
+	policies   *typedCopier[*networkingv1.NetworkPolicy]
+	pods       *homePodCache // of the real nodes
+	volumes    *volumeController
 	budget     *byteBudget // of the objects that go to peers, by namespace
 
-	needed      chan struct{} // closed by need
-	need        func()        // starts the watches that only a cluster with peers or open namespaces needs
-	outsideSeen atomic.Bool   // Outside has given an answer
+	watchesRequested chan struct{} // closed by need
+	requestWatches   func()        // starts the watches that only a cluster with peers or open namespaces needs
+	externalReported atomic.Bool   // Outside has given an answer
 
 	mu    sync.RWMutex // guards pairs
 	pairs map[string]*Pair
@@ -60,23 +62,23 @@ type Home struct {
 
 // NewHome returns a Home without pairs. Nothing happens before Run.
 func NewHome(cfg HomeConfig) *Home {
-	h := &Home{cfg: cfg, pairs: map[string]*Pair{}, needed: make(chan struct{}), budget: newSendBudget()}
-	h.need = sync.OnceFunc(func() { close(h.needed) })
-	h.queue = newLanes("twins", h.work)
+	h := &Home{cfg: cfg, pairs: map[string]*Pair{}, watchesRequested: make(chan struct{}), budget: newSendBudget()}
+	h.requestWatches = sync.OnceFunc(func() { close(h.watchesRequested) })
+	h.queue = newPerNodeQueues("twins", h.processNextItem)
 	core := cfg.Client.CoreV1()
 	h.namespaces = informer.New(informer.Options[*corev1.Namespace]{
 		Name: "namespaces", ListWatch: informer.ListWatch(cfg.Client, core.Namespaces(), nil),
-		Trim: trimNamespace, Changed: h.namespaceChanged,
+		Trim: trimNamespace, Changed: h.onNamespaceChange,
 	})
-	h.pods, h.policies = newHomePods(h), newObjectLoop(h, h.networkPolicies())
-	h.volumes = newVolumes(h)
-	h.loops = map[kind]objectLoop{
-		kindConfigMap: newObjectLoop(h, configMaps()), kindSecret: newObjectLoop(h, secrets()),
-		kindService: newObjectLoop(h, h.services()), kindEndpointSlice: newObjectLoop(h, endpointSlices()),
-		kindIngress:       newObjectLoop(h, ingresses()),
+	h.pods, h.policies = newHomePodCache(h), newCopier(h, h.networkPolicyConfig())
+	h.volumes = newVolumeController(h)
+	h.copiers = map[kind]objectCopier{
+		kindConfigMap: newCopier(h, configMapConfig()), kindSecret: newCopier(h, secretConfig()),
+		kindService: newCopier(h, h.serviceConfig()), kindEndpointSlice: newCopier(h, endpointSliceConfig()),
+		kindIngress:       newCopier(h, ingressConfig()),
 		kindNetworkPolicy: h.policies,
-		kindClaim:         h.volumes.claims,
-		kindBudget:        newObjectLoop(h, (&budgets{home: h, lower: map[key]time.Time{}}).kind()),
+		kindPVC:           h.volumes.pvcs,
+		kindPDB:           newCopier(h, (&pdbTracker{home: h, decreasingSince: map[key]time.Time{}}).config()),
 	}
 	h.events = newEventLoop(h)
 	return h
@@ -93,17 +95,17 @@ func trimNamespace(ns *corev1.Namespace) {
 	}
 }
 
-// Run watches and works until ctx ends; it returns when all its goroutines have.
+// Run runs the watches and workers until ctx is canceled, and returns when they have stopped.
 func (h *Home) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { h.namespaces.Run(ctx) })
 	wg.Go(func() { h.pods.run(ctx) })
 	wg.Go(func() { h.volumes.pvs.Run(ctx) })
-	for k, l := range h.loops {
+	for k, l := range h.copiers {
 		wg.Go(func() {
 			// Volumes of class spillway are provisioned without a peer too.
-			if k == kindClaim || await(ctx, h.needed, h.namespaces.Synced()) {
-				l.run(ctx)
+			if k == kindPVC || waitForAll(ctx, h.watchesRequested, h.namespaces.Synced()) {
+				l.Run(ctx)
 			}
 		})
 	}
@@ -112,8 +114,8 @@ func (h *Home) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// await reports whether all channels were closed before ctx ended.
-func await(ctx context.Context, all ...<-chan struct{}) bool {
+// waitForAll reports whether a receive from every channel succeeded before ctx was canceled.
+func waitForAll(ctx context.Context, all ...<-chan struct{}) bool {
 	for _, c := range all {
 		select {
 		case <-c:
@@ -131,8 +133,8 @@ func (h *Home) Attach(cfg PairConfig) *Pair {
 	if _, ok := h.pairs[cfg.Node]; ok {
 		panic("reflector: node " + cfg.Node + " attached twice")
 	}
-	h.need()
-	h.queue.open(cfg.Node)
+	h.requestWatches()
+	h.queue.addNode(cfg.Node)
 	p := newPair(h, cfg)
 	h.pairs[cfg.Node] = p
 	return p
@@ -143,14 +145,14 @@ func (h *Home) Detach(node string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if p := h.pairs[node]; p != nil {
-		for _, pod := range p.local.List() {
+		for _, pod := range p.pods.List() {
 			h.events.forget(pod.UID)
 			h.budget.release(localPodKey(pod))
 		}
-		p.closeSpaces(nil)
+		p.closeNamespaces(nil)
 	}
 	delete(h.pairs, node)
-	h.queue.close(node)
+	h.queue.removeNode(node)
 }
 
 func (h *Home) pair(node string) *Pair {
@@ -159,7 +161,7 @@ func (h *Home) pair(node string) *Pair {
 	return h.pairs[node]
 }
 
-func (h *Home) eachPair(do func(*Pair)) {
+func (h *Home) forEachPair(do func(*Pair)) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	for _, p := range h.pairs {
@@ -167,68 +169,68 @@ func (h *Home) eachPair(do func(*Pair)) {
 	}
 }
 
-// synced says whether the caches of this side are complete.
-func (h *Home) synced() bool {
-	for _, l := range h.loops {
-		if !l.synced() {
+// hasSynced reports whether all caches of home have synced.
+func (h *Home) hasSynced() bool {
+	for _, l := range h.copiers {
+		if !l.HasSynced() {
 			return false
 		}
 	}
-	return h.baseSynced()
+	return h.hasBaseSynced()
 }
 
-// syncedChannels are closed when the caches of this side are complete.
+// syncedChannels returns channels that are closed when the caches of home have synced.
 func (h *Home) syncedChannels() []<-chan struct{} {
 	all := []<-chan struct{}{h.namespaces.Synced(), h.volumes.pvs.Synced()}
-	for _, l := range h.loops {
+	for _, l := range h.copiers {
 		all = append(all, l.syncedChannel())
 	}
 	return all
 }
 
-// baseSynced says whether the caches are complete that run in every cluster.
-func (h *Home) baseSynced() bool {
-	return h.namespaces.HasSynced() && h.volumes.claims.synced() && h.volumes.pvs.HasSynced() && h.cfg.Rules.Synced()
+// hasBaseSynced reports whether the caches that run even without peers have synced.
+func (h *Home) hasBaseSynced() bool {
+	return h.namespaces.HasSynced() && h.volumes.pvcs.HasSynced() && h.volumes.pvs.HasSynced() && h.cfg.Rules.Synced()
 }
 
-func (h *Home) namespaceChanged(before, now *corev1.Namespace) {
+func (h *Home) onNamespaceChange(before, now *corev1.Namespace) {
 	if before != nil && now != nil && maps.Equal(before.Labels, now.Labels) && maps.Equal(before.Annotations, now.Annotations) {
 		return
 	}
-	h.namespaceNamed(anyPolicy)
-	h.noteOpen()
+	h.enqueueNamespacePolicies(anyPolicy)
+	h.notifyOpenChanged()
 	name := cmp.Or(now, before).Name
-	h.eachPair(func(p *Pair) {
+	h.forEachPair(func(p *Pair) {
 		p.enqueueNamespace(name)
-		p.noteWanted()
+		p.notifyWantedChanged()
 	})
 }
 
-func (h *Home) allowed(ns *corev1.Namespace) bool {
+func (h *Home) allowsPods(ns *corev1.Namespace) bool {
 	return h.cfg.Rules.Namespace(ns).Refusal == ""
 }
 
-// opens says whether pods of a namespace may leave, or those of peers may use its Services.
-func (h *Home) opens(ns *corev1.Namespace) bool {
+// isOpen reports whether pods of a namespace may be offloaded, or pods in peers may use its Services.
+func (h *Home) isOpen(ns *corev1.Namespace) bool {
 	rules := h.cfg.Rules.Namespace(ns)
 	return rules.Refusal == "" || rules.Serves
 }
 
-// work takes one key and does one step. It returns false when the queue is shut down.
-func (h *Home) work(ctx context.Context, queue workQueue) bool {
+// processNextItem takes one key and does one step. It returns false when the queue is shut down.
+func (h *Home) processNextItem(ctx context.Context, queue workQueue) bool {
 	k, quit := queue.Get()
 	if quit {
 		return false
 	}
 	defer queue.Done(k)
-	sync := h.volumes.sync // of no node
+	sync := h.volumes.reconcile // of no node
 	if k.node != "" {
 		p := h.pair(k.node)
 		if p == nil {
 			queue.Forget(k)
 			return true
 		}
-		sync = p.sync
+		sync = p.reconcile
 	}
 	if ctx.Err() != nil {
 		return true

@@ -34,8 +34,8 @@ func certificate(name string) *corev1.Secret {
 	}
 }
 
-// wroteThere fails the test unless exactly this was written to the peer, in any order.
-func (l *loop) wroteThere(what string, want ...string) {
+// expectExactPeerWrites fails the test unless exactly these writes went to the peer, in any order.
+func (l *testEnv) expectExactPeerWrites(what string, want ...string) {
 	l.Helper()
 	got := l.writes(l.peer)
 	slices.Sort(got)
@@ -45,124 +45,123 @@ func (l *loop) wroteThere(what string, want ...string) {
 	}
 }
 
-// TestLoop_Ingress: one of an offloaded namespace follows with its certificate, where the peer serves it, and goes with that.
-func TestLoop_Ingress(t *testing.T) {
+// An Ingress of an offloaded namespace is copied with its TLS Secret while the peer serves Ingresses.
+func TestPair_Ingress(t *testing.T) {
 	elsewhere, unused := webIngress("web-tls"), certificate("unused")
 	elsewhere.Namespace = "private"
-	there := objects(webIngress("web-tls"), certificate("web-tls"), certificate("next-tls"), elsewhere, unused)
-	runLoop(t, there, nil, nil, func(l *loop) {
-		l.wrote("a peer that serves none", nil, nil)
-		l.tell(func(s *State) { s.IngressClass = "tenants" })
+	atHome := objs(webIngress("web-tls"), certificate("web-tls"), certificate("next-tls"), elsewhere, unused)
+	runPair(t, atHome, nil, nil, func(l *testEnv) {
+		l.expectWrites("a peer that serves none", nil, nil)
+		l.setState(func(s *State) { s.IngressClass = "tenants" })
 		l.settle()
-		l.wroteThere("it serves them", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
+		l.expectExactPeerWrites("it serves them", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
 		if _, err := l.home.NetworkingV1().Ingresses("shop").Update(t.Context(), webIngress("next-tls"), metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		l.settle()
-		l.wroteThere("another certificate",
+		l.expectExactPeerWrites("another certificate",
 			"create secrets shop-1f2e/next-tls", "delete secrets shop-1f2e/web-tls", "update ingresses shop-1f2e/web")
 		renewed := certificate("next-tls")
 		renewed.Data["tls.crt"] = []byte("PEM 2")
-		l.put(l.home, "secrets", renewed)
+		l.update(l.home, "secrets", renewed)
 		l.settle()
-		l.wroteThere("it is renewed", "update secrets shop-1f2e/next-tls")
-		l.tell(func(s *State) { s.IngressClass = "others" })
+		l.expectExactPeerWrites("it is renewed", "update secrets shop-1f2e/next-tls")
+		l.setState(func(s *State) { s.IngressClass = "others" })
 		l.settle()
-		l.wroteThere("another class", "update ingresses shop-1f2e/web")
-		l.tell(func(s *State) { s.IngressClass = "" })
+		l.expectExactPeerWrites("another class", "update ingresses shop-1f2e/web")
+		l.setState(func(s *State) { s.IngressClass = "" })
 		l.settle()
-		l.wroteThere("it serves none again", "delete ingresses shop-1f2e/web", "delete secrets shop-1f2e/next-tls")
-		l.pass(time.Hour)
-		l.wroteThere("an hour later")
+		l.expectExactPeerWrites("it serves none again", "delete ingresses shop-1f2e/web", "delete secrets shop-1f2e/next-tls")
+		l.advance(time.Hour)
+		l.expectExactPeerWrites("an hour later")
 	})
 }
 
-// TestLoop_IngressToName: where the provider has its controller look up no names of tenants, an Ingress to such a Service stays at home. Elsewhere it goes.
-func TestLoop_IngressToName(t *testing.T) {
-	prepare := func(l *loop) { l.tell(func(s *State) { s.IngressClass, s.NoIngressToNames = "tenants", true }) }
+// An Ingress with an ExternalName backend stays at home if the provider forbids such backends.
+func TestPair_IngressToExternalName(t *testing.T) {
+	prepare := func(l *testEnv) { l.setState(func(s *State) { s.IngressClass, s.NoIngressToNames = "tenants", true }) }
 	name := webService()
 	name.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "db.example.com"}
-	runLoop(t, objects(webIngress(""), name), nil, prepare, func(l *loop) {
-		l.wroteThere("a name", "create services shop-1f2e/web")
-		l.put(l.home, "services", webService())
+	runPair(t, objs(webIngress(""), name), nil, prepare, func(l *testEnv) {
+		l.expectExactPeerWrites("an ExternalName backend", "create services shop-1f2e/web")
+		l.update(l.home, "services", webService())
 		l.settle()
-		l.wroteThere("it becomes a Service with pods", "create ingresses shop-1f2e/web", "update services shop-1f2e/web")
-		l.put(l.home, "services", name)
-		l.pass(time.Minute)
-		l.wroteThere("it becomes a name", "delete ingresses shop-1f2e/web", "update services shop-1f2e/web")
-		l.tell(func(s *State) { s.NoIngressToNames = false })
+		l.expectExactPeerWrites("it becomes a Service with pods", "create ingresses shop-1f2e/web", "update services shop-1f2e/web")
+		l.update(l.home, "services", name)
+		l.advance(time.Minute)
+		l.expectExactPeerWrites("it becomes an ExternalName", "delete ingresses shop-1f2e/web", "update services shop-1f2e/web")
+		l.setState(func(s *State) { s.NoIngressToNames = false })
 		l.settle()
-		l.wroteThere("the provider allows it", "create ingresses shop-1f2e/web")
+		l.expectExactPeerWrites("the provider allows it", "create ingresses shop-1f2e/web")
 	})
 }
 
-// TestLoop_IngressGoes: what is no longer at home goes at the peer, also when that happened while nobody looked.
-func TestLoop_IngressGoes(t *testing.T) {
-	prepare := func(l *loop) { l.tell(func(s *State) { s.IngressClass = "tenants" }) }
-	runLoop(t, objects(webIngress("web-tls"), certificate("web-tls")), nil, prepare, func(l *loop) {
-		l.wroteThere("start", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
+func TestPair_IngressIsDeleted(t *testing.T) {
+	prepare := func(l *testEnv) { l.setState(func(s *State) { s.IngressClass = "tenants" }) }
+	runPair(t, objs(webIngress("web-tls"), certificate("web-tls")), nil, prepare, func(l *testEnv) {
+		l.expectExactPeerWrites("start", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
 		if err := l.home.NetworkingV1().Ingresses("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		l.settle()
-		l.wroteThere("it is gone", "delete ingresses shop-1f2e/web", "delete secrets shop-1f2e/web-tls")
+		l.expectExactPeerWrites("it is gone", "delete ingresses shop-1f2e/web", "delete secrets shop-1f2e/web-tls")
 	})
 }
 
-// TestLoop_IngressRefused: the user is told once, at home's Ingress, in the provider's words.
-func TestLoop_IngressRefused(t *testing.T) {
-	prepare := func(l *loop) {
-		l.tell(func(s *State) { s.IngressClass = "tenants" })
+// The provider's message is reported once, on the local Ingress.
+func TestPair_IngressRefused(t *testing.T) {
+	prepare := func(l *testEnv) {
+		l.setState(func(s *State) { s.IngressClass = "tenants" })
 		l.peer.PrependReactor("create", "ingresses", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return true, nil, apierrors.NewForbidden(networkingv1.Resource("ingresses"), "web", fmt.Errorf("host of shop-1f2e/web is ours"))
 		})
 	}
-	runLoop(t, objects(webIngress("web-tls")), nil, prepare, func(l *loop) {
-		l.pass(5 * time.Minute)
-		if n := len(l.writes(l.peer)); n > quickRetries+12 {
+	runPair(t, objs(webIngress("web-tls")), nil, prepare, func(l *testEnv) {
+		l.advance(5 * time.Minute)
+		if n := len(l.writes(l.peer)); n > maxQuickRetries+12 {
 			l.Errorf("%d tries in five minutes", n)
 		}
-		var told []string
+		var got []string
 		for len(l.events.Events) > 0 {
-			told = append(told, <-l.events.Events)
+			got = append(got, <-l.events.Events)
 		}
-		if len(told) != 1 || !cmp.Equal(told[0], `Warning RefusedByProvider ingress web cannot follow to far: ingresses.networking.k8s.io "web" is forbidden: host of shop/web is ours`) {
-			l.Errorf("Events: %q", told)
+		if len(got) != 1 || !cmp.Equal(got[0], `Warning RefusedByProvider ingress web cannot be copied to far: ingresses.networking.k8s.io "web" is forbidden: host of shop/web is ours`) {
+			l.Errorf("Events: %q", got)
 		}
 	})
 }
 
-// TestLoop_ClosedNamespace: a peer that says it keeps a namespace which home has not opened gets nothing of it.
-func TestLoop_ClosedNamespace(t *testing.T) {
+// A peer that advertises a tenant namespace for a closed namespace gets none of its objects.
+func TestPair_ClosedNamespace(t *testing.T) {
 	closed := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "vault"}}
 	ingress, secret, service := webIngress("web-tls"), certificate("web-tls"), webService()
 	ingress.Namespace, secret.Namespace, service.Namespace = closed.Name, closed.Name, closed.Name
-	prepare := func(l *loop) {
-		l.tell(func(s *State) {
+	prepare := func(l *testEnv) {
+		l.setState(func(s *State) {
 			s.Namespaces, s.IngressClass = map[string]string{"shop": "shop-1f2e", "vault": "vault-1f2e"}, "tenants"
 		})
 	}
-	runLoop(t, objects(closed, ingress, secret, service), nil, prepare, func(l *loop) {
-		l.pass(time.Hour)
-		l.wroteThere("the peer lies")
+	runPair(t, objs(closed, ingress, secret, service), nil, prepare, func(l *testEnv) {
+		l.advance(time.Hour)
+		l.expectExactPeerWrites("the peer lies")
 		open := closed.DeepCopy()
 		open.Labels = map[string]string{"leave": "yes"}
-		l.put(l.home, "namespaces", open)
+		l.update(l.home, "namespaces", open)
 		l.settle()
-		l.wroteThere("home opens it", "create ingresses vault-1f2e/web", "create secrets vault-1f2e/web-tls", "create services vault-1f2e/web")
+		l.expectExactPeerWrites("home opens it", "create ingresses vault-1f2e/web", "create secrets vault-1f2e/web-tls", "create services vault-1f2e/web")
 	})
 }
 
-// TestLoop_KeysStay: where no Ingress follows, its key does not either.
-func TestLoop_KeysStay(t *testing.T) {
-	prepare := func(l *loop) {
+// If Ingresses are not copied, neither are their TLS Secrets.
+func TestPair_TLSSecretStaysWithIngress(t *testing.T) {
+	prepare := func(l *testEnv) {
 		l.rules.none = map[string]bool{"ingress": true}
-		l.tell(func(s *State) { s.IngressClass = "tenants" })
+		l.setState(func(s *State) { s.IngressClass = "tenants" })
 	}
-	runLoop(t, objects(webIngress("web-tls"), certificate("web-tls")), nil, prepare, func(l *loop) {
-		l.pass(time.Minute)
-		l.wroteThere("home keeps its Ingresses")
+	runPair(t, objs(webIngress("web-tls"), certificate("web-tls")), nil, prepare, func(l *testEnv) {
+		l.advance(time.Minute)
+		l.expectExactPeerWrites("home keeps its Ingresses")
 		l.rules.change(l, func(r *testRules) { r.none = nil })
-		l.wroteThere("it gives them", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
+		l.expectExactPeerWrites("home allows Ingresses", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
 	})
 }

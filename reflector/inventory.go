@@ -14,66 +14,66 @@ import (
 )
 
 const (
-	// inventoryEvery is how often, at most, the objects in a peer are counted.
-	inventoryEvery = 3 * time.Second
-	// inventoryWait is how long after a start the count waits for tenant namespaces whose watches are not complete.
-	inventoryWait = time.Minute
+	// inventoryInterval is the shortest time between two counts of the objects in a peer.
+	inventoryInterval = 3 * time.Second
+	// inventorySyncTimeout is how long the first count waits for the caches of tenant namespaces to sync.
+	inventorySyncTimeout = time.Minute
 )
 
-// Inventory returns what is in the peer, as last counted; nil before the first count. A count with another result gives another pointer.
-// Shared: do not change it.
+// Inventory returns the last count of the objects in the peer, or nil before the first. The pointer changes only when
+// the content does. The caller must not modify it.
 func (p *Pair) Inventory() *residency.Inventory { return p.inventory.Load() }
 
-// recount asks for a new count. It does not block.
-func (p *Pair) recount() {
+// markInventoryStale requests a new count. It does not block.
+func (p *Pair) markInventoryStale() {
 	select {
-	case p.uncounted <- struct{}{}:
+	case p.inventoryStale <- struct{}{}:
 	default:
 	}
 }
 
-// runInventory counts after changes until ctx ends.
+// runInventory recounts after changes until ctx is canceled.
 func (p *Pair) runInventory(ctx context.Context) {
-	began := time.Now()
+	startedAt := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(inventoryEvery):
+		case <-time.After(inventoryInterval):
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.uncounted:
+		case <-p.inventoryStale:
 		}
 		p.mu.RLock()
-		spaces := slices.Collect(maps.Values(p.spaces))
+		spaces := slices.Collect(maps.Values(p.namespaces))
 		p.mu.RUnlock()
-		starting := time.Since(began) < inventoryWait && slices.ContainsFunc(spaces, func(s *space) bool { return !s.ready.Load() })
-		if starting || !p.home.synced() || !p.local.HasSynced() || p.lost() || p.suspended.Load() {
-			p.recount()
+		starting := time.Since(startedAt) < inventorySyncTimeout && slices.ContainsFunc(spaces, func(s *remoteNamespace) bool { return !s.synced.Load() })
+		if starting || !p.home.hasSynced() || !p.pods.HasSynced() || p.isLost() || p.suspended.Load() {
+			p.markInventoryStale()
 			continue
 		}
-		now := &residency.Inventory{ChangedAt: metav1.Now()}
+		inventory := &residency.Inventory{ChangedAt: metav1.Now()}
 		for _, s := range spaces {
-			now.Namespaces = append(now.Namespaces, s.count())
+			inventory.Namespaces = append(inventory.Namespaces, s.count())
 		}
-		slices.SortFunc(now.Namespaces, func(a, b residency.NamespaceInventory) int { return cmp.Compare(a.Namespace, b.Namespace) })
-		if before := p.inventory.Load(); before == nil || !reflect.DeepEqual(before.Namespaces, now.Namespaces) {
-			p.inventory.Store(now)
-			p.noteWanted()
+		slices.SortFunc(inventory.Namespaces, func(a, b residency.NamespaceInventory) int { return cmp.Compare(a.Namespace, b.Namespace) })
+		if before := p.inventory.Load(); before == nil || !reflect.DeepEqual(before.Namespaces, inventory.Namespaces) {
+			p.inventory.Store(inventory)
+			p.notifyWantedChanged()
 		}
 	}
 }
 
-// count returns what is in a tenant namespace, and what of it a data residency rule forbids.
-func (s *space) count() residency.NamespaceInventory {
+// count returns the objects in a tenant namespace, and those of them that violate a data residency rule.
+func (s *remoteNamespace) count() residency.NamespaceInventory {
 	names := map[kind][]string{}
 	for _, twin := range s.twins.List() {
 		names[kindPod] = append(names[kindPod], twin.Name)
 	}
 	for k, copies := range s.copies {
-		for _, name := range copies.names() {
+		for _, name := range copies.LocalNames() {
 			names[kindOfCopy(k, name)] = append(names[kindOfCopy(k, name)], name)
 		}
 	}
@@ -89,21 +89,21 @@ func (s *space) count() residency.NamespaceInventory {
 		out.Objects[residency.Kind(k)] = len(names[k])
 		if rule.Verdict == residency.Excluded {
 			out.Violations = append(out.Violations, violation(k, names[k], rule.Message))
-		} else if disabled := slices.DeleteFunc(names[k], func(name string) bool { return !s.disabled(k, name) }); len(disabled) > 0 {
+		} else if disabled := slices.DeleteFunc(names[k], func(name string) bool { return !s.isDisabled(k, name) }); len(disabled) > 0 {
 			out.Violations = append(out.Violations, violation(k, disabled, residency.DisabledInUse))
 		}
 	}
 	return out
 }
 
-// disabled reports whether an object is labelled to stay at home, or is a running pod that uses such an object.
-func (s *space) disabled(k kind, name string) bool {
+// isDisabled reports whether an object is labeled to stay at home, or is a running pod that uses such an object.
+func (s *remoteNamespace) isDisabled(k kind, name string) bool {
 	switch k {
 	case kindSecret, kindConfigMap:
-		return s.pair.home.loops[k].disabled(s.local, name)
+		return s.pair.home.copiers[k].IsDisabled(s.local, name)
 	case kindPod:
-		pod, ok := s.pair.local.Get(s.local, name)
-		return ok && s.pair.runs(pod) && s.pair.home.disabledReference(pod) != ""
+		pod, ok := s.pair.pods.Get(s.local, name)
+		return ok && s.pair.isRunning(pod) && s.pair.home.disabledReference(pod) != ""
 	}
 	return false
 }

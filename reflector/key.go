@@ -10,7 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/metrics"
 )
 
-// kind of object that a key names.
+// kind is the kind of object that a key names.
 type kind string
 
 const (
@@ -23,16 +23,16 @@ const (
 	kindEndpointSlice kind = "endpointslice"
 	kindNetworkPolicy kind = "networkpolicy"
 	kindIngress       kind = "ingress"
-	kindBudget        kind = "poddisruptionbudget"
+	kindPDB           kind = "poddisruptionbudget"
 
-	kindEvent kind = "event" // of the peer; the name is the peer's, the namespace home's
+	kindEvent kind = "event" // an Event of the peer; the key has its name and the local namespace
 
-	kindClaim     kind = "persistentvolumeclaim"
-	kindProvision kind = "provision" // a claim of home that may need a volume; no node
-	kindVolume    kind = "volume"    // a PersistentVolume of ours; no node and no namespace
+	kindPVC       kind = "persistentvolumeclaim"
+	kindProvision kind = "provision" // a local PVC that may need a volume; the key has no node
+	kindVolume    kind = "volume"    // a Spillway PersistentVolume; the key has no node and no namespace
 )
 
-// key names a local object on one virtual node. Namespace and name are those of the consumer.
+// key is a work queue key. It names a local object on one virtual node.
 type key struct {
 	node      string
 	kind      kind
@@ -41,27 +41,27 @@ type key struct {
 }
 
 const (
-	backoffMin = 5 * time.Millisecond
-	backoffMax = 30 * time.Second
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = 30 * time.Second
 )
 
-// backoff is exponential per key with jitter, so that keys that failed together do not come back together.
+// backoff is exponential per key, with jitter, so that keys that failed together are not retried together.
 type backoff struct {
 	workqueue.TypedRateLimiter[key]
 }
 
-// newQueue returns a work queue that is measured under its name.
-func newQueue(name string) workQueue { return newQueueMeasured(name, metrics.Queues{}) }
+// newQueue returns a work queue that is fair between namespaces and reports metrics under name.
+func newQueue(name string) workQueue { return newQueueWithMetrics(name, metrics.Queues{}) }
 
-func newQueueMeasured(name string, by workqueue.MetricsProvider) workQueue {
-	return fairqueue.New(name, by, newBackoff(), func(k key) string { return k.namespace })
+func newQueueWithMetrics(name string, provider workqueue.MetricsProvider) workQueue {
+	return fairqueue.New(name, provider, newBackoff(), func(k key) string { return k.namespace })
 }
 
 func newBackoff() backoff {
-	return backoff{workqueue.NewTypedItemExponentialFailureRateLimiter[key](backoffMin, backoffMax)}
+	return backoff{workqueue.NewTypedItemExponentialFailureRateLimiter[key](minBackoff, maxBackoff)}
 }
 
 func (b backoff) When(k key) time.Duration {
 	d := b.TypedRateLimiter.When(k)
-	return min(d+rand.N(d/2+1), backoffMax)
+	return min(d+rand.N(d/2+1), maxBackoff)
 }

@@ -16,79 +16,79 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// lowerAfter is how long a lower number has to be wanted before it is written: home counts healthy pods a moment after one has ended, and in
-// that moment the peer could end another.
-const lowerAfter = 3 * time.Second
+// decreaseDelay is how long a lower minAvailable must persist before it is written. Home's count of healthy pods lags
+// behind a termination, and in that moment the peer could evict another pod.
+const decreaseDelay = 3 * time.Second
 
-// budgets are home's PodDisruptionBudgets, as far as they hold at peers. Safe for concurrent use.
-type budgets struct {
+// pdbTracker computes the copies of home's PodDisruptionBudgets. It is safe for concurrent use.
+type pdbTracker struct {
 	home *Home
 
-	mu    sync.Mutex
-	lower map[key]time.Time // guarded by mu; since when a budget should be lower
+	mu              sync.Mutex
+	decreasingSince map[key]time.Time // guarded by mu; since when the desired minAvailable has been below the copy's
 }
 
-// kind has budgets follow where the peer lets them hold up its drains, and pods that they select are.
-func (b *budgets) kind() objectKind[*policyv1.PodDisruptionBudget] {
-	return objectKind[*policyv1.PodDisruptionBudget]{
-		kind:  kindBudget,
-		spare: true,
-		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
+// config copies a PodDisruptionBudget to the peers that honor them and run pods that it selects.
+func (b *pdbTracker) config() kindConfig[*policyv1.PodDisruptionBudget] {
+	return kindConfig[*policyv1.PodDisruptionBudget]{
+		kind:     kindPDB,
+		optional: true,
+		listWatch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
 			return informer.IfAllowed(informer.ListWatch(c, c.PolicyV1().PodDisruptionBudgets(namespace), tweak))
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*policyv1.PodDisruptionBudget] {
 			return c.PolicyV1().PodDisruptionBudgets(namespace)
 		},
-		equal:   translate.BudgetEqual,
-		replace: func(_, _ *policyv1.PodDisruptionBudget) bool { return false },
-		trim:    func(o *policyv1.PodDisruptionBudget) { translate.TrimMeta(&o.ObjectMeta) },
-		own: &ownRules[*policyv1.PodDisruptionBudget]{
-			changed: func(_, _ *policyv1.PodDisruptionBudget) {},
-			told:    func(*space, *policyv1.PodDisruptionBudget, *policyv1.PodDisruptionBudget) {},
-			follows: func(p *Pair, local *policyv1.PodDisruptionBudget) bool {
-				return p.keepsBudgets() && p.space(local.Namespace) != nil
+		equal:         translate.BudgetEqual,
+		needsRecreate: func(_, _ *policyv1.PodDisruptionBudget) bool { return false },
+		trimCopy:      func(o *policyv1.PodDisruptionBudget) { translate.TrimMeta(&o.ObjectMeta) },
+		overrides: &overrides[*policyv1.PodDisruptionBudget]{
+			onLocalChange: func(_, _ *policyv1.PodDisruptionBudget) {},
+			onCopyChange:  func(*remoteNamespace, *policyv1.PodDisruptionBudget, *policyv1.PodDisruptionBudget) {},
+			isRelevant: func(p *Pair, local *policyv1.PodDisruptionBudget) bool {
+				return p.honorsPDBs() && p.namespace(local.Namespace) != nil
 			},
-			wanted: b.wanted,
-			trim:   func(o *policyv1.PodDisruptionBudget) { dropLargeAnnotations(o) },
+			desired:   b.desired,
+			trimLocal: func(o *policyv1.PodDisruptionBudget) { dropLargeAnnotations(o) },
 		},
 	}
 }
 
-// wanted decides what a tenant namespace should have of a budget. local and have may be nil.
-func (b *budgets) wanted(s *space, local, have *policyv1.PodDisruptionBudget) (want *policyv1.PodDisruptionBudget, leave bool, err error) {
-	if local == nil || local.DeletionTimestamp != nil || !s.pair.keepsBudgets() {
+// desired returns the desired copy of a PodDisruptionBudget. local and have may be nil.
+func (b *pdbTracker) desired(s *remoteNamespace, local, have *policyv1.PodDisruptionBudget) (want *policyv1.PodDisruptionBudget, skip bool, err error) {
+	if local == nil || local.DeletionTimestamp != nil || !s.pair.honorsPDBs() {
 		return nil, false, nil
 	}
 	if action := s.pair.decide(local.Namespace, local.Name, residency.Object{Kind: residency.PodDisruptionBudget, Present: have != nil}); action != residency.Sync {
 		return nil, action == residency.Retain, nil
 	}
-	want = translate.Budget(local, toStay(&local.Status, local.Generation, s.pair.healthy(local)), s.env())
-	k := key{s.pair.cfg.Node, kindBudget, local.Namespace, local.Name}
-	if have == nil || want != nil && want.Spec.MinAvailable.IntValue() >= have.Spec.MinAvailable.IntValue() || b.lowerFor(k, time.Now()) >= lowerAfter {
+	want = translate.Budget(local, minAvailable(&local.Status, local.Generation, s.pair.countHealthyPods(local)), s.env())
+	k := key{s.pair.cfg.Node, kindPDB, local.Namespace, local.Name}
+	if have == nil || want != nil && want.Spec.MinAvailable.IntValue() >= have.Spec.MinAvailable.IntValue() || b.decreasingFor(k, time.Now()) >= decreaseDelay {
 		b.forget(k)
 		return want, false, nil
 	}
-	b.home.queue.AddAfter(k, lowerAfter)
+	b.home.queue.AddAfter(k, decreaseDelay)
 	return nil, true, nil
 }
 
-// toStay is how many pods have to stay at a peer: as many as home wants healthy, less those that are healthy elsewhere. None where the budget
-// lets nobody end even when all are well: the peer would wait in vain.
-func toStay(status *policyv1.PodDisruptionBudgetStatus, generation int64, here int32) int32 {
+// minAvailable returns how many pods must stay available in a peer: the desired healthy pods, minus those that are
+// healthy elsewhere. It is 0 if the budget never allows a disruption, because the peer would wait in vain.
+func minAvailable(status *policyv1.PodDisruptionBudgetStatus, generation int64, healthyInPeer int32) int32 {
 	if status.ObservedGeneration < generation || status.DesiredHealthy >= status.ExpectedPods {
 		return 0
 	}
-	return status.DesiredHealthy - max(0, status.CurrentHealthy-here)
+	return status.DesiredHealthy - max(0, status.CurrentHealthy-healthyInPeer)
 }
 
-// healthy counts the pods on the node that a budget selects and counts as healthy.
-func (p *Pair) healthy(budget *policyv1.PodDisruptionBudget) int32 {
+// countHealthyPods counts the healthy pods on the virtual node that a budget selects.
+func (p *Pair) countHealthyPods(budget *policyv1.PodDisruptionBudget) int32 {
 	selector, err := metav1.LabelSelectorAsSelector(budget.Spec.Selector)
 	if err != nil {
 		return 0
 	}
 	var n int32
-	for _, pod := range p.local.Index(cache.NamespaceIndex, budget.Namespace) {
+	for _, pod := range p.pods.Index(cache.NamespaceIndex, budget.Namespace) {
 		ready := translate.Condition(pod.Status.Conditions, corev1.PodReady)
 		if pod.DeletionTimestamp == nil && ready != nil && ready.Status == corev1.ConditionTrue && selector.Matches(labels.Set(pod.Labels)) {
 			n++
@@ -97,25 +97,25 @@ func (p *Pair) healthy(budget *policyv1.PodDisruptionBudget) int32 {
 	return n
 }
 
-// lowerFor is how long a budget should have been lower.
-func (b *budgets) lowerFor(k key, now time.Time) time.Duration {
+// decreasingFor returns how long the desired minAvailable has been below the copy's.
+func (b *pdbTracker) decreasingFor(k key, now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	since, known := b.lower[k]
+	since, known := b.decreasingSince[k]
 	if !known {
-		b.lower[k] = now
+		b.decreasingSince[k] = now
 		return 0
 	}
 	return now.Sub(since)
 }
 
-func (b *budgets) forget(k key) {
+func (b *pdbTracker) forget(k key) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.lower, k)
+	delete(b.decreasingSince, k)
 }
 
-// keepsBudgets says whether the peer lets home's budgets hold up its drains.
-func (p *Pair) keepsBudgets() bool {
+// honorsPDBs reports whether the peer lets home's PodDisruptionBudgets delay its drains.
+func (p *Pair) honorsPDBs() bool {
 	return p.state.Load().Terms.Budgets
 }

@@ -11,28 +11,28 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-func TestToStay(t *testing.T) {
+func TestMinAvailable(t *testing.T) {
 	for name, row := range map[string]struct {
-		desired, current, expected, here, want int32
+		desired, current, expected, inPeer, want int32
 	}{
-		"all four are at the peer, one may end": {3, 4, 4, 4, 3},
-		"one of them has ended":                 {3, 3, 4, 3, 3},
-		"half of them are at home":              {3, 4, 4, 2, 1},
-		"those at home suffice":                 {2, 4, 4, 2, 0},
-		"nobody may ever end":                   {1, 1, 1, 1, 0},
-		"home has not counted the last one yet": {3, 3, 4, 4, 3},
+		"all four are at the peer, one may be evicted": {3, 4, 4, 4, 3},
+		"one of them has terminated":                   {3, 3, 4, 3, 3},
+		"half of them are at home":                     {3, 4, 4, 2, 1},
+		"those at home suffice":                        {2, 4, 4, 2, 0},
+		"no disruption is ever allowed":                {1, 1, 1, 1, 0},
+		"home has not counted the last one yet":        {3, 3, 4, 4, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			status := policyv1.PodDisruptionBudgetStatus{DesiredHealthy: row.desired, CurrentHealthy: row.current, ExpectedPods: row.expected}
-			if got := max(0, toStay(&status, 0, row.here)); got != row.want {
-				t.Errorf("%d have to stay, want %d", got, row.want)
+			if got := max(0, minAvailable(&status, 0, row.inPeer)); got != row.want {
+				t.Errorf("minAvailable is %d, want %d", got, row.want)
 			}
 		})
 	}
 }
 
-// TestLoop_Budget: a budget of home holds at a peer that keeps budgets. It rises at once and sinks slowly.
-func TestLoop_Budget(t *testing.T) {
+// A PodDisruptionBudget is copied to a peer that honors them. Its minAvailable rises at once and falls after a delay.
+func TestPair_PodDisruptionBudget(t *testing.T) {
 	budget := func(desired, current int32) *policyv1.PodDisruptionBudget {
 		return &policyv1.PodDisruptionBudget{
 			ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "pdb-1"},
@@ -41,8 +41,8 @@ func TestLoop_Budget(t *testing.T) {
 		}
 	}
 	second := func(pod *corev1.Pod) { pod.Name, pod.UID = "web-2", "local-2" }
-	atHome := objects(budget(1, 2), localPod(running), localPod(running, second))
-	runLoop(t, atHome, objects(twinOf(localPod(), running), twinOf(localPod(second), running)), nil, func(l *loop) {
+	atHome := objs(budget(1, 2), localPod(running), localPod(running, second))
+	runPair(t, atHome, objs(twinOf(localPod(), running), twinOf(localPod(second), running)), nil, func(l *testEnv) {
 		put := func(b *policyv1.PodDisruptionBudget) {
 			l.Helper()
 			if _, err := l.home.PolicyV1().PodDisruptionBudgets("shop").Update(t.Context(), b, metav1.UpdateOptions{}); err != nil {
@@ -50,7 +50,7 @@ func TestLoop_Budget(t *testing.T) {
 			}
 			l.settle()
 		}
-		stay := func(why string, want int) {
+		expectMinAvailable := func(what string, want int) {
 			l.Helper()
 			list, err := l.peer.PolicyV1().PodDisruptionBudgets("shop-1f2e").List(t.Context(), metav1.ListOptions{})
 			if err != nil {
@@ -61,21 +61,21 @@ func TestLoop_Budget(t *testing.T) {
 				got += b.Spec.MinAvailable.IntValue()
 			}
 			if got != want {
-				l.Errorf("%s: %d pods have to stay, want %d", why, got, want)
+				l.Errorf("%s: minAvailable is %d, want %d", what, got, want)
 			}
 		}
-		stay("the peer keeps no budgets", 0)
-		l.tell(func(s *State) { s.Terms = Terms{Budgets: true} })
+		expectMinAvailable("the peer honors no budgets", 0)
+		l.setState(func(s *State) { s.Terms = Terms{Budgets: true} })
 		l.settle()
-		stay("it does now", 1)
+		expectMinAvailable("it does now", 1)
 		put(budget(2, 2))
-		stay("home wants more", 2)
+		expectMinAvailable("home wants more", 2)
 		put(budget(1, 2))
-		stay("home wants less, since a moment", 2)
-		l.pass(2 * lowerAfter)
-		stay("home wants less", 1)
-		l.tell(func(s *State) { s.Terms = Terms{} })
-		l.pass(2 * time.Second)
-		stay("the peer keeps none any more", 0)
+		expectMinAvailable("home has just asked for less", 2)
+		l.advance(2 * decreaseDelay)
+		expectMinAvailable("home wants less", 1)
+		l.setState(func(s *State) { s.Terms = Terms{} })
+		l.advance(2 * time.Second)
+		expectMinAvailable("the peer no longer honors budgets", 0)
 	})
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-func configMaps() objectKind[*corev1.ConfigMap] {
-	return objectKind[*corev1.ConfigMap]{
+func configMapConfig() kindConfig[*corev1.ConfigMap] {
+	return kindConfig[*corev1.ConfigMap]{
 		kind: kindConfigMap,
-		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
+		listWatch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
 			return informer.ListWatch(c, c.CoreV1().ConfigMaps(namespace), tweak)
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*corev1.ConfigMap] {
 			return c.CoreV1().ConfigMaps(namespace)
 		},
-		summarize: summarizeConfigMap,
-		twin:      translate.ConfigMap,
-		equal:     translate.ConfigMapEqual,
-		replace:   translate.ConfigMapReplace,
-		trim:      func(o *corev1.ConfigMap) { translate.TrimMeta(&o.ObjectMeta) },
+		summarize:     summarizeConfigMap,
+		translate:     translate.ConfigMap,
+		equal:         translate.ConfigMapEqual,
+		needsRecreate: translate.ConfigMapReplace,
+		trimCopy:      func(o *corev1.ConfigMap) { translate.TrimMeta(&o.ObjectMeta) },
 	}
 }

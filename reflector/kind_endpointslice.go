@@ -11,23 +11,24 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-func endpointSlices() objectKind[*discoveryv1.EndpointSlice] {
-	return objectKind[*discoveryv1.EndpointSlice]{
-		kind:     kindEndpointSlice,
-		byItself: true,
-		// The peer's own controller gives its slices the labels of the Service.
-		mark: labels.Set{discoveryv1.LabelManagedBy: translate.ManagedBySpillway},
-		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
+func endpointSliceConfig() kindConfig[*discoveryv1.EndpointSlice] {
+	return kindConfig[*discoveryv1.EndpointSlice]{
+		kind:    kindEndpointSlice,
+		copyAll: true,
+		// The peer's EndpointSlice controller copies the Service's labels, including the origin label, to its own
+		// slices.
+		copyLabels: labels.Set{discoveryv1.LabelManagedBy: translate.ManagedBySpillway},
+		listWatch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
 			return informer.ListWatch(c, c.DiscoveryV1().EndpointSlices(namespace), tweak)
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*discoveryv1.EndpointSlice] {
 			return c.DiscoveryV1().EndpointSlices(namespace)
 		},
-		index:     outsideIndex(),
-		twin:      translate.EndpointSlice,
-		equal:     translate.EndpointSliceEqual,
-		replace:   translate.EndpointSliceReplace,
-		summarize: summarizeEndpointSlice,
-		trim:      func(o *discoveryv1.EndpointSlice) { translate.TrimMeta(&o.ObjectMeta) },
+		indexers:      outsideIndex(),
+		translate:     translate.EndpointSlice,
+		equal:         translate.EndpointSliceEqual,
+		needsRecreate: translate.EndpointSliceReplace,
+		summarize:     summarizeEndpointSlice,
+		trimCopy:      func(o *discoveryv1.EndpointSlice) { translate.TrimMeta(&o.ObjectMeta) },
 	}
 }

@@ -16,35 +16,35 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-func ingresses() objectKind[*networkingv1.Ingress] {
-	return objectKind[*networkingv1.Ingress]{
+func ingressConfig() kindConfig[*networkingv1.Ingress] {
+	return kindConfig[*networkingv1.Ingress]{
 		kind:     kindIngress,
-		spare:    true,
-		byItself: true,
-		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
+		optional: true,
+		copyAll:  true,
+		listWatch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
 			return informer.ListWatch(c, c.NetworkingV1().Ingresses(namespace), tweak)
 		},
 		client: func(c kubernetes.Interface, namespace string) objectClient[*networkingv1.Ingress] {
 			return c.NetworkingV1().Ingresses(namespace)
 		},
-		index:     cache.Indexers{indexServices: leadsTo},
-		twin:      translate.Ingress,
-		equal:     translate.IngressEqual,
-		replace:   translate.IngressReplace,
-		secrets:   translate.IngressSecrets,
-		summarize: summarizeIngress,
-		trim:      func(o *networkingv1.Ingress) { translate.TrimMeta(&o.ObjectMeta) },
+		indexers:      cache.Indexers{indexServices: ingressServiceIndex},
+		translate:     translate.Ingress,
+		equal:         translate.IngressEqual,
+		needsRecreate: translate.IngressReplace,
+		secretNames:   translate.IngressSecrets,
+		summarize:     summarizeIngress,
+		trimCopy:      func(o *networkingv1.Ingress) { translate.TrimMeta(&o.ObjectMeta) },
 	}
 }
 
-// ingressClass is by which class the peer serves Ingresses of here; empty: by none.
+// ingressClass returns the class with which the peer serves home's Ingresses, or "" if it serves none.
 func (p *Pair) ingressClass() string {
 	return p.state.Load().IngressClass
 }
 
-// namedByIngress says whether an Ingress that the peer would serve has its certificate in a Secret.
-func (p *Pair) namedByIngress(namespace, secret string) bool {
-	return p.ingressClass() != "" && p.home.loops[kindIngress].naming(namespace, secret) && !p.grant(namespace).None[string(residency.Ingress)]
+// isIngressSecret reports whether an Ingress that the peer would serve references a Secret.
+func (p *Pair) isIngressSecret(namespace, secret string) bool {
+	return p.ingressClass() != "" && p.home.copiers[kindIngress].ReferencesSecret(namespace, secret) && !p.grant(namespace).None[string(residency.Ingress)]
 }
 
 // summarizeIngress keeps the names of the Secrets, so that their copies are not deleted while the Ingress is loaded.
@@ -58,10 +58,10 @@ func summarizeIngress(stub, full *networkingv1.Ingress) {
 	}
 }
 
-// indexServices files Ingresses under namespace/name of the Services that they lead to.
+// indexServices indexes Ingresses by namespace/name of their backend Services.
 const indexServices = "services"
 
-func leadsTo(obj any) ([]string, error) {
+func ingressServiceIndex(obj any) ([]string, error) {
 	ingress := obj.(*networkingv1.Ingress)
 	keys := translate.IngressServices(ingress)
 	for i, name := range keys {
@@ -70,21 +70,21 @@ func leadsTo(obj any) ([]string, error) {
 	return keys, nil
 }
 
-// onlyName says whether a Service of home is another name for something.
-func (h *Home) onlyName(namespace, service string) bool {
-	svc, ok := h.loops[kindService].(*typedLoop[*corev1.Service]).here.Get(namespace, service)
+// isExternalName reports whether a local Service has the type ExternalName.
+func (h *Home) isExternalName(namespace, service string) bool {
+	svc, ok := h.copiers[kindService].(*typedCopier[*corev1.Service]).local.Get(namespace, service)
 	return ok && svc.Spec.Type == corev1.ServiceTypeExternalName
 }
 
-// serviceChanged looks again at the Ingresses to a Service that becomes another name for something, or is one no more.
-func (h *Home) serviceChanged(before, now *corev1.Service) {
-	named := func(s *corev1.Service) bool { return s != nil && s.Spec.Type == corev1.ServiceTypeExternalName }
-	if named(before) == named(now) {
+// onServiceChange enqueues the Ingresses of a Service whose type changes to or from ExternalName.
+func (h *Home) onServiceChange(before, now *corev1.Service) {
+	external := func(s *corev1.Service) bool { return s != nil && s.Spec.Type == corev1.ServiceTypeExternalName }
+	if external(before) == external(now) {
 		return
 	}
 	svc := cmp.Or(now, before)
-	ingresses := h.loops[kindIngress].(*typedLoop[*networkingv1.Ingress])
-	for _, in := range ingresses.here.Index(indexServices, svc.Namespace+"/"+svc.Name) {
-		ingresses.changed(in, in)
+	ingresses := h.copiers[kindIngress].(*typedCopier[*networkingv1.Ingress])
+	for _, in := range ingresses.local.Index(indexServices, svc.Namespace+"/"+svc.Name) {
+		ingresses.onLocalChange(in, in)
 	}
 }

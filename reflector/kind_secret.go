@@ -11,16 +11,16 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-func secrets() objectKind[*corev1.Secret] {
-	return objectKind[*corev1.Secret]{
+func secretConfig() kindConfig[*corev1.Secret] {
+	return kindConfig[*corev1.Secret]{
 		kind: kindSecret,
-		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
+		listWatch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
 			return informer.ListWatch(c, c.CoreV1().Secrets(namespace), tweak)
 		},
-		atHome: func(o *metav1.ListOptions) {
+		tweakLocalList: func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermNotEqualSelector("type", "helm.sh/release.v1").String() // large, and never offloaded
 		},
-		onlyUsed: func(o *corev1.Secret) bool { return o.Type == corev1.SecretTypeServiceAccountToken },
+		onlyIfReferenced: func(o *corev1.Secret) bool { return o.Type == corev1.SecretTypeServiceAccountToken },
 		client: func(c kubernetes.Interface, namespace string) objectClient[*corev1.Secret] {
 			return c.CoreV1().Secrets(namespace)
 		},
@@ -29,9 +29,9 @@ func secrets() objectKind[*corev1.Secret] {
 				stub.Type = full.Type
 			}
 		},
-		twin:    translate.Secret,
-		equal:   translate.SecretEqual,
-		replace: translate.SecretReplace,
-		trim:    func(o *corev1.Secret) { translate.TrimMeta(&o.ObjectMeta) },
+		translate:     translate.Secret,
+		equal:         translate.SecretEqual,
+		needsRecreate: translate.SecretReplace,
+		trimCopy:      func(o *corev1.Secret) { translate.TrimMeta(&o.ObjectMeta) },
 	}
 }

@@ -16,14 +16,15 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// indexExternalName files the Services that are another name for something under "".
+// indexExternalName indexes, under "", the Services of type ExternalName.
 const indexExternalName = "externalName"
 
-// indexNameserver files the Services at which the cluster's DNS answers under their addresses.
+// indexNameserver indexes the cluster's DNS Services by cluster IP.
 const indexNameserver = "nameserver"
 
-// nameservers are the addresses of the cluster's own DNS: other Services that answer DNS know other names.
-func nameservers(obj any) ([]string, error) {
+// nameserverIndex returns the cluster IPs of the cluster's own DNS Service. Other Services on port 53 serve other
+// zones.
+func nameserverIndex(obj any) ([]string, error) {
 	svc := obj.(*corev1.Service)
 	if svc.Namespace != metav1.NamespaceSystem && svc.Namespace != "openshift-dns" {
 		return nil, nil
@@ -35,87 +36,90 @@ func nameservers(obj any) ([]string, error) {
 	return svc.Spec.ClusterIPs, nil
 }
 
-// summarizeService keeps what is read of Services that no peer gets.
+// summarizeService keeps the fields that are read even if no peer gets the Service.
 func summarizeService(stub, full *corev1.Service) {
 	stub.Spec.Type = full.Spec.Type
-	if addresses, _ := nameservers(full); len(addresses) > 0 {
+	if addresses, _ := nameserverIndex(full); len(addresses) > 0 {
 		stub.Spec.ClusterIPs, stub.Spec.Ports = full.Spec.ClusterIPs, full.Spec.Ports
 	}
 }
 
-// answersDNS says whether home's own DNS answers at an address: that of such a Service, or one that every node has for itself.
-func (h *Home) answersDNS(a netip.Addr) bool {
-	return a.IsLinkLocalUnicast() || len(h.loops[kindService].(*typedLoop[*corev1.Service]).here.Index(indexNameserver, a.String())) > 0
+// isHomeNameserver reports whether an address is that of home's DNS Service, or a link-local one as NodeLocal DNSCache
+// uses.
+func (h *Home) isHomeNameserver(a netip.Addr) bool {
+	return a.IsLinkLocalUnicast() || len(h.copiers[kindService].(*typedCopier[*corev1.Service]).local.Index(indexNameserver, a.String())) > 0
 }
 
-// reasonAddressTaken is that of the Event on a Service whose address means another one at the peer.
+// reasonAddressTaken is the Event reason for a Service whose cluster IP belongs to another Service at the peer.
 const reasonAddressTaken = "AddressTakenAtProvider"
 
-// grantedAddress says whether an error of the peer's API server is about something else than that address, and what the user has to know of it.
-func grantedAddress(local *corev1.Service, err error) (granted bool, reason, words string) {
+// checkClusterIPError reports whether err is unrelated to the requested cluster IP. If the IP is taken, it also returns
+// an Event for the user.
+func checkClusterIPError(local *corev1.Service, err error) (unrelated bool, reason, message string) {
 	if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "clusterIP") {
 		return true, "", ""
 	}
 	if !strings.Contains(err.Error(), "already allocated") {
-		return false, "", "" // the peer has another range
+		return false, "", "" // the peer has another Service CIDR
 	}
 	return false, reasonAddressTaken, fmt.Sprintf("the address %s belongs to another Service there: pods in the peer find this one by its name only", local.Spec.ClusterIP)
 }
 
-// serviceRange is the range in which a Service's address is, as far as ranges of Services are usual. A peer that does not have one of its addresses
-// has none of them.
-func serviceRange(local *corev1.Service) string {
-	const usual4, usual6 = 16, 108
+// guessServiceCIDR returns the CIDR of the usual size around a Service's cluster IP. A peer that rejects one IP of it
+// as out of range is assumed to reject all.
+func guessServiceCIDR(local *corev1.Service) string {
+	const bitsIPv4, bitsIPv6 = 16, 108
 	a, err := netip.ParseAddr(local.Spec.ClusterIP)
 	if err != nil {
 		return ""
 	}
-	bits := usual4
+	bits := bitsIPv4
 	if a.Is6() {
-		bits = usual6
+		bits = bitsIPv6
 	}
 	return netip.PrefixFrom(a, bits).Masked().String()
 }
 
-func (h *Home) services() objectKind[*corev1.Service] {
-	return objectKind[*corev1.Service]{
-		kind:     kindService,
-		byItself: true,
-		watch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
+func (h *Home) serviceConfig() kindConfig[*corev1.Service] {
+	return kindConfig[*corev1.Service]{
+		kind:    kindService,
+		copyAll: true,
+		listWatch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
 			return informer.ListWatch(c, c.CoreV1().Services(namespace), tweak)
 		},
-		byName: true,
+		fixedName: true,
 		client: func(c kubernetes.Interface, namespace string) objectClient[*corev1.Service] {
 			return c.CoreV1().Services(namespace)
 		},
-		summarize: summarizeService,
-		noted:     h.serviceChanged,
-		twin:      translate.Service,
-		equal:     translate.ServiceEqual,
-		replace:   translate.ServiceReplace,
-		keep:      translate.KeepService,
-		carry:     translate.KeepMarks,
-		wish: &wish[*corev1.Service]{
-			ask: translate.AskForAddress, granted: grantedAddress, instead: translate.LeadFromAddress, around: serviceRange,
+		summarize:     summarizeService,
+		onChange:      h.onServiceChange,
+		translate:     translate.Service,
+		equal:         translate.ServiceEqual,
+		needsRecreate: translate.ServiceReplace,
+		keepAssigned:  translate.KeepService,
+		carryOver:     translate.KeepMarks,
+		preference: &preference[*corev1.Service]{
+			apply: translate.AskForAddress, checkError: checkClusterIPError, fallback: translate.LeadFromAddress, scope: guessServiceCIDR,
 		},
-		hints: map[string]func(*corev1.Service){
+		optionalFields: map[string]func(*corev1.Service){
 			"spec.trafficDistribution": func(twin *corev1.Service) { twin.Spec.TrafficDistribution = nil },
 		},
-		index: cache.Indexers{indexNameserver: nameservers, indexExternalName: func(obj any) ([]string, error) {
+		indexers: cache.Indexers{indexNameserver: nameserverIndex, indexExternalName: func(obj any) ([]string, error) {
 			if obj.(*corev1.Service).Spec.Type == corev1.ServiceTypeExternalName {
 				return []string{""}, nil
 			}
 			return nil, nil
 		}},
-		trim: func(o *corev1.Service) { translate.TrimMeta(&o.ObjectMeta) },
+		trimCopy: func(o *corev1.Service) { translate.TrimMeta(&o.ObjectMeta) },
 	}
 }
 
-// enqueueExternalNames looks again at the Services that may name one of another namespace: how that is called at the peer has changed.
+// enqueueExternalNames enqueues the ExternalName Services after the tenant namespaces have changed. They may point at a
+// Service in another namespace.
 func (p *Pair) enqueueExternalNames() {
-	services := p.home.loops[kindService].(*typedLoop[*corev1.Service])
-	for _, o := range services.here.Index(indexExternalName, "") {
-		if services.follows(p, o) {
+	services := p.home.copiers[kindService].(*typedCopier[*corev1.Service])
+	for _, o := range services.local.Index(indexExternalName, "") {
+		if services.isRelevant(p, o) {
 			p.home.queue.Add(key{p.cfg.Node, kindService, o.Namespace, o.Name})
 		}
 	}

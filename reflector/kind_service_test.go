@@ -17,25 +17,25 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// TestLoop_ServiceAddress: the twin of a Service has home's address where the peer can give it. Where its range is another one it notes that address,
-// and where somebody has it the user is told.
-func TestLoop_ServiceAddress(t *testing.T) {
+// The copy of a Service gets home's cluster IP if the peer can allocate it. If the IP is outside the peer's Service
+// CIDR, it is recorded in an annotation. If it is taken, the user gets an Event.
+func TestPair_ServiceAddress(t *testing.T) {
 	const home = "10.96.0.7"
 	local := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "svc-1"},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: home, ClusterIPs: []string{home}, Ports: []corev1.ServicePort{{Port: 80}}}}
 	for name, row := range map[string]struct {
-		refusal string // of the address
-		want    string // of the twin
-		noted   string
-		event   bool
-		tries   int // to make another
+		refusal    string // error for the requested IP
+		want       string // cluster IP of the copy
+		annotation string
+		event      bool
+		tries      int // requests to create another Service
 	}{
-		"free":          {"", home, "", false, 1},
-		"another range": {"failed to allocate IP 10.96.0.7: the provided IP (10.96.0.7) is not in the valid range", "", home, false, 1},
-		"taken":         {"failed to allocate IP 10.96.0.7: provided IP is already allocated", "", "", true, 2},
+		"free":         {"", home, "", false, 1},
+		"another CIDR": {"failed to allocate IP 10.96.0.7: the provided IP (10.96.0.7) is not in the valid range", "", home, false, 1},
+		"taken":        {"failed to allocate IP 10.96.0.7: provided IP is already allocated", "", "", true, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			allocator := func(l *loop) {
+			allocator := func(l *testEnv) {
 				l.peer.PrependReactor("create", "services", func(a clienttesting.Action) (bool, runtime.Object, error) {
 					if svc := a.(clienttesting.CreateAction).GetObject().(*corev1.Service); row.refusal != "" && svc.Spec.ClusterIP != "" {
 						return true, nil, apierrors.NewInvalid(schema.GroupKind{Kind: "Service"}, "web",
@@ -44,23 +44,23 @@ func TestLoop_ServiceAddress(t *testing.T) {
 					return false, nil, nil
 				})
 			}
-			runLoop(t, objects(local.DeepCopy()), nil, allocator, func(l *loop) {
+			runPair(t, objs(local.DeepCopy()), nil, allocator, func(l *testEnv) {
 				l.writes(l.peer)
-				l.pass(time.Minute)
-				l.wrote("nothing changes", nil, nil)
+				l.advance(time.Minute)
+				l.expectWrites("nothing changes", nil, nil)
 				twin, err := l.peer.CoreV1().Services("shop-1f2e").Get(t.Context(), "web", metav1.GetOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
-				if twin.Spec.ClusterIP != row.want || twin.Annotations[v1alpha1.AnnotationOriginAddress] != row.noted {
-					t.Errorf("the twin has the address %q and notes %q", twin.Spec.ClusterIP, twin.Annotations[v1alpha1.AnnotationOriginAddress])
+				if twin.Spec.ClusterIP != row.want || twin.Annotations[v1alpha1.AnnotationOriginAddress] != row.annotation {
+					t.Errorf("the twin has the address %q and the annotation %q", twin.Spec.ClusterIP, twin.Annotations[v1alpha1.AnnotationOriginAddress])
 				}
-				told := false
+				reported := false
 				for len(l.events.Events) > 0 {
-					told = told || strings.Contains(<-l.events.Events, reasonAddressTaken)
+					reported = reported || strings.Contains(<-l.events.Events, reasonAddressTaken)
 				}
-				if told != row.event {
-					t.Errorf("the user is told: %v", told)
+				if reported != row.event {
+					t.Errorf("got an Event: %v", reported)
 				}
 				next := local.DeepCopy()
 				next.Name, next.UID, next.Spec.ClusterIP = "next", "svc-2", "10.96.3.9"
@@ -77,10 +77,10 @@ func TestLoop_ServiceAddress(t *testing.T) {
 	}
 }
 
-// TestLoop_ServiceHints: an API server that is too old to know a value of trafficDistribution gets the Service without it, once. What it does know
-// arrives, and a refusal for another reason stays one.
-func TestLoop_ServiceHints(t *testing.T) {
-	old := func(l *loop) {
+// An API server that does not support a value of trafficDistribution gets the Service without it, once. Supported
+// values are copied, and other rejections are not worked around.
+func TestPair_ServiceHints(t *testing.T) {
+	old := func(l *testEnv) {
 		refuse := func(a clienttesting.Action) (bool, runtime.Object, error) {
 			svc := a.(clienttesting.CreateAction).GetObject().(*corev1.Service) // an update has the same methods
 			var wrong field.ErrorList
@@ -100,7 +100,7 @@ func TestLoop_ServiceHints(t *testing.T) {
 	}
 	local := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "svc-1"}, Spec: corev1.ServiceSpec{
 		Type: corev1.ServiceTypeClusterIP, Ports: []corev1.ServicePort{{Port: 80}}, TrafficDistribution: new(corev1.ServiceTrafficDistributionPreferSameZone)}}
-	runLoop(t, objects(local), nil, old, func(l *loop) {
+	runPair(t, objs(local), nil, old, func(l *testEnv) {
 		twin := func() *corev1.Service {
 			t.Helper()
 			svc, err := l.peer.CoreV1().Services("shop-1f2e").Get(t.Context(), "web", metav1.GetOptions{})
@@ -121,8 +121,8 @@ func TestLoop_ServiceHints(t *testing.T) {
 			t.Errorf("the twin: %+v", got)
 		}
 		l.writes(l.peer)
-		l.pass(time.Hour)
-		l.wrote("nothing changes", nil, nil)
+		l.advance(time.Hour)
+		l.expectWrites("nothing changes", nil, nil)
 
 		change(func(s *corev1.ServiceSpec) {
 			s.TrafficDistribution, s.Ports[0].Port = new(corev1.ServiceTrafficDistributionPreferSameNode), 81
@@ -132,8 +132,8 @@ func TestLoop_ServiceHints(t *testing.T) {
 		}
 		l.writes(l.home)
 		l.writes(l.peer)
-		l.pass(time.Hour)
-		l.wrote("nothing changes any more", nil, nil)
+		l.advance(time.Hour)
+		l.expectWrites("nothing changes any more", nil, nil)
 
 		change(func(s *corev1.ServiceSpec) { s.TrafficDistribution = new(corev1.ServiceTrafficDistributionPreferClose) })
 		if got := twin().Spec.TrafficDistribution; got == nil {
@@ -146,13 +146,13 @@ func TestLoop_ServiceHints(t *testing.T) {
 	})
 }
 
-// TestKeepMarks: what was noted of an address stays, until home makes its Service again with another one.
+// The recorded cluster IP is kept until the local Service is recreated with another one.
 func TestKeepMarks(t *testing.T) {
-	service := func(uid, address, noted string) *corev1.Service {
+	service := func(uid, address, annotation string) *corev1.Service {
 		svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{}, Annotations: map[string]string{v1alpha1.AnnotationOriginUID: uid}},
 			Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: address}}
-		if noted != "" {
-			svc.Annotations[v1alpha1.AnnotationOriginAddress] = noted
+		if annotation != "" {
+			svc.Annotations[v1alpha1.AnnotationOriginAddress] = annotation
 		}
 		return svc
 	}
@@ -161,16 +161,16 @@ func TestKeepMarks(t *testing.T) {
 		uid  string
 		want string
 	}{
-		"noted":                                {service("1", "10.43.0.9", "10.96.0.7"), "1", "10.96.0.7"},
-		"granted":                              {service("1", "10.96.0.7", ""), "1", ""},
-		"made again, with another address":     {service("1", "10.43.0.9", "10.96.0.3"), "2", "10.96.0.7"},
-		"granted, and made again with another": {service("1", "10.96.0.3", ""), "2", "10.96.0.7"},
-		"made again with the same":             {service("1", "10.96.0.7", ""), "2", ""},
+		"recorded":                            {service("1", "10.43.0.9", "10.96.0.7"), "1", "10.96.0.7"},
+		"granted":                             {service("1", "10.96.0.7", ""), "1", ""},
+		"recreated, with another address":     {service("1", "10.43.0.9", "10.96.0.3"), "2", "10.96.0.7"},
+		"granted, and recreated with another": {service("1", "10.96.0.3", ""), "2", "10.96.0.7"},
+		"recreated with the same":             {service("1", "10.96.0.7", ""), "2", ""},
 	} {
 		want := service(row.uid, "", "")
 		translate.KeepMarks(want, row.have, service(row.uid, "10.96.0.7", ""))
 		if got := want.Annotations[v1alpha1.AnnotationOriginAddress]; got != row.want {
-			t.Errorf("%s: %q is noted, want %q", name, got, row.want)
+			t.Errorf("%s: %q is recorded, want %q", name, got, row.want)
 		}
 	}
 }

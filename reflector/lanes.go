@@ -11,110 +11,112 @@ import (
 )
 
 const (
-	// workers is how many keys of one virtual node are worked on at once. A worker mostly waits for an API server: with
-	// 200 ms of round trip 64 of them still start 300 pods a second.
-	workers = 64
-	// homeWorkers is the same for keys of no node.
+	// nodeWorkers is the number of workers per virtual node. A worker mostly waits for an API server: with a round trip
+	// of 200 ms, 64 of them still start 300 pods per second.
+	nodeWorkers = 64
+	// homeWorkers is the number of workers for keys without a node.
 	homeWorkers = 16
 )
 
 type workQueue = workqueue.TypedRateLimitingInterface[key]
 
-// lanes are work queues: one for the keys of each virtual node, with its own workers, and one for the keys of no node. So a peer
-// whose API server hangs holds up nobody else. Keys of a node without a lane are dropped. Safe for concurrent use.
-type lanes struct {
-	work     func(context.Context, workQueue) bool // takes one key and says whether there will be more
-	measured metrics.SharedQueue
-	wg       sync.WaitGroup
+// perNodeQueues has one work queue with its own workers for each virtual node, and one for keys without a node, so that
+// a peer whose API server hangs delays no other. Keys of unknown nodes are dropped. It is safe for concurrent use.
+type perNodeQueues struct {
+	processNext func(context.Context, workQueue) bool // processes one key; returns false after shutdown
+	metrics     metrics.SharedQueue
+	wg          sync.WaitGroup
 
-	mu  sync.RWMutex
-	ctx context.Context      // guarded by mu; that of run, nil before it
-	all map[string]openQueue // guarded by mu; by node
+	mu     sync.RWMutex
+	ctx    context.Context      // guarded by mu; nil before run
+	queues map[string]nodeQueue // guarded by mu; by node
 }
 
-type openQueue struct {
+type nodeQueue struct {
 	workQueue
-	close func()
+	closeMetrics func()
 }
 
-func newLanes(name string, work func(context.Context, workQueue) bool) *lanes {
-	l := &lanes{work: work, all: map[string]openQueue{}, measured: metrics.SharedQueue{Name: name}}
-	l.open("")
+func newPerNodeQueues(name string, processNext func(context.Context, workQueue) bool) *perNodeQueues {
+	l := &perNodeQueues{processNext: processNext, queues: map[string]nodeQueue{}, metrics: metrics.SharedQueue{Name: name}}
+	l.addNode("")
 	return l
 }
 
-// run works on the keys of all lanes until ctx ends; it returns when all workers have.
-func (l *lanes) run(ctx context.Context) {
+// run runs the workers of all queues until ctx is canceled, and returns when they have stopped.
+func (l *perNodeQueues) run(ctx context.Context) {
 	l.mu.Lock()
 	l.ctx = ctx
-	for node, q := range l.all {
-		l.start(node, q)
+	for node, q := range l.queues {
+		l.startLocked(node, q)
 	}
 	l.mu.Unlock()
 	<-ctx.Done()
 	l.mu.Lock()
-	for _, q := range l.all {
+	for _, q := range l.queues {
 		q.ShutDown()
 	}
 	l.mu.Unlock()
 	l.wg.Wait()
 }
 
-// start begins to work on a lane. mu is held and ctx is set.
-func (l *lanes) start(node string, q workQueue) {
-	n := workers
+// startLocked starts the workers of a queue. l.ctx must be set.
+func (l *perNodeQueues) startLocked(node string, q workQueue) {
+	n := nodeWorkers
 	if node == "" {
 		n = homeWorkers
 	}
 	ctx := l.ctx
 	for range n {
 		l.wg.Go(func() {
-			for l.work(ctx, q) {
+			for l.processNext(ctx, q) {
 			}
 		})
 	}
 }
 
-// open makes the lane of a node.
-func (l *lanes) open(node string) {
+// addNode creates the queue of a node.
+func (l *perNodeQueues) addNode(node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	provider, done := l.measured.Open()
-	q := openQueue{newQueueMeasured(l.measured.Name, provider), done}
-	l.all[node] = q
+	provider, done := l.metrics.Open()
+	q := nodeQueue{newQueueWithMetrics(l.metrics.Name, provider), done}
+	l.queues[node] = q
 	if l.ctx != nil && l.ctx.Err() == nil {
-		l.start(node, q)
+		l.startLocked(node, q)
 	}
 }
 
-// close ends the lane of a node; what waits in it is dropped.
-func (l *lanes) close(node string) {
+// removeNode shuts down the queue of a node and drops its keys.
+func (l *perNodeQueues) removeNode(node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if q, ok := l.all[node]; ok {
+	if q, ok := l.queues[node]; ok {
 		q.ShutDown()
-		q.close()
-		delete(l.all, node)
+		q.closeMetrics()
+		delete(l.queues, node)
 	}
 }
 
-// to calls do with the lane of a key, if there is one.
-func (l *lanes) to(k key, do func(workQueue)) {
+// withQueue calls do with the queue of a key, if there is one.
+func (l *perNodeQueues) withQueue(k key, do func(workQueue)) {
 	l.mu.RLock()
-	q, ok := l.all[k.node]
+	q, ok := l.queues[k.node]
 	l.mu.RUnlock()
 	if ok {
 		do(q)
 	}
 }
 
-func (l *lanes) Add(k key) { l.to(k, func(q workQueue) { q.Add(k) }) }
+func (l *perNodeQueues) Add(k key) { l.withQueue(k, func(q workQueue) { q.Add(k) }) }
 
-func (l *lanes) AddAfter(k key, d time.Duration) { l.to(k, func(q workQueue) { q.AddAfter(k, d) }) }
+func (l *perNodeQueues) AddAfter(k key, d time.Duration) {
+	l.withQueue(k, func(q workQueue) { q.AddAfter(k, d) })
+}
 
-func (l *lanes) Forget(k key) { l.to(k, func(q workQueue) { q.Forget(k) }) }
+func (l *perNodeQueues) Forget(k key) { l.withQueue(k, func(q workQueue) { q.Forget(k) }) }
 
-func (l *lanes) NumRequeues(k key) (n int) {
-	l.to(k, func(q workQueue) { n = q.NumRequeues(k) })
+func (l *perNodeQueues) NumRequeues(k key) (n int) {
+	l.withQueue(k, func(q workQueue) { n = q.NumRequeues(k) })
 	return n
 }

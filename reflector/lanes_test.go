@@ -9,13 +9,12 @@ import (
 	"time"
 )
 
-// TestLanes_OneHangs: while the peer behind one node answers nothing, the keys of another are worked on at once.
-func TestLanes_OneHangs(t *testing.T) {
+func TestPerNodeQueues_HungNodeBlocksNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var mu sync.Mutex
 		done := map[string]int{}
-		l := newLanes("test", func(ctx context.Context, q workQueue) bool {
+		l := newPerNodeQueues("test", func(ctx context.Context, q workQueue) bool {
 			k, quit := q.Get()
 			if quit {
 				return false
@@ -32,14 +31,14 @@ func TestLanes_OneHangs(t *testing.T) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		defer cancel()
-		l.open("hangs")
+		l.addNode("hangs")
 		running.Go(func() { l.run(ctx) })
 		synctest.Wait()
-		l.open("works") // one that comes later
-		for i := range 3 * workers {
+		l.addNode("works") // added after the start
+		for i := range 3 * nodeWorkers {
 			l.Add(key{node: "hangs", name: fmt.Sprint(i)})
 		}
-		for _, node := range []string{"works", "", "nobody's"} {
+		for _, node := range []string{"works", "", "unknown"} {
 			l.Add(key{node: node, name: "a"})
 			l.AddAfter(key{node: node, name: "b"}, time.Second)
 		}
@@ -50,13 +49,13 @@ func TestLanes_OneHangs(t *testing.T) {
 			t.Errorf("done %v, want both keys of the node that works and of none", done)
 		}
 		mu.Unlock()
-		l.close("works")
+		l.removeNode("works")
 		l.Add(key{node: "works", name: "c"})
 		synctest.Wait()
 		mu.Lock()
 		defer mu.Unlock()
 		if done["works"] != 2 {
-			t.Error("a lane works though it is closed")
+			t.Error("a removed queue still processes keys")
 		}
 	})
 }

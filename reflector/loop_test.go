@@ -24,38 +24,38 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// loop is a Home with one Pair between two API servers in memory, in a bubble with its own time. The servers know no
-// selectors on watches, no grace periods and no preconditions.
-type loop struct {
+// testEnv is a Home with one Pair between two fake API servers, in a synctest bubble. The servers ignore watch
+// selectors, grace periods and preconditions.
+type testEnv struct {
 	*testing.T
-	home, peer *fake.Clientset
-	events     *record.FakeRecorder
-	pair       *Pair
-	known      State // what the pair knows of its peer
-	rules      testRules
-	read       map[*fake.Clientset]int // how many actions were asked about
+	home, peer  *fake.Clientset
+	events      *record.FakeRecorder
+	pair        *Pair
+	state       State // the last state that was passed to the pair
+	rules       testRules
+	actionsSeen map[*fake.Clientset]int // how many actions writes has returned
 }
 
-// tell changes what the pair knows of its peer.
-func (l *loop) tell(change func(*State)) {
-	change(&l.known)
-	l.pair.Set(l.known)
+// setState changes the state of the peer.
+func (l *testEnv) setState(change func(*State)) {
+	change(&l.state)
+	l.pair.Set(l.state)
 }
 
-// runLoop runs test with a pair that is about to start: with prepare's changes to the servers.
-func runLoop(t *testing.T, atHome, atPeer []runtime.Object, prepare func(*loop), test func(*loop)) {
+// runPair calls prepare, starts the Home and the Pair, lets them settle, and runs test.
+func runPair(t *testing.T, atHome, atPeer []runtime.Object, prepare func(*testEnv), test func(*testEnv)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		allowed := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{"leave": "yes"}}}
-		l := &loop{
+		l := &testEnv{
 			T: t, home: informertest.NewClientset(append(atHome, allowed)...), peer: informertest.NewClientset(atPeer...),
-			events: record.NewFakeRecorder(100), read: map[*fake.Clientset]int{},
+			events: record.NewFakeRecorder(100), actionsSeen: map[*fake.Clientset]int{},
 		}
-		made := 0
+		created := 0
 		l.peer.PrependReactor("create", "*", func(a clienttesting.Action) (bool, runtime.Object, error) {
-			made++
+			created++
 			o := a.(clienttesting.CreateAction).GetObject().(metav1.Object)
-			o.SetUID(types.UID(fmt.Sprintf("made-%d", made)))
+			o.SetUID(types.UID(fmt.Sprintf("made-%d", created)))
 			return false, nil, nil
 		})
 		home := NewHome(HomeConfig{
@@ -63,7 +63,7 @@ func runLoop(t *testing.T, atHome, atPeer []runtime.Object, prepare func(*loop),
 			Rules: &l.rules,
 		})
 		l.pair = home.Attach(PairConfig{Node: "far", Peer: "west", Remote: l.peer})
-		l.tell(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e"} })
+		l.setState(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e"} })
 		if prepare != nil {
 			prepare(l)
 		}
@@ -78,20 +78,20 @@ func runLoop(t *testing.T, atHome, atPeer []runtime.Object, prepare func(*loop),
 	})
 }
 
-// settle lets everything happen that happens within a second.
-func (l *loop) settle() { l.pass(time.Second) }
+// settle advances the clock by one second.
+func (l *testEnv) settle() { l.advance(time.Second) }
 
-// pass lets time pass, and what is due then happen.
-func (l *loop) pass(d time.Duration) {
+// advance advances the clock and waits until all goroutines are blocked.
+func (l *testEnv) advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// writes gives what was written to a server since it was last asked: "verb resource namespace/name".
-func (l *loop) writes(server *fake.Clientset) []string {
+// writes returns the writes to a server since the last call, as "verb resource namespace/name".
+func (l *testEnv) writes(server *fake.Clientset) []string {
 	all := server.Actions()
 	var out []string
-	for _, a := range all[l.read[server]:] {
+	for _, a := range all[l.actionsSeen[server]:] {
 		switch a.GetVerb() {
 		case "get", "list", "watch":
 			continue
@@ -111,12 +111,12 @@ func (l *loop) writes(server *fake.Clientset) []string {
 		}
 		out = append(out, fmt.Sprintf("%s %s %s/%s", a.GetVerb(), resource, a.GetNamespace(), name))
 	}
-	l.read[server] = len(all)
+	l.actionsSeen[server] = len(all)
 	return out
 }
 
-// wrote fails the test unless exactly this was written since the last call.
-func (l *loop) wrote(what string, home, peer []string) {
+// expectWrites fails the test unless exactly these writes happened since the last call.
+func (l *testEnv) expectWrites(what string, home, peer []string) {
 	l.Helper()
 	if diff := cmp.Diff(home, l.writes(l.home)); diff != "" {
 		l.Errorf("%s: writes at home (-want +got):\n%s", what, diff)
@@ -126,8 +126,8 @@ func (l *loop) wrote(what string, home, peer []string) {
 	}
 }
 
-// put changes an object as somebody else would: it is no write of ours.
-func (l *loop) put(server *fake.Clientset, resource string, o metav1.Object) {
+// update changes an object without recording an action, as another client would.
+func (l *testEnv) update(server *fake.Clientset, resource string, o metav1.Object) {
 	l.Helper()
 	gvr := corev1.SchemeGroupVersion.WithResource(resource)
 	o.SetResourceVersion(o.GetResourceVersion() + "1")
@@ -136,14 +136,14 @@ func (l *loop) put(server *fake.Clientset, resource string, o metav1.Object) {
 	}
 }
 
-func (l *loop) remove(server *fake.Clientset, resource, namespace, name string) {
+func (l *testEnv) remove(server *fake.Clientset, resource, namespace, name string) {
 	l.Helper()
 	if err := server.Tracker().Delete(corev1.SchemeGroupVersion.WithResource(resource), namespace, name); err != nil {
 		l.Fatal(err)
 	}
 }
 
-func (l *loop) localPod() *corev1.Pod {
+func (l *testEnv) localPod() *corev1.Pod {
 	l.Helper()
 	pod, err := l.home.CoreV1().Pods("shop").Get(l.Context(), "web", metav1.GetOptions{})
 	if err != nil {
@@ -152,7 +152,7 @@ func (l *loop) localPod() *corev1.Pod {
 	return pod
 }
 
-func (l *loop) twin() *corev1.Pod {
+func (l *testEnv) twin() *corev1.Pod {
 	l.Helper()
 	pod, err := l.peer.CoreV1().Pods("shop-1f2e").Get(l.Context(), "web", metav1.GetOptions{})
 	if err != nil {
@@ -161,89 +161,87 @@ func (l *loop) twin() *corev1.Pod {
 	return pod
 }
 
-func objects(list ...runtime.Object) []runtime.Object { return list }
+func objs(list ...runtime.Object) []runtime.Object { return list }
 
-// TestLoop_WholeLife counts all writes of a pod's life: one to start it and one to end it at the peer, one status and one
-// delete at home.
-func TestLoop_WholeLife(t *testing.T) {
-	runLoop(t, objects(localPod()), nil, nil, func(l *loop) {
-		l.wrote("start", nil, []string{"create pods shop-1f2e/web"})
-		l.put(l.peer, "pods", changed(l.twin(), []func(*corev1.Pod){running}))
+// A pod costs a create and a delete at the peer, and a status patch and a delete at home.
+func TestPair_PodLifecycle(t *testing.T) {
+	runPair(t, objs(localPod()), nil, nil, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create pods shop-1f2e/web"})
+		l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){running}))
 		l.settle()
-		l.wrote("the twin runs", []string{"patch pods/status shop/web"}, nil)
+		l.expectWrites("the twin runs", []string{"patch pods/status shop/web"}, nil)
 		if phase := l.localPod().Status.Phase; phase != corev1.PodRunning {
 			l.Errorf("the local pod is %s, want Running", phase)
 		}
-		soon := metav1.NewTime(time.Now().Add(30 * time.Second))
+		deadline := metav1.NewTime(time.Now().Add(30 * time.Second))
 		grace := int64(30)
-		l.put(l.home, "pods", changed(l.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
-			pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &soon, &grace
+		l.update(l.home, "pods", modify(l.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
+			pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &deadline, &grace
 		}}))
 		l.settle()
-		l.wrote("the pod is deleted", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
-		l.pass(time.Hour)
-		l.wrote("an hour later", nil, nil)
+		l.expectWrites("the pod is deleted", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
+		l.advance(time.Hour)
+		l.expectWrites("an hour later", nil, nil)
 	})
 }
 
-// TestLoop_StatusesAreMerged: what a kubelet says within milliseconds is written once.
-func TestLoop_StatusesAreMerged(t *testing.T) {
-	runLoop(t, objects(localPod()), nil, nil, func(l *loop) {
+// Statuses that follow each other within milliseconds are written once.
+func TestPair_StatusesAreMerged(t *testing.T) {
+	runPair(t, objs(localPod()), nil, nil, func(l *testEnv) {
 		l.writes(l.peer)
 		for i := range 4 {
-			l.put(l.peer, "pods", changed(l.twin(), []func(*corev1.Pod){func(pod *corev1.Pod) {
+			l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){func(pod *corev1.Pod) {
 				pod.Status.PodIP = fmt.Sprintf("10.101.0.%d", i)
 			}}))
-			l.pass(10 * time.Millisecond)
+			l.advance(10 * time.Millisecond)
 		}
-		l.put(l.peer, "pods", changed(l.twin(), []func(*corev1.Pod){running}))
+		l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){running}))
 		l.settle()
-		l.wrote("five statuses", []string{"patch pods/status shop/web"}, nil)
+		l.expectWrites("five statuses", []string{"patch pods/status shop/web"}, nil)
 	})
 }
 
-// TestLoop_RestartWritesNothing: a new process finds everything equal.
-func TestLoop_RestartWritesNothing(t *testing.T) {
+func TestPair_RestartWritesNothing(t *testing.T) {
 	local := localPod(running)
-	runLoop(t, objects(local), objects(twinOf(localPod(), running)), nil, func(l *loop) {
-		l.pass(time.Hour)
-		l.wrote("an hour after the start", nil, nil)
+	runPair(t, objs(local), objs(twinOf(localPod(), running)), nil, func(l *testEnv) {
+		l.advance(time.Hour)
+		l.expectWrites("an hour after the start", nil, nil)
 	})
 }
 
-// TestLoop_NothingBeforeAllIsKnown: while one list does not come, nothing is made, ended or failed.
-func TestLoop_NothingBeforeAllIsKnown(t *testing.T) {
+// Nothing is created, deleted or failed while one list request fails.
+func TestPair_WaitsForCacheSync(t *testing.T) {
 	for name, row := range map[string]struct {
-		server   func(*loop) *fake.Clientset
+		server   func(*testEnv) *fake.Clientset
 		resource string
 	}{
-		"pods at home":           {func(l *loop) *fake.Clientset { return l.home }, "pods"},
-		"ConfigMaps at home":     {func(l *loop) *fake.Clientset { return l.home }, "configmaps"},
-		"namespaces at home":     {func(l *loop) *fake.Clientset { return l.home }, "namespaces"},
-		"twins at the peer":      {func(l *loop) *fake.Clientset { return l.peer }, "pods"},
-		"ConfigMaps at the peer": {func(l *loop) *fake.Clientset { return l.peer }, "configmaps"},
+		"pods at home":           {func(l *testEnv) *fake.Clientset { return l.home }, "pods"},
+		"ConfigMaps at home":     {func(l *testEnv) *fake.Clientset { return l.home }, "configmaps"},
+		"namespaces at home":     {func(l *testEnv) *fake.Clientset { return l.home }, "namespaces"},
+		"twins at the peer":      {func(l *testEnv) *fake.Clientset { return l.peer }, "pods"},
+		"ConfigMaps at the peer": {func(l *testEnv) *fake.Clientset { return l.peer }, "configmaps"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			away := true
+			unavailable := true
 			// One pod ran and has lost its twin, one is new, and one twin has lost its pod.
-			ran := localPod(running, never)
+			ran := localPod(running, restartNever)
 			fresh := localPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "fresh", "local-2" })
 			orphan := twinOf(localPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "orphan", "local-3" }), running)
 			var mu sync.Mutex
-			prepare := func(l *loop) {
+			prepare := func(l *testEnv) {
 				row.server(l).PrependReactor("list", row.resource, func(clienttesting.Action) (bool, runtime.Object, error) {
 					mu.Lock()
 					defer mu.Unlock()
-					return away, nil, apierrors.NewServiceUnavailable("away")
+					return unavailable, nil, apierrors.NewServiceUnavailable("away")
 				})
 			}
-			runLoop(t, objects(ran, fresh), objects(orphan), prepare, func(l *loop) {
-				l.pass(time.Minute)
-				l.wrote("while "+name+" are not known", nil, nil)
+			runPair(t, objs(ran, fresh), objs(orphan), prepare, func(l *testEnv) {
+				l.advance(time.Minute)
+				l.expectWrites("while "+name+" are not synced", nil, nil)
 				mu.Lock()
-				away = false
+				unavailable = false
 				mu.Unlock()
-				l.pass(time.Minute)
+				l.advance(time.Minute)
 				home, peer := l.writes(l.home), strings.Join(l.writes(l.peer), ", ")
 				if diff := cmp.Diff([]string{"patch pods/status shop/web"}, home); diff != "" {
 					l.Errorf("afterwards, at home (-want +got):\n%s", diff)
@@ -256,87 +254,87 @@ func TestLoop_NothingBeforeAllIsKnown(t *testing.T) {
 	}
 }
 
-// TestLoop_OrphanNeedsEvidence: that the cache has no local pod is not enough to end a twin.
-func TestLoop_OrphanNeedsEvidence(t *testing.T) {
-	there := true
-	prepare := func(l *loop) {
+// A cache miss for the local pod is not enough to delete its twin.
+func TestPair_OrphanIsConfirmedByLiveRead(t *testing.T) {
+	exists := true
+	prepare := func(l *testEnv) {
 		l.home.PrependReactor("get", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
-			return there, localPod(running), nil
+			return exists, localPod(running), nil
 		})
 	}
-	runLoop(t, nil, objects(twinOf(localPod(), running)), prepare, func(l *loop) {
-		l.pass(time.Minute)
-		l.wrote("home says that the pod is there", nil, nil)
-		there = false
-		l.put(l.peer, "pods", l.twin())
+	runPair(t, nil, objs(twinOf(localPod(), running)), prepare, func(l *testEnv) {
+		l.advance(time.Minute)
+		l.expectWrites("home says that the pod is there", nil, nil)
+		exists = false
+		l.update(l.peer, "pods", l.twin())
 		l.settle()
-		l.wrote("home says that it is gone", nil, []string{"delete pods shop-1f2e/web"})
+		l.expectWrites("home says that it is gone", nil, []string{"delete pods shop-1f2e/web"})
 	})
 }
 
-// TestLoop_VanishedTwinNeedsEvidence: that the cache has no twin is not enough to fail a pod.
-func TestLoop_VanishedTwinNeedsEvidence(t *testing.T) {
-	local := localPod(running, never)
-	there := true
-	prepare := func(l *loop) {
+// A cache miss for the twin is not enough to fail a pod.
+func TestPair_MissingTwinIsConfirmedByLiveRead(t *testing.T) {
+	local := localPod(running, restartNever)
+	exists := true
+	prepare := func(l *testEnv) {
 		l.peer.PrependReactor("get", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
-			return there, twinOf(localPod(never), running), nil
+			return exists, twinOf(localPod(restartNever), running), nil
 		})
 	}
-	runLoop(t, objects(local), nil, prepare, func(l *loop) {
-		l.pass(time.Minute)
-		l.wrote("the peer says that the twin is there", nil, nil)
-		there = false
-		l.put(l.home, "pods", l.localPod())
+	runPair(t, objs(local), nil, prepare, func(l *testEnv) {
+		l.advance(time.Minute)
+		l.expectWrites("the peer says that the twin is there", nil, nil)
+		exists = false
+		l.update(l.home, "pods", l.localPod())
 		l.settle()
-		l.wrote("the peer says that it is gone", []string{"patch pods/status shop/web"}, nil)
+		l.expectWrites("the peer says that it is gone", []string{"patch pods/status shop/web"}, nil)
 		if phase := l.localPod().Status.Phase; phase != corev1.PodFailed {
 			l.Errorf("the local pod is %s, want Failed", phase)
 		}
 	})
 }
 
-// TestLoop_TwinDeletedByProvider: it is made again.
-func TestLoop_TwinDeletedByProvider(t *testing.T) {
-	runLoop(t, objects(localPod(running)), objects(twinOf(localPod(), running)), nil, func(l *loop) {
+// A twin that the provider deletes is recreated.
+func TestPair_TwinDeletedByProvider(t *testing.T) {
+	runPair(t, objs(localPod(running)), objs(twinOf(localPod(), running)), nil, func(l *testEnv) {
 		l.remove(l.peer, "pods", "shop-1f2e", "web")
 		l.settle()
-		l.wrote("its twin is gone", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"}) // no longer Ready
+		l.expectWrites("its twin is gone", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"}) // no longer Ready
 	})
 }
 
-// TestLoop_AnswerLost: the peer made the twin, but its answer did not arrive.
-func TestLoop_AnswerLost(t *testing.T) {
-	prepare := func(l *loop) {
+// The peer creates the twin, but its response does not arrive.
+func TestPair_CreateResponseLost(t *testing.T) {
+	prepare := func(l *testEnv) {
 		l.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			twin := a.(clienttesting.CreateAction).GetObject().(*corev1.Pod)
 			if err := l.peer.Tracker().Add(twin); err != nil {
 				return true, nil, apierrors.NewAlreadyExists(corev1.Resource("pods"), twin.Name)
 			}
-			return true, nil, apierrors.NewTimeoutError("the answer is lost", 1)
+			return true, nil, apierrors.NewTimeoutError("the response is lost", 1)
 		})
 	}
-	runLoop(t, objects(localPod()), nil, prepare, func(l *loop) {
-		l.pass(time.Minute)
+	runPair(t, objs(localPod()), nil, prepare, func(l *testEnv) {
+		l.advance(time.Minute)
 		for _, write := range l.writes(l.peer) {
 			if write != "create pods shop-1f2e/web" {
 				l.Errorf("unexpected write %s", write)
 			}
 		}
-		l.wrote("a twin that is there is adopted", nil, nil)
+		l.expectWrites("an existing twin is adopted", nil, nil)
 	})
 }
 
-// TestLoop_RefusedByProvider: the user is told once, and the pod starts when the provider takes it.
-func TestLoop_RefusedByProvider(t *testing.T) {
+// The rejection is reported once, and the pod starts when the provider accepts it.
+func TestPair_RefusedByProvider(t *testing.T) {
 	full := true
-	prepare := func(l *loop) {
+	prepare := func(l *testEnv) {
 		l.peer.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return full, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web", fmt.Errorf("exceeded quota: spillway"))
 		})
 	}
-	runLoop(t, objects(localPod()), nil, prepare, func(l *loop) {
-		l.pass(5 * time.Minute)
+	runPair(t, objs(localPod()), nil, prepare, func(l *testEnv) {
+		l.advance(5 * time.Minute)
 		if diff := cmp.Diff([]string{"patch pods/status shop/web"}, l.writes(l.home)); diff != "" {
 			l.Errorf("writes at home (-want +got):\n%s", diff)
 		}
@@ -346,21 +344,21 @@ func TestLoop_RefusedByProvider(t *testing.T) {
 		}
 		full = false
 		l.writes(l.peer)
-		l.pass(retryRefused + time.Second)
-		l.wrote("there is room", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"})
+		l.advance(rejectedRetryInterval + time.Second)
+		l.expectWrites("quota is available", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"})
 	})
 }
 
-// TestLoop_ForeignPod: it is not touched.
-func TestLoop_ForeignPod(t *testing.T) {
+// A foreign pod of the same name is not modified.
+func TestPair_ForeignPod(t *testing.T) {
 	foreign := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop-1f2e", UID: "foreign"}}
-	runLoop(t, objects(localPod()), objects(foreign), nil, func(l *loop) {
+	runPair(t, objs(localPod()), objs(foreign), nil, func(l *testEnv) {
 		for _, write := range l.writes(l.peer) {
 			if write != "create pods shop-1f2e/web" { // refused: AlreadyExists
 				l.Errorf("unexpected write %s", write)
 			}
 		}
-		l.wrote("the user is told", []string{"patch pods/status shop/web"}, nil)
+		l.expectWrites("the error is reported", []string{"patch pods/status shop/web"}, nil)
 		if c := l.localPod().Status.Conditions; len(c) != 1 || c[0].Reason != reasonNameTaken {
 			l.Errorf("conditions: %v", c)
 		}
@@ -375,42 +373,43 @@ func TestLoop_ForeignPod(t *testing.T) {
 	})
 }
 
-// TestLoop_LostPeer: everything waits, and is done when the peer is back.
-func TestLoop_LostPeer(t *testing.T) {
-	runLoop(t, objects(localPod(running, never)), objects(twinOf(localPod(never), running)), nil, func(l *loop) {
-		l.tell(func(s *State) { s.Lost, s.Since = true, time.Now() })
-		l.pass(time.Hour)
-		l.wrote("the pod is held", []string{"patch pods shop/web"}, nil)
+// Writes wait while the peer is lost, and happen when it is back.
+func TestPair_LostPeer(t *testing.T) {
+	runPair(t, objs(localPod(running, restartNever)), objs(twinOf(localPod(restartNever), running)), nil, func(l *testEnv) {
+		l.setState(func(s *State) { s.Lost, s.Since = true, time.Now() })
+		l.advance(time.Hour)
+		l.expectWrites("the pod is held", []string{"patch pods shop/web"}, nil)
 		if has := l.localPod().Spec.Tolerations; has[0].TolerationSeconds != nil || *has[1].TolerationSeconds != translate.HeldSeconds {
-			l.Errorf("the pod tolerates %v, want the outage without an end and then for %d s", has, translate.HeldSeconds)
+			l.Errorf("the pod tolerates %v, want the outage indefinitely and then for %d s", has, translate.HeldSeconds)
 		}
 		now, grace := metav1.NewTime(time.Now()), int64(30)
-		l.put(l.home, "pods", changed(l.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
+		l.update(l.home, "pods", modify(l.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
 			pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &now, &grace
 		}}))
-		l.pass(10 * time.Minute)
-		l.wrote("the pod is deleted meanwhile", nil, nil)
-		l.tell(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+		l.advance(10 * time.Minute)
+		l.expectWrites("the pod is deleted meanwhile", nil, nil)
+		l.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
 		l.settle()
-		l.wrote("the peer is back", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
+		l.expectWrites("the peer is back", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
 	})
 }
 
-// TestLoop_RemovalThatWasCutOff: who asked for the removal of a pod died when the API server had written half of it.
-func TestLoop_RemovalThatWasCutOff(t *testing.T) {
-	half := func(pod *corev1.Pod) {
-		begin, grace := metav1.NewTime(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)), int64(0) // when time begins in a bubble
+// The client that removed a pod disconnected after the first of the API server's two writes.
+func TestPair_InterruptedPodRemoval(t *testing.T) {
+	halfDeleted := func(pod *corev1.Pod) {
+		// the start time of a synctest bubble
+		begin, grace := metav1.NewTime(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)), int64(0)
 		pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &begin, &grace
 	}
-	runLoop(t, objects(localPod(running, half)), nil, nil, func(l *loop) {
-		l.wrote("it may be about to go", nil, nil)
-		l.pass(10 * time.Second)
-		l.wrote("nobody removes it", []string{"delete pods shop/web"}, nil)
+	runPair(t, objs(localPod(running, halfDeleted)), nil, nil, func(l *testEnv) {
+		l.expectWrites("the removal may be in progress", nil, nil)
+		l.advance(10 * time.Second)
+		l.expectWrites("the removal has timed out", []string{"delete pods shop/web"}, nil)
 	})
 }
 
-// TestLoop_ReferencesComeFirst: a ConfigMap is there before the pod that uses it, follows, and goes after it.
-func TestLoop_ReferencesComeFirst(t *testing.T) {
+// A ConfigMap is created before the pod that uses it, is kept up to date, and is deleted after the pod.
+func TestPair_ReferencesComeFirst(t *testing.T) {
 	settings := &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: "settings", Namespace: "shop", UID: "cm-1"}, Data: map[string]string{"colour": "blue"},
 	}
@@ -419,13 +418,13 @@ func TestLoop_ReferencesComeFirst(t *testing.T) {
 			LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
 		}}}}
 	})
-	runLoop(t, objects(user, settings), nil, nil, func(l *loop) {
-		l.wrote("start", nil, []string{"create configmaps shop-1f2e/settings", "create pods shop-1f2e/web"})
+	runPair(t, objs(user, settings), nil, nil, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create configmaps shop-1f2e/settings", "create pods shop-1f2e/web"})
 		green := settings.DeepCopy()
 		green.Data["colour"] = "green"
-		l.put(l.home, "configmaps", green)
+		l.update(l.home, "configmaps", green)
 		l.settle()
-		l.wrote("it changes", nil, []string{"update configmaps shop-1f2e/settings"})
+		l.expectWrites("it changes", nil, []string{"update configmaps shop-1f2e/settings"})
 		l.remove(l.home, "pods", "shop", "web")
 		l.settle()
 		got := l.writes(l.peer)
@@ -435,20 +434,20 @@ func TestLoop_ReferencesComeFirst(t *testing.T) {
 	})
 }
 
-// TestLoop_NamespaceMustAllow: nothing leaves a namespace that does not say so.
-func TestLoop_NamespaceMustAllow(t *testing.T) {
+// Nothing leaves a namespace that does not allow it.
+func TestPair_NamespaceMustAllow(t *testing.T) {
 	closed := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}
 	pod := localPod(func(pod *corev1.Pod) { pod.Namespace = "closed" })
-	prepare := func(l *loop) {
-		l.tell(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "closed": "closed-1f2e"} })
+	prepare := func(l *testEnv) {
+		l.setState(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "closed": "closed-1f2e"} })
 	}
-	runLoop(t, objects(closed, pod), nil, prepare, func(l *loop) {
-		l.pass(time.Minute)
-		l.wrote("the user is told", []string{"patch pods/status closed/web"}, nil)
+	runPair(t, objs(closed, pod), nil, prepare, func(l *testEnv) {
+		l.advance(time.Minute)
+		l.expectWrites("the error is reported", []string{"patch pods/status closed/web"}, nil)
 		open := closed.DeepCopy()
 		open.Labels = map[string]string{"leave": "yes"}
-		l.put(l.home, "namespaces", open)
+		l.update(l.home, "namespaces", open)
 		l.settle()
-		l.wrote("the namespace allows it", []string{"patch pods/status closed/web"}, []string{"create pods closed-1f2e/web"})
+		l.expectWrites("the namespace allows it", []string{"patch pods/status closed/web"}, []string{"create pods closed-1f2e/web"})
 	})
 }

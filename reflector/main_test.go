@@ -7,8 +7,8 @@ import (
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 )
 
-// TestMain takes client-go's error handlers away: they keep the time of the last error across tests, each of which has a
-// time of its own.
+// TestMain removes client-go's error handlers. They keep the time of the last error across tests, but each synctest
+// bubble has its own clock.
 func TestMain(m *testing.M) {
 	utilruntime.ErrorHandlers = nil
 	os.Exit(m.Run())

@@ -12,91 +12,91 @@ import (
 )
 
 var (
-	reflected = metrics.NewHistogram(metrics.Spec{
+	reflectionDuration = metrics.NewHistogram(metrics.Spec{
 		Name: "spillway_reflection_duration_seconds",
-		Help: "From when a change was seen until the other cluster answered the write that follows from it. Direction to_peer: a local change " +
-			"until the twin is written; to_home: a remote one until the local status is.",
+		Help: "Time from observing a change until the resulting write to the other cluster completes. Direction to_peer: from a local change " +
+			"to the write of the twin; to_home: from a remote change to the write of the local status.",
 		In: metrics.Controller, Labels: []string{"peer", "direction", "kind"},
 	})
-	podReady = metrics.NewHistogram(metrics.Spec{
+	podReadyDuration = metrics.NewHistogram(metrics.Spec{
 		Name: "spillway_pod_ready_duration_seconds",
-		Help: "From when a pod was bound to a virtual node until its status at home said Ready for the first time.",
+		Help: "Time from binding a pod to a virtual node until the pod is Ready at home for the first time.",
 		In:   metrics.Controller, Labels: []string{"peer"}, Buckets: []float64{.25, .5, 1, 2, 3, 5, 10, 20, 30, 60, 120, 300, 600},
 	})
 	podSteps = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_pod_steps_total",
-		Help: "Steps of the pod loop: none, create, patch, delete_twin, set_status, delete_local, hold, evict. Result done, failed (tried again), " +
-			"refused by the provider, or put_off: not tried, because the peer is lost or has just refused it.",
+		Help: "Steps of the pod controller: none, create, patch, delete_twin, set_status, delete_local, hold, evict. Result done, failed (retried), " +
+			"refused by the provider, or put_off: deferred, because the peer is lost or has just rejected it.",
 		In: metrics.Controller, Labels: []string{"peer", "step", "result"},
 	})
 	objectSteps = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_object_steps_total",
-		Help: "Steps for objects that follow pods: none, create, patch, delete_twin, by kind. Result done, failed or refused.",
+		Help: "Steps for objects that are copied to peers: none, create, patch, delete_twin, by kind. Result done, failed or refused.",
 		In:   metrics.Controller, Labels: []string{"peer", "kind", "step", "result"},
 	})
 )
 
-// How a step went.
+// Values of the result label.
 const (
-	resultDone    = "done"
-	resultFailed  = "failed"
-	resultRefused = "refused"
-	resultPutOff  = "put_off"
+	resultDone     = "done"
+	resultFailed   = "failed"
+	resultRefused  = "refused"
+	resultDeferred = "put_off"
 )
 
-// measures are those of one pair, looked up once: the pod loop counts without a search. The maps are never changed.
-type measures struct {
+// pairMetrics holds the metrics of one pair, so that the hot path needs no label lookup. The maps are immutable.
+type pairMetrics struct {
 	peer   string
-	steps  map[stepKind]*stepCounts
+	steps  map[stepKind]*stepCounters
 	toPeer map[kind]prometheus.Observer
-	toHome prometheus.Observer // of pods
+	toHome prometheus.Observer // pods only
 	ready  prometheus.Observer
 }
 
-// stepCounts count one step by how it went.
-type stepCounts struct{ done, failed, refused, putOff prometheus.Counter }
+// stepCounters counts one kind of step by result.
+type stepCounters struct{ done, failed, refused, deferred prometheus.Counter }
 
-func newMeasures(peer string) *measures {
-	m := &measures{
-		peer: peer, steps: map[stepKind]*stepCounts{}, toPeer: map[kind]prometheus.Observer{},
-		toHome: reflected.WithLabelValues(peer, "to_home", string(kindPod)), ready: podReady.WithLabelValues(peer),
+func newPairMetrics(peer string) *pairMetrics {
+	m := &pairMetrics{
+		peer: peer, steps: map[stepKind]*stepCounters{}, toPeer: map[kind]prometheus.Observer{},
+		toHome: reflectionDuration.WithLabelValues(peer, "to_home", string(kindPod)), ready: podReadyDuration.WithLabelValues(peer),
 	}
 	for _, s := range []stepKind{stepNone, stepCreate, stepPatch, stepDeleteTwin, stepSetStatus, stepDeleteLocal, stepHold, stepEvict} {
-		of := podSteps.MustCurryWith(prometheus.Labels{"peer": peer, "step": stepLabel(s)})
-		m.steps[s] = &stepCounts{of.WithLabelValues(resultDone), of.WithLabelValues(resultFailed), of.WithLabelValues(resultRefused), of.WithLabelValues(resultPutOff)}
+		steps := podSteps.MustCurryWith(prometheus.Labels{"peer": peer, "step": stepLabel(s)})
+		m.steps[s] = &stepCounters{steps.WithLabelValues(resultDone), steps.WithLabelValues(resultFailed), steps.WithLabelValues(resultRefused), steps.WithLabelValues(resultDeferred)}
 	}
-	for _, k := range []kind{kindPod, kindConfigMap, kindSecret, kindService, kindEndpointSlice, kindNetworkPolicy, kindIngress, kindBudget, kindClaim} {
-		m.toPeer[k] = reflected.WithLabelValues(peer, "to_peer", string(k))
+	for _, k := range []kind{kindPod, kindConfigMap, kindSecret, kindService, kindEndpointSlice, kindNetworkPolicy, kindIngress, kindPDB, kindPVC} {
+		m.toPeer[k] = reflectionDuration.WithLabelValues(peer, "to_peer", string(k))
 	}
 	return m
 }
 
 // PeerGone ends what is measured of a peer, because it is no peer any more.
 func PeerGone(peer string) {
-	of := prometheus.Labels{"peer": peer}
+	labels := prometheus.Labels{"peer": peer}
 	for _, v := range []interface {
 		DeletePartialMatch(prometheus.Labels) int
-	}{reflected, podReady, podSteps, objectSteps} {
-		v.DeletePartialMatch(of)
+	}{reflectionDuration, podReadyDuration, podSteps, objectSteps} {
+		v.DeletePartialMatch(labels)
 	}
 }
 
 func stepLabel(s stepKind) string { return strings.ReplaceAll(string(s), " ", "_") }
 
-// readAt is when a step has read the change that it follows from, if nobody noted that before. It is zero for what home says of a pod by itself: because
-// there is no twin, or the peer is lost.
-func (p *Pair) readAt(todo step, twin *corev1.Pod, now time.Time) time.Time {
-	if !todo.remote() && p.lost() || todo.kind == stepSetStatus && twin == nil {
+// changeReadTime returns the fallback start time for the latency of a step, used if no handler has recorded the change
+// yet. It is zero for local writes that no remote change has caused, because there is no twin or the peer is lost.
+func (p *Pair) changeReadTime(next step, twin *corev1.Pod, now time.Time) time.Time {
+	if !next.needsPeer() && p.isLost() || next.kind == stepSetStatus && twin == nil {
 		return time.Time{}
 	}
 	return now
 }
 
-// stepped counts a step for a pod that was tried, and how long the change took that it follows from. It began then.
-func (p *Pair) stepped(k key, todo step, began time.Time, err error) {
-	counts := p.measures.steps[todo.kind]
+// recordPodStep counts an attempted step for a pod, and observes the latency of the change that caused it.
+func (p *Pair) recordPodStep(k key, next step, start time.Time, err error) {
+	counts := p.metrics.steps[next.kind]
 	if err != nil {
-		if _, refused := refusalReason(err); refused {
+		if _, refused := rejectionReason(err); refused {
 			counts.refused.Inc()
 		} else {
 			counts.failed.Inc()
@@ -104,112 +104,112 @@ func (p *Pair) stepped(k key, todo step, began time.Time, err error) {
 		return
 	}
 	counts.done.Inc()
-	switch todo.kind {
+	switch next.kind {
 	case stepCreate, stepPatch, stepDeleteTwin:
-		p.changes.answered(k, atHome, began, p.measures.toPeer[kindPod])
+		p.changes.observeWrite(k, sideHome, start, p.metrics.toPeer[kindPod])
 	case stepSetStatus, stepDeleteLocal:
-		p.changes.answered(k, atPeer, began, p.measures.toHome)
+		p.changes.observeWrite(k, sidePeer, start, p.metrics.toHome)
 	}
 }
 
-// steppedObject does the same for an object that follows pods.
-func (p *Pair) steppedObject(k key, todo stepKind, began time.Time, err error) {
+// recordObjectStep is recordPodStep for other objects.
+func (p *Pair) recordObjectStep(k key, next stepKind, start time.Time, err error) {
 	result := resultDone
 	if err != nil {
 		result = resultFailed
-		if _, refused := refusalReason(err); refused {
+		if _, refused := rejectionReason(err); refused {
 			result = resultRefused
 		}
 	}
-	objectSteps.WithLabelValues(p.measures.peer, string(k.kind), stepLabel(todo), result).Inc()
+	objectSteps.WithLabelValues(p.metrics.peer, string(k.kind), stepLabel(next), result).Inc()
 	switch {
 	case err != nil:
-	case todo == stepNone:
-		p.changes.settled(k)
-	case p.measures.toPeer[k.kind] != nil:
-		p.changes.answered(k, atHome, began, p.measures.toPeer[k.kind])
+	case next == stepNone:
+		p.changes.discard(k)
+	case p.metrics.toPeer[k.kind] != nil:
+		p.changes.observeWrite(k, sideHome, start, p.metrics.toPeer[k.kind])
 	}
 }
 
-// side of a pair.
+// side is the cluster in which a change happened.
 type side int
 
 const (
-	atHome side = iota
-	atPeer
-	sides
+	sideHome side = iota
+	sidePeer
+	numSides
 )
 
-// changes are those that were seen and not answered by a write yet: the first of each object and side. An object that needs no write
-// drops out with its next step. What changes while a step is under way is for the step after it.
-type changes struct {
-	mu   sync.Mutex
-	seen map[key]seenAt // guarded by mu
+// changeTracker measures the time from a change to the write that it causes. It keeps the earliest pending change of
+// each object and side. A change during a reconcile belongs to the next reconcile.
+type changeTracker struct {
+	mu      sync.Mutex
+	pending map[key]changeTimes // guarded by mu
 }
 
-// seenAt is when something changed on each side; zero: nothing did.
-type seenAt struct{ next, read [sides]time.Time }
+// changeTimes has the times of the pending changes that a reconcile has not read yet, and of those that it has. A zero
+// time means no change.
+type changeTimes struct{ unread, read [numSides]time.Time }
 
-func newChanges() *changes { return &changes{seen: map[key]seenAt{}} }
+func newChangeTracker() *changeTracker { return &changeTracker{pending: map[key]changeTimes{}} }
 
-// noted keeps that an object changed.
-func (c *changes) noted(k key, at side) {
+// recordChange records that an object has changed.
+func (c *changeTracker) recordChange(k key, at side) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	seen := c.seen[k]
-	if seen.next[at].IsZero() {
-		seen.next[at] = now
-		c.seen[k] = seen
+	seen := c.pending[k]
+	if seen.unread[at].IsZero() {
+		seen.unread[at] = now
+		c.pending[k] = seen
 	}
 }
 
-// reads says that a step begins, which sees all that was noted. What the last step left unanswered stays the first.
-func (c *changes) reads(k key) {
+// beginReconcile marks all recorded changes as read. A change that an earlier reconcile left pending keeps its time.
+func (c *changeTracker) beginReconcile(k key) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	seen, ok := c.seen[k]
+	seen, ok := c.pending[k]
 	if !ok {
 		return
 	}
-	for at, when := range seen.next {
+	for at, when := range seen.unread {
 		if seen.read[at].IsZero() {
 			seen.read[at] = when
 		}
 	}
-	seen.next = [sides]time.Time{}
-	c.seen[k] = seen
+	seen.unread = [numSides]time.Time{}
+	c.pending[k] = seen
 }
 
-// answered observes how long the change of one side took. A step can read a change before it is noted: then the step's begin counts,
-// unless that is zero.
-func (c *changes) answered(k key, at side, began time.Time, took prometheus.Observer) {
+// observeWrite observes the latency of the pending change of one side. A reconcile can read a change before it is
+// recorded; then start is used, unless it is zero.
+func (c *changeTracker) observeWrite(k key, at side, start time.Time, latency prometheus.Observer) {
 	c.mu.Lock()
-	seen := c.seen[k]
+	seen := c.pending[k]
 	if since := seen.read[at]; !since.IsZero() {
-		began, seen.read[at] = since, time.Time{}
-		c.keep(k, seen)
+		start, seen.read[at] = since, time.Time{}
+		c.storeLocked(k, seen)
 	}
 	c.mu.Unlock()
-	if !began.IsZero() {
-		took.Observe(time.Since(began).Seconds())
+	if !start.IsZero() {
+		latency.Observe(time.Since(start).Seconds())
 	}
 }
 
-// settled forgets the changes that the step has read, because nothing follows from them.
-func (c *changes) settled(k key) {
+// discard drops the changes that a reconcile has read, because they need no write.
+func (c *changeTracker) discard(k key) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	seen := c.seen[k]
-	seen.read = [sides]time.Time{}
-	c.keep(k, seen)
+	seen := c.pending[k]
+	seen.read = [numSides]time.Time{}
+	c.storeLocked(k, seen)
 }
 
-// keep needs mu.
-func (c *changes) keep(k key, seen seenAt) {
-	if seen == (seenAt{}) {
-		delete(c.seen, k)
+func (c *changeTracker) storeLocked(k key, seen changeTimes) {
+	if seen == (changeTimes{}) {
+		delete(c.pending, k)
 	} else {
-		c.seen[k] = seen
+		c.pending[k] = seen
 	}
 }

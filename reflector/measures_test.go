@@ -13,121 +13,120 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// TestMeasures_OfOnePod follows a pod from its binding to Ready: each change is answered by one write, and both directions are timed.
-func TestMeasures_OfOnePod(t *testing.T) {
-	PeerGone("west") // what other tests counted
-	runLoop(t, objects(localPod()), nil, nil, func(l *loop) {
+// Starting a pod counts its steps and observes the latency in both directions.
+func TestMetrics_OnePod(t *testing.T) {
+	PeerGone("west") // reset what other tests have counted
+	runPair(t, objs(localPod()), nil, nil, func(l *testEnv) {
 		twin := l.twin()
 		twin.Spec.NodeName, twin.Status = "remote-1", readyStatus()
-		l.put(l.peer, "pods", twin)
+		l.update(l.peer, "pods", twin)
 		l.settle()
-		m := l.pair.measures
+		m := l.pair.metrics
 		for step, want := range map[stepKind]float64{stepCreate: 1, stepDeleteTwin: 0, stepDeleteLocal: 0} {
-			if got := counted(t, m.steps[step].done); got != want {
+			if got := counterValue(t, m.steps[step].done); got != want {
 				t.Errorf("%s was counted %v times, want %v", step, got, want)
 			}
 		}
-		if counted(t, m.steps[stepSetStatus].done) < 1 {
+		if counterValue(t, m.steps[stepSetStatus].done) < 1 {
 			t.Error("no set status was counted")
 		}
 		for name, o := range map[string]prometheus.Observer{"to the peer": m.toPeer[kindPod], "to home": m.toHome, "until Ready": m.ready} {
-			if n := timed(t, o); n < 1 {
+			if n := sampleCount(t, o); n < 1 {
 				t.Errorf("nothing was timed %s", name)
 			}
 		}
-		if len(l.pair.changes.seen) > 0 || len(l.pair.ways.open) > 0 {
-			t.Errorf("%d changes and %d ways are kept though nothing is to be done", len(l.pair.changes.seen), len(l.pair.ways.open))
+		if len(l.pair.changes.pending) > 0 || len(l.pair.traces.active) > 0 {
+			t.Errorf("%d changes and %d traces are left, want none", len(l.pair.changes.pending), len(l.pair.traces.active))
 		}
 	})
 }
 
-// TestChanges_WhileAStepIsUnderWay: each write is timed once, from the first change that it answers.
-func TestChanges_WhileAStepIsUnderWay(t *testing.T) {
+// Each write is timed once, from the earliest change that caused it.
+func TestChangeTracker(t *testing.T) {
 	k := key{"far", kindPod, "shop", "web"}
 	type timing struct {
 		n   int
 		sum time.Duration
 	}
 	for name, test := range map[string]struct {
-		steps func(c *changes, answer func())
+		steps func(c *changeTracker, write func())
 		want  timing
 	}{
-		"a change, then its step": {func(c *changes, answer func()) {
-			c.noted(k, atPeer)
+		"a change, then its step": {func(c *changeTracker, write func()) {
+			c.recordChange(k, sidePeer)
 			<-time.After(time.Second)
-			c.reads(k)
-			answer()
+			c.beginReconcile(k)
+			write()
 		}, timing{1, time.Second}},
-		"a change that comes during a step is the next one's": {func(c *changes, answer func()) {
-			c.noted(k, atPeer)
-			c.reads(k)
-			c.noted(k, atPeer)
+		"a change that comes during a step is the next one's": {func(c *changeTracker, write func()) {
+			c.recordChange(k, sidePeer)
+			c.beginReconcile(k)
+			c.recordChange(k, sidePeer)
 			<-time.After(time.Second)
-			answer()
-			c.reads(k)
-			answer()
+			write()
+			c.beginReconcile(k)
+			write()
 		}, timing{2, 2 * time.Second}},
-		"a change that comes while a step finds nothing to do": {func(c *changes, answer func()) {
-			c.reads(k)
-			c.noted(k, atPeer)
-			c.settled(k)
+		"a change that comes while a step finds nothing to do": {func(c *changeTracker, write func()) {
+			c.beginReconcile(k)
+			c.recordChange(k, sidePeer)
+			c.discard(k)
 			<-time.After(time.Second)
-			c.reads(k)
-			answer()
+			c.beginReconcile(k)
+			write()
 		}, timing{1, time.Second}},
-		"a step that fails leaves the change to the next one": {func(c *changes, answer func()) {
-			c.noted(k, atPeer)
-			c.reads(k)
+		"a step that fails leaves the change to the next one": {func(c *changeTracker, write func()) {
+			c.recordChange(k, sidePeer)
+			c.beginReconcile(k)
 			<-time.After(time.Second)
-			c.noted(k, atPeer)
-			c.reads(k)
-			answer()
+			c.recordChange(k, sidePeer)
+			c.beginReconcile(k)
+			write()
 		}, timing{1, time.Second}},
-		"a step reads the change before it is noted": {func(c *changes, answer func()) {
-			c.reads(k)
-			answer()
-			c.noted(k, atPeer)
-			c.reads(k)
-			c.settled(k)
+		"a step reads the change before it is recorded": {func(c *changeTracker, write func()) {
+			c.beginReconcile(k)
+			write()
+			c.recordChange(k, sidePeer)
+			c.beginReconcile(k)
+			c.discard(k)
 		}, timing{1, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, took := newChanges(), prometheus.NewHistogram(prometheus.HistogramOpts{Name: "took"})
-				test.steps(c, func() { c.answered(k, atPeer, time.Now(), took) })
+				c, latency := newChangeTracker(), prometheus.NewHistogram(prometheus.HistogramOpts{Name: "took"})
+				test.steps(c, func() { c.observeWrite(k, sidePeer, time.Now(), latency) })
 				var m dto.Metric
-				if err := took.Write(&m); err != nil {
+				if err := latency.Write(&m); err != nil {
 					t.Fatal(err)
 				}
 				got := timing{int(m.Histogram.GetSampleCount()), time.Duration(m.Histogram.GetSampleSum() * float64(time.Second))}
-				if got != test.want || len(c.seen) > 0 {
-					t.Errorf("%+v, want %+v; %d changes are kept", got, test.want, len(c.seen))
+				if got != test.want || len(c.pending) > 0 {
+					t.Errorf("%+v, want %+v; %d changes are kept", got, test.want, len(c.pending))
 				}
 			})
 		})
 	}
 }
 
-// BenchmarkMeasures is what the measures add to one change of a pod that leads to one write.
-func BenchmarkMeasures(b *testing.B) {
-	p := &Pair{measures: newMeasures("bench"), changes: newChanges()}
+// BenchmarkMetrics measures the overhead of the metrics for one pod change that causes one write.
+func BenchmarkMetrics(b *testing.B) {
+	p := &Pair{metrics: newPairMetrics("bench"), changes: newChangeTracker()}
 	b.Cleanup(func() { PeerGone("bench") })
 	k := key{"far", kindPod, "shop", "web"}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			p.changes.noted(k, atPeer)
-			p.changes.reads(k)
-			p.stepped(k, step{kind: stepSetStatus}, time.Now(), nil)
-			p.changes.settled(k)
+			p.changes.recordChange(k, sidePeer)
+			p.changes.beginReconcile(k)
+			p.recordPodStep(k, step{kind: stepSetStatus}, time.Now(), nil)
+			p.changes.discard(k)
 		}
 	})
 }
 
-// BenchmarkPlan is the step itself, to compare.
 func BenchmarkPlan(b *testing.B) {
 	local := localPod()
-	env := planEnv{Env: translate.Env{Origin: "consumer-1", NodeName: "far", RemoteNamespace: "shop-1f2e"}, now: at()}
+	env := planEnv{Env: translate.Env{Origin: "consumer-1", NodeName: "far", RemoteNamespace: "shop-1f2e"}, now: planTime()}
 	twin := twinOf(local)
 	twin.Spec.NodeName, twin.Status = "remote-1", readyStatus()
 	b.ReportAllocs()
@@ -138,7 +137,7 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-func counted(t *testing.T, c prometheus.Counter) float64 {
+func counterValue(t *testing.T, c prometheus.Counter) float64 {
 	t.Helper()
 	var m dto.Metric
 	if err := c.Write(&m); err != nil {
@@ -147,7 +146,7 @@ func counted(t *testing.T, c prometheus.Counter) float64 {
 	return m.Counter.GetValue()
 }
 
-func timed(t *testing.T, o prometheus.Observer) uint64 {
+func sampleCount(t *testing.T, o prometheus.Observer) uint64 {
 	t.Helper()
 	var m dto.Metric
 	if err := o.(prometheus.Metric).Write(&m); err != nil {

@@ -15,22 +15,22 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// objectPair is one object, here and at the peer. The zero value of T stands for absent.
-type objectPair[T informer.Object] struct {
-	objectKind[T]
-	local      T     // at home
-	want, have T     // the wanted twin and the twin there is
-	leave      bool  // nothing is to be done
-	err        error // why nothing can be done
+// syncInput is the state of one object at home and in the peer. The zero value of T means absent.
+type syncInput[T informer.Object] struct {
+	kindConfig[T]
+	local      T
+	want, have T     // the desired and the existing copy
+	skip       bool  // write nothing
+	err        error // why no copy can be written
 
-	ifUnchanged bool // delete have only in the version that was read
+	ifUnchanged bool // delete have only if its resourceVersion still matches
 }
 
-// planObject decides the one next step for a reflected object: none, create, patch (by update) or delete twin.
-func planObject[T informer.Object](o objectPair[T]) stepKind {
+// planObject returns the next step for an object. stepPatch is performed as an update.
+func planObject[T informer.Object](o syncInput[T]) stepKind {
 	var none T
 	switch {
-	case o.leave, o.err != nil, o.want == none && o.have == none:
+	case o.skip, o.err != nil, o.want == none && o.have == none:
 		return stepNone
 	case o.want == none:
 		return stepDeleteTwin
@@ -38,180 +38,182 @@ func planObject[T informer.Object](o objectPair[T]) stepKind {
 		return stepCreate
 	case o.have.GetDeletionTimestamp() != nil || o.equal(o.want, o.have):
 		return stepNone
-	case o.replace(o.want, o.have):
-		return stepDeleteTwin // made again when it is gone
+	case o.needsRecreate(o.want, o.have):
+		return stepDeleteTwin // recreated once it is gone
 	default:
 		return stepPatch
 	}
 }
 
-func (p *Pair) syncObject(ctx context.Context, k key) (time.Duration, error) {
-	s := p.space(k.namespace)
-	if s == nil || !s.ready.Load() || p.lost() {
-		return 0, nil // both come back through enqueueAll
+func (p *Pair) reconcileObject(ctx context.Context, k key) (time.Duration, error) {
+	s := p.namespace(k.namespace)
+	if s == nil || !s.synced.Load() || p.isLost() {
+		return 0, nil // enqueueAll requeues the key when that changes
 	}
-	return p.home.loops[k.kind].sync(ctx, s, k)
+	return p.home.copiers[k.kind].Reconcile(ctx, s, k)
 }
 
-// doObject performs the one step of a reflected object.
-func doObject[T informer.Object](ctx context.Context, s *space, k key, o objectPair[T]) (time.Duration, error) {
+// syncObject plans and performs the next step for an object.
+func syncObject[T informer.Object](ctx context.Context, s *remoteNamespace, k key, o syncInput[T]) (time.Duration, error) {
 	var none T
 	p, err := s.pair, o.err
-	if o.want != none && (o.have != none && o.have.GetName() != o.want.GetName() || p.wrote.otherwise(k)) {
+	if o.want != none && (o.have != none && o.have.GetName() != o.want.GetName() || p.expectations.usesFallbackName(k)) {
 		translate.GiveOtherName(o.want)
 	}
-	if o.carry != nil && o.want != none && o.have != none {
-		o.carry(o.want, o.have, o.local)
+	if o.carryOver != nil && o.want != none && o.have != none {
+		o.carryOver(o.want, o.have, o.local)
 	}
-	todo := planObject(o)
-	if o.want != none && o.have != none && todo != stepNone && o.decided(p.wrote.answer(k)) {
-		todo = stepNone
+	next := planObject(o)
+	if o.want != none && o.have != none && next != stepNone && o.isAdmissionResult(p.expectations.admissionResult(k)) {
+		next = stepNone
 	}
-	if todo != stepCreate {
-		p.wrote.shown(k)
-	} else if p.wrote.createdLately(k, time.Now()) {
-		return echoWithin, nil
+	if next != stepCreate {
+		p.expectations.clearCreate(k)
+	} else if p.expectations.isCreatePending(k, time.Now()) {
+		return expectationsTimeout, nil
 	}
 	if o.want == none {
-		p.wrote.answered(k, nil)
+		p.expectations.setAdmissionResult(k, nil)
 	}
 	began := time.Now()
-	if todo != stepNone {
-		defer p.tellSlowObject(k)()
-		err = o.do(ctx, s, k, todo)
+	if next != stepNone {
+		defer p.reportIfObjectSlow(k)()
+		err = o.write(ctx, s, k, next)
 	}
-	p.steppedObject(k, todo, began, err)
+	p.recordObjectStep(k, next, began, err)
 	if o.err != nil {
-		return objectFailed(s, k, o, o.err)
+		return handleError(s, k, o, o.err)
 	}
 	if err != nil {
-		err = fmt.Errorf("%s %s %s/%s on %s: %w", todo, k.kind, k.namespace, k.name, p.cfg.Node, err)
-		return objectFailed(s, k, o, err)
+		err = fmt.Errorf("%s %s %s/%s on %s: %w", next, k.kind, k.namespace, k.name, p.cfg.Node, err)
+		return handleError(s, k, o, err)
 	}
-	p.hinder(k, hindrance{})
+	p.setSyncError(k, syncError{})
 	return 0, nil
 }
 
-// do writes to the peer.
-func (o objectPair[T]) do(ctx context.Context, s *space, k key, todo stepKind) error {
+// write sends one step to the peer.
+func (o syncInput[T]) write(ctx context.Context, s *remoteNamespace, k key, next stepKind) error {
 	var none, got T
 	var err error
 	p, client, sent := s.pair, o.client(s.pair.cfg.Remote, s.remote), o.want
-	switch todo {
+	switch next {
 	case stepCreate:
 		if got, err = o.create(ctx, client, k, p); err == nil {
-			p.wrote.create(k, time.Now())
+			p.expectations.expectCreate(k, time.Now())
 		}
 	case stepPatch:
-		if o.keep != nil {
+		if o.keepAssigned != nil {
 			o.want = o.want.DeepCopyObject().(T)
-			o.keep(o.want, o.have)
+			o.keepAssigned(o.want, o.have)
 		}
 		o.want.SetUID(o.have.GetUID())
 		o.want.SetResourceVersion(o.have.GetResourceVersion())
-		got, err = o.unhinted(o.want, func(twin T) (T, error) {
+		got, err = o.writeWithFallback(o.want, func(twin T) (T, error) {
 			return client.Update(ctx, twin, metav1.UpdateOptions{FieldManager: fieldManager})
 		})
 	case stepDeleteTwin:
-		only := metav1.NewUIDPreconditions(string(o.have.GetUID()))
+		preconditions := metav1.NewUIDPreconditions(string(o.have.GetUID()))
 		if o.ifUnchanged {
-			only.ResourceVersion = new(o.have.GetResourceVersion())
+			preconditions.ResourceVersion = new(o.have.GetResourceVersion())
 		}
-		err = client.Delete(ctx, o.have.GetName(), metav1.DeleteOptions{Preconditions: only})
+		err = client.Delete(ctx, o.have.GetName(), metav1.DeleteOptions{Preconditions: preconditions})
 		if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 			err = nil
 		}
-		p.wrote.nameOtherwise(k, o.want != none && o.have.GetName() != k.name)
+		p.expectations.setFallbackName(k, o.want != none && o.have.GetName() != k.name)
 	}
 	if err == nil && got != none && !o.equal(sent, got) {
-		p.wrote.answered(k, answer[T]{sent, got})
+		p.expectations.setAdmissionResult(k, admissionResult[T]{sent, got})
 	} else {
-		p.wrote.answered(k, nil)
+		p.expectations.setAdmissionResult(k, nil)
 	}
 	return err
 }
 
-// create makes the twin, with another name where somebody else's object has its own. It returns what the peer's API server has made of it;
-// nothing where the twin is there already, and the cache does not show it yet.
-func (o objectPair[T]) create(ctx context.Context, client objectClient[T], k key, p *Pair) (got T, err error) {
+// create creates the copy, under the fallback name if a foreign object has its name. It returns the stored object, or
+// the zero value if the copy already exists and is not cached yet.
+func (o syncInput[T]) create(ctx context.Context, client objectClient[T], k key, p *Pair) (got T, err error) {
 	for {
-		if got, err = o.createAsking(ctx, client, p); !apierrors.IsAlreadyExists(err) {
+		if got, err = o.createWithPreference(ctx, client, p); !apierrors.IsAlreadyExists(err) {
 			return got, err
 		}
 		var none T
-		err = ownObject(ctx, client, o.want.GetName(), k.name, p.home.cfg.Origin)
-		if !errors.Is(err, errForeign) || o.byName || o.want.GetName() != k.name {
+		err = checkOwnership(ctx, client, o.want.GetName(), k.name, p.home.cfg.Origin)
+		if !errors.Is(err, errForeignObject) || o.fixedName || o.want.GetName() != k.name {
 			return none, err
 		}
 		translate.GiveOtherName(o.want)
 	}
 }
 
-// createAsking makes the twin with what it asks for, or without if that is refused.
-func (o objectPair[T]) createAsking(ctx context.Context, client objectClient[T], p *Pair) (got T, err error) {
+// createWithPreference creates the copy with its preferred value, or without it if the peer rejects that value.
+func (o syncInput[T]) createWithPreference(ctx context.Context, client objectClient[T], p *Pair) (got T, err error) {
 	create := func(twin T) (T, error) {
-		return o.unhinted(twin, func(twin T) (T, error) {
+		return o.writeWithFallback(twin, func(twin T) (T, error) {
 			return client.Create(ctx, twin, metav1.CreateOptions{FieldManager: fieldManager})
 		})
 	}
-	if w := o.wish; w != nil {
-		asking := o.want.DeepCopyObject().(T)
+	if pref := o.preference; pref != nil {
+		preferred := o.want.DeepCopyObject().(T)
 		switch now := time.Now(); {
-		case !w.ask(asking, o.local):
-		case p.wrote.denied(w.around(o.local), now):
-			w.instead(o.want, o.local)
+		case !pref.apply(preferred, o.local):
+		case p.expectations.isDenied(pref.scope(o.local), now):
+			pref.fallback(o.want, o.local)
 		default:
-			got, err = create(asking)
-			granted, reason, words := w.granted(o.local, err)
-			if err == nil || granted {
+			got, err = create(preferred)
+			unrelated, reason, message := pref.checkError(o.local, err)
+			if err == nil || unrelated {
 				return got, err
 			}
 			if reason == "" {
-				p.wrote.deny(w.around(o.local), now)
-				w.instead(o.want, o.local)
+				p.expectations.deny(pref.scope(o.local), now)
+				pref.fallback(o.want, o.local)
 			} else {
-				p.home.cfg.Events.Event(o.local, corev1.EventTypeWarning, reason, p.cfg.Node+": "+words)
+				p.home.cfg.Events.Event(o.local, corev1.EventTypeWarning, reason, p.cfg.Node+": "+message)
 			}
 		}
 	}
 	return create(o.want)
 }
 
-// unhinted writes a twin, and once more without those of its hints whose values the peer's API server does not know.
-func (o objectPair[T]) unhinted(twin T, write func(T) (T, error)) (T, error) {
+// writeWithFallback writes a copy, and retries without the optional fields whose values the peer's API server does not
+// support.
+func (o syncInput[T]) writeWithFallback(twin T, write func(T) (T, error)) (T, error) {
 	got, err := write(twin)
-	var refused apierrors.APIStatus
-	if len(o.hints) == 0 || !apierrors.IsInvalid(err) || !errors.As(err, &refused) || refused.Status().Details == nil {
+	var status apierrors.APIStatus
+	if len(o.optionalFields) == 0 || !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
 		return got, err
 	}
-	less, fewer := twin.DeepCopyObject().(T), false
-	for _, cause := range refused.Status().Details.Causes {
-		if drop := o.hints[cause.Field]; drop != nil && cause.Type == metav1.CauseTypeFieldValueNotSupported {
-			drop(less)
-			fewer = true
+	reduced, dropped := twin.DeepCopyObject().(T), false
+	for _, cause := range status.Status().Details.Causes {
+		if drop := o.optionalFields[cause.Field]; drop != nil && cause.Type == metav1.CauseTypeFieldValueNotSupported {
+			drop(reduced)
+			dropped = true
 		}
 	}
-	if !fewer {
+	if !dropped {
 		return got, err
 	}
-	return write(less)
+	return write(reduced)
 }
 
-// ownObject is called when a name is taken: it returns nil when the object is the twin of the local one, which the cache does not show yet, and
-// errForeign when it is another.
-func ownObject[T informer.Object](ctx context.Context, client objectClient[T], name, local, origin string) error {
+// checkOwnership returns nil if the existing object with that name is the copy of the local object, and
+// errForeignObject otherwise.
+func checkOwnership[T informer.Object](ctx context.Context, client objectClient[T], name, local, origin string) error {
 	have, err := client.Get(ctx, name, metav1.GetOptions{})
 	if err == nil && (have.GetLabels()[v1alpha1.LabelOrigin] != origin || translate.OriginName(have) != local) {
-		return errForeign
+		return errForeignObject
 	}
 	return err
 }
 
-// answer is what the peer's API server made of an object that it was sent, where that is something else: its admission has decided so.
-type answer[T informer.Object] struct{ sent, got T }
+// admissionResult is an object that was sent to the peer, and the different object that the peer's admission stored.
+type admissionResult[T informer.Object] struct{ sent, got T }
 
-// decided says whether what differs is what the provider's admission has made of the same object. To write it again would change nothing.
-func (o objectPair[T]) decided(last any) bool {
-	a, ok := last.(answer[T])
+// isAdmissionResult reports whether want and have differ only by what the provider's admission changed in the last
+// write. Writing again would change nothing.
+func (o syncInput[T]) isAdmissionResult(last any) bool {
+	a, ok := last.(admissionResult[T])
 	return ok && o.equal(a.sent, o.want) && o.equal(o.want, a.sent) && o.equal(a.got, o.have)
 }

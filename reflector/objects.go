@@ -18,119 +18,123 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// objectLoop keeps the objects of one kind equal in all tenant namespaces. There is one per kind and Home.
-type objectLoop interface {
-	// run watches the kind at home until ctx ends.
-	run(ctx context.Context)
-	// synced says whether that watch is complete.
-	synced() bool
+// objectCopier copies the objects of one kind to all tenant namespaces. A Home has one per kind.
+type objectCopier interface {
+	// Run watches the kind at home until ctx is canceled.
+	Run(ctx context.Context)
+	// HasSynced reports whether the caches at home have synced.
+	HasSynced() bool
 	syncedChannel() <-chan struct{}
-	// disabled says whether a ConfigMap or Secret is labelled to stay at home.
-	disabled(namespace, name string) bool
-	// missing says whether an object is at home, and has not reached the peer.
-	missing(s *space, name string) bool
-	// open returns the copies of the kind in a tenant namespace. They do not run yet.
-	open(s *space) objectCopies
-	// sync does the one next step for an object.
-	sync(ctx context.Context, s *space, k key) (time.Duration, error)
+	// IsDisabled reports whether a ConfigMap or Secret is labeled to stay at home.
+	IsDisabled(namespace, name string) bool
+	// IsMissing reports whether an object exists at home and has not reached the peer yet.
+	IsMissing(s *remoteNamespace, name string) bool
+	// NewCopyCache returns a cache, not yet running, of the copies in a tenant namespace.
+	NewCopyCache(s *remoteNamespace) copyCache
+	// Reconcile performs the next step for an object.
+	Reconcile(ctx context.Context, s *remoteNamespace, k key) (time.Duration, error)
 	// names are those of the objects of a local namespace that follow to a peer, whatever its pods refer to.
 	names(p *Pair, namespace string) []string
 	// named are the Secrets that these objects name.
 	named(namespace string) []string
-	// naming says whether one of these objects names a Secret.
-	naming(namespace, secret string) bool
+	// ReferencesSecret reports whether an object of the kind references a Secret.
+	ReferencesSecret(namespace, secret string) bool
 }
 
-// objectCopies are the objects of one kind in one tenant namespace.
-type objectCopies interface {
+// copyCache caches the copies of one kind in one tenant namespace.
+type copyCache interface {
 	Run(ctx context.Context)
 	Synced() <-chan struct{}
 	Len() int
-	// has says whether there is the twin of a local object, and called what its name is.
-	has(name string) bool
-	called(name string) string
-	// names are those of the local objects that have twins.
-	names() []string
+	// Has reports whether a local object has a copy. RemoteName returns the name of that copy, or name if there is
+	// none.
+	Has(name string) bool
+	RemoteName(name string) string
+	// LocalNames returns the names of the local objects that have copies.
+	LocalNames() []string
 }
 
-// objectKind says how one kind follows. T is a pointer to its API type; the zero value stands for absent.
-type objectKind[T informer.Object] struct {
+// kindConfig describes how one kind is copied. T is a pointer to its API type, and nil means absent.
+type kindConfig[T informer.Object] struct {
 	kind kind
-	// byItself: every object of an offloaded namespace follows. Otherwise those that pods on the virtual node refer to do.
-	byItself bool
-	// onlyUsed are objects that follow where pods refer to them, and not because all do. May be nil.
-	onlyUsed func(T) bool
-	// watch reaches the objects of a namespace; of all for the empty name.
-	watch func(client kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher
-	// atHome narrows the watch at home. May be nil.
-	atHome func(*metav1.ListOptions)
-	// mark is a label that all twins have beside the origin: where the peer copies labels to objects of its own, these are not
-	// twins. May be nil.
-	mark   labels.Set
-	client func(client kubernetes.Interface, namespace string) objectClient[T]
-	// byName: pods find it by its name alone, so that it never has another at the peer.
-	byName bool
-	// index adds to the indexes at home. May be nil.
-	index cache.Indexers
-	// noted is told what changes at home, after the queue was. It must not block. May be nil.
-	noted func(before, now T)
-	// ready says whether what twin rests on beside the object is known. Nil: it rests on nothing that is not.
-	ready func(local T) bool
-	// twin is what the peer should have; the zero value: nothing.
-	twin func(local T, env translate.Env) T
-	// equal says that have needs no write to be want; replace, that the API refuses such a write.
-	equal, replace func(want, have T) bool
-	// keep takes into want what the peer's API server has given have. May be nil.
-	keep func(want, have T)
-	// carry takes into want what was decided when have was made. May be nil.
-	carry func(want, have, local T)
-	// wish is what a new twin asks for. May be nil.
-	wish *wish[T]
-	// hints take a field out of a twin, by its path. The twin means the same without, and goes without where the peer's API server is too old to
-	// know the value.
-	hints map[string]func(twin T)
-	// secrets are the names of the Secrets that go with an object that follows by itself. May be nil.
-	secrets func(T) []string
-	// trim drops from a copy what nobody reads. managedFields of our own must stay.
-	trim func(T)
-	// summarize copies into the stub of an object of home what other code reads of it. May be nil.
-	summarize func(stub, full T)
-	// spare: pods can do without the kind where the peer does not let us see it, as one whose installation is older than the kind
-	// does.
-	spare bool
-	// own are rules of this kind in the place of the loop's. May be nil.
-	own *ownRules[T]
-}
-
-// wish is what a new twin asks for and the peer's API server may refuse.
-type wish[T informer.Object] struct {
-	// ask adds it to the twin, and says whether there is anything.
-	ask func(twin, local T) bool
-	// granted says whether an error is about something else, and otherwise what the user has to know.
-	granted func(local T, err error) (granted bool, reason, words string)
-	// instead is done where that is nothing, also for others around what was asked for.
-	instead func(twin, local T)
-	around  func(local T) string
-}
-
-// ownRules are those of a kind whose objects do not go because nobody uses them: they hold data.
-type ownRules[T informer.Object] struct {
-	// indexers of the copy at home.
+	// copyAll copies every object of an offloaded namespace, and not only those that pods on the virtual node
+	// reference.
+	copyAll bool
+	// onlyIfReferenced selects objects that are copied only if a pod references them, even if a policy copies all of
+	// the kind. Optional.
+	onlyIfReferenced func(T) bool
+	// listWatch lists and watches a namespace, or all namespaces for "".
+	listWatch func(client kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher
+	// tweakLocalList narrows the watch at home. Optional.
+	tweakLocalList func(*metav1.ListOptions)
+	// copyLabels are labels that all copies have in addition to the origin label. They exclude objects to which a
+	// controller of the peer has propagated the origin label. Optional.
+	copyLabels labels.Set
+	client     func(client kubernetes.Interface, namespace string) objectClient[T]
+	// fixedName forbids the fallback name, because pods find the object by its name.
+	fixedName bool
+	// indexers are added to the cache at home. Optional.
 	indexers cache.Indexers
-	// twinIndexers are those of the caches of tenant namespaces.
-	twinIndexers cache.Indexers
-	// trim drops from an object of home what is not read. These kinds have no stubs.
-	trim func(T)
-	// changed is told of each change at home, and told of each at the peer.
-	changed func(before, now T)
-	told    func(s *space, before, now T)
-	// follows says whether an object of home belongs to the peer of a pair.
-	follows func(p *Pair, local T) bool
-	// wanted is what the peer should have; leave: nothing is to be done. An error is shown to the user as a refusal.
-	wanted func(s *space, local, have T) (want T, leave bool, err error)
+	// onChange is called for each change at home, after the object was enqueued. It must not block. Optional.
+	onChange func(before, now T)
+	// isReady reports whether the other inputs of translate have synced. Optional.
+	isReady func(local T) bool
+	// translate returns the desired copy, or nil for none.
+	translate func(local T, env translate.Env) T
+	// equal reports whether have needs no update. needsRecreate reports whether the update would change an immutable
+	// field.
+	equal, needsRecreate func(want, have T) bool
+	// keepAssigned copies into want the values that the peer's API server has assigned to have. Optional.
+	keepAssigned func(want, have T)
+	// carryOver copies into want what was decided when have was created. Optional.
+	carryOver func(want, have, local T)
+	// preference is a value that a new copy requests. Optional.
+	preference *preference[T]
+	// optionalFields maps a field path to a function that clears the field. The field is cleared if the peer's API
+	// server is too old to support its value, so it must not change the meaning of the object.
+	optionalFields map[string]func(twin T)
+	// secretNames returns the Secrets that are copied along with an object of a copyAll kind. Optional.
+	secretNames func(T) []string
+	// trimCopy drops unused fields from a cached copy. It must keep Spillway's own managedFields.
+	trimCopy func(T)
+	// summarize copies into a stub the fields that other code reads. Optional.
+	summarize func(stub, full T)
+	// optional lets pods start even if the peer's RBAC forbids watching the kind, as that of an older provider may.
+	optional bool
+	// overrides replace the default rules. Optional.
+	overrides *overrides[T]
 }
 
-// objectClient is the part of a typed client that keeps a reflected object equal.
+// preference is a value that a new copy requests and that the peer's API server may reject.
+type preference[T informer.Object] struct {
+	// apply adds the value to the copy, and reports whether there is one.
+	apply func(twin, local T) bool
+	// checkError reports whether an error is unrelated to the value. Otherwise it may return an Event for the user.
+	checkError func(local T, err error) (unrelated bool, reason, message string)
+	// fallback adapts the copy after a rejection without an Event. All objects with the same scope then skip the
+	// request for a while.
+	fallback func(twin, local T)
+	scope    func(local T) string
+}
+
+// overrides are for kinds whose copies do not depend on references from pods. These kinds have no stubs.
+type overrides[T informer.Object] struct {
+	// indexers are added to the cache at home.
+	indexers cache.Indexers
+	// copyIndexers are added to the caches of tenant namespaces.
+	copyIndexers cache.Indexers
+	// trimLocal drops unused fields from a cached local object.
+	trimLocal func(T)
+	// onLocalChange is called for each change at home, and onCopyChange for each change at the peer.
+	onLocalChange func(before, now T)
+	onCopyChange  func(s *remoteNamespace, before, now T)
+	// isRelevant reports whether a pair has to reconcile a local object.
+	isRelevant func(p *Pair, local T) bool
+	// desired returns the desired copy. With skip, nothing is written. An error is reported to the user as a rejection.
+	desired func(s *remoteNamespace, local, have T) (want T, leave bool, err error)
+}
+
+// objectClient is the subset of a typed client that is needed to write copies.
 type objectClient[T any] interface {
 	Get(context.Context, string, metav1.GetOptions) (T, error)
 	Create(context.Context, T, metav1.CreateOptions) (T, error)
@@ -138,121 +142,121 @@ type objectClient[T any] interface {
 	Delete(context.Context, string, metav1.DeleteOptions) error
 }
 
-// typedLoop is the objectLoop of every kind.
-type typedLoop[T informer.Object] struct {
-	objectKind[T]
-	home *Home
-	here *informer.Cache[T]
+// typedCopier implements core.Copier for one kind.
+type typedCopier[T informer.Object] struct {
+	kindConfig[T]
+	home  *Home
+	local *informer.Cache[T]
 }
 
-func newObjectLoop[T informer.Object](h *Home, of objectKind[T]) *typedLoop[T] {
-	l := &typedLoop[T]{objectKind: of, home: h}
+func newCopier[T informer.Object](h *Home, cfg kindConfig[T]) *typedCopier[T] {
+	l := &typedCopier[T]{kindConfig: cfg, home: h}
 	indexers := cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc}
-	maps.Copy(indexers, of.index)
-	if of.own != nil {
-		maps.Copy(indexers, of.own.indexers)
+	maps.Copy(indexers, cfg.indexers)
+	if cfg.overrides != nil {
+		maps.Copy(indexers, cfg.overrides.indexers)
 	}
-	if of.secrets != nil {
-		indexers[indexSecrets] = l.indexSecrets
+	if cfg.secretNames != nil {
+		indexers[indexSecrets] = l.secretIndex
 	}
-	l.here = informer.New(informer.Options[T]{
-		Name: string(of.kind) + "s", ListWatch: of.watch(h.cfg.Client, "", of.atHome), Changed: l.changed,
+	l.local = informer.New(informer.Options[T]{
+		Name: string(cfg.kind) + "s", ListWatch: cfg.listWatch(h.cfg.Client, "", cfg.tweakLocalList), Changed: l.onLocalChange,
 		Indexers: indexers, Trim: l.trimLocal, PageSize: informer.UserPageSize,
 	})
 	return l
 }
 
-func (l *typedLoop[T]) run(ctx context.Context) { l.here.Run(ctx) }
+func (l *typedCopier[T]) Run(ctx context.Context) { l.local.Run(ctx) }
 
-func (l *typedLoop[T]) synced() bool { return l.here.HasSynced() }
+func (l *typedCopier[T]) HasSynced() bool { return l.local.HasSynced() }
 
-func (l *typedLoop[T]) syncedChannel() <-chan struct{} { return l.here.Synced() }
+func (l *typedCopier[T]) syncedChannel() <-chan struct{} { return l.local.Synced() }
 
-func (l *typedLoop[T]) disabled(namespace, name string) bool {
-	o, ok := l.here.Get(namespace, name)
-	return ok && l.staysHome(o)
+func (l *typedCopier[T]) IsDisabled(namespace, name string) bool {
+	o, ok := l.local.Get(namespace, name)
+	return ok && l.hasDisabledLabel(o)
 }
 
-// staysHome reports whether an object is a ConfigMap or Secret that is labelled so.
-func (l *typedLoop[T]) staysHome(o T) bool {
+// hasDisabledLabel reports whether an object is a ConfigMap or Secret that is labeled to stay at home.
+func (l *typedCopier[T]) hasDisabledLabel(o T) bool {
 	return (l.kind == kindConfigMap || l.kind == kindSecret) && residency.Disabled(o)
 }
 
-func (l *typedLoop[T]) missing(s *space, name string) bool {
-	local, ok := l.here.Get(s.local, name)
+func (l *typedCopier[T]) IsMissing(s *remoteNamespace, name string) bool {
+	local, ok := l.local.Get(s.local, name)
 	if !ok {
 		return false
 	}
-	return !s.copies[l.kind].has(name) || isStub(local)
+	return !s.copies[l.kind].Has(name) || isStub(local)
 }
 
-// changed tells every pair that an object follows to.
-func (l *typedLoop[T]) changed(before, now T) {
+// onLocalChange enqueues an object for every pair that it is relevant to.
+func (l *typedCopier[T]) onLocalChange(before, now T) {
 	var none T
 	o := cmp.Or(now, before)
 	if now == none {
 		l.home.budget.release(l.localKey(o))
 	}
-	relabelled := (before != none && l.staysHome(before)) != (now != none && l.staysHome(now))
+	relabeled := (before != none && l.hasDisabledLabel(before)) != (now != none && l.hasDisabledLabel(now))
 	loaded := before != none && isStub(before) && (now == none || !isStub(now))
 	secrets := l.secretsOf(before, now)
-	l.home.eachPair(func(p *Pair) {
-		if relabelled || loaded {
-			p.enqueueUsers(key{p.cfg.Node, l.kind, o.GetNamespace(), o.GetName()}, relabelled)
+	l.home.forEachPair(func(p *Pair) {
+		if relabeled || loaded {
+			p.enqueueReferencingPods(key{p.cfg.Node, l.kind, o.GetNamespace(), o.GetName()}, relabeled)
 		}
-		if !l.follows(p, o) {
+		if !l.isRelevant(p, o) {
 			return
 		}
 		k := key{p.cfg.Node, l.kind, o.GetNamespace(), o.GetName()}
-		p.changes.noted(k, atHome)
+		p.changes.recordChange(k, sideHome)
 		l.home.queue.Add(k)
 		for _, name := range secrets {
 			l.home.queue.Add(key{p.cfg.Node, kindSecret, o.GetNamespace(), name})
 		}
 	})
-	if l.noted != nil {
-		l.noted(before, now)
+	if l.onChange != nil {
+		l.onChange(before, now)
 	}
-	if l.own != nil {
-		l.own.changed(before, now)
+	if l.overrides != nil {
+		l.overrides.onLocalChange(before, now)
 	}
 }
 
-// follows reports whether a pair has to reconcile an object: its peer has a copy, or is to get one.
-func (l *typedLoop[T]) follows(p *Pair, o T) bool {
-	if l.own != nil {
-		return l.own.follows(p, o)
+// isRelevant reports whether a pair has to reconcile an object: its peer has a copy, or is to get one.
+func (l *typedCopier[T]) isRelevant(p *Pair, o T) bool {
+	if l.overrides != nil {
+		return l.overrides.isRelevant(p, o)
 	}
-	s := p.space(o.GetNamespace())
-	return s != nil && (s.copies[l.kind].has(o.GetName()) || l.decide(p, o) == residency.Sync)
+	s := p.namespace(o.GetNamespace())
+	return s != nil && (s.copies[l.kind].Has(o.GetName()) || l.decide(p, o) == residency.Sync)
 }
 
-// decide says what to do about an object at the peer of a pair.
-func (l *typedLoop[T]) decide(p *Pair, o T) residency.Action {
-	s := p.space(o.GetNamespace())
+// decide returns what to do about an object at the peer of a pair.
+func (l *typedCopier[T]) decide(p *Pair, o T) residency.Action {
+	s := p.namespace(o.GetNamespace())
 	return p.decide(o.GetNamespace(), o.GetName(), residency.Object{
-		Kind: residency.Kind(l.kind), Present: s != nil && s.copies[l.kind].has(o.GetName()),
-		Disabled: l.staysHome(o), OnlyIfWanted: l.onlyUsed != nil && l.onlyUsed(o),
+		Kind: residency.Kind(l.kind), Present: s != nil && s.copies[l.kind].Has(o.GetName()),
+		Disabled: l.hasDisabledLabel(o), OnlyIfWanted: l.onlyIfReferenced != nil && l.onlyIfReferenced(o),
 	})
 }
 
-func (l *typedLoop[T]) names(p *Pair, namespace string) []string {
-	if !l.byItself && l.own == nil && !p.grant(namespace).All[string(l.kind)] {
+func (l *typedCopier[T]) names(p *Pair, namespace string) []string {
+	if !l.copyAll && l.overrides == nil && !p.grant(namespace).All[string(l.kind)] {
 		return nil
 	}
 	var names []string
-	for _, o := range l.here.Index(cache.NamespaceIndex, namespace) {
+	for _, o := range l.local.Index(cache.NamespaceIndex, namespace) {
 		names = append(names, o.GetName())
 	}
 	return names
 }
 
-// indexSecrets is the index of the objects at home by namespace/name of the Secrets that they name.
+// indexSecrets indexes local objects by namespace/name of the Secrets that they reference.
 const indexSecrets = "secrets"
 
-func (l *typedLoop[T]) indexSecrets(obj any) ([]string, error) {
+func (l *typedCopier[T]) secretIndex(obj any) ([]string, error) {
 	o := obj.(T)
-	names := l.secrets(o)
+	names := l.secretNames(o)
 	keys := make([]string, len(names))
 	for i, name := range names {
 		keys[i] = o.GetNamespace() + "/" + name
@@ -260,42 +264,42 @@ func (l *typedLoop[T]) indexSecrets(obj any) ([]string, error) {
 	return keys, nil
 }
 
-// secretsOf are the Secrets that any of the objects names, those that are absent left out.
-func (l *typedLoop[T]) secretsOf(objects ...T) []string {
+// secretsOf returns the Secrets that the objects reference. Nil objects are ignored.
+func (l *typedCopier[T]) secretsOf(objects ...T) []string {
 	var none T
 	var names []string
 	for _, o := range objects {
-		if o != none && l.secrets != nil {
-			names = append(names, l.secrets(o)...)
+		if o != none && l.secretNames != nil {
+			names = append(names, l.secretNames(o)...)
 		}
 	}
 	return names
 }
 
-func (l *typedLoop[T]) named(namespace string) []string {
-	if l.secrets == nil {
+func (l *typedCopier[T]) named(namespace string) []string {
+	if l.secretNames == nil {
 		return nil
 	}
-	return l.secretsOf(l.here.Index(cache.NamespaceIndex, namespace)...)
+	return l.secretsOf(l.local.Index(cache.NamespaceIndex, namespace)...)
 }
 
-func (l *typedLoop[T]) naming(namespace, secret string) bool {
-	return l.secrets != nil && len(l.here.Index(indexSecrets, namespace+"/"+secret)) > 0
+func (l *typedCopier[T]) ReferencesSecret(namespace, secret string) bool {
+	return l.secretNames != nil && len(l.local.Index(indexSecrets, namespace+"/"+secret)) > 0
 }
 
-// typedCopies are the objectCopies of every kind.
+// typedCopies implements core.CopyCache for one kind.
 type typedCopies[T informer.Object] struct {
 	*informer.Cache[T]
 	namespace string
 }
 
-func (c *typedCopies[T]) has(name string) bool {
-	_, ok := c.of(name)
+func (c *typedCopies[T]) Has(name string) bool {
+	_, ok := c.copyOf(name)
 	return ok
 }
 
-// of finds the twin of a local object, whatever it is called at the peer.
-func (c *typedCopies[T]) of(name string) (twin T, there bool) {
+// copyOf returns the copy of a local object, under its own name or the fallback name.
+func (c *typedCopies[T]) copyOf(name string) (twin T, found bool) {
 	if o, ok := c.Get(c.namespace, name); ok && translate.OriginName(o) == name {
 		return o, true
 	}
@@ -305,14 +309,14 @@ func (c *typedCopies[T]) of(name string) (twin T, there bool) {
 	return twin, false
 }
 
-func (c *typedCopies[T]) called(name string) string {
-	if twin, ok := c.of(name); ok {
+func (c *typedCopies[T]) RemoteName(name string) string {
+	if twin, ok := c.copyOf(name); ok {
 		return twin.GetName()
 	}
 	return name
 }
 
-func (c *typedCopies[T]) names() []string {
+func (c *typedCopies[T]) LocalNames() []string {
 	var names []string
 	for _, o := range c.List() {
 		names = append(names, translate.OriginName(o))
@@ -320,85 +324,85 @@ func (c *typedCopies[T]) names() []string {
 	return names
 }
 
-func (l *typedLoop[T]) open(s *space) objectCopies {
-	lw := l.watch(s.pair.cfg.Remote, s.remote, s.ours(l.mark))
-	if l.spare {
+func (l *typedCopier[T]) NewCopyCache(s *remoteNamespace) copyCache {
+	lw := l.listWatch(s.pair.cfg.Remote, s.remote, s.originSelector(l.copyLabels))
+	if l.optional {
 		lw = informer.IfAllowed(lw)
 	}
 	var indexers cache.Indexers
-	if l.own != nil {
-		indexers = maps.Clone(l.own.twinIndexers)
+	if l.overrides != nil {
+		indexers = maps.Clone(l.overrides.copyIndexers)
 	}
-	return &typedCopies[T]{namespace: s.remote, Cache: watchedCopies(s, l.kind, informer.Options[T]{
-		Name: string(l.kind) + "s in " + s.remote, Trim: l.trim,
+	return &typedCopies[T]{namespace: s.remote, Cache: newRemoteCache(s, l.kind, informer.Options[T]{
+		Name: string(l.kind) + "s in " + s.remote, Trim: l.trimCopy,
 		ListWatch: lw, Indexers: indexers,
 		Changed: func(before, now T) {
-			s.objectChanged(l.kind, cmp.Or(now, before))
-			if l.own != nil {
-				l.own.told(s, before, now)
+			s.onCopyChange(l.kind, cmp.Or(now, before))
+			if l.overrides != nil {
+				l.overrides.onCopyChange(s, before, now)
 			}
 		},
 	})}
 }
 
-func (l *typedLoop[T]) sync(ctx context.Context, s *space, k key) (time.Duration, error) {
-	o := objectPair[T]{objectKind: l.objectKind}
-	local, ok := l.here.Get(k.namespace, k.name)
-	have, copied := s.copies[l.kind].(*typedCopies[T]).of(k.name)
+func (l *typedCopier[T]) Reconcile(ctx context.Context, s *remoteNamespace, k key) (time.Duration, error) {
+	o := syncInput[T]{kindConfig: l.kindConfig}
+	local, ok := l.local.Get(k.namespace, k.name)
+	have, copied := s.copies[l.kind].(*typedCopies[T]).copyOf(k.name)
 	o.have = have
-	if l.own != nil {
+	if l.overrides != nil {
 		o.local = local
-		o.want, o.leave, o.err = l.own.wanted(s, local, o.have)
-		return doObject(ctx, s, k, o)
+		o.want, o.skip, o.err = l.overrides.desired(s, local, o.have)
+		return syncObject(ctx, s, k, o)
 	}
 	action := residency.Remove
 	if ok {
 		action = l.decide(s.pair, local)
 	}
 	if action != residency.Sync {
-		if o.leave = action == residency.Retain; !o.leave {
+		if o.skip = action == residency.Retain; !o.skip {
 			l.home.budget.release(k)
 		}
-		if ok && (o.leave || !copied) {
+		if ok && (o.skip || !copied) {
 			l.unload(local)
 		}
-		return doObject(ctx, s, k, o)
+		return syncObject(ctx, s, k, o)
 	}
 	if !l.reserve(k, local) {
-		if why := s.tooLarge(k); s.pair.hinder(k, why) {
-			l.home.cfg.Events.Event(local, corev1.EventTypeWarning, why.reason, why.words)
+		if syncErr := s.budgetError(k); s.pair.setSyncError(k, syncErr) {
+			l.home.cfg.Events.Event(local, corev1.EventTypeWarning, syncErr.reason, syncErr.message)
 		}
-		return retryRefused, nil
+		return rejectedRetryInterval, nil
 	}
 	if isStub(local) {
-		return reloadAfter, l.load(ctx, local)
+		return reloadInterval, l.load(ctx, local)
 	}
-	if l.ready != nil && !l.ready(local) {
+	if l.isReady != nil && !l.isReady(local) {
 		return time.Second / 10, nil
 	}
-	o.local, o.want = local, l.twin(local, s.env())
-	return doObject(ctx, s, k, o)
+	o.local, o.want = local, l.translate(local, s.env())
+	return syncObject(ctx, s, k, o)
 }
 
-// missingReference names an object the pod refers to that exists at home and has not reached the peer; empty when
-// there is none. One that is missing at home too does not count: the twin's kubelet then shows the usual reason.
-func (p *Pair) missingReference(s *space, local *corev1.Pod) (missing string) {
-	eachReference(local, func(k kind, name string) {
-		if p.home.loops[k].missing(s, name) {
+// missingReference names an object that the pod references, that exists at home, and that has not reached the peer, or
+// returns "". An object that is missing at home too does not count: the twin's kubelet then reports the usual error.
+func (p *Pair) missingReference(s *remoteNamespace, local *corev1.Pod) (missing string) {
+	forEachReference(local, func(k kind, name string) {
+		if p.home.copiers[k].IsMissing(s, name) {
 			missing = fmt.Sprintf("%s %s", k, name)
 		}
 	})
 	return missing
 }
 
-// hasKey is translate.Env.HasKey for the pods of a local namespace.
+// hasKey implements translate.Env.HasKey for the pods of a local namespace.
 func (h *Home) hasKey(namespace string) func(secret bool, name, key string) bool {
 	return func(secret bool, name, key string) bool {
 		if secret {
-			o, ok := h.loops[kindSecret].(*typedLoop[*corev1.Secret]).here.Get(namespace, name)
+			o, ok := h.copiers[kindSecret].(*typedCopier[*corev1.Secret]).local.Get(namespace, name)
 			return ok && o.Data[key] != nil
 		}
-		o, ok := h.loops[kindConfigMap].(*typedLoop[*corev1.ConfigMap]).here.Get(namespace, name)
+		o, ok := h.copiers[kindConfigMap].(*typedCopier[*corev1.ConfigMap]).local.Get(namespace, name)
 		if !ok {
 			return false
 		}
@@ -407,8 +411,8 @@ func (h *Home) hasKey(namespace string) func(secret bool, name, key string) bool
 	}
 }
 
-// eachReference calls do for everything that a pod refers to.
-func eachReference(pod *corev1.Pod, do func(k kind, name string)) {
+// forEachReference calls do for each ConfigMap, Secret and PVC that a pod references.
+func forEachReference(pod *corev1.Pod, do func(k kind, name string)) {
 	configMaps, secrets := translate.References(&pod.Spec)
 	for _, name := range configMaps {
 		do(kindConfigMap, name)
@@ -417,6 +421,6 @@ func eachReference(pod *corev1.Pod, do func(k kind, name string)) {
 		do(kindSecret, name)
 	}
 	for _, name := range translate.Claims(&pod.Spec) {
-		do(kindClaim, name)
+		do(kindPVC, name)
 	}
 }

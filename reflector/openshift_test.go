@@ -29,9 +29,9 @@ func admittedByOpenShift(pod *corev1.Pod) {
 }
 
 // openShiftHome annotates home's namespace, and makes the peer reject pods that set one of the given fields, as an SCC does.
-func openShiftHome(rejected ...string) func(*loop) {
-	return func(l *loop) {
-		l.put(l.home, "namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
+func openShiftHome(rejected ...string) func(*testEnv) {
+	return func(l *testEnv) {
+		l.update(l.home, "namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 			Name: "shop", Labels: map[string]string{"leave": "yes"},
 			Annotations: map[string]string{"openshift.io/sa.scc.uid-range": "1000680000/10000", "openshift.io/sa.scc.mcs": homeLevel},
 		}})
@@ -64,14 +64,14 @@ func TestOpenShift_SecurityContextOfTwin(t *testing.T) {
 		"SCC restricted-v2": {rejected: []string{"seLinuxOptions", "runAsUser", "fsGroup"}, creates: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runLoop(t, objects(localPod(admittedByOpenShift)), nil, openShiftHome(tc.rejected...), func(l *loop) {
-				l.pass(time.Hour)
-				l.wrote("the twin is created", nil, slices.Repeat([]string{"create pods shop-1f2e/web"}, tc.creates))
+			runPair(t, objs(localPod(admittedByOpenShift)), nil, openShiftHome(tc.rejected...), func(l *testEnv) {
+				l.advance(time.Hour)
+				l.expectWrites("the twin is created", nil, slices.Repeat([]string{"create pods shop-1f2e/web"}, tc.creates))
 				local := l.localPod()
 				local.Spec.EphemeralContainers = []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{
 					Name: "debug", Image: "debug", SecurityContext: local.Spec.Containers[0].SecurityContext,
 				}}}
-				l.put(l.home, "pods", local)
+				l.update(l.home, "pods", local)
 				l.settle()
 
 				spec := l.twin().Spec
@@ -95,7 +95,7 @@ func TestOpenShift_SecurityContextOfTwin(t *testing.T) {
 func TestOpenShift_ExplicitUserIsNotReplaced(t *testing.T) {
 	local := localPod(admittedByOpenShift)
 	local.Spec.Containers[0].SecurityContext.RunAsUser = new(int64(70))
-	runLoop(t, objects(local), nil, openShiftHome("runAsUser"), func(l *loop) {
+	runPair(t, objs(local), nil, openShiftHome("runAsUser"), func(l *testEnv) {
 		if c := l.localPod().Status.Conditions; len(c) != 1 || c[0].Reason != reasonRefused || !strings.Contains(c[0].Message, "security context constraint") {
 			l.Errorf("conditions: %v, want the provider's rejection", c)
 		}
@@ -117,9 +117,9 @@ func TestOpenShift_RunningTwinIsNotWritten(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			twin := twinOf(localPod(admittedByOpenShift), running, change)
-			runLoop(t, objects(localPod(admittedByOpenShift, running)), objects(twin), openShiftHome(), func(l *loop) {
-				l.pass(time.Hour)
-				l.wrote("after a restart", nil, nil)
+			runPair(t, objs(localPod(admittedByOpenShift, running)), objs(twin), openShiftHome(), func(l *testEnv) {
+				l.advance(time.Hour)
+				l.expectWrites("after a restart", nil, nil)
 			})
 		})
 	}

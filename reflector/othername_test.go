@@ -22,18 +22,18 @@ func configMap(namespace, name, data string) *corev1.ConfigMap {
 	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: "cm-1"}, Data: map[string]string{"data": data}}
 }
 
-func reading(name string) func(*corev1.Pod) {
+func withConfigMap(name string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
 			ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: name}}}})
 	}
 }
 
-// TestLoop_TakenName: where the provider has an object of the same name in each namespace, the copy has another, and the twin refers to it. That
-// of the provider is left alone.
-func TestLoop_TakenName(t *testing.T) {
+// If the provider has its own object of the same name, the copy gets the fallback name and the twin references that.
+// The provider's object is not modified.
+func TestPair_FallbackName(t *testing.T) {
 	atPeer := configMap("shop-1f2e", "mesh", "the provider's")
-	runLoop(t, objects(localPod(reading("mesh")), configMap("shop", "mesh", "home's")), objects(atPeer), nil, func(l *loop) {
+	runPair(t, objs(localPod(withConfigMap("mesh")), configMap("shop", "mesh", "home's")), objs(atPeer), nil, func(l *testEnv) {
 		maps := l.peer.CoreV1().ConfigMaps("shop-1f2e")
 		copied, err := maps.Get(t.Context(), translate.OtherName("mesh"), metav1.GetOptions{})
 		if err != nil || copied.Data["data"] != "home's" {
@@ -46,26 +46,26 @@ func TestLoop_TakenName(t *testing.T) {
 			t.Errorf("the twin reads %s", got)
 		}
 		l.writes(l.peer)
-		changed := configMap("shop", "mesh", "home's next")
-		if _, err := l.home.CoreV1().ConfigMaps("shop").Update(t.Context(), changed, metav1.UpdateOptions{}); err != nil {
+		updated := configMap("shop", "mesh", "home's next")
+		if _, err := l.home.CoreV1().ConfigMaps("shop").Update(t.Context(), updated, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		l.settle()
 		if copied, err = maps.Get(t.Context(), copied.Name, metav1.GetOptions{}); err != nil || copied.Data["data"] != "home's next" {
-			t.Errorf("a change does not follow: %v %v", copied, err)
+			t.Errorf("a change is not copied: %v %v", copied, err)
 		}
 		l.remove(l.home, "pods", "shop", "web")
 		l.remove(l.home, "configmaps", "shop", "mesh")
-		l.pass(time.Minute)
+		l.advance(time.Minute)
 		if list, err := maps.List(t.Context(), metav1.ListOptions{}); err != nil || len(list.Items) != 1 || list.Items[0].Name != "mesh" {
 			t.Errorf("afterwards there are %v %v", list, err)
 		}
 	})
 }
 
-// TestLoop_Decided: what the provider's admission makes of an object stays, and is not written again and again.
-func TestLoop_Decided(t *testing.T) {
-	admission := func(l *loop) {
+// Changes by the provider's admission are kept, and cause no repeated writes.
+func TestPair_AdmissionChangesAreKept(t *testing.T) {
+	admission := func(l *testEnv) {
 		for _, verb := range []string{"create", "update"} {
 			l.peer.PrependReactor(verb, "configmaps", func(a clienttesting.Action) (bool, runtime.Object, error) {
 				a.(clienttesting.CreateAction).GetObject().(*corev1.ConfigMap).Data["proxy"] = "proxy.cloud" // an UpdateAction has the same
@@ -75,93 +75,93 @@ func TestLoop_Decided(t *testing.T) {
 	}
 	local := configMap("shop", "settings", "blue")
 	local.Data["proxy"] = "proxy.home"
-	runLoop(t, objects(localPod(reading("settings")), local), nil, admission, func(l *loop) {
-		l.pass(time.Minute)
-		l.wrote("home's value is written once", nil, []string{"create configmaps shop-1f2e/settings", "create pods shop-1f2e/web"})
+	runPair(t, objs(localPod(withConfigMap("settings")), local), nil, admission, func(l *testEnv) {
+		l.advance(time.Minute)
+		l.expectWrites("home's value is written once", nil, []string{"create configmaps shop-1f2e/settings", "create pods shop-1f2e/web"})
 		next := configMap("shop", "settings", "red")
 		next.Data["proxy"] = "proxy.home"
 		if _, err := l.home.CoreV1().ConfigMaps("shop").Update(t.Context(), next, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		l.writes(l.home)
-		l.pass(time.Minute)
-		l.wrote("a change at home follows", nil, []string{"update configmaps shop-1f2e/settings"})
+		l.advance(time.Minute)
+		l.expectWrites("a change at home is copied", nil, []string{"update configmaps shop-1f2e/settings"})
 	})
 }
 
-// TestLoop_ObjectThatDoesNotFollow: a pod says why what it needs does not reach the peer, also when that is neither a refusal nor an outage.
-func TestLoop_ObjectThatDoesNotFollow(t *testing.T) {
-	var back atomic.Bool
-	webhook := func(l *loop) {
+// A pod reports why a referenced object is not copied, even if the cause is neither a rejection nor an outage.
+func TestPair_PodReportsCopyFailure(t *testing.T) {
+	var recovered atomic.Bool
+	webhook := func(l *testEnv) {
 		l.peer.PrependReactor("create", "configmaps", func(clienttesting.Action) (bool, runtime.Object, error) {
-			if back.Load() {
+			if recovered.Load() {
 				return false, nil, nil
 			}
 			return true, nil, apierrors.NewInternalError(errors.New(`failed calling webhook "policy.example": no endpoints`))
 		})
 	}
-	runLoop(t, objects(localPod(reading("settings")), configMap("shop", "settings", "blue")), nil, webhook, func(l *loop) {
-		l.pass(15 * time.Second)
+	runPair(t, objs(localPod(withConfigMap("settings")), configMap("shop", "settings", "blue")), nil, webhook, func(l *testEnv) {
+		l.advance(15 * time.Second)
 		c := translate.Condition(l.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
 		if c == nil || c.Reason != reasonDelayed || !strings.Contains(c.Message, "policy.example") {
 			t.Fatalf("the pod says %v", c)
 		}
-		back.Store(true)
-		l.pass(time.Minute)
+		recovered.Store(true)
+		l.advance(time.Minute)
 		if l.twin() == nil {
 			t.Error("it does not start when the webhook is back")
 		}
 	})
 }
 
-// TestLoop_RefusedForGood: a pod that the provider's rules forbid goes back to the scheduler, and others like it are kept off. One that may run
-// nowhere else stays and says why.
-func TestLoop_RefusedForGood(t *testing.T) {
+// A pod that the provider's admission forbids is evicted, and its template is kept off the node. A pod that can run
+// nowhere else stays and reports the reason.
+func TestPair_PermanentRejection(t *testing.T) {
 	template := func(pod *corev1.Pod) { pod.Labels = map[string]string{"pod-template-hash": "abc"} }
 	pinned := func(pod *corev1.Pod) { pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: "west"} }
 	job := func(pod *corev1.Pod) { pod.OwnerReferences[0].Kind = "Job" }
 	for name, row := range map[string]struct {
-		pod   *corev1.Pod
-		says  string
-		keep  bool // others off
-		leave bool
+		pod          *corev1.Pod
+		message      string
+		wantRejected bool
+		wantEvicted        bool
 	}{
-		"by pod security":          {localPod(controlled, template), `violates PodSecurity "baseline:latest": host namespaces`, true, true},
-		"and a Job has made it":    {localPod(controlled, template, job), `violates PodSecurity "baseline:latest": host namespaces`, true, false},
-		"by a quota":               {localPod(controlled, template), "exceeded quota: spillway", false, false},
-		"and is for this peer":     {localPod(controlled, template, pinned), `violates PodSecurity "baseline:latest": host namespaces`, false, false},
-		"and nobody makes another": {localPod(template), `violates PodSecurity "baseline:latest": host namespaces`, false, false},
+		"by pod security":          {localPod(ownedByReplicaSet, template), `violates PodSecurity "baseline:latest": host namespaces`, true, true},
+		"and a Job controls it":    {localPod(ownedByReplicaSet, template, job), `violates PodSecurity "baseline:latest": host namespaces`, true, false},
+		"by a quota":               {localPod(ownedByReplicaSet, template), "exceeded quota: spillway", false, false},
+		"and is for this peer":     {localPod(ownedByReplicaSet, template, pinned), `violates PodSecurity "baseline:latest": host namespaces`, false, false},
+		"and it has no controller": {localPod(template), `violates PodSecurity "baseline:latest": host namespaces`, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			evicted := false
-			refuses := func(l *loop) {
+			refuses := func(l *testEnv) {
 				l.peer.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
-					return true, nil, apierrors.NewForbidden(schema.GroupResource{Resource: "pods"}, "web", errors.New(row.says))
+					return true, nil, apierrors.NewForbidden(schema.GroupResource{Resource: "pods"}, "web", errors.New(row.message))
 				})
 				l.home.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 					evicted = evicted || a.GetSubresource() == "eviction"
 					return a.GetSubresource() == "eviction", nil, nil
 				})
 			}
-			runLoop(t, objects(row.pod), nil, refuses, func(l *loop) {
-				if c := translate.Condition(l.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil || !strings.Contains(c.Message, row.says) {
+			runPair(t, objs(row.pod), nil, refuses, func(l *testEnv) {
+				if c := translate.Condition(l.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil || !strings.Contains(c.Message, row.message) {
 					t.Errorf("the pod says %v", c)
 				}
-				if kept, _ := l.pair.home.Unwelcome("far"); len(kept) > 0 {
-					t.Errorf("kept off after one refusal, which may pass: %v", kept)
+				if rejected, _ := l.pair.home.Unwelcome("far"); len(rejected) > 0 {
+					t.Errorf("template rejected after one refusal, which may be transient: %v", rejected)
 				}
-				l.pass(retryRefused)
-				kept, _ := l.pair.home.Unwelcome("far")
-				if row.keep != (len(kept) == 1 && kept[0] == Template{"shop", "pod-template-hash", "abc"}) {
-					t.Errorf("kept off: %v", kept)
+				l.advance(rejectedRetryInterval)
+				rejected, _ := l.pair.home.Unwelcome("far")
+				if row.wantRejected != (len(rejected) == 1 && rejected[0] == Template{"shop", "pod-template-hash", "abc"}) {
+					t.Errorf("rejected templates: %v", rejected)
 				}
-				l.pass(2 * placeless)
-				if evicted != row.leave {
+				l.advance(2 * rescheduleTimeout)
+				if evicted != row.wantEvicted {
 					t.Errorf("evicted: %v", evicted)
 				}
-				l.pass(unwelcomeFor)
-				if kept, _ := l.pair.home.Unwelcome("far"); !row.keep && len(kept) > 0 {
-					t.Errorf("still kept off: %v", kept)
+				l.advance(rejectionTTL)
+				if rejected, _ := l.pair.home.Unwelcome("far"); !row.wantRejected && len(rejected) > 0 {
+					t.Errorf("still rejected: %v", rejected)
 				}
 			})
 		})

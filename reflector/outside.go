@@ -11,12 +11,13 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// indexOutside files EndpointSlices under "" if they have custom endpoints that may be outside of the cluster.
-const indexOutside = "outside"
+// indexExternalEndpoints indexes, under "", the EndpointSlices with custom endpoints that may be outside of the
+// cluster.
+const indexExternalEndpoints = "outside"
 
-func leadsOutside(obj any) ([]string, error) {
+func externalEndpointIndex(obj any) ([]string, error) {
 	slice := obj.(*discoveryv1.EndpointSlice)
-	if len(machinesOf(slice)) > 0 || len(customEndpointsOn(slice, func(string) bool { return true })) > 0 {
+	if len(externalAddresses(slice)) > 0 || len(customEndpointsOn(slice, func(string) bool { return true })) > 0 {
 		return []string{""}, nil
 	}
 	return nil, nil
@@ -41,8 +42,9 @@ func customEndpointsOn(slice *discoveryv1.EndpointSlice, matches func(node strin
 	return out
 }
 
-// machinesOf are the private addresses of endpoints without a node: others are the same from everywhere, and pods of other clusters are no machines.
-func machinesOf(slice *discoveryv1.EndpointSlice) []netip.Addr {
+// externalAddresses returns the private addresses of endpoints without a node. Public addresses are reachable from
+// everywhere, and pods of other clusters are not external.
+func externalAddresses(slice *discoveryv1.EndpointSlice) []netip.Addr {
 	if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[v1alpha1.LabelOrigin] != "" || slice.Labels[v1alpha1.LabelExchange] != "" || translate.OfAPIServer(slice) {
 		return nil
 	}
@@ -57,42 +59,43 @@ func machinesOf(slice *discoveryv1.EndpointSlice) []netip.Addr {
 	return out
 }
 
-// summarizeEndpointSlice keeps the machines, so that running pods do not lose them while the EndpointSlice is loaded.
+// summarizeEndpointSlice keeps the external addresses, so that running pods do not lose access to them while the
+// EndpointSlice is loaded.
 func summarizeEndpointSlice(stub, full *discoveryv1.EndpointSlice) {
-	const maxMachines = 100
-	if machines := machinesOf(full); len(machines) > 0 {
+	const maxAddresses = 100
+	if addresses := externalAddresses(full); len(addresses) > 0 {
 		stub.Endpoints = make([]discoveryv1.Endpoint, 1)
-		for _, machine := range machines[:min(len(machines), maxMachines)] {
-			stub.Endpoints[0].Addresses = append(stub.Endpoints[0].Addresses, machine.String())
+		for _, address := range addresses[:min(len(addresses), maxAddresses)] {
+			stub.Endpoints[0].Addresses = append(stub.Endpoints[0].Addresses, address.String())
 		}
 	}
 }
 
-// Outside returns the custom endpoints outside of this cluster, machines and offloaded pods, of the Services that pods in peers may use.
-// They are sorted. It returns false while they are not known.
-func (h *Home) Outside() (machines []netip.Addr, known bool) {
-	if !h.baseSynced() {
+// ExternalEndpoints returns, sorted, the custom endpoints outside of this cluster (machines and offloaded pods) of the
+// Services that pods in peers may use. It returns false while they are not known.
+func (h *Home) Outside() (addresses []netip.Addr, known bool) {
+	if !h.hasBaseSynced() {
 		return nil, false
 	}
-	if !h.synced() {
-		if slices.ContainsFunc(h.namespaces.List(), h.opens) {
-			h.need()
-			return nil, h.outsideSeen.Load() // there were none until this namespace opened
+	if !h.hasSynced() {
+		if slices.ContainsFunc(h.namespaces.List(), h.isOpen) {
+			h.requestWatches()
+			return nil, h.externalReported.Load() // there were none until this namespace opened
 		}
 		select {
-		case <-h.needed:
-			return nil, h.outsideSeen.Load()
+		case <-h.watchesRequested:
+			return nil, h.externalReported.Load()
 		default:
 		}
 	}
-	h.outsideSeen.Store(true)
+	h.externalReported.Store(true)
 	var out []netip.Addr
-	for _, slice := range h.loops[kindEndpointSlice].(*typedLoop[*discoveryv1.EndpointSlice]).here.Index(indexOutside, "") {
+	for _, slice := range h.copiers[kindEndpointSlice].(*typedCopier[*discoveryv1.EndpointSlice]).local.Index(indexExternalEndpoints, "") {
 		ns, ok := h.namespaces.Get("", slice.Namespace)
-		used := ok && h.opens(ns)
-		h.eachPair(func(p *Pair) { used = used || p.runsIn(slice.Namespace) })
+		used := ok && h.isOpen(ns)
+		h.forEachPair(func(p *Pair) { used = used || p.hasRunningPods(slice.Namespace) })
 		if used {
-			out = append(out, machinesOf(slice)...)
+			out = append(out, externalAddresses(slice)...)
 			out = append(out, customEndpointsOn(slice, func(node string) bool { return h.pair(node) != nil })...)
 		}
 	}
@@ -100,4 +103,6 @@ func (h *Home) Outside() (machines []netip.Addr, known bool) {
 	return slices.Compact(out), true
 }
 
-func outsideIndex() cache.Indexers { return cache.Indexers{indexOutside: leadsOutside} }
+func outsideIndex() cache.Indexers {
+	return cache.Indexers{indexExternalEndpoints: externalEndpointIndex}
+}

@@ -21,18 +21,19 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// holdStatus is how long an intermediate status of a twin is held, so that the next one can be merged into the same
-// write. Final ones (Ready, ended) are written at once.
-const holdStatus = 75 * time.Millisecond
+// statusDebounce is how long an intermediate status of a twin is delayed, so that the next one can be merged into the
+// same write. Ready and terminal statuses are written at once.
+const statusDebounce = 75 * time.Millisecond
 
-// PairConfig says which virtual node stands for which peer.
+// PairConfig configures the pair of a virtual node and its peer.
 type PairConfig struct {
 	// Node is the name of the virtual node.
 	Node string
-	// Peer is the name of the peer, the value of v1alpha1.LabelPeer on the virtual node. Volumes stay at a peer, whichever of
-	// its nodes a pod is on.
+	// Peer is the name of the peer, and the value of v1alpha1.LabelPeer on the virtual node. Volumes belong to a peer,
+	// not to one of its virtual nodes.
 	Peer string
-	// Remote reaches the peer's API server with rights inside the tenant namespaces only. It must have no rate limit.
+	// Remote is a client for the peer's API server, with permissions in the tenant namespaces only. It must have no
+	// rate limit.
 	Remote kubernetes.Interface
 	// WantedChanged is called when Wanted may have changed. It must not block. May be nil.
 	WantedChanged func()
@@ -40,42 +41,42 @@ type PairConfig struct {
 
 // Pair keeps the twins behind one virtual node equal with the local pods bound to it. Safe for concurrent use.
 type Pair struct {
-	home  *Home
-	cfg   PairConfig
-	local *informer.Cache[*corev1.Pod]
+	home *Home
+	cfg  PairConfig
+	pods *informer.Cache[*corev1.Pod]
 
-	measures  *measures
-	changes   *changes
-	ways      *ways
-	away      away
-	unwelcome unwelcome
-	wrote     *wrote
-	room      room
+	metrics      *pairMetrics
+	changes      *changeTracker
+	traces       *startupTraces
+	displaced    displacedPods
+	rejected     rejectedTemplates
+	expectations *expectations
+	quota        quotaWaiters
 
 	state atomic.Pointer[State] // what is known of the peer
 
-	budget    *byteBudget // of what the watches of the peer hold
-	suspended atomic.Bool // it was exceeded, and the watches are stopped
-	inactive  atomic.Bool // the peer runs no pod of home, and may run none
-	inventory atomic.Pointer[residency.Inventory]
-	uncounted chan struct{} // has a value when the inventory may be out of date
+	budget         *byteBudget // of what the watches of the peer hold
+	suspended      atomic.Bool // it was exceeded, and the watches are stopped
+	inactive       atomic.Bool // the peer runs no pod of home, and may run none
+	inventory      atomic.Pointer[residency.Inventory]
+	inventoryStale chan struct{} // has a value when the inventory may be out of date
 
-	mu       sync.RWMutex
-	ctx      context.Context      // guarded by mu; that of Run, nil before it
-	began    time.Time            // guarded by mu; of Run
-	spaces   map[string]*space    // guarded by mu; by local namespace
-	gone     map[types.UID]string // guarded by mu; local UIDs whose twin was seen deleted, until the local pod is gone
-	hindered map[key]hindrance    // guarded by mu; objects that do not follow, and why
-	wg       sync.WaitGroup       // the caches of spaces
+	mu           sync.RWMutex
+	ctx          context.Context             // guarded by mu; that of Run, nil before it
+	startedAt    time.Time                   // guarded by mu; of Run
+	namespaces   map[string]*remoteNamespace // guarded by mu; by local namespace
+	deletedTwins map[types.UID]string        // guarded by mu; local UIDs whose twin was seen deleted, until the local pod is gone
+	syncErrors   map[key]syncError           // guarded by mu; objects that do not follow, and why
+	wg           sync.WaitGroup              // the caches of spaces
 }
 
 func newPair(h *Home, cfg PairConfig) *Pair {
-	p := &Pair{home: h, cfg: cfg, measures: newMeasures(cfg.Peer), changes: newChanges(), spaces: map[string]*space{}, gone: map[types.UID]string{}, hindered: map[key]hindrance{}, wrote: newWrote()}
+	p := &Pair{home: h, cfg: cfg, metrics: newPairMetrics(cfg.Peer), changes: newChangeTracker(), namespaces: map[string]*remoteNamespace{}, deletedTwins: map[types.UID]string{}, syncErrors: map[key]syncError{}, expectations: newExpectations()}
 	p.state.Store(&State{})
-	p.budget, p.uncounted = newPeerBudget(), make(chan struct{}, 1)
-	p.recount()
-	p.ways = newWays(p)
-	p.local = informer.New(informer.Options[*corev1.Pod]{
+	p.budget, p.inventoryStale = newPeerBudget(), make(chan struct{}, 1)
+	p.markInventoryStale()
+	p.traces = newStartupTraces(p)
+	p.pods = informer.New(informer.Options[*corev1.Pod]{
 		Name: "pods on " + cfg.Node,
 		ListWatch: informer.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
 			o.FieldSelector, o.LabelSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String(), "!"+v1alpha1.LabelGuard
@@ -83,17 +84,17 @@ func newPair(h *Home, cfg PairConfig) *Pair {
 		Indexers: cache.Indexers{
 			cache.NamespaceIndex:  cache.MetaNamespaceIndexFunc,
 			indexStubs:            stubIndex,
-			string(kindConfigMap): ofBusy(referenceIndex(func(configMaps, _ []string) []string { return configMaps })),
-			string(kindSecret):    ofBusy(referenceIndex(func(_, secrets []string) []string { return secrets })),
-			string(kindToken):     ofBusy(tokenIndex),
-			string(kindClaim):     ofBusy(claimIndex),
+			string(kindConfigMap): skipIdle(referenceIndex(func(configMaps, _ []string) []string { return configMaps })),
+			string(kindSecret):    skipIdle(referenceIndex(func(_, secrets []string) []string { return secrets })),
+			string(kindToken):     skipIdle(tokenIndex),
+			string(kindPVC):       skipIdle(pvcIndex),
 		},
-		Trim: p.trimPod, Changed: p.localChanged, PageSize: informer.UserPageSize,
+		Trim: p.trimPod, Changed: p.onPodChange, PageSize: informer.UserPageSize,
 	})
 	return p
 }
 
-// referenceIndex files pods under namespace/name of the ConfigMaps or Secrets they refer to.
+// referenceIndex indexes pods by namespace/name of the ConfigMaps or Secrets that they reference.
 func referenceIndex(pick func(configMaps, secrets []string) []string) cache.IndexFunc {
 	return func(obj any) ([]string, error) {
 		pod := obj.(*corev1.Pod)
@@ -106,8 +107,8 @@ func referenceIndex(pick func(configMaps, secrets []string) []string) cache.Inde
 	}
 }
 
-// claimIndex files pods under namespace/name of the claims they mount.
-func claimIndex(obj any) ([]string, error) {
+// pvcIndex indexes pods by namespace/name of the PVCs that they mount.
+func pvcIndex(obj any) ([]string, error) {
 	pod := obj.(*corev1.Pod)
 	keys := translate.Claims(&pod.Spec)
 	for i := range keys {
@@ -120,31 +121,31 @@ func claimIndex(obj any) ([]string, error) {
 // when all its goroutines have. Call it once.
 func (p *Pair) Run(ctx context.Context) {
 	p.mu.Lock()
-	p.ctx, p.began = ctx, time.Now()
-	for _, s := range p.spaces {
-		p.start(s)
+	p.ctx, p.startedAt = ctx, time.Now()
+	for _, s := range p.namespaces {
+		p.startLocked(s)
 	}
 	p.mu.Unlock()
 
 	p.wg.Go(func() { p.runInventory(ctx) })
 	p.wg.Go(func() {
-		if await(ctx, append(p.home.syncedChannels(), p.local.Synced())...) {
-			p.noteWanted()
+		if waitForAll(ctx, append(p.home.syncedChannels(), p.pods.Synced())...) {
+			p.notifyWantedChanged()
 		}
 	})
-	p.local.Run(ctx)
+	p.pods.Run(ctx)
 
 	p.mu.Lock()
 	p.ctx = nil
-	for _, s := range p.spaces {
+	for _, s := range p.namespaces {
 		s.stop()
 	}
 	p.mu.Unlock()
 	p.wg.Wait()
 }
 
-// start runs the caches of a space. mu is held and ctx is set.
-func (p *Pair) start(s *space) {
+// startLocked starts the caches of a tenant namespace. p.ctx must be set.
+func (p *Pair) startLocked(s *remoteNamespace) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	s.stop = cancel
 	p.wg.Go(func() { s.twins.Run(ctx) })
@@ -153,105 +154,106 @@ func (p *Pair) start(s *space) {
 		p.wg.Go(func() { copies.Run(ctx) })
 		synced = append(synced, copies.Synced())
 	}
-	p.wg.Go(func() { s.watchEvents(ctx) }) // nothing waits for it
+	p.wg.Go(func() { s.watchWarnings(ctx) }) // nothing waits for it
 	p.wg.Go(func() { s.watchNormalEvents(ctx) })
 	p.wg.Go(func() { s.watchPVCEvents(ctx) })
-	for _, pod := range p.local.Index(cache.NamespaceIndex, s.local) {
-		s.normal.ask(nil, pod)
+	for _, pod := range p.pods.Index(cache.NamespaceIndex, s.local) {
+		s.normal.onPodChange(nil, pod)
 	}
 	p.wg.Go(func() {
-		if !await(ctx, synced...) {
+		if !waitForAll(ctx, synced...) {
 			return
 		}
-		s.ready.Store(true)
+		s.synced.Store(true)
 		p.enqueueNamespace(s.local)
-		p.noteWanted() // without twins it may be given back
+		p.notifyWantedChanged() // an empty tenant namespace may no longer be needed
 	})
 }
 
-// RemoteNamespace is the tenant namespace of a local one, where the twins of its pods are; false while there is none.
+// RemoteNamespace returns the tenant namespace of a local namespace, or false if it has none.
 func (p *Pair) RemoteNamespace(local string) (remote string, ok bool) {
-	if s := p.space(local); s != nil {
+	if s := p.namespace(local); s != nil {
 		return s.remote, true
 	}
 	return "", false
 }
 
-// Absent says that a pod has no twin at the peer: a pod of its name there is that of an earlier one, or somebody else's. False while
-// the peer's pods are not known.
+// Absent reports whether a pod has no twin. A pod of the same name at the peer then belongs to an earlier pod or is
+// foreign. It returns false until the twins have synced.
 func (p *Pair) Absent(pod *corev1.Pod) bool {
-	s := p.space(pod.Namespace)
+	s := p.namespace(pod.Namespace)
 	if s == nil || !s.twins.HasSynced() {
-		return Idle(pod) // has none, whatever is known
+		return Idle(pod) // an idle pod never has a twin
 	}
 	twin, ok := s.twins.Get(s.remote, pod.Name)
 	return !ok || originUID(twin) != pod.UID
 }
 
-// Twins is how many twins there are at the peer, as far as its tenant namespaces are known and synced.
+// Twins returns the number of twins in the tenant namespaces that have synced.
 func (p *Pair) Twins() int {
 	n := 0
-	for _, s := range p.readySpaces() {
+	for _, s := range p.syncedNamespaces() {
 		n += s.twins.Len()
 	}
 	return n
 }
 
-func (p *Pair) noteWanted() {
+func (p *Pair) notifyWantedChanged() {
 	if p.cfg.WantedChanged != nil {
 		p.cfg.WantedChanged()
 	}
 }
 
-func (p *Pair) space(namespace string) *space {
+func (p *Pair) namespace(namespace string) *remoteNamespace {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.spaces[namespace]
+	return p.namespaces[namespace]
 }
 
-func (p *Pair) readySpaces() []*space {
+func (p *Pair) syncedNamespaces() []*remoteNamespace {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	var out []*space
-	for _, s := range p.spaces {
-		if s.ready.Load() {
+	var out []*remoteNamespace
+	for _, s := range p.namespaces {
+		if s.synced.Load() {
 			out = append(out, s)
 		}
 	}
 	return out
 }
 
-// users are the local pods on the node that refer to an object. Nothing says which pods use a Service.
-func (p *Pair) users(k kind, namespace, name string) []*corev1.Pod {
+// referencingPods returns the pods on the virtual node that reference an object. It returns nil for kinds that pods do
+// not reference, such as Services.
+func (p *Pair) referencingPods(k kind, namespace, name string) []*corev1.Pod {
 	switch k {
 	case kindToken:
-		if pod := p.tokenUser(namespace, name); pod != nil {
+		if pod := p.tokenOwner(namespace, name); pod != nil {
 			return []*corev1.Pod{pod}
 		}
 		return nil
-	case kindConfigMap, kindSecret, kindClaim:
+	case kindConfigMap, kindSecret, kindPVC:
 	default:
 		return nil
 	}
-	return p.local.Index(string(k), namespace+"/"+name)
+	return p.pods.Index(string(k), namespace+"/"+name)
 }
 
 func (p *Pair) podKey(namespace, name string) key {
 	return key{p.cfg.Node, kindPod, namespace, name}
 }
 
-// enqueueNamespace looks again at every pod of a local namespace and at everything in its tenant namespace.
+// enqueueNamespace enqueues every pod of a local namespace, and everything in its tenant namespace.
 func (p *Pair) enqueueNamespace(namespace string) {
-	for _, pod := range p.local.Index(cache.NamespaceIndex, namespace) {
+	for _, pod := range p.pods.Index(cache.NamespaceIndex, namespace) {
 		p.home.queue.Add(p.podKey(pod.Namespace, pod.Name))
 		p.enqueueReferences(pod)
 	}
-	if s := p.space(namespace); s != nil {
+	if s := p.namespace(namespace); s != nil {
 		s.enqueueAll()
 	}
 }
 
-func (p *Pair) localChanged(before, now *corev1.Pod) {
+func (p *Pair) onPodChange(before, now *corev1.Pod) {
 	pod := cmp.Or(now, before)
 	if before != nil && (now == nil || before.UID != now.UID) {
 		p.forget(before)
@@ -262,25 +264,26 @@ func (p *Pair) localChanged(before, now *corev1.Pod) {
 	}
 	if before == nil {
 		p.enqueueReferences(now)
-		p.ways.begin(now)
+		p.traces.begin(now)
 	} else if now != nil && (isStub(before) || !maps.Equal(before.Labels, now.Labels) || len(before.Spec.EphemeralContainers) != len(now.Spec.EphemeralContainers)) {
-		p.enqueueReferences(now) // another policy may govern it
+		p.enqueueReferences(now) // a different policy may select the pod now
 	}
-	if s := p.space(pod.Namespace); s != nil {
-		s.normal.ask(before, now)
+	if s := p.namespace(pod.Namespace); s != nil {
+		s.normal.onPodChange(before, now)
 	}
 	k := p.podKey(pod.Namespace, pod.Name)
-	p.changes.noted(k, atHome)
+	p.changes.recordChange(k, sideHome)
 	p.home.queue.Add(k)
-	if now == nil || reportedRunning(before) && !reportedRunning(now) {
-		p.noteWanted()
+	if now == nil || isReportedRunning(before) && !isReportedRunning(now) {
+		p.notifyWantedChanged()
 	}
 }
 
-// enqueueUsers looks again at the pods that refer to an object, and with references also at what else they refer to.
-func (p *Pair) enqueueUsers(k key, references bool) {
-	p.recount()
-	for _, pod := range p.users(k.kind, k.namespace, k.name) {
+// enqueueReferencingPods enqueues the pods that reference an object and, if references is set, everything else that
+// they reference.
+func (p *Pair) enqueueReferencingPods(k key, references bool) {
+	p.markInventoryStale()
+	for _, pod := range p.referencingPods(k.kind, k.namespace, k.name) {
 		p.home.queue.Add(p.podKey(pod.Namespace, pod.Name))
 		if references {
 			p.enqueueReferences(pod)
@@ -292,9 +295,9 @@ func (p *Pair) enqueueReferences(pod *corev1.Pod) {
 	if Idle(pod) {
 		return
 	}
-	eachReference(pod, func(k kind, name string) { p.home.queue.Add(key{p.cfg.Node, k, pod.Namespace, name}) })
+	forEachReference(pod, func(k kind, name string) { p.home.queue.Add(key{p.cfg.Node, k, pod.Namespace, name}) })
 	for _, name := range translate.EphemeralClaims(pod) {
-		p.home.queue.Add(key{p.cfg.Node, kindClaim, pod.Namespace, name}) // other pods may mount it while this one exists
+		p.home.queue.Add(key{p.cfg.Node, kindPVC, pod.Namespace, name}) // other pods may mount it while this one exists
 	}
 	if translate.AsksForHome(&pod.Spec) {
 		p.home.queue.Add(key{p.cfg.Node, kindToken, pod.Namespace, translate.TokenSecretName(pod.UID)})

@@ -12,250 +12,253 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// stepKind is what to do next about one local pod and its twin. At most one API write belongs to each.
+// stepKind is the next action for a local object and its twin. Each step is at most one API write. The values appear in
+// metric labels.
 type stepKind string
 
 const (
 	stepNone        stepKind = "none"         // nothing differs, or something else must happen first
-	stepCreate      stepKind = "create"       // make the twin
-	stepPatch       stepKind = "patch"        // carry a mutable field to the twin
-	stepDeleteTwin  stepKind = "delete twin"  // ask the provider to end the twin
+	stepCreate      stepKind = "create"       // create the twin
+	stepPatch       stepKind = "patch"        // update mutable fields of the twin
+	stepDeleteTwin  stepKind = "delete twin"  // delete the twin
 	stepSetStatus   stepKind = "set status"   // write the local pod's status
-	stepDeleteLocal stepKind = "delete local" // remove the local object, its containers have ended
-	stepHold        stepKind = "hold"         // keep the taint manager off the local pod while the peer is lost
-	stepEvict       stepKind = "evict"        // have the local pod made elsewhere
+	stepDeleteLocal stepKind = "delete local" // remove the local pod after its containers have terminated
+	stepHold        stepKind = "hold"         // keep the taint manager from evicting the local pod while the peer is lost
+	stepEvict       stepKind = "evict"        // evict the local pod, so that it is replaced elsewhere
 )
 
-// step is the one next step of a pod.
+// step is the next action for a pod. The comment of each field names the kinds that use it.
 type step struct {
 	kind stepKind
 
-	twin        *corev1.Pod   // create: the object to make
-	patch       []byte        // patch, set status, hold: what to send
-	subresource string        // patch: where to send it; empty for the pod itself
-	grace       time.Duration // delete twin: how long its containers may take to end
-	force       bool          // evict: whatever the budgets say
-	reason      string        // set status, delete local, evict: of the Event that goes with it; empty for none
-	message     string        // set status, delete local, evict: of that Event
-	err         error         // none: why nothing can be done; a fault of ours, worth a log line
-	again       time.Duration // none: when to look again; 0: not by time
+	twin         *corev1.Pod   // create
+	patch        []byte        // patch, set status, hold
+	subresource  string        // patch; empty for the pod itself
+	gracePeriod  time.Duration // delete twin
+	force        bool          // evict: ignore PodDisruptionBudgets
+	reason       string        // set status, delete local, evict: reason of an Event to record; may be empty
+	message      string        // set status, delete local, evict: message of that Event
+	err          error         // none: an internal error to log
+	requeueAfter time.Duration // none: when to reconcile again; 0 for never
 
-	// proveTwinGone (with create, set status, delete local): the cache lacks a twin that may have run. A live read must
-	// confirm that before the step is done, because a cache can be behind.
-	proveTwinGone bool
-	// proveLocalGone (with delete twin): a live read must confirm that the local pod with this UID is gone.
-	proveLocalGone types.UID
+	// confirmTwinGone (create, set status, delete local) requires a live read to confirm that the twin does not exist,
+	// because the cache may be stale.
+	confirmTwinGone bool
+	// confirmLocalGone (delete twin) requires a live read to confirm that the local pod with this UID does not exist.
+	confirmLocalGone types.UID
 }
 
-// planEnv is what a plan depends on beside the two pods. Plain values.
+// planEnv is the input of plan besides the two pods.
 type planEnv struct {
 	translate.Env
 
 	now time.Time
-	// ahead is how far the clock of home's API server is ahead of now: what the API says of times is by that clock.
-	ahead time.Duration
-	// refusal says why this pod may not leave the cluster; empty when it may.
+	// clockSkew is how far the clock of home's API server, which sets the timestamps of objects, is ahead of now.
+	clockSkew time.Duration
+	// refusal is why the pod may not be offloaded; empty if it may.
 	refusal string
-	// waitFor names a ConfigMap, Secret or claim that must reach the provider before the twin is made; empty when none.
+	// waitFor names an object that must reach the provider before the twin is created; empty if there is none.
 	waitFor string
-	// hindered says why a ConfigMap, Secret or claim of the pod does not follow it; the zero value when all do.
-	hindered hindrance
-	// twinSeenGone: the twin of this very local pod was seen to be deleted.
-	twinSeenGone bool
-	// recreateIn: after this time without the peer the pod is removed, so that another is made elsewhere; below zero: now.
-	// Zero: never.
+	// syncErr is why an object that the pod references cannot be copied.
+	syncErr syncError
+	// sawTwinDeleted is true if the watch has reported the deletion of this pod's twin.
+	sawTwinDeleted bool
+	// recreateIn is how much longer the peer may be unreachable before the pod is removed and replaced elsewhere. A
+	// negative value means now, and zero means never.
 	recreateIn time.Duration
-	// leaveIn is the same for a pod that the provider took from its node and has no other for.
-	leaveIn time.Duration
-	// peerLost: the peer has not answered for longer than the node's hysteresis.
+	// evictIn is the same for a pod that the provider has displaced or permanently rejected.
+	evictIn time.Duration
+	// peerLost is true if the peer has been unreachable for longer than the virtual node's hysteresis.
 	peerLost bool
 }
 
-// apiNow is the time for home's API server.
-func (e planEnv) apiNow() time.Time { return e.now.Add(e.ahead) }
+// apiNow returns the current time on the clock of home's API server.
+func (e planEnv) apiNow() time.Time { return e.now.Add(e.clockSkew) }
 
-// forcedGrace is how long the containers of a twin may take to end once its local pod no longer exists: what a kubelet
-// grants a pod that was removed by force.
-const forcedGrace = time.Second
+// minGracePeriod is the grace period of a twin whose local pod no longer exists. It is what a kubelet grants a
+// force-deleted pod.
+const minGracePeriod = time.Second
 
-// removalTakes is how long a home API server may take to remove an object that nothing keeps any more.
-const removalTakes = 5 * time.Second
+// removalTimeout is how long home's API server may take to remove a pod that has no grace period and no finalizers.
+const removalTimeout = 5 * time.Second
 
-// Reasons of the condition on a local pod that has no twin.
+// Reasons of the Offloaded condition of a local pod that has no twin.
 const (
-	reasonNotAllowed = "OffloadNotAllowed"   // it may not leave the cluster
-	reasonRefused    = "RefusedByProvider"   // the provider does not take the twin
-	reasonNameTaken  = "NameTakenAtProvider" // an object of that name is there already and is not ours
-	reasonRecreated  = "PeerLost"            // its peer is silent for longer than its policy bears; of an Event only
+	reasonNotAllowed = "OffloadNotAllowed"   // the pod may not be offloaded
+	reasonRefused    = "RefusedByProvider"   // the provider rejects the twin
+	reasonNameTaken  = "NameTakenAtProvider" // a foreign object has the same name
+	reasonPeerLost   = "PeerLost"            // Event only: the peer has been unreachable for longer than the policy allows
 )
 
-// plan decides the one next step for a local pod and its twin. Either may be nil. The twin, when not nil, carries our
-// origin label: objects of others are invisible here. It never changes its arguments.
+// plan returns the next step for a local pod and its twin. Either may be nil. A twin always has our origin label,
+// because foreign pods are not cached. plan does not modify its arguments.
 func plan(local, twin *corev1.Pod, env planEnv) step {
 	switch {
 	case local == nil && twin == nil:
 		return step{kind: stepNone}
 	case local == nil:
-		return endOrphan(twin)
+		return planOrphan(twin)
 	case twin != nil && originUID(twin) != local.UID:
-		// The twin of an earlier pod of the same name, or of a later one that the cache does not show yet.
-		if env.peerLost { // it cannot be ended now, and the pod has to get through the outage like any other
+		// The twin belongs to an earlier pod of the same name, or to a later one that is not cached yet.
+		if env.peerLost { // the twin cannot be deleted now, and the pod must survive the outage like any other
 			return plan(local, nil, env)
 		}
-		return endOrphan(twin)
+		return planOrphan(twin)
 	case env.recreateIn < 0 && !terminal(local):
-		return recreate(local, env.apiNow())
+		return planRecreate(local, env.apiNow())
 	case local.DeletionTimestamp != nil:
 		return planDeleting(local, twin, env)
 	case terminal(local):
 		return planTerminal(local, twin, env)
-	case env.leaveIn < 0:
-		return leave(env.NodeName, twin != nil || env.twinSeenGone)
+	case env.evictIn < 0:
+		return planEviction(env.NodeName, twin != nil || env.sawTwinDeleted)
 	case twin == nil:
-		return planAbsent(local, env)
+		return planWithoutTwin(local, env)
 	default:
-		return planPresent(local, twin, env)
+		return planWithTwin(local, twin, env)
 	}
 }
 
-// endOrphan ends a twin whose local pod is not in the cache.
-func endOrphan(twin *corev1.Pod) step {
-	s := endTwin(twin, forcedGrace)
+// planOrphan deletes a twin whose local pod is not in the cache.
+func planOrphan(twin *corev1.Pod) step {
+	s := planDeleteTwin(twin, minGracePeriod)
 	if s.kind == stepDeleteTwin {
-		s.proveLocalGone = originUID(twin)
+		s.confirmLocalGone = originUID(twin)
 	}
 	return s
 }
 
-// endTwin deletes the twin unless its deletion with this grace, or less, is already under way.
-func endTwin(twin *corev1.Pod, grace time.Duration) step {
+// planDeleteTwin deletes the twin, unless it is already terminating with this grace period or a shorter one.
+func planDeleteTwin(twin *corev1.Pod, grace time.Duration) step {
 	if twin.DeletionTimestamp != nil && twin.DeletionGracePeriodSeconds != nil &&
 		*twin.DeletionGracePeriodSeconds <= int64(grace.Seconds()) {
 		return step{kind: stepNone}
 	}
-	return step{kind: stepDeleteTwin, grace: grace}
+	return step{kind: stepDeleteTwin, gracePeriod: grace}
 }
 
-// planDeleting: the local pod is to end. Its object goes only when the containers have.
+// planDeleting handles a terminating local pod. The pod is removed only after its containers have terminated.
 func planDeleting(local, twin *corev1.Pod, env planEnv) step {
 	if twin == nil {
-		if last := lastWords(local, translate.Over(local, metav1.NewTime(env.apiNow()))); last.kind != stepNone {
-			last.proveTwinGone = !env.twinSeenGone
-			return last
+		if final := planFinalStatus(local, translate.Over(local, metav1.NewTime(env.apiNow()))); final.kind != stepNone {
+			final.confirmTwinGone = !env.sawTwinDeleted
+			return final
 		}
-		return deleteLocal(local, !env.twinSeenGone, env.apiNow())
+		return planDeleteLocal(local, !env.sawTwinDeleted, env.apiNow())
 	}
 	if twin.DeletionTimestamp != nil && terminal(twin) {
-		if last := lastWords(local, translate.PodStatus(local, twin, env.Env)); last.kind != stepNone {
-			return last
+		if final := planFinalStatus(local, translate.PodStatus(local, twin, env.Env)); final.kind != stepNone {
+			return final
 		}
-		return deleteLocal(local, false, env.apiNow())
+		return planDeleteLocal(local, false, env.apiNow())
 	}
 	grace := remainingGrace(local, env.apiNow())
-	if twin.DeletionTimestamp == nil || shortened(local, twin) {
-		return step{kind: stepDeleteTwin, grace: grace}
+	if twin.DeletionTimestamp == nil || isGraceShortened(local, twin) {
+		return step{kind: stepDeleteTwin, gracePeriod: grace}
 	}
 	return step{kind: stepNone}
 }
 
-// planDeletingWithoutNamespace: the local pod is to end, and the peer has no tenant namespace that a twin could be in. The twin of a pod that
-// has run may still be ending with its namespace, and gets its grace period.
+// planDeletingWithoutNamespace handles a terminating local pod that has no tenant namespace. If the pod has run, its
+// twin may still be terminating along with that namespace, so it gets its grace period.
 func planDeletingWithoutNamespace(local *corev1.Pod, env planEnv) step {
-	if left := local.DeletionTimestamp.Sub(env.apiNow()); left > 0 && started(local) && !terminal(local) {
-		return step{kind: stepNone, again: left}
+	if left := local.DeletionTimestamp.Sub(env.apiNow()); left > 0 && hasStarted(local) && !terminal(local) {
+		return step{kind: stepNone, requeueAfter: left}
 	}
-	env.twinSeenGone = true
+	env.sawTwinDeleted = true
 	return planDeleting(local, nil, env)
 }
 
-// lastWords say how a pod ended whose object stays after that, for somebody's finalizer: a Job's, for example, takes it off only when the
-// pod has a final phase. A kubelet always says it; of an object that goes at once nobody reads it, and the write is saved.
-func lastWords(local *corev1.Pod, status corev1.PodStatus) step {
+// planFinalStatus writes the terminal status first if the pod has finalizers: the Job controller, for example, removes
+// its finalizer only from a terminal pod. Without finalizers the pod disappears at once, and the write is saved.
+func planFinalStatus(local *corev1.Pod, status corev1.PodStatus) step {
 	if len(local.Finalizers) == 0 || terminal(local) {
 		return step{kind: stepNone}
 	}
-	return setStatus(local, status)
+	return planStatus(local, status)
 }
 
-// deleteLocal removes the local object. With a grace period of 0 the API server has been asked to already: it is about to, or
-// somebody's finalizer keeps the object. It does so in two writes, and who asked may have gone between them, killed for example:
-// then nobody removes the object, and asking again does (BeforeDelete in k8s.io/apiserver/pkg/registry/rest).
-func deleteLocal(local *corev1.Pod, proveTwinGone bool, now time.Time) step {
+// planDeleteLocal removes the local pod. If its grace period is already 0, removal was requested before, and is
+// imminent or blocked by a finalizer. The API server removes a pod in two writes, and stops after the first if the
+// client disconnects (BeforeDelete in k8s.io/apiserver/pkg/registry/rest). So the request is repeated after
+// removalTimeout.
+func planDeleteLocal(local *corev1.Pod, confirmTwinGone bool, now time.Time) step {
 	if ptrOr(local.DeletionGracePeriodSeconds, 1) == 0 {
 		if len(local.Finalizers) > 0 {
 			return step{kind: stepNone}
 		}
-		if wait := local.DeletionTimestamp.Add(removalTakes).Sub(now); wait > 0 {
-			return step{kind: stepNone, again: wait}
+		if wait := local.DeletionTimestamp.Add(removalTimeout).Sub(now); wait > 0 {
+			return step{kind: stepNone, requeueAfter: wait}
 		}
 	}
-	return step{kind: stepDeleteLocal, proveTwinGone: proveTwinGone}
+	return step{kind: stepDeleteLocal, confirmTwinGone: confirmTwinGone}
 }
 
-// remainingGrace is what is left of the local pod's grace period, in whole seconds and at least one: zero would remove
-// the twin from the provider's API before its containers have ended. It is rounded up, since the API cuts the fraction of a
-// second off the deletionTimestamp: the twin of a pod that was just deleted gets all of its grace.
+// remainingGrace returns what is left of the local pod's grace period, in whole seconds. It is at least one second,
+// because zero would remove the twin before its containers have terminated. It is rounded up, because the API truncates
+// deletionTimestamp to seconds, and the twin of a pod that was just deleted should get the full period.
 func remainingGrace(local *corev1.Pod, now time.Time) time.Duration {
 	left := (local.DeletionTimestamp.Sub(now) + time.Second - 1).Truncate(time.Second)
-	return max(left, forcedGrace)
+	return max(left, minGracePeriod)
 }
 
-// shortened says that the user asked again, with less patience than the twin was given. The two times are by two clocks, and say
-// nothing.
-func shortened(local, twin *corev1.Pod) bool {
+// isGraceShortened reports whether the local pod was deleted again with a shorter grace period than the twin has. The
+// deletion timestamps come from different clocks and cannot be compared.
+func isGraceShortened(local, twin *corev1.Pod) bool {
 	l, t := local.DeletionGracePeriodSeconds, twin.DeletionGracePeriodSeconds
 	return l != nil && t != nil && max(*l, 1) < *t
 }
 
-// planTerminal: the local pod has ended for good. A finished twin stays for its logs until the local object goes. Its kubelet
-// may say that a pod has failed, past its deadline for example, before the containers have ended: how they did follows.
+// planTerminal handles a local pod in a terminal phase. A terminal twin is kept for its logs until the local pod is
+// deleted. Its status is still copied, because a kubelet may report Failed, for example after a deadline, before the
+// containers have terminated.
 func planTerminal(local, twin *corev1.Pod, env planEnv) step {
 	if twin == nil {
 		return step{kind: stepNone}
 	}
 	if terminal(twin) {
-		return setStatus(local, translate.PodStatus(local, twin, env.Env))
+		return planStatus(local, translate.PodStatus(local, twin, env.Env))
 	}
-	return endTwin(twin, time.Duration(ptrOr(twin.Spec.TerminationGracePeriodSeconds, 30))*time.Second)
+	return planDeleteTwin(twin, time.Duration(ptrOr(twin.Spec.TerminationGracePeriodSeconds, 30))*time.Second)
 }
 
-// planAbsent: the local pod should run and there is no twin.
-func planAbsent(local *corev1.Pod, env planEnv) step {
-	if started(local) && local.Spec.RestartPolicy != corev1.RestartPolicyAlways {
-		s := setStatus(local, translate.Gone(local, metav1.NewTime(env.apiNow())))
-		s.proveTwinGone = !env.twinSeenGone
+// planWithoutTwin handles a local pod that should run and has no twin.
+func planWithoutTwin(local *corev1.Pod, env planEnv) step {
+	if hasStarted(local) && local.Spec.RestartPolicy != corev1.RestartPolicyAlways {
+		s := planStatus(local, translate.Gone(local, metav1.NewTime(env.apiNow())))
+		s.confirmTwinGone = !env.sawTwinDeleted
 		return s
 	}
 	if env.refusal != "" {
-		return refuse(local, reasonNotAllowed, env.refusal, env.apiNow())
+		return planNotOffloaded(local, reasonNotAllowed, env.refusal, env.apiNow())
 	}
 	if env.peerLost {
-		return planLost(local)
+		return planPeerLost(local)
 	}
-	if env.hindered != (hindrance{}) {
-		return refuse(local, env.hindered.reason, env.hindered.words, env.apiNow())
+	if env.syncErr != (syncError{}) {
+		return planNotOffloaded(local, env.syncErr.reason, env.syncErr.message, env.apiNow())
 	}
 	if env.waitFor != "" {
 		return step{kind: stepNone}
 	}
 	twin := translate.Twin(local, env.Env)
-	if started(local) || env.twinSeenGone {
+	if hasStarted(local) || env.sawTwinDeleted {
 		twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
 	}
 	return step{kind: stepCreate, twin: twin}
 }
 
-// planPresent: both exist and both should.
-func planPresent(local, twin *corev1.Pod, env planEnv) step {
+// planWithTwin handles a local pod that should run and has a twin.
+func planWithTwin(local, twin *corev1.Pod, env planEnv) step {
 	if env.peerLost {
-		return planLost(local)
+		return planPeerLost(local)
 	}
-	if tainted(local, twin) {
-		return leaveTainted(env.NodeName)
+	if isTaintEvicted(local, twin) {
+		return planTaintEviction(env.NodeName)
 	}
 	if twin.DeletionTimestamp != nil {
-		// Somebody at the provider ends the twin. How its containers end says nothing of the local pod, unless they
-		// had come to their own end before.
+		// The twin is being deleted at the provider. The exit of its containers does not apply to the local pod, unless
+		// they had already completed.
 		if twin.Status.Phase != corev1.PodSucceeded || local.Spec.RestartPolicy == corev1.RestartPolicyAlways {
 			return step{kind: stepNone}
 		}
@@ -264,12 +267,12 @@ func planPresent(local, twin *corev1.Pod, env planEnv) step {
 	} else if patch != nil {
 		return step{kind: stepPatch, patch: patch, subresource: subresource}
 	}
-	return setStatus(local, translate.PodStatus(local, twin, env.Env))
+	return planStatus(local, translate.PodStatus(local, twin, env.Env))
 }
 
-// planLost: the peer does not answer. Everything stays as it is; only the pod's patience with its node is made
-// endless, once, or the taint manager would delete it after five minutes.
-func planLost(local *corev1.Pod) step {
+// planPeerLost only adds tolerations without a time limit, so that the taint manager does not evict the pod during the
+// outage.
+func planPeerLost(local *corev1.Pod) step {
 	patch, err := holdPatch(local)
 	if patch == nil {
 		return step{kind: stepNone, err: err}
@@ -277,22 +280,22 @@ func planLost(local *corev1.Pod) step {
 	return step{kind: stepHold, patch: patch}
 }
 
-// recreate removes the object of a pod whose peer does not answer, so that its controller makes another. Its twin, if it still
-// runs, is an orphan, and ends when the peer answers again.
-func recreate(local *corev1.Pod, now time.Time) step {
-	s := deleteLocal(local, false, now)
-	s.reason, s.message = reasonRecreated, "the peer does not answer; another pod is made elsewhere, as the OffloadPolicy says"
+// planRecreate removes a pod whose peer is unreachable, so that its controller creates a replacement. The twin becomes
+// an orphan, and is deleted when the peer is reachable again.
+func planRecreate(local *corev1.Pod, now time.Time) step {
+	s := planDeleteLocal(local, false, now)
+	s.reason, s.message = reasonPeerLost, "the peer is unreachable; the pod is recreated elsewhere, as its OffloadPolicy specifies"
 	return s
 }
 
-// refuse shows the user why the pod does not run.
-func refuse(local *corev1.Pod, reason, message string, now time.Time) step {
-	s := setStatus(local, translate.Refused(local, reason, message, metav1.NewTime(now)))
+// planNotOffloaded sets the Offloaded condition to False and records an Event.
+func planNotOffloaded(local *corev1.Pod, reason, message string, now time.Time) step {
+	s := planStatus(local, translate.Refused(local, reason, message, metav1.NewTime(now)))
 	s.reason, s.message = reason, message
 	return s
 }
 
-func setStatus(local *corev1.Pod, status corev1.PodStatus) step {
+func planStatus(local *corev1.Pod, status corev1.PodStatus) step {
 	patch, err := translate.StatusPatch(local, status)
 	if patch == nil {
 		return step{kind: stepNone, err: err}
@@ -300,8 +303,8 @@ func setStatus(local *corev1.Pod, status corev1.PodStatus) step {
 	return step{kind: stepSetStatus, patch: patch}
 }
 
-// started says that a twin of this pod has run: only then can its absence mean that it vanished.
-func started(local *corev1.Pod) bool {
+// hasStarted reports whether a twin of this pod has ever run. Only then can a missing twin mean that it was deleted.
+func hasStarted(local *corev1.Pod) bool {
 	if local.Status.Phase == corev1.PodRunning {
 		return true
 	}
@@ -320,9 +323,9 @@ func terminal(pod *corev1.Pod) bool {
 	return podstatus.IsTerminal(pod)
 }
 
-// settled says that a twin's status is worth writing at once; others are held a moment, since the next change usually
-// follows within milliseconds.
-func settled(twin *corev1.Pod) bool {
+// isSettled reports whether a twin's status should be written at once. Other statuses are debounced, because the next
+// change usually follows within milliseconds.
+func isSettled(twin *corev1.Pod) bool {
 	if terminal(twin) || twin.DeletionTimestamp != nil {
 		return true
 	}

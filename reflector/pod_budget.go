@@ -17,17 +17,17 @@ import (
 	"github.com/spillway-dev/spillway/internal/residency"
 )
 
-// Any user can bind pods of a megabyte each to a virtual node. So twins count against the budget of their namespace, and so do large pods at
-// home. Of a large pod that may not run or does not fit, the cache holds a stub.
+// Any user can bind pods of a megabyte each to a virtual node. So twins count against the budget of their namespace,
+// and so do large local pods. A large pod that may not run or does not fit is cached as a stub.
 
 const (
-	// largePod is the cost above which a pod at home counts against the budget.
-	largePod = 32 << 10
+	// largePodCost is the cost above which a local pod counts against the budget.
+	largePodCost = 32 << 10
 	// maxStubContainers and maxStubLabels limit what a stub keeps.
 	maxStubContainers, maxStubLabels = 16, 64
 )
 
-// localPodKey is the key of a pod at home in the budget of its namespace.
+// localPodKey returns the budget key of a local pod.
 func localPodKey(pod *corev1.Pod) key {
 	return key{kind: kindPod, namespace: pod.Namespace, name: pod.Name}
 }
@@ -39,14 +39,14 @@ func twinCost(local *corev1.Pod) int { return 2 * cost(local) }
 func (p *Pair) trimPod(pod *corev1.Pod) {
 	informer.DropManagedFields(pod)
 	size := cost(pod)
-	if isStub(pod) || size <= largePod || p.reservePod(pod, size) {
+	if isStub(pod) || size <= largePodCost || p.reservePod(pod, size) {
 		return
 	}
 	p.home.budget.release(localPodKey(pod))
 	*pod = podStub(pod, size)
 }
 
-// podStub keeps what is needed to select a pod's policy, to say why it waits, and to delete it.
+// podStub keeps what is needed to select a pod's policy, to report why it waits, and to delete it.
 func podStub(pod *corev1.Pod, size int) corev1.Pod {
 	stub := corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
@@ -64,11 +64,11 @@ func podStub(pod *corev1.Pod, size int) corev1.Pod {
 		stub.Labels = pod.Labels
 	}
 	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
-		short := func(text string) string {
+		truncate := func(text string) string {
 			return strings.Clone(text[:min(len(text), validation.DNS1123SubdomainMaxLength)])
 		}
 		stub.OwnerReferences = []metav1.OwnerReference{
-			{APIVersion: short(owner.APIVersion), Kind: short(owner.Kind), Name: short(owner.Name), UID: types.UID(short(string(owner.UID))), Controller: new(true)},
+			{APIVersion: truncate(owner.APIVersion), Kind: truncate(owner.Kind), Name: truncate(owner.Name), UID: types.UID(truncate(string(owner.UID))), Controller: new(true)},
 		}
 	}
 	for _, c := range pod.Spec.Containers[:min(len(pod.Spec.Containers), maxStubContainers)] {
@@ -80,12 +80,12 @@ func podStub(pod *corev1.Pod, size int) corev1.Pod {
 // reservePod charges a large pod, or the pod of a stub, to the budget of its namespace, and reports whether to cache it in full. A pod that has a
 // twin always is.
 func (p *Pair) reservePod(pod *corev1.Pod, size int) bool {
-	if reportedRunning(pod) || p.twinOf(pod) != nil {
+	if isReportedRunning(pod) || p.twinOf(pod) != nil {
 		p.home.budget.reserve(localPodKey(pod), size) // best effort: an existing twin is never refused
 		return true
 	}
 	o := residency.Object{Kind: residency.Pod, Wanted: !terminal(pod) && !Idle(pod)}
-	// There must be room for the twin too: otherwise pods that wait could fill the budget, and none would start.
+	// The twin must fit too. Otherwise waiting pods could fill the budget, and none would start.
 	return residency.Decide(p.grant(pod.Namespace), o) == residency.Sync && p.home.budget.fits(localPodKey(pod), 3*size) &&
 		p.home.budget.reserve(localPodKey(pod), size)
 }
@@ -100,13 +100,14 @@ func (p *Pair) loadPod(ctx context.Context, stub *corev1.Pod) error {
 		return fmt.Errorf("get pod %s/%s: %w", stub.Namespace, stub.Name, err)
 	}
 	if full.ResourceVersion == stub.ResourceVersion {
-		p.local.Swap(stub, full)
+		p.pods.Swap(stub, full)
 	}
 	return nil
 }
 
-// chargeTwin updates what the twin of a pod takes of the budget. It reports whether the pod has a twin or has room for one. Either may be nil.
-// What a provider adds to a twin, or forges, does not count: the namespace shares its budget with other peers.
+// chargeTwin updates the cost of a pod's twin in the budget. It reports whether the pod has a twin, or one would fit.
+// Either pod may be nil. What a provider adds to a twin, or forges, does not count, because the namespace shares its
+// budget with other peers.
 func (p *Pair) chargeTwin(k key, local, twin *corev1.Pod) bool {
 	if local != nil && twin != nil {
 		p.home.budget.reserve(k, min(cost(twin), twinCost(local))) // best effort: an existing twin is never refused
@@ -116,7 +117,7 @@ func (p *Pair) chargeTwin(k key, local, twin *corev1.Pod) bool {
 	return local == nil || !isStub(local) && p.home.budget.fits(k, twinCost(local))
 }
 
-// indexStubs files the stubs of pods by namespace.
+// indexStubs indexes pod stubs by namespace.
 const indexStubs = "stubs"
 
 func stubIndex(obj any) ([]string, error) {
@@ -126,7 +127,8 @@ func stubIndex(obj any) ([]string, error) {
 	return nil, nil
 }
 
-// loadsPods reports whether a pod of a namespace has a twin and is still a stub, as after a restart. What it refers to is not known yet.
-func (p *Pair) loadsPods(namespace string) bool {
-	return slices.ContainsFunc(p.local.Index(indexStubs, namespace), func(pod *corev1.Pod) bool { return p.twinOf(pod) != nil })
+// isLoadingPods reports whether a pod of a namespace has a twin and is still a stub, as after a restart. Its references
+// are not known yet.
+func (p *Pair) isLoadingPods(namespace string) bool {
+	return slices.ContainsFunc(p.pods.Index(indexStubs, namespace), func(pod *corev1.Pod) bool { return p.twinOf(pod) != nil })
 }

@@ -22,45 +22,45 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// holdPolicy is how long changes of pods and namespaces are gathered before the policies that name them are looked at: pods come
-// in groups, and each lookup goes through all pods that the policy may name.
-const holdPolicy = 100 * time.Millisecond
+// policyDebounce is how long changes of pods and namespaces are batched before the NetworkPolicies that select them are
+// reconciled. Pods start in groups, and each reconcile scans all pods that the policy may select.
+const policyDebounce = 100 * time.Millisecond
 
-// homePods are the pods on real nodes of home, as far as NetworkPolicies speak of them. They are watched from the moment that
-// the first policy needs them, since it is the one watch that grows with everything that runs at home.
-type homePods struct {
+// homePodCache caches the pods of home that NetworkPolicies may select. The watch starts only when a policy needs it,
+// because it is the only one that grows with all pods of the cluster.
+type homePodCache struct {
 	*informer.Cache[*corev1.Pod]
-	once   sync.Once
-	needed chan struct{}
+	once      sync.Once
+	requested chan struct{}
 }
 
-func newHomePods(h *Home) *homePods {
-	notEnded := fields.AndSelectors(
+func newHomePodCache(h *Home) *homePodCache {
+	notTerminal := fields.AndSelectors(
 		fields.OneTermNotEqualSelector("status.phase", string(corev1.PodSucceeded)),
 		fields.OneTermNotEqualSelector("status.phase", string(corev1.PodFailed)),
 	).String()
-	return &homePods{needed: make(chan struct{}), Cache: informer.New(informer.Options[*corev1.Pod]{
+	return &homePodCache{requested: make(chan struct{}), Cache: informer.New(informer.Options[*corev1.Pod]{
 		Name: "pods that policies name",
 		ListWatch: informer.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
-			o.FieldSelector = notEnded
+			o.FieldSelector = notTerminal
 		}),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
-		Trim:     trimHomePod, Changed: h.homePodChanged, PageSize: informer.UserPageSize,
+		Trim:     trimHomePod, Changed: h.onHomePodChange, PageSize: informer.UserPageSize,
 	})}
 }
 
-// need starts the watch, once.
-func (p *homePods) need() { p.once.Do(func() { close(p.needed) }) }
+// request starts the watch. It is idempotent.
+func (p *homePodCache) request() { p.once.Do(func() { close(p.requested) }) }
 
-func (p *homePods) run(ctx context.Context) {
+func (p *homePodCache) run(ctx context.Context) {
 	select {
-	case <-p.needed:
+	case <-p.requested:
 		p.Run(ctx)
 	case <-ctx.Done():
 	}
 }
 
-// trimHomePod keeps who a pod is and where it is reached.
+// trimHomePod keeps a pod's identity, labels and addresses.
 func trimHomePod(pod *corev1.Pod) {
 	*pod = corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
@@ -71,17 +71,17 @@ func trimHomePod(pod *corev1.Pod) {
 	}
 }
 
-// reached says whether policies can name a pod by its addresses: those of a pod on the network of its node are the node's, and
-// those of a pod that has ended may be another's.
-func (h *Home) reached(pod *corev1.Pod) bool {
+// isAddressable reports whether a policy can select a pod on a real node by its IPs. A host-network pod has the node's
+// IPs, and those of a terminal pod may have been reused.
+func (h *Home) isAddressable(pod *corev1.Pod) bool {
 	return pod != nil && len(pod.Status.PodIPs) > 0 && !pod.Spec.HostNetwork && !terminal(pod) && h.pair(pod.Spec.NodeName) == nil
 }
 
-// podAddresses are those of the pods of home that a selector names, as home sees them.
-func (h *Home) podAddresses(namespace string, pods labels.Selector) []netip.Addr {
+// podAddresses returns the IPs, as home sees them, of the selected pods on real nodes.
+func (h *Home) podAddresses(namespace string, selector labels.Selector) []netip.Addr {
 	var out []netip.Addr
 	for _, pod := range h.pods.Index(cache.NamespaceIndex, namespace) {
-		if !h.reached(pod) || !pods.Matches(labels.Set(pod.Labels)) {
+		if !h.isAddressable(pod) || !selector.Matches(labels.Set(pod.Labels)) {
 			continue
 		}
 		for _, ip := range pod.Status.PodIPs {
@@ -93,8 +93,8 @@ func (h *Home) podAddresses(namespace string, pods labels.Selector) []netip.Addr
 	return out
 }
 
-// namespacesNamed are the names of the namespaces that a selector names.
-func (h *Home) namespacesNamed(selector labels.Selector) []string {
+// selectNamespaces returns the names of the namespaces that match a selector.
+func (h *Home) selectNamespaces(selector labels.Selector) []string {
 	var out []string
 	for _, ns := range h.namespaces.List() {
 		if selector.Matches(labels.Set(ns.Labels)) {
@@ -104,12 +104,12 @@ func (h *Home) namespacesNamed(selector labels.Selector) []string {
 	return out
 }
 
-// isolated says whether a policy for Ingress selects a pod of a namespace.
-func (p *Pair) isolated(namespace string, pod labels.Set) bool {
+// isIsolated reports whether a NetworkPolicy isolates a pod with these labels for ingress.
+func (p *Pair) isIsolated(namespace string, pod labels.Set) bool {
 	if p.grant(namespace).None[string(residency.NetworkPolicy)] {
-		return false // no policy follows that could let anybody in
+		return false // no policy is copied that could allow traffic
 	}
-	return slices.ContainsFunc(p.home.policies.here.Index(cache.NamespaceIndex, namespace), func(policy *networkingv1.NetworkPolicy) bool {
+	return slices.ContainsFunc(p.home.policies.local.Index(cache.NamespaceIndex, namespace), func(policy *networkingv1.NetworkPolicy) bool {
 		if !translate.IsolatesIngress(policy) {
 			return false
 		}
@@ -118,96 +118,97 @@ func (p *Pair) isolated(namespace string, pod labels.Set) bool {
 	})
 }
 
-// policyReady says whether everything is known that the twin of a policy rests on.
-func (h *Home) policyReady(policy *networkingv1.NetworkPolicy) bool {
+// isPolicyReady reports whether the caches that are needed to translate a policy have synced.
+func (h *Home) isPolicyReady(policy *networkingv1.NetworkPolicy) bool {
 	if !translate.SelectsPods(policy) {
 		return true
 	}
-	h.pods.need()
+	h.pods.request()
 	return h.pods.HasSynced()
 }
 
-// policyChanged looks again at the pods that a policy selects, or did: whether they are isolated is said on their twins.
-func (h *Home) policyChanged(before, now *networkingv1.NetworkPolicy) {
+// onPolicyChange enqueues the pods of a policy's namespace, because their twins have a label that says whether they are
+// isolated.
+func (h *Home) onPolicyChange(before, now *networkingv1.NetworkPolicy) {
 	if before != nil && now != nil && translate.IsolatesIngress(before) == translate.IsolatesIngress(now) &&
 		apiequality.Semantic.DeepEqual(before.Spec.PodSelector, now.Spec.PodSelector) {
 		return
 	}
 	namespace := cmp.Or(now, before).Namespace
-	h.eachPair(func(p *Pair) {
-		for _, pod := range p.local.Index(cache.NamespaceIndex, namespace) {
+	h.forEachPair(func(p *Pair) {
+		for _, pod := range p.pods.Index(cache.NamespaceIndex, namespace) {
 			h.queue.Add(p.podKey(pod.Namespace, pod.Name))
 		}
 	})
 }
 
-// homePodChanged looks again at the policies that may name a pod, if what they say of it may have changed.
-func (h *Home) homePodChanged(before, now *corev1.Pod) {
-	was, is := h.reached(before), h.reached(now)
-	if !was && !is || was && is && maps.Equal(before.Labels, now.Labels) && slices.Equal(before.Status.PodIPs, now.Status.PodIPs) {
+// onHomePodChange enqueues the policies that may select a pod, if its labels or IPs have changed.
+func (h *Home) onHomePodChange(before, now *corev1.Pod) {
+	wasAddressable, addressable := h.isAddressable(before), h.isAddressable(now)
+	if !wasAddressable && !addressable || wasAddressable && addressable && maps.Equal(before.Labels, now.Labels) && slices.Equal(before.Status.PodIPs, now.Status.PodIPs) {
 		return
 	}
 	namespace := cmp.Or(now, before).Namespace
-	for _, policy := range h.policies.here.Index(cache.NamespaceIndex, namespace) {
+	for _, policy := range h.policies.local.Index(cache.NamespaceIndex, namespace) {
 		if translate.SelectsPods(policy) {
-			h.holdPolicy(policy)
+			h.enqueuePolicy(policy)
 		}
 	}
 	var set labels.Set
 	if ns, ok := h.namespaces.Get("", namespace); ok {
 		set = ns.Labels
 	}
-	h.namespaceNamed(func(policy *networkingv1.NetworkPolicy) bool { return translate.NamesNamespace(policy, set) })
+	h.enqueueNamespacePolicies(func(policy *networkingv1.NetworkPolicy) bool { return translate.NamesNamespace(policy, set) })
 }
 
-// namespaceNamed looks again at policies that name namespaces by labels.
-func (h *Home) namespaceNamed(which func(*networkingv1.NetworkPolicy) bool) {
-	for _, policy := range h.policies.here.Index(indexSelectsNamespaces, "") {
-		if which(policy) {
-			h.holdPolicy(policy)
+// enqueueNamespacePolicies enqueues the matching policies among those with a namespace selector.
+func (h *Home) enqueueNamespacePolicies(matches func(*networkingv1.NetworkPolicy) bool) {
+	for _, policy := range h.policies.local.Index(indexSelectsNamespaces, "") {
+		if matches(policy) {
+			h.enqueuePolicy(policy)
 		}
 	}
 }
 
-// anyPolicy is every policy that names namespaces: they are few, and namespaces seldom change.
+// anyPolicy matches all policies with a namespace selector. They are few, and namespaces rarely change.
 func anyPolicy(*networkingv1.NetworkPolicy) bool { return true }
 
-// holdPolicy looks again at a policy, soon.
-func (h *Home) holdPolicy(policy *networkingv1.NetworkPolicy) {
-	h.eachPair(func(p *Pair) {
-		if h.policies.follows(p, policy) {
-			h.queue.AddAfter(key{p.cfg.Node, kindNetworkPolicy, policy.Namespace, policy.Name}, holdPolicy)
+// enqueuePolicy enqueues a policy after policyDebounce.
+func (h *Home) enqueuePolicy(policy *networkingv1.NetworkPolicy) {
+	h.forEachPair(func(p *Pair) {
+		if h.policies.isRelevant(p, policy) {
+			h.queue.AddAfter(key{p.cfg.Node, kindNetworkPolicy, policy.Namespace, policy.Name}, policyDebounce)
 		}
 	})
 }
 
-// views are the ranges that look different from both sides of a pair.
+// views returns the CIDRs that have different addresses at home and in the peer.
 func (p *Pair) views() []translate.View {
 	var out []translate.View
-	now := p.state.Load()
-	if own := now.OwnAddresses; own != nil {
+	state := p.state.Load()
+	if own := state.OwnAddresses; own != nil {
 		for _, a := range own.Aliases() {
 			out = append(out, translate.View{Home: a.Range, Peer: a.As})
 		}
 	}
-	if seen := now.Addresses; seen != nil {
-		for _, a := range seen.Aliases() {
+	if peer := state.Addresses; peer != nil {
+		for _, a := range peer.Aliases() {
 			out = append(out, translate.View{Home: a.As, Peer: a.Range})
 		}
 	}
 	return out
 }
 
-// policyEnv adds to env what the twins of policies, and of the pods that they select, depend on.
-func (s *space) policyEnv(env *translate.Env) {
+// policyEnv adds to env the inputs for translating NetworkPolicies and the pods that they select.
+func (s *remoteNamespace) policyEnv(env *translate.Env) {
 	h := s.pair.home
 	env.HomeRanges = func() []netip.Prefix { return s.pair.state.Load().OwnPods }
-	env.Views, env.HomePods, env.Namespaces = s.pair.views, h.podAddresses, h.namespacesNamed
+	env.Views, env.HomePods, env.Namespaces = s.pair.views, h.podAddresses, h.selectNamespaces
 	env.TenantNamespace = func(local string) (string, bool) {
-		if s := s.pair.space(local); s != nil {
+		if s := s.pair.namespace(local); s != nil {
 			return s.remote, true
 		}
 		return "", false
 	}
-	env.Isolated = func(pod map[string]string) bool { return s.pair.isolated(s.local, pod) }
+	env.Isolated = func(pod map[string]string) bool { return s.pair.isIsolated(s.local, pod) }
 }

@@ -25,7 +25,7 @@ func label(key, value string) *metav1.LabelSelector {
 	return &metav1.LabelSelector{MatchLabels: map[string]string{key: value}}
 }
 
-// webPolicy lets in who the peers name. Without peers it lets in nobody.
+// webPolicy allows ingress from the given peers. Without peers it denies all ingress.
 func webPolicy(from ...networkingv1.NetworkPolicyPeer) *networkingv1.NetworkPolicy {
 	p := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "np-1"}}
 	p.Spec.PodSelector = *label("app", "web")
@@ -43,12 +43,12 @@ func homePod(namespace, name, ip string, set map[string]string) *corev1.Pod {
 	return pod
 }
 
-// nodesKnown makes home's server heed which node is asked for.
-func nodesKnown(l *loop) {
+// honorFieldSelectors makes home's fake server apply field selectors to pods.
+func honorFieldSelectors(l *testEnv) {
 	pods := corev1.SchemeGroupVersion.WithResource("pods")
-	matches := func(o runtime.Object, asked fields.Selector) bool {
+	matches := func(o runtime.Object, selector fields.Selector) bool {
 		pod := o.(*corev1.Pod)
-		return asked.Matches(fields.Set{"spec.nodeName": pod.Spec.NodeName, "status.phase": string(pod.Status.Phase)})
+		return selector.Matches(fields.Set{"spec.nodeName": pod.Spec.NodeName, "status.phase": string(pod.Status.Phase)})
 	}
 	l.home.PrependReactor("list", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		all, err := l.home.Tracker().List(pods, corev1.SchemeGroupVersion.WithKind("Pod"), a.GetNamespace())
@@ -74,8 +74,9 @@ func nodesKnown(l *loop) {
 	})
 }
 
-// from is who the policy at the peer lets in: "NAMESPACES/LABELS" or a block, with spaces.
-func (l *loop) from() string {
+// allowedPeers returns the ingress peers of the copied policy, each as "NAMESPACES/LABELS" or a CIDR, separated by
+// spaces.
+func (l *testEnv) allowedPeers() string {
 	l.Helper()
 	p, err := l.peer.NetworkingV1().NetworkPolicies("shop-1f2e").Get(l.Context(), "web", metav1.GetOptions{})
 	if err != nil {
@@ -98,7 +99,7 @@ func (l *loop) from() string {
 }
 
 // setPolicy changes a policy at home as its user does.
-func (l *loop) setPolicy(p *networkingv1.NetworkPolicy) {
+func (l *testEnv) setPolicy(p *networkingv1.NetworkPolicy) {
 	l.Helper()
 	p.ResourceVersion += "1"
 	if err := l.home.Tracker().Update(networkingv1.SchemeGroupVersion.WithResource("networkpolicies"), p, p.Namespace); err != nil {
@@ -106,8 +107,8 @@ func (l *loop) setPolicy(p *networkingv1.NetworkPolicy) {
 	}
 }
 
-// podWatches is how often all pods of home were listed or watched.
-func (l *loop) podWatches() int {
+// podWatches counts the watches of all pods at home.
+func (l *testEnv) podWatches() int {
 	n := 0
 	for _, a := range l.home.Actions() {
 		w, ok := a.(clienttesting.WatchAction)
@@ -118,21 +119,21 @@ func (l *loop) podWatches() int {
 	return n
 }
 
-// TestLoop_NetworkPolicies: those of an offloaded namespace follow, and go with those of home. Pods of home are not watched for
-// policies that name none.
-func TestLoop_NetworkPolicies(t *testing.T) {
+// NetworkPolicies of an offloaded namespace are copied, updated and deleted. Home's pods are not watched unless a
+// policy selects them.
+func TestPair_NetworkPolicies(t *testing.T) {
 	elsewhere := webPolicy(networkingv1.NetworkPolicyPeer{PodSelector: label("app", "db")})
 	elsewhere.Namespace = "private"
-	runLoop(t, objects(webPolicy(), elsewhere, homePod("shop", "db", "10.1.2.3", nil)), nil, nodesKnown, func(l *loop) {
-		l.wrote("start", nil, []string{"create networkpolicies shop-1f2e/web"})
+	runPair(t, objs(webPolicy(), elsewhere, homePod("shop", "db", "10.1.2.3", nil)), nil, honorFieldSelectors, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
 		if n := l.podWatches(); n != 0 {
 			t.Errorf("all pods are watched, %d times", n)
 		}
 		l.setPolicy(webPolicy(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}))
 		l.settle()
-		l.wrote("it changes", nil, []string{"update networkpolicies shop-1f2e/web"})
-		l.pass(time.Hour)
-		l.wrote("an hour later", nil, nil)
+		l.expectWrites("it changes", nil, []string{"update networkpolicies shop-1f2e/web"})
+		l.advance(time.Hour)
+		l.expectWrites("an hour later", nil, nil)
 		if n := l.podWatches(); n != 0 {
 			t.Errorf("all pods are watched, %d times", n)
 		}
@@ -140,13 +141,13 @@ func TestLoop_NetworkPolicies(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.settle()
-		l.wrote("it goes", nil, []string{"delete networkpolicies shop-1f2e/web"})
+		l.expectWrites("it is deleted", nil, []string{"delete networkpolicies shop-1f2e/web"})
 	})
 }
 
-// TestLoop_PodsThatPoliciesName: pods of home are named by their addresses as the peer sees them; what changes together is written
-// once, and what changes nothing is not.
-func TestLoop_PodsThatPoliciesName(t *testing.T) {
+// Selected pods of home appear by their IPs as the peer sees them. Changes are batched, and irrelevant ones cause no
+// write.
+func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 	db := map[string]string{"app": "db"}
 	table, err := address.NewTable([]address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"), As: netip.MustParsePrefix("100.71.0.0/16")}})
 	if err != nil {
@@ -155,14 +156,14 @@ func TestLoop_PodsThatPoliciesName(t *testing.T) {
 	elsewhere, here := homePod("private", "db", "10.1.9.9", db), homePod("shop", "db", "10.1.2.3", db)
 	local := homePod("shop", "far", "10.1.7.7", db) // runs at the peer
 	local.Spec.NodeName = "far"
-	prepare := func(l *loop) {
-		nodesKnown(l)
-		l.tell(func(s *State) { s.OwnAddresses = table })
+	prepare := func(l *testEnv) {
+		honorFieldSelectors(l)
+		l.setState(func(s *State) { s.OwnAddresses = table })
 	}
 	policy := webPolicy(networkingv1.NetworkPolicyPeer{PodSelector: label("app", "db")})
-	runLoop(t, objects(policy, here, elsewhere, homePod("shop", "cache", "10.1.2.4", nil)), nil, prepare, func(l *loop) {
-		l.wrote("start", nil, []string{"create networkpolicies shop-1f2e/web"})
-		if diff := cmp.Diff("app=db 100.71.2.3/32", l.from()); diff != "" {
+	runPair(t, objs(policy, here, elsewhere, homePod("shop", "cache", "10.1.2.4", nil)), nil, prepare, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
+		if diff := cmp.Diff("app=db 100.71.2.3/32", l.allowedPeers()); diff != "" {
 			t.Errorf("at the start (-want +got):\n%s", diff)
 		}
 		for i := range 20 {
@@ -173,77 +174,77 @@ func TestLoop_PodsThatPoliciesName(t *testing.T) {
 		if err := l.home.Tracker().Add(local); err != nil {
 			t.Fatal(err)
 		}
-		l.pass(90 * time.Millisecond)
+		l.advance(90 * time.Millisecond)
 		if w := l.writes(l.peer); len(w) != 0 {
 			t.Errorf("written at once: %v", w)
 		}
 		l.settle()
 		l.writes(l.home) // of the pod on the virtual node
-		l.wrote("twenty pods came", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if got := l.from(); len(strings.Fields(got)) != 22 || !strings.Contains(got, "100.71.3.19/32") || strings.Contains(got, "7.7") {
-			t.Errorf("twenty pods came: %s", got)
+		l.expectWrites("twenty pods were added", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if got := l.allowedPeers(); len(strings.Fields(got)) != 22 || !strings.Contains(got, "100.71.3.19/32") || strings.Contains(got, "7.7") {
+			t.Errorf("twenty pods were added: %s", got)
 		}
 		busy := here.DeepCopy()
 		busy.Status.Message = "busy"
-		l.put(l.home, "pods", busy)
-		l.pass(time.Hour)
-		l.wrote("a status changes", nil, nil)
+		l.update(l.home, "pods", busy)
+		l.advance(time.Hour)
+		l.expectWrites("a status changes", nil, nil)
 		busy.Labels = nil
-		l.put(l.home, "pods", busy)
+		l.update(l.home, "pods", busy)
 		l.settle()
-		l.wrote("it is no longer named", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if got := l.from(); strings.Contains(got, "100.71.2.3/32") {
-			t.Errorf("it is still named: %s", got)
+		l.expectWrites("it is no longer selected", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if got := l.allowedPeers(); strings.Contains(got, "100.71.2.3/32") {
+			t.Errorf("it is still selected: %s", got)
 		}
 	})
 }
 
-// TestLoop_NamespacesThatPoliciesName: they are resolved at home, also when their labels change or they get a tenant namespace.
-func TestLoop_NamespacesThatPoliciesName(t *testing.T) {
+// Namespace selectors are resolved at home, and again when labels change or a tenant namespace appears.
+func TestPair_NetworkPolicyNamespaceSelector(t *testing.T) {
 	tools := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "tools"}}
 	policy := webPolicy(networkingv1.NetworkPolicyPeer{NamespaceSelector: label("team", "blue")})
-	runLoop(t, objects(policy, tools, homePod("tools", "probe", "10.1.2.3", nil)), nil, nodesKnown, func(l *loop) {
-		l.wrote("start", nil, []string{"create networkpolicies shop-1f2e/web"})
-		if got := l.from(); got != "" {
-			t.Errorf("nobody is named, but %s", got)
+	runPair(t, objs(policy, tools, homePod("tools", "probe", "10.1.2.3", nil)), nil, honorFieldSelectors, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
+		if got := l.allowedPeers(); got != "" {
+			t.Errorf("got peers %s, want none", got)
 		}
 		blue := tools.DeepCopy()
 		blue.Labels = map[string]string{"team": "blue"}
-		l.put(l.home, "namespaces", blue)
+		l.update(l.home, "namespaces", blue)
 		l.settle()
-		l.wrote("a namespace is named", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if diff := cmp.Diff("10.1.2.3/32", l.from()); diff != "" {
-			t.Errorf("a namespace is named (-want +got):\n%s", diff)
+		l.expectWrites("a namespace is selected", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if diff := cmp.Diff("10.1.2.3/32", l.allowedPeers()); diff != "" {
+			t.Errorf("a namespace is selected (-want +got):\n%s", diff)
 		}
-		l.tell(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "tools": "tools-1f2e"} })
+		l.setState(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "tools": "tools-1f2e"} })
 		l.settle()
-		l.wrote("it is at the peer too", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if diff := cmp.Diff("tools-1f2e/<none> 10.1.2.3/32", l.from()); diff != "" {
+		l.expectWrites("it is at the peer too", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if diff := cmp.Diff("tools-1f2e/<none> 10.1.2.3/32", l.allowedPeers()); diff != "" {
 			t.Errorf("it is at the peer too (-want +got):\n%s", diff)
 		}
 	})
 }
 
-// TestLoop_PolicyRestartWritesNothing: a new process waits for the pods that policies name.
-func TestLoop_PolicyRestartWritesNothing(t *testing.T) {
+// A new process waits for the pod cache before it writes a policy.
+func TestPair_PolicyRestartWritesNothing(t *testing.T) {
 	policy := webPolicy(networkingv1.NetworkPolicyPeer{PodSelector: label("app", "db")})
 	pod := homePod("shop", "db", "10.1.2.3", map[string]string{"app": "db"})
-	made := translate.NetworkPolicy(policy, translate.Env{
+	copied := translate.NetworkPolicy(policy, translate.Env{
 		Origin: "consumer-1", RemoteNamespace: "shop-1f2e",
 	})
-	made.UID = "made-1"
-	made.Spec.Ingress[0].From = append(made.Spec.Ingress[0].From, networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "10.1.2.3/32"}})
-	runLoop(t, objects(policy, pod), objects(made), nodesKnown, func(l *loop) {
-		l.pass(time.Hour)
-		l.wrote("an hour after the start", nil, nil)
+	copied.UID = "made-1"
+	copied.Spec.Ingress[0].From = append(copied.Spec.Ingress[0].From, networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "10.1.2.3/32"}})
+	runPair(t, objs(policy, pod), objs(copied), honorFieldSelectors, func(l *testEnv) {
+		l.advance(time.Hour)
+		l.expectWrites("an hour after the start", nil, nil)
 	})
 }
 
-// TestLoop_IsolatedTwins: twins say whether policies of home select them.
-func TestLoop_IsolatedTwins(t *testing.T) {
+// Twins have a label that says whether a policy of home selects them.
+func TestPair_IsolatedTwins(t *testing.T) {
 	web := map[string]string{"app": "web"}
 	local := localPod(func(pod *corev1.Pod) { pod.Labels = web })
-	runLoop(t, objects(local, webPolicy()), nil, nil, func(l *loop) {
+	runPair(t, objs(local, webPolicy()), nil, nil, func(l *testEnv) {
 		l.writes(l.peer)
 		if got := l.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
 			t.Errorf("a twin that a policy selects has %s=%q", v1alpha1.LabelIsolated, got)
@@ -251,7 +252,7 @@ func TestLoop_IsolatedTwins(t *testing.T) {
 		other := webPolicy()
 		other.Spec.PodSelector = *label("app", "db")
 		l.setPolicy(other)
-		l.pass(time.Minute)
+		l.advance(time.Minute)
 		if w := strings.Join(l.writes(l.peer), ", "); !strings.Contains(w, "patch pods shop-1f2e/web") {
 			t.Errorf("the policy selects others: %s", w)
 		}
@@ -259,32 +260,32 @@ func TestLoop_IsolatedTwins(t *testing.T) {
 			t.Errorf("the policy selects others, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
 		l.setPolicy(webPolicy())
-		l.pass(time.Minute)
+		l.advance(time.Minute)
 		if got := l.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
 			t.Errorf("the policy selects it again, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
 		l.writes(l.peer)
-		l.pass(time.Hour)
-		l.wrote("an hour later", nil, nil)
+		l.advance(time.Hour)
+		l.expectWrites("an hour later", nil, nil)
 	})
 }
 
-// TestLoop_AllPods: a policy that names all pods is not written again with each of them, once it is known where they are.
-func TestLoop_AllPods(t *testing.T) {
+// A policy that selects all pods uses the pod CIDRs once they are known, and is not rewritten for each pod.
+func TestPair_NetworkPolicySelectsAllPods(t *testing.T) {
 	policy := webPolicy(networkingv1.NetworkPolicyPeer{NamespaceSelector: &metav1.LabelSelector{}})
-	runLoop(t, objects(policy, homePod("shop", "db", "10.1.2.3", nil)), nil, nodesKnown, func(l *loop) {
-		l.wrote("start", nil, []string{"create networkpolicies shop-1f2e/web"})
-		l.tell(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
+	runPair(t, objs(policy, homePod("shop", "db", "10.1.2.3", nil)), nil, honorFieldSelectors, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
+		l.setState(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
 		l.settle()
-		l.wrote("the range is known", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if diff := cmp.Diff("shop-1f2e/<none> 10.1.0.0/16", l.from()); diff != "" {
-			t.Errorf("the range is known (-want +got):\n%s", diff)
+		l.expectWrites("the CIDR is known", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if diff := cmp.Diff("shop-1f2e/<none> 10.1.0.0/16", l.allowedPeers()); diff != "" {
+			t.Errorf("the CIDR is known (-want +got):\n%s", diff)
 		}
 		if err := l.home.Tracker().Add(homePod("shop", "cache", "10.1.2.4", nil)); err != nil {
 			t.Fatal(err)
 		}
-		l.tell(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
-		l.pass(time.Hour)
-		l.wrote("another pod", nil, nil)
+		l.setState(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
+		l.advance(time.Hour)
+		l.expectWrites("another pod", nil, nil)
 	})
 }

@@ -13,49 +13,51 @@ import (
 	"github.com/spillway-dev/spillway/internal/serverclock"
 )
 
-// creationFailed turns a refusal by the provider into something the user sees; anything else is retried.
-func (p *Pair) creationFailed(ctx context.Context, s *space, local, twin *corev1.Pod, err error) (time.Duration, error) {
-	reason, refused := refusalReason(err)
+// handleCreateError reports a rejection by the provider to the user. Other errors are retried with backoff.
+func (p *Pair) handleCreateError(ctx context.Context, s *remoteNamespace, local, twin *corev1.Pod, err error) (time.Duration, error) {
+	reason, rejected := rejectionReason(err)
 	k := p.podKey(local.Namespace, local.Name)
-	tries := p.home.queue.NumRequeues(k)
-	if !refused || mayPass(err) && tries < quickRetries {
-		if tries >= quickRetries {
-			p.tellFailure(ctx, s, local, err)
+	retries := p.home.queue.NumRequeues(k)
+	if !rejected || isRBACDenied(err) && retries < maxQuickRetries {
+		if retries >= maxQuickRetries {
+			p.reportCreateFailure(ctx, s, local, err)
 		}
 		return 0, err
 	}
-	wait := retryRefused
-	if lacksRoom(err) {
-		wait = p.room.full(k)
+	wait := rejectedRetryInterval
+	if isShareQuotaExceeded(err) {
+		wait = p.quota.add(k)
 	}
-	again := p.wrote.refusedBefore(k, twin)
-	p.wrote.refused(k, twin, time.Now().Add(wait))
-	if again {
-		p.refusedForGood(local, err) // the first refusal may pass, as while the provider changes its terms
+	repeated := p.expectations.wasRejected(k, twin)
+	p.expectations.recordRejection(k, twin, time.Now().Add(wait))
+	if repeated {
+		// the first rejection may be transient, for example while the provider changes its terms
+		p.onRepeatedRejection(local, err)
 	}
-	message := fmt.Sprintf("%s: %s", p.cfg.Node, s.words(err))
-	todo := refuse(local, reason, message, serverclock.Home.Now())
-	if err := p.do(ctx, nil, local, nil, todo); err != nil {
+	message := fmt.Sprintf("%s: %s", p.cfg.Node, s.peerMessage(err))
+	next := planNotOffloaded(local, reason, message, serverclock.Home.Now())
+	if err := p.apply(ctx, nil, local, nil, next); err != nil {
 		return 0, err
 	}
 	return wait, nil
 }
 
-// placeFree has a pod tried that waits for a place at the peer, when another one has ended there.
-func (p *Pair) placeFree() {
-	if k, some := p.room.made(); some {
-		p.wrote.refused(k, nil, time.Time{})
-		p.home.queue.AddAfter(k, retryFull)
+// onQuotaReleased retries one pod that waits for quota, after a twin has terminated.
+func (p *Pair) onQuotaReleased() {
+	if k, ok := p.quota.release(); ok {
+		p.expectations.recordRejection(k, nil, time.Time{})
+		p.home.queue.AddAfter(k, quotaRetryInterval)
 	}
 }
 
-// refusalReason tells a refusal, which only a change by somebody can heal, from a passing fault.
-func refusalReason(err error) (reason string, refused bool) {
+// rejectionReason reports whether err is a rejection, which persists until the object or the peer changes, and returns
+// its condition reason.
+func rejectionReason(err error) (reason string, rejected bool) {
 	if volume, ok := errors.AsType[*volumeError](err); ok {
 		return volume.reason, true
 	}
 	switch {
-	case errors.Is(err, errForeign):
+	case errors.Is(err, errForeignObject):
 		return reasonNameTaken, true
 	case apierrors.IsForbidden(err), apierrors.IsInvalid(err), apierrors.IsBadRequest(err),
 		apierrors.IsRequestEntityTooLargeError(err):
@@ -64,13 +66,14 @@ func refusalReason(err error) (reason string, refused bool) {
 	return "", false
 }
 
-// mayPass tells a lack of rights, which may just have been granted, from what a quota or an admission says: both are Forbidden.
-func mayPass(err error) bool {
-	return apierrors.IsForbidden(err) && strings.Contains(rootMessage(err), " cannot ")
+// isRBACDenied distinguishes missing permissions, which may just have been granted, from a rejection by quota or
+// admission. All are Forbidden errors.
+func isRBACDenied(err error) bool {
+	return apierrors.IsForbidden(err) && strings.Contains(statusMessage(err), " cannot ")
 }
 
-// rootMessage is the API server's own sentence where there is one.
-func rootMessage(err error) string {
+// statusMessage returns the API server's message if err has one, and the error text otherwise.
+func statusMessage(err error) string {
 	var status apierrors.APIStatus
 	if errors.As(err, &status) {
 		return status.Status().Message

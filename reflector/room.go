@@ -9,58 +9,60 @@ import (
 )
 
 const (
-	// retryFull is how soon a pod is tried again that the provider's quota has just refused, while places there become free: the quota learns of
-	// them a moment later than home's scheduler.
-	retryFull = 2 * time.Second
-	// triesPerPlace is how many such tries one free place is worth, mostTries how many may be left of former ones.
-	triesPerPlace, mostTries = 2, 64
+	// quotaRetryInterval is how soon a pod that exceeded the provider's quota is retried while quota is being released.
+	// The quota notices a terminated pod a moment later than home's scheduler.
+	quotaRetryInterval = 2 * time.Second
+	// retriesPerRelease is how many early retries one terminated twin earns. maxQuotaRetries is how many may
+	// accumulate.
+	retriesPerRelease, maxQuotaRetries = 2, 64
 )
 
-// room remembers the pods that wait for a place at the peer, and how often one may be tried before its time. Each pod that ends there makes a place,
-// so that a full peer costs few requests, however many pods wait. The zero value is ready. Safe for concurrent use.
-type room struct {
+// quotaWaiters tracks the pods that wait for quota at the peer. Early retries are earned by terminating twins, so that
+// a full peer gets few requests however many pods wait. The zero value is ready to use. It is safe for concurrent use.
+type quotaWaiters struct {
 	mu      sync.Mutex
-	tries   int          // guarded by mu
+	retries int          // guarded by mu
 	waiting map[key]bool // guarded by mu
 }
 
-// full is called when there was no place for a pod. It says when to try again.
-func (r *room) full(k key) time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.tries > 0 {
-		r.tries--
-		delete(r.waiting, k)
-		return retryFull
+// add records that a pod has exceeded the quota, and returns when to retry it.
+func (q *quotaWaiters) add(k key) time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.retries > 0 {
+		q.retries--
+		delete(q.waiting, k)
+		return quotaRetryInterval
 	}
-	if r.waiting == nil {
-		r.waiting = map[key]bool{}
+	if q.waiting == nil {
+		q.waiting = map[key]bool{}
 	}
-	r.waiting[k] = true
-	return retryRefused
+	q.waiting[k] = true
+	return rejectedRetryInterval
 }
 
-// made is called when a pod has ended at the peer. It gives one that waits, if any.
-func (r *room) made() (next key, some bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.tries = min(r.tries+triesPerPlace, mostTries)
-	for k := range r.waiting {
-		delete(r.waiting, k)
-		r.tries--
+// release records that a twin has terminated, and returns a waiting pod if there is one.
+func (q *quotaWaiters) release() (next key, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.retries = min(q.retries+retriesPerRelease, maxQuotaRetries)
+	for k := range q.waiting {
+		delete(q.waiting, k)
+		q.retries--
 		return k, true
 	}
 	return key{}, false
 }
 
-// forget is called when a pod waits no longer.
-func (r *room) forget(k key) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.waiting, k)
+// forget removes a pod that no longer waits.
+func (q *quotaWaiters) forget(k key) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	delete(q.waiting, k)
 }
 
-// lacksRoom says whether the quota refuses a pod that bounds what the peer lends. Others are not our business: what heals them is not known.
-func lacksRoom(err error) bool {
-	return apierrors.IsForbidden(err) && strings.Contains(rootMessage(err), "exceeded quota: spillway,")
+// isShareQuotaExceeded reports whether err comes from the ResourceQuota that limits what the peer lends. For other
+// quotas it is not known when a retry may succeed.
+func isShareQuotaExceeded(err error) bool {
+	return apierrors.IsForbidden(err) && strings.Contains(statusMessage(err), "exceeded quota: spillway,")
 }

@@ -13,75 +13,75 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-// TestRoom: each place that becomes free is worth a few tries, however many pods wait.
-func TestRoom(t *testing.T) {
-	var r room
+// Each released pod earns a few early retries, however many pods wait.
+func TestQuotaWaiters(t *testing.T) {
+	var r quotaWaiters
 	pod := func(i int) key { return key{name: string(rune('a' + i))} }
 	for i := range 10 {
-		if wait := r.full(pod(i)); wait != retryRefused {
-			t.Errorf("pod %d is tried again after %s, and no place is free", i, wait)
+		if wait := r.add(pod(i)); wait != rejectedRetryInterval {
+			t.Errorf("pod %d is retried after %s although no quota was released", i, wait)
 		}
 	}
-	next, some := r.made()
-	if !some {
-		t.Fatal("nobody is tried when a place is free")
+	next, ok := r.release()
+	if !ok {
+		t.Fatal("no pod is retried after quota was released")
 	}
-	if wait := r.full(next); wait != retryFull {
-		t.Errorf("the quota has not learnt of it yet: the next try is after %s", wait)
+	if wait := r.add(next); wait != quotaRetryInterval {
+		t.Errorf("the quota has not caught up yet: the next retry is after %s", wait)
 	}
-	if wait := r.full(next); wait != retryRefused {
-		t.Errorf("another has taken the place: the next try is after %s", wait)
+	if wait := r.add(next); wait != rejectedRetryInterval {
+		t.Errorf("another pod has used the quota: the next retry is after %s", wait)
 	}
 	for range 10 {
-		r.made()
+		r.release()
 	}
-	if next, some := r.made(); some {
+	if next, ok := r.release(); ok {
 		t.Errorf("%v still waits", next)
 	}
 	quick := 0
 	for range 1000 {
-		r.made()
+		r.release()
 	}
-	for r.full(pod(0)) == retryFull {
+	for r.add(pod(0)) == quotaRetryInterval {
 		quick++
 	}
-	if quick > mostTries {
-		t.Errorf("%d tries are left of former places", quick)
+	if quick > maxQuotaRetries {
+		t.Errorf("%d early retries have accumulated", quick)
 	}
 }
 
-// TestLoop_PlaceFree: a pod that waits for room starts soon after another has ended.
-func TestLoop_PlaceFree(t *testing.T) {
+// A pod that waits for quota starts soon after another has terminated.
+func TestPair_QuotaReleased(t *testing.T) {
 	other := localPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "other", "local-2" })
-	prepare := func(l *loop) {
+	prepare := func(l *testEnv) {
 		l.peer.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
-			there, err := l.peer.Tracker().List(corev1.SchemeGroupVersion.WithResource("pods"), corev1.SchemeGroupVersion.WithKind("Pod"), "shop-1f2e")
+			existing, err := l.peer.Tracker().List(corev1.SchemeGroupVersion.WithResource("pods"), corev1.SchemeGroupVersion.WithKind("Pod"), "shop-1f2e")
 			if err != nil {
 				return true, nil, err
 			}
-			if !slices.ContainsFunc(there.(*corev1.PodList).Items, func(pod corev1.Pod) bool { return pod.Status.Phase != corev1.PodSucceeded }) {
+			if !slices.ContainsFunc(existing.(*corev1.PodList).Items, func(pod corev1.Pod) bool { return pod.Status.Phase != corev1.PodSucceeded }) {
 				return false, nil, nil
 			}
 			return true, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web", errors.New("exceeded quota: spillway, requested: pods=1, used: pods=1, limited: pods=1"))
 		})
 	}
-	runLoop(t, objects(localPod(), other), nil, prepare, func(l *loop) {
-		l.pass(5 * time.Second)
+	runPair(t, objs(localPod(), other), nil, prepare, func(l *testEnv) {
+		l.advance(5 * time.Second)
 		first := l.twins()
 		if len(first) != 1 {
-			t.Fatalf("%d pods at a peer that has room for one", len(first))
+			t.Fatalf("%d pods at a peer that has quota for one", len(first))
 		}
 		done := first[0].DeepCopy()
 		done.Status.Phase = corev1.PodSucceeded
-		l.put(l.peer, "pods", done)
-		l.pass(5 * time.Second)
+		l.update(l.peer, "pods", done)
+		l.advance(5 * time.Second)
 		if now := l.twins(); len(now) != 2 {
-			t.Errorf("five seconds after a pod has ended there are %d, want the next one beside it", len(now))
+			t.Errorf("five seconds after a pod has terminated there are %d twins, want 2", len(now))
 		}
 	})
 }
 
-func (l *loop) twins() []corev1.Pod {
+func (l *testEnv) twins() []corev1.Pod {
 	l.Helper()
 	list, err := l.peer.CoreV1().Pods("shop-1f2e").List(l.Context(), metav1.ListOptions{})
 	if err != nil {

@@ -10,42 +10,44 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// Rules says what may leave the cluster, and how. It is asked often, from many goroutines, and answers at once.
+// Rules decides what may leave the cluster, and how. Its methods are called often and concurrently, and must not block.
 type Rules interface {
-	// Synced says whether the rules are known. Nothing is done before.
+	// Synced reports whether the rules are known. Nothing is reconciled before that.
 	Synced() bool
-	// Namespace says what of a namespace may leave.
+	// Namespace returns the rules of a namespace.
 	Namespace(*corev1.Namespace) NamespaceRules
-	// Pod says whether a pod of the namespace may run on a virtual node, and what follows from its being there.
+	// Pod returns the rules of a pod on a virtual node.
 	Pod(namespace *corev1.Namespace, pod *corev1.Pod, node string) PodRules
-	// StorageClass is the peer's class for claims of a namespace whose volumes are made at a virtual node; empty: as they say
-	// themselves.
+	// StorageClass returns the peer's StorageClass for the volumes that a namespace gets on a virtual node, or "" if no
+	// policy sets one.
 	StorageClass(namespace, node string) string
 }
 
-// NamespaceRules says what of a namespace may leave the cluster.
+// NamespaceRules describes which objects of a namespace may leave the cluster.
 type NamespaceRules struct {
-	// Refusal says why no pod may; empty when pods may.
+	// Refusal is why no pod may be offloaded; empty if pods may.
 	Refusal string
-	// Serves says that pods in peers may use its Services, although its own pods stay at home.
+	// Serves is true if pods in peers may use the namespace's Services, although its own pods stay at home.
 	Serves bool
-	// All names the kinds, in lower case, of which every object follows: configmap, secret. None names those of which no object does:
-	// service, endpointslice, ingress, networkpolicy, and token for those of ServiceAccounts. Shared: do not change them.
+	// All has the lower-case kinds of which every object is copied: configmap, secret. None has those of which no
+	// object is copied: service, endpointslice, ingress, networkpolicy, and token for ServiceAccount tokens. The maps
+	// must not be modified.
 	All, None map[string]bool
 }
 
-// PodRules says whether a pod may run on a virtual node, and what follows from its being there. What it points at is shared:
-// do not change it.
+// PodRules describes whether and how a pod may run on a virtual node. Its maps, slices and pointers must not be
+// modified.
 type PodRules struct {
-	// Refusal says why it may not; empty when it may.
+	// Refusal is why the pod may not run there; empty if it may.
 	Refusal string
-	// NodeSelector, Tolerations, RuntimeClassName and the variables Env are the twin's beside, and before, its pod's own.
+	// NodeSelector, Tolerations, RuntimeClassName and Env are added to the twin, and take precedence over the pod's
+	// own.
 	NodeSelector     map[string]string
 	Tolerations      []corev1.Toleration
 	RuntimeClassName *string
 	Env              map[string]string
-	// RecreateAfter is how long the peer has to be silent before the pod is removed, so that its controller makes another
-	// elsewhere; zero: never.
+	// RecreateAfter is how long the peer must be unreachable before the pod is removed, so that its controller creates
+	// a replacement elsewhere. Zero means never.
 	RecreateAfter time.Duration
 }
 
@@ -53,19 +55,20 @@ func (r PodRules) patch() translate.TwinPatch {
 	return translate.TwinPatch{NodeSelector: r.NodeSelector, Tolerations: r.Tolerations, RuntimeClassName: r.RuntimeClassName, Env: r.Env}
 }
 
-// RulesChanged looks again at everything in a namespace, whose Rules may have changed. It does not block.
+// RulesChanged enqueues everything in a namespace whose Rules may have changed. It does not block.
 func (h *Home) RulesChanged(namespace string) {
-	h.noteOpen()
-	h.eachPair(func(p *Pair) {
+	h.notifyOpenChanged()
+	h.forEachPair(func(p *Pair) {
 		p.enqueueNamespace(namespace)
-		p.noteWanted()
+		p.notifyWantedChanged()
 	})
 }
 
-// Namespace gives a namespace of home, with no annotation but its data residency rule; false while it is not known. Shared: do not change it.
+// Namespace returns a cached namespace of home. It has only the annotations for data residency and OpenShift's
+// allocations. The caller must not modify it.
 func (h *Home) Namespace(name string) (*corev1.Namespace, bool) { return h.namespaces.Get("", name) }
 
-// podRules asks for the rules of a pod. A namespace that is not known yet refuses.
+// podRules returns the rules of a pod. A pod is refused while its namespace is not cached.
 func (p *Pair) podRules(local *corev1.Pod) PodRules {
 	ns, ok := p.home.namespaces.Get("", local.Namespace)
 	if !ok {
@@ -74,8 +77,8 @@ func (p *Pair) podRules(local *corev1.Pod) PodRules {
 	return p.home.cfg.Rules.Pod(ns, local, p.cfg.Node)
 }
 
-// recreateIn is how long the peer may stay silent before the pod is removed, so that its controller makes another: below zero when
-// it has been, zero when the peer answers, or nobody would make another.
+// recreateIn returns how much longer the peer may be unreachable before the pod is removed. A negative value means now.
+// Zero means never: the peer is reachable, the policy keeps the pod, or the pod has no controller.
 func (p *Pair) recreateIn(local *corev1.Pod, rules PodRules, now time.Time) time.Duration {
 	peer := p.state.Load()
 	if !peer.Lost || rules.RecreateAfter == 0 || metav1.GetControllerOf(local) == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/residency"
 )
 
-// testRules are Rules that tests may change while the loops run. Namespaces with the label leave=yes are open.
+// testRules are Rules that tests may change while the controllers run. Namespaces with the label leave=yes are open.
 type testRules struct {
 	mu        sync.Mutex
 	all, none map[string]bool
@@ -53,7 +53,7 @@ func (r *testRules) Grant(ns *corev1.Namespace, _ string) residency.Grant {
 
 func (r *testRules) StorageClass(string, string) string { return r.class }
 
-func (r *testRules) change(l *loop, do func(*testRules)) {
+func (r *testRules) change(l *testEnv, do func(*testRules)) {
 	r.mu.Lock()
 	do(r)
 	r.mu.Unlock()
@@ -61,34 +61,34 @@ func (r *testRules) change(l *loop, do func(*testRules)) {
 	l.settle()
 }
 
-// TestLoop_RulesReach: what follows of a namespace widens and narrows with the rules.
-func TestLoop_RulesReach(t *testing.T) {
+// The set of copied objects follows changes of the rules.
+func TestPair_NamespaceRules(t *testing.T) {
 	unused := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "unused", Namespace: "shop", UID: "cm-2"}}
-	runLoop(t, objects(unused, webService()), nil, nil, func(l *loop) {
-		l.wrote("start", nil, []string{"create services shop-1f2e/web"})
+	runPair(t, objs(unused, webService()), nil, nil, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create services shop-1f2e/web"})
 		l.rules.change(l, func(r *testRules) { r.all = map[string]bool{"configmap": true} })
-		l.wrote("all ConfigMaps", nil, []string{"create configmaps shop-1f2e/unused"})
-		l.pass(time.Hour)
-		l.wrote("an hour later", nil, nil)
+		l.expectWrites("all ConfigMaps", nil, []string{"create configmaps shop-1f2e/unused"})
+		l.advance(time.Hour)
+		l.expectWrites("an hour later", nil, nil)
 		l.rules.change(l, func(r *testRules) { r.all, r.none = nil, map[string]bool{"service": true} })
 		if got := l.writes(l.peer); len(got) != 2 {
 			t.Errorf("used ConfigMaps and no Services: %v", got)
 		}
 		l.rules.change(l, func(r *testRules) { r.none = nil })
-		l.wrote("Services again", nil, []string{"create services shop-1f2e/web"})
+		l.expectWrites("Services again", nil, []string{"create services shop-1f2e/web"})
 	})
 }
 
-// TestLoop_RulesOfPods: a pod that may not be on the node gets no twin; one that has a twin keeps it. The twin is made with the patch.
-func TestLoop_RulesOfPods(t *testing.T) {
-	prepare := func(l *loop) { l.rules.pod.Refusal = "OffloadPolicy x keeps this pod at home" }
-	runLoop(t, objects(localPod()), nil, prepare, func(l *loop) {
-		l.wrote("start", []string{"patch pods/status shop/web"}, nil)
+// A refused pod gets no twin, but keeps an existing one. A new twin gets the fields that the rules add.
+func TestPair_PodRules(t *testing.T) {
+	prepare := func(l *testEnv) { l.rules.pod.Refusal = "OffloadPolicy x keeps this pod at home" }
+	runPair(t, objs(localPod()), nil, prepare, func(l *testEnv) {
+		l.expectWrites("start", []string{"patch pods/status shop/web"}, nil)
 		l.rules.change(l, func(r *testRules) {
 			r.pod = PodRules{NodeSelector: map[string]string{"pool": "guests"}, RuntimeClassName: ptr.To("gvisor"),
 				Tolerations: []corev1.Toleration{{Key: "guests", Operator: corev1.TolerationOpExists}}}
 		})
-		l.wrote("it may", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"})
+		l.expectWrites("allowed", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"})
 		twin, err := l.peer.CoreV1().Pods("shop-1f2e").Get(t.Context(), "web", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -97,43 +97,43 @@ func TestLoop_RulesOfPods(t *testing.T) {
 			t.Errorf("the twin is not patched: %+v", s)
 		}
 		l.rules.change(l, func(r *testRules) { r.pod = PodRules{Refusal: "no longer"} })
-		l.pass(time.Hour)
-		l.wrote("it may no longer", nil, nil)
+		l.advance(time.Hour)
+		l.expectWrites("refused again", nil, nil)
 	})
 }
 
-// TestLoop_RecreateAfter: a pod with a controller goes when its peer is silent for as long as its policy says, not before; its twin
-// ends when the peer is back.
-func TestLoop_RecreateAfter(t *testing.T) {
+// A pod with a controller is removed when its peer has been unreachable for RecreateAfter. Its twin is deleted when the
+// peer is back.
+func TestPair_RecreateAfter(t *testing.T) {
 	owned := func(pod *corev1.Pod) {
 		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "web", Controller: ptr.To(true)}}
 	}
-	prepare := func(l *loop) { l.rules.pod.RecreateAfter = 10 * time.Minute }
-	runLoop(t, objects(localPod(running, owned)), objects(twinOf(localPod(), running)), prepare, func(l *loop) {
+	prepare := func(l *testEnv) { l.rules.pod.RecreateAfter = 10 * time.Minute }
+	runPair(t, objs(localPod(running, owned)), objs(twinOf(localPod(), running)), prepare, func(l *testEnv) {
 		l.writes(l.home)
-		l.tell(func(s *State) { s.Lost, s.Since = true, time.Now().Add(-time.Minute) })
-		l.pass(9*time.Minute - 10*time.Second)
-		l.wrote("held until then", []string{"patch pods shop/web"}, nil)
-		l.pass(15 * time.Second)
-		l.wrote("the time is up", []string{"delete pods shop/web"}, nil)
-		l.pass(time.Hour)
-		l.wrote("the outage goes on", nil, nil)
-		l.tell(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+		l.setState(func(s *State) { s.Lost, s.Since = true, time.Now().Add(-time.Minute) })
+		l.advance(9*time.Minute - 10*time.Second)
+		l.expectWrites("held until then", []string{"patch pods shop/web"}, nil)
+		l.advance(15 * time.Second)
+		l.expectWrites("the time is up", []string{"delete pods shop/web"}, nil)
+		l.advance(time.Hour)
+		l.expectWrites("the outage goes on", nil, nil)
+		l.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
 		l.settle()
-		l.wrote("the peer is back", nil, []string{"delete pods shop-1f2e/web"})
+		l.expectWrites("the peer is back", nil, []string{"delete pods shop-1f2e/web"})
 	})
 }
 
-// TestLoop_RecreateNeedsAController: nobody would make a bare pod again.
-func TestLoop_RecreateNeedsAController(t *testing.T) {
-	prepare := func(l *loop) { l.rules.pod.RecreateAfter = time.Minute }
-	runLoop(t, objects(localPod(running)), objects(twinOf(localPod(), running)), prepare, func(l *loop) {
+// A bare pod is kept, because no controller would replace it.
+func TestPair_RecreateNeedsAController(t *testing.T) {
+	prepare := func(l *testEnv) { l.rules.pod.RecreateAfter = time.Minute }
+	runPair(t, objs(localPod(running)), objs(twinOf(localPod(), running)), prepare, func(l *testEnv) {
 		l.writes(l.home)
-		l.tell(func(s *State) { s.Lost, s.Since = true, time.Now() })
-		l.pass(time.Hour)
-		l.wrote("an hour of outage", []string{"patch pods shop/web"}, nil)
-		l.tell(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+		l.setState(func(s *State) { s.Lost, s.Since = true, time.Now() })
+		l.advance(time.Hour)
+		l.expectWrites("an hour of outage", []string{"patch pods shop/web"}, nil)
+		l.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
 		l.settle()
-		l.wrote("the peer is back", nil, nil)
+		l.expectWrites("the peer is back", nil, nil)
 	})
 }

@@ -25,12 +25,12 @@ func webSlice(node, address string) *discoveryv1.EndpointSlice {
 	}
 }
 
-// TestLoop_Services: Services of an offloaded namespace follow without a pod that uses them, and go with those of home.
-// Those of other namespaces stay at home.
-func TestLoop_Services(t *testing.T) {
+// Services of an offloaded namespace are copied even if no pod uses them, and are deleted with the originals. Those of
+// other namespaces stay at home.
+func TestPair_Services(t *testing.T) {
 	elsewhere := webService()
 	elsewhere.Namespace = "private"
-	runLoop(t, objects(webService(), webSlice("home-1", "10.1.2.3"), elsewhere), nil, nil, func(l *loop) {
+	runPair(t, objs(webService(), webSlice("home-1", "10.1.2.3"), elsewhere), nil, nil, func(l *testEnv) {
 		created := l.writes(l.peer)
 		if len(created) != 2 {
 			t.Fatalf("writes at the peer: %v", created)
@@ -40,20 +40,20 @@ func TestLoop_Services(t *testing.T) {
 		}
 		l.settle()
 		l.writes(l.home)
-		l.wrote("the endpoints are gone", nil, []string{"delete endpointslices shop-1f2e/web-abcde"})
+		l.expectWrites("the endpoints are gone", nil, []string{"delete endpointslices shop-1f2e/web-abcde"})
 		l.remove(l.home, "services", "shop", "web")
 		l.settle()
-		l.wrote("the Service is gone", nil, []string{"delete services shop-1f2e/web"})
-		l.pass(time.Hour)
-		l.wrote("an hour later", nil, nil)
+		l.expectWrites("the Service is gone", nil, []string{"delete services shop-1f2e/web"})
+		l.advance(time.Hour)
+		l.expectWrites("an hour later", nil, nil)
 	})
 }
 
-// TestLoop_ServicesOfTwins: what runs on the virtual node is found by the peer itself.
-func TestLoop_ServicesOfTwins(t *testing.T) {
-	runLoop(t, objects(webService(), webSlice("far", "10.1.2.3")), nil, nil, func(l *loop) {
-		l.wrote("start", nil, []string{"create services shop-1f2e/web"})
-		l.pass(time.Hour)
-		l.wrote("an hour later", nil, nil)
+// Endpoints on the virtual node are not copied, because the peer finds the twins itself.
+func TestPair_ServicesOfTwins(t *testing.T) {
+	runPair(t, objs(webService(), webSlice("far", "10.1.2.3")), nil, nil, func(l *testEnv) {
+		l.expectWrites("start", nil, []string{"create services shop-1f2e/web"})
+		l.advance(time.Hour)
+		l.expectWrites("an hour later", nil, nil)
 	})
 }

@@ -16,164 +16,166 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// space is one tenant namespace at the peer: what carries our origin label there. Its caches are made once and run
-// until stop.
-type space struct {
+// remoteNamespace caches the objects with our origin label in one tenant namespace. Its caches run once, until stop is
+// called.
+type remoteNamespace struct {
 	pair          *Pair
-	local, remote string // names of the namespace here and there
+	local, remote string // names of the namespace at home and in the peer
 	twins         *informer.Cache[*corev1.Pod]
-	copies        map[kind]objectCopies // never changed
-	ready         atomic.Bool           // all caches are complete
-	closed        atomic.Bool           // the tenant namespace is no longer watched
+	copies        map[kind]copyCache // immutable
+	synced        atomic.Bool        // all caches have synced
+	closed        atomic.Bool        // the tenant namespace is no longer watched
 	normal        normalEvents
 	hasVolumes    chan struct{}      // receives a value when the tenant namespace has a volume; capacity 1
-	stop          context.CancelFunc // ends the caches
+	stop          context.CancelFunc // stops the caches
 }
 
-func newSpace(p *Pair, local, remote string) *space {
-	s := &space{pair: p, local: local, remote: remote, stop: func() {}, normal: newNormalEvents(), hasVolumes: make(chan struct{}, 1)}
+func newRemoteNamespace(p *Pair, local, remote string) *remoteNamespace {
+	s := &remoteNamespace{pair: p, local: local, remote: remote, stop: func() {}, normal: newNormalEvents(), hasVolumes: make(chan struct{}, 1)}
 	client, core := p.cfg.Remote, p.cfg.Remote.CoreV1()
-	s.twins = watchedCopies(s, kindPod, informer.Options[*corev1.Pod]{
-		Name: "twins in " + remote, ListWatch: informer.ListWatch(client, core.Pods(remote), s.ours(nil)),
-		Trim: translate.TrimTwin, Changed: s.twinChanged,
+	s.twins = newRemoteCache(s, kindPod, informer.Options[*corev1.Pod]{
+		Name: "twins in " + remote, ListWatch: informer.ListWatch(client, core.Pods(remote), s.originSelector(nil)),
+		Trim: translate.TrimTwin, Changed: s.onTwinChange,
 	})
-	s.copies = make(map[kind]objectCopies, len(p.home.loops))
-	for k, l := range p.home.loops {
-		s.copies[k] = l.open(s)
+	s.copies = make(map[kind]copyCache, len(p.home.copiers))
+	for k, l := range p.home.copiers {
+		s.copies[k] = l.NewCopyCache(s)
 	}
 	return s
 }
 
-// ours narrows a watch to what carries our origin label, and mark.
-func (s *space) ours(mark labels.Set) func(*metav1.ListOptions) {
-	selector := labels.Merge(labels.Set{v1alpha1.LabelOrigin: s.pair.home.cfg.Origin}, mark).String()
+// originSelector narrows a watch to objects with our origin label and the extra labels.
+func (s *remoteNamespace) originSelector(extra labels.Set) func(*metav1.ListOptions) {
+	selector := labels.Merge(labels.Set{v1alpha1.LabelOrigin: s.pair.home.cfg.Origin}, extra).String()
 	return func(o *metav1.ListOptions) { o.LabelSelector = selector }
 }
 
-func (s *space) env() translate.Env {
-	now := s.pair.state.Load()
+func (s *remoteNamespace) env() translate.Env {
+	state := s.pair.state.Load()
 	env := translate.Env{
-		Origin: s.pair.home.cfg.Origin, NodeName: s.pair.cfg.Node, NodeIPs: now.NodeIPs, RemoteNamespace: s.remote,
-		HomeAPI: now.HomeAPI, IngressClass: now.IngressClass, DNS: translate.DNS{Nameservers: now.Nameservers, Domain: now.ClusterDomain, AtHome: s.pair.home.answersDNS},
+		Origin: s.pair.home.cfg.Origin, NodeName: s.pair.cfg.Node, NodeIPs: state.NodeIPs, RemoteNamespace: s.remote,
+		HomeAPI: state.HomeAPI, IngressClass: state.IngressClass, DNS: translate.DNS{Nameservers: state.Nameservers, Domain: state.ClusterDomain, AtHome: s.pair.home.isHomeNameserver},
 	}
 	env.Virtual = func(node string) bool { return s.pair.home.pair(node) != nil }
 	if s.pair.grant(s.local).None[string(residency.Token)] {
-		env.HomeAPI = netip.AddrPort{} // without tokens it is no use
+		env.HomeAPI = netip.AddrPort{} // the API server is useless without tokens
 	}
-	if own := now.OwnAddresses; own != nil {
-		env.MapOwn = func(here netip.Addr) netip.Addr {
-			there, _ := own.Map(here)
-			return there
+	if own := state.OwnAddresses; own != nil {
+		env.MapOwn = func(local netip.Addr) netip.Addr {
+			mapped, _ := own.Map(local)
+			return mapped
 		}
 	}
-	if seen := now.Addresses; seen != nil {
+	if peer := state.Addresses; peer != nil {
 		env.MapIP = func(remote netip.Addr) netip.Addr {
-			here, _ := seen.Map(remote) // one that is not mapped is not valid, and not shown
-			return here
+			local, _ := peer.Map(remote) // an unmapped address is invalid, and is not shown
+			return local
 		}
 	}
 	env.OtherName = func(secret bool, name string) string {
 		if secret {
-			return s.copies[kindSecret].called(name)
+			return s.copies[kindSecret].RemoteName(name)
 		}
-		return s.copies[kindConfigMap].called(name)
+		return s.copies[kindConfigMap].RemoteName(name)
 	}
-	if now.NoIngressToNames {
-		env.OnlyName = func(service string) bool { return s.pair.home.onlyName(s.local, service) }
+	if state.NoIngressToNames {
+		env.OnlyName = func(service string) bool { return s.pair.home.isExternalName(s.local, service) }
 	}
 	s.policyEnv(&env)
 	s.termsEnv(&env)
 	return env
 }
 
-// words are those of the peer about an error, as home says them.
-func (s *space) words(err error) string { return translate.AtHome(rootMessage(err), s.remote, s.local) }
+// peerMessage returns the message of an error from the peer, with the tenant namespace replaced by the local one.
+func (s *remoteNamespace) peerMessage(err error) string {
+	return translate.AtHome(statusMessage(err), s.remote, s.local)
+}
 
-func (s *space) twinChanged(before, now *corev1.Pod) {
+func (s *remoteNamespace) onTwinChange(before, now *corev1.Pod) {
 	if before != nil && (now == nil || before.UID != now.UID) {
-		s.pair.noteGone(s.local, before)
+		s.pair.recordTwinDeleted(s.local, before)
 	}
 	s.trackRunning(before, now)
 	queue, k := s.pair.home.queue, s.pair.podKey(s.local, cmp.Or(now, before).Name)
-	s.pair.changes.noted(k, atPeer)
+	s.pair.changes.recordChange(k, sidePeer)
 	if now != nil {
-		s.pair.ways.sawTwin(now)
+		s.pair.traces.onTwinChange(now)
 	}
-	if now != nil && !settled(now) {
-		queue.AddAfter(k, holdStatus)
+	if now != nil && !isSettled(now) {
+		queue.AddAfter(k, statusDebounce)
 		return
 	}
 	queue.Add(k)
 	if now == nil {
-		s.pair.noteWanted()
+		s.pair.notifyWantedChanged()
 	}
 	if before != nil && !terminal(before) && (now == nil || terminal(now)) {
-		s.pair.placeFree() // the quota no longer counts it, although a twin that has ended stays for its logs
+		s.pair.onQuotaReleased() // a terminal twin is kept for its logs, but no longer counts against the quota
 	}
 }
 
-// trackRunning looks again at what only running pods keep in the peer, when a twin starts or terminates.
-func (s *space) trackRunning(before, now *corev1.Pod) {
-	p, was, is := s.pair, before != nil && !terminal(before), now != nil && !terminal(now)
-	if before == nil || now == nil || was != is {
-		p.recount()
+// trackRunning enqueues the objects that only running pods keep in the peer, when a twin starts or terminates.
+func (s *remoteNamespace) trackRunning(before, now *corev1.Pod) {
+	p, wasRunning, running := s.pair, before != nil && !terminal(before), now != nil && !terminal(now)
+	if before == nil || now == nil || wasRunning != running {
+		p.markInventoryStale()
 	}
-	if was == is || !s.ready.Load() {
+	if wasRunning == running || !s.synced.Load() {
 		return
 	}
 	open := residency.Decide(p.grant(s.local), residency.Object{Kind: residency.Pod, Wanted: true}) == residency.Sync
-	if !open && is == p.runsIn(s.local) {
+	if !open && running == p.hasRunningPods(s.local) {
 		s.enqueueAll()
-		p.noteWanted()
+		p.notifyWantedChanged()
 	}
-	if local, ok := p.local.Get(s.local, cmp.Or(now, before).Name); ok && p.refusal(local, p.podRules(local)) != "" {
+	if local, ok := p.pods.Get(s.local, cmp.Or(now, before).Name); ok && p.podRefusal(local, p.podRules(local)) != "" {
 		p.enqueueReferences(local)
 	}
 }
 
-// objectChanged looks again at a reflected object, and at the pods that wait for it.
-func (s *space) objectChanged(k kind, o metav1.Object) {
+// onCopyChange enqueues a copied object and the pods that wait for it.
+func (s *remoteNamespace) onCopyChange(k kind, o metav1.Object) {
 	p, name := s.pair, translate.OriginName(o)
 	k = kindOfCopy(k, name)
-	p.recount()
+	p.markInventoryStale()
 	p.home.queue.Add(key{p.cfg.Node, k, s.local, name})
 	if k == kindSecret && name != o.GetName() {
-		s.enqueueFollowers(kindIngress) // some may name it
+		s.enqueueFollowers(kindIngress) // an Ingress may reference the Secret by its fallback name
 	}
 	if k == kindToken {
-		if pod := p.tokenUser(s.local, name); pod != nil {
+		if pod := p.tokenOwner(s.local, name); pod != nil {
 			p.home.queue.Add(p.podKey(pod.Namespace, pod.Name))
 		}
 		return
 	}
-	for _, pod := range p.users(k, s.local, name) {
+	for _, pod := range p.referencingPods(k, s.local, name) {
 		if _, ok := s.twins.Get(s.remote, pod.Name); !ok {
 			p.home.queue.Add(p.podKey(pod.Namespace, pod.Name))
 		}
 	}
 }
 
-// enqueueAll looks again at everything in the tenant namespace.
-func (s *space) enqueueAll() {
+// enqueueAll enqueues everything in the tenant namespace, and the local objects that belong there.
+func (s *remoteNamespace) enqueueAll() {
 	queue, node := s.pair.home.queue, s.pair.cfg.Node
-	s.pair.recount()
+	s.pair.markInventoryStale()
 	for _, twin := range s.twins.List() {
 		queue.Add(s.pair.podKey(s.local, twin.Name))
 	}
 	for k, copies := range s.copies {
-		for _, name := range copies.names() {
+		for _, name := range copies.LocalNames() {
 			queue.Add(key{node, kindOfCopy(k, name), s.local, name})
 		}
 		s.enqueueFollowers(k)
 	}
-	for _, pv := range s.pair.home.volumes.of(s.pair.cfg.Peer) {
+	for _, pv := range s.pair.home.volumes.inPeer(s.pair.cfg.Peer) {
 		if namespaceOf(pv) == s.local || stateOf(pv) == twinUnrecorded {
 			queue.Add(key{kind: kindVolume, name: pv.Name})
 		}
 	}
 }
 
-// kindOfCopy tells Secrets with tokens, which have no counterpart at home, from the twins of Secrets.
+// kindOfCopy distinguishes token Secrets, which have no counterpart at home, from copies of Secrets.
 func kindOfCopy(k kind, name string) kind {
 	if k == kindSecret && translate.IsTokenSecret(name) {
 		return kindToken
@@ -182,8 +184,8 @@ func kindOfCopy(k kind, name string) kind {
 }
 
 // enqueueFollowers looks again at the local objects of a kind that follow by themselves, and at the Secrets that they name.
-func (s *space) enqueueFollowers(k kind) {
-	queue, node, loop := s.pair.home.queue, s.pair.cfg.Node, s.pair.home.loops[k]
+func (s *remoteNamespace) enqueueFollowers(k kind) {
+	queue, node, loop := s.pair.home.queue, s.pair.cfg.Node, s.pair.home.copiers[k]
 	for _, name := range loop.names(s.pair, s.local) {
 		queue.Add(key{node, k, s.local, name})
 	}

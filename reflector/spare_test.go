@@ -13,20 +13,19 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-// TestLoop_OlderProvider: a provider that grants no right to a kind that came later runs pods all the same; when it grants the right, the
-// objects follow.
-func TestLoop_OlderProvider(t *testing.T) {
+// A provider that grants no permissions for a newer kind still runs pods. Once it grants them, the objects are copied.
+func TestPair_OlderProvider(t *testing.T) {
 	policy := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "closed", Namespace: "shop", UID: "np-1"}}
 	var older atomic.Bool
 	older.Store(true)
-	prepare := func(l *loop) {
+	prepare := func(l *testEnv) {
 		l.peer.PrependReactor("*", "networkpolicies", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return older.Load(), nil, apierrors.NewForbidden(networkingv1.Resource("networkpolicies"), "",
 				fmt.Errorf("User \"consumer\" cannot list resource \"networkpolicies\""))
 		})
 	}
-	runLoop(t, objects(localPod(), policy), nil, prepare, func(l *loop) {
-		l.pass(30 * time.Second)
+	runPair(t, objs(localPod(), policy), nil, prepare, func(l *testEnv) {
+		l.advance(30 * time.Second)
 		created := 0
 		for _, w := range l.writes(l.peer) {
 			if w == "create pods shop-1f2e/web" {
@@ -34,19 +33,19 @@ func TestLoop_OlderProvider(t *testing.T) {
 			}
 		}
 		if created != 1 {
-			t.Errorf("the twin was made %d times", created)
+			t.Errorf("the twin was created %d times", created)
 		}
-		l.pass(10 * time.Minute)
+		l.advance(10 * time.Minute)
 		if n := len(l.writes(l.peer)); n > 25 {
 			t.Errorf("%d attempts at the policy in ten minutes", n)
 		}
 		older.Store(false)
-		l.pass(2 * time.Minute)
+		l.advance(2 * time.Minute)
 		if got := l.writes(l.peer); len(got) != 1 || got[0] != "create networkpolicies shop-1f2e/closed" {
-			t.Errorf("the right is granted: %v", got)
+			t.Errorf("after the permission was granted: %v", got)
 		}
 		l.writes(l.home)
-		l.pass(10 * time.Minute)
-		l.wrote("at rest", nil, nil)
+		l.advance(10 * time.Minute)
+		l.expectWrites("at rest", nil, nil)
 	})
 }

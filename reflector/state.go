@@ -8,129 +8,132 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// State is what a pair has to know of its peer, all at one moment. Its maps and lists are shared: do not change them. The zero value is a
-// peer that answers, has no tenant namespaces, and sees all addresses as they are.
+// State is a snapshot of what a pair needs to know about its peer. Its maps and slices must not be modified. The zero
+// value is a reachable peer without tenant namespaces and without address translation.
 type State struct {
-	// Namespaces are all tenant namespaces, by the local ones.
+	// Namespaces maps local namespaces to tenant namespaces.
 	Namespaces map[string]string
-	// NodeIPs are the addresses of the virtual node, best first: the pods on it show them as hostIP and hostIPs. None: they show none.
+	// NodeIPs are the addresses of the virtual node, preferred first. Its pods report them as hostIP and hostIPs.
 	NodeIPs []netip.Addr
-	// Addresses say as what the peer's addresses are seen here, OwnAddresses as what those of here are seen by the peer. What a table does
-	// not map is not shown. Nil: as they are.
+	// Addresses maps the peer's addresses to their aliases at home, and OwnAddresses maps home's addresses to their
+	// aliases at the peer. Unmapped addresses are not shown. A nil table means no translation.
 	Addresses, OwnAddresses *address.Table
-	// OwnPods are the ranges of this cluster in which nobody but pods has addresses, sorted. Policies that name all pods name them.
+	// OwnPods are the CIDRs of home that contain only pod IPs, sorted. They stand for all pods in NetworkPolicies.
 	OwnPods []netip.Prefix
-	// HomeAPI is where twins reach this cluster's API server; the zero value when they do not.
+	// HomeAPI is the address at which twins reach home's API server, or the zero value if they cannot.
 	HomeAPI netip.AddrPort
-	// Nameservers of the peer answer twins under the names of home, ClusterDomain is that of the peer's Services. Without nameservers twins
-	// ask the peer's own DNS. The API lets nobody change it, or HomeAPI, for a twin that is there.
+	// Nameservers are the servers in the peer that resolve home's names for twins. Without them, twins use the peer's
+	// own DNS. ClusterDomain is the domain of the peer's Services. Changes of these fields and of HomeAPI do not affect
+	// existing twins, because the pod fields are immutable.
 	Nameservers   []netip.Addr
 	ClusterDomain string
-	// IngressClass is that by which the peer serves Ingresses of here; empty: by none, and none follows.
+	// IngressClass is the class with which the peer serves home's Ingresses. If it is empty, no Ingress is copied.
 	IngressClass string
-	// NoIngressToNames says that it serves none which lead to Services of type ExternalName.
+	// NoIngressToNames is true if the peer serves no Ingress with a backend of type ExternalName.
 	NoIngressToNames bool
 	Terms            Terms
-	// Lost says that the peer does not answer, after the node's hysteresis; Since is when it answered last.
+	// Lost is true if the peer has been unreachable for longer than the virtual node's hysteresis. Since is when it
+	// last responded.
 	Lost  bool
 	Since time.Time
 }
 
-// Set hands over what is known of the peer now. What depends on something that has changed is looked at again. One at a time may call it.
-func (p *Pair) Set(now State) {
-	closed := p.closeSpaces(now.Namespaces) // first: without a class, or a peer, nothing in them is deleted for want of it
-	before := p.state.Swap(&now)
+// Set updates the state of the peer and enqueues what depends on the changes. It must not be called concurrently.
+func (p *Pair) Set(after State) {
+	// Close first, so that the new state, which may lack an IngressClass or a peer, deletes nothing in them.
+	closed := p.closeNamespaces(after.Namespaces)
+	before := p.state.Swap(&after)
 	for _, namespace := range closed {
-		p.enqueueNamespace(namespace) // its pods no longer wait for the watches
+		p.enqueueNamespace(namespace) // its pods no longer wait for the caches
 	}
-	if p.openSpaces(now.Namespaces) || len(closed) > 0 {
-		p.home.namespaceNamed(anyPolicy) // they say how namespaces are called at the peer
+	if p.openNamespaces(after.Namespaces) || len(closed) > 0 {
+		p.home.enqueueNamespacePolicies(anyPolicy) // they contain the names of tenant namespaces
 		p.enqueueExternalNames()
 	}
-	if now.Lost != before.Lost {
-		p.lookAtAll() // what waited is not to wait longer
+	if after.Lost != before.Lost {
+		p.enqueueAllNow()
 	}
-	if !before.Addresses.Equal(now.Addresses) || !slices.Equal(before.NodeIPs, now.NodeIPs) {
-		for _, pod := range p.local.List() {
+	if !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) {
+		for _, pod := range p.pods.List() {
 			p.home.queue.Add(p.podKey(pod.Namespace, pod.Name))
 		}
 	}
-	followers := followersOf(before, &now)
-	for _, s := range p.readySpaces() {
-		if before.HomeAPI != now.HomeAPI {
+	affected := affectedKinds(before, &after)
+	for _, s := range p.syncedNamespaces() {
+		if before.HomeAPI != after.HomeAPI {
 			p.enqueueNamespace(s.local)
 		}
-		for _, k := range followers {
+		for _, k := range affected {
 			s.enqueueFollowers(k)
 		}
 	}
 }
 
-// followersOf are the kinds whose twins show something that has changed.
-func followersOf(before, now *State) (out []kind) {
-	own := !before.OwnAddresses.Equal(now.OwnAddresses)
-	if own {
+// affectedKinds returns the kinds whose copies depend on a part of the state that has changed.
+func affectedKinds(before, after *State) (out []kind) {
+	ownChanged := !before.OwnAddresses.Equal(after.OwnAddresses)
+	if ownChanged {
 		out = append(out, kindEndpointSlice)
 	}
-	if own || !before.Addresses.Equal(now.Addresses) || !slices.Equal(before.OwnPods, now.OwnPods) ||
-		!slices.Equal(before.Nameservers, now.Nameservers) { // who may ask for names may ask them
+	if ownChanged || !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.OwnPods, after.OwnPods) ||
+		!slices.Equal(before.Nameservers, after.Nameservers) { // policies that allow DNS must allow the nameservers
 		out = append(out, kindNetworkPolicy)
 	}
-	if before.IngressClass != now.IngressClass || before.NoIngressToNames != now.NoIngressToNames {
+	if before.IngressClass != after.IngressClass || before.NoIngressToNames != after.NoIngressToNames {
 		out = append(out, kindIngress)
 	}
-	if before.Terms.Budgets != now.Terms.Budgets {
-		out = append(out, kindBudget)
+	if before.Terms.Budgets != after.Terms.Budgets {
+		out = append(out, kindPDB)
 	}
 	return out
 }
 
-// lookAtAll looks at every pod and every twin at once, however long it was to wait.
-func (p *Pair) lookAtAll() {
-	for _, pod := range p.local.List() {
+// enqueueAllNow enqueues every pod and every copy, and resets the backoff of the pods.
+func (p *Pair) enqueueAllNow() {
+	for _, pod := range p.pods.List() {
 		k := p.podKey(pod.Namespace, pod.Name)
 		p.home.queue.Forget(k)
 		p.home.queue.Add(k)
 		p.enqueueReferences(pod)
 	}
-	for _, s := range p.readySpaces() {
+	for _, s := range p.syncedNamespaces() {
 		s.enqueueAll()
 	}
 }
 
-// closeSpaces ends what no tenant namespace belongs to any more, and returns the local namespaces.
-func (p *Pair) closeSpaces(mapping map[string]string) (closed []string) {
+// closeNamespaces stops watching the tenant namespaces that are not in mapping, and returns their local names.
+func (p *Pair) closeNamespaces(mapping map[string]string) (closed []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for local, s := range p.spaces {
+	for local, s := range p.namespaces {
 		if mapping[local] != s.remote {
 			s.stop()
 			s.closed.Store(true)
-			delete(p.spaces, local)
+			delete(p.namespaces, local)
 			p.budget.releaseNode(local, p.cfg.Node)
 			p.home.budget.releaseNode(local, p.cfg.Node)
-			p.recount()
+			p.markInventoryStale()
 			closed = append(closed, local)
 		}
 	}
 	return closed
 }
 
-func (p *Pair) openSpaces(mapping map[string]string) (some bool) {
+func (p *Pair) openNamespaces(mapping map[string]string) (opened bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for local, remote := range mapping {
-		if p.spaces[local] == nil && !p.suspended.Load() {
-			s := newSpace(p, local, remote)
-			p.spaces[local] = s
-			some = true
+		if p.namespaces[local] == nil && !p.suspended.Load() {
+			s := newRemoteNamespace(p, local, remote)
+			p.namespaces[local] = s
+			opened = true
 			if p.ctx != nil {
-				p.start(s)
+				p.startLocked(s)
 			}
 		}
 	}
-	return some
+	return opened
 }
 
-// lost says whether the peer does not answer.
-func (p *Pair) lost() bool { return p.state.Load().Lost }
+// isLost reports whether the peer is unreachable.
+func (p *Pair) isLost() bool { return p.state.Load().Lost }

@@ -15,13 +15,16 @@ import (
 	"github.com/spillway-dev/spillway/internal/residency"
 )
 
-// The caches of home watch the whole cluster, but hold an object in full only while a peer gets it. Of any other they hold a stub: its
-// name, its version and its size. When a peer is to get a stub's object, a worker reads it from the API server.
+// The caches of home watch the whole cluster, but hold an object in full only while a peer gets it. Any other object is
+// cached as a stub with its name, version and size. When a peer is to get a stub's object, a worker reads it from the
+// API server.
 
-// reloadAfter is when a key is reconciled again after its stub was loaded. A relist can replace the stub meanwhile, without an event.
-const reloadAfter = time.Second
+// reloadInterval is when a key is requeued after its stub was loaded. A relist can restore the stub meanwhile, without
+// an event.
+const reloadInterval = time.Second
 
-// stubCost returns the cost of the object that a stub stands for; 0 if o is no stub. It is kept in selfLink, which API servers always clear.
+// stubCost returns the cost of the object that a stub stands for, or 0 if o is not a stub. The cost is stored in
+// selfLink, which API servers always clear.
 func stubCost(o metav1.Object) int {
 	n, _ := strconv.Atoi(o.GetSelfLink())
 	return n
@@ -35,23 +38,23 @@ func shallowCopy[T informer.Object](o T) T {
 	return to.Interface().(T)
 }
 
-// localKey is the key of an object of home in the budget of its namespace.
-func (l *typedLoop[T]) localKey(o T) key {
+// localKey returns the budget key of a local object.
+func (l *typedCopier[T]) localKey(o T) key {
 	return key{kind: l.kind, namespace: o.GetNamespace(), name: o.GetName()}
 }
 
 // trimLocal turns an object into its stub, unless a peer gets it and it fits into the budget of its namespace.
-func (l *typedLoop[T]) trimLocal(o T) {
+func (l *typedCopier[T]) trimLocal(o T) {
 	informer.DropManagedFields(o)
-	if l.own != nil {
-		l.own.trim(o)
+	if l.overrides != nil {
+		l.overrides.trimLocal(o)
 		return
 	}
 	if isStub(o) {
 		return
 	}
 	size := cost(o)
-	if l.needed(o) && l.home.budget.reserve(l.localKey(o), size) {
+	if l.isNeeded(o) && l.home.budget.reserve(l.localKey(o), size) {
 		return
 	}
 	l.home.budget.release(l.localKey(o))
@@ -70,23 +73,23 @@ func (l *typedLoop[T]) trimLocal(o T) {
 	}
 }
 
-// needed reports whether a peer gets an object. Kinds that pods do not refer to count from the moment that their namespace is open, which
-// saves a read for each of them when a tenant namespace appears.
-func (l *typedLoop[T]) needed(o T) (needed bool) {
-	if ns, ok := l.home.namespaces.Get("", o.GetNamespace()); ok && l.byItself && l.home.opens(ns) {
+// isNeeded reports whether a peer gets an object. Objects of copyAll kinds count as soon as their namespace is open,
+// which saves a read for each of them when a tenant namespace appears.
+func (l *typedCopier[T]) isNeeded(o T) (needed bool) {
+	if ns, ok := l.home.namespaces.Get("", o.GetNamespace()); ok && l.copyAll && l.home.isOpen(ns) {
 		return true
 	}
-	l.home.eachPair(func(p *Pair) { needed = needed || l.decide(p, o) == residency.Sync })
+	l.home.forEachPair(func(p *Pair) { needed = needed || l.decide(p, o) == residency.Sync })
 	return needed
 }
 
 // reserve charges an object and its copy at a peer to the budget of its namespace, and reports whether both fit.
-func (l *typedLoop[T]) reserve(copied key, local T) bool {
+func (l *typedCopier[T]) reserve(copyKey key, local T) bool {
 	size := stubCost(local)
 	if size == 0 {
 		size = cost(local)
 	}
-	if l.home.budget.reserve(l.localKey(local), size) && l.home.budget.reserve(copied, size) {
+	if l.home.budget.reserve(l.localKey(local), size) && l.home.budget.reserve(copyKey, size) {
 		return true
 	}
 	if isStub(local) {
@@ -96,7 +99,7 @@ func (l *typedLoop[T]) reserve(copied key, local T) bool {
 }
 
 // load replaces a stub by its object. That queues the object's key again, and so does the watch if the object has changed meanwhile.
-func (l *typedLoop[T]) load(ctx context.Context, stub T) error {
+func (l *typedCopier[T]) load(ctx context.Context, stub T) error {
 	full, err := l.client(l.home.cfg.Client, stub.GetNamespace()).Get(ctx, stub.GetName(), metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -105,19 +108,19 @@ func (l *typedLoop[T]) load(ctx context.Context, stub T) error {
 		return fmt.Errorf("get %s %s/%s: %w", l.kind, stub.GetNamespace(), stub.GetName(), err)
 	}
 	if full.GetResourceVersion() == stub.GetResourceVersion() {
-		l.here.Swap(stub, full)
+		l.local.Swap(stub, full)
 	}
 	return nil
 }
 
 // unload replaces an object that no peer gets by its stub.
-func (l *typedLoop[T]) unload(o T) {
-	if !isStub(o) && !l.needed(o) {
-		l.here.Swap(o, shallowCopy(o))
+func (l *typedCopier[T]) unload(o T) {
+	if !isStub(o) && !l.isNeeded(o) {
+		l.local.Swap(o, shallowCopy(o))
 	}
 }
 
-// maxAnnotationBytes is how many bytes of annotations are cached of a PVC or PodDisruptionBudget that is not ours to copy in full.
+// maxAnnotationBytes limits the cached annotations of PodDisruptionBudgets and of PVCs of other provisioners.
 const maxAnnotationBytes = 16 << 10
 
 func dropLargeAnnotations(o metav1.Object) {
@@ -130,9 +133,9 @@ func dropLargeAnnotations(o metav1.Object) {
 	}
 }
 
-// summarizeConfigMap keeps the certificate authority, which goes into the Secrets with tokens.
+// summarizeConfigMap keeps the root CA certificate, which token Secrets contain.
 func summarizeConfigMap(stub, full *corev1.ConfigMap) {
-	if full.Name == rootCA {
+	if full.Name == rootCAConfigMap {
 		stub.Data = map[string]string{"ca.crt": full.Data["ca.crt"]}
 	}
 }

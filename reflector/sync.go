@@ -19,245 +19,248 @@ import (
 )
 
 const (
-	// callTimeout bounds one API call at home. A watch is not bound by it.
-	callTimeout = 15 * time.Second
-	// retryRefused is how long after a refusal by the provider the same object is tried again.
-	retryRefused = 30 * time.Second
-	// quickRetries is how often a lack of rights is retried at once before it is believed: rights that were just granted
-	// take some milliseconds to reach every part of an API server.
-	quickRetries = 6
-	// fieldManager is the manager under which twins and local statuses are written.
+	// requestTimeout bounds API requests at home, except watches.
+	requestTimeout = 15 * time.Second
+	// rejectedRetryInterval is how long an object waits after the provider has rejected it.
+	rejectedRetryInterval = 30 * time.Second
+	// maxQuickRetries is how often an RBAC denial is retried before it is reported. New permissions take some
+	// milliseconds to reach every part of an API server.
+	maxQuickRetries = 6
+	// fieldManager is the field manager of all writes.
 	fieldManager = translate.FieldManager
 )
 
-// errForeign: an object of that name exists at the peer and is not ours.
-var errForeign = errors.New("an object of that name exists there and was not made by Spillway")
+// errForeignObject means that the peer has an object of the same name that is not ours.
+var errForeignObject = errors.New("an object of that name exists there and was not created by Spillway")
 
-// sync does the next step for a key. It returns when to look again (0: not by time) or an error (retry with backoff).
-// Nothing is done before every cache that the decision rests on is complete.
-func (p *Pair) sync(ctx context.Context, k key) (time.Duration, error) {
-	if !p.home.synced() || !p.local.HasSynced() {
+// reconcile performs the next step for a key, once all caches have synced. It returns when to requeue the key (0:
+// never), or an error to retry with backoff.
+func (p *Pair) reconcile(ctx context.Context, k key) (time.Duration, error) {
+	if !p.home.hasSynced() || !p.pods.HasSynced() {
 		return time.Second / 10, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, createTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
-	p.changes.reads(k)
+	p.changes.beginReconcile(k)
 	switch {
 	case k.kind == kindPod:
-		return p.syncPod(ctx, k)
-	case p.loadsPods(k.namespace):
-		return reloadAfter, nil
+		return p.reconcilePod(ctx, k)
+	case p.isLoadingPods(k.namespace):
+		return reloadInterval, nil
 	case k.kind == kindToken:
-		return p.syncToken(ctx, k)
+		return p.reconcileToken(ctx, k)
 	}
-	return p.syncObject(ctx, k)
+	return p.reconcileObject(ctx, k)
 }
 
-func (p *Pair) syncPod(ctx context.Context, k key) (time.Duration, error) {
-	local, _ := p.local.Get(k.namespace, k.name)
+func (p *Pair) reconcilePod(ctx context.Context, k key) (time.Duration, error) {
+	local, _ := p.pods.Get(k.namespace, k.name)
 	switch {
 	case local == nil:
 		p.home.budget.release(key{kind: kindPod, namespace: k.namespace, name: k.name}) // a worker may have reserved it during the deletion
 	case Idle(local):
-		return p.syncIdle(ctx, local)
+		return p.reconcileIdle(ctx, local)
 	case isStub(local) && p.reservePod(local, stubCost(local)):
-		return reloadAfter, p.loadPod(ctx, local)
+		return reloadInterval, p.loadPod(ctx, local)
 	}
-	s := p.space(k.namespace)
-	if s == nil || !s.ready.Load() {
-		return p.planWithoutSpace(ctx, local)
+	s := p.namespace(k.namespace)
+	if s == nil || !s.synced.Load() {
+		return p.reconcileWithoutNamespace(ctx, local)
 	}
 	twin, _ := s.twins.Get(s.remote, k.name)
 	if local != nil && twin != nil && isStub(local) && originUID(twin) == local.UID {
-		return reloadAfter, nil
+		return reloadInterval, nil
 	}
 	env := p.podEnv(s, local, twin)
-	todo, again := p.planPod(s, k, local, twin, env)
-	if todo.err != nil {
-		p.home.cfg.Log.Error("pod cannot be planned", zap.String("node", p.cfg.Node),
-			zap.String("namespace", k.namespace), zap.String("name", k.name), zap.Error(todo.err))
+	next, requeueAfter := p.planPod(s, k, local, twin, env)
+	if next.err != nil {
+		p.home.cfg.Log.Error("cannot plan the next step for a pod", zap.String("node", p.cfg.Node),
+			zap.String("namespace", k.namespace), zap.String("name", k.name), zap.Error(next.err))
 		return 0, nil
 	}
-	if todo.again > 0 {
-		return todo.again, nil
+	if next.requeueAfter > 0 {
+		return next.requeueAfter, nil
 	}
-	if wait := p.tooSoon(k, todo, env.now); wait > 0 {
-		p.measures.steps[todo.kind].putOff.Inc()
-		return sooner(wait, again), nil
+	if wait := p.throttle(k, next, env.now); wait > 0 {
+		p.metrics.steps[next.kind].deferred.Inc()
+		return earliest(wait, requeueAfter), nil
 	}
-	if env.peerLost && todo.remote() {
-		p.measures.steps[todo.kind].putOff.Inc()
-		return again, nil // Set brings the key back
+	if env.peerLost && next.needsPeer() {
+		p.metrics.steps[next.kind].deferred.Inc()
+		return requeueAfter, nil // Pair.Set requeues the key when the peer is back
 	}
-	if todo.kind == stepNone && env.waitFor == "" {
-		p.changes.settled(k)
+	if next.kind == stepNone && env.waitFor == "" {
+		p.changes.discard(k)
 	}
-	defer p.tidy(k)
-	err := p.do(ctx, s, local, twin, todo)
+	defer p.forgetIfDeleted(k)
+	err := p.apply(ctx, s, local, twin, next)
 	if err == nil {
-		p.wrote.sent(k, todo, env.now)
-		if todo.kind == stepCreate {
-			p.twinCreated(k, local, env.now)
+		p.expectations.recordPatch(k, next, env.now)
+		if next.kind == stepCreate {
+			p.onTwinCreated(k, local, env.now)
 		}
-		return again, nil
+		return requeueAfter, nil
 	}
-	if todo.kind == stepCreate {
-		wait, err := p.creationFailed(ctx, s, local, todo.twin, err)
-		return sooner(wait, again), err
+	if next.kind == stepCreate {
+		wait, err := p.handleCreateError(ctx, s, local, next.twin, err)
+		return earliest(wait, requeueAfter), err
 	}
-	if reason, refused := refusalReason(err); refused && todo.kind == stepPatch {
-		p.wrote.sent(k, todo, env.now)
-		p.home.cfg.Events.Event(local, corev1.EventTypeWarning, reason, fmt.Sprintf("%s: %s", p.cfg.Node, s.words(err)))
-		return holdStatus, nil // the status is not to wait for it
+	if reason, rejected := rejectionReason(err); rejected && next.kind == stepPatch {
+		p.expectations.recordPatch(k, next, env.now)
+		p.home.cfg.Events.Event(local, corev1.EventTypeWarning, reason, fmt.Sprintf("%s: %s", p.cfg.Node, s.peerMessage(err)))
+		return statusDebounce, nil // the status must not wait for the rejected patch
 	}
 	return 0, err
 }
 
-func (p *Pair) twinCreated(k key, local *corev1.Pod, now time.Time) {
-	p.wrote.refused(k, nil, now)
+func (p *Pair) onTwinCreated(k key, local *corev1.Pod, now time.Time) {
+	p.expectations.recordRejection(k, nil, now)
 	p.home.budget.reserve(k, twinCost(local))
-	p.room.forget(k)
-	p.welcomed(local)
+	p.quota.forget(k)
+	p.onTemplateAccepted(local)
 }
 
-// planPod is plan without a twin that does not fit into the budget, and without patches that were just sent. It also returns when to look again.
-func (p *Pair) planPod(s *space, k key, local, twin *corev1.Pod, env planEnv) (todo step, again time.Duration) {
-	again = cmp.Or(env.recreateIn, env.leaveIn)
+// planPod wraps plan. It creates no twin that exceeds the budget, and skips patches that were sent recently. It also
+// returns when to requeue the pod.
+func (p *Pair) planPod(s *remoteNamespace, k key, local, twin *corev1.Pod, env planEnv) (next step, requeueAfter time.Duration) {
+	requeueAfter = cmp.Or(env.recreateIn, env.evictIn)
 	if !p.chargeTwin(k, local, twin) && env.refusal == "" && !terminal(local) {
-		env.hindered, again = s.tooLarge(k), sooner(again, retryRefused)
+		env.syncErr, requeueAfter = s.budgetError(k), earliest(requeueAfter, rejectedRetryInterval)
 	}
-	todo = plan(local, twin, env)
-	for p.wrote.sentLately(k, todo, env.now) {
-		env.Skip, again = append(env.Skip, todo.subresource), retryRefused
-		todo = plan(local, twin, env)
+	next = plan(local, twin, env)
+	for p.expectations.wasPatchSent(k, next, env.now) {
+		env.Skip, requeueAfter = append(env.Skip, next.subresource), rejectedRetryInterval
+		next = plan(local, twin, env)
 	}
-	return todo, again
+	return next, requeueAfter
 }
 
-// tooSoon says how long a step waits that would only repeat itself, or follows a peer that changes its mind all the time. Zero: it does not.
-func (p *Pair) tooSoon(k key, todo step, now time.Time) time.Duration {
-	switch todo.kind {
+// throttle returns how long a step must wait because it would repeat a rejected create, or because the twin's status
+// changes too often.
+func (p *Pair) throttle(k key, next step, now time.Time) time.Duration {
+	switch next.kind {
 	case stepCreate:
-		return p.wrote.refusedLately(k, todo.twin, now)
+		return p.expectations.rejectionWait(k, next.twin, now)
 	case stepSetStatus:
-		return p.wrote.tooManyStatuses(k, now)
+		return p.expectations.tooManyStatuses(k, now)
 	}
 	return 0
 }
 
-// tidy drops what was noted for a pod that went meanwhile, after it was forgotten.
-func (p *Pair) tidy(k key) {
-	if _, there := p.local.Get(k.namespace, k.name); !there {
-		p.wrote.forget(k)
-		p.room.forget(k)
+// forgetIfDeleted drops the state that a worker has recorded for a pod after its deletion was handled.
+func (p *Pair) forgetIfDeleted(k key) {
+	if _, exists := p.pods.Get(k.namespace, k.name); !exists {
+		p.expectations.forget(k)
+		p.quota.forget(k)
 	}
 }
 
-// sooner is the first of two times to look again, of which 0 is none.
-func sooner(a, b time.Duration) time.Duration {
+// earliest returns the shorter of two requeue delays, where 0 means never.
+func earliest(a, b time.Duration) time.Duration {
 	if a == 0 || b > 0 && b < a {
 		return b
 	}
 	return a
 }
 
-// podEnv is what the plan for a pod depends on. Of a pod that has a twin little needs to be known.
-func (p *Pair) podEnv(s *space, local, twin *corev1.Pod) planEnv {
-	env := planEnv{Env: s.env(), now: time.Now(), ahead: serverclock.Home.Ahead(), peerLost: p.lost()}
+// podEnv collects the input of plan. Most of it is needed only for a pod without a twin.
+func (p *Pair) podEnv(s *remoteNamespace, local, twin *corev1.Pod) planEnv {
+	env := planEnv{Env: s.env(), now: time.Now(), clockSkew: serverclock.Home.Ahead(), peerLost: p.isLost()}
 	if local == nil {
 		return env
 	}
-	env.twinSeenGone = p.seenGone(local.UID)
-	env.leaveIn = p.leaveIn(local, twin, env)
+	env.sawTwinDeleted = p.sawTwinDeleted(local.UID)
+	env.evictIn = p.evictIn(local, twin, env)
 	if twin == nil || env.peerLost {
 		rules := p.podRules(local)
 		env.Patch, env.recreateIn = rules.patch(), p.recreateIn(local, rules, env.now)
-		env.refusal = p.refusal(local, rules)
+		env.refusal = p.podRefusal(local, rules)
 	}
 	if twin != nil {
 		return env
 	}
-	env.waitFor, env.hindered = p.missingReference(s, local), s.hindranceOf(local)
+	env.waitFor, env.syncErr = p.missingReference(s, local), s.referenceError(local)
 	env.HasKey = p.home.hasKey(local.Namespace)
-	env.EphemeralClass, env.ClaimName = p.home.volumes.ephemeralClasses(local.Namespace), s.claimName
+	env.EphemeralClass, env.ClaimName = p.home.volumes.ephemeralClasses(local.Namespace), s.twinPVCName
 	if env.waitFor == "" {
-		env.waitFor = p.home.volumes.ephemeralMissing(local)
+		env.waitFor = p.home.volumes.missingEphemeralPVC(local)
 	}
-	if env.waitFor == "" && s.tokensMissing(local) {
+	if env.waitFor == "" && s.isMissingTokens(local) {
 		env.waitFor = "its tokens"
 	}
 	return env
 }
 
-// planWithoutSpace: the tenant namespace is not known yet, so nothing is decided but what needs no peer.
-func (p *Pair) planWithoutSpace(ctx context.Context, local *corev1.Pod) (time.Duration, error) {
+// reconcileWithoutNamespace performs the steps that need no peer, while the tenant namespace does not exist or has not
+// synced.
+func (p *Pair) reconcileWithoutNamespace(ctx context.Context, local *corev1.Pod) (time.Duration, error) {
 	if local == nil {
 		return 0, nil
 	}
 	if state := p.state.Load(); local.DeletionTimestamp != nil && !state.Lost && state.Namespaces != nil && state.Namespaces[local.Namespace] == "" {
-		todo := planDeletingWithoutNamespace(local, planEnv{now: time.Now(), ahead: serverclock.Home.Ahead()})
-		return todo.again, p.do(ctx, nil, local, nil, todo)
+		next := planDeletingWithoutNamespace(local, planEnv{now: time.Now(), clockSkew: serverclock.Home.Ahead()})
+		return next.requeueAfter, p.apply(ctx, nil, local, nil, next)
 	}
 	if terminal(local) {
 		return 0, nil
 	}
 	now, rules := time.Now(), p.podRules(local)
-	in := p.recreateIn(local, rules, now)
+	recreateIn := p.recreateIn(local, rules, now)
 	switch {
-	case in < 0:
-		return 0, p.do(ctx, nil, local, nil, recreate(local, serverclock.Home.Now()))
+	case recreateIn < 0:
+		return 0, p.apply(ctx, nil, local, nil, planRecreate(local, serverclock.Home.Now()))
 	case local.DeletionTimestamp != nil:
-		return in, nil
-	case p.lost():
-		return in, p.do(ctx, nil, local, nil, planLost(local))
-	case started(local):
+		return recreateIn, nil
+	case p.isLost():
+		return recreateIn, p.apply(ctx, nil, local, nil, planPeerLost(local))
+	case hasStarted(local):
 		return 0, nil
 	}
-	if why := p.refusal(local, rules); why != "" {
-		return 0, p.do(ctx, nil, local, nil, refuse(local, reasonNotAllowed, why, serverclock.Home.Now()))
+	if message := p.podRefusal(local, rules); message != "" {
+		return 0, p.apply(ctx, nil, local, nil, planNotOffloaded(local, reasonNotAllowed, message, serverclock.Home.Now()))
 	}
-	if wait := p.patience(local, now); wait > 0 {
+	if wait := p.namespaceWaitLeft(local, now); wait > 0 {
 		return wait, nil
 	}
-	why := fmt.Sprintf("%s: there is no namespace for the pods of %s yet: `spillway status` says why", p.cfg.Node, local.Namespace)
-	return 0, p.do(ctx, nil, local, nil, refuse(local, reasonDelayed, why, serverclock.Home.Now()))
+	message := fmt.Sprintf("%s: there is no tenant namespace for the pods of %s yet: `spillway status` says why", p.cfg.Node, local.Namespace)
+	return 0, p.apply(ctx, nil, local, nil, planNotOffloaded(local, reasonDelayed, message, serverclock.Home.Now()))
 }
 
-// remote says whether the step needs the peer.
-func (s step) remote() bool {
+// needsPeer reports whether the step sends a request to the peer.
+func (s step) needsPeer() bool {
 	switch s.kind {
 	case stepCreate, stepPatch, stepDeleteTwin:
 		return true
 	}
-	return s.proveTwinGone
+	return s.confirmTwinGone
 }
 
-// do performs one step, unless it was just done.
-func (p *Pair) do(ctx context.Context, s *space, local, twin *corev1.Pod, todo step) error {
+// apply performs a step and records it, unless the same step was just performed.
+func (p *Pair) apply(ctx context.Context, s *remoteNamespace, local, twin *corev1.Pod, next step) error {
 	now := time.Now()
-	began := p.readAt(todo, twin, now)
-	if local == nil || todo.kind == stepNone {
-		err := p.doNow(ctx, s, local, twin, todo)
-		p.stepped(p.keyOf(s, local, twin), todo, began, err)
+	start := p.changeReadTime(next, twin, now)
+	if local == nil || next.kind == stepNone {
+		err := p.execute(ctx, s, local, twin, next)
+		p.recordPodStep(p.keyOf(s, local, twin), next, start, err)
 		return err
 	}
-	k, this := p.podKey(local.Namespace, local.Name), newDoneStep(todo, local, twin, now)
-	if p.wrote.justDone(k, this) {
-		p.home.queue.AddAfter(k, echoWithin)
+	k, current := p.podKey(local.Namespace, local.Name), newAppliedStep(next, local, twin, now)
+	if p.expectations.isDuplicate(k, current) {
+		p.home.queue.AddAfter(k, expectationsTimeout)
 		return nil
 	}
-	err := p.doNow(p.takesStep(ctx, todo, local), s, local, twin, todo)
-	p.stepped(k, todo, began, err)
+	err := p.execute(p.traceStepStart(ctx, next, local), s, local, twin, next)
+	p.recordPodStep(k, next, start, err)
 	if err == nil {
-		p.tookStep(todo, local, twin)
-		p.wrote.did(k, this)
-		p.tidy(k)
+		p.traceStepDone(next, local, twin)
+		p.expectations.recordStep(k, current)
+		p.forgetIfDeleted(k)
 	}
 	return err
 }
 
-// keyOf is that of a local pod, or of the one that a twin is for.
-func (p *Pair) keyOf(s *space, local, twin *corev1.Pod) key {
+// keyOf returns the key of a local pod, or of the local pod of a twin.
+func (p *Pair) keyOf(s *remoteNamespace, local, twin *corev1.Pod) key {
 	switch {
 	case local != nil:
 		return p.podKey(local.Namespace, local.Name)
@@ -267,94 +270,94 @@ func (p *Pair) keyOf(s *space, local, twin *corev1.Pod) key {
 	return key{}
 }
 
-// doNow performs one step: at most one write, preceded by the live read that the step asks for.
-func (p *Pair) doNow(ctx context.Context, s *space, local, twin *corev1.Pod, todo step) error {
-	if todo.proveTwinGone {
+// execute sends the step's write, after the live read that the step requires.
+func (p *Pair) execute(ctx context.Context, s *remoteNamespace, local, twin *corev1.Pod, next step) error {
+	if next.confirmTwinGone {
 		if exists, err := p.twinExists(ctx, s, local); err != nil || exists {
-			return err // when it exists the watch will tell
+			return err // if the twin exists, the watch will report it
 		}
 	}
-	if todo.proveLocalGone != "" {
-		if exists, err := p.localExists(ctx, s.local, twin.Name, todo.proveLocalGone); err != nil || exists {
+	if next.confirmLocalGone != "" {
+		if exists, err := p.localExists(ctx, s.local, twin.Name, next.confirmLocalGone); err != nil || exists {
 			return err
 		}
 	}
-	switch todo.kind {
+	switch next.kind {
 	case stepCreate:
-		defer p.tellSlow(ctx, local)()
-		return p.createTwin(ctx, s, local, todo.twin)
+		defer p.reportIfSlow(ctx, local)()
+		return p.createTwin(ctx, s, local, next.twin)
 	case stepPatch:
-		return p.patchTwin(ctx, local, twin, todo)
+		return p.patchTwin(ctx, local, twin, next)
 	case stepDeleteTwin:
-		return p.deleteTwin(ctx, twin, todo.grace)
+		return p.deleteTwin(ctx, twin, next.gracePeriod)
 	case stepSetStatus:
-		if todo.reason != "" {
-			p.home.cfg.Events.Event(local, corev1.EventTypeWarning, todo.reason, todo.message)
+		if next.reason != "" {
+			p.home.cfg.Events.Event(local, corev1.EventTypeWarning, next.reason, next.message)
 		}
-		return p.patchLocal(ctx, local, types.StrategicMergePatchType, todo.patch, "status")
+		return p.patchLocal(ctx, local, types.StrategicMergePatchType, next.patch, "status")
 	case stepHold:
-		return p.patchLocal(ctx, local, types.MergePatchType, todo.patch)
+		return p.patchLocal(ctx, local, types.MergePatchType, next.patch)
 	case stepEvict:
-		return p.evict(ctx, local, todo)
+		return p.evict(ctx, local, next)
 	case stepDeleteLocal:
-		if todo.reason != "" {
-			p.home.cfg.Events.Event(local, corev1.EventTypeWarning, todo.reason, todo.message)
+		if next.reason != "" {
+			p.home.cfg.Events.Event(local, corev1.EventTypeWarning, next.reason, next.message)
 		}
 		return p.deleteLocal(ctx, local)
 	}
 	return nil
 }
 
-func (p *Pair) createTwin(ctx context.Context, s *space, local, twin *corev1.Pod) error {
-	var sent, answer *corev1.Pod
+func (p *Pair) createTwin(ctx context.Context, s *remoteNamespace, local, twin *corev1.Pod) error {
+	var sent, stored *corev1.Pod
 	err := p.home.writeWithSCCFallback(local.Namespace, twin, func(pod *corev1.Pod) (err error) {
 		if err := p.checkEssentialFields(ctx, pod); err != nil {
 			return err
 		}
 		sent = pod
-		answer, err = p.cfg.Remote.CoreV1().Pods(pod.Namespace).Create(ctx, pod, metav1.CreateOptions{FieldManager: fieldManager})
+		stored, err = p.cfg.Remote.CoreV1().Pods(pod.Namespace).Create(ctx, pod, metav1.CreateOptions{FieldManager: fieldManager})
 		return err
 	})
 	if apierrors.IsAlreadyExists(err) {
-		answer, err = p.adopt(ctx, local, twin)
+		stored, err = p.adopt(ctx, local, twin)
 	} else if err == nil {
-		p.noteDeclined(ctx, local, answer, "", translate.SubresourceResize)
+		p.recordAdmissionChanges(ctx, local, stored, "", translate.SubresourceResize)
 	}
 	if err != nil {
 		return fmt.Errorf("create pod %s/%s on %s: %w", twin.Namespace, twin.Name, p.cfg.Node, err)
 	}
-	s.reportDroppedFields(local, sent, answer)
+	s.reportDroppedFields(local, sent, stored)
 	p.checkEventsAnnotation(local)
-	if why := p.whyGone(local.UID); why != "" {
-		p.home.cfg.Events.Eventf(local, corev1.EventTypeNormal, reasonAgain, "%s ended this pod and has made it again: %s", p.cfg.Node, why)
+	if message := p.twinDeletionMessage(local.UID); message != "" {
+		p.home.cfg.Events.Eventf(local, corev1.EventTypeNormal, reasonTwinRecreated, "%s terminated this pod and has recreated it: %s", p.cfg.Node, message)
 	}
-	p.forgetGone(local.UID)
+	p.forgetTwinDeleted(local.UID)
 	return nil
 }
 
-// adopt is called when the name is taken: by our own twin that the cache does not show yet (fine), by the twin of an
-// earlier pod that is still ending (try again), or by a foreign object (leave it alone).
+// adopt handles AlreadyExists. It returns the existing pod if that is our twin and not cached yet. The terminating twin
+// of an earlier pod causes a retry, and a foreign pod is left alone.
 func (p *Pair) adopt(ctx context.Context, local, twin *corev1.Pod) (*corev1.Pod, error) {
 	have, err := p.cfg.Remote.CoreV1().Pods(twin.Namespace).Get(ctx, twin.Name, metav1.GetOptions{})
 	switch {
 	case err != nil:
 		return nil, err
 	case have.Labels[v1alpha1.LabelOrigin] != p.home.cfg.Origin:
-		return nil, errForeign
+		return nil, errForeignObject
 	case originUID(have) != local.UID:
-		return nil, fmt.Errorf("the twin of an earlier pod, uid %s, is still there", originUID(have))
+		return nil, fmt.Errorf("the twin of an earlier pod, uid %s, still exists", originUID(have))
 	}
 	return have, nil
 }
 
-func (p *Pair) patchTwin(ctx context.Context, local, twin *corev1.Pod, todo step) error {
-	var answer *corev1.Pod
+func (p *Pair) patchTwin(ctx context.Context, local, twin *corev1.Pod, next step) error {
+	var stored *corev1.Pod
 	var err error
-	if todo.subresource == translate.SubresourceEphemeralContainers {
-		err = p.addEphemeralContainer(ctx, local, twin, todo.patch)
+	if next.subresource == translate.SubresourceEphemeralContainers {
+		err = p.addEphemeralContainer(ctx, local, twin, next.patch)
 	} else {
-		answer, err = p.sendPatch(ctx, twin, todo.patch, todo.subresource)
-		err = checkResizeServed(todo.subresource, err)
+		stored, err = p.sendPatch(ctx, twin, next.patch, next.subresource)
+		err = checkResizeSupported(next.subresource, err)
 	}
 	switch {
 	case apierrors.IsNotFound(err):
@@ -362,8 +365,8 @@ func (p *Pair) patchTwin(ctx context.Context, local, twin *corev1.Pod, todo step
 	case err != nil:
 		return fmt.Errorf("patch pod %s/%s on %s: %w", twin.Namespace, twin.Name, p.cfg.Node, err)
 	}
-	if todo.subresource != translate.SubresourceEphemeralContainers {
-		p.noteDeclined(ctx, local, answer, todo.subresource)
+	if next.subresource != translate.SubresourceEphemeralContainers {
+		p.recordAdmissionChanges(ctx, local, stored, next.subresource)
 	}
 	return nil
 }
@@ -377,15 +380,15 @@ func (p *Pair) sendPatch(ctx context.Context, twin *corev1.Pod, patch []byte, su
 		metav1.PatchOptions{FieldManager: fieldManager}, subresources...)
 }
 
-// noteDeclined writes on a twin what the provider's admission has just made otherwise than home wants it. If that fails, home's wish is sent once
-// more, and then noted.
-func (p *Pair) noteDeclined(ctx context.Context, local, answer *corev1.Pod, subresources ...string) {
-	patch, err := translate.Declined(local, answer, subresources...)
+// recordAdmissionChanges annotates a twin with the fields that the provider's admission has just changed. If that
+// fails, the desired values are sent once more and recorded then.
+func (p *Pair) recordAdmissionChanges(ctx context.Context, local, stored *corev1.Pod, subresources ...string) {
+	patch, err := translate.Declined(local, stored, subresources...)
 	if err == nil && patch != nil {
-		_, err = p.sendPatch(ctx, answer, patch, "")
+		_, err = p.sendPatch(ctx, stored, patch, "")
 	}
 	if err != nil {
-		p.home.cfg.Log.Debug("what the provider decided is not noted", zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
+		p.home.cfg.Log.Debug("cannot record the provider's admission changes on the twin", zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
 	}
 }
 
@@ -410,9 +413,9 @@ func (p *Pair) patchLocal(ctx context.Context, local *corev1.Pod, kind types.Pat
 }
 
 func (p *Pair) deleteLocal(ctx context.Context, local *corev1.Pod) error {
-	now := int64(0)
+	noGrace := int64(0)
 	err := p.home.cfg.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name, metav1.DeleteOptions{
-		GracePeriodSeconds: &now, Preconditions: metav1.NewUIDPreconditions(string(local.UID)),
+		GracePeriodSeconds: &noGrace, Preconditions: metav1.NewUIDPreconditions(string(local.UID)),
 	})
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 		return fmt.Errorf("delete pod %s/%s: %w", local.Namespace, local.Name, err)
@@ -420,8 +423,8 @@ func (p *Pair) deleteLocal(ctx context.Context, local *corev1.Pod) error {
 	return nil
 }
 
-// twinExists asks the peer itself whether the local pod has a twin.
-func (p *Pair) twinExists(ctx context.Context, s *space, local *corev1.Pod) (bool, error) {
+// twinExists checks with a live read whether the local pod has a twin.
+func (p *Pair) twinExists(ctx context.Context, s *remoteNamespace, local *corev1.Pod) (bool, error) {
 	twin, err := p.cfg.Remote.CoreV1().Pods(s.remote).Get(ctx, local.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return false, nil
@@ -432,7 +435,7 @@ func (p *Pair) twinExists(ctx context.Context, s *space, local *corev1.Pod) (boo
 	return twin.Labels[v1alpha1.LabelOrigin] == p.home.cfg.Origin && originUID(twin) == local.UID, nil
 }
 
-// localExists asks the home API server itself whether the pod with this UID is still there.
+// localExists checks with a live read whether the local pod with this UID exists.
 func (p *Pair) localExists(ctx context.Context, namespace, name string, uid types.UID) (bool, error) {
 	local, err := p.home.cfg.Client.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {

@@ -14,13 +14,14 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// rootCA is the ConfigMap in every namespace that holds the certificate authority of the API server.
-const rootCA = "kube-root-ca.crt"
+// rootCAConfigMap is the ConfigMap in every namespace that holds the CA certificate of the API server.
+const rootCAConfigMap = "kube-root-ca.crt"
 
-// lookAtAuthority is how long a pod without tokens has the same certificate authority of home.
-const lookAtAuthority = 24 * time.Hour
+// rootCARefreshInterval is the longest time between two writes of a token Secret, so that a pod without tokens still
+// gets a new CA certificate.
+const rootCARefreshInterval = 24 * time.Hour
 
-// tokenIndex files local pods that get something from home under namespace/name of their Secret at the peer.
+// tokenIndex indexes the pods that need a token Secret by namespace/name of that Secret.
 func tokenIndex(obj any) ([]string, error) {
 	pod := obj.(*corev1.Pod)
 	if !translate.AsksForHome(&pod.Spec) {
@@ -29,29 +30,30 @@ func tokenIndex(obj any) ([]string, error) {
 	return []string{pod.Namespace + "/" + translate.TokenSecretName(pod.UID)}, nil
 }
 
-// tokenUser is the local pod whose tokens a Secret of this name holds; nil when there is none.
-func (p *Pair) tokenUser(namespace, name string) *corev1.Pod {
-	for _, pod := range p.local.Index(string(kindToken), namespace+"/"+name) {
+// tokenOwner returns the local pod that a token Secret belongs to, or nil.
+func (p *Pair) tokenOwner(namespace, name string) *corev1.Pod {
+	for _, pod := range p.pods.Index(string(kindToken), namespace+"/"+name) {
 		return pod
 	}
 	return nil
 }
 
-// tokensMissing says whether the pod waits for its tokens.
-func (s *space) tokensMissing(local *corev1.Pod) bool {
+// isMissingTokens reports whether a pod still waits for its token Secret.
+func (s *remoteNamespace) isMissingTokens(local *corev1.Pod) bool {
 	return translate.TokensFollow(s.env()) && translate.AsksForHome(&local.Spec) &&
-		!s.copies[kindSecret].has(translate.TokenSecretName(local.UID))
+		!s.copies[kindSecret].Has(translate.TokenSecretName(local.UID))
 }
 
-// planTokens decides about the Secret with the tokens of a local pod. Either may be nil. renew says when to look again.
-func planTokens(local *corev1.Pod, have *corev1.Secret, follow bool, now time.Time) (todo stepKind, again time.Duration) {
+// planTokens returns the next step for the token Secret of a local pod, and when to requeue it. local and have may be
+// nil.
+func planTokens(local *corev1.Pod, have *corev1.Secret, enabled bool, now time.Time) (next stepKind, requeueAfter time.Duration) {
 	switch {
 	case local == nil && have == nil:
 		return stepNone, 0
 	case local == nil:
 		return stepDeleteTwin, 0
-	case !follow || terminal(local) || local.DeletionTimestamp != nil:
-		return stepNone, 0 // what is there stays until the pod is gone
+	case !enabled || terminal(local) || local.DeletionTimestamp != nil:
+		return stepNone, 0 // an existing Secret is kept until the pod is gone
 	case have == nil:
 		return stepCreate, 0
 	case have.DeletionTimestamp != nil:
@@ -63,30 +65,31 @@ func planTokens(local *corev1.Pod, have *corev1.Secret, follow bool, now time.Ti
 	return stepPatch, 0
 }
 
-// syncToken keeps the Secret with the tokens of one pod. They are requested at home, bound to the pod, and good there only.
-func (p *Pair) syncToken(ctx context.Context, k key) (time.Duration, error) {
-	s := p.space(k.namespace)
-	if s == nil || !s.ready.Load() || p.lost() {
-		return 0, nil // both come back through enqueueAll
+// reconcileToken reconciles the Secret with the tokens of one pod. The tokens are issued by home, bound to the pod, and
+// valid only at home.
+func (p *Pair) reconcileToken(ctx context.Context, k key) (time.Duration, error) {
+	s := p.namespace(k.namespace)
+	if s == nil || !s.synced.Load() || p.isLost() {
+		return 0, nil // enqueueAll requeues the key when that changes
 	}
-	local := p.tokenUser(k.namespace, k.name)
+	local := p.tokenOwner(k.namespace, k.name)
 	have, _ := s.copies[kindSecret].(*typedCopies[*corev1.Secret]).Get(s.remote, k.name)
 	action := p.decide(k.namespace, k.name, residency.Object{Kind: residency.Token, Present: have != nil})
-	if action == residency.Remove && local != nil && !p.runs(local) {
+	if action == residency.Remove && local != nil && !p.isRunning(local) {
 		local = nil
 	}
-	todo, again := planTokens(local, have, action == residency.Sync && translate.TokensFollow(s.env()), time.Now())
+	next, requeueAfter := planTokens(local, have, action == residency.Sync && translate.TokensFollow(s.env()), time.Now())
 	client := p.cfg.Remote.CoreV1().Secrets(s.remote)
-	if todo != stepCreate && todo != stepPatch {
-		p.wrote.shown(k)
-	} else if p.wrote.createdLately(k, time.Now()) {
-		return echoWithin, nil
+	if next != stepCreate && next != stepPatch {
+		p.expectations.clearCreate(k)
+	} else if p.expectations.isCreatePending(k, time.Now()) {
+		return expectationsTimeout, nil
 	}
 	var err error
-	switch todo {
+	switch next {
 	case stepNone:
-		p.hinder(k, hindrance{}) // of a former try
-		return again, nil
+		p.setSyncError(k, syncError{}) // clear the error of an earlier attempt
+		return requeueAfter, nil
 	case stepDeleteTwin:
 		err = client.Delete(ctx, k.name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(have.UID))})
 		if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
@@ -94,21 +97,21 @@ func (p *Pair) syncToken(ctx context.Context, k key) (time.Duration, error) {
 		}
 	default:
 		if err = p.writeTokens(ctx, s, local, have); err == nil {
-			p.wrote.create(k, time.Now())
+			p.expectations.expectCreate(k, time.Now())
 		}
 	}
 	if err != nil {
-		if why, _, told := s.whyNot(k, err); told {
-			p.hinder(k, why)
+		if syncErr, _, report := s.classifyError(k, err); report {
+			p.setSyncError(k, syncErr)
 		}
-		return 0, fmt.Errorf("%s secret %s/%s on %s: %w", todo, s.remote, k.name, p.cfg.Node, err)
+		return 0, fmt.Errorf("%s secret %s/%s on %s: %w", next, s.remote, k.name, p.cfg.Node, err)
 	}
-	p.hinder(k, hindrance{})
-	return 0, nil // the write's own event brings the key back
+	p.setSyncError(k, syncError{})
+	return 0, nil // the watch event of this write requeues the key
 }
 
-// writeTokens makes the Secret, or replaces the tokens in it when there is one.
-func (p *Pair) writeTokens(ctx context.Context, s *space, local *corev1.Pod, have *corev1.Secret) error {
+// writeTokens creates the Secret, or replaces the tokens in it.
+func (p *Pair) writeTokens(ctx context.Context, s *remoteNamespace, local *corev1.Pod, have *corev1.Secret) error {
 	want, err := p.requestTokens(ctx, s, local)
 	if err != nil {
 		return err
@@ -123,14 +126,14 @@ func (p *Pair) writeTokens(ctx context.Context, s *space, local *corev1.Pod, hav
 	return err
 }
 
-// requestTokens asks home for all tokens of a pod.
-func (p *Pair) requestTokens(ctx context.Context, s *space, local *corev1.Pod) (*corev1.Secret, error) {
-	roots, ok := p.home.loops[kindConfigMap].(*typedLoop[*corev1.ConfigMap]).here.Get(local.Namespace, rootCA)
+// requestTokens requests all tokens of a pod from home, and returns the desired Secret.
+func (p *Pair) requestTokens(ctx context.Context, s *remoteNamespace, local *corev1.Pod) (*corev1.Secret, error) {
+	roots, ok := p.home.copiers[kindConfigMap].(*typedCopier[*corev1.ConfigMap]).local.Get(local.Namespace, rootCAConfigMap)
 	if !ok {
-		return nil, fmt.Errorf("ConfigMap %s/%s is not there", local.Namespace, rootCA)
+		return nil, fmt.Errorf("ConfigMap %s/%s not found", local.Namespace, rootCAConfigMap)
 	}
 	tokens := map[string]string{}
-	renewAt := time.Now().Add(lookAtAuthority)
+	renewAt := time.Now().Add(rootCARefreshInterval)
 	for _, t := range translate.Tokens(&local.Spec) {
 		request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{
 			ExpirationSeconds: &t.Seconds,
@@ -145,7 +148,8 @@ func (p *Pair) requestTokens(ctx context.Context, s *space, local *corev1.Pod) (
 			return nil, fmt.Errorf("request a token of ServiceAccount %s/%s for pod %s: %w", local.Namespace, local.Spec.ServiceAccountName, local.Name, err)
 		}
 		tokens[t.Key] = got.Status.Token
-		// At half of its life, so that the pod has the other half to outlast an outage of the controller or of the peer's API server.
+		// Renew at half of the lifetime, so that the other half covers an outage of the controller or of the peer's API
+		// server.
 		if at := now.Add(got.Status.ExpirationTimestamp.Sub(now) / 2); at.Before(renewAt) {
 			renewAt = at
 		}

@@ -18,21 +18,22 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// A peer may refuse a pod for what it is: its level of pod security, or a policy engine, forbids it. No waiting helps then. The pod goes back to the
-// scheduler, if another place may do, and until the provider or the pod's template has changed, others of that template are kept off the node.
+// A peer may reject a pod permanently, for example through Pod Security admission or a policy engine. If the pod can
+// run elsewhere, it is evicted, and other pods of its template are kept off the virtual node.
 
 const (
-	// unwelcomeFor is how long pods of a template are kept off a peer that has refused one: the provider may have changed its rules by then.
-	unwelcomeFor = 10 * time.Minute
-	// mostUnwelcome is how many templates are kept off at a time, the last ones.
-	mostUnwelcome = 50
-	// reasonUnwelcome is that of the Event on a pod that leaves a peer which refuses it.
-	reasonUnwelcome = "RefusedForGood"
-	// labelType and virtualKubelet are on every virtual node, of whichever project.
+	// rejectionTTL is how long the pods of a rejected template are kept off a peer. The provider may have changed its
+	// rules by then.
+	rejectionTTL = 10 * time.Minute
+	// maxRejectedTemplates limits the tracked templates. The oldest is dropped first.
+	maxRejectedTemplates = 50
+	// reasonPermanentlyRejected is the Event reason for a pod that is evicted because the peer rejects it.
+	reasonPermanentlyRejected = "RefusedForGood"
+	// labelType and virtualKubelet form the label that the virtual nodes of all projects have.
 	labelType, virtualKubelet = "type", "virtual-kubelet"
 )
 
-// Template names pods that are all alike: they have a label by which their controller knows them.
+// Template identifies the pods of one pod template by the label that their controller sets.
 type Template struct{ Namespace, Label, Value string }
 
 func templateOf(pod *corev1.Pod) (Template, bool) {
@@ -44,42 +45,43 @@ func templateOf(pod *corev1.Pod) (Template, bool) {
 	return Template{}, false
 }
 
-// unwelcome are the templates that a peer refuses, and until when they are kept off. Safe for concurrent use. The zero value is ready.
-type unwelcome struct {
+// rejectedTemplates has the templates that a peer rejects, with their expiry times. The zero value is ready to use. It
+// is safe for concurrent use.
+type rejectedTemplates struct {
 	mu    sync.Mutex
 	until map[Template]time.Time // guarded by mu
 }
 
-// note says whether a template is a new one.
-func (u *unwelcome) note(t Template, now time.Time) (news bool) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.until == nil {
-		u.until = map[Template]time.Time{}
+// add records a template, and reports whether it is new.
+func (r *rejectedTemplates) add(t Template, now time.Time) (added bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.until == nil {
+		r.until = map[Template]time.Time{}
 	}
-	if now.Before(u.until[t]) {
+	if now.Before(r.until[t]) {
 		return false
 	}
-	u.until[t] = now.Add(unwelcomeFor)
-	if len(u.until) > mostUnwelcome {
+	r.until[t] = now.Add(rejectionTTL)
+	if len(r.until) > maxRejectedTemplates {
 		oldest := t
-		for other, until := range u.until {
-			if until.Before(u.until[oldest]) {
+		for other, until := range r.until {
+			if until.Before(r.until[oldest]) {
 				oldest = other
 			}
 		}
-		delete(u.until, oldest)
+		delete(r.until, oldest)
 	}
 	return true
 }
 
-// list returns them sorted, and when the next one is let in again; the zero time: none is kept off.
-func (u *unwelcome) list(now time.Time) (all []Template, next time.Time) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for t, until := range u.until {
+// list returns the sorted templates and the earliest expiry time, which is zero if there are none.
+func (r *rejectedTemplates) list(now time.Time) (all []Template, next time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for t, until := range r.until {
 		if !now.Before(until) {
-			delete(u.until, t)
+			delete(r.until, t)
 			continue
 		}
 		all = append(all, t)
@@ -93,98 +95,98 @@ func (u *unwelcome) list(now time.Time) (all []Template, next time.Time) {
 	return all, next
 }
 
-// Unwelcome are the templates whose pods are to be kept off a virtual node, since its peer refuses them, and when that is to be asked again; the
-// zero time: when OpenChanged is called.
+// RejectedTemplates returns the templates whose pods are to be kept off a virtual node because its peer rejects them,
+// and when to call it again. With the zero time, the result is valid until OpenChanged is called.
 func (h *Home) Unwelcome(node string) ([]Template, time.Time) {
 	if p := h.pair(node); p != nil {
-		return p.unwelcome.list(time.Now())
+		return p.rejected.list(time.Now())
 	}
 	return nil, time.Time{}
 }
 
-// forGood says whether a peer refuses a twin for what it is: nobody has to end, and no right to be given, for it to be taken.
-func forGood(err error) bool {
+// isPermanentRejection reports whether a rejection is caused by neither quota nor RBAC.
+func isPermanentRejection(err error) bool {
 	return apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || apierrors.IsRequestEntityTooLargeError(err) ||
-		apierrors.IsForbidden(err) && !mayPass(err) && !strings.Contains(rootMessage(err), "exceeded quota")
+		apierrors.IsForbidden(err) && !isRBACDenied(err) && !strings.Contains(statusMessage(err), "exceeded quota")
 }
 
-// refusedForGood is called when the peer has refused a pod. It has others of its template kept off, if they may run elsewhere.
-func (p *Pair) refusedForGood(local *corev1.Pod, err error) {
+// onRepeatedRejection keeps the pods of a permanently rejected template off the node, if they can run elsewhere.
+func (p *Pair) onRepeatedRejection(local *corev1.Pod, err error) {
 	template, ok := templateOf(local)
-	if !ok || !forGood(err) || !mayGoElsewhere(local) || !p.elsewhere(local) {
+	if !ok || !isPermanentRejection(err) || !isMovable(local) || !p.fitsElsewhere(local) {
 		return
 	}
-	if p.unwelcome.note(template, time.Now()) {
-		p.home.noteOpen()
+	if p.rejected.add(template, time.Now()) {
+		p.home.notifyOpenChanged()
 	}
 }
 
-// welcomed is called when the peer has taken a pod: others of its template may come again.
-func (p *Pair) welcomed(local *corev1.Pod) {
-	if template, ok := templateOf(local); ok && p.unwelcome.drop(template) {
-		p.home.noteOpen()
+// onTemplateAccepted allows a pod's template on the node again, after the peer has accepted the pod.
+func (p *Pair) onTemplateAccepted(local *corev1.Pod) {
+	if template, ok := templateOf(local); ok && p.rejected.remove(template) {
+		p.home.notifyOpenChanged()
 	}
 }
 
-// drop forgets a template, and says whether it was kept off.
-func (u *unwelcome) drop(t Template) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	_, was := u.until[t]
-	delete(u.until, t)
-	return was
+// remove deletes a template, and reports whether it was present.
+func (r *rejectedTemplates) remove(t Template) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, found := r.until[t]
+	delete(r.until, t)
+	return found
 }
 
-// mayGoElsewhere says whether another pod may be made for one that a peer refuses. Bursting has its own ways with pods that it has sent.
-func mayGoElsewhere(local *corev1.Pod) bool {
-	_, sent := local.Annotations[v1alpha1.AnnotationBurst]
-	return replaceable(local) && !sent
+// isMovable reports whether a rejected pod may be replaced. Bursting handles the pods that it has placed by itself.
+func isMovable(local *corev1.Pod) bool {
+	_, burst := local.Annotations[v1alpha1.AnnotationBurst]
+	return isReplaceable(local) && !burst
 }
 
-// isUnwelcome says whether a pod without a twin is to leave the node, since its peer refuses it.
-func (p *Pair) isUnwelcome(local *corev1.Pod) bool {
-	refused := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
-	if refused == nil || refused.Reason != reasonRefused || !mayGoElsewhere(local) || ofJob(local) {
+// isPermanentlyRejected reports whether a pod without a twin is to be evicted because the peer rejects its template.
+func (p *Pair) isPermanentlyRejected(local *corev1.Pod) bool {
+	offloaded := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
+	if offloaded == nil || offloaded.Reason != reasonRefused || !isMovable(local) || isJobPod(local) {
 		return false
 	}
 	template, ok := templateOf(local)
-	return ok && p.unwelcome.has(template, time.Now())
+	return ok && p.rejected.has(template, time.Now())
 }
 
-func (u *unwelcome) has(t Template, now time.Time) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return now.Before(u.until[t])
+func (r *rejectedTemplates) has(t Template, now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return now.Before(r.until[t])
 }
 
-// ofJob says whether a Job has made a pod. It would count one that is taken away as failed.
-func ofJob(local *corev1.Pod) bool {
+// isJobPod reports whether a Job controls a pod. A Job would count an evicted pod as failed.
+func isJobPod(local *corev1.Pod) bool {
 	controller := metav1.GetControllerOfNoCopy(local)
 	return controller != nil && controller.Kind == "Job"
 }
 
-// elsewhere says whether a pod may run at home or in another peer, by what it demands of its node.
-func (p *Pair) elsewhere(local *corev1.Pod) bool {
-	if !p.wantsVirtual(&local.Spec) {
+// fitsElsewhere reports whether a pod's node selector and affinity allow a real node or another peer.
+func (p *Pair) fitsElsewhere(local *corev1.Pod) bool {
+	if !p.requiresVirtualNode(&local.Spec) {
 		return true
 	}
-	other := false
-	wants := nodeaffinity.GetRequiredNodeAffinity(local)
-	p.home.eachPair(func(o *Pair) {
-		if o == p || o.cfg.Peer == p.cfg.Peer || o.lost() {
+	found := false
+	affinity := nodeaffinity.GetRequiredNodeAffinity(local)
+	p.home.forEachPair(func(o *Pair) {
+		if o == p || o.cfg.Peer == p.cfg.Peer || o.isLost() {
 			return
 		}
-		fits, err := wants.Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: o.cfg.Node, Labels: map[string]string{
+		fits, err := affinity.Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: o.cfg.Node, Labels: map[string]string{
 			v1alpha1.LabelPeer: o.cfg.Peer, labelType: virtualKubelet, corev1.LabelHostname: o.cfg.Node, corev1.LabelOSStable: string(corev1.Linux),
 			v1alpha1.LabelPeerPrefix + o.cfg.Peer: "",
 		}}})
-		other = other || err == nil && fits
+		found = found || err == nil && fits
 	})
-	return other
+	return found
 }
 
-// wantsVirtual says whether a pod demands a virtual node.
-func (p *Pair) wantsVirtual(spec *corev1.PodSpec) bool {
+// requiresVirtualNode reports whether a pod can run only on virtual nodes.
+func (p *Pair) requiresVirtualNode(spec *corev1.PodSpec) bool {
 	selector := spec.NodeSelector
 	if selector[v1alpha1.LabelPeer] != "" || selector[labelType] == virtualKubelet || selector[corev1.LabelHostname] == p.cfg.Node {
 		return true
@@ -192,13 +194,13 @@ func (p *Pair) wantsVirtual(spec *corev1.PodSpec) bool {
 	if spec.Affinity == nil || spec.Affinity.NodeAffinity == nil || spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return false
 	}
-	terms := spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms // alternatives
+	terms := spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms // terms are ORed
 	return !slices.ContainsFunc(terms, func(t corev1.NodeSelectorTerm) bool {
-		return !slices.ContainsFunc(t.MatchExpressions, p.virtualOnly)
+		return !slices.ContainsFunc(t.MatchExpressions, p.matchesOnlyVirtualNodes)
 	})
 }
 
-func (p *Pair) virtualOnly(r corev1.NodeSelectorRequirement) bool {
+func (p *Pair) matchesOnlyVirtualNodes(r corev1.NodeSelectorRequirement) bool {
 	in := r.Operator == corev1.NodeSelectorOpIn
 	switch r.Key {
 	case v1alpha1.LabelPeer:

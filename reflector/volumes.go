@@ -15,29 +15,29 @@ import (
 )
 
 const (
-	indexUID  = "uid"  // of PVCs at home by their UID, and of twins and volumes by volumeID
-	indexPeer = "peer" // of volumes
+	indexUID  = "uid"  // indexes local PVCs by UID, and twins and volumes by volumeID
+	indexPeer = "peer" // indexes volumes by peer
 )
 
-// volumes makes a PersistentVolume at home for every claim of our provisioner, where the scheduler puts the first pod, and
-// removes it again. With the label of its peer on it, the stock scheduler keeps later pods there.
+// volumeController provisions and deletes the PersistentVolumes of Spillway's StorageClasses. A volume is created where
+// the scheduler places the first pod, and its node affinity keeps later pods there.
 //
-// The library of other provisioners (sig-storage-lib-external-provisioner v13) is not used: it watches all volumes and classes and
-// takes SharedInformers only, so that claims would be watched twice; it works on a queue of its own; and the end of a volume
-// hangs on the twin of its claim, whose events it does not see.
-type volumes struct {
-	home   *Home
-	claims *pvcLoop
-	pvs    *informer.Cache[*corev1.PersistentVolume] // those with our label
+// It does not use sig-storage-lib-external-provisioner (v13), which watches all volumes and classes, accepts only
+// SharedInformers so that PVCs would be watched twice, has its own queue, and cannot see the events of twin PVCs that
+// the deletion of a volume depends on.
+type volumeController struct {
+	home *Home
+	pvcs *pvcCopier
+	pvs  *informer.Cache[*corev1.PersistentVolume] // only those with v1alpha1.LabelPeer
 }
 
-func newVolumes(h *Home) *volumes {
-	v := &volumes{home: h}
-	v.claims = newPVCLoop(v)
+func newVolumeController(h *Home) *volumeController {
+	v := &volumeController{home: h}
+	v.pvcs = newPVCCopier(v)
 	v.pvs = informer.New(informer.Options[*corev1.PersistentVolume]{
 		Name: "volumes",
 		ListWatch: informer.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().PersistentVolumes(), func(o *metav1.ListOptions) {
-			o.LabelSelector = v1alpha1.LabelPeer // volumes at home have it too, without a value
+			o.LabelSelector = v1alpha1.LabelPeer // volumes at home have the label too, with an empty value
 		}),
 		Indexers: cache.Indexers{
 			indexPeer: func(obj any) ([]string, error) { return []string{peerOf(obj.(*corev1.PersistentVolume))}, nil },
@@ -48,139 +48,140 @@ func newVolumes(h *Home) *volumes {
 				return keys, nil
 			},
 		},
-		Changed: v.changed,
+		Changed: v.onVolumeChange,
 	})
 	return v
 }
 
-// of are the volumes kept at a peer.
-func (v *volumes) of(peer string) []*corev1.PersistentVolume {
+// inPeer returns the volumes in a peer.
+func (v *volumeController) inPeer(peer string) []*corev1.PersistentVolume {
 	if peer == "" {
 		return nil
 	}
 	return v.pvs.Index(indexPeer, peer)
 }
 
-// volumeOf is the volume of ours that a claim is bound to; nil when there is none. Both must say so: when the claim is deleted,
-// one of the two is heard of first.
-func (v *volumes) volumeOf(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
-	pv, ok := v.pvs.Get("", claim.Spec.VolumeName)
-	if !ok || claim.Status.Phase != corev1.ClaimBound || pv.Status.Phase != corev1.VolumeBound || claimOf(pv).UID != claim.UID {
+// volumeOf returns the Spillway volume that a PVC is bound to, or nil. Both objects must show the binding, because
+// their watches report a deletion in either order.
+func (v *volumeController) volumeOf(pvc *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
+	pv, ok := v.pvs.Get("", pvc.Spec.VolumeName)
+	if !ok || pvc.Status.Phase != corev1.ClaimBound || pv.Status.Phase != corev1.VolumeBound || claimRef(pv).UID != pvc.UID {
 		return nil
 	}
 	return pv
 }
 
-// isAt says whether a volume, which may be nil, is at the peer of a pair.
-func (v *volumes) isAt(p *Pair, pv *corev1.PersistentVolume) bool {
+// isInPeer reports whether a volume, which may be nil, is in the peer of a pair.
+func (v *volumeController) isInPeer(p *Pair, pv *corev1.PersistentVolume) bool {
 	return pv != nil && p.cfg.Peer != "" && peerOf(pv) == p.cfg.Peer
 }
 
-// changed looks again at a volume and at its claim, here and at the peer.
-func (v *volumes) changed(before, now *corev1.PersistentVolume) {
+// onVolumeChange enqueues a volume, its PVC, and the twin of that PVC.
+func (v *volumeController) onVolumeChange(before, now *corev1.PersistentVolume) {
 	pv, queue := cmp.Or(now, before), v.home.queue
-	ref := claimOf(pv)
+	ref := claimRef(pv)
 	queue.Add(key{kind: kindVolume, name: pv.Name})
 	queue.Add(key{kind: kindProvision, namespace: ref.Namespace, name: ref.Name})
-	v.home.eachPair(func(p *Pair) {
-		if v.isAt(p, pv) && (before == nil || now == nil || namespaceOf(before) != namespaceOf(now)) {
-			p.noteWanted()
+	v.home.forEachPair(func(p *Pair) {
+		if v.isInPeer(p, pv) && (before == nil || now == nil || namespaceOf(before) != namespaceOf(now)) {
+			p.notifyWantedChanged()
 		}
-		if k := (key{p.cfg.Node, kindClaim, ref.Namespace, ref.Name}); v.isAt(p, pv) || len(p.users(k.kind, k.namespace, k.name)) > 0 {
+		if k := (key{p.cfg.Node, kindPVC, ref.Namespace, ref.Name}); v.isInPeer(p, pv) || len(p.referencingPods(k.kind, k.namespace, k.name)) > 0 {
 			queue.Add(k)
-			p.enqueueUsers(k, false)
+			p.enqueueReferencingPods(k, false)
 		}
 	})
-	if claim, ok := v.claims.here.Get(ref.Namespace, ref.Name); ok {
-		v.wake(claim)
+	if pvc, ok := v.pvcs.local.Get(ref.Namespace, ref.Name); ok {
+		v.enqueueOwnerPod(pvc)
 	}
 }
 
-// claimChanged looks again at what a claim of home decides: its volume, and a volume that stands on it.
-func (v *volumes) claimChanged(before, now *corev1.PersistentVolumeClaim) {
-	claim, queue := cmp.Or(now, before), v.home.queue
-	if claim.Namespace == v.home.cfg.VolumeNamespace {
-		queue.Add(key{kind: kindVolume, name: claim.Name})
-		for _, front := range v.claims.here.Index(indexUID, string(claimUID(claim.Name))) {
-			queue.Add(key{kind: kindProvision, namespace: front.Namespace, name: front.Name})
+// onPVCChange enqueues the volume of a local PVC and the pods that mount it. For a backing PVC, it enqueues the volume
+// and the PVC that it backs.
+func (v *volumeController) onPVCChange(before, now *corev1.PersistentVolumeClaim) {
+	pvc, queue := cmp.Or(now, before), v.home.queue
+	if pvc.Namespace == v.home.cfg.VolumeNamespace {
+		queue.Add(key{kind: kindVolume, name: pvc.Name})
+		for _, owner := range v.pvcs.local.Index(indexUID, string(pvcUID(pvc.Name))) {
+			queue.Add(key{kind: kindProvision, namespace: owner.Namespace, name: owner.Name})
 		}
 	}
 	if now == nil || before != nil && before.UID != now.UID {
 		v.home.events.forget(before.UID)
 	}
-	v.home.eachPair(func(p *Pair) {
-		k := key{p.cfg.Node, kindClaim, claim.Namespace, claim.Name}
+	v.home.forEachPair(func(p *Pair) {
+		k := key{p.cfg.Node, kindPVC, pvc.Namespace, pvc.Name}
 		if now == nil {
-			p.wrote.forget(k)
+			p.expectations.forget(k)
 		}
-		for _, pod := range p.users(k.kind, k.namespace, k.name) {
+		for _, pod := range p.referencingPods(k.kind, k.namespace, k.name) {
 			queue.Add(p.podKey(pod.Namespace, pod.Name))
 		}
 	})
-	if _, ok := v.pvs.Get("", claim.Spec.VolumeName); ok {
-		queue.Add(key{kind: kindVolume, name: claim.Spec.VolumeName})
+	if _, ok := v.pvs.Get("", pvc.Spec.VolumeName); ok {
+		queue.Add(key{kind: kindVolume, name: pvc.Spec.VolumeName})
 	}
-	if !ours(claim) {
+	if !usesOurProvisioner(pvc) {
 		return
 	}
-	queue.Add(key{kind: kindProvision, namespace: claim.Namespace, name: claim.Name})
-	queue.Add(key{kind: kindVolume, name: volumeName(claim.UID)})
-	v.wake(claim)
+	queue.Add(key{kind: kindProvision, namespace: pvc.Namespace, name: pvc.Name})
+	queue.Add(key{kind: kindVolume, name: volumeName(pvc.UID)})
+	v.enqueueOwnerPod(pvc)
 }
 
-// twinChanged enqueues the volume of a twin, and the PVCs that are bound to it or wait for the twin's name.
-func (v *volumes) twinChanged(s *space, before, now *corev1.PersistentVolumeClaim) {
+// onTwinChange enqueues the volume of a twin, and the PVCs that are bound to it or wait for the twin's name.
+func (v *volumeController) onTwinChange(s *remoteNamespace, before, now *corev1.PersistentVolumeClaim) {
 	p, twin := s.pair, cmp.Or(now, before)
 	if now == nil {
-		p.noteWanted() // it may have held its tenant namespace
+		p.notifyWantedChanged() // the tenant namespace may no longer be needed
 	}
-	v.home.queue.Add(key{p.cfg.Node, kindClaim, s.local, twin.Name})
+	v.home.queue.Add(key{p.cfg.Node, kindPVC, s.local, twin.Name})
 	for _, pv := range v.pvs.Index(indexUID, string(originUID(twin))) {
 		v.home.queue.Add(key{kind: kindVolume, name: pv.Name})
-		if ref := claimOf(pv); ref.Namespace == s.local {
-			k := key{p.cfg.Node, kindClaim, s.local, ref.Name}
+		if ref := claimRef(pv); ref.Namespace == s.local {
+			k := key{p.cfg.Node, kindPVC, s.local, ref.Name}
 			v.home.queue.Add(k)
-			p.enqueueUsers(k, false)
+			p.enqueueReferencingPods(k, false)
 		}
 	}
 }
 
-// sync does the next step for a claim that may need a volume, or for a volume.
-func (v *volumes) sync(ctx context.Context, k key) (time.Duration, error) {
-	if !v.home.baseSynced() {
+// reconcile performs the next step for a key of kindProvision or kindVolume.
+func (v *volumeController) reconcile(ctx context.Context, k key) (time.Duration, error) {
+	if !v.home.hasBaseSynced() {
 		return time.Second / 10, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if k.kind == kindProvision {
-		claim, _ := v.claims.here.Get(k.namespace, k.name)
-		return v.provision(ctx, claim)
+		pvc, _ := v.pvcs.local.Get(k.namespace, k.name)
+		return v.provision(ctx, pvc)
 	}
 	pv, ok := v.pvs.Get("", k.name)
 	if !ok {
 		return 0, v.removeUnusedBacking(ctx, k.name)
 	}
-	return v.keep(ctx, pv)
+	return v.reconcileVolume(ctx, pv)
 }
 
-// volumeName is the name of the volume of a claim, and of the claim behind it when the volume is at home.
-func volumeName(claim types.UID) string { return "pvc-" + string(claim) }
+// volumeName returns the name of a PVC's volume, which is also the name of its backing PVC at home.
+func volumeName(uid types.UID) string { return "pvc-" + string(uid) }
 
-// claimUID is the inverse of volumeName.
-func claimUID(name string) types.UID { return types.UID(name[min(len(name), len("pvc-")):]) }
+// pvcUID is the inverse of volumeName.
+func pvcUID(name string) types.UID { return types.UID(name[min(len(name), len("pvc-")):]) }
 
-// peerOf is where the volume is: a peer, or home when empty.
+// peerOf returns the peer that has a volume, or "" for home.
 func peerOf(pv *corev1.PersistentVolume) string { return pv.Labels[v1alpha1.LabelPeer] }
 
-// claimOf is the claim a volume was made for; nothing when somebody has taken that away to use its data anew.
-func claimOf(pv *corev1.PersistentVolume) corev1.ObjectReference {
+// claimRef returns the claimRef of a volume. It is empty if an administrator has removed it to reuse the volume.
+func claimRef(pv *corev1.PersistentVolume) corev1.ObjectReference {
 	if pv.Spec.ClaimRef == nil {
 		return corev1.ObjectReference{}
 	}
 	return *pv.Spec.ClaimRef
 }
 
-// ours says whether the cluster's controller has handed the claim to our provisioner.
-func ours(claim *corev1.PersistentVolumeClaim) bool {
-	return claim.Annotations[annotationProvisioner] == v1alpha1.VolumeProvisioner
+// usesOurProvisioner reports whether the PersistentVolume controller has assigned a PVC to Spillway's provisioner.
+func usesOurProvisioner(pvc *corev1.PersistentVolumeClaim) bool {
+	return pvc.Annotations[annotationProvisioner] == v1alpha1.VolumeProvisioner
 }

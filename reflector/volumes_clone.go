@@ -46,12 +46,12 @@ func checkCloneable(name string, backing *corev1.PersistentVolumeClaim) error {
 }
 
 // cloneSourceOf finds the source of a PVC that has a data source. The error is a message for the user.
-func (v *volumes) cloneSourceOf(pvc *corev1.PersistentVolumeClaim) (*cloneSource, error) {
+func (v *volumeController) cloneSourceOf(pvc *corev1.PersistentVolumeClaim) (*cloneSource, error) {
 	name, err := sourceName(pvc)
 	if err != nil {
 		return nil, err
 	}
-	source, ok := v.claims.here.Get(pvc.Namespace, name)
+	source, ok := v.pvcs.local.Get(pvc.Namespace, name)
 	if !ok || source.Status.Phase != corev1.ClaimBound {
 		return nil, fmt.Errorf("source PVC %s does not exist or is not bound yet", name)
 	}
@@ -59,7 +59,7 @@ func (v *volumes) cloneSourceOf(pvc *corev1.PersistentVolumeClaim) (*cloneSource
 	if pv == nil {
 		return nil, fmt.Errorf("source PVC %s has a StorageClass of home: give the clone the same StorageClass", name)
 	}
-	backing := v.behind(pv)
+	backing := v.backingPVC(pv)
 	if peerOf(pv) != "" && namespaceOf(pv) != pvc.Namespace {
 		backing = nil
 	}

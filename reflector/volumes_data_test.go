@@ -25,7 +25,7 @@ const (
 	pvResource      = "persistentvolumes"
 )
 
-func (l *loop) add(objects ...runtime.Object) {
+func (l *testEnv) add(objects ...runtime.Object) {
 	l.Helper()
 	for _, o := range objects {
 		if err := l.home.Tracker().Add(o); err != nil {
@@ -35,7 +35,7 @@ func (l *loop) add(objects ...runtime.Object) {
 	l.settle()
 }
 
-func (l *loop) pv(name string) *corev1.PersistentVolume {
+func (l *testEnv) pv(name string) *corev1.PersistentVolume {
 	l.Helper()
 	pv, err := l.home.CoreV1().PersistentVolumes().Get(l.Context(), name, metav1.GetOptions{})
 	if err != nil {
@@ -44,7 +44,7 @@ func (l *loop) pv(name string) *corev1.PersistentVolume {
 	return pv
 }
 
-func (l *loop) pvc(name string) *corev1.PersistentVolumeClaim {
+func (l *testEnv) pvc(name string) *corev1.PersistentVolumeClaim {
 	l.Helper()
 	pvc, err := l.home.CoreV1().PersistentVolumeClaims("shop").Get(l.Context(), name, metav1.GetOptions{})
 	if err != nil {
@@ -53,7 +53,7 @@ func (l *loop) pvc(name string) *corev1.PersistentVolumeClaim {
 	return pvc
 }
 
-func (l *loop) twinPVC(name string) *corev1.PersistentVolumeClaim {
+func (l *testEnv) twinPVC(name string) *corev1.PersistentVolumeClaim {
 	l.Helper()
 	pvc, err := l.peer.CoreV1().PersistentVolumeClaims(tenantNamespace).Get(l.Context(), name, metav1.GetOptions{})
 	if err != nil {
@@ -63,31 +63,31 @@ func (l *loop) twinPVC(name string) *corev1.PersistentVolumeClaim {
 }
 
 // bindPVC binds a PVC to a volume, as the PersistentVolume controller does.
-func (l *loop) bindPVC(pvc *corev1.PersistentVolumeClaim, volume string) {
+func (l *testEnv) bindPVC(pvc *corev1.PersistentVolumeClaim, volume string) {
 	l.Helper()
 	pv := l.pv(volume)
 	pv.Spec.ClaimRef = &corev1.ObjectReference{Namespace: pvc.Namespace, Name: pvc.Name, UID: pvc.UID}
 	pv.Status.Phase = corev1.VolumeBound
-	l.put(l.home, pvResource, pv)
+	l.update(l.home, pvResource, pv)
 	pvc = pvc.DeepCopy()
 	pvc.Spec.VolumeName = volume
 	pvc.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: pv.Spec.Capacity}
-	l.put(l.home, pvcResource, pvc)
+	l.update(l.home, pvcResource, pvc)
 	l.settle()
 }
 
 // provisionTwin binds a twin, as a provisioner in the peer does.
-func (l *loop) provisionTwin(name, provisioner string) {
+func (l *testEnv) provisionTwin(name, provisioner string) {
 	l.Helper()
 	twin := l.twinPVC(name)
 	twin.Annotations[annotationProvisioner], twin.Spec.VolumeName, twin.Spec.StorageClassName = provisioner, "disk-"+name, new("disk")
 	twin.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: twin.Spec.Resources.Requests}
-	l.put(l.peer, pvcResource, twin)
+	l.update(l.peer, pvcResource, twin)
 	l.settle()
 }
 
-// recorded drains the Events that were recorded, and fails the test unless one contains all parts.
-func (l *loop) recorded(parts ...string) {
+// expectEvent drains the Events that were recorded, and fails the test unless one contains all parts.
+func (l *testEnv) expectEvent(parts ...string) {
 	l.Helper()
 	var all []string
 	for len(l.events.Events) > 0 {
@@ -100,8 +100,8 @@ func (l *loop) recorded(parts ...string) {
 	}
 }
 
-// podHeld fails the test unless the pod has no twin, and its condition has the reason and names the PVC.
-func (l *loop) podHeld(reason, pvc string) {
+// expectPodBlocked fails the test unless the pod has no twin, and its condition has the reason and names the PVC.
+func (l *testEnv) expectPodBlocked(reason, pvc string) {
 	l.Helper()
 	if _, err := l.peer.CoreV1().Pods(tenantNamespace).Get(l.Context(), "web", metav1.GetOptions{}); err == nil {
 		l.Error("the pod has a twin")
@@ -112,15 +112,15 @@ func (l *loop) podHeld(reason, pvc string) {
 	}
 }
 
-// podMounts fails the test unless the twin of the pod mounts this PVC of the peer.
-func (l *loop) podMounts(want string) {
+// expectTwinMounts fails the test unless the twin of the pod mounts this PVC of the peer.
+func (l *testEnv) expectTwinMounts(want string) {
 	l.Helper()
 	if got := translate.Claims(&l.twin().Spec); !slices.Equal(got, []string{want}) {
 		l.Errorf("the twin mounts %q, want %s", got, want)
 	}
 }
 
-func (l *loop) noPVCCreated() {
+func (l *testEnv) expectNoPVCCreated() {
 	l.Helper()
 	for _, write := range l.writes(l.peer) {
 		if strings.HasPrefix(write, "create "+pvcResource) {
@@ -138,7 +138,7 @@ func podWithPVC(name string) *corev1.Pod {
 }
 
 func namedPVC(name string, uid types.UID, node string) *corev1.PersistentVolumeClaim {
-	pvc := waitingClaim(node)
+	pvc := pendingPVC(node)
 	pvc.Name, pvc.UID = name, uid
 	return pvc
 }
@@ -151,9 +151,9 @@ func staticPVC(name string, uid types.UID, volume string) *corev1.PersistentVolu
 }
 
 // withRemoteVolume runs test with the PVC shop/data, whose volume pvc-c1 is provisioned in the peer.
-func withRemoteVolume(t *testing.T, test func(*loop)) {
+func withRemoteVolume(t *testing.T, test func(*testEnv)) {
 	t.Helper()
-	runLoop(t, objects(waitingClaim("far"), volumeClass(nil), nodeOf("far", "west"), nodeOf("n1", "")), nil, nil, func(l *loop) {
+	runPair(t, objs(pendingPVC("far"), volumeClass(nil), newNode("far", "west"), newNode("n1", "")), nil, nil, func(l *testEnv) {
 		l.bind()
 		l.provisionTwin("data", "disks.example.com")
 		l.writes(l.home)
@@ -163,27 +163,27 @@ func withRemoteVolume(t *testing.T, test func(*loop)) {
 }
 
 // makeAvailable deletes the PVC of the retained volume pvc-c1, and removes the claimRef.
-func (l *loop) makeAvailable() {
+func (l *testEnv) makeAvailable() {
 	l.Helper()
 	l.release(corev1.PersistentVolumeReclaimRetain)
 	pv := l.pv("pvc-c1")
 	pv.Spec.ClaimRef, pv.Status.Phase = nil, corev1.VolumeAvailable
-	l.put(l.home, pvResource, pv)
+	l.update(l.home, pvResource, pv)
 	l.settle()
 }
 
-func TestLoop_RetainedVolumeKeepsItsData(t *testing.T) {
+func TestPair_RetainedVolumeKeepsItsData(t *testing.T) {
 	for _, name := range []string{"data", "other"} {
 		t.Run("bound to PVC "+name, func(t *testing.T) {
-			withRemoteVolume(t, func(l *loop) {
+			withRemoteVolume(t, func(l *testEnv) {
 				l.makeAvailable()
 				pvc := staticPVC(name, "c2", "pvc-c1")
 				pvc.Spec.Resources.Requests = gigabytes(0)
 				l.add(pvc)
 				l.bindPVC(pvc, "pvc-c1")
 				l.add(podWithPVC(name))
-				l.podMounts("data")
-				l.noPVCCreated()
+				l.expectTwinMounts("data")
+				l.expectNoPVCCreated()
 				if got := storage(l.twinPVC("data").Spec.Resources.Requests); got.Cmp(storage(gigabytes(1))) != 0 {
 					t.Errorf("the twin requests %s", got.String())
 				}
@@ -191,9 +191,9 @@ func TestLoop_RetainedVolumeKeepsItsData(t *testing.T) {
 				l.remove(l.home, pvcResource, "shop", name)
 				pv := l.pv("pvc-c1")
 				pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete
-				l.put(l.home, pvResource, pv)
+				l.update(l.home, pvResource, pv)
 				l.settle()
-				if !slices.Contains(l.writes(l.peer), endClaim) || !slices.Contains(l.writes(l.home), endVolume) {
+				if !slices.Contains(l.writes(l.peer), deleteTwinPVC) || !slices.Contains(l.writes(l.home), deleteVolume) {
 					t.Error("the volume is not deleted with its second PVC")
 				}
 			})
@@ -201,82 +201,83 @@ func TestLoop_RetainedVolumeKeepsItsData(t *testing.T) {
 	}
 }
 
-func TestLoop_RetainedVolumeInAnotherNamespace(t *testing.T) {
-	withRemoteVolume(t, func(l *loop) {
+func TestPair_RetainedVolumeInAnotherNamespace(t *testing.T) {
+	withRemoteVolume(t, func(l *testEnv) {
 		l.makeAvailable()
 		pvc, pod := staticPVC("data", "c2", "pvc-c1"), podWithPVC("data")
 		pvc.Namespace, pod.Namespace = "blog", "blog"
 		l.add(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog", Labels: map[string]string{"leave": "yes"}}}, pvc)
-		l.tell(func(s *State) { s.Namespaces = map[string]string{"shop": tenantNamespace, "blog": "blog-1f2e"} })
+		l.setState(func(s *State) { s.Namespaces = map[string]string{"shop": tenantNamespace, "blog": "blog-1f2e"} })
 		l.bindPVC(pvc, "pvc-c1")
 		l.add(pod)
-		l.recorded(reasonVolumeUnavailable, "belongs to namespace shop")
+		l.expectEvent(reasonVolumeUnavailable, "belongs to namespace shop")
 		if writes := l.writes(l.peer); writes != nil {
 			t.Errorf("writes in the peer: %q", writes)
 		}
 	})
 }
 
-func TestLoop_NewPVCDoesNotGetRetainedData(t *testing.T) {
-	withRemoteVolume(t, func(l *loop) {
+func TestPair_NewPVCDoesNotGetRetainedData(t *testing.T) {
+	withRemoteVolume(t, func(l *testEnv) {
 		l.release(corev1.PersistentVolumeReclaimRetain)
 		pvc := namedPVC("data", "c2", "far")
 		l.add(pvc, podWithPVC("data"))
 		l.bindPVC(pvc, "pvc-c2")
-		l.podMounts("pvc-c2")
+		l.expectTwinMounts("pvc-c2")
 		if got := originUID(l.twinPVC("data")); got != "c1" {
 			t.Errorf("the retained twin now belongs to %s", got)
 		}
 		l.writes(l.peer)
-		l.pass(time.Hour)
+		l.advance(time.Hour)
 		if writes := l.writes(l.peer); writes != nil {
 			t.Errorf("writes in the peer an hour later: %q", writes)
 		}
 	})
 }
 
-func TestLoop_LostTwinIsNotCreatedAgain(t *testing.T) {
-	for name, heal := range map[string]func(l *loop, twin *corev1.PersistentVolumeClaim){
-		"the provider restores it": func(l *loop, twin *corev1.PersistentVolumeClaim) {
+func TestPair_LostTwinIsNotCreatedAgain(t *testing.T) {
+	for name, repair := range map[string]func(l *testEnv, twin *corev1.PersistentVolumeClaim){
+		"the provider restores it": func(l *testEnv, twin *corev1.PersistentVolumeClaim) {
 			twin.UID = "restored"
 			if err := l.peer.Tracker().Add(twin); err != nil {
 				l.Fatal(err)
 			}
 		},
-		"the user asks for an empty volume": func(l *loop, _ *corev1.PersistentVolumeClaim) {
+		"the user asks for an empty volume": func(l *testEnv, _ *corev1.PersistentVolumeClaim) {
 			pv := l.pv("pvc-c1")
 			pv.Annotations["spillway.dev/twin-state"] = "Pending"
-			l.put(l.home, pvResource, pv)
+			l.update(l.home, pvResource, pv)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRemoteVolume(t, func(l *loop) {
+			withRemoteVolume(t, func(l *testEnv) {
 				twin := l.twinPVC("data")
 				l.remove(l.peer, pvcResource, tenantNamespace, "data")
-				l.pass(time.Hour)
-				l.recorded(reasonVolumeLost, "kubectl annotate pv pvc-c1 --overwrite spillway.dev/twin-state=Pending")
+				l.advance(time.Hour)
+				l.expectEvent(reasonVolumeLost, "kubectl annotate pv pvc-c1 --overwrite spillway.dev/twin-state=Pending")
 				l.add(podWithPVC("data"))
-				l.podHeld(reasonVolumeLost, "data")
-				l.noPVCCreated()
-				heal(l, twin)
+				l.expectPodBlocked(reasonVolumeLost, "data")
+				l.expectNoPVCCreated()
+				repair(l, twin)
 				l.settle()
-				l.podMounts("data")
+				l.expectTwinMounts("data")
 			})
 		})
 	}
 }
 
-// TestLoop_PodWaitsForTheRecord: a volume that a pod may have written to is never taken for one without a twin.
-func TestLoop_PodWaitsForTheRecord(t *testing.T) {
-	prepare := func(l *loop) {
+// No pod starts before the volume records its twin, so that a volume with data is never mistaken for one without a
+// twin.
+func TestPair_PodWaitsForTheRecord(t *testing.T) {
+	prepare := func(l *testEnv) {
 		l.home.PrependReactor("patch", pvResource, func(clienttesting.Action) (bool, runtime.Object, error) {
 			return true, nil, apierrors.NewServiceUnavailable("down")
 		})
 	}
-	runLoop(t, objects(waitingClaim("far"), volumeClass(nil), nodeOf("far", "west"), podWithPVC("data")), nil, prepare, func(l *loop) {
+	runPair(t, objs(pendingPVC("far"), volumeClass(nil), newNode("far", "west"), podWithPVC("data")), nil, prepare, func(l *testEnv) {
 		l.bind()
-		l.pass(time.Minute)
-		if writes := l.writes(l.peer); !slices.Equal(writes, []string{makeClaim}) {
+		l.advance(time.Minute)
+		if writes := l.writes(l.peer); !slices.Equal(writes, []string{createTwinPVC}) {
 			t.Errorf("writes in the peer: %q", writes)
 		}
 	})
@@ -284,39 +285,39 @@ func TestLoop_PodWaitsForTheRecord(t *testing.T) {
 
 // unrecordedVolume returns a bound PVC, its volume and its twin, as releases without the record left them.
 func unrecordedVolume() (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, *corev1.PersistentVolumeClaim) {
-	pvc := waitingClaim("far")
-	pv := planVolume(volumeFacts{claim: pvc, class: volumeClass(nil), node: nodeOf("far", "west")}).pv
-	pv.Annotations, pv.Status.Phase = map[string]string{annotationMadeBy: v1alpha1.VolumeProvisioner}, corev1.VolumeBound
+	pvc := pendingPVC("far")
+	pv := planVolume(provisionInput{pvc: pvc, class: volumeClass(nil), node: newNode("far", "west")}).pv
+	pv.Annotations, pv.Status.Phase = map[string]string{annotationProvisionedBy: v1alpha1.VolumeProvisioner}, corev1.VolumeBound
 	pvc.Spec.VolumeName, pvc.Status = pv.Name, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: gigabytes(1)}
 	twin := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: tenantNamespace})
 	twin.UID, twin.Spec.VolumeName = "t1", "disk-1"
 	return pvc, pv, twin
 }
 
-func TestLoop_VolumesOfEarlierReleases(t *testing.T) {
+func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 	t.Run("in use", func(t *testing.T) {
 		pvc, pv, twin := unrecordedVolume()
-		runLoop(t, objects(pvc, pv, podWithPVC("data")), objects(twin), nil, func(l *loop) {
-			l.pass(time.Hour)
-			l.wroteOnce("after the upgrade", []string{recordVolume}, []string{"create pods shop-1f2e/web"})
-			l.podMounts("data")
+		runPair(t, objs(pvc, pv, podWithPVC("data")), objs(twin), nil, func(l *testEnv) {
+			l.advance(time.Hour)
+			l.expectDistinctWrites("after the upgrade", []string{recordVolume}, []string{"create pods shop-1f2e/web"})
+			l.expectTwinMounts("data")
 		})
 	})
 	t.Run("without a twin", func(t *testing.T) {
 		pvc, pv, _ := unrecordedVolume()
-		runLoop(t, objects(pvc, pv, podWithPVC("data")), nil, nil, func(l *loop) {
-			l.podHeld(reasonVolumeLost, "data")
-			l.noPVCCreated()
+		runPair(t, objs(pvc, pv, podWithPVC("data")), nil, nil, func(l *testEnv) {
+			l.expectPodBlocked(reasonVolumeLost, "data")
+			l.expectNoPVCCreated()
 		})
 	})
 	t.Run("retained, without a claimRef", func(t *testing.T) {
 		_, pv, twin := unrecordedVolume()
 		pv.Spec.ClaimRef, pv.Status.Phase = nil, corev1.VolumeAvailable
 		pvc := staticPVC("other", "c2", pv.Name)
-		runLoop(t, objects(pv, pvc), objects(twin), nil, func(l *loop) {
+		runPair(t, objs(pv, pvc), objs(twin), nil, func(l *testEnv) {
 			l.bindPVC(pvc, pv.Name)
 			l.add(podWithPVC("other"))
-			l.podMounts("data")
+			l.expectTwinMounts("data")
 		})
 	})
 	t.Run("given a second twin, which pods have used since", func(t *testing.T) {
@@ -324,9 +325,9 @@ func TestLoop_VolumesOfEarlierReleases(t *testing.T) {
 		pvc.Name, pvc.UID, pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID = "other", "c2", "other", "c2"
 		second := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: tenantNamespace})
 		second.Spec.VolumeName = "disk-2"
-		runLoop(t, objects(pv, pvc), objects(first, second), nil, func(l *loop) {
+		runPair(t, objs(pv, pvc), objs(first, second), nil, func(l *testEnv) {
 			l.add(podWithPVC("other"))
-			l.podMounts("other")
+			l.expectTwinMounts("other")
 		})
 	})
 	t.Run("given a second twin in a namespace that syncs late", func(t *testing.T) {
@@ -335,16 +336,16 @@ func TestLoop_VolumesOfEarlierReleases(t *testing.T) {
 		second := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: "blog-1f2e"})
 		second.Spec.VolumeName = "disk-2"
 		blog := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog", Labels: map[string]string{"leave": "yes"}}}
-		prepare := func(l *loop) {
-			l.tell(func(s *State) { s.Namespaces = map[string]string{"shop": tenantNamespace, "blog": "blog-1f2e"} })
+		prepare := func(l *testEnv) {
+			l.setState(func(s *State) { s.Namespaces = map[string]string{"shop": tenantNamespace, "blog": "blog-1f2e"} })
 			available := time.Now().Add(10 * time.Second)
 			l.peer.PrependReactor("list", pvcResource, func(a clienttesting.Action) (bool, runtime.Object, error) {
 				return a.GetNamespace() == "blog-1f2e" && time.Now().Before(available), nil, apierrors.NewServiceUnavailable("starting")
 			})
 		}
-		runLoop(t, objects(pv, pvc, blog), objects(first, second), prepare, func(l *loop) {
-			l.pass(time.Minute)
-			if got := l.pv(pv.Name); stateOf(got) != twinCreated || namespaceOf(got) != "blog" {
+		runPair(t, objs(pv, pvc, blog), objs(first, second), prepare, func(l *testEnv) {
+			l.advance(time.Minute)
+			if got := l.pv(pv.Name); stateOf(got) != onTwinCreated || namespaceOf(got) != "blog" {
 				t.Errorf("the volume records %v", got.Annotations)
 			}
 		})
@@ -357,14 +358,14 @@ func cloneOf(source, node string) *corev1.PersistentVolumeClaim {
 	return pvc
 }
 
-func TestLoop_CloneInPeer(t *testing.T) {
+func TestPair_CloneInPeer(t *testing.T) {
 	for _, node := range []string{"far", "n1"} {
 		t.Run("scheduled to "+node, func(t *testing.T) {
-			withRemoteVolume(t, func(l *loop) {
+			withRemoteVolume(t, func(l *testEnv) {
 				l.add(cloneOf("data", node))
 				l.bindPVC(l.pvc("copy"), "pvc-c2")
 				if node == "n1" {
-					l.recorded(reasonClonedAtSource, "peer west")
+					l.expectEvent(reasonClonedAtSource, "peer west")
 				}
 				spec := l.twinPVC("copy").Spec
 				if spec.DataSource == nil || spec.DataSource.Name != "data" || ptrOr(spec.StorageClassName, "") != "disk" {
@@ -375,40 +376,40 @@ func TestLoop_CloneInPeer(t *testing.T) {
 	}
 }
 
-func TestLoop_NoEmptyVolumeInPlaceOfData(t *testing.T) {
+func TestPair_NoEmptyVolumeInPlaceOfData(t *testing.T) {
 	for name, row := range map[string]struct {
-		change  func(*loop, *corev1.PersistentVolumeClaim)
+		change  func(*testEnv, *corev1.PersistentVolumeClaim)
 		message string
 	}{
-		"a snapshot": {func(_ *loop, pvc *corev1.PersistentVolumeClaim) {
+		"a snapshot": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
 			pvc.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: new("snapshot.storage.k8s.io"), Kind: "VolumeSnapshot", Name: "daily"}
 		}, "VolumeSnapshot daily"},
-		"a populator": {func(_ *loop, pvc *corev1.PersistentVolumeClaim) {
+		"a populator": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
 			pvc.Spec.DataSource, pvc.Spec.DataSourceRef = nil, &corev1.TypedObjectReference{APIGroup: new("example.com"), Kind: "Import", Name: "dump"}
 		}, "Import dump"},
-		"another namespace": {func(_ *loop, pvc *corev1.PersistentVolumeClaim) {
+		"another namespace": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
 			pvc.Spec.DataSource, pvc.Spec.DataSourceRef = nil, &corev1.TypedObjectReference{Kind: pvcKind, Name: "data", Namespace: new("blog")}
 		}, "another namespace"},
-		"a missing source": {func(_ *loop, pvc *corev1.PersistentVolumeClaim) { pvc.Spec.DataSource.Name = "typo" }, "typo does not exist"},
-		"a source of an ordinary class": {func(l *loop, pvc *corev1.PersistentVolumeClaim) {
+		"a missing source": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) { pvc.Spec.DataSource.Name = "typo" }, "typo does not exist"},
+		"a source of an ordinary class": {func(l *testEnv, pvc *corev1.PersistentVolumeClaim) {
 			l.add(ordinaryPVC())
 			pvc.Spec.DataSource.Name = "uploads"
 		}, "uploads has a StorageClass of home"},
-		"a provisioner that ignores data sources": {func(l *loop, _ *corev1.PersistentVolumeClaim) {
+		"a provisioner that ignores data sources": {func(l *testEnv, _ *corev1.PersistentVolumeClaim) {
 			l.provisionTwin("data", "rancher.io/local-path")
 		}, "no CSI driver"},
-		"a selector": {func(_ *loop, pvc *corev1.PersistentVolumeClaim) {
+		"a selector": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
 			pvc.Spec.DataSource, pvc.Spec.Selector = nil, &metav1.LabelSelector{MatchLabels: map[string]string{"data": "orders"}}
 		}, "selector"},
 	} {
 		for _, node := range []string{"far", "n1"} {
 			t.Run(name+" on "+node, func(t *testing.T) {
-				withRemoteVolume(t, func(l *loop) {
+				withRemoteVolume(t, func(l *testEnv) {
 					pvc := cloneOf("data", node)
 					row.change(l, pvc)
 					l.add(defaultDiskClass(), pvc)
-					l.recorded(reasonProvisioningFailed, row.message)
-					l.wrote("refused", nil, nil)
+					l.expectEvent(reasonProvisioningFailed, row.message)
+					l.expectWrites("refused", nil, nil)
 				})
 			})
 		}
@@ -428,18 +429,18 @@ func ordinaryPVC() *corev1.PersistentVolumeClaim {
 	return pvc
 }
 
-func TestLoop_PVCThatCannotFollow(t *testing.T) {
-	for name, atHome := range map[string][]runtime.Object{"of an ordinary class": objects(ordinaryPVC()), "missing": nil} {
+func TestPair_PVCThatCannotBeOffloaded(t *testing.T) {
+	for name, atHome := range map[string][]runtime.Object{"of an ordinary class": objs(ordinaryPVC()), "missing": nil} {
 		t.Run(name, func(t *testing.T) {
-			runLoop(t, append(atHome, podWithPVC("uploads")), nil, nil, func(l *loop) {
-				l.podHeld(reasonVolumeUnavailable, "uploads")
-				l.recorded(reasonVolumeUnavailable, "uploads")
+			runPair(t, append(atHome, podWithPVC("uploads")), nil, nil, func(l *testEnv) {
+				l.expectPodBlocked(reasonVolumeUnavailable, "uploads")
+				l.expectEvent(reasonVolumeUnavailable, "uploads")
 			})
 		})
 	}
 }
 
-func TestLoop_PVCOwnedByPod(t *testing.T) {
+func TestPair_PVCOwnedByPod(t *testing.T) {
 	owned := func(name string) *corev1.PersistentVolumeClaim {
 		pvc := namedPVC(name, "c1", "far")
 		pvc.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: "driver", UID: "d1", Controller: new(true)}}
@@ -455,9 +456,9 @@ func TestLoop_PVCOwnedByPod(t *testing.T) {
 	}
 	for name, twin := range map[string]bool{"exec-1-pvc-0": true, "driver-exec-1": true, "driver-scratch": false} {
 		t.Run(name, func(t *testing.T) {
-			runLoop(t, objects(owned(name), driver(), podWithPVC(name), volumeClass(nil), nodeOf("far", "west")), nil, nil, func(l *loop) {
+			runPair(t, objs(owned(name), driver(), podWithPVC(name), volumeClass(nil), newNode("far", "west")), nil, nil, func(l *testEnv) {
 				l.bindPVC(l.pvc(name), "pvc-c1")
-				l.podMounts(name)
+				l.expectTwinMounts(name)
 				if got := slices.Contains(l.writes(l.peer), "create "+pvcResource+" shop-1f2e/"+name); got != twin {
 					t.Errorf("a twin PVC is created: %v, want %v", got, twin)
 				}
@@ -466,22 +467,22 @@ func TestLoop_PVCOwnedByPod(t *testing.T) {
 	}
 }
 
-func TestLoop_RefusedUpdateBlocksNoPod(t *testing.T) {
-	withRemoteVolume(t, func(l *loop) {
+func TestPair_RefusedUpdateBlocksNoPod(t *testing.T) {
+	withRemoteVolume(t, func(l *testEnv) {
 		l.peer.PrependReactor("update", pvcResource, func(clienttesting.Action) (bool, runtime.Object, error) {
 			return true, nil, apierrors.NewForbidden(corev1.Resource(pvcResource), "data", errors.New("the class does not support resize"))
 		})
 		pvc := l.pvc("data")
 		pvc.Spec.Resources.Requests = gigabytes(2)
-		l.put(l.home, pvcResource, pvc)
+		l.update(l.home, pvcResource, pvc)
 		l.settle()
-		l.recorded(reasonRefused, "does not support resize", "stays usable")
+		l.expectEvent(reasonRefused, "does not support resize", "stays usable")
 		l.add(podWithPVC("data"))
-		l.podMounts("data")
+		l.expectTwinMounts("data")
 	})
 }
 
-func TestLoop_RemoteClassCanBeCorrected(t *testing.T) {
+func TestPair_RemoteClassCanBeCorrected(t *testing.T) {
 	for name, row := range map[string]struct {
 		class string // that the annotation is changed to
 		bound bool
@@ -492,33 +493,33 @@ func TestLoop_RemoteClassCanBeCorrected(t *testing.T) {
 		"not after it has been in use": {"fast", true, "disk"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pvc := waitingClaim("far")
+			pvc := pendingPVC("far")
 			pvc.Annotations[v1alpha1.KeyRemoteClass] = "fsat"
-			runLoop(t, objects(pvc, volumeClass(nil), nodeOf("far", "west")), nil, nil, func(l *loop) {
+			runPair(t, objs(pvc, volumeClass(nil), newNode("far", "west")), nil, nil, func(l *testEnv) {
 				l.bind()
 				if row.bound {
 					l.provisionTwin("data", "disks.example.com")
 				}
 				before, pvc := l.twinPVC("data").UID, l.pvc("data")
 				pvc.Annotations[v1alpha1.KeyRemoteClass] = row.class
-				l.put(l.home, pvcResource, pvc)
-				l.pass(time.Minute)
+				l.update(l.home, pvcResource, pvc)
+				l.advance(time.Minute)
 				twin := l.twinPVC("data")
 				if got := ptrOr(twin.Spec.StorageClassName, ""); got != row.want || (twin.UID == before) != row.bound {
 					t.Errorf("the twin has class %q and UID %s (before: %s), want class %q", got, twin.UID, before, row.want)
 				}
 				l.add(podWithPVC("data"))
-				l.podMounts("data")
+				l.expectTwinMounts("data")
 			})
 		})
 	}
 }
 
-func TestLoop_RestoredTwinIsNotReplaced(t *testing.T) {
-	withRemoteVolume(t, func(l *loop) {
+func TestPair_RestoredTwinIsNotReplaced(t *testing.T) {
+	withRemoteVolume(t, func(l *testEnv) {
 		pvc, restored := l.pvc("data"), l.twinPVC("data")
 		pvc.Annotations[v1alpha1.KeyRemoteClass] = "fast"
-		l.put(l.home, pvcResource, pvc)
+		l.update(l.home, pvcResource, pvc)
 		if err := l.peer.CoreV1().PersistentVolumeClaims(tenantNamespace).Delete(l.Context(), "data", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -527,15 +528,15 @@ func TestLoop_RestoredTwinIsNotReplaced(t *testing.T) {
 		if err := l.peer.Tracker().Add(restored); err != nil {
 			t.Fatal(err)
 		}
-		l.pass(time.Minute)
+		l.advance(time.Minute)
 		if got := l.twinPVC("data").UID; got != restored.UID {
 			t.Errorf("the restored twin was replaced by %s", got)
 		}
 	})
 }
 
-func TestLoop_PVCEventsAndConditionsComeHome(t *testing.T) {
-	withRemoteVolume(t, func(l *loop) {
+func TestPair_PVCEventsAndConditionsAreForwarded(t *testing.T) {
+	withRemoteVolume(t, func(l *testEnv) {
 		twin := l.twinPVC("data")
 		for name, uid := range map[string]types.UID{"current": twin.UID, "earlier": "earlier"} {
 			if err := l.peer.Tracker().Add(&corev1.Event{
@@ -549,8 +550,8 @@ func TestLoop_PVCEventsAndConditionsComeHome(t *testing.T) {
 		twin.Status.Conditions = []corev1.PersistentVolumeClaimCondition{
 			{Type: corev1.PersistentVolumeClaimFileSystemResizePending, Status: corev1.ConditionTrue}, {Type: "Unused", Status: corev1.ConditionTrue},
 		}
-		l.put(l.peer, pvcResource, twin)
-		l.pass(time.Minute)
+		l.update(l.peer, pvcResource, twin)
+		l.advance(time.Minute)
 		events, err := l.home.CoreV1().Events("shop").List(t.Context(), metav1.ListOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -563,7 +564,7 @@ func TestLoop_PVCEventsAndConditionsComeHome(t *testing.T) {
 			t.Errorf("conditions at home: %+v", got)
 		}
 		twin.Status.Conditions = nil
-		l.put(l.peer, pvcResource, twin)
+		l.update(l.peer, pvcResource, twin)
 		l.settle()
 		if got := l.pvc("data").Status.Conditions; len(got) != 0 {
 			t.Errorf("conditions at home after the resize: %+v", got)
@@ -571,37 +572,37 @@ func TestLoop_PVCEventsAndConditionsComeHome(t *testing.T) {
 	})
 }
 
-func TestLoop_UnboundBackingPVC(t *testing.T) {
+func TestPair_UnboundBackingPVC(t *testing.T) {
 	const create, discard = "create persistentvolumeclaims spillway-system/pvc-c1", "delete persistentvolumeclaims spillway-system/pvc-c1"
 	for name, row := range map[string]struct {
-		change func(l *loop, backing *corev1.PersistentVolumeClaim)
+		change func(l *testEnv, backing *corev1.PersistentVolumeClaim)
 		want   []string
 	}{
-		"its PVC is deleted": {func(l *loop, _ *corev1.PersistentVolumeClaim) {
+		"its PVC is deleted": {func(l *testEnv, _ *corev1.PersistentVolumeClaim) {
 			l.remove(l.home, pvcResource, "shop", "data")
 		}, []string{discard}},
-		"its provisioner asks for another node": {func(l *loop, backing *corev1.PersistentVolumeClaim) {
+		"its provisioner asks for another node": {func(l *testEnv, backing *corev1.PersistentVolumeClaim) {
 			delete(backing.Annotations, annotationSelectedNode)
-			l.put(l.home, pvcResource, backing)
+			l.update(l.home, pvcResource, backing)
 		}, []string{"patch persistentvolumeclaims shop/data", discard}},
-		"the default class is corrected": {func(l *loop, _ *corev1.PersistentVolumeClaim) {
+		"the default class is corrected": {func(l *testEnv, _ *corev1.PersistentVolumeClaim) {
 			newer := defaultDiskClass()
 			newer.Name, newer.CreationTimestamp = "working", metav1.Now()
 			l.add(newer)
 		}, []string{discard, create}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runLoop(t, objects(waitingClaim("n1"), volumeClass(nil), nodeOf("n1", ""), defaultDiskClass()), nil, nil, func(l *loop) {
-				l.pass(time.Minute)
-				l.wroteOnce("scheduled", []string{create}, nil)
-				l.recorded(reasonProvisioningFailed, "kubectl -n spillway-system describe pvc pvc-c1")
+			runPair(t, objs(pendingPVC("n1"), volumeClass(nil), newNode("n1", ""), defaultDiskClass()), nil, nil, func(l *testEnv) {
+				l.advance(time.Minute)
+				l.expectDistinctWrites("scheduled", []string{create}, nil)
+				l.expectEvent(reasonProvisioningFailed, "kubectl -n spillway-system describe pvc pvc-c1")
 				backing, err := l.home.CoreV1().PersistentVolumeClaims("spillway-system").Get(t.Context(), "pvc-c1", metav1.GetOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
 				row.change(l, backing)
-				l.pass(time.Minute)
-				l.wroteOnce(name, row.want, nil)
+				l.advance(time.Minute)
+				l.expectDistinctWrites(name, row.want, nil)
 			})
 		})
 	}

@@ -14,87 +14,89 @@ import (
 )
 
 const (
-	annotationProvisioner  = "volume.kubernetes.io/storage-provisioner" // on a claim, by the cluster's controller
-	annotationSelectedNode = "volume.kubernetes.io/selected-node"       // on a claim, by the scheduler
-	annotationMadeBy       = "pv.kubernetes.io/provisioned-by"          // on a volume; that controller then leaves its end to us
+	annotationProvisioner  = "volume.kubernetes.io/storage-provisioner" // set on a PVC by the PersistentVolume controller
+	annotationSelectedNode = "volume.kubernetes.io/selected-node"       // set on a PVC by the scheduler
+	// on a volume; makes the PersistentVolume controller leave deletion to us
+	annotationProvisionedBy = "pv.kubernetes.io/provisioned-by"
 
-	// driver is the CSI driver that volumes at a peer name. No node has it, so that no kubelet mounts them; the chart's CSIDriver
-	// says that they need no attaching (the attach-detach controller would make a VolumeAttachment, which nobody
-	// answers, for a pod that is forced onto a real node). A volume of type local would be as good for the scheduler,
-	// which reads the node affinity only, but has a path that may exist on a real node and no place for the class.
-	driver = "volumes.spillway.dev"
+	// csiDriver is the CSI driver of volumes in a peer. No node has it, so no kubelet mounts them. The chart's
+	// CSIDriver sets attachRequired to false; otherwise a pod that is forced onto a real node would get a
+	// VolumeAttachment that is never served. A local volume would suit the scheduler too, but its path may exist on a
+	// real node, and it has no field for the StorageClass.
+	csiDriver = "volumes.spillway.dev"
 
 	// Reasons of Events on PVCs, as Kubernetes' provisioners and resizers use them.
 	reasonProvisioningFailed, reasonResizeFailed = "ProvisioningFailed", "VolumeResizeFailed"
-	// reasonClonedAtSource is that of the Event on a clone that is not provisioned where the scheduler has chosen.
+	// reasonClonedAtSource is the Event reason for a clone that is not provisioned on the node that the scheduler has
+	// selected.
 	reasonClonedAtSource = "ClonedAtSource"
 
 	// backingTimeout is how long a backing PVC may stay unbound before the user gets an Event.
 	backingTimeout = 30 * time.Second
 )
 
-// volumeStepKind is what to do next about the volume of a claim.
+// volumeStepKind is the next action for provisioning a volume.
 type volumeStepKind string
 
 const (
-	volumeNone       volumeStepKind = "none"       // nothing, or something else must happen first
-	volumeCreate     volumeStepKind = "create"     // make the volume
-	volumeBack       volumeStepKind = "back"       // make the claim behind a volume at home
-	volumeDiscard    volumeStepKind = "discard"    // delete the backing PVC, which is unbound and outdated
-	volumeReschedule volumeStepKind = "reschedule" // the node is gone or unsuitable: let the scheduler choose again
-	volumeTell       volumeStepKind = "tell"       // the user must act
+	volumeNone          volumeStepKind = "none"                   // nothing, or something else must happen first
+	volumeCreate        volumeStepKind = "create"                 // create the volume
+	volumeCreateBacking volumeStepKind = "create backing PVC for" // create the backing PVC at home
+	volumeDeleteBacking volumeStepKind = "delete backing PVC for" // delete the backing PVC, which is unbound and outdated
+	volumeReschedule    volumeStepKind = "reschedule"             // the node is gone or unsuitable: let the scheduler choose again
+	volumeReport        volumeStepKind = "report"                 // the user must act
 )
 
 type volumeStep struct {
-	kind    volumeStepKind
-	pv      *corev1.PersistentVolume      // create
-	behind  *corev1.PersistentVolumeClaim // back, discard
-	reason  string                        // of a Warning on the PVC; empty for none
-	message string                        // of that Warning
-	again   time.Duration                 // when to reconcile again; 0: not by time
+	kind         volumeStepKind
+	pv           *corev1.PersistentVolume      // volumeCreate
+	backing      *corev1.PersistentVolumeClaim // volumeCreateBacking, volumeDeleteBacking
+	reason       string                        // reason of a Warning Event on the PVC; may be empty
+	message      string                        // message of that Event
+	requeueAfter time.Duration                 // when to reconcile again; 0 for never
 }
 
-// volumeFacts are what planVolume depends on.
-type volumeFacts struct {
-	claim *corev1.PersistentVolumeClaim
-	class *storagev1.StorageClass // the claim's
-	ruled string                  // the peer's class by policy; empty: no policy says
-	node  *corev1.Node            // that the scheduler has chosen; nil when it is gone
-	// refusal says why the namespace may have no volume at the peer that targetPeer names; empty when it may.
+// provisionInput is the input of planVolume.
+type provisionInput struct {
+	pvc         *corev1.PersistentVolumeClaim
+	class       *storagev1.StorageClass // the class of pvc
+	policyClass string                  // the peer's class according to a policy; may be empty
+	node        *corev1.Node            // the selected node; nil if it is gone
+	// refusal is why the namespace may have no volume in the target peer; empty if it may.
 	refusal string
-	// For volumes at home: where the claim behind it is made, of which class it will be, that claim, and its volume when it is
-	// bound. The class is nil when none is known, or no longer needed.
-	namespace string
-	local     *storagev1.StorageClass
-	behind    *corev1.PersistentVolumeClaim
-	source    *corev1.PersistentVolume
+	// The following fields are for volumes at home. localClass is nil if there is none or it is no longer needed.
+	// backingVolume is nil until backing is bound.
+	backingNamespace string
+	localClass       *storagev1.StorageClass
+	backing          *corev1.PersistentVolumeClaim
+	backingVolume    *corev1.PersistentVolume
 
 	clone     *cloneSource // what the PVC is cloned from; may be nil
 	cloneErr  error        // why the PVC has a data source and clone is nil
 	ephemeral bool         // the PVC belongs to a generic ephemeral volume
-	now       time.Time    // of the API server
+	now       time.Time    // on the API server's clock
 }
 
-// needsVolume says whether the claim waits for a volume of ours.
-func needsVolume(claim *corev1.PersistentVolumeClaim) bool {
-	return claim != nil && claim.DeletionTimestamp == nil && claim.Spec.VolumeName == "" && ours(claim) &&
-		claim.Spec.StorageClassName != nil
+// needsVolume reports whether a PVC waits for a volume of Spillway's provisioner.
+func needsVolume(pvc *corev1.PersistentVolumeClaim) bool {
+	return pvc != nil && pvc.DeletionTimestamp == nil && pvc.Spec.VolumeName == "" && usesOurProvisioner(pvc) &&
+		pvc.Spec.StorageClassName != nil
 }
 
-// planVolume decides the one next step for a claim that needsVolume and has none.
-func planVolume(f volumeFacts) volumeStep {
-	if f.behind != nil {
+// planVolume returns the next step for a PVC that needs a volume and has none.
+func planVolume(f provisionInput) volumeStep {
+	if f.backing != nil {
 		return planBacking(f)
 	}
-	if err := unsupported(f); err != nil {
-		return tell("%v", err)
+	if err := checkSupported(f); err != nil {
+		return reportFailure("%v", err)
 	}
 	switch {
-	case f.claim.Annotations[annotationSelectedNode] == "":
+	case f.pvc.Annotations[annotationSelectedNode] == "":
 		if m := f.class.VolumeBindingMode; m != nil && *m == storagev1.VolumeBindingWaitForFirstConsumer {
 			return volumeStep{kind: volumeNone}
 		}
-		return tell("StorageClass %s must have volumeBindingMode WaitForFirstConsumer: the volume is made where its first pod lands",
+		return reportFailure("StorageClass %s must have volumeBindingMode WaitForFirstConsumer: the volume is created where its first pod is scheduled",
 			f.class.Name)
 	case f.node == nil:
 		return volumeStep{kind: volumeReschedule}
@@ -102,13 +104,13 @@ func planVolume(f volumeFacts) volumeStep {
 	peer := targetPeer(f)
 	switch {
 	case peer == "" && f.node.Labels[v1alpha1.LabelPeer] != "":
-		step := tell("the source PVC is at home and can be cloned only there, but the pod was scheduled to %s: run the pod at home", f.node.Name)
+		step := reportFailure("the source PVC is at home and can be cloned only there, but the pod was scheduled to %s: run the pod at home", f.node.Name)
 		step.kind = volumeReschedule
 		return step
 	case peer == "":
 		return planAtHome(f)
 	case f.refusal != "":
-		return tell("no volume is created at peer %s: %s", peer, f.refusal)
+		return reportFailure("no volume is created at peer %s: %s", peer, f.refusal)
 	}
 	step := volumeStep{kind: volumeCreate, pv: remoteVolume(f, peer)}
 	if peer != f.node.Labels[v1alpha1.LabelPeer] {
@@ -118,15 +120,16 @@ func planVolume(f volumeFacts) volumeStep {
 	return step
 }
 
-// unsupported returns why no node can get the volume that a PVC asks for. An empty volume would be the wrong answer to it.
-func unsupported(f volumeFacts) error {
-	named := f.claim.Annotations[v1alpha1.KeyRemoteClass]
+// checkSupported returns an error if a PVC requests something that no node can provide. Provisioning an empty volume
+// instead would be wrong.
+func checkSupported(f provisionInput) error {
+	named := f.pvc.Annotations[v1alpha1.KeyRemoteClass]
 	switch {
 	case f.cloneErr != nil:
 		return f.cloneErr
-	case f.claim.Spec.Selector != nil:
+	case f.pvc.Spec.Selector != nil:
 		return errors.New("no volume is provisioned for a PVC with a selector: make a matching PersistentVolume available, or remove the selector")
-	case ptrOr(f.claim.Spec.VolumeAttributesClassName, "") != "":
+	case ptrOr(f.pvc.Spec.VolumeAttributesClassName, "") != "":
 		return errors.New("this StorageClass does not support volumeAttributesClassName: create the PVC without it")
 	case f.clone != nil && peerOf(f.clone.pv) != "" && named != "" && named != remoteClass(f):
 		return fmt.Errorf("a clone has the StorageClass of its source, %s: remove the annotation %s", remoteClass(f), v1alpha1.KeyRemoteClass)
@@ -136,7 +139,7 @@ func unsupported(f volumeFacts) error {
 
 // targetPeer returns where the volume is provisioned; empty for home. A clone is provisioned where its source is. If the
 // scheduler has chosen another place, it notices the node affinity of the volume and schedules the pod again.
-func targetPeer(f volumeFacts) string {
+func targetPeer(f provisionInput) string {
 	if f.clone != nil {
 		return peerOf(f.clone.pv)
 	}
@@ -144,7 +147,7 @@ func targetPeer(f volumeFacts) string {
 }
 
 // remoteVolume returns the PersistentVolume that stands for a volume in a peer.
-func remoteVolume(f volumeFacts, peer string) *corev1.PersistentVolume {
+func remoteVolume(f provisionInput, peer string) *corev1.PersistentVolume {
 	pv := newVolume(f)
 	pv.Labels[v1alpha1.LabelPeer], pv.Annotations[v1alpha1.AnnotationTwinState] = peer, string(twinPending)
 	if f.ephemeral {
@@ -155,7 +158,7 @@ func remoteVolume(f volumeFacts, peer string) *corev1.PersistentVolume {
 		attributes[v1alpha1.KeyRemoteClass] = class
 	}
 	pv.Spec.PersistentVolumeSource.CSI = &corev1.CSIPersistentVolumeSource{
-		Driver: driver, VolumeHandle: pv.Name, VolumeAttributes: attributes,
+		Driver: csiDriver, VolumeHandle: pv.Name, VolumeAttributes: attributes,
 	}
 	pv.Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{ // a peer may have several nodes
 		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{
@@ -165,64 +168,64 @@ func remoteVolume(f volumeFacts, peer string) *corev1.PersistentVolume {
 	return pv
 }
 
-// remoteClass is the class of the volume at the peer; empty for the peer's default.
-func remoteClass(f volumeFacts) string {
+// remoteClass returns the StorageClass of the volume at the peer, or "" for the peer's default.
+func remoteClass(f provisionInput) string {
 	if f.clone != nil {
 		return ptrOr(f.clone.backing.Spec.StorageClassName, "")
 	}
-	return cmp.Or(f.claim.Annotations[v1alpha1.KeyRemoteClass], f.ruled, f.class.Parameters[v1alpha1.KeyRemoteClass])
+	return cmp.Or(f.pvc.Annotations[v1alpha1.KeyRemoteClass], f.policyClass, f.class.Parameters[v1alpha1.KeyRemoteClass])
 }
 
-// planAtHome: the first pod lands on a real node. A claim of an ordinary class stands behind ours, and our volume is the
-// same storage under the name of our class.
-func planAtHome(f volumeFacts) volumeStep {
+// planAtHome handles a first pod on a real node. A backing PVC of an ordinary class provides the storage, and our
+// volume exposes it under our class.
+func planAtHome(f provisionInput) volumeStep {
 	switch {
-	case f.clone != nil: // it has the class of its source
-	case f.namespace == "" || f.local == nil:
-		return tell("node %s is at home, and no StorageClass for volumes there is known: mark one as default, "+
+	case f.clone != nil: // a clone has the class of its source
+	case f.backingNamespace == "" || f.localClass == nil:
+		return reportFailure("node %s is at home, and no StorageClass for volumes there is known: mark one as default, "+
 			"or name one in parameter %s of StorageClass %s", f.node.Name, v1alpha1.KeyLocalClass, f.class.Name)
-	case onlyByScheduler(f.local):
-		return tell("node %s is at home, where volumes of StorageClass %s are made by hand and chosen by the scheduler: name another "+
-			"in parameter %s of StorageClass %s", f.node.Name, f.local.Name, v1alpha1.KeyLocalClass, f.class.Name)
+	case needsSchedulerBinding(f.localClass):
+		return reportFailure("node %s is at home, where volumes of StorageClass %s are provisioned manually and bound by the scheduler: name another "+
+			"in parameter %s of StorageClass %s", f.node.Name, f.localClass.Name, v1alpha1.KeyLocalClass, f.class.Name)
 	}
-	return volumeStep{kind: volumeBack, behind: claimBehind(f)}
+	return volumeStep{kind: volumeCreateBacking, backing: newBackingPVC(f)}
 }
 
 // planBacking decides the next step for a PVC that has a backing PVC at home.
-func planBacking(f volumeFacts) volumeStep {
-	selected, backingNode := f.claim.Annotations[annotationSelectedNode], f.behind.Annotations[annotationSelectedNode]
-	class := ptrOr(f.behind.Spec.StorageClassName, "")
+func planBacking(f provisionInput) volumeStep {
+	selected, backingNode := f.pvc.Annotations[annotationSelectedNode], f.backing.Annotations[annotationSelectedNode]
+	class := ptrOr(f.backing.Spec.StorageClassName, "")
 	switch {
-	case f.behind.DeletionTimestamp != nil:
+	case f.backing.DeletionTimestamp != nil:
 		return volumeStep{kind: volumeNone}
-	case f.source != nil:
+	case f.backingVolume != nil:
 		return volumeStep{kind: volumeCreate, pv: localVolume(f)}
-	case f.behind.Spec.VolumeName != "":
+	case f.backing.Spec.VolumeName != "":
 		return volumeStep{kind: volumeNone} // it is being bound
 	case selected != "" && (backingNode == "" || f.node == nil):
 		return volumeStep{kind: volumeReschedule} // a provisioner removes the annotation when it cannot serve that node
-	case selected == "" || selected != backingNode || empty(f.behind) && f.local != nil && f.local.Name != class:
-		return volumeStep{kind: volumeDiscard, behind: f.behind}
+	case selected == "" || selected != backingNode || isEmpty(f.backing) && f.localClass != nil && f.localClass.Name != class:
+		return volumeStep{kind: volumeDeleteBacking, backing: f.backing}
 	}
-	if left := f.behind.CreationTimestamp.Add(backingTimeout).Sub(f.now); left > 0 {
-		return volumeStep{kind: volumeNone, again: left}
+	if left := f.backing.CreationTimestamp.Add(backingTimeout).Sub(f.now); left > 0 {
+		return volumeStep{kind: volumeNone, requeueAfter: left}
 	}
-	return tell("StorageClass %s has not provisioned the backing PVC yet: see kubectl -n %s describe pvc %s", class, f.behind.Namespace, f.behind.Name)
+	return reportFailure("StorageClass %s has not provisioned the backing PVC yet: see kubectl -n %s describe pvc %s", class, f.backing.Namespace, f.backing.Name)
 }
 
 // localVolume returns a second PersistentVolume for the storage of a bound backing PVC.
-func localVolume(f volumeFacts) *corev1.PersistentVolume {
+func localVolume(f provisionInput) *corev1.PersistentVolume {
 	pv := newVolume(f)
 	pv.Labels[v1alpha1.LabelPeer] = ""
-	pv.Spec.PersistentVolumeSource = *f.source.Spec.PersistentVolumeSource.DeepCopy()
-	pv.Spec.NodeAffinity = realNodes(f.source.Spec.NodeAffinity)
-	pv.Spec.MountOptions = f.source.Spec.MountOptions
-	pv.Spec.Capacity = f.source.Spec.Capacity
+	pv.Spec.PersistentVolumeSource = *f.backingVolume.Spec.PersistentVolumeSource.DeepCopy()
+	pv.Spec.NodeAffinity = excludeVirtualNodes(f.backingVolume.Spec.NodeAffinity)
+	pv.Spec.MountOptions = f.backingVolume.Spec.MountOptions
+	pv.Spec.Capacity = f.backingVolume.Spec.Capacity
 	return pv
 }
 
-// defaultClass is the class of claims that name none, ours apart: of several the newest, as for the API server. Nil when there is
-// none.
+// defaultClass returns the default StorageClass, ignoring Spillway's own, or nil. Of several defaults the newest wins,
+// as in the API server.
 func defaultClass(classes []storagev1.StorageClass) (newest *storagev1.StorageClass) {
 	for i := range classes {
 		c := &classes[i]
@@ -236,15 +239,17 @@ func defaultClass(classes []storagev1.StorageClass) (newest *storagev1.StorageCl
 	return newest
 }
 
-// onlyByScheduler says whether volumes of a class are given only to claims of pods, which the claim behind ours never is.
-func onlyByScheduler(class *storagev1.StorageClass) bool {
+// needsSchedulerBinding reports whether volumes of a class are bound only to PVCs that a pod uses. No pod uses a
+// backing PVC.
+func needsSchedulerBinding(class *storagev1.StorageClass) bool {
 	m := class.VolumeBindingMode
 	return class.Provisioner == "kubernetes.io/no-provisioner" && m != nil && *m == storagev1.VolumeBindingWaitForFirstConsumer
 }
 
-// realNodes is affinity and not a virtual node: storage that every node of home reaches is not reached from a peer.
-func realNodes(affinity *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffinity {
-	terms := []corev1.NodeSelectorTerm{{}} // alternatives
+// excludeVirtualNodes adds a requirement for a real node to affinity. Storage that every node of home reaches is still
+// not reachable from a peer.
+func excludeVirtualNodes(affinity *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffinity {
+	terms := []corev1.NodeSelectorTerm{{}} // terms are ORed
 	if affinity != nil && affinity.Required != nil {
 		terms = affinity.Required.DeepCopy().NodeSelectorTerms
 	}
@@ -255,15 +260,15 @@ func realNodes(affinity *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffinity {
 	return &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: terms}}
 }
 
-func claimBehind(f volumeFacts) *corev1.PersistentVolumeClaim {
-	spec := f.claim.Spec.DeepCopy()
+func newBackingPVC(f provisionInput) *corev1.PersistentVolumeClaim {
+	spec := f.pvc.Spec.DeepCopy()
 	backing := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: volumeName(f.claim.UID), Namespace: f.namespace,
+			Name: volumeName(f.pvc.UID), Namespace: f.backingNamespace,
 			Annotations: map[string]string{
 				annotationSelectedNode:             f.node.Name,
-				v1alpha1.AnnotationOriginUID:       string(f.claim.UID),
-				v1alpha1.AnnotationOriginNamespace: f.claim.Namespace,
+				v1alpha1.AnnotationOriginUID:       string(f.pvc.UID),
+				v1alpha1.AnnotationOriginNamespace: f.pvc.Namespace,
 			},
 		},
 		Spec: corev1.PersistentVolumeClaimSpec{
@@ -274,39 +279,39 @@ func claimBehind(f volumeFacts) *corev1.PersistentVolumeClaim {
 	if f.clone != nil {
 		f.clone.apply(&backing.Spec)
 	} else {
-		backing.Spec.StorageClassName = &f.local.Name
+		backing.Spec.StorageClassName = &f.localClass.Name
 	}
 	return backing
 }
 
-// newVolume is what volumes have in common, wherever they are.
-func newVolume(f volumeFacts) *corev1.PersistentVolume {
-	claim, policy := f.claim.Spec.DeepCopy(), corev1.PersistentVolumeReclaimDelete
+// newVolume returns the fields that volumes at home and in peers have in common.
+func newVolume(f provisionInput) *corev1.PersistentVolume {
+	spec, policy := f.pvc.Spec.DeepCopy(), corev1.PersistentVolumeReclaimDelete
 	if f.class.ReclaimPolicy != nil {
 		policy = *f.class.ReclaimPolicy
 	}
 	return &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: volumeName(f.claim.UID), Labels: map[string]string{}, Finalizers: []string{v1alpha1.FinalizerVolume},
-			Annotations: map[string]string{annotationMadeBy: v1alpha1.VolumeProvisioner},
+			Name: volumeName(f.pvc.UID), Labels: map[string]string{}, Finalizers: []string{v1alpha1.FinalizerVolume},
+			Annotations: map[string]string{annotationProvisionedBy: v1alpha1.VolumeProvisioner},
 		},
 		Spec: corev1.PersistentVolumeSpec{
-			Capacity:    corev1.ResourceList{corev1.ResourceStorage: claim.Resources.Requests[corev1.ResourceStorage]},
-			AccessModes: claim.AccessModes, VolumeMode: claim.VolumeMode,
+			Capacity:    corev1.ResourceList{corev1.ResourceStorage: spec.Resources.Requests[corev1.ResourceStorage]},
+			AccessModes: spec.AccessModes, VolumeMode: spec.VolumeMode,
 			StorageClassName: f.class.Name, PersistentVolumeReclaimPolicy: policy,
 			ClaimRef: &corev1.ObjectReference{
-				APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: f.claim.Namespace, Name: f.claim.Name, UID: f.claim.UID,
+				APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: f.pvc.Namespace, Name: f.pvc.Name, UID: f.pvc.UID,
 			},
 		},
 	}
 }
 
-func tell(format string, args ...any) volumeStep {
-	return volumeStep{kind: volumeTell, reason: reasonProvisioningFailed, message: fmt.Sprintf(format, args...), again: retryRefused}
+func reportFailure(format string, args ...any) volumeStep {
+	return volumeStep{kind: volumeReport, reason: reasonProvisioningFailed, message: fmt.Sprintf(format, args...), requeueAfter: rejectedRetryInterval}
 }
 
-// released says whether the claim of a volume is gone and its data is to go too.
-func released(pv *corev1.PersistentVolume) bool {
+// shouldDelete reports whether a volume is released and has the reclaim policy Delete.
+func shouldDelete(pv *corev1.PersistentVolume) bool {
 	return pv != nil && pv.Status.Phase == corev1.VolumeReleased &&
 		pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 }

@@ -19,8 +19,8 @@ const (
 	twinUnrecorded twinState = ""
 	// twinPending is the only state in which a twin is created. No pod starts in it.
 	twinPending twinState = "Pending"
-	// twinCreated means that the twin may hold data. If it disappears, the volume is lost.
-	twinCreated twinState = "Created"
+	// onTwinCreated means that the twin may hold data. If it disappears, the volume is lost.
+	onTwinCreated twinState = "Created"
 	// twinReplacing means that the twin is unbound, and is being deleted because the user has corrected its StorageClass.
 	twinReplacing twinState = "Replacing"
 	// twinEphemeral marks a generic ephemeral volume. The peer creates its PVC for the twin of the pod.
@@ -34,16 +34,16 @@ func stateOf(pv *corev1.PersistentVolume) twinState {
 // volumeID identifies the data of a volume. It is the UID of the PVC that the volume was provisioned for, and the origin
 // UID of its twin.
 func volumeID(pv *corev1.PersistentVolume) types.UID {
-	if pv.Spec.CSI == nil || pv.Spec.CSI.Driver != driver {
-		return claimUID(pv.Name)
+	if pv.Spec.CSI == nil || pv.Spec.CSI.Driver != csiDriver {
+		return pvcUID(pv.Name)
 	}
-	return cmp.Or(originUID(pv), claimUID(pv.Spec.CSI.VolumeHandle))
+	return cmp.Or(originUID(pv), pvcUID(pv.Spec.CSI.VolumeHandle))
 }
 
 // volumeIDs returns the origin UIDs that the twin of a volume may have, best first. Earlier releases gave a retained volume
 // a second twin when it was bound to another PVC, and pods have written to that one since.
 func volumeIDs(pv *corev1.PersistentVolume) []types.UID {
-	id, bound := volumeID(pv), claimOf(pv).UID
+	id, bound := volumeID(pv), claimRef(pv).UID
 	if stateOf(pv) == twinUnrecorded && bound != "" && bound != id {
 		return []types.UID{bound, id}
 	}
@@ -53,9 +53,9 @@ func volumeIDs(pv *corev1.PersistentVolume) []types.UID {
 // namespaceOf returns the namespace at home whose tenant namespace has, or will have, the twin of a volume.
 func namespaceOf(pv *corev1.PersistentVolume) string {
 	if stateOf(pv) == twinPending {
-		return claimOf(pv).Namespace
+		return claimRef(pv).Namespace
 	}
-	return cmp.Or(pv.Annotations[v1alpha1.AnnotationOriginNamespace], claimOf(pv).Namespace)
+	return cmp.Or(pv.Annotations[v1alpha1.AnnotationOriginNamespace], claimRef(pv).Namespace)
 }
 
 // classOf returns the StorageClass of a volume at its peer; empty for the peer's default.
@@ -76,17 +76,17 @@ func ephemeralOwner(pvc *corev1.PersistentVolumeClaim) *metav1.OwnerReference {
 	return owner
 }
 
-// classCorrectable reports whether a volume has no data yet, so that its StorageClass at the peer can still change.
+// isClassCorrectable reports whether a volume has no data yet, so that its StorageClass at the peer can still change.
 // A twin that is being restored may be unbound although there is data.
-func classCorrectable(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClaim) bool {
+func isClassCorrectable(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClaim) bool {
 	if twin == nil {
 		return stateOf(pv) == twinPending
 	}
-	return stateOf(pv) == twinCreated && empty(twin) && string(twin.UID) == pv.Annotations[v1alpha1.AnnotationTwinUID]
+	return stateOf(pv) == onTwinCreated && isEmpty(twin) && string(twin.UID) == pv.Annotations[v1alpha1.AnnotationTwinUID]
 }
 
-// empty reports whether a PVC is unbound and is not being restored or cloned.
-func empty(pvc *corev1.PersistentVolumeClaim) bool {
+// isEmpty reports whether a PVC is unbound and is not being restored or cloned.
+func isEmpty(pvc *corev1.PersistentVolumeClaim) bool {
 	return pvc.Spec.VolumeName == "" && !hasDataSource(pvc)
 }
 
@@ -95,15 +95,15 @@ func empty(pvc *corev1.PersistentVolumeClaim) bool {
 func planRecord(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClaim, namespace, class string) map[string]string {
 	state := stateOf(pv)
 	switch {
-	case classCorrectable(pv, twin) && class != classOf(pv):
+	case isClassCorrectable(pv, twin) && class != classOf(pv):
 		return map[string]string{v1alpha1.AnnotationTwinState: string(twinReplacing), v1alpha1.KeyRemoteClass: class}
 	case twin == nil && state == twinReplacing:
 		return map[string]string{v1alpha1.AnnotationTwinState: string(twinPending)}
-	case twin == nil || twin.DeletionTimestamp != nil || state == twinCreated || state == twinReplacing && empty(twin):
+	case twin == nil || twin.DeletionTimestamp != nil || state == onTwinCreated || state == twinReplacing && isEmpty(twin):
 		return nil
 	}
 	return map[string]string{
-		v1alpha1.AnnotationTwinState: string(twinCreated), v1alpha1.AnnotationTwinName: twin.Name, v1alpha1.AnnotationTwinUID: string(twin.UID),
+		v1alpha1.AnnotationTwinState: string(onTwinCreated), v1alpha1.AnnotationTwinName: twin.Name, v1alpha1.AnnotationTwinUID: string(twin.UID),
 		v1alpha1.AnnotationOriginUID: string(originUID(twin)), v1alpha1.AnnotationOriginNamespace: namespace,
 	}
 }

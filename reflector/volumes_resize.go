@@ -13,58 +13,59 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// growStep is what to write when a claim asks for more than it was made with.
-type growStep string
+// resizeStep is the next write for a PVC that requests more storage than it has.
+type resizeStep string
 
 const (
-	growNone   growStep = "none"
-	growBehind growStep = "behind" // ask for more behind a volume at home
-	growVolume growStep = "volume" // the volume has what is asked for
-	growClaim  growStep = "claim"  // its claim has it
+	resizeNone      resizeStep = "none"
+	resizeBacking   resizeStep = "backing PVC" // raise the request of the backing PVC at home
+	resizeVolume    resizeStep = "volume"      // raise the capacity of the volume
+	resizePVCStatus resizeStep = "PVC status"  // raise the capacity in the status of the PVC
 )
 
-// planGrowth decides the one next step for a claim and its volume, given the claim behind it: the twin, or the one at home. It
-// may be nil.
-func planGrowth(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, behind *corev1.PersistentVolumeClaim) growStep {
-	asked, volume, has := storage(claim.Spec.Resources.Requests), storage(pv.Spec.Capacity), storage(claim.Status.Capacity)
+// planResize returns the next step for a PVC and its volume. backing is the twin or the backing PVC at home, and may be
+// nil.
+func planResize(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, backing *corev1.PersistentVolumeClaim) resizeStep {
+	requested, volume, capacity := storage(pvc.Spec.Resources.Requests), storage(pv.Spec.Capacity), storage(pvc.Status.Capacity)
 	atHome := peerOf(pv) == ""
 	switch {
-	case claim.Status.Phase != corev1.ClaimBound || asked.Cmp(has) <= 0 && has.Cmp(volume) >= 0:
-		return growNone
-	case atHome && behind != nil && asked.Cmp(storage(behind.Spec.Resources.Requests)) > 0:
-		return growBehind
+	case pvc.Status.Phase != corev1.ClaimBound || requested.Cmp(capacity) <= 0 && capacity.Cmp(volume) >= 0:
+		return resizeNone
+	case atHome && backing != nil && requested.Cmp(storage(backing.Spec.Resources.Requests)) > 0:
+		return resizeBacking
 	case atHome && pv.Spec.CSI != nil:
 		// The driver's resizer expands every PV that names the driver. The kubelet then expands the file system, but only
 		// while the PVC reports less capacity than its PV.
-		return growNone
-	case asked.Cmp(volume) <= 0 && has.Cmp(volume) < 0:
-		return growClaim
-	case behind != nil && asked.Cmp(volume) > 0 && asked.Cmp(storage(behind.Status.Capacity)) <= 0:
-		return growVolume
+		return resizeNone
+	case requested.Cmp(volume) <= 0 && capacity.Cmp(volume) < 0:
+		return resizePVCStatus
+	case backing != nil && requested.Cmp(volume) > 0 && requested.Cmp(storage(backing.Status.Capacity)) <= 0:
+		return resizeVolume
 	}
-	return growNone
+	return resizeNone
 }
 
 func storage(list corev1.ResourceList) resource.Quantity { return list[corev1.ResourceStorage] }
 
-// grow does the next step for a volume whose PVC requests more, and otherwise reports the state of the peer's resize.
-func (v *volumes) grow(ctx context.Context, pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) (time.Duration, error) {
+// resize performs the next step for a volume whose PVC requests more storage, and otherwise reports the state of the
+// peer's resize.
+func (v *volumeController) resize(ctx context.Context, pv *corev1.PersistentVolume, pvc *corev1.PersistentVolumeClaim) (time.Duration, error) {
 	var err error
-	behind, asked := v.behind(pv), storage(claim.Spec.Resources.Requests)
-	switch planGrowth(claim, pv, behind) {
-	case growBehind:
-		err = v.patchClaim(ctx, behind, object{"spec": object{"resources": object{"requests": object{"storage": asked}}}})
-		if _, refused := refusalReason(err); refused {
-			v.home.cfg.Events.Eventf(claim, corev1.EventTypeWarning, reasonResizeFailed, "backing PVC %s/%s: %s", behind.Namespace, behind.Name, rootMessage(err))
-			return retryRefused, nil
+	backing, requested := v.backingPVC(pv), storage(pvc.Spec.Resources.Requests)
+	switch planResize(pvc, pv, backing) {
+	case resizeBacking:
+		err = v.patchPVC(ctx, backing, jsonObject{"spec": jsonObject{"resources": jsonObject{"requests": jsonObject{"storage": requested}}}})
+		if _, rejected := rejectionReason(err); rejected {
+			v.home.cfg.Events.Eventf(pvc, corev1.EventTypeWarning, reasonResizeFailed, "backing PVC %s/%s: %s", backing.Namespace, backing.Name, statusMessage(err))
+			return rejectedRetryInterval, nil
 		}
-	case growVolume:
-		err = v.patchVolume(ctx, pv.Name, object{"spec": object{"capacity": object{"storage": asked}}})
-	case growClaim:
-		err = v.patchClaim(ctx, claim, object{"status": object{"capacity": object{"storage": storage(pv.Spec.Capacity)}}}, "status")
-	case growNone:
-		if s := v.spaceOf(pv); s != nil && behind != nil {
-			return v.syncConditions(ctx, s, claim, behind)
+	case resizeVolume:
+		err = v.patchVolume(ctx, pv.Name, jsonObject{"spec": jsonObject{"capacity": jsonObject{"storage": requested}}})
+	case resizePVCStatus:
+		err = v.patchPVC(ctx, pvc, jsonObject{"status": jsonObject{"capacity": jsonObject{"storage": storage(pv.Spec.Capacity)}}}, "status")
+	case resizeNone:
+		if s := v.remoteNamespaceOf(pv); s != nil && backing != nil {
+			return v.syncConditions(ctx, s, pvc, backing)
 		}
 	}
 	if err != nil {
@@ -74,19 +75,19 @@ func (v *volumes) grow(ctx context.Context, pv *corev1.PersistentVolume, claim *
 }
 
 // syncConditions copies the resize conditions of a twin to its PVC. Operators read them to know when to restart a pod.
-func (v *volumes) syncConditions(ctx context.Context, s *space, claim, twin *corev1.PersistentVolumeClaim) (time.Duration, error) {
-	want := translate.PersistentVolumeClaimConditions(claim, twin, s.remote)
-	if slices.EqualFunc(want, claim.Status.Conditions, func(a, b corev1.PersistentVolumeClaimCondition) bool {
+func (v *volumeController) syncConditions(ctx context.Context, s *remoteNamespace, pvc, twin *corev1.PersistentVolumeClaim) (time.Duration, error) {
+	want := translate.PersistentVolumeClaimConditions(pvc, twin, s.remote)
+	if slices.EqualFunc(want, pvc.Status.Conditions, func(a, b corev1.PersistentVolumeClaimCondition) bool {
 		return apiequality.Semantic.DeepEqual(a, b)
 	}) {
 		return 0, nil
 	}
-	if wait := s.pair.wrote.tooManyStatuses(key{s.pair.cfg.Node, kindClaim, claim.Namespace, claim.Name}, time.Now()); wait > 0 {
+	if wait := s.pair.expectations.tooManyStatuses(key{s.pair.cfg.Node, kindPVC, pvc.Namespace, pvc.Name}, time.Now()); wait > 0 {
 		return wait, nil
 	}
-	patch := object{"metadata": object{"resourceVersion": claim.ResourceVersion}, "status": object{"conditions": want}}
-	if err := v.patchClaim(ctx, claim, patch, "status"); err != nil {
-		return 0, fmt.Errorf("patch conditions of PVC %s/%s: %w", claim.Namespace, claim.Name, err)
+	patch := jsonObject{"metadata": jsonObject{"resourceVersion": pvc.ResourceVersion}, "status": jsonObject{"conditions": want}}
+	if err := v.patchPVC(ctx, pvc, patch, "status"); err != nil {
+		return 0, fmt.Errorf("patch conditions of PVC %s/%s: %w", pvc.Namespace, pvc.Name, err)
 	}
 	return 0, nil
 }

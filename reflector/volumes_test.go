@@ -20,9 +20,9 @@ func gigabytes(n int64) corev1.ResourceList {
 	return corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(n<<30, resource.BinarySI)}
 }
 
-func waitingClaim(node string) *corev1.PersistentVolumeClaim {
+func pendingPVC(node string) *corev1.PersistentVolumeClaim {
 	class := "spillway"
-	claim := &corev1.PersistentVolumeClaim{
+	pvc := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: "data", Namespace: "shop", UID: "c1",
 			Annotations: map[string]string{annotationProvisioner: v1alpha1.VolumeProvisioner},
@@ -34,20 +34,20 @@ func waitingClaim(node string) *corev1.PersistentVolumeClaim {
 		Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending},
 	}
 	if node != "" {
-		claim.Annotations[annotationSelectedNode] = node
+		pvc.Annotations[annotationSelectedNode] = node
 	}
-	return claim
+	return pvc
 }
 
 func volumeClass(parameters map[string]string) *storagev1.StorageClass {
-	mode, retain := storagev1.VolumeBindingWaitForFirstConsumer, corev1.PersistentVolumeReclaimDelete
+	mode, policy := storagev1.VolumeBindingWaitForFirstConsumer, corev1.PersistentVolumeReclaimDelete
 	return &storagev1.StorageClass{
 		ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner, VolumeBindingMode: &mode,
-		ReclaimPolicy: &retain, Parameters: parameters,
+		ReclaimPolicy: &policy, Parameters: parameters,
 	}
 }
 
-func nodeOf(name, peer string) *corev1.Node {
+func newNode(name, peer string) *corev1.Node {
 	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{}}}
 	if peer != "" {
 		n.Labels[v1alpha1.LabelPeer] = peer
@@ -55,27 +55,27 @@ func nodeOf(name, peer string) *corev1.Node {
 	return n
 }
 
-// bind does what the cluster's controller does with a claim and the volume made for it.
-func (l *loop) bind() {
+// bind binds the PVC shop/data to its volume, as the PersistentVolume controller does.
+func (l *testEnv) bind() {
 	l.Helper()
 	pv, err := l.home.CoreV1().PersistentVolumes().Get(l.Context(), "pvc-c1", metav1.GetOptions{})
 	if err != nil {
 		l.Fatal(err)
 	}
 	pv.Status.Phase = corev1.VolumeBound
-	l.put(l.home, "persistentvolumes", pv)
-	claim, err := l.home.CoreV1().PersistentVolumeClaims("shop").Get(l.Context(), "data", metav1.GetOptions{})
+	l.update(l.home, "persistentvolumes", pv)
+	pvc, err := l.home.CoreV1().PersistentVolumeClaims("shop").Get(l.Context(), "data", metav1.GetOptions{})
 	if err != nil {
 		l.Fatal(err)
 	}
-	claim.Spec.VolumeName = pv.Name
-	claim.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: pv.Spec.Capacity}
-	l.put(l.home, "persistentvolumeclaims", claim)
+	pvc.Spec.VolumeName = pv.Name
+	pvc.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: pv.Spec.Capacity}
+	l.update(l.home, "persistentvolumeclaims", pvc)
 	l.settle()
 }
 
-// release does what it does with the volume of a claim that is deleted.
-func (l *loop) release(policy corev1.PersistentVolumeReclaimPolicy) {
+// release deletes the PVC shop/data and releases its volume, as the PersistentVolume controller does.
+func (l *testEnv) release(policy corev1.PersistentVolumeReclaimPolicy) {
 	l.Helper()
 	l.remove(l.home, "persistentvolumeclaims", "shop", "data")
 	pv, err := l.home.CoreV1().PersistentVolumes().Get(l.Context(), "pvc-c1", metav1.GetOptions{})
@@ -83,13 +83,13 @@ func (l *loop) release(policy corev1.PersistentVolumeReclaimPolicy) {
 		l.Fatal(err)
 	}
 	pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeReleased, policy
-	l.put(l.home, "persistentvolumes", pv)
+	l.update(l.home, "persistentvolumes", pv)
 	l.settle()
 }
 
-// wroteOnce is wrote where a write may be sent twice: two events ask for it before the echo of the first. A real server refuses
-// the second.
-func (l *loop) wroteOnce(what string, home, peer []string) {
+// expectDistinctWrites is expectWrites for writes that may be sent twice, because a second event arrives before the
+// watch reports the first write. A real server rejects the duplicate.
+func (l *testEnv) expectDistinctWrites(what string, home, peer []string) {
 	l.Helper()
 	if diff := cmp.Diff(home, slices.Compact(l.writes(l.home))); diff != "" {
 		l.Errorf("%s: writes at home (-want +got):\n%s", what, diff)
@@ -100,84 +100,83 @@ func (l *loop) wroteOnce(what string, home, peer []string) {
 }
 
 const (
-	makeVolume   = "create persistentvolumes /pvc-c1"
-	makeClaim    = "create persistentvolumeclaims shop-1f2e/data"
-	endClaim     = "delete persistentvolumeclaims shop-1f2e/data"
-	recordVolume = "patch persistentvolumes /pvc-c1"
-	freeVolume   = "patch persistentvolumes /pvc-c1"
-	endVolume    = "delete persistentvolumes /pvc-c1"
+	createVolume    = "create persistentvolumes /pvc-c1"
+	createTwinPVC   = "create persistentvolumeclaims shop-1f2e/data"
+	deleteTwinPVC   = "delete persistentvolumeclaims shop-1f2e/data"
+	recordVolume    = "patch persistentvolumes /pvc-c1"
+	removeFinalizer = "patch persistentvolumes /pvc-c1"
+	deleteVolume    = "delete persistentvolumes /pvc-c1"
 )
 
-// TestLoop_Volumes: a claim gets its volume where its pod lands, its twin is there without a pod and stays without one, grows,
-// and goes when it is deleted at home.
-func TestLoop_Volumes(t *testing.T) {
+// A PVC gets its volume where its pod is scheduled. Its twin is created before the pod's, and is expanded with it.
+func TestPair_Volumes(t *testing.T) {
 	pod := localPod()
 	pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
 	}}}
-	runLoop(t, objects(waitingClaim("far"), volumeClass(nil), nodeOf("far", "west"), pod), nil, nil, func(l *loop) {
-		l.wrote("the scheduler has chosen; the pod waits", []string{makeVolume}, nil)
+	runPair(t, objs(pendingPVC("far"), volumeClass(nil), newNode("far", "west"), pod), nil, nil, func(l *testEnv) {
+		l.expectWrites("the scheduler has chosen; the pod waits", []string{createVolume}, nil)
 		l.bind()
-		l.wroteOnce("bound", []string{recordVolume}, []string{makeClaim, "create pods shop-1f2e/" + pod.Name})
-		l.pass(time.Hour)
-		l.wrote("an hour later", nil, nil)
-		claim, err := l.home.CoreV1().PersistentVolumeClaims("shop").Get(t.Context(), "data", metav1.GetOptions{})
+		l.expectDistinctWrites("bound", []string{recordVolume}, []string{createTwinPVC, "create pods shop-1f2e/" + pod.Name})
+		l.advance(time.Hour)
+		l.expectWrites("an hour later", nil, nil)
+		pvc, err := l.home.CoreV1().PersistentVolumeClaims("shop").Get(t.Context(), "data", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		claim.Spec.Resources.Requests = gigabytes(2)
-		l.put(l.home, "persistentvolumeclaims", claim)
+		pvc.Spec.Resources.Requests = gigabytes(2)
+		l.update(l.home, "persistentvolumeclaims", pvc)
 		l.settle()
-		l.wrote("more is asked for", nil, []string{"update persistentvolumeclaims shop-1f2e/data"})
+		l.expectWrites("more is asked for", nil, []string{"update persistentvolumeclaims shop-1f2e/data"})
 		twin, err := l.peer.CoreV1().PersistentVolumeClaims("shop-1f2e").Get(t.Context(), "data", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		twin.Status.Capacity = gigabytes(2)
-		l.put(l.peer, "persistentvolumeclaims", twin)
+		l.update(l.peer, "persistentvolumeclaims", twin)
 		l.settle()
-		l.wrote("the peer has it", []string{"patch persistentvolumes /pvc-c1", "patch persistentvolumeclaims/status shop/data"}, nil)
+		l.expectWrites("the peer has it", []string{"patch persistentvolumes /pvc-c1", "patch persistentvolumeclaims/status shop/data"}, nil)
 	})
 }
 
-func TestLoop_VolumesAreDeleted(t *testing.T) {
+func TestPair_VolumesAreDeleted(t *testing.T) {
 	for name, row := range map[string]struct {
 		policy     corev1.PersistentVolumeReclaimPolicy
 		home, peer []string
 		lost       bool
 	}{
-		"Delete":                        {corev1.PersistentVolumeReclaimDelete, []string{freeVolume, endVolume}, []string{endClaim}, false},
+		"Delete":                        {corev1.PersistentVolumeReclaimDelete, []string{removeFinalizer, deleteVolume}, []string{deleteTwinPVC}, false},
 		"Retain":                        {corev1.PersistentVolumeReclaimRetain, nil, nil, false},
-		"Delete, while the peer's lost": {corev1.PersistentVolumeReclaimDelete, []string{freeVolume, endVolume}, []string{endClaim}, true},
+		"Delete, while the peer's lost": {corev1.PersistentVolumeReclaimDelete, []string{removeFinalizer, deleteVolume}, []string{deleteTwinPVC}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runLoop(t, objects(waitingClaim("far"), volumeClass(nil), nodeOf("far", "west")), nil, nil, func(l *loop) {
+			runPair(t, objs(pendingPVC("far"), volumeClass(nil), newNode("far", "west")), nil, nil, func(l *testEnv) {
 				l.bind()
-				l.wroteOnce("made", []string{makeVolume, recordVolume}, []string{makeClaim})
-				l.tell(func(s *State) { s.Lost, s.Since = row.lost, time.Now() })
+				l.expectDistinctWrites("provisioned", []string{createVolume, recordVolume}, []string{createTwinPVC})
+				l.setState(func(s *State) { s.Lost, s.Since = row.lost, time.Now() })
 				l.release(row.policy)
 				if row.lost {
-					l.wrote("nothing is known of the twin", nil, nil)
-					l.tell(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+					l.expectWrites("nothing is known of the twin", nil, nil)
+					l.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
 					l.settle()
 				}
-				l.wroteOnce("deleted at home", row.home, row.peer)
-				if diff := cmp.Diff(row.home == nil, len(l.pair.Wanted()) == 1 && len(l.pair.home.volumes.of("west")) == 1); diff != "" {
+				l.expectDistinctWrites("deleted at home", row.home, row.peer)
+				if diff := cmp.Diff(row.home == nil, len(l.pair.Wanted()) == 1 && len(l.pair.home.volumes.inPeer("west")) == 1); diff != "" {
 					t.Errorf("the volume is kept (-want +got):\n%s", diff)
 				}
-				l.pass(time.Hour)
-				l.wrote("an hour later", nil, nil)
+				l.advance(time.Hour)
+				l.expectWrites("an hour later", nil, nil)
 			})
 		})
 	}
 }
 
-// TestLoop_PeerGone: a peer that will not answer again does not keep volumes.
-func TestLoop_PeerGone(t *testing.T) {
-	runLoop(t, objects(waitingClaim("far"), volumeClass(nil), nodeOf("far", "west")), nil, nil, func(l *loop) {
+// DropVolumes deletes the volumes of a peer that is permanently gone.
+func TestPair_PeerGone(t *testing.T) {
+	runPair(t, objs(pendingPVC("far"), volumeClass(nil), newNode("far", "west")), nil, nil, func(l *testEnv) {
 		l.bind()
-		l.tell(func(s *State) { s.Lost, s.Since = true, time.Now() })
-		l.wroteOnce("made", []string{makeVolume, recordVolume}, []string{makeClaim})
+		l.setState(func(s *State) { s.Lost, s.Since = true, time.Now() })
+		l.expectDistinctWrites("provisioned", []string{createVolume, recordVolume}, []string{createTwinPVC})
 		if names, known := l.pair.home.Volumes("west"); !known || len(names) != 1 || names[0] != "shop/data" {
 			t.Errorf("volumes at the peer: %v %v", names, known)
 		}
@@ -190,84 +189,85 @@ func TestLoop_PeerGone(t *testing.T) {
 		if done, err := l.pair.home.DropVolumes(t.Context(), "west"); !done || err != nil {
 			t.Errorf("dropped: %v %v", done, err)
 		}
-		l.wroteOnce("given up", []string{freeVolume, endVolume}, nil)
+		l.expectDistinctWrites("given up", []string{removeFinalizer, deleteVolume}, nil)
 	})
 }
 
-// TestLoop_VolumesAfterRestart: a new process writes nothing, and knows what to do with a volume that was released meanwhile.
-func TestLoop_VolumesAfterRestart(t *testing.T) {
-	claim := waitingClaim("far")
-	pv := planVolume(volumeFacts{claim: claim, class: volumeClass(nil), node: nodeOf("far", "west")}).pv
+// A new process writes nothing, and deletes a volume that was released while it was down.
+func TestPair_VolumesAfterRestart(t *testing.T) {
+	pvc := pendingPVC("far")
+	pv := planVolume(provisionInput{pvc: pvc, class: volumeClass(nil), node: newNode("far", "west")}).pv
 	pv.Status.Phase = corev1.VolumeBound
-	claim.Spec.VolumeName = pv.Name
-	claim.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: gigabytes(1)}
-	twin := translate.PersistentVolumeClaim(claim, "", translate.Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e"})
+	pvc.Spec.VolumeName = pv.Name
+	pvc.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: gigabytes(1)}
+	twin := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e"})
 	twin.UID = "t1"
 	maps.Copy(pv.Annotations, planRecord(pv, twin, "shop", ""))
-	runLoop(t, objects(claim, pv), objects(twin), nil, func(l *loop) {
-		l.pass(time.Hour)
-		l.wrote("an hour after the start", nil, nil)
+	runPair(t, objs(pvc, pv), objs(twin), nil, func(l *testEnv) {
+		l.advance(time.Hour)
+		l.expectWrites("an hour after the start", nil, nil)
 	})
-	left := pv.DeepCopy()
-	left.Status.Phase = corev1.VolumeReleased
-	lost := func(l *loop) { l.tell(func(s *State) { s.Lost, s.Since = true, time.Now() }) } // these servers do not tell what happens between a list and its watch
-	runLoop(t, objects(left), objects(twin.DeepCopy()), lost, func(l *loop) {
-		l.tell(func(s *State) { s.Lost, s.Since = false, time.Time{} })
-		l.pass(time.Hour)
-		l.wroteOnce("released meanwhile", []string{freeVolume, endVolume}, []string{endClaim})
+	released := pv.DeepCopy()
+	released.Status.Phase = corev1.VolumeReleased
+	// the fake servers lose changes between a list and its watch
+	lost := func(l *testEnv) { l.setState(func(s *State) { s.Lost, s.Since = true, time.Now() }) }
+	runPair(t, objs(released), objs(twin.DeepCopy()), lost, func(l *testEnv) {
+		l.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+		l.advance(time.Hour)
+		l.expectDistinctWrites("released meanwhile", []string{removeFinalizer, deleteVolume}, []string{deleteTwinPVC})
 	})
-	deleted := left.DeepCopy()
+	deleted := released.DeepCopy()
 	now := metav1.Now()
 	deleted.DeletionTimestamp, deleted.Spec.PersistentVolumeReclaimPolicy = &now, corev1.PersistentVolumeReclaimRetain
-	runLoop(t, objects(pv.DeepCopy()), objects(twin.DeepCopy()), nil, func(l *loop) {
-		l.put(l.home, "persistentvolumes", deleted)
-		l.pass(time.Hour)
-		l.wroteOnce("somebody deletes a retained volume", []string{freeVolume}, nil)
+	runPair(t, objs(pv.DeepCopy()), objs(twin.DeepCopy()), nil, func(l *testEnv) {
+		l.update(l.home, "persistentvolumes", deleted)
+		l.advance(time.Hour)
+		l.expectDistinctWrites("a retained volume is deleted", []string{removeFinalizer}, nil)
 	})
 }
 
-// TestLoop_VolumesOfNobody: a volume of a peer that was un-peered while nobody worked is given up when it is released, one of a peer
-// that is only not attached yet is not.
-func TestLoop_VolumesOfNobody(t *testing.T) {
+// A released volume is deleted if its peer was removed while the controller was down, but not if the peer is only not
+// attached yet.
+func TestPair_VolumesOfUnknownPeer(t *testing.T) {
 	for name, row := range map[string]struct {
 		node *corev1.Node
 		want []string
 	}{
-		"un-peered":        {nodeOf("n1", ""), []string{freeVolume, endVolume}},
-		"not attached yet": {nodeOf("spillway-south", "south"), nil},
+		"un-peered":        {newNode("n1", ""), []string{removeFinalizer, deleteVolume}},
+		"not attached yet": {newNode("spillway-south", "south"), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pv := planVolume(volumeFacts{claim: waitingClaim("x"), class: volumeClass(nil), node: nodeOf("x", "south")}).pv
+			pv := planVolume(provisionInput{pvc: pendingPVC("x"), class: volumeClass(nil), node: newNode("x", "south")}).pv
 			pv.Status.Phase = corev1.VolumeBound
-			runLoop(t, objects(pv.DeepCopy(), row.node), nil, nil, func(l *loop) {
+			runPair(t, objs(pv.DeepCopy(), row.node), nil, nil, func(l *testEnv) {
 				pv.Status.Phase = corev1.VolumeReleased
-				l.put(l.home, "persistentvolumes", pv)
-				l.pass(time.Hour)
-				l.wroteOnce("released", row.want, nil)
+				l.update(l.home, "persistentvolumes", pv)
+				l.advance(time.Hour)
+				l.expectDistinctWrites("released", row.want, nil)
 			})
 		})
 	}
 }
 
-// TestLoop_VolumeAtHome: the first pod lands on a real node.
-func TestLoop_VolumeAtHome(t *testing.T) {
+// The first pod is scheduled to a real node.
+func TestPair_VolumeAtHome(t *testing.T) {
 	disk := defaultDiskClass()
 	source := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "disk-7"}, Spec: corev1.PersistentVolumeSpec{
 		Capacity:               gigabytes(1),
 		PersistentVolumeSource: corev1.PersistentVolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/disk"}},
 	}}
-	runLoop(t, objects(waitingClaim("n1"), volumeClass(nil), nodeOf("n1", ""), disk, source), nil, nil, func(l *loop) {
-		l.wrote("the scheduler has chosen", []string{"create persistentvolumeclaims spillway-system/pvc-c1"}, nil)
-		behind, err := l.home.CoreV1().PersistentVolumeClaims("spillway-system").Get(t.Context(), "pvc-c1", metav1.GetOptions{})
+	runPair(t, objs(pendingPVC("n1"), volumeClass(nil), newNode("n1", ""), disk, source), nil, nil, func(l *testEnv) {
+		l.expectWrites("the scheduler has chosen", []string{"create persistentvolumeclaims spillway-system/pvc-c1"}, nil)
+		backing, err := l.home.CoreV1().PersistentVolumeClaims("spillway-system").Get(t.Context(), "pvc-c1", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		behind.Spec.VolumeName, behind.Status = source.Name, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: gigabytes(1)}
-		l.put(l.home, "persistentvolumeclaims", behind)
+		backing.Spec.VolumeName, backing.Status = source.Name, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: gigabytes(1)}
+		l.update(l.home, "persistentvolumeclaims", backing)
 		l.settle()
-		l.wrote("its provisioner has made it", []string{makeVolume}, nil)
+		l.expectWrites("the backing PVC is bound", []string{createVolume}, nil)
 		l.bind()
 		l.release(corev1.PersistentVolumeReclaimDelete)
-		l.wroteOnce("deleted", []string{"delete persistentvolumeclaims spillway-system/pvc-c1", freeVolume, endVolume}, nil)
+		l.expectDistinctWrites("deleted", []string{"delete persistentvolumeclaims spillway-system/pvc-c1", removeFinalizer, deleteVolume}, nil)
 	})
 }

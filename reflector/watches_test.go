@@ -16,7 +16,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
-// TestWatchesAtHome: with 100 open namespaces and 3 peers, home has one watch for each kind and one for each peer; none for a namespace.
+// With 100 open namespaces and 3 peers, home has one watch per kind and one per peer, and none per namespace.
 func TestWatchesAtHome(t *testing.T) {
 	const namespaces, peers = 100, 3
 	synctest.Test(t, func(t *testing.T) {

@@ -12,193 +12,193 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// coarse is how exact the times in the API are: whole seconds. What was seen within it is more exact.
-const coarse = 2 * time.Second
+// timestampResolution is the uncertainty of API timestamps, which are whole seconds. Within it, the time of observation
+// is more exact.
+const timestampResolution = 2 * time.Second
 
-// way is that of a pod from its binding until it is Ready at home for the first time.
-type way struct {
-	bound   time.Time // to the virtual node
-	asked   bool      // for the twin, and neither the answer nor the watch has shown it since
-	created time.Time // the twin; zero before
-	placed  time.Time // the twin was seen on a node of the peer; zero before
-	ready   time.Time // the twin was seen Ready; zero before
-	trace   *tracing.Way
+// startupTrace follows a pod from its binding until it is Ready at home for the first time.
+type startupTrace struct {
+	bound     time.Time // when the pod was bound to the virtual node
+	requested bool      // the create request was sent, and neither its response nor the watch has shown the twin yet
+	created   time.Time // when the twin was created
+	scheduled time.Time // when the twin was first seen on a node of the peer
+	ready     time.Time // when the twin was first seen Ready
+	span      *tracing.Way
 }
 
-// ways are those that pods are on, by the UID of the local pod. A pod that is there leaves them with its first Ready, its end, or its object.
-//
-// The watches and the worker learn of the same things in any order: whoever knows first takes the step.
-type ways struct {
+// startupTraces tracks the pods that are starting, until they are Ready, terminal or deleted. The watches and the
+// worker observe the same changes in any order, and the first to see a change records it.
+type startupTraces struct {
 	pair   *Pair
 	tracer *tracing.Tracer
 
-	mu   sync.Mutex
-	open map[types.UID]*way // guarded by mu
+	mu     sync.Mutex
+	active map[types.UID]*startupTrace // guarded by mu; by local pod UID
 }
 
-func newWays(p *Pair) *ways {
-	return &ways{pair: p, tracer: tracing.Current(), open: map[types.UID]*way{}}
+func newStartupTraces(p *Pair) *startupTraces {
+	return &startupTraces{pair: p, tracer: tracing.Current(), active: map[types.UID]*startupTrace{}}
 }
 
-// begin is called when a local pod came.
-func (w *ways) begin(local *corev1.Pod) {
-	if started(local) || terminal(local) || local.DeletionTimestamp != nil {
+// begin starts the trace of a new local pod.
+func (t *startupTraces) begin(local *corev1.Pod) {
+	if hasStarted(local) || terminal(local) || local.DeletionTimestamp != nil {
 		return
 	}
 	now := time.Now()
 	bound := boundAt(local, now)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if there, ok := w.pair.local.Get(local.Namespace, local.Name); !ok || there.UID != local.UID || w.open[local.UID] != nil {
-		return // nobody would end the way of a pod that is gone
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if cached, ok := t.pair.pods.Get(local.Namespace, local.Name); !ok || cached.UID != local.UID || t.active[local.UID] != nil {
+		return // the trace of a deleted pod would never end
 	}
-	w.open[local.UID] = &way{bound: bound, trace: w.trace(local, bound)}
+	t.active[local.UID] = &startupTrace{bound: bound, span: t.startSpan(local, bound)}
 }
 
-// trace begins that of a way; nil when it is not to be traced.
-func (w *ways) trace(local *corev1.Pod, bound time.Time) *tracing.Way {
-	if w.tracer == nil {
+// startSpan returns the root span of a pod, or nil if the pod is not traced.
+func (t *startupTraces) startSpan(local *corev1.Pod, bound time.Time) *tracing.Way {
+	if t.tracer == nil {
 		return nil
 	}
-	w.pair.mu.RLock()
-	ctx := w.pair.ctx
-	w.pair.mu.RUnlock()
+	t.pair.mu.RLock()
+	ctx := t.pair.ctx
+	t.pair.mu.RUnlock()
 	if ctx == nil {
 		return nil
 	}
-	return w.tracer.Begin(ctx, string(local.UID), "offload pod", bound,
+	return t.tracer.Begin(ctx, string(local.UID), "offload pod", bound,
 		tracing.Text("k8s.pod.name", local.Name), tracing.Text("k8s.namespace.name", local.Namespace),
-		tracing.Text("k8s.pod.uid", string(local.UID)), tracing.Text("k8s.node.name", w.pair.cfg.Node),
-		tracing.Text("spillway.peer", w.pair.cfg.Peer))
+		tracing.Text("k8s.pod.uid", string(local.UID)), tracing.Text("k8s.node.name", t.pair.cfg.Node),
+		tracing.Text("spillway.peer", t.pair.cfg.Peer))
 }
 
-// boundAt is when a pod was bound: the moment it was seen unless the API says that it was well before.
+// boundAt returns when a pod was bound. That is now, unless its PodScheduled condition is clearly older.
 func boundAt(local *corev1.Pod, now time.Time) time.Time {
-	if c := translate.Condition(local.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) > coarse {
+	if c := translate.Condition(local.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) > timestampResolution {
 		return c.LastTransitionTime.Time
 	}
 	return now
 }
 
-// into makes API requests with the context steps of a pod's way.
-func (w *ways) into(ctx context.Context, local *corev1.Pod) context.Context {
-	if w.tracer == nil {
+// withSpan returns a context whose API requests become children of the pod's span.
+func (t *startupTraces) withSpan(ctx context.Context, local *corev1.Pod) context.Context {
+	if t.tracer == nil {
 		return ctx
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if this := w.open[local.UID]; this != nil {
-		return this.trace.Into(ctx)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if trace := t.active[local.UID]; trace != nil {
+		return trace.span.Into(ctx)
 	}
 	return ctx
 }
 
-// asks is called before the provider is asked to take the twin.
-func (w *ways) asks(local *corev1.Pod) {
-	if !w.pair.seenGone(local.UID) {
-		w.begin(local)
+// onCreateRequested is called before the request to create the twin.
+func (t *startupTraces) onCreateRequested(local *corev1.Pod) {
+	if !t.pair.sawTwinDeleted(local.UID) {
+		t.begin(local)
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if this := w.open[local.UID]; this != nil {
-		this.asked = true
-	}
-}
-
-// made is called when the provider has answered that it took the twin.
-func (w *ways) made(local types.UID, namespace string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if this := w.open[local]; this != nil {
-		this.taken(namespace, time.Now())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if trace := t.active[local.UID]; trace != nil {
+		trace.requested = true
 	}
 }
 
-// sawTwin is called when a twin came or changed.
-func (w *ways) sawTwin(twin *corev1.Pod) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if this := w.open[originUID(twin)]; this != nil {
-		this.reach(twin, time.Now())
+// onCreated is called after the provider has accepted the twin.
+func (t *startupTraces) onCreated(local types.UID, namespace string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if trace := t.active[local]; trace != nil {
+		trace.markCreated(namespace, time.Now())
 	}
 }
 
-// taken takes the step that ends when the twin exists.
-func (w *way) taken(namespace string, now time.Time) {
-	if w.asked {
-		w.asked, w.created = false, now
-		w.trace.Step("create twin", w.bound, now, tracing.Text("spillway.remote.namespace", namespace))
+// onTwinChange is called when a twin is added or updated.
+func (t *startupTraces) onTwinChange(twin *corev1.Pod) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if trace := t.active[originUID(twin)]; trace != nil {
+		trace.advance(twin, time.Now())
 	}
 }
 
-// reach takes the steps that a twin has behind it.
-func (w *way) reach(twin *corev1.Pod, now time.Time) {
-	w.taken(twin.Namespace, now)
-	if w.placed.IsZero() && twin.Spec.NodeName != "" {
-		w.placed = now
-		w.trace.Step("schedule at peer", w.created, now, tracing.Text("spillway.remote.node", twin.Spec.NodeName))
-	}
-	if w.ready.IsZero() && twinReady(twin) {
-		w.ready = now
-		w.trace.Step("start containers", w.placed, now)
+// markCreated records the span that ends when the twin exists.
+func (t *startupTrace) markCreated(namespace string, now time.Time) {
+	if t.requested {
+		t.requested, t.created = false, now
+		t.span.Step("create twin", t.bound, now, tracing.Text("spillway.remote.namespace", namespace))
 	}
 }
 
-func twinReady(twin *corev1.Pod) bool {
+// advance records the spans of the phases that a twin has completed.
+func (t *startupTrace) advance(twin *corev1.Pod, now time.Time) {
+	t.markCreated(twin.Namespace, now)
+	if t.scheduled.IsZero() && twin.Spec.NodeName != "" {
+		t.scheduled = now
+		t.span.Step("schedule at peer", t.created, now, tracing.Text("spillway.remote.node", twin.Spec.NodeName))
+	}
+	if t.ready.IsZero() && isReady(twin) {
+		t.ready = now
+		t.span.Step("start containers", t.scheduled, now)
+	}
+}
+
+func isReady(twin *corev1.Pod) bool {
 	c := translate.Condition(twin.Status.Conditions, corev1.PodReady)
 	return c != nil && c.Status == corev1.ConditionTrue
 }
 
-// told is called when the status of a local pod was written as that of its twin, which may be nil.
-func (w *ways) told(local, twin *corev1.Pod) {
+// onStatusWritten is called after the status of a twin, which may be nil, was written to its local pod.
+func (t *startupTraces) onStatusWritten(local, twin *corev1.Pod) {
 	if twin == nil {
 		return
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	this, now := w.open[local.UID], time.Now()
-	if this == nil {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	trace, now := t.active[local.UID], time.Now()
+	if trace == nil {
 		return
 	}
-	this.reach(twin, now)
+	trace.advance(twin, now)
 	switch {
 	case terminal(twin):
-		this.trace.Step("report", this.ready, now)
-		this.trace.Note("ended", now, tracing.Text("k8s.pod.phase", string(twin.Status.Phase)))
-	case !twinReady(twin):
-		return // even if the watch has seen a later twin that is
+		trace.span.Step("report", trace.ready, now)
+		trace.span.Note("ended", now, tracing.Text("k8s.pod.phase", string(twin.Status.Phase)))
+	case !isReady(twin):
+		return // even if the watch has already seen a later version that is Ready
 	default:
-		this.trace.Step("report", this.ready, now)
-		w.pair.measures.ready.Observe(now.Sub(this.bound).Seconds())
+		trace.span.Step("report", trace.ready, now)
+		t.pair.metrics.ready.Observe(now.Sub(trace.bound).Seconds())
 	}
-	this.trace.End(now)
-	delete(w.open, local.UID)
+	trace.span.End(now)
+	delete(t.active, local.UID)
 }
 
-// takesStep says on the way of a pod that a step begins, and gives the context for its requests.
-func (p *Pair) takesStep(ctx context.Context, todo step, local *corev1.Pod) context.Context {
-	if todo.kind == stepCreate {
-		p.ways.asks(local)
+// traceStepStart records the start of a step, and returns the context for its requests.
+func (p *Pair) traceStepStart(ctx context.Context, next step, local *corev1.Pod) context.Context {
+	if next.kind == stepCreate {
+		p.traces.onCreateRequested(local)
 	}
-	return p.ways.into(ctx, local)
+	return p.traces.withSpan(ctx, local)
 }
 
-// tookStep says on the way of a pod that a step was done.
-func (p *Pair) tookStep(todo step, local, twin *corev1.Pod) {
-	switch todo.kind {
+// traceStepDone records a successful step.
+func (p *Pair) traceStepDone(next step, local, twin *corev1.Pod) {
+	switch next.kind {
 	case stepCreate:
-		p.ways.made(local.UID, todo.twin.Namespace)
+		p.traces.onCreated(local.UID, next.twin.Namespace)
 	case stepSetStatus:
-		p.ways.told(local, twin)
+		p.traces.onStatusWritten(local, twin)
 	}
 }
 
-// end is called when a local pod is gone.
-func (w *ways) end(local types.UID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if this := w.open[local]; this != nil {
-		this.trace.Break(time.Now(), "the pod is gone before it was Ready")
-		delete(w.open, local)
+// abort ends the trace of a deleted pod.
+func (t *startupTraces) abort(local types.UID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if trace := t.active[local]; trace != nil {
+		trace.span.Break(time.Now(), "the pod was deleted before it was Ready")
+		delete(t.active, local)
 	}
 }

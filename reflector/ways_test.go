@@ -22,17 +22,17 @@ func recordSpans(t *testing.T) *tracetest.InMemoryExporter {
 	return spans
 }
 
-// TestTrace_FromBoundToReady: the steps of the way, in one trace.
+// All phases of a pod's startup are spans of one trace.
 func TestTrace_FromBoundToReady(t *testing.T) {
 	spans := recordSpans(t)
-	runLoop(t, objects(localPod()), nil, nil, func(l *loop) {
+	runPair(t, objs(localPod()), nil, nil, func(l *testEnv) {
 		twin := l.twin()
 		twin.Spec.NodeName = "remote-1"
-		l.put(l.peer, "pods", twin)
+		l.update(l.peer, "pods", twin)
 		l.settle()
 		twin = l.twin()
 		twin.Status = readyStatus()
-		l.put(l.peer, "pods", twin)
+		l.update(l.peer, "pods", twin)
 		l.settle()
 	})
 	var names []string
@@ -43,7 +43,7 @@ func TestTrace_FromBoundToReady(t *testing.T) {
 		if s.Name == "offload pod" {
 			for _, key := range []string{"k8s.pod.uid", "spillway.peer", "k8s.namespace.name", "k8s.node.name"} {
 				if !slices.ContainsFunc(s.Attributes, func(a attribute.KeyValue) bool { return string(a.Key) == key && a.Value.AsString() != "" }) {
-					t.Errorf("the way says nothing of %s", key)
+					t.Errorf("the root span lacks the attribute %s", key)
 				}
 			}
 		}
@@ -57,39 +57,39 @@ func TestTrace_FromBoundToReady(t *testing.T) {
 	}
 }
 
-// TestTrace_WhoeverKnowsFirst: the watches and the worker race, and every order gives each step once, one after the other.
-func TestTrace_WhoeverKnowsFirst(t *testing.T) {
+// The watches and the worker race. Every order must yield each span once, without gaps.
+func TestStartupTraces_AnyOrder(t *testing.T) {
 	for name, order := range map[string][]string{
-		"the answer is first":               {"came", "asks", "made", "saw placed", "saw ready", "told ready"},
-		"the twin is placed before it":      {"came", "asks", "saw placed", "made", "saw ready", "told ready"},
-		"the twin is Ready before it":       {"came", "asks", "saw placed", "saw ready", "made", "told ready"},
-		"the answer is lost":                {"came", "asks", "saw placed", "saw ready", "told ready"},
-		"the worker finds the pod first":    {"asks", "made", "came", "saw placed", "saw ready", "told ready"},
-		"the worker finds it Ready first":   {"came", "asks", "made", "saw placed", "told ready", "saw ready"},
-		"an older status is written second": {"came", "asks", "made", "saw placed", "saw ready", "told placed", "told ready"},
+		"the response is first":             {"added", "requested", "created", "saw scheduled", "saw ready", "wrote ready"},
+		"the twin is scheduled before it":   {"added", "requested", "saw scheduled", "created", "saw ready", "wrote ready"},
+		"the twin is Ready before it":       {"added", "requested", "saw scheduled", "saw ready", "created", "wrote ready"},
+		"the response is lost":              {"added", "requested", "saw scheduled", "saw ready", "wrote ready"},
+		"the worker finds the pod first":    {"requested", "created", "added", "saw scheduled", "saw ready", "wrote ready"},
+		"the worker finds it Ready first":   {"added", "requested", "created", "saw scheduled", "wrote ready", "saw ready"},
+		"an older status is written second": {"added", "requested", "created", "saw scheduled", "saw ready", "wrote scheduled", "wrote ready"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			spans := recordSpans(t)
-			runLoop(t, objects(localPod()), nil, nil, func(l *loop) {
-				w, local, placed := newWays(l.pair), localPod(), l.twin()
-				placed.Spec.NodeName = "remote-1"
-				ready := placed.DeepCopy()
+			runPair(t, objs(localPod()), nil, nil, func(l *testEnv) {
+				w, local, scheduled := newStartupTraces(l.pair), localPod(), l.twin()
+				scheduled.Spec.NodeName = "remote-1"
+				ready := scheduled.DeepCopy()
 				ready.Status = readyStatus()
 				var reported time.Time
 				events := map[string]func(){
-					"came":        func() { w.begin(local) },
-					"asks":        func() { w.asks(local) },
-					"made":        func() { w.made(local.UID, placed.Namespace) },
-					"saw placed":  func() { w.sawTwin(placed) },
-					"saw ready":   func() { w.sawTwin(ready) },
-					"told placed": func() { w.told(local, placed) },
-					"told ready":  func() { w.told(local, ready); reported = time.Now() },
+					"added":           func() { w.begin(local) },
+					"requested":       func() { w.onCreateRequested(local) },
+					"created":         func() { w.onCreated(local.UID, scheduled.Namespace) },
+					"saw scheduled":   func() { w.onTwinChange(scheduled) },
+					"saw ready":       func() { w.onTwinChange(ready) },
+					"wrote scheduled": func() { w.onStatusWritten(local, scheduled) },
+					"wrote ready":     func() { w.onStatusWritten(local, ready); reported = time.Now() },
 				}
 				spans.Reset()
-				begun := time.Now()
+				start := time.Now()
 				for _, event := range order {
 					events[event]()
-					l.pass(time.Millisecond)
+					l.advance(time.Millisecond)
 				}
 				var names []string
 				got := spans.GetSpans()
@@ -100,25 +100,25 @@ func TestTrace_WhoeverKnowsFirst(t *testing.T) {
 					l.Fatalf("spans (-want +got):\n%s", diff)
 				}
 				for _, s := range got[:len(got)-1] {
-					if !s.StartTime.Equal(begun) {
-						l.Errorf("%q begins %s after the step before it", s.Name, s.StartTime.Sub(begun))
+					if !s.StartTime.Equal(start) {
+						l.Errorf("%q begins %s after the step before it", s.Name, s.StartTime.Sub(start))
 					}
-					begun = s.EndTime
+					start = s.EndTime
 				}
-				if !begun.Equal(reported) || len(w.open) > 0 {
-					l.Errorf("the way ends %s before home says Ready; %d ways are kept", reported.Sub(begun), len(w.open))
+				if !start.Equal(reported) || len(w.active) > 0 {
+					l.Errorf("the trace ends %s before the pod is Ready at home; %d traces are left", reported.Sub(start), len(w.active))
 				}
 			})
 		})
 	}
 }
 
-// TestTrace_NotOfAPodThatIsGone: the worker may still hold a pod whose end was noted already.
-func TestTrace_NotOfAPodThatIsGone(t *testing.T) {
-	runLoop(t, nil, nil, nil, func(l *loop) {
-		l.pair.ways.asks(localPod())
-		if n := len(l.pair.ways.open); n > 0 {
-			l.Errorf("%d ways are kept", n)
+// A worker may still hold a pod whose deletion was already handled.
+func TestStartupTraces_DeletedPod(t *testing.T) {
+	runPair(t, nil, nil, nil, func(l *testEnv) {
+		l.pair.traces.onCreateRequested(localPod())
+		if n := len(l.pair.traces.active); n > 0 {
+			l.Errorf("%d traces are left", n)
 		}
 	})
 }

@@ -10,45 +10,45 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 )
 
-// echoWithin is how long a write may take to come back by a watch. Until then the caches still call for it.
-const echoWithin = 2 * time.Second
+// expectationsTimeout is how long a write may take to appear in the caches. Until then, the write is not repeated.
+const expectationsTimeout = 2 * time.Second
 
-// wrote is what a pair remembers of its own writes, so that it makes none twice: neither while the first is on its way back to the caches, nor
+// expectations is what a pair remembers of its own writes, so that it makes none twice: neither while the first is on its way back to the caches, nor
 // again and again when the peer refuses it, or somebody there undoes it. Safe for concurrent use.
-type wrote struct {
-	mu   sync.Mutex
-	pods map[key]*podWrites // guarded by mu; by local pod, until that is gone
-	made map[key]time.Time  // guarded by mu; when the twins of objects were made, and tokens written, that the caches do not show yet
-	// answers are what the peer's admission has made of objects, an answer each.
-	answers map[key]any // guarded by mu
-	// other are the objects whose twin is to have its other name again.
-	other map[key]bool // guarded by mu
-	// denials are what the peer does not give, and until when it is not asked again.
-	denials map[string]time.Time // guarded by mu
+type expectations struct {
+	mu      sync.Mutex
+	pods    map[key]*podWrites // guarded by mu; by local pod, until that is gone
+	created map[key]time.Time  // guarded by mu; when the twins of objects were made, and tokens written, that the caches do not show yet
+	// admissionResults are what the peer's admission has made of objects, an answer each.
+	admissionResults map[key]any // guarded by mu
+	// fallbackNames are the objects whose twin is to have its other name again.
+	fallbackNames map[key]bool // guarded by mu
+	// deniedUntil are what the peer does not give, and until when it is not asked again.
+	deniedUntil map[string]time.Time // guarded by mu
 }
 
-// podWrites are the last of each kind for one pod.
+// podWrites has the last write of each type for one pod.
 type podWrites struct {
-	done    doneStep
-	refused refusedTwin
-	sent    map[string]sentPatch // by subresource of the twin
+	lastStep appliedStep
+	rejected rejectedTwin
+	patches  map[string]sentPatch // by subresource of the twin
 
 	statuses      int // that were written at home since statusesSince
 	statusesSince time.Time
 }
 
-// doneStep is a step that was done for a pod, and what it followed from.
-type doneStep struct {
+// appliedStep identifies a performed step and the object versions that it was planned from.
+type appliedStep struct {
 	kind        stepKind
 	patch       uint64 // hash
-	local, twin string // UID and resourceVersion; empty for absent
+	local, twin string // UID and resourceVersion; empty if absent
 	at          time.Time
 }
 
-// refusedTwin is a twin that the provider did not take.
-type refusedTwin struct {
+// rejectedTwin is a twin that the provider has rejected.
+type rejectedTwin struct {
 	twin  *corev1.Pod
-	until time.Time // then it is tried again
+	until time.Time // when to retry
 }
 
 type sentPatch struct {
@@ -56,14 +56,14 @@ type sentPatch struct {
 	at    time.Time
 }
 
-func newWrote() *wrote {
-	return &wrote{pods: map[key]*podWrites{}, made: map[key]time.Time{}, answers: map[key]any{}, other: map[key]bool{}, denials: map[string]time.Time{}}
+func newExpectations() *expectations {
+	return &expectations{pods: map[key]*podWrites{}, created: map[key]time.Time{}, admissionResults: map[key]any{}, fallbackNames: map[key]bool{}, deniedUntil: map[string]time.Time{}}
 }
 
-func newDoneStep(todo step, local, twin *corev1.Pod, now time.Time) doneStep {
+func newAppliedStep(next step, local, twin *corev1.Pod, now time.Time) appliedStep {
 	hash := fnv.New64a()
-	_, _ = hash.Write(todo.patch) // a hash never fails
-	return doneStep{kind: todo.kind, patch: hash.Sum64(), local: version(local), twin: version(twin), at: now}
+	_, _ = hash.Write(next.patch) // a hash never fails
+	return appliedStep{kind: next.kind, patch: hash.Sum64(), local: version(local), twin: version(twin), at: now}
 }
 
 func version(pod *corev1.Pod) string {
@@ -73,8 +73,8 @@ func version(pod *corev1.Pod) string {
 	return string(pod.UID) + "/" + pod.ResourceVersion
 }
 
-// last is what was written for a pod.
-func (w *wrote) last(k key) podWrites {
+// get returns a copy of the record of a pod.
+func (w *expectations) get(k key) podWrites {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if p := w.pods[k]; p != nil {
@@ -83,7 +83,7 @@ func (w *wrote) last(k key) podWrites {
 	return podWrites{}
 }
 
-func (w *wrote) note(k key, change func(*podWrites)) {
+func (w *expectations) update(k key, change func(*podWrites)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.pods[k] == nil {
@@ -92,69 +92,71 @@ func (w *wrote) note(k key, change func(*podWrites)) {
 	change(w.pods[k])
 }
 
-// forget is called when the local pod is gone.
-func (w *wrote) forget(k key) {
+// forget drops the record of a deleted pod.
+func (w *expectations) forget(k key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.pods, k)
 }
 
-// justDone says whether this very step was done from these very objects a moment ago: an event came before the echo of
-// our own write, and doing it twice costs the API server as much as doing it once.
-func (w *wrote) justDone(k key, this doneStep) bool {
-	last := w.last(k).done
-	recent := this.at.Sub(last.at) < echoWithin
-	last.at = this.at
-	return recent && last == this
+// isDuplicate reports whether the same step was just performed from the same object versions. That happens when another
+// event arrives before the watch reports our own write.
+func (w *expectations) isDuplicate(k key, current appliedStep) bool {
+	last := w.get(k).lastStep
+	recent := current.at.Sub(last.at) < expectationsTimeout
+	last.at = current.at
+	return recent && last == current
 }
 
-func (w *wrote) did(k key, this doneStep) { w.note(k, func(p *podWrites) { p.done = this }) }
+func (w *expectations) recordStep(k key, current appliedStep) {
+	w.update(k, func(p *podWrites) { p.lastStep = current })
+}
 
-// sentLately says whether the step is a patch that was sent to the twin within retryRefused. The provider then refuses it, or
-// something there undoes it: sending it again at once would be a storm.
-func (w *wrote) sentLately(k key, todo step, now time.Time) bool {
-	if todo.kind != stepPatch {
+// wasPatchSent reports whether the step is a patch that was sent within core.RejectedRetryInterval. The provider has
+// then rejected or reverted it, and resending it at once would cause a hot loop.
+func (w *expectations) wasPatchSent(k key, next step, now time.Time) bool {
+	if next.kind != stepPatch {
 		return false
 	}
-	last, ok := w.last(k).sent[todo.subresource]
-	return ok && last.patch == string(todo.patch) && now.Sub(last.at) < retryRefused
+	last, ok := w.get(k).patches[next.subresource]
+	return ok && last.patch == string(next.patch) && now.Sub(last.at) < rejectedRetryInterval
 }
 
-// sent is called after a step was taken, or a patch was refused.
-func (w *wrote) sent(k key, todo step, now time.Time) {
-	if todo.kind != stepPatch {
+// recordPatch records a patch that was applied or rejected. It ignores other steps.
+func (w *expectations) recordPatch(k key, next step, now time.Time) {
+	if next.kind != stepPatch {
 		return
 	}
-	w.note(k, func(p *podWrites) {
-		p.sent = maps.Clone(p.sent) // last has given it away
-		if p.sent == nil {
-			p.sent = map[string]sentPatch{}
+	w.update(k, func(p *podWrites) {
+		p.patches = maps.Clone(p.patches) // get has shared the old map
+		if p.patches == nil {
+			p.patches = map[string]sentPatch{}
 		}
-		p.sent[todo.subresource] = sentPatch{string(todo.patch), now}
+		p.patches[next.subresource] = sentPatch{string(next.patch), now}
 	})
 }
 
-// refusedLately is how long to wait before this very twin is tried again: what was just written about its refusal brings its key back.
-// Zero: try it. A pod that was changed is another twin.
-func (w *wrote) refusedLately(k key, twin *corev1.Pod, now time.Time) time.Duration {
-	last := w.last(k).refused
+// rejectionWait returns how long to wait before an identical twin is sent again. Without the wait, the status write
+// that reports the rejection would trigger a retry at once. A changed twin does not wait.
+func (w *expectations) rejectionWait(k key, twin *corev1.Pod, now time.Time) time.Duration {
+	last := w.get(k).rejected
 	if left := last.until.Sub(now); left > 0 && apiequality.Semantic.DeepEqual(last.twin, twin) {
 		return left
 	}
 	return 0
 }
 
-// mostStatuses is how many statuses of one pod are written at home in a minute. A kubelet writes ten for a pod that starts; only a peer that
+// maxStatusWritesPerMinute is how many statuses of one pod are written at home in a minute. A kubelet writes ten for a pod that starts; only a peer that
 // means harm, or is broken, has more to say.
-const mostStatuses = 60
+const maxStatusWritesPerMinute = 60
 
 // tooManyStatuses counts the status that is to be written, or says how long it waits.
-func (w *wrote) tooManyStatuses(k key, now time.Time) (wait time.Duration) {
-	w.note(k, func(p *podWrites) {
+func (w *expectations) tooManyStatuses(k key, now time.Time) (wait time.Duration) {
+	w.update(k, func(p *podWrites) {
 		if now.Sub(p.statusesSince) >= time.Minute {
 			p.statuses, p.statusesSince = 0, now
 		}
-		if p.statuses >= mostStatuses {
+		if p.statuses >= maxStatusWritesPerMinute {
 			wait = p.statusesSince.Add(time.Minute).Sub(now)
 			return
 		}
@@ -163,83 +165,83 @@ func (w *wrote) tooManyStatuses(k key, now time.Time) (wait time.Duration) {
 	return wait
 }
 
-// refusedBefore says whether this very twin was refused the last time.
-func (w *wrote) refusedBefore(k key, twin *corev1.Pod) bool {
-	return apiequality.Semantic.DeepEqual(w.last(k).refused.twin, twin)
+// wasRejected reports whether an identical twin was rejected in the last attempt.
+func (w *expectations) wasRejected(k key, twin *corev1.Pod) bool {
+	return apiequality.Semantic.DeepEqual(w.get(k).rejected.twin, twin)
 }
 
-// refused notes a twin that the provider did not take, and until when it is not tried again; nil: it took one, or may be tried.
-func (w *wrote) refused(k key, twin *corev1.Pod, until time.Time) {
-	w.note(k, func(p *podWrites) { p.refused = refusedTwin{twin, until} })
+// recordRejection records a rejected twin and when to retry it. A nil twin clears the record.
+func (w *expectations) recordRejection(k key, twin *corev1.Pod, until time.Time) {
+	w.update(k, func(p *podWrites) { p.rejected = rejectedTwin{twin, until} })
 }
 
-// create notes that the twin of an object was made, until the cache shows it.
-func (w *wrote) create(k key, now time.Time) {
+// expectCreate records that a copy was created and is not cached yet.
+func (w *expectations) expectCreate(k key, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.made[k] = now
+	w.created[k] = now
 }
 
-// createdLately says whether the twin of an object, which the cache does not show, was made a moment ago.
-func (w *wrote) createdLately(k key, now time.Time) bool {
+// isCreatePending reports whether a copy was created within expectationsTimeout.
+func (w *expectations) isCreatePending(k key, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	at, ok := w.made[k]
-	return ok && now.Sub(at) < echoWithin
+	at, ok := w.created[k]
+	return ok && now.Sub(at) < expectationsTimeout
 }
 
-// shown is called when there is nothing more to make.
-func (w *wrote) shown(k key) {
+// clearCreate drops the expectation of a create.
+func (w *expectations) clearCreate(k key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.made, k)
+	delete(w.created, k)
 }
 
-// answered keeps what the peer's admission has made of an object; nil: it has left it as it was.
-func (w *wrote) answered(k key, answer any) {
+// setAdmissionResult records how the peer's admission has changed an object, or nil if it has not.
+func (w *expectations) setAdmissionResult(k key, result any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if answer == nil {
-		delete(w.answers, k)
+	if result == nil {
+		delete(w.admissionResults, k)
 		return
 	}
-	w.answers[k] = answer
+	w.admissionResults[k] = result
 }
 
-func (w *wrote) answer(k key) any {
+func (w *expectations) admissionResult(k key) any {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.answers[k]
+	return w.admissionResults[k]
 }
 
-// nameOtherwise keeps that a twin has its other name, while it is made anew: pods that run name it so.
-func (w *wrote) nameOtherwise(k key, yes bool) {
+// setFallbackName keeps the fallback name while a copy is recreated, because running pods reference it.
+func (w *expectations) setFallbackName(k key, use bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if yes {
-		w.other[k] = true
+	if use {
+		w.fallbackNames[k] = true
 	} else {
-		delete(w.other, k)
+		delete(w.fallbackNames, k)
 	}
 }
 
-func (w *wrote) otherwise(k key) bool {
+func (w *expectations) usesFallbackName(k key) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.other[k]
+	return w.fallbackNames[k]
 }
 
-// denyFor is how long the peer is not asked again for what it does not give.
-const denyFor = time.Hour
+// denialTTL is how long a value that the peer has denied is not requested again.
+const denialTTL = time.Hour
 
-func (w *wrote) deny(what string, now time.Time) {
+func (w *expectations) deny(scope string, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.denials[what] = now.Add(denyFor)
+	w.deniedUntil[scope] = now.Add(denialTTL)
 }
 
-func (w *wrote) denied(what string, now time.Time) bool {
+func (w *expectations) isDenied(scope string, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return now.Before(w.denials[what])
+	return now.Before(w.deniedUntil[scope])
 }
