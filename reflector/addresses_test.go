@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/address"
+	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
 )
 
 // A pod reports the IP at which home reaches its twin, follows changes of the alias, and reports no IP if home cannot
@@ -21,35 +22,35 @@ func TestPair_PodIPIsTranslated(t *testing.T) {
 		}
 		return table
 	}
-	prepare := func(l *testEnv) { l.setState(func(s *State) { s.Addresses = table("100.70.0.0/16") }) }
-	runPair(t, objs(localPod()), objs(twinOf(localPod(), running)), prepare, func(l *testEnv) {
+	prepare := func(env *testEnv) { env.setState(func(s *State) { s.Addresses = table("100.70.0.0/16") }) }
+	runPair(t, objs(LocalPod()), objs(TwinOf(LocalPod(), Running)), prepare, func(env *testEnv) {
 		expectPodIP := func(what, want string) {
-			pod, err := l.home.CoreV1().Pods("shop").Get(t.Context(), "web", metav1.GetOptions{})
+			pod, err := env.home.CoreV1().Pods("shop").Get(t.Context(), "web", metav1.GetOptions{})
 			if err != nil {
-				l.Fatal(err)
+				env.Fatal(err)
 			}
 			var got []string
 			for _, ip := range pod.Status.PodIPs {
 				got = append(got, ip.IP)
 			}
 			if pod.Status.PodIP != want || want != "" && (len(got) != 1 || got[0] != want) || want == "" && len(got) > 0 {
-				l.Errorf("%s: the pod shows %q and %q, want %q", what, pod.Status.PodIP, got, want)
+				env.Errorf("%s: the pod shows %q and %q, want %q", what, pod.Status.PodIP, got, want)
 			}
 		}
 		expectPodIP("start", "100.70.0.7")
-		l.expectWrites("start", []string{"patch pods/status shop/web"}, nil)
-		l.setState(func(s *State) { s.Addresses = table("100.70.0.0/16") })
-		l.settle()
-		l.expectWrites("the same again", nil, nil)
-		l.setState(func(s *State) { s.Addresses = table("100.99.0.0/16") })
-		l.settle()
-		l.expectWrites("another alias", []string{"patch pods/status shop/web"}, nil)
+		env.expectWrites("start", []string{"patch pods/status shop/web"}, nil)
+		env.setState(func(s *State) { s.Addresses = table("100.70.0.0/16") })
+		env.settle()
+		env.expectWrites("the same again", nil, nil)
+		env.setState(func(s *State) { s.Addresses = table("100.99.0.0/16") })
+		env.settle()
+		env.expectWrites("another alias", []string{"patch pods/status shop/web"}, nil)
 		expectPodIP("another alias", "100.99.0.7")
-		l.setState(func(s *State) { s.Addresses = &address.Table{} })
-		l.settle()
+		env.setState(func(s *State) { s.Addresses = &address.Table{} })
+		env.settle()
 		expectPodIP("in no aliased CIDR", "")
-		l.setState(func(s *State) { s.Addresses = nil })
-		l.settle()
+		env.setState(func(s *State) { s.Addresses = nil })
+		env.settle()
 		expectPodIP("no tunnel", "10.101.0.7")
 	})
 }
@@ -58,33 +59,33 @@ func TestPair_PodIPIsTranslated(t *testing.T) {
 func TestPair_HostIP(t *testing.T) {
 	scheduled := func(twin *corev1.Pod) { twin.Status.HostIP = "192.0.2.9" }
 	nodeIPs := []netip.Addr{netip.MustParseAddr("172.16.0.1")}
-	prepare := func(l *testEnv) { l.setState(func(s *State) { s.NodeIPs = nodeIPs }) }
-	runPair(t, objs(localPod()), objs(twinOf(localPod(), running, scheduled)), prepare, func(l *testEnv) {
-		l.expectWrites("start", []string{"patch pods/status shop/web"}, nil)
-		pod := l.localPod()
+	prepare := func(env *testEnv) { env.setState(func(s *State) { s.NodeIPs = nodeIPs }) }
+	runPair(t, objs(LocalPod()), objs(TwinOf(LocalPod(), Running, scheduled)), prepare, func(env *testEnv) {
+		env.expectWrites("start", []string{"patch pods/status shop/web"}, nil)
+		pod := env.localPod()
 		if pod.Status.HostIP != "172.16.0.1" || len(pod.Status.HostIPs) != 1 || pod.Status.HostIPs[0].IP != "172.16.0.1" {
-			l.Errorf("the pod shows %q and %v", pod.Status.HostIP, pod.Status.HostIPs)
+			env.Errorf("the pod shows %q and %v", pod.Status.HostIP, pod.Status.HostIPs)
 		}
-		if cached, ok := l.pair.Pod("shop", "web"); !ok || cached.Status.HostIP != "172.16.0.1" {
-			l.Errorf("Pod gives %v, %v", cached, ok)
+		if cached, ok := env.pair.Pod("shop", "web"); !ok || cached.Status.HostIP != "172.16.0.1" {
+			env.Errorf("Pod gives %v, %v", cached, ok)
 		}
-		if remote, ok := l.pair.RemoteNamespace("shop"); !ok || remote != "shop-1f2e" {
-			l.Errorf("the remote namespace is %q, %v", remote, ok)
+		if remote, ok := env.pair.RemoteNamespace("shop"); !ok || remote != "shop-1f2e" {
+			env.Errorf("the remote namespace is %q, %v", remote, ok)
 		}
-		if remote, ok := l.pair.RemoteNamespace("other"); ok {
-			l.Errorf("a namespace that is not offloaded maps to %q", remote)
+		if remote, ok := env.pair.RemoteNamespace("other"); ok {
+			env.Errorf("a namespace that is not offloaded maps to %q", remote)
 		}
-		another := localPod(func(pod *corev1.Pod) { pod.UID = "another" })
-		if l.pair.Absent(pod) || !l.pair.Absent(another) {
-			l.Errorf("Absent is %[2]t for the twin's pod %[1]s and %[3]t for a recreated pod, want false and true", pod.UID, l.pair.Absent(pod), l.pair.Absent(another))
+		another := LocalPod(func(pod *corev1.Pod) { pod.UID = "another" })
+		if env.pair.Absent(pod) || !env.pair.Absent(another) {
+			env.Errorf("Absent is %[2]t for the twin's pod %[1]s and %[3]t for a recreated pod, want false and true", pod.UID, env.pair.Absent(pod), env.pair.Absent(another))
 		}
-		l.advance(time.Minute)
-		l.expectWrites("an idle minute", nil, nil)
-		l.setState(func(s *State) { s.NodeIPs = nil })
-		l.advance(time.Minute)
-		l.expectWrites("the node has no IPs", []string{"patch pods/status shop/web"}, nil)
-		if status := l.localPod().Status; status.HostIP != "" || len(status.HostIPs) != 0 || status.PodIP == "" {
-			l.Errorf("the pod shows %q and %v, and its own address %q", status.HostIP, status.HostIPs, status.PodIP)
+		env.advance(time.Minute)
+		env.expectWrites("an idle minute", nil, nil)
+		env.setState(func(s *State) { s.NodeIPs = nil })
+		env.advance(time.Minute)
+		env.expectWrites("the node has no IPs", []string{"patch pods/status shop/web"}, nil)
+		if status := env.localPod().Status; status.HostIP != "" || len(status.HostIPs) != 0 || status.PodIP == "" {
+			env.Errorf("the pod shows %q and %v, and its own address %q", status.HostIP, status.HostIPs, status.PodIP)
 		}
 	})
 }

@@ -1,14 +1,18 @@
-// Package reflector keeps the twins of one pair of clusters equal with the fewest API writes.
+// Package reflector runs the pods of virtual nodes as twins in peers, and copies the objects that they use, with as few
+// API writes as possible. It does not know why a pod is on a virtual node or how the peer is reached, and reads no
+// resource of spillway.dev.
 //
-// A Home is the consumer's side, shared by all pairs: its namespaces, ConfigMaps and Secrets, one queue of keys and the
-// workers. A Pair is one virtual node and the peer behind it: one watch of the local pods bound to the node, and per
-// tenant namespace one watch of the twins, one per kind of object that follows, and one of Warnings.
+// A Home is the consumer's side, which all pairs share. A Pair is one virtual node and its peer. This package only wires
+// together the controllers in internal, which share the caches and queues of internal/core and do not import each
+// other:
 //
-// A worker takes a key, gathers what the caches say, asks a pure function (plan for pods, planObject for all other
-// kinds) for ONE next step, and does it. Volumes are made here too, where the first pod of a claim lands (volumes.go): only
-// this package knows where the twin of a claim is, and when it is gone. Warnings about twins are told at home by an
-// eventController beside it, which no pod waits for. The package does not know why a pod is on the node, how the peer is
-// reached or who pays; it knows no kind of spillway.dev.
+//   - pods reconciles pods with their twins.
+//   - objects copies ConfigMaps, Secrets, tokens, Services and the other kinds that pods depend on.
+//   - volumes provisions volumes and manages twin PVCs.
+//   - events forwards the peers' Events.
+//   - inventory counts the objects in a peer.
+//
+// Example:
 //
 //	home := reflector.NewHome(reflector.HomeConfig{Client: client, Origin: clusterID, Log: log})
 //	go home.Run(ctx)

@@ -18,6 +18,9 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/internal/core"
+	"github.com/spillway-dev/spillway/reflector/internal/pods"
+	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -31,8 +34,8 @@ func TestPair_DroppedFieldsAreReportedOnce(t *testing.T) {
 			}
 		}
 	}
-	withoutHostnameOverride := func(l *testEnv) {
-		l.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+	withoutHostnameOverride := func(env *testEnv) {
+		env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			a.(clienttesting.CreateAction).GetObject().(*corev1.Pod).Spec.HostnameOverride = nil
 			return false, nil, nil
 		})
@@ -41,23 +44,23 @@ func TestPair_DroppedFieldsAreReportedOnce(t *testing.T) {
 		pod  *corev1.Pod
 		want []string
 	}{
-		"ordinary pod":    {localPod(), nil},
-		"pod certificate": {localPod(certificates(1)), []string{"Warning FieldsNotSupported far does not support spec.volumes[tls-0].projected.sources.podCertificate:"}},
-		"many fields":     {localPod(certificates(maxReportedFields + 2)), []string{"podCertificate and 2 more:"}},
+		"ordinary pod":    {LocalPod(), nil},
+		"pod certificate": {LocalPod(certificates(1)), []string{"Warning FieldsNotSupported far does not support spec.volumes[tls-0].projected.sources.podCertificate:"}},
+		"many fields":     {LocalPod(certificates(pods.MaxReportedFields + 2)), []string{"podCertificate and 2 more:"}},
 		"feature gate disabled in the peer": {
-			localPod(func(pod *corev1.Pod) { pod.Spec.HostnameOverride = new("db") }), []string{"Warning FieldsDroppedByProvider far dropped spec.hostnameOverride:"},
+			LocalPod(func(pod *corev1.Pod) { pod.Spec.HostnameOverride = new("db") }), []string{"Warning FieldsDroppedByProvider far dropped spec.hostnameOverride:"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runPair(t, objs(tc.pod), nil, withoutHostnameOverride, func(l *testEnv) {
-				l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){running}))
-				l.advance(time.Hour)
-				if got := len(l.events.Events); got != len(tc.want) {
-					l.Fatalf("got %d Events, want %d", got, len(tc.want))
+			runPair(t, objs(tc.pod), nil, withoutHostnameOverride, func(env *testEnv) {
+				env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){Running}))
+				env.advance(time.Hour)
+				if got := len(env.events.Events); got != len(tc.want) {
+					env.Fatalf("got %d Events, want %d", got, len(tc.want))
 				}
 				for _, want := range tc.want {
-					if got := <-l.events.Events; !strings.Contains(got, want) {
-						l.Errorf("got Event %q, want %q", got, want)
+					if got := <-env.events.Events; !strings.Contains(got, want) {
+						env.Errorf("got Event %q, want %q", got, want)
 					}
 				}
 			})
@@ -68,8 +71,8 @@ func TestPair_DroppedFieldsAreReportedOnce(t *testing.T) {
 // A peer that would drop an essential field gets no twin until it is upgraded.
 func TestPair_EssentialFields(t *testing.T) {
 	var upgraded atomic.Bool
-	oldPeer := func(l *testEnv) {
-		l.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+	oldPeer := func(env *testEnv) {
+		env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			create := a.(clienttesting.CreateActionImpl)
 			pod := create.Object.(*corev1.Pod)
 			if !upgraded.Load() {
@@ -78,22 +81,22 @@ func TestPair_EssentialFields(t *testing.T) {
 			return len(create.CreateOptions.DryRun) > 0, pod, nil
 		})
 	}
-	runPair(t, objs(localPod(func(pod *corev1.Pod) { pod.Spec.HostUsers = new(false) })), nil, oldPeer, func(l *testEnv) {
-		if _, err := l.peer.CoreV1().Pods("shop-1f2e").Get(l.Context(), "web", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
-			l.Fatalf("getting the twin returned %v, want NotFound", err)
+	runPair(t, objs(LocalPod(func(pod *corev1.Pod) { pod.Spec.HostUsers = new(false) })), nil, oldPeer, func(env *testEnv) {
+		if _, err := env.peer.CoreV1().Pods("shop-1f2e").Get(env.Context(), "web", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+			env.Fatalf("getting the twin returned %v, want NotFound", err)
 		}
 		const want = "far: the pod would run without spec.hostUsers:"
-		c := translate.Condition(l.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
-		if c == nil || c.Reason != reasonRefused || !strings.HasPrefix(c.Message, want) {
-			l.Errorf("got condition %v, want %s: %s", c, reasonRefused, want)
+		c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
+		if c == nil || c.Reason != core.ReasonRefused || !strings.HasPrefix(c.Message, want) {
+			env.Errorf("got condition %v, want %s: %s", c, core.ReasonRefused, want)
 		}
-		if got := <-l.events.Events; !strings.HasPrefix(got, "Warning "+reasonRefused+" "+want) {
-			l.Errorf("got Event %q, want %q", got, want)
+		if got := <-env.events.Events; !strings.HasPrefix(got, "Warning "+core.ReasonRefused+" "+want) {
+			env.Errorf("got Event %q, want %q", got, want)
 		}
 		upgraded.Store(true)
-		l.advance(2 * rejectedRetryInterval)
-		if l.twin().Spec.HostUsers == nil {
-			l.Error("the twin has no user namespace")
+		env.advance(2 * core.RejectedRetryInterval)
+		if env.twin().Spec.HostUsers == nil {
+			env.Error("the twin has no user namespace")
 		}
 	})
 }
@@ -111,45 +114,39 @@ func TestPair_RefusedResize(t *testing.T) {
 	} {
 		t.Run(want, func(t *testing.T) {
 			var accepts atomic.Bool
-			refusing := func(l *testEnv) {
-				l.peer.PrependReactor("patch", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+			refusing := func(env *testEnv) {
+				env.peer.PrependReactor("patch", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 					return a.GetSubresource() == translate.SubresourceResize && !accepts.Load(), nil, refusal
 				})
 			}
-			runPair(t, objs(localPod(requesting("1"))), nil, refusing, func(l *testEnv) {
+			runPair(t, objs(LocalPod(requesting("1"))), nil, refusing, func(env *testEnv) {
 				pending := func() *corev1.PodCondition {
-					return translate.Condition(l.localPod().Status.Conditions, corev1.PodResizePending)
+					return translate.Condition(env.localPod().Status.Conditions, corev1.PodResizePending)
 				}
-				l.update(l.peer, "pods", modify(l.twin(), []func(*corev1.Pod){running}))
-				l.settle()
-				l.update(l.home, "pods", modify(l.localPod(), []func(*corev1.Pod){requesting("2")}))
-				l.settle()
+				env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){Running}))
+				env.settle()
+				env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){requesting("2")}))
+				env.settle()
 				if c := pending(); c == nil || c.Status != corev1.ConditionTrue || c.Reason != corev1.PodReasonDeferred {
-					l.Errorf("got condition %v, want a deferred resize", c)
+					env.Errorf("got condition %v, want a deferred resize", c)
 				}
-				if len(l.events.Events) == 0 {
-					l.Fatal("got no Event")
+				if len(env.events.Events) == 0 {
+					env.Fatal("got no Event")
 				}
-				if got := <-l.events.Events; !strings.Contains(got, want) {
-					l.Errorf("got Event %q, want %q", got, want)
+				if got := <-env.events.Events; !strings.Contains(got, want) {
+					env.Errorf("got Event %q, want %q", got, want)
 				}
-				l.writes(l.home)
-				l.advance(3 * rejectedRetryInterval)
-				if got := l.writes(l.home); len(got) > 0 {
-					l.Errorf("retries wrote at home: %v", got)
+				env.writes(env.home)
+				env.advance(3 * core.RejectedRetryInterval)
+				if got := env.writes(env.home); len(got) > 0 {
+					env.Errorf("retries wrote at home: %v", got)
 				}
 				accepts.Store(true)
-				l.advance(2 * rejectedRetryInterval)
-				if cpu := l.twin().Spec.Containers[0].Resources.Requests.Cpu(); cpu.Value() != 2 || pending() != nil {
-					l.Errorf("the twin requests %v CPUs, and the pod has the condition %v", cpu, pending())
+				env.advance(2 * core.RejectedRetryInterval)
+				if cpu := env.twin().Spec.Containers[0].Resources.Requests.Cpu(); cpu.Value() != 2 || pending() != nil {
+					env.Errorf("the twin requests %v CPUs, and the pod has the condition %v", cpu, pending())
 				}
 			})
 		})
-	}
-}
-
-func TestCheckResizeSupported_DeletedTwin(t *testing.T) {
-	if err := checkResizeSupported(translate.SubresourceResize, apierrors.NewNotFound(corev1.Resource("pods"), "web")); !apierrors.IsNotFound(err) {
-		t.Errorf("got %v, want NotFound", err)
 	}
 }

@@ -2,7 +2,6 @@ package reflector
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -14,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/utils/ptr"
+
+	"github.com/spillway-dev/spillway/reflector/internal/core"
 )
 
 func webIngress(secret string) *networkingv1.Ingress {
@@ -34,99 +35,90 @@ func certificate(name string) *corev1.Secret {
 	}
 }
 
-// expectExactPeerWrites fails the test unless exactly these writes went to the peer, in any order.
-func (l *testEnv) expectExactPeerWrites(what string, want ...string) {
-	l.Helper()
-	got := l.writes(l.peer)
-	slices.Sort(got)
-	slices.Sort(want)
-	if diff := cmp.Diff(want, got); diff != "" {
-		l.Errorf("%s: writes at the peer (-want +got):\n%s", what, diff)
-	}
-}
-
 // An Ingress of an offloaded namespace is copied with its TLS Secret while the peer serves Ingresses.
 func TestPair_Ingress(t *testing.T) {
 	elsewhere, unused := webIngress("web-tls"), certificate("unused")
 	elsewhere.Namespace = "private"
 	atHome := objs(webIngress("web-tls"), certificate("web-tls"), certificate("next-tls"), elsewhere, unused)
-	runPair(t, atHome, nil, nil, func(l *testEnv) {
-		l.expectWrites("a peer that serves none", nil, nil)
-		l.setState(func(s *State) { s.IngressClass = "tenants" })
-		l.settle()
-		l.expectExactPeerWrites("it serves them", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
-		if _, err := l.home.NetworkingV1().Ingresses("shop").Update(t.Context(), webIngress("next-tls"), metav1.UpdateOptions{}); err != nil {
+	runPair(t, atHome, nil, nil, func(env *testEnv) {
+		env.expectWrites("a peer that serves none", nil, nil)
+		env.setState(func(s *State) { s.IngressClass = "tenants" })
+		env.settle()
+		env.expectExactPeerWrites("it serves them", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
+		if _, err := env.home.NetworkingV1().Ingresses("shop").Update(t.Context(), webIngress("next-tls"), metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		l.settle()
-		l.expectExactPeerWrites("another certificate",
+		env.settle()
+		env.expectExactPeerWrites("another certificate",
 			"create secrets shop-1f2e/next-tls", "delete secrets shop-1f2e/web-tls", "update ingresses shop-1f2e/web")
 		renewed := certificate("next-tls")
 		renewed.Data["tls.crt"] = []byte("PEM 2")
-		l.update(l.home, "secrets", renewed)
-		l.settle()
-		l.expectExactPeerWrites("it is renewed", "update secrets shop-1f2e/next-tls")
-		l.setState(func(s *State) { s.IngressClass = "others" })
-		l.settle()
-		l.expectExactPeerWrites("another class", "update ingresses shop-1f2e/web")
-		l.setState(func(s *State) { s.IngressClass = "" })
-		l.settle()
-		l.expectExactPeerWrites("it serves none again", "delete ingresses shop-1f2e/web", "delete secrets shop-1f2e/next-tls")
-		l.advance(time.Hour)
-		l.expectExactPeerWrites("an hour later")
+		env.update(env.home, "secrets", renewed)
+		env.settle()
+		env.expectExactPeerWrites("it is renewed", "update secrets shop-1f2e/next-tls")
+		env.setState(func(s *State) { s.IngressClass = "others" })
+		env.settle()
+		env.expectExactPeerWrites("another class", "update ingresses shop-1f2e/web")
+		env.setState(func(s *State) { s.IngressClass = "" })
+		env.settle()
+		env.expectExactPeerWrites("it serves none again", "delete ingresses shop-1f2e/web", "delete secrets shop-1f2e/next-tls")
+		env.advance(time.Hour)
+		env.expectExactPeerWrites("an hour later")
 	})
 }
 
 // An Ingress with an ExternalName backend stays at home if the provider forbids such backends.
 func TestPair_IngressToExternalName(t *testing.T) {
-	prepare := func(l *testEnv) { l.setState(func(s *State) { s.IngressClass, s.NoIngressToNames = "tenants", true }) }
+	prepare := func(env *testEnv) {
+		env.setState(func(s *State) { s.IngressClass, s.NoIngressToNames = "tenants", true })
+	}
 	name := webService()
 	name.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "db.example.com"}
-	runPair(t, objs(webIngress(""), name), nil, prepare, func(l *testEnv) {
-		l.expectExactPeerWrites("an ExternalName backend", "create services shop-1f2e/web")
-		l.update(l.home, "services", webService())
-		l.settle()
-		l.expectExactPeerWrites("it becomes a Service with pods", "create ingresses shop-1f2e/web", "update services shop-1f2e/web")
-		l.update(l.home, "services", name)
-		l.advance(time.Minute)
-		l.expectExactPeerWrites("it becomes an ExternalName", "delete ingresses shop-1f2e/web", "update services shop-1f2e/web")
-		l.setState(func(s *State) { s.NoIngressToNames = false })
-		l.settle()
-		l.expectExactPeerWrites("the provider allows it", "create ingresses shop-1f2e/web")
+	runPair(t, objs(webIngress(""), name), nil, prepare, func(env *testEnv) {
+		env.expectExactPeerWrites("an ExternalName backend", "create services shop-1f2e/web")
+		env.update(env.home, "services", webService())
+		env.settle()
+		env.expectExactPeerWrites("it becomes a Service with pods", "create ingresses shop-1f2e/web", "update services shop-1f2e/web")
+		env.update(env.home, "services", name)
+		env.advance(time.Minute)
+		env.expectExactPeerWrites("it becomes an ExternalName", "delete ingresses shop-1f2e/web", "update services shop-1f2e/web")
+		env.setState(func(s *State) { s.NoIngressToNames = false })
+		env.settle()
+		env.expectExactPeerWrites("the provider allows it", "create ingresses shop-1f2e/web")
 	})
 }
 
 func TestPair_IngressIsDeleted(t *testing.T) {
-	prepare := func(l *testEnv) { l.setState(func(s *State) { s.IngressClass = "tenants" }) }
-	runPair(t, objs(webIngress("web-tls"), certificate("web-tls")), nil, prepare, func(l *testEnv) {
-		l.expectExactPeerWrites("start", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
-		if err := l.home.NetworkingV1().Ingresses("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
+	prepare := func(env *testEnv) { env.setState(func(s *State) { s.IngressClass = "tenants" }) }
+	runPair(t, objs(webIngress("web-tls"), certificate("web-tls")), nil, prepare, func(env *testEnv) {
+		env.expectExactPeerWrites("start", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
+		if err := env.home.NetworkingV1().Ingresses("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		l.settle()
-		l.expectExactPeerWrites("it is gone", "delete ingresses shop-1f2e/web", "delete secrets shop-1f2e/web-tls")
+		env.settle()
+		env.expectExactPeerWrites("it is gone", "delete ingresses shop-1f2e/web", "delete secrets shop-1f2e/web-tls")
 	})
 }
 
 // The provider's message is reported once, on the local Ingress.
 func TestPair_IngressRefused(t *testing.T) {
-	prepare := func(l *testEnv) {
-		l.setState(func(s *State) { s.IngressClass = "tenants" })
-		l.peer.PrependReactor("create", "ingresses", func(clienttesting.Action) (bool, runtime.Object, error) {
+	prepare := func(env *testEnv) {
+		env.setState(func(s *State) { s.IngressClass = "tenants" })
+		env.peer.PrependReactor("create", "ingresses", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return true, nil, apierrors.NewForbidden(networkingv1.Resource("ingresses"), "web", fmt.Errorf("host of shop-1f2e/web is ours"))
 		})
 	}
-	runPair(t, objs(webIngress("web-tls")), nil, prepare, func(l *testEnv) {
-		l.advance(5 * time.Minute)
-		if n := len(l.writes(l.peer)); n > maxQuickRetries+12 {
-			l.Errorf("%d tries in five minutes", n)
+	runPair(t, objs(webIngress("web-tls")), nil, prepare, func(env *testEnv) {
+		env.advance(5 * time.Minute)
+		if n := len(env.writes(env.peer)); n > core.MaxQuickRetries+12 {
+			env.Errorf("%d tries in five minutes", n)
 		}
 		var got []string
-		for len(l.events.Events) > 0 {
-			got = append(got, <-l.events.Events)
+		for len(env.events.Events) > 0 {
+			got = append(got, <-env.events.Events)
 		}
 		if len(got) != 1 || !cmp.Equal(got[0], `Warning RefusedByProvider ingress web cannot be copied to far: ingresses.networking.k8s.io "web" is forbidden: host of shop/web is ours`) {
-			l.Errorf("Events: %q", got)
+			env.Errorf("Events: %q", got)
 		}
 	})
 }
@@ -136,32 +128,32 @@ func TestPair_ClosedNamespace(t *testing.T) {
 	closed := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "vault"}}
 	ingress, secret, service := webIngress("web-tls"), certificate("web-tls"), webService()
 	ingress.Namespace, secret.Namespace, service.Namespace = closed.Name, closed.Name, closed.Name
-	prepare := func(l *testEnv) {
-		l.setState(func(s *State) {
+	prepare := func(env *testEnv) {
+		env.setState(func(s *State) {
 			s.Namespaces, s.IngressClass = map[string]string{"shop": "shop-1f2e", "vault": "vault-1f2e"}, "tenants"
 		})
 	}
-	runPair(t, objs(closed, ingress, secret, service), nil, prepare, func(l *testEnv) {
-		l.advance(time.Hour)
-		l.expectExactPeerWrites("the peer lies")
+	runPair(t, objs(closed, ingress, secret, service), nil, prepare, func(env *testEnv) {
+		env.advance(time.Hour)
+		env.expectExactPeerWrites("the peer lies")
 		open := closed.DeepCopy()
 		open.Labels = map[string]string{"leave": "yes"}
-		l.update(l.home, "namespaces", open)
-		l.settle()
-		l.expectExactPeerWrites("home opens it", "create ingresses vault-1f2e/web", "create secrets vault-1f2e/web-tls", "create services vault-1f2e/web")
+		env.update(env.home, "namespaces", open)
+		env.settle()
+		env.expectExactPeerWrites("home opens it", "create ingresses vault-1f2e/web", "create secrets vault-1f2e/web-tls", "create services vault-1f2e/web")
 	})
 }
 
 // If Ingresses are not copied, neither are their TLS Secrets.
 func TestPair_TLSSecretStaysWithIngress(t *testing.T) {
-	prepare := func(l *testEnv) {
-		l.rules.none = map[string]bool{"ingress": true}
-		l.setState(func(s *State) { s.IngressClass = "tenants" })
+	prepare := func(env *testEnv) {
+		env.rules.none = map[string]bool{"ingress": true}
+		env.setState(func(s *State) { s.IngressClass = "tenants" })
 	}
-	runPair(t, objs(webIngress("web-tls"), certificate("web-tls")), nil, prepare, func(l *testEnv) {
-		l.advance(time.Minute)
-		l.expectExactPeerWrites("home keeps its Ingresses")
-		l.rules.change(l, func(r *testRules) { r.none = nil })
-		l.expectExactPeerWrites("home allows Ingresses", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
+	runPair(t, objs(webIngress("web-tls"), certificate("web-tls")), nil, prepare, func(env *testEnv) {
+		env.advance(time.Minute)
+		env.expectExactPeerWrites("home keeps its Ingresses")
+		env.rules.change(env, func(r *testRules) { r.none = nil })
+		env.expectExactPeerWrites("home allows Ingresses", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
 	})
 }

@@ -14,6 +14,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/spillway-dev/spillway/reflector/internal/core"
+	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
 )
 
 const (
@@ -30,8 +33,8 @@ func admittedByOpenShift(pod *corev1.Pod) {
 
 // openShiftHome annotates home's namespace, and makes the peer reject pods that set one of the given fields, as an SCC does.
 func openShiftHome(rejected ...string) func(*testEnv) {
-	return func(l *testEnv) {
-		l.update(l.home, "namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
+	return func(env *testEnv) {
+		env.update(env.home, "namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 			Name: "shop", Labels: map[string]string{"leave": "yes"},
 			Annotations: map[string]string{"openshift.io/sa.scc.uid-range": "1000680000/10000", "openshift.io/sa.scc.mcs": homeLevel},
 		}})
@@ -39,14 +42,14 @@ func openShiftHome(rejected ...string) func(*testEnv) {
 			denied := slices.ContainsFunc(rejected, func(field string) bool { return strings.Contains(string(body), field) })
 			return denied, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web", errors.New("unable to validate against any security context constraint"))
 		}
-		l.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+		env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			body, err := json.Marshal(a.(clienttesting.CreateAction).GetObject())
 			if err != nil {
 				return true, nil, err
 			}
 			return admit(body)
 		})
-		l.peer.PrependReactor("patch", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+		env.peer.PrependReactor("patch", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			return admit(a.(clienttesting.PatchAction).GetPatch())
 		})
 	}
@@ -64,28 +67,28 @@ func TestOpenShift_SecurityContextOfTwin(t *testing.T) {
 		"SCC restricted-v2": {rejected: []string{"seLinuxOptions", "runAsUser", "fsGroup"}, creates: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runPair(t, objs(localPod(admittedByOpenShift)), nil, openShiftHome(tc.rejected...), func(l *testEnv) {
-				l.advance(time.Hour)
-				l.expectWrites("the twin is created", nil, slices.Repeat([]string{"create pods shop-1f2e/web"}, tc.creates))
-				local := l.localPod()
+			runPair(t, objs(LocalPod(admittedByOpenShift)), nil, openShiftHome(tc.rejected...), func(env *testEnv) {
+				env.advance(time.Hour)
+				env.expectWrites("the twin is created", nil, slices.Repeat([]string{"create pods shop-1f2e/web"}, tc.creates))
+				local := env.localPod()
 				local.Spec.EphemeralContainers = []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{
 					Name: "debug", Image: "debug", SecurityContext: local.Spec.Containers[0].SecurityContext,
 				}}}
-				l.update(l.home, "pods", local)
-				l.settle()
+				env.update(env.home, "pods", local)
+				env.settle()
 
-				spec := l.twin().Spec
+				spec := env.twin().Spec
 				if len(spec.EphemeralContainers) != 1 {
-					l.Fatalf("the twin has %d ephemeral containers, want 1", len(spec.EphemeralContainers))
+					env.Fatalf("the twin has %d ephemeral containers, want 1", len(spec.EphemeralContainers))
 				}
 				container := &corev1.SecurityContext{RunAsUser: tc.id, RunAsNonRoot: new(true)}
 				want := []any{&corev1.PodSecurityContext{FSGroup: tc.id, SELinuxOptions: tc.seLinux}, container, container}
 				got := []any{spec.SecurityContext, spec.Containers[0].SecurityContext, spec.EphemeralContainers[0].SecurityContext}
 				if diff := cmp.Diff(want, got); diff != "" {
-					l.Errorf("security contexts (-want +got):\n%s", diff)
+					env.Errorf("security contexts (-want +got):\n%s", diff)
 				}
-				if len(l.events.Events) > 0 {
-					l.Errorf("unexpected Event %q", <-l.events.Events)
+				if len(env.events.Events) > 0 {
+					env.Errorf("unexpected Event %q", <-env.events.Events)
 				}
 			})
 		})
@@ -93,11 +96,11 @@ func TestOpenShift_SecurityContextOfTwin(t *testing.T) {
 }
 
 func TestOpenShift_ExplicitUserIsNotReplaced(t *testing.T) {
-	local := localPod(admittedByOpenShift)
+	local := LocalPod(admittedByOpenShift)
 	local.Spec.Containers[0].SecurityContext.RunAsUser = new(int64(70))
-	runPair(t, objs(local), nil, openShiftHome("runAsUser"), func(l *testEnv) {
-		if c := l.localPod().Status.Conditions; len(c) != 1 || c[0].Reason != reasonRefused || !strings.Contains(c[0].Message, "security context constraint") {
-			l.Errorf("conditions: %v, want the provider's rejection", c)
+	runPair(t, objs(local), nil, openShiftHome("runAsUser"), func(env *testEnv) {
+		if c := env.localPod().Status.Conditions; len(c) != 1 || c[0].Reason != core.ReasonRefused || !strings.Contains(c[0].Message, "security context constraint") {
+			env.Errorf("conditions: %v, want the provider's rejection", c)
 		}
 	})
 }
@@ -107,7 +110,7 @@ func TestOpenShift_RunningTwinIsNotWritten(t *testing.T) {
 		"created by an earlier version": func(twin *corev1.Pod) {
 			twin.Annotations["openshift.io/scc"] = "restricted-v2"
 			twin.ManagedFields = []metav1.ManagedFieldsEntry{{
-				Manager: fieldManager, FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:openshift.io/scc":{}}}}`),
+				Manager: core.FieldManager, FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:openshift.io/scc":{}}}}`),
 			}}
 		},
 		"with the provider's values": func(twin *corev1.Pod) {
@@ -116,10 +119,10 @@ func TestOpenShift_RunningTwinIsNotWritten(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			twin := twinOf(localPod(admittedByOpenShift), running, change)
-			runPair(t, objs(localPod(admittedByOpenShift, running)), objs(twin), openShiftHome(), func(l *testEnv) {
-				l.advance(time.Hour)
-				l.expectWrites("after a restart", nil, nil)
+			twin := TwinOf(LocalPod(admittedByOpenShift), Running, change)
+			runPair(t, objs(LocalPod(admittedByOpenShift, Running)), objs(twin), openShiftHome(), func(env *testEnv) {
+				env.advance(time.Hour)
+				env.expectWrites("after a restart", nil, nil)
 			})
 		})
 	}

@@ -1,179 +1,114 @@
 package reflector
 
 import (
-	"cmp"
 	"context"
-	"maps"
+	"errors"
+	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	"github.com/spillway-dev/spillway/reflector/translate"
+	"github.com/spillway-dev/spillway/reflector/internal/core"
+	"github.com/spillway-dev/spillway/reflector/internal/inventory"
+	"github.com/spillway-dev/spillway/reflector/internal/pods"
 )
 
-// statusDebounce is how long an intermediate status of a twin is delayed, so that the next one can be merged into the
-// same write. Ready and terminal statuses are written at once.
-const statusDebounce = 75 * time.Millisecond
-
-// PairConfig configures the pair of a virtual node and its peer.
-type PairConfig struct {
-	// Node is the name of the virtual node.
-	Node string
-	// Peer is the name of the peer, and the value of v1alpha1.LabelPeer on the virtual node. Volumes belong to a peer,
-	// not to one of its virtual nodes.
-	Peer string
-	// Remote is a client for the peer's API server, with permissions in the tenant namespaces only. It must have no
-	// rate limit.
-	Remote kubernetes.Interface
-	// WantedChanged is called when Wanted may have changed. It must not block. May be nil.
-	WantedChanged func()
-}
-
-// Pair keeps the twins behind one virtual node equal with the local pods bound to it. Safe for concurrent use.
+// Pair reconciles the pods on one virtual node, and the objects that they use, with their twins in the peer. It is safe
+// for concurrent use.
 type Pair struct {
-	home *Home
-	cfg  PairConfig
-	pods *informer.Cache[*corev1.Pod]
-
-	metrics      *pairMetrics
-	changes      *changeTracker
-	traces       *startupTraces
-	displaced    displacedPods
-	rejected     rejectedTemplates
-	expectations *expectations
-	quota        quotaWaiters
-
-	state atomic.Pointer[State] // what is known of the peer
-
-	budget         *byteBudget // of what the watches of the peer hold
-	suspended      atomic.Bool // it was exceeded, and the watches are stopped
-	inactive       atomic.Bool // the peer runs no pod of home, and may run none
-	inventory      atomic.Pointer[residency.Inventory]
-	inventoryStale chan struct{} // has a value when the inventory may be out of date
-
-	mu           sync.RWMutex
-	ctx          context.Context             // guarded by mu; that of Run, nil before it
-	startedAt    time.Time                   // guarded by mu; of Run
-	namespaces   map[string]*remoteNamespace // guarded by mu; by local namespace
-	deletedTwins map[types.UID]string        // guarded by mu; local UIDs whose twin was seen deleted, until the local pod is gone
-	syncErrors   map[key]syncError           // guarded by mu; objects that do not follow, and why
-	wg           sync.WaitGroup              // the caches of spaces
+	home      *Home
+	core      *core.Pair
+	pods      *pods.Controller
+	inventory *inventory.Controller
 }
 
 func newPair(h *Home, cfg PairConfig) *Pair {
-	p := &Pair{home: h, cfg: cfg, metrics: newPairMetrics(cfg.Peer), changes: newChangeTracker(), namespaces: map[string]*remoteNamespace{}, deletedTwins: map[types.UID]string{}, syncErrors: map[key]syncError{}, expectations: newExpectations()}
-	p.state.Store(&State{})
-	p.budget, p.inventoryStale = newPeerBudget(), make(chan struct{}, 1)
-	p.markInventoryStale()
-	p.traces = newStartupTraces(p)
-	p.pods = informer.New(informer.Options[*corev1.Pod]{
-		Name: "pods on " + cfg.Node,
-		ListWatch: informer.ListWatch(h.cfg.Client, h.cfg.Client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
-			o.FieldSelector, o.LabelSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String(), "!"+v1alpha1.LabelGuard
-		}),
-		Indexers: cache.Indexers{
-			cache.NamespaceIndex:  cache.MetaNamespaceIndexFunc,
-			indexStubs:            stubIndex,
-			string(kindConfigMap): skipIdle(referenceIndex(func(configMaps, _ []string) []string { return configMaps })),
-			string(kindSecret):    skipIdle(referenceIndex(func(_, secrets []string) []string { return secrets })),
-			string(kindToken):     skipIdle(tokenIndex),
-			string(kindPVC):       skipIdle(pvcIndex),
+	p := &Pair{home: h, core: core.NewPair(h.core, cfg)}
+	p.pods = pods.New(pods.Config{Pair: p.core, Objects: h.objects, Volumes: h.volumes})
+	p.inventory = inventory.New(p.core)
+	p.core.Hooks = core.PairHooks{
+		TrimPod: p.pods.TrimPod,
+		OnPodChange: func(before, after *corev1.Pod) {
+			h.events.OnPodChange(p.core, before, after)
+			p.pods.OnPodChange(before, after)
 		},
-		Trim: p.trimPod, Changed: p.onPodChange, PageSize: informer.UserPageSize,
-	})
+		OnTwinChange: p.pods.OnTwinChange,
+		StartWatches: h.events.StartWatches,
+	}
 	return p
 }
 
-// referenceIndex indexes pods by namespace/name of the ConfigMaps or Secrets that they reference.
-func referenceIndex(pick func(configMaps, secrets []string) []string) cache.IndexFunc {
-	return func(obj any) ([]string, error) {
-		pod := obj.(*corev1.Pod)
-		names := pick(translate.References(&pod.Spec))
-		keys := make([]string, len(names))
-		for i, name := range names {
-			keys[i] = pod.Namespace + "/" + name
-		}
-		return keys, nil
-	}
-}
-
-// pvcIndex indexes pods by namespace/name of the PVCs that they mount.
-func pvcIndex(obj any) ([]string, error) {
-	pod := obj.(*corev1.Pod)
-	keys := translate.Claims(&pod.Spec)
-	for i := range keys {
-		keys[i] = pod.Namespace + "/" + keys[i]
-	}
-	return keys, nil
-}
-
-// Run watches the local pods, and the peer's tenant namespaces as Set names them, until ctx ends. It returns
-// when all its goroutines have. Call it once.
+// Run watches the local pods, and the tenant namespaces that Set names, until ctx is canceled. It returns when all its
+// goroutines have stopped, and must be called only once.
 func (p *Pair) Run(ctx context.Context) {
-	p.mu.Lock()
-	p.ctx, p.startedAt = ctx, time.Now()
-	for _, s := range p.namespaces {
-		p.startLocked(s)
-	}
-	p.mu.Unlock()
-
-	p.wg.Go(func() { p.runInventory(ctx) })
-	p.wg.Go(func() {
-		if waitForAll(ctx, append(p.home.syncedChannels(), p.pods.Synced())...) {
-			p.notifyWantedChanged()
-		}
-	})
-	p.pods.Run(ctx)
-
-	p.mu.Lock()
-	p.ctx = nil
-	for _, s := range p.namespaces {
-		s.stop()
-	}
-	p.mu.Unlock()
-	p.wg.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { p.inventory.Run(ctx) })
+	p.core.Run(ctx)
+	wg.Wait()
 }
 
-// startLocked starts the caches of a tenant namespace. p.ctx must be set.
-func (p *Pair) startLocked(s *remoteNamespace) {
-	ctx, cancel := context.WithCancel(p.ctx)
-	s.stop = cancel
-	p.wg.Go(func() { s.twins.Run(ctx) })
-	synced := []<-chan struct{}{s.twins.Synced()}
-	for _, copies := range s.copies {
-		p.wg.Go(func() { copies.Run(ctx) })
-		synced = append(synced, copies.Synced())
+// Set updates the state of the peer and enqueues what depends on the changes. It must not be called concurrently.
+func (p *Pair) Set(state State) {
+	if p.core.Set(state) {
+		p.home.objects.OnTenantNamespacesChange(p.core)
 	}
-	p.wg.Go(func() { s.watchWarnings(ctx) }) // nothing waits for it
-	p.wg.Go(func() { s.watchNormalEvents(ctx) })
-	p.wg.Go(func() { s.watchPVCEvents(ctx) })
-	for _, pod := range p.pods.Index(cache.NamespaceIndex, s.local) {
-		s.normal.onPodChange(nil, pod)
+}
+
+// reconcile passes a key to its controller, once the caches that all decisions depend on have synced.
+func (p *Pair) reconcile(ctx context.Context, k core.Key) (time.Duration, error) {
+	if !p.home.core.HasSynced() || !p.core.Pods.HasSynced() {
+		return time.Second / 10, nil
 	}
-	p.wg.Go(func() {
-		if !waitForAll(ctx, synced...) {
-			return
+	ctx, cancel := context.WithTimeout(ctx, core.ReconcileTimeout)
+	defer cancel()
+	p.core.Changes.BeginReconcile(k)
+	if k.Kind == core.KindPod {
+		return p.pods.Reconcile(ctx, k)
+	}
+	switch ns := p.core.Namespace(k.Namespace); {
+	case p.core.IsLoadingPods(k.Namespace):
+		return core.ReloadInterval, nil
+	case ns == nil || !ns.HasSynced() || p.core.IsLost():
+		return 0, nil // all keys of the namespace are requeued when that changes
+	case k.Kind == core.KindToken:
+		return p.home.objects.ReconcileToken(ctx, ns, k)
+	default:
+		return p.home.core.Copiers[k.Kind].Reconcile(ctx, ns, k)
+	}
+}
+
+// Err returns an error while the watches of the peer are suspended because it has exceeded its memory budget.
+func (p *Pair) Err() error { return p.core.Err() }
+
+// Inventory returns the last count of the objects in the peer, or nil before the first. The pointer changes only when
+// the content does. The caller must not modify it.
+func (p *Pair) Inventory() *residency.Inventory { return p.inventory.Inventory() }
+
+// Pods lists the pods on the virtual node, except idle ones. The caller must not modify them. The second result is
+// false until the cache has synced.
+func (p *Pair) Pods() ([]*corev1.Pod, bool) {
+	var active []*corev1.Pod
+	for _, pod := range p.core.Pods.List() {
+		if !core.IsIdle(pod) {
+			active = append(active, pod)
 		}
-		s.synced.Store(true)
-		p.enqueueNamespace(s.local)
-		p.notifyWantedChanged() // an empty tenant namespace may no longer be needed
-	})
+	}
+	return active, p.core.Pods.HasSynced()
+}
+
+// Pod returns a pod on the virtual node, idle or not. The caller must not modify it.
+func (p *Pair) Pod(namespace, name string) (*corev1.Pod, bool) {
+	return p.core.Pods.Get(namespace, name)
 }
 
 // RemoteNamespace returns the tenant namespace of a local namespace, or false if it has none.
 func (p *Pair) RemoteNamespace(local string) (remote string, ok bool) {
-	if s := p.namespace(local); s != nil {
-		return s.remote, true
+	if ns := p.core.Namespace(local); ns != nil {
+		return ns.Remote, true
 	}
 	return "", false
 }
@@ -181,125 +116,51 @@ func (p *Pair) RemoteNamespace(local string) (remote string, ok bool) {
 // Absent reports whether a pod has no twin. A pod of the same name at the peer then belongs to an earlier pod or is
 // foreign. It returns false until the twins have synced.
 func (p *Pair) Absent(pod *corev1.Pod) bool {
-	s := p.namespace(pod.Namespace)
-	if s == nil || !s.twins.HasSynced() {
-		return Idle(pod) // an idle pod never has a twin
+	ns := p.core.Namespace(pod.Namespace)
+	if ns == nil || !ns.Twins.HasSynced() {
+		return core.IsIdle(pod) // an idle pod never has a twin
 	}
-	twin, ok := s.twins.Get(s.remote, pod.Name)
-	return !ok || originUID(twin) != pod.UID
+	twin, ok := ns.Twins.Get(ns.Remote, pod.Name)
+	return !ok || core.OriginUID(twin) != pod.UID
 }
 
 // Twins returns the number of twins in the tenant namespaces that have synced.
 func (p *Pair) Twins() int {
 	n := 0
-	for _, s := range p.syncedNamespaces() {
-		n += s.twins.Len()
+	for _, ns := range p.core.SyncedNamespaces() {
+		n += ns.Twins.Len()
 	}
 	return n
 }
 
-func (p *Pair) notifyWantedChanged() {
-	if p.cfg.WantedChanged != nil {
-		p.cfg.WantedChanged()
+// Drain deletes the pods on the virtual node, so that their controllers create replacements elsewhere. With force, it
+// removes the pod objects at once, which is for an unreachable peer. It returns how many pods are left; call it again
+// until none is.
+func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
+	var errs []error
+	pods, synced := p.Pods()
+	if !synced {
+		return 0, fmt.Errorf("drain node %s: the pod cache has not synced yet", p.core.Config.Node)
 	}
-}
-
-func (p *Pair) namespace(namespace string) *remoteNamespace {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	return p.namespaces[namespace]
-}
-
-func (p *Pair) syncedNamespaces() []*remoteNamespace {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	var out []*remoteNamespace
-	for _, s := range p.namespaces {
-		if s.synced.Load() {
-			out = append(out, s)
+	for _, pod := range pods {
+		if pod.DeletionTimestamp != nil && !force {
+			continue
+		}
+		opts := metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
+		if force {
+			opts.GracePeriodSeconds = new(int64)
+		}
+		err := p.core.Home.Config.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, opts)
+		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+			errs = append(errs, fmt.Errorf("delete pod %s/%s: %w", pod.Namespace, pod.Name, err))
 		}
 	}
-	return out
+	return len(pods), errors.Join(errs...)
 }
 
-// referencingPods returns the pods on the virtual node that reference an object. It returns nil for kinds that pods do
-// not reference, such as Services.
-func (p *Pair) referencingPods(k kind, namespace, name string) []*corev1.Pod {
-	switch k {
-	case kindToken:
-		if pod := p.tokenOwner(namespace, name); pod != nil {
-			return []*corev1.Pod{pod}
-		}
-		return nil
-	case kindConfigMap, kindSecret, kindPVC:
-	default:
-		return nil
-	}
-	return p.pods.Index(string(k), namespace+"/"+name)
-}
+// Idle reports whether a pod on a virtual node runs nowhere: it is a DaemonSet pod, or a guard pod that keeps other pods
+// off the node. Nothing should wait for such a pod, because its controller recreates it as long as the node exists.
+func Idle(pod *corev1.Pod) bool { return core.IsIdle(pod) }
 
-func (p *Pair) podKey(namespace, name string) key {
-	return key{p.cfg.Node, kindPod, namespace, name}
-}
-
-// enqueueNamespace enqueues every pod of a local namespace, and everything in its tenant namespace.
-func (p *Pair) enqueueNamespace(namespace string) {
-	for _, pod := range p.pods.Index(cache.NamespaceIndex, namespace) {
-		p.home.queue.Add(p.podKey(pod.Namespace, pod.Name))
-		p.enqueueReferences(pod)
-	}
-	if s := p.namespace(namespace); s != nil {
-		s.enqueueAll()
-	}
-}
-
-func (p *Pair) onPodChange(before, now *corev1.Pod) {
-	pod := cmp.Or(now, before)
-	if before != nil && (now == nil || before.UID != now.UID) {
-		p.forget(before)
-		p.enqueueReferences(before)
-	}
-	if now == nil {
-		p.home.budget.release(localPodKey(before))
-	}
-	if before == nil {
-		p.enqueueReferences(now)
-		p.traces.begin(now)
-	} else if now != nil && (isStub(before) || !maps.Equal(before.Labels, now.Labels) || len(before.Spec.EphemeralContainers) != len(now.Spec.EphemeralContainers)) {
-		p.enqueueReferences(now) // a different policy may select the pod now
-	}
-	if s := p.namespace(pod.Namespace); s != nil {
-		s.normal.onPodChange(before, now)
-	}
-	k := p.podKey(pod.Namespace, pod.Name)
-	p.changes.recordChange(k, sideHome)
-	p.home.queue.Add(k)
-	if now == nil || isReportedRunning(before) && !isReportedRunning(now) {
-		p.notifyWantedChanged()
-	}
-}
-
-// enqueueReferencingPods enqueues the pods that reference an object and, if references is set, everything else that
-// they reference.
-func (p *Pair) enqueueReferencingPods(k key, references bool) {
-	p.markInventoryStale()
-	for _, pod := range p.referencingPods(k.kind, k.namespace, k.name) {
-		p.home.queue.Add(p.podKey(pod.Namespace, pod.Name))
-		if references {
-			p.enqueueReferences(pod)
-		}
-	}
-}
-
-func (p *Pair) enqueueReferences(pod *corev1.Pod) {
-	if Idle(pod) {
-		return
-	}
-	forEachReference(pod, func(k kind, name string) { p.home.queue.Add(key{p.cfg.Node, k, pod.Namespace, name}) })
-	for _, name := range translate.EphemeralClaims(pod) {
-		p.home.queue.Add(key{p.cfg.Node, kindPVC, pod.Namespace, name}) // other pods may mount it while this one exists
-	}
-	if translate.AsksForHome(&pod.Spec) {
-		p.home.queue.Add(key{p.cfg.Node, kindToken, pod.Namespace, translate.TokenSecretName(pod.UID)})
-	}
-}
+// DeletePeerMetrics deletes all metric series of a peer that was removed.
+func PeerGone(peer string) { core.DeleteMetrics(peer) }

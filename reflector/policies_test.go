@@ -18,6 +18,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/address"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -44,14 +45,14 @@ func homePod(namespace, name, ip string, set map[string]string) *corev1.Pod {
 }
 
 // honorFieldSelectors makes home's fake server apply field selectors to pods.
-func honorFieldSelectors(l *testEnv) {
+func honorFieldSelectors(env *testEnv) {
 	pods := corev1.SchemeGroupVersion.WithResource("pods")
 	matches := func(o runtime.Object, selector fields.Selector) bool {
 		pod := o.(*corev1.Pod)
 		return selector.Matches(fields.Set{"spec.nodeName": pod.Spec.NodeName, "status.phase": string(pod.Status.Phase)})
 	}
-	l.home.PrependReactor("list", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
-		all, err := l.home.Tracker().List(pods, corev1.SchemeGroupVersion.WithKind("Pod"), a.GetNamespace())
+	env.home.PrependReactor("list", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+		all, err := env.home.Tracker().List(pods, corev1.SchemeGroupVersion.WithKind("Pod"), a.GetNamespace())
 		if err != nil {
 			return true, nil, err
 		}
@@ -63,8 +64,8 @@ func honorFieldSelectors(l *testEnv) {
 		}
 		return true, list, nil
 	})
-	l.home.PrependWatchReactor("pods", func(a clienttesting.Action) (bool, watch.Interface, error) {
-		all, err := l.home.Tracker().Watch(pods, a.GetNamespace())
+	env.home.PrependWatchReactor("pods", func(a clienttesting.Action) (bool, watch.Interface, error) {
+		all, err := env.home.Tracker().Watch(pods, a.GetNamespace())
 		if err != nil {
 			return true, nil, err
 		}
@@ -76,11 +77,11 @@ func honorFieldSelectors(l *testEnv) {
 
 // allowedPeers returns the ingress peers of the copied policy, each as "NAMESPACES/LABELS" or a CIDR, separated by
 // spaces.
-func (l *testEnv) allowedPeers() string {
-	l.Helper()
-	p, err := l.peer.NetworkingV1().NetworkPolicies("shop-1f2e").Get(l.Context(), "web", metav1.GetOptions{})
+func (env *testEnv) allowedPeers() string {
+	env.Helper()
+	p, err := env.peer.NetworkingV1().NetworkPolicies("shop-1f2e").Get(env.Context(), "web", metav1.GetOptions{})
 	if err != nil {
-		l.Fatal(err)
+		env.Fatal(err)
 	}
 	var out []string
 	for _, rule := range p.Spec.Ingress {
@@ -99,18 +100,18 @@ func (l *testEnv) allowedPeers() string {
 }
 
 // setPolicy changes a policy at home as its user does.
-func (l *testEnv) setPolicy(p *networkingv1.NetworkPolicy) {
-	l.Helper()
+func (env *testEnv) setPolicy(p *networkingv1.NetworkPolicy) {
+	env.Helper()
 	p.ResourceVersion += "1"
-	if err := l.home.Tracker().Update(networkingv1.SchemeGroupVersion.WithResource("networkpolicies"), p, p.Namespace); err != nil {
-		l.Fatal(err)
+	if err := env.home.Tracker().Update(networkingv1.SchemeGroupVersion.WithResource("networkpolicies"), p, p.Namespace); err != nil {
+		env.Fatal(err)
 	}
 }
 
 // podWatches counts the watches of all pods at home.
-func (l *testEnv) podWatches() int {
+func (env *testEnv) podWatches() int {
 	n := 0
-	for _, a := range l.home.Actions() {
+	for _, a := range env.home.Actions() {
 		w, ok := a.(clienttesting.WatchAction)
 		if ok && a.GetResource().Resource == "pods" && !strings.Contains(w.GetWatchRestrictions().Fields.String(), "spec.nodeName") {
 			n++
@@ -124,24 +125,24 @@ func (l *testEnv) podWatches() int {
 func TestPair_NetworkPolicies(t *testing.T) {
 	elsewhere := webPolicy(networkingv1.NetworkPolicyPeer{PodSelector: label("app", "db")})
 	elsewhere.Namespace = "private"
-	runPair(t, objs(webPolicy(), elsewhere, homePod("shop", "db", "10.1.2.3", nil)), nil, honorFieldSelectors, func(l *testEnv) {
-		l.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
-		if n := l.podWatches(); n != 0 {
+	runPair(t, objs(webPolicy(), elsewhere, homePod("shop", "db", "10.1.2.3", nil)), nil, honorFieldSelectors, func(env *testEnv) {
+		env.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
+		if n := env.podWatches(); n != 0 {
 			t.Errorf("all pods are watched, %d times", n)
 		}
-		l.setPolicy(webPolicy(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}))
-		l.settle()
-		l.expectWrites("it changes", nil, []string{"update networkpolicies shop-1f2e/web"})
-		l.advance(time.Hour)
-		l.expectWrites("an hour later", nil, nil)
-		if n := l.podWatches(); n != 0 {
+		env.setPolicy(webPolicy(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}))
+		env.settle()
+		env.expectWrites("it changes", nil, []string{"update networkpolicies shop-1f2e/web"})
+		env.advance(time.Hour)
+		env.expectWrites("an hour later", nil, nil)
+		if n := env.podWatches(); n != 0 {
 			t.Errorf("all pods are watched, %d times", n)
 		}
-		if err := l.home.Tracker().Delete(networkingv1.SchemeGroupVersion.WithResource("networkpolicies"), "shop", "web"); err != nil {
+		if err := env.home.Tracker().Delete(networkingv1.SchemeGroupVersion.WithResource("networkpolicies"), "shop", "web"); err != nil {
 			t.Fatal(err)
 		}
-		l.settle()
-		l.expectWrites("it is deleted", nil, []string{"delete networkpolicies shop-1f2e/web"})
+		env.settle()
+		env.expectWrites("it is deleted", nil, []string{"delete networkpolicies shop-1f2e/web"})
 	})
 }
 
@@ -156,44 +157,44 @@ func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 	elsewhere, here := homePod("private", "db", "10.1.9.9", db), homePod("shop", "db", "10.1.2.3", db)
 	local := homePod("shop", "far", "10.1.7.7", db) // runs at the peer
 	local.Spec.NodeName = "far"
-	prepare := func(l *testEnv) {
-		honorFieldSelectors(l)
-		l.setState(func(s *State) { s.OwnAddresses = table })
+	prepare := func(env *testEnv) {
+		honorFieldSelectors(env)
+		env.setState(func(s *State) { s.OwnAddresses = table })
 	}
 	policy := webPolicy(networkingv1.NetworkPolicyPeer{PodSelector: label("app", "db")})
-	runPair(t, objs(policy, here, elsewhere, homePod("shop", "cache", "10.1.2.4", nil)), nil, prepare, func(l *testEnv) {
-		l.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
-		if diff := cmp.Diff("app=db 100.71.2.3/32", l.allowedPeers()); diff != "" {
+	runPair(t, objs(policy, here, elsewhere, homePod("shop", "cache", "10.1.2.4", nil)), nil, prepare, func(env *testEnv) {
+		env.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
+		if diff := cmp.Diff("app=db 100.71.2.3/32", env.allowedPeers()); diff != "" {
 			t.Errorf("at the start (-want +got):\n%s", diff)
 		}
 		for i := range 20 {
-			if err := l.home.Tracker().Add(homePod("shop", fmt.Sprintf("db-%d", i), fmt.Sprintf("10.1.3.%d", i), db)); err != nil {
+			if err := env.home.Tracker().Add(homePod("shop", fmt.Sprintf("db-%d", i), fmt.Sprintf("10.1.3.%d", i), db)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := l.home.Tracker().Add(local); err != nil {
+		if err := env.home.Tracker().Add(local); err != nil {
 			t.Fatal(err)
 		}
-		l.advance(90 * time.Millisecond)
-		if w := l.writes(l.peer); len(w) != 0 {
+		env.advance(90 * time.Millisecond)
+		if w := env.writes(env.peer); len(w) != 0 {
 			t.Errorf("written at once: %v", w)
 		}
-		l.settle()
-		l.writes(l.home) // of the pod on the virtual node
-		l.expectWrites("twenty pods were added", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if got := l.allowedPeers(); len(strings.Fields(got)) != 22 || !strings.Contains(got, "100.71.3.19/32") || strings.Contains(got, "7.7") {
+		env.settle()
+		env.writes(env.home) // of the pod on the virtual node
+		env.expectWrites("twenty pods were added", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if got := env.allowedPeers(); len(strings.Fields(got)) != 22 || !strings.Contains(got, "100.71.3.19/32") || strings.Contains(got, "7.7") {
 			t.Errorf("twenty pods were added: %s", got)
 		}
 		busy := here.DeepCopy()
 		busy.Status.Message = "busy"
-		l.update(l.home, "pods", busy)
-		l.advance(time.Hour)
-		l.expectWrites("a status changes", nil, nil)
+		env.update(env.home, "pods", busy)
+		env.advance(time.Hour)
+		env.expectWrites("a status changes", nil, nil)
 		busy.Labels = nil
-		l.update(l.home, "pods", busy)
-		l.settle()
-		l.expectWrites("it is no longer selected", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if got := l.allowedPeers(); strings.Contains(got, "100.71.2.3/32") {
+		env.update(env.home, "pods", busy)
+		env.settle()
+		env.expectWrites("it is no longer selected", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if got := env.allowedPeers(); strings.Contains(got, "100.71.2.3/32") {
 			t.Errorf("it is still selected: %s", got)
 		}
 	})
@@ -203,23 +204,23 @@ func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 func TestPair_NetworkPolicyNamespaceSelector(t *testing.T) {
 	tools := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "tools"}}
 	policy := webPolicy(networkingv1.NetworkPolicyPeer{NamespaceSelector: label("team", "blue")})
-	runPair(t, objs(policy, tools, homePod("tools", "probe", "10.1.2.3", nil)), nil, honorFieldSelectors, func(l *testEnv) {
-		l.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
-		if got := l.allowedPeers(); got != "" {
+	runPair(t, objs(policy, tools, homePod("tools", "probe", "10.1.2.3", nil)), nil, honorFieldSelectors, func(env *testEnv) {
+		env.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
+		if got := env.allowedPeers(); got != "" {
 			t.Errorf("got peers %s, want none", got)
 		}
 		blue := tools.DeepCopy()
 		blue.Labels = map[string]string{"team": "blue"}
-		l.update(l.home, "namespaces", blue)
-		l.settle()
-		l.expectWrites("a namespace is selected", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if diff := cmp.Diff("10.1.2.3/32", l.allowedPeers()); diff != "" {
+		env.update(env.home, "namespaces", blue)
+		env.settle()
+		env.expectWrites("a namespace is selected", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if diff := cmp.Diff("10.1.2.3/32", env.allowedPeers()); diff != "" {
 			t.Errorf("a namespace is selected (-want +got):\n%s", diff)
 		}
-		l.setState(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "tools": "tools-1f2e"} })
-		l.settle()
-		l.expectWrites("it is at the peer too", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if diff := cmp.Diff("tools-1f2e/<none> 10.1.2.3/32", l.allowedPeers()); diff != "" {
+		env.setState(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "tools": "tools-1f2e"} })
+		env.settle()
+		env.expectWrites("it is at the peer too", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if diff := cmp.Diff("tools-1f2e/<none> 10.1.2.3/32", env.allowedPeers()); diff != "" {
 			t.Errorf("it is at the peer too (-want +got):\n%s", diff)
 		}
 	})
@@ -234,58 +235,58 @@ func TestPair_PolicyRestartWritesNothing(t *testing.T) {
 	})
 	copied.UID = "made-1"
 	copied.Spec.Ingress[0].From = append(copied.Spec.Ingress[0].From, networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "10.1.2.3/32"}})
-	runPair(t, objs(policy, pod), objs(copied), honorFieldSelectors, func(l *testEnv) {
-		l.advance(time.Hour)
-		l.expectWrites("an hour after the start", nil, nil)
+	runPair(t, objs(policy, pod), objs(copied), honorFieldSelectors, func(env *testEnv) {
+		env.advance(time.Hour)
+		env.expectWrites("an hour after the start", nil, nil)
 	})
 }
 
 // Twins have a label that says whether a policy of home selects them.
 func TestPair_IsolatedTwins(t *testing.T) {
 	web := map[string]string{"app": "web"}
-	local := localPod(func(pod *corev1.Pod) { pod.Labels = web })
-	runPair(t, objs(local, webPolicy()), nil, nil, func(l *testEnv) {
-		l.writes(l.peer)
-		if got := l.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
+	local := LocalPod(func(pod *corev1.Pod) { pod.Labels = web })
+	runPair(t, objs(local, webPolicy()), nil, nil, func(env *testEnv) {
+		env.writes(env.peer)
+		if got := env.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
 			t.Errorf("a twin that a policy selects has %s=%q", v1alpha1.LabelIsolated, got)
 		}
 		other := webPolicy()
 		other.Spec.PodSelector = *label("app", "db")
-		l.setPolicy(other)
-		l.advance(time.Minute)
-		if w := strings.Join(l.writes(l.peer), ", "); !strings.Contains(w, "patch pods shop-1f2e/web") {
+		env.setPolicy(other)
+		env.advance(time.Minute)
+		if w := strings.Join(env.writes(env.peer), ", "); !strings.Contains(w, "patch pods shop-1f2e/web") {
 			t.Errorf("the policy selects others: %s", w)
 		}
-		if got, ok := l.twin().Labels[v1alpha1.LabelIsolated]; ok {
+		if got, ok := env.twin().Labels[v1alpha1.LabelIsolated]; ok {
 			t.Errorf("the policy selects others, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
-		l.setPolicy(webPolicy())
-		l.advance(time.Minute)
-		if got := l.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
+		env.setPolicy(webPolicy())
+		env.advance(time.Minute)
+		if got := env.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
 			t.Errorf("the policy selects it again, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
-		l.writes(l.peer)
-		l.advance(time.Hour)
-		l.expectWrites("an hour later", nil, nil)
+		env.writes(env.peer)
+		env.advance(time.Hour)
+		env.expectWrites("an hour later", nil, nil)
 	})
 }
 
 // A policy that selects all pods uses the pod CIDRs once they are known, and is not rewritten for each pod.
 func TestPair_NetworkPolicySelectsAllPods(t *testing.T) {
 	policy := webPolicy(networkingv1.NetworkPolicyPeer{NamespaceSelector: &metav1.LabelSelector{}})
-	runPair(t, objs(policy, homePod("shop", "db", "10.1.2.3", nil)), nil, honorFieldSelectors, func(l *testEnv) {
-		l.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
-		l.setState(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
-		l.settle()
-		l.expectWrites("the CIDR is known", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if diff := cmp.Diff("shop-1f2e/<none> 10.1.0.0/16", l.allowedPeers()); diff != "" {
+	runPair(t, objs(policy, homePod("shop", "db", "10.1.2.3", nil)), nil, honorFieldSelectors, func(env *testEnv) {
+		env.expectWrites("start", nil, []string{"create networkpolicies shop-1f2e/web"})
+		env.setState(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
+		env.settle()
+		env.expectWrites("the CIDR is known", nil, []string{"update networkpolicies shop-1f2e/web"})
+		if diff := cmp.Diff("shop-1f2e/<none> 10.1.0.0/16", env.allowedPeers()); diff != "" {
 			t.Errorf("the CIDR is known (-want +got):\n%s", diff)
 		}
-		if err := l.home.Tracker().Add(homePod("shop", "cache", "10.1.2.4", nil)); err != nil {
+		if err := env.home.Tracker().Add(homePod("shop", "cache", "10.1.2.4", nil)); err != nil {
 			t.Fatal(err)
 		}
-		l.setState(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
-		l.advance(time.Hour)
-		l.expectWrites("another pod", nil, nil)
+		env.setState(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
+		env.advance(time.Hour)
+		env.expectWrites("another pod", nil, nil)
 	})
 }

@@ -1,0 +1,129 @@
+package core
+
+import (
+	"net/netip"
+	"time"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/record"
+
+	"github.com/spillway-dev/spillway/internal/address"
+)
+
+// HomeConfig configures the consumer's side.
+type HomeConfig struct {
+	// Client is a client for the consumer's API server.
+	Client kubernetes.Interface
+	// Origin is the consumer's cluster id. It is the value of the origin label on every object that is created in a
+	// peer.
+	Origin string
+	// Rules decides what may leave the cluster.
+	Rules Rules
+	// VolumeNamespace is the namespace of the backing PVCs of volumes that are provisioned at home. If it is empty, no
+	// such volumes are provisioned.
+	VolumeNamespace string
+	// OpenChanged is called when Open may have changed. It must not block. May be nil.
+	OpenChanged func()
+	// Events records Events for the user.
+	Events record.EventRecorder
+	Log    *zap.Logger
+}
+
+// PairConfig configures the pair of a virtual node and its peer.
+type PairConfig struct {
+	// Node is the name of the virtual node.
+	Node string
+	// Peer is the name of the peer, and the value of v1alpha1.LabelPeer on the virtual node. Volumes belong to a peer,
+	// not to one of its virtual nodes.
+	Peer string
+	// Remote is a client for the peer's API server, with permissions in the tenant namespaces only. It must have no
+	// rate limit.
+	Remote kubernetes.Interface
+	// WantedChanged is called when Wanted may have changed. It must not block. May be nil.
+	WantedChanged func()
+}
+
+// Rules decides what may leave the cluster, and how. Its methods are called often and concurrently, and must not block.
+type Rules interface {
+	// Synced reports whether the rules are known. Nothing is reconciled before that.
+	Synced() bool
+	// Namespace returns the rules of a namespace.
+	Namespace(*corev1.Namespace) NamespaceRules
+	// Pod returns the rules of a pod on a virtual node.
+	Pod(namespace *corev1.Namespace, pod *corev1.Pod, node string) PodRules
+	// StorageClass returns the peer's StorageClass for the volumes that a namespace gets on a virtual node, or "" if no
+	// policy sets one.
+	StorageClass(namespace, node string) string
+}
+
+// NamespaceRules describes which objects of a namespace may leave the cluster.
+type NamespaceRules struct {
+	// Refusal is why no pod may be offloaded; empty if pods may.
+	Refusal string
+	// Serves is true if pods in peers may use the namespace's Services, although its own pods stay at home.
+	Serves bool
+	// All has the lower-case kinds of which every object is copied: configmap, secret. None has those of which no
+	// object is copied: service, endpointslice, ingress, networkpolicy, and token for ServiceAccount tokens. The maps
+	// must not be modified.
+	All, None map[string]bool
+}
+
+// PodRules describes whether and how a pod may run on a virtual node. Its maps, slices and pointers must not be
+// modified.
+type PodRules struct {
+	// Refusal is why the pod may not run there; empty if it may.
+	Refusal string
+	// NodeSelector, Tolerations, RuntimeClassName and Env are added to the twin, and take precedence over the pod's
+	// own.
+	NodeSelector     map[string]string
+	Tolerations      []corev1.Toleration
+	RuntimeClassName *string
+	Env              map[string]string
+	// RecreateAfter is how long the peer must be unreachable before the pod is removed, so that its controller creates
+	// a replacement elsewhere. Zero means never.
+	RecreateAfter time.Duration
+}
+
+// State is a snapshot of what a pair needs to know about its peer. Its maps and slices must not be modified. The zero
+// value is a reachable peer without tenant namespaces and without address translation.
+type State struct {
+	// Namespaces maps local namespaces to tenant namespaces.
+	Namespaces map[string]string
+	// NodeIPs are the addresses of the virtual node, preferred first. Its pods report them as hostIP and hostIPs.
+	NodeIPs []netip.Addr
+	// Addresses maps the peer's addresses to their aliases at home, and OwnAddresses maps home's addresses to their
+	// aliases at the peer. Unmapped addresses are not shown. A nil table means no translation.
+	Addresses, OwnAddresses *address.Table
+	// OwnPods are the CIDRs of home that contain only pod IPs, sorted. They stand for all pods in NetworkPolicies.
+	OwnPods []netip.Prefix
+	// HomeAPI is the address at which twins reach home's API server, or the zero value if they cannot.
+	HomeAPI netip.AddrPort
+	// Nameservers are the servers in the peer that resolve home's names for twins. Without them, twins use the peer's
+	// own DNS. ClusterDomain is the domain of the peer's Services. Changes of these fields and of HomeAPI do not affect
+	// existing twins, because the pod fields are immutable.
+	Nameservers   []netip.Addr
+	ClusterDomain string
+	// IngressClass is the class with which the peer serves home's Ingresses. If it is empty, no Ingress is copied.
+	IngressClass string
+	// NoIngressToNames is true if the peer serves no Ingress with a backend of type ExternalName.
+	NoIngressToNames bool
+	Terms            Terms
+	// Lost is true if the peer has been unreachable for longer than the virtual node's hysteresis. Since is when it
+	// last responded.
+	Lost  bool
+	Since time.Time
+}
+
+// Terms are a peer's requirements for new twins. Existing twins are not changed.
+type Terms struct {
+	PriorityClass string               // priorityClassName of twins; may be empty
+	Nodes         map[string]string    // labels of the nodes that twins may run on; empty for all
+	Grace         int64                // maximum termination grace period in seconds; 0 for no limit
+	Taints        []string             // taints that twins may tolerate, as KEY or KEY=VALUE
+	Budgets       bool                 // home's PodDisruptionBudgets delay the peer's drains
+	Readiness     bool                 // home's readiness gates apply at the peer too
+	Namespaces    map[string]types.UID // UIDs of the tenant namespaces, by their names at the peer
+}

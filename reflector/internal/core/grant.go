@@ -1,0 +1,135 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/internal/residency"
+)
+
+// This file collects the input of residency.Decide. Only that function decides whether an object may go to a peer.
+
+// peerRules is implemented by Rules that distinguish between peers.
+type peerRules interface {
+	// Grant returns what a namespace allows towards the peer of a virtual node.
+	Grant(namespace *corev1.Namespace, node string) residency.Grant
+}
+
+// Grant returns what a namespace allows towards the peer of a virtual node. An unknown namespace allows nothing.
+func (h *Home) Grant(namespace, node string) residency.Grant {
+	ns, ok := h.Namespaces.Get("", namespace)
+	if !ok {
+		return residency.Grant{}
+	}
+	if rules, ok := h.Config.Rules.(peerRules); ok {
+		return rules.Grant(ns, node)
+	}
+	rules := h.Config.Rules.Namespace(ns)
+	return residency.Grant{Pods: rules.Refusal == "", Services: rules.Serves, All: rules.All, None: rules.None}
+}
+
+// Grant returns what a namespace allows towards the peer.
+func (p *Pair) Grant(namespace string) residency.Grant {
+	return p.Home.Grant(namespace, p.Config.Node).WithActive(!p.inactive.Load())
+}
+
+// PodRefusal returns why a pod may not get a twin, or "" if it may.
+func (p *Pair) PodRefusal(local *corev1.Pod, rules PodRules) string {
+	if _, ok := local.Annotations[corev1.MirrorPodAnnotationKey]; ok {
+		return "static pods belong to the kubelet that created them"
+	}
+	g, disabled := p.Grant(local.Namespace), p.Home.DisabledReference(local)
+	if residency.Decide(g, residency.Object{Kind: residency.Pod, Wanted: rules.Refusal == "", Disabled: disabled != ""}) == residency.Sync {
+		return ""
+	}
+	return cmp.Or(rules.Refusal, g.Rule.Message, disabled, "namespace "+local.Namespace+" is not open towards peer "+p.Config.Peer+": `spillway explain` says why")
+}
+
+// DisabledReference returns a message that names a ConfigMap or Secret of the pod that is labeled to stay at home, or
+// "".
+func (h *Home) DisabledReference(pod *corev1.Pod) (message string) {
+	ForEachReference(pod, func(k Kind, name string) {
+		if h.Copiers[k].IsDisabled(pod.Namespace, name) {
+			message = residency.DisabledMessage(residency.Kind(k), name)
+		}
+	})
+	return message
+}
+
+// isWanted reports whether a pod's policy and the objects it references let it run in the peer. The namespace's rule is
+// left to residency.Decide.
+func (p *Pair) isWanted(pod *corev1.Pod) bool {
+	if _, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]; mirror {
+		return false
+	}
+	return p.PodRules(pod).Refusal == "" && p.Home.DisabledReference(pod) == ""
+}
+
+// Decide returns what to do about an object at the peer. It fills in o.Wanted and o.InUse.
+func (p *Pair) Decide(namespace, name string, o residency.Object) residency.Action {
+	g, k := p.Grant(namespace), Kind(o.Kind)
+	if k != KindSecret && k != KindConfigMap && k != KindToken {
+		if residency.Decide(g, o) == residency.Sync {
+			return residency.Sync
+		}
+		o.InUse = (o.Present || p.needsNewObjects(namespace, k)) && p.HasRunningPods(namespace)
+		return residency.Decide(g, o)
+	}
+	users := p.ReferencingPods(k, namespace, name)
+	o.Wanted = slices.ContainsFunc(users, p.isWanted)
+	if k == KindSecret && p.isIngressSecret(namespace, name) {
+		o.Wanted, o.InUse = true, o.Present && p.HasRunningPods(namespace)
+	}
+	if residency.Decide(g, o) == residency.Sync {
+		return residency.Sync
+	}
+	o.InUse = o.InUse || (o.Present || k != KindToken) && slices.ContainsFunc(users, p.IsRunning)
+	return residency.Decide(g, o)
+}
+
+// needsNewObjects reports whether running pods depend on objects of a kind that the peer does not have yet. Services
+// count only if the peer has some: a deleted policy may have withheld them.
+func (p *Pair) needsNewObjects(namespace string, k Kind) bool {
+	if k == KindService || k == KindEndpointSlice {
+		ns := p.Namespace(namespace)
+		return ns != nil && ns.Copies[KindService].Len() > 0
+	}
+	return k != KindIngress
+}
+
+// Grants returns the grants of all namespaces that are not terminating. It also records whether the peer is active,
+// that is, runs pods of home or may do so.
+func (p *Pair) Grants() map[string]residency.Grant {
+	grants, active := map[string]residency.Grant{}, slices.ContainsFunc(p.Pods.List(), func(pod *corev1.Pod) bool { return IsReportedRunning(pod) || p.IsRunning(pod) })
+	for _, ns := range p.Home.Namespaces.List() {
+		if ns.DeletionTimestamp == nil {
+			g := p.Home.Grant(ns.Name, p.Config.Node)
+			grants[ns.Name], active = g, active || g.Pods && g.Rule.Verdict != residency.Excluded
+		}
+	}
+	for namespace, g := range grants {
+		grants[namespace] = g.WithActive(active)
+	}
+	if p.inactive.Swap(!active) == active {
+		for _, ns := range p.SyncedNamespaces() {
+			ns.enqueueAll()
+		}
+	}
+	return grants
+}
+
+// PodRules returns the rules of a pod. A pod is refused while its namespace is not cached.
+func (p *Pair) PodRules(local *corev1.Pod) PodRules {
+	ns, ok := p.Home.Namespaces.Get("", local.Namespace)
+	if !ok {
+		return PodRules{Refusal: "namespace " + local.Namespace + " is not known yet"}
+	}
+	return p.Home.Config.Rules.Pod(ns, local, p.Config.Node)
+}
+
+// isIngressSecret reports whether an Ingress that the peer would serve references a Secret.
+func (p *Pair) isIngressSecret(namespace, secret string) bool {
+	return p.State().IngressClass != "" && p.Home.Copiers[KindIngress].ReferencesSecret(namespace, secret) && !p.Grant(namespace).None[string(residency.Ingress)]
+}

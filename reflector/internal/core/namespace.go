@@ -1,0 +1,162 @@
+package core
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"sync/atomic"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+// RemoteNamespace caches the objects with our origin label in one tenant namespace. Its caches run once, until stop is
+// called.
+type RemoteNamespace struct {
+	Pair          *Pair
+	Local, Remote string // names of the namespace at home and in the peer
+	Twins         *informer.Cache[*corev1.Pod]
+	Copies        map[Kind]CopyCache // immutable
+	synced        atomic.Bool        // all caches have synced
+	closed        atomic.Bool        // the tenant namespace is no longer watched
+	stop          context.CancelFunc // stops the caches
+}
+
+func newRemoteNamespace(p *Pair, local, remote string) *RemoteNamespace {
+	ns := &RemoteNamespace{Pair: p, Local: local, Remote: remote, stop: func() {}}
+	client := p.Config.Remote
+	ns.Twins = NewRemoteCache(ns, KindPod, informer.Options[*corev1.Pod]{
+		Name: "twins in " + remote, ListWatch: informer.ListWatch(client, client.CoreV1().Pods(remote), ns.OriginSelector(nil)),
+		Trim:    translate.TrimTwin,
+		Changed: func(before, after *corev1.Pod) { p.Hooks.OnTwinChange(ns, before, after) },
+	})
+	ns.Copies = make(map[Kind]CopyCache, len(p.Home.Copiers))
+	for k, c := range p.Home.Copiers {
+		ns.Copies[k] = c.NewCopyCache(ns)
+	}
+	return ns
+}
+
+// OriginSelector narrows a watch to objects with our origin label and the extra labels.
+func (ns *RemoteNamespace) OriginSelector(extra labels.Set) func(*metav1.ListOptions) {
+	selector := labels.Merge(labels.Set{v1alpha1.LabelOrigin: ns.Pair.Home.Config.Origin}, extra).String()
+	return func(o *metav1.ListOptions) { o.LabelSelector = selector }
+}
+
+// Env returns the input for translating objects into this tenant namespace.
+func (ns *RemoteNamespace) Env() translate.Env {
+	state := ns.Pair.State()
+	env := translate.Env{
+		Origin: ns.Pair.Home.Config.Origin, NodeName: ns.Pair.Config.Node, NodeIPs: state.NodeIPs, RemoteNamespace: ns.Remote,
+		HomeAPI: state.HomeAPI, IngressClass: state.IngressClass,
+		DNS: translate.DNS{Nameservers: state.Nameservers, Domain: state.ClusterDomain},
+	}
+	env.Virtual = func(node string) bool { return ns.Pair.Home.Pair(node) != nil }
+	if ns.Pair.Grant(ns.Local).None[string(residency.Token)] {
+		env.HomeAPI = netip.AddrPort{} // the API server is useless without tokens
+	}
+	if own := state.OwnAddresses; own != nil {
+		env.MapOwn = func(local netip.Addr) netip.Addr {
+			mapped, _ := own.Map(local)
+			return mapped
+		}
+	}
+	if peer := state.Addresses; peer != nil {
+		env.MapIP = func(remote netip.Addr) netip.Addr {
+			local, _ := peer.Map(remote) // an unmapped address is invalid, and is not shown
+			return local
+		}
+	}
+	env.OtherName = func(secret bool, name string) string {
+		if secret {
+			return ns.Copies[KindSecret].RemoteName(name)
+		}
+		return ns.Copies[KindConfigMap].RemoteName(name)
+	}
+	terms := state.Terms
+	env.Terms = translate.Terms{
+		PriorityClass: terms.PriorityClass, Nodes: terms.Nodes, Grace: terms.Grace, Taints: terms.Taints,
+		Readiness: terms.Readiness, Namespace: terms.Namespaces[ns.Remote],
+	}
+	ns.Pair.Home.Hooks.CompleteEnv(ns, &env)
+	return env
+}
+
+// PeerMessage returns the message of an error from the peer, with the tenant namespace replaced by the local one.
+func (ns *RemoteNamespace) PeerMessage(err error) string {
+	return translate.AtHome(StatusMessage(err), ns.Remote, ns.Local)
+}
+
+// TrackRunning enqueues the objects that only running pods keep in the peer, when a twin starts or terminates.
+func (ns *RemoteNamespace) TrackRunning(before, after *corev1.Pod) {
+	p, wasRunning, running := ns.Pair, before != nil && !podstatus.IsTerminal(before), after != nil && !podstatus.IsTerminal(after)
+	if before == nil || after == nil || wasRunning != running {
+		p.MarkInventoryStale()
+	}
+	if wasRunning == running || !ns.HasSynced() {
+		return
+	}
+	open := residency.Decide(p.Grant(ns.Local), residency.Object{Kind: residency.Pod, Wanted: true}) == residency.Sync
+	if !open && running == p.HasRunningPods(ns.Local) {
+		ns.enqueueAll()
+		p.NotifyWantedChanged()
+	}
+	if local, ok := p.Pods.Get(ns.Local, cmp.Or(after, before).Name); ok && p.PodRefusal(local, p.PodRules(local)) != "" {
+		p.EnqueueReferences(local)
+	}
+}
+
+// OnCopyChange enqueues a copied object and the pods that wait for it.
+func (ns *RemoteNamespace) OnCopyChange(k Kind, o metav1.Object) {
+	p, name := ns.Pair, translate.OriginName(o)
+	k = KindOfCopy(k, name)
+	p.MarkInventoryStale()
+	p.Home.Queue.Add(p.KeyFor(k, ns.Local, name))
+	if k == KindSecret && name != o.GetName() {
+		p.Home.Copiers[KindIngress].EnqueueLocal(ns) // an Ingress may reference the Secret by its fallback name
+	}
+	if k == KindToken {
+		if pod := p.TokenOwner(ns.Local, name); pod != nil {
+			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
+		}
+		return
+	}
+	for _, pod := range p.ReferencingPods(k, ns.Local, name) {
+		if _, ok := ns.Twins.Get(ns.Remote, pod.Name); !ok {
+			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
+		}
+	}
+}
+
+// enqueueAll enqueues everything in the tenant namespace, and the local objects that belong there.
+func (ns *RemoteNamespace) enqueueAll() {
+	queue := ns.Pair.Home.Queue
+	ns.Pair.MarkInventoryStale()
+	for _, twin := range ns.Twins.List() {
+		queue.Add(ns.Pair.PodKey(ns.Local, twin.Name))
+	}
+	for k, copies := range ns.Copies {
+		for _, name := range copies.LocalNames() {
+			queue.Add(ns.Pair.KeyFor(KindOfCopy(k, name), ns.Local, name))
+		}
+		ns.Pair.Home.Copiers[k].EnqueueLocal(ns)
+	}
+}
+
+// KindOfCopy distinguishes token Secrets, which have no counterpart at home, from copies of Secrets.
+func KindOfCopy(k Kind, name string) Kind {
+	if k == KindSecret && translate.IsTokenSecret(name) {
+		return KindToken
+	}
+	return k
+}
+
+// HasSynced reports whether all caches of the tenant namespace have synced.
+func (ns *RemoteNamespace) HasSynced() bool { return ns.synced.Load() }

@@ -1,0 +1,231 @@
+package core
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+// PairHooks connect the watches of a Pair to the controllers. All are required, and none may block.
+type PairHooks struct {
+	// TrimPod reduces a local pod before it is cached.
+	TrimPod func(*corev1.Pod)
+	// OnPodChange is called for each change of a local pod, and OnTwinChange for each change of a twin. before is nil for
+	// an added pod, and after for a deleted one.
+	OnPodChange  func(before, after *corev1.Pod)
+	OnTwinChange func(ns *RemoteNamespace, before, after *corev1.Pod)
+	// StartWatches starts further watches of a tenant namespace in wg. They must stop when ctx is canceled, and nothing
+	// waits for them to sync. It is called with the pair's lock held.
+	StartWatches func(ctx context.Context, ns *RemoteNamespace, wg *sync.WaitGroup)
+}
+
+// Pair is the state of one virtual node and its peer that all controllers share. It is safe for concurrent use.
+type Pair struct {
+	Home   *Home
+	Config PairConfig
+	Hooks  PairHooks                    // must be set before Run, and not change afterwards
+	Pods   *informer.Cache[*corev1.Pod] // the local pods on the virtual node
+
+	Metrics       *PairMetrics
+	Changes       *ChangeTracker
+	Expectations  *Expectations
+	StatusLimiter StatusLimiter
+	Budget        *ByteBudget // limits what the watches of the peer cache
+
+	state          atomic.Pointer[State]
+	suspended      atomic.Bool   // the budget was exceeded, and the watches are stopped
+	inactive       atomic.Bool   // the peer runs no pod of home, and may run none
+	inventoryStale chan struct{} // has a value when the inventory may be out of date; capacity 1
+
+	mu         sync.RWMutex
+	ctx        context.Context             // guarded by mu; nil unless Run is running
+	startedAt  time.Time                   // guarded by mu; when Run was called
+	namespaces map[string]*RemoteNamespace // guarded by mu; by local namespace
+	syncErrors map[Key]SyncError           // guarded by mu
+	wg         sync.WaitGroup              // the watches of the tenant namespaces
+}
+
+// NewPair returns a pair without hooks. It gets keys only after Home.AddPair.
+func NewPair(h *Home, cfg PairConfig) *Pair {
+	p := &Pair{
+		Home: h, Config: cfg, Metrics: newPairMetrics(cfg.Peer), Changes: newChangeTracker(), Expectations: newExpectations(),
+		Budget: newPeerBudget(), inventoryStale: make(chan struct{}, 1),
+		namespaces: map[string]*RemoteNamespace{}, syncErrors: map[Key]SyncError{},
+	}
+	p.state.Store(&State{})
+	p.MarkInventoryStale()
+	p.Pods = informer.New(informer.Options[*corev1.Pod]{
+		Name: "pods on " + cfg.Node,
+		ListWatch: informer.ListWatch(h.Config.Client, h.Config.Client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
+			o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String()
+			o.LabelSelector = "!" + v1alpha1.LabelGuard
+		}),
+		Indexers: cache.Indexers{
+			cache.NamespaceIndex:  cache.MetaNamespaceIndexFunc,
+			indexStubs:            stubIndex,
+			string(KindConfigMap): skipIdle(referenceIndex(func(configMaps, _ []string) []string { return configMaps })),
+			string(KindSecret):    skipIdle(referenceIndex(func(_, secrets []string) []string { return secrets })),
+			string(KindToken):     skipIdle(tokenIndex),
+			string(KindPVC):       skipIdle(pvcIndex),
+		},
+		Trim:     func(pod *corev1.Pod) { p.Hooks.TrimPod(pod) },
+		Changed:  func(before, after *corev1.Pod) { p.Hooks.OnPodChange(before, after) },
+		PageSize: informer.UserPageSize,
+	})
+	return p
+}
+
+// Run watches the local pods and the tenant namespaces until ctx is canceled, and returns when all watches have
+// stopped. It must be called only once.
+func (p *Pair) Run(ctx context.Context) {
+	p.mu.Lock()
+	p.ctx, p.startedAt = ctx, time.Now()
+	for _, ns := range p.namespaces {
+		p.startLocked(ns)
+	}
+	p.mu.Unlock()
+
+	p.wg.Go(func() {
+		if WaitForAll(ctx, append(p.Home.syncedChannels(), p.Pods.Synced())...) {
+			p.NotifyWantedChanged()
+		}
+	})
+	p.Pods.Run(ctx)
+
+	p.mu.Lock()
+	p.ctx = nil
+	for _, ns := range p.namespaces {
+		ns.stop()
+	}
+	p.mu.Unlock()
+	p.wg.Wait()
+}
+
+// startLocked starts the caches of a tenant namespace. p.ctx must be set.
+func (p *Pair) startLocked(ns *RemoteNamespace) {
+	ctx, cancel := context.WithCancel(p.ctx)
+	ns.stop = cancel
+	p.wg.Go(func() { ns.Twins.Run(ctx) })
+	synced := []<-chan struct{}{ns.Twins.Synced()}
+	for _, copies := range ns.Copies {
+		p.wg.Go(func() { copies.Run(ctx) })
+		synced = append(synced, copies.Synced())
+	}
+	p.Hooks.StartWatches(ctx, ns, &p.wg)
+	p.wg.Go(func() {
+		if !WaitForAll(ctx, synced...) {
+			return
+		}
+		ns.synced.Store(true)
+		p.enqueueNamespace(ns.Local)
+		p.NotifyWantedChanged() // an empty tenant namespace may no longer be needed
+	})
+}
+
+// NotifyWantedChanged calls PairConfig.WantedChanged.
+func (p *Pair) NotifyWantedChanged() {
+	if p.Config.WantedChanged != nil {
+		p.Config.WantedChanged()
+	}
+}
+
+// MarkInventoryStale requests a new count. It does not block.
+func (p *Pair) MarkInventoryStale() {
+	select {
+	case p.inventoryStale <- struct{}{}:
+	default:
+	}
+}
+
+// Namespace returns the tenant namespace of a local namespace, or nil.
+func (p *Pair) Namespace(local string) *RemoteNamespace {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.namespaces[local]
+}
+
+// SyncedNamespaces returns the tenant namespaces whose caches have synced.
+func (p *Pair) SyncedNamespaces() []*RemoteNamespace {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	var out []*RemoteNamespace
+	for _, ns := range p.namespaces {
+		if ns.HasSynced() {
+			out = append(out, ns)
+		}
+	}
+	return out
+}
+
+// enqueueNamespace enqueues every pod of a local namespace, and everything in its tenant namespace.
+func (p *Pair) enqueueNamespace(namespace string) {
+	for _, pod := range p.Pods.Index(cache.NamespaceIndex, namespace) {
+		p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
+		p.EnqueueReferences(pod)
+	}
+	if ns := p.Namespace(namespace); ns != nil {
+		ns.enqueueAll()
+	}
+}
+
+// EnqueueReferencingPods enqueues the pods that reference an object and, if references is set, everything else that
+// they reference.
+func (p *Pair) EnqueueReferencingPods(k Key, references bool) {
+	p.MarkInventoryStale()
+	for _, pod := range p.ReferencingPods(k.Kind, k.Namespace, k.Name) {
+		p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
+		if references {
+			p.EnqueueReferences(pod)
+		}
+	}
+}
+
+// EnqueueReferences enqueues the objects that a pod references, and its token Secret.
+func (p *Pair) EnqueueReferences(pod *corev1.Pod) {
+	if IsIdle(pod) {
+		return
+	}
+	ForEachReference(pod, func(k Kind, name string) { p.Home.Queue.Add(p.KeyFor(k, pod.Namespace, name)) })
+	for _, name := range translate.EphemeralClaims(pod) {
+		p.Home.Queue.Add(p.KeyFor(KindPVC, pod.Namespace, name)) // other pods may mount it while this one exists
+	}
+	if translate.AsksForHome(&pod.Spec) {
+		p.Home.Queue.Add(p.KeyFor(KindToken, pod.Namespace, translate.TokenSecretName(pod.UID)))
+	}
+}
+
+// AllNamespaces returns the tenant namespaces, whether they have synced or not.
+func (p *Pair) AllNamespaces() []*RemoteNamespace {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return slices.Collect(maps.Values(p.namespaces))
+}
+
+// RunContext returns the context of Run, or nil if the pair is not running.
+func (p *Pair) RunContext() context.Context {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.ctx
+}
+
+// StartedAt returns when Run was called.
+func (p *Pair) StartedAt() time.Time {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.startedAt
+}
+
+// InventoryStale returns a channel that has a value when the objects in the peer may have changed. It is for one receiver.
+func (p *Pair) InventoryStale() <-chan struct{} { return p.inventoryStale }

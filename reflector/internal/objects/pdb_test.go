@@ -1,0 +1,27 @@
+package objects
+
+import (
+	"testing"
+
+	policyv1 "k8s.io/api/policy/v1"
+)
+
+func TestMinAvailable(t *testing.T) {
+	for name, row := range map[string]struct {
+		desired, current, expected, inPeer, want int32
+	}{
+		"all four are at the peer, one may be evicted": {3, 4, 4, 4, 3},
+		"one of them has terminated":                   {3, 3, 4, 3, 3},
+		"half of them are at home":                     {3, 4, 4, 2, 1},
+		"those at home suffice":                        {2, 4, 4, 2, 0},
+		"no disruption is ever allowed":                {1, 1, 1, 1, 0},
+		"home has not counted the last one yet":        {3, 3, 4, 4, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			status := policyv1.PodDisruptionBudgetStatus{DesiredHealthy: row.desired, CurrentHealthy: row.current, ExpectedPods: row.expected}
+			if got := max(0, minAvailable(&status, 0, row.inPeer)); got != row.want {
+				t.Errorf("minAvailable is %d, want %d", got, row.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,140 @@
+package pods
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/spillway-dev/spillway/internal/eviction"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/internal/core"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+const (
+	// RescheduleTimeout is how long a displaced pod waits for the provider to schedule it again. It outlasts a node
+	// restart or a rollout at the provider, and is a tenth of what a pod on an unreachable real node waits.
+	RescheduleTimeout = 30 * time.Second
+	// reasonPlaceLost is the Event reason for a pod that is evicted after RescheduleTimeout. reasonNodeTainted is the
+	// one for a pod whose twin the provider's taint manager deletes, for example from a dead node.
+	reasonPlaceLost, reasonNodeTainted = "PlaceLost", "NodeTaintedAtProvider"
+	// reasonTwinRecreated is the Event reason for a pod whose twin was deleted by the provider and created again.
+	reasonTwinRecreated = "MadeAgain"
+	// reasonTaintManager is the DisruptionTarget reason that pkg/controller/tainteviction sets.
+	reasonTaintManager = "DeletionByTaintManager"
+)
+
+// displacedPods records when pods were first seen displaced. It uses the local clock, because the peer's may differ.
+// The zero value is ready to use.
+type displacedPods struct {
+	mu    sync.Mutex
+	since map[types.UID]time.Time // guarded by mu; by local pod UID
+}
+
+// observe records whether a pod is displaced now, and returns since when it has been.
+func (a *displacedPods) observe(pod types.UID, displaced bool, now time.Time) time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	since, known := a.since[pod]
+	switch {
+	case !displaced:
+		delete(a.since, pod)
+	case !known:
+		if a.since == nil {
+			a.since = map[types.UID]time.Time{}
+		}
+		a.since[pod], since = now, now
+	}
+	return since
+}
+
+// isDisplaced reports whether the provider has deleted a pod's twin and has no capacity for a new one: the new twin is
+// unschedulable or was rejected.
+func isDisplaced(local, twin *corev1.Pod, twinSeenGone bool) bool {
+	if twin == nil {
+		offloaded := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
+		return twinSeenGone && offloaded != nil && offloaded.Reason == core.ReasonRefused
+	}
+	scheduled := translate.Condition(twin.Status.Conditions, corev1.PodScheduled)
+	return twin.Annotations[v1alpha1.AnnotationRescheduleCount] != "" && twin.DeletionTimestamp == nil && twin.Spec.NodeName == "" &&
+		scheduled != nil && scheduled.Status == corev1.ConditionFalse && scheduled.Reason == corev1.PodReasonUnschedulable
+}
+
+// isReplaceable reports whether a replacement pod could run elsewhere: the pod has a controller, mounts no PVC, and was
+// not placed on the peer by a Migration.
+func isReplaceable(local *corev1.Pod) bool {
+	_, placed := local.Annotations[v1alpha1.AnnotationPlacement]
+	_, burst := local.Annotations[v1alpha1.AnnotationBurst]
+	return metav1.GetControllerOfNoCopy(local) != nil && len(translate.Claims(&local.Spec)) == 0 && (burst || !placed)
+}
+
+// evictIn returns how much longer a displaced pod waits before it is evicted. A negative value means now, and zero
+// means never.
+func (c *Controller) evictIn(local, twin *corev1.Pod, env planEnv) time.Duration {
+	evictable := !env.peerLost && local.DeletionTimestamp == nil
+	displaced := evictable && isDisplaced(local, twin, env.sawTwinDeleted) && isReplaceable(local)
+	since := c.displaced.observe(local.UID, displaced, env.now)
+	switch {
+	case evictable && twin == nil && c.isPermanentlyRejected(local):
+		return -1 // the peer has rejected the pod twice
+	case !displaced:
+		return 0
+	}
+	if left := since.Add(RescheduleTimeout).Sub(env.now); left > 0 {
+		return left
+	}
+	return -1
+}
+
+// planEviction evicts a pod that is displaced or permanently rejected.
+func planEviction(node string, twinSeenGone bool) step {
+	if !twinSeenGone {
+		return step{kind: core.StepEvict, reason: reasonPermanentlyRejected, message: fmt.Sprintf(
+			"%s permanently rejects this pod: its controller creates a replacement, which runs elsewhere", node)}
+	}
+	return step{kind: core.StepEvict, reason: reasonPlaceLost, message: fmt.Sprintf(
+		"%s terminated this pod and has had no capacity for it for %s: its controller creates a replacement, which may run anywhere that its policy allows", node, RescheduleTimeout)}
+}
+
+// isTaintEvicted reports whether the provider's taint manager is deleting the twin of a pod that has a controller.
+// Kubernetes replaces such a pod without waiting for its containers, because a dead node never reports them. A bare pod
+// stays, and gets a new twin once the old one is gone.
+func isTaintEvicted(local, twin *corev1.Pod) bool {
+	target := translate.Condition(twin.Status.Conditions, corev1.DisruptionTarget)
+	return twin.DeletionTimestamp != nil && target != nil && target.Status == corev1.ConditionTrue && target.Reason == reasonTaintManager &&
+		metav1.GetControllerOfNoCopy(local) != nil
+}
+
+// planTaintEviction deletes a pod as the taint manager does, ignoring PodDisruptionBudgets. The pod object stays until
+// its twin is gone, so that a StatefulSet pod never runs twice.
+func planTaintEviction(node string) step {
+	return step{kind: core.StepEvict, force: true, reason: reasonNodeTainted, message: fmt.Sprintf(
+		"the node of %s that runs this pod is unreachable or is being drained: the pod's controller creates a replacement", node)}
+}
+
+// evict uses the Eviction API, which honors PodDisruptionBudgets, unless the step is forced. A blocked eviction is
+// retried.
+func (c *Controller) evict(ctx context.Context, local *corev1.Pod, next step) error {
+	preconditions := metav1.NewUIDPreconditions(string(local.UID))
+	remove := func() error { return eviction.Ask(ctx, c.home.Config.Client, local, preconditions) }
+	if next.force {
+		remove = func() error {
+			return c.home.Config.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name, metav1.DeleteOptions{Preconditions: preconditions})
+		}
+	}
+	err := remove()
+	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("evict pod %s/%s: %w", local.Namespace, local.Name, err)
+	}
+	c.home.Config.Events.Event(local, corev1.EventTypeWarning, next.reason, next.message)
+	return nil
+}

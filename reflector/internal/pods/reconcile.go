@@ -1,0 +1,219 @@
+package pods
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/internal/serverclock"
+	"github.com/spillway-dev/spillway/reflector/internal/core"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+// Reconcile performs the next step for a pod. The caches of home and the pod cache must have synced. It returns when to
+// requeue the key (0: never), or an error to retry with backoff.
+func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, error) {
+	local, _ := c.pair.Pods.Get(k.Namespace, k.Name)
+	switch {
+	case local == nil:
+		c.home.Budget.Release(core.Key{Kind: core.KindPod, Namespace: k.Namespace, Name: k.Name}) // a worker may have reserved it during the deletion
+	case core.IsIdle(local):
+		return c.reconcileIdle(ctx, local)
+	case core.IsStub(local) && c.reservePod(local, core.StubCost(local)):
+		return core.ReloadInterval, c.loadPod(ctx, local)
+	}
+	ns := c.pair.Namespace(k.Namespace)
+	if ns == nil || !ns.HasSynced() {
+		return c.reconcileWithoutNamespace(ctx, local)
+	}
+	twin, _ := ns.Twins.Get(ns.Remote, k.Name)
+	if local != nil && twin != nil && core.IsStub(local) && core.OriginUID(twin) == local.UID {
+		return core.ReloadInterval, nil
+	}
+	env := c.podEnv(ns, local, twin)
+	next, requeueAfter := c.planPod(ns, k, local, twin, env)
+	if next.err != nil {
+		c.home.Config.Log.Error("cannot plan the next step for a pod", zap.String("node", c.pair.Config.Node),
+			zap.String("namespace", k.Namespace), zap.String("name", k.Name), zap.Error(next.err))
+		return 0, nil
+	}
+	if next.requeueAfter > 0 {
+		return next.requeueAfter, nil
+	}
+	if wait := c.throttle(k, next, env.now); wait > 0 {
+		c.pair.Metrics.Steps[next.kind].Deferred.Inc()
+		return core.Earliest(wait, requeueAfter), nil
+	}
+	if env.peerLost && next.needsPeer() {
+		c.pair.Metrics.Steps[next.kind].Deferred.Inc()
+		return requeueAfter, nil // Pair.Set requeues the key when the peer is back
+	}
+	if next.kind == core.StepNone && env.waitFor == "" {
+		c.pair.Changes.Discard(k)
+	}
+	defer c.forgetIfDeleted(k)
+	err := c.apply(ctx, ns, local, twin, next)
+	if err == nil {
+		c.history.recordPatch(k, next, env.now)
+		if next.kind == core.StepCreate {
+			c.onTwinCreated(k, local, env.now)
+		}
+		return requeueAfter, nil
+	}
+	if next.kind == core.StepCreate {
+		wait, err := c.handleCreateError(ctx, ns, local, next.twin, err)
+		return core.Earliest(wait, requeueAfter), err
+	}
+	if reason, rejected := core.RejectionReason(err); rejected && next.kind == core.StepPatch {
+		c.history.recordPatch(k, next, env.now)
+		c.home.Config.Events.Event(local, corev1.EventTypeWarning, reason, fmt.Sprintf("%s: %s", c.pair.Config.Node, ns.PeerMessage(err)))
+		return statusDebounce, nil // the status must not wait for the rejected patch
+	}
+	return 0, err
+}
+
+func (c *Controller) onTwinCreated(k core.Key, local *corev1.Pod, now time.Time) {
+	c.history.recordRejection(k, nil, now)
+	c.home.Budget.Reserve(k, TwinCost(local))
+	c.quota.forget(k)
+	c.onTemplateAccepted(local)
+}
+
+// planPod wraps plan. It creates no twin that exceeds the budget, and skips patches that were sent recently. It also
+// returns when to requeue the pod.
+func (c *Controller) planPod(ns *core.RemoteNamespace, k core.Key, local, twin *corev1.Pod, env planEnv) (next step, requeueAfter time.Duration) {
+	requeueAfter = cmp.Or(env.recreateIn, env.evictIn)
+	if !c.chargeTwin(k, local, twin) && env.refusal == "" && !podstatus.IsTerminal(local) {
+		env.syncErr, requeueAfter = ns.BudgetError(k), core.Earliest(requeueAfter, core.RejectedRetryInterval)
+	}
+	next = plan(local, twin, env)
+	for c.history.wasPatchSent(k, next, env.now) {
+		env.Skip, requeueAfter = append(env.Skip, next.subresource), core.RejectedRetryInterval
+		next = plan(local, twin, env)
+	}
+	return next, requeueAfter
+}
+
+// throttle returns how long a step must wait because it would repeat a rejected create, or because the twin's status
+// changes too often.
+func (c *Controller) throttle(k core.Key, next step, now time.Time) time.Duration {
+	switch next.kind {
+	case core.StepCreate:
+		return c.history.rejectionWait(k, next.twin, now)
+	case core.StepSetStatus:
+		return c.pair.StatusLimiter.Reserve(k, now)
+	}
+	return 0
+}
+
+// forgetIfDeleted drops the state that a worker has recorded for a pod after its deletion was handled.
+func (c *Controller) forgetIfDeleted(k core.Key) {
+	if _, exists := c.pair.Pods.Get(k.Namespace, k.Name); !exists {
+		c.history.forget(k)
+		c.pair.StatusLimiter.Forget(k)
+		c.quota.forget(k)
+	}
+}
+
+// podEnv collects the input of plan. Most of it is needed only for a pod without a twin.
+func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) planEnv {
+	env := planEnv{Env: ns.Env(), now: time.Now(), clockSkew: serverclock.Home.Ahead(), peerLost: c.pair.IsLost()}
+	if local == nil {
+		return env
+	}
+	env.sawTwinDeleted = c.sawTwinDeleted(local.UID)
+	env.evictIn = c.evictIn(local, twin, env)
+	if twin == nil || env.peerLost {
+		rules := c.pair.PodRules(local)
+		env.Patch, env.recreateIn = twinPatch(rules), c.recreateIn(local, rules, env.now)
+		env.refusal = c.pair.PodRefusal(local, rules)
+	}
+	if twin != nil {
+		return env
+	}
+	env.waitFor, env.syncErr = c.missingReference(ns, local), ns.ReferenceError(local)
+	env.HasKey = c.objects.HasKey(local.Namespace)
+	env.EphemeralClass = c.volumes.EphemeralClasses(local.Namespace)
+	env.ClaimName = func(name string) string { return c.volumes.TwinPVCName(ns, name) }
+	if env.waitFor == "" {
+		env.waitFor = c.volumes.MissingEphemeralPVC(local)
+	}
+	if env.waitFor == "" && isMissingTokens(ns, local) {
+		env.waitFor = "its tokens"
+	}
+	return env
+}
+
+// missingReference names an object that the pod references, that exists at home, and that has not reached the peer, or
+// returns "". An object that is missing at home too does not count: the twin's kubelet then reports the usual error.
+func (c *Controller) missingReference(ns *core.RemoteNamespace, local *corev1.Pod) (missing string) {
+	core.ForEachReference(local, func(k core.Kind, name string) {
+		if c.home.Copiers[k].IsMissing(ns, name) {
+			missing = fmt.Sprintf("%s %s", k, name)
+		}
+	})
+	return missing
+}
+
+// recreateIn returns how much longer the peer may be unreachable before the pod is removed. A negative value means now.
+// Zero means never: the peer is reachable, the policy keeps the pod, or the pod has no controller.
+func (c *Controller) recreateIn(local *corev1.Pod, rules core.PodRules, now time.Time) time.Duration {
+	peer := c.pair.State()
+	if !peer.Lost || rules.RecreateAfter == 0 || metav1.GetControllerOf(local) == nil {
+		return 0
+	}
+	left := peer.Since.Add(rules.RecreateAfter).Sub(now)
+	left = cmp.Or(left, -1)
+	return left
+}
+
+// reconcileWithoutNamespace performs the steps that need no peer, while the tenant namespace does not exist or has not
+// synced.
+func (c *Controller) reconcileWithoutNamespace(ctx context.Context, local *corev1.Pod) (time.Duration, error) {
+	if local == nil {
+		return 0, nil
+	}
+	if state := c.pair.State(); local.DeletionTimestamp != nil && !state.Lost && state.Namespaces != nil && state.Namespaces[local.Namespace] == "" {
+		next := planDeletingWithoutNamespace(local, planEnv{now: time.Now(), clockSkew: serverclock.Home.Ahead()})
+		return next.requeueAfter, c.apply(ctx, nil, local, nil, next)
+	}
+	if podstatus.IsTerminal(local) {
+		return 0, nil
+	}
+	now, rules := time.Now(), c.pair.PodRules(local)
+	recreateIn := c.recreateIn(local, rules, now)
+	switch {
+	case recreateIn < 0:
+		return 0, c.apply(ctx, nil, local, nil, planRecreate(local, serverclock.Home.Now()))
+	case local.DeletionTimestamp != nil:
+		return recreateIn, nil
+	case c.pair.IsLost():
+		return recreateIn, c.apply(ctx, nil, local, nil, planPeerLost(local))
+	case core.HasStarted(local):
+		return 0, nil
+	}
+	if message := c.pair.PodRefusal(local, rules); message != "" {
+		return 0, c.apply(ctx, nil, local, nil, planNotOffloaded(local, core.ReasonNotAllowed, message, serverclock.Home.Now()))
+	}
+	if wait := c.namespaceWaitLeft(local, now); wait > 0 {
+		return wait, nil
+	}
+	message := fmt.Sprintf("%s: there is no tenant namespace for the pods of %s yet: `spillway status` says why", c.pair.Config.Node, local.Namespace)
+	return 0, c.apply(ctx, nil, local, nil, planNotOffloaded(local, core.ReasonDelayed, message, serverclock.Home.Now()))
+}
+
+// isMissingTokens reports whether a pod still waits for its token Secret.
+func isMissingTokens(ns *core.RemoteNamespace, local *corev1.Pod) bool {
+	return translate.TokensFollow(ns.Env()) && translate.AsksForHome(&local.Spec) &&
+		!ns.Copies[core.KindSecret].Has(translate.TokenSecretName(local.UID))
+}
+
+func twinPatch(r core.PodRules) translate.TwinPatch {
+	return translate.TwinPatch{NodeSelector: r.NodeSelector, Tolerations: r.Tolerations, RuntimeClassName: r.RuntimeClassName, Env: r.Env}
+}

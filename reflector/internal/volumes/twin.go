@@ -1,0 +1,189 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/internal/copier"
+	"github.com/spillway-dev/spillway/reflector/internal/core"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+// pvcCopier reconciles twin PVCs. Unlike other copies, they are found through the PersistentVolume and not by name.
+// They exist whether pods use them or not, and are deleted with their volume.
+type pvcCopier struct {
+	*copier.Copier[*corev1.PersistentVolumeClaim]
+	volumes *Controller
+}
+
+func newPVCCopier(v *Controller) *pvcCopier {
+	return &pvcCopier{volumes: v, Copier: copier.New(v.home, copier.Config[*corev1.PersistentVolumeClaim]{
+		Kind: core.KindPVC,
+		ListWatch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
+			return informer.ListWatch(c, c.CoreV1().PersistentVolumeClaims(namespace), tweak)
+		},
+		FixedName: true,
+		Client: func(c kubernetes.Interface, namespace string) copier.ObjectClient[*corev1.PersistentVolumeClaim] {
+			return c.CoreV1().PersistentVolumeClaims(namespace)
+		},
+		Equal:         translate.PersistentVolumeClaimEqual,
+		NeedsRecreate: translate.PersistentVolumeClaimReplace,
+		KeepAssigned:  translate.KeepPersistentVolumeClaim,
+		TrimCopy:      func(o *corev1.PersistentVolumeClaim) { translate.TrimMeta(&o.ObjectMeta) },
+		Overrides: &copier.Overrides[*corev1.PersistentVolumeClaim]{
+			Indexers: cache.Indexers{indexUID: func(obj any) ([]string, error) {
+				return []string{string(obj.(*corev1.PersistentVolumeClaim).UID)}, nil
+			}},
+			CopyIndexers: cache.Indexers{indexUID: func(obj any) ([]string, error) {
+				return []string{string(core.OriginUID(obj.(*corev1.PersistentVolumeClaim)))}, nil
+			}},
+			OnLocalChange: v.onPVCChange,
+			OnCopyChange:  v.onTwinChange,
+			IsRelevant: func(p *core.Pair, local *corev1.PersistentVolumeClaim) bool {
+				pv, _ := v.pvs.Get("", local.Spec.VolumeName)
+				return v.isInPeer(p, pv) || len(p.ReferencingPods(core.KindPVC, local.Namespace, local.Name)) > 0
+			},
+			TrimLocal: func(o *corev1.PersistentVolumeClaim) {
+				if !usesOurProvisioner(o) {
+					copier.DropLargeAnnotations(o)
+				}
+			},
+		},
+	})}
+}
+
+// Run watches PVCs and PersistentVolumes until ctx is canceled.
+func (c *pvcCopier) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { c.volumes.pvs.Run(ctx) })
+	c.Copier.Run(ctx)
+	wg.Wait()
+}
+
+func (c *pvcCopier) HasSynced() bool { return c.Copier.HasSynced() && c.volumes.pvs.HasSynced() }
+
+func (c *pvcCopier) SyncedChannels() []<-chan struct{} {
+	return append(c.Copier.SyncedChannels(), c.volumes.pvs.Synced())
+}
+
+// EnqueueLocal enqueues the PVCs of a namespace, and the volumes whose twins may be in its tenant namespace.
+func (c *pvcCopier) EnqueueLocal(ns *core.RemoteNamespace) {
+	c.Copier.EnqueueLocal(ns)
+	for _, pv := range c.volumes.InPeer(ns.Pair.Config.Peer) {
+		if namespaceOf(pv) == ns.Local || stateOf(pv) == twinUnrecorded {
+			c.volumes.home.Queue.Add(core.Key{Kind: core.KindVolume, Name: pv.Name})
+		}
+	}
+}
+
+// Reconcile deletes the twin with the key's name if its volume is released, and otherwise reconciles the twin of the PVC with that name.
+func (c *pvcCopier) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k core.Key) (time.Duration, error) {
+	v, in := c.volumes, copier.Input[*corev1.PersistentVolumeClaim]{Config: c.Config}
+	if twin, ok := twinPVCs(ns).Get(ns.Remote, k.Name); ok && twin.DeletionTimestamp == nil && v.shouldReclaim(ns, twin) {
+		in.Have = twin
+		return copier.Sync(ctx, ns, k, in)
+	}
+	planInput := v.twinInputFor(ns, k.Name)
+	if planInput.isInPeer() && planInput.twin == nil {
+		v.addCreationInput(ns, planInput)
+	}
+	in.Local, in.Have, in.IfUnchanged = planInput.local, planInput.twin, true
+	in.Want, in.Skip, in.Err = planTwin(planInput, ns.Env())
+	return copier.Sync(ctx, ns, k, in)
+}
+
+func (c *pvcCopier) IsMissing(ns *core.RemoteNamespace, name string) bool {
+	return !c.volumes.twinInputFor(ns, name).isMountable()
+}
+
+// twinInputFor reads the caches for the PVC with that name.
+func (c *Controller) twinInputFor(ns *core.RemoteNamespace, name string) *twinInput {
+	p := ns.Pair
+	in := &twinInput{peer: p.Config.Peer, used: len(p.ReferencingPods(core.KindPVC, ns.Local, name)) > 0}
+	if in.local, _ = c.pvcs.Local.Get(ns.Local, name); in.local == nil {
+		return in
+	}
+	if in.pv = c.volumeOf(in.local); in.pv == nil {
+		_, known := c.pvs.Get("", in.local.Spec.VolumeName)
+		scheduled := usesOurProvisioner(in.local) && in.local.Annotations[AnnotationSelectedNode] != ""
+		in.binding = (known || scheduled) && in.local.Status.Phase != corev1.ClaimLost
+		return in
+	}
+	if in.isInPeer() {
+		in.twin = twinOfVolume(ns, in.pv)
+	}
+	if owner := ephemeralOwner(in.local); owner != nil {
+		pod, ok := p.Pods.Get(ns.Local, owner.Name)
+		in.ownerOnNode = ok && pod.UID == owner.UID
+	}
+	return in
+}
+
+func (c *Controller) addCreationInput(ns *core.RemoteNamespace, in *twinInput) {
+	in.allowed = ns.Pair.Decide(ns.Local, in.local.Name, residency.Object{Kind: residency.PersistentVolumeClaim}) == residency.Sync
+	if other, ok := twinPVCs(ns).Get(ns.Remote, twinName(in.pv, in.local)); ok {
+		in.nameTaken, in.nameFreed = true, other.DeletionTimestamp != nil || c.shouldReclaim(ns, other)
+	}
+	if hasDataSource(in.local) {
+		in.source, in.sourceErr = c.cloneSourceOf(in.local)
+	}
+}
+
+// shouldReclaim reports whether a twin is to be deleted: every PersistentVolume that refers to it is released and has
+// the reclaim policy Delete.
+func (c *Controller) shouldReclaim(ns *core.RemoteNamespace, twin *corev1.PersistentVolumeClaim) bool {
+	found := false
+	for _, pv := range c.pvs.Index(indexUID, string(core.OriginUID(twin))) {
+		if own := twinOfVolume(ns, pv); c.isInPeer(ns.Pair, pv) && own != nil && own.Name == twin.Name {
+			if !shouldDelete(pv) {
+				return false
+			}
+			found = true
+		}
+	}
+	return found
+}
+
+func twinPVCs(ns *core.RemoteNamespace) *copier.Copies[*corev1.PersistentVolumeClaim] {
+	return ns.Copies[core.KindPVC].(*copier.Copies[*corev1.PersistentVolumeClaim])
+}
+
+// twinOfVolume returns the PVC in the tenant namespace that holds the data of a volume, or nil.
+func twinOfVolume(ns *core.RemoteNamespace, pv *corev1.PersistentVolume) *corev1.PersistentVolumeClaim {
+	for _, id := range volumeIDs(pv) {
+		// A backup tool at the provider may copy a PVC with its annotations.
+		twins := slices.DeleteFunc(twinPVCs(ns).Index(indexUID, string(id)), func(twin *corev1.PersistentVolumeClaim) bool {
+			return stateOf(pv) == twinCreated && twin.Name != pv.Annotations[v1alpha1.AnnotationTwinName]
+		})
+		if len(twins) > 0 {
+			return slices.MinFunc(twins, func(a, b *corev1.PersistentVolumeClaim) int {
+				return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
+			})
+		}
+	}
+	return nil
+}
+
+// enqueueOwnerPod enqueues the pod that a PVC may be an ephemeral volume of.
+func (c *Controller) enqueueOwnerPod(pvc *corev1.PersistentVolumeClaim) {
+	owner := ephemeralOwner(pvc)
+	if owner == nil {
+		return
+	}
+	c.home.ForEachPair(func(p *core.Pair) {
+		if _, ok := p.Pods.Get(pvc.Namespace, owner.Name); ok {
+			c.home.Queue.Add(p.PodKey(pvc.Namespace, owner.Name))
+		}
+	})
+}
