@@ -20,7 +20,8 @@ func withService(t *testing.T) *pair {
 			"tunnel": map[string]any{"mode": "Tunnel"}, "services": map[string]any{"namespaces": []any{"shop"}}}}))
 	p.Home.Put("/api/v1/namespaces/shop/services/web", clustertest.Stored("shop", "web", nil, map[string]any{"spec": map[string]any{"type": "ClusterIP"}}))
 	p.Home.Put(mcsPath+"serviceexports/web", clustertest.Stored("shop", "web", nil, map[string]any{"status": map[string]any{"conditions": []any{
-		map[string]any{"type": "Ready", "status": "True", "message": "exported to cloud"}}}}))
+		map[string]any{"type": "Ready", "status": "True", "message": "exported to cloud"},
+		clustertest.ExportDelivery("cloud", v1alpha1.ReasonExportDelivered, "")}}}))
 	ours := map[string]any{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
 	for name, clusters := range map[string][]string{"web": {"id-home", "id-cloud"}, "db": {"id-cloud"}} {
 		from := []any{}

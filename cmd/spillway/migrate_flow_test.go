@@ -58,7 +58,7 @@ type stage struct {
 }
 
 func at(phase v1alpha1.MigrationPhase, step, moved int32, message string) stage {
-	return stage{status: v1alpha1.MigrationStatus{Phase: phase, Step: step, Message: message, Workloads: []v1alpha1.MigratedWorkload{
+	return stage{status: v1alpha1.MigrationStatus{Phase: phase, Step: step, Message: message, Detail: message, Workloads: []v1alpha1.MigratedWorkload{
 		{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, Moved: moved}}}}
 }
 

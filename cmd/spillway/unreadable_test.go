@@ -31,8 +31,8 @@ func TestUnreadable(t *testing.T) {
 	p.Home.Put("/api/v1/namespaces/blog", map[string]any{"metadata": map[string]any{"name": "blog"}})
 	p.Home.Put("/api/v1/namespaces/blog/pods/web", map[string]any{"metadata": map[string]any{"name": "web", "namespace": "blog"}})
 
-	const day = `spec.burst.after: "1d" is no time: write for example 30s, 10m or 1h30m`
-	const soak = `spec.gate.soak: "30" is no time: write for example 30s, 10m or 1h30m`
+	const day = `spec.burst.after: "1d" is not a duration such as 30s, 10m or 1h30m`
+	const soak = `spec.gate.soak: "30" is not a duration such as 30s, 10m or 1h30m`
 	out := p.must(t, "status", "-o", "json")
 	var got status.Overview
 	if err := json.Unmarshal([]byte(out), &got); err != nil {

@@ -50,3 +50,12 @@ func Migrated(change func(*v1alpha1.Migration)) *v1alpha1.Migration {
 	change(m)
 	return m
 }
+
+// ExportDelivery returns the condition with which the controller reports the delivery of a ServiceExport to one peer.
+func ExportDelivery(peer, reason, message string) metav1.Condition {
+	c := metav1.Condition{Type: v1alpha1.ConditionExportPeerPrefix + peer, Status: metav1.ConditionFalse, Reason: reason, Message: message}
+	if reason == v1alpha1.ReasonExportDelivered {
+		c.Status = metav1.ConditionTrue
+	}
+	return c
+}

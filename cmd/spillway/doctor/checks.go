@@ -208,7 +208,7 @@ func checkKernels(in inspection) finding {
 				words = append(slices.Clone(words), n.report.Tunnel.LastError)
 			}
 			if len(words) > 0 {
-				return broken(fixOfKernel(s.flags, words, n), "%s, node %s: %s", s.context, n.name, console.InShort(words))
+				return broken(agentRemedy(s.flags, n), "%s, node %s: %s", s.context, n.name, console.InShort(words))
 			}
 			if len(n.report.Slots) > 0 {
 				kind := "WireGuard in the agent"
@@ -225,20 +225,21 @@ func checkKernels(in inspection) finding {
 	return fine("%s", strings.Join(kinds, ", "))
 }
 
-// fixOfKernel turns the words of an agent into advice.
-func fixOfKernel(ref cluster.KubeconfigRef, words []string, n nodeView) string {
-	text := strings.ToLower(strings.Join(words, "\n"))
-	for _, known := range []struct{ part, fix string }{
-		{"forward", "Turn forwarding on at that node: sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1."},
-		{"vxlan", "Load the module at that node: modprobe vxlan."},
-		{"nft", "Load the modules at that node: modprobe -a nf_tables nft_ct nft_nat nft_masq; the kernel needs nftables (5.10 or newer)."},
-		{"tun", "Load the module at that node: modprobe wireguard, or tun for WireGuard in the agent."},
-		{"permit", "The agent needs the capability NET_ADMIN and the host network: compare the DaemonSet with the chart's."},
-		{"address already in use", "Another program has the agent's port at that node: ss -lunp shows which."},
-	} {
-		if strings.Contains(text, known.part) {
-			return known.fix
-		}
+// agentRemedy returns the advice for the cause that an agent reports. Older agents report none.
+func agentRemedy(ref cluster.KubeconfigRef, n nodeView) string {
+	switch n.report.Cause {
+	case report.CauseForwardingDisabled:
+		return "Turn forwarding on at that node: sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1."
+	case report.CauseVXLANUnavailable:
+		return "Load the module at that node: modprobe vxlan."
+	case report.CauseNftablesUnavailable:
+		return "Load the modules at that node: modprobe -a nf_tables nft_ct nft_nat nft_masq; the kernel needs nftables (5.10 or newer)."
+	case report.CauseTUNUnavailable:
+		return "Load the module at that node: modprobe wireguard, or tun for WireGuard in the agent."
+	case report.CausePermissionDenied:
+		return "The agent needs the capability NET_ADMIN and the host network: compare the DaemonSet with the chart's."
+	case report.CausePortInUse:
+		return "Another program has the agent's port at that node: ss -lunp shows which."
 	}
 	return fmt.Sprintf("Solve that problem; the agent tries again. Its log: %s, and logs of the one on node %s.",
 		ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), n.name)

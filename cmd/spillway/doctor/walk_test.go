@@ -90,8 +90,13 @@ func sick() map[string]func(*inspection) {
 		},
 		"forwarding off": func(in *inspection) {
 			in.sides[home].nodes[1].report.Problems = []string{"net.ipv4.ip_forward is 0 and cannot be set"}
+			in.sides[home].nodes[1].report.Cause = report.CauseForwardingDisabled
 		},
 		"kernel refuses": func(in *inspection) {
+			in.sides[home].nodes[0].report.Tunnel.LastError = "add link spillway-vx: vxlan not supported"
+			in.sides[home].nodes[0].report.Cause = report.CauseVXLANUnavailable
+		},
+		"older agent without a cause": func(in *inspection) {
 			in.sides[home].nodes[0].report.Tunnel.LastError = "add link spillway-vx: vxlan not supported"
 		},
 		"no gateway":            func(in *inspection) { in.sides[cloud].nodes[0].gateway = false },

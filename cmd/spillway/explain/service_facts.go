@@ -72,11 +72,7 @@ func (f serviceFacts) shares() []peerShare {
 			known := slices.DeleteFunc(strings.Split(strings.ReplaceAll(to, " ", ""), ","), func(name string) bool { return peerings.Find(f.clusters.Peerings, name) == nil })
 			s.next = "To export it to " + p.Name + ", too: " + f.howToExport() + " --to " + strings.Join(append(known, p.Name), ",")
 		default:
-			s.wanted = true
-			s.Has, s.Says = arrived(f.said(mcs.ServiceExportConditionReady), p.Name)
-			if s.Says == lacksNamespace {
-				s.next = "To import it in " + p.Name + ", create the namespace: " + f.peerRef(p).Kubectl("create namespace", f.namespace)
-			}
+			s = f.deliveryTo(p)
 		}
 		list = append(list, s)
 	}
@@ -94,35 +90,29 @@ func (f serviceFacts) excluded(p *v1alpha1.Peering) string {
 	return ""
 }
 
-// lacksNamespace is said of a peer in which the namespace of the Service is missing.
-const lacksNamespace = "does not have it: the namespace is missing there"
-
-// arrived says whether a peer has an export that is for it. The words of the condition Ready are all that is known of that here.
-func arrived(ready *metav1.Condition, peer string) (has bool, says string) {
-	if ready == nil {
-		return false, "does not have it yet: the controller has not looked at the ServiceExport"
-	}
-	if ready.Status == metav1.ConditionTrue {
-		names, _, _ := strings.Cut(ready.Message, ". ")
-		names, exported := strings.CutPrefix(names, "exported to ")
-		switch {
-		case exported && slices.Contains(strings.Split(names, ", "), peer):
-			return true, "has it"
-		case strings.Contains(ready.Message, ": no namespace "):
-			return false, lacksNamespace
-		}
-		return false, "does not have it yet"
-	}
-	late, others := strings.CutPrefix(ready.Message, "not known yet to ")
-	_, why, named := strings.Cut("; "+late, "; "+peer+": ")
+// deliveryTo reports whether a peer that the export is addressed to has received it.
+func (f serviceFacts) deliveryTo(p *v1alpha1.Peering) peerShare {
+	s := peerShare{Peer: p.Name, wanted: true}
+	ready := f.said(mcs.ServiceExportConditionReady)
+	delivery := meta.FindStatusCondition(f.export.Status.Conditions, v1alpha1.ConditionExportPeerPrefix+p.Name)
 	switch {
-	case others && !named:
-		return true, "knows of it"
-	case others:
-		why, _, _ = strings.Cut(why, "; ")
-		return false, "does not have it yet: " + why
+	case ready == nil:
+		s.Says = "does not have it yet: the controller has not looked at the ServiceExport"
+	case delivery != nil && delivery.Status == metav1.ConditionTrue:
+		s.Has, s.Says = true, "has it"
+	case delivery != nil && delivery.Reason == v1alpha1.ReasonExportNamespaceMissing:
+		s.Says = "does not have it: the namespace is missing there"
+		s.next = "To import it in " + p.Name + ", create the namespace: " + f.peerRef(p).Kubectl("create namespace", f.namespace)
+	case delivery != nil:
+		s.Says = "does not have it yet: " + cmp.Or(delivery.Message, delivery.Reason)
+	case slices.ContainsFunc(f.export.Status.Conditions, exchanged.IsPeerCondition):
+		s.Says = "does not have it yet" // the controller has not seen this Peering yet
+	case ready.Status == metav1.ConditionTrue: // an older controller reports only for all peers together
+		s.Has, s.Says = true, "has been sent the export"
+	default:
+		s.Says = "may not have it: " + ready.Message
 	}
-	return false, "does not have it yet: " + ready.Message
+	return s
 }
 
 // said is a condition of the ServiceExport; nil: there is none.

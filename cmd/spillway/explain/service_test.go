@@ -7,10 +7,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 	"github.com/spillway-dev/spillway/cmd/spillway/exchanged"
 	"github.com/spillway-dev/spillway/internal/golden"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -24,6 +26,7 @@ func webExported() serviceFacts {
 	f.export = &mcs.ServiceExport{ObjectMeta: at}
 	f.says(mcs.ServiceExportConditionValid, metav1.ConditionTrue, "")
 	f.says(mcs.ServiceExportConditionReady, metav1.ConditionTrue, "exported to cloud")
+	f.setDelivery("cloud", v1alpha1.ReasonExportDelivered, "")
 	f.imported = &mcs.ServiceImport{ObjectMeta: at, Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}}}
 	f.imported.Labels = map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
 	f.clusters = exchanged.Clusters{Own: "id-home", Peerings: []v1alpha1.Peering{withPeer("cloud", "shop"), withPeer("west", "db")}}
@@ -50,6 +53,11 @@ func (f *serviceFacts) says(kind mcs.ServiceExportConditionType, status metav1.C
 		}
 	}
 	f.export.Status.Conditions = append(f.export.Status.Conditions, c)
+}
+
+// setDelivery sets the ServiceExport's condition for one peer.
+func (f *serviceFacts) setDelivery(peer, reason, message string) {
+	meta.SetStatusCondition(&f.export.Status.Conditions, clustertest.ExportDelivery(peer, reason, message))
 }
 
 // from adds endpoints of a cluster to the import, and one that is not ready.
@@ -163,10 +171,22 @@ func serviceStories() map[string]func(*serviceFacts) {
 			f.clusters.Peerings = append(f.clusters.Peerings, withPeer("north", "*"), withPeer("south", "*"))
 			f.says(mcs.ServiceExportConditionReady, metav1.ConditionTrue,
 				"exported to cloud. north, south: no namespace shop there, so that nothing is imported until somebody makes it")
+			f.setDelivery("north", v1alpha1.ReasonExportNamespaceMissing, "")
+			f.setDelivery("south", v1alpha1.ReasonExportNamespaceMissing, "")
 		},
 		"on its way": func(f *serviceFacts) {
 			f.clusters.Peerings = append(f.clusters.Peerings, withPeer("north", "*"), withPeer("south", "*"))
 			f.says(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to north: the peer has not answered yet; south: on its way")
+			f.setDelivery("north", v1alpha1.ReasonExportSendFailed, "the peer has not answered yet")
+			f.setDelivery("south", v1alpha1.ReasonExportPending, "on its way")
+		},
+		"new peer": func(f *serviceFacts) { f.clusters.Peerings = append(f.clusters.Peerings, withPeer("north", "*")) },
+		"older controller": func(f *serviceFacts) {
+			meta.RemoveStatusCondition(&f.export.Status.Conditions, v1alpha1.ConditionExportPeerPrefix+"cloud")
+		},
+		"older controller, not ready": func(f *serviceFacts) {
+			meta.RemoveStatusCondition(&f.export.Status.Conditions, v1alpha1.ConditionExportPeerPrefix+"cloud")
+			f.says(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to cloud: on its way")
 		},
 		"conflict": func(f *serviceFacts) {
 			f.says(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP of the oldest export, in cluster id-cloud, counts; 1 of 2 clusters differ")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/exchanged"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -134,12 +135,12 @@ func (o *Objects) Problems() []Problem {
 }
 
 // faults returns the conditions that report a fault, also of types that only a newer controller knows. All types but
-// Conflict have positive polarity.
+// Conflict have positive polarity. Per-peer conditions are omitted, because Ready summarizes them.
 func faults(conditions []metav1.Condition) []metav1.Condition {
 	return slices.DeleteFunc(slices.Clone(conditions), func(c metav1.Condition) bool {
 		if c.Type == string(mcs.ServiceExportConditionConflict) {
 			return c.Status == metav1.ConditionFalse
 		}
-		return c.Status == metav1.ConditionTrue
+		return c.Status == metav1.ConditionTrue || exchanged.IsPeerCondition(c)
 	})
 }

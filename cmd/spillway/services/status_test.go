@@ -32,6 +32,7 @@ func TestOverview(t *testing.T) {
 			{ObjectMeta: at("web"), Status: mcs.ServiceExportStatus{Conditions: []metav1.Condition{
 				condition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, "exported to cloud"),
 				condition(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP counts"),
+				condition(v1alpha1.ConditionExportPeerPrefix+"north", metav1.ConditionFalse, "not shown: Ready summarizes it"),
 			}}},
 			{ObjectMeta: at("new")},
 		},

@@ -9,7 +9,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
@@ -29,11 +28,9 @@ type note struct {
 // as it was although new Peerings are stricter.
 func notesOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	var out []note
-	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTenantReady); c != nil && c.Status == metav1.ConditionTrue {
-		for said := range strings.SplitSeq(c.Message, "; ") {
-			if said != c.Message && !strings.HasPrefix(c.Message, said) {
-				out = append(out, note{What: said})
-			}
+	if p.Status.Tenant != nil && meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionTenantReady) {
+		for _, warning := range p.Status.Tenant.Warnings {
+			out = append(out, note{What: warning.Message})
 		}
 	}
 	return slices.Concat(out, volumesNotes(ref, p), ingressNotes(ref, p), tenantNotes(ref, p), portsNotes(ref, p))

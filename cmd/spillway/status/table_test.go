@@ -126,17 +126,19 @@ func TestNotes_OfTheCluster(t *testing.T) {
 	}
 }
 
-// TestNotes_OfTheTenant: what spillwayd says beside "all is in place" is shown.
-func TestNotes_OfTheTenant(t *testing.T) {
+func TestNotes_TenantWarnings(t *testing.T) {
 	p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}}}
-	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTenantReady, Status: metav1.ConditionTrue,
-		Message: "identity, rights and namespaces are in place; the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)"}}
+	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTenantReady, Status: metav1.ConditionTrue, Message: "this; is not parsed"}}
+	p.Status.Tenant = &v1alpha1.Tenant{Warnings: []v1alpha1.TenantWarning{{
+		Reason:  v1alpha1.ReasonNamespaceLimitExceeded,
+		Message: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)",
+	}}}
 	want := []note{{What: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)"}}
 	if diff := cmp.Diff(want, notesOf(cluster.KubeconfigRef{}, p)); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	p.Status.Conditions[0].Message = "identity, rights and namespaces are in place"
+	p.Status.Tenant.Warnings = nil // as with an older controller
 	if got := notesOf(cluster.KubeconfigRef{}, p); len(got) > 0 {
-		t.Errorf("nothing is to be said, and it says %v", got)
+		t.Errorf("got notes %v, want none", got)
 	}
 }
