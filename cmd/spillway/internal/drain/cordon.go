@@ -16,85 +16,86 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// cordonWish is a peer that is to take new pods, or none.
-type cordonWish struct {
-	local  cluster.KubeconfigRef
-	peer   string
-	shut   bool
-	dryRun bool
-	format string
+type cordonOptions struct {
+	local         cluster.KubeconfigRef
+	peer          string
+	unschedulable bool
+	dryRun        bool
+	format        string
 }
 
+// CordonCommand returns `spillway cordon`.
 func CordonCommand(term console.Terminal) *cobra.Command {
-	return cordoning(term, cordonWish{shut: true}, &cobra.Command{
+	return newCordonCommand(term, cordonOptions{unschedulable: true}, &cobra.Command{
 		Use:   "cordon PEER",
-		Short: "Send no new pods to a peer",
+		Short: "Mark a peer as unschedulable",
 		Long: `Mark the virtual nodes of a peer unschedulable, as kubectl cordon does. No new pods go there, and running pods
 stay. To move them too, use spillway drain.`,
 		Example: `  spillway cordon cloud`,
 	})
 }
 
+// UncordonCommand returns `spillway uncordon`.
 func UncordonCommand(term console.Terminal) *cobra.Command {
-	return cordoning(term, cordonWish{}, &cobra.Command{
+	return newCordonCommand(term, cordonOptions{}, &cobra.Command{
 		Use:     "uncordon PEER",
-		Short:   "Send new pods to a peer again",
+		Short:   "Mark a peer as schedulable",
 		Example: `  spillway uncordon cloud`,
 	})
 }
 
-func cordoning(term console.Terminal, wish cordonWish, cmd *cobra.Command) *cobra.Command {
-	cmd.Args = onePeer
+func newCordonCommand(term console.Terminal, opts cordonOptions, cmd *cobra.Command) *cobra.Command {
+	cmd.Args = onePeerArg
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		wish.peer = args[0]
-		if err := console.CheckFormat(wish.format, console.FormatJSON, console.FormatYAML); err != nil {
+		opts.peer = args[0]
+		if err := console.CheckFormat(opts.format, console.FormatJSON, console.FormatYAML); err != nil {
 			return err
 		}
-		s := console.NewSteps(term, wish.format)
-		nodes, err := runCordon(cmd.Context(), s, wish)
-		return console.Finish(term, s, wish.format, &Result{Command: cmd.Name(), DryRun: wish.dryRun, Nodes: nodes}, err)
+		s := console.NewSteps(term, opts.format)
+		nodes, err := runCordon(cmd.Context(), s, opts)
+		return console.Finish(term, s, opts.format, &Result{Command: cmd.Name(), DryRun: opts.dryRun, Nodes: nodes}, err)
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	console.DryRunVar(flags, &wish.dryRun, "only say which nodes it would change")
-	flags.StringVarP(&wish.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
-	cluster.AddFlags(flags, &wish.local, nil)
+	console.DryRunVar(flags, &opts.dryRun, "only print the nodes that would be changed")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
 
-// onePeer refuses anything but the name of one peer with a sentence.
-func onePeer(cmd *cobra.Command, args []string) error {
+// onePeerArg is a cobra.PositionalArgs that accepts exactly one peer name.
+func onePeerArg(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return console.Usagef("See which there are: spillway status", "%s takes the name of one peer, but got %d", cmd.Name(), len(args))
+		return console.Usagef("To list the peers: spillway status", "%s takes the name of one peer, but got %d", cmd.Name(), len(args))
 	}
 	return peerings.CheckName("PEER", args[0])
 }
 
-// runCordon closes or opens the virtual nodes of a peer and returns their names.
-func runCordon(ctx context.Context, s *console.Steps, wish cordonWish) ([]string, error) {
+// runCordon cordons or uncordons the virtual nodes of a peer and returns their names.
+func runCordon(ctx context.Context, s *console.Steps, opts cordonOptions) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout)
 	defer cancel()
-	c, err := cluster.Open(wish.local, "cluster")
+	c, err := cluster.Open(opts.local, "cluster")
 	if err != nil {
 		return nil, err
 	}
 	if err := s.Run("the API server answers", func() (string, error) { return c.Server, cluster.Reach(ctx, c) }); err != nil {
 		return nil, err
 	}
-	nodes, err := nodesOfPeer(ctx, c, wish.peer)
+	nodes, err := peerNodes(ctx, c, opts.peer)
 	if err != nil {
 		return nil, err
 	}
 	names := nodeNames(nodes)
-	if wish.dryRun {
-		s.Headline("This was a dry run: nothing was changed. Meant are: %s", strings.Join(names, ", "))
+	if opts.dryRun {
+		s.Headline("This was a dry run: nothing was changed. Affected nodes: %s", strings.Join(names, ", "))
 		return names, nil
 	}
-	return names, cordonNodes(ctx, c, s, nodes, wish.shut)
+	return names, setUnschedulable(ctx, c, s, nodes, opts.unschedulable)
 }
 
-// nodesOfPeer are the virtual nodes of a peer of c; a problem when there is no such peer, or it has none.
-func nodesOfPeer(ctx context.Context, c *cluster.Cluster, peer string) ([]corev1.Node, error) {
+// peerNodes returns the virtual nodes of a peer. It fails if the peer does not exist or has none.
+func peerNodes(ctx context.Context, c *cluster.Cluster, peer string) ([]corev1.Node, error) {
 	nodes, err := cluster.VirtualNodes(ctx, c, peer)
 	if err != nil || len(nodes) > 0 {
 		return nodes, err
@@ -110,11 +111,11 @@ func nodesOfPeer(ctx context.Context, c *cluster.Cluster, peer string) ([]corev1
 	case p == nil:
 		return nil, console.Problemf("There are: "+peerings.Names(list.Items)+".", "%s has no peer %q", c.Title(), peer)
 	case p.Spec.Borrow == nil:
-		return nil, console.Problemf("Do it there: spillway cordon, in the cluster whose pods run here.",
+		return nil, console.Problemf("Run spillway cordon in the consumer, the cluster whose pods run here.",
 			"the Peering %q only shares: no pods of %s run there", peer, c.Title())
 	}
-	what, do := peerings.WhyNot(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
-	return nil, console.Problemf(do, "the peer %s has no virtual node yet: %s", peer, what)
+	reason, action := peerings.WhyNot(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+	return nil, console.Problemf(action, "the peer %s has no virtual node yet: %s", peer, reason)
 }
 
 func nodeNames(nodes []corev1.Node) []string {
@@ -125,21 +126,21 @@ func nodeNames(nodes []corev1.Node) []string {
 	return names
 }
 
-// cordonNodes writes spec.unschedulable of nodes, where it is not so already.
-func cordonNodes(ctx context.Context, c *cluster.Cluster, s *console.Steps, nodes []corev1.Node, shut bool) error {
-	word := map[bool]string{true: "cordoned", false: "open"}[shut]
+// setUnschedulable patches spec.unschedulable of the nodes where it differs.
+func setUnschedulable(ctx context.Context, c *cluster.Cluster, s *console.Steps, nodes []corev1.Node, unschedulable bool) error {
+	state := map[bool]string{true: "cordoned", false: "uncordoned"}[unschedulable]
 	for i := range nodes {
-		err := s.Run(fmt.Sprintf("node %s is %s", nodes[i].Name, word), func() (string, error) {
-			if nodes[i].Spec.Unschedulable == shut {
+		err := s.Run(fmt.Sprintf("node %s is %s", nodes[i].Name, state), func() (string, error) {
+			if nodes[i].Spec.Unschedulable == unschedulable {
 				return console.Unchanged, nil
 			}
-			patch := fmt.Sprintf(`{"spec":{"unschedulable":%t}}`, shut)
-			if !shut {
+			patch := fmt.Sprintf(`{"spec":{"unschedulable":%t}}`, unschedulable)
+			if !unschedulable {
 				patch = `{"spec":{"unschedulable":null}}`
 			}
 			_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(patch), metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 			if err != nil {
-				return "", cluster.Explain(c, "change node "+nodes[i].Name, err)
+				return "", cluster.Explain(c, "patch node "+nodes[i].Name, err)
 			}
 			s.Changed = true
 			return console.Updated, nil

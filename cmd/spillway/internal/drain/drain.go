@@ -21,8 +21,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// drainWish is a peer that all pods are to leave.
-type drainWish struct {
+type drainOptions struct {
 	local         cluster.KubeconfigRef
 	peer          string
 	maxConcurrent int
@@ -32,137 +31,139 @@ type drainWish struct {
 	format        string
 }
 
-// drainOutcome is what drain prints with -o json or yaml.
-type drainOutcome struct {
-	Pods     int           `json:"pods"` // that had to go
+// drainSummary is the part of Result that only drain sets.
+type drainSummary struct {
+	Pods     int           `json:"pods"` // number of pods to evict
 	Gone     int           `json:"gone"`
 	Ignored  int           `json:"ignored"`
-	Bare     []string      `json:"bare,omitempty"`     // nothing makes them anew
-	Jobs     []string      `json:"jobs,omitempty"`     // started anew by their Jobs
-	Stranded []StrandedPod `json:"stranded,omitempty"` // the next one stays Pending
-	Waiting  []string      `json:"waiting,omitempty"`  // still there at the end
+	Bare     []string      `json:"bare,omitempty"`     // pods without a controller, which are not recreated
+	Jobs     []string      `json:"jobs,omitempty"`     // pods that their Jobs restart
+	Stranded []StrandedPod `json:"stranded,omitempty"` // pods whose replacements would stay Pending
+	Waiting  []string      `json:"waiting,omitempty"`  // pods still in the peer when the command ended
 }
 
-// drainRun is one run of drain.
-type drainRun struct {
-	wish  drainWish
-	steps *console.Steps
-	home  *cluster.Cluster
-	nodes []corev1.Node
-	facts drainFacts
-	plan  drainPlan
-	gone  int
-	left  []string
+// drainer holds the state of one run of drain.
+type drainer struct {
+	opts      drainOptions
+	steps     *console.Steps
+	home      *cluster.Cluster
+	nodes     []corev1.Node
+	snapshot  snapshot
+	plan      drainPlan
+	gone      int
+	remaining []string
 }
 
+// Command returns `spillway drain`.
 func Command(term console.Terminal) *cobra.Command {
-	var wish drainWish
+	var opts drainOptions
 	cmd := &cobra.Command{
 		Use:   "drain PEER",
 		Short: "Move all pods out of a peer",
-		Long: `Close a peer for new pods, and evict its pods a few at a time. PodDisruptionBudgets hold, and controllers
-create new pods at home or in another peer, as OffloadPolicies say. Before anything happens, the command checks whether
-each pod can run elsewhere. It refuses if a pod has no controller, or if its successor would stay Pending, unless you
+		Long: `Cordon a peer and evict its pods a few at a time, respecting PodDisruptionBudgets. Controllers
+create new pods at home or in another peer, according to the OffloadPolicies. The command first checks whether
+each pod can run elsewhere. It refuses if a pod has no controller, or if its replacement would stay Pending, unless you
 use --force.
 
-Jobs start their pods again elsewhere. Pods of DaemonSets stay. The peer stays closed afterwards; to open it, use
+Jobs restart their pods elsewhere. DaemonSet pods are ignored. The peer stays cordoned until you run
 spillway uncordon.`,
-		Example: `  # what would happen?
+		Example: `  # preview the drain
   spillway drain cloud --dry-run
 
-  # before the peer is maintained
+  # drain a peer for maintenance
   spillway drain cloud --timeout 30m
   spillway uncordon cloud`,
-		Args: onePeer,
+		Args: onePeerArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			wish.peer = args[0]
-			if err := wish.check(); err != nil {
+			opts.peer = args[0]
+			if err := opts.validate(); err != nil {
 				return err
 			}
-			return runDrain(cmd.Context(), term, wish)
+			return runDrain(cmd.Context(), term, opts)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.IntVar(&wish.maxConcurrent, "max-concurrent", 5, "how many pods may move at the same time")
-	flags.DurationVar(&wish.timeout, "timeout", 10*time.Minute, "how long to wait until it ends")
-	flags.BoolVar(&wish.force, "force", false, "also evict pods without a controller, and pods whose successors would stay Pending")
-	console.DryRunVar(flags, &wish.dryRun, "only say what would happen")
-	flags.StringVarP(&wish.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
-	cluster.AddFlags(flags, &wish.local, nil)
+	flags.IntVar(&opts.maxConcurrent, "max-concurrent", 5, "maximum number of pods to evict at the same time")
+	flags.DurationVar(&opts.timeout, "timeout", 10*time.Minute, "how long to wait for the drain to finish")
+	flags.BoolVar(&opts.force, "force", false, "also evict pods without a controller, and pods whose replacements would stay Pending")
+	console.DryRunVar(flags, &opts.dryRun, "only print what would happen")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
 
-func (w drainWish) check() error {
-	if w.maxConcurrent < 1 {
-		return console.Usagef("Give 1 or more.", "--max-concurrent %d lets nothing go", w.maxConcurrent)
+func (o drainOptions) validate() error {
+	if o.maxConcurrent < 1 {
+		return console.Usagef("Use 1 or more.", "--max-concurrent %d must be positive", o.maxConcurrent)
 	}
-	if w.timeout <= 0 {
-		return console.Usagef("Give a time like 60s or 10m.", "--timeout %s is not a time to wait", w.timeout)
+	if o.timeout <= 0 {
+		return console.Usagef("Use a duration like 60s or 10m.", "--timeout %s must be positive", o.timeout)
 	}
-	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
+	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
 }
 
-func runDrain(ctx context.Context, term console.Terminal, wish drainWish) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+func runDrain(ctx context.Context, term console.Terminal, opts drainOptions) error {
+	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
-	d := &drainRun{wish: wish, steps: console.NewSteps(term, wish.format)}
+	d := &drainer{opts: opts, steps: console.NewSteps(term, opts.format)}
 	err := d.run(ctx)
-	result := Result{Command: "drain", DryRun: wish.dryRun, Nodes: nodeNames(d.nodes), Drain: &drainOutcome{Pods: len(d.plan.evict), Gone: d.gone,
-		Ignored: d.plan.ignored, Bare: d.plan.bare, Jobs: d.plan.jobs, Stranded: d.plan.stuck, Waiting: d.left}}
-	return console.Finish(term, d.steps, wish.format, &result, err)
+	result := Result{Command: "drain", DryRun: opts.dryRun, Nodes: nodeNames(d.nodes), Drain: &drainSummary{Pods: len(d.plan.evict), Gone: d.gone,
+		Ignored: d.plan.ignored, Bare: d.plan.bare, Jobs: d.plan.jobs, Stranded: d.plan.stranded, Waiting: d.remaining}}
+	return console.Finish(term, d.steps, opts.format, &result, err)
 }
 
-// PredictUnpeer says which pods of a peer that goes for good would have successors that could go nowhere else, and which Migrations lose it.
-func PredictUnpeer(ctx context.Context, c *cluster.Cluster, peer string, nodes []corev1.Node) (stuck []StrandedPod, migrations []string, err error) {
-	d := &drainRun{home: c, wish: drainWish{peer: peer}, nodes: nodes}
-	if err := d.gather(ctx); err != nil {
+// PredictUnpeer returns the effects of removing a peer: the pods whose replacements could not run elsewhere, and the
+// Migrations that would lose their destination.
+func PredictUnpeer(ctx context.Context, c *cluster.Cluster, peer string, nodes []corev1.Node) (stranded []StrandedPod, migrations []string, err error) {
+	d := &drainer{home: c, opts: drainOptions{peer: peer}, nodes: nodes}
+	if err := d.readSnapshot(ctx); err != nil {
 		return nil, nil, err
 	}
-	d.facts.leaving = true
-	for i := range d.facts.migrations {
-		m := &d.facts.migrations[i]
+	d.snapshot.unpeering = true
+	for i := range d.snapshot.migrations {
+		m := &d.snapshot.migrations[i]
 		if m.Spec.To.Peer == peer && m.Status.Phase != v1alpha1.MigrationRefused && m.Status.Phase != v1alpha1.MigrationRolledBack {
 			migrations = append(migrations, m.Namespace+"/"+m.Name)
 		}
 	}
 	slices.Sort(migrations)
-	return planDrain(d.facts).stuck, migrations, nil
+	return planDrain(d.snapshot).stranded, migrations, nil
 }
 
-func (d *drainRun) run(ctx context.Context) (err error) {
-	if d.home, err = cluster.Open(d.wish.local, "cluster"); err != nil {
+func (d *drainer) run(ctx context.Context) (err error) {
+	if d.home, err = cluster.Open(d.opts.local, "cluster"); err != nil {
 		return err
 	}
 	c := d.home
 	if err := d.steps.Run("the API server answers", func() (string, error) { return c.Server, cluster.Reach(ctx, c) }); err != nil {
 		return err
 	}
-	if d.nodes, err = nodesOfPeer(ctx, c, d.wish.peer); err != nil {
+	if d.nodes, err = peerNodes(ctx, c, d.opts.peer); err != nil {
 		return err
 	}
-	if err := d.gather(ctx); err != nil {
+	if err := d.readSnapshot(ctx); err != nil {
 		return err
 	}
-	d.plan = planDrain(d.facts)
+	d.plan = planDrain(d.snapshot)
 	for _, line := range d.plan.lines() {
 		d.steps.Note("%s", line)
 	}
-	if err := d.plan.refusal(d.wish.peer); err != nil && !d.wish.force {
+	if err := d.plan.checkSafe(d.opts.peer); err != nil && !d.opts.force {
 		return err
 	}
-	if d.wish.dryRun {
+	if d.opts.dryRun {
 		d.steps.Headline("This was a dry run: nothing was changed.")
 		return nil
 	}
-	if err := cordonNodes(ctx, c, d.steps, d.nodes, true); err != nil {
+	if err := setUnschedulable(ctx, c, d.steps, d.nodes, true); err != nil {
 		return err
 	}
-	if err := d.gather(ctx); err != nil { // some may have come before the node was closed
+	if err := d.readSnapshot(ctx); err != nil { // pods may have been bound before the cordon took effect
 		return err
 	}
-	if d.plan = planDrain(d.facts); !d.wish.force {
-		if err := d.plan.refusal(d.wish.peer); err != nil {
+	if d.plan = planDrain(d.snapshot); !d.opts.force {
+		if err := d.plan.checkSafe(d.opts.peer); err != nil {
 			return err
 		}
 	}
@@ -171,48 +172,48 @@ func (d *drainRun) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	d.steps.Headline("%s is empty and takes no new pods. To open it again: %s", d.wish.peer, c.Flags.Spillway("uncordon", d.wish.peer))
+	d.steps.Headline("%s is drained and cordoned. To uncordon it: %s", d.opts.peer, c.Flags.Spillway("uncordon", d.opts.peer))
 	return nil
 }
 
-// gather reads what the drain is judged by.
-func (d *drainRun) gather(ctx context.Context) error {
-	c, every := d.home, metav1.ListOptions{}
-	f := drainFacts{peer: d.wish.peer, namespaces: map[string]governedNamespace{}}
+// readSnapshot reads the input of planDrain into d.snapshot.
+func (d *drainer) readSnapshot(ctx context.Context) error {
+	c, all := d.home, metav1.ListOptions{}
+	snap := snapshot{peer: d.opts.peer, namespaces: map[string]namespacePolicies{}}
 	for i := range d.nodes {
 		list, err := c.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OnNode(d.nodes[i].Name))
 		if err != nil {
 			return cluster.Explain(c, "list the pods on node "+d.nodes[i].Name, err)
 		}
-		f.pods = append(f.pods, list.Items...)
+		snap.pods = append(snap.pods, list.Items...)
 	}
 	nodes, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer})
 	if err != nil {
 		return cluster.Explain(c, "list the virtual nodes", err)
 	}
 	for _, node := range nodes.Items {
-		if node.Labels[v1alpha1.LabelPeer] != d.wish.peer {
-			f.others = append(f.others, node)
+		if node.Labels[v1alpha1.LabelPeer] != d.opts.peer {
+			snap.otherNodes = append(snap.otherNodes, node)
 		}
 	}
-	if budgets, err := cluster.MayRead(c.Kube.PolicyV1().PodDisruptionBudgets(metav1.NamespaceAll).List(ctx, every)); err != nil {
+	if budgets, err := cluster.MayRead(c.Kube.PolicyV1().PodDisruptionBudgets(metav1.NamespaceAll).List(ctx, all)); err != nil {
 		return cluster.Explain(c, "list PodDisruptionBudgets", err)
 	} else if budgets != nil {
-		f.budgets = budgets.Items
+		snap.budgets = budgets.Items
 	}
-	migrations, err := cluster.MayRead(c.Migrations(metav1.NamespaceAll).List(ctx, every))
+	migrations, err := cluster.MayRead(c.Migrations(metav1.NamespaceAll).List(ctx, all))
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.Explain(c, "list Migrations", err)
 	}
 	if migrations != nil {
-		f.migrations = migrations.Items
+		snap.migrations = migrations.Items
 	}
-	d.facts = f
-	return d.gatherPolicies(ctx)
+	d.snapshot = snap
+	return d.readPolicies(ctx)
 }
 
-// gatherPolicies reads the namespaces of the pods, and their policies.
-func (d *drainRun) gatherPolicies(ctx context.Context) error {
+// readPolicies adds the pods' namespaces and their policies to d.snapshot.
+func (d *drainer) readPolicies(ctx context.Context) error {
 	c := d.home
 	list, err := cluster.MayRead(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -236,24 +237,24 @@ func (d *drainRun) gatherPolicies(ctx context.Context) error {
 		}
 	}
 	migrations := map[string][]*v1alpha1.Migration{}
-	for _, m := range cluster.Pointers(d.facts.migrations) {
+	for _, m := range cluster.Pointers(d.snapshot.migrations) {
 		migrations[m.Namespace] = append(migrations[m.Namespace], m)
 	}
-	for i := range d.facts.pods {
-		ns := d.facts.pods[i].Namespace
-		if _, known := d.facts.namespaces[ns]; known {
+	for i := range d.snapshot.pods {
+		ns := d.snapshot.pods[i].Namespace
+		if _, known := d.snapshot.namespaces[ns]; known {
 			continue
 		}
-		g := governedNamespace{policies: policy.NewSet(policies[ns], migrations[ns])}
+		entry := namespacePolicies{policies: policy.NewSet(policies[ns], migrations[ns])}
 		for j := 0; namespaces != nil && j < len(namespaces.Items); j++ {
 			if namespaces.Items[j].Name == ns {
-				g.object = &namespaces.Items[j]
+				entry.object = &namespaces.Items[j]
 			}
 		}
-		if g.policies, err = peerings.Restrict(ctx, c, g.policies, g.open(ns), peers.Items); err != nil {
+		if entry.policies, err = peerings.Restrict(ctx, c, entry.policies, entry.objectOrDefault(ns), peers.Items); err != nil {
 			return err
 		}
-		d.facts.namespaces[ns] = g
+		d.snapshot.namespaces[ns] = entry
 	}
 	return nil
 }
@@ -264,7 +265,7 @@ type Result struct {
 	OK      bool            `json:"ok"`
 	Changed bool            `json:"changed"` // something was written to the cluster
 	DryRun  bool            `json:"dryRun,omitempty"`
-	Drain   *drainOutcome   `json:"drain,omitempty"`
+	Drain   *drainSummary   `json:"drain,omitempty"`
 	Nodes   []string        `json:"nodes,omitempty"` // cordoned or uncordoned
 	Steps   []console.Step  `json:"steps"`
 	Error   *console.Mishap `json:"error,omitempty"`

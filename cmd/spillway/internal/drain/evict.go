@@ -21,190 +21,190 @@ import (
 )
 
 const (
-	// evictAgain is the pause before a pod whose budget did not let it go is asked for again; kubectl drain waits 5 s, but nothing
-	// here is in its way for so long, and the API server answers such a question from its cache.
-	evictAgain = 2 * time.Second
+	// evictionRetryDelay is the delay before an eviction that a PodDisruptionBudget blocked is retried. It is shorter
+	// than the 5 s of kubectl drain, because such a request is cheap for the API server.
+	evictionRetryDelay = 2 * time.Second
 
-	// lookAgainEvery is how often it is looked for pods whose pause is over.
-	lookAgainEvery = 500 * time.Millisecond
+	// retryCheckInterval is how often evictAll checks for evictions that are due for a retry.
+	retryCheckInterval = 500 * time.Millisecond
 )
 
-// present are the pods that are still there, by UID.
-type present map[types.UID]*corev1.Pod
+type podsByUID map[types.UID]*corev1.Pod
 
-// evictions are the pods that are to go, and how far each is. It knows no client and no clock.
-type evictions struct {
-	all    []*corev1.Pod
-	asked  map[types.UID]bool      // evicted, and still there
-	after  map[types.UID]time.Time // when to ask again
-	held   map[types.UID]string    // what holds them
-	active map[types.UID]bool      // still there
+// evictionTracker tracks the progress of each pod to evict. It uses no client and no clock.
+type evictionTracker struct {
+	all       []*corev1.Pod
+	evicting  map[types.UID]bool // evicted, but not yet deleted
+	retryAt   map[types.UID]time.Time
+	blockedBy map[types.UID]string // what blocks the eviction, for messages
+	exists    map[types.UID]bool
 }
 
-func newEvictions(pods []*corev1.Pod) *evictions {
-	e := &evictions{all: pods, asked: map[types.UID]bool{}, after: map[types.UID]time.Time{}, held: map[types.UID]string{}, active: map[types.UID]bool{}}
+func newEvictionTracker(pods []*corev1.Pod) *evictionTracker {
+	e := &evictionTracker{all: pods, evicting: map[types.UID]bool{}, retryAt: map[types.UID]time.Time{}, blockedBy: map[types.UID]string{}, exists: map[types.UID]bool{}}
 	for _, pod := range pods {
-		e.active[pod.UID] = true
+		e.exists[pod.UID] = true
 	}
 	return e
 }
 
-// see takes note of which pods are still there, and returns how many are gone.
-func (e *evictions) see(here present) (gone int) {
+// observe records which pods still exist and returns how many are gone.
+func (e *evictionTracker) observe(current podsByUID) (gone int) {
 	for _, pod := range e.all {
-		now, there := here[pod.UID]
-		if !there {
-			delete(e.active, pod.UID)
-			delete(e.asked, pod.UID)
-			delete(e.held, pod.UID)
+		latest, found := current[pod.UID]
+		if !found {
+			delete(e.exists, pod.UID)
+			delete(e.evicting, pod.UID)
+			delete(e.blockedBy, pod.UID)
 			gone++
-		} else if now.DeletionTimestamp != nil {
-			e.went(pod.UID)
+		} else if latest.DeletionTimestamp != nil {
+			e.markEvicted(pod.UID)
 		}
 	}
 	return gone
 }
 
-// went notes that a pod has been let go, and is on its way.
-func (e *evictions) went(uid types.UID) {
-	e.asked[uid] = true
-	delete(e.held, uid)
+func (e *evictionTracker) markEvicted(uid types.UID) {
+	e.evicting[uid] = true
+	delete(e.blockedBy, uid)
 }
 
-// heldBy notes that a pod may not go before its budget allows it.
-func (e *evictions) heldBy(uid types.UID, what string, again time.Time) {
-	e.held[uid], e.after[uid] = what, again
+// markBlocked records that blocker prevents the pod's eviction, which is retried at retryAt.
+func (e *evictionTracker) markBlocked(uid types.UID, blocker string, retryAt time.Time) {
+	e.blockedBy[uid], e.retryAt[uid] = blocker, retryAt
 }
 
-// next are the pods to ask for now, so that at most this many are on their way. Those that were not asked for, or longest ago, come
-// first: many that are held do not keep others waiting.
-func (e *evictions) next(now time.Time, most int) []*corev1.Pod {
+// next returns the pods to evict now, so that at most limit are terminating. The least recently tried come first, so
+// blocked pods do not starve the others.
+func (e *evictionTracker) next(now time.Time, limit int) []*corev1.Pod {
 	var list []*corev1.Pod
 	for _, pod := range e.all {
-		if e.active[pod.UID] && !e.asked[pod.UID] && !now.Before(e.after[pod.UID]) {
+		if e.exists[pod.UID] && !e.evicting[pod.UID] && !now.Before(e.retryAt[pod.UID]) {
 			list = append(list, pod)
 		}
 	}
-	slices.SortStableFunc(list, func(a, b *corev1.Pod) int { return e.after[a.UID].Compare(e.after[b.UID]) })
-	return list[:min(len(list), max(0, most-len(e.asked)))]
+	slices.SortStableFunc(list, func(a, b *corev1.Pod) int { return e.retryAt[a.UID].Compare(e.retryAt[b.UID]) })
+	return list[:min(len(list), max(0, limit-len(e.evicting)))]
 }
 
-// words say how far it is: 12 of 40 gone; 3 wait for budget web-pdb.
-func (e *evictions) words() string {
-	parts := []string{fmt.Sprintf("%d of %d gone", len(e.all)-len(e.active), len(e.all))}
-	if len(e.asked) > 0 {
-		parts = append(parts, fmt.Sprintf("%d on their way", len(e.asked)))
+// progress returns a summary like "12 of 40 gone; 3 wait for budget web-pdb".
+func (e *evictionTracker) progress() string {
+	parts := []string{fmt.Sprintf("%d of %d gone", len(e.all)-len(e.exists), len(e.all))}
+	if len(e.evicting) > 0 {
+		parts = append(parts, fmt.Sprintf("%d terminating", len(e.evicting)))
 	}
 	counts := map[string]int{}
-	for _, what := range e.held {
-		counts[what]++
+	for _, blocker := range e.blockedBy {
+		counts[blocker]++
 	}
-	for _, what := range slices.Sorted(maps.Keys(counts)) {
+	for _, blocker := range slices.Sorted(maps.Keys(counts)) {
 		verb := "wait"
-		if counts[what] == 1 {
+		if counts[blocker] == 1 {
 			verb = "waits"
 		}
-		parts = append(parts, fmt.Sprintf("%d %s for %s", counts[what], verb, what))
+		parts = append(parts, fmt.Sprintf("%d %s for %s", counts[blocker], verb, blocker))
 	}
 	return strings.Join(parts, "; ")
 }
 
-// left names the pods that are still there.
-func (e *evictions) left() []string {
+// remaining returns the namespace/name of the pods that still exist.
+func (e *evictionTracker) remaining() []string {
 	var names []string
 	for _, pod := range e.all {
-		if e.active[pod.UID] {
+		if e.exists[pod.UID] {
 			names = append(names, pod.Namespace+"/"+pod.Name)
 		}
 	}
 	return names
 }
 
-// evictAll evicts the pods of the plan, some at a time, until all are gone.
-func (d *drainRun) evictAll(ctx context.Context) (string, error) {
-	e := newEvictions(d.plan.evict)
-	watching, stop := context.WithCancel(ctx)
-	news, broken := make(chan present, 1), make(chan error, 1)
+// evictAll evicts the pods of the plan, a few at a time, and waits until all are gone.
+func (d *drainer) evictAll(ctx context.Context) (string, error) {
+	e := newEvictionTracker(d.plan.evict)
+	watchCtx, stop := context.WithCancel(ctx)
+	updates, watchErr := make(chan podsByUID, 1), make(chan error, 1)
 	var group sync.WaitGroup
-	group.Go(func() { broken <- d.watchPods(watching, news) })
+	group.Go(func() { watchErr <- d.watchPods(watchCtx, updates) })
 	defer func() {
 		stop()
-		d.left = e.left()
+		d.remaining = e.remaining()
 		group.Wait()
 	}()
-	again := time.NewTicker(lookAgainEvery)
-	defer again.Stop()
-	var here present
+	ticker := time.NewTicker(retryCheckInterval)
+	defer ticker.Stop()
+	var current podsByUID
 	for {
 		select {
 		case <-ctx.Done():
-			return "", d.late(ctx, e.words())
-		case err := <-broken:
+			return "", d.incompleteError(ctx, e.progress())
+		case err := <-watchErr:
 			if err == nil {
-				err = d.late(ctx, e.words())
+				err = d.incompleteError(ctx, e.progress())
 			}
 			return "", err
-		case here = <-news:
-		case <-again.C:
+		case current = <-updates:
+		case <-ticker.C:
 		}
-		if here == nil {
+		if current == nil {
 			continue
 		}
-		if d.gone = e.see(here); d.gone == len(e.all) {
-			return console.Plural(d.gone, "pod") + " went", nil
+		if d.gone = e.observe(current); d.gone == len(e.all) {
+			return console.Plural(d.gone, "pod") + " evicted", nil
 		}
-		for _, pod := range e.next(time.Now(), d.wish.maxConcurrent) {
+		for _, pod := range e.next(time.Now(), d.opts.maxConcurrent) {
 			if err := d.evict(ctx, e, pod); err != nil {
 				return "", err
 			}
 		}
-		d.steps.Progress("%s", e.words())
+		d.steps.Progress("%s", e.progress())
 	}
 }
 
-// evict asks for one pod through the Eviction API.
-func (d *drainRun) evict(ctx context.Context, e *evictions, pod *corev1.Pod) error {
+// evict requests the eviction of one pod.
+func (d *drainer) evict(ctx context.Context, e *evictionTracker, pod *corev1.Pod) error {
 	err := eviction.Ask(ctx, d.home.Kube, pod, metav1.NewUIDPreconditions(string(pod.UID)))
 	switch {
-	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err): // the watch tells when it is gone; of that name there is another
+	// a conflict means that the pod was replaced; the watch reports the deletion
+	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err):
 		d.steps.Changed = true
-		e.went(pod.UID)
+		e.markEvicted(pod.UID)
 	case apierrors.IsTooManyRequests(err):
-		e.heldBy(pod.UID, "budget "+d.facts.budgetOf(pod), time.Now().Add(evictAgain))
-	case apierrors.IsInternalError(err): // two budgets hold it, which the API server refuses to weigh
-		e.heldBy(pod.UID, "somebody to mend "+d.facts.budgetOf(pod)+" ("+cluster.ServerWords(err)+")", time.Now().Add(evictAgain))
+		e.markBlocked(pod.UID, "budget "+d.snapshot.budgetNames(pod), time.Now().Add(evictionRetryDelay))
+	case apierrors.IsInternalError(err): // the API server refuses to evict a pod that several budgets select
+		e.markBlocked(pod.UID, "a fix of budget "+d.snapshot.budgetNames(pod)+" ("+cluster.ServerWords(err)+")", time.Now().Add(evictionRetryDelay))
 	case ctx.Err() != nil, pastDeadline(ctx):
-		return d.late(ctx, e.words())
+		return d.incompleteError(ctx, e.progress())
 	default:
 		return cluster.Explain(d.home, fmt.Sprintf("evict pod %s/%s", pod.Namespace, pod.Name), err)
 	}
 	return nil
 }
 
-// pastDeadline says that time is up: a client's rate limiter knows it a moment before ctx does, and has an error of its own for it.
+// pastDeadline reports whether ctx's deadline has passed. client-go's rate limiter can fail with its own error just
+// before ctx is done.
 func pastDeadline(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ok && !time.Now().Before(deadline)
 }
 
-// watchPods tells which pods are on the peer's nodes until ctx ends; the latest news only.
-func (d *drainRun) watchPods(ctx context.Context, news chan present) error {
-	where := metav1.ListOptions{}
+// watchPods sends the pods on the peer's nodes to updates until ctx is done. Only the latest update is kept.
+func (d *drainer) watchPods(ctx context.Context, updates chan podsByUID) error {
+	selector := metav1.ListOptions{}
 	if len(d.nodes) == 1 {
-		where = cluster.OnNode(d.nodes[0].Name)
+		selector = cluster.OnNode(d.nodes[0].Name)
 	}
-	err := cluster.Follow(ctx, cluster.PodsOf(d.home), where, func(pods map[string]*corev1.Pod) bool {
-		now := present{}
+	err := cluster.Follow(ctx, cluster.PodsOf(d.home), selector, func(pods map[string]*corev1.Pod) bool {
+		current := podsByUID{}
 		for _, pod := range pods {
 			if slices.ContainsFunc(d.nodes, func(n corev1.Node) bool { return n.Name == pod.Spec.NodeName }) {
-				now[pod.UID] = pod
+				current[pod.UID] = pod
 			}
 		}
 		select {
-		case <-news: // nobody has read it
+		case <-updates: // drop the unread update
 		default:
 		}
-		news <- now
+		updates <- current
 		return false
 	})
 	if ctx.Err() != nil {
@@ -213,12 +213,12 @@ func (d *drainRun) watchPods(ctx context.Context, news chan present) error {
 	return cluster.Explain(d.home, "watch pods", err)
 }
 
-// late says how far a drain came that did not end.
-func (d *drainRun) late(ctx context.Context, words string) error {
-	do := fmt.Sprintf("The peer stays closed for new pods. To continue: %s. To open it: %s",
-		d.home.Flags.Spillway("drain", d.wish.peer, "--timeout 30m"), d.home.Flags.Spillway("uncordon", d.wish.peer))
+// incompleteError returns the error for a drain that timed out or was interrupted.
+func (d *drainer) incompleteError(ctx context.Context, progress string) error {
+	action := fmt.Sprintf("The peer stays cordoned. To continue: %s. To uncordon it: %s",
+		d.home.Flags.Spillway("drain", d.opts.peer, "--timeout 30m"), d.home.Flags.Spillway("uncordon", d.opts.peer))
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return console.Problemf(do, "interrupted: %s", words)
+		return console.Problemf(action, "interrupted: %s", progress)
 	}
-	return console.Problemf(do, "the peer %s is not empty after %s: %s", d.wish.peer, d.wish.timeout, words)
+	return console.Problemf(action, "the peer %s is not empty after %s: %s", d.opts.peer, d.opts.timeout, progress)
 }

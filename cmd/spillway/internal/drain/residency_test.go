@@ -12,16 +12,16 @@ import (
 )
 
 func TestDrain_Residency(t *testing.T) {
-	for selector, stuck := range map[string]int{"region=us": 0, "region=eu": 2} {
-		d := &drainRun{home: clustertest.NewWithResidency(t, selector).Open(t, "home"), facts: manyPods(func(pods []corev1.Pod) {
-			pods[0].Spec.ImagePullSecrets = []corev1.LocalObjectReference{{Name: "keys"}} // its successor runs at home
+	for selector, stranded := range map[string]int{"region=us": 0, "region=eu": 2} {
+		d := &drainer{home: clustertest.NewWithResidency(t, selector).Open(t, "home"), snapshot: newSnapshot(func(pods []corev1.Pod) {
+			pods[0].Spec.ImagePullSecrets = []corev1.LocalObjectReference{{Name: "keys"}} // its replacement runs at home
 		})}
-		d.facts.others = []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: "edge"}}}}
-		if err := d.gatherPolicies(t.Context()); err != nil {
+		d.snapshot.otherNodes = []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: "edge"}}}}
+		if err := d.readPolicies(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if plan := planDrain(d.facts); len(plan.stuck) != stuck || stuck > 0 && !strings.Contains(plan.stuck[0].Why, "may not use peer edge") {
-			t.Errorf("%s: stuck are %+v, want %d", selector, plan.stuck, stuck)
+		if plan := planDrain(d.snapshot); len(plan.stranded) != stranded || stranded > 0 && !strings.Contains(plan.stranded[0].Why, "may not use peer edge") {
+			t.Errorf("%s: stranded pods are %+v, want %d", selector, plan.stranded, stranded)
 		}
 	}
 }

@@ -13,98 +13,97 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// steering is a change to a Migration that goes on.
-type steering struct {
-	name    string // of the command
-	refusal func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
-	writes  func(m *v1alpha1.Migration) []steerWrite
-	what    string // that is waited for
-	enough  func(now *v1alpha1.Migration) bool
-	verdict func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
-	done    func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string // a sentence
+// operation defines pause, resume or rollback.
+type operation struct {
+	name           string // name of the subcommand
+	precondition   func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
+	patches        func(m *v1alpha1.Migration) []specPatch
+	goal           string // completes "until it has", for messages
+	isDone         func(current *v1alpha1.Migration) bool
+	postcondition  func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
+	successMessage func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string
 }
 
-// steerWrite is a merge patch of a spec, and what it says.
-type steerWrite struct{ says, spec string }
+// specPatch is a merge patch of a Migration's spec, and the name of the step that applies it.
+type specPatch struct{ stepName, spec string }
 
-// steerCommand makes a command that changes one Migration and shows what comes of it.
-func steerCommand(term console.Terminal, cmd *cobra.Command, s steering) *cobra.Command {
-	var wish controlWish
-	cmd = controlCommand(cmd, &wish, func(ctx context.Context) error {
-		r := &steerRun{wish: wish, steps: console.NewSteps(term, wish.format)}
-		err := r.run(ctx, s)
-		result := r.outcome(s)
-		return console.Finish(term, r.steps, wish.format, &result, err)
+// newOperationCommand completes cmd, so that it applies op to one Migration and waits for the effect.
+func newOperationCommand(term console.Terminal, cmd *cobra.Command, op operation) *cobra.Command {
+	var opts controlOptions
+	cmd = controlCommand(cmd, &opts, func(ctx context.Context) error {
+		r := &operationRunner{opts: opts, steps: console.NewSteps(term, opts.format)}
+		err := r.run(ctx, op)
+		result := r.result(op)
+		return console.Finish(term, r.steps, opts.format, &result, err)
 	})
-	wish.wait.AddFlags(cmd.Flags(), "it has "+s.what)
+	opts.wait.AddFlags(cmd.Flags(), "it has "+op.goal)
 	return cmd
 }
 
-// steerRun is one run of pause, resume or rollback.
-type steerRun struct {
-	wish  controlWish
-	steps *console.Steps
-	home  *cluster.Cluster
-	m     *v1alpha1.Migration // nil: it was not found
+// operationRunner holds the state of one run of an operation.
+type operationRunner struct {
+	opts      controlOptions
+	steps     *console.Steps
+	home      *cluster.Cluster
+	migration *v1alpha1.Migration // nil if it was not found
 }
 
-func (r *steerRun) outcome(s steering) Result {
-	result := Result{Command: "migrate " + s.name}
-	if r.m != nil {
-		row := RowOf(r.m)
+func (r *operationRunner) result(op operation) Result {
+	result := Result{Command: "migrate " + op.name}
+	if r.migration != nil {
+		row := RowOf(r.migration)
 		result.Migration = &row
 	}
 	return result
 }
 
-func (r *steerRun) run(ctx context.Context, s steering) (err error) {
-	if r.home, r.m, err = r.wish.read(ctx); err != nil {
+func (r *operationRunner) run(ctx context.Context, op operation) (err error) {
+	if r.home, r.migration, err = r.opts.getMigration(ctx); err != nil {
 		return err
 	}
-	if err := s.refusal(r.home.Flags, r.m); err != nil {
+	if err := op.precondition(r.home.Flags, r.migration); err != nil {
 		return err
 	}
 	if err := cluster.RequireControllerIfVisible(ctx, r.home); err != nil {
 		return err
 	}
-	for _, w := range s.writes(r.m) {
-		if err := r.patch(ctx, w); err != nil {
+	for _, p := range op.patches(r.migration) {
+		if err := r.patch(ctx, p); err != nil {
 			return err
 		}
 	}
-	if !r.wish.wait.Enabled() {
-		r.steps.Headline("It continues without this command. To see its progress: %s", subcommand(r.home.Flags, "status", r.m))
+	if !r.opts.wait.Enabled() {
+		r.steps.Headline("It continues without this command. To see its progress: %s", subcommand(r.home.Flags, "status", r.migration))
 		return nil
 	}
-	watched := &follower{steps: r.steps, home: r.home, migration: r.m}
-	err = watched.until(ctx, "has "+s.what, func(now *v1alpha1.Migration) bool {
-		return now.Status.ObservedGeneration >= now.Generation && s.enough(now)
+	watcher := &progressWatcher{steps: r.steps, home: r.home, migration: r.migration}
+	err = watcher.waitUntil(ctx, "has "+op.goal, func(current *v1alpha1.Migration) bool {
+		return current.Status.ObservedGeneration >= current.Generation && op.isDone(current)
 	})
-	if r.m = watched.migration; err != nil {
+	if r.migration = watcher.migration; err != nil {
 		return err
 	}
-	if err := s.verdict(r.home.Flags, r.m); err != nil {
+	if err := op.postcondition(r.home.Flags, r.migration); err != nil {
 		return err
 	}
-	r.steps.Headline("%s", s.done(r.home.Flags, r.m))
+	r.steps.Headline("%s", op.successMessage(r.home.Flags, r.migration))
 	return nil
 }
 
-// patch writes into the spec of the Migration.
-func (r *steerRun) patch(ctx context.Context, w steerWrite) error {
-	return r.steps.Run(w.says, func() (string, error) {
-		got, err := r.home.Migrations(r.m.Namespace).Patch(ctx, r.m.Name, types.MergePatchType, []byte(`{"spec":`+w.spec+`}`),
+func (r *operationRunner) patch(ctx context.Context, p specPatch) error {
+	return r.steps.Run(p.stepName, func() (string, error) {
+		got, err := r.home.Migrations(r.migration.Namespace).Patch(ctx, r.migration.Name, types.MergePatchType, []byte(`{"spec":`+p.spec+`}`),
 			metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 		if err != nil {
-			return "", cluster.Explain(r.home, "change Migration "+r.m.Name, err)
+			return "", cluster.Explain(r.home, "patch Migration "+r.migration.Name, err)
 		}
-		r.m, r.steps.Changed = got, true
+		r.migration, r.steps.Changed = got, true
 		return "", nil
 	})
 }
 
-// notEnded refuses what an ended Migration cannot do any more.
-func notEnded(verb string) func(cluster.KubeconfigRef, *v1alpha1.Migration) error {
+// requireActive returns a precondition that fails for a Migration that has finished or is rolling back.
+func requireActive(verb string) func(cluster.KubeconfigRef, *v1alpha1.Migration) error {
 	return func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 		if IsFinished(m) {
 			return console.Problemf("Create another with spillway migrate, or undo a completed one: "+subcommand(ref, "rollback", m),
@@ -117,42 +116,42 @@ func notEnded(verb string) func(cluster.KubeconfigRef, *v1alpha1.Migration) erro
 	}
 }
 
-func migratePauseCommand(term console.Terminal) *cobra.Command {
-	return steerCommand(term, &cobra.Command{
+func pauseCommand(term console.Terminal) *cobra.Command {
+	return newOperationCommand(term, &cobra.Command{
 		Use:   "pause NAME",
-		Short: "Stop a Migration where it is",
-		Long: `Stop a Migration where it is. Pods that are already moving arrive, and no others leave. New pods are still
-divided between both places. The command waits until no pod is moving.`,
+		Short: "Pause a Migration",
+		Long: `Pause a Migration. Pods that are already moving complete their move, and no others start. New pods are still
+split between both places. The command waits until no pod is moving.`,
 		Example: `  spillway migrate pause web-to-cloud -n shop`,
-	}, steering{
-		name:    "pause",
-		refusal: notEnded("pause"),
-		writes:  func(*v1alpha1.Migration) []steerWrite { return []steerWrite{{"it is to pause", `{"paused":true}`}} },
-		what:    "paused",
-		enough:  func(now *v1alpha1.Migration) bool { return stopped(now) || IsFinished(now) },
-		verdict: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) error {
-			if stopped(m) {
+	}, operation{
+		name:         "pause",
+		precondition: requireActive("pause"),
+		patches:      func(*v1alpha1.Migration) []specPatch { return []specPatch{{"pause requested", `{"paused":true}`}} },
+		goal:         "paused",
+		isDone:       func(current *v1alpha1.Migration) bool { return isPaused(current) || IsFinished(current) },
+		postcondition: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) error {
+			if isPaused(m) {
 				return nil
 			}
-			return console.Problemf("There is nothing left to pause.", "the Migration %s had ended before (%s)", m.Name, m.Status.Phase)
+			return console.Problemf("There is nothing left to pause.", "the Migration %s had already finished (%s)", m.Name, m.Status.Phase)
 		},
-		done: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
-			return fmt.Sprintf("It is paused: %s. To continue: %s", progressWords(m, false), subcommand(ref, "resume", m))
+		successMessage: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
+			return fmt.Sprintf("It is paused: %s. To continue: %s", formatProgress(m, false), subcommand(ref, "resume", m))
 		},
 	})
 }
 
-func migrateResumeCommand(term console.Terminal) *cobra.Command {
-	return steerCommand(term, &cobra.Command{
+func resumeCommand(term console.Terminal) *cobra.Command {
+	return newOperationCommand(term, &cobra.Command{
 		Use:   "resume NAME",
 		Short: "Continue a paused Migration",
 		Long: `Continue a paused Migration, and show its progress. If it paused because a step failed, it tries that step
 again.`,
 		Example: `  spillway migrate resume web-to-cloud -n shop`,
-	}, steering{
+	}, operation{
 		name: "resume",
-		refusal: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
-			if err := notEnded("resume")(ref, m); err != nil {
+		precondition: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
+			if err := requireActive("resume")(ref, m); err != nil {
 				return err
 			}
 			if !m.Spec.Paused && m.Status.Phase != v1alpha1.MigrationPaused {
@@ -160,49 +159,49 @@ again.`,
 			}
 			return nil
 		},
-		writes: func(m *v1alpha1.Migration) []steerWrite {
-			goOn := steerWrite{"it is to go on", `{"paused":false}`}
-			if !m.Spec.Paused { // it has paused itself: only a change of what is wished tells it to try again
-				return []steerWrite{{"its pause is noted", `{"paused":true}`}, goOn}
+		patches: func(m *v1alpha1.Migration) []specPatch {
+			resume := specPatch{"resume requested", `{"paused":false}`}
+			if !m.Spec.Paused { // it paused on a failure, and retries only after its spec has changed
+				return []specPatch{{"pause acknowledged", `{"paused":true}`}, resume}
 			}
-			return []steerWrite{goOn}
+			return []specPatch{resume}
 		},
-		what:    "ended",
-		enough:  func(now *v1alpha1.Migration) bool { return IsFinished(now) || stopped(now) },
-		verdict: verdictOn,
-		done:    func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string { return console.Sentence(endWords(m)) },
+		goal:           "finished",
+		isDone:         func(current *v1alpha1.Migration) bool { return IsFinished(current) || isPaused(current) },
+		postcondition:  statusError,
+		successMessage: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string { return console.Sentence(formatSummary(m)) },
 	})
 }
 
-func migrateRollbackCommand(term console.Terminal) *cobra.Command {
-	return steerCommand(term, &cobra.Command{
+func rollbackCommand(term console.Terminal) *cobra.Command {
+	return newOperationCommand(term, &cobra.Command{
 		Use:   "rollback NAME",
 		Short: "Move everything back that a Migration has moved",
 		Long: `Move everything back to where it was, and show the progress. This also works after a Migration has completed.
 You cannot undo it: to move again, create another Migration.`,
 		Example: `  spillway migrate rollback web-to-cloud -n shop`,
-	}, steering{
+	}, operation{
 		name: "rollback",
-		refusal: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
+		precondition: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 			switch {
 			case m.Status.Phase == v1alpha1.MigrationRefused:
 				return console.Problemf("Delete it: "+ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
 					"the Migration %s was refused and has moved nothing", m.Name)
 			case m.Status.Phase == v1alpha1.MigrationRolledBack:
-				return console.Problemf("Look at it: "+subcommand(ref, "status", m), "the Migration %s has been rolled back already", m.Name)
+				return console.Problemf("For details: "+subcommand(ref, "status", m), "the Migration %s has already been rolled back", m.Name)
 			}
 			return nil
 		},
-		writes: func(*v1alpha1.Migration) []steerWrite {
-			return []steerWrite{{"it is to roll back", `{"rollback":true}`}}
+		patches: func(*v1alpha1.Migration) []specPatch {
+			return []specPatch{{"rollback requested", `{"rollback":true}`}}
 		},
-		what: "been rolled back",
-		enough: func(now *v1alpha1.Migration) bool {
-			return IsFinished(now) && now.Status.Phase != v1alpha1.MigrationCompleted
+		goal: "been rolled back",
+		isDone: func(current *v1alpha1.Migration) bool {
+			return IsFinished(current) && current.Status.Phase != v1alpha1.MigrationCompleted
 		},
-		verdict: func(cluster.KubeconfigRef, *v1alpha1.Migration) error { return nil },
-		done: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string {
-			return "Everything is back where it was: " + console.Sentence(whyOf(m))
+		postcondition: func(cluster.KubeconfigRef, *v1alpha1.Migration) error { return nil },
+		successMessage: func(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string {
+			return "Everything is back where it was: " + console.Sentence(statusMessage(m))
 		},
 	})
 }

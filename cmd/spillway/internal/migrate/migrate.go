@@ -16,16 +16,16 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// migrateWish is what a user wants to be moved.
-type migrateWish struct {
-	command   string // migrate or switch; for what is printed
+// migrateOptions holds the options of migrate and switch.
+type migrateOptions struct {
+	command   string // migrate or switch
 	local     cluster.KubeconfigRef
-	namespace string // empty: that of the context
-	name      string // of the Migration; empty: one that says what it moves
+	namespace string // defaults to the namespace of the context
+	name      string // name of the Migration; generated if empty
 	choice    v1alpha1.WorkloadChoice
 	to        destination
 	gates     gateFlags
-	spec      v1alpha1.MigrationSpec // made from all of the above
+	spec      v1alpha1.MigrationSpec // set by complete
 	dryRun    bool
 	wait      console.WaitFlags
 	format    string
@@ -33,13 +33,13 @@ type migrateWish struct {
 	allowUnreachable bool
 }
 
-// destination is where pods go, as the user wrote it.
+// destination is the parsed value of --to.
 type destination struct {
-	peer string // empty: home
+	peer string // empty for home
 	text string
 }
 
-// name is that of the place in messages and in status.to.
+// name returns the peer's name, or home.
 func (d destination) name() string {
 	if d.peer == "" {
 		return peerings.Home
@@ -47,8 +47,9 @@ func (d destination) name() string {
 	return d.peer
 }
 
+// Command returns `spillway migrate`.
 func Command(term console.Terminal) *cobra.Command {
-	wish := migrateWish{command: "migrate"}
+	opts := migrateOptions{command: "migrate"}
 	var all bool
 	var selector, to string
 	cmd := &cobra.Command{
@@ -56,41 +57,41 @@ func Command(term console.Terminal) *cobra.Command {
 		Short: "Move workloads to a peer, or home, in steps",
 		Long: `Move Deployments, StatefulSets and CronJobs of a namespace to a peer, or home, in steps. After each step, the
 pods must be Ready for a while (--soak), and your checks must succeed (--http, --prometheus, --job). If a step fails,
-everything goes back, or stays as it is (--on-failure pause).
+the Migration rolls back, or pauses with --on-failure pause.
 
 The command creates a Migration object and shows its progress. If you press Ctrl-C, the Migration continues. If
-something cannot be moved, the command refuses before anything moves; --dry-run only tells you what would happen.
+something cannot be moved, the command refuses before anything moves; --dry-run only prints what would happen.
 
-The Migration object stays when everything has moved, so that new pods go to the same place. Delete it to leave that to OffloadPolicies.`,
-		Example: `  # what would move where, what goes along, and what would break?
+The Migration object stays when everything has moved, so that new pods go to the same destination. Delete it to return placement to the OffloadPolicies.`,
+		Example: `  # preview the moves, their dependencies and any blockers
   spillway migrate deployment/web -n shop --to cloud --dry-run
 
-  # in three steps, while requests are answered
+  # in three steps, gated on an HTTP check
   spillway migrate deployment/web -n shop --to cloud --steps 10,50,100 --soak 1m --http http://web.shop.svc/healthz --max-p99 300ms
 
-  # several, or those with a label, or all of the namespace; and home
+  # several workloads, those with a label, or the whole namespace
   spillway migrate deployment/web statefulset/queue cronjob/report -n shop --to cloud
   spillway migrate -l tier=front -n shop --to cloud
   spillway migrate --all -n shop --to home
 
-  # go by what Prometheus says; stop there if it is too much
+  # gate on a Prometheus query, and pause if it fails
   spillway migrate deployment/web -n shop --to cloud --steps 10,100 --on-failure pause \
     --prometheus http://prometheus.monitoring.svc:9090 --query 'sum(rate(errors_total{app="web"}[1m]))' --max 0.5
 
-  # look at it again, stop it, go on, take it back
+  # inspect, pause, resume or roll back a Migration
   spillway migrate status web-to-cloud -n shop
   spillway migrate pause web-to-cloud -n shop
   spillway migrate resume web-to-cloud -n shop
   spillway migrate rollback web-to-cloud -n shop`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if wish.choice, err = parseChoice(args, selector, all); err != nil {
+			if opts.choice, err = parseChoice(args, selector, all); err != nil {
 				return err
 			}
-			if err := wish.complete(cmd.Flags(), to); err != nil {
+			if err := opts.complete(cmd.Flags(), to); err != nil {
 				return err
 			}
-			return runMigrate(cmd.Context(), term, wish)
+			return runMigrate(cmd.Context(), term, opts)
 		},
 	}
 	flags := cmd.Flags()
@@ -98,46 +99,47 @@ The Migration object stays when everything has moved, so that new pods go to the
 	flags.StringVar(&to, "to", "", "destination: the name of a peer, or home (peer/home for a peer of that name)")
 	flags.BoolVar(&all, "all", false, "move all workloads of the namespace")
 	flags.StringVarP(&selector, "selector", "l", "", "move the workloads with these labels, for example tier=front")
-	wish.addFlags(flags)
-	wish.gates.addFlags(flags)
-	cluster.AddFlags(flags, &wish.local, nil)
-	cmd.AddCommand(migrateStatusCommand(term), migrateListCommand(term), migratePauseCommand(term), migrateResumeCommand(term), migrateRollbackCommand(term))
+	opts.addFlags(flags)
+	opts.gates.addFlags(flags)
+	cluster.AddFlags(flags, &opts.local, nil)
+	cmd.AddCommand(statusCommand(term), listCommand(term), pauseCommand(term), resumeCommand(term), rollbackCommand(term))
 	return cmd
 }
 
 // addFlags adds the flags that migrate and switch have in common.
-func (w *migrateWish) addFlags(flags *pflag.FlagSet) {
-	if w.command == "migrate" {
-		flags.StringVarP(&w.namespace, "namespace", "n", "", "namespace of the workloads (default: that of the context)")
+func (o *migrateOptions) addFlags(flags *pflag.FlagSet) {
+	if o.command == "migrate" {
+		flags.StringVarP(&o.namespace, "namespace", "n", "", "namespace of the workloads (default: that of the context)")
 	}
-	flags.StringVar(&w.name, "name", "", "name of the Migration (default: what is moved, and where to)")
-	flags.BoolVar(&w.allowUnreachable, "allow-unreachable", false,
+	flags.StringVar(&o.name, "name", "", "name of the Migration (default: generated, like web-to-cloud)")
+	flags.BoolVar(&o.allowUnreachable, "allow-unreachable", false,
 		"move pods even if a cloud load balancer, or a network policy under Cilium, would cut them off in the peer")
-	console.DryRunVar(flags, &w.dryRun, "only say what would move, what goes along, and what would break")
-	w.wait.AddFlags(flags, "everything has moved")
-	flags.StringVarP(&w.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	console.DryRunVar(flags, &o.dryRun, "only print the moves, their dependencies and any blockers")
+	o.wait.AddFlags(flags, "everything has moved")
+	flags.StringVarP(&o.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
 }
 
-// complete checks the flags and makes the spec of the Migration.
-func (w *migrateWish) complete(flags *pflag.FlagSet, to string) (err error) {
-	if err := cluster.CheckNamespace(w.namespace); err != nil {
+// complete validates the flags and builds the Migration's spec.
+func (o *migrateOptions) complete(flags *pflag.FlagSet, to string) (err error) {
+	if err := cluster.CheckNamespace(o.namespace); err != nil {
 		return err
 	}
-	if err := checkMigrationName(w.name); err != nil {
+	if err := checkMigrationName(o.name); err != nil {
 		return err
 	}
-	if w.to, err = parseDestination(to); err != nil {
+	if o.to, err = parseDestination(to); err != nil {
 		return err
 	}
-	if w.spec, err = w.gates.spec(flags); err != nil {
+	if o.spec, err = o.gates.spec(flags); err != nil {
 		return err
 	}
-	w.spec.Workloads = w.choice
-	w.spec.AllowUnreachable = w.allowUnreachable
-	w.spec.To = v1alpha1.Destination{Peer: w.to.peer, Home: w.to.peer == ""}
-	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
+	o.spec.Workloads = o.choice
+	o.spec.AllowUnreachable = o.allowUnreachable
+	o.spec.To = v1alpha1.Destination{Peer: o.to.peer, Home: o.to.peer == ""}
+	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
 }
 
+// SwitchCommand returns `spillway switch`.
 func SwitchCommand(term console.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "switch",
@@ -150,13 +152,13 @@ func SwitchCommand(term console.Terminal) *cobra.Command {
 }
 
 func switchNamespaceCommand(term console.Terminal) *cobra.Command {
-	wish := migrateWish{command: "switch"}
+	opts := migrateOptions{command: "switch"}
 	var to string
 	cmd := &cobra.Command{
 		Use:   "namespace NAME --to PEER|home",
 		Short: "Move all workloads of a namespace in one step, and back",
 		Long: `Move all workloads of a namespace in one step. This is a Migration of everything, with the same checks as
-spillway migrate: new pods are Ready before the old ones end, if the workload allows it, and everything goes back if
+spillway migrate: new pods are Ready before the old ones terminate, if the workload allows it, and the Migration rolls back if
 something fails.`,
 		Example: `  spillway switch namespace shop --to cloud --dry-run
   spillway switch namespace shop --to cloud --http http://web.shop.svc/healthz
@@ -165,34 +167,33 @@ something fails.`,
   spillway switch namespace shop --to home`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return console.Usagef("Name it: spillway switch namespace NAME --to PEER", "switch takes one namespace, but got %d", len(args))
+				return console.Usagef("Usage: spillway switch namespace NAME --to PEER", "switch takes one namespace, but got %d", len(args))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			wish.namespace, wish.choice = args[0], v1alpha1.WorkloadChoice{All: true}
-			if err := wish.complete(cmd.Flags(), to); err != nil {
+			opts.namespace, opts.choice = args[0], v1alpha1.WorkloadChoice{All: true}
+			if err := opts.complete(cmd.Flags(), to); err != nil {
 				return err
 			}
-			return runMigrate(cmd.Context(), term, wish)
+			return runMigrate(cmd.Context(), term, opts)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVar(&to, "to", "", "destination: the name of a peer, or home (peer/home for a peer of that name)")
-	wish.addFlags(flags)
-	wish.gates.once = true
-	wish.gates.addFlags(flags)
-	cluster.AddFlags(flags, &wish.local, nil)
+	opts.addFlags(flags)
+	opts.gates.singleStep = true
+	opts.gates.addFlags(flags)
+	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
 
-// runMigrate moves what wish says.
-func runMigrate(ctx context.Context, term console.Terminal, wish migrateWish) error {
-	m := &migrateRun{wish: wish, steps: console.NewSteps(term, wish.format)}
+func runMigrate(ctx context.Context, term console.Terminal, opts migrateOptions) error {
+	m := &migrator{opts: opts, steps: console.NewSteps(term, opts.format)}
 	err := m.run(ctx)
-	result := m.outcome()
-	return console.Finish(term, m.steps, wish.format, &result, err)
+	result := m.result()
+	return console.Finish(term, m.steps, opts.format, &result, err)
 }
 
 // Result is what the commands of this package print with -o json or yaml.
@@ -202,7 +203,7 @@ type Result struct {
 	Changed   bool            `json:"changed"` // something was written to the cluster
 	DryRun    bool            `json:"dryRun,omitempty"`
 	Migration *Row            `json:"migration,omitempty"`
-	Check     *foresight      `json:"check,omitempty"`    // what would move where
+	Check     *dryRunResult   `json:"check,omitempty"`
 	Replaces  []string        `json:"replaces,omitempty"` // Migrations that the new one supersedes
 	Steps     []console.Step  `json:"steps"`
 	Error     *console.Mishap `json:"error,omitempty"`

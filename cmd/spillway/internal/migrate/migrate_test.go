@@ -12,14 +12,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// shown is what migrate status prints of a Migration, and how migrate ends with it.
-func shown(t *testing.T, change func(*v1alpha1.Migration)) string {
+// renderStatus returns the output of migrate status for a Migration, followed by the error that migrate returns for it.
+func renderStatus(t *testing.T, mutate func(*v1alpha1.Migration)) string {
 	var text bytes.Buffer
-	m := clustertest.Migrated(change)
+	m := clustertest.Migrated(mutate)
 	if err := printMigration(&text, cluster.KubeconfigRef{}, m, clustertest.Ago(0).Time); err != nil {
 		t.Fatal(err)
 	}
-	if err := verdictOn(cluster.KubeconfigRef{}, m); err != nil {
+	if err := statusError(cluster.KubeconfigRef{}, m); err != nil {
 		text.WriteString("error: " + err.Error() + "\n")
 	}
 	return text.String()
@@ -28,29 +28,29 @@ func shown(t *testing.T, change func(*v1alpha1.Migration)) string {
 // TestStatus compares the output of migrate status with testdata/status.txtar.
 func TestStatus(t *testing.T) {
 	golden.Compare(t, "status", map[string]string{
-		"status, gating": shown(t, func(*v1alpha1.Migration) {}),
-		"status, moving": shown(t, func(m *v1alpha1.Migration) {
+		"status, gating": renderStatus(t, func(*v1alpha1.Migration) {}),
+		"status, moving": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status.Phase, m.Status.Message = v1alpha1.MigrationMoving, "step 2 of 3 (50%): 6 of 7 pods are there"
 		}),
-		"status, new": shown(t, func(m *v1alpha1.Migration) { m.Status = v1alpha1.MigrationStatus{} }),
-		"status, paused": shown(t, func(m *v1alpha1.Migration) {
+		"status, new": renderStatus(t, func(m *v1alpha1.Migration) { m.Status = v1alpha1.MigrationStatus{} }),
+		"status, paused": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status.Phase, m.Status.Message = v1alpha1.MigrationPaused, "paused: step 2 of 3 (50%): 12 % of the requests failed"
 		}),
-		"status, rolling back": shown(t, func(m *v1alpha1.Migration) {
+		"status, rolling back": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status.Phase, m.Status.Message = v1alpha1.MigrationRollingBack, "rolls back: 3 of 13 pods are Ready where they were"
 		}),
-		"status, rolled back": shown(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Message = v1alpha1.MigrationRolledBack, "" }),
-		"status, refused": shown(t, func(m *v1alpha1.Migration) {
-			m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationRefused, Message: "no room"}
+		"status, rolled back": renderStatus(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Message = v1alpha1.MigrationRolledBack, "" }),
+		"status, refused": renderStatus(t, func(m *v1alpha1.Migration) {
+			m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationRefused, Message: "no capacity"}
 		}),
-		"status, completed": shown(t, func(m *v1alpha1.Migration) {
+		"status, completed": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status.Phase, m.Status.Step, m.Status.Workloads[0].Moved = v1alpha1.MigrationCompleted, 3, 10
 		}),
-		"status, to roll back": shown(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Generation = v1alpha1.MigrationCompleted, 2 }),
+		"status, rollback requested": renderStatus(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Generation = v1alpha1.MigrationCompleted, 2 }),
 	})
 }
 
-func TestNameFor(t *testing.T) {
+func TestGenerateName(t *testing.T) {
 	named := func(names ...string) (c v1alpha1.WorkloadChoice) {
 		for _, name := range names {
 			c.Names = append(c.Names, v1alpha1.WorkloadName{Name: name})
@@ -69,7 +69,7 @@ func TestNameFor(t *testing.T) {
 		"www-example-org-to-cloud": {named("www.example.org"), "cloud"},
 	} {
 		taken := func(name string) bool { return name == "taken-to-cloud" || name == "taken-to-cloud-2" }
-		if got := nameFor(row.choice, "shop", destination{peer: row.peer}, taken); got != want {
+		if got := generateName(row.choice, "shop", destination{peer: row.peer}, taken); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestCheckMigration_Residency(t *testing.T) {
+func TestDryRun_Residency(t *testing.T) {
 	for _, row := range []struct{ selector, denied, want string }{
-		{"region=eu", "", "It would break: namespace shop may not use peer cloud"},
-		{"region=us", "", "It would break: a pod of deployment/web has to stay at home (this pod needs secret keys"},
+		{"region=eu", "", "Blocked: namespace shop may not use peer cloud"},
+		{"region=us", "", "Blocked: a pod of deployment/web has to stay at home (this pod needs secret keys"},
 		{"region=eu", "get peerings", "you may not list Peerings"},
 		{"region=eu", "get secrets", "may not use peer cloud"},
 	} {
@@ -21,13 +21,13 @@ func TestCheckMigration_Residency(t *testing.T) {
 		clusters.Home.Deny(row.denied)
 		m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}, Spec: v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "cloud"},
 			Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}}}
-		f, err := gatherMigrate(t.Context(), clusters.Open(t, "home"), m)
+		snap, err := readSnapshot(t.Context(), clusters.Open(t, "home"), m)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := checkMigration(t.Context(), f)
+		r, err := dryRun(t.Context(), snap)
 		if text := strings.Join(r.lines(), "\n"); err != nil || !strings.Contains(text, row.want) {
-			t.Errorf("%+v: error %v, and:\n%s", row, err, text)
+			t.Errorf("%+v: error %v, output:\n%s", row, err, text)
 		}
 	}
 }

@@ -16,19 +16,19 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// migrateRun is one run of migrate or switch.
-type migrateRun struct {
-	wish       migrateWish
+// migrator holds the state of one run of migrate or switch.
+type migrator struct {
+	opts       migrateOptions
 	steps      *console.Steps
 	home       *cluster.Cluster
-	migration  *v1alpha1.Migration // as it is wanted, then as it is
-	check      *foresight
+	migration  *v1alpha1.Migration // the desired object until it is created, then the latest observed one
+	check      *dryRunResult
 	superseded []string
-	facts      migrateFacts
+	snapshot   snapshot
 }
 
-func (m *migrateRun) outcome() Result {
-	result := Result{Command: m.wish.command, DryRun: m.wish.dryRun, Check: m.check, Replaces: m.superseded}
+func (m *migrator) result() Result {
+	result := Result{Command: m.opts.command, DryRun: m.opts.dryRun, Check: m.check, Replaces: m.superseded}
 	if m.migration != nil {
 		r := RowOf(m.migration)
 		result.Migration = &r
@@ -36,8 +36,8 @@ func (m *migrateRun) outcome() Result {
 	return result
 }
 
-func (m *migrateRun) run(ctx context.Context) error {
-	home, namespace, err := cluster.OpenIn(m.wish.local, m.wish.namespace)
+func (m *migrator) run(ctx context.Context) error {
+	home, namespace, err := cluster.OpenIn(m.opts.local, m.opts.namespace)
 	if err != nil {
 		return err
 	}
@@ -45,63 +45,63 @@ func (m *migrateRun) run(ctx context.Context) error {
 	if err := m.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Reach(ctx, home) }); err != nil {
 		return err
 	}
-	if !m.wish.dryRun {
-		if err := m.steps.Run("a controller works", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
+	if !m.opts.dryRun {
+		if err := m.steps.Run("a controller is running", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 			return err
 		}
 	}
 	m.migration = &v1alpha1.Migration{
 		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.MigrationKind},
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: m.wish.name},
-		Spec:       m.wish.spec,
+		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: m.opts.name},
+		Spec:       m.opts.spec,
 	}
-	if err := m.steps.Run("what is to be moved is there", func() (string, error) { return m.look(ctx) }); err != nil {
+	if err := m.steps.Run("the workloads exist", func() (string, error) { return m.prepare(ctx) }); err != nil {
 		return err
 	}
-	if err := m.steps.Run("it can be moved", func() (string, error) { return "", m.judge(ctx) }); err != nil {
+	if err := m.steps.Run("the workloads can be moved", func() (string, error) { return "", m.preflight(ctx) }); err != nil {
 		return err
 	}
-	if m.wish.dryRun {
+	if m.opts.dryRun {
 		m.steps.Headline("This was a dry run: nothing was changed.")
 		return nil
 	}
-	return m.do(ctx)
+	return m.createAndWait(ctx)
 }
 
-// look reads what the Migration is judged by, and judges what the user gave.
-func (m *migrateRun) look(ctx context.Context) (result string, err error) {
+// prepare reads the snapshot, validates the request against it, and names the Migration.
+func (m *migrator) prepare(ctx context.Context) (result string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout)
 	defer cancel()
-	if m.facts, err = gatherMigrate(ctx, m.home, m.migration); err != nil {
+	if m.snapshot, err = readSnapshot(ctx, m.home, m.migration); err != nil {
 		return "", err
 	}
 	taken := func(name string) bool {
-		return slices.ContainsFunc(m.facts.migrations, func(o v1alpha1.Migration) bool { return o.Name == name })
+		return slices.ContainsFunc(m.snapshot.migrations, func(o v1alpha1.Migration) bool { return o.Name == name })
 	}
-	if m.superseded, err = judgeMigration(m.facts, m.home); err != nil {
+	if m.superseded, err = validateMigration(m.snapshot, m.home); err != nil {
 		return "", err
 	}
-	if taken(m.wish.name) {
-		return "", console.Problemf("Give another with --name, or leave it out.", "there is a Migration %q already in namespace %s", m.wish.name,
+	if taken(m.opts.name) {
+		return "", console.Problemf("Choose another name with --name, or omit the flag.", "the Migration %q already exists in namespace %s", m.opts.name,
 			m.migration.Namespace)
 	}
 	if m.migration.Name == "" {
-		m.migration.Name = nameFor(m.wish.choice, m.migration.Namespace, m.wish.to, taken)
+		m.migration.Name = generateName(m.opts.choice, m.migration.Namespace, m.opts.to, taken)
 	}
 	var names []string
-	for _, w := range chosen(m.wish.choice, m.facts.all()) {
-		names = append(names, words(w.WorkloadName))
+	for _, w := range selectWorkloads(m.opts.choice, m.snapshot.workloads()) {
+		names = append(names, formatWorkload(w.WorkloadName))
 	}
 	return console.Shortened(names, 5), nil
 }
 
-// judge says what the Migration would do, and refuses one that would break something.
-func (m *migrateRun) judge(ctx context.Context) error {
-	r, err := checkMigration(ctx, m.facts)
+// preflight prints the result of a dry run, and fails if the controller would refuse the Migration.
+func (m *migrator) preflight(ctx context.Context) error {
+	r, err := dryRun(ctx, m.snapshot)
 	if err != nil {
 		return err
 	}
-	if m.wish.to.peer == "" && peerings.Find(m.facts.peerings, peerings.Home) != nil {
+	if m.opts.to.peer == "" && peerings.Find(m.snapshot.peerings, peerings.Home) != nil {
 		r.Notes = append(r.Notes, "home is this cluster; the peer of that name is --to peer/home")
 	}
 	m.check = &r
@@ -111,78 +111,77 @@ func (m *migrateRun) judge(ctx context.Context) error {
 	if len(r.Breaks) == 0 {
 		return nil
 	}
-	return console.Problemf("Nothing has moved. Correct that, or leave out what cannot follow.", "this cannot be migrated: %s", strings.Join(r.Breaks, "; "))
+	return console.Problemf("Nothing has moved. Fix the cause, or exclude the workloads that cannot move.", "this cannot be migrated: %s", strings.Join(r.Breaks, "; "))
 }
 
-// do makes the Migration and follows it.
-func (m *migrateRun) do(ctx context.Context) error {
+func (m *migrator) createAndWait(ctx context.Context) error {
 	err := m.steps.Run("Migration "+m.migration.Name, func() (string, error) {
-		got, err := m.home.Migrations(m.migration.Namespace).Create(ctx, m.migration, metav1.CreateOptions{FieldManager: cluster.MoveFieldManager})
+		created, err := m.home.Migrations(m.migration.Namespace).Create(ctx, m.migration, metav1.CreateOptions{FieldManager: cluster.MoveFieldManager})
 		if err != nil {
-			return "", cluster.Explain(m.home, "make Migration "+m.migration.Name, err)
+			return "", cluster.Explain(m.home, "create Migration "+m.migration.Name, err)
 		}
-		m.migration, m.steps.Changed = got, true
+		m.migration, m.steps.Changed = created, true
 		return console.Created, nil
 	})
 	if err != nil {
 		return err
 	}
-	watched := &follower{steps: m.steps, home: m.home, migration: m.migration, each: func(now *v1alpha1.Migration) { m.supersede(ctx, now) }}
-	defer func() { m.migration = watched.migration }()
-	if !m.wish.wait.Enabled() {
-		return m.leave(ctx, watched)
+	watcher := &progressWatcher{steps: m.steps, home: m.home, migration: m.migration, onUpdate: func(current *v1alpha1.Migration) { m.deleteSuperseded(ctx, current) }}
+	defer func() { m.migration = watcher.migration }()
+	if !m.opts.wait.Enabled() {
+		return m.waitForStart(ctx, watcher)
 	}
-	if err = watched.toTheEnd(ctx); err == nil {
-		err = verdictOn(m.home.Flags, watched.migration)
+	if err = watcher.waitForEnd(ctx); err == nil {
+		err = statusError(m.home.Flags, watcher.migration)
 	}
 	if err == nil {
-		m.steps.Headline("%s in %s.", endWords(watched.migration), console.ShortDuration(m.steps.Took()))
+		m.steps.Headline("%s in %s.", formatSummary(watcher.migration), console.ShortDuration(m.steps.Took()))
 	}
 	return err
 }
 
-// beginTimeout is how long somebody who does not wait for the end waits for the beginning: until the controller has looked at what
-// is to be moved, and asked the gates, so that a refusal is told.
-const beginTimeout = 30 * time.Second
+// startTimeout is how long --no-wait waits for the controller to check the workloads and gates, so that a refusal is
+// still reported.
+const startTimeout = 30 * time.Second
 
-// leave sees the Migration begin, and leaves it alone then.
-func (m *migrateRun) leave(ctx context.Context, watched *follower) error {
-	ctx, cancel := context.WithTimeout(ctx, beginTimeout)
+// waitForStart implements --no-wait: it returns once the Migration has started.
+func (m *migrator) waitForStart(ctx context.Context, watcher *progressWatcher) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	err := watched.until(ctx, "begins", func(now *v1alpha1.Migration) bool { return begun(now) || IsFinished(now) })
-	late := errors.Is(err, context.DeadlineExceeded)
-	if err != nil && !late {
+	err := watcher.waitUntil(ctx, "starts", func(current *v1alpha1.Migration) bool { return hasStarted(current) || IsFinished(current) })
+	timedOut := errors.Is(err, context.DeadlineExceeded)
+	if err != nil && !timedOut {
 		return err
 	}
-	if watched.migration.Status.Phase == v1alpha1.MigrationRefused {
-		return verdictOn(m.home.Flags, watched.migration)
+	if watcher.migration.Status.Phase == v1alpha1.MigrationRefused {
+		return statusError(m.home.Flags, watcher.migration)
 	}
-	if late {
-		m.steps.Headline("It has not begun after %s.", beginTimeout)
+	if timedOut {
+		m.steps.Headline("It has not started after %s.", startTimeout)
 	}
 	for _, name := range m.superseded {
-		m.steps.Headline("The Migration %s has ended and no longer counts once this one has begun: %s", name,
+		m.steps.Headline("The Migration %s has finished and is superseded once this one starts. To delete it: %s", name,
 			m.home.Flags.Kubectl("-n", m.migration.Namespace, "delete migration", name))
 	}
-	m.steps.Headline("It continues without this command. To see its progress: %s", subcommand(m.home.Flags, "status", watched.migration))
+	m.steps.Headline("It continues without this command. To see its progress: %s", subcommand(m.home.Flags, "status", watcher.migration))
 	return nil
 }
 
-// supersede deletes the Migrations that the new one takes the place of, once it has begun. One that cannot be deleted is no harm:
-// the newer one counts.
-func (m *migrateRun) supersede(ctx context.Context, now *v1alpha1.Migration) {
-	if !begun(now) || len(m.superseded) == 0 {
+// deleteSuperseded deletes the superseded Migrations once the new one has started. A failure is harmless, because the
+// newest Migration takes precedence.
+func (m *migrator) deleteSuperseded(ctx context.Context, current *v1alpha1.Migration) {
+	if !hasStarted(current) || len(m.superseded) == 0 {
 		return
 	}
 	names := m.superseded
 	m.superseded = nil
 	for _, name := range names {
-		err := m.home.Migrations(now.Namespace).Delete(ctx, name, metav1.DeleteOptions{})
+		err := m.home.Migrations(current.Namespace).Delete(ctx, name, metav1.DeleteOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {
-			m.steps.Note("The Migration %s, which has ended, could not be deleted (%s). It does not count any more.", name, cluster.ServerWords(err))
+			m.steps.Note("The finished Migration %s could not be deleted (%s). It no longer has any effect.", name, cluster.ServerWords(err))
 			continue
 		}
-		m.steps.Note("The Migration %s, which had ended, is deleted: this one takes its place.", name)
+		m.steps.Note("Deleted the finished Migration %s, which this one supersedes.", name)
 	}
 }
 

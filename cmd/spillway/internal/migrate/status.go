@@ -21,16 +21,16 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// controlWish is what a user wants of a Migration that is there.
-type controlWish struct {
+// controlOptions holds the options of the subcommands that act on existing Migrations.
+type controlOptions struct {
 	local           cluster.KubeconfigRef
 	namespace, name string
 	allNamespaces   bool
-	wait            console.WaitFlags // of those that change it
+	wait            console.WaitFlags // only for pause, resume and rollback
 	format          string
 }
 
-// Row is a Migration as it is printed.
+// Row is the printed form of a Migration.
 type Row struct {
 	Namespace string                      `json:"namespace"`
 	Name      string                      `json:"name"`
@@ -44,48 +44,50 @@ type Row struct {
 	Message   string                      `json:"message,omitempty"`
 	Workloads []v1alpha1.MigratedWorkload `json:"workloads,omitempty"`
 	Since     *time.Time                  `json:"since,omitempty"`
-	// Unreadable names the fields that cannot be read, and says what can stand there. It pauses as long as there are any.
+	// Unreadable lists the fields that cannot be parsed, and their valid values. The Migration is paused while there
+	// are any.
 	Unreadable string `json:"unreadable,omitempty"`
 
-	Progress string `json:"-"` // for people
+	Progress string `json:"-"` // only in text output
 }
 
+// NewRow returns the Row for m.
 func RowOf(m *v1alpha1.Migration) Row {
-	r := Row{Namespace: m.Namespace, Name: m.Name, To: toOf(m), Phase: string(phaseOf(m)), Step: m.Status.Step, Steps: stepsOf(m),
-		Share: m.Status.Share, Message: m.Status.Message, Workloads: m.Status.Workloads, Since: console.TimeOf(m.CreationTimestamp), Progress: progressWords(m,
+	r := Row{Namespace: m.Namespace, Name: m.Name, To: destinationOf(m), Phase: string(phaseOf(m)), Step: m.Status.Step, Steps: stepsOf(m),
+		Share: m.Status.Share, Message: m.Status.Message, Workloads: m.Status.Workloads, Since: console.TimeOf(m.CreationTimestamp), Progress: formatProgress(m,
 			false),
 		Unreadable: v1alpha1.Unreadable(m, "")}
-	r.Moved, r.Pods = movedOf(m)
+	r.Moved, r.Pods = countMoved(m)
 	return r
 }
 
-// controlCommand makes a command about one Migration.
-func controlCommand(cmd *cobra.Command, wish *controlWish, do func(context.Context) error) *cobra.Command {
+// controlCommand completes cmd as a subcommand that takes the name of one Migration.
+func controlCommand(cmd *cobra.Command, opts *controlOptions, run func(context.Context) error) *cobra.Command {
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return console.Usagef("See which there are: spillway migrate list", "%s takes the name of one Migration, but got %d", cmd.Name(), len(args))
+			return console.Usagef("To list them: spillway migrate list", "%s takes the name of one Migration, but got %d", cmd.Name(), len(args))
 		}
 		return checkMigrationName(args[0])
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		wish.name = args[0]
-		if err := wish.check(); err != nil {
+		opts.name = args[0]
+		if err := opts.validate(); err != nil {
 			return err
 		}
-		return do(cmd.Context())
+		return run(cmd.Context())
 	}
-	wish.addFlags(cmd)
+	opts.addFlags(cmd)
 	return cmd
 }
 
-func (w *controlWish) check() error {
+func (w *controlOptions) validate() error {
 	if err := cluster.CheckNamespace(w.namespace); err != nil {
 		return err
 	}
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
 
-func (w *controlWish) addFlags(cmd *cobra.Command) {
+func (w *controlOptions) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&w.namespace, "namespace", "n", "", "namespace of the Migration (default: that of the context)")
@@ -93,27 +95,27 @@ func (w *controlWish) addFlags(cmd *cobra.Command) {
 	cluster.AddFlags(flags, &w.local, nil)
 }
 
-func migrateStatusCommand(term console.Terminal) *cobra.Command {
-	var wish controlWish
+func statusCommand(term console.Terminal) *cobra.Command {
+	var opts controlOptions
 	return controlCommand(&cobra.Command{
 		Use:   "status NAME",
 		Short: "Show the progress of a Migration, and what it waits for",
 		Example: `  spillway migrate status web-to-cloud -n shop
   spillway migrate status web-to-cloud -n shop -o json`,
-	}, &wish, func(ctx context.Context) error {
-		c, m, err := wish.read(ctx)
+	}, &opts, func(ctx context.Context) error {
+		c, m, err := opts.getMigration(ctx)
 		if err != nil {
 			return console.AsFailure(err)
 		}
-		if wish.format != "" {
-			return console.AsFailure(console.Print(term.Out, wish.format, RowOf(m)))
+		if opts.format != "" {
+			return console.AsFailure(console.Print(term.Out, opts.format, RowOf(m)))
 		}
 		return console.AsFailure(printMigration(term.Out, c.Flags, m, c.Clock.Now()))
 	})
 }
 
-// read reads the Migration that is meant.
-func (w controlWish) read(ctx context.Context) (*cluster.Cluster, *v1alpha1.Migration, error) {
+// getMigration returns the named Migration. If it does not exist, the error lists those that do.
+func (w controlOptions) getMigration(ctx context.Context) (*cluster.Cluster, *v1alpha1.Migration, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.ReachTimeout)
 	defer cancel()
 	c, namespace, err := cluster.OpenIn(w.local, w.namespace)
@@ -138,24 +140,23 @@ func (w controlWish) read(ctx context.Context) (*cluster.Cluster, *v1alpha1.Migr
 	for i := range others {
 		names = append(names, others[i].Name)
 	}
-	do := "There is none. Those of other namespaces: " + c.Flags.Spillway("migrate list --all-namespaces")
+	action := "The namespace has none. To list those of all namespaces: " + c.Flags.Spillway("migrate list --all-namespaces")
 	if len(names) > 0 {
-		do = "There are: " + console.Shortened(names, 10) + "."
+		action = "There are: " + console.Shortened(names, 10) + "."
 	}
-	return nil, nil, console.Problemf(do, "there is no Migration %q in namespace %q of %s", w.name, namespace, c.Title())
+	return nil, nil, console.Problemf(action, "there is no Migration %q in namespace %q of %s", w.name, namespace, c.Title())
 }
 
-// printMigration shows one Migration.
 func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migration, now time.Time) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Migration %s/%s to %s: %s\n", m.Namespace, m.Name, toOf(m), progressWords(m, true))
-	if why := v1alpha1.Unreadable(m, ""); why != "" {
-		fmt.Fprintf(&text, "  It pauses until it can be read: %s\n  → Correct it: %s\n", why, ref.Kubectl("edit migration", m.Name, "-n", m.Namespace))
-	} else if what := whatNext(ref, m); what != "" {
-		fmt.Fprintf(&text, "  → %s\n", what)
+	fmt.Fprintf(&text, "Migration %s/%s to %s: %s\n", m.Namespace, m.Name, destinationOf(m), formatProgress(m, true))
+	if unreadable := v1alpha1.Unreadable(m, ""); unreadable != "" {
+		fmt.Fprintf(&text, "  It is paused until it can be read: %s\n  → Fix it: %s\n", unreadable, ref.Kubectl("edit migration", m.Name, "-n", m.Namespace))
+	} else if action := nextAction(ref, m); action != "" {
+		fmt.Fprintf(&text, "  → %s\n", action)
 	}
 	if m.Status.StepTime != nil && !IsFinished(m) {
-		fmt.Fprintf(&text, "  this step began %s ago\n", duration.HumanDuration(now.Sub(m.Status.StepTime.Time)))
+		fmt.Fprintf(&text, "  this step started %s ago\n", duration.HumanDuration(now.Sub(m.Status.StepTime.Time)))
 	}
 	for _, c := range m.Status.Conditions {
 		fmt.Fprintf(&text, "  %-14s %s (%s): %s\n", c.Type, c.Status, c.Reason, console.OrDash(c.Message))
@@ -166,7 +167,7 @@ func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migratio
 		for _, moved := range m.Status.Workloads {
 			from := moved.From
 			from = cmp.Or(from, peerings.Home)
-			fmt.Fprintf(table, "%s\t%s\t%d/%d\n", words(moved.WorkloadName), from, moved.Moved, moved.Replicas)
+			fmt.Fprintf(table, "%s\t%s\t%d/%d\n", formatWorkload(moved.WorkloadName), from, moved.Moved, moved.Replicas)
 		}
 		if err := table.Flush(); err != nil {
 			return fmt.Errorf("print workloads: %w", err)
@@ -176,21 +177,21 @@ func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migratio
 	return err
 }
 
-// whatNext says what somebody may do about m; empty: nothing.
-func whatNext(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
+// nextAction suggests what the user can do about m, or returns "".
+func nextAction(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 	switch phaseOf(m) {
 	case v1alpha1.MigrationPaused:
-		return "To continue: " + subcommand(ref, "resume", m) + "; to go back: " + subcommand(ref, "rollback", m)
+		return "To continue: " + subcommand(ref, "resume", m) + "; to roll back: " + subcommand(ref, "rollback", m)
 	case v1alpha1.MigrationRefused:
-		return "Nothing has moved. Correct that and migrate again."
+		return "Nothing has moved. Fix the cause and migrate again."
 	case v1alpha1.MigrationRolledBack:
-		return "Everything is back where it was. Correct that and migrate again."
+		return "Everything is back where it was. Fix the cause and migrate again."
 	}
 	return ""
 }
 
-func migrateListCommand(term console.Terminal) *cobra.Command {
-	var wish controlWish
+func listCommand(term console.Terminal) *cobra.Command {
+	var opts controlOptions
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the Migrations of a namespace",
@@ -199,27 +200,27 @@ func migrateListCommand(term console.Terminal) *cobra.Command {
 		Args: console.NoArguments,
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := wish.check(); err != nil {
+		if err := opts.validate(); err != nil {
 			return err
 		}
-		return console.AsFailure(runMigrateList(cmd.Context(), term, wish))
+		return console.AsFailure(runList(cmd.Context(), term, opts))
 	}
-	wish.addFlags(cmd)
-	cmd.Flags().BoolVarP(&wish.allNamespaces, "all-namespaces", "A", false, "of all namespaces")
+	opts.addFlags(cmd)
+	cmd.Flags().BoolVarP(&opts.allNamespaces, "all-namespaces", "A", false, "list the Migrations of all namespaces")
 	return cmd
 }
 
-func runMigrateList(ctx context.Context, term console.Terminal, wish controlWish) error {
+func runList(ctx context.Context, term console.Terminal, opts controlOptions) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.ReachTimeout)
 	defer cancel()
-	c, namespace, err := cluster.OpenIn(wish.local, wish.namespace)
+	c, namespace, err := cluster.OpenIn(opts.local, opts.namespace)
 	if err != nil {
 		return err
 	}
 	if err := cluster.Reach(ctx, c); err != nil {
 		return err
 	}
-	if wish.allNamespaces {
+	if opts.allNamespaces {
 		namespace = metav1.NamespaceAll
 	}
 	list, err := listMigrations(ctx, c, namespace)
@@ -231,19 +232,19 @@ func runMigrateList(ctx context.Context, term console.Terminal, wish controlWish
 		rows = append(rows, RowOf(&list[i]))
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
-	if wish.format != "" {
-		return console.Print(term.Out, wish.format, rows)
+	if opts.format != "" {
+		return console.Print(term.Out, opts.format, rows)
 	}
 	return printMigrations(term.Out, c.Flags, rows, namespace, c.Clock.Now())
 }
 
 func printMigrations(w io.Writer, ref cluster.KubeconfigRef, rows []Row, namespace string, now time.Time) error {
 	if len(rows) == 0 {
-		where := "in this cluster"
+		scope := "in this cluster"
 		if namespace != "" {
-			where = "in namespace " + namespace
+			scope = "in namespace " + namespace
 		}
-		_, err := fmt.Fprintf(w, "There is no Migration %s. Make one with: %s\n", where, ref.Spillway("migrate deployment/NAME --to PEER"))
+		_, err := fmt.Fprintf(w, "There is no Migration %s. Create one with: %s\n", scope, ref.Spillway("migrate deployment/NAME --to PEER"))
 		return err
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)

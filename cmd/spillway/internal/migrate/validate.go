@@ -13,46 +13,46 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// judgeMigration says what is wrong with what a user wants to be moved, going by what is there. It returns the Migrations that the
-// new one makes superfluous.
-func judgeMigration(f migrateFacts, c *cluster.Cluster) (superseded []string, err error) {
-	all := f.all()
-	if err := f.judgeTargets(all, c); err != nil {
+// validateMigration checks the workloads, the destination and the Job gate against the snapshot. It returns the names
+// of the Migrations that the new one supersedes.
+func validateMigration(s snapshot, c *cluster.Cluster) (superseded []string, err error) {
+	all := s.workloads()
+	if err := s.validateTargets(all, c); err != nil {
 		return nil, err
 	}
-	if err := f.judgeDestination(c); err != nil {
+	if err := s.validateDestination(c); err != nil {
 		return nil, err
 	}
-	if job := f.migration.Spec.Gate.Job; job != nil {
-		is := func(w workload) bool { return w.Kind == v1alpha1.WorkloadCronJob && w.Name == job.FromCronJob }
-		if !slices.ContainsFunc(all, is) {
-			return nil, console.Problemf(f.known(all, v1alpha1.WorkloadCronJob), "there is no CronJob %q in namespace %q for --job", job.FromCronJob,
-				f.migration.Namespace)
+	if job := s.migration.Spec.Gate.Job; job != nil {
+		matches := func(w workload) bool { return w.Kind == v1alpha1.WorkloadCronJob && w.Name == job.FromCronJob }
+		if !slices.ContainsFunc(all, matches) {
+			return nil, console.Problemf(s.knownWorkloads(all, v1alpha1.WorkloadCronJob), "there is no CronJob %q in namespace %q for --job", job.FromCronJob,
+				s.migration.Namespace)
 		}
 	}
-	return f.judgeOthers(all, c.Flags)
+	return s.checkConflicts(all, c.Flags)
 }
 
-// judgeTargets refuses what is not there.
-func (f migrateFacts) judgeTargets(all []workload, c *cluster.Cluster) error {
-	choice, ns := f.migration.Spec.Workloads, f.migration.Namespace
+// validateTargets fails if a named workload does not exist or nothing is selected.
+func (s snapshot) validateTargets(all []workload, c *cluster.Cluster) error {
+	choice, ns := s.migration.Spec.Workloads, s.migration.Namespace
 	for _, name := range choice.Names {
 		if !slices.ContainsFunc(all, func(w workload) bool { return w.WorkloadName == name }) {
-			return console.Problemf(f.known(all, name.Kind), "there is no %s %q in namespace %q of context %q", name.Kind, name.Name, ns, c.Context)
+			return console.Problemf(s.knownWorkloads(all, name.Kind), "there is no %s %q in namespace %q of context %q", name.Kind, name.Name, ns, c.Context)
 		}
 	}
-	if len(chosen(choice, all)) > 0 {
+	if len(selectWorkloads(choice, all)) > 0 {
 		return nil
 	}
 	if choice.Selector != nil && len(all) > 0 {
-		return console.Problemf("Look at their labels: "+c.Ref().Kubectl("-n", ns, "get deployments,statefulsets,cronjobs --show-labels"),
+		return console.Problemf("Check their labels: "+c.Ref().Kubectl("-n", ns, "get deployments,statefulsets,cronjobs --show-labels"),
 			"the selector matches none of the %s of namespace %q", console.Plural(len(all), "workload"), ns)
 	}
 	return console.Problemf("Choose another with -n NAMESPACE.", "namespace %q of context %q has no Deployment, StatefulSet or CronJob", ns, c.Context)
 }
 
-// known says which workloads of a kind there are.
-func (f migrateFacts) known(all []workload, kind v1alpha1.WorkloadKind) string {
+// knownWorkloads returns a sentence that lists the workloads of a kind.
+func (s snapshot) knownWorkloads(all []workload, kind v1alpha1.WorkloadKind) string {
 	var names []string
 	for _, w := range all {
 		if w.Kind == kind {
@@ -60,63 +60,63 @@ func (f migrateFacts) known(all []workload, kind v1alpha1.WorkloadKind) string {
 		}
 	}
 	if len(names) == 0 {
-		return fmt.Sprintf("There is no %s there at all.", kind)
+		return fmt.Sprintf("The namespace has no %s.", kind)
 	}
 	return "There are: " + console.Shortened(names, 10) + "."
 }
 
-// judgeDestination refuses a peer that is not there, or takes no pods.
-func (f migrateFacts) judgeDestination(c *cluster.Cluster) error {
-	to := f.migration.Spec.To.Peer
-	if to == "" || !f.peeringsRead {
+// validateDestination fails if the peer does not exist or accepts no pods.
+func (s snapshot) validateDestination(c *cluster.Cluster) error {
+	to := s.migration.Spec.To.Peer
+	if to == "" || !s.peeringsRead {
 		return nil
 	}
 	var names []string
-	for i := range f.peerings {
-		if f.peerings[i].Spec.Borrow != nil {
-			names = append(names, f.peerings[i].Name)
+	for i := range s.peerings {
+		if s.peerings[i].Spec.Borrow != nil {
+			names = append(names, s.peerings[i].Name)
 		}
 	}
 	slices.Sort(names)
-	p := peerings.Find(f.peerings, to)
+	p := peerings.Find(s.peerings, to)
 	switch {
 	case p == nil && len(names) == 0:
 		return console.Problemf(peerings.HowToPeer(c.Ref()), "there is no peer %q, and this cluster borrows from no other", to)
 	case p == nil:
 		return console.Problemf("There are: "+strings.Join(names, ", ")+", and home.", "there is no peer %q", to)
 	case p.Spec.Borrow == nil:
-		return console.Problemf("Make it lend too: "+c.Ref().Spillway("peer")+" --remote-context OTHER",
+		return console.Problemf("To borrow from it: "+c.Ref().Spillway("peer")+" --remote-context OTHER",
 			"the Peering %q only shares: this cluster borrows nothing from that peer", to)
 	case p.DeletionTimestamp != nil:
-		return console.Problemf("Move to another.", "the Peering %q is being removed", to)
+		return console.Problemf("Choose another destination.", "the Peering %q is being removed", to)
 	case !peerings.Holds(p, v1alpha1.ConditionNodeReady):
-		what, do := peerings.WhyNot(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
-		return console.Problemf(do, "the peer %s takes no pods: %s", to, what)
+		reason, action := peerings.WhyNot(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+		return console.Problemf(action, "the peer %s accepts no pods: %s", to, reason)
 	}
-	own := slices.DeleteFunc(slices.Clone(f.nodes), func(n corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })
-	if len(own) > 0 && !slices.ContainsFunc(own, func(n corev1.Node) bool { return !n.Spec.Unschedulable }) {
-		return console.Problemf("Open it: "+c.Flags.Spillway("uncordon", to), "the peer %s is cordoned", to)
+	peerNodes := slices.DeleteFunc(slices.Clone(s.nodes), func(n corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })
+	if len(peerNodes) > 0 && !slices.ContainsFunc(peerNodes, func(n corev1.Node) bool { return !n.Spec.Unschedulable }) {
+		return console.Problemf("Uncordon it: "+c.Flags.Spillway("uncordon", to), "the peer %s is cordoned", to)
 	}
 	return nil
 }
 
-// judgeOthers refuses to move what another Migration moves at this moment, and names those that have ended and move nothing but
-// what the new one moves.
-func (f migrateFacts) judgeOthers(all []workload, ref cluster.KubeconfigRef) (superseded []string, err error) {
-	mine := chosen(f.migration.Spec.Workloads, all)
-	is := func(name v1alpha1.WorkloadName) bool {
-		return slices.ContainsFunc(mine, func(w workload) bool { return w.WorkloadName == name })
+// checkConflicts fails if an unfinished Migration covers one of the selected workloads. It returns the finished
+// Migrations whose workloads are all selected.
+func (s snapshot) checkConflicts(all []workload, ref cluster.KubeconfigRef) (superseded []string, err error) {
+	selected := selectWorkloads(s.migration.Spec.Workloads, all)
+	matches := func(name v1alpha1.WorkloadName) bool {
+		return slices.ContainsFunc(selected, func(w workload) bool { return w.WorkloadName == name })
 	}
-	for i := range f.migrations {
-		other := &f.migrations[i]
-		theirs := governed(other, all)
-		shared := slices.IndexFunc(theirs, is)
+	for i := range s.migrations {
+		other := &s.migrations[i]
+		otherWorkloads := workloadsOf(other, all)
+		shared := slices.IndexFunc(otherWorkloads, matches)
 		switch {
 		case shared < 0 || other.DeletionTimestamp != nil:
 		case !IsFinished(other):
-			return nil, console.Problemf("Wait until it ends, or go back: "+subcommand(ref, "status", other)+"; "+subcommand(ref, "rollback", other),
-				"the Migration %q moves %s already (%s)", other.Name, words(theirs[shared]), phaseOf(other))
-		case !slices.ContainsFunc(theirs, func(n v1alpha1.WorkloadName) bool { return !is(n) }):
+			return nil, console.Problemf("Wait until it finishes, or roll it back: "+subcommand(ref, "status", other)+"; "+subcommand(ref, "rollback", other),
+				"the Migration %q is already moving %s (%s)", other.Name, formatWorkload(otherWorkloads[shared]), phaseOf(other))
+		case !slices.ContainsFunc(otherWorkloads, func(n v1alpha1.WorkloadName) bool { return !matches(n) }):
 			superseded = append(superseded, other.Name)
 		}
 	}
@@ -124,8 +124,8 @@ func (f migrateFacts) judgeOthers(all []workload, ref cluster.KubeconfigRef) (su
 	return superseded, nil
 }
 
-// governed are the workloads of a Migration: those found when it began, or those that it would find now.
-func governed(m *v1alpha1.Migration, all []workload) []v1alpha1.WorkloadName {
+// workloadsOf returns the workloads in m's status or, if there are none yet, those that m selects now.
+func workloadsOf(m *v1alpha1.Migration, all []workload) []v1alpha1.WorkloadName {
 	var names []v1alpha1.WorkloadName
 	for _, w := range m.Status.Workloads {
 		names = append(names, w.WorkloadName)
@@ -133,13 +133,13 @@ func governed(m *v1alpha1.Migration, all []workload) []v1alpha1.WorkloadName {
 	if len(names) > 0 {
 		return names
 	}
-	for _, w := range chosen(m.Spec.Workloads, all) {
+	for _, w := range selectWorkloads(m.Spec.Workloads, all) {
 		names = append(names, w.WorkloadName)
 	}
 	return names
 }
 
-// phaseOf is where m stands.
+// phaseOf returns m's phase, which defaults to Pending.
 func phaseOf(m *v1alpha1.Migration) v1alpha1.MigrationPhase {
 	if m.Status.Phase == "" {
 		return v1alpha1.MigrationPending
@@ -147,7 +147,8 @@ func phaseOf(m *v1alpha1.Migration) v1alpha1.MigrationPhase {
 	return m.Status.Phase
 }
 
-// IsFinished says whether m has come to an end, and has seen all that was wished of it. A completed one that is to be rolled back has not.
+// IsFinished reports whether m is in a final phase for its current generation. A completed Migration with a pending
+// rollback is not finished.
 func IsFinished(m *v1alpha1.Migration) bool {
 	if m.Status.ObservedGeneration < m.Generation {
 		return false
@@ -159,8 +160,8 @@ func IsFinished(m *v1alpha1.Migration) bool {
 	return false
 }
 
-// begun says whether m counts: it has moved something, or has nothing to move.
-func begun(m *v1alpha1.Migration) bool {
+// hasStarted reports whether the controller has accepted m, so that it governs its workloads.
+func hasStarted(m *v1alpha1.Migration) bool {
 	switch phaseOf(m) {
 	case v1alpha1.MigrationPending, v1alpha1.MigrationRefused:
 		return false

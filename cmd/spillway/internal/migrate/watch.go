@@ -15,168 +15,168 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// MigrationsOf is about the Migrations of a namespace.
+// Source returns a cluster.Source of the Migrations in namespace.
 func MigrationsOf(c *cluster.Cluster, namespace string) cluster.Source[*v1alpha1.Migration] {
 	return cluster.SourceOf[*v1alpha1.Migration](c.Migrations(namespace))
 }
 
-// follower shows how far a Migration is.
-type follower struct {
-	steps     *console.Steps
-	home      *cluster.Cluster
-	migration *v1alpha1.Migration           // as it was seen last
-	each      func(now *v1alpha1.Migration) // may be nil; called for each state of it
-	over      int                           // steps that are over, as was shown
-	phase     v1alpha1.MigrationPhase
+// progressWatcher watches a Migration and prints its progress.
+type progressWatcher struct {
+	steps         *console.Steps
+	home          *cluster.Cluster
+	migration     *v1alpha1.Migration               // latest observed state
+	onUpdate      func(current *v1alpha1.Migration) // optional; called for each observed state
+	reportedSteps int                               // steps already printed as complete
+	phase         v1alpha1.MigrationPhase
 }
 
-// toTheEnd follows until the Migration has ended or paused.
-func (f *follower) toTheEnd(ctx context.Context) error {
-	return f.until(ctx, "ends", func(now *v1alpha1.Migration) bool { return IsFinished(now) || stopped(now) })
+// waitForEnd waits until the Migration has finished or paused.
+func (w *progressWatcher) waitForEnd(ctx context.Context) error {
+	return w.waitUntil(ctx, "finishes", func(current *v1alpha1.Migration) bool { return IsFinished(current) || isPaused(current) })
 }
 
-// stopped says whether m stands still until somebody does something.
-func stopped(m *v1alpha1.Migration) bool {
+// isPaused reports whether m is paused at its current generation.
+func isPaused(m *v1alpha1.Migration) bool {
 	return m.Status.Phase == v1alpha1.MigrationPaused && m.Status.ObservedGeneration >= m.Generation
 }
 
-// until follows until enough is true. what says what is waited for.
-func (f *follower) until(ctx context.Context, what string, enough func(*v1alpha1.Migration) bool) error {
-	uid, gone := f.migration.UID, false
-	f.over = max(0, int(f.migration.Status.Step)-1)
-	err := cluster.Follow(ctx, MigrationsOf(f.home, f.migration.Namespace), cluster.Named(f.migration.Name), func(found map[string]*v1alpha1.Migration) bool {
-		now := found[f.migration.Namespace+"/"+f.migration.Name]
-		if gone = now == nil || now.UID != uid; gone {
+// waitUntil watches the Migration until isDone returns true. goal completes "wait until Migration NAME" in errors.
+func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone func(*v1alpha1.Migration) bool) error {
+	uid, gone := w.migration.UID, false
+	w.reportedSteps = max(0, int(w.migration.Status.Step)-1)
+	err := cluster.Follow(ctx, MigrationsOf(w.home, w.migration.Namespace), cluster.Named(w.migration.Name), func(found map[string]*v1alpha1.Migration) bool {
+		current := found[w.migration.Namespace+"/"+w.migration.Name]
+		if gone = current == nil || current.UID != uid; gone {
 			return true
 		}
-		if now.Generation < f.migration.Generation {
-			return false // a watch may begin in the past
+		if current.Generation < w.migration.Generation {
+			return false // stale state from before this command's write
 		}
-		f.migration = now
-		f.show(now)
-		if f.each != nil {
-			f.each(now)
+		w.migration = current
+		w.printProgress(current)
+		if w.onUpdate != nil {
+			w.onUpdate(current)
 		}
-		return enough(now)
+		return isDone(current)
 	})
 	switch {
 	case gone:
-		return console.Problemf("Pods stay where they are; new ones go by the OffloadPolicies.", "the Migration %q was deleted meanwhile", f.migration.Name)
+		return console.Problemf("Pods stay where they are; new ones follow the OffloadPolicies.", "the Migration %q was deleted", w.migration.Name)
 	case errors.Is(err, context.Canceled):
-		return f.interrupted()
+		return w.interruptedError()
 	}
-	return cluster.Explain(f.home, fmt.Sprintf("wait until Migration %s %s", f.migration.Name, what), err)
+	return cluster.Explain(w.home, fmt.Sprintf("wait until Migration %s %s", w.migration.Name, goal), err)
 }
 
-// interrupted is what somebody is told who stops looking.
-func (f *follower) interrupted() error {
-	m, ref := f.migration, f.home.Flags
-	do := fmt.Sprintf("To see its progress: %s. To stop it: %s. To go back: %s",
+// interruptedError tells the user that the Migration continues, and how to control it.
+func (w *progressWatcher) interruptedError() error {
+	m, ref := w.migration, w.home.Flags
+	action := fmt.Sprintf("To see its progress: %s. To pause it: %s. To roll back: %s",
 		subcommand(ref, "status", m), subcommand(ref, "pause", m), subcommand(ref, "rollback", m))
-	return console.Problemf(do, "interrupted; the Migration %s continues (%s)", m.Name, phaseOf(m))
+	return console.Problemf(action, "interrupted; the Migration %s continues (%s)", m.Name, phaseOf(m))
 }
 
-// show tells what has changed: each step that is over with a line, what goes on now with a bar.
-func (f *follower) show(now *v1alpha1.Migration) {
-	steps := stepsOf(now)
-	over := int(now.Status.Step) - 1
-	switch now.Status.Phase {
+// printProgress prints a line for each newly completed step, and the current progress.
+func (w *progressWatcher) printProgress(current *v1alpha1.Migration) {
+	steps := stepsOf(current)
+	completed := int(current.Status.Step) - 1
+	switch current.Status.Phase {
 	case v1alpha1.MigrationCompleted:
-		over = len(steps)
+		completed = len(steps)
 	case v1alpha1.MigrationRollingBack, v1alpha1.MigrationRolledBack:
-		over = 0
+		completed = 0
 	}
-	for ; f.over < min(over, len(steps)); f.over++ { // more than one when it goes fast
-		f.steps.OK(fmt.Sprintf("step %d of %d (%d %%)", f.over+1, len(steps), steps[f.over]), "")
+	for ; w.reportedSteps < min(completed, len(steps)); w.reportedSteps++ { // one update may complete several steps
+		w.steps.OK(fmt.Sprintf("step %d of %d (%d %%)", w.reportedSteps+1, len(steps), steps[w.reportedSteps]), "")
 	}
-	turned := f.phase != now.Status.Phase
-	f.phase = now.Status.Phase
-	f.steps.Stage(turned, progressWords(now, f.steps.Style.TTY))
+	newPhase := w.phase != current.Status.Phase
+	w.phase = current.Status.Phase
+	w.steps.Stage(newPhase, formatProgress(current, w.steps.Style.TTY))
 }
 
-// barWidth is how many characters a full bar has.
+// barWidth is the width of the progress bar in characters.
 const barWidth = 20
 
-// progressWords say how far m is, in one line. A terminal sees a bar too.
-func progressWords(m *v1alpha1.Migration, bar bool) string {
-	moved, of := movedOf(m)
+// formatProgress describes m's progress in one line, optionally with a progress bar.
+func formatProgress(m *v1alpha1.Migration, bar bool) string {
+	moved, total := countMoved(m)
 	var parts []string
-	if bar && of > 0 {
-		full := int(moved) * barWidth / int(of)
+	if bar && total > 0 {
+		full := int(moved) * barWidth / int(total)
 		parts = append(parts, strings.Repeat("█", full)+strings.Repeat("░", barWidth-full))
 	}
-	if of > 0 {
-		parts = append(parts, fmt.Sprintf("%d of %d moved", moved, of))
+	if total > 0 {
+		parts = append(parts, fmt.Sprintf("%d of %d moved", moved, total))
 	}
 	steps := stepsOf(m)
-	told := strings.HasPrefix(afterPhase(m.Status.Message), "step ")
-	if at := m.Status.Step; at >= 1 && int(at) <= len(steps) && !told && !IsFinished(m) && m.Status.Phase != v1alpha1.MigrationRollingBack {
-		parts = append(parts, fmt.Sprintf("step %d of %d (%d %%)", at, len(steps), steps[at-1]))
+	messageHasStep := strings.HasPrefix(trimPhasePrefix(m.Status.Message), "step ")
+	if step := m.Status.Step; step >= 1 && int(step) <= len(steps) && !messageHasStep && !IsFinished(m) && m.Status.Phase != v1alpha1.MigrationRollingBack {
+		parts = append(parts, fmt.Sprintf("step %d of %d (%d %%)", step, len(steps), steps[step-1]))
 	}
 	text := string(phaseOf(m))
 	if m.Status.Message != "" {
-		text += ": " + afterPhase(m.Status.Message)
+		text += ": " + trimPhasePrefix(m.Status.Message)
 	}
 	return strings.Join(append(parts, text), ", ")
 }
 
-// movedOf is how many pods have arrived, of how many.
-func movedOf(m *v1alpha1.Migration) (moved, of int32) {
+// countMoved returns the number of moved pods and of all pods.
+func countMoved(m *v1alpha1.Migration) (moved, total int32) {
 	for _, w := range m.Status.Workloads {
 		moved += min(w.Moved, w.Replicas)
-		of += w.Replicas
+		total += w.Replicas
 	}
-	return moved, of
+	return moved, total
 }
 
-// verdictOn is nil for a Migration that has completed, or goes on; for one that has ended badly or stands still it says why, and what to do.
-func verdictOn(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
+// statusError returns an error if m was refused, was rolled back or is paused.
+func statusError(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 	switch {
 	case m.Status.Phase == v1alpha1.MigrationRefused:
-		return console.Problemf("Nothing has moved. Correct that and migrate again; delete this one: "+ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
-			"the Migration %s was refused: %s", m.Name, whyOf(m))
+		return console.Problemf("Nothing has moved. Fix the cause and migrate again; delete this one: "+ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
+			"the Migration %s was refused: %s", m.Name, statusMessage(m))
 	case m.Status.Phase == v1alpha1.MigrationRolledBack && IsFinished(m):
-		return console.Problemf("Everything is back where it was. Correct that and migrate again; for details: "+ref.Kubectl("-n", m.Namespace, "describe migration", m.Name),
-			"the Migration %s was rolled back: %s", m.Name, whyOf(m))
-	case stopped(m):
-		return console.Problemf("What has moved stays there. To continue: "+subcommand(ref, "resume", m)+". To go back: "+subcommand(ref, "rollback", m),
-			"the Migration %s is paused: %s", m.Name, whyOf(m))
+		return console.Problemf("Everything is back where it was. Fix the cause and migrate again; for details: "+ref.Kubectl("-n", m.Namespace, "describe migration", m.Name),
+			"the Migration %s was rolled back: %s", m.Name, statusMessage(m))
+	case isPaused(m):
+		return console.Problemf("Pods that have moved stay at the destination. To continue: "+subcommand(ref, "resume", m)+". To roll back: "+subcommand(ref, "rollback", m),
+			"the Migration %s is paused: %s", m.Name, statusMessage(m))
 	}
 	return nil
 }
 
-// afterPhase is a message without the phase in front, where it is said anyway.
-func afterPhase(message string) string {
+// trimPhasePrefix removes the phase from the start of a status message, because callers print it themselves.
+func trimPhasePrefix(message string) string {
 	for _, phase := range []string{"paused: ", "refused: ", "rolled back: ", "rolls back: "} {
 		message = strings.TrimPrefix(message, phase)
 	}
 	return message
 }
 
-// whyOf is what m says of itself.
-func whyOf(m *v1alpha1.Migration) string {
+// statusMessage returns the message of m's status or, failing that, of its conditions.
+func statusMessage(m *v1alpha1.Migration) string {
 	if m.Status.Message != "" {
-		return afterPhase(m.Status.Message)
+		return trimPhasePrefix(m.Status.Message)
 	}
-	for _, kind := range []string{v1alpha1.ConditionCompleted, v1alpha1.ConditionProgressing} {
-		if c := meta.FindStatusCondition(m.Status.Conditions, kind); c != nil && c.Message != "" {
+	for _, conditionType := range []string{v1alpha1.ConditionCompleted, v1alpha1.ConditionProgressing} {
+		if c := meta.FindStatusCondition(m.Status.Conditions, conditionType); c != nil && c.Message != "" {
 			return c.Message
 		}
 	}
-	return "it does not say why"
+	return "no reason was reported"
 }
 
-// endWords say what m has done.
-func endWords(m *v1alpha1.Migration) string {
-	_, of := movedOf(m)
-	text := fmt.Sprintf("%s moved to %s", console.Plural(len(m.Status.Workloads), "workload"), toOf(m))
-	if of > 0 {
-		text += fmt.Sprintf(" (%s)", console.Plural(int(of), "pod"))
+// formatSummary describes a completed Migration.
+func formatSummary(m *v1alpha1.Migration) string {
+	_, total := countMoved(m)
+	text := fmt.Sprintf("%s moved to %s", console.Plural(len(m.Status.Workloads), "workload"), destinationOf(m))
+	if total > 0 {
+		text += fmt.Sprintf(" (%s)", console.Plural(int(total), "pod"))
 	}
 	return text
 }
 
-// toOf names the place where m moves to.
-func toOf(m *v1alpha1.Migration) string {
+// destinationOf returns the name of m's destination peer, or home.
+func destinationOf(m *v1alpha1.Migration) string {
 	return cmp.Or(m.Spec.To.Peer, peerings.Home)
 }

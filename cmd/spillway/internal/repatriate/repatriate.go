@@ -28,117 +28,117 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// repatriateWish are the policies whose pods are to come home.
-type repatriateWish struct {
+type options struct {
 	local         cluster.KubeconfigRef
 	namespace     string
 	allNamespaces bool
-	names         []string // of policies; none: all that burst
+	names         []string // OffloadPolicies; if empty, all with when: Burst
 	wait          console.WaitFlags
 	timeout       time.Duration
 	format        string
 }
 
-// returnOutcome is what repatriate prints with -o json or yaml.
-type returnOutcome struct {
-	Policies []string  `json:"policies"` // namespace/name
-	At       time.Time `json:"at"`       // pods made before come home
-	Pods     int       `json:"pods"`     // that were in peers
-	Home     int       `json:"home"`     // of them, that are gone from there
-	Stay     []stays   `json:"stay,omitempty"`
+// summary is the part of Result that is specific to repatriate.
+type summary struct {
+	Policies []string      `json:"policies"` // namespace/name
+	At       time.Time     `json:"at"`       // pods created before this time are moved home
+	Pods     int           `json:"pods"`     // number of pods that were in peers
+	Home     int           `json:"home"`     // how many of them have left
+	Stay     []blockedPods `json:"stay,omitempty"`
 }
 
-// stays says why pods of a policy stay in peers.
-type stays struct {
+// blockedPods says why pods of one policy remain in peers.
+type blockedPods struct {
 	Policy string `json:"policy"`
 	Pods   int    `json:"pods"`
 	Why    string `json:"why"`
 }
 
-// repatriateRun is one run of repatriate.
-type repatriateRun struct {
-	wish     repatriateWish
-	steps    *console.Steps
-	home     *cluster.Cluster
-	at       time.Time
-	policies []v1alpha1.OffloadPolicy // all of the namespaces: they say which governs a pod
-	meant    map[string]bool          // namespace/name of those whose pods come home
-	virtual  map[string]bool          // names of the virtual nodes
-	result   returnOutcome
+// runner holds the state of one run of repatriate.
+type runner struct {
+	opts         options
+	steps        *console.Steps
+	home         *cluster.Cluster
+	requestedAt  time.Time
+	policies     []v1alpha1.OffloadPolicy // all policies of the namespaces, to find the one that governs a pod
+	selected     map[string]bool          // namespace/name of the policies to repatriate
+	virtualNodes map[string]bool
+	result       summary
 }
 
+// Command returns `spillway repatriate`.
 func Command(term console.Terminal) *cobra.Command {
-	var wish repatriateWish
+	var opts options
 	cmd := &cobra.Command{
 		Use:   "repatriate [POLICY…]",
 		Short: "Bring home pods that overflowed to peers",
 		Long: `Bring home the pods of bursting policies (OffloadPolicies with when: Burst) now, without waiting until home
-has had room for a while. They move a few at a time, as far as there is room and as their PodDisruptionBudgets allow.
-The command says which pods stay, and why. Pods of Jobs end where they are.`,
+has had free capacity for a while. They move a few at a time, as capacity and PodDisruptionBudgets allow.
+The command reports which pods remain in peers, and why. Pods of Jobs run to completion where they are.`,
 		Example: `  spillway repatriate -n shop
   spillway repatriate web -n shop --timeout 5m
   spillway repatriate --all-namespaces --no-wait`,
 		Args: func(_ *cobra.Command, args []string) error {
 			for _, name := range args {
 				if len(validation.IsDNS1123Subdomain(name)) > 0 {
-					return console.Usagef("See which there are: kubectl get offloadpolicies", "%q cannot be the name of an OffloadPolicy", name)
+					return console.Usagef("To list them: kubectl get offloadpolicies", "%q is not a valid OffloadPolicy name", name)
 				}
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			wish.names = args
-			if err := wish.check(); err != nil {
+			opts.names = args
+			if err := opts.validate(); err != nil {
 				return err
 			}
-			return runRepatriate(cmd.Context(), term, wish)
+			return runRepatriate(cmd.Context(), term, opts)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringVarP(&wish.namespace, "namespace", "n", "", "namespace of the policies (default: that of the context)")
-	flags.BoolVarP(&wish.allNamespaces, "all-namespaces", "A", false, "the policies of all namespaces")
-	wish.wait.AddFlags(flags, "all are home")
-	flags.DurationVar(&wish.timeout, "timeout", 10*time.Minute, "how long to wait until it ends")
-	flags.StringVarP(&wish.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
-	cluster.AddFlags(flags, &wish.local, nil)
+	flags.StringVarP(&opts.namespace, "namespace", "n", "", "namespace of the policies (default: that of the context)")
+	flags.BoolVarP(&opts.allNamespaces, "all-namespaces", "A", false, "select the policies of all namespaces")
+	opts.wait.AddFlags(flags, "all pods are home")
+	flags.DurationVar(&opts.timeout, "timeout", 10*time.Minute, "how long to wait for the pods to move home")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
 
-func (w repatriateWish) check() error {
-	if err := cluster.CheckNamespace(w.namespace); err != nil {
+func (o options) validate() error {
+	if err := cluster.CheckNamespace(o.namespace); err != nil {
 		return err
 	}
-	if w.allNamespaces && (w.namespace != "" || len(w.names) > 0) {
-		return console.Usagef("Leave it out, or name one namespace with -n.", "--all-namespaces means all policies of all namespaces")
+	if o.allNamespaces && (o.namespace != "" || len(o.names) > 0) {
+		return console.Usagef("Remove it, or specify one namespace with -n.", "--all-namespaces means all policies of all namespaces")
 	}
-	if w.timeout <= 0 {
-		return console.Usagef("Give a time like 60s or 10m.", "--timeout %s is not a time to wait", w.timeout)
+	if o.timeout <= 0 {
+		return console.Usagef("Use a duration like 60s or 10m.", "--timeout %s must be positive", o.timeout)
 	}
-	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
+	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
 }
 
-func runRepatriate(ctx context.Context, term console.Terminal, wish repatriateWish) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+func runRepatriate(ctx context.Context, term console.Terminal, opts options) error {
+	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
-	r := &repatriateRun{wish: wish, steps: console.NewSteps(term, wish.format), meant: map[string]bool{}, virtual: map[string]bool{}}
+	r := &runner{opts: opts, steps: console.NewSteps(term, opts.format), selected: map[string]bool{}, virtualNodes: map[string]bool{}}
 	err := r.run(ctx)
-	return console.Finish(term, r.steps, wish.format, &Result{Command: "repatriate", Return: &r.result}, err)
+	return console.Finish(term, r.steps, opts.format, &Result{Command: "repatriate", Return: &r.result}, err)
 }
 
-func (r *repatriateRun) run(ctx context.Context) error {
-	home, namespace, err := cluster.OpenIn(r.wish.local, r.wish.namespace)
+func (r *runner) run(ctx context.Context) error {
+	home, namespace, err := cluster.OpenIn(r.opts.local, r.opts.namespace)
 	if err != nil {
 		return err
 	}
 	r.home = home
-	if r.wish.allNamespaces {
+	if r.opts.allNamespaces {
 		namespace = metav1.NamespaceAll
 	}
 	if err := r.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Reach(ctx, home) }); err != nil {
 		return err
 	}
-	if err := r.steps.Run("a controller works", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
+	if err := r.steps.Run("a controller is running", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 		return err
 	}
 	list, err := home.Policies(namespace).List(ctx, metav1.ListOptions{})
@@ -146,98 +146,99 @@ func (r *repatriateRun) run(ctx context.Context) error {
 		return cluster.Explain(home, "list OffloadPolicies", err)
 	}
 	r.policies = list.Items
-	meant, err := bursting(home.Flags, r.policies, r.wish.names, namespace)
+	selected, err := selectPolicies(home.Flags, r.policies, r.opts.names, namespace)
 	if err != nil {
 		return err
 	}
-	if err := r.ask(ctx, meant); err != nil {
+	if err := r.annotate(ctx, selected); err != nil {
 		return err
 	}
-	if !r.wish.wait.Enabled() {
-		r.steps.Headline("They come home as far as there is room. To see their progress: %s, %s",
+	if !r.opts.wait.Enabled() {
+		r.steps.Headline("The pods move home as capacity allows. To see their progress: %s, %s",
 			home.Flags.Kubectl("describe offloadpolicies"), home.Flags.Spillway("explain pod/NAME"))
 		return nil
 	}
-	return r.steps.Run("the pods are home", func() (string, error) { return r.await(ctx, namespace) })
+	return r.steps.Run("the pods are home", func() (string, error) { return r.waitForPods(ctx, namespace) })
 }
 
-// bursting are the policies that are meant: those of these names, or all that burst.
-func bursting(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy, names []string, namespace string) ([]*v1alpha1.OffloadPolicy, error) {
-	var meant []*v1alpha1.OffloadPolicy
+// selectPolicies returns the named policies, or all bursting policies if names is empty. It fails if a named policy is
+// missing or does not burst.
+func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy, names []string, namespace string) ([]*v1alpha1.OffloadPolicy, error) {
+	var selected []*v1alpha1.OffloadPolicy
 	var all []string
 	for i := range policies {
 		p := &policies[i]
 		all = append(all, p.Name)
 		if p.Spec.When == v1alpha1.OffloadBurst && (len(names) == 0 || slices.Contains(names, p.Name)) {
-			meant = append(meant, p)
+			selected = append(selected, p)
 		} else if slices.Contains(names, p.Name) {
-			return nil, console.Problemf("Only pods that overflowed come home on request; "+ref.Kubectl("edit offloadpolicy", p.Name)+" changes where the others may be.",
+			return nil, console.Problemf("Only pods that overflowed come home on request; "+ref.Kubectl("edit offloadpolicy", p.Name)+" changes where other pods may run.",
 				"the OffloadPolicy %q does not burst (when: %s)", p.Name, p.Spec.When)
 		}
 	}
 	for _, name := range names {
 		if !slices.Contains(all, name) {
-			do := "There is none."
+			action := "There is none."
 			if len(all) > 0 {
-				do = "There are: " + console.Shortened(all, 10) + "."
+				action = "There are: " + console.Shortened(all, 10) + "."
 			}
-			return nil, console.Problemf(do, "there is no OffloadPolicy %q in namespace %q", name, namespace)
+			return nil, console.Problemf(action, "there is no OffloadPolicy %q in namespace %q", name, namespace)
 		}
 	}
-	if len(meant) == 0 {
-		where := "this cluster"
+	if len(selected) == 0 {
+		scope := "this cluster"
 		if namespace != "" {
-			where = fmt.Sprintf("namespace %q", namespace)
+			scope = fmt.Sprintf("namespace %q", namespace)
 		}
-		return nil, console.Problemf("Choose a namespace with -n, or --all-namespaces.", "no OffloadPolicy of %s bursts (when: Burst)", where)
+		return nil, console.Problemf("Choose a namespace with -n, or --all-namespaces.", "no OffloadPolicy of %s bursts (when: Burst)", scope)
 	}
-	return meant, nil
+	return selected, nil
 }
 
-// ask writes the wish on each policy.
-func (r *repatriateRun) ask(ctx context.Context, meant []*v1alpha1.OffloadPolicy) error {
-	r.at = r.home.Clock.Now().UTC().Truncate(time.Second)
-	r.result.At = r.at
+// annotate requests the repatriation by setting an annotation on each policy.
+func (r *runner) annotate(ctx context.Context, selected []*v1alpha1.OffloadPolicy) error {
+	r.requestedAt = r.home.Clock.Now().UTC().Truncate(time.Second)
+	r.result.At = r.requestedAt
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
-		"annotations": map[string]string{v1alpha1.AnnotationRepatriate: r.at.Format(time.RFC3339)}}})
+		"annotations": map[string]string{v1alpha1.AnnotationRepatriate: r.requestedAt.Format(time.RFC3339)}}})
 	if err != nil {
-		return fmt.Errorf("encode the wish: %w", err)
+		return fmt.Errorf("encode patch: %w", err)
 	}
-	for _, p := range meant {
+	for _, p := range selected {
 		name := p.Namespace + "/" + p.Name
-		err := r.steps.Run("OffloadPolicy "+name+" is asked", func() (string, error) {
+		err := r.steps.Run("OffloadPolicy "+name+" is annotated", func() (string, error) {
 			_, err := r.home.Policies(p.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
-			return "", cluster.Explain(r.home, "write OffloadPolicy "+name, err)
+			return "", cluster.Explain(r.home, "patch OffloadPolicy "+name, err)
 		})
 		if err != nil {
 			return err
 		}
-		r.steps.Changed, r.meant[name] = true, true
+		r.steps.Changed, r.selected[name] = true, true
 		r.result.Policies = append(r.result.Policies, name)
 	}
 	return nil
 }
 
-// await follows the pods home.
-func (r *repatriateRun) await(ctx context.Context, namespace string) (string, error) {
+// waitForPods waits until the pods have left the peers.
+func (r *runner) waitForPods(ctx context.Context, namespace string) (string, error) {
 	nodes, err := r.home.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer})
 	if err != nil {
 		return "", cluster.Explain(r.home, "list the virtual nodes", err)
 	}
 	for i := range nodes.Items {
-		r.virtual[nodes.Items[i].Name] = true
+		r.virtualNodes[nodes.Items[i].Name] = true
 	}
 	sets := policySets(r.policies)
-	var away map[string]int
+	var offloaded map[string]int
 	err = cluster.Follow(ctx, cluster.PodsWithin(r.home, namespace), metav1.ListOptions{}, func(pods map[string]*corev1.Pod) bool {
-		away = r.away(pods, sets)
-		left := 0
-		for _, n := range away {
-			left += n
+		offloaded = r.countOffloaded(pods, sets)
+		remaining := 0
+		for _, n := range offloaded {
+			remaining += n
 		}
-		r.result.Pods = max(r.result.Pods, left)
-		r.result.Home = r.result.Pods - left
-		if left == 0 {
+		r.result.Pods = max(r.result.Pods, remaining)
+		r.result.Home = r.result.Pods - remaining
+		if remaining == 0 {
 			return true
 		}
 		r.steps.Progress("%d of %d came home", r.result.Home, r.result.Pods)
@@ -245,33 +246,33 @@ func (r *repatriateRun) await(ctx context.Context, namespace string) (string, er
 	})
 	switch {
 	case err == nil && r.result.Pods == 0:
-		return "none was away", nil
+		return "no pods were in peers", nil
 	case err == nil:
 		return console.Plural(r.result.Pods, "pod") + " came home", nil
 	case !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled):
 		return "", cluster.Explain(r.home, "watch pods", err)
 	}
-	return "", r.stay(context.WithoutCancel(ctx), away)
+	return "", r.incompleteError(context.WithoutCancel(ctx), offloaded)
 }
 
-// away counts the pods that are to come home, by the policy that governs them.
-func (r *repatriateRun) away(pods map[string]*corev1.Pod, sets map[string]policy.Set) map[string]int {
+// countOffloaded counts the pods that still have to move home, by governing policy.
+func (r *runner) countOffloaded(pods map[string]*corev1.Pod, sets map[string]policy.Set) map[string]int {
 	counts := map[string]int{}
 	for _, pod := range pods {
 		owner := metav1.GetControllerOf(pod)
-		moves := owner != nil && (owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet") || pod.Labels[v1alpha1.LabelMoving] != ""
-		over := podstatus.IsTerminal(pod)
-		if !moves || over || !r.virtual[pod.Spec.NodeName] || pod.CreationTimestamp.After(r.at) {
+		movable := owner != nil && (owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet") || pod.Labels[v1alpha1.LabelMoving] != ""
+		terminal := podstatus.IsTerminal(pod)
+		if !movable || terminal || !r.virtualNodes[pod.Spec.NodeName] || pod.CreationTimestamp.After(r.requestedAt) {
 			continue
 		}
-		if p := sets[pod.Namespace].For(pod.Labels); p != nil && r.meant[p.Namespace+"/"+p.Name] {
+		if p := sets[pod.Namespace].For(pod.Labels); p != nil && r.selected[p.Namespace+"/"+p.Name] {
 			counts[p.Namespace+"/"+p.Name]++
 		}
 	}
 	return counts
 }
 
-// policySets reads policies, by namespace.
+// policySets groups policies by namespace.
 func policySets(policies []v1alpha1.OffloadPolicy) map[string]policy.Set {
 	byNamespace := map[string][]*v1alpha1.OffloadPolicy{}
 	for i := range policies {
@@ -284,18 +285,18 @@ func policySets(policies []v1alpha1.OffloadPolicy) map[string]policy.Set {
 	return sets
 }
 
-// stay says why pods are still in peers when nobody waits for them any longer.
-func (r *repatriateRun) stay(ctx context.Context, away map[string]int) error {
+// incompleteError reports why pods remain in peers after a timeout or an interrupt.
+func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.ReachTimeout)
 	defer cancel()
 	var lines []string
-	for _, name := range slices.Sorted(maps.Keys(away)) {
+	for _, name := range slices.Sorted(maps.Keys(offloaded)) {
 		namespace, policy, _ := strings.Cut(name, "/")
-		s := stays{Policy: name, Pods: away[name], Why: "its policy does not say why"}
+		s := blockedPods{Policy: name, Pods: offloaded[name], Why: "its policy reports no reason"}
 		p, err := r.home.Policies(namespace).Get(ctx, policy, metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):
-			s.Why = "its policy is gone"
+			s.Why = "its policy was deleted"
 		case err != nil:
 			s.Why = cluster.ServerWords(err)
 		default:
@@ -306,8 +307,8 @@ func (r *repatriateRun) stay(ctx context.Context, away map[string]int) error {
 		r.result.Stay = append(r.result.Stay, s)
 		lines = append(lines, fmt.Sprintf("%s of %s: %s", console.Plural(s.Pods, "pod"), name, s.Why))
 	}
-	return console.Problemf("They come home later, when there is room. To see where a pod is: "+r.home.Flags.Spillway("explain pod/NAME -n NAMESPACE"),
-		"%d of %s came home; there stay %s", r.result.Home, console.Plural(r.result.Pods, "pod"), strings.Join(lines, "; "))
+	return console.Problemf("They move home once there is capacity. To see where a pod is: "+r.home.Flags.Spillway("explain pod/NAME -n NAMESPACE"),
+		"%d of %s came home; remaining: %s", r.result.Home, console.Plural(r.result.Pods, "pod"), strings.Join(lines, "; "))
 }
 
 // Result is what repatriate prints with -o json or yaml.
@@ -315,7 +316,7 @@ type Result struct {
 	Command string          `json:"command"`
 	OK      bool            `json:"ok"`
 	Changed bool            `json:"changed"` // something was written to the cluster
-	Return  *returnOutcome  `json:"return,omitempty"`
+	Return  *summary        `json:"return,omitempty"`
 	Steps   []console.Step  `json:"steps"`
 	Error   *console.Mishap `json:"error,omitempty"`
 	Seconds float64         `json:"seconds"`
