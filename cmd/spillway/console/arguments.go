@@ -7,18 +7,18 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// commandNames are the commands below cmd, sorted.
+// commandNames returns the sorted names of cmd's subcommands.
 func commandNames(cmd *cobra.Command) []string {
 	var names []string
-	for _, below := range cmd.Commands() {
-		if below.IsAvailableCommand() && below.Name() != "help" && below.Name() != "completion" {
-			names = append(names, below.Name())
+	for _, sub := range cmd.Commands() {
+		if sub.IsAvailableCommand() && sub.Name() != "help" && sub.Name() != "completion" {
+			names = append(names, sub.Name())
 		}
 	}
 	return names
 }
 
-// NoArguments refuses positional arguments with a sentence.
+// NoArguments is a cobra.PositionalArgs that rejects all arguments.
 func NoArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -26,10 +26,10 @@ func NoArguments(cmd *cobra.Command, args []string) error {
 	if cmd.HasSubCommands() {
 		return Usagef(fmt.Sprintf("Use one of: %s.", strings.Join(commandNames(cmd), ", ")), "there is no command %q", args[0])
 	}
-	return Usagef("Leave it out; everything is said with flags.", "%s takes no argument, but got %q", cmd.Name(), args[0])
+	return Usagef("Remove it; this command takes only flags.", "%s takes no argument, but got %q", cmd.Name(), args[0])
 }
 
-// AtMostOneName refuses more than one positional argument with a sentence.
+// AtMostOneName is a cobra.PositionalArgs that accepts at most one Peering name.
 func AtMostOneName(cmd *cobra.Command, args []string) error {
 	if len(args) <= 1 {
 		return nil

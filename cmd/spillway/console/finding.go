@@ -8,34 +8,34 @@ import (
 // Levels of findings.
 const (
 	LevelOK      = "ok"
-	LevelWarning = "warning" // install goes on
-	LevelProblem = "problem" // install stops before anything is made
+	LevelWarning = "warning" // the command continues
+	LevelProblem = "problem" // the command stops before it creates anything
 )
 
-// Finding is one thing that was checked before an installation.
+// Finding is the result of one preflight check.
 type Finding struct {
 	Check string `json:"check"`
 	Level string `json:"level"`
-	What  string `json:"what"`         // what is, or what is wrong
-	Do    string `json:"do,omitempty"` // what to do about it
+	What  string `json:"what"`
+	Do    string `json:"do,omitempty"`
 }
 
-// String is what is wrong and what to do, as one sentence each.
+// String returns the message followed by the action.
 func (f Finding) String() string {
 	return strings.TrimSpace(Sentence(f.What) + " " + Sentence(f.Do))
 }
 
-// Good is a check that found nothing wrong.
+// Pass returns a Finding with LevelOK.
 func Good(check, format string, args ...any) Finding {
 	return Finding{check, LevelOK, fmt.Sprintf(format, args...), ""}
 }
 
-// Warn is something to know; do says what can be done about it.
-func Warn(check, do, format string, args ...any) Finding {
-	return Finding{check, LevelWarning, fmt.Sprintf(format, args...), do}
+// Warn returns a Finding with LevelWarning.
+func Warn(check, action, format string, args ...any) Finding {
+	return Finding{check, LevelWarning, fmt.Sprintf(format, args...), action}
 }
 
-// Stop is something that must be mended first.
-func Stop(check, do, format string, args ...any) Finding {
-	return Finding{check, LevelProblem, fmt.Sprintf(format, args...), do}
+// Fail returns a Finding with LevelProblem.
+func Stop(check, action, format string, args ...any) Finding {
+	return Finding{check, LevelProblem, fmt.Sprintf(format, args...), action}
 }

@@ -7,57 +7,57 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// DryRunVar adds --dry-run, which also takes the words that kubectl has for it. Every dry run asks the API server and changes nothing.
+// DryRunVar registers --dry-run. It also accepts kubectl's values; server and client are equivalent.
 func DryRunVar(flags *pflag.FlagSet, dry *bool, usage string) {
-	flags.Var((*dryRun)(dry), "dry-run", usage)
+	flags.Var((*dryRunValue)(dry), "dry-run", usage)
 	flags.Lookup("dry-run").NoOptDefVal = "true"
 }
 
-type dryRun bool
+type dryRunValue bool
 
-// String is the value as a user gives it.
-func (d *dryRun) String() string { return strconv.FormatBool(bool(*d)) }
+// String implements pflag.Value.
+func (d *dryRunValue) String() string { return strconv.FormatBool(bool(*d)) }
 
-// Type has help show it as a flag without a value.
-func (d *dryRun) Type() string { return "bool" }
+// Type returns "bool", so that help shows the flag without a value.
+func (d *dryRunValue) Type() string { return "bool" }
 
-// Set reads a value.
-func (d *dryRun) Set(text string) error {
+// Set implements pflag.Value.
+func (d *dryRunValue) Set(text string) error {
 	switch text {
 	case "server", "client":
 		*d = true
 	case "none":
 		*d = false
 	default:
-		yes, err := strconv.ParseBool(text)
+		value, err := strconv.ParseBool(text)
 		if err != nil {
-			return fmt.Errorf("%q is none of true, false, server, client and none", text)
+			return fmt.Errorf("%q must be true, false, server, client or none", text)
 		}
-		*d = dryRun(yes)
+		*d = dryRunValue(value)
 	}
 	return nil
 }
 
-// WaitVar adds --wait, which is how it is anyway, and --no-wait.
+// WaitVar registers --no-wait and its opposite, --wait, which is the default.
 func WaitVar(flags *pflag.FlagSet, noWait *bool) {
 	flags.BoolVar(noWait, "no-wait", false, "do not wait until everything works")
-	flags.Var((*inverse)(noWait), "wait", "wait until everything works")
+	flags.Var((*negatedBool)(noWait), "wait", "wait until everything works")
 	flags.Lookup("wait").NoOptDefVal = "true"
 }
 
-// inverse is a flag that says the opposite of another.
-type inverse bool
+// negatedBool is a flag value that stores the negation of its argument.
+type negatedBool bool
 
-// String is the value as a user gives it.
-func (i *inverse) String() string { return strconv.FormatBool(!bool(*i)) }
+// String implements pflag.Value.
+func (i *negatedBool) String() string { return strconv.FormatBool(!bool(*i)) }
 
-// Type has help show it as a flag without a value.
-func (i *inverse) Type() string { return "bool" }
+// Type returns "bool", so that help shows the flag without a value.
+func (i *negatedBool) Type() string { return "bool" }
 
-// Set reads a value.
-func (i *inverse) Set(text string) error {
-	yes, err := strconv.ParseBool(text)
-	*i = inverse(!yes)
+// Set implements pflag.Value.
+func (i *negatedBool) Set(text string) error {
+	value, err := strconv.ParseBool(text)
+	*i = negatedBool(!value)
 	return err
 }
 
@@ -67,7 +67,7 @@ type WaitFlags struct{ wait, noWait bool }
 // AddFlags registers both flags. condition completes the help text "wait and show the progress, until".
 func (w *WaitFlags) AddFlags(flags *pflag.FlagSet, condition string) {
 	flags.BoolVar(&w.wait, "wait", true, "wait and show the progress, until "+condition)
-	flags.BoolVar(&w.noWait, "no-wait", false, "do not wait until it ends; it continues by itself")
+	flags.BoolVar(&w.noWait, "no-wait", false, "return without waiting; the operation continues in the cluster")
 }
 
 // Enabled reports whether the command should wait.

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestFlags: what fingers know from kubectl and helm is understood.
+// The flag spellings of kubectl and helm are accepted.
 func TestFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"": "false false", "--dry-run": "true false", "--dry-run=server": "true false", "--dry-run=client --wait": "true false",
@@ -15,11 +15,11 @@ func TestFlags(t *testing.T) {
 	} {
 		flags := pflag.NewFlagSet("x", pflag.ContinueOnError)
 		var dry, noWait bool
-		DryRunVar(flags, &dry, "only say it")
+		DryRunVar(flags, &dry, "usage")
 		WaitVar(flags, &noWait)
 		got := "error"
 		if flags.Parse(strings.Fields(args)) == nil {
-			got = strings.TrimSpace(strings.Join([]string{(*dryRun)(&dry).String(), map[bool]string{true: "true", false: "false"}[noWait]}, " "))
+			got = strings.TrimSpace(strings.Join([]string{(*dryRunValue)(&dry).String(), map[bool]string{true: "true", false: "false"}[noWait]}, " "))
 		}
 		if got != want {
 			t.Errorf("%q: %s, want %s", args, got, want)

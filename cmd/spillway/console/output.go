@@ -1,6 +1,7 @@
-// Package console is how the commands talk: steps while they work, errors that say what to do, results for people and for machines.
+// Package console writes the output of commands: progress steps, errors with a suggested action, and results as text,
+// JSON or YAML.
 //
-// It knows no cluster and nothing of what a command is for. A command begins with NewSteps and ends with Finish or FinishChange.
+// It does not access clusters. A command starts with NewSteps and ends with Finish or FinishChange.
 package console
 
 import (
@@ -23,8 +24,8 @@ const (
 	FormatWide = "wide"
 )
 
-// Terminal is where a command writes: out for what it was asked for, err for errors (and, with -o json or yaml, for
-// the steps on the way there).
+// Terminal holds a command's output streams. Out receives the result. Err receives errors and, with -o json or yaml,
+// the progress steps.
 type Terminal struct {
 	Out, Err io.Writer
 }
@@ -32,7 +33,7 @@ type Terminal struct {
 // Output is a writer that escapes terminal control characters.
 type Output struct {
 	io.Writer
-	Used  bool // something was written
+	Used  bool // whether anything was written
 	Exact bool // the output is machine-readable and is not escaped
 }
 
@@ -41,16 +42,16 @@ func (o *Output) Write(p []byte) (int, error) {
 	if o.Exact {
 		return o.Writer.Write(p)
 	}
-	_, err := o.Writer.Write([]byte(printable(string(p))))
+	_, err := o.Writer.Write([]byte(escape(string(p))))
 	return len(p), err
 }
 
-// CheckFormat refuses a value of --output that is not among known.
+// CheckFormat returns a usage error if the value of --output is neither empty nor in known.
 func CheckFormat(format string, known ...string) error {
 	if format == "" || slices.Contains(known, format) {
 		return nil
 	}
-	return Usagef("Use "+strings.Join(known, ", ")+".", "--output %q is not known", format)
+	return Usagef("Use "+strings.Join(known, ", ")+".", "--output %q is not supported", format)
 }
 
 // Print writes value as JSON or YAML.
@@ -68,13 +69,13 @@ func Print(w io.Writer, format string, value any) error {
 	return err
 }
 
-// Style writes with colours on terminals, plainly elsewhere.
+// Style colors text on terminals and leaves it plain elsewhere.
 type Style struct {
 	TTY bool
-	fd  int // of the terminal
+	fd  int // file descriptor of the terminal
 }
 
-// StyleFor is the style that fits w.
+// StyleFor returns the Style for w.
 func StyleFor(w io.Writer) Style {
 	if out, ok := w.(*Output); ok {
 		w = out.Writer
@@ -86,20 +87,20 @@ func StyleFor(w io.Writer) Style {
 	return Style{TTY: true, fd: int(file.Fd())}
 }
 
-// fit cuts what is to be taken back again: of what fills more than one line of a terminal only the last can be.
+// fit truncates text to the terminal's width, because Clear can erase only one line.
 func (s Style) fit(text string) string {
 	width, _, err := term.GetSize(s.fd)
 	if err != nil {
 		return text
 	}
-	return cut(text, width-1)
+	return truncate(text, width-1)
 }
 
 func (s Style) paint(code, text string) string {
 	if !s.TTY || os.Getenv("NO_COLOR") != "" {
 		return text
 	}
-	return control("\x1b["+code+"m") + text + control("\x1b[0m")
+	return trustedControl("\x1b["+code+"m") + text + trustedControl("\x1b[0m")
 }
 
 func (s Style) Good(text string) string { return s.paint("32", text) }
@@ -107,7 +108,7 @@ func (s Style) Bad(text string) string  { return s.paint("31", text) }
 func (s Style) Warn(text string) string { return s.paint("33", text) }
 func (s Style) Dim(text string) string  { return s.paint("2", text) }
 
-// Step is one thing that a command did, or could not do.
+// Step is the outcome of one step of a command.
 type Step struct {
 	Name    string  `json:"name"`
 	OK      bool    `json:"ok"`
@@ -117,36 +118,36 @@ type Step struct {
 	warning bool
 }
 
-// Steps shows what a command does while it does it, and remembers it. Not safe for concurrent use.
+// Steps prints and records the steps of a command. It is not safe for concurrent use.
 type Steps struct {
-	W       io.Writer
-	Style   Style
-	Done    []Step
-	started time.Time // of the command
-	last    time.Time // end of the step before
-	shown   time.Time // of the last progress line
-	told    string    // by it
-	Changed bool      // something was written to a cluster
-	pending []string  // notes for below the current step
+	W                io.Writer
+	Style            Style
+	Done             []Step
+	started          time.Time // start of the command
+	lastStepEnd      time.Time // end of the previous step
+	lastProgressTime time.Time // time of the last progress line
+	lastProgress     string    // text of the last progress line
+	Changed          bool      // whether the command has written to a cluster
+	pendingNotes     []string  // notes to print after the current step
 }
 
-// NewSteps shows steps on stdout, or on stderr when stdout is for a machine.
+// NewSteps returns Steps that print to stdout, or to stderr if format is JSON or YAML.
 func NewSteps(t Terminal, format string) *Steps {
 	w := t.Out
 	if format == FormatJSON || format == FormatYAML {
 		w = t.Err
 	}
 	now := time.Now()
-	return &Steps{W: w, Style: StyleFor(w), started: now, last: now}
+	return &Steps{W: w, Style: StyleFor(w), started: now, lastStepEnd: now}
 }
 
-// Headline writes a line that is no step.
+// Headline prints an unindented line that is not a step.
 func (s *Steps) Headline(format string, args ...any) {
 	s.Clear()
 	fmt.Fprintf(s.W, format+"\n", args...)
 }
 
-// Run does one step. Its name is a claim ("both API servers answer"), the result says more ("created").
+// Run runs and records one step. name states the goal ("both API servers answer"); the result adds detail ("created").
 func (s *Steps) Run(name string, do func() (result string, err error)) error {
 	s.Current(name)
 	result, err := do()
@@ -158,51 +159,53 @@ func (s *Steps) Run(name string, do func() (result string, err error)) error {
 	return nil
 }
 
-func (s *Steps) OK(name, result string) { s.end(Step{Name: name, OK: true, Result: result}) }
+// OK records a step that succeeded.
+func (s *Steps) OK(name, result string) { s.record(Step{Name: name, OK: true, Result: result}) }
 
-func (s *Steps) Failed(name string) { s.end(Step{Name: name}) }
+// Failed records a step that failed.
+func (s *Steps) Failed(name string) { s.record(Step{Name: name}) }
 
-// Warned is OK for a step that found something to know.
+// Warned records a step that succeeded with a warning.
 func (s *Steps) Warned(name, result string) {
-	s.end(Step{Name: name, OK: true, Result: result, warning: true})
+	s.record(Step{Name: name, OK: true, Result: result, warning: true})
 }
 
-func (s *Steps) end(done Step) {
+func (s *Steps) record(step Step) {
 	now := time.Now()
-	took := now.Sub(s.last)
-	s.last, s.shown, s.told = now, now, "" // a step that is over at once needs no word on how far it is
-	done.Seconds = Seconds(took)
-	s.Done = append(s.Done, done)
+	elapsed := now.Sub(s.lastStepEnd)
+	s.lastStepEnd, s.lastProgressTime, s.lastProgress = now, now, "" // suppresses progress lines for steps that take under a second
+	step.Seconds = Seconds(elapsed)
+	s.Done = append(s.Done, step)
 	mark := s.Style.Good("✓")
 	switch {
-	case !done.OK:
+	case !step.OK:
 		mark = s.Style.Bad("✗")
-	case done.warning:
+	case step.warning:
 		mark = s.Style.Warn("!")
 	}
 	s.Clear()
-	if done.Result != "" {
-		done.Result += " "
+	if step.Result != "" {
+		step.Result += " "
 	}
-	fmt.Fprintf(s.W, "%s %-42s %s%s\n", mark, done.Name, done.Result, s.Style.Dim("("+ShortDuration(took)+")"))
-	for _, text := range s.pending {
+	fmt.Fprintf(s.W, "%s %-42s %s%s\n", mark, step.Name, step.Result, s.Style.Dim("("+ShortDuration(elapsed)+")"))
+	for _, text := range s.pendingNotes {
 		s.Note("%s", text)
 	}
-	s.pending = nil
+	s.pendingNotes = nil
 }
 
-// Below says something beside the current step, when that has ended.
+// DeferNote prints a note after the current step has finished.
 func (s *Steps) Below(format string, args ...any) {
-	s.pending = append(s.pending, fmt.Sprintf(format, args...))
+	s.pendingNotes = append(s.pendingNotes, fmt.Sprintf(format, args...))
 }
 
-// Note says something beside the steps.
+// Note prints an indented line between steps.
 func (s *Steps) Note(format string, args ...any) {
 	s.Clear()
 	fmt.Fprintf(s.W, "  "+format+"\n", args...)
 }
 
-// Current shows on a terminal what is being done right now.
+// Current shows text as the transient status line. It does nothing without a terminal.
 func (s *Steps) Current(text string) {
 	if s.Style.TTY {
 		s.Clear()
@@ -210,10 +213,11 @@ func (s *Steps) Current(text string) {
 	}
 }
 
-// stillEvery is how often a line of progress is repeated outside a terminal while nothing changes.
-const stillEvery = 15 * time.Second
+// progressRepeatInterval is how often an unchanged progress line is repeated without a terminal.
+const progressRepeatInterval = 15 * time.Second
 
-// Progress shows how far the current step is: always on a terminal, elsewhere what is new at most once a second, and the same again seldom.
+// Progress reports the progress of the current step. Without a terminal it prints at most one line per second, and an
+// unchanged line only every progressRepeatInterval.
 func (s *Steps) Progress(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	if s.Style.TTY {
@@ -221,35 +225,35 @@ func (s *Steps) Progress(format string, args ...any) {
 		return
 	}
 	now := time.Now()
-	if gap := now.Sub(s.shown); gap < time.Second || text == s.told && gap < stillEvery {
+	if gap := now.Sub(s.lastProgressTime); gap < time.Second || text == s.lastProgress && gap < progressRepeatInterval {
 		return
 	}
-	s.shown, s.told = now, text
+	s.lastProgressTime, s.lastProgress = now, text
 	fmt.Fprintf(s.W, "… %s\n", text)
 }
 
-// Clear removes the line of current or progress.
+// Clear erases the transient status line.
 func (s *Steps) Clear() {
 	if s.Style.TTY {
-		fmt.Fprint(s.W, control("\r\x1b[K"))
+		fmt.Fprint(s.W, trustedControl("\r\x1b[K"))
 	}
 }
 
-// Took is the time since the command began.
+// Elapsed returns the time since the command started.
 func (s *Steps) Took() time.Duration { return time.Since(s.started) }
 
-// whatChanged ends an error's text: people must know in which state it left their clusters.
-func (s *Steps) whatChanged() string {
+// changeSummary tells the user in which state a failed command left the clusters.
+func (s *Steps) changeSummary() string {
 	if s.Changed {
-		return "What is done so far stays; the same command continues from there."
+		return "The changes so far are kept; run the same command again to continue."
 	}
 	return "Nothing was changed."
 }
 
-// Stage is progress for what goes on in phases: off a terminal, each new one is told at once.
-func (s *Steps) Stage(turned bool, text string) {
-	if turned {
-		s.shown = time.Time{}
+// PhaseProgress is like Progress, but bypasses the rate limit when a new phase starts.
+func (s *Steps) Stage(newPhase bool, text string) {
+	if newPhase {
+		s.lastProgressTime = time.Time{}
 	}
 	s.Progress("%s", text)
 }
@@ -261,7 +265,7 @@ const (
 	Unchanged = "unchanged"
 )
 
-// Verdict is the result of a write to something that did or did not exist.
+// WriteResult returns Updated if the object existed before the write, and Created otherwise.
 func Verdict(existed bool) string {
 	if existed {
 		return Updated

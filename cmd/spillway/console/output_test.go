@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestSteps_Quiet: outside a terminal the same word is not repeated every second, and a warning is not marked as what is well.
-func TestSteps_Quiet(t *testing.T) {
+// Without a terminal, unchanged progress is not repeated every second. Warnings have their own mark.
+func TestSteps_WithoutTerminal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		s := NewSteps(Terminal{Out: &out}, "")

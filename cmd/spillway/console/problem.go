@@ -5,20 +5,20 @@ import (
 	"strings"
 )
 
-// Problem is an error for people: one sentence on what is wrong, and what to do about it.
+// Problem is a user-facing error: what is wrong, and what to do about it.
 type Problem struct {
-	What  string
-	Do    string
-	usage bool  // the command line itself is wrong
-	Cause error // may be nil
+	What    string
+	Do      string
+	isUsage bool  // whether the command line is invalid
+	Cause   error // may be nil
 }
 
-// Error returns both sentences.
+// Error returns the message followed by the action.
 func (p *Problem) Error() string {
 	switch {
 	case p.Do == "":
 		return Sentence(p.What)
-	case strings.Contains(p.What, "\n"): // a list
+	case strings.Contains(p.What, "\n"): // a multi-line list
 		return p.What + "\n" + Sentence(p.Do)
 	}
 	return Sentence(p.What) + " " + Sentence(p.Do)
@@ -26,12 +26,12 @@ func (p *Problem) Error() string {
 
 func (p *Problem) Unwrap() error { return p.Cause }
 
-// Problemf makes a problem: do says what to do, format and args say what is wrong.
-func Problemf(do, format string, args ...any) *Problem {
-	return &Problem{What: fmt.Sprintf(format, args...), Do: do}
+// Problemf returns a Problem with the given action and formatted message.
+func Problemf(action, format string, args ...any) *Problem {
+	return &Problem{What: fmt.Sprintf(format, args...), Do: action}
 }
 
-// Usagef makes a problem with the command line: do says what to do, format and args say what is wrong.
-func Usagef(do, format string, args ...any) *Problem {
-	return &Problem{What: fmt.Sprintf(format, args...), Do: do, usage: true}
+// Usagef is Problemf for an invalid command line.
+func Usagef(action, format string, args ...any) *Problem {
+	return &Problem{What: fmt.Sprintf(format, args...), Do: action, isUsage: true}
 }

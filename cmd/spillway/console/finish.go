@@ -1,0 +1,84 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+)
+
+// Failure marks a runtime error of a command. All other errors are usage errors.
+type Failure struct{ error }
+
+func (f *Failure) Unwrap() error { return f.error }
+
+// AsFailure wraps err in a Failure, unless it is nil or a usage error.
+func AsFailure(err error) error {
+	var p *Problem
+	if err == nil || errors.As(err, &p) && p.isUsage {
+		return err
+	}
+	return &Failure{err}
+}
+
+// commandResult is the object that a command prints with -o json or yaml.
+type commandResult interface {
+	// Ended records the steps and the error of the command. failure is nil on success.
+	Ended(s *Steps, failure *Mishap)
+}
+
+// JSONError is the form of an error in JSON and YAML output.
+type Mishap struct {
+	Message string `json:"message"`
+	Action  string `json:"action,omitempty"`
+}
+
+// NewJSONError converts err to a JSONError.
+func MishapOf(err error) *Mishap {
+	var p *Problem
+	if errors.As(err, &p) {
+		return &Mishap{Message: Sentence(p.What), Action: Sentence(p.Do)}
+	}
+	return &Mishap{Message: Sentence(err.Error())}
+}
+
+// PrintFailure prints the error of a command that has printed no result. It uses the keys that all results share.
+func PrintFailure(w io.Writer, format, command string, err error) error {
+	return Print(w, format, struct {
+		Command string  `json:"command"`
+		OK      bool    `json:"ok"`
+		Error   *Mishap `json:"error"`
+	}{command, false, MishapOf(err)})
+}
+
+// Finish completes result, prints it if format is set, and returns err as a Failure.
+func Finish(t Terminal, s *Steps, format string, result commandResult, err error) error {
+	s.Clear()
+	var failure *Mishap
+	if err != nil {
+		failure = MishapOf(err)
+	}
+	result.Ended(s, failure)
+	if format != "" {
+		if printErr := Print(t.Out, format, result); printErr != nil && err == nil {
+			err = fmt.Errorf("print result: %w", printErr)
+		}
+	}
+	return AsFailure(err)
+}
+
+// FinishChange is Finish for commands that change clusters in several steps. It appends to err whether anything was
+// changed. A usage error is returned as it is, and no result is printed.
+func FinishChange(t Terminal, s *Steps, format string, result commandResult, err error) error {
+	var p *Problem
+	switch {
+	case err == nil:
+		return Finish(t, s, format, result, nil)
+	case errors.As(err, &p) && p.isUsage:
+		return Finish(t, s, "", result, err)
+	case p == nil:
+		p = &Problem{What: err.Error(), Cause: err}
+	}
+	_ = Finish(t, s, format, result, err) // returns err, which is wrapped below
+	return AsFailure(&Problem{What: p.What, Do: strings.TrimSpace(Sentence(p.Do) + " " + s.changeSummary()), Cause: err})
+}
