@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Clock tells the time of a cluster, learnt from the Date header of its answers: whether a Lease is fresh must
-// not depend on the clock of the user's machine. Precise to about a second. Safe for concurrent use.
+// Clock estimates a cluster's time from the Date header of its responses, so that Lease expiry does not depend on the
+// user's clock. It is accurate to about a second, and safe for concurrent use.
 type Clock struct {
-	ahead atomic.Int64 // nanoseconds by which the server is ahead of this machine
+	offset atomic.Int64 // server time minus local time, in nanoseconds
 }
 
-// Now is the cluster's time, or this machine's when the cluster has not answered yet.
+// Now returns the cluster's time, or the local time before the first response.
 func (c *Clock) Now() time.Time {
-	return time.Now().Add(time.Duration(c.ahead.Load()))
+	return time.Now().Add(time.Duration(c.offset.Load()))
 }
 
 func (c *Clock) wrap(next http.RoundTripper) http.RoundTripper {
@@ -24,7 +24,7 @@ func (c *Clock) wrap(next http.RoundTripper) http.RoundTripper {
 			return response, err
 		}
 		if date, parseErr := http.ParseTime(response.Header.Get("Date")); parseErr == nil {
-			c.ahead.Store(int64(time.Until(date)))
+			c.offset.Store(int64(time.Until(date)))
 		}
 		return response, nil
 	})

@@ -10,18 +10,18 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-func TestExplain(t *testing.T) {
+func TestWrapError(t *testing.T) {
 	c := &Cluster{Role: "provider", Context: "cloud", Server: "https://cloud:6443"}
 	forbidden := apierrors.NewForbidden(schema.GroupResource{Resource: "nodes"}, "", errors.New("no"))
 	tests := map[string]struct {
 		err  error
 		want string
 	}{
-		"401":     {apierrors.NewUnauthorized("Unauthorized"), "does not accept your credential"},
-		"403":     {forbidden, `you may not list nodes in the provider (context "cloud")`},
-		"timeout": {context.DeadlineExceeded, "does not answer: no answer within 5 s"},
-		"stopped": {context.Canceled, "interrupted while trying to list nodes"},
-		"other":   {errors.New("teapot"), `cannot list nodes in the provider (context "cloud"): teapot.`},
+		"401":      {apierrors.NewUnauthorized("Unauthorized"), "does not accept your credential"},
+		"403":      {forbidden, `you may not list nodes in the provider (context "cloud")`},
+		"timeout":  {context.DeadlineExceeded, "does not answer: no answer within 5 s"},
+		"canceled": {context.Canceled, "interrupted while trying to list nodes"},
+		"other":    {errors.New("teapot"), `cannot list nodes in the provider (context "cloud"): teapot.`},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -1,7 +1,7 @@
-// Package cluster is a cluster as the user reaches it: by a context of a kubeconfig, with the user's own rights.
+// Package cluster gives commands access to a cluster through a kubeconfig context, with the user's own credentials.
 //
-// It finds out whether the API server answers, what the user may do, what time it is there and whether Spillway works there. It does not
-// know what a Peering means. Open makes the clients, Reach asks for the first time, and Explain puts what the API server refused into words.
+// Open creates the clients, Probe sends the first request, and WrapError converts API errors to user-facing ones. The
+// package also checks the user's permissions and the controller's Lease. It does not interpret Peerings.
 package cluster
 
 import (
@@ -30,21 +30,21 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Cluster is one cluster as the user reaches it.
+// Cluster holds the clients and connection details of one kubeconfig context.
 type Cluster struct {
-	Role     string        // what the cluster is in this command: consumer, provider or cluster; for messages
+	Role     string        // consumer, provider or cluster; used in messages
 	Context  string        // name of the kubeconfig context
 	Flags    KubeconfigRef // as the user gave them; Flags.Context is empty for the current context
 	Server   string        // URL of the API server as in the kubeconfig
-	CABundle []byte        // PEM; empty: the roots of the machine
-	Insecure bool          // the kubeconfig skips the check of the certificate
-	Proxied  string        // why Server leads to a login proxy, which takes no credential of the API server behind it; empty: it does not seem to
-	ID       string        // cluster id; empty until identify has read it
-	Config   *rest.Config  // of the clients below; not to be changed
+	CABundle []byte        // PEM; empty means the system roots
+	Insecure bool          // insecure-skip-tls-verify of the kubeconfig
+	Proxied  string        // why Server seems to be a login proxy, which rejects the API server's own tokens; empty if it does not
+	ID       string        // cluster ID; empty until ReadID is called
+	Config   *rest.Config  // config of the clients; read-only
 	Kube     kubernetes.Interface
 	Peerings client.Peerings
 	Policies func(namespace string) client.Policies
-	// Migrations of a namespace; of all, to list and watch, for the empty name
+	// Migrations returns the client for a namespace. metav1.NamespaceAll supports only list and watch.
 	Migrations func(namespace string) client.Migrations
 	Clock      *Clock
 
@@ -55,12 +55,12 @@ type Cluster struct {
 // Ref returns a reference to c that always names the context.
 func (c *Cluster) Ref() KubeconfigRef { return c.Flags.WithContext(c.Context) }
 
-// Title names the cluster in sentences, for example `provider (context "cloud")`.
+// Title names the cluster in messages, for example `the provider (context "cloud")`.
 func (c *Cluster) Title() string {
 	return fmt.Sprintf("the %s (context %q)", c.Role, c.Context)
 }
 
-// AddFlags adds the flags that choose the cluster at home and the one on the other side.
+// AddFlags registers --context and --kubeconfig and, unless remote is nil, their --remote- counterparts.
 func AddFlags(flags *pflag.FlagSet, local, remote *KubeconfigRef) {
 	flags.StringVar(&local.Context, "context", "", "kubeconfig context of this cluster (default: the current one)")
 	flags.StringVar(&local.Kubeconfig, "kubeconfig", "", "kubeconfig file (default: $KUBECONFIG or ~/.kube/config)")
@@ -71,45 +71,44 @@ func AddFlags(flags *pflag.FlagSet, local, remote *KubeconfigRef) {
 	flags.StringVar(&remote.Kubeconfig, "remote-kubeconfig", "", "kubeconfig file of the other cluster (default: the same as --kubeconfig)")
 }
 
-// RemoteAccess is where the other cluster is to be found, given the flags of both: the same file unless another is
-// named; the current context of the other file unless a context is named.
+// RemoteRef returns remote with its kubeconfig defaulted to that of local.
 func RemoteAccess(local, remote KubeconfigRef) KubeconfigRef {
 	remote.Kubeconfig = cmp.Or(remote.Kubeconfig, local.Kubeconfig)
 	return remote
 }
 
-// Load reads path, or where kubectl would look when path is empty.
+// Load reads the kubeconfig at path, or at kubectl's default locations if path is empty.
 func Load(path string) (*clientcmdapi.Config, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = path
 	rules.WarnIfAllMissing = false
-	looked := path
+	searched := path
 	if path == "" {
-		looked = strings.Join(rules.GetLoadingPrecedence(), string(os.PathListSeparator))
+		searched = strings.Join(rules.GetLoadingPrecedence(), string(os.PathListSeparator))
 	}
 	raw, err := rules.Load()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, console.Problemf("Give the path of an existing file.", "there is no kubeconfig file %s", looked)
+		return nil, console.Problemf("Specify the path of an existing file.", "there is no kubeconfig file %s", searched)
 	case err != nil:
-		return nil, console.Problemf("Correct the file, or name another.", "the kubeconfig %s cannot be read: %s", looked, err)
+		return nil, console.Problemf("Fix the file, or specify another.", "the kubeconfig %s cannot be read: %s", searched, err)
 	case len(raw.Contexts) == 0 && path == "":
-		if raw := inside(rest.InClusterConfig); raw != nil {
+		if raw := inClusterKubeconfig(rest.InClusterConfig); raw != nil {
 			return raw, nil
 		}
 		fallthrough
 	case len(raw.Contexts) == 0:
-		return nil, console.Problemf("Name one that has contexts with --kubeconfig.", "there is no kubeconfig with contexts at %s", looked)
+		return nil, console.Problemf("Specify one with --kubeconfig.", "there is no kubeconfig with contexts at %s", searched)
 	}
 	return raw, nil
 }
 
-// ContextName is the context to use in raw: want, or the current one when want is empty.
+// ContextName returns want, or the current context if want is empty. It fails if raw has no such context.
 func ContextName(raw *clientcmdapi.Config, want string) (string, error) {
 	known := "Known contexts: " + strings.Join(contextNames(raw), ", ") + "."
 	want = cmp.Or(want, raw.CurrentContext)
 	if want == "" {
-		return "", console.Problemf("Name the context. "+known, "the kubeconfig has no current context")
+		return "", console.Problemf("Specify a context. "+known, "the kubeconfig has no current context")
 	}
 	if _, ok := raw.Contexts[want]; !ok {
 		return "", console.Problemf(known, "the kubeconfig has no context %q", want)
@@ -126,22 +125,22 @@ func contextNames(raw *clientcmdapi.Config) []string {
 	return names
 }
 
-// Open reads the kubeconfig that a names and makes the clients for its cluster. It does not talk to the cluster.
-func Open(a KubeconfigRef, role string) (*Cluster, error) {
-	raw, err := Load(a.Kubeconfig)
+// Open loads ref's kubeconfig and creates the clients for its context. It sends no request.
+func Open(ref KubeconfigRef, role string) (*Cluster, error) {
+	raw, err := Load(ref.Kubeconfig)
 	if err != nil {
 		return nil, err
 	}
-	return OpenContext(raw, a, role)
+	return OpenContext(raw, ref, role)
 }
 
-// OpenIn is open for a command that works in one namespace: the one given, or that of the context.
-func OpenIn(a KubeconfigRef, namespace string) (c *Cluster, in string, err error) {
-	raw, err := Load(a.Kubeconfig)
+// OpenWithNamespace is Open for namespaced commands. It also returns namespace, defaulted to that of the context.
+func OpenIn(ref KubeconfigRef, namespace string) (c *Cluster, resolvedNamespace string, err error) {
+	raw, err := Load(ref.Kubeconfig)
 	if err != nil {
 		return nil, "", err
 	}
-	if c, err = OpenContext(raw, a, "cluster"); err != nil {
+	if c, err = OpenContext(raw, ref, "cluster"); err != nil {
 		return nil, "", err
 	}
 	return c, cmp.Or(namespace, raw.Contexts[c.Context].Namespace, metav1.NamespaceDefault), nil
@@ -155,15 +154,15 @@ func OpenContext(raw *clientcmdapi.Config, ref KubeconfigRef, role string) (*Clu
 	}
 	config, err := clientcmd.NewNonInteractiveClientConfig(*raw, name, &clientcmd.ConfigOverrides{}, nil).ClientConfig()
 	if err != nil {
-		return nil, console.Problemf("Correct that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
+		return nil, console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
 	entry := raw.Clusters[raw.Contexts[name].Cluster]
 	ca, err := caBundle(entry)
 	if err != nil {
-		return nil, console.Problemf("Correct that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
+		return nil, console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
 	c := &Cluster{Role: role, Context: name, Flags: ref, Server: entry.Server, CABundle: ca, Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
-	c.Proxied, c.TLSServerName, c.HasProxyURL = proxied(entry), entry.TLSServerName, entry.ProxyURL != ""
+	c.Proxied, c.TLSServerName, c.HasProxyURL = detectLoginProxy(entry), entry.TLSServerName, entry.ProxyURL != ""
 	return c, c.Connect(config)
 }
 
@@ -176,9 +175,9 @@ func caBundle(entry *clientcmdapi.Cluster) ([]byte, error) {
 	return os.ReadFile(entry.CertificateAuthority)
 }
 
-// proxied says why an address is that of a login proxy: Rancher and the like tell clusters apart by a path, Teleport routes by TLS server
-// names of a fixed form. Empty: nothing speaks for it.
-func proxied(entry *clientcmdapi.Cluster) string {
+// detectLoginProxy returns why entry seems to point at a login proxy, or "" if it does not. Rancher and similar proxies
+// select the cluster by URL path, Teleport by TLS server name.
+func detectLoginProxy(entry *clientcmdapi.Cluster) string {
 	if u, err := url.Parse(entry.Server); err == nil && strings.Trim(u.Path, "/") != "" {
 		return "its address has the path " + u.Path
 	}
@@ -188,11 +187,11 @@ func proxied(entry *clientcmdapi.Cluster) string {
 	return ""
 }
 
-// Connect makes c's clients. The config is copied.
+// Connect creates c's clients from a copy of config.
 func (c *Cluster) Connect(config *rest.Config) error {
 	config = rest.CopyConfig(config)
 	config.UserAgent = "spillway/" + version.Version()
-	config.QPS, config.Burst = 50, 100 // a command makes a few dozen requests at most; never wait for ourselves
+	config.QPS, config.Burst = 50, 100 // a command sends a few dozen requests at most, so avoid client-side throttling
 	config.WarningHandler = rest.NoWarnings{}
 	config.Wrap(c.Clock.wrap)
 	c.Config = config
@@ -208,13 +207,13 @@ func (c *Cluster) Connect(config *rest.Config) error {
 		c.Migrations, err = client.NewMigrations(config)
 	}
 	if err != nil {
-		return console.Problemf("Correct that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", c.Context, err)
+		return console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", c.Context, err)
 	}
 	return nil
 }
 
-// ContextsOf lists the contexts of raw that seem to lead to the API server with this URL and CA bundle, for hints. A CA alone
-// does not count if several servers have it.
+// ContextsOf returns the contexts of raw that seem to point at the API server with this URL and CA bundle, for use in
+// hints. A matching CA alone is not enough if several servers share it.
 func ContextsOf(raw *clientcmdapi.Config, server string, ca []byte) []string {
 	byServer, byCA := MatchContexts(raw, server, ca)
 	serverOf := func(name string) string { return raw.Clusters[raw.Contexts[name].Cluster].Server }
@@ -248,7 +247,7 @@ func MatchContexts(raw *clientcmdapi.Config, server string, ca []byte) (byServer
 
 // SharesCA reports whether two PEM bundles have a certificate in common. A Peering's bundle may hold more than the
 // kubeconfig's, and either may be in the middle of a rotation.
-func SharesCA(a, b []byte) bool {
+func SharesCA(ref, b []byte) bool {
 	certificates := func(bundle []byte) sets.Set[string] {
 		found := sets.New[string]()
 		for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
@@ -256,15 +255,15 @@ func SharesCA(a, b []byte) bool {
 		}
 		return found
 	}
-	return certificates(a).Intersection(certificates(b)).Len() > 0
+	return certificates(ref).Intersection(certificates(b)).Len() > 0
 }
 
-// SameServer compares two URLs of API servers.
-func SameServer(a, b string) bool {
-	ua, errA := url.Parse(a)
+// SameServer reports whether two URLs refer to the same API server.
+func SameServer(ref, b string) bool {
+	ua, errA := url.Parse(ref)
 	ub, errB := url.Parse(b)
 	if errA != nil || errB != nil || ua.Host == "" {
-		return a == b
+		return ref == b
 	}
 	port := func(u *url.URL) string {
 		if u.Port() == "" && u.Scheme == "https" {
@@ -279,7 +278,7 @@ func SameServer(a, b string) bool {
 // CheckNamespace returns a usage error if name is neither empty nor a valid namespace name.
 func CheckNamespace(name string) error {
 	if name != "" && len(validation.IsDNS1123Label(name)) > 0 {
-		return console.Usagef("Use lower-case letters, digits and hyphens.", "%q cannot be the name of a namespace", name)
+		return console.Usagef("Use lower-case letters, digits and hyphens.", "%q is not a valid namespace name", name)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func TestSameServer(t *testing.T) {
 		{"", "https://a", false},
 	} {
 		if got := SameServer(test.a, test.b); got != test.same {
-			t.Errorf("sameServer(%q, %q) = %v", test.a, test.b, got)
+			t.Errorf("SameServer(%q, %q) = %v", test.a, test.b, got)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// MayRead drops what the user may not read: nil, without an error.
+// IgnoreForbidden wraps the result of a get or list, and returns nil, nil if the request was forbidden.
 func MayRead[T any](object *T, err error) (*T, error) {
 	if apierrors.IsForbidden(err) {
 		return nil, nil
@@ -22,6 +22,7 @@ func MayRead[T any](object *T, err error) (*T, error) {
 	return object, nil
 }
 
+// ListPods lists the matching pods of all namespaces. It returns none if the request is forbidden.
 func ReadPods(ctx context.Context, c *Cluster, selector metav1.ListOptions) ([]corev1.Pod, error) {
 	list, err := c.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, selector)
 	if apierrors.IsForbidden(err) {
@@ -33,7 +34,7 @@ func ReadPods(ctx context.Context, c *Cluster, selector metav1.ListOptions) ([]c
 	return list.Items, nil
 }
 
-// VirtualNodes lists the Nodes in c that stand for the Peering of this name.
+// VirtualNodes lists the virtual nodes of the named Peering.
 func VirtualNodes(ctx context.Context, c *Cluster, peering string) ([]corev1.Node, error) {
 	list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + peering})
 	if err != nil {
@@ -42,13 +43,14 @@ func VirtualNodes(ctx context.Context, c *Cluster, peering string) ([]corev1.Nod
 	return list.Items, nil
 }
 
-// GoesWithNode says that nothing of a pod runs on its virtual node, since a DaemonSet made it: nobody waits for it.
+// IsDaemonSetPod reports whether a DaemonSet controls pod. Such a pod has no twin, so commands do not wait for it to
+// leave a virtual node.
 func GoesWithNode(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOfNoCopy(pod)
 	return owner != nil && owner.Kind == "DaemonSet"
 }
 
-// Ended says whether all of pod's containers are over.
+// Ended reports whether pod is in a terminal phase.
 func Ended(pod *corev1.Pod) bool {
 	return podstatus.IsTerminal(pod)
 }

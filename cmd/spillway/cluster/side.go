@@ -8,7 +8,7 @@ type Side struct {
 	Peering   string `json:"peering,omitempty"` // name of the Peering in that cluster
 }
 
-// SideOf describes c, which holds the Peering of this name. Nil stays nil.
+// SideOf returns the Side for c and the name of its Peering, or nil if c is nil.
 func SideOf(c *Cluster, peering string) *Side {
 	if c == nil {
 		return nil

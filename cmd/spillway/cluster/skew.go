@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Controller is what runs spillwayd in c; nil when it is not there, or the user may not see it.
+// ControllerDeployment returns the controller's Deployment, or nil if it does not exist or cannot be read.
 func Controller(ctx context.Context, c *Cluster) *appsv1.Deployment {
 	d, err := c.Kube.AppsV1().Deployments(v1alpha1.SystemNamespace).Get(ctx, ControllerName, metav1.GetOptions{})
 	if err != nil {
@@ -21,10 +21,10 @@ func Controller(ctx context.Context, c *Cluster) *appsv1.Deployment {
 	return d
 }
 
-// Installed is the version of Spillway that runs in c; empty when it is not there, or the user may not see it.
+// InstalledVersion returns the version of Spillway in c, or "" if it is not installed or cannot be read.
 func Installed(ctx context.Context, c *Cluster) string { return VersionOf(Controller(ctx, c)) }
 
-// VersionOf is the version of a Controller; empty for none.
+// VersionOf returns the version of the controller's Deployment, or "" if d is nil.
 func VersionOf(d *appsv1.Deployment) string {
 	if d == nil {
 		return ""
@@ -32,22 +32,25 @@ func VersionOf(d *appsv1.Deployment) string {
 	return d.Labels["app.kubernetes.io/version"]
 }
 
-// Skew says what to do when the version in a cluster is more than one minor away from that of this program; else it is empty.
-func Skew(installed string, ref KubeconfigRef) string { return skew(installed, version.Version(), ref) }
+// SkewWarning returns a warning if the installed version is more than one minor version away from the CLI's, and ""
+// otherwise.
+func Skew(installed string, ref KubeconfigRef) string {
+	return skewWarning(installed, version.Version(), ref)
+}
 
-func skew(installed, own string, ref KubeconfigRef) string {
-	there, errThere := semver.ParseSemantic(installed)
-	here, errHere := semver.ParseSemantic(own)
-	if errThere != nil || errHere != nil || own == "0.0.0-dev" {
+func skewWarning(installed, cli string, ref KubeconfigRef) string {
+	server, serverErr := semver.ParseSemantic(installed)
+	client, clientErr := semver.ParseSemantic(cli)
+	if serverErr != nil || clientErr != nil || cli == "0.0.0-dev" {
 		return ""
 	}
-	apart := int(here.Minor()) - int(there.Minor())
+	minorDiff := int(client.Minor()) - int(server.Minor())
 	switch {
-	case here.Major() == there.Major() && apart >= -1 && apart <= 1:
+	case client.Major() == server.Major() && minorDiff >= -1 && minorDiff <= 1:
 		return ""
-	case there.LessThan(here):
-		return fmt.Sprintf("Spillway %s runs in context %s, and this program is %s: upgrade it one minor version at a time, with %s.",
-			installed, ref.Context, own, ref.Spillway("upgrade"))
+	case server.LessThan(client):
+		return fmt.Sprintf("Spillway %s runs in context %s, and this CLI is %s: upgrade it one minor version at a time, with %s.",
+			installed, ref.Context, cli, ref.Spillway("upgrade"))
 	}
-	return fmt.Sprintf("Spillway %s runs in context %s, and this program is %s: get the newer program.", installed, ref.Context, own)
+	return fmt.Sprintf("Spillway %s runs in context %s, and this CLI is %s: upgrade the CLI.", installed, ref.Context, cli)
 }

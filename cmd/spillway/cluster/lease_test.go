@@ -8,17 +8,17 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestJudgeLease(t *testing.T) {
+func TestCheckLease(t *testing.T) {
 	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	lease := func(age time.Duration, holder string) *coordinationv1.Lease {
 		seconds, at := int32(15), metav1.NewMicroTime(now.Add(-age))
 		return &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{RenewTime: &at, LeaseDurationSeconds: &seconds, HolderIdentity: &holder}}
 	}
 	tests := map[string]struct {
-		lease   *coordinationv1.Lease
-		alive   bool
-		why     string
-		returns bool
+		lease  *coordinationv1.Lease
+		alive  bool
+		reason string
+		recent bool
 	}{
 		"none":            {nil, false, "there is no Lease spillway-system/spillwayd", false},
 		"never renewed":   {&coordinationv1.Lease{}, false, "the Lease spillway-system/spillwayd was never renewed", false},
@@ -31,12 +31,12 @@ func TestJudgeLease(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			alive, why := JudgeLease(test.lease, now)
-			if alive != test.alive || why != test.why {
-				t.Errorf("got %v %q, want %v %q", alive, why, test.alive, test.why)
+			alive, reason := JudgeLease(test.lease, now)
+			if alive != test.alive || reason != test.reason {
+				t.Errorf("got %v %q, want %v %q", alive, reason, test.alive, test.reason)
 			}
-			if got := mayReturn(test.lease, now); got != test.returns {
-				t.Errorf("mayReturn is %v, want %v", got, test.returns)
+			if got := renewedRecently(test.lease, now); got != test.recent {
+				t.Errorf("renewedRecently is %v, want %v", got, test.recent)
 			}
 		})
 	}

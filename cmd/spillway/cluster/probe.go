@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// ReachTimeout bounds the first request to an API server: a living one answers in well under a second.
+	// RequestTimeout limits a single request. A healthy API server responds in well under a second.
 	ReachTimeout = 5 * time.Second
 )
 
-// Reach asks c's API server for Spillway's kinds: that shows at once whether it answers, takes the credential and has
-// the CRDs.
+// Probe requests discovery of Spillway's API group. That verifies that the API server responds, accepts the credential
+// and has the CRDs.
 func Reach(ctx context.Context, c *Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, ReachTimeout)
 	defer cancel()
@@ -31,12 +31,12 @@ func Reach(ctx context.Context, c *Cluster) error {
 	}
 	if apierrors.IsForbidden(err) {
 		p := console.Problemf("Log in, or use a context whose user the API server knows.",
-			"the API server of %s at %s does not even tell you what it serves (403): it takes you for anonymous", c.Title(), c.Server)
+			"the API server of %s at %s denies API discovery (403): it treats you as an anonymous user", c.Title(), c.Server)
 		p.Cause = err
 		return p
 	}
 	if err != nil {
-		return Explain(c, "read the list of kinds", err)
+		return Explain(c, "discover API resources", err)
 	}
 	var list metav1.APIResourceList
 	if err := json.Unmarshal(data, &list); err != nil {
@@ -51,17 +51,17 @@ func Reach(ctx context.Context, c *Cluster) error {
 		"the CRD for Peerings is not installed in %s", c.Title())
 }
 
-// Get reads a path of c's API server that has no typed client.
+// Get requests a path of c's API server that has no typed client.
 func (c *Cluster) Get(ctx context.Context, path string) ([]byte, error) {
 	return c.Kube.Discovery().RESTClient().Get().AbsPath(path).Do(ctx).Raw()
 }
 
-// Both calls do for two clusters at once and returns the first's error, or else the second's.
-func Both(a, b *Cluster, do func(*Cluster) error) error {
+// ForBoth calls fn for a and b concurrently. It returns a's error, or else b's.
+func Both(a, b *Cluster, fn func(*Cluster) error) error {
 	var errA, errB error
 	var group sync.WaitGroup
-	group.Go(func() { errA = do(a) })
-	group.Go(func() { errB = do(b) })
+	group.Go(func() { errA = fn(a) })
+	group.Go(func() { errB = fn(b) })
 	group.Wait()
 	if errA != nil {
 		return errA
@@ -69,7 +69,7 @@ func Both(a, b *Cluster, do func(*Cluster) error) error {
 	return errB
 }
 
-// Identify reads the id of c and keeps it.
+// ReadID sets c.ID unless it is already known.
 func Identify(ctx context.Context, c *Cluster) error {
 	if c.ID != "" {
 		return nil
@@ -78,7 +78,7 @@ func Identify(ctx context.Context, c *Cluster) error {
 	defer cancel()
 	id, err := peeringclient.ClusterID(ctx, c.Kube)
 	if err != nil {
-		return Explain(c, "read the id of the cluster", err)
+		return Explain(c, "read the cluster ID", err)
 	}
 	c.ID = id
 	return nil

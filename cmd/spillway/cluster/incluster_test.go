@@ -10,37 +10,36 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// TestInside: a pod without a kubeconfig uses its own account.
-func TestInside(t *testing.T) {
+// A pod without a kubeconfig uses its service account.
+func TestInClusterKubeconfig(t *testing.T) {
 	token := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(token, []byte("t"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	raw := inside(func() (*rest.Config, error) {
+	raw := inClusterKubeconfig(func() (*rest.Config, error) {
 		return &rest.Config{Host: "https://10.96.0.1:443", BearerTokenFile: token, TLSClientConfig: rest.TLSClientConfig{CAFile: ""}}, nil
 	})
 	c, err := OpenContext(raw, KubeconfigRef{}, "cluster")
 	if err != nil || c.Server != "https://10.96.0.1:443" || c.Config.BearerTokenFile != token {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if inside(func() (*rest.Config, error) { return nil, errors.New("not in a pod") }) != nil {
-		t.Error("there is a cluster around a machine")
+	if inClusterKubeconfig(func() (*rest.Config, error) { return nil, errors.New("not in a pod") }) != nil {
+		t.Error("got a kubeconfig outside a pod")
 	}
 }
 
-// TestProxied: addresses that take no credential of the API server are told from others.
-func TestProxied(t *testing.T) {
+func TestDetectLoginProxy(t *testing.T) {
 	for server, want := range map[string]bool{
 		"https://rancher.example/k8s/clusters/c-m-1": true, "https://192.0.2.1:6443": false, "https://192.0.2.1:6443/": false,
 	} {
-		if got := proxied(&clientcmdapi.Cluster{Server: server}) != ""; got != want {
+		if got := detectLoginProxy(&clientcmdapi.Cluster{Server: server}) != ""; got != want {
 			t.Errorf("%s: %v", server, got)
 		}
 	}
-	if proxied(&clientcmdapi.Cluster{Server: "https://teleport.example:443", TLSServerName: "kube-teleport-proxy-alpn.teleport.example"}) == "" {
+	if detectLoginProxy(&clientcmdapi.Cluster{Server: "https://teleport.example:443", TLSServerName: "kube-teleport-proxy-alpn.teleport.example"}) == "" {
 		t.Error("Teleport is not recognized")
 	}
-	if why := proxied(&clientcmdapi.Cluster{Server: "https://192.0.2.1", TLSServerName: "api.internal.shop.k8s.local"}); why != "" {
-		t.Errorf("kops is taken for a login proxy: %s", why)
+	if why := detectLoginProxy(&clientcmdapi.Cluster{Server: "https://192.0.2.1", TLSServerName: "api.internal.shop.k8s.local"}); why != "" {
+		t.Errorf("kops is mistaken for a login proxy: %s", why)
 	}
 }

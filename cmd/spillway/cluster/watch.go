@@ -17,14 +17,13 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// LookEvery is how often something is asked again that cannot be watched.
+// PollInterval is the interval for polling state that cannot be watched.
 const LookEvery = 500 * time.Millisecond
 
-// relistAfter is the pause before a broken watch is started again: long enough not to hammer an API server that is
-// just coming back, short enough for somebody who waits.
-const relistAfter = 200 * time.Millisecond
+// relistDelay is the delay before a broken watch is restarted. It spares an API server that is starting, and is short
+// enough for an interactive command.
+const relistDelay = 200 * time.Millisecond
 
-// object is what follow keeps.
 type object interface {
 	runtime.Object
 	GetNamespace() string
@@ -37,35 +36,35 @@ type Source[T object] struct {
 	Watch func(context.Context, metav1.ListOptions) (watch.Interface, error)
 }
 
-// Follow shows see the objects that match selector (keys: namespace/name), now and after each change, until see
-// returns true. It survives broken watches and returns an error when ctx ends or when the user may not do this. see
-// must not keep or change the map.
-func Follow[T object](ctx context.Context, from Source[T], selector metav1.ListOptions, see func(map[string]T) bool) error {
-	var last error
+// WatchUntil calls condition with the objects that match selector, keyed by namespace/name, at first and after each
+// change, until it returns true. It restarts broken watches, and fails when ctx is done or the request is forbidden or
+// unauthorized. condition must not retain or modify the map.
+func Follow[T object](ctx context.Context, source Source[T], selector metav1.ListOptions, condition func(map[string]T) bool) error {
+	var lastErr error
 	for {
-		done, err := followOnce(ctx, from, selector, see)
+		done, err := listAndWatch(ctx, source, selector, condition)
 		switch {
 		case done:
 			return nil
 		case apierrors.IsForbidden(err), apierrors.IsUnauthorized(err):
 			return err
 		case err != nil && ctx.Err() == nil:
-			last = err
+			lastErr = err
 		}
 		select {
 		case <-ctx.Done():
-			if last != nil {
-				return fmt.Errorf("%w (%w)", ctx.Err(), last)
+			if lastErr != nil {
+				return fmt.Errorf("%w (%w)", ctx.Err(), lastErr)
 			}
 			return ctx.Err()
-		case <-time.After(relistAfter):
+		case <-time.After(relistDelay):
 		}
 	}
 }
 
-// followOnce lists, then watches until see is satisfied (done) or the watch ends.
-func followOnce[T object](ctx context.Context, from Source[T], selector metav1.ListOptions, see func(map[string]T) bool) (done bool, err error) {
-	items, version, err := from.List(ctx, selector)
+// listAndWatch lists, then watches until condition is true (done) or the watch closes.
+func listAndWatch[T object](ctx context.Context, source Source[T], selector metav1.ListOptions, condition func(map[string]T) bool) (done bool, err error) {
+	items, version, err := source.List(ctx, selector)
 	if err != nil {
 		return false, err
 	}
@@ -73,11 +72,11 @@ func followOnce[T object](ctx context.Context, from Source[T], selector metav1.L
 	for _, item := range items {
 		known[item.GetNamespace()+"/"+item.GetName()] = item
 	}
-	if see(known) {
+	if condition(known) {
 		return true, nil
 	}
 	selector.ResourceVersion = version
-	watcher, err := from.Watch(ctx, selector)
+	watcher, err := source.Watch(ctx, selector)
 	if err != nil {
 		return false, err
 	}
@@ -93,15 +92,15 @@ func followOnce[T object](ctx context.Context, from Source[T], selector metav1.L
 			if event.Type == watch.Error {
 				return false, apierrors.FromObject(event.Object)
 			}
-			if note(known, event) && see(known) {
+			if applyEvent(known, event) && condition(known) {
 				return true, nil
 			}
 		}
 	}
 }
 
-// note brings known up to date with event and says whether it told something.
-func note[T object](known map[string]T, event watch.Event) bool {
+// applyEvent applies event to known and reports whether it was an add, update or delete.
+func applyEvent[T object](known map[string]T, event watch.Event) bool {
 	item, ok := event.Object.(T)
 	if !ok {
 		return false
@@ -118,17 +117,17 @@ func note[T object](known map[string]T, event watch.Event) bool {
 	return true
 }
 
-// Named selects the one object of this name.
+// ByName selects the object with the given name.
 func Named(name string) metav1.ListOptions {
 	return metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", name).String()}
 }
 
-// OnNode selects the pods bound to the node of this name.
+// OnNode selects the pods bound to node.
 func OnNode(node string) metav1.ListOptions {
 	return metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String()}
 }
 
-// OffloadedTo selects those of them that others made.
+// OffloadedTo selects the pods bound to a virtual node, except Spillway's guard pods.
 func OffloadedTo(node string) metav1.ListOptions {
 	options := OnNode(node)
 	options.LabelSelector = "!" + v1alpha1.LabelGuard
@@ -146,7 +145,7 @@ type listObject interface {
 	metav1.ListInterface
 }
 
-// SourceOf is about what a typed client reaches.
+// NewSource returns a Source backed by a typed client.
 func SourceOf[T object, L listObject](client lister[L]) Source[T] {
 	return Source[T]{
 		List: func(ctx context.Context, opts metav1.ListOptions) (items []T, version string, err error) {
@@ -164,28 +163,28 @@ func SourceOf[T object, L listObject](client lister[L]) Source[T] {
 	}
 }
 
-// PeeringsOf is about the Peerings of a cluster.
+// PeeringSource returns a Source of c's Peerings.
 func PeeringsOf(c *Cluster) Source[*v1alpha1.Peering] {
 	return SourceOf[*v1alpha1.Peering](c.Peerings)
 }
 
-// PodsOf is about all pods of a cluster.
+// PodSource returns a Source of c's pods in all namespaces.
 func PodsOf(c *Cluster) Source[*corev1.Pod] { return PodsWithin(c, metav1.NamespaceAll) }
 
-// PodsWithin is about the pods of a namespace; of all, for the empty name.
+// NamespacedPodSource returns a Source of the pods in namespace, which may be metav1.NamespaceAll.
 func PodsWithin(c *Cluster, namespace string) Source[*corev1.Pod] {
 	return SourceOf[*corev1.Pod](c.Kube.CoreV1().Pods(namespace))
 }
 
-// NodesOf is about the nodes of a cluster, virtual ones too.
+// NodeSource returns a Source of c's nodes, including virtual nodes.
 func NodesOf(c *Cluster) Source[*corev1.Node] { return SourceOf[*corev1.Node](c.Kube.CoreV1().Nodes()) }
 
-// leasesOf is about the Leases in Spillway's own namespace.
-func leasesOf(c *Cluster) Source[*coordinationv1.Lease] {
+// leaseSource returns a Source of the Leases in Spillway's system namespace.
+func leaseSource(c *Cluster) Source[*coordinationv1.Lease] {
 	return SourceOf[*coordinationv1.Lease](c.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace))
 }
 
-// Pointers points at each of items.
+// Pointers returns a pointer to each element of items.
 func Pointers[T any](items []T) []*T {
 	all := make([]*T, len(items))
 	for i := range items {

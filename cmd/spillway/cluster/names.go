@@ -2,16 +2,16 @@ package cluster
 
 import "github.com/spillway-dev/spillway/peering/v1alpha1"
 
-// Names of what Spillway makes in a cluster.
+// Names and labels of the objects that Spillway installs.
 const (
-	NodeNamespace  = v1alpha1.AgentNamespace // where the agents are: on the host network, with privileges
+	NodeNamespace  = v1alpha1.AgentNamespace // namespace of the privileged, host-network agents
 	ControllerName = "spillway-controller"
 	AgentName      = "spillway-node"
 	LabelManagedBy = "app.kubernetes.io/managed-by"
 	ManagedBy      = "spillway"
 )
 
-// AgentPort is where the agent of a node answers. The API server leads there: nodes/NODE:9640/proxy.
+// AgentPort is the agent's HTTP port. The CLI reaches it through the API server, at nodes/NODE:9640/proxy.
 const AgentPort = 9640
 
 // MoveFieldManager is the field manager of the commands that move pods.
