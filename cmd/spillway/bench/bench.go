@@ -1,6 +1,7 @@
-// Package bench is `spillway bench`: it measures the network between pods of two clusters, through the tunnel and beside it.
+// Package bench implements `spillway bench`, which measures the pod network through the tunnel and, as a baseline,
+// within the cluster.
 //
-// Its Bed, a namespace with small pods that is gone afterwards, also serves `spillway doctor --pods`.
+// `spillway doctor --pods` also uses its Fixture.
 package bench
 
 import (
@@ -19,10 +20,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// benchWish is what a user wants measured.
-type benchWish struct {
+type options struct {
 	local    cluster.KubeconfigRef
-	name     string // of the Peering; empty: the only one that borrows
+	name     string // name of the Peering; if empty, the only one that borrows
 	image    string
 	duration time.Duration
 	count    int
@@ -38,28 +38,29 @@ type Result struct {
 	OK      bool            `json:"ok"`
 	Peering string          `json:"peering,omitempty"`
 	Image   string          `json:"image,omitempty"`
-	Tunnel  *way            `json:"tunnel,omitempty"` // from a pod here to a pod in the peer
-	Beside  *way            `json:"beside,omitempty"` // between two pods here
+	Tunnel  *measurement    `json:"tunnel,omitempty"` // from a local pod to a pod in the peer
+	Beside  *measurement    `json:"beside,omitempty"` // baseline between two local pods
 	Steps   []console.Step  `json:"steps"`
 	Error   *console.Mishap `json:"error,omitempty"`
 	Seconds float64         `json:"seconds"`
 }
 
-// way is what was measured between two pods.
-type way struct {
-	Client string `json:"client"` // node
-	Server string `json:"server"` // node
+// measurement holds the results for one pair of pods.
+type measurement struct {
+	Client string `json:"client"` // node name
+	Server string `json:"server"` // node name
 	netbench.Figures
 }
 
+// Command returns `spillway bench`.
 func Command(term console.Terminal) *cobra.Command {
 	bench := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure what a peering carries",
+		Short: "Measure the network performance of a peering",
 		Args:  console.NoArguments,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	var wish benchWish
+	var opts options
 	network := &cobra.Command{
 		Use:   "network [NAME]",
 		Short: "Measure throughput and round trips between pods, through the tunnel and without it",
@@ -67,65 +68,65 @@ func Command(term console.Terminal) *cobra.Command {
 throughput in both directions, and round trips of TCP and UDP. The pods run in a temporary namespace, which is removed
 at the end, also if you press Ctrl-C. Other traffic at the same time changes the result.
 
-The pods use Spillway's own image, unless you name another one with --image.`,
+The pods use Spillway's own image, unless you specify another with --image.`,
 		Example: `  spillway bench network
   spillway bench network cloud --duration 10s
   spillway bench network cloud --image registry.example.org/spillwayd:v1 -o json`,
 		Args: console.AtMostOneName,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				wish.name = args[0]
+				opts.name = args[0]
 			}
-			if err := wish.check(); err != nil {
+			if err := opts.validate(); err != nil {
 				return err
 			}
-			return runBench(cmd.Context(), term, wish)
+			return runBench(cmd.Context(), term, opts)
 		},
 	}
 	flags := network.Flags()
 	flags.SortFlags = false
-	cluster.AddFlags(flags, &wish.local, nil)
-	flags.StringVar(&wish.image, "image", "", "image of the pods, which takes the arguments of spillwayd (default: the one that spillwayd runs in this cluster)")
-	flags.DurationVar(&wish.duration, "duration", 5*time.Second, "length of each throughput run")
-	flags.IntVar(&wish.count, "count", 1000, "round trips, of TCP and of UDP each")
-	flags.DurationVar(&wish.timeout, "timeout", 3*time.Minute, "how long all of it may take")
-	flags.StringVarP(&wish.format, "output", "o", formatTable, "table, json or yaml (with the latter two the steps go to stderr)")
+	cluster.AddFlags(flags, &opts.local, nil)
+	flags.StringVar(&opts.image, "image", "", "image of the pods; must accept the arguments of spillwayd (default: this cluster's spillwayd image)")
+	flags.DurationVar(&opts.duration, "duration", 5*time.Second, "duration of each throughput test")
+	flags.IntVar(&opts.count, "count", 1000, "number of round trips for each of TCP and UDP")
+	flags.DurationVar(&opts.timeout, "timeout", 3*time.Minute, "time limit for the whole benchmark")
+	flags.StringVarP(&opts.format, "output", "o", formatTable, "table, json or yaml (with the latter two the steps go to stderr)")
 	bench.AddCommand(network)
 	return bench
 }
 
-func (w *benchWish) check() error {
-	if w.name != "" {
-		if err := peerings.CheckName("NAME", w.name); err != nil {
+func (o *options) validate() error {
+	if o.name != "" {
+		if err := peerings.CheckName("NAME", o.name); err != nil {
 			return err
 		}
 	}
 	switch {
-	case w.duration < 100*time.Millisecond || w.duration > time.Minute:
-		return console.Usagef("Give a time from 100ms to 1m.", "--duration %s cannot be measured", w.duration)
-	case w.count < 10 || w.count > 100000:
-		return console.Usagef("Give a number from 10 to 100000.", "--count %d cannot be measured", w.count)
-	case w.timeout <= 0:
-		return console.Usagef("Give a time like 60s or 2m.", "--timeout %s is not a time to wait", w.timeout)
+	case o.duration < 100*time.Millisecond || o.duration > time.Minute:
+		return console.Usagef("Use a duration from 100ms to 1m.", "--duration %s is out of range", o.duration)
+	case o.count < 10 || o.count > 100000:
+		return console.Usagef("Use a number from 10 to 100000.", "--count %d is out of range", o.count)
+	case o.timeout <= 0:
+		return console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", o.timeout)
 	}
-	return console.CheckFormat(w.format, formatTable, console.FormatJSON, console.FormatYAML)
+	return console.CheckFormat(o.format, formatTable, console.FormatJSON, console.FormatYAML)
 }
 
-// benchRun is one run of bench network.
-type benchRun struct {
-	wish   benchWish
-	steps  *console.Steps
-	c      *cluster.Cluster
-	bed    *Bed
-	result Result
+// runner holds the state of one run of bench network.
+type runner struct {
+	opts    options
+	steps   *console.Steps
+	home    *cluster.Cluster
+	fixture *Bed
+	result  Result
 }
 
-func runBench(ctx context.Context, term console.Terminal, wish benchWish) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+func runBench(ctx context.Context, term console.Terminal, opts options) error {
+	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
-	r := &benchRun{wish: wish, steps: console.NewSteps(term, wish.format), result: Result{Command: "bench network"}}
+	r := &runner{opts: opts, steps: console.NewSteps(term, opts.format), result: Result{Command: "bench network"}}
 	err := r.run(ctx)
-	format := wish.format
+	format := opts.format
 	if format == formatTable {
 		format = ""
 		if err == nil {
@@ -135,18 +136,18 @@ func runBench(ctx context.Context, term console.Terminal, wish benchWish) error 
 	return console.Finish(term, r.steps, format, &r.result, err)
 }
 
-// Ended adds how the command went.
-func (r *Result) Ended(s *console.Steps, bad *console.Mishap) {
-	r.OK, r.Error, r.Steps, r.Seconds = bad == nil, bad, s.Done, console.Seconds(s.Took())
+// Ended records the steps and the error of the command.
+func (r *Result) Ended(s *console.Steps, failure *console.Mishap) {
+	r.OK, r.Error, r.Steps, r.Seconds = failure == nil, failure, s.Done, console.Seconds(s.Took())
 }
 
-func (r *benchRun) run(ctx context.Context) (err error) {
-	if r.c, err = cluster.Open(r.wish.local, "consumer"); err != nil {
+func (r *runner) run(ctx context.Context) (err error) {
+	if r.home, err = cluster.Open(r.opts.local, "consumer"); err != nil {
 		return err
 	}
 	var peering *v1alpha1.Peering
-	err = r.steps.Run("there is such a Peering", func() (result string, err error) {
-		peering, err = r.find(ctx)
+	err = r.steps.Run("the Peering exists", func() (result string, err error) {
+		peering, err = r.findPeering(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -157,18 +158,18 @@ func (r *benchRun) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() {
-		if r.bed == nil || r.bed.namespace == "" {
+		if r.fixture == nil || r.fixture.namespace == "" {
 			return
 		}
-		clearErr := r.steps.Run("temporary namespace is gone", func() (string, error) { return "", r.bed.Clear(ctx) })
+		cleanupErr := r.steps.Run("temporary namespace is gone", func() (string, error) { return "", r.fixture.Clear(ctx) })
 		if err == nil {
-			err = clearErr
+			err = cleanupErr
 		}
 	}()
 	err = r.steps.Run("temporary namespace", func() (result string, err error) {
-		r.bed, err = NewBed(ctx, r.c, peering, r.wish.image, r.steps)
-		r.result.Image = r.bed.image
-		return r.bed.namespace, err
+		r.fixture, err = NewBed(ctx, r.home, peering, r.opts.image, r.steps)
+		r.result.Image = r.fixture.image
+		return r.fixture.namespace, err
 	})
 	if err != nil {
 		return err
@@ -176,28 +177,28 @@ func (r *benchRun) run(ctx context.Context) (err error) {
 	return r.measure(ctx)
 }
 
-// find picks the Peering and checks that pods of this cluster reach pods of the peer.
-func (r *benchRun) find(ctx context.Context) (*v1alpha1.Peering, error) {
-	if err := cluster.Reach(ctx, r.c); err != nil {
+// findPeering selects the Peering, and checks the user's permissions and the tunnel.
+func (r *runner) findPeering(ctx context.Context) (*v1alpha1.Peering, error) {
+	if err := cluster.Reach(ctx, r.home); err != nil {
 		return nil, err
 	}
-	rights := []cluster.Right{{Verb: "create", Resource: "namespaces"}, {Verb: "delete", Resource: "namespaces"}, {Verb: "create", Resource: "pods"},
+	permissions := []cluster.Right{{Verb: "create", Resource: "namespaces"}, {Verb: "delete", Resource: "namespaces"}, {Verb: "create", Resource: "pods"},
 		{Verb: "watch", Resource: "pods"}}
-	if err := cluster.CheckRights(ctx, r.c, rights); err != nil {
+	if err := cluster.CheckRights(ctx, r.home, permissions); err != nil {
 		return nil, err
 	}
-	peerings, err := peerings.List(ctx, r.c, r.wish.name)
+	peerings, err := peerings.List(ctx, r.home, r.opts.name)
 	if err != nil {
 		return nil, err
 	}
-	peering, err := pickBorrowing(r.c, peerings)
+	peering, err := pickBorrowing(r.home, peerings)
 	if err != nil {
 		return nil, err
 	}
-	return peering, checkBench(r.c.Flags, peering)
+	return peering, checkTunnel(r.home.Flags, peering)
 }
 
-// pickBorrowing picks the only one of all that borrows.
+// pickBorrowing returns the only Peering that borrows.
 func pickBorrowing(c *cluster.Cluster, all []v1alpha1.Peering) (*v1alpha1.Peering, error) {
 	var found []v1alpha1.Peering
 	for _, p := range all {
@@ -211,15 +212,15 @@ func pickBorrowing(c *cluster.Cluster, all []v1alpha1.Peering) (*v1alpha1.Peerin
 	case len(found) > 1:
 		return nil, console.Problemf("Name one of: "+peerings.Names(found)+".", "%s borrows from %d clusters", c.Title(), len(found))
 	}
-	return nil, console.Problemf(peerings.HowToPeer(c.Ref()), "%s borrows from nobody, so no pod of it can run in a peer", c.Title())
+	return nil, console.Problemf(peerings.HowToPeer(c.Ref()), "%s does not borrow from any peer, so it cannot run pods in one", c.Title())
 }
 
-// checkBench says why pods of the two clusters do not reach each other.
-func checkBench(ref cluster.KubeconfigRef, p *v1alpha1.Peering) error {
+// checkTunnel returns an error if pods of the two clusters cannot reach each other.
+func checkTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering) error {
 	switch {
 	case peerings.ModeOf(p) == v1alpha1.TunnelModeOff:
-		return console.Problemf("Ask for a tunnel: spillway peer --tunnel Tunnel with both contexts.",
-			"the tunnel of Peering %q is Off, so its pods are not reached", p.Name)
+		return console.Problemf("Enable the tunnel: spillway peer --tunnel Tunnel with both contexts.",
+			"the tunnel of Peering %q is Off, so pods in the peer are unreachable", p.Name)
 	case peerings.ModeOf(p) == v1alpha1.TunnelModeTunnel && !peerings.Holds(p, v1alpha1.ConditionTunnelUp):
 		what, do := peerings.WhyNot(ref, p, []string{v1alpha1.ConditionTunnelUp})
 		return console.Problemf(do, "the tunnel of Peering %q is not up: %s", p.Name, what)
@@ -227,12 +228,12 @@ func checkBench(ref cluster.KubeconfigRef, p *v1alpha1.Peering) error {
 	return nil
 }
 
-// measure makes the servers, then measures beside the tunnel and through it, one after the other on one node.
-func (r *benchRun) measure(ctx context.Context) error {
-	servers := map[string]*way{nearServer: {}, farServer: {}}
-	for _, name := range []string{nearServer, farServer} {
-		err := r.steps.Run("pod "+name+" is made", func() (string, error) {
-			return "", r.bed.add(ctx, benchPod{name: name, args: []string{"serve"}, far: name == farServer})
+// measure creates the servers, then measures the baseline and the tunnel in turn from the same node.
+func (r *runner) measure(ctx context.Context) error {
+	servers := map[string]*measurement{localServer: {}, remoteServer: {}}
+	for _, name := range []string{localServer, remoteServer} {
+		err := r.steps.Run("pod "+name+" is created", func() (string, error) {
+			return "", r.fixture.createPod(ctx, podOptions{name: name, args: []string{"serve"}, remote: name == remoteServer})
 		})
 		if err != nil {
 			return err
@@ -242,21 +243,21 @@ func (r *benchRun) measure(ctx context.Context) error {
 	for _, run := range []struct {
 		server string
 		title  string
-		result **way
-	}{{nearServer, "measured beside the tunnel", &r.result.Beside}, {farServer, "measured through the tunnel", &r.result.Tunnel}} {
+		result **measurement
+	}{{localServer, "measured without the tunnel", &r.result.Beside}, {remoteServer, "measured through the tunnel", &r.result.Tunnel}} {
 		var server = servers[run.server]
 		err := r.steps.Run(run.title, func() (string, error) {
-			pod, err := r.bed.running(ctx, run.server)
+			pod, err := r.fixture.waitForRunning(ctx, run.server)
 			if err != nil {
 				return "", err
 			}
-			address, err := addressOf(pod)
+			address, err := podIP(pod)
 			if err != nil {
 				return "", err
 			}
 			server.Server = pod.Spec.NodeName
-			args := []string{"--duration", r.wish.duration.String(), "--count", fmt.Sprint(r.wish.count)}
-			got, client, err := r.bed.measure(ctx, benchPod{name: run.server + "-client", args: args, node: node}, address)
+			args := []string{"--duration", r.opts.duration.String(), "--count", fmt.Sprint(r.opts.count)}
+			got, client, err := r.fixture.measure(ctx, podOptions{name: run.server + "-client", args: args, node: node}, address)
 			if err != nil {
 				return "", err
 			}
@@ -274,21 +275,21 @@ func (r *benchRun) measure(ctx context.Context) error {
 
 // print writes r as a table.
 func (r Result) print(w io.Writer) error {
-	fmt.Fprintf(w, "\nFrom a pod on %s to one on %s (through the tunnel) and to one on %s (beside it):\n\n", r.Tunnel.Client, r.Tunnel.Server, r.Beside.Server)
+	fmt.Fprintf(w, "\nFrom a pod on %s to one on %s (through the tunnel) and to one on %s (without it):\n\n", r.Tunnel.Client, r.Tunnel.Server, r.Beside.Server)
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "\tTUNNEL\tBESIDE\tRATIO")
 	for _, line := range []struct {
-		name string
-		get  func(*way) float64
-		show func(float64) string
+		name   string
+		get    func(*measurement) float64
+		format func(float64) string
 	}{
-		{"TCP to the peer", func(w *way) float64 { return w.UpBitsPerSecond }, bitRate},
-		{"TCP from the peer", func(w *way) float64 { return w.DownBitsPerSecond }, bitRate},
-		{"TCP round trip, median", func(w *way) float64 { return w.TCP.MedianMicros }, micros},
-		{"TCP round trip, p99", func(w *way) float64 { return w.TCP.P99Micros }, micros},
-		{"UDP round trip, median", func(w *way) float64 { return w.UDP.MedianMicros }, micros},
-		{"UDP round trip, p99", func(w *way) float64 { return w.UDP.P99Micros }, micros},
-		{"UDP lost", func(w *way) float64 { return 100 * float64(w.UDP.Lost) / float64(max(w.UDP.Count, 1)) },
+		{"TCP to the peer", func(m *measurement) float64 { return m.UpBitsPerSecond }, bitRate},
+		{"TCP from the peer", func(m *measurement) float64 { return m.DownBitsPerSecond }, bitRate},
+		{"TCP round trip, median", func(m *measurement) float64 { return m.TCP.MedianMicros }, micros},
+		{"TCP round trip, p99", func(m *measurement) float64 { return m.TCP.P99Micros }, micros},
+		{"UDP round trip, median", func(m *measurement) float64 { return m.UDP.MedianMicros }, micros},
+		{"UDP round trip, p99", func(m *measurement) float64 { return m.UDP.P99Micros }, micros},
+		{"UDP lost", func(m *measurement) float64 { return 100 * float64(m.UDP.Lost) / float64(max(m.UDP.Count, 1)) },
 			func(v float64) string { return fmt.Sprintf("%.1f %%", v) }},
 	} {
 		a, b := line.get(r.Tunnel), line.get(r.Beside)
@@ -296,14 +297,14 @@ func (r Result) print(w io.Writer) error {
 		if b > 0 {
 			ratio = fmt.Sprintf("%.2f", a/b)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", line.name, line.show(a), line.show(b), ratio)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", line.name, line.format(a), line.format(b), ratio)
 	}
 	return table.Flush()
 }
 
 func micros(v float64) string { return console.Milliseconds(time.Duration(v) * time.Microsecond) }
 
-// bitRate shows bits per second: 940 Mbit/s, 3.1 Gbit/s.
+// bitRate formats bits per second like "940 Mbit/s" or "3.1 Gbit/s".
 func bitRate(v float64) string {
 	for _, unit := range []string{"bit/s", "kbit/s", "Mbit/s"} {
 		if v < 1000 {
