@@ -275,7 +275,7 @@ func (r *runner) measure(ctx context.Context) error {
 
 // print writes r as a table.
 func (r Result) print(w io.Writer) error {
-	fmt.Fprintf(w, "\nFrom a pod on %s to one on %s (through the tunnel) and to one on %s (without it):\n\n", r.Tunnel.Client, r.Tunnel.Server, r.Beside.Server)
+	fmt.Fprintf(w, "\nFrom a pod on %s to one on %s (through the tunnel) and to one on %s (beside it):\n\n", r.Tunnel.Client, r.Tunnel.Server, r.Beside.Server)
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "\tTUNNEL\tBESIDE\tRATIO")
 	for _, line := range []struct {
