@@ -42,7 +42,8 @@ func Migrated(change func(*v1alpha1.Migration)) *v1alpha1.Migration {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-to-cloud", CreationTimestamp: Ago(10 * time.Minute)}}
 	m.Spec.To, m.Spec.Steps = v1alpha1.Destination{Peer: "cloud"}, []int32{10, 50, 100}
 	stepTime := Ago(time.Minute)
-	m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationGating, Step: 2, Share: 50, Message: "soaks for 20s more", StepTime: &stepTime,
+	m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationGating, Step: 2, Share: 50, StepTime: &stepTime,
+		Message: "step 2 of 3 (50%): soaks for 20s more", Detail: "soaks for 20s more",
 		Conditions: []metav1.Condition{{Type: v1alpha1.ConditionGateHolds, Status: metav1.ConditionTrue, Reason: "Holds", Message: "0.0 % errors, p99 12ms"}},
 		Workloads: []v1alpha1.MigratedWorkload{
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, Moved: 5},

@@ -31,13 +31,20 @@ func TestStatus(t *testing.T) {
 		"status, gating": renderStatus(t, func(*v1alpha1.Migration) {}),
 		"status, moving": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status.Phase, m.Status.Message = v1alpha1.MigrationMoving, "step 2 of 3 (50%): 6 of 7 pods are there"
+			m.Status.Detail = "6 of 7 pods are there"
 		}),
 		"status, new": renderStatus(t, func(m *v1alpha1.Migration) { m.Status = v1alpha1.MigrationStatus{} }),
 		"status, paused": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status.Phase, m.Status.Message = v1alpha1.MigrationPaused, "paused: step 2 of 3 (50%): 12 % of the requests failed"
+			m.Status.Detail = "12 % of the requests failed"
+		}),
+		"status, paused, older controller": renderStatus(t, func(m *v1alpha1.Migration) {
+			m.Status.Phase, m.Status.Message = v1alpha1.MigrationPaused, "step 2 of 3 (50%): 12 % of the requests failed"
+			m.Status.Detail = ""
 		}),
 		"status, rolling back": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status.Phase, m.Status.Message = v1alpha1.MigrationRollingBack, "rolls back: 3 of 13 pods are Ready where they were"
+			m.Status.Detail = "3 of 13 pods are Ready where they were"
 		}),
 		"status, rolled back": renderStatus(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Message = v1alpha1.MigrationRolledBack, "" }),
 		"status, refused": renderStatus(t, func(m *v1alpha1.Migration) {

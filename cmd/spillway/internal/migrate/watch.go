@@ -109,13 +109,13 @@ func formatProgress(m *v1alpha1.Migration, bar bool) string {
 		parts = append(parts, fmt.Sprintf("%d of %d moved", moved, total))
 	}
 	steps := stepsOf(m)
-	messageHasStep := strings.HasPrefix(trimPhasePrefix(m.Status.Message), "step ")
+	messageHasStep := m.Status.Detail == "" && m.Status.Message != "" // an older controller writes no detail
 	if step := m.Status.Step; step >= 1 && int(step) <= len(steps) && !messageHasStep && !IsFinished(m) && m.Status.Phase != v1alpha1.MigrationRollingBack {
 		parts = append(parts, fmt.Sprintf("step %d of %d (%d %%)", step, len(steps), steps[step-1]))
 	}
 	text := string(phaseOf(m))
 	if m.Status.Message != "" {
-		text += ": " + trimPhasePrefix(m.Status.Message)
+		text += ": " + statusMessage(m)
 	}
 	return strings.Join(append(parts, text), ", ")
 }
@@ -145,18 +145,10 @@ func statusError(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 	return nil
 }
 
-// trimPhasePrefix removes the phase from the start of a status message, because callers print it themselves.
-func trimPhasePrefix(message string) string {
-	for _, phase := range []string{"paused: ", "refused: ", "rolled back: ", "rolls back: "} {
-		message = strings.TrimPrefix(message, phase)
-	}
-	return message
-}
-
-// statusMessage returns the message of m's status or, failing that, of its conditions.
+// statusMessage returns the detail or the message of m's status or, failing that, the message of a condition.
 func statusMessage(m *v1alpha1.Migration) string {
 	if m.Status.Message != "" {
-		return trimPhasePrefix(m.Status.Message)
+		return cmp.Or(m.Status.Detail, m.Status.Message)
 	}
 	for _, conditionType := range []string{v1alpha1.ConditionCompleted, v1alpha1.ConditionProgressing} {
 		if c := meta.FindStatusCondition(m.Status.Conditions, conditionType); c != nil && c.Message != "" {
