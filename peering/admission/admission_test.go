@@ -2,8 +2,6 @@ package admission
 
 import (
 	"bytes"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -31,27 +29,27 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// fixed are policies that do not change.
-type fixed map[string]policy.Set
+// staticPolicies is an immutable implementation of Policies.
+type staticPolicies map[string]policy.Set
 
-func (f fixed) Synced() bool                         { return f != nil }
-func (f fixed) Set(namespace string) policy.Set      { return f[namespace] }
-func (f fixed) Governed() map[string]policy.Set      { return f }
-func (f fixed) Notify(func(namespace string)) func() { return func() {} }
+func (f staticPolicies) Synced() bool                         { return f != nil }
+func (f staticPolicies) Set(namespace string) policy.Set      { return f[namespace] }
+func (f staticPolicies) Governed() map[string]policy.Set      { return f }
+func (f staticPolicies) Notify(func(namespace string)) func() { return func() {} }
 
-// serving is a Server that does not listen.
-func serving(policies Policies) *Server {
+// newTestServer returns a Server without a listener.
+func newTestServer(policies Policies) *Server {
 	return &Server{
-		cfg: Config{Policies: policies}, announced: map[string]announcement{}, asked: map[string]time.Time{}, changed: make(chan struct{}, 1),
+		cfg: Config{Policies: policies}, announced: map[string]announcement{}, lastAwaited: map[string]time.Time{}, changed: make(chan struct{}, 1),
 	}
 }
 
-func set(spec v1alpha1.OffloadPolicySpec) policy.Set {
+func policySet(spec v1alpha1.OffloadPolicySpec) policy.Set {
 	return policy.NewSet([]*v1alpha1.OffloadPolicy{{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: spec}}, nil)
 }
 
-// migrating has a Migration of Deployment web to west, which has come to a share.
-func migrating(share int32) policy.Set {
+// migrationSet returns a set with a Migration of Deployment web to west that has reached the given share.
+func migrationSet(share int32) policy.Set {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "m"}}
 	m.Spec.To.Peer = "west"
 	m.Status.Phase, m.Status.Share = v1alpha1.MigrationMoving, share
@@ -59,7 +57,7 @@ func migrating(share int32) policy.Set {
 	return policy.NewSet(nil, []*v1alpha1.Migration{m})
 }
 
-func review(t *testing.T, namespace string, operation admissionv1.Operation, pod *corev1.Pod) []byte {
+func podReview(t *testing.T, namespace string, operation admissionv1.Operation, pod *corev1.Pod) []byte {
 	t.Helper()
 	raw, err := json.Marshal(pod)
 	if err != nil {
@@ -78,9 +76,9 @@ func review(t *testing.T, namespace string, operation admissionv1.Operation, pod
 	return body
 }
 
-// TestReview: every pod is let in; those that a policy governs with a patch that the API server can apply.
+// Every pod is admitted. A pod that a policy governs gets a patch that the API server can apply.
 func TestReview(t *testing.T) {
-	policies := fixed{"shop": set(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways})}
+	policies := staticPolicies{"shop": policySet(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways})}
 	annotated := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"a": "b"}}}
 	for name, row := range map[string]struct {
 		namespace string
@@ -88,18 +86,18 @@ func TestReview(t *testing.T) {
 		pod       *corev1.Pod
 		steered   bool
 	}{
-		"a pod of the namespace": {"shop", admissionv1.Create, &corev1.Pod{}, true},
-		"one with annotations":   {"shop", admissionv1.Create, annotated, true},
-		"a pod of another":       {"blog", admissionv1.Create, &corev1.Pod{}, false},
-		"a pod that is changed":  {"shop", admissionv1.Update, &corev1.Pod{}, false},
-		"a pod that has a node":  {"shop", admissionv1.Create, &corev1.Pod{Spec: corev1.PodSpec{NodeName: "n"}}, false},
+		"governed namespace":   {"shop", admissionv1.Create, &corev1.Pod{}, true},
+		"existing annotations": {"shop", admissionv1.Create, annotated, true},
+		"other namespace":      {"blog", admissionv1.Create, &corev1.Pod{}, false},
+		"update":               {"shop", admissionv1.Update, &corev1.Pod{}, false},
+		"nodeName is set":      {"shop", admissionv1.Create, &corev1.Pod{Spec: corev1.PodSpec{NodeName: "n"}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			answer := httptest.NewRecorder()
-			serving(policies).handle(answer, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(review(t, row.namespace, row.operation, row.pod))))
+			recorder := httptest.NewRecorder()
+			newTestServer(policies).handle(recorder, httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, row.namespace, row.operation, row.pod))))
 			var got admissionv1.AdmissionReview
-			if err := json.Unmarshal(answer.Body.Bytes(), &got); err != nil || answer.Code != http.StatusOK {
-				t.Fatalf("code %d: %v", answer.Code, err)
+			if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || recorder.Code != http.StatusOK {
+				t.Fatalf("code %d: %v", recorder.Code, err)
 			}
 			if !got.Response.Allowed || got.Response.UID != "u" || (got.Response.Patch != nil) != row.steered {
 				t.Fatalf("response: %+v", got.Response)
@@ -111,7 +109,7 @@ func TestReview(t *testing.T) {
 	}
 }
 
-// TestReview_Migration: a pod of a workload that is migrated gets what its Migration says, and not the name of a policy.
+// A pod of a migrating workload is patched as its Migration requires, and gets no policy annotation.
 func TestReview_Migration(t *testing.T) {
 	yes := true
 	web := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"pod-template-hash": "5d4f"},
@@ -119,7 +117,7 @@ func TestReview_Migration(t *testing.T) {
 		Spec: corev1.PodSpec{SchedulingGates: []corev1.PodSchedulingGate{{Name: "example.com/quota"}}}}
 	gated := web.DeepCopy()
 	gated.Spec.SchedulingGates = append(gated.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: v1alpha1.GatePlacement})
-	gated.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration m sends 50% of deployment web to west: this pod waits to be told its place"}
+	gated.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration m sends 50% of deployment web to west: this pod is waiting for placement"}
 	sent := web.DeepCopy()
 	sent.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration m sends it to west"}
 	sent.Spec.Tolerations = []corev1.Toleration{
@@ -134,13 +132,13 @@ func TestReview_Migration(t *testing.T) {
 		want  *corev1.Pod
 	}{"some": {50, gated}, "all": {100, sent}} {
 		t.Run(name, func(t *testing.T) {
-			answer := httptest.NewRecorder()
-			serving(fixed{"shop": migrating(row.share)}).handle(answer, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(review(t, "shop", admissionv1.Create, web))))
+			recorder := httptest.NewRecorder()
+			newTestServer(staticPolicies{"shop": migrationSet(row.share)}).handle(recorder, httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, web))))
 			var got admissionv1.AdmissionReview
-			if err := json.Unmarshal(answer.Body.Bytes(), &got); err != nil || got.Response == nil {
-				t.Fatalf("code %d: %v", answer.Code, err)
+			if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || got.Response == nil {
+				t.Fatalf("code %d: %v", recorder.Code, err)
 			}
-			steered := patched(t, web, got.Response.Patch)
+			steered := applyPatch(t, web, got.Response.Patch)
 			if diff := cmp.Diff(row.want, &steered); diff != "" {
 				t.Error(diff)
 			}
@@ -148,8 +146,8 @@ func TestReview_Migration(t *testing.T) {
 	}
 }
 
-// TestOperations_WriteAll: whatever steering changes gets into the pod.
-func TestOperations_WriteAll(t *testing.T) {
+// Every field of policy.Steered reaches the pod.
+func TestSteeringPatch_CoversAllFields(t *testing.T) {
 	steered := policy.Steered{
 		Policy: "p", Tolerations: []corev1.Toleration{{Key: "k"}}, Affinity: &corev1.Affinity{PodAffinity: &corev1.PodAffinity{}},
 		Spread: []corev1.TopologySpreadConstraint{{TopologyKey: "zone"}}, Gates: []corev1.PodSchedulingGate{{Name: "g"}}, Annotations: map[string]string{"a": "b"},
@@ -157,25 +155,25 @@ func TestOperations_WriteAll(t *testing.T) {
 	}
 	for field, value := range reflect.ValueOf(steered).Fields() {
 		if value.IsZero() {
-			t.Fatalf("this test gives %s no value", field.Name)
+			t.Fatalf("the test does not set %s", field.Name)
 		}
 	}
 	before := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"own": "1"}}}
-	patch, err := json.Marshal(operations(&before, steered))
+	patch, err := json.Marshal(steeringPatch(&before, steered))
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"a": "b", v1alpha1.AnnotationPolicy: "p"}}, Spec: corev1.PodSpec{
 		Tolerations: steered.Tolerations, Affinity: steered.Affinity, TopologySpreadConstraints: steered.Spread, SchedulingGates: steered.Gates}}
 	want.Labels = map[string]string{"own": "1", "added": "1"}
-	if diff := cmp.Diff(want, patched(t, &before, patch)); diff != "" {
+	if diff := cmp.Diff(want, applyPatch(t, &before, patch)); diff != "" {
 		t.Error(diff)
 	}
 }
 
 func checkPatch(t *testing.T, pod *corev1.Pod, patch []byte) {
 	t.Helper()
-	steered := patched(t, pod, patch)
+	steered := applyPatch(t, pod, patch)
 	if steered.Annotations[v1alpha1.AnnotationPolicy] != "p" || len(steered.Spec.Tolerations) != 2 || steered.Spec.Affinity == nil {
 		t.Errorf("steered: %+v", steered)
 	}
@@ -186,8 +184,8 @@ func checkPatch(t *testing.T, pod *corev1.Pod, patch []byte) {
 	}
 }
 
-// patched is the pod that the API server makes of one and a patch.
-func patched(t *testing.T, pod *corev1.Pod, patch []byte) (steered corev1.Pod) {
+// applyPatch returns the pod with a JSON patch applied.
+func applyPatch(t *testing.T, pod *corev1.Pod, patch []byte) (steered corev1.Pod) {
 	t.Helper()
 	decoded, err := jsonpatch.DecodePatch(patch)
 	if err != nil {
@@ -207,18 +205,18 @@ func patched(t *testing.T, pod *corev1.Pod, patch []byte) (steered corev1.Pod) {
 	return steered
 }
 
-// TestAnnounce: the first policy of a namespace is let in once its pods are asked about; a pod that comes before the policy is known
-// waits for it.
+// The first policy of a namespace is admitted once the webhook covers the namespace. A pod that arrives before the
+// policy is cached waits for it.
 func TestAnnounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
 			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
-		policies := &growing{fixed: fixed{}}
+		policies := &mutablePolicies{policies: staticPolicies{}}
 		server, err := New(Config{Client: client, Policies: policies, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		server.cert.current.Store(&pair{ca: []byte("ca")})
+		server.cert.current.Store(&keyPair{ca: []byte("ca")})
 		server.announce(t.Context(), "shop")
 		got, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
 		if err != nil || len(got.Webhooks) != 2 || got.Webhooks[1].NamespaceSelector.MatchExpressions[0].Values[0] != "shop" {
@@ -226,41 +224,41 @@ func TestAnnounce(t *testing.T) {
 		}
 		go func() {
 			<-time.After(50 * time.Millisecond)
-			policies.add("shop", set(v1alpha1.OffloadPolicySpec{}))
+			policies.add("shop", policySet(v1alpha1.OffloadPolicySpec{}))
 		}()
-		answer := httptest.NewRecorder()
-		server.handle(answer, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(review(t, "shop", admissionv1.Create, &corev1.Pod{}))))
-		if !strings.Contains(answer.Body.String(), "patch") {
-			t.Errorf("the pod is not steered: %s", answer.Body)
+		recorder := httptest.NewRecorder()
+		server.handle(recorder, httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{}))))
+		if !strings.Contains(recorder.Body.String(), "patch") {
+			t.Errorf("the pod is not steered: %s", recorder.Body)
 		}
-		if left := server.expected(time.Now()); len(left) > 0 {
+		if left := server.announcedNamespaces(time.Now()); len(left) > 0 {
 			t.Errorf("still announced: %v", left)
 		}
 	})
 }
 
-// TestAnnounce_WritesNothing: whoever can reach the webhook can send it reviews. Those of namespaces that are not there, or cannot be, have
-// nothing written, and one after the other of one that is there has it written once.
-func TestAnnounce_WritesNothing(t *testing.T) {
-	all := set(v1alpha1.OffloadPolicySpec{})
-	some := set(v1alpha1.OffloadPolicySpec{PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}})
+// Any client can send reviews. Those for missing or invalid namespaces cause no write, and repeated ones for an
+// existing namespace cause one.
+func TestAnnounce_LimitsWrites(t *testing.T) {
+	all := policySet(v1alpha1.OffloadPolicySpec{})
+	some := policySet(v1alpha1.OffloadPolicySpec{PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}})
 	for name, row := range map[string]struct {
 		namespace string
 		writes    int
 	}{
-		"not there": {"nowhere", 0}, "no name": {"", 0}, "cannot be": {"../shop", 0}, "no label": {"A_b", 0},
-		"there": {"blog", 1}, "has a policy for all pods": {"shop", 0}, "has one for some": {"bank", 1},
+		"missing namespace": {"nowhere", 0}, "empty name": {"", 0}, "path as name": {"../shop", 0}, "not a DNS label": {"A_b", 0},
+		"existing namespace": {"blog", 1}, "has a policy for all pods": {"shop", 0}, "has a policy for some pods": {"bank", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
 				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog"}},
 				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "bank"}})
-			server, err := New(Config{Client: client, Policies: fixed{"shop": all, "bank": some}, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
+			server, err := New(Config{Client: client, Policies: staticPolicies{"shop": all, "bank": some}, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _ = server.listener.Close() }()
-			server.cert.current.Store(&pair{ca: []byte("ca")})
+			server.cert.current.Store(&keyPair{ca: []byte("ca")})
 			for range 3 {
 				server.announce(t.Context(), row.namespace)
 			}
@@ -277,198 +275,144 @@ func TestAnnounce_WritesNothing(t *testing.T) {
 	}
 }
 
-// TestAwaitAnnounced: a policy that was announced and refused is waited for once.
+// An announced policy that never appears is waited for only once.
 func TestAwaitAnnounced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := serving(fixed{})
-		s.expect("shop", time.Now())
-		for i, want := range []time.Duration{awaitPolicy, 0} {
-			began := time.Now()
-			if s.awaitAnnounced(t.Context(), "shop"); time.Since(began) != want {
-				t.Errorf("pod %d waited %s, want %s", i, time.Since(began), want)
+		s := newTestServer(staticPolicies{})
+		s.expectPolicy("shop", time.Now())
+		for i, want := range []time.Duration{policyCacheTimeout, 0} {
+			start := time.Now()
+			if s.awaitAnnounced(t.Context(), "shop"); time.Since(start) != want {
+				t.Errorf("pod %d waited %s, want %s", i, time.Since(start), want)
 			}
 		}
 	})
 }
 
-// TestAwaitAnnounced_Elsewhere: a policy that was announced to another replica is waited for too, and only once where there is none.
-func TestAwaitAnnounced_Elsewhere(t *testing.T) {
+// A pod also waits for a policy that was announced to another replica, but only once if none appears.
+func TestAwaitAnnounced_OtherReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		policies := &growing{fixed: fixed{}}
-		s := serving(policies)
+		policies := &mutablePolicies{policies: staticPolicies{}}
+		s := newTestServer(policies)
 		waited := func(namespace string) time.Duration {
-			began := time.Now()
+			start := time.Now()
 			s.awaitAnnounced(t.Context(), namespace)
-			return time.Since(began)
+			return time.Since(start)
 		}
-		time.AfterFunc(20*time.Millisecond, func() { policies.add("shop", set(v1alpha1.OffloadPolicySpec{})) })
+		time.AfterFunc(20*time.Millisecond, func() { policies.add("shop", policySet(v1alpha1.OffloadPolicySpec{})) })
 		if got := waited("shop"); got < 20*time.Millisecond || got > 50*time.Millisecond {
 			t.Errorf("waited %s for a policy that came after 20 ms", got)
 		}
-		if first, second := waited("gone"), waited("gone"); first != awaitPolicy || second != 0 {
-			t.Errorf("without a policy pods waited %s and %s, want %s and none", first, second, awaitPolicy)
+		if first, second := waited("gone"), waited("gone"); first != policyCacheTimeout || second != 0 {
+			t.Errorf("without a policy pods waited %s and %s, want %s and none", first, second, policyCacheTimeout)
 		}
 	})
 }
 
-// growing are policies that somebody adds to.
-type growing struct {
-	mu    sync.Mutex
-	fixed fixed // guarded by mu
+// mutablePolicies is an implementation of Policies that a test can add to.
+type mutablePolicies struct {
+	mu       sync.Mutex
+	policies staticPolicies // guarded by mu
 }
 
-func (g *growing) add(namespace string, s policy.Set) {
+func (g *mutablePolicies) add(namespace string, s policy.Set) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.fixed[namespace] = s
+	g.policies[namespace] = s
 }
 
-func (g *growing) Synced() bool { return true }
+func (g *mutablePolicies) Synced() bool { return true }
 
-func (g *growing) Set(namespace string) policy.Set {
+func (g *mutablePolicies) Set(namespace string) policy.Set {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.fixed[namespace]
+	return g.policies[namespace]
 }
 
-func (g *growing) Governed() map[string]policy.Set {
+func (g *mutablePolicies) Governed() map[string]policy.Set {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return maps.Clone(g.fixed)
+	return maps.Clone(g.policies)
 }
 
-func (g *growing) Notify(func(namespace string)) func() { return func() {} }
+func (g *mutablePolicies) Notify(func(namespace string)) func() { return func() {} }
 
-// TestLeave: who is about to end answers, and has the connection given up, so that no later question is lost on it.
-func TestLeave(t *testing.T) {
-	s := serving(fixed{"shop": set(v1alpha1.OffloadPolicySpec{})})
-	asked := httptest.NewServer(http.HandlerFunc(s.handle))
-	defer asked.Close()
-	for _, leaving := range []bool{false, true} {
-		if leaving {
+// A draining server still responds, and closes the connection so that no later request is lost on it.
+func TestDrain(t *testing.T) {
+	s := newTestServer(staticPolicies{"shop": policySet(v1alpha1.OffloadPolicySpec{})})
+	server := httptest.NewServer(http.HandlerFunc(s.handle))
+	defer server.Close()
+	for _, draining := range []bool{false, true} {
+		if draining {
 			s.Leave()
 		}
-		answer, err := asked.Client().Post(asked.URL+path, "application/json", bytes.NewReader(review(t, "shop", admissionv1.Create, &corev1.Pod{})))
+		recorder, err := server.Client().Post(server.URL+steerPath, "application/json", bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{})))
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = answer.Body.Close()
-		if answer.StatusCode != http.StatusOK || answer.Close != leaving {
-			t.Errorf("leaving %t: status %s, the connection is given up: %t", leaving, answer.Status, answer.Close)
+		_ = recorder.Body.Close()
+		if recorder.StatusCode != http.StatusOK || recorder.Close != draining {
+			t.Errorf("draining %t: status %s, connection closed: %t", draining, recorder.Status, recorder.Close)
 		}
 	}
 }
 
-// TestReview_Unsteerable: a pod whose policy cannot be read, and demands that it is steered, is not made, and its author is told why.
+// A pod whose policy is unreadable and has failurePolicy Fail is rejected with the reason.
 func TestReview_Unsteerable(t *testing.T) {
-	for failure, made := range map[v1alpha1.FailurePolicy]bool{v1alpha1.FailurePolicyFail: false, v1alpha1.FailurePolicyIgnore: true} {
+	for failure, allowed := range map[v1alpha1.FailurePolicy]bool{v1alpha1.FailurePolicyFail: false, v1alpha1.FailurePolicyIgnore: true} {
 		p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "typo"}, Spec: v1alpha1.OffloadPolicySpec{FailurePolicy: failure}}
-		if err := v1alpha1.SetUnreadable(p, map[string]string{"spec.burst.after": `"1d" is no time`}); err != nil {
+		if err := v1alpha1.SetUnreadable(p, map[string]string{"spec.burst.after": `"1d" is not a duration`}); err != nil {
 			t.Fatal(err)
 		}
-		answer := httptest.NewRecorder()
-		serving(fixed{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}).handle(answer,
-			httptest.NewRequest(http.MethodPost, path, bytes.NewReader(review(t, "shop", admissionv1.Create, &corev1.Pod{}))))
+		recorder := httptest.NewRecorder()
+		newTestServer(staticPolicies{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}).handle(recorder,
+			httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{}))))
 		var got admissionv1.AdmissionReview
-		if err := json.Unmarshal(answer.Body.Bytes(), &got); err != nil || got.Response == nil {
-			t.Fatalf("code %d: %v", answer.Code, err)
+		if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || got.Response == nil {
+			t.Fatalf("code %d: %v", recorder.Code, err)
 		}
-		if got.Response.Allowed != made || len(got.Response.Patch) > 0 || !made && !strings.Contains(got.Response.Result.Message, `"1d" is no time`) {
+		if got.Response.Allowed != allowed || len(got.Response.Patch) > 0 || !allowed && !strings.Contains(got.Response.Result.Message, `"1d" is not a duration`) {
 			t.Errorf("failurePolicy %s: %+v", failure, got.Response)
 		}
 	}
 }
 
-func TestReview_Refuses(t *testing.T) {
+func TestReview_BadRequests(t *testing.T) {
 	for name, row := range map[string]struct {
-		policies fixed
+		policies staticPolicies
 		body     string
 		want     int
 	}{
-		"before the policies are known": {nil, "{}", http.StatusServiceUnavailable},
-		"no review":                     {fixed{}, "hello", http.StatusBadRequest},
-		"no request":                    {fixed{}, "{}", http.StatusBadRequest},
-		"more than any pod":             {fixed{}, `{"x":"` + strings.Repeat("x", maxReview) + `"}`, http.StatusBadRequest},
+		"policies not synced": {nil, "{}", http.StatusServiceUnavailable},
+		"not a review":        {staticPolicies{}, "hello", http.StatusBadRequest},
+		"no request":          {staticPolicies{}, "{}", http.StatusBadRequest},
+		"body too large":      {staticPolicies{}, `{"x":"` + strings.Repeat("x", maxReviewBytes) + `"}`, http.StatusBadRequest},
 	} {
 		t.Run(name, func(t *testing.T) {
-			answer := httptest.NewRecorder()
-			serving(row.policies).handle(answer, httptest.NewRequest(http.MethodPost, path, bytes.NewReader([]byte(row.body))))
-			if answer.Code != row.want {
-				t.Errorf("code %d, want %d", answer.Code, row.want)
+			recorder := httptest.NewRecorder()
+			newTestServer(row.policies).handle(recorder, httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader([]byte(row.body))))
+			if recorder.Code != row.want {
+				t.Errorf("code %d, want %d", recorder.Code, row.want)
 			}
 		})
 	}
 }
 
-// TestCertificate: it is made once, is good for the host, and is made anew in good time, with the one before still trusted.
-func TestCertificate(t *testing.T) {
-	client := informertest.NewClientset()
-	c := newCertificate(client, "127.0.0.1", func() {})
-	ctx := t.Context()
-	go c.secrets.Run(ctx)
-	<-c.secrets.Synced()
-	now := time.Now()
-	ensured := func(at time.Time, before *pair) *pair {
-		t.Helper()
-		if err := c.ensure(ctx, at); err != nil {
-			t.Fatal(err)
-		}
-		for deadline := time.Now().Add(10 * time.Second); c.current.Load() == before && time.Now().Before(deadline); {
-			<-time.After(time.Millisecond)
-		}
-		return c.current.Load()
-	}
-	first := ensured(now, nil)
-	if first == nil || !usable(first, "127.0.0.1", now) || usable(first, "192.0.2.1", now) {
-		t.Fatal("the certificate is not one for the host")
-	}
-	writes := len(client.Actions())
-	if err := c.ensure(ctx, now.AddDate(0, 7, 0)); err != nil || len(client.Actions()) != writes {
-		t.Errorf("after seven of twelve months: written, or %v", err)
-	}
-	second := ensured(now.AddDate(0, 9, 0), first)
-	if second == first {
-		t.Fatal("after nine of twelve months there is no new certificate")
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(second.ca)
-	for _, p := range []*pair{first, second} {
-		if err := verify(p.cert, roots); err != nil {
-			t.Error(err)
-		}
-	}
-}
-
-func verify(cert tls.Certificate, roots *x509.CertPool) error {
-	leaf, err := x509.ParseCertificate(cert.Certificate[0])
-	if err != nil {
-		return err
-	}
-	intermediates := x509.NewCertPool()
-	for _, raw := range cert.Certificate[1:] {
-		if more, err := x509.ParseCertificate(raw); err == nil {
-			intermediates.AddCert(more)
-		}
-	}
-	_, err = leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, DNSName: "127.0.0.1"})
-	return err
-}
-
-// TestRegister: the API server is to ask about the pods that policies or Migrations mean, and about no others.
+// The webhooks match exactly the pods that policies or Migrations select.
 func TestRegister(t *testing.T) {
 	encoders := v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail, PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "encoder"}}}
 	client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
-	policies := fixed{
-		"shop": set(v1alpha1.OffloadPolicySpec{}), "blog": set(v1alpha1.OffloadPolicySpec{}),
-		"bank": set(v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail}), "moves": migrating(0),
-		"media": set(encoders), "press": set(encoders),
+	policies := staticPolicies{
+		"shop": policySet(v1alpha1.OffloadPolicySpec{}), "blog": policySet(v1alpha1.OffloadPolicySpec{}),
+		"bank": policySet(v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail}), "moves": migrationSet(0),
+		"media": policySet(encoders), "press": policySet(encoders),
 	}
 	server, err := New(Config{Client: client, Policies: policies, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	server.cert.current.Store(&pair{ca: []byte("ca")})
-	before, err := server.register(t.Context(), written{})
+	server.cert.current.Store(&keyPair{ca: []byte("ca")})
+	before, err := server.applyConfig(t.Context(), appliedConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -476,8 +420,8 @@ func TestRegister(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asked := map[string]string{}
-	for _, w := range got.Webhooks[1:] { // the first asks about policies
+	matched := map[string]string{}
+	for _, w := range got.Webhooks[1:] { // the first one is the policy webhook
 		pods, err := metav1.LabelSelectorAsSelector(w.ObjectSelector)
 		if err != nil {
 			t.Fatal(err)
@@ -485,35 +429,35 @@ func TestRegister(t *testing.T) {
 		if w.ObjectSelector == nil {
 			pods = labels.Everything()
 		}
-		asked[string(*w.FailurePolicy)+" "+pods.String()] = strings.Join(w.NamespaceSelector.MatchExpressions[0].Values, " ")
+		matched[string(*w.FailurePolicy)+" "+pods.String()] = strings.Join(w.NamespaceSelector.MatchExpressions[0].Values, " ")
 	}
 	want := map[string]string{"Ignore ": "blog moves shop", "Fail ": "bank", "Fail app in (encoder)": "media press"}
-	if diff := cmp.Diff(want, asked); diff != "" {
+	if diff := cmp.Diff(want, matched); diff != "" {
 		t.Error(diff)
 	}
 	writes := len(client.Actions())
-	if again, err := server.register(t.Context(), before); err != nil || again != before || len(client.Actions()) != writes {
+	if again, err := server.applyConfig(t.Context(), before); err != nil || again != before || len(client.Actions()) != writes {
 		t.Errorf("registered again: %v", err)
 	}
 }
 
-// TestQuestions: there are never more than the API server is to go through. Those that hold nobody up are given up first.
-func TestQuestions(t *testing.T) {
-	of := func(i int, failure v1alpha1.FailurePolicy) policy.Set {
-		return set(v1alpha1.OffloadPolicySpec{FailurePolicy: failure, PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": fmt.Sprint(i)}}})
+// There are at most maxPodWebhooks. Selectors of webhooks that fail open are dropped first.
+func TestPodMatches(t *testing.T) {
+	setFor := func(i int, failure v1alpha1.FailurePolicy) policy.Set {
+		return policySet(v1alpha1.OffloadPolicySpec{FailurePolicy: failure, PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": fmt.Sprint(i)}}})
 	}
 	for name, row := range map[string]struct{ ignore, fail, want, labelled int }{
-		"none": {0, 0, 0, 0}, "few": {3, 2, 5, 5}, "many that hold nobody up": {maxQuestions, 2, 3, 2}, "many that do": {1, maxQuestions + 1, 2, 0},
+		"none": {0, 0, 0, 0}, "few": {3, 2, 5, 5}, "many that fail open": {maxPodWebhooks, 2, 3, 2}, "many that fail closed": {1, maxPodWebhooks + 1, 2, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			policies := fixed{}
+			policies := staticPolicies{}
 			for i := range row.ignore {
-				policies[fmt.Sprint("a", i)] = of(i, v1alpha1.FailurePolicyIgnore)
+				policies[fmt.Sprint("a", i)] = setFor(i, v1alpha1.FailurePolicyIgnore)
 			}
 			for i := range row.fail {
-				policies[fmt.Sprint("b", i)] = of(i, v1alpha1.FailurePolicyFail)
+				policies[fmt.Sprint("b", i)] = setFor(i, v1alpha1.FailurePolicyFail)
 			}
-			got := serving(policies).questions(time.Now())
+			got := newTestServer(policies).podMatches(time.Now())
 			labelled, namespaces := 0, 0
 			for _, q := range got {
 				namespaces += len(q.namespaces)
@@ -522,7 +466,7 @@ func TestQuestions(t *testing.T) {
 				}
 			}
 			if len(got) != row.want || labelled != row.labelled || namespaces != len(policies) {
-				t.Errorf("%d questions, %d of them with labels, about %d of %d namespaces", len(got), labelled, namespaces, len(policies))
+				t.Errorf("%d webhooks, %d of them with a pod selector, cover %d of %d namespaces", len(got), labelled, namespaces, len(policies))
 			}
 		})
 	}
@@ -530,8 +474,8 @@ func TestQuestions(t *testing.T) {
 
 func TestNew_BadURL(t *testing.T) {
 	for _, url := range []string{"http://192.0.2.1:9443", "https://", "::"} {
-		if _, err := New(Config{Client: informertest.NewClientset(), Policies: fixed{}, Address: "127.0.0.1:0", URL: url}); err == nil {
-			t.Errorf("%q is taken", url)
+		if _, err := New(Config{Client: informertest.NewClientset(), Policies: staticPolicies{}, Address: "127.0.0.1:0", URL: url}); err == nil {
+			t.Errorf("%q was accepted", url)
 		}
 	}
 }

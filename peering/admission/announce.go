@@ -12,36 +12,40 @@ import (
 	"github.com/spillway-dev/spillway/peering/policy"
 )
 
-// People apply a policy and the workload it is for in one go. A policy for pods that the API server does not ask about yet is therefore let
-// in when it does, and pods that come before this process has seen the policy wait for it.
+// Users often apply a policy together with its workload. To avoid a race, a new policy is "announced": it is admitted
+// only after the webhook configuration covers its namespace, and pods that arrive before the policy is in the cache
+// wait for it.
 const (
-	// settle is how long an API server is given to take note of a changed registration.
-	settle = 250 * time.Millisecond
-	// announceAgain is how long a namespace that was registered for a policy is not registered again for another.
-	announceAgain = time.Second
-	// announcedFor is how long a namespace stays registered for a policy that was announced and did not come.
-	announcedFor = 30 * time.Second
-	// awaitPolicy bounds the wait of pods for a policy that was announced.
-	awaitPolicy = time.Second
-	awaitEvery  = 5 * time.Millisecond
-	// maxAwaited bounds the namespaces that are remembered only because a review of a pod named them. In further ones, pods do not wait.
+	// configPropagationDelay is how long an API server is given to load a changed webhook configuration.
+	configPropagationDelay = 250 * time.Millisecond
+	// minAnnounceInterval rate-limits the configuration writes that the announcements of one namespace cause.
+	minAnnounceInterval = time.Second
+	// announcementTTL is how long a namespace stays registered for an announced policy that never appears.
+	announcementTTL = 30 * time.Second
+	// policyCacheTimeout is how long a pod waits for an announced policy.
+	policyCacheTimeout = time.Second
+	cachePollInterval  = 5 * time.Millisecond
+	// maxAwaited limits the namespaces that are tracked only because a pod review named them. Beyond it, pods do not
+	// wait.
 	maxAwaited = 1024
 )
 
-// announcement is a namespace in which policies are being made.
+// announcement records that policies are being created in a namespace.
 type announcement struct {
-	until    time.Time // it is forgotten then at the latest
-	policies int       // that there are when all of them are known
-	// elsewhere means that only a pod's review suggests the policy. Any client can send one, so the namespace is not registered.
-	elsewhere bool
+	expires  time.Time
+	policies int // the number of policies expected in the cache
+	// inferred means that only a pod review suggests the policy. Any client can send such a review, so the namespace is
+	// not registered.
+	inferred bool
 }
 
-// announce registers all pods of a namespace in which a policy is being made, and returns when the API server asks about them. What goes
-// wrong is logged: the policy is made all the same, and followed a moment later. Whoever reaches this process can ask: nothing is written
-// for a namespace that is not there, and not each time for one that is.
+// announce registers the webhook for all pods of a namespace in which a policy is being created, and waits for the API
+// server to load the change. Errors are only logged: the policy is admitted anyway and takes effect shortly after.
+// Requests are not authenticated, so nothing is written for a namespace that does not exist, and writes for one that
+// does are rate-limited.
 func (s *Server) announce(ctx context.Context, namespace string) {
 	if set := s.cfg.Policies.Set(namespace); set.Len() > 0 && len(set.Needs(true)) == len(set.Needs(false)) {
-		return // it asks about all of them already
+		return // the webhook already matches all pods of the namespace
 	}
 	if len(validation.IsDNS1123Label(namespace)) > 0 {
 		return
@@ -50,51 +54,52 @@ func (s *Server) announce(ctx context.Context, namespace string) {
 		s.cfg.Log.Info("policy not announced", zap.String("namespace", namespace), zap.Error(err))
 		return
 	}
-	if s.expect(namespace, time.Now()) {
-		if _, err := s.register(ctx, written{}); err != nil {
+	if s.expectPolicy(namespace, time.Now()) {
+		if _, err := s.applyConfig(ctx, appliedConfig{}); err != nil {
 			s.cfg.Log.Warn("policy not announced", zap.String("namespace", namespace), zap.Error(err))
 			return
 		}
 	}
 	select {
-	case <-time.After(settle):
+	case <-time.After(configPropagationDelay):
 	case <-ctx.Done():
 	}
 }
 
-// expect notes that there will be one more policy in a namespace, and says whether it is to be registered for that.
-func (s *Server) expect(namespace string, now time.Time) bool {
+// expectPolicy records that a namespace is getting another policy, and reports whether the webhook configuration should
+// be written.
+func (s *Server) expectPolicy(namespace string, now time.Time) bool {
 	known := s.cfg.Policies.Set(namespace).Len()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before, expected := s.announced[namespace]
-	if before.elsewhere {
-		before, expected = announcement{}, false
+	previous, expected := s.announced[namespace]
+	if previous.inferred {
+		previous, expected = announcement{}, false
 	}
-	s.announced[namespace] = announcement{until: now.Add(announcedFor), policies: max(before.policies, known) + 1}
-	return !expected || now.Sub(before.until.Add(-announcedFor)) >= announceAgain
+	s.announced[namespace] = announcement{expires: now.Add(announcementTTL), policies: max(previous.policies, known) + 1}
+	return !expected || now.Sub(previous.expires.Add(-announcementTTL)) >= minAnnounceInterval
 }
 
-// awaitAnnounced waits until the policies of a namespace that were announced are known here. One that does not come, since it was refused,
-// is waited for once.
+// awaitAnnounced waits until the announced policies of a namespace are in the cache. A policy that never appears, for
+// example because it was rejected, is waited for only once.
 func (s *Server) awaitAnnounced(ctx context.Context, namespace string) {
-	awaited, announced := s.awaited(namespace, time.Now())
+	awaited, announced := s.announcementFor(namespace, time.Now())
 	if !announced {
 		return
 	}
-	bounded, cancel := context.WithTimeout(ctx, awaitPolicy)
+	waitCtx, cancel := context.WithTimeout(ctx, policyCacheTimeout)
 	defer cancel()
-	ticker := time.NewTicker(awaitEvery)
+	ticker := time.NewTicker(cachePollInterval)
 	defer ticker.Stop()
-	known := func(set policy.Set) bool { return set.Len() >= awaited.policies || awaited.elsewhere && !set.Empty() }
-	for !known(s.cfg.Policies.Set(namespace)) && bounded.Err() == nil {
+	isCached := func(set policy.Set) bool { return set.Len() >= awaited.policies || awaited.inferred && !set.Empty() }
+	for !isCached(s.cfg.Policies.Set(namespace)) && waitCtx.Err() == nil {
 		select {
-		case <-bounded.Done():
+		case <-waitCtx.Done():
 		case <-ticker.C:
 		}
 	}
 	if ctx.Err() != nil {
-		return // who asked has gone: another will
+		return // the client disconnected; keep the announcement for the next request
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,40 +109,41 @@ func (s *Server) awaitAnnounced(ctx context.Context, namespace string) {
 	}
 }
 
-// awaited returns the announcement that a new pod in a namespace has to wait for, if any.
-func (s *Server) awaited(namespace string, now time.Time) (announcement, bool) {
-	none := s.cfg.Policies.Set(namespace).Empty()
+// announcementFor returns the announcement that a new pod in the namespace must wait for, if any.
+func (s *Server) announcementFor(namespace string, now time.Time) (announcement, bool) {
+	noPolicies := s.cfg.Policies.Set(namespace).Empty()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	awaited, announced := s.announced[namespace]
 	if !announced {
-		if !none || now.Sub(s.asked[namespace]) < announcedFor || len(validation.IsDNS1123Label(namespace)) > 0 {
+		if !noPolicies || now.Sub(s.lastAwaited[namespace]) < announcementTTL || len(validation.IsDNS1123Label(namespace)) > 0 {
 			return announcement{}, false
 		}
-		if s.expireLocked(now); len(s.asked) >= maxAwaited {
+		if s.expireLocked(now); len(s.lastAwaited) >= maxAwaited {
 			return announcement{}, false
 		}
-		// The API server does not ask without a policy or a Migration: another replica knows it already, or it was just deleted.
-		awaited = announcement{until: now.Add(announcedFor), policies: 1, elsewhere: true}
+		// The webhook is only called for namespaces with a policy or a Migration. Either another replica has already
+		// seen it, or it was just deleted.
+		awaited = announcement{expires: now.Add(announcementTTL), policies: 1, inferred: true}
 		s.announced[namespace] = awaited
 	}
-	s.asked[namespace] = now
+	s.lastAwaited[namespace] = now
 	return awaited, true
 }
 
 func (s *Server) expireLocked(now time.Time) {
-	maps.DeleteFunc(s.asked, func(_ string, at time.Time) bool { return now.Sub(at) >= announcedFor })
-	maps.DeleteFunc(s.announced, func(_ string, a announcement) bool { return now.After(a.until) })
+	maps.DeleteFunc(s.lastAwaited, func(_ string, at time.Time) bool { return now.Sub(at) >= announcementTTL })
+	maps.DeleteFunc(s.announced, func(_ string, a announcement) bool { return now.After(a.expires) })
 }
 
-// expected lists the namespaces that were announced lately.
-func (s *Server) expected(now time.Time) []string {
+// announcedNamespaces returns the namespaces with an unexpired announcement, except inferred ones.
+func (s *Server) announcedNamespaces(now time.Time) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var out []string
 	s.expireLocked(now)
 	for namespace, awaited := range s.announced {
-		if !awaited.elsewhere {
+		if !awaited.inferred {
 			out = append(out, namespace)
 		}
 	}

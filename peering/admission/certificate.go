@@ -24,39 +24,40 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// caKey is the key of the Secret with the authorities that the API server is to trust: of this certificate and the one before.
+// caKey is the Secret key of the CA bundle, which covers the current and the previous certificate.
 const caKey = "ca.crt"
 
-// pair is a certificate with its key, and the authorities to trust. Never changed.
-type pair struct {
+// keyPair is a serving certificate with its CA bundle. It is immutable.
+type keyPair struct {
 	cert     tls.Certificate
 	ca       []byte // PEM
 	shareKey string
 }
 
-// certificate keeps the webhook's certificate in a Secret that all replicas share. It signs itself: nothing else has to be installed.
-type certificate struct {
+// certManager keeps the webhook's certificate in a Secret shared by all replicas. The certificate is self-signed, so no
+// issuer has to be installed.
+type certManager struct {
 	client  kubernetes.Interface
-	host    string // that the API server calls
+	host    string // the host name that the API server connects to
 	secrets *informer.Cache[*corev1.Secret]
-	current atomic.Pointer[pair] // of the Secret
-	served  atomic.Pointer[pair] // what callers are shown: current, or for a moment still the one before
-	changed func()               // called when current has changed
+	current atomic.Pointer[keyPair] // the latest certificate in the Secret
+	served  atomic.Pointer[keyPair] // presented to clients; lags behind current during a rotation
+	changed func()                  // called when current has changed
 }
 
-// trustWithin is how long API servers may take until they trust a new certificate.
-const trustWithin = 10 * time.Second
+// caPropagationDelay is how long API servers may take to pick up a new CA bundle.
+const caPropagationDelay = 10 * time.Second
 
-func newCertificate(client kubernetes.Interface, host string, changed func()) *certificate {
-	c := &certificate{client: client, host: host, changed: changed}
+func newCertManager(client kubernetes.Interface, host string, changed func()) *certManager {
+	c := &certManager{client: client, host: host, changed: changed}
 	c.secrets = informer.New(informer.Options[*corev1.Secret]{
-		Name: "certificate of the webhook",
+		Name: "webhook certificate",
 		ListWatch: informer.ListWatch(client, client.CoreV1().Secrets(v1alpha1.SystemNamespace), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.WebhookName).String()
 		}),
-		Changed: func(_, now *corev1.Secret) {
-			if p, err := readPair(now); err == nil {
-				c.take(p, time.Now())
+		Changed: func(_, secret *corev1.Secret) {
+			if p, err := keyPairFromSecret(secret); err == nil {
+				c.rotate(p, time.Now())
 				c.changed()
 			}
 		},
@@ -64,68 +65,67 @@ func newCertificate(client kubernetes.Interface, host string, changed func()) *c
 	return c
 }
 
-// take has another certificate trusted at once, and shown when API servers have had time to learn of it: until then the one before is, as long as it
-// is good, and both are trusted.
-func (c *certificate) take(p *pair, now time.Time) {
-	before := c.served.Load()
-	if before == nil || !good(before, c.host, now) || slices.EqualFunc(before.cert.Certificate, p.cert.Certificate, bytes.Equal) {
+// rotate publishes the CA of a new certificate at once, and serves the certificate after caPropagationDelay. In
+// between, the previous certificate is served, provided that it is valid, and the bundle has both CAs.
+func (c *certManager) rotate(p *keyPair, now time.Time) {
+	previous := c.served.Load()
+	if previous == nil || !isValid(previous, c.host, now) || slices.EqualFunc(previous.cert.Certificate, p.cert.Certificate, bytes.Equal) {
 		c.current.Store(p)
 		c.served.Store(p)
 		return
 	}
-	both := &pair{cert: p.cert, ca: bytes.Join([][]byte{p.ca, before.ca}, []byte("\n")), shareKey: p.shareKey}
+	both := &keyPair{cert: p.cert, ca: bytes.Join([][]byte{p.ca, previous.ca}, []byte("\n")), shareKey: p.shareKey}
 	c.current.Store(both)
-	time.AfterFunc(trustWithin, func() {
-		if c.current.CompareAndSwap(both, p) { // else there is yet another
+	time.AfterFunc(caPropagationDelay, func() {
+		if c.current.CompareAndSwap(both, p) { // false if a newer certificate has arrived since
 			c.served.Store(p)
 			c.changed()
 		}
 	})
 }
 
-// get is tls.Config.GetCertificate.
-func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+// getCertificate implements tls.Config.GetCertificate.
+func (c *certManager) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if p := c.served.Load(); p != nil {
 		return &p.cert, nil
 	}
 	return nil, errors.New("the webhook has no certificate yet")
 }
 
-// readPair reads the Secret.
-func readPair(s *corev1.Secret) (*pair, error) {
+func keyPairFromSecret(s *corev1.Secret) (*keyPair, error) {
 	if s == nil {
-		return nil, errors.New("there is no Secret")
+		return nil, errors.New("the certificate Secret does not exist")
 	}
 	cert, err := tls.X509KeyPair(s.Data[corev1.TLSCertKey], s.Data[corev1.TLSPrivateKeyKey])
 	if err != nil {
 		return nil, fmt.Errorf("read the certificate in Secret %s: %w", s.Name, err)
 	}
-	return &pair{cert: cert, ca: s.Data[caKey], shareKey: shareKey(s.Data[corev1.TLSPrivateKeyKey])}, nil
+	return &keyPair{cert: cert, ca: s.Data[caKey], shareKey: shareKey(s.Data[corev1.TLSPrivateKeyKey])}, nil
 }
 
-// usable says whether a certificate is for the host and two thirds of its life are not over.
-func usable(p *pair, host string, now time.Time) bool {
+// isFresh reports whether the certificate is valid for host and within the first two thirds of its lifetime.
+func isFresh(p *keyPair, host string, now time.Time) bool {
 	leaf, err := x509.ParseCertificate(p.cert.Certificate[0])
-	return err == nil && good(p, host, now) && now.Before(leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore)*2/3))
+	return err == nil && isValid(p, host, now) && now.Before(leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore)*2/3))
 }
 
-// good says whether callers take a certificate, if they trust it.
-func good(p *pair, host string, now time.Time) bool {
+// isValid reports whether the certificate matches host and has not expired.
+func isValid(p *keyPair, host string, now time.Time) bool {
 	leaf, err := x509.ParseCertificate(p.cert.Certificate[0])
 	return err == nil && leaf.VerifyHostname(host) == nil && now.Before(leaf.NotAfter)
 }
 
-// ensure makes the certificate, or another in good time. The Secret's watch tells of it.
-func (c *certificate) ensure(ctx context.Context, now time.Time) error {
+// ensure creates the certificate, or renews it ahead of its expiry. The Secret's informer picks up the result.
+func (c *certManager) ensure(ctx context.Context, now time.Time) error {
 	if !c.secrets.HasSynced() {
 		return nil
 	}
-	have, exists := c.secrets.Get(v1alpha1.SystemNamespace, v1alpha1.WebhookName)
-	before, err := readPair(have)
-	if err == nil && usable(before, c.host, now) {
+	secret, exists := c.secrets.Get(v1alpha1.SystemNamespace, v1alpha1.WebhookName)
+	existing, err := keyPairFromSecret(secret)
+	if err == nil && isFresh(existing, c.host, now) {
 		return nil
 	}
-	data, err := makeCertificate(c.host)
+	data, err := generateSecretData(c.host)
 	if err != nil {
 		return err
 	}
@@ -136,29 +136,28 @@ func (c *certificate) ensure(ctx context.Context, now time.Time) error {
 			Type:       corev1.SecretTypeTLS, Data: data,
 		}, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
 	} else {
-		data[caKey] = bytes.Join([][]byte{data[corev1.TLSCertKey], have.Data[corev1.TLSCertKey]}, nil)
+		data[caKey] = bytes.Join([][]byte{data[corev1.TLSCertKey], secret.Data[corev1.TLSCertKey]}, nil)
 		var patch []byte
 		patch, err = json.Marshal(map[string]any{
-			"metadata": map[string]any{"resourceVersion": have.ResourceVersion}, "data": data,
+			"metadata": map[string]any{"resourceVersion": secret.ResourceVersion}, "data": data,
 		})
 		if err == nil {
 			_, err = secrets.Patch(ctx, v1alpha1.WebhookName, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 		}
 	}
 	if err != nil && !apierrors.IsAlreadyExists(err) && !apierrors.IsConflict(err) {
-		return fmt.Errorf("write the certificate of the webhook: %w", err)
+		return fmt.Errorf("write the webhook certificate: %w", err)
 	}
 	return nil
 }
 
-// lasts is how long a certificate is good.
-const lasts = 365 * 24 * time.Hour
+const certLifetime = 365 * 24 * time.Hour
 
-// makeCertificate makes what the Secret has.
-func makeCertificate(host string) (map[string][]byte, error) {
-	cert, key, err := httpserver.MakeCertificate(host, lasts)
+// generateSecretData returns Secret data with a new self-signed certificate.
+func generateSecretData(host string) (map[string][]byte, error) {
+	cert, key, err := httpserver.MakeCertificate(host, certLifetime)
 	if err != nil {
-		return nil, fmt.Errorf("for the webhook: %w", err)
+		return nil, fmt.Errorf("generate the webhook certificate: %w", err)
 	}
 	return map[string][]byte{corev1.TLSCertKey: cert, corev1.TLSPrivateKeyKey: key, caKey: cert}, nil
 }

@@ -1,10 +1,11 @@
-// Package admission steers new pods of namespaces that have OffloadPolicies or Migrations: a mutating webhook, its certificate, and its
-// registration, which names these namespaces alone. The API server asks it about no other pod, whether Spillway runs or not.
+// Package admission implements the mutating webhook that steers new pods in namespaces with OffloadPolicies or
+// Migrations. It also manages the webhook's certificate and configuration. The configuration selects only those
+// namespaces, so other pods never depend on Spillway.
 //
-// As provider, it also has the API server ask whether new pods of tenants fit into their share (share.go): another webhook, in a registration of its own.
+// On a provider, a separate validating webhook checks that new tenant pods fit into the tenant's share (share.go).
 //
 //	server, err := admission.New(admission.Config{…})
-//	go server.Run(ctx)                 // every replica answers
-//	server.Register(ctx)               // the leading one keeps certificate and registration, until ctx ends
-//	server.Judge(ctx, shares)          // so does it with the share of tenants
+//	go server.Run(ctx)                // every replica serves requests
+//	go server.Register(ctx)           // the leader manages the certificate and the configuration
+//	server.EnforceShares(ctx, shares) // the leader checks tenant pods against their share
 package admission

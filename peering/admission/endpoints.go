@@ -53,8 +53,8 @@ func newPeeringCache(client peeringclient.Peerings, changed func()) *informer.Ca
 	return informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "aliases of peerings", ListWatch: informer.ListWatch(client, client, nil),
 		Trim: func(p *v1alpha1.Peering) { p.ManagedFields, p.Status = nil, v1alpha1.PeeringStatus{} },
-		Changed: func(before, now *v1alpha1.Peering) {
-			if before == nil || now == nil || !reflect.DeepEqual(aliasesByNode(before), aliasesByNode(now)) {
+		Changed: func(oldPeering, newPeering *v1alpha1.Peering) {
+			if oldPeering == nil || newPeering == nil || !reflect.DeepEqual(aliasesByNode(oldPeering), aliasesByNode(newPeering)) {
 				changed()
 			}
 		},
@@ -69,13 +69,13 @@ func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 			continue
 		}
 		// In a flat network, pods have addresses in the CIDRs of nodes.
-		kind, ranges := v1alpha1.RangeNodes, p.Spec.Tunnel.Remote.Ranges
-		if slices.ContainsFunc(ranges, func(r v1alpha1.NetworkRange) bool { return r.Kind == v1alpha1.RangePods }) {
+		kind, cidrs := v1alpha1.RangeNodes, p.Spec.Tunnel.Remote.Ranges
+		if slices.ContainsFunc(cidrs, func(r v1alpha1.NetworkRange) bool { return r.Kind == v1alpha1.RangePods }) {
 			kind = v1alpha1.RangePods
 		}
 		node := v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)
 		for _, a := range network.PeerSeen(&p.Spec) {
-			if a.Range != a.As && slices.Contains(ranges, v1alpha1.NetworkRange{CIDR: a.Range.String(), Kind: kind}) {
+			if a.Range != a.As && slices.Contains(cidrs, v1alpha1.NetworkRange{CIDR: a.Range.String(), Kind: kind}) {
 				out[node] = append(out[node], a)
 			}
 		}
@@ -83,7 +83,7 @@ func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 	return out
 }
 
-// endpointsWebhook asks only about writes by pods on the given virtual nodes, and lets them pass while Spillway is down.
+// endpointsWebhook matches only writes by pods on the given virtual nodes. It fails open while Spillway is down.
 func (s *Server) endpointsWebhook(aliases map[string][]address.Alias, ca []byte) *registrationac.MutatingWebhookApplyConfiguration {
 	var nodes []string
 	for _, node := range slices.Sorted(maps.Keys(aliases)) {
@@ -149,10 +149,10 @@ func (r endpointsReview) respond(ctx context.Context) (*admissionv1.AdmissionRes
 	}
 	ctx, cancel := context.WithTimeout(ctx, podLookupTimeout)
 	defer cancel()
-	var patch []operation
+	var patch []patchOperation
 	for _, a := range addresses {
 		if alias, ok := r.translate(ctx, a); ok {
-			patch = append(patch, operation{"replace", a.path, alias.String()})
+			patch = append(patch, patchOperation{"replace", a.path, alias.String()})
 		}
 	}
 	response := &admissionv1.AdmissionResponse{UID: r.request.UID, Allowed: true}

@@ -21,61 +21,61 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestAwaitAnnounced_RegistersNothing: a pod's review is not authenticated. The namespace that it names does not reach the webhook
-// configuration, and such names take bounded memory.
+// Pod reviews are not authenticated. The namespaces that they name must not reach the webhook configuration, and must
+// use bounded memory.
 func TestAwaitAnnounced_RegistersNothing(t *testing.T) {
-	s := serving(fixed{})
+	s := newTestServer(staticPolicies{})
 	disconnected, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, namespace := range []string{"", "../shop", "A_b", strings.Repeat("a", 1000)} {
 		s.awaitAnnounced(disconnected, namespace)
 	}
-	if len(s.announced)+len(s.asked) > 0 {
-		t.Errorf("invalid names are kept: %v", s.asked)
+	if len(s.announced)+len(s.lastAwaited) > 0 {
+		t.Errorf("invalid names are kept: %v", s.lastAwaited)
 	}
 	for i := range maxAwaited + 10 {
 		s.awaitAnnounced(disconnected, fmt.Sprint("ns-", i))
 	}
-	if got := s.questions(time.Now()); len(got) > 0 {
+	if got := s.podMatches(time.Now()); len(got) > 0 {
 		t.Errorf("%d namespaces are registered", len(got[0].namespaces))
 	}
-	if max(len(s.announced), len(s.asked)) > maxAwaited {
-		t.Errorf("%d and %d names are kept", len(s.announced), len(s.asked))
+	if max(len(s.announced), len(s.lastAwaited)) > maxAwaited {
+		t.Errorf("%d and %d names are kept", len(s.announced), len(s.lastAwaited))
 	}
-	if !s.expect("ns-0", time.Now()) || len(s.questions(time.Now())) != 1 {
+	if !s.expectPolicy("ns-0", time.Now()) || len(s.podMatches(time.Now())) != 1 {
 		t.Error("a policy in such a namespace is not announced")
 	}
 }
 
-// TestRegister_Size: no policies make the webhook configuration larger than etcd accepts, and each namespace stays in it.
+// Whatever the policies, the webhook configuration fits into etcd and covers every namespace.
 func TestRegister_Size(t *testing.T) {
 	huge := metav1.LabelSelectorRequirement{Key: "app", Operator: metav1.LabelSelectorOpIn}
 	for i := range 15000 {
 		huge.Values = append(huge.Values, fmt.Sprintf("%060d", i))
 	}
-	hugeSet := set(v1alpha1.OffloadPolicySpec{PodSelector: metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{huge}}})
+	hugeSet := policySet(v1alpha1.OffloadPolicySpec{PodSelector: metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{huge}}})
 	var many []*v1alpha1.OffloadPolicy
 	for i := range 15 {
 		many = append(many, &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(i)},
 			Spec: v1alpha1.OffloadPolicySpec{PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": fmt.Sprint(i)}}}})
 	}
-	crowded, manySet := fixed{}, policy.NewSet(many, nil)
+	crowded, manySet := staticPolicies{}, policy.NewSet(many, nil)
 	for i := range 1200 {
 		crowded[fmt.Sprintf("%063d", i)] = manySet
 	}
-	for name, policies := range map[string]fixed{"a huge selector": {"a": hugeSet, "b": set(v1alpha1.OffloadPolicySpec{})}, "many namespaces with many policies": crowded} {
+	for name, policies := range map[string]staticPolicies{"a huge selector": {"a": hugeSet, "b": policySet(v1alpha1.OffloadPolicySpec{})}, "many namespaces with many policies": crowded} {
 		t.Run(name, func(t *testing.T) {
-			s := serving(policies)
+			s := newTestServer(policies)
 			var webhooks []any
 			namespaces := map[string]bool{}
-			for _, q := range s.questions(time.Now()) {
-				webhooks = append(webhooks, s.pods(q, nil))
+			for _, q := range s.podMatches(time.Now()) {
+				webhooks = append(webhooks, s.podWebhook(q, nil))
 				for _, namespace := range q.namespaces {
 					namespaces[namespace] = true
 				}
 			}
 			text, err := json.Marshal(webhooks)
-			if err != nil || len(text) > maxRegistrationBytes || len(namespaces) != len(policies) {
+			if err != nil || len(text) > maxConfigBytes || len(namespaces) != len(policies) {
 				t.Errorf("%d bytes for %d of %d namespaces: %v", len(text), len(namespaces), len(policies), err)
 			}
 		})
@@ -107,7 +107,7 @@ func TestRun_IdleConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
-	s, err := New(Config{Client: client, Policies: fixed{}, Listener: &firstClientListener{Listener: listener}, Log: zap.NewNop()})
+	s, err := New(Config{Client: client, Policies: staticPolicies{}, Listener: &firstClientListener{Listener: listener}, Log: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,61 +20,61 @@ import (
 )
 
 const (
-	// maxReview is the largest review that is read, in bytes: API servers take requests of 3 MiB, and etcd objects of half of that.
-	maxReview = 4 << 20
-	maxHeader = 64 << 10
+	// maxReviewBytes limits the request body. API servers accept requests of 3 MiB, and etcd objects of half that size.
+	maxReviewBytes = 4 << 20
+	maxHeaderBytes = 64 << 10
 	// pvcCacheTimeout is how long the admission of a pod waits for a PVC that is not in the cache.
 	pvcCacheTimeout = 250 * time.Millisecond
 )
 
-// Policies answers which policies and Migrations a namespace has.
+// Policies provides the OffloadPolicies and Migrations of each namespace.
 type Policies interface {
-	// Synced says whether all are known. Nothing is answered before.
+	// Synced reports whether the caches have synced. No review is served before.
 	Synced() bool
 	Set(namespace string) policy.Set
-	// Governed returns those of all namespaces in which pods are steered.
+	// Governed returns the policy sets of all namespaces in which pods are steered.
 	Governed() map[string]policy.Set
-	// Notify calls changed when they have changed, until stop is called.
+	// Notify calls changed after each change, until stop is called.
 	Notify(changed func(namespace string)) (stop func())
 }
 
-// operation is one of a JSON patch (RFC 6902).
-type operation struct {
+// patchOperation is an operation of a JSON patch (RFC 6902).
+type patchOperation struct {
 	Op    string `json:"op"`
 	Path  string `json:"path"`
 	Value any    `json:"value"`
 }
 
-// handle answers AdmissionReviews of new pods and new policies.
+// handle serves the mutating webhooks.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
-	if s.leaving.Load() {
+	if s.draining.Load() {
 		w.Header().Set("Connection", "close")
 	}
 	if !s.cfg.Policies.Synced() {
-		reviews.WithLabelValues("other", "not_ready").Inc()
-		http.Error(w, "the OffloadPolicies and Migrations are not known yet", http.StatusServiceUnavailable)
+		reviewsTotal.WithLabelValues("other", "not_ready").Inc()
+		http.Error(w, "the OffloadPolicies and Migrations have not been loaded yet", http.StatusServiceUnavailable)
 		return
 	}
 	var review admissionv1.AdmissionReview
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxReview)).Decode(&review); err != nil || review.Request == nil {
-		w.Header().Set("Connection", "close") // it is no API server
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxReviewBytes)).Decode(&review); err != nil || review.Request == nil {
+		w.Header().Set("Connection", "close") // the client is not an API server
 		http.Error(w, fmt.Sprintf("send an AdmissionReview (admission.k8s.io/v1): %v", err), http.StatusBadRequest)
 		return
 	}
-	began := time.Now()
+	start := time.Now()
 	response, err := s.respond(r.Context(), review.Request)
-	decided(review.Request, response, began)
+	recordReview(review.Request, response, start)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	review.Request, review.Response = nil, response
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(review) // the API server that does not take it asks again
+	_ = json.NewEncoder(w).Encode(review) // the API server handles a failed call
 }
 
-// respond allows policies, once the pods of their namespace are steered, and pods, changed where a policy or a Migration says so; but for
-// those whose policy would rather have them not made than made without being steered, and cannot be read.
+// respond decides a review. It admits a policy once the webhook covers its namespace, and patches a pod as its policy
+// or Migration requires. It rejects only pods whose policy is unreadable and has failurePolicy Fail.
 func (s *Server) respond(ctx context.Context, request *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	if resource := request.Resource.Resource; resource == "endpoints" || resource == "endpointslices" {
 		aliases, _ := s.aliases()
@@ -98,16 +98,16 @@ func (s *Server) respond(ctx context.Context, request *admissionv1.AdmissionRequ
 	return response, nil
 }
 
-// steer changes a pod where a policy or a Migration says so.
+// steer adds to response the patch that the pod's policy or Migration requires, or rejects the pod.
 func steer(ctx context.Context, policies Policies, request *admissionv1.AdmissionRequest, response *admissionv1.AdmissionResponse) (*admissionv1.AdmissionResponse, error) {
 	var pod corev1.Pod
 	if err := json.Unmarshal(request.Object.Raw, &pod); err != nil {
-		return nil, fmt.Errorf("read the pod: %w", err)
+		return nil, fmt.Errorf("decode the pod: %w", err)
 	}
 	pod.Namespace = request.Namespace
 	set := policies.Set(request.Namespace)
-	if why := set.Unsteerable(&pod); why != "" {
-		response.Allowed, response.Result = false, &metav1.Status{Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: why}
+	if reason := set.Unsteerable(&pod); reason != "" {
+		response.Allowed, response.Result = false, &metav1.Status{Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: reason}
 		return response, nil
 	}
 	awaitVolumes(ctx, set, &pod)
@@ -115,12 +115,12 @@ func steer(ctx context.Context, policies Policies, request *admissionv1.Admissio
 	if !ok {
 		return response, nil
 	}
-	patch, err := json.Marshal(operations(&pod, steered))
+	patch, err := json.Marshal(steeringPatch(&pod, steered))
 	if err != nil {
-		return nil, fmt.Errorf("write the patch: %w", err)
+		return nil, fmt.Errorf("encode the patch: %w", err)
 	}
-	kind := admissionv1.PatchTypeJSONPatch
-	response.Patch, response.PatchType = patch, &kind
+	patchType := admissionv1.PatchTypeJSONPatch
+	response.Patch, response.PatchType = patch, &patchType
 	return response, nil
 }
 
@@ -130,31 +130,31 @@ func awaitVolumes(ctx context.Context, set policy.Set, pod *corev1.Pod) {
 		return
 	}
 	// After the timeout the pod is gated.
-	_ = wait.PollUntilContextTimeout(ctx, awaitEvery, pvcCacheTimeout, false, func(context.Context) (bool, error) {
+	_ = wait.PollUntilContextTimeout(ctx, cachePollInterval, pvcCacheTimeout, false, func(context.Context) (bool, error) {
 		return set.Volumes(pod).Constraint != volumes.Unknown, nil
 	})
 }
 
-// operations turn the pod into the steered one.
-func operations(pod *corev1.Pod, s policy.Steered) []operation {
-	var out []operation
+// steeringPatch returns the JSON patch that applies s to the pod.
+func steeringPatch(pod *corev1.Pod, s policy.Steered) []patchOperation {
+	var out []patchOperation
 	if len(s.Tolerations) > 0 {
-		out = append(out, operation{"add", "/spec/tolerations", s.Tolerations})
+		out = append(out, patchOperation{"add", "/spec/tolerations", s.Tolerations})
 	}
 	if s.Affinity != nil {
-		out = append(out, operation{"add", "/spec/affinity", s.Affinity})
+		out = append(out, patchOperation{"add", "/spec/affinity", s.Affinity})
 	}
 	if s.Spread != nil {
-		out = append(out, operation{"add", "/spec/topologySpreadConstraints", s.Spread})
+		out = append(out, patchOperation{"add", "/spec/topologySpreadConstraints", s.Spread})
 	}
 	if s.Gates != nil {
-		out = append(out, operation{"add", "/spec/schedulingGates", s.Gates})
+		out = append(out, patchOperation{"add", "/spec/schedulingGates", s.Gates})
 	}
 	if len(s.Labels) > 0 {
 		labels := map[string]string{}
 		maps.Copy(labels, pod.Labels)
 		maps.Copy(labels, s.Labels)
-		out = append(out, operation{"add", "/metadata/labels", labels})
+		out = append(out, patchOperation{"add", "/metadata/labels", labels})
 	}
 	annotations := map[string]string{}
 	maps.Copy(annotations, pod.Annotations)
@@ -162,5 +162,5 @@ func operations(pod *corev1.Pod, s policy.Steered) []operation {
 	if s.Policy != "" {
 		annotations[v1alpha1.AnnotationPolicy] = s.Policy
 	}
-	return append(out, operation{"add", "/metadata/annotations", annotations})
+	return append(out, patchOperation{"add", "/metadata/annotations", annotations})
 }

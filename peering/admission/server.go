@@ -27,61 +27,62 @@ import (
 )
 
 const (
-	// path of the webhook.
-	path = "/steer"
-	// answerWithin is how long the API server waits for an answer, in seconds.
-	answerWithin = 5
-	// registerEvery is how often the registration is looked at although nothing has changed.
-	registerEvery = 5 * time.Minute
-	// registerAgain is how soon after a failure.
-	registerAgain = 2 * time.Second
-	shutdown      = 5 * time.Second
-	// maxConnections is how many connections are answered at once. API servers keep 25 each, and use more for moments. There is no fixed
-	// limit for each address, since all API servers may come through one proxy: package serve shares the connections among addresses.
+	steerPath = "/steer"
+	// webhookTimeoutSeconds is how long the API server waits for a response.
+	webhookTimeoutSeconds = 5
+	// resyncInterval is how often the webhook configurations are checked for drift.
+	resyncInterval  = 5 * time.Minute
+	retryInterval   = 2 * time.Second
+	shutdownTimeout = 5 * time.Second
+	// maxConnections limits concurrent connections. Each API server keeps 25 and briefly uses more. There is no fixed
+	// limit per address, because all API servers may connect through one proxy; package httpserver shares the
+	// connections among addresses.
 	maxConnections = 128
-	// idle is how long a connection may be unused: longer than API servers keep one, so that none sends a question on one that is closed.
-	idle = 3 * time.Minute
+	// idleTimeout is longer than the API server's, so that it never sends a request on a connection that is being
+	// closed.
+	idleTimeout = 3 * time.Minute
 )
 
-// ServiceHost is the name by which API servers call a Service, also in TLS.
+// ServiceHost is the DNS name of the webhook's Service, which API servers also use as the TLS server name.
 const ServiceHost = v1alpha1.WebhookName + "." + v1alpha1.SystemNamespace + ".svc"
 
-// Config says where the webhook is reached.
+// Config configures a Server.
 type Config struct {
 	Client   kubernetes.Interface
 	Policies Policies
-	// Peerings gives the aliases for the endpoints that offloaded pods write. Nil: endpoints are not translated.
+	// Peerings provides the aliases for the endpoints that offloaded pods write. If nil, endpoints are not translated.
 	Peerings peeringclient.Peerings
-	// Address is where it listens, for example 127.0.0.1:0. With a Listener it is not read: that listens already.
+	// Address is the listen address, for example 127.0.0.1:0. It is ignored if Listener is set.
 	Address  string
 	Listener net.Listener
-	// URL is how the API server reaches it, for a process beside the cluster. Empty with InCluster: by the Service WebhookName. Empty
-	// without: by the address it listens on.
+	// URL is where the API server reaches a webhook that runs outside the cluster. If empty, the API server uses the
+	// Service WebhookName when InCluster is set, and the listen address otherwise.
 	URL       string
 	InCluster bool
-	// Leader gives the address of the replica that leads; empty: that is none, or this one. Nil: always.
+	// Leader returns the leader's address, or "" if there is none or this replica leads. If nil, reviews are never
+	// forwarded.
 	Leader func() string
 	Log    *zap.Logger
 }
 
-// Server answers the API server's questions about new pods. Make it with New, then Run it once.
+// Server serves Spillway's admission webhooks. Create it with New and call Run once.
 type Server struct {
 	cfg      Config
 	listener net.Listener
-	url      *url.URL // nil: by Service
-	cert     *certificate
+	url      *url.URL // nil if the API server uses the Service
+	cert     *certManager
 	peerings *informer.Cache[*v1alpha1.Peering] // nil without Config.Peerings
-	changed  chan struct{}                      // has one when policies or the certificate have changed
-	leaving  atomic.Bool
-	shares   atomic.Pointer[Shares] // nil: another replica leads
+	changed  chan struct{}                      // signals a change of policies, aliases or the certificate
+	draining atomic.Bool
+	shares   atomic.Pointer[Shares] // nil unless this replica leads
 
-	mu        sync.Mutex
-	announced map[string]announcement // guarded by mu; by namespace
-	asked     map[string]time.Time    // guarded by mu; by namespace: when a pod last waited for its policy
-	leader    leaderClient            // guarded by mu
+	mu          sync.Mutex
+	announced   map[string]announcement // guarded by mu; by namespace
+	lastAwaited map[string]time.Time    // guarded by mu; by namespace: when a pod last waited for its policy
+	leader      leaderClient            // guarded by mu
 }
 
-// New listens. Nothing is answered before Run. An address that is taken is an error.
+// New opens the listener, and fails if the address is in use. No request is served before Run.
 func New(cfg Config) (*Server, error) {
 	listener, err := cfg.Listener, error(nil)
 	if listener == nil {
@@ -90,28 +91,28 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for the webhook: %w", err)
 	}
-	s := &Server{cfg: cfg, listener: listener, changed: make(chan struct{}, 1), announced: map[string]announcement{}, asked: map[string]time.Time{}}
+	s := &Server{cfg: cfg, listener: listener, changed: make(chan struct{}, 1), announced: map[string]announcement{}, lastAwaited: map[string]time.Time{}}
 	host := ServiceHost
 	if cfg.URL != "" || !cfg.InCluster {
-		at := cfg.URL
-		if at == "" {
-			at = "https://" + listener.Addr().String()
+		rawURL := cfg.URL
+		if rawURL == "" {
+			rawURL = "https://" + listener.Addr().String()
 		}
-		if s.url, err = url.Parse(at); err != nil || s.url.Scheme != "https" || s.url.Hostname() == "" {
+		if s.url, err = url.Parse(rawURL); err != nil || s.url.Scheme != "https" || s.url.Hostname() == "" {
 			_ = listener.Close()
-			return nil, fmt.Errorf("the URL of the webhook must be https://HOST:PORT, not %q", at)
+			return nil, fmt.Errorf("the webhook URL must be https://HOST:PORT, not %q", rawURL)
 		}
-		s.url.Path = path
+		s.url.Path = steerPath
 		host = s.url.Hostname()
 	}
-	s.cert = newCertificate(cfg.Client, host, s.wake)
+	s.cert = newCertManager(cfg.Client, host, s.wake)
 	if cfg.Peerings != nil {
 		s.peerings = newPeeringCache(cfg.Peerings, s.wake)
 	}
 	return s, nil
 }
 
-// aliases returns aliasesByNode of all Peerings, and false until they are known.
+// aliases returns aliasesByNode of all Peerings, and whether their cache has synced.
 func (s *Server) aliases() (map[string][]address.Alias, bool) {
 	if s.peerings == nil {
 		return nil, true
@@ -127,16 +128,16 @@ func (s *Server) wake() {
 	}
 }
 
-// Ready says whether the API server's questions can be answered: the policies are known, and there is a certificate.
+// Ready reports whether the caches have synced and there is a certificate.
 func (s *Server) Ready() bool {
 	return s.cert.current.Load() != nil && s.cfg.Policies.Synced() && (s.peerings == nil || s.peerings.HasSynced())
 }
 
-// Leave says that this replica will end soon. It goes on answering, and has the API server give up each connection after an answer: a
-// question on one that the server closes at that very moment would be lost, and the pod refused.
-func (s *Server) Leave() { s.leaving.Store(true) }
+// Drain prepares for shutdown. The server keeps serving, but closes each connection after its response. Otherwise a
+// request could race with the closing of an idle connection, and its pod be rejected.
+func (s *Server) Leave() { s.draining.Store(true) }
 
-// Run answers until ctx ends, and those who have asked by then.
+// Run serves until ctx is done, then finishes the requests in flight.
 func (s *Server) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -147,81 +148,84 @@ func (s *Server) Run(ctx context.Context) {
 		wg.Go(func() { s.peerings.Run(ctx) })
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+path, s.handle)
+	mux.HandleFunc("POST "+steerPath, s.handle)
 	mux.HandleFunc("POST "+sharePath+"{key}", s.handleShare)
 	err := httpserver.Run(ctx, s.listener, httpserver.Config{
-		Handler: mux, Log: s.cfg.Log.Named("webhook"), Leave: shutdown, // who takes longer asks another replica
+		// the API server retries slower requests on another replica
+		Handler: mux, Log: s.cfg.Log.Named("webhook"), Leave: shutdownTimeout,
 		Limits: httpserver.Limits{
-			Read: answerWithin * time.Second, Write: 2 * answerWithin * time.Second, Idle: idle, MaxHeader: maxHeader, Connections: maxConnections,
+			Read: webhookTimeoutSeconds * time.Second, Write: 2 * webhookTimeoutSeconds * time.Second, Idle: idleTimeout, MaxHeader: maxHeaderBytes, Connections: maxConnections,
 		},
-		TLS: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: s.cert.get},
+		TLS: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: s.cert.getCertificate},
 	})
 	if err != nil {
-		s.cfg.Log.Error("the webhook no longer answers", zap.Error(err))
+		s.cfg.Log.Error("webhook server stopped", zap.Error(err))
 	}
 }
 
-// Register keeps the certificate and the registration until ctx ends. One process at a time may run it. The registration stays: other
-// replicas go on answering, and a restart finds it.
+// Register reconciles the certificate and the MutatingWebhookConfiguration until ctx is done. Only one process may run
+// it at a time. It leaves the configuration in place, because other replicas keep serving.
 func (s *Server) Register(ctx context.Context) {
 	defer s.cfg.Policies.Notify(func(string) { s.wake() })()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var before written
+	var last appliedConfig
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			if !before.stands(s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, metav1.GetOptions{})) {
-				before = written{}
+			if !last.isCurrent(s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, metav1.GetOptions{})) {
+				last = appliedConfig{}
 			}
 		case <-s.changed:
 		}
 		err := s.cert.ensure(ctx, time.Now())
 		if err == nil {
-			before, err = s.register(ctx, before)
+			last, err = s.applyConfig(ctx, last)
 		}
 		if err != nil {
 			s.cfg.Log.Warn("webhook not registered", zap.Error(err))
 		}
-		if err != nil || before.what == "" {
-			timer.Reset(registerAgain)
+		if err != nil || last.inputs == "" {
+			timer.Reset(retryInterval)
 		} else {
-			timer.Reset(registerEvery)
+			timer.Reset(resyncInterval)
 		}
 	}
 }
 
-// register makes the registration, which comes with the installation and is empty at first, be as the policies say, unless that is what before, a result of it, was for. Empty: not yet.
-func (s *Server) register(ctx context.Context, before written) (written, error) {
+// applyConfig updates the MutatingWebhookConfiguration, which is installed empty, unless its inputs are unchanged since
+// the write last. It returns the zero value until the certificate exists and the caches have synced.
+func (s *Server) applyConfig(ctx context.Context, last appliedConfig) (appliedConfig, error) {
 	cert := s.cert.current.Load()
 	aliases, synced := s.aliases()
 	if cert == nil || !s.cfg.Policies.Synced() || !synced {
-		return written{}, nil
+		return appliedConfig{}, nil
 	}
-	questions := s.questions(time.Now())
-	now := fmt.Sprintf("%+v %v %s", questions, aliases, cert.ca)
-	if now == before.what {
-		return before, nil
+	matches := s.podMatches(time.Now())
+	inputs := fmt.Sprintf("%+v %v %s", matches, aliases, cert.ca)
+	if inputs == last.inputs {
+		return last, nil
 	}
-	registrations := s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations()
-	want := registrationac.MutatingWebhookConfiguration(v1alpha1.WebhookName).WithWebhooks(s.policies(cert.ca))
-	for _, q := range questions {
-		want.WithWebhooks(s.pods(q, cert.ca))
+	configs := s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations()
+	want := registrationac.MutatingWebhookConfiguration(v1alpha1.WebhookName).WithWebhooks(s.policyWebhook(cert.ca))
+	for _, match := range matches {
+		want.WithWebhooks(s.podWebhook(match, cert.ca))
 	}
 	if len(aliases) > 0 {
 		want.WithWebhooks(s.endpointsWebhook(aliases, cert.ca))
 	}
-	have, err := registrations.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
+	applied, err := configs.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {
-		return written{}, fmt.Errorf("apply MutatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
+		return appliedConfig{}, fmt.Errorf("apply MutatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
 	}
-	return written{what: now, version: have.ResourceVersion}, nil
+	return appliedConfig{inputs: inputs, resourceVersion: applied.ResourceVersion}, nil
 }
 
-// policies asks about new policies: see announce. Spillway being away does not keep anybody from making one.
-func (s *Server) policies(ca []byte) *registrationac.MutatingWebhookApplyConfiguration {
+// policyWebhook matches new policies (see announce). It fails open, so that policies can be created while Spillway is
+// down.
+func (s *Server) policyWebhook(ca []byte) *registrationac.MutatingWebhookApplyConfiguration {
 	return s.webhook("announce.spillway.dev", ca).WithFailurePolicy(admissionregistrationv1.Ignore).
 		WithSideEffects(admissionregistrationv1.SideEffectClassNoneOnDryRun).
 		WithRules(registrationac.RuleWithOperations().WithOperations(admissionregistrationv1.Create).
@@ -229,22 +233,22 @@ func (s *Server) policies(ca []byte) *registrationac.MutatingWebhookApplyConfigu
 			WithResources(v1alpha1.OffloadPolicyResource.Resource))
 }
 
-// pods asks a question about new pods, but in namespaces that are closed.
-func (s *Server) pods(q question, ca []byte) *registrationac.MutatingWebhookApplyConfiguration {
+// podWebhook returns the webhook for a podMatch. It excludes namespaces that have opted out of pod offloading.
+func (s *Server) podWebhook(match podMatch, ca []byte) *registrationac.MutatingWebhookApplyConfiguration {
 	failure := admissionregistrationv1.Ignore
-	if q.strict {
+	if match.strict {
 		failure = admissionregistrationv1.Fail
 	}
-	out := s.webhook(q.name, ca).WithFailurePolicy(failure).
+	out := s.webhook(match.name, ca).WithFailurePolicy(failure).
 		WithSideEffects(admissionregistrationv1.SideEffectClassNone).
 		WithRules(registrationac.RuleWithOperations().WithOperations(admissionregistrationv1.Create).
 			WithAPIGroups(corev1.GroupName).WithAPIVersions("v1").WithResources("pods")).
 		WithNamespaceSelector(metaac.LabelSelector().WithMatchExpressions(
-			metaac.LabelSelectorRequirement().WithKey(corev1.LabelMetadataName).WithOperator(metav1.LabelSelectorOpIn).WithValues(q.namespaces...),
+			metaac.LabelSelectorRequirement().WithKey(corev1.LabelMetadataName).WithOperator(metav1.LabelSelectorOpIn).WithValues(match.namespaces...),
 			metaac.LabelSelectorRequirement().WithKey(v1alpha1.LabelOffload).WithOperator(metav1.LabelSelectorOpNotIn).WithValues(v1alpha1.OffloadDisabled, v1alpha1.OffloadServices)))
-	if len(q.pods) > 0 {
+	if len(match.pods) > 0 {
 		selector := metaac.LabelSelector()
-		for _, r := range q.pods {
+		for _, r := range match.pods {
 			selector.WithMatchExpressions(metaac.LabelSelectorRequirement().WithKey(r.Key).WithOperator(r.Operator).WithValues(r.Values...))
 		}
 		out.WithObjectSelector(selector)
@@ -257,8 +261,8 @@ func (s *Server) webhook(name string, ca []byte) *registrationac.MutatingWebhook
 	if s.url != nil {
 		client.WithURL(s.url.String())
 	} else {
-		client.WithService(registrationac.ServiceReference().WithNamespace(v1alpha1.SystemNamespace).WithName(v1alpha1.WebhookName).WithPath(path))
+		client.WithService(registrationac.ServiceReference().WithNamespace(v1alpha1.SystemNamespace).WithName(v1alpha1.WebhookName).WithPath(steerPath))
 	}
 	return registrationac.MutatingWebhook().WithName(name).
-		WithClientConfig(client).WithTimeoutSeconds(answerWithin).WithAdmissionReviewVersions("v1")
+		WithClientConfig(client).WithTimeoutSeconds(webhookTimeoutSeconds).WithAdmissionReviewVersions("v1")
 }

@@ -25,41 +25,41 @@ import (
 )
 
 const (
-	// sharePath is where the API server asks about pods of tenants. What follows it only API servers and replicas know: who is let in counts as a
-	// tenant's, so that anybody who could ask could use up its share.
+	// sharePath is the path prefix of the share webhook. It is followed by a secret that only API servers and replicas
+	// know. Admitted pods count against a tenant's share, so an unauthenticated client could otherwise exhaust it.
 	sharePath = "/share/"
-	// leaderWithin is how long the leading replica is waited for. It is less than the API server waits for us.
-	leaderWithin = time.Second
-	// passedOn marks a question that comes from another replica.
-	passedOn = "Spillway-Passed-On"
+	// forwardTimeout bounds a request to the leader. It is shorter than the API server's webhook timeout.
+	forwardTimeout = time.Second
+	// forwardedHeader marks a request that another replica forwarded.
+	forwardedHeader = "Spillway-Passed-On"
 )
 
-// Shares says what tenants of this cluster may use. The replica that leads knows it.
+// Shares tracks what the tenants of this cluster may use. Only the leader has this state.
 type Shares interface {
-	// Lends says whether there are tenants, if that is known.
-	Lends() (yes, known bool)
-	// Admit says why a pod that is about to be made, or to get another size, must not be; nothing: it may.
+	// Lends reports whether the cluster has tenants. known is false until the caches have synced.
+	Lends() (lends, known bool)
+	// Admit returns the reason to reject the creation or resize of a pod, or "" to admit it.
 	Admit(pod *corev1.Pod, dryRun bool) (refusal string)
 }
 
-var shareReviews = metrics.NewCounter(metrics.Spec{
+var shareReviewsTotal = metrics.NewCounter(metrics.Spec{
 	Name: "spillway_share_reviews_total",
-	Help: "Questions of the API server, as provider, about new pods of tenants: admitted; refused, since the tenant would exceed its share; passed_on to the " +
-		"replica that leads; unjudged and let in, when none was known or it did not answer.",
+	Help: "Admission reviews of tenant pods on a provider, by decision: admitted; refused because the tenant would exceed its share; passed_on to the " +
+		"leader; unjudged (admitted unchecked) because no leader was known or it did not respond.",
 	In: metrics.Controller, Labels: []string{"decision"},
 })
 
-// shareKey is the secret part of the path, the same for all replicas that have the certificate.
+// shareKey derives the secret path segment from the private key, so that all replicas agree on it.
 func shareKey(privateKey []byte) string {
 	mac := hmac.New(sha256.New, privateKey)
 	mac.Write([]byte(sharePath))
 	return hex.EncodeToString(mac.Sum(nil)[:16])
 }
 
-// handleShare answers whether a pod fits into its tenant's share, or has the replica that leads answer. Without one the pod is let in: quotas bound each
-// namespace.
+// handleShare checks whether a pod fits into its tenant's share, or forwards the review to the leader. If there is no
+// leader, the pod is admitted: ResourceQuotas still limit each namespace.
 func (s *Server) handleShare(w http.ResponseWriter, r *http.Request) {
-	if s.leaving.Load() {
+	if s.draining.Load() {
 		w.Header().Set("Connection", "close")
 	}
 	cert := s.cert.current.Load()
@@ -68,32 +68,32 @@ func (s *Server) handleShare(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxReview))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxReviewBytes))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	var decision string
-	var answer []byte
+	var result []byte
 	if shares := s.shares.Load(); shares != nil {
-		decision, answer, err = judge(*shares, body)
+		decision, result, err = reviewShare(*shares, body)
 	} else {
 		decision = "passed_on"
-		if answer, err = s.askLeader(r, cert, body); err != nil {
-			decision, answer, err = judge(nil, body)
+		if result, err = s.forwardToLeader(r, cert, body); err != nil {
+			decision, result, err = reviewShare(nil, body)
 		}
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	shareReviews.WithLabelValues(decision).Inc()
+	shareReviewsTotal.WithLabelValues(decision).Inc()
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(answer) // the API server that does not take it has let the pod in
+	_, _ = w.Write(result) // on failure the API server admits the pod
 }
 
-// judge answers a review; nil Shares let all in.
-func judge(shares Shares, body []byte) (decision string, answer []byte, err error) {
+// reviewShare decides an AdmissionReview and returns the encoded response. With nil shares it admits every pod.
+func reviewShare(shares Shares, body []byte) (decision string, result []byte, err error) {
 	var review admissionv1.AdmissionReview
 	if err := json.Unmarshal(body, &review); err != nil || review.Request == nil {
 		return "", nil, fmt.Errorf("send an AdmissionReview (admission.k8s.io/v1): %v", err)
@@ -104,60 +104,60 @@ func judge(shares Shares, body []byte) (decision string, answer []byte, err erro
 		decision = "admitted"
 		var pod corev1.Pod
 		if err := json.Unmarshal(review.Request.Object.Raw, &pod); err != nil {
-			return "", nil, fmt.Errorf("read the pod: %w", err)
+			return "", nil, fmt.Errorf("decode the pod: %w", err)
 		}
 		pod.Namespace = review.Request.Namespace
-		if why := shares.Admit(&pod, review.Request.DryRun != nil && *review.Request.DryRun); why != "" {
+		if reason := shares.Admit(&pod, review.Request.DryRun != nil && *review.Request.DryRun); reason != "" {
 			decision, response.Allowed = "refused", false
-			response.Result = &metav1.Status{Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: why}
+			response.Result = &metav1.Status{Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: reason}
 		}
 	}
 	review.Request, review.Response = nil, response
-	answer, err = json.Marshal(review)
-	return decision, answer, err
+	result, err = json.Marshal(review)
+	return decision, result, err
 }
 
-// leaderClient asks another replica, which has the same certificate.
+// leaderClient is an HTTP client for the other replicas, which serve the same certificate.
 type leaderClient struct {
-	cert *pair
+	cert *keyPair
 	http *http.Client
 }
 
-// askLeader has the replica that leads answer a review.
-func (s *Server) askLeader(from *http.Request, cert *pair, body []byte) ([]byte, error) {
+// forwardToLeader sends a review to the leader and returns its response.
+func (s *Server) forwardToLeader(incoming *http.Request, cert *keyPair, body []byte) ([]byte, error) {
 	leader := ""
-	if s.cfg.Leader != nil && from.Header.Get(passedOn) == "" {
+	if s.cfg.Leader != nil && incoming.Header.Get(forwardedHeader) == "" {
 		leader = s.cfg.Leader()
 	}
 	if leader == "" {
-		return nil, errors.New("no other replica is known to lead")
+		return nil, errors.New("no other replica is known to be the leader")
 	}
-	ctx, cancel := context.WithTimeout(from.Context(), leaderWithin)
+	ctx, cancel := context.WithTimeout(incoming.Context(), forwardTimeout)
 	defer cancel()
-	port := s.listener.Addr().(*net.TCPAddr).Port // pods of one Deployment listen at the same
+	port := s.listener.Addr().(*net.TCPAddr).Port // all replicas listen on the same port
 	url := "https://" + net.JoinHostPort(leader, strconv.Itoa(port)) + sharePath + cert.shareKey
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	request.Header.Set(passedOn, "true")
+	request.Header.Set(forwardedHeader, "true")
 	response, err := s.clientFor(cert).Do(request)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = response.Body.Close() }() // only read from
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxReview))
+	defer func() { _ = response.Body.Close() }()
+	result, err := io.ReadAll(io.LimitReader(response.Body, maxReviewBytes))
 	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("the replica that leads says %s", response.Status)
+		err = fmt.Errorf("the leader responded with %s", response.Status)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return answer, nil
+	return result, nil
 }
 
-// clientFor keeps connections to the leader as long as the certificate is the same.
-func (s *Server) clientFor(cert *pair) *http.Client {
+// clientFor returns the client for the leader. Its connections are reused until the certificate changes.
+func (s *Server) clientFor(cert *keyPair) *http.Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.leader.cert != cert {
@@ -168,7 +168,7 @@ func (s *Server) clientFor(cert *pair) *http.Client {
 		roots.AppendCertsFromPEM(cert.ca)
 		s.leader = leaderClient{cert: cert, http: &http.Client{Transport: &http.Transport{
 			TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, ServerName: s.cert.host},
-			MaxIdleConnsPerHost: maxConnections / 2, IdleConnTimeout: idle / 2,
+			MaxIdleConnsPerHost: maxConnections / 2, IdleConnTimeout: idleTimeout / 2,
 		}}}
 	}
 	return s.leader.http

@@ -17,38 +17,39 @@ import (
 )
 
 const (
-	// shareWithin is how long the API server waits for an answer about a pod of a tenant, in seconds. A pod that nobody answers for is let in, so it is
-	// longer than many questions take that come at once, on a busy machine.
-	shareWithin = 5
-	// lendsEvery is how often it is looked whether there are tenants.
-	lendsEvery = time.Second
+	// shareTimeoutSeconds is how long the API server waits for the share webhook. A timeout admits the pod, so it must
+	// cover a burst of reviews on a busy machine.
+	shareTimeoutSeconds = 5
+	// tenantPollInterval is how often EnforceShares checks whether there are tenants.
+	tenantPollInterval = time.Second
 )
 
-// Judge answers the API server's questions about pods of tenants, and has it ask them while there are tenants, until ctx ends. The replica that leads
-// runs it. The registration stays.
+// EnforceShares checks tenant pods against shares until ctx is done, and keeps the share webhook registered while there
+// are tenants. Only the leader runs it. It leaves the configuration in place.
 func (s *Server) Judge(ctx context.Context, shares Shares) {
 	s.shares.Store(&shares)
 	defer s.shares.Store(nil)
-	ticker := time.NewTicker(lendsEvery)
+	ticker := time.NewTicker(tenantPollInterval)
 	defer ticker.Stop()
-	var before written
-	var looked time.Time
+	var last appliedConfig
+	var lastSync time.Time
 	for {
 		lends, known := shares.Lends()
 		if cert := s.cert.current.Load(); known && cert != nil {
-			now := fmt.Sprintf("%t %s %s", lends, cert.shareKey, cert.ca)
-			if now != before.what || time.Since(looked) > registerEvery {
-				if now != before.what {
-					before = written{what: now}
+			inputs := fmt.Sprintf("%t %s %s", lends, cert.shareKey, cert.ca)
+			if inputs != last.inputs || time.Since(lastSync) > resyncInterval {
+				if inputs != last.inputs {
+					last = appliedConfig{inputs: inputs}
 				}
-				looked = time.Now()
+				lastSync = time.Now()
 				var err error
-				before.version, err = s.registerShares(ctx, cert, lends, before)
-				if err != nil && !apierrors.IsForbidden(err) { // a right that is missing comes with an upgrade
-					before = written{}
+				last.resourceVersion, err = s.applyShareConfig(ctx, cert, lends, last)
+				// a missing permission needs an upgrade, so do not retry before the next resync
+				if err != nil && !apierrors.IsForbidden(err) {
+					last = appliedConfig{}
 				}
 				if err != nil && lends && ctx.Err() == nil {
-					s.cfg.Log.Warn("tenants that start pods in many namespaces at the same moment can exceed their share", zap.Error(err))
+					s.cfg.Log.Warn("share webhook not registered: tenants that create pods in several namespaces at once can exceed their share", zap.Error(err))
 				}
 			}
 		}
@@ -60,34 +61,34 @@ func (s *Server) Judge(ctx context.Context, shares Shares) {
 	}
 }
 
-// registerShares makes the API server ask about pods of tenants, or not, unless the registration is as it was left before. That comes with the
-// installation and is empty at first.
-func (s *Server) registerShares(ctx context.Context, cert *pair, lend bool, before written) (version string, err error) {
-	registrations := s.cfg.Client.AdmissionregistrationV1().ValidatingWebhookConfigurations()
-	have, err := registrations.Get(ctx, v1alpha1.WebhookName, metav1.GetOptions{})
-	if before.stands(have, err) {
-		return before.version, nil
+// applyShareConfig adds the share webhook to the ValidatingWebhookConfiguration, which is installed empty, or removes
+// it. It does nothing if the object is unchanged since the write last.
+func (s *Server) applyShareConfig(ctx context.Context, cert *keyPair, hasTenants bool, last appliedConfig) (version string, err error) {
+	configs := s.cfg.Client.AdmissionregistrationV1().ValidatingWebhookConfigurations()
+	live, err := configs.Get(ctx, v1alpha1.WebhookName, metav1.GetOptions{})
+	if last.isCurrent(live, err) {
+		return last.resourceVersion, nil
 	}
 	want := registrationac.ValidatingWebhookConfiguration(v1alpha1.WebhookName)
-	if lend {
+	if hasTenants {
 		want.WithWebhooks(s.shareWebhook(cert))
-	} else if apierrors.IsNotFound(err) || err == nil && len(have.Webhooks) == 0 {
-		return "", nil // who does not lend writes nothing
+	} else if apierrors.IsNotFound(err) || err == nil && len(live.Webhooks) == 0 {
+		return "", nil // no tenants and nothing to remove
 	}
-	have, err = registrations.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
+	live, err = configs.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {
 		return "", fmt.Errorf("apply ValidatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
 	}
-	return have.ResourceVersion, nil
+	return live.ResourceVersion, nil
 }
 
-// shareWebhook asks about pods in namespaces of tenants, as they are about to be stored. Nobody's pod is held up when no answer comes.
-func (s *Server) shareWebhook(cert *pair) *registrationac.ValidatingWebhookApplyConfiguration {
+// shareWebhook matches the creation and resize of pods in tenant namespaces. It fails open.
+func (s *Server) shareWebhook(cert *keyPair) *registrationac.ValidatingWebhookApplyConfiguration {
 	client := registrationac.WebhookClientConfig().WithCABundle(cert.ca...)
 	if s.url != nil {
-		at := *s.url
-		at.Path = sharePath + cert.shareKey
-		client.WithURL(at.String())
+		shareURL := *s.url
+		shareURL.Path = sharePath + cert.shareKey
+		client.WithURL(shareURL.String())
 	} else {
 		client.WithService(registrationac.ServiceReference().WithNamespace(v1alpha1.SystemNamespace).WithName(v1alpha1.WebhookName).WithPath(sharePath + cert.shareKey))
 	}
@@ -95,7 +96,7 @@ func (s *Server) shareWebhook(cert *pair) *registrationac.ValidatingWebhookApply
 		return registrationac.RuleWithOperations().WithOperations(operation).WithAPIGroups(corev1.GroupName).WithAPIVersions("v1").WithResources(resource)
 	}
 	return registrationac.ValidatingWebhook().WithName("share.spillway.dev").WithClientConfig(client).
-		WithFailurePolicy(admissionregistrationv1.Ignore).WithTimeoutSeconds(shareWithin).WithAdmissionReviewVersions("v1").
+		WithFailurePolicy(admissionregistrationv1.Ignore).WithTimeoutSeconds(shareTimeoutSeconds).WithAdmissionReviewVersions("v1").
 		WithSideEffects(admissionregistrationv1.SideEffectClassNoneOnDryRun).
 		WithRules(rule(admissionregistrationv1.Create, "pods"), rule(admissionregistrationv1.Update, "pods/resize")).
 		WithNamespaceSelector(metaac.LabelSelector().WithMatchExpressions(

@@ -26,53 +26,53 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-const fullWords = "exceeded quota: spillway, requested: pods=1, used: pods=2, limited: pods=2"
+const quotaMessage = "exceeded quota: spillway, requested: pods=1, used: pods=2, limited: pods=2"
 
-// lender lets two pods in.
-type lender struct {
-	lends atomic.Bool
-	in    atomic.Int32
-	slow  time.Duration
+// fakeShares admits two pods.
+type fakeShares struct {
+	lends    atomic.Bool
+	admitted atomic.Int32
+	delay    time.Duration
 }
 
-func (l *lender) Lends() (yes, known bool) { return l.lends.Load(), true }
+func (l *fakeShares) Lends() (lends, known bool) { return l.lends.Load(), true }
 
-func (l *lender) Admit(pod *corev1.Pod, dryRun bool) string {
-	if l.slow > 0 {
-		<-time.After(l.slow)
+func (l *fakeShares) Admit(pod *corev1.Pod, dryRun bool) string {
+	if l.delay > 0 {
+		<-time.After(l.delay)
 	}
 	if pod.Namespace != "shop" {
-		return "the namespace is that of the review"
+		return "the pod does not have the review's namespace"
 	}
 	if dryRun {
 		return ""
 	}
-	if l.in.Add(1) > 2 {
-		return fullWords
+	if l.admitted.Add(1) > 2 {
+		return quotaMessage
 	}
 	return ""
 }
 
 // newReplica returns a Server with a certificate.
-func newReplica(t *testing.T, cert *pair, leader func() string) *Server {
+func newReplica(t *testing.T, cert *keyPair, leader func() string) *Server {
 	t.Helper()
 	client := informertest.NewClientset(&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
-	s, err := New(Config{Client: client, Policies: fixed{}, Address: "127.0.0.1:0", URL: "https://127.0.0.1:9443", Leader: leader, Log: zaptest.NewLogger(t)})
+	s, err := New(Config{Client: client, Policies: staticPolicies{}, Address: "127.0.0.1:0", URL: "https://127.0.0.1:9443", Leader: leader, Log: zaptest.NewLogger(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.listener.Close() })
-	s.cert.take(cert, time.Now())
+	s.cert.rotate(cert, time.Now())
 	return s
 }
 
-func newPair(t *testing.T) *pair {
+func newKeyPair(t *testing.T) *keyPair {
 	t.Helper()
-	data, err := makeCertificate("127.0.0.1")
+	data, err := generateSecretData("127.0.0.1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, err := readPair(&corev1.Secret{Data: data})
+	cert, err := keyPairFromSecret(&corev1.Secret{Data: data})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func newPair(t *testing.T) *pair {
 // runReplica runs a replica on loopback until the test ends.
 func runReplica(t *testing.T) *Server {
 	t.Helper()
-	s := newReplica(t, newPair(t), nil)
+	s := newReplica(t, newKeyPair(t), nil)
 	ctx, stop := context.WithCancel(context.WithoutCancel(t.Context()))
 	var wg sync.WaitGroup
 	wg.Go(func() { s.Run(ctx) })
@@ -90,7 +90,7 @@ func runReplica(t *testing.T) *Server {
 	return s
 }
 
-const leadingIP, standingIP = "192.0.2.2", "192.0.2.3"
+const leaderIP, standbyIP = "192.0.2.2", "192.0.2.3"
 
 // podNetwork is an [http.RoundTripper] that calls the handlers of replicas, so that they can run in virtual time.
 type podNetwork struct {
@@ -98,12 +98,12 @@ type podNetwork struct {
 	handlers sync.WaitGroup
 }
 
-// newPodNetwork has two replicas with one certificate. The second takes leader for the IP of the one that leads.
+// newPodNetwork returns two replicas that share a certificate. The standby believes that the leader has the IP leader.
 func newPodNetwork(t *testing.T, leader string) *podNetwork {
 	t.Helper()
-	cert := newPair(t)
-	n := &podNetwork{replicas: map[string]*Server{leadingIP: newReplica(t, cert, nil), standingIP: newReplica(t, cert, func() string { return leader })}}
-	n.replicas[standingIP].leader = leaderClient{cert: cert, http: &http.Client{Transport: n}}
+	cert := newKeyPair(t)
+	n := &podNetwork{replicas: map[string]*Server{leaderIP: newReplica(t, cert, nil), standbyIP: newReplica(t, cert, func() string { return leader })}}
+	n.replicas[standbyIP].leader = leaderClient{cert: cert, http: &http.Client{Transport: n}}
 	t.Cleanup(n.handlers.Wait)
 	return n
 }
@@ -115,66 +115,66 @@ func (n *podNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+sharePath+"{key}", s.handleShare)
-	answered := make(chan *http.Response, 1)
+	responses := make(chan *http.Response, 1)
 	n.handlers.Go(func() {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r.Clone(r.Context()))
-		answered <- w.Result()
+		responses <- w.Result()
 	})
 	select {
-	case response := <-answered:
+	case response := <-responses:
 		return response, nil
 	case <-r.Context().Done():
 		return nil, r.Context().Err()
 	}
 }
 
-// asks sends the review of a new pod to the replica with an IP.
-func (n *podNetwork) asks(t *testing.T, ip string) (int, *admissionv1.AdmissionResponse) {
+// reviewPod sends the review of a new pod to the replica with the given IP.
+func (n *podNetwork) reviewPod(t *testing.T, ip string) (int, *admissionv1.AdmissionResponse) {
 	t.Helper()
 	url := "https://" + ip + sharePath + n.replicas[ip].cert.current.Load().shareKey
-	return postReview(t, &http.Client{Transport: n}, url, review(t, "shop", admissionv1.Create, &corev1.Pod{}))
+	return postReview(t, &http.Client{Transport: n}, url, podReview(t, "shop", admissionv1.Create, &corev1.Pod{}))
 }
 
-// asks sends a review as an API server does.
-func asks(t *testing.T, s *Server, key string, body []byte) (int, *admissionv1.AdmissionResponse) {
+// postShareReview sends a review to a running server, as an API server would.
+func postShareReview(t *testing.T, s *Server, key string, body []byte) (int, *admissionv1.AdmissionResponse) {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // who answers is not what is tested
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // the server's identity is not under test
 	return postReview(t, client, "https://"+s.listener.Addr().String()+sharePath+key, body)
 }
 
 func postReview(t *testing.T, client *http.Client, url string, body []byte) (int, *admissionv1.AdmissionResponse) {
 	t.Helper()
-	answer, err := client.Post(url, "application/json", bytes.NewReader(body))
+	response, err := client.Post(url, "application/json", bytes.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = answer.Body.Close() }()
+	defer func() { _ = response.Body.Close() }()
 	var got admissionv1.AdmissionReview
-	if answer.StatusCode == http.StatusOK {
-		if err := json.NewDecoder(answer.Body).Decode(&got); err != nil || got.Response == nil || got.Response.UID != "u" {
-			t.Fatalf("no answer to the review: %v %+v", err, got.Response)
+	if response.StatusCode == http.StatusOK {
+		if err := json.NewDecoder(response.Body).Decode(&got); err != nil || got.Response == nil || got.Response.UID != "u" {
+			t.Fatalf("invalid response: %v %+v", err, got.Response)
 		}
 	}
-	return answer.StatusCode, got.Response
+	return response.StatusCode, got.Response
 }
 
-// TestShare: whichever replica is asked, the one that leads counts.
+// The leader decides, whichever replica receives the review.
 func TestShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newPodNetwork(t, leadingIP)
-		shares := Shares(&lender{})
-		n.replicas[leadingIP].shares.Store(&shares)
+		n := newPodNetwork(t, leaderIP)
+		shares := Shares(&fakeShares{})
+		n.replicas[leaderIP].shares.Store(&shares)
 		for i, row := range []struct {
-			asked string
-			want  bool
-		}{{leadingIP, true}, {standingIP, true}, {standingIP, false}, {leadingIP, false}} {
-			code, got := n.asks(t, row.asked)
+			replica string
+			want    bool
+		}{{leaderIP, true}, {standbyIP, true}, {standbyIP, false}, {leaderIP, false}} {
+			code, got := n.reviewPod(t, row.replica)
 			if code != http.StatusOK || got.Allowed != row.want {
 				t.Fatalf("pod %d: code %d, %+v", i, code, got)
 			}
-			if !row.want && (got.Result.Message != fullWords || got.Result.Reason != metav1.StatusReasonForbidden || got.Result.Code != http.StatusForbidden) {
-				t.Errorf("pod %d is not refused as a quota refuses: %+v", i, got.Result)
+			if !row.want && (got.Result.Message != quotaMessage || got.Result.Reason != metav1.StatusReasonForbidden || got.Result.Code != http.StatusForbidden) {
+				t.Errorf("pod %d is not rejected like an exceeded ResourceQuota: %+v", i, got.Result)
 			}
 		}
 	})
@@ -182,82 +182,82 @@ func TestShare(t *testing.T) {
 
 // TestShare_ReplicasTrustEachOther: the client that forwards reviews accepts the certificate that all replicas share, and no other.
 func TestShare_ReplicasTrustEachOther(t *testing.T) {
-	leading := runReplica(t)
-	cert := leading.cert.current.Load()
-	standing := newReplica(t, cert, nil)
-	url, body := "https://"+leading.listener.Addr().String()+sharePath+cert.shareKey, review(t, "shop", admissionv1.Create, &corev1.Pod{})
-	if code, _ := postReview(t, standing.clientFor(cert), url, body); code != http.StatusOK {
+	leader := runReplica(t)
+	cert := leader.cert.current.Load()
+	standby := newReplica(t, cert, nil)
+	url, body := "https://"+leader.listener.Addr().String()+sharePath+cert.shareKey, podReview(t, "shop", admissionv1.Create, &corev1.Pod{})
+	if code, _ := postReview(t, standby.clientFor(cert), url, body); code != http.StatusOK {
 		t.Errorf("code %d", code)
 	}
-	_, err := standing.clientFor(newPair(t)).Post(url, "application/json", bytes.NewReader(body))
+	_, err := standby.clientFor(newKeyPair(t)).Post(url, "application/json", bytes.NewReader(body))
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); !ok {
 		t.Errorf("with another CA: error %v, want a failed verification", err)
 	}
 }
 
-// TestShare_NobodyLeads: the pod is let in, and soon.
-func TestShare_NobodyLeads(t *testing.T) {
+// Without a working leader, the pod is admitted before the API server times out.
+func TestShare_NoLeader(t *testing.T) {
 	for name, row := range map[string]struct {
 		leader string
-		shares *lender
+		shares *fakeShares
 	}{
-		"none is known":             {"", nil},
-		"it has ended":              {"192.0.2.4", nil},
-		"it does not lead any more": {leadingIP, nil},
-		"it is this one, still":     {standingIP, nil},
-		"it hangs":                  {leadingIP, &lender{slow: time.Hour}},
+		"leader unknown":                 {"", nil},
+		"leader terminated":              {"192.0.2.4", nil},
+		"leader lost its lease":          {leaderIP, nil},
+		"stale lease names this replica": {standbyIP, nil},
+		"leader hangs":                   {leaderIP, &fakeShares{delay: time.Hour}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newPodNetwork(t, row.leader)
 				if row.shares != nil {
-					row.shares.in.Store(2)
+					row.shares.admitted.Store(2)
 					shares := Shares(row.shares)
-					n.replicas[leadingIP].shares.Store(&shares)
+					n.replicas[leaderIP].shares.Store(&shares)
 				}
-				began := time.Now()
-				code, got := n.asks(t, standingIP)
+				start := time.Now()
+				code, got := n.reviewPod(t, standbyIP)
 				if code != http.StatusOK || !got.Allowed {
 					t.Errorf("code %d, %+v", code, got)
 				}
-				if took := time.Since(began); took > shareWithin*time.Second {
-					t.Errorf("it took %s: the API server has given up", took)
+				if took := time.Since(start); took > shareTimeoutSeconds*time.Second {
+					t.Errorf("took %s, longer than the API server waits", took)
 				}
 			})
 		})
 	}
 }
 
-// TestShare_Strangers: whoever reaches the webhook cannot use up the share of a tenant.
-func TestShare_Strangers(t *testing.T) {
-	leading := runReplica(t)
-	l := &lender{}
+// A client without the key cannot consume a tenant's share.
+func TestShare_WrongKey(t *testing.T) {
+	leader := runReplica(t)
+	l := &fakeShares{}
 	shares := Shares(l)
-	leading.shares.Store(&shares)
-	for _, key := range []string{"x", strings.Repeat("0", len(leading.cert.current.Load().shareKey))} {
-		if code, _ := asks(t, leading, key, review(t, "shop", admissionv1.Create, &corev1.Pod{})); code != http.StatusNotFound || l.in.Load() != 0 {
-			t.Errorf("key %q: code %d, and %d pods count", key, code, l.in.Load())
+	leader.shares.Store(&shares)
+	for _, key := range []string{"x", strings.Repeat("0", len(leader.cert.current.Load().shareKey))} {
+		if code, _ := postShareReview(t, leader, key, podReview(t, "shop", admissionv1.Create, &corev1.Pod{})); code != http.StatusNotFound || l.admitted.Load() != 0 {
+			t.Errorf("key %q: code %d, and %d pods count", key, code, l.admitted.Load())
 		}
 	}
 	for _, body := range []string{"hello", "{}"} {
-		if code, _ := asks(t, leading, leading.cert.current.Load().shareKey, []byte(body)); code != http.StatusBadRequest {
+		if code, _ := postShareReview(t, leader, leader.cert.current.Load().shareKey, []byte(body)); code != http.StatusBadRequest {
 			t.Errorf("%s: code %d", body, code)
 		}
 	}
 }
 
-// TestJudge: the API server is to ask about pods of tenants while there are some, and never waits long.
-func TestJudge(t *testing.T) {
-	leading := runReplica(t)
-	l := &lender{}
+// The share webhook is registered while there are tenants, fails open and has a short timeout.
+func TestEnforceShares(t *testing.T) {
+	leader := runReplica(t)
+	l := &fakeShares{}
 	l.lends.Store(true)
 	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	go func() { defer close(ended); leading.Judge(ctx, l) }()
+	done := make(chan struct{})
+	go func() { defer close(done); leader.Judge(ctx, l) }()
 	registered := func(want int) []admissionregistrationv1.ValidatingWebhook {
 		t.Helper()
 		for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) {
-			got, err := leading.cfg.Client.AdmissionregistrationV1().ValidatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
+			got, err := leader.cfg.Client.AdmissionregistrationV1().ValidatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -272,19 +272,19 @@ func TestJudge(t *testing.T) {
 	w := registered(1)[0]
 	namespaces, err := metav1.LabelSelectorAsSelector(w.NamespaceSelector)
 	if err != nil || namespaces.String() != "!"+v1alpha1.LabelSole+","+v1alpha1.LabelTenant {
-		t.Errorf("it asks about namespaces with %q: %v", namespaces, err)
+		t.Errorf("namespace selector %q: %v", namespaces, err)
 	}
-	if *w.FailurePolicy != admissionregistrationv1.Ignore || *w.TimeoutSeconds != shareWithin || *w.SideEffects != admissionregistrationv1.SideEffectClassNoneOnDryRun {
-		t.Errorf("the provider's API server waits: %+v", w)
+	if *w.FailurePolicy != admissionregistrationv1.Ignore || *w.TimeoutSeconds != shareTimeoutSeconds || *w.SideEffects != admissionregistrationv1.SideEffectClassNoneOnDryRun {
+		t.Errorf("wrong failure policy, timeout or side effects: %+v", w)
 	}
-	if want := "https://127.0.0.1:9443" + sharePath + leading.cert.current.Load().shareKey; *w.ClientConfig.URL != want {
-		t.Errorf("it asks at %s, want %s", *w.ClientConfig.URL, want)
+	if want := "https://127.0.0.1:9443" + sharePath + leader.cert.current.Load().shareKey; *w.ClientConfig.URL != want {
+		t.Errorf("URL %s, want %s", *w.ClientConfig.URL, want)
 	}
 	l.lends.Store(false)
 	registered(0)
 	stop()
-	<-ended
-	if leading.shares.Load() != nil {
-		t.Error("a replica that does not lead any more answers")
+	<-done
+	if leader.shares.Load() != nil {
+		t.Error("a former leader still decides reviews")
 	}
 }

@@ -15,16 +15,16 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestRegistrations_AreWrittenWhenTheyDiffer: time alone costs no write, and what somebody took out comes back.
-func TestRegistrations_AreWrittenWhenTheyDiffer(t *testing.T) {
+// A resync writes nothing unless a configuration was modified, in which case it is restored.
+func TestWebhookConfigs_WrittenOnlyOnDrift(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		meta := metav1.ObjectMeta{Name: v1alpha1.WebhookName, ResourceVersion: "1"}
 		client := informertest.NewClientset(
 			&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: meta}, &admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: meta})
-		s := serving(fixed{})
-		s.cfg.Client, s.cfg.Log, s.cert = client, zaptest.NewLogger(t), newCertificate(client, ServiceHost, s.wake)
-		s.cert.current.Store(&pair{ca: []byte("ca")})
-		l := &lender{}
+		s := newTestServer(staticPolicies{})
+		s.cfg.Client, s.cfg.Log, s.cert = client, zaptest.NewLogger(t), newCertManager(client, ServiceHost, s.wake)
+		s.cert.current.Store(&keyPair{ca: []byte("ca")})
+		l := &fakeShares{}
 		l.lends.Store(true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -44,21 +44,21 @@ func TestRegistrations_AreWrittenWhenTheyDiffer(t *testing.T) {
 			return n
 		}
 		if n := writesWithin(time.Hour); n != 2 {
-			t.Errorf("%d writes in the first hour, want one of each registration", n)
+			t.Errorf("%d writes in the first hour, want one of each configuration", n)
 		}
 
-		meta.ResourceVersion = "2" // the fake API server counts no versions
+		meta.ResourceVersion = "2" // the fake client does not increment resource versions
 		steering, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Update(ctx,
 			&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: meta}, metav1.UpdateOptions{})
 		if err != nil || len(steering.Webhooks) > 0 {
-			t.Fatalf("take the steering out: %v", err)
+			t.Fatalf("empty the mutating configuration: %v", err)
 		}
 		shares, err := client.AdmissionregistrationV1().ValidatingWebhookConfigurations().Update(ctx,
 			&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: meta}, metav1.UpdateOptions{})
 		if err != nil || len(shares.Webhooks) > 0 {
-			t.Fatalf("take the shares out: %v", err)
+			t.Fatalf("empty the validating configuration: %v", err)
 		}
-		if n := writesWithin(registerEvery + 2*lendsEvery); n != 2 {
+		if n := writesWithin(resyncInterval + 2*tenantPollInterval); n != 2 {
 			t.Errorf("%d writes after both were emptied, want one of each", n)
 		}
 		if n := writesWithin(time.Hour); n != 0 {

@@ -9,21 +9,20 @@ import (
 )
 
 var (
-	reviews = metrics.NewCounter(metrics.Spec{
+	reviewsTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_webhook_reviews_total",
-		Help: "Questions of the API server about new objects: pods are steered, left alone, or refused since their policy cannot be read; policies are " +
-			"announced or left alone; endpoints are translated or left alone; not_ready while policies are not known, invalid when it cannot be read.",
+		Help: "Admission reviews by resource and decision. Pods are steered, left_alone, or refused because their policy is unreadable; policies are " +
+			"announced or left_alone; endpoints are translated or left_alone. not_ready: the policy cache has not synced. invalid: the object cannot be decoded.",
 		In: metrics.Controller, Labels: []string{"resource", "decision"},
 	})
 	reviewDuration = metrics.NewHistogram(metrics.Spec{
 		Name: "spillway_webhook_duration_seconds",
-		Help: "How long an answer to the API server took. The first policy of a namespace takes as long as the API server needs to ask about its pods.",
+		Help: "Latency of admission reviews. The review of a namespace's first policy includes the wait for the API server to load the new webhook configuration.",
 		In:   metrics.Controller, Labels: []string{"resource"}, Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 	})
 )
 
-// decided counts an answer.
-func decided(request *admissionv1.AdmissionRequest, response *admissionv1.AdmissionResponse, began time.Time) {
+func recordReview(request *admissionv1.AdmissionRequest, response *admissionv1.AdmissionResponse, start time.Time) {
 	resource, decision := "other", "left_alone"
 	switch request.Resource.Resource {
 	case "pods", "offloadpolicies", "endpoints", "endpointslices":
@@ -41,6 +40,6 @@ func decided(request *admissionv1.AdmissionRequest, response *admissionv1.Admiss
 	case resource == "offloadpolicies":
 		decision = "announced"
 	}
-	reviews.WithLabelValues(resource, decision).Inc()
-	reviewDuration.WithLabelValues(resource).Observe(time.Since(began).Seconds())
+	reviewsTotal.WithLabelValues(resource, decision).Inc()
+	reviewDuration.WithLabelValues(resource).Observe(time.Since(start).Seconds())
 }
