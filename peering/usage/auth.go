@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// tokenHeader carries what Authorization would: the API server takes that away from requests that it hands on.
+	// tokenHeader replaces the Authorization header, which the API server strips from proxied requests.
 	tokenHeader = "Spillway-Authorization"
-	// account is the ServiceAccount that a tenant acts as, in the namespace of its identity.
-	account = "consumer"
+	// tenantServiceAccount is the ServiceAccount that a tenant uses, in its identity namespace.
+	tenantServiceAccount = "consumer"
 
-	// reviewTimeout bounds one TokenReview; a good token is reviewed again after goodFor, a bad one after badFor.
-	reviewTimeout = 3 * time.Second
-	goodFor       = time.Minute
-	badFor        = 10 * time.Second
+	// reviewTimeout bounds one TokenReview. Its result is cached for validTokenTTL or invalidTokenTTL.
+	reviewTimeout   = 3 * time.Second
+	validTokenTTL   = time.Minute
+	invalidTokenTTL = 10 * time.Second
 )
 
-// newAuthenticator reviews tokens at the API server, and remembers what it said.
+// newAuthenticator returns an authenticator that uses TokenReviews and caches their results.
 func newAuthenticator(client kubernetes.Interface) (authenticator.Token, error) {
 	review, err := webhook.NewFromInterface(client.AuthenticationV1(), nil,
 		wait.Backoff{Duration: 100 * time.Millisecond, Factor: 2, Steps: 2}, reviewTimeout, webhook.AuthenticatorMetrics{
@@ -37,42 +37,41 @@ func newAuthenticator(client kubernetes.Interface) (authenticator.Token, error) 
 	if err != nil {
 		return nil, err
 	}
-	return cache.New(review, false, goodFor, badFor), nil
+	return cache.New(review, false, validTokenTTL, invalidTokenTTL), nil
 }
 
-// refusal is an answer to somebody who gets nothing.
-type refusal struct {
+// httpError is the response to a rejected request.
+type httpError struct {
 	status  int
 	message string
 }
 
-// tenantOf gives the namespaces of the tenant that asks, or says why there are none.
-func (s *Server) tenantOf(r *http.Request) (map[string]bool, *refusal) {
-	token, ok := bearer(r.Header)
+// authorize authenticates the request and returns the namespaces of its tenant.
+func (s *Server) authorize(r *http.Request) (map[string]bool, *httpError) {
+	token, ok := bearerToken(r.Header)
 	if !ok {
-		return nil, &refusal{http.StatusUnauthorized, "give a tenant's token: the header " + tokenHeader + " must be Bearer and the token, once"}
+		return nil, &httpError{http.StatusUnauthorized, "a tenant token is required: send exactly one " + tokenHeader + " header with Bearer and the token"}
 	}
 	if !s.scraper.source.Synced() {
-		return nil, &refusal{http.StatusServiceUnavailable, "spillwayd is still reading what is in its cluster"}
+		return nil, &httpError{http.StatusServiceUnavailable, "spillwayd is still syncing its caches"}
 	}
-	answer, ok, err := s.tokens.AuthenticateToken(r.Context(), token)
+	response, ok, err := s.tokens.AuthenticateToken(r.Context(), token)
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return nil, &refusal{http.StatusServiceUnavailable, "the API server did not review the token in time"}
+		return nil, &httpError{http.StatusServiceUnavailable, "the API server did not review the token in time"}
 	case err != nil || !ok:
-		return nil, &refusal{http.StatusUnauthorized, "the API server does not know this token, or it has expired"}
+		return nil, &httpError{http.StatusUnauthorized, "the token is invalid or has expired"}
 	}
-	namespace, name, err := serviceaccount.SplitUsername(answer.User.GetName())
-	if err == nil && name == account {
+	namespace, name, err := serviceaccount.SplitUsername(response.User.GetName())
+	if err == nil && name == tenantServiceAccount {
 		if namespaces, ok := s.scraper.source.Tenant(namespace); ok {
 			return namespaces, nil
 		}
 	}
-	return nil, &refusal{http.StatusForbidden, answer.User.GetName() + " is no tenant of this cluster"}
+	return nil, &httpError{http.StatusForbidden, response.User.GetName() + " is not a tenant of this cluster"}
 }
 
-// bearer reads the token.
-func bearer(h http.Header) (string, bool) {
+func bearerToken(h http.Header) (string, bool) {
 	values := h.Values(tokenHeader)
 	if len(values) != 1 {
 		return "", false

@@ -1,10 +1,11 @@
-// Package usage tells tenants what their pods use, as this cluster's kubelets print it.
+// Package usage serves tenants the resource usage of their pods, as reported by this cluster's kubelets.
 //
-// A kubelet's figures are about a whole node, so no tenant may ask a kubelet: this package asks them with the rights of spillwayd, at
-// most once per interval for all tenants and readers and only while somebody asks, keeps the lines about tenants' pods, and answers
-// each tenant with its own. It changes no figure, name or timestamp; what twins are called at home is the consumer's business.
+// Kubelet metrics cover a whole node, so tenants must not scrape kubelets. This package scrapes them with spillwayd's
+// credentials, on demand and at most once per interval for all tenants, and serves each tenant only the samples of its
+// own pods. Values, names and timestamps are unchanged; the consumer translates the names of twins.
 //
-// Tenants come through the API server's proxy for Services, which takes away their Authorization; they repeat the token in another header:
+// Tenants connect through the API server's Service proxy. The proxy strips the Authorization header, so they repeat the
+// token in another one:
 //
 //	GET /api/v1/namespaces/spillway-system/services/https:spillway-usage:usage/proxy/v1/resource
 //	Spillway-Authorization: Bearer …

@@ -8,55 +8,57 @@ import (
 	"github.com/spillway-dev/spillway/internal/exposition"
 )
 
-// blockSize is by how much a page grows: one that doubled would be moved again and again, and be half empty in the end.
+// blockSize is the increment by which a page grows. A single buffer that doubled would be copied repeatedly and end up
+// half empty.
 const blockSize = 32 << 10
 
-// page is what was kept of one kubelet's text: lines of some namespaces, byte for byte, in the order of the kubelet.
+// page holds the lines of one kubelet's metrics that belong to selected namespaces, unmodified and in their original
+// order.
 type page struct {
-	blocks     [][]byte // of whole lines, each with its line break
+	blocks     [][]byte // whole lines, including their newlines
 	families   []family
-	namespaces []string // that pieces point into
+	namespaces []string // indexed by span.namespace
 }
 
-// family is one metric of a page.
+// family is a metric family of a page.
 type family struct {
-	name       string
-	help, kind []byte // the lines # HELP and # TYPE
-	typed      string // what # TYPE says
-	pieces     []piece
+	name               string
+	helpLine, typeLine []byte // the HELP and TYPE lines
+	metricType         string // the value of the TYPE line
+	spans              []span
 }
 
-// piece is a run of lines about one namespace: blocks[block][from:to].
-type piece struct{ block, from, to, namespace uint32 }
+// span is a run of lines of one namespace: blocks[block][from:to].
+type span struct{ block, from, to, namespace uint32 }
 
-func (p *page) lines(at piece) []byte { return p.blocks[at.block][at.from:at.to] }
+func (p *page) lines(s span) []byte { return p.blocks[s.block][s.from:s.to] }
 
-// reader keeps lines of a text exposition (format 0.0.4).
-type reader struct {
+// pageBuilder builds a page from the Prometheus text format (0.0.4).
+type pageBuilder struct {
 	page
-	wanted  map[string]uint32 // namespaces, and where they are in page.namespaces
-	known   map[string]int    // families
-	current int               // family of the last line; -1: none
-	kept    int               // bytes
+	wanted      map[string]uint32 // namespace to index in page.namespaces
+	familyIndex map[string]int    // family name to index in page.families
+	current     int               // index of the last line's family, or -1
+	keptBytes   int
 }
 
-// readPage keeps the lines with a label namespace of the wanted ones. Lines that cannot be read, and families without a line that is
-// kept, are left out: nobody may see a line that is not certain to be theirs.
-func readPage(from io.Reader, wanted map[string]bool) (*page, error) {
-	r := &reader{wanted: make(map[string]uint32, len(wanted)), known: map[string]int{}, current: -1}
+// readPage keeps the samples whose namespace label is in wanted. Malformed lines are dropped, because a tenant must
+// never see a line that might belong to another.
+func readPage(in io.Reader, wanted map[string]bool) (*page, error) {
+	r := &pageBuilder{wanted: make(map[string]uint32, len(wanted)), familyIndex: map[string]int{}, current: -1}
 	for name := range wanted {
 		r.wanted[name] = uint32(len(r.namespaces))
 		r.namespaces = append(r.namespaces, name)
 	}
-	lines := exposition.Lines(from)
+	lines := exposition.Lines(in)
 	for lines.Scan() {
 		if line := lines.Bytes(); len(line) > 0 && line[0] == '#' {
-			r.comment(line)
+			r.addComment(line)
 		} else if len(line) > 0 {
-			r.sample(line)
+			r.addSample(line)
 		}
-		if r.kept > mostText {
-			return nil, fmt.Errorf("more than %d MiB about tenants' pods", mostText>>20)
+		if r.keptBytes > maxPageBytes {
+			return nil, fmt.Errorf("more than %d MiB of metrics for tenant pods", maxPageBytes>>20)
 		}
 	}
 	if err := lines.Err(); err != nil {
@@ -65,8 +67,8 @@ func readPage(from io.Reader, wanted map[string]bool) (*page, error) {
 	return &r.page, nil
 }
 
-// comment takes # HELP and # TYPE; others are for people.
-func (r *reader) comment(line []byte) {
+// addComment records HELP and TYPE lines and ignores other comments.
+func (r *pageBuilder) addComment(line []byte) {
 	h, ok := exposition.ReadHeading(line)
 	if !ok {
 		return
@@ -75,60 +77,60 @@ func (r *reader) comment(line []byte) {
 		r.current = -1
 		return
 	}
-	r.enter(h.Family)
+	r.selectFamily(h.Family)
 	f := &r.families[r.current]
 	switch {
-	case len(f.pieces) > 0: // too late
-	case h.IsType && f.kind == nil:
-		f.kind, f.typed = withBreak(line), string(h.Text)
-	case !h.IsType && f.help == nil:
-		f.help = withBreak(line)
+	case len(f.spans) > 0: // ignored after the family's first sample
+	case h.IsType && f.typeLine == nil:
+		f.typeLine, f.metricType = withNewline(line), string(h.Text)
+	case !h.IsType && f.helpLine == nil:
+		f.helpLine = withNewline(line)
 	}
 }
 
-func withBreak(line []byte) []byte {
+func withNewline(line []byte) []byte {
 	return append(append(make([]byte, 0, len(line)+1), line...), '\n')
 }
 
-// enter makes the family of that name the current one.
-func (r *reader) enter(name []byte) {
+// selectFamily makes the named family current, and adds it if it is new.
+func (r *pageBuilder) selectFamily(name []byte) {
 	if r.current >= 0 && r.families[r.current].name == string(name) {
 		return
 	}
-	i, ok := r.known[string(name)]
+	i, ok := r.familyIndex[string(name)]
 	if !ok {
 		i = len(r.families)
 		r.families = append(r.families, family{name: string(name)})
-		r.known[r.families[i].name] = i
+		r.familyIndex[r.families[i].name] = i
 	}
 	r.current = i
 }
 
-// sample keeps a line if it is about a wanted namespace.
-func (r *reader) sample(line []byte) {
-	name, namespace, ok := parse(line)
+// addSample keeps a line if its namespace is wanted.
+func (r *pageBuilder) addSample(line []byte) {
+	name, namespace, ok := parseSample(line)
 	if !ok {
 		return
 	}
-	at, ok := r.wanted[string(namespace)]
+	index, ok := r.wanted[string(namespace)]
 	if !ok {
 		return
 	}
-	if r.current < 0 || !exposition.Belongs(name, r.families[r.current].name, r.families[r.current].typed) {
-		r.enter(name)
+	if r.current < 0 || !exposition.Belongs(name, r.families[r.current].name, r.families[r.current].metricType) {
+		r.selectFamily(name)
 	}
-	now := r.keep(line)
-	now.namespace = at
+	added := r.store(line)
+	added.namespace = index
 	f := &r.families[r.current]
-	if n := len(f.pieces); n > 0 && f.pieces[n-1].continues(now) {
-		f.pieces[n-1].to = now.to
+	if n := len(f.spans); n > 0 && f.spans[n-1].adjoins(added) {
+		f.spans[n-1].to = added.to
 		return
 	}
-	f.pieces = append(f.pieces, now)
+	f.spans = append(f.spans, added)
 }
 
-// keep copies a line.
-func (r *reader) keep(line []byte) piece {
+// store copies a line into the page.
+func (r *pageBuilder) store(line []byte) span {
 	last := len(r.blocks) - 1
 	if last < 0 || cap(r.blocks[last])-len(r.blocks[last]) <= len(line) {
 		r.blocks = append(r.blocks, make([]byte, 0, max(blockSize, len(line)+1)))
@@ -136,18 +138,19 @@ func (r *reader) keep(line []byte) piece {
 	}
 	from := len(r.blocks[last])
 	r.blocks[last] = append(append(r.blocks[last], line...), '\n')
-	r.kept += len(line) + 1
-	return piece{block: uint32(last), from: uint32(from), to: uint32(from + len(line) + 1)}
+	r.keptBytes += len(line) + 1
+	return span{block: uint32(last), from: uint32(from), to: uint32(from + len(line) + 1)}
 }
 
-// continues says whether the next piece begins where this one ends, about the same.
-func (p piece) continues(next piece) bool {
-	return p.namespace == next.namespace && p.block == next.block && p.to == next.from
+// adjoins reports whether next starts where s ends and has the same namespace.
+func (s span) adjoins(next span) bool {
+	return s.namespace == next.namespace && s.block == next.block && s.to == next.from
 }
 
-// parse finds a sample's name and its label namespace, as it is written. False: it has none, or two, or is no sample. No name of a
-// namespace needs an escape, so the value is not unescaped: one with a backslash is nobody's.
-func parse(line []byte) (name, namespace []byte, ok bool) {
+// parseSample returns the metric name and the raw namespace label of a sample. ok is false unless the line is a sample
+// with exactly one such label. The value is not unescaped: namespace names need no escaping, so a value with a
+// backslash matches none.
+func parseSample(line []byte) (name, namespace []byte, ok bool) {
 	name, labels, isSample := exposition.Sample(line)
 	if !isSample {
 		return nil, nil, false
@@ -160,6 +163,6 @@ func parse(line []byte) (name, namespace []byte, ok bool) {
 			namespace, ok = labels.Value(), true
 		}
 	}
-	figure, whole := labels.Rest()
-	return name, namespace, ok && whole && len(bytes.TrimSpace(figure)) > 0
+	value, complete := labels.Rest()
+	return name, namespace, ok && complete && len(bytes.TrimSpace(value)) > 0
 }

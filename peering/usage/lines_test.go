@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// filtered is what a tenant with some namespaces is told of some kubelets' pages.
+// filtered returns what a tenant with the wanted namespaces is served of the given kubelet responses.
 func filtered(t testing.TB, wanted map[string]bool, texts ...string) string {
 	t.Helper()
 	var pages []*page
@@ -41,7 +41,7 @@ func set(names ...string) map[string]bool {
 	return out
 }
 
-// TestText_Golden: figures and times stay as a kubelet writes them.
+// Values and timestamps stay as the kubelet wrote them.
 func TestText_Golden(t *testing.T) {
 	one := `# HELP container_cpu_usage_seconds_total [STABLE] Cumulative cpu time
 # TYPE container_cpu_usage_seconds_total counter
@@ -80,15 +80,15 @@ wait_seconds_sum{namespace="shop-1"} 2.5
 wait_seconds_count{namespace="shop-1"} 2
 `
 	if diff := cmp.Diff(want, filtered(t, set("shop-1"), one, two)); diff != "" {
-		t.Errorf("told (-want +got):\n%s", diff)
+		t.Errorf("output (-want +got):\n%s", diff)
 	}
 }
 
-// TestText_Long: a page of many blocks is told whole.
+// A page of many blocks is served in full.
 func TestText_Long(t *testing.T) {
 	text := kubeletPage(10, 100)
 	if got := filtered(t, set("shop-0", "shop-1", "shop-2", "shop-3"), text); got != text {
-		t.Errorf("of a page of %d bytes %d are told", len(text), len(got))
+		t.Errorf("the page has %d bytes, the output %d", len(text), len(got))
 	}
 	var own strings.Builder
 	for line := range strings.Lines(text) {
@@ -97,38 +97,38 @@ func TestText_Long(t *testing.T) {
 		}
 	}
 	if got := filtered(t, set("shop-2"), text); got != own.String() {
-		t.Errorf("of %d bytes of a tenant's %d are told", own.Len(), len(got))
+		t.Errorf("the tenant's lines have %d bytes, the output %d", own.Len(), len(got))
 	}
 	if _, err := readPage(strings.NewReader(`a{b="`+strings.Repeat("x", 1<<20)+`",namespace="shop-1"} 1`), set("shop-1")); err == nil {
-		t.Error("a line without end is read")
+		t.Error("an overlong line was accepted")
 	}
 }
 
-func TestParse(t *testing.T) {
+func TestParseSample(t *testing.T) {
 	for name, row := range map[string]struct {
 		line string
-		want string // namespace; "-": not a line that counts
+		want string // the namespace, or "-" if the line is dropped
 	}{
-		"plain":                          {`a{namespace="x"} 1`, "x"},
-		"last of several":                {`a{b="c",namespace="x"} 1 2`, "x"},
-		"blanks and a comma at the end":  {"  a { b = \"c\" ,\tnamespace = \"x\" , } 1", "x"},
-		"a quotation in another value":   {`a{b="\",namespace=\"y",namespace="x"} 1`, "x"},
-		"a backslash before the end":     {`a{b="\\",namespace="x"} 1`, "x"},
-		"a brace in a value":             {`a{b="}",namespace="x"} 1`, "x"},
-		"only inside of another value":   {`a{b="namespace=\"x\""} 1`, "-"},
-		"part of another label's name":   {`a{exported_namespace="x"} 1`, "-"},
-		"none":                           {`a 1`, "-"},
-		"twice":                          {`a{namespace="x",namespace="y"} 1`, "-"},
-		"no end":                         {`a{namespace="x`, "-"},
-		"no brace at the end":            {`a{namespace="x" 1`, "-"},
-		"no value":                       {`a{namespace="x"}`, "-"},
-		"no comma":                       {`a{b="c" namespace="x"} 1`, "-"},
-		"a quoted name":                  {`{"a",namespace="x"} 1`, "-"},
-		"a quoted label":                 {`a{"b"="c",namespace="x"} 1`, "-"},
-		"an escape, as in nobody's name": {`a{namespace="x\n"} 1`, `x\n`},
+		"plain":                         {`a{namespace="x"} 1`, "x"},
+		"last of several":               {`a{b="c",namespace="x"} 1 2`, "x"},
+		"blanks and a comma at the end": {"  a { b = \"c\" ,\tnamespace = \"x\" , } 1", "x"},
+		"a quotation in another value":  {`a{b="\",namespace=\"y",namespace="x"} 1`, "x"},
+		"a backslash before the end":    {`a{b="\\",namespace="x"} 1`, "x"},
+		"a brace in a value":            {`a{b="}",namespace="x"} 1`, "x"},
+		"only inside of another value":  {`a{b="namespace=\"x\""} 1`, "-"},
+		"part of another label's name":  {`a{exported_namespace="x"} 1`, "-"},
+		"none":                          {`a 1`, "-"},
+		"twice":                         {`a{namespace="x",namespace="y"} 1`, "-"},
+		"unterminated value":            {`a{namespace="x`, "-"},
+		"no brace at the end":           {`a{namespace="x" 1`, "-"},
+		"no value":                      {`a{namespace="x"}`, "-"},
+		"no comma":                      {`a{b="c" namespace="x"} 1`, "-"},
+		"a quoted name":                 {`{"a",namespace="x"} 1`, "-"},
+		"a quoted label":                {`a{"b"="c",namespace="x"} 1`, "-"},
+		"an escape is left as it is":    {`a{namespace="x\n"} 1`, `x\n`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, namespace, ok := parse([]byte(row.line))
+			_, namespace, ok := parseSample([]byte(row.line))
 			if got := string(namespace); ok != (row.want != "-") || ok && got != row.want {
 				t.Errorf("namespace %q, %v; want %q", got, ok, row.want)
 			}
@@ -136,7 +136,8 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestText_LikeExpfmt: whatever kubelets print, the answer reads as theirs does, less what is others'.
+// For any kubelet output, expfmt parses the same metrics from the filtered text as from the original, minus those of
+// other namespaces.
 func TestText_LikeExpfmt(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -154,18 +155,18 @@ func TestText_LikeExpfmt(t *testing.T) {
 			collect(t, want, text.String(), wanted)
 		}
 		got := map[string][]string{}
-		answer := filtered(t, wanted, texts...)
-		collect(t, got, answer, nil)
+		output := filtered(t, wanted, texts...)
+		collect(t, got, output, nil)
 		if diff := cmp.Diff(want, got); diff != "" {
-			t.Fatalf("seed %d (-want +got):\n%s\nof\n%s", seed, diff, answer)
+			t.Fatalf("seed %d (-want +got):\n%s\nof\n%s", seed, diff, output)
 		}
-		if again := filtered(t, wanted, answer); again != answer {
-			t.Fatalf("seed %d: the answer changes when it is filtered again:\n%s", seed, cmp.Diff(answer, again))
+		if again := filtered(t, wanted, output); again != output {
+			t.Fatalf("seed %d: the output changes when it is filtered again:\n%s", seed, cmp.Diff(output, again))
 		}
 	}
 }
 
-// collect files the metrics of a text, of all namespaces or the wanted ones, under the family's name, type and help.
+// collect groups the metrics of a text by family name, type and help. If wanted is nil, it includes all namespaces.
 func collect(t *testing.T, into map[string][]string, text string, wanted map[string]bool) {
 	t.Helper()
 	parser := expfmt.NewTextParser(model.UTF8Validation)
@@ -251,7 +252,7 @@ func randomMetric(r *rand.Rand, kind dto.MetricType, id int) *dto.Metric {
 	return m
 }
 
-// FuzzParse: of any line that expfmt reads, the namespace is what expfmt says it is, or the line does not count.
+// For any line that expfmt accepts, parseSample returns the same namespace or rejects the line.
 func FuzzParse(f *testing.F) {
 	for _, line := range []string{`a{b="\",namespace=\"y",namespace="x"} 1`, `a{namespace="x",} 1 5`, `{"a b",namespace="x"} 1`, `a{"namespace"="x"} 1`, "a\t{namespace=\"x\"}1"} {
 		f.Add(line)
@@ -260,7 +261,7 @@ func FuzzParse(f *testing.F) {
 		if strings.ContainsAny(line, "\n\r") {
 			return
 		}
-		_, got, ok := parse([]byte(line))
+		_, got, ok := parseSample([]byte(line))
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err := parser.TextToMetricFamilies(strings.NewReader(line + "\n"))
 		if err != nil || !ok || strings.Contains(string(got), `\`) || strings.HasPrefix(strings.TrimSpace(line), "#") {
@@ -276,7 +277,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// kubeletPage looks like /metrics/cadvisor of a node with some pods, of which each has two containers.
+// kubeletPage imitates /metrics/cadvisor of a node whose pods have three series per family.
 func kubeletPage(families, pods int) string {
 	var b strings.Builder
 	for f := range families {
@@ -291,7 +292,7 @@ func kubeletPage(families, pods int) string {
 	return b.String()
 }
 
-// BenchmarkReadPage is what one kubelet of 100 pods costs, of which a half are tenants'.
+// BenchmarkReadPage measures one kubelet with 100 pods, half of which belong to tenants.
 func BenchmarkReadPage(b *testing.B) {
 	text, wanted := kubeletPage(60, 100), set("shop-1", "shop-2")
 	b.SetBytes(int64(len(text)))
@@ -303,8 +304,8 @@ func BenchmarkReadPage(b *testing.B) {
 	}
 }
 
-// BenchmarkAnswer is what one answer about 100 nodes of 100 pods costs, of which a quarter are the tenant's.
-func BenchmarkAnswer(b *testing.B) {
+// BenchmarkWriteText measures one response for 100 nodes with 100 pods each, a quarter of which belong to the tenant.
+func BenchmarkWriteText(b *testing.B) {
 	for name, families := range map[string]int{"resource": 4, "cadvisor": 60} {
 		b.Run(name, func(b *testing.B) {
 			one, err := readPage(strings.NewReader(kubeletPage(families, 100)), set("shop-1", "shop-2"))
@@ -330,7 +331,7 @@ type discard struct{}
 
 func (*discard) Write(p []byte) (int, error) { return len(p), nil }
 
-// TestSummary: podRef is found wherever it is, and figures stay as they are written.
+// podRef is found at any position, and values stay as the kubelet wrote them.
 func TestSummary(t *testing.T) {
 	pods, err := readSummary(strings.NewReader(`{"pods": [
 		{"cpu": {"podRef": {"namespace": "shop-1"}}, "podRef": {"name": "a", "namespace": "other-1"}},
@@ -350,6 +351,6 @@ func TestSummary(t *testing.T) {
 		t.Errorf("summary (-want +got):\n%s", diff)
 	}
 	if _, err := readSummary(strings.NewReader(`{"pods": [{"podRef": `), nil); err == nil {
-		t.Error("half an answer is read")
+		t.Error("a truncated response was accepted")
 	}
 }

@@ -6,37 +6,38 @@ import (
 	"slices"
 )
 
-// writeText writes what pages, in their order, have about some namespaces: families by name, each with one # HELP and # TYPE.
+// writeText merges the samples of the given namespaces from all pages, in page order. Families are sorted by name, and
+// each has one HELP and one TYPE line.
 func writeText(w io.Writer, pages []*page, namespaces map[string]bool) error {
-	type place struct {
+	type source struct {
 		page   *page
 		family *family
 	}
-	families := map[string][]place{}
+	families := map[string][]source{}
 	wanted := make(map[*page][]bool, len(pages))
 	for _, p := range pages {
-		wanted[p] = p.among(namespaces)
+		wanted[p] = p.namespaceMask(namespaces)
 		for i := range p.families {
 			f := &p.families[i]
-			if slices.ContainsFunc(f.pieces, func(s piece) bool { return wanted[p][s.namespace] }) {
-				families[f.name] = append(families[f.name], place{p, f})
+			if slices.ContainsFunc(f.spans, func(s span) bool { return wanted[p][s.namespace] }) {
+				families[f.name] = append(families[f.name], source{p, f})
 			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(families)) {
-		places := families[name]
-		first := places[0].family // whose words the others' are taken to be
-		for _, line := range [][]byte{first.help, first.kind} {
+		sources := families[name]
+		first := sources[0].family // HELP and TYPE are assumed to be the same on all nodes
+		for _, line := range [][]byte{first.helpLine, first.typeLine} {
 			if _, err := w.Write(line); err != nil {
 				return err
 			}
 		}
-		for _, at := range places {
-			for _, s := range at.family.pieces {
-				if !wanted[at.page][s.namespace] {
+		for _, src := range sources {
+			for _, s := range src.family.spans {
+				if !wanted[src.page][s.namespace] {
 					continue
 				}
-				if _, err := w.Write(at.page.lines(s)); err != nil {
+				if _, err := w.Write(src.page.lines(s)); err != nil {
 					return err
 				}
 			}
@@ -45,8 +46,8 @@ func writeText(w io.Writer, pages []*page, namespaces map[string]bool) error {
 	return nil
 }
 
-// among says for each of the page's namespaces whether it is one of those.
-func (p *page) among(namespaces map[string]bool) []bool {
+// namespaceMask reports for each of p.namespaces whether it is in namespaces.
+func (p *page) namespaceMask(namespaces map[string]bool) []bool {
 	out := make([]bool, len(p.namespaces))
 	for i, name := range p.namespaces {
 		out[i] = namespaces[name]

@@ -19,55 +19,58 @@ import (
 )
 
 const (
-	atOnce = 8 // kubelets
-	// nodeTimeout bounds one kubelet's answer, scrapeTimeout all of them: a reader waits no longer.
+	maxConcurrentScrapes = 8
+	// nodeTimeout bounds the scrape of one kubelet. scrapeTimeout bounds the scrape of all, and so the wait of a
+	// client.
 	nodeTimeout   = 3 * time.Second
 	scrapeTimeout = 4500 * time.Millisecond
-	// mostAnswer bounds what is read of a kubelet's answer, mostText what is kept of it.
-	mostAnswer = 256 << 20
-	mostText   = 64 << 20
+	// maxResponseBytes limits what is read of a kubelet's response, and maxPageBytes what is kept of it.
+	maxResponseBytes = 256 << 20
+	maxPageBytes     = 64 << 20
 )
 
-// kind is a page of a kubelet.
-type kind int
+// endpoint identifies a metrics endpoint of the kubelet.
+type endpoint int
 
 const (
-	resource kind = iota
-	cadvisor
-	summary
-	kinds // how many
+	resourceEndpoint endpoint = iota
+	cadvisorEndpoint
+	summaryEndpoint
+	numEndpoints
 )
 
-func (k kind) path() string {
-	return [kinds]string{"/metrics/resource", "/metrics/cadvisor", "/stats/summary"}[k]
+func (ep endpoint) path() string {
+	return [numEndpoints]string{"/metrics/resource", "/metrics/cadvisor", "/stats/summary"}[ep]
 }
 
-// Source says what is in this cluster. Safe for concurrent use.
+// Source provides the tenants and nodes of this cluster. It must be safe for concurrent use.
 type Source interface {
-	// Synced is false while that is not known yet.
+	// Synced reports whether the caches have synced.
 	Synced() bool
-	// Tenant gives the namespaces of the pods of the tenant whose identity is in a namespace; false: there is no such tenant.
+	// Tenant returns the namespaces of the tenant with the given identity namespace. ok is false if there is no such
+	// tenant.
 	Tenant(identity string) (namespaces map[string]bool, ok bool)
-	// Nodes gives all nodes, and by their names the namespaces of tenants that have running pods there. Shared: do not change them.
+	// Nodes returns all nodes and, by node name, the tenant namespaces with running pods on each. Callers must not
+	// modify the results.
 	Nodes() (nodes []*corev1.Node, tenants map[string]map[string]bool)
 }
 
-// scraped is what one kubelet said. Never changed.
-type scraped struct {
+// scrapeResult is the result of scraping one kubelet. It is immutable once the scrape has finished.
+type scrapeResult struct {
 	target
-	page *page      // of resource and cadvisor
-	pods []podStats // of summary
-	when time.Time  // it was asked
-	err  error
+	page  *page      // for the resource and cadvisor endpoints
+	pods  []podStats // for the summary endpoint
+	start time.Time
+	err   error
 }
 
-// snapshot is what all said. Never changed.
+// snapshot is the result of scraping all kubelets. It is immutable.
 type snapshot struct {
-	at    time.Time
-	nodes []scraped // by name
+	start time.Time
+	nodes []scrapeResult // sorted by name
 }
 
-// scraper asks kubelets, and keeps what they say for an interval.
+// scraper scrapes kubelets and caches the results for an interval.
 type scraper struct {
 	source   Source
 	client   *http.Client
@@ -75,45 +78,46 @@ type scraper struct {
 	log      *zap.Logger
 
 	flights singleflight.Group
-	kept    [kinds]atomic.Pointer[snapshot]
-	asked   atomic.Int64 // scrapes of all kubelets, for tests
+	cached  [numEndpoints]atomic.Pointer[snapshot]
+	scrapes atomic.Int64 // counts calls of scrape, for tests
 	mu      sync.Mutex
 	failing map[string]bool // guarded by mu; nodes whose failure was logged
 }
 
-// kubeletClient speaks to kubelets as config speaks to the API server: with the same identity and the same authority.
+// kubeletClient returns a client for kubelets that uses the credentials and the CA of config.
 func kubeletClient(config *rest.Config, insecure bool) (*http.Client, error) {
 	c := rest.CopyConfig(config)
-	c.ServerName = "" // that of the API server
+	c.ServerName = "" // it names the API server
 	c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil }
-	c.Dial, c.WrapTransport = nil, nil // what counts requests to the API server
-	c.DisableCompression = true        // it costs both ends more than the way between them
+	c.Dial, c.WrapTransport = nil, nil // these count requests to the API server
+	c.DisableCompression = true        // not worth the CPU within a cluster
 	if insecure {
 		c.Insecure, c.CAFile, c.CAData = true, "", nil
 	}
 	transport, err := rest.TransportFor(c)
 	if err != nil {
-		return nil, fmt.Errorf("make client for kubelets: %w", err)
+		return nil, fmt.Errorf("create kubelet client: %w", err)
 	}
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
-		return http.ErrUseLastResponse // not with these rights
+		return http.ErrUseLastResponse // never follow a redirect with these credentials
 	}}, nil
 }
 
-// get gives what kubelets said within the last interval; it asks them if nobody has. life outlasts the reader, whose ctx only ends
-// his own waiting: others may wait for the same.
-func (s *scraper) get(ctx, life context.Context, k kind) (*snapshot, error) {
-	if have := s.fresh(k); have != nil {
-		return have, nil
+// get returns a snapshot that is younger than the interval, and scrapes if there is none. The scrape runs under
+// serverCtx, because other callers may share it; ctx cancels only this caller's wait.
+func (s *scraper) get(ctx, serverCtx context.Context, ep endpoint) (*snapshot, error) {
+	if snap := s.fresh(ep); snap != nil {
+		return snap, nil
 	}
-	done := s.flights.DoChan(k.path(), func() (any, error) {
-		if have := s.fresh(k); have != nil {
-			return have, nil
+	done := s.flights.DoChan(ep.path(), func() (any, error) {
+		if snap := s.fresh(ep); snap != nil {
+			return snap, nil
 		}
-		now := s.scrape(life, k)
-		s.kept[k].Store(now)
-		time.AfterFunc(s.interval-time.Since(now.at), func() { s.kept[k].CompareAndSwap(now, nil) }) // nobody gets it any more
-		return now, nil
+		snap := s.scrape(serverCtx, ep)
+		s.cached[ep].Store(snap)
+		// free the expired snapshot
+		time.AfterFunc(s.interval-time.Since(snap.start), func() { s.cached[ep].CompareAndSwap(snap, nil) })
+		return snap, nil
 	})
 	select {
 	case result := <-done:
@@ -123,50 +127,50 @@ func (s *scraper) get(ctx, life context.Context, k kind) (*snapshot, error) {
 	}
 }
 
-func (s *scraper) fresh(k kind) *snapshot {
-	if have := s.kept[k].Load(); have != nil && time.Since(have.at) < s.interval {
-		return have
+func (s *scraper) fresh(ep endpoint) *snapshot {
+	if snap := s.cached[ep].Load(); snap != nil && time.Since(snap.start) < s.interval {
+		return snap
 	}
 	return nil
 }
 
-// scrape asks all kubelets with pods of tenants.
-func (s *scraper) scrape(ctx context.Context, k kind) *snapshot {
-	s.asked.Add(1)
+// scrape scrapes all kubelets that run tenant pods.
+func (s *scraper) scrape(ctx context.Context, ep endpoint) *snapshot {
+	s.scrapes.Add(1)
 	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
-	now := &snapshot{at: time.Now()}
+	snap := &snapshot{start: time.Now()}
 	for _, t := range targets(s.source.Nodes()) {
-		now.nodes = append(now.nodes, scraped{target: t})
+		snap.nodes = append(snap.nodes, scrapeResult{target: t})
 	}
 	var group errgroup.Group
-	group.SetLimit(atOnce)
-	for _, i := range s.order(now.nodes) {
+	group.SetLimit(maxConcurrentScrapes)
+	for _, i := range s.scrapeOrder(snap.nodes) {
 		group.Go(func() error {
-			s.ask(ctx, k, &now.nodes[i])
+			s.scrapeNode(ctx, ep, &snap.nodes[i])
 			return nil
 		})
 	}
-	_ = group.Wait() // errors are in the nodes
-	s.note(now.nodes)
-	return now
+	_ = group.Wait() // errors are recorded per node
+	s.recordFailures(snap.nodes)
+	return snap
 }
 
-// ask fills in what a kubelet says.
-func (s *scraper) ask(ctx context.Context, k kind, n *scraped) {
-	n.when = time.Now()
-	if !n.target.at.IsValid() {
-		n.err = errors.New("its kubelet does not report, or says no address and port")
+// scrapeNode scrapes one kubelet and stores the result in n.
+func (s *scraper) scrapeNode(ctx context.Context, ep endpoint, n *scrapeResult) {
+	n.start = time.Now()
+	if !n.target.addr.IsValid() {
+		n.err = errors.New("the kubelet has stopped posting node status, or reports no address and port")
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+n.target.at.String()+k.path(), nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+n.target.addr.String()+ep.path(), nil)
 	if err != nil {
 		n.err = err
 		return
 	}
-	if k != summary {
+	if ep != summaryEndpoint {
 		request.Header.Set("Accept", "text/plain;version=0.0.4")
 	}
 	response, err := s.client.Do(request)
@@ -176,33 +180,33 @@ func (s *scraper) ask(ctx context.Context, k kind, n *scraped) {
 	}
 	defer func() { _ = response.Body.Close() }()
 	if response.StatusCode != http.StatusOK {
-		n.err = fmt.Errorf("kubelet answers %s", response.Status)
+		n.err = fmt.Errorf("kubelet responded with %s", response.Status)
 		return
 	}
-	body := &bounded{from: response.Body, left: mostAnswer}
-	if k == summary {
+	body := &limitedReader{reader: response.Body, remaining: maxResponseBytes}
+	if ep == summaryEndpoint {
 		n.pods, n.err = readSummary(body, n.namespaces)
 	} else {
 		n.page, n.err = readPage(body, n.namespaces)
 	}
 }
 
-// bounded fails when there is more to read than there should be.
-type bounded struct {
-	from io.Reader
-	left int
+// limitedReader is like io.LimitedReader, but fails when the limit is exceeded.
+type limitedReader struct {
+	reader    io.Reader
+	remaining int
 }
 
-func (b *bounded) Read(to []byte) (int, error) {
-	n, err := b.from.Read(to)
-	if b.left -= n; b.left < 0 {
-		return 0, fmt.Errorf("answer of more than %d MiB", mostAnswer>>20)
+func (b *limitedReader) Read(p []byte) (int, error) {
+	n, err := b.reader.Read(p)
+	if b.remaining -= n; b.remaining < 0 {
+		return 0, fmt.Errorf("response is larger than %d MiB", maxResponseBytes>>20)
 	}
 	return n, err
 }
 
-// order is that in which kubelets are asked: those that failed before hold up nobody.
-func (s *scraper) order(nodes []scraped) []int {
+// scrapeOrder returns the indexes of nodes with the previously failing ones last, so that they do not delay the others.
+func (s *scraper) scrapeOrder(nodes []scrapeResult) []int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var first, last []int
@@ -216,8 +220,8 @@ func (s *scraper) order(nodes []scraped) []int {
 	return append(first, last...)
 }
 
-// note logs nodes that begin to fail, and that no longer do.
-func (s *scraper) note(nodes []scraped) {
+// recordFailures updates s.failing, and logs nodes that start failing or recover.
+func (s *scraper) recordFailures(nodes []scrapeResult) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.failing
@@ -227,10 +231,10 @@ func (s *scraper) note(nodes []scraped) {
 		case n.err != nil:
 			s.failing[n.node] = true
 			if !before[n.node] {
-				s.log.Warn("usage of a node not read", zap.String("node", n.node), zap.Error(n.err))
+				s.log.Warn("kubelet scrape failed", zap.String("node", n.node), zap.Error(n.err))
 			}
 		case before[n.node]:
-			s.log.Info("usage of a node read again", zap.String("node", n.node))
+			s.log.Info("kubelet scrape recovered", zap.String("node", n.node))
 		}
 	}
 }

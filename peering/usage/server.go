@@ -25,60 +25,62 @@ import (
 )
 
 const (
-	headerTimeout = 5 * time.Second
-	answerTimeout = time.Minute // with all that a slow reader takes
-	idleTimeout   = 2 * time.Minute
-	shutdown      = time.Second // a leader that has lost its Lease has three seconds to stop
-	mostHeader    = 16 << 10
-	mostRequests  = 64 // at a time
-	// mostConnections are answered at a time, and half of them for one API server; others wait. API servers keep some for the next question.
-	mostConnections = 256
+	headerTimeout       = 5 * time.Second
+	writeTimeout        = time.Minute // includes the time that a slow client takes to read
+	idleTimeout         = 2 * time.Minute
+	shutdownTimeout     = time.Second // a leader that has lost its Lease has three seconds to stop
+	maxHeaderBytes      = 16 << 10
+	maxInflightRequests = 64
+	// maxConnections limits concurrent connections; further ones wait. One API server may use half. API servers keep
+	// some idle for reuse.
+	maxConnections = 256
 )
 
-// Path is where everything is that is answered.
+// Path is the prefix of all served paths.
 const Path = "/v1/"
 
-// Headers of answers.
+// Response headers.
 const (
-	// scrapedHeader is when the oldest figure in an answer was read, in milliseconds since 1970.
+	// scrapedHeader is the time of the oldest scrape in a response, in Unix milliseconds.
 	scrapedHeader = "Spillway-Scraped"
-	// failedHeader is how many nodes with pods of the tenant are missing in an answer.
+	// failedHeader is the number of nodes that run pods of the tenant but are missing from a response.
 	failedHeader = "Spillway-Nodes-Failed"
 )
 
-// Config says for which cluster usage is told, and where.
+// Config configures a Server.
 type Config struct {
-	// REST reaches this cluster's API server; kubelets are asked with the same credentials, and must have a certificate of the same
-	// authority.
+	// REST is the client configuration for this cluster. Kubelets are scraped with the same credentials, and their
+	// certificates must be signed by the same CA.
 	REST *rest.Config
-	// Client is made from REST.
+	// Client is a client created from REST.
 	Client kubernetes.Interface
 	Source Source
-	// Address is where to listen. Port 0: a free one.
+	// Address is the listen address. Port 0 selects a free port.
 	Address netip.AddrPort
-	// Mount hands what is asked below Path to a handler until unmount is called, for a server that listens at Address already. Nil: there is none.
+	// Mount, if set, registers a handler for Path on an existing server that listens on Address, until unmount is
+	// called.
 	Mount func(http.Handler) (unmount func())
-	// Pod is the name of the pod in SystemNamespace that has Address: the API server hands requests on to pods and to nothing else.
+	// Pod is the name of the pod in SystemNamespace that has Address. The API server proxies only to pods.
 	Pod string
-	// Interval is how old figures may be, and how often at most kubelets are asked.
+	// Interval is the maximum age of served metrics, and the minimum time between scrapes.
 	Interval time.Duration
-	// InsecureKubelets does not look at the kubelets' certificates.
+	// InsecureKubelets skips the verification of kubelet certificates.
 	InsecureKubelets bool
 	Log              *zap.Logger
 }
 
-// Server tells tenants what their pods use. Make it with New, then Run it once.
+// Server serves tenants the resource usage of their pods. Create it with New and call Run once.
 type Server struct {
 	cfg      Config
 	listener net.Listener // nil with cfg.Mount
 	cert     *tls.Config
 	tokens   authenticator.Token
 	scraper  *scraper
-	slots    chan struct{}   // one for each request that is being answered
-	life     context.Context // of Run
+	inflight chan struct{}   // a semaphore of requests in flight
+	runCtx   context.Context // the context of Run
 }
 
-// New listens. Nothing is answered before Run. An address that is taken is an error.
+// New opens the listener, and fails if the address is in use. No request is served before Run.
 func New(cfg Config) (*Server, error) {
 	reviews, err := httpserver.ReviewClient(cfg.REST)
 	if err != nil {
@@ -86,36 +88,37 @@ func New(cfg Config) (*Server, error) {
 	}
 	tokens, err := newAuthenticator(reviews)
 	if err != nil {
-		return nil, fmt.Errorf("prepare the review of tokens: %w", err)
+		return nil, fmt.Errorf("create token authenticator: %w", err)
 	}
 	client, err := kubeletClient(cfg.REST, cfg.InsecureKubelets)
 	if err != nil {
 		return nil, err
 	}
-	cert, err := httpserver.SelfSigned() // nobody can check it: the API server takes any of a Service
+	cert, err := httpserver.SelfSigned() // the API server's Service proxy does not verify certificates
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, cert: cert, tokens: tokens, slots: make(chan struct{}, mostRequests),
+		cfg: cfg, cert: cert, tokens: tokens, inflight: make(chan struct{}, maxInflightRequests),
 		scraper: &scraper{source: cfg.Source, client: client, interval: cfg.Interval, log: cfg.Log},
 	}
 	if cfg.Mount != nil {
 		return s, nil
 	}
 	if s.listener, err = net.Listen("tcp", cfg.Address.String()); err != nil {
-		return nil, fmt.Errorf("listen for questions about usage: %w", err)
+		return nil, fmt.Errorf("listen for usage requests: %w", err)
 	}
 	return s, nil
 }
 
-// Run answers, and keeps the Service that leads here, until ctx ends; one process of a cluster at a time may. The Service stays.
+// Run serves requests and reconciles the usage Service until ctx is done. Only one process per cluster may run it at a
+// time. It leaves the Service in place.
 func (s *Server) Run(ctx context.Context) {
-	s.life = ctx
+	s.runCtx = ctx
 	var running sync.WaitGroup
 	running.Go(func() { s.publish(ctx) })
 	if s.cfg.Mount != nil {
-		unmount := s.cfg.Mount(timed(s.handler()))
+		unmount := s.cfg.Mount(withWriteTimeout(s.handler()))
 		<-ctx.Done()
 		unmount()
 	} else {
@@ -125,26 +128,26 @@ func (s *Server) Run(ctx context.Context) {
 	utilnet.CloseIdleConnectionsFor(s.scraper.client.Transport)
 }
 
-// listen answers at a port of its own until ctx ends.
+// listen serves on the Server's own listener until ctx is done.
 func (s *Server) listen(ctx context.Context) {
 	err := httpserver.Run(ctx, s.listener, httpserver.Config{
-		Handler: s.handler(), Log: s.cfg.Log.Named("usage"), Leave: shutdown,
+		Handler: s.handler(), Log: s.cfg.Log.Named("usage"), Leave: shutdownTimeout,
 		Limits: httpserver.Limits{
-			Header: headerTimeout, Read: headerTimeout, Write: answerTimeout, Idle: idleTimeout, MaxHeader: mostHeader,
-			Connections: mostConnections, PerCaller: mostConnections / 2,
+			Header: headerTimeout, Read: headerTimeout, Write: writeTimeout, Idle: idleTimeout, MaxHeader: maxHeaderBytes,
+			Connections: maxConnections, PerCaller: maxConnections / 2,
 		},
 		TLS: s.cert,
 	})
 	if err != nil {
-		s.cfg.Log.Error("tenants are no longer told what their pods use", zap.Error(err))
+		s.cfg.Log.Error("usage server stopped: tenants get no metrics for their pods", zap.Error(err))
 	}
 }
 
-// timed limits how long a reader may take, where the server itself does not.
-func timed(next http.Handler) http.Handler {
+// withWriteTimeout applies writeTimeout on a server that has no such timeout of its own.
+func withWriteTimeout(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		response := http.NewResponseController(w)
-		_ = response.SetWriteDeadline(time.Now().Add(answerTimeout)) // each server of ours can
+		_ = response.SetWriteDeadline(time.Now().Add(writeTimeout)) // all of Spillway's servers support deadlines
 		defer func() { _ = response.SetWriteDeadline(time.Time{}) }()
 		next.ServeHTTP(w, r)
 	})
@@ -152,63 +155,63 @@ func timed(next http.Handler) http.Handler {
 
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	for path, k := range map[string]kind{"resource": resource, "cadvisor": cadvisor, "summary": summary} {
-		mux.HandleFunc("GET "+Path+path, func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, k) })
+	for path, ep := range map[string]endpoint{"resource": resourceEndpoint, "cadvisor": cadvisorEndpoint, "summary": summaryEndpoint} {
+		mux.HandleFunc("GET "+Path+path, func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, ep) })
 	}
 	return mux
 }
 
-func (s *Server) serve(w http.ResponseWriter, r *http.Request, k kind) {
-	namespaces, no := s.tenantOf(r)
-	if no != nil {
-		http.Error(w, no.message, no.status)
+func (s *Server) serve(w http.ResponseWriter, r *http.Request, ep endpoint) {
+	namespaces, denied := s.authorize(r)
+	if denied != nil {
+		http.Error(w, denied.message, denied.status)
 		return
 	}
 	select {
-	case s.slots <- struct{}{}: // which strangers do not take
-		defer func() { <-s.slots }()
+	case s.inflight <- struct{}{}: // acquired after authorization, so that only tenants can use up the limit
+		defer func() { <-s.inflight }()
 	default:
-		http.Error(w, "too many questions at a time: ask again", http.StatusServiceUnavailable)
+		http.Error(w, "too many concurrent requests: try again", http.StatusServiceUnavailable)
 		return
 	}
-	have, err := s.scraper.get(r.Context(), s.life, k)
+	snap, err := s.scraper.get(r.Context(), s.runCtx, ep)
 	if err != nil {
-		return // the reader has gone
+		return // the client disconnected
 	}
-	own := have.of(namespaces)
-	if own.failed > 0 && len(own.nodes) == 0 {
-		http.Error(w, fmt.Sprintf("none of the %d kubelets with pods of yours answered", own.failed), http.StatusServiceUnavailable)
+	view := snap.viewFor(namespaces)
+	if view.failed > 0 && len(view.nodes) == 0 {
+		http.Error(w, fmt.Sprintf("none of the %d kubelets that run your pods responded", view.failed), http.StatusServiceUnavailable)
 		return
 	}
-	s.answer(w, r, k, own, namespaces)
+	s.writeResponse(w, r, ep, view, namespaces)
 }
 
-// part is what a tenant gets of a snapshot.
-type part struct {
-	nodes  []scraped
+// tenantView is the part of a snapshot that concerns one tenant.
+type tenantView struct {
+	nodes  []scrapeResult
 	oldest time.Time
 	failed int
 }
 
-// of is the part of the nodes with pods in some namespaces.
-func (s *snapshot) of(namespaces map[string]bool) part {
-	p := part{oldest: s.at}
+// viewFor selects the nodes with pods in the given namespaces.
+func (s *snapshot) viewFor(namespaces map[string]bool) tenantView {
+	view := tenantView{oldest: s.start}
 	for _, n := range s.nodes {
 		switch {
-		case !n.has(namespaces):
+		case !n.hasAnyNamespace(namespaces):
 		case n.err != nil:
-			p.failed++
+			view.failed++
 		default:
-			if len(p.nodes) == 0 || n.when.Before(p.oldest) {
-				p.oldest = n.when
+			if len(view.nodes) == 0 || n.start.Before(view.oldest) {
+				view.oldest = n.start
 			}
-			p.nodes = append(p.nodes, n)
+			view.nodes = append(view.nodes, n)
 		}
 	}
-	return p
+	return view
 }
 
-func (t target) has(namespaces map[string]bool) bool {
+func (t target) hasAnyNamespace(namespaces map[string]bool) bool {
 	for name := range t.namespaces {
 		if namespaces[name] {
 			return true
@@ -217,48 +220,48 @@ func (t target) has(namespaces map[string]bool) bool {
 	return false
 }
 
-func (s *Server) answer(w http.ResponseWriter, r *http.Request, k kind, own part, namespaces map[string]bool) {
+func (s *Server) writeResponse(w http.ResponseWriter, r *http.Request, ep endpoint, view tenantView, namespaces map[string]bool) {
 	h := w.Header()
-	h.Set(scrapedHeader, strconv.FormatInt(own.oldest.UnixMilli(), 10))
-	if own.failed > 0 {
-		h.Set(failedHeader, strconv.Itoa(own.failed))
+	h.Set(scrapedHeader, strconv.FormatInt(view.oldest.UnixMilli(), 10))
+	if view.failed > 0 {
+		h.Set(failedHeader, strconv.Itoa(view.failed))
 	}
 	h.Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	if k == summary {
+	if ep == summaryEndpoint {
 		h.Set("Content-Type", "application/json")
 	}
 	h.Set("Vary", "Accept-Encoding")
-	var to io.Writer = w
+	var out io.Writer = w
 	if acceptsGzip(r.Header) {
 		h.Set("Content-Encoding", "gzip")
-		z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is a good one
+		z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // fails only for an invalid level
 		defer func() { _ = z.Close() }()
-		to = z
+		out = z
 	}
-	buffered := bufio.NewWriterSize(to, 32<<10)
-	if err := own.write(buffered, k, namespaces); err != nil {
-		return // the reader has gone
+	buffered := bufio.NewWriterSize(out, 32<<10)
+	if err := view.write(buffered, ep, namespaces); err != nil {
+		return // the client disconnected
 	}
 	_ = buffered.Flush()
 }
 
-// write writes the lines, or the summary, about some namespaces.
-func (p part) write(w io.Writer, k kind, namespaces map[string]bool) error {
-	if k == summary {
+// write writes the metrics or the summary of the given namespaces.
+func (v tenantView) write(w io.Writer, ep endpoint, namespaces map[string]bool) error {
+	if ep == summaryEndpoint {
 		var nodes [][]podStats
-		for _, n := range p.nodes {
+		for _, n := range v.nodes {
 			nodes = append(nodes, n.pods)
 		}
 		return writeSummary(w, nodes, namespaces)
 	}
 	var pages []*page
-	for _, n := range p.nodes {
+	for _, n := range v.nodes {
 		pages = append(pages, n.page)
 	}
 	return writeText(w, pages, namespaces)
 }
 
-// acceptsGzip says whether a reader asks for gzip. Nobody who asks here refuses it by a weight of 0.
+// acceptsGzip reports whether the client accepts gzip. Any weight that starts with 0 counts as a refusal.
 func acceptsGzip(h http.Header) bool {
 	for encoding := range strings.SplitSeq(strings.Join(h.Values("Accept-Encoding"), ","), ",") {
 		name, weight, _ := strings.Cut(strings.TrimSpace(encoding), ";")

@@ -35,18 +35,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// kubelet is a kubelet that knows one pod in each of two namespaces.
-type kubelet struct {
+// fakeKubelet reports one pod in each of two namespaces.
+type fakeKubelet struct {
 	*httptest.Server
-	asked atomic.Int32
-	open  atomic.Int32  // connections
-	hold  chan struct{} // nil: answer at once
+	requests atomic.Int32
+	open     atomic.Int32  // connections
+	hold     chan struct{} // if set, responses wait until it is closed
 }
 
-func newKubelet(t *testing.T, token string) *kubelet {
-	k := &kubelet{}
+func newFakeKubelet(t *testing.T, token string) *fakeKubelet {
+	k := &fakeKubelet{}
 	k.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		k.asked.Add(1)
+		k.requests.Add(1)
 		if k.hold != nil {
 			select {
 			case <-k.hold:
@@ -80,35 +80,35 @@ func newKubelet(t *testing.T, token string) *kubelet {
 	return k
 }
 
-func (k *kubelet) node(name string) *corev1.Node {
-	at := netip.MustParseAddrPort(k.Listener.Addr().String())
+func (k *fakeKubelet) node(name string) *corev1.Node {
+	addr := netip.MustParseAddrPort(k.Listener.Addr().String())
 	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
-	n.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}, {Type: corev1.NodeInternalIP, Address: at.Addr().String()}}
-	n.Status.DaemonEndpoints.KubeletEndpoint.Port = int32(at.Port())
+	n.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}, {Type: corev1.NodeInternalIP, Address: addr.Addr().String()}}
+	n.Status.DaemonEndpoints.KubeletEndpoint.Port = int32(addr.Port())
 	return n
 }
 
-// cluster is a Source: one tenant with namespace shop-1, another with secret-2, both on all nodes.
-type cluster struct {
+// fakeSource has one tenant with namespace shop-1 and another with secret-2, both on all nodes.
+type fakeSource struct {
 	mu      sync.Mutex
 	nodes   []*corev1.Node // guarded by mu
 	unready bool           // guarded by mu
 }
 
-func (c *cluster) Synced() bool {
+func (c *fakeSource) Synced() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.unready
 }
 
-func (c *cluster) Tenant(identity string) (map[string]bool, bool) {
+func (c *fakeSource) Tenant(identity string) (map[string]bool, bool) {
 	namespaces, ok := map[string]map[string]bool{
 		"spillway-tenant-home": set("shop-1"), "spillway-tenant-other": set("secret-2"), "spillway-tenant-idle": set("idle-3"),
 	}[identity]
 	return namespaces, ok
 }
 
-func (c *cluster) Nodes() ([]*corev1.Node, map[string]map[string]bool) {
+func (c *fakeSource) Nodes() ([]*corev1.Node, map[string]map[string]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	tenants := map[string]map[string]bool{}
@@ -118,10 +118,10 @@ func (c *cluster) Nodes() ([]*corev1.Node, map[string]map[string]bool) {
 	return c.nodes, tenants
 }
 
-// users knows tokens: "USER" is the token of USER.
-type users struct{}
+// fakeAuthenticator accepts a user name that starts with "system:" as that user's token.
+type fakeAuthenticator struct{}
 
-func (users) AuthenticateToken(_ context.Context, token string) (*authenticator.Response, bool, error) {
+func (fakeAuthenticator) AuthenticateToken(_ context.Context, token string) (*authenticator.Response, bool, error) {
 	if !strings.HasPrefix(token, "system:") {
 		return nil, false, errors.New("bad")
 	}
@@ -130,8 +130,8 @@ func (users) AuthenticateToken(_ context.Context, token string) (*authenticator.
 
 const tenantToken = "system:serviceaccount:spillway-tenant-home:consumer"
 
-// newServer runs a Server whose kubelets have k's certificate.
-func newServer(t *testing.T, source Source, k *kubelet, interval time.Duration) *Server {
+// newServer returns a Server that trusts k's certificate.
+func newServer(t *testing.T, source Source, k *fakeKubelet, interval time.Duration) *Server {
 	config := &rest.Config{BearerToken: "own", TLSClientConfig: rest.TLSClientConfig{
 		ServerName: "kubernetes.default", CAData: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: k.Certificate().Raw}),
 	}}
@@ -140,12 +140,12 @@ func newServer(t *testing.T, source Source, k *kubelet, interval time.Duration) 
 		t.Fatal(err)
 	}
 	return &Server{
-		tokens: users{}, slots: make(chan struct{}, mostRequests), life: t.Context(),
+		tokens: fakeAuthenticator{}, inflight: make(chan struct{}, maxInflightRequests), runCtx: t.Context(),
 		scraper: &scraper{source: source, client: client, interval: interval, log: zap.NewNop()},
 	}
 }
 
-func ask(t *testing.T, s *Server, path, token string) *httptest.ResponseRecorder {
+func doGet(t *testing.T, s *Server, path, token string) *httptest.ResponseRecorder {
 	t.Helper()
 	r := httptest.NewRequest(http.MethodGet, path, nil)
 	if token != "" {
@@ -156,11 +156,11 @@ func ask(t *testing.T, s *Server, path, token string) *httptest.ResponseRecorder
 	return w
 }
 
-func TestServer_Answers(t *testing.T) {
-	k := newKubelet(t, "own")
-	s := newServer(t, &cluster{nodes: []*corev1.Node{k.node("one"), k.node("two")}}, k, time.Hour)
+func TestServer_ServesOwnPods(t *testing.T) {
+	k := newFakeKubelet(t, "own")
+	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one"), k.node("two")}}, k, time.Hour)
 	before := time.Now().UnixMilli()
-	w := ask(t, s, "/v1/resource", tenantToken)
+	w := doGet(t, s, "/v1/resource", tenantToken)
 	want := "# TYPE a gauge\na{namespace=\"shop-1\",pod=\"web\"} 1.50 17\na{namespace=\"shop-1\",pod=\"web\"} 1.50 17\n"
 	if diff := cmp.Diff(want, w.Body.String()); w.Code != http.StatusOK || diff != "" {
 		t.Errorf("status %d (-want +got):\n%s", w.Code, diff)
@@ -169,13 +169,13 @@ func TestServer_Answers(t *testing.T) {
 	if err != nil || scraped < before || scraped > time.Now().UnixMilli() || w.Header().Get("Spillway-Nodes-Failed") != "" {
 		t.Errorf("headers %v: %v", w.Header(), err)
 	}
-	if w := ask(t, s, "/v1/resource", "system:serviceaccount:spillway-tenant-idle:consumer"); w.Code != http.StatusOK || w.Body.Len() > 0 {
+	if w := doGet(t, s, "/v1/resource", "system:serviceaccount:spillway-tenant-idle:consumer"); w.Code != http.StatusOK || w.Body.Len() > 0 {
 		t.Errorf("a tenant without pods: %d %q", w.Code, w.Body)
 	}
-	if n := k.asked.Load(); n != 2 {
-		t.Errorf("%d questions to kubelets for readers within an interval, want one for each of 2 nodes", n)
+	if n := k.requests.Load(); n != 2 {
+		t.Errorf("%d kubelet requests within one interval, want one for each of 2 nodes", n)
 	}
-	w = ask(t, s, "/v1/summary", tenantToken)
+	w = doGet(t, s, "/v1/summary", tenantToken)
 	var got statsv1alpha1.Summary
 	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
 		t.Fatalf("%v: %s", err, w.Body)
@@ -186,31 +186,31 @@ func TestServer_Answers(t *testing.T) {
 	}
 }
 
-func TestServer_Refuses(t *testing.T) {
-	k := newKubelet(t, "own")
-	source := &cluster{nodes: []*corev1.Node{k.node("one")}}
+func TestServer_Errors(t *testing.T) {
+	k := newFakeKubelet(t, "own")
+	source := &fakeSource{nodes: []*corev1.Node{k.node("one")}}
 	s := newServer(t, source, k, time.Hour)
 	for name, row := range map[string]struct {
 		token, path string
 		unready     bool
 		want        int
 	}{
-		"nobody":                        {"", "/v1/resource", false, http.StatusUnauthorized},
-		"a token that is none":          {"x", "/v1/resource", false, http.StatusUnauthorized},
-		"a person":                      {"system:admin", "/v1/resource", false, http.StatusForbidden},
-		"the tenant's other account":    {"system:serviceaccount:spillway-tenant-home:renewal", "/v1/summary", false, http.StatusForbidden},
-		"an account of no tenant":       {"system:serviceaccount:shop-1:consumer", "/v1/cadvisor", false, http.StatusForbidden},
-		"a tenant that there is not":    {"system:serviceaccount:spillway-tenant-x:consumer", "/v1/resource", false, http.StatusForbidden},
-		"before anything is known":      {tenantToken, "/v1/resource", true, http.StatusServiceUnavailable},
-		"another path":                  {tenantToken, "/metrics", false, http.StatusNotFound},
-		"what all kubelets fail to say": {tenantToken, "/v1/cadvisor", false, http.StatusServiceUnavailable},
+		"no token":                   {"", "/v1/resource", false, http.StatusUnauthorized},
+		"invalid token":              {"x", "/v1/resource", false, http.StatusUnauthorized},
+		"not a ServiceAccount":       {"system:admin", "/v1/resource", false, http.StatusForbidden},
+		"the tenant's other account": {"system:serviceaccount:spillway-tenant-home:renewal", "/v1/summary", false, http.StatusForbidden},
+		"not an identity namespace":  {"system:serviceaccount:shop-1:consumer", "/v1/cadvisor", false, http.StatusForbidden},
+		"unknown tenant":             {"system:serviceaccount:spillway-tenant-x:consumer", "/v1/resource", false, http.StatusForbidden},
+		"caches not synced":          {tenantToken, "/v1/resource", true, http.StatusServiceUnavailable},
+		"another path":               {tenantToken, "/metrics", false, http.StatusNotFound},
+		"all kubelets fail":          {tenantToken, "/v1/cadvisor", false, http.StatusServiceUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			source.mu.Lock()
 			source.unready = row.unready
 			source.mu.Unlock()
-			if w := ask(t, s, row.path, row.token); w.Code != row.want || w.Body.Len() == 0 {
-				t.Errorf("%d %q, want %d with a sentence", w.Code, w.Body, row.want)
+			if w := doGet(t, s, row.path, row.token); w.Code != row.want || w.Body.Len() == 0 {
+				t.Errorf("%d %q, want %d with a message", w.Code, w.Body, row.want)
 			}
 		})
 	}
@@ -220,87 +220,87 @@ func TestServer_Refuses(t *testing.T) {
 		t.Errorf("POST: %d", w.Code)
 	}
 	for _, values := range [][]string{{"Basic x"}, {"Bearer "}, {"Bearer x", "Bearer y"}} {
-		if _, ok := bearer(http.Header{tokenHeader: values}); ok {
+		if _, ok := bearerToken(http.Header{tokenHeader: values}); ok {
 			t.Errorf("%q counts as a token", values)
 		}
 	}
 }
 
-// TestServer_StrangersTakeNoPlace: who is not known is told so, however many questions are being answered.
-func TestServer_StrangersTakeNoPlace(t *testing.T) {
-	k := newKubelet(t, "own")
-	s := newServer(t, &cluster{nodes: []*corev1.Node{k.node("one")}}, k, time.Hour)
-	s.slots = make(chan struct{}) // all are taken
+// Authentication comes before the limit on requests in flight.
+func TestServer_AuthenticatesBeforeLimiting(t *testing.T) {
+	k := newFakeKubelet(t, "own")
+	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one")}}, k, time.Hour)
+	s.inflight = make(chan struct{}) // no capacity
 	for token, want := range map[string]int{"": http.StatusUnauthorized, "x": http.StatusUnauthorized, tenantToken: http.StatusServiceUnavailable} {
-		if w := ask(t, s, "/v1/resource", token); w.Code != want {
+		if w := doGet(t, s, "/v1/resource", token); w.Code != want {
 			t.Errorf("token %q: %d, want %d", token, w.Code, want)
 		}
 	}
 }
 
-// TestServer_OneScrape: readers who come at a time share one scrape; who leaves does not end it for the others.
+// Concurrent clients share one scrape, and a client that disconnects does not cancel it.
 func TestServer_OneScrape(t *testing.T) {
-	k := newKubelet(t, "own")
+	k := newFakeKubelet(t, "own")
 	k.hold = make(chan struct{})
-	s := newServer(t, &cluster{nodes: []*corev1.Node{k.node("one")}}, k, time.Hour)
-	gone, leave := context.WithCancel(t.Context())
-	left := make(chan error)
+	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one")}}, k, time.Hour)
+	ctx, cancel := context.WithCancel(t.Context())
+	result := make(chan error)
 	go func() {
-		_, err := s.scraper.get(gone, t.Context(), resource)
-		left <- err
+		_, err := s.scraper.get(ctx, t.Context(), resourceEndpoint)
+		result <- err
 	}()
-	var readers sync.WaitGroup
+	var clients sync.WaitGroup
 	for range 20 {
-		readers.Go(func() {
-			if w := ask(t, s, "/v1/resource", tenantToken); w.Code != http.StatusOK {
+		clients.Go(func() {
+			if w := doGet(t, s, "/v1/resource", tenantToken); w.Code != http.StatusOK {
 				t.Errorf("status %d: %s", w.Code, w.Body)
 			}
 		})
 	}
-	leave()
-	if err := <-left; !errors.Is(err, context.Canceled) {
-		t.Errorf("a reader who leaves: %v", err)
+	cancel()
+	if err := <-result; !errors.Is(err, context.Canceled) {
+		t.Errorf("canceled client: %v", err)
 	}
 	close(k.hold)
-	readers.Wait()
-	if n := s.scraper.asked.Load(); n != 1 || k.asked.Load() != 1 {
-		t.Errorf("%d scrapes, %d questions; want one", n, k.asked.Load())
+	clients.Wait()
+	if n := s.scraper.scrapes.Load(); n != 1 || k.requests.Load() != 1 {
+		t.Errorf("%d scrapes, %d kubelet requests; want one", n, k.requests.Load())
 	}
 }
 
-// TestServer_NodeFails: the others are told, and the tenant learns how many are missing.
+// The metrics of the other nodes are served, and a header counts the failed nodes.
 func TestServer_NodeFails(t *testing.T) {
-	k, stranger := newKubelet(t, "own"), newKubelet(t, "another")
+	k, unauthorized := newFakeKubelet(t, "own"), newFakeKubelet(t, "another")
 	silent := k.node("silent")
 	silent.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown}}
-	s := newServer(t, &cluster{nodes: []*corev1.Node{k.node("one"), stranger.node("two"), silent}}, k, time.Hour)
-	w := ask(t, s, "/v1/resource", tenantToken)
+	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one"), unauthorized.node("two"), silent}}, k, time.Hour)
+	w := doGet(t, s, "/v1/resource", tenantToken)
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "1.50 17") || w.Header().Get("Spillway-Nodes-Failed") != "2" {
 		t.Errorf("%d %v %q", w.Code, w.Header(), w.Body)
 	}
-	if k.asked.Load() != 1 {
-		t.Errorf("%d questions; a node that does not report is not asked", k.asked.Load())
+	if k.requests.Load() != 1 {
+		t.Errorf("%d kubelet requests, want 1: a node with unknown status must not be scraped", k.requests.Load())
 	}
 }
 
-// TestServer_AfterTheInterval: figures are read anew, and nothing is kept for nobody.
-func TestServer_AfterTheInterval(t *testing.T) {
-	k := newKubelet(t, "own")
-	s := newServer(t, &cluster{nodes: []*corev1.Node{k.node("one")}}, k, 20*time.Millisecond)
-	within := func(what string, condition func() bool) {
+// After the interval, kubelets are scraped again, and an unused snapshot is freed.
+func TestServer_SnapshotExpires(t *testing.T) {
+	k := newFakeKubelet(t, "own")
+	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one")}}, k, 20*time.Millisecond)
+	eventually := func(what string, condition func() bool) {
 		err := wait.PollUntilContextTimeout(t.Context(), time.Millisecond, 10*time.Second, true, func(context.Context) (bool, error) { return condition(), nil })
 		if err != nil {
 			t.Error(what)
 		}
 	}
-	within("figures are not read anew", func() bool {
-		ask(t, s, "/v1/resource", tenantToken)
-		return s.scraper.asked.Load() > 1
+	eventually("the kubelet is not scraped again", func() bool {
+		doGet(t, s, "/v1/resource", tenantToken)
+		return s.scraper.scrapes.Load() > 1
 	})
-	within("figures are kept though nobody asks", func() bool { return s.scraper.kept[resource].Load() == nil })
+	eventually("the expired snapshot is not freed", func() bool { return s.scraper.cached[resourceEndpoint].Load() == nil })
 }
 
-// TestServer_Run: from the TokenReview to the compressed answer over TLS, and nothing is left when it ends.
+// Covers the TokenReview, TLS and compression, and checks that no connection is leaked on shutdown.
 func TestServer_Run(t *testing.T) {
 	var reviews atomic.Int32
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -317,10 +317,10 @@ func TestServer_Run(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(review)
 	}))
 	t.Cleanup(api.Close)
-	k := newKubelet(t, "own")
+	k := newFakeKubelet(t, "own")
 	config := &rest.Config{Host: api.URL, BearerToken: "own"}
 	s, err := New(Config{
-		REST: config, Client: kubernetes.NewForConfigOrDie(config), Source: &cluster{nodes: []*corev1.Node{k.node("one")}},
+		REST: config, Client: kubernetes.NewForConfigOrDie(config), Source: &fakeSource{nodes: []*corev1.Node{k.node("one")}},
 		Address: netip.MustParseAddrPort("127.0.0.1:0"), Pod: "spillwayd", Interval: time.Minute, InsecureKubelets: true, Log: zap.NewNop(),
 	})
 	if err != nil {
@@ -351,7 +351,7 @@ func TestServer_Run(t *testing.T) {
 		t.Errorf("%d reviews of two tokens", n)
 	}
 	if k.open.Load() == 0 {
-		t.Error("no connection to the kubelet is kept for the next time")
+		t.Error("no connection to the kubelet is kept for reuse")
 	}
 	cancel()
 	<-done
@@ -361,7 +361,7 @@ func TestServer_Run(t *testing.T) {
 	}
 }
 
-// TestEnsureService: an equal state is not written again; another address is.
+// Objects are written only when they differ.
 func TestEnsureService(t *testing.T) {
 	client := fake.NewClientset()
 	s, err := New(Config{REST: &rest.Config{}, Client: kubernetes.NewForConfigOrDie(&rest.Config{Host: "127.0.0.1"}), Address: netip.MustParseAddrPort("127.0.0.1:0")})
@@ -389,10 +389,10 @@ func TestEnsureService(t *testing.T) {
 			t.Errorf("round %d: %d writes, want %d: %v", i, writes, row.writes, client.Actions())
 		}
 	}
-	ends, err := client.CoreV1().Endpoints(v1alpha1.SystemNamespace).Get(t.Context(), "spillway-usage", metav1.GetOptions{})
-	if err != nil || len(ends.Subsets) != 1 || len(ends.Subsets[0].Addresses) != 1 || ends.Subsets[0].Addresses[0].TargetRef.Name != "two" ||
-		ends.Subsets[0].Ports[0].Port != int32(s.At().Port()) {
-		t.Errorf("endpoints %+v: %v", ends, err)
+	endpoints, err := client.CoreV1().Endpoints(v1alpha1.SystemNamespace).Get(t.Context(), "spillway-usage", metav1.GetOptions{})
+	if err != nil || len(endpoints.Subsets) != 1 || len(endpoints.Subsets[0].Addresses) != 1 || endpoints.Subsets[0].Addresses[0].TargetRef.Name != "two" ||
+		endpoints.Subsets[0].Ports[0].Port != int32(s.At().Port()) {
+		t.Errorf("endpoints %+v: %v", endpoints, err)
 	}
 }
 
@@ -407,7 +407,7 @@ func TestTargets(t *testing.T) {
 	nodes := []*corev1.Node{
 		node("real", func(*corev1.Node) {}),
 		node("peer", func(n *corev1.Node) { n.Labels = map[string]string{v1alpha1.LabelPeer: "x"} }),
-		node("kubelet of another kind", func(n *corev1.Node) { n.Labels = map[string]string{"type": "virtual-kubelet"} }),
+		node("other virtual kubelet", func(n *corev1.Node) { n.Labels = map[string]string{"type": "virtual-kubelet"} }),
 		node("tainted", func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: "virtual-kubelet.io/provider", Value: "x"}} }),
 		node("no port", func(n *corev1.Node) { n.Status.DaemonEndpoints = corev1.NodeDaemonEndpoints{} }),
 		node("idle", func(*corev1.Node) {}),
@@ -418,9 +418,9 @@ func TestTargets(t *testing.T) {
 	}
 	var got []string
 	for _, target := range targets(nodes, tenants) {
-		got = append(got, target.node+" "+target.at.String())
+		got = append(got, target.node+" "+target.addr.String())
 	}
 	if diff := cmp.Diff([]string{"no port invalid AddrPort", "real [fd00::1]:10250"}, got); diff != "" {
-		t.Errorf("kubelets to ask (-want +got):\n%s", diff)
+		t.Errorf("targets (-want +got):\n%s", diff)
 	}
 }

@@ -9,18 +9,18 @@ import (
 	statsv1alpha1 "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
-// podStats is what a kubelet says of one pod, less the indentation, which is half of it.
+// podStats is a pod's entry in a kubelet's summary. It is compacted, which halves its size.
 type podStats struct {
 	namespace string
 	raw       []byte
 }
 
-// readSummary keeps the pods of the wanted namespaces of a kubelet's /stats/summary, and nothing about the node.
-func readSummary(from io.Reader, wanted map[string]bool) ([]podStats, error) {
+// readSummary returns the pods of the wanted namespaces from a kubelet's /stats/summary, and drops the node's stats.
+func readSummary(in io.Reader, wanted map[string]bool) ([]podStats, error) {
 	var summary struct {
 		Pods []json.RawMessage `json:"pods"`
 	}
-	if err := json.NewDecoder(from).Decode(&summary); err != nil {
+	if err := json.NewDecoder(in).Decode(&summary); err != nil {
 		return nil, fmt.Errorf("read summary: %w", err)
 	}
 	var kept []podStats
@@ -41,7 +41,8 @@ func readSummary(from io.Reader, wanted map[string]bool) ([]podStats, error) {
 	return kept, nil
 }
 
-// podNamespace reads podRef.namespace, and no further: kubelets write podRef first, and it is the smallest part.
+// podNamespace decodes podRef.namespace and stops there. Kubelets write podRef first, so most of the entry is never
+// parsed.
 func podNamespace(raw json.RawMessage) (string, error) {
 	d := json.NewDecoder(bytes.NewReader(raw))
 	if _, err := d.Token(); err != nil {
@@ -65,7 +66,7 @@ func podNamespace(raw json.RawMessage) (string, error) {
 	return "", nil
 }
 
-// writeSummary writes a Summary of the nodes' pods in some namespaces. It says nothing about nodes.
+// writeSummary writes a Summary with the pods of the given namespaces and empty node stats.
 func writeSummary(w io.Writer, nodes [][]podStats, namespaces map[string]bool) error {
 	head, err := json.Marshal(statsv1alpha1.NodeStats{})
 	if err != nil {

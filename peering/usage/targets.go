@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// labelType and typeVirtual mark nodes of virtual-kubelet, ours among them; taintVirtual does so too.
+	// The label and the taint that mark virtual-kubelet nodes, including Spillway's.
 	labelType    = "type"
 	typeVirtual  = "virtual-kubelet"
 	taintVirtual = "virtual-kubelet.io/provider"
 )
 
-// target is a kubelet that has pods of tenants.
+// target is a kubelet that runs tenant pods.
 type target struct {
 	node       string
-	at         netip.AddrPort  // where it listens; not valid: it is not asked, and counts as failed
-	namespaces map[string]bool // of tenants, with pods there
+	addr       netip.AddrPort  // if invalid, the kubelet is not scraped and counts as failed
+	namespaces map[string]bool // the tenant namespaces with pods on the node
 }
 
-// targets lists the kubelets to ask, by name: of real nodes with pods of tenants. A node that no longer reports is not asked, for
-// nothing would come but the end of the time for it.
+// targets returns the kubelets of real nodes with tenant pods, sorted by node name. A node that has stopped posting its
+// status gets no address, because scraping it would only time out.
 func targets(nodes []*corev1.Node, tenants map[string]map[string]bool) []target {
 	var out []target
 	for _, n := range nodes {
@@ -34,8 +34,8 @@ func targets(nodes []*corev1.Node, tenants map[string]map[string]bool) []target 
 			continue
 		}
 		t := target{node: n.Name, namespaces: tenants[n.Name]}
-		if reports(n) {
-			t.at = kubeletAddress(n)
+		if isReporting(n) {
+			t.addr = kubeletAddress(n)
 		}
 		out = append(out, t)
 	}
@@ -43,7 +43,7 @@ func targets(nodes []*corev1.Node, tenants map[string]map[string]bool) []target 
 	return out
 }
 
-// isVirtual says whether no kubelet of this cluster is behind a node.
+// isVirtual reports whether a node has no kubelet in this cluster.
 func isVirtual(n *corev1.Node) bool {
 	_, peer := n.Labels[v1alpha1.LabelPeer]
 	return peer || n.Labels[labelType] == typeVirtual || slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool {
@@ -51,13 +51,13 @@ func isVirtual(n *corev1.Node) bool {
 	})
 }
 
-// reports says whether a node's kubelet is heard of.
-func reports(n *corev1.Node) bool {
+// isReporting reports whether a node's kubelet still posts its status.
+func isReporting(n *corev1.Node) bool {
 	_, ready := nodeutil.GetNodeCondition(&n.Status, corev1.NodeReady)
 	return ready == nil || ready.Status != corev1.ConditionUnknown
 }
 
-// kubeletAddress is where a node's kubelet listens; not valid when the node does not say.
+// kubeletAddress returns the kubelet's address, or the zero value if the node's status lacks it.
 func kubeletAddress(n *corev1.Node) netip.AddrPort {
 	port := n.Status.DaemonEndpoints.KubeletEndpoint.Port
 	if port <= 0 || port > 1<<16-1 {
