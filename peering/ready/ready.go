@@ -1,9 +1,10 @@
-// Package ready answers over HTTP whether exported Services with public names have ready endpoints in this cluster: global load balancers ask, which
-// do not see pods. It answers anybody, from memory, and about no other Service. It does not know who asks, nor what follows.
+// Package ready serves health checks for global load balancers, which cannot see pods: it reports whether an exported
+// Service with a public name has ready endpoints in this cluster. Requests are not authenticated and are served from
+// caches. Other Services are never revealed.
 //
 //	services, err := ready.New(config, client)
 //	go services.Run(ctx)
-//	err = serve.Run(ctx, listener, serve.Config{Handler: services, …})
+//	err = httpserver.Run(ctx, listener, httpserver.Config{Handler: services, …})
 package ready
 
 import (
@@ -26,42 +27,42 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Path and NAMESPACE/NAME are where it is asked about a Service.
+// Path is the URL prefix, which is followed by NAMESPACE/NAME of a Service.
 const Path = "/services/"
 
 const indexService = "service"
 
-// Services are those of one cluster. Safe for concurrent use.
+// Services is the HTTP handler for the Services of one cluster. It is safe for concurrent use.
 type Services struct {
 	exports *informer.Cache[*mcs.ServiceExport]
-	// endpoints runs from the first public name on.
-	endpoints *informer.Cache[*discoveryv1.EndpointSlice]
-	needed    chan struct{}
-	need      sync.Once
+	// endpoints starts only when the first public name appears.
+	endpoints  *informer.Cache[*discoveryv1.EndpointSlice]
+	needed     chan struct{}
+	neededOnce sync.Once
 }
 
-// New returns Services that know nothing before Run. client is made from config.
+// New returns a Services whose caches are empty until Run. client must be created from config.
 func New(config *rest.Config, client kubernetes.Interface) (*Services, error) {
-	kinds, err := mcsclient.NewForConfig(config)
+	mcsClient, err := mcsclient.NewForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make client for exported Services: %w", err)
+		return nil, fmt.Errorf("create ServiceExport client: %w", err)
 	}
-	return newServices(kinds, client), nil
+	return newServices(mcsClient, client), nil
 }
 
-func newServices(kinds mcsclient.MulticlusterV1beta1Interface, client kubernetes.Interface) *Services {
+func newServices(mcsClient mcsclient.MulticlusterV1beta1Interface, client kubernetes.Interface) *Services {
 	s := &Services{needed: make(chan struct{})}
 	s.exports = informer.New(informer.Options[*mcs.ServiceExport]{
-		Name: "serviceexports with public names", ListWatch: informer.IfServed(informer.ListWatch(kinds, kinds.ServiceExports(metav1.NamespaceAll), nil)),
-		Changed: func(_, now *mcs.ServiceExport) {
-			if public(now) {
-				s.need.Do(func() { close(s.needed) })
+		Name: "serviceexports with public names", ListWatch: informer.IfServed(informer.ListWatch(mcsClient, mcsClient.ServiceExports(metav1.NamespaceAll), nil)),
+		Changed: func(_, export *mcs.ServiceExport) {
+			if isPublic(export) {
+				s.neededOnce.Do(func() { close(s.needed) })
 			}
 		},
 	})
 	s.endpoints = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
 		Name: "endpoints of public names",
-		// Those that Spillway makes lead to other clusters.
+		// The EndpointSlices that Spillway creates point at other clusters.
 		ListWatch: informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll), func(o *metav1.ListOptions) { o.LabelSelector = "!" + v1alpha1.LabelExchange }),
 		Trim: func(o *discoveryv1.EndpointSlice) {
 			o.Annotations, o.ManagedFields, o.OwnerReferences, o.Ports = nil, nil, nil, nil
@@ -77,16 +78,16 @@ func newServices(kinds mcsclient.MulticlusterV1beta1Interface, client kubernetes
 	return s
 }
 
-// public says whether anybody may ask about a Service; nil is none.
-func public(wish *mcs.ServiceExport) bool {
-	if wish == nil || wish.DeletionTimestamp != nil {
+// isPublic reports whether export, which may be nil, has a public name.
+func isPublic(export *mcs.ServiceExport) bool {
+	if export == nil || export.DeletionTimestamp != nil {
 		return false
 	}
-	names, _ := clusterset.PublicNames(wish)
+	names, _ := clusterset.PublicNames(export)
 	return len(names) > 0
 }
 
-// Run follows the cluster until ctx ends.
+// Run runs the informers until ctx is done.
 func (s *Services) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -98,7 +99,7 @@ func (s *Services) Run(ctx context.Context) {
 	}
 }
 
-// Synced says whether everything is known that may be asked. Nil knows all of nothing.
+// Synced reports whether the needed caches have synced. It returns true for a nil receiver.
 func (s *Services) Synced() bool {
 	if s == nil {
 		return true
@@ -114,13 +115,14 @@ func (s *Services) Synced() bool {
 	}
 }
 
-// ServeHTTP answers 200 if a Service has ready endpoints here, and 503 if it has none. All else is not found, whether it exists or not.
+// ServeHTTP responds with 200 if a public Service has ready endpoints in this cluster, and with 503 if it has none.
+// Everything else gets 404, whether it exists or not.
 func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Connection", "close") // a few who keep theirs would be in the way of others
+	w.Header().Set("Connection", "close") // idle connections would use up the connection limit
 	key, found := strings.CutPrefix(r.URL.Path, Path)
 	namespace, name, _ := strings.Cut(key, "/")
-	wish, _ := s.exports.Get(namespace, name)
-	if !found || namespace == "" || !public(wish) || r.Method != http.MethodGet && r.Method != http.MethodHead {
+	export, _ := s.exports.Get(namespace, name)
+	if !found || namespace == "" || !isPublic(export) || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		http.NotFound(w, r)
 		return
 	}
@@ -134,5 +136,5 @@ func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if count == 0 {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	_, _ = fmt.Fprintf(w, "ready: %d\n", count) // the reader went away
+	_, _ = fmt.Fprintf(w, "ready: %d\n", count) // fails only if the client disconnected
 }

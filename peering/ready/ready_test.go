@@ -20,46 +20,46 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// unstreamed is a fake client of the kinds, which cannot stream a list.
-type unstreamed struct {
+// fakeMCSClient tells informers that it does not support streaming lists.
+type fakeMCSClient struct {
 	mcsclient.MulticlusterV1beta1Interface
 }
 
-func (unstreamed) IsWatchListSemanticsUnSupported() bool { return true }
+func (fakeMCSClient) IsWatchListSemanticsUnSupported() bool { return true }
 
-func newKinds() unstreamed {
+func newFakeMCSClient() fakeMCSClient {
 	client := fake.NewSimpleClientset()
 	informertest.Versioned(&client.Fake, client.Tracker())
-	return unstreamed{client.MulticlusterV1beta1()}
+	return fakeMCSClient{client.MulticlusterV1beta1()}
 }
 
-// TestServices: who asks learns of Services with public names alone. All others look as if they did not exist.
+// Only Services with public names are revealed. All others look as if they did not exist.
 func TestServices(t *testing.T) {
 	slice := func(service string, ready ...bool) *discoveryv1.EndpointSlice {
 		out := &discoveryv1.EndpointSlice{
 			ObjectMeta:  metav1.ObjectMeta{Namespace: "shop", Name: service, Labels: map[string]string{discoveryv1.LabelServiceName: service}},
 			AddressType: discoveryv1.AddressTypeIPv4,
 		}
-		for _, is := range ready {
-			out.Endpoints = append(out.Endpoints, discoveryv1.Endpoint{Addresses: []string{"10.0.0.1"}, Conditions: discoveryv1.EndpointConditions{Ready: &is}})
+		for _, isReady := range ready {
+			out.Endpoints = append(out.Endpoints, discoveryv1.Endpoint{Addresses: []string{"10.0.0.1"}, Conditions: discoveryv1.EndpointConditions{Ready: &isReady}})
 		}
 		return out
 	}
-	elsewhere := slice("idle", true)
-	elsewhere.Name, elsewhere.Labels[v1alpha1.LabelExchange] = "joined", v1alpha1.ExchangeJoined
+	remote := slice("idle", true)
+	remote.Name, remote.Labels[v1alpha1.LabelExchange] = "joined", v1alpha1.ExchangeJoined
 	synctest.Test(t, func(t *testing.T) {
-		core := informertest.NewClientset(slice("web", true, false, true), slice("idle", false), elsewhere, slice("private", true), slice("alone", true),
+		core := informertest.NewClientset(slice("web", true, false, true), slice("idle", false), remote, slice("private", true), slice("alone", true),
 			&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "alone"}})
-		kinds := newKinds()
+		mcsClient := newFakeMCSClient()
 		for name, public := range map[string]string{"web": "shop.example.com", "idle": "idle.example.com", "private": "", "wrong": "a_b"} {
-			wish := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationDNSName: public}}}
-			if _, err := kinds.ServiceExports("shop").Create(t.Context(), wish, metav1.CreateOptions{}); err != nil {
+			export := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationDNSName: public}}}
+			if _, err := mcsClient.ServiceExports("shop").Create(t.Context(), export, metav1.CreateOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		services := newServices(kinds, core)
+		services := newServices(mcsClient, core)
 		if services.Synced() {
-			t.Error("everything is known before it was read")
+			t.Error("synced before Run")
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -69,30 +69,30 @@ func TestServices(t *testing.T) {
 		<-time.After(time.Second)
 		synctest.Wait()
 		if !services.Synced() {
-			t.Error("not everything is known")
+			t.Error("not synced")
 		}
-		const none = "404 page not found\n"
+		const notFound = "404 page not found\n"
 		before := len(core.Actions())
 		for _, row := range []struct {
-			what, method, path string
+			name, method, path string
 			status             int
 			body               string
 		}{
 			{"two pods are ready", http.MethodGet, "/services/shop/web", http.StatusOK, "ready: 2\n"},
-			{"none is, but in other clusters", http.MethodGet, "/services/shop/idle", http.StatusServiceUnavailable, "ready: 0\n"},
-			{"exported without a public name", http.MethodGet, "/services/shop/private", http.StatusNotFound, none},
-			{"exported with a name that cannot be", http.MethodGet, "/services/shop/wrong", http.StatusNotFound, none},
-			{"not exported", http.MethodGet, "/services/shop/alone", http.StatusNotFound, none},
-			{"no such Service", http.MethodGet, "/services/shop/nothing", http.StatusNotFound, none},
-			{"no name", http.MethodGet, "/services/shop", http.StatusNotFound, none},
-			{"another path below", http.MethodGet, "/services/shop/web/", http.StatusNotFound, none},
-			{"another path", http.MethodGet, "/metrics", http.StatusNotFound, none},
-			{"no question", http.MethodPost, "/services/shop/web", http.StatusNotFound, none},
+			{"ready only in other clusters", http.MethodGet, "/services/shop/idle", http.StatusServiceUnavailable, "ready: 0\n"},
+			{"exported without a public name", http.MethodGet, "/services/shop/private", http.StatusNotFound, notFound},
+			{"exported with an invalid name", http.MethodGet, "/services/shop/wrong", http.StatusNotFound, notFound},
+			{"not exported", http.MethodGet, "/services/shop/alone", http.StatusNotFound, notFound},
+			{"no such Service", http.MethodGet, "/services/shop/nothing", http.StatusNotFound, notFound},
+			{"no name", http.MethodGet, "/services/shop", http.StatusNotFound, notFound},
+			{"trailing slash", http.MethodGet, "/services/shop/web/", http.StatusNotFound, notFound},
+			{"another path", http.MethodGet, "/metrics", http.StatusNotFound, notFound},
+			{"wrong method", http.MethodPost, "/services/shop/web", http.StatusNotFound, notFound},
 		} {
 			w := httptest.NewRecorder()
 			services.ServeHTTP(w, httptest.NewRequest(row.method, row.path, nil))
 			if w.Code != row.status || w.Body.String() != row.body {
-				t.Errorf("%s: %d %q, want %d %q", row.what, w.Code, w.Body, row.status, row.body)
+				t.Errorf("%s: %d %q, want %d %q", row.name, w.Code, w.Body, row.status, row.body)
 			}
 		}
 		if n := len(core.Actions()) - before; n != 0 {
@@ -101,11 +101,11 @@ func TestServices(t *testing.T) {
 	})
 }
 
-// TestServices_Idle: without a public name no endpoints are watched.
+// Without a public name, EndpointSlices are not watched.
 func TestServices_Idle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core := informertest.NewClientset()
-		services := newServices(newKinds(), core)
+		services := newServices(newFakeMCSClient(), core)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { services.Run(ctx) })
@@ -113,10 +113,10 @@ func TestServices_Idle(t *testing.T) {
 		defer cancel()
 		<-time.After(time.Minute)
 		if n := len(core.Actions()); n != 0 || !services.Synced() {
-			t.Errorf("%d requests; everything is known: %t", n, services.Synced())
+			t.Errorf("%d requests; synced: %t", n, services.Synced())
 		}
 	})
 	if !(*Services)(nil).Synced() {
-		t.Error("nobody asks, and something is not known")
+		t.Error("a nil Services is not synced")
 	}
 }
