@@ -1,7 +1,8 @@
-// Package offload follows the OffloadPolicies and Migrations of this cluster. It keeps what they say at hand for those who ask about a pod or a
-// namespace, writes the status of policies, and moves pods that no longer fit where a policy asks for that.
+// Package offload watches the OffloadPolicies and Migrations of this cluster. It answers queries about pods and
+// namespaces from its caches, writes the status of policies, and evicts pods that violate a policy if the policy asks
+// for that.
 //
-// The rules themselves are in package policy. This one knows a peer by the labels of its virtual node alone.
+// Package policy implements the rules. This package knows a peer only by the labels of its virtual node.
 //
 //	policies, err := offload.NewPolicies(config)
 //	go policies.Run(ctx)

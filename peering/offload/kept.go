@@ -23,30 +23,31 @@ import (
 
 const (
 	reasonKeptAtHome = "KeptAtHome"
-	// keptMaxAge is the age up to which a pod gets its Event. It is below the lifetime of Events, so that a restart repeats none.
+	// keptMaxAge is the maximum age of a pod that gets an Event. It is shorter than the TTL of Events, so that a
+	// restart creates no duplicates.
 	keptMaxAge = 10 * time.Minute
-	// maxKeptEvents limits the Events that wait to be created, and the pods that are remembered as reported.
+	// maxKeptEvents limits both the queue of Events and the cache of reported pods.
 	maxKeptEvents = 4096
 )
 
-// reportKept creates one Event for each new pod that the webhook has kept at home, until ctx ends. It watches nothing before the cluster
-// borrows from a peer.
-func (m *Misfits) reportKept(ctx context.Context, borrowed func() []string) {
-	borrows := func(context.Context) (bool, error) { return len(borrowed()) > 0, nil }
+// reportKept creates one Event for each new pod that the webhook has kept at home, until ctx is done. It starts its
+// watch only once the cluster borrows from a peer.
+func (c *Misfits) reportKept(ctx context.Context, providers func() []string) {
+	borrows := func(context.Context) (bool, error) { return len(providers()) > 0, nil }
 	if wait.PollUntilContextCancel(ctx, time.Second, true, borrows) != nil {
 		return
 	}
-	client, err := metadata.NewForConfig(m.cfg.REST)
+	client, err := metadata.NewForConfig(c.cfg.REST)
 	if err != nil {
-		m.cfg.Log.Error("pods that are kept at home get no Events", zap.Error(err))
+		c.cfg.Log.Error("cannot report Events for pods that are kept at home", zap.Error(err))
 		return
 	}
 	pods := informer.ListWatch(client, client.Resource(corev1.SchemeGroupVersion.WithResource("pods")),
 		func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelKeptAtHome })
-	streamKept(ctx, pods, m.cfg.Client, m.cfg.Log)
+	streamKept(ctx, pods, c.cfg.Client, c.cfg.Log)
 }
 
-// streamKept creates the Events. One that is dropped or refused is tried again when its pod changes.
+// streamKept creates the Events. A dropped or rejected Event is retried when its pod changes.
 func streamKept(ctx context.Context, pods cache.ListerWatcher, client kubernetes.Interface, log *zap.Logger) {
 	queue, reported := make(chan *corev1.Event, maxKeptEvents), lru.New(maxKeptEvents)
 	var wg sync.WaitGroup
@@ -79,16 +80,16 @@ func streamKept(ctx context.Context, pods cache.ListerWatcher, client kubernetes
 	}
 }
 
-// keptEvent has the same name in every process, so that the API server stores it once.
+// keptEvent returns the pod's Event. Its name is deterministic, so that the API server stores it only once.
 func keptEvent(pod *metav1.PartialObjectMetadata) *corev1.Event {
-	why, now := pod.Annotations[v1alpha1.AnnotationPlacement], metav1.Now()
-	if len(why) > maxWhy {
-		why = strings.ToValidUTF8(why[:maxWhy], "") + "…"
+	message, now := pod.Annotations[v1alpha1.AnnotationPlacement], metav1.Now()
+	if len(message) > maxMessageBytes {
+		message = strings.ToValidUTF8(message[:maxMessageBytes], "") + "…"
 	}
 	return &corev1.Event{
 		ObjectMeta:     metav1.ObjectMeta{Namespace: pod.Namespace, Name: fmt.Sprintf("kept-at-home.%s", pod.UID)},
 		InvolvedObject: corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
-		Type:           corev1.EventTypeWarning, Reason: reasonKeptAtHome, Message: why, Source: corev1.EventSource{Component: "spillway"},
+		Type:           corev1.EventTypeWarning, Reason: reasonKeptAtHome, Message: message, Source: corev1.EventSource{Component: "spillway"},
 		FirstTimestamp: now, LastTimestamp: now, Count: 1,
 	}
 }

@@ -22,8 +22,8 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Policies follows the OffloadPolicies and Migrations of this cluster and answers what they mean. Make it with NewPolicies, then Run
-// it once. Safe for concurrent use.
+// Policies caches the OffloadPolicies and Migrations of this cluster and evaluates them. Create it with NewPolicies and
+// call Run once. It is safe for concurrent use.
 type Policies struct {
 	client     func(namespace string) peeringclient.Policies
 	cache      *informer.Cache[*v1alpha1.OffloadPolicy]
@@ -31,22 +31,22 @@ type Policies struct {
 	residency  *restrictions
 	storage    *storage
 
-	reading sync.Mutex // held while a set is made of both caches, so that none made of older objects replaces it
+	rebuildMu sync.Mutex // serializes rebuild, so that a stale set cannot replace a newer one
 
-	mu      sync.RWMutex
-	sets    map[string]policy.Set          // guarded by mu; by namespace; only those that steer pods
-	places  map[string]place               // guarded by mu; by name of the virtual node
-	changed map[*func(string)]func(string) // guarded by mu; whom to tell
+	mu       sync.RWMutex
+	sets     map[string]policy.Set          // guarded by mu; by namespace; non-empty sets only
+	nodes    map[string]virtualNode         // guarded by mu; by node name
+	handlers map[*func(string)]func(string) // guarded by mu
 }
 
-// place is a virtual node. sure is false while the peer offers no node: it then tells no labels either, and nothing follows from
-// their absence for pods that run.
-type place struct {
+// virtualNode is the virtual node of a peer. labelsKnown is false while the peer offers no nodes and so reports no
+// labels. A missing label must then not count against running pods.
+type virtualNode struct {
 	policy.Place
-	sure bool
+	labelsKnown bool
 }
 
-// NewPolicies returns Policies that know nothing before Run.
+// NewPolicies returns a Policies whose caches are empty until Run.
 func NewPolicies(config *rest.Config) (*Policies, error) {
 	client, err := peeringclient.NewPolicies(config)
 	if err != nil {
@@ -73,27 +73,28 @@ func NewPolicies(config *rest.Config) (*Policies, error) {
 
 func newPolicies(client func(namespace string) peeringclient.Policies, migrations peeringclient.Migrations, peerings peeringclient.Peerings, objects metadata.Interface, kube kubernetes.Interface) *Policies {
 	p := &Policies{
-		client: client, sets: map[string]policy.Set{}, places: map[string]place{}, changed: map[*func(string)]func(string){},
+		client: client, sets: map[string]policy.Set{}, nodes: map[string]virtualNode{}, handlers: map[*func(string)]func(string){},
 	}
 	all := client("")
 	p.cache = informer.New(informer.Options[*v1alpha1.OffloadPolicy]{
 		Name: "offload policies", ListWatch: informer.ListWatch(all, all, nil),
-		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc}, Trim: keepTimes,
-		Changed: func(before, now *v1alpha1.OffloadPolicy) {
-			if before == nil || now == nil || before.Generation != now.Generation || before.UID != now.UID ||
-				before.Annotations[v1alpha1.AnnotationRepatriate] != now.Annotations[v1alpha1.AnnotationRepatriate] {
-				p.read(cmp.Or(now, before).Namespace)
+		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc}, Trim: trimManagedFields,
+		Changed: func(oldObj, newObj *v1alpha1.OffloadPolicy) {
+			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID ||
+				oldObj.Annotations[v1alpha1.AnnotationRepatriate] != newObj.Annotations[v1alpha1.AnnotationRepatriate] {
+				p.rebuild(cmp.Or(newObj, oldObj).Namespace)
 			}
 		},
 	})
-	p.migrations = followMigrations(migrations, p.read)
+	p.migrations = newMigrationCache(migrations, p.rebuild)
 	p.residency = newRestrictions(objects, peerings, p.restrictionsChanged)
 	p.storage = newStorage(kube, objects)
 	return p
 }
 
-// keepTimes drops who wrote which field of a policy, and keeps when: pods that were steered before that may have to be made anew.
-func keepTimes(p *v1alpha1.OffloadPolicy) {
+// trimManagedFields keeps only the times of managed fields. They identify pods that were steered by an earlier version
+// of the policy.
+func trimManagedFields(p *v1alpha1.OffloadPolicy) {
 	var times []metav1.ManagedFieldsEntry
 	for _, e := range p.ManagedFields {
 		times = append(times, metav1.ManagedFieldsEntry{Time: e.Time, Subresource: e.Subresource})
@@ -101,21 +102,21 @@ func keepTimes(p *v1alpha1.OffloadPolicy) {
 	p.ManagedFields = times
 }
 
-// followMigrations is a cache of Migrations that tells namespaces in which one has come, gone, or sends pods another way. A cluster
-// that has an older installation, without the kind or the right to see it, has none.
-func followMigrations(all peeringclient.Migrations, changed func(namespace string)) *informer.Cache[*v1alpha1.Migration] {
+// newMigrationCache returns a cache that calls changed when a Migration is added or deleted, or changes where it sends
+// pods. The cache is empty on an older installation that lacks the CRD or the permission.
+func newMigrationCache(all peeringclient.Migrations, changed func(namespace string)) *informer.Cache[*v1alpha1.Migration] {
 	return informer.New(informer.Options[*v1alpha1.Migration]{
 		Name: "migrations", ListWatch: informer.IfServed(informer.IfAllowed(informer.ListWatch(all, all, nil))),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
-		Changed: func(before, now *v1alpha1.Migration) {
-			if before == nil || now == nil || before.Generation != now.Generation || before.UID != now.UID || !policy.SameCourse(before, now) {
-				changed(cmp.Or(now, before).Namespace)
+		Changed: func(oldObj, newObj *v1alpha1.Migration) {
+			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID || !policy.SameCourse(oldObj, newObj) {
+				changed(cmp.Or(newObj, oldObj).Namespace)
 			}
 		},
 	})
 }
 
-// Run watches until ctx ends.
+// Run runs the informers until ctx is done.
 func (p *Policies) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { p.migrations.Run(ctx) })
@@ -125,40 +126,41 @@ func (p *Policies) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// Synced says whether all policies, Migrations, data residency rules and PVCs are known.
+// Synced reports whether the caches of policies, Migrations, data residency rules and PVCs have synced.
 func (p *Policies) Synced() bool {
 	return p.cache.HasSynced() && p.migrations.HasSynced() && p.residency.synced() && p.storage.synced()
 }
 
-// Migrations returns all there are, in no order, those that govern nothing too. Shared: do not change them.
+// Migrations returns all Migrations, including inactive ones, in no particular order. Callers must not modify them.
 func (p *Policies) Migrations() []*v1alpha1.Migration { return p.migrations.List() }
 
-// Notify has changed called, with the name of the namespace, when its policies have changed, or where its Migrations send pods, until
-// the returned function is called. It must not block.
+// Notify calls changed with the name of a namespace whenever its policies or the destinations of its Migrations change,
+// until stop is called. changed must not block.
 func (p *Policies) Notify(changed func(namespace string)) (stop func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	id := &changed
-	p.changed[id] = changed
+	p.handlers[id] = changed
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		delete(p.changed, id)
+		delete(p.handlers, id)
 	}
 }
 
-// restrictionsChanged is read for a namespace whose data residency rules may have changed. It skips those that do not use Spillway.
+// restrictionsChanged rebuilds the set of a namespace whose data residency rules may have changed. It skips namespaces
+// that do not use Spillway.
 func (p *Policies) restrictionsChanged(namespace string) {
 	ns, found := p.residency.namespaces.Get("", namespace)
 	if found && ns.Labels[v1alpha1.LabelOffload] != "" || !p.Set(namespace).Empty() || len(p.cache.Index(cache.NamespaceIndex, namespace)) > 0 ||
 		len(p.migrations.Index(cache.NamespaceIndex, namespace)) > 0 {
-		p.read(namespace)
+		p.rebuild(namespace)
 	}
 }
 
-// read rebuilds the set of a namespace.
-func (p *Policies) read(namespace string) {
-	p.reading.Lock()
+// rebuild recomputes the set of a namespace from the caches.
+func (p *Policies) rebuild(namespace string) {
+	p.rebuildMu.Lock()
 	set := policy.NewSet(p.cache.Index(cache.NamespaceIndex, namespace), p.migrations.Index(cache.NamespaceIndex, namespace))
 	set = p.residency.apply(namespace, set).WithVolumes(p.storage)
 	p.mu.Lock()
@@ -168,18 +170,18 @@ func (p *Policies) read(namespace string) {
 		p.sets[namespace] = set
 	}
 	p.mu.Unlock()
-	p.reading.Unlock()
-	p.tell(namespace)
+	p.rebuildMu.Unlock()
+	p.notifyHandlers(namespace)
 }
 
-// tell tells everybody that the policies of namespaces mean something else now.
-func (p *Policies) tell(namespaces ...string) {
+// notifyHandlers calls the handlers of Notify for each namespace.
+func (p *Policies) notifyHandlers(namespaces ...string) {
 	p.mu.RLock()
-	changed := slices.Collect(maps.Values(p.changed))
+	handlers := slices.Collect(maps.Values(p.handlers))
 	p.mu.RUnlock()
 	for _, namespace := range namespaces {
-		for _, tell := range changed {
-			tell(namespace)
+		for _, handler := range handlers {
+			handler(namespace)
 		}
 	}
 }
@@ -191,59 +193,58 @@ func (p *Policies) Set(namespace string) policy.Set {
 	return p.sets[namespace]
 }
 
-// Governed returns the sets of all namespaces in which pods are steered, by a policy or a Migration, or will be once it begins, by
-// namespace.
+// Governed returns, by namespace, the sets that steer pods, including those with a Migration that has not started yet.
 func (p *Policies) Governed() map[string]policy.Set {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return maps.Clone(p.sets)
 }
 
-// SetPlace says which labels the virtual node of a peer has, to those who ask where pods may be.
-func (p *Policies) SetPlace(peer, node string, told map[string]string, sure bool) {
+// SetVirtualNode records the labels of a peer's virtual node. labelsKnown is false while the peer reports no labels.
+func (p *Policies) SetPlace(peer, node string, reported map[string]string, labelsKnown bool) {
 	labels := map[string]string{corev1.LabelHostname: node, corev1.LabelOSStable: "linux"}
-	maps.Copy(labels, told)
+	maps.Copy(labels, reported)
 	labels[v1alpha1.LabelPeer] = peer
 	p.mu.Lock()
-	before, known := p.places[node]
-	p.places[node] = place{policy.Place{Peer: peer, Labels: labels}, sure}
+	oldObj, known := p.nodes[node]
+	p.nodes[node] = virtualNode{policy.Place{Peer: peer, Labels: labels}, labelsKnown}
 	governed := slices.Collect(maps.Keys(p.sets))
 	p.mu.Unlock()
-	if !known || before.sure != sure || !maps.Equal(before.Labels, labels) {
-		p.tell(governed...)
+	if !known || oldObj.labelsKnown != labelsKnown || !maps.Equal(oldObj.Labels, labels) {
+		p.notifyHandlers(governed...)
 	}
 }
 
-// DropPlace forgets a virtual node that is gone.
+// DeleteVirtualNode forgets a virtual node.
 func (p *Policies) DropPlace(node string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.places, node)
+	delete(p.nodes, node)
 }
 
-// judge says what the policies say about a pod on a virtual node. sure is false while too little is known of the node to hold its
-// labels against a pod that runs, and while the namespace's data residency rule is invalid.
-func (p *Policies) judge(namespace *corev1.Namespace, pod *corev1.Pod, node string) (verdict policy.Verdict, sure bool) {
+// evaluate returns the verdict of the policies for a pod on a virtual node. certain is false if the verdict must not be
+// used against a running pod, because the node's labels are unknown or the namespace's data residency rule is invalid.
+func (p *Policies) evaluate(namespace *corev1.Namespace, pod *corev1.Pod, node string) (verdict policy.Verdict, certain bool) {
 	p.mu.RLock()
-	g, at := p.sets[namespace.Name], p.places[node]
+	set, vnode := p.sets[namespace.Name], p.nodes[node]
 	p.mu.RUnlock()
 	_, err := residency.Parse(namespace.Annotations[residency.Annotation])
 	_, restricted := namespace.Annotations[residency.Annotation]
-	return g.Judge(namespace, pod, at.Place), at.sure && (!restricted || err == nil)
+	return set.Judge(namespace, pod, vnode.Place), vnode.labelsKnown && (!restricted || err == nil)
 }
 
 // Grant returns what a namespace allows towards the peer of a virtual node. It reads the data residency rule from the given namespace.
 func (p *Policies) Grant(ns *corev1.Namespace, node string) residency.Grant {
 	p.mu.RLock()
-	set, at := p.sets[ns.Name], p.places[node]
+	set, vnode := p.sets[ns.Name], p.nodes[node]
 	p.mu.RUnlock()
-	peering, known := p.residency.peerings.Get("", at.Peer)
+	peering, known := p.residency.peerings.Get("", vnode.Peer)
 	if !known {
-		g := set.Grant(ns, &v1alpha1.Peering{}, at.Place, false)
+		g := set.Grant(ns, &v1alpha1.Peering{}, vnode.Place, false)
 		g.Rule = residency.Rule{Verdict: residency.Invalid, Message: "the Peering of " + node + " is not known yet"}
 		return g
 	}
-	return set.Grant(ns, peering, at.Place, at.sure)
+	return set.Grant(ns, peering, vnode.Place, vnode.labelsKnown)
 }
 
 // GrantWithoutNode is Grant for a Peering whose virtual node is not reconciled, so that its labels are not known.
@@ -254,28 +255,30 @@ func (p *Policies) GrantWithoutNode(ns *corev1.Namespace, peering *v1alpha1.Peer
 	return set.Grant(ns, peering, policy.Place{Peer: peering.Name}, false)
 }
 
-// NamespaceRules says what of a namespace may leave this cluster. Kinds are in lower case. Shared: do not change its maps.
+// NamespaceRules describes which objects of a namespace may leave this cluster. Kinds are in lower case. Callers must
+// not modify the maps.
 type NamespaceRules struct {
 	Refusal   string
-	Serves    bool // pods in peers may use its Services, although its own stay
+	Serves    bool // pods in peers may use its Services, although its own pods stay at home
 	All, None map[string]bool
 }
 
-// Namespace says what of a namespace may leave this cluster.
+// Namespace returns which objects of a namespace may leave this cluster.
 func (p *Policies) Namespace(ns *corev1.Namespace) NamespaceRules {
 	p.mu.RLock()
-	g := p.sets[ns.Name]
+	set := p.sets[ns.Name]
 	p.mu.RUnlock()
 	if ns.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices {
-		return NamespaceRules{Refusal: g.Closed(ns), Serves: true, None: map[string]bool{"ingress": true, "networkpolicy": true}}
+		return NamespaceRules{Refusal: set.Closed(ns), Serves: true, None: map[string]bool{"ingress": true, "networkpolicy": true}}
 	}
-	all, none := g.Kinds()
-	return NamespaceRules{Refusal: g.Closed(ns), All: all, None: none}
+	all, none := set.Kinds()
+	return NamespaceRules{Refusal: set.Closed(ns), All: all, None: none}
 }
 
-// Open names, sorted, the namespaces that policies or Migrations open, and no label. The argument gives a namespace; false while it is not known.
+// Open returns the sorted names of the namespaces that allow offloading through a policy or Migration rather than a
+// label. lookup returns false for an unknown namespace.
 //
-// Deprecated: A namespace is open towards some peers only. Use Grant.
+// Deprecated: A namespace may be open to only some peers. Use Grant.
 func (p *Policies) Open(lookup func(name string) (*corev1.Namespace, bool)) []string {
 	var out []string
 	for name, set := range p.Governed() {
@@ -288,8 +291,8 @@ func (p *Policies) Open(lookup func(name string) (*corev1.Namespace, bool)) []st
 	return out
 }
 
-// PodRules says whether a pod may run on a virtual node, and what follows from its being there. What it points at is shared: do
-// not change it.
+// PodRules describes whether a pod may run on a virtual node, and the settings that apply to it there. Callers must not
+// modify the values that it references.
 type PodRules struct {
 	Refusal          string
 	NodeSelector     map[string]string
@@ -299,13 +302,12 @@ type PodRules struct {
 	RecreateAfter    time.Duration
 }
 
-// Pod says whether policies and Migrations let a pod run on a virtual node, and what follows from its being there. Grant has the data
-// residency rule.
+// Pod evaluates the policies and Migrations for a pod on a virtual node. It ignores the data residency rule; see Grant.
 func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRules {
 	p.mu.RLock()
-	set, at := p.sets[ns.Name], p.places[node]
+	set, vnode := p.sets[ns.Name], p.nodes[node]
 	p.mu.RUnlock()
-	v := set.JudgeByPolicies(ns, pod, at.Place) // the scheduler went by the labels that the node has
+	v := set.JudgeByPolicies(ns, pod, vnode.Place) // the scheduler used the node's current labels
 	rules := PodRules{Refusal: v.Refusal, RecreateAfter: v.RecreateAfter}
 	if v.Patch != nil {
 		rules.NodeSelector, rules.Tolerations = v.Patch.NodeSelector, v.Patch.Tolerations
@@ -314,14 +316,15 @@ func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRu
 	return rules
 }
 
-// StorageClass is the peer's class for claims of a namespace whose volumes are made at a virtual node; empty when no policy says.
+// StorageClass returns the peer's StorageClass for PVCs of a namespace that are provisioned on a virtual node, or "" if
+// no policy sets one.
 func (p *Policies) StorageClass(namespace, node string) string {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.sets[namespace].StorageClass(p.places[node].Place)
+	return p.sets[namespace].StorageClass(p.nodes[node].Place)
 }
 
-// Wishes says how the namespaces that a peer is asked for want to be called there.
+// NamespaceRequests returns, for each namespace, the encoded request for its name in a peer.
 func (p *Policies) Wishes(namespaces []string) map[string]string {
 	out := make(map[string]string, len(namespaces))
 	for _, name := range namespaces {

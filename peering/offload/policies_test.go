@@ -20,8 +20,8 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// begun is a Migration of StatefulSet db to west, which has come to a share.
-func begun(name string, share int32) *v1alpha1.Migration {
+// startedMigration returns a Migration of StatefulSet db to west that has reached the given share.
+func startedMigration(name string, share int32) *v1alpha1.Migration {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", UID: "uid", ResourceVersion: "1"}}
 	m.Spec.To.Peer = "west"
 	m.Status.Phase, m.Status.Share = v1alpha1.MigrationMoving, share
@@ -29,28 +29,28 @@ func begun(name string, share int32) *v1alpha1.Migration {
 	return m
 }
 
-// served are the objects of an API server that tells changes one by one.
-type served struct {
+// fakeMigrations lists items and streams changes, or fails with err.
+type fakeMigrations struct {
 	peeringclient.Migrations
-	refusal error
+	err     error
 	items   []v1alpha1.Migration
 	changes *watch.FakeWatcher
 }
 
-func (s served) IsWatchListSemanticsUnSupported() bool { return true }
+func (s fakeMigrations) IsWatchListSemanticsUnSupported() bool { return true }
 
-func (s served) List(context.Context, metav1.ListOptions) (*v1alpha1.MigrationList, error) {
-	if s.refusal != nil {
-		return nil, s.refusal
+func (s fakeMigrations) List(context.Context, metav1.ListOptions) (*v1alpha1.MigrationList, error) {
+	if s.err != nil {
+		return nil, s.err
 	}
 	return &v1alpha1.MigrationList{Items: s.items}, nil
 }
 
-func (s served) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
-	return s.changes, s.refusal
+func (s fakeMigrations) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
+	return s.changes, s.err
 }
 
-// onePolicy is an API server with one OffloadPolicy.
+// onePolicy is a fake client with one OffloadPolicy.
 type onePolicy struct{ peeringclient.Policies }
 
 func (onePolicy) IsWatchListSemanticsUnSupported() bool { return true }
@@ -63,12 +63,12 @@ func (onePolicy) Watch(context.Context, metav1.ListOptions) (watch.Interface, er
 	return watch.NewFake(), nil
 }
 
-// follow runs Policies until the test ends, and returns them once they know everything, with what they tell.
-func follow(t *testing.T, s served) (*Policies, <-chan string) {
+// startPolicies runs a Policies until the test ends. It returns it once synced, with a channel of its notifications.
+func startPolicies(t *testing.T, s fakeMigrations) (*Policies, <-chan string) {
 	t.Helper()
-	p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, s, servedPeerings{}, metadataClient(), informertest.NewClientset())
-	told := make(chan string, 100)
-	p.Notify(func(namespace string) { told <- namespace })
+	p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, s, fakePeerings{}, metadataClient(), informertest.NewClientset())
+	notified := make(chan string, 100)
+	p.Notify(func(namespace string) { notified <- namespace })
 	var running sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	running.Go(func() { p.Run(ctx) })
@@ -79,80 +79,80 @@ func follow(t *testing.T, s served) (*Policies, <-chan string) {
 		select {
 		case <-c:
 		case <-time.After(20 * time.Second):
-			t.Fatal("not everything is known")
+			t.Fatal("the caches did not sync")
 		}
 	}
 	if !p.Synced() {
-		t.Fatal("they do not say that everything is known")
+		t.Fatal("Synced is false although all caches have synced")
 	}
-	return p, told
+	return p, notified
 }
 
-// TestPolicies_FollowMigrations: a namespace is governed as long as it has a Migration that was not refused, and everybody is told when
-// it sends pods another way, not of each step.
+// A namespace is governed while it has a Migration that was not refused. Handlers are notified when the destination of
+// pods changes, but not of progress.
 func TestPolicies_FollowMigrations(t *testing.T) {
-	fresh := begun("m", 0)
+	fresh := startedMigration("m", 0)
 	fresh.Status = v1alpha1.MigrationStatus{}
-	s := served{items: []v1alpha1.Migration{*fresh}, changes: watch.NewFake()}
-	p, told := follow(t, s)
-	look := func(when string, want ...string) {
+	s := fakeMigrations{items: []v1alpha1.Migration{*fresh}, changes: watch.NewFake()}
+	p, notified := startPolicies(t, s)
+	expectGoverned := func(when string, want ...string) {
 		t.Helper()
 		if diff := cmp.Diff(want, slices.Sorted(maps.Keys(p.Governed()))); diff != "" {
 			t.Errorf("%s: governed: %s", when, diff)
 		}
 	}
-	hears := func(when, namespace string) {
+	expectNotified := func(when, namespace string) {
 		t.Helper()
 		select {
-		case got := <-told:
+		case got := <-notified:
 			if got != namespace {
-				t.Errorf("%s: told of %s, want %s", when, got, namespace)
+				t.Errorf("%s: notified of %s, want %s", when, got, namespace)
 			}
 		case <-time.After(20 * time.Second):
-			t.Fatalf("%s: nobody was told", when)
+			t.Fatalf("%s: no notification", when)
 		}
 	}
-	first := []string{<-told, <-told}
+	first := []string{<-notified, <-notified}
 	slices.Sort(first)
 	if diff := cmp.Diff([]string{"blog", "shop"}, first); diff != "" || len(p.Migrations()) != 1 {
-		t.Errorf("at first told: %s", diff)
+		t.Errorf("initial notifications: %s", diff)
 	}
-	look("before it begins", "blog", "shop")
+	expectGoverned("before it begins", "blog", "shop")
 	version := func(v string, m *v1alpha1.Migration) *v1alpha1.Migration { m.ResourceVersion = v; return m }
-	s.changes.Modify(version("2", begun("m", 0)))
-	hears("it begins", "shop")
-	look("it has begun", "blog", "shop")
-	progress := version("3", begun("m", 0))
+	s.changes.Modify(version("2", startedMigration("m", 0)))
+	expectNotified("it begins", "shop")
+	expectGoverned("it has begun", "blog", "shop")
+	progress := version("3", startedMigration("m", 0))
 	progress.Status.Moved, progress.Status.Workloads[0].Moved = "1/3", 1
 	s.changes.Modify(progress)
-	paused := version("4", begun("m", 0))
+	paused := version("4", startedMigration("m", 0))
 	paused.Generation = 2
 	s.changes.Modify(paused)
-	hears("it is paused", "shop")
-	s.changes.Modify(version("5", begun("m", 50)))
-	hears("it sends half", "shop")
-	refused := version("6", begun("m", 50))
+	expectNotified("it is paused", "shop")
+	s.changes.Modify(version("5", startedMigration("m", 50)))
+	expectNotified("it sends half", "shop")
+	refused := version("6", startedMigration("m", 50))
 	refused.Status.Phase = v1alpha1.MigrationRefused
 	s.changes.Modify(refused)
-	hears("it is refused", "shop")
-	look("it is refused", "blog")
+	expectNotified("it is refused", "shop")
+	expectGoverned("it is refused", "blog")
 	s.changes.Delete(version("7", refused.DeepCopy()))
-	hears("it is gone", "shop")
-	look("it is gone", "blog")
-	if len(told) > 0 {
-		t.Errorf("told of %s for nothing", <-told)
+	expectNotified("it is gone", "shop")
+	expectGoverned("it is gone", "blog")
+	if len(notified) > 0 {
+		t.Errorf("notified of %s unexpectedly", <-notified)
 	}
 }
 
-// TestPolicies_WithoutMigrations: a cluster that does not serve the kind has none, and its policies count.
+// Policies work on a cluster without the Migration CRD.
 func TestPolicies_WithoutMigrations(t *testing.T) {
-	p, told := follow(t, served{refusal: apierrors.NewNotFound(v1alpha1.MigrationResource.GroupResource(), "")})
-	if got := <-told; got != "blog" || p.Set("blog").Len() != 1 || len(p.Migrations()) != 0 {
-		t.Errorf("told of %s; %d policies, %d Migrations", got, p.Set("blog").Len(), len(p.Migrations()))
+	p, notified := startPolicies(t, fakeMigrations{err: apierrors.NewNotFound(v1alpha1.MigrationResource.GroupResource(), "")})
+	if got := <-notified; got != "blog" || p.Set("blog").Len() != 1 || len(p.Migrations()) != 0 {
+		t.Errorf("notified of %s; %d policies, %d Migrations", got, p.Set("blog").Len(), len(p.Migrations()))
 	}
 }
 
-// TestPolicies_Open: a namespace is open for the network exactly when its pods may leave by a policy; the label speaks for itself.
+// Open lists the namespaces whose pods may leave because of a policy, and omits those with a label.
 func TestPolicies_Open(t *testing.T) {
 	governed := func(name string, when v1alpha1.OffloadWhen) policy.Set {
 		p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: name}, Spec: v1alpha1.OffloadPolicySpec{When: when}}
@@ -171,20 +171,20 @@ func TestPolicies_Open(t *testing.T) {
 	}
 }
 
-// TestPolicies_KnowWhenTheyWereWritten: what is kept of a policy tells which pods wait for what it said before.
-func TestPolicies_KnowWhenTheyWereWritten(t *testing.T) {
+// A trimmed policy still identifies pods that were steered by its earlier version.
+func TestTrimManagedFields_KeepsTimes(t *testing.T) {
 	written := metav1.NewTime(time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC))
 	p := &v1alpha1.OffloadPolicy{
 		ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "shop", ManagedFields: []metav1.ManagedFieldsEntry{
 			{Manager: "kubectl", Time: &written, FieldsV1: metav1.NewFieldsV1("{}")}, {Manager: "spillway", Time: &metav1.Time{}, Subresource: "status"}}},
 		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "clowd"}}},
 	}
-	waits := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", CreationTimestamp: written, Annotations: map[string]string{v1alpha1.AnnotationPolicy: "p"}}}
-	steered, _ := policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Steer(waits)
-	waits.Spec.Tolerations, waits.Spec.Affinity = steered.Tolerations, steered.Affinity
+	pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", CreationTimestamp: written, Annotations: map[string]string{v1alpha1.AnnotationPolicy: "p"}}}
+	steered, _ := policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Steer(pending)
+	pending.Spec.Tolerations, pending.Spec.Affinity = steered.Tolerations, steered.Affinity
 	p.Spec.Peers[0].Name = "cloud"
-	keepTimes(p)
-	if p.ManagedFields[0].FieldsV1 != nil || !policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Outdated(waits) {
-		t.Errorf("the pod is not made anew: %+v", p.ManagedFields)
+	trimManagedFields(p)
+	if p.ManagedFields[0].FieldsV1 != nil || !policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Outdated(pending) {
+		t.Errorf("the pod is not outdated: %+v", p.ManagedFields)
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// borrowed are the peers that a policy can name, sorted; nil while they are not known.
-func (u *unreadable) borrowed() []string {
+// providerNames returns the sorted names of the peers that this cluster borrows from, or nil until the cache has
+// synced.
+func (u *unreadableReporter) providerNames() []string {
 	if !u.peerings.HasSynced() {
 		return nil
 	}
@@ -25,33 +26,33 @@ func (u *unreadable) borrowed() []string {
 	return names
 }
 
-// ready sums up how a policy is: whether it can be followed wholly. fits is that condition of it, peers are those that there are; nil: nobody
-// knows. Pods that the policy was told to leave where they are do not count.
-func ready(p *v1alpha1.OffloadPolicy, fits metav1.Condition, peers []string) metav1.Condition {
+// readyCondition returns the Ready condition of a policy, given its Fits condition. peers are the existing peers, or
+// nil if they are not known yet. Violating pods make the policy unready only if it evicts them.
+func readyCondition(p *v1alpha1.OffloadPolicy, fits metav1.Condition, peers []string) metav1.Condition {
 	c := metav1.Condition{
 		Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonPolicyFollowed, ObservedGeneration: p.Generation,
-		Message: "new pods go where this policy says", LastTransitionTime: fits.LastTransitionTime,
+		Message: "this policy is applied to new pods", LastTransitionTime: fits.LastTransitionTime,
 	}
 	unknown := unknownPeers(p, peers)
 	switch {
 	case fits.Reason == v1alpha1.ReasonSelectorInvalid, fits.Status != metav1.ConditionTrue && p.Spec.Misfits == v1alpha1.MisfitsEvict:
 		c.Status, c.Reason, c.Message = metav1.ConditionFalse, fits.Reason, fits.Message
 	case len(unknown) > 0:
-		there := "this cluster borrows from no peer yet"
+		known := "this cluster borrows from no peer yet"
 		if len(peers) > 0 {
-			there = "there are: " + strings.Join(peers, ", ")
+			known = "known peers: " + strings.Join(peers, ", ")
 		}
-		what := "the peer "
+		noun := "peer"
 		if len(unknown) > 1 {
-			what = "the peers "
+			noun = "peers"
 		}
 		c.Status, c.Reason = metav1.ConditionFalse, v1alpha1.ReasonPeerUnknown
-		c.Message = fmt.Sprintf("names %s%s; %s", what, strings.Join(unknown, ", "), there)
+		c.Message = fmt.Sprintf("unknown %s %s; %s", noun, strings.Join(unknown, ", "), known)
 	}
 	return c
 }
 
-// unknownPeers are the peers that a policy names and that are not there, in quotation marks.
+// unknownPeers returns the quoted names of the peers that a policy refers to but that do not exist.
 func unknownPeers(p *v1alpha1.OffloadPolicy, peers []string) []string {
 	var out []string
 	for _, c := range p.Spec.Peers {

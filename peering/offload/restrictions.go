@@ -21,8 +21,8 @@ import (
 
 type metadataCache = informer.Cache[*metav1.PartialObjectMetadata]
 
-// restrictions watches what data residency rules consist of: the annotation of namespaces, the labels of Peerings, and the names of the
-// Secrets and ConfigMaps that stay at home.
+// restrictions watches the inputs of data residency rules: namespace annotations, Peering labels, and the names of the
+// Secrets and ConfigMaps that must stay at home.
 type restrictions struct {
 	namespaces *metadataCache
 	peerings   *informer.Cache[*v1alpha1.Peering]
@@ -40,16 +40,16 @@ func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings,
 	}
 	r.namespaces = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
 		Name: "data residency rules", ListWatch: watch("namespaces", ""), Trim: trimToRules,
-		Changed: func(before, now *metav1.PartialObjectMetadata) {
-			if before == nil || now == nil || !maps.Equal(before.Labels, now.Labels) || !maps.Equal(before.Annotations, now.Annotations) {
-				changed(cmp.Or(now, before).Name)
+		Changed: func(oldObj, newObj *metav1.PartialObjectMetadata) {
+			if oldObj == nil || newObj == nil || !maps.Equal(oldObj.Labels, newObj.Labels) || !maps.Equal(oldObj.Annotations, newObj.Annotations) {
+				changed(cmp.Or(newObj, oldObj).Name)
 			}
 		},
 	})
 	r.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "labels of peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimToGrant,
-		Changed: func(before, now *v1alpha1.Peering) {
-			if !sameGrant(before, now) {
+		Changed: func(oldObj, newObj *v1alpha1.Peering) {
+			if !sameGrant(oldObj, newObj) {
 				for _, ns := range r.namespaces.List() {
 					changed(ns.Name)
 				}
@@ -60,10 +60,10 @@ func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings,
 		r.disabled[kind] = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
 			Name: string(kind) + "s that stay at home", Trim: trimToRules,
 			ListWatch: watch(string(kind)+"s", residency.DisabledSelector),
-			Changed: func(before, now *metav1.PartialObjectMetadata) {
-				if before == nil || now == nil {
-					namespace := cmp.Or(now, before).Namespace
-					r.count(namespace, now != nil)
+			Changed: func(oldObj, newObj *metav1.PartialObjectMetadata) {
+				if oldObj == nil || newObj == nil {
+					namespace := cmp.Or(newObj, oldObj).Namespace
+					r.count(namespace, newObj != nil)
 					changed(namespace)
 				}
 			},
@@ -88,7 +88,7 @@ func trimToGrant(p *v1alpha1.Peering) {
 	}
 }
 
-// sameGrant reports whether a change of a Peering means nothing for what goes to its peer. Either may be nil.
+// sameGrant reports whether two versions of a Peering allow the same objects to go to the peer. Either may be nil.
 func sameGrant(a, b *v1alpha1.Peering) bool {
 	borrows := func(p *v1alpha1.Peering) bool { return p != nil && p.Spec.Borrow != nil }
 	if a == nil || b == nil || borrows(a) != borrows(b) {
@@ -121,7 +121,7 @@ func (r *restrictions) synced() bool {
 	return r.namespaces.HasSynced() && r.peerings.HasSynced() && r.disabled[residency.Secret].HasSynced() && r.disabled[residency.ConfigMap].HasSynced()
 }
 
-// apply returns the set with the rules of its namespace. A cluster that borrows from no peer has none.
+// apply adds the data residency rules of a namespace to its set. A cluster that borrows from no peer has no such rules.
 func (r *restrictions) apply(namespace string, set policy.Set) policy.Set {
 	ns, found := r.namespaces.Get("", namespace)
 	peerings := r.peerings.List()

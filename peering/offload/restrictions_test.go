@@ -18,19 +18,19 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-type servedPeerings struct {
+type fakePeerings struct {
 	peeringclient.Peerings
 	items   []v1alpha1.Peering
 	changes *watch.FakeWatcher
 }
 
-func (servedPeerings) IsWatchListSemanticsUnSupported() bool { return true }
+func (fakePeerings) IsWatchListSemanticsUnSupported() bool { return true }
 
-func (s servedPeerings) List(context.Context, metav1.ListOptions) (*v1alpha1.PeeringList, error) {
+func (s fakePeerings) List(context.Context, metav1.ListOptions) (*v1alpha1.PeeringList, error) {
 	return &v1alpha1.PeeringList{Items: s.items}, nil
 }
 
-func (s servedPeerings) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
+func (s fakePeerings) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
 	if s.changes == nil {
 		return watch.NewFake(), nil
 	}
@@ -55,8 +55,8 @@ func TestPolicies_FollowsResidencyRules(t *testing.T) {
 			&metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"}, ObjectMeta: ns},
 			&metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"}, ObjectMeta: key})
 		west := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "west"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
-		peerings := servedPeerings{items: []v1alpha1.Peering{west}, changes: watch.NewFake()}
-		p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, served{changes: watch.NewFake()}, peerings, objects, informertest.NewClientset())
+		peerings := fakePeerings{items: []v1alpha1.Peering{west}, changes: watch.NewFake()}
+		p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, fakeMigrations{changes: watch.NewFake()}, peerings, objects, informertest.NewClientset())
 		p.SetPlace("west", "far", map[string]string{"region": "eu"}, true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup

@@ -16,7 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// storage is a volumes.Lister of caches. Every replica has one, because every replica serves the webhook.
+// storage implements volumes.Lister with informer caches. Every replica has one, because every replica serves the
+// webhook.
 type storage struct {
 	pvcs    *informer.Cache[*corev1.PersistentVolumeClaim]
 	pvs     *metadataCache

@@ -24,13 +24,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// apiServer serves the policies of its texts, as lists and as watches that begin with what is there, and tells what is sent to it.
-type apiServer struct {
+// fakeAPIServer lists and watches the given JSON policies, and forwards events to the policy watch. All other resources
+// are empty.
+type fakeAPIServer struct {
 	policies []string
 	events   chan string
 }
 
-func (s *apiServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	policies, version, kind, events := s.policies, "spillway.dev/v1alpha1", "OffloadPolicy", s.events
 	switch path.Base(r.URL.Path) {
@@ -66,14 +67,14 @@ func (s *apiServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func policyText(name, version, when, after string) string {
+func policyJSON(name, version, when, after string) string {
 	return fmt.Sprintf(`{"apiVersion":"spillway.dev/v1alpha1","kind":"OffloadPolicy","metadata":{"name":%q,"namespace":%[1]q,"uid":%[1]q,"resourceVersion":%q,"generation":%[2]s},
 		"spec":{"when":%q,"burst":{"after":%q}}}`, name, version, when, after)
 }
 
-// TestPolicies_OneCannotBeRead: after a start, and while it runs, the policies of other namespaces count whatever one of them says.
-func TestPolicies_OneCannotBeRead(t *testing.T) {
-	s := &apiServer{policies: []string{policyText("shop", "1", "Burst", "3s"), policyText("typo", "1", "Burst", "1d")}, events: make(chan string)}
+// An unreadable policy does not affect those of other namespaces, at startup or later.
+func TestPolicies_OneIsUnreadable(t *testing.T) {
+	s := &fakeAPIServer{policies: []string{policyJSON("shop", "1", "Burst", "3s"), policyJSON("typo", "1", "Burst", "1d")}, events: make(chan string)}
 	server := httptest.NewServer(s)
 	policies, err := NewPolicies(&rest.Config{Host: server.URL})
 	if err != nil {
@@ -83,7 +84,7 @@ func TestPolicies_OneCannotBeRead(t *testing.T) {
 	var running sync.WaitGroup
 	running.Go(func() { policies.Run(ctx) })
 	defer func() { cancel(); running.Wait(); server.Close() }()
-	bursts := func(want string) {
+	expectBursts := func(want string) {
 		t.Helper()
 		got := ""
 		for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); <-time.After(5 * time.Millisecond) {
@@ -97,26 +98,26 @@ func TestPolicies_OneCannotBeRead(t *testing.T) {
 				return
 			}
 		}
-		t.Fatalf("synced %t; policies count in %q, want %q", policies.Synced(), got, want)
+		t.Fatalf("synced %t; policies are in effect in %q, want %q", policies.Synced(), got, want)
 	}
-	bursts("shop")
-	s.events <- `{"type":"MODIFIED","object":` + policyText("shop", "2", "Burst", "30") + `}`
-	s.events <- `{"type":"ADDED","object":` + policyText("blog", "3", "Burst", "3s") + `}`
-	bursts("blog")
-	s.events <- `{"type":"MODIFIED","object":` + policyText("typo", "4", "Burst", "24h") + `}`
-	bursts("blog typo")
+	expectBursts("shop")
+	s.events <- `{"type":"MODIFIED","object":` + policyJSON("shop", "2", "Burst", "30") + `}`
+	s.events <- `{"type":"ADDED","object":` + policyJSON("blog", "3", "Burst", "3s") + `}`
+	expectBursts("blog")
+	s.events <- `{"type":"MODIFIED","object":` + policyJSON("typo", "4", "Burst", "24h") + `}`
+	expectBursts("blog typo")
 }
 
-// TestUnreadable_Tells: the condition is written once, with one Event, and goes when the object is mended.
-func TestUnreadable_Tells(t *testing.T) {
+// The condition is written once, with one Event, and is removed when the object is fixed.
+func TestUnreadableReporter(t *testing.T) {
 	client := informertest.NewClientset()
 	var written []string
 	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "typo", Namespace: "shop", UID: "u", ResourceVersion: "1", Generation: 2}}
 	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionFits, Status: metav1.ConditionTrue}}
-	var refusal error
-	u := &unreadable{client: client, log: zaptest.NewLogger(t), patch: func(_ context.Context, s subject, patch []byte) error {
-		if refusal != nil {
-			return refusal
+	var patchErr error
+	u := &unreadableReporter{client: client, log: zaptest.NewLogger(t), patchStatus: func(_ context.Context, s statusObject, patch []byte) error {
+		if patchErr != nil {
+			return patchErr
 		}
 		var change v1alpha1.OffloadPolicy
 		if err := json.Unmarshal(patch, &change); err != nil {
@@ -126,28 +127,28 @@ func TestUnreadable_Tells(t *testing.T) {
 		written = append(written, fmt.Sprintf("%s@%s: %d conditions", s.kind, change.ResourceVersion, len(change.Status.Conditions)))
 		return nil
 	}}
-	tell := func() {
+	report := func() {
 		t.Helper()
-		if err := u.tell(t.Context(), subject{p, "OffloadPolicy", p.Status.Conditions}); err != nil {
+		if err := u.report(t.Context(), statusObject{p, "OffloadPolicy", p.Status.Conditions}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	tell()
-	if err := v1alpha1.SetUnreadable(p, map[string]string{"spec.burst.after": `"1d" is no time`}); err != nil {
+	report()
+	if err := v1alpha1.SetUnreadable(p, map[string]string{"spec.burst.after": `"1d" is not a duration`}); err != nil {
 		t.Fatal(err)
 	}
-	refusal = apierrors.NewConflict(v1alpha1.OffloadPolicyResource.GroupResource(), "typo", nil)
-	tell()
-	refusal = nil
-	tell()
-	tell()
+	patchErr = apierrors.NewConflict(v1alpha1.OffloadPolicyResource.GroupResource(), "typo", nil)
+	report()
+	patchErr = nil
+	report()
+	report()
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReadable)
-	if c == nil || c.Status != metav1.ConditionFalse || c.Message != `spec.burst.after: "1d" is no time` || c.ObservedGeneration != 2 {
+	if c == nil || c.Status != metav1.ConditionFalse || c.Message != `spec.burst.after: "1d" is not a duration` || c.ObservedGeneration != 2 {
 		t.Errorf("condition: %+v", c)
 	}
 	p.Annotations = nil
-	tell()
-	tell()
+	report()
+	report()
 	if diff := cmp.Diff([]string{"OffloadPolicy@1: 2 conditions", "OffloadPolicy@1: 1 conditions"}, written); diff != "" {
 		t.Error(diff)
 	}

@@ -14,40 +14,40 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestMisfitStatus: the status names the first fifty, and does not change while nothing does.
-func TestMisfitStatus(t *testing.T) {
+// The status lists at most MaxMisfits pods, and is stable while nothing changes.
+func TestPolicyStatus(t *testing.T) {
 	now := metav1.NewTime(time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC))
-	g := governed{all: 80}
+	e := evaluation{total: 80}
 	for i := range 60 {
-		g.wrong = append(g.wrong, misfit{&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("web-%02d", i)}}, "no longer"})
+		e.violations = append(e.violations, policyViolation{&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("web-%02d", i)}}, "no longer"})
 	}
 	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Generation: 3}}
-	p.Status = g.status(p, "", nil, now)
+	p.Status = e.status(p, "", nil, now)
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionFits)
 	if c == nil || c.Reason != v1alpha1.ReasonMisfits || p.Status.MisfitCount != 60 || len(p.Status.Misfits) != v1alpha1.MaxMisfits || p.Status.RemotePods != 80 {
 		t.Errorf("status: %+v", p.Status)
 	}
-	later := g.status(p, "", nil, metav1.NewTime(now.Add(time.Hour)))
+	later := e.status(p, "", nil, metav1.NewTime(now.Add(time.Hour)))
 	if c := meta.FindStatusCondition(later.Conditions, v1alpha1.ConditionFits); !c.LastTransitionTime.Equal(&now) {
 		t.Errorf("an hour later the condition has changed at %s", c.LastTransitionTime)
 	}
-	p.Status = governed{all: 80}.status(p, "", nil, now)
+	p.Status = evaluation{total: 80}.status(p, "", nil, now)
 	if !meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionFits) || p.Status.Misfits != nil {
 		t.Errorf("all fit: %+v", p.Status)
 	}
-	p.Status = governed{}.status(p, "spec.podSelector cannot be read", nil, now)
+	p.Status = evaluation{}.status(p, "spec.podSelector cannot be read", nil, now)
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionFits); c.Reason != v1alpha1.ReasonSelectorInvalid {
 		t.Errorf("a selector that cannot be read: %+v", c)
 	}
 }
 
-// TestMisfits_NeedLabelsThatAreKnown: a provider that cordons all its nodes tells no labels; no pod that runs there is a misfit for that.
-func TestMisfits_NeedLabelsThatAreKnown(t *testing.T) {
+// A provider that cordons all its nodes reports no labels. That does not make running pods violate a policy.
+func TestEvaluate_NeedsKnownLabels(t *testing.T) {
 	region := metav1.LabelSelector{MatchLabels: map[string]string{"topology.kubernetes.io/region": "eu"}}
 	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "shop"}, Spec: v1alpha1.OffloadPolicySpec{
 		When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Selector: &region}}, Misfits: v1alpha1.MisfitsEvict}}
 	policies := &Policies{
-		sets: map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}, places: map[string]place{},
+		sets: map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}, nodes: map[string]virtualNode{},
 	}
 	m := NewMisfits(MisfitsConfig{Policies: policies})
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop"}, Spec: corev1.PodSpec{NodeName: "far"}}
@@ -56,8 +56,8 @@ func TestMisfits_NeedLabelsThatAreKnown(t *testing.T) {
 		prepare func()
 		want    int
 	}{
-		"a node that is not known":  {func() { policies.DropPlace("far") }, 0},
-		"a peer that tells nothing": {func() { policies.SetPlace("far", "far", nil, false) }, 0},
+		"a node that is not known": {func() { policies.DropPlace("far") }, 0},
+		"a peer without labels":    {func() { policies.SetPlace("far", "far", nil, false) }, 0},
 		"a peer of another region": {func() {
 			policies.SetPlace("far", "far", map[string]string{"topology.kubernetes.io/region": "us"}, true)
 		}, 1},
@@ -65,15 +65,15 @@ func TestMisfits_NeedLabelsThatAreKnown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.prepare()
-			if g := m.count(p, shop, []*corev1.Pod{pod}); g.all != 1 || len(g.wrong) != row.want {
-				t.Errorf("%d pods, %d misfits, want %d", g.all, len(g.wrong), row.want)
+			if e := m.evaluate(p, shop, []*corev1.Pod{pod}); e.total != 1 || len(e.violations) != row.want {
+				t.Errorf("%d pods, %d violations, want %d", e.total, len(e.violations), row.want)
 			}
 		})
 	}
 }
 
-// TestMisfits_NotWhatAMigrationMoves: a pod that a Migration has brought to a peer is no misfit of a policy that names another.
-func TestMisfits_NotWhatAMigrationMoves(t *testing.T) {
+// A pod that a Migration moved to a peer does not violate a policy that names another peer.
+func TestEvaluate_IgnoresMigratedPods(t *testing.T) {
 	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "shop"}, Spec: v1alpha1.OffloadPolicySpec{
 		When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "east"}}, Misfits: v1alpha1.MisfitsEvict}}
 	yes := true
@@ -87,24 +87,24 @@ func TestMisfits_NotWhatAMigrationMoves(t *testing.T) {
 	}
 	shop := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
 	for to, want := range map[string][]string{"far": {"lone"}, "elsewhere": {"db-0", "lone"}} {
-		m := begun("m", 50)
+		m := startedMigration("m", 50)
 		m.Spec.To.Peer = to
-		policies := &Policies{places: map[string]place{}, sets: map[string]policy.Set{
+		policies := &Policies{nodes: map[string]virtualNode{}, sets: map[string]policy.Set{
 			"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, []*v1alpha1.Migration{m})}}
 		policies.SetPlace("far", "far", nil, true)
-		g := NewMisfits(MisfitsConfig{Policies: policies}).count(p, shop, pods)
+		e := NewMisfits(MisfitsConfig{Policies: policies}).evaluate(p, shop, pods)
 		var got []string
-		for _, w := range g.wrong {
-			got = append(got, w.pod.Name)
+		for _, v := range e.violations {
+			got = append(got, v.pod.Name)
 		}
-		if diff := cmp.Diff(want, got); diff != "" || g.all != len(pods) {
-			t.Errorf("to %s, of %d pods: %s", to, g.all, diff)
+		if diff := cmp.Diff(want, got); diff != "" || e.total != len(pods) {
+			t.Errorf("to %s, of %d pods: %s", to, e.total, diff)
 		}
 	}
 }
 
-// TestReady: a policy says which of the peers that it names are not there.
-func TestReady(t *testing.T) {
+// The Ready condition names the peers of a policy that do not exist.
+func TestReadyCondition(t *testing.T) {
 	fits := metav1.Condition{Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonAllFit}
 	moving := metav1.Condition{Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonMisfits, Message: "1 of 2"}
 	for name, row := range map[string]struct {
@@ -112,23 +112,23 @@ func TestReady(t *testing.T) {
 		misfits v1alpha1.MisfitAction
 		fits    metav1.Condition
 		peers   []string
-		want    string // message; empty: it is ready
+		want    string // the message, or empty if the policy is ready
 	}{
-		"any peer":             {fits: fits, peers: []string{}},
-		"a peer that is there": {names: []string{"cloud"}, fits: fits, peers: []string{"cloud"}},
-		"not known yet":        {names: []string{"cloud"}, fits: fits},
-		"a typo":               {names: []string{"clowd"}, fits: fits, peers: []string{"cloud", "west"}, want: `names the peer "clowd"; there are: cloud, west`},
-		"two":                  {names: []string{"a", "west", "b", "a"}, fits: fits, peers: []string{"west"}, want: `names the peers "a", "b"; there are: west`},
-		"no peer at all":       {names: []string{"cloud"}, fits: fits, peers: []string{}, want: `names the peer "cloud"; this cluster borrows from no peer yet`},
-		"misfits that stay":    {fits: moving},
-		"misfits that move":    {fits: moving, misfits: v1alpha1.MisfitsEvict, want: "1 of 2"},
+		"any peer":          {fits: fits, peers: []string{}},
+		"an existing peer":  {names: []string{"cloud"}, fits: fits, peers: []string{"cloud"}},
+		"not known yet":     {names: []string{"cloud"}, fits: fits},
+		"a typo":            {names: []string{"clowd"}, fits: fits, peers: []string{"cloud", "west"}, want: `unknown peer "clowd"; known peers: cloud, west`},
+		"two":               {names: []string{"a", "west", "b", "a"}, fits: fits, peers: []string{"west"}, want: `unknown peers "a", "b"; known peers: west`},
+		"no peer at all":    {names: []string{"cloud"}, fits: fits, peers: []string{}, want: `unknown peer "cloud"; this cluster borrows from no peer yet`},
+		"misfits that stay": {fits: moving},
+		"misfits that move": {fits: moving, misfits: v1alpha1.MisfitsEvict, want: "1 of 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &v1alpha1.OffloadPolicy{Spec: v1alpha1.OffloadPolicySpec{Misfits: row.misfits}}
 			for _, peer := range row.names {
 				p.Spec.Peers = append(p.Spec.Peers, v1alpha1.PeerChoice{Name: peer})
 			}
-			got := ready(p, row.fits, row.peers)
+			got := readyCondition(p, row.fits, row.peers)
 			if (got.Status == metav1.ConditionTrue) != (row.want == "") || row.want != "" && got.Message != row.want {
 				t.Errorf("%s: %s", got.Status, got.Message)
 			}

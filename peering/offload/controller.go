@@ -1,0 +1,234 @@
+package offload
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/internal/eviction"
+	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+const (
+	// statusInterval is how often policies are reconciled, in addition to when one changes.
+	statusInterval = 5 * time.Second
+	// evictionDivisor limits evictions: at most one in this many of a policy's remote pods terminates at a time.
+	evictionDivisor = 10
+)
+
+// RemotePods lists the pods of this cluster that run in peers.
+type RemotePods interface {
+	// Pods returns the pods, and false while the list is incomplete. Callers must not modify them.
+	Pods() ([]*corev1.Pod, bool)
+	// Namespace returns a namespace of this cluster, and false if it is not cached. Callers must not modify it.
+	Namespace(name string) (*corev1.Namespace, bool)
+}
+
+// ControllerConfig configures a Controller.
+type MisfitsConfig struct {
+	REST     *rest.Config // of this cluster
+	Client   kubernetes.Interface
+	Policies *Policies
+	Pods     RemotePods
+	Log      *zap.Logger
+}
+
+// Controller writes the status of OffloadPolicies, and evicts pods that violate a policy whose spec.misfits is Evict.
+type Misfits struct {
+	cfg     MisfitsConfig
+	changed chan struct{} // signals a policy change
+	changes recentChanges
+}
+
+// NewController returns a Controller. It does nothing until Run is called.
+func NewMisfits(cfg MisfitsConfig) *Misfits {
+	return &Misfits{cfg: cfg, changed: make(chan struct{}, 1)}
+}
+
+func (c *Misfits) enqueue(namespace string) {
+	c.changes.record(namespace, time.Now())
+	select {
+	case c.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Run reconciles policies and reports unreadable objects until ctx is done.
+func (c *Misfits) Run(ctx context.Context) {
+	reporter, err := newUnreadableReporter(c.cfg)
+	if err != nil {
+		c.cfg.Log.Error("OffloadPolicy controller not started: policy status and unreadable objects are not reported", zap.Error(err))
+		return
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { reporter.peerings.Run(ctx) })
+	wg.Go(func() { c.reportKept(ctx, reporter.providerNames) })
+	defer c.cfg.Policies.Notify(c.enqueue)()
+	for namespace := range c.cfg.Policies.Governed() { // policies may have changed while no controller ran
+		c.enqueue(namespace)
+	}
+	ticker := time.NewTicker(statusInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		case <-c.changed:
+		}
+		reporter.reportAll(ctx)
+		c.reconcile(ctx, reporter.providerNames())
+		c.evictOutdatedPods(ctx)
+	}
+}
+
+// reconcile updates the status of every readable policy and evicts its violating pods. The pods of an unreadable policy
+// are left alone. peers are the existing peers, or nil if they are not known yet.
+func (c *Misfits) reconcile(ctx context.Context, peers []string) {
+	policies := c.cfg.Policies.cache.List()
+	if !c.cfg.Policies.Synced() || len(policies) == 0 {
+		return
+	}
+	pods, complete := c.cfg.Pods.Pods()
+	if !complete {
+		return
+	}
+	byNamespace := map[string][]*corev1.Pod{}
+	for _, pod := range pods {
+		byNamespace[pod.Namespace] = append(byNamespace[pod.Namespace], pod)
+	}
+	for _, p := range policies {
+		namespace, ok := c.cfg.Pods.Namespace(p.Namespace)
+		if !ok || p.DeletionTimestamp != nil || v1alpha1.Unreadable(p, "") != "" {
+			continue
+		}
+		result := c.evaluate(p, namespace, byNamespace[p.Namespace])
+		if err := c.patchStatus(ctx, p, result.status(p, c.cfg.Policies.Set(p.Namespace).Problem(p.Name), peers, metav1.Now())); err != nil {
+			c.cfg.Log.Warn("OffloadPolicy status not updated", zap.String("namespace", p.Namespace), zap.String("name", p.Name), zap.Error(err))
+		}
+		if p.Spec.Misfits == v1alpha1.MisfitsEvict {
+			c.evict(ctx, result)
+		}
+	}
+}
+
+// evaluation is the result of checking the remote pods of one policy.
+type evaluation struct {
+	total      int
+	violations []policyViolation // sorted by pod name
+}
+
+type policyViolation struct {
+	pod     *corev1.Pod
+	message string
+}
+
+func (c *Misfits) evaluate(p *v1alpha1.OffloadPolicy, namespace *corev1.Namespace, pods []*corev1.Pod) evaluation {
+	var e evaluation
+	for _, pod := range pods {
+		verdict, certain := c.cfg.Policies.evaluate(namespace, pod, pod.Spec.NodeName)
+		if verdict.Policy != p.Name || podstatus.IsTerminal(pod) {
+			continue
+		}
+		e.total++
+		if verdict.Refusal != "" && certain {
+			e.violations = append(e.violations, policyViolation{pod, verdict.Refusal})
+		}
+	}
+	slices.SortFunc(e.violations, func(a, b policyViolation) int { return cmp.Compare(a.pod.Name, b.pod.Name) })
+	return e
+}
+
+// status returns the desired status of a policy. peers are the existing peers, or nil if they are not known yet.
+func (e evaluation) status(p *v1alpha1.OffloadPolicy, problem string, peers []string, now metav1.Time) v1alpha1.OffloadPolicyStatus {
+	s := *p.Status.DeepCopy()
+	s.ObservedGeneration, s.RemotePods, s.MisfitCount, s.Misfits = p.Generation, int32(e.total), int32(len(e.violations)), nil
+	for _, v := range e.violations[:min(len(e.violations), v1alpha1.MaxMisfits)] {
+		s.Misfits = append(s.Misfits, v1alpha1.Misfit{Pod: v.pod.Name, Node: v.pod.Spec.NodeName, Message: v.message})
+	}
+	fits := metav1.Condition{
+		Type: v1alpha1.ConditionFits, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonAllFit, ObservedGeneration: p.Generation,
+		Message: "all remote pods comply with this policy", LastTransitionTime: now,
+	}
+	switch {
+	case problem != "":
+		fits.Status, fits.Reason, fits.Message = metav1.ConditionFalse, v1alpha1.ReasonSelectorInvalid, problem
+	case len(e.violations) > 0:
+		fits.Status, fits.Reason = metav1.ConditionFalse, v1alpha1.ReasonMisfits
+		fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them: set spec.misfits to Evict to move them, or delete them",
+			len(e.violations), e.total)
+		if p.Spec.Misfits == v1alpha1.MisfitsEvict {
+			fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them, and are being moved", len(e.violations), e.total)
+		}
+	}
+	meta.SetStatusCondition(&s.Conditions, fits)
+	meta.SetStatusCondition(&s.Conditions, readyCondition(p, fits, peers))
+	return s
+}
+
+// patchStatus writes the status if it has changed.
+func (c *Misfits) patchStatus(ctx context.Context, p *v1alpha1.OffloadPolicy, s v1alpha1.OffloadPolicyStatus) error {
+	if apiequality.Semantic.DeepEqual(p.Status, s) {
+		return nil
+	}
+	patch, err := json.Marshal(map[string]any{
+		// do not overwrite conditions that were written since
+		"metadata": map[string]any{"resourceVersion": p.ResourceVersion},
+		"status": struct {
+			v1alpha1.OffloadPolicyStatus `json:",inline"`
+			Misfits                      []v1alpha1.Misfit `json:"misfits"` // null removes the list
+		}{s, s.Misfits},
+	})
+	if err != nil {
+		return err
+	}
+	_, err = c.cfg.Policies.client(p.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
+	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
+		return nil // retried in the next reconcile
+	}
+	return err
+}
+
+// evict evicts violating pods, up to the limit of evictionDivisor. An eviction that a PodDisruptionBudget blocks is
+// retried in the next reconcile.
+func (c *Misfits) evict(ctx context.Context, e evaluation) {
+	budget := max(1, e.total/evictionDivisor)
+	for _, v := range e.violations {
+		if v.pod.DeletionTimestamp != nil {
+			budget--
+		}
+	}
+	for _, v := range e.violations {
+		if budget <= 0 {
+			return
+		}
+		if v.pod.DeletionTimestamp != nil {
+			continue
+		}
+		err := eviction.Ask(ctx, c.cfg.Client, v.pod, metav1.NewUIDPreconditions(string(v.pod.UID)))
+		switch {
+		case err == nil:
+			budget--
+		case apierrors.IsNotFound(err), apierrors.IsConflict(err), apierrors.IsTooManyRequests(err):
+		default:
+			c.cfg.Log.Warn("pod not evicted", zap.String("namespace", v.pod.Namespace), zap.String("name", v.pod.Name), zap.Error(err))
+		}
+	}
+}
