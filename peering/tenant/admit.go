@@ -13,142 +13,145 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// A ResourceQuota bounds one namespace, and follows the others a moment later. So that a tenant does not exceed its share in that moment, the
-// API server asks about each of its pods before it makes it. The answer comes from memory, and costs no write.
+// A ResourceQuota limits one namespace, and reflects the usage of the tenant's other namespaces only after a delay. To
+// keep a tenant within its share during that delay, a webhook checks each of its pods. The check uses only memory and
+// causes no write.
 
-// awaitFor is how long a pod counts that was let in and is not seen: the quota of its namespace, which is asked after us, may take ten seconds, and
-// the watch some more. A pod that is refused there is tried again under the same name, and counts once.
-const awaitFor = 15 * time.Second
+// reservationTTL is how long an admitted pod counts without appearing in the cache. Quota admission runs after the
+// webhook and may take ten seconds, and the watch takes some more. A pod that the quota rejects is retried under the
+// same name, and counts once.
+const reservationTTL = 15 * time.Second
 
-// door knows what the pods of each namespace request, and which were let in a moment ago. It belongs to a ledger, whose mutex guards it. Each question
-// costs the same, however many pods there are.
-type door struct {
-	spaces  map[string]amounts                 // requests by namespace, with those of pods that may come
-	places  map[types.NamespacedName]*place    // where pods may come, or grow
-	there   map[types.UID]types.NamespacedName // pods in places
-	tries   []attempt                          // of all places, the oldest first
-	leaving map[types.UID]time.Time            // pods that are to end, and from when on they do not count if they still have not
+// reservations tracks the requests of each namespace, including those of admitted pods that are not in the cache yet.
+// The mutex of its ledger guards it. The cost of an admission does not depend on the number of pods.
+type reservations struct {
+	requests    map[string]amounts                 // by namespace, including reserved amounts
+	slots       map[types.NamespacedName]*podSlot  // the pod names with a pending creation or resize
+	slotByUID   map[types.UID]types.NamespacedName // the existing pods that occupy a slot
+	queue       []reservation                      // the reservations of all slots, oldest first
+	terminating map[types.UID]time.Time            // terminating pods, and when they stop counting
 }
 
-// place is a name that pods were let in under. One of them is there at a time, at most.
-type place struct {
-	pod   types.UID             // that is there; empty: none
-	size  amounts               // its requests
-	tries map[types.UID]attempt // pods that are not seen yet, or not yet in their new size
-	more  amounts               // by which the largest of them exceeds the one that is there
+// podSlot holds the reservations for one pod name. At most one pod with that name exists at a time, so only the largest
+// counts.
+type podSlot struct {
+	pod      types.UID                 // the existing pod, if any
+	requests amounts                   // the requests of the existing pod
+	pending  map[types.UID]reservation // admitted pods that are not cached yet, or not with their new size
+	reserved amounts                   // how much the largest pending reservation exceeds requests
 }
 
-type attempt struct {
+type reservation struct {
 	name     types.NamespacedName
 	uid      types.UID
 	requests amounts
-	until    time.Time // it is forgotten then
+	expires  time.Time
 }
 
-func newDoor() door {
-	return door{
-		spaces: map[string]amounts{}, places: map[types.NamespacedName]*place{}, there: map[types.UID]types.NamespacedName{},
-		leaving: map[types.UID]time.Time{},
-	}
-}
-
-// book adds or takes away what is requested in a namespace.
-func (d *door) book(namespace string, requests amounts, factor int64) {
-	space := d.spaces[namespace]
-	if space == nil {
-		space = amounts{}
-		d.spaces[namespace] = space
-	}
-	space.add(requests, factor)
-	maps.DeleteFunc(space, func(_ corev1.ResourceName, n int64) bool { return n == 0 })
-	if len(space) == 0 {
-		delete(d.spaces, namespace)
+func newReservations() reservations {
+	return reservations{
+		requests: map[string]amounts{}, slots: map[types.NamespacedName]*podSlot{}, slotByUID: map[types.UID]types.NamespacedName{},
+		terminating: map[types.UID]time.Time{},
 	}
 }
 
-// seen takes a pod that is there, as it is.
-func (d *door) seen(pod *corev1.Pod, requests amounts) {
-	if at := overdue(pod); !at.IsZero() {
-		d.leaving[pod.UID] = at
+// add adds requests to a namespace, or subtracts them if factor is -1.
+func (r *reservations) add(namespace string, requests amounts, factor int64) {
+	total := r.requests[namespace]
+	if total == nil {
+		total = amounts{}
+		r.requests[namespace] = total
 	}
-	name := nameOf(pod)
-	p := d.places[name]
-	if p == nil {
+	total.add(requests, factor)
+	maps.DeleteFunc(total, func(_ corev1.ResourceName, n int64) bool { return n == 0 })
+	if len(total) == 0 {
+		delete(r.requests, namespace)
+	}
+}
+
+// observePod records a pod from the cache, and releases its reservation once the pod has the reserved size.
+func (r *reservations) observePod(pod *corev1.Pod, requests amounts) {
+	if deadline := quotaDeadline(pod); !deadline.IsZero() {
+		r.terminating[pod.UID] = deadline
+	}
+	name := podKey(pod)
+	slot := r.slots[name]
+	if slot == nil {
 		return
 	}
-	d.put(name, p, pod.UID, requests)
-	if len(beyond(p.tries[pod.UID].requests, requests)) == 0 {
-		delete(p.tries, pod.UID)
+	r.setOccupant(name, slot, pod.UID, requests)
+	if len(excess(slot.pending[pod.UID].requests, requests)) == 0 {
+		delete(slot.pending, pod.UID)
 	}
-	d.settle(name, p)
+	r.updateSlot(name, slot)
 }
 
-// gone takes the end of a pod.
-func (d *door) gone(uid types.UID) {
-	delete(d.leaving, uid)
-	if name, ok := d.there[uid]; ok {
-		p := d.places[name]
-		d.put(name, p, "", nil)
-		delete(p.tries, uid)
-		d.settle(name, p)
-	}
-}
-
-// put notes which pod is in a place.
-func (d *door) put(name types.NamespacedName, p *place, uid types.UID, size amounts) {
-	delete(d.there, p.pod)
-	if p.pod, p.size = uid, size; uid != "" {
-		d.there[uid] = name
+// removePod records that a pod was deleted or has terminated.
+func (r *reservations) removePod(uid types.UID) {
+	delete(r.terminating, uid)
+	if name, ok := r.slotByUID[uid]; ok {
+		slot := r.slots[name]
+		r.setOccupant(name, slot, "", nil)
+		delete(slot.pending, uid)
+		r.updateSlot(name, slot)
 	}
 }
 
-// let notes a pod that was let in.
-func (d *door) let(p *place, a attempt) {
-	if d.places[a.name] = p; p.tries == nil {
-		p.tries = map[types.UID]attempt{}
+// setOccupant records which pod exists in a slot.
+func (r *reservations) setOccupant(name types.NamespacedName, slot *podSlot, uid types.UID, requests amounts) {
+	delete(r.slotByUID, slot.pod)
+	if slot.pod, slot.requests = uid, requests; uid != "" {
+		r.slotByUID[uid] = name
 	}
-	a.requests = larger(a.requests, p.tries[a.uid].requests) // of two sizes, either may come last
-	p.tries[a.uid], d.tries = a, append(d.tries, a)
-	d.settle(a.name, p)
 }
 
-// forget drops the pods that did not come.
-func (d *door) forget(now time.Time) {
-	for len(d.tries) > 0 && now.After(d.tries[0].until) {
-		a := d.tries[0]
-		d.tries = d.tries[1:]
-		if p := d.places[a.name]; p != nil && now.After(p.tries[a.uid].until) {
-			delete(p.tries, a.uid)
-			d.settle(a.name, p)
+// reserve records an admitted pod.
+func (r *reservations) reserve(slot *podSlot, res reservation) {
+	if r.slots[res.name] = slot; slot.pending == nil {
+		slot.pending = map[types.UID]reservation{}
+	}
+	res.requests = maxAmounts(res.requests, slot.pending[res.uid].requests) // concurrent resizes may be stored in either order
+	slot.pending[res.uid], r.queue = res, append(r.queue, res)
+	r.updateSlot(res.name, slot)
+}
+
+// expire drops the reservations of pods that never appeared.
+func (r *reservations) expire(now time.Time) {
+	for len(r.queue) > 0 && now.After(r.queue[0].expires) {
+		res := r.queue[0]
+		r.queue = r.queue[1:]
+		if slot := r.slots[res.name]; slot != nil && now.After(slot.pending[res.uid].expires) {
+			delete(slot.pending, res.uid)
+			r.updateSlot(res.name, slot)
 		}
 	}
 }
 
-// settle counts anew what may come in a place, and drops it when that is nothing.
-func (d *door) settle(name types.NamespacedName, p *place) {
-	d.book(name.Namespace, p.more, -1)
-	p.more = beyond(p.most(), p.size)
-	d.book(name.Namespace, p.more, 1)
-	if len(p.tries) == 0 {
-		delete(d.there, p.pod)
-		delete(d.places, name)
+// updateSlot recomputes the amount that a slot reserves, and drops the slot if nothing is pending.
+func (r *reservations) updateSlot(name types.NamespacedName, slot *podSlot) {
+	r.add(name.Namespace, slot.reserved, -1)
+	slot.reserved = excess(slot.maxPending(), slot.requests)
+	r.add(name.Namespace, slot.reserved, 1)
+	if len(slot.pending) == 0 {
+		delete(r.slotByUID, slot.pod)
+		delete(r.slots, name)
 	}
 }
 
-// most is what the largest pod requests that may come.
-func (p *place) most() (out amounts) {
-	for _, a := range p.tries {
-		out = larger(out, a.requests)
+// maxPending returns the largest pending request for each resource.
+func (slot *podSlot) maxPending() (out amounts) {
+	for _, res := range slot.pending {
+		out = maxAmounts(out, res.requests)
 	}
 	return out
 }
 
-func nameOf(pod *corev1.Pod) types.NamespacedName {
+func podKey(pod *corev1.Pod) types.NamespacedName {
 	return types.NamespacedName{Namespace: pod.Namespace, Name: pod.Name}
 }
 
-// larger has of each resource the larger amount.
-func larger(a, b amounts) amounts {
+// maxAmounts returns the larger amount of each resource.
+func maxAmounts(a, b amounts) amounts {
 	out := maps.Clone(a)
 	for name, n := range b {
 		if out == nil {
@@ -159,8 +162,8 @@ func larger(a, b amounts) amounts {
 	return out
 }
 
-// beyond is by how much a exceeds b, where it does.
-func beyond(a, b amounts) amounts {
+// excess returns a minus b for the resources where that is positive.
+func excess(a, b amounts) amounts {
 	out := amounts{}
 	for name, n := range a {
 		if n > b[name] {
@@ -170,75 +173,78 @@ func beyond(a, b amounts) amounts {
 	return out
 }
 
-// overdue is when Kubernetes' quotas no longer count a pod that was told to end: on a node that is lost, for example, it never does.
-func overdue(pod *corev1.Pod) time.Time {
+// quotaDeadline returns when ResourceQuotas stop counting a terminating pod, which may never finish on a lost node. It
+// is zero for other pods.
+func quotaDeadline(pod *corev1.Pod) time.Time {
 	if pod.DeletionTimestamp == nil || pod.DeletionGracePeriodSeconds == nil {
 		return time.Time{}
 	}
 	return pod.DeletionTimestamp.Add(time.Duration(*pod.DeletionGracePeriodSeconds) * time.Second)
 }
 
-// claim is a pod that is about to be made, or to get another size, and the bounds for its tenant.
-type claim struct {
-	pod    *corev1.Pod
-	may    amounts         // all that the tenant may request
-	tenant map[string]bool // its namespaces
-	dryRun bool
+// admitRequest is a pod that is about to be created or resized, with the limits of its tenant.
+type admitRequest struct {
+	pod        *corev1.Pod
+	limits     amounts         // for the whole tenant
+	namespaces map[string]bool // the tenant's namespaces
+	dryRun     bool
 }
 
-// admit says why a pod would have its tenant exceed what it may request; nothing: it would not. Such a pod counts from now on.
-func (l *ledger) admit(c claim, now time.Time) (refusal string) {
+// admit returns the reason to reject a pod that would exceed its tenant's limits. Otherwise it reserves the pod's
+// requests and returns "".
+func (l *ledger) admit(req admitRequest, now time.Time) (refusal string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.door.forget(now)
-	name := nameOf(c.pod)
-	p := l.door.places[name]
-	if p == nil {
-		p = &place{}
+	l.reservations.expire(now)
+	name := podKey(req.pod)
+	slot := l.reservations.slots[name]
+	if slot == nil {
+		slot = &podSlot{}
 	}
-	here, resize := l.pods[c.pod.UID]
+	existing, resize := l.pods[req.pod.UID]
 	if !resize {
-		here.requests = p.size
+		existing.requests = slot.requests
 	}
-	wants := requestsOf(c.pod)
-	more, used := beyond(larger(wants, p.most()), here.requests), amounts{}
-	for resource := range more {
-		used[resource] = -p.more[resource]
-		for namespace := range c.tenant {
-			used[resource] += l.door.spaces[namespace][resource]
+	requests := podRequests(req.pod)
+	increase, used := excess(maxAmounts(requests, slot.maxPending()), existing.requests), amounts{}
+	for resource := range increase {
+		used[resource] = -slot.reserved[resource]
+		for namespace := range req.namespaces {
+			used[resource] += l.reservations.requests[namespace][resource]
 		}
 	}
-	if over := exceeded(more, used, c.may); len(over) > 0 {
-		used.add(l.stuck(c.tenant, now), -1)
-		if over = exceeded(more, used, c.may); len(over) > 0 {
-			return quotaWords(over, more, used, c.may)
+	if over := exceededResources(increase, used, req.limits); len(over) > 0 {
+		used.add(l.stuckRequestsLocked(req.namespaces, now), -1)
+		if over = exceededResources(increase, used, req.limits); len(over) > 0 {
+			return quotaExceededMessage(over, increase, used, req.limits)
 		}
 	}
-	if !c.dryRun {
+	if !req.dryRun {
 		if resize {
-			l.door.put(name, p, c.pod.UID, here.requests)
+			l.reservations.setOccupant(name, slot, req.pod.UID, existing.requests)
 		}
-		l.door.let(p, attempt{name: name, uid: c.pod.UID, requests: wants, until: now.Add(awaitFor)})
+		l.reservations.reserve(slot, reservation{name: name, uid: req.pod.UID, requests: requests, expires: now.Add(reservationTTL)})
 	}
 	return ""
 }
 
-// stuck is what pods of a tenant request that should have ended. mu is held.
-func (l *ledger) stuck(tenant map[string]bool, now time.Time) amounts {
+// stuckRequestsLocked returns the requests of a tenant's pods that are past their quotaDeadline.
+func (l *ledger) stuckRequestsLocked(namespaces map[string]bool, now time.Time) amounts {
 	out := amounts{}
-	for uid, overdue := range l.door.leaving {
-		if pod := l.pods[uid]; tenant[pod.namespace] && now.After(overdue) {
+	for uid, deadline := range l.reservations.terminating {
+		if pod := l.pods[uid]; namespaces[pod.namespace] && now.After(deadline) {
 			out.add(pod.requests, 1)
 		}
 	}
 	return out
 }
 
-// exceeded lists, sorted, the resources of which more than may be would be requested. Those that may does not name have no bound.
-func exceeded(more, used, may amounts) []corev1.ResourceName {
+// exceededResources returns the sorted resources for which used plus increase is above the limit. A resource without a
+// limit is unlimited.
+func exceededResources(increase, used, limits amounts) []corev1.ResourceName {
 	var out []corev1.ResourceName
-	for name, n := range more {
-		if most, bounded := may[name]; bounded && used[name]+n > most {
+	for name, n := range increase {
+		if limit, bounded := limits[name]; bounded && used[name]+n > limit {
 			out = append(out, name)
 		}
 	}
@@ -246,41 +252,43 @@ func exceeded(more, used, may amounts) []corev1.ResourceName {
 	return out
 }
 
-// quotaWords are those of a quota that is exceeded: consumers of all versions know them, and try again when there is room.
-func quotaWords(over []corev1.ResourceName, more, used, may amounts) string {
+// quotaExceededMessage imitates the error of ResourceQuota admission. Consumers of all versions recognize it, and retry
+// when capacity is free.
+func quotaExceededMessage(over []corev1.ResourceName, increase, used, limits amounts) string {
 	list := func(a amounts) string {
 		var out []string
-		texts := a.list()
+		quantities := a.list()
 		for _, name := range over {
-			q := texts[name]
+			q := quantities[name]
 			out = append(out, fmt.Sprintf("%s=%s", quotaName(name), q.String()))
 		}
 		return strings.Join(out, ",")
 	}
-	return fmt.Sprintf("exceeded quota: %s, requested: %s, used: %s, limited: %s", objectName, list(more), list(used), list(may))
+	return fmt.Sprintf("exceeded quota: %s, requested: %s, used: %s, limited: %s", objectName, list(increase), list(used), list(limits))
 }
 
-// lend notes what a tenant may use from now on.
-func (c *Caches) lend(consumer string, o offer) {
-	may := maps.Clone(o.total)
-	maps.Copy(may, o.closed)
+// setOffer records the limits that Admit enforces for a tenant.
+func (c *Caches) setOffer(consumer string, o offer) {
+	limits := maps.Clone(o.total)
+	maps.Copy(limits, o.withheld)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.offered == nil {
 		c.offered = map[string]amounts{}
 	}
-	c.offered[consumer] = may
+	c.offered[consumer] = limits
 }
 
-// forgetOffer drops what a tenant that has left could use.
+// forgetOffer drops the limits of a removed tenant.
 func (c *Caches) forgetOffer(consumer string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.offered, consumer)
 }
 
-// Admit says why a pod that is about to be made, or to get another size, would have its tenant exceed its share; nothing: it would not, or that is not known
-// yet, and the quotas alone bound it. A dry run leaves nothing behind. Safe for concurrent use.
+// Admit returns the reason to reject the creation or resize of a pod that would exceed its tenant's share, or "" to
+// admit it. While the share is not known, it admits all pods and only the quotas apply. A dry run reserves nothing. It
+// is safe for concurrent use.
 func (c *Caches) Admit(pod *corev1.Pod, dryRun bool, now time.Time) (refusal string) {
 	ns, known := c.Namespaces.Get("", pod.Namespace)
 	if !known || !c.Synced() {
@@ -288,10 +296,10 @@ func (c *Caches) Admit(pod *corev1.Pod, dryRun bool, now time.Time) (refusal str
 	}
 	consumer := ns.Labels[v1alpha1.LabelTenant]
 	c.mu.Lock()
-	may, lent := c.offered[consumer]
+	limits, hasOffer := c.offered[consumer]
 	c.mu.Unlock()
-	if !lent {
+	if !hasOffer {
 		return ""
 	}
-	return c.ledger.admit(claim{pod: pod, may: may, tenant: c.NamespacesOf(consumer), dryRun: dryRun}, now)
+	return c.ledger.admit(admitRequest{pod: pod, limits: limits, namespaces: c.NamespacesOf(consumer), dryRun: dryRun}, now)
 }

@@ -15,12 +15,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// may is what the tests' tenant is offered, and homes its namespaces.
-func may(cpu, pods int64) amounts {
+// testLimits returns the limits of the test tenant.
+func testLimits(cpu, pods int64) amounts {
 	return amounts{corev1.ResourceCPU: cpu * 1000, corev1.ResourcePods: pods * 1000, "example.org/gpu": 0}
 }
 
-func homes(n int) map[string]bool {
+func tenantNamespaces(n int) map[string]bool {
 	out := map[string]bool{}
 	for i := range n {
 		out[fmt.Sprintf("shop-%d", i)] = true
@@ -28,75 +28,75 @@ func homes(n int) map[string]bool {
 	return out
 }
 
-// TestAdmit_ManyNamespacesAtOnce: no watch has said anything yet, and the share is kept all the same.
+// The share is enforced even before the watch has delivered any pod.
 func TestAdmit_ManyNamespacesAtOnce(t *testing.T) {
-	l, now, tenant := ledgerOf(nil), time.Now(), homes(40)
-	in := 0
+	l, now, tenant := ledgerOf(nil), time.Now(), tenantNamespaces(40)
+	admitted := 0
 	for round := range 5 {
 		for namespace := range tenant {
 			p := pod(fmt.Sprintf("%s-%d", namespace, round), namespace, "", "2", "1Gi")
-			if l.admit(claim{pod: p, may: may(32, 110), tenant: tenant}, now) == "" {
-				in++
+			if l.admit(admitRequest{pod: p, limits: testLimits(32, 110), namespaces: tenant}, now) == "" {
+				admitted++
 			}
 		}
 	}
-	if in != 16 {
-		t.Errorf("%d pods of 2 CPUs were let in where 32 CPUs are offered, want 16", in)
+	if admitted != 16 {
+		t.Errorf("%d pods of 2 CPUs were admitted although 32 CPUs are offered, want 16", admitted)
 	}
 }
 
 func TestAdmit(t *testing.T) {
 	start := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	two := map[string]bool{"shop-1f2e": true, "blog-1f2e": true}
-	const inTheWay = "exceeded quota: spillway, requested: requests.cpu=2, used: requests.cpu=3, limited: requests.cpu=4"
+	const exceeded = "exceeded quota: spillway, requested: requests.cpu=2, used: requests.cpu=3, limited: requests.cpu=4"
 	gpu := pod("new", "blog-1f2e", "", "1", "1Gi")
 	gpu.Spec.Containers[0].Resources.Requests["example.org/gpu"] = resource.MustParse("1")
 	next := pod("new", "blog-1f2e", "", "2", "1Gi")
 	for name, row := range map[string]struct {
-		before func(l *ledger)
-		asks   *corev1.Pod
-		after  time.Duration
-		want   string
+		setup func(l *ledger)
+		pod   *corev1.Pod
+		after time.Duration
+		want  string
 	}{
-		"there is room":       {asks: next},
-		"none in the cluster": {before: has(pod("a", "shop-1f2e", "n1", "3", "1Gi")), asks: next, want: inTheWay},
-		"pods of others":      {before: has(pod("a", "default", "n1", "3", "1Gi")), asks: next},
-		"a pod that waits":    {before: has(pod("a", "shop-1f2e", "", "3", "1Gi")), asks: next, want: inTheWay},
-		"a pod that has ended": {before: func(l *ledger) {
-			has(pod("a", "shop-1f2e", "n1", "3", "1Gi"))(l)
-			has(ended(pod("a", "shop-1f2e", "n1", "3", "1Gi")))(l)
-		}, asks: next},
-		"one was just let in":          {before: lets(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), asks: next, want: inTheWay},
-		"it has been seen":             {before: letsAndSees(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), asks: next, want: inTheWay},
-		"it has been seen, and is one": {before: letsAndSees(two, start, pod("a", "shop-1f2e", "", "1", "1Gi")), asks: next},
-		"it never came":                {before: lets(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), asks: next, after: awaitFor + 1},
-		"it was a dry run": {before: func(l *ledger) {
-			l.admit(claim{pod: pod("a", "shop-1f2e", "", "3", "1Gi"), may: may(4, 9), tenant: two, dryRun: true}, start)
-		}, asks: next},
-		"the same pod was refused later on, and tries again": {
-			before: lets(two, start, otherUID(pod("new", "blog-1f2e", "", "2", "1Gi")), pod("a", "shop-1f2e", "", "2", "1Gi")), asks: next},
-		"a larger one of that name may still come": {
-			before: lets(two, start, otherUID(pod("new", "blog-1f2e", "", "3", "1Gi")), pod("a", "shop-1f2e", "", "1", "1Gi"), pod("new", "blog-1f2e", "", "1", "1Gi")),
-			asks:   pod("b", "shop-1f2e", "", "1", "1Gi"), want: "exceeded quota: spillway, requested: requests.cpu=1, used: requests.cpu=4, limited: requests.cpu=4"},
-		"it hangs on a lost node":      {before: has(leaving(pod("a", "shop-1f2e", "n1", "3", "1Gi"), start.Add(-2*time.Minute))), asks: next},
-		"it is still ending":           {before: has(leaving(pod("a", "shop-1f2e", "n1", "3", "1Gi"), start)), asks: next, want: inTheWay},
-		"a pod grows":                  {before: has(pod("new", "blog-1f2e", "n1", "1", "1Gi"), pod("a", "shop-1f2e", "n1", "2", "1Gi")), asks: next},
-		"a pod grows too much":         {before: has(pod("new", "blog-1f2e", "n1", "1", "1Gi"), pod("a", "shop-1f2e", "n1", "3", "1Gi")), asks: next, want: strings.NewReplacer("requested: requests.cpu=2", "requested: requests.cpu=1", "used: requests.cpu=3", "used: requests.cpu=4").Replace(inTheWay)},
-		"only nodes that are not lent": {asks: gpu, want: "exceeded quota: spillway, requested: requests.example.org/gpu=1, used: requests.example.org/gpu=0, limited: requests.example.org/gpu=0"},
+		"within the share":   {pod: next},
+		"share used up":      {setup: withPods(pod("a", "shop-1f2e", "n1", "3", "1Gi")), pod: next, want: exceeded},
+		"pods of others":     {setup: withPods(pod("a", "default", "n1", "3", "1Gi")), pod: next},
+		"an unscheduled pod": {setup: withPods(pod("a", "shop-1f2e", "", "3", "1Gi")), pod: next, want: exceeded},
+		"a terminal pod": {setup: func(l *ledger) {
+			withPods(pod("a", "shop-1f2e", "n1", "3", "1Gi"))(l)
+			withPods(succeeded(pod("a", "shop-1f2e", "n1", "3", "1Gi")))(l)
+		}, pod: next},
+		"a reservation":                   {setup: withAdmitted(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), pod: next, want: exceeded},
+		"reserved and cached":             {setup: withAdmittedAndCached(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), pod: next, want: exceeded},
+		"reserved and cached counts once": {setup: withAdmittedAndCached(two, start, pod("a", "shop-1f2e", "", "1", "1Gi")), pod: next},
+		"an expired reservation":          {setup: withAdmitted(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), pod: next, after: reservationTTL + 1},
+		"a dry run reserves nothing": {setup: func(l *ledger) {
+			l.admit(admitRequest{pod: pod("a", "shop-1f2e", "", "3", "1Gi"), limits: testLimits(4, 9), namespaces: two, dryRun: true}, start)
+		}, pod: next},
+		"a retry under the same name": {
+			setup: withAdmitted(two, start, otherUID(pod("new", "blog-1f2e", "", "2", "1Gi")), pod("a", "shop-1f2e", "", "2", "1Gi")), pod: next},
+		"a larger reservation for the name is pending": {
+			setup: withAdmitted(two, start, otherUID(pod("new", "blog-1f2e", "", "3", "1Gi")), pod("a", "shop-1f2e", "", "1", "1Gi"), pod("new", "blog-1f2e", "", "1", "1Gi")),
+			pod:   pod("b", "shop-1f2e", "", "1", "1Gi"), want: "exceeded quota: spillway, requested: requests.cpu=1, used: requests.cpu=4, limited: requests.cpu=4"},
+		"a pod stuck terminating":       {setup: withPods(terminating(pod("a", "shop-1f2e", "n1", "3", "1Gi"), start.Add(-2*time.Minute))), pod: next},
+		"a pod within its grace period": {setup: withPods(terminating(pod("a", "shop-1f2e", "n1", "3", "1Gi"), start)), pod: next, want: exceeded},
+		"a pod grows":                   {setup: withPods(pod("new", "blog-1f2e", "n1", "1", "1Gi"), pod("a", "shop-1f2e", "n1", "2", "1Gi")), pod: next},
+		"a pod grows too much":          {setup: withPods(pod("new", "blog-1f2e", "n1", "1", "1Gi"), pod("a", "shop-1f2e", "n1", "3", "1Gi")), pod: next, want: strings.NewReplacer("requested: requests.cpu=2", "requested: requests.cpu=1", "used: requests.cpu=3", "used: requests.cpu=4").Replace(exceeded)},
+		"a withheld resource":           {pod: gpu, want: "exceeded quota: spillway, requested: requests.example.org/gpu=1, used: requests.example.org/gpu=0, limited: requests.example.org/gpu=0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := ledgerOf(nil)
-			if row.before != nil {
-				row.before(l)
+			if row.setup != nil {
+				row.setup(l)
 			}
-			if got := l.admit(claim{pod: row.asks, may: may(4, 9), tenant: two}, start.Add(row.after)); got != row.want {
-				t.Errorf("the answer is %q, want %q", got, row.want)
+			if got := l.admit(admitRequest{pod: row.pod, limits: testLimits(4, 9), namespaces: two}, start.Add(row.after)); got != row.want {
+				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
 	}
 }
 
-func has(pods ...*corev1.Pod) func(*ledger) {
+func withPods(pods ...*corev1.Pod) func(*ledger) {
 	return func(l *ledger) {
 		for _, p := range pods {
 			l.setPod(p.UID, p)
@@ -104,44 +104,44 @@ func has(pods ...*corev1.Pod) func(*ledger) {
 	}
 }
 
-func lets(tenant map[string]bool, now time.Time, pods ...*corev1.Pod) func(*ledger) {
+func withAdmitted(tenant map[string]bool, now time.Time, pods ...*corev1.Pod) func(*ledger) {
 	return func(l *ledger) {
 		for _, p := range pods {
-			if refusal := l.admit(claim{pod: p, may: may(4, 9), tenant: tenant}, now); refusal != "" {
-				panic(refusal) // the row is wrong
+			if refusal := l.admit(admitRequest{pod: p, limits: testLimits(4, 9), namespaces: tenant}, now); refusal != "" {
+				panic(refusal) // the test case is invalid
 			}
 		}
 	}
 }
 
-func letsAndSees(tenant map[string]bool, now time.Time, p *corev1.Pod) func(*ledger) {
-	return func(l *ledger) { lets(tenant, now, p)(l); has(p)(l) }
+func withAdmittedAndCached(tenant map[string]bool, now time.Time, p *corev1.Pod) func(*ledger) {
+	return func(l *ledger) { withAdmitted(tenant, now, p)(l); withPods(p)(l) }
 }
 
 func otherUID(p *corev1.Pod) *corev1.Pod { p.UID += "-before"; return p }
 
-// leaving was told to end within 30 s, at that time.
-func leaving(p *corev1.Pod, told time.Time) *corev1.Pod {
+// terminating marks a pod as deleted at the given time, with a grace period of 30 s.
+func terminating(p *corev1.Pod, deletedAt time.Time) *corev1.Pod {
 	grace := int64(30)
-	p.DeletionTimestamp, p.DeletionGracePeriodSeconds = &metav1.Time{Time: told.Add(30 * time.Second)}, &grace
+	p.DeletionTimestamp, p.DeletionGracePeriodSeconds = &metav1.Time{Time: deletedAt.Add(30 * time.Second)}, &grace
 	return p
 }
 
-// TestAdmit_WhateverTheOrder plays an API server that makes, resizes and ends the pods of one tenant in 6 namespaces, under few names, and a watch that tells
-// of that later. At no moment do they request more than is offered.
-func TestAdmit_WhateverTheOrder(t *testing.T) {
+// Simulates an API server that creates, resizes and deletes the pods of one tenant in 6 namespaces, reusing a few
+// names, with a delayed watch. The pods never request more than the offer.
+func TestAdmit_RandomInterleavings(t *testing.T) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := &doorWorld{T: t, random: rand.New(rand.NewPCG(seed, 7)), ledger: ledgerOf(nil), tenant: homes(6), now: time.Unix(1e9, 0), there: map[types.UID]*corev1.Pod{}}
+			w := &simulation{T: t, random: rand.New(rand.NewPCG(seed, 7)), ledger: ledgerOf(nil), tenant: tenantNamespaces(6), now: time.Unix(1e9, 0), pods: map[types.UID]*corev1.Pod{}}
 			for range 600 {
 				w.step()
 				if cpu, pods := w.requested(); cpu > offeredCPU || pods > offeredPods {
-					t.Fatalf("%d CPUs and %d pods are there, offered are %d and %d", cpu, pods, offeredCPU, offeredPods)
+					t.Fatalf("%d CPUs and %d pods exist, but the offer is %d and %d", cpu, pods, offeredCPU, offeredPods)
 				}
 			}
-			w.quiet()
-			if w.made < 20 || w.refused < 20 {
-				t.Errorf("%d pods were made and %d refused: that shows nothing", w.made, w.refused)
+			w.drain()
+			if w.stored < 20 || w.rejected < 20 {
+				t.Errorf("%d pods were stored and %d rejected: too few for a meaningful test", w.stored, w.rejected)
 			}
 		})
 	}
@@ -149,124 +149,124 @@ func TestAdmit_WhateverTheOrder(t *testing.T) {
 
 const offeredCPU, offeredPods = 16, 9
 
-// doorWorld is what the API server has, and what the ledger was not told yet.
-type doorWorld struct {
+// simulation holds the API server's pods, and the watch events that the ledger has not received yet.
+type simulation struct {
 	*testing.T
-	random        *rand.Rand
-	ledger        *ledger
-	tenant        map[string]bool
-	now           time.Time
-	there         map[types.UID]*corev1.Pod
-	admitted      []arrival
-	events        []event
-	made, refused int
+	random           *rand.Rand
+	ledger           *ledger
+	tenant           map[string]bool
+	now              time.Time
+	pods             map[types.UID]*corev1.Pod
+	admitted         []admittedPod
+	events           []watchEvent
+	stored, rejected int
 }
 
-// arrival is a pod that the ledger has let in, and the quota has not judged yet.
-type arrival struct {
-	pod    *corev1.Pod
-	resize bool
-	until  time.Time
+// admittedPod is a pod that the ledger has admitted and that still awaits quota admission.
+type admittedPod struct {
+	pod     *corev1.Pod
+	resize  bool
+	expires time.Time
 }
 
-// event is what a watch will tell.
-type event struct {
-	tell func()
-	at   time.Time // at the latest
+// watchEvent is a pending watch event.
+type watchEvent struct {
+	deliver  func()
+	deadline time.Time
 }
 
-// Quotas take ten seconds at most, and watches less than the rest.
-const quotaTakes, watchTakes = 10 * time.Second, awaitFor - 11*time.Second
+// Quota admission takes at most ten seconds. The watch takes less than the rest of reservationTTL.
+const maxQuotaDelay, maxWatchDelay = 10 * time.Second, reservationTTL - 11*time.Second
 
-func (w *doorWorld) requested() (cpu, pods int64) {
-	for _, p := range w.there {
+func (w *simulation) requested() (cpu, pods int64) {
+	for _, p := range w.pods {
 		cpu += p.Spec.Containers[0].Resources.Requests.Cpu().Value()
 	}
-	return cpu, int64(len(w.there))
+	return cpu, int64(len(w.pods))
 }
 
-func (w *doorWorld) step() {
+func (w *simulation) step() {
 	w.now = w.now.Add(time.Duration(w.random.IntN(300)) * time.Millisecond)
 	switch w.random.IntN(8) {
-	case 0, 1, 2: // few names, so that some are used again
+	case 0, 1, 2: // few names, so that some are reused
 		namespace := fmt.Sprintf("shop-%d", w.random.IntN(6))
 		p := pod(fmt.Sprintf("p%d", w.random.IntN(3)), namespace, "", fmt.Sprint(1+w.random.IntN(4)), "1Gi")
 		p.UID = types.UID(fmt.Sprint(w.random.Uint64()))
-		w.ask(p, false)
+		w.admit(p, false)
 	case 3:
-		if p := w.any(); p != nil {
+		if p := w.randomPod(); p != nil {
 			resized := pod(p.Name, p.Namespace, "", fmt.Sprint(1+w.random.IntN(6)), "1Gi")
 			resized.UID = p.UID
-			w.ask(resized, true)
+			w.admit(resized, true)
 		}
 	case 4, 5:
-		w.arrive()
+		w.storeOne()
 	case 6:
-		if p := w.any(); p != nil {
-			delete(w.there, p.UID)
-			w.tell(func() { w.ledger.setPod(p.UID, nil) })
+		if p := w.randomPod(); p != nil {
+			delete(w.pods, p.UID)
+			w.enqueueEvent(func() { w.ledger.setPod(p.UID, nil) })
 		}
 	}
-	for len(w.events) > 0 && (w.random.IntN(3) == 0 || w.now.After(w.events[0].at)) {
-		w.events[0].tell()
+	for len(w.events) > 0 && (w.random.IntN(3) == 0 || w.now.After(w.events[0].deadline)) {
+		w.events[0].deliver()
 		w.events = w.events[1:]
 	}
 }
 
-// quiet lets the watch tell everything, and what was let in and did not come be forgotten: then what is there counts, and nothing else.
-func (w *doorWorld) quiet() {
+// drain delivers all events and expires all reservations. Afterwards exactly the existing pods must count.
+func (w *simulation) drain() {
 	for _, e := range w.events {
-		e.tell()
+		e.deliver()
 	}
-	door, counted := &w.ledger.door, int64(0)
-	door.forget(w.now.Add(awaitFor + 1))
-	for _, space := range door.spaces {
+	res, counted := &w.ledger.reservations, int64(0)
+	res.expire(w.now.Add(reservationTTL + 1))
+	for _, space := range res.requests {
 		counted += space[corev1.ResourceCPU] / 1000
 	}
-	if there, _ := w.requested(); counted != there || len(door.places)+len(door.there)+len(door.tries) > 0 {
-		w.Errorf("%d CPUs count, %d are there; %d places, %d pods and %d tries are left", counted, there, len(door.places), len(door.there), len(door.tries))
+	if actual, _ := w.requested(); counted != actual || len(res.slots)+len(res.slotByUID)+len(res.queue) > 0 {
+		w.Errorf("%d CPUs counted, %d in use; %d slots, %d occupants and %d reservations are left", counted, actual, len(res.slots), len(res.slotByUID), len(res.queue))
 	}
 }
 
-func (w *doorWorld) tell(what func()) {
-	w.events = append(w.events, event{what, w.now.Add(watchTakes)})
+func (w *simulation) enqueueEvent(deliver func()) {
+	w.events = append(w.events, watchEvent{deliver, w.now.Add(maxWatchDelay)})
 }
 
-// any is a pod that is there, if there is one.
-func (w *doorWorld) any() *corev1.Pod {
-	uids := slices.Sorted(maps.Keys(w.there))
+// randomPod returns an existing pod, or nil if there is none.
+func (w *simulation) randomPod() *corev1.Pod {
+	uids := slices.Sorted(maps.Keys(w.pods))
 	if len(uids) == 0 {
 		return nil
 	}
-	return w.there[uids[w.random.IntN(len(uids))]]
+	return w.pods[uids[w.random.IntN(len(uids))]]
 }
 
-func (w *doorWorld) ask(p *corev1.Pod, resize bool) {
+func (w *simulation) admit(p *corev1.Pod, resize bool) {
 	limits := amounts{corev1.ResourceCPU: offeredCPU * 1000, corev1.ResourcePods: offeredPods * 1000}
-	if w.ledger.admit(claim{pod: p, may: limits, tenant: w.tenant}, w.now) != "" {
-		w.refused++
+	if w.ledger.admit(admitRequest{pod: p, limits: limits, namespaces: w.tenant}, w.now) != "" {
+		w.rejected++
 		return
 	}
-	w.admitted = append(w.admitted, arrival{p, resize, w.now.Add(quotaTakes)})
+	w.admitted = append(w.admitted, admittedPod{p, resize, w.now.Add(maxQuotaDelay)})
 }
 
-// arrive has one of the pods that were let in stored, in any order, unless its name is taken, its request too old, or a quota against it.
-func (w *doorWorld) arrive() {
+// storeOne stores a random admitted pod, unless its name is taken, its request has timed out, or a quota rejects it.
+func (w *simulation) storeOne() {
 	if len(w.admitted) == 0 {
 		return
 	}
 	i := w.random.IntN(len(w.admitted))
 	a := w.admitted[i]
 	w.admitted = append(w.admitted[:i], w.admitted[i+1:]...)
-	if _, there := w.there[a.pod.UID]; there != a.resize || w.now.After(a.until) || w.random.IntN(5) == 0 {
+	if _, exists := w.pods[a.pod.UID]; exists != a.resize || w.now.After(a.expires) || w.random.IntN(5) == 0 {
 		return
 	}
-	for _, p := range w.there {
+	for _, p := range w.pods {
 		if p.Name == a.pod.Name && p.Namespace == a.pod.Namespace && p.UID != a.pod.UID {
 			return
 		}
 	}
-	w.made++
-	w.there[a.pod.UID] = a.pod
-	w.tell(func() { w.ledger.setPod(a.pod.UID, a.pod) })
+	w.stored++
+	w.pods[a.pod.UID] = a.pod
+	w.enqueueEvent(func() { w.ledger.setPod(a.pod.UID, a.pod) })
 }

@@ -5,11 +5,12 @@ import "slices"
 // One worker reconciles all Peerings. Each step of a reconcile therefore handles a bounded number of namespaces, and leaves the others to the next
 // reconcile, which is queued behind those of the other Peerings.
 const (
-	namespaceBatch = 10 // for steps that send several requests for a namespace, or list objects
+	namespaceBatch = 10 // for steps that send several requests per namespace, or list objects
 	quotaBatch     = 50
 )
 
-// cursor selects batches round-robin, so that keys that fail or stay pending do not starve the others. The zero value is ready.
+// cursor selects batches round-robin, so that keys that fail or stay pending do not starve the others. The zero value
+// is ready to use.
 type cursor struct {
 	last string
 	more bool // the last batch left keys out
@@ -30,12 +31,13 @@ func (c *cursor) next(pending []string, size int) []string {
 	return batch
 }
 
-// cursors are those of the steps of one tenant. New namespaces have their own, because pods wait for them.
+// cursors holds a cursor for each step of a tenant's reconcile. New namespaces have their own cursors, because pods
+// wait for them.
 type cursors struct {
-	create, update, open, reopen, newQuotas, quotas, budgets, released cursor
+	create, update, bind, rebind, newQuotas, quotas, budgets, released cursor
 }
 
 // more reports whether a step has left work to the next reconcile.
 func (c *cursors) more() bool {
-	return slices.ContainsFunc([]cursor{c.create, c.update, c.open, c.reopen, c.newQuotas, c.quotas, c.budgets, c.released}, func(c cursor) bool { return c.more })
+	return slices.ContainsFunc([]cursor{c.create, c.update, c.bind, c.rebind, c.newQuotas, c.quotas, c.budgets, c.released}, func(c cursor) bool { return c.more })
 }

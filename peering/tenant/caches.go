@@ -18,154 +18,155 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// indexTenant files namespaces under the consumer's cluster id.
+// indexTenant indexes namespaces by the consumer's cluster id.
 const indexTenant = "tenant"
 
-// Caches is what a provider watches in its own cluster. A cluster that shares nothing does not run them.
+// Caches holds the informers of a provider. A cluster that shares nothing does not run them.
 type Caches struct {
-	ledger     *ledger
-	Nodes      *informer.Cache[*corev1.Node]      // the tunnel needs them too
-	nodesOnce  sync.Once                          // runs nodes
-	Pods       *informer.Cache[*corev1.Pod]       // so it does, on some networks
-	podsOnce   sync.Once                          // runs pods
-	Namespaces *informer.Cache[*corev1.Namespace] // those of tenants
-	Requests   *informer.Cache[*corev1.ConfigMap] // what tenants ask for
-	renewals   *informer.Cache[*corev1.Secret]    // their long-lived credentials, without the tokens
-	quotas     *informer.Cache[*corev1.ResourceQuota]
-	recounts   recounts
-	closed     closedNodes
-	readiness  *readiness
-	external   *external
+	ledger        *ledger
+	Nodes         *informer.Cache[*corev1.Node] // also used by the tunnel
+	nodesOnce     sync.Once
+	Pods          *informer.Cache[*corev1.Pod] // also used by the tunnel, on some networks
+	podsOnce      sync.Once
+	Namespaces    *informer.Cache[*corev1.Namespace] // tenant namespaces only
+	Requests      *informer.Cache[*corev1.ConfigMap] // the ConfigMaps in which tenants write their requests
+	credentials   *informer.Cache[*corev1.Secret]    // the tenants' long-lived credentials, without the tokens
+	quotas        *informer.Cache[*corev1.ResourceQuota]
+	recounts      recounts
+	cordoned      cordonedNodes
+	readiness     *readinessController
+	externalNames *externalNameController
 
 	mu      sync.Mutex
-	gone    []*corev1.Namespace // guarded by mu; see takeGone
-	offered map[string]amounts  // guarded by mu; what the tenants may use, by their clusters' ids
+	deleted []*corev1.Namespace // guarded by mu; see takeDeletedNamespaces
+	offered map[string]amounts  // guarded by mu; each tenant's limits, by cluster id
 }
 
-// NewCaches returns caches that are empty until Run. requested is called when a tenant asks for something or
-// one of its namespaces changes, nodeChanged with each change of a node, podChanged with each pod as it is; nil: it is gone.
-func NewCaches(client kubernetes.Interface, requested func(), nodeChanged func(before, now *corev1.Node), podChanged func(types.UID, *corev1.Pod)) *Caches {
-	c := &Caches{ledger: newLedger(), readiness: newReadiness(client)}
-	c.external = newExternal(client, func(namespace string) bool {
+// NewCaches returns caches that are empty until Run. It calls tenantChanged when a tenant's requests, credential or
+// namespaces change, nodeChanged for each change of a node, and podChanged with each new state of a pod, or nil once it
+// is deleted.
+func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged func(oldObj, newObj *corev1.Node), podChanged func(types.UID, *corev1.Pod)) *Caches {
+	c := &Caches{ledger: newLedger(), readiness: newReadinessController(client)}
+	c.externalNames = newExternalNameController(client, func(namespace string) bool {
 		ns, known := c.Namespaces.Get("", namespace)
 		return known && ns.Labels[v1alpha1.LabelIngressClass] != "" && ns.Annotations[v1alpha1.AnnotationIngressNames] == string(v1alpha1.ExternalNamesRefused)
 	})
 	core := client.CoreV1()
-	ofTenants := func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelTenant }
+	selectTenants := func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelTenant }
 	c.Nodes = informer.New(informer.Options[*corev1.Node]{
 		Name: "nodes", ListWatch: informer.ListWatch(client, core.Nodes(), nil), Trim: trimNode,
-		Changed: func(before, now *corev1.Node) {
-			c.ledger.setNode(cmp.Or(now, before).Name, now)
-			c.closed.note(cmp.Or(now, before).Name, now, time.Now())
-			nodeChanged(before, now)
+		Changed: func(oldObj, newObj *corev1.Node) {
+			c.ledger.setNode(cmp.Or(newObj, oldObj).Name, newObj)
+			c.cordoned.observe(cmp.Or(newObj, oldObj).Name, newObj, time.Now())
+			nodeChanged(oldObj, newObj)
 		},
 	})
 	c.Pods = informer.New(informer.Options[*corev1.Pod]{
 		Name: "pods", ListWatch: informer.ListWatch(client, core.Pods(metav1.NamespaceAll), nil), Trim: trimPod, PageSize: informer.UserPageSize,
-		Changed: func(before, now *corev1.Pod) {
-			if before != nil && (now == nil || before.UID != now.UID) {
-				c.ledger.setPod(before.UID, nil)
-				podChanged(before.UID, nil)
+		Changed: func(oldObj, newObj *corev1.Pod) {
+			if oldObj != nil && (newObj == nil || oldObj.UID != newObj.UID) {
+				c.ledger.setPod(oldObj.UID, nil)
+				podChanged(oldObj.UID, nil)
 			}
-			if now != nil {
-				podChanged(now.UID, now)
-				c.ledger.setPod(now.UID, now)
-				c.readiness.look(now)
+			if newObj != nil {
+				podChanged(newObj.UID, newObj)
+				c.ledger.setPod(newObj.UID, newObj)
+				c.readiness.observe(newObj)
 			}
 		},
 	})
 	c.Namespaces = informer.New(informer.Options[*corev1.Namespace]{
-		Name: "tenant namespaces", ListWatch: informer.ListWatch(client, core.Namespaces(), ofTenants),
+		Name: "tenant namespaces", ListWatch: informer.ListWatch(client, core.Namespaces(), selectTenants),
 		Indexers: cache.Indexers{indexTenant: func(obj any) ([]string, error) {
 			return []string{obj.(*corev1.Namespace).Labels[v1alpha1.LabelTenant]}, nil
 		}},
-		Changed: func(before, now *corev1.Namespace) {
-			if now == nil {
-				c.noteGone(before)
+		Changed: func(oldObj, newObj *corev1.Namespace) {
+			if newObj == nil {
+				c.recordDeletedNamespace(oldObj)
 			}
-			requested()
+			tenantChanged()
 		},
 	})
 	c.Requests = informer.New(informer.Options[*corev1.ConfigMap]{
-		Name: "tenant requests", ListWatch: informer.ListWatch(client, core.ConfigMaps(metav1.NamespaceAll), ofTenants), Trim: trimRequests,
-		Changed: func(before, now *corev1.ConfigMap) {
-			if isRequests(cmp.Or(now, before)) {
-				requested()
+		Name: "tenant requests", ListWatch: informer.ListWatch(client, core.ConfigMaps(metav1.NamespaceAll), selectTenants), Trim: trimRequests,
+		Changed: func(oldObj, newObj *corev1.ConfigMap) {
+			if isRequestsConfigMap(cmp.Or(newObj, oldObj)) {
+				tenantChanged()
 			}
 		},
 	})
-	c.watchGiven(client, ofTenants, requested)
+	c.initCredentialsAndQuotas(client, selectTenants, tenantChanged)
 	return c
 }
 
-// watchGiven makes the caches of what tenants were given and may lose: credentials and quotas.
-func (c *Caches) watchGiven(client kubernetes.Interface, ofTenants func(*metav1.ListOptions), requested func()) {
+// initCredentialsAndQuotas creates the caches of the tenants' credentials and quotas.
+func (c *Caches) initCredentialsAndQuotas(client kubernetes.Interface, selectTenants func(*metav1.ListOptions), tenantChanged func()) {
 	core := client.CoreV1()
-	c.renewals = informer.New(informer.Options[*corev1.Secret]{
+	c.credentials = informer.New(informer.Options[*corev1.Secret]{
 		Name: "tenant credentials", ListWatch: informer.ListWatch(client, core.Secrets(metav1.NamespaceAll), func(o *metav1.ListOptions) {
-			ofTenants(o)
+			selectTenants(o)
 			o.FieldSelector = fields.OneTermEqualSelector("type", string(corev1.SecretTypeServiceAccountToken)).String()
 		}),
 		Trim: func(secret *corev1.Secret) { *secret = corev1.Secret{ObjectMeta: trimmedMeta(&secret.ObjectMeta)} },
-		Changed: func(before, now *corev1.Secret) {
-			if before == nil || now == nil {
-				requested()
+		Changed: func(oldObj, newObj *corev1.Secret) {
+			if oldObj == nil || newObj == nil {
+				tenantChanged()
 			}
 		},
 	})
 	c.quotas = informer.New(informer.Options[*corev1.ResourceQuota]{
-		Name: "tenant quotas", ListWatch: informer.IfAllowed(informer.ListWatch(client, core.ResourceQuotas(metav1.NamespaceAll), ofTenants)),
+		Name: "tenant quotas", ListWatch: informer.IfAllowed(informer.ListWatch(client, core.ResourceQuotas(metav1.NamespaceAll), selectTenants)),
 		Trim: trimQuota,
-		Changed: func(before, now *corev1.ResourceQuota) {
-			if storageIn(before) != storageIn(now) || budgetsIn(now) > 0 || refusesBudgets(before) != refusesBudgets(now) {
-				c.ledger.note()
+		Changed: func(oldObj, newObj *corev1.ResourceQuota) {
+			if usedStorage(oldObj) != usedStorage(newObj) || usedBudgets(newObj) > 0 || refusesBudgets(oldObj) != refusesBudgets(newObj) {
+				c.ledger.markChanged()
 			}
 		},
 	})
 }
 
-func (c *Caches) noteGone(ns *corev1.Namespace) {
+func (c *Caches) recordDeletedNamespace(ns *corev1.Namespace) {
 	c.recounts.forget(ns.Name)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.gone = append(c.gone, ns)
+	c.deleted = append(c.deleted, ns)
 }
 
-// takeGone are the tenants' namespaces that were seen to go since it was asked last.
-func (c *Caches) takeGone() []*corev1.Namespace {
+// takeDeletedNamespaces returns the tenant namespaces that were deleted since the last call.
+func (c *Caches) takeDeletedNamespaces() []*corev1.Namespace {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	gone := c.gone
-	c.gone = nil
-	return gone
+	deleted := c.deleted
+	c.deleted = nil
+	return deleted
 }
 
-// Run watches until ctx ends.
+// Run runs the informers and their workers until ctx is done.
 func (c *Caches) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){c.RunNodes, c.RunPods, c.Namespaces.Run, c.Requests.Run, c.renewals.Run, c.quotas.Run, c.readiness.run, c.external.services.Run, c.external.run} {
+	for _, run := range []func(context.Context){c.RunNodes, c.RunPods, c.Namespaces.Run, c.Requests.Run, c.credentials.Run, c.quotas.Run, c.readiness.run, c.externalNames.services.Run, c.externalNames.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()
 }
 
-// RunNodes watches the nodes until ctx ends; so does a second call, without watching twice.
+// RunNodes runs the node informer until ctx is done. A second call blocks as well, but starts no second informer.
 func (c *Caches) RunNodes(ctx context.Context) {
 	c.nodesOnce.Do(func() { c.Nodes.Run(ctx) })
 }
 
-// RunPods is the same for the pods.
+// RunPods is like RunNodes for the pod informer.
 func (c *Caches) RunPods(ctx context.Context) {
 	c.podsOnce.Do(func() { c.Pods.Run(ctx) })
 }
 
-// Synced says whether everything that is needed to judge tenants is known.
+// Synced reports whether the caches that are needed to reconcile tenants have synced.
 func (c *Caches) Synced() bool {
 	return c.Nodes.HasSynced() && c.Pods.HasSynced() && c.Namespaces.HasSynced() && c.Requests.HasSynced() &&
-		c.renewals.HasSynced()
+		c.credentials.HasSynced()
 }
 
-// NamespacesOf is the set of namespaces in which the pods of a consumer run.
+// NamespacesOf returns the names of a consumer's tenant namespaces.
 func (c *Caches) NamespacesOf(consumer string) map[string]bool {
 	out := map[string]bool{}
 	for _, ns := range c.Namespaces.Index(indexTenant, consumer) {

@@ -16,17 +16,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// countBudgets is how a quota names the number of PodDisruptionBudgets.
+// countBudgets is the ResourceQuota key for the number of PodDisruptionBudgets.
 const countBudgets corev1.ResourceName = "count/poddisruptionbudgets.policy"
 
-// closedNodes is since when nodes of this cluster take no new pods: a drain begins with that. The zero value is ready. Safe for concurrent use.
-type closedNodes struct {
+// cordonedNodes records since when nodes have been cordoned, which is how a drain begins. The zero value is ready to
+// use. It is safe for concurrent use.
+type cordonedNodes struct {
 	mu    sync.Mutex
-	since map[string]time.Time // guarded by mu; by node, as far as this process has seen
+	since map[string]time.Time // guarded by mu; by node: when this process first saw it cordoned
 }
 
-// note takes a node as it is now; nil: the one named is gone.
-func (c *closedNodes) note(name string, node *corev1.Node, now time.Time) {
+// observe records the current state of a node. A nil node was deleted.
+func (c *cordonedNodes) observe(name string, node *corev1.Node, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_, known := c.since[name]
@@ -41,8 +42,9 @@ func (c *closedNodes) note(name string, node *corev1.Node, now time.Time) {
 	}
 }
 
-// overdue are the nodes that have been so for so long, and how soon another will; 0: none.
-func (c *closedNodes) overdue(hold time.Duration, now time.Time) (nodes []string, next time.Duration) {
+// overdue returns the nodes that have been cordoned for at least hold, and the time until the next one has, or 0 if
+// there is none.
+func (c *cordonedNodes) overdue(hold time.Duration, now time.Time) (nodes []string, next time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for node, since := range c.since {
@@ -55,7 +57,7 @@ func (c *closedNodes) overdue(hold time.Duration, now time.Time) (nodes []string
 	return nodes, next
 }
 
-// namespacesOn are those that have pods on one of the nodes.
+// namespacesOn returns the namespaces with pods on any of the nodes.
 func (l *ledger) namespacesOn(nodes []string) map[string]bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,15 +70,15 @@ func (l *ledger) namespacesOn(nodes []string) map[string]bool {
 	return out
 }
 
-// overdueDrains notes the namespaces of a tenant for which a drain has waited as long as the share says: its budgets no longer count there
-// until the node is empty, or takes pods again.
-func (t *Tenants) overdueDrains(want Tenant, state *State, now time.Time) {
+// updateOverdueDrains records the namespaces that have delayed a drain for share.holdDrainsSeconds. They may have no
+// PodDisruptionBudgets until their pods have left the node or it is uncordoned.
+func (t *Tenants) updateOverdueDrains(want Tenant, state *State, now time.Time) {
 	state.overdue = nil
 	if want.share.HoldDrainsSeconds == nil {
 		return
 	}
-	nodes, next := t.Caches.closed.overdue(time.Duration(*want.share.HoldDrainsSeconds)*time.Second, now)
-	state.overdue, state.again = t.Caches.ledger.namespacesOn(nodes), Soonest(state.again, next)
+	nodes, next := t.Caches.cordoned.overdue(time.Duration(*want.share.HoldDrainsSeconds)*time.Second, now)
+	state.overdue, state.requeueAfter = t.Caches.ledger.namespacesOn(nodes), Soonest(state.requeueAfter, next)
 }
 
 // forbidsBudgets reports whether a namespace of the tenant may have no PodDisruptionBudgets now.
@@ -84,8 +86,8 @@ func (s *State) forbidsBudgets(want Tenant, namespace string) bool {
 	return want.share.HoldDrainsSeconds == nil || s.overdue[namespace]
 }
 
-// budgetsIn is how many PodDisruptionBudgets a quota has counted.
-func budgetsIn(quota *corev1.ResourceQuota) int64 {
+// usedBudgets returns the number of PodDisruptionBudgets that a quota counts.
+func usedBudgets(quota *corev1.ResourceQuota) int64 {
 	if quota == nil {
 		return 0
 	}
@@ -102,10 +104,11 @@ func refusesBudgets(quota *corev1.ResourceQuota) bool {
 	return ok && limit.IsZero()
 }
 
-// keepsBudgets reports whether the consumer is to create budgets. When the share starts to allow them, that waits for the quotas: the consumer reports a
-// refusal to its users, and retries slowly.
-func (t *Tenants) keepsBudgets(want Tenant, state *State, told *v1alpha1.Tenant) bool {
-	if allowed := want.share.HoldDrainsSeconds != nil; !allowed || told != nil && told.Terms != nil && told.Terms.KeepsBudgets {
+// keepsBudgets reports whether the consumer should create PodDisruptionBudgets. When the share starts to allow them, it
+// stays false until the quotas allow them too, because the consumer reports a rejection to its users and retries
+// slowly.
+func (t *Tenants) keepsBudgets(want Tenant, state *State, previous *v1alpha1.Tenant) bool {
+	if allowed := want.share.HoldDrainsSeconds != nil; !allowed || previous != nil && previous.Terms != nil && previous.Terms.KeepsBudgets {
 		return allowed
 	}
 	for _, namespace := range state.names {
@@ -122,7 +125,7 @@ func (t *Tenants) deleteBudgets(ctx context.Context, want Tenant, state *State) 
 	versions := map[string]string{}
 	for namespace := range t.Caches.NamespacesOf(want.consumer) {
 		quota, _ := t.Caches.quotas.Get(namespace, objectName)
-		if budgetsIn(quota) == 0 || !state.forbidsBudgets(want, namespace) {
+		if usedBudgets(quota) == 0 || !state.forbidsBudgets(want, namespace) {
 			continue
 		}
 		if version, deleted := state.budgetsDeleted[namespace]; !deleted || version != quota.ResourceVersion {
@@ -134,7 +137,7 @@ func (t *Tenants) deleteBudgets(ctx context.Context, want Tenant, state *State) 
 	for _, namespace := range state.cursors.budgets.next(slices.Collect(maps.Keys(versions)), namespaceBatch) {
 		deleteErr := t.Client.PolicyV1().PodDisruptionBudgets(namespace).DeleteCollection(ctx, opts, metav1.ListOptions{})
 		if deleteErr != nil && !apierrors.IsNotFound(deleteErr) {
-			err = cmp.Or(err, fmt.Errorf("delete the budgets of tenant %s in %s: %w", want.Peering, namespace, deleteErr))
+			err = cmp.Or(err, fmt.Errorf("delete the PodDisruptionBudgets of tenant %s in %s: %w", want.Peering, namespace, deleteErr))
 			continue
 		}
 		state.budgetsDeleted[namespace] = versions[namespace]
@@ -142,7 +145,7 @@ func (t *Tenants) deleteBudgets(ctx context.Context, want Tenant, state *State) 
 	return err
 }
 
-// Soonest is the least of the durations that are not 0; 0 when all are.
+// Soonest returns the shortest positive duration, or 0 if there is none.
 func Soonest(list ...time.Duration) time.Duration {
 	var out time.Duration
 	for _, d := range list {

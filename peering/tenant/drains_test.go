@@ -8,31 +8,31 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestClosedNodes: a drain is overdue so long after its node was cordoned, and no longer when the node takes pods again, or is gone.
-func TestClosedNodes(t *testing.T) {
-	began := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
-	node := func(name string, closed bool) *corev1.Node {
+// A drain becomes overdue a fixed time after its node was cordoned, until the node is uncordoned or deleted.
+func TestCordonedNodes(t *testing.T) {
+	start := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
+	node := func(name string, cordoned bool) *corev1.Node {
 		n := &corev1.Node{}
-		n.Name, n.Spec.Unschedulable = name, closed
+		n.Name, n.Spec.Unschedulable = name, cordoned
 		return n
 	}
-	var c closedNodes
-	c.note("a", node("a", true), began)
-	c.note("b", node("b", true), began.Add(time.Minute))
-	c.note("c", node("c", false), began)
-	c.note("a", node("a", true), began.Add(time.Minute)) // heartbeats change nothing
-	look := func(after, wantNext time.Duration, want ...string) {
+	var c cordonedNodes
+	c.observe("a", node("a", true), start)
+	c.observe("b", node("b", true), start.Add(time.Minute))
+	c.observe("c", node("c", false), start)
+	c.observe("a", node("a", true), start.Add(time.Minute)) // heartbeats change nothing
+	expect := func(after, wantNext time.Duration, want ...string) {
 		t.Helper()
-		got, next := c.overdue(10*time.Minute, began.Add(after))
+		got, next := c.overdue(10*time.Minute, start.Add(after))
 		slices.Sort(got)
 		if !slices.Equal(got, want) || next != wantNext {
 			t.Errorf("after %s: %v, the next in %s; want %v in %s", after, got, next, want, wantNext)
 		}
 	}
-	look(9*time.Minute, time.Minute)
-	look(10*time.Minute, time.Minute, "a")
-	look(11*time.Minute, 0, "a", "b")
-	c.note("a", node("a", false), began)
-	c.note("b", nil, began)
-	look(time.Hour, 0)
+	expect(9*time.Minute, time.Minute)
+	expect(10*time.Minute, time.Minute, "a")
+	expect(11*time.Minute, 0, "a", "b")
+	c.observe("a", node("a", false), start)
+	c.observe("b", nil, start)
+	expect(time.Hour, 0)
 }

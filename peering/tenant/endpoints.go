@@ -26,15 +26,16 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// managerEndpoints writes the conditions of reflected endpoints. It is another than that of consumers, which would take
-// what it wrote for their own.
-const managerEndpoints = "spillway-provider"
+// providerFieldManager is the field manager for the provider's changes to twins. It differs from the consumer's, which
+// would otherwise treat those changes as its own.
+const providerFieldManager = "spillway-provider"
 
-// indexOrigin files EndpointSlices under the consumer's cluster id.
+// indexOrigin indexes EndpointSlices by the consumer's cluster id.
 const indexOrigin = "origin"
 
-// FarEndpoints are the endpoints at home of the consumers of this cluster, as they reflected them. While the tunnel to a
-// consumer is down nobody reaches them, and the consumer cannot say so: this provider then turns them not ready, and back.
+// HomeEndpoints manages the readiness of the endpoints that consumers reflect from home. While the tunnel to a consumer
+// is down, they are unreachable and the consumer cannot update them. The provider therefore marks them not ready, and
+// restores them afterwards.
 type FarEndpoints struct {
 	client kubernetes.Interface
 	log    *zap.Logger
@@ -42,16 +43,17 @@ type FarEndpoints struct {
 	queue  workqueue.TypedRateLimitingInterface[types.NamespacedName]
 
 	mu   sync.Mutex
-	lost map[string]lostHome // guarded by mu; by cluster id
+	lost map[string]lostConsumer // guarded by mu; by cluster id
 }
 
-// lostHome is a consumer that is not reached. What it has in the ranges beside is.
-type lostHome struct{ beside []netip.Prefix }
+// lostConsumer is a consumer whose tunnel is down. Its endpoints in the reachable CIDRs are in other peers and still
+// work.
+type lostConsumer struct{ reachable []netip.Prefix }
 
-// NewFarEndpoints returns FarEndpoints that do nothing before Run.
+// NewHomeEndpoints returns a HomeEndpoints. It does nothing until Run is called.
 func NewFarEndpoints(client kubernetes.Interface, log *zap.Logger) *FarEndpoints {
 	f := &FarEndpoints{
-		client: client, log: log, lost: map[string]lostHome{},
+		client: client, log: log, lost: map[string]lostConsumer{},
 		queue: fairqueue.OfNames("endpoints", 20*time.Millisecond, 10*time.Second),
 	}
 	reflected := labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}.String()
@@ -62,22 +64,22 @@ func NewFarEndpoints(client kubernetes.Interface, log *zap.Logger) *FarEndpoints
 		Indexers: cache.Indexers{indexOrigin: func(obj any) ([]string, error) {
 			return []string{obj.(*discoveryv1.EndpointSlice).Labels[v1alpha1.LabelOrigin]}, nil
 		}},
-		Changed: func(_, now *discoveryv1.EndpointSlice) {
-			if now != nil {
-				f.queue.Add(types.NamespacedName{Namespace: now.Namespace, Name: now.Name})
+		Changed: func(_, slice *discoveryv1.EndpointSlice) {
+			if slice != nil {
+				f.queue.Add(types.NamespacedName{Namespace: slice.Namespace, Name: slice.Name})
 			}
 		},
 	})
 	return f
 }
 
-// Set says whether the tunnel to a consumer is down, and in which ranges its endpoints are reached all the same. It does not block.
-func (f *FarEndpoints) Set(origin string, lost bool, beside []netip.Prefix) {
+// Set records whether the tunnel to a consumer is down, and which of its CIDRs are still reachable. It does not block.
+func (f *FarEndpoints) Set(origin string, lost bool, reachable []netip.Prefix) {
 	f.mu.Lock()
-	before, was := f.lost[origin]
-	changed := was != lost || lost && !slices.Equal(before.beside, beside)
+	before, wasLost := f.lost[origin]
+	changed := wasLost != lost || lost && !slices.Equal(before.reachable, reachable)
 	if lost {
-		f.lost[origin] = lostHome{beside}
+		f.lost[origin] = lostConsumer{reachable}
 	} else {
 		delete(f.lost, origin)
 	}
@@ -90,29 +92,29 @@ func (f *FarEndpoints) Set(origin string, lost bool, beside []netip.Prefix) {
 	}
 }
 
-// reached says whether endpoints of a consumer at an address are; nil: all of them are.
-func (f *FarEndpoints) reached(origin string) func(discoveryv1.Endpoint) bool {
+// reachabilityCheck returns a predicate for the reachable endpoints of a consumer, or nil if all are reachable.
+func (f *FarEndpoints) reachabilityCheck(origin string) func(discoveryv1.Endpoint) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	home, lost := f.lost[origin]
+	consumer, lost := f.lost[origin]
 	if !lost {
 		return nil
 	}
 	return func(e discoveryv1.Endpoint) bool {
 		return len(e.Addresses) > 0 && !slices.ContainsFunc(e.Addresses, func(text string) bool {
 			a, err := netip.ParseAddr(text)
-			return err != nil || !slices.ContainsFunc(home.beside, func(r netip.Prefix) bool { return r.Contains(a) })
+			return err != nil || !slices.ContainsFunc(consumer.reachable, func(r netip.Prefix) bool { return r.Contains(a) })
 		})
 	}
 }
 
-// Run works until ctx ends; it returns when its goroutines have.
+// Run processes EndpointSlices until ctx is done, and waits for its workers.
 func (f *FarEndpoints) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { f.slices.Run(ctx) })
 	for range 4 {
 		wg.Go(func() {
-			for f.work(ctx) {
+			for f.processNextItem(ctx) {
 			}
 		})
 	}
@@ -121,14 +123,14 @@ func (f *FarEndpoints) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-func (f *FarEndpoints) work(ctx context.Context) bool {
+func (f *FarEndpoints) processNextItem(ctx context.Context) bool {
 	name, quit := f.queue.Get()
 	if quit {
 		return false
 	}
 	defer f.queue.Done(name)
 	if err := f.sync(ctx, name); err != nil && ctx.Err() == nil {
-		f.log.Debug("endpoints of a consumer not judged", zap.Stringer("endpointslice", name), zap.Error(err))
+		f.log.Debug("readiness of reflected endpoints not updated", zap.Stringer("endpointslice", name), zap.Error(err))
 		f.queue.AddRateLimited(name)
 		return true
 	}
@@ -141,69 +143,69 @@ func (f *FarEndpoints) sync(ctx context.Context, name types.NamespacedName) erro
 	if !ok {
 		return nil
 	}
-	reached := f.reached(cached.Labels[v1alpha1.LabelOrigin])
-	if _, marked := cached.Annotations[v1alpha1.AnnotationEndpointsSaid]; reached == nil && !marked {
+	isReachable := f.reachabilityCheck(cached.Labels[v1alpha1.LabelOrigin])
+	if _, marked := cached.Annotations[v1alpha1.AnnotationEndpointsSaid]; isReachable == nil && !marked {
 		return nil
 	}
-	have, err := f.client.DiscoveryV1().EndpointSlices(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
+	live, err := f.client.DiscoveryV1().EndpointSlices(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("get EndpointSlice %s: %w", name, err)
 	}
-	patch, err := judgeEndpoints(have, reached)
+	patch, err := readinessPatch(live, isReachable)
 	if patch == nil || err != nil {
 		return err
 	}
 	_, err = f.client.DiscoveryV1().EndpointSlices(name.Namespace).Patch(ctx, name.Name, types.MergePatchType, patch,
-		metav1.PatchOptions{FieldManager: managerEndpoints})
+		metav1.PatchOptions{FieldManager: providerFieldManager})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("patch EndpointSlice %s: %w", name, err)
 	}
 	return nil
 }
 
-// judgeEndpoints returns the patch that makes a reflected slice tell what can be reached; nil when it does. What the
-// consumer last said is kept in an annotation meanwhile. Without reached, everything is.
-func judgeEndpoints(have *discoveryv1.EndpointSlice, reached func(discoveryv1.Endpoint) bool) ([]byte, error) {
-	said, marked := have.Annotations[v1alpha1.AnnotationEndpointsSaid]
-	if reached == nil && !marked {
+// readinessPatch returns the patch that marks the unreachable endpoints of a reflected slice not ready, or nil if
+// nothing changes. The consumer's conditions are saved in an annotation. A nil isReachable restores them.
+func readinessPatch(live *discoveryv1.EndpointSlice, isReachable func(discoveryv1.Endpoint) bool) ([]byte, error) {
+	saved, marked := live.Annotations[v1alpha1.AnnotationEndpointsSaid]
+	if isReachable == nil && !marked {
 		return nil, nil
 	}
 	var conditions []discoveryv1.EndpointConditions
 	if !marked {
-		for _, e := range have.Endpoints {
+		for _, e := range live.Endpoints {
 			conditions = append(conditions, e.Conditions)
 		}
-	} else if json.Unmarshal([]byte(said), &conditions) != nil || len(conditions) != len(have.Endpoints) {
-		conditions = nil // somebody changed it; the consumer puts it right
+	} else if json.Unmarshal([]byte(saved), &conditions) != nil || len(conditions) != len(live.Endpoints) {
+		conditions = nil // the annotation or the endpoints were modified; the consumer will fix the slice
 	}
-	endpoints := have.DeepCopy().Endpoints
+	endpoints := live.DeepCopy().Endpoints
 	for i := range endpoints {
 		if conditions != nil {
 			endpoints[i].Conditions = conditions[i]
 		}
-		if reached != nil && !reached(endpoints[i]) {
+		if isReachable != nil && !isReachable(endpoints[i]) {
 			endpoints[i].Conditions = discoveryv1.EndpointConditions{
 				Ready: ptr.To(false), Serving: ptr.To(false), Terminating: endpoints[i].Conditions.Terminating,
 			}
 		}
 	}
-	var keep any // null removes the annotation
-	if reached != nil {
-		if conditions == nil || apiequality.Semantic.DeepEqual(endpoints, have.Endpoints) {
+	var annotation any // null removes the annotation
+	if isReachable != nil {
+		if conditions == nil || apiequality.Semantic.DeepEqual(endpoints, live.Endpoints) {
 			return nil, nil
 		}
 		text, err := json.Marshal(conditions)
 		if err != nil {
-			return nil, fmt.Errorf("keep the conditions of EndpointSlice %s: %w", have.Name, err)
+			return nil, fmt.Errorf("encode the conditions of EndpointSlice %s: %w", live.Name, err)
 		}
-		keep = string(text)
+		annotation = string(text)
 	}
 	return json.Marshal(map[string]any{
 		"metadata": map[string]any{
-			"resourceVersion": have.ResourceVersion, "annotations": map[string]any{v1alpha1.AnnotationEndpointsSaid: keep},
+			"resourceVersion": live.ResourceVersion, "annotations": map[string]any{v1alpha1.AnnotationEndpointsSaid: annotation},
 		},
 		"endpoints": endpoints,
 	})

@@ -17,9 +17,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestFarEndpoints: endpoints of a consumer that is not reached are not ready, those of others are; afterwards each is what
-// its consumer said. Nothing is written twice.
-func TestFarEndpoints(t *testing.T) {
+// The endpoints of an unreachable consumer become not ready, and regain their conditions afterwards. Other consumers
+// are unaffected, and nothing is written twice.
+func TestHomeEndpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slice := func(name, origin string) *discoveryv1.EndpointSlice {
 			return &discoveryv1.EndpointSlice{
@@ -63,7 +63,7 @@ func TestFarEndpoints(t *testing.T) {
 					}
 				}
 				if !*got.Endpoints[1].Conditions.Terminating {
-					t.Errorf("%s: %s forgets what terminates", what, name)
+					t.Errorf("%s: %s lost the terminating condition", what, name)
 				}
 			}
 		}
@@ -74,9 +74,9 @@ func TestFarEndpoints(t *testing.T) {
 		f.Set("lost", true, nil)
 		expect("it is still lost", map[string][2]bool{"web": no, "db": yes}, 1)
 		f.Set("lost", true, []netip.Prefix{netip.MustParsePrefix("100.71.0.0/24")})
-		expect("it is lost, and what it has in another peer is reached", map[string][2]bool{"web": yes, "db": yes}, 2)
+		expect("it is lost, but its pods in another peer are reachable", map[string][2]bool{"web": yes, "db": yes}, 2)
 		f.Set("lost", true, []netip.Prefix{netip.MustParsePrefix("100.72.0.0/24")})
-		expect("that is elsewhere", map[string][2]bool{"web": no, "db": yes}, 3)
+		expect("the reachable CIDR has none of the endpoints", map[string][2]bool{"web": no, "db": yes}, 3)
 		f.Set("lost", false, nil)
 		expect("it is back", map[string][2]bool{"web": yes, "db": yes}, 4)
 	})

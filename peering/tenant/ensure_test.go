@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestTenants_Identity: it is made once, and nothing of it stays in namespaces that stay.
+// The identity is applied once, and Remove leaves nothing of it in other namespaces.
 func TestTenants_Identity(t *testing.T) {
 	other := &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "spillwayd"}}
 	client := informertest.NewClientset(other)
@@ -24,7 +24,7 @@ func TestTenants_Identity(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, b := range list.Items {
-			if b.Namespace != want.Namespace() { // goes with its namespace
+			if b.Namespace != want.Namespace() { // deleted with its namespace
 				names = append(names, b.Namespace+"/"+b.Name+" "+b.RoleRef.Name)
 			}
 		}
@@ -40,7 +40,7 @@ func TestTenants_Identity(t *testing.T) {
 		}
 	}
 	if diff := cmp.Diff([]string{"spillway-system/spillway-tenant-home spillway-tenant-usage", "spillway-system/spillwayd "}, bindings()); diff != "" {
-		t.Errorf("rights outside of the tenant's namespaces (-want +got):\n%s", diff)
+		t.Errorf("RoleBindings outside the tenant's namespaces (-want +got):\n%s", diff)
 	}
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{ClusterID: "id-1"}}
 	for range 2 {
@@ -49,17 +49,17 @@ func TestTenants_Identity(t *testing.T) {
 		}
 	}
 	if diff := cmp.Diff([]string{"spillway-system/spillwayd "}, bindings()); diff != "" {
-		t.Errorf("after the tenant (-want +got):\n%s", diff)
+		t.Errorf("RoleBindings after Remove (-want +got):\n%s", diff)
 	}
 }
 
-// TestTenants_NewCredential: who deletes the long-lived credential gets another one, and ends the tokens that came from the old one.
-func TestTenants_NewCredential(t *testing.T) {
+// Deleting the long-lived credential rotates it and revokes the tokens issued with it.
+func TestTenants_RotatesCredential(t *testing.T) {
 	client, want := informertest.NewClientset(), Tenant{Peering: "home", consumer: "id-1"}
 	tenants, core := &Tenants{Client: client, Made: map[string]*State{}}, client.CoreV1()
 	for _, step := range []struct {
 		what    string
-		had     bool
+		existed bool
 		replace bool
 		deletes int
 	}{{"a new tenant", false, false, 0}, {"another process", true, false, 0}, {"a replaced credential", true, true, 1}} {
@@ -69,7 +69,7 @@ func TestTenants_NewCredential(t *testing.T) {
 			}
 		}
 		client.ClearActions()
-		if err := tenants.ensureIdentity(t.Context(), want, &State{}, time.Now(), step.had); err != nil {
+		if err := tenants.ensureIdentity(t.Context(), want, &State{}, time.Now(), step.existed); err != nil {
 			t.Fatalf("%s: %v", step.what, err)
 		}
 		deletes := 0

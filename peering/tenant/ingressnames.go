@@ -21,38 +21,41 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer"
 )
 
-// Admission policies keep a tenant's Ingresses from leading to Services of type ExternalName. They judge one object by what the API server has seen of
-// others, a moment late: of an Ingress and a Service that come in the same moment, both may be let in. The Ingress then goes again.
+// Admission policies keep a tenant's Ingresses from routing to ExternalName Services. They check each object against
+// the API server's cache of the others, so an Ingress and a Service that are created at the same time may both be
+// admitted. Such an Ingress is deleted afterwards.
 
-// namesSettle is how long after a Service such an Ingress is looked for: the API server knows both by then, and lets no further one in.
-const namesSettle = 2 * time.Second
+// externalNameCheckDelay is how long after the creation of a Service its Ingresses are checked. By then the API server
+// has cached the Service and admits no further ones.
+const externalNameCheckDelay = 2 * time.Second
 
-// external are the Services of type ExternalName of this cluster. There are few.
-type external struct {
-	client   kubernetes.Interface
-	services *informer.Cache[*corev1.Service]
-	queue    workqueue.TypedRateLimitingInterface[types.NamespacedName]
-	refused  func(namespace string) bool // whether Ingresses there must not lead to them
+// externalNameController watches the ExternalName Services of this cluster, which are few, and deletes tenant Ingresses
+// that route to them.
+type externalNameController struct {
+	client      kubernetes.Interface
+	services    *informer.Cache[*corev1.Service]
+	queue       workqueue.TypedRateLimitingInterface[types.NamespacedName]
+	isForbidden func(namespace string) bool // whether the namespace forbids such Ingresses
 }
 
-func newExternal(client kubernetes.Interface, refused func(namespace string) bool) *external {
-	e := &external{client: client, refused: refused, queue: fairqueue.OfNames("external-names", 20*time.Millisecond, 10*time.Second)}
+func newExternalNameController(client kubernetes.Interface, isForbidden func(namespace string) bool) *externalNameController {
+	e := &externalNameController{client: client, isForbidden: isForbidden, queue: fairqueue.OfNames("external-names", 20*time.Millisecond, 10*time.Second)}
 	e.services = informer.New(informer.Options[*corev1.Service]{
 		Name: "external names", ListWatch: informer.ListWatch(client, client.CoreV1().Services(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("spec.type", string(corev1.ServiceTypeExternalName)).String()
 		}),
 		Trim:     func(s *corev1.Service) { *s = corev1.Service{ObjectMeta: trimmedMeta(&s.ObjectMeta)} },
 		PageSize: informer.UserPageSize,
-		Changed: func(before, now *corev1.Service) {
-			if before == nil {
-				e.queue.AddAfter(types.NamespacedName{Namespace: now.Namespace, Name: now.Name}, namesSettle)
+		Changed: func(oldService, service *corev1.Service) {
+			if oldService == nil {
+				e.queue.AddAfter(types.NamespacedName{Namespace: service.Namespace, Name: service.Name}, externalNameCheckDelay)
 			}
 		},
 	})
 	return e
 }
 
-func (e *external) run(ctx context.Context) {
+func (e *externalNameController) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, e.queue.ShutDown)
 	defer stop()
 	for {
@@ -60,7 +63,7 @@ func (e *external) run(ctx context.Context) {
 		if quit {
 			return
 		}
-		if err := e.part(ctx, service); err != nil {
+		if err := e.deleteIngresses(ctx, service); err != nil {
 			e.queue.AddRateLimited(service)
 		} else {
 			e.queue.Forget(service)
@@ -69,9 +72,9 @@ func (e *external) run(ctx context.Context) {
 	}
 }
 
-// part deletes the Ingresses that lead to a Service and must not.
-func (e *external) part(ctx context.Context, service types.NamespacedName) error {
-	if !e.refused(service.Namespace) {
+// deleteIngresses deletes the Ingresses that route to an ExternalName Service, if the namespace forbids that.
+func (e *externalNameController) deleteIngresses(ctx context.Context, service types.NamespacedName) error {
+	if !e.isForbidden(service.Namespace) {
 		return nil
 	}
 	client := e.client.NetworkingV1().Ingresses(service.Namespace)
@@ -80,28 +83,28 @@ func (e *external) part(ctx context.Context, service types.NamespacedName) error
 	})
 	list.PageSize, list.PageBufferSize = pageSize, 0
 	err := list.EachListItem(ctx, metav1.ListOptions{}, func(o runtime.Object) error {
-		in := o.(*networkingv1.Ingress)
-		if !leadsTo(in, service.Name) {
+		ingress := o.(*networkingv1.Ingress)
+		if !hasBackend(ingress, service.Name) {
 			return nil
 		}
-		err := client.Delete(ctx, in.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(in.UID))})
+		err := client.Delete(ctx, ingress.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(ingress.UID))})
 		if apierrors.IsNotFound(err) {
 			return nil
 		}
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("delete the Ingresses in %s that lead to the external name %s: %w", service.Namespace, service.Name, err)
+		return fmt.Errorf("delete the Ingresses in %s that route to ExternalName Service %s: %w", service.Namespace, service.Name, err)
 	}
 	return nil
 }
 
-// leadsTo says whether an Ingress has a Service among its backends.
-func leadsTo(in *networkingv1.Ingress, service string) bool {
-	is := func(b *networkingv1.IngressBackend) bool {
+// hasBackend reports whether the Service is a backend of the Ingress.
+func hasBackend(ingress *networkingv1.Ingress, service string) bool {
+	matches := func(b *networkingv1.IngressBackend) bool {
 		return b != nil && b.Service != nil && b.Service.Name == service
 	}
-	return is(in.Spec.DefaultBackend) || slices.ContainsFunc(in.Spec.Rules, func(r networkingv1.IngressRule) bool {
-		return r.HTTP != nil && slices.ContainsFunc(r.HTTP.Paths, func(p networkingv1.HTTPIngressPath) bool { return is(&p.Backend) })
+	return matches(ingress.Spec.DefaultBackend) || slices.ContainsFunc(ingress.Spec.Rules, func(r networkingv1.IngressRule) bool {
+		return r.HTTP != nil && slices.ContainsFunc(r.HTTP.Paths, func(p networkingv1.HTTPIngressPath) bool { return matches(&p.Backend) })
 	})
 }

@@ -41,51 +41,51 @@ func ingressTo(name string, services ...string) *networkingv1.Ingress {
 	return in
 }
 
-func nameOnly(name string, kind corev1.ServiceType) *corev1.Service {
+func serviceOfType(name string, kind corev1.ServiceType) *corev1.Service {
 	return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop"}, Spec: corev1.ServiceSpec{Type: kind}}
 }
 
-func servedNamespace(names v1alpha1.ExternalNames) *corev1.Namespace {
+func ingressNamespace(names v1alpha1.ExternalNames) *corev1.Namespace {
 	return tenantNamespace("shop", func(want *Tenant) { want.share.IngressClassName, want.ingressNames = "nginx", names })
 }
 
-// TestPolicies_IngressNames: no Ingress leads to an external name, whichever comes first. Pods may use both.
+// No Ingress routes to an ExternalName Service, whichever is created first. Pods may still use such Services.
 func TestPolicies_IngressNames(t *testing.T) {
-	policies, name, plain := chartPolicies(t), corev1.ServiceTypeExternalName, corev1.ServiceTypeClusterIP
-	strict, free := servedNamespace(v1alpha1.ExternalNamesRefused), servedNamespace(v1alpha1.ExternalNamesAllowed)
-	there := []runtime.Object{nameOnly("web", plain), nameOnly("db", name), ingressTo("one", "web"), ingressTo("two", "web", "api")}
+	policies, externalName, clusterIP := chartPolicies(t), corev1.ServiceTypeExternalName, corev1.ServiceTypeClusterIP
+	strict, permissive := ingressNamespace(v1alpha1.ExternalNamesRefused), ingressNamespace(v1alpha1.ExternalNamesAllowed)
+	existing := []runtime.Object{serviceOfType("web", clusterIP), serviceOfType("db", externalName), ingressTo("one", "web"), ingressTo("two", "web", "api")}
 	for label, row := range map[string]struct {
 		object    metav1.Object
 		namespace *corev1.Namespace
 		user      string
 		want      string
 	}{
-		"an Ingress to a Service":                      {ingressTo("new", "web", "web"), strict, userTenant, ""},
-		"an Ingress to a Service that is not there":    {ingressTo("new", "none"), strict, userTenant, ""},
-		"an Ingress to a name":                         {ingressTo("new", "db"), strict, userTenant, "leads to no Service of type ExternalName"},
-		"an Ingress with a path to a name":             {ingressTo("new", "web", "web", "db"), strict, userTenant, "leads to no Service of type ExternalName"},
-		"an Ingress to a name where it may":            {ingressTo("new", "db"), free, userTenant, ""},
-		"somebody of the provider makes one to a name": {ingressTo("new", "db"), strict, "alice", "leads to no Service of type ExternalName"},
-		"a name for pods":                              {nameOnly("cache", name), strict, userTenant, ""},
-		"a Service behind an Ingress":                  {nameOnly("api", plain), strict, userTenant, ""},
-		"a name behind an Ingress":                     {nameOnly("web", name), strict, userTenant, "that an Ingress leads to is not of type ExternalName"},
-		"a name behind a path of an Ingress":           {nameOnly("api", name), strict, userTenant, "that an Ingress leads to is not of type ExternalName"},
-		"a name behind an Ingress where it may be":     {nameOnly("api", name), free, userTenant, ""},
+		"an Ingress to a Service":                       {ingressTo("new", "web", "web"), strict, userTenant, ""},
+		"an Ingress to a missing Service":               {ingressTo("new", "none"), strict, userTenant, ""},
+		"an Ingress to an ExternalName":                 {ingressTo("new", "db"), strict, userTenant, "leads to no Service of type ExternalName"},
+		"an Ingress with a path to an ExternalName":     {ingressTo("new", "web", "web", "db"), strict, userTenant, "leads to no Service of type ExternalName"},
+		"an Ingress to an ExternalName, if allowed":     {ingressTo("new", "db"), permissive, userTenant, ""},
+		"the same by a user of the provider":            {ingressTo("new", "db"), strict, "alice", "leads to no Service of type ExternalName"},
+		"an ExternalName for pods":                      {serviceOfType("cache", externalName), strict, userTenant, ""},
+		"a Service behind an Ingress":                   {serviceOfType("api", clusterIP), strict, userTenant, ""},
+		"an ExternalName behind an Ingress":             {serviceOfType("web", externalName), strict, userTenant, "that an Ingress leads to is not of type ExternalName"},
+		"an ExternalName behind a path of an Ingress":   {serviceOfType("api", externalName), strict, userTenant, "that an Ingress leads to is not of type ExternalName"},
+		"an ExternalName behind an Ingress, if allowed": {serviceOfType("api", externalName), permissive, userTenant, ""},
 	} {
-		got := judge(t, policies, deed{username: row.user, object: row.object, namespace: row.namespace, there: there})
+		got := validate(t, policies, policyRequest{username: row.user, object: row.object, namespace: row.namespace, existing: existing})
 		if row.want == "" && got != "" || !strings.Contains(got, row.want) {
-			t.Errorf("%s: told %q, want %q", label, got, row.want)
+			t.Errorf("%s: got %q, want %q", label, got, row.want)
 		}
 	}
 }
 
-// TestExternal: an Ingress and a name that it leads to came in the same moment. The Ingress goes; others stay.
-func TestExternal(t *testing.T) {
+// If an Ingress and the ExternalName Service that it routes to are created together, only that Ingress is deleted.
+func TestExternalNameController(t *testing.T) {
 	for names, want := range map[v1alpha1.ExternalNames][]string{
 		v1alpha1.ExternalNamesRefused: {"other"}, v1alpha1.ExternalNamesAllowed: {"both", "other"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			client := informertest.NewClientset(servedNamespace(names))
+			client := informertest.NewClientset(ingressNamespace(names))
 			c := NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
 			ctx, cancel := context.WithCancel(t.Context())
 			var done sync.WaitGroup
@@ -97,10 +97,10 @@ func TestExternal(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if _, err := client.CoreV1().Services("shop").Create(ctx, nameOnly("db", corev1.ServiceTypeExternalName), metav1.CreateOptions{}); err != nil {
+			if _, err := client.CoreV1().Services("shop").Create(ctx, serviceOfType("db", corev1.ServiceTypeExternalName), metav1.CreateOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			<-time.After(2 * namesSettle)
+			<-time.After(2 * externalNameCheckDelay)
 			synctest.Wait()
 			left, err := client.NetworkingV1().Ingresses("shop").List(ctx, metav1.ListOptions{})
 			if err != nil {

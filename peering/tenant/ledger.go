@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// amounts are quantities in thousandths, by resource. Nil is zero.
+// amounts holds resource quantities in milli-units. A nil map reads as zero.
 type amounts map[corev1.ResourceName]int64
 
 func (a amounts) add(b amounts, factor int64) {
@@ -34,7 +34,7 @@ func amountsOf(list corev1.ResourceList) amounts {
 	return out
 }
 
-// list returns the amounts as quantities in the form people write them: cpu in millicores, the rest in whole units.
+// list converts the amounts to quantities: CPU in millicores, everything else in whole units.
 func (a amounts) list() corev1.ResourceList {
 	out := make(corev1.ResourceList, len(a))
 	for name, n := range a {
@@ -50,15 +50,15 @@ func (a amounts) list() corev1.ResourceList {
 	return out
 }
 
-// ledger knows what every node of this cluster has and what the pods on it request, kept up by difference: a change
-// costs the same in a large cluster as in a small one. Safe for concurrent use.
+// ledger tracks the allocatable resources of every node and the requests of its pods. It is updated incrementally, so
+// the cost of a change does not depend on the size of the cluster. It is safe for concurrent use.
 type ledger struct {
-	mu      sync.Mutex
-	changed bool                          // guarded by mu; since the last takeChanged
-	nodes   map[string]ledgerNode         // guarded by mu
-	pods    map[types.UID]ledgerPod       // guarded by mu
-	byNode  map[string]map[string]amounts // guarded by mu; requests by node ("" is not bound yet), then namespace
-	door    door                          // guarded by mu
+	mu           sync.Mutex
+	changed      bool                          // guarded by mu; since the last takeChanged
+	nodes        map[string]ledgerNode         // guarded by mu
+	pods         map[types.UID]ledgerPod       // guarded by mu
+	byNode       map[string]map[string]amounts // guarded by mu; requests by node ("" for unscheduled pods), then namespace
+	reservations reservations                  // guarded by mu
 }
 
 type ledgerNode struct {
@@ -75,32 +75,32 @@ type ledgerPod struct {
 
 func newLedger() *ledger {
 	return &ledger{
-		nodes: map[string]ledgerNode{}, pods: map[types.UID]ledgerPod{}, byNode: map[string]map[string]amounts{}, door: newDoor(),
+		nodes: map[string]ledgerNode{}, pods: map[types.UID]ledgerPod{}, byNode: map[string]map[string]amounts{}, reservations: newReservations(),
 	}
 }
 
-// setNode takes a node as it is now; nil means that the one named is gone.
+// setNode records the current state of a node. A nil node was deleted.
 func (l *ledger) setNode(name string, node *corev1.Node) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	before, had := l.nodes[name]
+	old, existed := l.nodes[name]
 	if node == nil {
 		delete(l.nodes, name)
-		l.changed = l.changed || had
+		l.changed = l.changed || existed
 		return
 	}
-	now := ledgerNode{
-		allocatable: amountsOf(node.Status.Allocatable), labels: node.Labels, features: node.Status.DeclaredFeatures, schedulable: schedulable(node),
+	current := ledgerNode{
+		allocatable: amountsOf(node.Status.Allocatable), labels: node.Labels, features: node.Status.DeclaredFeatures, schedulable: isSchedulable(node),
 	}
-	same := had && before.schedulable == now.schedulable && slices.Equal(before.features, now.features) &&
-		maps.Equal(before.allocatable, now.allocatable) && maps.Equal(before.labels, now.labels)
-	l.nodes[name] = now
+	same := existed && old.schedulable == current.schedulable && slices.Equal(old.features, current.features) &&
+		maps.Equal(old.allocatable, current.allocatable) && maps.Equal(old.labels, current.labels)
+	l.nodes[name] = current
 	l.changed = l.changed || !same
 }
 
-// schedulable says whether a tenant's pods can land on the node: it is ready, not cordoned, no virtual node (what is
-// borrowed is not lent on), and has no taint that an ordinary pod does not tolerate.
-func schedulable(node *corev1.Node) bool {
+// isSchedulable reports whether tenant pods can be scheduled to the node. It must be ready, not cordoned, and free of
+// taints that an ordinary pod does not tolerate. Virtual nodes are excluded, because borrowed capacity is not lent on.
+func isSchedulable(node *corev1.Node) bool {
 	if node.Spec.Unschedulable || node.Labels[v1alpha1.LabelPeer] != "" {
 		return false
 	}
@@ -112,67 +112,67 @@ func schedulable(node *corev1.Node) bool {
 	return network.Ready(node)
 }
 
-// setPod takes a pod as it is now. A pod that has ended requests nothing.
+// setPod records the current state of a pod. A nil or terminal pod requests nothing.
 func (l *ledger) setPod(uid types.UID, pod *corev1.Pod) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	before, had := l.pods[uid]
+	old, existed := l.pods[uid]
 	if pod == nil || podstatus.IsTerminal(pod) {
-		l.door.gone(uid)
-		if had {
-			l.book(before, -1)
+		l.reservations.removePod(uid)
+		if existed {
+			l.addPodLocked(old, -1)
 			delete(l.pods, uid)
 		}
 		return
 	}
-	now := ledgerPod{node: pod.Spec.NodeName, namespace: pod.Namespace, requests: requestsOf(pod)}
-	l.door.seen(pod, now.requests)
-	if had && before.node == now.node && maps.Equal(before.requests, now.requests) {
+	current := ledgerPod{node: pod.Spec.NodeName, namespace: pod.Namespace, requests: podRequests(pod)}
+	l.reservations.observePod(pod, current.requests)
+	if existed && old.node == current.node && maps.Equal(old.requests, current.requests) {
 		return
 	}
-	if had {
-		l.book(before, -1)
+	if existed {
+		l.addPodLocked(old, -1)
 	}
-	l.book(now, 1)
-	l.pods[uid] = now
+	l.addPodLocked(current, 1)
+	l.pods[uid] = current
 }
 
-// requestsOf is what the scheduler counts for a pod, and the pod itself.
-func requestsOf(pod *corev1.Pod) amounts {
+// podRequests returns the requests that the scheduler counts for a pod, plus one of the resource "pods".
+func podRequests(pod *corev1.Pod) amounts {
 	out := amountsOf(podresource.PodRequests(pod, podresource.PodResourcesOptions{}))
 	out[corev1.ResourcePods] = 1000
 	return out
 }
 
-// book adds or takes away what a pod requests. mu is held.
-func (l *ledger) book(pod ledgerPod, factor int64) {
+// addPodLocked adds a pod's requests, or subtracts them if factor is -1.
+func (l *ledger) addPodLocked(pod ledgerPod, factor int64) {
 	l.changed = true
-	spaces := l.byNode[pod.node]
-	if spaces == nil {
-		spaces = map[string]amounts{}
-		l.byNode[pod.node] = spaces
+	byNamespace := l.byNode[pod.node]
+	if byNamespace == nil {
+		byNamespace = map[string]amounts{}
+		l.byNode[pod.node] = byNamespace
 	}
-	if spaces[pod.namespace] == nil {
-		spaces[pod.namespace] = amounts{}
+	if byNamespace[pod.namespace] == nil {
+		byNamespace[pod.namespace] = amounts{}
 	}
-	spaces[pod.namespace].add(pod.requests, factor)
-	l.door.book(pod.namespace, pod.requests, factor)
-	if spaces[pod.namespace][corev1.ResourcePods] == 0 {
-		delete(spaces, pod.namespace)
+	byNamespace[pod.namespace].add(pod.requests, factor)
+	l.reservations.add(pod.namespace, pod.requests, factor)
+	if byNamespace[pod.namespace][corev1.ResourcePods] == 0 {
+		delete(byNamespace, pod.namespace)
 	}
-	if len(spaces) == 0 {
+	if len(byNamespace) == 0 {
 		delete(l.byNode, pod.node)
 	}
 }
 
-// note has the offers looked at again.
-func (l *ledger) note() {
+// markChanged causes the offers to be recomputed.
+func (l *ledger) markChanged() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.changed = true
 }
 
-// takeChanged says whether anything changed since it was last called.
+// takeChanged reports whether anything changed since the last call.
 func (l *ledger) takeChanged() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,16 +183,16 @@ func (l *ledger) takeChanged() bool {
 
 // offer is what a tenant may use in this cluster.
 type offer struct {
-	total  amounts            // all the tenant may request, what it uses already included
-	used   map[string]amounts // what it requests now, by its namespaces
-	labels map[string]string  // that all offered nodes share, of those worth telling
-	closed amounts            // zero of each resource that only nodes have which are not offered: the tenant may come there by a toleration
+	total    amounts            // the limit for all the tenant's requests, including current ones
+	used     map[string]amounts // the tenant's current requests, by namespace
+	labels   map[string]string  // the published labels that all offered nodes share
+	withheld amounts            // zero limits for resources that exist only on nodes outside the offer, which a toleration could reach
 
-	features []string // that all lent nodes declare, sorted
+	features []string // the features that all lent nodes declare, sorted
 }
 
-// usedInAll is what the tenant requests in all its namespaces.
-func (o offer) usedInAll() amounts {
+// totalUsed returns the tenant's requests across all its namespaces.
+func (o offer) totalUsed() amounts {
 	all := amounts{}
 	for _, used := range o.used {
 		all.add(used, 1)
@@ -200,16 +200,16 @@ func (o offer) usedInAll() amounts {
 	return all
 }
 
-// offer computes what the tenant that owns these namespaces may use.
+// offer computes the offer for the tenant that owns the namespaces.
 //
-// It is share.percent of what the selected schedulable nodes can allocate beyond the requests of others, at least what
-// the tenant uses now, at most share.resources. What the tenant itself uses does not shrink it: taking the share of
-// what is free at the moment plus what is used, as one might, would let a tenant with a share of half creep up to
-// everything, since each pod it starts would enlarge its share.
+// The offer is share.percent of what the selected schedulable nodes have left after the requests of other pods, capped
+// by share.resources, and never less than the requests of the tenant's scheduled pods. The tenant's own usage does not
+// enter the percentage. Offering a percentage of the currently free capacity on top of that usage would let the tenant
+// grow its share with each pod, until it had the whole cluster.
 func (l *ledger) offer(share *v1alpha1.Share, namespaces map[string]bool) offer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	free, used, placed := amounts{}, map[string]amounts{}, amounts{}
+	free, used, scheduled := amounts{}, map[string]amounts{}, amounts{}
 	var shared map[string]string
 	lent := map[string]bool{} // nodes that are offered, or still run the tenant's pods
 	selector := labels.SelectorFromSet(share.NodeSelector)
@@ -217,28 +217,28 @@ func (l *ledger) offer(share *v1alpha1.Share, namespaces map[string]bool) offer 
 		if !node.schedulable || !selector.Matches(labels.Set(node.labels)) {
 			continue
 		}
-		free.add(freeOn(node, l.byNode[name], namespaces), 1)
+		free.add(availableOn(node, l.byNode[name], namespaces), 1)
 		shared, lent[name] = commonLabels(shared, node.labels), true
 	}
-	for node, spaces := range l.byNode {
-		for namespace, requests := range spaces {
+	for node, byNamespace := range l.byNode {
+		for namespace, requests := range byNamespace {
 			if namespaces[namespace] {
 				if used[namespace] == nil {
 					used[namespace] = amounts{}
 				}
 				used[namespace].add(requests, 1)
-				if node != "" { // else home would send pods after those that find no room here
-					placed.add(requests, 1)
+				if node != "" { // counting unscheduled pods would make home send even more pods that do not fit
+					scheduled.add(requests, 1)
 					lent[node] = true
 				}
 			}
 		}
 	}
-	o := offer{total: bound(free, placed, share), used: used, labels: shared, closed: amounts{}, features: l.commonFeaturesLocked(lent)}
+	o := offer{total: applyShare(free, scheduled, share), used: used, labels: shared, withheld: amounts{}, features: l.commonFeaturesLocked(lent)}
 	for _, node := range l.nodes {
 		for name := range node.allocatable {
 			if _, offered := o.total[name]; !offered && node.labels[v1alpha1.LabelPeer] == "" {
-				o.closed[name] = 0
+				o.withheld[name] = 0
 			}
 		}
 	}
@@ -262,10 +262,11 @@ func (l *ledger) commonFeaturesLocked(names map[string]bool) []string {
 	return common
 }
 
-// freeOn is what a node can allocate beyond the requests of everybody but the tenant; never negative.
-func freeOn(node ledgerNode, spaces map[string]amounts, tenant map[string]bool) amounts {
+// availableOn returns a node's allocatable resources minus the requests of all pods but the tenant's. No amount is
+// negative.
+func availableOn(node ledgerNode, byNamespace map[string]amounts, tenant map[string]bool) amounts {
 	free := maps.Clone(node.allocatable)
-	for namespace, requests := range spaces {
+	for namespace, requests := range byNamespace {
 		if !tenant[namespace] {
 			free.add(requests, -1)
 		}
@@ -280,13 +281,13 @@ func freeOn(node ledgerNode, spaces map[string]amounts, tenant map[string]bool) 
 	return free
 }
 
-// bound applies the share to what is free, in whole units of each resource (millicores for cpu). What the tenant's pods on nodes request
-// stays offered.
-func bound(free, placed amounts, share *v1alpha1.Share) amounts {
+// applyShare applies the share to the free capacity, rounding down to whole units (millicores for CPU). The result is
+// at least the requests of the tenant's scheduled pods.
+func applyShare(free, scheduled amounts, share *v1alpha1.Share) amounts {
 	total := amounts{}
 	percent := int64(share.Percent)
 	percent = cmp.Or(percent, 100)
-	if len(free) == 0 { // no node at all: a quota that names no resource would bound none
+	if len(free) == 0 { // without nodes, set zero limits: an empty quota would limit nothing
 		free = amounts{corev1.ResourceCPU: 0, corev1.ResourceMemory: 0, corev1.ResourcePods: 0}
 	}
 	for name, n := range free {
@@ -297,17 +298,17 @@ func bound(free, placed amounts, share *v1alpha1.Share) amounts {
 		if name != corev1.ResourceCPU {
 			n -= n % 1000
 		}
-		total[name] = max(n, placed[name])
+		total[name] = max(n, scheduled[name])
 	}
 	return total
 }
 
-// ToldLabels are the labels of nodes that a provider tells its consumers.
+// PublishedNodeLabels returns the keys of the node labels that a provider reports to its consumers.
 func ToldLabels() []string {
 	return []string{corev1.LabelArchStable, corev1.LabelOSStable, corev1.LabelTopologyRegion, corev1.LabelTopologyZone}
 }
 
-// commonLabels keeps of the labels worth telling those that both have with one value. The first is nil at the start.
+// commonLabels returns the published labels that have the same value in a and b. A nil a matches every value.
 func commonLabels(a, b map[string]string) map[string]string {
 	out := map[string]string{}
 	for _, name := range ToldLabels() {
@@ -318,16 +319,16 @@ func commonLabels(a, b map[string]string) map[string]string {
 	return out
 }
 
-// quotas divides what a tenant may use among its namespaces: each may take what the others leave. A ResourceQuota
-// speaks of one namespace only, so this is kept up as pods come and go.
-func quotas(o offer, namespaces map[string]bool) map[string]amounts {
-	out, all := make(map[string]amounts, len(namespaces)), o.usedInAll()
+// namespaceQuotas divides an offer among a tenant's namespaces: each may use what the others leave. A ResourceQuota
+// covers only one namespace, so the limits are recomputed as pods come and go.
+func namespaceQuotas(o offer, namespaces map[string]bool) map[string]amounts {
+	out, all := make(map[string]amounts, len(namespaces)), o.totalUsed()
 	for namespace := range namespaces {
 		hard := make(amounts, len(o.total))
 		for name, n := range o.total {
 			hard[name] = max(n-all[name]+o.used[namespace][name], 0)
 		}
-		maps.Copy(hard, o.closed)
+		maps.Copy(hard, o.withheld)
 		out[namespace] = hard
 	}
 	return out

@@ -35,8 +35,8 @@ func ledgerOf(nodes []*corev1.Node, pods ...*corev1.Pod) *ledger {
 	return l
 }
 
-// texts writes amounts as people do.
-func texts(a amounts) map[string]string {
+// formatAmounts returns the amounts as quantity strings.
+func formatAmounts(a amounts) map[string]string {
 	out := map[string]string{}
 	for name, q := range a.list() {
 		out[string(name)] = q.String()
@@ -57,13 +57,13 @@ func TestLedger_Offer(t *testing.T) {
 		"no nodes":           {want: map[string]string{"cpu": "0", "memory": "0", "pods": "0"}},
 		"others use some": {nodes: two, pods: []*corev1.Pod{pod("p", "default", "n1", "2500m", "1Gi")},
 			want: map[string]string{"cpu": "17500m", "memory": "19Gi"}},
-		"a pod of others has ended": {nodes: two, pods: []*corev1.Pod{ended(pod("p", "default", "n1", "2", "1Gi"))},
+		"a pod of others has terminated": {nodes: two, pods: []*corev1.Pod{succeeded(pod("p", "default", "n1", "2", "1Gi"))},
 			want: map[string]string{"cpu": "20", "memory": "20Gi"}},
 		"a pod of others is not bound": {nodes: two, pods: []*corev1.Pod{pod("p", "default", "", "2", "1Gi")},
 			want: map[string]string{"cpu": "20", "memory": "20Gi"}},
 		"others use more than there is": {nodes: two, pods: []*corev1.Pod{pod("p", "default", "n1", "12", "1Gi")},
 			want: map[string]string{"cpu": "10", "memory": "19Gi"}},
-		"the tenant's own use is in it": {nodes: two, pods: []*corev1.Pod{pod("p", "shop-1f2e", "n1", "3", "1Gi")},
+		"includes the tenant's own usage": {nodes: two, pods: []*corev1.Pod{pod("p", "shop-1f2e", "n1", "3", "1Gi")},
 			want: map[string]string{"cpu": "20", "memory": "20Gi"}},
 		"half": {nodes: two, share: v1alpha1.Share{Percent: 50}, want: map[string]string{"cpu": "10", "memory": "10Gi"}},
 		"half, and the tenant uses some": {nodes: two, share: v1alpha1.Share{Percent: 50}, pods: []*corev1.Pod{pod("p", "shop-1f2e", "n1", "3", "1Gi")},
@@ -71,10 +71,10 @@ func TestLedger_Offer(t *testing.T) {
 		"half, and the tenant uses more": {nodes: two, share: v1alpha1.Share{Percent: 50}, pods: []*corev1.Pod{
 			pod("p", "shop-1f2e", "n1", "8", "1Gi"), pod("q", "blog-1f2e", "n2", "8", "1Gi"),
 		}, want: map[string]string{"cpu": "16", "memory": "10Gi"}},
-		"half, and pods of the tenant wait for room": {nodes: two, share: v1alpha1.Share{Percent: 50}, pods: []*corev1.Pod{
+		"half, and pods of the tenant are unscheduled": {nodes: two, share: v1alpha1.Share{Percent: 50}, pods: []*corev1.Pod{
 			pod("p", "shop-1f2e", "n1", "8", "1Gi"), pod("q", "blog-1f2e", "", "8", "1Gi"),
 		}, want: map[string]string{"cpu": "10", "memory": "10Gi"}},
-		"no more than": {nodes: two, share: v1alpha1.Share{Resources: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")}},
+		"capped by resources": {nodes: two, share: v1alpha1.Share{Resources: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")}},
 			want: map[string]string{"cpu": "4", "memory": "20Gi"}},
 		"selected nodes only": {nodes: []*corev1.Node{peeringtest.Node("n1", labelled("pool", "lend")), peeringtest.Node("n2")},
 			share: v1alpha1.Share{NodeSelector: map[string]string{"pool": "lend"}}, want: map[string]string{"cpu": "10", "memory": "10Gi"}},
@@ -82,13 +82,13 @@ func TestLedger_Offer(t *testing.T) {
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
 		"a node is not ready": {nodes: []*corev1.Node{peeringtest.Node("n1", peeringtest.NotReady), peeringtest.Node("n2")},
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
-		"a node has said nothing": {nodes: []*corev1.Node{peeringtest.Node("n1", silent), peeringtest.Node("n2")},
+		"a node has no conditions": {nodes: []*corev1.Node{peeringtest.Node("n1", withoutConditions), peeringtest.Node("n2")},
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
 		"a node is tainted": {nodes: []*corev1.Node{peeringtest.Node("n1", tainted(corev1.TaintEffectNoSchedule)), peeringtest.Node("n2")},
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
-		"a node is rather avoided": {nodes: []*corev1.Node{peeringtest.Node("n1", tainted(corev1.TaintEffectPreferNoSchedule)), peeringtest.Node("n2")},
+		"a node has a PreferNoSchedule taint": {nodes: []*corev1.Node{peeringtest.Node("n1", tainted(corev1.TaintEffectPreferNoSchedule)), peeringtest.Node("n2")},
 			want: map[string]string{"cpu": "20", "memory": "20Gi"}},
-		"borrowed is not lent on": {nodes: []*corev1.Node{peeringtest.Node("n1", labelled(v1alpha1.LabelPeer, "third")), peeringtest.Node("n2")},
+		"virtual nodes are not offered": {nodes: []*corev1.Node{peeringtest.Node("n1", labelled(v1alpha1.LabelPeer, "third")), peeringtest.Node("n2")},
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
 		"odd percentages are rounded down": {nodes: []*corev1.Node{peeringtest.Node("n1", func(n *corev1.Node) {
 			n.Status.Allocatable = corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110"), corev1.ResourceCPU: resource.MustParse("1")}
@@ -96,21 +96,21 @@ func TestLedger_Offer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ledgerOf(row.nodes, row.pods...).offer(&row.share, tenants)
-			if diff := cmp.Diff(row.want, texts(got.total)); diff != "" {
+			if diff := cmp.Diff(row.want, formatAmounts(got.total)); diff != "" {
 				t.Errorf("offer (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-func ended(p *corev1.Pod) *corev1.Pod { p.Status.Phase = corev1.PodSucceeded; return p }
+func succeeded(p *corev1.Pod) *corev1.Pod { p.Status.Phase = corev1.PodSucceeded; return p }
 
 func labelled(key, value string) func(*corev1.Node) {
 	return func(n *corev1.Node) { n.Labels[key] = value }
 }
 
-func cordoned(n *corev1.Node) { n.Spec.Unschedulable = true }
-func silent(n *corev1.Node)   { n.Status.Conditions = nil }
+func cordoned(n *corev1.Node)          { n.Spec.Unschedulable = true }
+func withoutConditions(n *corev1.Node) { n.Status.Conditions = nil }
 
 func tainted(effect corev1.TaintEffect) func(*corev1.Node) {
 	return func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: "special", Effect: effect}} }
@@ -125,8 +125,8 @@ func TestLedger_OfferedLabelsAreThoseOfAllNodes(t *testing.T) {
 	}
 }
 
-// TestLedger_KeepsUp: after any history the ledger says what a new one says of the same cluster.
-func TestLedger_KeepsUp(t *testing.T) {
+// After any sequence of updates, the ledger equals a new one for the same cluster.
+func TestLedger_IncrementalUpdates(t *testing.T) {
 	l := ledgerOf([]*corev1.Node{peeringtest.Node("n1"), peeringtest.Node("n2")}, pod("a", "default", "n1", "1", "1Gi"), pod("b", "shop-1f2e", "", "1", "1Gi"))
 	bound := pod("b", "shop-1f2e", "n2", "1", "1Gi")
 	l.setPod(bound.UID, bound)
@@ -139,17 +139,17 @@ func TestLedger_KeepsUp(t *testing.T) {
 	l.setNode("n3", nil)
 	fresh := ledgerOf([]*corev1.Node{peeringtest.Node("n1"), peeringtest.Node("n2")}, resized, bound)
 	if diff := cmp.Diff(fresh.byNode, l.byNode) + cmp.Diff(fresh.pods, l.pods, cmp.AllowUnexported(ledgerPod{})) +
-		cmp.Diff(fresh.door.spaces, l.door.spaces); diff != "" {
-		t.Errorf("books (-fresh +kept):\n%s", diff)
+		cmp.Diff(fresh.reservations.requests, l.reservations.requests); diff != "" {
+		t.Errorf("ledger (-fresh +updated):\n%s", diff)
 	}
 }
 
-// TestLedger_Changed: only what changes an offer is worth looking at offers again.
+// Only updates that can affect an offer mark the ledger as changed.
 func TestLedger_Changed(t *testing.T) {
 	p, n := pod("a", "default", "n1", "1", "1Gi"), peeringtest.Node("n1")
 	l := ledgerOf([]*corev1.Node{n}, p)
 	if !l.takeChanged() || l.takeChanged() {
-		t.Error("a change must be told, once")
+		t.Error("a change must be reported exactly once")
 	}
 	for name, row := range map[string]struct {
 		change func()
@@ -160,11 +160,11 @@ func TestLedger_Changed(t *testing.T) {
 		"a heartbeat": {func() {
 			l.setNode("n1", peeringtest.Node("n1", func(n *corev1.Node) { n.Annotations = map[string]string{"beat": "2"} }))
 		}, false},
-		"an unknown pod is gone":   {func() { l.setPod("unknown", nil) }, false},
-		"an unknown node is gone":  {func() { l.setNode("unknown", nil) }, false},
-		"a pod that ended at once": {func() { l.setPod("short", ended(pod("short", "default", "n1", "1", "1Gi"))) }, false},
-		"a pod came and went":      {func() { l.setPod("b", pod("b", "default", "n1", "1", "1Gi")); l.setPod("b", nil) }, true},
-		"the node is cordoned":     {func() { l.setNode("n1", peeringtest.Node("n1", cordoned)); l.setNode("n1", n) }, true},
+		"an unknown pod is gone":         {func() { l.setPod("unknown", nil) }, false},
+		"an unknown node is gone":        {func() { l.setNode("unknown", nil) }, false},
+		"a pod that is already terminal": {func() { l.setPod("short", succeeded(pod("short", "default", "n1", "1", "1Gi"))) }, false},
+		"a pod came and went":            {func() { l.setPod("b", pod("b", "default", "n1", "1", "1Gi")); l.setPod("b", nil) }, true},
+		"the node is cordoned":           {func() { l.setNode("n1", peeringtest.Node("n1", cordoned)); l.setNode("n1", n) }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.change()
@@ -180,7 +180,7 @@ func TestLedger_PodCountsAsTheSchedulerDoes(t *testing.T) {
 	p.Spec.InitContainers = []corev1.Container{{Name: "init", Resources: corev1.ResourceRequirements{Requests: peeringtest.List("4", "1Mi")}}}
 	p.Spec.Overhead = peeringtest.List("250m", "10Mi")
 	want := map[string]string{"cpu": "4250m", "memory": "1034Mi", "pods": "1"}
-	if diff := cmp.Diff(want, texts(requestsOf(p))); diff != "" {
+	if diff := cmp.Diff(want, formatAmounts(podRequests(p))); diff != "" {
 		t.Errorf("requests (-want +got):\n%s", diff)
 	}
 }
@@ -195,11 +195,11 @@ func TestQuotas_EachMayTakeWhatTheOthersLeave(t *testing.T) {
 		"one uses some":              {used: map[string]amounts{"a": cpu(3)}, want: map[string]amounts{"a": cpu(10), "b": cpu(7)}},
 		"both use some":              {used: map[string]amounts{"a": cpu(3), "b": cpu(5)}, want: map[string]amounts{"a": cpu(5), "b": cpu(7)}},
 		"one uses more than offered": {used: map[string]amounts{"a": cpu(12)}, want: map[string]amounts{"a": cpu(10), "b": cpu(0)}},
-		"a namespace that is going":  {used: map[string]amounts{"old": cpu(4)}, want: map[string]amounts{"a": cpu(6), "b": cpu(6)}},
+		"a terminating namespace":    {used: map[string]amounts{"old": cpu(4)}, want: map[string]amounts{"a": cpu(6), "b": cpu(6)}},
 		"a resource not offered":     {used: map[string]amounts{"a": {"example.org/gpu": 1000}}, want: map[string]amounts{"a": cpu(10), "b": cpu(10)}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := quotas(offer{total: cpu(10), used: row.used}, map[string]bool{"a": true, "b": true})
+			got := namespaceQuotas(offer{total: cpu(10), used: row.used}, map[string]bool{"a": true, "b": true})
 			if diff := cmp.Diff(row.want, got, cmpopts.EquateEmpty()); diff != "" {
 				t.Errorf("quotas (-want +got):\n%s", diff)
 			}
@@ -207,8 +207,8 @@ func TestQuotas_EachMayTakeWhatTheOthersLeave(t *testing.T) {
 	}
 }
 
-// TestQuotas_WhatIsNotOffered: a tenant that gets to other nodes, as by a toleration, gets none of what only they have.
-func TestQuotas_WhatIsNotOffered(t *testing.T) {
+// A tenant that reaches other nodes, for example with a toleration, gets none of the resources that only they have.
+func TestQuotas_WithheldResources(t *testing.T) {
 	const gpu = "example.org/gpu"
 	gpus := func(n *corev1.Node) { n.Status.Allocatable[gpu] = resource.MustParse("8") }
 	virtual := peeringtest.Node("far", labelled(v1alpha1.LabelPeer, "third"), func(n *corev1.Node) { n.Status.Allocatable["example.org/far"] = resource.MustParse("1") })
@@ -216,17 +216,17 @@ func TestQuotas_WhatIsNotOffered(t *testing.T) {
 		node *corev1.Node
 		want int64
 	}{
-		"the node is lent":  {peeringtest.Node("n1", gpus), 8000},
-		"it is the owner's": {peeringtest.Node("n1", gpus, tainted(corev1.TaintEffectNoSchedule)), 0},
+		"the node is lent":     {peeringtest.Node("n1", gpus), 8000},
+		"the node is not lent": {peeringtest.Node("n1", gpus, tainted(corev1.TaintEffectNoSchedule)), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := ledgerOf([]*corev1.Node{row.node, peeringtest.Node("n2"), virtual}).offer(&v1alpha1.Share{}, nil)
-			hard := quotas(o, map[string]bool{"shop-1f2e": true})["shop-1f2e"]
+			hard := namespaceQuotas(o, map[string]bool{"shop-1f2e": true})["shop-1f2e"]
 			if got, bounded := hard[gpu]; !bounded || got != row.want {
 				t.Errorf("GPUs in the quota: %d (%t), want %d", got, bounded, row.want)
 			}
 			if _, named := hard["example.org/far"]; named {
-				t.Error("the quota names what is borrowed")
+				t.Error("the quota includes a resource of a virtual node")
 			}
 			if _, offered := o.total[gpu]; offered != (row.want > 0) {
 				t.Errorf("GPUs are offered: %t", offered)
@@ -255,8 +255,8 @@ func TestLedger_OffersCommonFeatures(t *testing.T) {
 	}
 }
 
-// TestLedger_FeaturesOfNodesInUse: home allows or refuses the resize of a running pod by these features, so the pod's node
-// counts even if it takes no new pods.
+// Home allows or rejects the resize of a running pod by these features, so the pod's node counts even if it is
+// cordoned.
 func TestLedger_FeaturesOfNodesInUse(t *testing.T) {
 	open, cordoned := peeringtest.Node("open"), peeringtest.Node("cordoned")
 	open.Status.DeclaredFeatures = []string{"A", "B"}

@@ -18,12 +18,12 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// activeNames maps the consumer's names of a tenant's namespaces that are not terminating to their names here.
-func activeNames(have []*corev1.Namespace) map[string]string {
-	out := make(map[string]string, len(have))
-	for _, ns := range have {
-		if local, isHome := ns.Annotations[v1alpha1.AnnotationOriginNamespace]; isHome && ns.DeletionTimestamp == nil {
-			out[local] = ns.Name
+// activeNames maps home names to the names of the tenant namespaces that are not terminating.
+func activeNames(existing []*corev1.Namespace) map[string]string {
+	out := make(map[string]string, len(existing))
+	for _, ns := range existing {
+		if homeName, hasOrigin := ns.Annotations[v1alpha1.AnnotationOriginNamespace]; hasOrigin && ns.DeletionTimestamp == nil {
+			out[homeName] = ns.Name
 		}
 	}
 	return out
@@ -31,45 +31,45 @@ func activeNames(have []*corev1.Namespace) map[string]string {
 
 // ensureNamespaces applies a batch of the namespaces that are missing or out of date, and returns all that have been applied. One that cannot be
 // created, because its predecessor is terminating for example, does not hold up the others.
-func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *State, locals []string, now time.Time) (made []string, err error) {
+func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *State, homeNames []string, now time.Time) (ensured []string, err error) {
 	active, terms := activeNames(t.Caches.Namespaces.Index(indexTenant, want.consumer)), want.terms()
 	var missing, outdated []string
-	for _, local := range locals {
-		switch applied, ok := state.namespaces[local]; {
-		case !ok && active[local] == "":
-			missing = append(missing, local)
+	for _, homeName := range homeNames {
+		switch applied, ok := state.namespaces[homeName]; {
+		case !ok && active[homeName] == "":
+			missing = append(missing, homeName)
 		case !ok || applied.terms != terms:
-			outdated = append(outdated, local)
+			outdated = append(outdated, homeName)
 		}
 	}
 	var errs []error
-	for _, local := range slices.Concat(state.cursors.update.next(outdated, namespaceBatch), state.cursors.create.next(missing, namespaceBatch)) {
-		err := t.chooseName(ctx, want, local)
+	for _, homeName := range slices.Concat(state.cursors.update.next(outdated, namespaceBatch), state.cursors.create.next(missing, namespaceBatch)) {
+		err := t.chooseName(ctx, want, homeName)
 		if err == nil {
-			err = t.ensureHome(ctx, want, local)
+			err = t.ensureNamespace(ctx, want, homeName)
 		}
 		if err != nil {
 			errs = append(errs, err)
-			if active[local] == "" {
-				state.forget(local, want.namespaceName(local)) // the name may have been taken meanwhile
+			if active[homeName] == "" {
+				state.forget(homeName, want.namespaceName(homeName)) // the name may have been taken meanwhile
 			}
 			continue
 		}
-		state.namespaces[local] = appliedNamespace{terms: terms, at: now}
+		state.namespaces[homeName] = appliedNamespace{terms: terms, appliedAt: now}
 	}
-	made = slices.DeleteFunc(slices.Clone(locals), func(local string) bool {
-		_, ok := state.namespaces[local]
+	ensured = slices.DeleteFunc(slices.Clone(homeNames), func(homeName string) bool {
+		_, ok := state.namespaces[homeName]
 		return !ok
 	})
-	return made, errors.Join(errs...)
+	return ensured, errors.Join(errs...)
 }
 
-// chooseName records in want.names the name here of a namespace that has none yet. The consumer gets the name that it requests if the provider's
-// administrator lets tenants choose, and the name is free.
-func (t *Tenants) chooseName(ctx context.Context, want Tenant, local string) error {
-	wish, requested := want.requests[local]
-	name := v1alpha1.WishedNamespace(local, wish)
-	if want.names[local] != "" || !requested || !want.mayShare(name) {
+// chooseName records the name of a new tenant namespace in want.names. The consumer gets the name that it requests if
+// the share allows that and the name is free.
+func (t *Tenants) chooseName(ctx context.Context, want Tenant, homeName string) error {
+	request, requested := want.requests[homeName]
+	name := v1alpha1.WishedNamespace(homeName, request)
+	if want.names[homeName] != "" || !requested || !want.allowsUnsuffixed(name) {
 		return nil
 	}
 	_, err := t.Client.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
@@ -77,26 +77,26 @@ func (t *Tenants) chooseName(ctx context.Context, want Tenant, local string) err
 	case err != nil && !apierrors.IsNotFound(err):
 		return fmt.Errorf("get namespace %s: %w", name, err)
 	case err == nil || slices.Contains(slices.Collect(maps.Values(want.names)), name):
-		name = want.namespaceName(local)
+		name = want.namespaceName(homeName)
 	}
-	want.names[local] = name
+	want.names[homeName] = name
 	return nil
 }
 
-func (t *Tenants) ensureHome(ctx context.Context, want Tenant, local string) error {
-	h, name := want.home(local), want.namespaceName(local)
+func (t *Tenants) ensureNamespace(ctx context.Context, want Tenant, homeName string) error {
+	objects, name := want.namespaceObjects(homeName), want.namespaceName(homeName)
 	opts := metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
 	core := t.Client.CoreV1()
 	if err := t.applyNamespace(ctx, want, name, func() error {
-		_, err := core.Namespaces().Apply(ctx, h.namespace, opts)
+		_, err := core.Namespaces().Apply(ctx, objects.namespace, opts)
 		return err
 	}); err != nil {
 		return err
 	}
-	if _, err := core.LimitRanges(name).Apply(ctx, h.defaults, opts); err != nil {
+	if _, err := core.LimitRanges(name).Apply(ctx, objects.limitRange, opts); err != nil {
 		return fmt.Errorf("apply LimitRange %s/%s: %w", name, objectName, err)
 	}
-	for _, policy := range h.policies {
+	for _, policy := range objects.policies {
 		if _, err := t.Client.NetworkingV1().NetworkPolicies(name).Apply(ctx, policy, opts); err != nil {
 			return fmt.Errorf("apply NetworkPolicy %s/%s: %w", name, *policy.Name, err)
 		}
@@ -104,62 +104,63 @@ func (t *Tenants) ensureHome(ctx context.Context, want Tenant, local string) err
 	return nil
 }
 
-// openNamespaces lets the tenant into a batch of its namespaces that are complete. It returns those that it may use, sorted, and false if one is
-// not complete yet. Namespaces in the previous status stay in the list while they are wanted: a reconcile that fails takes none away from running pods.
-func (t *Tenants) openNamespaces(ctx context.Context, want Tenant, state *State, wanted []string, told *v1alpha1.Tenant) (open []v1alpha1.TenantNamespace, all bool, err error) {
+// bindNamespaces binds the tenant's role in a batch of ready namespaces. It returns the namespaces that the tenant may
+// use, sorted, and whether all are ready. Namespaces in the previous status stay listed while they are wanted, so that
+// a failed reconcile takes none away from running pods.
+func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State, wanted []string, previous *v1alpha1.Tenant) (usable []v1alpha1.TenantNamespace, allReady bool, err error) {
 	published := sets.New[v1alpha1.TenantNamespace]()
-	if told != nil {
-		published.Insert(told.Namespaces...)
+	if previous != nil {
+		published.Insert(previous.Namespaces...)
 	}
-	all = true
+	allReady = true
 	var existing []v1alpha1.TenantNamespace
-	var closed, unchecked []string
-	for _, local := range wanted {
-		_, applied := state.namespaces[local]
-		ns, seen := t.Caches.Namespaces.Get("", want.namespaceName(local))
-		if !seen { // the tenant has to know its UID
-			all = all && !applied
+	var unbound, unchecked []string
+	for _, homeName := range wanted {
+		_, applied := state.namespaces[homeName]
+		ns, seen := t.Caches.Namespaces.Get("", want.namespaceName(homeName))
+		if !seen { // the status needs the namespace's UID
+			allReady = allReady && !applied
 			continue
 		}
-		entry := v1alpha1.TenantNamespace{Name: local, RemoteName: ns.Name, UID: ns.UID}
-		if ns.DeletionTimestamp != nil && !state.open[local] {
+		entry := v1alpha1.TenantNamespace{Name: homeName, RemoteName: ns.Name, UID: ns.UID}
+		if ns.DeletionTimestamp != nil && !state.bound[homeName] {
 			continue
 		}
 		existing = append(existing, entry)
 		switch {
-		case !applied || state.open[local]:
+		case !applied || state.bound[homeName]:
 		case published.Has(entry):
-			unchecked = append(unchecked, local)
+			unchecked = append(unchecked, homeName)
 		default:
-			closed = append(closed, local)
+			unbound = append(unbound, homeName)
 		}
 	}
-	for _, local := range slices.Concat(state.cursors.open.next(closed, namespaceBatch), state.cursors.reopen.next(unchecked, namespaceBatch)) {
-		opened, openErr := t.openNamespace(ctx, want, local)
-		state.open[local], all, err = opened, all && opened, cmp.Or(err, openErr)
+	for _, homeName := range slices.Concat(state.cursors.bind.next(unbound, namespaceBatch), state.cursors.rebind.next(unchecked, namespaceBatch)) {
+		bound, bindErr := t.bindNamespace(ctx, want, homeName)
+		state.bound[homeName], allReady, err = bound, allReady && bound, cmp.Or(err, bindErr)
 	}
-	open = slices.DeleteFunc(existing, func(ns v1alpha1.TenantNamespace) bool { return !state.open[ns.Name] && !published.Has(ns) })
-	slices.SortFunc(open, func(a, b v1alpha1.TenantNamespace) int { return strings.Compare(a.Name, b.Name) })
-	return open, all, err
+	usable = slices.DeleteFunc(existing, func(ns v1alpha1.TenantNamespace) bool { return !state.bound[ns.Name] && !published.Has(ns) })
+	slices.SortFunc(usable, func(a, b v1alpha1.TenantNamespace) int { return strings.Compare(a.Name, b.Name) })
+	return usable, allReady, err
 }
 
-// openNamespace binds the tenant's role in a namespace if that is complete, and reports whether it did.
-func (t *Tenants) openNamespace(ctx context.Context, want Tenant, local string) (bool, error) {
-	name := want.namespaceName(local)
-	if complete, err := t.complete(ctx, name); !complete {
+// bindNamespace binds the tenant's role in a namespace if that is ready, and reports whether it did.
+func (t *Tenants) bindNamespace(ctx context.Context, want Tenant, homeName string) (bool, error) {
+	name := want.namespaceName(homeName)
+	if ready, err := t.isNamespaceReady(ctx, name); !ready {
 		return false, err
 	}
-	_, err := t.Client.RbacV1().RoleBindings(name).Apply(ctx, want.home(local).binding, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
+	_, err := t.Client.RbacV1().RoleBindings(name).Apply(ctx, want.namespaceObjects(homeName).binding, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {
-		return false, missingRole(fmt.Errorf("apply RoleBinding %s/%s: %w", name, objectName, err))
+		return false, withRoleHint(fmt.Errorf("apply RoleBinding %s/%s: %w", name, objectName, err))
 	}
 	return true, nil
 }
 
-// complete says whether pods can be made in a namespace and are counted there. Kubernetes sees to both a moment after
-// the namespace and its quota were made: without the ServiceAccount every pod is refused, and without the quota's status
-// none is.
-func (t *Tenants) complete(ctx context.Context, namespace string) (bool, error) {
+// isNamespaceReady reports whether pods can be created in a namespace and count against its quota. That needs the
+// default ServiceAccount and the quota's status, which Kubernetes adds shortly after creation. Without the former every
+// pod is rejected; without the latter none is.
+func (t *Tenants) isNamespaceReady(ctx context.Context, namespace string) (bool, error) {
 	core := t.Client.CoreV1()
 	if _, err := core.ServiceAccounts(namespace).Get(ctx, "default", metav1.GetOptions{}); apierrors.IsNotFound(err) {
 		return false, nil

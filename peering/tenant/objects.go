@@ -5,46 +5,47 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// requestsStorage is how a quota names what claims request.
+// requestsStorage is the ResourceQuota key for the storage that PVCs request.
 const requestsStorage = corev1.DefaultResourceRequestsPrefix + corev1.ResourceStorage
 
-// mostObjects limits the objects in a namespace of a tenant, far above normal use, so that no tenant fills the provider's etcd.
-func mostObjects() corev1.ResourceList {
+// objectCountLimits returns the object count limits of a tenant namespace. They are far above normal use, and keep a
+// tenant from filling the provider's etcd.
+func objectCountLimits() corev1.ResourceList {
 	out := corev1.ResourceList{}
-	for name, most := range map[corev1.ResourceName]int64{
+	for name, limit := range map[corev1.ResourceName]int64{
 		"configmaps": 5_000, "services": 5_000, "persistentvolumeclaims": 5_000,
 		"ingresses.networking.k8s.io": 5_000, "networkpolicies.networking.k8s.io": 5_000, "poddisruptionbudgets.policy": 5_000,
 		"endpointslices.discovery.k8s.io": 20_000, // a Service has several
-		"pods":                            50_000, // terminated ones too, which the share does not count
-		"secrets":                         55_000, // the tokens of each pod are in one
+		"pods":                            50_000, // includes terminal pods, which the share does not count
+		"secrets":                         55_000, // one per pod for its tokens
 	} {
-		out["count/"+name] = *resource.NewQuantity(most, resource.DecimalSI)
+		out["count/"+name] = *resource.NewQuantity(limit, resource.DecimalSI)
 	}
 	return out
 }
 
-// storageIn is what the claims in the namespace of a quota request, in thousandths of bytes; 0 if it does not count them.
-func storageIn(quota *corev1.ResourceQuota) int64 {
+// usedStorage returns the storage that a quota counts as used, in milli-bytes, or 0 if it counts none.
+func usedStorage(quota *corev1.ResourceQuota) int64 {
 	if quota == nil {
 		return 0
 	}
-	return thousandths(quota.Status.Used[requestsStorage])
+	return milliBytes(quota.Status.Used[requestsStorage])
 }
 
-// thousandths of bytes do not fit for what is beyond petabytes, which bounds nobody.
-func thousandths(q resource.Quantity) int64 { return 1000 * min(q.Value(), 1<<52) }
+// milliBytes converts q to milli-bytes. It caps the value at 4 PiB to avoid an overflow.
+func milliBytes(q resource.Quantity) int64 { return 1000 * min(q.Value(), 1<<52) }
 
-// storageLeft says what the claims in each namespace of a tenant may request: what those in its others leave of its share. Without such a share nothing
-// is bounded.
+// storageLeft returns a function that gives the storage limit of a tenant namespace: the share minus what the tenant's
+// other namespaces use. bounded is false if the share does not limit storage.
 func (c *Caches) storageLeft(t Tenant) func(namespace string) (left int64, bounded bool) {
 	share, bounded := t.share.Resources[corev1.ResourceStorage]
 	if !bounded {
 		return func(string) (int64, bool) { return 0, false }
 	}
-	free, used := thousandths(share), map[string]int64{}
+	free, used := milliBytes(share), map[string]int64{}
 	for namespace := range c.NamespacesOf(t.consumer) {
 		if quota, ok := c.quotas.Get(namespace, objectName); ok {
-			used[namespace] = storageIn(quota)
+			used[namespace] = usedStorage(quota)
 			free -= used[namespace]
 		}
 	}

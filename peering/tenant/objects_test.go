@@ -14,14 +14,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestQuota_Objects: a quota counts each kind that a tenant can create, and leaves each pod a Secret for its tokens.
+// The quota limits each kind that a tenant can create, and allows each pod a Secret for its tokens.
 func TestQuota_Objects(t *testing.T) {
 	hard := *(Tenant{}).quota("shop", amounts{corev1.ResourcePods: 3000, countBudgets: 0}).Spec.Hard
 	for _, name := range []corev1.ResourceName{
 		"pods", "secrets", "configmaps", "services", "persistentvolumeclaims", "endpointslices.discovery.k8s.io", "ingresses.networking.k8s.io", "networkpolicies.networking.k8s.io",
 	} {
-		if most, bounded := hard["count/"+name]; !bounded || most.Value() < 5_000 {
-			t.Errorf("%s: %s (%t)", name, most.String(), bounded)
+		if limit, bounded := hard["count/"+name]; !bounded || limit.Value() < 5_000 {
+			t.Errorf("%s: %s (%t)", name, limit.String(), bounded)
 		}
 	}
 	if pods, secrets := hard["count/pods"], hard["count/secrets"]; secrets.Value() < pods.Value()+5_000 {
@@ -32,7 +32,7 @@ func TestQuota_Objects(t *testing.T) {
 	}
 }
 
-// TestStorageLeft: each namespace may claim what the others leave.
+// The PVCs of each namespace may request what the other namespaces leave.
 func TestStorageLeft(t *testing.T) {
 	var objects []runtime.Object
 	for _, row := range []struct{ namespace, consumer, used string }{{"shop", "id-1", "3Gi"}, {"blog", "id-1", "4Gi"}, {"bank", "id-2", "9Gi"}} {

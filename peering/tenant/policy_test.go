@@ -29,7 +29,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// chartPolicies are the admission policies of the chart for tenants, each of which has a binding that denies.
+// chartPolicies returns the chart's admission policies for tenants, and checks that each has a binding that denies.
 func chartPolicies(t *testing.T) []*admissionregistrationv1.ValidatingAdmissionPolicy {
 	t.Helper()
 	return policiesIn(t, "tenant.yaml")
@@ -59,34 +59,35 @@ func policiesIn(t *testing.T, file string) []*admissionregistrationv1.Validating
 	}
 	for _, p := range out {
 		if !bound[p.Name] || p.Spec.FailurePolicy == nil || *p.Spec.FailurePolicy != admissionregistrationv1.Fail {
-			t.Errorf("policy %s denies nothing, or not when it cannot be asked", p.Name)
+			t.Errorf("policy %s has no Deny binding, or its failurePolicy is not Fail", p.Name)
 		}
 	}
 	return out
 }
 
-// said is a CEL expression of a policy.
-type said struct {
+// celExpression is a CEL expression of a policy.
+type celExpression struct {
 	name, text string
 	results    []*celtypes.Type
 }
 
-func (s said) GetName() string               { return s.name }
-func (s said) GetExpression() string         { return s.text }
-func (s said) ReturnTypes() []*celtypes.Type { return s.results }
+func (s celExpression) GetName() string               { return s.name }
+func (s celExpression) GetExpression() string         { return s.text }
+func (s celExpression) ReturnTypes() []*celtypes.Type { return s.results }
 
-// deed is a request that admission policies judge: without object somebody deletes old, without old somebody creates object.
-type deed struct {
+// policyRequest is a request for the admission policies. It is a delete if object is nil, a create if old is nil, and
+// an update otherwise.
+type policyRequest struct {
 	username    string
 	object, old metav1.Object
 	namespace   *corev1.Namespace
-	user        user.DefaultInfo // what else is known of who asks
+	user        user.DefaultInfo // groups and extra fields of the user
 	subresource string
-	there       []runtime.Object // what else is in the namespace, for policies that look at it
+	existing    []runtime.Object // other objects in the namespace, for policies with parameters
 }
 
-// attributes are the request as the API server sees it.
-func (a deed) attributes(t *testing.T) (admission.Attributes, schema.GroupVersionKind) {
+// attributes returns the request as the API server sees it.
+func (a policyRequest) attributes(t *testing.T) (admission.Attributes, schema.GroupVersionKind) {
 	t.Helper()
 	object, operation := a.object, admission.Create
 	switch {
@@ -110,13 +111,13 @@ func (a deed) attributes(t *testing.T) (admission.Attributes, schema.GroupVersio
 		}
 		return o.(runtime.Object)
 	}
-	who := a.user
-	who.Name = a.username
+	userInfo := a.user
+	userInfo.Name = a.username
 	return admission.NewAttributesRecord(plain(a.object), plain(a.old), kinds[0], object.GetNamespace(), object.GetName(), resource, subresource, operation,
-		nil, false, &who), kinds[0]
+		nil, false, &userInfo), kinds[0]
 }
 
-// matches says whether a policy is for the request, going by its constraints.
+// matches reports whether a policy's matchConstraints select the request.
 func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy, attr admission.Attributes, namespace *corev1.Namespace) bool {
 	t.Helper()
 	rule, resource, name := p.Spec.MatchConstraints.ResourceRules[0], attr.GetResource(), attr.GetResource().Resource
@@ -134,14 +135,15 @@ func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy,
 		slices.Contains(rule.Operations, admissionregistrationv1.OperationType(attr.GetOperation()))
 }
 
-// judge returns what the policies of the chart say against a request, as the API server evaluates them; empty when nothing does. It
-// fails the test when an expression has an error.
-func judge(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmissionPolicy, a deed) (refusal string) {
+// validate evaluates the policies as the API server does, and returns the first denial message, or "". It fails the
+// test if an expression has an error.
+func validate(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmissionPolicy, a policyRequest) (refusal string) {
 	t.Helper()
 	attr, kind := a.attributes(t)
 	versioned := &admission.VersionedAttributes{Attributes: attr, VersionedObject: admission.NewLazyObject(attr.GetObject()), VersionedOldObject: admission.NewLazyObject(attr.GetOldObject()), VersionedKind: kind}
 	request := cel.CreateAdmissionRequest(attr, metav1.GroupVersionResource(attr.GetResource()), metav1.GroupVersionKind(kind))
-	oldest := version.MajorMinor(1, 30) // API servers take into new policies what the version before theirs knew, and the chart needs 1.31
+	// the chart needs 1.31, and an API server compiles new policies with the previous version's CEL environment
+	oldest := version.MajorMinor(1, 30)
 	for _, p := range policies {
 		if !matches(t, p, attr, a.namespace) {
 			continue
@@ -150,10 +152,10 @@ func judge(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmission
 		if err != nil {
 			t.Fatal(err)
 		}
-		has := cel.OptionalVariableDeclarations{HasAuthorizer: true, HasParams: p.Spec.ParamKind != nil}
+		declarations := cel.OptionalVariableDeclarations{HasAuthorizer: true, HasParams: p.Spec.ParamKind != nil}
 		var param runtime.Object
-		ask := func(result *celtypes.Type, text string, namespace *corev1.Namespace) any {
-			evaluator := compiler.CompileCondition([]cel.ExpressionAccessor{said{"", text, []*celtypes.Type{result}}}, has, environment.NewExpressions)
+		eval := func(result *celtypes.Type, text string, namespace *corev1.Namespace) any {
+			evaluator := compiler.CompileCondition([]cel.ExpressionAccessor{celExpression{"", text, []*celtypes.Type{result}}}, declarations, environment.NewExpressions)
 			got, _, err := evaluator.ForInput(t.Context(), versioned, request, cel.OptionalVariableBindings{VersionedParams: param}, cel.CreateNamespaceObject(namespace),
 				celconfig.RuntimeCELCostBudget)
 			if err != nil || got[0].Error != nil {
@@ -161,22 +163,22 @@ func judge(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmission
 			}
 			return got[0].EvalResult.Value()
 		}
-		// Conditions know neither variables nor the namespace.
+		// Match conditions have no access to variables or the namespace.
 		if slices.ContainsFunc(p.Spec.MatchConditions, func(c admissionregistrationv1.MatchCondition) bool {
-			return ask(celtypes.BoolType, c.Expression, nil) != true
+			return eval(celtypes.BoolType, c.Expression, nil) != true
 		}) {
 			continue
 		}
 		for _, v := range p.Spec.Variables {
-			compiler.CompileAndStoreVariable(said{v.Name, v.Expression, []*celtypes.Type{celtypes.AnyType, celtypes.DynType}}, has, environment.NewExpressions)
+			compiler.CompileAndStoreVariable(celExpression{v.Name, v.Expression, []*celtypes.Type{celtypes.AnyType, celtypes.DynType}}, declarations, environment.NewExpressions)
 		}
 		for _, param = range a.params(t, p) {
 			for _, v := range p.Spec.Validations {
-				if ask(celtypes.BoolType, v.Expression, a.namespace) == true {
+				if eval(celtypes.BoolType, v.Expression, a.namespace) == true {
 					continue
 				}
 				if v.MessageExpression != "" {
-					return ask(celtypes.StringType, v.MessageExpression, a.namespace).(string)
+					return eval(celtypes.StringType, v.MessageExpression, a.namespace).(string)
 				}
 				return v.Message
 			}
@@ -185,13 +187,13 @@ func judge(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmission
 	return ""
 }
 
-// params are the objects beside which a policy judges the request, one after the other: nothing, for most policies.
-func (a deed) params(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy) (out []runtime.Object) {
+// params returns the parameter objects with which a policy is evaluated. For most policies that is a single nil.
+func (a policyRequest) params(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy) (out []runtime.Object) {
 	t.Helper()
 	if p.Spec.ParamKind == nil {
 		return []runtime.Object{nil}
 	}
-	for _, o := range a.there {
+	for _, o := range a.existing {
 		kinds, _, err := scheme.Scheme.ObjectKinds(o)
 		if err != nil {
 			t.Fatal(err)
@@ -203,7 +205,7 @@ func (a deed) params(t *testing.T, p *admissionregistrationv1.ValidatingAdmissio
 	return out
 }
 
-// Who asks: a tenant, Spillway, and others of the provider.
+// The users in test requests.
 const (
 	userTenant    = "system:serviceaccount:spillway-tenant-home:consumer"
 	userSpillwayd = "system:serviceaccount:spillway-system:spillwayd"
@@ -211,12 +213,12 @@ const (
 	userBinder    = "system:serviceaccount:kube-system:persistent-volume-binder"
 )
 
-// tenantNamespace is one as the controller makes it for a share.
+// tenantNamespace returns a namespace as the controller would create it.
 func tenantNamespace(name string, change func(*Tenant)) *corev1.Namespace {
 	want := Tenant{Peering: "home", consumer: "id-1"}
 	change(&want)
-	made := want.home("shop").namespace
-	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: made.Labels, Annotations: made.Annotations}}
+	applied := want.namespaceObjects("shop").namespace
+	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: applied.Labels, Annotations: applied.Annotations}}
 }
 
 func TestPolicies(t *testing.T) {
@@ -241,111 +243,112 @@ func TestPolicies(t *testing.T) {
 	old := map[string]string{"kubernetes.io/ingress.class": "internal"}
 	for name, row := range map[string]struct {
 		object metav1.Object
-		want   string // part of the refusal; empty: none
+		want   string // part of the denial message, or empty if allowed
 	}{
-		"an Ingress of the class":                {ingress("served", "nginx", nil), ""},
-		"an Ingress of another class":            {ingress("served", "internal", nil), "the class of a tenant is nginx"},
-		"an Ingress of no class":                 {ingress("served", "", nil), "the class of a tenant is nginx"},
-		"an Ingress with the old annotation":     {ingress("served", "nginx", old), "has no annotation kubernetes.io/ingress.class"},
-		"an Ingress with another annotation":     {ingress("served", "nginx", map[string]string{"a": "b"}), ""},
-		"an Ingress where none is served":        {ingress("unserved", "nginx", nil), "no Ingress of a tenant is served here"},
-		"one without a class where none is":      {ingress("unserved", "", nil), "no Ingress of a tenant is served here"},
-		"an Ingress in a namespace of no tenant": {ingress("bare", "nginx", nil), ""},
-		"a Service":                              {service("served", corev1.ServiceTypeClusterIP), ""},
-		"a Service that is a name":               {service("served", corev1.ServiceTypeExternalName), ""},
-		"a Service with a port of every node":    {service("served", corev1.ServiceTypeNodePort), "of type ClusterIP or ExternalName"},
-		"a Service with a load balancer":         {service("served", corev1.ServiceTypeLoadBalancer), "of type ClusterIP or ExternalName"},
-		"a Service with an external address":     {service("served", corev1.ServiceTypeClusterIP, "192.0.2.1"), "has no externalIPs"},
-		"a load balancer in nobody's namespace":  {service("bare", corev1.ServiceTypeLoadBalancer), ""},
+		"an Ingress of the class":                     {ingress("served", "nginx", nil), ""},
+		"an Ingress of another class":                 {ingress("served", "internal", nil), "the class of a tenant is nginx"},
+		"an Ingress of no class":                      {ingress("served", "", nil), "the class of a tenant is nginx"},
+		"an Ingress with the old annotation":          {ingress("served", "nginx", old), "has no annotation kubernetes.io/ingress.class"},
+		"an Ingress with another annotation":          {ingress("served", "nginx", map[string]string{"a": "b"}), ""},
+		"an Ingress where none is served":             {ingress("unserved", "nginx", nil), "no Ingress of a tenant is served here"},
+		"a classless Ingress where none is served":    {ingress("unserved", "", nil), "no Ingress of a tenant is served here"},
+		"an Ingress in a namespace of no tenant":      {ingress("bare", "nginx", nil), ""},
+		"a Service":                                   {service("served", corev1.ServiceTypeClusterIP), ""},
+		"an ExternalName Service":                     {service("served", corev1.ServiceTypeExternalName), ""},
+		"a NodePort Service":                          {service("served", corev1.ServiceTypeNodePort), "of type ClusterIP or ExternalName"},
+		"a Service with a load balancer":              {service("served", corev1.ServiceTypeLoadBalancer), "of type ClusterIP or ExternalName"},
+		"a Service with an external address":          {service("served", corev1.ServiceTypeClusterIP, "192.0.2.1"), "has no externalIPs"},
+		"a load balancer in a namespace of no tenant": {service("bare", corev1.ServiceTypeLoadBalancer), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for user, want := range map[string]string{userTenant: row.want, "alice": row.want, userSpillwayd: ""} {
-				got := judge(t, policies, deed{username: user, object: row.object, namespace: namespaces[row.object.GetNamespace()]})
+				got := validate(t, policies, policyRequest{username: user, object: row.object, namespace: namespaces[row.object.GetNamespace()]})
 				if want == "" && got != "" || !strings.Contains(got, want) {
-					t.Errorf("%s is told %q, want %q", user, got, want)
+					t.Errorf("%s got %q, want %q", user, got, want)
 				}
 			}
-			if got := judge(t, policies, deed{username: "alice", object: row.object, old: row.object, namespace: namespaces[row.object.GetNamespace()]}); got != "" {
-				t.Errorf("a change by somebody who is no tenant is told %q", got)
+			if got := validate(t, policies, policyRequest{username: "alice", object: row.object, old: row.object, namespace: namespaces[row.object.GetNamespace()]}); got != "" {
+				t.Errorf("an update by a user who is not a tenant got %q", got)
 			}
 		})
 	}
 }
 
-// TestPolicies_Claims: who creates a claim for a tenant's pod is Kubernetes, and so is who binds it.
-func TestPolicies_Claims(t *testing.T) {
+// The rules also apply to the PVCs that Kubernetes creates for a tenant's pod, but do not keep Kubernetes from binding
+// them.
+func TestPolicies_PVCs(t *testing.T) {
 	policies, namespace, none := chartPolicies(t), tenantNamespace("shop", func(*Tenant) {}), ""
-	claim := func(spec corev1.PersistentVolumeClaimSpec) metav1.Object {
+	pvc := func(spec corev1.PersistentVolumeClaimSpec) metav1.Object {
 		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data", Namespace: "shop"}, Spec: spec}
 	}
-	plain, bound := claim(corev1.PersistentVolumeClaimSpec{}), claim(corev1.PersistentVolumeClaimSpec{VolumeName: "backups"})
+	plain, bound := pvc(corev1.PersistentVolumeClaimSpec{}), pvc(corev1.PersistentVolumeClaimSpec{VolumeName: "backups"})
 	for name, row := range map[string]struct {
-		ask  deed
-		want string
+		request policyRequest
+		want    string
 	}{
-		"a tenant's":               {deed{username: userTenant, object: plain}, ""},
-		"a tenant's with a volume": {deed{username: userTenant, object: bound}, "names no volume"},
-		"a pod's":                  {deed{username: userEphemeral, object: plain}, ""},
-		"a pod's with a volume":    {deed{username: userEphemeral, object: bound}, "names no volume"},
-		"a pod's that selects": {deed{username: userEphemeral,
-			object: claim(corev1.PersistentVolumeClaimSpec{Selector: &metav1.LabelSelector{}})}, "selects no volumes"},
-		"a pod's without class": {deed{username: userEphemeral, object: claim(corev1.PersistentVolumeClaimSpec{StorageClassName: &none})},
+		"a tenant's":               {policyRequest{username: userTenant, object: plain}, ""},
+		"a tenant's with a volume": {policyRequest{username: userTenant, object: bound}, "names no volume"},
+		"a pod's":                  {policyRequest{username: userEphemeral, object: plain}, ""},
+		"a pod's with a volume":    {policyRequest{username: userEphemeral, object: bound}, "names no volume"},
+		"a pod's that selects": {policyRequest{username: userEphemeral,
+			object: pvc(corev1.PersistentVolumeClaimSpec{Selector: &metav1.LabelSelector{}})}, "selects no volumes"},
+		"a pod's without class": {policyRequest{username: userEphemeral, object: pvc(corev1.PersistentVolumeClaimSpec{StorageClassName: &none})},
 			"has a storage class"},
-		"one that Kubernetes binds":          {deed{username: userBinder, object: bound, old: plain}, ""},
-		"one that its tenant binds":          {deed{username: userTenant, object: bound, old: plain}, "names no volume"},
-		"a bound one that its tenant writes": {deed{username: userTenant, object: bound, old: bound}, ""},
+		"one that Kubernetes binds":          {policyRequest{username: userBinder, object: bound, old: plain}, ""},
+		"one that its tenant binds":          {policyRequest{username: userTenant, object: bound, old: plain}, "names no volume"},
+		"a bound one that its tenant writes": {policyRequest{username: userTenant, object: bound, old: bound}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			row.ask.namespace = namespace
-			if got := judge(t, policies, row.ask); row.want == "" && got != "" || !strings.Contains(got, row.want) {
-				t.Errorf("it is told %q, want %q", got, row.want)
+			row.request.namespace = namespace
+			if got := validate(t, policies, row.request); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
 	}
 }
 
-// TestPolicies_NetworkPolicies: the provider's are safe from the tenant, and from nobody else.
+// The provider's NetworkPolicies are protected from the tenant only.
 func TestPolicies_NetworkPolicies(t *testing.T) {
 	policies, namespace := chartPolicies(t), tenantNamespace("shop", func(*Tenant) {})
-	made := func(labels map[string]string) metav1.Object {
+	networkPolicy := func(labels map[string]string) metav1.Object {
 		return &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "spillway", Namespace: "shop", Labels: labels}}
 	}
-	provider, own := made(map[string]string{v1alpha1.LabelTenant: "id-1"}), made(nil)
+	provider, own := networkPolicy(map[string]string{v1alpha1.LabelTenant: "id-1"}), networkPolicy(nil)
 	for name, row := range map[string]struct {
-		ask  deed
-		want string
+		request policyRequest
+		want    string
 	}{
-		"a tenant creates one":                     {deed{username: userTenant, object: own}, ""},
-		"a tenant deletes its own":                 {deed{username: userTenant, old: own}, ""},
-		"a tenant creates one like the provider's": {deed{username: userTenant, object: provider}, "does not carry the label"},
-		"a tenant deletes the provider's":          {deed{username: userTenant, old: provider}, "is the provider's"},
-		"a tenant takes the provider's":            {deed{username: userTenant, object: own, old: provider}, "is the provider's"},
-		"spillwayd creates one":                    {deed{username: userSpillwayd, object: provider}, ""},
-		"Kubernetes deletes it with its namespace": {deed{username: "system:serviceaccount:kube-system:namespace-controller", old: provider}, ""},
-		"Kubernetes' garbage collector writes to it": {deed{username: "system:serviceaccount:kube-system:generic-garbage-collector", object: provider,
+		"a tenant creates one":                     {policyRequest{username: userTenant, object: own}, ""},
+		"a tenant deletes its own":                 {policyRequest{username: userTenant, old: own}, ""},
+		"a tenant creates one like the provider's": {policyRequest{username: userTenant, object: provider}, "does not carry the label"},
+		"a tenant deletes the provider's":          {policyRequest{username: userTenant, old: provider}, "is the provider's"},
+		"a tenant takes over the provider's":       {policyRequest{username: userTenant, object: own, old: provider}, "is the provider's"},
+		"spillwayd creates one":                    {policyRequest{username: userSpillwayd, object: provider}, ""},
+		"Kubernetes deletes it with its namespace": {policyRequest{username: "system:serviceaccount:kube-system:namespace-controller", old: provider}, ""},
+		"Kubernetes' garbage collector writes to it": {policyRequest{username: "system:serviceaccount:kube-system:generic-garbage-collector", object: provider,
 			old: provider}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			row.ask.namespace = namespace
-			if got := judge(t, policies, row.ask); row.want == "" && got != "" || !strings.Contains(got, row.want) {
-				t.Errorf("told %q, want %q", got, row.want)
+			row.request.namespace = namespace
+			if got := validate(t, policies, row.request); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
 	}
 }
 
-// TestPolicies_Tokens: a tenant's credential does not last, whatever it asks for. Kubernetes asks for what it wants.
+// A tenant's tokens are short-lived, whatever it requests. Kubernetes' own requests are not restricted.
 func TestPolicies_Tokens(t *testing.T) {
 	policies, namespace := chartPolicies(t), tenantNamespace("spillway-tenant-home", func(*Tenant) {})
-	made := Tenant{Peering: "home", consumer: "id-1", audiences: "https://kubernetes.default.svc other"}.identity().namespace
-	namespace.Labels, namespace.Annotations = made.Labels, made.Annotations
+	applied := Tenant{Peering: "home", consumer: "id-1", audiences: "https://kubernetes.default.svc other"}.identity().namespace
+	namespace.Labels, namespace.Annotations = applied.Labels, applied.Annotations
 	for name, row := range map[string]struct {
-		user    string
-		seconds int64 // 0: none are named
-		want    string
-		others  []string
+		user      string
+		seconds   int64 // 0 leaves it unset
+		want      string
+		audiences []string
 	}{
-		"for somebody else":       {userTenant, 0, "is for this cluster's API server", []string{"vault"}},
+		"for another audience":    {userTenant, 0, "is for this cluster's API server", []string{"vault"}},
 		"for this cluster":        {userTenant, 0, "", []string{"https://kubernetes.default.svc", "other"}},
 		"an hour":                 {userTenant, 3600, "", nil},
 		"the default":             {userTenant, 0, "", nil},
@@ -355,18 +358,18 @@ func TestPolicies_Tokens(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			request := &authenticationv1.TokenRequest{ObjectMeta: metav1.ObjectMeta{Name: "consumer", Namespace: namespace.Name}}
-			request.Spec.Audiences = row.others
+			request.Spec.Audiences = row.audiences
 			if row.seconds > 0 {
 				request.Spec.ExpirationSeconds = &row.seconds
 			}
-			if got := judge(t, policies, deed{username: row.user, object: request, namespace: namespace}); row.want == "" && got != "" || !strings.Contains(got, row.want) {
-				t.Errorf("told %q, want %q", got, row.want)
+			if got := validate(t, policies, policyRequest{username: row.user, object: request, namespace: namespace}); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
 	}
 }
 
-// TestPolicies_IngressHosts: a tenant takes no host that it was not given.
+// A tenant's Ingress may use only the allowed hosts.
 func TestPolicies_IngressHosts(t *testing.T) {
 	policies, class := chartPolicies(t), "public"
 	namespace := tenantNamespace("shop", func(want *Tenant) {
@@ -382,7 +385,7 @@ func TestPolicies_IngressHosts(t *testing.T) {
 		"one of another":       {[]string{"shop.example.com", "bank.example.com"}, false},
 		"one that looks alike": {[]string{"myshop.example.com"}, false},
 		"any":                  {[]string{""}, false},
-		"none":                 {nil, false}, // only a default backend, for all that nobody names
+		"none":                 {nil, false}, // only a default backend, which would catch all hosts
 	} {
 		t.Run(name, func(t *testing.T) {
 			ingress := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop"}, Spec: networkingv1.IngressSpec{IngressClassName: &class}}
@@ -392,9 +395,9 @@ func TestPolicies_IngressHosts(t *testing.T) {
 			if row.hosts == nil {
 				ingress.Spec.DefaultBackend = &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web"}}
 			}
-			got := judge(t, policies, deed{username: userTenant, object: ingress, namespace: namespace})
+			got := validate(t, policies, policyRequest{username: userTenant, object: ingress, namespace: namespace})
 			if (got == "") != row.want || got != "" && !strings.Contains(got, "name hosts among *.shop.example.com, shop.example.com") {
-				t.Errorf("it is told %q", got)
+				t.Errorf("got %q", got)
 			}
 		})
 	}

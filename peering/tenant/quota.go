@@ -17,10 +17,10 @@ import (
 // offerSettleTime is how long a small change of the offer must last before it is published. In a busy cluster none does.
 const offerSettleTime = 10 * time.Second
 
-// offerFilter decides which offer is published. The status of a Peering goes to the consumer and to every node agent, and any pod of this cluster
-// changes the exact offer. The zero value is ready.
+// offerFilter decides which offer is published. Any pod of this cluster changes the exact offer, and each status update
+// goes to the consumer and to every node agent. The zero value is ready to use.
 type offerFilter struct {
-	pending amounts // the exact offer, while it differs a little from the published one
+	pending amounts // the exact offer, while it differs slightly from the published one
 	since   time.Time
 }
 
@@ -30,14 +30,14 @@ func (f *offerFilter) filter(published amounts, o offer, now time.Time) amounts 
 	if !maps.Equal(f.pending, exact) {
 		f.pending, f.since = exact, now
 	}
-	if maps.Equal(published, exact) || differsNotably(published, exact, o.usedInAll()) || now.Sub(f.since) >= offerSettleTime {
+	if maps.Equal(published, exact) || differsNotably(published, exact, o.totalUsed()) || now.Sub(f.since) >= offerSettleTime {
 		f.pending = nil
 		return o.total
 	}
 	return published
 }
 
-// requeueAfter is when a pending offer will have settled; 0 if there is none.
+// requeueAfter returns the time until a pending offer has settled, or 0 if there is none.
 func (f *offerFilter) requeueAfter(now time.Time) time.Duration {
 	if f.pending == nil {
 		return 0
@@ -58,13 +58,14 @@ func differsNotably(a, b, used amounts) bool {
 	return len(a) != len(b)
 }
 
-// stableQuota returns the limits for a namespace whose tenant has several, keeping those of have that are close to exact. The webhook enforces the exact
-// share, so a limit may be too high by a tenth of total. It may be too low by a tenth of what the namespace has left. A limit that rises gets a
-// margin, so that a tenant that scales down does not rewrite all its quotas with each pod.
-func stableQuota(have, exact, total, used amounts) amounts {
+// stableQuota returns the limits for a namespace whose tenant has several, keeping the current limits that are close to
+// exact. The webhook enforces the exact share, so a limit may be too high by a tenth of total. It may be too low by a
+// tenth of what the namespace has left. A limit that rises gets a margin, so that a tenant that scales down does not
+// rewrite all its quotas with each pod.
+func stableQuota(current, exact, total, used amounts) amounts {
 	out := maps.Clone(exact)
 	for name, offered := range total {
-		old, ok := have[name]
+		old, ok := current[name]
 		switch want := exact[name]; {
 		case !ok:
 		case old-want <= offered/10 && want-old <= max(0, want-used[name])/10:
@@ -76,18 +77,18 @@ func stableQuota(have, exact, total, used amounts) amounts {
 	return out
 }
 
-// ensureQuotas writes a batch of the quotas that are out of date. locals are the consumer's names of the namespaces.
-func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o offer, locals []string) error {
+// ensureQuotas applies a batch of the quotas that are missing or out of date.
+func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o offer, homeNames []string) error {
 	names := map[string]bool{}
-	for _, local := range locals {
-		names[want.namespaceName(local)] = true
+	for _, homeName := range homeNames {
+		names[want.namespaceName(homeName)] = true
 	}
-	limits, storage := quotas(o, names), t.Caches.storageLeft(want)
+	limits, storage := namespaceQuotas(o, names), t.Caches.storageLeft(want)
 	var missing, outdated []string
 	for namespace, hard := range limits {
-		have, applied := state.quotas[namespace]
+		current, applied := state.quotas[namespace]
 		if !want.sole {
-			hard = stableQuota(have, hard, o.total, o.used[namespace])
+			hard = stableQuota(current, hard, o.total, o.used[namespace])
 		}
 		if left, bounded := storage(namespace); bounded {
 			hard[corev1.ResourceStorage] = left
@@ -97,7 +98,7 @@ func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o
 			hard[countBudgets] = 0
 		}
 		limits[namespace] = hard
-		if applied && maps.Equal(have, hard) {
+		if applied && maps.Equal(current, hard) {
 			continue
 		}
 		if _, exists := t.Caches.quotas.Get(namespace, objectName); exists {
@@ -115,5 +116,5 @@ func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o
 		}
 		state.quotas[namespace] = limits[namespace]
 	}
-	return cmp.Or(errs...) // all of them could be too long for a condition
+	return cmp.Or(errs...) // only the first: all of them could be too long for a condition
 }

@@ -18,30 +18,31 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// A pod with readiness gates is ready when its home says so. A tenant may write no status here, so it says that in an annotation, and the provider
-// writes the condition that the gate of the pod asks for.
+// The readiness gates of a pod are evaluated at home. A tenant may not write pod status here, so it reports the result
+// in an annotation of the twin, and the provider sets the condition of the twin's gate.
 
-// readiness keeps these conditions. Pods without such a gate cost nothing.
-type readiness struct {
+// readinessController sets those conditions. It ignores pods without the gate.
+type readinessController struct {
 	client kubernetes.Interface
-	queue  workqueue.TypedRateLimitingInterface[gatedPod]
+	queue  workqueue.TypedRateLimitingInterface[readinessUpdate]
 }
 
-// gatedPod is a pod whose condition is to be written.
-type gatedPod struct {
+// readinessUpdate is a condition to be written to a pod.
+type readinessUpdate struct {
 	namespace, name string
 	uid             types.UID
 	ready           corev1.ConditionStatus
 }
 
-func newReadiness(client kubernetes.Interface) *readiness {
-	return &readiness{client: client, queue: fairqueue.New("readiness", metrics.Queues{},
-		workqueue.NewTypedItemExponentialFailureRateLimiter[gatedPod](20*time.Millisecond, 10*time.Second),
-		func(pod gatedPod) string { return pod.namespace })}
+func newReadinessController(client kubernetes.Interface) *readinessController {
+	return &readinessController{client: client, queue: fairqueue.New("readiness", metrics.Queues{},
+		workqueue.NewTypedItemExponentialFailureRateLimiter[readinessUpdate](20*time.Millisecond, 10*time.Second),
+		func(pod readinessUpdate) string { return pod.namespace })}
 }
 
-// readinessOf is what a trimmed pod keeps of its gate: what home says, and the condition; nothing where it has no such gate.
-func readinessOf(pod *corev1.Pod) (said map[string]string, conditions []corev1.PodCondition) {
+// readinessGateState returns the annotation and the condition that a trimmed pod keeps, or nil if the pod lacks the
+// gate.
+func readinessGateState(pod *corev1.Pod) (annotations map[string]string, conditions []corev1.PodCondition) {
 	for _, gate := range pod.Spec.ReadinessGates {
 		if gate.ConditionType != v1alpha1.ConditionReadyAtHome {
 			continue
@@ -56,22 +57,22 @@ func readinessOf(pod *corev1.Pod) (said map[string]string, conditions []corev1.P
 	return nil, nil
 }
 
-// look notes a trimmed pod whose condition is not what home says.
-func (r *readiness) look(pod *corev1.Pod) {
-	said, gated := pod.Annotations[v1alpha1.AnnotationReadyAtHome]
+// observe enqueues a trimmed pod whose condition differs from its annotation.
+func (r *readinessController) observe(pod *corev1.Pod) {
+	reported, gated := pod.Annotations[v1alpha1.AnnotationReadyAtHome]
 	if !gated {
 		return
 	}
 	want := corev1.ConditionFalse
-	if said == "true" {
+	if reported == "true" {
 		want = corev1.ConditionTrue
 	}
 	if len(pod.Status.Conditions) == 0 || pod.Status.Conditions[0].Status != want {
-		r.queue.Add(gatedPod{pod.Namespace, pod.Name, pod.UID, want})
+		r.queue.Add(readinessUpdate{pod.Namespace, pod.Name, pod.UID, want})
 	}
 }
 
-func (r *readiness) run(ctx context.Context) {
+func (r *readinessController) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, r.queue.ShutDown)
 	defer stop()
 	for {
@@ -79,7 +80,7 @@ func (r *readiness) run(ctx context.Context) {
 		if quit {
 			return
 		}
-		if err := r.write(ctx, pod); err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+		if err := r.patchCondition(ctx, pod); err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 			r.queue.AddRateLimited(pod)
 		} else {
 			r.queue.Forget(pod)
@@ -88,9 +89,9 @@ func (r *readiness) run(ctx context.Context) {
 	}
 }
 
-func (r *readiness) write(ctx context.Context, pod gatedPod) error {
+func (r *readinessController) patchCondition(ctx context.Context, pod readinessUpdate) error {
 	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": pod.uid}, // another pod of the name is another matter
+		"metadata": map[string]any{"uid": pod.uid}, // do not patch a new pod with the same name
 		"status": map[string]any{"conditions": []corev1.PodCondition{{
 			Type: v1alpha1.ConditionReadyAtHome, Status: pod.ready, Reason: "SaidByHome", LastTransitionTime: metav1.Now(),
 		}}},
@@ -99,6 +100,6 @@ func (r *readiness) write(ctx context.Context, pod gatedPod) error {
 		return err
 	}
 	_, err = r.client.CoreV1().Pods(pod.namespace).Patch(ctx, pod.name, types.StrategicMergePatchType, patch,
-		metav1.PatchOptions{FieldManager: managerEndpoints}, "status")
+		metav1.PatchOptions{FieldManager: providerFieldManager}, "status")
 	return err
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestReadiness: the condition of a pod's gate follows what its home says, and pods without the gate are left alone.
+// The gate's condition follows the annotation from home. Pods without the gate are left alone.
 func TestReadiness(t *testing.T) {
 	gated := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop-1", UID: "1", Annotations: map[string]string{v1alpha1.AnnotationReadyAtHome: "false", "other": "x"}},
@@ -21,17 +21,17 @@ func TestReadiness(t *testing.T) {
 	plain := gated.DeepCopy()
 	plain.Name, plain.UID, plain.Spec.ReadinessGates = "plain", "2", nil
 	client := informertest.NewClientset(gated, plain)
-	r := newReadiness(client)
+	r := newReadinessController(client)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); r.run(ctx) }()
 	defer func() { cancel(); <-done }()
-	look := func(pod *corev1.Pod) {
+	observe := func(pod *corev1.Pod) {
 		pod = pod.DeepCopy()
 		trimPod(pod)
-		r.look(pod)
+		r.observe(pod)
 	}
-	says := func(want corev1.ConditionStatus) {
+	expectStatus := func(want corev1.ConditionStatus) {
 		t.Helper()
 		for deadline := time.After(10 * time.Second); ; {
 			pod, err := client.CoreV1().Pods("shop-1").Get(t.Context(), "web", metav1.GetOptions{})
@@ -49,14 +49,14 @@ func TestReadiness(t *testing.T) {
 			}
 		}
 	}
-	look(plain)
-	look(gated)
-	says(corev1.ConditionFalse)
+	observe(plain)
+	observe(gated)
+	expectStatus(corev1.ConditionFalse)
 	gated.Annotations[v1alpha1.AnnotationReadyAtHome] = "true"
-	look(gated)
-	says(corev1.ConditionTrue)
+	observe(gated)
+	expectStatus(corev1.ConditionTrue)
 	gated.Annotations[v1alpha1.AnnotationReadyAtHome] = "true"
-	look(gated)
+	observe(gated)
 	if n := r.queue.Len(); n != 0 {
 		t.Errorf("%d pods are written again", n)
 	}

@@ -110,7 +110,7 @@ func (p *fakeProvider) startPod(name, namespace, cpu string) {
 	p.check(p.client.CoreV1().Pods(namespace).Create(p.Context(), pod(name, namespace, "node", cpu, "0"), metav1.CreateOptions{}))
 }
 
-// TestEnsure_PodsOfTheProviderCauseNoWrites: the offer is published when it has settled or changed notably, and quotas follow only large changes.
+// The offer is published when it has settled or changed notably, and quotas follow only large changes.
 func TestEnsure_PodsOfTheProviderCauseNoWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeProvider(t, 3)
@@ -141,7 +141,7 @@ func TestEnsure_PodsOfTheProviderCauseNoWrites(t *testing.T) {
 	})
 }
 
-// TestEnsure_Batches: one reconcile applies a bounded number of namespaces, at first, after a restart and at the periodic resync.
+// One reconcile applies a bounded number of namespaces: at first, after a restart and during the periodic resync.
 func TestEnsure_Batches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const namespaces = 2*namespaceBatch + 1
@@ -157,7 +157,7 @@ func TestEnsure_Batches(t *testing.T) {
 		expect("the first reconcile", namespaceBatch, 0)
 		p.settle()
 		expect("nothing has changed", 0, namespaces)
-		p.now = p.now.Add(ensureEvery)
+		p.now = p.now.Add(resyncInterval)
 		for range namespaces {
 			expect("resync", 1, namespaces)
 		}
@@ -185,16 +185,16 @@ func TestCursor_StarvesNoKey(t *testing.T) {
 	}
 }
 
-// TestEnsure_Budgets: a tenant has no PodDisruptionBudgets, whatever their labels, unless they may delay drains and no drain is overdue.
+// A tenant has no PodDisruptionBudgets, whatever their labels, unless they may delay drains and no drain is overdue.
 func TestEnsure_Budgets(t *testing.T) {
 	for name, row := range map[string]struct {
 		hold     *int64
 		cordoned bool
 		allowed  bool
 	}{
-		"the share says nothing": {},
-		"they may delay drains":  {hold: new(int64(1)), allowed: true},
-		"a drain is overdue":     {hold: new(int64(1)), cordoned: true},
+		"holdDrainsSeconds is unset": {},
+		"they may delay drains":      {hold: new(int64(1)), allowed: true},
+		"a drain is overdue":         {hold: new(int64(1)), cordoned: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -225,7 +225,7 @@ func TestEnsure_Budgets(t *testing.T) {
 	}
 }
 
-// TestEnsure_BudgetsAfterQuotas: the consumer learns that it may create budgets only when the API server no longer refuses them.
+// The consumer learns that it may create PodDisruptionBudgets only once the API server accepts them.
 func TestEnsure_BudgetsAfterQuotas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeProvider(t, 1)
@@ -242,7 +242,8 @@ func TestEnsure_BudgetsAfterQuotas(t *testing.T) {
 	})
 }
 
-// TestEnsure_KeepsNamespacesWithPVCs: a released namespace stays, under the tenant's terms, while it has a PVC or that is not known. Un-peering deletes it.
+// A released namespace is retained, under the tenant's terms, while it has a PVC or its PVCs cannot be listed.
+// Unpeering deletes it.
 func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeProvider(t, 1)
@@ -274,20 +275,21 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 		if got := p.peering.Status.Tenant.Warnings; len(got) != 1 || got[0].Reason != v1alpha1.ReasonNamespacesRetained {
 			t.Errorf("status.tenant.warnings = %v, want %s", got, v1alpha1.ReasonNamespacesRetained)
 		}
-		p.tenants.Caches.recounts.look(name, 1, 0, p.now)
+		p.tenants.Caches.recounts.observe(name, 1, 0, p.now)
 		for gone := false; !gone; {
 			var err error
 			gone, err = p.tenants.Remove(t.Context(), p.peering, false)
 			p.check(nil, err)
 			synctest.Wait()
 		}
-		if c := p.tenants.Caches; len(c.offered)+len(c.recounts.since)+len(c.gone) > 0 {
-			t.Errorf("left after un-peering: %v, %v, %v", c.offered, c.recounts.since, c.gone)
+		if c := p.tenants.Caches; len(c.offered)+len(c.recounts.since)+len(c.deleted) > 0 {
+			t.Errorf("left after un-peering: %v, %v, %v", c.offered, c.recounts.since, c.deleted)
 		}
 	})
 }
 
-// TestEnsure_TokenRenewal: a tenant from before an upgrade loses self-renewal when its consumer no longer needs it, and only the share gives it back.
+// A tenant that predates the setting loses self-renewal once its consumer no longer needs it. Only the share restores
+// it.
 func TestEnsure_TokenRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeProvider(t, 0)
@@ -301,7 +303,7 @@ func TestEnsure_TokenRenewal(t *testing.T) {
 		}
 		expect("a new tenant", "Credential")
 		p.peering.Status.Tenant = &v1alpha1.Tenant{}
-		expect("a tenant from before", "Any")
+		expect("a tenant that predates the setting", "Any")
 		p.changeRequests(func(cm *corev1.ConfigMap) {
 			cm.Annotations = map[string]string{v1alpha1.AnnotationTokenRenewal: "Credential"}
 		})

@@ -8,60 +8,63 @@ import (
 )
 
 const (
-	// miscountLasts is how long a quota may count pods that do not exist: it counts those that are just being made, too.
-	miscountLasts = 3 * time.Second
-	// recountLimit is a bound that nobody reaches, in thousandths.
+	// overcountGracePeriod is how long a quota may count pods that do not exist. It legitimately counts pods that are
+	// being created.
+	overcountGracePeriod = 3 * time.Second
+	// recountLimit is a limit that is never reached, in milli-units.
 	recountLimit = 1_000_000_000
 )
 
-// recounts are the quotas of tenants that Kubernetes has to count again. It counts a pod before it is made, and when the request ends in
-// between, because a webhook was slow for example, the pod stays counted for up to five minutes: a tenant without a pod may have used up
-// all. It counts again at once when the bounds of a quota change. The zero value is ready. Safe for concurrent use.
+// recounts tracks the tenant quotas whose usage Kubernetes must recalculate. Quota admission counts a pod before it is
+// stored. If the request then fails, for example on a slow webhook, the pod stays counted for up to five minutes, which
+// can exhaust the quota of a tenant without pods. Changing a quota's limits triggers an immediate recalculation.
+//
+// The zero value is ready to use. It is safe for concurrent use.
 type recounts struct {
-	mu    sync.Mutex
-	since map[string]time.Time // guarded by mu; by namespace: counts too much since then
-	asked map[string]int64     // guarded by mu; by namespace: how often it was counted again
+	mu        sync.Mutex
+	since     map[string]time.Time // guarded by mu; by namespace: when the overcount began
+	requested map[string]int64     // guarded by mu; by namespace: the number of recounts
 }
 
-// look takes what a quota has counted, and how many pods there are. It says whether to have it counted again.
-func (r *recounts) look(namespace string, counted, are int64, now time.Time) bool {
+// observe compares a quota's pod count with the actual one, and reports whether a recount is due.
+func (r *recounts) observe(namespace string, counted, actual int64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.since == nil {
-		r.since, r.asked = map[string]time.Time{}, map[string]int64{}
+		r.since, r.requested = map[string]time.Time{}, map[string]int64{}
 	}
-	since, wrong := r.since[namespace]
+	since, overcounted := r.since[namespace]
 	switch {
-	case counted <= are:
+	case counted <= actual:
 		delete(r.since, namespace)
-	case !wrong:
+	case !overcounted:
 		r.since[namespace] = now
-	case now.Sub(since) >= miscountLasts:
+	case now.Sub(since) >= overcountGracePeriod:
 		delete(r.since, namespace)
-		r.asked[namespace]++
+		r.requested[namespace]++
 		return true
 	}
 	return false
 }
 
-// mark changes the bounds of a quota each time that it is to be counted again, and nothing that they mean.
+// mark toggles an otherwise irrelevant limit in hard with each requested recount.
 func (r *recounts) mark(namespace string, hard amounts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n := r.asked[namespace]; n > 0 {
+	if n := r.requested[namespace]; n > 0 {
 		hard[corev1.ResourceQuotas] = recountLimit + 1000*(n%2)
 	}
 }
 
-// forget drops what is recorded of a namespace that is gone.
+// forget drops the state of a deleted namespace.
 func (r *recounts) forget(namespace string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.since, namespace)
-	delete(r.asked, namespace)
+	delete(r.requested, namespace)
 }
 
-// Miscounted says whether a quota has to be counted again. It is called now and then.
+// NeedsQuotaRecount reports whether a quota has been overcounting pods and must be rewritten. Call it periodically.
 func (c *Caches) Miscounted(now time.Time) bool {
 	if !c.Synced() {
 		return false
@@ -69,22 +72,22 @@ func (c *Caches) Miscounted(now time.Time) bool {
 	found, pods := false, c.ledger.podCounts()
 	for _, quota := range c.quotas.List() {
 		if counted, ok := quota.Status.Used[corev1.ResourcePods]; ok {
-			found = c.recounts.look(quota.Namespace, counted.Value(), pods[quota.Namespace], now) || found
+			found = c.recounts.observe(quota.Namespace, counted.Value(), pods[quota.Namespace], now) || found
 		}
 	}
 	return found
 }
 
-// TakeChanged says whether what tenants may be offered can have changed since it was last called.
+// TakeChanged reports whether the offers may have changed since the last call.
 func (c *Caches) TakeChanged() bool { return c.ledger.takeChanged() }
 
-// podCounts returns, by namespace, how many pods have not terminated.
+// podCounts returns the number of non-terminal pods by namespace.
 func (l *ledger) podCounts() map[string]int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	out := map[string]int64{}
-	for _, spaces := range l.byNode {
-		for namespace, requests := range spaces {
+	for _, byNamespace := range l.byNode {
+		for namespace, requests := range byNamespace {
 			out[namespace] += requests[corev1.ResourcePods] / 1000
 		}
 	}

@@ -19,54 +19,55 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// maxNamed is how many namespaces the message of a condition names.
-const maxNamed = 10
+// maxNamesInMessage limits the namespaces that a condition message lists.
+const maxNamesInMessage = 10
 
-// dropNamespaces deletes a batch of the namespaces that the tenant has given back, which it does only after its pods there have ended. A namespace
-// with PVCs stays, because their data would be lost, and so does one whose PVCs cannot be listed. It returns the consumer's names of those: the tenant
-// still has its role there, so terms and quotas still apply.
-func (t *Tenants) dropNamespaces(ctx context.Context, want Tenant, state *State, wanted []string, now time.Time) (kept []string, err error) {
+// deleteReleasedNamespaces deletes a batch of the namespaces that the tenant has released, which it does only after its
+// pods there have terminated. A namespace is retained if it has PVCs, whose data would be lost, or if its PVCs cannot
+// be listed. It returns the home names of the retained ones: the tenant keeps its role there, so terms and quotas still
+// apply.
+func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, state *State, wanted []string, now time.Time) (kept []string, err error) {
 	released := activeNames(t.Caches.Namespaces.Index(indexTenant, want.consumer))
-	for _, local := range wanted {
-		delete(state.pvcsFound, released[local])
-		delete(released, local)
+	for _, homeName := range wanted {
+		delete(state.pvcsFound, released[homeName])
+		delete(released, homeName)
 	}
 	var due []string
-	for local, name := range released {
-		if now.Sub(state.pvcsFound[name]) >= claimsEvery {
-			due = append(due, local)
+	for homeName, name := range released {
+		if now.Sub(state.pvcsFound[name]) >= recheckInterval {
+			due = append(due, homeName)
 		}
 	}
-	for _, local := range state.cursors.released.next(due, namespaceBatch) {
-		ns, ok := t.Caches.Namespaces.Get("", released[local])
+	for _, homeName := range state.cursors.released.next(due, namespaceBatch) {
+		ns, ok := t.Caches.Namespaces.Get("", released[homeName])
 		if !ok {
 			continue
 		}
-		if claimed, listErr := t.claimed(ctx, ns.Name); listErr != nil {
+		if hasPVCs, listErr := t.hasPVCs(ctx, ns.Name); listErr != nil {
 			state.pvcsFound[ns.Name], err = time.Time{}, cmp.Or(err, listErr)
-		} else if claimed {
+		} else if hasPVCs {
 			state.pvcsFound[ns.Name] = now
 		} else {
 			err = cmp.Or(err, t.deleteNamespace(ctx, ns))
-			state.forget(local, ns.Name)
+			state.forget(homeName, ns.Name)
 		}
 	}
 	state.Kept = nil
-	for local, name := range released {
+	for homeName, name := range released {
 		if _, found := state.pvcsFound[name]; found {
-			kept, state.Kept, state.again = append(kept, local), append(state.Kept, name), Soonest(state.again, claimsEvery)
+			kept, state.Kept, state.requeueAfter = append(kept, homeName), append(state.Kept, name), Soonest(state.requeueAfter, recheckInterval)
 		}
 	}
 	slices.Sort(state.Kept)
 	return kept, err
 }
 
-// claimed reports whether a namespace has a PVC that is not being deleted.
-func (t *Tenants) claimed(ctx context.Context, namespace string) (bool, error) {
+// hasPVCs reports whether a namespace has a PVC that is not being deleted.
+func (t *Tenants) hasPVCs(ctx context.Context, namespace string) (bool, error) {
 	for opts := (metav1.ListOptions{Limit: pageSize}); ; {
 		list, err := t.Client.CoreV1().PersistentVolumeClaims(namespace).List(ctx, opts)
 		if err != nil {
-			return false, fmt.Errorf("list the claims in namespace %s: %w", namespace, err)
+			return false, fmt.Errorf("list PVCs in namespace %s: %w", namespace, err)
 		}
 		found := slices.ContainsFunc(list.Items, func(c corev1.PersistentVolumeClaim) bool { return c.DeletionTimestamp == nil })
 		if opts.Continue = list.Continue; found || opts.Continue == "" {
@@ -75,7 +76,8 @@ func (t *Tenants) claimed(ctx context.Context, namespace string) (bool, error) {
 	}
 }
 
-// KeptWords say which namespaces are kept for the claims in them, and what to do about them; nothing when there are none.
+// RetainedSuffix returns a suffix for a condition message that names the namespaces retained for their PVCs, or "" if
+// there are none.
 func KeptWords(kept []string) string { return asSuffix(retainedMessage(kept)) }
 
 // retainedMessage names the namespaces that are kept for their PVCs. It is empty if there are none.
@@ -83,7 +85,7 @@ func retainedMessage(kept []string) string {
 	if len(kept) == 0 {
 		return ""
 	}
-	named, others := kept[:min(len(kept), maxNamed)], ""
+	named, others := kept[:min(len(kept), maxNamesInMessage)], ""
 	if more := len(kept) - len(named); more > 0 {
 		others = fmt.Sprintf(" and %d more", more)
 	}
@@ -101,23 +103,23 @@ func (t *Tenants) deleteNamespace(ctx context.Context, ns *corev1.Namespace) err
 	return nil
 }
 
-// Remove takes away everything that was made for a tenant. It does one round and returns whether all is gone; call it
-// again until then. Idempotent. Where another Peering is with the same cluster, the namespaces with its pods stay.
-func (t *Tenants) Remove(ctx context.Context, p *v1alpha1.Peering, another bool) (gone bool, err error) {
+// Remove deletes everything that was created for a tenant. It is idempotent and handles one batch; call it until gone
+// is true. If hasOtherPeering is set, another Peering has the same consumer, and only the identity is deleted.
+func (t *Tenants) Remove(ctx context.Context, p *v1alpha1.Peering, hasOtherPeering bool) (gone bool, err error) {
 	want := Tenant{Peering: p.Name, consumer: p.Spec.ClusterID}
 	delete(t.Made, p.Name)
 	rbac := t.Client.RbacV1()
 	for _, del := range []func() error{
 		func() error {
-			return rbac.ClusterRoleBindings().Delete(ctx, want.clusterObject(), metav1.DeleteOptions{})
+			return rbac.ClusterRoleBindings().Delete(ctx, want.clusterObjectName(), metav1.DeleteOptions{})
 		},
-		func() error { return rbac.ClusterRoles().Delete(ctx, want.clusterObject(), metav1.DeleteOptions{}) },
+		func() error { return rbac.ClusterRoles().Delete(ctx, want.clusterObjectName(), metav1.DeleteOptions{}) },
 		func() error {
-			return rbac.RoleBindings(v1alpha1.SystemNamespace).Delete(ctx, want.clusterObject(), metav1.DeleteOptions{})
+			return rbac.RoleBindings(v1alpha1.SystemNamespace).Delete(ctx, want.clusterObjectName(), metav1.DeleteOptions{})
 		},
 	} {
 		if err := del(); err != nil && !apierrors.IsNotFound(err) {
-			return false, fmt.Errorf("delete the rights of tenant %s: %w", p.Name, err)
+			return false, fmt.Errorf("delete the RBAC objects of tenant %s: %w", p.Name, err)
 		}
 	}
 	list, err := t.Client.CoreV1().Namespaces().List(ctx, metav1.ListOptions{
@@ -126,24 +128,24 @@ func (t *Tenants) Remove(ctx context.Context, p *v1alpha1.Peering, another bool)
 	if err != nil {
 		return false, fmt.Errorf("list the namespaces of tenant %s: %w", p.Name, err)
 	}
-	if another {
+	if hasOtherPeering {
 		list.Items = slices.DeleteFunc(list.Items, func(ns corev1.Namespace) bool { return ns.Name != want.Namespace() })
 	}
-	if err := t.removeNamespaces(ctx, want, list.Items, longestEnd(p.Spec.Share), time.Now()); err != nil || len(list.Items) > 0 {
+	if err := t.removeNamespaces(ctx, want, list.Items, maxGracePeriod(p.Spec.Share), time.Now()); err != nil || len(list.Items) > 0 {
 		return false, err
 	}
-	t.hurried = nil
-	if t.Caches != nil && !another {
+	t.graceCappedAt = nil
+	if t.Caches != nil && !hasOtherPeering {
 		t.Caches.forgetOffer(want.consumer)
-		t.forgetGone()
+		t.forgetDeletedNamespaces()
 	}
 	return true, nil
 }
 
-// removeNamespaces deletes a batch of the namespaces of a tenant that leaves, or shortens the grace periods of their pods. The namespace of the identity
-// is in the first batch, because the tenant's access ends with it.
+// removeNamespaces deletes a batch of a removed tenant's namespaces, or caps the grace periods of their pods. The
+// identity namespace is in the first batch, because deleting it revokes the tenant's access.
 func (t *Tenants) removeNamespaces(ctx context.Context, want Tenant, namespaces []corev1.Namespace, grace time.Duration, now time.Time) error {
-	var held, batch, due []string
+	var blockers, batch, due []string
 	byName := map[string]*corev1.Namespace{}
 	for i := range namespaces {
 		ns := &namespaces[i]
@@ -151,22 +153,22 @@ func (t *Tenants) removeNamespaces(ctx context.Context, want Tenant, namespaces 
 		switch {
 		case ns.DeletionTimestamp == nil && ns.Name == want.Namespace():
 			batch = append(batch, ns.Name)
-		case ns.DeletionTimestamp == nil, now.Sub(ns.DeletionTimestamp.Time) >= claimsEvery && now.Sub(t.hurried[ns.UID]) >= claimsEvery:
+		case ns.DeletionTimestamp == nil, now.Sub(ns.DeletionTimestamp.Time) >= recheckInterval && now.Sub(t.graceCappedAt[ns.UID]) >= recheckInterval:
 			due = append(due, ns.Name)
 		}
-		if ns.DeletionTimestamp != nil && len(held) < maxNamed {
-			if reason := heldWords(ns, now); reason != "" {
-				held = append(held, reason)
+		if ns.DeletionTimestamp != nil && len(blockers) < maxNamesInMessage {
+			if reason := deletionBlocker(ns, now); reason != "" {
+				blockers = append(blockers, reason)
 			}
 		}
 	}
-	t.Held = strings.Join(held, "")
+	t.Held = strings.Join(blockers, "")
 	for _, name := range append(batch, t.removals.next(due, namespaceBatch)...) {
 		var err error
 		if ns := byName[name]; ns.DeletionTimestamp == nil {
 			err = t.deleteNamespace(ctx, ns)
 		} else {
-			err = t.hurry(ctx, ns, grace, now)
+			err = t.capGracePeriods(ctx, ns, grace, now)
 		}
 		if err != nil {
 			return err
@@ -175,9 +177,10 @@ func (t *Tenants) removeNamespaces(ctx context.Context, want Tenant, namespaces 
 	return nil
 }
 
-// heldWords say what keeps a namespace that is being deleted, in Kubernetes' words; nothing while that takes no longer than usual.
-func heldWords(ns *corev1.Namespace, now time.Time) string {
-	if now.Sub(ns.DeletionTimestamp.Time) < claimsEvery {
+// deletionBlocker returns a message suffix with the namespace condition that blocks a deletion, or "" while the
+// deletion is recent.
+func deletionBlocker(ns *corev1.Namespace, now time.Time) string {
+	if now.Sub(ns.DeletionTimestamp.Time) < recheckInterval {
 		return ""
 	}
 	for _, kind := range []corev1.NamespaceConditionType{
@@ -185,39 +188,39 @@ func heldWords(ns *corev1.Namespace, now time.Time) string {
 	} {
 		for _, c := range ns.Status.Conditions {
 			if c.Type == kind && c.Status == corev1.ConditionTrue {
-				return fmt.Sprintf("; namespace %s waits: %s", ns.Name, c.Message)
+				return fmt.Sprintf("; namespace %s is still terminating: %s", ns.Name, c.Message)
 			}
 		}
 	}
 	return ""
 }
 
-// leaveWithin is how long pods of a tenant that leaves may take to end where its share says nothing: a tenant chooses how long its pods take,
-// and years are possible.
-const leaveWithin = time.Hour
+// defaultMaxGracePeriod caps the grace period of a removed tenant's pods if the share sets no limit. The tenant chooses
+// the grace period, which could otherwise be years.
+const defaultMaxGracePeriod = time.Hour
 
-func longestEnd(share *v1alpha1.Share) time.Duration {
+func maxGracePeriod(share *v1alpha1.Share) time.Duration {
 	if share == nil || share.MaxGracePeriodSeconds == nil {
-		return leaveWithin
+		return defaultMaxGracePeriod
 	}
 	return time.Duration(*share.MaxGracePeriodSeconds) * time.Second
 }
 
-// hurry sees to it that the pods of a namespace that is being deleted end in time.
-func (t *Tenants) hurry(ctx context.Context, ns *corev1.Namespace, most time.Duration, now time.Time) error {
-	if t.hurried == nil {
-		t.hurried = map[types.UID]time.Time{}
+// capGracePeriods shortens the grace period of pods in a terminating namespace to at most limit.
+func (t *Tenants) capGracePeriods(ctx context.Context, ns *corev1.Namespace, limit time.Duration, now time.Time) error {
+	if t.graceCappedAt == nil {
+		t.graceCappedAt = map[types.UID]time.Time{}
 	}
-	t.hurried[ns.UID] = now
+	t.graceCappedAt[ns.UID] = now
 	pods := t.Client.CoreV1().Pods(ns.Name)
-	seconds := int64(most / time.Second)
+	seconds := int64(limit / time.Second)
 	list := pager.New(func(ctx context.Context, opts metav1.ListOptions) (runtime.Object, error) {
 		return pods.List(ctx, opts)
 	})
 	list.PageSize, list.PageBufferSize = pageSize, 0
 	err := list.EachListItem(ctx, metav1.ListOptions{}, func(o runtime.Object) error {
 		pod := o.(*corev1.Pod)
-		if pod.DeletionTimestamp == nil || !pod.DeletionTimestamp.After(now.Add(most)) {
+		if pod.DeletionTimestamp == nil || !pod.DeletionTimestamp.After(now.Add(limit)) {
 			return nil
 		}
 		err := pods.Delete(ctx, pod.Name, metav1.DeleteOptions{GracePeriodSeconds: &seconds, Preconditions: metav1.NewUIDPreconditions(string(pod.UID))})

@@ -14,47 +14,47 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestHeldWords(t *testing.T) {
+func TestDeletionBlocker(t *testing.T) {
 	now := time.Now()
-	says := func(kind corev1.NamespaceConditionType, message string) corev1.NamespaceCondition {
+	condition := func(kind corev1.NamespaceConditionType, message string) corev1.NamespaceCondition {
 		return corev1.NamespaceCondition{Type: kind, Status: corev1.ConditionTrue, Message: message}
 	}
-	left, finalizers := says(corev1.NamespaceContentRemaining, "pods. has 1"), says(corev1.NamespaceFinalizersRemaining, "example.com/hold in 1")
+	left, finalizers := condition(corev1.NamespaceContentRemaining, "pods. has 1"), condition(corev1.NamespaceFinalizersRemaining, "example.com/hold in 1")
 	for name, row := range map[string]struct {
 		since time.Duration
 		said  []corev1.NamespaceCondition
 		want  string
 	}{
-		"it has just begun":          {time.Second, []corev1.NamespaceCondition{left, finalizers}, ""},
-		"a finalizer holds it":       {time.Minute, []corev1.NamespaceCondition{left, finalizers}, "; namespace shop-1 waits: example.com/hold in 1"},
-		"a pod takes long":           {time.Minute, []corev1.NamespaceCondition{left}, "; namespace shop-1 waits: pods. has 1"},
-		"nobody knows what holds it": {time.Minute, nil, ""},
+		"it has just begun":    {time.Second, []corev1.NamespaceCondition{left, finalizers}, ""},
+		"a finalizer holds it": {time.Minute, []corev1.NamespaceCondition{left, finalizers}, "; namespace shop-1 is still terminating: example.com/hold in 1"},
+		"a pod takes long":     {time.Minute, []corev1.NamespaceCondition{left}, "; namespace shop-1 is still terminating: pods. has 1"},
+		"no conditions":        {time.Minute, nil, ""},
 	} {
 		at := metav1.NewTime(now.Add(-row.since))
 		ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop-1", DeletionTimestamp: &at}, Status: corev1.NamespaceStatus{Conditions: row.said}}
-		if got := heldWords(ns, now); got != row.want {
+		if got := deletionBlocker(ns, now); got != row.want {
 			t.Errorf("%s: %q, want %q", name, got, row.want)
 		}
 	}
 }
 
-// TestTenants_PodsThatTakeYears: who leaves is gone in time, whatever its pods ask for.
-func TestTenants_PodsThatTakeYears(t *testing.T) {
-	began := time.Now().Add(-2 * claimsEvery)
-	ending := func(name string, in time.Duration) *corev1.Pod {
-		at := metav1.NewTime(began.Add(in))
+// A tenant is removed in bounded time, whatever the grace periods of its pods.
+func TestRemove_CapsGracePeriods(t *testing.T) {
+	start := time.Now().Add(-2 * recheckInterval)
+	terminatingPod := func(name string, in time.Duration) *corev1.Pod {
+		at := metav1.NewTime(start.Add(in))
 		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop-1", Name: name, UID: "1", DeletionTimestamp: &at, Finalizers: []string{"test"}}}
 	}
 	for name, row := range map[string]struct {
 		share v1alpha1.Share
 		want  int64
 	}{
-		"the share says nothing": {v1alpha1.Share{}, 3600},
-		"the share says":         {v1alpha1.Share{MaxGracePeriodSeconds: ptr.To[int64](600)}, 600},
+		"default limit":      {v1alpha1.Share{}, 3600},
+		"limit in the share": {v1alpha1.Share{MaxGracePeriodSeconds: ptr.To[int64](600)}, 600},
 	} {
 		t.Run(name, func(t *testing.T) {
-			since := metav1.NewTime(began)
-			client := informertest.NewClientset(ending("years", 10*365*24*time.Hour), ending("soon", 9*time.Minute), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
+			since := metav1.NewTime(start)
+			client := informertest.NewClientset(terminatingPod("years", 10*365*24*time.Hour), terminatingPod("soon", 9*time.Minute), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 				Name: "shop-1", UID: "2", DeletionTimestamp: &since, Finalizers: []string{"kubernetes"}, Labels: map[string]string{v1alpha1.LabelTenant: "id-1"}}})
 			tenants := &Tenants{Client: client, Made: map[string]*State{}}
 			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{ClusterID: "id-1", Share: &row.share}}
@@ -63,17 +63,17 @@ func TestTenants_PodsThatTakeYears(t *testing.T) {
 					t.Fatalf("gone %t, %v", gone, err)
 				}
 			}
-			var hurried []string
+			var capped []string
 			for _, a := range client.Actions() {
 				if d, ok := a.(clienttesting.DeleteActionImpl); ok && a.GetResource().Resource == "pods" {
-					hurried = append(hurried, d.Name)
+					capped = append(capped, d.Name)
 					if got := *d.DeleteOptions.GracePeriodSeconds; got != row.want {
 						t.Errorf("pod %s gets %d s, want %d", d.Name, got, row.want)
 					}
 				}
 			}
-			if !slices.Equal(hurried, []string{"years"}) {
-				t.Errorf("told to end in time: %v, want the one that takes years, once", hurried)
+			if !slices.Equal(capped, []string{"years"}) {
+				t.Errorf("deleted pods %v, want only the one with the long grace period, once", capped)
 			}
 		})
 	}

@@ -14,30 +14,32 @@ import (
 const (
 	// defaultMaxNamespaces is the limit of a new tenant whose share has none.
 	defaultMaxNamespaces = 1000
-	// maxNamespaces is the limit of every tenant. With the longest names, a status that lists so many just fits into etcd.
+	// maxNamespaces is the hard limit for every tenant. With the longest names, a status that lists this many just fits
+	// into etcd.
 	maxNamespaces = 4000
 )
 
-// namespaceLimit returns how many namespaces a tenant may have. One from before an upgrade keeps the highest limit.
-func namespaceLimit(share *int32, told *v1alpha1.Tenant) int32 {
+// namespaceLimit returns how many namespaces a tenant may have. A tenant that predates the default keeps the hard
+// limit.
+func namespaceLimit(share *int32, previous *v1alpha1.Tenant) int32 {
 	switch {
 	case share != nil:
 		return min(*share, maxNamespaces)
-	case told != nil && (told.MaxNamespaces == 0 || told.MaxNamespaces == maxNamespaces):
+	case previous != nil && (previous.MaxNamespaces == 0 || previous.MaxNamespaces == maxNamespaces):
 		return maxNamespaces
 	}
 	return defaultMaxNamespaces
 }
 
-// requestedNamespaces reads, sorted, what the tenant asks for. The provider trusts nothing the consumer writes: what is
-// no name of a namespace is passed over.
+// requestedNamespaces returns the sorted names that the tenant requests. The consumer is not trusted, so invalid names
+// are skipped.
 func requestedNamespaces(requests *corev1.ConfigMap) []string {
 	if requests == nil {
 		return nil
 	}
 	var out []string
 	for name := range requests.Data {
-		if validNamespace(name) {
+		if isValidNamespace(name) {
 			out = append(out, name)
 		}
 	}
@@ -45,58 +47,60 @@ func requestedNamespaces(requests *corev1.ConfigMap) []string {
 	return out
 }
 
-// neededNamespaces are, sorted, the consumer's names of the namespaces that it is to have here: those it asks for, and of those it has
-// all that it did not give back. Pure.
-func neededNamespaces(requests *corev1.ConfigMap, have []*corev1.Namespace) []string {
+// neededNamespaces returns the sorted home names of the namespaces that the tenant should have: the requested ones, and
+// existing ones that it has not released.
+func neededNamespaces(requests *corev1.ConfigMap, existing []*corev1.Namespace) []string {
 	needed, released := sets.New(requestedNamespaces(requests)...), sets.New[string]()
 	if requests != nil {
 		released.Insert(strings.Fields(requests.Annotations[v1alpha1.AnnotationReleased])...)
 	}
-	for _, ns := range have {
-		local, isHome := ns.Annotations[v1alpha1.AnnotationOriginNamespace]
-		if isHome && ns.DeletionTimestamp == nil && !released.Has(string(ns.UID)) {
-			needed.Insert(local)
+	for _, ns := range existing {
+		homeName, hasOrigin := ns.Annotations[v1alpha1.AnnotationOriginNamespace]
+		if hasOrigin && ns.DeletionTimestamp == nil && !released.Has(string(ns.UID)) {
+			needed.Insert(homeName)
 		}
 	}
 	return sets.List(needed)
 }
 
-// within divides, in order, the namespaces that are needed into those that the tenant may have and those that are too many. It keeps what it has.
-// Up to limit terminating namespaces do not count: a tenant can delay their end with finalizers on pods. Pure.
-func within(needed []string, have []*corev1.Namespace, limit int32) (may, over []string) {
-	there, terminating := activeNames(have), 0
-	for _, ns := range have {
+// applyNamespaceLimit splits the needed namespaces, in order, into those within the limit and those over it. Existing
+// namespaces are always allowed. Terminating namespaces count only beyond the first limit of them, which bounds how
+// many a tenant can pile up with finalizers on pods.
+func applyNamespaceLimit(needed []string, existing []*corev1.Namespace, limit int32) (allowed, over []string) {
+	active, terminating := activeNames(existing), 0
+	for _, ns := range existing {
 		if ns.DeletionTimestamp != nil {
 			terminating++
 		}
 	}
-	room := int(limit) - len(there) - max(0, terminating-int(limit))
-	for _, local := range needed {
+	remaining := int(limit) - len(active) - max(0, terminating-int(limit))
+	for _, homeName := range needed {
 		switch {
-		case there[local] != "":
-		case room > 0:
-			room--
+		case active[homeName] != "":
+		case remaining > 0:
+			remaining--
 		default:
-			over = append(over, local)
+			over = append(over, homeName)
 			continue
 		}
-		may = append(may, local)
+		allowed = append(allowed, homeName)
 	}
-	return may, over
+	return allowed, over
 }
 
-// OverWords say which namespaces the tenant does not get; nothing when it gets all.
-func OverWords(over []string, most *int32) string { return asSuffix(overLimitMessage(over, most)) }
+// OverLimitSuffix returns a suffix for a condition message that names the namespaces over the limit, or "" if there are
+// none.
+func OverWords(over []string, limit *int32) string { return asSuffix(overLimitMessage(over, limit)) }
 
 // overLimitMessage names the namespaces that the tenant does not get. It is empty if there are none.
-func overLimitMessage(over []string, most *int32) string {
-	if len(over) == 0 || most == nil {
+func overLimitMessage(over []string, limit *int32) string {
+	if len(over) == 0 || limit == nil {
 		return ""
 	}
-	const named = 3
-	list := strings.Join(over[:min(len(over), named)], ", ")
-	if more := len(over) - named; more > 0 {
+	const maxNames = 3
+	list := strings.Join(over[:min(len(over), maxNames)], ", ")
+	if more := len(over) - maxNames; more > 0 {
 		list += fmt.Sprintf(" and %d more", more)
 	}
-	return fmt.Sprintf("the tenant does not get %s: it may have %d namespaces (share.maxNamespaces)", list, *most)
+	return fmt.Sprintf("the tenant does not get %s: it may have %d namespaces (share.maxNamespaces)", list, *limit)
 }

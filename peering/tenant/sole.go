@@ -7,14 +7,16 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// The quota of a tenant's only namespace bounds the tenant exactly. Most tenants have one, and the API server asks us about none of their pods.
+// If a tenant has a single namespace, as most do, its ResourceQuota enforces the share exactly, and the share webhook
+// is not called for its pods.
 
-// isSole says whether a tenant has no more than one namespace, with those that are about to be made and those that are kept for their claims. Pure.
-func isSole(wanted []string, have []*corev1.Namespace) bool {
+// hasSoleNamespace reports whether a tenant has at most one namespace, counting those that are about to be created and
+// those retained for their PVCs.
+func hasSoleNamespace(wanted []string, existing []*corev1.Namespace) bool {
 	all := sets.New(wanted...)
-	for _, ns := range have {
-		if local, isHome := ns.Annotations[v1alpha1.AnnotationOriginNamespace]; isHome {
-			all.Insert(local)
+	for _, ns := range existing {
+		if homeName, hasOrigin := ns.Annotations[v1alpha1.AnnotationOriginNamespace]; hasOrigin {
+			all.Insert(homeName)
 		}
 	}
 	return all.Len() <= 1

@@ -22,48 +22,49 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Names of what a provider makes for a tenant.
+// Names of the objects that a provider creates for a tenant.
 const (
-	// accountRenewal is the ServiceAccount whose only right is to request tokens for v1alpha1.TenantAccount.
+	// accountRenewal is the ServiceAccount whose only permission is to request tokens for v1alpha1.TenantAccount.
 	accountRenewal = "renewal"
-	// The roles that tenants get. They come with the installation: this process may bind these and no others.
-	roleTenant   = "spillway-tenant"          // inside a tenant's namespaces
-	roleIdentity = "spillway-tenant-identity" // in the namespace of its identity
-	roleRenewal  = "spillway-tenant-renewal"  // of the long-lived credential
-	roleUsage    = "spillway-tenant-usage"    // in the namespace of Spillway
+	// The ClusterRoles of tenants. The chart installs them, and this process may bind no others.
+	roleTenant   = "spillway-tenant"          // in each tenant namespace
+	roleIdentity = "spillway-tenant-identity" // in the identity namespace
+	roleRenewal  = "spillway-tenant-renewal"  // for the long-lived credential
+	roleUsage    = "spillway-tenant-usage"    // in SystemNamespace
 
-	accountSpillwayd = "spillwayd" // of the controller, in SystemNamespace
+	accountSpillwayd = "spillwayd" // the controller's ServiceAccount in SystemNamespace
 
 	objectName   = "spillway"          // of the RoleBinding, ResourceQuota, LimitRange and NetworkPolicy of a tenant namespace
-	isolatedName = "spillway-isolated" // of its other NetworkPolicy
+	isolatedName = "spillway-isolated" // of the NetworkPolicy for isolated pods
 
 	labelPodSecurity = "pod-security.kubernetes.io/enforce"
 )
 
-// Tenant names what a provider makes for one consumer. Pure: it builds what should be there.
+// Tenant builds the desired objects for one consumer. It makes no API requests.
 type Tenant struct {
-	Peering  string // name of the Peering
-	consumer string // the consumer's cluster id
-	share    v1alpha1.Share
-	ranges   []string // of the consumer, as seen here
-	callers  []string // of other peers in which the consumer has pods that reach those here
+	Peering     string // name of the Peering
+	consumer    string // the consumer's cluster id
+	share       v1alpha1.Share
+	cidrs       []string // the consumer's CIDRs, as seen from this cluster
+	callerCIDRs []string // CIDRs of other peers from which the consumer's pods connect to its pods here
 
-	names    map[string]string // by the consumer's name: namespaces that are called otherwise than usual
-	requests map[string]string // by the consumer's name: the naming that it requests
+	names    map[string]string // by home name: the name of the tenant namespace, once chosen
+	requests map[string]string // by home name: the naming that the consumer requests
 
-	class    string // PriorityClass of its pods; empty: none
-	enforced bool   // pods that do not keep to the terms are refused
-	volumes  v1alpha1.TenantVolumes
+	priorityClass string // the PriorityClass of its pods, if any
+	enforced      bool   // pods that violate the terms are rejected
+	volumes       v1alpha1.TenantVolumes
 
 	ingressNames     v1alpha1.ExternalNames
 	ingressEndpoints v1alpha1.IngressEndpoints
 	tokenRenewal     v1alpha1.TokenRenewal
-	sole             bool   // it has one namespace here, or none
-	audiences        string // of the API server, as the annotation has them; empty: not known
+	sole             bool   // the tenant has at most one namespace
+	audiences        string // the API server's token audiences in annotation format, or empty if unknown
 }
 
-// seenRanges are the ranges of a Peering's peer as seen here, sorted; none without a tunnel of ours.
-func seenRanges(spec *v1alpha1.PeeringSpec) []string {
+// peerCIDRs returns the sorted CIDRs of a Peering's peer as seen from this cluster. It returns nil without a Spillway
+// tunnel.
+func peerCIDRs(spec *v1alpha1.PeeringSpec) []string {
 	var out []string
 	if table := network.SeenAs(spec); table != nil {
 		for _, a := range table.Aliases() {
@@ -74,42 +75,42 @@ func seenRanges(spec *v1alpha1.PeeringSpec) []string {
 	return out
 }
 
-// Namespace of the tenant's identity.
+// Namespace returns the name of the tenant's identity namespace.
 func (t Tenant) Namespace() string { return "spillway-tenant-" + t.Peering }
 
-// clusterObject is the name of the tenant's cluster-wide role, to read its own Peering and nothing else, and of what else of it is
-// in no namespace of its own.
-func (t Tenant) clusterObject() string { return "spillway-tenant-" + t.Peering }
+// clusterObjectName returns the name of the tenant's objects outside its own namespaces: the ClusterRole to read its
+// Peering, and the bindings.
+func (t Tenant) clusterObjectName() string { return "spillway-tenant-" + t.Peering }
 
 func (t Tenant) labels() map[string]string {
 	return map[string]string{v1alpha1.LabelTenant: t.consumer}
 }
 
-// namespaceName is the name at the provider of a namespace of the consumer: what was chosen for it, or the same name, and
-// what tells consumers apart. The consumer's id is hashed, since ids need not differ in their first characters.
-func (t Tenant) namespaceName(local string) string {
-	if name := t.names[local]; name != "" {
+// namespaceName returns the name of the tenant namespace for a home namespace: the chosen name, or else the home name
+// with a suffix that identifies the consumer. The suffix is a hash, because cluster ids may share a prefix.
+func (t Tenant) namespaceName(homeName string) string {
+	if name := t.names[homeName]; name != "" {
 		return name
 	}
 	sum := sha256.Sum256([]byte(t.consumer))
 	suffix := "-" + hex.EncodeToString(sum[:4])
-	const longest = 63
-	if len(local)+len(suffix) > longest {
-		whole := sha256.Sum256([]byte(local))
-		local = local[:longest-len(suffix)-9] + "-" + hex.EncodeToString(whole[:4])
+	const maxLength = 63
+	if len(homeName)+len(suffix) > maxLength {
+		nameSum := sha256.Sum256([]byte(homeName))
+		homeName = homeName[:maxLength-len(suffix)-9] + "-" + hex.EncodeToString(nameSum[:4])
 	}
-	return local + suffix
+	return homeName + suffix
 }
 
-// mayShare says whether a tenant may have a namespace of a name without suffix, if it is free: not where others rely on what a
-// name means.
-func (t Tenant) mayShare(name string) bool {
-	return t.share.NamespaceNames == v1alpha1.NamespaceNamesSameIfFree && name != metav1.NamespaceDefault && validNamespace(name) &&
+// allowsUnsuffixed reports whether the tenant may have a namespace with exactly this name, if it is free. Names with a
+// well-known meaning are never allowed.
+func (t Tenant) allowsUnsuffixed(name string) bool {
+	return t.share.NamespaceNames == v1alpha1.NamespaceNamesSameIfFree && name != metav1.NamespaceDefault && isValidNamespace(name) &&
 		!strings.HasPrefix(name, "kube-") && !strings.HasPrefix(name, "spillway-") && !strings.HasPrefix(name, "openshift-")
 }
 
-// identity is what gives the consumer its way in.
-type identity struct {
+// identityObjects are the objects that give a consumer access to this cluster.
+type identityObjects struct {
 	namespace      *coreac.NamespaceApplyConfiguration
 	accounts       []*coreac.ServiceAccountApplyConfiguration
 	secret         *coreac.SecretApplyConfiguration
@@ -121,18 +122,18 @@ type identity struct {
 	clusterBinding *rbacac.ClusterRoleBindingApplyConfiguration
 }
 
-func clusterRole(name string) *rbacac.RoleRefApplyConfiguration {
+func clusterRoleRef(name string) *rbacac.RoleRefApplyConfiguration {
 	return rbacac.RoleRef().WithAPIGroup(rbacv1.GroupName).WithKind("ClusterRole").WithName(name)
 }
 
-func account(namespace, name string) *rbacac.SubjectApplyConfiguration {
+func serviceAccountSubject(namespace, name string) *rbacac.SubjectApplyConfiguration {
 	return rbacac.Subject().WithKind(rbacv1.ServiceAccountKind).WithNamespace(namespace).WithName(name)
 }
 
-func (t Tenant) identity() identity {
+func (t Tenant) identity() identityObjects {
 	ns, labels := t.Namespace(), t.labels()
 	bind := func(name, role string) *rbacac.RoleBindingApplyConfiguration {
-		return rbacac.RoleBinding(name, ns).WithLabels(labels).WithSubjects(account(ns, name)).WithRoleRef(clusterRole(role))
+		return rbacac.RoleBinding(name, ns).WithLabels(labels).WithSubjects(serviceAccountSubject(ns, name)).WithRoleRef(clusterRoleRef(role))
 	}
 	namespace := coreac.Namespace(ns).WithLabels(labels)
 	if t.audiences != "" {
@@ -141,7 +142,7 @@ func (t Tenant) identity() identity {
 	if t.tokenRenewal == v1alpha1.TokenRenewalCredential {
 		namespace.WithAnnotations(map[string]string{v1alpha1.AnnotationTokenRenewal: string(t.tokenRenewal)})
 	}
-	return identity{
+	return identityObjects{
 		namespace: namespace,
 		accounts: []*coreac.ServiceAccountApplyConfiguration{
 			coreac.ServiceAccount(v1alpha1.TenantAccount, ns).WithLabels(labels).WithAutomountServiceAccountToken(false),
@@ -155,70 +156,73 @@ func (t Tenant) identity() identity {
 		bindings: []*rbacac.RoleBindingApplyConfiguration{
 			bind(accountRenewal, roleRenewal), bind(v1alpha1.TenantAccount, roleIdentity),
 		},
-		usage: rbacac.RoleBinding(t.clusterObject(), v1alpha1.SystemNamespace).WithLabels(labels).
-			WithSubjects(account(ns, v1alpha1.TenantAccount)).WithRoleRef(clusterRole(roleUsage)),
-		clusterRole: rbacac.ClusterRole(t.clusterObject()).WithLabels(labels).WithRules(
+		usage: rbacac.RoleBinding(t.clusterObjectName(), v1alpha1.SystemNamespace).WithLabels(labels).
+			WithSubjects(serviceAccountSubject(ns, v1alpha1.TenantAccount)).WithRoleRef(clusterRoleRef(roleUsage)),
+		clusterRole: rbacac.ClusterRole(t.clusterObjectName()).WithLabels(labels).WithRules(
 			rbacac.PolicyRule().WithAPIGroups(v1alpha1.GroupName).WithResources(v1alpha1.PeeringResource.Resource).
 				WithResourceNames(t.Peering).WithVerbs("get", "list", "watch")),
-		clusterBinding: rbacac.ClusterRoleBinding(t.clusterObject()).WithLabels(labels).
-			WithSubjects(account(ns, v1alpha1.TenantAccount)).
-			WithRoleRef(clusterRole(t.clusterObject())),
+		clusterBinding: rbacac.ClusterRoleBinding(t.clusterObjectName()).WithLabels(labels).
+			WithSubjects(serviceAccountSubject(ns, v1alpha1.TenantAccount)).
+			WithRoleRef(clusterRoleRef(t.clusterObjectName())),
 	}
 }
 
-// homeTerms is what a namespace of the tenant says of what may be in it.
-type homeTerms struct {
-	podSecurity      v1alpha1.PodSecurityLevel
-	ingressClass     string // empty: no Ingress
-	ingressHosts     string // as the annotation has them; empty: any
-	ingressNotes     string // annotations of Ingresses, likewise
-	ingressNames     string // whether they may lead to external names; empty: they may
-	ranges           string // that its pods are reached from
-	endpointCIDRs    string // that its endpoints are in
-	ingressEndpoints string // empty: any
-	callers          string // that its pods are reached from, too
-	requests         string // of containers that say nothing
-	guard            guard
-	sole             bool
+// namespaceTerms are the settings that a tenant namespace depends on. The struct is comparable, to detect changes.
+// Lists are in annotation format.
+type namespaceTerms struct {
+	podSecurity        v1alpha1.PodSecurityLevel
+	ingressClass       string // empty forbids Ingresses
+	ingressHosts       string // empty allows any
+	ingressAnnotations string // empty allows any
+	ingressNames       string // whether Ingresses may use ExternalName Services; empty allows it
+	cidrs              string // the consumer's CIDRs, which may connect to its pods
+	endpointCIDRs      string // the CIDRs allowed in its EndpointSlices
+	ingressEndpoints   string // empty allows any
+	callerCIDRs        string // further CIDRs that may connect to its pods
+	requests           string // the default requests of containers
+	podAdmission       podAdmissionParams
+	sole               bool
 }
 
-func (t Tenant) terms() homeTerms {
+func (t Tenant) terms() namespaceTerms {
 	level := t.share.PodSecurity
 	level = cmp.Or(level, v1alpha1.PodSecurityBaseline)
 	requests, names := t.defaultRequests(), ""
 	if t.ingressNames == v1alpha1.ExternalNamesRefused {
 		names = string(t.ingressNames)
 	}
-	endpoints, cidrs := "", slices.Clone(t.ranges)
+	endpoints, cidrs := "", slices.Clone(t.cidrs)
 	if t.ingressEndpoints == v1alpha1.IngressEndpointsRestricted && t.share.IngressClassName != "" {
 		endpoints = string(t.ingressEndpoints)
 	}
 	for _, cidr := range network.Prefixes(t.share.EndpointCIDRs) {
 		cidrs = append(cidrs, cidr.String())
 	}
-	return homeTerms{
-		ingressEndpoints: endpoints, endpointCIDRs: listed(cidrs),
-		podSecurity: level, ingressClass: t.share.IngressClassName, ranges: listed(t.ranges), callers: listed(t.callers),
-		ingressHosts: listed(t.share.IngressHosts), ingressNotes: listed(t.share.IngressAnnotations), ingressNames: names,
-		requests: requests.Cpu().String() + " " + requests.Memory().String(), guard: t.guard(), sole: t.sole,
+	return namespaceTerms{
+		ingressEndpoints: endpoints, endpointCIDRs: joinSorted(cidrs),
+		podSecurity: level, ingressClass: t.share.IngressClassName, cidrs: joinSorted(t.cidrs), callerCIDRs: joinSorted(t.callerCIDRs),
+		ingressHosts: joinSorted(t.share.IngressHosts), ingressAnnotations: joinSorted(t.share.IngressAnnotations), ingressNames: names,
+		requests: requests.Cpu().String() + " " + requests.Memory().String(), podAdmission: t.podAdmissionParams(), sole: t.sole,
 	}
 }
 
-// listed is a list as annotations have it.
-func listed(values []string) string { return strings.Join(slices.Sorted(slices.Values(values)), ",") }
-
-// home is a namespace in which the tenant's pods run.
-type home struct {
-	namespace *coreac.NamespaceApplyConfiguration
-	binding   *rbacac.RoleBindingApplyConfiguration
-	defaults  *coreac.LimitRangeApplyConfiguration
-	policies  []*networkingac.NetworkPolicyApplyConfiguration
+// joinSorted formats a list for an annotation.
+func joinSorted(values []string) string {
+	return strings.Join(slices.Sorted(slices.Values(values)), ",")
 }
 
-// home builds the namespace that stands for a namespace of the consumer.
-func (t Tenant) home(local string) home {
-	name, labels := t.namespaceName(local), t.labels()
-	nsLabels, annotations, terms := maps.Clone(labels), map[string]string{v1alpha1.AnnotationOriginNamespace: local}, t.terms()
+// namespaceObjects are a tenant namespace and the objects that the provider creates in it.
+type namespaceObjects struct {
+	namespace  *coreac.NamespaceApplyConfiguration
+	binding    *rbacac.RoleBindingApplyConfiguration
+	limitRange *coreac.LimitRangeApplyConfiguration
+	policies   []*networkingac.NetworkPolicyApplyConfiguration
+}
+
+// namespaceObjects builds the tenant namespace for a home namespace.
+func (t Tenant) namespaceObjects(homeName string) namespaceObjects {
+	name, labels := t.namespaceName(homeName), t.labels()
+	nsLabels, annotations, terms := maps.Clone(labels), map[string]string{v1alpha1.AnnotationOriginNamespace: homeName}, t.terms()
 	nsLabels[labelPodSecurity] = string(terms.podSecurity)
 	if terms.ingressClass != "" {
 		nsLabels[v1alpha1.LabelIngressClass] = terms.ingressClass
@@ -227,7 +231,7 @@ func (t Tenant) home(local string) home {
 		nsLabels[v1alpha1.LabelSole] = "true"
 	}
 	for name, value := range map[string]string{
-		v1alpha1.AnnotationIngressHosts: terms.ingressHosts, v1alpha1.AnnotationIngressAnnotations: terms.ingressNotes,
+		v1alpha1.AnnotationIngressHosts: terms.ingressHosts, v1alpha1.AnnotationIngressAnnotations: terms.ingressAnnotations,
 		v1alpha1.AnnotationEndpointRanges: terms.endpointCIDRs, v1alpha1.AnnotationIngressNames: terms.ingressNames,
 		v1alpha1.AnnotationIngressEndpoints: terms.ingressEndpoints,
 	} {
@@ -235,38 +239,38 @@ func (t Tenant) home(local string) home {
 			annotations[name] = value
 		}
 	}
-	terms.guard.mark(nsLabels, annotations)
-	return home{
+	terms.podAdmission.addTo(nsLabels, annotations)
+	return namespaceObjects{
 		namespace: coreac.Namespace(name).WithLabels(nsLabels).WithAnnotations(annotations),
 		binding: rbacac.RoleBinding(objectName, name).WithLabels(labels).
-			WithSubjects(account(t.Namespace(), v1alpha1.TenantAccount), account(v1alpha1.SystemNamespace, accountSpillwayd)).
-			WithRoleRef(clusterRole(roleTenant)),
-		defaults: coreac.LimitRange(objectName, name).WithLabels(labels).WithSpec(coreac.LimitRangeSpec().WithLimits(
+			WithSubjects(serviceAccountSubject(t.Namespace(), v1alpha1.TenantAccount), serviceAccountSubject(v1alpha1.SystemNamespace, accountSpillwayd)).
+			WithRoleRef(clusterRoleRef(roleTenant)),
+		limitRange: coreac.LimitRange(objectName, name).WithLabels(labels).WithSpec(coreac.LimitRangeSpec().WithLimits(
 			coreac.LimitRangeItem().WithType(corev1.LimitTypeContainer).WithDefaultRequest(t.defaultRequests()))),
-		policies: t.policies(name),
+		policies: t.networkPolicies(name),
 	}
 }
 
-// policies say who may reach pods of the tenant in one of its namespaces: its friends, but for pods that NetworkPolicies of its
-// own cluster select. Policies only ever add: those pods are reached by whom the reflected ones name, and until these are there
-// by nobody.
-func (t Tenant) policies(namespace string) []*networkingac.NetworkPolicyApplyConfiguration {
-	isolated := func(is metav1.LabelSelectorOperator) *metaac.LabelSelectorApplyConfiguration {
+// networkPolicies builds the NetworkPolicies of a tenant namespace. They admit traffic from allowedSources, except to
+// pods that a NetworkPolicy at home selects. Policies are additive, so those pods accept only what the reflected
+// policies allow, and nothing until these exist.
+func (t Tenant) networkPolicies(namespace string) []*networkingac.NetworkPolicyApplyConfiguration {
+	isolated := func(operator metav1.LabelSelectorOperator) *metaac.LabelSelectorApplyConfiguration {
 		return metaac.LabelSelector().WithMatchExpressions(
-			metaac.LabelSelectorRequirement().WithKey(v1alpha1.LabelIsolated).WithOperator(is))
+			metaac.LabelSelectorRequirement().WithKey(v1alpha1.LabelIsolated).WithOperator(operator))
 	}
 	return []*networkingac.NetworkPolicyApplyConfiguration{
 		networkingac.NetworkPolicy(objectName, namespace).WithLabels(t.labels()).WithSpec(networkingac.NetworkPolicySpec().
 			WithPodSelector(isolated(metav1.LabelSelectorOpDoesNotExist)).WithPolicyTypes(networkingv1.PolicyTypeIngress).
-			WithIngress(networkingac.NetworkPolicyIngressRule().WithFrom(t.friends()...))),
+			WithIngress(networkingac.NetworkPolicyIngressRule().WithFrom(t.allowedSources()...))),
 		networkingac.NetworkPolicy(isolatedName, namespace).WithLabels(t.labels()).WithSpec(networkingac.NetworkPolicySpec().
 			WithPodSelector(isolated(metav1.LabelSelectorOpExists)).WithPolicyTypes(networkingv1.PolicyTypeIngress)),
 	}
 }
 
-// friends are who may reach pods of the tenant: its other namespaces here, its own cluster through the tunnel, and whoever
-// serves its Ingresses.
-func (t Tenant) friends() []*networkingac.NetworkPolicyPeerApplyConfiguration {
+// allowedSources returns the sources that may connect to the tenant's pods: its namespaces here, its ingress
+// controller, and its own pods through the tunnel.
+func (t Tenant) allowedSources() []*networkingac.NetworkPolicyPeerApplyConfiguration {
 	out := []*networkingac.NetworkPolicyPeerApplyConfiguration{
 		networkingac.NetworkPolicyPeer().WithNamespaceSelector(metaac.LabelSelector().WithMatchLabels(t.labels())),
 	}
@@ -274,26 +278,26 @@ func (t Tenant) friends() []*networkingac.NetworkPolicyPeerApplyConfiguration {
 		controller := map[string]string{v1alpha1.LabelIngressController: class}
 		out = append(out, networkingac.NetworkPolicyPeer().WithNamespaceSelector(metaac.LabelSelector().WithMatchLabels(controller)))
 	}
-	for _, r := range slices.Concat(t.ranges, t.callers) {
-		out = append(out, networkingac.NetworkPolicyPeer().WithIPBlock(networkingac.IPBlock().WithCIDR(r)))
+	for _, cidr := range slices.Concat(t.cidrs, t.callerCIDRs) {
+		out = append(out, networkingac.NetworkPolicyPeer().WithIPBlock(networkingac.IPBlock().WithCIDR(cidr)))
 	}
 	return out
 }
 
-// quota builds what the tenant may request in one of its namespaces.
+// quota builds the ResourceQuota of a tenant namespace.
 func (t Tenant) quota(namespace string, hard amounts) *coreac.ResourceQuotaApplyConfiguration {
-	list := mostObjects()
+	list := objectCountLimits()
 	for name, q := range hard.list() {
 		list[quotaName(name)] = q
 	}
 	for _, name := range []corev1.ResourceName{corev1.ResourceServicesNodePorts, corev1.ResourceServicesLoadBalancers} {
-		list[name] = resource.MustParse("0") // shown to the outside at home
+		list[name] = resource.MustParse("0") // Services are exposed at home only
 	}
 	return coreac.ResourceQuota(objectName, namespace).WithLabels(t.labels()).
 		WithSpec(coreac.ResourceQuotaSpec().WithHard(list))
 }
 
-// quotaName is the name under which a quota counts the requests for a resource.
+// quotaName returns the ResourceQuota key for the requests of a resource.
 func quotaName(name corev1.ResourceName) corev1.ResourceName {
 	switch name {
 	case corev1.ResourcePods, corev1.ResourceQuotas, countBudgets:

@@ -27,8 +27,8 @@ func TestTenant_NamespaceNames(t *testing.T) {
 		"a long name": one.namespaceName(long), "another long name": one.namespaceName(long[:62] + "b"),
 		"a long name of two": two.namespaceName(long),
 	} {
-		if !validNamespace(name) {
-			t.Errorf("%s: %q is no name of a namespace", what, name)
+		if !isValidNamespace(name) {
+			t.Errorf("%s: %q is not a valid namespace name", what, name)
 		}
 		if other := names[name]; other != "" {
 			t.Errorf("%s and %s have the same name %q", what, other, name)
@@ -40,18 +40,18 @@ func TestTenant_NamespaceNames(t *testing.T) {
 	}
 }
 
-// TestTenant_NamesAreFixed: a provider that is updated must find what it made before.
+// An upgraded provider must find the objects that it created before.
 func TestTenant_NamesAreFixed(t *testing.T) {
 	one := Tenant{Peering: "home", consumer: "6f1c3a52-64a9-4d53-8b49-0d6e4b0f1a11"}
-	got := []string{one.Namespace(), one.clusterObject(), one.namespaceName("shop"), one.namespaceName(strings.Repeat("long-", 12) + "end")}
+	got := []string{one.Namespace(), one.clusterObjectName(), one.namespaceName("shop"), one.namespaceName(strings.Repeat("long-", 12) + "end")}
 	want := []string{"spillway-tenant-home", "spillway-tenant-home", "shop-71d061c1", "long-long-long-long-long-long-long-long-long--e4855d75-71d061c1"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("names (-want +got):\n%s", diff)
 	}
 }
 
-// TestTenant_Rights: nothing cluster-wide but the tenant's own Peering, by name.
-func TestTenant_Rights(t *testing.T) {
+// A tenant has no cluster-wide permission except to read its own Peering.
+func TestTenant_RBAC(t *testing.T) {
 	id := Tenant{Peering: "home", consumer: "id-1"}.identity()
 	if len(id.clusterRole.Rules) != 1 {
 		t.Fatalf("%d cluster-wide rules, want 1", len(id.clusterRole.Rules))
@@ -67,7 +67,7 @@ func TestTenant_Rights(t *testing.T) {
 	}
 	if *id.usage.Namespace != v1alpha1.SystemNamespace || *id.usage.Name != "spillway-tenant-home" || *id.usage.RoleRef.Name != roleUsage ||
 		*id.usage.Subjects[0].Name != v1alpha1.TenantAccount || *id.usage.Subjects[0].Namespace != "spillway-tenant-home" {
-		t.Errorf("right to ask for usage: %+v", id.usage)
+		t.Errorf("usage RoleBinding: %+v", id.usage)
 	}
 	want := map[string]string{v1alpha1.TenantAccount: roleIdentity, accountRenewal: roleRenewal}
 	if diff := cmp.Diff(want, bound); diff != "" {
@@ -75,17 +75,17 @@ func TestTenant_Rights(t *testing.T) {
 	}
 }
 
-func TestTenant_EverythingIsMarked(t *testing.T) {
+func TestTenant_AllObjectsAreLabeled(t *testing.T) {
 	one := Tenant{Peering: "home", consumer: "id-1"}
-	id, h := one.identity(), one.home("shop")
+	id, h := one.identity(), one.namespaceObjects("shop")
 	quota := one.quota("shop-x", amounts{corev1.ResourceCPU: 1000})
 	for what, labels := range map[string]map[string]string{
 		"the identity's namespace": id.namespace.Labels, "its Secret": id.secret.Labels, "its requests": id.requests.Labels, "its network": id.network.Labels,
 		"its account": id.accounts[0].Labels, "its renewal account": id.accounts[1].Labels,
 		"its binding": id.bindings[0].Labels, "its other binding": id.bindings[1].Labels,
-		"its right to ask for usage": id.usage.Labels,
-		"its cluster role":           id.clusterRole.Labels, "its cluster binding": id.clusterBinding.Labels,
-		"a namespace": h.namespace.Labels, "its rights": h.binding.Labels, "its defaults": h.defaults.Labels,
+		"its usage binding": id.usage.Labels,
+		"its cluster role":  id.clusterRole.Labels, "its cluster binding": id.clusterBinding.Labels,
+		"a namespace": h.namespace.Labels, "its role binding": h.binding.Labels, "its defaults": h.limitRange.Labels,
 		"its network policy": h.policies[0].Labels, "its other network policy": h.policies[1].Labels, "its quota": quota.Labels,
 	} {
 		if labels[v1alpha1.LabelTenant] != "id-1" {
@@ -96,96 +96,96 @@ func TestTenant_EverythingIsMarked(t *testing.T) {
 
 func TestTenant_PodSecurity(t *testing.T) {
 	for level, want := range map[v1alpha1.PodSecurityLevel]string{"": "baseline", v1alpha1.PodSecurityRestricted: "restricted"} {
-		h := Tenant{Peering: "home", consumer: "id-1", share: v1alpha1.Share{PodSecurity: level}}.home("shop")
+		h := Tenant{Peering: "home", consumer: "id-1", share: v1alpha1.Share{PodSecurity: level}}.namespaceObjects("shop")
 		if got := h.namespace.Labels[labelPodSecurity]; got != want {
 			t.Errorf("level %q becomes %q, want %q", level, got, want)
 		}
 	}
 }
 
-// TestTenant_IngressClass: the label is what the admission policy goes by; another class is another state of a namespace.
+// The admission policy reads the class from a namespace label, so a change of the class rewrites the namespace.
 func TestTenant_IngressClass(t *testing.T) {
-	of := func(class string) Tenant {
+	withClass := func(class string) Tenant {
 		return Tenant{Peering: "home", consumer: "id-1", share: v1alpha1.Share{IngressClassName: class}}
 	}
-	if got, there := of("").home("shop").namespace.Labels[v1alpha1.LabelIngressClass]; there {
+	if got, found := withClass("").namespaceObjects("shop").namespace.Labels[v1alpha1.LabelIngressClass]; found {
 		t.Errorf("no class becomes %q", got)
 	}
-	if got := of("nginx").home("shop").namespace.Labels[v1alpha1.LabelIngressClass]; got != "nginx" {
+	if got := withClass("nginx").namespaceObjects("shop").namespace.Labels[v1alpha1.LabelIngressClass]; got != "nginx" {
 		t.Errorf("class nginx becomes %q", got)
 	}
-	if n := len(of("").friends()); n != 1 {
-		t.Errorf("%d friends without a class", n)
+	if n := len(withClass("").allowedSources()); n != 1 {
+		t.Errorf("%d sources without a class", n)
 	}
-	friends := of("nginx").friends()
-	if len(friends) != 2 || friends[1].NamespaceSelector.MatchLabels[v1alpha1.LabelIngressController] != "nginx" {
-		t.Errorf("who serves class nginx does not reach the tenant's pods: %v", friends)
+	sources := withClass("nginx").allowedSources()
+	if len(sources) != 2 || sources[1].NamespaceSelector.MatchLabels[v1alpha1.LabelIngressController] != "nginx" {
+		t.Errorf("the ingress controller of class nginx cannot reach the tenant's pods: %v", sources)
 	}
-	if of("").terms() == of("nginx").terms() {
+	if withClass("").terms() == withClass("nginx").terms() {
 		t.Error("a namespace would not be written again when the class changes")
 	}
-	if labels := of("nginx").labels(); len(labels) != 1 {
+	if labels := withClass("nginx").labels(); len(labels) != 1 {
 		t.Errorf("other objects of the tenant get %v too", labels)
 	}
 }
 
-// TestTenant_Policies: who may reach a pod does not depend on the provider's policies where the tenant's own select it, and nobody
-// does before these are there.
+// The provider's NetworkPolicies allow no traffic to a pod that the tenant's own policies select.
 func TestTenant_Policies(t *testing.T) {
-	policies := Tenant{Peering: "home", consumer: "id-1", ranges: []string{"100.71.0.0/16"}}.home("shop").policies
+	policies := Tenant{Peering: "home", consumer: "id-1", cidrs: []string{"100.71.0.0/16"}}.namespaceObjects("shop").policies
 	got := map[string]string{}
 	for _, p := range policies {
 		if len(p.Spec.PolicyTypes) != 1 || p.Spec.PolicyTypes[0] != networkingv1.PolicyTypeIngress || len(p.Spec.PodSelector.MatchExpressions) != 1 {
 			t.Fatalf("policy %s: %+v", *p.Name, p.Spec)
 		}
 		pods := p.Spec.PodSelector.MatchExpressions[0]
-		friends := 0
+		sources := 0
 		for _, rule := range p.Spec.Ingress {
-			friends += len(rule.From)
+			sources += len(rule.From)
 		}
-		got[*p.Name] = fmt.Sprintf("%s %s: %d rules, %d friends", *pods.Key, *pods.Operator, len(p.Spec.Ingress), friends)
+		got[*p.Name] = fmt.Sprintf("%s %s: %d rules, %d sources", *pods.Key, *pods.Operator, len(p.Spec.Ingress), sources)
 	}
 	want := map[string]string{
-		"spillway":          "spillway.dev/isolated DoesNotExist: 1 rules, 2 friends",
-		"spillway-isolated": "spillway.dev/isolated Exists: 0 rules, 0 friends",
+		"spillway":          "spillway.dev/isolated DoesNotExist: 1 rules, 2 sources",
+		"spillway-isolated": "spillway.dev/isolated Exists: 0 rules, 0 sources",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("policies (-want +got):\n%s", diff)
 	}
 }
 
-// TestTenant_Shape: who may reach pods follows at once when the tunnel says where the consumer is.
-func TestTenant_Shape(t *testing.T) {
+// A change of the consumer's CIDRs or of the Pod Security level changes the terms, so that namespaces are rewritten at
+// once.
+func TestTenant_TermsChange(t *testing.T) {
 	before := Tenant{}
-	for what, now := range map[string]Tenant{
-		"ranges": {ranges: []string{"100.71.0.0/16"}}, "pod security": {share: v1alpha1.Share{PodSecurity: v1alpha1.PodSecurityRestricted}},
+	for what, after := range map[string]Tenant{
+		"CIDRs": {cidrs: []string{"100.71.0.0/16"}}, "pod security": {share: v1alpha1.Share{PodSecurity: v1alpha1.PodSecurityRestricted}},
 	} {
-		if now.terms() == before.terms() {
-			t.Errorf("%s: the terms stay %+v", what, now.terms())
+		if after.terms() == before.terms() {
+			t.Errorf("%s: the terms stay %+v", what, after.terms())
 		}
 	}
 }
 
-// TestTenant_MayShare: names that others rely on are never given away.
-func TestTenant_MayShare(t *testing.T) {
+// A tenant never gets a namespace name with a well-known meaning.
+func TestTenant_AllowsUnsuffixed(t *testing.T) {
 	same := Tenant{share: v1alpha1.Share{NamespaceNames: v1alpha1.NamespaceNamesSameIfFree}}
-	for local, want := range map[string]bool{
+	for homeName, want := range map[string]bool{
 		"shop": true, "default": false, "kube-system": false, "kube-public": false, "spillway-system": false, "spillway-tenant-x": false,
 		"kubernetes-dashboard": true,
 	} {
-		if got := same.mayShare(local); got != want {
-			t.Errorf("%s: %v, want %v", local, got, want)
+		if got := same.allowsUnsuffixed(homeName); got != want {
+			t.Errorf("%s: %v, want %v", homeName, got, want)
 		}
-		if (Tenant{}).mayShare(local) {
-			t.Errorf("%s is shared although nobody said so", local)
+		if (Tenant{}).allowsUnsuffixed(homeName) {
+			t.Errorf("%s is allowed although the share does not permit it", homeName)
 		}
 	}
 	chosen := Tenant{consumer: "id-1", names: map[string]string{"shop": "shop"}}
 	if got := chosen.namespaceName("shop"); got != "shop" {
 		t.Errorf("a chosen name became %q", got)
 	}
-	if (Tenant{share: v1alpha1.Share{NamespaceNames: v1alpha1.NamespaceNamesSameIfFree}}).mayShare(v1alpha1.WishedNamespace("shop", "Chosen/../x")) {
-		t.Error("a wish that is no name is granted")
+	if (Tenant{share: v1alpha1.Share{NamespaceNames: v1alpha1.NamespaceNamesSameIfFree}}).allowsUnsuffixed(v1alpha1.WishedNamespace("shop", "Chosen/../x")) {
+		t.Error("an invalid name is allowed")
 	}
 }
 
@@ -195,7 +195,7 @@ func TestTenant_QuotaCountsRequests(t *testing.T) {
 	})
 	got := map[string]string{}
 	for name, q := range *quota.Spec.Hard {
-		if _, any := mostObjects()[name]; !any {
+		if _, any := objectCountLimits()[name]; !any {
 			got[string(name)] = q.String()
 		}
 	}
@@ -206,20 +206,21 @@ func TestTenant_QuotaCountsRequests(t *testing.T) {
 	}
 }
 
-// TestRequestedNamespaces: the provider trusts nothing that a consumer writes.
+// Invalid names from the consumer are skipped.
 func TestRequestedNamespaces(t *testing.T) {
 	for name, row := range map[string]struct {
-		asked []string
-		want  []string
+		requested []string
+		want      []string
 	}{
-		"nothing":             {nil, nil},
-		"two, sorted":         {[]string{"shop", "blog"}, []string{"blog", "shop"}},
-		"what is no name":     {[]string{"shop", "Shop", "..", "a.b", "-x", "", strings.Repeat("a", 64)}, []string{"shop"}},
-		"names of the system": {[]string{"kube-system"}, []string{"kube-system"}}, // becomes kube-system-HASH, which is nobody's
+		"nothing":       {nil, nil},
+		"two, sorted":   {[]string{"shop", "blog"}, []string{"blog", "shop"}},
+		"invalid names": {[]string{"shop", "Shop", "..", "a.b", "-x", "", strings.Repeat("a", 64)}, []string{"shop"}},
+		// becomes kube-system-HASH, which has no special meaning
+		"names of the system": {[]string{"kube-system"}, []string{"kube-system"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cm := &corev1.ConfigMap{Data: map[string]string{}}
-			for _, key := range row.asked {
+			for _, key := range row.requested {
 				cm.Data[key] = "ignored"
 			}
 			if diff := cmp.Diff(row.want, requestedNamespaces(cm)); diff != "" {
@@ -232,7 +233,7 @@ func TestRequestedNamespaces(t *testing.T) {
 	}
 }
 
-func TestAmounts_ThereAndBack(t *testing.T) {
+func TestAmounts_RoundTrip(t *testing.T) {
 	in := corev1.ResourceList{
 		corev1.ResourceCPU: resource.MustParse("1500m"), corev1.ResourceMemory: resource.MustParse("3Gi"), corev1.ResourcePods: resource.MustParse("110"),
 	}
@@ -243,15 +244,15 @@ func TestAmounts_ThereAndBack(t *testing.T) {
 	}
 }
 
-// TestNeededNamespaces: only what a tenant gives back is not needed any more.
+// A namespace is needed until the tenant releases it.
 func TestNeededNamespaces(t *testing.T) {
 	have := []*corev1.Namespace{{ObjectMeta: metav1.ObjectMeta{Name: "spillway-tenant-home", UID: "uid-identity"}}}
-	for _, local := range []string{"a", "b"} {
+	for _, homeName := range []string{"a", "b"} {
 		have = append(have, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
-			Name: local + "-x", UID: types.UID("uid-" + local), Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: local},
+			Name: homeName + "-x", UID: types.UID("uid-" + homeName), Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: homeName},
 		}})
 	}
-	says := func(released string, names ...string) *corev1.ConfigMap {
+	requestsWith := func(released string, names ...string) *corev1.ConfigMap {
 		return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationReleased: released}},
 			Data: peeringtest.Asked(names...)}
 	}
@@ -259,14 +260,14 @@ func TestNeededNamespaces(t *testing.T) {
 		requests *corev1.ConfigMap
 		want     string
 	}{
-		"it asks for one more":              {says("", "a", "b", "c"), "a b c"},
-		"somebody deleted the requests":     {nil, "a b"},
-		"they were made again, and empty":   {says(""), "a b"},
-		"one is given back":                 {says("uid-b", "a"), "a"},
-		"given back, and asked for again":   {says("uid-b", "a", "b"), "a b"},
-		"one that is gone was given back":   {says("uid-c"), "a b"},
-		"all are given back":                {says("uid-a uid-b"), ""},
-		"a name that no namespace can have": {says("uid-a uid-b", "A.b"), ""},
+		"one more is requested":             {requestsWith("", "a", "b", "c"), "a b c"},
+		"the ConfigMap was deleted":         {nil, "a b"},
+		"the ConfigMap was recreated empty": {requestsWith(""), "a b"},
+		"one is released":                   {requestsWith("uid-b", "a"), "a"},
+		"released and requested again":      {requestsWith("uid-b", "a", "b"), "a b"},
+		"a deleted one is released":         {requestsWith("uid-c"), "a b"},
+		"all are released":                  {requestsWith("uid-a uid-b"), ""},
+		"an invalid name":                   {requestsWith("uid-a uid-b", "A.b"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := strings.Join(neededNamespaces(row.requests, have), " "); got != row.want {

@@ -12,17 +12,17 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// lending is a tenant whose provider asks for all that it can.
-func lending(want *Tenant) {
-	want.class, want.enforced, want.volumes = "spillway-tenant", true, v1alpha1.TenantVolumesPortable
+// withAllTerms sets every term that a provider can impose on pods.
+func withAllTerms(want *Tenant) {
+	want.priorityClass, want.enforced, want.volumes = "spillway-tenant", true, v1alpha1.TenantVolumesPortable
 	want.share = v1alpha1.Share{
 		NodeSelector: map[string]string{"pool": "lend", "zone": ""}, MaxGracePeriodSeconds: ptr.To[int64](60),
 		TolerableTaints: []string{"guests", "dedicated=tenants"},
 	}
 }
 
-// welcome is a pod that keeps to the terms of lending.
-func welcome(change func(*corev1.PodSpec)) *corev1.Pod {
+// compliantPod returns a pod that meets withAllTerms, with change applied.
+func compliantPod(change func(*corev1.PodSpec)) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop"}, Spec: corev1.PodSpec{
 		PriorityClassName: "spillway-tenant", NodeSelector: map[string]string{"pool": "lend", "zone": "",
 			"disk": "ssd"}, TerminationGracePeriodSeconds: ptr.To[int64](60),
@@ -32,11 +32,11 @@ func welcome(change func(*corev1.PodSpec)) *corev1.Pod {
 	return pod
 }
 
-func tolerates(list ...corev1.Toleration) func(*corev1.PodSpec) {
+func withTolerations(list ...corev1.Toleration) func(*corev1.PodSpec) {
 	return func(spec *corev1.PodSpec) { spec.Tolerations = list }
 }
 
-func volumes(sources ...corev1.VolumeSource) func(*corev1.PodSpec) {
+func withVolumes(sources ...corev1.VolumeSource) func(*corev1.PodSpec) {
 	return func(spec *corev1.PodSpec) {
 		for _, source := range sources {
 			spec.Volumes = append(spec.Volumes, corev1.Volume{Name: "data", VolumeSource: source})
@@ -44,8 +44,8 @@ func volumes(sources ...corev1.VolumeSource) func(*corev1.PodSpec) {
 	}
 }
 
-// mounts has a pod ask for a token for somebody; empty: for the API server.
-func mounts(audience string) func(*corev1.PodSpec) {
+// withToken mounts a projected token for an audience. An empty audience means the API server.
+func withToken(audience string) func(*corev1.PodSpec) {
 	return func(spec *corev1.PodSpec) {
 		spec.Volumes = []corev1.Volume{{Name: "token", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
 			Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token", Audience: audience}}}}}}}
@@ -59,71 +59,71 @@ func TestPolicies_Pods(t *testing.T) {
 		wrongVolume            = "mounts nothing from a server that it names"
 		wrongGrace, wrongToken = "end within 60 seconds", "no token for this cluster's API server"
 	)
-	everywhere := func(key string) corev1.Toleration {
+	anyValue := func(key string) corev1.Toleration {
 		return corev1.Toleration{Key: key, Operator: corev1.TolerationOpExists}
 	}
 	policies := chartPolicies(t)
 	for name, row := range map[string]struct {
 		change func(*corev1.PodSpec)
-		want   string // of a namespace with terms; empty: accepted
+		want   string // in a namespace with terms; empty if allowed
 	}{
-		"as asked":                        {func(*corev1.PodSpec) {}, ""},
-		"another class":                   {func(s *corev1.PodSpec) { s.PriorityClassName = "system-node-critical" }, wrongClass},
-		"no class":                        {func(s *corev1.PodSpec) { s.PriorityClassName = "" }, wrongClass},
-		"no node selector":                {func(s *corev1.PodSpec) { s.NodeSelector = nil }, wrongNodes},
-		"half of the node selector":       {func(s *corev1.PodSpec) { delete(s.NodeSelector, "zone") }, wrongNodes},
-		"other nodes":                     {func(s *corev1.PodSpec) { s.NodeSelector["pool"] = "own" }, wrongNodes},
-		"a node":                          {func(s *corev1.PodSpec) { s.NodeName = "worker-1" }, wrongNode},
-		"longer than allowed":             {func(s *corev1.PodSpec) { s.TerminationGracePeriodSeconds = ptr.To[int64](61) }, wrongGrace},
-		"the default time to end":         {func(s *corev1.PodSpec) { s.TerminationGracePeriodSeconds = nil }, ""},
-		"a node that does not answer":     {tolerates(everywhere(corev1.TaintNodeNotReady), everywhere(corev1.TaintNodeUnreachable)), ""},
-		"a node without memory":           {tolerates(everywhere(corev1.TaintNodeMemoryPressure)), ""},
-		"a cordoned node":                 {tolerates(everywhere(corev1.TaintNodeUnschedulable)), wrongTaint},
-		"every taint":                     {tolerates(everywhere("")), wrongTaint},
-		"every value of an allowed taint": {tolerates(everywhere("guests")), ""},
-		"one value of an allowed taint":   {tolerates(corev1.Toleration{Key: "guests", Value: "yes"}), ""},
-		"an allowed value":                {tolerates(corev1.Toleration{Key: "dedicated", Operator: corev1.TolerationOpEqual, Value: "tenants"}), ""},
-		"an allowed value, by default":    {tolerates(corev1.Toleration{Key: "dedicated", Value: "tenants"}), ""},
-		"another value":                   {tolerates(corev1.Toleration{Key: "dedicated", Value: "database"}), wrongTaint},
-		"every value where one is":        {tolerates(everywhere("dedicated")), wrongTaint},
-		"a claim and an empty volume": {volumes(corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}},
+		"compliant":                          {func(*corev1.PodSpec) {}, ""},
+		"another class":                      {func(s *corev1.PodSpec) { s.PriorityClassName = "system-node-critical" }, wrongClass},
+		"no class":                           {func(s *corev1.PodSpec) { s.PriorityClassName = "" }, wrongClass},
+		"no node selector":                   {func(s *corev1.PodSpec) { s.NodeSelector = nil }, wrongNodes},
+		"half of the node selector":          {func(s *corev1.PodSpec) { delete(s.NodeSelector, "zone") }, wrongNodes},
+		"other nodes":                        {func(s *corev1.PodSpec) { s.NodeSelector["pool"] = "own" }, wrongNodes},
+		"a node":                             {func(s *corev1.PodSpec) { s.NodeName = "worker-1" }, wrongNode},
+		"grace period too long":              {func(s *corev1.PodSpec) { s.TerminationGracePeriodSeconds = ptr.To[int64](61) }, wrongGrace},
+		"the default grace period":           {func(s *corev1.PodSpec) { s.TerminationGracePeriodSeconds = nil }, ""},
+		"an unreachable node":                {withTolerations(anyValue(corev1.TaintNodeNotReady), anyValue(corev1.TaintNodeUnreachable)), ""},
+		"a node without memory":              {withTolerations(anyValue(corev1.TaintNodeMemoryPressure)), ""},
+		"a cordoned node":                    {withTolerations(anyValue(corev1.TaintNodeUnschedulable)), wrongTaint},
+		"every taint":                        {withTolerations(anyValue("")), wrongTaint},
+		"every value of an allowed taint":    {withTolerations(anyValue("guests")), ""},
+		"one value of an allowed taint":      {withTolerations(corev1.Toleration{Key: "guests", Value: "yes"}), ""},
+		"an allowed value":                   {withTolerations(corev1.Toleration{Key: "dedicated", Operator: corev1.TolerationOpEqual, Value: "tenants"}), ""},
+		"an allowed value, by default":       {withTolerations(corev1.Toleration{Key: "dedicated", Value: "tenants"}), ""},
+		"another value":                      {withTolerations(corev1.Toleration{Key: "dedicated", Value: "database"}), wrongTaint},
+		"every value if only one is allowed": {withTolerations(anyValue("dedicated")), wrongTaint},
+		"a PVC and an emptyDir": {withVolumes(corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}},
 			corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}), ""},
-		"NFS": {volumes(corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}},
+		"NFS": {withVolumes(corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}},
 			corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{Server: "backup", Path: "/"}}), wrongVolume},
-		"iSCSI":                         {volumes(corev1.VolumeSource{ISCSI: &corev1.ISCSIVolumeSource{}}), wrongVolume},
-		"a token for the API server":    {mounts(""), wrongToken},
-		"the same, by its name":         {mounts("https://kubernetes.default.svc"), wrongToken},
-		"a projected volume of nothing": {volumes(corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{}}), ""},
-		"a token of a sidecar":          {mounts("istio-ca"), ""},
-		"one taint too many":            {tolerates(everywhere("guests"), everywhere("node-role.kubernetes.io/control-plane")), wrongTaint},
+		"iSCSI":                      {withVolumes(corev1.VolumeSource{ISCSI: &corev1.ISCSIVolumeSource{}}), wrongVolume},
+		"a token for the API server": {withToken(""), wrongToken},
+		"the same, by its name":      {withToken("https://kubernetes.default.svc"), wrongToken},
+		"an empty projected volume":  {withVolumes(corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{}}), ""},
+		"a token of a sidecar":       {withToken("istio-ca"), ""},
+		"one taint too many":         {withTolerations(anyValue("guests"), anyValue("node-role.kubernetes.io/control-plane")), wrongTaint},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pod := welcome(row.change)
+			pod := compliantPod(row.change)
 			for _, user := range []string{userTenant, "alice"} {
-				got := judge(t, policies, deed{username: user, object: pod, namespace: tenantNamespace("shop", lending)})
+				got := validate(t, policies, policyRequest{username: user, object: pod, namespace: tenantNamespace("shop", withAllTerms)})
 				if row.want == "" && got != "" || !strings.Contains(got, row.want) {
-					t.Errorf("%s is told %q, want %q", user, got, row.want)
+					t.Errorf("%s got %q, want %q", user, got, row.want)
 				}
 			}
 			for what, namespace := range map[string]*corev1.Namespace{
-				"of a tenant whose consumer does not know the terms": tenantNamespace("shop", func(want *Tenant) { lending(want); want.enforced = false }),
+				"of a tenant whose consumer does not know the terms": tenantNamespace("shop", func(want *Tenant) { withAllTerms(want); want.enforced = false }),
 				"of no tenant": {ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
 			} {
-				if got := judge(t, policies, deed{username: userTenant, object: pod, namespace: namespace}); got != "" {
-					t.Errorf("in a namespace %s it is told %q", what, got)
+				if got := validate(t, policies, policyRequest{username: userTenant, object: pod, namespace: namespace}); got != "" {
+					t.Errorf("in a namespace %s got %q", what, got)
 				}
 			}
 		})
 	}
 }
 
-// TestPolicies_PodsThatRun: those from before the terms go on, and may be written to; nobody gets more tolerant.
-func TestPolicies_PodsThatRun(t *testing.T) {
-	policies, namespace := chartPolicies(t), tenantNamespace("shop", lending)
+// Pods that predate the terms can still be updated, but cannot gain forbidden tolerations.
+func TestPolicies_PodUpdates(t *testing.T) {
+	policies, namespace := chartPolicies(t), tenantNamespace("shop", withAllTerms)
 	all, unready := corev1.Toleration{Operator: corev1.TolerationOpExists}, corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists}
 	database := corev1.Toleration{Key: "dedicated", Value: "database"}
 	old := func(list ...corev1.Toleration) *corev1.Pod {
-		return welcome(func(s *corev1.PodSpec) {
+		return compliantPod(func(s *corev1.PodSpec) {
 			*s = corev1.PodSpec{NodeName: "worker-1", TerminationGracePeriodSeconds: ptr.To[int64](3600), Tolerations: list}
 		})
 	}
@@ -133,39 +133,39 @@ func TestPolicies_PodsThatRun(t *testing.T) {
 		before, after *corev1.Pod
 		want          string
 	}{
-		"a label changes":                  {old(all), labelled, ""},
-		"it stays longer on an ill node":   {old(all), old(all, unready), ""},
-		"it tolerates a node of databases": {old(), old(database), "tolerates no taints but"},
+		"a label changes":               {old(all), labelled, ""},
+		"it tolerates an unready node":  {old(all), old(all, unready), ""},
+		"it tolerates a dedicated node": {old(), old(database), "tolerates no taints but"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := judge(t, policies, deed{username: userTenant, object: row.after, old: row.before, namespace: namespace})
+			got := validate(t, policies, policyRequest{username: userTenant, object: row.after, old: row.before, namespace: namespace})
 			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
-				t.Errorf("told %q, want %q", got, row.want)
+				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
 	}
 }
 
-// TestPolicies_TakeTwins: what the consumer makes of the terms that it is told is what admission asks for.
-func TestPolicies_TakeTwins(t *testing.T) {
+// A twin that the consumer builds from the published terms passes admission.
+func TestPolicies_AdmitTwins(t *testing.T) {
 	want := Tenant{Peering: "home", consumer: "id-1"}
-	lending(&want)
+	withAllTerms(&want)
 	terms := want.podTerms()
 	env := translate.Env{Origin: "id-1", NodeName: "cloud", RemoteNamespace: "shop", Terms: translate.Terms{
 		PriorityClass: terms.PriorityClassName, Nodes: terms.NodeSelector, Grace: *terms.MaxGracePeriodSeconds, Namespace: "uid",
 	}}
-	local := welcome(func(s *corev1.PodSpec) {
+	local := compliantPod(func(s *corev1.PodSpec) {
 		*s = corev1.PodSpec{
 			NodeName: "cloud", PriorityClassName: "high", NodeSelector: map[string]string{"pool": "own"}, TerminationGracePeriodSeconds: ptr.To[int64](3600),
 			Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}, Containers: s.Containers,
 		}
 	})
-	got := judge(t, chartPolicies(t), deed{username: userTenant, object: translate.Twin(local, env), namespace: tenantNamespace("shop", lending)})
+	got := validate(t, chartPolicies(t), policyRequest{username: userTenant, object: translate.Twin(local, env), namespace: tenantNamespace("shop", withAllTerms)})
 	if got != "" {
-		t.Errorf("the provider refuses a twin that was made to its terms: %s", got)
+		t.Errorf("the provider rejects a twin that was built for its terms: %s", got)
 	}
 	env.Terms = translate.Terms{}
-	if judge(t, chartPolicies(t), deed{username: userTenant, object: translate.Twin(local, env), namespace: tenantNamespace("shop", lending)}) == "" {
-		t.Error("the provider takes a twin that was not")
+	if validate(t, chartPolicies(t), policyRequest{username: userTenant, object: translate.Twin(local, env), namespace: tenantNamespace("shop", withAllTerms)}) == "" {
+		t.Error("the provider admits a twin that was built without its terms")
 	}
 }

@@ -18,21 +18,21 @@ import (
 const (
 	// pageSize is how many of a tenant's objects are listed at a time.
 	pageSize = 50
-	// maxWishLength is longer than any valid value in the requests for namespaces.
-	maxWishLength = 128
+	// maxRequestLength is longer than any valid value in a request for a namespace.
+	maxRequestLength = 128
 	// maxResourceNames is more than any node has.
 	maxResourceNames = 64
 )
 
-// trimmedMeta returns what identifies an object, and the named labels.
+// trimmedMeta returns the identifying fields of meta, and the named labels.
 func trimmedMeta(meta *metav1.ObjectMeta, labels ...string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
-		Name: meta.Name, Namespace: meta.Namespace, UID: meta.UID, ResourceVersion: meta.ResourceVersion, Labels: only(meta.Labels, labels...),
+		Name: meta.Name, Namespace: meta.Namespace, UID: meta.UID, ResourceVersion: meta.ResourceVersion, Labels: onlyKeys(meta.Labels, labels...),
 	}
 }
 
-// only returns the entries with these keys; nil if there are none.
-func only[K comparable, V any](m map[K]V, keys ...K) (out map[K]V) {
+// onlyKeys returns the entries with the given keys, or nil if there are none.
+func onlyKeys[K comparable, V any](m map[K]V, keys ...K) (out map[K]V) {
 	for _, key := range keys {
 		if value, ok := m[key]; ok {
 			if out == nil {
@@ -44,21 +44,21 @@ func only[K comparable, V any](m map[K]V, keys ...K) (out map[K]V) {
 	return out
 }
 
-// isRequests reports whether a ConfigMap is one of the two in which a consumer writes to this cluster.
-func isRequests(cm *corev1.ConfigMap) bool {
+// isRequestsConfigMap reports whether cm is one of the two ConfigMaps that a consumer writes in its identity namespace.
+func isRequestsConfigMap(cm *corev1.ConfigMap) bool {
 	return strings.HasPrefix(cm.Namespace, Tenant{}.Namespace()) && (cm.Name == v1alpha1.RequestsConfigMap || cm.Name == v1alpha1.NetworkConfigMap)
 }
 
-// trimRequests keeps no data of other ConfigMaps that have the tenant label.
+// trimRequests keeps the valid data of the two request ConfigMaps, and no data of others that have the tenant label.
 func trimRequests(cm *corev1.ConfigMap) {
 	out := corev1.ConfigMap{ObjectMeta: trimmedMeta(&cm.ObjectMeta, v1alpha1.LabelTenant)}
 	switch {
-	case !isRequests(cm):
+	case !isRequestsConfigMap(cm):
 	case cm.Name == v1alpha1.NetworkConfigMap:
-		out.Data = only(cm.Data, v1alpha1.NetworkKey)
+		out.Data = onlyKeys(cm.Data, v1alpha1.NetworkKey)
 	default:
-		out.Data, out.Annotations = cm.Data, only(cm.Annotations, v1alpha1.AnnotationReleased, v1alpha1.AnnotationTokenRenewal)
-		maps.DeleteFunc(out.Data, func(name, wish string) bool { return !validNamespace(name) || len(wish) > maxWishLength })
+		out.Data, out.Annotations = cm.Data, onlyKeys(cm.Annotations, v1alpha1.AnnotationReleased, v1alpha1.AnnotationTokenRenewal)
+		maps.DeleteFunc(out.Data, func(name, request string) bool { return !isValidNamespace(name) || len(request) > maxRequestLength })
 	}
 	*cm = out
 }
@@ -66,7 +66,7 @@ func trimRequests(cm *corev1.ConfigMap) {
 // trimQuota keeps the counts and the limit that are read.
 func trimQuota(quota *corev1.ResourceQuota) {
 	*quota = corev1.ResourceQuota{ObjectMeta: trimmedMeta(&quota.ObjectMeta), Status: corev1.ResourceQuotaStatus{
-		Used: only(quota.Status.Used, corev1.ResourcePods, requestsStorage, countBudgets), Hard: only(quota.Status.Hard, countBudgets),
+		Used: onlyKeys(quota.Status.Used, corev1.ResourcePods, requestsStorage, countBudgets), Hard: onlyKeys(quota.Status.Hard, countBudgets),
 	}}
 }
 
@@ -79,10 +79,11 @@ func trimSlice(slice *discoveryv1.EndpointSlice) {
 	*slice = discoveryv1.EndpointSlice{ObjectMeta: meta}
 }
 
-// trimPod keeps what the ledger reads: who it is, where it is bound, what it requests, whether it has ended, and what readinessOf says. The tunnel
-// reads its addresses, and Tenants.enforces reads one label. The pods of the whole cluster pass through here, so this is most of a provider's memory.
+// trimPod keeps a pod's identity, node, requests and phase for the ledger, its readiness gate, its IPs for the tunnel,
+// and one label for Tenants.shouldEnforce. The cache holds every pod of the cluster, so it accounts for most of a
+// provider's memory.
 func trimPod(pod *corev1.Pod) {
-	ready, conditions := readinessOf(pod)
+	ready, conditions := readinessGateState(pod)
 	meta := trimmedMeta(&pod.ObjectMeta, v1alpha1.LabelTerms)
 	meta.Annotations, meta.DeletionTimestamp, meta.DeletionGracePeriodSeconds = ready, pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds
 	spec := corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, Overhead: summedRequests(pod)}
@@ -93,12 +94,13 @@ func trimPod(pod *corev1.Pod) {
 	pod.Status = corev1.PodStatus{Phase: pod.Status.Phase, Conditions: conditions, PodIPs: pod.Status.PodIPs}
 }
 
-// summedRequests returns what the scheduler counts for a pod. As the overhead of a pod without containers, it counts the same. Of a pod that requests more
-// kinds of resources than a node can have, and so never runs, only CPU and memory are kept.
+// summedRequests returns the requests that the scheduler counts for a pod. Stored as the overhead of a pod without
+// containers, they give the same total. If a pod requests more kinds of resources than any node has, it never runs, and
+// only CPU and memory are kept.
 func summedRequests(pod *corev1.Pod) corev1.ResourceList {
 	all := podresource.PodRequests(pod, podresource.PodResourcesOptions{})
 	maps.DeleteFunc(all, func(_ corev1.ResourceName, q resource.Quantity) bool { return q.IsZero() })
-	out := corev1.ResourceList{} // a map does not shrink
+	out := corev1.ResourceList{} // a copy, because maps do not shrink
 	for name, q := range all {
 		if len(all) <= maxResourceNames || name == corev1.ResourceCPU || name == corev1.ResourceMemory {
 			out[name] = q

@@ -18,7 +18,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestCaches_KeepNothingLarge: the cached copy of a large object that a tenant writes is small.
+// The cached copy of a large object that a tenant writes is small.
 func TestCaches_KeepNothingLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		large := strings.Repeat("x", 100_000)
@@ -44,12 +44,12 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 			&corev1.ResourceQuota{ObjectMeta: meta("shop", "other")},
 			&discoveryv1.EndpointSlice{ObjectMeta: meta("shop", "web-1"), Endpoints: make([]discoveryv1.Endpoint, 1000)},
 		)
-		c, far := runningCaches(t, client, func() {}), NewFarEndpoints(client, zap.NewNop())
-		go far.Run(t.Context())
+		c, endpoints := runningCaches(t, client, func() {}), NewFarEndpoints(client, zap.NewNop())
+		go endpoints.Run(t.Context())
 		synctest.Wait()
 		for kind, cached := range map[string]any{
-			"pods": c.Pods.List(), "ConfigMaps": c.Requests.List(), "Secrets": c.renewals.List(), "Services": c.external.services.List(),
-			"quotas": c.quotas.List(), "EndpointSlices": far.slices.List(),
+			"pods": c.Pods.List(), "ConfigMaps": c.Requests.List(), "Secrets": c.credentials.List(), "Services": c.externalNames.services.List(),
+			"quotas": c.quotas.List(), "EndpointSlices": endpoints.slices.List(),
 		} {
 			if text, err := json.Marshal(cached); err != nil || len(text) > 1000 || !strings.Contains(string(text), "shop") {
 				t.Errorf("%s: %d bytes are cached (%v)", kind, len(text), err)
@@ -58,7 +58,7 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 	})
 }
 
-// TestTrimPod: a trimmed pod requests what the pod does, and trimming it again changes nothing.
+// A trimmed pod has the same requests, and trimming is idempotent.
 func TestTrimPod(t *testing.T) {
 	whole := pod("a", "shop", "n1", "1", "1Gi")
 	whole.Spec.InitContainers = pod("b", "shop", "n1", "4", "1Mi").Spec.Containers
@@ -67,7 +67,7 @@ func TestTrimPod(t *testing.T) {
 	trimPod(once)
 	twice := once.DeepCopy()
 	trimPod(twice)
-	if diff := cmp.Diff(requestsOf(whole), requestsOf(once)) + cmp.Diff(once, twice); diff != "" {
+	if diff := cmp.Diff(podRequests(whole), podRequests(once)) + cmp.Diff(once, twice); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 }
