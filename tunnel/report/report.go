@@ -1,5 +1,5 @@
-// Package report is what the agent of a node says of its tunnels, in JSON under /report: the agent writes it, and spillway doctor and
-// status read it. Plain values.
+// Package report defines the JSON that a node's agent serves at /report about its tunnels. spillway doctor and spillway
+// status read it. The package has only plain values.
 package report
 
 import (
@@ -7,37 +7,38 @@ import (
 	"time"
 )
 
-// Who reads reports through the API server shows a token of the ServiceAccount Reader, which is in the namespace of the agents, for Audience and
-// nothing else. It comes in the header TokenHeader, since API servers hand on no Authorization.
+// A client that reads reports through the API server proxy presents a token of the ServiceAccount Reader, in the
+// agents' namespace, whose only audience is Audience. It sends the token in TokenHeader, because the API server strips
+// the Authorization header.
 const (
 	Reader      = "spillway-report"
 	Audience    = "spillway.dev/report"
 	TokenHeader = "Spillway-Authorization"
 )
 
-// Node is what the agent of one node says of itself.
+// Node is the report of one node's agent.
 type Node struct {
 	Node    string `json:"node"`
 	Cluster string `json:"cluster"`
-	// Kernel says that WireGuard is the kernel's and not in this process.
+	// Kernel is true if WireGuard runs in the kernel, and false if it runs in the agent.
 	Kernel  bool  `json:"kernel"`
 	Gateway bool  `json:"gateway"`
 	Slots   []int `json:"slots"` // held by this node
-	// Holders of all slots, by number; an empty name: nobody.
+	// Holders are the nodes that hold the slots, indexed by slot. The name is empty for a vacant slot.
 	Holders []string `json:"holders"`
-	// MTU is the largest packet inside the tunnel that this node's network allows, bytes.
+	// MTU is the largest tunnel MTU that this node's network allows, in bytes.
 	MTU     int      `json:"mtu"`
-	Members []string `json:"members"` // nodes whose agents answer, by name
-	Tunnel  Tunnel   `json:"tunnel"`  // what is really installed
-	Paths   []Path   `json:"paths"`   // of the slots this node holds
+	Members []string `json:"members"` // names of the nodes whose agents are alive
+	Tunnel  Tunnel   `json:"tunnel"`  // the installed kernel state
+	Paths   []Path   `json:"paths"`   // for the slots that this node holds
 	Samples []Path   `json:"samples"` // from this node to a node of each peer
-	// PublicKeys of the slots, base64, by number; as far as this node knows the private ones.
+	// PublicKeys are the base64 public keys, indexed by slot, of the slots whose private keys this node has.
 	PublicKeys []string `json:"publicKeys"`
-	// Problems in words, each with what to do.
+	// Problems are human-readable descriptions of the agent's current errors.
 	Problems []string `json:"problems"`
 	// Cause classifies Problems and Tunnel.LastError. It is empty if there are none or their cause is unknown.
 	Cause Cause `json:"cause,omitempty"`
-	// Offline says that the API server has not been read since the start and the last known view is used.
+	// Offline is true if the agent has not synced with the API server since it started, and works from its state file.
 	Offline bool `json:"offline"`
 	// ForwardDrops are the firewall's chains that do not accept the tunnel's links.
 	ForwardDrops []ForwardDrop `json:"forwardDrops,omitempty"`
@@ -69,8 +70,8 @@ type Path struct {
 	Slot   int    `json:"slot"` // -1 for a sample
 	Remote string `json:"remote"`
 	Up     bool   `json:"up"`
-	Ever   bool   `json:"ever"` // was up at some time
-	// LargeLost: small packets pass and large ones do not.
+	Ever   bool   `json:"ever"` // the path has been up at least once
+	// LargeLost is true if small packets pass and large ones do not.
 	LargeLost      bool   `json:"largeLost"`
 	Transport      string `json:"transport,omitempty"` // UDP or TLS
 	Endpoint       string `json:"endpoint,omitempty"`
@@ -82,37 +83,39 @@ type Path struct {
 	TxBytes        uint64 `json:"txBytes"`
 	HandshakeUnix  int64  `json:"handshakeUnix"`
 	PeerPublicKey  string `json:"peerPublicKey,omitempty"`
-	RemoteAnnounce bool   `json:"remoteAnnounces"` // the peer knows an endpoint of ours
+	RemoteAnnounce bool   `json:"remoteAnnounces"` // this cluster advertises an endpoint to the peer
 }
 
-// Tunnel is what is really installed on a node, as read from the kernel.
+// Tunnel is the state that is installed on a node, as read from the kernel.
 type Tunnel struct {
-	// Kernel says that WireGuard devices are the kernel's.
+	// Kernel is true if the WireGuard devices are kernel devices.
 	Kernel bool `json:"kernel"`
-	// Links, Routes and Rules are as an operator would type them.
+	// Links, Routes and Rules are formatted as ip commands.
 	Links  []string `json:"links"`
 	Routes []string `json:"routes"`
 	Rules  []string `json:"rules"`
-	// Missing and Extra are what is wanted and not there, and there and not wanted, at the last round.
+	// Missing is the desired state that the last reconcile did not find, and Extra the state that it found and that is
+	// not desired.
 	Missing []string `json:"missing"`
 	Extra   []string `json:"extra"`
-	// Peers on this node's WireGuard devices.
+	// Peers are the peers on this node's WireGuard devices.
 	Peers []Peer `json:"peers"`
-	// Reachable is how many addresses of this node peers may reach, in all.
+	// Reachable is the total number of addresses on this node that peers may reach.
 	Reachable int `json:"reachable"`
-	// Refused packets since the start.
+	// Refused counts the packets that were refused since the agent started.
 	Refused []Refused `json:"refused"`
-	// LeftOut are ranges of peers to which nothing is sent, since they hold addresses of this cluster's own machines.
+	// LeftOut are the peers' CIDRs that are not routed, because they contain addresses of this cluster's own hosts.
 	LeftOut []LeftOut `json:"leftOut,omitempty"`
-	// Repairs is how many differences that somebody made were put right.
+	// Repairs counts the external changes to the kernel state that the agent has reverted.
 	Repairs uint64 `json:"repairs"`
-	// LastError of the last round; empty: none. LastRoundUnix is when it was, TookMicros how long it took.
+	// LastError is the error of the last reconcile, if any. LastRoundUnix is the time of that reconcile, and TookMicros
+	// its duration.
 	LastError     string `json:"lastError"`
 	LastRoundUnix int64  `json:"lastRoundUnix"`
 	TookMicros    int64  `json:"tookMicros"`
 }
 
-// Peer is a peer on a WireGuard device, as the device says.
+// Peer is the state of a peer on a WireGuard device.
 type Peer struct {
 	Peer      string    `json:"peer"` // name of the Peering
 	Slot      int       `json:"slot"`
@@ -125,22 +128,23 @@ type Peer struct {
 
 // Refused counts packets that were refused since the agent started, by reason and, for ByFilter, by peer.
 type Refused struct {
-	Peer    string `json:"peer"` // empty: not known; with ByFilter: through a tunnel from no range of a peer
+	// empty if unknown; with ByFilter, the packet came through a tunnel from outside all peers' CIDRs
+	Peer    string `json:"peer"`
 	Reason  string `json:"reason"`
 	Packets uint64 `json:"packets"`
 }
 
-// Reasons of Refused. All but the first are WireGuard devices'.
+// Values of Refused.Reason. All except ByFilter are counted by WireGuard devices.
 const (
-	ByFilter    = "Filter"    // to an address that the peer may not reach
-	ByHandshake = "Handshake" // a key that the device does not know
+	ByFilter    = "Filter"    // the peer may not reach the destination
+	ByHandshake = "Handshake" // the device does not know the key
 	BySource    = "Source"
 	ByData      = "Data"
 )
 
-// LeftOut is a range of a peer to which nothing is sent, since an address of this cluster's own machines is in it.
+// ExcludedCIDR is a peer's CIDR that is not routed, because it contains an address of one of this cluster's own hosts.
 type LeftOut struct {
 	Peer  string       `json:"peer"`
-	Range netip.Prefix `json:"range"` // as seen here
+	Range netip.Prefix `json:"range"` // the local alias
 	Holds netip.Addr   `json:"holds"`
 }
