@@ -54,19 +54,19 @@ func (b *budget) set(key types.NamespacedName, size int) bool {
 	return fits
 }
 
-// boundedCache holds objects that tenants, peers or namespace users can create in any number. Unlike a informer.Cache, it stores nothing of an object that
-// the agent does not need, and refuses objects beyond a budget. Safe for concurrent use.
+// boundedCache holds objects that tenants, peers or namespace users can create in any number. Unlike an informer.Cache,
+// it drops objects that the agent does not need, and refuses objects beyond a budget. It is safe for concurrent use.
 type boundedCache[T informer.Object] struct {
 	name    string
 	log     *zap.Logger
 	lw      cache.ListerWatcher
-	trim    func(T) int // trims in place and returns the size; 0: the object is not needed
+	trim    func(T) int // trims in place and returns the size, or 0 if the object is not needed
 	changed func()
 
 	mu      sync.Mutex
 	objects map[string]map[string]T // guarded by mu; by namespace and name
-	stored  budget                  // guarded by mu; of objects
-	listing budget                  // guarded by mu; of the streaming list that the Reflector is collecting
+	stored  budget                  // guarded by mu; accounts for objects
+	listing budget                  // guarded by mu; accounts for the streaming list that the Reflector is collecting
 	refused map[string]bool         // guarded by mu; namespaces with an object that did not fit since the last list began
 	synced  bool                    // guarded by mu
 }
@@ -80,17 +80,17 @@ func newBoundedCache[T informer.Object](cfg Config, name string, lw cache.Lister
 	}
 }
 
-// run lists and watches until ctx ends.
+// run lists and watches until ctx is done.
 func (c *boundedCache[T]) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		watching, stop := context.WithCancel(ctx)
+		watchCtx, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			cache.NewReflectorWithOptions(c.lw, c.empty(), c, cache.ReflectorOptions{
 				Name: c.name, Backoff: &wait.Backoff{Duration: 100 * time.Millisecond, Cap: 2 * time.Second, Steps: 20, Factor: 2, Jitter: 0.5},
-			}).RunWithContext(watching)
+			}).RunWithContext(watchCtx)
 		})
-		_ = wait.PollUntilContextCancel(ctx, relistInterval, false, func(context.Context) (bool, error) { return c.takeRefused(), nil }) // fails only when ctx ends
+		_ = wait.PollUntilContextCancel(ctx, relistInterval, false, func(context.Context) (bool, error) { return c.takeRefused(), nil }) // fails only when ctx is done
 		stop()
 		wg.Wait()
 	}

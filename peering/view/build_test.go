@@ -23,96 +23,98 @@ func TestBuild(t *testing.T) {
 		edit func(*input)
 		want func(*Snapshot)
 	}{
-		"everything is known":                    {func(*input) {}, func(*Snapshot) {}},
-		"mode Off joins nothing":                 {func(in *input) { in.peerings[0].Spec.Tunnel.Mode = v1alpha1.TunnelModeOff }, onlyNodes},
-		"mode External joins nothing":            {func(in *input) { in.peerings[0].Spec.Tunnel.Mode = v1alpha1.TunnelModeExternal }, onlyNodes},
-		"no tunnel joins nothing":                {func(in *input) { in.peerings[0].Spec.Tunnel = nil }, onlyNodes},
-		"our controller has not published yet":   {func(in *input) { in.peerings[0].Status.Tunnel = nil }, onlyNodes},
-		"a Peering that goes keeps its tunnel":   {func(in *input) { in.peerings[0].DeletionTimestamp = ptr.To(metav1.Now()) }, func(*Snapshot) {}},
-		"a range that we have not judged is out": {func(in *input) { in.peerings[0].Status.Tunnel.Local.SeenRanges = nil }, func(s *Snapshot) { s.Peers[0].Remote = nil }},
+		"complete input":                         {func(*input) {}, func(*Snapshot) {}},
+		"mode Off has no peers":                  {func(in *input) { in.peerings[0].Spec.Tunnel.Mode = v1alpha1.TunnelModeOff }, onlyNodes},
+		"mode External has no peers":             {func(in *input) { in.peerings[0].Spec.Tunnel.Mode = v1alpha1.TunnelModeExternal }, onlyNodes},
+		"no spec.tunnel has no peers":            {func(in *input) { in.peerings[0].Spec.Tunnel = nil }, onlyNodes},
+		"no status.tunnel has no peers":          {func(in *input) { in.peerings[0].Status.Tunnel = nil }, onlyNodes},
+		"a terminating Peering keeps its tunnel": {func(in *input) { in.peerings[0].DeletionTimestamp = ptr.To(metav1.Now()) }, func(*Snapshot) {}},
+		"a CIDR that is not accepted is dropped": {func(in *input) { in.peerings[0].Status.Tunnel.Local.SeenRanges = nil }, func(s *Snapshot) { s.Peers[0].Remote = nil }},
 		"a namespace that is open towards this peer": {func(in *input) {
 			in.peerings[0].Status.OpenServices, in.peerings[0].Status.OpenNamespaces = v1alpha1.OpenServicesAllowed, []string{in.slices[0].Namespace}
 		}, func(*Snapshot) {}},
 		"a namespace that is open towards other peers only": {
 			func(in *input) { in.peerings[0].Status.OpenServices = v1alpha1.OpenServicesAllowed }, func(s *Snapshot) { s.Peers[0].Reachable = s.Peers[0].Reachable[:1] },
 		},
-		"a range without an entry is out, though it was judged": {
+		"an accepted CIDR without an alias is dropped": {
 			func(in *input) { in.peerings[0].Spec.Tunnel.Aliases = nil }, func(s *Snapshot) { s.Peers[0].Remote = nil },
 		},
-		"a range with an entry is seen as it is": {
+		"an identity alias is kept": {
 			func(in *input) { in.peerings[0].Spec.Tunnel.Aliases[0].As = "10.1.0.0/16" },
 			func(s *Snapshot) { s.Peers[0].Remote[0].As = s.Peers[0].Remote[0].Range },
 		},
-		"a peer with a key of ours has no slot": {
+		"a peer that reuses a local key has no slot": {
 			func(in *input) { in.peerings[0].Spec.Tunnel.Remote.Gateways[0].PublicKey = "east-0" }, func(s *Snapshot) { s.Peers[0].Slots = nil },
 		},
-		"a peer with a key of an older one has no slot": {
+		"a peer that reuses an older peer's key has no slot": {
 			func(in *input) {
-				younger := in.peerings[0].DeepCopy()
-				younger.Name, younger.CreationTimestamp = "copy", metav1.Now()
-				in.peerings = append(in.peerings, younger)
+				newer := in.peerings[0].DeepCopy()
+				newer.Name, newer.CreationTimestamp = "copy", metav1.Now()
+				in.peerings = append(in.peerings, newer)
 			},
 			func(s *Snapshot) {
-				younger := s.Peers[0]
-				younger.Name, younger.Slots = "copy", nil
-				s.Peers = []Peer{younger, s.Peers[0]}
+				newer := s.Peers[0]
+				newer.Name, newer.Slots = "copy", nil
+				s.Peers = []Peer{newer, s.Peers[0]}
 			},
 		},
-		"endpoints among our pods and Services are out": {
+		"endpoints in the pod and Service CIDRs are dropped": {
 			func(in *input) {
 				in.peerings[0].Spec.Tunnel.Remote.Gateways[0].Endpoints = []string{"10.1.7.7:1", "10.96.0.10:53", "127.0.0.1:1", "203.0.113.1:51820", "gw.example.org:1"}
 			},
 			func(s *Snapshot) { s.Peers[0].Slots[0].UDP = []string{"203.0.113.1:51820", "gw.example.org:1"} },
 		},
-		"a range that the peer has not judged is out": {
+		"a CIDR that the peer has not accepted is dropped": {
 			func(in *input) { in.peerings[0].Spec.Tunnel.Remote.SeenRanges = nil }, func(s *Snapshot) { s.Peers[0].Local = nil },
 		},
-		"a twin of another consumer is not opened": {
-			func(in *input) { in.pods[0].Labels[v1alpha1.LabelOrigin] = "somebody" },
+		"a twin of another consumer is not allowed": {
+			func(in *input) { in.pods[0].Labels[v1alpha1.LabelOrigin] = "id-other" },
 			func(s *Snapshot) { s.Peers[0].Reachable = s.Peers[0].Reachable[1:] },
 		},
-		"a twin on the host network is not opened": {
+		"a twin on the host network is not allowed": {
 			func(in *input) { in.pods[0].Spec.HostNetwork = true },
 			func(s *Snapshot) { s.Peers[0].Reachable = s.Peers[0].Reachable[1:] },
 		},
-		"an endpoint on another node is not opened here": {
+		"an endpoint on another node is not allowed": {
 			func(in *input) { in.slices[0].Endpoints[0].NodeName = ptr.To("worker-2") },
 			func(s *Snapshot) { s.Peers[0].Reachable = s.Peers[0].Reachable[:1] },
 		},
-		"an endpoint is open at the port of its Service": {
-			func(in *input) { openAt(in, ptr.To(int32(80)), nil) },
+		"an endpoint is allowed on the port of its Service": {
+			func(in *input) { restrictToPort(in, ptr.To(int32(80)), nil) },
 			func(s *Snapshot) {
 				s.Peers[0].Reachable = s.Peers[0].Reachable[:1]
 				s.Peers[0].Ports = []Door{{Addr: netip.MustParseAddr("10.1.1.9"), Protocol: 6, Port: 80}}
 			},
 		},
-		"an endpoint of a headless Service is open at every port": {
-			func(in *input) { openAt(in, ptr.To(int32(80)), map[string]string{corev1.IsHeadlessService: ""}) }, func(*Snapshot) {},
-		},
-		"a port without a number is every port": {func(in *input) { openAt(in, nil, nil) }, func(*Snapshot) {}},
-		"a pod that lacks the port of its Service is not opened": {
+		"an endpoint of a headless Service is allowed on any port": {
 			func(in *input) {
-				openAt(in, nil, map[string]string{discoveryv1.LabelManagedBy: managedByKubernetes})
+				restrictToPort(in, ptr.To(int32(80)), map[string]string{corev1.IsHeadlessService: ""})
+			}, func(*Snapshot) {},
+		},
+		"a port without a number allows any port": {func(in *input) { restrictToPort(in, nil, nil) }, func(*Snapshot) {}},
+		"a pod that lacks the port of its Service is not allowed": {
+			func(in *input) {
+				restrictToPort(in, nil, map[string]string{discoveryv1.LabelManagedBy: managedByKubernetes})
 				in.slices[0].Ports = nil
 			},
 			func(s *Snapshot) { s.Peers[0].Reachable = s.Peers[0].Reachable[:1] },
 		},
-		"who does not borrow opens no endpoints": {
+		"a cluster that does not borrow allows no endpoints": {
 			func(in *input) { in.peerings[0].Spec.Borrow = nil },
 			func(s *Snapshot) { s.Peers[0].Reachable, s.Peers[0].Guarded = s.Peers[0].Reachable[:1], true },
 		},
-		"a virtual node is no node": {
+		"a virtual node is skipped": {
 			func(in *input) { in.nodes[1].Labels = map[string]string{v1alpha1.LabelPeer: "west"} },
 			func(s *Snapshot) { s.Nodes = s.Nodes[:1] },
 		},
-		"a node without address is no node": {
+		"a node without an address is skipped": {
 			func(in *input) { in.nodes[1].Status.Addresses = nil }, func(s *Snapshot) { s.Nodes = s.Nodes[:1] },
 		},
 		"no keys yet": {func(in *input) { in.secrets = nil }, func(s *Snapshot) { s.Keys, s.Gossip = nil, nil }},
-		"keys are where all nodes read them": {
+		"keys in the shared Secret take precedence": {
 			func(in *input) { in.secrets[v1alpha1.TunnelSecret]["slot-0"] = []byte("older") }, func(s *Snapshot) { s.Keys[0] = "older" },
 		},
-		"a node that is no gateway has no keys, though it could read them": {
+		"a non-gateway has no keys even if it can read them": {
 			func(in *input) {
 				in.secrets[v1alpha1.TunnelSecret]["slot-0"] = []byte("older")
 				in.nodes[0].Labels = nil
@@ -121,7 +123,7 @@ func TestBuild(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in, want := example(), exampleSnapshot()
+			in, want := exampleInput(), exampleSnapshot()
 			row.edit(&in)
 			row.want(&want)
 			compare := []cmp.Option{cmpopts.EquateEmpty(), cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
@@ -138,13 +140,13 @@ func TestBuild(t *testing.T) {
 
 func onlyNodes(s *Snapshot) { *s = Snapshot{Nodes: s.Nodes} }
 
-// openAt has the Peering open the endpoints at the ports of their Services, and them have one.
-func openAt(in *input, port *int32, labels map[string]string) {
+// restrictToPort limits the peer to Service ports, and gives the example slice one port and the labels.
+func restrictToPort(in *input, port *int32, labels map[string]string) {
 	in.peerings[0].Status.Tunnel.OpenPorts = v1alpha1.OpenPortsService
 	in.slices[0].Labels, in.slices[0].Ports = labels, []discoveryv1.EndpointPort{{Port: port}}
 }
 
-func example() input {
+func exampleInput() input {
 	node := func(name, ip, cidr string, labels map[string]string) *corev1.Node {
 		return &corev1.Node{
 			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}, Spec: corev1.NodeSpec{PodCIDRs: []string{cidr}},
@@ -222,11 +224,11 @@ func exampleSnapshot() Snapshot {
 	}
 }
 
-// TestBuild_Shortcuts: pods of a tenant reach those in another peer directly, under the alias that led by way of their cluster before; and who comes
-// here in that way reaches the endpoints of that tenant's Services.
+// TestBuild_Shortcuts checks that a tenant's pods reach another peer directly, under the alias that led through their
+// home cluster, and that an inbound shortcut allows the endpoints of the tenant's Services.
 func TestBuild_Shortcuts(t *testing.T) {
 	pods, alias := netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("100.90.0.0/16")
-	in := example()
+	in := exampleInput()
 	far := in.peerings[0]
 	far.Name, far.Spec.ClusterID = "far", "id-far"
 	home := far.DeepCopy()
@@ -245,7 +247,7 @@ func TestBuild_Shortcuts(t *testing.T) {
 	}
 	in.tenantSlices = []*discoveryv1.EndpointSlice{{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop-1f2e"}, Ports: []discoveryv1.EndpointPort{{Port: ptr.To(int32(80))}},
-		Endpoints: []discoveryv1.Endpoint{endpoint("10.1.1.5"), endpoint("10.1.1.6")}, // the second is nobody's
+		Endpoints: []discoveryv1.Endpoint{endpoint("10.1.1.5"), endpoint("10.1.1.6")}, // no pod has the second address
 	}}
 	find := func(name string) Peer {
 		for _, p := range build(trimmed(in)).Peers {
@@ -257,24 +259,24 @@ func TestBuild_Shortcuts(t *testing.T) {
 		return Peer{}
 	}
 	if got := len(find("home").Remote); got != 2 {
-		t.Errorf("by way of home before far has opened the shortcut: %d ranges, want 2", got)
+		t.Errorf("through home, before far accepts the shortcut: %d CIDRs, want 2", got)
 	}
-	asks := v1alpha1.Shortcut{Range: "10.1.0.0/16", As: "100.91.0.0/16", Tenant: network.Mark("id-home", pods)}
-	far.Spec.Tunnel.Remote.OpenShortcuts, far.Spec.Tunnel.Remote.Shortcuts = []string{alias.String()}, []v1alpha1.Shortcut{asks}
-	far.Status.Tunnel.Local.OpenShortcuts = []string{asks.As}
+	requested := v1alpha1.Shortcut{Range: "10.1.0.0/16", As: "100.91.0.0/16", Tenant: network.Mark("id-home", pods)}
+	far.Spec.Tunnel.Remote.OpenShortcuts, far.Spec.Tunnel.Remote.Shortcuts = []string{alias.String()}, []v1alpha1.Shortcut{requested}
+	far.Status.Tunnel.Local.OpenShortcuts = []string{requested.As}
 	if got := len(find("home").Remote); got != 1 {
-		t.Errorf("by way of home: %d ranges, want 1", got)
+		t.Errorf("through home: %d CIDRs, want 1", got)
 	}
 	got := find("far")
 	if want := []Shortcut{{address.Alias{Range: pods, As: alias}, "home"}}; len(got.Shortcuts) != 1 || got.Shortcuts[0] != want[0] {
 		t.Errorf("shortcuts: %v, want %v", got.Shortcuts, want)
 	}
 	if len(got.Opened) != 1 || len(got.Opened[0].Ports) != 1 || got.Opened[0].Ports[0] != (Door{netip.MustParseAddr("10.1.1.5"), 6, 80}) || len(got.Opened[0].Reachable) > 0 {
-		t.Errorf("opened: %+v, want port 80 of the tenant's pod", got.Opened)
+		t.Errorf("inbound shortcuts: %+v, want port 80 of the tenant's pod", got.Opened)
 	}
 
 	home.Spec.Services = &v1alpha1.ServiceExchange{Namespaces: []string{"bazaar"}}
-	in.exchanged = []*discoveryv1.EndpointSlice{{
+	in.exchangeSlices = []*discoveryv1.EndpointSlice{{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "bazaar", Labels: map[string]string{mcs.LabelSourceCluster: clusterset.Name("id-east")},
 			Annotations: map[string]string{v1alpha1.AnnotationExportedTo: "home"},
@@ -282,6 +284,6 @@ func TestBuild_Shortcuts(t *testing.T) {
 		Ports: []discoveryv1.EndpointPort{{Port: ptr.To(int32(81))}}, Endpoints: []discoveryv1.Endpoint{endpoint("10.1.1.9")},
 	}}
 	if got = find("far"); len(got.Opened[0].Ports) != 2 || got.Opened[0].Ports[1] != (Door{netip.MustParseAddr("10.1.1.9"), 6, 81}) {
-		t.Errorf("opened: %+v, want also what is exported to the tenant's cluster", got.Opened)
+		t.Errorf("inbound shortcuts: %+v, want the port that is exported to the tenant too", got.Opened)
 	}
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestBuild_ConflictingAliases: a newer peer's alias is left out if an older peer uses it for another CIDR, whatever their names.
+// TestBuild_ConflictingAliases checks that a newer peer's alias is dropped if an older peer uses it for another CIDR,
+// regardless of their names.
 func TestBuild_ConflictingAliases(t *testing.T) {
-	in := example()
+	in := exampleInput()
 	older := in.peerings[0]
 	local := older.Status.Tunnel.Local
 	local.Ranges = append(local.Ranges, v1alpha1.NetworkRange{CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods})

@@ -13,12 +13,13 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestBuild_EndpointsWithoutNodeName: the pod's node opens such an endpoint. The gateway masquerades only those outside the cluster.
+// TestBuild_EndpointsWithoutNodeName checks that the pod's node allows such an endpoint, and that the gateway
+// masquerades only those outside the cluster.
 func TestBuild_EndpointsWithoutNodeName(t *testing.T) {
 	for name, row := range map[string]struct {
-		node, address string
-		told          bool
-		ports, doors  string
+		node, address   string
+		fromCNI         bool
+		ports, external string
 	}{
 		"a pod of the gateway":                  {"worker-1", "10.1.1.9", false, "[{10.1.1.9 6 5432}]", "[]"},
 		"a pod of a worker, on the gateway":     {"worker-1", "10.1.2.9", false, "[]", "[]"},
@@ -27,22 +28,23 @@ func TestBuild_EndpointsWithoutNodeName(t *testing.T) {
 		"CIDRs from the CNI, on the gateway":    {"worker-1", "10.1.7.9", true, "[]", "[]"},
 		"CIDRs from the CNI, on the pod's node": {"worker-2", "10.1.7.9", true, "[{10.1.7.9 6 5432}]", "[]"},
 	} {
-		in := example()
-		openAt(&in, new(int32(5432)), nil)
+		in := exampleInput()
+		restrictToPort(&in, new(int32(5432)), nil)
 		in.self, in.slices[0].Endpoints = row.node, []discoveryv1.Endpoint{{Addresses: []string{row.address}}}
-		if row.told {
-			in.peerings[0].Status.Tunnel.PodSource, in.places = string(podnet.Calico), map[string]string{"worker-2": "10.1.7.0/26"}
+		if row.fromCNI {
+			in.peerings[0].Status.Tunnel.PodSource, in.podCIDRs = string(podnet.Calico), map[string]string{"worker-2": "10.1.7.0/26"}
 		}
 		got := build(trimmed(in)).Peers[0]
-		if fmt.Sprint(got.Ports) != row.ports || fmt.Sprint(got.Doors) != row.doors {
-			t.Errorf("%s: ports %v and doors %v, want %s and %s", name, got.Ports, got.Doors, row.ports, row.doors)
+		if fmt.Sprint(got.Ports) != row.ports || fmt.Sprint(got.Doors) != row.external {
+			t.Errorf("%s: ports %v and external ports %v, want %s and %s", name, got.Ports, got.Doors, row.ports, row.external)
 		}
 	}
 }
 
-// TestBuild_ShortcutToCustomEndpoints: a shortcut reaches a tenant's pod behind a Service without a selector, and no other pod.
+// TestBuild_ShortcutToCustomEndpoints checks that a shortcut reaches a tenant's pod behind a Service without a
+// selector, and no other pod.
 func TestBuild_ShortcutToCustomEndpoints(t *testing.T) {
-	in := example()
+	in := exampleInput()
 	far, pods := in.peerings[0], exampleSnapshot().Pods[0]
 	far.Name, far.Spec.ClusterID = "far", "id-far"
 	home := far.DeepCopy()
@@ -50,7 +52,8 @@ func TestBuild_ShortcutToCustomEndpoints(t *testing.T) {
 	home.Spec.Tunnel.Aliases = []v1alpha1.Alias{{Range: "100.80.0.0/16", As: "100.90.0.0/16"}, {Range: "100.99.0.0/16", As: "100.92.0.0/16"}}
 	home.Spec.Tunnel.Remote.Ranges = []v1alpha1.NetworkRange{
 		{CIDR: "100.80.0.0/16", Kind: v1alpha1.RangeNodes, StandsFor: network.Mark("id-far", pods)},
-		{CIDR: "100.99.0.0/16", Kind: v1alpha1.RangeNodes, StandsFor: network.Mark("id-east", pods)}, // how home sees this cluster's pods
+		// home's alias of this cluster's pod CIDR
+		{CIDR: "100.99.0.0/16", Kind: v1alpha1.RangeNodes, StandsFor: network.Mark("id-east", pods)},
 	}
 	home.Status.Tenant = &v1alpha1.Tenant{Namespaces: []v1alpha1.TenantNamespace{{Name: "shop", RemoteName: "shop-1f2e"}}}
 	far.Spec.Tunnel.Remote.Shortcuts = []v1alpha1.Shortcut{{Range: pods.String(), As: "100.91.0.0/16", Tenant: network.Mark("id-home", pods)}}
@@ -64,6 +67,6 @@ func TestBuild_ShortcutToCustomEndpoints(t *testing.T) {
 		Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{"100.92.1.5"}}, {Addresses: []string{"100.92.1.6"}}},
 	}}
 	if got := build(trimmed(in)).Peers[0].Opened; len(got) != 1 || fmt.Sprint(got[0].Ports) != "[{10.1.1.5 6 5432}]" {
-		t.Errorf("opened %v, want port 5432 of the tenant's pod", got)
+		t.Errorf("inbound shortcuts %v, want port 5432 of the tenant's pod", got)
 	}
 }

@@ -18,43 +18,44 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// exchanged are the endpoints of Services that clusters export, as the controller has made them: this cluster's say which peers may reach them. They
-// are watched from the first Peering on that exchanges Services.
-type exchanged struct {
+// exchangeSliceCache holds the EndpointSlices that the controller creates for exported Services. Those with this
+// cluster's endpoints list the peers that may reach them. The watch starts with the first Peering that exchanges
+// Services.
+type exchangeSliceCache struct {
 	slices *boundedCache[*discoveryv1.EndpointSlice]
 
-	once  sync.Once
-	asked atomic.Bool
-	start chan struct{} // closed when they are to run
+	once    sync.Once
+	started atomic.Bool
+	start   chan struct{} // closed to start the watch
 }
 
-func newExchanged(cfg Config, trim func(*discoveryv1.EndpointSlice) int) *exchanged {
-	return &exchanged{
+func newExchangeSliceCache(cfg Config, trim func(*discoveryv1.EndpointSlice) int) *exchangeSliceCache {
+	return &exchangeSliceCache{
 		start: make(chan struct{}),
 		slices: newBoundedCache(cfg, "EndpointSlices of exchanged Services", informer.ListWatch(cfg.Client, cfg.Client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
 			func(o *metav1.ListOptions) { o.LabelSelector = mcs.LabelSourceCluster }), trim),
 	}
 }
 
-// ask has them watched if a Peering needs them.
-func (e *exchanged) ask(p *v1alpha1.Peering) {
-	if p.Spec.Services != nil && joined(p) {
-		e.once.Do(func() { e.asked.Store(true); close(e.start) })
+// startIfNeeded starts the watch if the Peering needs it.
+func (e *exchangeSliceCache) startIfNeeded(p *v1alpha1.Peering) {
+	if p.Spec.Services != nil && hasTunnel(p) {
+		e.once.Do(func() { e.started.Store(true); close(e.start) })
 	}
 }
 
-func (e *exchanged) run(ctx context.Context) {
-	if closed(ctx, e.start) {
+func (e *exchangeSliceCache) run(ctx context.Context) {
+	if waitClosed(ctx, e.start) {
 		e.slices.run(ctx)
 	}
 }
 
-// synced says whether they are known, if anybody has to know them.
-func (e *exchanged) synced() bool { return !e.asked.Load() || e.slices.hasSynced() }
+// hasSynced reports whether the cache has synced or is not needed.
+func (e *exchangeSliceCache) hasSynced() bool { return !e.started.Load() || e.slices.hasSynced() }
 
-// exportedTo are the endpoints of this cluster's Services that the peer gets.
-func exportedTo(p *v1alpha1.Peering, in input) (out []*discoveryv1.EndpointSlice) {
-	for _, slice := range in.exchanged {
+// exportedSlices returns the EndpointSlices of this cluster's Services that are exported to the peer.
+func exportedSlices(p *v1alpha1.Peering, in input) (out []*discoveryv1.EndpointSlice) {
+	for _, slice := range in.exchangeSlices {
 		if slice.Labels[mcs.LabelSourceCluster] == clusterset.Name(p.Status.ClusterID) && mayExchange(p, slice, in.peerings) &&
 			slices.Contains(strings.Split(slice.Annotations[v1alpha1.AnnotationExportedTo], ","), p.Name) {
 			out = append(out, slice)
@@ -63,36 +64,37 @@ func exportedTo(p *v1alpha1.Peering, in input) (out []*discoveryv1.EndpointSlice
 	return out
 }
 
-// exports are the endpoints on this node of Services that the peer gets: at the ports of the Services, and whole where a headless Service gives
-// clients the addresses of its pods.
-func exports(p *v1alpha1.Peering, in input, s Snapshot) (whole []netip.Addr, ports []Door) {
-	for _, slice := range exportedTo(p, in) {
+// exportedEndpoints returns this node's endpoints of the Services that are exported to the peer. Those of a headless
+// Service are allowed on any port, the others on the Service's ports.
+func exportedEndpoints(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Addr, ports []Door) {
+	for _, slice := range exportedSlices(p, in) {
 		for _, a := range s.localEndpoints(in.self, slice) {
-			whole, ports = letIn(a, slice, whole, ports)
+			anyPort, ports = appendEndpoint(a, slice, anyPort, ports)
 		}
 	}
-	return whole, ports
+	return anyPort, ports
 }
 
-// offers are the endpoints that the peer exports, as this cluster sees them.
-func offers(p *v1alpha1.Peering, in input) (whole []netip.Addr, ports []Door) {
-	for _, slice := range in.exchanged {
+// importedEndpoints returns the endpoints that the peer exports, under their local aliases.
+func importedEndpoints(p *v1alpha1.Peering, in input) (anyPort []netip.Addr, ports []Door) {
+	for _, slice := range in.exchangeSlices {
 		if slice.Labels[mcs.LabelSourceCluster] != clusterset.Name(p.Spec.ClusterID) || !mayExchange(p, slice, in.peerings) {
 			continue
 		}
 		for _, e := range slice.Endpoints {
 			for _, text := range e.Addresses {
 				if a, err := netip.ParseAddr(text); err == nil {
-					whole, ports = letIn(a, slice, whole, ports)
+					anyPort, ports = appendEndpoint(a, slice, anyPort, ports)
 				}
 			}
 		}
 	}
-	slices.SortFunc(whole, netip.Addr.Compare)
-	return slices.Compact(whole), sortedDoors(ports)
+	slices.SortFunc(anyPort, netip.Addr.Compare)
+	return slices.Compact(anyPort), sortedPorts(ports)
 }
 
-// mayExchange says whether the Services of a slice's namespace are exchanged with the peer. In namespaces of tenants, others write EndpointSlices.
+// mayExchange reports whether the Services in a slice's namespace are exchanged with the peer. Tenant namespaces never
+// are, because tenants can write EndpointSlices there.
 func mayExchange(p *v1alpha1.Peering, slice *discoveryv1.EndpointSlice, all []*v1alpha1.Peering) bool {
 	if p.Spec.Services == nil || !clusterset.Exchanged(p.Spec.Services.Namespaces, slice.Namespace) || slice.Labels[v1alpha1.LabelOrigin] != "" {
 		return false
@@ -102,16 +104,16 @@ func mayExchange(p *v1alpha1.Peering, slice *discoveryv1.EndpointSlice, all []*v
 	})
 }
 
-// headless reports whether the Service behind a slice is headless. A peer's older export can make an import headless, so for this cluster's own
-// endpoints the type of its own export counts.
-func headless(slice *discoveryv1.EndpointSlice) bool {
+// isHeadless reports whether the Service behind a slice is headless. A peer's older export can make an import headless,
+// so for this cluster's own endpoints the type of its own export counts.
+func isHeadless(slice *discoveryv1.EndpointSlice) bool {
 	_, labelled := slice.Labels[corev1.IsHeadlessService]
 	return labelled && slice.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP)
 }
 
-func letIn(a netip.Addr, slice *discoveryv1.EndpointSlice, whole []netip.Addr, ports []Door) ([]netip.Addr, []Door) {
-	if headless(slice) {
-		return append(whole, a), ports
+func appendEndpoint(a netip.Addr, slice *discoveryv1.EndpointSlice, anyPort []netip.Addr, ports []Door) ([]netip.Addr, []Door) {
+	if isHeadless(slice) {
+		return append(anyPort, a), ports
 	}
-	return whole, append(ports, portsAt(a, slice)...)
+	return anyPort, append(ports, endpointPorts(a, slice)...)
 }

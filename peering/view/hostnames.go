@@ -33,14 +33,14 @@ func NewHostnames(log *zap.Logger) *Hostnames {
 	return h
 }
 
-// Run watches the EndpointSlices until ctx ends. Call it once.
+// Run watches the EndpointSlices until ctx is done. Call it once.
 func (h *Hostnames) Run(ctx context.Context, client kubernetes.Interface) {
 	h.slices.lw = informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
 		func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelHostnamesOf })
 	h.slices.run(ctx)
 }
 
-// Lookup returns HOSTNAME.CLUSTER for a result of clusterset.HostName, or nothing if the pod is unknown.
+// Lookup returns HOSTNAME.CLUSTER for a result of clusterset.HostName, or "" if the pod is unknown.
 func (h *Hostnames) Lookup(hash string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -25,138 +25,142 @@ import (
 )
 
 const (
-	// gatewayTokenSeconds is the life of a token to read the keys with: the longest that an admission policy allows.
+	// gatewayTokenSeconds is the lifetime of the token that reads the keys. It is the maximum that the admission policy
+	// allows.
 	gatewayTokenSeconds = 3600
 	gatewayTokenTimeout = 10 * time.Second
 )
 
-// slotKeys watches the Secret that only gateways can read, while this node is one.
+// slotKeys watches the Secret with the slots' private keys while this node is a gateway.
 type slotKeys struct {
 	onDemand
 	reader  *keyReader
 	changed func()
-	secrets atomic.Pointer[informer.Cache[*corev1.Secret]] // nil while it does not watch
+	secrets atomic.Pointer[informer.Cache[*corev1.Secret]] // nil while not watching
 }
 
 func newSlotKeys(cfg Config) *slotKeys {
 	return &slotKeys{reader: newKeyReader(cfg), changed: cfg.Changed, onDemand: newOnDemand()}
 }
 
-// run watches while needed says so, until ctx ends.
+// run watches the Secret while needed returns true, until ctx is done.
 func (k *slotKeys) run(ctx context.Context, needed func() bool) {
 	k.onDemand.run(ctx, needed, func(ctx context.Context) {
 		secrets := informer.New(informer.Options[*corev1.Secret]{
-			Name: "keys of the gateway slots", ListWatch: k.reader, Trim: trimSecret, Changed: func(_, _ *corev1.Secret) { k.changed() },
+			Name: "gateway keys", ListWatch: k.reader, Trim: trimSecret, Changed: func(_, _ *corev1.Secret) { k.changed() },
 		})
 		k.secrets.Store(secrets)
 		secrets.Run(ctx)
 		k.secrets.Store(nil)
-		k.reader.forget()
+		k.reader.resetToken()
 	})
 }
 
-// needsKeys says whether this node is a gateway of a tunnel whose keys only gateways can read.
+// needsKeys reports whether this node is a gateway, a tunnel exists, and the keys are in the Secret that only gateways
+// can read.
 func (v *View) needsKeys() bool {
-	return v.secrets.HasSynced() && gateway(v.cfg.Node, v.nodes.List()) && slices.ContainsFunc(v.peerings.List(), joined) &&
+	return v.secrets.HasSynced() && isGateway(v.cfg.Node, v.nodes.List()) && slices.ContainsFunc(v.peerings.List(), hasTunnel) &&
 		v.keySecrets().OfSlots() == v1alpha1.GatewaySecret
 }
 
-// keySecrets are the Secrets with keys, as far as this node reads them.
+// keySecrets returns the key Secrets that this node has read.
 func (v *View) keySecrets() network.Secrets {
 	out := network.Secrets{}
-	if s, ok := v.secrets.Get(v1alpha1.SystemNamespace, SecretName); ok {
-		out[SecretName] = s.Data
+	if s, ok := v.secrets.Get(v1alpha1.SystemNamespace, v1alpha1.TunnelSecret); ok {
+		out[v1alpha1.TunnelSecret] = s.Data
 	}
-	if own := v.keys.secrets.Load(); own != nil {
-		if s, ok := own.Get(v1alpha1.SystemNamespace, v1alpha1.GatewaySecret); ok {
+	if secrets := v.keys.secrets.Load(); secrets != nil {
+		if s, ok := secrets.Get(v1alpha1.SystemNamespace, v1alpha1.GatewaySecret); ok {
 			out[v1alpha1.GatewaySecret] = s.Data
 		}
 	}
 	return out
 }
 
-// keyReader lists and watches the Secret with a token of the ServiceAccount that may read it. The API server gives one to agents on gateways
-// only. Where it refuses, the agent's own rights are tried: one with a kubeconfig may have them.
+// keyReader lists and watches the Secret with a token of the gateway ServiceAccount. The API server issues such tokens
+// only to agents on gateways. If it refuses, keyReader falls back to the agent's own credentials, which may suffice for
+// an agent with a kubeconfig.
 type keyReader struct {
-	cache.ListerWatcher // as the agent itself
-	own                 cache.ListerWatcherWithContext
+	cache.ListerWatcher // with the agent's own credentials
+	fallback            cache.ListerWatcherWithContext
 	cfg                 Config
 
 	mu      sync.Mutex
-	gateway cache.ListerWatcherWithContext // guarded by mu; nil: a new token is needed
+	gateway cache.ListerWatcherWithContext // guarded by mu; nil if a new token is needed
 	renewAt time.Time                      // guarded by mu
 }
 
-var _ cache.ListerWatcherWithContext = (*keyReader)(nil) // what the Reflector uses
+var _ cache.ListerWatcherWithContext = (*keyReader)(nil) // the Reflector prefers this interface
 
 func newKeyReader(cfg Config) *keyReader {
-	own := keysBy(cfg.Client)
-	return &keyReader{ListerWatcher: own, own: cache.ToListerWatcherWithContext(own), cfg: cfg}
+	own := keysListWatch(cfg.Client)
+	return &keyReader{ListerWatcher: own, fallback: cache.ToListerWatcherWithContext(own), cfg: cfg}
 }
 
-func keysBy(client kubernetes.Interface) cache.ListerWatcher {
+func keysListWatch(client kubernetes.Interface) cache.ListerWatcher {
 	return informer.ListWatch(client, client.CoreV1().Secrets(v1alpha1.SystemNamespace), func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.GatewaySecret).String()
 	})
 }
 
-// ListWithContext lists.
+// ListWithContext implements [cache.ListerWithContext].
 func (r *keyReader) ListWithContext(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-	return read(ctx, r, func(lw cache.ListerWatcherWithContext) (runtime.Object, error) { return lw.ListWithContext(ctx, o) })
+	return withCredentials(ctx, r, func(lw cache.ListerWatcherWithContext) (runtime.Object, error) { return lw.ListWithContext(ctx, o) })
 }
 
-// WatchWithContext watches. A watch ends after some minutes, and the next has a token that is valid.
+// WatchWithContext implements [cache.WatcherWithContext]. A watch times out after a few minutes, and the next one gets
+// a valid token.
 func (r *keyReader) WatchWithContext(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-	return read(ctx, r, func(lw cache.ListerWatcherWithContext) (watch.Interface, error) { return lw.WatchWithContext(ctx, o) })
+	return withCredentials(ctx, r, func(lw cache.ListerWatcherWithContext) (watch.Interface, error) { return lw.WatchWithContext(ctx, o) })
 }
 
-func read[T any](ctx context.Context, r *keyReader, how func(cache.ListerWatcherWithContext) (T, error)) (T, error) {
-	gateway, err := r.asGateway(ctx)
+func withCredentials[T any](ctx context.Context, r *keyReader, call func(cache.ListerWatcherWithContext) (T, error)) (T, error) {
+	gateway, err := r.gatewayListWatch(ctx)
 	if err == nil {
-		got, err := how(gateway)
+		got, err := call(gateway)
 		if apierrors.IsUnauthorized(err) {
-			r.forget()
+			r.resetToken()
 		}
 		return got, err
 	}
-	var none T
-	if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) { // not found: an older chart has no such ServiceAccount
-		if got, ownErr := how(r.own); ownErr == nil {
+	var zero T
+	if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) { // an older chart lacks the ServiceAccount
+		if got, ownErr := call(r.fallback); ownErr == nil {
 			return got, nil
 		}
 	}
-	return none, err
+	return zero, err
 }
 
-// forget drops the token.
-func (r *keyReader) forget() {
+// resetToken discards the token.
+func (r *keyReader) resetToken() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.gateway = nil
 }
 
-// asGateway reaches the Secret with a token, which it renews after four fifths of its life.
-func (r *keyReader) asGateway(ctx context.Context) (cache.ListerWatcherWithContext, error) {
+// gatewayListWatch returns a ListerWatcher that uses a gateway token. It renews the token after 80% of its lifetime.
+func (r *keyReader) gatewayListWatch(ctx context.Context) (cache.ListerWatcherWithContext, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	began := time.Now()
-	if r.gateway != nil && began.Before(r.renewAt) {
+	now := time.Now()
+	if r.gateway != nil && now.Before(r.renewAt) {
 		return r.gateway, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatewayTokenTimeout)
 	defer cancel()
 	seconds := int64(gatewayTokenSeconds)
-	answer, err := r.cfg.Client.CoreV1().ServiceAccounts(v1alpha1.AgentNamespace).CreateToken(ctx, v1alpha1.GatewayAccount,
+	token, err := r.cfg.Client.CoreV1().ServiceAccounts(v1alpha1.AgentNamespace).CreateToken(ctx, v1alpha1.GatewayAccount,
 		&authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &seconds}}, metav1.CreateOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("request token for ServiceAccount %s/%s: %w", v1alpha1.AgentNamespace, v1alpha1.GatewayAccount, err)
 	}
 	config := rest.AnonymousClientConfig(r.cfg.REST)
-	config.BearerToken = answer.Status.Token
+	config.BearerToken = token.Status.Token
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make client for the keys of gateways: %w", err)
+		return nil, fmt.Errorf("create client for the gateway keys: %w", err)
 	}
-	r.gateway, r.renewAt = cache.ToListerWatcherWithContext(keysBy(client)), began.Add(answer.Status.ExpirationTimestamp.Sub(began)*4/5)
+	r.gateway, r.renewAt = cache.ToListerWatcherWithContext(keysListWatch(client)), now.Add(token.Status.ExpirationTimestamp.Sub(now)*4/5)
 	return r.gateway, nil
 }

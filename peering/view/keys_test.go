@@ -17,47 +17,48 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// api answers as one that gives tokens of some life to gateways only, and notes who has read the keys.
-type api struct {
-	mu      sync.Mutex
-	gateway bool          // whether the agent gets tokens
-	readers string        // who may read the keys
-	life    time.Duration // of a token
-	tokens  int           // given
-	read    []string      // who has read
+// fakeAPIServer issues tokens to gateways only, and records who reads the keys.
+type fakeAPIServer struct {
+	mu       sync.Mutex
+	gateway  bool   // whether the agent gets tokens
+	readers  string // users who may read the keys
+	tokenTTL time.Duration
+	tokens   int      // number of tokens issued
+	readBy   []string // users who have read the keys
 }
 
-func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	who := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+	user := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	w.Header().Set("Content-Type", "application/json")
 	switch {
-	case strings.HasSuffix(r.URL.Path, "/namespaces/spillway-node/serviceaccounts/spillway-gateway/token") && who == "agent" && a.gateway:
+	case strings.HasSuffix(r.URL.Path, "/namespaces/spillway-node/serviceaccounts/spillway-gateway/token") && user == "agent" && a.gateway:
 		a.tokens++
-		ends := time.Now().Add(a.life).UTC().Format(time.RFC3339)
-		_, _ = w.Write([]byte(`{"kind":"TokenRequest","apiVersion":"authentication.k8s.io/v1","status":{"token":"gateway","expirationTimestamp":"` + ends + `"}}`))
-	case strings.HasSuffix(r.URL.Path, "/namespaces/spillway-system/secrets") && strings.Contains(a.readers, who) &&
+		expiry := time.Now().Add(a.tokenTTL).UTC().Format(time.RFC3339)
+		_, _ = w.Write([]byte(`{"kind":"TokenRequest","apiVersion":"authentication.k8s.io/v1","status":{"token":"gateway","expirationTimestamp":"` + expiry + `"}}`))
+	case strings.HasSuffix(r.URL.Path, "/namespaces/spillway-system/secrets") && strings.Contains(a.readers, user) &&
 		r.URL.Query().Get("fieldSelector") == "metadata.name="+v1alpha1.GatewaySecret:
-		a.read = append(a.read, who)
+		a.readBy = append(a.readBy, user)
 		_, _ = w.Write([]byte(`{"kind":"SecretList","apiVersion":"v1","items":[{"metadata":{"name":"spillway-gateway-keys"}}]}`))
 	default:
 		w.WriteHeader(http.StatusForbidden)
-		_, _ = w.Write([]byte(`{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"Forbidden","code":403,"message":"` + who + ` may not"}`))
+		_, _ = w.Write([]byte(`{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"Forbidden","code":403,"message":"` + user + ` is forbidden"}`))
 	}
 }
 
-// TestKeyReader: the keys are read with a token, which is used until it is nearly over; without one by the agent itself, if it may.
+// TestKeyReader checks that the keys are read with a token, which is reused until it nearly expires, or else with the
+// agent's own credentials.
 func TestKeyReader(t *testing.T) {
 	for name, row := range map[string]struct {
-		api    *api
+		api    *fakeAPIServer
 		read   string
 		tokens int
 	}{
-		"a gateway":                       {&api{gateway: true, readers: "gateway", life: time.Hour}, "gateway gateway", 1},
-		"its tokens end soon":             {&api{gateway: true, readers: "gateway", life: time.Second}, "gateway gateway", 2},
-		"a node that is none":             {&api{readers: "gateway"}, "", 0},
-		"an agent that may read the keys": {&api{readers: "agent gateway"}, "agent agent", 0},
+		"a gateway":                       {&fakeAPIServer{gateway: true, readers: "gateway", tokenTTL: time.Hour}, "gateway gateway", 1},
+		"short-lived tokens":              {&fakeAPIServer{gateway: true, readers: "gateway", tokenTTL: time.Second}, "gateway gateway", 2},
+		"a non-gateway":                   {&fakeAPIServer{readers: "gateway"}, "", 0},
+		"an agent that may read the keys": {&fakeAPIServer{readers: "agent gateway"}, "agent agent", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(row.api)
@@ -76,21 +77,22 @@ func TestKeyReader(t *testing.T) {
 				if err == nil && len(list.(*corev1.SecretList).Items) != 1 {
 					t.Errorf("read %v", list)
 				}
-				if row.api.life == time.Second { // as if it were nearly over
+				if row.api.tokenTTL == time.Second { // simulate that the token is about to expire
 					reader.renewAt = time.Now()
 				}
 			}
-			if got := strings.Join(row.api.read, " "); got != row.read || row.api.tokens != row.tokens {
+			if got := strings.Join(row.api.readBy, " "); got != row.read || row.api.tokens != row.tokens {
 				t.Errorf("read by %q with %d tokens, want %q with %d", got, row.api.tokens, row.read, row.tokens)
 			}
 		})
 	}
 }
 
-// TestSlotKeys: the Secret is watched while the node is a gateway, and forgotten afterwards, with the token.
+// TestSlotKeys checks that the Secret is watched while the node is a gateway, and that the keys and the token are
+// discarded afterwards.
 func TestSlotKeys(t *testing.T) {
-	asked := &api{gateway: true, readers: "gateway", life: time.Hour}
-	server := httptest.NewServer(asked)
+	api := &fakeAPIServer{gateway: true, readers: "gateway", tokenTTL: time.Hour}
+	server := httptest.NewServer(api)
 	defer server.Close()
 	config := &rest.Config{Host: server.URL, BearerToken: "agent"}
 	client, err := kubernetes.NewForConfig(config)
@@ -101,40 +103,40 @@ func TestSlotKeys(t *testing.T) {
 	keys := newSlotKeys(Config{REST: config, Client: client, Changed: func() { changed <- struct{}{} }})
 	var mu sync.Mutex
 	needed := false
-	set := func(is bool) {
+	setNeeded := func(value bool) {
 		mu.Lock()
-		needed = is
+		needed = value
 		mu.Unlock()
-		keys.look()
+		keys.wake()
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		keys.run(ctx, func() bool { mu.Lock(); defer mu.Unlock(); return needed })
 	}()
 	for range 2 {
-		set(true)
+		setNeeded(true)
 		select {
 		case <-changed:
 		case <-time.After(30 * time.Second):
-			t.Fatal("the keys are not read")
+			t.Fatal("timed out waiting for the keys")
 		}
 		if _, ok := keys.secrets.Load().Get("", v1alpha1.GatewaySecret); !ok {
-			t.Error("the keys were read and are not there")
+			t.Error("the keys are missing from the cache")
 		}
-		set(false)
+		setNeeded(false)
 		for deadline := time.After(30 * time.Second); keys.secrets.Load() != nil; {
 			select {
 			case <-deadline:
-				t.Fatal("a node that is no gateway any more has keys")
+				t.Fatal("a former gateway still has the keys")
 			case <-time.After(time.Millisecond):
 			}
 		}
 	}
 	cancel()
-	<-ended
-	if asked.tokens != 2 {
-		t.Errorf("it was a gateway twice, and asked for %d tokens", asked.tokens)
+	<-done
+	if api.tokens != 2 {
+		t.Errorf("requested %d tokens, want 2: one for each time as a gateway", api.tokens)
 	}
 }

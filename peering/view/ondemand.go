@@ -5,40 +5,40 @@ import (
 	"sync"
 )
 
-// onDemand does something only while this node needs it, such as a watch that only gateways have.
+// onDemand runs a task only while this node needs it, such as a watch that only gateways have.
 type onDemand struct {
-	woken chan struct{} // has one when it may have to begin or end
+	wakeCh chan struct{} // signals that the task may have to start or stop
 }
 
 func newOnDemand() onDemand { return onDemand{make(chan struct{}, 1)} }
 
-// look has run ask again whether this node needs it. It does not block.
-func (d onDemand) look() {
+// wake makes run check again whether the task is needed. It does not block.
+func (d onDemand) wake() {
 	select {
-	case d.woken <- struct{}{}:
+	case d.wakeCh <- struct{}{}:
 	default:
 	}
 }
 
-// run does it while needed says so, until ctx ends. Each time it returns before the next begins.
-func (d onDemand) run(ctx context.Context, needed func() bool, do func(context.Context)) {
+// run runs task while needed returns true, until ctx is done. Two runs of task never overlap.
+func (d onDemand) run(ctx context.Context, needed func() bool, task func(context.Context)) {
 	for d.wait(ctx, needed) {
-		inner, stop := context.WithCancel(ctx)
+		taskCtx, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		wg.Go(func() { do(inner) })
+		wg.Go(func() { task(taskCtx) })
 		d.wait(ctx, func() bool { return !needed() })
 		stop()
 		wg.Wait()
 	}
 }
 
-// wait returns true as soon as something is so, and false when ctx has ended.
-func (d onDemand) wait(ctx context.Context, so func() bool) bool {
-	for !so() {
+// wait blocks until condition is true. It returns false if ctx is done.
+func (d onDemand) wait(ctx context.Context, condition func() bool) bool {
+	for !condition() {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-d.woken:
+		case <-d.wakeCh:
 		}
 	}
 	return ctx.Err() == nil

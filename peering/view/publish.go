@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -15,22 +16,22 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Path is one measured tunnel of a peering.
+// Path is the probed state of one tunnel of a peering.
 type Path struct {
 	Slot                     int
 	Node                     string
 	Up                       bool
-	Reason                   string // why not Up, as in condition TunnelUp
+	Reason                   string // why the path is down; a reason of the TunnelUp condition
 	Transport, Endpoint      string
-	RTT                      time.Duration // 0: not known
+	RTT                      time.Duration // 0 if unknown
 	LossPercent, MTU         int
 	ReceivedBytes, SentBytes int64
-	Since                    time.Time // of Up
-	Unreached                []string  // pods of the peer to which no packet gets
+	Since                    time.Time // when Up last changed
+	Unreached                []string  // the peer's sample pods that are unreachable
 }
 
-// Publish writes a path into the status of a Peering, by server-side apply with one manager per slot, so that a gateway
-// that takes a slot over replaces what the former one said. A Peering that is gone is no error.
+// Publish writes a path to the status of a Peering. It uses server-side apply with one field manager per slot, so that
+// a gateway that takes over a slot replaces the previous holder's entry. A missing Peering is not an error.
 func (v *View) Publish(ctx context.Context, peering string, p Path) error {
 	status := v1alpha1.TunnelPath{
 		Slot: int32(p.Slot), Node: p.Node, Up: p.Up, Reason: p.Reason, Transport: p.Transport, Endpoint: p.Endpoint,
@@ -57,12 +58,12 @@ func (v *View) Publish(ctx context.Context, peering string, p Path) error {
 	return nil
 }
 
-// LeaseName is the Lease in the system namespace that says who holds a slot.
-func LeaseName(slot int) string { return fmt.Sprintf("spillway-gateway-%d", slot) }
+// LeaseName returns the name of the Lease, in the system namespace, that records the holder of a slot.
+func LeaseName(slot int) string { return v1alpha1.GatewayPrefix + strconv.Itoa(slot) }
 
-// TakeLease makes node the holder of a slot's Lease and returns its epoch (leaseTransitions), which grows with every
-// call. There is no expiry: who takes a slot has reason to believe that its holder is gone, and the holder that is not
-// gone sees the change.
+// TakeLease makes node the holder of a slot's Lease and returns the epoch (leaseTransitions), which every call
+// increments. The Lease does not expire: the caller has evidence that the previous holder has failed, and a holder that
+// is still alive sees the change.
 func (v *View) TakeLease(ctx context.Context, slot int, node string) (epoch uint64, err error) {
 	leases := v.cfg.Client.CoordinationV1().Leases(v1alpha1.SystemNamespace)
 	lease, err := leases.Get(ctx, LeaseName(slot), metav1.GetOptions{})
@@ -80,7 +81,7 @@ func (v *View) TakeLease(ctx context.Context, slot int, node string) (epoch uint
 		return uint64(ptr.Deref(lease.Spec.LeaseTransitions, 1)), nil
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read Lease %s: %w", LeaseName(slot), err)
+		return 0, fmt.Errorf("get Lease %s: %w", LeaseName(slot), err)
 	}
 	lease.Spec.HolderIdentity, lease.Spec.AcquireTime, lease.Spec.RenewTime = &node, &now, &now
 	lease.Spec.LeaseTransitions = ptr.To(ptr.Deref(lease.Spec.LeaseTransitions, 0) + 1)
@@ -90,14 +91,15 @@ func (v *View) TakeLease(ctx context.Context, slot int, node string) (epoch uint
 	return uint64(ptr.Deref(lease.Spec.LeaseTransitions, 1)), nil
 }
 
-// Holder reads who holds a slot's Lease: a gateway that was cut off finds out that it was replaced. Empty: nobody.
+// Holder returns the holder of a slot's Lease, or "" if there is none. A partitioned gateway learns from it that it was
+// replaced.
 func (v *View) Holder(ctx context.Context, slot int) (node string, epoch uint64, err error) {
 	lease, err := v.cfg.Client.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, LeaseName(slot), metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return "", 0, nil
 	}
 	if err != nil {
-		return "", 0, fmt.Errorf("read Lease %s: %w", LeaseName(slot), err)
+		return "", 0, fmt.Errorf("get Lease %s: %w", LeaseName(slot), err)
 	}
 	return ptr.Deref(lease.Spec.HolderIdentity, ""), uint64(ptr.Deref(lease.Spec.LeaseTransitions, 0)), nil
 }

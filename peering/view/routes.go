@@ -16,28 +16,28 @@ import (
 )
 
 const (
-	// routesRenew is when an entry is written again by some node that still has the route, routesForget when one goes that nobody
-	// has written again.
-	routesRenew  = 24 * time.Hour
-	routesForget = 3 * routesRenew
-	// mostRoutes is how many entries there are at most, since they are in one object.
-	mostRoutes = 512
+	// routeRenewInterval is the age at which a node that still has a route renews its entry. An entry expires after
+	// routeTTL.
+	routeRenewInterval = 24 * time.Hour
+	routeTTL           = 3 * routeRenewInterval
+	// maxRoutes limits the number of entries, because they are all in one object.
+	maxRoutes = 512
 )
 
-// TellRoutes writes down to which ranges this node has routes, for the controller, which keeps peers away from there. All nodes share
-// one object, and a range that another has written down is not written again: as a rule this is one read.
-func (v *View) TellRoutes(ctx context.Context, ranges []netip.Prefix) error {
+// PublishRoutes records the CIDRs to which this node has routes, so that the controller allocates no alias in them. All
+// nodes share one Lease and skip CIDRs that are already recorded, so a call usually costs one read.
+func (v *View) TellRoutes(ctx context.Context, cidrs []netip.Prefix) error {
 	leases := v.cfg.Client.CoordinationV1().Leases(v1alpha1.SystemNamespace)
 	lease, err := leases.Get(ctx, v1alpha1.RoutesLease, metav1.GetOptions{})
 	missing := apierrors.IsNotFound(err)
 	if err != nil && !missing {
-		return fmt.Errorf("read Lease %s: %w", v1alpha1.RoutesLease, err)
+		return fmt.Errorf("get Lease %s: %w", v1alpha1.RoutesLease, err)
 	}
 	if missing {
 		lease = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.RoutesLease, Namespace: v1alpha1.SystemNamespace}}
 	}
-	routes, changed := addRoutes(v1alpha1.ParseNodeRoutes(lease.Annotations), ranges, v.cfg.Node, time.Now())
-	if !changed && !missing { // without any route it is made too: it says that nodes have been asked
+	routes, changed := addRoutes(v1alpha1.ParseNodeRoutes(lease.Annotations), cidrs, v.cfg.Node, time.Now())
+	if !changed && !missing { // an empty Lease tells the controller that the nodes have reported
 		return nil
 	}
 	text, err := json.Marshal(routes)
@@ -59,22 +59,21 @@ func (v *View) TellRoutes(ctx context.Context, ranges []netip.Prefix) error {
 	return nil
 }
 
-// addRoutes adds what a node has to what is known, and takes out what nobody has had for long. It says whether that is worth a
-// write. Pure.
-func addRoutes(known v1alpha1.NodeRoutes, ranges []netip.Prefix, node string, now time.Time) (out v1alpha1.NodeRoutes, changed bool) {
+// addRoutes adds a node's CIDRs to the known routes and removes expired entries. It reports whether anything changed.
+func addRoutes(known v1alpha1.NodeRoutes, cidrs []netip.Prefix, node string, now time.Time) (out v1alpha1.NodeRoutes, changed bool) {
 	out = v1alpha1.NodeRoutes{}
 	maps.Copy(out, known)
-	for _, r := range ranges {
+	for _, r := range cidrs {
 		entry, ok := out[r.String()]
-		if ok && now.Sub(entry.Seen.Time) < routesRenew || !ok && len(out) >= mostRoutes {
+		if ok && now.Sub(entry.Seen.Time) < routeRenewInterval || !ok && len(out) >= maxRoutes {
 			continue
 		}
 		out[r.String()] = v1alpha1.NodeRoute{Node: node, Seen: metav1.NewTime(now.UTC().Truncate(time.Second))}
 		changed = true
 	}
-	for text, entry := range out {
-		if now.Sub(entry.Seen.Time) >= routesForget {
-			delete(out, text)
+	for cidr, entry := range out {
+		if now.Sub(entry.Seen.Time) >= routeTTL {
+			delete(out, cidr)
 			changed = true
 		}
 	}

@@ -25,29 +25,29 @@ func TestAddRoutes(t *testing.T) {
 		return out
 	}
 	full := map[string]time.Duration{}
-	for i := range mostRoutes {
+	for i := range maxRoutes {
 		full[fmt.Sprintf("10.%d.%d.0/24", i/256, i%256)] = time.Hour
 	}
 	for name, row := range map[string]struct {
-		known   map[string]time.Duration // by range, how long ago it was written
-		mine    string
+		known   map[string]time.Duration // age of each CIDR's entry
+		local   string
 		want    []string
 		changed bool
 	}{
-		"nothing anywhere":             {nil, "", nil, false},
-		"a new one":                    {map[string]time.Duration{"10.0.0.0/8": 0}, "172.17.0.0/16", []string{"10.0.0.0/8", "172.17.0.0/16"}, true},
-		"another node has written it":  {map[string]time.Duration{"172.17.0.0/16": time.Hour}, "172.17.0.0/16", []string{"172.17.0.0/16"}, false},
-		"it was long ago":              {map[string]time.Duration{"172.17.0.0/16": routesRenew}, "172.17.0.0/16", []string{"172.17.0.0/16"}, true},
-		"nobody has it any more":       {map[string]time.Duration{"172.17.0.0/16": routesForget}, "", nil, true},
-		"others may still have it":     {map[string]time.Duration{"172.17.0.0/16": routesRenew}, "", []string{"172.17.0.0/16"}, false},
-		"there is no room for another": {full, "172.17.0.0/16", slices.Sorted(maps.Keys(full)), false},
+		"no routes":                {nil, "", nil, false},
+		"a new route":              {map[string]time.Duration{"10.0.0.0/8": 0}, "172.17.0.0/16", []string{"10.0.0.0/8", "172.17.0.0/16"}, true},
+		"recorded by another node": {map[string]time.Duration{"172.17.0.0/16": time.Hour}, "172.17.0.0/16", []string{"172.17.0.0/16"}, false},
+		"due for renewal":          {map[string]time.Duration{"172.17.0.0/16": routeRenewInterval}, "172.17.0.0/16", []string{"172.17.0.0/16"}, true},
+		"expired":                  {map[string]time.Duration{"172.17.0.0/16": routeTTL}, "", nil, true},
+		"not expired yet":          {map[string]time.Duration{"172.17.0.0/16": routeRenewInterval}, "", []string{"172.17.0.0/16"}, false},
+		"at the limit":             {full, "172.17.0.0/16", slices.Sorted(maps.Keys(full)), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var mine []netip.Prefix
-			if row.mine != "" {
-				mine = append(mine, netip.MustParsePrefix(row.mine))
+			var local []netip.Prefix
+			if row.local != "" {
+				local = append(local, netip.MustParsePrefix(row.local))
 			}
-			got, changed := addRoutes(known(row.known), mine, "self", now)
+			got, changed := addRoutes(known(row.known), local, "self", now)
 			if diff := cmp.Diff(row.want, slices.Sorted(maps.Keys(got))); diff != "" || changed != row.changed {
 				t.Errorf("changed %t, want %t (-want +got):\n%s", changed, row.changed, diff)
 			}
@@ -55,20 +55,20 @@ func TestAddRoutes(t *testing.T) {
 	}
 }
 
-// TestTellRoutes: nodes with the same routes write once in all.
-func TestTellRoutes(t *testing.T) {
+// TestPublishRoutes checks that nodes with the same routes cause only one write in total.
+func TestPublishRoutes(t *testing.T) {
 	client := informertest.NewClientset()
-	company := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	corporate := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	for _, node := range []string{"a", "b", "c"} {
 		v := &View{cfg: Config{Client: client, Node: node}}
 		for range 2 {
-			if err := v.TellRoutes(t.Context(), company); err != nil {
+			if err := v.TellRoutes(t.Context(), corporate); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	odd := &View{cfg: Config{Client: client, Node: "d"}}
-	if err := odd.TellRoutes(t.Context(), []netip.Prefix{netip.MustParsePrefix("172.17.0.0/16")}); err != nil {
+	other := &View{cfg: Config{Client: client, Node: "d"}}
+	if err := other.TellRoutes(t.Context(), []netip.Prefix{netip.MustParsePrefix("172.17.0.0/16")}); err != nil {
 		t.Fatal(err)
 	}
 	writes := 0
@@ -83,6 +83,6 @@ func TestTellRoutes(t *testing.T) {
 	}
 	routes := v1alpha1.ParseNodeRoutes(lease.Annotations)
 	if writes != 2 || fmt.Sprint(routes.Ranges()) != "[10.0.0.0/8 172.17.0.0/16]" || routes["10.0.0.0/8"].Node != "a" {
-		t.Errorf("%d writes, want 2; known are %v", writes, routes)
+		t.Errorf("%d writes, want 2; routes: %v", writes, routes)
 	}
 }

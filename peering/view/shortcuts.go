@@ -12,13 +12,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// opens says whether pods of tenants are reached here by shortcuts, so that the endpoints of their Services have to be known.
-func opens(p *v1alpha1.Peering) bool {
-	return joined(p) && len(p.Status.Tunnel.Local.OpenShortcuts) > 0
+// hasOpenShortcuts reports whether the peer reaches tenants' pods in this cluster through shortcuts. The endpoints of
+// those tenants' Services are then needed.
+func hasOpenShortcuts(p *v1alpha1.Peering) bool {
+	return hasTunnel(p) && len(p.Status.Tunnel.Local.OpenShortcuts) > 0
 }
 
-// reachedByShortcuts are the namespaces here of tenants whose pods are.
-func reachedByShortcuts(all []*v1alpha1.Peering) []string {
+// shortcutNamespaces returns the namespaces of the tenants whose pods are reached through shortcuts.
+func shortcutNamespaces(all []*v1alpha1.Peering) []string {
 	var out []string
 	for _, p := range all {
 		for _, s := range network.Opened(p, all) {
@@ -34,8 +35,8 @@ func reachedByShortcuts(all []*v1alpha1.Peering) []string {
 	return slices.Compact(out)
 }
 
-// shortcuts are those that pods here take to a peer.
-func shortcuts(p *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
+// outboundShortcuts returns the shortcuts that pods in this cluster use to reach a peer.
+func outboundShortcuts(p *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
 	var out []Shortcut
 	for _, s := range network.InUse(p, all) {
 		out = append(out, Shortcut{s.Alias, s.Tenant.Name})
@@ -43,59 +44,59 @@ func shortcuts(p *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
 	return out
 }
 
-// divert takes away the ways by tenants' own clusters where there are shortcuts.
-func (s *Snapshot) divert() {
-	taken := map[string][]netip.Prefix{} // by name of the tenant's Peering
+// dropTransitAliases removes the aliases that lead through a tenant's home cluster and that a shortcut replaces.
+func (s *Snapshot) dropTransitAliases() {
+	replaced := map[string][]netip.Prefix{} // by the name of the tenant's Peering
 	for _, p := range s.Peers {
-		for _, short := range p.Shortcuts {
-			taken[short.Tenant] = append(taken[short.Tenant], short.As)
+		for _, shortcut := range p.Shortcuts {
+			replaced[shortcut.Tenant] = append(replaced[shortcut.Tenant], shortcut.As)
 		}
 	}
 	for i, p := range s.Peers {
-		if len(taken[p.Name]) > 0 {
-			s.Peers[i].Remote = slices.DeleteFunc(p.Remote, func(a address.Alias) bool { return slices.Contains(taken[p.Name], a.As) })
+		if len(replaced[p.Name]) > 0 {
+			s.Peers[i].Remote = slices.DeleteFunc(p.Remote, func(a address.Alias) bool { return slices.Contains(replaced[p.Name], a.As) })
 		}
 	}
 }
 
-// opened are the shortcuts of a peer to pods here. Each leads to what its tenant's pods reach by way of their own cluster: that tenant's pods behind
-// Services, and what is exported to it.
-func opened(p *v1alpha1.Peering, in input, view Snapshot) []Opened {
+// inboundShortcuts returns a peer's shortcuts to pods in this cluster. Each allows what the tenant's pods could reach
+// through their home cluster: the tenant's pods behind Services, and the Services that are exported to the tenant.
+func inboundShortcuts(p *v1alpha1.Peering, in input, snapshot Snapshot) []Opened {
 	var out []Opened
 	for _, s := range network.Opened(p, in.peerings) {
 		o := Opened{Alias: s.Alias}
-		o.Reachable, o.Ports = exports(s.Tenant, in, view)
-		namespaces, twins := tenantOf(s.Tenant, in.pods)
-		here, hairpins := slices.Collect(maps.Values(namespaces)), hairpinsOf(s.Tenant)
+		o.Reachable, o.Ports = exportedEndpoints(s.Tenant, in, snapshot)
+		namespaces, twins := tenantPods(s.Tenant, in.pods)
+		tenantNamespaces, hairpins := slices.Collect(maps.Values(namespaces)), hairpinAliases(s.Tenant)
 		for _, slice := range in.tenantSlices {
-			if !slices.Contains(here, slice.Namespace) {
+			if !slices.Contains(tenantNamespaces, slice.Namespace) {
 				continue
 			}
 			for _, a := range tenantEndpoints(in.self, slice, hairpins) {
-				_, ours := slices.BinarySearchFunc(twins, a, netip.Addr.Compare)
+				_, isTwin := slices.BinarySearchFunc(twins, a, netip.Addr.Compare)
 				switch {
-				case !ours:
-				case everyPort(slice):
+				case !isTwin:
+				case allowsAllPorts(slice):
 					o.Reachable = append(o.Reachable, a)
 				default:
-					o.Ports = append(o.Ports, portsAt(a, slice)...)
+					o.Ports = append(o.Ports, endpointPorts(a, slice)...)
 				}
 			}
 		}
 		slices.SortFunc(o.Reachable, netip.Addr.Compare)
-		o.Reachable, o.Ports = slices.Compact(o.Reachable), sortedDoors(o.Ports)
+		o.Reachable, o.Ports = slices.Compact(o.Reachable), sortedPorts(o.Ports)
 		out = append(out, o)
 	}
 	return out
 }
 
-// hairpinsOf returns the CIDRs of this cluster, each with the alias that leads to it through a tenant's cluster.
-func hairpinsOf(tenant *v1alpha1.Peering) []address.Alias {
+// hairpinAliases returns the CIDRs of this cluster, each with the alias that leads to it through a tenant's cluster.
+func hairpinAliases(tenant *v1alpha1.Peering) []address.Alias {
 	var out []address.Alias
 	atHome := network.HomeSeen(&tenant.Spec)
-	for _, here := range network.PeerSeen(&tenant.Spec) {
-		if i := slices.IndexFunc(atHome, func(a address.Alias) bool { return a.As == here.Range }); i >= 0 {
-			out = append(out, address.Alias{Range: atHome[i].Range, As: here.As})
+	for _, local := range network.PeerSeen(&tenant.Spec) {
+		if i := slices.IndexFunc(atHome, func(a address.Alias) bool { return a.As == local.Range }); i >= 0 {
+			out = append(out, address.Alias{Range: atHome[i].Range, As: local.As})
 		}
 	}
 	return out

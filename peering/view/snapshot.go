@@ -1,7 +1,7 @@
-// Package view is what the agent of one node must know of its cluster's peerings, read from the API as plain values: the
-// nodes, the gateway slots and their keys, the peers with their ranges, and which of this node's pods a peer may reach.
-// It also writes what the agent has to say: the measured paths, and who holds a slot. It knows nothing of how networks
-// are joined.
+// Package view reads from the API what a node's agent needs to know about its cluster's peerings, and returns it as
+// plain values: the nodes, the gateway slots and their keys, the peers and their CIDRs, and which of the node's pods
+// each peer may reach. It also publishes the agent's probe results, routes and slot Leases. It does not program the
+// network.
 //
 //	v, err := view.New(view.Config{REST: config, Client: client, Node: "worker-1", Changed: wake})
 //	go v.Run(ctx)
@@ -14,36 +14,37 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// Snapshot is everything the agent of one node must know. Plain values; it belongs to the receiver and can be kept as
-// JSON for a start without an API server (it then holds private keys).
+// Snapshot is the cluster state that a node's agent needs. The caller owns it, and can store it as JSON in order to
+// start without an API server. It may contain private keys.
 type Snapshot struct {
-	// ClusterID of this cluster; empty while no Peering has mode Tunnel.
+	// ClusterID is this cluster's ID. It is empty while no Peering has mode Tunnel.
 	ClusterID string
-	// Nodes of this cluster that are real, by name.
+	// Nodes are this cluster's real nodes, sorted by name.
 	Nodes []Node
-	// Told says that only gateways know the ranges of nodes, since the Nodes themselves do not say where pods are.
+	// Told is true if only gateways know the PodCIDRs of the nodes, because the Node objects do not have them.
 	Told bool
-	// Slots is how many gateway slots the cluster has.
+	// Slots is the number of gateway slots in this cluster.
 	Slots int
-	// Keys are the WireGuard private keys of the slots, base64, by slot; none unless this node is a gateway, or while they are not read
-	// yet. Gossip is the key of the gateways' membership.
+	// Keys are the base64 WireGuard private keys, indexed by slot. They are empty unless this node is a gateway and has
+	// read them. Gossip is the encryption key of the agents' membership protocol.
 	Keys   []string
 	Gossip []byte
-	// Pods and NodeRanges are this cluster's own ranges.
+	// Pods and NodeRanges are this cluster's pod and node CIDRs.
 	Pods, NodeRanges []netip.Prefix
-	// APIService is the address of Service default/kubernetes, APIEndpoints where the API servers listen.
+	// APIService is the address of the Service default/kubernetes, and APIEndpoints are its endpoints.
 	APIService   netip.AddrPort
 	APIEndpoints []netip.AddrPort
-	// DNS is where this cluster's own DNS answers, best first; only where this cluster shares.
+	// DNS are the cluster's DNS servers in order of preference. They are needed only if the cluster shares capacity or
+	// exchanges Services.
 	DNS []netip.AddrPort
-	// Peers with mode Tunnel, by name.
+	// Peers are the peers with mode Tunnel, sorted by name.
 	Peers []Peer
 }
 
 // Node is a real node of this cluster.
 type Node struct {
 	Name     string
-	Addrs    []netip.Addr // internal, best first, at most one per family
+	Addrs    []netip.Addr // internal IPs in order of preference, at most one per family
 	PodCIDRs []netip.Prefix
 	Gateway  bool
 }
@@ -52,74 +53,79 @@ type Node struct {
 type Peer struct {
 	Name, ClusterID string
 	Slots           []PeerSlot
-	// Remote are the peer's ranges that this cluster's controller has judged, and as what they are seen here.
+	// Remote are the peer's CIDRs that this cluster's controller has accepted, with their local aliases.
 	Remote []address.Alias
-	// SampleNodes are addresses of some nodes of the peer, real.
+	// SampleNodes are the real addresses of some of the peer's nodes.
 	SampleNodes []netip.Addr
-	// SamplePods are pods on some of its nodes, by their real addresses.
+	// SamplePods are some of the peer's pods, with their real addresses.
 	SamplePods []SamplePod
-	// Local are our ranges that the peer has judged, and as what it sees them.
+	// Local are this cluster's CIDRs that the peer has accepted, with their aliases in the peer.
 	Local []address.Alias
-	// Shortcuts are further names of its ranges, each for the pods of one tenant here; Opened those of ours that it uses in the same way.
+	// Shortcuts are additional aliases of the peer's CIDRs, each for the pods of one tenant of this cluster. Opened are
+	// the peer's shortcuts to this cluster's CIDRs.
 	Shortcuts []Shortcut
 	Opened    []Opened
-	// MTU is the largest packet that passes to this peer, bytes, as gateways last wrote; 0: not known.
+	// MTU is the path MTU to the peer in bytes, as last published by the gateways, or 0 if unknown.
 	MTU int
-	// Reachable are the addresses of this node's pods to which the peer may open connections, sorted.
+	// Reachable are the sorted addresses of this node's pods to which the peer may connect on any port.
 	Reachable []netip.Addr
-	// Ports are those of this node's other pods, behind Services, to which the peer may open connections, sorted.
+	// Ports are the sorted Service ports of this node's other pods to which the peer may connect.
 	Ports []Door
-	// Doors are ports of machines outside of this cluster to which the peer may open connections, sorted.
+	// Doors are the sorted external endpoints, outside this cluster, to which the peer may connect.
 	Doors []Door
-	// Shares says that the peer's pods may run here. Namespaces are then those it has here: its name to the name here; Twins
-	// the addresses of this node's pods in them, sorted, without those on the host network.
+	// Shares is true if the peer's pods may run in this cluster. Namespaces then maps the peer's namespaces to their
+	// tenant namespaces, and Twins are the sorted addresses of this node's pods in those, except hostNetwork pods.
 	Shares     bool
 	Namespaces map[string]string
 	Twins      []netip.Addr
-	// Guarded says that only pods of the peer may open connections to it: it lends nothing, so that nobody else here has to. Strangers are this
-	// node's other pods, as far as they are known, sorted.
+	// Guarded allows only the peer's own pods to connect to it, because it lends no capacity to this cluster. Strangers
+	// are the sorted known addresses of all other pods on this node.
 	Guarded   bool
 	Strangers []netip.Addr
-	// Exchanges says that both clusters export Services to each other. Strangers then reach what the peer exports: Offered at every port, Offers each
-	// at its own. Both are sorted, and empty where it is not Guarded.
+	// Exchanges is true if the two clusters export Services to each other. Strangers may then reach the peer's exported
+	// Services: the addresses in Offered on any port, and the ports in Offers. Both are sorted, and empty unless the
+	// peer is Guarded.
 	Exchanges bool
 	Offered   []netip.Addr
 	Offers    []Door
-	// Lost says that no pod of a peer is reached with which Services are exchanged.
+	// Lost is true if Services are exchanged with the peer and none of its pods is reachable.
 	Lost bool
-	// Services are those of the peer whose addresses its pods know from home, and what stands for each here, by the former.
+	// Services map the cluster IPs that the peer's pods know from home to those of the reflected Services, sorted by
+	// the former.
 	Services []ServiceAddress
 }
 
-// ServiceAddress is the address of a Service of a peer, as it is there and here.
+// ServiceAddress is the cluster IP of a peer's Service at home and in this cluster.
 type ServiceAddress struct{ Home, Here netip.Addr }
 
-// Door is one port of an endpoint, a pod or a machine outside of the cluster, behind a Service that the peer may use.
+// AllowedPort is one port of an endpoint of a Service that the peer may use. The endpoint is a pod or an external host.
 type Door struct {
 	Addr     netip.Addr
-	Protocol uint8 // of IP
+	Protocol uint8 // IP protocol number
 	Port     uint16
 }
 
-// Shortcut is what the pods of a tenant here see a range of a peer as. Tenant is the name of its Peering.
+// Shortcut is the alias under which the pods of one tenant reach a peer's CIDR directly. Tenant is the name of the
+// tenant's Peering.
 type Shortcut struct {
 	address.Alias
 	Tenant string
 }
 
-// Opened is a shortcut of a peer to a range of ours, and what of this node it reaches there: pods at every port, and at the ports of Services.
+// AllowedCIDR is a peer's shortcut to one of this cluster's CIDRs. Through it, the peer may connect to the pods in
+// Reachable on any port, and to Ports.
 type Opened struct {
 	address.Alias
 	Reachable []netip.Addr
 	Ports     []Door
 }
 
-// SamplePod is a pod of a peer, and an address of its node.
+// SamplePod is the address of a peer's pod and of the pod's node.
 type SamplePod struct{ Addr, Node netip.Addr }
 
 // PeerSlot is a gateway slot of a peer.
 type PeerSlot struct {
 	PublicKey    string   // base64
-	UDP, TLS     []string // HOST:PORT, best first
-	OurEndpoints bool     // this cluster announces an endpoint for its own slot: the peer can begin
+	UDP, TLS     []string // HOST:PORT, in order of preference
+	OurEndpoints bool     // this cluster advertises an endpoint for the slot, so the peer can initiate
 }

@@ -9,18 +9,20 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// The caches run on every node, so they hold only the fields that build reads, and a change of any other field causes no pass. Before build reads
-// another field, label or annotation, add it here. Each function trims in place and is idempotent.
+// The caches run on every node, so they hold only the fields that build reads, and a change of any other field triggers
+// no reconcile. Before build reads another field, label or annotation, add it here. Each function trims in place and is
+// idempotent.
 
-// Estimated memory in bytes, including map entries and the Doors that build derives.
+// Estimated memory in bytes, including map entries and the AllowedPorts that build derives.
 const (
-	objectBytes  = 1024
-	addressBytes = 256
-	portBytes    = 96
-	doorBytes    = 32
+	objectBytes      = 1024
+	addressBytes     = 256
+	portBytes        = 96
+	allowedPortBytes = 32
 )
 
 // trimMeta keeps the identity of an object and the given labels.
@@ -111,7 +113,7 @@ func trimDNSService(s *corev1.Service) {
 // address, which another pod may have by now.
 func trimPod(p *corev1.Pod) int {
 	ips := p.Status.PodIPs
-	if p.Spec.HostNetwork || ended(p) {
+	if p.Spec.HostNetwork || podstatus.IsTerminal(p) {
 		ips = nil
 	}
 	*p = corev1.Pod{ObjectMeta: trimMeta(&p.ObjectMeta, v1alpha1.LabelOrigin), Status: corev1.PodStatus{PodIPs: ips}}
@@ -162,7 +164,7 @@ func trimSlice(s *discoveryv1.EndpointSlice, self string, isReal func(node strin
 		s.Ports[i] = discoveryv1.EndpointPort{Protocol: p.Protocol, Port: p.Port}
 	}
 	s.Annotations = annotations
-	size := objectBytes + len(s.Ports)*portBytes + addresses*(addressBytes+len(s.Ports)*doorBytes)
+	size := objectBytes + len(s.Ports)*portBytes + addresses*(addressBytes+len(s.Ports)*allowedPortBytes)
 	for _, value := range annotations {
 		size += len(value)
 	}

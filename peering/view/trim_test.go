@@ -27,22 +27,22 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// trimmed is the input as the caches would hold it.
+// trimmed returns the input as the caches would hold it.
 func trimmed(in input) input {
 	isReal := func(name string) bool {
 		return slices.ContainsFunc(in.nodes, func(n *corev1.Node) bool { return n.Name == name && n.Labels[v1alpha1.LabelPeer] == "" })
 	}
 	slice := func(s *discoveryv1.EndpointSlice) int { return trimSlice(s, in.self, isReal) }
-	in.peerings, in.nodes, in.controllers = kept(in.peerings, always(trimPeering)), kept(in.nodes, always(trimNode)), kept(in.controllers, always(trimNamespace))
-	in.pods, in.neighbours, in.byAddress = kept(in.pods, trimPod), kept(in.neighbours, trimPod), kept(in.byAddress, trimTenantService)
-	in.slices, in.apiSlices, in.exchanged, in.tenantSlices = kept(in.slices, slice), kept(in.apiSlices, slice), kept(in.exchanged, slice), kept(in.tenantSlices, slice)
+	in.peerings, in.nodes, in.ingressNamespaces = trimAll(in.peerings, alwaysKeep(trimPeering)), trimAll(in.nodes, alwaysKeep(trimNode)), trimAll(in.ingressNamespaces, alwaysKeep(trimNamespace))
+	in.pods, in.localPods, in.tenantServices = trimAll(in.pods, trimPod), trimAll(in.localPods, trimPod), trimAll(in.tenantServices, trimTenantService)
+	in.slices, in.apiSlices, in.exchangeSlices, in.tenantSlices = trimAll(in.slices, slice), trimAll(in.apiSlices, slice), trimAll(in.exchangeSlices, slice), trimAll(in.tenantSlices, slice)
 	return in
 }
 
-func always[T any](trim func(T)) func(T) int { return func(o T) int { trim(o); return 1 } }
+func alwaysKeep[T any](trim func(T)) func(T) int { return func(o T) int { trim(o); return 1 } }
 
-// kept trims twice, as a streaming list does.
-func kept[T informer.Object](objects []T, trim func(T) int) (out []T) {
+// trimAll returns the objects that a cache would keep. It trims twice, as a streaming list does.
+func trimAll[T informer.Object](objects []T, trim func(T) int) (out []T) {
 	for _, o := range objects {
 		o = o.DeepCopyObject().(T)
 		if first := trim(o); first > 0 && trim(o) > 0 {
@@ -52,7 +52,8 @@ func kept[T informer.Object](objects []T, trim func(T) int) (out []T) {
 	return out
 }
 
-// TestView_KeepsOnlyWhatItReads: no cache holds the labels, annotations, finalizers and other fields that the agent does not read.
+// TestView_KeepsOnlyWhatItReads checks that no cache holds labels, annotations, finalizers or other fields that the
+// agent does not read.
 func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 	const unread = "unread"
 	meta := func(namespace, name string, labels ...string) metav1.ObjectMeta {
@@ -77,7 +78,7 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 	client := informertest.NewClientset(
 		&corev1.Node{ObjectMeta: meta("", "worker-2"), Spec: corev1.NodeSpec{ProviderID: unread}},
 		&corev1.Namespace{ObjectMeta: meta("", "shop", v1alpha1.LabelOffload, v1alpha1.OffloadEnabled, v1alpha1.LabelIngressController, "public")},
-		&corev1.Secret{ObjectMeta: meta(v1alpha1.SystemNamespace, SecretName)},
+		&corev1.Secret{ObjectMeta: meta(v1alpha1.SystemNamespace, v1alpha1.TunnelSecret)},
 		&corev1.Pod{ObjectMeta: meta("shop", "twin", v1alpha1.LabelOrigin, "id-west"), Status: running},
 		&corev1.Pod{ObjectMeta: meta("shop", "local"), Status: running},
 		&corev1.Pod{ObjectMeta: meta("shop", unread, v1alpha1.LabelOrigin, "id-west"), Status: corev1.PodStatus{PodIPs: running.PodIPs, Phase: corev1.PodSucceeded}},
@@ -85,14 +86,14 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 		&corev1.Service{ObjectMeta: meta("shop", "web", v1alpha1.LabelByAddress, "true"), Spec: service},
 		slice(meta("default", "kubernetes", discoveryv1.LabelServiceName, "kubernetes")), slice(meta("shop", "web", mcs.LabelSourceCluster, "id-east")), elsewhere,
 	)
-	borrows, shares := example().peerings[0], example().peerings[0]
+	borrows, shares := exampleInput().peerings[0], exampleInput().peerings[0]
 	borrows.Spec.API, borrows.Status.Offer = &v1alpha1.APIEndpoint{Server: unread}, corev1.ResourceList{unread: resource.MustParse("1")}
 	shares.ObjectMeta, shares.Spec.Borrow, shares.Spec.Services = meta("", "north"), nil, &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
 	v := runView(t, Config{Client: client, Node: "worker-1", DNS: true, Changed: func() {}}, borrows, shares)
 	for name, objects := range map[string]any{
 		"peerings": v.peerings.List(), "nodes": v.nodes.List(), "secrets": v.secrets.List(), "namespaces": v.namespaces.List(), "dns": v.dns.List(),
-		"pods": v.pods.list(), "apiSlices": v.apiSlices.list(), "slices": v.slices.list(), "byAddress": v.byAddress.list(),
-		"exchanged": v.exchanged.slices.list(), "neighbours": v.neighbours.pods.list(), "controllers": v.neighbours.controllers.List(),
+		"pods": v.pods.list(), "apiSlices": v.apiSlices.list(), "slices": v.slices.list(), "tenantServices": v.tenantServices.list(),
+		"exchangeSlices": v.exchangeSlices.slices.list(), "localPods": v.localPods.pods.list(), "ingressNamespaces": v.localPods.ingressNamespaces.List(),
 	} {
 		if text, err := json.Marshal(objects); err != nil || !strings.Contains(string(text), "metadata") || strings.Contains(string(text), unread) {
 			t.Errorf("cache %s holds %s (%v), want objects without unread fields", name, text, err)
@@ -132,14 +133,14 @@ func runView(t *testing.T, cfg Config, peerings ...*v1alpha1.Peering) *View {
 	v := startView(t, cfg, peerings...)
 	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 20*time.Second, true, func(context.Context) (bool, error) {
 		_, ok := v.Snapshot()
-		return ok && v.dns.HasSynced() && v.byAddress.hasSynced(), nil
+		return ok && v.dns.HasSynced() && v.tenantServices.hasSynced(), nil
 	}); err != nil {
 		t.Fatalf("wait for the caches: %v", err)
 	}
 	return v
 }
 
-// TestTrimPeering_Changes: only a change that can alter the Snapshot causes a pass.
+// TestTrimPeering_Changes checks that only a change that can alter the Snapshot is reported.
 func TestTrimPeering_Changes(t *testing.T) {
 	for name, row := range map[string]struct {
 		edit func(*v1alpha1.Peering)
@@ -157,7 +158,7 @@ func TestTrimPeering_Changes(t *testing.T) {
 		"the MTU":         {func(p *v1alpha1.Peering) { p.Status.Tunnel.Paths[0].MTU = 1300 }, false},
 		"open namespaces": {func(p *v1alpha1.Peering) { p.Status.OpenNamespaces = []string{"shop"} }, false},
 	} {
-		before, now := example().peerings[0], example().peerings[0]
+		before, now := exampleInput().peerings[0], exampleInput().peerings[0]
 		now.ResourceVersion = "2"
 		row.edit(now)
 		trimPeering(before)
@@ -168,14 +169,15 @@ func TestTrimPeering_Changes(t *testing.T) {
 	}
 }
 
-// sizedService is a Service whose generation is its size for bySize.
+// sizedService returns a Service that bySize reports to have the given size.
 func sizedService(namespace string, n, size int) *corev1.Service {
 	return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: fmt.Sprint(n), Generation: int64(size)}}
 }
 
 func bySize(s *corev1.Service) int { return int(s.Generation) }
 
-// TestBoundedCache_Limits: one namespace cannot fill the cache, and a full cache still takes small namespaces. That holds for events and for lists.
+// TestBoundedCache_Limits checks, for events and for lists, that one namespace cannot fill the cache and that a full
+// cache still accepts small namespaces.
 func TestBoundedCache_Limits(t *testing.T) {
 	var objects []any
 	for _, namespace := range []string{"a", "b", "c", "d"} {
@@ -214,22 +216,23 @@ func TestBoundedCache_Limits(t *testing.T) {
 	}
 }
 
-// TestBoundedCache_Watch: only changes of stored objects cause a pass, and a refused object is stored once it fits.
+// TestBoundedCache_Watch checks that only changes of stored objects are reported, and that a refused object is stored
+// once it fits.
 func TestBoundedCache_Watch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(sizedService("shop", 0, maxNamespaceBytes))
-		services, passes := client.CoreV1().Services("shop"), 0
-		c := newBoundedCache(Config{Changed: func() { passes++ }}, "Services", informer.ListWatch(client, services, nil), bySize)
+		services, changes := client.CoreV1().Services("shop"), 0
+		c := newBoundedCache(Config{Changed: func() { changes++ }}, "Services", informer.ListWatch(client, services, nil), bySize)
 		go c.run(t.Context())
-		expect := func(what string, err error, wantPasses int, want ...string) {
+		expect := func(what string, err error, wantChanges int, want ...string) {
 			t.Helper()
 			synctest.Wait()
 			var got []string
 			for _, s := range c.list() {
 				got = append(got, s.Name)
 			}
-			if err != nil || passes != wantPasses || !slices.Equal(got, want) {
-				t.Fatalf("%s: objects %v after %d passes (%v), want %v after %d", what, got, passes, err, want, wantPasses)
+			if err != nil || changes != wantChanges || !slices.Equal(got, want) {
+				t.Fatalf("%s: objects %v after %d changes (%v), want %v after %d", what, got, changes, err, want, wantChanges)
 			}
 		}
 		expect("the list", nil, 1, "0")

@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func twin(namespace, ip string, edit func(*corev1.Pod)) *corev1.Pod {
+func runningPod(namespace, ip string, edit func(*corev1.Pod)) *corev1.Pod {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, CreationTimestamp: metav1.NewTime(time.Unix(1000, 0))},
 		Status:     corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: ip}}},
@@ -28,27 +28,27 @@ func twin(namespace, ip string, edit func(*corev1.Pod)) *corev1.Pod {
 	return p
 }
 
-func TestTenantOf(t *testing.T) {
+func TestTenantPods(t *testing.T) {
 	p := &v1alpha1.Peering{Status: v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{Namespaces: []v1alpha1.TenantNamespace{
 		{Name: "app", RemoteName: "app-1"}, {Name: "same", RemoteName: "same"},
 	}}}}
 	pods := []*corev1.Pod{
-		twin("app-1", "10.1.1.5", nil),
-		twin("same", "10.1.1.4", nil),
-		twin("others", "10.1.1.6", func(p *corev1.Pod) { p.Labels = map[string]string{v1alpha1.LabelOrigin: "who it says it is"} }),
-		twin("app-1", "192.0.2.1", func(p *corev1.Pod) { p.Spec.HostNetwork = true }),
-		twin("app-1", "10.1.1.7", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }),
-		twin("app-1", "10.1.1.8", nil),
-		twin("others", "10.1.1.8", func(p *corev1.Pod) { p.CreationTimestamp = metav1.NewTime(time.Unix(2000, 0)) }),
+		runningPod("app-1", "10.1.1.5", nil),
+		runningPod("same", "10.1.1.4", nil),
+		runningPod("others", "10.1.1.6", func(p *corev1.Pod) { p.Labels = map[string]string{v1alpha1.LabelOrigin: "forged"} }),
+		runningPod("app-1", "192.0.2.1", func(p *corev1.Pod) { p.Spec.HostNetwork = true }),
+		runningPod("app-1", "10.1.1.7", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }),
+		runningPod("app-1", "10.1.1.8", nil),
+		runningPod("others", "10.1.1.8", func(p *corev1.Pod) { p.CreationTimestamp = metav1.NewTime(time.Unix(2000, 0)) }),
 	}
-	namespaces, twins := tenantOf(p, pods)
+	namespaces, twins := tenantPods(p, pods)
 	if want := map[string]string{"app": "app-1", "same": "same"}; !maps.Equal(namespaces, want) {
 		t.Errorf("namespaces %v, want %v", namespaces, want)
 	}
 	if want := []netip.Addr{netip.MustParseAddr("10.1.1.4"), netip.MustParseAddr("10.1.1.5")}; !slices.Equal(twins, want) {
 		t.Errorf("twins %v, want %v", twins, want)
 	}
-	if namespaces, twins := tenantOf(&v1alpha1.Peering{}, pods); namespaces != nil || twins != nil {
+	if namespaces, twins := tenantPods(&v1alpha1.Peering{}, pods); namespaces != nil || twins != nil {
 		t.Errorf("without a tenant: %v, %v", namespaces, twins)
 	}
 }
@@ -70,20 +70,21 @@ func TestServiceAddresses(t *testing.T) {
 	}
 }
 
-func TestKeepAddresses(t *testing.T) {
-	at := func(text string) ServiceAddress { return ServiceAddress{Home: netip.MustParseAddr(text)} }
+func TestDropConflictingServices(t *testing.T) {
+	service := func(text string) ServiceAddress { return ServiceAddress{Home: netip.MustParseAddr(text)} }
 	s := Snapshot{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}, Peers: []Peer{
-		{Services: []ServiceAddress{at("10.1.0.7"), at("10.2.0.7"), at("100.64.0.7")}},
+		{Services: []ServiceAddress{service("10.1.0.7"), service("10.2.0.7"), service("100.64.0.7")}},
 		{Remote: []address.Alias{{Range: netip.MustParsePrefix("10.244.0.0/16"), As: netip.MustParsePrefix("100.64.0.0/16")}}},
 	}}
-	s.keepAddresses()
-	if got := s.Peers[0].Services; !slices.Equal(got, []ServiceAddress{at("10.2.0.7")}) {
-		t.Errorf("left: %v", got)
+	s.dropConflictingServices()
+	if got := s.Peers[0].Services; !slices.Equal(got, []ServiceAddress{service("10.2.0.7")}) {
+		t.Errorf("remaining Services: %v", got)
 	}
 }
 
-// TestDoors: machines outside are open at the ports of Services that a peer may use, if the peer sees them.
-func TestDoors(t *testing.T) {
+// TestExternalPorts checks that external hosts are allowed on the ports of the Services that a peer may use, if the
+// peer has accepted their CIDR.
+func TestExternalPorts(t *testing.T) {
 	node, udp := "a", corev1.ProtocolUDP
 	slice := func(edit func(*discoveryv1.EndpointSlice)) *discoveryv1.EndpointSlice {
 		s := &discoveryv1.EndpointSlice{
@@ -96,20 +97,20 @@ func TestDoors(t *testing.T) {
 		}
 		return s
 	}
-	seen := []address.Alias{{Range: netip.MustParsePrefix("10.77.0.0/16"), As: netip.MustParsePrefix("100.64.0.0/16")}}
+	accepted := []address.Alias{{Range: netip.MustParsePrefix("10.77.0.0/16"), As: netip.MustParsePrefix("100.64.0.0/16")}}
 	borrows := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}, Status: v1alpha1.PeeringStatus{Nodes: []v1alpha1.VirtualNode{{Name: "far"}}}}
-	machine := netip.MustParseAddr("10.77.7.7")
+	host := netip.MustParseAddr("10.77.7.7")
 	for name, row := range map[string]struct {
 		peering *v1alpha1.Peering
 		slice   *discoveryv1.EndpointSlice
 		want    []Door
 	}{
-		"a machine": {borrows, slice(nil), []Door{{machine, 17, 53}, {machine, 6, 80}}},
+		"an external host": {borrows, slice(nil), []Door{{host, 17, 53}, {host, 6, 80}}},
 		"a pod in another peer": {borrows, slice(func(s *discoveryv1.EndpointSlice) {
 			s.Endpoints[0].NodeName = ptr.To("virtual")
-		}), []Door{{machine, 17, 53}, {machine, 6, 80}}},
+		}), []Door{{host, 17, 53}, {host, 6, 80}}},
 		"a peer that borrows": {&v1alpha1.Peering{}, slice(nil), nil},
-		"somebody's twin":     {borrows, slice(func(s *discoveryv1.EndpointSlice) { s.Labels[v1alpha1.LabelOrigin] = "x" }), nil},
+		"a tenant's slice":    {borrows, slice(func(s *discoveryv1.EndpointSlice) { s.Labels[v1alpha1.LabelOrigin] = "x" }), nil},
 		"the API server": {borrows, slice(func(s *discoveryv1.EndpointSlice) {
 			s.Namespace, s.Labels[discoveryv1.LabelServiceName] = "default", "kubernetes"
 		}), nil},
@@ -118,16 +119,16 @@ func TestDoors(t *testing.T) {
 			in := input{slices: []*discoveryv1.EndpointSlice{row.slice}, nodes: []*corev1.Node{
 				{ObjectMeta: metav1.ObjectMeta{Name: node}}, {ObjectMeta: metav1.ObjectMeta{Name: "virtual", Labels: map[string]string{v1alpha1.LabelPeer: "west"}}},
 			}}
-			if got := doors(row.peering, trimmed(in), seen, nil); !slices.Equal(got, row.want) {
+			if got := externalPorts(row.peering, trimmed(in), accepted, nil); !slices.Equal(got, row.want) {
 				t.Errorf("%v, want %v", got, row.want)
 			}
 		})
 	}
 }
 
-// TestDNSOf: the agents ask where the controller says, and without its word the Service that most clusters have.
-func TestDNSOf(t *testing.T) {
-	told := func(upstream ...string) *v1alpha1.Peering {
+// TestDNSUpstreams checks that agents use the upstreams that the controller reports, and the kube-dns Service.
+func TestDNSUpstreams(t *testing.T) {
+	withUpstream := func(upstream ...string) *v1alpha1.Peering {
 		return &v1alpha1.Peering{Status: v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{DNS: &v1alpha1.TenantDNS{Upstream: upstream}}}}
 	}
 	kubeDNS := []*corev1.Service{
@@ -138,46 +139,47 @@ func TestDNSOf(t *testing.T) {
 		services []*corev1.Service
 		want     string
 	}{
-		"a controller of an earlier version": {[]*v1alpha1.Peering{{}, told()}, kubeDNS, "[10.2.0.10:53 [fd00::a]:53]"},
-		"another Service":                    {[]*v1alpha1.Peering{told("10.43.0.10:53"), told("10.43.0.10:53")}, nil, "[10.43.0.10:53]"},
-		"a cache on each node":               {[]*v1alpha1.Peering{told("169.254.20.10:53")}, kubeDNS, "[10.2.0.10:53 [fd00::a]:53 169.254.20.10:53]"},
-		"only a cache on each node":          {[]*v1alpha1.Peering{told("169.254.20.10:53")}, nil, "[169.254.20.10:53]"},
-		"nonsense":                           {[]*v1alpha1.Peering{told("dns.internal", "10.43.0.10")}, nil, "[]"},
+		"a controller of an earlier version": {[]*v1alpha1.Peering{{}, withUpstream()}, kubeDNS, "[10.2.0.10:53 [fd00::a]:53]"},
+		"another Service":                    {[]*v1alpha1.Peering{withUpstream("10.43.0.10:53"), withUpstream("10.43.0.10:53")}, nil, "[10.43.0.10:53]"},
+		"a node-local cache":                 {[]*v1alpha1.Peering{withUpstream("169.254.20.10:53")}, kubeDNS, "[10.2.0.10:53 [fd00::a]:53 169.254.20.10:53]"},
+		"only a node-local cache":            {[]*v1alpha1.Peering{withUpstream("169.254.20.10:53")}, nil, "[169.254.20.10:53]"},
+		"invalid addresses":                  {[]*v1alpha1.Peering{withUpstream("dns.internal", "10.43.0.10")}, nil, "[]"},
 	} {
-		if got := fmt.Sprint(dnsOf(row.peerings, row.services)); got != row.want {
+		if got := fmt.Sprint(dnsUpstreams(row.peerings, row.services)); got != row.want {
 			t.Errorf("%s: %s, want %s", name, got, row.want)
 		}
 	}
 }
 
-// TestStrangers: who is not the peer's does not reach it, but for who serves its Ingresses, and pods that nobody knows yet.
-func TestStrangers(t *testing.T) {
+// TestNonTenantPodIPs checks which pods may not reach the peer: all known pods except its own and its ingress
+// controller's.
+func TestNonTenantPodIPs(t *testing.T) {
 	tenants := &v1alpha1.Tenant{Namespaces: []v1alpha1.TenantNamespace{{Name: "app", RemoteName: "app-1"}}}
 	controller := func(name, class string) *corev1.Namespace {
 		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelIngressController: class}}}
 	}
 	in := input{
-		pods:        []*corev1.Pod{twin("app-1", "10.1.1.5", nil), twin("app-2", "10.1.1.6", nil)},
-		neighbours:  []*corev1.Pod{twin("db", "10.1.1.7", nil), twin("entrance", "10.1.1.8", nil), twin("back-door", "10.1.1.9", nil)},
-		controllers: []*corev1.Namespace{controller("entrance", "public"), controller("back-door", "private")},
+		pods:              []*corev1.Pod{runningPod("app-1", "10.1.1.5", nil), runningPod("app-2", "10.1.1.6", nil)},
+		localPods:         []*corev1.Pod{runningPod("db", "10.1.1.7", nil), runningPod("ingress-public", "10.1.1.8", nil), runningPod("ingress-private", "10.1.1.9", nil)},
+		ingressNamespaces: []*corev1.Namespace{controller("ingress-public", "public"), controller("ingress-private", "private")},
 	}
 	for name, row := range map[string]struct {
 		spec v1alpha1.PeeringSpec
 		want []string
 	}{
-		"shares":              {v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}}, []string{"10.1.1.6", "10.1.1.7", "10.1.1.8", "10.1.1.9"}},
-		"serves Ingresses":    {v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: "public"}}, []string{"10.1.1.6", "10.1.1.7", "10.1.1.9"}},
-		"serves them somehow": {v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: "other"}}, nil},
-		"borrows too":         {v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}, Borrow: &v1alpha1.Borrow{}}, nil},
-		"borrows":             {v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}, nil},
+		"shares":                        {v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}}, []string{"10.1.1.6", "10.1.1.7", "10.1.1.8", "10.1.1.9"}},
+		"serves Ingresses":              {v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: "public"}}, []string{"10.1.1.6", "10.1.1.7", "10.1.1.9"}},
+		"unlabelled ingress controller": {v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: "other"}}, nil},
+		"borrows too":                   {v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}, Borrow: &v1alpha1.Borrow{}}, nil},
+		"borrows":                       {v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []string
-			for _, a := range strangers(&v1alpha1.Peering{Spec: row.spec, Status: v1alpha1.PeeringStatus{Tenant: tenants}}, trimmed(in)) {
+			for _, a := range nonTenantPodIPs(&v1alpha1.Peering{Spec: row.spec, Status: v1alpha1.PeeringStatus{Tenant: tenants}}, trimmed(in)) {
 				got = append(got, a.String())
 			}
 			if !slices.Equal(got, row.want) {
-				t.Errorf("strangers %v, want %v", got, row.want)
+				t.Errorf("non-tenant pods %v, want %v", got, row.want)
 			}
 		})
 	}

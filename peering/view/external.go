@@ -12,10 +12,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// doors are the machines outside of this cluster to which Services lead that pods in a peer may use, as far as the peer sees them: also pods in other
-// clusters.
-func doors(p *v1alpha1.Peering, in input, seen []address.Alias, nodes []Node) []Door {
-	all := exportedTo(p, in)
+// externalPorts returns the endpoints outside this cluster, including pods in other clusters, of the Services that the
+// peer may use. It returns only those in the CIDRs that the peer has accepted.
+func externalPorts(p *v1alpha1.Peering, in input, accepted []address.Alias, nodes []Node) []Door {
+	all := exportedSlices(p, in)
 	if p.Spec.Borrow != nil {
 		all = append(all, openSlices(p, in)...)
 	}
@@ -29,20 +29,23 @@ func doors(p *v1alpha1.Peering, in input, seen []address.Alias, nodes []Node) []
 	var out []Door
 	for _, slice := range all {
 		if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[v1alpha1.LabelOrigin] != "" ||
-			slice.Namespace == metav1.NamespaceDefault && slice.Labels[discoveryv1.LabelServiceName] == "kubernetes" { // it has a way of its own
+			// the API server is handled separately
+			slice.Namespace == metav1.NamespaceDefault && slice.Labels[discoveryv1.LabelServiceName] == "kubernetes" {
 			continue
 		}
-		for _, a := range machines(slice, seen, virtual) {
-			if !slices.ContainsFunc(nodes, func(n Node) bool { return n.inPodCIDRs(a) }) { // else the pod's node opens it
-				out = append(out, portsAt(a, slice)...)
+		for _, a := range externalAddrs(slice, accepted, virtual) {
+			// otherwise the pod's node allows it
+			if !slices.ContainsFunc(nodes, func(n Node) bool { return n.inPodCIDRs(a) }) {
+				out = append(out, endpointPorts(a, slice)...)
 			}
 		}
 	}
-	return sortedDoors(out)
+	return sortedPorts(out)
 }
 
-// machines are the addresses of endpoints on no real node of the cluster, as far as the peer sees them.
-func machines(slice *discoveryv1.EndpointSlice, seen []address.Alias, virtual map[string]bool) []netip.Addr {
+// externalAddrs returns the addresses of a slice's endpoints that are on no real node and in a CIDR that the peer has
+// accepted.
+func externalAddrs(slice *discoveryv1.EndpointSlice, accepted []address.Alias, virtual map[string]bool) []netip.Addr {
 	var out []netip.Addr
 	for _, e := range slice.Endpoints {
 		if e.NodeName != nil && !virtual[*e.NodeName] {
@@ -50,7 +53,7 @@ func machines(slice *discoveryv1.EndpointSlice, seen []address.Alias, virtual ma
 		}
 		for _, text := range e.Addresses {
 			a, err := netip.ParseAddr(text)
-			if err == nil && slices.ContainsFunc(seen, func(s address.Alias) bool { return s.Range.Contains(a) }) {
+			if err == nil && slices.ContainsFunc(accepted, func(s address.Alias) bool { return s.Range.Contains(a) }) {
 				out = append(out, a)
 			}
 		}
@@ -65,7 +68,7 @@ func protocolOf(port discoveryv1.EndpointPort) corev1.Protocol {
 	return *port.Protocol
 }
 
-// protocols are the numbers that IP has for them.
+// protocols returns the IP protocol numbers.
 func protocols() map[corev1.Protocol]uint8 {
 	return map[corev1.Protocol]uint8{corev1.ProtocolTCP: 6, corev1.ProtocolUDP: 17, corev1.ProtocolSCTP: 132}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -16,13 +17,13 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// EntranceName is the Service in the system namespace, without selector and of type LoadBalancer or NodePort, through
-// which a slot is reached where gateways have no address that peers can reach. The administrator makes it, with a port
-// named udp and, for TLS, one named tls.
-func EntranceName(slot int) string { return fmt.Sprintf("spillway-gateway-%d", slot) }
+// SlotServiceName returns the name of the Service, in the system namespace, that exposes a slot whose gateways peers
+// cannot reach directly. The administrator creates it with type LoadBalancer or NodePort, no selector, a port named udp
+// and, for TLS, one named tls.
+func EntranceName(slot int) string { return v1alpha1.GatewayPrefix + strconv.Itoa(slot) }
 
-// Enter makes this node the one endpoint of a slot's Service, if there is such a Service: packets must reach the holder
-// of the slot and nobody else. It reports whether there is one. Idempotent; one read when nothing is to be done.
+// EnsureSlotEndpoint makes this node the only endpoint of a slot's Service, because packets must reach only the slot's
+// holder. It reports whether the Service exists. It does not write if the EndpointSlice is up to date.
 func (v *View) Enter(ctx context.Context, slot int, addr netip.Addr, port uint16) (bool, error) {
 	name := EntranceName(slot)
 	service, err := v.cfg.Client.CoreV1().Services(v1alpha1.SystemNamespace).Get(ctx, name, metav1.GetOptions{})
@@ -30,20 +31,20 @@ func (v *View) Enter(ctx context.Context, slot int, addr netip.Addr, port uint16
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("read Service %s: %w", name, err)
+		return false, fmt.Errorf("get Service %s: %w", name, err)
 	}
 	slices := v.cfg.Client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace)
-	if old, err := slices.Get(ctx, name, metav1.GetOptions{}); err == nil && leadsTo(old, addr, port, service) {
+	if old, err := slices.Get(ctx, name, metav1.GetOptions{}); err == nil && isSliceUpToDate(old, addr, port, service) {
 		return true, nil
 	}
-	if _, err := slices.Apply(ctx, entrance(service, addr, port), metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
-		return true, fmt.Errorf("write EndpointSlice %s: %w", name, err)
+	if _, err := slices.Apply(ctx, slotEndpointSlice(service, addr, port), metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
+		return true, fmt.Errorf("apply EndpointSlice %s: %w", name, err)
 	}
 	return true, nil
 }
 
-// entrance is the EndpointSlice of a slot's Service.
-func entrance(service *corev1.Service, addr netip.Addr, port uint16) *applydiscoveryv1.EndpointSliceApplyConfiguration {
+// slotEndpointSlice returns the desired EndpointSlice of a slot's Service.
+func slotEndpointSlice(service *corev1.Service, addr netip.Addr, port uint16) *applydiscoveryv1.EndpointSliceApplyConfiguration {
 	family := discoveryv1.AddressTypeIPv4
 	if addr.Is6() {
 		family = discoveryv1.AddressTypeIPv6
@@ -58,7 +59,7 @@ func entrance(service *corev1.Service, addr netip.Addr, port uint16) *applydisco
 	return slice
 }
 
-func leadsTo(slice *discoveryv1.EndpointSlice, addr netip.Addr, port uint16, service *corev1.Service) bool {
+func isSliceUpToDate(slice *discoveryv1.EndpointSlice, addr netip.Addr, port uint16, service *corev1.Service) bool {
 	if len(slice.Endpoints) != 1 || len(slice.Endpoints[0].Addresses) != 1 || slice.Endpoints[0].Addresses[0] != addr.String() ||
 		len(slice.Ports) != len(service.Spec.Ports) {
 		return false

@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestEnter(t *testing.T) {
+func TestEnsureSlotEndpoint(t *testing.T) {
 	service := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: EntranceName(0)},
 		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{
@@ -21,16 +21,16 @@ func TestEnter(t *testing.T) {
 	}
 	client := informertest.NewClientset(service)
 	v := &View{cfg: Config{Client: client, Node: "worker-1"}}
-	if there, err := v.Enter(t.Context(), 1, netip.MustParseAddr("192.0.2.1"), 51821); there || err != nil {
-		t.Errorf("a slot without Service: %v, %v; want nothing done", there, err)
+	if exists, err := v.Enter(t.Context(), 1, netip.MustParseAddr("192.0.2.1"), 51821); exists || err != nil {
+		t.Errorf("slot without a Service: got %v, %v; want false, nil", exists, err)
 	}
-	for _, node := range []string{"192.0.2.1", "192.0.2.1", "192.0.2.2"} { // taken, looked at again, taken over
-		if there, err := v.Enter(t.Context(), 0, netip.MustParseAddr(node), 51820); !there || err != nil {
-			t.Fatalf("enter at %s: %v, %v", node, there, err)
+	for _, node := range []string{"192.0.2.1", "192.0.2.1", "192.0.2.2"} { // acquired, unchanged, taken over
+		if exists, err := v.Enter(t.Context(), 0, netip.MustParseAddr(node), 51820); !exists || err != nil {
+			t.Fatalf("set the endpoint to %s: %v, %v", node, exists, err)
 		}
 		slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), EntranceName(0), metav1.GetOptions{})
-		if err != nil || !leadsTo(slice, netip.MustParseAddr(node), 51820, service) || slice.Labels[discoveryv1.LabelServiceName] != EntranceName(0) {
-			t.Errorf("the slice does not lead to %s: %v %+v", node, err, slice)
+		if err != nil || !isSliceUpToDate(slice, netip.MustParseAddr(node), 51820, service) || slice.Labels[discoveryv1.LabelServiceName] != EntranceName(0) {
+			t.Errorf("the slice does not point to %s: %v %+v", node, err, slice)
 		}
 	}
 	slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), EntranceName(0), metav1.GetOptions{})
@@ -38,8 +38,8 @@ func TestEnter(t *testing.T) {
 		t.Fatal(err)
 	}
 	service.Spec.Ports[0].Protocol = corev1.ProtocolTCP
-	if leadsTo(slice, netip.MustParseAddr("192.0.2.2"), 51820, service) {
-		t.Error("a corrected protocol does not reach the slice")
+	if isSliceUpToDate(slice, netip.MustParseAddr("192.0.2.2"), 51820, service) {
+		t.Error("the slice counts as up to date after the Service's protocol changed")
 	}
 	writes := 0
 	for _, a := range client.Actions() {
