@@ -22,64 +22,65 @@ import (
 )
 
 const (
-	// Path is where a leader tells the end of its term.
+	// Path is the URL path at which standby replicas wait for the leader's term to end.
 	Path = "/term"
-	// mostFollowers is how many may wait for it: there are few replicas, and a stranger is not to take all the memory.
-	mostFollowers = 16
-	// dialWithin bounds the dialling of the leader, which is in the same cluster.
-	dialWithin = time.Second
-	// followAgain is how soon a leader is dialled again whose stream has ended or never began, and the longest wait.
-	followAgain, followSlowly = 100 * time.Millisecond, time.Second
+	// maxWaiters limits the open requests to Path, so that unauthenticated clients cannot exhaust memory.
+	maxWaiters = 16
+	// dialTimeout bounds connecting to the leader, which is in the same cluster.
+	dialTimeout = time.Second
+	// minRedialDelay and maxRedialDelay bound the backoff between connections to the leader.
+	minRedialDelay, maxRedialDelay = 100 * time.Millisecond, time.Second
 )
 
-// ServeHTTP answers, if this replica leads, when its term is over.
+// ServeHTTP holds the response open until this replica's term ends. It responds with 409 if this replica is not the
+// leader.
 func (c *Candidate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	over, ok := c.hold()
+	termDone, ok := c.addWaiter()
 	if !ok {
-		http.Error(w, "this replica does not lead, or too many wait for the end of its term", http.StatusConflict)
+		http.Error(w, "this replica is not the leader, or too many requests are waiting for its term to end", http.StatusConflict)
 		return
 	}
-	defer c.letGo()
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // a term has no end that is known
+	defer c.removeWaiter()
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // a term can last indefinitely
 	w.WriteHeader(http.StatusOK)
 	if err := http.NewResponseController(w).Flush(); err != nil {
-		return // the reader went away
+		return // the client disconnected
 	}
 	select {
-	case <-over:
+	case <-termDone:
 	case <-r.Context().Done():
 	}
 }
 
-func (c *Candidate) hold() (over <-chan struct{}, ok bool) {
+func (c *Candidate) addWaiter() (termDone <-chan struct{}, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.term == nil || c.held >= mostFollowers {
+	if c.termDone == nil || c.waiters >= maxWaiters {
 		return nil, false
 	}
-	c.held++
-	return c.term, true
+	c.waiters++
+	return c.termDone, true
 }
 
-func (c *Candidate) letGo() {
+func (c *Candidate) removeWaiter() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.held--
+	c.waiters--
 }
 
-// follower is what a replica that stands by knows of the leader.
-type follower struct {
-	name string    // of the leader's pod
-	uid  types.UID // of the leader's pod
-	ip   string
-	seen bool // it has told that it leads
+// leaderInfo is what a standby replica knows about the leader's pod.
+type leaderInfo struct {
+	name      string
+	uid       types.UID
+	ip        string
+	confirmed bool // the pod has confirmed at Path that it leads
 }
 
-// follow waits while another replica leads and says true when there is reason to try at once: nobody holds the Lease. It returns
-// false when ctx ends or this replica has acquired the Lease.
+// follow watches the current leader. It returns true once the Lease has no holder, and false when ctx is done or this
+// replica has acquired the Lease.
 func (c *Candidate) follow(ctx context.Context, acquired func() bool) bool {
-	var f follower
-	wait := followAgain
+	var info leaderInfo
+	delay := minRedialDelay
 	for c.cfg.Port != 0 {
 		lease, err := c.cfg.Client.CoordinationV1().Leases(c.cfg.Namespace).Get(ctx, c.cfg.Lease, metav1.GetOptions{})
 		if acquired() {
@@ -89,85 +90,85 @@ func (c *Candidate) follow(ctx context.Context, acquired func() bool) bool {
 			if holder(lease) == "" {
 				return true
 			}
-			if f.name != holder(lease) {
-				f, wait = follower{name: holder(lease)}, followAgain
+			if info.name != holder(lease) {
+				info, delay = leaderInfo{name: holder(lease)}, minRedialDelay
 			}
-			if f.name != c.cfg.Identity {
-				err = c.attend(ctx, &f, lease)
+			if info.name != c.cfg.Identity {
+				err = c.watchLeader(ctx, &info, lease)
 			}
 		}
 		switch {
-		case errors.Is(err, errVacant):
+		case errors.Is(err, errLeaseReleased):
 			return true
-		case errors.Is(err, errStreamed):
-			wait = followAgain
+		case errors.Is(err, errStreamEnded):
+			delay = minRedialDelay
 		default:
-			wait = min(2*wait, followSlowly)
+			delay = min(2*delay, maxRedialDelay)
 		}
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(wait):
+		case <-time.After(delay):
 		}
 	}
 	return false
 }
 
 var (
-	errVacant   = errors.New("the Lease has been taken from a leader that has ended")
-	errStreamed = errors.New("the leader has told the end of its term, or could not")
+	errLeaseReleased = errors.New("released the Lease of a terminated leader")
+	errStreamEnded   = errors.New("the stream from the leader has ended")
 )
 
-// attend waits at the leader for the end of its term. lease is how it was before. errVacant: the leader's process has ended without
-// giving the Lease back, and it has been taken away.
-func (c *Candidate) attend(ctx context.Context, f *follower, lease *coordinationv1.Lease) error {
-	pod, err := c.cfg.Client.CoreV1().Pods(c.cfg.Namespace).Get(ctx, f.name, metav1.GetOptions{})
-	gone := apierrors.IsNotFound(err)
+// watchLeader waits for the leader's term to end. lease must have been read before the call. If the leader has
+// terminated without releasing the Lease, watchLeader releases it and returns errLeaseReleased.
+func (c *Candidate) watchLeader(ctx context.Context, info *leaderInfo, lease *coordinationv1.Lease) error {
+	pod, err := c.cfg.Client.CoreV1().Pods(c.cfg.Namespace).Get(ctx, info.name, metav1.GetOptions{})
+	podDeleted := apierrors.IsNotFound(err)
 	switch {
-	case gone && f.uid == "":
-		return fmt.Errorf("the leader %s is no pod of %s", f.name, c.cfg.Namespace)
-	case err != nil && !gone:
+	case podDeleted && info.uid == "":
+		return fmt.Errorf("leader %s is not a pod in namespace %s", info.name, c.cfg.Namespace)
+	case err != nil && !podDeleted:
 		return err
-	case err == nil && (pod.UID != f.uid || pod.Status.PodIP != f.ip):
-		*f = follower{name: f.name, uid: pod.UID, ip: pod.Status.PodIP} // nothing is known of this one
+	case err == nil && (pod.UID != info.uid || pod.Status.PodIP != info.ip):
+		*info = leaderInfo{name: info.name, uid: pod.UID, ip: pod.Status.PodIP} // a new pod or address is unconfirmed
 	}
-	if f.ip == "" {
-		return fmt.Errorf("the leader %s has no address", f.name)
+	if info.ip == "" {
+		return fmt.Errorf("leader %s has no pod IP", info.name)
 	}
-	streamed, err := c.stream(ctx, f.ip)
-	if streamed {
-		f.seen = true
-		return errStreamed // who holds the Lease now says what that means
+	wasLeader, err := c.stream(ctx, info.ip)
+	if wasLeader {
+		info.confirmed = true
+		return errStreamEnded // the caller reads the Lease again to find out why
 	}
-	why := ended(f, gone, pod, err)
-	if why == "" || ctx.Err() != nil {
-		return err
-	}
-	c.log.Info("taking the Lease from a leader that has ended", zap.String("leader", f.name), zap.String("evidence", why))
-	if err := vacate(ctx, c.cfg.Client.CoordinationV1().Leases(c.cfg.Namespace), lease); err != nil {
+	evidence := terminationEvidence(info, podDeleted, pod, err)
+	if evidence == "" || ctx.Err() != nil {
 		return err
 	}
-	return errVacant
+	c.log.Info("taking the Lease from a terminated leader", zap.String("leader", info.name), zap.String("evidence", evidence))
+	if err := clearHolder(ctx, c.cfg.Client.CoordinationV1().Leases(c.cfg.Namespace), lease); err != nil {
+		return err
+	}
+	return errLeaseReleased
 }
 
-// ended says what shows that the process of a leader has ended, empty: nothing does. dialled is why it cannot be reached; nil: it
-// answers. A leader that was never seen to answer may be one that cannot be dialled at all.
-func ended(f *follower, gone bool, pod *corev1.Pod, dialled error) string {
+// terminationEvidence returns the evidence that the leader's process has terminated, or "" if there is none. dialErr is
+// nil if the leader responded. An unconfirmed leader yields no evidence, because it may never have been reachable.
+func terminationEvidence(info *leaderInfo, podDeleted bool, pod *corev1.Pod, dialErr error) string {
 	switch {
-	case dialled == nil || !f.seen:
+	case dialErr == nil || !info.confirmed:
 		return ""
-	case errors.Is(dialled, syscall.ECONNREFUSED):
-		return "nobody listens at its address any more"
-	case gone:
-		return "its pod is gone and nobody answers"
-	case terminated(pod):
-		return "its container has ended"
+	case errors.Is(dialErr, syscall.ECONNREFUSED):
+		return "it refuses connections"
+	case podDeleted:
+		return "its pod is deleted and it is unreachable"
+	case allContainersTerminated(pod):
+		return "its container has terminated"
 	}
 	return ""
 }
 
-// terminated says whether no container of a pod runs, as its kubelet has seen.
-func terminated(pod *corev1.Pod) bool {
+// allContainersTerminated reports whether, according to its kubelet, no container of the pod is running.
+func allContainersTerminated(pod *corev1.Pod) bool {
 	if podstatus.IsTerminal(pod) {
 		return true
 	}
@@ -179,7 +180,8 @@ func terminated(pod *corev1.Pod) bool {
 	return len(pod.Status.ContainerStatuses) > 0
 }
 
-// stream waits at a replica for the end of its term; true when it has led. A nil error: it answers, but does not lead.
+// stream requests Path from a replica and waits for the response to end. It reports whether the replica was the leader.
+// False with a nil error means that the replica responded and is not the leader.
 func (c *Candidate) stream(ctx context.Context, ip string) (bool, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -190,34 +192,34 @@ func (c *Candidate) stream(ctx context.Context, ip string) (bool, error) {
 	}
 	client := http.Client{Transport: &http.Transport{
 		DialContext:           c.dial,
-		ResponseHeaderTimeout: dialWithin, DisableKeepAlives: true,
+		ResponseHeaderTimeout: dialTimeout, DisableKeepAlives: true,
 	}}
 	response, err := client.Do(request)
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = response.Body.Close() }() // only read from
+	defer func() { _ = response.Body.Close() }()
 	if response.StatusCode != http.StatusOK {
 		return false, nil
 	}
-	c.lead(ip)
-	defer c.lead("")
-	one := make([]byte, 1)
-	_, _ = response.Body.Read(one) // nothing comes but the end, in order or not
+	c.setLeaderIP(ip)
+	defer c.setLeaderIP("")
+	buf := make([]byte, 1)
+	_, _ = response.Body.Read(buf) // the body is empty; this blocks until the stream ends or breaks
 	return true, nil
 }
 
-func (c *Candidate) lead(ip string) {
+func (c *Candidate) setLeaderIP(ip string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leader = ip
+	c.leaderIP = ip
 }
 
-// Leader is the address of another replica that leads and answers; empty: none is known.
+// Leader returns the IP address of the leader if that is another replica and reachable, and "" otherwise.
 func (c *Candidate) Leader() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.leader
+	return c.leaderIP
 }
 
 func holder(lease *coordinationv1.Lease) string {
@@ -227,12 +229,12 @@ func holder(lease *coordinationv1.Lease) string {
 	return *lease.Spec.HolderIdentity
 }
 
-// vacate makes nobody hold the Lease, if it is still as it was read.
-func vacate(ctx context.Context, leases typedcoordination.LeaseInterface, lease *coordinationv1.Lease) error {
+// clearHolder removes the holder of the Lease, unless the Lease has changed since it was read.
+func clearHolder(ctx context.Context, leases typedcoordination.LeaseInterface, lease *coordinationv1.Lease) error {
 	lease = lease.DeepCopy()
 	lease.Spec.HolderIdentity = nil
 	if _, err := leases.Update(ctx, lease, metav1.UpdateOptions{}); err != nil {
-		return fmt.Errorf("let go of Lease %s: %w", lease.Name, err)
+		return fmt.Errorf("release Lease %s: %w", lease.Name, err)
 	}
 	return nil
 }
