@@ -17,25 +17,25 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// Who may read /metrics and /report. The chart says Authorized for new installations.
+// Values of --http-access. The chart sets Authorized for new installations.
 const (
 	accessEverybody  = "Everybody"
 	accessAuthorized = "Authorized"
 )
 
-func addAccess(f *pflag.FlagSet, access *string, paths string) {
-	f.StringVar(access, "http-access", accessEverybody, "who may read "+paths+" from another machine or pod: "+accessEverybody+", or "+accessAuthorized+
-		": who asks by https with a bearer token, and has the right to get that non-resource URL")
+func addAccessFlag(f *pflag.FlagSet, access *string, paths string) {
+	f.StringVar(access, "http-access", accessEverybody, "who may read "+paths+" from another host or pod: "+accessEverybody+", or "+accessAuthorized+
+		" for HTTPS clients whose bearer token has permission to get that non-resource URL")
 }
 
-// guardOf examines callers at the cluster of config; nil: everybody may read everything.
-func guardOf(access string, config *rest.Config, log *zap.Logger) (*httpserver.Guard, error) {
+// newGuard returns a Guard that authorizes callers against the cluster of config, or nil if access is unrestricted.
+func newGuard(access string, config *rest.Config, log *zap.Logger) (*httpserver.Guard, error) {
 	switch access {
 	case accessEverybody:
 		return nil, nil
 	case accessAuthorized:
 	default:
-		return nil, fmt.Errorf("--http-access %q: give %s or %s", access, accessEverybody, accessAuthorized)
+		return nil, fmt.Errorf("--http-access %q: use %s or %s", access, accessEverybody, accessAuthorized)
 	}
 	client, err := httpserver.ReviewClient(config)
 	if err != nil {
@@ -48,7 +48,8 @@ func guardOf(access string, config *rest.Config, log *zap.Logger) (*httpserver.G
 	return &httpserver.Guard{Reviews: reviews, Header: report.TokenHeader, Audience: report.Audience, Log: log.Named("http")}, nil
 }
 
-// serveDebug serves profiles until ctx ends. How long one takes is up to who asks.
+// serveDebug serves pprof profiles until ctx is done. There is no write timeout, because the client chooses a profile's
+// duration.
 func serveDebug(ctx context.Context, address string, log *zap.Logger) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
@@ -62,6 +63,6 @@ func serveDebug(ctx context.Context, address string, log *zap.Logger) {
 		err = httpserver.Run(ctx, listener, httpserver.Config{Handler: mux, Limits: limits, Log: log.Named("debug")})
 	}
 	if err != nil {
-		log.Warn("profiles are not served", zap.Error(err))
+		log.Warn("cannot serve profiles", zap.Error(err))
 	}
 }

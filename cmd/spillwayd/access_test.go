@@ -17,23 +17,24 @@ import (
 	"github.com/spillway-dev/spillway/internal/leader"
 )
 
-// far has all connections come from another machine.
-type far struct{ net.Listener }
+// remoteListener makes all connections appear to come from another host.
+type remoteListener struct{ net.Listener }
 
-type farConn struct{ net.Conn }
+type remoteConn struct{ net.Conn }
 
-func (l far) Accept() (net.Conn, error) {
+func (l remoteListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	return farConn{conn}, err
+	return remoteConn{conn}, err
 }
 
-func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 4000} }
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 4000} }
 
-// TestHealth_WhoMayRead: figures are for those who are known, unless an installation is open; kubelets and the other replicas ask without a token.
-func TestHealth_WhoMayRead(t *testing.T) {
-	for access, figures := range map[string]int{accessEverybody: http.StatusOK, accessAuthorized: http.StatusUnauthorized} {
+// TestHealth_Access checks that metrics need credentials unless access is unrestricted, and that kubelets and other
+// replicas need none.
+func TestHealth_Access(t *testing.T) {
+	for access, metricsStatus := range map[string]int{accessEverybody: http.StatusOK, accessAuthorized: http.StatusUnauthorized} {
 		t.Run(access, func(t *testing.T) {
-			guard, err := guardOf(access, &rest.Config{Host: "http://127.0.0.1:1"}, zap.NewNop())
+			guard, err := newGuard(access, &rest.Config{Host: "http://127.0.0.1:1"}, zap.NewNop())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -41,15 +42,15 @@ func TestHealth_WhoMayRead(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			fine := func(*http.Request) error { return nil }
-			h := &health{listener: far{listener}, guard: guard, alive: fine, ready: fine, log: zap.NewNop()}
 			candidate := leader.New(leader.Config{Client: fake.NewClientset(), Log: zap.NewNop()})
 			ctx, cancel := context.WithCancel(t.Context())
-			ended := make(chan error, 1)
-			go func() { ended <- h.run(ctx, candidate) }()
+			done := make(chan error, 1)
+			go func() {
+				done <- newHealthServer(candidate, nil, guard, zap.NewNop()).Run(ctx, remoteListener{listener})
+			}()
 			client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 			for path, want := range map[string]int{
-				"/metrics": figures, "/healthz": http.StatusOK, "/readyz": http.StatusOK, leader.Path: http.StatusConflict,
+				"/metrics": metricsStatus, "/healthz": http.StatusOK, "/readyz": http.StatusOK, leader.Path: http.StatusConflict,
 			} {
 				for _, scheme := range []string{"http://", "https://"} {
 					response, err := client.Get(scheme + listener.Addr().String() + path)
@@ -62,15 +63,15 @@ func TestHealth_WhoMayRead(t *testing.T) {
 				}
 			}
 			cancel()
-			if err := <-ended; err != nil {
+			if err := <-done; err != nil {
 				t.Error(err)
 			}
 		})
 	}
 }
 
-func TestGuardOf_NeedsAWordItKnows(t *testing.T) {
-	if _, err := guardOf("Nobody", &rest.Config{}, zap.NewNop()); err == nil {
-		t.Error("--http-access Nobody is taken")
+func TestNewGuard_RejectsUnknownValue(t *testing.T) {
+	if _, err := newGuard("Nobody", &rest.Config{}, zap.NewNop()); err == nil {
+		t.Error("--http-access Nobody was accepted")
 	}
 }

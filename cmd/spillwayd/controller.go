@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"os"
 	"sync"
 	"time"
@@ -17,74 +16,68 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
-	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/spillway-dev/spillway/internal/health"
 	"github.com/spillway-dev/spillway/internal/leader"
+	"github.com/spillway-dev/spillway/internal/resolvconf"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/admission"
 	"github.com/spillway-dev/spillway/peering/offload"
 	"github.com/spillway-dev/spillway/peering/ready"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 	"github.com/spillway-dev/spillway/provider"
 )
 
-const (
-	systemNamespace = "spillway-system"
-	leaseName       = "spillwayd"
-)
-
 // controllerOptions are the flags of spillwayd controller.
 type controllerOptions struct {
-	kubeconfig, context string
-	identity            string
-	debugAddress        string
-	logLevel            string
-	network             networkOptions
-	webhook             webhookOptions
-	kubelet             kubeletOptions
-	usage               usageOptions
-	onePort             uint16
-	services            bool
-	ready               readyOptions
-	health              healthOptions
-	tracing             tracingOptions
+	client       clientOptions
+	identity     string
+	debugAddress string
+	logLevel     string
+	network      networkOptions
+	webhook      webhookOptions
+	kubelet      kubeletOptions
+	usage        usageOptions
+	onePort      uint16
+	services     bool
+	ready        readyOptions
+	health       healthOptions
+	tracing      tracingOptions
 }
 
 func controllerCommand() *cobra.Command {
 	var o controllerOptions
 	cmd := &cobra.Command{
 		Use:   "controller",
-		Short: "Serve peerings, virtual nodes and their pods",
-		Long: "Serve all Peerings of the cluster: as provider, the identities, namespaces and quotas of tenants; as consumer, the\n" +
+		Short: "Manage peerings, virtual nodes and their pods",
+		Long: "Reconcile the cluster's Peerings: as a provider, the identities, namespaces and quotas of tenants; as a consumer, the\n" +
 			"virtual nodes and their pods.",
 		Example: "  spillwayd controller                                          # in a cluster\n" +
-			"  spillwayd controller --kubeconfig ~/.kube/config --context east   # beside one",
+			"  spillwayd controller --kubeconfig ~/.kube/config --context east   # outside a cluster",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runController(cmd.Context(), o) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.kubeconfig, "kubeconfig", "", "kubeconfig of the cluster to work for (default: the cluster this runs in)")
-	f.StringVar(&o.context, "context", "", "context of the kubeconfig (default: its current one)")
-	f.StringVar(&o.identity, "identity", ownName(),
-		"name of this replica in the leader election; a restart under the same name goes on at once (default: $POD_NAME, or the host's name)")
+	o.client.addFlags(f)
+	f.StringVar(&o.identity, "identity", defaultIdentity(),
+		"name of this replica in the leader election; a leader that restarts with the same name resumes immediately (default: $POD_NAME, or the hostname)")
 	f.StringVar(&o.debugAddress, "debug-address", "", "serve profiles (/debug/pprof) on this address, for example 127.0.0.1:6060 (default: off)")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
-	o.network.addTo(f)
-	o.webhook.addTo(f)
-	o.kubelet.addTo(f)
-	o.usage.addTo(f)
-	addOnePort(f, &o.onePort)
+	o.network.addFlags(f)
+	o.webhook.addFlags(f)
+	o.kubelet.addFlags(f)
+	o.usage.addFlags(f)
+	addOnePortFlag(f, &o.onePort)
 	f.BoolVar(&o.services, "exchange-services", false,
-		"exchange exported Services (multicluster.x-k8s.io) with the peers whose Peerings have spec.services; needs the kinds ServiceExport and ServiceImport")
-	o.ready.addTo(f)
-	o.health.addTo(f)
-	o.tracing.addTo(f)
+		"exchange exported Services (multicluster.x-k8s.io) with the peers whose Peerings have spec.services; needs the ServiceExport and ServiceImport CRDs")
+	o.ready.addFlags(f)
+	o.health.addFlags(f)
+	o.tracing.addFlags(f)
 	return cmd
 }
 
@@ -93,7 +86,7 @@ func runController(ctx context.Context, o controllerOptions) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Sync() }() // stderr may be a pipe that cannot be synced
+	defer func() { _ = log.Sync() }() // Sync fails if stderr is a pipe
 	network, err := o.network.parse()
 	if err != nil {
 		return err
@@ -101,19 +94,16 @@ func runController(ctx context.Context, o controllerOptions) error {
 	if _, err := o.usage.parse(); err != nil {
 		return err
 	}
-	config, err := restConfig(o)
+	config, err := o.client.restConfig()
 	if err != nil {
 		return err
 	}
 	if len(network.DNS.Upstream) == 0 {
-		network.DNS.Upstream = ownNameservers(config)
+		network.DNS.Upstream = resolvconf.ClusterNameservers(config)
 	}
-	protobuf := rest.CopyConfig(config)
-	protobuf.ContentType = runtime.ContentTypeProtobuf
-	protobuf.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
-	client, err := kubernetes.NewForConfig(protobuf)
+	client, err := newProtobufClient(config)
 	if err != nil {
-		return fmt.Errorf("make client for %s: %w", config.Host, err)
+		return err
 	}
 	if o.debugAddress != "" {
 		go serveDebug(ctx, o.debugAddress, log)
@@ -130,36 +120,36 @@ func runController(ctx context.Context, o controllerOptions) error {
 		return err
 	}
 	defer flush()
-	return o.stand(ctx, peering.Config{
+	return o.serveAndElect(ctx, peering.Config{
 		REST: config, Client: client, ClusterID: clusterID, Network: network, Services: o.services, Log: log.With(zap.String("cluster", clusterID)),
 	})
 }
 
-// stand answers what every replica answers, and works while this one leads, until ctx ends. It then goes on answering for a while:
-// the API server asks those that it knew of some moments ago.
-func (o *controllerOptions) stand(ctx context.Context, cfg peering.Config) error {
+// serveAndElect starts the servers that every replica runs, and runs the controllers while this replica leads, until
+// ctx is done. It then keeps serving for the drain period, because the API server's list of endpoints lags behind.
+func (o *controllerOptions) serveAndElect(ctx context.Context, cfg peering.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var answering sync.WaitGroup
-	defer answering.Wait()
-	answer, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
+	var servers sync.WaitGroup
+	defer servers.Wait()
+	serveCtx, stopServing := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopServing()
 	listener, err := o.health.listen()
 	if err != nil {
 		return err
 	}
-	guard, err := guardOf(o.health.access, cfg.REST, cfg.Log)
+	guard, err := newGuard(o.health.access, cfg.REST, cfg.Log)
 	if err != nil {
 		return err
 	}
 	candidate := leader.New(leader.Config{
-		Client: cfg.Client, Namespace: systemNamespace, Lease: leaseName, Identity: o.identity, Port: portOf(listener), Log: cfg.Log,
+		Client: cfg.Client, Namespace: v1alpha1.SystemNamespace, Lease: v1alpha1.ControllerLease, Identity: o.identity, Port: replicaPort(listener), Log: cfg.Log,
 	})
-	one, err := o.openOnePort()
+	onePort, err := o.listenOnePort()
 	if err != nil {
 		return err
 	}
-	policies, webhook, err := o.webhook.start(answer, cfg, candidate.Leader, &answering)
+	policies, webhook, err := o.webhook.start(serveCtx, cfg, candidate.Leader, &servers)
 	if err != nil {
 		return err
 	}
@@ -167,56 +157,57 @@ func (o *controllerOptions) stand(ctx context.Context, cfg peering.Config) error
 	if webhook != nil {
 		defer context.AfterFunc(ctx, webhook.Leave)()
 	}
-	kubelets, err := o.kubelet.start(answer, cfg.Client, cfg.Log)
+	kubelets, err := o.kubelet.start(serveCtx, cfg.Client, cfg.Log)
 	if err != nil {
 		return err
 	}
-	answering.Go(func() { one.run(answer, kubelets, cfg.Log) })
-	services, err := o.ready.start(answer, cfg, &answering)
+	servers.Go(func() { serveOnePort(serveCtx, onePort, kubelets, cfg.Log) })
+	services, err := o.ready.start(serveCtx, cfg, &servers)
 	if err != nil {
 		return err
 	}
-	var unheard error // written before ctx is cancelled
+	var healthErr error // written before ctx is cancelled
 	if listener != nil {
-		h := &health{listener: listener, guard: guard, alive: candidate.Healthy, ready: readiness(ctx, policies, webhook, services), log: cfg.Log}
-		answering.Go(func() {
-			if unheard = h.run(answer, candidate); unheard != nil {
-				cancel() // who does not answer here counts as ended
+		server := newHealthServer(candidate, readinessCheck(ctx, policies, webhook, services), guard, cfg.Log)
+		servers.Go(func() {
+			if healthErr = server.Run(serveCtx, listener); healthErr != nil {
+				cancel() // other replicas take a closed port as evidence of termination
 			}
 		})
 	}
-	err = candidate.Run(ctx, func(ctx context.Context) error { return lead(ctx, webhook, kubelets, o.usage, cfg) })
+	err = candidate.Run(ctx, func(ctx context.Context) error { return runControllers(ctx, webhook, kubelets, o.usage, cfg) })
 	if err != nil {
 		return err
 	}
 	select {
 	case <-time.After(o.health.drain):
-	case <-answer.Done():
+	case <-serveCtx.Done():
 	}
-	stop()
-	answering.Wait()
-	return unheard
+	stopServing()
+	servers.Wait()
+	return healthErr
 }
 
-// readiness says whether a replica can answer the API server and take over, and is not told to stop.
-func readiness(ctx context.Context, policies *offload.Policies, webhook *admission.Server, services *ready.Services) func(*http.Request) error {
+// readinessCheck returns a check that passes while the replica can serve the API server and take over, and is not
+// shutting down.
+func readinessCheck(ctx context.Context, policies *offload.Policies, webhook *admission.Server, services *ready.Services) health.Check {
 	return func(*http.Request) error {
 		switch {
 		case ctx.Err() != nil:
-			return errors.New("told to stop")
+			return errors.New("shutting down")
 		case !policies.Synced():
-			return errors.New("the OffloadPolicies and Migrations are not known yet")
+			return errors.New("the OffloadPolicy and Migration caches have not synced yet")
 		case webhook != nil && !webhook.Ready():
-			return errors.New("the webhook has no certificate yet: the leader makes it")
+			return errors.New("the webhook has no certificate yet: the leader creates it")
 		case !services.Synced():
-			return errors.New("the Services with public names are not known yet")
+			return errors.New("the cache of Services with public DNS names has not synced yet")
 		}
 		return nil
 	}
 }
 
-// ownName is what this replica is called unless it is told.
-func ownName() string {
+// defaultIdentity returns the default of --identity.
+func defaultIdentity() string {
 	if pod := os.Getenv("POD_NAME"); pod != "" {
 		return pod
 	}
@@ -226,37 +217,22 @@ func ownName() string {
 	return "spillwayd"
 }
 
-// restConfig reaches the cluster to work for, without a rate limit: the loops pace themselves.
-func restConfig(o controllerOptions) (*rest.Config, error) {
-	rules := clientcmd.NewDefaultClientConfigLoadingRules()
-	rules.ExplicitPath = o.kubeconfig
-	config, err := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(
-		rules, &clientcmd.ConfigOverrides{CurrentContext: o.context}).ClientConfig()
-	if err != nil {
-		return nil, fmt.Errorf("find the cluster to work for: %w (give --kubeconfig, or run inside a cluster)", err)
-	}
-	config.QPS = -1
-	config.UserAgent = "spillwayd"
-	measureHome(config)
-	return config, nil
-}
-
 func ensureSystemNamespace(ctx context.Context, client kubernetes.Interface) error {
-	_, err := client.CoreV1().Namespaces().Get(ctx, systemNamespace, metav1.GetOptions{})
+	_, err := client.CoreV1().Namespaces().Get(ctx, v1alpha1.SystemNamespace, metav1.GetOptions{})
 	if !apierrors.IsNotFound(err) {
 		return err
 	}
 	_, err = client.CoreV1().Namespaces().Create(ctx,
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: systemNamespace}}, metav1.CreateOptions{})
+		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.SystemNamespace}}, metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("create namespace %s: %w", systemNamespace, err)
+		return fmt.Errorf("create namespace %s: %w", v1alpha1.SystemNamespace, err)
 	}
 	return nil
 }
 
-// lead wires the packages and works until ctx ends. webhook and kubelets may be nil.
-func lead(ctx context.Context, webhook *admission.Server, kubelets *kubelets, usage usageOptions, cfg peering.Config) error {
-	defer leading()()
+// runControllers wires and runs the leader's controllers until ctx is done. webhook and kubelets may be nil.
+func runControllers(ctx context.Context, webhook *admission.Server, kubelets *kubeletAPI, usage usageOptions, cfg peering.Config) error {
+	defer markLeader()()
 	events := record.NewBroadcaster()
 	events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: cfg.Client.CoreV1().Events("")})
 	defer events.Shutdown()
@@ -264,8 +240,8 @@ func lead(ctx context.Context, webhook *admission.Server, kubelets *kubelets, us
 	recorder := events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "spillway"})
 	var controller *peering.Controller
 	nodes := provider.NewNodes(provider.Config{
-		Client: cfg.Client, ClusterID: cfg.ClusterID, Rules: rules{cfg.Policies}, Log: cfg.Log,
-		VolumeNamespace: systemNamespace, PodName: os.Getenv("POD_NAME"), Kubelet: kubelets.server(),
+		Client: cfg.Client, ClusterID: cfg.ClusterID, Rules: policyRules{cfg.Policies}, Log: cfg.Log,
+		VolumeNamespace: v1alpha1.SystemNamespace, PodName: os.Getenv("POD_NAME"), Kubelet: kubelets.newServer(),
 		Changed: func(peer string) { controller.Wake(peer) },
 		Events:  recorder,
 	})
@@ -278,60 +254,28 @@ func lead(ctx context.Context, webhook *admission.Server, kubelets *kubelets, us
 	if err != nil {
 		return err
 	}
-	stopped, err := usage.start(ctx, cfg, controller)
+	waitForUsage, err := usage.start(ctx, cfg, controller)
 	if err != nil {
 		return err
 	}
-	defer stopped()
+	defer waitForUsage()
 	ready, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
 		nodes.Run(ctx, ready)
 	}()
 	<-ready
-	var placing sync.WaitGroup
-	placing.Go(func() { placer.Run(ctx) })
-	defer placing.Wait() // before another replica may lead
+	var placerDone sync.WaitGroup
+	placerDone.Go(func() { placer.Run(ctx) })
+	defer placerDone.Wait() // must stop before the Lease is released
 	defer cfg.Policies.Notify(nodes.RulesChanged)()
 	if webhook != nil {
-		var registering sync.WaitGroup
-		registering.Go(func() { webhook.Register(ctx) })
-		registering.Go(func() { webhook.Judge(ctx, controller.Shares()) })
-		defer registering.Wait() // before another replica may lead
+		var webhookDone sync.WaitGroup
+		webhookDone.Go(func() { webhook.Register(ctx) })
+		webhookDone.Go(func() { webhook.Judge(ctx, controller.Shares()) })
+		defer webhookDone.Wait() // must stop before the Lease is released
 	}
 	controller.Run(ctx)
 	<-done
 	return nil
-}
-
-// virtualNodes lets the peering controller show peers through package provider.
-type virtualNodes struct{ nodes *provider.Nodes }
-
-func (v virtualNodes) Ensure(n peering.Node) { v.nodes.Ensure(provider.Peer(n)) }
-
-func (v virtualNodes) Pods() ([]*corev1.Pod, bool) { return v.nodes.Pods() }
-
-func (v virtualNodes) Namespace(name string) (*corev1.Namespace, bool) {
-	return v.nodes.Namespace(name)
-}
-
-func (v virtualNodes) Outside() ([]netip.Addr, bool) { return v.nodes.Outside() }
-
-func (v virtualNodes) Busy(peer string) bool { return v.nodes.Busy(peer) }
-
-func (v virtualNodes) State(peer string) (peering.NodeState, bool) {
-	s, ok := v.nodes.State(peer)
-	return peering.NodeState(s), ok
-}
-
-func (v virtualNodes) Remove(ctx context.Context, peer, nodeName string, force bool) (bool, int, error) {
-	return v.nodes.Remove(ctx, peer, nodeName, force)
-}
-
-var _ peering.PeerVolumes = virtualNodes{}
-
-func (v virtualNodes) Volumes(peer string) []string { return v.nodes.Volumes(peer) }
-
-func (v virtualNodes) AbandonVolumes(ctx context.Context, peer string) error {
-	return v.nodes.AbandonVolumes(ctx, peer)
 }

@@ -20,9 +20,10 @@ import (
 )
 
 const (
-	// kubeletPort is where the ports of virtual nodes begin: past those of a kubelet and of what stands beside it.
-	kubeletPort = 10350
-	// authenticationConfigMap is where the API server says whose client certificates count, to everything that answers for it.
+	// defaultKubeletPort is the first port of the virtual nodes. It is above the ports of the kubelet and other node
+	// components.
+	defaultKubeletPort = 10350
+	// authenticationConfigMap is where the API server publishes its client CA.
 	authenticationConfigMap = "extension-apiserver-authentication"
 	clientCAKey             = "client-ca-file"
 )
@@ -34,63 +35,63 @@ type kubeletOptions struct {
 	certFile, keyFile string
 	approve           bool
 	signer            string
-	sharedPort        uint16 // of all virtual nodes; 0: each has its own, from port on
+	sharedPort        uint16 // one port for all virtual nodes; if 0, each gets its own, starting at port
 }
 
-func (o *kubeletOptions) addTo(f *pflag.FlagSet) {
+func (o *kubeletOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.address, "kubelet-address", "",
-		"serve the kubelet APIs of virtual nodes at this address of this machine or pod, for example $(POD_IP); the API server and whoever scrapes metrics have to reach it, and the pods on virtual nodes show it as their hostIP, unless the cluster has Cilium (default: no kubelet API: no logs, exec or metrics)")
-	f.Uint16Var(&o.port, "kubelet-port", kubeletPort,
-		"first port at kubelet-address: each virtual node has the first that is free from here on, and keeps it")
+		"IP address of this host or pod on which to serve the kubelet APIs of virtual nodes, for example $(POD_IP); the API server and metrics scrapers must be able to reach it, and pods on virtual nodes report it as their hostIP unless the cluster uses Cilium (default: no kubelet API, so no logs, exec or metrics)")
+	f.Uint16Var(&o.port, "kubelet-port", defaultKubeletPort,
+		"first port on kubelet-address; each virtual node gets the next free port and keeps it")
 	f.StringVar(&o.certFile, "kubelet-cert-file", "",
-		"PEM certificate for kubelet-address, of an authority that the API server trusts for kubelets; read again when it changes (default: one of the cluster's signer kubernetes.io/kubelet-serving)")
+		"PEM certificate for kubelet-address, signed by a CA that the API server trusts for kubelets; reloaded when it changes (default: requested from the signer kubernetes.io/kubelet-serving)")
 	f.StringVar(&o.keyFile, "kubelet-key-file", "", "PEM key of kubelet-cert-file")
 	f.StringVar(&o.signer, "kubelet-signer", certificatesv1.KubeletServingSignerName,
-		"signer of the certificate for kubelet-address, for example beta.eks.amazonaws.com/app-serving on EKS, whose signer for kubelets takes no addresses of pods")
+		"signer of the certificate for kubelet-address, for example beta.eks.amazonaws.com/app-serving on EKS, whose kubelet signer rejects pod IPs")
 	f.BoolVar(&o.approve, "kubelet-approve", true,
-		"approve the own requests to kubelet-signer; otherwise somebody else has to, again with each renewal")
+		"approve this controller's own CertificateSigningRequests; if false, an administrator or another controller must approve each one, including renewals")
 }
 
-// parse gives the address to serve at; not valid: nowhere.
-func (o *kubeletOptions) parse() (at netip.Addr, err error) {
+// parse validates the flags and returns the listen address. The zero address disables the kubelet API.
+func (o *kubeletOptions) parse() (addr netip.Addr, err error) {
 	if (o.certFile == "") != (o.keyFile == "") {
-		return at, fmt.Errorf("--kubelet-cert-file and --kubelet-key-file go together: give both or none")
+		return addr, fmt.Errorf("--kubelet-cert-file and --kubelet-key-file must be set together")
 	}
 	if o.address == "" {
 		if o.certFile != "" {
-			return at, fmt.Errorf("--kubelet-cert-file needs --kubelet-address: where to serve with it")
+			return addr, fmt.Errorf("--kubelet-cert-file needs --kubelet-address")
 		}
-		return at, nil
+		return addr, nil
 	}
-	at, err = netip.ParseAddr(o.address)
-	switch at = at.Unmap(); {
+	addr, err = netip.ParseAddr(o.address)
+	switch addr = addr.Unmap(); {
 	case err != nil:
-		return netip.Addr{}, fmt.Errorf("--kubelet-address %q: give an IP address such as 192.0.2.7", o.address)
-	case at.IsUnspecified() || at.IsMulticast() || at.Zone() != "":
-		return netip.Addr{}, fmt.Errorf("--kubelet-address %s: give the one address at which the API server reaches this process; the Node objects say it", o.address)
+		return netip.Addr{}, fmt.Errorf("--kubelet-address %q: use an IP address such as 192.0.2.7", o.address)
+	case addr.IsUnspecified() || addr.IsMulticast() || addr.Zone() != "":
+		return netip.Addr{}, fmt.Errorf("--kubelet-address %s: use the unicast address at which the API server reaches this process; it is published in the Node objects", o.address)
 	case o.port == 0:
-		return netip.Addr{}, fmt.Errorf("--kubelet-port 0: give the first of the ports to use")
+		return netip.Addr{}, fmt.Errorf("--kubelet-port 0: set it to the first port to use")
 	}
-	return at, nil
+	return addr, nil
 }
 
-// kubelets makes the kubelet APIs of virtual nodes.
-type kubelets struct {
+// kubeletAPI holds what the kubelet APIs of all virtual nodes share.
+type kubeletAPI struct {
 	cfg   kubelet.ServerConfig
 	auth  *kubelet.Auth
 	usage kubelet.Usage
 	log   *zap.Logger
 }
 
-// start keeps what all listeners share, the certificate and whose clients count, until ctx ends. Every replica does, so that a new
-// leader serves at once. Nil when there is no kubelet API.
-func (o *kubeletOptions) start(ctx context.Context, client kubernetes.Interface, log *zap.Logger) (*kubelets, error) {
-	at, err := o.parse()
-	if err != nil || !at.IsValid() {
+// start keeps the serving certificate and the client CA up to date until ctx is done. Every replica does this, so that
+// a new leader can serve immediately. It returns nil if the kubelet API is disabled.
+func (o *kubeletOptions) start(ctx context.Context, client kubernetes.Interface, log *zap.Logger) (*kubeletAPI, error) {
+	addr, err := o.parse()
+	if err != nil || !addr.IsValid() {
 		return nil, err
 	}
 	certificate, err := kubelet.NewCertificate(kubelet.CertificateConfig{
-		CertFile: o.certFile, KeyFile: o.keyFile, Client: client, Name: "spillway", Address: at, Approve: o.approve, Signer: o.signer, Log: log,
+		CertFile: o.certFile, KeyFile: o.keyFile, Client: client, Name: "spillway", Address: addr, Approve: o.approve, Signer: o.signer, Log: log,
 	})
 	if err != nil {
 		return nil, err
@@ -98,43 +99,44 @@ func (o *kubeletOptions) start(ctx context.Context, client kubernetes.Interface,
 	clientCA, err := dynamiccertificates.NewDynamicCAFromConfigMapController(
 		"client-ca", metav1.NamespaceSystem, authenticationConfigMap, clientCAKey, client)
 	if err != nil {
-		return nil, fmt.Errorf("follow ConfigMap %s/%s: %w", metav1.NamespaceSystem, authenticationConfigMap, err)
+		return nil, fmt.Errorf("watch ConfigMap %s/%s: %w", metav1.NamespaceSystem, authenticationConfigMap, err)
 	}
 	go clientCA.Run(ctx, 1)
 	go func() {
 		if err := certificate.Run(ctx); err != nil {
-			log.Error("the kubelet API gets no certificate", zap.Error(err))
+			log.Error("cannot get a certificate for the kubelet API", zap.Error(err))
 		}
 	}()
 	auth, err := kubelet.NewAuth(kubelet.AuthConfig{Client: client, ClientCA: clientCA})
 	if err != nil {
 		return nil, err
 	}
-	k := &kubelets{auth: auth, usage: kubelet.NewUsage(kubelet.UsageConfig{Log: log}), log: log}
-	k.cfg = kubelet.ServerConfig{Address: at, FirstPort: o.port, Certificate: certificate.Get, Handler: k.handler, Log: log}
+	k := &kubeletAPI{auth: auth, usage: kubelet.NewUsage(kubelet.UsageConfig{Log: log}), log: log}
+	k.cfg = kubelet.ServerConfig{Address: addr, FirstPort: o.port, Certificate: certificate.Get, Handler: k.handler, Log: log}
 	if o.sharedPort != 0 {
 		k.cfg.Shared = kubelet.NewShared(o.sharedPort, auth.Node, log)
 	}
 	return k, nil
 }
 
-// server is for one term of this replica; nil when there is no kubelet API.
-func (k *kubelets) server() *kubelet.Server {
+// newServer returns a server for one term as the leader, or nil if the kubelet API is disabled.
+func (k *kubeletAPI) newServer() *kubelet.Server {
 	if k == nil {
 		return nil
 	}
 	return kubelet.NewServer(k.cfg)
 }
 
-// shared answers for all virtual nodes at one port, with their certificate; nil: nobody has a kubelet API.
-func (k *kubelets) shared() (certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), nodes http.Handler) {
+// shared returns the certificate and the handler for serving all virtual nodes on one port. The certificate is nil if
+// the kubelet API is disabled.
+func (k *kubeletAPI) shared() (certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), nodes http.Handler) {
 	if k == nil {
 		return nil, http.NotFoundHandler()
 	}
 	return k.cfg.Certificate, k.cfg.Shared
 }
 
-// handler answers for a node.
-func (k *kubelets) handler(node kubelet.Node) (http.Handler, error) {
+// handler returns the kubelet API of one node.
+func (k *kubeletAPI) handler(node kubelet.Node) (http.Handler, error) {
 	return kubelet.NewHandler(kubelet.HandlerConfig{Node: node, Auth: k.auth.Node(node.Name()), Usage: k.usage, Log: k.log}), nil
 }

@@ -13,7 +13,7 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// newLogger returns the one logger of the process. The libraries' own logging goes through it too.
+// newLogger returns the process's logger, and routes the logs of libraries through it.
 func newLogger(level string) (*zap.Logger, error) {
 	parsed, err := zapcore.ParseLevel(level)
 	if err != nil {

@@ -6,52 +6,49 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"sync"
 
 	"github.com/spf13/cobra"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/health"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/logs"
 )
 
-// spillwayNodes selects virtual nodes of Spillway: other virtual kubelets have the type too.
-const spillwayNodes = "type=virtual-kubelet," + v1alpha1.LabelPeer
+// virtualNodeSelector selects Spillway's virtual nodes. Other virtual kubelets use the type label too.
+const virtualNodeSelector = "type=virtual-kubelet," + v1alpha1.LabelPeer
 
 // logsOptions are the flags of spillwayd logs.
 type logsOptions struct {
-	kubeconfig, context string
-	health              healthOptions
-	logLevel            string
-	store               logs.StoreConfig
+	client   clientOptions
+	health   healthOptions
+	logLevel string
+	store    logs.StoreConfig
 }
 
 func logsCommand() *cobra.Command {
 	var o logsOptions
 	cmd := &cobra.Command{
 		Use:   "logs",
-		Short: "Bring the logs of offloaded pods into this cluster's log store",
+		Short: "Ship the logs of offloaded pods to this cluster's log store",
 		Long: "Read the logs of all pods on virtual nodes through this cluster's API server, as kubectl logs does, and send them to its log store under\n" +
-			"the names that the pods have here. Run one of these in a cluster. If the store is away, logs wait where they are.",
+			"the pods' names in this cluster. Run one instance per cluster. While the store is unavailable, the logs stay at their source.",
 		Example: "  spillwayd logs --url http://victoria-logs.monitoring:9428/insert/opentelemetry/v1/logs\n" +
 			"  spillwayd logs --url http://loki.monitoring:3100 --format loki",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runLogs(cmd.Context(), o) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.store.URL, "url", "", "where the log store takes logs; without a path, the usual one of the format: /v1/logs or /loki/api/v1/push")
-	f.StringVar(&o.store.Format, "format", logs.OTLP, "what it takes: "+logs.OTLP+", OpenTelemetry's protocol over HTTP in protobuf; or "+logs.Loki+", Loki's push API with the labels that Promtail sets")
-	f.StringVar(&o.store.HeadersDir, "headers-dir", "", "folder with a file for each header to send, named as the header, for example Authorization; read again for each request (default: none)")
-	f.StringVar(&o.store.CAFile, "ca-file", "", "PEM file with authorities of the log store's certificate, beside those of the system (default: none)")
-	f.StringVar(&o.kubeconfig, "kubeconfig", "", "kubeconfig of the cluster whose virtual nodes count (default: the cluster this runs in)")
-	f.StringVar(&o.context, "context", "", "context of the kubeconfig (default: its current one)")
-	f.StringVar(&o.health.address, "http-address", "", "serve /healthz, /readyz and /metrics on this address (default: "+inClusterHTTPAddress+" in a cluster; beside one, nowhere)")
-	addAccess(f, &o.health.access, "/metrics")
+	f.StringVar(&o.store.URL, "url", "", "ingestion URL of the log store; the path defaults to that of the format: /v1/logs or /loki/api/v1/push")
+	f.StringVar(&o.store.Format, "format", logs.OTLP, "format of the log store: "+logs.OTLP+", OpenTelemetry's protocol over HTTP in protobuf; or "+logs.Loki+", Loki's push API with the labels that Promtail sets")
+	f.StringVar(&o.store.HeadersDir, "headers-dir", "", "directory with one file per HTTP header to send, named after the header, for example Authorization; reloaded for each request (default: none)")
+	f.StringVar(&o.store.CAFile, "ca-file", "", "PEM file with CAs for the log store's certificate, in addition to the system's (default: none)")
+	o.client.addFlags(f)
+	f.StringVar(&o.health.address, "http-address", "", "serve /healthz, /readyz and /metrics on this address (default: "+inClusterHTTPAddress+" in a cluster; otherwise off)")
+	addAccessFlag(f, &o.health.access, "/metrics")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
 	if err := cmd.MarkFlagRequired("url"); err != nil {
-		panic(err) // it is defined above
+		panic(err) // the flag is defined above
 	}
 	return cmd
 }
@@ -61,12 +58,12 @@ func runLogs(ctx context.Context, o logsOptions) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Sync() }() // stderr may be a pipe that cannot be synced
+	defer func() { _ = log.Sync() }() // Sync fails if stderr is a pipe
 	store, err := logs.NewStore(o.store)
 	if err != nil {
 		return fmt.Errorf("log store: %w", err)
 	}
-	config, err := restConfig(controllerOptions{kubeconfig: o.kubeconfig, context: o.context})
+	config, err := o.client.restConfig()
 	if err != nil {
 		return err
 	}
@@ -74,42 +71,29 @@ func runLogs(ctx context.Context, o logsOptions) error {
 	if err != nil {
 		return err
 	}
-	guard, err := guardOf(o.health.access, config, log)
+	guard, err := newGuard(o.health.access, config, log)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	var answering sync.WaitGroup
-	defer answering.Wait()
+	var servers sync.WaitGroup
+	defer servers.Wait()
 	defer cancel(nil)
-	h := &health{guard: guard, log: log}
-	if h.listener, err = o.health.listen(); err != nil {
+	listener, err := o.health.listen()
+	if err != nil {
 		return err
 	}
-	if h.listener != nil {
-		answering.Go(func() {
-			if err := h.runLogs(ctx); err != nil {
-				cancel(err) // who does not answer here counts as ended
+	if listener != nil {
+		servers.Go(func() {
+			// The checks always pass: a restart would not help while the store is unavailable.
+			if err := (health.Server{Guard: guard, Log: log}).Run(ctx, listener); err != nil {
+				cancel(err)
 			}
 		})
 	}
-	err = logs.New(logs.Config{Client: client, Nodes: spillwayNodes, Store: store, Namespace: systemNamespace, Log: log}).Run(ctx)
+	err = logs.New(logs.Config{Client: client, Nodes: virtualNodeSelector, Store: store, Namespace: v1alpha1.SystemNamespace, Log: log}).Run(ctx)
 	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return err
-}
-
-// runLogs answers the kubelet and Prometheus until ctx ends. A collector whose store is away is well: a restart would not help.
-func (h *health) runLogs(ctx context.Context) error {
-	cert, err := httpserver.SelfSigned()
-	if err != nil {
-		return err
-	}
-	well := answer(func(*http.Request) error { return nil })
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", h.guard.Protect(metrics.Handler()))
-	mux.HandleFunc("GET /healthz", well)
-	mux.HandleFunc("GET /readyz", well)
-	return httpserver.Run(ctx, h.listener, httpserver.Config{Handler: mux, Limits: httpserver.Small(), TLS: cert, Plain: true, Log: h.log.Named("http")})
 }

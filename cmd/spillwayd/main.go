@@ -1,15 +1,15 @@
 //go:build linux
 
-// Command spillwayd is what runs in a cluster that lends or borrows capacity.
+// Command spillwayd runs in a cluster that lends or borrows capacity.
 //
-//	spillwayd controller     peerings, virtual nodes and the pods on them (a Deployment; one leader)
-//	spillwayd node           routes, translation, filter and tunnels of one node (a DaemonSet on the host network)
-//	spillwayd logs           the logs of offloaded pods, for the log store of this cluster (a Deployment of one replica)
-//	spillwayd netbench       the two ends of a network measurement (in the pods that spillway bench network makes)
-//	spillwayd pre-delete     fails while there are Peerings (a Job that Helm runs before it deletes the release)
-//	spillwayd version        what this program was made from
+//	spillwayd controller     manages peerings, virtual nodes and their pods (a Deployment with leader election)
+//	spillwayd node           manages the routes, NAT, filters and tunnels of one node (a hostNetwork DaemonSet)
+//	spillwayd logs           ships the logs of offloaded pods to a log store (a Deployment with one replica)
+//	spillwayd netbench       measures the network (in the pods that spillway bench network creates)
+//	spillwayd pre-delete     fails while there are Peerings (a Helm pre-delete hook)
+//	spillwayd version        prints the version
 //
-// It reads flags, sets up logging and wires the packages together; it decides nothing.
+// It only parses flags, sets up logging and wires the packages together.
 package main
 
 import (

@@ -18,46 +18,46 @@ import (
 	"github.com/spillway-dev/spillway/internal/recovery"
 )
 
-// netbenchRun is what `netbench run` measures and where it says so.
-type netbenchRun struct {
-	target  string
-	timeout time.Duration
-	message string // file
-	options netbench.Options
+// netbenchRunOptions are the flags of spillwayd netbench run.
+type netbenchRunOptions struct {
+	target      string
+	timeout     time.Duration
+	messageFile string
+	options     netbench.Options
 }
 
 func netbenchCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "netbench",
-		Short: "Measure the network between two pods (what spillway bench network runs in them)",
+		Short: "Measure the network between two pods (used by spillway bench network)",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	var listen string
 	serve := &cobra.Command{
 		Use:     "serve",
-		Short:   "Be the passive end",
+		Short:   "Run the server",
 		Example: "  spillwayd netbench serve --listen :5201",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return serveNetbench(cmd.Context(), listen) },
 	}
 	serve.Flags().StringVar(&listen, "listen", fmt.Sprintf(":%d", netbench.DefaultPort), "address to listen on, TCP and UDP")
 
-	var r netbenchRun
+	var r netbenchRunOptions
 	run := &cobra.Command{
 		Use:     "run",
-		Short:   "Measure the way to a passive end and print one line of JSON",
+		Short:   "Measure the path to a server and print one line of JSON",
 		Example: "  spillwayd netbench run --target 10.244.1.7:5201 --duration 5s --count 1000",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return r.run(cmd.Context()) },
 	}
 	flags := run.Flags()
-	flags.StringVar(&r.target, "target", "", "IP:PORT of the passive end; without PORT the default one")
-	flags.DurationVar(&r.options.Duration, "duration", 5*time.Second, "length of each throughput run, up and down; 0 leaves them out")
-	flags.IntVar(&r.options.Count, "count", 1000, "round trips, of TCP and of UDP each; 0 leaves them out")
-	flags.DurationVar(&r.options.Wait, "wait", 30*time.Second, "how long to try until the passive end answers")
-	flags.DurationVar(&r.timeout, "timeout", 5*time.Minute, "how long all of it may take")
-	flags.StringVar(&r.message, "message", "", "also write the result into this file (a pod's termination log)")
+	flags.StringVar(&r.target, "target", "", "IP or IP:PORT of the server")
+	flags.DurationVar(&r.options.Duration, "duration", 5*time.Second, "duration of each throughput test, upload and download; 0 skips them")
+	flags.IntVar(&r.options.Count, "count", 1000, "number of round trips for each of TCP and UDP; 0 skips them")
+	flags.DurationVar(&r.options.Wait, "wait", 30*time.Second, "how long to wait for the server to respond")
+	flags.DurationVar(&r.timeout, "timeout", 5*time.Minute, "timeout of the whole measurement")
+	flags.StringVar(&r.messageFile, "message", "", "also write the result to this file (a pod's termination log)")
 	root.AddCommand(serve, run)
 	return root
 }
@@ -75,7 +75,7 @@ func serveNetbench(ctx context.Context, address string) error {
 	return server.Serve(ctx)
 }
 
-func (r netbenchRun) run(ctx context.Context) error {
+func (r netbenchRunOptions) run(ctx context.Context) error {
 	target, err := parseTarget(r.target)
 	if err != nil {
 		return err
@@ -85,40 +85,41 @@ func (r netbenchRun) run(ctx context.Context) error {
 	defer cancel()
 	result, err := netbench.Run(ctx, r.options)
 	if err != nil {
-		return r.tell([]byte(err.Error()), err)
+		return r.writeMessage([]byte(err.Error()), err)
 	}
 	line, err := json.Marshal(result)
 	if err != nil {
 		return fmt.Errorf("encode result: %w", err)
 	}
 	fmt.Println(string(line))
-	return r.tell(line, nil)
+	return r.writeMessage(line, nil)
 }
 
-// tell writes text into the file for it, if there is one, and returns err or what went wrong with the file.
-func (r netbenchRun) tell(text []byte, err error) error {
-	if r.message == "" {
+// writeMessage writes text to the --message file, if one is set. It returns err if that is not nil, and otherwise the
+// error of the write.
+func (r netbenchRunOptions) writeMessage(text []byte, err error) error {
+	if r.messageFile == "" {
 		return err
 	}
-	if writeErr := os.WriteFile(r.message, text, 0o644); writeErr != nil && err == nil {
+	if writeErr := os.WriteFile(r.messageFile, text, 0o644); writeErr != nil && err == nil {
 		return fmt.Errorf("write result: %w", writeErr)
 	}
 	return err
 }
 
-// parseTarget reads IP:PORT or IP, also an IPv6 address without brackets.
+// parseTarget parses IP:PORT or a bare IP, which may be an IPv6 address without brackets.
 func parseTarget(text string) (netip.AddrPort, error) {
 	if addr, err := netip.ParseAddr(text); err == nil {
 		return netip.AddrPortFrom(addr, netbench.DefaultPort), nil
 	}
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("--target %q: give IP:PORT", text)
+		return netip.AddrPort{}, fmt.Errorf("--target %q: use IP:PORT", text)
 	}
 	addr, addrErr := netip.ParseAddr(host)
 	number, portErr := strconv.ParseUint(port, 10, 16)
 	if addrErr != nil || portErr != nil {
-		return netip.AddrPort{}, fmt.Errorf("--target %q: give IP:PORT", text)
+		return netip.AddrPort{}, fmt.Errorf("--target %q: use IP:PORT", text)
 	}
 	return netip.AddrPortFrom(addr, uint16(number)), nil
 }

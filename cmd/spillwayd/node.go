@@ -12,24 +12,22 @@ import (
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation"
-	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/internal/agent"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/tunnel"
 )
 
-// defaultStateFile is in a folder that holds nothing else, so that it can go with the file.
+// defaultStateFile has its own directory, which node clean removes with it.
 const defaultStateFile = "/var/lib/spillway/node.json"
 
-// defaultHTTPPort is where spillway doctor reads an agent's report.
+// defaultHTTPPort is the port from which spillway doctor reads an agent's report.
 const defaultHTTPPort = 9640
 
 // nodeOptions are the flags of spillwayd node.
 type nodeOptions struct {
-	kubeconfig, context        string
+	client                     clientOptions
 	node, address              string
 	stateFile, sysctls         string
 	port, gossipPort, httpPort uint16
@@ -52,10 +50,10 @@ func nodeCommand() *cobra.Command {
 	var o nodeOptions
 	cmd := &cobra.Command{
 		Use:   "node",
-		Short: "Join this node's network with those of the peers",
+		Short: "Connect this node to the networks of the peers",
 		Long: "Manage the routes, address translations and filters of one node, and the WireGuard devices of gateways. It runs on the\n" +
-			"host network of every node, as root. When it ends, everything stays in the kernel, so that an upgrade interrupts\n" +
-			"nothing. To remove it, run spillwayd node clean.",
+			"host network of every node, as root. When it exits, its state stays in the kernel, so that an upgrade interrupts\n" +
+			"no traffic. To remove that state, run spillwayd node clean.",
 		Example: "  spillwayd node                                                    # in a DaemonSet, NODE_NAME from the field spec.nodeName\n" +
 			"  spillwayd node --node-name worker-1 --kubeconfig /etc/spillway/kubeconfig\n" +
 			"  spillwayd node clean",
@@ -63,20 +61,19 @@ func nodeCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return runNode(cmd.Context(), o) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.kubeconfig, "kubeconfig", "", "kubeconfig of the cluster this node belongs to (default: the cluster this runs in)")
-	f.StringVar(&o.context, "context", "", "context of the kubeconfig (default: its current one)")
-	f.StringVar(&o.node, "node-name", host, "name of the Node object (default: $NODE_NAME, or the host's name)")
+	o.client.addFlags(f)
+	f.StringVar(&o.node, "node-name", host, "name of the Node object (default: $NODE_NAME, or the hostname)")
 	f.StringVar(&o.address, "node-address", "", "address at which other nodes reach this one (default: the Node's first internal address)")
-	f.StringVar(&o.stateFile, "state-file", defaultStateFile, "keeps what is known for a start while the API server is away; readable by root only")
-	f.StringVar(&o.sysctls, "sysctl-dir", tunnel.Sysctls, "where the kernel's network settings can be written; in a container that is not privileged, where it has the host's "+tunnel.Sysctls)
-	f.Uint16Var(&o.port, "port", tunnelPort, "UDP port of gateway slot 0, and TCP port of the same over TLS; slot 1 has the next, and so on; alike on all nodes")
-	f.Uint16Var(&o.gossipPort, "gossip-port", 7947, "UDP and TCP port of the membership among this cluster's agents; alike on all nodes")
+	f.StringVar(&o.stateFile, "state-file", defaultStateFile, "file that caches the cluster's state, for starting while the API server is unavailable; readable by root only")
+	f.StringVar(&o.sysctls, "sysctl-dir", tunnel.Sysctls, "writable directory of the kernel's network sysctls; in an unprivileged container, the mount path of the host's "+tunnel.Sysctls)
+	f.Uint16Var(&o.port, "port", v1alpha1.TunnelPort, "UDP port of gateway slot 0, and its TCP port for TLS; slot N uses this port plus N; must be the same on all nodes")
+	f.Uint16Var(&o.gossipPort, "gossip-port", 7947, "UDP and TCP port of the agents' membership protocol; must be the same on all nodes")
 	f.Uint16Var(&o.httpPort, "http-port", defaultHTTPPort, "TCP port of /metrics, /report, /healthz and /readyz; spillway doctor reads 9640")
-	addAccess(f, &o.access, "/metrics and /report")
-	f.BoolVar(&o.userspace, "userspace", false, "use WireGuard inside this process even where the kernel has it")
-	f.BoolVar(&o.dns, "dns", true, "answer DNS for pods of tenants whose namespaces have other names here than at home, at a link-local address of this node; the controller of this cluster must be told the same")
-	f.StringSliceVar(&o.dnsUpstream, "dns-upstream", nil, "where this cluster's DNS answers, for example 10.96.0.10 (default: as the controller of this cluster says)")
-	f.StringVar(&o.clusterDomain, "cluster-domain", defaultClusterDomain, "domain of this cluster's Services, as its kubelets know it")
+	addAccessFlag(f, &o.access, "/metrics and /report")
+	f.BoolVar(&o.userspace, "userspace", false, "use userspace WireGuard even if the kernel supports WireGuard")
+	f.BoolVar(&o.dns, "dns", true, "serve DNS on a link-local address of this node, for tenants' pods whose namespaces have different names here than at home; must match --dns of the controller")
+	f.StringSliceVar(&o.dnsUpstream, "dns-upstream", nil, "addresses of this cluster's DNS servers, for example 10.96.0.10 (default: those that the controller reports)")
+	f.StringVar(&o.clusterDomain, "cluster-domain", defaultClusterDomain, "DNS domain of this cluster, as configured in its kubelets")
 	f.StringVar(&o.debugAddress, "debug-address", "", "serve profiles (/debug/pprof) on this address, for example 127.0.0.1:6060 (default: off)")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
 	cmd.AddCommand(cleanCommand())
@@ -84,16 +81,16 @@ func nodeCommand() *cobra.Command {
 }
 
 func runNode(ctx context.Context, o nodeOptions) error {
-	joinTimers()
+	agent.SetTimerSlack()
 	log, err := newLogger(o.logLevel)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Sync() }() // stderr may be a pipe that cannot be synced
+	defer func() { _ = log.Sync() }() // Sync fails if stderr is a pipe
 	var address netip.Addr
 	if o.address != "" {
 		if address, err = netip.ParseAddr(o.address); err != nil {
-			return fmt.Errorf("--node-address %q: give an IP address such as 192.0.2.7", o.address)
+			return fmt.Errorf("--node-address %q: use an IP address such as 192.0.2.7", o.address)
 		}
 	}
 	dns, err := o.parseDNS()
@@ -101,24 +98,21 @@ func runNode(ctx context.Context, o nodeOptions) error {
 		return err
 	}
 	if o.node == "" {
-		return fmt.Errorf("the name of the node is not known: give --node-name")
+		return fmt.Errorf("the node name is unknown: set --node-name")
 	}
-	config, err := restConfig(controllerOptions{kubeconfig: o.kubeconfig, context: o.context})
+	config, err := o.client.restConfig()
 	if err != nil {
 		return err
 	}
-	protobuf := rest.CopyConfig(config)
-	protobuf.ContentType = runtime.ContentTypeProtobuf
-	protobuf.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
-	client, err := kubernetes.NewForConfig(protobuf)
+	client, err := newProtobufClient(config)
 	if err != nil {
-		return fmt.Errorf("make client for %s: %w", config.Host, err)
+		return err
 	}
 	if o.debugAddress != "" {
 		go serveDebug(ctx, o.debugAddress, log)
 	}
 	log = log.With(zap.String("node", o.node))
-	guard, err := guardOf(o.access, config, log)
+	guard, err := newGuard(o.access, config, log)
 	if err != nil {
 		return err
 	}
@@ -130,14 +124,13 @@ func runNode(ctx context.Context, o nodeOptions) error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	var telling sync.WaitGroup
-	defer telling.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
-	telling.Go(func() { a.TellRoutes(ctx) })
+	wg.Go(func() { a.PublishRoutes(ctx) })
 	return a.Run(ctx)
 }
 
-// defaultClusterDomain is that of nearly all clusters.
 const defaultClusterDomain = "cluster.local"
 
 func (o nodeOptions) parseDNS() (agent.DNS, error) {
@@ -145,11 +138,11 @@ func (o nodeOptions) parseDNS() (agent.DNS, error) {
 	if err != nil {
 		return agent.DNS{}, err
 	}
-	return agent.DNS{Off: !o.dns, Domain: o.clusterDomain, Upstream: upstream}, checkDomain(o.clusterDomain)
+	return agent.DNS{Off: !o.dns, Domain: o.clusterDomain, Upstream: upstream}, validateClusterDomain(o.clusterDomain)
 }
 
-// checkDomain says whether a domain can be that of a cluster.
-func checkDomain(domain string) error {
+// validateClusterDomain validates --cluster-domain.
+func validateClusterDomain(domain string) error {
 	if problems := validation.IsDNS1123Subdomain(domain); len(problems) > 0 {
 		return fmt.Errorf("--cluster-domain %q: %s", domain, strings.Join(problems, "; "))
 	}

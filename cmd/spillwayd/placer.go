@@ -10,14 +10,14 @@ import (
 	"github.com/spillway-dev/spillway/provider/placer"
 )
 
-// newPlacer makes the loops that place pods: those of policies and of Migrations.
-func newPlacer(cfg peering.Config, controller *peering.Controller, nodes *provider.Nodes, events record.EventRecorder, steered bool) (*placer.Placer, error) {
-	unsteered := ""
-	if !steered {
-		unsteered = "spillwayd answers no API server's questions about new pods, so that nobody would steer those of the workload: give it --webhook-address"
+// newPlacer creates the controllers that place the pods of OffloadPolicies and Migrations.
+func newPlacer(cfg peering.Config, controller *peering.Controller, nodes *provider.Nodes, events record.EventRecorder, hasWebhook bool) (*placer.Placer, error) {
+	noWebhookMessage := ""
+	if !hasWebhook {
+		noWebhookMessage = "spillwayd serves no admission webhook, so the workload's new pods would not be steered: set --webhook-address"
 	}
 	return placer.New(placer.Config{
-		Unsteered: unsteered, Borrows: controller.Borrows,
+		Unsteered: noWebhookMessage, Borrows: controller.Borrows,
 		Client: cfg.Client, REST: cfg.REST, Policies: cfg.Policies, Events: events, Log: cfg.Log,
 		OnVolumeChange: cfg.Policies.OnVolumeChange,
 		NamespaceLabels: func(name string) map[string]string {
@@ -29,7 +29,7 @@ func newPlacer(cfg peering.Config, controller *peering.Controller, nodes *provid
 		Closed: func(namespace string) string {
 			ns, ok := nodes.Namespace(namespace)
 			if !ok {
-				return "" // not known yet: what must not leave is refused where it arrives
+				return "" // not cached yet; the reflector refuses pods that must not leave
 			}
 			return cfg.Policies.Set(namespace).Closed(ns)
 		},

@@ -6,28 +6,27 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"sync"
-	"time"
 
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/health"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/ready"
 )
 
-// readyOptions are the flags of what global load balancers ask.
+// readyOptions are the flags of the health checks for global load balancers.
 type readyOptions struct{ address string }
 
-func (o *readyOptions) addTo(f *pflag.FlagSet) {
+func (o *readyOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.address, "services-address", "",
-		"answer everybody at this address whether exported Services with public names have ready endpoints here, for health checks of global load balancers: GET "+ready.Path+"NAMESPACE/NAME, for example :9642 (default: do not)")
+		"serve unauthenticated health checks for global load balancers on this address, for example :9642; they report whether an exported Service with a public DNS name has ready endpoints in this cluster: GET "+ready.Path+"NAMESPACE/NAME (default: off)")
 }
 
-// start answers until ctx ends, in running. Every replica does: a load balancer asks any of them. Nil when nobody is to be told.
-func (o *readyOptions) start(ctx context.Context, cfg peering.Config, running *sync.WaitGroup) (*ready.Services, error) {
+// start serves the health checks until ctx is done, in goroutines of servers. Every replica does, because a load
+// balancer may reach any of them. It returns nil if the health checks are disabled.
+func (o *readyOptions) start(ctx context.Context, cfg peering.Config, servers *sync.WaitGroup) (*ready.Services, error) {
 	if o.address == "" {
 		return nil, nil
 	}
@@ -39,29 +38,11 @@ func (o *readyOptions) start(ctx context.Context, cfg peering.Config, running *s
 	if err != nil {
 		return nil, fmt.Errorf("--services-address: %w", err)
 	}
-	running.Go(func() { services.Run(ctx) })
-	running.Go(func() {
-		if err := tellStrangers(ctx, listener, services, cfg.Log.Named("services")); err != nil {
-			cfg.Log.Error("global load balancers get no answers", zap.Error(err))
+	servers.Go(func() { services.Run(ctx) })
+	servers.Go(func() {
+		if err := health.ServePublic(ctx, listener, services, cfg.Log.Named("services")); err != nil {
+			cfg.Log.Error("cannot serve health checks for global load balancers", zap.Error(err))
 		}
 	})
 	return services, nil
-}
-
-// tellStrangers answers until ctx ends, by HTTP and HTTPS.
-func tellStrangers(ctx context.Context, listener net.Listener, services http.Handler, log *zap.Logger) error {
-	cert, err := httpserver.SelfSigned()
-	if err != nil {
-		_ = listener.Close() // nobody has been told of it
-		return err
-	}
-	return httpserver.Run(ctx, listener, httpserver.Config{Handler: services, Limits: readyLimits(), TLS: cert, Plain: true, Log: log, Level: zap.DebugLevel})
-}
-
-// readyLimits are for strangers: each asks one thing at a time. Those behind a load balancer have one address together.
-func readyLimits() httpserver.Limits {
-	limits := httpserver.Small()
-	limits.Write, limits.Idle = 5*time.Second, time.Second
-	limits.Connections, limits.PerCaller = 256, 128
-	return limits
 }

@@ -11,70 +11,72 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/spillway-dev/spillway/internal/oneport"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/usage"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// usagePort is where the chart lets tenants' questions in.
-const usagePort = 9444
+// defaultUsagePort is the port that the chart exposes for tenants' usage requests.
+const defaultUsagePort = 9444
 
-// leastUsageInterval is about what it takes to ask all kubelets.
-const leastUsageInterval = time.Second
+// minUsageInterval is roughly the time that it takes to scrape all kubelets.
+const minUsageInterval = time.Second
 
-// usageOptions are the flags of what tenants are told about their pods' usage.
+// usageOptions are the flags of the server that reports the resource usage of tenants' pods.
 type usageOptions struct {
 	address, pod string
 	interval     time.Duration
 	insecure     bool
-	one          *onePort // answers for it; nil: it has a port of its own
+	onePort      *oneport.Server // nil if the usage server has its own port
 }
 
-func (o *usageOptions) addTo(f *pflag.FlagSet) {
+func (o *usageOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.address, "usage-address", "",
-		"as provider, tell tenants what their pods use at this IP or IP:PORT, for example $(POD_IP); without PORT at 9444, and PORT 0 is a free one (default: do not, and their kubectl top knows nothing of their pods here)")
+		"as a provider, serve the resource usage of tenants' pods on this IP or IP:PORT, for example $(POD_IP); PORT defaults to 9444, and 0 picks a free one (default: off, so a tenant's kubectl top does not show its pods in this cluster)")
 	f.StringVar(&o.pod, "usage-pod", os.Getenv("POD_NAME"),
-		"name of the pod in "+systemNamespace+" that has the address of usage-address, that is of this process's own: the API server hands on what tenants ask to pods only (default: $POD_NAME)")
+		"name of the pod in "+v1alpha1.SystemNamespace+" that runs this process and has the IP of usage-address; the API server proxies tenants' requests only to pods (default: $POD_NAME)")
 	f.DurationVar(&o.interval, "usage-interval", 10*time.Second,
-		"how often at most kubelets are asked, and how old figures may be; they are asked only while a tenant asks. Kubelets themselves look every 10 s or so")
-	f.BoolVar(&o.insecure, "usage-kubelet-insecure-tls", false, "do not verify the certificates of kubelets: where these are not of the cluster's authority")
+		"minimum interval between kubelet scrapes, and maximum age of cached metrics; kubelets are scraped only on a tenant's request, and refresh their own metrics about every 10 s")
+	f.BoolVar(&o.insecure, "usage-kubelet-insecure-tls", false, "do not verify the kubelets' certificates; for clusters whose CA does not sign them")
 }
 
-// parse gives where to listen; not valid: nowhere.
-func (o *usageOptions) parse() (at netip.AddrPort, err error) {
+// parse validates the flags and returns the listen address. The zero address disables the server.
+func (o *usageOptions) parse() (addr netip.AddrPort, err error) {
 	if o.address == "" {
-		return at, nil
+		return addr, nil
 	}
-	at, err = netip.ParseAddrPort(o.address)
-	if ip, bare := netip.ParseAddr(o.address); bare == nil {
-		at, err = netip.AddrPortFrom(ip, usagePort), nil
+	addr, err = netip.ParseAddrPort(o.address)
+	if ip, parseErr := netip.ParseAddr(o.address); parseErr == nil {
+		addr, err = netip.AddrPortFrom(ip, defaultUsagePort), nil
 	}
 	if err != nil {
-		return at, fmt.Errorf("--usage-address %q: give an address and a port such as 192.0.2.7:9444", o.address)
+		return addr, fmt.Errorf("--usage-address %q: use an address and a port such as 192.0.2.7:9444", o.address)
 	}
-	at = netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
-	switch ip := at.Addr(); {
+	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
+	switch ip := addr.Addr(); {
 	case !ip.IsGlobalUnicast() || ip.Zone() != "":
-		return at, fmt.Errorf("--usage-address %s: give the address of the pod this runs in: the API server hands nothing on to an address that is only this machine's own, and endpoints of Services may not hold one", o.address)
+		return addr, fmt.Errorf("--usage-address %s: use the IP of this pod: the API server does not proxy to a host-local address, and a Service endpoint cannot have one", o.address)
 	case o.pod == "":
-		return at, fmt.Errorf("--usage-address needs --usage-pod: the name of the pod this runs in, as the API server hands requests on to pods only")
-	case o.interval < leastUsageInterval:
-		return at, fmt.Errorf("--usage-interval %s: give %s or more", o.interval, leastUsageInterval)
+		return addr, fmt.Errorf("--usage-address needs --usage-pod: set it to the name of this pod, because the API server proxies requests only to pods")
+	case o.interval < minUsageInterval:
+		return addr, fmt.Errorf("--usage-interval %s: use %s or more", o.interval, minUsageInterval)
 	}
-	return at, nil
+	return addr, nil
 }
 
-// start tells tenants what their pods use until ctx ends; stopped then waits for the end.
-func (o *usageOptions) start(ctx context.Context, cfg peering.Config, controller *peering.Controller) (stopped func(), err error) {
-	at, err := o.parse()
-	if err != nil || !at.IsValid() {
+// start runs the usage server until ctx is done. wait blocks until it has stopped.
+func (o *usageOptions) start(ctx context.Context, cfg peering.Config, controller *peering.Controller) (wait func(), err error) {
+	addr, err := o.parse()
+	if err != nil || !addr.IsValid() {
 		return func() {}, err
 	}
 	config := usage.Config{
-		REST: cfg.REST, Client: cfg.Client, Source: controller.Occupancy(), Address: at, Pod: o.pod,
+		REST: cfg.REST, Client: cfg.Client, Source: controller.Occupancy(), Address: addr, Pod: o.pod,
 		Interval: o.interval, InsecureKubelets: o.insecure, Log: cfg.Log,
 	}
-	if o.one != nil {
-		config.Address, config.Mount = netip.AddrPortFrom(at.Addr(), o.one.port), o.one.mountUsage
+	if o.onePort != nil {
+		config.Address, config.Mount = netip.AddrPortFrom(addr.Addr(), o.onePort.Port), o.onePort.MountUsage
 	}
 	server, err := usage.New(config)
 	if err != nil {

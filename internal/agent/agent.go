@@ -1,9 +1,9 @@
 //go:build linux
 
-// Package agent is `spillwayd node`: it joins what the API says of peerings (peering/view), who holds the gateway slots
-// (tunnel/gateway), where peers are reached (tunnel/endpoint) and what probes measured (tunnel/probe) into the topology
-// that the engine of package tunnel builds on this node. It only wires: each decision is in one of those packages or in
-// the pure functions of topology.go.
+// Package agent implements `spillwayd node`. It combines the peerings in the API (peering/view), the holders of the
+// gateway slots (tunnel/gateway), the peers' endpoints (tunnel/endpoint) and the probe results (tunnel/probe) into the
+// topology that the tunnel engine programs on this node. The decisions are made in those packages and in the pure
+// functions of topology.go.
 package agent
 
 import (
@@ -29,73 +29,76 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/probe"
 )
 
-// Config says on which node the agent works.
+// Config configures an Agent.
 type Config struct {
-	// REST reaches this cluster's API server; Client is made from it.
+	// REST is the configuration for this cluster's API server. Client must be created from it.
 	REST   *rest.Config
 	Client kubernetes.Interface
-	// Node is the name of this node. Address is where other nodes reach it; zero: the first internal one of the Node.
+	// Node is the name of this node. Address is the address at which other nodes reach it, and defaults to the Node's
+	// first internal IP.
 	Node    string
 	Address netip.Addr
-	// Port is the UDP (and, for TLS, TCP) port of gateway slot 0, GossipPort that of the membership, HTTPPort that of
-	// /metrics, /report, /healthz and /readyz.
+	// Port is the UDP port, and the TCP port for TLS, of gateway slot 0. GossipPort is the port of the membership
+	// protocol. HTTPPort serves /metrics, /report, /healthz and /readyz.
 	Port, GossipPort, HTTPPort uint16
-	// Guard knows who may read /metrics and /report. Nil: everybody.
+	// Guard authorizes requests for /metrics and /report. If nil, all are allowed.
 	Guard *httpserver.Guard
-	// StateFile keeps the last view for a start without an API server.
+	// StateFile stores the last snapshot, so that the agent can start without an API server.
 	StateFile string
 	// Userspace uses wireguard-go even where the kernel has WireGuard.
 	Userspace bool
-	// Sysctls is where the kernel's settings under net can be written; empty means /proc/sys/net.
+	// Sysctls is a writable mount of /proc/sys/net, which is the default.
 	Sysctls string
-	// DNS for the pods of tenants.
+	// DNS configures the DNS forwarder.
 	DNS DNS
 	Log *zap.Logger
 }
 
-// Agent works on one node. Make it with New, then Run it once.
+// Agent manages the network of one node. Create it with New and call Run once.
 type Agent struct {
-	cfg     Config
-	view    *view.View
-	engine  *tunnel.Engine
-	prober  *probe.Prober
-	pods    *probe.PodProber
-	chooser *endpoint.Chooser
-	relays  *relays
-	names   *forwarder
-	pub     *publisher
-	lost    *lostPeers
-	wake    chan struct{}
-	taken   chan struct{} // has one when the holders of slots changed
-	stale   atomic.Bool   // the view may have changed since the last pass
-	passed  atomic.Int64  // when the last pass ended, Unix nanoseconds
+	cfg            Config
+	view           *view.View
+	engine         *tunnel.Engine
+	prober         *probe.Prober
+	podProber      *probe.PodProber
+	chooser        *endpoint.Chooser
+	relays         *relays
+	dns            *dnsForwarder
+	publisher      *publisher
+	lostPeers      *lostPeers
+	wake           chan struct{}
+	holdersChanged chan struct{} // signals that the holders of the slots have changed
+	stale          atomic.Bool   // the view may have changed since the last reconcile
+	lastReconcile  atomic.Int64  // end of the last reconcile, in Unix nanoseconds
 
-	mu          sync.Mutex
-	pool        *gateway.Pool           // guarded by mu; nil until the key of the gossip is known
-	snapshot    view.Snapshot           // guarded by mu; of the last pass
-	offline     bool                    // guarded by mu; snapshot comes from the state file
-	holders     []string                // guarded by mu; of the last pass
-	problems    map[string]error        // guarded by mu; by part
-	stopPool    func()                  // belongs to Run's goroutine
-	poolKey     []byte                  // belongs to Run's goroutine; what pool was started with
-	poolGateway bool                    // likewise
-	poolAddr    netip.Addr              // likewise
-	poolFailed  atomic.Bool             // pool has ended by itself
-	bare        time.Time               // belongs to Run's goroutine; since when this node is a gateway without keys; zero: it is not
-	pathMTUs    map[probe.Key]pathMTU   // belongs to Run's goroutine
-	transports  map[endpoint.Key]string // belongs to Run's goroutine; of the last pass
-	saved       view.Snapshot           // belongs to Run's goroutine
-	renewed     map[probe.Key]time.Time // belongs to Run's goroutine
-	mine        []path                  // belongs to Run's goroutine; of the last pass
-	whole       time.Time               // belongs to Run's goroutine; when that was
+	mu       sync.Mutex
+	pool     *gateway.Pool    // guarded by mu; nil until the gossip key is known
+	snapshot view.Snapshot    // guarded by mu; from the last reconcile
+	offline  bool             // guarded by mu; snapshot comes from the state file
+	holders  []string         // guarded by mu; from the last reconcile
+	problems map[string]error // guarded by mu; by component
+
+	// The remaining fields are owned by the reconcile loop.
+	cancelPool        func()
+	poolKey           []byte      // the gossip key that pool was started with
+	poolGateway       bool        // whether pool was started as a gateway
+	poolAddr          netip.Addr  // the address that pool was started with
+	poolFailed        atomic.Bool // pool has stopped with an error; also written by the pool's goroutine
+	keysMissingSince  time.Time   // since when this node has been a gateway without keys, or zero
+	pathMTUs          map[probe.Key]pathMTU
+	transports        map[endpoint.Key]string // from the last reconcile
+	saved             view.Snapshot           // the content of the state file
+	lastSessionReset  map[probe.Key]time.Time // when each WireGuard session was last reset
+	localPaths        []path                  // the tunnels of this node, from the last reconcile
+	lastFullReconcile time.Time               // time of the last full reconcile
 }
 
-// settle is how long changes are collected before a pass.
-const settle = 5 * time.Millisecond
+// debounceDelay is how long changes are batched before a reconcile.
+const debounceDelay = 5 * time.Millisecond
 
-// New returns an Agent that does nothing before Run.
+// New returns an Agent that does nothing until Run is called.
 func New(cfg Config) (*Agent, error) {
-	a := &Agent{cfg: cfg, wake: make(chan struct{}, 1), taken: make(chan struct{}, 1), problems: map[string]error{}, renewed: map[probe.Key]time.Time{}, pathMTUs: map[probe.Key]pathMTU{}}
+	a := &Agent{cfg: cfg, wake: make(chan struct{}, 1), holdersChanged: make(chan struct{}, 1), problems: map[string]error{}, lastSessionReset: map[probe.Key]time.Time{}, pathMTUs: map[probe.Key]pathMTU{}}
 	var err error
 	if a.view, err = view.New(view.Config{
 		REST: cfg.REST, Client: cfg.Client, Node: cfg.Node, DNS: !cfg.DNS.Off, Changed: a.viewChanged, Log: cfg.Log.Named("view"),
@@ -106,15 +109,15 @@ func New(cfg Config) (*Agent, error) {
 		return nil, err
 	}
 	a.prober = probe.New(probe.Options{Log: cfg.Log.Named("probe"), Changed: func(probe.Key) { a.Wake() }})
-	a.pods = probe.NewPodProber(a.Wake)
-	a.chooser = endpoint.New(endpoint.Options{Log: cfg.Log.Named("endpoint"), Port: cfg.Port, Changed: a.wayChanged})
+	a.podProber = probe.NewPodProber(a.Wake)
+	a.chooser = endpoint.New(endpoint.Options{Log: cfg.Log.Named("endpoint"), Port: cfg.Port, Changed: a.endpointChanged})
 	a.relays = newRelays(cfg)
-	a.names = newForwarder(cfg)
-	a.pub, a.lost = newPublisher(a), newLostPeers()
+	a.dns = newDNSForwarder(cfg)
+	a.publisher, a.lostPeers = newPublisher(a), newLostPeers()
 	return a, nil
 }
 
-func (a *Agent) wayChanged(endpoint.Key) {
+func (a *Agent) endpointChanged(endpoint.Key) {
 	a.engine.Check()
 	a.Wake()
 }
@@ -124,7 +127,7 @@ func (a *Agent) viewChanged() {
 	a.Wake()
 }
 
-// Wake makes a pass soon. It does not block.
+// Wake schedules a reconcile. It does not block.
 func (a *Agent) Wake() {
 	select {
 	case a.wake <- struct{}{}:
@@ -132,8 +135,8 @@ func (a *Agent) Wake() {
 	}
 }
 
-// Run works until ctx ends and returns when all its goroutines have. What is in the kernel stays, so that an upgrade of
-// the agent interrupts ordinary nodes not at all; `spillwayd node clean` takes it away.
+// Run runs the agent until ctx is done, and waits for its goroutines. It leaves the kernel state in place, so that an
+// upgrade does not interrupt traffic on nodes that are not gateways. `spillwayd node clean` removes that state.
 func (a *Agent) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -147,21 +150,21 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	run("view", func(ctx context.Context) error { a.view.Run(ctx); return nil })
 	run("engine", a.engine.Run)
-	run("probes of pods", func(ctx context.Context) error { a.pods.Run(ctx); return nil })
-	run("probes", func(ctx context.Context) error { a.again(ctx, "probes", a.prober.Run); return nil })
+	run("pod probes", func(ctx context.Context) error { a.podProber.Run(ctx); return nil })
+	run("probes", func(ctx context.Context) error { a.runWithRetry(ctx, "probes", a.prober.Run); return nil })
 	run("endpoints", func(ctx context.Context) error { a.chooser.Run(ctx); return nil })
-	run("entrances", func(ctx context.Context) error { a.entrances(ctx); return nil })
+	run("gateway Services", func(ctx context.Context) error { a.syncSlotServices(ctx); return nil })
 	run("lost peers", func(ctx context.Context) error {
-		a.lost.run(ctx, func(err error) { a.note("connections to lost peers", err) })
+		a.lostPeers.run(ctx, func(err error) { a.setProblem("connections to lost peers", err) })
 		return nil
 	})
-	run("publisher", func(ctx context.Context) error { a.pub.run(ctx); return nil })
+	run("publisher", func(ctx context.Context) error { a.publisher.run(ctx); return nil })
 	run("http", a.serve)
-	begin := a.names.begin
-	run("dns", func(ctx context.Context) error { a.answerNames(ctx, begin); return nil })
-	a.passes(ctx)
-	if a.stopPool != nil {
-		a.stopPool()
+	start := a.dns.start
+	run("dns", func(ctx context.Context) error { a.runDNS(ctx, start); return nil })
+	a.reconcileLoop(ctx)
+	if a.cancelPool != nil {
+		a.cancelPool()
 	}
 	a.relays.close()
 	wg.Wait()
@@ -171,147 +174,149 @@ func (a *Agent) Run(ctx context.Context) error {
 	return nil
 }
 
-// again runs f until ctx ends, and again a second after it failed: an agent that is being replaced may still have its
-// ports.
-func (a *Agent) again(ctx context.Context, part string, f func(context.Context) error) {
+// runWithRetry runs f until ctx is done, and restarts it one second after a failure. An agent that is being replaced
+// may still hold the ports.
+func (a *Agent) runWithRetry(ctx context.Context, component string, f func(context.Context) error) {
 	for {
 		err := f(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		a.note(part, err)
+		a.setProblem(component, err)
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(time.Second):
-			a.note(part, nil)
+			a.setProblem(component, nil)
 		}
 	}
 }
 
-// In a cluster of many nodes, nearly all that a pass does is about them: while nothing changes, it does so every wholeEvery only.
+// The cost of a reconcile grows with the number of nodes. From largeClusterNodes on, an idle agent does a full
+// reconcile only every fullResyncInterval.
 const (
-	manyNodes  = 200
-	wholeEvery = 5 * time.Second
+	largeClusterNodes  = 200
+	fullResyncInterval = 5 * time.Second
 )
 
-// passes makes one pass per collected change, and one a second: a peer that does not answer is dialled anew.
-func (a *Agent) passes(ctx context.Context) {
+// reconcileLoop reconciles after each batch of changes, and once a second in order to reconnect to unresponsive peers.
+func (a *Agent) reconcileLoop(ctx context.Context) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
-	timer := time.NewTimer(settle)
+	timer := time.NewTimer(debounceDelay)
 	defer timer.Stop()
-	a.passed.Store(time.Now().UnixNano())
+	a.lastReconcile.Store(time.Now().UnixNano())
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			if a.calm(time.Now()) {
-				a.mind(a.mine)
-				a.passed.Store(time.Now().UnixNano())
+			if a.canSkipReconcile(time.Now()) {
+				a.runPeriodicChecks(a.localPaths)
+				a.lastReconcile.Store(time.Now().UnixNano())
 				continue
 			}
 		case <-a.wake:
-			timer.Reset(settle)
+			timer.Reset(debounceDelay)
 			select {
 			case <-ctx.Done():
 				return
 			case <-timer.C:
 			}
 		}
-		a.pass(ctx)
-		a.passed.Store(time.Now().UnixNano())
+		a.reconcile(ctx)
+		a.lastReconcile.Store(time.Now().UnixNano())
 	}
 }
 
-// calm says whether a pass can wait: nothing is new, and no part that has failed is to be started again.
-func (a *Agent) calm(now time.Time) bool {
+// canSkipReconcile reports whether a periodic full reconcile can wait: the cluster is large, nothing has changed, and
+// no failed component needs a restart.
+func (a *Agent) canSkipReconcile(now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.saved.Nodes) >= manyNodes && now.Sub(a.whole) < wholeEvery && !a.stale.Load() && len(a.problems) == 0 && !a.relays.failing()
+	return len(a.saved.Nodes) >= largeClusterNodes && now.Sub(a.lastFullReconcile) < fullResyncInterval && !a.stale.Load() && len(a.problems) == 0 && !a.relays.hasFailed()
 }
 
-// pass hands the desired state to each component of the agent. It waits for nothing outside the process.
-func (a *Agent) pass(ctx context.Context) {
-	s, ok := a.look()
+// reconcile hands the desired state to each component of the agent. It does not wait for the network.
+func (a *Agent) reconcile(ctx context.Context) {
+	s, ok := a.currentSnapshot()
 	if !ok {
 		return
 	}
 	a.ensurePool(ctx, s)
-	f := a.facts(s)
+	local := a.localState(s)
 	a.mu.Lock()
-	if !slices.Equal(a.holders, f.holders) {
+	if !slices.Equal(a.holders, local.holders) {
 		select {
-		case a.taken <- struct{}{}:
+		case a.holdersChanged <- struct{}{}:
 		default:
 		}
 	}
-	countFailovers(a.holders, f.holders)
-	a.snapshot, a.holders = s, f.holders
+	countFailovers(a.holders, local.holders)
+	a.snapshot, a.holders = s, local.holders
 	a.mu.Unlock()
 
-	ways := map[endpoint.Key]endpoint.Candidates{}
-	mine := paths(s, f)
-	for _, p := range mine {
-		ways[endpoint.Key{Peer: p.peer.Name, Slot: p.slot}] = candidates(p)
+	endpoints := map[endpoint.Key]endpoint.Candidates{}
+	localPaths := heldPaths(s, local)
+	for _, p := range localPaths {
+		endpoints[endpoint.Key{Peer: p.peer.Name, Slot: p.slot}] = endpointCandidates(p)
 	}
 	a.chooser.Exclude(s.InternalCIDRs())
-	a.chooser.Set(ways)
-	a.prober.Set(targets(s, f, a.maxMTU))
-	a.prober.Answer(sources(s))
-	a.pods.Set(samplePods(s, f, func(k probe.Key) bool { state, _ := a.prober.State(k); return state.Up }))
-	a.engine.Set(topology(s, f))
-	a.note("names of tenants", a.names.set(s, time.Now()))
-	a.note("relay", a.relays.set(ctx, f.held()))
-	a.mine, a.whole = mine, time.Now()
-	a.mind(mine)
+	a.chooser.Set(endpoints)
+	a.prober.Set(probeTargets(s, local, a.maxMTU))
+	a.prober.Answer(probeSources(s))
+	a.podProber.Set(samplePods(s, local, func(k probe.Key) bool { state, _ := a.prober.State(k); return state.Up }))
+	a.engine.Set(buildTopology(s, local))
+	a.setProblem("tenant DNS", a.dns.sync(s, time.Now()))
+	a.setProblem("relay", a.relays.sync(ctx, local.heldSlots()))
+	a.localPaths, a.lastFullReconcile = localPaths, time.Now()
+	a.runPeriodicChecks(localPaths)
 }
 
-// mind does what depends on the time, and not on news alone.
-func (a *Agent) mind(mine []path) {
-	a.follow(mine)
-	a.judge(mine)
-	a.lost.look(a.snapshot, time.Now())
-	a.pub.wake()
+// runPeriodicChecks does the part of a reconcile that depends on time and not only on changes.
+func (a *Agent) runPeriodicChecks(localPaths []path) {
+	a.syncTransports(localPaths)
+	a.syncPathHealth(localPaths)
+	a.lostPeers.update(a.snapshot, time.Now())
+	a.publisher.wake()
 }
 
-// look gives the present view, or before the API server has answered the one that was kept.
-func (a *Agent) look() (view.Snapshot, bool) {
+// currentSnapshot returns the view's snapshot or, until the view has synced, the one from the state file.
+func (a *Agent) currentSnapshot() (view.Snapshot, bool) {
 	if !a.stale.Swap(false) && a.saved.Nodes != nil {
 		return a.saved, true
 	}
 	s, ok := a.view.Snapshot()
 	if ok {
-		s = withKeys(s, a.kept(), a.cfg.Node)
+		s = withPreviousKeys(s, a.previousSnapshot(), a.cfg.Node)
 		if !reflect.DeepEqual(s, a.saved) {
-			a.note("state file", save(a.cfg.StateFile, s))
+			a.setProblem("state file", saveState(a.cfg.StateFile, s))
 			a.saved = s
 		}
 		a.setOffline(false)
 		return s, true
 	}
-	a.stale.Store(true) // not everything was read yet; the next pass looks again
+	a.stale.Store(true) // not synced yet, so the next reconcile must try again
 	if a.saved.Nodes == nil {
-		s, ok, err := load(a.cfg.StateFile)
-		a.note("state file", err)
+		s, ok, err := loadState(a.cfg.StateFile)
+		a.setProblem("state file", err)
 		if !ok {
 			return s, false
 		}
-		a.cfg.Log.Info("working from the last known view until the API server answers")
+		a.cfg.Log.Info("using the state file until the API server responds")
 		a.saved = s
 		a.setOffline(true)
 	}
 	return a.saved, true
 }
 
-// kept is the last view, that of an earlier process if this one has had none.
-func (a *Agent) kept() view.Snapshot {
+// previousSnapshot returns the last snapshot of this process or, if it has had none, the one from the state file.
+func (a *Agent) previousSnapshot() view.Snapshot {
 	if a.saved.Nodes != nil {
 		return a.saved
 	}
-	s, _, err := load(a.cfg.StateFile)
-	a.note("state file", err)
+	s, _, err := loadState(a.cfg.StateFile)
+	a.setProblem("state file", err)
 	return s
 }
 
@@ -321,60 +326,60 @@ func (a *Agent) setOffline(offline bool) {
 	a.offline = offline
 }
 
-// facts are what is known beside the Snapshot.
-func (a *Agent) facts(s view.Snapshot) facts {
-	f := facts{
+// localState collects the inputs of the topology that are not in the Snapshot.
+func (a *Agent) localState(s view.Snapshot) localState {
+	local := localState{
 		self: a.cfg.Node, port: a.cfg.Port, holders: make([]string, s.Slots),
 		endpoint: func(peer string, slot int) netip.AddrPort {
 			return a.chooser.Current(endpoint.Key{Peer: peer, Slot: slot}).Addr
 		},
-		mtu: a.mtu, answer: a.cfg.answerAt(s),
+		mtu: a.peerMTU, dnsAddrs: a.cfg.dnsListenAddrs(s),
 	}
 	if a.pool != nil {
 		for k, h := range a.pool.Holders() {
-			if k < len(f.holders) {
-				f.holders[k] = h.Node
+			if k < len(local.holders) {
+				local.holders[k] = h.Node
 			}
 		}
 	}
-	return f
+	return local
 }
 
-// mtu is the smallest of the peer's paths, since routes are per peer and flows go over all; a node that keeps none itself
-// takes what the gateways wrote.
-func (a *Agent) mtu(peer view.Peer) int {
-	least := peer.MTU
+// peerMTU returns the smallest MTU of the paths to a peer, because routes are per peer and flows use all paths. A node
+// that holds no slot uses the value that the gateways have published.
+func (a *Agent) peerMTU(peer view.Peer) int {
+	smallest := peer.MTU
 	for key, s := range a.prober.States() {
-		if key.Peer == peer.Name && key.Slot >= 0 && s.MTU > 0 && (least == 0 || s.MTU < least) {
-			least = s.MTU
+		if key.Peer == peer.Name && key.Slot >= 0 && s.MTU > 0 && (smallest == 0 || s.MTU < smallest) {
+			smallest = s.MTU
 		}
 	}
-	return least
+	return smallest
 }
 
-// maxMTU is the largest packet that a tunnel may carry: what the device takes and the path carries in one piece.
+// maxMTU returns the largest packet that fits both the device and, without fragmentation, the underlay path.
 func (a *Agent) maxMTU(key probe.Key) int {
-	known := a.pathMTUs[key]
-	if time.Since(known.at) > pathMTUEvery {
-		known = pathMTU{a.engine.PathMTU(key.Peer, key.Slot), time.Now()}
-		a.pathMTUs[key] = known
+	cached := a.pathMTUs[key]
+	if time.Since(cached.readAt) > pathMTUTTL {
+		cached = pathMTU{a.engine.PathMTU(key.Peer, key.Slot), time.Now()}
+		a.pathMTUs[key] = cached
 	}
-	if most := a.engine.MTU(); known.mtu == 0 || known.mtu > most {
-		return most
+	if deviceMTU := a.engine.MTU(); cached.mtu == 0 || cached.mtu > deviceMTU {
+		return deviceMTU
 	}
-	return known.mtu
+	return cached.mtu
 }
 
-// pathMTU is what the kernel knew of a path.
+// pathMTU is a cached path MTU from the kernel.
 type pathMTU struct {
-	mtu int
-	at  time.Time
+	mtu    int
+	readAt time.Time
 }
 
-// pathMTUEvery is how often the kernel is asked.
-const pathMTUEvery = 3 * time.Second
+// pathMTUTTL is how long a path MTU is cached.
+const pathMTUTTL = 3 * time.Second
 
-func (f facts) held() []int {
+func (f localState) heldSlots() []int {
 	var out []int
 	for k, holder := range f.holders {
 		if holder == f.self {
@@ -384,64 +389,65 @@ func (f facts) held() []int {
 	return out
 }
 
-// follow has WireGuard begin anew when a way goes from TLS to UDP: this side then sends at once, and packets still under
-// way through the relay do not make WireGuard go back to it.
-func (a *Agent) follow(mine []path) {
-	now := map[endpoint.Key]string{}
-	for _, p := range mine {
+// syncTransports resets the WireGuard session of a path that switches from TLS to UDP. This side then sends
+// immediately, and packets that are still in the relay do not make WireGuard roam back to it.
+func (a *Agent) syncTransports(localPaths []path) {
+	transports := map[endpoint.Key]string{}
+	for _, p := range localPaths {
 		key := endpoint.Key{Peer: p.peer.Name, Slot: p.slot}
-		now[key] = a.chooser.Current(key).Transport
-		if a.transports[key] == endpoint.TLS && now[key] == endpoint.UDP {
+		transports[key] = a.chooser.Current(key).Transport
+		if a.transports[key] == endpoint.TLS && transports[key] == endpoint.UDP {
 			a.engine.Renew(key.Peer, key.Slot, time.Now())
 		}
 	}
-	a.transports = now
+	a.transports = transports
 }
 
-// judge tells the endpoint chooser how the paths are, and has WireGuard begin anew with a peer that is silent: after a
-// restart of the side that knows no endpoint, nothing else recovers quickly. Only the side that sends the probes does
-// so: two would take each other's sessions away.
-func (a *Agent) judge(mine []path) {
-	for _, p := range mine {
+// syncPathHealth reports the probe results to the endpoint chooser, and resets the WireGuard session with an
+// unresponsive peer. Nothing else recovers quickly after a restart of the side that knows no endpoint. Only the
+// initiator of the probes resets, because two sides would keep destroying each other's sessions.
+func (a *Agent) syncPathHealth(localPaths []path) {
+	for _, p := range localPaths {
 		key := probe.Key{Peer: p.peer.Name, Slot: p.slot}
 		state, ok := a.prober.State(key)
 		if !ok || state.Undecided {
 			continue
 		}
 		a.chooser.Report(endpoint.Key(key), state.Up)
-		if state.Up || !begins(a.snapshot.ClusterID, p.peer, p.slot) {
-			delete(a.renewed, key)
+		if state.Up || !isInitiator(a.snapshot.ClusterID, p.peer, p.slot) {
+			delete(a.lastSessionReset, key)
 			continue
 		}
-		if now := time.Now(); now.Sub(a.renewed[key]) >= renewEvery+4*state.RTT {
-			a.renewed[key] = now
-			a.engine.Renew(p.peer.Name, p.slot, now.Add(-young))
+		if now := time.Now(); now.Sub(a.lastSessionReset[key]) >= sessionResetInterval+4*state.RTT {
+			a.lastSessionReset[key] = now
+			a.engine.Renew(p.peer.Name, p.slot, now.Add(-minSessionAge))
 		}
 	}
 }
 
-// renewEvery is how often a silent peer is taken off the device and put back.
-const renewEvery = 900 * time.Millisecond
+// sessionResetInterval is how often an unresponsive peer is removed from the device and added again.
+const sessionResetInterval = 900 * time.Millisecond
 
-// young is a session that probes had no time to show: another gateway of the peer has begun it while the last one was silent.
-const young = 2 * time.Second
+// minSessionAge protects a session from a reset until the probes can have confirmed it. Another gateway of the peer may
+// have just taken over from the unresponsive one.
+const minSessionAge = 2 * time.Second
 
-// note remembers or forgets a part's trouble for the report, and logs it once.
-func (a *Agent) note(part string, err error) {
+// setProblem records a component's error for the report, or clears it if err is nil. It logs each new error once.
+func (a *Agent) setProblem(component string, err error) {
 	a.mu.Lock()
-	before := a.problems[part]
+	before := a.problems[component]
 	if err == nil {
-		delete(a.problems, part)
+		delete(a.problems, component)
 	} else {
-		a.problems[part] = err
+		a.problems[component] = err
 	}
 	a.mu.Unlock()
 	if err != nil && (before == nil || before.Error() != err.Error()) {
-		a.cfg.Log.Warn("part of the agent does not work", zap.String("part", part), zap.Error(err))
+		a.cfg.Log.Warn("agent component failed", zap.String("part", component), zap.Error(err))
 	}
 }
 
-// nodeAddrs are where the agents of the other nodes answer.
+// nodeAddrs returns the addresses of all nodes' agents in the IP family of family.
 func nodeAddrs(s view.Snapshot, family netip.Addr) []gateway.NodeAddr {
 	var out []gateway.NodeAddr
 	for _, n := range s.Nodes {

@@ -12,23 +12,24 @@ import (
 	"github.com/spillway-dev/spillway/peering/view"
 )
 
-// TestAgent_Calm: a pass waits only in a large cluster, while nothing is new, and no part of the agent has to be started again.
-func TestAgent_Calm(t *testing.T) {
+// TestAgent_CanSkipReconcile checks that a reconcile is skipped only in a large cluster, while nothing has changed and
+// no component needs a restart.
+func TestAgent_CanSkipReconcile(t *testing.T) {
 	now := time.Now()
 	for name, row := range map[string]struct {
 		change func(*Agent)
 		want   bool
 	}{
-		"nothing is new":             {func(*Agent) {}, true},
-		"a small cluster":            {func(a *Agent) { a.saved.Nodes = a.saved.Nodes[:5] }, false},
-		"the view has changed":       {func(a *Agent) { a.stale.Store(true) }, false},
-		"the last one is long ago":   {func(a *Agent) { a.whole = now.Add(-wholeEvery) }, false},
-		"the membership has ended":   {func(a *Agent) { a.note("membership", errors.New("the port is in use")) }, false},
-		"an entrance over TLS ended": {func(a *Agent) { a.relays.failed[0] = errors.New("the port is in use") }, false},
+		"nothing has changed":       {func(*Agent) {}, true},
+		"a small cluster":           {func(a *Agent) { a.saved.Nodes = a.saved.Nodes[:5] }, false},
+		"the view has changed":      {func(a *Agent) { a.stale.Store(true) }, false},
+		"a full resync is due":      {func(a *Agent) { a.lastFullReconcile = now.Add(-fullResyncInterval) }, false},
+		"the membership has failed": {func(a *Agent) { a.setProblem("membership", errors.New("the port is in use")) }, false},
+		"a TLS relay has failed":    {func(a *Agent) { a.relays.failed[0] = errors.New("the port is in use") }, false},
 	} {
-		a := &Agent{cfg: Config{Log: zap.NewNop()}, problems: map[string]error{}, relays: newRelays(Config{Log: zap.NewNop()}), saved: view.Snapshot{Nodes: make([]view.Node, manyNodes)}, whole: now}
-		if row.change(a); a.calm(now) != row.want {
-			t.Errorf("%s: calm is %t", name, !row.want)
+		a := &Agent{cfg: Config{Log: zap.NewNop()}, problems: map[string]error{}, relays: newRelays(Config{Log: zap.NewNop()}), saved: view.Snapshot{Nodes: make([]view.Node, largeClusterNodes)}, lastFullReconcile: now}
+		if row.change(a); a.canSkipReconcile(now) != row.want {
+			t.Errorf("%s: canSkipReconcile() = %t", name, !row.want)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"github.com/spillway-dev/spillway/internal/health"
 	"github.com/spillway-dev/spillway/internal/httpserver"
 	"github.com/spillway-dev/spillway/internal/metrics"
 	"github.com/spillway-dev/spillway/peering/view"
@@ -23,9 +24,9 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// serve answers until ctx ends.
+// serve runs the HTTP server until ctx is done.
 func (a *Agent) serve(ctx context.Context) error {
-	defer scraped.Add(a.tell)()
+	defer scraped.Add(a.collectMetrics)()
 	cert, err := httpserver.SelfSigned()
 	if err != nil {
 		return err
@@ -37,7 +38,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	return httpserver.Run(ctx, listener, httpserver.Config{Handler: a.handler(), Limits: httpserver.Small(), TLS: cert, Plain: true, Log: a.cfg.Log.Named("http")})
 }
 
-// handler answers /report, /metrics, /healthz and /readyz. All only tell; nothing can be changed through them.
+// handler serves /report, /metrics, /healthz and /readyz, all of which are read-only.
 func (a *Agent) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", a.cfg.Guard.Protect(metrics.Handler()))
@@ -46,39 +47,39 @@ func (a *Agent) handler() http.Handler {
 		// Metrics call Report too, and reading the firewall is too expensive for every scrape.
 		r := a.Report()
 		r.ForwardDrops = a.engine.ForwardDrops()
-		_ = json.NewEncoder(w).Encode(r) // the reader went away
+		_ = json.NewEncoder(w).Encode(r) // the client disconnected
 	})))
-	mux.HandleFunc("GET /healthz", answer(a.healthy))
-	mux.HandleFunc("GET /readyz", answer(a.ready))
+	mux.Handle("GET /healthz", health.Check(a.checkLiveness))
+	mux.Handle("GET /readyz", health.Check(a.checkReadiness))
 	return mux
 }
 
-// listen waits until the port is free: an agent that is being replaced may still have it, and a tunnel does not wait for
-// who wants to look at it. Nil when ctx ends.
+// listen retries until the port is free, because an agent that is being replaced may still hold it. The tunnel works in
+// the meantime. It returns nil if ctx is done first.
 func (a *Agent) listen(ctx context.Context) net.Listener {
 	host := ""
 	if a.cfg.Address.IsValid() {
 		host = a.cfg.Address.String()
 	}
 	address := net.JoinHostPort(host, strconv.Itoa(int(a.cfg.HTTPPort)))
-	again := time.NewTicker(time.Second)
-	defer again.Stop()
+	retry := time.NewTicker(time.Second)
+	defer retry.Stop()
 	for {
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 		if err == nil {
-			a.note("reports", nil)
+			a.setProblem("reports", nil)
 			return listener
 		}
-		a.note("reports", fmt.Errorf("serve reports on %s: %w (another agent on this node? choose another --http-port)", address, err))
+		a.setProblem("reports", fmt.Errorf("serve reports on %s: %w (another agent on this node? choose another --http-port)", address, err))
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-again.C:
+		case <-retry.C:
 		}
 	}
 }
 
-// Report says what is really there now.
+// Report returns the node's current state.
 func (a *Agent) Report() report.Node {
 	a.mu.Lock()
 	s, holders, offline, pool := a.snapshot, slices.Clone(a.holders), a.offline, a.pool
@@ -88,9 +89,9 @@ func (a *Agent) Report() report.Node {
 	}
 	a.mu.Unlock()
 	slices.Sort(problems)
-	f := facts{self: a.cfg.Node, holders: holders}
+	local := localState{self: a.cfg.Node, holders: holders}
 	r := report.Node{
-		Node: a.cfg.Node, Cluster: s.ClusterID, Slots: f.held(), Holders: holders, MTU: a.engine.MTU(),
+		Node: a.cfg.Node, Cluster: s.ClusterID, Slots: local.heldSlots(), Holders: holders, MTU: a.engine.MTU(),
 		Tunnel: a.engine.Report(), Problems: problems, Offline: offline, PublicKeys: publicKeys(s),
 	}
 	r.Kernel, r.Cause = r.Tunnel.Kernel, causeOf(r)
@@ -103,12 +104,12 @@ func (a *Agent) Report() report.Node {
 		}
 	}
 	counts := a.traffic()
-	for _, p := range paths(s, f) {
+	for _, p := range heldPaths(s, local) {
 		r.Paths = append(r.Paths, a.pathReport(p, counts))
 	}
-	for _, t := range targets(s, f, func(probe.Key) int { return 0 }) {
+	for _, t := range probeTargets(s, local, func(probe.Key) int { return 0 }) {
 		if state, ok := a.prober.State(t.Key); ok && t.Slot < 0 {
-			r.Samples = append(r.Samples, measured(t.Key, t.Remote, state))
+			r.Samples = append(r.Samples, probeReport(t.Key, t.Remote, state))
 		}
 	}
 	return r
@@ -117,9 +118,9 @@ func (a *Agent) Report() report.Node {
 func (a *Agent) pathReport(p path, counts map[probe.Key]traffic) report.Path {
 	key := probe.Key{Peer: p.peer.Name, Slot: p.slot}
 	state, _ := a.prober.State(key)
-	way := a.chooser.Current(endpoint.Key(key))
-	r := measured(key, netip.Addr{}, state)
-	r.Remote, r.Transport, r.Endpoint = way.Addr.String(), way.Transport, way.Name
+	selected := a.chooser.Current(endpoint.Key(key))
+	r := probeReport(key, netip.Addr{}, state)
+	r.Remote, r.Transport, r.Endpoint = selected.Addr.String(), selected.Transport, selected.Name
 	r.PeerPublicKey, r.RemoteAnnounce = p.peer.Slots[p.slot].PublicKey, p.peer.Slots[p.slot].OurEndpoints
 	t := counts[key]
 	r.RxBytes, r.TxBytes = t.rx, t.tx
@@ -129,7 +130,7 @@ func (a *Agent) pathReport(p path, counts map[probe.Key]traffic) report.Path {
 	return r
 }
 
-func measured(key probe.Key, remote netip.Addr, s probe.State) report.Path {
+func probeReport(key probe.Key, remote netip.Addr, s probe.State) report.Path {
 	r := report.Path{
 		Peer: key.Peer, Slot: key.Slot, Up: s.Up, Ever: s.Ever, LargeLost: s.LargeLost,
 		RTTMicros: s.RTT.Microseconds(), LossPercent: s.LossPercent, MTU: s.MTU,
@@ -143,7 +144,7 @@ func measured(key probe.Key, remote netip.Addr, s probe.State) report.Path {
 	return r
 }
 
-// traffic is what one tunnel has carried as WireGuard counts it.
+// traffic holds WireGuard's counters for one tunnel.
 type traffic struct {
 	rx, tx    uint64
 	handshake time.Time

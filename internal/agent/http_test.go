@@ -13,10 +13,11 @@ import (
 	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
-// TestHandler_Guards: nobody from elsewhere reads what an agent says of tenants and gateways without credentials. Whether it lives is for all.
-func TestHandler_Guards(t *testing.T) {
+// TestHandler_RequiresCredentials checks that a remote client needs credentials for the report and the metrics, but not
+// for the liveness check.
+func TestHandler_RequiresCredentials(t *testing.T) {
 	a := &Agent{cfg: Config{Guard: &httpserver.Guard{Log: zap.NewNop()}}}
-	a.passed.Store(time.Now().Add(-2 * hungAfter).UnixNano())
+	a.lastReconcile.Store(time.Now().Add(-2 * livenessTimeout).UnixNano())
 	for path, want := range map[string]int{
 		"/report": http.StatusUnauthorized, "/metrics": http.StatusUnauthorized, "/healthz": http.StatusServiceUnavailable,
 	} {

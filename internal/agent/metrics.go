@@ -11,41 +11,41 @@ import (
 )
 
 var (
-	byPath   = []string{"peer", "slot"}
-	byPeer   = []string{"peer"}
-	byReason = []string{"peer", "reason"}
+	pathLabels   = []string{"peer", "slot"}
+	peerLabels   = []string{"peer"}
+	reasonLabels = []string{"peer", "reason"}
 
 	scrape = metrics.NewScraped()
 
-	gatewaySlots = gauge("spillway_gateway_slots", "Gateway slots this node holds.")
+	gatewaySlots = gauge("spillway_gateway_slots", "Number of gateway slots that this node holds.")
 	failovers    = metrics.NewCounter(metrics.Spec{
-		Name: "spillway_gateway_failovers_total", Help: "Times that a gateway slot went from one node to another, as this node saw it.",
+		Name: "spillway_gateway_failovers_total", Help: "Number of times that this node saw a gateway slot move from one node to another.",
 		In: metrics.Node, Labels: []string{"slot"},
 	})
-	members      = gauge("spillway_members", "Agents of the cluster that answer, this one included.")
-	problems     = gauge("spillway_agent_problems", "Problems that this node's agent has now, as its /report words them.")
-	offline      = gauge("spillway_agent_offline", "1 while the API server has not been read since the start and the last known view is used.")
-	deviceMTU    = gauge("spillway_tunnel_device_mtu_bytes", "Largest packet inside the tunnel that this node's network allows.")
-	repairs      = counter("spillway_tunnel_repairs_total", "Times that kernel state differed from what is wanted and was put right.")
-	roundAt      = gauge("spillway_tunnel_last_round_timestamp_seconds", "When kernel state was last compared with what is wanted.")
-	roundTook    = gauge("spillway_tunnel_last_round_duration_seconds", "How long that took.")
-	dnsOutcomes  = counter("spillway_dns_outcomes_total", "Questions of tenants' pods that were renamed, that upstream did not answer (failed), and that were dropped as too many (refused).", "outcome")
-	dnsQuestions = counter("spillway_dns_questions_total", "Questions of pods to this node's DNS forwarder.")
+	members               = gauge("spillway_members", "Number of live agents in the cluster, including this one.")
+	problems              = gauge("spillway_agent_problems", "Number of current problems of this node's agent; its /report describes them.")
+	offline               = gauge("spillway_agent_offline", "1 while the agent has not synced with the API server since it started, and works from its state file.")
+	deviceMTU             = gauge("spillway_tunnel_device_mtu_bytes", "Largest tunnel MTU that this node's network allows.")
+	repairs               = counter("spillway_tunnel_repairs_total", "Number of times that kernel state had drifted from the desired state and was repaired.")
+	lastReconcileTime     = gauge("spillway_tunnel_last_round_timestamp_seconds", "Time of the last reconcile of kernel state.")
+	lastReconcileDuration = gauge("spillway_tunnel_last_round_duration_seconds", "Duration of the last reconcile of kernel state.")
+	dnsOutcomes           = counter("spillway_dns_outcomes_total", "DNS queries of tenants' pods that were rewritten (renamed), got no upstream response (failed), or were dropped because of overload (refused).", "outcome")
+	dnsQueries            = counter("spillway_dns_questions_total", "DNS queries that this node's forwarder received from pods.")
 
-	tunnelUp        = gauge("spillway_tunnel_up", "1 while packets of the full size pass in both directions.", byPath...)
-	tunnelRTT       = gauge("spillway_tunnel_rtt_seconds", "Median round trip of the last probes.", byPath...)
-	tunnelLoss      = gauge("spillway_tunnel_loss_ratio", "Lost share of the last 100 probes.", byPath...)
-	tunnelMTU       = gauge("spillway_tunnel_mtu_bytes", "Largest packet that passes inside the tunnel.", byPath...)
-	tunnelReceived  = counter("spillway_tunnel_received_bytes_total", "Bytes received from the peer.", byPath...)
-	tunnelSent      = counter("spillway_tunnel_sent_bytes_total", "Bytes sent to the peer.", byPath...)
-	tunnelHandshake = gauge("spillway_tunnel_last_handshake_timestamp_seconds", "When WireGuard last agreed on keys with the peer; absent before the first time.", byPath...)
-	tunnelTransport = gauge("spillway_tunnel_transport", "1 for the transport that packets take: udp, or tls where UDP does not pass.", "peer", "slot", "transport")
+	tunnelUp        = gauge("spillway_tunnel_up", "1 while full-size packets pass in both directions.", pathLabels...)
+	tunnelRTT       = gauge("spillway_tunnel_rtt_seconds", "Median round-trip time of recent probes.", pathLabels...)
+	tunnelLoss      = gauge("spillway_tunnel_loss_ratio", "Fraction of the last 100 probes that were lost.", pathLabels...)
+	tunnelMTU       = gauge("spillway_tunnel_mtu_bytes", "Probed MTU of the tunnel.", pathLabels...)
+	tunnelReceived  = counter("spillway_tunnel_received_bytes_total", "Bytes received from the peer.", pathLabels...)
+	tunnelSent      = counter("spillway_tunnel_sent_bytes_total", "Bytes sent to the peer.", pathLabels...)
+	tunnelHandshake = gauge("spillway_tunnel_last_handshake_timestamp_seconds", "Time of the last WireGuard handshake with the peer; absent before the first one.", pathLabels...)
+	tunnelTransport = gauge("spillway_tunnel_transport", "1 for the transport in use: udp, or tls if UDP is blocked.", "peer", "slot", "transport")
 
-	sampleUp  = gauge("spillway_sample_up", "1 while this node reaches a node of the peer.", byPeer...)
-	sampleRTT = gauge("spillway_sample_rtt_seconds", "Median round trip from this node to a node of the peer.", byPeer...)
-	refused   = counter("spillway_refused_packets_total", "Packets from a peer, or from this cluster's own pods to a consumer, that were refused, by the filter or by WireGuard; the peer is empty where it is not known.", byReason...)
+	sampleUp  = gauge("spillway_sample_up", "1 while this node reaches a node of the peer.", peerLabels...)
+	sampleRTT = gauge("spillway_sample_rtt_seconds", "Median round-trip time from this node to a node of the peer.", peerLabels...)
+	refused   = counter("spillway_refused_packets_total", "Packets that the filter or WireGuard refused, either from a peer or from this cluster's own pods to a consumer; peer is empty if unknown.", reasonLabels...)
 
-	scraped = scrape.Registered() // after all of the above are declared
+	scraped = scrape.Registered() // must follow the declarations above
 )
 
 func gauge(name, help string, labels ...string) metrics.Value {
@@ -56,8 +56,8 @@ func counter(name, help string, labels ...string) metrics.Value {
 	return scrape.Counter(metrics.Spec{Name: name, Help: help, In: metrics.Node, Labels: labels})
 }
 
-// tell turns the agent's Report into metrics when somebody asks.
-func (a *Agent) tell(s *metrics.Sink) {
+// collectMetrics converts the agent's Report to metrics at scrape time.
+func (a *Agent) collectMetrics(s *metrics.Sink) {
 	r := a.Report()
 	s.Set(gatewaySlots, float64(len(r.Slots)))
 	s.Set(members, float64(len(r.Members)))
@@ -65,15 +65,15 @@ func (a *Agent) tell(s *metrics.Sink) {
 	s.Set(offline, metrics.Is(r.Offline))
 	s.Set(deviceMTU, float64(r.MTU))
 	s.Set(repairs, float64(r.Tunnel.Repairs))
-	s.Set(roundAt, float64(max(r.Tunnel.LastRoundUnix, 0)))
-	s.Set(roundTook, float64(r.Tunnel.TookMicros)/1e6)
-	d := a.names.server.Stats()
+	s.Set(lastReconcileTime, float64(max(r.Tunnel.LastRoundUnix, 0)))
+	s.Set(lastReconcileDuration, float64(r.Tunnel.TookMicros)/1e6)
+	d := a.dns.server.Stats()
 	s.Set(dnsOutcomes, float64(d.Renamed), "renamed")
 	s.Set(dnsOutcomes, float64(d.Failed), "failed")
 	s.Set(dnsOutcomes, float64(d.Refused), "refused")
-	s.Set(dnsQuestions, float64(d.Asked))
+	s.Set(dnsQueries, float64(d.Asked))
 	for _, p := range r.Paths {
-		tellPath(s, p)
+		collectPathMetrics(s, p)
 	}
 	for _, p := range r.Samples {
 		s.Set(sampleUp, metrics.Is(p.Up), p.Peer)
@@ -84,8 +84,8 @@ func (a *Agent) tell(s *metrics.Sink) {
 	}
 }
 
-// tellPath says what a gateway measures of a tunnel.
-func tellPath(s *metrics.Sink, p report.Path) {
+// collectPathMetrics sets the metrics of one tunnel.
+func collectPathMetrics(s *metrics.Sink, p report.Path) {
 	slot := strconv.Itoa(p.Slot)
 	s.Set(tunnelUp, metrics.Is(p.Up), p.Peer, slot)
 	s.Set(tunnelRTT, float64(p.RTTMicros)/1e6, p.Peer, slot)
@@ -101,10 +101,10 @@ func tellPath(s *metrics.Sink, p report.Path) {
 	}
 }
 
-// countFailovers counts the slots that went from one node to another.
-func countFailovers(before, now []string) {
-	for k := range min(len(before), len(now)) {
-		if before[k] != "" && now[k] != "" && before[k] != now[k] {
+// countFailovers counts the slots that moved from one node to another.
+func countFailovers(before, after []string) {
+	for k := range min(len(before), len(after)) {
+		if before[k] != "" && after[k] != "" && before[k] != after[k] {
 			failovers.WithLabelValues(strconv.Itoa(k)).Inc()
 		}
 	}

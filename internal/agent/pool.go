@@ -19,42 +19,43 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/gateway"
 )
 
-// ensurePool has the membership of this cluster's agents running with the present key and tells it who there is.
+// ensurePool runs the agents' membership protocol with the current gossip key, and passes it the current nodes.
 func (a *Agent) ensurePool(ctx context.Context, s view.Snapshot) {
-	self, able := selfAddr(a.cfg, s), gateways(s, a.cfg.Node)
-	isGateway := slices.Contains(able, a.cfg.Node)
-	a.note("keys of the gateway", a.keyless(s))
-	// After a reboot the node may have another address than the one that was kept, or the port may be somebody's for a moment.
-	same := a.pool != nil && bytes.Equal(a.poolKey, s.Gossip) && a.poolGateway == isGateway && a.poolAddr == self && !a.poolFailed.Load()
-	if len(s.Peers) == 0 || len(s.Gossip) == 0 || !self.IsValid() || a.pool != nil && !same {
-		a.endPool()
+	self, eligible := selfAddr(a.cfg, s), eligibleGateways(s, a.cfg.Node)
+	isGateway := slices.Contains(eligible, a.cfg.Node)
+	a.setProblem("gateway keys", a.checkKeys(s))
+	// Restart the pool if it failed or its settings changed. After a reboot, the node's address may differ from the one
+	// in the state file, or the port may briefly be in use.
+	upToDate := a.pool != nil && bytes.Equal(a.poolKey, s.Gossip) && a.poolGateway == isGateway && a.poolAddr == self && !a.poolFailed.Load()
+	if len(s.Peers) == 0 || len(s.Gossip) == 0 || !self.IsValid() || a.pool != nil && !upToDate {
+		a.shutDownPool()
 	}
 	if a.pool == nil && len(s.Peers) > 0 && len(s.Gossip) > 0 && self.IsValid() {
 		a.startPool(ctx, s, self, isGateway)
 	}
-	if same {
-		a.note("membership", nil)
+	if upToDate {
+		a.setProblem("membership", nil)
 	}
 	if a.pool != nil {
-		a.pool.SetCluster(able, nodeAddrs(s, self), s.Slots)
+		a.pool.SetCluster(eligible, nodeAddrs(s, self), s.Slots)
 	}
 }
 
-// keysWithin is how long a new gateway may be without keys before it says so.
-const keysWithin = 10 * time.Second
+// keysGracePeriod is how long a new gateway may be without keys before it reports a problem.
+const keysGracePeriod = 10 * time.Second
 
-var errNoKeys = errors.New("this node has the label of a gateway, but the API server does not let its agent read the keys: it holds no slot. " +
-	"Does the agent run in its DaemonSet, or may its kubeconfig read the Secret " + v1alpha1.SystemNamespace + "/" + v1alpha1.GatewaySecret + "?")
+var errNoKeys = errors.New("this node has the gateway label but holds no slot, because the API server does not let its agent read the keys. " +
+	"Run the agent in its DaemonSet, or give its kubeconfig permission to read the Secret " + v1alpha1.SystemNamespace + "/" + v1alpha1.GatewaySecret)
 
-// keyless is an error when this node has been a gateway without keys for a while.
-func (a *Agent) keyless(s view.Snapshot) error {
-	missing := len(s.Peers) > 0 && len(gateways(s, "")) > len(gateways(s, a.cfg.Node))
+// checkKeys returns errNoKeys if this node has been a gateway without keys for longer than keysGracePeriod.
+func (a *Agent) checkKeys(s view.Snapshot) error {
+	missing := len(s.Peers) > 0 && len(eligibleGateways(s, "")) > len(eligibleGateways(s, a.cfg.Node))
 	switch now := time.Now(); {
 	case !missing:
-		a.bare = time.Time{}
-	case a.bare.IsZero():
-		a.bare = now
-	case now.Sub(a.bare) > keysWithin:
+		a.keysMissingSince = time.Time{}
+	case a.keysMissingSince.IsZero():
+		a.keysMissingSince = now
+	case now.Sub(a.keysMissingSince) > keysGracePeriod:
 		return errNoKeys
 	}
 	return nil
@@ -63,14 +64,14 @@ func (a *Agent) keyless(s view.Snapshot) error {
 func (a *Agent) startPool(ctx context.Context, s view.Snapshot, self netip.Addr, isGateway bool) {
 	pool := gateway.New(gateway.Config{
 		Node: a.cfg.Node, Addr: self, Port: a.cfg.GossipPort, Key: s.Gossip, Gateway: isGateway,
-		Fence: fence{a.view}, Changed: a.Wake, Log: a.cfg.Log.Named("gateway"),
+		Fence: leaseFence{a.view}, Changed: a.Wake, Log: a.cfg.Log.Named("gateway"),
 	})
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	a.poolFailed.Store(false)
 	wg.Go(func() {
 		if err := pool.Run(ctx); err != nil && ctx.Err() == nil {
-			a.note("membership", err)
+			a.setProblem("membership", err)
 			a.poolFailed.Store(true)
 		}
 	})
@@ -78,22 +79,22 @@ func (a *Agent) startPool(ctx context.Context, s view.Snapshot, self netip.Addr,
 	a.pool = pool
 	a.mu.Unlock()
 	a.poolKey, a.poolGateway, a.poolAddr = s.Gossip, isGateway, self
-	a.stopPool = func() { cancel(); wg.Wait() }
+	a.cancelPool = func() { cancel(); wg.Wait() }
 }
 
-func (a *Agent) endPool() {
+func (a *Agent) shutDownPool() {
 	if a.pool == nil {
 		return
 	}
-	a.stopPool()
+	a.cancelPool()
 	a.mu.Lock()
-	a.pool, a.stopPool = nil, nil
+	a.pool, a.cancelPool = nil, nil
 	a.mu.Unlock()
 }
 
-// observe tells the pool what the Leases say, so that a gateway that no longer hears the others learns that it was
-// replaced.
-func (a *Agent) observe(ctx context.Context, slots int) {
+// observeLeases passes the holders of the slots' Leases to the pool, so that a gateway that is partitioned from the
+// others learns that it was replaced.
+func (a *Agent) observeLeases(ctx context.Context, slots int) {
 	a.mu.Lock()
 	pool := a.pool
 	a.mu.Unlock()
@@ -107,19 +108,19 @@ func (a *Agent) observe(ctx context.Context, slots int) {
 	}
 }
 
-// fence keeps the Leases of slots. An API server that does not answer soon is away: the outage of a slot is what it
-// costs to wait.
-type fence struct{ view *view.View }
+// leaseFence fences gateway slots with Leases. It treats an API server that does not respond within fenceTimeout as
+// unreachable, because the slot is down while it waits.
+type leaseFence struct{ view *view.View }
 
 const fenceTimeout = 300 * time.Millisecond
 
-func (f fence) Take(ctx context.Context, slot int, node string) (uint64, error) {
+func (f leaseFence) Take(ctx context.Context, slot int, node string) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 	defer cancel()
 	epoch, err := f.view.TakeLease(ctx, slot, node)
 	var status apierrors.APIStatus
 	if err != nil && !errors.As(err, &status) {
-		return 0, fmt.Errorf("%w: %w", gateway.ErrUnreachable, err) // no answer of an API server at all
+		return 0, fmt.Errorf("%w: %w", gateway.ErrUnreachable, err) // no response from the API server
 	}
 	return epoch, err
 }

@@ -18,33 +18,33 @@ import (
 )
 
 const (
-	// figuresEvery is how often figures alone are written.
-	figuresEvery = time.Minute
-	// publishAgain is when a write that failed is tried again; publishTimeout bounds one.
-	publishAgain   = time.Second
-	publishTimeout = 2 * time.Second
+	// statsPublishInterval is how often a path is written if only its statistics have changed.
+	statsPublishInterval = time.Minute
+	// publishRetryDelay is the delay before a failed write is retried. publishTimeout bounds one request.
+	publishRetryDelay = time.Second
+	publishTimeout    = 2 * time.Second
 )
 
-// publisher writes the paths of the slots this node holds into the status of Peerings: a change at once, figures once a
-// minute.
+// publisher writes the paths of this node's slots to the status of the Peerings: state changes immediately, and
+// statistics once a minute.
 type publisher struct {
-	agent *Agent
-	woken chan struct{}
-	wrote map[probe.Key]written // belongs to run
+	agent     *Agent
+	wakeCh    chan struct{}
+	published map[probe.Key]publishedPath // owned by run
 }
 
-type written struct {
+type publishedPath struct {
 	path view.Path
 	at   time.Time
 }
 
 func newPublisher(a *Agent) *publisher {
-	return &publisher{agent: a, woken: make(chan struct{}, 1), wrote: map[probe.Key]written{}}
+	return &publisher{agent: a, wakeCh: make(chan struct{}, 1), published: map[probe.Key]publishedPath{}}
 }
 
 func (p *publisher) wake() {
 	select {
-	case p.woken <- struct{}{}:
+	case p.wakeCh <- struct{}{}:
 	default:
 	}
 }
@@ -54,25 +54,26 @@ func (p *publisher) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.woken: // after each pass
+		case <-p.wakeCh: // after each reconcile
 		}
 		if !p.publish(ctx) {
-			time.AfterFunc(publishAgain, p.wake)
+			time.AfterFunc(publishRetryDelay, p.wake)
 		}
 	}
 }
 
-// publish writes what differs, several at a time: when many peers are lost at once, the last is not to be told late. It says whether all was written.
+// publish writes the paths that are due, and reports whether all writes succeeded. It writes concurrently, so that the
+// loss of many peers at once is reported promptly.
 func (p *publisher) publish(ctx context.Context) bool {
-	now := p.agent.paths()
-	for key := range p.wrote {
-		if _, ok := now[key]; !ok {
-			delete(p.wrote, key) // another gateway speaks of it now
+	current := p.agent.pathStatuses()
+	for key := range p.published {
+		if _, ok := current[key]; !ok {
+			delete(p.published, key) // another gateway publishes this path now
 		}
 	}
 	var due []probe.Key
-	for key, path := range now {
-		if p.due(key, path, time.Now()) {
+	for key, path := range current {
+		if p.isDue(key, path, time.Now()) {
 			due = append(due, key)
 		}
 	}
@@ -84,16 +85,16 @@ func (p *publisher) publish(ctx context.Context) bool {
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 			defer cancel()
-			if err := p.agent.view.Publish(ctx, key.Peer, now[key]); err != nil {
-				p.agent.cfg.Log.Debug("path not written", zap.String("peer", key.Peer), zap.Error(err))
+			if err := p.agent.view.Publish(ctx, key.Peer, current[key]); err != nil {
+				p.agent.cfg.Log.Debug("cannot publish path", zap.String("peer", key.Peer), zap.Error(err))
 				mu.Lock()
 				defer mu.Unlock()
 				failed++
-				return nil // the next round tries again
+				return nil // run schedules a retry
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			p.wrote[key] = written{now[key], time.Now()}
+			p.published[key] = publishedPath{current[key], time.Now()}
 			return nil
 		})
 	}
@@ -101,43 +102,43 @@ func (p *publisher) publish(ctx context.Context) bool {
 	return failed == 0
 }
 
-// due says whether a path is to be written. Up, transport, endpoint and MTU are news; the rest are figures.
-func (p *publisher) due(key probe.Key, path view.Path, now time.Time) bool {
-	last, ok := p.wrote[key]
+// isDue reports whether a path must be written. RTT, loss and byte counters are statistics, which are rate-limited.
+func (p *publisher) isDue(key probe.Key, path view.Path, now time.Time) bool {
+	last, ok := p.published[key]
 	if !ok {
 		return true
 	}
-	news := path.Up != last.path.Up || path.Transport != last.path.Transport || path.Endpoint != last.path.Endpoint ||
+	stateChanged := path.Up != last.path.Up || path.Transport != last.path.Transport || path.Endpoint != last.path.Endpoint ||
 		path.MTU != last.path.MTU || !path.Since.Equal(last.path.Since) || !slices.Equal(path.Unreached, last.path.Unreached)
-	return news || now.Sub(last.at) >= figuresEvery && !reflect.DeepEqual(path, last.path)
+	return stateChanged || now.Sub(last.at) >= statsPublishInterval && !reflect.DeepEqual(path, last.path)
 }
 
-// paths are the tunnels this node keeps, as they are now.
-func (a *Agent) paths() map[probe.Key]view.Path {
+// pathStatuses returns the current state of this node's tunnels.
+func (a *Agent) pathStatuses() map[probe.Key]view.Path {
 	out := map[probe.Key]view.Path{}
 	a.mu.Lock()
-	s, f := a.snapshot, facts{self: a.cfg.Node, holders: a.holders}
+	s, local := a.snapshot, localState{self: a.cfg.Node, holders: a.holders}
 	a.mu.Unlock()
 	counts := a.traffic()
-	for _, p := range paths(s, f) {
+	for _, p := range heldPaths(s, local) {
 		key := probe.Key{Peer: p.peer.Name, Slot: p.slot}
 		state, ok := a.prober.State(key)
 		if !ok || state.Undecided {
-			continue // not judged yet: what the former holder said stays until then
+			continue // no probe result yet; the previous holder's status stays until there is one
 		}
-		cut, undecided := a.pods.Unreached(p.peer.Name)
+		unreachablePods, undecided := a.podProber.Unreached(p.peer.Name)
 		if state.Up && undecided {
-			continue // in a moment it is known whether packets get on to pods
+			continue // wait for the first results of the pod probes
 		}
 		var unreached []string
-		for _, pod := range cut {
+		for _, pod := range unreachablePods {
 			if state.Up {
 				unreached = append(unreached, pod.String())
 			}
 		}
-		way := a.chooser.Current(endpoint.Key(key))
+		selected := a.chooser.Current(endpoint.Key(key))
 		out[key] = view.Path{
-			Slot: p.slot, Node: a.cfg.Node, Up: state.Up, Reason: reason(state), Transport: way.Transport, Endpoint: way.Name,
+			Slot: p.slot, Node: a.cfg.Node, Up: state.Up, Reason: downReason(state), Transport: selected.Transport, Endpoint: selected.Name,
 			RTT: state.RTT.Round(100 * time.Microsecond), LossPercent: state.LossPercent, MTU: state.MTU,
 			ReceivedBytes: int64(counts[key].rx), SentBytes: int64(counts[key].tx), Since: state.Since.Truncate(time.Second),
 			Unreached: unreached,
@@ -146,8 +147,8 @@ func (a *Agent) paths() map[probe.Key]view.Path {
 	return out
 }
 
-// reason says why a path is not up, in the words of condition TunnelUp.
-func reason(s probe.State) string {
+// downReason returns the TunnelUp reason for a path that is down, and "" for one that is up.
+func downReason(s probe.State) string {
 	switch {
 	case s.Up:
 		return ""

@@ -15,7 +15,7 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/relay"
 )
 
-// relays are the TLS entrances of the slots that this node holds.
+// relays runs a TLS relay server for each slot that this node holds.
 type relays struct {
 	port    uint16
 	log     *zap.Logger
@@ -28,8 +28,8 @@ func newRelays(cfg Config) *relays {
 	return &relays{port: cfg.Port, log: cfg.Log.Named("relay"), running: map[int]func(){}, failed: map[int]error{}}
 }
 
-// set has one entrance per slot; it reports those that ended by themselves.
-func (r *relays) set(ctx context.Context, slots []int) error {
+// sync runs exactly one server per slot. It restarts failed servers and returns their errors.
+func (r *relays) sync(ctx context.Context, slots []int) error {
 	for slot, stop := range r.running {
 		if !slices.Contains(slots, slot) || r.takeFailed(slot) {
 			stop()
@@ -43,11 +43,11 @@ func (r *relays) set(ctx context.Context, slots []int) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var all []error
+	var errs []error
 	for _, err := range r.failed {
-		all = append(all, err)
+		errs = append(errs, err)
 	}
-	return errors.Join(all...)
+	return errors.Join(errs...)
 }
 
 func (r *relays) start(ctx context.Context, slot int) {
@@ -63,13 +63,13 @@ func (r *relays) start(ctx context.Context, slot int) {
 		if err := server.Run(ctx); err != nil && ctx.Err() == nil {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.failed[slot] = fmt.Errorf("take packets over TLS on port %d: %w", port, err)
+			r.failed[slot] = fmt.Errorf("serve TLS relay on port %d: %w", port, err)
 		}
 	})
 	r.running[slot] = func() { cancel(); wg.Wait() }
 }
 
-func (r *relays) failing() bool {
+func (r *relays) hasFailed() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.failed) > 0

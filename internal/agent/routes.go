@@ -17,26 +17,26 @@ import (
 )
 
 const (
-	// routesEvery is how often the kernel is asked for its routes, routesAtFirst while the other nodes are not known yet or somebody
-	// wrote at the same time.
-	routesEvery   = 30 * time.Second
-	routesAtFirst = time.Second
-	// routesAgain is when what was told is looked at again although nothing is new here.
-	routesAgain = time.Hour
-	// routesMost is how many ranges a node tells of at most.
-	routesMost = 64
+	// routePollInterval is how often the kernel's routes are read. routeRetryInterval applies until the nodes are
+	// known, and after a write conflict.
+	routePollInterval  = 30 * time.Second
+	routeRetryInterval = time.Second
+	// routeResyncInterval is how often unchanged routes are published again.
+	routeResyncInterval = time.Hour
+	// maxRoutes limits the number of CIDRs that one node publishes.
+	maxRoutes = 64
 )
 
-var leftOut = metrics.NewGauge(metrics.Spec{
-	Name: "spillway_left_out_ranges", Help: "Ranges of a peer to which nothing is sent, since addresses of this cluster's own machines are in them.",
-	In: metrics.Node, Labels: byPeer,
+var excludedCIDRs = metrics.NewGauge(metrics.Spec{
+	Name: "spillway_left_out_ranges", Help: "Number of a peer's CIDRs that are not routed, because they contain addresses of this cluster's own hosts.",
+	In: metrics.Node, Labels: peerLabels,
 })
 
-// TellRoutes tells the controller to which ranges this node has routes of its own, until ctx ends.
-func (a *Agent) TellRoutes(ctx context.Context) {
-	var told []netip.Prefix
-	var at time.Time
-	timer := time.NewTimer(routesAtFirst)
+// PublishRoutes reports the CIDRs to which this node has routes to the controller, until ctx is done.
+func (a *Agent) PublishRoutes(ctx context.Context) {
+	var published []netip.Prefix
+	var publishedAt time.Time
+	timer := time.NewTimer(routeRetryInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -44,27 +44,28 @@ func (a *Agent) TellRoutes(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		a.countLeftOut()
-		wait := routesAtFirst
-		if ranges, ok := a.ownRoutes(); ok {
-			wait = routesEvery
-			if !slices.Equal(ranges, told) || time.Since(at) >= routesAgain {
-				err := a.view.TellRoutes(ctx, ranges)
+		a.updateExcludedCIDRs()
+		delay := routeRetryInterval
+		if cidrs, ok := a.readExternalRoutes(); ok {
+			delay = routePollInterval
+			if !slices.Equal(cidrs, published) || time.Since(publishedAt) >= routeResyncInterval {
+				err := a.view.TellRoutes(ctx, cidrs)
 				if err == nil {
-					told, at = ranges, time.Now()
+					published, publishedAt = cidrs, time.Now()
 				}
 				if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
-					wait, err = routesAtFirst, nil
+					delay, err = routeRetryInterval, nil
 				}
-				a.note("telling routes", err)
+				a.setProblem("publishing routes", err)
 			}
 		}
-		timer.Reset(wait)
+		timer.Reset(delay)
 	}
 }
 
-// ownRoutes reads the routes of this node; false while its cluster is not known yet.
-func (a *Agent) ownRoutes() ([]netip.Prefix, bool) {
+// readExternalRoutes returns this node's routes to networks outside the cluster. It returns false on error, and until
+// the nodes are known.
+func (a *Agent) readExternalRoutes() ([]netip.Prefix, bool) {
 	a.mu.Lock()
 	nodes, pods := a.snapshot.Nodes, a.snapshot.Pods
 	a.mu.Unlock()
@@ -72,44 +73,44 @@ func (a *Agent) ownRoutes() ([]netip.Prefix, bool) {
 		return nil, false
 	}
 	routes, err := tunnel.ForeignRoutes()
-	a.note("reading routes", err)
-	return foreign(routes, nodes, pods), err == nil
+	a.setProblem("reading routes", err)
+	return externalRoutes(routes, nodes, pods), err == nil
 }
 
-// foreign picks the routes that lead out of the cluster, as few ranges: those to its own nodes and its pods count for nothing, and
-// one that is wider than any cluster's range is a default route by another name. Pure.
-func foreign(routes []netip.Prefix, nodes []view.Node, pods []netip.Prefix) []netip.Prefix {
+// externalRoutes condenses the routes that lead out of the cluster into few CIDRs. It skips routes to the cluster's own
+// nodes and pods, and routes so wide that they are part of a default route.
+func externalRoutes(routes []netip.Prefix, nodes []view.Node, pods []netip.Prefix) []netip.Prefix {
 	const bits4, bits6 = 24, 64
-	own, out := slices.Clone(pods), []netip.Prefix(nil)
+	internal, out := slices.Clone(pods), []netip.Prefix(nil)
 	for _, n := range nodes {
-		own = append(own, n.PodCIDRs...)
+		internal = append(internal, n.PodCIDRs...)
 		for _, a := range n.Addrs {
 			bits := bits4
 			if a.Is6() {
 				bits = bits6
 			}
-			own = append(own, address.Widen(netip.PrefixFrom(a, a.BitLen()), bits))
+			internal = append(internal, address.Widen(netip.PrefixFrom(a, a.BitLen()), bits))
 		}
 	}
-	own = address.Merge(own)
+	internal = address.Merge(internal)
 	for _, r := range routes {
 		within := func(o netip.Prefix) bool { return o.Bits() <= r.Bits() && o.Contains(r.Addr()) }
-		if address.Check([]netip.Prefix{r}) == nil && !slices.ContainsFunc(own, within) {
+		if address.Check([]netip.Prefix{r}) == nil && !slices.ContainsFunc(internal, within) {
 			out = append(out, r)
 		}
 	}
-	return address.Condense(out, bits4, bits6, routesMost)
+	return address.Condense(out, bits4, bits6, maxRoutes)
 }
 
-func (a *Agent) countLeftOut() {
-	ranges := map[string]int{}
+func (a *Agent) updateExcludedCIDRs() {
+	counts := map[string]int{}
 	for _, l := range a.engine.LeftOut() {
-		ranges[l.Peer]++
+		counts[l.Peer]++
 	}
-	if len(ranges) == 0 {
-		leftOut.Reset()
+	if len(counts) == 0 {
+		excludedCIDRs.Reset()
 	}
-	for peer, n := range ranges {
-		leftOut.WithLabelValues(peer).Set(float64(n))
+	for peer, n := range counts {
+		excludedCIDRs.WithLabelValues(peer).Set(float64(n))
 	}
 }

@@ -15,58 +15,60 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/probe"
 )
 
-// TestBegins_BothSidesAgree: exactly one side of a pair sends, and it is one that knows where to, if any does.
-func TestBegins_BothSidesAgree(t *testing.T) {
+// TestIsInitiator_BothSidesAgree checks that exactly one side initiates, and that it knows the other's endpoint if
+// either side does.
+func TestIsInitiator_BothSidesAgree(t *testing.T) {
 	const a, b = "id-a", "id-b"
 	for _, aAnnounces := range []bool{true, false} {
 		for _, bAnnounces := range []bool{true, false} {
-			atA := view.Peer{ClusterID: b, Slots: []view.PeerSlot{{OurEndpoints: aAnnounces, UDP: announced(bAnnounces)}}}
-			atB := view.Peer{ClusterID: a, Slots: []view.PeerSlot{{OurEndpoints: bAnnounces, UDP: announced(aAnnounces)}}}
-			first, second := begins(a, atA, 0), begins(b, atB, 0)
+			atA := view.Peer{ClusterID: b, Slots: []view.PeerSlot{{OurEndpoints: aAnnounces, UDP: endpointsIf(bAnnounces)}}}
+			atB := view.Peer{ClusterID: a, Slots: []view.PeerSlot{{OurEndpoints: bAnnounces, UDP: endpointsIf(aAnnounces)}}}
+			first, second := isInitiator(a, atA, 0), isInitiator(b, atB, 0)
 			if first == second {
-				t.Errorf("a announces %v, b announces %v: a begins %v, b begins %v; want exactly one", aAnnounces, bAnnounces, first, second)
+				t.Errorf("a announces %v, b announces %v: a initiates %v, b initiates %v; want exactly one", aAnnounces, bAnnounces, first, second)
 			}
 			if first && !bAnnounces && aAnnounces || second && !aAnnounces && bAnnounces {
-				t.Errorf("a announces %v, b announces %v: the side begins that knows no endpoint", aAnnounces, bAnnounces)
+				t.Errorf("a announces %v, b announces %v: the initiator knows no endpoint", aAnnounces, bAnnounces)
 			}
 		}
 	}
 }
 
-func announced(yes bool) []string {
-	if yes {
+func endpointsIf(advertised bool) []string {
+	if advertised {
 		return []string{"192.0.2.1:51820"}
 	}
 	return nil
 }
 
-// TestWithKeys: a gateway goes on with the keys it had until it has read those of now, and nobody else keeps any.
-func TestWithKeys(t *testing.T) {
+// TestWithPreviousKeys checks that a gateway keeps its previous keys until it has read the current ones, and that other
+// nodes keep none.
+func TestWithPreviousKeys(t *testing.T) {
 	peers := []view.Peer{{Name: "west"}}
 	before := view.Snapshot{Keys: []string{"old"}}
 	for name, row := range map[string]struct {
-		keys    []string
-		gateway bool
-		peers   []view.Peer
-		want    string
-		able    []string // to hold slots
+		keys     []string
+		gateway  bool
+		peers    []view.Peer
+		want     string
+		eligible []string
 	}{
 		"not read yet":        {nil, true, peers, "[old]", []string{"one", "two"}},
 		"read":                {[]string{"new"}, true, peers, "[new]", []string{"one", "two"}},
-		"no gateway any more": {nil, false, peers, "[]", []string{"two"}},
-		"no tunnel any more":  {nil, true, nil, "[]", []string{"two"}},
+		"no longer a gateway": {nil, false, peers, "[]", []string{"two"}},
+		"no tunnel left":      {nil, true, nil, "[]", []string{"two"}},
 	} {
-		now := withKeys(view.Snapshot{Keys: row.keys, Peers: row.peers, Nodes: []view.Node{{Name: "one", Gateway: row.gateway}, {Name: "two", Gateway: true}}}, before, "one")
-		if got := fmt.Sprint(now.Keys); got != row.want {
+		current := withPreviousKeys(view.Snapshot{Keys: row.keys, Peers: row.peers, Nodes: []view.Node{{Name: "one", Gateway: row.gateway}, {Name: "two", Gateway: true}}}, before, "one")
+		if got := fmt.Sprint(current.Keys); got != row.want {
 			t.Errorf("%s: keys %s, want %s", name, got, row.want)
 		}
-		if diff := cmp.Diff(row.able, gateways(now, "one")); diff != "" {
+		if diff := cmp.Diff(row.eligible, eligibleGateways(current, "one")); diff != "" {
 			t.Errorf("%s: gateways (-want +got):\n%s", name, diff)
 		}
 	}
 }
 
-func TestSeenAs(t *testing.T) {
+func TestAliasOf(t *testing.T) {
 	remote := []address.Alias{
 		{Range: netip.MustParsePrefix("192.0.2.0/24"), As: netip.MustParsePrefix("100.64.7.0/24")},
 		{Range: netip.MustParsePrefix("10.0.0.0/11"), As: netip.MustParsePrefix("10.32.0.0/11")},
@@ -76,24 +78,24 @@ func TestSeenAs(t *testing.T) {
 		"192.0.2.200": "100.64.7.200", "10.31.255.254": "10.63.255.254", "10.0.0.0": "10.32.0.0",
 		"fd00:1:0:5::9": "fd00:2:0:5::9", "198.51.100.1": "invalid IP",
 	} {
-		got, _ := seenAs(remote, netip.MustParseAddr(in))
+		got, _ := aliasOf(remote, netip.MustParseAddr(in))
 		if got.String() != want {
-			t.Errorf("%s is seen as %s, want %s", in, got, want)
+			t.Errorf("alias of %s is %s, want %s", in, got, want)
 		}
 	}
 }
 
-func TestTargets(t *testing.T) {
+func TestProbeTargets(t *testing.T) {
 	s := view.Snapshot{
 		ClusterID: "id-a", Slots: 2,
 		Nodes: []view.Node{{Name: "one", Addrs: addrs("192.0.2.1")}, {Name: "two", Addrs: addrs("192.0.2.2")}},
 		Peers: []view.Peer{{
-			Name: "b", ClusterID: "id-b", Slots: []view.PeerSlot{{UDP: announced(true)}, {UDP: announced(true)}},
+			Name: "b", ClusterID: "id-b", Slots: []view.PeerSlot{{UDP: endpointsIf(true)}, {UDP: endpointsIf(true)}},
 			Remote:      []address.Alias{{Range: netip.MustParsePrefix("203.0.113.0/24"), As: netip.MustParsePrefix("100.64.1.0/24")}},
 			SampleNodes: addrs("203.0.113.1", "203.0.113.2"),
 		}},
 	}
-	got := targets(s, facts{self: "two", holders: []string{"one", "two"}}, func(probe.Key) int { return 1420 })
+	got := probeTargets(s, localState{self: "two", holders: []string{"one", "two"}}, func(probe.Key) int { return 1420 })
 	want := []probe.Target{
 		{Key: probe.Key{Peer: "b", Slot: 1}, Local: tunnel.SlotAddr("id-a", 1), Remote: tunnel.SlotAddr("id-b", 1), Initiate: true, MaxMTU: 1420},
 		{Key: probe.Key{Peer: "b", Slot: -1}, Local: netip.MustParseAddr("192.0.2.2"), Remote: netip.MustParseAddr("100.64.1.2"), Initiate: true},

@@ -1,6 +1,4 @@
-//go:build linux
-
-package main
+package predelete
 
 import (
 	"context"
@@ -37,7 +35,7 @@ func (s *scriptedPeerings) List(context.Context, metav1.ListOptions) (*v1alpha1.
 	return &v1alpha1.PeeringList{Items: next.items}, next.err
 }
 
-func TestAwaitNoPeerings(t *testing.T) {
+func TestCheck(t *testing.T) {
 	active := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}}
 	deleting := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "edge", DeletionTimestamp: &metav1.Time{}}}
 	list := func(items ...v1alpha1.Peering) listResponse { return listResponse{items: items} }
@@ -56,7 +54,7 @@ func TestAwaitNoPeerings(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				err := awaitNoPeerings(t.Context(), &scriptedPeerings{responses: row.responses}, time.Minute)
+				err := Check(t.Context(), &scriptedPeerings{responses: row.responses}, time.Minute)
 				if (err == nil) != (row.want == "") {
 					t.Fatalf("error %v, want %q", err, row.want)
 				}
