@@ -14,9 +14,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// aliasKeys are the ranges of spec.tunnel.aliases that an entry of the record speaks for, and whether also for their as
-// (KEP-555).
-func aliasKeys(e metav1.ManagedFieldsEntry) map[string]bool {
+// managedAliases returns the CIDRs in spec.tunnel.aliases that a managed fields entry owns, and for each whether it
+// also owns the "as" field (KEP-555).
+func managedAliases(e metav1.ManagedFieldsEntry) map[string]bool {
 	if e.FieldsV1 == nil || !bytes.Contains(e.FieldsV1.GetRawBytes(), []byte(`"f:aliases"`)) {
 		return nil
 	}
@@ -40,33 +40,33 @@ func aliasKeys(e metav1.ManagedFieldsEntry) map[string]bool {
 	return out
 }
 
-// aliasOwners are the aliases of a Peering by who wrote them.
+// aliasOwners groups the aliases of a Peering by field manager.
 type aliasOwners struct {
-	ours   []v1alpha1.Alias // allocated by this controller
-	fixed  []v1alpha1.Alias // whose as somebody set by hand
-	shared []v1alpha1.Alias // those of fixed whose entry was ours before: to leave them out would take them away
+	allocated []v1alpha1.Alias // allocated by the controller
+	manual    []v1alpha1.Alias // set or edited by a user
+	shared    []v1alpha1.Alias // the subset of manual that the controller created; omitting one from an apply would delete it
 }
 
-// ownersOf tells the aliases that this controller allocated from those that somebody set by hand.
+// ownersOf separates allocated aliases from manual ones.
 func ownersOf(p *v1alpha1.Peering) aliasOwners {
-	mine, byHand := map[string]bool{}, map[string]bool{}
+	byController, byUser := map[string]bool{}, map[string]bool{}
 	for _, e := range p.ManagedFields {
-		for r, as := range aliasKeys(e) {
+		for r, as := range managedAliases(e) {
 			if e.Manager == v1alpha1.FieldManagerAddress && e.Operation == metav1.ManagedFieldsOperationApply {
-				mine[r] = as
+				byController[r] = as
 			} else if as {
-				byHand[r] = true
+				byUser[r] = true
 			}
 		}
 	}
 	var out aliasOwners
 	for _, a := range p.Spec.Tunnel.Aliases {
-		as, known := mine[a.Range]
-		if as && !byHand[a.Range] {
-			out.ours = append(out.ours, a)
+		as, known := byController[a.Range]
+		if as && !byUser[a.Range] {
+			out.allocated = append(out.allocated, a)
 			continue
 		}
-		out.fixed = append(out.fixed, a)
+		out.manual = append(out.manual, a)
 		if known {
 			out.shared = append(out.shared, a)
 		}
@@ -74,48 +74,50 @@ func ownersOf(p *v1alpha1.Peering) aliasOwners {
 	return out
 }
 
-// Allocated is the outcome of looking for aliases. Plain values.
+// Allocated is the result of Allocate.
 type Allocated struct {
-	All   []address.Alias  // of every range that is seen, by range
-	Apply []v1alpha1.Alias // what to apply: those that nobody set by hand, and entries that are shared with who did
-	Write bool             // the Peering has something else
-	Err   error            // why a range is not seen
+	All   []address.Alias  // all usable aliases, sorted by CIDR
+	Apply []v1alpha1.Alias // the aliases to apply: the allocated ones and those co-owned with a user
+	Write bool             // the allocated aliases differ from those in the Peering
+	Err   error            // why a CIDR has no alias
 }
 
-// Occupied is what aliases of a Peering's peer keep away from. Plain values.
+// Occupied holds the CIDRs that aliases for a peer must avoid.
 type Occupied struct {
-	Own     []netip.Prefix // this cluster's ranges, and those that its administrator reserved
-	Routed  []netip.Prefix // to which its nodes have routes of their own
-	Used    []netip.Prefix // as which other peers are seen here
-	SeenAs  []netip.Prefix // as which this peer sees this cluster
-	Besides []netip.Prefix // as which other peers do
-	Taken   []netip.Prefix // as which this peer sees others: it is not to be seen as one of them
-	GiveWay bool           // rather than the peer, which knows of SeenAs too
+	Own     []netip.Prefix // this cluster's CIDRs and those reserved by its administrator
+	Routed  []netip.Prefix // CIDRs to which local nodes already have routes
+	Used    []netip.Prefix // this cluster's aliases for other peers
+	SeenAs  []netip.Prefix // the peer's aliases for this cluster
+	Besides []netip.Prefix // other peers' aliases for this cluster
+	Taken   []netip.Prefix // CIDRs that the peer has declared taken
+	GiveWay bool           // on a collision with SeenAs, this cluster moves rather than the peer
 
-	All      []*v1alpha1.Peering // of this cluster
-	Crowded  bool                // the peer asks for a shortcut under a range of Used
-	Conflict Conflict            // of the peer's aliases for this cluster with those of other peers
+	All      []*v1alpha1.Peering // all Peerings of this cluster
+	Crowded  bool                // the peer requests a shortcut whose alias overlaps Used
+	Conflict Conflict            // conflicts between the peer's aliases for this cluster and those of other peers
 }
 
-// Allocate finds as what the ranges of a Peering's peer are seen: as they are only where the administrator accepted that, or where it
-// was so before there was anything to accept. What peers are seen as here and what they see this cluster as must be apart: packets
-// carry both, and only their addresses tell which way they go. Of two clusters that took the same alias for each other one gives way;
-// one that took what stands for a third cluster at its peer moves. No alias in force moves because of what a third cluster says. Pure.
+// Allocate assigns an alias to each of the peer's CIDRs. A CIDR keeps its own addresses only if the administrator
+// accepted it, or if it did so before spec.tunnel.acceptedRanges existed.
+//
+// This cluster's aliases for peers must not overlap the peers' aliases for this cluster, because only the addresses of
+// a packet tell its direction. If two clusters pick the same alias for each other, one of them moves. An alias that the
+// peer uses for a third cluster also moves. An alias in use never moves because of what a third cluster announces.
 func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
-	have := ownersOf(p)
+	owners := ownersOf(p)
 	accepted := Prefixes(p.Spec.Tunnel.AcceptedRanges)
-	previous := ParseAliases(have.ours)
-	if len(Paths(&p.Status)) == 0 { // nobody has used an alias yet that was chosen a moment before the range was accepted
+	previous := ParseAliases(owners.allocated)
+	if len(Paths(&p.Status)) == 0 { // an alias chosen just before the CIDR was accepted is not in use yet
 		previous = slices.DeleteFunc(previous, func(a address.Alias) bool { return a.Range != a.As && slices.Contains(accepted, a.Range) })
 	}
 	request := address.Request{
-		Peer: p.Spec.ClusterID, Fixed: ParseAliases(have.fixed), Previous: previous,
+		Peer: p.Spec.ClusterID, Fixed: ParseAliases(owners.manual), Previous: previous,
 		Own: o.Own, Used: slices.Concat(o.Used, o.Taken), Avoid: slices.Concat(o.SeenAs, o.Besides), Routed: o.Routed, Pools: pools,
 	}
 	if o.GiveWay {
 		request.Used = slices.Concat(request.Used, o.SeenAs)
 	}
-	keep := keepAway(p, o.All)
+	keep := shortcutExclusions(p, o.All)
 	for _, r := range p.Spec.Tunnel.Remote.Ranges {
 		for _, prefix := range Prefixes([]string{r.CIDR}) {
 			request.Ranges = append(request.Ranges, address.Range{
@@ -127,20 +129,20 @@ func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
 	out.All, out.Err = address.Allocate(request)
 	for _, a := range out.All {
 		entry := v1alpha1.Alias{Range: a.Range.String(), As: a.As.String()}
-		if !slices.ContainsFunc(have.fixed, func(f v1alpha1.Alias) bool { return f.Range == entry.Range }) {
+		if !slices.ContainsFunc(owners.manual, func(f v1alpha1.Alias) bool { return f.Range == entry.Range }) {
 			out.Apply = append(out.Apply, entry)
 		}
 	}
 	byRange := func(a, b v1alpha1.Alias) int { return strings.Compare(a.Range, b.Range) }
-	slices.SortFunc(have.ours, byRange)
+	slices.SortFunc(owners.allocated, byRange)
 	slices.SortFunc(out.Apply, byRange)
-	out.Write = !slices.Equal(have.ours, out.Apply)
-	out.Apply = append(out.Apply, have.shared...)
+	out.Write = !slices.Equal(owners.allocated, out.Apply)
+	out.Apply = append(out.Apply, owners.shared...)
 	return out
 }
 
-// AliasPatch is the whole of what this controller wants in spec.tunnel.aliases, for server-side apply. It holds the
-// version it was made from: a tunnel that somebody took away meanwhile is not to come back.
+// AliasPatch returns the server-side apply patch for spec.tunnel.aliases. It includes the resourceVersion, so that it
+// cannot recreate a tunnel that was removed in the meantime.
 func AliasPatch(p *v1alpha1.Peering, aliases []v1alpha1.Alias) ([]byte, error) {
 	if aliases == nil {
 		aliases = []v1alpha1.Alias{}
@@ -152,7 +154,7 @@ func AliasPatch(p *v1alpha1.Peering, aliases []v1alpha1.Alias) ([]byte, error) {
 	})
 }
 
-// OwnAliases are the aliases as which a Peering's peer sees ranges of this cluster; a range that is seen as it is has none.
+// OwnAliases returns the peer's aliases for this cluster's CIDRs, excluding identity aliases.
 func OwnAliases(p *v1alpha1.Peering) []netip.Prefix {
 	if p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil {
 		return nil
@@ -166,8 +168,8 @@ func OwnAliases(p *v1alpha1.Peering) []netip.Prefix {
 	return out
 }
 
-// Named are the ranges that the peer is to keep away from; none as long as it does. They are all named then, lest it moves from one
-// to the next and back.
+// TakenCIDRs returns the CIDRs that the peer must avoid, or nil if it has no conflict. It lists all of them, so that
+// the peer does not oscillate between taken CIDRs.
 func (o Occupied) Named() []string {
 	if o.Clash() == nil && !o.Crowded {
 		return nil
@@ -182,31 +184,31 @@ func (o Occupied) Named() []string {
 	}
 	slices.Sort(overlapping)
 	slices.Sort(others)
-	out := slices.Compact(append(overlapping, others...)) // the overlapping ones must survive the cut
+	out := slices.Compact(append(overlapping, others...)) // the overlapping ones must survive truncation
 	out = out[:min(len(out), address.MaxRanges)]
 	slices.Sort(out)
 	return out
 }
 
-// Clash says why packets of the peer cannot be told from those to others; nil when they can.
+// Clash returns an error if the peer's aliases for this cluster make its packets indistinguishable from other traffic.
 func (o Occupied) Clash() error {
 	for _, as := range o.SeenAs {
 		for _, used := range o.Used {
 			if as.Overlaps(used) {
-				return fmt.Errorf("the peer sees this cluster as %s, and %s stands for another peer here. It was told to choose another; if it "+
-					"does not, give one of the two another alias in spec.tunnel.aliases", as, used)
+				return fmt.Errorf("the peer's alias %s for this cluster overlaps %s, the local alias of another peer. The peer was asked to choose another; if it "+
+					"does not, change one of the two aliases in spec.tunnel.aliases", as, used)
 			}
 		}
 	}
 	if len(o.Conflict.Aliases) > 0 {
 		a := o.Conflict.Aliases[0]
-		return fmt.Errorf("the peer sees our CIDR %s as %s, which overlaps another CIDR of this cluster or an older peer's alias for one. It was "+
-			"told to choose another alias; if it does not, set one in spec.tunnel.aliases of its Peering", a.Range, a.As)
+		return fmt.Errorf("the peer maps the local CIDR %s to %s, which overlaps another CIDR of this cluster or an older peer's alias for one. It was "+
+			"asked to choose another alias; if it does not, set one in spec.tunnel.aliases of its Peering", a.Range, a.As)
 	}
 	return nil
 }
 
-// Paths are what gateways have measured.
+// Paths returns the tunnel paths that the gateways have reported.
 func Paths(status *v1alpha1.PeeringStatus) []v1alpha1.TunnelPath {
 	if status.Tunnel == nil {
 		return nil

@@ -8,8 +8,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// A gateway routes packets from all peers to nodes with one table, by the address under which the peer sees the pod or node. So an address
-// must mean the same in every peer's aliases. Where it does not, this cluster's real CIDRs win, and then the older Peering.
+// A gateway routes packets from all peers with one routing table, keyed by the peer's alias for the destination. An
+// address must therefore have the same meaning in every peer's aliases. On a conflict this cluster's real CIDRs win,
+// and then the older Peering.
 
 // Conflict lists the aliases of a peer for this cluster's CIDRs that gateways cannot route. The zero value has none.
 type Conflict struct {
@@ -19,7 +20,7 @@ type Conflict struct {
 	Taken []netip.Prefix
 }
 
-// Conflicts finds the aliases that the peer of p has to give up. Pure.
+// Conflicts returns the aliases that the peer of p must give up.
 func Conflicts(p *v1alpha1.Peering, all []*v1alpha1.Peering) Conflict {
 	var prior, newer []address.Alias
 	own := routedCIDRs(p)
@@ -55,14 +56,14 @@ func Conflicts(p *v1alpha1.Peering, all []*v1alpha1.Peering) Conflict {
 	return out
 }
 
-// RoutableAliases is HomeSeen without the aliases that Conflicts finds. Pure.
+// RoutableAliases returns LocalAliases without those that Conflicts reports.
 func RoutableAliases(p *v1alpha1.Peering, all []*v1alpha1.Peering) []address.Alias {
 	conflict := Conflicts(p, all)
 	return slices.DeleteFunc(HomeSeen(&p.Spec), func(a address.Alias) bool { return slices.Contains(conflict.Aliases, a) })
 }
 
-// routedCIDRs are the pod and node CIDRs that this cluster announces to the peer of p. The gateway itself translates the other announced
-// addresses, for each peer and before it routes.
+// routedCIDRs returns the pod and node CIDRs that this cluster announces to the peer of p. The gateway translates the
+// other announced addresses per peer, before routing.
 func routedCIDRs(p *v1alpha1.Peering) []netip.Prefix {
 	if p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return nil

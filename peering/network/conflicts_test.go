@@ -12,8 +12,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// seeing is a Peering whose peer sees this cluster's two pod CIDRs and its API server under the given aliases.
-func seeing(name string, created int64, as [3]string) *v1alpha1.Peering {
+// peeringWithAliases returns a Peering whose peer has the given aliases for this cluster's two pod CIDRs and its API
+// server.
+func peeringWithAliases(name string, created int64, as [3]string) *v1alpha1.Peering {
 	local := &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{
 		{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI},
 	}}
@@ -28,11 +29,11 @@ func seeing(name string, created int64, as [3]string) *v1alpha1.Peering {
 	return p
 }
 
-// TestConflicts: of two peers that use one address for different things, the newer is told to move that alias and no other, and gateways
-// do not route it meanwhile.
+// If two peers use one alias for different CIDRs, the newer peer is asked to move only that alias, and gateways do not
+// route it meanwhile.
 func TestConflicts(t *testing.T) {
 	const api = "100.100.0.1/32"
-	older := seeing("west", 1, [3]string{"100.64.0.0/16", "100.65.0.0/16", api})
+	older := peeringWithAliases("west", 1, [3]string{"100.64.0.0/16", "100.65.0.0/16", api})
 	for name, row := range map[string]struct {
 		as   [3]string
 		want string // the aliases in conflict
@@ -46,7 +47,7 @@ func TestConflicts(t *testing.T) {
 		"another CIDR of this cluster":      {[3]string{"10.2.0.0/16", "100.65.0.0/16", api}, "[10.2.0.0/16]"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			newer := seeing("east", 2, row.as)
+			newer := peeringWithAliases("east", 2, row.as)
 			all := []*v1alpha1.Peering{newer, older}
 			if got := Conflicts(older, all); len(got.Aliases)+len(got.Taken) > 0 || len(RoutableAliases(older, all)) != 3 {
 				t.Errorf("the older peer has to move: %v", got)
@@ -62,20 +63,20 @@ func TestConflicts(t *testing.T) {
 				}
 			}
 			if fmt.Sprint(unrouted) != row.want || fmt.Sprint(moved) != row.want || (o.Clash() != nil) != (row.want != "[]") {
-				t.Errorf("not routed %v, told to move %v, error %v; want %s", unrouted, moved, o.Clash(), row.want)
+				t.Errorf("not routed %v, asked to move %v, error %v; want %s", unrouted, moved, o.Clash(), row.want)
 			}
 		})
 	}
 }
 
-// TestOccupied_Named_Many: the CIDR that the peer must leave is named even if more are taken than can be named.
-func TestOccupied_Named_Many(t *testing.T) {
+// The conflicting CIDR is listed even if the list is truncated.
+func TestOccupied_TakenCIDRs_Truncated(t *testing.T) {
 	last := netip.MustParsePrefix("240.0.0.0/16")
 	o := Occupied{SeenAs: []netip.Prefix{last}, Used: []netip.Prefix{last}}
 	for i := range address.MaxRanges {
 		o.Used = append(o.Used, netip.MustParsePrefix(fmt.Sprintf("100.64.%d.0/24", i)))
 	}
 	if got := o.Named(); len(got) != address.MaxRanges || !slices.Contains(got, last.String()) {
-		t.Errorf("named %v", got)
+		t.Errorf("taken CIDRs: %v", got)
 	}
 }

@@ -10,31 +10,33 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// DNSConfig says where the nodes of this cluster answer DNS for pods of tenants under the names of their homes.
+// DNSConfig configures the resolver on each node that answers tenants' pods with the DNS names of their home cluster.
 type DNSConfig struct {
-	// Nameservers are addresses that every node answers at, one per family. None: nodes do not.
+	// Nameservers are the addresses on which every node listens, one per IP family. Empty disables the resolver.
 	Nameservers []netip.Addr
-	// Domain is that of this cluster's Services.
+	// Domain is the domain of this cluster's Services.
 	Domain string
-	// Upstream is where this cluster's own DNS answers, which the nodes ask. None: it has to be found.
+	// Upstream has the addresses of the cluster DNS, to which the nodes forward queries. If it is empty they are
+	// discovered.
 	Upstream []netip.AddrPort
 }
 
-// mostUpstream is how many addresses of the cluster's DNS the API has room for.
-const mostUpstream = 8
+// maxUpstreams is the API's limit on cluster DNS addresses.
+const maxUpstreams = 8
 
-// Certain says that one of the addresses of the cluster's DNS answers on every node. A link-local one belongs to a cache, which may run on some only.
+// HasClusterWideUpstream reports whether an upstream is reachable from every node. A link-local address belongs to a
+// cache that may run on only some nodes.
 func (c DNSConfig) Certain() bool {
 	return slices.ContainsFunc(c.Upstream, func(a netip.AddrPort) bool { return !a.Addr().IsLinkLocalUnicast() })
 }
 
-// With adds addresses that were found. What answers on every node comes first.
+// With returns a copy of c with more upstreams, link-local ones last.
 func (c DNSConfig) With(found []netip.AddrPort) DNSConfig {
 	c.Upstream = EverywhereFirst(slices.Concat(c.Upstream, found))
 	return c
 }
 
-// EverywhereFirst are addresses of the cluster's DNS, each once, with those last that may not answer on every node.
+// LinkLocalLast removes duplicate addresses and moves the link-local ones to the end.
 func EverywhereFirst(list []netip.AddrPort) []netip.AddrPort {
 	var out, local []netip.AddrPort
 	for _, a := range list {
@@ -49,17 +51,17 @@ func EverywhereFirst(list []netip.AddrPort) []netip.AddrPort {
 	return append(out, local...)
 }
 
-// DNSServices are the addresses of the cluster's DNS among the Services of kube-system. Installers give the Service a name of their own, but this
-// label, by which their pods and add-ons know it.
+// DNSServices returns the addresses of the cluster DNS among the Services of kube-system. Distributions name the
+// Service differently, but keep the label k8s-app=kube-dns.
 func DNSServices(services []corev1.Service) []netip.AddrPort {
 	var out []netip.AddrPort
 	for i := range services {
 		svc := &services[i]
-		answers := func(p corev1.ServicePort) bool { return p.Port == dnsPort && p.Protocol == corev1.ProtocolUDP }
-		if svc.Name != "kube-dns" && svc.Labels["k8s-app"] != "kube-dns" || !slices.ContainsFunc(svc.Spec.Ports, answers) {
+		isDNSPort := func(p corev1.ServicePort) bool { return p.Port == dnsPort && p.Protocol == corev1.ProtocolUDP }
+		if svc.Name != "kube-dns" && svc.Labels["k8s-app"] != "kube-dns" || !slices.ContainsFunc(svc.Spec.Ports, isDNSPort) {
 			continue
 		}
-		for _, a := range Addrs(svc.Spec.ClusterIPs) { // a headless one says None
+		for _, a := range Addrs(svc.Spec.ClusterIPs) { // skips the None of a headless Service
 			out = append(out, netip.AddrPortFrom(a, dnsPort))
 		}
 	}
@@ -68,18 +70,20 @@ func DNSServices(services []corev1.Service) []netip.AddrPort {
 
 const dnsPort = 53
 
-// TenantDNS is what a tenant is told: the nameserver of the first family that the pods of this cluster have. Nil: none, or it is not known what they
-// have, or whom the nodes could ask. Only where there is a tunnel do nodes have an agent that answers. Pure.
+// TenantDNS returns the DNS settings for a tenant, with the first nameserver of an IP family that this cluster's pods
+// have. It returns nil if there is no such nameserver, no known upstream, or no tunnel, without which no agent runs the
+// resolver.
 func (c DNSConfig) TenantDNS(spec *v1alpha1.PeeringSpec, status *v1alpha1.PeeringStatus) *v1alpha1.TenantDNS {
 	if !Joined(spec) || status.Tunnel == nil || status.Tunnel.Local == nil || len(c.Upstream) == 0 {
 		return nil
 	}
 	var upstream []string
-	for _, a := range c.Upstream[:min(len(c.Upstream), mostUpstream)] {
+	for _, a := range c.Upstream[:min(len(c.Upstream), maxUpstreams)] {
 		upstream = append(upstream, a.String())
 	}
 	ranges := status.Tunnel.Local.Ranges
-	for _, kind := range []v1alpha1.RangeKind{v1alpha1.RangePods, v1alpha1.RangeNodes} { // pods may be among the nodes
+	// in a flat network, pods are in the node CIDRs
+	for _, kind := range []v1alpha1.RangeKind{v1alpha1.RangePods, v1alpha1.RangeNodes} {
 		for _, a := range c.Nameservers {
 			if slices.ContainsFunc(ranges, func(r v1alpha1.NetworkRange) bool { return r.Kind == kind && is4(r.CIDR) == a.Is4() }) {
 				return &v1alpha1.TenantDNS{Nameservers: []string{a.String()}, ClusterDomain: c.Domain, Upstream: upstream}
@@ -94,7 +98,7 @@ func is4(cidr string) bool {
 	return err == nil && p.Addr().Is4()
 }
 
-// AnnouncedDNS reads what a provider says of its DNS. What no pod could have is nothing.
+// AnnouncedDNS parses a provider's DNS settings and drops values that are invalid in a pod.
 func AnnouncedDNS(dns *v1alpha1.TenantDNS) (nameservers []netip.Addr, domain string) {
 	if dns == nil || len(validation.IsDNS1123Subdomain(dns.ClusterDomain)) > 0 {
 		return nil, ""

@@ -14,12 +14,12 @@ import (
 )
 
 func TestDNSConfig_TenantDNS(t *testing.T) {
-	on := DNSConfig{
+	enabled := DNSConfig{
 		Nameservers: []netip.Addr{netip.MustParseAddr("169.254.83.53"), netip.MustParseAddr("fd53::53")}, Domain: "cluster.local",
 		Upstream: []netip.AddrPort{netip.MustParseAddrPort("10.43.0.10:53")},
 	}
-	lost := on
-	lost.Upstream = nil
+	noUpstream := enabled
+	noUpstream.Upstream = nil
 	v4, v6 := v1alpha1.NetworkRange{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}, v1alpha1.NetworkRange{CIDR: "fd00:1::/56", Kind: v1alpha1.RangePods}
 	nodes := v1alpha1.NetworkRange{CIDR: "192.0.2.0/24", Kind: v1alpha1.RangeNodes}
 	for name, row := range map[string]struct {
@@ -28,14 +28,14 @@ func TestDNSConfig_TenantDNS(t *testing.T) {
 		ranges []v1alpha1.NetworkRange
 		want   string
 	}{
-		"pods of IPv4":                   {on, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{nodes, v4}, "169.254.83.53"},
-		"pods of IPv6":                   {on, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{nodes, v6}, "fd53::53"},
-		"dual stack":                     {on, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{v4, v6}, "169.254.83.53"},
-		"nodes that do not answer":       {DNSConfig{}, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{v4}, ""},
-		"nobody whom nodes could ask":    {lost, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{v4}, ""},
-		"no agents":                      {on, v1alpha1.TunnelModeExternal, []v1alpha1.NetworkRange{v4}, ""},
-		"it is not known what pods have": {on, v1alpha1.TunnelModeTunnel, nil, ""},
-		"pods among nodes":               {on, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{nodes}, "169.254.83.53"},
+		"IPv4 pods":         {enabled, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{nodes, v4}, "169.254.83.53"},
+		"IPv6 pods":         {enabled, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{nodes, v6}, "fd53::53"},
+		"dual stack":        {enabled, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{v4, v6}, "169.254.83.53"},
+		"resolver disabled": {DNSConfig{}, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{v4}, ""},
+		"no upstream":       {noUpstream, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{v4}, ""},
+		"no agents":         {enabled, v1alpha1.TunnelModeExternal, []v1alpha1.NetworkRange{v4}, ""},
+		"unknown pod CIDRs": {enabled, v1alpha1.TunnelModeTunnel, nil, ""},
+		"flat network":      {enabled, v1alpha1.TunnelModeTunnel, []v1alpha1.NetworkRange{nodes}, "169.254.83.53"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			status := &v1alpha1.PeeringStatus{Tunnel: &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{Ranges: row.ranges}}}
@@ -49,12 +49,12 @@ func TestDNSConfig_TenantDNS(t *testing.T) {
 			}
 		})
 	}
-	if got := on.TenantDNS(&v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{}}, &v1alpha1.PeeringStatus{}); got != nil {
-		t.Errorf("before anything is known: %v", got)
+	if got := enabled.TenantDNS(&v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{}}, &v1alpha1.PeeringStatus{}); got != nil {
+		t.Errorf("without a status: %v", got)
 	}
 }
 
-// TestDNSServices: the Services are those of kube-system as these distributions install them.
+// The Services are those that each distribution installs in kube-system.
 func TestDNSServices(t *testing.T) {
 	service := func(name, app, address string, ports ...int32) corev1.Service {
 		svc := corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"k8s-app": app}}, Spec: corev1.ServiceSpec{ClusterIPs: []string{address}}}
@@ -69,10 +69,10 @@ func TestDNSServices(t *testing.T) {
 		service corev1.Service
 		want    string
 	}{
-		"kubeadm":   {service("kube-dns", "kube-dns", "10.43.0.10", 53, 9153), "[10.43.0.10:53]"},
-		"RKE2":      {service("rke2-coredns-rke2-coredns", "kube-dns", "10.43.0.10", 53), "[10.43.0.10:53]"},
-		"unlabeled": {service("kube-dns", "", "10.43.0.10", 53), "[10.43.0.10:53]"},
-		"elsewhere": {service("proxy", "", "10.43.0.10", 80), "[]"},
+		"kubeadm":        {service("kube-dns", "kube-dns", "10.43.0.10", 53, 9153), "[10.43.0.10:53]"},
+		"RKE2":           {service("rke2-coredns-rke2-coredns", "kube-dns", "10.43.0.10", 53), "[10.43.0.10:53]"},
+		"unlabeled":      {service("kube-dns", "", "10.43.0.10", 53), "[10.43.0.10:53]"},
+		"no DNS Service": {service("proxy", "", "10.43.0.10", 80), "[]"},
 	} {
 		if got := fmt.Sprint(DNSServices(append(others, row.service))); got != row.want {
 			t.Errorf("%s: %s, want %s", name, got, row.want)
@@ -80,7 +80,7 @@ func TestDNSServices(t *testing.T) {
 	}
 }
 
-// TestAnnouncedDNS: a provider is not trusted to say what a pod can have.
+// A provider's DNS settings are validated before they reach a pod.
 func TestAnnouncedDNS(t *testing.T) {
 	got, domain := AnnouncedDNS(&v1alpha1.TenantDNS{Nameservers: []string{"169.254.83.53", "nonsense", "fe80::1%eth0"}, ClusterDomain: "cluster.local"})
 	if want := []netip.Addr{netip.MustParseAddr("169.254.83.53")}; !slices.Equal(got, want) || domain != "cluster.local" {

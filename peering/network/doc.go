@@ -1,10 +1,10 @@
-// Package network says how two clusters see each other's addresses: the ranges that a cluster has, what it tells a peer of itself, what a
-// peer may say, the aliases under which the peer's ranges are seen, and the keys of the gateways.
+// Package network computes how two clusters address each other: a cluster's CIDRs, the network that it announces to a
+// peer, the validation of a peer's announcement, the aliases for the peer's CIDRs, and the gateway keys.
 //
-// Which alias is free is arithmetic, and in package address. It is pure: plain values and objects in, plain values out. It knows no client,
-// and not how packets get there.
+// The package is pure: it has no API client and does not configure the data plane. The arithmetic of finding a free
+// alias is in package address.
 //
-//	own := surroundings.Ranges()
-//	found := network.Allocate(peering, network.Occupied{Own: own.All()}, nil)
-//	here, ok := network.SeenAs(&peering.Spec).Map(there)
+//	local := info.Ranges()
+//	allocated := network.Allocate(peering, network.Occupied{Own: local.All()}, nil)
+//	alias, ok := network.PeerAddressTable(&peering.Spec).Map(remoteAddr)
 package network

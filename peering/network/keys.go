@@ -15,16 +15,17 @@ import (
 // Keys of the Secrets v1alpha1.TunnelSecret and v1alpha1.GatewaySecret.
 const (
 	keyGossip   = "gossip"
-	keySlot     = "slot-" // and the number of the slot
+	keySlot     = "slot-" // followed by the slot number
 	gossipBytes = 32
-	secretBytes = 32 // of a Curve25519 key
+	keyBytes    = 32 // the size of a Curve25519 key
 )
 
-// Secrets is what is in the Secrets with keys of the tunnel, by the name of the Secret. One that is not there has nothing in it.
+// Secrets holds the data of the tunnel's key Secrets, by Secret name. A missing Secret has no entry.
 type Secrets map[string]map[string][]byte
 
-// OfSlots is the name of the Secret with the private keys of the gateway slots: one that only gateways read. Where they have always been in
-// the Secret that all nodes read they stay, since agents of then look for them there.
+// SlotSecretName returns the name of the Secret with the private keys of the gateway slots, normally the one that only
+// gateways can read. Keys that an earlier version stored in the Secret that all nodes read stay there, because its
+// agents expect them there.
 func (s Secrets) OfSlots() string {
 	for name := range s[v1alpha1.TunnelSecret] {
 		if strings.HasPrefix(name, keySlot) {
@@ -34,10 +35,10 @@ func (s Secrets) OfSlots() string {
 	return v1alpha1.GatewaySecret
 }
 
-// Gossip is the key of the membership; nil: there is none yet.
+// Gossip returns the memberlist encryption key, or nil if there is none yet.
 func (s Secrets) Gossip() []byte { return s[v1alpha1.TunnelSecret][keyGossip] }
 
-// Private are the private keys of the slots, base64, by slot.
+// Private returns the base64 private keys, indexed by slot.
 func (s Secrets) Private() []string {
 	var out []string
 	for slot := 0; ; slot++ {
@@ -49,8 +50,8 @@ func (s Secrets) Private() []string {
 	}
 }
 
-// CompleteKeys says which keys are missing, with new ones to fill in, and when none is, the public keys of the slots. A key that is there and
-// is none is an error: replacing it would cut a tunnel that works.
+// CompleteKeys generates the missing keys. If none is missing, public has the public keys of all slots. An invalid key
+// is an error and is not replaced, because that could break a working tunnel.
 func CompleteKeys(have Secrets) (missing Secrets, public []string, err error) {
 	missing = Secrets{}
 	add := func(secret, name string, key []byte) {
@@ -81,30 +82,31 @@ func CompleteKeys(have Secrets) (missing Secrets, public []string, err error) {
 }
 
 func badKey(secret, name string) error {
-	return fmt.Errorf("key %s of Secret %s/%s is no key: delete it and a new one is made", name, v1alpha1.SystemNamespace, secret)
+	return fmt.Errorf("key %s of Secret %s/%s is invalid: delete it to have a new one generated", name, v1alpha1.SystemNamespace, secret)
 }
 
-// ErrKey: a peer says that a key is its own which somebody else has.
+// ErrKey means that a peer announces a key that belongs to another cluster.
 var ErrKey = errors.New("the peer announces a WireGuard key that is not its own")
 
-// KeyTaken says whose key the peer of p says is its own; nil: nobody's. A device knows a peer by its key: with two of one key the
-// first loses its tunnel. Of two Peerings that have a key the older keeps it. Pure.
-func KeyTaken(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, ours []string, all []*v1alpha1.Peering) error {
+// KeyTaken returns an error that wraps ErrKey if the peer of p announces a key of this cluster or of another peer.
+// WireGuard identifies peers by key, so a duplicate would take over the first peer's tunnel. If two Peerings already
+// have the key, the older one keeps it.
+func KeyTaken(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, localKeys []string, all []*v1alpha1.Peering) error {
 	for slot, g := range remote.Gateways {
-		if slices.Contains(ours, g.PublicKey) {
-			return fmt.Errorf("%w: that of its gateway slot %d is ours. Is one cluster a copy of the other? Delete the Secrets %s and %s in namespace %s "+
-				"of one of them, and it makes new keys", ErrKey, slot, v1alpha1.TunnelSecret, v1alpha1.GatewaySecret, v1alpha1.SystemNamespace)
+		if slices.Contains(localKeys, g.PublicKey) {
+			return fmt.Errorf("%w: the key of its gateway slot %d belongs to this cluster. If one cluster is a clone of the other, delete the Secrets %s and %s in namespace %s "+
+				"of one of them to generate new keys", ErrKey, slot, v1alpha1.TunnelSecret, v1alpha1.GatewaySecret, v1alpha1.SystemNamespace)
 		}
 		for _, other := range all {
 			if other.Name != p.Name && hasKey(other, g.PublicKey) && (!hasKey(p, g.PublicKey) || other.OlderThan(p)) {
-				return fmt.Errorf("%w: that of its gateway slot %d belongs to Peering %s, which goes on as it is", ErrKey, slot, other.Name)
+				return fmt.Errorf("%w: the key of its gateway slot %d belongs to Peering %s, which is not affected", ErrKey, slot, other.Name)
 			}
 		}
 	}
 	return nil
 }
 
-// hasKey says whether a gateway of a Peering's peer has a key.
+// hasKey reports whether a gateway of the peer of p has the key.
 func hasKey(p *v1alpha1.Peering, key string) bool {
 	return Joined(&p.Spec) && p.Spec.Tunnel.Remote != nil &&
 		slices.ContainsFunc(p.Spec.Tunnel.Remote.Gateways, func(g v1alpha1.GatewaySlot) bool { return g.PublicKey == key })
@@ -116,15 +118,15 @@ func random(n int) []byte {
 	return b
 }
 
-// newPrivateKey is a WireGuard key as `wg genkey` writes it.
+// newPrivateKey returns a WireGuard key in the format of `wg genkey`.
 func newPrivateKey() []byte {
-	key := random(secretBytes)
+	key := random(keyBytes)
 	key[0] &= 248
 	key[31] = key[31]&127 | 64
 	return base64.StdEncoding.AppendEncode(nil, key)
 }
 
-// publicKey is that of a private key; both base64.
+// publicKey derives the public key from a private key. Both are base64.
 func publicKey(private []byte) (string, error) {
 	raw, err := base64.StdEncoding.DecodeString(string(private))
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// shortcutPeering is that of a cluster whose pods have 10.1.0.0/16 and are seen as that.
+// shortcutPeering returns a Peering whose peer has the pod CIDR 10.1.0.0/16.
 func shortcutPeering(name string, edit func(*v1alpha1.Peering)) *v1alpha1.Peering {
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{
 		ClusterID: "id-of-" + name, Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Remote: &v1alpha1.ClusterNetwork{
@@ -22,10 +22,11 @@ func shortcutPeering(name string, edit func(*v1alpha1.Peering)) *v1alpha1.Peerin
 	return p
 }
 
-// twoPeers are the Peerings of west and far, which lend to home and to each other. Home sees far's pods as 100.80.0.0/16, and west sees that as 100.90.0.0/16.
+// twoPeers returns the Peerings of west and far, which lend to home and are peered with each other. Home's alias for
+// far's pods is 100.80.0.0/16, and west's alias for that is 100.90.0.0/16.
 func twoPeers() (west, far []*v1alpha1.Peering) {
-	beyond := func(as, of string) v1alpha1.NetworkRange {
-		return v1alpha1.NetworkRange{CIDR: as, Kind: v1alpha1.RangeNodes, StandsFor: Mark("id-of-"+of, netip.MustParsePrefix("10.1.0.0/16"))}
+	transit := func(as, owner string) v1alpha1.NetworkRange {
+		return v1alpha1.NetworkRange{CIDR: as, Kind: v1alpha1.RangeNodes, StandsFor: Mark("id-of-"+owner, netip.MustParsePrefix("10.1.0.0/16"))}
 	}
 	tenant := func(r v1alpha1.NetworkRange, as string) *v1alpha1.Peering {
 		return shortcutPeering("home", func(p *v1alpha1.Peering) {
@@ -39,12 +40,12 @@ func twoPeers() (west, far []*v1alpha1.Peering) {
 			p.Spec.Borrow, p.Spec.Tunnel.Aliases = &v1alpha1.Borrow{}, []v1alpha1.Alias{{Range: "10.1.0.0/16", As: as}}
 		})
 	}
-	return []*v1alpha1.Peering{tenant(beyond("100.80.0.0/16", "far"), "100.90.0.0/16"), peer("far", "100.71.0.0/16")},
-		[]*v1alpha1.Peering{tenant(beyond("100.81.0.0/16", "west"), "100.91.0.0/16"), peer("west", "100.72.0.0/16")}
+	return []*v1alpha1.Peering{tenant(transit("100.80.0.0/16", "far"), "100.90.0.0/16"), peer("far", "100.71.0.0/16")},
+		[]*v1alpha1.Peering{tenant(transit("100.81.0.0/16", "west"), "100.91.0.0/16"), peer("west", "100.72.0.0/16")}
 }
 
-// TestShortcuts_Agreed goes through what two peers of home tell each other until pods of home in west reach those in far directly.
-func TestShortcuts_Agreed(t *testing.T) {
+// Two providers negotiate until home's pods in west reach those in far directly.
+func TestShortcuts_Negotiation(t *testing.T) {
 	west, far := twoPeers()
 	wanted := Wanted(west[1], west)
 	text := func(list []Shortcut) string {
@@ -54,95 +55,95 @@ func TestShortcuts_Agreed(t *testing.T) {
 		}
 		return out
 	}
-	const same = "home: 10.1.0.0/16 as 100.90.0.0/16; "
-	if got := text(wanted); got != same {
-		t.Fatalf("wanted: %q", got)
+	const want = "home: 10.1.0.0/16 as 100.90.0.0/16; "
+	if got := text(wanted); got != want {
+		t.Fatalf("desired: %q", got)
 	}
 	if got := text(InUse(west[1], west)); got != "" {
-		t.Errorf("taken before far has opened it: %q", got)
+		t.Errorf("active before far has accepted it: %q", got)
 	}
 	far[1].Spec.Tunnel.Remote.Shortcuts = Told(wanted)
-	if got := text(Asked(far[1], far)); got != same {
-		t.Fatalf("asked: %q", got)
+	if got := text(Asked(far[1], far)); got != want {
+		t.Fatalf("requested: %q", got)
 	}
 	if got := Callers(far[0], far); got != nil {
 		t.Errorf("west reaches home's pods in far before anything is open: %v", got)
 	}
-	open, crowded := Occupied{}.Open(far[1], far, Own{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
-	if diff := cmp.Diff([]string{"100.90.0.0/16"}, open); diff != "" || crowded {
-		t.Fatalf("open (crowded %t):\n%s", crowded, diff)
+	open, conflict := Occupied{}.Open(far[1], far, Own{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
+	if diff := cmp.Diff([]string{"100.90.0.0/16"}, open); diff != "" || conflict {
+		t.Fatalf("open (conflict %t):\n%s", conflict, diff)
 	}
 	far[1].Status.Tunnel = &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{OpenShortcuts: open}}
-	if got := text(Opened(far[1], far)); got != same {
-		t.Errorf("opened: %q", got)
+	if got := text(Opened(far[1], far)); got != want {
+		t.Errorf("accepted: %q", got)
 	}
 	if diff := cmp.Diff([]string{"100.72.0.0/16"}, Callers(far[0], far)); diff != "" {
-		t.Errorf("who reaches home's pods in far:\n%s", diff)
+		t.Errorf("source CIDRs in far:\n%s", diff)
 	}
 	west[1].Spec.Tunnel.Remote.OpenShortcuts = open
-	if got := text(InUse(west[1], west)); got != same {
-		t.Errorf("taken: %q", got)
+	if got := text(InUse(west[1], west)); got != want {
+		t.Errorf("active: %q", got)
 	}
 	if diff := cmp.Diff("[100.90.0.0/16]", fmt.Sprint(ReachedDirectly(west[0], west))); diff != "" {
-		t.Errorf("what is reached without home:\n%s", diff)
+		t.Errorf("CIDRs reached directly:\n%s", diff)
 	}
 	west[1].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionFalse}}
 	if got := text(InUse(west[1], west)); got != "" {
-		t.Errorf("taken while far is not reached: %q", got)
+		t.Errorf("active while the tunnel is down: %q", got)
 	}
 }
 
-// TestShortcuts_NotOpened: nobody reaches pods of a tenant that has not said itself that it has pods there, and no alias gets two meanings.
-func TestShortcuts_NotOpened(t *testing.T) {
-	west, wellKnown := twoPeers()
-	asked := Told(Wanted(west[1], west))
+// A shortcut is rejected unless the tenant confirms that it has pods in the requester and the alias is unambiguous.
+func TestShortcuts_Rejected(t *testing.T) {
+	west, far := twoPeers()
+	requested := Told(Wanted(west[1], west))
 	own := Own{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}
 	for name, row := range map[string]struct {
-		edit    func(home, west *v1alpha1.Peering, o *Occupied)
-		crowded bool
+		edit     func(home, west *v1alpha1.Peering, o *Occupied)
+		conflict bool
 	}{
 		"home has no pods in west": {edit: func(home, _ *v1alpha1.Peering, _ *Occupied) {
 			home.Spec.Tunnel.Remote.Ranges = home.Spec.Tunnel.Remote.Ranges[:2]
 		}},
 		"home's pods are in another cluster": {edit: func(home, _ *v1alpha1.Peering, _ *Occupied) { home.Spec.Tunnel.Remote.Ranges[2].StandsFor = "else" }},
-		"home is no tenant":                  {edit: func(home, _ *v1alpha1.Peering, _ *Occupied) { home.Spec.Share = nil }},
+		"home is not a tenant":               {edit: func(home, _ *v1alpha1.Peering, _ *Occupied) { home.Spec.Share = nil }},
 		"west names another tenant":          {edit: func(_, west *v1alpha1.Peering, _ *Occupied) { west.Spec.Tunnel.Remote.Shortcuts[0].Tenant = "else" }},
-		"it is no range of here": {edit: func(_, west *v1alpha1.Peering, _ *Occupied) {
+		"the CIDR is not local": {edit: func(_, west *v1alpha1.Peering, _ *Occupied) {
 			west.Spec.Tunnel.Remote.Shortcuts[0].Range = "10.2.0.0/16"
 		}},
-		"the alias is this cluster's own": {edit: func(_, _ *v1alpha1.Peering, o *Occupied) {
+		"the alias overlaps a local CIDR": {edit: func(_, _ *v1alpha1.Peering, o *Occupied) {
 			o.Own = []netip.Prefix{netip.MustParsePrefix("100.90.0.0/24")}
 		}},
-		"the alias stands for a peer here": {crowded: true, edit: func(_, _ *v1alpha1.Peering, o *Occupied) {
+		"the alias is in use for another peer": {conflict: true, edit: func(_, _ *v1alpha1.Peering, o *Occupied) {
 			o.Used = []netip.Prefix{netip.MustParsePrefix("100.90.0.0/16")}
 		}},
-		"the alias stands for west itself": {crowded: true, edit: func(_, west *v1alpha1.Peering, _ *Occupied) {
+		"the alias is in use for west": {conflict: true, edit: func(_, west *v1alpha1.Peering, _ *Occupied) {
 			west.Spec.Tunnel.Aliases[0].As = "100.90.0.0/16"
 		}},
-		"this cluster moves its own": {edit: func(home, west *v1alpha1.Peering, o *Occupied) {
+		"this cluster yields": {edit: func(home, west *v1alpha1.Peering, o *Occupied) {
 			west.Status.ClusterID, home.Spec.Tunnel.Aliases[1].As = "zz", "100.90.0.0/16"
 			o.Used = []netip.Prefix{netip.MustParsePrefix("100.90.0.0/16")}
 		}},
-		"west is to move its own": {crowded: true, edit: func(home, west *v1alpha1.Peering, o *Occupied) {
+		"west yields": {conflict: true, edit: func(home, west *v1alpha1.Peering, o *Occupied) {
 			west.Status.ClusterID, home.Spec.Tunnel.Aliases[1].As = "aa", "100.90.0.0/16"
 			o.Used = []netip.Prefix{netip.MustParsePrefix("100.90.0.0/16")}
 		}},
-		"the alias is what home sees other addresses of here as": {edit: func(home, _ *v1alpha1.Peering, _ *Occupied) {
+		"home uses the alias for another local CIDR": {edit: func(home, _ *v1alpha1.Peering, _ *Occupied) {
 			home.Spec.Tunnel.Remote.SeenRanges, home.Spec.Tunnel.Remote.Aliases = []string{"192.168.0.0/24"}, []v1alpha1.Alias{{Range: "192.168.0.0/24", As: "100.90.1.0/24"}}
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			home, west, o := wellKnown[0].DeepCopy(), wellKnown[1].DeepCopy(), Occupied{}
-			west.Spec.Tunnel.Remote.Shortcuts = append([]v1alpha1.Shortcut{}, asked...)
+			home, west, o := far[0].DeepCopy(), far[1].DeepCopy(), Occupied{}
+			west.Spec.Tunnel.Remote.Shortcuts = append([]v1alpha1.Shortcut{}, requested...)
 			row.edit(home, west, &o)
-			if open, crowded := o.Open(west, []*v1alpha1.Peering{home, west}, own); len(open) > 0 || crowded != row.crowded {
-				t.Errorf("%v is open (crowded %t)", open, crowded)
+			if open, conflict := o.Open(west, []*v1alpha1.Peering{home, west}, own); len(open) > 0 || conflict != row.conflict {
+				t.Errorf("%v is open (conflict %t)", open, conflict)
 			}
 		})
 	}
 }
 
-// TestShortcuts_Move: where the alias means something else to the peer, it moves, and no other does.
+// Only the transit alias moves if the peer reports it as taken.
 func TestShortcuts_Move(t *testing.T) {
 	west, _ := twoPeers()
 	home := west[0]
@@ -152,31 +153,31 @@ func TestShortcuts_Move(t *testing.T) {
 		FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:tunnel":{"f:aliases":{
 			"k:{\"range\":\"10.1.0.0/16\"}":{"f:range":{},"f:as":{}},"k:{\"range\":\"100.80.0.0/16\"}":{"f:range":{},"f:as":{}}}}}}`),
 	}}
-	seen := func() (pods, beyond string) {
+	aliases := func() (pods, transit string) {
 		for _, a := range Allocate(home, Occupied{All: west}, nil).All {
 			switch a.Range.String() {
 			case "10.1.0.0/16":
 				pods = a.As.String()
 			case "100.80.0.0/16":
-				beyond = a.As.String()
+				transit = a.As.String()
 			}
 		}
-		return pods, beyond
+		return pods, transit
 	}
-	if pods, beyond := seen(); pods != "100.70.0.0/16" || beyond != "100.90.0.0/16" {
-		t.Errorf("aliases move without a reason: %s and %s", pods, beyond)
+	if pods, transit := aliases(); pods != "100.70.0.0/16" || transit != "100.90.0.0/16" {
+		t.Errorf("aliases move without a reason: %s and %s", pods, transit)
 	}
 	west[1].Spec.Tunnel.Remote.TakenRanges = []string{"100.70.0.0/16", "100.90.0.0/16"}
-	if pods, beyond := seen(); pods != "100.70.0.0/16" || beyond == "100.90.0.0/16" || beyond == "" {
-		t.Errorf("aliases are %s and %s, want the first as before and the second somewhere else", pods, beyond)
+	if pods, transit := aliases(); pods != "100.70.0.0/16" || transit == "100.90.0.0/16" || transit == "" {
+		t.Errorf("aliases are %s and %s, want the first as before and the second somewhere else", pods, transit)
 	}
 }
 
-// TestShortcuts_SameAlias: two clusters that chose the same alias for each other's pods of home agree, whatever else they use, and then rest.
+// Two providers that chose the same transit alias converge, whatever other aliases they use.
 func TestShortcuts_SameAlias(t *testing.T) {
 	pools := []netip.Prefix{netip.MustParsePrefix("100.88.0.0/14"), netip.MustParsePrefix("100.64.0.0/10")}
 	for name, edit := range map[string]func(west, far []*v1alpha1.Peering){
-		"only for these":                 func(_, _ []*v1alpha1.Peering) {},
+		"no other conflict":              func(_, _ []*v1alpha1.Peering) {},
 		"one uses the next one for home": func(west, _ []*v1alpha1.Peering) { west[0].Spec.Tunnel.Aliases[0].As = "100.91.0.0/16" },
 		"one uses it for home": func(west, far []*v1alpha1.Peering) {
 			west[0].Spec.Tunnel.Aliases[0].As, west[0].Spec.Tunnel.Aliases[1].As = "100.90.0.0/16", "100.89.0.0/16"
@@ -188,24 +189,24 @@ func TestShortcuts_SameAlias(t *testing.T) {
 			edit(west, far)
 			sides := [][]*v1alpha1.Peering{west, far}
 			west[1].Status.ClusterID, far[1].Status.ClusterID = "id-of-west", "id-of-far"
-			state, quiet := "", 0
-			for round := 0; quiet < 3; round++ {
+			state, stableRounds := "", 0
+			for round := 0; stableRounds < 3; round++ {
 				if round > 12 {
-					t.Fatalf("they do not come to rest: %s", state)
+					t.Fatalf("no convergence: %s", state)
 				}
-				var said []v1alpha1.ClusterNetwork
+				var announced []v1alpha1.ClusterNetwork
 				for _, side := range sides {
-					said = append(said, speak(side, pools))
+					announced = append(announced, reconcileSide(side, pools))
 				}
-				now := ""
+				next := ""
 				for i, side := range sides {
-					heard := said[1-i]
+					received := announced[1-i]
 					remote := side[1].Spec.Tunnel.Remote
-					remote.Shortcuts, remote.OpenShortcuts, remote.TakenRanges = heard.Shortcuts, heard.OpenShortcuts, heard.TakenRanges
-					now += fmt.Sprintln(side[0].Spec.Tunnel.Aliases, heard.OpenShortcuts, heard.TakenRanges)
+					remote.Shortcuts, remote.OpenShortcuts, remote.TakenRanges = received.Shortcuts, received.OpenShortcuts, received.TakenRanges
+					next += fmt.Sprintln(side[0].Spec.Tunnel.Aliases, received.OpenShortcuts, received.TakenRanges)
 				}
-				if quiet++; now != state {
-					state, quiet = now, 0
+				if stableRounds++; next != state {
+					state, stableRounds = next, 0
 				}
 			}
 			for _, side := range sides {
@@ -217,8 +218,8 @@ func TestShortcuts_SameAlias(t *testing.T) {
 	}
 }
 
-// speak goes once through what a controller does for home, and for the other peer, and returns what it tells the latter.
-func speak(side []*v1alpha1.Peering, pools []netip.Prefix) v1alpha1.ClusterNetwork {
+// reconcileSide reconciles a provider's two Peerings once and returns what it announces to the other provider.
+func reconcileSide(side []*v1alpha1.Peering, pools []netip.Prefix) v1alpha1.ClusterNetwork {
 	home, peer := side[0], side[1]
 	keys := ""
 	for _, a := range home.Spec.Tunnel.Aliases {
@@ -237,7 +238,7 @@ func speak(side []*v1alpha1.Peering, pools []netip.Prefix) v1alpha1.ClusterNetwo
 	}
 	var open []string
 	open, o.Crowded = o.Open(peer, side, Own{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
-	said := v1alpha1.ClusterNetwork{Shortcuts: Told(Wanted(peer, side)), OpenShortcuts: open, TakenRanges: o.Named()}
-	peer.Status.Tunnel = &v1alpha1.TunnelStatus{Local: &said}
-	return said
+	announced := v1alpha1.ClusterNetwork{Shortcuts: Told(Wanted(peer, side)), OpenShortcuts: open, TakenRanges: o.Named()}
+	peer.Status.Tunnel = &v1alpha1.TunnelStatus{Local: &announced}
+	return announced
 }

@@ -14,19 +14,20 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// mostNetworkBytes is far above what 64 ranges and 8 gateways take.
-const mostNetworkBytes = 64 << 10
+// maxNetworkBytes is far more than 64 CIDRs and 8 gateways need.
+const maxNetworkBytes = 64 << 10
 
-// ErrRefused: what a peer says of its network cannot be.
+// ErrInvalidNetwork means that the network announced by a peer failed validation.
 var ErrRefused = errors.New("the peer's network is not accepted")
 
-// Parse reads what a tenant wrote. Nil when it has not written anything; the error is an ErrRefused.
+// Parse decodes and validates a tenant's network announcement. It returns nil for empty text. The error wraps
+// ErrInvalidNetwork.
 func Parse(text string) (*v1alpha1.ClusterNetwork, error) {
 	if text == "" {
 		return nil, nil
 	}
-	if len(text) > mostNetworkBytes {
-		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrRefused, len(text), mostNetworkBytes)
+	if len(text) > maxNetworkBytes {
+		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrRefused, len(text), maxNetworkBytes)
 	}
 	var n v1alpha1.ClusterNetwork
 	if err := json.Unmarshal([]byte(text), &n); err != nil {
@@ -35,8 +36,8 @@ func Parse(text string) (*v1alpha1.ClusterNetwork, error) {
 	return &n, Check(&n)
 }
 
-// Check refuses what a peer cannot mean, and whatever the API would refuse in spec.tunnel.remote. The peer is not
-// trusted. The error is an ErrRefused.
+// Check validates the network of an untrusted peer, including everything that the API server would reject in
+// spec.tunnel.remote. The error wraps ErrInvalidNetwork.
 func Check(n *v1alpha1.ClusterNetwork) error {
 	for _, check := range []func(*v1alpha1.ClusterNetwork) error{CheckRanges, checkGateways, checkAliases} {
 		if err := check(n); err != nil {
@@ -46,25 +47,25 @@ func Check(n *v1alpha1.ClusterNetwork) error {
 	return nil
 }
 
-// CheckRanges refuses ranges that no cluster can have, and more than can be joined.
+// CheckRanges rejects invalid or reserved CIDRs, and more CIDRs than a tunnel supports.
 func CheckRanges(n *v1alpha1.ClusterNetwork) error {
 	var all []netip.Prefix
 	for _, r := range n.Ranges {
 		p, err := netip.ParsePrefix(r.CIDR)
 		if err != nil || p.String() != r.CIDR {
-			return fmt.Errorf("range %q is not written as a range is", r.CIDR)
+			return fmt.Errorf("%q is not a canonical CIDR", r.CIDR)
 		}
 		switch r.Kind {
 		case v1alpha1.RangePods, v1alpha1.RangeNodes:
-			if len(r.StandsFor) > markLength {
-				return fmt.Errorf("range %s stands for %.50q, which is none", p, r.StandsFor)
+			if len(r.StandsFor) > digestLength {
+				return fmt.Errorf("CIDR %s has an invalid standsFor %.50q", p, r.StandsFor)
 			}
 		case v1alpha1.RangeAPI:
 			if !p.IsSingleIP() {
-				return fmt.Errorf("range %s of the API server is more than one address", p)
+				return fmt.Errorf("CIDR %s of the API server has more than one address", p)
 			}
 		default:
-			return fmt.Errorf("range %s is of unknown kind %q", p, r.Kind)
+			return fmt.Errorf("CIDR %s has unknown kind %q", p, r.Kind)
 		}
 		all = append(all, p)
 	}
@@ -72,16 +73,16 @@ func CheckRanges(n *v1alpha1.ClusterNetwork) error {
 }
 
 func checkGateways(n *v1alpha1.ClusterNetwork) error {
-	if len(n.Gateways) > v1alpha1.MaxSlots || max(len(n.SampleNodes), len(n.SamplePods)) > mostSamples {
-		return fmt.Errorf("more than %d gateways, or %d nodes or pods", v1alpha1.MaxSlots, mostSamples)
+	if len(n.Gateways) > v1alpha1.MaxSlots || max(len(n.SampleNodes), len(n.SamplePods)) > maxSamples {
+		return fmt.Errorf("more than %d gateways, or more than %d sample nodes or pods", v1alpha1.MaxSlots, maxSamples)
 	}
 	for slot, g := range n.Gateways {
-		if key, err := base64.StdEncoding.DecodeString(g.PublicKey); err != nil || len(key) != secretBytes {
-			return fmt.Errorf("the key of gateway slot %d is no key", slot)
+		if key, err := base64.StdEncoding.DecodeString(g.PublicKey); err != nil || len(key) != keyBytes {
+			return fmt.Errorf("the key of gateway slot %d is invalid", slot)
 		}
 		for _, list := range [][]string{g.Endpoints, g.TLSEndpoints} {
-			if len(list) > mostEndpoints {
-				return fmt.Errorf("gateway slot %d has more than %d endpoints", slot, mostEndpoints)
+			if len(list) > maxEndpoints {
+				return fmt.Errorf("gateway slot %d has more than %d endpoints", slot, maxEndpoints)
 			}
 			for _, e := range list {
 				if err := checkEndpoint(e); err != nil {
@@ -91,35 +92,35 @@ func checkGateways(n *v1alpha1.ClusterNetwork) error {
 		}
 	}
 	for i, text := range n.SampleNodes {
-		if !addressOnce(text, n.SampleNodes[:i]) {
-			return fmt.Errorf("node address %q is none, or is there twice", text)
+		if !isNewAddress(text, n.SampleNodes[:i]) {
+			return fmt.Errorf("node address %q is invalid or duplicated", text)
 		}
 	}
 	var pods []string
 	for _, pod := range n.SamplePods {
-		if !addressOnce(pod.Address, pods) || !addressOnce(pod.Node, nil) {
-			return fmt.Errorf("pod address %q on node %q is none, or is there twice", pod.Address, pod.Node)
+		if !isNewAddress(pod.Address, pods) || !isNewAddress(pod.Node, nil) {
+			return fmt.Errorf("pod address %q on node %q is invalid or duplicated", pod.Address, pod.Node)
 		}
 		pods = append(pods, pod.Address)
 	}
 	return nil
 }
 
-// addressOnce says whether a text is an address as it is usually written, and not among those before.
-func addressOnce(text string, before []string) bool {
+// isNewAddress reports whether text is a canonical IP address that is not in seen.
+func isNewAddress(text string, seen []string) bool {
 	a, err := netip.ParseAddr(text)
-	return err == nil && a.String() == text && !slices.Contains(before, text)
+	return err == nil && a.String() == text && !slices.Contains(seen, text)
 }
 
 func checkEndpoint(e string) error {
-	const longest = 261 // a DNS name, a colon, a port
+	const maxLength = 261 // a DNS name, a colon, a port
 	host, port, err := net.SplitHostPort(e)
-	number, notNumber := strconv.ParseUint(port, 10, 16)
-	if err != nil || notNumber != nil || number == 0 || host == "" || len(e) > longest {
+	number, portErr := strconv.ParseUint(port, 10, 16)
+	if err != nil || portErr != nil || number == 0 || host == "" || len(e) > maxLength {
 		return fmt.Errorf("endpoint %.80q is not of the form HOST:PORT", e)
 	}
 	if a, err := netip.ParseAddr(host); err == nil && v1alpha1.Nowhere(a) {
-		return fmt.Errorf("endpoint %s is no address of another machine", e)
+		return fmt.Errorf("endpoint %s is not a routable unicast address", e)
 	}
 	return nil
 }
@@ -140,20 +141,20 @@ func checkAliases(n *v1alpha1.ClusterNetwork) error {
 		return err
 	}
 	if max(len(n.TakenRanges), len(n.Shortcuts), len(n.OpenShortcuts)) > address.MaxRanges {
-		return fmt.Errorf("more than %d ranges that are taken, or shortcuts", address.MaxRanges)
+		return fmt.Errorf("more than %d taken CIDRs or shortcuts", address.MaxRanges)
 	}
 	var shortcuts []string
 	for _, s := range n.Shortcuts {
 		alias, err := parseAlias(v1alpha1.Alias{Range: s.Range, As: s.As})
-		if err != nil || len(sound([]address.Alias{alias})) == 0 || len(s.Tenant) > markLength {
-			return fmt.Errorf("shortcut to %.50q as %.50q is none", s.Range, s.As)
+		if err != nil || len(validAliases([]address.Alias{alias})) == 0 || len(s.Tenant) > digestLength {
+			return fmt.Errorf("shortcut to %.50q as %.50q is invalid", s.Range, s.As)
 		}
 		shortcuts = append(shortcuts, s.As)
 	}
 	for _, list := range [][]string{n.SeenRanges, n.TakenRanges, n.OpenShortcuts, shortcuts} {
 		for i, text := range list {
 			if _, err := netip.ParsePrefix(text); err != nil || slices.Contains(list[:i], text) {
-				return fmt.Errorf("range %.50q is none, or is there twice", text)
+				return fmt.Errorf("CIDR %.50q is invalid or duplicated", text)
 			}
 		}
 	}
@@ -169,7 +170,7 @@ func parseAlias(a v1alpha1.Alias) (address.Alias, error) {
 	return address.Alias{Range: from.Masked(), As: as.Masked()}, nil
 }
 
-// ParseAliases passes over what is none: the API server has refused most of that before.
+// ParseAliases parses aliases and skips invalid ones, most of which the API server already rejects.
 func ParseAliases(list []v1alpha1.Alias) []address.Alias {
 	var out []address.Alias
 	for _, a := range list {
@@ -180,12 +181,12 @@ func ParseAliases(list []v1alpha1.Alias) []address.Alias {
 	return out
 }
 
-// Joined says whether Spillway joins the networks of a Peering.
+// HasTunnel reports whether Spillway's tunnel connects the networks of a Peering.
 func Joined(spec *v1alpha1.PeeringSpec) bool {
 	return v1alpha1.TunnelModeOf(spec.Tunnel) == v1alpha1.TunnelModeTunnel
 }
 
-// External says whether somebody else joins the networks of a Peering.
+// External reports whether the networks of a Peering are connected by something other than Spillway.
 func External(spec *v1alpha1.PeeringSpec) bool {
 	return v1alpha1.TunnelModeOf(spec.Tunnel) == v1alpha1.TunnelModeExternal
 }

@@ -11,37 +11,38 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// PeerSeen are the ranges of a Peering's peer that have an entry among the aliases, also where they are seen as they are, by range. One
-// that has none, or loses it for a moment while somebody edits the Peering, may be a network of ours: nothing is sent there.
+// PeerAliases returns the aliases of the peer's CIDRs, including identity aliases, sorted by CIDR. A CIDR without an
+// entry in spec.tunnel.aliases, even briefly during an edit, may overlap a local network and must not be routed.
 func PeerSeen(spec *v1alpha1.PeeringSpec) []address.Alias {
 	if !Joined(spec) || spec.Tunnel.Remote == nil {
 		return nil
 	}
-	return sound(slices.DeleteFunc(ParseAliases(spec.Tunnel.Aliases), func(a address.Alias) bool {
+	return validAliases(slices.DeleteFunc(ParseAliases(spec.Tunnel.Aliases), func(a address.Alias) bool {
 		return !slices.ContainsFunc(spec.Tunnel.Remote.Ranges, func(r v1alpha1.NetworkRange) bool { return r.CIDR == a.Range.String() })
 	}))
 }
 
-// HomeSeen are the ranges of this cluster that the peer of a Peering has judged, with as what it sees them, by range. One that it has not
-// judged yet could overlap one of its own: nothing may be done with it.
+// LocalAliases returns the peer's aliases for the local CIDRs that it has acknowledged, including identity aliases,
+// sorted by CIDR. An unacknowledged CIDR may overlap one of the peer's and must not be used.
 func HomeSeen(spec *v1alpha1.PeeringSpec) []address.Alias {
 	if !Joined(spec) || spec.Tunnel.Remote == nil {
 		return nil
 	}
-	aliases := sound(ParseAliases(spec.Tunnel.Remote.Aliases))
+	aliases := validAliases(ParseAliases(spec.Tunnel.Remote.Aliases))
 	var out []address.Alias
 	for _, r := range Prefixes(spec.Tunnel.Remote.SeenRanges) {
-		seen := address.Alias{Range: r, As: r}
+		alias := address.Alias{Range: r, As: r}
 		if i := slices.IndexFunc(aliases, func(a address.Alias) bool { return a.Range == r }); i >= 0 {
-			seen = aliases[i]
+			alias = aliases[i]
 		}
-		out = append(out, seen)
+		out = append(out, alias)
 	}
-	return sound(out)
+	return validAliases(out)
 }
 
-// sound leaves out aliases that no address can have, so that a wrong one does not cost the others, and sorts the rest by range.
-func sound(list []address.Alias) []address.Alias {
+// validAliases drops aliases whose size or IP family differs from their CIDR, so that they do not invalidate the
+// others, and sorts the rest by CIDR.
+func validAliases(list []address.Alias) []address.Alias {
 	list = slices.DeleteFunc(list, func(a address.Alias) bool {
 		return a.Range.Bits() != a.As.Bits() || a.Range.Addr().Is4() != a.As.Addr().Is4()
 	})
@@ -49,22 +50,22 @@ func sound(list []address.Alias) []address.Alias {
 	return list
 }
 
-// SeenAs says as what the addresses of a Peering's peer are seen here. An address in no range that is known and has an alias
-// is not seen at all: nothing of the peer is reached there, and here it may be the address of something else. So it is with all of
-// them where nobody joins the networks. Where others do, addresses are seen as they are, but none in own, the ranges of pods and
-// Services of here; nil: as they are.
-func SeenAs(spec *v1alpha1.PeeringSpec, own ...netip.Prefix) *address.Table {
+// PeerAddressTable maps the peer's addresses to their local aliases. An address outside every aliased CIDR is not
+// mapped, because it is unreachable and may belong to something else here. With tunnel mode Off no address is mapped.
+// With mode External, addresses map to themselves unless they are in local, the CIDRs of this cluster's pods and
+// Services. A nil table means no translation.
+func SeenAs(spec *v1alpha1.PeeringSpec, local ...netip.Prefix) *address.Table {
 	switch {
-	case External(spec) && len(own) == 0:
+	case External(spec) && len(local) == 0:
 		return nil
 	case External(spec):
-		return address.Plain(own)
+		return address.Plain(local)
 	}
 	return tableOf(PeerSeen(spec))
 }
 
-// OwnSeenAs says as what the peer of a Peering sees addresses of here: nil (as they are) without a tunnel of ours. What the
-// peer has not judged yet it does not see.
+// LocalAddressTable maps local addresses to their aliases in the peer, omitting CIDRs that the peer has not
+// acknowledged. Without a Spillway tunnel it returns nil, which means no translation.
 func OwnSeenAs(spec *v1alpha1.PeeringSpec) *address.Table {
 	if !Joined(spec) {
 		return nil
@@ -75,12 +76,12 @@ func OwnSeenAs(spec *v1alpha1.PeeringSpec) *address.Table {
 func tableOf(list []address.Alias) *address.Table {
 	table, err := address.NewTable(list)
 	if err != nil {
-		return &address.Table{} // a condition says so
+		return &address.Table{} // the TunnelUp condition reports the error
 	}
 	return table
 }
 
-// OwnPods are the ranges, sorted, in which nobody but pods of here has addresses; none while not known.
+// OwnPods returns the sorted CIDRs that contain only this cluster's pods, or nil while they are unknown.
 func OwnPods(p *v1alpha1.Peering) []netip.Prefix {
 	if p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return nil
@@ -95,27 +96,27 @@ func OwnPods(p *v1alpha1.Peering) []netip.Prefix {
 	return out
 }
 
-// OwnAPI is where the peer of a Peering reaches the API server of here; not valid while not known.
+// OwnAPI returns the address at which the peer reaches the local API server. It is invalid while unknown.
 func OwnAPI(p *v1alpha1.Peering, own *address.Table) netip.AddrPort {
 	if own == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return netip.AddrPort{}
 	}
 	for _, r := range p.Status.Tunnel.Local.Ranges {
-		at, err := netip.ParsePrefix(r.CIDR)
+		cidr, err := netip.ParsePrefix(r.CIDR)
 		if r.Kind != v1alpha1.RangeAPI || err != nil {
 			continue
 		}
-		if there, ok := own.Map(at.Addr()); ok {
-			return netip.AddrPortFrom(there, apiPort)
+		if alias, ok := own.Map(cidr.Addr()); ok {
+			return netip.AddrPortFrom(alias, apiPort)
 		}
 	}
 	return netip.AddrPort{}
 }
 
-// apiPort is that of Service default/kubernetes, everywhere.
+// apiPort is the port of the Service default/kubernetes in every cluster.
 const apiPort = 443
 
-// APIAddress is where the peer's API server is reached through the tunnel; empty while not known.
+// APIAddress returns the address of the peer's API server in the tunnel, or "" while it is unknown.
 func APIAddress(spec *v1alpha1.PeeringSpec) string {
 	if !Joined(spec) || spec.Tunnel.Remote == nil {
 		return ""
@@ -126,15 +127,15 @@ func APIAddress(spec *v1alpha1.PeeringSpec) string {
 		if r.Kind != v1alpha1.RangeAPI || err != nil {
 			continue
 		}
-		if here, ok := table.Map(p.Addr()); ok {
-			return netip.AddrPortFrom(here, apiPort).String()
+		if alias, ok := table.Map(p.Addr()); ok {
+			return netip.AddrPortFrom(alias, apiPort).String()
 		}
 	}
 	return ""
 }
 
-// Down says that the condition of a Peering has found the tunnel down; that it is not known yet is no reason, and some pods that are not reached are
-// not all.
+// IsTunnelDown reports whether the TunnelUp condition is False, unless the reason is that only some pods are
+// unreachable.
 func Down(conditions []metav1.Condition) bool {
 	up := meta.FindStatusCondition(conditions, v1alpha1.ConditionTunnelUp)
 	return up != nil && up.Status == metav1.ConditionFalse && up.Reason != v1alpha1.ReasonPodsUnreached

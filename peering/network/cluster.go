@@ -17,56 +17,57 @@ import (
 )
 
 const (
-	NodeBits4, NodeBits6 = 24, 64 // a node's address stands for the range of this size around it
-	podBits4, podBits6   = 16, 56 // pod ranges of nodes are parts of a range of this size, where that is possible
-	mostEndpoints        = 8      // of a slot
-	mostSamples          = 8      // nodes named for probes
+	NodeBits4, NodeBits6 = 24, 64 // prefix length of the subnet assumed around a node's address
+	podBits4, podBits6   = 16, 56 // prefix length of the cluster CIDR assumed around the nodes' pod CIDRs
+	maxEndpoints         = 8      // per slot
+	maxSamples           = 8      // nodes, and pods, announced for probing
 )
 
-// Surroundings is what is known of this cluster and its network. Plain values; objects are shared and only read.
+// ClusterNetworkInfo is what is known about this cluster's network. The objects are shared and read-only.
 type Surroundings struct {
-	Nodes    []*corev1.Node            // real ones, by name
-	Gateways int                       // that are to be active; 0: all
-	Pods     []netip.Prefix            // as configured; nil: as Places say
-	Places   map[string][]netip.Prefix // ranges of the pods of each node; nil: as the nodes say
+	Nodes    []*corev1.Node            // real nodes, sorted by name
+	Gateways int                       // number of active gateways; 0 means all
+	Pods     []netip.Prefix            // configured pod CIDRs; nil derives them from Places
+	Places   map[string][]netip.Prefix // pod CIDRs by node name; nil uses spec.podCIDRs
 	Services []netip.Prefix
-	API      []netip.Addr            // of Service default/kubernetes
-	PodNets  []netip.Prefix          // around the addresses of some pods
-	Service  map[int]*corev1.Service // by slot
-	Holder   map[int]string          // by slot: the node that holds it; absent: not known
-	Port     int                     // of slot 0; 0: v1alpha1.TunnelPort
-	Reserved []netip.Prefix          // where no peer is ever seen
-	Routed   []netip.Prefix          // to which nodes have routes of their own
-	Samples  map[string]netip.Addr   // of each node one pod, if it has any
-	Outside  []netip.Addr            // machines outside of the cluster that pods in peers may use, sorted
+	API      []netip.Addr            // ClusterIPs of the Service default/kubernetes
+	PodNets  []netip.Prefix          // subnets around the IPs of some pods
+	Service  map[int]*corev1.Service // gateway Services by slot
+	Holder   map[int]string          // the node that holds each slot; absent if unknown
+	Port     int                     // port of slot 0; 0 means v1alpha1.TunnelPort
+	Reserved []netip.Prefix          // CIDRs that are never used as aliases
+	Routed   []netip.Prefix          // CIDRs to which nodes already have routes
+	Samples  map[string]netip.Addr   // one pod IP per node name, if the node has pods
+	Outside  []netip.Addr            // sorted external endpoints that offloaded pods may use
 }
 
-// Own are the ranges of a cluster.
+// LocalCIDRs are the CIDRs of this cluster.
 type Own struct {
 	Pods, Nodes, API, Services []netip.Prefix
-	Outside                    []netip.Prefix // machines, one by one: for peers in which pods of this cluster run
-	Beyond                     []Range        // ranges of other peers, as they are seen here: for one peer that may reach pods there
+	Outside                    []netip.Prefix // single external endpoints, announced only to providers
+	Beyond                     []Range        // transit CIDRs for one particular peer
 }
 
-// Range is one under which another peer is seen here.
+// TransitCIDR is the local alias of a CIDR of another peer.
 type Range struct {
 	netip.Prefix
 	StandsFor string // see v1alpha1.NetworkRange
 }
 
-// All is what no peer can be seen as. Where other peers are seen is known already.
+// All returns the CIDRs that aliases must avoid. It omits the transit CIDRs, which are aliases themselves.
 func (r Own) All() []netip.Prefix {
 	return slices.Concat(r.Pods, r.Nodes, r.API, r.Services, r.Outside)
 }
 
-// announced is what the peer is told: Services are not reached by their ranges. To the peer, machines outside are like nodes.
-func (r Own) announced(outside bool) []v1alpha1.NetworkRange {
+// announced returns the CIDRs to announce to a peer. Service CIDRs are omitted because they are not routed. External
+// endpoints and transit CIDRs are announced as node CIDRs.
+func (r Own) announced(withExternal bool) []v1alpha1.NetworkRange {
 	var out []v1alpha1.NetworkRange
 	nodes := r.Nodes
-	if outside {
+	if withExternal {
 		nodes = slices.Concat(nodes, r.Outside)
 	}
-	room := max(0, address.MaxRanges-len(nodes)-len(r.Pods)-len(r.API))
+	remaining := max(0, address.MaxRanges-len(nodes)-len(r.Pods)-len(r.API))
 	for _, part := range []struct {
 		kind   v1alpha1.RangeKind
 		ranges []netip.Prefix
@@ -75,14 +76,14 @@ func (r Own) announced(outside bool) []v1alpha1.NetworkRange {
 			out = append(out, v1alpha1.NetworkRange{CIDR: p.String(), Kind: part.kind})
 		}
 	}
-	for _, other := range r.Beyond[:min(room, len(r.Beyond))] {
+	for _, other := range r.Beyond[:min(remaining, len(r.Beyond))] {
 		out = append(out, v1alpha1.NetworkRange{CIDR: other.String(), Kind: v1alpha1.RangeNodes, StandsFor: other.StandsFor})
 	}
 	return out
 }
 
-// Ranges finds this cluster's ranges. They do not overlap, the ranges of Services aside: where pods have addresses of the
-// nodes' network, as with the CNIs of some clouds, that range counts as one of nodes.
+// Ranges computes this cluster's CIDRs. Apart from the Service CIDRs they do not overlap: if pods have addresses in the
+// node network, as with some cloud CNIs, that CIDR counts as a node CIDR.
 func (s Surroundings) Ranges() Own {
 	var out Own
 	out.Services = s.Services
@@ -92,22 +93,22 @@ func (s Surroundings) Ranges() Own {
 	nodeAddrs := s.nodeAddrs()
 	pods := s.Pods
 	if pods == nil {
-		pods = s.nodesPods(slices.Concat(Surround(nodeAddrs, NodeBits4, NodeBits6), out.Services, out.API))
+		pods = s.clusterPodCIDRs(slices.Concat(Surround(nodeAddrs, NodeBits4, NodeBits6), out.Services, out.API))
 	}
 	pods = address.Merge(usable(pods))
 	for bits := NodeBits4; ; bits-- {
 		out.Nodes = address.Merge(Surround(nodeAddrs, bits, bits-NodeBits4+NodeBits6))
-		out.Nodes, out.Pods = absorb(out.Nodes, pods)
+		out.Nodes, out.Pods = mergeIntoNodeCIDRs(out.Nodes, pods)
 		if len(out.Nodes)+len(out.Pods)+len(out.API) <= address.MaxRanges || bits <= podBits4 {
 			break
 		}
 	}
-	out.Outside = s.machines(out)
+	out.Outside = s.externalEndpoints(out)
 	return out
 }
 
-// Certain are the ranges and addresses in which there is nobody but this cluster, however close its neighbours are: unlike Ranges, nothing is
-// guessed around them.
+// ExclusiveCIDRs returns the CIDRs and addresses that are known to belong to this cluster alone. Unlike Ranges it does
+// not widen them.
 func (s Surroundings) Certain() []netip.Prefix {
 	out := slices.Concat(s.Services, s.Pods)
 	for _, a := range slices.Concat(s.API, s.nodeAddrs()) {
@@ -115,27 +116,27 @@ func (s Surroundings) Certain() []netip.Prefix {
 	}
 	if s.Pods == nil {
 		for _, n := range s.Nodes {
-			out = append(out, s.podsOf(n)...)
+			out = append(out, s.podCIDRsOf(n)...)
 		}
 	}
 	return address.Merge(usable(out))
 }
 
-// machines are those outside of all ranges of the cluster, as many as a peer can be told of.
-func (s Surroundings) machines(own Own) []netip.Prefix {
-	room := max(0, address.MaxRanges-len(own.Nodes)-len(own.Pods)-len(own.API))
+// externalEndpoints returns the external endpoints outside the cluster's CIDRs, up to the number that can be announced.
+func (s Surroundings) externalEndpoints(own Own) []netip.Prefix {
+	remaining := max(0, address.MaxRanges-len(own.Nodes)-len(own.Pods)-len(own.API))
 	var out []netip.Prefix
 	for _, a := range s.Outside {
-		machine := []netip.Prefix{Single(a)}
-		if len(out) < room && len(usable(machine)) > 0 && !address.Overlapping(machine, slices.Concat(own.Nodes, own.Pods, own.API, own.Services)) {
-			out = append(out, machine[0])
+		endpoint := []netip.Prefix{Single(a)}
+		if len(out) < remaining && len(usable(endpoint)) > 0 && !address.Overlapping(endpoint, slices.Concat(own.Nodes, own.Pods, own.API, own.Services)) {
+			out = append(out, endpoint[0])
 		}
 	}
 	return out
 }
 
-// absorb makes ranges of nodes of those pod ranges that overlap one.
-func absorb(nodes, pods []netip.Prefix) (allNodes, onlyPods []netip.Prefix) {
+// mergeIntoNodeCIDRs reclassifies the pod CIDRs that overlap a node CIDR as node CIDRs.
+func mergeIntoNodeCIDRs(nodes, pods []netip.Prefix) (allNodes, onlyPods []netip.Prefix) {
 	for _, p := range pods {
 		if address.Overlapping([]netip.Prefix{p}, nodes) {
 			nodes = append(slices.Clone(nodes), p)
@@ -154,7 +155,7 @@ func (s Surroundings) nodeAddrs() []netip.Addr {
 	return out
 }
 
-// Surround gives the ranges of a size around addresses.
+// EnclosingCIDRs returns the CIDR of the given prefix length around each address.
 func Surround(list []netip.Addr, bits4, bits6 int) []netip.Prefix {
 	var out []netip.Prefix
 	for _, a := range list {
@@ -167,26 +168,25 @@ func Surround(list []netip.Addr, bits4, bits6 int) []netip.Prefix {
 	return usable(out)
 }
 
-// usable leaves out what no cluster can have.
+// usable drops the CIDRs that address.Check rejects.
 func usable(ranges []netip.Prefix) []netip.Prefix {
 	return slices.DeleteFunc(slices.Clone(ranges), func(p netip.Prefix) bool { return address.Check([]netip.Prefix{p}) != nil })
 }
 
-// podsOf are the ranges of a node's pods.
-func (s Surroundings) podsOf(n *corev1.Node) []netip.Prefix {
+func (s Surroundings) podCIDRsOf(n *corev1.Node) []netip.Prefix {
 	if s.Places != nil {
 		return s.Places[n.Name]
 	}
 	return Prefixes(n.Spec.PodCIDRs)
 }
 
-// nodesPods makes the cluster's pod ranges from those of its nodes. The API does not tell the whole range; but ranges
-// that change with every new node would not let flows last. So it is taken to be of the usual size, or as much of that
-// as overlaps nothing else of ours.
-func (s Surroundings) nodesPods(others []netip.Prefix) []netip.Prefix {
-	groups := map[netip.Prefix][]netip.Prefix{} // by wide range
+// clusterPodCIDRs derives the cluster's pod CIDRs from those of its nodes. The API does not expose the cluster CIDR,
+// and CIDRs that changed with every new node would break connections. It is therefore assumed to have the usual size,
+// narrowed where it would overlap others.
+func (s Surroundings) clusterPodCIDRs(others []netip.Prefix) []netip.Prefix {
+	groups := map[netip.Prefix][]netip.Prefix{} // by enclosing CIDR
 	for _, n := range s.Nodes {
-		for _, p := range usable(s.podsOf(n)) {
+		for _, p := range usable(s.podCIDRsOf(n)) {
 			bits := podBits4
 			if p.Addr().Is6() {
 				bits = podBits6
@@ -209,8 +209,8 @@ func (s Surroundings) nodesPods(others []netip.Prefix) []netip.Prefix {
 	return address.Merge(out)
 }
 
-// stray is a range in which pods have addresses although it is not known to be one of pods, if there is one.
-func (s Surroundings) stray(own Own) (netip.Prefix, bool) {
+// unknownPodSubnet returns a subnet with pods that is outside the known pod and node CIDRs, if there is one.
+func (s Surroundings) unknownPodSubnet(own Own) (netip.Prefix, bool) {
 	known := slices.Concat(own.Pods, own.Nodes)
 	i := slices.IndexFunc(s.PodNets, func(p netip.Prefix) bool { return !address.Overlapping([]netip.Prefix{p}, known) })
 	if i < 0 {
@@ -219,12 +219,12 @@ func (s Surroundings) stray(own Own) (netip.Prefix, bool) {
 	return s.PodNets[i], true
 }
 
-// GatewayNodes are those that may be gateways.
+// GatewayNodes returns the nodes that are labeled as gateways.
 func (s Surroundings) GatewayNodes() []*corev1.Node {
 	return slices.DeleteFunc(slices.Clone(s.Nodes), func(n *corev1.Node) bool { return !IsGateway(n) })
 }
 
-// Slots is how many gateways are active at a time.
+// Slots returns the number of active gateways.
 func (s Surroundings) Slots() int {
 	n := min(len(s.GatewayNodes()), v1alpha1.MaxSlots)
 	if s.Gateways > 0 {
@@ -233,7 +233,7 @@ func (s Surroundings) Slots() int {
 	return n
 }
 
-// Node is the real node of that name, or nil.
+// Node returns the real node with the given name, or nil.
 func (s Surroundings) Node(name string) *corev1.Node {
 	i := slices.IndexFunc(s.Nodes, func(n *corev1.Node) bool { return n.Name == name })
 	if i < 0 {
@@ -242,10 +242,10 @@ func (s Surroundings) Node(name string) *corev1.Node {
 	return s.Nodes[i]
 }
 
-// Local is what the peer of a Peering must know of this cluster; without what it is seen as.
+// Local returns the network to announce to the peer of a Peering, without aliases.
 func (s Surroundings) Local(spec *v1alpha1.PeeringSpec, own Own, publicKeys []string) *v1alpha1.ClusterNetwork {
 	tunnel := spec.Tunnel
-	out := &v1alpha1.ClusterNetwork{Ranges: own.announced(spec.Borrow != nil), SampleNodes: s.samples(), SamplePods: s.samplePods()}
+	out := &v1alpha1.ClusterNetwork{Ranges: own.announced(spec.Borrow != nil), SampleNodes: s.sampleNodes(), SamplePods: s.samplePods()}
 	for slot := range min(s.Slots(), len(publicKeys)) {
 		gateway := v1alpha1.GatewaySlot{PublicKey: publicKeys[slot]}
 		gateway.Endpoints, gateway.TLSEndpoints = s.endpoints(slot, tunnel.Endpoints)
@@ -254,14 +254,14 @@ func (s Surroundings) Local(spec *v1alpha1.PeeringSpec, own Own, publicKeys []st
 	return out
 }
 
-// endpoints of a slot for UDP and for TLS on TCP: as the user says, else those of its Service, else those of the gateway
-// nodes, that of the holder first.
-func (s Surroundings) endpoints(slot int, wanted []string) (udp, tls []string) {
-	if len(wanted) > 0 {
-		if wanted[0] == "none" || slot >= len(wanted) {
+// endpoints returns the UDP and TLS endpoints of a slot: the configured ones, else those of its Service, else those of
+// the gateway nodes.
+func (s Surroundings) endpoints(slot int, configured []string) (udp, tls []string) {
+	if len(configured) > 0 {
+		if configured[0] == "none" || slot >= len(configured) {
 			return nil, nil
 		}
-		return wanted[slot : slot+1], wanted[slot : slot+1]
+		return configured[slot : slot+1], configured[slot : slot+1]
 	}
 	hosts := s.gatewayHosts(slot)
 	if svc := s.Service[slot]; svc != nil {
@@ -274,12 +274,12 @@ func (s Surroundings) endpoints(slot int, wanted []string) (udp, tls []string) {
 	return list, list
 }
 
-// gatewayHosts are the addresses of the gateway nodes: the external ones before the internal, and among each the
+// gatewayHosts returns the addresses of the gateway nodes: external before internal, and within each type the slot
 // holder's first.
 func (s Surroundings) gatewayHosts(slot int) []string {
 	nodes := s.GatewayNodes()
 	slices.SortStableFunc(nodes, func(a, b *corev1.Node) int {
-		return before(a.Name == s.Holder[slot], b.Name == s.Holder[slot])
+		return trueFirst(a.Name == s.Holder[slot], b.Name == s.Holder[slot])
 	})
 	var out []string
 	for _, kind := range []corev1.NodeAddressType{corev1.NodeExternalIP, corev1.NodeInternalIP} {
@@ -294,7 +294,7 @@ func (s Surroundings) gatewayHosts(slot int) []string {
 	return out
 }
 
-func before(a, b bool) int {
+func trueFirst(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -304,7 +304,7 @@ func before(a, b bool) int {
 	return 1
 }
 
-// serviceEndpoints are those of a Service of type LoadBalancer or NodePort; none while it has no address.
+// serviceEndpoints returns the endpoints of a LoadBalancer or NodePort Service, or nil while it has no address.
 func serviceEndpoints(svc *corev1.Service, protocol corev1.Protocol, hosts []string) []string {
 	i := slices.IndexFunc(svc.Spec.Ports, func(p corev1.ServicePort) bool {
 		return p.Protocol == protocol || p.Protocol == "" && protocol == corev1.ProtocolTCP
@@ -313,15 +313,15 @@ func serviceEndpoints(svc *corev1.Service, protocol corev1.Protocol, hosts []str
 	case i < 0:
 		return nil
 	case svc.Spec.Type == corev1.ServiceTypeLoadBalancer:
-		var at []string
+		var addrs []string
 		for _, in := range svc.Status.LoadBalancer.Ingress {
 			if in.IP != "" {
-				at = append(at, in.IP)
+				addrs = append(addrs, in.IP)
 			} else if in.Hostname != "" {
-				at = append(at, in.Hostname)
+				addrs = append(addrs, in.Hostname)
 			}
 		}
-		return endpointsAt(at, int(svc.Spec.Ports[i].Port))
+		return endpointsAt(addrs, int(svc.Spec.Ports[i].Port))
 	case svc.Spec.Type == corev1.ServiceTypeNodePort && svc.Spec.Ports[i].NodePort > 0:
 		return endpointsAt(hosts, int(svc.Spec.Ports[i].NodePort))
 	}
@@ -330,34 +330,35 @@ func serviceEndpoints(svc *corev1.Service, protocol corev1.Protocol, hosts []str
 
 func endpointsAt(hosts []string, port int) []string {
 	var out []string
-	for _, h := range hosts[:min(len(hosts), mostEndpoints)] {
+	for _, h := range hosts[:min(len(hosts), maxEndpoints)] {
 		out = append(out, net.JoinHostPort(h, strconv.Itoa(port)))
 	}
 	return out
 }
 
-// samples names nodes for probes: some gateways, and of the others as many as there is room for.
-func (s Surroundings) samples() []string {
+// sampleNodes returns node addresses for peers to probe: some gateways, and other nodes up to the limit.
+func (s Surroundings) sampleNodes() []string {
 	var gateways, others []string
 	for _, n := range s.Nodes {
-		at := nodeAddresses(n, corev1.NodeInternalIP)
+		addrs := nodeAddresses(n, corev1.NodeInternalIP)
 		switch {
-		case len(at) == 0:
+		case len(addrs) == 0:
 		case IsGateway(n):
-			gateways = append(gateways, at[0].String())
+			gateways = append(gateways, addrs[0].String())
 		default:
-			others = append(others, at[0].String())
+			others = append(others, addrs[0].String())
 		}
 	}
-	out := gateways[:min(len(gateways), max(mostSamples/2, mostSamples-len(others)))]
-	return append(slices.Clip(out), others[:min(len(others), mostSamples-len(out))]...)
+	out := gateways[:min(len(gateways), max(maxSamples/2, maxSamples-len(others)))]
+	return append(slices.Clip(out), others[:min(len(others), maxSamples-len(out))]...)
 }
 
-// Sampled are the nodes of which a pod is named: some that answer, those that are no gateways first. Packets to their pods have the longest way.
+// Sampled returns the Ready nodes whose sample pod is announced. Non-gateway nodes come first, because the path to
+// their pods is the longest.
 func (s Surroundings) Sampled() (out []*corev1.Node) {
 	for _, gateways := range []bool{false, true} {
 		for _, n := range s.Nodes {
-			if _, ok := s.Samples[n.Name]; ok && len(out) < mostSamples && Ready(n) && IsGateway(n) == gateways && len(nodeAddresses(n, corev1.NodeInternalIP)) > 0 {
+			if _, ok := s.Samples[n.Name]; ok && len(out) < maxSamples && Ready(n) && IsGateway(n) == gateways && len(nodeAddresses(n, corev1.NodeInternalIP)) > 0 {
 				out = append(out, n)
 			}
 		}
@@ -372,7 +373,7 @@ func (s Surroundings) samplePods() (out []v1alpha1.SamplePod) {
 	return out
 }
 
-// nodeAddresses are the addresses of a kind that other machines can reach.
+// nodeAddresses returns a node's routable addresses of the given type.
 func nodeAddresses(n *corev1.Node, kind corev1.NodeAddressType) []netip.Addr {
 	var texts []string
 	for _, a := range n.Status.Addresses {
@@ -383,7 +384,7 @@ func nodeAddresses(n *corev1.Node, kind corev1.NodeAddressType) []netip.Addr {
 	return slices.DeleteFunc(Addrs(texts), func(a netip.Addr) bool { return address.Check([]netip.Prefix{Single(a)}) != nil })
 }
 
-// PodAddrs are the addresses of a pod.
+// PodAddrs returns the IPs of a pod.
 func PodAddrs(pod *corev1.Pod) []netip.Addr {
 	var texts []string
 	for _, ip := range pod.Status.PodIPs {
@@ -392,7 +393,7 @@ func PodAddrs(pod *corev1.Pod) []netip.Addr {
 	return Addrs(texts)
 }
 
-// Addrs parses addresses and passes over what is none.
+// Addrs parses IP addresses and skips invalid ones.
 func Addrs(texts []string) []netip.Addr {
 	var out []netip.Addr
 	for _, text := range texts {
@@ -403,7 +404,7 @@ func Addrs(texts []string) []netip.Addr {
 	return out
 }
 
-// Prefixes parses ranges and passes over what is none.
+// Prefixes parses CIDRs and skips invalid ones.
 func Prefixes(texts []string) []netip.Prefix {
 	var out []netip.Prefix
 	for _, text := range texts {
@@ -414,58 +415,59 @@ func Prefixes(texts []string) []netip.Prefix {
 	return out
 }
 
-// Single is the range of one address.
+// Single returns the CIDR that contains only a.
 func Single(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 
-// NoPodRange says what to do when no range of pods was found, or pods have addresses outside of them; else it is empty.
+// NoPodRange returns a warning if no pod CIDR was found or pods have addresses outside the known CIDRs, and otherwise
+// "".
 func (s Surroundings) NoPodRange(own Own) string {
-	const how = "say which ranges pods have: spillwayd controller --pod-ranges"
-	if p, ok := s.stray(own); ok {
-		return fmt.Sprintf("pods with addresses in %s cannot be reached from the peer: they are in no known range; %s", p, how)
+	const advice = "set the pod CIDRs with spillwayd controller --pod-ranges"
+	if p, ok := s.unknownPodSubnet(own); ok {
+		return fmt.Sprintf("pods with addresses in %s cannot be reached from the peer: they are in no known CIDR; %s", p, advice)
 	}
 	if len(own.Pods) == 0 && len(s.Nodes) > 0 {
-		return "no node says which range its pods have (spec.podCIDRs); " + how
+		return "no node has spec.podCIDRs; " + advice
 	}
 	return ""
 }
 
-// Config says what cannot be found about this cluster's network. The zero value finds everything.
+// Config overrides the discovery of this cluster's network. With the zero value everything is discovered.
 type Config struct {
-	// Gateways is how many of the nodes labelled as gateways carry traffic at a time, at most v1alpha1.MaxSlots; the
-	// others stand by. 0: all of them.
+	// Gateways is the number of gateway nodes that carry traffic, at most v1alpha1.MaxSlots. The others are standbys. 0
+	// means all.
 	Gateways int
-	// PodRanges instead of those that the nodes' podCIDRs tell, ServiceRanges instead of those of the ServiceCIDRs.
+	// PodRanges overrides the nodes' podCIDRs, and ServiceRanges overrides the ServiceCIDR objects.
 	PodRanges, ServiceRanges []netip.Prefix
-	// AliasPools for IPv4 instead of address.Pools().
+	// AliasPools overrides the default IPv4 alias pools.
 	AliasPools []netip.Prefix
-	// Reserved are ranges of others around this cluster: no peer is seen there, whoever wants it.
+	// Reserved are CIDRs of neighboring networks. They are never used as aliases, even if set manually.
 	Reserved []netip.Prefix
-	// Port of gateway slot 0, as the agents have it; 0: v1alpha1.TunnelPort.
+	// Port is the port of gateway slot 0, as configured in the agents. 0 means v1alpha1.TunnelPort.
 	Port int
-	// DNS for pods of tenants.
+	// DNS configures the resolver for tenants' pods.
 	DNS DNSConfig
 }
 
-// SlotOf reads the number of a slot from the name of its Lease or Service.
+// SlotOf parses the slot number from the name of a gateway Lease or Service.
 func SlotOf(name string) (int, bool) {
 	text, ok := strings.CutPrefix(name, v1alpha1.GatewayPrefix)
 	slot, err := strconv.Atoi(text)
 	return slot, ok && err == nil && slot >= 0 && slot < v1alpha1.MaxSlots && strconv.Itoa(slot) == text
 }
 
-// IsGateway says whether a node may be a gateway.
+// IsGateway reports whether a node is labeled as a gateway.
 func IsGateway(node *corev1.Node) bool {
 	_, ok := node.Labels[v1alpha1.LabelGateway]
 	return ok
 }
 
-// Ready says whether a node answers.
+// Ready reports whether a node's Ready condition is True.
 func Ready(node *corev1.Node) bool {
 	_, ready := nodeutil.GetNodeCondition(&node.Status, corev1.NodeReady)
 	return ready != nil && ready.Status == corev1.ConditionTrue
 }
 
-// GuessServices makes ranges of the usual size around the API server's service address.
+// GuessServices returns CIDRs of the usual size around the ClusterIPs of the API server.
 func GuessServices(api []netip.Addr) []netip.Prefix {
 	var out []netip.Prefix
 	for _, a := range api {
