@@ -1,9 +1,9 @@
-// Package link is a consumer's way to one peer: the client and its credential, whether the peer answers, what the peer's own Peering says,
-// and what the peer is told and asked for.
+// Package link is a consumer's connection to one peer. A Link holds the client and its credential, probes the peer,
+// watches the peer's Peering, publishes this cluster's network and requests tenant namespaces.
 //
-// It says when a peer counts as lost. What follows from that is decided in package peering, and so is what the peer is asked for.
+// It reports when a peer is lost. Package peering decides how to react and which namespaces to request.
 //
-//	l, err := link.Dial(ctx, peering, credential, log, wake)
+//	l, err := link.Dial(ctx, peering, credential, log, onChange)
 //	defer l.Close()
 //	state := l.State()
 package link

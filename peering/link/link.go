@@ -29,65 +29,65 @@ import (
 )
 
 const (
-	probeEvery    = 5 * time.Second // while the peer answers
-	probeAgain    = time.Second     // while it does not
-	probeTimeout  = 3 * time.Second
-	LostAfter     = 10 * time.Second // without an answer: the hysteresis of the virtual node
-	watchdogEvery = 500 * time.Millisecond
+	probeInterval      = 5 * time.Second // after a successful probe
+	probeRetryInterval = time.Second     // after a failed probe
+	probeTimeout       = 3 * time.Second
+	LostAfter          = 10 * time.Second // time without a response until the peer is considered lost
+	watchdogInterval   = 500 * time.Millisecond
 )
 
-// ErrCredentialMissing: the Secret that spec.api names is not there or has no token.
+// ErrCredentialMissing means that the Secret named in spec.api does not exist or has no token.
 var ErrCredentialMissing = errors.New("credential missing")
 
-// Link is the consumer's way to one peer: client, credential, liveness, and the peer's own Peering for us.
+// Link is a consumer's connection to one peer.
 type Link struct {
 	name     string
 	endpoint v1alpha1.APIEndpoint
-	Renewal  string // the long-lived credential it was made with
+	Renewal  string // the long-lived credential
 	log      *zap.Logger
-	note     func() // called when anything below may have changed; does not block
+	onChange func() // called when State may have changed; does not block
 
-	Access  *rest.Config // with the credential; never changed
-	Client  kubernetes.Interface
-	dialer  *connrotation.Dialer // of client: its connections end when the peer is lost, and again when it is back
-	streams *connrotation.Dialer // of access: logs and execs outlast an outage, as TCP does
-	Peering *informer.Cache[*v1alpha1.Peering]
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+	Access       *rest.Config // includes the credential; read-only
+	Client       kubernetes.Interface
+	dialer       *connrotation.Dialer // for Client; its connections are closed when the peer is lost and when it recovers
+	streamDialer *connrotation.Dialer // for Access; log and exec streams survive an outage if TCP does
+	Peering      *informer.Cache[*v1alpha1.Peering]
+	cancel       context.CancelFunc
+	wg           sync.WaitGroup
 
-	mu        sync.Mutex
-	started   time.Time // guarded by mu
-	answered  time.Time // guarded by mu; zero before the first answer
-	err       error     // guarded by mu; of the last probe
-	lost      bool      // guarded by mu
-	version   string    // guarded by mu; of the peer
-	requested *requests // guarded by mu; what the peer is asked for; nil while not known
-	address   string    // guarded by mu; of the peer's API server in the tunnel; empty while not known
-	courier   courier
-	asking    asking
+	mu           sync.Mutex
+	started      time.Time // guarded by mu
+	lastResponse time.Time // guarded by mu; zero before the first response
+	err          error     // guarded by mu; result of the last probe
+	lost         bool      // guarded by mu
+	version      string    // guarded by mu; the peer's Kubernetes version
+	requested    *requests // guarded by mu; the requests stored in the peer; nil while unknown
+	address      string    // guarded by mu; the API server's address in the tunnel; empty while unknown
+	publisher    networkPublisher
+	requester    namespaceRequester
 }
 
-// Dial makes a link and starts its probe and watch. It does not wait for the peer. The renewal credential is that of
-// spec.api.secretName; without one every request fails and says so. End it with Close.
-func Dial(ctx context.Context, p *v1alpha1.Peering, renewal string, log *zap.Logger, note func()) (*Link, error) {
+// Dial creates a Link and starts its goroutines without waiting for the peer. credential is the token from
+// spec.api.secretName; if it is empty, every request fails with ErrCredentialMissing. The caller must call Close.
+func Dial(ctx context.Context, p *v1alpha1.Peering, credential string, log *zap.Logger, onChange func()) (*Link, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	l := &Link{
-		name: p.Name, endpoint: *p.Spec.API.DeepCopy(), Renewal: renewal, log: log, note: note, cancel: cancel, started: time.Now(),
-		address: network.APIAddress(&p.Spec), courier: newCourier(), asking: asking{woken: make(chan struct{}, 1)},
+		name: p.Name, endpoint: *p.Spec.API.DeepCopy(), Renewal: credential, log: log, onChange: onChange, cancel: cancel, started: time.Now(),
+		address: network.APIAddress(&p.Spec), publisher: newNetworkPublisher(), requester: namespaceRequester{updated: make(chan struct{}, 1)},
 	}
-	l.dialer, l.streams = connrotation.NewDialer(l.dialPeer), connrotation.NewDialer(l.dialPeer)
-	bare := l.config()
-	config, counted := rest.CopyConfig(bare), rest.CopyConfig(bare)
-	measure(counted, p.Name)
-	source := &tokens{ctx: ctx, config: counted, namespace: l.endpoint.TenantNamespace, renewal: renewal}
-	if renewal == "" {
-		source.missing = noCredential(&l.endpoint)
+	l.dialer, l.streamDialer = connrotation.NewDialer(l.dialPeer), connrotation.NewDialer(l.dialPeer)
+	base := l.config()
+	config, tokenConfig := rest.CopyConfig(base), rest.CopyConfig(base)
+	instrument(tokenConfig, p.Name)
+	source := &tokenSource{ctx: ctx, config: tokenConfig, namespace: l.endpoint.TenantNamespace, credential: credential}
+	if credential == "" {
+		source.credentialErr = noCredential(&l.endpoint)
 	}
 	config.WrapTransport = transport.ResettableTokenSourceWrapTransport(source)
-	l.Access = rest.CopyConfig(config) // logs may be longer
-	bound(config, mostAnswer)
-	l.Access.Dial = l.streams.DialContext
-	measure(config, p.Name)
+	l.Access = rest.CopyConfig(config) // no response limit, because logs may exceed it
+	limitResponses(config, maxResponseBytes)
+	l.Access.Dial = l.streamDialer.DialContext
+	instrument(config, p.Name)
 	peerings, err := peeringclient.New(config)
 	if err != nil {
 		cancel()
@@ -97,65 +97,65 @@ func Dial(ctx context.Context, p *v1alpha1.Peering, renewal string, log *zap.Log
 	config.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
 	if l.Client, err = kubernetes.NewForConfig(config); err != nil {
 		cancel()
-		return nil, fmt.Errorf("make client for peer %s: %w", p.Name, err)
+		return nil, fmt.Errorf("create client for peer %s: %w", p.Name, err)
 	}
 	l.Peering = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peering at " + p.Name,
 		ListWatch: informer.ListWatch(peerings, peerings, func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", l.endpoint.PeeringName).String()
 		}),
-		Changed: func(_, _ *v1alpha1.Peering) { note() },
+		Changed: func(_, _ *v1alpha1.Peering) { onChange() },
 	})
-	l.wg.Go(func() { l.probe(ctx) })
+	l.wg.Go(func() { l.probeLoop(ctx) })
 	l.wg.Go(func() { l.watchdog(ctx) })
-	l.wg.Go(func() { l.follow(ctx) })
-	l.wg.Go(func() { l.deliver(ctx) })
-	l.wg.Go(func() { l.keepAsking(ctx) })
+	l.wg.Go(func() { l.watchPeering(ctx) })
+	l.wg.Go(func() { l.publishLoop(ctx) })
+	l.wg.Go(func() { l.requestLoop(ctx) })
 	return l, nil
 }
 
-// Close ends the link and waits for its goroutines.
+// Close closes the link and waits for its goroutines.
 func (l *Link) Close() {
 	l.cancel()
 	l.dialer.CloseAll()
-	l.streams.CloseAll()
+	l.streamDialer.CloseAll()
 	l.wg.Wait()
 }
 
-// Same says whether a Peering still means this link.
+// Same reports whether api still describes this link's endpoint.
 func (l *Link) Same(api *v1alpha1.APIEndpoint) bool {
 	return l.endpoint.Server == api.Server && bytes.Equal(l.endpoint.CABundle, api.CABundle) && l.endpoint.TLSServerName == api.TLSServerName &&
 		l.endpoint.SecretName == api.SecretName && l.endpoint.TenantNamespace == api.TenantNamespace &&
 		l.endpoint.PeeringName == api.PeeringName && (l.endpoint.Via == v1alpha1.APIViaTunnel) == (api.Via == v1alpha1.APIViaTunnel)
 }
 
-// follow watches the peer's Peering, once the peer has answered a first time: until then every try would be an error
-// that the probe reports better.
-func (l *Link) follow(ctx context.Context) {
+// watchPeering watches the peer's Peering after the first successful probe. Before that, the watch would only repeat
+// the probe's errors.
+func (l *Link) watchPeering(ctx context.Context) {
 	for {
 		l.mu.Lock()
-		answered := !l.answered.IsZero()
+		responded := !l.lastResponse.IsZero()
 		l.mu.Unlock()
-		if answered {
+		if responded {
 			l.Peering.Run(ctx)
 			return
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(watchdogEvery / 5):
+		case <-time.After(watchdogInterval / 5):
 		}
 	}
 }
 
-// probe asks the peer again and again whether it is there and knows us.
-func (l *Link) probe(ctx context.Context) {
+// probeLoop checks periodically that the peer is reachable and accepts the credential.
+func (l *Link) probeLoop(ctx context.Context) {
 	for ctx.Err() == nil {
-		err := l.ask(ctx)
-		l.answer(err, time.Now())
-		wait := probeEvery
+		err := l.probe(ctx)
+		l.recordProbe(err, time.Now())
+		wait := probeInterval
 		if err != nil {
-			wait = probeAgain
+			wait = probeRetryInterval
 		}
 		select {
 		case <-ctx.Done():
@@ -164,7 +164,7 @@ func (l *Link) probe(ctx context.Context) {
 	}
 }
 
-func (l *Link) ask(ctx context.Context) error {
+func (l *Link) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	l.mu.Lock()
@@ -188,27 +188,26 @@ func (l *Link) ask(ctx context.Context) error {
 	return nil
 }
 
-// answer takes the result of a probe.
-func (l *Link) answer(err error, now time.Time) {
+func (l *Link) recordProbe(err error, now time.Time) {
 	l.mu.Lock()
-	before, wasLost, first := l.err, l.lost, l.answered.IsZero()
+	before, wasLost, first := l.err, l.lost, l.lastResponse.IsZero()
 	l.err = err
 	if err == nil {
-		l.answered, l.lost = now, false
+		l.lastResponse, l.lost = now, false
 	}
 	l.mu.Unlock()
 	if err == nil && wasLost {
-		l.log.Info("peer answers again", zap.String("peer", l.name))
-		l.dialer.CloseAll() // what was opened during the outage may hang for minutes
+		l.log.Info("peer is reachable again", zap.String("peer", l.name))
+		l.dialer.CloseAll() // connections opened during the outage may hang for minutes
 	}
 	if (err == nil) != (before == nil) || first || wasLost && err == nil {
-		l.note()
+		l.onChange()
 	}
 }
 
-// watchdog declares the peer lost when it has not answered for LostAfter, however long a probe hangs.
+// watchdog marks the peer as lost after LostAfter without a response, even if a probe hangs.
 func (l *Link) watchdog(ctx context.Context) {
-	ticker := time.NewTicker(watchdogEvery)
+	ticker := time.NewTicker(watchdogInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -218,7 +217,7 @@ func (l *Link) watchdog(ctx context.Context) {
 			if l.declareLost(now) {
 				l.log.Info("peer lost", zap.String("peer", l.name), zap.String("server", l.Server()), zap.Error(l.State().Err))
 				l.dialer.CloseAll()
-				l.note()
+				l.onChange()
 			}
 		}
 	}
@@ -227,32 +226,32 @@ func (l *Link) watchdog(ctx context.Context) {
 func (l *Link) declareLost(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	last := l.answered
+	last := l.lastResponse
 	if last.IsZero() {
 		last = l.started
 	}
-	if l.lost || l.err == nil && now.Sub(last) < LostAfter+probeEvery || now.Sub(last) < LostAfter {
+	if l.lost || l.err == nil && now.Sub(last) < LostAfter+probeInterval || now.Sub(last) < LostAfter {
 		return false
 	}
 	l.lost = true
 	return true
 }
 
-// State is what is known of a peer. Plain values; objects are shared and must not be changed.
+// State is the observed state of a peer. Its objects are shared and read-only.
 type State struct {
 	Started  time.Time
-	Last     time.Time // of the last answer; started before the first
-	Answered bool      // at least once
-	Lost     bool      // not for LostAfter
-	Err      error     // of the last probe
+	Last     time.Time // time of the last response, or Started before the first
+	Answered bool      // the peer has responded at least once
+	Lost     bool      // the peer has not responded for LostAfter
+	Err      error     // result of the last probe
 	Version  string
-	Remote   *v1alpha1.Peering // the peer's Peering for us; nil while not known
+	Remote   *v1alpha1.Peering // the peer's Peering for this cluster; nil while unknown
 }
 
-// State says what is known now.
+// State returns the current state of the peer.
 func (l *Link) State() State {
 	l.mu.Lock()
-	s := State{Started: l.started, Last: l.answered, Answered: !l.answered.IsZero(), Lost: l.lost, Err: l.err, Version: l.version}
+	s := State{Started: l.started, Last: l.lastResponse, Answered: !l.lastResponse.IsZero(), Lost: l.lost, Err: l.err, Version: l.version}
 	if !s.Answered {
 		s.Last = s.Started
 	}
@@ -261,17 +260,17 @@ func (l *Link) State() State {
 	return s
 }
 
-// Unusable says whether there is no use in waiting for the peer: it is lost, it has not answered for some seconds
-// after the start, or it does not let us in.
+// Unusable reports whether waiting for the peer is pointless: it is lost, has failed its probes for several seconds, or
+// denies access.
 func (l *Link) Unusable(now time.Time) bool {
 	s := l.State()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	silent := s.Err != nil && now.Sub(l.answered) > probeEvery+probeTimeout && now.Sub(l.started) > probeTimeout
-	return s.Lost || silent || Barred(s.Err)
+	unresponsive := s.Err != nil && now.Sub(l.lastResponse) > probeInterval+probeTimeout && now.Sub(l.started) > probeTimeout
+	return s.Lost || unresponsive || Barred(s.Err)
 }
 
-// Barred says that the peer does not let us in, or would not if it were asked.
+// IsAccessDenied reports whether err means that the peer denies access or that the credential is missing.
 func Barred(err error) bool {
 	return apierrors.IsUnauthorized(err) || apierrors.IsForbidden(err) || errors.Is(err, ErrCredentialMissing)
 }
@@ -295,15 +294,15 @@ func noCredential(api *v1alpha1.APIEndpoint) error {
 		corev1.ServiceAccountTokenKey)
 }
 
-// Refused says whether another credential could help.
+// Refused reports whether the credential is missing or was rejected, so that another one could help.
 func (l *Link) Refused() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return apierrors.IsUnauthorized(l.err) || errors.Is(l.err, ErrCredentialMissing)
 }
 
-// measure counts and traces what a client asks of a peer's API server. Streams are counted where they are served.
-func measure(config *rest.Config, peer string) {
+// instrument adds metrics and tracing to requests to a peer's API server. Streams are counted where they are served.
+func instrument(config *rest.Config, peer string) {
 	config.Wrap(metrics.Transport(metrics.Peer, peer))
 	config.Wrap(tracing.Transport(metrics.Peer, peer))
 }

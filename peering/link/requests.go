@@ -18,66 +18,66 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// askAgain is how long a namespace may take that was asked for before the peer is asked anew, as if nothing was known.
-const askAgain = 10 * time.Second
+// requestResyncInterval is how long a requested namespace may be missing before the requests are read from the peer
+// again.
+const requestResyncInterval = 10 * time.Second
 
-// requests are what a consumer asks of a peer.
+// requests is the content of the ConfigMap in which a consumer requests tenant namespaces.
 type requests struct {
-	names    map[string]string // local namespaces, with what they wish to be called at the peer
+	names    map[string]string // local namespace to preferred remote name
 	released string            // value of v1alpha1.AnnotationReleased
 	renewal  string            // value of v1alpha1.AnnotationTokenRenewal
-	at       time.Time         // when they were compared with what the peer has
+	syncedAt time.Time         // when the ConfigMap was last read or written
 }
 
-// asking is what a link is to ask its peer for.
-type asking struct {
-	mu     sync.Mutex
-	wanted map[string]string          // guarded by mu; local namespaces, with what they wish to be called at the peer
-	given  []v1alpha1.TenantNamespace // guarded by mu; those that the peer has given
-	woken  chan struct{}              // capacity 1
+// namespaceRequester holds the namespaces that a link should request.
+type namespaceRequester struct {
+	mu      sync.Mutex
+	wanted  map[string]string          // guarded by mu; local namespace to preferred remote name
+	granted []v1alpha1.TenantNamespace // guarded by mu; the namespaces that the peer has created
+	updated chan struct{}              // capacity 1
 
-	turn sync.Mutex // held while the peer is asked
+	requestMu sync.Mutex // serializes Request
 }
 
-// Want says what the peer is to be asked for, as Request does, and does not wait for it: a peer that hangs holds up no other. What is
-// handed over must not be changed.
-func (l *Link) Want(wanted map[string]string, given []v1alpha1.TenantNamespace) {
-	l.asking.mu.Lock()
-	l.asking.wanted, l.asking.given = wanted, given
-	l.asking.mu.Unlock()
+// RequestAsync is like Request but returns immediately, so that an unresponsive peer does not block others. The caller
+// must not modify the arguments afterwards.
+func (l *Link) Want(wanted map[string]string, granted []v1alpha1.TenantNamespace) {
+	l.requester.mu.Lock()
+	l.requester.wanted, l.requester.granted = wanted, granted
+	l.requester.mu.Unlock()
 	select {
-	case l.asking.woken <- struct{}{}:
+	case l.requester.updated <- struct{}{}:
 	default:
 	}
 }
 
-// keepAsking asks the peer for what is wanted, until ctx ends.
-func (l *Link) keepAsking(ctx context.Context) {
-	again := time.NewTimer(time.Hour)
-	again.Stop()
+// requestLoop sends the latest requests to the peer until ctx is canceled.
+func (l *Link) requestLoop(ctx context.Context) {
+	retry := time.NewTimer(time.Hour)
+	retry.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.asking.woken:
-		case <-again.C:
+		case <-l.requester.updated:
+		case <-retry.C:
 		}
-		l.asking.mu.Lock()
-		wanted, given := l.asking.wanted, l.asking.given
-		l.asking.mu.Unlock()
-		if err := l.Request(ctx, wanted, given); err != nil && ctx.Err() == nil {
-			l.log.Warn("namespaces not asked for", zap.String("peer", l.name), zap.Error(err))
-			again.Reset(time.Second)
+		l.requester.mu.Lock()
+		wanted, granted := l.requester.wanted, l.requester.granted
+		l.requester.mu.Unlock()
+		if err := l.Request(ctx, wanted, granted); err != nil && ctx.Err() == nil {
+			l.log.Warn("failed to request tenant namespaces", zap.String("peer", l.name), zap.Error(err))
+			retry.Reset(time.Second)
 		}
 	}
 }
 
-// Request asks the peer for tenant namespaces: exactly these, with what they wish to be called. Of those that the peer has given it
-// gives the others back. It writes only what differs from what was asked before, and waits for the peer no longer than a probe
-// does.
-func (l *Link) Request(ctx context.Context, wanted map[string]string, given []v1alpha1.TenantNamespace) error {
-	l.asking.turn.Lock()
-	defer l.asking.turn.Unlock()
+// Request requests exactly the wanted tenant namespaces, given as a map from local name to preferred remote name, and
+// releases the other granted ones. It writes only the difference from the previous request and times out like a probe.
+func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []v1alpha1.TenantNamespace) error {
+	l.requester.requestMu.Lock()
+	defer l.requester.requestMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	now := time.Now()
@@ -85,24 +85,24 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, given []v1
 	before := l.requested
 	l.mu.Unlock()
 	configMaps := l.Client.CoreV1().ConfigMaps(l.endpoint.TenantNamespace)
-	if before == nil || now.Sub(before.at) > askAgain && lacks(given, wanted) {
+	if before == nil || now.Sub(before.syncedAt) > requestResyncInterval && hasUngranted(granted, wanted) {
 		have, err := configMaps.Get(ctx, v1alpha1.RequestsConfigMap, metav1.GetOptions{})
 		if err != nil {
-			return fmt.Errorf("read the namespaces asked for at peer %s: %w", l.name, err)
+			return fmt.Errorf("get namespace requests from peer %s: %w", l.name, err)
 		}
 		before = &requests{
-			names: have.Data, released: have.Annotations[v1alpha1.AnnotationReleased], renewal: have.Annotations[v1alpha1.AnnotationTokenRenewal], at: now,
+			names: have.Data, released: have.Annotations[v1alpha1.AnnotationReleased], renewal: have.Annotations[v1alpha1.AnnotationTokenRenewal], syncedAt: now,
 		}
 	}
 	next := &requests{
-		names: maps.Clone(wanted), released: giveBack(before.released, given, wanted), renewal: string(v1alpha1.TokenRenewalCredential), at: before.at,
+		names: maps.Clone(wanted), released: releasedAnnotation(before.released, granted, wanted), renewal: string(v1alpha1.TokenRenewalCredential), syncedAt: before.syncedAt,
 	}
 	if patch := requestPatch(before, next); patch != nil {
 		if _, err := configMaps.Patch(ctx, v1alpha1.RequestsConfigMap, types.MergePatchType, patch,
 			metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}); err != nil {
-			return fmt.Errorf("ask peer %s for namespaces: %w", l.name, err)
+			return fmt.Errorf("request namespaces from peer %s: %w", l.name, err)
 		}
-		next.at = now
+		next.syncedAt = now
 	}
 	l.mu.Lock()
 	l.requested = next
@@ -110,7 +110,7 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, given []v1
 	return nil
 }
 
-// GivenBy are the namespaces that a peer has given, as its Peering says.
+// GrantedNamespaces returns the tenant namespaces listed in the peer's Peering.
 func GivenBy(remote *v1alpha1.Peering) []v1alpha1.TenantNamespace {
 	if remote == nil || remote.Status.Tenant == nil {
 		return nil
@@ -118,46 +118,46 @@ func GivenBy(remote *v1alpha1.Peering) []v1alpha1.TenantNamespace {
 	return remote.Status.Tenant.Namespaces
 }
 
-// lacks says whether a namespace is wanted that the peer has not given.
-func lacks(given []v1alpha1.TenantNamespace, wanted map[string]string) bool {
-	there := 0
-	for _, ns := range given {
+// hasUngranted reports whether a wanted namespace has not been granted.
+func hasUngranted(granted []v1alpha1.TenantNamespace, wanted map[string]string) bool {
+	count := 0
+	for _, ns := range granted {
 		if _, ok := wanted[ns.Name]; ok {
-			there++
+			count++
 		}
 	}
-	return there < len(wanted)
+	return count < len(wanted)
 }
 
-// giveBack is the value of v1alpha1.AnnotationReleased when these are wanted of those that were given. Pure. What it says of namespaces that
-// are gone stays, so that their end causes no write.
-func giveBack(before string, given []v1alpha1.TenantNamespace, wanted map[string]string) string {
-	said, changed := sets.New(strings.Fields(before)...), false
-	var back []string
-	for _, ns := range given {
+// releasedAnnotation returns the value of v1alpha1.AnnotationReleased: the UIDs of the namespaces that are granted but
+// not wanted. The deletion of a released namespace does not change the value, which saves a write.
+func releasedAnnotation(before string, granted []v1alpha1.TenantNamespace, wanted map[string]string) string {
+	previous, changed := sets.New(strings.Fields(before)...), false
+	var released []string
+	for _, ns := range granted {
 		_, keep := wanted[ns.Name]
 		if !keep {
-			back = append(back, string(ns.UID))
+			released = append(released, string(ns.UID))
 		}
-		changed = changed || keep == said.Has(string(ns.UID))
+		changed = changed || keep == previous.Has(string(ns.UID))
 	}
 	if !changed {
 		return before
 	}
-	slices.Sort(back)
-	return strings.Join(back, " ")
+	slices.Sort(released)
+	return strings.Join(released, " ")
 }
 
-// requestPatch is the JSON merge patch that turns what was asked into what is wanted; nil when equal.
+// requestPatch returns the JSON merge patch from before to wanted, or nil if they are equal.
 func requestPatch(before, wanted *requests) []byte {
 	data, patch := map[string]any{}, map[string]any{}
-	for name, wish := range wanted.names {
-		if had, asked := before.names[name]; !asked || had != wish {
-			data[name] = wish
+	for name, remoteName := range wanted.names {
+		if old, ok := before.names[name]; !ok || old != remoteName {
+			data[name] = remoteName
 		}
 	}
 	for name := range before.names {
-		if _, still := wanted.names[name]; !still {
+		if _, ok := wanted.names[name]; !ok {
 			data[name] = nil
 		}
 	}

@@ -19,40 +19,41 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// apiName is what the certificate of every API server speaks for, whatever its address is here.
-const apiName = "kubernetes.default.svc"
+// apiServerName is a name in the certificate of every API server, and so is valid for any alias.
+const apiServerName = "kubernetes.default.svc"
 
-// errNoAddress: the peer's API server is to be reached through the tunnel, and has no address there yet.
+// errNoAddress means that the peer's API server is reached through the tunnel but has no alias yet.
 var errNoAddress = errors.New("the tunnel is down: the address of the peer's API server in it is not known yet")
 
-// config is how the link reaches the peer's API server, without credential.
+// config returns the client configuration for the peer's API server, without a credential.
 func (l *Link) config() *rest.Config {
 	c := &rest.Config{
 		Host: l.endpoint.Server, TLSClientConfig: rest.TLSClientConfig{CAData: l.endpoint.CABundle, ServerName: l.endpoint.TLSServerName},
 		Dial: l.dialer.DialContext, QPS: -1, UserAgent: "spillwayd",
 	}
 	if l.endpoint.Via == v1alpha1.APIViaTunnel {
-		c.Host, c.ServerName = "https://"+apiName, apiName
-		c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil } // a proxy is not in the tunnel
+		c.Host, c.ServerName = "https://"+apiServerName, apiServerName
+		c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil } // a proxy cannot reach addresses in the tunnel
 	}
 	return c
 }
 
-// dialPeer connects to the peer: straight, or to where its API server is in the tunnel now. There is no other way when
-// that one is closed: who chose the tunnel has a reason not to go beside it.
-func (l *Link) dialPeer(ctx context.Context, network, to string) (net.Conn, error) {
+// dialPeer connects to the peer, directly or at its API server's current address in the tunnel. It never falls back
+// from the tunnel to a direct connection, because the administrator chose the tunnel deliberately.
+func (l *Link) dialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
 	if l.endpoint.Via == v1alpha1.APIViaTunnel {
 		l.mu.Lock()
-		to = l.address
+		addr = l.address
 		l.mu.Unlock()
-		if to == "" {
+		if addr == "" {
 			return nil, errNoAddress
 		}
 	}
-	return (&net.Dialer{Timeout: probeTimeout, KeepAlive: 10 * time.Second}).DialContext(ctx, network, to)
+	return (&net.Dialer{Timeout: probeTimeout, KeepAlive: 10 * time.Second}).DialContext(ctx, network, addr)
 }
 
-// Through says where the peer's API server is in the tunnel. Connections to where it was before are closed.
+// SetTunnelAddress sets the address of the peer's API server in the tunnel and closes connections to the previous
+// address.
 func (l *Link) Through(address string) {
 	l.mu.Lock()
 	before := l.address
@@ -60,18 +61,18 @@ func (l *Link) Through(address string) {
 	l.mu.Unlock()
 	if before != address && before != "" && l.endpoint.Via == v1alpha1.APIViaTunnel {
 		l.dialer.CloseAll()
-		l.streams.CloseAll()
+		l.streamDialer.CloseAll()
 	}
 }
 
-// Server names the peer's API server.
+// Server describes the peer's API server for messages.
 func (l *Link) Server() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return ServerName(&l.endpoint, l.address)
 }
 
-// ServerName is how to name a peer's API server to people; address is where it is in the tunnel, if it is known.
+// ServerName describes a peer's API server for messages. address is its address in the tunnel, if known.
 func ServerName(api *v1alpha1.APIEndpoint, address string) string {
 	switch {
 	case api.Via != v1alpha1.APIViaTunnel:
@@ -82,87 +83,87 @@ func ServerName(api *v1alpha1.APIEndpoint, address string) string {
 	return "the API server of the peer, through the tunnel at " + address + ","
 }
 
-// courier carries this cluster's network to the peer.
-type courier struct {
-	mu     sync.Mutex
-	letter []byte        // guarded by mu; what the peer is to know
-	woken  chan struct{} // capacity 1
+// networkPublisher holds the network announcement that a link publishes to the peer.
+type networkPublisher struct {
+	mu      sync.Mutex
+	payload []byte        // guarded by mu; a ClusterNetwork as JSON
+	updated chan struct{} // capacity 1
 }
 
-func newCourier() courier { return courier{woken: make(chan struct{}, 1)} }
+func newNetworkPublisher() networkPublisher { return networkPublisher{updated: make(chan struct{}, 1)} }
 
-// Hand says what the peer is to know of this cluster's network. It does not block; the peer is written to when that is
-// something else than it knows.
+// PublishNetwork sets the network to announce to the peer. It does not block, and the peer is written to only if its
+// copy differs.
 func (l *Link) Hand(network *v1alpha1.ClusterNetwork) {
-	letter, err := json.Marshal(network)
+	payload, err := json.Marshal(network)
 	if err != nil {
 		panic(err) // plain strings always marshal
 	}
-	l.courier.mu.Lock()
-	same := string(letter) == string(l.courier.letter)
-	l.courier.letter = letter
-	l.courier.mu.Unlock()
+	l.publisher.mu.Lock()
+	same := string(payload) == string(l.publisher.payload)
+	l.publisher.payload = payload
+	l.publisher.mu.Unlock()
 	if same {
 		return
 	}
 	select {
-	case l.courier.woken <- struct{}{}:
+	case l.publisher.updated <- struct{}{}:
 	default:
 	}
 }
 
-// lookAfterLetter is how often the peer is asked whether it still has the letter.
-const lookAfterLetter = 5 * time.Minute
+// networkResyncInterval is how often the peer's copy of the announcement is checked.
+const networkResyncInterval = 5 * time.Minute
 
-// deliver carries each letter to the peer, until ctx ends. It retries for ever, ever more slowly.
-func (l *Link) deliver(ctx context.Context) {
-	const first, last = time.Second, time.Minute
-	again := time.NewTimer(last)
-	again.Stop()
-	wait := first
+// publishLoop writes the latest announcement to the peer until ctx is canceled, retrying with exponential backoff.
+func (l *Link) publishLoop(ctx context.Context) {
+	const initialBackoff, maxBackoff = time.Second, time.Minute
+	timer := time.NewTimer(maxBackoff)
+	timer.Stop()
+	wait := initialBackoff
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.courier.woken:
-			wait = first
-		case <-again.C:
+		case <-l.publisher.updated:
+			wait = initialBackoff
+		case <-timer.C:
 		}
-		l.courier.mu.Lock()
-		letter := string(l.courier.letter)
-		l.courier.mu.Unlock()
-		if err := l.write(ctx, letter); err != nil {
+		l.publisher.mu.Lock()
+		payload := string(l.publisher.payload)
+		l.publisher.mu.Unlock()
+		if err := l.writeNetwork(ctx, payload); err != nil {
 			if ctx.Err() == nil {
-				l.log.Warn("own network not handed to the peer", zap.String("peer", l.name), zap.Error(err))
+				l.log.Warn("failed to publish the local network to the peer", zap.String("peer", l.name), zap.Error(err))
 			}
-			again.Reset(wait)
-			wait = min(2*wait, last)
+			timer.Reset(wait)
+			wait = min(2*wait, maxBackoff)
 			continue
 		}
-		wait = first
-		again.Reset(lookAfterLetter)
+		wait = initialBackoff
+		timer.Reset(networkResyncInterval)
 	}
 }
 
-// write puts the letter where the peer looks for it, unless it is there.
-func (l *Link) write(ctx context.Context, letter string) error {
+// writeNetwork stores the announcement in the tenant's network ConfigMap, unless it is up to date.
+func (l *Link) writeNetwork(ctx context.Context, payload string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	configMaps := l.Client.CoreV1().ConfigMaps(l.endpoint.TenantNamespace)
 	have, err := configMaps.Get(ctx, v1alpha1.NetworkConfigMap, metav1.GetOptions{})
 	if err != nil {
-		return fmt.Errorf("read what peer %s knows of our network: %w", l.name, err)
+		return fmt.Errorf("get the network ConfigMap from peer %s: %w", l.name, err)
 	}
-	if have.Data[v1alpha1.NetworkKey] == letter {
+	if have.Data[v1alpha1.NetworkKey] == payload {
 		return nil
 	}
-	patch, err := json.Marshal(map[string]any{"data": map[string]string{v1alpha1.NetworkKey: letter}})
+	patch, err := json.Marshal(map[string]any{"data": map[string]string{v1alpha1.NetworkKey: payload}})
 	if err != nil {
 		return err
 	}
 	if _, err := configMaps.Patch(ctx, v1alpha1.NetworkConfigMap, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}); err != nil {
-		return fmt.Errorf("tell peer %s of our network: %w", l.name, err)
+		return fmt.Errorf("patch the network ConfigMap in peer %s: %w", l.name, err)
 	}
 	return nil
 }

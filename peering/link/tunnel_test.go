@@ -24,25 +24,24 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestLink_ThroughTheTunnel: the API server is reached at its address in the tunnel, under the name of its certificate,
-// and nowhere else.
-func TestLink_ThroughTheTunnel(t *testing.T) {
+// The API server is dialed only at its address in the tunnel, with the name in its certificate.
+func TestLink_ViaTunnel(t *testing.T) {
 	var names sync.Map
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { names.Store(r.Host+" "+r.TLS.ServerName, true) }))
 	server.StartTLS()
 	defer server.Close()
 	l := &Link{endpoint: v1alpha1.APIEndpoint{Server: "https://127.0.0.1:1", Via: v1alpha1.APIViaTunnel}}
-	l.dialer, l.streams = connrotation.NewDialer(l.dialPeer), connrotation.NewDialer(l.dialPeer)
+	l.dialer, l.streamDialer = connrotation.NewDialer(l.dialPeer), connrotation.NewDialer(l.dialPeer)
 	config := l.config()
-	config.CAData, config.Insecure = nil, true // the test's certificate is for other names; ServerName is sent all the same
+	config.CAData, config.Insecure = nil, true // the test certificate has other names; ServerName is still sent
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	get := func() error {
-		answer, err := client.Get(config.Host + "/readyz")
+		resp, err := client.Get(config.Host + "/readyz")
 		if err == nil {
-			err = answer.Body.Close()
+			err = resp.Body.Close()
 		}
 		return err
 	}
@@ -54,7 +53,7 @@ func TestLink_ThroughTheTunnel(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := names.Load("kubernetes.default.svc kubernetes.default.svc"); !ok {
-		names.Range(func(k, _ any) bool { t.Errorf("the server was called %s", k); return true })
+		names.Range(func(k, _ any) bool { t.Errorf("got host and server name %s", k); return true })
 	}
 	l.Through("127.0.0.1:1")
 	if err := get(); err == nil {
@@ -62,13 +61,13 @@ func TestLink_ThroughTheTunnel(t *testing.T) {
 	}
 }
 
-func TestLink_SameWay(t *testing.T) {
+func TestLink_Same(t *testing.T) {
 	direct := v1alpha1.APIEndpoint{Server: "https://cloud:6443"}
 	tunnel, named := direct, direct
 	tunnel.Via, named.Via = v1alpha1.APIViaTunnel, v1alpha1.APIDirect
 	l := &Link{endpoint: direct}
 	if l.Same(&tunnel) || !l.Same(&named) {
-		t.Error("a link must be made anew when the way changes, and only then")
+		t.Error("a link must be recreated if and only if spec.api.via changes")
 	}
 	named.TLSServerName = "api.internal"
 	if l.Same(&named) {
@@ -76,24 +75,23 @@ func TestLink_SameWay(t *testing.T) {
 	}
 }
 
-// TestCourier: the peer is written to only when it knows something else, and again after it did not take the letter or
-// somebody changed it.
-func TestCourier(t *testing.T) {
+// The peer is written to only if its copy differs: after a change, a failed write or an external edit.
+func TestPublishNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		box := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.NetworkConfigMap, Namespace: "spillway-tenant-home"}}
-		peer := informertest.NewClientset(box)
+		configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.NetworkConfigMap, Namespace: "spillway-tenant-home"}}
+		peer := informertest.NewClientset(configMap)
 		var broken atomic.Bool
 		broken.Store(true)
 		peer.PrependReactor("patch", "configmaps", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return broken.Load(), nil, errors.New("connection refused")
 		})
-		l := &Link{name: "cloud", Client: peer, log: zap.NewNop(), courier: newCourier(), endpoint: v1alpha1.APIEndpoint{TenantNamespace: box.Namespace}}
+		l := &Link{name: "cloud", Client: peer, log: zap.NewNop(), publisher: newNetworkPublisher(), endpoint: v1alpha1.APIEndpoint{TenantNamespace: configMap.Namespace}}
 		ctx, cancel := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		running.Go(func() { l.deliver(ctx) })
-		defer running.Wait()
+		var wg sync.WaitGroup
+		wg.Go(func() { l.publishLoop(ctx) })
+		defer wg.Wait()
 		defer cancel()
-		pass := func(d time.Duration) {
+		advance := func(d time.Duration) {
 			<-time.After(d)
 			synctest.Wait()
 		}
@@ -107,7 +105,7 @@ func TestCourier(t *testing.T) {
 			return n
 		}
 		read := func() string {
-			have, err := peer.CoreV1().ConfigMaps(box.Namespace).Get(t.Context(), box.Name, metav1.GetOptions{})
+			have, err := peer.CoreV1().ConfigMaps(configMap.Namespace).Get(t.Context(), configMap.Name, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -115,28 +113,28 @@ func TestCourier(t *testing.T) {
 		}
 		one := &v1alpha1.ClusterNetwork{SampleNodes: []string{"192.168.1.1"}}
 		l.Hand(one)
-		pass(time.Minute)
+		advance(time.Minute)
 		if got := patches(); got < 4 || got > 8 {
-			t.Errorf("%d tries in a minute at a peer that does not answer", got)
+			t.Errorf("%d attempts in a minute with an unreachable peer", got)
 		}
 		broken.Store(false)
-		pass(time.Minute)
+		advance(time.Minute)
 		want := `{"sampleNodes":["192.168.1.1"]}`
 		if diff := cmp.Diff(want, read()); diff != "" || patches() != 1 {
-			t.Errorf("the peer answers again (-want +got):\n%s", diff)
+			t.Errorf("after the peer recovered (-want +got):\n%s", diff)
 		}
 		l.Hand(one.DeepCopy())
-		pass(time.Hour)
+		advance(time.Hour)
 		if got := patches(); got != 0 {
 			t.Errorf("%d writes although nothing changed", got)
 		}
-		box.Data = map[string]string{v1alpha1.NetworkKey: "{}"}
-		if _, err := peer.CoreV1().ConfigMaps(box.Namespace).Update(t.Context(), box, metav1.UpdateOptions{}); err != nil {
+		configMap.Data = map[string]string{v1alpha1.NetworkKey: "{}"}
+		if _, err := peer.CoreV1().ConfigMaps(configMap.Namespace).Update(t.Context(), configMap, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		pass(lookAfterLetter)
+		advance(networkResyncInterval)
 		if diff := cmp.Diff(want, read()); diff != "" {
-			t.Errorf("somebody changed it (-want +got):\n%s", diff)
+			t.Errorf("after an external edit (-want +got):\n%s", diff)
 		}
 	})
 }
