@@ -1,9 +1,10 @@
-// Package podnet finds out which addresses the pods of each node have, whoever assigns them: Kubernetes itself, the network plug-in by objects of its
-// own, or a cloud, which tells nobody. It writes that down for the gateways, which have to send each packet to the node of its pod.
+// Package podnet determines the pod CIDRs of each node, whether Kubernetes, the CNI's own IPAM objects or a cloud
+// assigns the addresses. It publishes them for the gateways, which must route each packet to the node of its pod.
 //
-// [Divide] is pure. [Finder] feeds it with what is watched, and asks it again only when something new does not fit.
+// [AssignCIDRs] is pure. [Finder] feeds it from watches and calls it again only when an event contradicts the last
+// result.
 //
-//	f := podnet.NewFinder(wake)
+//	f := podnet.NewFinder(onChange)
 //	f.SetNode(node.Name, node)
-//	network := f.Network() // network.Nodes["worker-1"] are the ranges of its pods
+//	network := f.Network() // network.Nodes["worker-1"] has that node's pod CIDRs
 package podnet

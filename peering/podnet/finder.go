@@ -13,122 +13,123 @@ import (
 	"github.com/spillway-dev/spillway/internal/podstatus"
 )
 
-// Finder keeps what is known of nodes and pods. Make it with NewFinder. Safe for concurrent use; nothing of it blocks.
+// Finder tracks the pod CIDRs of the nodes. Create it with NewFinder. It is safe for concurrent use and does no I/O.
 type Finder struct {
-	changed func()
+	onChange func()
 
 	mu       sync.Mutex
-	nodes    map[string][]netip.Addr // guarded by mu; real ones, by name: their own addresses
-	seats    map[types.UID]taken     // guarded by mu; of pods with a network of their own
-	order    int                     // guarded by mu; of the seat that was taken last
+	nodes    map[string][]netip.Addr // guarded by mu; the IPs of real nodes, by name
+	pods     map[types.UID]podEntry  // guarded by mu; excludes hostNetwork pods
+	order    int                     // guarded by mu; sequence number of the latest podEntry
 	declared map[Source]map[string]map[string][]netip.Prefix
-	network  Network // guarded by mu; as divided last
-	where    owners  // guarded by mu; of network
-	stale    bool    // guarded by mu
+	network  Network   // guarded by mu; the last result of AssignCIDRs
+	index    nodeIndex // guarded by mu; built from network
+	stale    bool      // guarded by mu
 }
 
-// taken is a seat, and when it was.
-type taken struct {
-	Seat
+// podEntry holds a pod's IPs and the order in which they were observed.
+type podEntry struct {
+	addrs Seat
 	order int
 }
 
-// NewFinder returns a Finder that knows nothing. changed is called when Network gives something else.
-func NewFinder(changed func()) *Finder {
+// NewFinder returns an empty Finder. onChange is called when the result of Network may have changed.
+func NewFinder(onChange func()) *Finder {
 	return &Finder{
-		changed: changed, nodes: map[string][]netip.Addr{}, seats: map[types.UID]taken{}, stale: true,
+		onChange: onChange, nodes: map[string][]netip.Addr{}, pods: map[types.UID]podEntry{}, stale: true,
 		declared: map[Source]map[string]map[string][]netip.Prefix{},
 	}
 }
 
-// SetNode takes a real node as it is; nil: it is gone.
+// SetNode records a real node, or its deletion if node is nil.
 func (f *Finder) SetNode(name string, node *corev1.Node) {
 	var own []netip.Addr
-	says := map[Source][]netip.Prefix{PodCIDRs: nil, OVN: nil}
+	declared := map[Source][]netip.Prefix{PodCIDRs: nil, OVN: nil}
 	if node != nil {
 		for _, a := range node.Status.Addresses {
 			if addr, err := netip.ParseAddr(a.Address); err == nil {
 				own = append(own, addr)
 			}
 		}
-		maps.Copy(says, ofNode(node))
+		maps.Copy(declared, declaredByNode(node))
 	}
 	f.mu.Lock()
 	_, known := f.nodes[name]
-	different := known != (node != nil)
+	changed := known != (node != nil)
 	if node == nil {
 		delete(f.nodes, name)
 	} else {
 		f.nodes[name] = own
 	}
-	for source, parts := range says {
-		different = f.declare(source, name, name, parts) || different
+	for source, cidrs := range declared {
+		changed = f.declare(source, name, name, cidrs) || changed
 	}
-	f.mark(different)
+	f.markAndUnlock(changed)
 }
 
-// SetObject takes what one object of a network plug-in says; no node: it is gone, or says nothing.
-func (f *Finder) SetObject(source Source, object, node string, parts []netip.Prefix) {
+// SetObject records the CIDRs that a CNI object assigns to a node. An empty node removes the object.
+func (f *Finder) SetObject(source Source, object, node string, cidrs []netip.Prefix) {
 	f.mu.Lock()
-	f.mark(f.declare(source, object, node, parts))
+	f.markAndUnlock(f.declare(source, object, node, cidrs))
 }
 
-// declare notes the ranges that an object gives a node, and says whether that is new. mu is held.
-func (f *Finder) declare(source Source, object, node string, parts []netip.Prefix) bool {
+// declare records the CIDRs that an object assigns to a node and reports whether they changed. mu must be held.
+func (f *Finder) declare(source Source, object, node string, cidrs []netip.Prefix) bool {
 	if f.declared[source] == nil {
 		f.declared[source] = map[string]map[string][]netip.Prefix{}
 	}
 	before, objects := f.declared[source][object], f.declared[source]
-	if node == "" || len(parts) == 0 {
+	if node == "" || len(cidrs) == 0 {
 		delete(objects, object)
 		return before != nil
 	}
-	if slices.Equal(before[node], parts) {
+	if slices.Equal(before[node], cidrs) {
 		return false
 	}
-	objects[object] = map[string][]netip.Prefix{node: parts}
+	objects[object] = map[string][]netip.Prefix{node: cidrs}
 	return true
 }
 
-// SetPod takes a pod as it is; nil: it is gone. One whose address is where it is expected changes nothing.
+// SetPod records a pod, or its deletion if pod is nil. A pod whose IPs match the current result causes no
+// recomputation.
 func (f *Finder) SetPod(uid types.UID, pod *corev1.Pod) {
 	f.mu.Lock()
 	if pod == nil || pod.Spec.HostNetwork || pod.Spec.NodeName == "" || podstatus.IsTerminal(pod) {
-		delete(f.seats, uid) // that its address is free matters when another node has it
+		delete(f.pods, uid) // a freed IP matters only once another node uses it
 		f.mu.Unlock()
 		return
 	}
-	seat := Seat{Node: pod.Spec.NodeName}
+	entry := Seat{Node: pod.Spec.NodeName}
 	for _, ip := range pod.Status.PodIPs {
 		if a, err := netip.ParseAddr(ip.IP); err == nil {
-			seat.Addrs = append(seat.Addrs, a)
+			entry.Addrs = append(entry.Addrs, a)
 		}
 	}
-	if len(seat.Addrs) == 0 {
+	if len(entry.Addrs) == 0 {
 		f.mu.Unlock()
 		return
 	}
-	if slices.Equal(f.seats[uid].Addrs, seat.Addrs) {
+	if slices.Equal(f.pods[uid].addrs.Addrs, entry.Addrs) {
 		f.mu.Unlock()
 		return
 	}
 	f.order++
-	f.seats[uid] = taken{seat, f.order}
-	_, real := f.nodes[seat.Node]
-	f.mark(real && slices.ContainsFunc(seat.Addrs, func(a netip.Addr) bool { return f.where.find(a) != seat.Node }))
+	f.pods[uid] = podEntry{entry, f.order}
+	_, isRealNode := f.nodes[entry.Node]
+	f.markAndUnlock(isRealNode && slices.ContainsFunc(entry.Addrs, func(a netip.Addr) bool { return f.index.find(a) != entry.Node }))
 }
 
-// mark ends a change: mu is held, and is not any more.
-func (f *Finder) mark(different bool) {
-	tell := different && !f.stale
-	f.stale = f.stale || different
+// markAndUnlock marks the result as stale if changed, releases mu, and calls onChange if the result was fresh before.
+func (f *Finder) markAndUnlock(changed bool) {
+	notify := changed && !f.stale
+	f.stale = f.stale || changed
 	f.mu.Unlock()
-	if tell {
-		f.changed()
+	if notify {
+		f.onChange()
 	}
 }
 
-// Network is where pods are now. Its maps are shared: do not change them.
+// Network returns the current pod CIDRs. The caller must not modify its maps.
 func (f *Finder) Network() Network {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -142,16 +143,16 @@ func (f *Finder) Network() Network {
 		}
 		in.Declared[source] = map[string][]netip.Prefix{}
 		for _, object := range objects {
-			for node, parts := range object {
-				if _, real := f.nodes[node]; real {
-					in.Declared[source][node] = append(in.Declared[source][node], parts...)
+			for node, cidrs := range object {
+				if _, isRealNode := f.nodes[node]; isRealNode {
+					in.Declared[source][node] = append(in.Declared[source][node], cidrs...)
 				}
 			}
 		}
 	}
-	for _, seat := range slices.SortedFunc(maps.Values(f.seats), func(a, b taken) int { return a.order - b.order }) {
-		if _, real := f.nodes[seat.Node]; real {
-			in.Seats = append(in.Seats, seat.Seat)
+	for _, entry := range slices.SortedFunc(maps.Values(f.pods), func(a, b podEntry) int { return a.order - b.order }) {
+		if _, isRealNode := f.nodes[entry.addrs.Node]; isRealNode {
+			in.Seats = append(in.Seats, entry.addrs)
 		}
 	}
 	for node, own := range f.nodes {
@@ -161,6 +162,6 @@ func (f *Finder) Network() Network {
 	f.network.Plain = f.network.Source == PodCIDRs && maps.EqualFunc(f.network.Nodes, in.Declared[PodCIDRs], func(a, b []netip.Prefix) bool {
 		return slices.Equal(a, address.Merge(b))
 	})
-	f.where, f.stale = ownersOf(f.network.Nodes), false
+	f.index, f.stale = newNodeIndex(f.network.Nodes), false
 	return f.network
 }

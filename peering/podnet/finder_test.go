@@ -19,17 +19,17 @@ func runningPod(node, address string) *corev1.Pod {
 	return &corev1.Pod{Spec: corev1.PodSpec{NodeName: node}, Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: address}}}}
 }
 
-// TestFinder: what fits changes nothing, what does not is told once, and an address goes with the pod that has it.
+// Expected pod IPs cause no notification, unexpected ones cause one, and a reused IP follows its latest pod.
 func TestFinder(t *testing.T) {
-	told := 0
-	f := NewFinder(func() { told++ })
+	notified := 0
+	f := NewFinder(func() { notified++ })
 	f.SetNode("a", realNode("a", "10.0.0.0/24"))
 	f.SetNode("b", realNode("b", "10.0.1.0/24"))
 	expect := func(what string, source Source, a, b string, times int) {
 		t.Helper()
 		n := f.Network()
-		if n.Told() != source || fmt.Sprint(n.Nodes["a"]) != a || fmt.Sprint(n.Nodes["b"]) != b || told != times {
-			t.Errorf("%s: %s says %v, told %d times; want %s, %s and %s, %d times", what, n.Told(), n.Nodes, told, source, a, b, times)
+		if n.Told() != source || fmt.Sprint(n.Nodes["a"]) != a || fmt.Sprint(n.Nodes["b"]) != b || notified != times {
+			t.Errorf("%s: source %s, CIDRs %v, notified %d times; want %s, %s and %s, %d times", what, n.Told(), n.Nodes, notified, source, a, b, times)
 		}
 	}
 	expect("two nodes", PodCIDRs, "[10.0.0.0/24]", "[10.0.1.0/24]", 0)
@@ -45,7 +45,7 @@ func TestFinder(t *testing.T) {
 	f.SetPod("7", runningPod("a", "192.0.2.7"))
 	expect("another node has the address", Pods, "[10.0.0.0/24 192.0.2.7/32]", "[10.0.1.0/24 192.0.2.9/32]", 2)
 	f.SetPod("8", runningPod("b", "192.0.2.7"))
-	for range 20 { // the one before has not gone yet
+	for range 20 { // the previous pod still exists
 		f.SetPod("7", runningPod("a", "192.0.2.7"))
 		f.SetPod("8", runningPod("b", "192.0.2.7"))
 		expect("two pods have an address", Pods, "[10.0.0.0/24]", "[10.0.1.0/24 192.0.2.7/32 192.0.2.9/32]", 3)
@@ -53,12 +53,12 @@ func TestFinder(t *testing.T) {
 	f.SetObject(Calico, "x", "a", []netip.Prefix{netip.MustParsePrefix("10.9.0.0/26")})
 	f.SetNode("b", nil)
 	if n := f.Network(); n.Nodes["b"] != nil {
-		t.Errorf("a node that is gone has %v", n.Nodes["b"])
+		t.Errorf("a deleted node has %v", n.Nodes["b"])
 	}
 }
 
-// TestDeclared: what the objects of network plug-ins say, as these write them.
-func TestDeclared(t *testing.T) {
+// The objects have the format that the CNIs write.
+func TestReadCNIObjects(t *testing.T) {
 	spec := func(fields map[string]any) map[string]any {
 		return map[string]any{"metadata": map[string]any{"name": "worker"}, "spec": fields}
 	}
@@ -68,13 +68,13 @@ func TestDeclared(t *testing.T) {
 		node   string
 		want   []netip.Prefix
 	}{
-		"a block":           {readBlockAffinity, spec(map[string]any{"node": "worker", "cidr": "10.0.0.64/26", "state": "confirmed"}), "worker", ranges("10.0.0.64/26")},
-		"one that is asked": {readBlockAffinity, spec(map[string]any{"node": "worker", "cidr": "10.0.0.64/26", "state": "pending"}), "", nil},
+		"a block":         {readBlockAffinity, spec(map[string]any{"node": "worker", "cidr": "10.0.0.64/26", "state": "confirmed"}), "worker", parseCIDRs("10.0.0.64/26")},
+		"a pending block": {readBlockAffinity, spec(map[string]any{"node": "worker", "cidr": "10.0.0.64/26", "state": "pending"}), "", nil},
 		"cluster-pool": {readCiliumNode, spec(map[string]any{"ipam": map[string]any{"podCIDRs": []any{"10.0.3.0/24", "fd00::/120"}}}), "worker",
-			ranges("10.0.3.0/24", "fd00::/120")},
+			parseCIDRs("10.0.3.0/24", "fd00::/120")},
 		"multi-pool": {readCiliumNode, spec(map[string]any{"ipam": map[string]any{"pools": map[string]any{"allocated": []any{
 			map[string]any{"pool": "default", "cidrs": []any{"10.1.0.0/27", "10.1.0.64/27"}}, map[string]any{"pool": "other", "cidrs": []any{"10.2.0.0/27"}},
-		}}}}), "worker", ranges("10.1.0.0/27", "10.1.0.64/27", "10.2.0.0/27")},
+		}}}}), "worker", parseCIDRs("10.1.0.0/27", "10.1.0.64/27", "10.2.0.0/27")},
 		"nothing yet": {readCiliumNode, spec(map[string]any{}), "worker", nil},
 	} {
 		if node, got := row.read(row.object); node != row.node || !slices.Equal(got, row.want) {
@@ -84,13 +84,13 @@ func TestDeclared(t *testing.T) {
 	for text, want := range map[string]string{`{"default":["10.128.0.0/23","fd01::/64"]}`: "[10.128.0.0/23 fd01::/64]", `{"default":"10.128.2.0/23"}`: "[10.128.2.0/23]", `x`: "[]"} {
 		node := realNode("a")
 		node.Annotations = map[string]string{AnnotationOVN: text}
-		if got := fmt.Sprint(ofNode(node)[OVN]); got != want {
+		if got := fmt.Sprint(declaredByNode(node)[OVN]); got != want {
 			t.Errorf("%s: %s, want %s", text, got, want)
 		}
 	}
 }
 
-// BenchmarkFinder is what a pod costs that does not fit, on 500 nodes with 20 000 pods.
+// BenchmarkFinder measures the cost of one unexpected pod IP with 500 nodes and 20,000 pods.
 func BenchmarkFinder(b *testing.B) {
 	f := NewFinder(func() {})
 	address := func(i int) string { return fmt.Sprintf("10.%d.%d.%d", 64+i>>16, i>>8&255, i&255) }

@@ -14,43 +14,44 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Publisher tells the gateways where pods are: in a ConfigMap, with the ranges of each node under its name. Other agents do not need it. It belongs to
-// one goroutine.
+// Publisher writes the pod CIDRs to a ConfigMap, keyed by node name, which only gateways read. It is not safe for
+// concurrent use.
 type Publisher struct {
 	Client kubernetes.Interface
 
-	told map[string]string // what was written last; nil: not known
+	published map[string]string // the data last written; nil if unknown
 }
 
-// Publish writes what has changed. Where the Nodes themselves say it all there is nothing to tell, and the ConfigMap is empty.
+// Publish updates the ConfigMap if the CIDRs have changed. It leaves the ConfigMap empty if spec.podCIDRs covers all
+// pods.
 func (p *Publisher) Publish(ctx context.Context, n Network) error {
 	data := map[string]string{}
 	if n.Told() != PodCIDRs {
 		data = format(n.Nodes)
 	}
-	if p.told != nil && maps.Equal(p.told, data) {
+	if p.published != nil && maps.Equal(p.published, data) {
 		return nil
 	}
 	name := v1alpha1.PodsConfigMap
 	if _, err := p.Client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace).Apply(ctx, coreac.ConfigMap(name, v1alpha1.SystemNamespace).WithData(data),
 		metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
-		return fmt.Errorf("tell gateways where pods are (ConfigMap %s): %w", name, err)
+		return fmt.Errorf("publish pod CIDRs in ConfigMap %s: %w", name, err)
 	}
-	p.told = data
+	p.published = data
 	return nil
 }
 
 func format(nodes map[string][]netip.Prefix) map[string]string {
 	out := map[string]string{}
-	for node, parts := range nodes {
-		texts := make([]string, len(parts))
-		for i, part := range parts {
-			texts[i] = part.String()
+	for node, cidrs := range nodes {
+		texts := make([]string, len(cidrs))
+		for i, cidr := range cidrs {
+			texts[i] = cidr.String()
 		}
 		out[node] = strings.Join(texts, " ")
 	}
 	return out
 }
 
-// Parse reads what Publish has written of one node.
+// Parse parses one node's entry in the ConfigMap.
 func Parse(text string) []netip.Prefix { return prefixes(strings.Fields(text)) }

@@ -10,7 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestPublisher: once the Nodes say where pods are, gateways are told nothing else any more.
+// The ConfigMap is emptied once spec.podCIDRs covers all pods.
 func TestPublisher(t *testing.T) {
 	client := fake.NewClientset()
 	p := Publisher{Client: client}
@@ -25,12 +25,12 @@ func TestPublisher(t *testing.T) {
 		if err := p.Publish(t.Context(), c.network); err != nil {
 			t.Fatal(err)
 		}
-		told, err := client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace).Get(t.Context(), v1alpha1.PodsConfigMap, metav1.GetOptions{})
+		configMap, err := client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace).Get(t.Context(), v1alpha1.PodsConfigMap, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := told.Data["worker-1"]; got != c.want {
-			t.Errorf("%s: told %q, want %q", c.network.Source, got, c.want)
+		if got := configMap.Data["worker-1"]; got != c.want {
+			t.Errorf("%s: published %q, want %q", c.network.Source, got, c.want)
 		}
 	}
 }

@@ -15,60 +15,61 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer"
 )
 
-// lookEvery is how often it is looked whether a kind is served that was not: a network plug-in is installed once.
-const lookEvery = time.Minute
+// discoveryInterval is how often missing CNI kinds are looked up again. It is long because a CNI is rarely installed
+// later.
+const discoveryInterval = time.Minute
 
-// Objects watches what network plug-ins say in objects of their own, as far as there are such.
+// Objects watches the IPAM objects of the installed CNIs.
 type Objects struct {
 	finder    *Finder
 	discovery discovery.DiscoveryInterfaceWithContext
 	client    dynamic.Interface
 
-	ready chan struct{} // closed when all that was there at the start is known
+	ready chan struct{} // closed once the initial caches have synced
 }
 
-// NewObjects returns Objects that tell finder what they see.
+// NewObjects returns an Objects that passes its events to finder.
 func NewObjects(config *rest.Config, finder *Finder) (*Objects, error) {
-	about, err := discovery.NewDiscoveryClientForConfig(config)
+	discoveryClient, err := discovery.NewDiscoveryClientForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make client for the kinds that are served: %w", err)
+		return nil, fmt.Errorf("create discovery client: %w", err)
 	}
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make client for the objects of network plug-ins: %w", err)
+		return nil, fmt.Errorf("create dynamic client: %w", err)
 	}
-	return &Objects{finder: finder, discovery: about, client: client, ready: make(chan struct{})}, nil
+	return &Objects{finder: finder, discovery: discoveryClient, client: client, ready: make(chan struct{})}, nil
 }
 
-// Synced is closed when all that was there at the start is known.
+// Synced returns a channel that is closed once the kinds that were served at startup have synced.
 func (o *Objects) Synced() <-chan struct{} { return o.ready }
 
-// Run watches until ctx ends.
+// Run watches until ctx is canceled.
 func (o *Objects) Run(ctx context.Context) {
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	var first []<-chan struct{}
-	missing := kinds()
-	for looked := false; ; {
-		var left []kind
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	var syncs []<-chan struct{}
+	missing := cniKinds()
+	for discovered := false; ; {
+		var stillMissing []cniKind
 		failed := false
 		for _, k := range missing {
-			served, err := o.served(ctx, k)
+			served, err := o.isServed(ctx, k)
 			if !served {
-				left, failed = append(left, k), failed || err != nil
+				stillMissing, failed = append(stillMissing, k), failed || err != nil
 				continue
 			}
-			c := o.cache(k)
-			watching.Go(func() { c.Run(ctx) })
-			first = append(first, c.Synced())
+			c := o.newCache(k)
+			wg.Go(func() { c.Run(ctx) })
+			syncs = append(syncs, c.Synced())
 		}
-		missing = left
-		wait := lookEvery
+		missing = stillMissing
+		wait := discoveryInterval
 		if failed {
 			wait = time.Second
-		} else if !looked {
-			looked = true
-			watching.Go(func() { o.await(ctx, first) })
+		} else if !discovered {
+			discovered = true
+			wg.Go(func() { o.waitForSync(ctx, syncs) })
 		}
 		select {
 		case <-ctx.Done():
@@ -78,8 +79,8 @@ func (o *Objects) Run(ctx context.Context) {
 	}
 }
 
-// await closes ready.
-func (o *Objects) await(ctx context.Context, all []<-chan struct{}) {
+// waitForSync closes ready once all caches have synced.
+func (o *Objects) waitForSync(ctx context.Context, all []<-chan struct{}) {
 	for _, synced := range all {
 		select {
 		case <-ctx.Done():
@@ -90,8 +91,8 @@ func (o *Objects) await(ctx context.Context, all []<-chan struct{}) {
 	close(o.ready)
 }
 
-// served says whether the API server has the kind and shows it to us.
-func (o *Objects) served(ctx context.Context, k kind) (bool, error) {
+// isServed reports whether the API server serves the kind and allows discovering it.
+func (o *Objects) isServed(ctx context.Context, k cniKind) (bool, error) {
 	list, err := o.discovery.ServerResourcesForGroupVersionWithContext(ctx, k.resource.GroupVersion().String())
 	if err != nil {
 		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
@@ -107,22 +108,22 @@ func (o *Objects) served(ctx context.Context, k kind) (bool, error) {
 	return false, nil
 }
 
-func (o *Objects) cache(k kind) *informer.Cache[*unstructured.Unstructured] {
+func (o *Objects) newCache(k cniKind) *informer.Cache[*unstructured.Unstructured] {
 	return informer.New(informer.Options[*unstructured.Unstructured]{
 		Name: k.resource.Resource, ListWatch: informer.IfAllowed(informer.ListWatch(o.client, o.client.Resource(k.resource), nil)),
 		Trim: trim,
-		Changed: func(before, now *unstructured.Unstructured) {
-			if now == nil {
+		Changed: func(before, current *unstructured.Unstructured) {
+			if current == nil {
 				o.finder.SetObject(k.source, before.GetName(), "", nil)
 				return
 			}
-			node, parts := k.read(now.Object)
-			o.finder.SetObject(k.source, now.GetName(), node, parts)
+			node, cidrs := k.read(current.Object)
+			o.finder.SetObject(k.source, current.GetName(), node, cidrs)
 		},
 	})
 }
 
-// trim keeps what is read.
+// trim drops the fields that are not read.
 func trim(u *unstructured.Unstructured) {
 	metadata := map[string]any{"name": u.GetName(), "uid": string(u.GetUID()), "resourceVersion": u.GetResourceVersion()}
 	spec, _, _ := unstructured.NestedMap(u.Object, "spec")

@@ -10,8 +10,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// TestObjects_StopsDuringDiscovery: an API server that is starting accepts requests without answering them, and a leader
-// that loses its Lease meanwhile has to stop.
+// A starting API server accepts requests without responding, and a leader that loses its Lease meanwhile must still
+// stop.
 func TestObjects_StopsDuringDiscovery(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

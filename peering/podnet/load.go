@@ -10,13 +10,14 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// Look tells a Finder once what network plug-ins say in objects of their own. A kind that is not there, or may not be read, says nothing.
+// LoadCNIObjects lists the IPAM objects of the supported CNIs once and passes them to finder. It skips kinds that are
+// not installed or not readable.
 func Look(ctx context.Context, config *rest.Config, finder *Finder) error {
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
-		return fmt.Errorf("make client for the objects of network plug-ins: %w", err)
+		return fmt.Errorf("create dynamic client: %w", err)
 	}
-	for _, k := range kinds() {
+	for _, k := range cniKinds() {
 		list, err := client.Resource(k.resource).List(ctx, metav1.ListOptions{})
 		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 			continue
@@ -25,8 +26,8 @@ func Look(ctx context.Context, config *rest.Config, finder *Finder) error {
 			return fmt.Errorf("list %s: %w", k.resource.Resource, err)
 		}
 		for i := range list.Items {
-			node, parts := k.read(list.Items[i].Object)
-			finder.SetObject(k.source, list.Items[i].GetName(), node, parts)
+			node, cidrs := k.read(list.Items[i].Object)
+			finder.SetObject(k.source, list.Items[i].GetName(), node, cidrs)
 		}
 	}
 	return nil

@@ -9,26 +9,26 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// AnnotationOVN is on Nodes of OVN-Kubernetes, OpenShift's network: {"default": ["10.128.0.0/23"]}.
+// AnnotationOVN is set on Nodes by OVN-Kubernetes, OpenShift's CNI, for example {"default": ["10.128.0.0/23"]}.
 const AnnotationOVN = "k8s.ovn.org/node-subnets"
 
-// kind is one of a network plug-in by which it says where pods are.
-type kind struct {
+// cniKind is a resource in which a CNI records the pod CIDRs of nodes.
+type cniKind struct {
 	source   Source
 	resource schema.GroupVersionResource
-	// read gives the node and the ranges that one object is about; no node: it says nothing.
-	read func(map[string]any) (node string, parts []netip.Prefix)
+	// read returns the node and CIDRs of one object. The node is empty if the object assigns none.
+	read func(map[string]any) (node string, cidrs []netip.Prefix)
 }
 
-func kinds() []kind {
-	return []kind{
+func cniKinds() []cniKind {
+	return []cniKind{
 		{Calico, schema.GroupVersionResource{Group: "crd.projectcalico.org", Version: "v1", Resource: "blockaffinities"}, readBlockAffinity},
 		{Cilium, schema.GroupVersionResource{Group: "cilium.io", Version: "v2", Resource: "ciliumnodes"}, readCiliumNode},
 	}
 }
 
-// readBlockAffinity reads a block of Calico's IPAM. One that is being given back may still have pods.
-func readBlockAffinity(o map[string]any) (node string, parts []netip.Prefix) {
+// readBlockAffinity reads a Calico IPAM block. A block that is pending deletion may still have pods.
+func readBlockAffinity(o map[string]any) (node string, cidrs []netip.Prefix) {
 	cidr, _, _ := unstructured.NestedString(o, "spec", "cidr")
 	node, _, _ = unstructured.NestedString(o, "spec", "node")
 	if state, _, _ := unstructured.NestedString(o, "spec", "state"); state != "confirmed" && state != "pendingDeletion" {
@@ -37,22 +37,23 @@ func readBlockAffinity(o map[string]any) (node string, parts []netip.Prefix) {
 	return node, prefixes([]string{cidr})
 }
 
-// readCiliumNode reads what Cilium's operator has given a node: one list for its pools "cluster-pool" and "kubernetes", one for each of "multi-pool".
-func readCiliumNode(o map[string]any) (node string, parts []netip.Prefix) {
+// readCiliumNode reads the CIDRs that Cilium's operator has assigned to a node. The IPAM modes "cluster-pool" and
+// "kubernetes" use one list, and "multi-pool" uses one per pool.
+func readCiliumNode(o map[string]any) (node string, cidrs []netip.Prefix) {
 	node, _, _ = unstructured.NestedString(o, "metadata", "name")
-	cidrs, _, _ := unstructured.NestedStringSlice(o, "spec", "ipam", "podCIDRs")
+	texts, _, _ := unstructured.NestedStringSlice(o, "spec", "ipam", "podCIDRs")
 	pools, _, _ := unstructured.NestedSlice(o, "spec", "ipam", "pools", "allocated")
 	for _, pool := range pools {
 		if pool, ok := pool.(map[string]any); ok {
 			more, _, _ := unstructured.NestedStringSlice(pool, "cidrs")
-			cidrs = append(cidrs, more...)
+			texts = append(texts, more...)
 		}
 	}
-	return node, prefixes(cidrs)
+	return node, prefixes(texts)
 }
 
-// ofNode is what a Node itself says.
-func ofNode(node *corev1.Node) map[Source][]netip.Prefix {
+// declaredByNode returns the CIDRs that the Node object itself declares.
+func declaredByNode(node *corev1.Node) map[Source][]netip.Prefix {
 	out := map[Source][]netip.Prefix{PodCIDRs: prefixes(node.Spec.PodCIDRs)}
 	if text := node.Annotations[AnnotationOVN]; text != "" {
 		out[OVN] = prefixes(ovnSubnets(text))
@@ -60,7 +61,7 @@ func ofNode(node *corev1.Node) map[Source][]netip.Prefix {
 	return out
 }
 
-// ovnSubnets reads the networks of the annotation; its early form has one text for each instead of a list.
+// ovnSubnets parses the default network of the annotation. Older OVN versions write a string instead of a list.
 func ovnSubnets(text string) []string {
 	var networks map[string]json.RawMessage
 	if json.Unmarshal([]byte(text), &networks) != nil {
@@ -77,7 +78,7 @@ func ovnSubnets(text string) []string {
 	return nil
 }
 
-// prefixes parses ranges and passes over what is none.
+// prefixes parses CIDRs and skips invalid ones.
 func prefixes(texts []string) []netip.Prefix {
 	var out []netip.Prefix
 	for _, text := range texts {

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func ranges(texts ...string) []netip.Prefix {
+func parseCIDRs(texts ...string) []netip.Prefix {
 	var out []netip.Prefix
 	for _, text := range texts {
 		out = append(out, netip.MustParsePrefix(text))
@@ -19,7 +19,7 @@ func ranges(texts ...string) []netip.Prefix {
 	return out
 }
 
-func seat(node string, texts ...string) Seat {
+func nodeAddrs(node string, texts ...string) Seat {
 	s := Seat{Node: node}
 	for _, text := range texts {
 		s.Addrs = append(s.Addrs, netip.MustParseAddr(text))
@@ -29,75 +29,74 @@ func seat(node string, texts ...string) Seat {
 
 type declared = map[string][]netip.Prefix
 
-func text(n Network) map[string]string {
+func formatNodes(n Network) map[string]string {
 	out := map[string]string{}
-	for node, parts := range n.Nodes {
-		out[node] = fmt.Sprint(parts)
+	for node, cidrs := range n.Nodes {
+		out[node] = fmt.Sprint(cidrs)
 	}
 	return out
 }
 
-// TestDivide: each of the networks that people have, and what does not fit in any.
-func TestDivide(t *testing.T) {
-	kubeadm := declared{"a": ranges("10.244.0.0/24"), "b": ranges("10.244.1.0/24")}
-	blocks := declared{"a": ranges("10.244.1.0/26"), "b": ranges("10.244.0.64/26", "10.244.0.128/26")}
+func TestAssignCIDRs(t *testing.T) {
+	kubeadm := declared{"a": parseCIDRs("10.244.0.0/24"), "b": parseCIDRs("10.244.1.0/24")}
+	blocks := declared{"a": parseCIDRs("10.244.1.0/26"), "b": parseCIDRs("10.244.0.64/26", "10.244.0.128/26")}
 	for name, row := range map[string]struct {
 		in     Input
 		source Source
 		want   map[string]string
 	}{
 		"Flannel": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []Seat{seat("a", "10.244.0.9"), seat("b", "10.244.1.9")}},
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []Seat{nodeAddrs("a", "10.244.0.9"), nodeAddrs("b", "10.244.1.9")}},
 			PodCIDRs, map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24]"},
 		},
 		"no pod yet": {
 			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}}, PodCIDRs, map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24]"},
 		},
 		"Calico on kubeadm": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm, Calico: blocks}, Seats: []Seat{seat("a", "10.244.1.9"), seat("b", "10.244.0.70"), seat("b", "10.244.0.130")}},
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm, Calico: blocks}, Seats: []Seat{nodeAddrs("a", "10.244.1.9"), nodeAddrs("b", "10.244.0.70"), nodeAddrs("b", "10.244.0.130")}},
 			Calico, map[string]string{"a": "[10.244.1.0/26]", "b": "[10.244.0.64/26 10.244.0.128/26]"},
 		},
 		"a borrowed address": {
-			Input{Declared: map[Source]declared{Calico: {"a": ranges("10.0.0.0/30"), "b": ranges("10.0.0.4/30")}}, Seats: []Seat{
-				seat("a", "10.0.0.1"), seat("a", "10.0.0.2"), seat("b", "10.0.0.5"), seat("a", "10.0.0.6"),
+			Input{Declared: map[Source]declared{Calico: {"a": parseCIDRs("10.0.0.0/30"), "b": parseCIDRs("10.0.0.4/30")}}, Seats: []Seat{
+				nodeAddrs("a", "10.0.0.1"), nodeAddrs("a", "10.0.0.2"), nodeAddrs("b", "10.0.0.5"), nodeAddrs("a", "10.0.0.6"),
 			}},
 			Calico, map[string]string{"a": "[10.0.0.0/30 10.0.0.6/32]", "b": "[10.0.0.4/31 10.0.0.7/32]"},
 		},
-		"an address of nobody": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []Seat{seat("a", "10.244.0.9"), seat("b", "10.244.1.9"), seat("b", "192.0.2.7")}},
+		"an undeclared address": {
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []Seat{nodeAddrs("a", "10.244.0.9"), nodeAddrs("b", "10.244.1.9"), nodeAddrs("b", "192.0.2.7")}},
 			PodCIDRs, map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24 192.0.2.7/32]"},
 		},
 		"EKS, with a prefix for each node": {
-			Input{Seats: []Seat{seat("a", "10.0.0.17", "fd00::a:0:0:1"), seat("a", "10.0.0.18"), seat("b", "10.0.0.33")}},
+			Input{Seats: []Seat{nodeAddrs("a", "10.0.0.17", "fd00::a:0:0:1"), nodeAddrs("a", "10.0.0.18"), nodeAddrs("b", "10.0.0.33")}},
 			Pods, map[string]string{"a": "[10.0.0.16/28 fd00::a:0:0:0/80]", "b": "[10.0.0.32/28]"},
 		},
-		"EKS, with addresses one by one": {
-			Input{Seats: []Seat{seat("a", "10.0.0.17"), seat("b", "10.0.0.18"), seat("b", "10.0.0.40")}, Own: []Seat{seat("c", "10.0.0.41")}},
+		"EKS, with individual addresses": {
+			Input{Seats: []Seat{nodeAddrs("a", "10.0.0.17"), nodeAddrs("b", "10.0.0.18"), nodeAddrs("b", "10.0.0.40")}, Own: []Seat{nodeAddrs("c", "10.0.0.41")}},
 			Pods, map[string]string{"a": "[10.0.0.17/32]", "b": "[10.0.0.18/32 10.0.0.40/32]"},
 		},
-		"podCIDRs that nobody uses": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []Seat{seat("a", "10.9.0.17"), seat("b", "10.9.0.33")}},
+		"unused podCIDRs": {
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []Seat{nodeAddrs("a", "10.9.0.17"), nodeAddrs("b", "10.9.0.33")}},
 			Pods, map[string]string{"a": "[10.9.0.16/28]", "b": "[10.9.0.32/28]"},
 		},
-		"it was believed before": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm, Cilium: kubeadm}, Before: Cilium, Seats: []Seat{seat("a", "10.244.0.9")}},
+		"the previous source wins a tie": {
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm, Cilium: kubeadm}, Before: Cilium, Seats: []Seat{nodeAddrs("a", "10.244.0.9")}},
 			Cilium, map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24]"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := Divide(row.in)
 			if got.Source != row.source {
-				t.Errorf("%s is believed, want %s", got.Source, row.source)
+				t.Errorf("source is %s, want %s", got.Source, row.source)
 			}
-			if diff := cmp.Diff(row.want, text(got)); diff != "" {
+			if diff := cmp.Diff(row.want, formatNodes(got)); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestDivide_Everywhere: whatever is declared, each pod is in the ranges of its node, and in those of no other.
-func TestDivide_Everywhere(t *testing.T) {
+// Whatever is declared, each pod IP is in the CIDRs of its own node and of no other.
+func TestAssignCIDRs_Random(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	nodes := []string{"a", "b", "c", "d"}
 	for range 300 {
@@ -128,7 +127,7 @@ func TestDivide_Everywhere(t *testing.T) {
 				}
 			}
 			if !slices.Equal(have, []string{node}) {
-				t.Fatalf("%s of node %s is in the ranges of %v: %+v gives %+v", a, node, have, in, got)
+				t.Fatalf("%s of node %s is in the CIDRs of %v: %+v gives %+v", a, node, have, in, got)
 			}
 		}
 	}
