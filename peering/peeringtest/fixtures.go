@@ -1,5 +1,5 @@
-// Package peeringtest has what the tests of package peering and of those below it are made from: nodes, ranges, and what a peer says of its
-// network when all is well.
+// Package peeringtest provides fixtures for the tests of package peering and its subpackages: nodes, CIDRs and a valid
+// peer network.
 //
 //	p := peeringtest.PeeringWith(nil, nil, nil)
 package peeringtest
@@ -18,12 +18,12 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// List is an amount of CPU and memory.
+// List returns a ResourceList with the given CPU and memory.
 func List(cpu, memory string) corev1.ResourceList {
 	return corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu), corev1.ResourceMemory: resource.MustParse(memory)}
 }
 
-// Node is Ready with 10 CPUs and 10Gi.
+// Node returns a Ready node with 10 CPUs and 10Gi of memory.
 func Node(name string, change ...func(*corev1.Node)) *corev1.Node {
 	n := &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{
@@ -40,10 +40,10 @@ func Node(name string, change ...func(*corev1.Node)) *corev1.Node {
 	return n
 }
 
-// NotReady makes a node one that does not answer.
+// NotReady sets a node's Ready condition to Unknown.
 func NotReady(n *corev1.Node) { n.Status.Conditions[0].Status = corev1.ConditionUnknown }
 
-// Ranges reads ranges of addresses.
+// Ranges parses CIDRs and panics on an invalid one.
 func Ranges(texts ...string) []netip.Prefix {
 	var out []netip.Prefix
 	for _, text := range texts {
@@ -52,7 +52,7 @@ func Ranges(texts ...string) []netip.Prefix {
 	return out
 }
 
-// NetNode is a Ready node with these internal addresses.
+// NetNode returns a Ready node with the given internal IPs and pod CIDRs.
 func NetNode(name string, internal []string, podCIDRs ...string) *corev1.Node {
 	n := Node(name)
 	n.Spec.PodCIDRs = podCIDRs
@@ -62,7 +62,7 @@ func NetNode(name string, internal []string, podCIDRs ...string) *corev1.Node {
 	return n
 }
 
-// Gateway makes n one, with these external addresses.
+// Gateway labels n as a gateway and adds the external IPs.
 func Gateway(n *corev1.Node, external ...string) *corev1.Node {
 	n.Labels[v1alpha1.LabelGateway] = ""
 	for _, a := range external {
@@ -71,7 +71,7 @@ func Gateway(n *corev1.Node, external ...string) *corev1.Node {
 	return n
 }
 
-// Theirs is what a peer says when all is well.
+// RemoteNetwork returns a valid network announcement of a peer.
 func Theirs(change ...func(*v1alpha1.ClusterNetwork)) *v1alpha1.ClusterNetwork {
 	n := &v1alpha1.ClusterNetwork{
 		Gateways: []v1alpha1.GatewaySlot{{PublicKey: base64.StdEncoding.EncodeToString(make([]byte, 32)), Endpoints: []string{"203.0.113.7:51820"}}},
@@ -87,8 +87,9 @@ func Theirs(change ...func(*v1alpha1.ClusterNetwork)) *v1alpha1.ClusterNetwork {
 	return n
 }
 
-// PeeringWith has a tunnel to theirs, with the aliases, of which those of byHand are not ours and those of touched were.
-func PeeringWith(aliases []v1alpha1.Alias, byHand, touched []string) *v1alpha1.Peering {
+// PeeringWith returns a Peering with a tunnel to RemoteNetwork and the given aliases. Its managed fields mark the CIDRs
+// in manual as set by a user, and those in edited as allocated by the controller and then changed by a user.
+func PeeringWith(aliases []v1alpha1.Alias, manual, edited []string) *v1alpha1.Peering {
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud", UID: types.UID("uid"), ResourceVersion: "7"}}
 	p.Spec.ClusterID = "id-cloud"
 	p.Spec.Tunnel = &v1alpha1.Tunnel{Remote: Theirs(), Aliases: aliases}
@@ -103,23 +104,23 @@ func PeeringWith(aliases []v1alpha1.Alias, byHand, touched []string) *v1alpha1.P
 		}
 		p.ManagedFields = append(p.ManagedFields, metav1.ManagedFieldsEntry{Manager: manager, Operation: op, FieldsV1: metav1.NewFieldsV1(string(raw))})
 	}
-	mine, hand := map[string]string{}, map[string]string{}
+	controllerFields, userFields := map[string]string{}, map[string]string{}
 	for _, a := range aliases {
-		mine[a.Range] = `{".":{},"f:as":{},"f:range":{}}`
+		controllerFields[a.Range] = `{".":{},"f:as":{},"f:range":{}}`
 	}
-	for _, r := range byHand {
-		delete(mine, r)
-		hand[r] = `{".":{},"f:as":{},"f:range":{}}`
+	for _, r := range manual {
+		delete(controllerFields, r)
+		userFields[r] = `{".":{},"f:as":{},"f:range":{}}`
 	}
-	for _, r := range touched {
-		mine[r], hand[r] = `{".":{},"f:range":{}}`, `{"f:as":{}}`
+	for _, r := range edited {
+		controllerFields[r], userFields[r] = `{".":{},"f:range":{}}`, `{"f:as":{}}`
 	}
-	record(v1alpha1.FieldManagerAddress, metav1.ManagedFieldsOperationApply, mine)
-	record("kubectl-edit", metav1.ManagedFieldsOperationUpdate, hand)
+	record(v1alpha1.FieldManagerAddress, metav1.ManagedFieldsOperationApply, controllerFields)
+	record("kubectl-edit", metav1.ManagedFieldsOperationUpdate, userFields)
 	return p
 }
 
-// Asked are requests for namespaces, without a wish for a name.
+// NamespaceRequests returns requests for namespaces without a preferred remote name.
 func Asked(names ...string) map[string]string {
 	out := map[string]string{}
 	for _, name := range names {
