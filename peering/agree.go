@@ -22,130 +22,131 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// fieldManagerNetwork writes spec.tunnel.remote.
+// fieldManagerNetwork is the field manager of spec.tunnel.remote.
 const fieldManagerNetwork = "spillway-network"
 
-// agreeAgain is when something that could not be agreed on is tried again: a range may have become free.
-const agreeAgain = 15 * time.Second
+// retryInterval is the requeue delay after a failure that no event may resolve, for example while no CIDR is free.
+const retryInterval = 15 * time.Second
 
-// agreement is what a pass found out about the tunnel of one Peering. Plain values.
-type agreement struct {
-	starting  bool // this cluster's own network is not known yet
-	around    network.Surroundings
-	own       network.Own
-	announced *v1alpha1.ClusterNetwork // what the peer says now; nil: nothing
-	refused   error                    // why what it says is not taken over
-	seen      []address.Alias          // as what the peer's ranges are seen here
-	unseen    error                    // why one of them is not
-	taken     []string                 // what the peer is to see this cluster as no longer
-	open      []string                 // the shortcuts of the peer that lead to pods here
-	keysErr   error                    // why there are no keys
-	untold    bool                     // agents cannot know yet who is to have them
-	pending   bool                     // see networkPending
+// Result is the outcome of reconciling the tunnel of one Peering.
+type Result struct {
+	Syncing        bool // this cluster's network has not been discovered yet
+	Cluster        network.Surroundings
+	LocalCIDRs     network.Own
+	announced      *v1alpha1.ClusterNetwork // the peer's current announcement; nil if there is none
+	RemoteErr      error                    // why the peer's network was rejected
+	aliases        []address.Alias          // the aliases in effect for the peer's CIDRs
+	AliasErr       error                    // why a CIDR of the peer has no usable alias
+	takenCIDRs     []string                 // CIDRs that the peer must not use as aliases for this cluster
+	openShortcuts  []string                 // the peer's accepted shortcuts to local pods
+	KeysErr        error                    // why the tunnel keys are unavailable
+	annotateFailed bool                     // the gateways could not be published to the agents
+	Pending        bool                     // `spillway peer` has yet to write the peer's network
 }
 
-// agree brings spec.tunnel of a Peering up to date with what the peer announces, and with the aliases of its ranges. It
-// returns the Peering as it is then; it writes nothing when that is what it was. The error is one of somebody who wrote at
-// the same time: the change comes as an event.
-func (c *Controller) agree(ctx context.Context, p *v1alpha1.Peering) (*v1alpha1.Peering, agreement, error) {
+// Reconcile updates spec.tunnel of a Peering with the network that the peer announces and with aliases for its CIDRs.
+// It writes only on change and returns the updated Peering. It returns an error only for a conflict with a concurrent
+// write; other failures are reported in the Result.
+func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alpha1.Peering, Result, error) {
 	if !network.Joined(&p.Spec) || p.DeletionTimestamp != nil {
-		delete(c.network.seen, p.Name)
+		delete(c.network.aliases, p.Name)
 		if network.External(&p.Spec) && p.Spec.Borrow != nil {
-			c.learnOwn()
+			c.updateKnownCIDRs()
 		}
-		return p, agreement{}, nil
+		return p, Result{}, nil
 	}
-	c.watchNetwork()
-	if !c.network.synced() || p.Spec.Share != nil && !c.caches.Synced() {
-		return p, agreement{starting: true}, nil
+	c.ensureStarted()
+	if !c.network.hasSynced() || p.Spec.Share != nil && !c.caches.Synced() {
+		return p, Result{Syncing: true}, nil
 	}
-	a := agreement{around: c.network.look()}
-	a.around.Outside = slices.DeleteFunc(a.around.Outside, c.ofPeer)
-	a.own = a.around.Ranges()
-	a.own.Beyond = beyond(p, c.peerings.List(), c.cfg.Nodes.Busy, c.needsHairpin(p))
-	a.announced, a.refused = c.announced(p)
-	if a.refused == nil && a.announced != nil {
-		a.refused = c.claims(ctx, p, a.announced)
+	result := Result{Cluster: c.network.clusterInfo()}
+	result.Cluster.Outside = slices.DeleteFunc(result.Cluster.Outside, c.isPeerAddress)
+	result.LocalCIDRs = result.Cluster.Ranges()
+	result.LocalCIDRs.Beyond = transitCIDRs(p, c.peerings.List(), c.cfg.Nodes.Busy, c.needsHairpin(p))
+	result.announced, result.RemoteErr = c.announcedNetwork(p)
+	if result.RemoteErr == nil && result.announced != nil {
+		result.RemoteErr = c.checkKeys(ctx, p, result.announced)
 	}
-	a.pending = networkPending(p)
-	if a.announced != nil && a.refused == nil && !apiequality.Semantic.DeepEqual(p.Spec.Tunnel.Remote, a.announced) {
-		changed, err := c.writeRemote(ctx, p, a.announced)
-		if conflicted(err) {
-			return p, a, err
+	result.Pending = isNetworkPending(p)
+	if result.announced != nil && result.RemoteErr == nil && !apiequality.Semantic.DeepEqual(p.Spec.Tunnel.Remote, result.announced) {
+		updated, err := c.writeRemote(ctx, p, result.announced)
+		if isConflict(err) {
+			return p, result, err
 		}
 		if err != nil {
-			a.refused = err
+			result.RemoteErr = err
 		} else {
-			p = changed
+			p = updated
 		}
 	}
 	if !network.Joined(&p.Spec) || p.Spec.Tunnel.Remote == nil {
-		return p, a, nil
+		return p, result, nil
 	}
 	if err := network.CheckRanges(p.Spec.Tunnel.Remote); err != nil {
-		a.refused = errors.Join(a.refused, fmt.Errorf("%w: %w", network.ErrRefused, err)) // written by hand
-		return p, a, nil
+		result.RemoteErr = errors.Join(result.RemoteErr, fmt.Errorf("%w: %w", network.ErrRefused, err)) // it was edited manually
+		return p, result, nil
 	}
-	if a.refused == nil {
-		a.refused = c.claims(ctx, p, p.Spec.Tunnel.Remote) // written by hand
+	if result.RemoteErr == nil {
+		result.RemoteErr = c.checkKeys(ctx, p, p.Spec.Tunnel.Remote) // it may have been edited manually
 	}
-	return c.allocateAliases(ctx, p, a)
+	return c.allocateAliases(ctx, p, result)
 }
 
-// allocateAliases is the last step of agree, for a Peering whose spec.tunnel.remote has valid CIDRs.
-func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, a agreement) (*v1alpha1.Peering, agreement, error) {
-	taken := c.occupied(p, &a)
-	found := network.Allocate(p, taken, c.cfg.Network.AliasPools)
-	a.unseen, a.taken = errors.Join(found.Err, taken.Clash()), taken.Named()
-	if found.Write {
-		changed, err := c.writeAliases(ctx, p, found.Apply)
-		if conflicted(err) {
-			return p, a, err
+// allocateAliases is the last step of Reconcile, for a Peering whose spec.tunnel.remote has valid CIDRs.
+func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, result Result) (*v1alpha1.Peering, Result, error) {
+	occupied := c.occupiedCIDRs(p, &result)
+	allocated := network.Allocate(p, occupied, c.cfg.Network.AliasPools)
+	result.AliasErr, result.takenCIDRs = errors.Join(allocated.Err, occupied.Clash()), occupied.Named()
+	if allocated.Write {
+		updated, err := c.writeAliases(ctx, p, allocated.Apply)
+		if isConflict(err) {
+			return p, result, err
 		}
 		if err != nil {
-			a.unseen = err
+			result.AliasErr = err
 		} else {
-			p = changed
+			p = updated
 		}
 	}
-	c.network.seen[p.Name] = found.All
-	inForce := network.ParseAliases(p.Spec.Tunnel.Aliases)
-	a.seen = slices.DeleteFunc(slices.Clone(found.All), func(s address.Alias) bool { return !slices.Contains(inForce, s) })
-	return p, a, nil
+	c.network.aliases[p.Name] = allocated.All
+	applied := network.ParseAliases(p.Spec.Tunnel.Aliases)
+	result.aliases = slices.DeleteFunc(slices.Clone(allocated.All), func(s address.Alias) bool { return !slices.Contains(applied, s) })
+	return p, result, nil
 }
 
-// ofPeer says whether an address is one under which a peer is seen here: whoever writes an endpoint must not move a peer.
-func (c *Controller) ofPeer(a netip.Addr) bool {
+// isPeerAddress reports whether addr is in an alias of any peer. Such endpoints are ignored, so that creating an
+// endpoint cannot force an alias to move.
+func (c *Controller) isPeerAddress(result netip.Addr) bool {
 	return slices.ContainsFunc(c.peerings.List(), func(p *v1alpha1.Peering) bool {
-		return p.Spec.Tunnel != nil && slices.ContainsFunc(network.ParseAliases(p.Spec.Tunnel.Aliases), func(seen address.Alias) bool { return seen.As.Contains(a) })
+		return p.Spec.Tunnel != nil && slices.ContainsFunc(network.ParseAliases(p.Spec.Tunnel.Aliases), func(alias address.Alias) bool { return alias.As.Contains(result) })
 	})
 }
 
-func (c *Controller) watchNetwork() {
+func (c *Controller) ensureStarted() {
 	c.network.start.Do(func() { c.wg.Go(func() { c.network.run(c.ctx) }) })
 }
 
-// learnOwn finds out where no pod of a peer can be, for those whose networks others join.
-func (c *Controller) learnOwn() {
-	c.watchNetwork()
-	if c.network.synced() {
-		c.network.own = c.network.look().Certain()
+// updateKnownCIDRs records the CIDRs that cannot contain a peer's pods, for Peerings with tunnel mode External.
+func (c *Controller) updateKnownCIDRs() {
+	c.ensureStarted()
+	if c.network.hasSynced() {
+		c.network.knownCIDRs = c.network.clusterInfo().Certain()
 	}
 }
 
-// claims says why the peer of a Peering cannot have the keys that it says are its own; nil: it can.
-func (c *Controller) claims(ctx context.Context, p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork) error {
-	ours, err := c.network.keys.ensure(ctx)
+// checkKeys returns an error if the peer announces a WireGuard key that belongs to this cluster or to another peer.
+func (c *Controller) checkKeys(ctx context.Context, p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork) error {
+	localKeys, err := c.network.keys.ensure(ctx)
 	if err != nil {
-		return nil // tunnelStatus says it
+		return nil // UpdateStatus reports this error
 	}
-	return network.KeyTaken(p, remote, ours, c.peerings.List())
+	return network.KeyTaken(p, remote, localKeys, c.peerings.List())
 }
 
-// announced is what the peer says of its network now: its own Peering says it to who borrows, a ConfigMap of the tenant to
-// who shares. The error is a network.ErrRefused.
-func (c *Controller) announced(p *v1alpha1.Peering) (*v1alpha1.ClusterNetwork, error) {
-	if networkPending(p) {
+// announcedNetwork returns the network that the peer currently announces, or nil. A consumer reads it from the
+// provider's Peering, and a provider from a ConfigMap of the tenant. The error wraps network.ErrInvalidNetwork.
+func (c *Controller) announcedNetwork(p *v1alpha1.Peering) (*v1alpha1.ClusterNetwork, error) {
+	if isNetworkPending(p) {
 		return nil, nil
 	}
 	if l := c.links[p.Name]; l != nil && p.Spec.Borrow != nil {
@@ -158,54 +159,55 @@ func (c *Controller) announced(p *v1alpha1.Peering) (*v1alpha1.ClusterNetwork, e
 	if p.Spec.Share == nil {
 		return nil, nil
 	}
-	said, ok := c.caches.Requests.Get(tenant.Tenant{Peering: p.Name}.Namespace(), v1alpha1.NetworkConfigMap)
-	if !ok || said.Labels[v1alpha1.LabelTenant] != p.Spec.ClusterID {
+	configMap, ok := c.caches.Requests.Get(tenant.Tenant{Peering: p.Name}.Namespace(), v1alpha1.NetworkConfigMap)
+	if !ok || configMap.Labels[v1alpha1.LabelTenant] != p.Spec.ClusterID {
 		return nil, nil
 	}
-	return network.Parse(said.Data[v1alpha1.NetworkKey])
+	return network.Parse(configMap.Data[v1alpha1.NetworkKey])
 }
 
-// networkPending reports whether `spillway peer` is about to write the first spec.tunnel.remote of a Peering with a tunnel.
-func networkPending(p *v1alpha1.Peering) bool {
+// isNetworkPending reports whether `spillway peer` is about to write the first spec.tunnel.remote of a Peering with a tunnel.
+func isNetworkPending(p *v1alpha1.Peering) bool {
 	return p.Spec.Tunnel.Remote == nil && metav1.HasAnnotation(p.ObjectMeta, v1alpha1.AnnotationNetworkPending)
 }
 
-// occupied is what the aliases of a Peering's peer keep away from. It says also which shortcuts of the peer can be open beside that.
-func (c *Controller) occupied(p *v1alpha1.Peering, a *agreement) network.Occupied {
+// occupiedCIDRs returns the CIDRs that aliases for the peer must avoid. It also records in result which of the peer's
+// shortcuts are accepted.
+func (c *Controller) occupiedCIDRs(p *v1alpha1.Peering, result *Result) network.Occupied {
 	o := network.Occupied{
-		Own: slices.Concat(a.own.All(), a.around.Reserved), Routed: a.around.Routed, SeenAs: network.OwnAliases(p),
+		Own: slices.Concat(result.LocalCIDRs.All(), result.Cluster.Reserved), Routed: result.Cluster.Routed, SeenAs: network.OwnAliases(p),
 		Taken: network.Prefixes(p.Spec.Tunnel.Remote.TakenRanges), GiveWay: network.GivesWay(c.cfg.ClusterID, p.Spec.ClusterID), All: c.peerings.List(),
 	}
 	for _, other := range o.All {
 		if other.Name == p.Name || !network.Joined(&other.Spec) {
 			continue
 		}
-		seen, ok := c.network.seen[other.Name]
+		aliases, ok := c.network.aliases[other.Name]
 		if !ok {
-			seen = network.ParseAliases(other.Spec.Tunnel.Aliases)
+			aliases = network.ParseAliases(other.Spec.Tunnel.Aliases)
 		}
-		for _, a := range seen {
-			o.Used = append(o.Used, a.As)
+		for _, result := range aliases {
+			o.Used = append(o.Used, result.As)
 		}
 		o.Besides = append(o.Besides, network.OwnAliases(other)...)
 	}
 	o.Conflict = network.Conflicts(p, o.All)
-	a.open, o.Crowded = o.Open(p, o.All, a.own)
+	result.openShortcuts, o.Crowded = o.Open(p, o.All, result.LocalCIDRs)
 	return o
 }
 
-// writeRemote replaces spec.tunnel.remote, lists and all.
+// writeRemote replaces all of spec.tunnel.remote.
 func (c *Controller) writeRemote(ctx context.Context, p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork) (*v1alpha1.Peering, error) {
 	patch, err := peeringclient.NetworkPatch(p, remote, nil)
 	if err != nil {
 		return nil, err
 	}
-	changed, err := c.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManagerNetwork})
+	updated, err := c.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManagerNetwork})
 	if err != nil {
-		return nil, fmt.Errorf("write the peer's network into Peering %s: %w", p.Name, err)
+		return nil, fmt.Errorf("patch spec.tunnel.remote of Peering %s: %w", p.Name, err)
 	}
 	c.cfg.Log.Info("network of peer changed", zap.String("peer", p.Name), zap.Int("gateways", len(remote.Gateways)), zap.Int("ranges", len(remote.Ranges)))
-	return changed, nil
+	return updated, nil
 }
 
 func (c *Controller) writeAliases(ctx context.Context, p *v1alpha1.Peering, aliases []v1alpha1.Alias) (*v1alpha1.Peering, error) {
@@ -213,49 +215,51 @@ func (c *Controller) writeAliases(ctx context.Context, p *v1alpha1.Peering, alia
 	if err != nil {
 		return nil, err
 	}
-	changed, err := c.client.Patch(ctx, p.Name, types.ApplyPatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerAddress})
+	updated, err := c.client.Patch(ctx, p.Name, types.ApplyPatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerAddress})
 	if err != nil {
-		return nil, fmt.Errorf("write aliases into Peering %s: %w", p.Name, err)
+		return nil, fmt.Errorf("apply spec.tunnel.aliases of Peering %s: %w", p.Name, err)
 	}
-	return changed, nil
+	return updated, nil
 }
 
-// tunnelStatus fills in what a pass found out. The paths are the gateways' to write: they stay as they are.
-func (c *Controller) tunnelStatus(ctx context.Context, p *v1alpha1.Peering, a *agreement, status *v1alpha1.PeeringStatus) {
+// UpdateStatus fills in status.tunnel from result, leaving the paths to the gateways. It creates missing tunnel keys,
+// publishes the gateways to the agents, and records failures of either in result.
+func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, result *Result, status *v1alpha1.PeeringStatus) {
 	if !network.Joined(&p.Spec) {
 		status.Tunnel = nil
 		return
 	}
-	if a.starting {
+	if result.Syncing {
 		return
 	}
-	if err := c.network.keys.tell(ctx, a.around.GatewayNodes()); err != nil {
-		c.cfg.Log.Warn("gateways not announced to agents", zap.Error(err))
-		a.untold = true
+	if err := c.network.keys.publishGateways(ctx, result.Cluster.GatewayNodes()); err != nil {
+		c.cfg.Log.Warn("failed to publish gateways to agents", zap.Error(err))
+		result.annotateFailed = true
 	}
 	var keys []string
-	if keys, a.keysErr = c.network.keys.ensure(ctx); keys == nil {
+	if keys, result.KeysErr = c.network.keys.ensure(ctx); keys == nil {
 		return
 	}
-	local := a.around.Local(&p.Spec, a.own, keys)
-	for _, s := range a.seen {
+	local := result.Cluster.Local(&p.Spec, result.LocalCIDRs, keys)
+	for _, s := range result.aliases {
 		local.Aliases = append(local.Aliases, v1alpha1.Alias{Range: s.Range.String(), As: s.As.String()})
 		local.SeenRanges = append(local.SeenRanges, s.Range.String())
 	}
-	local.TakenRanges, local.TakesOthers = a.taken, roomy(c.cfg.Network.AliasPools)
-	local.Shortcuts, local.OpenShortcuts = network.Told(network.Wanted(p, c.peerings.List())), a.open
+	local.TakenRanges, local.TakesOthers = result.takenCIDRs, poolHasCapacity(c.cfg.Network.AliasPools)
+	local.Shortcuts, local.OpenShortcuts = network.Told(network.Wanted(p, c.peerings.List())), result.openShortcuts
 	open := openPorts(p.Spec.Borrow, status.Tunnel)
 	if status.Tunnel == nil {
 		status.Tunnel = &v1alpha1.TunnelStatus{}
 	}
-	status.Tunnel.OpenPorts, status.Tunnel.PodSource = open, string(c.network.places.source())
+	status.Tunnel.OpenPorts, status.Tunnel.PodSource = open, string(c.network.podCIDRs.source())
 	if !apiequality.Semantic.DeepEqual(status.Tunnel.Local, local) {
 		status.Tunnel.Local = local
 	}
 	status.Tunnel.APIAddress = network.APIAddress(&p.Spec)
 }
 
-// openPorts says at which ports the peer reaches our endpoints. Who borrowed before that could be said keeps all. Pure.
+// openPorts returns which ports of this cluster's endpoints the peer may reach. Peerings that predate
+// spec.borrow.openPorts keep all ports open.
 func openPorts(borrow *v1alpha1.Borrow, before *v1alpha1.TunnelStatus) v1alpha1.OpenPorts {
 	switch {
 	case borrow != nil && borrow.OpenPorts != "":
@@ -266,16 +270,16 @@ func openPorts(borrow *v1alpha1.Borrow, before *v1alpha1.TunnelStatus) v1alpha1.
 	return cmp.Or(before.OpenPorts, v1alpha1.OpenPortsAll)
 }
 
-// conflicted says whether somebody wrote at the same time.
-func conflicted(err error) bool { return apierrors.IsConflict(err) || apierrors.IsNotFound(err) }
+// isConflict reports whether the object was changed or deleted concurrently.
+func isConflict(err error) bool { return apierrors.IsConflict(err) || apierrors.IsNotFound(err) }
 
-// after is when to look again although no event may tell: 0: not by time.
-func (a agreement) after() time.Duration {
+// RequeueAfter returns the delay after which to reconcile again without an event, or 0 for no requeue.
+func (result Result) RequeueAfter() time.Duration {
 	switch {
-	case a.starting:
-		return removeEvery
-	case a.unseen != nil || a.refused != nil || a.keysErr != nil || a.untold:
-		return agreeAgain
+	case result.Syncing:
+		return pollInterval
+	case result.AliasErr != nil || result.RemoteErr != nil || result.KeysErr != nil || result.annotateFailed:
+		return retryInterval
 	}
 	return 0
 }

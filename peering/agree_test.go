@@ -10,27 +10,27 @@ func TestOpenPorts(t *testing.T) {
 	const service, all = v1alpha1.OpenPortsService, v1alpha1.OpenPortsAll
 	borrow := func(open v1alpha1.OpenPorts) *v1alpha1.Borrow { return &v1alpha1.Borrow{OpenPorts: open} }
 	tunnel := func(open v1alpha1.OpenPorts) *v1alpha1.TunnelStatus { return &v1alpha1.TunnelStatus{OpenPorts: open} }
-	for name, is := range map[string]struct {
+	for name, row := range map[string]struct {
 		borrow *v1alpha1.Borrow
 		before *v1alpha1.TunnelStatus
 		want   v1alpha1.OpenPorts
 	}{
 		"a new Peering":                      {borrow(""), nil, service},
-		"one from before":                    {borrow(""), tunnel(""), all},
-		"and it stays so":                    {borrow(""), tunnel(all), all},
-		"a new one stays narrow":             {borrow(""), tunnel(service), service},
-		"it was decided":                     {borrow(service), tunnel(all), service},
-		"it was decided to open all":         {borrow(all), nil, all},
-		"one that lends and borrows later":   {nil, tunnel(""), service},
-		"and borrows after the next upgrade": {borrow(""), tunnel(service), service},
+		"upgraded Peering":                   {borrow(""), tunnel(""), all},
+		"upgraded Peering keeps All":         {borrow(""), tunnel(all), all},
+		"new Peering keeps Service":          {borrow(""), tunnel(service), service},
+		"spec sets Service":                  {borrow(service), tunnel(all), service},
+		"spec sets All":                      {borrow(all), nil, all},
+		"upgraded provider":                  {nil, tunnel(""), service},
+		"upgraded provider starts borrowing": {borrow(""), tunnel(service), service},
 	} {
-		if got := openPorts(is.borrow, is.before); got != is.want {
-			t.Errorf("%s: %s, want %s", name, got, is.want)
+		if got := openPorts(row.borrow, row.before); got != row.want {
+			t.Errorf("%s: %s, want %s", name, got, row.want)
 		}
 	}
 }
 
-func TestNetworkPending(t *testing.T) {
+func TestIsNetworkPending(t *testing.T) {
 	pending := map[string]string{v1alpha1.AnnotationNetworkPending: "true"}
 	for name, row := range map[string]struct {
 		annotations map[string]string
@@ -39,11 +39,11 @@ func TestNetworkPending(t *testing.T) {
 	}{
 		"applied from a file":            {nil, nil, false},
 		"spillway peer has yet to write": {pending, nil, true},
-		"it has written":                 {pending, &v1alpha1.ClusterNetwork{}, false},
+		"spillway peer has written":      {pending, &v1alpha1.ClusterNetwork{}, false},
 	} {
 		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Remote: row.remote}}}
 		p.Annotations = row.annotations
-		if got := networkPending(p); got != row.want {
+		if got := isNetworkPending(p); got != row.want {
 			t.Errorf("%s: %t, want %t", name, got, row.want)
 		}
 	}

@@ -11,22 +11,25 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// mostBeyond is how many ranges of others a peer is told of: it needs a free alias for each, and its room for these is that of all its peers.
-const mostBeyond = 8
+// maxTransitCIDRs limits the transit CIDRs announced to a peer. Each needs an alias from a pool that the peer shares
+// among all its peers.
+const maxTransitCIDRs = 8
 
-// beyond are the ranges under which this cluster sees pods that those in the peer of a Peering may call by way of here: pods of this cluster in other
-// peers, and pods behind Services that clusters export. Peers are told of them once somebody needs them, and for good: a range that comes and goes
-// would cut connections. While a gateway does not lead on, as during an upgrade, nobody is told anything new: packets would end there. A peer without
-// room for aliases is told nothing either: a range that it cannot see counts as a broken tunnel. With hairpin, the peer also needs a route to the
-// pods that run in itself: see hostsEndpoints. Pure.
-func beyond(of *v1alpha1.Peering, all []*v1alpha1.Peering, busy func(peering string) bool, hairpin bool) []network.Range {
-	paths := network.Paths(&of.Status)
-	takes := of.Spec.Tunnel != nil && of.Spec.Tunnel.Remote != nil && of.Spec.Tunnel.Remote.TakesOthers
-	leads := takes && len(paths) > 0 && !slices.ContainsFunc(paths, func(path v1alpha1.TunnelPath) bool { return !path.LeadsOn })
-	told := map[string]bool{}
-	if t := of.Status.Tunnel; t != nil && t.Local != nil {
+// transitCIDRs returns the aliases of pod CIDRs in other peers that pods in target's peer may reach through this
+// cluster. These contain this cluster's offloaded pods and the pods behind exported Services.
+//
+// A CIDR is announced once it is needed and is then kept, because withdrawing it would break connections. No new CIDR
+// is announced while a gateway does not forward transit traffic, as during an upgrade, or if the peer has no alias
+// capacity, because a CIDR without an alias marks the tunnel as down. With hairpin, the peer also needs a route to the
+// pods that it runs itself; see hostsEndpoints.
+func transitCIDRs(target *v1alpha1.Peering, all []*v1alpha1.Peering, busy func(peering string) bool, hairpin bool) []network.Range {
+	paths := network.Paths(&target.Status)
+	peerAccepts := target.Spec.Tunnel != nil && target.Spec.Tunnel.Remote != nil && target.Spec.Tunnel.Remote.TakesOthers
+	canForward := peerAccepts && len(paths) > 0 && !slices.ContainsFunc(paths, func(path v1alpha1.TunnelPath) bool { return !path.LeadsOn })
+	announced := map[string]bool{}
+	if t := target.Status.Tunnel; t != nil && t.Local != nil {
 		for _, r := range t.Local.Ranges {
-			told[r.CIDR] = true
+			announced[r.CIDR] = true
 		}
 	}
 	var out []network.Range
@@ -34,57 +37,58 @@ func beyond(of *v1alpha1.Peering, all []*v1alpha1.Peering, busy func(peering str
 		if !network.Joined(&p.Spec) {
 			continue
 		}
-		ours := p.Spec.Borrow != nil && busy(p.Name) // run there
-		wanted := ours && of.Spec.Services != nil || busy(of.Name) && (ours || p.Spec.Services != nil)
-		if p.Name == of.Name && p.Spec.Services == nil {
-			wanted = ours && hairpin
+		hasOffloadedPods := p.Spec.Borrow != nil && busy(p.Name)
+		needed := hasOffloadedPods && target.Spec.Services != nil || busy(target.Name) && (hasOffloadedPods || p.Spec.Services != nil)
+		if p.Name == target.Name && p.Spec.Services == nil {
+			needed = hasOffloadedPods && hairpin
 		}
-		for _, r := range podsSeen(p) {
-			if wanted && leads || told[r.String()] {
+		for _, r := range podAliases(p) {
+			if needed && canForward || announced[r.String()] {
 				out = append(out, r)
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b network.Range) int { // what it knows already, first
-		known := func(r network.Range) int {
-			if told[r.String()] {
+	slices.SortFunc(out, func(a, b network.Range) int { // already announced CIDRs first
+		rank := func(r network.Range) int {
+			if announced[r.String()] {
 				return 0
 			}
 			return 1
 		}
-		return cmp.Or(known(a)-known(b), a.Compare(b.Prefix))
+		return cmp.Or(rank(a)-rank(b), a.Compare(b.Prefix))
 	})
-	return out[:min(len(out), mostBeyond)]
+	return out[:min(len(out), maxTransitCIDRs)]
 }
 
 func (c *Controller) needsHairpin(p *v1alpha1.Peering) bool {
-	endpoints, _ := c.cfg.Nodes.Outside() // the surveyor has waited for them
+	endpoints, _ := c.cfg.Nodes.Outside() // discovery has waited for these
 	return hostsEndpoints(p, endpoints)
 }
 
 // hostsEndpoints reports whether any of the endpoints of Services without a selector is a pod in the Peering's peer.
 func hostsEndpoints(p *v1alpha1.Peering, endpoints []netip.Addr) bool {
-	return slices.ContainsFunc(podsSeen(p), func(r network.Range) bool { return slices.ContainsFunc(endpoints, r.Contains) })
+	return slices.ContainsFunc(podAliases(p), func(r network.Range) bool { return slices.ContainsFunc(endpoints, r.Contains) })
 }
 
-// roomy says whether pools of aliases have room for the pods of other clusters, too; none are the default pools.
-func roomy(pools []netip.Prefix) bool {
-	const wide = 12 // sixteen clusters of the usual size
-	return len(pools) == 0 || slices.ContainsFunc(pools, func(p netip.Prefix) bool { return p.Addr().Is4() && p.Bits() <= wide })
+// poolHasCapacity reports whether the alias pools are large enough for transit CIDRs. An empty list means the default
+// pools.
+func poolHasCapacity(pools []netip.Prefix) bool {
+	const maxPrefixBits = 12 // sixteen /16 clusters
+	return len(pools) == 0 || slices.ContainsFunc(pools, func(p netip.Prefix) bool { return p.Addr().Is4() && p.Bits() <= maxPrefixBits })
 }
 
-// podsSeen are the ranges under which the pods of a peer are seen here. In flat networks they are those of its nodes.
-func podsSeen(p *v1alpha1.Peering) []network.Range {
+// podAliases returns the aliases of a peer's pod CIDRs or, in a flat network, of its node CIDRs.
+func podAliases(p *v1alpha1.Peering) []network.Range {
 	if p.Spec.Tunnel.Remote == nil {
 		return nil
 	}
-	seen := network.PeerSeen(&p.Spec)
+	aliases := network.PeerSeen(&p.Spec)
 	for _, kind := range []v1alpha1.RangeKind{v1alpha1.RangePods, v1alpha1.RangeNodes} {
 		var out []network.Range
 		for _, r := range p.Spec.Tunnel.Remote.Ranges {
-			i := slices.IndexFunc(seen, func(a address.Alias) bool { return a.Range.String() == r.CIDR })
+			i := slices.IndexFunc(aliases, func(a address.Alias) bool { return a.Range.String() == r.CIDR })
 			if r.Kind == kind && i >= 0 && r.StandsFor == "" {
-				out = append(out, network.Range{Prefix: seen[i].As, StandsFor: network.Mark(p.Spec.ClusterID, seen[i].Range)})
+				out = append(out, network.Range{Prefix: aliases[i].As, StandsFor: network.Mark(p.Spec.ClusterID, aliases[i].Range)})
 			}
 		}
 		if len(out) > 0 {
@@ -94,8 +98,9 @@ func podsSeen(p *v1alpha1.Peering) []network.Range {
 	return nil
 }
 
-// busyPeers names those whose pods others may have to reach, for whoever waits for a change.
-func (c *Controller) busyPeers() string {
+// BusyPeers returns the sorted, comma-separated names of the tunnel peers that run offloaded pods. Transit CIDRs may
+// change when it changes.
+func (c *Controller) BusyPeers() string {
 	var out []string
 	for _, p := range c.peerings.List() {
 		if p.Spec.Borrow != nil && network.Joined(&p.Spec) && c.cfg.Nodes.Busy(p.Name) {

@@ -10,8 +10,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestBeyond: peers are told of each other's pods once some of ours run in both, or somebody exports Services, and then for good.
-func TestBeyond(t *testing.T) {
+// Transit CIDRs are announced once offloaded pods run in both peers or Services are exported, and are never withdrawn.
+func TestTransitCIDRs(t *testing.T) {
 	peering := func(name, pods string, edit func(*v1alpha1.Peering)) *v1alpha1.Peering {
 		p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{
 			Borrow: &v1alpha1.Borrow{}, Tunnel: &v1alpha1.Tunnel{
@@ -27,10 +27,10 @@ func TestBeyond(t *testing.T) {
 		}
 		return p
 	}
-	early := func(p *v1alpha1.Peering) { p.Status.Tunnel.Paths[1].LeadsOn = false }
+	noTransit := func(p *v1alpha1.Peering) { p.Status.Tunnel.Paths[1].LeadsOn = false }
 	exports := func(p *v1alpha1.Peering) { p.Spec.Services = &v1alpha1.ServiceExchange{} }
 	lends := func(p *v1alpha1.Peering) { p.Spec.Borrow = nil }
-	told := func(p *v1alpha1.Peering) {
+	announced := func(p *v1alpha1.Peering) {
 		p.Status.Tunnel = &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{{CIDR: "100.65.0.0/16", Kind: v1alpha1.RangeNodes}}}}
 	}
 	endpoints := map[string][]netip.Addr{ // of Services without a selector, by row
@@ -42,20 +42,20 @@ func TestBeyond(t *testing.T) {
 		busy      []string
 		want      []string
 	}{
-		"nothing runs there":               {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", nil), nil, nil},
-		"pods run in one":                  {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", nil), []string{"west"}, nil},
-		"pods run in both":                 {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", nil), []string{"west", "far"}, []string{"100.65.0.0/16"}},
-		"a gateway is of an early version": {peering("west", "100.64.0.0/16", early), peering("far", "100.65.0.0/16", nil), []string{"west", "far"}, nil},
-		"it has no room for others": {
+		"no offloaded pods":                          {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", nil), nil, nil},
+		"pods run in one":                            {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", nil), []string{"west"}, nil},
+		"pods run in both":                           {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", nil), []string{"west", "far"}, []string{"100.65.0.0/16"}},
+		"a gateway does not forward transit traffic": {peering("west", "100.64.0.0/16", noTransit), peering("far", "100.65.0.0/16", nil), []string{"west", "far"}, nil},
+		"the peer has no alias capacity": {
 			peering("west", "100.64.0.0/16", func(p *v1alpha1.Peering) { p.Spec.Tunnel.Remote.TakesOthers = false }), peering("far", "100.65.0.0/16", nil), []string{"west", "far"}, nil,
 		},
 		"a custom endpoint runs there":     {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", nil), []string{"west"}, []string{"100.64.0.0/16"}},
 		"a custom endpoint runs elsewhere": {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", nil), []string{"west"}, nil},
-		"they have come home":              {peering("west", "100.64.0.0/16", told), peering("far", "100.65.0.0/16", nil), nil, []string{"100.65.0.0/16"}},
-		"the other exports":                {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", exports), []string{"west"}, []string{"100.65.0.0/16"}},
-		"it exports itself":                {peering("west", "100.64.0.0/16", exports), peering("far", "100.65.0.0/16", nil), []string{"west"}, []string{"100.64.0.0/16"}},
-		"none of ours can be here":         {peering("west", "100.64.0.0/16", lends), peering("far", "100.65.0.0/16", exports), []string{"far"}, nil},
-		"it gets our exports, whose pods run there": {
+		"announced CIDRs outlive the pods": {peering("west", "100.64.0.0/16", announced), peering("far", "100.65.0.0/16", nil), nil, []string{"100.65.0.0/16"}},
+		"the other peer exports Services":  {peering("west", "100.64.0.0/16", nil), peering("far", "100.65.0.0/16", exports), []string{"west"}, []string{"100.65.0.0/16"}},
+		"the target exports Services":      {peering("west", "100.64.0.0/16", exports), peering("far", "100.65.0.0/16", nil), []string{"west"}, []string{"100.64.0.0/16"}},
+		"the target is only a consumer":    {peering("west", "100.64.0.0/16", lends), peering("far", "100.65.0.0/16", exports), []string{"far"}, nil},
+		"the target imports Services with offloaded pods": {
 			peering("west", "100.64.0.0/16", func(p *v1alpha1.Peering) { lends(p); exports(p) }), peering("far", "100.65.0.0/16", nil), []string{"far"}, []string{"100.65.0.0/16"},
 		},
 	} {
@@ -66,10 +66,10 @@ func TestBeyond(t *testing.T) {
 			}
 			var got []netip.Prefix
 			hairpin := hostsEndpoints(row.west, endpoints[name])
-			for _, r := range beyond(row.west, []*v1alpha1.Peering{row.west, row.far}, func(name string) bool { return slices.Contains(row.busy, name) }, hairpin) {
+			for _, r := range transitCIDRs(row.west, []*v1alpha1.Peering{row.west, row.far}, func(name string) bool { return slices.Contains(row.busy, name) }, hairpin) {
 				got = append(got, r.Prefix)
 				if r.StandsFor == "" {
-					t.Errorf("%s does not say for what it stands", r)
+					t.Errorf("%s has no StandsFor", r)
 				}
 			}
 			if !slices.Equal(got, want) {
@@ -79,13 +79,13 @@ func TestBeyond(t *testing.T) {
 	}
 }
 
-func TestRoomy(t *testing.T) {
+func TestPoolHasCapacity(t *testing.T) {
 	for pool, want := range map[string]bool{"": true, "100.64.0.0/10": true, "100.64.0.0/16": false, "fd00::/8": false} {
 		var pools []netip.Prefix
 		if pool != "" {
 			pools = []netip.Prefix{netip.MustParsePrefix(pool)}
 		}
-		if got := roomy(pools); got != want {
+		if got := poolHasCapacity(pools); got != want {
 			t.Errorf("%q: %t, want %t", pool, got, want)
 		}
 	}

@@ -14,53 +14,53 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// tunnelVerdict judges the condition TunnelUp.
-func tunnelVerdict(o observation) verdict {
-	no := func(reason, format string, args ...any) verdict {
-		return verdict{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
+func tunnelUpCondition(o observation) conditionState {
+	failed := func(reason, format string, args ...any) conditionState {
+		return conditionState{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
 	}
-	a, remote := o.tunnel, o.spec.Tunnel.Remote
+	result, remote := o.tunnel, o.spec.Tunnel.Remote
 	switch {
-	case a.starting:
-		return verdict{metav1.ConditionUnknown, v1alpha1.ReasonStarting, "reading this cluster's nodes, Services and Leases"}
-	case a.keysErr != nil:
-		return no(v1alpha1.ReasonNoGateway, "%v", a.keysErr)
-	case a.around.Slots() == 0:
-		return no(v1alpha1.ReasonNoGateway, "no node is a gateway: kubectl label node NAME %s=", v1alpha1.LabelGateway)
-	case errors.Is(a.refused, network.ErrKey):
-		return no(v1alpha1.ReasonKeyTaken, "%v", a.refused)
-	case a.refused != nil:
-		return no(v1alpha1.ReasonRangesRefused, "%v", a.refused)
-	case a.pending:
-		return no(v1alpha1.ReasonNoNetwork, "waiting for spillway peer to write the peer's network; if it has stopped, run it again or remove the annotation %s",
+	case result.Syncing:
+		return conditionState{metav1.ConditionUnknown, v1alpha1.ReasonStarting, "reading this cluster's nodes, Services and Leases"}
+	case result.KeysErr != nil:
+		return failed(v1alpha1.ReasonNoGateway, "%v", result.KeysErr)
+	case result.Cluster.Slots() == 0:
+		return failed(v1alpha1.ReasonNoGateway, "no node is a gateway: kubectl label node NAME %s=", v1alpha1.LabelGateway)
+	case errors.Is(result.RemoteErr, network.ErrKey):
+		return failed(v1alpha1.ReasonKeyTaken, "%v", result.RemoteErr)
+	case result.RemoteErr != nil:
+		return failed(v1alpha1.ReasonRangesRefused, "%v", result.RemoteErr)
+	case result.Pending:
+		return failed(v1alpha1.ReasonNoNetwork, "waiting for spillway peer to write the peer's network; if it has stopped, run it again or remove the annotation %s",
 			v1alpha1.AnnotationNetworkPending)
 	case remote == nil || len(remote.Ranges) == 0:
-		return no(v1alpha1.ReasonNoNetwork, "the peer has not said yet what its network is: has its Peering a tunnel of mode Tunnel?")
+		return failed(v1alpha1.ReasonNoNetwork, "the peer has not announced its network yet: check that its Peering has a tunnel of mode Tunnel")
 	case len(remote.Gateways) == 0:
-		return no(v1alpha1.ReasonNoGateway, "the peer has no gateway: kubectl label node NAME %s= there", v1alpha1.LabelGateway)
-	case a.unseen != nil:
-		return no(v1alpha1.ReasonRangesRefused, "a range of the peer cannot be seen here: %v", a.unseen)
+		return failed(v1alpha1.ReasonNoGateway, "the peer has no gateway: kubectl label node NAME %s= there", v1alpha1.LabelGateway)
+	case result.AliasErr != nil:
+		return failed(v1alpha1.ReasonRangesRefused, "a CIDR of the peer has no usable alias: %v", result.AliasErr)
 	}
-	if r, ok := notSeenThere(a.own.Pods, remote); ok {
-		return no(v1alpha1.ReasonAliasPending, "the peer has not said yet as what it sees our range %s", r)
+	if r, ok := firstUnacknowledgedCIDR(result.LocalCIDRs.Pods, remote); ok {
+		return failed(v1alpha1.ReasonAliasPending, "the peer has not announced its alias for the local CIDR %s yet", r)
 	}
-	v := pathsVerdict(o)
-	if e := withinOurs(remote, a.own); e != "" && v.status != metav1.ConditionTrue {
-		v.message += "; " + e + " is not tried: here that is an address of pods or Services"
+	v := pathsCondition(o)
+	if e := overlappingEndpoint(remote, result.LocalCIDRs); e != "" && v.status != metav1.ConditionTrue {
+		v.message += "; " + e + " is skipped, because it is in a pod or Service CIDR of this cluster"
 	}
 	return v
 }
 
-// withinOurs is an endpoint of the peer that leads to pods or Services of here instead; empty: there is none.
-func withinOurs(remote *v1alpha1.ClusterNetwork, own network.Own) string {
-	ours := slices.Clone(own.Pods)
-	for _, api := range own.API {
-		ours = append(ours, network.GuessServices([]netip.Addr{api.Addr()})...) // as agents do, who know no more
+// overlappingEndpoint returns a gateway endpoint of the peer that is in a local pod or Service CIDR, or "" if there is
+// none.
+func overlappingEndpoint(remote *v1alpha1.ClusterNetwork, local network.Own) string {
+	cidrs := slices.Clone(local.Pods)
+	for _, api := range local.API {
+		cidrs = append(cidrs, network.GuessServices([]netip.Addr{api.Addr()})...) // agents make the same guess
 	}
 	for _, g := range remote.Gateways {
 		for _, e := range slices.Concat(g.Endpoints, g.TLSEndpoints) {
-			at, err := netip.ParseAddrPort(e)
-			if err == nil && address.Overlapping([]netip.Prefix{network.Single(at.Addr().Unmap().WithZone(""))}, ours) {
+			addr, err := netip.ParseAddrPort(e)
+			if err == nil && address.Overlapping([]netip.Prefix{network.Single(addr.Addr().Unmap().WithZone(""))}, cidrs) {
 				return e
 			}
 		}
@@ -68,93 +68,94 @@ func withinOurs(remote *v1alpha1.ClusterNetwork, own network.Own) string {
 	return ""
 }
 
-// notSeenThere is one of our ranges that the peer has not judged.
-func notSeenThere(own []netip.Prefix, remote *v1alpha1.ClusterNetwork) (netip.Prefix, bool) {
-	i := slices.IndexFunc(own, func(p netip.Prefix) bool { return !slices.Contains(remote.SeenRanges, p.String()) })
+// firstUnacknowledgedCIDR returns the first local CIDR that is missing from the peer's seenRanges.
+func firstUnacknowledgedCIDR(local []netip.Prefix, remote *v1alpha1.ClusterNetwork) (netip.Prefix, bool) {
+	i := slices.IndexFunc(local, func(p netip.Prefix) bool { return !slices.Contains(remote.SeenRanges, p.String()) })
 	if i < 0 {
 		return netip.Prefix{}, false
 	}
-	return own[i], true
+	return local[i], true
 }
 
-// pathsVerdict judges by the paths that gateways have measured.
-func pathsVerdict(o observation) verdict {
-	usable := min(o.tunnel.around.Slots(), len(o.spec.Tunnel.Remote.Gateways))
-	up, down, cut := 0, []verdict{}, []string(nil)
+// pathsCondition derives TunnelUp from the paths that the gateways have measured.
+func pathsCondition(o observation) conditionState {
+	usable := min(o.tunnel.Cluster.Slots(), len(o.spec.Tunnel.Remote.Gateways))
+	up, down, unreached := 0, []conditionState{}, []string(nil)
 	for _, path := range o.paths {
 		if int(path.Slot) >= usable {
-			continue // what only one side has carries nothing
+			continue // a slot that only one side has carries no traffic
 		}
-		if v := pathVerdict(path, o.tunnel.around); v.status == metav1.ConditionTrue {
-			up, cut = up+1, append(cut, path.Unreached...)
+		if v := pathCondition(path, o.tunnel.Cluster); v.status == metav1.ConditionTrue {
+			up, unreached = up+1, append(unreached, path.Unreached...)
 		} else {
 			down = append(down, v)
 		}
 	}
-	slices.Sort(cut)
-	cut = slices.Compact(cut)
+	slices.Sort(unreached)
+	unreached = slices.Compact(unreached)
 	switch {
-	case up > 0 && len(cut) > 0:
-		return verdict{metav1.ConditionFalse, v1alpha1.ReasonPodsUnreached, fmt.Sprintf("the tunnel works, but no packet gets to pods of the peer at %s: "+
-			"their network plug-in, a FORWARD policy of DROP or a firewall between the nodes there drops it", strings.Join(cut, ", "))}
+	case up > 0 && len(unreached) > 0:
+		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonPodsUnreached, fmt.Sprintf("the tunnel works, but no packet reaches the peer's pods at %s: "+
+			"check the peer's CNI, the FORWARD policy of its nodes and firewalls between them", strings.Join(unreached, ", "))}
 	case up > 0 && up < usable:
-		return verdict{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp, withNotice(o, fmt.Sprintf("%d of %d paths carry packets of full size", up, usable))}
+		return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp, withWarning(o, fmt.Sprintf("%d of %d paths carry full-size packets", up, usable))}
 	case up > 0:
-		return verdict{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp, withNotice(o, "packets of full size pass in both directions")}
+		return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp, withWarning(o, "full-size packets pass in both directions")}
 	case len(down) > 0:
 		return down[0]
 	}
 	var names []string
-	for _, n := range o.tunnel.around.GatewayNodes() {
+	for _, n := range o.tunnel.Cluster.GatewayNodes() {
 		names = append(names, n.Name)
 	}
-	return verdict{metav1.ConditionUnknown, v1alpha1.ReasonStarting,
-		"no gateway has measured yet: does spillwayd node run on " + strings.Join(names, ", ") + "?"}
+	return conditionState{metav1.ConditionUnknown, v1alpha1.ReasonStarting,
+		"no gateway has reported a path yet: check that spillwayd node runs on" + strings.Join(names, ", ")}
 }
 
-// withNotice adds what the user should know of addresses that are not reached although the tunnel works.
-func withNotice(o observation, message string) string {
-	own := o.tunnel.own
-	if notice := o.tunnel.around.NoPodRange(own); notice != "" {
-		return message + "; but " + notice
+// withWarning appends a warning about addresses that are unreachable although the tunnel is up.
+func withWarning(o observation, message string) string {
+	local := o.tunnel.LocalCIDRs
+	if warning := o.tunnel.Cluster.NoPodRange(local); warning != "" {
+		return message + "; but " + warning
 	}
-	if r, ok := notSeenThere(slices.Concat(own.Nodes, own.API), o.spec.Tunnel.Remote); ok {
-		return message + "; but the peer does not reach " + r.String() + " yet: it has not said as what it sees that range"
+	if r, ok := firstUnacknowledgedCIDR(slices.Concat(local.Nodes, local.API), o.spec.Tunnel.Remote); ok {
+		return message + "; but the peer cannot reach" + r.String() + " yet: it has not announced an alias for that CIDR"
 	}
 	return message
 }
 
-// pathVerdict judges one path. A gateway that has died cannot say so itself.
-func pathVerdict(path v1alpha1.TunnelPath, around network.Surroundings) verdict {
-	no := func(reason, format string, args ...any) verdict {
-		return verdict{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
+// pathCondition evaluates one path. It also checks the gateway's node, because a failed gateway cannot report its own
+// failure.
+func pathCondition(path v1alpha1.TunnelPath, cluster network.Surroundings) conditionState {
+	failed := func(reason, format string, args ...any) conditionState {
+		return conditionState{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
 	}
-	node, holder := around.Node(path.Node), around.Holder[int(path.Slot)]
+	node, holder := cluster.Node(path.Node), cluster.Holder[int(path.Slot)]
 	switch {
 	case node == nil:
-		return no(v1alpha1.ReasonProbesLost, "gateway %s is gone, and no other has taken slot %d over yet", path.Node, path.Slot)
+		return failed(v1alpha1.ReasonProbesLost, "gateway %s is gone, and no other gateway has taken over slot %d yet", path.Node, path.Slot)
 	case holder != "" && holder != path.Node:
-		return no(v1alpha1.ReasonProbesLost, "gateway %s takes slot %d over from %s", holder, path.Slot, path.Node)
+		return failed(v1alpha1.ReasonProbesLost, "gateway %s is taking over slot %d from %s", holder, path.Slot, path.Node)
 	case !network.Ready(node):
-		return no(v1alpha1.ReasonProbesLost, "gateway %s is not ready, and no other has taken slot %d over", path.Node, path.Slot)
+		return failed(v1alpha1.ReasonProbesLost, "gateway %s is not ready, and no other gateway has taken over slot %d", path.Node, path.Slot)
 	case path.Up:
-		return verdict{status: metav1.ConditionTrue}
+		return conditionState{status: metav1.ConditionTrue}
 	}
-	way := ""
+	atEndpoint := ""
 	if path.Endpoint != "" {
-		way = " at " + path.Endpoint
+		atEndpoint = " at " + path.Endpoint
 	}
 	switch reason := downReason(path); reason {
 	case v1alpha1.ReasonNoHandshake:
-		return no(reason, "gateway %s has never had an answer from the peer%s: endpoint, firewall or key", path.Node, way)
+		return failed(reason, "gateway %s has never had a response from the peer%s: check the endpoint, firewall and key", path.Node, atEndpoint)
 	case v1alpha1.ReasonLargePacketsLost:
-		return no(reason, "small packets from gateway %s pass, but large ones do not%s", path.Node, way)
+		return failed(reason, "small packets from gateway %s pass, but large ones do not%s", path.Node, atEndpoint)
 	default:
-		return no(v1alpha1.ReasonProbesLost, "no probe of gateway %s passes any more%s", path.Node, way)
+		return failed(v1alpha1.ReasonProbesLost, "probes from gateway %s no longer reach the peer%s", path.Node, atEndpoint)
 	}
 }
 
-// downReason is why a path is not up. A gateway that does not say gets what its figures tell.
+// downReason returns why a path is down. If the gateway reports no reason, it is derived from the RTT.
 func downReason(path v1alpha1.TunnelPath) string {
 	switch {
 	case path.Reason != "":
@@ -165,11 +166,11 @@ func downReason(path v1alpha1.TunnelPath) string {
 	return v1alpha1.ReasonProbesLost
 }
 
-// samePaths says whether two statuses give the same verdict: figures alone do not matter.
-func samePaths(a, b *v1alpha1.TunnelStatus) bool {
+// samePaths reports whether two statuses yield the same condition. Measurements alone are ignored.
+func samePaths(result, b *v1alpha1.TunnelStatus) bool {
 	var listA, listB []v1alpha1.TunnelPath
-	if a != nil {
-		listA = a.Paths
+	if result != nil {
+		listA = result.Paths
 	}
 	if b != nil {
 		listB = b.Paths

@@ -30,115 +30,118 @@ import (
 )
 
 const (
-	// offerEvery is how often a changed offer is written: half of the two seconds within which it must be followed.
-	offerEvery = time.Second
-	// removeEvery is how often the taking away of a node or tenant is looked at.
-	removeEvery = 300 * time.Millisecond
-	// wakeAfter is how long a change of a virtual node may wait for others to be looked at together.
-	wakeAfter = 50 * time.Millisecond
-	// openEvery is how often a new namespace of a tenant is looked at until it is complete, and the pause between two batches of namespaces.
-	openEvery = 50 * time.Millisecond
-	// rulesEvery is how often followRules looks.
-	rulesEvery = time.Second
-	// reconcileTimeout bounds one pass.
-	reconcileTimeout = 30 * time.Second
+	// offerSyncInterval limits how often a changed offer is written. It is half of the two seconds within which an
+	// offer must be up to date.
+	offerSyncInterval = time.Second
+	// pollInterval is the requeue delay while caches sync, or while a virtual node or tenant is being removed.
+	pollInterval = 300 * time.Millisecond
+	// batchDelay is how long a requeue waits, so that a burst of changes causes one reconcile.
+	batchDelay = 50 * time.Millisecond
+	// namespacePollInterval is the requeue delay while a new tenant namespace is incomplete, and the pause between
+	// batches of namespaces.
+	namespacePollInterval = 50 * time.Millisecond
+	// routePollInterval is how often pollRoutes checks for changes.
+	routePollInterval = time.Second
+	reconcileTimeout  = 30 * time.Second
 )
 
-// Config says for which cluster the controller works.
+// Config configures a Controller.
 type Config struct {
-	// REST reaches this cluster's API server.
+	// REST is the client configuration for this cluster's API server.
 	REST *rest.Config
-	// Client is made from REST.
+	// Client is a client created from REST.
 	Client kubernetes.Interface
-	// ClusterID of this cluster.
+	// ClusterID identifies this cluster.
 	ClusterID string
-	// Nodes shows the peers.
+	// Nodes manages the virtual nodes.
 	Nodes VirtualNodes
-	// Policies are this cluster's; they run already.
+	// Policies are this cluster's offload policies. The caller runs them.
 	Policies *offload.Policies
-	// Network says what cannot be found about this cluster's network.
+	// Network overrides the network settings that are otherwise discovered.
 	Network network.Config
-	// Services says whether exported Services are exchanged with peers that want it.
+	// Services enables the exchange of exported Services with peers that request it.
 	Services bool
 	Log      *zap.Logger
 }
 
-// Controller keeps every Peering of one cluster. Make it with New, then Run it once.
+// Controller reconciles all Peerings of one cluster. Create it with New and call Run once.
 type Controller struct {
-	cfg      Config
-	client   peeringclient.Peerings
-	peerings *informer.Cache[*v1alpha1.Peering]
-	status   *statusWriter
-	audit    inventoryWriter
-	queue    workqueue.TypedRateLimitingInterface[string]
-	caches   *tenant.Caches
-	tenants  *tenant.Tenants
-	network  *surveyor
-	far      *tenant.FarEndpoints
-	services *exchange.Exchange // nil: not here
+	cfg          Config
+	client       peeringclient.Peerings
+	peerings     *informer.Cache[*v1alpha1.Peering]
+	status       *statusWriter
+	inventories  inventoryWriter
+	queue        workqueue.TypedRateLimitingInterface[string]
+	caches       *tenant.Caches
+	tenants      *tenant.Tenants
+	network      *networkDiscovery
+	farEndpoints *tenant.FarEndpoints
+	services     *exchange.Exchange // nil if Config.Services is false
 
-	ctx      context.Context       // of Run
-	provider sync.Once             // starts caches
-	wg       sync.WaitGroup        // caches and the offer ticker
-	links    map[string]*link.Link // by name of the Peering; belongs to the worker
-	last     map[string]Node       // by name of the Peering; as handed over last; belongs to the worker
+	ctx           context.Context       // the context of Run
+	startProvider sync.Once             // starts the provider's goroutines
+	wg            sync.WaitGroup        // tracks all goroutines started by Run and the worker
+	links         map[string]*link.Link // by Peering name; worker only
+	lastNodes     map[string]Node       // the last Node passed to VirtualNodes, by Peering name; worker only
 }
 
-// New returns a Controller that does nothing before Run.
+// New returns a Controller. It is inactive until Run is called.
 func New(cfg Config) (*Controller, error) {
 	peerings, err := peeringclient.New(cfg.REST)
 	if err != nil {
 		return nil, err
 	}
 	c := &Controller{
-		cfg: cfg, client: peerings, status: newStatusWriter(peerings), links: map[string]*link.Link{}, last: map[string]Node{},
+		cfg: cfg, client: peerings, status: newStatusWriter(peerings), links: map[string]*link.Link{}, lastNodes: map[string]Node{},
 		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[string](50*time.Millisecond, 10*time.Second),
 			workqueue.TypedRateLimitingQueueConfig[string]{Name: "peerings", MetricsProvider: metrics.Queues{}}),
 	}
-	c.audit = newInventoryWriter(cfg.Client)
-	c.caches = tenant.NewCaches(cfg.Client, c.wakeProviders, func(before, now *corev1.Node) { c.network.nodeChanged(before, now) },
-		func(uid types.UID, pod *corev1.Pod) { c.network.places.finder.SetPod(uid, pod) })
-	c.network = newSurveyor(&c.cfg, c.caches, c.wakeTunnels)
-	c.far = tenant.NewFarEndpoints(cfg.Client, cfg.Log)
+	c.inventories = newInventoryWriter(cfg.Client)
+	c.caches = tenant.NewCaches(cfg.Client, c.enqueueProviders, func(before, current *corev1.Node) { c.network.nodeChanged(before, current) },
+		func(uid types.UID, pod *corev1.Pod) { c.network.podCIDRs.finder.SetPod(uid, pod) })
+	c.network = newNetworkDiscovery(&c.cfg, c.caches, c.enqueueTunnels)
+	c.farEndpoints = tenant.NewFarEndpoints(cfg.Client, cfg.Log)
 	c.tenants = &tenant.Tenants{Client: cfg.Client, Caches: c.caches, Made: map[string]*tenant.State{}, Callers: func(p *v1alpha1.Peering) []string {
 		return network.Callers(p, c.peerings.List())
 	}}
 	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimPeering,
-		Changed: func(before, now *v1alpha1.Peering) {
-			if before == nil || now == nil || !sameWish(before, now) {
-				c.queue.Add(nameOf(before, now))
+		Changed: func(before, current *v1alpha1.Peering) {
+			if before == nil || current == nil || !isUnchanged(before, current) {
+				c.queue.Add(nameOf(before, current))
 			}
-			if network.Entangled(before, now) {
-				c.wakeTunnels()
+			if network.Entangled(before, current) {
+				c.enqueueTunnels()
 			}
 		},
 	})
 	if cfg.Services {
-		c.services, err = exchange.New(exchange.Config{REST: cfg.REST, Client: cfg.Client, ClusterID: cfg.ClusterID, Expected: c.exchanging, Log: cfg.Log})
+		c.services, err = exchange.New(exchange.Config{REST: cfg.REST, Client: cfg.Client, ClusterID: cfg.ClusterID, Expected: c.exchangePeers, Log: cfg.Log})
 	}
 	return c, err
 }
 
-// sameWish says that only the status differs, which this controller wrote itself, but for the paths of the tunnel.
-func sameWish(a, b *v1alpha1.Peering) bool {
+// isUnchanged reports whether an update needs no reconcile. Status changes are this controller's own writes and are
+// ignored, except for the tunnel paths, which gateways write.
+func isUnchanged(a, b *v1alpha1.Peering) bool {
 	return a.UID == b.UID && a.Generation == b.Generation && a.DeletionTimestamp.Equal(b.DeletionTimestamp) &&
 		slices.Equal(a.Finalizers, b.Finalizers) && maps.Equal(a.Labels, b.Labels) && samePaths(a.Status.Tunnel, b.Status.Tunnel)
 }
 
-func nameOf(before, now *v1alpha1.Peering) string {
-	if now != nil {
-		return now.Name
+func nameOf(before, current *v1alpha1.Peering) string {
+	if current != nil {
+		return current.Name
 	}
 	return before.Name
 }
 
-// Wake looks at a Peering again within wakeAfter: a thousand pods that go call it a thousand times, and are looked at
-// together. It does not block and may be called before Run.
-func (c *Controller) Wake(name string) { c.queue.AddAfter(name, wakeAfter) }
+// Wake enqueues a Peering after a short delay, so that a burst of calls causes one reconcile. It does not block and may
+// be called before Run.
+func (c *Controller) Wake(name string) { c.queue.AddAfter(name, batchDelay) }
 
-// Borrows says whether this cluster borrows from a peer, and goes on doing so; known is false until all Peerings have been read.
+// Borrows reports whether this cluster borrows from the peer and the Peering is not being deleted. known is false until
+// the Peering cache has synced.
 func (c *Controller) Borrows(peer string) (yes, known bool) {
 	if !c.peerings.HasSynced() {
 		return false, false
@@ -147,20 +150,21 @@ func (c *Controller) Borrows(peer string) (yes, known bool) {
 	return ok && p.Spec.Borrow != nil && p.DeletionTimestamp == nil, true
 }
 
-// Run works until ctx ends; it returns when all its goroutines have. Virtual nodes and tenants stay as they are.
+// Run runs the controller until ctx is canceled and waits for its goroutines. Virtual nodes and tenants are left in
+// place.
 func (c *Controller) Run(ctx context.Context) {
 	c.ctx = ctx
-	defer scraped.Add(c.tell)()
+	defer collector.Add(c.collectMetrics)()
 	c.wg.Go(func() { c.peerings.Run(ctx) })
 	c.wg.Go(func() {
 		offload.NewMisfits(offload.MisfitsConfig{REST: c.cfg.REST, Client: c.cfg.Client, Policies: c.cfg.Policies, Pods: c.cfg.Nodes, Log: c.cfg.Log}).Run(ctx)
 	})
-	c.wg.Go(func() { c.followRules(ctx) })
+	c.wg.Go(func() { c.pollRoutes(ctx) })
 	if c.services != nil {
 		c.wg.Go(func() { c.services.Run(ctx) })
 	}
 	c.wg.Go(func() {
-		for c.work(ctx) {
+		for c.processNextItem(ctx) {
 		}
 	})
 	<-ctx.Done()
@@ -171,25 +175,25 @@ func (c *Controller) Run(ctx context.Context) {
 	}
 }
 
-// work takes one Peering. One worker serves all: a pass does not wait for a peer, and sends a bounded number of requests to this
-// cluster's API server.
-func (c *Controller) work(ctx context.Context) bool {
+// processNextItem reconciles one Peering from the queue. One worker is enough, because a reconcile never waits for a
+// peer and sends a bounded number of requests to the local API server.
+func (c *Controller) processNextItem(ctx context.Context) bool {
 	name, quit := c.queue.Get()
 	if quit {
 		return false
 	}
 	defer c.queue.Done(name)
 	if !c.peerings.HasSynced() {
-		c.queue.AddAfter(name, removeEvery)
+		c.queue.AddAfter(name, pollInterval)
 		return true
 	}
-	bounded, cancel := context.WithTimeout(ctx, reconcileTimeout)
+	reconcileCtx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
-	after, err := c.reconcile(bounded, name)
+	after, err := c.reconcile(reconcileCtx, name)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		c.cfg.Log.Warn("peering not reconciled", zap.String("peer", name), zap.Error(err),
+		c.cfg.Log.Warn("failed to reconcile Peering", zap.String("peer", name), zap.Error(err),
 			zap.Int("attempt", c.queue.NumRequeues(name)))
 		c.queue.AddRateLimited(name)
 	default:
@@ -201,7 +205,7 @@ func (c *Controller) work(ctx context.Context) bool {
 	return true
 }
 
-// reconcile does one pass over a Peering. It returns when to look again although nothing changed (0: not by time).
+// reconcile reconciles one Peering and returns the requeue delay, or 0 for no requeue.
 func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration, error) {
 	p, ok := c.peerings.Get("", name)
 	if !ok {
@@ -210,91 +214,91 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 		if c.services != nil {
 			c.services.Forget(name)
 		}
-		delete(c.audit.written, name)
-		delete(c.network.seen, name)
+		delete(c.inventories.written, name)
+		delete(c.network.aliases, name)
 		c.status.forget(name)
 		c.tenants.Forget(name)
 		return 0, nil
 	}
 	p = c.status.current(ctx, p)
 	deleting := p.DeletionTimestamp != nil
-	if first := firstWith(p, c.peerings.List()); first != nil && !deleting {
-		return c.second(ctx, p, first)
+	if first := supersededBy(p, c.peerings.List()); first != nil && !deleting {
+		return c.markDuplicate(ctx, p, first)
 	}
 	borrows, shares := p.Spec.Borrow != nil && !deleting, p.Spec.Share != nil && !deleting
 	if added, err := c.addFinalizers(ctx, p, borrows, shares); err != nil || added {
-		return 0, err // the change comes back as an event
+		return 0, err // the update triggers another reconcile
 	}
-	p, agreed, err := c.agree(ctx, p)
+	p, tunnel, err := c.Reconcile(ctx, p)
 	if err != nil {
-		return wakeAfter, nil // somebody wrote at the same time
+		return batchDelay, nil // conflict with a concurrent write
 	}
 	status := p.Status.DeepCopy()
 	status.ObservedGeneration, status.ClusterID = p.Generation, c.cfg.ClusterID
-	seen := observation{spec: p.Spec, generation: p.Generation, self: c.cfg.ClusterID, paths: network.Paths(status)}
+	obs := observation{spec: p.Spec, generation: p.Generation, localClusterID: c.cfg.ClusterID, paths: network.Paths(status)}
 	var after time.Duration
 	if !deleting {
-		c.tunnelStatus(ctx, p, &agreed, status)
+		c.UpdateStatus(ctx, p, &tunnel, status)
 	}
-	seen.tunnel = agreed
+	obs.tunnel = tunnel
 	if shares {
-		after = c.share(ctx, p, status, &seen)
+		after = c.reconcileProvider(ctx, p, status, &obs)
 	}
 	if borrows {
-		c.borrow(ctx, p, status, &seen)
+		c.reconcileConsumer(ctx, p, status, &obs)
 	}
-	c.exchangeServices(p, status, &seen)
-	removing, err := c.removeUnwanted(ctx, p, borrows, shares, status)
+	c.exchangeServices(p, status, &obs)
+	removalDelay, err := c.finalize(ctx, p, borrows, shares, status)
 	if err != nil || deleting {
-		return removing, err
+		return removalDelay, err
 	}
-	if seen.settling(time.Now()) && judged(p.Status.Conditions, p.Generation) {
-		return tenant.Soonest(after, seen.tunnel.after(), settleWithin), nil
+	if obs.isWarmingUp(time.Now()) && hasObservedGeneration(p.Status.Conditions, p.Generation) {
+		return tenant.Soonest(after, obs.tunnel.RequeueAfter(), warmUpTimeout), nil
 	}
-	after = tenant.Soonest(after, seen.tunnel.after())
-	status.Conditions = conditions(p.Status.Conditions, seen)
+	after = tenant.Soonest(after, obs.tunnel.RequeueAfter())
+	status.Conditions = computeConditions(p.Status.Conditions, obs)
 	if shares {
-		c.far.Set(p.Spec.ClusterID, network.Down(status.Conditions), network.ReachedDirectly(p, c.peerings.List()))
+		c.farEndpoints.Set(p.Spec.ClusterID, network.Down(status.Conditions), network.ReachedDirectly(p, c.peerings.List()))
 	}
-	return tenant.Soonest(after, removing), c.status.write(ctx, p, status)
+	return tenant.Soonest(after, removalDelay), c.status.write(ctx, p, status)
 }
 
-// share is the provider's half of a pass.
-func (c *Controller) share(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, seen *observation) time.Duration {
-	c.provider.Do(func() {
+// reconcileProvider reconciles spec.share and returns the requeue delay.
+func (c *Controller) reconcileProvider(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, obs *observation) time.Duration {
+	c.startProvider.Do(func() {
 		c.wg.Go(func() { c.caches.Run(c.ctx) })
-		c.wg.Go(func() { c.followOffers(c.ctx) })
-		c.wg.Go(func() { c.far.Run(c.ctx) })
+		c.wg.Go(func() { c.pollOffers(c.ctx) })
+		c.wg.Go(func() { c.farEndpoints.Run(c.ctx) })
 	})
 	if !c.caches.Synced() {
-		seen.tenantErr = fmt.Errorf("reading the cluster's nodes and pods")
-		return removeEvery
+		obs.tenantErr = fmt.Errorf("waiting for the node and pod caches to sync")
+		return pollInterval
 	}
 	var waiting bool
-	waiting, seen.tenantErr = c.tenants.Ensure(ctx, p, status, time.Now())
+	waiting, obs.tenantErr = c.tenants.Ensure(ctx, p, status, time.Now())
 	if status.Tenant != nil {
-		status.Tenant.DNS = c.tenantDNS(p, status)
+		status.Tenant.DNS = c.TenantDNS(p, status)
 	}
-	if seen.tenantErr != nil {
-		c.cfg.Log.Warn("tenant not in place", zap.String("peer", p.Name), zap.Error(seen.tenantErr))
+	if obs.tenantErr != nil {
+		c.cfg.Log.Warn("failed to reconcile tenant", zap.String("peer", p.Name), zap.Error(obs.tenantErr))
 		return time.Second
 	}
-	made := c.tenants.Made[p.Name]
-	seen.kept, seen.over, seen.exchangeErr = made.Kept, made.Over, made.ExchangeErr
-	seen.spec.Share = p.Spec.Share.DeepCopy()
-	seen.spec.Share.MaxNamespaces = new(status.Tenant.MaxNamespaces) // the condition names the effective limit
+	state := c.tenants.Made[p.Name]
+	obs.retainedNamespaces, obs.excessNamespaces, obs.exchangeErr = state.Kept, state.Over, state.ExchangeErr
+	obs.spec.Share = p.Spec.Share.DeepCopy()
+	obs.spec.Share.MaxNamespaces = new(status.Tenant.MaxNamespaces) // the condition names the effective limit
 	if waiting {
-		return openEvery
+		return namespacePollInterval
 	}
-	return made.Again()
+	return state.Again()
 }
 
-// borrow is the consumer's half of a pass.
-func (c *Controller) borrow(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, seen *observation) {
-	defer c.reportAccess(ctx, p, status, seen) // whether the peer answers or not: what a policy no longer opens is closed at once
+// reconcileConsumer reconciles spec.borrow.
+func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, obs *observation) {
+	defer c.reportAccess(ctx, p, status, obs) // access must be revoked even if the peer is unreachable
 	l, err := c.ensureLink(ctx, p)
 	if err != nil {
-		seen.linkErr = err
+		obs.linkErr = err
 		c.queue.AddAfter(p.Name, 2*time.Second)
 		return
 	}
@@ -302,34 +306,34 @@ func (c *Controller) borrow(ctx context.Context, p *v1alpha1.Peering, status *v1
 	if status.Tunnel != nil && status.Tunnel.Local != nil {
 		l.Hand(status.Tunnel.Local)
 	}
-	seen.link = l.State()
-	if seen.link.Remote != nil && wrongCluster(*seen) {
+	obs.link = l.State()
+	if obs.link.Remote != nil && isWrongCluster(*obs) {
 		return
 	}
-	if err := c.ensureNode(ctx, p, l, seen.link); err != nil {
-		seen.linkErr = err
+	if err := c.ensureNode(ctx, p, l, obs.link); err != nil {
+		obs.linkErr = err
 	}
-	seen.node, seen.hasNode = c.cfg.Nodes.State(p.Name)
-	if seen.hasNode {
+	obs.node, obs.hasNode = c.cfg.Nodes.State(p.Name)
+	if obs.hasNode {
 		status.Nodes = []v1alpha1.VirtualNode{{Name: v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)}}
 	}
-	if seen.node.Wanted != nil && seen.link.Answered && seen.link.Err == nil {
-		l.Want(c.cfg.Policies.Wishes(seen.node.Wanted), link.GivenBy(seen.link.Remote))
+	if obs.node.Wanted != nil && obs.link.Answered && obs.link.Err == nil {
+		l.Want(c.cfg.Policies.Wishes(obs.node.Wanted), link.GivenBy(obs.link.Remote))
 	}
 }
 
-// ensureNode hands over the virtual node as the peer's word, or the last known, calls for it.
+// ensureNode updates the virtual node from the peer's status or, if that is unavailable, from its last known state.
 func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *link.Link, s link.State) error {
-	last, known := c.last[p.Name]
+	last, known := c.lastNodes[p.Name]
 	switch {
 	case hasOffer(s.Remote) && s.Answered:
-		last = wantedNode(p, l, s, c.atHome)
+		last = desiredNode(p, l, s, c.namespaceMayExist)
 	case known && s.Answered && l.Peering.HasSynced():
 		if !last.Lost {
 			last.Since = time.Now()
 		}
-		last.Lost, last.Reason, last.Message = true, v1alpha1.ReasonNoOffer, "the provider no longer offers anything: pods there may have ended"
-	case known && s.Lost && !s.Answered: // it is asked otherwise than before, and has not answered to that
+		last.Lost, last.Reason, last.Message = true, v1alpha1.ReasonNoOffer, "the provider no longer offers capacity: pods there may have terminated"
+	case known && s.Lost && !s.Answered: // the link was recreated and has had no response yet
 		if !last.Lost {
 			last.Since = s.Last
 		}
@@ -340,42 +344,45 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("read the virtual node of peer %s: %w", p.Name, err)
+			return fmt.Errorf("get the virtual node of peer %s: %w", p.Name, err)
 		}
-		last = lastKnown(p, l, node, s)
+		last = lastKnownNode(p, l, node, s)
 	default:
 		return nil
 	}
-	last.Addresses, last.OwnAddresses = network.SeenAs(&p.Spec, c.network.own...), network.OwnSeenAs(&p.Spec)
+	last.Addresses, last.OwnAddresses = network.SeenAs(&p.Spec, c.network.knownCIDRs...), network.OwnSeenAs(&p.Spec)
 	last.OwnPods, last.HomeAPI = network.OwnPods(p), network.OwnAPI(p, last.OwnAddresses)
-	c.last[p.Name] = last
-	c.cfg.Policies.SetPlace(last.Peer, last.NodeName, last.Labels, s.Remote == nil || len(s.Remote.Status.NodeLabels) > 0) // else the Node itself was read
+	c.lastNodes[p.Name] = last
+	// without NodeLabels, the labels were read from the Node
+	c.cfg.Policies.SetPlace(last.Peer, last.NodeName, last.Labels, s.Remote == nil || len(s.Remote.Status.NodeLabels) > 0)
 	c.cfg.Nodes.Ensure(last)
 	return nil
 }
 
-// followOffers looks at the offers again when the cluster's nodes or pods changed, or a quota is wrong, at most once per offerEvery.
-func (c *Controller) followOffers(ctx context.Context) {
-	ticker := time.NewTicker(offerEvery)
+// pollOffers enqueues the providers' Peerings if nodes or pods have changed or a quota is miscounted, at most once per
+// offerSyncInterval.
+func (c *Controller) pollOffers(ctx context.Context) {
+	ticker := time.NewTicker(offerSyncInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-ticker.C:
-			if wrong := c.caches.Miscounted(now); c.caches.TakeChanged() || wrong {
-				c.wakeProviders()
+		case current := <-ticker.C:
+			if miscounted := c.caches.Miscounted(current); c.caches.TakeChanged() || miscounted {
+				c.enqueueProviders()
 			}
 		}
 	}
 }
 
-// followRules looks at the Peerings that borrow again when their pods need routes to other machines or peers, and once when that is first known.
-func (c *Controller) followRules(ctx context.Context) {
-	ticker := time.NewTicker(rulesEvery)
+// pollRoutes enqueues the consumers' Peerings when their pods need routes to other external endpoints or peers, and
+// once when these are first known.
+func (c *Controller) pollRoutes(ctx context.Context) {
+	ticker := time.NewTicker(routePollInterval)
 	defer ticker.Stop()
-	var machines []netip.Addr
-	busy, known := "", false
+	var lastEndpoints []netip.Addr
+	lastBusy, known := "", false
 	for {
 		select {
 		case <-ctx.Done():
@@ -385,13 +392,13 @@ func (c *Controller) followRules(ctx context.Context) {
 		if !c.cfg.Policies.Synced() {
 			continue
 		}
-		outside, sure := c.cfg.Nodes.Outside()
-		if !sure {
+		endpoints, synced := c.cfg.Nodes.Outside()
+		if !synced {
 			continue
 		}
-		running := c.busyPeers()
-		if !known || !slices.Equal(machines, outside) || busy != running {
-			machines, busy, known = outside, running, true
+		busy := c.BusyPeers()
+		if !known || !slices.Equal(lastEndpoints, endpoints) || lastBusy != busy {
+			lastEndpoints, lastBusy, known = endpoints, busy, true
 			for _, p := range c.peerings.List() {
 				if p.Spec.Borrow != nil {
 					c.queue.Add(p.Name)
@@ -401,8 +408,8 @@ func (c *Controller) followRules(ctx context.Context) {
 	}
 }
 
-// wakeTunnels looks again at every Peering whose networks are joined.
-func (c *Controller) wakeTunnels() {
+// enqueueTunnels enqueues every Peering with tunnel mode Tunnel or External.
+func (c *Controller) enqueueTunnels() {
 	for _, p := range c.peerings.List() {
 		if network.Joined(&p.Spec) || network.External(&p.Spec) {
 			c.queue.Add(p.Name)
@@ -410,8 +417,8 @@ func (c *Controller) wakeTunnels() {
 	}
 }
 
-// wakeProviders looks again at every Peering that shares.
-func (c *Controller) wakeProviders() {
+// enqueueProviders enqueues every Peering with spec.share.
+func (c *Controller) enqueueProviders() {
 	for _, p := range c.peerings.List() {
 		if p.Spec.Share != nil {
 			c.queue.Add(p.Name)
@@ -419,8 +426,8 @@ func (c *Controller) wakeProviders() {
 	}
 }
 
-// trimPeering keeps, of the record of who wrote what, the part about the spec: it tells aliases that somebody set by hand
-// from ours.
+// trimPeering drops the managed fields of subresources. Those of the spec are needed to tell manually set aliases from
+// allocated ones.
 func trimPeering(p *v1alpha1.Peering) {
 	p.ManagedFields = slices.DeleteFunc(p.ManagedFields, func(e metav1.ManagedFieldsEntry) bool { return e.Subresource != "" })
 }

@@ -1,8 +1,10 @@
-// Package peering keeps the Peerings of one cluster: it says whether another cluster is usable and for what, in conditions.
+// Package peering is the Peering controller. It reconciles the Peerings of one cluster and reports in their conditions
+// whether each peer is usable.
 //
-// For a Peering with share it is the provider, by way of package tenant. For a Peering with borrow it is the consumer: package link reaches
-// the peer, and the whole wanted state of the virtual node is handed to VirtualNodes. It brings the networks of both together with package
-// network, and has package offload look after policies. It knows no pod but by its requests, and does not know how a virtual node is made.
+// For a Peering with spec.share, this cluster is the provider and package tenant maintains the tenant. With spec.borrow
+// it is the consumer: package link connects to the peer, and the desired state of the virtual node is passed to
+// [VirtualNodes]. Package netcontroller negotiates the tunnel, and package offload applies the policies. This package
+// does not create virtual nodes or twins itself.
 //
 //	controller, err := peering.New(peering.Config{REST: config, Client: client, ClusterID: id, Nodes: nodes, Policies: policies, Log: log})
 //	controller.Run(ctx)

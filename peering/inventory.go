@@ -22,28 +22,28 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// inventoryRetry is how long after an error an inventory is written again.
-const inventoryRetry = 10 * time.Second
+const inventoryRetryInterval = 10 * time.Second
 
-// reportAccess completes the status of a Peering that borrows, and stores its inventory.
-func (c *Controller) reportAccess(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, seen *observation) {
-	node, hasNode := seen.node, seen.hasNode
+// reportAccess records in the status of a consumer's Peering what the peer may access, and stores the inventory.
+func (c *Controller) reportAccess(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, obs *observation) {
+	node, hasNode := obs.node, obs.hasNode
 	if !hasNode {
 		node, hasNode = c.cfg.Nodes.State(p.Name)
 	}
 	if !hasNode && p.Status.OpenServices != "" && len(p.Status.OpenNamespaces) > 0 {
 		node.Reachable = c.reachableWithoutNode(ctx, p)
-		c.queue.AddAfter(p.Name, inventoryRetry) // without a virtual node, changes of rules cause no reconcile
+		c.queue.AddAfter(p.Name, inventoryRetryInterval) // without a virtual node, rule changes trigger no reconcile
 	}
 	setAccess(p, status, node)
-	if err := c.audit.write(ctx, p, node.Inventory); err != nil {
-		c.cfg.Log.Warn("inventory not written", zap.String("peer", p.Name), zap.Error(err))
-		c.queue.AddAfter(p.Name, inventoryRetry)
+	if err := c.inventories.write(ctx, p, node.Inventory); err != nil {
+		c.cfg.Log.Warn("failed to write inventory", zap.String("peer", p.Name), zap.Error(err))
+		c.queue.AddAfter(p.Name, inventoryRetryInterval)
 	}
 }
 
-// reachableWithoutNode is NodeState.Reachable for a peer whose virtual node this process does not reconcile, because it has no credential or no
-// offer. It opens nothing, and closes the namespaces that are no longer allowed and have no running pod there. Nil while that is not known.
+// reachableWithoutNode computes NodeState.Reachable for a peer without a running virtual node, which happens if the
+// credential or the offer is missing. It opens no namespace, and closes those that are no longer allowed and have no
+// running pod in the peer. It returns nil while the result is unknown.
 func (c *Controller) reachableWithoutNode(ctx context.Context, p *v1alpha1.Peering) map[string]bool {
 	if !c.cfg.Policies.Synced() {
 		return nil
@@ -58,7 +58,7 @@ func (c *Controller) reachableWithoutNode(ctx context.Context, p *v1alpha1.Peeri
 				keep = runsInPeer(pod)
 				return !keep
 			}); err != nil {
-				c.cfg.Log.Warn("pods of a virtual node not listed", zap.String("peer", p.Name), zap.String("namespace", name), zap.Error(err))
+				c.cfg.Log.Warn("failed to list the pods of a virtual node", zap.String("peer", p.Name), zap.String("namespace", name), zap.Error(err))
 				return nil
 			}
 		}
@@ -76,7 +76,7 @@ func runsInPeer(pod *corev1.Pod) bool {
 	return started && (owner == nil || owner.Kind != "DaemonSet")
 }
 
-// setAccess writes into the status what the peer may reach, and what it has against a data residency rule.
+// setAccess records in status what the peer may reach and which data residency rules are violated.
 func setAccess(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, node NodeState) {
 	// Agents take status.openServices as the sign that status.openNamespaces is complete, so an existing Peering gets both together.
 	if node.Reachable != nil || len(p.Status.Nodes) == 0 {
@@ -100,26 +100,26 @@ func setAccess(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, node NodeSta
 			continue
 		}
 		v := v1alpha1.Violation{Namespace: ns.Namespace, Message: ns.Violations[0].Message}
-		for _, of := range ns.Violations {
-			if of.Kind == residency.Pod {
-				v.Pods = int32(of.Count)
+		for _, violation := range ns.Violations {
+			if violation.Kind == residency.Pod {
+				v.Pods = int32(violation.Count)
 			}
 		}
 		status.Violations = append(status.Violations, v)
 	}
 }
 
-// inventoryWriter keeps the ConfigMaps that `spillway audit` reads. It belongs to the worker.
+// inventoryWriter maintains the ConfigMaps that `spillway audit` reads. Only the worker uses it.
 type inventoryWriter struct {
 	client  kubernetes.Interface
-	written map[string]*residency.Inventory // by name of the Peering
+	written map[string]*residency.Inventory // by Peering name
 }
 
 func newInventoryWriter(client kubernetes.Interface) inventoryWriter {
 	return inventoryWriter{client: client, written: map[string]*residency.Inventory{}}
 }
 
-// write stores an inventory unless it is stored. The ConfigMap is deleted with its Peering.
+// write stores an inventory if it has changed. The ConfigMap is owned by the Peering.
 func (w *inventoryWriter) write(ctx context.Context, p *v1alpha1.Peering, inventory *residency.Inventory) error {
 	before, known := w.written[p.Name]
 	if inventory == nil || inventory == before {

@@ -24,14 +24,14 @@ func TestSetAccess(t *testing.T) {
 		node         NodeState
 	}{
 		"a new Peering": {want: status{OpenServices: v1alpha1.OpenServicesAllowed}},
-		"an upgraded one, before the caches are complete": {
+		"an upgraded Peering, before the caches have synced": {
 			before: status{Nodes: nodes, OpenNamespaces: []string{"shop"}}, want: status{Nodes: nodes, OpenNamespaces: []string{"shop"}},
 		},
-		"an upgraded one keeps All": {
+		"an upgraded Peering keeps All": {
 			before: status{Nodes: nodes}, node: NodeState{Reachable: map[string]bool{"shop": true}},
 			want: status{Nodes: nodes, OpenServices: v1alpha1.OpenServicesAll, OpenNamespaces: []string{"shop"}},
 		},
-		"it opts in": {
+		"an upgraded Peering opts in": {
 			spec: v1alpha1.OpenServicesAllowed, before: status{Nodes: nodes, OpenServices: v1alpha1.OpenServicesAll, OpenNamespaces: []string{"shop"}},
 			node: NodeState{Reachable: map[string]bool{}}, want: status{Nodes: nodes, OpenServices: v1alpha1.OpenServicesAllowed},
 		},

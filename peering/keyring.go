@@ -18,39 +18,39 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// keyring keeps the Secrets with the keys of the tunnel, and says on the namespace of the agents which nodes may have those of gateways.
-type keyring struct {
+// keyManager maintains the Secrets with the tunnel keys, and annotates the agents' namespace with the nodes that may
+// read the gateway keys.
+type keyManager struct {
 	cfg       *Config
-	secrets   map[string]*informer.Cache[*corev1.Secret] // by the name of the one that each has
-	namespace *informer.Cache[*corev1.Namespace]         // of the agents
+	secrets   map[string]*informer.Cache[*corev1.Secret] // one single-object cache per Secret name
+	namespace *informer.Cache[*corev1.Namespace]         // the agents' namespace
 
-	versions string   // of the Secrets that public was made from; belongs to the worker
-	public   []string // belongs to the worker
-	told     string   // version of the namespace and the patch that was written to it last; belongs to the worker
+	versions   string   // resource versions that publicKeys was derived from; worker only
+	publicKeys []string // worker only
+	lastPatch  string   // namespace version and body of the last patch; worker only
 }
 
-func newKeyring(cfg *Config, wake func()) *keyring {
-	named := func(name string) func(*metav1.ListOptions) {
+func newKeyManager(cfg *Config, onChange func()) *keyManager {
+	byName := func(name string) func(*metav1.ListOptions) {
 		return func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name).String()
 		}
 	}
-	k := &keyring{cfg: cfg, secrets: map[string]*informer.Cache[*corev1.Secret]{}}
+	k := &keyManager{cfg: cfg, secrets: map[string]*informer.Cache[*corev1.Secret]{}}
 	for _, name := range []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret} {
 		k.secrets[name] = informer.New(informer.Options[*corev1.Secret]{
-			Name: "keys in " + name, ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace), named(name)),
-			Changed: func(_, _ *corev1.Secret) { wake() },
+			Name: "keys in " + name, ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace), byName(name)),
+			Changed: func(_, _ *corev1.Secret) { onChange() },
 		})
 	}
 	k.namespace = informer.New(informer.Options[*corev1.Namespace]{
-		Name: "namespace of the agents", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Namespaces(), named(v1alpha1.AgentNamespace)),
-		Changed: func(_, _ *corev1.Namespace) { wake() },
+		Name: "namespace of the agents", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Namespaces(), byName(v1alpha1.AgentNamespace)),
+		Changed: func(_, _ *corev1.Namespace) { onChange() },
 	})
 	return k
 }
 
-// run watches until ctx ends.
-func (k *keyring) run(ctx context.Context) {
+func (k *keyManager) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, c := range k.secrets {
 		wg.Go(func() { c.Run(ctx) })
@@ -59,7 +59,7 @@ func (k *keyring) run(ctx context.Context) {
 	wg.Wait()
 }
 
-func (k *keyring) synced() bool {
+func (k *keyManager) hasSynced() bool {
 	for _, c := range k.secrets {
 		if !c.HasSynced() {
 			return false
@@ -68,8 +68,8 @@ func (k *keyring) synced() bool {
 	return k.namespace.HasSynced()
 }
 
-// have is what is in the Secrets, and which versions of them it is.
-func (k *keyring) have() (have network.Secrets, versions string) {
+// cached returns the data of the Secrets and their concatenated resource versions.
+func (k *keyManager) cached() (have network.Secrets, versions string) {
 	have = network.Secrets{}
 	for _, name := range []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret} {
 		if secret, ok := k.secrets[name].Get(v1alpha1.SystemNamespace, name); ok {
@@ -81,31 +81,31 @@ func (k *keyring) have() (have network.Secrets, versions string) {
 	return have, versions
 }
 
-// ensure returns the public keys of the slots, base64, from the Secret that holds their private ones; it makes the Secrets, or what is
-// missing in them. Nil while something was only just made: the watches tell.
-func (k *keyring) ensure(ctx context.Context) ([]string, error) {
-	have, versions := k.have()
-	if versions == k.versions && k.public != nil {
-		return k.public, nil
+// ensure returns the base64 public keys of the gateway slots. If keys are missing it creates them and returns nil; the
+// watch then triggers another reconcile.
+func (k *keyManager) ensure(ctx context.Context) ([]string, error) {
+	have, versions := k.cached()
+	if versions == k.versions && k.publicKeys != nil {
+		return k.publicKeys, nil
 	}
 	missing, public, err := network.CompleteKeys(have)
 	if err != nil {
 		return nil, err
 	}
 	for name, keys := range missing {
-		if err := k.write(ctx, name, keys); err != nil {
+		if err := k.addKeys(ctx, name, keys); err != nil {
 			return nil, err
 		}
 	}
 	if len(missing) > 0 {
 		return nil, nil
 	}
-	k.versions, k.public = versions, public
+	k.versions, k.publicKeys = versions, public
 	return public, nil
 }
 
-// write adds keys to a Secret, which exists or not. Keys that are there are never replaced.
-func (k *keyring) write(ctx context.Context, name string, keys map[string][]byte) error {
+// addKeys adds keys to a Secret, creating it if needed. It never replaces a key.
+func (k *keyManager) addKeys(ctx context.Context, name string, keys map[string][]byte) error {
 	secrets := k.cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace)
 	have, exists := k.secrets[name].Get(v1alpha1.SystemNamespace, name)
 	if !exists {
@@ -123,19 +123,20 @@ func (k *keyring) write(ctx context.Context, name string, keys map[string][]byte
 	}
 	_, err = secrets.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil && !apierrors.IsConflict(err) {
-		return fmt.Errorf("complete Secret %s/%s: %w", v1alpha1.SystemNamespace, name, err)
+		return fmt.Errorf("add keys to Secret %s/%s: %w", v1alpha1.SystemNamespace, name, err)
 	}
 	return nil
 }
 
-// tell writes on the namespace of the agents who is to get the keys of the slots, if that is not there yet.
-func (k *keyring) tell(ctx context.Context, gateways []*corev1.Node) error {
+// publishGateways annotates the agents' namespace with the nodes that may read the gateway keys, unless it is up to
+// date.
+func (k *keyManager) publishGateways(ctx context.Context, gateways []*corev1.Node) error {
 	namespace, ok := k.namespace.Get("", v1alpha1.AgentNamespace)
 	if !ok {
-		return nil // no agent is there to ask
+		return nil // no agents are installed
 	}
-	have, _ := k.have()
-	change := keyReaders(namespace.Annotations, gateways, have.OfSlots())
+	have, _ := k.cached()
+	change := gatewayAnnotationPatch(namespace.Annotations, gateways, have.OfSlots())
 	if len(change) == 0 {
 		return nil
 	}
@@ -143,34 +144,34 @@ func (k *keyring) tell(ctx context.Context, gateways []*corev1.Node) error {
 	if err != nil {
 		return err
 	}
-	told := namespace.ResourceVersion + string(patch)
-	if told == k.told {
-		return nil // the watch has not said so yet
+	patchKey := namespace.ResourceVersion + string(patch)
+	if patchKey == k.lastPatch {
+		return nil // the cache has not observed the patch yet
 	}
 	_, err = k.cfg.Client.CoreV1().Namespaces().Patch(ctx, v1alpha1.AgentNamespace, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil {
-		return fmt.Errorf("write on Namespace %s which nodes are gateways: %w", v1alpha1.AgentNamespace, err)
+		return fmt.Errorf("annotate Namespace %s with the gateway nodes: %w", v1alpha1.AgentNamespace, err)
 	}
-	k.told = told
+	k.lastPatch = patchKey
 	return nil
 }
 
-// keyReaders is how annotations have to change to say which nodes are gateways and who can read the Secret with the keys of the slots; nil takes
-// one away. Pure.
-func keyReaders(now map[string]string, gateways []*corev1.Node, secret string) map[string]any {
+// gatewayAnnotationPatch returns the annotation changes needed to record the gateway nodes and who can read the Secret
+// with the gateway keys. A nil value removes an annotation.
+func gatewayAnnotationPatch(annotations map[string]string, gateways []*corev1.Node, secret string) map[string]any {
 	var names []string
 	for _, n := range gateways {
 		names = append(names, n.Name)
 	}
 	change := map[string]any{}
-	if said, ok := now[v1alpha1.AnnotationGateways]; !ok || said != strings.Join(names, ",") {
+	if value, ok := annotations[v1alpha1.AnnotationGateways]; !ok || value != strings.Join(names, ",") {
 		change[v1alpha1.AnnotationGateways] = strings.Join(names, ",")
 	}
-	said, ok := now[v1alpha1.AnnotationKeyReaders]
-	switch everybody := secret == v1alpha1.TunnelSecret; {
-	case everybody && said != v1alpha1.KeyReadersNodes:
+	value, ok := annotations[v1alpha1.AnnotationKeyReaders]
+	switch readableByAll := secret == v1alpha1.TunnelSecret; {
+	case readableByAll && value != v1alpha1.KeyReadersNodes:
 		change[v1alpha1.AnnotationKeyReaders] = v1alpha1.KeyReadersNodes
-	case !everybody && ok:
+	case !readableByAll && ok:
 		change[v1alpha1.AnnotationKeyReaders] = nil
 	}
 	return change

@@ -10,27 +10,25 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestKeyReaders: the namespace of the agents names the gateways of now, and says when every node can read their keys. It is written only when
-// something differs.
-func TestKeyReaders(t *testing.T) {
+func TestGatewayAnnotationPatch(t *testing.T) {
 	const gateways, readers = v1alpha1.AnnotationGateways, v1alpha1.AnnotationKeyReaders
 	two := []*corev1.Node{peeringtest.NetNode("a", nil), peeringtest.NetNode("b", nil)}
 	for name, row := range map[string]struct {
-		now      map[string]string
-		gateways []*corev1.Node
-		secret   string
-		want     map[string]any
+		annotations map[string]string
+		gateways    []*corev1.Node
+		secret      string
+		want        map[string]any
 	}{
-		"new":                       {nil, two, v1alpha1.GatewaySecret, map[string]any{gateways: "a,b"}},
-		"nothing new":               {map[string]string{gateways: "a,b", "else": "x"}, two, v1alpha1.GatewaySecret, nil},
-		"one less":                  {map[string]string{gateways: "a,b"}, two[:1], v1alpha1.GatewaySecret, map[string]any{gateways: "a"}},
-		"none":                      {map[string]string{gateways: "a"}, nil, v1alpha1.GatewaySecret, map[string]any{gateways: ""}},
-		"keys from before":          {map[string]string{gateways: "a,b"}, two, v1alpha1.TunnelSecret, map[string]any{readers: v1alpha1.KeyReadersNodes}},
-		"keys from before, told":    {map[string]string{gateways: "a,b", readers: v1alpha1.KeyReadersNodes}, two, v1alpha1.TunnelSecret, nil},
-		"keys from before, rotated": {map[string]string{gateways: "a,b", readers: v1alpha1.KeyReadersNodes}, two, v1alpha1.GatewaySecret, map[string]any{readers: nil}},
+		"new":                    {nil, two, v1alpha1.GatewaySecret, map[string]any{gateways: "a,b"}},
+		"unchanged":              {map[string]string{gateways: "a,b", "else": "x"}, two, v1alpha1.GatewaySecret, nil},
+		"gateway removed":        {map[string]string{gateways: "a,b"}, two[:1], v1alpha1.GatewaySecret, map[string]any{gateways: "a"}},
+		"none":                   {map[string]string{gateways: "a"}, nil, v1alpha1.GatewaySecret, map[string]any{gateways: ""}},
+		"legacy keys":            {map[string]string{gateways: "a,b"}, two, v1alpha1.TunnelSecret, map[string]any{readers: v1alpha1.KeyReadersNodes}},
+		"legacy keys, annotated": {map[string]string{gateways: "a,b", readers: v1alpha1.KeyReadersNodes}, two, v1alpha1.TunnelSecret, nil},
+		"legacy keys, rotated":   {map[string]string{gateways: "a,b", readers: v1alpha1.KeyReadersNodes}, two, v1alpha1.GatewaySecret, map[string]any{readers: nil}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := keyReaders(row.now, row.gateways, row.secret)
+			got := gatewayAnnotationPatch(row.annotations, row.gateways, row.secret)
 			if len(got) == 0 {
 				got = nil
 			}

@@ -9,30 +9,31 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// credentialEvery is how often a credential that is missing or refused is read again.
-const credentialEvery = 2 * time.Second
+// credentialRetryInterval is how often a missing or rejected credential is read again.
+const credentialRetryInterval = 2 * time.Second
 
-// ensureLink returns the link of a Peering, made anew when the Peering means another, or when there is another credential for one that the
-// peer refuses. Without a credential there is a link all the same: it says so, and the virtual node is that of a peer that does not answer.
+// ensureLink returns the link of a Peering. It recreates the link if spec.api has changed, or if the peer rejects the
+// credential and a different one is available. A link is created even without a credential: it reports that error, and
+// the peer is treated as unreachable.
 func (c *Controller) ensureLink(ctx context.Context, p *v1alpha1.Peering) (*link.Link, error) {
 	l := c.links[p.Name]
 	same := l != nil && l.Same(p.Spec.API)
 	if same && !l.Refused() {
 		return l, nil
 	}
-	renewal, err := link.RenewalToken(ctx, c.cfg.Client, p.Spec.API)
+	credential, err := link.RenewalToken(ctx, c.cfg.Client, p.Spec.API)
 	missing := errors.Is(err, link.ErrCredentialMissing)
-	if missing || same && renewal == l.Renewal {
-		c.queue.AddAfter(p.Name, credentialEvery)
+	if missing || same && credential == l.Renewal {
+		c.queue.AddAfter(p.Name, credentialRetryInterval)
 	}
-	if l != nil && (err != nil || same && renewal == l.Renewal) {
-		return l, nil // nothing better to try
+	if l != nil && (err != nil || same && credential == l.Renewal) {
+		return l, nil // no better credential is available
 	}
 	if err != nil && !missing {
 		return nil, err
 	}
 	c.closeLink(p.Name)
-	if l, err = link.Dial(c.ctx, p, renewal, c.cfg.Log, func() { c.queue.Add(p.Name) }); err != nil {
+	if l, err = link.Dial(c.ctx, p, credential, c.cfg.Log, func() { c.queue.Add(p.Name) }); err != nil {
 		return nil, err
 	}
 	c.links[p.Name] = l

@@ -11,12 +11,13 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// tenantDNS is what the tenant of a Peering and the agents are told of this cluster's DNS. Until it has been looked for, it is what they were told last.
-func (c *Controller) tenantDNS(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) *v1alpha1.TenantDNS {
+// TenantDNS returns the DNS settings for a Peering's tenant and for the agents. Until the cluster DNS has been
+// discovered, it returns the previous settings.
+func (c *Controller) TenantDNS(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) *v1alpha1.TenantDNS {
 	config := c.cfg.Network.DNS
 	if len(config.Nameservers) > 0 && !config.Certain() {
-		found, looked := c.network.nameservers()
-		if !looked && network.Joined(&p.Spec) && p.Status.Tenant != nil {
+		found, polled := c.network.nameservers()
+		if !polled && network.Joined(&p.Spec) && p.Status.Tenant != nil {
 			return p.Status.Tenant.DNS
 		}
 		config = config.With(found)
@@ -24,24 +25,24 @@ func (c *Controller) tenantDNS(p *v1alpha1.Peering, status *v1alpha1.PeeringStat
 	return config.TenantDNS(&p.Spec, status)
 }
 
-// nameservers are the addresses of the cluster's DNS that were found among its Services; looked is false before the first survey.
-func (n *surveyor) nameservers() (found []netip.AddrPort, looked bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.survey == nil {
+// nameservers returns the discovered addresses of the cluster DNS. polled is false before the first poll.
+func (d *networkDiscovery) nameservers() (found []netip.AddrPort, polled bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.lastPoll == nil {
 		return nil, false
 	}
-	return n.survey.dns, true
+	return d.lastPoll.dns, true
 }
 
-// readNameservers looks for the cluster's DNS, unless it is known already or nobody is told.
-func (n *surveyor) readNameservers(ctx context.Context) ([]netip.AddrPort, error) {
-	if config := n.cfg.Network.DNS; len(config.Nameservers) == 0 || config.Certain() {
+// listNameservers finds the cluster DNS among the Services, unless it is already known or tenant DNS is disabled.
+func (d *networkDiscovery) listNameservers(ctx context.Context) ([]netip.AddrPort, error) {
+	if config := d.cfg.Network.DNS; len(config.Nameservers) == 0 || config.Certain() {
 		return nil, nil
 	}
-	list, err := n.cfg.Client.CoreV1().Services(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{})
+	list, err := d.cfg.Client.CoreV1().Services(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("look for the cluster's DNS: %w", err)
+		return nil, fmt.Errorf("list Services to find the cluster DNS: %w", err)
 	}
 	return network.DNSServices(list.Items), nil
 }

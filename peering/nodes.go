@@ -22,83 +22,88 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// VirtualNodes shows peers as nodes of this cluster. Package provider does it; this package only says what is wanted.
+// VirtualNodes represents peers as nodes of this cluster. Package provider implements it.
 type VirtualNodes interface {
-	// Ensure hands over the whole wanted state of one peer's node. Idempotent, does not block on the peer.
+	// Ensure sets the desired state of a peer's node. It is idempotent and does not wait for the peer.
 	Ensure(Node)
-	// Pods lists the pods on all virtual nodes; false while some are not known. Shared: do not change them.
+	// Pods returns the pods on all virtual nodes, or false until they are all known. The caller must not modify them.
 	Pods() ([]*corev1.Pod, bool)
-	// Namespace gives a namespace of this cluster; false while it is not known. Shared: do not change it.
+	// Namespace returns a local namespace, or false if it is not in the cache. The caller must not modify it.
 	Namespace(name string) (*corev1.Namespace, bool)
-	// Outside are the machines outside of this cluster to which Services lead that pods in peers may use, sorted; false while they are not known.
+	// Outside returns the sorted external endpoints of the Services that offloaded pods may use, or false until they
+	// are known.
 	Outside() ([]netip.Addr, bool)
-	// Busy says whether pods run in a peer, or are to.
+	// Busy reports whether any pod runs in the peer or is scheduled to it.
 	Busy(peer string) bool
-	// State says what is really there; false when the node was never ensured in this process.
+	// State returns the observed state of a peer's node, or false if this process has not called Ensure for it.
 	State(peer string) (NodeState, bool)
-	// Remove does one round of taking a node away and says whether it is gone; force does not wait for the peer.
+	// Remove performs one step of removing a node and reports whether it is gone. With force it does not wait for the
+	// peer.
 	Remove(ctx context.Context, peer, nodeName string, force bool) (gone bool, left int, err error)
 }
 
-// Node is the wanted state of one virtual node. Plain values and a client that works; maps belong to the receiver.
+// Node is the desired state of a virtual node. The receiver owns its maps.
 type Node struct {
 	Peer, NodeName    string
-	Labels, OwnLabels map[string]string // all that are true of the peer, and those of them that the user chose
+	Labels, OwnLabels map[string]string // all labels of the node, and the subset that the user set
 	Remote            kubernetes.Interface
-	RemoteConfig      *rest.Config // of Remote, for what a client is no use for; shared: do not change it
+	RemoteConfig      *rest.Config // the configuration of Remote, for streaming; read-only
 	Version           string
 	Offer             corev1.ResourceList
-	Namespaces        map[string]string    // local namespace to tenant namespace
-	Addresses         *address.Table       // as what the peer's pods are seen here; nil: as they are
-	OwnAddresses      *address.Table       // as what the peer sees addresses of here; nil: as they are
-	OwnPods           []netip.Prefix       // in which nobody but pods of here has addresses, sorted; empty while not known
-	HomeAPI           netip.AddrPort       // where the peer's pods reach the API server of here; not valid when they do not
-	Nameservers       []netip.Addr         // of the peer: answer its pods under the names of here, best first; none: nobody does
-	ClusterDomain     string               // of the peer's Services
-	IngressClass      string               // by which the peer serves Ingresses of here; empty: it serves none
-	NoIngressToNames  bool                 // and none that lead to Services of type ExternalName
-	NamespaceUIDs     map[string]types.UID // of the tenant namespaces, by their names at the peer; one that is not there is not known
-	TwinClass         string               // PriorityClass that the peer asks of twins; empty: none
-	TwinNodes         map[string]string    // labels of the nodes on which the peer lets twins run; empty: all
-	TwinGrace         int64                // how many seconds the peer lets twins take to end; 0: as many as they want
-	TwinTaints        []string             // of nodes that the peer lets twins tolerate, as KEY or KEY=VALUE
-	TwinBudgets       bool                 // the peer lets PodDisruptionBudgets of here hold up its drains
-	TwinReadiness     bool                 // the peer has twins ready only while home says so
-	TwinSecurity      string               // Pod Security Standard that the peer enforces; empty: not known
-	Features          []string             // that the virtual node declares, sorted
-	Lost              bool
-	Since             time.Time // when lost: when the peer answered last
-	Reason, Message   string    // when lost
+	Namespaces        map[string]string // local namespace to tenant namespace
+	Addresses         *address.Table    // maps the peer's pod IPs to their local aliases; nil means no translation
+	OwnAddresses      *address.Table    // maps local addresses to their aliases in the peer; nil means no translation
+	OwnPods           []netip.Prefix    // sorted CIDRs that contain only local pods; empty while unknown
+	HomeAPI           netip.AddrPort    // where the peer's pods reach the local API server; invalid if they cannot
+	// the peer's resolvers for this cluster's DNS names, in order of preference; may be empty
+	Nameservers      []netip.Addr
+	ClusterDomain    string               // the domain of the peer's Services
+	IngressClass     string               // the class with which the peer serves this cluster's Ingresses; empty if it serves none
+	NoIngressToNames bool                 // the peer refuses Ingresses to ExternalName Services
+	NamespaceUIDs    map[string]types.UID // UIDs of the tenant namespaces, by remote name; absent if unknown
+	TwinClass        string               // the PriorityClass that the peer requires of twins; may be empty
+	TwinNodes        map[string]string    // the node selector that the peer requires of twins; empty means all nodes
+	TwinGrace        int64                // the maximum termination grace period of twins in seconds; 0 means no limit
+	TwinTaints       []string             // taints that twins may tolerate, as KEY or KEY=VALUE
+	TwinBudgets      bool                 // the peer honors this cluster's PodDisruptionBudgets when it drains nodes
+	TwinReadiness    bool                 // twins are ready in the peer only while this cluster reports them ready
+	TwinSecurity     string               // the Pod Security Standard that the peer enforces; empty if unknown
+	Features         []string             // the sorted node features to declare
+	Lost             bool
+	Since            time.Time // if Lost, the time of the peer's last response
+	Reason, Message  string    // if Lost, the cause
 }
 
-// NodeState is what is really there of a virtual node.
+// NodeState is the observed state of a virtual node.
 type NodeState struct {
 	Registered bool
 	Err        error
-	GuardErr   error    // why its guards are missing or outdated
-	Wanted     []string // local namespaces that need a tenant namespace; nil while not known
-	// Reachable has the namespaces whose endpoints the peer may reach; with the value false, only if it already does. Nil while not known.
+	GuardErr   error    // why its guard pods are missing or outdated
+	Wanted     []string // local namespaces that need a tenant namespace; nil while unknown
+	// Reachable has the namespaces whose endpoints the peer may reach. The value false only preserves existing access.
+	// It is nil while unknown.
 	Reachable map[string]bool
-	// Inventory counts what is in the peer; nil while not known. Shared: do not change it.
+	// Inventory counts the objects in the peer. It is nil while unknown, and read-only.
 	Inventory *residency.Inventory
 }
 
-// lastKnown is the virtual node as an earlier process left it, for a peer that has not answered this one: the node is
-// kept, with its pods, and says that the peer is lost.
-func lastKnown(p *v1alpha1.Peering, l *link.Link, node *corev1.Node, s link.State) Node {
+// lastKnownNode rebuilds the desired state from the Node that a previous process left, for a peer that has not
+// responded since the restart. The node and its pods are kept, and the peer is marked as lost.
+func lastKnownNode(p *v1alpha1.Peering, l *link.Link, node *corev1.Node, s link.State) Node {
 	return Node{
 		Peer: p.Name, NodeName: node.Name, Labels: node.Labels, OwnLabels: ptr.Deref(p.Spec.Borrow, v1alpha1.Borrow{}).Labels,
 		Remote: l.Client, RemoteConfig: l.Access, Namespaces: map[string]string{},
-		// Capacity is what was offered; what can be allocated counts a place that the peer does not give. Earlier versions showed the peer's version
-		// as that of the kubelet.
+		// The offer is read from capacity, because allocatable includes a pod slot that the peer does not provide.
+		// Earlier versions reported the peer's version as the kubelet version.
 		Version: cmp.Or(node.Annotations[v1alpha1.AnnotationPeerVersion], node.Status.NodeInfo.KubeletVersion), Offer: node.Status.Capacity,
 		TwinSecurity: node.Annotations[v1alpha1.AnnotationPodSecurity], Features: node.Status.DeclaredFeatures,
-		Lost: true, Since: silentSince(node, s), Reason: "PeerUnreachable", Message: lostMessage(l.Server(), s.Err),
+		Lost: true, Since: unreachableSince(node, s), Reason: "PeerUnreachable", Message: lostMessage(l.Server(), s.Err),
 	}
 }
 
-// silentSince is since when a peer has not answered, as its node tells from an earlier process: that it was not ready then.
-func silentSince(node *corev1.Node, s link.State) time.Time {
+// unreachableSince returns when the peer stopped responding. It uses the node's Ready condition if the outage predates
+// this process.
+func unreachableSince(node *corev1.Node, s link.State) time.Time {
 	_, ready := nodeutil.GetNodeCondition(&node.Status, corev1.NodeReady)
 	if ready != nil && ready.Status == corev1.ConditionFalse && ready.LastTransitionTime.Time.Before(s.Last) {
 		return ready.LastTransitionTime.Time
@@ -106,20 +111,20 @@ func silentSince(node *corev1.Node, s link.State) time.Time {
 	return s.Last
 }
 
-// atHome says whether this cluster has a namespace, and that it has while nobody knows.
-func (c *Controller) atHome(namespace string) bool {
+// namespaceMayExist reports whether a local namespace exists. It returns true until the namespace cache has synced.
+func (c *Controller) namespaceMayExist(namespace string) bool {
 	_, has := c.cfg.Nodes.Namespace(namespace)
-	_, known := c.cfg.Nodes.Namespace(metav1.NamespaceDefault) // which every cluster has
+	_, known := c.cfg.Nodes.Namespace(metav1.NamespaceDefault) // exists in every cluster
 	return has || !known
 }
 
-// wantedNode is the virtual node that a Peering and what its peer says call for.
-func wantedNode(p *v1alpha1.Peering, l *link.Link, s link.State, atHome func(namespace string) bool) Node {
-	said := believe(&s.Remote.Status, atHome)
-	labels := maps.Clone(said.NodeLabels)
-	for own, told := range map[string]string{v1alpha1.LabelZone: corev1.LabelTopologyZone, v1alpha1.LabelRegion: corev1.LabelTopologyRegion} {
-		if place := labels[told]; place != "" {
-			labels[own] = place
+// desiredNode returns the virtual node for a Peering and the status that its peer reports.
+func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExists func(namespace string) bool) Node {
+	remote := sanitizeRemoteStatus(&s.Remote.Status, namespaceExists)
+	labels := maps.Clone(remote.NodeLabels)
+	for key, topologyKey := range map[string]string{v1alpha1.LabelZone: corev1.LabelTopologyZone, v1alpha1.LabelRegion: corev1.LabelTopologyRegion} {
+		if value := labels[topologyKey]; value != "" {
+			labels[key] = value
 		}
 	}
 	for k, v := range p.Spec.Borrow.Labels {
@@ -127,10 +132,10 @@ func wantedNode(p *v1alpha1.Peering, l *link.Link, s link.State, atHome func(nam
 	}
 	n := Node{
 		Peer: p.Name, NodeName: v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow),
-		Labels: labels, OwnLabels: p.Spec.Borrow.Labels, Remote: l.Client, RemoteConfig: l.Access, Version: s.Version, Offer: said.Offer,
-		Namespaces: map[string]string{}, NamespaceUIDs: map[string]types.UID{}, Features: said.NodeFeatures, Lost: s.Lost, Since: s.Last,
+		Labels: labels, OwnLabels: p.Spec.Borrow.Labels, Remote: l.Client, RemoteConfig: l.Access, Version: s.Version, Offer: remote.Offer,
+		Namespaces: map[string]string{}, NamespaceUIDs: map[string]types.UID{}, Features: remote.NodeFeatures, Lost: s.Lost, Since: s.Last,
 	}
-	if tenant := said.Tenant; tenant != nil {
+	if tenant := remote.Tenant; tenant != nil {
 		n.IngressClass = tenant.IngressClassName
 		for _, ns := range tenant.Namespaces {
 			n.Namespaces[ns.Name] = ns.RemoteName

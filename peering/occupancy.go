@@ -12,13 +12,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Occupancy says, as provider, which tenants there are and where their pods run. Safe for concurrent use; valid while its Controller runs.
+// Occupancy reports a provider's tenants and the nodes that run their pods. It is safe for concurrent use and valid
+// while its Controller runs.
 type Occupancy struct{ c *Controller }
 
-// Occupancy of this cluster by tenants.
+// Occupancy returns the view of this cluster's tenants.
 func (c *Controller) Occupancy() Occupancy { return Occupancy{c} }
 
-// Synced is false while that is not known yet. A cluster that shares nothing has nothing to find out.
+// Synced reports whether the caches have synced. A cluster without tenants needs only the Peering cache.
 func (o Occupancy) Synced() bool {
 	if !o.c.peerings.HasSynced() {
 		return false
@@ -31,7 +32,8 @@ func (o Occupancy) Synced() bool {
 	return true
 }
 
-// Tenant gives the namespaces of the pods of the tenant whose identity is in a namespace; false: there is no such tenant.
+// Tenant returns the namespaces of the tenant whose ServiceAccount is in the namespace identity, or false if there is
+// no such tenant.
 func (o Occupancy) Tenant(identity string) (namespaces map[string]bool, ok bool) {
 	name, _ := strings.CutPrefix(identity, tenant.Tenant{}.Namespace())
 	p, ok := o.c.peerings.Get("", name)
@@ -45,7 +47,8 @@ func (o Occupancy) Tenant(identity string) (namespaces map[string]bool, ok bool)
 	return o.c.caches.NamespacesOf(p.Spec.ClusterID), true
 }
 
-// Nodes gives all nodes, and by their names the namespaces of tenants that have pods there which have not ended. Shared: do not change them.
+// Nodes returns all nodes and, by node name, the tenant namespaces with non-terminal pods on each. The caller must not
+// modify the nodes.
 func (o Occupancy) Nodes() (nodes []*corev1.Node, tenants map[string]map[string]bool) {
 	tenants = map[string]map[string]bool{}
 	for _, pod := range o.c.caches.Pods.List() {
@@ -63,13 +66,14 @@ func (o Occupancy) Nodes() (nodes []*corev1.Node, tenants map[string]map[string]
 	return o.c.caches.Nodes.List(), tenants
 }
 
-// Shares answers, as provider, whether pods of tenants fit into what these are offered. Safe for concurrent use; valid while its Controller runs.
+// Shares checks whether pods fit into their tenant's share. It is safe for concurrent use and valid while its
+// Controller runs.
 type Shares struct{ c *Controller }
 
-// Shares of this cluster's tenants.
+// Shares returns the admission view of this cluster's tenants.
 func (c *Controller) Shares() Shares { return Shares{c} }
 
-// Lends says whether there are tenants; known is false until all Peerings have been read.
+// Lends reports whether this cluster has tenants. known is false until the Peering cache has synced.
 func (s Shares) Lends() (yes, known bool) {
 	if !s.c.peerings.HasSynced() {
 		return false, false
@@ -77,7 +81,7 @@ func (s Shares) Lends() (yes, known bool) {
 	return slices.ContainsFunc(s.c.peerings.List(), func(p *v1alpha1.Peering) bool { return p.Spec.Share != nil && p.DeletionTimestamp == nil }), true
 }
 
-// Admit says why a pod would have its tenant exceed its share; nothing: it would not.
+// Admit returns why the pod would exceed its tenant's share, or "" if it fits.
 func (s Shares) Admit(pod *corev1.Pod, dryRun bool) (refusal string) {
 	return s.c.caches.Admit(pod, dryRun, time.Now())
 }

@@ -20,18 +20,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func marked(name, consumer string) *corev1.Namespace {
+func tenantNamespace(name, consumer string) *corev1.Namespace {
 	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelTenant: consumer}}}
 }
 
-// TestOccupancy: who a tenant is follows from the Peering and from the namespace that was made for it, and from nothing in a name alone.
+// A tenant is identified by its Peering and the label of its namespace, never by a name alone.
 func TestOccupancy(t *testing.T) {
 	pod := func(namespace, name, node string, phase corev1.PodPhase) *corev1.Pod {
 		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Spec: corev1.PodSpec{NodeName: node},
 			Status: corev1.PodStatus{Phase: phase}}
 	}
 	client := informertest.NewClientset(
-		marked("spillway-tenant-home", "id-1"), marked("shop-1", "id-1"), marked("shop-2", "id-2"), marked("spillway-tenant-odd", "id-2"),
+		tenantNamespace("spillway-tenant-home", "id-1"), tenantNamespace("shop-1", "id-1"), tenantNamespace("shop-2", "id-2"), tenantNamespace("spillway-tenant-odd", "id-2"),
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Status: corev1.NodeStatus{
 			DaemonEndpoints: corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: 10250}}}},
 		pod("shop-1", "web", "n1", corev1.PodRunning), pod("shop-1", "done", "n2", corev1.PodSucceeded), pod("shop-1", "new", "", corev1.PodPending),
@@ -44,10 +44,10 @@ func TestOccupancy(t *testing.T) {
 	borrows.Spec.Share = nil
 	c := &Controller{}
 	c.caches = tenant.NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
-	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings", ListWatch: fixed(client, share("home", "id-1"), share("odd", "id-4"), borrows)})
+	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings", ListWatch: staticListWatch(client, share("home", "id-1"), share("odd", "id-4"), borrows)})
 	o := c.Occupancy()
 	if o.Synced() {
-		t.Error("synced before anything is known")
+		t.Error("Synced is true before the caches have started")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -76,8 +76,8 @@ func TestOccupancy(t *testing.T) {
 	}
 }
 
-// fixed lists these Peerings, which never change; client is a fake.
-func fixed(client any, peerings ...v1alpha1.Peering) cache.ListerWatcher {
+// staticListWatch lists fixed Peerings. client must be a fake.
+func staticListWatch(client any, peerings ...v1alpha1.Peering) cache.ListerWatcher {
 	return cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(context.Context, metav1.ListOptions) (runtime.Object, error) {
 			return &v1alpha1.PeeringList{Items: peerings}, nil

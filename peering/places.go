@@ -16,50 +16,50 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// placesAfter is how long a change of where pods are may wait for others: each costs a look at all pods, and one write.
-const placesAfter = 300 * time.Millisecond
+// publishInterval batches changes of the pod CIDRs, because each update costs a scan of all pods and one write.
+const publishInterval = 300 * time.Millisecond
 
-// placesRetry is how long to wait after a write that failed.
-const placesRetry = 5 * time.Second
+const publishRetryInterval = 5 * time.Second
 
-// places knows which addresses the pods of each node have, where the Nodes do not say so or say it wrongly. Most clusters never need it, and pay nothing.
-type places struct {
-	cfg     *Config
-	caches  *tenant.Caches
-	finder  *podnet.Finder
-	wake    func()        // called when nodes gives something else
-	changes chan struct{} // holds one
-	needed  chan struct{} // closed once the Nodes cannot be believed
-	need    sync.Once
-	ready   chan struct{} // closed when the rest is known
+// podCIDRTracker tracks the pod CIDRs of each node in clusters where spec.podCIDRs is missing or wrong. It starts no
+// watches until it sees such a pod.
+type podCIDRTracker struct {
+	cfg        *Config
+	caches     *tenant.Caches
+	finder     *podnet.Finder
+	onChange   func()        // called when byNode may have changed
+	changes    chan struct{} // capacity 1
+	needed     chan struct{} // closed once a pod is outside its node's spec.podCIDRs
+	neededOnce sync.Once
+	ready      chan struct{} // closed once the caches have synced and publishing has been attempted
 }
 
-func newPlaces(cfg *Config, caches *tenant.Caches, wake func()) *places {
-	p := &places{cfg: cfg, caches: caches, wake: wake, changes: make(chan struct{}, 1), needed: make(chan struct{}), ready: make(chan struct{})}
+func newPodCIDRTracker(cfg *Config, caches *tenant.Caches, onChange func()) *podCIDRTracker {
+	p := &podCIDRTracker{cfg: cfg, caches: caches, onChange: onChange, changes: make(chan struct{}, 1), needed: make(chan struct{}), ready: make(chan struct{})}
 	p.finder = podnet.NewFinder(p.changed)
 	return p
 }
 
-func (p *places) changed() { nudge(p.changes) }
+func (p *podCIDRTracker) changed() { notify(p.changes) }
 
-func (p *places) nodeChanged(name string, node *corev1.Node) {
+func (p *podCIDRTracker) nodeChanged(name string, node *corev1.Node) {
 	if node != nil && node.Labels[v1alpha1.LabelPeer] != "" {
 		node = nil
 	}
 	p.finder.SetNode(name, node)
 }
 
-// look sees whether a pod is where its Node says.
-func (p *places) look(node *corev1.Node, pod *corev1.Pod) {
-	parts := network.Prefixes(node.Spec.PodCIDRs)
+// checkPod activates the tracker if the pod has an IP outside its node's spec.podCIDRs.
+func (p *podCIDRTracker) checkPod(node *corev1.Node, pod *corev1.Pod) {
+	cidrs := network.Prefixes(node.Spec.PodCIDRs)
 	for _, a := range network.PodAddrs(pod) {
-		if !slices.ContainsFunc(parts, func(part netip.Prefix) bool { return part.Contains(a) }) {
-			p.need.Do(func() { close(p.needed) })
+		if !slices.ContainsFunc(cidrs, func(cidr netip.Prefix) bool { return cidr.Contains(a) }) {
+			p.neededOnce.Do(func() { close(p.needed) })
 		}
 	}
 }
 
-func closed(c <-chan struct{}) bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true
@@ -68,27 +68,27 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// synced says whether nodes and source can be asked.
-func (p *places) synced() bool { return !closed(p.needed) || closed(p.ready) }
+// hasSynced reports whether byNode and source may be called.
+func (p *podCIDRTracker) hasSynced() bool { return !isClosed(p.needed) || isClosed(p.ready) }
 
-// nodes are the ranges of each node's pods; nil: as the Nodes say.
-func (p *places) nodes() map[string][]netip.Prefix {
-	if !closed(p.needed) {
+// byNode returns the pod CIDRs of each node, or nil if spec.podCIDRs is correct.
+func (p *podCIDRTracker) byNode() map[string][]netip.Prefix {
+	if !isClosed(p.needed) {
 		return nil
 	}
 	return p.finder.Network().Nodes
 }
 
-// source says who tells.
-func (p *places) source() podnet.Source {
-	if !closed(p.needed) {
+// source returns where the pod CIDRs come from.
+func (p *podCIDRTracker) source() podnet.Source {
+	if !isClosed(p.needed) {
 		return podnet.PodCIDRs
 	}
 	return p.finder.Network().Told()
 }
 
-// run finds out more once that is needed, and tells the gateways, until ctx ends.
-func (p *places) run(ctx context.Context) {
+// run waits until the tracker is needed, then publishes the pod CIDRs to the gateways until ctx is canceled.
+func (p *podCIDRTracker) run(ctx context.Context) {
 	publisher := podnet.Publisher{Client: p.cfg.Client}
 	select {
 	case <-ctx.Done():
@@ -97,32 +97,32 @@ func (p *places) run(ctx context.Context) {
 	}
 	objects, err := podnet.NewObjects(p.cfg.REST, p.finder)
 	if err != nil {
-		p.cfg.Log.Error("the network plug-in is not asked where pods are", zap.Error(err))
+		p.cfg.Log.Error("failed to watch the CNI's IPAM objects", zap.Error(err))
 		return
 	}
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	watching.Go(func() { objects.Run(ctx) })
-	watching.Go(func() { p.caches.RunPods(ctx) })
-	for _, known := range []<-chan struct{}{objects.Synced(), p.caches.Pods.Synced()} {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { objects.Run(ctx) })
+	wg.Go(func() { p.caches.RunPods(ctx) })
+	for _, synced := range []<-chan struct{}{objects.Synced(), p.caches.Pods.Synced()} {
 		select {
 		case <-ctx.Done():
 			return
-		case <-known:
+		case <-synced:
 		}
 	}
 	for first := true; ; first = false {
-		now, wait := p.finder.Network(), placesAfter
-		if err := publisher.Publish(ctx, now); err != nil && ctx.Err() == nil {
-			p.cfg.Log.Warn("gateways may send packets to the wrong nodes", zap.Error(err))
-			p.changed() // again
-			wait = placesRetry
+		current, wait := p.finder.Network(), publishInterval
+		if err := publisher.Publish(ctx, current); err != nil && ctx.Err() == nil {
+			p.cfg.Log.Warn("failed to publish pod CIDRs; gateways may route to the wrong nodes", zap.Error(err))
+			p.changed() // retry
+			wait = publishRetryInterval
 		}
 		if first {
-			p.cfg.Log.Info("the Nodes do not say where pods are", zap.String("source", string(now.Source)), zap.Int("nodes", len(now.Nodes)))
-			close(p.ready) // gateways know it before they are told to look
+			p.cfg.Log.Info("spec.podCIDRs of the Nodes does not cover all pods", zap.String("source", string(current.Source)), zap.Int("nodes", len(current.Nodes)))
+			close(p.ready) // the ConfigMap is written before the status points gateways to it
 		}
-		p.wake()
+		p.onChange()
 		select {
 		case <-ctx.Done():
 			return

@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// removeUnwanted takes away what a Peering no longer wants, and then its finalizer.
-func (c *Controller) removeUnwanted(ctx context.Context, p *v1alpha1.Peering, borrows, shares bool,
+// finalize removes the virtual node or tenant that a Peering no longer needs, and then the corresponding finalizer.
+func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows, shares bool,
 	status *v1alpha1.PeeringStatus) (time.Duration, error) {
 	if !borrows && slices.Contains(p.Finalizers, v1alpha1.FinalizerConsumer) {
 		gone, after, err := c.removeNode(ctx, p)
@@ -41,31 +41,31 @@ func (c *Controller) removeUnwanted(ctx context.Context, p *v1alpha1.Peering, bo
 	if !shares && slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider) {
 		gone, err := c.removeTenant(ctx, p, status)
 		if err == nil && !gone {
-			return removeEvery, c.tellHeld(ctx, p)
+			return pollInterval, c.reportTenantBlocked(ctx, p)
 		}
 		return 0, err
 	}
 	return 0, nil
 }
 
-// removeTenant does one round of removing the peer's tenant, and drops the finalizer when it is gone.
+// removeTenant performs one step of removing the peer's tenant, and drops the finalizer when it is gone.
 func (c *Controller) removeTenant(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) (gone bool, err error) {
-	if gone, err = c.tenants.Remove(ctx, p, stays(p, c.peerings.List())); err != nil || !gone {
+	if gone, err = c.tenants.Remove(ctx, p, hasLiveDuplicate(p, c.peerings.List())); err != nil || !gone {
 		return false, err
 	}
 	status.Offer, status.Tenant, status.NodeLabels, status.NodeFeatures = nil, nil, nil, nil
 	return true, c.dropFinalizer(ctx, p, v1alpha1.FinalizerProvider)
 }
 
-// tellHeld says in the Peering what keeps its tenant, if anything does.
-func (c *Controller) tellHeld(ctx context.Context, p *v1alpha1.Peering) error {
+// reportTenantBlocked reports in the conditions what blocks the removal of the tenant, if anything does.
+func (c *Controller) reportTenantBlocked(ctx context.Context, p *v1alpha1.Peering) error {
 	if c.tenants.Held == "" || p.DeletionTimestamp == nil {
 		return nil
 	}
 	status := p.Status.DeepCopy()
-	held := verdict{metav1.ConditionFalse, v1alpha1.ReasonTenantHeld, "the tenant is being removed" + c.tenants.Held}
-	for _, kind := range []string{v1alpha1.ConditionTenantReady, v1alpha1.ConditionReady} {
-		set(&status.Conditions, kind, held, p.Generation)
+	held := conditionState{metav1.ConditionFalse, v1alpha1.ReasonTenantHeld, "the tenant is being removed" + c.tenants.Held}
+	for _, conditionType := range []string{v1alpha1.ConditionTenantReady, v1alpha1.ConditionReady} {
+		setCondition(&status.Conditions, conditionType, held, p.Generation)
 	}
 	return c.status.write(ctx, p, status)
 }
@@ -74,45 +74,45 @@ func (c *Controller) tellHeld(ctx context.Context, p *v1alpha1.Peering) error {
 type peerState int
 
 const (
-	peerPending  peerState = iota // a new link has no answer yet
-	peerUsable                    // it answers and shares with this cluster
+	peerPending  peerState = iota // a new link has had no response yet
+	peerUsable                    // the peer responds and shares with this cluster
 	peerUnusable                  // the removal does not wait for its pods
 )
 
-// stateOfPeer classifies a peer whose link is not Unusable. synced says whether the watch of the peer's Peering is complete. With a wrong
-// spec.api.peeringName it never is, because the tenant may read its own Peering only.
+// stateOfPeer classifies a peer whose link is usable. synced reports whether the watch of the peer's Peering has
+// synced. With a wrong spec.api.peeringName it never does, because the tenant may only read its own Peering.
 func stateOfPeer(o observation, synced bool, now time.Time) peerState {
 	switch {
 	case !o.link.Answered, o.link.Remote == nil && !synced && now.Sub(o.link.Started) < link.LostAfter:
 		return peerPending
-	case !hasOffer(o.link.Remote) || wrongCluster(o):
+	case !hasOffer(o.link.Remote) || isWrongCluster(o):
 		return peerUnusable
 	}
 	return peerUsable
 }
 
-// removeNode takes the virtual node and its pods away; when the peer is usable, its namespaces are handed back too. Until the node is
-// gone it returns when to reconcile again.
+// removeNode removes the virtual node and its pods and, if the peer is usable, releases the tenant namespaces. Until
+// the node is gone it returns the requeue delay.
 func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone bool, after time.Duration, err error) {
-	if _, running := c.cfg.Nodes.State(p.Name); !running && firstWith(p, c.peerings.List()) != nil {
-		if gone, err = c.removeSecond(ctx, p); err == nil && !gone {
+	if _, running := c.cfg.Nodes.State(p.Name); !running && supersededBy(p, c.peerings.List()) != nil {
+		if gone, err = c.removeDuplicateNode(ctx, p); err == nil && !gone {
 			after, err = c.awaitVolumes(ctx, p, false)
 		}
 		return gone, after, err
 	}
 	l := c.links[p.Name]
 	if p.Spec.API != nil {
-		l, _ = c.ensureLink(ctx, p) // without one the peer cannot be told, and need not be
+		l, _ = c.ensureLink(ctx, p) // without a link, the removal proceeds without the peer
 	}
 	peer, s := peerUnusable, link.State{}
 	if l != nil && !l.Unusable(time.Now()) {
-		synced := l.Peering.HasSynced() // before the state, which then has the Peering if there is one
+		synced := l.Peering.HasSynced() // read before State, so that the state includes the Peering if it exists
 		s = l.State()
-		peer = stateOfPeer(observation{spec: p.Spec, self: c.cfg.ClusterID, link: s}, synced, time.Now())
+		peer = stateOfPeer(observation{spec: p.Spec, localClusterID: c.cfg.ClusterID, link: s}, synced, time.Now())
 	}
 	switch peer {
 	case peerPending:
-		return false, removeEvery, nil
+		return false, pollInterval, nil
 	case peerUsable:
 		if err := c.resumeNode(ctx, p, l, s); err != nil {
 			return false, 0, err
@@ -126,28 +126,28 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 		after, err = c.awaitVolumes(ctx, p, peer == peerUsable)
 		return false, after, err
 	}
-	if peer == peerUsable && !stays(p, c.peerings.List()) {
-		given := link.GivenBy(s.Remote)
-		l.Want(nil, given) // nothing else is asked for after this
-		if err := l.Request(ctx, nil, given); err != nil {
-			c.cfg.Log.Warn("namespaces not handed back", zap.String("peer", p.Name), zap.Error(err))
+	if peer == peerUsable && !hasLiveDuplicate(p, c.peerings.List()) {
+		granted := link.GivenBy(s.Remote)
+		l.Want(nil, granted) // keep the background sync from requesting them again
+		if err := l.Request(ctx, nil, granted); err != nil {
+			c.cfg.Log.Warn("failed to release tenant namespaces", zap.String("peer", p.Name), zap.Error(err))
 		}
 	}
 	c.closeLink(p.Name)
-	delete(c.last, p.Name)
+	delete(c.lastNodes, p.Name)
 	c.cfg.Policies.DropPlace(node)
 	return true, 0, nil
 }
 
-// resumeNode keeps the virtual node of a usable peer working during its removal, also after a restart or an outage: twins and volumes are
-// deleted in the peer only while it does.
+// resumeNode keeps the virtual node of a usable peer running during its removal, even after a restart or an outage,
+// because only a running node deletes twins and volumes in the peer.
 func (c *Controller) resumeNode(ctx context.Context, p *v1alpha1.Peering, l *link.Link, s link.State) error {
 	if p.Spec.Borrow != nil {
 		return c.ensureNode(ctx, p, l, s)
 	}
-	if last, known := c.last[p.Name]; known && last.Lost {
+	if last, known := c.lastNodes[p.Name]; known && last.Lost {
 		last.Lost = false
-		c.last[p.Name] = last
+		c.lastNodes[p.Name] = last
 		c.cfg.Nodes.Ensure(last)
 	}
 	return nil

@@ -28,15 +28,15 @@ func TestStateOfPeer(t *testing.T) {
 		age    time.Duration
 		want   peerState
 	}{
-		"no answer yet":              {want: peerPending},
-		"the watch has just started": {link: link.State{Answered: true}, age: time.Second, want: peerPending},
-		"the peer's Peering is gone": {link: link.State{Answered: true}, synced: true, want: peerUnusable},
-		"its name is wrong":          {link: link.State{Answered: true}, age: link.LostAfter, want: peerUnusable},
-		"it offers nothing":          {link: link.State{Answered: true, Remote: remote("home", nil)}, synced: true, want: peerUnusable},
-		"it is for another consumer": {link: link.State{Answered: true, Remote: remote("other", corev1.ResourceList{})}, synced: true, want: peerUnusable},
-		"the peer shares with home":  {link: link.State{Answered: true, Remote: remote("home", corev1.ResourceList{})}, synced: true, want: peerUsable},
+		"no response yet":              {want: peerPending},
+		"the watch has just started":   {link: link.State{Answered: true}, age: time.Second, want: peerPending},
+		"the peer's Peering is gone":   {link: link.State{Answered: true}, synced: true, want: peerUnusable},
+		"wrong peeringName":            {link: link.State{Answered: true}, age: link.LostAfter, want: peerUnusable},
+		"no offer":                     {link: link.State{Answered: true, Remote: remote("home", nil)}, synced: true, want: peerUnusable},
+		"peered with another consumer": {link: link.State{Answered: true, Remote: remote("other", corev1.ResourceList{})}, synced: true, want: peerUnusable},
+		"the peer shares with home":    {link: link.State{Answered: true, Remote: remote("home", corev1.ResourceList{})}, synced: true, want: peerUsable},
 	} {
-		o := observation{spec: v1alpha1.PeeringSpec{ClusterID: "cloud"}, self: "home", link: row.link}
+		o := observation{spec: v1alpha1.PeeringSpec{ClusterID: "cloud"}, localClusterID: "home", link: row.link}
 		if got := stateOfPeer(o, row.synced, row.link.Started.Add(row.age)); got != row.want {
 			t.Errorf("%s: state %d, want %d", name, got, row.want)
 		}
@@ -62,35 +62,35 @@ func TestAwaitVolumes(t *testing.T) {
 		annotation     string
 		reason, advice string // empty: the volumes are abandoned
 	}{
-		"the peer answers":            {usable: true, reason: v1alpha1.ReasonVolumesInPeer, advice: "delete these PVCs"},
-		"the peer answers, annotated": {usable: true, annotation: "true", reason: v1alpha1.ReasonVolumesInPeer, advice: "(a/1, a/2, a/3, a/4, a/5 and 1 more)"},
-		"an outage":                   {reason: v1alpha1.ReasonVolumesUnreachable, advice: "spillway unpeer cloud --force"},
-		"an outage, annotated":        {annotation: "true"},
+		"the peer responds":            {usable: true, reason: v1alpha1.ReasonVolumesInPeer, advice: "delete these PVCs"},
+		"the peer responds, annotated": {usable: true, annotation: "true", reason: v1alpha1.ReasonVolumesInPeer, advice: "(a/1, a/2, a/3, a/4, a/5 and 1 more)"},
+		"an outage":                    {reason: v1alpha1.ReasonVolumesUnreachable, advice: "spillway unpeer cloud --force"},
+		"an outage, annotated":         {annotation: "true"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			stored := &storedPeering{now: &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{
+			stored := &fakePeeringClient{stored: &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{
 				Name: "cloud", DeletionTimestamp: &metav1.Time{Time: time.Now()},
 				Annotations: map[string]string{v1alpha1.AnnotationAbandonVolumes: row.annotation},
 			}}}
 			volumes := &fakeVolumes{names: []string{"a/1", "a/2", "a/3", "a/4", "a/5", "a/6"}}
 			c := &Controller{cfg: Config{Nodes: volumes, Log: zap.NewNop()}, status: newStatusWriter(stored)}
-			if _, err := c.awaitVolumes(t.Context(), stored.now.DeepCopy(), row.usable); err != nil {
+			if _, err := c.awaitVolumes(t.Context(), stored.stored.DeepCopy(), row.usable); err != nil {
 				t.Fatal(err)
 			}
 			if abandoned := volumes.names == nil; abandoned != (row.reason == "") {
 				t.Fatalf("abandoned: %t", abandoned)
 			}
-			for _, kind := range []string{v1alpha1.ConditionVolumesRemoved, v1alpha1.ConditionReady} {
-				got := meta.FindStatusCondition(stored.now.Status.Conditions, kind)
+			for _, conditionType := range []string{v1alpha1.ConditionVolumesRemoved, v1alpha1.ConditionReady} {
+				got := meta.FindStatusCondition(stored.stored.Status.Conditions, conditionType)
 				if row.reason != "" && (got == nil || got.Reason != row.reason || !strings.Contains(got.Message, row.advice)) {
-					t.Errorf("%s is %+v, want reason %s and %q", kind, got, row.reason, row.advice)
+					t.Errorf("%s is %+v, want reason %s and %q", conditionType, got, row.reason, row.advice)
 				}
 			}
 			volumes.names = nil
-			if _, err := c.awaitVolumes(t.Context(), stored.now.DeepCopy(), row.usable); err != nil {
+			if _, err := c.awaitVolumes(t.Context(), stored.stored.DeepCopy(), row.usable); err != nil {
 				t.Fatal(err)
 			}
-			if got := meta.FindStatusCondition(stored.now.Status.Conditions, v1alpha1.ConditionVolumesRemoved); got != nil {
+			if got := meta.FindStatusCondition(stored.stored.Status.Conditions, v1alpha1.ConditionVolumesRemoved); got != nil {
 				t.Errorf("without volumes: %+v", got)
 			}
 		})
@@ -98,8 +98,8 @@ func TestAwaitVolumes(t *testing.T) {
 }
 
 // Data residency rules select labels, whose changes do not raise the generation.
-func TestSameWish_Labels(t *testing.T) {
-	if sameWish(&v1alpha1.Peering{}, &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"region": "us"}}}) {
+func TestIsUnchanged_Labels(t *testing.T) {
+	if isUnchanged(&v1alpha1.Peering{}, &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"region": "us"}}}) {
 		t.Error("a new label causes no reconcile")
 	}
 }

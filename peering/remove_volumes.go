@@ -23,9 +23,10 @@ const (
 
 // PeerVolumes is implemented by VirtualNodes that keep volumes in peers. Their Remove does not finish while a peer has any.
 type PeerVolumes interface {
-	// Volumes names the volumes whose data is in a peer, sorted.
+	// Volumes returns the sorted names of the volumes whose data is in a peer.
 	Volumes(peer string) []string
-	// AbandonVolumes does one round of deleting their PersistentVolumes. It does not contact the peer, where the data stays.
+	// AbandonVolumes performs one step of deleting their PersistentVolumes. It does not contact the peer, where the
+	// data stays.
 	AbandonVolumes(ctx context.Context, peer string) error
 }
 
@@ -39,18 +40,18 @@ func (c *Controller) awaitVolumes(ctx context.Context, p *v1alpha1.Peering, usab
 	}
 	switch {
 	case len(names) == 0:
-		return removeEvery, c.clearVolumesCondition(ctx, p)
+		return pollInterval, c.clearVolumesCondition(ctx, p)
 	case !usable && p.Annotations[v1alpha1.AnnotationAbandonVolumes] == "true":
 		c.cfg.Log.Info("abandoning volumes", zap.String("peer", p.Name), zap.Strings("volumes", names))
-		return removeEvery, volumes.AbandonVolumes(ctx, p.Name)
+		return pollInterval, volumes.AbandonVolumes(ctx, p.Name)
 	}
-	status, blocked := p.Status.DeepCopy(), volumesVerdict(p, names, usable)
+	status, blocked := p.Status.DeepCopy(), volumesRemovedCondition(p, names, usable)
 	if p.Spec.Borrow != nil {
 		c.reportAccess(ctx, p, status, &observation{}) // the tunnel stays up for as long as this takes
 	}
-	set(&status.Conditions, v1alpha1.ConditionVolumesRemoved, blocked, p.Generation)
+	setCondition(&status.Conditions, v1alpha1.ConditionVolumesRemoved, blocked, p.Generation)
 	if p.DeletionTimestamp != nil {
-		set(&status.Conditions, v1alpha1.ConditionReady, blocked, p.Generation)
+		setCondition(&status.Conditions, v1alpha1.ConditionReady, blocked, p.Generation)
 	}
 	return volumesPollInterval, c.status.write(ctx, p, status)
 }
@@ -60,15 +61,15 @@ func awaitsVolumes(p *v1alpha1.Peering) bool {
 	return meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionVolumesRemoved) != nil
 }
 
-// volumesVerdict says which volumes the removal waits for, and what to do.
-func volumesVerdict(p *v1alpha1.Peering, names []string, usable bool) verdict {
+// volumesRemovedCondition says which volumes block the removal and what to do.
+func volumesRemovedCondition(p *v1alpha1.Peering, names []string, usable bool) conditionState {
 	list := strings.Join(names[:min(len(names), maxListedVolumes)], ", ")
 	if more := len(names) - maxListedVolumes; more > 0 {
 		list += fmt.Sprintf(" and %d more", more)
 	}
 	waits := "the removal waits for volumes whose data is in the peer (" + list + ")"
 	if usable {
-		return verdict{metav1.ConditionFalse, v1alpha1.ReasonVolumesInPeer,
+		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesInPeer,
 			waits + ": copy the data that you need, then delete these PVCs, and their PersistentVolumes if those are retained"}
 	}
 	command := "spillway unpeer " + p.Name + " --force"
@@ -76,11 +77,11 @@ func volumesVerdict(p *v1alpha1.Peering, names []string, usable bool) verdict {
 		command += " --borrow-only"
 	}
 	if p.Spec.API == nil {
-		return verdict{metav1.ConditionFalse, v1alpha1.ReasonVolumesUnreachable,
+		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesUnreachable,
 			waits + ", and without spec.api the peer cannot be reached: run spillway peer again and delete these PVCs, or give up the volumes with " + command}
 	}
-	return verdict{metav1.ConditionFalse, v1alpha1.ReasonVolumesUnreachable,
-		waits + ", and the peer does not answer or no longer shares with this cluster: delete these PVCs when it is back, or give up the volumes with " + command}
+	return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesUnreachable,
+		waits + ", and the peer does not respond or no longer shares with this cluster: delete these PVCs when it is back, or give up the volumes with " + command}
 }
 
 // clearVolumesCondition removes what awaitVolumes has reported.

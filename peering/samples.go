@@ -17,24 +17,24 @@ import (
 	"github.com/spillway-dev/spillway/peering/network"
 )
 
-// sample is a pod that can be named to peers, whose gateways then try whether packets get to it.
+// sample is a pod that is announced to peers, whose gateways probe it.
 type sample struct {
 	namespace, name string
 	addr            netip.Addr
 }
 
-// sampleOf says whether a pod can be a sample. Pure.
+// sampleOf returns the pod as a sample, or false if it cannot be probed.
 func sampleOf(pod *corev1.Pod) (sample, bool) {
-	at := network.PodAddrs(pod)
-	if pod.Spec.HostNetwork || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil || len(at) == 0 {
+	addrs := network.PodAddrs(pod)
+	if pod.Spec.HostNetwork || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil || len(addrs) == 0 {
 		return sample{}, false
 	}
-	return sample{pod.Namespace, pod.Name, at[0]}, true
+	return sample{pod.Namespace, pod.Name, addrs[0]}, true
 }
 
-// samplePods takes of each node the pod that seems to stay longest: one of a DaemonSet, or the oldest. Pure.
+// samplePods picks for each node the pod that is likely to live longest: a DaemonSet pod, or else the oldest.
 func samplePods(pods []corev1.Pod) map[string]sample {
-	daemon := func(pod *corev1.Pod) int {
+	rank := func(pod *corev1.Pod) int {
 		if owner := metav1.GetControllerOf(pod); owner != nil && owner.Kind == "DaemonSet" {
 			return 0
 		}
@@ -48,37 +48,38 @@ func samplePods(pods []corev1.Pod) map[string]sample {
 			continue
 		}
 		other := best[pod.Spec.NodeName]
-		if other == nil || cmp.Or(daemon(pod)-daemon(other), pod.CreationTimestamp.Compare(other.CreationTimestamp.Time), strings.Compare(string(pod.UID), string(other.UID))) < 0 {
+		if other == nil || cmp.Or(rank(pod)-rank(other), pod.CreationTimestamp.Compare(other.CreationTimestamp.Time), strings.Compare(string(pod.UID), string(other.UID))) < 0 {
 			best[pod.Spec.NodeName], out[pod.Spec.NodeName] = pod, s
 		}
 	}
 	return out
 }
 
-// sampleWatch watches the few pods that are named to peers. To a gateway that has never reached it, one that has ended looks like one that is cut off.
-type sampleWatch struct {
-	client kubernetes.Interface
-	stale  chan struct{} // one has ended, or has another address
-	wake   chan struct{}
+// sampleWatcher watches the announced sample pods. A gateway that has never reached a pod cannot tell whether it has
+// terminated or is unreachable, so stale samples must be replaced quickly.
+type sampleWatcher struct {
+	client  kubernetes.Interface
+	stale   chan struct{} // signaled when a sample has terminated or changed its IP
+	updated chan struct{}
 
-	mu    sync.Mutex
-	named []sample // guarded by mu
+	mu      sync.Mutex
+	samples []sample // guarded by mu
 }
 
-func newSampleWatch(client kubernetes.Interface) *sampleWatch {
-	return &sampleWatch{client: client, stale: make(chan struct{}, 1), wake: make(chan struct{}, 1)}
+func newSampleWatcher(client kubernetes.Interface) *sampleWatcher {
+	return &sampleWatcher{client: client, stale: make(chan struct{}, 1), updated: make(chan struct{}, 1)}
 }
 
-// set hands over all pods that are named now. It does not block.
-func (w *sampleWatch) set(named []sample) {
+// set replaces the samples to watch. It does not block.
+func (w *sampleWatcher) set(samples []sample) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.named = named
-	nudge(w.wake)
+	w.samples = samples
+	notify(w.updated)
 }
 
-// run keeps one watch for each pod until ctx ends.
-func (w *sampleWatch) run(ctx context.Context) {
+// run keeps one watch per sample until ctx is canceled.
+func (w *sampleWatcher) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	watched := map[sample]context.CancelFunc{}
@@ -86,58 +87,58 @@ func (w *sampleWatch) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-w.wake:
+		case <-w.updated:
 		}
 		w.mu.Lock()
-		named := w.named
+		samples := w.samples
 		w.mu.Unlock()
 		for s, stop := range watched {
-			if !slices.Contains(named, s) {
+			if !slices.Contains(samples, s) {
 				stop()
 				delete(watched, s)
 			}
 		}
-		for _, s := range named {
+		for _, s := range samples {
 			if watched[s] == nil {
 				ctx, stop := context.WithCancel(ctx)
 				watched[s] = stop
-				wg.Go(func() { w.follow(ctx, s) })
+				wg.Go(func() { w.watchPod(ctx, s) })
 			}
 		}
 	}
 }
 
-// follow tells whenever the pod is not as it was named, until ctx ends. It may be gone before the watch begins.
-func (w *sampleWatch) follow(ctx context.Context, named sample) {
+// watchPod signals stale whenever the pod no longer matches want, including if it was deleted before the watch started.
+func (w *sampleWatcher) watchPod(ctx context.Context, want sample) {
 	changed := make(chan struct{}, 1)
 	pods := informer.New(informer.Options[*corev1.Pod]{
 		Name: "sample pod",
-		ListWatch: informer.ListWatch(w.client, w.client.CoreV1().Pods(named.namespace), func(o *metav1.ListOptions) {
-			o.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, named.name).String()
+		ListWatch: informer.ListWatch(w.client, w.client.CoreV1().Pods(want.namespace), func(o *metav1.ListOptions) {
+			o.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, want.name).String()
 		}),
-		Changed: func(_, _ *corev1.Pod) { nudge(changed) },
+		Changed: func(_, _ *corev1.Pod) { notify(changed) },
 	})
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { pods.Run(ctx) })
-	for news := pods.Synced(); ; news = changed {
+	for trigger := pods.Synced(); ; trigger = changed {
 		select {
 		case <-ctx.Done():
 			return
-		case <-news:
+		case <-trigger:
 		}
-		var now sample
-		if pod, ok := pods.Get(named.namespace, named.name); ok {
-			now, _ = sampleOf(pod)
+		var got sample
+		if pod, ok := pods.Get(want.namespace, want.name); ok {
+			got, _ = sampleOf(pod)
 		}
-		if now != named {
-			nudge(w.stale)
+		if got != want {
+			notify(w.stale)
 		}
 	}
 }
 
-// nudge leaves a sign in a channel of size one, unless there is one.
-func nudge(c chan<- struct{}) {
+// notify signals a channel of capacity 1 without blocking.
+func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

@@ -22,13 +22,12 @@ import (
 	"github.com/spillway-dev/spillway/peering/tenant"
 )
 
-// noneOutside are virtual nodes that know of no addresses.
-type noneOutside struct{ VirtualNodes }
+type noExternalEndpoints struct{ VirtualNodes }
 
-func (noneOutside) Outside() ([]netip.Addr, bool) { return nil, true }
+func (noExternalEndpoints) Outside() ([]netip.Addr, bool) { return nil, true }
 
-// sampled is a cluster whose node N has the pods N-old at 10.1.N.1 and N-young at 10.1.N.2.
-func sampled(nodes int) *fake.Clientset {
+// clientWithPods returns a cluster in which node N has the pods N-old at 10.1.N.1 and N-young at 10.1.N.2.
+func clientWithPods(nodes int) *fake.Clientset {
 	var objects []runtime.Object
 	for n := range nodes {
 		objects = append(objects, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(n)}, Spec: corev1.NodeSpec{PodCIDRs: []string{fmt.Sprintf("10.1.%d.0/24", n)}},
@@ -42,54 +41,54 @@ func sampled(nodes int) *fake.Clientset {
 	return informertest.NewClientset(objects...)
 }
 
-// surveying runs a surveyor until the test ends, and returns when it has read once.
-func surveying(t *testing.T, client *fake.Clientset) *surveyor {
-	cfg := &Config{Client: client, Log: zap.NewNop(), Nodes: noneOutside{}}
+// startDiscovery runs a networkDiscovery until the test ends, and returns after its first poll.
+func startDiscovery(t *testing.T, client *fake.Clientset) *networkDiscovery {
+	cfg := &Config{Client: client, Log: zap.NewNop(), Nodes: noExternalEndpoints{}}
 	caches := tenant.NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
-	n := newSurveyor(cfg, caches, func() {})
+	d := newNetworkDiscovery(cfg, caches, func() {})
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	for _, run := range []func(context.Context){caches.Run, n.keepSurveying, n.named.run} {
+	for _, run := range []func(context.Context){caches.Run, d.pollLoop, d.sampleWatcher.run} {
 		wg.Go(func() { run(t.Context()) })
 	}
 	<-time.After(time.Second)
-	return n
+	return d
 }
 
-// podRequests counts the surveys of pods, and the watches of single ones.
-func podRequests(client *fake.Clientset) (surveys, watches int) {
+// podRequests counts the pod lists of polls and the watches of single pods.
+func podRequests(client *fake.Clientset) (polls, watches int) {
 	for _, a := range client.Actions() {
 		if list, ok := a.(clienttesting.ListActionImpl); ok && a.Matches("list", "pods") && list.ListOptions.Limit == informer.EachPageSize {
-			surveys++
+			polls++
 		}
 		if a.Matches("watch", "pods") && a.GetNamespace() != "" {
 			watches++
 		}
 	}
-	return surveys, watches
+	return polls, watches
 }
 
-// TestSamples_FollowTheirPods: a pod that no packet can get to any more is not named to peers for the rest of the minute.
-func TestSamples_FollowTheirPods(t *testing.T) {
+// A stale sample is replaced without waiting for discoveryInterval.
+func TestSamples_ReplacedWhenStale(t *testing.T) {
 	for name, row := range map[string]struct {
-		change func(*corev1.Pod) // nil: it is removed
-		early  bool              // before its watch begins
+		change func(*corev1.Pod) // nil deletes the pod
+		early  bool              // change the pod before its watch starts
 		want   string
 		reads  int
 	}{
-		"is removed":           {nil, false, "10.1.0.2", 2},
-		"is removed at once":   {nil, true, "10.1.0.2", 2},
-		"is being deleted":     {func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) }, false, "10.1.0.2", 2},
-		"has ended":            {func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }, false, "10.1.0.2", 2},
-		"its node has started": {func(p *corev1.Pod) { p.Status.PodIPs[0].IP = "10.1.0.9" }, false, "10.1.0.9", 2},
-		"gets a label":         {func(p *corev1.Pod) { p.Labels = map[string]string{"a": "b"} }, false, "10.1.0.1", 1},
+		"is removed":         {nil, false, "10.1.0.2", 2},
+		"is removed at once": {nil, true, "10.1.0.2", 2},
+		"is being deleted":   {func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) }, false, "10.1.0.2", 2},
+		"has terminated":     {func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }, false, "10.1.0.2", 2},
+		"changes its IP":     {func(p *corev1.Pod) { p.Status.PodIPs[0].IP = "10.1.0.9" }, false, "10.1.0.9", 2},
+		"gets a label":       {func(p *corev1.Pod) { p.Labels = map[string]string{"a": "b"} }, false, "10.1.0.1", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				client := sampled(1)
-				n, pods := surveying(t, client), client.CoreV1().Pods("shop")
+				client := clientWithPods(1)
+				d, pods := startDiscovery(t, client), client.CoreV1().Pods("shop")
 				if !row.early {
-					n.look()
+					d.clusterInfo()
 					synctest.Wait()
 				}
 				pod, err := pods.Get(t.Context(), "0-old", metav1.GetOptions{})
@@ -106,14 +105,14 @@ func TestSamples_FollowTheirPods(t *testing.T) {
 					t.Fatal(err)
 				}
 				<-time.After(time.Second)
-				if got := n.look().Samples["0"].String(); got != "10.1.0.1" {
-					t.Errorf("%s is named before the survey has rested", got)
+				if got := d.clusterInfo().Samples["0"].String(); got != "10.1.0.1" {
+					t.Errorf("sample is %s before minDiscoveryInterval has passed", got)
 				}
-				<-time.After(surveyAgain)
-				if got := n.look().Samples["0"].String(); got != row.want {
-					t.Errorf("%s is named, want %s", got, row.want)
+				<-time.After(minDiscoveryInterval)
+				if got := d.clusterInfo().Samples["0"].String(); got != row.want {
+					t.Errorf("sample is %s, want %s", got, row.want)
 				}
-				<-time.After(surveyEvery / 2)
+				<-time.After(discoveryInterval / 2)
 				if got, _ := podRequests(client); got != row.reads {
 					t.Errorf("the pods were read %d times, want %d", got, row.reads)
 				}
@@ -122,14 +121,14 @@ func TestSamples_FollowTheirPods(t *testing.T) {
 	}
 }
 
-// TestSamples_CostEightWatches: only what is named is watched, and not anew with each survey.
-func TestSamples_CostEightWatches(t *testing.T) {
+// Only announced samples are watched, and the watches survive polls.
+func TestSamples_WatchCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := sampled(50)
-		n := surveying(t, client)
+		client := clientWithPods(50)
+		d := startDiscovery(t, client)
 		for range 3 {
-			n.look()
-			<-time.After(surveyEvery)
+			d.clusterInfo()
+			<-time.After(discoveryInterval)
 		}
 		if _, got := podRequests(client); got != 8 {
 			t.Errorf("%d watches of pods, want 8", got)

@@ -11,21 +11,21 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// exchanging names the Peerings by which Services are exchanged.
-func (c *Controller) exchanging() (names []string, known bool) {
+// exchangePeers returns the names of the Peerings that exchange Services.
+func (c *Controller) exchangePeers() (names []string, known bool) {
 	all := c.peerings.List()
 	for _, p := range all {
-		if p.Spec.Services != nil && p.DeletionTimestamp == nil && firstWith(p, all) == nil {
+		if p.Spec.Services != nil && p.DeletionTimestamp == nil && supersededBy(p, all) == nil {
 			names = append(names, p.Name)
 		}
 	}
 	return names, c.peerings.HasSynced()
 }
 
-// exchangeServices hands over what the exchange of Services with a peer needs, as far as it is known, and says how that stands.
-func (c *Controller) exchangeServices(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, seen *observation) {
+// exchangeServices passes the peer's current settings to the Service exchange and records its state in obs.
+func (c *Controller) exchangeServices(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, obs *observation) {
 	if c.services == nil {
-		seen.services = "this installation does not exchange Services: install it with the value services.enabled=true"
+		obs.servicesProblem = "this installation does not exchange Services: install it with the value services.enabled=true"
 		return
 	}
 	if p.Spec.Services == nil || p.DeletionTimestamp != nil {
@@ -33,31 +33,32 @@ func (c *Controller) exchangeServices(p *v1alpha1.Peering, status *v1alpha1.Peer
 		return
 	}
 	down := network.Down(p.Status.Conditions)
-	if network.Joined(&p.Spec) && !seen.tunnel.starting {
-		v := tunnelVerdict(*seen)
+	if network.Joined(&p.Spec) && !obs.tunnel.Syncing {
+		v := tunnelUpCondition(*obs)
 		down = network.Down([]metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: v.status, Reason: v.reason}})
 	}
-	at := meet(p, status, c.cfg.ClusterID, seen.exchangeErr, seen.link.Remote)
+	location := locateExchange(p, status, c.cfg.ClusterID, obs.exchangeErr, obs.link.Remote)
 	peer := exchange.Peer{
 		Name: p.Name, ClusterID: p.Spec.ClusterID, Namespaces: p.Spec.Services.Namespaces, Seen: cmp.Or(network.SeenAs(&p.Spec), &address.Table{}),
-		Labels: p.Labels, MaxImports: int(p.Spec.Services.MaxImports), Changed: func() { c.Wake(p.Name) }, Down: down, Why: at.why, Silent: at.silent,
+		Labels: p.Labels, MaxImports: int(p.Spec.Services.MaxImports), Changed: func() { c.Wake(p.Name) }, Down: down, Why: location.problem, Silent: location.pending,
 	}
 	switch l := c.links[p.Name]; {
-	case at.why != "":
-	case at.here:
+	case location.problem != "":
+	case location.local:
 		peer.Place = &exchange.Place{Client: c.cfg.Client, Namespace: status.Tenant.Namespace, Provider: true}
 	case l != nil:
 		peer.Place = &exchange.Place{Client: l.Client, Namespace: p.Spec.API.TenantNamespace}
 	}
 	c.services.Set(peer)
-	seen.services = cmp.Or(at.why, c.services.Refusals(p.Name))
+	obs.servicesProblem = cmp.Or(location.problem, c.services.Refusals(p.Name))
 }
 
-// withdrawExports ends the exchange with a peer. A provider that still exchanges Services cannot see that, and would keep importing this cluster's last
-// exports. So its mailbox stays open for no namespace, which deletes them, also after a restart or an outage.
+// withdrawExports stops the exchange with a peer. A provider that still exchanges Services cannot detect this and would
+// keep importing the last exports. The peer therefore stays registered with no namespaces, which deletes the exports
+// even after a restart or an outage.
 func (c *Controller) withdrawExports(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) {
 	l := c.links[p.Name]
-	if l == nil || p.Spec.API == nil || meet(p, status, c.cfg.ClusterID, nil, l.State().Remote) != (meeting{}) {
+	if l == nil || p.Spec.API == nil || locateExchange(p, status, c.cfg.ClusterID, nil, l.State().Remote) != (exchangeLocation{}) {
 		c.services.Forget(p.Name)
 		return
 	}
@@ -66,42 +67,42 @@ func (c *Controller) withdrawExports(p *v1alpha1.Peering, status *v1alpha1.Peeri
 	})
 }
 
-// meeting is where two clusters tell each other what they export.
-type meeting struct {
-	here   bool   // in this cluster
-	why    string // why there is no place; empty: there is one
-	silent bool   // the peer has not answered yet: that is all that is known
+// exchangeLocation says which cluster holds the ConfigMaps through which two peers exchange exports.
+type exchangeLocation struct {
+	local   bool   // this cluster holds them
+	problem string // why there is no location; empty if there is one
+	pending bool   // the problem is only that setup has not finished
 }
 
-// meet finds it at the provider, or where both lend at the cluster with the smaller id. own is this cluster's id, refused why the peer has no right to
-// write here, and remote the peer's Peering for this cluster, nil while it is not known. Pure.
-func meet(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, own string, refused error, remote *v1alpha1.Peering) meeting {
+// locateExchange picks the provider or, if both clusters lend, the cluster with the smaller ID. rbacErr is why the peer
+// may not write to this cluster. remote is the peer's Peering for this cluster, or nil while unknown.
+func locateExchange(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, localID string, rbacErr error, remote *v1alpha1.Peering) exchangeLocation {
 	switch {
 	case !network.Joined(&p.Spec):
-		return meeting{why: "Services are exchanged through a tunnel: run spillway peer with --tunnel Tunnel"}
-	case p.Spec.Share != nil && (p.Spec.Borrow == nil || own < p.Spec.ClusterID):
+		return exchangeLocation{problem: "Services are exchanged through a tunnel: run spillway peer with --tunnel Tunnel"}
+	case p.Spec.Share != nil && (p.Spec.Borrow == nil || localID < p.Spec.ClusterID):
 		switch {
-		case refused != nil:
-			return meeting{why: "the peer could not be given the right to say what it exports: " + refused.Error()}
+		case rbacErr != nil:
+			return exchangeLocation{problem: "the peer could not be granted permission to publish its exports: " + rbacErr.Error()}
 		case status.Tenant == nil || !status.Tenant.Exchange:
-			return meeting{why: "the peer is being given the right to say what it exports", silent: true}
+			return exchangeLocation{problem: "the peer is being granted permission to publish its exports", pending: true}
 		}
-		return meeting{here: true}
+		return exchangeLocation{local: true}
 	case p.Spec.Borrow == nil:
-		return meeting{why: "the Peering neither shares nor borrows: run spillway peer"}
+		return exchangeLocation{problem: "the Peering neither shares nor borrows: run spillway peer"}
 	case remote == nil:
-		return meeting{why: "the peer has not answered yet", silent: true}
+		return exchangeLocation{problem: "the peer has not responded yet", pending: true}
 	case remote.Spec.Services == nil:
-		return meeting{why: "the peer does not exchange Services with this cluster: set spec.services in Peering " + remote.Name + " there"}
+		return exchangeLocation{problem: "the peer does not exchange Services with this cluster: set spec.services in Peering " + remote.Name + " there"}
 	case remote.Status.Tenant == nil || !remote.Status.Tenant.Exchange:
-		return meeting{why: "the peer has not prepared the exchange of Services: look at the condition ServicesExchanged of Peering " + remote.Name + " there"}
+		return exchangeLocation{problem: "the peer has not prepared the exchange of Services: check the condition ServicesExchanged of Peering " + remote.Name + " there"}
 	}
-	return meeting{}
+	return exchangeLocation{}
 }
 
-func servicesVerdict(o observation) verdict {
-	if o.services != "" {
-		return verdict{metav1.ConditionFalse, v1alpha1.ReasonNotExchanged, o.services}
+func servicesExchangedCondition(o observation) conditionState {
+	if o.servicesProblem != "" {
+		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonNotExchanged, o.servicesProblem}
 	}
-	return verdict{metav1.ConditionTrue, v1alpha1.ReasonServicesExchanged, "both clusters offer each other their exported Services"}
+	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonServicesExchanged, "both clusters offer each other their exported Services"}
 }

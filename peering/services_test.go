@@ -26,7 +26,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestExchangeServices_Withdraws: a consumer without spec.services deletes its exports at a provider that still exchanges Services.
+// A consumer without spec.services deletes its exports from a provider that still exchanges Services.
 func TestExchangeServices_Withdraws(t *testing.T) {
 	provider := informertest.NewClientset(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
 		Namespace: "tenant", Name: "service-consumer-97375646b1deb3d2d5c4", Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
@@ -34,7 +34,8 @@ func TestExchangeServices_Withdraws(t *testing.T) {
 	}})
 	remote := informer.New(informer.Options[*v1alpha1.Peering]{ListWatch: cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(context.Context, metav1.ListOptions) (runtime.Object, error) {
-			return &v1alpha1.PeeringList{Items: []v1alpha1.Peering{{ // without a name, as the empty Link looks it up
+			// unnamed, because the zero Link looks up the empty name
+			return &v1alpha1.PeeringList{Items: []v1alpha1.Peering{{
 				Spec: v1alpha1.PeeringSpec{Services: &v1alpha1.ServiceExchange{}}, Status: v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{Exchange: true}},
 			}}}, nil
 		},
@@ -63,12 +64,11 @@ func TestExchangeServices_Withdraws(t *testing.T) {
 		list, err := provider.CoreV1().ConfigMaps("tenant").List(ctx, metav1.ListOptions{})
 		return err == nil && len(list.Items) == 0, err
 	}); err != nil {
-		t.Fatalf("the export stays at the provider: %v", err)
+		t.Fatalf("the export was not deleted from the provider: %v", err)
 	}
 }
 
-// TestMeet: both clusters look for each other's exports in the same place, and who finds none is told what is missing.
-func TestMeet(t *testing.T) {
+func TestLocateExchange(t *testing.T) {
 	tunnel := &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel}
 	share, borrow, services := &v1alpha1.Share{}, &v1alpha1.Borrow{}, &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
 	ready := &v1alpha1.Tenant{Exchange: true}
@@ -78,25 +78,25 @@ func TestMeet(t *testing.T) {
 	for name, row := range map[string]struct {
 		spec    v1alpha1.PeeringSpec
 		tenant  *v1alpha1.Tenant
-		refused error
+		rbacErr error
 		remote  *v1alpha1.Peering
-		want    meeting // of why, a part
+		want    exchangeLocation // problem is a substring
 	}{
-		"at the provider":                  {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Share: share}, tenant: ready, want: meeting{here: true}},
-		"at the consumer":                  {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Borrow: borrow}, remote: remote(services, ready)},
-		"both lend, this has the less id":  {spec: v1alpha1.PeeringSpec{ClusterID: "c", Tunnel: tunnel, Share: share, Borrow: borrow}, tenant: ready, want: meeting{here: true}},
-		"both lend, the peer has it":       {spec: v1alpha1.PeeringSpec{ClusterID: "a", Tunnel: tunnel, Share: share, Borrow: borrow}, tenant: ready, remote: remote(services, ready)},
-		"no tunnel":                        {spec: v1alpha1.PeeringSpec{Share: share}, tenant: ready, want: meeting{why: "--tunnel Tunnel"}},
-		"no right yet":                     {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Share: share}, want: meeting{why: "is being given", silent: true}},
-		"no right to give":                 {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Share: share}, refused: errors.New("no such role"), want: meeting{why: "no such role"}},
-		"a peer that has not answered":     {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Borrow: borrow}, want: meeting{why: "not answered", silent: true}},
-		"a peer that does not want it":     {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Borrow: borrow}, remote: remote(nil, ready), want: meeting{why: "spec.services in Peering home"}},
-		"a peer that is not installed so":  {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Borrow: borrow}, remote: remote(services, nil), want: meeting{why: "ServicesExchanged of Peering home"}},
-		"a Peering that neither does much": {spec: v1alpha1.PeeringSpec{Tunnel: tunnel}, want: meeting{why: "neither"}},
+		"at the provider":                   {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Share: share}, tenant: ready, want: exchangeLocation{local: true}},
+		"at the consumer":                   {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Borrow: borrow}, remote: remote(services, ready)},
+		"both lend, smaller local ID":       {spec: v1alpha1.PeeringSpec{ClusterID: "c", Tunnel: tunnel, Share: share, Borrow: borrow}, tenant: ready, want: exchangeLocation{local: true}},
+		"both lend, smaller peer ID":        {spec: v1alpha1.PeeringSpec{ClusterID: "a", Tunnel: tunnel, Share: share, Borrow: borrow}, tenant: ready, remote: remote(services, ready)},
+		"no tunnel":                         {spec: v1alpha1.PeeringSpec{Share: share}, tenant: ready, want: exchangeLocation{problem: "--tunnel Tunnel"}},
+		"permission pending":                {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Share: share}, want: exchangeLocation{problem: "is being granted", pending: true}},
+		"permission cannot be granted":      {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Share: share}, rbacErr: errors.New("no such role"), want: exchangeLocation{problem: "no such role"}},
+		"a peer that has not responded":     {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Borrow: borrow}, want: exchangeLocation{problem: "not responded", pending: true}},
+		"a peer without spec.services":      {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Borrow: borrow}, remote: remote(nil, ready), want: exchangeLocation{problem: "spec.services in Peering home"}},
+		"a peer with the exchange disabled": {spec: v1alpha1.PeeringSpec{Tunnel: tunnel, Borrow: borrow}, remote: remote(services, nil), want: exchangeLocation{problem: "ServicesExchanged of Peering home"}},
+		"neither share nor borrow":          {spec: v1alpha1.PeeringSpec{Tunnel: tunnel}, want: exchangeLocation{problem: "neither"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := meet(&v1alpha1.Peering{Spec: row.spec}, &v1alpha1.PeeringStatus{Tenant: row.tenant}, "b", row.refused, row.remote)
-			if got.here != row.want.here || got.silent != row.want.silent || (got.why == "") != (row.want.why == "") || !strings.Contains(got.why, row.want.why) {
+			got := locateExchange(&v1alpha1.Peering{Spec: row.spec}, &v1alpha1.PeeringStatus{Tenant: row.tenant}, "b", row.rbacErr, row.remote)
+			if got.local != row.want.local || got.pending != row.want.pending || (got.problem == "") != (row.want.problem == "") || !strings.Contains(got.problem, row.want.problem) {
 				t.Errorf("%+v, want %+v", got, row.want)
 			}
 		})

@@ -16,64 +16,65 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// statusWriter writes the status of Peerings, and knows when the watch has not shown a write yet. The controller's own writes cause no pass. So a pass
-// that compared with the watch alone could find nothing to take back, and a condition that held for a moment would stay. It belongs to the worker.
+// statusWriter writes the status of Peerings and tracks writes that the cache has not observed yet. The controller's
+// own writes trigger no reconcile, so comparing only with a stale cache could skip a needed update and leave a
+// transient condition in place. Only the worker uses it.
 type statusWriter struct {
-	client peeringclient.Peerings
-	wrote  map[string]string // by name: the version in the API server's last answer, until the watch has caught up
-	unsure map[string]error  // by name: why it is not known what is stored; a write that failed may have been stored all the same
+	client   peeringclient.Peerings
+	versions map[string]string // by Peering name: the last resourceVersion from the API server, until the cache catches up
+	errs     map[string]error  // by Peering name: the last failed request; a failed write may still have been stored
 }
 
 func newStatusWriter(client peeringclient.Peerings) *statusWriter {
-	return &statusWriter{client: client, wrote: map[string]string{}, unsure: map[string]error{}}
+	return &statusWriter{client: client, versions: map[string]string{}, errs: map[string]error{}}
 }
 
-// current returns the Peering of the watch, or reads it if the watch may lack a write. Keeping the answer to the write would not do: an API server that
-// came back from a backup counts its versions from an earlier one. If reading fails, the pass goes on with the watch and write reports it.
-func (w *statusWriter) current(ctx context.Context, watched *v1alpha1.Peering) *v1alpha1.Peering {
-	name := watched.Name
-	order, err := resourceversion.CompareResourceVersion(w.wrote[name], watched.ResourceVersion)
-	if behind := err == nil && order > 0; !behind && w.unsure[name] == nil {
+// current returns the cached Peering, or gets it from the API server if the cache may be missing a write. Keeping the
+// response to the write is not enough, because resource versions go backwards after an etcd restore. If the request
+// fails, current returns the cached Peering and write reports the error.
+func (w *statusWriter) current(ctx context.Context, cached *v1alpha1.Peering) *v1alpha1.Peering {
+	name := cached.Name
+	order, err := resourceversion.CompareResourceVersion(w.versions[name], cached.ResourceVersion)
+	if stale := err == nil && order > 0; !stale && w.errs[name] == nil {
 		w.forget(name)
-		return watched
+		return cached
 	}
 	stored, err := w.client.Get(ctx, name, metav1.GetOptions{})
-	w.note(name, "read", stored, err)
-	if err != nil || stored.UID != watched.UID {
-		return watched
+	w.recordResponse(name, "read", stored, err)
+	if err != nil || stored.UID != cached.UID {
+		return cached
 	}
 	trimPeering(stored)
 	return stored
 }
 
-// forget drops what is known of a Peering.
 func (w *statusWriter) forget(name string) {
-	delete(w.wrote, name)
-	delete(w.unsure, name)
+	delete(w.versions, name)
+	delete(w.errs, name)
 }
 
-// write makes status that of p if it differs, by a merge patch of the difference. After an error the Peering needs another pass.
+// write sends a merge patch if status differs from p.Status. After an error the caller must requeue the Peering.
 func (w *statusWriter) write(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) error {
-	if w.unsure[p.Name] != nil || apiequality.Semantic.DeepEqual(&p.Status, status) {
-		return w.unsure[p.Name]
+	if w.errs[p.Name] != nil || apiequality.Semantic.DeepEqual(&p.Status, status) {
+		return w.errs[p.Name]
 	}
 	patch, err := statusPatch(&p.Status, status)
 	if err != nil || string(patch) == "{}" {
 		return err
 	}
 	stored, err := w.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
-	w.note(p.Name, "write", stored, err)
-	return w.unsure[p.Name]
+	w.recordResponse(p.Name, "write", stored, err)
+	return w.errs[p.Name]
 }
 
-// note takes an answer of the API server. A Peering that is gone is no error.
-func (w *statusWriter) note(name, verb string, stored *v1alpha1.Peering, err error) {
+// recordResponse records the result of an API request. NotFound is not an error.
+func (w *statusWriter) recordResponse(name, verb string, stored *v1alpha1.Peering, err error) {
 	w.forget(name)
 	switch {
 	case err == nil:
-		w.wrote[name] = stored.ResourceVersion
+		w.versions[name] = stored.ResourceVersion
 	case !apierrors.IsNotFound(err):
-		w.unsure[name] = fmt.Errorf("%s status of Peering %s: %w", verb, name, err)
+		w.errs[name] = fmt.Errorf("%s status of Peering %s: %w", verb, name, err)
 	}
 }
 

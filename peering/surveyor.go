@@ -25,65 +25,66 @@ import (
 )
 
 const (
-	// surveyEvery is how often what hardly ever changes is read: the ranges of Services, the address of the API server,
-	// and a sample of pods. surveyAgain is the shortest time between two surveys: after an error, or when a sample has ended.
-	surveyEvery = time.Minute
-	surveyAgain = 5 * time.Second
-	// surveyPods is how many pods are looked at for addresses outside of the known ranges.
-	surveyPods = 200
+	// discoveryInterval is how often rarely changing data is polled: the Service CIDRs, the API server's addresses and
+	// a sample of pods. minDiscoveryInterval is the delay after an error, and the shortest delay after a sample pod has
+	// changed.
+	discoveryInterval    = time.Minute
+	minDiscoveryInterval = 5 * time.Second
+	// maxPolledPods is how many pods are checked for addresses outside the known CIDRs.
+	maxPolledPods = 200
 )
 
-// surveyor watches what the tunnel needs to know of this cluster. It runs once a Peering has mode Tunnel.
-type surveyor struct {
-	cfg    *Config
-	caches *tenant.Caches // for the nodes
-	wake   func()         // called when look may give something else; does not block
+// networkDiscovery watches and polls the parts of this cluster that the tunnel depends on.
+type networkDiscovery struct {
+	cfg      *Config
+	caches   *tenant.Caches // for the nodes
+	onChange func()         // called when clusterInfo may have changed; does not block
 
-	start    sync.Once
-	services *informer.Cache[*corev1.Service] // of the system namespace
-	leases   *informer.Cache[*coordinationv1.Lease]
-	seen     map[string][]address.Alias // by Peering: as what its peer is seen since the last pass; belongs to the worker
-	keys     *keyring
-	places   *places
-	named    *sampleWatch
-	own      []netip.Prefix // ranges of this cluster's pods and Services; belongs to the worker; nil: not known
+	start         sync.Once
+	services      *informer.Cache[*corev1.Service] // in the system namespace
+	leases        *informer.Cache[*coordinationv1.Lease]
+	aliases       map[string][]address.Alias // the peer's aliases from the last reconcile, by Peering name
+	keys          *keyManager
+	podCIDRs      *podCIDRTracker
+	sampleWatcher *sampleWatcher
+	knownCIDRs    []netip.Prefix // see KnownCIDRs
 
-	mu     sync.Mutex
-	survey *survey // guarded by mu; nil before the first
+	mu       sync.Mutex
+	lastPoll *pollResult // guarded by mu; nil before the first poll
 }
 
-// survey is what is read from time to time. Plain values.
-type survey struct {
-	services []netip.Prefix
-	api      []netip.Addr
-	apiAt    []netip.Addr      // where the API servers listen
-	pods     []netip.Prefix    // around the addresses of some pods with a network of their own
-	samples  map[string]sample // of each node one of them
-	dns      []netip.AddrPort  // of the cluster, where it has to be looked for
+// pollResult holds the data that is polled rather than watched.
+type pollResult struct {
+	serviceCIDRs   []netip.Prefix
+	apiServiceIPs  []netip.Addr
+	apiServerAddrs []netip.Addr
+	podSubnets     []netip.Prefix    // subnets around the IPs of the polled pods, excluding hostNetwork pods
+	samples        map[string]sample // one pod per node name
+	dns            []netip.AddrPort  // the cluster DNS, if it had to be discovered
 }
 
-func newSurveyor(cfg *Config, caches *tenant.Caches, wake func()) *surveyor {
-	n := &surveyor{cfg: cfg, caches: caches, wake: wake, seen: map[string][]address.Alias{}, keys: newKeyring(cfg, wake), places: newPlaces(cfg, caches, wake),
-		named: newSampleWatch(cfg.Client)}
+func newNetworkDiscovery(cfg *Config, caches *tenant.Caches, onChange func()) *networkDiscovery {
+	d := &networkDiscovery{cfg: cfg, caches: caches, onChange: onChange, aliases: map[string][]address.Alias{}, keys: newKeyManager(cfg, onChange), podCIDRs: newPodCIDRTracker(cfg, caches, onChange),
+		sampleWatcher: newSampleWatcher(cfg.Client)}
 	core, ns := cfg.Client.CoreV1(), v1alpha1.SystemNamespace
-	n.services = informer.New(informer.Options[*corev1.Service]{
+	d.services = informer.New(informer.Options[*corev1.Service]{
 		Name: "gateway services", ListWatch: informer.ListWatch(cfg.Client, core.Services(ns), nil),
-		Changed: func(before, now *corev1.Service) {
-			if _, ok := network.SlotOf(cmp.Or(now, before).Name); ok {
-				wake()
+		Changed: func(before, current *corev1.Service) {
+			if _, ok := network.SlotOf(cmp.Or(current, before).Name); ok {
+				onChange()
 			}
 		},
 	})
-	n.leases = informer.New(informer.Options[*coordinationv1.Lease]{
+	d.leases = informer.New(informer.Options[*coordinationv1.Lease]{
 		Name: "gateway leases", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoordinationV1().Leases(ns), nil),
-		Changed: func(before, now *coordinationv1.Lease) {
-			name := cmp.Or(now, before).Name
-			if _, ok := network.SlotOf(name); ok && holderOf(before) != holderOf(now) || name == v1alpha1.RoutesLease && !sameRoutes(before, now) {
-				wake()
+		Changed: func(before, current *coordinationv1.Lease) {
+			name := cmp.Or(current, before).Name
+			if _, ok := network.SlotOf(name); ok && holderOf(before) != holderOf(current) || name == v1alpha1.RoutesLease && !sameRoutes(before, current) {
+				onChange()
 			}
 		},
 	})
-	return n
+	return d
 }
 
 func holderOf(l *coordinationv1.Lease) string {
@@ -93,7 +94,7 @@ func holderOf(l *coordinationv1.Lease) string {
 	return *l.Spec.HolderIdentity
 }
 
-// routesOf are the ranges to which nodes have routes, as their agents say.
+// routesOf returns the CIDRs to which nodes have routes, as reported by their agents.
 func routesOf(l *coordinationv1.Lease) []netip.Prefix {
 	if l == nil {
 		return nil
@@ -103,57 +104,57 @@ func routesOf(l *coordinationv1.Lease) []netip.Prefix {
 
 func sameRoutes(a, b *coordinationv1.Lease) bool { return slices.Equal(routesOf(a), routesOf(b)) }
 
-// run watches until ctx ends.
-func (n *surveyor) run(ctx context.Context) {
+func (d *networkDiscovery) run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){n.caches.RunNodes, n.keys.run, n.services.Run, n.leases.Run, n.keepSurveying, n.places.run, n.named.run} {
+	for _, run := range []func(context.Context){d.caches.RunNodes, d.keys.run, d.services.Run, d.leases.Run, d.pollLoop, d.podCIDRs.run, d.sampleWatcher.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()
 }
 
-func (n *surveyor) synced() bool {
-	n.mu.Lock()
-	surveyed := n.survey != nil
-	n.mu.Unlock()
-	_, outside := n.cfg.Nodes.Outside()
-	return surveyed && outside && n.caches.Nodes.HasSynced() && n.keys.synced() && n.services.HasSynced() && n.leases.HasSynced() && n.places.synced()
+func (d *networkDiscovery) hasSynced() bool {
+	d.mu.Lock()
+	polled := d.lastPoll != nil
+	d.mu.Unlock()
+	_, hasEndpoints := d.cfg.Nodes.Outside()
+	return polled && hasEndpoints && d.caches.Nodes.HasSynced() && d.keys.hasSynced() && d.services.HasSynced() && d.leases.HasSynced() && d.podCIDRs.hasSynced()
 }
 
-// look gathers what is known, and has the pods watched that it names as samples. Call it when synced, from the worker.
-func (n *surveyor) look() network.Surroundings {
-	n.mu.Lock()
-	found := *n.survey
-	n.mu.Unlock()
-	outside, _ := n.cfg.Nodes.Outside() // synced has asked
+// clusterInfo returns the current view of the cluster's network and starts watching its sample pods. Only the worker
+// calls it, after hasSynced.
+func (d *networkDiscovery) clusterInfo() network.Surroundings {
+	d.mu.Lock()
+	found := *d.lastPoll
+	d.mu.Unlock()
+	outside, _ := d.cfg.Nodes.Outside() // hasSynced has checked that these are known
 	s := network.Surroundings{
-		Gateways: n.cfg.Network.Gateways, Pods: n.cfg.Network.PodRanges, Services: found.services, API: found.api,
-		PodNets: found.pods, Service: map[int]*corev1.Service{}, Holder: map[int]string{}, Port: n.cfg.Network.Port,
-		Reserved: slices.Clone(n.cfg.Network.Reserved), Outside: outside, Places: n.places.nodes(), Samples: map[string]netip.Addr{},
+		Gateways: d.cfg.Network.Gateways, Pods: d.cfg.Network.PodRanges, Services: found.serviceCIDRs, API: found.apiServiceIPs,
+		PodNets: found.podSubnets, Service: map[int]*corev1.Service{}, Holder: map[int]string{}, Port: d.cfg.Network.Port,
+		Reserved: slices.Clone(d.cfg.Network.Reserved), Outside: outside, Places: d.podCIDRs.byNode(), Samples: map[string]netip.Addr{},
 	}
 	for node, pod := range found.samples {
 		s.Samples[node] = pod.addr
 	}
-	for _, a := range found.apiAt {
+	for _, a := range found.apiServerAddrs {
 		s.Reserved = append(s.Reserved, network.Single(a))
 	}
-	for _, node := range n.caches.Nodes.List() {
+	for _, node := range d.caches.Nodes.List() {
 		if _, virtual := node.Labels[v1alpha1.LabelPeer]; !virtual {
 			s.Nodes = append(s.Nodes, node)
 		}
 	}
 	slices.SortFunc(s.Nodes, func(a, b *corev1.Node) int { return strings.Compare(a.Name, b.Name) })
-	var named []sample
+	var samples []sample
 	for _, node := range s.Sampled() {
-		named = append(named, found.samples[node.Name])
+		samples = append(samples, found.samples[node.Name])
 	}
-	n.named.set(named)
-	for _, svc := range n.services.List() {
+	d.sampleWatcher.set(samples)
+	for _, svc := range d.services.List() {
 		if slot, ok := network.SlotOf(svc.Name); ok && svc.DeletionTimestamp == nil {
 			s.Service[slot] = svc
 		}
 	}
-	for _, lease := range n.leases.List() {
+	for _, lease := range d.leases.List() {
 		if slot, ok := network.SlotOf(lease.Name); ok {
 			s.Holder[slot] = holderOf(lease)
 		}
@@ -164,120 +165,120 @@ func (n *surveyor) look() network.Surroundings {
 	return s
 }
 
-// nodeChanged wakes when what the tunnel needs of a node changed.
-func (n *surveyor) nodeChanged(before, now *corev1.Node) {
-	n.places.nodeChanged(cmp.Or(now, before).Name, now)
-	if before != nil && now != nil && network.Ready(before) == network.Ready(now) && network.IsGateway(before) == network.IsGateway(now) &&
-		slices.Equal(before.Spec.PodCIDRs, now.Spec.PodCIDRs) && slices.Equal(before.Status.Addresses, now.Status.Addresses) {
+// nodeChanged calls onChange if a field of a real node that matters to the tunnel has changed.
+func (d *networkDiscovery) nodeChanged(before, current *corev1.Node) {
+	d.podCIDRs.nodeChanged(cmp.Or(current, before).Name, current)
+	if before != nil && current != nil && network.Ready(before) == network.Ready(current) && network.IsGateway(before) == network.IsGateway(current) &&
+		slices.Equal(before.Spec.PodCIDRs, current.Spec.PodCIDRs) && slices.Equal(before.Status.Addresses, current.Status.Addresses) {
 		return
 	}
-	if _, virtual := cmp.Or(now, before).Labels[v1alpha1.LabelPeer]; !virtual {
-		n.wake()
+	if _, virtual := cmp.Or(current, before).Labels[v1alpha1.LabelPeer]; !virtual {
+		d.onChange()
 	}
 }
 
-// keepSurveying reads what is not watched until ctx ends.
-func (n *surveyor) keepSurveying(ctx context.Context) {
+// pollLoop polls until ctx is canceled.
+func (d *networkDiscovery) pollLoop(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-n.caches.Nodes.Synced(): // they tell which pods are here
+	case <-d.caches.Nodes.Synced(): // the nodes are needed to tell which pods are local
 	}
 	for ctx.Err() == nil {
 		select {
-		case <-n.named.stale: // this survey sees it
+		case <-d.sampleWatcher.stale: // this poll covers the change
 		default:
 		}
-		wait := surveyEvery
-		if found, err := n.read(ctx); err != nil {
-			wait = surveyAgain
+		wait := discoveryInterval
+		if found, err := d.poll(ctx); err != nil {
+			wait = minDiscoveryInterval
 			if ctx.Err() == nil {
-				n.cfg.Log.Warn("network of this cluster not read", zap.Error(err))
+				d.cfg.Log.Warn("failed to discover the cluster network", zap.Error(err))
 			}
-		} else if n.note(found) {
-			n.wake()
+		} else if d.record(found) {
+			d.onChange()
 		}
-		rested := time.After(surveyAgain)
+		minDelay := time.After(minDiscoveryInterval)
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait):
-		case <-n.named.stale:
+		case <-d.sampleWatcher.stale:
 			select {
 			case <-ctx.Done():
-			case <-rested:
+			case <-minDelay:
 			}
 		}
 	}
 }
 
-func (n *surveyor) note(found *survey) (changed bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	before := n.survey
-	n.survey = found
-	return before == nil || !slices.Equal(before.services, found.services) || !slices.Equal(before.api, found.api) ||
-		!slices.Equal(before.apiAt, found.apiAt) || !slices.Equal(before.pods, found.pods) || !slices.Equal(before.dns, found.dns) || !maps.Equal(before.samples, found.samples)
+func (d *networkDiscovery) record(found *pollResult) (changed bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	before := d.lastPoll
+	d.lastPoll = found
+	return before == nil || !slices.Equal(before.serviceCIDRs, found.serviceCIDRs) || !slices.Equal(before.apiServiceIPs, found.apiServiceIPs) ||
+		!slices.Equal(before.apiServerAddrs, found.apiServerAddrs) || !slices.Equal(before.podSubnets, found.podSubnets) || !slices.Equal(before.dns, found.dns) || !maps.Equal(before.samples, found.samples)
 }
 
-func (n *surveyor) read(ctx context.Context) (*survey, error) {
+func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
-	found := &survey{services: n.cfg.Network.ServiceRanges}
-	api, err := n.cfg.Client.CoreV1().Services(metav1.NamespaceDefault).Get(ctx, "kubernetes", metav1.GetOptions{})
+	found := &pollResult{serviceCIDRs: d.cfg.Network.ServiceRanges}
+	api, err := d.cfg.Client.CoreV1().Services(metav1.NamespaceDefault).Get(ctx, "kubernetes", metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return nil, err
 	}
 	if err == nil {
-		found.api = network.Addrs(api.Spec.ClusterIPs)
+		found.apiServiceIPs = network.Addrs(api.Spec.ClusterIPs)
 	}
-	if found.apiAt, err = n.apiServers(ctx); err != nil {
+	if found.apiServerAddrs, err = d.listAPIServerAddrs(ctx); err != nil {
 		return nil, err
 	}
-	if found.dns, err = n.readNameservers(ctx); err != nil {
+	if found.dns, err = d.listNameservers(ctx); err != nil {
 		return nil, err
 	}
-	if found.services == nil {
-		list, err := n.cfg.Client.NetworkingV1().ServiceCIDRs().List(ctx, metav1.ListOptions{})
+	if found.serviceCIDRs == nil {
+		list, err := d.cfg.Client.NetworkingV1().ServiceCIDRs().List(ctx, metav1.ListOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return nil, err
 		}
 		if err == nil {
 			for _, r := range list.Items {
-				found.services = append(found.services, network.Prefixes(r.Spec.CIDRs)...)
+				found.serviceCIDRs = append(found.serviceCIDRs, network.Prefixes(r.Spec.CIDRs)...)
 			}
 		} else {
-			found.services = network.GuessServices(found.api) // before Kubernetes 1.33
+			found.serviceCIDRs = network.GuessServices(found.apiServiceIPs) // before Kubernetes 1.33
 		}
-		found.services = address.Merge(found.services)
+		found.serviceCIDRs = address.Merge(found.serviceCIDRs)
 	}
-	pods, err := n.firstPods(ctx)
+	pods, err := d.listFirstPods(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, pod := range pods {
-		node, known := n.caches.Nodes.Get("", pod.Spec.NodeName)
+		node, known := d.caches.Nodes.Get("", pod.Spec.NodeName)
 		if known && node.Labels[v1alpha1.LabelPeer] == "" && !pod.Spec.HostNetwork {
-			n.places.look(node, &pod)
-			found.pods = append(found.pods, network.Surround(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)
+			d.podCIDRs.checkPod(node, &pod)
+			found.podSubnets = append(found.podSubnets, network.Surround(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)
 		}
 	}
-	found.pods, found.samples = address.Merge(found.pods), samplePods(pods)
+	found.podSubnets, found.samples = address.Merge(found.podSubnets), samplePods(pods)
 	return found, nil
 }
 
-// firstPods returns surveyPods pods, with the fields that a survey reads.
-func (n *surveyor) firstPods(ctx context.Context) (pods []corev1.Pod, err error) {
-	err = informer.Each(ctx, n.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{}, func(pod *corev1.Pod) bool {
+// listFirstPods returns up to maxPolledPods pods, trimmed to the fields that poll reads.
+func (d *networkDiscovery) listFirstPods(ctx context.Context) (pods []corev1.Pod, err error) {
+	err = informer.Each(ctx, d.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{}, func(pod *corev1.Pod) bool {
 		kept := corev1.Pod{ObjectMeta: pod.ObjectMeta, Spec: corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork}, Status: pod.Status}
 		kept.Labels, kept.Annotations, kept.ManagedFields = nil, nil, nil
 		pods = append(pods, kept)
-		return len(pods) < surveyPods
+		return len(pods) < maxPolledPods
 	})
 	return pods, err
 }
 
-// apiServers are the addresses at which the API servers of this cluster listen, sorted.
-func (n *surveyor) apiServers(ctx context.Context) ([]netip.Addr, error) {
-	list, err := n.cfg.Client.DiscoveryV1().EndpointSlices(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{
+// listAPIServerAddrs returns the sorted addresses on which this cluster's API servers listen.
+func (d *networkDiscovery) listAPIServerAddrs(ctx context.Context) ([]netip.Addr, error) {
+	list, err := d.cfg.Client.DiscoveryV1().EndpointSlices(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{
 		LabelSelector: discoveryv1.LabelServiceName + "=kubernetes",
 	})
 	if err != nil {

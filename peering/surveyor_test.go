@@ -12,7 +12,6 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestRoutesOf: what agents wrote is read, and what nobody can read counts for nothing.
 func TestRoutesOf(t *testing.T) {
 	lease := func(text string) *coordinationv1.Lease {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationRoutes: text}}}
@@ -22,7 +21,7 @@ func TestRoutesOf(t *testing.T) {
 		t.Errorf("routes (-want +got):\n%s", diff)
 	}
 	if !sameRoutes(nil, lease("{")) || sameRoutes(known, nil) {
-		t.Error("a change is not told from none")
+		t.Error("sameRoutes must ignore invalid JSON and detect removed routes")
 	}
 }
 
@@ -31,6 +30,6 @@ func TestTrimPeering(t *testing.T) {
 	p.ManagedFields = append(p.ManagedFields, metav1.ManagedFieldsEntry{Manager: "spillway-gateway-0", Subresource: "status"})
 	trimPeering(p)
 	if len(p.ManagedFields) != 2 {
-		t.Errorf("%d entries are kept, want the 2 about the spec", len(p.ManagedFields))
+		t.Errorf("%d entries are kept, want the 2 for the spec", len(p.ManagedFields))
 	}
 }

@@ -13,64 +13,63 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestBelieve: a provider that says more than it may changes nothing at home.
-func TestBelieve(t *testing.T) {
-	given := func(pairs ...string) (out []v1alpha1.TenantNamespace) {
+func TestSanitizeRemoteStatus(t *testing.T) {
+	namespaces := func(pairs ...string) (out []v1alpha1.TenantNamespace) {
 		for i := 0; i < len(pairs); i += 2 {
 			out = append(out, v1alpha1.TenantNamespace{Name: pairs[i], RemoteName: pairs[i+1]})
 		}
 		return out
 	}
-	honest := v1alpha1.PeeringStatus{
+	valid := v1alpha1.PeeringStatus{
 		Offer:        corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("8"), "nvidia.com/gpu": resource.MustParse("1")},
 		NodeLabels:   map[string]string{corev1.LabelArchStable: "arm64", corev1.LabelTopologyRegion: "eu"},
 		NodeFeatures: []string{"RestartAllContainersOnContainerExits"},
-		Tenant:       &v1alpha1.Tenant{IngressClassName: "public", Namespaces: given("shop", "shop-1f2e", "gone", "gone-1f2e")},
+		Tenant:       &v1alpha1.Tenant{IngressClassName: "public", Namespaces: namespaces("shop", "shop-1f2e", "gone", "gone-1f2e")},
 	}
-	for name, lie := range map[string]func(*v1alpha1.PeeringStatus){
-		"the truth": func(*v1alpha1.PeeringStatus) {},
-		"labels that draw pods": func(s *v1alpha1.PeeringStatus) {
+	for name, mutate := range map[string]func(*v1alpha1.PeeringStatus){
+		"valid status": func(*v1alpha1.PeeringStatus) {},
+		"labels that attract pods": func(s *v1alpha1.PeeringStatus) {
 			s.NodeLabels[corev1.LabelHostname] = "db-1"
 			s.NodeLabels["node-role.kubernetes.io/control-plane"] = "true"
 			s.NodeLabels["node-restriction.kubernetes.io/vault"] = "yes"
 		},
-		"a label that no Node can have": func(s *v1alpha1.PeeringStatus) { s.NodeLabels[corev1.LabelOSStable] = "not a value" },
+		"invalid label value": func(s *v1alpha1.PeeringStatus) { s.NodeLabels[corev1.LabelOSStable] = "not a value" },
 		"unsupported, invalid and repeated features": func(s *v1alpha1.PeeringStatus) {
 			s.NodeFeatures = append(s.NodeFeatures, "ExtendWebSocketsToKubelet", "no name", s.NodeFeatures[0])
 		},
-		"less than nothing": func(s *v1alpha1.PeeringStatus) {
+		"negative quantity and invalid resource name": func(s *v1alpha1.PeeringStatus) {
 			s.Offer[corev1.ResourceMemory], s.Offer["no name"] = resource.MustParse("-1"), resource.MustParse("1")
 		},
-		"one namespace for two": func(s *v1alpha1.PeeringStatus) {
-			s.Tenant.Namespaces = append(s.Tenant.Namespaces, given("vault", "shop-1f2e", "shop", "other", "no name", "x", "db", "../x")...)
+		"duplicate and invalid namespaces": func(s *v1alpha1.PeeringStatus) {
+			s.Tenant.Namespaces = append(s.Tenant.Namespaces, namespaces("vault", "shop-1f2e", "shop", "other", "no name", "x", "db", "../x")...)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			said := honest.DeepCopy()
-			lie(said)
-			got := believe(said, func(namespace string) bool { return namespace != "gone" })
-			if diff := cmp.Diff(&honest, got); diff != "" {
-				t.Errorf("believed (-honest +got):\n%s", diff)
+			remote := valid.DeepCopy()
+			mutate(remote)
+			got := sanitizeRemoteStatus(remote, func(namespace string) bool { return namespace != "gone" })
+			if diff := cmp.Diff(&valid, got); diff != "" {
+				t.Errorf("status (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestBelieve_ForeignNamespaces: each that home has is followed; of others only as many as may be left over.
-func TestBelieve_ForeignNamespaces(t *testing.T) {
-	said := v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{}}
-	for i := range 10 * mostForeign {
-		said.Tenant.Namespaces = append(said.Tenant.Namespaces, v1alpha1.TenantNamespace{Name: fmt.Sprintf("n%d", i), RemoteName: fmt.Sprintf("r%d", i)})
+// All local namespaces are kept, and at most maxUnknownNamespaces others.
+func TestSanitizeRemoteStatus_UnknownNamespaces(t *testing.T) {
+	remote := v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{}}
+	for i := range 10 * maxUnknownNamespaces {
+		remote.Tenant.Namespaces = append(remote.Tenant.Namespaces, v1alpha1.TenantNamespace{Name: fmt.Sprintf("n%d", i), RemoteName: fmt.Sprintf("r%d", i)})
 	}
-	got := believe(&said, func(namespace string) bool { return namespace > "n5" })
-	own := 0
+	got := sanitizeRemoteStatus(&remote, func(namespace string) bool { return namespace > "n5" })
+	local := 0
 	for _, ns := range got.Tenant.Namespaces {
 		if ns.Name > "n5" {
-			own++
+			local++
 		}
 	}
-	if foreign := len(got.Tenant.Namespaces) - own; foreign != mostForeign || own < mostForeign {
-		t.Errorf("%d namespaces of home and %d others", own, foreign)
+	if unknown := len(got.Tenant.Namespaces) - local; unknown != maxUnknownNamespaces || local < maxUnknownNamespaces {
+		t.Errorf("got %d local and %d unknown namespaces", local, unknown)
 	}
 }
 

@@ -14,25 +14,24 @@ var (
 
 	peeringCondition = scrape.Gauge(metrics.Spec{
 		Name: "spillway_peering_condition",
-		Help: "1 for the status (true, false or unknown) that a condition of a Peering has, 0 for the others. Conditions that do not apply to " +
-			"the Peering are left out.",
+		Help: "1 for the current status (true, false or unknown) of a Peering condition, 0 for the others. Conditions that do not apply to" +
+			"the Peering are omitted.",
 		In: metrics.Controller, Labels: []string{"peer", "condition", "status"},
 	})
 	peeringNamespaces = scrape.Gauge(metrics.Spec{
-		Name: "spillway_tenant_namespaces", Help: "Namespaces that this cluster, as provider, keeps for the peer.",
+		Name: "spillway_tenant_namespaces", Help: "Number of tenant namespaces that this cluster provides to the peer.",
 		In: metrics.Controller, Labels: []string{"peer"},
 	})
 	peeringOffer = scrape.Gauge(metrics.Spec{
 		Name: "spillway_capacity_shared",
-		Help: "What this cluster, as provider, lets the peer use in all, what it already uses included: unit core, byte or count.",
+		Help: "Total capacity that this cluster offers to the peer, including what the peer already uses. The unit is core, byte or count.",
 		In:   metrics.Controller, Labels: []string{"peer", "resource", "unit"},
 	})
 
-	scraped = scrape.Registered() // after all of the above are declared
+	collector = scrape.Registered() // must follow the declarations above
 )
 
-// tell says what the Peerings say.
-func (c *Controller) tell(s *metrics.Sink) {
+func (c *Controller) collectMetrics(s *metrics.Sink) {
 	for _, p := range c.peerings.List() {
 		for _, condition := range p.Status.Conditions {
 			for _, status := range []metav1.ConditionStatus{metav1.ConditionTrue, metav1.ConditionFalse, metav1.ConditionUnknown} {
@@ -51,7 +50,7 @@ func (c *Controller) tell(s *metrics.Sink) {
 	}
 }
 
-// unitOf is that of a resource, as kube-state-metrics names it.
+// unitOf returns the unit of a resource, as named by kube-state-metrics.
 func unitOf(name corev1.ResourceName) string {
 	switch name {
 	case corev1.ResourceCPU:

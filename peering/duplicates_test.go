@@ -10,12 +10,11 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestFirstWith: of several Peerings with one cluster the oldest counts.
-func TestFirstWith(t *testing.T) {
-	began := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
+func TestSupersededBy(t *testing.T) {
+	start := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	peering := func(name, cluster string, minutes int, shares, borrows bool) *v1alpha1.Peering {
 		p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name),
-			CreationTimestamp: metav1.NewTime(began.Add(time.Duration(minutes) * time.Minute))}}
+			CreationTimestamp: metav1.NewTime(start.Add(time.Duration(minutes) * time.Minute))}}
 		p.Spec.ClusterID = cluster
 		if shares {
 			p.Spec.Share = &v1alpha1.Share{}
@@ -31,23 +30,23 @@ func TestFirstWith(t *testing.T) {
 	}
 	for i, want := range []string{"", "zebra", "", "", "", "a-restored"} {
 		first := ""
-		if p := firstWith(all[i], all); p != nil {
+		if p := supersededBy(all[i], all); p != nil {
 			first = p.Name
 		}
 		if first != want {
-			t.Errorf("%s gives way to %q, want %q", all[i].Name, first, want)
+			t.Errorf("%s is superseded by %q, want %q", all[i].Name, first, want)
 		}
 	}
-	if !stays(all[0], all) || stays(all[2], all) {
-		t.Error("another Peering with the cluster stays: yes for the first, no for the one that borrows")
+	if !hasLiveDuplicate(all[0], all) || hasLiveDuplicate(all[2], all) {
+		t.Error("want a live duplicate for the provider's Peering and none for the consumer's")
 	}
-	namesake := peering("namesake", "four", 9, false, true)
-	namesake.Spec.Borrow.NodeName = "spillway-borrows"
-	if first := firstWith(namesake, append(all, namesake)); first != all[2] {
-		t.Errorf("a Peering with another cluster and the virtual node of borrows gives way to %v", first)
+	sameNodeName := peering("namesake", "four", 9, false, true)
+	sameNodeName.Spec.Borrow.NodeName = "spillway-borrows"
+	if first := supersededBy(sameNodeName, append(all, sameNodeName)); first != all[2] {
+		t.Errorf("a Peering with a conflicting node name is superseded by %v, want borrows", first)
 	}
 	all[1].DeletionTimestamp = &all[1].CreationTimestamp
-	if stays(all[0], all) {
-		t.Error("one that is being deleted does not stay")
+	if hasLiveDuplicate(all[0], all) {
+		t.Error("a Peering that is being deleted counts as a live duplicate")
 	}
 }

@@ -1,0 +1,77 @@
+package peering
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/spillway-dev/spillway/peering/tenant"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// maxUnknownNamespaces limits the tenant namespaces that a provider may report for namespaces that do not exist here.
+// Some are legitimate, because a deleted namespace may still have twins.
+const maxUnknownNamespaces = 64
+
+// sanitizeRemoteStatus drops the labels, node features, resources and namespaces that a provider may not advertise, and
+// keeps the rest. The provider's network is validated separately by network.Check. exists reports whether a local
+// namespace exists. The result shares memory with remote.
+func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace string) bool) *v1alpha1.PeeringStatus {
+	out := *remote
+	out.NodeLabels = map[string]string{}
+	for _, key := range tenant.ToldLabels() {
+		if value := remote.NodeLabels[key]; value != "" && len(validation.IsValidLabelValue(value)) == 0 {
+			out.NodeLabels[key] = value
+		}
+	}
+	out.NodeFeatures = nil
+	for _, feature := range supportedFeatures() {
+		if slices.Contains(remote.NodeFeatures, feature) {
+			out.NodeFeatures = append(out.NodeFeatures, feature)
+		}
+	}
+	out.Offer = corev1.ResourceList{}
+	for name, q := range remote.Offer {
+		if q.Sign() >= 0 && len(validation.IsQualifiedName(string(name))) == 0 {
+			out.Offer[name] = q
+		}
+	}
+	if remote.Tenant == nil {
+		return &out
+	}
+	sanitized := *remote.Tenant
+	out.Tenant, sanitized.Namespaces = &sanitized, nil
+	if len(validation.IsDNS1123Subdomain(sanitized.IngressClassName)) > 0 {
+		sanitized.IngressClassName = ""
+	}
+	unknown, localNames, remoteNames := 0, map[string]bool{}, map[string]bool{}
+	for _, ns := range remote.Tenant.Namespaces {
+		if localNames[ns.Name] || remoteNames[ns.RemoteName] || !isValidNamespaceName(ns.Name) || !isValidNamespaceName(ns.RemoteName) {
+			continue
+		}
+		if !exists(ns.Name) {
+			if unknown++; unknown > maxUnknownNamespaces {
+				continue
+			}
+		}
+		localNames[ns.Name], remoteNames[ns.RemoteName] = true, true
+		sanitized.Namespaces = append(sanitized.Namespaces, ns)
+	}
+	return &out
+}
+
+func isValidNamespaceName(name string) bool { return len(validation.IsDNS1123Label(name)) == 0 }
+
+// supportedFeatures returns the sorted node features (KEP-5328) that work through a virtual node. The others depend on
+// Spillway's kubelet API (ExtendWebSocketsToKubelet) or on state that is not synced with a pod: DRA and resized
+// volumes.
+func supportedFeatures() []string {
+	return []string{
+		"InPlacePodLevelResourcesVerticalScaling",
+		"InPlacePodVerticalScalingInitContainers",
+		"RestartAllContainersOnContainerExits",
+		"UserNamespacesHostNetworkSupport",
+		"VolumeBindMountOptions",
+	}
+}
