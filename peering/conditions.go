@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/peering/internal/netcontroller"
 	"github.com/spillway-dev/spillway/peering/link"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/tenant"
@@ -30,7 +31,7 @@ type observation struct {
 	node    NodeState  // consumer
 	hasNode bool       // consumer: the virtual node has been started
 
-	tunnel Result
+	tunnel netcontroller.Result
 	paths  []v1alpha1.TunnelPath // as measured by the gateways
 
 	exchangeErr     error  // provider: why the tenant may not exchange Services
@@ -164,7 +165,7 @@ func nodeReadyCondition(o observation) conditionState {
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonNodeFailed, o.node.Err.Error()}
 	case !o.hasNode && o.link.Answered && !hasOffer(o.link.Remote):
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonNoOffer,
-			"the provider has not offered capacity yet: check Peering" + o.spec.API.PeeringName + " in the provider"}
+			"the provider has not offered capacity yet: check Peering " + o.spec.API.PeeringName + " in the provider"}
 	case !o.node.Registered:
 		return conditionState{metav1.ConditionUnknown, v1alpha1.ReasonStarting, "the virtual node is being registered"}
 	}

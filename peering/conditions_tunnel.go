@@ -109,7 +109,7 @@ func pathsCondition(o observation) conditionState {
 		names = append(names, n.Name)
 	}
 	return conditionState{metav1.ConditionUnknown, v1alpha1.ReasonStarting,
-		"no gateway has reported a path yet: check that spillwayd node runs on" + strings.Join(names, ", ")}
+		"no gateway has reported a path yet: check that spillwayd node runs on " + strings.Join(names, ", ")}
 }
 
 // withWarning appends a warning about addresses that are unreachable although the tunnel is up.
@@ -119,7 +119,7 @@ func withWarning(o observation, message string) string {
 		return message + "; but " + warning
 	}
 	if r, ok := firstUnacknowledgedCIDR(slices.Concat(local.Nodes, local.API), o.spec.Tunnel.Remote); ok {
-		return message + "; but the peer cannot reach" + r.String() + " yet: it has not announced an alias for that CIDR"
+		return message + "; but the peer cannot reach " + r.String() + " yet: it has not announced an alias for that CIDR"
 	}
 	return message
 }
@@ -167,10 +167,10 @@ func downReason(path v1alpha1.TunnelPath) string {
 }
 
 // samePaths reports whether two statuses yield the same condition. Measurements alone are ignored.
-func samePaths(result, b *v1alpha1.TunnelStatus) bool {
+func samePaths(a, b *v1alpha1.TunnelStatus) bool {
 	var listA, listB []v1alpha1.TunnelPath
-	if result != nil {
-		listA = result.Paths
+	if a != nil {
+		listA = a.Paths
 	}
 	if b != nil {
 		listB = b.Paths

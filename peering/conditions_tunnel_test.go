@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/peering/internal/netcontroller"
 	"github.com/spillway-dev/spillway/peering/link"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/peeringtest"
@@ -25,7 +26,7 @@ func tunnelObservation(change ...func(*observation)) observation {
 			peeringtest.Gateway(peeringtest.NetNode("b", []string{"192.168.1.11"}))},
 	}
 	o := observation{
-		generation: 3, tunnel: Result{Cluster: cluster, LocalCIDRs: cluster.Ranges()},
+		generation: 3, tunnel: netcontroller.Result{Cluster: cluster, LocalCIDRs: cluster.Ranges()},
 		spec:  v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}, Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Remote: peeringtest.Theirs()}},
 		paths: []v1alpha1.TunnelPath{{Slot: 0, Node: "a", Up: true, RTT: &metav1.Duration{Duration: time.Millisecond}, Endpoint: "203.0.113.7:51820"}},
 	}
@@ -55,7 +56,7 @@ func TestTunnelUp(t *testing.T) {
 		"no tunnel":     {tunnelObservation(func(o *observation) { o.spec.Tunnel = nil }), "", ""},
 		"mode Off":      {tunnelObservation(func(o *observation) { o.spec.Tunnel.Mode = v1alpha1.TunnelModeOff }), "", ""},
 		"mode External": {tunnelObservation(func(o *observation) { o.spec.Tunnel.Mode = v1alpha1.TunnelModeExternal }), "", ""},
-		"just started":  {tunnelObservation(func(o *observation) { o.tunnel = Result{Syncing: true} }), "Unknown Starting", "reading"},
+		"just started":  {tunnelObservation(func(o *observation) { o.tunnel = netcontroller.Result{Syncing: true} }), "Unknown Starting", "reading"},
 		"no gateway": {tunnelObservation(func(o *observation) { o.tunnel.Cluster.Nodes = nil }), "False NoGateway",
 			"kubectl label node NAME spillway.dev/gateway="},
 		"no keys":                 {tunnelObservation(func(o *observation) { o.tunnel.KeysErr = errors.New("secrets is forbidden") }), "False NoGateway", "forbidden"},

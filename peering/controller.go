@@ -21,6 +21,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/metrics"
 	"github.com/spillway-dev/spillway/peering/exchange"
+	"github.com/spillway-dev/spillway/peering/internal/netcontroller"
 	"github.com/spillway-dev/spillway/peering/link"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/offload"
@@ -74,7 +75,7 @@ type Controller struct {
 	queue        workqueue.TypedRateLimitingInterface[string]
 	caches       *tenant.Caches
 	tenants      *tenant.Tenants
-	network      *networkDiscovery
+	network      *netcontroller.Controller
 	farEndpoints *tenant.FarEndpoints
 	services     *exchange.Exchange // nil if Config.Services is false
 
@@ -98,9 +99,14 @@ func New(cfg Config) (*Controller, error) {
 			workqueue.TypedRateLimitingQueueConfig[string]{Name: "peerings", MetricsProvider: metrics.Queues{}}),
 	}
 	c.inventories = newInventoryWriter(cfg.Client)
-	c.caches = tenant.NewCaches(cfg.Client, c.enqueueProviders, func(before, current *corev1.Node) { c.network.nodeChanged(before, current) },
-		func(uid types.UID, pod *corev1.Pod) { c.network.podCIDRs.finder.SetPod(uid, pod) })
-	c.network = newNetworkDiscovery(&c.cfg, c.caches, c.enqueueTunnels)
+	c.caches = tenant.NewCaches(cfg.Client, c.enqueueProviders, func(before, current *corev1.Node) { c.network.NodeChanged(before, current) },
+		func(uid types.UID, pod *corev1.Pod) { c.network.PodChanged(uid, pod) })
+	c.network = netcontroller.New(netcontroller.Config{
+		REST: cfg.REST, Client: cfg.Client, PeeringClient: peerings, ClusterID: cfg.ClusterID, Network: cfg.Network,
+		Nodes: cfg.Nodes, Caches: c.caches, RemotePeering: c.remotePeering, OnChange: c.enqueueTunnels, Log: cfg.Log,
+		Peerings: func() []*v1alpha1.Peering { return c.peerings.List() },
+		Go:       func(run func(context.Context)) { c.wg.Go(func() { run(c.ctx) }) },
+	})
 	c.farEndpoints = tenant.NewFarEndpoints(cfg.Client, cfg.Log)
 	c.tenants = &tenant.Tenants{Client: cfg.Client, Caches: c.caches, Made: map[string]*tenant.State{}, Callers: func(p *v1alpha1.Peering) []string {
 		return network.Callers(p, c.peerings.List())
@@ -215,7 +221,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 			c.services.Forget(name)
 		}
 		delete(c.inventories.written, name)
-		delete(c.network.aliases, name)
+		c.network.Forget(name)
 		c.status.forget(name)
 		c.tenants.Forget(name)
 		return 0, nil
@@ -229,7 +235,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 	if added, err := c.addFinalizers(ctx, p, borrows, shares); err != nil || added {
 		return 0, err // the update triggers another reconcile
 	}
-	p, tunnel, err := c.Reconcile(ctx, p)
+	p, tunnel, err := c.network.Reconcile(ctx, p)
 	if err != nil {
 		return batchDelay, nil // conflict with a concurrent write
 	}
@@ -238,7 +244,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 	obs := observation{spec: p.Spec, generation: p.Generation, localClusterID: c.cfg.ClusterID, paths: network.Paths(status)}
 	var after time.Duration
 	if !deleting {
-		c.UpdateStatus(ctx, p, &tunnel, status)
+		c.network.UpdateStatus(ctx, p, &tunnel, status)
 	}
 	obs.tunnel = tunnel
 	if shares {
@@ -277,7 +283,7 @@ func (c *Controller) reconcileProvider(ctx context.Context, p *v1alpha1.Peering,
 	var waiting bool
 	waiting, obs.tenantErr = c.tenants.Ensure(ctx, p, status, time.Now())
 	if status.Tenant != nil {
-		status.Tenant.DNS = c.TenantDNS(p, status)
+		status.Tenant.DNS = c.network.TenantDNS(p, status)
 	}
 	if obs.tenantErr != nil {
 		c.cfg.Log.Warn("failed to reconcile tenant", zap.String("peer", p.Name), zap.Error(obs.tenantErr))
@@ -350,10 +356,10 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	default:
 		return nil
 	}
-	last.Addresses, last.OwnAddresses = network.SeenAs(&p.Spec, c.network.knownCIDRs...), network.OwnSeenAs(&p.Spec)
+	last.Addresses, last.OwnAddresses = network.SeenAs(&p.Spec, c.network.KnownCIDRs()...), network.OwnSeenAs(&p.Spec)
 	last.OwnPods, last.HomeAPI = network.OwnPods(p), network.OwnAPI(p, last.OwnAddresses)
 	c.lastNodes[p.Name] = last
-	// without NodeLabels, the labels were read from the Node
+	// Without a remote Peering, the labels were read from the existing Node and are complete.
 	c.cfg.Policies.SetPlace(last.Peer, last.NodeName, last.Labels, s.Remote == nil || len(s.Remote.Status.NodeLabels) > 0)
 	c.cfg.Nodes.Ensure(last)
 	return nil
@@ -368,8 +374,8 @@ func (c *Controller) pollOffers(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case current := <-ticker.C:
-			if miscounted := c.caches.Miscounted(current); c.caches.TakeChanged() || miscounted {
+		case now := <-ticker.C:
+			if miscounted := c.caches.Miscounted(now); c.caches.TakeChanged() || miscounted {
 				c.enqueueProviders()
 			}
 		}
@@ -396,7 +402,7 @@ func (c *Controller) pollRoutes(ctx context.Context) {
 		if !synced {
 			continue
 		}
-		busy := c.BusyPeers()
+		busy := c.network.BusyPeers()
 		if !known || !slices.Equal(lastEndpoints, endpoints) || lastBusy != busy {
 			lastEndpoints, lastBusy, known = endpoints, busy, true
 			for _, p := range c.peerings.List() {

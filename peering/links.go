@@ -40,6 +40,14 @@ func (c *Controller) ensureLink(ctx context.Context, p *v1alpha1.Peering) (*link
 	return l, nil
 }
 
+// remotePeering returns the provider's Peering for this cluster, or nil while it is unknown.
+func (c *Controller) remotePeering(name string) *v1alpha1.Peering {
+	if l := c.links[name]; l != nil {
+		return l.State().Remote
+	}
+	return nil
+}
+
 func (c *Controller) closeLink(name string) {
 	if l := c.links[name]; l != nil {
 		l.Close()

@@ -14,7 +14,7 @@ var (
 
 	peeringCondition = scrape.Gauge(metrics.Spec{
 		Name: "spillway_peering_condition",
-		Help: "1 for the current status (true, false or unknown) of a Peering condition, 0 for the others. Conditions that do not apply to" +
+		Help: "1 for the current status (true, false or unknown) of a Peering condition, 0 for the others. Conditions that do not apply to " +
 			"the Peering are omitted.",
 		In: metrics.Controller, Labels: []string{"peer", "condition", "status"},
 	})

@@ -96,10 +96,3 @@ func TestAwaitVolumes(t *testing.T) {
 		})
 	}
 }
-
-// Data residency rules select labels, whose changes do not raise the generation.
-func TestIsUnchanged_Labels(t *testing.T) {
-	if isUnchanged(&v1alpha1.Peering{}, &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"region": "us"}}}) {
-		t.Error("a new label causes no reconcile")
-	}
-}

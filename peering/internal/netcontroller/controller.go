@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"cmp"
@@ -7,13 +7,17 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/internal/address"
 	"github.com/spillway-dev/spillway/peering/network"
@@ -27,6 +31,76 @@ const fieldManagerNetwork = "spillway-network"
 
 // retryInterval is the requeue delay after a failure that no event may resolve, for example while no CIDR is free.
 const retryInterval = 15 * time.Second
+
+// syncPollInterval is the requeue delay while the caches sync.
+const syncPollInterval = 300 * time.Millisecond
+
+// VirtualNodes is the part of peering.VirtualNodes that determines which routes offloaded pods need.
+type VirtualNodes interface {
+	// Outside returns the sorted external endpoints that offloaded pods may use, or false until they are known.
+	Outside() ([]netip.Addr, bool)
+	// Busy reports whether any pod runs in the peer or is scheduled to it.
+	Busy(peer string) bool
+}
+
+// Config configures a Controller. All fields are required.
+type Config struct {
+	// REST, Client and PeeringClient reach this cluster's API server.
+	REST          *rest.Config
+	Client        kubernetes.Interface
+	PeeringClient peeringclient.Peerings
+	ClusterID     string
+	Network       network.Config
+	Nodes         VirtualNodes
+	// Caches provides the nodes, the pods and the tenants' ConfigMaps. The caller must forward its events to
+	// NodeChanged and PodChanged.
+	Caches *tenant.Caches
+	// Peerings lists this cluster's cached Peerings.
+	Peerings func() []*v1alpha1.Peering
+	// RemotePeering returns the provider's Peering for this cluster, given the name of the local one, or nil.
+	RemotePeering func(name string) *v1alpha1.Peering
+	// Go calls run in a goroutine, with a context that the caller cancels on shutdown. It is called at most once,
+	// when a Peering first needs network discovery.
+	Go func(run func(context.Context))
+	// OnChange is called when the Peerings with a tunnel need another reconcile. It must not block.
+	OnChange func()
+	Log      *zap.Logger
+}
+
+// Controller reconciles the tunnels of one cluster. NodeChanged, PodChanged and BusyPeers are safe for concurrent
+// use. The other methods must be called from a single goroutine, the worker.
+type Controller struct {
+	cfg       Config
+	discovery *networkDiscovery
+	startOnce sync.Once
+
+	aliases    map[string][]address.Alias // the peer's aliases from the last reconcile, by Peering name
+	knownCIDRs []netip.Prefix
+}
+
+// New returns a Controller. It starts no watches until a Peering needs them.
+func New(cfg Config) *Controller {
+	c := &Controller{cfg: cfg, aliases: map[string][]address.Alias{}}
+	c.discovery = newNetworkDiscovery(&c.cfg)
+	return c
+}
+
+// NodeChanged handles a node event. before is nil for an add, and current is nil for a delete.
+func (c *Controller) NodeChanged(before, current *corev1.Node) {
+	c.discovery.nodeChanged(before, current)
+}
+
+// PodChanged handles a pod event. pod is nil for a delete.
+func (c *Controller) PodChanged(uid types.UID, pod *corev1.Pod) {
+	c.discovery.podCIDRs.finder.SetPod(uid, pod)
+}
+
+// Forget drops the state of a deleted Peering.
+func (c *Controller) Forget(name string) { delete(c.aliases, name) }
+
+// KnownCIDRs returns the CIDRs that belong to this cluster alone and so cannot contain a peer's pods. It is nil until
+// a consumer's Peering with tunnel mode External has been reconciled with synced caches.
+func (c *Controller) KnownCIDRs() []netip.Prefix { return c.knownCIDRs }
 
 // Result is the outcome of reconciling the tunnel of one Peering.
 type Result struct {
@@ -49,20 +123,20 @@ type Result struct {
 // write; other failures are reported in the Result.
 func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alpha1.Peering, Result, error) {
 	if !network.Joined(&p.Spec) || p.DeletionTimestamp != nil {
-		delete(c.network.aliases, p.Name)
+		c.Forget(p.Name)
 		if network.External(&p.Spec) && p.Spec.Borrow != nil {
 			c.updateKnownCIDRs()
 		}
 		return p, Result{}, nil
 	}
 	c.ensureStarted()
-	if !c.network.hasSynced() || p.Spec.Share != nil && !c.caches.Synced() {
+	if !c.discovery.hasSynced() || p.Spec.Share != nil && !c.cfg.Caches.Synced() {
 		return p, Result{Syncing: true}, nil
 	}
-	result := Result{Cluster: c.network.clusterInfo()}
+	result := Result{Cluster: c.discovery.clusterInfo()}
 	result.Cluster.Outside = slices.DeleteFunc(result.Cluster.Outside, c.isPeerAddress)
 	result.LocalCIDRs = result.Cluster.Ranges()
-	result.LocalCIDRs.Beyond = transitCIDRs(p, c.peerings.List(), c.cfg.Nodes.Busy, c.needsHairpin(p))
+	result.LocalCIDRs.Beyond = transitCIDRs(p, c.cfg.Peerings(), c.cfg.Nodes.Busy, c.needsHairpin(p))
 	result.announced, result.RemoteErr = c.announcedNetwork(p)
 	if result.RemoteErr == nil && result.announced != nil {
 		result.RemoteErr = c.checkKeys(ctx, p, result.announced)
@@ -108,7 +182,7 @@ func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, r
 			p = updated
 		}
 	}
-	c.network.aliases[p.Name] = allocated.All
+	c.aliases[p.Name] = allocated.All
 	applied := network.ParseAliases(p.Spec.Tunnel.Aliases)
 	result.aliases = slices.DeleteFunc(slices.Clone(allocated.All), func(s address.Alias) bool { return !slices.Contains(applied, s) })
 	return p, result, nil
@@ -116,31 +190,30 @@ func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, r
 
 // isPeerAddress reports whether addr is in an alias of any peer. Such endpoints are ignored, so that creating an
 // endpoint cannot force an alias to move.
-func (c *Controller) isPeerAddress(result netip.Addr) bool {
-	return slices.ContainsFunc(c.peerings.List(), func(p *v1alpha1.Peering) bool {
-		return p.Spec.Tunnel != nil && slices.ContainsFunc(network.ParseAliases(p.Spec.Tunnel.Aliases), func(alias address.Alias) bool { return alias.As.Contains(result) })
+func (c *Controller) isPeerAddress(addr netip.Addr) bool {
+	return slices.ContainsFunc(c.cfg.Peerings(), func(p *v1alpha1.Peering) bool {
+		return p.Spec.Tunnel != nil && slices.ContainsFunc(network.ParseAliases(p.Spec.Tunnel.Aliases), func(alias address.Alias) bool { return alias.As.Contains(addr) })
 	})
 }
 
 func (c *Controller) ensureStarted() {
-	c.network.start.Do(func() { c.wg.Go(func() { c.network.run(c.ctx) }) })
+	c.startOnce.Do(func() { c.cfg.Go(c.discovery.run) })
 }
 
-// updateKnownCIDRs records the CIDRs that cannot contain a peer's pods, for Peerings with tunnel mode External.
 func (c *Controller) updateKnownCIDRs() {
 	c.ensureStarted()
-	if c.network.hasSynced() {
-		c.network.knownCIDRs = c.network.clusterInfo().Certain()
+	if c.discovery.hasSynced() {
+		c.knownCIDRs = c.discovery.clusterInfo().Certain()
 	}
 }
 
 // checkKeys returns an error if the peer announces a WireGuard key that belongs to this cluster or to another peer.
 func (c *Controller) checkKeys(ctx context.Context, p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork) error {
-	localKeys, err := c.network.keys.ensure(ctx)
+	localKeys, err := c.discovery.keys.ensure(ctx)
 	if err != nil {
 		return nil // UpdateStatus reports this error
 	}
-	return network.KeyTaken(p, remote, localKeys, c.peerings.List())
+	return network.KeyTaken(p, remote, localKeys, c.cfg.Peerings())
 }
 
 // announcedNetwork returns the network that the peer currently announces, or nil. A consumer reads it from the
@@ -149,17 +222,17 @@ func (c *Controller) announcedNetwork(p *v1alpha1.Peering) (*v1alpha1.ClusterNet
 	if isNetworkPending(p) {
 		return nil, nil
 	}
-	if l := c.links[p.Name]; l != nil && p.Spec.Borrow != nil {
-		if s := l.State(); s.Remote != nil && s.Remote.Spec.ClusterID == c.cfg.ClusterID && s.Remote.Status.Tunnel != nil &&
-			s.Remote.Status.Tunnel.Local != nil {
-			n := s.Remote.Status.Tunnel.Local.DeepCopy()
+	if p.Spec.Borrow != nil {
+		remote := c.cfg.RemotePeering(p.Name)
+		if remote != nil && remote.Spec.ClusterID == c.cfg.ClusterID && remote.Status.Tunnel != nil && remote.Status.Tunnel.Local != nil {
+			n := remote.Status.Tunnel.Local.DeepCopy()
 			return n, network.Check(n)
 		}
 	}
 	if p.Spec.Share == nil {
 		return nil, nil
 	}
-	configMap, ok := c.caches.Requests.Get(tenant.Tenant{Peering: p.Name}.Namespace(), v1alpha1.NetworkConfigMap)
+	configMap, ok := c.cfg.Caches.Requests.Get(tenant.Tenant{Peering: p.Name}.Namespace(), v1alpha1.NetworkConfigMap)
 	if !ok || configMap.Labels[v1alpha1.LabelTenant] != p.Spec.ClusterID {
 		return nil, nil
 	}
@@ -176,18 +249,18 @@ func isNetworkPending(p *v1alpha1.Peering) bool {
 func (c *Controller) occupiedCIDRs(p *v1alpha1.Peering, result *Result) network.Occupied {
 	o := network.Occupied{
 		Own: slices.Concat(result.LocalCIDRs.All(), result.Cluster.Reserved), Routed: result.Cluster.Routed, SeenAs: network.OwnAliases(p),
-		Taken: network.Prefixes(p.Spec.Tunnel.Remote.TakenRanges), GiveWay: network.GivesWay(c.cfg.ClusterID, p.Spec.ClusterID), All: c.peerings.List(),
+		Taken: network.Prefixes(p.Spec.Tunnel.Remote.TakenRanges), GiveWay: network.GivesWay(c.cfg.ClusterID, p.Spec.ClusterID), All: c.cfg.Peerings(),
 	}
 	for _, other := range o.All {
 		if other.Name == p.Name || !network.Joined(&other.Spec) {
 			continue
 		}
-		aliases, ok := c.network.aliases[other.Name]
+		aliases, ok := c.aliases[other.Name]
 		if !ok {
 			aliases = network.ParseAliases(other.Spec.Tunnel.Aliases)
 		}
-		for _, result := range aliases {
-			o.Used = append(o.Used, result.As)
+		for _, alias := range aliases {
+			o.Used = append(o.Used, alias.As)
 		}
 		o.Besides = append(o.Besides, network.OwnAliases(other)...)
 	}
@@ -202,7 +275,7 @@ func (c *Controller) writeRemote(ctx context.Context, p *v1alpha1.Peering, remot
 	if err != nil {
 		return nil, err
 	}
-	updated, err := c.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManagerNetwork})
+	updated, err := c.cfg.PeeringClient.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManagerNetwork})
 	if err != nil {
 		return nil, fmt.Errorf("patch spec.tunnel.remote of Peering %s: %w", p.Name, err)
 	}
@@ -215,7 +288,7 @@ func (c *Controller) writeAliases(ctx context.Context, p *v1alpha1.Peering, alia
 	if err != nil {
 		return nil, err
 	}
-	updated, err := c.client.Patch(ctx, p.Name, types.ApplyPatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerAddress})
+	updated, err := c.cfg.PeeringClient.Patch(ctx, p.Name, types.ApplyPatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerAddress})
 	if err != nil {
 		return nil, fmt.Errorf("apply spec.tunnel.aliases of Peering %s: %w", p.Name, err)
 	}
@@ -232,12 +305,12 @@ func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, resu
 	if result.Syncing {
 		return
 	}
-	if err := c.network.keys.publishGateways(ctx, result.Cluster.GatewayNodes()); err != nil {
+	if err := c.discovery.keys.publishGateways(ctx, result.Cluster.GatewayNodes()); err != nil {
 		c.cfg.Log.Warn("failed to publish gateways to agents", zap.Error(err))
 		result.annotateFailed = true
 	}
 	var keys []string
-	if keys, result.KeysErr = c.network.keys.ensure(ctx); keys == nil {
+	if keys, result.KeysErr = c.discovery.keys.ensure(ctx); keys == nil {
 		return
 	}
 	local := result.Cluster.Local(&p.Spec, result.LocalCIDRs, keys)
@@ -246,12 +319,12 @@ func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, resu
 		local.SeenRanges = append(local.SeenRanges, s.Range.String())
 	}
 	local.TakenRanges, local.TakesOthers = result.takenCIDRs, poolHasCapacity(c.cfg.Network.AliasPools)
-	local.Shortcuts, local.OpenShortcuts = network.Told(network.Wanted(p, c.peerings.List())), result.openShortcuts
+	local.Shortcuts, local.OpenShortcuts = network.Told(network.Wanted(p, c.cfg.Peerings())), result.openShortcuts
 	open := openPorts(p.Spec.Borrow, status.Tunnel)
 	if status.Tunnel == nil {
 		status.Tunnel = &v1alpha1.TunnelStatus{}
 	}
-	status.Tunnel.OpenPorts, status.Tunnel.PodSource = open, string(c.network.podCIDRs.source())
+	status.Tunnel.OpenPorts, status.Tunnel.PodSource = open, string(c.discovery.podCIDRs.source())
 	if !apiequality.Semantic.DeepEqual(status.Tunnel.Local, local) {
 		status.Tunnel.Local = local
 	}
@@ -274,11 +347,11 @@ func openPorts(borrow *v1alpha1.Borrow, before *v1alpha1.TunnelStatus) v1alpha1.
 func isConflict(err error) bool { return apierrors.IsConflict(err) || apierrors.IsNotFound(err) }
 
 // RequeueAfter returns the delay after which to reconcile again without an event, or 0 for no requeue.
-func (result Result) RequeueAfter() time.Duration {
+func (r Result) RequeueAfter() time.Duration {
 	switch {
-	case result.Syncing:
-		return pollInterval
-	case result.AliasErr != nil || result.RemoteErr != nil || result.KeysErr != nil || result.annotateFailed:
+	case r.Syncing:
+		return syncPollInterval
+	case r.AliasErr != nil || r.RemoteErr != nil || r.KeysErr != nil || r.annotateFailed:
 		return retryInterval
 	}
 	return 0

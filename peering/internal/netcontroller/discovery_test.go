@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"fmt"
@@ -8,7 +8,6 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/peering/peeringtest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -22,14 +21,5 @@ func TestRoutesOf(t *testing.T) {
 	}
 	if !sameRoutes(nil, lease("{")) || sameRoutes(known, nil) {
 		t.Error("sameRoutes must ignore invalid JSON and detect removed routes")
-	}
-}
-
-func TestTrimPeering(t *testing.T) {
-	p := peeringtest.PeeringWith(nil, nil, nil)
-	p.ManagedFields = append(p.ManagedFields, metav1.ManagedFieldsEntry{Manager: "spillway-gateway-0", Subresource: "status"})
-	trimPeering(p)
-	if len(p.ManagedFields) != 2 {
-		t.Errorf("%d entries are kept, want the 2 for the spec", len(p.ManagedFields))
 	}
 }

@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 func (c *Controller) TenantDNS(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) *v1alpha1.TenantDNS {
 	config := c.cfg.Network.DNS
 	if len(config.Nameservers) > 0 && !config.Certain() {
-		found, polled := c.network.nameservers()
+		found, polled := c.discovery.nameservers()
 		if !polled && network.Joined(&p.Spec) && p.Status.Tenant != nil {
 			return p.Status.Tenant.DNS
 		}

@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"context"
@@ -43,9 +43,8 @@ func clientWithPods(nodes int) *fake.Clientset {
 
 // startDiscovery runs a networkDiscovery until the test ends, and returns after its first poll.
 func startDiscovery(t *testing.T, client *fake.Clientset) *networkDiscovery {
-	cfg := &Config{Client: client, Log: zap.NewNop(), Nodes: noExternalEndpoints{}}
 	caches := tenant.NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
-	d := newNetworkDiscovery(cfg, caches, func() {})
+	d := newNetworkDiscovery(&Config{Client: client, Log: zap.NewNop(), Nodes: noExternalEndpoints{}, Caches: caches, OnChange: func() {}})
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	for _, run := range []func(context.Context){caches.Run, d.pollLoop, d.sampleWatcher.run} {

@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/podnet"
-	"github.com/spillway-dev/spillway/peering/tenant"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -25,17 +24,15 @@ const publishRetryInterval = 5 * time.Second
 // watches until it sees such a pod.
 type podCIDRTracker struct {
 	cfg        *Config
-	caches     *tenant.Caches
 	finder     *podnet.Finder
-	onChange   func()        // called when byNode may have changed
 	changes    chan struct{} // capacity 1
 	needed     chan struct{} // closed once a pod is outside its node's spec.podCIDRs
 	neededOnce sync.Once
 	ready      chan struct{} // closed once the caches have synced and publishing has been attempted
 }
 
-func newPodCIDRTracker(cfg *Config, caches *tenant.Caches, onChange func()) *podCIDRTracker {
-	p := &podCIDRTracker{cfg: cfg, caches: caches, onChange: onChange, changes: make(chan struct{}, 1), needed: make(chan struct{}), ready: make(chan struct{})}
+func newPodCIDRTracker(cfg *Config) *podCIDRTracker {
+	p := &podCIDRTracker{cfg: cfg, changes: make(chan struct{}, 1), needed: make(chan struct{}), ready: make(chan struct{})}
 	p.finder = podnet.NewFinder(p.changed)
 	return p
 }
@@ -103,8 +100,8 @@ func (p *podCIDRTracker) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { objects.Run(ctx) })
-	wg.Go(func() { p.caches.RunPods(ctx) })
-	for _, synced := range []<-chan struct{}{objects.Synced(), p.caches.Pods.Synced()} {
+	wg.Go(func() { p.cfg.Caches.RunPods(ctx) })
+	for _, synced := range []<-chan struct{}{objects.Synced(), p.cfg.Caches.Pods.Synced()} {
 		select {
 		case <-ctx.Done():
 			return
@@ -122,7 +119,7 @@ func (p *podCIDRTracker) run(ctx context.Context) {
 			p.cfg.Log.Info("spec.podCIDRs of the Nodes does not cover all pods", zap.String("source", string(current.Source)), zap.Int("nodes", len(current.Nodes)))
 			close(p.ready) // the ConfigMap is written before the status points gateways to it
 		}
-		p.onChange()
+		p.cfg.OnChange()
 		select {
 		case <-ctx.Done():
 			return

@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"context"
@@ -30,7 +30,7 @@ type keyManager struct {
 	lastPatch  string   // namespace version and body of the last patch; worker only
 }
 
-func newKeyManager(cfg *Config, onChange func()) *keyManager {
+func newKeyManager(cfg *Config) *keyManager {
 	byName := func(name string) func(*metav1.ListOptions) {
 		return func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name).String()
@@ -40,12 +40,12 @@ func newKeyManager(cfg *Config, onChange func()) *keyManager {
 	for _, name := range []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret} {
 		k.secrets[name] = informer.New(informer.Options[*corev1.Secret]{
 			Name: "keys in " + name, ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace), byName(name)),
-			Changed: func(_, _ *corev1.Secret) { onChange() },
+			Changed: func(_, _ *corev1.Secret) { cfg.OnChange() },
 		})
 	}
 	k.namespace = informer.New(informer.Options[*corev1.Namespace]{
 		Name: "namespace of the agents", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Namespaces(), byName(v1alpha1.AgentNamespace)),
-		Changed: func(_, _ *corev1.Namespace) { onChange() },
+		Changed: func(_, _ *corev1.Namespace) { cfg.OnChange() },
 	})
 	return k
 }

@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"cmp"
@@ -20,7 +20,6 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/network"
-	"github.com/spillway-dev/spillway/peering/tenant"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -32,22 +31,17 @@ const (
 	minDiscoveryInterval = 5 * time.Second
 	// maxPolledPods is how many pods are checked for addresses outside the known CIDRs.
 	maxPolledPods = 200
+	pollTimeout   = 30 * time.Second
 )
 
 // networkDiscovery watches and polls the parts of this cluster that the tunnel depends on.
 type networkDiscovery struct {
-	cfg      *Config
-	caches   *tenant.Caches // for the nodes
-	onChange func()         // called when clusterInfo may have changed; does not block
-
-	start         sync.Once
+	cfg           *Config
 	services      *informer.Cache[*corev1.Service] // in the system namespace
 	leases        *informer.Cache[*coordinationv1.Lease]
-	aliases       map[string][]address.Alias // the peer's aliases from the last reconcile, by Peering name
 	keys          *keyManager
 	podCIDRs      *podCIDRTracker
 	sampleWatcher *sampleWatcher
-	knownCIDRs    []netip.Prefix // see KnownCIDRs
 
 	mu       sync.Mutex
 	lastPoll *pollResult // guarded by mu; nil before the first poll
@@ -63,15 +57,14 @@ type pollResult struct {
 	dns            []netip.AddrPort  // the cluster DNS, if it had to be discovered
 }
 
-func newNetworkDiscovery(cfg *Config, caches *tenant.Caches, onChange func()) *networkDiscovery {
-	d := &networkDiscovery{cfg: cfg, caches: caches, onChange: onChange, aliases: map[string][]address.Alias{}, keys: newKeyManager(cfg, onChange), podCIDRs: newPodCIDRTracker(cfg, caches, onChange),
-		sampleWatcher: newSampleWatcher(cfg.Client)}
+func newNetworkDiscovery(cfg *Config) *networkDiscovery {
+	d := &networkDiscovery{cfg: cfg, keys: newKeyManager(cfg), podCIDRs: newPodCIDRTracker(cfg), sampleWatcher: newSampleWatcher(cfg.Client)}
 	core, ns := cfg.Client.CoreV1(), v1alpha1.SystemNamespace
 	d.services = informer.New(informer.Options[*corev1.Service]{
 		Name: "gateway services", ListWatch: informer.ListWatch(cfg.Client, core.Services(ns), nil),
 		Changed: func(before, current *corev1.Service) {
 			if _, ok := network.SlotOf(cmp.Or(current, before).Name); ok {
-				onChange()
+				cfg.OnChange()
 			}
 		},
 	})
@@ -80,7 +73,7 @@ func newNetworkDiscovery(cfg *Config, caches *tenant.Caches, onChange func()) *n
 		Changed: func(before, current *coordinationv1.Lease) {
 			name := cmp.Or(current, before).Name
 			if _, ok := network.SlotOf(name); ok && holderOf(before) != holderOf(current) || name == v1alpha1.RoutesLease && !sameRoutes(before, current) {
-				onChange()
+				cfg.OnChange()
 			}
 		},
 	})
@@ -106,7 +99,7 @@ func sameRoutes(a, b *coordinationv1.Lease) bool { return slices.Equal(routesOf(
 
 func (d *networkDiscovery) run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){d.caches.RunNodes, d.keys.run, d.services.Run, d.leases.Run, d.pollLoop, d.podCIDRs.run, d.sampleWatcher.run} {
+	for _, run := range []func(context.Context){d.cfg.Caches.RunNodes, d.keys.run, d.services.Run, d.leases.Run, d.pollLoop, d.podCIDRs.run, d.sampleWatcher.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()
@@ -117,7 +110,7 @@ func (d *networkDiscovery) hasSynced() bool {
 	polled := d.lastPoll != nil
 	d.mu.Unlock()
 	_, hasEndpoints := d.cfg.Nodes.Outside()
-	return polled && hasEndpoints && d.caches.Nodes.HasSynced() && d.keys.hasSynced() && d.services.HasSynced() && d.leases.HasSynced() && d.podCIDRs.hasSynced()
+	return polled && hasEndpoints && d.cfg.Caches.Nodes.HasSynced() && d.keys.hasSynced() && d.services.HasSynced() && d.leases.HasSynced() && d.podCIDRs.hasSynced()
 }
 
 // clusterInfo returns the current view of the cluster's network and starts watching its sample pods. Only the worker
@@ -138,7 +131,7 @@ func (d *networkDiscovery) clusterInfo() network.Surroundings {
 	for _, a := range found.apiServerAddrs {
 		s.Reserved = append(s.Reserved, network.Single(a))
 	}
-	for _, node := range d.caches.Nodes.List() {
+	for _, node := range d.cfg.Caches.Nodes.List() {
 		if _, virtual := node.Labels[v1alpha1.LabelPeer]; !virtual {
 			s.Nodes = append(s.Nodes, node)
 		}
@@ -165,7 +158,7 @@ func (d *networkDiscovery) clusterInfo() network.Surroundings {
 	return s
 }
 
-// nodeChanged calls onChange if a field of a real node that matters to the tunnel has changed.
+// nodeChanged calls OnChange if a field of a real node that matters to the tunnel has changed.
 func (d *networkDiscovery) nodeChanged(before, current *corev1.Node) {
 	d.podCIDRs.nodeChanged(cmp.Or(current, before).Name, current)
 	if before != nil && current != nil && network.Ready(before) == network.Ready(current) && network.IsGateway(before) == network.IsGateway(current) &&
@@ -173,7 +166,7 @@ func (d *networkDiscovery) nodeChanged(before, current *corev1.Node) {
 		return
 	}
 	if _, virtual := cmp.Or(current, before).Labels[v1alpha1.LabelPeer]; !virtual {
-		d.onChange()
+		d.cfg.OnChange()
 	}
 }
 
@@ -181,7 +174,7 @@ func (d *networkDiscovery) nodeChanged(before, current *corev1.Node) {
 func (d *networkDiscovery) pollLoop(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-d.caches.Nodes.Synced(): // the nodes are needed to tell which pods are local
+	case <-d.cfg.Caches.Nodes.Synced(): // the nodes are needed to tell which pods are local
 	}
 	for ctx.Err() == nil {
 		select {
@@ -195,7 +188,7 @@ func (d *networkDiscovery) pollLoop(ctx context.Context) {
 				d.cfg.Log.Warn("failed to discover the cluster network", zap.Error(err))
 			}
 		} else if d.record(found) {
-			d.onChange()
+			d.cfg.OnChange()
 		}
 		minDelay := time.After(minDiscoveryInterval)
 		select {
@@ -220,7 +213,7 @@ func (d *networkDiscovery) record(found *pollResult) (changed bool) {
 }
 
 func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	found := &pollResult{serviceCIDRs: d.cfg.Network.ServiceRanges}
 	api, err := d.cfg.Client.CoreV1().Services(metav1.NamespaceDefault).Get(ctx, "kubernetes", metav1.GetOptions{})
@@ -255,7 +248,7 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 		return nil, err
 	}
 	for _, pod := range pods {
-		node, known := d.caches.Nodes.Get("", pod.Spec.NodeName)
+		node, known := d.cfg.Caches.Nodes.Get("", pod.Spec.NodeName)
 		if known && node.Labels[v1alpha1.LabelPeer] == "" && !pod.Spec.HostNetwork {
 			d.podCIDRs.checkPod(node, &pod)
 			found.podSubnets = append(found.podSubnets, network.Surround(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)

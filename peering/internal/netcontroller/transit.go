@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"cmp"
@@ -102,7 +102,7 @@ func podAliases(p *v1alpha1.Peering) []network.Range {
 // change when it changes.
 func (c *Controller) BusyPeers() string {
 	var out []string
-	for _, p := range c.peerings.List() {
+	for _, p := range c.cfg.Peerings() {
 		if p.Spec.Borrow != nil && network.Joined(&p.Spec) && c.cfg.Nodes.Busy(p.Name) {
 			out = append(out, p.Name)
 		}

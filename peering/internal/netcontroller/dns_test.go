@@ -1,4 +1,4 @@
-package peering
+package netcontroller
 
 import (
 	"net/netip"
@@ -41,7 +41,7 @@ func TestController_TenantDNS(t *testing.T) {
 				cfg.Network.DNS.Upstream = []netip.AddrPort{netip.MustParseAddrPort(row.nameserver)}
 			}
 			d := &networkDiscovery{cfg: &cfg}
-			c := &Controller{cfg: cfg, network: d}
+			c := &Controller{cfg: cfg, discovery: d}
 			before := &v1alpha1.Peering{
 				Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel}},
 				Status: v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{DNS: tenantDNS()}, Tunnel: &v1alpha1.TunnelStatus{
