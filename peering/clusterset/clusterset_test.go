@@ -24,8 +24,8 @@ func port(name string, number int32) mcs.ServicePort {
 	return mcs.ServicePort{Name: name, Protocol: corev1.ProtocolTCP, Port: number}
 }
 
-// from is what a cluster exports at an hour of one day.
-func from(cluster string, hour int, change func(*Export)) From {
+// clusterExport returns a cluster's export of shop/web, created at the given hour of a fixed day.
+func clusterExport(cluster string, hour int, change func(*Export)) From {
 	e := Export{
 		Namespace: "shop", Name: "web", Created: metav1.Date(2026, 1, 2, hour, 0, 0, 0, time.UTC), Type: mcs.ClusterSetIP,
 		Ports: []mcs.ServicePort{port("http", 80)}, IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol},
@@ -36,7 +36,7 @@ func from(cluster string, hour int, change func(*Export)) From {
 	return From{Cluster: cluster, Export: e}
 }
 
-// slice has one endpoint with a port.
+// slice returns a Slice with one endpoint and one port.
 func slice(name, address, portName string, number int32) Slice {
 	return Slice{
 		Name: name, AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{address}}},
@@ -44,67 +44,71 @@ func slice(name, address, portName string, number int32) Slice {
 	}
 }
 
-// TestMerge_Conflicts: where exports disagree the oldest decides, and the condition has the KEP's reason.
+// The oldest export wins, and the condition has the KEP's reason.
 func TestMerge_Conflicts(t *testing.T) {
-	day := func(s int32) *corev1.SessionAffinityConfig {
+	timeout := func(s int32) *corev1.SessionAffinityConfig {
 		return &corev1.SessionAffinityConfig{ClientIP: &corev1.ClientIPConfig{TimeoutSeconds: &s}}
 	}
 	for name, row := range map[string]struct {
-		old, young func(*Export)
-		reason     string
-		decided    func(mcs.ServiceImportSpec) any
-		want       any
+		older, newer func(*Export)
+		reason       string
+		field        func(mcs.ServiceImportSpec) any
+		want         any
 	}{
 		"nothing": {},
 		"type": {
-			young: func(e *Export) { e.Type = mcs.Headless }, reason: "TypeConflict",
-			decided: func(s mcs.ServiceImportSpec) any { return s.Type }, want: mcs.ClusterSetIP,
+			newer: func(e *Export) { e.Type = mcs.Headless }, reason: "TypeConflict",
+			field: func(s mcs.ServiceImportSpec) any { return s.Type }, want: mcs.ClusterSetIP,
 		},
 		"a Service that was headless first": {
-			old: func(e *Export) { e.Type = mcs.Headless }, reason: "TypeConflict",
-			decided: func(s mcs.ServiceImportSpec) any { return s.Type }, want: mcs.Headless,
+			older: func(e *Export) { e.Type = mcs.Headless }, reason: "TypeConflict",
+			field: func(s mcs.ServiceImportSpec) any { return s.Type }, want: mcs.Headless,
 		},
 		"session affinity": {
-			young: func(e *Export) { e.SessionAffinity = corev1.ServiceAffinityClientIP }, reason: "SessionAffinityConflict",
-			decided: func(s mcs.ServiceImportSpec) any { return s.SessionAffinity }, want: corev1.ServiceAffinity(""),
+			newer: func(e *Export) { e.SessionAffinity = corev1.ServiceAffinityClientIP }, reason: "SessionAffinityConflict",
+			field: func(s mcs.ServiceImportSpec) any { return s.SessionAffinity }, want: corev1.ServiceAffinity(""),
 		},
-		"its timeout": {
-			old:    func(e *Export) { e.SessionAffinity, e.SessionAffinityConfig = corev1.ServiceAffinityClientIP, day(60) },
-			young:  func(e *Export) { e.SessionAffinity, e.SessionAffinityConfig = corev1.ServiceAffinityClientIP, day(90) },
-			reason: "SessionAffinityConfigConflict", decided: func(s mcs.ServiceImportSpec) any { return *s.SessionAffinityConfig.ClientIP.TimeoutSeconds }, want: int32(60),
+		"session affinity timeout": {
+			older: func(e *Export) {
+				e.SessionAffinity, e.SessionAffinityConfig = corev1.ServiceAffinityClientIP, timeout(60)
+			},
+			newer: func(e *Export) {
+				e.SessionAffinity, e.SessionAffinityConfig = corev1.ServiceAffinityClientIP, timeout(90)
+			},
+			reason: "SessionAffinityConfigConflict", field: func(s mcs.ServiceImportSpec) any { return *s.SessionAffinityConfig.ClientIP.TimeoutSeconds }, want: int32(60),
 		},
 		"internal traffic policy": {
-			young:   func(e *Export) { e.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal) },
-			reason:  "InternalTrafficPolicyConflict",
-			decided: func(s mcs.ServiceImportSpec) any { return s.InternalTrafficPolicy == nil }, want: true,
+			newer:  func(e *Export) { e.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal) },
+			reason: "InternalTrafficPolicyConflict",
+			field:  func(s mcs.ServiceImportSpec) any { return s.InternalTrafficPolicy == nil }, want: true,
 		},
-		"the default said and not said": {young: func(e *Export) {
+		"explicit and implicit defaults": {newer: func(e *Export) {
 			e.InternalTrafficPolicy, e.SessionAffinity = ptr.To(corev1.ServiceInternalTrafficPolicyCluster), corev1.ServiceAffinityNone
 		}},
 		"traffic distribution": {
-			old: func(e *Export) { e.TrafficDistribution = ptr.To("PreferSameZone") }, reason: "TrafficDistributionConflict",
-			decided: func(s mcs.ServiceImportSpec) any { return *s.TrafficDistribution }, want: "PreferSameZone",
+			older: func(e *Export) { e.TrafficDistribution = ptr.To("PreferSameZone") }, reason: "TrafficDistributionConflict",
+			field: func(s mcs.ServiceImportSpec) any { return *s.TrafficDistribution }, want: "PreferSameZone",
 		},
 		"IP families": {
-			young: func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol} }, reason: "IPFamilyConflict",
-			decided: func(s mcs.ServiceImportSpec) any { return s.IPFamilies }, want: []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol},
+			newer: func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol} }, reason: "IPFamilyConflict",
+			field: func(s mcs.ServiceImportSpec) any { return s.IPFamilies }, want: []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol},
 		},
 		"the same families in another order": {
-			old:   func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol, corev1.IPv4Protocol} },
-			young: func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol} },
+			older: func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol, corev1.IPv4Protocol} },
+			newer: func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol} },
 		},
 		"labels and annotations": {
-			old:    func(e *Export) { e.Labels, e.Annotations = map[string]string{"a": "1"}, map[string]string{"b": "1"} },
-			young:  func(e *Export) { e.Labels, e.Annotations = map[string]string{"a": "2"}, nil },
+			older:  func(e *Export) { e.Labels, e.Annotations = map[string]string{"a": "1"}, map[string]string{"b": "1"} },
+			newer:  func(e *Export) { e.Labels, e.Annotations = map[string]string{"a": "2"}, nil },
 			reason: "LabelsConflict,AnnotationsConflict",
 		},
 		"ports": {
-			young: func(e *Export) { e.Ports = []mcs.ServicePort{port("http", 8080)} }, reason: "PortConflict",
-			decided: func(s mcs.ServiceImportSpec) any { return s.Ports }, want: []mcs.ServicePort{port("http", 80)},
+			newer: func(e *Export) { e.Ports = []mcs.ServicePort{port("http", 8080)} }, reason: "PortConflict",
+			field: func(s mcs.ServiceImportSpec) any { return s.Ports }, want: []mcs.ServicePort{port("http", 80)},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := Merge([]From{from("west", 2, row.young), from("east", 1, row.old)})
+			got := Merge([]From{clusterExport("west", 2, row.newer), clusterExport("east", 1, row.older)})
 			reason := ""
 			if got.Conflict != nil {
 				if reason = got.Conflict.Reason; !strings.Contains(got.Conflict.Message, "of cluster east, the oldest export") {
@@ -114,8 +118,8 @@ func TestMerge_Conflicts(t *testing.T) {
 			if reason != row.reason {
 				t.Errorf("reason %q, want %q", reason, row.reason)
 			}
-			if row.decided != nil {
-				if diff := cmp.Diff(row.want, row.decided(got.Spec)); diff != "" {
+			if row.field != nil {
+				if diff := cmp.Diff(row.want, row.field(got.Spec)); diff != "" {
 					t.Error(diff)
 				}
 			}
@@ -123,35 +127,35 @@ func TestMerge_Conflicts(t *testing.T) {
 	}
 }
 
-// TestMerge_Age: of two exports of one second, the name of the cluster decides, so that all clusters come to the same end.
+// The cluster name breaks ties, so that all clusters reach the same result.
 func TestMerge_Age(t *testing.T) {
 	headless := func(e *Export) { e.Type = mcs.Headless }
-	a, b := from("a", 1, headless), from("b", 1, nil)
+	a, b := clusterExport("a", 1, headless), clusterExport("b", 1, nil)
 	if one, other := Merge([]From{a, b}), Merge([]From{b, a}); one.Spec.Type != mcs.Headless || other.Spec.Type != mcs.Headless {
 		t.Errorf("%s and %s, want both %s", one.Spec.Type, other.Spec.Type, mcs.Headless)
 	}
 }
 
-// TestMerge_Ports: an import has the ports of all exports, and each port leads to the endpoints of every cluster that has it.
+// An import has the ports of all exports, and each port routes to every cluster that exports it.
 func TestMerge_Ports(t *testing.T) {
 	got := Merge([]From{
-		from("east", 1, func(e *Export) {
+		clusterExport("east", 1, func(e *Export) {
 			e.Ports, e.Slices = []mcs.ServicePort{port("", 80)}, []Slice{slice("e", "10.1.0.1", "", 8080)}
 		}),
-		from("west", 2, func(e *Export) {
+		clusterExport("west", 2, func(e *Export) {
 			e.Ports, e.Slices = []mcs.ServicePort{port("http", 80), port("metrics", 9090)}, []Slice{slice("w", "10.2.0.1", "http", 3000), slice("m", "10.2.0.1", "metrics", 3001)}
 		}),
 	})
 	if diff := cmp.Diff([]mcs.ServicePort{port("tcp-80", 80), port("metrics", 9090)}, got.Spec.Ports); diff != "" {
-		t.Errorf("only a port that is alone may be without a name: %s", diff)
+		t.Errorf("only a single port may be unnamed: %s", diff)
 	}
-	var leads []string
+	var routes []string
 	for _, s := range got.Slices {
 		for _, p := range s.Ports {
-			leads = append(leads, s.Cluster+" "+*p.Name+" "+s.Endpoints[0].Addresses[0])
+			routes = append(routes, s.Cluster+" "+*p.Name+" "+s.Endpoints[0].Addresses[0])
 		}
 	}
-	if diff := cmp.Diff([]string{"east tcp-80 10.1.0.1", "west tcp-80 10.2.0.1", "west metrics 10.2.0.1"}, leads); diff != "" {
+	if diff := cmp.Diff([]string{"east tcp-80 10.1.0.1", "west tcp-80 10.2.0.1", "west metrics 10.2.0.1"}, routes); diff != "" {
 		t.Error(diff)
 	}
 	if diff := cmp.Diff([]string{"east", "west"}, got.Clusters); diff != "" {
@@ -159,44 +163,44 @@ func TestMerge_Ports(t *testing.T) {
 	}
 }
 
-// TestOf: what cannot be exported is refused with the KEP's reason.
-func TestOf(t *testing.T) {
-	wish := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
+func TestNewExport(t *testing.T) {
+	export := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
 	service := func(spec corev1.ServiceSpec) *corev1.Service { return &corev1.Service{Spec: spec} }
 	for name, row := range map[string]struct {
-		service *corev1.Service
-		reason  mcs.ServiceExportConditionReason
-		kind    mcs.ServiceImportType
+		service     *corev1.Service
+		reason      mcs.ServiceExportConditionReason
+		addressType mcs.ServiceImportType
 	}{
 		"no Service yet": {nil, mcs.ServiceExportReasonNoService, ""},
-		"another name":   {service(corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName}), mcs.ServiceExportReasonInvalidServiceType, ""},
+		"ExternalName":   {service(corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName}), mcs.ServiceExportReasonInvalidServiceType, ""},
 		"headless":       {service(corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: corev1.ClusterIPNone}), "", mcs.Headless},
 		"load balancer":  {service(corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, ClusterIP: "10.0.0.1"}), "", mcs.ClusterSetIP},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, refusal := Of(wish, row.service, nil)
+			got, refusal := Of(export, row.service, nil)
 			if refusal == nil {
 				refusal = &Refusal{}
 			}
-			if refusal.Reason != row.reason || got.Type != row.kind {
-				t.Errorf("%q, refused with %q; want %q and %q", got.Type, refusal.Reason, row.kind, row.reason)
+			if refusal.Reason != row.reason || got.Type != row.addressType {
+				t.Errorf("%q, refused with %q; want %q and %q", got.Type, refusal.Reason, row.addressType, row.reason)
 			}
 		})
 	}
 }
 
-// TestObjects: an import is what the KEP says: one slice has endpoints of one cluster, whose name it carries, and belongs to the ServiceImport.
+// As the KEP requires, each slice has the endpoints of one cluster, is labelled with its name, and is owned by the
+// ServiceImport.
 func TestObjects(t *testing.T) {
 	long := strings.Repeat("n", 63)
 	change := func(e *Export) { e.Name, e.Slices = long, []Slice{slice("e", "10.1.0.1", "http", 8080)} }
-	of := Merge([]From{from("east", 1, change), from("west", 2, change)})
-	object := of.ServiceImport([]string{"10.96.0.9"})
+	merged := Merge([]From{clusterExport("east", 1, change), clusterExport("west", 2, change)})
+	object := merged.ServiceImport([]string{"10.96.0.9"})
 	object.UID = "1"
-	service := of.Service(object)
+	service := merged.Service(object)
 	if len(service.Name) > 63 || service.Spec.Ports[0].Port != 80 || service.OwnerReferences[0].Name != long {
 		t.Errorf("%+v", service)
 	}
-	slices := of.EndpointSlices(object, "east", "west,far")
+	slices := merged.EndpointSlices(object, "east", "west,far")
 	if len(slices) != 2 || slices[0].Name == slices[1].Name {
 		t.Fatalf("%d slices", len(slices))
 	}
@@ -207,43 +211,42 @@ func TestObjects(t *testing.T) {
 			t.Errorf("%+v", s.ObjectMeta)
 		}
 	}
-	of.Spec.Type = mcs.Headless
-	if of.Service(object).Spec.ClusterIP != corev1.ClusterIPNone {
+	merged.Spec.Type = mcs.Headless
+	if merged.Service(object).Spec.ClusterIP != corev1.ClusterIPNone {
 		t.Error("a headless import has an address")
 	}
 	names := map[string]bool{}
-	for _, s := range of.EndpointSlices(object, "east", "") {
+	for _, s := range merged.EndpointSlices(object, "east", "") {
 		if byDNS := s.Labels[discoveryv1.LabelServiceName] == service.Name; byDNS == (s.Labels[mcs.LabelServiceName] != "") {
-			t.Errorf("%v: endpoints are either those of the import or those of its Service", s.Labels)
+			t.Errorf("%v: a slice must belong to either the import or the derived Service", s.Labels)
 		} else if byDNS {
 			names[*s.Endpoints[0].Hostname] = true
 		}
 	}
 	if want := map[string]bool{HostName("10-1-0-1", "east"): true, HostName("10-1-0-1", "west"): true}; !maps.Equal(names, want) {
-		t.Errorf("its pods are called %v, want %v", names, want)
+		t.Errorf("hostnames %v, want %v", names, want)
 	}
 }
 
-// TestSeen: endpoints get the addresses under which they are seen here; those that are not seen do not come, and lost ones are not ready.
-func TestSeen(t *testing.T) {
-	as := func(a netip.Addr) (netip.Addr, bool) {
+// Addresses are translated, those without an alias are dropped, and unreachable endpoints are not ready.
+func TestTranslate(t *testing.T) {
+	translate := func(a netip.Addr) (netip.Addr, bool) {
 		return netip.MustParseAddr("100.64.0.1"), a == netip.MustParseAddr("10.1.0.1")
 	}
-	e := from("west", 1, func(e *Export) {
+	e := clusterExport("west", 1, func(e *Export) {
 		e.Slices = []Slice{slice("a", "10.1.0.1", "http", 80), slice("b", "192.0.2.1", "http", 80)}
 	}).Export
-	got := e.Seen(as, false)
+	got := e.Seen(translate, false)
 	if got.Slices[0].Endpoints[0].Addresses[0] != "100.64.0.1" || len(got.Slices[1].Endpoints) != 0 || e.Slices[0].Endpoints[0].Addresses[0] != "10.1.0.1" {
 		t.Errorf("%+v of %+v", got.Slices, e.Slices)
 	}
-	if ready := e.Seen(as, true).Slices[0].Endpoints[0].Conditions.Ready; ready == nil || *ready {
-		t.Error("an endpoint that is not reached is ready")
+	if ready := e.Seen(translate, true).Slices[0].Endpoints[0].Conditions.Ready; ready == nil || *ready {
+		t.Error("an unreachable endpoint is ready")
 	}
 }
 
-// TestSound: what another cluster says comes to nothing if the API server would refuse it, since it is joined with what others say.
-func TestSound(t *testing.T) {
-	good := from("west", 1, func(e *Export) { e.Slices = []Slice{slice("a", "10.1.0.1", "http", 80)} }).Export
+func TestValidate(t *testing.T) {
+	good := clusterExport("west", 1, func(e *Export) { e.Slices = []Slice{slice("a", "10.1.0.1", "http", 80)} }).Export
 	if err := Sound(good); err != nil {
 		t.Fatal(err)
 	}
@@ -251,35 +254,35 @@ func TestSound(t *testing.T) {
 		"no name":           func(e *Export) { e.Name = "" },
 		"a name with a dot": func(e *Export) { e.Name = "a.b" },
 		"a path":            func(e *Export) { e.Namespace = "../kube-system" },
-		"no age":            func(e *Export) { e.Created = metav1.Time{} },
+		"no creation time":  func(e *Export) { e.Created = metav1.Time{} },
 		"no type":           func(e *Export) { e.Type = "" },
 		"affinity":          func(e *Export) { e.SessionAffinity = "Cookie" },
 		"a week of affinity": func(e *Export) {
 			e.SessionAffinityConfig = &corev1.SessionAffinityConfig{ClientIP: &corev1.ClientIPConfig{TimeoutSeconds: ptr.To[int32](604800)}}
 		},
-		"traffic policy":      func(e *Export) { e.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicy("Near")) },
-		"no ports":            func(e *Export) { e.Ports = nil },
-		"a port too high":     func(e *Export) { e.Ports[0].Port = 70000 },
-		"a port twice":        func(e *Export) { e.Ports = append(e.Ports, e.Ports[0]) },
-		"a port's name":       func(e *Export) { e.Ports[0].Name = "HTTP!" },
-		"a label":             func(e *Export) { e.Labels = map[string]string{"a b": "c"} },
-		"an annotation":       func(e *Export) { e.Annotations = map[string]string{"a b": "c"} },
-		"too many notes":      func(e *Export) { e.Annotations = map[string]string{"a": strings.Repeat("x", 200<<10)} },
-		"a slice's name":      func(e *Export) { e.Slices[0].Name = "A/b" },
-		"another family":      func(e *Export) { e.Slices[0].Endpoints[0].Addresses = []string{"fd00::1"} },
-		"no IP address":       func(e *Export) { e.Slices[0].Endpoints[0].Addresses = []string{"web"} },
-		"a protocol":          func(e *Export) { e.Slices[0].Ports[0].Protocol = ptr.To(corev1.Protocol("ICMP")) },
-		"a port's name twice": func(e *Export) { e.Slices[0].Ports = append(e.Slices[0].Ports, e.Slices[0].Ports[0]) },
-		"too many in a slice": func(e *Export) { e.Slices[0].Endpoints = make([]discoveryv1.Endpoint, 1001) },
-		"a family":            func(e *Export) { e.IPFamilies = []corev1.IPFamily{"IPv5"} },
-		"a host name":         func(e *Export) { e.Slices[0].Endpoints[0].Hostname = ptr.To("a/b") },
-		"a zone":              func(e *Export) { e.Slices[0].Endpoints[0].Zone = ptr.To("a b") },
-		"101 addresses":       func(e *Export) { e.Slices[0].Endpoints[0].Addresses = slices.Repeat([]string{"10.1.0.1"}, 101) },
-		"a slice twice":       func(e *Export) { e.Slices = append(e.Slices, e.Slices[0]) },
-		"no address":          func(e *Export) { e.Slices[0].Endpoints[0].Addresses = nil },
-		"names as addresses":  func(e *Export) { e.Slices[0].AddressType = discoveryv1.AddressTypeFQDN },
-		"an endpoint's port":  func(e *Export) { e.Slices[0].Ports[0].Port = ptr.To[int32](-1) },
-		"too many endpoints":  func(e *Export) { e.Slices[0].Endpoints = make([]discoveryv1.Endpoint, MostEndpoints+1) },
+		"traffic policy":        func(e *Export) { e.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicy("Near")) },
+		"no ports":              func(e *Export) { e.Ports = nil },
+		"a port too high":       func(e *Export) { e.Ports[0].Port = 70000 },
+		"a port twice":          func(e *Export) { e.Ports = append(e.Ports, e.Ports[0]) },
+		"a port's name":         func(e *Export) { e.Ports[0].Name = "HTTP!" },
+		"a label":               func(e *Export) { e.Labels = map[string]string{"a b": "c"} },
+		"an annotation":         func(e *Export) { e.Annotations = map[string]string{"a b": "c"} },
+		"annotations too large": func(e *Export) { e.Annotations = map[string]string{"a": strings.Repeat("x", 200<<10)} },
+		"a slice's name":        func(e *Export) { e.Slices[0].Name = "A/b" },
+		"another family":        func(e *Export) { e.Slices[0].Endpoints[0].Addresses = []string{"fd00::1"} },
+		"no IP address":         func(e *Export) { e.Slices[0].Endpoints[0].Addresses = []string{"web"} },
+		"a protocol":            func(e *Export) { e.Slices[0].Ports[0].Protocol = ptr.To(corev1.Protocol("ICMP")) },
+		"a port's name twice":   func(e *Export) { e.Slices[0].Ports = append(e.Slices[0].Ports, e.Slices[0].Ports[0]) },
+		"too many in a slice":   func(e *Export) { e.Slices[0].Endpoints = make([]discoveryv1.Endpoint, 1001) },
+		"a family":              func(e *Export) { e.IPFamilies = []corev1.IPFamily{"IPv5"} },
+		"a host name":           func(e *Export) { e.Slices[0].Endpoints[0].Hostname = ptr.To("a/b") },
+		"a zone":                func(e *Export) { e.Slices[0].Endpoints[0].Zone = ptr.To("a b") },
+		"101 addresses":         func(e *Export) { e.Slices[0].Endpoints[0].Addresses = slices.Repeat([]string{"10.1.0.1"}, 101) },
+		"a slice twice":         func(e *Export) { e.Slices = append(e.Slices, e.Slices[0]) },
+		"no address":            func(e *Export) { e.Slices[0].Endpoints[0].Addresses = nil },
+		"names as addresses":    func(e *Export) { e.Slices[0].AddressType = discoveryv1.AddressTypeFQDN },
+		"an endpoint's port":    func(e *Export) { e.Slices[0].Ports[0].Port = ptr.To[int32](-1) },
+		"too many endpoints":    func(e *Export) { e.Slices[0].Endpoints = make([]discoveryv1.Endpoint, MostEndpoints+1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			text, err := json.Marshal(good)
@@ -298,33 +301,33 @@ func TestSound(t *testing.T) {
 	}
 }
 
-func TestExchanged(t *testing.T) {
+func TestIncludesNamespace(t *testing.T) {
 	for name, row := range map[string]struct {
-		listed    []string
-		namespace string
-		want      bool
+		namespaces []string
+		namespace  string
+		want       bool
 	}{
-		"listed":           {[]string{"web", "shop"}, "shop", true},
-		"not listed":       {[]string{"web"}, "shop", false},
-		"all":              {[]string{"*"}, "shop", true},
-		"all but the own":  {[]string{"*"}, "kube-system", false},
-		"one that is said": {[]string{"*", "kube-system"}, "kube-system", true},
+		"listed":                  {[]string{"web", "shop"}, "shop", true},
+		"not listed":              {[]string{"web"}, "shop", false},
+		"all":                     {[]string{"*"}, "shop", true},
+		"system namespace":        {[]string{"*"}, "kube-system", false},
+		"listed system namespace": {[]string{"*", "kube-system"}, "kube-system", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := Exchanged(row.listed, row.namespace); got != row.want {
+			if got := Exchanged(row.namespaces, row.namespace); got != row.want {
 				t.Errorf("%v, want %v", got, row.want)
 			}
 		})
 	}
 	if !MayReach("", "west") || !MayReach(" far, west", "west") || MayReach("far", "west") {
-		t.Error("the annotation names the peers that get a Service, and without it all do")
+		t.Error("want the peers in the annotation, or all peers if it is empty")
 	}
 }
 
 func TestName(t *testing.T) {
 	for id, want := range map[string]string{"0d1c-A_b.c": "0d1c-a-b-c", "-x-": "x"} {
 		if got := Name(id); got != want {
-			t.Errorf("%s is called %s, want %s", id, got, want)
+			t.Errorf("Name(%q) = %s, want %s", id, got, want)
 		}
 	}
 }

@@ -11,23 +11,24 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 )
 
-// Conflict is where exports of one name disagree, as the condition Conflict has it.
+// Conflict describes how exports of one name disagree, for the Conflict condition.
 type Conflict struct {
 	Reason  string // the KEP's reasons, separated by commas
 	Message string
 }
 
-// property is one about which exports can disagree. text is the same if and only if two agree; an export without it, as has says, has no part in it.
-type property struct {
-	reason mcs.ServiceExportConditionReason
-	name   string
-	text   func(Export) string
-	has    func(Export) bool // nil: all have it
+// conflictField is a field on which exports can disagree. Two exports agree if and only if text returns the same for
+// both.
+type conflictField struct {
+	reason    mcs.ServiceExportConditionReason
+	name      string
+	text      func(Export) string
+	appliesTo func(Export) bool // nil means all exports
 }
 
-func properties() []property {
+func conflictFields() []conflictField {
 	clientIP := func(e Export) bool { return e.SessionAffinity == corev1.ServiceAffinityClientIP }
-	return []property{
+	return []conflictField{
 		{mcs.ServiceExportReasonTypeConflict, "type", func(e Export) string { return string(e.Type) }, nil},
 		{mcs.ServiceExportReasonPortConflict, "ports", portText, nil},
 		{mcs.ServiceExportReasonSessionAffinityConflict, "session affinity", func(e Export) string {
@@ -60,16 +61,16 @@ func properties() []property {
 	}
 }
 
-// conflict says where the others disagree with the oldest export, the first one, and what the import drops.
-func conflict(exports []From) *Conflict {
+// findConflict compares the exports with the first, which is the oldest, and describes what the import drops.
+func findConflict(exports []From) *Conflict {
 	var reasons, messages []string
 	oldest := exports[0]
-	for _, p := range properties() {
-		has := func(e Export) bool { return p.has == nil || p.has(e) }
-		value := func(from From) string { return cmp.Or(shortened(p.text(from.Export)), "none") + " of " + from.title() }
+	for _, p := range conflictFields() {
+		applies := func(e Export) bool { return p.appliesTo == nil || p.appliesTo(e) }
+		value := func(from From) string { return cmp.Or(abbreviate(p.text(from.Export)), "none") + " of " + from.title() }
 		var differing []string
 		for _, from := range exports[1:] {
-			if has(oldest.Export) && has(from.Export) && p.text(from.Export) != p.text(oldest.Export) {
+			if applies(oldest.Export) && applies(from.Export) && p.text(from.Export) != p.text(oldest.Export) {
 				differing = append(differing, value(from))
 			}
 		}
@@ -81,7 +82,7 @@ func conflict(exports []From) *Conflict {
 		case mcs.ServiceExportReasonPortConflict:
 			message = fmt.Sprintf("%s, the oldest export, against %s; %s", value(oldest), firstFew(differing), portOutcome(exports))
 		case mcs.ServiceExportReasonIPFamilyConflict:
-			message = fmt.Sprintf("%s, the oldest export, against %s; each family leads only to the clusters that have it", value(oldest), firstFew(differing))
+			message = fmt.Sprintf("%s, the oldest export, against %s; each family is routed only to the clusters that have it", value(oldest), firstFew(differing))
 		}
 		reasons, messages = append(reasons, string(p.reason)), append(messages, p.name+": "+message)
 	}
@@ -111,14 +112,14 @@ func portOutcome(exports []From) string {
 			}
 		}
 	}
-	outcome := "each port leads only to the clusters that have its protocol and number"
+	outcome := "each port is routed only to the clusters that have its protocol and number"
 	if len(dropped) > 0 {
 		outcome += "; dropped: " + firstFew(dropped)
 	}
 	return outcome
 }
 
-// firstFew joins a list of any length into a text that fits into a condition.
+// firstFew joins the first few items, so that a list of any length fits into a condition.
 func firstFew(items []string) string {
 	const maxItems = 4
 	if len(items) > maxItems {
@@ -127,7 +128,7 @@ func firstFew(items []string) string {
 	return strings.Join(items, " and ")
 }
 
-// portText lists ports so that their order does not matter.
+// portText formats the ports independently of their order.
 func portText(e Export) string {
 	var out []string
 	for _, p := range e.Ports {
@@ -152,11 +153,11 @@ func mapText(m map[string]string) string {
 	return strings.Join(out, ", ")
 }
 
-// shortened keeps a condition readable.
-func shortened(text string) string {
-	const most = 200
-	if len(text) > most {
-		return strings.ToValidUTF8(text[:most], "") + "…"
+// abbreviate truncates text to keep a condition readable.
+func abbreviate(text string) string {
+	const maxBytes = 200
+	if len(text) > maxBytes {
+		return strings.ToValidUTF8(text[:maxBytes], "") + "…"
 	}
 	return text
 }

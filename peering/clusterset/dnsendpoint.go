@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	// mostWeight is the largest weight that Route 53 takes, and weightProperty the property by which ExternalDNS hands it on.
-	mostWeight     = 255
+	// maxWeight is Route 53's limit. ExternalDNS reads the weight from weightProperty.
+	maxWeight      = 255
 	weightProperty = "aws/weight"
-	// recordTTL is how many seconds resolvers keep an answer: as long may requests go on to a cluster whose weight is 0 now.
+	// recordTTL is in seconds. It bounds how long a cluster keeps receiving requests after its weight drops to 0.
 	recordTTL = 30
 )
 
-// DNSEndpoints is the kind that ExternalDNS reads as its source crd.
+// DNSEndpoints returns the resource that ExternalDNS reads with --source=crd.
 func DNSEndpoints() schema.GroupVersionResource {
 	return schema.GroupVersionResource{Group: "externaldns.k8s.io", Version: "v1alpha1", Resource: "dnsendpoints"}
 }
 
-// Record is one of the endpoints in a DNSEndpoint, as far as Spillway writes them.
+// Record is an entry of a DNSEndpoint's spec.endpoints, with the fields that Spillway sets.
 type Record struct {
 	DNSName          string     `json:"dnsName"`
 	RecordType       string     `json:"recordType"`
@@ -38,68 +38,69 @@ type Record struct {
 	ProviderSpecific []Property `json:"providerSpecific,omitempty"`
 }
 
-// Property is something that one DNS provider understands.
+// Property is a setting for a specific DNS provider.
 type Property struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 }
 
-// Properties are those that a ServiceExport has for the DNS provider. wrong are those that cannot be read, and the weight, which is not for people.
-func Properties(wish *mcs.ServiceExport) (properties []Property, wrong []string) {
-	for _, text := range listed(wish.Annotations[v1alpha1.AnnotationDNSProperties]) {
+// Properties returns the valid and the invalid DNS provider properties in a ServiceExport's annotation. Setting the
+// weight is invalid, because Spillway manages it.
+func Properties(export *mcs.ServiceExport) (properties []Property, invalid []string) {
+	for _, text := range splitList(export.Annotations[v1alpha1.AnnotationDNSProperties]) {
 		name, value, found := strings.Cut(text, "=")
 		if !found || name == "" || name == weightProperty {
-			wrong = append(wrong, text)
+			invalid = append(invalid, text)
 			continue
 		}
 		properties = append(properties, Property{name, value})
 	}
-	return properties, wrong
+	return properties, invalid
 }
 
-// Weight is that of a cluster with some ready endpoints. Of all that have the public name, total are ready. The weight is their number, so that
-// clusters agree without knowing each other, and a share if all together are more than weights can say. A weight stays while it is right to a tenth:
-// before is what it was, zero if it is new.
-func Weight(ready, total, before int) int {
+// Weight returns the DNS weight of a cluster that has ready of the total ready endpoints behind a public name. The
+// weight is the number of endpoints, so clusters agree without coordination. It is scaled down if total exceeds the
+// maximum weight. The current weight, 0 for a new record, is kept while it is within 10%.
+func Weight(ready, total, current int) int {
 	weight := ready
-	if total > mostWeight {
-		weight = max(min(ready, 1), ready*mostWeight/max(total, ready))
+	if total > maxWeight {
+		weight = max(min(ready, 1), ready*maxWeight/max(total, ready))
 	}
-	if weight > 0 && before > 0 && 10*max(weight-before, before-weight) <= before {
-		return before
+	if weight > 0 && current > 0 && 10*max(weight-current, current-weight) <= current {
+		return current
 	}
 	return weight
 }
 
-// Records lead from a public name to a cluster.
+// Records returns the weighted records that point a public name at a cluster.
 func Records(name, cluster string, to Outside, weight int, properties []Property) []Record {
 	targets := map[string][]string{}
 	for _, a := range to.Addresses {
-		kind := "A"
+		addressType := "A"
 		if a.Is6() {
-			kind = "AAAA"
+			addressType = "AAAA"
 		}
-		targets[kind] = append(targets[kind], a.String())
+		targets[addressType] = append(targets[addressType], a.String())
 	}
 	if to.Host != "" {
 		targets["CNAME"] = []string{to.Host}
 	}
 	var out []Record
-	for _, kind := range sortedKeys(targets) {
+	for _, addressType := range sortedKeys(targets) {
 		out = append(out, Record{
-			DNSName: name, RecordType: kind, Targets: targets[kind], SetIdentifier: cluster, RecordTTL: recordTTL,
+			DNSName: name, RecordType: addressType, Targets: targets[addressType], SetIdentifier: cluster, RecordTTL: recordTTL,
 			ProviderSpecific: append([]Property{{weightProperty, strconv.Itoa(weight)}}, properties...),
 		})
 	}
 	return out
 }
 
-// WeightOf is the weight in records; zero if there are none.
+// WeightOf returns the weight of the records, or 0 if there are none.
 func WeightOf(records []Record) int {
 	for _, r := range records {
 		for _, p := range r.ProviderSpecific {
 			if p.Name == weightProperty {
-				weight, _ := strconv.Atoi(p.Value) // somebody has changed it: it is written again
+				weight, _ := strconv.Atoi(p.Value) // a malformed weight counts as 0 and is overwritten
 				return weight
 			}
 		}
@@ -107,12 +108,13 @@ func WeightOf(records []Record) int {
 	return 0
 }
 
-// CanWait says whether records that are to follow others have other weights only, and none of zero: a cluster without pods is to get no requests.
+// CanWait reports whether an update can be delayed: it changes only the weight, and not to 0. A cluster without ready
+// pods must stop receiving requests immediately.
 func CanWait(have, want []Record) bool {
-	return WeightOf(want) > 0 && reflect.DeepEqual(weightless(have), weightless(want))
+	return WeightOf(want) > 0 && reflect.DeepEqual(withoutWeight(have), withoutWeight(want))
 }
 
-func weightless(records []Record) []Record {
+func withoutWeight(records []Record) []Record {
 	out := slices.Clone(records)
 	for i := range out {
 		out[i].ProviderSpecific = slices.DeleteFunc(slices.Clone(out[i].ProviderSpecific), func(p Property) bool { return p.Name == weightProperty })
@@ -120,7 +122,7 @@ func weightless(records []Record) []Record {
 	return out
 }
 
-// RecordsOf are those in a DNSEndpoint; none if it is nil or has something else.
+// RecordsOf returns the records of a DNSEndpoint, or nil if the object is nil or malformed.
 func RecordsOf(have *unstructured.Unstructured) []Record {
 	var spec struct {
 		Endpoints []Record `json:"endpoints"`
@@ -128,27 +130,27 @@ func RecordsOf(have *unstructured.Unstructured) []Record {
 	if have == nil {
 		return nil
 	}
-	of, _, _ := unstructured.NestedMap(have.Object, "spec")
-	if runtime.DefaultUnstructuredConverter.FromUnstructured(of, &spec) != nil {
+	fields, _, _ := unstructured.NestedMap(have.Object, "spec")
+	if runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &spec) != nil {
 		return nil
 	}
 	return spec.Endpoints
 }
 
-// DNSEndpoint is the object with the records of an exported Service. It ends with the ServiceExport.
-func DNSEndpoint(of *mcs.ServiceExport, records []Record) (*unstructured.Unstructured, error) {
+// DNSEndpoint builds the DNSEndpoint with the given records, owned by the ServiceExport.
+func DNSEndpoint(owner *mcs.ServiceExport, records []Record) (*unstructured.Unstructured, error) {
 	spec, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&struct {
 		Endpoints []Record `json:"endpoints"`
 	}{records})
 	if err != nil {
-		return nil, fmt.Errorf("write the records of %s/%s: %w", of.Namespace, of.Name, err)
+		return nil, fmt.Errorf("encode DNS records of %s/%s: %w", owner.Namespace, owner.Name, err)
 	}
 	return &unstructured.Unstructured{Object: map[string]any{
 		"apiVersion": DNSEndpoints().GroupVersion().String(), "kind": "DNSEndpoint",
 		"metadata": map[string]any{
-			"namespace": of.Namespace, "name": of.Name, "labels": map[string]any{v1alpha1.LabelExchange: v1alpha1.ExchangePublic},
+			"namespace": owner.Namespace, "name": owner.Name, "labels": map[string]any{v1alpha1.LabelExchange: v1alpha1.ExchangePublic},
 			"ownerReferences": []any{map[string]any{
-				"apiVersion": mcs.GroupVersion.String(), "kind": mcs.ServiceExportKindName, "name": of.Name, "uid": string(of.UID),
+				"apiVersion": mcs.GroupVersion.String(), "kind": mcs.ServiceExportKindName, "name": owner.Name, "uid": string(owner.UID),
 			}},
 		},
 		"spec": spec,

@@ -1,3 +1,4 @@
-// Package clusterset is what clusters that exchange Services make of them, by the rules of the Multi-Cluster Services API (KEP-1645): what one
-// says of a Service that it exports, and what follows from all that is said of the same name. Pure: it knows no clients and no peers.
+// Package clusterset implements the rules of the Multi-Cluster Services API (KEP-1645). It builds a cluster's export of
+// a Service, merges all exports of one name into an import, and generates the objects for that import. The package does
+// no I/O.
 package clusterset

@@ -13,17 +13,17 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 )
 
-// Domain is where exported Services have their names, in every cluster.
+// Domain is the DNS domain of exported Services in every cluster.
 const Domain = "clusterset.local"
 
-// Export is what one cluster says of a Service that it exports. Clusters send it to each other as JSON: released versions read it, so fields
-// are only ever added.
+// Export describes a Service that one cluster exports. Clusters exchange it as JSON, also with released versions, so
+// fields can only be added.
 type Export struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
-	// Created is when the ServiceExport was made: where exports disagree, the oldest decides.
+	// Created is the creation time of the ServiceExport. The oldest export wins conflicts.
 	Created metav1.Time `json:"created"`
-	// Labels and Annotations are those that the ServiceExport exports.
+	// Labels and Annotations are the ServiceExport's exportedLabels and exportedAnnotations.
 	Labels      map[string]string `json:"labels,omitempty"`
 	Annotations map[string]string `json:"annotations,omitempty"`
 
@@ -37,26 +37,27 @@ type Export struct {
 
 	Slices []Slice `json:"slices,omitempty"`
 
-	// Public is how many endpoints are ready, if the Service has a public name. Other clusters do not see all of them in Slices: pods that run in a
-	// peer are reached through their home only.
+	// Public is the number of ready endpoints if the Service has a public DNS name. Other clusters cannot count them in
+	// Slices, because offloaded pods are reachable only through their home cluster.
 	Public int `json:"public,omitempty"`
 }
 
-// Slice is an EndpointSlice of an exported Service. Addresses are those of the exporting cluster until Seen.
+// Slice is an EndpointSlice of an exported Service. It has the exporting cluster's addresses until Export.Translate is
+// applied.
 type Slice struct {
 	Name        string                     `json:"name"`
 	AddressType discoveryv1.AddressType    `json:"addressType"`
 	Ports       []discoveryv1.EndpointPort `json:"ports,omitempty"`
 	Endpoints   []discoveryv1.Endpoint     `json:"endpoints,omitempty"`
-	// Origins maps each address that Seen has translated to the exporting cluster's address.
+	// Origins maps each translated address to the address in the exporting cluster.
 	Origins map[string]string `json:"-"`
 }
 
-// From is an Export and the cluster that it comes from.
+// ClusterExport is an Export with its source cluster.
 type From struct {
-	Cluster string // its name in the cluster set, see Name
+	Cluster string // name in the cluster set, see Name
 	Export  Export
-	// Title names the cluster in messages, such as "this cluster" or "cluster west". The default has its id.
+	// Title names the cluster in messages, such as "this cluster" or "cluster west". The default is "cluster ID".
 	Title string
 }
 
@@ -66,7 +67,8 @@ func servicePort(p corev1.ServicePort) mcs.ServicePort {
 	return mcs.ServicePort{Name: p.Name, Protocol: cmp.Or(p.Protocol, corev1.ProtocolTCP), AppProtocol: p.AppProtocol, Port: p.Port}
 }
 
-// Name is what a cluster is called in the cluster set: a DNS label, since headless pods are found under it.
+// Name returns a cluster's name in the cluster set. It is a DNS label, because the DNS names of headless pods contain
+// it.
 func Name(clusterID string) string {
 	name := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
@@ -77,23 +79,23 @@ func Name(clusterID string) string {
 	return strings.Trim(name, "-")
 }
 
-// Refusal is why a Service cannot be exported, with the KEP's reason for the condition Valid.
+// Refusal explains why a Service cannot be exported. Reason is the KEP's reason for the Valid condition.
 type Refusal struct {
 	Reason  mcs.ServiceExportConditionReason
 	Message string
 }
 
-// Of is what a cluster says of a Service that one of its ServiceExports names. service is nil if there is none.
-func Of(wish *mcs.ServiceExport, service *corev1.Service, endpoints []*discoveryv1.EndpointSlice) (Export, *Refusal) {
+// NewExport builds the export of the Service that a ServiceExport names. service is nil if it does not exist.
+func Of(export *mcs.ServiceExport, service *corev1.Service, endpoints []*discoveryv1.EndpointSlice) (Export, *Refusal) {
 	if service == nil {
-		return Export{}, &Refusal{mcs.ServiceExportReasonNoService, "there is no Service " + wish.Name + " in this namespace: it is exported as soon as there is one"}
+		return Export{}, &Refusal{mcs.ServiceExportReasonNoService, "there is no Service " + export.Name + " in this namespace: it will be exported once it exists"}
 	}
 	if service.Spec.Type == corev1.ServiceTypeExternalName {
-		return Export{}, &Refusal{mcs.ServiceExportReasonInvalidServiceType, "a Service of type ExternalName cannot be exported: make it in each cluster"}
+		return Export{}, &Refusal{mcs.ServiceExportReasonInvalidServiceType, "a Service of type ExternalName cannot be exported: create it in each cluster"}
 	}
 	spec := &service.Spec
 	e := Export{
-		Namespace: wish.Namespace, Name: wish.Name, Created: wish.CreationTimestamp, Labels: wish.Spec.ExportedLabels, Annotations: wish.Spec.ExportedAnnotations,
+		Namespace: export.Namespace, Name: export.Name, Created: export.CreationTimestamp, Labels: export.Spec.ExportedLabels, Annotations: export.Spec.ExportedAnnotations,
 		Type: mcs.ClusterSetIP, IPFamilies: spec.IPFamilies, SessionAffinity: spec.SessionAffinity, SessionAffinityConfig: spec.SessionAffinityConfig,
 		InternalTrafficPolicy: spec.InternalTrafficPolicy, TrafficDistribution: spec.TrafficDistribution,
 	}
@@ -109,13 +111,14 @@ func Of(wish *mcs.ServiceExport, service *corev1.Service, endpoints []*discovery
 		}
 	}
 	slices.SortFunc(e.Slices, func(a, b Slice) int { return strings.Compare(a.Name, b.Name) })
-	if names, _ := PublicNames(wish); len(names) > 0 {
+	if names, _ := PublicNames(export); len(names) > 0 {
 		e.Public = ReadyIn(e.Slices)
 	}
 	return e, nil
 }
 
-// ForOthers leaves out what means something in the exporting cluster only: nodes and objects.
+// WithoutLocalFields drops the endpoint fields that are meaningful only in the exporting cluster: node names, target
+// references and topology hints.
 func (e Export) ForOthers() Export {
 	e.Slices = slices.Clone(e.Slices)
 	for i := range e.Slices {
@@ -128,9 +131,9 @@ func (e Export) ForOthers() Export {
 	return e
 }
 
-// Seen gives the endpoints the addresses under which this cluster sees them. Those that it does not see are left out. lost says that none is
-// reached now: they stay, and are not ready.
-func (e Export) Seen(as func(netip.Addr) (netip.Addr, bool), lost bool) Export {
+// Translate maps the endpoints' addresses to their aliases in this cluster, and drops those without an alias. If
+// unreachable is true, all endpoints are marked not ready.
+func (e Export) Seen(translate func(netip.Addr) (netip.Addr, bool), unreachable bool) Export {
 	e.Slices = slices.Clone(e.Slices)
 	for i := range e.Slices {
 		var endpoints []discoveryv1.Endpoint
@@ -140,9 +143,9 @@ func (e Export) Seen(as func(netip.Addr) (netip.Addr, bool), lost bool) Export {
 			to.Addresses = nil
 			for _, text := range from.Addresses {
 				if a, err := netip.ParseAddr(text); err == nil {
-					if here, ok := as(a); ok {
-						to.Addresses = append(to.Addresses, here.String())
-						origins[here.String()] = a.String()
+					if alias, ok := translate(a); ok {
+						to.Addresses = append(to.Addresses, alias.String())
+						origins[alias.String()] = a.String()
 					}
 				}
 			}
@@ -150,7 +153,7 @@ func (e Export) Seen(as func(netip.Addr) (netip.Addr, bool), lost bool) Export {
 				endpoints = append(endpoints, to)
 			}
 		}
-		if lost {
+		if unreachable {
 			endpoints = Lost(endpoints)
 		}
 		e.Slices[i].Endpoints, e.Slices[i].Origins = endpoints, origins
@@ -158,7 +161,7 @@ func (e Export) Seen(as func(netip.Addr) (netip.Addr, bool), lost bool) Export {
 	return e
 }
 
-// Lost are endpoints that are not reached now.
+// MarkNotReady returns a copy of the endpoints that are neither ready nor serving.
 func Lost(endpoints []discoveryv1.Endpoint) []discoveryv1.Endpoint {
 	out, no := slices.Clone(endpoints), false
 	for i := range out {
@@ -167,7 +170,8 @@ func Lost(endpoints []discoveryv1.Endpoint) []discoveryv1.Endpoint {
 	return out
 }
 
-// MayReach says which of some peers a ServiceExport is for: the annotation spillway.dev/export-to lists them, and without it all are.
+// IsExportedTo reports whether a value of the annotation spillway.dev/export-to includes a peer. An empty value
+// includes all peers.
 func MayReach(annotation, peer string) bool {
 	if strings.TrimSpace(annotation) == "" {
 		return true
@@ -175,14 +179,14 @@ func MayReach(annotation, peer string) bool {
 	return slices.ContainsFunc(strings.Split(annotation, ","), func(name string) bool { return strings.TrimSpace(name) == peer })
 }
 
-// Exchanged says whether a Peering that lists some namespaces means one of them. * is every namespace but those of the system.
-func Exchanged(listed []string, namespace string) bool {
-	if slices.Contains(listed, namespace) {
+// IncludesNamespace reports whether a Peering's namespace list includes a namespace. "*" matches all but the system
+// namespaces.
+func Exchanged(namespaces []string, namespace string) bool {
+	if slices.Contains(namespaces, namespace) {
 		return true
 	}
 	system := strings.HasPrefix(namespace, "kube-") || strings.HasPrefix(namespace, "spillway-") || strings.HasPrefix(namespace, "openshift")
-	return slices.Contains(listed, "*") && !system
+	return slices.Contains(namespaces, "*") && !system
 }
 
-// sortedKeys is for messages that must not change from one pass to the next.
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -9,29 +9,29 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 )
 
-// Import is what follows from all exports of one name.
+// Import is the result of merging all exports of one name.
 type Import struct {
 	Namespace, Name     string
 	Labels, Annotations map[string]string
-	// Spec has no addresses: they are those of the Service that stands for the import.
+	// Spec has no IPs. They come from the derived Service.
 	Spec mcs.ServiceImportSpec
-	// Clusters are those that export it, sorted.
+	// Clusters are the exporting clusters, sorted.
 	Clusters []string
-	// Slices are the endpoints, under the names that ports have in Spec. See droppedPortPrefix for other ports.
+	// Slices hold the endpoints, with the port names of Spec. See droppedPortPrefix for other ports.
 	Slices []SliceFrom
 	// Types has the type of each cluster's export, which Spec.Type may override.
 	Types map[string]mcs.ServiceImportType
-	// Conflict says where the exports disagree; nil: nowhere.
+	// Conflict is nil if the exports agree.
 	Conflict *Conflict
 }
 
-// SliceFrom is a Slice and the cluster that it comes from.
+// ClusterSlice is a Slice with its source cluster.
 type SliceFrom struct {
 	Cluster string
 	Slice
 }
 
-// Merge joins exports of one name; there must be one at least. The oldest export decides what cannot be joined.
+// Merge merges one or more exports of the same name. The oldest export wins conflicts.
 func Merge(exports []From) Import {
 	exports = slices.Clone(exports)
 	slices.SortFunc(exports, func(a, b From) int {
@@ -45,10 +45,10 @@ func Merge(exports []From) Import {
 	out := Import{
 		Namespace: oldest.Namespace, Name: oldest.Name, Labels: maps.Clone(oldest.Labels), Annotations: maps.Clone(oldest.Annotations),
 		Spec: mcs.ServiceImportSpec{
-			Type: oldest.Type, Ports: ports, IPFamilies: families(exports), InternalTrafficPolicy: oldest.InternalTrafficPolicy,
+			Type: oldest.Type, Ports: ports, IPFamilies: mergeIPFamilies(exports), InternalTrafficPolicy: oldest.InternalTrafficPolicy,
 			TrafficDistribution: oldest.TrafficDistribution, SessionAffinity: oldest.SessionAffinity,
 		},
-		Types: map[string]mcs.ServiceImportType{}, Conflict: conflict(exports),
+		Types: map[string]mcs.ServiceImportType{}, Conflict: findConflict(exports),
 	}
 	if oldest.SessionAffinity == corev1.ServiceAffinityClientIP {
 		out.Spec.SessionAffinityConfig = oldest.SessionAffinityConfig
@@ -64,8 +64,8 @@ func Merge(exports []From) Import {
 	return out
 }
 
-// families are those that any of the exports has, those of the oldest first.
-func families(exports []From) []corev1.IPFamily {
+// mergeIPFamilies returns the union of the exports' IP families, in the order of the exports.
+func mergeIPFamilies(exports []From) []corev1.IPFamily {
 	var out []corev1.IPFamily
 	for _, from := range exports {
 		for _, f := range from.Export.IPFamilies {

@@ -22,13 +22,14 @@ const (
 	hostsSuffix   = "-hosts"
 )
 
-// hash is short enough for every name.
-func hash(of ...string) string {
-	sum := sha256.Sum256([]byte(strings.Join(of, "\x00")))
+// hash returns 16 hex digits, few enough for use in any name.
+func hash(parts ...string) string {
+	sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
 	return hex.EncodeToString(sum[:8])
 }
 
-// ServiceName is the name of the Service that gives an import its address. It says nothing of the import's, which may be as long as names can be.
+// ServiceName returns the name of the derived Service, which provides an import's IPs. It is a hash, because the
+// import's name may already have the maximum length.
 func ServiceName(name string) string { return derivedPrefix + hash(name) }
 
 // IsDerived reports whether the EndpointSlices of an import may have this name in their label kubernetes.io/service-name.
@@ -38,15 +39,16 @@ func IsDerived(service string) bool {
 	return ok && err == nil && len(sum) == len(hash())
 }
 
-// HostName is what a pod of a headless import is called in the import's Service: there, pods of several clusters may have the same name.
+// HostName returns a pod's hostname in the derived Service of a headless import. Pods of different clusters may have
+// the same hostname, so it includes the cluster.
 func HostName(host, cluster string) string { return hash(host, cluster) }
 
-// labels of everything that is made for an import.
+// labels returns the labels of the objects that are created for an import.
 func (i Import) labels() map[string]string {
 	return map[string]string{mcs.LabelServiceName: i.Name, v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
 }
 
-// ServiceImport is the object that people and the cluster's DNS read. ips are the addresses of the import's Service, if there are any yet.
+// ServiceImport builds the ServiceImport. ips are the cluster IPs of the derived Service, if it has any yet.
 func (i Import) ServiceImport(ips []string) *mcs.ServiceImport {
 	labels := maps.Clone(i.Labels)
 	if labels == nil {
@@ -60,15 +62,15 @@ func (i Import) ServiceImport(ips []string) *mcs.ServiceImport {
 	return out
 }
 
-func owner(of *mcs.ServiceImport) []metav1.OwnerReference {
-	return []metav1.OwnerReference{{APIVersion: mcs.GroupVersion.String(), Kind: mcs.ServiceImportKindName, Name: of.Name, UID: of.UID}}
+func ownerReferences(owner *mcs.ServiceImport) []metav1.OwnerReference {
+	return []metav1.OwnerReference{{APIVersion: mcs.GroupVersion.String(), Kind: mcs.ServiceImportKindName, Name: owner.Name, UID: owner.UID}}
 }
 
-// Service gives an import its address: kube-proxy leads from there to the endpoints. That of a headless import has none, and is there for DNS servers that
-// know no imports.
-func (i Import) Service(of *mcs.ServiceImport) *corev1.Service {
+// Service builds the derived Service, whose cluster IP kube-proxy routes to the import's endpoints. A headless import
+// has one too, for DNS servers that do not support ServiceImports.
+func (i Import) Service(owner *mcs.ServiceImport) *corev1.Service {
 	out := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: i.Namespace, Name: ServiceName(i.Name), Labels: i.labels(), OwnerReferences: owner(of)},
+		ObjectMeta: metav1.ObjectMeta{Namespace: i.Namespace, Name: ServiceName(i.Name), Labels: i.labels(), OwnerReferences: ownerReferences(owner)},
 		Spec: corev1.ServiceSpec{
 			Type: corev1.ServiceTypeClusterIP, SessionAffinity: cmp.Or(i.Spec.SessionAffinity, corev1.ServiceAffinityNone),
 			SessionAffinityConfig: i.Spec.SessionAffinityConfig, InternalTrafficPolicy: i.Spec.InternalTrafficPolicy,
@@ -89,10 +91,10 @@ func (i Import) Service(of *mcs.ServiceImport) *corev1.Service {
 	return out
 }
 
-// EndpointSlices are the endpoints of an import, each slice with those of one cluster. reach is the annotation of those of this cluster, own: which
-// peers may open connections to them.
-func (i Import) EndpointSlices(of *mcs.ServiceImport, own, reach string) []*discoveryv1.EndpointSlice {
-	near := hints{zones: i.Spec.TrafficDistribution != nil}
+// EndpointSlices builds the EndpointSlices of an import. Each has the endpoints of one cluster. The slices of this
+// cluster, own, are annotated with exportedTo, the peers that may connect to them.
+func (i Import) EndpointSlices(owner *mcs.ServiceImport, own, exportedTo string) []*discoveryv1.EndpointSlice {
+	hints := topologyHints{zones: i.Spec.TrafficDistribution != nil}
 	var out []*discoveryv1.EndpointSlice
 	for _, s := range i.Slices {
 		if len(s.Endpoints) == 0 {
@@ -110,20 +112,20 @@ func (i Import) EndpointSlices(of *mcs.ServiceImport, own, reach string) []*disc
 		}
 		slice := &discoveryv1.EndpointSlice{
 			ObjectMeta: metav1.ObjectMeta{
-				Namespace: i.Namespace, Name: ServiceName(i.Name) + "-" + hash(s.Cluster, s.Name), Labels: labels, OwnerReferences: owner(of),
+				Namespace: i.Namespace, Name: ServiceName(i.Name) + "-" + hash(s.Cluster, s.Name), Labels: labels, OwnerReferences: ownerReferences(owner),
 			},
-			AddressType: s.AddressType, Ports: s.Ports, Endpoints: near.give(s.Endpoints, s.Cluster),
+			AddressType: s.AddressType, Ports: s.Ports, Endpoints: hints.apply(s.Endpoints, s.Cluster),
 		}
 		slice.Annotations = map[string]string{v1alpha1.AnnotationExchanged: s.Name}
-		if s.Cluster == own && reach != "" {
-			slice.Annotations[v1alpha1.AnnotationExportedTo] = reach
+		if s.Cluster == own && exportedTo != "" {
+			slice.Annotations[v1alpha1.AnnotationExportedTo] = exportedTo
 		}
 		out = append(out, slice)
 		if i.Spec.Type != mcs.Headless {
 			continue
 		}
 		setHostnames(slice.Endpoints, s.Origins)
-		named := i.named(slice, s)
+		named := i.hostnameSlice(slice, s)
 		if s.Cluster == own && i.Types[own] == mcs.ClusterSetIP {
 			metav1.SetMetaDataAnnotation(&slice.ObjectMeta, v1alpha1.AnnotationExportedType, string(mcs.ClusterSetIP))
 			metav1.SetMetaDataAnnotation(&named.ObjectMeta, v1alpha1.AnnotationExportedType, string(mcs.ClusterSetIP))
@@ -151,18 +153,18 @@ func setHostnames(endpoints []discoveryv1.Endpoint, origins map[string]string) {
 	}
 }
 
-// named has the endpoints of a slice of a headless import for the import's Service, under names that no two pods have. Whoever looks for slices of
-// imports does not find it.
-func (i Import) named(of *discoveryv1.EndpointSlice, from SliceFrom) *discoveryv1.EndpointSlice {
+// hostnameSlice copies a slice of a headless import for the derived Service, with hostnames that are unique across
+// clusters. The copy lacks the MCS labels, so MCS clients do not see the endpoints twice.
+func (i Import) hostnameSlice(slice *discoveryv1.EndpointSlice, from SliceFrom) *discoveryv1.EndpointSlice {
 	out := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: of.Namespace, Name: of.Name + "-named", OwnerReferences: of.OwnerReferences,
+			Namespace: slice.Namespace, Name: slice.Name + "-named", OwnerReferences: slice.OwnerReferences,
 			Labels: map[string]string{
 				discoveryv1.LabelServiceName: ServiceName(i.Name), discoveryv1.LabelManagedBy: v1alpha1.ManagedByExchange,
 				v1alpha1.LabelExchange: v1alpha1.ExchangeImport, corev1.IsHeadlessService: "",
 			},
 		},
-		AddressType: of.AddressType, Ports: of.Ports, Endpoints: slices.Clone(of.Endpoints),
+		AddressType: slice.AddressType, Ports: slice.Ports, Endpoints: slices.Clone(slice.Endpoints),
 	}
 	for n := range out.Endpoints {
 		e := &out.Endpoints[n]

@@ -91,7 +91,7 @@ func importedPorts(ports []discoveryv1.EndpointPort, exported, imported []mcs.Se
 	exported = slices.Clone(exported)
 	for _, p := range ports { // an export that is rebuilt from an import lists its dropped ports only in its slices
 		dropped, ok := parseDroppedPort(ptr.Deref(p.Name, ""))
-		if ok && soundPort(dropped, exported) == nil {
+		if ok && validatePort(dropped, exported) == nil {
 			exported = append(exported, dropped)
 		}
 	}
@@ -115,8 +115,8 @@ func joinedPorts(ports []discoveryv1.EndpointPort, imported []mcs.ServicePort, l
 	return out
 }
 
-// PortsDropped reports whether an import has dropped all ports of one of its EndpointSlices, so that the import's
-// address does not lead to these endpoints. Clients of a headless import connect to any port.
+// PortsDropped reports whether an import has dropped all ports of one of its EndpointSlices, so that the import's IP is
+// not routed to these endpoints. Clients of a headless import can connect to any port.
 func PortsDropped(spec mcs.ServiceImportSpec, ports []discoveryv1.EndpointPort) bool {
 	return spec.Type != mcs.Headless && len(ports) > 0 && !slices.ContainsFunc(ports, func(p discoveryv1.EndpointPort) bool {
 		return hasPortName(spec.Ports, ptr.Deref(p.Name, ""))

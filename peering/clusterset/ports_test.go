@@ -13,9 +13,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// exporting returns an export of one port, whose target port is 1000 higher.
-func exporting(cluster string, hour int, p mcs.ServicePort) From {
-	return from(cluster, hour, func(e *Export) {
+// exportWithPort returns an export of one port, whose target port is 1000 higher.
+func exportWithPort(cluster string, hour int, p mcs.ServicePort) From {
+	return clusterExport(cluster, hour, func(e *Export) {
 		e.Ports, e.Slices = []mcs.ServicePort{p}, []Slice{slice(cluster, fmt.Sprintf("10.%d.0.1", hour), p.Name, p.Port+1000)}
 	})
 }
@@ -53,7 +53,7 @@ func TestMerge_MatchesPortsByProtocolAndNumber(t *testing.T) {
 		"identical":                 {port("http", 80), port("http", 80), both},
 	} {
 		t.Run(name, func(t *testing.T) {
-			merged := Merge([]From{exporting("home", 1, row.home), exporting("peer", 2, row.peer)})
+			merged := Merge([]From{exportWithPort("home", 1, row.home), exportWithPort("peer", 2, row.peer)})
 			if diff := cmp.Diff([]mcs.ServicePort{row.home}, merged.Spec.Ports); diff != "" {
 				t.Errorf("ports (-want +got): %s", diff)
 			}
@@ -61,7 +61,7 @@ func TestMerge_MatchesPortsByProtocolAndNumber(t *testing.T) {
 				t.Errorf("backends of the import (-want +got): %s", diff)
 			}
 			if got := backends(row.home.Name, merged.Usual(joinedService(row.home.Name, 80), "home", nil)); len(got) != len(row.want)-1 {
-				t.Errorf("the usual name has the remote backends %v", got)
+				t.Errorf("the joined Service has the remote backends %v", got)
 			}
 		})
 	}
@@ -69,8 +69,8 @@ func TestMerge_MatchesPortsByProtocolAndNumber(t *testing.T) {
 
 // A port that loses a conflict still serves a joined Service with its number, also after a restart has rebuilt the
 // export from the import.
-func TestUsual_DroppedPort(t *testing.T) {
-	merged := Merge([]From{exporting("west", 1, port("http", 80)), exporting("north", 2, port("http", 8080))})
+func TestJoinedSlices_DroppedPort(t *testing.T) {
+	merged := Merge([]From{exportWithPort("west", 1, port("http", 80)), exportWithPort("north", 2, port("http", 8080))})
 	rebuilt := Merge([]From{{Cluster: "north", Export: Export{Ports: merged.Spec.Ports, Slices: []Slice{merged.Slices[1].Slice}}}})
 	for _, i := range []Import{merged, rebuilt} {
 		if diff := cmp.Diff(map[string]int32{"10.2.0.1": 9080}, backends("http", i.Usual(joinedService("http", 8080), "home", nil))); diff != "" {
@@ -88,7 +88,7 @@ func TestUsual_DroppedPort(t *testing.T) {
 }
 
 func TestMerge_ConflictMessages(t *testing.T) {
-	const byNumber = "; each port leads only to the clusters that have its protocol and number"
+	const byNumber = "; each port is routed only to the clusters that have its protocol and number"
 	for want, change := range map[string]func(*Export){
 		"type: ClusterSetIP of this cluster, the oldest export, is used; dropped: Headless of cluster cloud": func(e *Export) { e.Type = mcs.Headless },
 		"ports: http 80/TCP of this cluster, the oldest export, against http 8080/TCP of cluster cloud" + byNumber +
@@ -97,7 +97,7 @@ func TestMerge_ConflictMessages(t *testing.T) {
 			`; dropped: the name "web" of port 80/TCP of cluster cloud`: func(e *Export) { e.Ports[0].Name = "web" },
 		"ports: http 80/TCP of this cluster, the oldest export, against web 81/TCP of cluster cloud" + byNumber: func(e *Export) { e.Ports[0] = port("web", 81) },
 	} {
-		own, peer := from("id-1", 1, nil), from("id-2", 2, change)
+		own, peer := clusterExport("id-1", 1, nil), clusterExport("id-2", 2, change)
 		own.Title, peer.Title = "this cluster", "cluster cloud"
 		if got := Merge([]From{own, peer}).Conflict.Message; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)

@@ -14,21 +14,21 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// PublicNames are the names that a ServiceExport gives its Service in public DNS. wrong are those that no name there can be.
-func PublicNames(wish *mcs.ServiceExport) (names, wrong []string) {
-	for _, text := range listed(wish.Annotations[v1alpha1.AnnotationDNSName]) {
+// PublicNames returns the valid and the invalid public DNS names in a ServiceExport's annotation.
+func PublicNames(export *mcs.ServiceExport) (names, invalid []string) {
+	for _, text := range splitList(export.Annotations[v1alpha1.AnnotationDNSName]) {
 		name := strings.ToLower(strings.TrimSuffix(text, "."))
-		if !publicName(name) {
-			wrong = append(wrong, text)
+		if !isPublicName(name) {
+			invalid = append(invalid, text)
 		} else if !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
-	return names, wrong
+	return names, invalid
 }
 
-// listed are the parts of an annotation between commas.
-func listed(annotation string) []string {
+// splitList splits a comma-separated annotation.
+func splitList(annotation string) []string {
 	var out []string
 	for _, text := range strings.Split(annotation, ",") {
 		if text = strings.TrimSpace(text); text != "" {
@@ -38,8 +38,8 @@ func listed(annotation string) []string {
 	return out
 }
 
-// publicName says whether a name can stand in public DNS. Its first label may be *.
-func publicName(name string) bool {
+// isPublicName reports whether name is a valid public DNS name. Its first label may be "*".
+func isPublicName(name string) bool {
 	labels := strings.Split(strings.TrimPrefix(name, "*."), ".")
 	if _, err := netip.ParseAddr(name); err == nil || len(labels) < 2 || len(name) > validation.DNS1123SubdomainMaxLength {
 		return false
@@ -47,42 +47,43 @@ func publicName(name string) bool {
 	return !slices.ContainsFunc(labels, func(label string) bool { return len(validation.IsDNS1123Label(label)) > 0 })
 }
 
-// Outside is how a Service is reached from outside of its cluster: at addresses, or else at a host name.
+// ExternalTarget is the target of a public DNS name: either addresses or a host name.
 type Outside struct {
 	Addresses []netip.Addr // sorted
 	Host      string
 }
 
-// OutsideOf finds how a Service is reached under a public name: at its own load balancer and external addresses, or else through the Ingresses that lead
-// from the name to it.
+// ExternalTargetOf returns the target for a public name of a Service: the Service's load balancer and external IPs, or
+// else the load balancers of the Ingresses that route the name to the Service.
 func OutsideOf(name string, service *corev1.Service, ingresses []*networkingv1.Ingress) Outside {
-	at := append([]string{}, service.Spec.ExternalIPs...)
+	candidates := append([]string{}, service.Spec.ExternalIPs...)
 	for _, i := range service.Status.LoadBalancer.Ingress {
-		at = append(at, i.IP, i.Hostname)
+		candidates = append(candidates, i.IP, i.Hostname)
 	}
-	if out := outside(name, at); out.Host != "" || len(out.Addresses) > 0 {
+	if out := parseTarget(name, candidates); out.Host != "" || len(out.Addresses) > 0 {
 		return out
 	}
-	at = nil
+	candidates = nil
 	for _, ingress := range ingresses {
-		if !leads(ingress, name, service.Name) {
+		if !routesTo(ingress, name, service.Name) {
 			continue
 		}
 		for _, i := range ingress.Status.LoadBalancer.Ingress {
-			at = append(at, i.IP, i.Hostname)
+			candidates = append(candidates, i.IP, i.Hostname)
 		}
 	}
-	return outside(name, at)
+	return parseTarget(name, candidates)
 }
 
-// outside sorts addresses from host names. DNS allows one host name, and no addresses beside it. A name does not lead to itself.
-func outside(name string, at []string) Outside {
+// parseTarget picks the addresses among the candidates, or else one host name other than name itself. DNS allows only
+// one CNAME record, and no address records next to it.
+func parseTarget(name string, candidates []string) Outside {
 	var out Outside
 	var hosts []string
-	for _, text := range at {
+	for _, text := range candidates {
 		if a, err := netip.ParseAddr(text); err == nil {
 			out.Addresses = append(out.Addresses, a.Unmap())
-		} else if host := strings.ToLower(strings.TrimSuffix(text, ".")); host != name && publicName(host) {
+		} else if host := strings.ToLower(strings.TrimSuffix(text, ".")); host != name && isPublicName(host) {
 			hosts = append(hosts, host)
 		}
 	}
@@ -94,29 +95,30 @@ func outside(name string, at []string) Outside {
 	return out
 }
 
-// leads says whether an Ingress hands requests for a name to a Service.
-func leads(ingress *networkingv1.Ingress, name, service string) bool {
-	to := func(b *networkingv1.IngressBackend) bool {
+// routesTo reports whether an Ingress routes requests for a name to a Service.
+func routesTo(ingress *networkingv1.Ingress, name, service string) bool {
+	isService := func(b *networkingv1.IngressBackend) bool {
 		return b != nil && b.Service != nil && b.Service.Name == service
 	}
 	for _, rule := range ingress.Spec.Rules {
-		if !serves(rule.Host, name) || rule.HTTP == nil {
+		if !hostMatches(rule.Host, name) || rule.HTTP == nil {
 			continue
 		}
-		if slices.ContainsFunc(rule.HTTP.Paths, func(p networkingv1.HTTPIngressPath) bool { return to(&p.Backend) }) {
+		if slices.ContainsFunc(rule.HTTP.Paths, func(p networkingv1.HTTPIngressPath) bool { return isService(&p.Backend) }) {
 			return true
 		}
 	}
-	return to(ingress.Spec.DefaultBackend)
+	return isService(ingress.Spec.DefaultBackend)
 }
 
-// serves says whether the host of an Ingress' rule means a name: it is empty for all names, and * stands for one label.
-func serves(host, name string) bool {
+// hostMatches reports whether the host of an Ingress rule matches name. An empty host matches all names, and "*"
+// matches one label.
+func hostMatches(host, name string) bool {
 	_, domain, _ := strings.Cut(name, ".")
 	return host == "" || host == name || host == "*."+domain
 }
 
-// Backends are the Services that an Ingress leads to.
+// Backends returns the names of an Ingress's backend Services.
 func Backends(ingress *networkingv1.Ingress) []string {
 	var out []string
 	add := func(b *networkingv1.IngressBackend) {
@@ -135,26 +137,27 @@ func Backends(ingress *networkingv1.Ingress) []string {
 	return out
 }
 
-// ReadyIn counts the ready endpoints of a Service. With two families of addresses, each pod is in the slices of both.
+// CountReadyPods returns the number of ready endpoints in the largest address family. A dual-stack pod is in the slices
+// of both families.
 func ReadyIn(all []Slice) int {
 	count := map[discoveryv1.AddressType]int{}
-	most := 0
+	largest := 0
 	for _, s := range all {
 		for _, e := range s.Endpoints {
 			if e.Conditions.Ready == nil || *e.Conditions.Ready {
 				count[s.AddressType]++
 			}
 		}
-		most = max(most, count[s.AddressType])
+		largest = max(largest, count[s.AddressType])
 	}
-	return most
+	return largest
 }
 
-// PublicEndpoints counts the ready endpoints in all clusters in which a Service has a public name.
+// PublicEndpoints returns the number of ready endpoints in all clusters that give the Service a public name.
 func PublicEndpoints(all []From) int {
 	count := 0
 	for _, from := range all {
-		count += max(0, min(from.Export.Public, MostEndpoints)) // what another cluster says is no reason to calculate wrongly
+		count += max(0, min(from.Export.Public, MostEndpoints)) // the value comes from a peer and is not trusted
 	}
 	return count
 }

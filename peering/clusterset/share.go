@@ -8,71 +8,72 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
-// chosen are the first addresses of the endpoints of other clusters that get requests, so that about a share of them goes there: kube-proxy gives each
-// endpoint as many as any other. While nothing comes or goes they stay the same.
-func chosen(others []SliceFrom, here []*discoveryv1.EndpointSlice, percent int) map[string]bool {
+// selectRemoteEndpoints picks enough remote endpoints to receive about percent of the requests, given that kube-proxy
+// balances evenly over endpoints. It returns their first addresses. The selection is stable while the endpoints do not
+// change.
+func selectRemoteEndpoints(remote []SliceFrom, local []*discoveryv1.EndpointSlice, percent int) map[string]bool {
 	out := map[string]bool{}
 	for _, family := range []discoveryv1.AddressType{discoveryv1.AddressTypeIPv4, discoveryv1.AddressTypeIPv6} {
-		own, candidates := 0, map[string]string{}
-		for _, s := range here {
+		localReady, candidates := 0, map[string]string{}
+		for _, s := range local {
 			if s.AddressType == family {
-				own += len(readyOf(s.Endpoints))
+				localReady += len(readyEndpoints(s.Endpoints))
 			}
 		}
-		for _, s := range others {
+		for _, s := range remote {
 			if s.AddressType != family {
 				continue
 			}
-			for _, e := range readyOf(s.Endpoints) {
+			for _, e := range readyEndpoints(s.Endpoints) {
 				candidates[e.Addresses[0]] = hash(e.Addresses[0])
 			}
 		}
 		list := sortedKeys(candidates)
 		slices.SortStableFunc(list, func(a, b string) int { return strings.Compare(candidates[a], candidates[b]) })
-		for _, a := range list[:min(len(list), nearest(own, percent))] {
+		for _, a := range list[:min(len(list), remoteCountForShare(localReady, percent))] {
 			out[a] = true
 		}
 	}
 	return out
 }
 
-// nearest is how many endpoints beside some others come closest to a share of all.
-func nearest(others, percent int) int {
-	if others == 0 {
+// remoteCountForShare returns the number of remote endpoints whose share of all endpoints is closest to percent.
+func remoteCountForShare(local, percent int) int {
+	if local == 0 {
 		return math.MaxInt
 	}
 	share := float64(percent) / 100
-	off := func(n int) float64 { return math.Abs(float64(n)/float64(n+others) - share) }
-	n := int(float64(others) * share / (1 - share))
-	if off(n+1) < off(n) {
+	deviation := func(n int) float64 { return math.Abs(float64(n)/float64(n+local) - share) }
+	n := int(float64(local) * share / (1 - share))
+	if deviation(n+1) < deviation(n) {
 		return n + 1
 	}
 	return n
 }
 
-// only leaves the endpoints with these addresses ready; nil: all.
-func only(endpoints []discoveryv1.Endpoint, used map[string]bool) []discoveryv1.Endpoint {
-	if used == nil {
+// keepReady marks the endpoints that are not selected as not ready. A nil map selects all.
+func keepReady(endpoints []discoveryv1.Endpoint, selected map[string]bool) []discoveryv1.Endpoint {
+	if selected == nil {
 		return endpoints
 	}
 	out := slices.Clone(endpoints)
 	for i := range out {
-		if !used[out[i].Addresses[0]] {
+		if !selected[out[i].Addresses[0]] {
 			out[i] = Lost(out[i : i+1])[0]
 		}
 	}
 	return out
 }
 
-// hints say for which zones and nodes endpoints are near. kube-proxy prefers near ones only while every ready endpoint has some: without them, those of
-// other clusters would make it forget what is near in this one.
-type hints struct{ zones, nodes bool }
+// topologyHints are the kinds of hints to set on endpoints. kube-proxy uses hints only if every ready endpoint has
+// them, so remote endpoints without hints would disable topology-aware routing in this cluster.
+type topologyHints struct{ zones, nodes bool }
 
-// hintsOf says which hints all ready endpoints have.
-func hintsOf(all []*discoveryv1.EndpointSlice) hints {
-	out := hints{Ready(all) > 0, Ready(all) > 0}
+// commonHints returns the kinds of hints that all ready endpoints have.
+func commonHints(all []*discoveryv1.EndpointSlice) topologyHints {
+	out := topologyHints{Ready(all) > 0, Ready(all) > 0}
 	for _, s := range all {
-		for _, e := range readyOf(s.Endpoints) {
+		for _, e := range readyEndpoints(s.Endpoints) {
 			out.zones = out.zones && e.Hints != nil && len(e.Hints.ForZones) > 0
 			out.nodes = out.nodes && e.Hints != nil && len(e.Hints.ForNodes) > 0
 		}
@@ -80,8 +81,9 @@ func hintsOf(all []*discoveryv1.EndpointSlice) hints {
 	return out
 }
 
-// give has endpoints of a cluster be near in their own zone. Those without one are near nowhere, which the name of the cluster stands for.
-func (h hints) give(endpoints []discoveryv1.Endpoint, cluster string) []discoveryv1.Endpoint {
+// apply sets hints on a cluster's endpoints. Each is hinted for its own zone. The cluster name is a placeholder that
+// matches no zone and no node.
+func (h topologyHints) apply(endpoints []discoveryv1.Endpoint, cluster string) []discoveryv1.Endpoint {
 	out := slices.Clone(endpoints)
 	for i := range out {
 		out[i].Hints = nil

@@ -19,7 +19,7 @@ func (s *Size) Add(endpoints []discoveryv1.Endpoint) {
 	}
 }
 
-// MaxSize is how much of one export a cluster imports.
+// MaxSize returns the largest export that a cluster imports in full.
 func MaxSize() Size { return Size{Slices: 200, Addresses: MostEndpoints} }
 
 // Truncate cuts an export down to a size, and returns how many endpoints it omits. Ready endpoints come first, then the order of the slices counts,

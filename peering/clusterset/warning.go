@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Reasons of a Warning, which are also those of its Event.
+// Reasons of a Warning. They are also the reasons of its Event.
 const (
 	// ReasonUnsupportedValue means that an annotation or label has a value that Spillway cannot honour.
 	ReasonUnsupportedValue = "UnsupportedValue"
@@ -54,16 +54,16 @@ const TrafficPolicyLocalMessage = "the oldest export has internalTrafficPolicy: 
 // the Services of its namespace.
 func ExportWarnings(export *mcs.ServiceExport, imported mcs.ServiceImportSpec, peers []string) []Warning {
 	var out []Warning
-	unknown := slices.DeleteFunc(listed(export.Annotations[v1alpha1.AnnotationExportTo]), func(name string) bool { return slices.Contains(peers, name) })
+	unknown := slices.DeleteFunc(splitList(export.Annotations[v1alpha1.AnnotationExportTo]), func(name string) bool { return slices.Contains(peers, name) })
 	if len(unknown) > 0 {
 		advice := "list the namespace in spec.services.namespaces of a Peering"
 		if len(peers) > 0 {
-			advice = "choose from " + shortened(strings.Join(peers, ", "))
+			advice = "choose from " + abbreviate(strings.Join(peers, ", "))
 		}
 		out = append(out, Warning{ReasonUnknownPeer, fmt.Sprintf("the annotation %s names %q, but no Peering of that name exchanges the Services of namespace %s: %s",
-			v1alpha1.AnnotationExportTo, shortened(strings.Join(unknown, ", ")), export.Namespace, advice)})
+			v1alpha1.AnnotationExportTo, abbreviate(strings.Join(unknown, ", ")), export.Namespace, advice)})
 	}
-	if export.Annotations[v1alpha1.AnnotationDNSProperties] != "" && len(listed(export.Annotations[v1alpha1.AnnotationDNSName])) == 0 {
+	if export.Annotations[v1alpha1.AnnotationDNSProperties] != "" && len(splitList(export.Annotations[v1alpha1.AnnotationDNSName])) == 0 {
 		out = append(out, Warning{ReasonUnsupportedValue, fmt.Sprintf("the annotation %s has no effect without a public name: set %s",
 			v1alpha1.AnnotationDNSProperties, v1alpha1.AnnotationDNSName)})
 	}
@@ -80,10 +80,10 @@ func ServiceWarnings(service *corev1.Service) []Warning {
 	case sharing.Join == "":
 	case service.Spec.Type == corev1.ServiceTypeExternalName:
 		warnings = append(warnings, Warning{ReasonUnsupportedValue,
-			"a Service of type ExternalName cannot lead to other clusters: change its type, or remove the annotation or label that joins it"})
+			"a Service of type ExternalName cannot route to other clusters: change its type, or remove the annotation or label that joins it"})
 	case JoinsNodeLocal(service):
 		warnings = append(warnings, Warning{ReasonTrafficPolicyLocal,
-			"the Service has internalTrafficPolicy: Local, so its usual name does not lead to other clusters: set internalTrafficPolicy: Cluster"})
+			"the Service has internalTrafficPolicy: Local, so it does not route to other clusters: set internalTrafficPolicy: Cluster"})
 	}
 	return warnings
 }
@@ -110,6 +110,6 @@ func (i Import) JoinWarnings(service *corev1.Service, own string) []Warning {
 	if len(missing) == 0 {
 		return nil
 	}
-	return []Warning{{ReasonPortNotExported, fmt.Sprintf("no other cluster serves port %s, so it leads only to this cluster: "+
-		"use the same protocol and port number in all clusters", shortened(strings.Join(missing, ", ")))}}
+	return []Warning{{ReasonPortNotExported, fmt.Sprintf("no other cluster serves port %s, so it is routed only to this cluster: "+
+		"use the same protocol and port number in all clusters", abbreviate(strings.Join(missing, ", ")))}}
 }

@@ -61,7 +61,7 @@ func TestExportWarnings_PropertiesWithoutName(t *testing.T) {
 func TestEndpointSlices_Hostnames(t *testing.T) {
 	alias := func(netip.Addr) (netip.Addr, bool) { return netip.MustParseAddr("100.64.0.1"), true }
 	for address, want := range map[string]string{"10.1.0.1": "10-1-0-1", "fd00::": "fd00--0"} {
-		west := from("west", 1, func(e *Export) { e.Type, e.Slices = mcs.Headless, []Slice{slice("a", address, "http", 80)} })
+		west := clusterExport("west", 1, func(e *Export) { e.Type, e.Slices = mcs.Headless, []Slice{slice("a", address, "http", 80)} })
 		west.Export = west.Export.Seen(alias, false)
 		merged, got := Merge([]From{west}), map[string]string{}
 		for _, s := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "") {

@@ -16,100 +16,100 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 )
 
-// MostEndpoints is how many endpoints one export may have: what a cluster says of a Service has to fit into one object.
+// MaxEndpoints limits the endpoints of an export, which must fit into one ConfigMap.
 const MostEndpoints = 5000
 
-// mostPorts is how many ports an EndpointSlice can have.
-const mostPorts = 100
+// maxPorts is the API's limit for an EndpointSlice.
+const maxPorts = 100
 
-// mostAffinity is how many seconds a Service can keep a client with the same endpoint: a day.
-const mostAffinity = 86400
+// maxAffinitySeconds is the API's limit for the session affinity timeout.
+const maxAffinitySeconds = 86400
 
-// mostNotes is how many bytes of annotations an export may have: an object can hold twice as many.
-const mostNotes = 128 << 10
+// maxAnnotationBytes limits the exported annotations to half of what an object can hold.
+const maxAnnotationBytes = 128 << 10
 
-// mostInSlice is how many endpoints an EndpointSlice can have.
-const mostInSlice = 1000
+// maxEndpointsPerSlice is the API's limit for an EndpointSlice.
+const maxEndpointsPerSlice = 1000
 
-// maxAddresses is how many addresses an endpoint can have.
+// maxAddresses is the API's limit for an endpoint.
 const maxAddresses = 100
 
-// ErrUnsound: no Service can be what an export says.
-var ErrUnsound = errors.New("no Service can be like this")
+// ErrInvalidExport means that an export does not describe a valid Service.
+var ErrUnsound = errors.New("invalid export")
 
-// Sound says why an export cannot be that of a Service. What another cluster says is joined with what others say of the same name: one that
-// the API server would refuse must not stop them.
+// Validate returns an ErrInvalidExport if the API server would reject the objects built from an export. Exports are
+// merged, so an invalid one would otherwise block the exports of other clusters.
 func Sound(e Export) error {
-	why := func(format string, args ...any) error {
+	invalid := func(format string, args ...any) error {
 		return fmt.Errorf("%w: "+format, append([]any{ErrUnsound}, args...)...)
 	}
 	switch {
 	case len(validation.IsDNS1123Label(e.Namespace)) > 0:
-		return why("namespace %q", e.Namespace)
+		return invalid("namespace %q", e.Namespace)
 	case len(validation.IsDNS1123Label(e.Name)) > 0:
-		return why("name %q", e.Name)
+		return invalid("name %q", e.Name)
 	case e.Created.IsZero():
-		return why("it does not say how old it is")
+		return invalid("no creation time")
 	case e.Type != mcs.ClusterSetIP && e.Type != mcs.Headless:
-		return why("type %q", e.Type)
+		return invalid("type %q", e.Type)
 	case e.SessionAffinity != "" && e.SessionAffinity != corev1.ServiceAffinityNone && e.SessionAffinity != corev1.ServiceAffinityClientIP:
-		return why("session affinity %q", e.SessionAffinity)
+		return invalid("session affinity %q", e.SessionAffinity)
 	case e.Type == mcs.ClusterSetIP && len(e.Ports) == 0:
-		return why("it has no ports")
-	case len(e.Ports) > mostPorts:
-		return why("%d ports", len(e.Ports))
+		return invalid("no ports")
+	case len(e.Ports) > maxPorts:
+		return invalid("%d ports", len(e.Ports))
 	}
 	if c := e.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
-		if t := *c.ClientIP.TimeoutSeconds; t <= 0 || t > mostAffinity {
-			return why("session affinity for %d s", t)
+		if t := *c.ClientIP.TimeoutSeconds; t <= 0 || t > maxAffinitySeconds {
+			return invalid("session affinity timeout of %d s", t)
 		}
 	}
 	if p := e.InternalTrafficPolicy; p != nil && *p != corev1.ServiceInternalTrafficPolicyCluster && *p != corev1.ServiceInternalTrafficPolicyLocal {
-		return why("internal traffic policy %q", *p)
+		return invalid("internal traffic policy %q", *p)
 	}
 	for i, p := range e.Ports {
-		if err := soundPort(p, e.Ports[:i]); err != nil {
+		if err := validatePort(p, e.Ports[:i]); err != nil {
 			return err
 		}
 	}
 	for key, value := range e.Labels {
 		if len(content.IsLabelKey(key)) > 0 || len(content.IsLabelValue(value)) > 0 {
-			return why("label %q", key)
+			return invalid("label %q", key)
 		}
 	}
 	size := 0
 	for key, value := range e.Annotations {
-		if size += len(key) + len(value); size > mostNotes || len(content.IsLabelKey(strings.ToLower(key))) > 0 {
-			return why("annotation %q", key)
+		if size += len(key) + len(value); size > maxAnnotationBytes || len(content.IsLabelKey(strings.ToLower(key))) > 0 {
+			return invalid("annotation %q", key)
 		}
 	}
 	for _, family := range e.IPFamilies {
 		if family != corev1.IPv4Protocol && family != corev1.IPv6Protocol {
-			return why("IP family %q", family)
+			return invalid("IP family %q", family)
 		}
 	}
-	return soundSlices(e.Slices)
+	return validateSlices(e.Slices)
 }
 
-func soundPort(p mcs.ServicePort, before []mcs.ServicePort) error {
+func validatePort(p mcs.ServicePort, before []mcs.ServicePort) error {
 	switch {
-	case !soundProtocol(p.Protocol) || len(validation.IsValidPortNum(int(p.Port))) > 0:
+	case !isValidProtocol(p.Protocol) || len(validation.IsValidPortNum(int(p.Port))) > 0:
 		return fmt.Errorf("%w: port %d/%s", ErrUnsound, p.Port, p.Protocol)
 	case p.Name != "" && len(validation.IsDNS1123Label(p.Name)) > 0:
 		return fmt.Errorf("%w: port name %q", ErrUnsound, p.Name)
 	case p.AppProtocol != nil && len(content.IsLabelKey(*p.AppProtocol)) > 0:
 		return fmt.Errorf("%w: application protocol %q", ErrUnsound, *p.AppProtocol)
 	case slices.ContainsFunc(before, func(o mcs.ServicePort) bool { return o.Name == p.Name || sameNumber(o, p) }):
-		return fmt.Errorf("%w: port %d/%s twice", ErrUnsound, p.Port, p.Protocol)
+		return fmt.Errorf("%w: duplicate port %d/%s", ErrUnsound, p.Port, p.Protocol)
 	}
 	return nil
 }
 
-func soundProtocol(p corev1.Protocol) bool {
+func isValidProtocol(p corev1.Protocol) bool {
 	return p == corev1.ProtocolTCP || p == corev1.ProtocolUDP || p == corev1.ProtocolSCTP
 }
 
-func soundSlices(all []Slice) error {
+func validateSlices(all []Slice) error {
 	count, names := 0, sets.New[string]()
 	for _, s := range all {
 		if s.AddressType != discoveryv1.AddressTypeIPv4 && s.AddressType != discoveryv1.AddressTypeIPv6 {
@@ -122,18 +122,18 @@ func soundSlices(all []Slice) error {
 			return fmt.Errorf("%w: two EndpointSlices named %q", ErrUnsound, s.Name)
 		}
 		names.Insert(s.Name)
-		if count += len(s.Endpoints); count > MostEndpoints || len(s.Endpoints) > mostInSlice {
-			return fmt.Errorf("%w: more than %d endpoints, or more than %d in one EndpointSlice", ErrUnsound, MostEndpoints, mostInSlice)
+		if count += len(s.Endpoints); count > MostEndpoints || len(s.Endpoints) > maxEndpointsPerSlice {
+			return fmt.Errorf("%w: more than %d endpoints, or more than %d in one EndpointSlice", ErrUnsound, MostEndpoints, maxEndpointsPerSlice)
 		}
 		for _, e := range s.Endpoints {
-			if err := soundEndpoint(e, s.AddressType); err != nil {
+			if err := validateEndpoint(e, s.AddressType); err != nil {
 				return err
 			}
 		}
 		ports := sets.New[string]()
 		for _, p := range s.Ports {
 			switch {
-			case p.Port != nil && len(validation.IsValidPortNum(int(*p.Port))) > 0, p.Protocol != nil && !soundProtocol(*p.Protocol),
+			case p.Port != nil && len(validation.IsValidPortNum(int(*p.Port))) > 0, p.Protocol != nil && !isValidProtocol(*p.Protocol),
 				p.AppProtocol != nil && len(content.IsLabelKey(*p.AppProtocol)) > 0,
 				ports.Has(ptr.Deref(p.Name, "")):
 				return fmt.Errorf("%w: port %q of an endpoint", ErrUnsound, ptr.Deref(p.Name, ""))
@@ -144,7 +144,7 @@ func soundSlices(all []Slice) error {
 	return nil
 }
 
-func soundEndpoint(e discoveryv1.Endpoint, kind discoveryv1.AddressType) error {
+func validateEndpoint(e discoveryv1.Endpoint, addressType discoveryv1.AddressType) error {
 	if e.Hostname != nil && len(validation.IsDNS1123Label(*e.Hostname)) > 0 {
 		return fmt.Errorf("%w: host name %q", ErrUnsound, *e.Hostname)
 	}
@@ -155,8 +155,8 @@ func soundEndpoint(e discoveryv1.Endpoint, kind discoveryv1.AddressType) error {
 		return fmt.Errorf("%w: an endpoint with %d addresses", ErrUnsound, len(e.Addresses))
 	}
 	for _, text := range e.Addresses {
-		if a, err := netip.ParseAddr(text); err != nil || a.Is4In6() || a.Zone() != "" || a.Is4() != (kind == discoveryv1.AddressTypeIPv4) {
-			return fmt.Errorf("%w: address %q of type %s", ErrUnsound, text, kind)
+		if a, err := netip.ParseAddr(text); err != nil || a.Is4In6() || a.Zone() != "" || a.Is4() != (addressType == discoveryv1.AddressTypeIPv4) {
+			return fmt.Errorf("%w: address %q of type %s", ErrUnsound, text, addressType)
 		}
 	}
 	return nil

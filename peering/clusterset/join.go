@@ -13,17 +13,19 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Sharing is what a Service says of other clusters: by annotations of ours, or by what users of other programs have written already.
+// Sharing is a Service's multi-cluster configuration, from Spillway's annotation or from the annotations and labels of
+// Cilium, Linkerd and Istio.
 type Sharing struct {
-	// Export says that others get it, also without a ServiceExport.
+	// Export means that the Service is exported even without a ServiceExport.
 	Export bool
-	// Join is when its usual name leads to the endpoints of other clusters, too: JoinFallback, JoinAlways, JoinShare, or never if it is empty.
+	// Join determines when the local Service also routes to the endpoints of other clusters: JoinFallback, JoinAlways,
+	// JoinShare, or never if it is empty.
 	Join string
-	// Share is which part of the requests goes there with JoinShare, in percent.
+	// Share is the percentage of requests that JoinShare sends to other clusters.
 	Share int
 }
 
-// Annotations and labels of other programs.
+// Annotations and labels of other multi-cluster implementations.
 const (
 	ciliumGlobal      = "service.cilium.io/global"
 	ciliumGlobalOld   = "io.cilium/global-service"
@@ -32,7 +34,7 @@ const (
 	ciliumAffinity    = "service.cilium.io/affinity"
 	ciliumAffinityOld = "io.cilium/service-affinity"
 	linkerdExported   = "mirror.linkerd.io/exported"
-	istioGlobal       = "istio.io/global" // Services of one name in one namespace are one
+	istioGlobal       = "istio.io/global" // Istio treats Services of the same namespace and name as one
 )
 
 // SharingAnnotations returns the annotations of a Service that SharingOf reads.
@@ -50,7 +52,7 @@ func SharingAnnotations(service *corev1.Service) map[string]string {
 	return out
 }
 
-// SharingOf reads what a Service says. nil says nothing. ServiceWarnings reports the values that it cannot honour.
+// SharingOf returns the Sharing of a Service, which may be nil. ServiceWarnings reports unsupported values.
 func SharingOf(service *corev1.Service) Sharing {
 	sharing, _ := parseSharing(service)
 	return sharing
@@ -62,7 +64,7 @@ func parseSharing(service *corev1.Service) (Sharing, []Warning) {
 	}
 	var warnings []Warning
 	unsupported := func(key, value, advice string) {
-		warnings = append(warnings, Warning{ReasonUnsupportedValue, fmt.Sprintf("%s: %q is not supported: %s", key, shortened(value), advice)})
+		warnings = append(warnings, Warning{ReasonUnsupportedValue, fmt.Sprintf("%s: %q is not supported: %s", key, abbreviate(value), advice)})
 	}
 	// read returns the lower-case value of the first key that is set.
 	read := func(from map[string]string, keys []string, supported ...string) string {
@@ -116,12 +118,13 @@ func parseJoin(value string) (join string, share int) {
 	return "", 0
 }
 
-// JoinShare has a part of the requests go to other clusters while there are ready endpoints here.
+// JoinShare sends a share of the requests to other clusters even while local endpoints are ready.
 const JoinShare = "Share"
 
-// Usual are the EndpointSlices by which a Service of this cluster leads to the endpoints of others under its usual name. here are
-// those that it has in this cluster: while one of them is ready, a fallback is not used.
-func (i Import) Usual(service *corev1.Service, own string, here []*discoveryv1.EndpointSlice) []*discoveryv1.EndpointSlice {
+// JoinedSlices returns the EndpointSlices that add the endpoints of other clusters to a local Service. own is the name
+// of this cluster, and local are the Service's own slices. With JoinFallback, remote endpoints are ready only while no
+// local one is.
+func (i Import) Usual(service *corev1.Service, own string, local []*discoveryv1.EndpointSlice) []*discoveryv1.EndpointSlice {
 	sharing := SharingOf(service)
 	if sharing.Join == "" || service.Spec.Type == corev1.ServiceTypeExternalName {
 		return nil
@@ -129,18 +132,18 @@ func (i Import) Usual(service *corev1.Service, own string, here []*discoveryv1.E
 	i.Slices = slices.DeleteFunc(i.remoteSlices(own), func(s SliceFrom) bool { // a share must not count unusable endpoints
 		return service.Spec.ClusterIP != corev1.ClusterIPNone && len(s.Ports) > 0 && len(joinedPorts(s.Ports, i.Spec.Ports, service.Spec.Ports)) == 0
 	})
-	ready, used := Ready(here), map[string]bool(nil)
+	ready, selected := Ready(local), map[string]bool(nil)
 	if sharing.Join == JoinShare && ready > 0 {
-		used = chosen(i.Slices, here, sharing.Share)
+		selected = selectRemoteEndpoints(i.Slices, local, sharing.Share)
 	}
-	hints := hintsOf(here)
+	hints := commonHints(local)
 	var out []*discoveryv1.EndpointSlice
 	for _, s := range i.Slices {
 		endpoints := s.Endpoints
 		if sharing.Join == v1alpha1.JoinFallback && ready > 0 {
 			endpoints = Lost(endpoints)
 		}
-		endpoints = hints.give(only(endpoints, used), s.Cluster)
+		endpoints = hints.apply(keepReady(endpoints, selected), s.Cluster)
 		out = append(out, &discoveryv1.EndpointSlice{
 			ObjectMeta: metav1.ObjectMeta{
 				Namespace: i.Namespace, Name: "joined-" + hash(i.Name, s.Cluster, s.Name),
@@ -161,15 +164,15 @@ func (i Import) remoteSlices(own string) []SliceFrom {
 	return slices.DeleteFunc(slices.Clone(i.Slices), func(s SliceFrom) bool { return s.Cluster == own || len(s.Endpoints) == 0 })
 }
 
-// Ready counts the endpoints that take connections.
+// CountReady returns the number of ready endpoints.
 func Ready(all []*discoveryv1.EndpointSlice) int {
 	n := 0
 	for _, s := range all {
-		n += len(readyOf(s.Endpoints))
+		n += len(readyEndpoints(s.Endpoints))
 	}
 	return n
 }
 
-func readyOf(all []discoveryv1.Endpoint) []discoveryv1.Endpoint {
+func readyEndpoints(all []discoveryv1.Endpoint) []discoveryv1.Endpoint {
 	return slices.DeleteFunc(slices.Clone(all), func(e discoveryv1.Endpoint) bool { return e.Conditions.Ready != nil && !*e.Conditions.Ready })
 }
