@@ -1,9 +1,9 @@
-// Package exchange has clusters that are peered offer each other their exported Services (multicluster.x-k8s.io). It tells each peer what this
-// cluster exports to it, and makes what the peers export usable here: a ServiceImport, a Service with its address, and the endpoints as this
-// cluster sees them. What follows from several exports of one name is decided in package clusterset.
+// Package exchange implements the Multi-Cluster Services API (multicluster.x-k8s.io) between peered clusters. It sends
+// this cluster's exports to each peer. For the peers' exports it creates a ServiceImport, a derived Service that
+// provides the IP, and EndpointSlices with translated addresses. Package clusterset merges the exports of one name.
 //
-// Both sides of a Peering write what they export into ConfigMaps in one namespace of the provider: a mailbox. Both find everything there also after a
-// restart, and while the other side is down.
+// Both sides of a Peering write their exports as messages: ConfigMaps in one namespace of the provider, called the
+// exchange namespace or mailbox. The messages outlast a restart and an outage of the other side.
 //
 //	exchange, err := exchange.New(exchange.Config{REST: config, Client: client, ClusterID: id, Expected: peers, Log: log})
 //	go exchange.Run(ctx)

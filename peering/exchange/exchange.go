@@ -30,61 +30,63 @@ import (
 )
 
 const (
-	// workers is how many Services are looked at side by side.
+	// workers is the number of Services that are reconciled concurrently.
 	workers = 8
-	// lookAgain is when a Service is looked at again while something is not known yet.
-	lookAgain = 100 * time.Millisecond
-	// indexService files EndpointSlices under their Service: ofImport and ofJoined those that this package made, the others by the name alone.
+	// requeueDelay is the delay of a key that waits for a cache to sync, or that batches events.
+	requeueDelay = 100 * time.Millisecond
+	// indexService indexes EndpointSlices by NAMESPACE/SERVICE. The slices that this package creates have one of the
+	// prefixes below.
 	indexService = "service"
-	ofImport     = "import/"
-	ofJoined     = "joined/"
+	importPrefix = "import/"
+	joinedPrefix = "joined/"
 )
 
-// Config says for which cluster Services are exchanged.
+// Config configures an Exchange.
 type Config struct {
 	REST *rest.Config
-	// Client is made from REST.
+	// Client is a client for REST.
 	Client kubernetes.Interface
 	// ClusterID of this cluster.
 	ClusterID string
-	// Expected names the Peerings that exchange Services; known is false before all have been read. Until each was Set nothing is taken away.
+	// Expected returns the names of the Peerings that exchange Services. known is false until all Peerings have been
+	// read. Nothing is reconciled before Set was called for each, so that their imports are not deleted.
 	Expected func() (names []string, known bool)
 	Log      *zap.Logger
 }
 
-// Exchange keeps the imports of one cluster, and the mailboxes that it shares with its peers. Make it with New, then Run it once.
+// Exchange reconciles the exports and imports of one cluster. Create it with New and call Run once.
 type Exchange struct {
 	cfg   Config
-	self  string // name of this cluster among the others
+	self  string // this cluster's name in the cluster set
 	mcs   mcsclient.MulticlusterV1beta1Interface
 	queue workqueue.TypedRateLimitingInterface[types.NamespacedName]
 
 	exports *informer.Cache[*mcs.ServiceExport]
 	imports *informer.Cache[*mcs.ServiceImport]
-	// These run from the first export or import on.
+	// These caches start when startCaches is closed: with the first peer, export or import.
 	services   *informer.Cache[*corev1.Service]
 	endpoints  *informer.Cache[*discoveryv1.EndpointSlice]
 	namespaces *informer.Cache[*corev1.Namespace]
-	needed     chan struct{}
-	need       sync.Once
+	started    chan struct{}
+	startOnce  sync.Once
 
 	warnings  *warningRecorder
-	publisher *publisher // of public names; nil: nobody gets any
+	publisher *publisher // manages public DNS names; may be nil
 
 	mu    sync.Mutex
-	ctx   context.Context     // guarded by mu; of Run; nil before it
-	peers map[string]*mailbox // guarded by mu; by name of the Peering
+	ctx   context.Context        // guarded by mu; Run's context, nil before Run
+	peers map[string]*peerSyncer // guarded by mu; by Peering name
 }
 
 // New returns an Exchange that does nothing before Run.
 func New(cfg Config) (*Exchange, error) {
 	client, err := mcsclient.NewForConfig(cfg.REST)
 	if err != nil {
-		return nil, fmt.Errorf("make client for exported Services: %w", err)
+		return nil, fmt.Errorf("create Multi-Cluster Services client: %w", err)
 	}
 	dns, err := dynamic.NewForConfig(cfg.REST)
 	if err != nil {
-		return nil, fmt.Errorf("make client for DNSEndpoints: %w", err)
+		return nil, fmt.Errorf("create DNSEndpoint client: %w", err)
 	}
 	e := newExchange(cfg, client)
 	e.publisher = newPublisher(e, dns)
@@ -93,24 +95,24 @@ func New(cfg Config) (*Exchange, error) {
 
 func newExchange(cfg Config, client mcsclient.MulticlusterV1beta1Interface) *Exchange {
 	e := &Exchange{
-		cfg: cfg, self: clusterset.Name(cfg.ClusterID), mcs: client, needed: make(chan struct{}), peers: map[string]*mailbox{},
+		cfg: cfg, self: clusterset.Name(cfg.ClusterID), mcs: client, started: make(chan struct{}), peers: map[string]*peerSyncer{},
 		queue: fairqueue.OfNames("exchange", 50*time.Millisecond, 30*time.Second), warnings: newWarningRecorder(cfg.Log),
 	}
 	e.exports = informer.New(informer.Options[*mcs.ServiceExport]{
 		Name: "serviceexports", ListWatch: informer.IfServed(informer.ListWatch(client, client.ServiceExports(metav1.NamespaceAll), nil)),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
-		Changed:  func(before, now *mcs.ServiceExport) { e.wake(cmp.Or(now, before)) },
+		Changed:  func(before, now *mcs.ServiceExport) { e.enqueue(cmp.Or(now, before)) },
 	})
 	e.imports = informer.New(informer.Options[*mcs.ServiceImport]{
 		Name: "serviceimports", ListWatch: informer.IfServed(informer.ListWatch(client, client.ServiceImports(metav1.NamespaceAll), nil)),
-		Changed: func(before, now *mcs.ServiceImport) { e.wake(cmp.Or(now, before)) },
+		Changed: func(before, now *mcs.ServiceImport) { e.enqueue(cmp.Or(now, before)) },
 	})
-	e.watchObjects()
+	e.initObjectCaches()
 	return e
 }
 
-// watchObjects makes the caches of what exports and imports consist of.
-func (e *Exchange) watchObjects() {
+// initObjectCaches creates the caches of Services, EndpointSlices and namespaces.
+func (e *Exchange) initObjectCaches() {
 	core, discovery := e.cfg.Client.CoreV1(), e.cfg.Client.DiscoveryV1()
 	e.services = informer.New(informer.Options[*corev1.Service]{
 		Name: "services to exchange", ListWatch: informer.ListWatch(e.cfg.Client, core.Services(metav1.NamespaceAll), nil),
@@ -121,7 +123,7 @@ func (e *Exchange) watchObjects() {
 				e.queue.Add(types.NamespacedName{Namespace: o.Namespace, Name: o.Name})
 				return
 			}
-			e.touched(o, o.Name)
+			e.enqueueIfExchanged(o, o.Name)
 		},
 	})
 	e.endpoints = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
@@ -130,16 +132,16 @@ func (e *Exchange) watchObjects() {
 		Indexers: cache.Indexers{indexService: func(obj any) ([]string, error) {
 			o := obj.(*discoveryv1.EndpointSlice)
 			if o.Labels[v1alpha1.LabelExchange] == v1alpha1.ExchangeJoined {
-				return []string{ofJoined + o.Namespace + "/" + o.Labels[discoveryv1.LabelServiceName]}, nil
+				return []string{joinedPrefix + o.Namespace + "/" + o.Labels[discoveryv1.LabelServiceName]}, nil
 			}
 			if o.Labels[v1alpha1.LabelExchange] != "" {
-				return []string{ofImport + o.Namespace + "/" + importOf(o)}, nil
+				return []string{importPrefix + o.Namespace + "/" + importName(o)}, nil
 			}
 			return []string{o.Namespace + "/" + o.Labels[discoveryv1.LabelServiceName]}, nil
 		}},
 		Changed: func(before, now *discoveryv1.EndpointSlice) {
 			o := cmp.Or(now, before)
-			e.touched(o, o.Labels[discoveryv1.LabelServiceName])
+			e.enqueueIfExchanged(o, o.Labels[discoveryv1.LabelServiceName])
 		},
 	})
 	e.namespaces = informer.New(informer.Options[*corev1.Namespace]{
@@ -147,7 +149,7 @@ func (e *Exchange) watchObjects() {
 		Trim: trimNamespace,
 		Changed: func(before, now *corev1.Namespace) {
 			if before == nil || now == nil || before.UID != now.UID || !maps.Equal(before.Annotations, now.Annotations) {
-				e.wakeNamespace(cmp.Or(now, before).Name)
+				e.enqueueNamespace(cmp.Or(now, before).Name)
 			}
 		},
 	})
@@ -158,28 +160,29 @@ func hasSharing(service *corev1.Service) bool {
 	return clusterset.SharingOf(service) != (clusterset.Sharing{}) || len(clusterset.ServiceWarnings(service)) > 0
 }
 
-// wake looks at the Service of a ServiceExport or ServiceImport.
-func (e *Exchange) wake(o metav1.Object) {
-	e.need.Do(func() { close(e.needed) })
+// enqueue queues the Service with the namespace and name of o.
+func (e *Exchange) enqueue(o metav1.Object) {
+	e.startOnce.Do(func() { close(e.started) })
 	e.queue.Add(types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetName()})
 }
 
-// touched looks at a Service if it is exported, or stands for an import. o is that Service, or endpoints of it.
-func (e *Exchange) touched(o metav1.Object, name string) {
+// enqueueIfExchanged queues the named Service if it is exported or imported, or else the import that o belongs to. o is
+// the Service or one of its EndpointSlices.
+func (e *Exchange) enqueueIfExchanged(o metav1.Object, name string) {
 	namespace := o.GetNamespace()
 	_, exported := e.exports.Get(namespace, name)
 	_, imported := e.imports.Get(namespace, name)
 	switch {
-	case ours(o):
-		name = importOf(o)
+	case isImportObject(o):
+		name = importName(o)
 	case !exported && !imported:
 		return
 	}
 	e.queue.Add(types.NamespacedName{Namespace: namespace, Name: name})
 }
 
-// importOf names the ServiceImport that an object was made for.
-func importOf(o metav1.Object) string {
+// importName returns the name of the ServiceImport that an object belongs to.
+func importName(o metav1.Object) string {
 	for _, owner := range o.GetOwnerReferences() {
 		if owner.Kind == mcs.ServiceImportKindName {
 			return owner.Name
@@ -188,28 +191,29 @@ func importOf(o metav1.Object) string {
 	return o.GetLabels()[mcs.LabelServiceName]
 }
 
-// wakeNamespace reconciles everything that this cluster or a peer exports in a namespace: it was created or deleted, or its rule has changed.
-func (e *Exchange) wakeNamespace(name string) {
+// enqueueNamespace queues everything that this cluster or a peer exports in a namespace, after the namespace was
+// created or deleted or its data residency rule changed.
+func (e *Exchange) enqueueNamespace(name string) {
 	for _, o := range e.exports.Index(cache.NamespaceIndex, name) {
-		e.wake(o)
+		e.enqueue(o)
 	}
-	for _, m := range e.mailboxes() {
-		for _, key := range m.keys() {
+	for _, syncer := range e.peerSyncers() {
+		for _, key := range syncer.keys() {
 			if key.Namespace == name {
 				e.queue.Add(key)
-				m.outbox.Add(ofMissing())
+				syncer.sendQueue.Add(reportQueueKey())
 			}
 		}
 	}
 }
 
-// Run works until ctx ends; it returns when all its goroutines have. What was made stays.
+// Run reconciles until ctx is done, and waits for its goroutines. It does not delete the objects that it created.
 func (e *Exchange) Run(ctx context.Context) {
 	defer e.warnings.start(e.cfg.Client)()
 	e.mu.Lock()
 	e.ctx = ctx
-	for _, m := range e.peers {
-		m.start(ctx)
+	for _, syncer := range e.peers {
+		syncer.start(ctx)
 	}
 	e.mu.Unlock()
 	var wg sync.WaitGroup
@@ -219,25 +223,26 @@ func (e *Exchange) Run(ctx context.Context) {
 	wg.Go(func() {
 		select {
 		case <-ctx.Done():
-		case <-e.needed:
+		case <-e.started:
 			e.runObjectCaches(ctx)
 		}
 	})
 	for range workers {
 		wg.Go(func() {
-			for e.work(ctx) {
+			for e.processNextItem(ctx) {
 			}
 		})
 	}
 	<-ctx.Done()
 	e.queue.ShutDown()
 	wg.Wait()
-	for _, m := range e.mailboxes() {
-		m.close()
+	for _, syncer := range e.peerSyncers() {
+		syncer.close()
 	}
 }
 
-// runObjectCaches runs what watchObjects has made until ctx ends. Namespaces come first, because they decide how the others are trimmed.
+// runObjectCaches runs the caches of initObjectCaches until ctx is done. Namespaces sync first, because trimming the
+// other objects depends on them.
 func (e *Exchange) runObjectCaches(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -250,14 +255,14 @@ func (e *Exchange) runObjectCaches(ctx context.Context) {
 	}
 }
 
-// ofTenant says whether a namespace is that of another cluster here: what is in it is not this cluster's to export.
-func (e *Exchange) ofTenant(namespace string) bool {
+// isTenantNamespace reports whether a namespace belongs to a consumer. This cluster must not export its Services.
+func (e *Exchange) isTenantNamespace(namespace string) bool {
 	ns, known := e.namespaces.Get("", namespace)
 	return known && ns.Labels[v1alpha1.LabelTenant] != ""
 }
 
-// synced says whether enough is known to take something away.
-func (e *Exchange) synced() bool {
+// hasSynced reports whether all caches have synced and all expected peers are set, so that deleting objects is safe.
+func (e *Exchange) hasSynced() bool {
 	if !e.exports.HasSynced() || !e.imports.HasSynced() || !e.services.HasSynced() || !e.endpoints.HasSynced() || !e.namespaces.HasSynced() {
 		return false
 	}
@@ -267,23 +272,23 @@ func (e *Exchange) synced() bool {
 	return known && !slices.ContainsFunc(names, func(name string) bool { return e.peers[name] == nil })
 }
 
-func (e *Exchange) work(ctx context.Context) bool {
+func (e *Exchange) processNextItem(ctx context.Context) bool {
 	key, quit := e.queue.Get()
 	if quit {
 		return false
 	}
 	defer e.queue.Done(key)
-	if !e.synced() {
-		e.queue.AddAfter(key, lookAgain)
+	if !e.hasSynced() {
+		e.queue.AddAfter(key, requeueDelay)
 		return true
 	}
-	bounded, cancel := context.WithTimeout(ctx, 30*time.Second)
+	timeoutCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	after, err := e.sync(bounded, key)
+	after, err := e.sync(timeoutCtx, key)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		e.cfg.Log.Debug("exchanged Service not in place", zap.Stringer("service", key), zap.Int("attempt", e.queue.NumRequeues(key)), zap.Error(err))
+		e.cfg.Log.Debug("failed to sync exchanged Service", zap.Stringer("service", key), zap.Int("attempt", e.queue.NumRequeues(key)), zap.Error(err))
 		e.queue.AddRateLimited(key)
 	default:
 		e.queue.Forget(key)
@@ -297,9 +302,9 @@ func (e *Exchange) work(ctx context.Context) bool {
 	return true
 }
 
-// mailboxes are those of all peers, in the order of their names.
-func (e *Exchange) mailboxes() []*mailbox {
+// peerSyncers returns the syncers of all peers, sorted by name.
+func (e *Exchange) peerSyncers() []*peerSyncer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return slices.SortedFunc(maps.Values(e.peers), func(a, b *mailbox) int { return strings.Compare(a.name, b.name) })
+	return slices.SortedFunc(maps.Values(e.peers), func(a, f *peerSyncer) int { return strings.Compare(a.name, f.name) })
 }

@@ -26,34 +26,34 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// unstreamed is a fake client of the kinds, which cannot stream a list.
-type unstreamed struct {
+// noWatchListClient is a fake MCS client, which does not support streaming lists.
+type noWatchListClient struct {
 	mcsclient.MulticlusterV1beta1Interface
 }
 
-func (unstreamed) IsWatchListSemanticsUnSupported() bool { return true }
+func (noWatchListClient) IsWatchListSemanticsUnSupported() bool { return true }
 
-// bench is a cluster that shares with the peer west.
-type bench struct {
+// fixture is a provider cluster whose consumer is the peer west.
+type fixture struct {
 	*testing.T
-	core  kubernetes.Interface
-	kinds unstreamed
-	place *Place
+	core      kubernetes.Interface
+	mcsClient noWatchListClient
+	place     *Place
 }
 
-func newBench(t *testing.T, objects ...runtime.Object) *bench {
+func newFixture(t *testing.T, objects ...runtime.Object) *fixture {
 	namespace := func(name string, labels map[string]string) *corev1.Namespace {
 		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name), Labels: labels}}
 	}
 	objects = append(objects, namespace("shop", nil), namespace("guests", map[string]string{v1alpha1.LabelTenant: "id-other"}))
 	core := informertest.NewClientset(objects...)
-	kinds := fake.NewSimpleClientset()
-	informertest.Versioned(&kinds.Fake, kinds.Tracker())
-	return &bench{T: t, core: core, kinds: unstreamed{kinds.MulticlusterV1beta1()}, place: &Place{Client: core, Namespace: "spillway-tenant-west", Provider: true}}
+	mcsClient := fake.NewSimpleClientset()
+	informertest.Versioned(&mcsClient.Fake, mcsClient.Tracker())
+	return &fixture{T: t, core: core, mcsClient: noWatchListClient{mcsClient.MulticlusterV1beta1()}, place: &Place{Client: core, Namespace: "spillway-tenant-west", Provider: true}}
 }
 
-// letter is what west says of a Service of a namespace.
-func letter(t *testing.T, namespace string) *corev1.ConfigMap {
+// peerMessage returns west's export of the Service web in a namespace.
+func peerMessage(t *testing.T, namespace string) *corev1.ConfigMap {
 	t.Helper()
 	key := types.NamespacedName{Namespace: namespace, Name: "web"}
 	text, err := json.Marshal(clusterset.Export{
@@ -65,40 +65,40 @@ func letter(t *testing.T, namespace string) *corev1.ConfigMap {
 	}
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "spillway-tenant-west", Name: letterName(key, v1alpha1.ExchangeConsumer), Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
+			Namespace: "spillway-tenant-west", Name: messageName(key, v1alpha1.ExchangeConsumer), Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
 			Annotations: map[string]string{v1alpha1.AnnotationExchanged: key.String()},
 		},
-		Data: map[string]string{letterKey: string(text)},
+		Data: map[string]string{exportKey: string(text)},
 	}
 }
 
-// begin is a new process.
-func (b *bench) begin() (e *Exchange, end func()) {
-	e = newExchange(Config{Client: b.core, ClusterID: "id-own", Expected: func() ([]string, bool) { return []string{"west"}, true }, Log: zap.NewNop()}, b.kinds)
-	ctx, cancel := context.WithCancel(b.Context())
+// start runs a new Exchange, as after a restart.
+func (f *fixture) start() (e *Exchange, stop func()) {
+	e = newExchange(Config{Client: f.core, ClusterID: "id-own", Expected: func() ([]string, bool) { return []string{"west"}, true }, Log: zap.NewNop()}, f.mcsClient)
+	ctx, cancel := context.WithCancel(f.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); e.Run(ctx) }()
 	return e, func() { cancel(); <-done }
 }
 
-func (b *bench) peer(change func(*Peer)) Peer {
+func (f *fixture) peer(change func(*Peer)) Peer {
 	seen, err := address.NewTable([]address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"), As: netip.MustParsePrefix("100.64.0.0/16")}})
 	if err != nil {
-		b.Fatal(err)
+		f.Fatal(err)
 	}
-	p := Peer{Name: "west", ClusterID: "id-west", Namespaces: []string{"*"}, Seen: seen, Place: b.place}
+	p := Peer{Name: "west", ClusterID: "id-west", Namespaces: []string{"*"}, Seen: seen, Place: f.place}
 	if change != nil {
 		change(&p)
 	}
 	return p
 }
 
-// imports waits until these namespaces have an import of web, and no others.
-func (b *bench) imports(what string, want ...string) {
-	b.Helper()
+// expectImports waits until the ServiceImports are in exactly these namespaces.
+func (f *fixture) expectImports(what string, want ...string) {
+	f.Helper()
 	var got []string
-	err := wait.PollUntilContextTimeout(b.Context(), 10*time.Millisecond, 20*time.Second, true, func(ctx context.Context) (bool, error) {
-		list, err := b.kinds.ServiceImports("").List(ctx, metav1.ListOptions{})
+	err := wait.PollUntilContextTimeout(f.Context(), 10*time.Millisecond, 20*time.Second, true, func(ctx context.Context) (bool, error) {
+		list, err := f.mcsClient.ServiceImports("").List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return false, err
 		}
@@ -110,44 +110,43 @@ func (b *bench) imports(what string, want ...string) {
 		return slices.Equal(got, want), nil
 	})
 	if err != nil {
-		b.Fatalf("%s: imports in %v, want %v", what, got, want)
+		f.Fatalf("%s: imports in %v, want %v", what, got, want)
 	}
 }
 
-// TestExchange_StaysAndGoes: what a peer exports stays while nobody knows better, and goes when it is known to have ended.
-func TestExchange_StaysAndGoes(t *testing.T) {
-	b := newBench(t, letter(t, "shop"))
-	e, end := b.begin()
-	e.Set(b.peer(nil))
-	b.imports("at first", "shop")
-	end()
+func TestExchange_KeepsImportsUntilWithdrawn(t *testing.T) {
+	f := newFixture(t, peerMessage(t, "shop"))
+	e, stop := f.start()
+	e.Set(f.peer(nil))
+	f.expectImports("at first", "shop")
+	stop()
 
-	e, end = b.begin()
-	e.Set(b.peer(func(p *Peer) { p.Place, p.Silent = nil, true }))
+	e, stop = f.start()
+	e.Set(f.peer(func(p *Peer) { p.Place, p.Silent = nil, true }))
 	key := types.NamespacedName{Namespace: "shop", Name: "web"}
-	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 20*time.Second, true, func(context.Context) (bool, error) { return e.synced(), nil }); err != nil {
+	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 20*time.Second, true, func(context.Context) (bool, error) { return e.hasSynced(), nil }); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := e.sync(t.Context(), key); err != nil {
 		t.Fatal(err)
 	}
-	b.imports("while the peer is silent", "shop")
-	e.Set(b.peer(func(p *Peer) { p.Place = nil }))
-	b.imports("when the peer has ended it")
-	e.Set(b.peer(nil))
-	b.imports("when it is exchanged again", "shop")
-	end()
+	f.expectImports("while the peer does not respond", "shop")
+	e.Set(f.peer(func(p *Peer) { p.Place = nil }))
+	f.expectImports("after the peer disabled the exchange")
+	e.Set(f.peer(nil))
+	f.expectImports("when it is exchanged again", "shop")
+	stop()
 
-	if err := b.core.CoreV1().ConfigMaps(b.place.Namespace).Delete(t.Context(), letter(t, "shop").Name, metav1.DeleteOptions{}); err != nil {
+	if err := f.core.CoreV1().ConfigMaps(f.place.Namespace).Delete(t.Context(), peerMessage(t, "shop").Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	e, end = b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	b.imports("after the peer took it back while nobody looked")
+	e, stop = f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	f.expectImports("after the peer withdrew the export during a restart")
 }
 
-// TestExchange_Tenants: namespaces of tenants are other clusters': nothing is imported into them, and no annotation there exports anything.
+// Nothing is imported into tenant namespaces, and annotations in them export nothing.
 func TestExchange_Tenants(t *testing.T) {
 	global := func(namespace string) *corev1.Service {
 		return &corev1.Service{
@@ -155,13 +154,13 @@ func TestExchange_Tenants(t *testing.T) {
 			Spec:       corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
 		}
 	}
-	b := newBench(t, letter(t, "guests"), letter(t, "shop"), global("guests"), global("shop"))
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	b.imports("of both", "shop", "shop") // web of west, and the own db
-	exports, err := b.kinds.ServiceExports("").List(t.Context(), metav1.ListOptions{})
+	f := newFixture(t, peerMessage(t, "guests"), peerMessage(t, "shop"), global("guests"), global("shop"))
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	f.expectImports("remote and local exports", "shop", "shop") // west's web and the local db
+	exports, err := f.mcsClient.ServiceExports("").List(t.Context(), metav1.ListOptions{})
 	if err != nil || len(exports.Items) != 1 || exports.Items[0].Namespace != "shop" {
-		t.Errorf("exports %+v, %v; want that of shop alone", exports, err)
+		t.Errorf("exports %+v, %v; want only the one in shop", exports, err)
 	}
 }

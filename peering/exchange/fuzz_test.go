@@ -61,10 +61,11 @@ func seedMessages(f *testing.F) {
 	f.Add("null")
 }
 
-// FuzzMessage: whatever a peer sends is refused, or merges with our export into objects that the API server accepts and that open no more of our pods.
+// Anything that a peer sends is either rejected, or merges with the local export into valid objects that expose no
+// additional local pods.
 func FuzzMessage(f *testing.F) {
 	seedMessages(f)
-	seen, err := address.NewTable([]address.Alias{
+	aliases, err := address.NewTable([]address.Alias{
 		{Range: netip.MustParsePrefix("10.1.0.0/16"), As: netip.MustParsePrefix("100.64.0.0/16")},
 		{Range: netip.MustParsePrefix("fd00::/64"), As: netip.MustParsePrefix("fd64::/64")},
 	})
@@ -83,7 +84,7 @@ func FuzzMessage(f *testing.F) {
 		if err != nil {
 			return
 		}
-		theirs, _ = theirs.Seen(seen.Map, false).Truncate(clusterset.MaxSize())
+		theirs, _ = theirs.Seen(aliases.Map, false).Truncate(clusterset.MaxSize())
 		for _, all := range [][]clusterset.From{{{Cluster: "west", Export: theirs}}, {{Cluster: "west", Export: theirs}, {Cluster: "own", Export: own}}} {
 			merged := clusterset.Merge(all)
 			imported := merged.ServiceImport(nil)
@@ -122,7 +123,7 @@ func checkMeta(t *testing.T, m *metav1.ObjectMeta) {
 
 func checkService(t *testing.T, s *corev1.Service) {
 	checkMeta(t, &s.ObjectMeta)
-	if len(s.Spec.Ports) == 0 && !headless(s) {
+	if len(s.Spec.Ports) == 0 && !isHeadless(s) {
 		t.Error("a Service with an address has no ports")
 	}
 	names, numbers := sets.New[string](), sets.New[corev1.ServicePort]()
@@ -168,9 +169,9 @@ func checkOpened(t *testing.T, s *discoveryv1.EndpointSlice) {
 	if own != (len(exportedTo(s)) > 0) {
 		t.Errorf("slice of cluster %q is open to %v", s.Labels[mcs.LabelSourceCluster], exportedTo(s))
 	}
-	_, isHeadless := s.Labels[corev1.IsHeadlessService]
+	_, headlessSlice := s.Labels[corev1.IsHeadlessService]
 	otherPort := slices.ContainsFunc(s.Ports, func(p discoveryv1.EndpointPort) bool { return ptr.Deref(p.Port, 0) != 8080 })
-	if own && (otherPort || isHeadless && s.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP)) {
+	if own && (otherPort || headlessSlice && s.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP)) {
 		t.Errorf("our pods are open beyond port 8080: %+v", s)
 	}
 }

@@ -15,17 +15,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// join has a Service of this cluster lead to the endpoints of others under its usual name, if it says so.
-func (e *Exchange) join(ctx context.Context, of clusterset.Import, service *corev1.Service) error {
-	key := of.Namespace + "/" + of.Name
-	return e.writeSlices(ctx, of.Namespace, e.endpoints.Index(indexService, ofJoined+key),
-		of.Usual(service, e.self, e.endpoints.Index(indexService, key)))
+// syncJoinedSlices adds the endpoints of other clusters to a local Service that asks for them.
+func (e *Exchange) syncJoinedSlices(ctx context.Context, merged clusterset.Import, service *corev1.Service) error {
+	key := merged.Namespace + "/" + merged.Name
+	return e.writeSlices(ctx, merged.Namespace, e.endpoints.Index(indexService, joinedPrefix+key),
+		merged.Usual(service, e.self, e.endpoints.Index(indexService, key)))
 }
 
-// imply keeps the ServiceExport that follows from what a Service says, and says whether it has written. One that people have made is theirs.
-func (e *Exchange) imply(ctx context.Context, key types.NamespacedName, service *corev1.Service, have *mcs.ServiceExport) (changed bool, err error) {
-	means := func(m *mailbox) bool { return m.means(key.Namespace) }
-	wanted := clusterset.SharingOf(service).Export && service.DeletionTimestamp == nil && slices.ContainsFunc(e.mailboxes(), means)
+// syncImpliedExport creates or deletes the ServiceExport that a Service's annotations imply, and reports whether it
+// did. It never deletes a ServiceExport that a user created.
+func (e *Exchange) syncImpliedExport(ctx context.Context, key types.NamespacedName, service *corev1.Service, have *mcs.ServiceExport) (changed bool, err error) {
+	exchanges := func(s *peerSyncer) bool { return s.exchangesNamespace(key.Namespace) }
+	wanted := clusterset.SharingOf(service).Export && service.DeletionTimestamp == nil && slices.ContainsFunc(e.peerSyncers(), exchanges)
 	exports := e.mcs.ServiceExports(key.Namespace)
 	switch {
 	case wanted && have == nil:
@@ -33,10 +34,10 @@ func (e *Exchange) imply(ctx context.Context, key types.NamespacedName, service 
 			Name: key.Name, Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImplied},
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: service.Name, UID: service.UID}},
 		}}
-		_, err = exports.Create(ctx, want, writer())
+		_, err = exports.Create(ctx, want, createOptions())
 		err = ignore(err, apierrors.IsAlreadyExists)
 	case !wanted && have != nil && have.Labels[v1alpha1.LabelExchange] == v1alpha1.ExchangeImplied && have.DeletionTimestamp == nil:
-		err = ignore(exports.Delete(ctx, key.Name, uidOf(have)), apierrors.IsNotFound)
+		err = ignore(exports.Delete(ctx, key.Name, deleteOptions(have)), apierrors.IsNotFound)
 	default:
 		return false, nil
 	}

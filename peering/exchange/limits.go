@@ -21,8 +21,8 @@ import (
 const (
 	// defaultMaxImports applies to a Peering without spec.services.maxImports.
 	defaultMaxImports = 1000
-	// maxMailboxBytes limits the data that is cached of each side of a mailbox.
-	maxMailboxBytes = 64 << 20
+	// maxCachedBytes limits the cached message data of each side of a Peering.
+	maxCachedBytes = 64 << 20
 )
 
 // importQuota counts the Services that are imported from one peer, and records which exports are refused. Safe for concurrent use.
@@ -32,7 +32,7 @@ type importQuota struct {
 	mu       sync.Mutex
 	admitted map[types.NamespacedName]bool   // guarded by mu
 	waiting  map[types.NamespacedName]bool   // guarded by mu; refused because of the limit
-	refused  map[types.NamespacedName]string // guarded by mu; the reason, also for those that wait
+	refused  map[types.NamespacedName]string // guarded by mu; the reason, also for waiting exports
 	failed   map[types.NamespacedName]string // guarded by mu; why an admitted export cannot be written
 }
 
@@ -43,13 +43,13 @@ func newImportQuota() *importQuota {
 	}
 }
 
-// adopt admits the imports that a cluster already has, however many they are.
+// adopt admits the existing imports from a cluster, even beyond the limit.
 func (q *importQuota) adopt(imports func() []*mcs.ServiceImport, cluster string) {
 	q.seed.Do(func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		for _, have := range imports() {
-			if ours(have) && importsFrom(have, cluster) {
+			if isImportObject(have) && importsFrom(have, cluster) {
 				q.admitted[types.NamespacedName{Namespace: have.Namespace, Name: have.Name}] = true
 			}
 		}
@@ -63,11 +63,12 @@ func importsFrom(have *mcs.ServiceImport, cluster string) bool {
 // quotaResult is the outcome of importQuota.update.
 type quotaResult struct {
 	admitted bool
-	changed  bool                  // the refusal of this export began, ended or has another reason
+	changed  bool                  // the export's refusal was added, removed or changed
 	next     *types.NamespacedName // a waiting export that fits now
 }
 
-// update records the state of one export: whether the peer offers it, and why it is invalid if it is. An admitted export keeps its place.
+// update records whether the peer offers an export, and its validation error. An admitted export stays admitted if the
+// limit is lowered.
 func (q *importQuota) update(key types.NamespacedName, offered bool, invalid error, limit int) quotaResult {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -78,7 +79,7 @@ func (q *importQuota) update(key types.NamespacedName, offered bool, invalid err
 	switch {
 	case !offered:
 	case invalid != nil:
-		q.refused[key] = brief(invalid)
+		q.refused[key] = shortMessage(invalid)
 	case had || len(q.admitted) < limit:
 		q.admitted[key] = true
 	default:
@@ -140,10 +141,11 @@ func (e *Exchange) Refusals(peer string) string {
 	return fmt.Sprintf("%d of the peer's exports refused, such as %q: %s", len(names), names[0], reason)
 }
 
-// sizeLimit is how much of a cluster's export is imported. An import that is already larger may keep its size.
+// sizeLimit returns the size to which a cluster's export is truncated. An import that is already larger may keep its
+// size.
 func (e *Exchange) sizeLimit(key types.NamespacedName, cluster string) clusterset.Size {
 	var have clusterset.Size
-	for _, s := range e.endpoints.Index(indexService, ofImport+key.String()) {
+	for _, s := range e.endpoints.Index(indexService, importPrefix+key.String()) {
 		if s.Labels[mcs.LabelSourceCluster] == cluster {
 			have.Add(s.Endpoints)
 		}
@@ -152,20 +154,20 @@ func (e *Exchange) sizeLimit(key types.NamespacedName, cluster string) clusterse
 	return clusterset.Size{Slices: max(limit.Slices, have.Slices), Addresses: max(limit.Addresses, have.Addresses)}
 }
 
-// mailboxBudget bounds the cache of a mailbox, whose ConfigMaps the peer can write. Only the cache's goroutine uses it.
-type mailboxBudget struct {
-	theirs string          // label value of the peer's side
-	sizes  map[string]cost // by name of the ConfigMap
-	used   map[bool]int    // by cost.theirs
+// cacheBudget bounds the message cache, whose ConfigMaps the peer can write. Only the cache's goroutine uses it.
+type cacheBudget struct {
+	theirs string                 // label value of the peer's side
+	sizes  map[string]messageSize // by ConfigMap name
+	used   map[bool]int           // bytes, by messageSize.theirs
 }
 
-type cost struct {
+type messageSize struct {
 	theirs bool
 	bytes  int
 }
 
-// trim keeps the fields that are read. Beyond maxMailboxBytes it drops the data too, and leaves Data nil.
-func (b *mailboxBudget) trim(c *corev1.ConfigMap) {
+// trim keeps only the fields that are read. Beyond maxCachedBytes it also sets Data to nil.
+func (b *cacheBudget) trim(c *corev1.ConfigMap) {
 	b.release(c.Name)
 	service, data := c.Annotations[v1alpha1.AnnotationExchanged], c.Data
 	if len(service) > 2*validation.DNS1123LabelMaxLength+1 {
@@ -175,19 +177,19 @@ func (b *mailboxBudget) trim(c *corev1.ConfigMap) {
 		Namespace: c.Namespace, Name: c.Name, UID: c.UID, ResourceVersion: c.ResourceVersion,
 		Labels: map[string]string{v1alpha1.LabelExchange: c.Labels[v1alpha1.LabelExchange]}, Annotations: map[string]string{v1alpha1.AnnotationExchanged: service},
 	}}
-	kept, size := map[string]string{}, cost{theirs: c.Labels[v1alpha1.LabelExchange] == b.theirs}
-	for _, key := range []string{letterKey, missingKey, refusedKey} {
+	kept, size := map[string]string{}, messageSize{theirs: c.Labels[v1alpha1.LabelExchange] == b.theirs}
+	for _, key := range []string{exportKey, missingKey, refusedKey} {
 		if value, ok := data[key]; ok {
 			kept[key], size.bytes = value, size.bytes+len(value)
 		}
 	}
-	if size.bytes > 0 && b.used[size.theirs]+size.bytes <= maxMailboxBytes {
+	if size.bytes > 0 && b.used[size.theirs]+size.bytes <= maxCachedBytes {
 		c.Data, b.sizes[c.Name] = kept, size
 		b.used[size.theirs] += size.bytes
 	}
 }
 
-func (b *mailboxBudget) release(name string) {
+func (b *cacheBudget) release(name string) {
 	size := b.sizes[name]
 	b.used[size.theirs] -= size.bytes
 	delete(b.sizes, name)

@@ -34,7 +34,7 @@ func inShop(name string) types.NamespacedName {
 	return types.NamespacedName{Namespace: "shop", Name: name}
 }
 
-// podEndpoints have consecutive addresses in 10.1.0.0/16.
+// podEndpoints returns endpoints with consecutive addresses in 10.1.0.0/16.
 func podEndpoints(first, count int) (out []discoveryv1.Endpoint) {
 	for n := first; n < first+count; n++ {
 		out = append(out, discoveryv1.Endpoint{Addresses: []string{netip.AddrFrom4([4]byte{10, 1, byte(n >> 8), byte(n)}).String()}})
@@ -42,7 +42,7 @@ func podEndpoints(first, count int) (out []discoveryv1.Endpoint) {
 	return out
 }
 
-// exportOf is an export in namespace shop with slices of equal size.
+// exportOf returns an export in namespace shop with count slices of equal size.
 func exportOf(name string, count, each int) clusterset.Export {
 	export := clusterset.Export{
 		Namespace: "shop", Name: name, Created: metav1.Unix(1000, 0), Type: mcs.ClusterSetIP, Ports: []mcs.ServicePort{{Protocol: corev1.ProtocolTCP, Port: 80}},
@@ -53,67 +53,67 @@ func exportOf(name string, count, each int) clusterset.Export {
 	return export
 }
 
-func (b *bench) must(_ any, err error) {
-	b.Helper()
+func (f *fixture) must(_ any, err error) {
+	f.Helper()
 	if err != nil {
-		b.Fatal(err)
+		f.Fatal(err)
 	}
 }
 
 // expect waits until a description of the state contains want. An empty want must match exactly.
-func (b *bench) expect(what, want string, state func() string) {
-	b.Helper()
+func (f *fixture) expect(what, want string, state func() string) {
+	f.Helper()
 	var got string
-	if err := wait.PollUntilContextTimeout(b.Context(), 10*time.Millisecond, 20*time.Second, true, func(context.Context) (bool, error) {
+	if err := wait.PollUntilContextTimeout(f.Context(), 10*time.Millisecond, 20*time.Second, true, func(context.Context) (bool, error) {
 		got = state()
 		return got == want || want != "" && strings.Contains(got, want), nil
 	}); err != nil {
-		b.Fatalf("%s: %q, want %q", what, got, want)
+		f.Fatalf("%s: %q, want %q", what, got, want)
 	}
 }
 
-// write puts an export into the mailbox as one side's.
-func (b *bench) write(side string, export clusterset.Export) {
-	b.Helper()
+// write stores an export as the message of one side.
+func (f *fixture) write(side string, export clusterset.Export) {
+	f.Helper()
 	text, err := json.Marshal(export)
-	b.must(nil, err)
-	c := letter(b.T, "shop")
-	c.Name, c.Labels[v1alpha1.LabelExchange] = letterName(inShop(export.Name), side), side
-	c.Annotations[v1alpha1.AnnotationExchanged], c.Data[letterKey] = inShop(export.Name).String(), string(text)
-	mailbox := b.core.CoreV1().ConfigMaps(b.place.Namespace)
-	if _, err = mailbox.Create(b.Context(), c, metav1.CreateOptions{}); apierrors.IsAlreadyExists(err) {
-		_, err = mailbox.Update(b.Context(), c, metav1.UpdateOptions{})
+	f.must(nil, err)
+	c := peerMessage(f.T, "shop")
+	c.Name, c.Labels[v1alpha1.LabelExchange] = messageName(inShop(export.Name), side), side
+	c.Annotations[v1alpha1.AnnotationExchanged], c.Data[exportKey] = inShop(export.Name).String(), string(text)
+	configMaps := f.core.CoreV1().ConfigMaps(f.place.Namespace)
+	if _, err = configMaps.Create(f.Context(), c, metav1.CreateOptions{}); apierrors.IsAlreadyExists(err) {
+		_, err = configMaps.Update(f.Context(), c, metav1.UpdateOptions{})
 	}
-	b.must(nil, err)
+	f.must(nil, err)
 }
 
 // addSlice gives a local Service more endpoints.
-func (b *bench) addSlice(service string, first, count int) {
-	b.Helper()
-	b.must(b.core.DiscoveryV1().EndpointSlices("shop").Create(b.Context(), &discoveryv1.EndpointSlice{
+func (f *fixture) addSlice(service string, first, count int) {
+	f.Helper()
+	f.must(f.core.DiscoveryV1().EndpointSlices("shop").Create(f.Context(), &discoveryv1.EndpointSlice{
 		ObjectMeta:  metav1.ObjectMeta{Name: fmt.Sprint(service, "-", first), Labels: map[string]string{discoveryv1.LabelServiceName: service}},
 		AddressType: discoveryv1.AddressTypeIPv4, Endpoints: podEndpoints(first, count),
 	}, metav1.CreateOptions{}))
 }
 
 // export creates and exports a local Service.
-func (b *bench) export(name string) {
-	b.Helper()
-	b.must(b.core.CoreV1().Services("shop").Create(b.Context(), &corev1.Service{
+func (f *fixture) export(name string) {
+	f.Helper()
+	f.must(f.core.CoreV1().Services("shop").Create(f.Context(), &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
 	}, metav1.CreateOptions{}))
-	b.must(b.kinds.ServiceExports("shop").Create(b.Context(), &mcs.ServiceExport{
+	f.must(f.mcsClient.ServiceExports("shop").Create(f.Context(), &mcs.ServiceExport{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, CreationTimestamp: metav1.Unix(2000, 0)},
 	}, metav1.CreateOptions{}))
 }
 
-// imported describes the slices that an import has of a cluster.
-func (b *bench) imported(name, cluster string) func() string {
+// imported describes the slices of an import that come from a cluster.
+func (f *fixture) imported(name, cluster string) func() string {
 	return func() string {
-		list, err := b.core.DiscoveryV1().EndpointSlices("shop").List(b.Context(), metav1.ListOptions{
+		list, err := f.core.DiscoveryV1().EndpointSlices("shop").List(f.Context(), metav1.ListOptions{
 			LabelSelector: mcs.LabelServiceName + "=" + name + "," + mcs.LabelSourceCluster + "=" + cluster,
 		})
-		b.must(nil, err)
+		f.must(nil, err)
 		var size clusterset.Size
 		var peers []string
 		for _, s := range list.Items {
@@ -124,15 +124,15 @@ func (b *bench) imported(name, cluster string) func() string {
 	}
 }
 
-// sentToPeer describes this cluster's export in the mailbox; it is empty without one.
-func (b *bench) sentToPeer(name string) func() string {
+// sentToPeer describes this cluster's message for a Service. It is empty if there is none.
+func (f *fixture) sentToPeer(name string) func() string {
 	return func() string {
-		c, err := b.core.CoreV1().ConfigMaps(b.place.Namespace).Get(b.Context(), letterName(inShop(name), v1alpha1.ExchangeProvider), metav1.GetOptions{})
+		c, err := f.core.CoreV1().ConfigMaps(f.place.Namespace).Get(f.Context(), messageName(inShop(name), v1alpha1.ExchangeProvider), metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			return ""
 		}
-		export, err := decode(c.Data[letterKey], inShop(name))
-		b.must(nil, err)
+		export, err := decode(c.Data[exportKey], inShop(name))
+		f.must(nil, err)
 		return fmt.Sprintf("<%d endpoints>", clusterset.ReadyIn(export.Slices))
 	}
 }
@@ -144,17 +144,17 @@ func describe(conditions []metav1.Condition, kind string) string {
 	return ""
 }
 
-func (b *bench) exportReady(name string) func() string {
+func (f *fixture) exportReady(name string) func() string {
 	return func() string {
-		export, err := b.kinds.ServiceExports("shop").Get(b.Context(), name, metav1.GetOptions{})
-		b.must(nil, err)
+		export, err := f.mcsClient.ServiceExports("shop").Get(f.Context(), name, metav1.GetOptions{})
+		f.must(nil, err)
 		return describe(export.Status.Conditions, string(mcs.ServiceExportConditionReady))
 	}
 }
 
-func (b *bench) importCondition(name, kind string) func() string {
+func (f *fixture) importCondition(name, kind string) func() string {
 	return func() string {
-		have, err := b.kinds.ServiceImports("shop").Get(b.Context(), name, metav1.GetOptions{})
+		have, err := f.mcsClient.ServiceImports("shop").Get(f.Context(), name, metav1.GetOptions{})
 		if err != nil {
 			return err.Error()
 		}
@@ -162,9 +162,9 @@ func (b *bench) importCondition(name, kind string) func() string {
 	}
 }
 
-func (b *bench) importNames() string {
-	list, err := b.kinds.ServiceImports("shop").List(b.Context(), metav1.ListOptions{})
-	b.must(nil, err)
+func (f *fixture) importNames() string {
+	list, err := f.mcsClient.ServiceImports("shop").List(f.Context(), metav1.ListOptions{})
+	f.must(nil, err)
 	var names []string
 	for _, have := range list.Items {
 		if len(have.Status.Clusters) > 0 {
@@ -185,152 +185,152 @@ func TestExchange_RefusedWrite(t *testing.T) {
 		"the Service": func(o runtime.Object) bool { _, ok := o.(*corev1.Service); return ok },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
+			f := newFixture(t)
 			var refusing atomic.Bool
-			b.core.(*fake.Clientset).PrependReactor("*", "*", func(a clienttesting.Action) (bool, runtime.Object, error) {
+			f.core.(*fake.Clientset).PrependReactor("*", "*", func(a clienttesting.Action) (bool, runtime.Object, error) {
 				write, ok := a.(clienttesting.CreateAction) // also updates
 				return ok && refusing.Load() && refuses(write.GetObject()), nil, apierrors.NewInvalid(schema.GroupKind{Kind: "Object"}, "refused", nil)
 			})
-			b.export("web")
-			b.addSlice("web", 0, 1)
-			e, end := b.begin()
-			defer end()
-			e.Set(b.peer(nil))
-			b.expect("our endpoints", "open to [west]", b.imported("web", "id-own"))
+			f.export("web")
+			f.addSlice("web", 0, 1)
+			e, stop := f.start()
+			defer stop()
+			e.Set(f.peer(nil))
+			f.expect("our endpoints", "open to [west]", f.imported("web", "id-own"))
 			refusing.Store(true)
 			theirs := exportOf("web", 8, 1)
 			theirs.Ports[0].Port = 81
-			b.write(v1alpha1.ExchangeConsumer, theirs)
-			b.expect("the import", "False Pending", b.importCondition("web", string(mcs.ServiceImportConditionReady)))
+			f.write(v1alpha1.ExchangeConsumer, theirs)
+			f.expect("the import", "False Pending", f.importCondition("web", string(mcs.ServiceImportConditionReady)))
 			want := map[string]string{"one slice of the peer": "<7 slices", "the Service": "<8 slices"}[name]
-			b.expect("the peer's other endpoints", want, b.imported("web", "id-west"))
-			b.must(nil, b.kinds.ServiceExports("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}))
-			b.expect("our endpoints without the export", "<0 slices", b.imported("web", "id-own"))
+			f.expect("the peer's other endpoints", want, f.imported("web", "id-west"))
+			f.must(nil, f.mcsClient.ServiceExports("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}))
+			f.expect("our endpoints without the export", "<0 slices", f.imported("web", "id-own"))
 		})
 	}
 }
 
 // TestExchange_RevokesDespiteErrors: our pods are closed to a peer even if their slice cannot be deleted.
 func TestExchange_RevokesDespiteErrors(t *testing.T) {
-	b := newBench(t)
+	f := newFixture(t)
 	var refusing atomic.Bool
-	b.core.(*fake.Clientset).PrependReactor("delete", "endpointslices", func(clienttesting.Action) (bool, runtime.Object, error) {
+	f.core.(*fake.Clientset).PrependReactor("delete", "endpointslices", func(clienttesting.Action) (bool, runtime.Object, error) {
 		return refusing.Load(), nil, errors.New("refused")
 	})
-	b.export("web")
-	b.addSlice("web", 0, 1)
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	b.expect("our endpoints", "open to [west]", b.imported("web", "id-own"))
+	f.export("web")
+	f.addSlice("web", 0, 1)
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	f.expect("our endpoints", "open to [west]", f.imported("web", "id-own"))
 	refusing.Store(true)
-	b.must(nil, b.kinds.ServiceExports("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}))
-	b.expect("our endpoints without the export", "<1 slices, 1 addresses> open to []", b.imported("web", "id-own"))
+	f.must(nil, f.mcsClient.ServiceExports("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}))
+	f.expect("our endpoints without the export", "<1 slices, 1 addresses> open to []", f.imported("web", "id-own"))
 }
 
-// TestExchange_MaxImports: exports beyond the limit are refused visibly, and imports that exist keep their place, also after a restart with a lower limit.
+// Exports beyond the limit are refused and reported. Existing imports stay, even after a restart with a lower limit.
 func TestExchange_MaxImports(t *testing.T) {
-	b := newBench(t)
+	f := newFixture(t)
 	var changes atomic.Int32
 	limited := func(n int) Peer {
-		return b.peer(func(p *Peer) { p.MaxImports, p.Changed = n, func() { changes.Add(1) } })
+		return f.peer(func(p *Peer) { p.MaxImports, p.Changed = n, func() { changes.Add(1) } })
 	}
 	withdraw := func(name string) {
-		b.must(nil, b.core.CoreV1().ConfigMaps(b.place.Namespace).Delete(t.Context(), letterName(inShop(name), v1alpha1.ExchangeConsumer), metav1.DeleteOptions{}))
+		f.must(nil, f.core.CoreV1().ConfigMaps(f.place.Namespace).Delete(t.Context(), messageName(inShop(name), v1alpha1.ExchangeConsumer), metav1.DeleteOptions{}))
 	}
 	for _, name := range []string{"x", "y", "z"} {
-		b.write(v1alpha1.ExchangeConsumer, exportOf(name, 1, 1))
+		f.write(v1alpha1.ExchangeConsumer, exportOf(name, 1, 1))
 	}
-	e, end := b.begin()
-	e.Set(b.peer(nil))
-	b.expect("imports", "[x y z]", b.importNames)
-	end()
+	e, stop := f.start()
+	e.Set(f.peer(nil))
+	f.expect("imports", "[x y z]", f.importNames)
+	stop()
 
-	b.write(v1alpha1.ExchangeConsumer, exportOf("a", 1, 1))
-	e, end = b.begin()
-	defer end()
+	f.write(v1alpha1.ExchangeConsumer, exportOf("a", 1, 1))
+	e, stop = f.start()
+	defer stop()
 	refusals := func() string { return e.Refusals("west") }
 	e.Set(limited(2))
-	b.expect("refusals", `1 of the peer's exports refused, such as "shop/a": the limit of 2 imports`, refusals)
-	b.expect("the report to the peer", `["shop/a"]`, func() string {
-		c, _ := b.core.CoreV1().ConfigMaps(b.place.Namespace).Get(t.Context(), missingPrefix+v1alpha1.ExchangeProvider, metav1.GetOptions{})
+	f.expect("refusals", `1 of the peer's exports refused, such as "shop/a": the limit of 2 imports`, refusals)
+	f.expect("the report to the peer", `["shop/a"]`, func() string {
+		c, _ := f.core.CoreV1().ConfigMaps(f.place.Namespace).Get(t.Context(), reportPrefix+v1alpha1.ExchangeProvider, metav1.GetOptions{})
 		return c.Data[refusedKey]
 	})
-	b.expect("imports at the limit", "[x y z]", b.importNames)
+	f.expect("imports at the limit", "[x y z]", f.importNames)
 	withdraw("x")
-	b.expect("imports still at the limit", "[y z]", b.importNames)
+	f.expect("imports still at the limit", "[y z]", f.importNames)
 	withdraw("y")
-	b.expect("imports with a free place", "[a z]", b.importNames)
-	b.expect("refusals with a free place", "", refusals)
-	b.write(v1alpha1.ExchangeConsumer, exportOf("b", 1, 1))
-	b.expect("refusals of a new export", "shop/b", refusals)
+	f.expect("imports below the limit", "[a z]", f.importNames)
+	f.expect("refusals below the limit", "", refusals)
+	f.write(v1alpha1.ExchangeConsumer, exportOf("b", 1, 1))
+	f.expect("refusals of a new export", "shop/b", refusals)
 	e.Set(limited(3))
-	b.expect("imports with a higher limit", "[a b z]", b.importNames)
+	f.expect("imports with a higher limit", "[a b z]", f.importNames)
 	if got := changes.Load(); got != 4 {
-		t.Errorf("the controller was woken %d times, want 4", got)
+		t.Errorf("the controller was notified %d times, want 4", got)
 	}
 }
 
 // TestExchange_ExporterLearnsOfRefusal: a ServiceExport is not ready while the peer refuses to import it.
 func TestExchange_ExporterLearnsOfRefusal(t *testing.T) {
-	b := newBench(t, &corev1.ConfigMap{
+	f := newFixture(t, &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "spillway-tenant-west", Name: missingPrefix + v1alpha1.ExchangeConsumer, Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
+			Namespace: "spillway-tenant-west", Name: reportPrefix + v1alpha1.ExchangeConsumer, Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
 		},
 		Data: map[string]string{missingKey: "[]", refusedKey: `["shop/web"]`},
 	})
-	b.export("web")
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	b.expect("the ServiceExport", "False Pending: not known yet to west: it refuses the import", b.exportReady("web"))
+	f.export("web")
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	f.expect("the ServiceExport", "False Pending: not known yet to west: it refuses the import", f.exportReady("web"))
 }
 
 // TestExchange_MaxSize: only a part of an export with too many slices is imported. An import that is already larger keeps its size.
 func TestExchange_MaxSize(t *testing.T) {
 	limit := clusterset.MaxSize().Slices
-	seen := exportOf("old", limit+5, 1).Seen(newBench(t).peer(nil).Seen.Map, false)
+	seen := exportOf("old", limit+5, 1).Seen(newFixture(t).peer(nil).Seen.Map, false)
 	old := clusterset.Merge([]clusterset.From{{Cluster: "id-west", Export: seen}})
 	var existing []runtime.Object
 	for _, s := range old.EndpointSlices(old.ServiceImport(nil), "id-own", "") {
 		existing = append(existing, s)
 	}
-	b := newBench(t, existing...)
-	b.write(v1alpha1.ExchangeConsumer, exportOf("old", limit+7, 1))
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	b.expect("the import", "False ExportTooLarge: 2 endpoints of west are not imported", b.importCondition("old", v1alpha1.ConditionExportComplete))
-	b.expect("its endpoints", fmt.Sprintf("<%d slices", limit+5), b.imported("old", "id-west"))
-	b.write(v1alpha1.ExchangeConsumer, exportOf("old", limit, 1))
-	b.expect("the import within the limit", "", b.importCondition("old", v1alpha1.ConditionExportComplete))
-	b.expect("the limit afterwards", fmt.Sprint(clusterset.MaxSize()), func() string { return fmt.Sprint(e.sizeLimit(inShop("old"), "id-west")) })
+	f := newFixture(t, existing...)
+	f.write(v1alpha1.ExchangeConsumer, exportOf("old", limit+7, 1))
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	f.expect("the import", "False ExportTooLarge: 2 endpoints of west are not imported", f.importCondition("old", v1alpha1.ConditionExportComplete))
+	f.expect("its endpoints", fmt.Sprintf("<%d slices", limit+5), f.imported("old", "id-west"))
+	f.write(v1alpha1.ExchangeConsumer, exportOf("old", limit, 1))
+	f.expect("the import within the limit", "", f.importCondition("old", v1alpha1.ConditionExportComplete))
+	f.expect("the limit afterwards", fmt.Sprint(clusterset.MaxSize()), func() string { return fmt.Sprint(e.sizeLimit(inShop("old"), "id-west")) })
 }
 
 // TestExchange_GrowsTooLarge: the peer never keeps an outdated export. It gets a part of one that is too large, and loses one that is invalid.
 func TestExchange_GrowsTooLarge(t *testing.T) {
-	b := newBench(t)
-	b.export("web")
-	b.addSlice("web", 0, 1)
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	b.expect("the export", "<1 endpoints>", b.sentToPeer("web"))
-	export, err := b.kinds.ServiceExports("shop").Get(t.Context(), "web", metav1.GetOptions{})
-	b.must(nil, err)
+	f := newFixture(t)
+	f.export("web")
+	f.addSlice("web", 0, 1)
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	f.expect("the export", "<1 endpoints>", f.sentToPeer("web"))
+	export, err := f.mcsClient.ServiceExports("shop").Get(t.Context(), "web", metav1.GetOptions{})
+	f.must(nil, err)
 	setLabels := func(labels map[string]string) {
 		export.ResourceVersion, export.Spec.ExportedLabels = "", labels
-		b.must(b.kinds.ServiceExports("shop").Update(t.Context(), export, metav1.UpdateOptions{}))
+		f.must(f.mcsClient.ServiceExports("shop").Update(t.Context(), export, metav1.UpdateOptions{}))
 	}
 	setLabels(map[string]string{"not a key": ""})
-	b.expect("the invalid export", "", b.sentToPeer("web"))
-	b.expect("its ServiceExport", `label "not a key"`, b.exportReady("web"))
+	f.expect("the invalid export", "", f.sentToPeer("web"))
+	f.expect("its ServiceExport", `label "not a key"`, f.exportReady("web"))
 	for n := range 5 {
-		b.addSlice("web", 1+n*1000, 1000)
+		f.addSlice("web", 1+n*1000, 1000)
 	}
 	setLabels(nil)
-	b.expect("the large export", "<5000 endpoints>", b.sentToPeer("web"))
-	b.expect("its ServiceExport", "True Exported: exported to west. 1 endpoints are left out", b.exportReady("web"))
+	f.expect("the large export", "<5000 endpoints>", f.sentToPeer("web"))
+	f.expect("its ServiceExport", "True Exported: exported to west. 1 endpoints are omitted", f.exportReady("web"))
 }
 
 // TestEncode_Bytes: an export within the number of endpoints is cut down until it fits into a ConfigMap, and keeps ready endpoints first.
@@ -356,36 +356,36 @@ func TestEncode_Bytes(t *testing.T) {
 	}
 }
 
-// TestExchange_Withdraws: a mailbox for no namespace deletes this cluster's exports, also those of an earlier process.
+// A peer without namespaces deletes this cluster's messages, including those of an earlier process.
 func TestExchange_Withdraws(t *testing.T) {
-	b := newBench(t)
-	b.write(v1alpha1.ExchangeProvider, exportOf("web", 1, 1))
-	b.export("web")
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(func(p *Peer) { p.Namespaces = nil }))
-	b.expect("the export", "", b.sentToPeer("web"))
+	f := newFixture(t)
+	f.write(v1alpha1.ExchangeProvider, exportOf("web", 1, 1))
+	f.export("web")
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(func(p *Peer) { p.Namespaces = nil }))
+	f.expect("the export", "", f.sentToPeer("web"))
 }
 
-// TestExchange_ReplacedMailbox: a mailbox that never had a place shuts its queue down too.
-func TestExchange_ReplacedMailbox(t *testing.T) {
-	b := newBench(t)
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(func(p *Peer) { p.Place = nil }))
-	replaced := e.mailboxes()[0]
-	e.Set(b.peer(nil))
-	b.expect("the queue is shut down", "true", func() string { return fmt.Sprint(replaced.outbox.ShuttingDown()) })
+// A syncer that never had an exchange namespace shuts its queue down too.
+func TestExchange_ReplacedPeerSyncer(t *testing.T) {
+	f := newFixture(t)
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(func(p *Peer) { p.Place = nil }))
+	replaced := e.peerSyncers()[0]
+	e.Set(f.peer(nil))
+	f.expect("the queue is shut down", "true", func() string { return fmt.Sprint(replaced.sendQueue.ShuttingDown()) })
 }
 
-// TestMailboxBudget: the cache holds a bounded amount of what the peer writes, and that does not crowd out this cluster's side.
-func TestMailboxBudget(t *testing.T) {
-	budget := &mailboxBudget{theirs: v1alpha1.ExchangeConsumer, sizes: map[string]cost{}, used: map[bool]int{}}
+// The cache holds a bounded amount of the peer's data, which does not crowd out this cluster's messages.
+func TestCacheBudget(t *testing.T) {
+	budget := &cacheBudget{theirs: v1alpha1.ExchangeConsumer, sizes: map[string]messageSize{}, used: map[bool]int{}}
 	large := strings.Repeat("x", 1<<20)
 	kept := func(n int, side string) bool {
 		c := &corev1.ConfigMap{
 			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(n), Labels: map[string]string{v1alpha1.LabelExchange: side}, Annotations: map[string]string{v1alpha1.AnnotationExchanged: large}},
-			Data:       map[string]string{letterKey: large, "unread": large}, BinaryData: map[string][]byte{"unread": {1}},
+			Data:       map[string]string{exportKey: large, "unread": large}, BinaryData: map[string][]byte{"unread": {1}},
 		}
 		budget.trim(c)
 		budget.trim(c)
@@ -394,7 +394,7 @@ func TestMailboxBudget(t *testing.T) {
 		}
 		return c.Data != nil
 	}
-	const fit = maxMailboxBytes >> 20
+	const fit = maxCachedBytes >> 20
 	for n := range fit + 1 {
 		if got := kept(n, v1alpha1.ExchangeConsumer); got != (n < fit) {
 			t.Errorf("ConfigMap %d: data kept %t", n, got)

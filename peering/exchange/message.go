@@ -17,7 +17,8 @@ const maxMessageBytes = 1<<20 - 4096
 // ErrTooLarge means that an export does not fit into one object, even without its endpoints.
 var ErrTooLarge = errors.New("the export is too large")
 
-// encode returns an export as the peer reads it. Of one that is too large it encodes a part, and returns how many endpoints it omits.
+// encode returns an export as JSON. It truncates an export that is too large, and returns the number of omitted
+// endpoints.
 func encode(export clusterset.Export) (text string, omitted int, err error) {
 	export = export.ForOthers()
 	part, limit, endpoints := export, clusterset.MaxSize(), 0
@@ -52,13 +53,13 @@ func decode(text string, key types.NamespacedName) (clusterset.Export, error) {
 		return clusterset.Export{}, err
 	}
 	if export.Namespace != key.Namespace || export.Name != key.Name {
-		return clusterset.Export{}, fmt.Errorf("it is about %s/%s", export.Namespace, export.Name)
+		return clusterset.Export{}, fmt.Errorf("it describes another Service, %s/%s", export.Namespace, export.Name)
 	}
 	return export.ForOthers(), clusterset.Sound(export)
 }
 
-// brief shortens an error for a condition. It may quote what a peer sent.
-func brief(err error) string {
+// shortMessage truncates an error for a condition. The error may quote what a peer sent.
+func shortMessage(err error) string {
 	const maxBytes = 512
 	text := err.Error()
 	if len(text) > maxBytes {

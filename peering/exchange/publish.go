@@ -23,37 +23,37 @@ import (
 )
 
 const (
-	// publishers is how many public names are looked at side by side.
-	publishers = 2
-	// indexBackend files Ingresses under the Services that they lead to.
+	publishWorkers = 2
+	// indexBackend indexes Ingresses by their backend Services.
 	indexBackend = "backend"
 )
 
-// publisher keeps the DNSEndpoints of exported Services with public names. Nothing of it runs before there is such a name.
+// publisher reconciles the DNSEndpoints of exported Services that have public names. It starts with the first such
+// name.
 type publisher struct {
 	exchange  *Exchange
 	client    dynamic.NamespaceableResourceInterface
 	queue     workqueue.TypedRateLimitingInterface[types.NamespacedName]
-	endpoints *informer.Cache[*unstructured.Unstructured] // DNSEndpoints; none while the kind is not served
+	endpoints *informer.Cache[*unstructured.Unstructured] // DNSEndpoints; empty while the CRD is not installed
 	ingresses *informer.Cache[*networkingv1.Ingress]
-	needed    chan struct{}
-	need      sync.Once
+	started   chan struct{}
+	startOnce sync.Once
 
-	mu   sync.Mutex
-	seen map[types.NamespacedName]published // guarded by mu
+	mu     sync.Mutex
+	states map[types.NamespacedName]publishState // guarded by mu
 }
 
-// published is what is remembered of a Service with a public name.
-type published struct {
-	total   int                 // ready endpoints of all clusters with such a name
-	written time.Time           // when its DNSEndpoint was; zero: not by this process
-	records []clusterset.Record // that were written then
-	missed  time.Time           // when the API server did not know the kind
+// publishState is the in-memory state of a Service with a public name.
+type publishState struct {
+	total        int                 // ready endpoints in all clusters that publish the Service
+	lastWrite    time.Time           // of the DNSEndpoint; zero if this process has not written it
+	records      []clusterset.Record // the records of lastWrite
+	crdMissingAt time.Time           // when a create last failed because the CRD is missing
 }
 
 func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 	p := &publisher{
-		exchange: e, client: client.Resource(clusterset.DNSEndpoints()), needed: make(chan struct{}), seen: map[types.NamespacedName]published{},
+		exchange: e, client: client.Resource(clusterset.DNSEndpoints()), started: make(chan struct{}), states: map[types.NamespacedName]publishState{},
 		queue: fairqueue.OfNames("public-names", 50*time.Millisecond, 30*time.Second),
 	}
 	p.endpoints = informer.New(informer.Options[*unstructured.Unstructured]{
@@ -83,7 +83,7 @@ func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 	return p
 }
 
-// backends are the Services that an Ingress leads to; nil leads nowhere.
+// backends returns the backend Services of an Ingress, which may be nil.
 func backends(ingress *networkingv1.Ingress) []types.NamespacedName {
 	var out []types.NamespacedName
 	if ingress != nil {
@@ -94,46 +94,48 @@ func backends(ingress *networkingv1.Ingress) []types.NamespacedName {
 	return out
 }
 
-// look has the DNSEndpoint of a Service follow its exports. wish is nil if this cluster does not export it.
-func (p *publisher) look(key types.NamespacedName, wish *mcs.ServiceExport, all []clusterset.From) {
+// enqueue records the exports of a Service and queues its DNSEndpoint. serviceExport is nil if this cluster does not
+// export the Service.
+func (p *publisher) enqueue(key types.NamespacedName, serviceExport *mcs.ServiceExport, all []clusterset.From) {
 	if p == nil {
 		return
 	}
-	if _, exists := p.endpoints.Get(key.Namespace, key.Name); !exists && !asked(wish) {
+	if _, exists := p.endpoints.Get(key.Namespace, key.Name); !exists && !needsPublishing(serviceExport) {
 		p.forget(key)
 		return
 	}
-	p.need.Do(func() { close(p.needed) })
-	p.remember(key, func(now *published) { now.total = clusterset.PublicEndpoints(all) })
+	p.startOnce.Do(func() { close(p.started) })
+	p.updateState(key, func(state *publishState) { state.total = clusterset.PublicEndpoints(all) })
 	p.queue.Add(key)
 }
 
-// asked says whether a ServiceExport has a public name, or had one: the condition stays until the DNSEndpoint is gone.
-func asked(wish *mcs.ServiceExport) bool {
-	return wish != nil && (wish.Annotations[v1alpha1.AnnotationDNSName] != "" || meta.FindStatusCondition(wish.Status.Conditions, v1alpha1.ConditionPublished) != nil)
+// needsPublishing reports whether a ServiceExport has or had a public name. The Published condition stays until the
+// DNSEndpoint is deleted.
+func needsPublishing(serviceExport *mcs.ServiceExport) bool {
+	return serviceExport != nil && (serviceExport.Annotations[v1alpha1.AnnotationDNSName] != "" || meta.FindStatusCondition(serviceExport.Status.Conditions, v1alpha1.ConditionPublished) != nil)
 }
 
-func (p *publisher) remember(key types.NamespacedName, change func(*published)) {
+func (p *publisher) updateState(key types.NamespacedName, change func(*publishState)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := p.seen[key]
-	change(&now)
-	p.seen[key] = now
+	state := p.states[key]
+	change(&state)
+	p.states[key] = state
 }
 
-func (p *publisher) remembered(key types.NamespacedName) published {
+func (p *publisher) state(key types.NamespacedName) publishState {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.seen[key]
+	return p.states[key]
 }
 
 func (p *publisher) forget(key types.NamespacedName) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.seen, key)
+	delete(p.states, key)
 }
 
-// run works until ctx ends.
+// run reconciles until ctx is done.
 func (p *publisher) run(ctx context.Context) {
 	if p == nil {
 		return
@@ -142,14 +144,14 @@ func (p *publisher) run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
-	case <-p.needed:
+	case <-p.started:
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { p.endpoints.Run(ctx) })
 	wg.Go(func() { p.ingresses.Run(ctx) })
-	for range publishers {
+	for range publishWorkers {
 		wg.Go(func() {
-			for p.work(ctx) {
+			for p.processNextItem(ctx) {
 			}
 		})
 	}
@@ -158,23 +160,23 @@ func (p *publisher) run(ctx context.Context) {
 	wg.Wait()
 }
 
-func (p *publisher) work(ctx context.Context) bool {
+func (p *publisher) processNextItem(ctx context.Context) bool {
 	key, quit := p.queue.Get()
 	if quit {
 		return false
 	}
 	defer p.queue.Done(key)
-	if !p.exchange.synced() || !p.endpoints.HasSynced() || !p.ingresses.HasSynced() {
-		p.queue.AddAfter(key, lookAgain)
+	if !p.exchange.hasSynced() || !p.endpoints.HasSynced() || !p.ingresses.HasSynced() {
+		p.queue.AddAfter(key, requeueDelay)
 		return true
 	}
-	bounded, cancel := context.WithTimeout(ctx, 30*time.Second)
+	timeoutCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	after, err := p.sync(bounded, key)
+	after, err := p.sync(timeoutCtx, key)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		p.exchange.cfg.Log.Debug("public name not in place", zap.Stringer("service", key), zap.Int("attempt", p.queue.NumRequeues(key)), zap.Error(err))
+		p.exchange.cfg.Log.Debug("failed to sync public DNS name", zap.Stringer("service", key), zap.Int("attempt", p.queue.NumRequeues(key)), zap.Error(err))
 		p.queue.AddRateLimited(key)
 	default:
 		p.queue.Forget(key)

@@ -28,27 +28,27 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// stage is a cluster with a load balancer for the Service web, which it exports as shop.example.com. Time passes at once.
-type stage struct {
-	*bench
+// publishFixture is a cluster in which the Service web has a load balancer. It runs on virtual time.
+type publishFixture struct {
+	*fixture
 	dns    *fake.FakeDynamicClient
-	served atomic.Bool // a DNSEndpoint can be made
+	served atomic.Bool // the DNSEndpoint CRD is installed
 }
 
-// onStage runs a test with a stage, and ends all that it has begun.
-func onStage(t *testing.T, served bool, test func(*stage)) {
+// runPublishTest runs test against a running Exchange in a synctest bubble.
+func runPublishTest(t *testing.T, served bool, test func(*publishFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		service := &corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
 			Status: corev1.ServiceStatus{LoadBalancer: corev1.LoadBalancerStatus{Ingress: []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}}},
 		}
-		s := &stage{bench: newBench(t, service, endpoints(3))}
+		s := &publishFixture{fixture: newFixture(t, service, endpoints(3))}
 		s.served.Store(served)
 		s.dns = fake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), map[schema.GroupVersionResource]string{clusterset.DNSEndpoints(): "DNSEndpointList"})
 		s.dns.PrependReactor("create", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return !s.served.Load(), nil, apierrors.NewNotFound(clusterset.DNSEndpoints().GroupResource(), "")
 		})
-		e := newExchange(Config{Client: s.core, ClusterID: "id-own", Expected: func() ([]string, bool) { return nil, true }, Log: zap.NewNop()}, s.kinds)
+		e := newExchange(Config{Client: s.core, ClusterID: "id-own", Expected: func() ([]string, bool) { return nil, true }, Log: zap.NewNop()}, s.mcsClient)
 		e.publisher = newPublisher(e, s.dns)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -59,37 +59,37 @@ func onStage(t *testing.T, served bool, test func(*stage)) {
 	})
 }
 
-// endpoints are those of web, of which some are ready.
+// endpoints returns five endpoints of web, of which the given number are ready.
 func endpoints(ready int) *discoveryv1.EndpointSlice {
 	out := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-1", Labels: map[string]string{discoveryv1.LabelServiceName: "web"}}, AddressType: discoveryv1.AddressTypeIPv4,
 	}
 	for i := range 5 {
-		is := i < ready
-		out.Endpoints = append(out.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("10.0.0.%d", i+1)}, Conditions: discoveryv1.EndpointConditions{Ready: &is}})
+		isReady := i < ready
+		out.Endpoints = append(out.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("10.0.0.%d", i+1)}, Conditions: discoveryv1.EndpointConditions{Ready: &isReady}})
 	}
 	return out
 }
 
-func (s *stage) scale(ready int) {
+func (s *publishFixture) scale(ready int) {
 	s.Helper()
 	if _, err := s.core.DiscoveryV1().EndpointSlices("shop").Update(s.Context(), endpoints(ready), metav1.UpdateOptions{}); err != nil {
 		s.Fatal(err)
 	}
 }
 
-// export has web be exported with annotations, or with others than before.
-func (s *stage) export(names string) {
+// export creates or updates the ServiceExport of web with the given public names.
+func (s *publishFixture) export(names string) {
 	s.Helper()
-	exports := s.kinds.ServiceExports("shop")
+	exports := s.mcsClient.ServiceExports("shop")
 	err := retry.RetryOnConflict(retry.DefaultRetry, func() error {
-		wish, err := exports.Get(s.Context(), "web", metav1.GetOptions{})
+		serviceExport, err := exports.Get(s.Context(), "web", metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
-			wish, err = exports.Create(s.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, metav1.CreateOptions{})
+			serviceExport, err = exports.Create(s.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, metav1.CreateOptions{})
 		}
 		if err == nil {
-			wish.Annotations = map[string]string{v1alpha1.AnnotationDNSName: names}
-			_, err = exports.Update(s.Context(), wish, metav1.UpdateOptions{})
+			serviceExport.Annotations = map[string]string{v1alpha1.AnnotationDNSName: names}
+			_, err = exports.Update(s.Context(), serviceExport, metav1.UpdateOptions{})
 		}
 		return err
 	})
@@ -98,8 +98,9 @@ func (s *stage) export(names string) {
 	}
 }
 
-// expect compares, after a time, the DNSEndpoint with NAME TARGET WEIGHT of each record, and what the ServiceExport says of it.
-func (s *stage) expect(what string, after time.Duration, records, reason string) {
+// expect waits, and then checks the DNSEndpoint's records, formatted as NAME TARGET WEIGHT, and the reason of the
+// Published condition.
+func (s *publishFixture) expect(what string, after time.Duration, records, reason string) {
 	s.Helper()
 	<-time.After(after)
 	synctest.Wait()
@@ -113,33 +114,33 @@ func (s *stage) expect(what string, after time.Duration, records, reason string)
 	} else if !apierrors.IsNotFound(err) {
 		s.Fatal(err)
 	}
-	wish, err := s.kinds.ServiceExports("shop").Get(s.Context(), "web", metav1.GetOptions{})
+	serviceExport, err := s.mcsClient.ServiceExports("shop").Get(s.Context(), "web", metav1.GetOptions{})
 	if err != nil {
 		s.Fatal(err)
 	}
-	said := ""
-	if is := meta.FindStatusCondition(wish.Status.Conditions, v1alpha1.ConditionPublished); is != nil {
-		said = is.Reason
+	gotReason := ""
+	if c := meta.FindStatusCondition(serviceExport.Status.Conditions, v1alpha1.ConditionPublished); c != nil {
+		gotReason = c.Reason
 	}
-	if strings.TrimSuffix(got, ";") != records || said != reason {
-		s.Errorf("%s: %q, %s; want %q, %s", what, got, said, records, reason)
+	if strings.TrimSuffix(got, ";") != records || gotReason != reason {
+		s.Errorf("%s: %q, %s; want %q, %s", what, got, gotReason, records, reason)
 	}
 }
 
-// TestPublish_Weights: weights follow the ready pods, but not every one of them; a cluster without any has none at once.
+// Weights follow the ready pods at a limited rate, but drop to 0 immediately.
 func TestPublish_Weights(t *testing.T) {
-	onStage(t, true, func(s *stage) {
+	runPublishTest(t, true, func(s *publishFixture) {
 		s.export("shop.example.com")
 		s.expect("at first", time.Second, "shop.example.com 192.0.2.1 3", reasonPublished)
 		s.scale(4)
-		s.expect("soon after a pod more", time.Second, "shop.example.com 192.0.2.1 3", reasonPublished)
+		s.expect("soon after scaling up", time.Second, "shop.example.com 192.0.2.1 3", reasonPublished)
 		s.scale(5)
-		s.expect("later", calm, "shop.example.com 192.0.2.1 5", reasonPublished)
+		s.expect("later", minWeightInterval, "shop.example.com 192.0.2.1 5", reasonPublished)
 		s.scale(0)
 		s.expect("without a pod", 100*time.Millisecond, "shop.example.com 192.0.2.1 0", reasonPublished)
 		s.scale(1)
 		s.expect("soon after one is back", time.Second, "shop.example.com 192.0.2.1 0", reasonPublished)
-		s.expect("later", calm, "shop.example.com 192.0.2.1 1", reasonPublished)
+		s.expect("later", minWeightInterval, "shop.example.com 192.0.2.1 1", reasonPublished)
 		writes := 0
 		for _, a := range s.dns.Actions() {
 			if a.GetVerb() == "create" || a.GetVerb() == "update" {
@@ -152,11 +153,12 @@ func TestPublish_Weights(t *testing.T) {
 	})
 }
 
-// TestPublish_Names: names that cannot be are told and stop no others; without names, or without the Service, nothing stays.
+// Invalid names are reported and do not block valid ones. The DNSEndpoint is deleted with the last name or with the
+// Service.
 func TestPublish_Names(t *testing.T) {
-	onStage(t, true, func(s *stage) {
+	runPublishTest(t, true, func(s *publishFixture) {
 		s.export("shop_1.example.com,www.example.com")
-		s.expect("one is wrong", time.Second, "www.example.com 192.0.2.1 3", reasonInvalid)
+		s.expect("one is invalid", time.Second, "www.example.com 192.0.2.1 3", reasonInvalid)
 		s.export("www.example.com,shop.example.com")
 		s.expect("two", time.Second, "www.example.com 192.0.2.1 3;shop.example.com 192.0.2.1 3", reasonPublished)
 		s.export("")
@@ -170,12 +172,12 @@ func TestPublish_Names(t *testing.T) {
 	})
 }
 
-// TestPublish_Ended: a DNSEndpoint ends with its ServiceExport, also where nobody collects garbage.
-func TestPublish_Ended(t *testing.T) {
-	onStage(t, true, func(s *stage) {
+// A DNSEndpoint is deleted with its ServiceExport, even without a garbage collector.
+func TestPublish_ExportDeleted(t *testing.T) {
+	runPublishTest(t, true, func(s *publishFixture) {
 		s.export("shop.example.com")
 		s.expect("at first", time.Second, "shop.example.com 192.0.2.1 3", reasonPublished)
-		if err := s.kinds.ServiceExports("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
+		if err := s.mcsClient.ServiceExports("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(time.Second)
@@ -184,9 +186,9 @@ func TestPublish_Ended(t *testing.T) {
 	})
 }
 
-// TestPublish_Foreign: a DNSEndpoint that somebody else has made stays as it is.
-func TestPublish_Foreign(t *testing.T) {
-	onStage(t, true, func(s *stage) {
+// A DNSEndpoint that Spillway did not create is left unchanged.
+func TestPublish_NotOwned(t *testing.T) {
+	runPublishTest(t, true, func(s *publishFixture) {
 		foreign := &unstructured.Unstructured{Object: map[string]any{
 			"apiVersion": "externaldns.k8s.io/v1alpha1", "kind": "DNSEndpoint", "metadata": map[string]any{"name": "web", "namespace": "shop"},
 			"spec": map[string]any{"endpoints": []any{map[string]any{"dnsName": "a.example.com", "recordType": "A", "targets": []any{"192.0.2.7"}}}},
@@ -196,7 +198,7 @@ func TestPublish_Foreign(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.export("shop.example.com")
-		s.expect("beside it", time.Second, "a.example.com 192.0.2.7 0", reasonNotOurs)
+		s.expect("with a name", time.Second, "a.example.com 192.0.2.7 0", reasonNotOwned)
 		s.export("")
 		s.expect("without a name", time.Second, "a.example.com 192.0.2.7 0", "")
 		s.export("shop.example.com")
@@ -207,23 +209,24 @@ func TestPublish_Foreign(t *testing.T) {
 	})
 }
 
-// TestPublish_NotServed: without the kind it is said what is missing; once it is there, the name leads here. Who asks for no name costs no request.
+// A missing CRD is reported, and the name is published once it is installed. An export without a public name causes no
+// requests.
 func TestPublish_NotServed(t *testing.T) {
-	onStage(t, false, func(s *stage) {
+	runPublishTest(t, false, func(s *publishFixture) {
 		s.export("")
 		s.expect("without a name", time.Minute, "none", "")
-		if n := len(s.dns.Actions()); n != 1 { // that of expect
+		if n := len(s.dns.Actions()); n != 1 { // expect's own request
 			t.Errorf("%d requests for DNSEndpoints, want none", n-1)
 		}
 		s.export("shop.example.com")
-		s.expect("without the kind", time.Minute, "none", reasonNotServed)
+		s.expect("without the CRD", time.Minute, "none", reasonNotServed)
 		s.served.Store(true)
-		s.expect("with the kind", time.Minute, "shop.example.com 192.0.2.1 3", reasonPublished)
+		s.expect("with the CRD", time.Minute, "shop.example.com 192.0.2.1 3", reasonPublished)
 	})
 }
 
 func TestPublish_Refused(t *testing.T) {
-	onStage(t, true, func(s *stage) {
+	runPublishTest(t, true, func(s *publishFixture) {
 		var allowed atomic.Bool
 		s.dns.PrependReactor("create", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return !allowed.Load(), nil, apierrors.NewBadRequest("webhook denied")

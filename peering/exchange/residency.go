@@ -27,72 +27,73 @@ func trimNamespace(ns *corev1.Namespace) {
 	}
 }
 
-// gets reports whether the peer gets an export. If only the namespace's data residency rule prevents that, withheld says so.
-func (m *mailbox) gets(export *mcs.ServiceExport) (ok bool, withheld string) {
-	if !m.means(export.Namespace) || !clusterset.MayReach(export.Annotations[v1alpha1.AnnotationExportTo], m.name) {
+// shouldExport reports whether an export is sent to the peer. If only the namespace's data residency rule prevents
+// that, withheld explains why.
+func (s *peerSyncer) shouldExport(export *mcs.ServiceExport) (ok bool, withheld string) {
+	if !s.exchangesNamespace(export.Namespace) || !clusterset.MayReach(export.Annotations[v1alpha1.AnnotationExportTo], s.name) {
 		return false, ""
 	}
 	rule := residency.Rule{Verdict: residency.Invalid, Message: "namespace " + export.Namespace + " has not been read yet"}
-	if ns, known := m.exchange.namespaces.Get("", export.Namespace); known {
-		rule = residency.Check(ns, &metav1.ObjectMeta{Name: m.name, Labels: m.current().Labels})
+	if ns, known := s.exchange.namespaces.Get("", export.Namespace); known {
+		rule = residency.Check(ns, &metav1.ObjectMeta{Name: s.name, Labels: s.current().Labels})
 	}
 	key := types.NamespacedName{Namespace: export.Namespace, Name: export.Name}
-	if rule.Verdict == residency.Allowed || rule.Verdict == residency.Invalid && m.alreadyGets(key) {
+	if rule.Verdict == residency.Allowed || rule.Verdict == residency.Invalid && s.isAlreadyExported(key) {
 		return true, ""
 	}
 	return false, rule.Message
 }
 
-// alreadyGets reports whether a Service is exported to the peer at present. The peer can write into the mailbox, so the mailbox counts only for an
-// existing export without endpoints, of which this cluster has no other record.
-func (m *mailbox) alreadyGets(key types.NamespacedName) bool {
-	e := m.exchange
+// isAlreadyExported reports whether a Service is currently exported to the peer. The peer can forge messages, so a
+// message counts only for an existing export without endpoints, of which this cluster has no other record.
+func (s *peerSyncer) isAlreadyExported(key types.NamespacedName) bool {
+	e := s.exchange
 	if own := e.ownSlices(key); len(own) > 0 {
-		return slices.ContainsFunc(own, func(s *discoveryv1.EndpointSlice) bool { return slices.Contains(exportedTo(s), m.name) })
+		return slices.ContainsFunc(own, func(slice *discoveryv1.EndpointSlice) bool { return slices.Contains(exportedTo(slice), s.name) })
 	}
-	if have, _ := e.imports.Get(key.Namespace, key.Name); !importsFrom(have, e.self) || !m.synced() {
+	if have, _ := e.imports.Get(key.Namespace, key.Name); !importsFrom(have, e.self) || !s.hasSynced() {
 		return false
 	}
-	side, _ := m.current().Place.sides()
-	return m.letter(key, side) != nil
+	side, _ := s.current().Place.sides()
+	return s.message(key, side) != nil
 }
 
-// awaitsMailbox reports whether alreadyGets cannot answer for a Service yet: its namespace's rule is invalid, and the mailbox of a peer that
-// answers has not been read.
-func (e *Exchange) awaitsMailbox(key types.NamespacedName) bool {
+// isWaitingForMessages reports whether isAlreadyExported cannot decide for a Service yet: its namespace's rule is
+// invalid, and the messages of a responding peer have not synced.
+func (e *Exchange) isWaitingForMessages(key types.NamespacedName) bool {
 	ns, known := e.namespaces.Get("", key.Namespace)
 	if !known || residency.Check(ns, &metav1.ObjectMeta{}).Verdict != residency.Invalid || len(e.ownSlices(key)) > 0 {
 		return false
 	}
-	return slices.ContainsFunc(e.mailboxes(), func(m *mailbox) bool { return m.current().Place != nil && !m.current().Silent && !m.synced() })
+	return slices.ContainsFunc(e.peerSyncers(), func(s *peerSyncer) bool { return s.current().Place != nil && !s.current().Silent && !s.hasSynced() })
 }
 
-// ownSlices are the EndpointSlices of an import that hold this cluster's endpoints.
+// ownSlices returns the EndpointSlices of an import that hold this cluster's endpoints.
 func (e *Exchange) ownSlices(key types.NamespacedName) []*discoveryv1.EndpointSlice {
-	return slices.DeleteFunc(e.endpoints.Index(indexService, ofImport+key.String()), func(s *discoveryv1.EndpointSlice) bool {
-		return s.Labels[mcs.LabelSourceCluster] != e.self
+	return slices.DeleteFunc(e.endpoints.Index(indexService, importPrefix+key.String()), func(slice *discoveryv1.EndpointSlice) bool {
+		return slice.Labels[mcs.LabelSourceCluster] != e.self
 	})
 }
 
-func exportedTo(s *discoveryv1.EndpointSlice) []string {
-	return strings.FieldsFunc(s.Annotations[v1alpha1.AnnotationExportedTo], func(r rune) bool { return r == ',' })
+func exportedTo(slice *discoveryv1.EndpointSlice) []string {
+	return strings.FieldsFunc(slice.Annotations[v1alpha1.AnnotationExportedTo], func(r rune) bool { return r == ',' })
 }
 
-// revoke closes this cluster's endpoints to the peers that no longer get the export. It changes only the annotation, so that nothing a peer sends can
-// make the write fail.
+// revoke removes access to this cluster's endpoints from the peers that are no longer allowed. It changes only the
+// annotation, so that nothing a peer sends can make the write fail.
 func (e *Exchange) revoke(ctx context.Context, key types.NamespacedName, allowed []string) error {
 	var errs []error
-	for _, s := range e.ownSlices(key) {
-		remaining := slices.DeleteFunc(exportedTo(s), func(peer string) bool { return !slices.Contains(allowed, peer) })
-		if len(remaining) == len(exportedTo(s)) {
+	for _, slice := range e.ownSlices(key) {
+		remaining := slices.DeleteFunc(exportedTo(slice), func(peer string) bool { return !slices.Contains(allowed, peer) })
+		if len(remaining) == len(exportedTo(slice)) {
 			continue
 		}
-		s = s.DeepCopy()
-		if s.Annotations[v1alpha1.AnnotationExportedTo] = strings.Join(remaining, ","); len(remaining) == 0 {
-			delete(s.Annotations, v1alpha1.AnnotationExportedTo)
+		slice = slice.DeepCopy()
+		if slice.Annotations[v1alpha1.AnnotationExportedTo] = strings.Join(remaining, ","); len(remaining) == 0 {
+			delete(slice.Annotations, v1alpha1.AnnotationExportedTo)
 		}
-		if _, err := e.cfg.Client.DiscoveryV1().EndpointSlices(s.Namespace).Update(ctx, s, rewriter()); ignore(err, apierrors.IsNotFound) != nil {
-			errs = append(errs, fmt.Errorf("update EndpointSlice %s/%s: %w", s.Namespace, s.Name, err))
+		if _, err := e.cfg.Client.DiscoveryV1().EndpointSlices(slice.Namespace).Update(ctx, slice, updateOptions()); ignore(err, apierrors.IsNotFound) != nil {
+			errs = append(errs, fmt.Errorf("update EndpointSlice %s/%s: %w", slice.Namespace, slice.Name, err))
 		}
 	}
 	return errors.Join(errs...)

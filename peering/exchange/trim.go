@@ -9,8 +9,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// The caches have the Services and EndpointSlices of the whole cluster. Of those in tenant namespaces they keep only the identity, and of
-// others that the exchange has not made, only the annotations that it reads.
+// The caches hold all Services and EndpointSlices of the cluster. To save memory they keep only the identity of objects
+// in tenant namespaces, and only the relevant annotations of other objects that this package did not create.
 
 func identity(o metav1.Object) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID(), ResourceVersion: o.GetResourceVersion()}
@@ -18,16 +18,16 @@ func identity(o metav1.Object) metav1.ObjectMeta {
 
 func (e *Exchange) trimService(o *corev1.Service) {
 	switch o.ManagedFields = nil; {
-	case e.ofTenant(o.Namespace):
+	case e.isTenantNamespace(o.Namespace):
 		*o = corev1.Service{ObjectMeta: identity(o)}
-	case !ours(o):
+	case !isImportObject(o):
 		o.Annotations = clusterset.SharingAnnotations(o)
 	}
 }
 
 func (e *Exchange) trimSlice(o *discoveryv1.EndpointSlice) {
 	switch o.ManagedFields = nil; {
-	case e.ofTenant(o.Namespace):
+	case e.isTenantNamespace(o.Namespace):
 		*o = discoveryv1.EndpointSlice{ObjectMeta: identity(o)}
 	case o.Labels[v1alpha1.LabelExchange] == "":
 		o.Annotations = nil

@@ -43,7 +43,7 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 			size += o.Size()
 		}
 		if service, _ := e.services.Get("shop", "web"); size > 1<<10 || clusterset.SharingOf(service).Join != v1alpha1.JoinAlways {
-			t.Errorf("%d bytes are cached, and the Service says %+v", size, clusterset.SharingOf(service))
+			t.Errorf("%d bytes are cached, and the Service's sharing is %+v", size, clusterset.SharingOf(service))
 		}
 	})
 }

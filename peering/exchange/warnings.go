@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// warningInterval is how often a lasting warning is repeated. By default, Events expire after an hour.
+	// warningInterval is how often a persistent warning is repeated. By default, Events expire after an hour.
 	warningInterval = 20 * time.Minute
-	// reasonExportFailed is that of the Event on a Service whose implied ServiceExport cannot be written.
+	// reasonExportFailed is the reason of the Event on a Service whose implied ServiceExport cannot be written.
 	reasonExportFailed = "ExportFailed"
 )
 
@@ -47,17 +47,17 @@ func serviceRef(service *corev1.Service, key types.NamespacedName) corev1.Object
 	return ref
 }
 
-// report records the warnings about one name and returns them. failure is why its import cannot be written, which the
-// exporting peers and their Peerings learn too.
-func (e *Exchange) report(want clusterset.Import, failure string) []clusterset.Warning {
+// recordWarnings records the warnings about one name and returns them. failure is why its import cannot be written. It
+// is also reported to the exporting peers and on their Peerings.
+func (e *Exchange) recordWarnings(want clusterset.Import, failure string) []clusterset.Warning {
 	key := types.NamespacedName{Namespace: want.Namespace, Name: want.Name}
 	var peers []string
-	for _, m := range e.mailboxes() {
-		if m.means(key.Namespace) {
-			peers = append(peers, m.name)
+	for _, syncer := range e.peerSyncers() {
+		if syncer.exchangesNamespace(key.Namespace) {
+			peers = append(peers, syncer.name)
 		}
-		if m.quota.setFailure(key, failure) {
-			m.refusalsChanged()
+		if syncer.quota.setFailure(key, failure) {
+			syncer.refusalsChanged()
 		}
 	}
 	ref := func(kind string, uid types.UID) corev1.ObjectReference {
@@ -74,7 +74,7 @@ func (e *Exchange) report(want clusterset.Import, failure string) []clusterset.W
 	if export, ok := e.exports.Get(key.Namespace, key.Name); ok && export.DeletionTimestamp == nil {
 		all = append(all, warningsOn(ref(mcs.ServiceExportKindName, export.UID), clusterset.ExportWarnings(export, want.Spec, peers)...)...)
 	}
-	// In a namespace that is not exchanged, the annotations of other programs are theirs alone.
+	// Outside exchanged namespaces, the annotations of Cilium, Linkerd and Istio are not meant for Spillway.
 	if service, ok := e.services.Get(key.Namespace, key.Name); ok && len(peers) > 0 {
 		all = append(all, warningsOn(serviceRef(service, key), slices.Concat(clusterset.ServiceWarnings(service), want.JoinWarnings(service, e.self))...)...)
 	}

@@ -27,9 +27,9 @@ import (
 )
 
 // events describes the Events of namespace shop.
-func (b *bench) events() string {
-	list, err := b.core.CoreV1().Events("shop").List(b.Context(), metav1.ListOptions{})
-	b.must(nil, err)
+func (f *fixture) events() string {
+	list, err := f.core.CoreV1().Events("shop").List(f.Context(), metav1.ListOptions{})
+	f.must(nil, err)
 	text := ""
 	for _, e := range list.Items {
 		text += fmt.Sprintf("%s %s %s/%s: %s\n", e.Type, e.Reason, e.InvolvedObject.Kind, e.InvolvedObject.Name, e.Message)
@@ -37,16 +37,16 @@ func (b *bench) events() string {
 	return text
 }
 
-func (b *bench) exportCondition(name, kind string) func() string {
+func (f *fixture) exportCondition(name, kind string) func() string {
 	return func() string {
-		export, err := b.kinds.ServiceExports("shop").Get(b.Context(), name, metav1.GetOptions{})
-		b.must(nil, err)
+		export, err := f.mcsClient.ServiceExports("shop").Get(f.Context(), name, metav1.GetOptions{})
+		f.must(nil, err)
 		return describe(export.Status.Conditions, kind)
 	}
 }
 
-func (b *bench) refusedToPeer() string {
-	c, err := b.core.CoreV1().ConfigMaps(b.place.Namespace).Get(b.Context(), missingPrefix+v1alpha1.ExchangeProvider, metav1.GetOptions{})
+func (f *fixture) refusedToPeer() string {
+	c, err := f.core.CoreV1().ConfigMaps(f.place.Namespace).Get(f.Context(), reportPrefix+v1alpha1.ExchangeProvider, metav1.GetOptions{})
 	if err != nil {
 		return err.Error()
 	}
@@ -54,11 +54,11 @@ func (b *bench) refusedToPeer() string {
 }
 
 // refuseCreate makes creates of a resource fail until the returned function is called.
-func (b *bench) refuseCreate(resource string, err error) (allow func()) {
+func (f *fixture) refuseCreate(resource string, err error) (allow func()) {
 	var allowed atomic.Bool
 	react := func(clienttesting.Action) (bool, runtime.Object, error) { return !allowed.Load(), nil, err }
-	b.core.(*fake.Clientset).PrependReactor("create", resource, react)
-	b.kinds.MulticlusterV1beta1Interface.(*mcsfake.FakeMulticlusterV1beta1).PrependReactor("create", resource, react)
+	f.core.(*fake.Clientset).PrependReactor("create", resource, react)
+	f.mcsClient.MulticlusterV1beta1Interface.(*mcsfake.FakeMulticlusterV1beta1).PrependReactor("create", resource, react)
 	return func() { allowed.Store(true) }
 }
 
@@ -69,117 +69,117 @@ func TestExchange_ReportsRefusedImport(t *testing.T) {
 	} {
 		for _, resource := range []string{"serviceimports", "services", "endpointslices"} {
 			t.Run(cause+" for "+resource, func(t *testing.T) {
-				b := newBench(t, letter(t, "shop"))
-				allow := b.refuseCreate(resource, err)
-				e, end := b.begin()
-				defer end()
-				e.Set(b.peer(nil))
+				f := newFixture(t, peerMessage(t, "shop"))
+				allow := f.refuseCreate(resource, err)
+				e, stop := f.start()
+				defer stop()
+				e.Set(f.peer(nil))
 				refusals := func() string { return e.Refusals("west") }
-				b.expect("the Event", "Warning ImportFailed ServiceImport/web", b.events)
-				b.expect("the cause in the Event", cause, b.events)
-				b.expect("the Peering", cause, refusals)
-				b.expect("the report to the peer", `["shop/web"]`, b.refusedToPeer)
+				f.expect("the Event", "Warning ImportFailed ServiceImport/web", f.events)
+				f.expect("the cause in the Event", cause, f.events)
+				f.expect("the Peering", cause, refusals)
+				f.expect("the report to the peer", `["shop/web"]`, f.refusedToPeer)
 				if resource != "serviceimports" {
-					b.expect("the import", cause, b.importCondition("web", "Ready"))
+					f.expect("the import", cause, f.importCondition("web", "Ready"))
 				}
 				allow()
-				b.expect("the import afterwards", "True Ready", b.importCondition("web", "Ready"))
-				b.expect("the Peering afterwards", "", refusals)
-				b.expect("the report to the peer afterwards", "", b.refusedToPeer)
+				f.expect("the import afterwards", "True Ready", f.importCondition("web", "Ready"))
+				f.expect("the Peering afterwards", "", refusals)
+				f.expect("the report to the peer afterwards", "", f.refusedToPeer)
 			})
 		}
 	}
 }
 
 func TestExchange_OwnImportRefused(t *testing.T) {
-	b := newBench(t)
-	b.refuseCreate("serviceimports", apierrors.NewForbidden(corev1.Resource("objects"), "web", errors.New("exceeded quota")))
-	b.export("web")
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	b.expect("the export", "False Failed: peers cannot connect: create ServiceImport shop/web", b.exportReady("web"))
+	f := newFixture(t)
+	f.refuseCreate("serviceimports", apierrors.NewForbidden(corev1.Resource("objects"), "web", errors.New("exceeded quota")))
+	f.export("web")
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	f.expect("the export", "False Failed: peers cannot connect: create ServiceImport shop/web", f.exportReady("web"))
 }
 
 func TestExchange_ReportsDeliveryPerPeer(t *testing.T) {
-	b := newBench(t)
-	b.export("web")
-	e, end := b.begin()
-	defer end()
-	west, north := b.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"west"), b.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"north")
-	e.Set(b.peer(nil))
-	e.Set(b.peer(func(p *Peer) { p.Name, p.ClusterID, p.Place, p.Why = "north", "id-north", nil, "no answer" }))
-	b.expect("a connected peer", "True Delivered", west)
-	b.expect("an unreachable peer", "False SendFailed: no answer", north)
+	f := newFixture(t)
+	f.export("web")
+	e, stop := f.start()
+	defer stop()
+	west, north := f.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"west"), f.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"north")
+	e.Set(f.peer(nil))
+	e.Set(f.peer(func(p *Peer) { p.Name, p.ClusterID, p.Place, p.Why = "north", "id-north", nil, "no answer" }))
+	f.expect("a connected peer", "True Delivered", west)
+	f.expect("an unreachable peer", "False SendFailed: no answer", north)
 
 	report := &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: b.place.Namespace, Name: missingPrefix + v1alpha1.ExchangeConsumer,
+			Namespace: f.place.Namespace, Name: reportPrefix + v1alpha1.ExchangeConsumer,
 			Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
 		},
 		Data: map[string]string{missingKey: `["shop"]`},
 	}
-	b.must(b.core.CoreV1().ConfigMaps(report.Namespace).Create(t.Context(), report, metav1.CreateOptions{}))
-	b.expect("a peer without the namespace", "False NamespaceMissing", west)
+	f.must(f.core.CoreV1().ConfigMaps(report.Namespace).Create(t.Context(), report, metav1.CreateOptions{}))
+	f.expect("a peer without the namespace", "False NamespaceMissing", west)
 	report.Data = map[string]string{missingKey: "[]", refusedKey: `["shop/web"]`}
-	b.must(b.core.CoreV1().ConfigMaps(report.Namespace).Update(t.Context(), report, metav1.UpdateOptions{}))
-	b.expect("a peer that refuses the import", "False ImportRefused", west)
+	f.must(f.core.CoreV1().ConfigMaps(report.Namespace).Update(t.Context(), report, metav1.UpdateOptions{}))
+	f.expect("a peer that refuses the import", "False ImportRefused", west)
 
-	export, err := b.kinds.ServiceExports("shop").Get(t.Context(), "web", metav1.GetOptions{})
-	b.must(nil, err)
+	export, err := f.mcsClient.ServiceExports("shop").Get(t.Context(), "web", metav1.GetOptions{})
+	f.must(nil, err)
 	export.Annotations = map[string]string{v1alpha1.AnnotationExportTo: "west"}
-	b.must(b.kinds.ServiceExports("shop").Update(t.Context(), export, metav1.UpdateOptions{}))
-	b.expect("a peer that is no longer addressed", "", north)
+	f.must(f.mcsClient.ServiceExports("shop").Update(t.Context(), export, metav1.UpdateOptions{}))
+	f.expect("a peer that is no longer addressed", "", north)
 }
 
 func TestExchange_ImportReadiness(t *testing.T) {
-	b := newBench(t)
+	f := newFixture(t)
 	export := exportOf("web", 1, 1)
-	b.write(v1alpha1.ExchangeConsumer, export)
-	e, end := b.begin()
-	defer end()
-	ready := b.importCondition("web", "Ready")
-	e.Set(b.peer(nil))
-	b.expect("at first", "True Ready", ready)
-	e.Set(b.peer(func(p *Peer) { p.Down = true }))
-	b.expect("with a dead exporter", "False ExportersUnreachable: the tunnel to every exporting cluster is down: see the condition TunnelUp of Peering west", ready)
-	e.Set(b.peer(nil))
-	b.expect("when it is back", "True Ready", ready)
-	e.Set(b.peer(func(p *Peer) { p.Place, p.Silent, p.Down = nil, true, true }))
-	b.expect("with an exporter that is only remembered", "False ExportersUnreachable", ready)
-	e.Set(b.peer(nil))
-	b.write(v1alpha1.ExchangeConsumer, exportOf("web", 0, 0))
-	b.expect("without pods", "False NoReadyEndpoints", ready)
+	f.write(v1alpha1.ExchangeConsumer, export)
+	e, stop := f.start()
+	defer stop()
+	ready := f.importCondition("web", "Ready")
+	e.Set(f.peer(nil))
+	f.expect("at first", "True Ready", ready)
+	e.Set(f.peer(func(p *Peer) { p.Down = true }))
+	f.expect("with a dead exporter", "False ExportersUnreachable: the tunnel to every exporting cluster is down: see the condition TunnelUp of Peering west", ready)
+	e.Set(f.peer(nil))
+	f.expect("when it is back", "True Ready", ready)
+	e.Set(f.peer(func(p *Peer) { p.Place, p.Silent, p.Down = nil, true, true }))
+	f.expect("with a reconstructed export", "False ExportersUnreachable", ready)
+	e.Set(f.peer(nil))
+	f.write(v1alpha1.ExchangeConsumer, exportOf("web", 0, 0))
+	f.expect("without pods", "False NoReadyEndpoints", ready)
 	export.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal)
-	b.write(v1alpha1.ExchangeConsumer, export)
-	b.expect("with a node-local policy", "False InternalTrafficPolicyLocal", ready)
-	b.export("web")
-	b.addSlice("web", 0, 1)
-	b.expect("our export under that policy", "False InternalTrafficPolicyLocal", b.exportCondition("web", v1alpha1.ConditionExportEffective))
-	b.expect("our export's conflict", "Local of cluster west, the oldest export, is used; dropped: Cluster of this cluster",
-		b.exportCondition("web", string(mcs.ServiceExportConditionConflict)))
-	e.Set(b.peer(func(p *Peer) { p.Down = true }))
-	b.expect("with a local endpoint", "True Ready", ready)
+	f.write(v1alpha1.ExchangeConsumer, export)
+	f.expect("with a node-local policy", "False InternalTrafficPolicyLocal", ready)
+	f.export("web")
+	f.addSlice("web", 0, 1)
+	f.expect("our export under that policy", "False InternalTrafficPolicyLocal", f.exportCondition("web", v1alpha1.ConditionExportEffective))
+	f.expect("our export's conflict", "Local of cluster west, the oldest export, is used; dropped: Cluster of this cluster",
+		f.exportCondition("web", string(mcs.ServiceExportConditionConflict)))
+	e.Set(f.peer(func(p *Peer) { p.Down = true }))
+	f.expect("with a local endpoint", "True Ready", ready)
 }
 
 func TestExchange_ReportsUnknownPeer(t *testing.T) {
-	b := newBench(t)
-	b.export("web")
+	f := newFixture(t)
+	f.export("web")
 	exportTo := func(peers string) {
-		b.must(b.kinds.ServiceExports("shop").Update(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{
+		f.must(f.mcsClient.ServiceExports("shop").Update(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: "web", CreationTimestamp: metav1.Unix(2000, 0), Annotations: map[string]string{v1alpha1.AnnotationExportTo: peers},
 		}}, metav1.UpdateOptions{}))
 	}
 	exportTo("west, nroth")
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	effective := b.exportCondition("web", v1alpha1.ConditionExportEffective)
-	b.expect("the condition", `False UnknownPeer: the annotation spillway.dev/export-to names "nroth"`, effective)
-	b.expect("the Event", "Warning UnknownPeer ServiceExport/web", b.events)
-	b.expect("the export to the other peer", "True Exported: exported to west", b.exportReady("web"))
-	e.Set(b.peer(func(p *Peer) { p.Name, p.ClusterID, p.Place = "nroth", "id-north", nil }))
-	b.expect("the condition once the Peering exists", "", effective)
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	effective := f.exportCondition("web", v1alpha1.ConditionExportEffective)
+	f.expect("the condition", `False UnknownPeer: the annotation spillway.dev/export-to names "nroth"`, effective)
+	f.expect("the Event", "Warning UnknownPeer ServiceExport/web", f.events)
+	f.expect("the export to the other peer", "True Exported: exported to west", f.exportReady("web"))
+	e.Set(f.peer(func(p *Peer) { p.Name, p.ClusterID, p.Place = "nroth", "id-north", nil }))
+	f.expect("the condition once the Peering exists", "", effective)
 }
 
 func TestExchange_ReportsUnsupportedValues(t *testing.T) {
@@ -189,14 +189,14 @@ func TestExchange_ReportsUnsupportedValues(t *testing.T) {
 			Spec:       corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 8080}}},
 		}
 	}
-	b := newBench(t, service("web", map[string]string{"service.cilium.io/global": "true", "service.cilium.io/affinity": "remote"}),
+	f := newFixture(t, service("web", map[string]string{"service.cilium.io/global": "true", "service.cilium.io/affinity": "remote"}),
 		service("db", map[string]string{v1alpha1.AnnotationJoin: "Allways"}))
-	e, end := b.begin()
-	defer end()
-	e.Set(b.peer(nil))
-	b.expect("an exported Service", `Warning UnsupportedValue Service/web: service.cilium.io/affinity: "remote"`, b.events)
-	b.expect("its ServiceExport", "False UnsupportedValue", b.exportCondition("web", v1alpha1.ConditionExportEffective))
-	b.expect("a Service without export or import", `Warning UnsupportedValue Service/db: spillway.dev/join: "Allways"`, b.events)
+	e, stop := f.start()
+	defer stop()
+	e.Set(f.peer(nil))
+	f.expect("an exported Service", `Warning UnsupportedValue Service/web: service.cilium.io/affinity: "remote"`, f.events)
+	f.expect("its ServiceExport", "False UnsupportedValue", f.exportCondition("web", v1alpha1.ConditionExportEffective))
+	f.expect("a Service without export or import", `Warning UnsupportedValue Service/db: spillway.dev/join: "Allways"`, f.events)
 }
 
 func TestWarningRecorder_Repeats(t *testing.T) {

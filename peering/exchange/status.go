@@ -16,34 +16,34 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// settle is how long a new export may take to reach the peers before its ServiceExport says that it has not: usually it is there by then, and one
-// write is enough.
-const settle = time.Second
+// deliveryGracePeriod delays the first status of a new ServiceExport while its delivery is pending. The export usually
+// arrives in that time, which saves a write.
+const deliveryGracePeriod = time.Second
 
-// reasonWithheld is the reason of the condition Ready when the namespace's data residency rule keeps an export from all peers.
+// reasonWithheld is the reason of the Ready condition when the namespace's data residency rule excludes all peers.
 const reasonWithheld mcs.ServiceExportConditionReason = "DataResidency"
 
-// tell writes into a ServiceExport what has become of it.
-func (e *Exchange) tell(ctx context.Context, wish *mcs.ServiceExport, result outcome) (time.Duration, error) {
+// updateExportStatus writes the conditions of a ServiceExport. It returns the delay after which to sync again, or 0.
+func (e *Exchange) updateExportStatus(ctx context.Context, serviceExport *mcs.ServiceExport, result syncResult) (time.Duration, error) {
 	valid := condition(mcs.ServiceExportConditionValid, metav1.ConditionTrue, mcs.ServiceExportReasonValid, "")
-	deliveries := e.deliveries(wish)
-	ready, waiting := deliveries.readyCondition(wish)
+	deliveries := e.deliveries(serviceExport)
+	ready, waiting := deliveries.readyCondition(serviceExport)
 	switch {
 	case result.refusal != nil:
 		deliveries.peers = nil
 		valid = condition(mcs.ServiceExportConditionValid, metav1.ConditionFalse, result.refusal.Reason, result.refusal.Message)
 		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonPending, "there is nothing to export"), false
-	case result.failure != "" && len(e.ownSlices(types.NamespacedName{Namespace: wish.Namespace, Name: wish.Name})) == 0:
+	case result.failure != "" && len(e.ownSlices(types.NamespacedName{Namespace: serviceExport.Namespace, Name: serviceExport.Name})) == 0:
 		// Agents admit peers only to the endpoints in this cluster's own import.
 		deliveries.peers = nil
 		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonFailed, "peers cannot connect: "+result.failure), false
 	}
-	if age := time.Since(wish.CreationTimestamp.Time); waiting && age >= 0 && age < 2*settle {
-		return settle, nil // or when a peer has it
+	if age := time.Since(serviceExport.CreationTimestamp.Time); waiting && age >= 0 && age < 2*deliveryGracePeriod {
+		return deliveryGracePeriod, nil // a delivery requeues the key earlier
 	}
-	changed := wish.DeepCopy()
+	changed := serviceExport.DeepCopy()
 	var conditions []metav1.Condition
-	if !result.unsure { // what is remembered says nothing of conflicts
+	if !result.reconstructed { // a reconstructed export would report wrong conflicts
 		conditions = append([]metav1.Condition{valid, ready, conflictCondition(result.conflict)}, deliveries.peerConditions()...)
 		changed.Status.Conditions = slices.DeleteFunc(changed.Status.Conditions, func(c metav1.Condition) bool {
 			return strings.HasPrefix(c.Type, v1alpha1.ConditionExportPeerPrefix) && meta.FindStatusCondition(conditions, c.Type) == nil
@@ -55,14 +55,14 @@ func (e *Exchange) tell(ctx context.Context, wish *mcs.ServiceExport, result out
 		meta.RemoveStatusCondition(&changed.Status.Conditions, v1alpha1.ConditionExportEffective)
 	}
 	for _, c := range conditions {
-		c.ObservedGeneration = wish.Generation
+		c.ObservedGeneration = serviceExport.Generation
 		meta.SetStatusCondition(&changed.Status.Conditions, c)
 	}
-	if equal(changed.Status, wish.Status) {
+	if equal(changed.Status, serviceExport.Status) {
 		return 0, nil
 	}
-	if _, err := e.mcs.ServiceExports(wish.Namespace).UpdateStatus(ctx, changed, metav1.UpdateOptions{FieldManager: v1alpha1.FieldManager}); err != nil {
-		return 0, fmt.Errorf("write status of ServiceExport %s/%s: %w", wish.Namespace, wish.Name, err)
+	if _, err := e.mcs.ServiceExports(serviceExport.Namespace).UpdateStatus(ctx, changed, updateOptions()); err != nil {
+		return 0, fmt.Errorf("write status of ServiceExport %s/%s: %w", serviceExport.Namespace, serviceExport.Name, err)
 	}
 	return 0, nil
 }
@@ -107,27 +107,27 @@ type exportDeliveries struct {
 func (e *Exchange) deliveries(export *mcs.ServiceExport) exportDeliveries {
 	key := types.NamespacedName{Namespace: export.Namespace, Name: export.Name}
 	var all exportDeliveries
-	for _, m := range e.mailboxes() {
-		if addressed, why := m.gets(export); !addressed {
+	for _, syncer := range e.peerSyncers() {
+		if addressed, why := syncer.shouldExport(export); !addressed {
 			if why != "" {
-				all.withheld = append(all.withheld, peerDelivery{peer: m.name, message: why})
+				all.withheld = append(all.withheld, peerDelivery{peer: syncer.name, message: why})
 			}
 			continue
 		}
-		d := peerDelivery{peer: m.name}
-		switch sent, omitted := m.sent(key); {
-		case sent && m.lacks(key.Namespace):
+		d := peerDelivery{peer: syncer.name}
+		switch sent, omitted := syncer.isDelivered(key); {
+		case sent && syncer.lacksNamespace(key.Namespace):
 			d.reason, d.message = v1alpha1.ReasonExportNamespaceMissing, "the peer has no namespace "+key.Namespace
-		case sent && m.refuses(key):
+		case sent && syncer.refuses(key):
 			d.reason, d.message = v1alpha1.ReasonExportImportRefused, "it refuses the import: see the condition ServicesExchanged of the Peering there"
 		case sent:
 			d.reason, all.omitted = v1alpha1.ReasonExportDelivered, max(all.omitted, omitted)
-		case m.current().Place == nil:
-			d.reason, d.message = v1alpha1.ReasonExportSendFailed, m.current().Why
-		case m.failure(key) != "":
-			d.reason, d.message = v1alpha1.ReasonExportSendFailed, m.failure(key)
+		case syncer.current().Place == nil:
+			d.reason, d.message = v1alpha1.ReasonExportSendFailed, syncer.current().Why
+		case syncer.sendError(key) != "":
+			d.reason, d.message = v1alpha1.ReasonExportSendFailed, syncer.sendError(key)
 		default:
-			d.reason, d.message = v1alpha1.ReasonExportPending, "on its way"
+			d.reason, d.message = v1alpha1.ReasonExportPending, "being sent"
 		}
 		all.peers = append(all.peers, d)
 	}
@@ -147,7 +147,8 @@ func (all exportDeliveries) peerConditions() []metav1.Condition {
 	return conditions
 }
 
-// readyCondition summarizes the deliveries. waiting is true if some are pending and none has failed.
+// readyCondition summarizes the deliveries. waiting is true if some are pending and none has failed. Released versions
+// of spillway explain parse "exported to ", ": no namespace " and "not known yet to " in the message.
 func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready metav1.Condition, waiting bool) {
 	var delivered, undelivered, noNamespace, notes []string
 	waiting = true
@@ -169,7 +170,7 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 	case len(all.peers) == 0 && withheld != "":
 		return condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, reasonWithheld, "withheld from "+withheld), false
 	case len(all.peers) == 0:
-		return pending("no peer gets it: list the namespace " + export.Namespace + " in spec.services.namespaces of a Peering" + narrowed(export)), false
+		return pending("not exported to any peer: list the namespace " + export.Namespace + " in spec.services.namespaces of a Peering" + exportToHint(export)), false
 	case len(undelivered) > 0:
 		return pending(strings.TrimSuffix("not known yet to "+strings.Join(undelivered, "; ")+"; "+withheld, "; ")), waiting
 	}
@@ -177,10 +178,10 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 		notes = append(notes, "exported to "+strings.Join(delivered, ", "))
 	}
 	if all.omitted > 0 {
-		notes = append(notes, fmt.Sprintf("%d endpoints are left out, because an export may have %d endpoints and 1 MiB: split the Service", all.omitted, clusterset.MostEndpoints))
+		notes = append(notes, fmt.Sprintf("%d endpoints are omitted, because an export is limited to %d endpoints and 1 MiB: split the Service", all.omitted, clusterset.MostEndpoints))
 	}
 	if len(noNamespace) > 0 {
-		notes = append(notes, fmt.Sprintf("%s: no namespace %s there, so that nothing is imported until somebody makes it", strings.Join(noNamespace, ", "), export.Namespace))
+		notes = append(notes, fmt.Sprintf("%s: no namespace %s there, so nothing is imported until it is created", strings.Join(noNamespace, ", "), export.Namespace))
 	}
 	if withheld != "" {
 		notes = append(notes, "withheld from "+withheld)
@@ -201,9 +202,9 @@ func listWithheld(withheld []peerDelivery) string {
 	return strings.Join(entries, "; ")
 }
 
-// narrowed reminds of the annotation that may keep a Service from all peers.
-func narrowed(wish *mcs.ServiceExport) string {
-	if to := wish.Annotations[v1alpha1.AnnotationExportTo]; to != "" {
+// exportToHint mentions the annotation spillway.dev/export-to, which may exclude all peers.
+func exportToHint(serviceExport *mcs.ServiceExport) string {
+	if to := serviceExport.Annotations[v1alpha1.AnnotationExportTo]; to != "" {
 		return ". The annotation " + v1alpha1.AnnotationExportTo + " names " + to
 	}
 	return ""
