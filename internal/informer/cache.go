@@ -1,9 +1,9 @@
-// Package informer keeps a copy of the objects of one watch and tells what changed.
+// Package informer provides typed caches of API objects with change notifications.
 //
-// It is a thin layer over client-go's Reflector: the store is an Indexer, and each change is handed to one function
-// that usually puts a key on a queue. Compared with a SharedInformer it holds no second copy in a DeltaFIFO, needs one
-// goroutine instead of three, and reconnects within two seconds after an outage (the informer factory does not expose
-// the Reflector's backoff, kubernetes#136943). It knows nothing of what the objects mean.
+// It is a thin layer over client-go's Reflector: the store is an Indexer, and each change is passed to one function
+// that usually queues a key. Compared with a SharedInformer it holds no second copy in a DeltaFIFO, needs one goroutine
+// instead of three, and reconnects within two seconds after an outage (the informer factory does not expose the
+// Reflector's backoff, kubernetes#136943).
 //
 //	pods := informer.New(informer.Options[*corev1.Pod]{
 //		Name: "pods", ListWatch: lw, Changed: func(old, new *corev1.Pod) { queue.Add(key(old, new)) },
@@ -32,31 +32,31 @@ type Object interface {
 	runtime.Object
 }
 
-// Options says what a Cache watches.
+// Options configures a Cache.
 type Options[T Object] struct {
 	// Name is used in log lines, for example "twins in shop-1f2e".
 	Name string
-	// ListWatch reaches the objects. Wrap fakes with cache.ToListWatcherWithWatchListSemantics.
+	// ListWatch is the source of the objects. Wrap fakes with cache.ToListWatcherWithWatchListSemantics.
 	ListWatch cache.ListerWatcher
-	// Trim drops, in place, what nobody will read, before the object is stored. It may be called twice on an object.
-	// Default: DropManagedFields.
+	// Trim drops unused fields in place before an object is stored. It may be called twice for an object. The default
+	// is DropManagedFields.
 	Trim func(T)
-	// PageSize, if not 0, makes a list come in pages of that many objects, each trimmed before the next is read.
+	// PageSize, if not 0, paginates lists. Each page is trimmed before the next is read.
 	PageSize int64
-	// Indexers are those of cache.Indexer. May be nil.
+	// Indexers are optional.
 	Indexers cache.Indexers
-	// Changed is called after each change with what was stored before and what is now; the zero value stands for
-	// absent. Calls come in order, one at a time, and must not block. The objects must not be changed.
+	// Changed is called after each change with the old and the new object. The old one is nil for an add, and the new
+	// one for a delete. Calls are ordered and never concurrent. Changed must not block or modify the objects.
 	Changed func(before, now T)
 }
 
-// Cache is a copy of the objects of one watch. Objects it returns are shared: copy before changing them.
-// Safe for concurrent use.
+// Cache holds the objects of one watch. The objects that it returns are shared and must not be modified. Safe for
+// concurrent use.
 type Cache[T Object] struct {
 	opts    Options[T]
 	indexer cache.Indexer
 	synced  chan struct{}
-	writing sync.Mutex // held during a change and its call of Changed
+	writeMu sync.Mutex // held during a change and its call of Changed
 }
 
 // New returns a Cache that is empty until Run.
@@ -74,10 +74,10 @@ func New[T Object](opts Options[T]) *Cache[T] {
 	}
 }
 
-// DropManagedFields forgets who wrote which field: about half of an object's memory.
+// DropManagedFields clears metadata.managedFields, which take about half of an object's memory.
 func DropManagedFields[T Object](o T) { o.SetManagedFields(nil) }
 
-// Run lists and watches until ctx ends. Errors of the API server are logged and retried for ever. Call it once.
+// Run lists and watches until ctx is done. It logs API errors and retries forever. Call it once.
 func (c *Cache[T]) Run(ctx context.Context) {
 	var example T
 	example = reflect.New(reflect.TypeOf(example).Elem()).Interface().(T)
@@ -95,7 +95,7 @@ func (c *Cache[T]) Run(ctx context.Context) {
 // Synced is closed once the first complete list is stored and has been handed to Changed.
 func (c *Cache[T]) Synced() <-chan struct{} { return c.synced }
 
-// HasSynced says whether Synced is closed.
+// HasSynced reports whether Synced is closed.
 func (c *Cache[T]) HasSynced() bool {
 	select {
 	case <-c.synced:
@@ -114,23 +114,23 @@ func (c *Cache[T]) Get(namespace, name string) (T, bool) {
 	return c.byKey(key)
 }
 
-// List returns all objects in no order.
+// List returns all objects in unspecified order.
 func (c *Cache[T]) List() []T { return typed[T](c.indexer.List()) }
 
-// Index returns the objects that the named indexer filed under value. It panics when there is no such indexer.
+// Index returns the objects with the given value in the named index. It panics if there is no such index.
 func (c *Cache[T]) Index(indexer, value string) []T {
 	objs, err := c.indexer.ByIndex(indexer, value)
 	if err != nil {
-		panic(fmt.Sprintf("live cache %s: %v", c.opts.Name, err)) // the name of an indexer is fixed in the program
+		panic(fmt.Sprintf("informer cache %s: %v", c.opts.Name, err)) // a programming error: index names are constants
 	}
 	return typed[T](objs)
 }
 
-// Swap stores now, trimmed, in the place of before, which Get has returned. It does nothing if the watch has replaced before meanwhile.
-// It must not be called from Trim or Changed.
+// Swap trims now and stores it in place of before, which Get has returned. It does nothing if the watch has replaced
+// before in the meantime. It must not be called from Trim or Changed.
 func (c *Cache[T]) Swap(before, now T) {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
 	if stored, _ := c.Get(before.GetNamespace(), before.GetName()); stored == before {
 		_ = (*store[T])(c).putLocked(now) // fails only for another type
 	}
@@ -156,7 +156,7 @@ func typed[T Object](objs []any) []T {
 	return out
 }
 
-// store is the side of a Cache that the Reflector writes to, from one goroutine.
+// store is the view of a Cache that the Reflector writes to, from one goroutine.
 type store[T Object] Cache[T]
 
 var _ cache.TransformingStore = (*store[*metav1.PartialObjectMetadata])(nil)
@@ -180,8 +180,8 @@ func (s *store[T]) Delete(obj any) error {
 	if !ok {
 		return fmt.Errorf("delete from cache %s: unexpected %T", s.opts.Name, obj)
 	}
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	var none T
 	if err := s.indexer.Delete(o); err != nil {
 		return err
@@ -190,10 +190,10 @@ func (s *store[T]) Delete(obj any) error {
 	return nil
 }
 
-// Replace takes the complete list and tells the differences only.
+// Replace stores a complete list and calls Changed only for the differences.
 func (s *store[T]) Replace(objs []any, _ string) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	c := (*Cache[T])(s)
 	before := make(map[string]T, c.Len())
 	for _, o := range c.List() {
@@ -231,8 +231,8 @@ func (s *store[T]) Replace(objs []any, _ string) error {
 }
 
 func (s *store[T]) put(obj any) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	return s.putLocked(obj)
 }
 

@@ -18,13 +18,13 @@ import (
 func configMap(name, uid, version string) *corev1.ConfigMap {
 	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
 		Namespace: "shop", Name: name, UID: types.UID(uid), ResourceVersion: version,
-		ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "somebody"}},
+		ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "kubectl"}},
 	}}
 }
 
-// told collects what Changed was told: "name before->now" by UID and version.
-func told(log *[]string) func(before, now *corev1.ConfigMap) {
-	say := func(o *corev1.ConfigMap) string {
+// recordChanges returns a Changed function that logs "name UID@version->UID@version".
+func recordChanges(log *[]string) func(before, now *corev1.ConfigMap) {
+	format := func(o *corev1.ConfigMap) string {
 		if o == nil {
 			return "none"
 		}
@@ -35,31 +35,31 @@ func told(log *[]string) func(before, now *corev1.ConfigMap) {
 		if o == nil {
 			o = before
 		}
-		*log = append(*log, fmt.Sprintf("%s %s->%s", o.Name, say(before), say(now)))
+		*log = append(*log, fmt.Sprintf("%s %s->%s", o.Name, format(before), format(now)))
 	}
 }
 
-func TestCache_TellsTheDifferencesOfAList(t *testing.T) {
+func TestCache_ReplaceReportsDifferences(t *testing.T) {
 	rows := map[string]struct {
 		before, list []any
 		want         []string
 	}{
 		"the first list": {list: []any{configMap("a", "1", "5")}, want: []string{"a none->1@5"}},
 		"the same again": {before: []any{configMap("a", "1", "5")}, list: []any{configMap("a", "1", "5")}},
-		"changed while the watch was away": {
+		"changed between watches": {
 			before: []any{configMap("a", "1", "5")}, list: []any{configMap("a", "1", "6")}, want: []string{"a 1@5->1@6"},
 		},
-		"deleted while the watch was away": {
+		"deleted between watches": {
 			before: []any{configMap("a", "1", "5")}, want: []string{"a 1@5->none"},
 		},
-		"replaced by another of the name": {
+		"recreated": {
 			before: []any{configMap("a", "1", "5")}, list: []any{configMap("a", "2", "9")}, want: []string{"a 1@5->2@9"},
 		},
 	}
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) {
 			var log []string
-			c := New(Options[*corev1.ConfigMap]{Name: "test", Changed: told(&log)})
+			c := New(Options[*corev1.ConfigMap]{Name: "test", Changed: recordChanges(&log)})
 			s := (*store[*corev1.ConfigMap])(c)
 			if row.before != nil {
 				if err := s.Replace(row.before, ""); err != nil {
@@ -71,10 +71,10 @@ func TestCache_TellsTheDifferencesOfAList(t *testing.T) {
 				t.Fatal(err)
 			}
 			if diff := cmp.Diff(row.want, log); diff != "" {
-				t.Errorf("told (-want +got):\n%s", diff)
+				t.Errorf("changes (-want +got):\n%s", diff)
 			}
 			if !c.HasSynced() {
-				t.Error("a complete list was stored, and the cache does not say so")
+				t.Error("the cache is not synced after a complete list")
 			}
 		})
 	}
@@ -83,7 +83,7 @@ func TestCache_TellsTheDifferencesOfAList(t *testing.T) {
 func TestCache_EventsAndIndexes(t *testing.T) {
 	var log []string
 	c := New(Options[*corev1.ConfigMap]{
-		Name: "test", Changed: told(&log),
+		Name: "test", Changed: recordChanges(&log),
 		Indexers: cache.Indexers{"uid": func(obj any) ([]string, error) {
 			return []string{string(obj.(*corev1.ConfigMap).UID)}, nil
 		}},
@@ -101,26 +101,25 @@ func TestCache_EventsAndIndexes(t *testing.T) {
 	}
 	want := []string{"a none->1@1", "a 1@1->1@2", "b none->2@3", "a 1@4->none"}
 	if diff := cmp.Diff(want, log); diff != "" {
-		t.Errorf("told (-want +got):\n%s", diff)
+		t.Errorf("changes (-want +got):\n%s", diff)
 	}
 	if _, ok := c.Get("shop", "a"); ok || c.Len() != 1 || len(c.Index("uid", "2")) != 1 || len(c.Index("uid", "1")) != 0 {
 		t.Errorf("the cache holds %v", c.List())
 	}
 	if b, _ := c.Get("shop", "b"); b.ManagedFields != nil {
-		t.Error("managed fields are kept, although nobody reads them")
+		t.Error("managed fields were not dropped")
 	}
 	if c.HasSynced() {
-		t.Error("the cache says that it is complete, and no list has come")
+		t.Error("the cache is synced without a list")
 	}
 }
 
-// TestCache_Run follows an API server in memory, and ends with its context.
 func TestCache_Run(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(configMap("a", "1", "1"))
 		var log []string
 		c := New(Options[*corev1.ConfigMap]{
-			Name: "test", Changed: told(&log), ListWatch: ListWatch(client, client.CoreV1().ConfigMaps("shop"), nil),
+			Name: "test", Changed: recordChanges(&log), ListWatch: ListWatch(client, client.CoreV1().ConfigMaps("shop"), nil),
 		})
 		go c.Run(t.Context())
 		<-c.Synced()
@@ -130,7 +129,7 @@ func TestCache_Run(t *testing.T) {
 		<-time.After(time.Second)
 		synctest.Wait()
 		if diff := cmp.Diff([]string{"a none->1@1", "b none->2@2"}, log); diff != "" {
-			t.Errorf("told (-want +got):\n%s", diff)
+			t.Errorf("changes (-want +got):\n%s", diff)
 		}
 	})
 }

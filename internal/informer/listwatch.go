@@ -15,22 +15,22 @@ type lister[L runtime.Object] interface {
 	Watch(context.Context, metav1.ListOptions) (watch.Interface, error)
 }
 
-// ListWatch watches what a typed client reaches, narrowed by tweak (may be nil). The client is the one that
-// l belongs to: fakes that cannot stream a list are told from it.
+// ListWatch returns a ListerWatcher for a typed client. tweak adjusts the options and may be nil. client is the
+// clientset of l, and is used to detect fakes that do not support streaming lists.
 func ListWatch[L runtime.Object](client any, l lister[L], tweak func(*metav1.ListOptions)) cache.ListerWatcher {
 	if tweak == nil {
 		tweak = func(*metav1.ListOptions) {}
 	}
-	var away outage
+	var detector outageDetector
 	return cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			tweak(&o)
-			latest(&o)
+			requestMostRecent(&o)
 			return l.List(ctx, o)
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 			tweak(&o)
-			return away.resume(o, func(o metav1.ListOptions) (watch.Interface, error) { return l.Watch(ctx, o) })
+			return detector.startWatch(o, func(o metav1.ListOptions) (watch.Interface, error) { return l.Watch(ctx, o) })
 		},
 	}, client)
 }

@@ -31,7 +31,8 @@ func paged[T Object](lw cache.ListerWatcher, size int64, trim func(T)) cache.Lis
 			o.Limit, o.ResourceVersion, o.ResourceVersionMatch = size, "", "" // API servers ignore the limit at version 0
 			list, err := inner.ListWithContext(ctx, o)
 			if o.Continue != "" && apierrors.IsResourceExpired(err) {
-				// The Reflector answers that error with one request without a limit, and would take the first page for the whole list.
+				// The Reflector handles Expired with a single request without a limit, and would mistake the first page
+				// for the whole list.
 				return nil, errors.New("list again: " + err.Error())
 			}
 			if err != nil {
@@ -52,11 +53,11 @@ type pagedListWatch struct {
 	streams bool
 }
 
-// IsWatchListSemanticsUnSupported tells the Reflector whether to list instead of streaming.
+// IsWatchListSemanticsUnSupported makes the Reflector list if the client cannot stream.
 func (l pagedListWatch) IsWatchListSemanticsUnSupported() bool { return !l.streams }
 
-// Each lists in small pages, and calls visit for each object until it returns false. The objects that users create can have a megabyte each,
-// and a list takes several times its size while it is decoded.
+// Each lists in small pages, and calls visit for each object until it returns false. Objects that users create can be a
+// megabyte each, and decoding a list takes several times its size.
 func Each[T Object, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error), o metav1.ListOptions, visit func(T) bool) error {
 	pages := pager.New(func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return list(ctx, o) })
 	pages.PageSize, pages.PageBufferSize = EachPageSize, 0

@@ -13,19 +13,19 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 )
 
-// pages serves ten ConfigMaps as an API server that cannot stream a list does.
-type pages struct {
-	untrimmed, most int
-	expire          bool // the next continue token
+// pagedServer serves ten ConfigMaps, like an API server without streaming lists.
+type pagedServer struct {
+	untrimmed, maxUntrimmed int
+	expire                  bool // reject the next continue token
 }
 
-func (*pages) IsWatchListSemanticsUnSupported() bool { return true }
+func (*pagedServer) IsWatchListSemanticsUnSupported() bool { return true }
 
-func (*pages) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
+func (*pagedServer) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
 	return watch.NewFake(), nil
 }
 
-func (p *pages) List(_ context.Context, o metav1.ListOptions) (*corev1.ConfigMapList, error) {
+func (p *pagedServer) List(_ context.Context, o metav1.ListOptions) (*corev1.ConfigMapList, error) {
 	if o.Continue != "" && p.expire {
 		p.expire = false
 		return nil, apierrors.NewResourceExpired("the continue token is too old")
@@ -40,13 +40,13 @@ func (p *pages) List(_ context.Context, o metav1.ListOptions) (*corev1.ConfigMap
 		list.Items = append(list.Items, corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: strconv.Itoa(i)}, Data: map[string]string{"a": "b"}})
 	}
 	p.untrimmed += len(list.Items)
-	p.most = max(p.most, p.untrimmed)
+	p.maxUntrimmed = max(p.maxUntrimmed, p.untrimmed)
 	return list, nil
 }
 
 func TestCache_TrimsEachPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server := &pages{}
+		server := &pagedServer{}
 		c := New(Options[*corev1.ConfigMap]{ListWatch: ListWatch(server, server, nil), PageSize: 3, Trim: func(o *corev1.ConfigMap) {
 			if o.Data != nil {
 				o.Data = nil
@@ -57,8 +57,8 @@ func TestCache_TrimsEachPage(t *testing.T) {
 		defer cancel()
 		go c.Run(ctx)
 		<-c.Synced()
-		if c.Len() != 10 || server.most != 3 {
-			t.Errorf("%d objects, of which %d were untrimmed at once", c.Len(), server.most)
+		if c.Len() != 10 || server.maxUntrimmed != 3 {
+			t.Errorf("%d objects, of which %d were untrimmed at once", c.Len(), server.maxUntrimmed)
 		}
 
 		first, _ := c.Get("", "1")
@@ -66,14 +66,14 @@ func TestCache_TrimsEachPage(t *testing.T) {
 		c.Swap(first, second)
 		c.Swap(first, third)
 		if stored, _ := c.Get("", "1"); stored != second {
-			t.Error("Swap is to replace the stored object, and no later one")
+			t.Error("Swap must replace the stored object only if it is unchanged")
 		}
 	})
 }
 
 func TestCache_ExpiredPageListsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server := &pages{expire: true}
+		server := &pagedServer{expire: true}
 		c := New(Options[*corev1.ConfigMap]{ListWatch: ListWatch(server, server, nil), PageSize: 3})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -9,20 +9,19 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// streamRetryMax is the longest pause between tries of a stream that the API server does not serve. Nobody waits for a
-// stream, so it is longer than that of a Cache.
-const streamRetryMax = time.Minute
+// maxStreamBackoff is longer than the backoff of a Cache, because no caller waits for a stream to sync.
+const maxStreamBackoff = time.Minute
 
-// Stream hands every object of a watch to seen and keeps none of them: first those that are there, then each that comes or
-// changes. After a watch that broke they may all come again. seen gets the object for itself, is called from one goroutine
-// and must not block. Stream returns when ctx ends; errors of the API server are logged and retried for ever.
-func Stream[T Object](ctx context.Context, name string, lw cache.ListerWatcher, seen func(T)) {
+// Stream calls handle for every existing, added and updated object, without caching them. After a broken watch it may
+// repeat all objects. handle owns its argument, is called from one goroutine and must not block. Stream logs API errors
+// and retries until ctx is done.
+func Stream[T Object](ctx context.Context, name string, lw cache.ListerWatcher, handle func(T)) {
 	var example T
 	example = reflect.New(reflect.TypeOf(example).Elem()).Interface().(T)
-	cache.NewReflectorWithOptions(lw, example, sink[T](seen), cache.ReflectorOptions{
+	cache.NewReflectorWithOptions(lw, example, sink[T](handle), cache.ReflectorOptions{
 		Name:    name,
 		Clock:   cancellableClock{ctx: ctx},
-		Backoff: &wait.Backoff{Duration: 500 * time.Millisecond, Cap: streamRetryMax, Steps: 20, Factor: 2, Jitter: 0.5},
+		Backoff: &wait.Backoff{Duration: 500 * time.Millisecond, Cap: maxStreamBackoff, Steps: 20, Factor: 2, Jitter: 0.5},
 	}).RunWithContext(ctx)
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer/informertest"
 )
 
-// TestStream tells what is there, what comes and what changes, not what goes, and ends with its context.
+// Stream reports existing, added and updated objects, but not deletions.
 func TestStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(configMap("a", "1", "1"))

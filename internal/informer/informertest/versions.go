@@ -13,40 +13,41 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-// Versioned has a generated fake client watch like that of NewClientset, and write as an API server does: an update of what has changed since it
-// was read is refused, one of the status changes nothing else, and any other leaves the status. Patches are as they were.
+// Versioned gives a generated fake client the watches of NewClientset and the update semantics of an API server: a
+// stale resource version is a conflict, a status update changes only the status, and other updates preserve it. Patches
+// are not affected.
 func Versioned(client *clienttesting.Fake, tracker clienttesting.ObjectTracker) {
-	fitWatches(client, tracker)
-	v := &versions{tracker: tracker, last: map[schema.GroupVersionResource]int{}}
+	fixWatches(client, tracker)
+	v := &versioner{tracker: tracker, last: map[schema.GroupVersionResource]int{}}
 	client.PrependReactor("create", "*", v.create)
 	client.PrependReactor("update", "*", v.update)
 }
 
-// versions gives each object that is written the version under which the tracker files it.
-type versions struct {
+// versioner sets the resource version of each written object to the one that the tracker uses for it.
+type versioner struct {
 	tracker clienttesting.ObjectTracker
-	mu      sync.Mutex                          // held from the look at an object to its change
+	mu      sync.Mutex                          // held from reading an object until it is written
 	last    map[schema.GroupVersionResource]int // guarded by mu
 }
 
-func (v *versions) create(a clienttesting.Action) (bool, runtime.Object, error) {
+func (v *versioner) create(a clienttesting.Action) (bool, runtime.Object, error) {
 	action, ok := a.(clienttesting.CreateActionImpl)
 	if !ok || action.GetSubresource() != "" {
 		return false, nil, nil
 	}
-	o, err := v.write(action.GetResource(), action.GetObject(), func(now runtime.Object, version func()) error {
-		version()
-		return v.tracker.Create(action.GetResource(), now, action.GetNamespace(), action.CreateOptions)
+	o, err := v.write(action.GetResource(), action.GetObject(), func(updated runtime.Object, setVersion func()) error {
+		setVersion()
+		return v.tracker.Create(action.GetResource(), updated, action.GetNamespace(), action.CreateOptions)
 	})
 	return true, o, err
 }
 
-func (v *versions) update(a clienttesting.Action) (bool, runtime.Object, error) {
+func (v *versioner) update(a clienttesting.Action) (bool, runtime.Object, error) {
 	action, ok := a.(clienttesting.UpdateActionImpl)
 	if !ok {
 		return false, nil, nil
 	}
-	o, err := v.write(action.GetResource(), action.GetObject(), func(now runtime.Object, version func()) error {
+	o, err := v.write(action.GetResource(), action.GetObject(), func(updated runtime.Object, setVersion func()) error {
 		read, err := meta.Accessor(action.GetObject())
 		if err != nil {
 			return err
@@ -59,36 +60,37 @@ func (v *versions) update(a clienttesting.Action) (bool, runtime.Object, error) 
 		if err != nil {
 			return err
 		}
-		if of := read.GetResourceVersion(); of != "" && of != have.GetResourceVersion() {
-			return apierrors.NewConflict(action.GetResource().GroupResource(), read.GetName(), errors.New("it has changed since it was read"))
+		if rv := read.GetResourceVersion(); rv != "" && rv != have.GetResourceVersion() {
+			return apierrors.NewConflict(action.GetResource().GroupResource(), read.GetName(), errors.New("the object has been modified"))
 		}
-		keep(now, before, action.GetSubresource() == "status")
-		version()
-		return v.tracker.Update(action.GetResource(), now, action.GetNamespace(), action.UpdateOptions)
+		preserveFields(updated, before, action.GetSubresource() == "status")
+		setVersion()
+		return v.tracker.Update(action.GetResource(), updated, action.GetNamespace(), action.UpdateOptions)
 	})
 	return true, o, err
 }
 
-// write passes on a copy of o to what is to set its next version and store it. It returns what was stored.
-func (v *versions) write(kind schema.GroupVersionResource, o runtime.Object, pass func(now runtime.Object, version func()) error) (runtime.Object, error) {
+// write passes a copy of o to store, which sets the next resource version and saves it. It returns the stored object.
+func (v *versioner) write(resource schema.GroupVersionResource, o runtime.Object, store func(updated runtime.Object, setVersion func()) error) (runtime.Object, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	version := max(v.last[kind], 1) + 1 // the tracker's first is 2
-	now := o.DeepCopyObject()
-	about, err := meta.Accessor(now)
+	version := max(v.last[resource], 1) + 1 // the tracker starts at 2
+	updated := o.DeepCopyObject()
+	accessor, err := meta.Accessor(updated)
 	if err != nil {
 		return nil, err
 	}
-	if err := pass(now, func() { about.SetResourceVersion(strconv.Itoa(version)) }); err != nil {
+	if err := store(updated, func() { accessor.SetResourceVersion(strconv.Itoa(version)) }); err != nil {
 		return nil, err
 	}
-	v.last[kind] = version
-	return now.DeepCopyObject(), nil
+	v.last[resource] = version
+	return updated.DeepCopyObject(), nil
 }
 
-// keep leaves in now, a typed object, what an update does not change: the status, or all but that.
-func keep(now, before runtime.Object, status bool) {
-	to, from := reflect.ValueOf(now).Elem(), reflect.ValueOf(before.DeepCopyObject()).Elem()
+// preserveFields copies the fields that an update must not change from before to the typed object updated: all but the
+// status for a status update, and otherwise the status.
+func preserveFields(updated, before runtime.Object, status bool) {
+	to, from := reflect.ValueOf(updated).Elem(), reflect.ValueOf(before.DeepCopyObject()).Elem()
 	for field := range to.Type().Fields() {
 		if (field.Name == "Status") != status {
 			to.FieldByIndex(field.Index).Set(from.FieldByIndex(field.Index))

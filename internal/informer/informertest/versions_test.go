@@ -9,7 +9,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 )
 
-// TestVersioned: what is stale is refused, and the status and the rest do not overwrite each other.
+// Stale updates conflict, and updates of the status and of the object do not overwrite each other.
 func TestVersioned(t *testing.T) {
 	client := fake.NewSimpleClientset() //nolint:staticcheck // It stands for generated fakes that have nothing better.
 	Versioned(&client.Fake, client.Tracker())
@@ -23,10 +23,10 @@ func TestVersioned(t *testing.T) {
 	labelled.Labels, labelled.Status.Phase = map[string]string{"app": "web"}, corev1.PodFailed
 	second, err := pods.Update(ctx, labelled, metav1.UpdateOptions{})
 	if err != nil || second.Status.Phase != "" {
-		t.Fatalf("an update of the rest changed the status to %q: %v", second.Status.Phase, err)
+		t.Fatalf("an update of the object changed the status to %q: %v", second.Status.Phase, err)
 	}
 	if _, err := pods.UpdateStatus(ctx, first, metav1.UpdateOptions{}); !apierrors.IsConflict(err) {
-		t.Errorf("a stale status: %v", err)
+		t.Errorf("stale status update: got %v, want a conflict", err)
 	}
 
 	running := second.DeepCopy()
