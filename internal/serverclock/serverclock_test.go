@@ -13,18 +13,18 @@ func (s server) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{Header: http.Header{"Date": {time.Now().Add(s.ahead).UTC().Format(http.TimeFormat)}}}, nil
 }
 
-// TestServer_Now: a clock that is minutes off is noticed to the second, one that may be right is taken as right.
+// An offset is detected to the second, and one that is within the resolution is ignored.
 func TestServer_Now(t *testing.T) {
 	for name, row := range map[string]struct {
-		ahead []time.Duration // of the server, with each answer
+		ahead []time.Duration // the server's offset in each response
 		want  time.Duration
 	}{
-		"no answer yet":              {},
+		"no response yet":            {},
 		"equal clocks":               {ahead: []time.Duration{0, 0}},
 		"ten minutes ahead":          {ahead: []time.Duration{10 * time.Minute}, want: 10 * time.Minute},
 		"ten minutes behind":         {ahead: []time.Duration{-10 * time.Minute, -10 * time.Minute}, want: -10 * time.Minute},
-		"somebody has put it right":  {ahead: []time.Duration{-10 * time.Minute, 0}},
-		"somebody has set it wrong":  {ahead: []time.Duration{0, time.Hour}, want: time.Hour},
+		"clock was corrected":        {ahead: []time.Duration{-10 * time.Minute, 0}},
+		"clock was stepped":          {ahead: []time.Duration{0, time.Hour}, want: time.Hour},
 		"a fifth of a second behind": {ahead: []time.Duration{-200 * time.Millisecond}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestServer_Now(t *testing.T) {
 						t.Fatal(err)
 					}
 					if response.Header.Get("Date") == "" {
-						t.Fatal("the answer does not pass")
+						t.Fatal("the response was not passed on")
 					}
 				}
 				if off := time.Until(s.Now()) - row.want; off.Abs() > resolution {
@@ -48,14 +48,14 @@ func TestServer_Now(t *testing.T) {
 	}
 }
 
-// TestServer_Narrows: many answers tell more than one.
+// More responses improve the estimate.
 func TestServer_Narrows(t *testing.T) {
 	var s Server
-	here := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
+	local := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	const ahead = time.Minute + 300*time.Millisecond
 	for range 100 {
-		here = here.Add(970 * time.Millisecond)
-		s.learn(here.Add(ahead).Truncate(time.Second), here.Add(-time.Millisecond), here.Add(time.Millisecond))
+		local = local.Add(970 * time.Millisecond)
+		s.observe(local.Add(ahead).Truncate(time.Second), local.Add(-time.Millisecond), local.Add(time.Millisecond))
 	}
 	if off := s.Ahead() - ahead; off.Abs() > 50*time.Millisecond {
 		t.Errorf("%s off", off)
