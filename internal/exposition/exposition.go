@@ -1,5 +1,5 @@
-// Package exposition reads lines of the text in which Prometheus' clients tell their figures (format 0.0.4), without copying them: names, label
-// blocks, and what is said of a family. It is for those who pass lines on; who wants values of every kind takes expfmt.
+// Package exposition scans the Prometheus text format (0.0.4) without copying: metric names, label blocks, and HELP and
+// TYPE lines. It is meant for code that filters and forwards lines. Use expfmt to parse values.
 //
 //	for lines := exposition.Lines(r); lines.Scan(); {
 //		name, labels, ok := exposition.Sample(lines.Bytes())
@@ -15,34 +15,34 @@ import (
 	"io"
 )
 
-// longestLine bounds a line, in bytes. Lines with many labels have about 1 KiB.
-const longestLine = 1 << 20
+// maxLineBytes is generous: lines with many labels have about 1 KiB.
+const maxLineBytes = 1 << 20
 
-// Lines gives the lines of a text. It ends with an error at one that is longer than any figure is.
+// Lines returns a line scanner that fails on a line over 1 MiB.
 func Lines(r io.Reader) *bufio.Scanner {
 	lines := bufio.NewScanner(r)
-	lines.Buffer(make([]byte, 0, 64<<10), longestLine)
+	lines.Buffer(make([]byte, 0, 64<<10), maxLineBytes)
 	return lines
 }
 
-// Heading is what a line # HELP or # TYPE says of a family.
+// Metadata is a # HELP or # TYPE line.
 type Heading struct {
-	Family []byte // empty: a name in quotation marks, which this package does not read
+	Family []byte // empty for a quoted name, which is not supported
 	IsType bool
-	Text   []byte // the words of help, or the type
+	Text   []byte // the help text or the type
 }
 
-// ReadHeading reads such a line; false: it is another comment, for people.
+// ParseMetadata parses a # HELP or # TYPE line. It returns false for any other line.
 func ReadHeading(line []byte) (Heading, bool) {
 	if len(line) == 0 || line[0] != '#' {
 		return Heading{}, false
 	}
-	keyword, rest := word(trimBlank(line[1:]))
+	keyword, rest := cutWord(trimBlank(line[1:]))
 	h := Heading{IsType: string(keyword) == "TYPE"}
 	if !h.IsType && string(keyword) != "HELP" {
 		return Heading{}, false
 	}
-	h.Family, rest = word(trimBlank(rest))
+	h.Family, rest = cutWord(trimBlank(rest))
 	if len(h.Family) > 0 && h.Family[0] == '"' {
 		h.Family = nil
 	}
@@ -50,8 +50,9 @@ func ReadHeading(line []byte) (Heading, bool) {
 	return h, true
 }
 
-// Belongs says whether samples of a name are of a family of a type: histograms and summaries have several.
-func Belongs(sample []byte, family, typed string) bool {
+// InFamily reports whether a sample name belongs to a metric family. Histograms and summaries have several sample
+// names.
+func Belongs(sample []byte, family, metricType string) bool {
 	if len(sample) < len(family) || string(sample[:len(family)]) != family {
 		return false
 	}
@@ -59,14 +60,15 @@ func Belongs(sample []byte, family, typed string) bool {
 	case "":
 		return true
 	case "_sum", "_count":
-		return typed == "histogram" || typed == "summary"
+		return metricType == "histogram" || metricType == "summary"
 	case "_bucket":
-		return typed == "histogram"
+		return metricType == "histogram"
 	}
 	return false
 }
 
-// Sample finds the name of a line's sample, and its labels; false: it has none.
+// Sample returns the metric name and the labels of a sample line. ok is false if the line has no valid name or no label
+// block.
 func Sample(line []byte) (name []byte, labels Labels, ok bool) {
 	line = trimBlank(line)
 	open := bytes.IndexByte(line, '{')
@@ -77,15 +79,15 @@ func Sample(line []byte) (name []byte, labels Labels, ok bool) {
 	return name, Block(line[open:]), isName(name)
 }
 
-// BlockEnd is where a label block that begins with its brace ends, behind the closing one; -1 if it does not. Braces in quotation marks count
-// for nothing.
+// BlockEnd returns the offset after the closing brace of the label block that text starts with, or -1 if there is none.
+// It ignores braces in quoted values.
 func BlockEnd(text []byte) int {
 	for i := 1; i < len(text); i++ {
 		switch text[i] {
 		case '}':
 			return i + 1
 		case '"':
-			end := quotationEnd(text, i)
+			end := quotedEnd(text, i)
 			if end < 0 {
 				return -1
 			}
@@ -95,19 +97,19 @@ func BlockEnd(text []byte) int {
 	return -1
 }
 
-// Labels goes over the labels of a block, in their order.
+// Labels iterates over the labels of a block in order.
 type Labels struct {
-	text     []byte // from the opening brace on
-	at       int    // where to go on; behind the closing brace at the end; -1: this is no block
+	text     []byte // starts at the opening brace
+	at       int    // scan offset; after the closing brace when done, or -1 on a syntax error
 	done     bool
 	name     []byte
-	from, to int // of the value
+	from, to int // bounds of the value
 }
 
-// Block reads a label block that begins with its brace; more text may follow it.
+// Block returns an iterator for the label block that text starts with. More text may follow the block.
 func Block(text []byte) Labels { return Labels{text: text, at: 1} }
 
-// Next goes to the next label; false: there is none.
+// Next advances to the next label, and reports whether there is one.
 func (l *Labels) Next() bool {
 	if l.done {
 		return false
@@ -127,7 +129,7 @@ func (l *Labels) Next() bool {
 	if !isName(l.name) || l.at >= len(l.text) || l.text[l.at] != '"' {
 		return l.fail()
 	}
-	end := quotationEnd(l.text, l.at)
+	end := quotedEnd(l.text, l.at)
 	if end < 0 {
 		return l.fail()
 	}
@@ -142,16 +144,16 @@ func (l *Labels) Next() bool {
 	return true
 }
 
-// Name is that of the label.
+// Name returns the name of the current label.
 func (l *Labels) Name() []byte { return l.name }
 
-// Value is that of the label, as it is written: with its escapes.
+// Value returns the value of the current label, still escaped.
 func (l *Labels) Value() []byte { return l.text[l.from:l.to] }
 
-// Place is where the value lies in the block.
+// ValueOffsets returns the bounds of the current value in the block.
 func (l *Labels) Place() (from, to int) { return l.from, l.to }
 
-// Rest is what follows the block, once Next has found no more labels; false: it was no block.
+// Rest returns the text after the block, once Next has returned false. It returns false if the block is malformed.
 func (l *Labels) Rest() ([]byte, bool) {
 	if !l.done || l.at < 0 {
 		return nil, false
@@ -170,9 +172,8 @@ func (l *Labels) skipBlank() {
 	}
 }
 
-// quotationEnd is where a value ends whose opening quotation mark is at from: behind the next one without a backslash of its own. -1: there
-// is none.
-func quotationEnd(text []byte, from int) int {
+// quotedEnd returns the offset after the unescaped quote that closes the one at from, or -1 if there is none.
+func quotedEnd(text []byte, from int) int {
 	for at := from + 1; ; {
 		next := bytes.IndexByte(text[at:], '"')
 		if next < 0 {
@@ -190,7 +191,7 @@ func quotationEnd(text []byte, from int) int {
 	}
 }
 
-// isName says whether text is a name without quotation marks: of a metric, or of a label.
+// isName reports whether text is a valid unquoted metric or label name.
 func isName(text []byte) bool {
 	for i, c := range text {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c == '_' || c == ':'
@@ -201,15 +202,15 @@ func isName(text []byte) bool {
 	return len(text) > 0
 }
 
-// word splits text at its first blank.
-func word(text []byte) (first, rest []byte) {
+// cutWord splits text at its first space or tab.
+func cutWord(text []byte) (first, rest []byte) {
 	if i := bytes.IndexAny(text, " \t"); i >= 0 {
 		return text[:i], text[i:]
 	}
 	return text, nil
 }
 
-// trimBlank drops the blanks in front.
+// trimBlank drops leading spaces and tabs.
 func trimBlank(text []byte) []byte {
 	for len(text) > 0 && (text[0] == ' ' || text[0] == '\t') {
 		text = text[1:]

@@ -9,21 +9,21 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// read gives what a line says, in short; "-": it has no labels that can be read.
-func read(line string) string {
+// describeSample formats a parsed line, or returns "-" if it has no valid label block.
+func describeSample(line string) string {
 	name, labels, ok := Sample([]byte(line))
 	if !ok {
 		return "-"
 	}
-	var said []string
+	var pairs []string
 	for labels.Next() {
-		said = append(said, fmt.Sprintf("%s=%s", labels.Name(), labels.Value()))
+		pairs = append(pairs, fmt.Sprintf("%s=%s", labels.Name(), labels.Value()))
 	}
 	rest, ok := labels.Rest()
 	if !ok {
 		return "-"
 	}
-	return fmt.Sprintf("%s %s:%s", name, strings.Join(said, " "), rest)
+	return fmt.Sprintf("%s %s:%s", name, strings.Join(pairs, " "), rest)
 }
 
 func TestSample(t *testing.T) {
@@ -34,8 +34,8 @@ func TestSample(t *testing.T) {
 		"escapes stay":                  {`a{b="\"x\"\\"} 1`, `a b=\"x\"\\: 1`},
 		"a brace in a value":            {`a{b="}{,="} 1`, `a b=}{,=: 1`},
 		"no labels":                     {`a 1`, "-"},
-		"no end of a value":             {`a{b="c} 1`, "-"},
-		"no end":                        {`a{b="c"`, "-"},
+		"unterminated value":            {`a{b="c} 1`, "-"},
+		"unterminated block":            {`a{b="c"`, "-"},
 		"no comma":                      {`a{b="c" d="e"} 1`, "-"},
 		"no value":                      {`a{b=c} 1`, "-"},
 		"nothing after the name":        {`a{b=`, "-"},
@@ -43,7 +43,7 @@ func TestSample(t *testing.T) {
 		"no name":                       {`{b="c"} 1`, "-"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := read(row.line); got != row.want {
+			if got := describeSample(row.line); got != row.want {
 				t.Errorf("%q, want %q", got, row.want)
 			}
 			if open := strings.IndexByte(row.line, '{'); row.want != "-" {
@@ -55,7 +55,7 @@ func TestSample(t *testing.T) {
 	}
 }
 
-func TestReadHeading(t *testing.T) {
+func TestParseMetadata(t *testing.T) {
 	for line, want := range map[string]string{
 		"# HELP a What it is.": "a false What it is.",
 		"#\tTYPE  a  counter ": "a true counter",
@@ -75,21 +75,21 @@ func TestReadHeading(t *testing.T) {
 	}
 }
 
-func TestBelongs(t *testing.T) {
+func TestInFamily(t *testing.T) {
 	for _, row := range []struct {
-		sample, family, typed string
-		want                  bool
+		sample, family, metricType string
+		want                       bool
 	}{
 		{"a", "a", "gauge", true}, {"a_sum", "a", "summary", true}, {"a_bucket", "a", "histogram", true}, {"a_count", "a", "histogram", true},
 		{"a_sum", "a", "gauge", false}, {"a_bucket", "a", "summary", false}, {"ab", "a", "gauge", false}, {"a", "ab", "gauge", false},
 	} {
-		if got := Belongs([]byte(row.sample), row.family, row.typed); got != row.want {
-			t.Errorf("%s of the %s %s: %v", row.sample, row.typed, row.family, got)
+		if got := Belongs([]byte(row.sample), row.family, row.metricType); got != row.want {
+			t.Errorf("%s of the %s %s: %v", row.sample, row.metricType, row.family, got)
 		}
 	}
 }
 
-// FuzzSample: a line that expfmt reads too has as many labels as expfmt says.
+// For a line that expfmt also parses, both find the same number of labels.
 func FuzzSample(f *testing.F) {
 	for _, line := range []string{`a{b="\",c=\"y",d="x"} 1`, `a{b="x",} 1 5`, `{"a b",c="x"} 1`, `a{"b"="x"} 1`, "a\t{b=\"x\"}1", `a{b="\\"}1`, `a{`, `a{b="`} {
 		f.Add(line)
@@ -115,7 +115,7 @@ func FuzzSample(f *testing.F) {
 		for _, family := range families {
 			for _, m := range family.Metric {
 				if len(m.Label) != count {
-					t.Errorf("%d labels, expfmt says %d", count, len(m.Label))
+					t.Errorf("%d labels, expfmt found %d", count, len(m.Label))
 				}
 			}
 		}
