@@ -1,6 +1,7 @@
-// Package golden compares what a test got, case by case, with one file of testdata.
+// Package golden compares test output with golden files.
 //
-// The file is a txtar archive with a file per case. `go test ./THE/PACKAGE -run TestName -update` writes it anew. For tests only.
+// A golden file is a txtar archive in testdata with one file per case. `go test ./THE/PACKAGE -run TestName -update`
+// rewrites it.
 package golden
 
 import (
@@ -15,9 +16,10 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
-// Compare fails t unless testdata/name.txtar has exactly these cases. A comment at the top of the file stays.
+// Compare fails t unless testdata/name.txtar has exactly these cases. -update preserves the comment at the top of the
+// file.
 func Compare(t *testing.T, name string, cases map[string]string) {
 	t.Helper()
 	path := filepath.Join("testdata", name+".txtar")
@@ -45,7 +47,8 @@ func Compare(t *testing.T, name string, cases map[string]string) {
 	}
 	got := map[string]string{}
 	for name, text := range cases {
-		got[name] = string(txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{{Name: name, Data: []byte(text)}}})).Files[0].Data) // as it can be stored
+		// normalized as txtar stores it
+		got[name] = string(txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{{Name: name, Data: []byte(text)}}})).Files[0].Data)
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got (-update writes it):\n%s", diff)
