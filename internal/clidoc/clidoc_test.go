@@ -16,9 +16,9 @@ func TestWrite(t *testing.T) {
 	}
 	peer.Flags().Duration("timeout", 2*time.Minute, "how long")
 	peer.Flags().StringP("output", "o", "", "`format` of the <output>")
-	peer.Flags().String("as", "this-machine", "who asks (default: the host's name)")
+	peer.Flags().String("as", "this-machine", "user name (default: the host's name)")
 	peer.Flags().Bool("wait", true, "stay")
-	peer.Flags().Bool("secret", false, "not for everybody")
+	peer.Flags().Bool("secret", false, "hidden")
 	if err := peer.Flags().MarkHidden("secret"); err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ Twice.
 
 | flag | default | what it says |
 |---|---|---|
-| ` + "`--as` string |  | who asks (default: the host's name) |" + `
+| ` + "`--as` string |  | user name (default: the host's name) |" + `
 | ` + "`-o`, `--output` format |  | format of the &lt;output&gt; |" + `
 | ` + "`--timeout` duration | `2m` | how long |" + `
 | ` + "`--wait` | `true` | stay |\n"

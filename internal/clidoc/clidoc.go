@@ -1,9 +1,6 @@
-// Package clidoc writes the reference of a program from its commands, as Markdown: what `docs` prints, a command that helps
-// whoever writes the pages and is not shown to anybody else.
+// Package clidoc generates the Markdown reference of a cobra program. The hidden command `docs` prints it.
 //
 //	root.AddCommand(clidoc.Command())
-//
-// It knows how a command describes itself, and no command.
 package clidoc
 
 import (
@@ -16,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Command prints the reference of the program it belongs to.
+// Command returns the hidden command that prints the reference of its root command.
 func Command() *cobra.Command {
 	return &cobra.Command{
 		Use:    "docs",
@@ -29,40 +26,40 @@ func Command() *cobra.Command {
 	}
 }
 
-// Write prints every command of root, each under a heading of the third level, after a table that lists them. The same commands
-// give the same bytes on every machine where flags say in words, as "(default: …)", what depends on the machine.
+// Write prints a table of all commands of root, and then a level 3 section for each. The output is the same on every
+// machine if flags describe machine-dependent defaults in their usage, as "(default: …)".
 func Write(w io.Writer, root *cobra.Command) error {
 	var b strings.Builder
-	commands := below(root)
+	commands := visibleCommands(root)
 	b.WriteString("| command | what it does |\n|---|---|\n")
 	for _, cmd := range commands {
 		fmt.Fprintf(&b, "| [`%s`](#%s) | %s |\n", cmd.CommandPath(), anchor(cmd.CommandPath()), Cell(cmd.Short))
 	}
 	for _, cmd := range commands {
-		section(&b, cmd)
+		writeSection(&b, cmd)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-// below are cmd, if it does something, and all commands below it that users are shown, in the order in which help lists them.
-func below(cmd *cobra.Command) []*cobra.Command {
+// visibleCommands returns cmd, unless it is the root, and its visible descendants, in the order of the help output.
+func visibleCommands(cmd *cobra.Command) []*cobra.Command {
 	var out []*cobra.Command
 	if cmd.HasParent() {
 		out = append(out, cmd)
 	}
 	if cmd.Name() == "completion" {
-		return out // a command for each shell says no more
+		return out // omit the subcommand for each shell
 	}
 	for _, child := range cmd.Commands() {
 		if child.IsAvailableCommand() && child.Name() != "help" {
-			out = append(out, below(child)...)
+			out = append(out, visibleCommands(child)...)
 		}
 	}
 	return out
 }
 
-func section(b *strings.Builder, cmd *cobra.Command) {
+func writeSection(b *strings.Builder, cmd *cobra.Command) {
 	fmt.Fprintf(b, "\n### %s\n\n", cmd.CommandPath())
 	text := cmd.Long
 	text = cmp.Or(text, cmd.Short+".")
@@ -77,7 +74,7 @@ func section(b *strings.Builder, cmd *cobra.Command) {
 	}
 }
 
-// usage is the line that says how cmd is called; a command that only has others below it is called with one of those.
+// usage returns the usage line of cmd. A command that only groups subcommands ends in [command].
 func usage(cmd *cobra.Command) string {
 	if cmd.HasAvailableSubCommands() && !strings.Contains(cmd.Use, " ") && len(flagRows(cmd)) == 0 {
 		return cmd.CommandPath() + " [command]"
@@ -101,7 +98,7 @@ func flagRows(cmd *cobra.Command) []string {
 }
 
 func flagRow(f *pflag.Flag) string {
-	kind, says := pflag.UnquoteUsage(f)
+	kind, help := pflag.UnquoteUsage(f)
 	name := "`--" + f.Name + "`"
 	if f.Shorthand != "" {
 		name = "`-" + f.Shorthand + "`, " + name
@@ -109,11 +106,11 @@ func flagRow(f *pflag.Flag) string {
 	if kind != "" {
 		name += " " + kind
 	}
-	return fmt.Sprintf("| %s | %s | %s |\n", name, defaultOf(f), Cell(says))
+	return fmt.Sprintf("| %s | %s | %s |\n", name, defaultOf(f), Cell(help))
 }
 
-// defaultOf is the default of a flag as a reader wants to see it: nothing where it is what an absent flag means anyway, or where the
-// usage has it in words.
+// defaultOf formats the default of a flag. It is empty for a zero value, and if the usage already describes the
+// default.
 func defaultOf(f *pflag.Flag) string {
 	if strings.Contains(f.Usage, "(default: ") {
 		return ""
@@ -143,7 +140,7 @@ func shortDuration(d string) string {
 	return d
 }
 
-// dedent takes the indentation of the first line from all of them.
+// dedent removes the indentation of the first line from all lines.
 func dedent(text string) string {
 	text = strings.Trim(text, "\n")
 	margin := text[:len(text)-len(strings.TrimLeft(text, " "))]
@@ -154,12 +151,12 @@ func dedent(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// anchor is the name that renderers of Markdown give a heading of words.
+// anchor returns the anchor that Markdown renderers generate for a heading of plain words.
 func anchor(heading string) string {
 	return strings.ReplaceAll(strings.ToLower(heading), " ", "-")
 }
 
-// Cell makes text fit into one cell of a table, without a meaning to Markdown.
+// Cell collapses whitespace and escapes text for a Markdown table cell.
 func Cell(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	return strings.NewReplacer("|", `\|`, "<", "&lt;", ">", "&gt;", "*", `\*`).Replace(text)
