@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Program is where a measure is found.
+// Program identifies the program that exports a metric.
 type Program string
 
 // Programs of Spillway.
@@ -21,37 +21,39 @@ const (
 	Logs       Program = "logs"
 )
 
-// Type of a measure, as Prometheus has it.
+// Type is a Prometheus metric type.
 type Type string
 
-// Types of measures.
+// Metric types.
 const (
 	Counter   Type = "counter"
 	Gauge     Type = "gauge"
 	Histogram Type = "histogram"
 )
 
-// Spec says what a measure is.
+// Spec describes a metric.
 type Spec struct {
-	// Name with the unit, and _total where it is a counter.
+	// Name ends in the unit, and in _total for a counter.
 	Name string
-	// Help says what one value means, a sentence.
+	// Help is a sentence that explains the value.
 	Help string
-	// In is where it is found.
+	// In is the program that exports the metric.
 	In Program
-	// Labels are the names of its labels. What they may hold is said by Help unless it is clear.
+	// Labels are the label names. Help explains their values unless they are obvious.
 	Labels []string
-	// Buckets of a histogram; nil: Seconds. Scrapers that know native histograms need none.
+	// Buckets are the classic buckets of a histogram. The default is DurationBuckets. Native histograms do not use
+	// them.
 	Buckets []float64
 }
 
-// Family is a measure as the list has it.
+// Family is a declared metric.
 type Family struct {
 	Spec
 	Type Type
 }
 
-// Unit of the values, by the name: seconds, timestamp seconds (since 1970), bytes, ratio (0 to 1), or empty for a plain number.
+// Unit derives the unit from the name: seconds, timestamp seconds (Unix time), bytes, ratio (0 to 1), or empty for a
+// plain number.
 func (f Family) Unit() string {
 	name := strings.TrimSuffix(f.Name, "_total")
 	for _, unit := range []string{"timestamp_seconds", "seconds", "bytes", "ratio"} {
@@ -62,20 +64,20 @@ func (f Family) Unit() string {
 	return ""
 }
 
-// Seconds are the bounds of histograms of times: from an answer of a near API server to one that timed out.
+// DurationBuckets returns buckets in seconds that span from the response of a nearby API server to a timeout.
 func Seconds() []float64 {
 	return []float64{.005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 15, 60}
 }
 
-// list has every measure that was declared, by name.
-var list families
+// declared holds every metric that was declared.
+var declared familySet
 
-type families struct {
+type familySet struct {
 	mu     sync.Mutex
 	byName map[string]Family // guarded by mu
 }
 
-func (l *families) add(t Type, s Spec) {
+func (l *familySet) add(t Type, s Spec) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.byName == nil {
@@ -87,37 +89,37 @@ func (l *families) add(t Type, s Spec) {
 	l.byName[s.Name] = Family{s, t}
 }
 
-// Families lists every measure that the packages of this process declare, by name.
+// Families returns all metrics that the packages of this process declare, sorted by name.
 func Families() []Family {
-	list.mu.Lock()
-	defer list.mu.Unlock()
-	out := make([]Family, 0, len(list.byName))
-	for _, f := range list.byName {
+	declared.mu.Lock()
+	defer declared.mu.Unlock()
+	out := make([]Family, 0, len(declared.byName))
+	for _, f := range declared.byName {
 		out = append(out, f)
 	}
 	slices.SortFunc(out, func(a, b Family) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 
-// NewCounter declares a counter. It is shown once it has a value.
+// NewCounter declares and registers a counter. It is exported once it has a value.
 func NewCounter(s Spec) *prometheus.CounterVec {
-	list.add(Counter, s)
+	declared.add(Counter, s)
 	v := prometheus.NewCounterVec(prometheus.CounterOpts{Name: s.Name, Help: s.Help}, s.Labels)
 	Registry.MustRegister(v)
 	return v
 }
 
-// NewGauge declares a gauge. It is shown once it has a value.
+// NewGauge declares and registers a gauge. It is exported once it has a value.
 func NewGauge(s Spec) *prometheus.GaugeVec {
-	list.add(Gauge, s)
+	declared.add(Gauge, s)
 	v := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: s.Name, Help: s.Help}, s.Labels)
 	Registry.MustRegister(v)
 	return v
 }
 
-// NewHistogram declares a histogram, classic and native. It is shown once it has a value.
+// NewHistogram declares and registers a histogram, both classic and native. It is exported once it has a value.
 func NewHistogram(s Spec) *prometheus.HistogramVec {
-	list.add(Histogram, s)
+	declared.add(Histogram, s)
 	if s.Buckets == nil {
 		s.Buckets = Seconds()
 	}

@@ -1,12 +1,12 @@
-// Package metrics holds what Spillway's programs tell Prometheus: one registry, the list of all measures in it, and those that belong to no
-// package of ours: requests to API servers and work queues. It does not know what else is measured: each package declares its own.
+// Package metrics holds the Prometheus registry of Spillway's programs, the list of all declared metrics, and the
+// metrics of API requests and work queues. Other packages declare their own metrics:
 //
 //	var steps = metrics.NewCounter(metrics.Spec{
 //		Name: "spillway_pod_steps_total", Help: "Steps of the pod loop.", In: metrics.Controller, Labels: []string{"peer", "step"},
 //	})
 //
-// Names begin with spillway_ and carry the unit, a base unit. Labels never hold the name of a pod: what they hold is bounded by the number
-// of peers.
+// Names start with spillway_ and include a base unit. Labels never hold pod names: their cardinality is bounded by the
+// number of peers.
 package metrics
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/version"
 )
 
-// Registry has all measures of this process.
+// Registry holds all metrics of this process.
 var Registry = newRegistry()
 
 func newRegistry() *prometheus.Registry {
@@ -30,11 +30,11 @@ func newRegistry() *prometheus.Registry {
 }
 
 var buildInfo = NewGauge(Spec{
-	Name: "spillway_build_info", Help: "1, with what this program was built from as labels.", In: Both,
+	Name: "spillway_build_info", Help: "Always 1. The labels describe the build.", In: Both,
 	Labels: []string{"version", "commit", "goversion"},
 })
 
-// Handler answers scrapes, as text or as protobuf, which has the native histograms.
+// Handler serves the metrics as text, or as protobuf, which includes the native histograms.
 func Handler() http.Handler {
 	buildInfo.WithLabelValues(version.Version(), version.Commit(), runtime.Version()).Set(1)
 	return promhttp.HandlerFor(Registry, promhttp.HandlerOpts{Registry: Registry})

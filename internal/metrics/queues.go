@@ -7,45 +7,45 @@ import (
 
 var (
 	queueDepth = NewGauge(Spec{
-		Name: "spillway_workqueue_depth", Help: "Keys that wait in a work queue.", In: Controller, Labels: []string{"queue"},
+		Name: "spillway_workqueue_depth", Help: "Keys waiting in a work queue.", In: Controller, Labels: []string{"queue"},
 	})
 	queueAdds = NewCounter(Spec{
-		Name: "spillway_workqueue_adds_total", Help: "Keys put on a work queue.", In: Controller, Labels: []string{"queue"},
+		Name: "spillway_workqueue_adds_total", Help: "Keys added to a work queue.", In: Controller, Labels: []string{"queue"},
 	})
-	queueWaited = NewHistogram(Spec{
-		Name: "spillway_workqueue_queue_duration_seconds", Help: "How long a key waited until a worker took it.", In: Controller,
+	queueLatency = NewHistogram(Spec{
+		Name: "spillway_workqueue_queue_duration_seconds", Help: "Time that a key waited in a work queue before it was processed.", In: Controller,
 		Labels: []string{"queue"}, Buckets: queueBuckets(),
 	})
-	queueWorked = NewHistogram(Spec{
-		Name: "spillway_workqueue_work_duration_seconds", Help: "How long a worker took for a key.", In: Controller,
+	queueWorkDuration = NewHistogram(Spec{
+		Name: "spillway_workqueue_work_duration_seconds", Help: "Time taken to process a key.", In: Controller,
 		Labels: []string{"queue"}, Buckets: queueBuckets(),
 	})
 	queueUnfinished = NewGauge(Spec{
-		Name: "spillway_workqueue_unfinished_work_seconds", Help: "How long the keys that are being worked on have been so, together.",
+		Name: "spillway_workqueue_unfinished_work_seconds", Help: "Total time spent so far on the keys that are being processed.",
 		In: Controller, Labels: []string{"queue"},
 	})
 	queueLongest = NewGauge(Spec{
-		Name: "spillway_workqueue_longest_running_processor_seconds", Help: "How long the slowest worker has been on its key.",
+		Name: "spillway_workqueue_longest_running_processor_seconds", Help: "Time that the longest-running worker has spent on its current key.",
 		In: Controller, Labels: []string{"queue"},
 	})
 	queueRetries = NewCounter(Spec{
-		Name: "spillway_workqueue_retries_total", Help: "Keys put back after a failure.", In: Controller, Labels: []string{"queue"},
+		Name: "spillway_workqueue_retries_total", Help: "Keys requeued after a failure.", In: Controller, Labels: []string{"queue"},
 	})
 )
 
-// queueBuckets begin where a step that needs no write ends.
+// queueBuckets start at 10 µs, the duration of a reconcile that writes nothing.
 func queueBuckets() []float64 {
 	return []float64{.00001, .0001, .001, .005, .025, .1, .5, 2.5, 10}
 }
 
-// Queues measures work queues. Queues without a name are not.
+// Queues is the metrics provider for work queues. Unnamed queues have no metrics.
 type Queues struct{}
 
 var _ workqueue.MetricsProvider = Queues{}
 
-// NewDepthMetric implements workqueue.MetricsProvider. A queue begins empty, whatever one of its name had left.
+// NewDepthMetric implements workqueue.MetricsProvider. It resets the value that an earlier queue of that name left.
 func (Queues) NewDepthMetric(name string) workqueue.GaugeMetric {
-	return zeroed(queueDepth, name)
+	return resetGauge(queueDepth, name)
 }
 
 // NewAddsMetric implements workqueue.MetricsProvider.
@@ -55,22 +55,22 @@ func (Queues) NewAddsMetric(name string) workqueue.CounterMetric {
 
 // NewLatencyMetric implements workqueue.MetricsProvider.
 func (Queues) NewLatencyMetric(name string) workqueue.HistogramMetric {
-	return queueWaited.WithLabelValues(name)
+	return queueLatency.WithLabelValues(name)
 }
 
 // NewWorkDurationMetric implements workqueue.MetricsProvider.
 func (Queues) NewWorkDurationMetric(name string) workqueue.HistogramMetric {
-	return queueWorked.WithLabelValues(name)
+	return queueWorkDuration.WithLabelValues(name)
 }
 
 // NewUnfinishedWorkSecondsMetric implements workqueue.MetricsProvider.
 func (Queues) NewUnfinishedWorkSecondsMetric(name string) workqueue.SettableGaugeMetric {
-	return zeroed(queueUnfinished, name)
+	return resetGauge(queueUnfinished, name)
 }
 
 // NewLongestRunningProcessorSecondsMetric implements workqueue.MetricsProvider.
 func (Queues) NewLongestRunningProcessorSecondsMetric(name string) workqueue.SettableGaugeMetric {
-	return zeroed(queueLongest, name)
+	return resetGauge(queueLongest, name)
 }
 
 // NewRetriesMetric implements workqueue.MetricsProvider.
@@ -78,7 +78,7 @@ func (Queues) NewRetriesMetric(name string) workqueue.CounterMetric {
 	return queueRetries.WithLabelValues(name)
 }
 
-func zeroed(v *prometheus.GaugeVec, name string) prometheus.Gauge {
+func resetGauge(v *prometheus.GaugeVec, name string) prometheus.Gauge {
 	g := v.WithLabelValues(name)
 	g.Set(0)
 	return g

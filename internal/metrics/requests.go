@@ -11,49 +11,48 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Sides of a pair of clusters, as the label cluster has them.
+// Values of the label cluster.
 const (
-	Home = "home" // the cluster that this process works for
+	Home = "home" // the cluster that this process manages
 	Peer = "peer"
 )
 
 var (
 	apiRequests = NewCounter(Spec{
 		Name: "spillway_api_requests_total",
-		Help: "Requests to API servers. Writes are those whose verb is create, update, patch, apply or delete; code is that of HTTP, " +
-			"or error when there was no answer.",
+		Help: "Requests to API servers. Writes are those whose verb is create, update, patch, apply or delete; code is the HTTP status code, " +
+			"or error if there was no response.",
 		In: Both, Labels: []string{"cluster", "peer", "verb", "resource", "code"},
 	})
 	apiDuration = NewHistogram(Spec{
 		Name: "spillway_api_request_duration_seconds",
-		Help: "How long an API server took until it began to answer. Watches are left out.",
+		Help: "Time until an API server started to respond. Watches are excluded.",
 		In:   Both, Labels: []string{"cluster", "peer", "verb"},
 	})
 	apiWatches = NewGauge(Spec{
-		Name: "spillway_api_watches", Help: "Watches that are open.", In: Both, Labels: []string{"cluster", "peer", "resource"},
+		Name: "spillway_api_watches", Help: "Open watches.", In: Both, Labels: []string{"cluster", "peer", "resource"},
 	})
 )
 
-// Transport counts the requests of a client of an API server: hand the result to rest.Config.Wrap. Cluster is Home or Peer; peer is the name
-// of the peering, and empty with Home. client-go's own hooks know neither whose server is asked nor for what.
+// Transport returns a wrapper for rest.Config.Wrap that records request metrics. cluster is Home or Peer. peer is the
+// name of the Peering, and empty for Home. client-go's own metrics hooks expose neither the peer nor the resource.
 func Transport(cluster, peer string) func(http.RoundTripper) http.RoundTripper {
-	of := prometheus.Labels{"cluster": cluster, "peer": peer}
-	requests, durations, watches := apiRequests.MustCurryWith(of), apiDuration.MustCurryWith(of), apiWatches.MustCurryWith(of)
+	labels := prometheus.Labels{"cluster": cluster, "peer": peer}
+	requests, durations, watches := apiRequests.MustCurryWith(labels), apiDuration.MustCurryWith(labels), apiWatches.MustCurryWith(labels)
 	return func(next http.RoundTripper) http.RoundTripper {
-		return &counted{next: next, requests: requests, durations: durations, watches: watches}
+		return &instrumentedTransport{next: next, requests: requests, durations: durations, watches: watches}
 	}
 }
 
-// ForgetPeer ends what is measured of a peer's API server, because it is no peer any more.
+// ForgetPeer deletes the request metrics of a removed peer.
 func ForgetPeer(peer string) {
-	of := prometheus.Labels{"peer": peer}
-	apiRequests.DeletePartialMatch(of)
-	apiDuration.DeletePartialMatch(of)
-	apiWatches.DeletePartialMatch(of)
+	labels := prometheus.Labels{"peer": peer}
+	apiRequests.DeletePartialMatch(labels)
+	apiDuration.DeletePartialMatch(labels)
+	apiWatches.DeletePartialMatch(labels)
 }
 
-// counted is a RoundTripper that counts.
-type counted struct {
+type instrumentedTransport struct {
 	next      http.RoundTripper
 	requests  *prometheus.CounterVec
 	durations prometheus.ObserverVec
@@ -61,9 +60,9 @@ type counted struct {
 }
 
 // RoundTrip implements http.RoundTripper.
-func (c *counted) RoundTrip(r *http.Request) (*http.Response, error) {
+func (c *instrumentedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	verb, resource := Request(r)
-	began := time.Now()
+	start := time.Now()
 	response, err := c.next.RoundTrip(r)
 	code := "error"
 	if err == nil {
@@ -71,36 +70,37 @@ func (c *counted) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	c.requests.WithLabelValues(verb, resource, code).Inc()
 	if verb != verbWatch {
-		c.durations.WithLabelValues(verb).Observe(time.Since(began).Seconds())
+		c.durations.WithLabelValues(verb).Observe(time.Since(start).Seconds())
 	} else if err == nil && response.StatusCode == http.StatusOK {
 		open := c.watches.WithLabelValues(resource)
 		open.Inc()
-		response.Body = &watched{ReadCloser: response.Body, closed: sync.OnceFunc(open.Dec)}
+		response.Body = &watchBody{ReadCloser: response.Body, onClose: sync.OnceFunc(open.Dec)}
 	}
 	return response, err
 }
 
-// WrappedRoundTripper lets client-go look through.
-func (c *counted) WrappedRoundTripper() http.RoundTripper { return c.next }
+// WrappedRoundTripper implements client-go's RoundTripperWrapper.
+func (c *instrumentedTransport) WrappedRoundTripper() http.RoundTripper { return c.next }
 
-// watched is the body of a watch.
-type watched struct {
+// watchBody is the response body of a watch.
+type watchBody struct {
 	io.ReadCloser
-	closed func()
+	onClose func()
 }
 
 // Close implements io.Closer.
-func (w *watched) Close() error {
-	w.closed()
+func (w *watchBody) Close() error {
+	w.onClose()
 	return w.ReadCloser.Close()
 }
 
 const verbWatch = "watch"
 
-// Request says what a request asks of an API server: get, list, watch, create, update, patch, apply or delete, and a resource as RBAC names
-// it, for example pods/status. The resource is "none" where it is about no object, as /version is.
+// RequestInfo returns the verb of an API request (get, list, watch, create, update, patch, apply, delete or other) and
+// its resource as RBAC names it, for example pods/status. The resource is "none" for a non-resource URL such as
+// /version.
 func Request(r *http.Request) (verb, resource string) {
-	resource, named := resourceOf(r.URL.Path)
+	resource, named := parseResourcePath(r.URL.Path)
 	switch r.Method {
 	case http.MethodGet:
 		switch {
@@ -125,33 +125,33 @@ func Request(r *http.Request) (verb, resource string) {
 	return "other", resource
 }
 
-// resourceOf reads the path of a request (k8s.io/apiserver/pkg/endpoints/request has all of its rules; clients need these). An API server
-// may be behind a path of its own.
-func resourceOf(path string) (resource string, named bool) {
+// parseResourcePath parses the path of a request, which may have a proxy's prefix. It implements the subset of
+// k8s.io/apiserver/pkg/endpoints/request that clients need.
+func parseResourcePath(path string) (resource string, named bool) {
 	rest := ""
 	if i := strings.Index(path, "/apis/"); i >= 0 {
-		_, rest = cut(path[i+len("/apis/"):])
-		_, rest = cut(rest)
+		_, rest = cutSegment(path[i+len("/apis/"):])
+		_, rest = cutSegment(rest)
 	} else if i := strings.Index(path, "/api/v1/"); i >= 0 {
 		rest = path[i+len("/api/v1/"):]
 	}
-	resource, rest = cut(rest)
+	resource, rest = cutSegment(rest)
 	if resource == "" {
 		return "none", false
 	}
-	name, rest := cut(rest)
+	name, rest := cutSegment(rest)
 	if resource == "namespaces" && rest != "" && rest != "status" && rest != "finalize" {
-		resource, rest = cut(rest)
-		name, rest = cut(rest)
+		resource, rest = cutSegment(rest)
+		name, rest = cutSegment(rest)
 	}
-	if sub, _ := cut(rest); sub != "" {
+	if sub, _ := cutSegment(rest); sub != "" {
 		resource += "/" + sub
 	}
 	return resource, name != ""
 }
 
-// cut takes the first part of a path.
-func cut(path string) (first, rest string) {
+// cutSegment splits off the first segment of a path.
+func cutSegment(path string) (first, rest string) {
 	first, rest, _ = strings.Cut(path, "/")
 	return first, rest
 }

@@ -11,7 +11,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-func TestRequest_SaysWhatIsAsked(t *testing.T) {
+func TestRequestInfo(t *testing.T) {
 	for row, want := range map[string]string{
 		"GET /api/v1/namespaces/shop/pods":                       "list pods",
 		"GET /api/v1/pods?fieldSelector=a&watch=true":            "watch pods",
@@ -42,29 +42,29 @@ func TestRequest_SaysWhatIsAsked(t *testing.T) {
 	}
 }
 
-type answers func(*http.Request) (*http.Response, error)
+type roundTripFunc func(*http.Request) (*http.Response, error)
 
-func (a answers) RoundTrip(r *http.Request) (*http.Response, error) { return a(r) }
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// TestTransport_Counts also shows that nothing is left of a peer that is none any more.
+// ForgetPeer must leave no series behind.
 func TestTransport_Counts(t *testing.T) {
 	fail := true
-	transport := Transport(Peer, "test-west")(answers(func(*http.Request) (*http.Response, error) {
+	transport := Transport(Peer, "test-west")(roundTripFunc(func(*http.Request) (*http.Response, error) {
 		if fail {
-			return nil, errors.New("no way")
+			return nil, errors.New("connection refused")
 		}
 		return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(""))}, nil
 	}))
-	ask := func(url string) *http.Response {
+	get := func(url string) *http.Response {
 		response, _ := transport.RoundTrip(httptest.NewRequest(http.MethodGet, url, nil)) // the failure is counted
 		return response
 	}
-	ask("/api/v1/pods")
+	get("/api/v1/pods")
 	fail = false
-	watch := ask("/api/v1/pods?watch=true")
+	watch := get("/api/v1/pods?watch=true")
 	expect := func(when string, want map[string]float64) {
 		t.Helper()
-		got := gathered(t, "test-west")
+		got := gatherPeer(t, "test-west")
 		for series, value := range want {
 			if got[series] != value {
 				t.Errorf("%s: %s is %v, want %v", when, series, got[series], value)
@@ -74,16 +74,16 @@ func TestTransport_Counts(t *testing.T) {
 	expect("a watch is open", map[string]float64{
 		"spillway_api_requests_total list pods error": 1, "spillway_api_requests_total watch pods 200": 1, "spillway_api_watches pods": 1,
 	})
-	_, _ = watch.Body.Close(), watch.Body.Close() // nothing can go wrong, and twice counts once
+	_, _ = watch.Body.Close(), watch.Body.Close() // a second Close must not decrement again
 	expect("the watch has ended", map[string]float64{"spillway_api_watches pods": 0})
 	ForgetPeer("test-west")
-	if left := gathered(t, "test-west"); len(left) > 0 {
-		t.Errorf("%v is left of a peer that is gone", left)
+	if left := gatherPeer(t, "test-west"); len(left) > 0 {
+		t.Errorf("series remain after ForgetPeer: %v", left)
 	}
 }
 
-// gathered are counters and gauges of a peer, by name and the values of what other labels there are.
-func gathered(t *testing.T, peer string) map[string]float64 {
+// gatherPeer returns the counters and gauges of a peer, keyed by name, verb, resource and code.
+func gatherPeer(t *testing.T, peer string) map[string]float64 {
 	t.Helper()
 	families, err := Registry.Gather()
 	if err != nil {
@@ -118,8 +118,7 @@ func valueOf(m *dto.Metric) float64 {
 	return m.Gauge.GetValue()
 }
 
-// TestHandler_ServesItself: a scrape goes well with every collector of this process.
-func TestHandler_ServesItself(t *testing.T) {
+func TestHandler_ServesAllCollectors(t *testing.T) {
 	w := httptest.NewRecorder()
 	Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	for _, name := range []string{"spillway_build_info{", "go_goroutines", "process_resident_memory_bytes"} {

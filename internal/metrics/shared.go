@@ -6,24 +6,24 @@ import (
 	"k8s.io/client-go/util/workqueue"
 )
 
-// SharedQueue measures several work queues as if they were one. Open one for each. Its zero value with a name is ready.
+// SharedQueue aggregates the metrics of several work queues under one name. Only Name needs to be set.
 type SharedQueue struct {
 	Name string
 
 	mu      sync.Mutex
-	longest map[*share]float64 // guarded by mu
+	longest map[*gaugePart]float64 // guarded by mu
 }
 
-// Open returns what measures one more of the queues. Call done when that one has ended.
-func (s *SharedQueue) Open() (one workqueue.MetricsProvider, done func()) {
+// Open returns the metrics provider for one more queue. Call done after that queue has shut down.
+func (s *SharedQueue) Open() (provider workqueue.MetricsProvider, done func()) {
 	depth, unfinished := queueDepth.WithLabelValues(s.Name), queueUnfinished.WithLabelValues(s.Name)
-	p := sharedPart{depth: &share{add: depth.Add}, unfinished: &share{add: unfinished.Add}}
-	longest := &share{}
-	longest.show = func(v float64) { s.setLongest(longest, v) }
+	p := sharedQueueProvider{depth: &gaugePart{add: depth.Add}, unfinished: &gaugePart{add: unfinished.Add}}
+	longest := &gaugePart{}
+	longest.set = func(v float64) { s.setLongest(longest, v) }
 	p.longest = longest
 	return p, func() {
-		for _, part := range []*share{p.depth, p.unfinished, p.longest} {
-			part.end()
+		for _, part := range []*gaugePart{p.depth, p.unfinished, p.longest} {
+			part.close()
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -31,75 +31,75 @@ func (s *SharedQueue) Open() (one workqueue.MetricsProvider, done func()) {
 	}
 }
 
-// setLongest shows the longest of all queues.
-func (s *SharedQueue) setLongest(of *share, v float64) {
+// setLongest records the longest-running worker of one queue, and exports the maximum of all queues.
+func (s *SharedQueue) setLongest(queue *gaugePart, v float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.longest == nil {
-		s.longest = map[*share]float64{}
+		s.longest = map[*gaugePart]float64{}
 	}
-	s.longest[of] = v
+	s.longest[queue] = v
 	for _, other := range s.longest {
 		v = max(v, other)
 	}
 	queueLongest.WithLabelValues(s.Name).Set(v)
 }
 
-// sharedPart is what one of the queues has to itself.
-type sharedPart struct {
+// sharedQueueProvider is the metrics provider of one queue of a SharedQueue.
+type sharedQueueProvider struct {
 	Queues
-	depth, unfinished, longest *share
+	depth, unfinished, longest *gaugePart
 }
 
-func (p sharedPart) NewDepthMetric(string) workqueue.GaugeMetric { return p.depth }
+func (p sharedQueueProvider) NewDepthMetric(string) workqueue.GaugeMetric { return p.depth }
 
-func (p sharedPart) NewUnfinishedWorkSecondsMetric(string) workqueue.SettableGaugeMetric {
+func (p sharedQueueProvider) NewUnfinishedWorkSecondsMetric(string) workqueue.SettableGaugeMetric {
 	return p.unfinished
 }
 
-func (p sharedPart) NewLongestRunningProcessorSecondsMetric(string) workqueue.SettableGaugeMetric {
+func (p sharedQueueProvider) NewLongestRunningProcessorSecondsMetric(string) workqueue.SettableGaugeMetric {
 	return p.longest
 }
 
-// share is what one queue adds to a gauge.
-type share struct {
-	add  func(float64) // the difference; nil: show is called
-	show func(float64)
+// gaugePart is one queue's contribution to a shared gauge.
+type gaugePart struct {
+	add func(float64) // receives the change; if it is nil, set receives the value
+	set func(float64)
 
-	mu    sync.Mutex
-	value float64 // guarded by mu
-	ended bool    // guarded by mu
+	mu     sync.Mutex
+	value  float64 // guarded by mu
+	closed bool    // guarded by mu
 }
 
-var _ workqueue.SettableGaugeMetric = (*share)(nil)
+var _ workqueue.SettableGaugeMetric = (*gaugePart)(nil)
 
-func (s *share) change(next func(float64) float64) {
+func (s *gaugePart) update(next func(float64) float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended {
+	if s.closed {
 		return
 	}
-	now := next(s.value)
+	value := next(s.value)
 	if s.add != nil {
-		s.add(now - s.value)
+		s.add(value - s.value)
 	} else {
-		s.show(now)
+		s.set(value)
 	}
-	s.value = now
+	s.value = value
 }
 
 // Inc implements workqueue.GaugeMetric.
-func (s *share) Inc() { s.change(func(v float64) float64 { return v + 1 }) }
+func (s *gaugePart) Inc() { s.update(func(v float64) float64 { return v + 1 }) }
 
 // Dec implements workqueue.GaugeMetric.
-func (s *share) Dec() { s.change(func(v float64) float64 { return v - 1 }) }
+func (s *gaugePart) Dec() { s.update(func(v float64) float64 { return v - 1 }) }
 
 // Set implements workqueue.SettableGaugeMetric.
-func (s *share) Set(now float64) { s.change(func(float64) float64 { return now }) }
+func (s *gaugePart) Set(value float64) { s.update(func(float64) float64 { return value }) }
 
-func (s *share) end() {
+func (s *gaugePart) close() {
 	s.Set(0)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended = true
+	s.closed = true
 }

@@ -7,12 +7,12 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// TestSharedQueue: two queues are measured as one, and what is left in one that ends counts no more.
+// Two queues are aggregated, and a queue that has shut down no longer contributes.
 func TestSharedQueue(t *testing.T) {
 	shared := SharedQueue{Name: "test-shared"}
 	one, endOne := shared.Open()
 	two, endTwo := shared.Open()
-	shows := func(when string, depth, unfinished, longest float64) {
+	expect := func(when string, depth, unfinished, longest float64) {
 		t.Helper()
 		for what, row := range map[string]struct {
 			gauge prometheus.Gauge
@@ -38,9 +38,9 @@ func TestSharedQueue(t *testing.T) {
 	two.NewUnfinishedWorkSecondsMetric("").Set(2)
 	one.NewLongestRunningProcessorSecondsMetric("").Set(4)
 	two.NewLongestRunningProcessorSecondsMetric("").Set(1)
-	shows("both", 3, 7, 4)
+	expect("both", 3, 7, 4)
 	endOne()
-	shows("the second alone", 1, 2, 1)
+	expect("the second alone", 1, 2, 1)
 	endTwo()
-	shows("none", 0, 0, 0)
+	expect("none", 0, 0, 0)
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Scraped are measures that are read from what is there when somebody scrapes, so that they cost nothing otherwise and end with what they
-// are about. Declare one per package; Add who can tell. Safe for concurrent use.
+// Collector computes metrics at scrape time from callbacks. The metrics cost nothing between scrapes, and disappear
+// with the objects that they describe. Declare one per package. Safe for concurrent use.
 type Scraped struct {
 	descs []*prometheus.Desc
 
@@ -15,49 +15,49 @@ type Scraped struct {
 	sources map[*source]struct{} // guarded by mu
 }
 
-// source is one who can tell.
-type source struct{ tell func(*Sink) }
+// source wraps a callback, so that its address can be a map key.
+type source struct{ collect func(*Sink) }
 
-// Value is one of the measures of a Scraped.
+// Value is a metric of a Collector.
 type Value struct {
 	desc *prometheus.Desc
 	kind prometheus.ValueType
 }
 
-// NewScraped declares no measure yet.
+// NewCollector returns a Collector without metrics.
 func NewScraped() *Scraped {
 	return &Scraped{sources: map[*source]struct{}{}}
 }
 
-// Gauge declares a gauge. Call it before Registered only.
+// Gauge declares a gauge. It must be called before Register.
 func (s *Scraped) Gauge(spec Spec) Value { return s.value(Gauge, prometheus.GaugeValue, spec) }
 
-// Counter declares a counter that somebody else counts. Call it before Registered only.
+// Counter declares a counter whose value the callback provides. It must be called before Register.
 func (s *Scraped) Counter(spec Spec) Value { return s.value(Counter, prometheus.CounterValue, spec) }
 
 func (s *Scraped) value(t Type, kind prometheus.ValueType, spec Spec) Value {
-	list.add(t, spec)
+	declared.add(t, spec)
 	desc := prometheus.NewDesc(spec.Name, spec.Help, spec.Labels, nil)
 	s.descs = append(s.descs, desc)
 	return Value{desc, kind}
 }
 
-// Registered makes scrapes ask the sources, and returns s.
+// Register adds s to the Registry and returns s.
 func (s *Scraped) Registered() *Scraped {
 	Registry.MustRegister(s)
 	return s
 }
 
-// Add has tell called by each scrape, until stop is. It may be called from several goroutines at once and is to be quick.
-func (s *Scraped) Add(tell func(*Sink)) (stop func()) {
-	this := &source{tell}
+// Add calls collect on each scrape until stop is called. collect must be fast and safe for concurrent use.
+func (s *Scraped) Add(collect func(*Sink)) (stop func()) {
+	src := &source{collect}
 	s.mu.Lock()
-	s.sources[this] = struct{}{}
+	s.sources[src] = struct{}{}
 	s.mu.Unlock()
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.sources, this)
+		delete(s.sources, src)
 	}
 }
 
@@ -72,24 +72,24 @@ func (s *Scraped) Describe(out chan<- *prometheus.Desc) {
 func (s *Scraped) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
 	sources := make([]*source, 0, len(s.sources))
-	for this := range s.sources {
-		sources = append(sources, this)
+	for src := range s.sources {
+		sources = append(sources, src)
 	}
 	s.mu.Unlock()
-	for _, this := range sources {
-		this.tell(&Sink{out})
+	for _, src := range sources {
+		src.collect(&Sink{out})
 	}
 }
 
-// Sink takes what a source tells.
+// Sink receives the samples of a callback.
 type Sink struct{ out chan<- prometheus.Metric }
 
-// Set tells a value, with those of its labels in their order. It panics when there are not as many as declared.
+// Set emits a sample. It panics unless there is one value for each declared label, in order.
 func (s *Sink) Set(v Value, value float64, labels ...string) {
 	s.out <- prometheus.MustNewConstMetric(v.desc, v.kind, value, labels...)
 }
 
-// Is is 1 for true.
+// FromBool returns 1 for true and 0 for false.
 func Is(b bool) float64 {
 	if b {
 		return 1
