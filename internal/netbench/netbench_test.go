@@ -83,8 +83,13 @@ func runBeforeServer(t *testing.T) error {
 	return <-done
 }
 
-func TestRun_NobodyThere(t *testing.T) {
-	if _, err := Run(t.Context(), Options{Target: netip.MustParseAddrPort("127.0.0.1:1"), Count: 1}); err == nil {
+func TestRun_NoServer(t *testing.T) {
+	closed, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	closed.Close()
+	if _, err := Run(t.Context(), Options{Target: closed.Addr().(*net.TCPAddr).AddrPort(), Count: 1}); err == nil {
 		t.Error("no error without a server")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -94,20 +99,20 @@ func TestRun_NobodyThere(t *testing.T) {
 	}
 }
 
-// TestRun_LossIsCounted: a port where TCP echoes and UDP is swallowed.
+// The UDP port never replies.
 func TestRun_LossIsCounted(t *testing.T) {
 	sink, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.MustParseAddrPort("127.0.0.1:0")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer sink.Close()
-	got, err := udpTrips(t.Context(), Options{Target: sink.LocalAddr().(*net.UDPAddr).AddrPort(), Count: 1})
+	got, err := measureUDPLatency(t.Context(), Options{Target: sink.LocalAddr().(*net.UDPAddr).AddrPort(), Count: 1})
 	if diff := cmp.Diff(Latency{Count: 1, Lost: 1}, got); diff != "" || err != nil {
 		t.Errorf("error %v (-want +got):\n%s", err, diff)
 	}
 }
 
-func TestServer_ForeignersAreDropped(t *testing.T) {
+func TestServer_ClosesOtherProtocols(t *testing.T) {
 	address := serve(t)
 	conn, err := net.Dial("tcp", address.String())
 	if err != nil {
@@ -118,17 +123,17 @@ func TestServer_ForeignersAreDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := conn.Read(make([]byte, 1)); err == nil {
-		t.Errorf("%d bytes of an answer", n)
+		t.Errorf("got %d bytes, want a closed connection", n)
 	}
 }
 
-func TestSummary(t *testing.T) {
-	var took []time.Duration
+func TestSummarize(t *testing.T) {
+	var rtts []time.Duration
 	for i := 100; i > 0; i-- {
-		took = append(took, time.Duration(i)*time.Millisecond)
+		rtts = append(rtts, time.Duration(i)*time.Millisecond)
 	}
 	want := Latency{Count: 102, Lost: 2, MedianMicros: 51000, P99Micros: 100000}
-	if diff := cmp.Diff(want, summary(took, 2)); diff != "" {
+	if diff := cmp.Diff(want, summarize(rtts, 2)); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Server is the passive end. Make it with Listen, then Serve once.
+// Server responds to Run. Create it with Listen and call Serve once.
 type Server struct {
 	// OnPanic gets the value of a panic in a handler, and the server continues. Nil: a panic terminates the process. It is a hook
 	// because the CLI imports this package, and links neither the logger nor the metrics.
@@ -23,7 +23,7 @@ type Server struct {
 	udp *net.UDPConn
 }
 
-// Listen opens a TCP and a UDP port of the same number, for example ":5201". Port 0 takes any.
+// Listen opens a TCP and a UDP port with the same number, for example ":5201". Port 0 picks a free one.
 func Listen(ctx context.Context, address string) (*Server, error) {
 	var config net.ListenConfig
 	listener, err := config.Listen(ctx, "tcp", address)
@@ -35,18 +35,18 @@ func Listen(ctx context.Context, address string) (*Server, error) {
 		return nil, errors.Join(err, listener.Close())
 	}
 	tcp := listener.(*net.TCPListener)
-	same := net.JoinHostPort(host, fmt.Sprint(tcp.Addr().(*net.TCPAddr).Port))
-	packets, err := config.ListenPacket(ctx, "udp", same)
+	udpAddress := net.JoinHostPort(host, fmt.Sprint(tcp.Addr().(*net.TCPAddr).Port))
+	packets, err := config.ListenPacket(ctx, "udp", udpAddress)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("listen on UDP %s: %w", same, err), tcp.Close())
+		return nil, errors.Join(fmt.Errorf("listen on UDP %s: %w", udpAddress, err), tcp.Close())
 	}
 	return &Server{tcp: tcp, udp: packets.(*net.UDPConn)}, nil
 }
 
-// Addr is where the server listens.
+// Addr returns the address that the server listens on.
 func (s *Server) Addr() netip.AddrPort { return s.tcp.Addr().(*net.TCPAddr).AddrPort() }
 
-// Serve answers until ctx ends, and returns nil then; it closes both ports and waits for its connections.
+// Serve serves until ctx is done, and then returns nil. It closes both ports and waits for its connections.
 func (s *Server) Serve(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { s.tcp.Close(); s.udp.Close() })
 	defer stop()
@@ -85,7 +85,7 @@ func (s *Server) echoPackets() error {
 func (s *Server) echoPacket(packet []byte, from netip.AddrPort) {
 	defer s.recoverPanic()
 	if bytes.HasPrefix(packet, []byte(magic)) {
-		// What cannot be sent back is lost, as on any network.
+		// A failed write shows as packet loss at the client.
 		_, _ = s.udp.WriteToUDPAddrPort(packet, from)
 	}
 }
@@ -100,12 +100,12 @@ func (s *Server) recoverPanic() {
 	}
 }
 
-// serveConn does what a client asks for. A client that goes away is no error here: it will say so itself.
+// serveConn serves one connection. It ignores errors, which the client reports.
 func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 	defer s.recoverPanic()
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	_ = conn.SetDeadline(time.Now().Add(2 * longest))
+	_ = conn.SetDeadline(time.Now().Add(2 * maxDuration))
 	mode, d, err := readHeader(conn)
 	if err != nil {
 		return
@@ -117,7 +117,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 			_, _ = conn.Write(binary.BigEndian.AppendUint64(nil, uint64(n)))
 		}
 	case modeDown:
-		_, _ = blast(conn, d)
+		_, _ = writeFor(conn, d)
 	case modeEcho:
 		message := make([]byte, messageSize)
 		for {
@@ -131,8 +131,8 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// blast writes as fast as w takes it for d.
-func blast(w io.Writer, d time.Duration) (int64, error) {
+// writeFor writes to w as fast as possible for d.
+func writeFor(w io.Writer, d time.Duration) (int64, error) {
 	block := make([]byte, 256<<10)
 	var total int64
 	for end := time.Now().Add(d); time.Now().Before(end); {
