@@ -10,8 +10,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/metrics"
 )
 
-// scraped is the value of the counter in a scrape.
-func scraped(t *testing.T) float64 {
+// panicCount returns the value of the counter in a scrape.
+func panicCount(t *testing.T) float64 {
 	t.Helper()
 	families, err := metrics.Registry.Gather()
 	if err != nil {
@@ -35,11 +35,11 @@ func TestRecover(t *testing.T) {
 		return request[0]
 	}
 	handle([]byte{1})
-	if count := scraped(t); count != 0 || logs.Len() != 0 {
+	if count := panicCount(t); count != 0 || logs.Len() != 0 {
 		t.Fatalf("without a panic: count %v and %d log lines", count, logs.Len())
 	}
 	handle(nil)
-	if count := scraped(t); count != 1 || logs.Len() != 1 {
+	if count := panicCount(t); count != 1 || logs.Len() != 1 {
 		t.Fatalf("after a panic: count %v and %d log lines, want 1 of each", count, logs.Len())
 	}
 	fields := logs.All()[0].ContextMap()
