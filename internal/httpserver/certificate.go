@@ -14,33 +14,34 @@ import (
 	"time"
 )
 
-// lastsFor is longer than any process runs.
-const lastsFor = 10 * 365 * 24 * time.Hour
+// selfSignedValidity is longer than any process runs.
+const selfSignedValidity = 10 * 365 * 24 * time.Hour
 
-// SelfSigned makes a certificate that lives as long as this process: it keeps what is said from those who listen, and proves nothing.
+// SelfSigned returns a TLS configuration with a new in-memory certificate. It protects against eavesdropping, but does
+// not authenticate the server.
 func SelfSigned() (*tls.Config, error) {
-	cert, key, err := MakeCertificate("spillway", lastsFor)
+	cert, key, err := MakeCertificate("spillway", selfSignedValidity)
 	if err != nil {
 		return nil, err
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return nil, fmt.Errorf("read the new certificate: %w", err)
+		return nil, fmt.Errorf("parse generated certificate: %w", err)
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}, nil
 }
 
-// MakeCertificate makes a certificate for a host name or address that signs itself, and its key, both PEM. With such a key a connection begins in a
-// twentieth of the time that RSA takes.
-func MakeCertificate(host string, life time.Duration) (cert, key []byte, err error) {
+// GenerateSelfSignedCertKey returns a self-signed certificate for a host name or IP address, and its key, both as PEM.
+// The key is ECDSA, whose handshake is about 20 times faster than RSA's.
+func MakeCertificate(host string, validity time.Duration) (cert, key []byte, err error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a key: %w", err)
+		return nil, nil, fmt.Errorf("generate key: %w", err)
 	}
 	now := time.Now()
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(now.UnixNano()), Subject: pkix.Name{CommonName: fmt.Sprintf("%s@%d", host, now.Unix())},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(life), IsCA: true, BasicConstraintsValid: true,
+		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(validity), IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	if ip := net.ParseIP(host); ip != nil {
@@ -50,11 +51,11 @@ func MakeCertificate(host string, life time.Duration) (cert, key []byte, err err
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a certificate: %w", err)
+		return nil, nil, fmt.Errorf("create certificate: %w", err)
 	}
-	secret, err := x509.MarshalPKCS8PrivateKey(private)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
-		return nil, nil, fmt.Errorf("write a key: %w", err)
+		return nil, nil, fmt.Errorf("encode key: %w", err)
 	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), nil
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), nil
 }

@@ -6,74 +6,74 @@ import (
 	"sync"
 )
 
-// limit has callers wait for connections, and one address not have them all.
+// limit applies the connection limits to a listener.
 func (l Limits) limit(listener net.Listener) net.Listener {
 	if l.Connections > 0 {
 		listener = &fairListener{Listener: listener, slots: make(chan struct{}, l.Connections)}
 	}
 	if l.PerCaller > 0 {
-		listener = &sharedListener{Listener: listener, most: l.PerCaller, from: map[netip.Addr]int{}}
+		listener = &perClientListener{Listener: listener, limit: l.PerCaller, conns: map[netip.Addr]int{}}
 	}
 	return listener
 }
 
-// sharedListener closes connections of an address that has enough: whoever holds some for long does not keep a kubelet from asking whether
-// this process lives.
-type sharedListener struct {
+// perClientListener closes new connections of a client that is at its limit, so that one client cannot block the
+// kubelet's probes.
+type perClientListener struct {
 	net.Listener
-	most int
+	limit int
 
-	mu   sync.Mutex
-	from map[netip.Addr]int // guarded by mu; open connections, by who has them
+	mu    sync.Mutex
+	conns map[netip.Addr]int // guarded by mu; open connections by client address
 }
 
-func (l *sharedListener) Accept() (net.Conn, error) {
+func (l *perClientListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		who := addressOf(conn.RemoteAddr().String())
-		if l.take(who) {
-			return &sharedConn{Conn: conn, letGo: sync.OnceFunc(func() { l.letGo(who) })}, nil
+		client := parseHost(conn.RemoteAddr().String())
+		if l.acquire(client) {
+			return &perClientConn{Conn: conn, release: sync.OnceFunc(func() { l.release(client) })}, nil
 		}
 		_ = conn.Close()
 	}
 }
 
-func (l *sharedListener) take(who netip.Addr) bool {
+func (l *perClientListener) acquire(client netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.from[who] >= l.most {
+	if l.conns[client] >= l.limit {
 		return false
 	}
-	l.from[who]++
+	l.conns[client]++
 	return true
 }
 
-func (l *sharedListener) letGo(who netip.Addr) {
+func (l *perClientListener) release(client netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.from[who]--; l.from[who] == 0 {
-		delete(l.from, who)
+	if l.conns[client]--; l.conns[client] == 0 {
+		delete(l.conns, client)
 	}
 }
 
-type sharedConn struct {
+type perClientConn struct {
 	net.Conn
-	letGo func()
+	release func()
 }
 
-func (c *sharedConn) Close() error {
-	defer c.letGo()
+func (c *perClientConn) Close() error {
+	defer c.release()
 	return c.Conn.Close()
 }
 
-// addressOf is the address of ADDRESS:PORT; not valid for anything else.
-func addressOf(hostPort string) netip.Addr {
-	at, err := netip.ParseAddrPort(hostPort)
+// parseHost returns the address in ADDRESS:PORT, or the zero Addr for anything else.
+func parseHost(hostPort string) netip.Addr {
+	addrPort, err := netip.ParseAddrPort(hostPort)
 	if err != nil {
 		return netip.Addr{}
 	}
-	return at.Addr().Unmap()
+	return addrPort.Addr().Unmap()
 }

@@ -25,7 +25,7 @@ type connSet struct {
 	size     int
 }
 
-func clientOf(conn net.Conn) netip.Addr { return addressOf(conn.RemoteAddr().String()) }
+func clientOf(conn net.Conn) netip.Addr { return parseHost(conn.RemoteAddr().String()) }
 
 func (s *connSet) add(conn net.Conn) {
 	if s.byClient == nil {
@@ -61,8 +61,8 @@ func (s *connSet) largest() []net.Conn {
 	return out
 }
 
-// backlog holds accepted connections that are not served yet. The kernel's backlog is one queue for all clients; this one overflows at the
-// cost of the client that has the most in it. Safe for concurrent use.
+// backlog holds accepted connections that are not served yet. Unlike the kernel's backlog, it overflows at the cost of
+// the client with the most connections in it. Safe for concurrent use.
 type backlog struct {
 	mu    sync.Mutex
 	conns connSet // guarded by mu

@@ -30,8 +30,8 @@ func (l *pipeListener) connect(t *testing.T, client byte) net.Conn {
 	return conn
 }
 
-// answered reports whether a request on conn gets a response within a second of virtual time.
-func answered(conn net.Conn) bool {
+// getsResponse reports whether a request on conn gets a response within a second of virtual time.
+func getsResponse(conn net.Conn) bool {
 	_ = conn.SetDeadline(time.Now().Add(time.Second))
 	if _, err := io.WriteString(conn, "HEAD / HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
 		return false
@@ -61,7 +61,7 @@ func TestRun_FullServerAdmitsOtherClients(t *testing.T) {
 					listener.connect(t, byte(n%row.clients))
 				}
 				synctest.Wait()
-				if !answered(listener.connect(t, 100)) {
+				if !getsResponse(listener.connect(t, 100)) {
 					t.Error("another client is not answered")
 				}
 			})
@@ -79,14 +79,14 @@ func TestRun_EvictsLongestIdle(t *testing.T) {
 		}
 		for _, i := range []int{3, 1, 0, 2} {
 			<-time.After(time.Second)
-			answered(first[i])
+			getsResponse(first[i])
 		}
 		var got []bool
 		for range 3 {
-			got = append(got, answered(listener.connect(t, 2)))
+			got = append(got, getsResponse(listener.connect(t, 2)))
 		}
 		for _, conn := range first {
-			got = append(got, answered(conn))
+			got = append(got, getsResponse(conn))
 		}
 		if want := []bool{true, true, false, true, false, true, false}; !slices.Equal(got, want) {
 			t.Errorf("three new and four old connections are answered %v, want %v", got, want)
@@ -94,21 +94,21 @@ func TestRun_EvictsLongestIdle(t *testing.T) {
 	})
 }
 
-// TestByName_SilentClient: connections that send no ClientHello do not delay another client.
-func TestByName_SilentClient(t *testing.T) {
+// TestSplitBySNI_SilentClient: connections that send no ClientHello do not delay another client.
+func TestSplitBySNI_SilentClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := &pipeListener{conns: make(chan net.Conn)}
 		named, others := ByName(listener, "webhook")
 		defer named.Close()
 		defer others.Close()
-		began := time.Now()
+		start := time.Now()
 		for range maxWaiting + 10 {
 			listener.connect(t, 1)
 		}
 		client := tls.Client(listener.connect(t, 2), &tls.Config{ServerName: "webhook"})
 		go func() { _ = client.Handshake() }()
-		if _, err := named.Accept(); err != nil || time.Since(began) > 0 {
-			t.Errorf("accepted after %s: %v", time.Since(began), err)
+		if _, err := named.Accept(); err != nil || time.Since(start) > 0 {
+			t.Errorf("accepted after %s: %v", time.Since(start), err)
 		}
 	})
 }

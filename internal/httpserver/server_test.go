@@ -20,10 +20,10 @@ import (
 	"github.com/spillway-dev/spillway/internal/recovery/recoverytest"
 )
 
-// within bounds what is to happen at once.
-const within = 30 * time.Second
+// testTimeout bounds operations that should finish immediately.
+const testTimeout = 30 * time.Second
 
-// run serves c on a free loopback port until the test ends, and gives the address.
+// run serves c on a free loopback port until the test ends, and returns the address.
 func run(t *testing.T, c Config) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -41,20 +41,20 @@ func run(t *testing.T, c Config) string {
 			if err != nil {
 				t.Error(err)
 			}
-		case <-time.After(within):
-			t.Error("the server does not end")
+		case <-time.After(testTimeout):
+			t.Error("the server did not stop")
 		}
 	})
 	return listener.Addr().String()
 }
 
 func client() *http.Client {
-	return &http.Client{Timeout: within, Transport: &http.Transport{
+	return &http.Client{Timeout: testTimeout, Transport: &http.Transport{
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true, DisableKeepAlives: true,
 	}}
 }
 
-// get gives the status and the text of an answer.
+// get returns the status and the body of a response.
 func get(t *testing.T, url string, header http.Header) (int, string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
@@ -74,47 +74,46 @@ func get(t *testing.T, url string, header http.Header) (int, string) {
 	return response.StatusCode, string(body)
 }
 
-// dial opens a connection that says nothing.
-func dial(t *testing.T, at string) net.Conn {
+// dial opens a TCP connection that is closed when the test ends.
+func dial(t *testing.T, addr string) net.Conn {
 	t.Helper()
-	conn, err := (&net.Dialer{Timeout: within}).DialContext(t.Context(), "tcp", at)
+	conn, err := (&net.Dialer{Timeout: testTimeout}).DialContext(t.Context(), "tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(within)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	return conn
 }
 
-// TestRun_PlainAndTLS: one port has both, and handlers know which.
+// One port serves both, and handlers can tell them apart.
 func TestRun_PlainAndTLS(t *testing.T) {
 	config, err := SelfSigned()
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := run(t, Config{TLS: config, Plain: true, Limits: Small(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = fmt.Fprint(w, encrypted(r))
+	addr := run(t, Config{TLS: config, Plain: true, Limits: Small(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprint(w, isTLS(r))
 	})})
 	for scheme, want := range map[string]string{"http": "false", "https": "true"} {
-		if status, text := get(t, scheme+"://"+at, nil); status != http.StatusOK || text != want {
+		if status, text := get(t, scheme+"://"+addr, nil); status != http.StatusOK || text != want {
 			t.Errorf("%s: %d, encrypted: %s", scheme, status, text)
 		}
 	}
 }
 
-// TestRun_TooManyWait: who comes when all connections are taken is answered when one ends.
-func TestRun_TooManyWait(t *testing.T) {
-	at := run(t, Config{Limits: Limits{Connections: 2}, Handler: http.NotFoundHandler()})
-	first, _ := dial(t, at), dial(t, at)
+func TestRun_ExcessConnectionsWait(t *testing.T) {
+	addr := run(t, Config{Limits: Limits{Connections: 2}, Handler: http.NotFoundHandler()})
+	first, _ := dial(t, addr), dial(t, addr)
 	answered := make(chan error, 1)
-	waits := dial(t, at)
-	if _, err := io.WriteString(waits, "GET / HTTP/1.0\r\n\r\n"); err != nil {
+	waiting := dial(t, addr)
+	if _, err := io.WriteString(waiting, "GET / HTTP/1.0\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
-		_, err := waits.Read(make([]byte, 1))
+		_, err := waiting.Read(make([]byte, 1))
 		answered <- err
 	}()
 	select {
@@ -128,16 +127,16 @@ func TestRun_TooManyWait(t *testing.T) {
 	}
 }
 
-// TestRun_OneCallerDoesNotHaveAll: connections beyond its part are closed, and it gets new ones when it gives some back.
-func TestRun_OneCallerDoesNotHaveAll(t *testing.T) {
-	at := run(t, Config{Limits: Limits{Connections: 8, PerCaller: 1}, Handler: http.NotFoundHandler()})
-	first := dial(t, at)
-	if _, err := dial(t, at).Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+// Connections beyond the limit are closed until the client closes an earlier one.
+func TestRun_LimitsConnectionsPerClient(t *testing.T) {
+	addr := run(t, Config{Limits: Limits{Connections: 8, PerCaller: 1}, Handler: http.NotFoundHandler()})
+	first := dial(t, addr)
+	if _, err := dial(t, addr).Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("a second connection of one address was not closed: %v", err)
 	}
 	_ = first.Close()
-	for deadline := time.Now().Add(within); ; {
-		conn := dial(t, at)
+	for deadline := time.Now().Add(testTimeout); ; {
+		conn := dial(t, addr)
 		_, _ = io.WriteString(conn, "GET / HTTP/1.0\r\n\r\n")
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
 			return
@@ -148,21 +147,20 @@ func TestRun_OneCallerDoesNotHaveAll(t *testing.T) {
 	}
 }
 
-// TestRun_SilentCallersGo: with TLS and without, and also those who stop half-way.
-func TestRun_SilentCallersGo(t *testing.T) {
+func TestRun_ClosesStalledConnections(t *testing.T) {
 	config, err := SelfSigned()
 	if err != nil {
 		t.Fatal(err)
 	}
 	limits := Limits{Header: 50 * time.Millisecond, Read: 50 * time.Millisecond, Idle: 50 * time.Millisecond}
-	at := run(t, Config{TLS: config, Plain: true, Limits: limits, Handler: http.NotFoundHandler()})
-	for name, says := range map[string]string{
-		"nothing": "", "a begun handshake": "\x16\x03", "a begun header": "GET / HT", "no body": "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n",
+	addr := run(t, Config{TLS: config, Plain: true, Limits: limits, Handler: http.NotFoundHandler()})
+	for name, data := range map[string]string{
+		"nothing": "", "partial handshake": "\x16\x03", "partial header": "GET / HT", "no body": "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n",
 		"no second request": "GET / HTTP/1.1\r\nHost: a\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn := dial(t, at)
-			if _, err := io.WriteString(conn, says); err != nil {
+			conn := dial(t, addr)
+			if _, err := io.WriteString(conn, data); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := io.Copy(io.Discard, conn); err != nil {
@@ -192,8 +190,8 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// TestRun_LongAnswers: an answer may take longer than reading a request, and its caller counts as being there: replicas wait for the end of a term.
-func TestRun_LongAnswers(t *testing.T) {
+// The read timeout must not cancel a slow handler: standby replicas hold a request open until the leader's term ends.
+func TestRun_LongResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			select {
@@ -218,14 +216,14 @@ func TestRun_LongAnswers(t *testing.T) {
 		}
 		defer response.Body.Close()
 		if response.StatusCode != http.StatusOK {
-			t.Errorf("the request ended before its answer: %d", response.StatusCode)
+			t.Errorf("the request was cancelled: %d", response.StatusCode)
 		}
 	})
 }
 
-// TestRun_Ends: requests under way end first where they may, and are cut off elsewhere.
-func TestRun_Ends(t *testing.T) {
-	for name, leave := range map[string]time.Duration{"with patience": within, "at once": 0} {
+// In-flight requests finish if there is a shutdown timeout, and are aborted otherwise.
+func TestRun_Shutdown(t *testing.T) {
+	for name, timeout := range map[string]time.Duration{"graceful": testTimeout, "immediate": 0} {
 		t.Run(name, func(t *testing.T) {
 			listener, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
@@ -235,8 +233,8 @@ func TestRun_Ends(t *testing.T) {
 			defer cancel()
 			handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				cancel()
-				var finished <-chan time.Time // a request that is to be cut off never finishes
-				if leave > 0 {
+				var finished <-chan time.Time // nil if the request is to be aborted
+				if timeout > 0 {
 					finished = time.After(100 * time.Millisecond)
 				}
 				select {
@@ -252,11 +250,11 @@ func TestRun_Ends(t *testing.T) {
 				}
 				answered <- err
 			}()
-			if err := Run(ctx, listener, Config{Handler: handler, Leave: leave, Log: zap.NewNop()}); err != nil {
+			if err := Run(ctx, listener, Config{Handler: handler, Leave: timeout, Log: zap.NewNop()}); err != nil {
 				t.Error(err)
 			}
-			if err := <-answered; (err == nil) != (leave > 0) {
-				t.Errorf("the request under way got %v", err)
+			if err := <-answered; (err == nil) != (timeout > 0) {
+				t.Errorf("the in-flight request got %v", err)
 			}
 		})
 	}
@@ -274,26 +272,25 @@ func TestRun_Panics(t *testing.T) {
 				_, _ = io.WriteString(w, "partial")
 				panic(row.value)
 			})
-			at := run(t, Config{Handler: mux, Log: recoverytest.Expect(t, row.reported)})
-			if response, err := client().Get("http://" + at + "/panic"); err == nil {
+			addr := run(t, Config{Handler: mux, Log: recoverytest.Expect(t, row.reported)})
+			if response, err := client().Get("http://" + addr + "/panic"); err == nil {
 				_ = response.Body.Close()
 				t.Errorf("status %d, want an aborted response", response.StatusCode)
 			}
-			if status, _ := get(t, "http://"+at, nil); status != http.StatusNotFound {
+			if status, _ := get(t, "http://"+addr, nil); status != http.StatusNotFound {
 				t.Errorf("the next request got status %d", status)
 			}
 		})
 	}
 }
 
-// TestRun_EndsByItself: who cannot answer any more says so.
-func TestRun_EndsByItself(t *testing.T) {
+func TestRun_ReturnsListenerError(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = listener.Close()
 	if err := Run(t.Context(), listener, Config{Handler: http.NotFoundHandler(), Log: zap.NewNop()}); err == nil {
-		t.Error("no error although nobody is answered")
+		t.Error("no error for a closed listener")
 	}
 }

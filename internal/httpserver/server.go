@@ -1,0 +1,135 @@
+// Package httpserver runs the HTTP servers of Spillway's programs, with timeouts, connection limits, and authentication
+// and authorization that are delegated to the API server.
+//
+//	err := httpserver.Run(ctx, listener, httpserver.Config{Handler: mux, Limits: httpserver.SmallLimits(), Log: log})
+package httpserver
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+
+	"github.com/spillway-dev/spillway/internal/recovery"
+)
+
+// Limits bound the resources that clients can use. Zero means no limit.
+type Limits struct {
+	// The timeouts are as in http.Server. ReadHeaderTimeout includes the TLS handshake.
+	Header, Read, Write, Idle time.Duration
+	// MaxHeaderBytes limits the request headers. Zero means 1 MiB.
+	MaxHeader int
+	// MaxConns limits the connections that are served concurrently. Others wait, or evict the longest idle connection
+	// of a client that has more than its share. MaxConnsPerClient limits the connections of one address, including
+	// waiting ones. Further connections are closed.
+	Connections, PerCaller int
+}
+
+// SmallLimits returns limits for health and metrics servers, which get small requests from few clients.
+func Small() Limits {
+	return Limits{
+		Header: 5 * time.Second, Read: 5 * time.Second, Write: 30 * time.Second, Idle: 2 * time.Minute,
+		MaxHeader: 64 << 10, Connections: 64, PerCaller: 16,
+	}
+}
+
+// Config configures a server.
+type Config struct {
+	Handler http.Handler
+	Limits
+	// TLS is nil for plain HTTP.
+	TLS *tls.Config
+	// AllowPlainHTTP also accepts plain HTTP on the TLS port.
+	Plain bool
+	// ShutdownTimeout is how long in-flight requests may take on shutdown. Zero aborts them.
+	Leave time.Duration
+	// BaseContext is the parent of all request contexts. If it is nil, they are cancelled only with their connections.
+	Base context.Context
+	// Log receives connection errors at Level.
+	Log   *zap.Logger
+	Level zapcore.Level
+}
+
+// Run serves until ctx is done, and closes the listener. It returns nil once all connections except hijacked ones are
+// closed, or an error if the server stops for another reason.
+func Run(ctx context.Context, listener net.Listener, c Config) error {
+	defer func() { _ = listener.Close() }() // needed only if the server fails to start
+	server, err := c.server()
+	if err != nil {
+		return err
+	}
+	stopped := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(stopped)
+		c.shutdown(ctx, server)
+	})
+	limited := c.limit(listener)
+	switch {
+	case c.TLS == nil:
+		err = server.Serve(limited)
+	case c.Plain:
+		err = server.Serve(optionalTLSListener{limited, c.TLS})
+	default:
+		err = server.ServeTLS(limited, "", "")
+	}
+	if stop() {
+		_ = server.Close()
+		return fmt.Errorf("serve %s: %w", listener.Addr(), err)
+	}
+	<-stopped
+	return nil
+}
+
+func (c Config) server() (*http.Server, error) {
+	errorLog, err := zap.NewStdLogAt(c.Log, c.Level)
+	if err != nil {
+		return nil, fmt.Errorf("create HTTP error logger: %w", err)
+	}
+	server := &http.Server{
+		Handler: withPanicRecovery(c.Handler, c.Log), ErrorLog: errorLog, TLSConfig: c.TLS, MaxHeaderBytes: c.MaxHeader,
+		ReadHeaderTimeout: c.Header, ReadTimeout: c.Read, WriteTimeout: c.Write, IdleTimeout: c.Idle,
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			return context.WithValue(ctx, connKey{}, conn)
+		},
+	}
+	if c.Base != nil {
+		server.BaseContext = func(net.Listener) context.Context { return c.Base }
+	}
+	return server, nil
+}
+
+// withPanicRecovery reports a panic of next, and then aborts the response, so that the client does not mistake a partial one for complete.
+// A panic with [http.ErrAbortHandler] is deliberate and is not reported.
+func withPanicRecovery(next http.Handler, log *zap.Logger) http.Handler {
+	reporter := recovery.New(log, "http")
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer func() {
+			value := recover()
+			if value == nil {
+				return
+			}
+			if value != http.ErrAbortHandler {
+				reporter.Report(value)
+			}
+			panic(http.ErrAbortHandler)
+		}()
+		next.ServeHTTP(w, r)
+	})
+}
+
+// shutdown waits up to ShutdownTimeout for in-flight requests, and closes the server.
+func (c Config) shutdown(ctx context.Context, server *http.Server) {
+	if c.Leave > 0 {
+		timeoutCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Leave)
+		defer cancel()
+		if server.Shutdown(timeoutCtx) == nil {
+			return
+		}
+	}
+	_ = server.Close() // can fail only because the listener is already closed
+}
