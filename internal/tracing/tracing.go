@@ -1,15 +1,15 @@
-// Package tracing sends spans over OTLP: of the way of a pod from its binding to a virtual node until it is Ready at home, and of the API
-// requests on that way. It is off unless Start was called, and then costs nothing. It knows neither pods nor peers: who takes the way says
-// what its steps are.
+// Package tracing exports OTLP traces of pod startup, from the binding to a virtual node until the pod is Ready at
+// home, including the API requests involved. Tracing is off and free until Start is called. The caller defines the
+// spans.
 //
 //	stop, err := tracing.Start(ctx, tracing.Config{Endpoint: "collector:4317", SampleRatio: 0.1, Service: "spillwayd"})
 //	...
-//	tracer := tracing.Current()                       // nil when off; so is every Way of it
-//	way := tracer.Begin(pod.UID, "offload pod", bound)
-//	way.Step("create twin", seen, answered)
-//	way.End(ready)
+//	tracer := tracing.Current() // nil if tracing is off, and so are its spans
+//	span := tracer.Begin(ctx, string(pod.UID), "offload pod", bound)
+//	span.AddChild("create twin", sent, received)
+//	span.End(ready)
 //
-// The trace id is the UUID of the way, a pod's UID: who has the one has the other.
+// The trace ID is the pod's UID, so either can be looked up from the other.
 package tracing
 
 import (
@@ -38,32 +38,32 @@ const (
 	HTTP = "http/protobuf"
 )
 
-// ErrInvalid is of every Config that cannot be used.
+// ErrInvalid is wrapped by all errors of Start.
 var ErrInvalid = errors.New("tracing cannot be set up")
 
-// Config says where spans go.
+// Config configures the export of spans.
 type Config struct {
-	// Endpoint of the collector: host:port, or a URL. Empty: nothing is traced.
+	// Endpoint is the collector's host:port or URL. Empty disables tracing.
 	Endpoint string
 	// Protocol is GRPC (the default) or HTTP.
 	Protocol string
-	// Insecure: without TLS. A URL says it by its scheme, whatever this says.
+	// Insecure disables TLS. It is ignored if Endpoint is a URL, whose scheme decides.
 	Insecure bool
-	// SampleRatio of pods is traced, from 0 to 1.
+	// SampleRatio is the fraction of pods to trace, from 0 to 1.
 	SampleRatio float64
 	// Service, Version, Instance and Attributes describe this process.
 	Service, Version, Instance string
 	Attributes                 map[string]string
 }
 
-// Start traces from now on, for the whole process. Spans are sent in the background; a collector that does not answer costs spans, and
-// nothing else. shutdown sends what is left. With no Endpoint nothing happens and shutdown does nothing. The error is an ErrInvalid.
+// Start enables tracing for the whole process. Spans are exported in the background, and are dropped if the collector
+// does not respond. shutdown flushes the remaining spans. Without an Endpoint, Start and shutdown do nothing.
 func Start(ctx context.Context, c Config) (shutdown func(context.Context) error, err error) {
 	if c.Endpoint == "" {
 		return func(context.Context) error { return nil }, nil
 	}
 	if c.SampleRatio < 0 || c.SampleRatio > 1 || math.IsNaN(c.SampleRatio) {
-		return nil, fmt.Errorf("%w: the sample ratio is between 0 and 1, not %v", ErrInvalid, c.SampleRatio)
+		return nil, fmt.Errorf("%w: the sample ratio must be between 0 and 1, not %v", ErrInvalid, c.SampleRatio)
 	}
 	client, err := newClient(c)
 	if err != nil {
@@ -78,61 +78,61 @@ func Start(ctx context.Context, c Config) (shutdown func(context.Context) error,
 	return provider.Shutdown, nil
 }
 
-// newProvider traces for c; where spans go is an option.
-func newProvider(to sdktrace.TracerProviderOption, c Config) *sdktrace.TracerProvider {
-	about := []attribute.KeyValue{attribute.String("service.name", c.Service), attribute.String("service.version", c.Version)}
+func newProvider(processor sdktrace.TracerProviderOption, c Config) *sdktrace.TracerProvider {
+	attrs := []attribute.KeyValue{attribute.String("service.name", c.Service), attribute.String("service.version", c.Version)}
 	if c.Instance != "" {
-		about = append(about, attribute.String("service.instance.id", c.Instance))
+		attrs = append(attrs, attribute.String("service.instance.id", c.Instance))
 	}
 	for k, v := range c.Attributes {
-		about = append(about, attribute.String(k, v))
+		attrs = append(attrs, attribute.String(k, v))
 	}
-	return sdktrace.NewTracerProvider(to, sdktrace.WithResource(resource.NewSchemaless(about...)),
-		sdktrace.WithSampler(byTrace(c.SampleRatio)), sdktrace.WithIDGenerator(ids{}))
+	return sdktrace.NewTracerProvider(processor, sdktrace.WithResource(resource.NewSchemaless(attrs...)),
+		sdktrace.WithSampler(hashSampler(c.SampleRatio)), sdktrace.WithIDGenerator(idGenerator{}))
 }
 
 func newClient(c Config) (otlptrace.Client, error) {
-	url := strings.Contains(c.Endpoint, "://")
+	isURL := strings.Contains(c.Endpoint, "://")
 	switch c.Protocol {
 	case GRPC, "":
 		options := []otlptracegrpc.Option{otlptracegrpc.WithEndpoint(c.Endpoint)}
-		if url {
+		if isURL {
 			options = []otlptracegrpc.Option{otlptracegrpc.WithEndpointURL(c.Endpoint)}
 		}
-		if c.Insecure && !url {
+		if c.Insecure && !isURL {
 			options = append(options, otlptracegrpc.WithInsecure())
 		}
 		return otlptracegrpc.NewClient(options...), nil
 	case HTTP:
 		options := []otlptracehttp.Option{otlptracehttp.WithEndpoint(c.Endpoint)}
-		if url {
+		if isURL {
 			options = []otlptracehttp.Option{otlptracehttp.WithEndpointURL(c.Endpoint)}
 		}
-		if c.Insecure && !url {
+		if c.Insecure && !isURL {
 			options = append(options, otlptracehttp.WithInsecure())
 		}
 		return otlptracehttp.NewClient(options...), nil
 	}
-	return nil, fmt.Errorf("%w: the protocol is %s or %s, not %q", ErrInvalid, GRPC, HTTP, c.Protocol)
+	return nil, fmt.Errorf("%w: the protocol must be %s or %s, not %q", ErrInvalid, GRPC, HTTP, c.Protocol)
 }
 
-// byTrace samples that share of all traces. The same trace is always judged alike. TraceIDRatioBased would not do: the fixed bits of a
-// UUID are among those that it looks at.
-type byTrace float64
+// hashSampler samples a fraction of traces by a hash of the trace ID. TraceIDRatioBased does not work for UUIDs,
+// because it reads their fixed variant bits.
+type hashSampler float64
 
 // ShouldSample implements sdktrace.Sampler.
-func (ratio byTrace) ShouldSample(p sdktrace.SamplingParameters) sdktrace.SamplingResult {
+func (ratio hashSampler) ShouldSample(p sdktrace.SamplingParameters) sdktrace.SamplingResult {
 	result := sdktrace.SamplingResult{Decision: sdktrace.Drop, Tracestate: trace.SpanContextFromContext(p.ParentContext).TraceState()}
 	hash := fnv.New64a()
 	_, _ = hash.Write(p.TraceID[:]) // a hash never fails
-	if mixed(hash.Sum64()) < float64(ratio) {
+	if hashToFraction(hash.Sum64()) < float64(ratio) {
 		result.Decision = sdktrace.RecordAndSample
 	}
 	return result
 }
 
-// mixed spreads a hash over 0 to 1: the upper bits of FNV of a short text are not even (the finalizer of MurmurHash3).
-func mixed(h uint64) float64 {
+// hashToFraction maps a hash to [0, 1). It applies the MurmurHash3 finalizer, because the upper bits of FNV are not
+// uniform for short inputs.
+func hashToFraction(h uint64) float64 {
 	h ^= h >> 33
 	h *= 0xff51afd7ed558ccd
 	h ^= h >> 33
@@ -140,25 +140,25 @@ func mixed(h uint64) float64 {
 }
 
 // Description implements sdktrace.Sampler.
-func (ratio byTrace) Description() string { return fmt.Sprintf("ByTrace{%g}", float64(ratio)) }
+func (ratio hashSampler) Description() string { return fmt.Sprintf("ByTrace{%g}", float64(ratio)) }
 
-// ids makes trace ids of what withTrace put into the context, and others at random.
-type ids struct{}
+// idGenerator takes the trace ID from withTraceID if the context has one. All other IDs are random.
+type idGenerator struct{}
 
-type traceKey struct{}
+type traceIDKey struct{}
 
-func withTrace(ctx context.Context, uuid string) context.Context {
+func withTraceID(ctx context.Context, uuid string) context.Context {
 	var id trace.TraceID
 	text := strings.ReplaceAll(uuid, "-", "")
 	if n, err := hex.Decode(id[:], []byte(text[:min(len(text), 2*len(id))])); err != nil || n != len(id) || len(text) != 2*len(id) {
 		_, _ = rand.Read(id[:]) // it never fails
 	}
-	return context.WithValue(ctx, traceKey{}, id)
+	return context.WithValue(ctx, traceIDKey{}, id)
 }
 
 // NewIDs implements sdktrace.IDGenerator.
-func (g ids) NewIDs(ctx context.Context) (trace.TraceID, trace.SpanID) {
-	id, ok := ctx.Value(traceKey{}).(trace.TraceID)
+func (g idGenerator) NewIDs(ctx context.Context) (trace.TraceID, trace.SpanID) {
+	id, ok := ctx.Value(traceIDKey{}).(trace.TraceID)
 	if !ok {
 		_, _ = rand.Read(id[:]) // it never fails
 	}
@@ -166,7 +166,7 @@ func (g ids) NewIDs(ctx context.Context) (trace.TraceID, trace.SpanID) {
 }
 
 // NewSpanID implements sdktrace.IDGenerator.
-func (ids) NewSpanID(context.Context, trace.TraceID) (id trace.SpanID) {
+func (idGenerator) NewSpanID(context.Context, trace.TraceID) (id trace.SpanID) {
 	_, _ = rand.Read(id[:]) // it never fails
 	return id
 }

@@ -23,8 +23,8 @@ import (
 
 const uid = "3e8a0b5c-7d21-4f0e-9c4b-2f1d5a6b7c8d"
 
-// tracer keeps spans in memory.
-func tracer(t *testing.T, ratio float64) (*Tracer, *tracetest.InMemoryExporter) {
+// newTestTracer returns a Tracer that keeps spans in memory.
+func newTestTracer(t *testing.T, ratio float64) (*Tracer, *tracetest.InMemoryExporter) {
 	t.Helper()
 	spans := tracetest.NewInMemoryExporter()
 	provider := newProvider(sdktrace.WithSyncer(spans), Config{Service: "spillwayd", SampleRatio: ratio})
@@ -32,19 +32,19 @@ func tracer(t *testing.T, ratio float64) (*Tracer, *tracetest.InMemoryExporter) 
 	return &Tracer{provider.Tracer(scope)}, spans
 }
 
-func TestWay_IsOneTraceOfThePod(t *testing.T) {
-	tr, spans := tracer(t, 1)
-	began := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	way := tr.Begin(t.Context(), uid, "offload pod", began, Text("spillway.peer", "west"))
-	way.Step("create twin", began, began.Add(20*time.Millisecond))
-	way.Step("never", time.Time{}, began)              // its beginning is not known
-	way.Step("backwards", began.Add(time.Hour), began) // a clock was set
+func TestSpan_TraceIDIsPodUID(t *testing.T) {
+	tr, spans := newTestTracer(t, 1)
+	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	span := tr.Begin(t.Context(), uid, "offload pod", start, Text("spillway.peer", "west"))
+	span.Step("create twin", start, start.Add(20*time.Millisecond))
+	span.Step("never", time.Time{}, start)              // unknown start time
+	span.Step("backwards", start.Add(time.Hour), start) // the clock was stepped
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
 	client := &http.Client{Transport: Transport("peer", "west")(http.DefaultTransport)}
-	get(t, client, way.Into(t.Context()), server.URL+"/api/v1/namespaces/shop/pods/web/status")
-	get(t, client, t.Context(), server.URL+"/version") // on no way
-	way.End(began.Add(time.Second))
+	get(t, client, span.Into(t.Context()), server.URL+"/api/v1/namespaces/shop/pods/web/status")
+	get(t, client, t.Context(), server.URL+"/version") // not traced
+	span.End(start.Add(time.Second))
 
 	var got []string
 	var root tracetest.SpanStub
@@ -60,8 +60,8 @@ func TestWay_IsOneTraceOfThePod(t *testing.T) {
 	if diff := cmp.Diff([]string{"create twin", "get pods/status", "offload pod"}, got); diff != "" {
 		t.Errorf("spans (-want +got):\n%s", diff)
 	}
-	if !root.StartTime.Equal(began) || root.EndTime.Sub(began) != time.Second || root.Status.Code != codes.Ok || root.Parent.IsValid() {
-		t.Errorf("the way is %v–%v, %v, below %v", root.StartTime, root.EndTime, root.Status, root.Parent)
+	if !root.StartTime.Equal(start) || root.EndTime.Sub(start) != time.Second || root.Status.Code != codes.Ok || root.Parent.IsValid() {
+		t.Errorf("root span %v–%v, status %v, parent %v", root.StartTime, root.EndTime, root.Status, root.Parent)
 	}
 }
 
@@ -75,20 +75,20 @@ func get(t *testing.T, client *http.Client, ctx context.Context, url string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = response.Body.Close() // nothing of it is read
+	_ = response.Body.Close()
 }
 
-// TestSampling_IsByTheWholeUID: the fixed bits of UUIDs must not decide.
-func TestSampling_IsByTheWholeUID(t *testing.T) {
+// The fixed bits of UUIDs must not bias the sampling.
+func TestSampling_HashesWholeUID(t *testing.T) {
 	const n = 4000
 	for _, ratio := range []float64{0, 0.1, 0.5, 1} {
-		tr, _ := tracer(t, ratio)
+		tr, _ := newTestTracer(t, ratio)
 		var sampled []string
 		for i := range n {
 			id := "00000000-0000-4000-8000-" + leftPad(i)
-			if way := tr.Begin(t.Context(), id, "offload pod", time.Now()); way != nil {
+			if span := tr.Begin(t.Context(), id, "offload pod", time.Now()); span != nil {
 				sampled = append(sampled, id)
-				way.End(time.Now())
+				span.End(time.Now())
 			}
 		}
 		if share := float64(len(sampled)) / n; share < ratio-0.03 || share > ratio+0.03 {
@@ -113,25 +113,25 @@ func TestOff_DoesNothing(t *testing.T) {
 	}
 	off := Current()
 	if off != nil {
-		t.Fatal("there is a tracer although nobody started one")
+		t.Fatal("Current returns a tracer although tracing is off")
 	}
 	ctx := t.Context()
 	if allocs := testing.AllocsPerRun(100, func() {
-		way := off.Begin(ctx, uid, "offload pod", time.Time{})
-		way.Step("create twin", time.Time{}, time.Time{})
-		if way.Into(ctx) != ctx {
+		span := off.Begin(ctx, uid, "offload pod", time.Time{})
+		span.Step("create twin", time.Time{}, time.Time{})
+		if span.Into(ctx) != ctx {
 			t.Error("the context changed")
 		}
-		way.End(time.Time{})
+		span.End(time.Time{})
 	}); allocs > 0 {
 		t.Errorf("%v allocations per pod although tracing is off", allocs)
 	}
 }
 
-func TestStart_RefusesWhatCannotWork(t *testing.T) {
+func TestStart_RejectsInvalidConfig(t *testing.T) {
 	for name, c := range map[string]Config{
-		"a ratio above 1": {Endpoint: "collector:4317", SampleRatio: 2},
-		"no protocol":     {Endpoint: "collector:4317", Protocol: "zipkin"},
+		"a ratio above 1":  {Endpoint: "collector:4317", SampleRatio: 2},
+		"unknown protocol": {Endpoint: "collector:4317", Protocol: "zipkin"},
 	} {
 		if _, err := Start(t.Context(), c); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: error %v, want ErrInvalid", name, err)
@@ -139,7 +139,7 @@ func TestStart_RefusesWhatCannotWork(t *testing.T) {
 	}
 }
 
-// TestStart_SendsOTLP receives what is sent, over HTTP, as a collector does.
+// The test server acts as an OTLP/HTTP collector.
 func TestStart_SendsOTLP(t *testing.T) {
 	received := make(chan *collector.ExportTraceServiceRequest, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -173,16 +173,16 @@ func TestStart_SendsOTLP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	way := Current().Begin(t.Context(), uid, "offload pod", time.Now())
-	way.Step("create twin", time.Now(), time.Now())
-	way.Break(time.Now(), "gone")
+	span := Current().Begin(t.Context(), uid, "offload pod", time.Now())
+	span.Step("create twin", time.Now(), time.Now())
+	span.Break(time.Now(), "gone")
 	if err := stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	var names, about []string
+	var names, attrs []string
 	for _, rs := range (<-received).ResourceSpans {
 		for _, a := range rs.Resource.Attributes {
-			about = append(about, a.Key+"="+a.Value.GetStringValue())
+			attrs = append(attrs, a.Key+"="+a.Value.GetStringValue())
 		}
 		for _, ss := range rs.ScopeSpans {
 			for _, s := range ss.Spans {
@@ -190,12 +190,12 @@ func TestStart_SendsOTLP(t *testing.T) {
 			}
 		}
 	}
-	slices.Sort(about)
+	slices.Sort(attrs)
 	if diff := cmp.Diff([]string{"create twin", "offload pod"}, names); diff != "" {
 		t.Errorf("spans (-want +got):\n%s", diff)
 	}
 	want := []string{"k8s.cluster.uid=home", "service.instance.id=replica-1", "service.name=spillwayd", "service.version=0.2.0"}
-	if diff := cmp.Diff(want, about); diff != "" {
-		t.Errorf("the process says of itself (-want +got):\n%s", diff)
+	if diff := cmp.Diff(want, attrs); diff != "" {
+		t.Errorf("resource attributes (-want +got):\n%s", diff)
 	}
 }
