@@ -9,15 +9,15 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// In these rows a letter is a namespace. A key is added, one after ! has failed and comes again, and at a dot one is taken.
-func TestQueue_NamespacesTakeTurns(t *testing.T) {
+// The letter of a key is its namespace. A step adds a key, "!key" adds it rate-limited, and "." gets one.
+func TestQueue_RoundRobin(t *testing.T) {
 	for name, row := range map[string]struct{ steps, want string }{
-		"one namespace keeps its order":  {"a3 a1 a2", "a3 a1 a2"},
-		"few do not wait for many":       {"a1 a2 a3 a4 b1 c1 b2", "a1 b1 c1 a2 b2 a3 a4"},
-		"who comes late waits one round": {"a1 a2 a3 a4 . b1", "a1 a2 b1 a3 a4"},
-		"a namespace comes back":         {"a1 . b1 b2 a2", "a1 b1 a2 b2"},
-		"a key waits once":               {"a1 b1 a1", "a1 b1"},
-		"what has failed takes its turn": {"a1 a2 a3 !b1", "a1 b1 a2 a3"},
+		"one namespace keeps its order":   {"a3 a1 a2", "a3 a1 a2"},
+		"few do not wait for many":        {"a1 a2 a3 a4 b1 c1 b2", "a1 b1 c1 a2 b2 a3 a4"},
+		"a new namespace waits one round": {"a1 a2 a3 a4 . b1", "a1 a2 b1 a3 a4"},
+		"a namespace comes back":          {"a1 . b1 b2 a2", "a1 b1 a2 b2"},
+		"keys are deduplicated":           {"a1 b1 a1", "a1 b1"},
+		"retries are queued fairly":       {"a1 a2 a3 !b1", "a1 b1 a2 a3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
