@@ -1,4 +1,4 @@
-// Package version says which Spillway this is.
+// Package version reports the version of this build.
 package version
 
 import (
@@ -10,20 +10,21 @@ import (
 // Both are set by the linker: -X github.com/spillway-dev/spillway/internal/version.version=0.2.0. The version has no leading v.
 var version, commit string
 
-// Version is the version of this program, a semantic version without a leading v; "0.0.0-dev" when it was built without one.
+// Version returns the semantic version of this program without a leading v, or "0.0.0-dev" if it was built without one.
 func Version() string {
-	return cmp.Or(version, installed(debug.ReadBuildInfo()), "0.0.0-dev")
+	return cmp.Or(version, moduleVersion(debug.ReadBuildInfo()), "0.0.0-dev")
 }
 
-// installed is the version that `go install` took; empty for what was built from a checkout.
-func installed(info *debug.BuildInfo, ok bool) string {
+// moduleVersion returns the version that `go install` downloaded. It is empty for a build from a checkout.
+func moduleVersion(info *debug.BuildInfo, ok bool) string {
 	if !ok || info.Main.Sum == "" {
 		return ""
 	}
 	return strings.TrimPrefix(info.Main.Version, "v")
 }
 
-// Commit is the revision this program was built from; empty when neither the linker was told nor the go command noted it.
+// Commit returns the revision that this program was built from. It is empty if neither the linker flags nor the build
+// info have it.
 func Commit() string {
 	if commit != "" {
 		return commit

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestInstalled: a program that `go install` built knows its version; one from a checkout has none of its own.
-func TestInstalled(t *testing.T) {
+func TestModuleVersion(t *testing.T) {
 	for name, row := range map[string]struct {
 		module debug.Module
 		want   string
@@ -15,11 +14,11 @@ func TestInstalled(t *testing.T) {
 		"from a checkout": {debug.Module{Version: "v0.3.2-0.20261222100000-abcdef123456+dirty"}, ""},
 		"without git":     {debug.Module{Version: "(devel)"}, ""},
 	} {
-		if got := installed(&debug.BuildInfo{Main: row.module}, true); got != row.want {
+		if got := moduleVersion(&debug.BuildInfo{Main: row.module}, true); got != row.want {
 			t.Errorf("%s: %q, want %q", name, got, row.want)
 		}
 	}
-	if got := installed(nil, false); got != "" {
-		t.Errorf("without a word on how it was built: %q", got)
+	if got := moduleVersion(nil, false); got != "" {
+		t.Errorf("without build info: %q", got)
 	}
 }
