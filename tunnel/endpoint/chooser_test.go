@@ -188,7 +188,7 @@ func TestChooser_ExcludedCIDRs_TLS(t *testing.T) {
 	running.Go(func() { c.Run(t.Context()) })
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(5 * time.Millisecond) {
 		if attempts := logs.FilterMessage("relay is not connected").All(); len(attempts) > 0 {
-			if got := fmt.Sprint(attempts[0].ContextMap()["error"]); !strings.Contains(got, "no address of another machine") {
+			if got := fmt.Sprint(attempts[0].ContextMap()["error"]); !strings.Contains(got, "not the address of a remote host") {
 				t.Errorf("the attempt ended with %q, want a refusal of the address", got)
 			}
 			return
