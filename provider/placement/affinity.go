@@ -24,17 +24,18 @@ type partners struct {
 	self    bool           // the pod satisfies its own affinity, so it may be the first of its group
 }
 
-// partners returns those of a pod. Pods that are leaving do not count, nor those on a virtual node that have no twin.
-func (p *pass) partners(c *claim) partners {
+// partners returns the partners of a pod. It ignores terminating and released pods, and pods on a virtual node that
+// have no twin.
+func (p *pass) partners(c *candidatePod) partners {
 	out := partners{bound: map[string]int{}, pending: map[string]int{}}
-	for _, o := range p.matching(c) {
+	for _, o := range p.affinityMatches(c) {
 		switch {
 		case o == c:
 			out.self = true
-		case o.ending() || o.released():
+		case o.isTerminating() || o.isReleased():
 		case o.node != nil && (o.node.peer == Home || !pinnedToNode(o.Pod.Pod)):
 			out.bound[o.node.peer]++
-		case o.spot == toPeer || o.spot == waiting:
+		case o.location == sentToPeer || o.location == unscheduled:
 			out.pending[o.peer]++
 		}
 	}
@@ -44,8 +45,8 @@ func (p *pass) partners(c *claim) partners {
 	return out
 }
 
-// first reports whether the pod may start its group anywhere.
-func (g partners) first() bool { return g.self && len(g.bound) == 0 }
+// canStartGroup reports whether the pod may start its group anywhere.
+func (g partners) canStartGroup() bool { return g.self && len(g.bound) == 0 }
 
 // onlyInPeers reports whether the pod belongs to a group that is in peers, or on its way there, and not at home.
 func (g partners) onlyInPeers() bool {
@@ -62,13 +63,13 @@ func pinnedToNode(pod *corev1.Pod) bool {
 	return mirror || owner != nil && owner.Kind == "DaemonSet"
 }
 
-// matching returns all pods that a pod's required affinity selects. Pods of one template share the result.
-func (p *pass) matching(c *claim) []*claim {
+// affinityMatches returns all pods that a pod's required affinity selects. Pods of one template share the result.
+func (p *pass) affinityMatches(c *candidatePod) []*candidatePod {
 	key := c.Namespace + "/" + c.Spec.Affinity.PodAffinity.String()
 	found, known := p.matches[key]
 	if !known {
 		terms := podaffinity.Required(c.Pod.Pod)
-		for _, o := range p.claims {
+		for _, o := range p.pods {
 			if terms.MatchAll(o.Pod.Pod, p.namespaceLabels(o.Namespace)) {
 				found = append(found, o)
 			}
@@ -97,8 +98,8 @@ func hasLabel(n *node, key string) bool {
 	return found
 }
 
-// affinityConflict says why a pod's required affinity cannot hold on a virtual node; empty if it can.
-func (p *pass) affinityConflict(c *claim, n *node) string {
+// affinityConflict explains why a virtual node cannot satisfy a pod's required affinity, or returns "".
+func (p *pass) affinityConflict(c *candidatePod, n *node) string {
 	const noPartner = "runs no pod that the pod's required affinity selects"
 	if hasAffinityLabels(c.Pod.Pod, n) {
 		if p.partnersInOtherDomain(c, n) {
@@ -117,14 +118,14 @@ func (p *pass) affinityConflict(c *claim, n *node) string {
 	}
 	g := p.partners(c)
 	switch {
-	case g.first():
+	case g.canStartGroup():
 		// A gated pod is restricted to its peer permanently, so it must go where the rest of its group is going.
-		if c.spot == gated && len(g.pending) > 0 && (g.pending[Home] > 0 || g.pending[n.peer] == 0) {
+		if c.location == gated && len(g.pending) > 0 && (g.pending[Home] > 0 || g.pending[n.peer] == 0) {
 			return "is not where the other pods of its required affinity are going"
 		}
 	case g.bound[n.peer] == 0:
 		return noPartner
-	case p.exclusive(c, n.peer) >= g.bound[n.peer]:
+	case p.excludedHosts(c, n.peer) >= g.bound[n.peer]:
 		return "has no host left that satisfies both the pod's affinity and its anti-affinity"
 	}
 	return ""
@@ -132,13 +133,13 @@ func (p *pass) affinityConflict(c *claim, n *node) string {
 
 // partnersInOtherDomain reports whether the scheduler rejects a virtual node that has the topology labels of a pod's
 // required affinity, because the selected pods are on virtual nodes with other values.
-func (p *pass) partnersInOtherDomain(c *claim, n *node) (found bool) {
+func (p *pass) partnersInOtherDomain(c *candidatePod, n *node) (found bool) {
 	terms := podaffinity.Required(c.Pod.Pod)
 	if len(terms) == 0 {
 		return false
 	}
-	for _, o := range p.matching(c) {
-		if o == c || o.node == nil || o.ending() || !hasAffinityLabels(c.Pod.Pod, o.node) {
+	for _, o := range p.affinityMatches(c) {
+		if o == c || o.node == nil || o.isTerminating() || !hasAffinityLabels(c.Pod.Pod, o.node) {
 			continue
 		}
 		differs := func(t podaffinity.Term) bool { return o.node.Labels[t.TopologyKey] != n.Labels[t.TopologyKey] }
@@ -150,15 +151,15 @@ func (p *pass) partnersInOtherDomain(c *claim, n *node) (found bool) {
 	return found
 }
 
-// exclusive returns how many hosts of a pod's partners in a peer are taken by pods that require the same partners, and
-// that the pod must not share a host with.
-func (p *pass) exclusive(c *claim, peer string) (taken int) {
+// excludedHosts returns how many hosts of a pod's partners in a peer are taken by pods that require the same partners,
+// and that the pod must not share a host with.
+func (p *pass) excludedHosts(c *candidatePod, peer string) (taken int) {
 	byHost := func(t podaffinity.Term) bool { return t.TopologyKey == corev1.LabelHostname }
 	anti := slices.DeleteFunc(podaffinity.RequiredAnti(c.Pod.Pod), func(t podaffinity.Term) bool { return !byHost(t) })
 	if len(anti) == 0 || !slices.ContainsFunc(podaffinity.Required(c.Pod.Pod), byHost) {
 		return 0
 	}
-	for _, o := range p.claims {
+	for _, o := range p.pods {
 		if o == c || o.Namespace != c.Namespace || o.Spec.Affinity == nil || o.node == nil || o.node.peer != peer {
 			continue
 		}
@@ -170,27 +171,28 @@ func (p *pass) exclusive(c *claim, peer string) (taken int) {
 	return taken
 }
 
-// repelled reports whether a required anti-affinity, the pod's own or another's, keeps a pod off a node. This includes guards.
-func (p *pass) repelled(c *claim, n *node) bool {
-	repels := func(from, to *claim, other *node) bool {
-		if from.anti == nil {
-			from.anti = podaffinity.RequiredAnti(from.Pod.Pod)
+// violatesAntiAffinity reports whether a required anti-affinity, the pod's own or another pod's, keeps a pod off a
+// node. This includes guard pods.
+func (p *pass) violatesAntiAffinity(c *candidatePod, n *node) bool {
+	repels := func(from, to *candidatePod, other *node) bool {
+		if from.antiAffinity == nil {
+			from.antiAffinity = podaffinity.RequiredAnti(from.Pod.Pod)
 		}
-		return slices.ContainsFunc(from.anti, func(t podaffinity.Term) bool {
+		return slices.ContainsFunc(from.antiAffinity, func(t podaffinity.Term) bool {
 			return hasLabel(n, t.TopologyKey) && hasLabel(other, t.TopologyKey) && n.Labels[t.TopologyKey] == other.Labels[t.TopologyKey] &&
 				t.Matches(to.Pod.Pod, p.namespaceLabels(to.Namespace))
 		})
 	}
-	return slices.ContainsFunc(p.claims, func(o *claim) bool {
+	return slices.ContainsFunc(p.pods, func(o *candidatePod) bool {
 		return o != c && o.node != nil && (repels(o, c, o.node) || repels(c, o, o.node))
 	})
 }
 
-// partnerAtHome reports whether the successor of a pod could satisfy its required affinity at home.
-func (p *pass) partnerAtHome(c *claim) bool {
+// hasPartnerAtHome reports whether a pod's replacement could satisfy its required affinity at home.
+func (p *pass) hasPartnerAtHome(c *candidatePod) bool {
 	if !podaffinity.NeedsBinding(c.Pod.Pod) {
 		return true
 	}
 	g := p.partners(c)
-	return g.first() || g.bound[Home] > 0
+	return g.canStartGroup() || g.bound[Home] > 0
 }

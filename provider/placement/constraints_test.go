@@ -17,11 +17,11 @@ const inWest, inEast = "spillway-west", "spillway-east"
 // summarize decides for a cluster with the peers east and west, whose nodes have a region but no host name, and returns
 // "Action pod peer Reason" for each decision.
 func summarize(burst v1alpha1.Burst, pods ...Pod) string {
-	nodes := []*corev1.Node{ownNode("home", "100"), virtualNode("east", "4"), virtualNode("west", "4")}
+	nodes := []*corev1.Node{localNode("home", "100"), virtualNode("east", "4"), virtualNode("west", "4")}
 	delete(nodes[1].Labels, corev1.LabelHostname)
 	delete(nodes[2].Labels, corev1.LabelHostname)
 	nodes[1].Labels[corev1.LabelTopologyRegion], nodes[2].Labels[corev1.LabelTopologyRegion] = "east", "west"
-	policy := policyOf(burst, "east", "west")
+	policy := newPolicy(burst, "east", "west")
 	policy.Repatriate = noon()
 	var out []string
 	for _, d := range Decide(Input{Now: noon(), Nodes: nodes, Pods: pods, Policies: []Policy{policy}}).Decisions {
@@ -115,7 +115,7 @@ func threshold(pods int32) v1alpha1.Burst {
 }
 
 func TestDecide_Volumes(t *testing.T) {
-	pending := stuck(time.Minute)
+	pending := unschedulableFor(time.Minute)
 	one := func(options ...podOption) []Pod { return []Pod{appPod("db-0", options...)} }
 	ordinary, unknown, clone := withVolume(volumes.CannotFollow, ""), withVolume(volumes.Unknown, ""), withVolume(volumes.CloneInPeer, "west")
 	runConstraintRows(t, map[string]constraintRow{
@@ -130,15 +130,15 @@ func TestDecide_Volumes(t *testing.T) {
 		"over the threshold, a hard spread":    {threshold(0), one(withZoneSpread, withGate), "Admit db-0 NoPeerHasRoom"},
 		"over the threshold, a resource claim": {
 			threshold(0), one(withGate, func(p *Pod) { p.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "gpu"}} }), "Admit db-0 NoPeerHasRoom"},
-		"Allowed, an ordinary PVC has appeared": {pods: one(whenAllowed, ordinary, withGate), want: "Admit db-0 KeptAtHome"},
-		"Allowed, one of our class has":         {pods: one(whenAllowed, withGate), want: "Admit db-0 NoThreshold"},
-		"Allowed, a clone":                      {pods: one(whenAllowed, clone, withGate), want: "Admit db-0 west RequiresPeer"},
-		"Always, an ordinary PVC":               {pods: one(whenAlways, ordinary, withGate), want: "Wait db-0 PVCCannotFollow"},
+		"Allowed, an ordinary PVC has appeared":           {pods: one(whenAllowed, ordinary, withGate), want: "Admit db-0 KeptAtHome"},
+		"Allowed, a PVC of Spillway's class has appeared": {pods: one(whenAllowed, withGate), want: "Admit db-0 NoThreshold"},
+		"Allowed, a clone":                                {pods: one(whenAllowed, clone, withGate), want: "Admit db-0 west RequiresPeer"},
+		"Always, an ordinary PVC":                         {pods: one(whenAlways, ordinary, withGate), want: "Wait db-0 PVCCannotFollow"},
 		"Always, a clone in another peer": {
 			pods: one(whenAlways, clone, withGate, selecting(v1alpha1.LabelPeer, "east")), want: "Wait db-0 NoPeerHasRoom"},
 		"Always, a volume in another peer": {
 			pods: one(whenAlways, withVolume(volumes.BoundInPeer, "west"), pending, selecting(v1alpha1.LabelPeer, "east")), want: "Wait db-0 PVCCannotFollow"},
-		"Always, a new pod with an ephemeral volume": {pods: one(whenAlways, withVolume(volumes.OrdinaryEphemeral, ""), created(time.Second))},
+		"Always, a new pod with an ephemeral volume": {pods: one(whenAlways, withVolume(volumes.OrdinaryEphemeral, ""), createdAgo(time.Second))},
 		"Always, one that stays unscheduled":         {pods: one(whenAlways, withVolume(volumes.OrdinaryEphemeral, "")), want: "Wait db-0 PVCCannotFollow"},
 		"a refusal does not apply to other pods of the same size": {
 			pods: []Pod{appPod("db-0", withZoneSpread, pending), appPod("web-0", pending)}, want: "Wait db-0 NoPeerHasRoom, Overflow web-0 east NoRoomAtHome"},
@@ -147,7 +147,7 @@ func TestDecide_Volumes(t *testing.T) {
 
 func TestDecide_PodAffinity(t *testing.T) {
 	const host, bound = corev1.LabelHostname, "Bind web-0 west PodAffinity"
-	pending, toCache, cache := stuck(time.Minute), withAffinity("cache", host), partnerOn("cache-0", inWest)
+	pending, toCache, cache := unschedulableFor(time.Minute), withAffinity("cache", host), partnerOn("cache-0", inWest)
 	web := func(options ...podOption) Pod {
 		return appPod("web-0", append([]podOption{whenAllowed, toCache, pending}, options...)...)
 	}
@@ -159,28 +159,28 @@ func TestDecide_PodAffinity(t *testing.T) {
 	unsteered := web()
 	unsteered.Steered = false
 	runConstraintRows(t, map[string]constraintRow{
-		"the partner is in a peer":      {pods: []Pod{cache, web()}, want: bound},
-		"by zone":                       {pods: []Pod{cache, web(withAffinity("cache", corev1.LabelTopologyZone))}, want: bound},
-		"by a label of home's own":      {pods: []Pod{cache, web(withAffinity("cache", "rack"))}},
-		"the partner is at home":        {pods: []Pod{partnerOn("cache-0", "home"), web()}},
-		"there is no partner":           {pods: []Pod{web()}},
-		"the partner is terminating":    {pods: []Pod{partnerOn("cache-0", inWest, ended), web()}},
-		"the partner has no twin":       {pods: []Pod{partnerOn("cache-0", inWest, daemon), web()}},
-		"the scheduler has not tried":   {pods: []Pod{cache, appPod("web-0", whenAllowed, toCache)}},
-		"it preempts at home":           {pods: []Pod{cache, web(func(p *Pod) { p.Status.NominatedNodeName = "home" })}},
-		"it has another scheduler":      {pods: []Pod{cache, web(func(p *Pod) { p.Spec.SchedulerName = "volcano" })}},
-		"no policy selects it":          {pods: []Pod{cache, unsteered}},
-		"it does not tolerate the peer": {pods: []Pod{cache, web(tolerating("east"))}},
-		"it selects another peer":       {pods: []Pod{cache, web(selecting(v1alpha1.LabelPeer, "east"))}},
-		"it has a hard spread":          {pods: []Pod{cache, web(withZoneSpread)}},
-		"its PVC cannot follow":         {pods: []Pod{cache, web(withVolume(volumes.CannotFollow, ""))}},
-		"its volume is in another peer": {pods: []Pod{cache, web(withVolume(volumes.BoundInPeer, "east"))}},
-		"its class forbids the peer":    {pods: []Pod{cache, web(withTopology("east"))}},
-		"its twin would lose the term":  {pods: []Pod{cache, web(anyNamespace)}},
-		"a host port for one of two":    {pods: []Pod{cache, web(hostPort), appPod("web-1", whenAllowed, toCache, pending, hostPort)}, want: bound},
-		"a guard repels it":             {pods: []Pod{cache, partnerOn("guard-0", inWest, withAntiAffinity("web", v1alpha1.LabelPeer)), web()}},
-		"its anti-affinity to the peer": {pods: []Pod{cache, partnerOn("db-0", inWest), web(withAntiAffinity("db", v1alpha1.LabelPeer))}},
-		"capacity for one of two":       {pods: []Pod{cache, web(requesting("cpu", "2")), appPod("web-1", whenAllowed, toCache, pending, requesting("cpu", "2"))}, want: bound},
+		"the partner is in a peer":              {pods: []Pod{cache, web()}, want: bound},
+		"by zone":                               {pods: []Pod{cache, web(withAffinity("cache", corev1.LabelTopologyZone))}, want: bound},
+		"by a label that only local nodes have": {pods: []Pod{cache, web(withAffinity("cache", "rack"))}},
+		"the partner is at home":                {pods: []Pod{partnerOn("cache-0", "home"), web()}},
+		"there is no partner":                   {pods: []Pod{web()}},
+		"the partner is terminating":            {pods: []Pod{partnerOn("cache-0", inWest, terminating), web()}},
+		"the partner has no twin":               {pods: []Pod{partnerOn("cache-0", inWest, daemon), web()}},
+		"the scheduler has not tried":           {pods: []Pod{cache, appPod("web-0", whenAllowed, toCache)}},
+		"it preempts at home":                   {pods: []Pod{cache, web(func(p *Pod) { p.Status.NominatedNodeName = "home" })}},
+		"it has another scheduler":              {pods: []Pod{cache, web(func(p *Pod) { p.Spec.SchedulerName = "volcano" })}},
+		"no policy selects it":                  {pods: []Pod{cache, unsteered}},
+		"it does not tolerate the peer":         {pods: []Pod{cache, web(tolerating("east"))}},
+		"it selects another peer":               {pods: []Pod{cache, web(selecting(v1alpha1.LabelPeer, "east"))}},
+		"it has a hard spread":                  {pods: []Pod{cache, web(withZoneSpread)}},
+		"its PVC cannot follow":                 {pods: []Pod{cache, web(withVolume(volumes.CannotFollow, ""))}},
+		"its volume is in another peer":         {pods: []Pod{cache, web(withVolume(volumes.BoundInPeer, "east"))}},
+		"its class forbids the peer":            {pods: []Pod{cache, web(withTopology("east"))}},
+		"its twin would lose the term":          {pods: []Pod{cache, web(anyNamespace)}},
+		"a host port for one of two":            {pods: []Pod{cache, web(hostPort), appPod("web-1", whenAllowed, toCache, pending, hostPort)}, want: bound},
+		"a guard repels it":                     {pods: []Pod{cache, partnerOn("guard-0", inWest, withAntiAffinity("web", v1alpha1.LabelPeer)), web()}},
+		"its anti-affinity to the peer":         {pods: []Pod{cache, partnerOn("db-0", inWest), web(withAntiAffinity("db", v1alpha1.LabelPeer))}},
+		"capacity for one of two":               {pods: []Pod{cache, web(requesting("cpu", "2")), appPod("web-1", whenAllowed, toCache, pending, requesting("cpu", "2"))}, want: bound},
 		"one pod for each host of a partner": {
 			pods: []Pod{cache, web(withAntiAffinity("web", host)), appPod("web-1", whenAllowed, toCache, pending, withAntiAffinity("web", host))}, want: bound},
 
@@ -195,7 +195,7 @@ func TestDecide_PodAffinity(t *testing.T) {
 }
 
 func TestDecide_SelfAffineGroup(t *testing.T) {
-	self, pending := withAffinity("web", corev1.LabelHostname), stuck(time.Minute)
+	self, pending := withAffinity("web", corev1.LabelHostname), unschedulableFor(time.Minute)
 	runConstraintRows(t, map[string]constraintRow{
 		"the first pod is left to the scheduler": {pods: []Pod{appPod("web-0", whenAllowed, self, withGate)}, want: "Admit web-0 NoThreshold"},
 		"home is full": {

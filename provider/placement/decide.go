@@ -15,133 +15,133 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Decide says which pods overflow, which come home, and why others do neither.
+// Decide returns which pods overflow, which come home, and why others wait.
 //
-// Pods of a higher priority are asked first, then older ones. Room and limits that a pod takes are taken for all that follow: the
-// decisions of one pass can be applied together.
+// It handles pods by descending priority, then oldest first. Each decision reserves capacity and counts against limits
+// for the pods that follow, so all decisions of one call can be applied together.
 func Decide(in Input) Outcome {
-	p := &pass{in: in, board: newBoard(in), matches: map[string][]*claim{}, namespaces: map[string]labels.Set{}}
-	p.rules = newRules(p)
-	p.gather()
-	p.findFailing()
-	for _, c := range p.claims {
+	p := &pass{in: in, snapshot: newNodeSnapshot(in), matches: map[string][]*candidatePod{}, namespaces: map[string]labels.Set{}}
+	p.policies = newPolicyStates(p)
+	p.accountPods()
+	p.recordFailingPeers()
+	for _, c := range p.pods {
 		p.place(c)
 	}
 	p.comeHome()
-	for _, r := range p.rules {
-		p.out.Policies = append(p.out.Policies, r.said())
+	for _, r := range p.policies {
+		p.out.Policies = append(p.out.Policies, r.finalState())
 	}
 	return p.out
 }
 
-// pass is one run of Decide.
+// pass is the state of one call of Decide.
 type pass struct {
-	in      Input
-	board   *board
-	room    *room
-	ahead   *room // see homeAhead; nil before it is asked for
-	rules   []*rule
-	claims  []*claim // the pods that count, in the order in which they are asked
-	failing map[string]time.Time
-	out     Outcome
+	in        Input
+	snapshot  *nodeSnapshot
+	capacity  *freeCapacity
+	projected *freeCapacity // cache of projectedCapacity
+	policies  []*policyState
+	pods      []*candidatePod // all non-terminal pods, sorted by compareCandidates
+	failing   map[string]time.Time
+	out       Outcome
 
-	matches    map[string][]*claim   // cache of matching
-	namespaces map[string]labels.Set // cache of namespaceLabels
+	matches    map[string][]*candidatePod // cache of affinityMatches
+	namespaces map[string]labels.Set      // cache of namespaceLabels
 }
 
-// spot is where a pod is.
-type spot int
+// location is the scheduling state of a pod.
+type location int
 
 const (
-	atHome  spot = iota // bound to an own node
-	atPeer              // bound to a virtual node
-	toPeer              // sent to a peer, not bound yet
-	waiting             // not bound, and sent nowhere
-	gated               // waits for a decision before the scheduler sees it
-	nowhere             // bound to a node that is not known
+	atHome        location = iota // bound to a local node
+	atPeer                        // bound to a virtual node
+	sentToPeer                    // sent to a peer, not bound yet
+	unscheduled                   // neither bound nor sent to a peer
+	gated                         // has Spillway's scheduling gate
+	onUnknownNode                 // bound to an unknown node
 )
 
-// claim is a pod and what it takes.
-type claim struct {
+// candidatePod is a pod with its location and requirements.
+type candidatePod struct {
 	Pod
-	rule  *rule // nil: none
-	spot  spot
-	peer  string // of atPeer and toPeer
-	sent  []Sent
-	shape *shape
+	policy   *policyState // nil without a burst policy
+	location location
+	peer     string // set for atPeer and sentToPeer
+	attempts []Sent
+	shape    *podShape
 
-	node     *node             // that it is bound to, or is being bound to in this pass
-	reserved *node             // on which it has capacity while it is on its way
-	anti     podaffinity.Terms // cache of its required anti-affinity
+	node         *node             // the node that the pod is bound to, or that this pass binds it to
+	reserved     *node             // the node on which a pod that was sent to a peer has capacity reserved
+	antiAffinity podaffinity.Terms // cache of the required anti-affinity terms
 }
 
-// gather finds out where pods are, and takes what they have.
-func (p *pass) gather() {
+// accountPods locates all pods and charges their requests to their nodes and policies.
+func (p *pass) accountPods() {
 	for i := range p.in.Pods {
 		pod := &p.in.Pods[i]
 		if pod.Pod != nil && !podstatus.IsTerminal(pod.Pod) {
-			p.claims = append(p.claims, p.claim(*pod))
+			p.pods = append(p.pods, p.newCandidate(*pod))
 		}
 	}
-	slices.SortFunc(p.claims, first)
-	p.room = newRoom(p.board)
-	for _, c := range p.claims {
-		if i, known := p.board.byName[c.Spec.NodeName]; known {
-			p.room.take(i, c.shape.needs)
+	slices.SortFunc(p.pods, compareCandidates)
+	p.capacity = newFreeCapacity(p.snapshot)
+	for _, c := range p.pods {
+		if i, known := p.snapshot.byName[c.Spec.NodeName]; known {
+			p.capacity.reserve(i, c.shape.requests)
 		}
 	}
-	for _, c := range p.claims {
-		if c.spot == toPeer {
-			if i := p.room.among(p.board.access(c.shape.class, c.peer).nodes, c.shape.needs); i >= 0 {
-				p.room.take(i, c.shape.needs)
-				c.reserved = &p.board.nodes[i]
+	for _, c := range p.pods {
+		if c.location == sentToPeer {
+			if i := p.capacity.firstFit(p.snapshot.eligibleNodes(c.shape.podClass, c.peer).nodes, c.shape.requests); i >= 0 {
+				p.capacity.reserve(i, c.shape.requests)
+				c.reserved = &p.snapshot.nodes[i]
 			}
 		}
-		if c.rule != nil {
-			c.rule.count(c)
+		if c.policy != nil {
+			c.policy.account(c)
 		}
 	}
 }
 
-func (p *pass) claim(pod Pod) *claim {
-	c := &claim{Pod: pod, sent: ParseBurst(pod.Annotations[v1alpha1.AnnotationBurst])}
-	if pod.Policy >= 0 && pod.Policy < len(p.rules) {
-		c.rule = p.rules[pod.Policy]
+func (p *pass) newCandidate(pod Pod) *candidatePod {
+	c := &candidatePod{Pod: pod, attempts: ParseBurst(pod.Annotations[v1alpha1.AnnotationBurst])}
+	if pod.Policy >= 0 && pod.Policy < len(p.policies) {
+		c.policy = p.policies[pod.Policy]
 	}
-	c.shape = p.board.shape(pod.Pod, p.board.needs(pod), false)
+	c.shape = p.snapshot.shape(pod.Pod, p.snapshot.requests(pod), false)
 	if c.KeptAtHome == "" && !c.PeersOnly && c.Volumes.HomeOnly() {
 		c.KeptAtHome = c.Volumes.String()
 	}
-	i, known := p.board.byName[pod.Spec.NodeName]
+	i, known := p.snapshot.byName[pod.Spec.NodeName]
 	if known {
-		c.node = &p.board.nodes[i]
+		c.node = &p.snapshot.nodes[i]
 	}
 	switch {
-	case known && p.board.nodes[i].peer != Home:
-		c.spot, c.peer = atPeer, p.board.nodes[i].peer
+	case known && p.snapshot.nodes[i].peer != Home:
+		c.location, c.peer = atPeer, p.snapshot.nodes[i].peer
 	case known:
-		c.spot = atHome
+		c.location = atHome
 	case pod.Spec.NodeName != "":
-		c.spot = nowhere
+		c.location = onUnknownNode
 	case Gated(pod.Pod):
-		c.spot = gated
+		c.location = gated
 	default:
-		if c.rule == nil || c.Migrating {
+		if c.policy == nil || c.Migrating {
 			c.peer = pod.Spec.NodeSelector[v1alpha1.LabelPeer]
 		}
-		if len(c.sent) > 0 {
-			c.peer = c.sent[len(c.sent)-1].Peer
+		if len(c.attempts) > 0 {
+			c.peer = c.attempts[len(c.attempts)-1].Peer
 		}
-		c.spot = toPeer
+		c.location = sentToPeer
 		if c.peer == "" {
-			c.spot = waiting
+			c.location = unscheduled
 		}
 	}
 	return c
 }
 
-// first orders pods as they are asked: those of a higher priority first, then older ones.
-func first(a, b *claim) int {
+// compareCandidates orders pods by descending priority, then oldest first.
+func compareCandidates(a, b *candidatePod) int {
 	return cmp.Or(
 		cmp.Compare(priority(b.Pod.Pod), priority(a.Pod.Pod)),
 		a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
@@ -155,13 +155,13 @@ func priority(pod *corev1.Pod) int32 {
 	return *pod.Spec.Priority
 }
 
-func (c *claim) ending() bool { return c.DeletionTimestamp != nil }
+func (c *candidatePod) isTerminating() bool { return c.DeletionTimestamp != nil }
 
-// released says that its controller was made to let go of it.
-func (c *claim) released() bool { return c.Labels[v1alpha1.LabelMoving] != "" }
+// isReleased reports whether the pod was released from its ReplicaSet.
+func (c *candidatePod) isReleased() bool { return c.Labels[v1alpha1.LabelMoving] != "" }
 
-// owner is the controller that makes another one when this one goes.
-func (c *claim) owner() types.UID {
+// owner returns the UID of the controller that replaces the pod, or the pod's own UID if it has none.
+func (c *candidatePod) owner() types.UID {
 	if uid := c.Labels[v1alpha1.LabelMoving]; uid != "" {
 		return types.UID(uid)
 	}
@@ -173,8 +173,8 @@ func (c *claim) owner() types.UID {
 	return c.UID
 }
 
-// unschedulable is the scheduler's word that a pod found no node; nil when it did not say so.
-func (c *claim) unschedulable() *corev1.PodCondition {
+// unschedulableCondition returns the PodScheduled condition if the scheduler found no node for the pod, or nil.
+func (c *candidatePod) unschedulableCondition() *corev1.PodCondition {
 	for i := range c.Status.Conditions {
 		cond := &c.Status.Conditions[i]
 		if cond.Type == corev1.PodScheduled && cond.Status == corev1.ConditionFalse && cond.Reason == corev1.PodReasonUnschedulable {
@@ -184,13 +184,13 @@ func (c *claim) unschedulable() *corev1.PodCondition {
 	return nil
 }
 
-// again has Decide run again at a time that is still to come.
-func (p *pass) again(at time.Time) {
+// requeueAt asks for another call of Decide at a future time. The earliest time wins.
+func (p *pass) requeueAt(at time.Time) {
 	if at.After(p.in.Now) && (p.out.Next.IsZero() || at.Before(p.out.Next)) {
 		p.out.Next = at
 	}
 }
 
-func (p *pass) decide(c *claim, action Action, peer, reason, message string) {
+func (p *pass) decide(c *candidatePod, action Action, peer, reason, message string) {
 	p.out.Decisions = append(p.out.Decisions, Decision{Pod: c.Pod.Pod, Action: action, Peer: peer, Reason: reason, Message: message})
 }

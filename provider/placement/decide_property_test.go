@@ -15,31 +15,31 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// rounds is how many clusters are made up.
+// rounds is how many random clusters each test generates.
 const rounds = 150
 
-// madeUp is a random cluster. What it holds at first is within every limit, so that what is over one was decided.
-type madeUp struct {
+// inputGenerator builds a random cluster.
+type inputGenerator struct {
 	*rand.Rand
 	in    Input
 	peers []string
-	calm  bool // nobody waits for a place, and home has much room
+	idle  bool // no pod is unschedulable, and home has ample capacity
 }
 
-func makeUp(seed uint64) Input {
-	m := &madeUp{Rand: rand.New(rand.NewPCG(seed, 7)), in: Input{Now: noon()}}
-	m.calm = m.IntN(2) == 0
+func randomInput(seed uint64) Input {
+	m := &inputGenerator{Rand: rand.New(rand.NewPCG(seed, 7)), in: Input{Now: noon()}}
+	m.idle = m.IntN(2) == 0
 	for i := range 1 + m.IntN(4) {
 		cpu := 1 + m.IntN(16)
-		if m.calm {
+		if m.idle {
 			cpu *= 8
 		}
-		m.in.Nodes = append(m.in.Nodes, m.vary(ownNode(fmt.Sprintf("own-%d", i), fmt.Sprint(cpu))))
+		m.in.Nodes = append(m.in.Nodes, m.randomize(localNode(fmt.Sprintf("own-%d", i), fmt.Sprint(cpu))))
 	}
 	for i := range 1 + m.IntN(5) {
 		peer := fmt.Sprintf("peer-%d", i)
 		m.peers = append(m.peers, peer)
-		m.in.Nodes = append(m.in.Nodes, m.vary(virtualNode(peer, fmt.Sprint(m.IntN(20)))))
+		m.in.Nodes = append(m.in.Nodes, m.randomize(virtualNode(peer, fmt.Sprint(m.IntN(20)))))
 	}
 	for i := range 1 + m.IntN(3) {
 		m.in.Policies = append(m.in.Policies, m.policy(fmt.Sprintf("policy-%d", i)))
@@ -54,7 +54,7 @@ func makeUp(seed uint64) Input {
 	return m.in
 }
 
-func (m *madeUp) vary(n *corev1.Node) *corev1.Node {
+func (m *inputGenerator) randomize(n *corev1.Node) *corev1.Node {
 	n.Labels["disk"] = []string{"ssd", "hdd"}[m.IntN(2)]
 	n.Labels[v1alpha1.LabelPrice] = []string{"", "free", "1", "0.5"}[m.IntN(4)]
 	switch m.IntN(8) {
@@ -68,15 +68,15 @@ func (m *madeUp) vary(n *corev1.Node) *corev1.Node {
 	return n
 }
 
-func (m *madeUp) policy(name string) Policy {
-	p := policyOf(v1alpha1.Burst{}, m.peers...)
+func (m *inputGenerator) policy(name string) Policy {
+	p := newPolicy(v1alpha1.Burst{}, m.peers...)
 	p.Name = name
 	p.Burst.Choose = []v1alpha1.BurstChoice{"", v1alpha1.BurstInOrder, v1alpha1.BurstWeighted, v1alpha1.BurstCheapest}[m.IntN(4)]
 	if m.IntN(3) == 0 {
-		p.Burst.Threshold = &v1alpha1.BurstThreshold{Pods: pointer(int32(m.IntN(10)))}
+		p.Burst.Threshold = &v1alpha1.BurstThreshold{Pods: new(int32(m.IntN(10)))}
 	}
 	if m.IntN(2) == 0 {
-		p.Burst.ComeHome.MaxConcurrent = pointer(int32(1 + m.IntN(4)))
+		p.Burst.ComeHome.MaxConcurrent = new(int32(1 + m.IntN(4)))
 	}
 	if m.IntN(4) == 0 {
 		p.Repatriate = noon().Add(-time.Duration(m.IntN(3)) * time.Hour)
@@ -85,17 +85,17 @@ func (m *madeUp) policy(name string) Policy {
 	for i := range p.Peers {
 		p.Peers[i].Weight = int32(1 + m.IntN(5))
 		if m.IntN(3) == 0 {
-			p.Peers[i].MaxPods = pointer(int32(m.IntN(6)))
+			p.Peers[i].MaxPods = new(int32(m.IntN(6)))
 		}
 		if m.IntN(3) == 0 {
-			p.Peers[i].MaxRequests = amounts("cpu", fmt.Sprint(m.IntN(8)))
+			p.Peers[i].MaxRequests = resourceList("cpu", fmt.Sprint(m.IntN(8)))
 		}
 	}
 	return p
 }
 
-func (m *madeUp) pod(name string) Pod {
-	p := newPod(name, created(time.Duration(m.IntN(20))*time.Minute),
+func (m *inputGenerator) pod(name string) Pod {
+	p := newPod(name, createdAgo(time.Duration(m.IntN(20))*time.Minute),
 		requesting("cpu", fmt.Sprintf("%dm", m.IntN(3000)), "memory", fmt.Sprintf("%dMi", m.IntN(4000))))
 	p.Policy = m.IntN(len(m.in.Policies)+1) - 1
 	p.Movable, p.Settled, p.Migrating, p.ScaleUpRefused = m.IntN(8) > 0, m.IntN(8) > 0, m.IntN(20) == 0, m.IntN(2) == 0
@@ -108,13 +108,13 @@ func (m *madeUp) pod(name string) Pod {
 	if m.IntN(4) == 0 {
 		p.Spec.Tolerations = []corev1.Toleration{{Key: "team", Operator: corev1.TolerationOpEqual, Value: "a"}}
 	}
-	what := m.IntN(6)
-	if m.calm {
-		what = 2 + m.IntN(10)
+	scenario := m.IntN(6)
+	if m.idle {
+		scenario = 2 + m.IntN(10)
 	}
-	switch what {
+	switch scenario {
 	case 0, 1:
-		stuck(time.Duration(m.IntN(40)) * time.Second)(&p)
+		unschedulableFor(time.Duration(m.IntN(40)) * time.Second)(&p)
 		for range m.IntN(3) {
 			sentTo(m.peers[m.IntN(len(m.peers))], time.Duration(m.IntN(40))*time.Second)(&p)
 		}
@@ -123,23 +123,23 @@ func (m *madeUp) pod(name string) Pod {
 	case 3, 4, 6, 7, 8, 9, 10, 11:
 		on(m.in.Nodes[m.IntN(len(m.in.Nodes))].Name)(&p)
 		if m.IntN(6) == 0 {
-			letGo(time.Second)(&p)
+			releasedAgo(time.Second)(&p)
 		}
 	}
 	if m.IntN(12) == 0 {
-		ended(&p)
+		terminating(&p)
 	}
 	return p
 }
 
-// ledger is what pods have in peers, counted in another way than Decide does.
+// ledger sums the requests of pods in peers, independently of Decide's accounting.
 type ledger map[string]corev1.ResourceList
 
 func (l ledger) add(key string, p Pod) {
 	if l[key] == nil {
 		l[key] = corev1.ResourceList{}
 	}
-	one := amounts("pods", "1")
+	one := resourceList("pods", "1")
 	for _, list := range []corev1.ResourceList{p.Requests, one} {
 		for name, q := range list {
 			sum := l[key][name]
@@ -149,24 +149,24 @@ func (l ledger) add(key string, p Pod) {
 	}
 }
 
-// within says which limit is not kept, of those that a pod takes something of.
-func (l ledger) within(key string, limit corev1.ResourceList, p Pod) string {
-	for name, most := range limit {
+// exceeded describes a limit that is exceeded for a resource that p requests, or returns "".
+func (l ledger) exceeded(key string, limit corev1.ResourceList, p Pod) string {
+	for name, maximum := range limit {
 		if q := p.Requests[name]; q.IsZero() && name != corev1.ResourcePods {
 			continue
 		}
-		if has := l[key][name]; has.Cmp(most) > 0 {
-			return fmt.Sprintf("%s has %s of %s, the most is %s", key, has.String(), name, most.String())
+		if used := l[key][name]; used.Cmp(maximum) > 0 {
+			return fmt.Sprintf("%s has %s of %s, over the limit of %s", key, used.String(), name, maximum.String())
 		}
 	}
 	return ""
 }
 
-func TestDecide_NeverOverALimitNorAgainstASelector(t *testing.T) {
+func TestDecide_RespectsLimitsAndSelectors(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	overflowed := 0
 	for round := range uint64(rounds) {
-		in := makeUp(seed + round)
+		in := randomInput(seed + round)
 		decided := map[*corev1.Pod]Decision{}
 		for _, d := range Decide(in).Decisions {
 			if _, twice := decided[d.Pod]; twice {
@@ -206,7 +206,7 @@ func TestDecide_NeverOverALimitNorAgainstASelector(t *testing.T) {
 			}
 			overflowed++
 			node := byPeer[d.Peer]
-			if why := nodes.within(d.Peer, node.Status.Allocatable, p); why != "" {
+			if why := nodes.exceeded(d.Peer, node.Status.Allocatable, p); why != "" {
 				t.Errorf("seed %d: %s", seed+round, why)
 			}
 			for _, peer := range in.Policies[p.Policy].Peers {
@@ -217,12 +217,12 @@ func TestDecide_NeverOverALimitNorAgainstASelector(t *testing.T) {
 				if peer.MaxPods != nil {
 					limit[corev1.ResourcePods] = *resource.NewQuantity(int64(*peer.MaxPods), resource.DecimalSI)
 				}
-				if why := limits.within(fmt.Sprint(p.Policy, d.Peer), limit, p); peer.Name == d.Peer && why != "" {
+				if why := limits.exceeded(fmt.Sprint(p.Policy, d.Peer), limit, p); peer.Name == d.Peer && why != "" {
 					t.Errorf("seed %d: policy %s", seed+round, why)
 				}
 			}
-			for _, complaint := range misplaced(p, node) {
-				t.Errorf("seed %d: %s on %s, %s", seed+round, p.Name, node.Name, complaint)
+			for _, violation := range placementViolations(p, node) {
+				t.Errorf("seed %d: %s on %s, %s", seed+round, p.Name, node.Name, violation)
 			}
 		}
 	}
@@ -231,33 +231,33 @@ func TestDecide_NeverOverALimitNorAgainstASelector(t *testing.T) {
 	}
 }
 
-// misplaced says what is wrong with a made-up pod on a made-up node.
-func misplaced(p Pod, n *corev1.Node) (complaints []string) {
+// placementViolations lists the reasons why a generated pod must not run on a generated node.
+func placementViolations(p Pod, n *corev1.Node) (violations []string) {
 	if want := p.Spec.NodeSelector["disk"]; want != "" && n.Labels["disk"] != want {
-		complaints = append(complaints, "which it does not select")
+		violations = append(violations, "which it does not select")
 	}
 	if len(n.Spec.Taints) > 1 && len(p.Spec.Tolerations) == 0 {
-		complaints = append(complaints, "whose taint it does not tolerate")
+		violations = append(violations, "whose taint it does not tolerate")
 	}
 	if n.Spec.Unschedulable || len(n.Status.Conditions) == 0 {
-		complaints = append(complaints, "which takes no pods")
+		violations = append(violations, "which is cordoned or not Ready")
 	}
-	return complaints
+	return violations
 }
 
-func TestDecide_TheSameInAnyOrder(t *testing.T) {
+func TestDecide_IndependentOfInputOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	for round := range uint64(rounds) {
-		in := makeUp(seed + round)
+		in := randomInput(seed + round)
 		want := Decide(in)
-		if diff := cmp.Diff(makeUp(seed+round), in); diff != "" {
+		if diff := cmp.Diff(randomInput(seed+round), in); diff != "" {
 			t.Fatalf("seed %d: the input was changed (-before +after):\n%s", seed+round, diff)
 		}
-		again := rand.New(rand.NewPCG(seed, round))
+		rng := rand.New(rand.NewPCG(seed, round))
 		in.Nodes, in.Pods = append([]*corev1.Node{}, in.Nodes...), append([]Pod{}, in.Pods...)
-		again.Shuffle(len(in.Nodes), reflect.Swapper(in.Nodes))
-		again.Shuffle(len(in.Pods), reflect.Swapper(in.Pods))
-		order := again.Perm(len(in.Policies))
+		rng.Shuffle(len(in.Nodes), reflect.Swapper(in.Nodes))
+		rng.Shuffle(len(in.Pods), reflect.Swapper(in.Pods))
+		order := rng.Perm(len(in.Policies))
 		policies, states := make([]Policy, len(order)), make([]State, len(order))
 		for before, after := range order {
 			policies[after], states[after] = in.Policies[before], want.Policies[before]
@@ -274,11 +274,11 @@ func TestDecide_TheSameInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestDecide_NeverMoreOnTheWay(t *testing.T) {
+func TestDecide_RespectsMaxConcurrent(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
-	came := 0
+	returned := 0
 	for round := range uint64(rounds) {
-		in := makeUp(seed + round)
+		in := randomInput(seed + round)
 		out := Decide(in)
 		virtual := map[string]bool{}
 		for _, n := range in.Nodes {
@@ -289,7 +289,7 @@ func TestDecide_NeverMoreOnTheWay(t *testing.T) {
 			for _, d := range out.Decisions {
 				if d.Pod == p.Pod && d.Action == ComeHome {
 					coming[p.Policy]++
-					came++
+					returned++
 					if !p.Movable || !p.Settled && Ready(p.Pod) || p.Migrating || p.DeletionTimestamp != nil || !virtual[p.Spec.NodeName] {
 						t.Errorf("seed %d: %s may not come home", seed+round, p.Name)
 					}
@@ -300,25 +300,26 @@ func TestDecide_NeverMoreOnTheWay(t *testing.T) {
 			}
 		}
 		for i, policy := range in.Policies {
-			most := defaultMaxConcurrent
+			maximum := defaultMaxConcurrent
 			if n := policy.Burst.ComeHome.MaxConcurrent; n != nil {
-				most = int(*n)
+				maximum = int(*n)
 			}
-			if coming[i] > 0 && coming[i]+leaving[i] > most {
-				t.Errorf("seed %d: %d come home and %d are on their way, the most is %d", seed+round, coming[i], leaving[i], most)
+			if coming[i] > 0 && coming[i]+leaving[i] > maximum {
+				t.Errorf("seed %d: %d new moves and %d in progress, over the limit of %d", seed+round, coming[i], leaving[i], maximum)
 			}
 		}
 	}
-	if came < rounds/10 {
-		t.Errorf("only %d pods came home in %d clusters: nothing is tested", came, rounds)
+	if returned < rounds/10 {
+		t.Errorf("only %d pods came home in %d clusters: nothing is tested", returned, rounds)
 	}
 }
 
-// big is the largest cluster that Decide has to be quick for: 10 000 pods, a half of which overflow, over 50 peers.
-func big() Input {
+// largeInput returns the largest cluster that Decide must handle quickly: 10,000 pods, half of them unschedulable, and
+// 50 peers.
+func largeInput() Input {
 	in := Input{Now: noon()}
 	for i := range 200 {
-		in.Nodes = append(in.Nodes, ownNode(fmt.Sprintf("own-%03d", i), "25"))
+		in.Nodes = append(in.Nodes, localNode(fmt.Sprintf("own-%03d", i), "25"))
 	}
 	var peers []string
 	for i := range 50 {
@@ -327,10 +328,10 @@ func big() Input {
 		in.Nodes = append(in.Nodes, virtualNode(peer, fmt.Sprint(40+i)))
 	}
 	for i := range 20 {
-		p := policyOf(v1alpha1.Burst{}, peers...)
+		p := newPolicy(v1alpha1.Burst{}, peers...)
 		p.Name, p.Burst.Choose = fmt.Sprintf("policy-%d", i), []v1alpha1.BurstChoice{v1alpha1.BurstWeighted, v1alpha1.BurstInOrder}[i%2]
 		for k := range p.Peers {
-			p.Peers[k].MaxPods = pointer(int32(100))
+			p.Peers[k].MaxPods = new(int32(100))
 		}
 		in.Policies = append(in.Policies, p)
 	}
@@ -344,7 +345,7 @@ func big() Input {
 		case i%10 == 4:
 			on(fmt.Sprintf("spillway-peer-%02d", i/10%50))(&p)
 		default:
-			stuck(time.Minute)(&p)
+			unschedulableFor(time.Minute)(&p)
 			if i%10 > 7 {
 				sentTo(peers[i%50], 50*time.Second)(&p)
 			}
@@ -355,7 +356,7 @@ func big() Input {
 }
 
 func BenchmarkDecide(b *testing.B) {
-	in := big()
+	in := largeInput()
 	b.ReportAllocs()
 	for b.Loop() {
 		if out := Decide(in); len(out.Decisions) == 0 {

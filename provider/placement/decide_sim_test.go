@@ -17,28 +17,28 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// readyAfter is how long a pod of the simulation takes to get Ready once it is bound.
-const readyAfter = 3 * time.Second
+// startupDelay is how long a simulated pod takes to become Ready after it is bound.
+const startupDelay = 3 * time.Second
 
-// simulation is a cluster in which a second takes no time. Its pods want 1 cpu each.
+// simulation is a cluster with simulated time. Each pod requests 1 CPU.
 type simulation struct {
-	t        *testing.T
-	now      time.Time
-	nodes    []*corev1.Node
-	policies []Policy
-	sets     []*replicaSet
-	pods     []*Pod
-	history  History
-	next     time.Time
-	changed  bool
-	named    int
-	sent     map[types.UID]int // how often a pod was sent to a peer
-	cameHome []string
-	shut     bool // the scheduler sees no room at home, whatever the figures say
-	decided  int  // how often Decide was asked
+	t          *testing.T
+	now        time.Time
+	nodes      []*corev1.Node
+	policies   []Policy
+	sets       []*replicaSet
+	pods       []*Pod
+	history    History
+	next       time.Time
+	changed    bool
+	serial     int
+	sent       map[types.UID]int // how often a pod was sent to a peer
+	cameHome   []string
+	rejectHome bool // the scheduler rejects all local nodes, regardless of capacity
+	decided    int  // calls of Decide
 }
 
-// replicaSet has as many pods as it wants, and takes away those of the lowest deletion cost, of those the newest.
+// replicaSet is a simulated ReplicaSet. It scales down by lowest deletion cost, then newest first.
 type replicaSet struct {
 	name     string
 	policy   int
@@ -48,12 +48,12 @@ type replicaSet struct {
 func newSimulation(t *testing.T, homeCPU string, sets ...*replicaSet) *simulation {
 	return &simulation{
 		t: t, now: noon(), sets: sets, sent: map[types.UID]int{},
-		nodes:    []*corev1.Node{ownNode("own-a", homeCPU), ownNode("own-b", homeCPU), virtualNode("west", "500"), virtualNode("east", "500")},
-		policies: []Policy{policyOf(v1alpha1.Burst{}, "west", "east")},
+		nodes:    []*corev1.Node{localNode("own-a", homeCPU), localNode("own-b", homeCPU), virtualNode("west", "500"), virtualNode("east", "500")},
+		policies: []Policy{newPolicy(v1alpha1.Burst{}, "west", "east")},
 	}
 }
 
-// run lets some time pass, second by second.
+// run advances the time by d, one second at a time.
 func (s *simulation) run(d time.Duration, each func()) {
 	for end := s.now.Add(d); s.now.Before(end); s.now = s.now.Add(time.Second) {
 		if each != nil {
@@ -72,8 +72,8 @@ func (s *simulation) run(d time.Duration, each func()) {
 	}
 }
 
-// of are the pods of a ReplicaSet; released ones are not.
-func (s *simulation) of(set *replicaSet) (out []*Pod) {
+// podsOf returns the pods of a ReplicaSet, without released ones.
+func (s *simulation) podsOf(set *replicaSet) (out []*Pod) {
 	for _, p := range s.pods {
 		if len(p.OwnerReferences) > 0 && p.OwnerReferences[0].Name == set.name {
 			out = append(out, p)
@@ -83,22 +83,24 @@ func (s *simulation) of(set *replicaSet) (out []*Pod) {
 }
 
 func (s *simulation) scale(set *replicaSet) {
-	has := s.of(set)
-	for range set.replicas - len(has) {
-		s.named++
-		p := newPod(fmt.Sprintf("%s-%04d", set.name, s.named))
+	owned := s.podsOf(set)
+	for range set.replicas - len(owned) {
+		s.serial++
+		p := newPod(fmt.Sprintf("%s-%04d", set.name, s.serial))
 		p.CreationTimestamp, p.Policy = metav1.NewTime(s.now), set.policy
 		s.pods, s.changed = append(s.pods, &p), true
 	}
-	slices.SortFunc(has, func(a, b *Pod) int { return cmp.Or(cmp.Compare(cost(a), cost(b)), strings.Compare(b.Name, a.Name)) })
-	for _, p := range has[:max(0, len(has)-set.replicas)] {
+	slices.SortFunc(owned, func(a, b *Pod) int {
+		return cmp.Or(cmp.Compare(deletionCost(a), deletionCost(b)), strings.Compare(b.Name, a.Name))
+	})
+	for _, p := range owned[:max(0, len(owned)-set.replicas)] {
 		s.remove(p)
 	}
 }
 
-func cost(p *Pod) int {
+func deletionCost(p *Pod) int {
 	if p.Spec.NodeName == "" {
-		return math.MinInt // a ReplicaSet takes those first that are not bound
+		return math.MinInt // a ReplicaSet deletes unbound pods first
 	}
 	if p.Annotations[corev1.PodDeletionCost] != "" {
 		return -100
@@ -110,7 +112,7 @@ func (s *simulation) remove(p *Pod) {
 	s.pods, s.changed = slices.DeleteFunc(s.pods, func(o *Pod) bool { return o == p }), true
 }
 
-// schedule binds pods to the node with the most room among those that they tolerate.
+// schedule binds each pod to the tolerated node with the most free capacity.
 func (s *simulation) schedule() {
 	free := map[string]int64{}
 	for _, n := range s.nodes {
@@ -126,20 +128,20 @@ func (s *simulation) schedule() {
 		var best *corev1.Node
 		for _, n := range s.nodes {
 			peer := n.Labels[v1alpha1.LabelPeer]
-			tolerated := peer == "" && !s.shut || peer != "" && strings.Contains(p.Annotations[v1alpha1.AnnotationBurst], peer+"=")
+			tolerated := peer == "" && !s.rejectHome || peer != "" && strings.Contains(p.Annotations[v1alpha1.AnnotationBurst], peer+"=")
 			if tolerated && free[n.Name] > 0 && (best == nil || free[n.Name] > free[best.Name]) {
 				best = n
 			}
 		}
 		if best != nil {
 			free[best.Name]--
-			s.change(p, func(p *corev1.Pod) {
+			s.updatePod(p, func(p *corev1.Pod) {
 				p.Spec.NodeName = best.Name
 				p.Status.Conditions = []corev1.PodCondition{{
 					Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(s.now)}}
 			})
 		} else if len(p.Status.Conditions) == 0 {
-			s.change(p, func(p *corev1.Pod) {
+			s.updatePod(p, func(p *corev1.Pod) {
 				p.Status.Conditions = []corev1.PodCondition{{
 					Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
 					LastTransitionTime: metav1.NewTime(s.now), Message: "0/4 nodes are available: 4 Insufficient cpu."}}
@@ -148,17 +150,17 @@ func (s *simulation) schedule() {
 	}
 }
 
-// change replaces a pod, as caches do: Decide may have kept the one before.
-func (s *simulation) change(p *Pod, how func(p *corev1.Pod)) {
+// updatePod replaces a pod with a modified copy, as an informer cache does.
+func (s *simulation) updatePod(p *Pod, mutate func(p *corev1.Pod)) {
 	p.Pod = p.DeepCopy()
-	how(p.Pod)
+	mutate(p.Pod)
 	s.changed = true
 }
 
 func (s *simulation) start() {
 	for _, p := range s.pods {
-		if c := p.Status.Conditions; len(c) == 1 && c[0].Status == corev1.ConditionTrue && s.now.Sub(c[0].LastTransitionTime.Time) >= readyAfter {
-			s.change(p, func(p *corev1.Pod) {
+		if c := p.Status.Conditions; len(c) == 1 && c[0].Status == corev1.ConditionTrue && s.now.Sub(c[0].LastTransitionTime.Time) >= startupDelay {
+			s.updatePod(p, func(p *corev1.Pod) {
 				p.Status.Conditions = append(p.Status.Conditions, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
 			})
 		}
@@ -166,7 +168,7 @@ func (s *simulation) start() {
 }
 
 func (s *simulation) ready(set *replicaSet) (n int) {
-	for _, p := range s.of(set) {
+	for _, p := range s.podsOf(set) {
 		if len(p.Status.Conditions) == 2 {
 			n++
 		}
@@ -174,7 +176,7 @@ func (s *simulation) ready(set *replicaSet) (n int) {
 	return n
 }
 
-// evict ends released pods whose ReplicaSet has all its Ready pods again.
+// evict removes released pods once their ReplicaSet has all replicas Ready.
 func (s *simulation) evict() {
 	for _, set := range s.sets {
 		for _, p := range slices.Clone(s.pods) {
@@ -203,13 +205,13 @@ func (s *simulation) decide() {
 		switch d.Action {
 		case Overflow:
 			s.sent[p.UID]++
-			s.change(p, func(p *corev1.Pod) {
+			s.updatePod(p, func(p *corev1.Pod) {
 				p.Annotations[v1alpha1.AnnotationBurst] = AppendBurst(p.Annotations[v1alpha1.AnnotationBurst], d.Peer, s.now)
 				p.Annotations[corev1.PodDeletionCost] = "-100"
 			})
 		case ComeHome:
 			s.cameHome = append(s.cameHome, fmt.Sprintf("%s %s", s.now.Format(time.TimeOnly), d.Message))
-			s.change(p, func(p *corev1.Pod) {
+			s.updatePod(p, func(p *corev1.Pod) {
 				moving, _ := json.Marshal(Moving{At: s.now})
 				p.Annotations[v1alpha1.AnnotationMoving] = string(moving)
 				p.Labels[v1alpha1.LabelMoving] = string(p.OwnerReferences[0].UID)
@@ -219,9 +221,9 @@ func (s *simulation) decide() {
 	}
 }
 
-// where counts the pods of a ReplicaSet, Ready and not, at home and elsewhere.
-func (s *simulation) where(set *replicaSet) (home, away int) {
-	for _, p := range s.of(set) {
+// countPods counts the bound pods of a ReplicaSet at home and in peers.
+func (s *simulation) countPods(set *replicaSet) (home, away int) {
+	for _, p := range s.podsOf(set) {
 		if strings.HasPrefix(p.Spec.NodeName, "own-") {
 			home++
 		} else if p.Spec.NodeName != "" {
@@ -231,21 +233,21 @@ func (s *simulation) where(set *replicaSet) (home, away int) {
 	return home, away
 }
 
-func TestSimulation_TheLoadSwings(t *testing.T) {
+func TestSimulation_OscillatingLoad(t *testing.T) {
 	for _, period := range []time.Duration{30 * time.Second, time.Minute, 3 * time.Minute, 4 * time.Minute, 10 * time.Minute, 20 * time.Minute} {
-		for name, foreign := range map[string]bool{"of the policy": false, "of others": true} {
+		for name, foreign := range map[string]bool{"policy's pods": false, "other pods": true} {
 			if foreign && period > 5*time.Minute {
-				continue // there is room for longer than stabilization: it is right to come home
+				continue // capacity lasts longer than the stabilization window, so coming home is correct
 			}
 			t.Run(fmt.Sprintf("%s, every %v", name, period), func(t *testing.T) {
 				web, other := &replicaSet{name: "web", replicas: 55}, &replicaSet{name: "other", policy: -1, replicas: 45}
 				s := newSimulation(t, "50", other, web)
-				swinging, most := web, 0
+				oscillating, maxInPeers := web, 0
 				if foreign {
-					swinging = other
+					oscillating = other
 				}
-				middle := swinging.replicas
-				if foreign { // others are there first, and at their most
+				middle := oscillating.replicas
+				if foreign { // the other workload starts first, at its peak
 					s.sets, other.replicas = []*replicaSet{other}, middle+10
 					s.run(5*time.Second, nil)
 					s.sets = append(s.sets, web)
@@ -254,11 +256,11 @@ func TestSimulation_TheLoadSwings(t *testing.T) {
 				began := s.now
 				s.run(20*time.Minute, func() {
 					swing := math.Cos(2 * math.Pi * float64(s.now.Sub(began)) / float64(period))
-					swinging.replicas = middle + int(math.Round(10*swing))
-					_, away := s.where(web)
-					most = max(most, away)
+					oscillating.replicas = middle + int(math.Round(10*swing))
+					_, away := s.countPods(web)
+					maxInPeers = max(maxInPeers, away)
 				})
-				if most == 0 {
+				if maxInPeers == 0 {
 					t.Error("nothing overflowed: nothing is tested")
 				}
 				if len(s.cameHome) > 0 {
@@ -276,21 +278,21 @@ func TestSimulation_TheLoadSwings(t *testing.T) {
 
 func TestSimulation_HomeIsFreed(t *testing.T) {
 	web, other := &replicaSet{name: "web", replicas: 20}, &replicaSet{name: "other", policy: -1, replicas: 24}
-	s := newSimulation(t, "12", other) // 24 cpu: when other is gone, room for 20 and the headroom
+	s := newSimulation(t, "12", other) // 24 CPUs fit 20 pods and the headroom once other is gone
 	s.run(10*time.Second, nil)
 	s.sets = append(s.sets, web)
 	s.run(defaultAfter+15*time.Second, nil)
-	if home, away := s.where(web); home != 0 || away != 20 || s.ready(web) != 20 {
+	if home, away := s.countPods(web); home != 0 || away != 20 || s.ready(web) != 20 {
 		t.Fatalf("%d pods at home, %d in peers, %d Ready: want all 20 in peers", home, away, s.ready(web))
 	}
 	s.run(10*time.Minute, nil)
 	if len(s.cameHome) > 0 {
-		t.Fatalf("home is full, and yet: %s", s.cameHome[0])
+		t.Fatalf("a pod came home although home is full: %s", s.cameHome[0])
 	}
 	before := s.decided
 	s.run(time.Hour, nil)
 	if s.decided != before {
-		t.Errorf("asked %d times in an hour in which nothing happened", s.decided-before)
+		t.Errorf("Decide ran %d times in an idle hour", s.decided-before)
 	}
 
 	other.replicas = 0
@@ -298,7 +300,7 @@ func TestSimulation_HomeIsFreed(t *testing.T) {
 	if len(s.cameHome) > 0 {
 		t.Errorf("too early: %s", s.cameHome[0])
 	}
-	least, serving := 20, 0
+	minReady, serving := 20, 0
 	s.run(time.Minute, func() {
 		serving = 0
 		for _, p := range s.pods {
@@ -306,40 +308,40 @@ func TestSimulation_HomeIsFreed(t *testing.T) {
 				serving++
 			}
 		}
-		least = min(least, serving)
+		minReady = min(minReady, serving)
 	})
-	if home, away := s.where(web); home != 20 || away != 0 || len(s.pods) != 20 {
+	if home, away := s.countPods(web); home != 20 || away != 0 || len(s.pods) != 20 {
 		t.Errorf("%d pods at home, %d in peers, %d pods: want all 20 at home\n%s", home, away, len(s.pods), strings.Join(s.cameHome, "\n"))
 	}
-	if len(s.cameHome) != 20 || least < 20 {
-		t.Errorf("%d moves, want 20; at least %d pods were Ready, want 20", len(s.cameHome), least)
+	if len(s.cameHome) != 20 || minReady < 20 {
+		t.Errorf("%d moves, want 20; at least %d pods were Ready, want 20", len(s.cameHome), minReady)
 	}
 }
 
-// TestSimulation_TheFiguresPromiseTooMuch has a scheduler that sees no room at home for reasons of its own: pods come home ever less often.
-func TestSimulation_TheFiguresPromiseTooMuch(t *testing.T) {
+// If the scheduler rejects pods that seem to fit at home, attempts to come home back off.
+func TestSimulation_SchedulerRejectsHome(t *testing.T) {
 	web := &replicaSet{name: "web", replicas: 20}
 	s := newSimulation(t, "50", web)
-	s.shut = true
+	s.rejectHome = true
 	s.run(6*time.Hour, nil)
 	if n := len(s.cameHome); n == 0 || n > 6*defaultMaxConcurrent {
 		t.Errorf("%d moves in 6 hours, want some, and %d at most:\n%s", n, 6*defaultMaxConcurrent, strings.Join(s.cameHome, "\n"))
 	}
-	if _, away := s.where(web); away != 20 || len(s.pods) != 20 {
+	if _, away := s.countPods(web); away != 20 || len(s.pods) != 20 {
 		t.Errorf("%d of %d pods in peers, want 20 of 20", away, len(s.pods))
 	}
-	s.shut = false
+	s.rejectHome = false
 	s.run(24*time.Hour, nil)
-	if home, _ := s.where(web); home != 20 {
-		t.Errorf("%d pods at home, want 20 once the scheduler sees room", home)
+	if home, _ := s.countPods(web); home != 20 {
+		t.Errorf("%d pods at home, want 20 once the scheduler accepts them", home)
 	}
 	if returned := s.history.Returned["shop/burst"]; returned.Failed > 0 && returned.Last.IsZero() {
-		t.Errorf("it is not forgotten: %+v", returned)
+		t.Errorf("the backoff was not reset: %+v", returned)
 	}
 }
 
-// TestSimulation_ARestart forgets the history halfway: the pods come home later, and none of them twice.
-func TestSimulation_ARestart(t *testing.T) {
+// A restart loses the history. Pods come home later, but none moves twice.
+func TestSimulation_Restart(t *testing.T) {
 	web, other := &replicaSet{name: "web", replicas: 10}, &replicaSet{name: "other", policy: -1, replicas: 24}
 	s := newSimulation(t, "12", other)
 	s.run(10*time.Second, nil)
@@ -355,7 +357,7 @@ func TestSimulation_ARestart(t *testing.T) {
 	s.run(6*time.Second, nil)
 	s.history, s.changed = History{}, true
 	s.run(defaultStabilization+time.Minute, nil)
-	if home, _ := s.where(web); home != 10 || len(s.cameHome) != 10 || len(s.pods) != 10 {
+	if home, _ := s.countPods(web); home != 10 || len(s.cameHome) != 10 || len(s.pods) != 10 {
 		t.Errorf("%d at home after %d moves, %d pods: want 10 after 10\n%s", home, len(s.cameHome), len(s.pods), strings.Join(s.cameHome, "\n"))
 	}
 }

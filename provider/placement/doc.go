@@ -1,6 +1,6 @@
-// Package placement decides where pods go: which overflow to a peer and which come home (Decide), and which of a workload's pods
-// move next (Next). It is pure: everything it goes by is an argument, the time too, and the order of what it is given does not matter.
-// Package placer gathers and applies.
+// Package placement decides which pods overflow to a peer and which come home (Decide), and which pods of a workload
+// move next (Next). It is pure: all input, including the time, is passed as arguments, and the order of lists does not
+// matter. Package placer collects the input and applies the decisions.
 package placement
 
 import (
@@ -12,135 +12,138 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Home is the place of this cluster's own nodes. Every other place is the name of a peer.
+// Home is the place name of this cluster's own nodes. Every other place is the name of a peer.
 const Home = ""
 
-// Input is a cluster at one moment. Nothing in it is changed or kept.
+// Input is a snapshot of a cluster. Decide neither modifies nor retains it.
 type Input struct {
 	Now      time.Time
-	Nodes    []*corev1.Node // own ones and virtual ones (label spillway.dev/peer)
-	Pods     []Pod          // all that count on any node, or want one; ended pods may be left out
-	Policies []Policy       // those with when: Burst
-	History  History        // as the last Decide returned it; zero after a start
-	// NamespaceLabels returns the labels of a namespace, for the namespaceSelector of affinity terms. Nil: none has any.
+	Nodes    []*corev1.Node // local nodes and virtual nodes (label spillway.dev/peer)
+	Pods     []Pod          // all bound and pending pods; terminal pods may be omitted
+	Policies []Policy       // the policies with when: Burst
+	History  History        // from the previous Outcome; zero after a restart
+	// NamespaceLabels returns the labels of a namespace, for the namespaceSelector of affinity terms. May be nil.
 	NamespaceLabels func(name string) map[string]string
 }
 
-// Pod is a pod and what was found out about it once.
+// Pod is a pod with precomputed facts about it.
 type Pod struct {
 	*corev1.Pod
-	// Requests are what the scheduler counts for it (k8s.io/component-helpers/resource.PodRequests).
+	// Requests are the pod's requests as the scheduler counts them (k8s.io/component-helpers/resource.PodRequests).
 	Requests corev1.ResourceList
-	// Policy is the index, in Input.Policies, of the one that governs it; -1: none with when: Burst.
+	// Policy is the index of the pod's policy in Input.Policies, or -1 if no policy with when: Burst selects it.
 	Policy int
-	// ScaleUpRefused: a cluster autoscaler has said that it adds no node for the pod.
+	// ScaleUpRefused is true if a cluster autoscaler has reported that it will not add a node for the pod.
 	ScaleUpRefused bool
-	// Movable: a controller makes another one when it goes, wherever the scheduler likes: of a ReplicaSet or StatefulSet.
+	// Movable is true if a ReplicaSet or StatefulSet would replace the pod with one that can be scheduled anywhere.
 	Movable bool
-	// Settled: its controller has all its pods Ready, so that one that is Ready may go.
+	// Settled is true if all replicas of the pod's controller are Ready, so that a Ready pod may be moved.
 	Settled bool
-	// Stays is why the pod cannot leave where it is, a sentence; empty: it can.
+	// Stays explains why the pod cannot be moved. It is empty if the pod can.
 	Stays string
-	// KeptAtHome names the Secret or ConfigMap that keeps the pod from going to a peer, in a sentence; empty if none does.
+	// KeptAtHome is a message that names the Secret or ConfigMap that keeps the pod at home, if any.
 	KeptAtHome string
-	// Migrating: a Migration says where it goes. It counts, and nothing but Bind is decided about it.
+	// Migrating is true if a Migration places the pod. Its requests count, but the only decision made for it is Bind.
 	Migrating bool
-	// Steered: a policy or a Migration may send it to a peer. PeersOnly: its policy has when: Always.
+	// Steered is true if a policy or a Migration may send the pod to a peer, PeersOnly if its policy has when: Always.
 	Steered, PeersOnly bool
-	// Volumes is where its PVCs let it run. It is needed only for steered pods that are not bound.
+	// Volumes is where the pod's PVCs allow it to run. It is needed only for steered pods that are not bound.
 	Volumes volumes.Verdict
 }
 
 // Policy is an OffloadPolicy with when: Burst.
 type Policy struct {
 	Namespace, Name string
-	Burst           v1alpha1.Burst // as written; the defaults are this package's
-	Peers           []Peer         // where its pods may go, in the order of spec.peers; each peer once
-	// Excluded names the data residency rule that removed peers from Peers, in a sentence; empty if none did.
+	Burst           v1alpha1.Burst // without defaults, which this package applies
+	Peers           []Peer         // the allowed peers in the order of spec.peers, without duplicates
+	// Excluded is a message that names the data residency rule that removed peers from Peers, if any.
 	Excluded string
-	// Repatriate is the time of the last wish that pods come home at once; zero: none.
+	// Repatriate is the time of the last request to bring the pods home immediately, or zero.
 	Repatriate time.Time
 }
 
-// Peer is a peer as one policy sees it.
+// Peer is a peer with the weight and limits that one policy gives it.
 type Peer struct {
 	Name        string
 	Weight      int32               // at least 1
-	MaxPods     *int32              // nil: no limit
-	MaxRequests corev1.ResourceList // what is not named has no limit
+	MaxPods     *int32              // nil means no limit
+	MaxRequests corev1.ResourceList // resources that are not listed have no limit
 }
 
-// Action is what happens to a pod.
+// Action is the kind of a Decision.
 type Action string
 
-// What happens to a pod.
+// The actions of a Decision.
 const (
-	// Overflow lets a pod onto the virtual nodes of a peer, and keeps a gated one from home.
+	// Overflow allows a pod on the virtual nodes of a peer. A gated pod can also be restricted to that peer.
 	Overflow Action = "Overflow"
-	// Admit opens the gate of a pod that stays at home, or needs no toleration to leave. With a Peer, it restricts the pod to that.
+	// Admit removes the scheduling gate of a pod that stays at home or needs no toleration to leave. If Decision.Peer
+	// is set, it restricts the pod to that peer.
 	Admit Action = "Admit"
 	// Bind binds a pod to a virtual node that the scheduler rejects only for the pod's required affinity.
 	Bind Action = "Bind"
-	// ComeHome takes a pod from its peer, since there is room at home.
+	// ComeHome moves a pod out of its peer, usually because home has capacity.
 	ComeHome Action = "ComeHome"
-	// Wait leaves a pod that would overflow unschedulable, for a reason that people should know.
+	// Wait leaves a pod pending and reports the reason to the user.
 	Wait Action = "Wait"
 )
 
-// Decision is about one pod.
+// Decision is an action for one pod.
 type Decision struct {
 	Pod    *corev1.Pod
 	Action Action
-	Peer   string // where it goes (Overflow, Bind, Admit) or comes from (ComeHome)
+	Peer   string // the destination (Overflow, Bind, Admit) or the source (ComeHome)
 	// Node is where Bind binds the pod, and Unbound are the PVCs that need a volume there first.
 	Node    string
 	Unbound []*corev1.PersistentVolumeClaim
-	// Reason is one CamelCase word, for Events; Message a sentence with the figures it was decided by.
+	// Reason is the CamelCase reason for Events. Message includes the numbers that led to the decision.
 	Reason, Message string
 }
 
-// History is what Decide has to remember. It is opaque to others; plain values, no pointers into the input. A zero History waits for
-// stabilization anew.
+// History is the state that Decide carries between calls. Callers treat it as opaque, and it holds no pointers into the
+// input. A zero History restarts the stabilization window.
 type History struct {
-	// Room has, for each policy by namespace/name that has pods away, how many of them could have come home, oldest first.
+	// Room records how many pods could have come home, oldest sample first, for each policy (namespace/name) that has
+	// pods in peers.
 	Room map[string][]Sample
-	// Returned has, by the same names, what became of those that did.
+	// Returned records, by policy, the result of the last attempt to bring pods home.
 	Returned map[string]Return
-	// Failing is when pods of a policy last did not get Ready in a peer, by namespace/name and peer.
+	// Failing records, by policy and peer, when a pod was last seen failing to become Ready.
 	Failing map[string]time.Time
 }
 
-// Return is when pods of a policy came home, and whether they stayed.
+// Return records when pods of a policy came home, and whether they stayed.
 type Return struct {
-	// Last is when pods were last told to come home; zero once it is known that home had no room for all of them.
+	// Last is when pods were last brought home. It is reset once home turns out not to fit all of them.
 	Last time.Time
-	// Failed is how often in a row there was none. Each time doubles the time that there has to be room.
+	// Failed counts the consecutive attempts in which pods did not fit. Each one doubles the stabilization window.
 	Failed int
 }
 
-// Sample is how many pods could have come home at any time since At. In a History the counts rise: what had room for more pods for
-// a shorter time stands after what had room for fewer for longer, and the last is what there is now.
+// Sample is how many pods could have come home at every moment since At. In a History, both At and Count increase, and
+// the last sample has the current count.
 type Sample struct {
 	At    time.Time
 	Count int
 }
 
-// Outcome is what to do and when to look again.
+// Outcome is the result of Decide.
 type Outcome struct {
-	Decisions []Decision // in the order in which they are to be applied
-	Policies  []State    // one for each of Input.Policies, in their order
+	Decisions []Decision // in the order in which to apply them
+	Policies  []State    // parallel to Input.Policies
 	History   History
-	// Next is when to decide again although nothing has changed; zero: only then.
+	// Next is when to call Decide again even if nothing changes. Zero means only on a change.
 	Next time.Time
 }
 
-// State is what a policy's status says.
+// State is the input for a policy's status.
 type State struct {
-	Home    int            // its pods at home
-	Peers   map[string]int // its pods by peer, those on their way too
-	Pending int            // those that have no place yet
-	Waiting string         // why some of them stay pending; empty: none does
-	// Returning are pods on their way home; Returnable those that could come home now; Held says why none does; empty: some do, or there is none.
+	Home    int            // pods at home
+	Peers   map[string]int // pods by peer, including those that are not bound yet
+	Pending int            // pods that are neither bound nor sent to a peer
+	Waiting string         // why some pods stay pending, if any do
+	// Returning counts the pods that are moving home, Returnable those that could now. Held explains why pods in peers
+	// are not moving home, if that is the case.
 	Returning, Returnable int
 	Held                  string
 }

@@ -8,43 +8,43 @@ import (
 )
 
 const (
-	// stuckAfter is how long a pod may be not Ready in a peer before it goes where there is room: its image may not be there, for example.
-	// Nobody misses it, so that its controller need not have all others Ready.
-	stuckAfter = time.Minute
-	// failingFor is how long other peers are preferred to one in which pods of the same policy did not get Ready.
-	failingFor = 10 * time.Minute
+	// stuckTimeout is how long a pod may be not Ready in a peer, for example because of a missing image, before it
+	// moves to a place with capacity. Such a pod serves no traffic, so the other replicas need not be Ready.
+	stuckTimeout = time.Minute
+	// failingPeerBackoff is how long a policy prefers other peers to one in which its pods did not become Ready.
+	failingPeerBackoff = 10 * time.Minute
 )
 
-// stuck says whether a pod has not been Ready in its peer for too long, or else when it will have been. Of one whose node does not answer, or
-// has only just begun to, nobody knows how it is: due is zero, or later.
-func (p *pass) stuck(c *claim) (yes bool, due time.Time) {
-	i, known := p.board.byName[c.Spec.NodeName]
+// isStuck reports whether a pod has been not Ready in its peer for stuckTimeout, and when that time ends. The pod's
+// state is unknown while its node is not Ready, so due is then zero, and the timeout restarts when the node recovers.
+func (p *pass) isStuck(c *candidatePod) (stuck bool, due time.Time) {
+	i, known := p.snapshot.byName[c.Spec.NodeName]
 	if !known || Ready(c.Pod.Pod) {
 		return false, time.Time{}
 	}
-	ready := NodeReady(p.board.nodes[i].Node)
+	ready := NodeReady(p.snapshot.nodes[i].Node)
 	if ready == nil {
 		return false, time.Time{}
 	}
-	since := later(unreadySince(c.Pod.Pod), boundSince(c.Pod.Pod)) // it may have waited long before
-	due = later(since, ready.LastTransitionTime.Time).Add(stuckAfter)
+	since := later(unreadySince(c.Pod.Pod), boundSince(c.Pod.Pod)) // the pod may have been pending for a long time
+	due = later(since, ready.LastTransitionTime.Time).Add(stuckTimeout)
 	return !p.in.Now.Before(due), due
 }
 
-// findFailing finds out in which peers pods do not get Ready, and remembers those of a while ago.
-func (p *pass) findFailing() {
+// recordFailingPeers records the peers in which pods do not become Ready, and expires old records.
+func (p *pass) recordFailingPeers() {
 	p.failing = maps.Clone(p.in.History.Failing)
-	maps.DeleteFunc(p.failing, func(_ string, last time.Time) bool { return p.in.Now.Sub(last) >= failingFor })
-	for _, r := range p.rules {
+	maps.DeleteFunc(p.failing, func(_ string, last time.Time) bool { return p.in.Now.Sub(last) >= failingPeerBackoff })
+	for _, r := range p.policies {
 		if len(r.Peers) < 2 {
-			continue // there is nothing to choose
+			continue // there is no alternative
 		}
 		for _, c := range r.pods {
-			if c.spot != atPeer || c.ending() || c.released() {
+			if c.location != atPeer || c.isTerminating() || c.isReleased() {
 				continue
 			}
-			if stuck, due := p.stuck(c); !stuck {
-				p.again(due)
+			if stuck, due := p.isStuck(c); !stuck {
+				p.requeueAt(due)
 				continue
 			}
 			if p.failing == nil {
@@ -55,37 +55,38 @@ func (p *pass) findFailing() {
 	}
 }
 
-func failingKey(r *rule, peer string) string { return r.key() + " " + peer }
+func failingKey(r *policyState, peer string) string { return r.key() + " " + peer }
 
-func (p *pass) fails(r *rule, peer string) bool {
-	_, yes := p.failing[failingKey(r, peer)]
-	return yes
+func (p *pass) isFailing(r *policyState, peer string) bool {
+	_, found := p.failing[failingKey(r, peer)]
+	return found
 }
 
-// sound leaves out the peers in which pods of the policy do not get Ready, unless there is no other.
-func (p *pass) sound(r *rule, options []option) []option {
-	left := slices.DeleteFunc(slices.Clone(options), func(o option) bool { return p.fails(r, r.Peers[o.index].Name) })
+// withoutFailingPeers drops the peers in which the policy's pods do not become Ready, unless no peer would remain.
+func (p *pass) withoutFailingPeers(r *policyState, options []peerOption) []peerOption {
+	left := slices.DeleteFunc(slices.Clone(options), func(o peerOption) bool { return p.isFailing(r, r.Peers[o.index].Name) })
 	if len(left) == 0 {
 		return options
 	}
 	return left
 }
 
-// moveOn lets a pod that does not get Ready leave its peer for another one that has room, where home has none, and says whether it does.
-func (h *homecoming) moveOn(c *claim) bool {
-	if stuck, _ := h.pass.stuck(c); !stuck || c.KeptAtHome != "" || h.stable > 0 || h.rule.onRequest() || !h.fails(h.rule, c.peer) {
+// tryOtherPeer moves a stuck pod out of its peer if home has no capacity and another peer has, and reports whether it
+// did.
+func (h *returnPlanner) tryOtherPeer(c *candidatePod) bool {
+	if stuck, _ := h.pass.isStuck(c); !stuck || c.KeptAtHome != "" || h.stable > 0 || h.policy.returnsOnRequest() || !h.isFailing(h.policy, c.peer) {
 		return false
 	}
-	options, _ := h.options(c)
-	options = slices.DeleteFunc(options, func(o option) bool { return h.fails(h.rule, h.rule.Peers[o.index].Name) })
+	options, _ := h.peerOptions(c)
+	options = slices.DeleteFunc(options, func(o peerOption) bool { return h.isFailing(h.policy, h.policy.Peers[o.index].Name) })
 	if len(options) == 0 {
 		return false
 	}
 	to := options[0]
-	h.room.take(to.node, c.shape.needs)
+	h.capacity.reserve(to.node, c.shape.requests)
 	h.slots--
-	h.sent++
+	h.started++
 	h.decide(c, ComeHome, c.peer, ReasonNotReadyAway,
-		fmt.Sprintf("leaves %s, where it has not been Ready for %s: home has no room, and %s has", c.peer, stuckAfter, h.rule.Peers[to.index].Name))
+		fmt.Sprintf("leaves %s, where it has not been Ready for %s: home has no capacity, but %s does", c.peer, stuckTimeout, h.policy.Peers[to.index].Name))
 	return true
 }

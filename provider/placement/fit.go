@@ -17,93 +17,94 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// board is the nodes and what pods need of them, read once: vectors instead of maps, and pods that are alike share a shape.
-type board struct {
-	units  units
-	single []single         // of units, the last ones
-	nodes  []node           // in the order of their names
-	home   []int            // own nodes that take pods
-	peers  map[string][]int // virtual nodes, by peer
-	byName map[string]int
-	kinds  map[string]*class
-	shapes map[string]*shape
+// nodeSnapshot indexes the nodes for one call of Decide. It stores resources as vectors instead of maps, and pods with
+// equal requirements share a podShape.
+type nodeSnapshot struct {
+	resources resourceIndex
+	exclusive []exclusiveResource // the last entries of resources
+	nodes     []node              // sorted by name
+	home      []int               // local nodes that accept pods
+	peers     map[string][]int    // virtual nodes, by peer
+	byName    map[string]int
+	classes   map[string]*podClass
+	shapes    map[string]*podShape
 }
 
-// node is a Node. refusal says why it takes no pods; empty when it does.
+// node is a Node with its allocatable resources. unavailable explains why it accepts no pods, if so.
 type node struct {
 	*corev1.Node
-	peer    string
-	refusal string
-	alloc   vector
+	peer        string
+	unavailable string
+	allocatable vector
 }
 
-// class is what pods demand of a node but room.
-type class struct {
+// podClass is the node requirements of a pod, other than resources.
+type podClass struct {
 	id          int
 	affinity    nodeaffinity.RequiredNodeAffinity
 	tolerations []corev1.Toleration
-	features    []string          // that a virtual node must declare
-	home        []int             // own nodes that it may run on
-	total       vector            // what those have together
-	peers       map[string]access // filled as it is asked for
+	features    []string             // features that a virtual node must declare
+	home        []int                // local nodes that the class may run on
+	total       vector               // the total allocatable resources of those nodes
+	peers       map[string]peerNodes // cache of eligibleNodes
 }
 
-// access is the virtual nodes of a peer that a class may run on; none: why says why.
-type access struct {
+// peerNodes is the virtual nodes of a peer that a podClass may run on. If there are none, why has the reason.
+type peerNodes struct {
 	nodes []int
 	why   string
 }
 
-// shape is what pods demand of a node.
-type shape struct {
-	*class
-	needs vector
+// podShape is a podClass with resource requests.
+type podShape struct {
+	*podClass
+	requests vector
 }
 
-func newBoard(in Input) *board {
-	b := &board{
-		single: newSingles(in.Pods), peers: map[string][]int{}, byName: map[string]int{}, kinds: map[string]*class{}, shapes: map[string]*shape{},
+func newNodeSnapshot(in Input) *nodeSnapshot {
+	b := &nodeSnapshot{
+		exclusive: newExclusiveResources(in.Pods), peers: map[string][]int{}, byName: map[string]int{}, classes: map[string]*podClass{}, shapes: map[string]*podShape{},
 	}
-	b.units = newUnits(in.Pods, b.single)
+	b.resources = newResourceIndex(in.Pods, b.exclusive)
 	nodes := slices.SortedFunc(slices.Values(in.Nodes), func(a, c *corev1.Node) int { return cmp.Compare(a.Name, c.Name) })
 	for i, n := range nodes {
 		peer := n.Labels[v1alpha1.LabelPeer]
-		b.nodes = append(b.nodes, node{n, peer, refusal(n), b.has(n)})
+		b.nodes = append(b.nodes, node{n, peer, unavailableReason(n), b.allocatable(n)})
 		b.byName[n.Name] = i
 		if peer != Home {
 			b.peers[peer] = append(b.peers[peer], i)
-		} else if b.nodes[i].refusal == "" {
+		} else if b.nodes[i].unavailable == "" {
 			b.home = append(b.home, i)
 		}
 	}
 	return b
 }
 
-// has is what a node can give to pods.
-func (b *board) has(n *corev1.Node) vector {
-	v := b.units.have(n.Status.Allocatable)
-	for i := b.common(); i < len(v); i++ {
+// allocatable returns a node's allocatable resources, with one unit of each exclusive resource.
+func (b *nodeSnapshot) allocatable(n *corev1.Node) vector {
+	v := b.resources.toVector(n.Status.Allocatable)
+	for i := b.numRegular(); i < len(v); i++ {
 		v[i] = 1
 	}
 	return v
 }
 
-// needs is what a pod takes of its node.
-func (b *board) needs(pod Pod) vector {
-	v := b.units.have(pod.Requests)
+// requests returns the resources that a pod uses on its node.
+func (b *nodeSnapshot) requests(pod Pod) vector {
+	v := b.resources.toVector(pod.Requests)
 	v[0] = 1
-	for i, s := range b.single {
-		if s.taken(pod.Pod) {
-			v[b.common()+i] = 1
+	for i, s := range b.exclusive {
+		if s.usedBy(pod.Pod) {
+			v[b.numRegular()+i] = 1
 		}
 	}
 	return v
 }
 
-// common is how many of the units are resources.
-func (b *board) common() int { return len(b.units) - len(b.single) }
+// numRegular returns the number of resources that are not exclusive resources.
+func (b *nodeSnapshot) numRegular() int { return len(b.resources) - len(b.exclusive) }
 
-// NodeReady is the condition by which a node is Ready; nil: it is not.
+// NodeReady returns a node's Ready condition if it is True, or nil.
 func NodeReady(n *corev1.Node) *corev1.NodeCondition {
 	_, ready := nodeutil.GetNodeCondition(&n.Status, corev1.NodeReady)
 	if ready == nil || ready.Status != corev1.ConditionTrue {
@@ -112,8 +113,8 @@ func NodeReady(n *corev1.Node) *corev1.NodeCondition {
 	return ready
 }
 
-// refusal says why a node takes no pods; empty when it does.
-func refusal(n *corev1.Node) string {
+// unavailableReason explains why a node accepts no pods, or returns "".
+func unavailableReason(n *corev1.Node) string {
 	if n.Spec.Unschedulable {
 		return "is cordoned"
 	}
@@ -123,48 +124,48 @@ func refusal(n *corev1.Node) string {
 	return ""
 }
 
-// shape returns the shape of a pod. away leaves aside that it may have been bound to a peer: it is the shape of the pod that its
-// controller makes instead.
-func (b *board) shape(pod *corev1.Pod, needs vector, away bool) *shape {
-	if _, bound := pod.Spec.NodeSelector[v1alpha1.LabelPeer]; bound && away {
+// shape returns the shape of a pod. With ignorePeer, it ignores the pod's peer selector, which gives the shape of the
+// pod's replacement.
+func (b *nodeSnapshot) shape(pod *corev1.Pod, requests vector, ignorePeer bool) *podShape {
+	if _, bound := pod.Spec.NodeSelector[v1alpha1.LabelPeer]; bound && ignorePeer {
 		pod = &corev1.Pod{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec}
 		pod.Spec.NodeSelector = maps.Clone(pod.Spec.NodeSelector)
 		delete(pod.Spec.NodeSelector, v1alpha1.LabelPeer)
 	}
-	kind := b.kind(pod)
-	key := make([]byte, 0, 8*(len(needs)+1))
-	for _, n := range append(vector{int64(kind.id)}, needs...) {
+	class := b.classOf(pod)
+	key := make([]byte, 0, 8*(len(requests)+1))
+	for _, n := range append(vector{int64(class.id)}, requests...) {
 		key = binary.BigEndian.AppendUint64(key, uint64(n))
 	}
 	s := b.shapes[string(key)]
 	if s == nil {
-		s = &shape{kind, needs}
+		s = &podShape{class, requests}
 		b.shapes[string(key)] = s
 	}
 	return s
 }
 
-func (b *board) kind(pod *corev1.Pod) *class {
-	key := demands(pod)
-	c := b.kinds[key]
+func (b *nodeSnapshot) classOf(pod *corev1.Pod) *podClass {
+	key := classKey(pod)
+	c := b.classes[key]
 	if c == nil {
-		c = &class{
-			id: len(b.kinds), affinity: nodeaffinity.GetRequiredNodeAffinity(pod), tolerations: pod.Spec.Tolerations, peers: map[string]access{},
-			total: make(vector, len(b.units)), features: requiredFeatures(pod),
+		c = &podClass{
+			id: len(b.classes), affinity: nodeaffinity.GetRequiredNodeAffinity(pod), tolerations: pod.Spec.Tolerations, peers: map[string]peerNodes{},
+			total: make(vector, len(b.resources)), features: requiredFeatures(pod),
 		}
 		for _, i := range b.home {
-			if b.denies(c, i) == "" {
+			if b.mismatchReason(c, i) == "" {
 				c.home = append(c.home, i)
-				c.total.add(b.nodes[i].alloc, 1)
+				c.total.add(b.nodes[i].allocatable, 1)
 			}
 		}
-		b.kinds[key] = c
+		b.classes[key] = c
 	}
 	return c
 }
 
-// demands is equal for pods that may run on the same nodes.
-func demands(pod *corev1.Pod) string {
+// classKey returns a key that is equal for pods that may run on the same nodes.
+func classKey(pod *corev1.Pod) string {
 	var key strings.Builder
 	key.WriteString(strings.Join(requiredFeatures(pod), ",") + "|")
 	for _, name := range slices.Sorted(maps.Keys(pod.Spec.NodeSelector)) {
@@ -176,29 +177,29 @@ func demands(pod *corev1.Pod) string {
 	if a := pod.Spec.Affinity; a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
 		raw, err := a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.Marshal()
 		if err != nil {
-			raw = []byte(pod.UID) // alike with nobody
+			raw = []byte(pod.UID) // gives the pod its own class
 		}
 		key.WriteString("|" + string(raw))
 	}
 	return key.String()
 }
 
-// Tolerated says that whoever is sent to a virtual node tolerates that taint of it: the toleration comes with being sent.
+// Tolerated reports whether Spillway adds a toleration for a taint when it sends a pod to a virtual node.
 func Tolerated(t *corev1.Taint) bool {
 	return t.Key == v1alpha1.TaintVirtualNode || t.Key == corev1.TaintNodeNetworkUnavailable
 }
 
-// denies says why a class may not run on a node, room apart.
-func (b *board) denies(c *class, i int) string {
+// mismatchReason explains why a class may not run on node i regardless of capacity, or returns "".
+func (b *nodeSnapshot) mismatchReason(c *podClass, i int) string {
 	n := b.nodes[i]
 	if ok, err := c.affinity.Match(n.Node); err != nil || !ok {
-		return "is not among the nodes that the pod selects"
+		return "does not match the pod's node selector or affinity"
 	}
-	counts := func(t *corev1.Taint) bool {
+	blocksScheduling := func(t *corev1.Taint) bool {
 		return (t.Effect == corev1.TaintEffectNoSchedule || t.Effect == corev1.TaintEffectNoExecute) &&
 			(n.peer == Home || !Tolerated(t))
 	}
-	taint, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, c.tolerations, counts, true)
+	taint, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, c.tolerations, blocksScheduling, true)
 	if untolerated {
 		return "has the taint " + taint.Key + ", which the pod does not tolerate"
 	}
@@ -210,15 +211,15 @@ func (b *board) denies(c *class, i int) string {
 	return ""
 }
 
-// access says on which virtual nodes of a peer a class may run.
-func (b *board) access(c *class, peer string) access {
+// eligibleNodes returns the virtual nodes of a peer that a class may run on.
+func (b *nodeSnapshot) eligibleNodes(c *podClass, peer string) peerNodes {
 	a, known := c.peers[peer]
 	if known {
 		return a
 	}
-	a.why = "has no node here"
+	a.why = "has no virtual node"
 	for _, i := range b.peers[peer] {
-		why := cmp.Or(b.nodes[i].refusal, b.denies(c, i))
+		why := cmp.Or(b.nodes[i].unavailable, b.mismatchReason(c, i))
 		if why == "" {
 			a.nodes = append(a.nodes, i)
 		} else {

@@ -15,48 +15,48 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// comeHome decides which pods leave their peers, once all that want a place have theirs.
+// comeHome decides which pods leave their peers, after it has reserved capacity at home for pending pods.
 func (p *pass) comeHome() {
-	for _, c := range p.claims {
-		if (c.spot == waiting || c.spot == toPeer) && !c.ending() {
-			if i := p.room.home(c.shape); i >= 0 {
-				p.room.take(i, c.shape.needs)
+	for _, c := range p.pods {
+		if (c.location == unscheduled || c.location == sentToPeer) && !c.isTerminating() {
+			if i := p.capacity.fitAtHome(c.shape); i >= 0 {
+				p.capacity.reserve(i, c.shape.requests)
 			}
 		}
 	}
-	seen := p.room.clone() // what there is to see of home; p.room also keeps what pods on their way will need
-	rules := slices.SortedFunc(slices.Values(p.rules), func(a, b *rule) int {
+	observed := p.capacity.clone() // p.capacity will also exclude what moves in progress need
+	policies := slices.SortedFunc(slices.Values(p.policies), func(a, b *policyState) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 	})
-	back := make([]*returning, 0, len(rules))
-	for _, r := range rules {
-		back = append(back, p.onTheWay(r))
+	inProgress := make([]*returnsInProgress, 0, len(policies))
+	for _, r := range policies {
+		inProgress = append(inProgress, p.reserveForReturns(r))
 	}
 	p.out.History = History{Room: map[string][]Sample{}, Returned: map[string]Return{}, Failing: p.failing}
-	for i, r := range rules {
-		p.bringHome(r, back[i], seen)
+	for i, r := range policies {
+		p.bringHome(r, inProgress[i], observed)
 	}
 }
 
-// returning are the pods of a policy that leave a peer, or take the place of one that did.
-type returning struct {
-	leaving  int
-	inFlight int
-	until    time.Time // when the first of those that are not Ready at home is not waited for any more; zero: there is none
-	coming   vector    // what replacements that are not there yet will have at home
+// returnsInProgress summarizes the pods of a policy that are leaving a peer, and their replacements.
+type returnsInProgress struct {
+	leaving         int
+	inFlight        int
+	until           time.Time // when the first unready pod at home stops counting as in flight, or zero
+	pendingRequests vector    // requests of the replacements that do not exist yet
 }
 
-// traffic is the same of one controller.
-type traffic struct {
+// ownerMoves counts the moves in progress of one controller.
+type ownerMoves struct {
 	leaving, arriving, replaced int
-	gone                        []*claim
+	gone                        []*candidatePod
 	since, until                time.Time
 }
 
-// onTheWay counts the pods that are on their way, and keeps home's room for those of their replacements that are not there yet.
-func (p *pass) onTheWay(r *rule) *returning {
-	out := &returning{coming: p.board.units.have(nil)}
-	owners := p.traffic(r)
+// reserveForReturns counts the moves in progress, and reserves capacity at home for replacements that do not exist yet.
+func (p *pass) reserveForReturns(r *policyState) *returnsInProgress {
+	out := &returnsInProgress{pendingRequests: p.snapshot.resources.toVector(nil)}
+	owners := p.movesByOwner(r)
 	for _, uid := range slices.Sorted(maps.Keys(owners)) {
 		t := owners[uid]
 		out.leaving += t.leaving
@@ -65,54 +65,54 @@ func (p *pass) onTheWay(r *rule) *returning {
 			out.until = t.until
 		}
 		for _, c := range t.gone[:max(0, len(t.gone)-t.replaced)] {
-			s := p.atHome(c)
-			if i := p.room.home(s); i >= 0 {
-				p.room.take(i, s.needs)
+			s := p.replacementShape(c)
+			if i := p.capacity.fitAtHome(s); i >= 0 {
+				p.capacity.reserve(i, s.requests)
 			}
-			out.coming.add(s.needs, 1)
+			out.pendingRequests.add(s.requests, 1)
 		}
 	}
 	return out
 }
 
-// arriving is how long a new pod at home that is not Ready counts as one that is on its way. Who never gets Ready would keep the others
-// away for ever.
-const arriving = 5 * time.Minute
+// arrivalTimeout is how long a new pod at home that is not Ready counts as a move in progress. Without it, a pod that
+// never becomes Ready would block all others.
+const arrivalTimeout = 5 * time.Minute
 
-// traffic counts by controller. Who leaves and who comes for it is one move.
-func (p *pass) traffic(r *rule) map[types.UID]*traffic {
-	owners := map[types.UID]*traffic{}
-	of := func(c *claim) *traffic {
+// movesByOwner counts moves by controller. A leaving pod and its replacement are one move.
+func (p *pass) movesByOwner(r *policyState) map[types.UID]*ownerMoves {
+	owners := map[types.UID]*ownerMoves{}
+	movesOf := func(c *candidatePod) *ownerMoves {
 		if owners[c.owner()] == nil {
-			owners[c.owner()] = &traffic{}
+			owners[c.owner()] = &ownerMoves{}
 		}
 		return owners[c.owner()]
 	}
 	for _, c := range r.pods {
-		if c.spot != atPeer || !c.ending() && !c.released() {
+		if c.location != atPeer || !c.isTerminating() && !c.isReleased() {
 			continue
 		}
-		t := of(c)
+		t := movesOf(c)
 		t.leaving++
-		if c.ending() && c.released() {
-			continue // the one that was made for it is Ready
+		if c.isTerminating() && c.isReleased() {
+			continue // its replacement is Ready
 		}
 		t.gone = append(t.gone, c)
-		if left := c.left(); t.since.IsZero() || left.Before(t.since) {
+		if left := c.leftAt(); t.since.IsZero() || left.Before(t.since) {
 			t.since = left
 		}
 	}
 	for _, c := range r.pods {
-		if c.ending() || c.released() || c.spot == nowhere {
+		if c.isTerminating() || c.isReleased() || c.location == onUnknownNode {
 			continue
 		}
 		t := owners[c.owner()]
 		if t != nil && !c.CreationTimestamp.Time.Before(t.since.Truncate(time.Second)) {
 			t.replaced++
 		}
-		until := c.CreationTimestamp.Add(arriving)
-		if (c.spot == atHome || c.spot == waiting) && !Ready(c.Pod.Pod) && p.in.Now.Before(until) {
-			t := of(c)
+		until := c.CreationTimestamp.Add(arrivalTimeout)
+		if (c.location == atHome || c.location == unscheduled) && !Ready(c.Pod.Pod) && p.in.Now.Before(until) {
+			t := movesOf(c)
 			t.arriving++
 			if t.until.IsZero() || until.Before(t.until) {
 				t.until = until
@@ -122,10 +122,10 @@ func (p *pass) traffic(r *rule) map[types.UID]*traffic {
 	return owners
 }
 
-// left is when a pod was let go of, or told to end.
-func (c *claim) left() time.Time {
+// leftAt returns when a pod was released or deleted.
+func (c *candidatePod) leftAt() time.Time {
 	var moving Moving
-	if c.released() && json.Unmarshal([]byte(c.Annotations[v1alpha1.AnnotationMoving]), &moving) == nil {
+	if c.isReleased() && json.Unmarshal([]byte(c.Annotations[v1alpha1.AnnotationMoving]), &moving) == nil {
 		return moving.At
 	}
 	if c.DeletionTimestamp == nil {
@@ -138,84 +138,84 @@ func (c *claim) left() time.Time {
 	return c.DeletionTimestamp.Add(-grace)
 }
 
-// atHome is the shape of the pod that a pod's controller makes at home instead.
-func (p *pass) atHome(c *claim) *shape {
-	return p.board.shape(c.Pod.Pod, c.shape.needs, len(c.sent) > 0)
+// replacementShape returns the shape of the pod that would replace c at home.
+func (p *pass) replacementShape(c *candidatePod) *podShape {
+	return p.snapshot.shape(c.Pod.Pod, c.shape.requests, len(c.attempts) > 0)
 }
 
-// bringHome decides about the pods of one policy.
-func (p *pass) bringHome(r *rule, back *returning, seen *room) {
-	r.state.Returning = back.leaving
-	away := r.candidates()
-	refused, until := p.turnedAway(r)
-	p.judge(r, refused)
-	if len(away) == 0 {
+// bringHome decides which pods of one policy come home.
+func (p *pass) bringHome(r *policyState, inProgress *returnsInProgress, observed *freeCapacity) {
+	r.state.Returning = inProgress.leaving
+	candidates := r.returnCandidates()
+	rejected, until := p.recentlyUnschedulable(r)
+	p.updateReturnBackoff(r, rejected)
+	if len(candidates) == 0 {
 		return
 	}
-	now, why := 0, ""
-	if refused != nil {
-		p.again(until)
-		why = refused.Name + " found no room at home a short while ago"
+	fitting, why := 0, ""
+	if rejected != nil {
+		p.requeueAt(until)
+		why = rejected.Name + " was recently unschedulable at home"
 	} else {
-		now, why = p.fitting(r, away, seen)
+		fitting, why = p.countFitting(r, candidates, observed)
 	}
-	stable := p.remember(r, now)
-	r.state.Returnable = min(stable, now)
-	h := &homecoming{
-		pass: p, rule: r, slots: r.maxConcurrent - back.inFlight, stable: r.state.Returnable, used: slices.Clone(r.home),
+	stable := p.recordFitting(r, fitting)
+	r.state.Returnable = min(stable, fitting)
+	h := &returnPlanner{
+		pass: p, policy: r, slots: r.maxConcurrent - inProgress.inFlight, stable: r.state.Returnable, used: slices.Clone(r.homeUsage),
 	}
 	if h.slots <= 0 {
-		p.again(back.until)
+		p.requeueAt(inProgress.until)
 	}
-	h.used.add(back.coming, 1)
-	for _, c := range away {
+	h.used.add(inProgress.pendingRequests, 1)
+	for _, c := range candidates {
 		if h.slots <= 0 {
 			break
 		}
 		h.consider(c)
 	}
-	if h.sent > 0 {
+	if h.started > 0 {
 		last := p.out.History.Returned[r.key()]
 		last.Last = p.in.Now
 		p.out.History.Returned[r.key()] = last
 	}
-	r.state.Returning += h.sent
+	r.state.Returning += h.started
 	if r.state.Returning == 0 {
-		r.state.Held = p.held(r, h, now, why)
+		r.state.Held = p.heldReason(r, h, fitting, why)
 	}
 }
 
-// homecoming is one policy's pods coming home, in one pass.
-type homecoming struct {
+// returnPlanner chooses the pods of one policy that come home in one pass.
+type returnPlanner struct {
 	*pass
-	rule      *rule
-	slots     int // how many more may be on their way
-	stable    int // how many more have had room for long enough
-	sent      int
-	used      vector // what the policy's pods have at home, and those on their way will
-	unsettled *claim // one that would come but for its controller
+	policy    *policyState
+	slots     int // how many more moves may start
+	stable    int // how many more pods have fit at home for the whole stabilization window
+	started   int
+	used      vector        // requests of the policy's pods at home, including moves in progress
+	unsettled *candidatePod // a pod that waits only for its controller's other replicas
 	unready   int
-	stays     *claim // one that cannot leave
+	blocked   *candidatePod // a pod that cannot be moved
 }
 
-// consider lets a pod come home if it may.
-func (h *homecoming) consider(c *claim) {
+// consider brings a pod home if it is eligible and fits.
+func (h *returnPlanner) consider(c *candidatePod) {
 	if c.Stays != "" {
-		h.stays = c
+		h.blocked = c
 		return
 	}
-	if h.moveOn(c) {
+	if h.tryOtherPeer(c) {
 		return
 	}
-	asked := h.rule.asked(c)
-	if !asked && (h.stable <= 0 || h.rule.onRequest()) {
+	repatriated := h.policy.isRepatriated(c)
+	if !repatriated && (h.stable <= 0 || h.policy.returnsOnRequest()) {
 		return
 	}
 	stuck := false
 	if !Ready(c.Pod.Pod) {
 		var due time.Time
-		if stuck, due = h.pass.stuck(c); !stuck {
-			h.again(due)
+		if stuck, due = h.pass.isStuck(c); !stuck {
+			h.requeueAt(due)
 			h.unready++
 			return
 		}
@@ -224,64 +224,66 @@ func (h *homecoming) consider(c *claim) {
 		h.unsettled = c
 		return
 	}
-	headroom := h.rule.headroom
-	if asked {
+	headroom := h.policy.headroom
+	if repatriated {
 		headroom = 0
 	}
-	at, _ := h.fits(h.room, h.used, c, headroom)
-	if at < 0 {
+	nodeIndex, _ := h.fitReplacement(h.capacity, h.used, c, headroom)
+	if nodeIndex < 0 {
 		return
 	}
-	needs := c.shape.needs
-	h.room.take(at, needs)
-	h.used.add(needs, 1)
+	requests := c.shape.requests
+	h.capacity.reserve(nodeIndex, requests)
+	h.used.add(requests, 1)
 	h.slots--
-	h.sent++
+	h.started++
 	if stuck {
 		h.stable--
-		h.decide(c, ComeHome, c.peer, ReasonNotReadyAway, fmt.Sprintf("comes home from %s, where it has not been Ready for %s", c.peer, stuckAfter))
+		h.decide(c, ComeHome, c.peer, ReasonNotReadyAway, fmt.Sprintf("comes home from %s, where it has not been Ready for %s", c.peer, stuckTimeout))
 		return
 	}
-	if asked {
-		h.decide(c, ComeHome, c.peer, ReasonRepatriated, fmt.Sprintf("comes home from %s, as it was asked for", c.peer))
+	if repatriated {
+		h.decide(c, ComeHome, c.peer, ReasonRepatriated, fmt.Sprintf("comes home from %s, as requested", c.peer))
 		return
 	}
 	h.stable--
-	h.decide(c, ComeHome, c.peer, ReasonRoomAtHome, fmt.Sprintf("comes home from %s: there has been room for %s of policy %s for %s",
-		c.peer, count(h.rule.state.Returnable), h.rule.key(), h.rule.stabilization))
+	h.decide(c, ComeHome, c.peer, ReasonRoomAtHome, fmt.Sprintf("comes home from %s: there has been capacity for %s of policy %s for %s",
+		c.peer, formatPodCount(h.policy.state.Returnable), h.policy.key(), h.policy.stabilization))
 }
 
-// candidates are the pods that could come home, in the order in which they do: those that were asked for, then from the last peer, or
-// the dearest, the newest first. They need not be Ready: what is counted must not change with every pod that is not for a moment.
-func (r *rule) candidates() []*claim {
-	var out []*claim
+// returnCandidates returns the pods that could come home, in order: repatriated pods first, then pods in the last or
+// most expensive peer, newest first. It includes pods that are not Ready, so that the count does not change whenever
+// readiness flaps.
+func (r *policyState) returnCandidates() []*candidatePod {
+	var out []*candidatePod
 	for _, c := range r.pods {
-		if c.spot == atPeer && c.Movable && !c.Migrating && c.usual() && !c.ending() && !c.released() {
+		if c.location == atPeer && c.Movable && !c.Migrating && c.usesDefaultScheduler() && !c.isTerminating() && !c.isReleased() {
 			out = append(out, c)
 		}
 	}
-	place := r.order()
-	slices.SortFunc(out, func(a, b *claim) int {
-		asked := 0
-		if r.asked(a) != r.asked(b) {
-			asked = 1
-			if r.asked(a) {
-				asked = -1
+	rank := r.peerRanks()
+	slices.SortFunc(out, func(a, b *candidatePod) int {
+		byRequest := 0
+		if r.isRepatriated(a) != r.isRepatriated(b) {
+			byRequest = 1
+			if r.isRepatriated(a) {
+				byRequest = -1
 			}
 		}
-		return cmp.Or(asked, cmp.Compare(place(b.peer), place(a.peer)), b.CreationTimestamp.Compare(a.CreationTimestamp.Time),
+		return cmp.Or(byRequest, cmp.Compare(rank(b.peer), rank(a.peer)), b.CreationTimestamp.Compare(a.CreationTimestamp.Time),
 			strings.Compare(b.Namespace, a.Namespace), strings.Compare(b.Name, a.Name), cmp.Compare(b.UID, a.UID))
 	})
 	return out
 }
 
-// asked says that somebody wants this pod to come home at once.
-func (r *rule) asked(c *claim) bool {
+// isRepatriated reports whether a user has requested that the pod come home immediately.
+func (r *policyState) isRepatriated(c *candidatePod) bool {
 	return !r.Repatriate.IsZero() && !c.CreationTimestamp.After(r.Repatriate)
 }
 
-// order ranks peers: who has the highest rank is left first. A peer that the policy does not name any more is left before all others.
-func (r *rule) order() func(peer string) float64 {
+// peerRanks returns a function that ranks peers. Pods leave the peer with the highest rank first. A peer that the
+// policy no longer lists ranks highest.
+func (r *policyState) peerRanks() func(peer string) float64 {
 	ranks := map[string]float64{}
 	indexes := make([]int, len(r.Peers))
 	for i := range indexes {
@@ -301,29 +303,29 @@ func (r *rule) order() func(peer string) float64 {
 	}
 }
 
-// fitting is how many of the pods find room at home, one after the other, and why not more.
-func (p *pass) fitting(r *rule, away []*claim, seen *room) (n int, why string) {
-	sim, used := seen.clone(), slices.Clone(r.home)
-	for _, c := range away {
-		at, no := p.fits(sim, used, c, r.headroom)
-		if at < 0 {
-			why = cmp.Or(why, no)
+// countFitting returns how many of the pods fit at home together, and why the first that does not fit fails.
+func (p *pass) countFitting(r *policyState, candidates []*candidatePod, observed *freeCapacity) (n int, why string) {
+	sim, used := observed.clone(), slices.Clone(r.homeUsage)
+	for _, c := range candidates {
+		nodeIndex, reason := p.fitReplacement(sim, used, c, r.headroom)
+		if nodeIndex < 0 {
+			why = cmp.Or(why, reason)
 			continue
 		}
-		s := p.atHome(c)
-		sim.take(at, s.needs)
-		used.add(s.needs, 1)
+		s := p.replacementShape(c)
+		sim.reserve(nodeIndex, s.requests)
+		used.add(s.requests, 1)
 		n++
 	}
 	return n, why
 }
 
-// turnedAway is a pod of the policy that found no room at home within the time that there has to be room: whatever the figures say,
-// the scheduler sees none, for reasons that only it knows.
-func (p *pass) turnedAway(r *rule) (c *claim, until time.Time) {
+// recentlyUnschedulable returns a pod of the policy that became unschedulable within the stabilization window, and when
+// that window ends. Such a pod shows that the scheduler finds no node at home, even if the requests seem to fit.
+func (p *pass) recentlyUnschedulable(r *policyState) (c *candidatePod, until time.Time) {
 	for _, c := range r.pods {
-		cond := c.unschedulable()
-		if cond == nil || c.Spec.NodeName != "" || c.ending() || len(c.shape.class.home) == 0 {
+		cond := c.unschedulableCondition()
+		if cond == nil || c.Spec.NodeName != "" || c.isTerminating() || len(c.shape.podClass.home) == 0 {
 			continue
 		}
 		if until = cond.LastTransitionTime.Add(r.stabilization); p.in.Now.Before(until) {
@@ -333,22 +335,22 @@ func (p *pass) turnedAway(r *rule) (c *claim, until time.Time) {
 	return nil, time.Time{}
 }
 
-// fits is the node at home that has room for the pod that is made instead of this one; -1: none, and why.
-func (p *pass) fits(in *room, used vector, c *claim, headroom int64) (at int, why string) {
-	r, s := c.rule, p.atHome(c)
-	if !p.partnerAtHome(c) {
+// fitReplacement returns the local node that fits a pod's replacement, or -1 and the reason.
+func (p *pass) fitReplacement(capacity *freeCapacity, used vector, c *candidatePod, headroom int64) (nodeIndex int, why string) {
+	r, s := c.policy, p.replacementShape(c)
+	if !p.hasPartnerAtHome(c) {
 		return -1, "no pod that the required affinity of " + c.Name + " selects is at home"
 	}
 	if r.threshold != nil {
-		if unit := over(used, s.needs, r.threshold, false); unit >= 0 {
-			return -1, "the threshold of " + p.board.units.say(unit, r.threshold[unit]) + " is reached"
+		if unit := firstOverLimit(used, s.requests, r.threshold, false); unit >= 0 {
+			return -1, "the threshold of " + p.snapshot.resources.format(unit, r.threshold[unit]) + " is reached"
 		}
 	}
-	if at = in.home(s); at < 0 {
-		return -1, "no node has room for " + p.board.units.all(s.needs)
+	if nodeIndex = capacity.fitAtHome(s); nodeIndex < 0 {
+		return -1, "no node has capacity for " + p.snapshot.resources.formatRequests(s.requests)
 	}
-	if unit := in.slack(s, headroom); unit >= 0 && headroom > 0 {
-		return -1, fmt.Sprintf("%d%% of home's %s has to stay free", headroom, p.board.units.name(unit))
+	if unit := capacity.firstBelowHeadroom(s, headroom); unit >= 0 && headroom > 0 {
+		return -1, fmt.Sprintf("%d%% of home's %s must stay free", headroom, p.snapshot.resources.name(unit))
 	}
-	return at, ""
+	return nodeIndex, ""
 }

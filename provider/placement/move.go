@@ -8,71 +8,74 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// MovingSuffix is what a Release puts behind a pod's label pod-template-hash, so that the selector of its ReplicaSet no longer has it.
+// MovingSuffix is appended to a pod's pod-template-hash label by a Release, so that its ReplicaSet no longer selects
+// it.
 const MovingSuffix = "-moving"
 
-// Moving is what AnnotationMoving says of a pod that its controller was made to let go of, as JSON.
+// Moving is the JSON value of AnnotationMoving on a pod that was released from its ReplicaSet.
 type Moving struct {
-	// Controller is the name of the ReplicaSet that had it, Hash its label pod-template-hash.
+	// Controller is the name of the ReplicaSet, and Hash the pod's original pod-template-hash label.
 	Controller string `json:"controller"`
 	Hash       string `json:"hash"`
-	// To is where its replacement goes; Home is empty.
+	// To is the destination of the replacement. It is empty for Home.
 	To string `json:"to"`
-	// Why it moves, a sentence.
+	// Why is the reason for the move, as a sentence.
 	Why string `json:"why"`
-	// At is when it was let go of.
+	// At is the time of the release.
 	At time.Time `json:"at"`
 }
 
-// Member is a pod of a workload, or one that the workload was made to let go of.
+// Member is a pod that a workload owns or that was released from it.
 type Member struct {
 	*corev1.Pod
-	// Place where it runs, or is sent to; a pending pod that was sent nowhere is at Home.
+	// Place is where the pod runs or was sent. It is Home for a pending pod that was not sent to a peer.
 	Place string
 }
 
-// Workload is a Deployment, StatefulSet or ReplicaSet and its pods. Ended pods are left out.
+// Workload is a Deployment, StatefulSet or ReplicaSet with its non-terminal pods.
 type Workload struct {
 	Namespace, Kind, Name string
 	Replicas              int32
-	// NoSurge says that there must not be one pod more while one moves (strategy Recreate), or that the selector has no
-	// pod-template-hash, so that a ReplicaSet cannot be made to let go of a pod.
+	// NoSurge is true if a move must not add a pod (strategy Recreate), or if pods cannot be released because the
+	// selector has no pod-template-hash.
 	NoSurge bool
 	// MinReady is how long a new pod has to be Ready before it counts as available (minReadySeconds).
 	MinReady time.Duration
-	// Refused is why its controller cannot make pods now, in the API server's words: a quota, for example. Empty: it can.
+	// Refused is the API server's error if the controller cannot create pods now, for example because of a quota.
 	Refused string
-	// Pinned says that its own template demands a peer: all its pods run there or nowhere.
+	// Pinned is true if the pod template selects a peer, so that the pods can run nowhere else.
 	Pinned  bool
 	Members []Member
 }
 
-// Wish is what a workload's pods should become.
+// DesiredPlacement is where the pods of a workload should run.
 type Wish struct {
-	// To is the place that pods go to, from everywhere else.
+	// To is the destination for pods from all other places.
 	To string
-	// Count is how many pods should be at To; more than there are: all. It never makes pods leave To.
+	// Count is how many pods should be at To, capped at the number of replicas. A lower Count never moves pods away
+	// from To.
 	Count int
-	// Only, when not nil, are the UIDs of the pods that may leave, best first.
+	// Only, if not nil, lists the UIDs of the pods that may move, in order of preference.
 	Only []types.UID
-	// AtOnce is how many may be on their way; at least 1.
+	// AtOnce is the maximum number of concurrent moves. It is at least 1.
 	AtOnce int
-	// Back says that this is the way back: pods that are not Ready take it also while a rolling update replaces them.
+	// Back marks a rollback, in which pods that are not Ready move even during a rolling update.
 	Back bool
-	// Why they move, a sentence.
+	// Why is the reason for the moves, as a sentence.
 	Why string
 }
 
-// MoveKind is how a pod moves.
+// MoveKind is the kind of a Move.
 type MoveKind string
 
-// How a pod moves.
+// The kinds of a Move.
 const (
-	// Release makes a ReplicaSet let go of a pod, which makes it create another one while this one still serves (surge).
+	// Release detaches a pod from its ReplicaSet, which then creates a replacement while the pod still serves (surge).
 	Release MoveKind = "Release"
-	// Evict ends a pod through the Eviction API, if it is as it was seen: as Ready, and let go of or not. A cache may be late.
+	// Evict evicts a pod through the Eviction API. Because a cache may be stale, it applies only if the pod's readiness
+	// and released state are unchanged.
 	Evict MoveKind = "Evict"
-	// Restore gives a released pod back to its ReplicaSet.
+	// Restore returns a released pod to its ReplicaSet.
 	Restore MoveKind = "Restore"
 )
 
@@ -80,41 +83,42 @@ const (
 type Move struct {
 	Kind   MoveKind
 	Pod    *corev1.Pod
-	Moving *Moving // with Release: what to write on it
-	// Instead, with Restore, is the pod that the ReplicaSet should end, having one too many; nil: none has to go.
+	Moving *Moving // for Release: the annotation to write
+	// Instead, for Restore, is the pod that the ReplicaSet should delete as surplus. It is nil if there is no surplus.
 	Instead *corev1.Pod
-	// Why is a sentence, for the Event.
+	// Why is the message for the Event.
 	Why string
 }
 
-// Next says which moves bring a workload nearer to a wish, never taking its Ready pods below its replicas where it can be helped. No
-// move: everything is as wished, or on its way. done says that it is as wished and Ready.
+// Next returns the moves that bring a workload closer to the desired placement. Where possible, it keeps the number of
+// Ready pods at the replica count. It returns no moves if the placement is reached or moves are in progress. done is
+// true if the placement is reached and all pods are Ready.
 //
-// It remembers nothing. Which pods are on their way is read from the pods, so that another process goes on where one was killed; and the
-// same pods give the same moves, so that a cache which is late has a move asked for twice, not another one too.
-func Next(w Workload, wish Wish, now time.Time) (moves []Move, done bool) {
-	v := lookAt(w, wish, now)
+// Next is stateless. It reads the moves in progress from the pods, so another process can continue after a crash. The
+// same pods yield the same moves, so a stale cache repeats a move instead of starting an additional one.
+func Next(w Workload, desired Wish, now time.Time) (moves []Move, done bool) {
+	v := newMoveView(w, desired, now)
 	if w.Kind == kindStatefulSet {
-		return v.oneByOne()
+		return v.nextForStatefulSet()
 	}
-	return v.surge()
+	return v.nextForReplicaSet()
 }
 
-// Leftovers are the moves that end pods which their controller was made to let go of, once it has all its pods Ready again. It is for
-// workloads of which nothing is wished any more. It asks for more than Next does, so that it does no harm where somebody has a wish after
-// all; but it may end a pod that Next would give back. Where a quota lets no more pods be made, those that are too many go at once, since
-// they take the room of the others.
+// CleanupMoves evicts the released pods of a workload that has no desired placement any more, once its controller has
+// all replicas available. It is stricter than Next, so it is safe even if the workload does have a desired placement,
+// but it may evict a pod that Next would restore. If a quota blocks new pods, it evicts the surplus immediately,
+// because those pods use the quota that the replacements need.
 func Leftovers(w Workload, now time.Time) []Move {
-	v := lookAt(w, Wish{}, now)
-	if hash, one := v.template(); one {
-		if back := v.takeBack(hash); len(back) > 0 {
-			return back
+	v := newMoveView(w, Wish{}, now)
+	if hash, uniform := v.templateHash(); uniform {
+		if restores := v.restoreUnreplaced(hash); len(restores) > 0 {
+			return restores
 		}
 	}
 	if v.available() < int(w.Replicas) && w.Refused == "" {
 		v.released = slices.DeleteFunc(v.released, func(m Member) bool { return Ready(m.Pod) })
 	}
-	return v.finish()
+	return v.evictReleased()
 }
 
 const kindStatefulSet = "StatefulSet"

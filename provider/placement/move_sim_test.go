@@ -11,8 +11,8 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement/movetest"
 )
 
-// TestNext_FollowedByControllers moves workloads there and back, with every step of controllers, kubelets and movers in any order.
-func TestNext_FollowedByControllers(t *testing.T) {
+// Workloads move to a peer and back while controller, kubelet and mover act in random order.
+func TestNext_RandomInterleaving(t *testing.T) {
 	for seed := range uint64(300) {
 		for _, kind := range []string{"Deployment", string(v1alpha1.WorkloadStatefulSet)} {
 			replicas, atOnce := 1+int(seed%7), 1+int(seed%3)
@@ -35,8 +35,8 @@ func TestNext_FollowedByControllers(t *testing.T) {
 	}
 }
 
-// TestNext_ComesBackHalfWay turns round at any moment, also from a peer where nothing becomes placement.Ready. What never left stays.
-func TestNext_ComesBackHalfWay(t *testing.T) {
+// A move can be reversed at any time, also from a peer where no pod becomes Ready. Pods that never left do not move.
+func TestNext_ReversedMidway(t *testing.T) {
 	for seed := range uint64(300) {
 		for _, kind := range []string{"Deployment", string(v1alpha1.WorkloadStatefulSet)} {
 			for _, broken := range []string{"none", "west"} {
@@ -59,9 +59,9 @@ func TestNext_ComesBackHalfWay(t *testing.T) {
 	}
 }
 
-// TestNext_InTrouble moves a Deployment there and back while its quota is full now and then, pods do not start at the peer, and it is scaled.
-// As many pods serve as did, or as there should be. Once the trouble is over, all get where they should be.
-func TestNext_InTrouble(t *testing.T) {
+// A Deployment moves to a peer and back during quota failures, start failures and scaling. The number of Ready pods
+// never drops below the earlier number or the replica count, and the placement converges once the faults end.
+func TestNext_WithFaults(t *testing.T) {
 	for seed := range uint64(1000) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			c := movetest.New(t, seed, "Deployment", 1+int(seed%7))
@@ -69,7 +69,7 @@ func TestNext_InTrouble(t *testing.T) {
 				to    string
 				share int
 			}{{"west", 50}, {"west", 100}, {placement.Home, 100}} {
-				wish := func() placement.Wish {
+				desired := func() placement.Wish {
 					w := placement.Wish{To: goal.to, Count: (c.Replicas*goal.share + 99) / 100, AtOnce: 1 + int(seed%3)}
 					c.To, c.Share = w.To, w.Count
 					return w
@@ -78,14 +78,14 @@ func TestNext_InTrouble(t *testing.T) {
 					if c.Dice.IntN(20) == 0 {
 						c.Trouble()
 					}
-					c.Step(wish())
+					c.Step(desired())
 				}
 				c.Full, c.Broken, c.Made = false, "none", 0
-				if now := wish(); !c.Until(now, 5000) || c.At(goal.to) < now.Count || c.Serving() != c.Replicas {
+				if now := desired(); !c.Until(now, 5000) || c.At(goal.to) < now.Count || c.Serving() != c.Replicas {
 					t.Fatalf("%d of %d are at %q:\n%s", c.At(goal.to), now.Count, goal.to, c)
 				}
 				if c.Made > c.Replicas {
-					t.Fatalf("%d pods were made for %d, so that one moved to and fro", c.Made, c.Replicas)
+					t.Fatalf("%d pods created for %d replicas: a pod moved back and forth", c.Made, c.Replicas)
 				}
 				c.Least = c.Replicas
 			}

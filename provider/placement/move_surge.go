@@ -12,51 +12,51 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// surge moves the pods of ReplicaSets, which make another pod for each that goes: first another one, then this one goes.
-func (v *moveView) surge() ([]Move, bool) {
-	hash, one := v.template()
-	if v.Replicas == 0 || !one {
-		moves := v.finish()
-		if v.Replicas > 0 && v.wish.Back {
+// nextForReplicaSet moves the pods of ReplicaSets with surge: it evicts a pod only after its replacement is available.
+func (v *moveView) nextForReplicaSet() ([]Move, bool) {
+	hash, uniform := v.templateHash()
+	if v.Replicas == 0 || !uniform {
+		moves := v.evictReleased()
+		if v.Replicas > 0 && v.desired.Back {
 			v.leaving = slices.DeleteFunc(v.leaving, func(m Member) bool { return Ready(m.Pod) })
-			moves = append(moves, v.leave()...)
+			moves = append(moves, v.startMoves()...)
 		}
 		return moves, v.Replicas == 0 && len(v.released) == 0
 	}
-	moves := slices.Concat(v.restore(hash), v.takeBack(hash), v.finish(), v.leave())
+	moves := slices.Concat(v.restoreAtDestination(hash), v.restoreUnreplaced(hash), v.evictReleased(), v.startMoves())
 	owned, ready := v.owned()
-	asWished := v.need() <= 0 || len(v.leaving) == 0
-	return moves, len(moves) == 0 && asWished && len(v.released) == 0 && owned == int(v.Replicas) && ready == owned
+	reached := v.remaining() <= 0 || len(v.leaving) == 0
+	return moves, len(moves) == 0 && reached && len(v.released) == 0 && owned == int(v.Replicas) && ready == owned
 }
 
-// restore gives back pods that were let go of and are where they should be after all, each for another one. The ReplicaSet then has one too
-// many and ends one, of its own accord: so there are never fewer Ready pods than without it.
-func (v *moveView) restore(hash string) []Move {
+// restoreAtDestination restores released pods that are at the destination after all, each in place of another pod. The
+// ReplicaSet deletes the surplus pod itself, so the number of Ready pods never drops because of the restore.
+func (v *moveView) restoreAtDestination(hash string) []Move {
 	var moves []Move
 	kept := v.released[:0:0]
 	for _, m := range v.released {
-		mine := m.Labels[appsv1.DefaultDeploymentUniqueLabelKey] == hash+MovingSuffix
-		if !mine || m.Place != v.wish.To || !Ready(m.Pod) || countReady(v.arrived) >= v.want() {
+		sameTemplate := m.Labels[appsv1.DefaultDeploymentUniqueLabelKey] == hash+MovingSuffix
+		if !sameTemplate || m.Place != v.desired.To || !Ready(m.Pod) || countReady(v.arrived) >= v.desiredCount() {
 			kept = append(kept, m)
 			continue
 		}
-		instead, ok := v.giveUp()
+		instead, ok := v.pickSurplus()
 		if !ok {
 			kept = append(kept, m)
 			continue
 		}
-		moves = append(moves, Move{Kind: Restore, Pod: m.Pod, Instead: instead, Why: "It stays where it is. " + v.wish.Why})
+		moves = append(moves, Move{Kind: Restore, Pod: m.Pod, Instead: instead, Why: "The pod stays where it is. " + v.desired.Why})
 		v.arrived = append(v.arrived, m)
 	}
 	v.released = kept
 	return moves
 }
 
-// takeBackAfter is how long a controller may try in vain to make a pod for one that it let go of. Then it gets that one back.
-const takeBackAfter = 30 * time.Second
+// replacementTimeout is how long a controller may fail to create a replacement before the released pod is restored.
+const replacementTimeout = 30 * time.Second
 
-// takeBack gives back pods instead of which no others can be made, for want of quota for example.
-func (v *moveView) takeBack(hash string) []Move {
+// restoreUnreplaced restores released pods whose replacements cannot be created, for example because of a quota.
+func (v *moveView) restoreUnreplaced(hash string) []Move {
 	owned, _ := v.owned()
 	missing := int(v.Replicas) - owned
 	if v.Refused == "" || missing <= 0 || len(v.released) == 0 {
@@ -68,21 +68,22 @@ func (v *moveView) takeBack(hash string) []Move {
 	var moves []Move
 	kept := v.released[:0:0]
 	for _, m := range v.released {
-		mine := m.Labels[appsv1.DefaultDeploymentUniqueLabelKey] == hash+MovingSuffix
-		if !mine || missing <= 0 || !Ready(m.Pod) || v.now.Before(movingOf(m).At.Add(takeBackAfter)) {
+		sameTemplate := m.Labels[appsv1.DefaultDeploymentUniqueLabelKey] == hash+MovingSuffix
+		if !sameTemplate || missing <= 0 || !Ready(m.Pod) || v.now.Before(movingOf(m).At.Add(replacementTimeout)) {
 			kept = append(kept, m)
 			continue
 		}
-		moves = append(moves, Move{Kind: Restore, Pod: m.Pod, Why: "It stays where it is, since no other can be made: " + v.Refused})
+		moves = append(moves, Move{Kind: Restore, Pod: m.Pod, Why: "The pod stays, because no replacement can be created: " + v.Refused})
 		missing--
 	}
 	v.released = kept
 	return moves
 }
 
-// giveUp takes away the pod that a ReplicaSet ends when it has one too many: what is not made yet or not placed yet goes without help, then
-// what is not Ready, where it should be too, since a pod that serves there is better; then what costs least.
-func (v *moveView) giveUp() (instead *corev1.Pod, ok bool) {
+// pickSurplus picks the pod that the ReplicaSet should delete after a restore, and removes it from the view. A missing
+// or gated pod needs no marking, so instead is then nil. Next come pods that are not Ready, even at the destination,
+// then the first pod that would move.
+func (v *moveView) pickSurplus() (instead *corev1.Pod, ok bool) {
 	owned, _ := v.owned()
 	starting := slices.IndexFunc(v.arrived, func(m Member) bool { return !Ready(m.Pod) })
 	switch {
@@ -103,71 +104,71 @@ func (v *moveView) giveUp() (instead *corev1.Pod, ok bool) {
 	return nil, false
 }
 
-// finish ends pods that were let go of: those that serve nobody, and as many of the others as there are available pods too many. Counting
-// them all, and not only the controller's, makes it right also while a cache does not know yet that a pod was let go of.
-func (v *moveView) finish() []Move {
-	tooMany := min(v.available(), int(v.Replicas)) + countReady(v.released) - int(v.Replicas)
+// evictReleased evicts the released pods that are not Ready, and as many Ready ones as there are surplus available
+// pods. It counts released and owned pods together, so the result is correct even if the cache has not seen a release
+// yet.
+func (v *moveView) evictReleased() []Move {
+	surplus := min(v.available(), int(v.Replicas)) + countReady(v.released) - int(v.Replicas)
 	var moves []Move
 	for _, m := range v.released {
 		if Ready(m.Pod) {
-			if tooMany <= 0 {
+			if surplus <= 0 {
 				continue
 			}
-			tooMany--
+			surplus--
 		}
-		moves = append(moves, Move{Kind: Evict, Pod: m.Pod, Why: "The others do without it now. " + whyMoving(m)})
+		moves = append(moves, Move{Kind: Evict, Pod: m.Pod, Why: "The pod is no longer needed. " + moveReason(m)})
 	}
 	return moves
 }
 
-// leave takes pods away from where they are, as many as may be on their way. A pod that moves is one that goes until it has ended, and
-// one that comes until the one instead of it is Ready: the two overlap, so the greater number is how many there are.
-func (v *moveView) leave() []Move {
+// startMoves starts moves up to the concurrency limit. A move has an outgoing pod until that pod is gone, and an
+// incoming pod until the replacement is Ready. The two overlap, so the number of moves in progress is the larger count.
+func (v *moveView) startMoves() []Move {
 	_, ready := v.owned()
-	need, atOnce := v.need(), max(1, v.wish.AtOnce)
-	coming := int(v.Replicas) - ready
-	going, ending := len(v.released)+v.ending, v.ending
+	remaining, atOnce := v.remaining(), max(1, v.desired.AtOnce)
+	incoming := int(v.Replicas) - ready
+	outgoing, terminating := len(v.released)+v.terminating, v.terminating
 	var moves []Move
 	for _, m := range v.leaving {
 		switch {
-		case need <= 0:
+		case remaining <= 0:
 			return moves
-		case !Ready(m.Pod): // one that comes, to the wrong place: nobody misses it
-			if ending >= atOnce {
+		case !Ready(m.Pod): // serves no traffic, and already counts as incoming
+			if terminating >= atOnce {
 				continue
 			}
-			ending++
-			moves = append(moves, Move{Kind: Evict, Pod: m.Pod, Why: v.wish.Why})
-		case max(going, coming) >= atOnce:
+			terminating++
+			moves = append(moves, Move{Kind: Evict, Pod: m.Pod, Why: v.desired.Why})
+		case max(outgoing, incoming) >= atOnce:
 			return moves
 		default:
-			moves = append(moves, v.away(m))
+			moves = append(moves, v.moveReadyPod(m))
 		}
-		going++
-		need--
+		outgoing++
+		remaining--
 	}
 	return moves
 }
 
-// away is the move of a Ready pod.
-func (v *moveView) away(m Member) Move {
+// moveReadyPod returns a Release if the workload allows surge, and an Evict otherwise.
+func (v *moveView) moveReadyPod(m Member) Move {
 	hash := m.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
 	if v.NoSurge || hash == "" {
-		return Move{Kind: Evict, Pod: m.Pod, Why: v.wish.Why}
+		return Move{Kind: Evict, Pod: m.Pod, Why: v.desired.Why}
 	}
-	moving := &Moving{Hash: hash, To: v.wish.To, Why: v.wish.Why, At: v.now}
+	moving := &Moving{Hash: hash, To: v.desired.To, Why: v.desired.Why, At: v.now}
 	for _, owner := range m.OwnerReferences {
 		if owner.Controller != nil && *owner.Controller {
 			moving.Controller = owner.Name
 		}
 	}
-	return Move{Kind: Release, Pod: m.Pod, Moving: moving, Why: v.wish.Why}
+	return Move{Kind: Release, Pod: m.Pod, Moving: moving, Why: v.desired.Why}
 }
 
-// whyMoving is what was written on a pod when it was let go of.
-func whyMoving(m Member) string { return movingOf(m).Why }
+func moveReason(m Member) string { return movingOf(m).Why }
 
-// movingOf is what was written on a pod when it was let go of; nothing where that cannot be read.
+// movingOf parses a pod's AnnotationMoving. It returns the zero value if the annotation is missing or invalid.
 func movingOf(m Member) (moving Moving) {
 	if err := json.Unmarshal([]byte(m.Annotations[v1alpha1.AnnotationMoving]), &moving); err != nil {
 		return Moving{}

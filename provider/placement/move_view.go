@@ -13,56 +13,56 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// endingSlack is how long after its grace period a pod that ends counts as on its way: in a peer that does not answer it may take for
-// ever, and the others have to get away from there.
-const endingSlack = 15 * time.Second
+// terminationSlack is how long after its grace period a terminating pod still counts as a move in progress. In an
+// unreachable peer termination may never finish, and must not block the other pods from leaving.
+const terminationSlack = 15 * time.Second
 
-// moveView is a workload, sorted by what can be done with its pods.
+// moveView groups the pods of a workload by their state in a move.
 type moveView struct {
 	Workload
-	wish Wish
-	now  time.Time
+	desired Wish
+	now     time.Time
 
-	arrived  []Member // owned, at the place they should be at
-	leaving  []Member // owned, and may leave: the first one first
-	staying  []Member // owned, elsewhere, not among Wish.Only
-	unplaced []Member // owned, waiting for Spillway to say where they go
-	released []Member // let go of, and not ended yet: the first one that goes first
-	ending   int      // being deleted, within their time
-	// anyEnding says that a pod is being deleted, however long: its name is not free yet.
-	anyEnding bool
+	arrived     []Member // owned, at the destination
+	leaving     []Member // owned and allowed to move, in the order in which they do
+	staying     []Member // owned, not at the destination, and not in DesiredPlacement.Only
+	unplaced    []Member // owned, with Spillway's scheduling gate
+	released    []Member // released and not terminating, in eviction order
+	terminating int      // terminating, within terminationSlack of their grace period
+	// anyTerminating is true if any pod is terminating, for however long. Its name is not free yet.
+	anyTerminating bool
 }
 
-// lookAt sorts the members. The order in which they are given does not matter.
-func lookAt(w Workload, wish Wish, now time.Time) *moveView {
-	v := &moveView{Workload: w, wish: wish, now: now}
+// newMoveView groups and sorts the members, so that their order in w does not matter.
+func newMoveView(w Workload, desired Wish, now time.Time) *moveView {
+	v := &moveView{Workload: w, desired: desired, now: now}
 	for _, m := range w.Members {
 		switch {
 		case podstatus.IsTerminal(m.Pod):
 		case m.DeletionTimestamp != nil:
-			v.anyEnding = true
-			if now.Before(m.DeletionTimestamp.Add(endingSlack)) {
-				v.ending++
+			v.anyTerminating = true
+			if now.Before(m.DeletionTimestamp.Add(terminationSlack)) {
+				v.terminating++
 			}
 		case m.Labels[v1alpha1.LabelMoving] != "":
 			v.released = append(v.released, m)
 		case Gated(m.Pod):
 			v.unplaced = append(v.unplaced, m)
-		case m.Place == wish.To:
+		case m.Place == desired.To:
 			v.arrived = append(v.arrived, m)
-		case wish.Only != nil && !slices.Contains(wish.Only, m.UID):
+		case desired.Only != nil && !slices.Contains(desired.Only, m.UID):
 			v.staying = append(v.staying, m)
 		default:
 			v.leaving = append(v.leaving, m)
 		}
 	}
-	slices.SortFunc(v.leaving, v.leavesBefore)
-	slices.SortFunc(v.released, v.goesBefore)
+	slices.SortFunc(v.leaving, v.compareLeaving)
+	slices.SortFunc(v.released, v.compareReleased)
 	return v
 }
 
-// leavesBefore orders those that may leave: what serves nobody first, then as Wish.Only says, then the newest.
-func (v *moveView) leavesBefore(a, b Member) int {
+// compareLeaving orders the pods that may move: not Ready first, then as in DesiredPlacement.Only, then newest first.
+func (v *moveView) compareLeaving(a, b Member) int {
 	if ra, rb := Ready(a.Pod), Ready(b.Pod); ra != rb {
 		if rb {
 			return -1
@@ -73,16 +73,16 @@ func (v *moveView) leavesBefore(a, b Member) int {
 		return cmp.Compare(ordinal(b.Name), ordinal(a.Name))
 	}
 	return cmp.Or(
-		cmp.Compare(slices.Index(v.wish.Only, a.UID), slices.Index(v.wish.Only, b.UID)),
+		cmp.Compare(slices.Index(v.desired.Only, a.UID), slices.Index(v.desired.Only, b.UID)),
 		b.CreationTimestamp.Compare(a.CreationTimestamp.Time),
 		cmp.Compare(a.Name, b.Name),
 	)
 }
 
-// goesBefore orders those that were let go of: what is where it should be last, since it may yet stay; then the first that was let go of,
-// so that one more does not change who is next.
-func (v *moveView) goesBefore(a, b Member) int {
-	if at := a.Place == v.wish.To; at != (b.Place == v.wish.To) {
+// compareReleased orders released pods. Pods at the destination come last, because they may be restored. The others are
+// in order of release, so that another release does not change which pod is next.
+func (v *moveView) compareReleased(a, b Member) int {
+	if at := a.Place == v.desired.To; at != (b.Place == v.desired.To) {
 		if at {
 			return 1
 		}
@@ -91,19 +91,19 @@ func (v *moveView) goesBefore(a, b Member) int {
 	return cmp.Or(movingOf(a).At.Compare(movingOf(b).At), a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 }
 
-// owned is how many pods the controller has that are not being deleted, and how many of them are Ready.
+// owned returns the number of the controller's pods that are not terminating, and how many of them are Ready.
 func (v *moveView) owned() (all, ready int) {
-	for _, some := range [][]Member{v.arrived, v.leaving, v.staying, v.unplaced} {
-		all += len(some)
-		ready += countReady(some)
+	for _, members := range [][]Member{v.arrived, v.leaving, v.staying, v.unplaced} {
+		all += len(members)
+		ready += countReady(members)
 	}
 	return all, ready
 }
 
-// available is how many of its pods the controller counts as such: they have been Ready for long enough.
+// available returns the number of owned pods that have been Ready for MinReady.
 func (v *moveView) available() (n int) {
-	for _, some := range [][]Member{v.arrived, v.leaving, v.staying, v.unplaced} {
-		for _, m := range some {
+	for _, members := range [][]Member{v.arrived, v.leaving, v.staying, v.unplaced} {
+		for _, m := range members {
 			if Ready(m.Pod) && !v.now.Before(readySince(m.Pod).Add(v.MinReady)) {
 				n++
 			}
@@ -121,32 +121,32 @@ func readySince(pod *corev1.Pod) time.Time {
 	return time.Time{}
 }
 
-// want is how many pods should be where the wish says.
-func (v *moveView) want() int { return min(v.wish.Count, int(v.Replicas)) }
+// desiredCount returns how many pods should be at the destination.
+func (v *moveView) desiredCount() int { return min(v.desired.Count, int(v.Replicas)) }
 
-// need is how many more pods should leave for the place of the wish. What has yet to be made, and what has yet to be placed, goes there
-// as long as it is needed there: the webhook and the loop see to it.
-func (v *moveView) need() int {
+// remaining returns how many more pods must move. Missing and gated pods count as arriving, because the webhook and the
+// placer send them to the destination while it needs pods.
+func (v *moveView) remaining() int {
 	owned, _ := v.owned()
 	missing := max(0, int(v.Replicas)-owned)
-	return v.want() - len(v.arrived) - len(v.unplaced) - missing
+	return v.desiredCount() - len(v.arrived) - len(v.unplaced) - missing
 }
 
-// template is the hash of the template that the pods are of. They are of more than one while their controller replaces them, and a
-// second hand would not help.
-func (v *moveView) template() (hash string, one bool) {
-	one = true
+// templateHash returns the pod-template-hash of the owned pods, and whether they all have the same one. They differ
+// during a rollout, which moves must not interfere with.
+func (v *moveView) templateHash() (hash string, uniform bool) {
+	uniform = true
 	for i, m := range slices.Concat(v.arrived, v.leaving, v.staying, v.unplaced) {
 		h := m.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
-		one = one && (i == 0 || h == hash)
+		uniform = uniform && (i == 0 || h == hash)
 		hash = h
 	}
-	return hash, one
+	return hash, uniform
 }
 
-func countReady(some []Member) int {
+func countReady(members []Member) int {
 	n := 0
-	for _, m := range some {
+	for _, m := range members {
 		if Ready(m.Pod) {
 			n++
 		}
@@ -154,27 +154,27 @@ func countReady(some []Member) int {
 	return n
 }
 
-// Ready says that a pod serves: its condition Ready is True, and nobody has deleted it.
+// Ready reports whether a pod's Ready condition is True and the pod is not terminating.
 func Ready(pod *corev1.Pod) bool {
 	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	})
 }
 
-// Ended says that a pod takes no room any more, or soon none.
+// IsInactive reports whether a pod is terminal or terminating.
 func Ended(pod *corev1.Pod) bool {
 	return podstatus.IsTerminal(pod) || pod.DeletionTimestamp != nil
 }
 
-// Released says that the controller of a pod was made to let go of it.
+// Released reports whether a pod was released from its ReplicaSet.
 func Released(pod *corev1.Pod) bool { return pod.Labels[v1alpha1.LabelMoving] != "" }
 
-// Gated says that a pod waits for Spillway to say where it goes, before the scheduler sees it.
+// Gated reports whether a pod has Spillway's scheduling gate.
 func Gated(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Spec.SchedulingGates, func(g corev1.PodSchedulingGate) bool { return g.Name == v1alpha1.GatePlacement })
 }
 
-// PlaceOf says where a pod runs or is sent to. peerOf returns the peer that a virtual node stands for; empty: a node of this cluster.
+// PlaceOf returns where a pod runs or was sent. peerOf returns the peer of a virtual node, or Home for a local node.
 func PlaceOf(pod *corev1.Pod, peerOf func(node string) string) string {
 	if pod.Spec.NodeName != "" {
 		return peerOf(pod.Spec.NodeName)
@@ -191,7 +191,7 @@ func PlaceOf(pod *corev1.Pod, peerOf func(node string) string) string {
 	return peer // Home when there is no such annotation
 }
 
-// placeByAffinity is the place that a required node affinity leaves, if it is one: a single peer, or home.
+// placeByAffinity returns the place that a required node affinity allows, if that is exactly one peer or home.
 func placeByAffinity(pod *corev1.Pod) (string, bool) {
 	affinity := pod.Spec.Affinity
 	if affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
@@ -199,7 +199,7 @@ func placeByAffinity(pod *corev1.Pod) (string, bool) {
 	}
 	terms := affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms
 	place, known := "", false
-	for i, term := range terms { // one of them has to match
+	for i, term := range terms { // terms are ORed
 		p, ok := placeByTerm(term)
 		if !ok || i > 0 && p != place {
 			return "", false
@@ -210,7 +210,7 @@ func placeByAffinity(pod *corev1.Pod) (string, bool) {
 }
 
 func placeByTerm(term corev1.NodeSelectorTerm) (string, bool) {
-	for _, e := range term.MatchExpressions { // all have to match
+	for _, e := range term.MatchExpressions { // expressions are ANDed
 		switch {
 		case e.Key != v1alpha1.LabelPeer:
 		case e.Operator == corev1.NodeSelectorOpDoesNotExist:

@@ -15,19 +15,20 @@ import (
 	resourcehelpers "k8s.io/component-helpers/resource"
 )
 
-// Obstacle says why a pod must not begin to move, since it could not end: the Eviction API refuses it for good, or no other pod can be made
-// before it goes. Empty: nothing is in the way. Budgets and quotas are those of its namespace.
-func Obstacle(pod *corev1.Pod, before bool, budgets []policyv1.PodDisruptionBudget, quotas []corev1.ResourceQuota) string {
+// Obstacle explains why a pod's move could not finish and therefore must not start, or returns "". Either the Eviction
+// API would always reject it, or, with surge, a quota would reject the replacement. budgets and quotas are those of the
+// pod's namespace.
+func Obstacle(pod *corev1.Pod, surge bool, budgets []policyv1.PodDisruptionBudget, quotas []corev1.ResourceQuota) string {
 	if found := BudgetsOver(budgets, pod.Labels); len(found) > 1 {
-		return fmt.Sprintf("the PodDisruptionBudgets %s all select it, and the Eviction API then refuses: let one of them select it", strings.Join(found, ", "))
+		return fmt.Sprintf("the PodDisruptionBudgets %s all select it, so the Eviction API rejects it: change them so that only one does", strings.Join(found, ", "))
 	}
-	if before {
+	if surge {
 		return QuotaShort(quotas, &pod.Spec)
 	}
 	return ""
 }
 
-// BudgetsOver names the budgets that select pods with such labels, sorted.
+// MatchingPDBs returns the sorted names of the PodDisruptionBudgets that select pods with the given labels.
 func BudgetsOver(budgets []policyv1.PodDisruptionBudget, podLabels map[string]string) []string {
 	var names []string
 	for i := range budgets {
@@ -40,10 +41,10 @@ func BudgetsOver(budgets []policyv1.PodDisruptionBudget, podLabels map[string]st
 	return names
 }
 
-// QuotaShort says which quota has no room for one pod more with such a spec; empty: none has too little, as far as can be told: quotas
-// with scopes are for some pods only, and left out.
+// QuotaShortfall explains which quota would reject one more pod with the given spec, or returns "". It ignores quotas
+// with scopes, which apply to some pods only.
 func QuotaShort(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string {
-	needs := quotaNeeds(spec)
+	usage := quotaUsage(spec)
 	quotas = slices.Clone(quotas)
 	slices.SortFunc(quotas, func(a, b corev1.ResourceQuota) int { return cmp.Compare(a.Name, b.Name) })
 	for i := range quotas {
@@ -52,34 +53,34 @@ func QuotaShort(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string {
 			continue
 		}
 		for _, name := range slices.Sorted(maps.Keys(q.Status.Hard)) {
-			need := needs[name]
+			need := usage[name]
 			if need.IsZero() {
 				continue
 			}
 			used, hard := q.Status.Used[name].DeepCopy(), q.Status.Hard[name]
 			if used.Add(need); used.Cmp(hard) > 0 {
-				was := q.Status.Used[name]
-				return fmt.Sprintf("the ResourceQuota %s has no room for another pod beside it (%s: %s of %s used): raise it by one pod", q.Name, name, was.String(), hard.String())
+				current := q.Status.Used[name]
+				return fmt.Sprintf("the ResourceQuota %s does not allow a replacement pod (%s: %s of %s used): raise it by one pod", q.Name, name, current.String(), hard.String())
 			}
 		}
 	}
 	return ""
 }
 
-// quotaNeeds is what a pod takes of quotas, by the names that they have for it.
-func quotaNeeds(spec *corev1.PodSpec) corev1.ResourceList {
+// quotaUsage returns what a pod is charged, keyed by the resource names of ResourceQuotas.
+func quotaUsage(spec *corev1.PodSpec) corev1.ResourceList {
 	pod := &corev1.Pod{Spec: *spec}
 	one := resource.NewQuantity(1, resource.DecimalSI)
-	needs := corev1.ResourceList{corev1.ResourcePods: *one, "count/pods": *one}
+	usage := corev1.ResourceList{corev1.ResourcePods: *one, "count/pods": *one}
 	for name, quantity := range resourcehelpers.PodRequests(pod, resourcehelpers.PodResourcesOptions{}) {
-		needs[corev1.DefaultResourceRequestsPrefix+name] = quantity
+		usage[corev1.DefaultResourceRequestsPrefix+name] = quantity
 		switch name {
 		case corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceEphemeralStorage:
-			needs[name] = quantity
+			usage[name] = quantity
 		}
 	}
 	for name, quantity := range resourcehelpers.PodLimits(pod, resourcehelpers.PodResourcesOptions{}) {
-		needs["limits."+name] = quantity
+		usage["limits."+name] = quantity
 	}
-	return needs
+	return usage
 }

@@ -11,70 +11,71 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Reasons of decisions, as Events have them.
+// Reasons of decisions, which are also the reasons of their Events.
 const (
-	ReasonNoThreshold     = "NoThreshold"     // Admit: no policy with a threshold governs the pod
-	ReasonWithinThreshold = "WithinThreshold" // Admit: the threshold leaves room for it
-	ReasonOverThreshold   = "OverThreshold"   // Overflow: the threshold leaves no room for it
-	ReasonNoRoomAtHome    = "NoRoomAtHome"    // Overflow: it found no node at home for long enough, or would find none
-	ReasonNoPeerHasRoom   = "NoPeerHasRoom"   // Wait, Admit: no peer takes it now
-	ReasonKeptAtHome      = "KeptAtHome"      // Wait, Admit: it needs a Secret, ConfigMap or PVC that cannot leave
-	ReasonPVCCannotFollow = "PVCCannotFollow" // Wait: it may run in peers only, and one of its PVCs cannot be used there
-	ReasonWaitingForPVC   = "WaitingForPVC"   // Wait: it is not known yet where one of its PVCs can be used
-	ReasonRequiresPeer    = "RequiresPeer"    // Overflow, Admit: its volume or its affinity group is in a peer
-	ReasonPodAffinity     = "PodAffinity"     // Bind: a peer satisfies its required pod affinity
-	ReasonRoomAtHome      = "RoomAtHome"      // ComeHome: there has been room for long enough; Admit: there is room
-	ReasonNotReadyAway    = "NotReadyAway"    // ComeHome: it does not get Ready in the peer, and there is room at home or in another one
-	ReasonRepatriated     = "Repatriated"     // ComeHome: somebody asked for it
+	ReasonNoThreshold     = "NoThreshold"     // Admit: the pod has no policy with a threshold
+	ReasonWithinThreshold = "WithinThreshold" // Admit: the pod fits within the threshold
+	ReasonOverThreshold   = "OverThreshold"   // Overflow: the pod would exceed the threshold
+	ReasonNoRoomAtHome    = "NoRoomAtHome"    // Overflow: the pod is or would be unschedulable at home
+	ReasonNoPeerHasRoom   = "NoPeerHasRoom"   // Wait, Admit: no peer accepts the pod now
+	ReasonKeptAtHome      = "KeptAtHome"      // Wait, Admit: the pod needs a Secret, ConfigMap or PVC that cannot leave
+	ReasonPVCCannotFollow = "PVCCannotFollow" // Wait: the pod must run in a peer, where a PVC cannot be used
+	ReasonWaitingForPVC   = "WaitingForPVC"   // Wait: it is not known yet where a PVC can be used
+	ReasonRequiresPeer    = "RequiresPeer"    // Overflow, Admit: the pod's volume or affinity group is in a peer
+	ReasonPodAffinity     = "PodAffinity"     // Bind: a peer satisfies the required pod affinity
+	ReasonRoomAtHome      = "RoomAtHome"      // ComeHome, Admit: home has capacity
+	ReasonNotReadyAway    = "NotReadyAway"    // ComeHome: the pod is stuck in its peer and fits elsewhere
+	ReasonRepatriated     = "Repatriated"     // ComeHome: a user requested it
 )
 
-// maxDoubled is how often the time between two peers doubles, once all were tried.
-const maxDoubled = 6
+// maxBackoffDoublings caps the exponential backoff between attempts to overflow, and between attempts to come home.
+const maxBackoffDoublings = 6
 
-// maxTold is how much of the scheduler's words is repeated.
-const maxTold = 300
+// maxSchedulerMessageLength limits the quoted part of the scheduler's message, in bytes.
+const maxSchedulerMessageLength = 300
 
-// place decides about a pod that has no place.
-func (p *pass) place(c *claim) {
-	if c.ending() || p.bind(c) || c.Migrating {
+// place decides for a pod that is not bound.
+func (p *pass) place(c *candidatePod) {
+	if c.isTerminating() || p.bind(c) || c.Migrating {
 		return
 	}
 	switch {
-	case c.spot == gated:
-		p.gate(c)
-	case (c.spot == waiting || c.spot == toPeer) && c.rule != nil && c.usual() && len(c.Spec.SchedulingGates) == 0:
+	case c.location == gated:
+		p.decideGated(c)
+	case (c.location == unscheduled || c.location == sentToPeer) && c.policy != nil && c.usesDefaultScheduler() && len(c.Spec.SchedulingGates) == 0:
 		p.overflow(c)
-	case (c.spot == waiting || c.spot == toPeer) && c.PeersOnly:
+	case (c.location == unscheduled || c.location == sentToPeer) && c.PeersOnly:
 		p.reportVolumes(c)
 	}
 }
 
-// usual says that the default scheduler places it: another one has words of its own, and toleration of what it likes.
-func (c *claim) usual() bool {
+// usesDefaultScheduler reports whether the default scheduler handles the pod. Other schedulers may report failures and
+// treat tolerations differently.
+func (c *candidatePod) usesDefaultScheduler() bool {
 	return c.Spec.SchedulerName == "" || c.Spec.SchedulerName == corev1.DefaultSchedulerName
 }
 
-// gate opens the gate of a pod, to home or to a peer, or leaves it closed.
-func (p *pass) gate(c *claim) {
-	r := c.rule
-	if p.hold(c) {
+// decideGated admits a gated pod at home, sends it to a peer, or leaves it gated.
+func (p *pass) decideGated(c *candidatePod) {
+	r := c.policy
+	if p.decideConstrained(c) {
 		return
 	}
 	if r == nil && c.Steered {
 		p.admit(c, ReasonNoThreshold, "the scheduler chooses among the nodes that its policy allows")
 		return
 	}
-	if r != nil && r.threshold == nil && r.peersFirst() {
-		p.early(c)
+	if r != nil && r.threshold == nil && r.prefersPeers() {
+		p.decideBeforeAutoscaler(c)
 		return
 	}
 	if r == nil || r.threshold == nil {
-		p.admit(c, ReasonNoThreshold, "no policy with a threshold governs it: stays at home")
+		p.admit(c, ReasonNoThreshold, "no policy with a threshold applies: stays at home")
 		return
 	}
-	unit := over(r.home, c.shape.needs, r.threshold, false)
-	if unit < 0 && r.peersFirst() {
-		p.early(c)
+	unit := firstOverLimit(r.homeUsage, c.shape.requests, r.threshold, false)
+	if unit < 0 && r.prefersPeers() {
+		p.decideBeforeAutoscaler(c)
 		return
 	}
 	if unit < 0 {
@@ -82,7 +83,7 @@ func (p *pass) gate(c *claim) {
 		return
 	}
 	why := fmt.Sprintf("policy %s has %s at home, and its threshold is %s",
-		r.key(), p.board.units.say(unit, r.home[unit]), p.board.units.say(unit, r.threshold[unit]))
+		r.key(), p.snapshot.resources.format(unit, r.homeUsage[unit]), p.snapshot.resources.format(unit, r.threshold[unit]))
 	if conflicts := p.conflictsEverywhere(c); conflicts != "" {
 		p.admit(c, ReasonNoPeerHasRoom, why+", but no peer can run it: "+conflicts)
 		return
@@ -90,44 +91,44 @@ func (p *pass) gate(c *claim) {
 	p.send(c, ReasonOverThreshold, why)
 }
 
-func (p *pass) admit(c *claim, reason, message string) {
-	c.spot, c.peer = waiting, ""
-	if c.rule != nil {
-		c.rule.home.add(c.shape.needs, 1)
+func (p *pass) admit(c *candidatePod, reason, message string) {
+	c.location, c.peer = unscheduled, ""
+	if c.policy != nil {
+		c.policy.homeUsage.add(c.shape.requests, 1)
 	}
-	if p.ahead != nil {
-		p.ahead.settle(c.shape)
+	if p.projected != nil {
+		p.projected.reserveAtHome(c.shape)
 	}
 	p.decide(c, Admit, "", reason, message)
 }
 
-// overflow sends a pod to a peer that has found no node for long enough.
-func (p *pass) overflow(c *claim) {
-	cond := c.unschedulable()
+// overflow sends a pod to a peer once it has been unschedulable for long enough.
+func (p *pass) overflow(c *candidatePod) {
+	cond := c.unschedulableCondition()
 	if cond == nil || c.Volumes.Constraint == volumes.Unknown {
 		return
 	}
 	since := cond.LastTransitionTime.Time
-	due := since.Add(c.rule.after)
-	if n := len(c.sent); n > 0 {
-		if last := c.sent[n-1].At; last.After(since) {
+	due := since.Add(c.policy.after)
+	if n := len(c.attempts); n > 0 {
+		if last := c.attempts[n-1].At; last.After(since) {
 			since = last
 		}
-		// Who was refused everywhere is not sent round and round.
-		due = since.Add(c.rule.after << min(n/max(1, len(c.rule.Peers)), maxDoubled))
-	} else if c.rule.Burst.ClusterAutoscaler == v1alpha1.AutoscalerFirst && !c.ScaleUpRefused {
-		due = later(due, since.Add(c.rule.autoscalerWait))
+		// Back off after each round in which every peer was tried.
+		due = since.Add(c.policy.after << min(n/max(1, len(c.policy.Peers)), maxBackoffDoublings))
+	} else if c.policy.Burst.ClusterAutoscaler == v1alpha1.AutoscalerFirst && !c.ScaleUpRefused {
+		due = later(due, since.Add(c.policy.autoscalerWait))
 	}
 	if p.in.Now.Before(due) {
-		p.again(due)
+		p.requeueAt(due)
 		return
 	}
 	if c.KeptAtHome != "" {
-		c.rule.wait(fmt.Sprintf("Pod %s does not overflow: %s", c.Name, c.KeptAtHome))
-		p.decide(c, Wait, "", ReasonKeptAtHome, "no room at home, and "+c.KeptAtHome)
+		c.policy.recordWait(fmt.Sprintf("Pod %s does not overflow: %s", c.Name, c.KeptAtHome))
+		p.decide(c, Wait, "", ReasonKeptAtHome, "no capacity at home, and "+c.KeptAtHome)
 		return
 	}
-	p.send(c, ReasonNoRoomAtHome, fmt.Sprintf("no room at home for %s: %s", p.in.Now.Sub(cond.LastTransitionTime.Time).Round(time.Second), told(cond.Message)))
+	p.send(c, ReasonNoRoomAtHome, fmt.Sprintf("unschedulable at home for %s: %s", p.in.Now.Sub(cond.LastTransitionTime.Time).Round(time.Second), trimSchedulerMessage(cond.Message)))
 }
 
 func later(a, b time.Time) time.Time {
@@ -137,12 +138,12 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// told is the part of the scheduler's words that says what is missing.
-func told(message string) string {
+// trimSchedulerMessage returns the part of the scheduler's message that explains why no node fits.
+func trimSchedulerMessage(message string) string {
 	message, _, _ = strings.Cut(message, " preemption:")
 	message = strings.TrimRight(message, ". ,")
-	if len(message) > maxTold {
-		message = strings.ToValidUTF8(message[:maxTold], "") + "…"
+	if len(message) > maxSchedulerMessageLength {
+		message = strings.ToValidUTF8(message[:maxSchedulerMessageLength], "") + "…"
 	}
 	if message == "" {
 		return "the scheduler found no node"
@@ -150,32 +151,32 @@ func told(message string) string {
 	return message
 }
 
-// send sends a pod to the peer that its policy chooses, or has it wait.
-func (p *pass) send(c *claim, reason, why string) {
-	r := c.rule
-	at, chosen, message := p.choose(c)
-	if at < 0 {
-		r.wait(message)
+// send sends a pod to the peer that its policy chooses, or records that it waits.
+func (p *pass) send(c *candidatePod, reason, why string) {
+	r := c.policy
+	nodeIndex, chosen, message := p.choosePeer(c)
+	if nodeIndex < 0 {
+		r.recordWait(message)
 		p.decide(c, Wait, "", ReasonNoPeerHasRoom, why+". "+message)
 		return
 	}
-	p.room.take(at, c.shape.needs)
-	if c.goes()[chosen] == 0 {
-		r.takes(chosen, c.shape.needs)
+	p.capacity.reserve(nodeIndex, c.shape.requests)
+	if c.attemptsByPeer()[chosen] == 0 {
+		r.chargePeer(chosen, c.shape.requests)
 	}
-	switch c.spot {
-	case toPeer:
+	switch c.location {
+	case sentToPeer:
 		r.state.Peers[c.peer]--
 		if r.state.Peers[c.peer] == 0 {
 			delete(r.state.Peers, c.peer)
 		}
-	case waiting:
-		r.home.add(c.shape.needs, -1)
+	case unscheduled:
+		r.homeUsage.add(c.shape.requests, -1)
 		r.state.Pending--
 	case gated:
 		r.state.Pending--
 	}
 	r.state.Peers[chosen]++
-	c.spot, c.peer = toPeer, chosen
+	c.location, c.peer = sentToPeer, chosen
 	p.decide(c, Overflow, chosen, reason, why+". "+message)
 }

@@ -11,61 +11,61 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// maxNamed is how many peers a sentence names.
-const maxNamed = 3
+// maxPeersInMessage is how many peers a message lists by name.
+const maxPeersInMessage = 3
 
-// price of an hour at a peer. said is the label's value; empty: none that can be read, which is dearer than any.
+// price is the hourly price of a peer. Without a valid price label, value is +Inf and label is empty.
 type price struct {
 	value float64
-	said  string
+	label string
 }
 
-// price is the lowest of a peer's virtual nodes.
-func (b *board) price(peer string) price {
+// price returns the lowest price of a peer's virtual nodes.
+func (b *nodeSnapshot) price(peer string) price {
 	lowest := price{value: math.Inf(1)}
 	for _, i := range b.peers[peer] {
-		said := b.nodes[i].Labels[v1alpha1.LabelPrice]
-		value, err := strconv.ParseFloat(said, 64)
+		label := b.nodes[i].Labels[v1alpha1.LabelPrice]
+		value, err := strconv.ParseFloat(label, 64)
 		if err == nil && !math.IsNaN(value) && value < lowest.value {
-			lowest = price{value, said}
+			lowest = price{value, label}
 		}
 	}
 	return lowest
 }
 
-// option is a peer that has room for a pod.
-type option struct {
+// peerOption is a peer that has capacity for a pod.
+type peerOption struct {
 	index int // in Policy.Peers
 	node  int
 }
 
-// choose says which peer a pod goes to, on which node it has room there, and why that one. No node (-1): none takes it, and message
-// says why.
-func (p *pass) choose(c *claim) (node int, peer, message string) {
-	r := c.rule
-	if why, refused := r.refused[c.shape]; refused && len(c.sent) == 0 && !c.constrained() {
+// choosePeer returns the peer for a pod, the virtual node that fits it, and a message that explains the choice. If no
+// peer accepts the pod, node is -1 and the message has the reasons.
+func (p *pass) choosePeer(c *candidatePod) (node int, peer, message string) {
+	r := c.policy
+	if why, refused := r.refused[c.shape]; refused && len(c.attempts) == 0 && !c.isConstrained() {
 		return -1, "", why
 	}
-	options, refusals := p.options(c)
-	options = p.sound(r, options)
+	options, refusals := p.peerOptions(c)
+	options = p.withoutFailingPeers(r, options)
 	if len(options) == 0 {
-		message = "No peer takes it: " + several(refusals, len(r.Peers))
+		message = "No peer accepts it: " + joinRefusals(refusals, len(r.Peers))
 		switch {
 		case r.Excluded != "":
-			message = "No peer takes it: " + several(append(refusals, r.Excluded), len(r.Peers)+1)
+			message = "No peer accepts it: " + joinRefusals(append(refusals, r.Excluded), len(r.Peers)+1)
 		case len(refusals) == 0:
 			message = "This cluster borrows from no peer that the policy allows"
 		}
-		if n := len(c.sent); n > 0 && c.spot == toPeer {
-			message = fmt.Sprintf("It was sent to %s, which has not taken it yet. ", c.sent[n-1].Peer) + message
-		} else if !c.constrained() {
-			r.refused[c.shape] = message // the same for all that are alike
+		if n := len(c.attempts); n > 0 && c.location == sentToPeer {
+			message = fmt.Sprintf("It was sent to %s, but is not scheduled there yet. ", c.attempts[n-1].Peer) + message
+		} else if !c.isConstrained() {
+			r.refused[c.shape] = message // applies to all pods of this shape
 		}
 		return -1, "", message
 	}
-	of := fmt.Sprintf("of %d peers with room", len(options))
+	of := fmt.Sprintf("of %d peers with capacity", len(options))
 	if len(options) == 1 {
-		of = "the only peer with room"
+		of = "the only peer with capacity"
 	}
 	best, how := r.best(options)
 	name := r.Peers[best.index].Name
@@ -75,17 +75,17 @@ func (p *pass) choose(c *claim) (node int, peer, message string) {
 	return best.node, name, fmt.Sprintf("Sent to %s, the %s %s", name, how, of)
 }
 
-// best is the option that the policy prefers, and what it is among them.
-func (r *rule) best(options []option) (option, string) {
+// best returns the option that the policy prefers, and a phrase that describes why.
+func (r *policyState) best(options []peerOption) (peerOption, string) {
 	switch r.Burst.Choose {
 	case v1alpha1.BurstCheapest:
-		best := slices.MinFunc(options, func(a, b option) int { return cmp.Compare(r.prices[a.index].value, r.prices[b.index].value) })
-		if said := r.prices[best.index].said; said != "" {
-			return best, fmt.Sprintf("cheapest (%s)", said)
+		best := slices.MinFunc(options, func(a, b peerOption) int { return cmp.Compare(r.prices[a.index].value, r.prices[b.index].value) })
+		if label := r.prices[best.index].label; label != "" {
+			return best, fmt.Sprintf("cheapest (%s)", label)
 		}
 		return best, "first, since none has a price,"
 	case v1alpha1.BurstWeighted:
-		best := slices.MinFunc(options, func(a, b option) int {
+		best := slices.MinFunc(options, func(a, b peerOption) int {
 			return cmp.Compare(r.load(a)*r.weight(b), r.load(b)*r.weight(a))
 		})
 		return best, fmt.Sprintf("one with the fewest pods for its weight (%d pods, weight %d)", r.load(best)-1, r.weight(best))
@@ -93,86 +93,89 @@ func (r *rule) best(options []option) (option, string) {
 	return options[0], "first"
 }
 
-// load is how many pods a peer would have with one more.
-func (r *rule) load(o option) int64   { return int64(r.state.Peers[r.Peers[o.index].Name]) + 1 }
-func (r *rule) weight(o option) int64 { return int64(max(1, r.Peers[o.index].Weight)) }
+// load returns how many pods a peer would have after receiving one more.
+func (r *policyState) load(o peerOption) int64 {
+	return int64(r.state.Peers[r.Peers[o.index].Name]) + 1
+}
+func (r *policyState) weight(o peerOption) int64 { return int64(max(1, r.Peers[o.index].Weight)) }
 
-// prospects are the peers of a policy as pods of one shape see them.
-type prospects struct {
-	access []access
-	full   []bool // stays so: room only shrinks while pods are placed
+// peerAvailability caches which peers of a policy can run pods of one shape.
+type peerAvailability struct {
+	eligible []peerNodes
+	full     []bool // never reset, because capacity only shrinks during a pass
 }
 
-func (p *pass) prospects(c *claim) *prospects {
-	open := c.rule.open[c.shape]
-	if open == nil {
-		open = &prospects{full: make([]bool, len(c.rule.Peers))}
-		for _, peer := range c.rule.Peers {
-			open.access = append(open.access, p.board.access(c.shape.class, peer.Name))
+func (p *pass) peerAvailability(c *candidatePod) *peerAvailability {
+	availability := c.policy.availability[c.shape]
+	if availability == nil {
+		availability = &peerAvailability{full: make([]bool, len(c.policy.Peers))}
+		for _, peer := range c.policy.Peers {
+			availability.eligible = append(availability.eligible, p.snapshot.eligibleNodes(c.shape.podClass, peer.Name))
 		}
-		c.rule.open[c.shape] = open
+		c.policy.availability[c.shape] = availability
 	}
-	return open
+	return availability
 }
 
-// options are the peers that take a pod now, in the order of the policy; when there is none, refusals say why, of the first ones. A peer
-// is not tried again before all others were, and not twice in a row: the pod tolerates it already.
-func (p *pass) options(c *claim) (options []option, refusals []string) {
-	r, open, times, fewest := c.rule, p.prospects(c), c.goes(), math.MaxInt
-	constrained := c.constrained()
-	barred := func(i int) string {
-		if why := open.access[i].why; why != "" || !constrained {
+// peerOptions returns the peers that accept a pod now, in the policy's order. If there are none, refusals has the
+// reasons of the first few peers. A peer is not retried until all others were tried, and never twice in a row, because
+// the pod already tolerates it.
+func (p *pass) peerOptions(c *candidatePod) (options []peerOption, refusals []string) {
+	r, availability, times, fewest := c.policy, p.peerAvailability(c), c.attemptsByPeer(), math.MaxInt
+	constrained := c.isConstrained()
+	conflict := func(i int) string {
+		if why := availability.eligible[i].why; why != "" || !constrained {
 			return why
 		}
 		return p.peerConflict(c, r.Peers[i].Name)
 	}
 	for i, peer := range r.Peers {
-		if barred(i) == "" {
+		if conflict(i) == "" {
 			fewest = min(fewest, times[peer.Name])
 		}
 	}
-	tried := func(peer string) bool { return times[peer] > fewest || c.spot == toPeer && peer == c.peer }
-	limited := func(i int) int { // a pod counts already in peers that it was sent to
-		return over(r.away[r.Peers[i].Name], c.shape.needs, r.limits[i], times[r.Peers[i].Name] > 0)
+	tried := func(peer string) bool { return times[peer] > fewest || c.location == sentToPeer && peer == c.peer }
+	limited := func(i int) int { // a pod already counts in the peers that it was sent to
+		return firstOverLimit(r.peerUsage[r.Peers[i].Name], c.shape.requests, r.limits[i], times[r.Peers[i].Name] > 0)
 	}
 	for i, peer := range r.Peers {
-		if open.full[i] || barred(i) != "" || tried(peer.Name) || limited(i) >= 0 {
+		if availability.full[i] || conflict(i) != "" || tried(peer.Name) || limited(i) >= 0 {
 			continue
 		}
-		if node := p.room.among(open.access[i].nodes, c.shape.needs); node >= 0 {
-			options = append(options, option{i, node})
+		if node := p.capacity.firstFit(availability.eligible[i].nodes, c.shape.requests); node >= 0 {
+			options = append(options, peerOption{i, node})
 		} else {
-			open.full[i] = true
+			availability.full[i] = true
 		}
 	}
-	for i := 0; i < min(len(r.Peers), maxNamed) && len(options) == 0; i++ {
-		why, unit := barred(i), limited(i)
+	for i := 0; i < min(len(r.Peers), maxPeersInMessage) && len(options) == 0; i++ {
+		why, unit := conflict(i), limited(i)
 		switch {
 		case why != "":
 		case tried(r.Peers[i].Name):
 			why = "was tried"
 		case unit >= 0:
-			why = "is at the policy's limit of " + p.board.units.say(unit, r.limits[i][unit])
+			why = "is at the policy's limit of " + p.snapshot.resources.format(unit, r.limits[i][unit])
 		default:
-			why = p.tight(open.access[i].nodes, c.shape.needs)
+			why = p.insufficientReason(availability.eligible[i].nodes, c.shape.requests)
 		}
 		refusals = append(refusals, r.Peers[i].Name+" "+why)
 	}
 	return options, refusals
 }
 
-// tight says which room is missing on nodes, by the first of them.
-func (p *pass) tight(nodes []int, needs vector) string {
-	free := p.room.free[nodes[0]]
-	unit := free.short(needs)
-	if unit >= p.board.common() {
-		return "has no room for " + p.board.units.say(unit, 1)
+// insufficientReason describes which resource is insufficient on the first of nodes.
+func (p *pass) insufficientReason(nodes []int, requests vector) string {
+	free := p.capacity.free[nodes[0]]
+	unit := free.firstInsufficient(requests)
+	if unit >= p.snapshot.numRegular() {
+		return "has no capacity for " + p.snapshot.resources.format(unit, 1)
 	}
-	return fmt.Sprintf("has no room for %s (%s free)", p.board.units.say(unit, needs[unit]), p.board.units.say(unit, max(0, free[unit])))
+	return fmt.Sprintf("has no capacity for %s (%s free)", p.snapshot.resources.format(unit, requests[unit]), p.snapshot.resources.format(unit, max(0, free[unit])))
 }
 
-// several writes refusals, the first ones of as many as there are peers.
-func several(refusals []string, peers int) string {
+// joinRefusals joins the refusals of the first peers, and counts the remaining peers.
+func joinRefusals(refusals []string, peers int) string {
 	out := strings.Join(refusals, "; ")
 	if others := peers - len(refusals); others > 0 {
 		out += fmt.Sprintf("; and %d others", others)

@@ -6,53 +6,56 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// early opens the gate of a pod that is to go to a peer before anybody buys a node for it: some autoscalers do that within a second after the
-// scheduler has found none.
-func (p *pass) early(c *claim) {
-	if p.homeAhead().home(c.shape) >= 0 || p.mayPreempt(c) {
-		p.admit(c, ReasonRoomAtHome, "there is room at home")
+// decideBeforeAutoscaler sends a gated pod that does not fit at home to a peer before the scheduler sees it. Some
+// autoscalers add a node within a second of a pod becoming unschedulable.
+func (p *pass) decideBeforeAutoscaler(c *candidatePod) {
+	if p.projectedCapacity().fitAtHome(c.shape) >= 0 || p.mayPreempt(c) {
+		p.admit(c, ReasonRoomAtHome, "there is capacity at home")
 		return
 	}
-	why := "no node at home has room for " + p.board.units.all(c.shape.needs)
-	if at, _, message := p.choose(c); at < 0 {
+	why := "no node at home has capacity for " + p.snapshot.resources.formatRequests(c.shape.requests)
+	if at, _, message := p.choosePeer(c); at < 0 {
 		p.admit(c, ReasonNoPeerHasRoom, why+". "+message+": stays at home, where an autoscaler may add a node")
 		return
 	}
 	p.send(c, ReasonNoRoomAtHome, why)
 }
 
-// homeAhead is the room that home will have when the scheduler has placed those who wait for it.
-func (p *pass) homeAhead() *room {
-	if p.ahead == nil {
-		p.ahead = p.room.clone()
-		for _, c := range p.claims {
-			if c.spot == waiting && !c.ending() {
-				p.ahead.settle(c.shape)
+// projectedCapacity returns the free capacity after the scheduler has placed the unscheduled pods at home.
+func (p *pass) projectedCapacity() *freeCapacity {
+	if p.projected == nil {
+		p.projected = p.capacity.clone()
+		for _, c := range p.pods {
+			if c.location == unscheduled && !c.isTerminating() {
+				p.projected.reserveAtHome(c.shape)
 			}
 		}
 	}
-	return p.ahead
+	return p.projected
 }
 
-// settle takes room at home for a pod, if there is any.
-func (r *room) settle(s *shape) {
-	if i := r.home(s); i >= 0 {
-		r.take(i, s.needs)
+// reserveAtHome reserves capacity for a pod on a local node, if one fits.
+func (r *freeCapacity) reserveAtHome(s *podShape) {
+	if i := r.fitAtHome(s); i >= 0 {
+		r.reserve(i, s.requests)
 	}
 }
 
-// mayPreempt says whether the scheduler may make room at home for a pod by ending others.
-func (p *pass) mayPreempt(c *claim) bool {
+// mayPreempt reports whether the scheduler may preempt pods at home for c.
+func (p *pass) mayPreempt(c *candidatePod) bool {
 	if c.Spec.PreemptionPolicy != nil && *c.Spec.PreemptionPolicy == corev1.PreemptNever {
 		return false
 	}
-	for i := len(p.claims) - 1; i >= 0 && priority(p.claims[i].Pod.Pod) < priority(c.Pod.Pod); i-- { // the least important are last
-		if p.claims[i].spot == atHome {
+	// the lowest priorities are last
+	for i := len(p.pods) - 1; i >= 0 && priority(p.pods[i].Pod.Pod) < priority(c.Pod.Pod); i-- {
+		if p.pods[i].location == atHome {
 			return true
 		}
 	}
 	return false
 }
 
-// peersFirst says whether pods go to peers before an autoscaler adds nodes.
-func (r *rule) peersFirst() bool { return r.Burst.ClusterAutoscaler == v1alpha1.AutoscalerLast }
+// prefersPeers reports whether pods go to peers before an autoscaler adds nodes.
+func (r *policyState) prefersPeers() bool {
+	return r.Burst.ClusterAutoscaler == v1alpha1.AutoscalerLast
+}

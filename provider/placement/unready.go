@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// startsFor is how long a pod may take to get Ready before anybody is told why it is not.
-	startsFor = 10 * time.Second
-	// whyMost is how much of a reason is told: nodes put whole answers of registries into it.
-	whyMost = 300
+	// startupGrace is how long a pod may be not Ready before the reason is reported.
+	startupGrace = 10 * time.Second
+	// maxReasonLength limits a reported reason, in runes. Kubelets include whole registry responses in their messages.
+	maxReasonLength = 300
 )
 
-// WhyNotReady is what keeps a pod from being Ready, in the words of its node, its peer or the scheduler; empty: nothing that has a name yet.
+// WhyNotReady returns why a pod is not Ready, as reported by its kubelet, its peer or the scheduler. It returns "" if
+// no reason is known yet.
 func WhyNotReady(pod *corev1.Pod) string {
 	if pod.DeletionTimestamp != nil || Ready(pod) {
 		return ""
@@ -27,37 +28,38 @@ func WhyNotReady(pod *corev1.Pod) string {
 	for _, c := range pod.Status.Conditions {
 		unscheduled := c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable
 		if c.Status == corev1.ConditionFalse && (unscheduled || c.Type == v1alpha1.PodConditionOffloaded) {
-			return reasonWords(c.Reason, c.Message)
+			return formatReason(c.Reason, c.Message)
 		}
 	}
 	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
-		switch waiting, ended := status.State.Waiting, status.LastTerminationState.Terminated; {
+		switch waiting, terminated := status.State.Waiting, status.LastTerminationState.Terminated; {
 		case waiting != nil && waiting.Reason != "" && waiting.Reason != "ContainerCreating" && waiting.Reason != "PodInitializing":
-			return reasonWords(waiting.Reason, waiting.Message)
-		case !status.Ready && ended != nil:
-			return fmt.Sprintf("%s has ended %d times, last with code %d %s", status.Name, status.RestartCount, ended.ExitCode, strings.TrimSpace(ended.Message))
+			return formatReason(waiting.Reason, waiting.Message)
+		case !status.Ready && terminated != nil:
+			return fmt.Sprintf("container %s has restarted %d times, last exit code %d %s", status.Name, status.RestartCount, terminated.ExitCode, strings.TrimSpace(terminated.Message))
 		case !status.Ready && status.State.Running != nil:
-			return fmt.Sprintf("%s runs and is not ready yet", status.Name)
+			return fmt.Sprintf("container %s is running but not ready", status.Name)
 		}
 	}
 	return ""
 }
 
-func reasonWords(reason, message string) string {
-	words := []rune(strings.TrimSuffix(reason+": "+message, ": "))
-	if len(words) > whyMost {
-		words = append(words[:whyMost], '…')
+func formatReason(reason, message string) string {
+	text := []rune(strings.TrimSuffix(reason+": "+message, ": "))
+	if len(text) > maxReasonLength {
+		text = append(text[:maxReasonLength], '…')
 	}
-	return string(words)
+	return string(text)
 }
 
-// WhyLate says why a pod of a workload does not get Ready at a place, if one has not for a while; of several, the first by name speaks for all.
-// A cache that drops the states of containers keeps that sentence in status.message.
+// WhyWorkloadNotReady explains why a pod of a workload at a place has been not Ready for startupGrace, or returns "".
+// Of several such pods, it reports the first by name. A cache that drops container statuses must store the result of
+// WhyNotReady in status.message.
 func WhyLate(w Workload, place string, now time.Time) string {
 	var first *corev1.Pod
 	for _, m := range w.Members {
 		late := m.Place == place && !Ended(m.Pod) && !Released(m.Pod) && !Gated(m.Pod) && !Ready(m.Pod) &&
-			now.Sub(unreadySince(m.Pod)) >= startsFor
+			now.Sub(unreadySince(m.Pod)) >= startupGrace
 		if late && (first == nil || m.Name < first.Name) {
 			first = m.Pod
 		}
@@ -69,11 +71,11 @@ func WhyLate(w Workload, place string, now time.Time) string {
 	if why == "" {
 		why = WhyNotReady(first)
 	}
-	why = cmp.Or(why, "nothing is known of it yet")
+	why = cmp.Or(why, "no reason is reported yet")
 	return fmt.Sprintf("pod %s is not Ready: %s", first.Name, why)
 }
 
-// unreadySince is since when a pod that is not Ready is not.
+// unreadySince returns when a pod that is not Ready entered that state.
 func unreadySince(pod *corev1.Pod) time.Time {
 	for _, cond := range pod.Status.Conditions {
 		if cond.Type == corev1.PodReady && cond.LastTransitionTime.After(pod.CreationTimestamp.Time) {
@@ -83,7 +85,7 @@ func unreadySince(pod *corev1.Pod) time.Time {
 	return pod.CreationTimestamp.Time
 }
 
-// boundSince is since when a pod has had a node; the zero time when it does not say.
+// boundSince returns when a pod was bound, or the zero time if that is unknown.
 func boundSince(pod *corev1.Pod) time.Time {
 	for _, cond := range pod.Status.Conditions {
 		if cond.Type == corev1.PodScheduled && cond.Status == corev1.ConditionTrue {

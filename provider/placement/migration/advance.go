@@ -15,80 +15,82 @@ import (
 )
 
 const (
-	// defaultSoak is how long pods have to be Ready when the gate does not say.
+	// defaultSoak is the default of spec.gate.soak.
 	defaultSoak = 10 * time.Second
-	// defaultStepTimeout is how long a step may take when the spec does not say.
+	// defaultStepTimeout is the default of spec.stepTimeout.
 	defaultStepTimeout = 10 * time.Minute
-	// settle is how long after the beginning of a step, in whole seconds, the first pod is moved: until admission knows of it,
-	// and API servers that they are to ask. A replacement that is steered by an old share would be moved a second time.
-	settle = 2 * time.Second
+	// propagationDelay is the time from the start of a step, truncated to seconds, to its first move. It lets the
+	// webhook see the new share, and API servers see the webhook's configuration. A replacement placed by the old share
+	// would have to move again.
+	propagationDelay = 2 * time.Second
 )
 
 // Reasons of a Migration's conditions.
 const (
-	becausePending     = "Pending"
-	becauseMoving      = "Moving"
-	becauseSoaking     = "Soaking"
-	becausePaused      = "Paused"      // by its spec
-	becauseStepFailed  = "StepFailed"  // pods were not Ready in time
-	becauseGateFailed  = "GateFailed"  // the gate said no
-	becauseTakenOver   = "TakenOver"   // by a newer Migration
-	becauseAsked       = "Asked"       // spec.rollback
-	becauseRollingBack = "RollingBack" // pods go back
-	becauseRolledBack  = "RolledBack"
-	becauseRefused     = "Refused"
-	becauseCompleted   = "Completed"
-	becauseHolds       = "Holds"
-	becauseNoPods      = "NoPods"            // its workloads have none now
-	becauseUnpeered    = "Unpeered"          // the destination is no peer any more
-	becauseNotAllowed  = "OffloadNotAllowed" // a data residency rule forbids the place that pods would go to
+	reasonPending     = "Pending"
+	reasonMoving      = "Moving"
+	reasonSoaking     = "Soaking"
+	reasonPaused      = "Paused"     // by spec.paused
+	reasonStepFailed  = "StepFailed" // pods were not Ready in time
+	reasonGateFailed  = "GateFailed"
+	reasonTakenOver   = "TakenOver" // by a newer Migration
+	reasonAsked       = "Asked"     // spec.rollback
+	reasonRollingBack = "RollingBack"
+	reasonRolledBack  = "RolledBack"
+	reasonRefused     = "Refused"
+	reasonCompleted   = "Completed"
+	reasonHolds       = "Holds"
+	reasonNoPods      = "NoPods"            // the workloads have no pods
+	reasonUnpeered    = "Unpeered"          // the destination is no longer a peer
+	reasonNotAllowed  = "OffloadNotAllowed" // a data residency rule forbids the pods' next place
 )
 
-// View is what was seen of a Migration.
+// View is the observed state that Advance needs for one Migration.
 type View struct {
-	// Verdict is what Check says, with what the gates add when they cannot be reached. Nil while it is not known. Read before it begins.
+	// Verdict is the result of Check, plus refusals for unreachable gates. It is nil while unknown, and is read only
+	// before the Migration starts.
 	Verdict *Verdict
-	// Workloads of the status that are there, with their pods.
+	// Workloads are the workloads in the status that exist, with their pods.
 	Workloads []placement.Workload
-	// Gate is the word of the gate, beside the soak time; read when the pods have soaked, and when it fails before.
+	// Gate is the result of the gate's checks. A success counts only after the soak time, a failure immediately.
 	Gate GateView
-	// Restarted says that nobody has looked at the gate until now: soaking starts anew.
+	// Restarted is true if the gate has not been running for this soak period, which then restarts.
 	Restarted bool
-	// Budget says that a PodDisruptionBudget let a pod not go when it was asked last.
+	// Budget is true if a PodDisruptionBudget refused the last eviction.
 	Budget bool
-	// Stays is why one of its pods cannot leave where it is, a sentence; empty: each can.
+	// Stays explains why one of the pods cannot be moved, if any cannot.
 	Stays string
-	// TakenOver says that a newer Migration moves its workloads, a sentence; empty when none does.
+	// TakenOver is a message that names a newer Migration of the same workloads, if there is one.
 	TakenOver string
-	// Unpeered are those of its peers from which this cluster borrows no more, sorted.
+	// Unpeered lists, sorted, the Migration's peers that this cluster no longer borrows from.
 	Unpeered []string
 	// Residency are the data residency rules of the namespace. May be nil.
 	Residency Residency
 }
 
-// GateState is the word of a gate.
+// GateState is the result of a gate.
 type GateState string
 
-// The words of a gate.
+// The results of a gate.
 const (
 	GateWaits GateState = "" // not known yet
 	GateHolds GateState = "Holds"
 	GateFails GateState = "Fails"
 )
 
-// GateView is the word of a gate and why, a sentence.
+// GateView is the result of a gate with a message.
 type GateView struct {
 	State GateState
 	Why   string
 }
 
-// Wish is what the pods of one workload should become.
+// WorkloadPlacement is a workload with its desired placement.
 type Wish struct {
 	Workload placement.Workload
 	Wish     placement.Wish
 }
 
-// Soak is how long the pods of a step have to be Ready.
+// Soak returns how long the pods of a step must stay Ready.
 func Soak(spec *v1alpha1.MigrationSpec) time.Duration {
 	if spec.Gate.Soak == nil {
 		return defaultSoak
@@ -96,301 +98,303 @@ func Soak(spec *v1alpha1.MigrationSpec) time.Duration {
 	return spec.Gate.Soak.Duration
 }
 
-// Advance says what the status of a Migration should be, and what its pods should become. A status with another share, phase or
-// workloads is to be written before pods are moved: those who steer new pods go by it. The status is all that is remembered.
-func Advance(m *v1alpha1.Migration, seen View, now time.Time) (v1alpha1.MigrationStatus, []Wish) {
-	a := &advance{m: m, spec: &m.Spec, is: *m.Status.DeepCopy(), seen: seen, now: now}
-	if !final(a.is.Phase) {
-		a.count()
-		if n := a.moved(); n > a.is.MostMoved { // one that gets Ready again and again is no progress
-			a.is.MostMoved, a.is.ProgressTime = n, a.stamp()
+// Advance returns the next status of a Migration and the desired placement of its workloads. The status is the only
+// state. If its share, phase or workloads change, the caller must write it before moving pods, because admission places
+// new pods by it.
+func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.MigrationStatus, []Wish) {
+	a := &stateMachine{m: m, spec: &m.Spec, status: *m.Status.DeepCopy(), view: view, now: now}
+	if !isFinal(a.status.Phase) {
+		a.updateCounts()
+		if n := a.moved(); n > a.status.MostMoved { // a pod whose readiness flaps is not progress
+			a.status.MostMoved, a.status.ProgressTime = n, a.timestamp()
 		}
 	}
-	a.is.Unpeered = seen.Unpeered
-	a.step()
-	a.is.ObservedGeneration = m.Generation
-	return a.is, a.wishes()
+	a.status.Unpeered = view.Unpeered
+	a.transition()
+	a.status.ObservedGeneration = m.Generation
+	return a.status, a.desiredPlacements()
 }
 
-// final says that nothing comes after a phase but a rollback.
-func final(p v1alpha1.MigrationPhase) bool {
+// isFinal reports whether a Migration has finished. Only a rollback can follow.
+func isFinal(p v1alpha1.MigrationPhase) bool {
 	return p == v1alpha1.MigrationRefused || p == v1alpha1.MigrationRolledBack || p == v1alpha1.MigrationCompleted
 }
 
-// advance is an Advance that is being made.
-type advance struct {
-	m    *v1alpha1.Migration
-	spec *v1alpha1.MigrationSpec
-	is   v1alpha1.MigrationStatus
-	seen View
-	now  time.Time
+// stateMachine is the state of one call of Advance.
+type stateMachine struct {
+	m      *v1alpha1.Migration
+	spec   *v1alpha1.MigrationSpec
+	status v1alpha1.MigrationStatus
+	view   View
+	now    time.Time
 }
 
-// step goes on from the phase that it is in.
-func (a *advance) step() {
-	phase := a.is.Phase
+// transition advances from the current phase.
+func (a *stateMachine) transition() {
+	phase := a.status.Phase
 	switch {
 	case phase == v1alpha1.MigrationRefused, phase == v1alpha1.MigrationRolledBack:
 	case phase == v1alpha1.MigrationRollingBack:
-		a.goBack()
-	case a.is.StartTime == nil:
-		a.begin()
+		a.syncRollback()
+	case a.status.StartTime == nil:
+		a.start()
 	case a.spec.Rollback:
-		a.rollback(becauseAsked, "a rollback was asked for")
+		a.startRollback(reasonAsked, "a rollback was requested")
 	case phase == v1alpha1.MigrationCompleted:
-		a.remember()
-	case slices.Contains(a.is.Unpeered, a.spec.To.Peer):
-		a.rollback(becauseUnpeered, "this cluster is no longer peered with "+a.spec.To.Peer)
+		a.reportCompleted()
+	case slices.Contains(a.status.Unpeered, a.spec.To.Peer):
+		a.startRollback(reasonUnpeered, "this cluster is no longer peered with "+a.spec.To.Peer)
 	case phase == v1alpha1.MigrationPaused:
 		a.resume()
-	case a.seen.TakenOver != "":
-		a.pause(becauseTakenOver, plain(a.seen.TakenOver))
+	case a.view.TakenOver != "":
+		a.pause(reasonTakenOver, plain(a.view.TakenOver))
 	case a.spec.Paused:
-		a.pause(becausePaused, prefixed("paused", "pods on their way arrive, no more leave"))
-	case a.forbiddenAhead() != "":
+		a.pause(reasonPaused, prefixed("paused", "moves in progress finish, and no new ones start"))
+	case a.destinationRestriction() != "":
 		a.pauseByRule()
 	default:
-		a.work()
+		a.syncStep()
 	}
 }
 
-// begin starts what may start.
-func (a *advance) begin() {
-	v := a.seen.Verdict
+// start starts the Migration if it passed its checks.
+func (a *stateMachine) start() {
+	v := a.view.Verdict
 	switch {
 	case a.spec.Rollback:
-		a.end(v1alpha1.MigrationRolledBack, becauseAsked, "rolled back before anything had moved")
+		a.finish(v1alpha1.MigrationRolledBack, reasonAsked, "rolled back before anything had moved")
 	case a.spec.Paused:
-		a.pause(becausePaused, plain("paused before anything has moved"))
+		a.pause(reasonPaused, plain("paused before anything has moved"))
 	case v == nil:
-		a.progress(v1alpha1.MigrationPending, becausePending, plain("what it names is being looked at"))
+		a.setProgress(v1alpha1.MigrationPending, reasonPending, plain("checking the workloads and the destination"))
 	case len(v.Refusals) > 0:
-		a.is.To = placeWord(v.To)
-		a.end(v1alpha1.MigrationRefused, becauseRefused, strings.Join(v.Refusals, "; "))
+		a.status.To = placeName(v.To)
+		a.finish(v1alpha1.MigrationRefused, reasonRefused, strings.Join(v.Refusals, "; "))
 	default:
-		a.is.To = placeWord(v.To)
-		a.is.StartTime = a.stamp()
+		a.status.To = placeName(v.To)
+		a.status.StartTime = a.timestamp()
 		for _, w := range v.Workloads {
-			a.is.Workloads = append(a.is.Workloads, v1alpha1.MigratedWorkload{
+			a.status.Workloads = append(a.status.Workloads, v1alpha1.MigratedWorkload{
 				WorkloadName: w.WorkloadName, From: w.From, Replicas: w.Replicas, Moved: w.There,
 			})
 		}
-		a.tally()
-		a.enter(1)
+		a.updateMovedTotal()
+		a.enterStep(1)
 	}
 }
 
-// enter begins a step, or tries it once more.
-func (a *advance) enter(step int32) {
+// enterStep starts or retries a step.
+func (a *stateMachine) enterStep(step int32) {
 	steps := Steps(a.spec)
 	step = min(max(step, 1), int32(len(steps)))
-	a.is.Step, a.is.Share = step, steps[step-1]
-	a.is.StepTime, a.is.ReadyTime, a.is.MostMoved = a.stamp(), nil, a.moved()
-	a.condition(v1alpha1.ConditionGateHolds, metav1.ConditionUnknown, becauseMoving, "the pods of "+a.stepWord()+" are not all Ready yet")
-	a.move()
+	a.status.Step, a.status.Share = step, steps[step-1]
+	a.status.StepTime, a.status.ReadyTime, a.status.MostMoved = a.timestamp(), nil, a.moved()
+	a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionUnknown, reasonMoving, "the pods of "+a.stepLabel()+" are not all Ready yet")
+	a.reportMoving()
 }
 
-// work looks after the pods of the step.
-func (a *advance) work() {
-	if a.is.StepTime == nil {
-		a.is.StepTime = a.stamp()
+// syncStep tracks the pods and the gate of the current step.
+func (a *stateMachine) syncStep() {
+	if a.status.StepTime == nil {
+		a.status.StepTime = a.timestamp()
 	}
-	if a.empty() {
-		a.is.ReadyTime, a.is.Step = nil, max(a.is.Step, 1)
-		a.progress(v1alpha1.MigrationMoving, becauseNoPods, a.inStep("its workloads have no pods now, which proves nothing: it waits until they have"))
+	if a.hasNoPods() {
+		a.status.ReadyTime, a.status.Step = nil, max(a.status.Step, 1)
+		a.setProgress(v1alpha1.MigrationMoving, reasonNoPods, a.inStep("its workloads have no pods now; waiting for pods before the step can pass"))
 		return
 	}
-	if because := meta.FindStatusCondition(a.m.Status.Conditions, v1alpha1.ConditionProgressing); because != nil && because.Reason == becauseNoPods {
-		a.is.StepTime = a.stamp() // the time without pods does not count
+	if progressing := meta.FindStatusCondition(a.m.Status.Conditions, v1alpha1.ConditionProgressing); progressing != nil && progressing.Reason == reasonNoPods {
+		a.status.StepTime = a.timestamp() // the time without pods does not count
 	}
-	if !a.settled() {
-		a.is.ReadyTime = nil
-		a.move()
+	if !a.isStepSettled() {
+		a.status.ReadyTime = nil
+		a.reportMoving()
 		if limit := a.stepTimeout(); a.now.Sub(a.lastProgress()) >= limit {
-			timedOut := fmt.Sprintf("has taken longer than %s: %s%s", limit, a.counts(), a.held())
-			a.fail(becauseStepFailed, statusText{message: a.stepWord() + " " + timedOut, detail: "the step " + timedOut})
+			timedOut := fmt.Sprintf("has taken longer than %s: %s%s", limit, a.progressMessage(), a.blockedSuffix())
+			a.fail(reasonStepFailed, statusText{message: a.stepLabel() + " " + timedOut, detail: "the step " + timedOut})
 		}
 		return
 	}
-	if a.is.Phase != v1alpha1.MigrationGating || a.is.ReadyTime == nil || a.seen.Restarted {
-		// The status has whole seconds: rounded up, so that no pod soaks too short.
+	if a.status.Phase != v1alpha1.MigrationGating || a.status.ReadyTime == nil || a.view.Restarted {
+		// The status stores whole seconds. Round up, so that the soak is never too short.
 		ready := metav1.NewTime(a.now.Add(time.Second - 1).Truncate(time.Second))
-		a.is.ReadyTime = &ready
-		a.progress(v1alpha1.MigrationGating, becauseSoaking, a.inStep(fmt.Sprintf("%s; they soak for %s", a.counts(), Soak(a.spec))))
+		a.status.ReadyTime = &ready
+		a.setProgress(v1alpha1.MigrationGating, reasonSoaking, a.inStep(fmt.Sprintf("%s; they soak for %s", a.progressMessage(), Soak(a.spec))))
 		return
 	}
-	soaked := a.now.Sub(a.is.ReadyTime.Time) - Soak(a.spec)
+	soaked := a.now.Sub(a.status.ReadyTime.Time) - Soak(a.spec)
 	switch {
-	case a.seen.Gate.State == GateFails:
-		a.fail(becauseGateFailed, a.inStep(a.seen.Gate.Why))
+	case a.view.Gate.State == GateFails:
+		a.fail(reasonGateFailed, a.inStep(a.view.Gate.Why))
 	case soaked < 0:
-	case a.seen.Gate.State == GateHolds:
-		a.pass()
+	case a.view.Gate.State == GateHolds:
+		a.completeStep()
 	case soaked > a.stepTimeout():
-		a.fail(becauseGateFailed, a.inStep(fmt.Sprintf("the gate has not answered in %s", a.stepTimeout())))
+		a.fail(reasonGateFailed, a.inStep(fmt.Sprintf("the gate has not answered in %s", a.stepTimeout())))
 	default:
-		why := a.seen.Gate.Why
-		why = cmp.Or(why, "the gate is asked")
-		a.progress(v1alpha1.MigrationGating, becauseSoaking, a.inStep(why))
+		why := a.view.Gate.Why
+		why = cmp.Or(why, "waiting for the gate")
+		a.setProgress(v1alpha1.MigrationGating, reasonSoaking, a.inStep(why))
 	}
 }
 
-// pass goes on after a gate that holds.
-func (a *advance) pass() {
-	why := a.seen.Gate.Why
+// completeStep enters the next step after the gate has passed, or completes the Migration.
+func (a *stateMachine) completeStep() {
+	why := a.view.Gate.Why
 	if why == "" {
 		why = fmt.Sprintf("its pods were Ready for %s", Soak(a.spec))
 	}
-	holds := fmt.Sprintf("%s: %s", a.stepWord(), why)
-	for i, share := range Steps(a.spec) { // they may have been changed since
-		if share > a.is.Share {
-			a.enter(int32(i + 1))
-			a.condition(v1alpha1.ConditionGateHolds, metav1.ConditionTrue, becauseHolds, holds)
+	message := fmt.Sprintf("%s: %s", a.stepLabel(), why)
+	for i, share := range Steps(a.spec) { // the steps may have been edited
+		if share > a.status.Share {
+			a.enterStep(int32(i + 1))
+			a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionTrue, reasonHolds, message)
 			return
 		}
 	}
-	a.condition(v1alpha1.ConditionGateHolds, metav1.ConditionTrue, becauseHolds, holds)
-	a.end(v1alpha1.MigrationCompleted, becauseCompleted, a.arrived())
+	a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionTrue, reasonHolds, message)
+	a.finish(v1alpha1.MigrationCompleted, reasonCompleted, a.completedMessage())
 }
 
-// fail does what spec.onFailure says.
-func (a *advance) fail(reason string, why statusText) {
-	if reason == becauseGateFailed {
-		a.condition(v1alpha1.ConditionGateHolds, metav1.ConditionFalse, reason, why.message)
+// fail applies spec.onFailure.
+func (a *stateMachine) fail(reason string, why statusText) {
+	if reason == reasonGateFailed {
+		a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionFalse, reason, why.message)
 	}
 	if a.spec.OnFailure == v1alpha1.FailurePause {
-		const advice = "; change the spec, or set paused and take it away again, to try once more, or set rollback"
+		const advice = "; to retry, change the spec or set and unset spec.paused; to roll back, set spec.rollback"
 		a.pause(reason, statusText{message: why.message + advice, detail: why.detail + advice})
 		return
 	}
-	a.rollback(reason, why.message)
+	a.startRollback(reason, why.message)
 }
 
-func (a *advance) pause(reason string, why statusText) {
-	a.is.Phase, a.is.ReadyTime = v1alpha1.MigrationPaused, nil
+func (a *stateMachine) pause(reason string, why statusText) {
+	a.status.Phase, a.status.ReadyTime = v1alpha1.MigrationPaused, nil
 	a.setText(why)
-	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, reason, why.message)
+	a.setCondition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, reason, why.message)
 }
 
-// resume tries the step once more when the spec says so: it was paused by it and is not any more, or it has paused itself and its
-// spec was changed since. One that a data residency rule has paused goes on when the rule allows it.
-func (a *advance) resume() {
-	because := meta.FindStatusCondition(a.is.Conditions, v1alpha1.ConditionProgressing)
-	bySpec := because != nil && because.Reason == becausePaused
+// resume retries the step if spec.paused was cleared, or if the Migration paused itself and its spec has changed since.
+// A Migration that a data residency rule paused resumes when the rule allows it.
+func (a *stateMachine) resume() {
+	progressing := meta.FindStatusCondition(a.status.Conditions, v1alpha1.ConditionProgressing)
+	bySpec := progressing != nil && progressing.Reason == reasonPaused
 	switch {
 	case a.spec.Paused && !bySpec:
-		a.pause(becausePaused, statusText{message: "paused: " + a.is.Message, detail: a.is.Detail})
-	case WaitsForRule(a.m) && a.seen.TakenOver != "":
-		a.pause(becauseTakenOver, plain(a.seen.TakenOver))
-	case a.spec.Paused, a.seen.TakenOver != "":
-	case bySpec || WaitsForRule(a.m) || a.m.Generation != a.is.ObservedGeneration:
-		if a.forbiddenAhead() != "" {
+		a.pause(reasonPaused, statusText{message: "paused: " + a.status.Message, detail: a.status.Detail})
+	case WaitsForRule(a.m) && a.view.TakenOver != "":
+		a.pause(reasonTakenOver, plain(a.view.TakenOver))
+	case a.spec.Paused, a.view.TakenOver != "":
+	case bySpec || WaitsForRule(a.m) || a.m.Generation != a.status.ObservedGeneration:
+		if a.destinationRestriction() != "" {
 			a.pauseByRule()
 		} else {
-			a.enter(a.is.Step)
+			a.enterStep(a.status.Step)
 		}
-	case because != nil && because.Reason == becauseTakenOver:
-		a.pause(becauseTakenOver, plain("no newer Migration moves its workloads any more: spillway migrate resume goes on with it, spillway migrate rollback takes it back"))
+	case progressing != nil && progressing.Reason == reasonTakenOver:
+		a.pause(reasonTakenOver, plain("no newer Migration moves its workloads any more: run spillway migrate resume to continue, or spillway migrate rollback"))
 	}
 }
 
-// rollback begins to take everything back.
-func (a *advance) rollback(reason, why string) {
-	a.is.Share, a.is.StepTime, a.is.ReadyTime, a.is.CompletionTime = 0, a.stamp(), nil, nil
-	a.is.MostMoved = a.moved()
-	a.condition(v1alpha1.ConditionCompleted, metav1.ConditionFalse, reason, why)
-	a.is.Phase = v1alpha1.MigrationRollingBack
-	a.returning()
+// startRollback enters the phase RollingBack.
+func (a *stateMachine) startRollback(reason, why string) {
+	a.status.Share, a.status.StepTime, a.status.ReadyTime, a.status.CompletionTime = 0, a.timestamp(), nil, nil
+	a.status.MostMoved = a.moved()
+	a.setCondition(v1alpha1.ConditionCompleted, metav1.ConditionFalse, reason, why)
+	a.status.Phase = v1alpha1.MigrationRollingBack
+	a.reportRollingBack()
 }
 
-// goBack ends when everything is where it was, but for what came from a peer that is none any more.
-func (a *advance) goBack() {
-	for i := range a.is.Workloads {
-		mw := &a.is.Workloads[i]
-		if w, ok := a.find(mw.WorkloadName); ok && !slices.Contains(a.is.Unpeered, mw.From) && !goesBack(w, mw.From) {
-			a.returning()
+// syncRollback finishes the rollback once all workloads are back at their source. It skips workloads whose source is no
+// longer a peer.
+func (a *stateMachine) syncRollback() {
+	for i := range a.status.Workloads {
+		mw := &a.status.Workloads[i]
+		if w, ok := a.findWorkload(mw.WorkloadName); ok && !slices.Contains(a.status.Unpeered, mw.From) && !isRolledBack(w, mw.From) {
+			a.reportRollingBack()
 			return
 		}
 	}
-	why := "it was asked for"
-	reason := becauseRolledBack
-	if c := meta.FindStatusCondition(a.is.Conditions, v1alpha1.ConditionCompleted); c != nil && c.Status == metav1.ConditionFalse {
+	why := "a rollback was requested"
+	reason := reasonRolledBack
+	if c := meta.FindStatusCondition(a.status.Conditions, v1alpha1.ConditionCompleted); c != nil && c.Status == metav1.ConditionFalse {
 		why, reason = c.Message, c.Reason
 	}
-	a.end(v1alpha1.MigrationRolledBack, reason, why)
+	a.finish(v1alpha1.MigrationRolledBack, reason, why)
 	a.setText(prefixed("rolled back", why))
-	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, becauseRolledBack, a.is.Message)
+	a.setCondition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, reasonRolledBack, a.status.Message)
 }
 
-// end comes to a final phase.
-func (a *advance) end(phase v1alpha1.MigrationPhase, reason, why string) {
+// finish enters a final phase.
+func (a *stateMachine) finish(phase v1alpha1.MigrationPhase, reason, why string) {
 	completed := metav1.ConditionFalse
 	if phase == v1alpha1.MigrationCompleted {
 		completed = metav1.ConditionTrue
 	}
-	a.is.ReadyTime, a.is.CompletionTime = nil, a.stamp()
-	a.condition(v1alpha1.ConditionCompleted, completed, reason, why)
-	a.condition(v1alpha1.ConditionReady, completed, reason, why)
-	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, string(phase), why)
-	a.is.Phase = phase
+	a.status.ReadyTime, a.status.CompletionTime = nil, a.timestamp()
+	a.setCondition(v1alpha1.ConditionCompleted, completed, reason, why)
+	a.setCondition(v1alpha1.ConditionReady, completed, reason, why)
+	a.setCondition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, string(phase), why)
+	a.status.Phase = phase
 	a.setText(plain(why))
 }
 
-// progress says what it does now.
-func (a *advance) progress(phase v1alpha1.MigrationPhase, reason string, why statusText) {
-	a.is.Phase = phase
+// setProgress sets the phase, the message and the conditions of a running Migration.
+func (a *stateMachine) setProgress(phase v1alpha1.MigrationPhase, reason string, why statusText) {
+	a.status.Phase = phase
 	a.setText(why)
-	a.condition(v1alpha1.ConditionReady, metav1.ConditionFalse, reason, why.message)
-	a.condition(v1alpha1.ConditionProgressing, metav1.ConditionTrue, reason, why.message)
+	a.setCondition(v1alpha1.ConditionReady, metav1.ConditionFalse, reason, why.message)
+	a.setCondition(v1alpha1.ConditionProgressing, metav1.ConditionTrue, reason, why.message)
 }
 
-func (a *advance) move() {
-	a.progress(v1alpha1.MigrationMoving, becauseMoving, a.inStep(a.counts()+a.held()))
+func (a *stateMachine) reportMoving() {
+	a.setProgress(v1alpha1.MigrationMoving, reasonMoving, a.inStep(a.progressMessage()+a.blockedSuffix()))
 }
 
-func (a *advance) returning() {
-	if why := a.forbiddenBack(); why != "" {
+func (a *stateMachine) reportRollingBack() {
+	if why := a.rollbackRestriction(); why != "" {
 		a.pauseRollback(why)
 		return
 	}
 	if WaitsForRule(a.m) {
-		a.is.StepTime = a.stamp() // admission has to see the change of the rule first
+		a.status.StepTime = a.timestamp() // admission has to see the change of the rule first
 	}
 	back, all := int32(0), int32(0)
-	for _, mw := range a.is.Workloads {
-		if w, ok := a.find(mw.WorkloadName); ok {
-			n, _ := count(w, mw.From)
+	for _, mw := range a.status.Workloads {
+		if w, ok := a.findWorkload(mw.WorkloadName); ok {
+			n, _ := countReady(w, mw.From)
 			back, all = back+min(n, w.Replicas), all+w.Replicas
 		}
 	}
-	a.progress(v1alpha1.MigrationRollingBack, becauseRollingBack,
-		prefixed("rolls back", fmt.Sprintf("%d of %d pods are Ready where they were%s%s", back, all, a.held(), a.rolling())))
+	a.setProgress(v1alpha1.MigrationRollingBack, reasonRollingBack,
+		prefixed("rolling back", fmt.Sprintf("%d of %d pods are Ready at their source%s%s", back, all, a.blockedSuffix(), a.rolloutSuffix())))
 }
 
-func (a *advance) condition(kind string, status metav1.ConditionStatus, reason, message string) {
-	meta.SetStatusCondition(&a.is.Conditions, metav1.Condition{
-		Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: a.m.Generation,
-		LastTransitionTime: *a.stamp(),
+func (a *stateMachine) setCondition(conditionType string, status metav1.ConditionStatus, reason, message string) {
+	meta.SetStatusCondition(&a.status.Conditions, metav1.Condition{
+		Type: conditionType, Status: status, Reason: reason, Message: message, ObservedGeneration: a.m.Generation,
+		LastTransitionTime: *a.timestamp(),
 	})
 }
 
-// stamp is now as a status has it, in whole seconds.
-func (a *advance) stamp() *metav1.Time {
+// timestamp returns the current time in whole seconds, as the status stores it.
+func (a *stateMachine) timestamp() *metav1.Time {
 	t := metav1.NewTime(a.now.Truncate(time.Second))
 	return &t
 }
 
-func (a *advance) stepTimeout() time.Duration {
+func (a *stateMachine) stepTimeout() time.Duration {
 	if a.spec.StepTimeout == nil {
 		return defaultStepTimeout
 	}
 	return a.spec.StepTimeout.Duration
 }
 
-// lastProgress is when the step began, or a pod more was Ready at the destination.
-func (a *advance) lastProgress() time.Time {
-	if at := a.is.ProgressTime; at != nil && at.After(a.is.StepTime.Time) {
+// lastProgress returns when the step started or the number of Ready pods at the destination last rose.
+func (a *stateMachine) lastProgress() time.Time {
+	if at := a.status.ProgressTime; at != nil && at.After(a.status.StepTime.Time) {
 		return at.Time
 	}
-	return a.is.StepTime.Time
+	return a.status.StepTime.Time
 }

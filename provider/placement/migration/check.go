@@ -1,5 +1,6 @@
-// Package migration judges Migrations and takes them from step to step. Check says what one would move and what would break, Advance what
-// its state is now and which pods should be where, Assign where new pods go. It is pure, like package placement, whose Next makes the moves.
+// Package migration validates Migrations and advances them through their steps. Check reports what a Migration would
+// move and what would break, Advance computes its next status and desired placement, and Assign places new pods. The
+// package is pure, like package placement, whose Next turns a desired placement into moves.
 package migration
 
 import (
@@ -21,109 +22,112 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// Input is what a Migration is judged by. Nothing in it is changed or kept; lists may be in any order.
+// Input is the input of Check, which neither modifies nor retains it. Lists may be in any order.
 type Input struct {
-	// Name of the Migration; empty for one that is only wished for.
+	// Name is the name of the Migration. It is empty for a dry run.
 	Name      string
 	Namespace *corev1.Namespace
 	Spec      v1alpha1.MigrationSpec
 
-	// What is in the namespace.
+	// The objects in the namespace.
 	Deployments  []appsv1.Deployment
 	StatefulSets []appsv1.StatefulSet
 	CronJobs     []batchv1.CronJob
 	Budgets      []policyv1.PodDisruptionBudget
 	Services     []corev1.Service
 	Quotas       []corev1.ResourceQuota
-	ConfigMaps   map[string]map[string]string // their data, by name; nil: not known
+	ConfigMaps   map[string]map[string]string // data by name; nil if unknown
 	// Others are the Migrations of the namespace.
 	Others []*v1alpha1.Migration
 
-	Nodes []*corev1.Node // all, real and virtual
-	Pods  []*corev1.Pod  // those of the namespace, and all that are bound to nodes of the destination
-	// Policy returns the OffloadPolicy that governs pods with these labels, nil when none does (policy.Set.For). May be nil.
+	Nodes []*corev1.Node // local and virtual
+	Pods  []*corev1.Pod  // the pods of the namespace, and all pods on the destination's nodes
+	// Policy returns the OffloadPolicy for pods with these labels, or nil (policy.Set.For). May be nil.
 	Policy func(podLabels map[string]string) *v1alpha1.OffloadPolicy
-	// Hidden says whether a Service of another namespace is there that pods in peers do not find. Nil: not known.
+	// Hidden reports whether a Service of another namespace exists but cannot be resolved from peers. May be nil.
 	Hidden func(service, namespace string) bool
-	// WhyHidden says what hides the Services of a namespace; empty if its label would open them. May be nil.
+	// WhyHidden explains why the Services of a namespace are hidden, or returns "" if labeling it would expose them.
+	// May be nil.
 	WhyHidden func(namespace string) string
 	// Residency are the data residency rules of the namespace. May be nil.
 	Residency Residency
-	// Volumes returns where the PVCs of a pod let it run (policy.Set.Volumes). Nil: ephemeral volumes are not checked.
+	// Volumes returns where a pod's PVCs allow it to run (policy.Set.Volumes). If nil, ephemeral volumes are not
+	// checked.
 	Volumes func(*corev1.Pod) volumes.Verdict
-	// Network has the load balancers and network policies of the cluster. Nil: they are not checked.
+	// Network has the load balancers and network policies of the cluster. If nil, they are not checked.
 	Network *reachability.Snapshot
 }
 
-// Verdict is what a Migration would do, and why it may not.
+// Verdict is the result of Check.
 type Verdict struct {
-	To        string // the peer; Home is empty
-	Workloads []Plan // by kind and name
-	// Refusals say why it may not begin, Warnings what people should know before it does: sentences that say what to do.
+	To        string // the destination peer; empty for Home
+	Workloads []Plan // sorted by kind and name
+	// Refusals prevent the Migration from starting, and Warnings do not. Each message tells the user what to do.
 	Refusals, Warnings []string
 }
 
-// Plan is what happens to one workload.
+// Plan describes how one workload would move.
 type Plan struct {
 	v1alpha1.WorkloadName
-	From     string // a peer; Home is empty
+	From     string // the source peer; empty for Home
 	Replicas int32
-	There    int32 // how many of its pods are at the destination already
-	// Steps are how many of its pods are at the destination after each step. Empty for CronJobs: their new runs go over with the last.
+	There    int32 // pods that are already at the destination
+	// Steps is the number of pods at the destination after each step. It is empty for a CronJob, whose new Jobs switch
+	// at the last step.
 	Steps []int32
-	// Along is what goes with it, by kind and name: "configmap/settings".
+	// Along lists the workload's dependencies by kind and name, such as "configmap/settings".
 	Along []string
 }
 
-// Check says what a Migration would move, what goes along, and what would break.
+// Check reports what a Migration would move, what those workloads depend on, and what would break.
 func Check(in Input) Verdict {
-	c := &check{in: in, to: placeOf(in.Spec.To)}
+	c := &checker{in: in, to: placeOf(in.Spec.To)}
 	c.verdict.To = c.to
 	c.peers, c.nodes = nodesOf(in.Nodes, c.to)
-	c.resolve()
+	c.selectWorkloads()
 	for _, rule := range rules() {
 		rule(c)
 	}
-	for i := range c.subjects {
-		c.verdict.Workloads = append(c.verdict.Workloads, c.plan(&c.subjects[i]))
+	for i := range c.workloads {
+		c.verdict.Workloads = append(c.verdict.Workloads, c.plan(&c.workloads[i]))
 	}
 	return c.verdict
 }
 
-// check is a Check that is being made.
-type check struct {
-	in       Input
-	to       string
-	peers    map[string]string // by name of a virtual node
-	nodes    []*corev1.Node    // of the destination, by name
-	subjects []subject
-	verdict  Verdict
+// checker is the state of one call of Check.
+type checker struct {
+	in        Input
+	to        string
+	peers     map[string]string // by virtual node name
+	nodes     []*corev1.Node    // the destination's nodes, sorted by name
+	workloads []workloadInfo
+	verdict   Verdict
 }
 
-// peerOf returns the peer that a node stands for.
-func (c *check) peerOf(node string) string { return c.peers[node] }
+// peerOf returns the peer of a virtual node, or Home.
+func (c *checker) peerOf(node string) string { return c.peers[node] }
 
-// subject is a workload that is to be moved.
-type subject struct {
+// workloadInfo is a Deployment, StatefulSet or CronJob that a Migration can move.
+type workloadInfo struct {
 	v1alpha1.WorkloadName
-	meta     *metav1.ObjectMeta
-	replicas int32
-	template *corev1.PodTemplateSpec
-	claims   []string           // of volumeClaimTemplates
-	halts    string             // why it is away for a moment, or comes back different; empty when not
-	members  []placement.Member // its pods that have not ended
-	from     string
+	meta         *metav1.ObjectMeta
+	replicas     int32
+	template     *corev1.PodTemplateSpec
+	pvcTemplates []string           // names of the volumeClaimTemplates
+	disruption   string             // a warning if a move causes downtime or changes the pods
+	members      []placement.Member // its active pods
+	from         string
 }
 
-// String is how kubectl calls it.
-func (s *subject) String() string { return word(s.WorkloadName) }
+// String returns the workload's name as kubectl prints it.
+func (s *workloadInfo) String() string { return kindAndName(s.WorkloadName) }
 
-// word is how kubectl calls a workload.
-func word(w v1alpha1.WorkloadName) string {
+// kindAndName formats a workload as kubectl does: "deployment/web".
+func kindAndName(w v1alpha1.WorkloadName) string {
 	return strings.ToLower(string(w.Kind)) + "/" + w.Name
 }
 
-// placeOf is the place that a destination means.
+// placeOf converts a destination to a place.
 func placeOf(d v1alpha1.Destination) string {
 	if d.Home {
 		return placement.Home
@@ -131,15 +135,15 @@ func placeOf(d v1alpha1.Destination) string {
 	return d.Peer
 }
 
-// placeWord is how people call a place.
-func placeWord(place string) string {
+// placeName returns the name of a place for messages.
+func placeName(place string) string {
 	if place == placement.Home {
 		return "home"
 	}
 	return place
 }
 
-// nodesOf returns the peers by the names of their virtual nodes, and the nodes of a place by name.
+// nodesOf returns the peer of each virtual node, and the nodes of a place sorted by name.
 func nodesOf(all []*corev1.Node, place string) (peers map[string]string, nodes []*corev1.Node) {
 	peers = map[string]string{}
 	for _, n := range all {
@@ -155,66 +159,66 @@ func nodesOf(all []*corev1.Node, place string) (peers map[string]string, nodes [
 	return peers, nodes
 }
 
-// resolve finds the workloads that are meant.
-func (c *check) resolve() {
+// selectWorkloads resolves spec.workloads.
+func (c *checker) selectWorkloads() {
 	choice := c.in.Spec.Workloads
-	means, err := choice.Means()
+	selects, err := choice.Means()
 	if err != nil {
-		c.refuse("spec.workloads.selector cannot be read: %v", err)
+		c.refuse("spec.workloads.selector is invalid: %v", err)
 		return
 	}
 	named := map[v1alpha1.WorkloadName]bool{}
 	for _, n := range choice.Names {
 		named[n] = true
 	}
-	for _, s := range c.all() {
-		if means(s.WorkloadName, s.meta.Labels) {
+	for _, s := range c.allWorkloads() {
+		if selects(s.WorkloadName, s.meta.Labels) {
 			delete(named, s.WorkloadName)
-			c.subjects = append(c.subjects, c.populate(s))
+			c.workloads = append(c.workloads, c.withSource(s))
 		}
 	}
 	for _, n := range slices.SortedFunc(maps.Keys(named), func(a, b v1alpha1.WorkloadName) int {
-		return strings.Compare(word(a), word(b))
+		return strings.Compare(kindAndName(a), kindAndName(b))
 	}) {
-		c.refuse("namespace %s has no %s: kubectl get deployments,statefulsets,cronjobs -n %s says which there are",
-			c.in.Namespace.Name, word(n), c.in.Namespace.Name)
+		c.refuse("namespace %s has no %s: list its workloads with kubectl get deployments,statefulsets,cronjobs -n %s",
+			c.in.Namespace.Name, kindAndName(n), c.in.Namespace.Name)
 	}
-	if len(c.subjects) == 0 && len(choice.Names) == 0 {
-		c.refuse("no Deployment, StatefulSet or CronJob of namespace %s is meant: change spec.workloads", c.in.Namespace.Name)
+	if len(c.workloads) == 0 && len(choice.Names) == 0 {
+		c.refuse("no Deployment, StatefulSet or CronJob of namespace %s is selected: change spec.workloads", c.in.Namespace.Name)
 	}
 }
 
-// all are the workloads of the namespace that can be moved at all, by kind and name.
-func (c *check) all() []subject {
-	var out []subject
+// allWorkloads returns the Deployments, StatefulSets and CronJobs of the namespace, sorted by kind and name.
+func (c *checker) allWorkloads() []workloadInfo {
+	var out []workloadInfo
 	for i := range c.in.Deployments {
 		d := &c.in.Deployments[i]
-		s := subject{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: d.Name}, meta: &d.ObjectMeta,
+		s := workloadInfo{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: d.Name}, meta: &d.ObjectMeta,
 			replicas: replicasOf(d.Spec.Replicas), template: &d.Spec.Template, members: c.members(d.Spec.Selector, "ReplicaSet")}
 		if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
-			s.halts = "has strategy Recreate: each of its pods ends before the one instead of it starts, some at a time; with RollingUpdate the " +
-				"new ones come first"
+			s.disruption = "has strategy Recreate: pods terminate in batches before their replacements start; with RollingUpdate, the " +
+				"replacements start first"
 		}
 		out = append(out, s)
 	}
 	for i := range c.in.StatefulSets {
 		d := &c.in.StatefulSets[i]
-		s := subject{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: d.Name}, meta: &d.ObjectMeta,
+		s := workloadInfo{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: d.Name}, meta: &d.ObjectMeta,
 			replicas: replicasOf(d.Spec.Replicas), template: &d.Spec.Template, members: c.members(d.Spec.Selector, "StatefulSet")}
 		for _, claim := range d.Spec.VolumeClaimTemplates {
-			s.claims = append(s.claims, claim.Name)
+			s.pvcTemplates = append(s.pvcTemplates, claim.Name)
 		}
 		if d.Spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType && d.Status.CurrentRevision != d.Status.UpdateRevision {
-			s.halts = "has updateStrategy OnDelete and a newer template: pods that move come back with the newer one"
+			s.disruption = "has updateStrategy OnDelete and a newer template: pods that move come back with the newer one"
 		}
 		out = append(out, s)
 	}
 	for i := range c.in.CronJobs {
 		d := &c.in.CronJobs[i]
-		out = append(out, subject{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: d.Name},
-			meta: &d.ObjectMeta, template: &d.Spec.JobTemplate.Spec.Template, members: c.runs(d.Name)})
+		out = append(out, workloadInfo{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: d.Name},
+			meta: &d.ObjectMeta, template: &d.Spec.JobTemplate.Spec.Template, members: c.cronJobPods(d.Name)})
 	}
-	slices.SortFunc(out, func(a, b subject) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(out, func(a, b workloadInfo) int { return strings.Compare(a.String(), b.String()) })
 	return out
 }
 
@@ -225,24 +229,24 @@ func replicasOf(n *int32) int32 {
 	return *n
 }
 
-// members are the pods of the namespace that a selector means and a controller of this kind has, or had.
-func (c *check) members(s *metav1.LabelSelector, kind string) []placement.Member {
+// members returns the pods of the namespace that match a selector and have a controller of the given kind, or none.
+func (c *checker) members(s *metav1.LabelSelector, kind string) []placement.Member {
 	selector, err := metav1.LabelSelectorAsSelector(s)
 	if err != nil {
 		return nil
 	}
-	return c.pods(func(pod *corev1.Pod) bool {
+	return c.filterPods(func(pod *corev1.Pod) bool {
 		owner := metav1.GetControllerOf(pod)
 		return selector.Matches(labels.Set(pod.Labels)) && (owner == nil || owner.Kind == kind)
 	})
 }
 
-// runs are the pods of a CronJob's Jobs.
-func (c *check) runs(cronJob string) []placement.Member {
-	return c.pods(func(pod *corev1.Pod) bool { return RunOf(pod, cronJob) })
+// cronJobPods returns the pods of a CronJob's Jobs.
+func (c *checker) cronJobPods(cronJob string) []placement.Member {
+	return c.filterPods(func(pod *corev1.Pod) bool { return RunOf(pod, cronJob) })
 }
 
-// RunOf says whether a pod belongs to a run of a CronJob, by the names that the CronJob controller gives.
+// BelongsToCronJob reports whether a pod's Job has a name that the CronJob controller would generate for cronJob.
 func RunOf(pod *corev1.Pod, cronJob string) bool {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil || owner.Kind != "Job" {
@@ -252,18 +256,18 @@ func RunOf(pod *corev1.Pod, cronJob string) bool {
 	return ok && digits != "" && strings.Trim(digits, "0123456789") == ""
 }
 
-func (c *check) pods(mine func(*corev1.Pod) bool) []placement.Member {
+func (c *checker) filterPods(match func(*corev1.Pod) bool) []placement.Member {
 	var out []placement.Member
 	for _, pod := range c.in.Pods {
-		if pod.Namespace == c.in.Namespace.Name && !placement.Ended(pod) && mine(pod) {
+		if pod.Namespace == c.in.Namespace.Name && !placement.Ended(pod) && match(pod) {
 			out = append(out, placement.Member{Pod: pod, Place: placement.PlaceOf(pod, c.peerOf)})
 		}
 	}
 	return out
 }
 
-// populate finds out where the pods of a workload come from: the place, beside the destination, with the most of them.
-func (c *check) populate(s subject) subject {
+// withSource sets a workload's source: the place with the most pods, other than the destination.
+func (c *checker) withSource(s workloadInfo) workloadInfo {
 	counts := map[string]int{}
 	for _, m := range s.members {
 		if m.Place != c.to {
@@ -274,13 +278,13 @@ func (c *check) populate(s subject) subject {
 	case len(counts) > 0:
 		s.from = slices.MinFunc(slices.Sorted(maps.Keys(counts)), func(a, b string) int { return counts[b] - counts[a] })
 	case len(s.members) > 0:
-		s.from = c.to // all are there
+		s.from = c.to // all pods are at the destination
 	}
 	return s
 }
 
-// there is how many pods of a workload are at the destination.
-func (c *check) there(s *subject) int32 {
+// atDestination returns how many pods of a workload are at the destination.
+func (c *checker) atDestination(s *workloadInfo) int32 {
 	var n int32
 	for _, m := range s.members {
 		if m.Place == c.to {
@@ -290,8 +294,8 @@ func (c *check) there(s *subject) int32 {
 	return min(n, s.replicas)
 }
 
-func (c *check) plan(s *subject) Plan {
-	p := Plan{WorkloadName: s.WorkloadName, From: s.from, Replicas: s.replicas, There: c.there(s), Along: c.along(s)}
+func (c *checker) plan(s *workloadInfo) Plan {
+	p := Plan{WorkloadName: s.WorkloadName, From: s.from, Replicas: s.replicas, There: c.atDestination(s), Along: c.dependencies(s)}
 	if s.Kind != v1alpha1.WorkloadCronJob {
 		for _, share := range Steps(&c.in.Spec) {
 			p.Steps = append(p.Steps, max(Count(s.replicas, share), p.There))
@@ -300,7 +304,7 @@ func (c *check) plan(s *subject) Plan {
 	return p
 }
 
-// Steps are the steps of a Migration, as its spec says or by default.
+// Steps returns spec.steps, or the default of a single step.
 func Steps(spec *v1alpha1.MigrationSpec) []int32 {
 	if len(spec.Steps) == 0 {
 		return []int32{100}
@@ -308,15 +312,15 @@ func Steps(spec *v1alpha1.MigrationSpec) []int32 {
 	return spec.Steps
 }
 
-// Count is how many of so many pods a share, in percent, means.
+// Count returns share percent of replicas, rounded up.
 func Count(replicas, share int32) int32 {
 	return int32((int64(replicas)*int64(share) + 99) / 100)
 }
 
-func (c *check) refuse(format string, args ...any) {
+func (c *checker) refuse(format string, args ...any) {
 	c.verdict.Refusals = append(c.verdict.Refusals, fmt.Sprintf(format, args...))
 }
 
-func (c *check) warn(format string, args ...any) {
+func (c *checker) warn(format string, args ...any) {
 	c.verdict.Warnings = append(c.verdict.Warnings, fmt.Sprintf(format, args...))
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func nodeOf(name, peer, cpu string) *corev1.Node {
+func newNode(name, peer, cpu string) *corev1.Node {
 	n := &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelHostname: name}},
 		Status: corev1.NodeStatus{
@@ -32,25 +32,25 @@ func nodeOf(name, peer, cpu string) *corev1.Node {
 	return n
 }
 
-func quotaOf(name string, what corev1.ResourceName, used, hard string) corev1.ResourceQuota {
+func newQuota(name string, resourceName corev1.ResourceName, used, hard string) corev1.ResourceQuota {
 	return corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.ResourceQuotaStatus{
-		Hard: corev1.ResourceList{what: resource.MustParse(hard)}, Used: corev1.ResourceList{what: resource.MustParse(used)},
+		Hard: corev1.ResourceList{resourceName: resource.MustParse(hard)}, Used: corev1.ResourceList{resourceName: resource.MustParse(used)},
 	}}
 }
 
-func templateOf(app string) corev1.PodTemplateSpec {
+func newTemplate(app string) corev1.PodTemplateSpec {
 	return corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": app}}, Spec: corev1.PodSpec{
 		Containers: []corev1.Container{{Name: "c", Resources: corev1.ResourceRequirements{
 			Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m")}}}}}}
 }
 
-func deploymentOf(name string, replicas int32) appsv1.Deployment {
+func newDeployment(name string, replicas int32) appsv1.Deployment {
 	return appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", Labels: map[string]string{"app": name}},
-		Spec: appsv1.DeploymentSpec{Replicas: &replicas, Template: templateOf(name),
+		Spec: appsv1.DeploymentSpec{Replicas: &replicas, Template: newTemplate(name),
 			Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": name}}}}
 }
 
-func budgetOf(name string, min, max string) policyv1.PodDisruptionBudget {
+func newPDB(name string, min, max string) policyv1.PodDisruptionBudget {
 	b := policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop"},
 		Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}}}
 	if min != "" {
@@ -64,14 +64,15 @@ func budgetOf(name string, min, max string) policyv1.PodDisruptionBudget {
 	return b
 }
 
-// inputOf is a namespace with a Deployment of ten, a CronJob, two nodes of its own and the peers west and full.
-func inputOf() Input {
+// newInput returns a namespace with a Deployment of ten replicas and a CronJob, two local nodes, and the peers west and
+// full.
+func newInput() Input {
 	return Input{
 		Namespace:   &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
-		Deployments: []appsv1.Deployment{deploymentOf("web", 10)},
+		Deployments: []appsv1.Deployment{newDeployment("web", 10)},
 		CronJobs: []batchv1.CronJob{{ObjectMeta: metav1.ObjectMeta{Name: "report", Namespace: "shop"}, Spec: batchv1.CronJobSpec{
-			JobTemplate: batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: templateOf("report")}}}}},
-		Nodes: []*corev1.Node{nodeOf("a", "", "8"), nodeOf("b", "", "8"), nodeOf("spillway-west", "west", "8"), nodeOf("spillway-full", "full", "2")},
+			JobTemplate: batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: newTemplate("report")}}}}},
+		Nodes: []*corev1.Node{newNode("a", "", "8"), newNode("b", "", "8"), newNode("spillway-west", "west", "8"), newNode("spillway-full", "full", "2")},
 		Spec: v1alpha1.MigrationSpec{
 			Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}},
 			To:        v1alpha1.Destination{Peer: "west"}, Steps: []int32{10, 50, 100},
@@ -79,12 +80,12 @@ func inputOf() Input {
 	}
 }
 
-func migSpec(change func(*corev1.PodSpec)) func(*Input) {
+func withPodSpec(change func(*corev1.PodSpec)) func(*Input) {
 	return func(in *Input) { change(&in.Deployments[0].Spec.Template.Spec) }
 }
 
-// migRecreated has a budget over pods that end before the next ones start.
-func migRecreated(b policyv1.PodDisruptionBudget) func(*Input) {
+// withRecreateAndPDB sets the strategy Recreate and adds a PodDisruptionBudget.
+func withRecreateAndPDB(b policyv1.PodDisruptionBudget) func(*Input) {
 	return func(in *Input) {
 		in.Budgets, in.Deployments[0].Spec.Strategy.Type = []policyv1.PodDisruptionBudget{b}, appsv1.RecreateDeploymentStrategyType
 	}
@@ -94,7 +95,7 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 	ignore := corev1.NodeInclusionPolicyIgnore
 	for name, row := range map[string]struct {
 		change            func(*Input)
-		refusals, warning string // a part of the only one; empty: none
+		refusals, warning string // a substring of the only message; empty for none
 	}{
 		"nothing wrong": {func(*Input) {}, "", ""},
 		"a sidecar that the peer forbids": {func(in *Input) {
@@ -102,14 +103,14 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 			in.Deployments[0].Spec.Template.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{
 				Capabilities: &corev1.Capabilities{Add: []corev1.Capability{"NET_ADMIN"}}}
 		}, "", `would be refused by west, which enforces the Pod Security Standard baseline: non-default capabilities (container "c" must not include "NET_ADMIN"`},
-		"a Service that pods there do not find": {func(in *Input) {
+		"a Service that the peer cannot resolve": {func(in *Input) {
 			in.Deployments[0].Spec.Template.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "VAULT_ADDR", Value: "https://vault.vault.svc:8200"}}
 			in.Hidden = func(service, namespace string) bool { return service == "vault" && namespace == "vault" }
-		}, "", "names vault.vault.svc (variable VAULT_ADDR), which pods in west do not find: kubectl label namespace vault spillway.dev/offload=services"},
-		"an agent that is found by the node": {migSpec(func(s *corev1.PodSpec) {
+		}, "", "references vault.vault.svc (variable VAULT_ADDR), which pods in west cannot resolve: to expose its Services, run kubectl label namespace vault spillway.dev/offload=services"},
+		"status.hostIP": {withPodSpec(func(s *corev1.PodSpec) {
 			s.Containers[0].Env = []corev1.EnvVar{{Name: "HOST_IP", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "status.hostIP"}}}}
-		}), "", "by the address of its node (HOST_IP)"},
-		"a Service for home's own nodes": {func(in *Input) {
+		}), "", "reads its node's IP (HOST_IP)"},
+		"externalTrafficPolicy Local": {func(in *Input) {
 			in.Services = []corev1.Service{{ObjectMeta: metav1.ObjectMeta{Name: "front"}, Spec: corev1.ServiceSpec{
 				Selector: map[string]string{"app": "web"}, ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal}}}
 		}, "", "Service front has externalTrafficPolicy Local"},
@@ -124,22 +125,22 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 			in.Nodes[2].Status.Conditions[0].Status = corev1.ConditionUnknown
 		}, "peer west is not Ready", ""},
 		"peer that is cordoned": {func(in *Input) { in.Nodes[2].Spec.Unschedulable = true }, "spillway uncordon west", ""},
-		"peer without room": {func(in *Input) { in.Spec.To.Peer = "full" },
-			"peer full has no room for 6 of 10 pods of deployment/web: they need cpu 5 and 2 is free", ""},
-		"room that others have": {func(in *Input) {
-			other := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "o", Namespace: "other"}, Spec: templateOf("o").Spec}
+		"peer without capacity": {func(in *Input) { in.Spec.To.Peer = "full" },
+			"peer full has no capacity for 6 of 10 pods of deployment/web: they need cpu 5 and 2 is free", ""},
+		"capacity used by other pods": {func(in *Input) {
+			other := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "o", Namespace: "other"}, Spec: newTemplate("o").Spec}
 			other.Spec.NodeName = "spillway-west"
 			other.Spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse("3500m")
 			in.Pods = append(in.Pods, other)
 		}, "1 of 10 pods of deployment/web: they need cpu 5 and 4500m is free", ""},
-		"home without room": {func(in *Input) {
+		"home without capacity": {func(in *Input) {
 			in.Spec.To = v1alpha1.Destination{Home: true}
-			in.Nodes = []*corev1.Node{nodeOf("a", "", "2"), in.Nodes[2]}
+			in.Nodes = []*corev1.Node{newNode("a", "", "2"), in.Nodes[2]}
 			for range 10 {
 				in.Pods = append(in.Pods, podAt("web", "west"))
 			}
-		}, "", "home has no room for 6 of 10 pods"},
-		"steps that do not rise":     {func(in *Input) { in.Spec.Steps = []int32{50, 10, 100} }, "do not rise to 100", ""},
+		}, "", "home has no capacity for 6 of 10 pods"},
+		"steps that do not increase": {func(in *Input) { in.Spec.Steps = []int32{50, 10, 100} }, "do not increase to 100", ""},
 		"steps that end early":       {func(in *Input) { in.Spec.Steps = []int32{10, 50} }, "do not end with 100", ""},
 		"a namespace that is closed": {func(in *Input) { in.Namespace.Labels = map[string]string{v1alpha1.LabelOffload: "disabled"} }, "closed for offloading", ""},
 		"a policy that forbids": {func(in *Input) {
@@ -147,57 +148,57 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 				return &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "stay"}, Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever}}
 			}
 		}, "OffloadPolicy stay keeps the pods of deployment/web at home", ""},
-		"a claim": {migSpec(func(s *corev1.PodSpec) {
+		"a PVC": {withPodSpec(func(s *corev1.PodSpec) {
 			s.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "db"}}}}
-		}), "volume data (claim db), which cannot follow", ""},
-		"a hostPath": {migSpec(func(s *corev1.PodSpec) {
+		}), "volume data (PVC db), which cannot follow", ""},
+		"a hostPath": {withPodSpec(func(s *corev1.PodSpec) {
 			s.Volumes = []corev1.Volume{{Name: "logs", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/var/log"}}}}
 		}), "(hostPath /var/log)", ""},
-		"volumes that follow": {migSpec(func(s *corev1.PodSpec) {
+		"volumes that follow": {withPodSpec(func(s *corev1.PodSpec) {
 			s.Volumes = []corev1.Volume{{Name: "tmp", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
 		}), "", ""},
 		"a StatefulSet with volumes": {func(in *Input) {
 			in.Spec.Workloads = v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadStatefulSet, Name: "db"}}}
-			d := deploymentOf("db", 3)
+			d := newDeployment("db", 3)
 			in.StatefulSets = []appsv1.StatefulSet{{ObjectMeta: d.ObjectMeta, Spec: appsv1.StatefulSetSpec{Replicas: d.Spec.Replicas,
 				Selector: d.Spec.Selector, Template: d.Spec.Template,
 				VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}}}}}
-		}, "statefulset/db has volumes of its own (volumeClaimTemplates data)", ""},
-		"maxUnavailable 0":    {migRecreated(budgetOf("b", "", "0")), "maxUnavailable 0", "strategy Recreate"},
-		"minAvailable 100%":   {migRecreated(budgetOf("b", "100%", "")), "minAvailable 100%", "strategy Recreate"},
-		"minAvailable of all": {migRecreated(budgetOf("b", "10", "")), "minAvailable 10", "strategy Recreate"},
-		"minAvailable of all, and one pod more while it moves": {func(in *Input) { in.Budgets = []policyv1.PodDisruptionBudget{budgetOf("b", "10", "")} }, "", ""},
-		"a budget that allows":                                 {func(in *Input) { in.Budgets = []policyv1.PodDisruptionBudget{budgetOf("b", "9", "")} }, "", ""},
+		}, "statefulset/db has PVCs (volumeClaimTemplates data)", ""},
+		"maxUnavailable 0":                {withRecreateAndPDB(newPDB("b", "", "0")), "maxUnavailable 0", "strategy Recreate"},
+		"minAvailable 100%":               {withRecreateAndPDB(newPDB("b", "100%", "")), "minAvailable 100%", "strategy Recreate"},
+		"minAvailable of all":             {withRecreateAndPDB(newPDB("b", "10", "")), "minAvailable 10", "strategy Recreate"},
+		"minAvailable of all, with surge": {func(in *Input) { in.Budgets = []policyv1.PodDisruptionBudget{newPDB("b", "10", "")} }, "", ""},
+		"a budget that allows":            {func(in *Input) { in.Budgets = []policyv1.PodDisruptionBudget{newPDB("b", "9", "")} }, "", ""},
 		"two budgets": {func(in *Input) {
-			in.Budgets = []policyv1.PodDisruptionBudget{budgetOf("b", "", "1"), budgetOf("a", "", "1")}
+			in.Budgets = []policyv1.PodDisruptionBudget{newPDB("b", "", "1"), newPDB("a", "", "1")}
 		}, "PodDisruptionBudgets a, b all select", ""},
-		"a quota that has no room for one pod more": {func(in *Input) { in.Quotas = []corev1.ResourceQuota{quotaOf("small", "pods", "10", "10")} },
-			"deployment/web makes each new pod before the old one goes, and the ResourceQuota small has no room for another pod beside it (pods: 10 of 10 used)", ""},
-		"a quota with room": {func(in *Input) { in.Quotas = []corev1.ResourceQuota{quotaOf("small", "pods", "10", "11")} }, "", ""},
-		"an image that is new there": {migSpec(func(s *corev1.PodSpec) { s.Containers[0].Image = "shop:2" }), "",
-			"west has run no pod of this cluster with shop:2 yet: deployment/web starts there only if it can pull that"},
+		"a full quota": {func(in *Input) { in.Quotas = []corev1.ResourceQuota{newQuota("small", "pods", "10", "10")} },
+			"deployment/web creates each replacement before it evicts the old pod, but the ResourceQuota small does not allow a replacement pod (pods: 10 of 10 used)", ""},
+		"a quota that allows one more pod": {func(in *Input) { in.Quotas = []corev1.ResourceQuota{newQuota("small", "pods", "10", "11")} }, "", ""},
+		"an image that is new there": {withPodSpec(func(s *corev1.PodSpec) { s.Containers[0].Image = "shop:2" }), "",
+			"west has not run a pod of this cluster with shop:2 yet: deployment/web starts there only if the peer can pull the image"},
 		"an image that runs there": {func(in *Input) {
 			in.Deployments[0].Spec.Template.Spec.Containers[0].Image = "shop:2"
 			other := podAt("other", "west")
 			other.Spec.NodeName, other.Spec.Containers = "spillway-west", []corev1.Container{{Image: "shop:2"}}
 			in.Pods = append(in.Pods, other)
 		}, "", ""},
-		"a nodeSelector": {migSpec(func(s *corev1.PodSpec) { s.NodeSelector = map[string]string{"disk": "ssd"} }), "selects nodes by labels", ""},
+		"a nodeSelector": {withPodSpec(func(s *corev1.PodSpec) { s.NodeSelector = map[string]string{"disk": "ssd"} }), "selects nodes by labels", ""},
 		"a taint": {func(in *Input) {
 			in.Nodes[2].Spec.Taints = append(in.Nodes[2].Spec.Taints, corev1.Taint{Key: "gpu", Effect: "NoSchedule"})
 		}, "does not tolerate taint gpu", ""},
-		"a cloud that makes no route to virtual nodes": {func(in *Input) {
+		"the network-unavailable taint": {func(in *Input) {
 			in.Nodes[2].Spec.Taints = append(in.Nodes[2].Spec.Taints, corev1.Taint{Key: corev1.TaintNodeNetworkUnavailable, Effect: "NoSchedule"})
 		}, "", ""},
-		"a hostPort of ten": {migSpec(func(s *corev1.PodSpec) { s.Containers[0].Ports = []corev1.ContainerPort{{HostPort: 80}} }), "hostPort 80", ""},
+		"a hostPort of ten": {withPodSpec(func(s *corev1.PodSpec) { s.Containers[0].Ports = []corev1.ContainerPort{{HostPort: 80}} }), "hostPort 80", ""},
 		"a gate's CronJob that is missing": {func(in *Input) {
 			in.Spec.Gate.Job = &v1alpha1.JobGate{FromCronJob: "smoke"}
 		}, "the gate's CronJob smoke is not in namespace shop", ""},
 		"a gate's CronJob": {func(in *Input) { in.Spec.Gate.Job = &v1alpha1.JobGate{FromCronJob: "report"} }, "", ""},
 		"Recreate":         {func(in *Input) { in.Deployments[0].Spec.Strategy.Type = appsv1.RecreateDeploymentStrategyType }, "", "strategy Recreate"},
 		"one replica":      {func(in *Input) { *in.Deployments[0].Spec.Replicas = 1 }, "", "one replica and no PodDisruptionBudget"},
-		"a spread that counts others": {migSpec(func(s *corev1.PodSpec) {
+		"a spread that counts others": {withPodSpec(func(s *corev1.PodSpec) {
 			s.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{TopologyKey: "zone", WhenUnsatisfiable: corev1.DoNotSchedule, NodeAffinityPolicy: &ignore}}
 		}), "", "nodeAffinityPolicy Ignore"},
 		"another Migration": {func(in *Input) {
@@ -206,7 +207,7 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 		}, "", "Migration old moves deployment/web too"},
 		"an empty namespace": {func(in *Input) {
 			in.Spec.Workloads, in.Deployments, in.CronJobs = v1alpha1.WorkloadChoice{All: true}, nil, nil
-		}, "no Deployment, StatefulSet or CronJob of namespace shop is meant", ""},
+		}, "no Deployment, StatefulSet or CronJob of namespace shop is selected", ""},
 		"all there": {func(in *Input) {
 			for range 10 {
 				in.Pods = append(in.Pods, podAt("web", "west"))
@@ -214,20 +215,20 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 		}, "", "all pods are at west already"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := inputOf()
+			in := newInput()
 			row.change(&in)
 			v := Check(in)
-			for _, c := range []struct{ have, want string }{{strings.Join(v.Refusals, "\n"), row.refusals}, {strings.Join(v.Warnings, "\n"), row.warning}} {
-				if !strings.Contains(c.have, c.want) || (c.want == "") != (c.have == "") || strings.Contains(c.have, "\n") {
-					t.Errorf("said %q, want one sentence with %q", c.have, c.want)
+			for _, c := range []struct{ got, want string }{{strings.Join(v.Refusals, "\n"), row.refusals}, {strings.Join(v.Warnings, "\n"), row.warning}} {
+				if !strings.Contains(c.got, c.want) || (c.want == "") != (c.got == "") || strings.Contains(c.got, "\n") {
+					t.Errorf("got %q, want one message with %q", c.got, c.want)
 				}
 			}
 		})
 	}
 }
 
-func TestCheck_SaysWhatMovesAndWhatGoesAlong(t *testing.T) {
-	in := inputOf()
+func TestCheck_PlanAndDependencies(t *testing.T) {
+	in := newInput()
 	in.Spec.Workloads = v1alpha1.WorkloadChoice{All: true}
 	spec := &in.Deployments[0].Spec.Template.Spec
 	spec.ServiceAccountName = "web"
@@ -248,13 +249,13 @@ func TestCheck_SaysWhatMovesAndWhatGoesAlong(t *testing.T) {
 	}
 	v := Check(in)
 	if diff := cmp.Diff(want, v.Workloads); diff != "" || len(v.Refusals) > 0 {
-		t.Errorf("plan (-want +have):\n%s\nrefusals %v", diff, v.Refusals)
+		t.Errorf("plan (-want +got):\n%s\nrefusals %v", diff, v.Refusals)
 	}
 }
 
-// podAt is a pod of a Deployment that is Ready at a place.
+// podAt returns a pod of a Deployment that is Ready at a place.
 func podAt(app, place string) *corev1.Pod {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: app, Namespace: "shop", Labels: map[string]string{"app": app}}, Spec: templateOf(app).Spec,
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: app, Namespace: "shop", Labels: map[string]string{"app": app}}, Spec: newTemplate(app).Spec,
 		Status: corev1.PodStatus{Phase: corev1.PodRunning, Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}}
 	pod.Spec.NodeName = "a"
 	if place != "" {

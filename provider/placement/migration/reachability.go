@@ -7,16 +7,16 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// reachable refuses workloads that a load balancer or a network policy would cut off in the peer, unless the Migration allows that.
-func (c *check) reachable() {
+// checkReachability refuses workloads that a load balancer or a network policy would cut off in the peer, unless the Migration allows that.
+func (c *checker) checkReachability() {
 	if c.to == placement.Home {
 		return
 	}
 	refused := false
-	for i := range c.subjects {
-		s := &c.subjects[i]
+	for i := range c.workloads {
+		s := &c.workloads[i]
 		blocking, advisory := reachability.Split(c.in.Network.Check(c.podsWithTemplate(s), []string{c.to}))
-		arrived := s.replicas > 0 && c.there(s) == s.replicas
+		arrived := s.replicas > 0 && c.atDestination(s) == s.replicas
 		switch {
 		case len(blocking) == 0:
 		case c.in.Spec.AllowUnreachable || arrived:
@@ -38,7 +38,7 @@ func (c *check) reachable() {
 }
 
 // podsWithTemplate returns a workload's template as a pod, and its pods, which also have the labels and readiness gates added at creation.
-func (c *check) podsWithTemplate(s *subject) []*corev1.Pod {
+func (c *checker) podsWithTemplate(s *workloadInfo) []*corev1.Pod {
 	pods := []*corev1.Pod{{ObjectMeta: s.template.ObjectMeta, Spec: s.template.Spec}}
 	pods[0].Namespace = c.in.Namespace.Name
 	for _, m := range s.members {

@@ -10,7 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// TestStranded_NotPodsKeptAtHome: the selector of such a pod is its author's, so each successor would be evicted too.
+// The selector of a pod that is kept at home comes from its template, so each replacement would be evicted too.
 func TestStranded_NotPodsKeptAtHome(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		Annotations: map[string]string{v1alpha1.AnnotationPlacement: "why"}, OwnerReferences: []metav1.OwnerReference{{Controller: new(true)}}}}

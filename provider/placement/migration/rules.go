@@ -17,74 +17,74 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// rules are looked at in this order; each adds what it finds.
-func rules() []func(*check) {
-	return []func(*check){
-		(*check).steps,
-		(*check).destination,
-		(*check).namespace,
-		(*check).residency,
-		(*check).gate,
-		each((*check).policy),
-		each((*check).volumes),
-		each((*check).budgets),
-		each((*check).quotas),
-		each((*check).nodesMatch),
-		each((*check).onePerNode),
-		(*check).room,
-		each((*check).halt),
-		each((*check).spread),
-		each((*check).images),
-		each((*check).forbidden),
-		each((*check).calls),
-		each((*check).nodeAgents),
-		each((*check).localTraffic),
-		(*check).reachable,
-		each((*check).contested),
-		(*check).nothing,
+// rules returns the checks in the order in which they run. Each adds its refusals and warnings to the verdict.
+func rules() []func(*checker) {
+	return []func(*checker){
+		(*checker).checkSteps,
+		(*checker).checkDestination,
+		(*checker).checkNamespace,
+		(*checker).checkResidency,
+		(*checker).checkGate,
+		perWorkload((*checker).checkPolicy),
+		perWorkload((*checker).checkVolumes),
+		perWorkload((*checker).checkPDBs),
+		perWorkload((*checker).checkQuotas),
+		perWorkload((*checker).checkNodeConstraints),
+		perWorkload((*checker).checkOnePerNode),
+		(*checker).checkCapacity,
+		perWorkload((*checker).checkDisruption),
+		perWorkload((*checker).checkTopologySpread),
+		perWorkload((*checker).checkImages),
+		perWorkload((*checker).checkPodSecurity),
+		perWorkload((*checker).checkServiceReferences),
+		perWorkload((*checker).checkHostIP),
+		perWorkload((*checker).checkLocalTraffic),
+		(*checker).checkReachability,
+		perWorkload((*checker).checkOtherMigrations),
+		(*checker).checkAlreadyMoved,
 	}
 }
 
-// each asks a rule for each workload.
-func each(rule func(*check, *subject)) func(*check) {
-	return func(c *check) {
-		for i := range c.subjects {
-			rule(c, &c.subjects[i])
+// perWorkload runs a rule for each selected workload.
+func perWorkload(rule func(*checker, *workloadInfo)) func(*checker) {
+	return func(c *checker) {
+		for i := range c.workloads {
+			rule(c, &c.workloads[i])
 		}
 	}
 }
 
-func (c *check) steps() {
+func (c *checker) checkSteps() {
 	steps, last := Steps(&c.in.Spec), int32(0)
 	for _, s := range steps {
 		if s <= last || s > 100 {
-			c.refuse("steps %v do not rise to 100: give for example 10,50,100", steps)
+			c.refuse("steps %v do not increase to 100: use, for example, 10,50,100", steps)
 			return
 		}
 		last = s
 	}
 	if last != 100 {
-		c.refuse("steps %v do not end with 100: give for example 10,50,100", steps)
+		c.refuse("steps %v do not end with 100: use, for example, 10,50,100", steps)
 	}
 }
 
-func (c *check) destination() {
+func (c *checker) checkDestination() {
 	if c.to == placement.Home {
 		return
 	}
 	if len(c.nodes) == 0 {
-		c.refuse("there is no peer %s with a virtual node: spillway status says which peers there are", c.to)
+		c.refuse("there is no peer %s with a virtual node: spillway status lists the peers", c.to)
 		return
 	}
 	if !slices.ContainsFunc(c.nodes, func(n *corev1.Node) bool { return placement.NodeReady(n) != nil }) {
-		c.refuse("peer %s is not Ready: wait until it is, spillway status says why", c.to)
-	} else if len(c.open()) == 0 {
-		c.refuse("peer %s is cordoned: spillway uncordon %s lets pods go there again", c.to, c.to)
+		c.refuse("peer %s is not Ready: wait until it is; spillway status shows why", c.to)
+	} else if len(c.schedulableNodes()) == 0 {
+		c.refuse("peer %s is cordoned: run spillway uncordon %s", c.to, c.to)
 	}
 }
 
-// open are the nodes of the destination that take pods now.
-func (c *check) open() []*corev1.Node {
+// schedulableNodes returns the destination's nodes that are Ready and not cordoned.
+func (c *checker) schedulableNodes() []*corev1.Node {
 	var out []*corev1.Node
 	for _, n := range c.nodes {
 		if placement.NodeReady(n) != nil && !n.Spec.Unschedulable {
@@ -94,7 +94,7 @@ func (c *check) open() []*corev1.Node {
 	return out
 }
 
-func (c *check) namespace() {
+func (c *checker) checkNamespace() {
 	value := c.in.Namespace.Labels[v1alpha1.LabelOffload]
 	if c.to != placement.Home && (value == v1alpha1.OffloadDisabled || value == v1alpha1.OffloadServices) {
 		c.refuse("namespace %s is closed for offloading by its label %s=%s: kubectl label namespace %s %s- opens it", c.in.Namespace.Name,
@@ -102,7 +102,7 @@ func (c *check) namespace() {
 	}
 }
 
-func (c *check) gate() {
+func (c *checker) checkGate() {
 	job := c.in.Spec.Gate.Job
 	if job == nil {
 		return
@@ -112,10 +112,10 @@ func (c *check) gate() {
 			return
 		}
 	}
-	c.refuse("the gate's CronJob %s is not in namespace %s: make it, suspended, or name another", job.FromCronJob, c.in.Namespace.Name)
+	c.refuse("the gate's CronJob %s is not in namespace %s: create it with suspend: true, or name another", job.FromCronJob, c.in.Namespace.Name)
 }
 
-func (c *check) policy(s *subject) {
+func (c *checker) checkPolicy(s *workloadInfo) {
 	if c.in.Policy == nil || c.to == placement.Home {
 		return
 	}
@@ -124,14 +124,14 @@ func (c *check) policy(s *subject) {
 	}
 }
 
-func (c *check) volumes(s *subject) {
-	if len(s.claims) > 0 {
-		c.refuse("%s has volumes of its own (volumeClaimTemplates %s), which cannot follow: move what they hold by other means, or name other workloads",
-			s, strings.Join(s.claims, ", "))
+func (c *checker) checkVolumes(s *workloadInfo) {
+	if len(s.pvcTemplates) > 0 {
+		c.refuse("%s has PVCs (volumeClaimTemplates %s), which cannot follow: move their data by other means, or name other workloads",
+			s, strings.Join(s.pvcTemplates, ", "))
 	}
 	for i := range s.template.Spec.Volumes {
-		if what := staysBehind(&s.template.Spec.Volumes[i]); what != "" {
-			c.refuse("%s has volume %s (%s), which cannot follow: take it out of the template, or name other workloads",
+		if what := describeUnmovable(&s.template.Spec.Volumes[i]); what != "" {
+			c.refuse("%s has volume %s (%s), which cannot follow: remove it from the template, or name other workloads",
 				s, s.template.Spec.Volumes[i].Name, what)
 		}
 	}
@@ -145,23 +145,23 @@ func (c *check) volumes(s *subject) {
 	}
 }
 
-// staysBehind says what a volume is that stays where it is; empty when it can follow.
-func staysBehind(v *corev1.Volume) string {
+// describeUnmovable describes a volume that cannot follow its pod, or returns "".
+func describeUnmovable(v *corev1.Volume) string {
 	source := &v.VolumeSource
 	switch {
 	case source.PersistentVolumeClaim != nil:
-		return "claim " + source.PersistentVolumeClaim.ClaimName
+		return "PVC " + source.PersistentVolumeClaim.ClaimName
 	case source.HostPath != nil:
 		return "hostPath " + source.HostPath.Path
 	case source.EmptyDir != nil, source.ConfigMap != nil, source.Secret != nil, source.Projected != nil, source.DownwardAPI != nil,
 		source.Ephemeral != nil, source.Image != nil, *source == (corev1.VolumeSource{}):
 		return ""
 	}
-	return "of a storage system that this cluster's nodes reach"
+	return "storage that is attached to this cluster's nodes"
 }
 
-func (c *check) budgets(s *subject) {
-	if s.Kind == v1alpha1.WorkloadCronJob || s.replicas == 0 || c.there(s) == s.replicas {
+func (c *checker) checkPDBs(s *workloadInfo) {
+	if s.Kind == v1alpha1.WorkloadCronJob || s.replicas == 0 || c.atDestination(s) == s.replicas {
 		return
 	}
 	for i := range c.in.Budgets {
@@ -170,30 +170,31 @@ func (c *check) budgets(s *subject) {
 		if err != nil || b.Spec.Selector == nil || !selector.Matches(labels.Set(s.template.Labels)) {
 			continue
 		}
-		if why := never(b, c.expected(selector)); why != "" && (s.Kind == v1alpha1.WorkloadStatefulSet || s.halts != "") { // others have one pod more while they move
-			c.refuse("PodDisruptionBudget %s never lets a pod of %s go (%s): let it allow at least one", b.Name, s, why)
+		// other workloads surge
+		if why := blockingField(b, c.expectedPods(selector)); why != "" && (s.Kind == v1alpha1.WorkloadStatefulSet || s.disruption != "") {
+			c.refuse("PodDisruptionBudget %s never allows evicting a pod of %s (%s): change it to allow at least one disruption", b.Name, s, why)
 		}
 	}
 	if found := placement.BudgetsOver(c.in.Budgets, s.template.Labels); len(found) > 1 {
-		c.refuse("PodDisruptionBudgets %s all select the pods of %s, and the Eviction API then refuses each: let one of them select the pods",
+		c.refuse("PodDisruptionBudgets %s all select the pods of %s, so the Eviction API rejects them: change the selectors so that only one does",
 			strings.Join(found, ", "), s)
 	}
 }
 
-// quotas refuses workloads of which one pod more has to fit beside the others while they move.
-func (c *check) quotas(s *subject) {
-	if s.Kind != v1alpha1.WorkloadDeployment || s.halts != "" || s.replicas == 0 || c.there(s) == s.replicas {
+// checkQuotas refuses a workload that moves with surge if a quota would reject the additional pod.
+func (c *checker) checkQuotas(s *workloadInfo) {
+	if s.Kind != v1alpha1.WorkloadDeployment || s.disruption != "" || s.replicas == 0 || c.atDestination(s) == s.replicas {
 		return
 	}
 	if why := placement.QuotaShort(c.in.Quotas, &s.template.Spec); why != "" {
-		c.refuse("%s makes each new pod before the old one goes, and %s", s, why)
+		c.refuse("%s creates each replacement before it evicts the old pod, but %s", s, why)
 	}
 }
 
-// expected is how many pods there should be of all that a selector means.
-func (c *check) expected(selector labels.Selector) int {
+// expectedPods returns the total replicas of the workloads whose pods match a selector.
+func (c *checker) expectedPods(selector labels.Selector) int {
 	var n int32
-	for _, s := range c.all() {
+	for _, s := range c.allWorkloads() {
 		if selector.Matches(labels.Set(s.template.Labels)) {
 			n += s.replicas
 		}
@@ -201,23 +202,23 @@ func (c *check) expected(selector labels.Selector) int {
 	return int(n)
 }
 
-// never says why a budget over so many pods never allows an eviction; empty when it may.
-func never(b *policyv1.PodDisruptionBudget, pods int) string {
-	if most := b.Spec.MaxUnavailable; most != nil {
-		if n, err := intstr.GetScaledValueFromIntOrPercent(most, pods, true); err == nil && n <= 0 {
-			return "maxUnavailable " + most.String()
+// blockingField returns the field by which a PodDisruptionBudget over that many pods never allows an eviction, or "".
+func blockingField(b *policyv1.PodDisruptionBudget, pods int) string {
+	if maxUnavailable := b.Spec.MaxUnavailable; maxUnavailable != nil {
+		if n, err := intstr.GetScaledValueFromIntOrPercent(maxUnavailable, pods, true); err == nil && n <= 0 {
+			return "maxUnavailable " + maxUnavailable.String()
 		}
 	}
-	if least := b.Spec.MinAvailable; least != nil {
-		if n, err := intstr.GetScaledValueFromIntOrPercent(least, pods, true); err == nil && n >= pods {
-			return "minAvailable " + least.String()
+	if minAvailable := b.Spec.MinAvailable; minAvailable != nil {
+		if n, err := intstr.GetScaledValueFromIntOrPercent(minAvailable, pods, true); err == nil && n >= pods {
+			return "minAvailable " + minAvailable.String()
 		}
 	}
 	return ""
 }
 
-func (c *check) nodesMatch(s *subject) {
-	nodes := c.open()
+func (c *checker) checkNodeConstraints(s *workloadInfo) {
+	nodes := c.schedulableNodes()
 	if c.to == placement.Home || len(nodes) == 0 {
 		return
 	}
@@ -231,20 +232,20 @@ func (c *check) nodesMatch(s *subject) {
 			"node these labels (spec.borrow.labels of the Peering)", s, c.to)
 		return
 	}
-	var repels string
+	var untolerated string
 	tolerated := func(n *corev1.Node) bool {
-		taint, found := corev1helpers.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, pod.Spec.Tolerations, hardTaint, false)
+		taint, found := corev1helpers.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, pod.Spec.Tolerations, isBlockingTaint, false)
 		if found {
-			repels = taint.ToString()
+			untolerated = taint.ToString()
 		}
 		return !found
 	}
 	if !slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return matches(n) && tolerated(n) }) {
-		c.refuse("%s does not tolerate taint %s of the virtual node of peer %s: tolerate it in the template, or take it off", s, repels, c.to)
+		c.refuse("%s does not tolerate taint %s of the virtual node of peer %s: tolerate it in the template, or remove the taint", s, untolerated, c.to)
 	}
 }
 
-// hardTaint says that a taint keeps pods off that do not tolerate it, even when they are steered to the node.
-func hardTaint(t *corev1.Taint) bool {
+// isBlockingTaint reports whether a taint keeps a pod off a virtual node even with the tolerations that Spillway adds.
+func isBlockingTaint(t *corev1.Taint) bool {
 	return !placement.Tolerated(t) && t.Effect != corev1.TaintEffectPreferNoSchedule
 }

@@ -1,7 +1,7 @@
-// Package movetest has a workload among its controller, a scheduler, a kubelet and a mover, for tests of what moves its pods.
+// Package movetest simulates a workload with its controller, a kubelet and a mover, for tests of code that moves pods.
 //
 //	c := movetest.New(t, seed, "Deployment", 4)
-//	c.Until(placement.Wish{To: "west", Count: 4, AtOnce: 1}, 5000)
+//	c.Until(placement.DesiredPlacement{To: "west", Count: 4, AtOnce: 1}, 5000)
 package movetest
 
 import (
@@ -25,30 +25,30 @@ import (
 
 const statefulSet = string(v1alpha1.WorkloadStatefulSet)
 
-func begin() time.Time { return time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC) }
+func startTime() time.Time { return time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC) }
 
-// Cluster is one workload, its controller, a scheduler and a kubelet, all of which take their steps in any order.
+// Cluster simulates one workload, its controller and a kubelet, which act in random order.
 type Cluster struct {
-	T        *testing.T
-	Dice     *rand.Rand
-	kind     string
-	Replicas int
-	To       string // where the webhook sends new pods, while fewer than share are there
-	Share    int
-	Broken   string // pods never become Ready at this place
-	Full     bool   // no pod can be made
-	Refused  bool   // the controller has tried in vain
-	Steps    int    // that were taken, one each second
-	Least    int    // pods that have to serve, of those that there should be
-	Pods     []placement.Member
-	past     [][]placement.Member // what a cache that is late may show
-	seen     int                  // how much of past the cache has shown
-	Made     int                  // since the last wish was made
-	Serial   int                  // of all pods
-	Moved    map[types.UID]int    // by the pod that was released, or evicted without
+	T          *testing.T
+	Dice       *rand.Rand
+	kind       string
+	Replicas   int
+	To         string // where the webhook sends new pods while fewer than Share are there
+	Share      int
+	Broken     string // pods never become Ready at this place
+	Full       bool   // a quota rejects new pods
+	Refused    bool   // the controller has failed to create a pod
+	Steps      int    // steps taken, one per second
+	Least      int    // the minimum number of Ready pods
+	Pods       []placement.Member
+	history    [][]placement.Member // earlier states, which a stale cache may show
+	cacheIndex int                  // the index in history that the cache has reached
+	Made       int                  // pods created since the test last reset it
+	Serial     int                  // pods ever created
+	Moved      map[types.UID]int    // moves by pod: a release, or an eviction without a release
 }
 
-// New is a cluster whose pods all run at home. seed decides who takes steps when.
+// New returns a Cluster whose pods all run at home. seed determines the order of steps.
 func New(t *testing.T, seed uint64, kind string, replicas int) *Cluster {
 	c := &Cluster{T: t, Dice: rand.New(rand.NewPCG(seed, 1)), kind: kind, Replicas: replicas, To: placement.Home, Share: replicas, Broken: "none",
 		Least: replicas, Moved: map[types.UID]int{}}
@@ -63,7 +63,8 @@ func New(t *testing.T, seed uint64, kind string, replicas int) *Cluster {
 	return c
 }
 
-// Control is one pass of the controller: a ReplicaSet lets go, takes back, makes or ends pods; a StatefulSet makes what is missing.
+// SyncController runs the controller once. A ReplicaSet orphans, adopts, creates and deletes pods. A StatefulSet
+// creates one missing pod.
 func (c *Cluster) Control() {
 	if c.kind == statefulSet {
 		for i := range c.Replicas {
@@ -99,11 +100,11 @@ func (c *Cluster) Control() {
 	c.Dice.Shuffle(len(active), func(i, j int) { active[i], active[j] = active[j], active[i] })
 	slices.SortStableFunc(active, func(a, b placement.Member) int { return deletionRank(a) - deletionRank(b) })
 	for _, m := range active[:max(0, len(active)-c.Replicas)] {
-		c.end(m.UID)
+		c.deletePod(m.UID)
 	}
 }
 
-// deletionRank is the order in which a ReplicaSet ends pods that it has too many.
+// deletionRank orders pods as a ReplicaSet does when it scales down.
 func deletionRank(m placement.Member) int {
 	if !placement.Ready(m.Pod) {
 		return -1 << 40
@@ -113,13 +114,13 @@ func deletionRank(m placement.Member) int {
 }
 
 func (c *Cluster) create(name, hash string) {
-	place, there := c.To, 0
+	place, atDestination := c.To, 0
 	for _, m := range c.Pods {
 		if m.DeletionTimestamp == nil && m.Labels[v1alpha1.LabelMoving] == "" && m.Place == c.To {
-			there++
+			atDestination++
 		}
 	}
-	if there >= c.Share {
+	if atDestination >= c.Share {
 		place = map[string]string{placement.Home: "west", "west": placement.Home}[c.To]
 	}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(fmt.Sprintf("%s-%d", name, c.Serial)), Labels: map[string]string{}}}
@@ -132,7 +133,7 @@ func (c *Cluster) create(name, hash string) {
 	c.Pods = append(c.Pods, placement.Member{Pod: pod, Place: place})
 }
 
-// Kubelet starts one pod, or lets one that was deleted go.
+// SyncKubelet starts one pod, or removes one that is terminating.
 func (c *Cluster) Kubelet() {
 	if len(c.Pods) == 0 {
 		return
@@ -148,14 +149,15 @@ func (c *Cluster) Kubelet() {
 	}
 }
 
-// apply carries out one move as a Mover does: an eviction of a pod that is as it was seen, and nothing when it is done already.
+// apply applies one move as a Mover does. It is idempotent, and does not evict a pod that has changed since it was
+// observed.
 func (c *Cluster) apply(move placement.Move) {
 	i := slices.IndexFunc(c.Pods, func(m placement.Member) bool { return m.UID == move.Pod.UID })
 	if i < 0 || c.Pods[i].DeletionTimestamp != nil {
 		return
 	}
-	asSeen := placement.Ready(c.Pods[i].Pod) == placement.Ready(move.Pod) && c.Pods[i].Labels[v1alpha1.LabelMoving] == move.Pod.Labels[v1alpha1.LabelMoving]
-	if move.Kind == placement.Evict && !asSeen {
+	unchanged := placement.Ready(c.Pods[i].Pod) == placement.Ready(move.Pod) && c.Pods[i].Labels[v1alpha1.LabelMoving] == move.Pod.Labels[v1alpha1.LabelMoving]
+	if move.Kind == placement.Evict && !unchanged {
 		return
 	}
 	switch m := c.Pods[i]; move.Kind {
@@ -163,7 +165,7 @@ func (c *Cluster) apply(move placement.Move) {
 		if m.Labels[v1alpha1.LabelMoving] == "" {
 			c.Moved[m.UID]++
 		}
-		c.end(m.UID)
+		c.deletePod(m.UID)
 	case placement.Release:
 		if m.Labels[v1alpha1.LabelMoving] == "" {
 			c.Moved[m.UID]++
@@ -191,7 +193,7 @@ func (c *Cluster) apply(move placement.Move) {
 	}
 }
 
-func (c *Cluster) end(uid types.UID) {
+func (c *Cluster) deletePod(uid types.UID) {
 	for i, m := range c.Pods {
 		if m.UID == uid {
 			c.Pods[i] = changeMember(m, func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.NewTime(c.Now())) })
@@ -199,43 +201,43 @@ func (c *Cluster) end(uid types.UID) {
 	}
 }
 
-// Now is the time there.
-func (c *Cluster) Now() time.Time { return begin().Add(time.Duration(c.Steps) * time.Second) }
+// Now returns the simulated time.
+func (c *Cluster) Now() time.Time { return startTime().Add(time.Duration(c.Steps) * time.Second) }
 
-func changeMember(m placement.Member, how func(*corev1.Pod)) placement.Member {
+func changeMember(m placement.Member, mutate func(*corev1.Pod)) placement.Member {
 	m.Pod = m.DeepCopy()
 	m.Labels = maps.Clone(m.Labels)
-	how(m.Pod)
+	mutate(m.Pod)
 	return m
 }
 
-// Step lets somebody do something, and the mover sometimes no more than begin with its moves, or go by what was true a while ago.
-func (c *Cluster) Step(wish placement.Wish) (done bool) {
+// Step runs one random actor. The mover may read a stale cache, and may apply only some of its moves.
+func (c *Cluster) Step(desired placement.Wish) (done bool) {
 	c.Steps++
-	c.past = append(c.past, slices.Clone(c.Pods))
+	c.history = append(c.history, slices.Clone(c.Pods))
 	switch c.Dice.IntN(4) {
 	case 0:
 		c.Control()
 	case 1, 2:
 		c.Kubelet()
 	case 3:
-		c.seen = max(c.seen, len(c.past)-1-c.Dice.IntN(6))
-		seen := c.past[c.seen]
+		c.cacheIndex = max(c.cacheIndex, len(c.history)-1-c.Dice.IntN(6))
+		seen := c.history[c.cacheIndex]
 		var moves []placement.Move
 		w := placement.Workload{Kind: c.kind, Replicas: int32(c.Replicas), Members: seen}
 		if c.Refused {
 			w.Refused = "exceeded quota"
 		}
-		moves, done = placement.Next(w, wish, c.Now())
+		moves, done = placement.Next(w, desired, c.Now())
 		if len(moves) > 0 {
 			moves = moves[:c.Dice.IntN(len(moves)+1)]
 		}
-		if c.Dice.IntN(2) == 0 { // by somebody who knows of no wish
+		if c.Dice.IntN(2) == 0 { // the sweep, which does not know the desired placement
 			moves = append(moves, placement.Leftovers(w, c.Now())...)
 		}
 		for _, m := range moves {
 			if c.Full && m.Kind == placement.Release {
-				continue // who carries it out sees that no other can be made
+				continue // the mover checks the quota first
 			}
 			c.apply(m)
 			c.check()
@@ -245,19 +247,19 @@ func (c *Cluster) Step(wish placement.Wish) (done bool) {
 	return done
 }
 
-// check is what must hold at every moment.
+// check verifies the invariants.
 func (c *Cluster) check() {
 	c.T.Helper()
 	ready := c.Serving()
 	names := map[string]bool{}
 	for _, m := range c.Pods {
 		if names[m.Name] {
-			c.T.Fatalf("two pods are %s:\n%s", m.Name, c)
+			c.T.Fatalf("two pods are named %s:\n%s", m.Name, c)
 		}
 		names[m.Name] = true
 	}
 	if ready < c.Least {
-		c.T.Fatalf("%d pods serve, of %d:\n%s", ready, c.Least, c)
+		c.T.Fatalf("%d pods are Ready, want at least %d:\n%s", ready, c.Least, c)
 	}
 }
 
@@ -269,19 +271,19 @@ func (c *Cluster) String() string {
 	return b.String()
 }
 
-// Until steps until the wish is fulfilled, or limit steps are over.
-func (c *Cluster) Until(wish placement.Wish, limit int) bool {
-	c.To, c.Share = wish.To, wish.Count
-	c.past, c.seen = nil, 0
+// Until steps until the desired placement is reached, and reports whether that took at most limit steps.
+func (c *Cluster) Until(desired placement.Wish, limit int) bool {
+	c.To, c.Share = desired.To, desired.Count
+	c.history, c.cacheIndex = nil, 0
 	for range limit {
-		if c.Step(wish) {
+		if c.Step(desired) {
 			return true
 		}
 	}
 	return false
 }
 
-// At is how many pods are Ready at a place.
+// ReadyAt returns how many pods are Ready at a place.
 func (c *Cluster) At(place string) int {
 	n := 0
 	for _, m := range c.Pods {
@@ -292,15 +294,15 @@ func (c *Cluster) At(place string) int {
 	return n
 }
 
-// MovedOnce says that there were as many moves as pods, each of another one.
+// ExpectMovedOnce fails the test unless want distinct pods moved and want pods were created.
 func (c *Cluster) MovedOnce(want int) {
 	c.T.Helper()
 	if len(c.Moved) != want || c.Made != want {
-		c.T.Errorf("%d pods moved and %d were made, want %d: %v", len(c.Moved), c.Made, want, c.Moved)
+		c.T.Errorf("%d pods moved and %d were created, want %d: %v", len(c.Moved), c.Made, want, c.Moved)
 	}
 }
 
-// Trouble changes something that is not the mover's: how many pods there should be, whether any can be made, and whether they start in west.
+// InjectFault randomly toggles the quota, toggles whether pods start in west, or scales the workload.
 func (c *Cluster) Trouble() {
 	switch c.Dice.IntN(3) {
 	case 0:
@@ -313,7 +315,7 @@ func (c *Cluster) Trouble() {
 	}
 }
 
-// Serving is how many pods are Ready.
+// ReadyPods returns how many pods are Ready.
 func (c *Cluster) Serving() (n int) {
 	for _, m := range c.Pods {
 		if placement.Ready(m.Pod) {

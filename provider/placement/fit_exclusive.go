@@ -11,48 +11,48 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// single is something of which each node has one: a host port, or the place for one pod of several that do not stand each other. They
-// are counted as resources are. Without them figures would see room at home where the scheduler sees none, and pods would come home
-// only to leave again.
-type single struct {
-	name  corev1.ResourceName // for people, with a space, which no resource has
-	taken func(*corev1.Pod) bool
+// exclusiveResource is something that only one pod per node can have: a host port, or the slot among pods with
+// anti-affinity to each other. It is counted like a resource. Otherwise Decide would see capacity at home where the
+// scheduler sees none, and pods would come home only to overflow again.
+type exclusiveResource struct {
+	name   corev1.ResourceName // shown in messages; contains a space, unlike real resource names
+	usedBy func(*corev1.Pod) bool
 }
 
-// newSingles are what the pods of policies want to have alone, in the order of their names.
-func newSingles(pods []Pod) []single {
-	found := map[corev1.ResourceName]single{}
+// newExclusiveResources returns the exclusive resources that the pods of policies use, sorted by name.
+func newExclusiveResources(pods []Pod) []exclusiveResource {
+	found := map[corev1.ResourceName]exclusiveResource{}
 	for i := range pods {
 		pod := pods[i].Pod
 		if pod == nil || pods[i].Policy < 0 && !pods[i].Steered {
 			continue
 		}
 		for port := range hostPorts(pod) {
-			found[port] = single{port, func(o *corev1.Pod) bool { return hostPorts(o)[port] }}
+			found[port] = exclusiveResource{port, func(o *corev1.Pod) bool { return hostPorts(o)[port] }}
 		}
 		if pods[i].Policy < 0 {
 			continue
 		}
-		for _, term := range loners(pod) {
+		for _, term := range selfAntiAffinityTerms(pod) {
 			name := corev1.ResourceName(fmt.Sprintf("another pod of %s/%s", pod.Namespace, metav1.FormatLabelSelector(term.LabelSelector)))
 			selector, err := metav1.LabelSelectorAsSelector(term.LabelSelector)
 			if _, known := found[name]; known || err != nil {
 				continue
 			}
 			namespace := pod.Namespace
-			found[name] = single{name, func(o *corev1.Pod) bool {
+			found[name] = exclusiveResource{name, func(o *corev1.Pod) bool {
 				return o.Namespace == namespace && selector.Matches(labels.Set(o.Labels))
 			}}
 		}
 	}
-	out := make([]single, 0, len(found))
+	out := make([]exclusiveResource, 0, len(found))
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		out = append(out, found[name])
 	}
 	return out
 }
 
-// hostPorts are the ports of nodes that a pod takes.
+// hostPorts returns the host ports of a pod as resource names.
 func hostPorts(pod *corev1.Pod) map[corev1.ResourceName]bool {
 	var out map[corev1.ResourceName]bool
 	for i := range pod.Spec.Containers {
@@ -71,8 +71,9 @@ func hostPorts(pod *corev1.Pod) map[corev1.ResourceName]bool {
 	return out
 }
 
-// loners are the terms by which a pod stands none like itself on its node. Other anti-affinity is left to the scheduler.
-func loners(pod *corev1.Pod) (out []corev1.PodAffinityTerm) {
+// selfAntiAffinityTerms returns the required anti-affinity terms that keep a pod off hosts with pods like itself. Other
+// anti-affinity is left to the scheduler.
+func selfAntiAffinityTerms(pod *corev1.Pod) (out []corev1.PodAffinityTerm) {
 	if pod.Spec.Affinity == nil || pod.Spec.Affinity.PodAntiAffinity == nil {
 		return nil
 	}

@@ -13,10 +13,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// noon is when all tests begin.
+// noon returns the time at which the tests start.
 func noon() time.Time { return time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC) }
 
-func amounts(pairs ...string) corev1.ResourceList {
+func resourceList(pairs ...string) corev1.ResourceList {
 	out := corev1.ResourceList{}
 	for i := 0; i < len(pairs); i += 2 {
 		out[corev1.ResourceName(pairs[i])] = resource.MustParse(pairs[i+1])
@@ -24,29 +24,29 @@ func amounts(pairs ...string) corev1.ResourceList {
 	return out
 }
 
-// ownNode is a Ready node of this cluster.
-func ownNode(name, cpu string) *corev1.Node {
+// localNode returns a Ready node of this cluster.
+func localNode(name, cpu string) *corev1.Node {
 	return &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelHostname: name}},
 		Status: corev1.NodeStatus{
-			Allocatable: amounts("cpu", cpu, "memory", "64Gi", "pods", "110"),
+			Allocatable: resourceList("cpu", cpu, "memory", "64Gi", "pods", "110"),
 			Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 		},
 	}
 }
 
-// virtualNode is the Ready node of a peer.
+// virtualNode returns the Ready virtual node of a peer.
 func virtualNode(peer, cpu string) *corev1.Node {
-	n := ownNode("spillway-"+peer, cpu)
+	n := localNode("spillway-"+peer, cpu)
 	n.Labels[v1alpha1.LabelPeer] = peer
 	n.Spec.Taints = []corev1.Taint{{Key: v1alpha1.TaintVirtualNode, Value: peer, Effect: corev1.TaintEffectNoSchedule}}
 	return n
 }
 
-// podOption changes a pod of a test.
 type podOption func(*Pod)
 
-// newPod is a pod of policy 0 and of a ReplicaSet with the pod's name up to its last dash, that wants 1 cpu and is not bound.
+// newPod returns an unbound pod of policy 0 that requests 1 CPU. Its ReplicaSet is named after the pod, up to the last
+// dash.
 func newPod(name string, options ...podOption) Pod {
 	owner, controller := name[:max(0, strings.LastIndex(name, "-"))], true
 	p := Pod{
@@ -55,7 +55,7 @@ func newPod(name string, options ...podOption) Pod {
 			Annotations: map[string]string{}, Labels: map[string]string{},
 			OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: owner, UID: types.UID("uid-" + owner), Controller: &controller}},
 		}},
-		Requests: amounts("cpu", "1"), Movable: true, Settled: true,
+		Requests: resourceList("cpu", "1"), Movable: true, Settled: true,
 	}
 	for _, o := range options {
 		o(&p)
@@ -63,7 +63,7 @@ func newPod(name string, options ...podOption) Pod {
 	return p
 }
 
-// on binds a pod to a node, where it is Ready.
+// on binds a pod to a node and marks it Ready.
 func on(nodeName string) podOption {
 	return func(p *Pod) {
 		p.Spec.NodeName = nodeName
@@ -72,18 +72,18 @@ func on(nodeName string) podOption {
 	}
 }
 
-// stuck makes a pod unschedulable for some time.
-func stuck(for_ time.Duration) podOption {
+// unschedulableFor marks a pod as unschedulable since d before noon.
+func unschedulableFor(d time.Duration) podOption {
 	return func(p *Pod) {
 		p.Status.Conditions = []corev1.PodCondition{{
 			Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
-			LastTransitionTime: metav1.NewTime(noon().Add(-for_)),
+			LastTransitionTime: metav1.NewTime(noon().Add(-d)),
 			Message:            "0/2 nodes are available: 2 Insufficient cpu. preemption: 0/2 nodes are available: 2 No preemption victims found.",
 		}}
 	}
 }
 
-// sentTo says that a pod was sent to a peer some time ago.
+// sentTo records that a pod was sent to a peer some time ago.
 func sentTo(peer string, ago time.Duration) podOption {
 	return func(p *Pod) {
 		p.Annotations[v1alpha1.AnnotationBurst] = AppendBurst(p.Annotations[v1alpha1.AnnotationBurst], peer, noon().Add(-ago))
@@ -98,8 +98,8 @@ func withHostPort(p *Pod) {
 	p.Spec.Containers = []corev1.Container{{Ports: []corev1.ContainerPort{{HostPort: 80}}}}
 }
 
-// alone is a pod that stands none like itself on its node.
-func alone(p *Pod) {
+// withSelfAntiAffinity allows only one such pod per node.
+func withSelfAntiAffinity(p *Pod) {
 	p.Labels["app"] = "web"
 	p.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{{
@@ -110,16 +110,18 @@ func alone(p *Pod) {
 
 func withPriority(n int32) podOption { return func(p *Pod) { p.Spec.Priority = &n } }
 
-func requesting(pairs ...string) podOption { return func(p *Pod) { p.Requests = amounts(pairs...) } }
+func requesting(pairs ...string) podOption {
+	return func(p *Pod) { p.Requests = resourceList(pairs...) }
+}
 
-func created(ago time.Duration) podOption {
+func createdAgo(ago time.Duration) podOption {
 	return func(p *Pod) { p.CreationTimestamp = metav1.NewTime(noon().Add(-ago)) }
 }
 
-func ended(p *Pod) { p.DeletionTimestamp = &metav1.Time{Time: noon()} }
+func terminating(p *Pod) { p.DeletionTimestamp = &metav1.Time{Time: noon()} }
 
-// letGo is a pod that its ReplicaSet was made to let go of some time ago.
-func letGo(ago time.Duration) podOption {
+// releasedAgo marks a pod as released from its ReplicaSet some time ago.
+func releasedAgo(ago time.Duration) podOption {
 	return func(p *Pod) {
 		p.Labels[v1alpha1.LabelMoving] = string(p.OwnerReferences[0].UID)
 		p.Annotations[v1alpha1.AnnotationMoving] = fmt.Sprintf(`{"at":%q}`, noon().Add(-ago).Format(time.RFC3339))
@@ -131,8 +133,7 @@ func selecting(key, value string) podOption {
 	return func(p *Pod) { p.Spec.NodeSelector = map[string]string{key: value} }
 }
 
-// policyOf is a policy with these peers.
-func policyOf(burst v1alpha1.Burst, peers ...string) Policy {
+func newPolicy(burst v1alpha1.Burst, peers ...string) Policy {
 	p := Policy{Namespace: "shop", Name: "burst", Burst: burst}
 	for _, name := range peers {
 		p.Peers = append(p.Peers, Peer{Name: name, Weight: 1})
@@ -140,8 +141,8 @@ func policyOf(burst v1alpha1.Burst, peers ...string) Policy {
 	return p
 }
 
-// words writes what was decided, a line each.
-func words(decisions []Decision) string {
+// formatDecisions formats one decision per line.
+func formatDecisions(decisions []Decision) string {
 	var out strings.Builder
 	for _, d := range decisions {
 		fmt.Fprintf(&out, "%s %s", d.Action, d.Pod.Name)
@@ -153,6 +154,4 @@ func words(decisions []Decision) string {
 	return out.String()
 }
 
-func pointer[T any](v T) *T { return &v }
-
-func lasting(d time.Duration) *metav1.Duration { return &metav1.Duration{Duration: d} }
+func durationOf(d time.Duration) *metav1.Duration { return &metav1.Duration{Duration: d} }

@@ -14,10 +14,12 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// What a workload has at home and misses in a peer: each rule warns, since only its people know whether it matters.
+// These rules find things that a workload has at home but not in a peer. They only warn, because only the workload's
+// owner knows whether that matters.
 
-// podOf is what a pod of a workload looks like: one that is there also has what admission adds, such as the sidecar of a mesh.
-func (s *subject) podOf() *corev1.Pod {
+// samplePod returns a representative pod of the workload. It prefers an existing pod, which has what admission adds,
+// such as a mesh sidecar.
+func (s *workloadInfo) samplePod() *corev1.Pod {
 	for _, m := range s.members {
 		if len(m.Spec.Containers) >= len(s.template.Spec.Containers) && len(m.Spec.Containers) > 0 && m.Spec.Containers[0].Image != "" {
 			return m.Pod
@@ -26,19 +28,20 @@ func (s *subject) podOf() *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: s.template.ObjectMeta, Spec: s.template.Spec}
 }
 
-// forbidden warns of pods that the level of the peer refuses.
-func (c *check) forbidden(s *subject) {
+// checkPodSecurity warns about pods that violate the peer's Pod Security level.
+func (c *checker) checkPodSecurity(s *workloadInfo) {
 	if c.to == placement.Home || len(c.nodes) == 0 {
 		return
 	}
 	level := c.nodes[0].Annotations[v1alpha1.AnnotationPodSecurity]
-	if why := Forbidden(level, s.podOf()); why != "" {
+	if why := Forbidden(level, s.samplePod()); why != "" {
 		c.warn("%s would be refused by %s, which enforces the Pod Security Standard %s: %s. Change its template, or ask the provider for another level "+
 			"(spillway peer --pod-security)", s, c.to, level, why)
 	}
 }
 
-// Forbidden says what of a pod a level of the Pod Security Standards forbids; empty: nothing, or the level is not known.
+// PodSecurityViolations describes how a pod violates a level of the Pod Security Standards. It returns "" if the pod
+// complies or the level is unknown.
 func Forbidden(level string, pod *corev1.Pod) string {
 	enforced, err := security.ParseLevel(level)
 	if err != nil || level == "" {
@@ -56,28 +59,30 @@ func Forbidden(level string, pod *corev1.Pod) string {
 	return result.ForbiddenDetail()
 }
 
-// calls warns of Services of other namespaces that pods in the peer do not find, or find to be the provider's own.
-func (c *check) calls(s *subject) {
+// checkServiceReferences warns about Services of other namespaces that pods in the peer cannot resolve, or resolve to
+// the provider's own.
+func (c *checker) checkServiceReferences(s *workloadInfo) {
 	if c.to == placement.Home || c.in.Hidden == nil {
 		return
 	}
-	for _, call := range translate.Calls(c.in.Namespace.Name, &s.podOf().Spec, c.in.ConfigMaps, c.in.Hidden) {
+	for _, call := range translate.Calls(c.in.Namespace.Name, &s.samplePod().Spec, c.in.ConfigMaps, c.in.Hidden) {
 		if c.in.WhyHidden != nil && c.in.WhyHidden(call.Namespace) != "" {
-			c.warn("%s names %s (%s), which pods in %s do not find: %s", s, call, call.Where, c.to, c.in.WhyHidden(call.Namespace))
+			c.warn("%s references %s (%s), which pods in %s cannot resolve: %s", s, call, call.Where, c.to, c.in.WhyHidden(call.Namespace))
 			continue
 		}
-		c.warn("%s names %s (%s), which pods in %s do not find: kubectl label namespace %s %s=%s lets them use its Services", s, call, call.Where, c.to,
+		c.warn("%s references %s (%s), which pods in %s cannot resolve: to expose its Services, run kubectl label namespace %s %s=%s", s, call, call.Where, c.to,
 			call.Namespace, v1alpha1.LabelOffload, v1alpha1.OffloadServices)
 	}
 }
 
-// nodeAgents warns of pods that ask for the address of their node: the agent that they mean runs on nodes of home.
-func (c *check) nodeAgents(s *subject) {
+// checkHostIP warns about pods that read their node's IP, usually to reach an agent that runs only on the nodes at
+// home.
+func (c *checker) checkHostIP(s *workloadInfo) {
 	if c.to == placement.Home {
 		return
 	}
 	var variables []string
-	pod := s.podOf()
+	pod := s.samplePod()
 	for _, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		for _, v := range container.Env {
 			if v.ValueFrom != nil && v.ValueFrom.FieldRef != nil && v.ValueFrom.FieldRef.FieldPath == "status.hostIP" && !slices.Contains(variables, v.Name) {
@@ -86,31 +91,31 @@ func (c *check) nodeAgents(s *subject) {
 		}
 	}
 	if len(variables) > 0 {
-		c.warn("%s finds something by the address of its node (%s), which is a node of the provider in %s: give these variables another value there "+
+		c.warn("%s reads its node's IP (%s), which in %s is a node of the provider: override these variables there "+
 			"(peers[].patch.env of an OffloadPolicy)", s, strings.Join(variables, ", "), c.to)
 	}
 }
 
-// localTraffic warns of Services that lead to pods of home's nodes only, and will have none.
-func (c *check) localTraffic(s *subject) {
+// checkLocalTraffic warns about Services with externalTrafficPolicy Local that would have no endpoints left at home.
+func (c *checker) checkLocalTraffic(s *workloadInfo) {
 	if c.to == placement.Home || s.Kind == v1alpha1.WorkloadCronJob || s.replicas == 0 {
 		return
 	}
 	for i := range c.in.Services {
 		svc := &c.in.Services[i]
 		external := svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
-		if !external || len(svc.Spec.Selector) == 0 || !labels.SelectorFromSet(svc.Spec.Selector).Matches(labels.Set(s.template.Labels)) || c.stays(svc) {
+		if !external || len(svc.Spec.Selector) == 0 || !labels.SelectorFromSet(svc.Spec.Selector).Matches(labels.Set(s.template.Labels)) || c.hasRemainingBackend(svc) {
 			continue
 		}
-		c.warn("Service %s has externalTrafficPolicy Local: when the last pod of %s has left home, nobody answers requests from outside; Cluster leads "+
+		c.warn("Service %s has externalTrafficPolicy Local: when the last pod of %s has left home, external requests fail; set it to Cluster to route "+
 			"them to %s", svc.Name, s, c.to)
 	}
 }
 
-// stays says whether a workload that does not move has pods behind a Service.
-func (c *check) stays(svc *corev1.Service) bool {
-	for _, other := range c.all() {
-		moves := slices.ContainsFunc(c.subjects, func(s subject) bool { return s.WorkloadName == other.WorkloadName })
+// hasRemainingBackend reports whether a Service selects the pods of a workload that does not move.
+func (c *checker) hasRemainingBackend(svc *corev1.Service) bool {
+	for _, other := range c.allWorkloads() {
+		moves := slices.ContainsFunc(c.workloads, func(s workloadInfo) bool { return s.WorkloadName == other.WorkloadName })
 		if !moves && other.replicas > 0 && labels.SelectorFromSet(svc.Spec.Selector).Matches(labels.Set(other.template.Labels)) {
 			return true
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// along is what goes with a workload: what its pods refer to, and the Services that select them.
-func (c *check) along(s *subject) []string {
+// dependencies returns the objects that a workload's pods reference, and the Services that select them.
+func (c *checker) dependencies(s *workloadInfo) []string {
 	found := map[string]bool{}
 	add := func(kind, name string) {
 		if name != "" {

@@ -12,14 +12,14 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// TestAdvance_NoPods: a step that saw no pods proves nothing. It waits for them, and the time without any does not count.
+// A step without pods proves nothing. It waits for pods, and that time does not count toward the timeout.
 func TestAdvance_NoPods(t *testing.T) {
-	x := newWorld(4, 25, 100)
+	x := newFixture(4, 25, 100)
 	x.until(t, v1alpha1.MigrationGating)
 	pods := x.w.Members
 	x.w.Replicas, x.w.Members = 0, nil
 	for range 1000 {
-		x.pass()
+		x.tick()
 	}
 	if s := x.m.Status; s.Phase != v1alpha1.MigrationMoving || s.Step != 1 || !strings.Contains(s.Message, "no pods now") {
 		t.Fatalf("without pods it is %s in step %d: %s", s.Phase, s.Step, s.Message)
@@ -28,13 +28,13 @@ func TestAdvance_NoPods(t *testing.T) {
 	x.until(t, v1alpha1.MigrationCompleted)
 }
 
-// TestAdvance_SlowAndSteady: what counts against stepTimeout is the time in which no pod more got Ready there.
-func TestAdvance_SlowAndSteady(t *testing.T) {
-	x := newWorld(8, 100)
+// stepTimeout limits the time without another pod becoming Ready at the destination, not the whole step.
+func TestAdvance_ProgressResetsTimeout(t *testing.T) {
+	x := newFixture(8, 100)
 	x.m.Spec.StepTimeout = &metav1.Duration{Duration: 30 * time.Second}
-	slow := func(i int) { // the i-th pod takes a while
+	slow := func(i int) { // pod i takes 20 seconds to become Ready
 		for range 20 {
-			x.pass()
+			x.tick()
 			for j := range x.w.Members {
 				if m := &x.w.Members[j]; m.Place != placement.Home && j >= i {
 					m.Status.Conditions = nil
@@ -49,19 +49,19 @@ func TestAdvance_SlowAndSteady(t *testing.T) {
 		}
 	}
 	x.until(t, v1alpha1.MigrationCompleted)
-	x = newWorld(8, 100)
+	x = newFixture(8, 100)
 	x.m.Spec.StepTimeout, x.stuck = &metav1.Duration{Duration: 30 * time.Second}, true
 	if took := x.until(t, v1alpha1.MigrationRollingBack); took > 35*time.Second {
 		t.Errorf("without progress it rolls back after %s", took)
 	}
 }
 
-// TestAdvance_CrashLoop: a pod that gets Ready again and again for a moment is no progress.
+// A pod whose readiness flaps does not count as progress.
 func TestAdvance_CrashLoop(t *testing.T) {
-	x := newWorld(4, 100)
+	x := newFixture(4, 100)
 	x.m.Spec.StepTimeout = &metav1.Duration{Duration: time.Minute}
 	for i := range 400 {
-		x.pass()
+		x.tick()
 		if x.m.Status.Phase == v1alpha1.MigrationRollingBack {
 			return
 		}
@@ -71,79 +71,79 @@ func TestAdvance_CrashLoop(t *testing.T) {
 			}
 		}
 	}
-	t.Errorf("it goes on for ever: %s, %s", x.m.Status.Phase, x.m.Status.Message)
+	t.Errorf("the step never timed out: %s, %s", x.m.Status.Phase, x.m.Status.Message)
 }
 
-// TestAdvance_NewerOneIsGone: a Migration that has stood back says how to go on when it is the newest again.
-func TestAdvance_NewerOneIsGone(t *testing.T) {
-	x := newWorld(2, 50, 100)
+// A Migration that was taken over explains how to resume it once the newer one is gone.
+func TestAdvance_NewerMigrationDeleted(t *testing.T) {
+	x := newFixture(2, 50, 100)
 	x.until(t, v1alpha1.MigrationGating)
-	x.seen.TakenOver = "Migration other is newer and moves deployment web: delete one of them"
+	x.view.TakenOver = "Migration other is newer and moves deployment web: delete one of them"
 	x.until(t, v1alpha1.MigrationPaused)
-	x.seen.TakenOver = ""
-	x.pass()
+	x.view.TakenOver = ""
+	x.tick()
 	if got := x.m.Status.Message; !strings.Contains(got, "spillway migrate resume") {
-		t.Errorf("it says %q", got)
+		t.Errorf("message = %q", got)
 	}
 	before := x.m.Status
-	if x.pass(); before.Message != x.m.Status.Message || x.m.Status.Phase != v1alpha1.MigrationPaused {
+	if x.tick(); before.Message != x.m.Status.Message || x.m.Status.Phase != v1alpha1.MigrationPaused {
 		t.Errorf("it is %s: %s", x.m.Status.Phase, x.m.Status.Message)
 	}
 }
 
-// TestAdvance_Refused: the words of a quota are those of the Migration.
+// A quota error appears in the Migration's message.
 func TestAdvance_Refused(t *testing.T) {
-	x := newWorld(4, 50, 100)
+	x := newFixture(4, 50, 100)
 	x.stuck, x.w.Refused = true, "exceeded quota: small"
 	for range 10 {
-		x.pass()
+		x.tick()
 	}
-	if got := x.m.Status.Message; !strings.Contains(got, "no pod can be made for web: exceeded quota: small") {
-		t.Errorf("it says %q", got)
+	if got := x.m.Status.Message; !strings.Contains(got, "cannot create a pod for web: exceeded quota: small") {
+		t.Errorf("message = %q", got)
 	}
 }
 
-// TestAdvance_Unpeered: a Migration whose peer is none any more ends, and says what it still means.
+// A Migration whose destination is unpeered finishes, and reports where new pods go.
 func TestAdvance_Unpeered(t *testing.T) {
-	x := newWorld(4, 50, 100)
+	x := newFixture(4, 50, 100)
 	x.until(t, v1alpha1.MigrationGating)
-	x.seen.Unpeered = []string{"west"}
+	x.view.Unpeered = []string{"west"}
 	x.until(t, v1alpha1.MigrationRolledBack)
 	if got := x.m.Status.Message; got != "rolled back: this cluster is no longer peered with west" {
-		t.Errorf("half-way it says %q", got)
+		t.Errorf("message after a rollback = %q", got)
 	}
 
-	x = newWorld(4)
+	x = newFixture(4)
 	x.until(t, v1alpha1.MigrationCompleted)
 	for _, row := range []struct {
 		unpeered []string
 		want     string
 	}{
-		{[]string{"west"}, "all has moved to west, with which this cluster is no longer peered: new pods go where their OffloadPolicy says"},
-		{nil, "all has moved to west"},
+		{[]string{"west"}, "all workloads have moved to west, with which this cluster is no longer peered: new pods go where their OffloadPolicy says"},
+		{nil, "all workloads have moved to west"},
 	} {
-		x.seen.Unpeered = row.unpeered
-		x.pass()
+		x.view.Unpeered = row.unpeered
+		x.tick()
 		if got := x.m.Status.Message; got != row.want {
-			t.Errorf("without %v it says %q, want %q", row.unpeered, got, row.want)
+			t.Errorf("unpeered %v: message = %q, want %q", row.unpeered, got, row.want)
 		}
 	}
 }
 
-// TestStranded: pods that wait for a peer that is none any more are made anew, if a Migration sent them there and somebody makes them.
+// Pods that wait for an unpeered peer are evicted if a Migration sent them there and they have a controller.
 func TestStranded(t *testing.T) {
 	m := &v1alpha1.Migration{Status: v1alpha1.MigrationStatus{Unpeered: []string{"west"}}}
 	for name, row := range map[string]struct {
 		change func(*placement.Member)
 		want   int
 	}{
-		"waits for it":         {func(*placement.Member) {}, 1},
-		"runs":                 {func(m *placement.Member) { m.Spec.NodeName = "spillway-west" }, 0},
-		"waits for another":    {func(m *placement.Member) { m.Place = "east" }, 0},
-		"chose it itself":      {func(m *placement.Member) { delete(m.Annotations, v1alpha1.AnnotationPlacement) }, 0},
-		"nobody makes another": {func(m *placement.Member) { m.OwnerReferences = nil }, 0},
-		"ends":                 {func(m *placement.Member) { m.DeletionTimestamp = &metav1.Time{Time: time.Unix(1, 0)} }, 0},
-		"is told its place yet": {func(m *placement.Member) {
+		"waits for it":            {func(*placement.Member) {}, 1},
+		"runs":                    {func(m *placement.Member) { m.Spec.NodeName = "spillway-west" }, 0},
+		"waits for another":       {func(m *placement.Member) { m.Place = "east" }, 0},
+		"selects the peer itself": {func(m *placement.Member) { delete(m.Annotations, v1alpha1.AnnotationPlacement) }, 0},
+		"has no controller":       {func(m *placement.Member) { m.OwnerReferences = nil }, 0},
+		"is terminating":          {func(m *placement.Member) { m.DeletionTimestamp = &metav1.Time{Time: time.Unix(1, 0)} }, 0},
+		"is still gated": {func(m *placement.Member) {
 			m.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
 		}, 0},
 	} {
@@ -159,12 +159,12 @@ func TestStranded(t *testing.T) {
 	}
 }
 
-// TestAdvance_SaysWhy: a Migration whose pods do not start at the peer has the words of one of them, also when it gives up.
-func TestAdvance_SaysWhy(t *testing.T) {
-	x := newWorld(4, 50, 100)
+// If pods do not start in the peer, the message has the reason of one of them, also after the rollback.
+func TestAdvance_ReportsNotReadyReason(t *testing.T) {
+	x := newFixture(4, 50, 100)
 	x.stuck = true
 	for range 20 {
-		x.pass()
+		x.tick()
 		for i := range x.w.Members {
 			if m := &x.w.Members[i]; m.Place != placement.Home {
 				m.CreationTimestamp = metav1.NewTime(x.now.Add(-time.Minute))
@@ -174,10 +174,10 @@ func TestAdvance_SaysWhy(t *testing.T) {
 	}
 	const why = "is not Ready: ErrImagePull: shop:9 not found"
 	if got := x.m.Status.Message; !strings.Contains(got, why) {
-		t.Errorf("it says %q", got)
+		t.Errorf("message = %q", got)
 	}
 	x.until(t, v1alpha1.MigrationRolledBack)
 	if got := x.m.Status.Message; !strings.Contains(got, why) {
-		t.Errorf("at the end it says %q", got)
+		t.Errorf("final message = %q", got)
 	}
 }

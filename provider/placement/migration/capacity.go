@@ -14,23 +14,24 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// room refuses a peer that cannot take all pods that would move. At home it only warns, since a cluster autoscaler may add nodes.
-func (c *check) room() {
-	free := c.free()
+// checkCapacity refuses a peer that cannot fit all pods that would move. For home it only warns, because a cluster
+// autoscaler may add nodes.
+func (c *checker) checkCapacity() {
+	free := c.freeCapacity()
 	if len(free) == 0 {
-		return // said already
+		return // checkDestination has reported this
 	}
 	total, need, missing := sum(free), corev1.ResourceList{}, []string(nil)
-	for i := range c.subjects {
-		s := &c.subjects[i]
+	for i := range c.workloads {
+		s := &c.workloads[i]
 		if s.Kind == v1alpha1.WorkloadCronJob {
 			continue
 		}
 		requests := requestsOf(&corev1.Pod{Spec: s.template.Spec})
-		pods := s.replicas - c.there(s)
+		pods := s.replicas - c.atDestination(s)
 		for n := range pods {
 			add(need, requests)
-			if !take(free, requests) && !slices.ContainsFunc(missing, func(m string) bool { return strings.HasSuffix(m, " of "+s.String()) }) {
+			if !reserve(free, requests) && !slices.ContainsFunc(missing, func(m string) bool { return strings.HasSuffix(m, " of "+s.String()) }) {
 				missing = append(missing, fmt.Sprintf("%d of %d pods of %s", pods-n, pods, s))
 			}
 		}
@@ -38,17 +39,17 @@ func (c *check) room() {
 	if len(missing) == 0 {
 		return
 	}
-	say := c.refuse
+	report := c.refuse
 	place := "peer " + c.to
 	if c.to == placement.Home {
-		say, place = c.warn, "home"
+		report, place = c.warn, "home"
 	}
-	say("%s has no room for %s: %s; make room, offer more, or move less", place, strings.Join(missing, ", "), short(need, total))
+	report("%s has no capacity for %s: %s; free or add capacity, or move fewer workloads", place, strings.Join(missing, ", "), describeShortfall(need, total))
 }
 
-// free is what the open nodes of the destination have left.
-func (c *check) free() []corev1.ResourceList {
-	nodes := c.open()
+// freeCapacity returns the free resources of each schedulable node of the destination.
+func (c *checker) freeCapacity() []corev1.ResourceList {
+	nodes := c.schedulableNodes()
 	free, index := make([]corev1.ResourceList, len(nodes)), map[string]int{}
 	for i, n := range nodes {
 		free[i], index[n.Name] = n.Status.Allocatable.DeepCopy(), i
@@ -59,7 +60,7 @@ func (c *check) free() []corev1.ResourceList {
 		}
 		i, bound := index[pod.Spec.NodeName]
 		if !bound && pod.Spec.NodeName == "" && c.to != placement.Home && len(free) > 0 && placement.PlaceOf(pod, c.peerOf) == c.to {
-			i, bound = 0, true // on its way
+			i, bound = 0, true // sent to the peer, not bound yet
 		}
 		if bound {
 			subtract(free[i], requestsOf(pod))
@@ -68,7 +69,7 @@ func (c *check) free() []corev1.ResourceList {
 	return free
 }
 
-// requestsOf are what the scheduler counts for a pod, and the pod itself.
+// requestsOf returns a pod's requests as the scheduler counts them, plus one pod.
 func requestsOf(pod *corev1.Pod) corev1.ResourceList {
 	requests := resourcehelpers.PodRequests(pod, resourcehelpers.PodResourcesOptions{}).DeepCopy()
 	if requests == nil {
@@ -78,8 +79,8 @@ func requestsOf(pod *corev1.Pod) corev1.ResourceList {
 	return requests
 }
 
-// take takes requests from the first node that has them.
-func take(free []corev1.ResourceList, requests corev1.ResourceList) bool {
+// reserve subtracts requests from the first node that fits them, and reports whether one did.
+func reserve(free []corev1.ResourceList, requests corev1.ResourceList) bool {
 	for _, node := range free {
 		fits := true
 		for name, q := range requests {
@@ -118,21 +119,21 @@ func sum(lists []corev1.ResourceList) corev1.ResourceList {
 	return sum
 }
 
-// short says of which resources there is too little.
-func short(need, free corev1.ResourceList) string {
-	var short []string
+// describeShortfall lists the resources that are insufficient.
+func describeShortfall(need, free corev1.ResourceList) string {
+	var parts []string
 	for name, q := range need {
 		have := free[name]
 		if have.Sign() < 0 {
 			have = resource.Quantity{}
 		}
 		if !q.IsZero() && have.Cmp(q) < 0 {
-			short = append(short, fmt.Sprintf("they need %s %s and %s is free", name, q.String(), have.String()))
+			parts = append(parts, fmt.Sprintf("they need %s %s and %s is free", name, q.String(), have.String()))
 		}
 	}
-	if len(short) == 0 {
-		return "no single node of it has enough left"
+	if len(parts) == 0 {
+		return "no single node has enough free capacity"
 	}
-	slices.Sort(short)
-	return strings.Join(short, ", ")
+	slices.Sort(parts)
+	return strings.Join(parts, ", ")
 }

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// maxSent is how many entries AnnotationBurst keeps, the last ones: it says where a pod was tried, it is no log.
-const maxSent = 64
+// maxAttempts is how many of the latest entries AnnotationBurst keeps.
+const maxAttempts = 64
 
-// Sent is one entry of AnnotationBurst: a peer that a pod was sent to, and when.
+// BurstAttempt is one entry of AnnotationBurst: a peer that a pod was sent to, and when.
 type Sent struct {
 	Peer string
 	At   time.Time
 }
 
-// ParseBurst reads the value of AnnotationBurst, oldest first. What it cannot read it leaves out.
+// ParseBurst parses the value of AnnotationBurst, oldest entry first. It skips invalid entries.
 func ParseBurst(value string) []Sent {
 	if value == "" {
 		return nil
@@ -38,5 +38,5 @@ func AppendBurst(value, peer string, at time.Time) string {
 		entries = strings.Split(value, ",")
 	}
 	entries = append(entries, peer+"="+at.UTC().Format(time.RFC3339))
-	return strings.Join(slices.Delete(entries, 0, max(0, len(entries)-maxSent)), ",")
+	return strings.Join(slices.Delete(entries, 0, max(0, len(entries)-maxAttempts)), ",")
 }
