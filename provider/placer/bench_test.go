@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// BenchmarkPass is a pass over 10 000 pods of which a fifth is in peers, when nothing is to be done.
+// BenchmarkPass measures a pass with nothing to do over 10,000 pods, a fifth of them in peers.
 func BenchmarkPass(b *testing.B) {
 	var pods []*corev1.Pod
 	for i := range 10_000 {
@@ -22,7 +22,7 @@ func BenchmarkPass(b *testing.B) {
 			Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m")}}}}
 		pods = append(pods, pod)
 	}
-	w := newWorld(b, nil, pods...)
+	w := newBurstFixture(b, nil, pods...)
 	for i := range 500 {
 		var members []placement.Member
 		for _, pod := range pods[i*20 : i*20+20] {
@@ -35,14 +35,14 @@ func BenchmarkPass(b *testing.B) {
 	}
 	b.Run("all", func(b *testing.B) {
 		for b.Loop() {
-			w.pass(b.Context())
+			w.reconcile(b.Context())
 		}
 	})
 	w.decide = placement.Decide
 	b.Run("with Decide", func(b *testing.B) {
 		w.mover.refuse = nil
 		for b.Loop() {
-			w.pass(b.Context())
+			w.reconcile(b.Context())
 		}
 	})
 }

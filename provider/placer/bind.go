@@ -16,15 +16,15 @@ import (
 
 // bind binds a pod to a virtual node. Like the scheduler, it first selects that node for the pod's unbound PVCs, and binds
 // the pod in a later pass, when they have their volumes.
-func (b *bursts) bind(ctx context.Context, d placement.Decision, w *wakeup) {
+func (b *burstController) bind(ctx context.Context, d placement.Decision, w *requeue) {
 	for _, pvc := range d.Unbound {
 		if pvc.UID == "" || pvc.Annotations[volumes.AnnotationSelectedNode] != "" {
 			continue
 		}
 		// After a conflict, the newer PVC triggers another pass.
 		if err := b.selectNode(ctx, pvc, d.Node); err != nil && !apierrors.IsConflict(err) {
-			b.done(ctx, d.Pod, "node not selected for a PVC", err)
-			w.at(b.later[d.Pod.UID])
+			b.recordWrite(ctx, d.Pod, "node not selected for a PVC", err)
+			w.at(b.retryAt[d.Pod.UID])
 		}
 	}
 	if len(d.Unbound) > 0 {
@@ -34,14 +34,14 @@ func (b *bursts) bind(ctx context.Context, d placement.Decision, w *wakeup) {
 		ObjectMeta: metav1.ObjectMeta{Namespace: d.Pod.Namespace, Name: d.Pod.Name, UID: d.Pod.UID, ResourceVersion: d.Pod.ResourceVersion},
 		Target:     corev1.ObjectReference{Kind: "Node", Name: d.Node},
 	}, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
-	if b.done(ctx, d.Pod, "pod not bound", err) {
-		placed.WithLabelValues("bind", d.Peer).Inc()
+	if b.recordWrite(ctx, d.Pod, "pod not bound", err) {
+		decisionsTotal.WithLabelValues("bind", d.Peer).Inc()
 		b.cfg.Events.Event(d.Pod, corev1.EventTypeNormal, d.Reason, d.Message)
 	}
-	w.in(lookEvery) // a conflict may come from a change that triggers no pass
+	w.after(pollInterval) // a conflict may come from a change that triggers no pass
 }
 
-func (b *bursts) selectNode(ctx context.Context, pvc *corev1.PersistentVolumeClaim, node string) error {
+func (b *burstController) selectNode(ctx context.Context, pvc *corev1.PersistentVolumeClaim, node string) error {
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"resourceVersion": pvc.ResourceVersion, "annotations": map[string]string{volumes.AnnotationSelectedNode: node},
 	}})

@@ -13,74 +13,74 @@ import (
 )
 
 const (
-	// gatherFor is how long changes are gathered before it is decided again: a Deployment that is scaled up is one decision.
-	gatherFor = 200 * time.Millisecond
-	// restFor is how many times as long as a pass takes nothing is decided after it, so that a large cluster costs a fifth of a core.
-	restFor = 4
-	// seenWithin is how long a write may take to be seen in the caches.
-	seenWithin = 5 * time.Second
-	// refusedRetry and failedRetry are how long a pod is left alone that a PodDisruptionBudget holds, or that could not be written.
-	refusedRetry = 2 * time.Second
-	failedRetry  = 30 * time.Second
+	// batchDelay is how long changes are batched before a pass, so that scaling up a Deployment takes one pass.
+	batchDelay = 200 * time.Millisecond
+	// idleFactor is the pause after a pass as a multiple of its duration. It limits a large cluster to a fifth of a
+	// core.
+	idleFactor = 4
+	// expectationsTimeout is how long to wait for a write to appear in the caches.
+	expectationsTimeout = 5 * time.Second
+	// refusedRetryDelay applies after a PodDisruptionBudget refused an eviction, failedRetryDelay after a failed write.
+	refusedRetryDelay = 2 * time.Second
+	failedRetryDelay  = 30 * time.Second
 )
 
-// bursts lets the pods of policies with when: Burst overflow and come home. All it does follows from the objects; what it remembers
-// (for how long there has been room, what it has just written) it can lose.
-type bursts struct {
+// burstController moves the pods of policies with when: Burst to peers and back home. It derives its decisions from the
+// objects, and can safely lose its in-memory state: the capacity history and the pending writes.
+type burstController struct {
 	cfg    Config
-	caches caches
+	caches clusterCache
 	mover  Mover
 	decide func(placement.Input) placement.Outcome
 	next   func(placement.Workload, placement.Wish, time.Time) (moves []placement.Move, done bool)
-	// sweep ends the pods that were taken from their controllers and have served long enough. It says whether a PodDisruptionBudget
-	// does not allow it now.
-	sweep func(ctx context.Context) (refused bool, err error)
-	bell  *bell // rung when something has changed
+	// sweep evicts released pods that are no longer needed. See Sweep.
+	sweep   func(ctx context.Context) (refused bool, err error)
+	changed *notifier // notified on every relevant change
 
-	history   placement.History
-	requests  map[types.UID]counted
-	wrote     map[types.UID]write     // what the caches have not shown yet
-	later     map[types.UID]time.Time // when to try again
-	said      map[types.UID]string    // the last message about a pod that waits
-	scaling   refusals
-	obstacles *obstacles // nil: nothing is ever in the way
-	statuses  *statuses
+	history      placement.History
+	requests     map[types.UID]cachedRequests
+	expectations map[types.UID]pendingWrite // writes that the caches have not shown yet
+	retryAt      map[types.UID]time.Time
+	waitMessages map[types.UID]string // the last Event message of each waiting pod
+	autoscaler   scaleUpRefusals
+	obstacles    *checkedMover // may be nil
+	statuses     *statusWriter
 }
 
-// write is a pod as it was before a write of ours.
-type write struct {
+// pendingWrite is the resourceVersion that a pod had before a write, and the time of the write.
+type pendingWrite struct {
 	resourceVersion string
 	at              time.Time
 }
 
-func newBursts(cfg Config, policies func(namespace string) client.Policies) *bursts {
-	return &bursts{
-		cfg: cfg, decide: placement.Decide, next: placement.Next, bell: newBell(),
-		requests: map[types.UID]counted{}, wrote: map[types.UID]write{}, later: map[types.UID]time.Time{}, said: map[types.UID]string{},
-		statuses: newStatuses(policies),
+func newBurstController(cfg Config, policies func(namespace string) client.Policies) *burstController {
+	return &burstController{
+		cfg: cfg, decide: placement.Decide, next: placement.Next, changed: newNotifier(),
+		requests: map[types.UID]cachedRequests{}, expectations: map[types.UID]pendingWrite{}, retryAt: map[types.UID]time.Time{}, waitMessages: map[types.UID]string{},
+		statuses: newStatusWriter(policies),
 	}
 }
 
-// run decides, whenever something has changed, until ctx ends.
-func (b *bursts) run(ctx context.Context) {
-	defer b.cfg.Policies.Notify(func(string) { b.bell.ring() })()
-	b.bell.ring()
+// run reconciles after every change until ctx is done.
+func (b *burstController) run(ctx context.Context) {
+	defer b.cfg.Policies.Notify(func(string) { b.changed.notify() })()
+	b.changed.notify()
 	var next time.Time
-	rest := gatherFor
-	for b.wait(ctx, next) && b.pause(ctx, rest) {
+	delay := batchDelay
+	for b.waitForChange(ctx, next) && b.sleep(ctx, delay) {
 		select {
-		case <-b.bell.rung: // is in the caches
+		case <-b.changed.ch: // the coming pass covers this change
 		default:
 		}
-		began := b.cfg.Clock.Now()
-		next = b.pass(ctx)
-		passed("burst", b.cfg.Clock.Since(began))
-		rest = max(gatherFor, restFor*b.cfg.Clock.Since(began))
+		start := b.cfg.Clock.Now()
+		next = b.reconcile(ctx)
+		observePass("burst", b.cfg.Clock.Since(start))
+		delay = max(batchDelay, idleFactor*b.cfg.Clock.Since(start))
 	}
 }
 
-// wait returns when something has changed, or at a time unless it is zero; false when ctx has ended.
-func (b *bursts) wait(ctx context.Context, until time.Time) bool {
+// waitForChange blocks until a change, or until the given time if that is not zero. It returns false when ctx is done.
+func (b *burstController) waitForChange(ctx context.Context, until time.Time) bool {
 	var due <-chan time.Time
 	if !until.IsZero() {
 		timer := b.cfg.Clock.NewTimer(max(0, until.Sub(b.cfg.Clock.Now())))
@@ -90,13 +90,13 @@ func (b *bursts) wait(ctx context.Context, until time.Time) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-b.bell.rung:
+	case <-b.changed.ch:
 	case <-due:
 	}
 	return true
 }
 
-func (b *bursts) pause(ctx context.Context, d time.Duration) bool {
+func (b *burstController) sleep(ctx context.Context, d time.Duration) bool {
 	timer := b.cfg.Clock.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -107,108 +107,109 @@ func (b *bursts) pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// pass decides once and applies it. It returns when to decide again although nothing has changed; zero: only then.
-func (b *bursts) pass(ctx context.Context) (again time.Time) {
+// reconcile makes and applies one round of decisions. It returns when to run again even if nothing changes, or zero.
+func (b *burstController) reconcile(ctx context.Context) (requeueAt time.Time) {
 	now := b.cfg.Clock.Now()
 	if !b.cfg.Policies.Synced() || !b.caches.Synced() {
-		return now.Add(lookEvery)
+		return now.Add(pollInterval)
 	}
 	pods := b.caches.Pods()
-	b.forget(pods, now)
-	if len(b.wrote) > 0 {
-		return now.Add(lookEvery) // what has just been decided would be decided again
+	b.prune(pods, now)
+	if len(b.expectations) > 0 {
+		return now.Add(pollInterval) // stale caches would repeat the last decisions
 	}
-	w := newWakeup(now)
-	w.at(b.obstacles.look(ctx, pods))
-	b.endMoved(ctx, w)
-	g := b.gather(ctx, pods, w)
+	w := newRequeue(now)
+	w.at(b.obstacles.recheck(ctx, pods))
+	b.sweepReleased(ctx, w)
+	g := b.collectInput(ctx, pods, w)
 	out := b.decide(g.input)
 	b.history = out.History
 	w.at(out.Next)
 	b.apply(ctx, g, out.Decisions, w)
-	b.report(ctx, g, out.Policies, w)
+	b.updateStatuses(ctx, g, out.Policies, w)
 	return w.next
 }
 
-// forget drops what was remembered of writes that the caches show by now, and of pods that are gone.
-func (b *bursts) forget(pods []*corev1.Pod, now time.Time) {
-	there := make(map[types.UID]*corev1.Pod, len(pods))
+// prune drops the writes that the caches now show, and the state of deleted pods.
+func (b *burstController) prune(pods []*corev1.Pod, now time.Time) {
+	byUID := make(map[types.UID]*corev1.Pod, len(pods))
 	for _, pod := range pods {
-		there[pod.UID] = pod
+		byUID[pod.UID] = pod
 	}
-	for uid, w := range b.wrote {
-		if pod := there[uid]; pod == nil || pod.ResourceVersion != w.resourceVersion || now.Sub(w.at) >= seenWithin {
-			delete(b.wrote, uid)
+	for uid, w := range b.expectations {
+		if pod := byUID[uid]; pod == nil || pod.ResourceVersion != w.resourceVersion || now.Sub(w.at) >= expectationsTimeout {
+			delete(b.expectations, uid)
 		}
 	}
 	for uid := range b.requests {
-		if there[uid] == nil {
+		if byUID[uid] == nil {
 			delete(b.requests, uid)
 		}
 	}
-	for uid, at := range b.later {
-		if there[uid] == nil || !now.Before(at) {
-			delete(b.later, uid)
+	for uid, at := range b.retryAt {
+		if byUID[uid] == nil || !now.Before(at) {
+			delete(b.retryAt, uid)
 		}
 	}
-	for uid := range b.said {
-		if pod := there[uid]; pod == nil || pod.Spec.NodeName != "" {
-			delete(b.said, uid)
+	for uid := range b.waitMessages {
+		if pod := byUID[uid]; pod == nil || pod.Spec.NodeName != "" {
+			delete(b.waitMessages, uid)
 		}
 	}
 }
 
-// endMoved ends what has moved, before anything else moves.
-func (b *bursts) endMoved(ctx context.Context, w *wakeup) {
+// sweepReleased evicts the pods whose move has finished. It runs before new moves start.
+func (b *burstController) sweepReleased(ctx context.Context, w *requeue) {
 	refused, err := b.sweep(ctx)
 	if err != nil && ctx.Err() == nil {
-		b.cfg.Log.Warn("pods that have moved not ended", zap.Error(err))
+		b.cfg.Log.Warn("cannot evict released pods", zap.Error(err))
 	}
 	if refused || err != nil {
-		w.in(refusedRetry)
+		w.after(refusedRetryDelay)
 	}
 }
 
-// report writes what policies' status says of bursting.
-func (b *bursts) report(ctx context.Context, g *gathered, states []placement.State, w *wakeup) {
+// updateStatuses writes the burst conditions of all policies.
+func (b *burstController) updateStatuses(ctx context.Context, g *burstInput, states []placement.State, w *requeue) {
 	now := b.cfg.Clock.Now()
-	b.statuses.keep(g.policies, g.others)
+	b.statuses.retain(g.policies, g.others)
 	for i, p := range g.policies {
 		if i >= len(states) {
 			break
 		}
-		again, err := b.statuses.write(ctx, p, conditions(states[i], g.closed[i]), now)
-		b.statusFailed(p.Namespace, p.Name, err, w)
-		w.at(again)
+		requeueAt, err := b.statuses.write(ctx, p, burstConditions(states[i], g.closed[i]), now)
+		b.handleStatusError(p.Namespace, p.Name, err, w)
+		w.at(requeueAt)
 	}
 	for _, p := range g.others {
-		b.statusFailed(p.Namespace, p.Name, b.statuses.clear(ctx, p), w)
+		b.handleStatusError(p.Namespace, p.Name, b.statuses.clear(ctx, p), w)
 	}
 }
 
-func (b *bursts) statusFailed(namespace, name string, err error, w *wakeup) {
+func (b *burstController) handleStatusError(namespace, name string, err error, w *requeue) {
 	if err != nil {
-		b.cfg.Log.Warn("status of an OffloadPolicy not written", zap.String("namespace", namespace), zap.String("name", name), zap.Error(err))
-		w.in(failedRetry)
+		b.cfg.Log.Warn("cannot update OffloadPolicy status", zap.String("namespace", namespace), zap.String("name", name), zap.Error(err))
+		w.after(failedRetryDelay)
 	}
 }
 
-// wakeup collects when to look again; the earliest counts.
-type wakeup struct{ now, next time.Time }
+// requeue collects requested times for the next pass, and keeps the earliest.
+type requeue struct{ now, next time.Time }
 
-func newWakeup(now time.Time) *wakeup { return &wakeup{now: now} }
+func newRequeue(now time.Time) *requeue { return &requeue{now: now} }
 
-// at is never in the past: whoever asks for the same moment again and again is heard a second later.
-func (w *wakeup) at(t time.Time) {
+// at requests a pass at t, unless t is zero. A time that has passed becomes pollInterval from now, which prevents a
+// busy loop.
+func (w *requeue) at(t time.Time) {
 	if t.IsZero() {
 		return
 	}
 	if !t.After(w.now) {
-		t = w.now.Add(lookEvery)
+		t = w.now.Add(pollInterval)
 	}
 	if w.next.IsZero() || t.Before(w.next) {
 		w.next = t
 	}
 }
 
-func (w *wakeup) in(d time.Duration) { w.at(w.now.Add(d)) }
+func (w *requeue) after(d time.Duration) { w.at(w.now.Add(d)) }

@@ -18,27 +18,26 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// Reasons of Events where a Decision gives none.
+// Default Event reasons, for a Decision without one.
 const (
 	reasonOverflowed    = "Overflowed"
 	reasonNoPeerHasRoom = "NoPeerHasRoom"
 )
 
 const (
-	// remoteDeletionCost makes controllers that scale down begin with pods in peers, where their author has no other wish.
+	// remoteDeletionCost makes controllers delete pods in peers first when they scale down. It is not set on pods that
+	// have a deletion cost.
 	remoteDeletionCost = "-100"
-	// deletionCost is corev1.PodDeletionCost, under the name that it has in the API.
-	deletionCost = corev1.PodDeletionCost
 )
 
-// apply carries out decisions in their order. What fails is decided again.
-func (b *bursts) apply(ctx context.Context, g *gathered, decisions []placement.Decision, w *wakeup) {
+// apply applies decisions in order. A later pass decides again for pods whose write fails.
+func (b *burstController) apply(ctx context.Context, g *burstInput, decisions []placement.Decision, w *requeue) {
 	var home []placement.Decision
 	for _, d := range decisions {
-		if b.busy(d.Pod, w) {
+		if b.shouldSkip(d.Pod, w) {
 			continue
 		}
-		d.Message = sentence(d.Message)
+		d.Message = capitalize(d.Message)
 		switch d.Action {
 		case placement.Overflow:
 			b.overflow(ctx, d, w.now)
@@ -47,7 +46,7 @@ func (b *bursts) apply(ctx context.Context, g *gathered, decisions []placement.D
 		case placement.Bind:
 			b.bind(ctx, d, w)
 		case placement.Wait:
-			b.tell(d)
+			b.reportWait(d)
 		case placement.ComeHome:
 			home = append(home, d)
 		}
@@ -55,72 +54,73 @@ func (b *bursts) apply(ctx context.Context, g *gathered, decisions []placement.D
 	b.comeHome(ctx, g, home, w)
 }
 
-// sentence begins with a capital letter: others put it behind one of their own.
-func sentence(s string) string {
+// capitalize converts the first letter to upper case, because the message is also appended to other sentences.
+func capitalize(s string) string {
 	if s == "" {
 		return s
 	}
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// busy says whether a pod is left alone for now: this pass has written it, or a write has failed.
-func (b *bursts) busy(pod *corev1.Pod, w *wakeup) bool {
-	_, wrote := b.wrote[pod.UID]
-	at, later := b.later[pod.UID]
+// shouldSkip reports whether a pod has a pending write, or is backing off after a failed one.
+func (b *burstController) shouldSkip(pod *corev1.Pod, w *requeue) bool {
+	_, pending := b.expectations[pod.UID]
+	at, backingOff := b.retryAt[pod.UID]
 	w.at(at)
-	return wrote || later
+	return pending || backingOff
 }
 
-// admit opens the gate of a pod that stays at home. That is the usual case, and needs no Event unless the pod may not leave.
-func (b *bursts) admit(ctx context.Context, d placement.Decision) {
+// admit removes a pod's scheduling gate. That is the usual case, so it records an Event only if the pod is kept at
+// home.
+func (b *burstController) admit(ctx context.Context, d placement.Decision) {
 	if !b.patch(ctx, d.Pod, admitPatch(d)) {
 		return
 	}
-	placed.WithLabelValues("admit", d.Peer).Inc()
+	decisionsTotal.WithLabelValues("admit", d.Peer).Inc()
 	if d.Reason == placement.ReasonKeptAtHome {
 		b.cfg.Events.Event(d.Pod, corev1.EventTypeWarning, d.Reason, d.Message)
 	}
 }
 
-func (b *bursts) overflow(ctx context.Context, d placement.Decision, now time.Time) {
+func (b *burstController) overflow(ctx context.Context, d placement.Decision, now time.Time) {
 	if b.patch(ctx, d.Pod, overflowPatch(d, now)) {
-		placed.WithLabelValues("overflow", d.Peer).Inc()
+		decisionsTotal.WithLabelValues("overflow", d.Peer).Inc()
 		b.cfg.Events.Event(d.Pod, corev1.EventTypeNormal, cmp.Or(d.Reason, reasonOverflowed), d.Message)
 	}
 }
 
-// tell says why a pod waits, once for each reason.
-func (b *bursts) tell(d placement.Decision) {
-	if b.said[d.Pod.UID] != d.Message {
-		b.said[d.Pod.UID] = d.Message
-		placed.WithLabelValues("wait", "").Inc()
+// reportWait records an Event that explains why a pod waits, unless the message is unchanged.
+func (b *burstController) reportWait(d placement.Decision) {
+	if b.waitMessages[d.Pod.UID] != d.Message {
+		b.waitMessages[d.Pod.UID] = d.Message
+		decisionsTotal.WithLabelValues("wait", "").Inc()
 		b.cfg.Events.Event(d.Pod, corev1.EventTypeWarning, cmp.Or(d.Reason, reasonNoPeerHasRoom), d.Message)
 	}
 }
 
-// patch changes a pod if it is still as it was when it was decided, and says whether it has.
-func (b *bursts) patch(ctx context.Context, pod *corev1.Pod, change podPatch) bool {
+// patch patches a pod unless it has changed since the decision, and reports whether it did.
+func (b *burstController) patch(ctx context.Context, pod *corev1.Pod, change podPatch) bool {
 	change.Metadata.UID, change.Metadata.ResourceVersion = pod.UID, pod.ResourceVersion
 	body, err := json.Marshal(change)
 	if err == nil {
 		_, err = b.cfg.Client.CoreV1().Pods(pod.Namespace).Patch(ctx, pod.Name, types.MergePatchType, body,
 			metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	}
-	return b.done(ctx, pod, "pod not placed", err)
+	return b.recordWrite(ctx, pod, "pod not placed", err)
 }
 
-// done notes how a write of a pod went, and says whether it was made.
-func (b *bursts) done(ctx context.Context, pod *corev1.Pod, failure string, err error) bool {
+// recordWrite records the result of a write to a pod, and reports whether the write succeeded.
+func (b *burstController) recordWrite(ctx context.Context, pod *corev1.Pod, failure string, err error) bool {
 	now := b.cfg.Clock.Now()
 	switch {
 	case err == nil:
-		b.wrote[pod.UID] = write{pod.ResourceVersion, now}
+		b.expectations[pod.UID] = pendingWrite{pod.ResourceVersion, now}
 		return true
 	case apierrors.IsNotFound(err):
 	case apierrors.IsConflict(err):
-		b.wrote[pod.UID] = write{pod.ResourceVersion, now} // the change is on its way to the caches
+		b.expectations[pod.UID] = pendingWrite{pod.ResourceVersion, now} // wait for the caches to show the conflicting change
 	case ctx.Err() == nil:
-		b.later[pod.UID] = now.Add(failedRetry)
+		b.retryAt[pod.UID] = now.Add(failedRetryDelay)
 		b.cfg.Log.Warn(failure, zap.String("namespace", pod.Namespace), zap.String("name", pod.Name), zap.Error(err))
 	}
 	return false
@@ -136,7 +136,7 @@ type podPatch struct {
 	Spec map[string]any `json:"spec,omitempty"`
 }
 
-// admitPatch opens the gate, and restricts the pod to home or to a peer if it cannot run elsewhere.
+// admitPatch removes the scheduling gate, and restricts the pod to home or to a peer if it cannot run elsewhere.
 func admitPatch(d placement.Decision) podPatch {
 	p := podPatch{Spec: map[string]any{"schedulingGates": otherGates(d.Pod)}}
 	if d.Peer != "" {
@@ -149,8 +149,8 @@ func admitPatch(d placement.Decision) podPatch {
 	return p
 }
 
-// overflowPatch lets a pod onto the virtual nodes of a peer, all in one write: killed before, nothing has happened; after, everything. A
-// pod that is over a threshold, or requires that peer, is kept from home as well, which only gated ones can be.
+// overflowPatch allows a pod on the virtual nodes of a peer. It is a single write, so a crash leaves no partial state.
+// A pod that is over a threshold or requires the peer is also restricted to it, which is possible only for gated pods.
 func overflowPatch(d placement.Decision, now time.Time) podPatch {
 	p := podPatch{Spec: map[string]any{"tolerations": policy.ToleratePeer(d.Pod.Spec.Tolerations, d.Peer)}}
 	if placement.Gated(d.Pod) {
@@ -161,8 +161,8 @@ func overflowPatch(d placement.Decision, now time.Time) podPatch {
 	}
 	sent := placement.AppendBurst(d.Pod.Annotations[v1alpha1.AnnotationBurst], d.Peer, now)
 	p.Metadata.Annotations = map[string]string{v1alpha1.AnnotationBurst: sent, v1alpha1.AnnotationPlacement: d.Message}
-	if _, said := d.Pod.Annotations[deletionCost]; !said {
-		p.Metadata.Annotations[deletionCost] = remoteDeletionCost
+	if _, hasCost := d.Pod.Annotations[corev1.PodDeletionCost]; !hasCost {
+		p.Metadata.Annotations[corev1.PodDeletionCost] = remoteDeletionCost
 	}
 	return p
 }

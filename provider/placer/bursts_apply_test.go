@@ -23,7 +23,7 @@ func TestPatches(t *testing.T) {
 		pod               *corev1.Pod
 		reason            string
 		annotations       map[string]string
-		tolerations       string // of a pod that overflows to west
+		tolerations       string // after overflowing to west
 		selector, gates   string
 		gatesWhenAdmitted string
 	}{
@@ -32,7 +32,7 @@ func TestPatches(t *testing.T) {
 			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z", "controller.kubernetes.io/pod-deletion-cost": "-100"},
 			tolerations: `[` + west + `]`, gatesWhenAdmitted: "null",
 		},
-		"default tolerations are held, the author's are not": {
+		"only default tolerations are extended": {
 			pod: webPod("p", tolerates(
 				corev1.Toleration{Key: "node.kubernetes.io/not-ready", Operator: "Exists", Effect: "NoExecute", TolerationSeconds: seconds(300)},
 				corev1.Toleration{Key: "node.kubernetes.io/unreachable", Operator: "Exists", Effect: "NoExecute", TolerationSeconds: seconds(20)},
@@ -53,18 +53,18 @@ func TestPatches(t *testing.T) {
 			gatesWhenAdmitted: "null",
 		},
 		"a gated pod for which peers go first": {
-			pod: webPod("p", behindGate), reason: placement.ReasonNoRoomAtHome, gates: "null", gatesWhenAdmitted: "null",
+			pod: webPod("p", withGate), reason: placement.ReasonNoRoomAtHome, gates: "null", gatesWhenAdmitted: "null",
 			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z", "controller.kubernetes.io/pod-deletion-cost": "-100"},
 			tolerations: `[` + west + `]`,
 		},
 		"one over a threshold is kept from home": {
-			pod: webPod("p", behindGate), reason: placement.ReasonOverThreshold, selector: `{"spillway.dev/peer":"west"}`, gates: "null", gatesWhenAdmitted: "null",
+			pod: webPod("p", withGate), reason: placement.ReasonOverThreshold, selector: `{"spillway.dev/peer":"west"}`, gates: "null", gatesWhenAdmitted: "null",
 			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z", "controller.kubernetes.io/pod-deletion-cost": "-100"},
 			tolerations: `[` + west + `]`,
 		},
-		"somebody else's gate and cost stay": {
-			pod: webPod("p", behindGate, func(p *corev1.Pod) {
-				p.Annotations = map[string]string{deletionCost: "5"}
+		"another gate and deletion cost are kept": {
+			pod: webPod("p", withGate, func(p *corev1.Pod) {
+				p.Annotations = map[string]string{corev1.PodDeletionCost: "5"}
 				p.Spec.SchedulingGates = append(p.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: "quota"})
 			}),
 			reason: placement.ReasonOverThreshold, selector: `{"spillway.dev/peer":"west"}`, gates: `[{"name":"quota"}]`, gatesWhenAdmitted: `[{"name":"quota"}]`,
@@ -74,17 +74,17 @@ func TestPatches(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := row.pod.DeepCopy()
-			patch := overflowPatch(placement.Decision{Pod: row.pod, Peer: "west", Reason: row.reason, Message: "no room"}, now)
-			row.annotations["spillway.dev/placement"] = "no room"
+			patch := overflowPatch(placement.Decision{Pod: row.pod, Peer: "west", Reason: row.reason, Message: "no capacity"}, now)
+			row.annotations["spillway.dev/placement"] = "no capacity"
 			if diff := cmp.Diff(row.annotations, patch.Metadata.Annotations); diff != "" {
 				t.Errorf("annotations (-want +got):\n%s", diff)
 			}
 			for field, want := range map[string]string{"tolerations": row.tolerations, "nodeSelector": row.selector, "schedulingGates": row.gates} {
-				if got := sent(t, patch, field); got != want {
+				if got := specField(t, patch, field); got != want {
 					t.Errorf("%s:\n%s, want\n%s", field, got, want)
 				}
 			}
-			if got := sent(t, admitPatch(placement.Decision{Pod: row.pod, Message: "there is room"}), "schedulingGates"); got != row.gatesWhenAdmitted {
+			if got := specField(t, admitPatch(placement.Decision{Pod: row.pod, Message: "there is capacity"}), "schedulingGates"); got != row.gatesWhenAdmitted {
 				t.Errorf("admitted, its gates are %s, want %s", got, row.gatesWhenAdmitted)
 			}
 			if diff := cmp.Diff(before, row.pod); diff != "" {
@@ -94,11 +94,11 @@ func TestPatches(t *testing.T) {
 	}
 }
 
-// sent is a field of the patch's spec as it is sent; empty when it is not.
-func sent(t *testing.T, p podPatch, name string) string {
+// specField returns a field of the patch's spec as JSON, or "" if the patch does not set it.
+func specField(t *testing.T, p podPatch, name string) string {
 	t.Helper()
-	value, there := p.Spec[name]
-	if !there {
+	value, found := p.Spec[name]
+	if !found {
 		return ""
 	}
 	text, err := json.Marshal(value)

@@ -14,24 +14,26 @@ import (
 )
 
 const (
-	// notTriggerScaleUp is the reason of a cluster autoscaler's Events about pods that it adds no node for.
+	// notTriggerScaleUp is the reason of the Event that a cluster autoscaler records for a pod that it adds no node
+	// for.
 	notTriggerScaleUp = "NotTriggerScaleUp"
-	// scalingEvery is how often these Events are read, while pods wait for them: they are not watched, since nobody else needs them.
-	scalingEvery = 5 * time.Second
+	// autoscalerPollInterval is how often those Events are listed while pods wait for an autoscaler. They are needed
+	// too rarely for a watch.
+	autoscalerPollInterval = 5 * time.Second
 )
 
-// refusals is what a cluster autoscaler has said of pods that wait.
-type refusals struct {
-	at   time.Time // of the last look
+// scaleUpRefusals caches the pending pods that a cluster autoscaler adds no node for.
+type scaleUpRefusals struct {
+	at   time.Time // time of the last poll
 	pods sets.Set[types.UID]
 }
 
-// look finds out which of the waiting pods get no node from a cluster autoscaler, where it goes first.
-func (r *refusals) look(ctx context.Context, cfg Config, g *gathered, w *wakeup) {
+// poll sets ScaleUpRefused on the unschedulable pods whose policy tries the cluster autoscaler first.
+func (r *scaleUpRefusals) poll(ctx context.Context, cfg Config, g *burstInput, w *requeue) {
 	var waiting []int
 	namespaces := sets.New[string]()
 	for i, pod := range g.input.Pods {
-		if pod.Policy >= 0 && g.input.Policies[pod.Policy].Burst.ClusterAutoscaler == v1alpha1.AutoscalerFirst && unschedulable(pod.Pod) {
+		if pod.Policy >= 0 && g.input.Policies[pod.Policy].Burst.ClusterAutoscaler == v1alpha1.AutoscalerFirst && isUnschedulable(pod.Pod) {
 			waiting = append(waiting, i)
 			namespaces.Insert(pod.Namespace)
 		}
@@ -40,25 +42,25 @@ func (r *refusals) look(ctx context.Context, cfg Config, g *gathered, w *wakeup)
 		r.pods = nil
 		return
 	}
-	if w.now.Sub(r.at) >= scalingEvery {
+	if w.now.Sub(r.at) >= autoscalerPollInterval {
 		r.at, r.pods = w.now, sets.New[types.UID]()
 		for _, namespace := range sets.List(namespaces) {
-			r.read(ctx, cfg, namespace)
+			r.listEvents(ctx, cfg, namespace)
 		}
 	}
 	for _, i := range waiting {
 		g.input.Pods[i].ScaleUpRefused = r.pods.Has(g.input.Pods[i].UID)
 	}
-	w.at(r.at.Add(scalingEvery))
+	w.at(r.at.Add(autoscalerPollInterval))
 }
 
-func (r *refusals) read(ctx context.Context, cfg Config, namespace string) {
+func (r *scaleUpRefusals) listEvents(ctx context.Context, cfg Config, namespace string) {
 	events, err := cfg.Client.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.Set{"reason": notTriggerScaleUp, "involvedObject.kind": "Pod"}.String(),
 	})
 	if err != nil {
 		if ctx.Err() == nil {
-			cfg.Log.Warn("a cluster autoscaler's Events not read", zap.String("namespace", namespace), zap.Error(err))
+			cfg.Log.Warn("cannot list cluster autoscaler Events", zap.String("namespace", namespace), zap.Error(err))
 		}
 		return
 	}

@@ -8,99 +8,101 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// defaultAtOnce is how many pods of a policy are on their way home at once when it does not say.
-const defaultAtOnce = 5
+// defaultMaxConcurrent is the default of comeHome.maxConcurrent.
+const defaultMaxConcurrent = 5
 
-// homecoming is which pods of one workload come home.
-type homecoming struct {
+// workloadReturn holds the ComeHome decisions for the pods of one workload.
+type workloadReturn struct {
 	workload  placement.Workload
 	decisions map[types.UID]placement.Decision
-	wish      placement.Wish
+	desired   placement.Wish
 }
 
-// comeHome takes pods home, each as its controller allows: Next says which of them can go now. The rest is decided again.
-func (b *bursts) comeHome(ctx context.Context, g *gathered, decisions []placement.Decision, w *wakeup) {
-	for _, h := range b.homecomings(g, decisions) {
-		moves, _ := b.next(h.workload, h.wish, w.now)
+// comeHome starts the moves that placement.Next allows for each workload. A later pass decides again for the other
+// pods.
+func (b *burstController) comeHome(ctx context.Context, g *burstInput, decisions []placement.Decision, w *requeue) {
+	for _, h := range b.groupByWorkload(g, decisions) {
+		moves, _ := b.next(h.workload, h.desired, w.now)
 		for _, m := range moves {
 			if d, ok := h.decisions[m.Pod.UID]; ok {
 				b.move(ctx, m, d, w)
 			}
 		}
-		w.in(refusedRetry) // those that wait for others of their workload
+		w.after(refusedRetryDelay) // for pods that wait for other moves of their workload
 	}
 }
 
-// homecomings groups decisions by workload, in their order.
-func (b *bursts) homecomings(g *gathered, decisions []placement.Decision) []*homecoming {
-	var out []*homecoming
-	byName, atOnce := map[string]*homecoming{}, g.atOnce(decisions)
+// groupByWorkload groups decisions by workload, keeping their order.
+func (b *burstController) groupByWorkload(g *burstInput, decisions []placement.Decision) []*workloadReturn {
+	var out []*workloadReturn
+	byName, limits := map[string]*workloadReturn{}, g.maxConcurrentByPod(decisions)
 	for _, d := range decisions {
 		workload, ok := b.caches.Of(d.Pod)
 		if !ok {
-			continue // its controller is gone by now
+			continue // the controller was deleted
 		}
 		key := workload.Namespace + "/" + workload.Kind + "/" + workload.Name
 		h := byName[key]
 		if h == nil {
-			most := atOnce[d.Pod.UID]
+			limit := limits[d.Pod.UID]
 			if workload.NoSurge {
-				most = 1 // a pod goes before another is made: together they would take the workload away
+				limit = 1 // without surge, concurrent moves could take the workload down
 			}
-			h = &homecoming{workload: workload, decisions: map[types.UID]placement.Decision{}, wish: placement.Wish{
-				To: placement.Home, Count: int(workload.Replicas), AtOnce: most, Why: d.Message,
+			h = &workloadReturn{workload: workload, decisions: map[types.UID]placement.Decision{}, desired: placement.Wish{
+				To: placement.Home, Count: int(workload.Replicas), AtOnce: limit, Why: d.Message,
 			}}
 			byName[key] = h
 			out = append(out, h)
 		}
 		h.decisions[d.Pod.UID] = d
-		h.wish.Only = append(h.wish.Only, d.Pod.UID)
+		h.desired.Only = append(h.desired.Only, d.Pod.UID)
 	}
 	return out
 }
 
-// atOnce is how many pods may be on their way home at once, by the policies of those that come home.
-func (g *gathered) atOnce(decisions []placement.Decision) map[types.UID]int {
-	most := make(map[types.UID]int, len(decisions))
+// maxConcurrentByPod returns comeHome.maxConcurrent for the pod of each decision.
+func (g *burstInput) maxConcurrentByPod(decisions []placement.Decision) map[types.UID]int {
+	limits := make(map[types.UID]int, len(decisions))
 	for _, d := range decisions {
-		most[d.Pod.UID] = defaultAtOnce
+		limits[d.Pod.UID] = defaultMaxConcurrent
 	}
 	for _, p := range g.input.Pods {
-		if _, comes := most[p.UID]; !comes || p.Policy < 0 {
+		if _, returning := limits[p.UID]; !returning || p.Policy < 0 {
 			continue
 		}
 		if n := g.input.Policies[p.Policy].Burst.ComeHome.MaxConcurrent; n != nil {
-			most[p.UID] = max(1, int(*n))
+			limits[p.UID] = max(1, int(*n))
 		}
 	}
-	return most
+	return limits
 }
 
-// noting is the Mover of a sweep: what it has ended is not looked at again before the caches show it.
-type noting struct{ *bursts }
+// sweepMover is the Mover for Sweep. It records each move as a pending write, so that the next pass waits for the
+// caches.
+type sweepMover struct{ *burstController }
 
-func (n noting) Move(ctx context.Context, m placement.Move) (refused bool, err error) {
+func (n sweepMover) Move(ctx context.Context, m placement.Move) (refused bool, err error) {
 	refused, err = n.mover.Move(ctx, m)
-	moved(m.Kind, becauseLeft, refused, err)
+	recordMove(m.Kind, causeCleanup, refused, err)
 	if !refused && err == nil {
-		n.wrote[m.Pod.UID] = write{m.Pod.ResourceVersion, n.cfg.Clock.Now()}
+		n.expectations[m.Pod.UID] = pendingWrite{m.Pod.ResourceVersion, n.cfg.Clock.Now()}
 	}
 	return refused, err
 }
 
-// move has a pod moved; the Mover tells why.
-func (b *bursts) move(ctx context.Context, m placement.Move, d placement.Decision, w *wakeup) {
+// move applies a move with the decision's message. The Mover records the Event.
+func (b *burstController) move(ctx context.Context, m placement.Move, d placement.Decision, w *requeue) {
 	m.Why = d.Message
 	if m.Moving != nil {
 		moving := *m.Moving
 		moving.Why, m.Moving = d.Message, &moving
 	}
 	refused, err := b.mover.Move(ctx, m)
-	moved(m.Kind, becauseHome, refused, err)
+	recordMove(m.Kind, causeComeHome, refused, err)
 	if refused && err == nil {
-		b.later[m.Pod.UID] = w.now.Add(refusedRetry)
-		w.in(refusedRetry)
+		b.retryAt[m.Pod.UID] = w.now.Add(refusedRetryDelay)
+		w.after(refusedRetryDelay)
 		return
 	}
-	b.done(ctx, m.Pod, "pod not taken home", err)
+	b.recordWrite(ctx, m.Pod, "cannot move pod home", err)
 }

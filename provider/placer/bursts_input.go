@@ -18,26 +18,26 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// gathered is what one pass decides on.
-type gathered struct {
+// burstInput is the input of one pass.
+type burstInput struct {
 	input    placement.Input
-	policies []*v1alpha1.OffloadPolicy // those of input.Policies
-	closed   []string                  // why no pod of theirs may leave; empty: they may
-	others   []*v1alpha1.OffloadPolicy // those of another kind, which say nothing of bursting
+	policies []*v1alpha1.OffloadPolicy // parallel to input.Policies
+	closed   []string                  // parallel to policies: why the namespace is closed, or ""
+	others   []*v1alpha1.OffloadPolicy // policies without when: Burst, which get no burst conditions
 	index    map[types.NamespacedName]int
-	peers    map[string]string // of virtual nodes, by their names
+	peers    map[string]string // by virtual node name
 	settled  map[types.UID]bool
 }
 
-// counted is what a pod requests, as long as it is the same object.
-type counted struct {
+// cachedRequests caches the requests of one version of a pod.
+type cachedRequests struct {
 	pod      *corev1.Pod
 	requests corev1.ResourceList
 }
 
-func (b *bursts) gather(ctx context.Context, pods []*corev1.Pod, w *wakeup) *gathered {
+func (b *burstController) collectInput(ctx context.Context, pods []*corev1.Pod, w *requeue) *burstInput {
 	nodes := b.caches.Nodes()
-	g := &gathered{
+	g := &burstInput{
 		index: map[types.NamespacedName]int{}, peers: map[string]string{}, settled: map[types.UID]bool{},
 		input: placement.Input{Now: w.now, Nodes: nodes, History: b.history, NamespaceLabels: b.cfg.NamespaceLabels},
 	}
@@ -60,7 +60,7 @@ func (b *bursts) gather(ctx context.Context, pods []*corev1.Pod, w *wakeup) *gat
 			b.addPod(g, pod, sets[pod.Namespace])
 		}
 	}
-	b.scaling.look(ctx, b.cfg, g, w)
+	b.autoscaler.poll(ctx, b.cfg, g, w)
 	return g
 }
 
@@ -76,8 +76,8 @@ func peerPlaces(nodes []*corev1.Node) []policy.Place {
 	return places
 }
 
-// addPolicy adds a policy and the peers that it means.
-func (g *gathered) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen []policy.Chosen, excluded string) {
+// addPolicy adds a policy and the peers that it selects.
+func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen []policy.Chosen, excluded string) {
 	out := placement.Policy{Namespace: p.Namespace, Name: p.Name, Excluded: excluded}
 	if p.Spec.Burst != nil {
 		out.Burst = *p.Spec.Burst
@@ -103,29 +103,29 @@ func (g *gathered) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen []
 	g.input.Policies = append(g.input.Policies, out)
 }
 
-// addPod adds a pod, whoever it belongs to: it takes room where it is.
-func (b *bursts) addPod(g *gathered, pod *corev1.Pod, set policy.Set) {
+// addPod adds a pod. Pods without a policy are needed too, because they use capacity.
+func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set) {
 	out := placement.Pod{Pod: pod, Policy: -1, Requests: b.requestsOf(pod)}
 	course, governed := set.Course(pod)
 	out.Migrating = governed && !course.Over()
-	if p := set.For(pod.Labels); p != nil && !elsewhere(pod) {
+	if p := set.For(pod.Labels); p != nil && !isPinnedToNode(pod) {
 		if i, ok := g.index[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}]; ok {
 			out.Policy, out.KeptAtHome = i, set.KeptAtHome(&pod.Spec)
 		}
 	}
-	if pod.Spec.NodeName == "" && steered(set, pod) && b.cfg.Closed(pod.Namespace) == "" {
+	if pod.Spec.NodeName == "" && isSteered(set, pod) && b.cfg.Closed(pod.Namespace) == "" {
 		out.Steered, out.PeersOnly, out.Volumes = true, set.PeersOnly(pod), set.Volumes(pod)
 	}
 	if _, sent := pod.Annotations[v1alpha1.AnnotationBurst]; sent && out.Policy >= 0 && !out.Migrating && g.peers[pod.Spec.NodeName] != "" {
 		out.Movable, out.Settled = b.movable(g, pod)
 	}
-	out.Stays = b.obstacles.of(pod.UID)
+	out.Stays = b.obstacles.reasonFor(pod.UID)
 	g.input.Pods = append(g.input.Pods, out)
 }
 
-// steered reports whether a policy or a Migration may send a pod to a peer.
-func steered(set policy.Set, pod *corev1.Pod) bool {
-	if elsewhere(pod) {
+// isSteered reports whether a policy or a Migration may send a pod to a peer.
+func isSteered(set policy.Set, pod *corev1.Pod) bool {
+	if isPinnedToNode(pod) {
 		return false
 	}
 	if p := set.For(pod.Labels); p != nil {
@@ -135,26 +135,26 @@ func steered(set policy.Set, pod *corev1.Pod) bool {
 	return governed && !course.Over()
 }
 
-func (b *bursts) requestsOf(pod *corev1.Pod) corev1.ResourceList {
+func (b *burstController) requestsOf(pod *corev1.Pod) corev1.ResourceList {
 	if c, ok := b.requests[pod.UID]; ok && c.pod == pod {
 		return c.requests
 	}
-	c := counted{pod, resource.PodRequests(pod, resource.PodResourcesOptions{UseStatusResources: true})}
+	c := cachedRequests{pod, resource.PodRequests(pod, resource.PodResourcesOptions{UseStatusResources: true})}
 	b.requests[pod.UID] = c
 	return c.requests
 }
 
-// elsewhere says that something else has chosen the pod's node.
-func elsewhere(pod *corev1.Pod) bool {
+// isPinnedToNode reports whether a pod belongs to a DaemonSet or mirrors a static pod.
+func isPinnedToNode(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
 	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
 	return mirror || owner != nil && owner.Kind == "DaemonSet"
 }
 
-// movable says whether a controller makes another pod when this one goes, and whether it can do without one now.
-func (b *bursts) movable(g *gathered, pod *corev1.Pod) (movable, settled bool) {
+// movable reports whether a controller would replace the pod, and whether that controller has all replicas Ready.
+func (b *burstController) movable(g *burstInput, pod *corev1.Pod) (movable, settled bool) {
 	owner := metav1.GetControllerOf(pod)
-	if owner == nil || owner.Kind != "ReplicaSet" && owner.Kind != "StatefulSet" || claims(pod) {
+	if owner == nil || owner.Kind != "ReplicaSet" && owner.Kind != "StatefulSet" || hasPVC(pod) {
 		return false, false
 	}
 	settled, known := g.settled[owner.UID]
@@ -165,37 +165,37 @@ func (b *bursts) movable(g *gathered, pod *corev1.Pod) (movable, settled bool) {
 	if !ok || w.Pinned {
 		return false, false
 	}
-	settled = whole(w)
+	settled = hasAllReplicasReady(w)
 	g.settled[owner.UID] = settled
 	return true, settled
 }
 
-// claims says whether a pod has a volume that outlives it: it is where the pod is, and would draw the next one there.
-func claims(pod *corev1.Pod) bool {
+// hasPVC reports whether a pod uses a PVC that outlives it. The volume would pull the replacement to the same place.
+func hasPVC(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil })
 }
 
-// whole says whether a workload has as many Ready pods as it should. Those that it was made to let go of serve too, until others are
-// Ready instead: so as many as maxConcurrent are on their way all the time, and not in steps.
-func whole(w placement.Workload) bool {
-	serving := int32(0)
+// hasAllReplicasReady reports whether a workload has enough Ready pods. Released pods count until they are evicted, so
+// that maxConcurrent moves run continuously instead of in batches.
+func hasAllReplicasReady(w placement.Workload) bool {
+	ready := int32(0)
 	for _, m := range w.Members {
 		if placement.Ready(m.Pod) {
-			serving++
+			ready++
 		}
 	}
-	return serving >= w.Replicas
+	return ready >= w.Replicas
 }
 
-// unschedulable says whether the scheduler has found no node for a pod.
-func unschedulable(pod *corev1.Pod) bool {
+// isUnschedulable reports whether the scheduler has found no node for a pod.
+func isUnschedulable(pod *corev1.Pod) bool {
 	c := conditionOf(pod, corev1.PodScheduled)
 	return pod.Spec.NodeName == "" && c.Status == corev1.ConditionFalse && c.Reason == corev1.PodReasonUnschedulable
 }
 
-func conditionOf(pod *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {
+func conditionOf(pod *corev1.Pod, conditionType corev1.PodConditionType) corev1.PodCondition {
 	for _, c := range pod.Status.Conditions {
-		if c.Type == kind {
+		if c.Type == conditionType {
 			return c
 		}
 	}

@@ -22,104 +22,104 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-func TestBursts_OverflowOnceAndSayWhy(t *testing.T) {
-	pod := webPod("web-1", findsNoNode)
-	w := newWorld(t, nil, pod)
-	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west", Reason: "Overflowed", Message: "no room at home for 10s"}}
-	again := w.pass(t.Context())
+func TestBursts_OverflowOnceWithEvent(t *testing.T) {
+	pod := webPod("web-1", markUnschedulable)
+	w := newBurstFixture(t, nil, pod)
+	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west", Reason: "Overflowed", Message: "unschedulable at home for 10s"}}
+	requeueAt := w.reconcile(t.Context())
 	want := []string{`web-1 {"metadata":{"uid":"uid-web-1","resourceVersion":"7","annotations":{` +
 		`"controller.kubernetes.io/pod-deletion-cost":"-100","spillway.dev/burst":"west=2026-01-02T15:04:05Z",` +
-		`"spillway.dev/placement":"No room at home for 10s"}},"spec":{"tolerations":[` +
+		`"spillway.dev/placement":"Unschedulable at home for 10s"}},"spec":{"tolerations":[` +
 		`{"key":"spillway.dev/virtual-node","operator":"Equal","value":"west","effect":"NoSchedule"},` +
 		`{"key":"node.kubernetes.io/network-unavailable","operator":"Exists","effect":"NoSchedule"}]}}`}
 	if diff := cmp.Diff(want, w.patches()); diff != "" {
 		t.Errorf("patches (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]string{"Normal Overflowed No room at home for 10s"}, w.heard()); diff != "" {
+	if diff := cmp.Diff([]string{"Normal Overflowed Unschedulable at home for 10s"}, w.drainEvents()); diff != "" {
 		t.Errorf("Events (-want +got):\n%s", diff)
 	}
-	if !again.IsZero() {
-		t.Errorf("asks to decide again at %s, though nothing is to be waited for", again)
+	if !requeueAt.IsZero() {
+		t.Errorf("unexpected requeue at %s", requeueAt)
 	}
-	if again = w.pass(t.Context()); len(w.patches()) != 0 || again.IsZero() {
-		t.Error("decided again before the caches have shown what was written, or never again")
+	if requeueAt = w.reconcile(t.Context()); len(w.patches()) != 0 || requeueAt.IsZero() {
+		t.Error("want no patch and a requeue while the write is not in the cache")
 	}
 	seen := pod.DeepCopy()
 	seen.ResourceVersion = "8"
 	w.caches.pods, w.outcome.Decisions = []*corev1.Pod{seen}, nil
-	w.saw = placement.Input{}
-	if w.pass(t.Context()); len(w.saw.Pods) != 1 || len(w.patches()) != 0 {
-		t.Error("not decided again once the caches have shown it")
+	w.lastInput = placement.Input{}
+	if w.reconcile(t.Context()); len(w.lastInput.Pods) != 1 || len(w.patches()) != 0 {
+		t.Error("no pass after the cache showed the write")
 	}
 }
 
-func TestBursts_AWriteThatIsNeverSeenHoldsNobodyForLong(t *testing.T) {
-	pod := webPod("web-1", findsNoNode)
-	w := newWorld(t, nil, pod)
+func TestBursts_ExpectationsExpire(t *testing.T) {
+	pod := webPod("web-1", markUnschedulable)
+	w := newBurstFixture(t, nil, pod)
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west"}}
-	w.pass(t.Context())
-	w.clock.Step(seenWithin)
+	w.reconcile(t.Context())
+	w.clock.Step(expectationsTimeout)
 	w.patches()
-	if w.pass(t.Context()); len(w.patches()) != 1 {
-		t.Error("not tried again")
+	if w.reconcile(t.Context()); len(w.patches()) != 1 {
+		t.Error("not retried")
 	}
 }
 
-func TestBursts_FailedWritesAreTriedLater(t *testing.T) {
+func TestBursts_RetriesFailedWrites(t *testing.T) {
 	for name, row := range map[string]struct {
 		err   error
-		wait  time.Duration // before it is tried again
+		wait  time.Duration // the delay before the retry
 		event bool
 	}{
-		"refused by the API server":    {errRefused, failedRetry, false},
-		"changed in the meantime":      {apierrors.NewConflict(corev1.Resource("pods"), "web-1", errRefused), seenWithin, false},
-		"gone in the meantime":         {apierrors.NewNotFound(corev1.Resource("pods"), "web-1"), 0, false},
-		"nothing wrong, but not seen ": {nil, seenWithin, true},
+		"refused by the API server":     {errRefused, failedRetryDelay, false},
+		"changed in the meantime":       {apierrors.NewConflict(corev1.Resource("pods"), "web-1", errRefused), expectationsTimeout, false},
+		"gone in the meantime":          {apierrors.NewNotFound(corev1.Resource("pods"), "web-1"), 0, false},
+		"written, but not in the cache": {nil, expectationsTimeout, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pod := webPod("web-1", findsNoNode)
-			w := newWorld(t, nil, pod)
+			pod := webPod("web-1", markUnschedulable)
+			w := newBurstFixture(t, nil, pod)
 			w.client.PrependReactor("patch", "pods", func(clienttesting.Action) (bool, runtime.Object, error) { return row.err != nil, pod, row.err })
 			w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west"}}
-			w.pass(t.Context())
-			if got := len(w.heard()) > 0; got != row.event || len(w.patches()) != 1 {
+			w.reconcile(t.Context())
+			if got := len(w.drainEvents()) > 0; got != row.event || len(w.patches()) != 1 {
 				t.Errorf("an Event: %v, want %v; or not one write", got, row.event)
 			}
 			if row.wait > 0 {
 				w.clock.Step(row.wait - time.Second)
-				if again := w.pass(t.Context()); len(w.patches()) != 0 || again.IsZero() {
-					t.Error("tried again too early, or never")
+				if requeueAt := w.reconcile(t.Context()); len(w.patches()) != 0 || requeueAt.IsZero() {
+					t.Error("retried too early, or no requeue")
 				}
 				w.clock.Step(time.Second)
 			}
-			if w.pass(t.Context()); len(w.patches()) != 1 {
-				t.Error("not tried again")
+			if w.reconcile(t.Context()); len(w.patches()) != 1 {
+				t.Error("not retried")
 			}
 		})
 	}
 }
 
-func TestBursts_WaitIsSaidOncePerReason(t *testing.T) {
-	pod := webPod("web-1", findsNoNode)
-	w := newWorld(t, nil, pod)
+func TestBursts_OneWaitEventPerMessage(t *testing.T) {
+	pod := webPod("web-1", markUnschedulable)
+	w := newBurstFixture(t, nil, pod)
 	for _, message := range []string{"west is full", "west is full", "east is full too"} {
 		w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Wait, Message: message}}
-		w.pass(t.Context())
+		w.reconcile(t.Context())
 	}
 	want := []string{"Warning NoPeerHasRoom West is full", "Warning NoPeerHasRoom East is full too"}
-	if diff := cmp.Diff(want, w.heard()); diff != "" || len(w.patches()) != 0 {
+	if diff := cmp.Diff(want, w.drainEvents()); diff != "" || len(w.patches()) != 0 {
 		t.Errorf("Events (-want +got):\n%s", diff)
 	}
 }
 
-func TestBursts_AGateIsOpenedSilently(t *testing.T) {
-	pod := webPod("web-1", behindGate)
-	w := newWorld(t, nil, pod)
+func TestBursts_AdmitRecordsNoEvent(t *testing.T) {
+	pod := webPod("web-1", withGate)
+	w := newBurstFixture(t, nil, pod)
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Admit, Reason: "WithinThreshold", Message: "stays at home"}}
-	w.pass(t.Context())
+	w.reconcile(t.Context())
 	want := []string{`web-1 {"metadata":{"uid":"uid-web-1","resourceVersion":"7","annotations":{"spillway.dev/placement":"Stays at home"}},` +
 		`"spec":{"schedulingGates":null}}`}
-	if diff := cmp.Diff(want, w.patches()); diff != "" || len(w.heard()) != 0 {
+	if diff := cmp.Diff(want, w.patches()); diff != "" || len(w.drainEvents()) != 0 {
 		t.Errorf("patches (-want +got):\n%s", diff)
 	}
 }
@@ -129,47 +129,47 @@ func TestBursts_ComeHome(t *testing.T) {
 	for i := range 3 {
 		pods = append(pods, webPod(fmt.Sprintf("web-%d", i), ownedBy("ReplicaSet", "web"), runsOn("spillway-west"), sentTo("west")))
 	}
-	w := newWorld(t, func(p *v1alpha1.OffloadPolicy) {
-		most := int32(2)
-		p.Spec.Burst = &v1alpha1.Burst{ComeHome: v1alpha1.ComeHome{MaxConcurrent: &most}}
+	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) {
+		limit := int32(2)
+		p.Spec.Burst = &v1alpha1.Burst{ComeHome: v1alpha1.ComeHome{MaxConcurrent: &limit}}
 	}, pods...)
 	w.caches.workloads["web"] = placement.Workload{Namespace: "shop", Kind: "Deployment", Name: "web", Replicas: 3}
-	var wish placement.Wish
-	w.next = func(_ placement.Workload, wanted placement.Wish, _ time.Time) ([]placement.Move, bool) {
-		wish = wanted
+	var desired placement.Wish
+	w.next = func(_ placement.Workload, d placement.Wish, _ time.Time) ([]placement.Move, bool) {
+		desired = d
 		return []placement.Move{{Kind: placement.Release, Pod: pods[2]}, {Kind: placement.Release, Pod: pods[1]}}, false
 	}
 	w.mover.refuse["web-1"] = true
 	for _, i := range []int{2, 1} {
-		w.outcome.Decisions = append(w.outcome.Decisions, placement.Decision{Pod: pods[i], Action: placement.ComeHome, Peer: "west", Message: "room at home"})
+		w.outcome.Decisions = append(w.outcome.Decisions, placement.Decision{Pod: pods[i], Action: placement.ComeHome, Peer: "west", Message: "capacity at home"})
 	}
-	again := w.pass(t.Context())
-	want := placement.Wish{To: placement.Home, Count: 3, AtOnce: 2, Why: "Room at home", Only: []types.UID{"uid-web-2", "uid-web-1"}}
-	if diff := cmp.Diff(want, wish); diff != "" {
-		t.Errorf("wish (-want +got):\n%s", diff)
+	requeueAt := w.reconcile(t.Context())
+	want := placement.Wish{To: placement.Home, Count: 3, AtOnce: 2, Why: "Capacity at home", Only: []types.UID{"uid-web-2", "uid-web-1"}}
+	if diff := cmp.Diff(want, desired); diff != "" {
+		t.Errorf("desired placement (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]string{"Release web-2: Room at home"}, w.mover.moved); diff != "" {
+	if diff := cmp.Diff([]string{"Release web-2: Capacity at home"}, w.mover.moved); diff != "" {
 		t.Errorf("moves (-want +got):\n%s", diff)
 	}
-	if got := again.Sub(w.clock.Now()); got != refusedRetry || w.swept != 1 {
-		t.Errorf("the pod that a budget holds is asked for again after %s; swept %d times", got, w.swept)
+	if got := requeueAt.Sub(w.clock.Now()); got != refusedRetryDelay || w.swept != 1 {
+		t.Errorf("refused move is retried after %s; swept %d times", got, w.swept)
 	}
 }
 
-func TestBursts_Gather(t *testing.T) {
+func TestBursts_CollectInput(t *testing.T) {
 	limit, weight := int32(4), int32(3)
 	home := webPod("home", runsOn("home-1"))
 	home.Spec.Containers = []corev1.Container{{Resources: corev1.ResourceRequirements{
 		Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m")}}}}
-	ended := webPod("ended")
-	ended.Status.Phase = corev1.PodSucceeded
-	other := webPod("other", behindGate)
+	succeeded := webPod("ended")
+	succeeded.Status.Phase = corev1.PodSucceeded
+	other := webPod("other", withGate)
 	other.Labels = nil
-	w := newWorld(t, func(p *v1alpha1.OffloadPolicy) {
+	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) {
 		p.Spec.Peers = []v1alpha1.PeerChoice{{Name: "west", MaxPods: &limit}, {Name: "east", Weight: &weight}}
 		p.Annotations = map[string]string{v1alpha1.AnnotationRepatriate: "2026-01-02T15:04:00Z"}
 	},
-		home, ended, other, webPod("gated", behindGate), webPod("agent", ownedBy("DaemonSet", "agent")),
+		home, succeeded, other, webPod("gated", withGate), webPod("agent", ownedBy("DaemonSet", "agent")),
 		webPod("away", runsOn("spillway-west"), sentTo("west"), ownedBy("ReplicaSet", "web")),
 		webPod("moved-in", runsOn("spillway-west"), ownedBy("ReplicaSet", "web")),
 		webPod("run", runsOn("spillway-west"), sentTo("west"), ownedBy("Job", "run")),
@@ -182,13 +182,13 @@ func TestBursts_Gather(t *testing.T) {
 	w.caches.workloads["web"] = placement.Workload{Replicas: 1, Members: []placement.Member{{Pod: w.caches.pods[5]}}}
 	w.caches.workloads["db"] = placement.Workload{Replicas: 2, Members: []placement.Member{{Pod: w.caches.pods[9]}}}
 	w.caches.workloads["pinned"] = placement.Workload{Replicas: 1, Pinned: true}
-	w.pass(t.Context())
+	w.reconcile(t.Context())
 	type seen struct {
 		Policy           int
 		Movable, Settled bool
 	}
 	got := map[string]seen{}
-	for _, p := range w.saw.Pods {
+	for _, p := range w.lastInput.Pods {
 		got[p.Name] = seen{p.Policy, p.Movable, p.Settled}
 	}
 	want := map[string]seen{
@@ -198,32 +198,32 @@ func TestBursts_Gather(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("pods (-want +got):\n%s", diff)
 	}
-	p := w.saw.Policies[0]
+	p := w.lastInput.Policies[0]
 	if diff := cmp.Diff([]placement.Peer{{Name: "west", Weight: 1, MaxPods: &limit}, {Name: "east", Weight: 3}}, p.Peers); diff != "" {
 		t.Errorf("peers (-want +got):\n%s", diff)
 	}
-	if !p.Repatriate.Equal(time.Date(2026, 1, 2, 15, 4, 0, 0, time.UTC)) || w.saw.Pods[0].Requests.Cpu().String() != "500m" {
-		t.Errorf("repatriate %s, requests %v", p.Repatriate, w.saw.Pods[0].Requests)
+	if !p.Repatriate.Equal(time.Date(2026, 1, 2, 15, 4, 0, 0, time.UTC)) || w.lastInput.Pods[0].Requests.Cpu().String() != "500m" {
+		t.Errorf("repatriate %s, requests %v", p.Repatriate, w.lastInput.Pods[0].Requests)
 	}
 }
 
-func TestBursts_AClosedNamespaceHasNoPeers(t *testing.T) {
-	w := newWorld(t, nil, webPod("web-1", findsNoNode))
+func TestBursts_ClosedNamespaceHasNoPeers(t *testing.T) {
+	w := newBurstFixture(t, nil, webPod("web-1", markUnschedulable))
 	w.cfg.Closed = func(string) string { return "namespace shop is closed" }
-	w.pass(t.Context())
-	if len(w.saw.Policies[0].Peers) != 0 {
-		t.Errorf("peers %v", w.saw.Policies[0].Peers)
+	w.reconcile(t.Context())
+	if len(w.lastInput.Policies[0].Peers) != 0 {
+		t.Errorf("peers %v", w.lastInput.Policies[0].Peers)
 	}
 	if got := w.status.applied[0][0].Message; got != "0 pods at home, none in peers: namespace shop is closed" {
-		t.Errorf("status says %q", got)
+		t.Errorf("status message = %q", got)
 	}
 }
 
-// TestBursts_AutoscalerFirst: its Events are read while pods wait for it, and not more often than needed.
+// The autoscaler's Events are listed only while pods wait for it, once per poll interval.
 func TestBursts_AutoscalerFirst(t *testing.T) {
-	w := newWorld(t, func(p *v1alpha1.OffloadPolicy) {
+	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) {
 		p.Spec.Burst = &v1alpha1.Burst{ClusterAutoscaler: v1alpha1.AutoscalerFirst}
-	}, webPod("web-1", findsNoNode), webPod("web-2", findsNoNode))
+	}, webPod("web-1", markUnschedulable), webPod("web-2", markUnschedulable))
 	lists := func() int {
 		n := 0
 		for _, a := range w.client.Actions() {
@@ -234,9 +234,9 @@ func TestBursts_AutoscalerFirst(t *testing.T) {
 		w.client.ClearActions()
 		return n
 	}
-	again := w.pass(t.Context())
-	if w.pass(t.Context()); lists() != 1 || again.Sub(w.clock.Now()) != scalingEvery || w.saw.Pods[0].ScaleUpRefused {
-		t.Errorf("nothing said yet: %v, again after %s", w.saw.Pods[0].ScaleUpRefused, again.Sub(w.clock.Now()))
+	requeueAt := w.reconcile(t.Context())
+	if w.reconcile(t.Context()); lists() != 1 || requeueAt.Sub(w.clock.Now()) != autoscalerPollInterval || w.lastInput.Pods[0].ScaleUpRefused {
+		t.Errorf("before the Event: ScaleUpRefused = %v, requeue after %s", w.lastInput.Pods[0].ScaleUpRefused, requeueAt.Sub(w.clock.Now()))
 	}
 	_, err := w.client.CoreV1().Events("shop").Create(t.Context(), &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Name: "e"}, Reason: notTriggerScaleUp,
@@ -245,22 +245,22 @@ func TestBursts_AutoscalerFirst(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.clock.Step(scalingEvery)
-	if w.pass(t.Context()); lists() != 1 || w.saw.Pods[0].ScaleUpRefused || !w.saw.Pods[1].ScaleUpRefused {
-		t.Error("the autoscaler's word is not heard, or heard for another pod")
+	w.clock.Step(autoscalerPollInterval)
+	if w.reconcile(t.Context()); lists() != 1 || w.lastInput.Pods[0].ScaleUpRefused || !w.lastInput.Pods[1].ScaleUpRefused {
+		t.Error("the autoscaler's Event was ignored, or applied to the wrong pod")
 	}
 	w.caches.pods = []*corev1.Pod{webPod("web-1", runsOn("home-1"))}
-	w.clock.Step(scalingEvery)
-	if again = w.pass(t.Context()); lists() != 0 || !again.IsZero() {
-		t.Error("asked although nobody waits")
+	w.clock.Step(autoscalerPollInterval)
+	if requeueAt = w.reconcile(t.Context()); lists() != 0 || !requeueAt.IsZero() {
+		t.Error("Events are polled although no pod waits")
 	}
 }
 
-// TestBursts_RunGathersChanges: many changes are one decision, and a time that Decide asks for is kept.
-func TestBursts_RunGathersChanges(t *testing.T) {
+// Many changes cause one pass, and the requeue time from Decide is honored.
+func TestBursts_RunBatchesChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, nil)
-		w.bursts.cfg.Clock = clock.RealClock{}
+		w := newBurstFixture(t, nil)
+		w.burstController.cfg.Clock = clock.RealClock{}
 		var decided atomic.Int32
 		w.decide = func(in placement.Input) placement.Outcome {
 			decided.Add(1)
@@ -269,16 +269,16 @@ func TestBursts_RunGathersChanges(t *testing.T) {
 		go w.run(t.Context())
 		synctest.Wait()
 		for range 50 {
-			w.bell.ring()
+			w.changed.notify()
 			<-time.After(time.Millisecond)
 		}
 		<-time.After(time.Second)
 		if decided.Load() != 1 {
-			t.Errorf("decided %d times about changes within %s", decided.Load(), gatherFor)
+			t.Errorf("decided %d times about changes within %s", decided.Load(), batchDelay)
 		}
 		<-time.After(time.Minute)
 		if decided.Load() != 2 {
-			t.Errorf("decided %d times within the minute after which it was to be decided again", decided.Load()-1)
+			t.Errorf("%d passes for one requeue, want 1", decided.Load()-1)
 		}
 		w.policies.notify("shop")
 		if <-time.After(time.Second); decided.Load() != 3 {
@@ -287,15 +287,15 @@ func TestBursts_RunGathersChanges(t *testing.T) {
 	})
 }
 
-func TestBursts_NothingIsDecidedOnHalfKnowledge(t *testing.T) {
-	w := newWorld(t, nil, webPod("web-1"))
-	w.policies.unknown.Store(true)
-	if again := w.pass(t.Context()); len(w.saw.Policies) != 0 || again.IsZero() {
-		t.Error("decided before the policies are known, or never")
+func TestBursts_WaitsForSync(t *testing.T) {
+	w := newBurstFixture(t, nil, webPod("web-1"))
+	w.policies.unsynced.Store(true)
+	if requeueAt := w.reconcile(t.Context()); len(w.lastInput.Policies) != 0 || requeueAt.IsZero() {
+		t.Error("want no decision and a requeue before the policies have synced")
 	}
-	w.policies.unknown.Store(false)
+	w.policies.unsynced.Store(false)
 	w.policies.sets = map[string]policy.Set{}
-	if w.pass(t.Context()); len(w.saw.Pods) != 1 || w.saw.Pods[0].Policy != -1 {
-		t.Errorf("pods %v", w.saw.Pods)
+	if w.reconcile(t.Context()); len(w.lastInput.Pods) != 1 || w.lastInput.Pods[0].Policy != -1 {
+		t.Errorf("pods %v", w.lastInput.Pods)
 	}
 }

@@ -17,14 +17,14 @@ import (
 
 // The indexers of Caches.
 const (
-	indexOwner  = "owner"  // by the UID of the controller; pods that were let go of by that of the one that had them
-	indexOrphan = "orphan" // pods that a ReplicaSet may take back, by namespace and pod-template-hash
-	indexMoving = "moving" // pods that were let go of: all of them under one value
-	indexUID    = "uid"    // by their own UID
+	indexOwner  = "owner"  // by controller UID; released pods by the UID of their former controller
+	indexOrphan = "orphan" // pods that a ReplicaSet may adopt, by namespace and pod-template-hash
+	indexMoving = "moving" // all released pods, under the key ""
+	indexUID    = "uid"    // by the object's UID
 )
 
-// Caches is what placement goes by in this cluster: its pods and nodes, and the controllers behind the pods. Objects it returns are
-// shared: copy before changing them. Safe for concurrent use.
+// Caches holds this cluster's pods, nodes and workload controllers. It is safe for concurrent use. Returned objects are
+// shared, so copy them before modifying them.
 type Caches struct {
 	pods         *informer.Cache[*corev1.Pod]
 	nodes        *informer.Cache[*corev1.Node]
@@ -33,48 +33,48 @@ type Caches struct {
 	statefulSets *informer.Cache[*appsv1.StatefulSet]
 }
 
-// NewCaches returns caches that are empty until Run. changed is called when anything has changed that matters for placement. It must not
-// block.
+// NewCaches returns caches that are empty until Run. changed is called for every change that affects placement, and
+// must not block.
 func NewCaches(client kubernetes.Interface, changed func()) *Caches {
 	core, apps := client.CoreV1(), client.AppsV1()
 	all := metav1.NamespaceAll
 	return &Caches{
 		pods: informer.New(informer.Options[*corev1.Pod]{
 			Name: "pods to place", ListWatch: informer.ListWatch(client, core.Pods(all), nil), Trim: trimPod, PageSize: informer.UserPageSize,
-			Changed: ifMatters(samePod, changed), Indexers: cache.Indexers{
-				indexOwner: podOwner, indexOrphan: podOrphan, indexMoving: podMoving,
+			Changed: onRelevantChange(samePod, changed), Indexers: cache.Indexers{
+				indexOwner: podOwnerIndexFunc, indexOrphan: orphanIndexFunc, indexMoving: movingIndexFunc,
 			},
 		}),
 		nodes: informer.New(informer.Options[*corev1.Node]{
 			Name: "nodes to place on", ListWatch: informer.ListWatch(client, core.Nodes(), nil), Trim: trimNode,
-			Changed: ifMatters(sameNode, changed),
+			Changed: onRelevantChange(sameNode, changed),
 		}),
 		replicaSets: informer.New(informer.Options[*appsv1.ReplicaSet]{
 			Name: "replicasets", ListWatch: informer.ListWatch(client, apps.ReplicaSets(all), nil), Trim: trimReplicaSet, PageSize: informer.UserPageSize,
-			Changed: ifMatters(sameReplicaSet, changed), Indexers: cache.Indexers{indexOwner: controllerUID, indexUID: ownUID},
+			Changed: onRelevantChange(sameReplicaSet, changed), Indexers: cache.Indexers{indexOwner: controllerIndexFunc, indexUID: uidIndexFunc},
 		}),
 		deployments: informer.New(informer.Options[*appsv1.Deployment]{
 			Name: "deployments", ListWatch: informer.ListWatch(client, apps.Deployments(all), nil), Trim: trimDeployment, PageSize: informer.UserPageSize,
-			Changed: ifMatters(sameSpec[*appsv1.Deployment], changed),
+			Changed: onRelevantChange(sameSpec[*appsv1.Deployment], changed),
 		}),
 		statefulSets: informer.New(informer.Options[*appsv1.StatefulSet]{
 			Name: "statefulsets", ListWatch: informer.ListWatch(client, apps.StatefulSets(all), nil), Trim: trimStatefulSet, PageSize: informer.UserPageSize,
-			Changed: ifMatters(sameSpec[*appsv1.StatefulSet], changed),
+			Changed: onRelevantChange(sameSpec[*appsv1.StatefulSet], changed),
 		}),
 	}
 }
 
-// ifMatters calls changed for what comes, goes, or is not the same as before.
-func ifMatters[T informer.Object](same func(before, now T) bool, changed func()) func(before, now T) {
+// onRelevantChange returns a handler that calls changed for additions, deletions, and updates for which same is false.
+func onRelevantChange[T informer.Object](same func(before, after T) bool, changed func()) func(before, after T) {
 	var none T
-	return func(before, now T) {
-		if before == none || now == none || before.GetUID() != now.GetUID() || !same(before, now) {
+	return func(before, after T) {
+		if before == none || after == none || before.GetUID() != after.GetUID() || !same(before, after) {
 			changed()
 		}
 	}
 }
 
-// Run watches until ctx ends. Call it once.
+// Run runs the informers until ctx is done. Call it once.
 func (c *Caches) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, run := range []func(context.Context){
@@ -85,19 +85,19 @@ func (c *Caches) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// Synced says whether everything is known. Nothing may be decided before.
+// Synced reports whether all informers have synced. No decision may be made before that.
 func (c *Caches) Synced() bool {
 	return c.pods.HasSynced() && c.nodes.HasSynced() && c.replicaSets.HasSynced() && c.deployments.HasSynced() &&
 		c.statefulSets.HasSynced()
 }
 
-// Pods returns the pods of all namespaces, in no order, without what placement does not read.
+// Pods returns the trimmed pods of all namespaces, in no particular order.
 func (c *Caches) Pods() []*corev1.Pod { return c.pods.List() }
 
-// Nodes returns all nodes, virtual ones too.
+// Nodes returns all nodes, including virtual nodes.
 func (c *Caches) Nodes() []*corev1.Node { return c.nodes.List() }
 
-// PeerOf returns the peer that a node stands for; placement.Home for a node of this cluster, and for one that is not there.
+// PeerOf returns the peer of a virtual node, or placement.Home for a local or unknown node.
 func (c *Caches) PeerOf(nodeName string) string {
 	node, ok := c.nodes.Get("", nodeName)
 	if !ok {
@@ -106,25 +106,25 @@ func (c *Caches) PeerOf(nodeName string) string {
 	return node.Labels[v1alpha1.LabelPeer]
 }
 
-func ownUID(obj any) ([]string, error) {
+func uidIndexFunc(obj any) ([]string, error) {
 	return []string{string(obj.(metav1.Object).GetUID())}, nil
 }
 
-func controllerUID(obj any) ([]string, error) {
+func controllerIndexFunc(obj any) ([]string, error) {
 	if owner := metav1.GetControllerOfNoCopy(obj.(metav1.Object)); owner != nil {
 		return []string{string(owner.UID)}, nil
 	}
 	return nil, nil
 }
 
-func podOwner(obj any) ([]string, error) {
-	if had := obj.(*corev1.Pod).Labels[v1alpha1.LabelMoving]; had != "" {
-		return []string{had}, nil
+func podOwnerIndexFunc(obj any) ([]string, error) {
+	if formerOwner := obj.(*corev1.Pod).Labels[v1alpha1.LabelMoving]; formerOwner != "" {
+		return []string{formerOwner}, nil
 	}
-	return controllerUID(obj)
+	return controllerIndexFunc(obj)
 }
 
-func podOrphan(obj any) ([]string, error) {
+func orphanIndexFunc(obj any) ([]string, error) {
 	pod := obj.(*corev1.Pod)
 	hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
 	if hash == "" || pod.Labels[v1alpha1.LabelMoving] != "" || metav1.GetControllerOfNoCopy(pod) != nil {
@@ -133,14 +133,13 @@ func podOrphan(obj any) ([]string, error) {
 	return []string{pod.Namespace + "/" + hash}, nil
 }
 
-func podMoving(obj any) ([]string, error) {
+func movingIndexFunc(obj any) ([]string, error) {
 	if obj.(*corev1.Pod).Labels[v1alpha1.LabelMoving] == "" {
 		return nil, nil
 	}
 	return []string{""}, nil
 }
 
-// replicaSetByUID finds the ReplicaSet that had a pod.
 func (c *Caches) replicaSetByUID(uid types.UID) (*appsv1.ReplicaSet, bool) {
 	found := c.replicaSets.Index(indexUID, string(uid))
 	if len(found) == 0 {

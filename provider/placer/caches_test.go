@@ -24,7 +24,7 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// cachedMeta is an object of namespace shop, with its name as UID.
+// cachedMeta returns metadata in namespace shop, with the name as UID.
 func cachedMeta(name string, owner *metav1.OwnerReference) metav1.ObjectMeta {
 	meta := metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}
 	if owner != nil {
@@ -38,7 +38,7 @@ func ownerOf(apiVersion, kind, name string) *metav1.OwnerReference {
 	return &metav1.OwnerReference{APIVersion: apiVersion, Kind: kind, Name: name}
 }
 
-// cachedPod is Ready, on a node.
+// cachedPod returns a Ready pod on a node.
 func cachedPod(name, node string, owner *metav1.OwnerReference) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: cachedMeta(name, owner)}
 	pod.Spec.NodeName, pod.Status.Phase = node, corev1.PodRunning
@@ -46,16 +46,16 @@ func cachedPod(name, node string, owner *metav1.OwnerReference) *corev1.Pod {
 	return pod
 }
 
-// withHash is a pod of a ReplicaSet of a Deployment.
+// withHash sets a pod's pod-template-hash label.
 func withHash(pod *corev1.Pod, hash string) *corev1.Pod {
 	pod.Labels["pod-template-hash"] = hash
 	return pod
 }
 
-// letGo is a pod that was let go of.
-func letGo(pod *corev1.Pod, by string) *corev1.Pod {
+// releasedFrom marks a pod as released from the ReplicaSet with the given UID.
+func releasedFrom(pod *corev1.Pod, ownerUID string) *corev1.Pod {
 	pod.Labels["pod-template-hash"] += placement.MovingSuffix
-	pod.Labels[v1alpha1.LabelMoving] = by
+	pod.Labels[v1alpha1.LabelMoving] = ownerUID
 	return pod
 }
 
@@ -74,7 +74,7 @@ func cachedDeployment(name string, replicas int32) *appsv1.Deployment {
 	return d
 }
 
-// shopObjects is a namespace with one workload of each kind.
+// shopObjects returns one workload of each kind.
 func shopObjects() []runtime.Object {
 	web := ownerOf("apps/v1", "ReplicaSet", "web-1a")
 	failed := withHash(cachedPod("web-failed", "node-1", web), "1a")
@@ -94,9 +94,9 @@ func shopObjects() []runtime.Object {
 		cachedReplicaSet("web-0z", "0z", 0, ownerOf("apps/v1", "Deployment", "web")),
 		withHash(cachedPod("web-home", "node-1", web), "1a"),
 		withHash(cachedPod("web-away", "spillway-west", web), "1a"),
-		letGo(withHash(cachedPod("web-released", "node-1", nil), "1a"), "web-1a"),
+		releasedFrom(withHash(cachedPod("web-released", "node-1", nil), "1a"), "web-1a"),
 		withHash(cachedPod("web-restored", "node-1", nil), "1a"),
-		letGo(withHash(cachedPod("web-forlorn", "node-1", nil), "9x"), "web-9x"),
+		releasedFrom(withHash(cachedPod("web-forlorn", "node-1", nil), "9x"), "web-9x"),
 		failed,
 		recreate,
 		cachedReplicaSet("one-2b", "2b", 1, ownerOf("apps/v1", "Deployment", "one")),
@@ -113,12 +113,12 @@ func shopObjects() []runtime.Object {
 	}
 }
 
-// runCaches follows an API server in memory, inside a synctest bubble.
+// runCaches runs Caches against a fake clientset. Call it inside a synctest bubble.
 func runCaches(t *testing.T, changed func(), objects ...runtime.Object) (*Caches, *fake.Clientset) {
 	client := informertest.NewClientset(objects...)
 	c := NewCaches(client, changed)
 	if c.Synced() {
-		t.Error("caches that have not run say that they know everything")
+		t.Error("Synced = true before Run")
 	}
 	go c.Run(t.Context())
 	settle()
@@ -134,8 +134,8 @@ func settle() {
 	synctest.Wait()
 }
 
-// workloadText is a workload for people: "Deployment web 3: web-0@home web-1@west".
-func workloadText(w placement.Workload, ok bool) string {
+// formatWorkload formats a workload as "Deployment web 3: web-0 web-1@west".
+func formatWorkload(w placement.Workload, ok bool) string {
 	if !ok {
 		return "none"
 	}
@@ -170,7 +170,7 @@ func TestCaches_Workloads(t *testing.T) {
 			if !ok {
 				t.Fatalf("no pod %s", pod)
 			}
-			if diff := cmp.Diff(want, workloadText(c.Of(p))); diff != "" {
+			if diff := cmp.Diff(want, formatWorkload(c.Of(p))); diff != "" {
 				t.Errorf("of %s (-want +got):\n%s", pod, diff)
 			}
 		}
@@ -181,7 +181,7 @@ func TestCaches_Workloads(t *testing.T) {
 			{Kind: "CronJob", Name: "tidy"}:    "none",
 			{Kind: "ReplicaSet", Name: "bare"}: "none",
 		} {
-			if diff := cmp.Diff(want, workloadText(c.Find("shop", name.Kind, name.Name))); diff != "" {
+			if diff := cmp.Diff(want, formatWorkload(c.Find("shop", name.Kind, name.Name))); diff != "" {
 				t.Errorf("find %v (-want +got):\n%s", name, diff)
 			}
 		}
@@ -191,7 +191,7 @@ func TestCaches_Workloads(t *testing.T) {
 	})
 }
 
-// TestCaches_Changed wakes nobody for what placement does not read.
+// Changes that placement does not read trigger no notification.
 func TestCaches_Changed(t *testing.T) {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-1", UID: "n"}}
 	node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
@@ -207,7 +207,7 @@ func TestCaches_Changed(t *testing.T) {
 		"a gate":                  {pod: func(p *corev1.Pod) { p.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "x"}} }, want: 1},
 		"a heartbeat":             {node: func(n *corev1.Node) { n.Status.Conditions[0].LastHeartbeatTime = metav1.Now() }},
 		"cordoned":                {node: func(n *corev1.Node) { n.Spec.Unschedulable = true }, want: 1},
-		"more room": {want: 1, node: func(n *corev1.Node) {
+		"more capacity": {want: 1, node: func(n *corev1.Node) {
 			n.Status.Allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("2")}
 		}},
 	} {
@@ -239,7 +239,6 @@ func TestCaches_Changed(t *testing.T) {
 	}
 }
 
-// TestTrimPod keeps what others read, and drops what they do not.
 func TestTrimPod(t *testing.T) {
 	pod := cachedPod("web", "", nil)
 	pod.Annotations = map[string]string{corev1.LastAppliedConfigAnnotation: "{}", "keep": "1"}
@@ -255,7 +254,7 @@ func TestTrimPod(t *testing.T) {
 	want.Spec.Containers[0].Env = nil
 	want.Spec.Containers[0].Ports = want.Spec.Containers[0].Ports[:1]
 	trimPod(pod)
-	trimPod(pod) // may be called twice
+	trimPod(pod) // must be idempotent
 	if diff := cmp.Diff(want, pod); diff != "" {
 		t.Errorf("trimmed (-want +got):\n%s", diff)
 	}

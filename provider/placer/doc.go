@@ -1,6 +1,6 @@
-// Package placer moves pods: it gathers what package placement decides on, applies what it decides, and tells why, in Events and on the
-// pods. Its loops are bursts (overflowing, coming home, and pending pods with PVCs or pod affinity) and Migrations; a
-// Mover takes single pods from one place to another.
+// Package placer moves pods. It collects the input for package placement, applies the decisions, and records the
+// reasons in Events and pod annotations. One controller handles bursts (overflow, coming home, and pending pods with
+// PVCs or pod affinity), and another handles Migrations. Both move individual pods through a Mover.
 package placer
 
 import (
@@ -12,26 +12,27 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// Policies answers which policies a namespace has.
+// Policies provides the policies of each namespace.
 type Policies interface {
-	// Synced says whether all are known. Nothing is decided before.
+	// Synced reports whether all policies are known. No decision is made before that.
 	Synced() bool
 	Set(namespace string) policy.Set
-	// Governed returns the policies of all namespaces that have some.
+	// Governed returns the policies of all namespaces that have any.
 	Governed() map[string]policy.Set
-	// Notify calls changed when policies have changed, until stop is called. It must not block.
+	// Notify calls changed whenever policies change, until stop is called. changed must not block.
 	Notify(changed func(namespace string)) (stop func())
 }
 
-// Mover carries out moves, and nothing else: each of them once, with the pod's UID as a precondition.
+// Mover applies moves, with the pod's UID as a precondition. It does not retry.
 type Mover interface {
-	// Move carries out one move. refused says that a PodDisruptionBudget does not allow it now: it is to be asked for again.
+	// Move applies one move. refused is true if the move is not allowed now, for example by a PodDisruptionBudget, and
+	// should be retried.
 	Move(ctx context.Context, m placement.Move) (refused bool, err error)
 }
 
 // Workloads finds the controllers of pods.
 type Workloads interface {
-	// Of returns the workload that made a pod, with all its members (released ones too), from caches; false when it is none that makes
-	// others, or is not known yet.
+	// Of returns a pod's workload with all its members, including released pods, from caches. It returns false if the
+	// pod has no controller that replaces it, or the controller is not cached yet.
 	Of(pod *corev1.Pod) (placement.Workload, bool)
 }

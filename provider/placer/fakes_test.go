@@ -26,16 +26,16 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-var errRefused = errors.New("an admission webhook says no")
+var errRefused = errors.New("denied by an admission webhook")
 
-// fakePolicies are fixed; they are known once synced.
+// fakePolicies is a fixed set of policies.
 type fakePolicies struct {
-	sets    map[string]policy.Set
-	unknown atomic.Bool
-	notify  func(string)
+	sets     map[string]policy.Set
+	unsynced atomic.Bool
+	notify   func(string)
 }
 
-func (f *fakePolicies) Synced() bool                    { return !f.unknown.Load() }
+func (f *fakePolicies) Synced() bool                    { return !f.unsynced.Load() }
 func (f *fakePolicies) Set(namespace string) policy.Set { return f.sets[namespace] }
 func (f *fakePolicies) Governed() map[string]policy.Set { return maps.Clone(f.sets) }
 func (f *fakePolicies) Notify(changed func(string)) func() {
@@ -43,11 +43,10 @@ func (f *fakePolicies) Notify(changed func(string)) func() {
 	return func() {}
 }
 
-// fakeCaches show what a test puts in.
 type fakeCaches struct {
 	pods      []*corev1.Pod
 	nodes     []*corev1.Node
-	workloads map[string]placement.Workload // by name of the controller
+	workloads map[string]placement.Workload // by controller name
 }
 
 func (f *fakeCaches) Run(ctx context.Context) { <-ctx.Done() }
@@ -63,7 +62,7 @@ func (f *fakeCaches) Of(pod *corev1.Pod) (placement.Workload, bool) {
 	return w, ok
 }
 
-// fakeMover notes moves; it refuses pods named in refuse.
+// fakeMover records moves, and refuses those of the pods named in refuse.
 type fakeMover struct {
 	moved  []string
 	refuse map[string]bool
@@ -77,7 +76,7 @@ func (f *fakeMover) Move(_ context.Context, m placement.Move) (bool, error) {
 	return false, nil
 }
 
-// fakeStatus is the status of one policy as an API server keeps it.
+// fakeStatus serves and records the status of one policy.
 type fakeStatus struct {
 	client.Policies
 	conditions []metav1.Condition
@@ -105,23 +104,23 @@ func (f *fakeStatus) Patch(_ context.Context, _ string, kind types.PatchType, da
 	return &p, f.err
 }
 
-// world is a bursts loop whose surroundings a test holds in its hands.
-type world struct {
-	*bursts
-	policies *fakePolicies
-	caches   *fakeCaches
-	mover    *fakeMover
-	status   *fakeStatus
-	swept    int
-	client   *fake.Clientset
-	events   *record.FakeRecorder
-	clock    *clocktesting.FakeClock
-	saw      placement.Input // by the last decision
-	outcome  placement.Outcome
+// burstFixture is a burstController with fake dependencies.
+type burstFixture struct {
+	*burstController
+	policies  *fakePolicies
+	caches    *fakeCaches
+	mover     *fakeMover
+	status    *fakeStatus
+	swept     int
+	client    *fake.Clientset
+	events    *record.FakeRecorder
+	clock     *clocktesting.FakeClock
+	lastInput placement.Input // the input of the last call of decide
+	outcome   placement.Outcome
 }
 
-// newWorld has two peers, two nodes at home, and a policy in namespace shop for pods with app=web.
-func newWorld(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ...*corev1.Pod) *world {
+// newBurstFixture sets up two peers, two local nodes, and a policy in namespace shop for pods with app=web.
+func newBurstFixture(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ...*corev1.Pod) *burstFixture {
 	t.Helper()
 	p := burstPolicy()
 	if change != nil {
@@ -131,7 +130,7 @@ func newWorld(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ...*corev
 	for _, pod := range pods {
 		objects = append(objects, pod.DeepCopy())
 	}
-	w := &world{
+	w := &burstFixture{
 		policies: &fakePolicies{sets: map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}},
 		caches: &fakeCaches{pods: pods, workloads: map[string]placement.Workload{}, nodes: []*corev1.Node{
 			node("home-1", ""), node("spillway-west", "west"), node("spillway-east", "east"), node("home-2", ""),
@@ -144,11 +143,11 @@ func newWorld(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ...*corev
 		Client: w.client, Policies: w.policies, Events: w.events, Log: zap.NewNop(), Clock: w.clock,
 		Closed: func(string) string { return "" },
 	}
-	w.bursts = newBursts(cfg, func(string) client.Policies { return w.status })
-	w.bursts.caches, w.bursts.mover = w.caches, w.mover
-	w.bursts.sweep = func(context.Context) (bool, error) { w.swept++; return false, nil }
-	w.bursts.decide = func(in placement.Input) placement.Outcome {
-		w.saw = in
+	w.burstController = newBurstController(cfg, func(string) client.Policies { return w.status })
+	w.burstController.caches, w.burstController.mover = w.caches, w.mover
+	w.burstController.sweep = func(context.Context) (bool, error) { w.swept++; return false, nil }
+	w.burstController.decide = func(in placement.Input) placement.Outcome {
+		w.lastInput = in
 		out := w.outcome
 		if out.Policies == nil {
 			out.Policies = make([]placement.State, len(in.Policies))
@@ -158,8 +157,8 @@ func newWorld(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ...*corev
 	return w
 }
 
-// patches are the bodies of the patches of pods since the last call.
-func (w *world) patches() []string {
+// patches returns the pod patches since the last call.
+func (w *burstFixture) patches() []string {
 	var out []string
 	for _, a := range w.client.Actions() {
 		if p, ok := a.(clienttesting.PatchAction); ok {
@@ -170,18 +169,8 @@ func (w *world) patches() []string {
 	return out
 }
 
-// heard are the Events since the last call.
-func (w *world) heard() []string {
-	var out []string
-	for {
-		select {
-		case e := <-w.events.Events:
-			out = append(out, e)
-		default:
-			return out
-		}
-	}
-}
+// drainEvents returns the Events since the last call.
+func (w *burstFixture) drainEvents() []string { return drainEvents(w.events) }
 
 func burstPolicy() *v1alpha1.OffloadPolicy {
 	return &v1alpha1.OffloadPolicy{
@@ -200,7 +189,7 @@ func node(name, peer string) *corev1.Node {
 	return n
 }
 
-// webPod is a pod that waits, of namespace shop, with app=web.
+// webPod returns a pending pod in namespace shop with app=web.
 func webPod(name string, changes ...func(*corev1.Pod)) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		Namespace: "shop", Name: name, UID: types.UID("uid-" + name), ResourceVersion: "7", Labels: map[string]string{"app": "web"},
@@ -218,7 +207,7 @@ func ownedBy(kind, name string) func(*corev1.Pod) {
 	}
 }
 
-// runsOn binds a pod, which is Ready there.
+// runsOn binds a pod to a node and marks it Ready.
 func runsOn(node string) func(*corev1.Pod) {
 	return func(p *corev1.Pod) {
 		p.Spec.NodeName, p.Status.Phase = node, corev1.PodRunning
@@ -232,12 +221,12 @@ func sentTo(peer string) func(*corev1.Pod) {
 	}
 }
 
-func findsNoNode(p *corev1.Pod) {
+func markUnschedulable(p *corev1.Pod) {
 	p.Status.Conditions = append(p.Status.Conditions, corev1.PodCondition{
 		Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
 	})
 }
 
-func behindGate(p *corev1.Pod) {
+func withGate(p *corev1.Pod) {
 	p.Spec.SchedulingGates = append(p.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: v1alpha1.GatePlacement})
 }

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// jobEvery is how often a gate's Job is looked at.
-	jobEvery = time.Second
-	// jobNameLength is how much of a Migration's name is in that of its Jobs, whose pods' names have to be labels.
+	// jobPollInterval is how often a gate's Job is polled.
+	jobPollInterval = time.Second
+	// jobNameLength is how much of a Migration's name is used in Job names, which must be valid label values.
 	jobNameLength = 36
 )
 
-// askJob runs the Job of a CronJob once the pods have soaked, and waits until it ends. Errors of the API server are tried again: the
-// Migration gives up when the step has taken too long.
-func (g *gates) askJob(ctx context.Context, mg *v1alpha1.Migration, _ time.Time) (migration.GateView, bool) {
+// checkJob creates a Job from the gate's CronJob and waits for it to finish. It retries API errors until the step times
+// out.
+func (g *gateRunner) checkJob(ctx context.Context, mg *v1alpha1.Migration, _ time.Time) (migration.GateView, bool) {
 	gate := mg.Spec.Gate.Job
 	if gate == nil {
 		return migration.GateView{}, false
@@ -39,32 +39,33 @@ func (g *gates) askJob(ctx context.Context, mg *v1alpha1.Migration, _ time.Time)
 				return v, true
 			}
 		case err == nil && !metav1.IsControlledBy(job, mg):
-			return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("there is another Job %s", name)}, true
+			return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("Job %s already exists and belongs to another owner", name)}, true
 		case err == nil:
-			if v := judgeJob(job); v.State != migration.GateWaits {
+			if v := jobResult(job); v.State != migration.GateWaits {
 				return v, true
 			}
 		}
-		if !g.pause(ctx, g.clock.Now().Add(jobEvery)) {
+		if !g.sleepUntil(ctx, g.clock.Now().Add(jobPollInterval)) {
 			return migration.GateView{}, true
 		}
 	}
 }
 
-// gateJobName is that of the Job of one soak time. It does not end like those of CronJobs, so that nobody takes it for a run of one.
+// gateJobName returns the name of the Job for one soak period. The suffix keeps it from looking like the name of a
+// CronJob's Job.
 func gateJobName(mg *v1alpha1.Migration) string {
 	return fmt.Sprintf("%s-gate-%s-x", strings.TrimRight(mg.Name[:min(len(mg.Name), jobNameLength)], "-."), gateKey(mg))
 }
 
-func waitsForJob(mg *v1alpha1.Migration) string {
+func jobPendingMessage(mg *v1alpha1.Migration) string {
 	if mg.Spec.Gate.Job == nil {
 		return ""
 	}
-	return fmt.Sprintf("Job %s has not ended yet", gateJobName(mg))
+	return fmt.Sprintf("Job %s has not finished yet", gateJobName(mg))
 }
 
-// startJob makes the Job, as kubectl create job --from does.
-func (g *gates) startJob(ctx context.Context, mg *v1alpha1.Migration, name string) migration.GateView {
+// startJob creates the Job, as kubectl create job --from does.
+func (g *gateRunner) startJob(ctx context.Context, mg *v1alpha1.Migration, name string) migration.GateView {
 	from := mg.Spec.Gate.Job.FromCronJob
 	cron, err := g.client.BatchV1().CronJobs(mg.Namespace).Get(ctx, from, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -75,14 +76,14 @@ func (g *gates) startJob(ctx context.Context, mg *v1alpha1.Migration, name strin
 	}
 	_, err = g.client.BatchV1().Jobs(mg.Namespace).Create(ctx, gateJob(mg, cron, name), metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
-		return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("the Job of CronJob %s cannot be made: %v", from, err)}
+		return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("cannot create a Job from CronJob %s: %v", from, err)}
 	}
 	return migration.GateView{}
 }
 
 func gateJob(mg *v1alpha1.Migration, cron *batchv1.CronJob, name string) *batchv1.Job {
 	owner := metav1.NewControllerRef(mg, v1alpha1.GroupVersion.WithKind(v1alpha1.MigrationKind))
-	owner.BlockOwnerDeletion = nil // which would need the right to its finalizers
+	owner.BlockOwnerDeletion = nil // would need permission to update the Migration's finalizers
 	annotations := map[string]string{"cronjob.kubernetes.io/instantiate": "manual"}
 	maps.Copy(annotations, cron.Spec.JobTemplate.Annotations)
 	return &batchv1.Job{
@@ -94,7 +95,7 @@ func gateJob(mg *v1alpha1.Migration, cron *batchv1.CronJob, name string) *batchv
 	}
 }
 
-func judgeJob(job *batchv1.Job) migration.GateView {
+func jobResult(job *batchv1.Job) migration.GateView {
 	for _, c := range job.Status.Conditions {
 		if c.Status != corev1.ConditionTrue {
 			continue

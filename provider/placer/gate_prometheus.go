@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// queryTries is how often a query that fails is tried: a server that is asked at a bad moment is no reason to go back.
-	queryTries = 3
-	queryAgain = time.Second
+	// maxQueryAttempts is how often a failing query is tried, so that a transient error does not cause a rollback.
+	maxQueryAttempts = 3
+	queryRetryDelay  = time.Second
 	// maxWarningLength is how many characters of a response's warnings appear in the Migration's status.
 	maxWarningLength = 300
 )
@@ -39,49 +39,49 @@ func (r queryResult) warningSuffix() string {
 	return fmt.Sprintf(" (warning: %.*s)", maxWarningLength, strings.Join(r.warnings, "; "))
 }
 
-// errNoNumber says that a query gave none, or several.
-var errNoNumber = errors.New("the query has to give one number")
+// errNoNumber means that a query did not return exactly one number.
+var errNoNumber = errors.New("the query must return one number")
 
 // errHistogram is not an errNoNumber: traffic will not change the result's type, so a Migration reports it before the first step.
 var errHistogram = errors.New("the query returns a native histogram: reduce it to a number, for example with histogram_quantile or histogram_count")
 
 func isNoNumber(err error) bool { return errors.Is(err, errNoNumber) }
 
-// askPrometheus asks a Prometheus API once the pods have soaked.
-func (g *gates) askPrometheus(ctx context.Context, mg *v1alpha1.Migration, _ time.Time) (migration.GateView, bool) {
+// checkPrometheus runs the gate's query after the soak.
+func (g *gateRunner) checkPrometheus(ctx context.Context, mg *v1alpha1.Migration, _ time.Time) (migration.GateView, bool) {
 	gate := mg.Spec.Gate.Prometheus
 	if gate == nil {
 		return migration.GateView{}, false
 	}
-	for try := 1; ; try++ {
-		asking, cancel := context.WithTimeout(ctx, reachWithin)
-		result, err := g.query(asking, gate)
+	for attempt := 1; ; attempt++ {
+		queryCtx, cancel := context.WithTimeout(ctx, gateRequestTimeout)
+		result, err := g.query(queryCtx, gate)
 		cancel()
 		if err == nil {
-			view := judgeNumber(gate, result.value)
+			view := checkBounds(gate, result.value)
 			view.Why += result.warningSuffix()
 			return view, true
 		}
-		if try == queryTries || !g.pause(ctx, g.clock.Now().Add(queryAgain)) {
-			return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("the query was not answered: %v%s", err, result.warningSuffix())}, true
+		if attempt == maxQueryAttempts || !g.sleepUntil(ctx, g.clock.Now().Add(queryRetryDelay)) {
+			return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("the query failed: %v%s", err, result.warningSuffix())}, true
 		}
 	}
 }
 
-// judgeNumber compares; what is not a number is neither enough nor little enough.
-func judgeNumber(gate *v1alpha1.PrometheusGate, value float64) migration.GateView {
+// checkBounds compares a value with the gate's min and max. NaN fails both.
+func checkBounds(gate *v1alpha1.PrometheusGate, value float64) migration.GateView {
 	text := strconv.FormatFloat(value, 'g', 6, 64)
-	if least, err := strconv.ParseFloat(gate.Min, 64); gate.Min != "" && (err != nil || !(value >= least)) {
-		return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("the query gave %s, less than %s", text, gate.Min)}
+	if lower, err := strconv.ParseFloat(gate.Min, 64); gate.Min != "" && (err != nil || !(value >= lower)) {
+		return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("the query returned %s, less than %s", text, gate.Min)}
 	}
-	if most, err := strconv.ParseFloat(gate.Max, 64); gate.Max != "" && (err != nil || !(value <= most)) {
-		return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("the query gave %s, more than %s", text, gate.Max)}
+	if upper, err := strconv.ParseFloat(gate.Max, 64); gate.Max != "" && (err != nil || !(value <= upper)) {
+		return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("the query returned %s, more than %s", text, gate.Max)}
 	}
-	return migration.GateView{State: migration.GateHolds, Why: "the query gave " + text}
+	return migration.GateView{State: migration.GateHolds, Why: "the query returned " + text}
 }
 
-// query asks for the number that a query gives now.
-func (g *gates) query(ctx context.Context, gate *v1alpha1.PrometheusGate) (queryResult, error) {
+// query runs the gate's query as an instant query.
+func (g *gateRunner) query(ctx context.Context, gate *v1alpha1.PrometheusGate) (queryResult, error) {
 	// By default, Thanos and VictoriaMetrics answer from the remaining stores when one is down. Prometheus ignores both parameters.
 	params := url.Values{"query": {gate.Query}, "partial_response": {"false"}, "deny_partial_response": {"1"}}
 	address := strings.TrimSuffix(gate.URL, "/") + "/api/v1/query?" + params.Encode()
@@ -94,9 +94,9 @@ func (g *gates) query(ctx context.Context, gate *v1alpha1.PrometheusGate) (query
 		return queryResult{}, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, bodyLimit))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
-		return queryResult{}, fmt.Errorf("read answer of %s: %w", gate.URL, err)
+		return queryResult{}, fmt.Errorf("read response from %s: %w", gate.URL, err)
 	}
 	return parseQueryResponse(resp.StatusCode, text)
 }
@@ -113,7 +113,7 @@ func parseQueryResponse(status int, text []byte) (queryResult, error) {
 		} `json:"data"`
 	}
 	if err := json.Unmarshal(text, &answer); err != nil {
-		return queryResult{}, fmt.Errorf("answer with status %d is not of a Prometheus API", status)
+		return queryResult{}, fmt.Errorf("response with status %d is not from a Prometheus API", status)
 	}
 	if answer.Status != "success" {
 		return queryResult{}, fmt.Errorf("status %d: %s", status, answer.Error)
@@ -135,12 +135,12 @@ func readNumber(resultType model.ValueType, result json.RawMessage) (float64, er
 			return 0, fmt.Errorf("read vector: %w", err)
 		}
 		if len(vector) != 1 {
-			return 0, fmt.Errorf("%w: it gave %d", errNoNumber, len(vector))
+			return 0, fmt.Errorf("%w: it returned %d", errNoNumber, len(vector))
 		}
 		if vector[0].Histogram != nil {
 			return 0, errHistogram
 		}
 		return float64(vector[0].Value), nil
 	}
-	return 0, fmt.Errorf("%w: it gave a %s", errNoNumber, resultType)
+	return 0, fmt.Errorf("%w: it returned a %s", errNoNumber, resultType)
 }

@@ -26,7 +26,7 @@ func TestGate_PrometheusMisleadingZero(t *testing.T) {
 		"native histogram": {
 			sample: `"histogram":[1,{"count":"7","sum":"21","buckets":[[0,"2","4","7"]]}]`, state: migration.GateFails, why: "native histogram",
 		},
-		"warnings are shown": {sample: zero, warnings: `"one","two"`, state: migration.GateHolds, why: "gave 0 (warning: one; two)"},
+		"warnings are shown": {sample: zero, warnings: `"one","two"`, state: migration.GateHolds, why: "returned 0 (warning: one; two)"},
 		"long warnings are truncated": {
 			sample: zero, warnings: `"` + strings.Repeat("x", 1000) + `"`, state: migration.GateHolds, why: ": " + strings.Repeat("x", maxWarningLength) + ")",
 		},
@@ -41,12 +41,12 @@ func TestGate_PrometheusMisleadingZero(t *testing.T) {
 				_, _ = io.WriteString(w, `{"status":"success","warnings":[`+tc.warnings+`],"data":{"resultType":"vector","result":[{"metric":{},`+tc.sample+`}]}}`)
 			}))
 			defer server.Close()
-			mg := gating(v1alpha1.MigrationGate{Soak: &metav1.Duration{}, Prometheus: &v1alpha1.PrometheusGate{URL: server.URL, Query: "errors", Max: "1"}})
-			g := migGates(t)
-			if problems := g.reach(t.Context(), mg); (len(problems) > 0) != (tc.state == migration.GateFails) {
+			mg := gatingMigration(v1alpha1.MigrationGate{Soak: &metav1.Duration{}, Prometheus: &v1alpha1.PrometheusGate{URL: server.URL, Query: "errors", Max: "1"}})
+			g := newTestGateRunner(t)
+			if problems := g.probe(t.Context(), mg); (len(problems) > 0) != (tc.state == migration.GateFails) {
 				t.Errorf("problems before the first step: %q", problems)
 			}
-			expectGate(t, answer(t, g, mg), tc.state, tc.why)
+			expectGate(t, runGate(t, g, mg), tc.state, tc.why)
 		})
 	}
 }

@@ -19,12 +19,12 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
 
-// reachWithin is how long a gate may take to answer before anything moves.
-const reachWithin = 5 * time.Second
+// gateRequestTimeout limits the probe of the gates before a Migration starts, and each Prometheus query.
+const gateRequestTimeout = 5 * time.Second
 
-// gates ask the gates of Migrations, each in a goroutine of its own while its pods soak and after. Only view may be called while others
-// are.
-type gates struct {
+// gateRunner evaluates the gates of Migrations, each in its own goroutine. Its methods must be called from one
+// goroutine.
+type gateRunner struct {
 	client kubernetes.Interface
 	http   *http.Client
 	clock  clock.Clock
@@ -32,42 +32,43 @@ type gates struct {
 	wg     sync.WaitGroup
 }
 
-// gateRun is one soak time of one Migration.
+// gateRun is the evaluation of a gate for one soak period.
 type gateRun struct {
-	key    string // step, beginning, and what is asked
+	key    string // see gateKey
 	cancel context.CancelFunc
 
 	mu   sync.Mutex
 	view migration.GateView // guarded by mu
 }
 
-func (r *gateRun) say(v migration.GateView) {
+func (r *gateRun) setView(v migration.GateView) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.view = v
 }
 
-func newGates(cfg Config) *gates {
-	return &gates{client: cfg.Client, clock: cfg.Clock, runs: map[types.UID]*gateRun{}, http: &http.Client{
-		// Each request is a connection of its own: Services choose among pods by connections. An answer that leads elsewhere is one.
+func newGateRunner(cfg Config) *gateRunner {
+	return &gateRunner{client: cfg.Client, clock: cfg.Clock, runs: map[types.UID]*gateRun{}, http: &http.Client{
+		// Services balance by connection, so each request uses a new one. A redirect counts as the response.
 		Transport:     &http.Transport{DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
 
-// gateKey tells one soak time from another. With a gate that was changed it begins anew. It can be part of a name.
+// gateKey identifies a soak period by its step, start time and gate, so that editing the gate restarts the soak. The
+// key is valid in an object name.
 func gateKey(mg *v1alpha1.Migration) string {
 	if mg.Status.Phase != v1alpha1.MigrationGating || mg.Status.ReadyTime == nil {
 		return ""
 	}
-	gate, _ := json.Marshal(mg.Spec.Gate) // it came as JSON
+	gate, _ := json.Marshal(mg.Spec.Gate) // cannot fail: the gate was decoded from JSON
 	h := fnv.New32a()
 	_, _ = fmt.Fprintf(h, "%d %s", mg.Status.ReadyTime.Unix(), gate)
 	return fmt.Sprintf("%d-%x", mg.Status.Step, h.Sum32())
 }
 
-// view is what the gate has said in this soak time; restarted says that nobody has asked it.
-func (g *gates) view(mg *v1alpha1.Migration) (v migration.GateView, restarted bool) {
+// view returns the gate's result for the current soak period. restarted is true if no run exists for that period.
+func (g *gateRunner) view(mg *v1alpha1.Migration) (v migration.GateView, restarted bool) {
 	key := gateKey(mg)
 	if key == "" {
 		return v, false
@@ -81,8 +82,8 @@ func (g *gates) view(mg *v1alpha1.Migration) (v migration.GateView, restarted bo
 	return r.view, false
 }
 
-// follow asks the gate from the beginning of a soak time until it is over.
-func (g *gates) follow(ctx context.Context, mg *v1alpha1.Migration) {
+// sync starts a run for the current soak period, and stops the run of any other period.
+func (g *gateRunner) sync(ctx context.Context, mg *v1alpha1.Migration) {
 	key := gateKey(mg)
 	if r := g.runs[mg.UID]; r != nil && r.key == key {
 		return
@@ -96,81 +97,82 @@ func (g *gates) follow(ctx context.Context, mg *v1alpha1.Migration) {
 	g.runs[mg.UID] = r
 	g.wg.Go(func() {
 		defer cancel()
-		g.hold(ctx, mg, r)
+		g.evaluate(ctx, mg, r)
 	})
 }
 
-func (g *gates) stop(uid types.UID) {
+func (g *gateRunner) stop(uid types.UID) {
 	if r := g.runs[uid]; r != nil {
 		r.cancel()
 		delete(g.runs, uid)
 	}
 }
 
-// forget ends the runs of Migrations that are not there any more.
-func (g *gates) forget(there map[types.UID]bool) {
+// prune stops the runs of Migrations that are not in live.
+func (g *gateRunner) prune(live map[types.UID]bool) {
 	for uid := range g.runs {
-		if !there[uid] {
+		if !live[uid] {
 			g.stop(uid)
 		}
 	}
 }
 
-// wait ends all runs and waits for them.
-func (g *gates) wait() {
-	g.forget(nil)
+// shutdown stops all runs and waits for them.
+func (g *gateRunner) shutdown() {
+	g.prune(nil)
 	g.wg.Wait()
 }
 
-// hold asks one gate after the other, the first while the pods soak, and says what they say together.
-func (g *gates) hold(ctx context.Context, mg *v1alpha1.Migration, r *gateRun) {
+// evaluate runs the checks of a gate in order and publishes the combined result. The HTTP check runs during the soak,
+// the others after it.
+func (g *gateRunner) evaluate(ctx context.Context, mg *v1alpha1.Migration, r *gateRun) {
 	until := mg.Status.ReadyTime.Add(migration.Soak(&mg.Spec))
-	held := []string{fmt.Sprintf("its pods were Ready for %s", migration.Soak(&mg.Spec))}
-	for _, part := range []struct {
-		ask   func(context.Context, *v1alpha1.Migration, time.Time) (migration.GateView, bool)
-		waits string // what for, where that may take long; empty: it does not
-	}{{g.askHTTP, ""}, {g.askPrometheus, ""}, {g.askJob, waitsForJob(mg)}} {
-		if part.waits != "" {
-			r.say(migration.GateView{Why: strings.Join(slices.Concat(held[1:], []string{part.waits}), "; ")})
+	results := []string{fmt.Sprintf("its pods were Ready for %s", migration.Soak(&mg.Spec))}
+	for _, check := range []struct {
+		run     func(context.Context, *v1alpha1.Migration, time.Time) (migration.GateView, bool)
+		pending string // the message while a slow check runs, or ""
+	}{{g.checkHTTP, ""}, {g.checkPrometheus, ""}, {g.checkJob, jobPendingMessage(mg)}} {
+		if check.pending != "" {
+			r.setView(migration.GateView{Why: strings.Join(slices.Concat(results[1:], []string{check.pending}), "; ")})
 		}
-		v, asked := part.ask(ctx, mg, until)
+		v, configured := check.run(ctx, mg, until)
 		if ctx.Err() != nil {
 			return
 		}
 		if v.State == migration.GateFails {
-			r.say(v)
+			r.setView(v)
 			return
 		}
-		if asked {
-			held = append(held, v.Why)
-			r.say(migration.GateView{Why: strings.Join(held[1:], "; ")})
+		if configured {
+			results = append(results, v.Why)
+			r.setView(migration.GateView{Why: strings.Join(results[1:], "; ")})
 		}
 	}
-	r.say(migration.GateView{State: migration.GateHolds, Why: strings.Join(held, "; ")})
+	r.setView(migration.GateView{State: migration.GateHolds, Why: strings.Join(results, "; ")})
 }
 
-// pause waits until a time; false when ctx has ended before.
-func (g *gates) pause(ctx context.Context, until time.Time) bool {
-	rest := until.Sub(g.clock.Now())
-	if rest <= 0 {
+// sleepUntil waits until a time. It returns false if ctx is done first.
+func (g *gateRunner) sleepUntil(ctx context.Context, until time.Time) bool {
+	remaining := until.Sub(g.clock.Now())
+	if remaining <= 0 {
 		return ctx.Err() == nil
 	}
 	select {
 	case <-ctx.Done():
 		return false
-	case <-g.clock.After(rest):
+	case <-g.clock.After(remaining):
 		return true
 	}
 }
 
-// reach says, before anything moves, which gates cannot be asked.
-func (g *gates) reach(ctx context.Context, mg *v1alpha1.Migration) []string {
-	ctx, cancel := context.WithTimeout(ctx, reachWithin)
+// probe returns a refusal for each gate endpoint that does not work. It runs before a Migration starts.
+func (g *gateRunner) probe(ctx context.Context, mg *v1alpha1.Migration) []string {
+	ctx, cancel := context.WithTimeout(ctx, gateRequestTimeout)
 	defer cancel()
 	var out []string
 	if h := mg.Spec.Gate.HTTP; h != nil {
 		if _, err := g.get(ctx, h.URL); err != nil {
-			out = append(out, fmt.Sprintf("the gate's url cannot be reached from Spillway: %v; give one that can", err))
+			out = append(out, fmt.Sprintf("the gate's url cannot be reached from Spillway: %v; use a reachable URL", err))
 		}
 	}
 	if p := mg.Spec.Gate.Prometheus; p != nil {

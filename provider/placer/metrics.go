@@ -11,28 +11,28 @@ import (
 )
 
 var (
-	placed = metrics.NewCounter(metrics.Spec{
+	decisionsTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_placement_decisions_total",
-		Help: "Decisions about pending pods that were carried out: overflow lets a pod go to a peer, admit lets the scheduler see it, bind binds it " +
-			"to a virtual node for its pod affinity, wait tells it why it waits. The peer is empty unless it goes to one.",
+		Help: "Applied decisions for pending pods: overflow allows a pod in a peer, admit removes its scheduling gate, bind binds it " +
+			"to a virtual node for its pod affinity, wait records why it is pending. The peer is empty unless the pod goes to one.",
 		In: metrics.Controller, Labels: []string{"action", "peer"},
 	})
-	moves = metrics.NewCounter(metrics.Spec{
+	movesTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_placement_moves_total",
-		Help: "Moves of running pods: release, evict or restore, because of a home-coming, a migration, or what an earlier process left. Result " +
-			"done, refused by a PodDisruptionBudget (tried again), or failed.",
+		Help: "Moves of running pods (release, evict or restore) by cause: coming home, a Migration, or cleanup of released pods. The result is " +
+			"done, refused by a PodDisruptionBudget (retried), or failed.",
 		In: metrics.Controller, Labels: []string{"kind", "because", "result"},
 	})
 	passDuration = metrics.NewHistogram(metrics.Spec{
-		Name: "spillway_placement_pass_duration_seconds", Help: "How long one look at all pods or Migrations took, the writes included.",
+		Name: "spillway_placement_pass_duration_seconds", Help: "Duration of one reconcile pass over all pods or Migrations, including writes.",
 		In: metrics.Controller, Labels: []string{"loop"}, Buckets: []float64{.001, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 15},
 	})
-	migrationSteps = metrics.NewCounter(metrics.Spec{
-		Name: "spillway_migration_transitions_total", Help: "Times that a Migration went into a phase, or into the next step of one.",
+	migrationTransitionsTotal = metrics.NewCounter(metrics.Spec{
+		Name: "spillway_migration_transitions_total", Help: "Transitions of Migrations to another phase or step.",
 		In: metrics.Controller, Labels: []string{"phase"},
 	})
-	migrationGates = metrics.NewCounter(metrics.Spec{
-		Name: "spillway_migration_gates_total", Help: "Verdicts of gates of Migrations: holds or fails.",
+	migrationGatesTotal = metrics.NewCounter(metrics.Spec{
+		Name: "spillway_migration_gates_total", Help: "Results of Migration gates: holds or fails.",
 		In: metrics.Controller, Labels: []string{"verdict"},
 	})
 
@@ -45,15 +45,14 @@ var (
 	scraped = scrape.Registered() // after all of the above are declared
 )
 
-// Why pods are moved.
+// Values of the label "because".
 const (
-	becauseHome      = "home_coming"
-	becauseMigration = "migration"
-	becauseLeft      = "left_behind"
+	causeComeHome  = "home_coming"
+	causeMigration = "migration"
+	causeCleanup   = "left_behind"
 )
 
-// moved counts a move.
-func moved(kind placement.MoveKind, because string, refused bool, err error) {
+func recordMove(kind placement.MoveKind, cause string, refused bool, err error) {
 	result := "done"
 	switch {
 	case err != nil:
@@ -61,10 +60,10 @@ func moved(kind placement.MoveKind, because string, refused bool, err error) {
 	case refused:
 		result = "refused"
 	}
-	moves.WithLabelValues(labelOf(kind), because, result).Inc()
+	movesTotal.WithLabelValues(moveKindLabel(kind), cause, result).Inc()
 }
 
-func labelOf(kind placement.MoveKind) string {
+func moveKindLabel(kind placement.MoveKind) string {
 	switch kind {
 	case placement.Release:
 		return "release"
@@ -74,20 +73,19 @@ func labelOf(kind placement.MoveKind) string {
 	return "evict"
 }
 
-func verdictOf(gate metav1.ConditionStatus) string {
+func gateVerdictLabel(gate metav1.ConditionStatus) string {
 	if gate == metav1.ConditionFalse {
 		return "fails"
 	}
 	return "holds"
 }
 
-// passed observes how long a pass took.
-func passed(loop string, took time.Duration) {
+func observePass(loop string, took time.Duration) {
 	passDuration.WithLabelValues(loop).Observe(took.Seconds())
 }
 
-// tellMetrics says which Migrations there are.
-func (m *migrations) tellMetrics(s *metrics.Sink) {
+// collectMetrics reports the number of Migrations in each phase.
+func (m *migrationController) collectMetrics(s *metrics.Sink) {
 	phases := map[v1alpha1.MigrationPhase]int{}
 	for _, mg := range m.cache.List() {
 		phases[mg.Status.Phase]++

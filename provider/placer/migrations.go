@@ -24,15 +24,16 @@ import (
 )
 
 const (
-	// migrateEvery is how often Migrations are looked at that are not over.
-	migrateEvery = 500 * time.Millisecond
-	// catchUp is how long a workload is left alone while the cache does not show yet what was done to its pods.
-	catchUp = 10 * time.Second
-	// checkAgain is how long after a check that could not be made the next one is.
-	checkAgain = 5 * time.Second
+	// migrationSyncInterval is how often Migrations are reconciled while any exist.
+	migrationSyncInterval = 500 * time.Millisecond
+	// migrationExpectationsTimeout is how long a workload is skipped while the cache does not show the writes to its
+	// pods.
+	migrationExpectationsTimeout = 10 * time.Second
+	// checkRetryDelay is the delay after the input for a Migration's checks could not be read.
+	checkRetryDelay = 5 * time.Second
 )
 
-// migrationCaches is what Migrations are judged by; Caches is the real one.
+// migrationCaches is the part of Caches that the Migration controller uses.
 type migrationCaches interface {
 	Synced() bool
 	Pods() []*corev1.Pod
@@ -40,50 +41,44 @@ type migrationCaches interface {
 	Find(namespace string, kind v1alpha1.WorkloadKind, name string) (placement.Workload, bool)
 }
 
-// migrations moves workloads as Migrations say. It remembers nothing that the cluster does not say but what its caches do not show yet,
-// and what the gates have seen: after a restart, soaking starts anew.
-type migrations struct {
-	cfg    Config
-	seen   migrationCaches
-	mover  Mover
-	client func(namespace string) client.Migrations
-	broken error // why there is no client
-	cache  *informer.Cache[*v1alpha1.Migration]
-	gates  *gates
-	woken  chan struct{}
+// migrationController moves workloads as Migrations specify. Its only in-memory state is pending writes and gate
+// results, so a restart merely restarts the soak.
+type migrationController struct {
+	cfg       Config
+	caches    migrationCaches
+	mover     Mover
+	client    func(namespace string) client.Migrations
+	clientErr error // set if client could not be created
+	cache     *informer.Cache[*v1alpha1.Migration]
+	gates     *gateRunner
+	wakeCh    chan struct{}
 
 	loadNetwork  networkLoader
 	reachability *reachabilityMonitor
 
-	written map[types.UID]writtenStatus
-	touched map[types.UID]touchedPod
-	asked   map[types.UID]time.Time // when a check could not be made
-	held    map[types.UID]bool      // Migrations of which a budget let a pod not go
-	stays   func(types.UID) string  // why a pod cannot leave
+	written       map[types.UID]writtenStatus
+	expectations  map[types.UID]pendingWrite
+	checkFailedAt map[types.UID]time.Time // when the input for the checks could not be read
+	refused       map[types.UID]bool      // Migrations whose last move was refused
+	obstacleFor   func(types.UID) string  // explains why a pod cannot be moved
 
 	mu     sync.Mutex
-	moving map[string]bool // guarded by mu; workloads with a wish; nil before the first pass
+	moving map[string]bool // guarded by mu; workloads being moved; nil before the first pass
 }
 
-// writtenStatus is a Migration as it was written, on what the cache had then and what was written since.
+// writtenStatus is the result of a status write that the cache may not show yet.
 type writtenStatus struct {
-	over []string // resourceVersions that it is newer than
-	is   *v1alpha1.Migration
+	supersedes []string // the resourceVersions that the write supersedes
+	migration  *v1alpha1.Migration
 }
 
-// touchedPod is what the cache had of a pod when it was moved.
-type touchedPod struct {
-	resourceVersion string
-	at              time.Time
-}
-
-func newMigrations(cfg Config, seen migrationCaches, mover Mover) *migrations {
-	m := &migrations{
-		cfg: cfg, seen: seen, mover: mover, gates: newGates(cfg), woken: make(chan struct{}, 1),
-		written: map[types.UID]writtenStatus{}, touched: map[types.UID]touchedPod{}, asked: map[types.UID]time.Time{},
-		held: map[types.UID]bool{}, stays: func(types.UID) string { return "" }, loadNetwork: newNetworkLoader(cfg),
+func newMigrationController(cfg Config, caches migrationCaches, mover Mover) *migrationController {
+	m := &migrationController{
+		cfg: cfg, caches: caches, mover: mover, gates: newGateRunner(cfg), wakeCh: make(chan struct{}, 1),
+		written: map[types.UID]writtenStatus{}, expectations: map[types.UID]pendingWrite{}, checkFailedAt: map[types.UID]time.Time{},
+		refused: map[types.UID]bool{}, obstacleFor: func(types.UID) string { return "" }, loadNetwork: newNetworkLoader(cfg),
 	}
-	if m.client, m.broken = client.NewMigrations(cfg.REST); m.broken != nil {
+	if m.client, m.clientErr = client.NewMigrations(cfg.REST); m.clientErr != nil {
 		return m
 	}
 	all := m.client("")
@@ -93,64 +88,64 @@ func newMigrations(cfg Config, seen migrationCaches, mover Mover) *migrations {
 	return m
 }
 
-// wake has the Migrations looked at soon. It does not block.
-func (m *migrations) wake() {
+// wake triggers a pass. It never blocks.
+func (m *migrationController) wake() {
 	select {
-	case m.woken <- struct{}{}:
+	case m.wakeCh <- struct{}{}:
 	default:
 	}
 }
 
-// run moves pods until ctx ends, and waits for its goroutines.
-func (m *migrations) run(ctx context.Context) {
-	if m.broken != nil {
-		m.cfg.Log.Error("migrations are not followed", zap.Error(m.broken))
+// run reconciles Migrations until ctx is done, and waits for its goroutines.
+func (m *migrationController) run(ctx context.Context) {
+	if m.clientErr != nil {
+		m.cfg.Log.Error("cannot watch Migrations", zap.Error(m.clientErr))
 		return
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { m.cache.Run(ctx) })
 	defer wg.Wait()
-	defer m.gates.wait()
-	defer scraped.Add(m.tellMetrics)()
+	defer m.gates.shutdown()
+	defer scraped.Add(m.collectMetrics)()
 	for first := true; ; {
-		var again <-chan time.Time
+		var tick <-chan time.Time
 		if first || m.cache.Len() > 0 {
-			again = m.cfg.Clock.After(migrateEvery)
+			tick = m.cfg.Clock.After(migrationSyncInterval)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.woken:
-		case <-again:
+		case <-m.wakeCh:
+		case <-tick:
 		}
-		if m.cache.HasSynced() && m.seen.Synced() && m.cfg.Policies.Synced() {
-			began := m.cfg.Clock.Now()
-			m.pass(ctx, m.cache.List())
-			passed("migration", m.cfg.Clock.Since(began))
+		if m.cache.HasSynced() && m.caches.Synced() && m.cfg.Policies.Synced() {
+			start := m.cfg.Clock.Now()
+			m.reconcileAll(ctx, m.cache.List())
+			observePass("migration", m.cfg.Clock.Since(start))
 			first = false
 		}
 	}
 }
 
-// wished says whether a Migration moves a workload now, and looks after the pods that it was made to let go of. It may be called while
-// run runs.
-func (m *migrations) wished(w placement.Workload) bool {
+// isMoving reports whether a Migration is moving a workload, and thus handles its released pods. It is safe to call
+// concurrently with run.
+func (m *migrationController) isMoving(w placement.Workload) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.moving == nil {
-		return m.broken == nil // not known yet
+		return m.clientErr == nil // not known yet
 	}
 	return m.moving[workloadKey(w.Namespace, v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadKind(w.Kind), Name: w.Name})]
 }
 
-// pass looks at every Migration once.
-func (m *migrations) pass(ctx context.Context, all []*v1alpha1.Migration) {
+// reconcileAll reconciles every Migration once.
+func (m *migrationController) reconcileAll(ctx context.Context, all []*v1alpha1.Migration) {
 	all = m.latest(all)
-	around := surroundings{all: all, owners: migrationOwners(all), gated: map[string][]*corev1.Pod{}, moving: map[string]bool{}}
+	pass := migrationPass{all: all, owners: migrationOwners(all), gated: map[string][]*corev1.Pod{}, moving: map[string]bool{}}
 	if len(all) > 0 {
-		for _, pod := range m.seen.Pods() {
+		for _, pod := range m.caches.Pods() {
 			if placement.Gated(pod) {
-				around.gated[pod.Namespace] = append(around.gated[pod.Namespace], pod)
+				pass.gated[pod.Namespace] = append(pass.gated[pod.Namespace], pod)
 			}
 		}
 	}
@@ -159,41 +154,42 @@ func (m *migrations) pass(ctx context.Context, all []*v1alpha1.Migration) {
 			m.gates.stop(mg.UID)
 			continue
 		}
-		m.tend(ctx, mg, around)
+		m.reconcile(ctx, mg, pass)
 	}
-	m.forget(all)
+	m.prune(all)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.moving = around.moving
+	m.moving = pass.moving
 }
 
-// surroundings are what one Migration has to know of others.
-type surroundings struct {
+// migrationPass is the state that all Migrations share during one pass.
+type migrationPass struct {
 	all    []*v1alpha1.Migration
 	owners map[string]*v1alpha1.Migration // by namespace and workload
 	gated  map[string][]*corev1.Pod       // by namespace
-	moving map[string]bool                // by namespace and workload; filled while Migrations are looked at
+	moving map[string]bool                // by namespace and workload; filled during the pass
 }
 
-// mark notes the workloads that a Migration moves. While it waits for a data residency rule, Sweep terminates the pods that it has released.
-func (s surroundings) mark(mg *v1alpha1.Migration, mine []placement.Workload) {
+// markMoving records the workloads that a Migration moves. While it waits for a data residency rule, Sweep evicts the
+// pods that it has released.
+func (s migrationPass) markMoving(mg *v1alpha1.Migration, workloads []placement.Workload) {
 	if migration.WaitsForRule(mg) {
 		return
 	}
 	switch mg.Status.Phase {
 	case v1alpha1.MigrationMoving, v1alpha1.MigrationGating, v1alpha1.MigrationRollingBack:
-		for _, w := range mine {
+		for _, w := range workloads {
 			s.moving[workloadKey(w.Namespace, v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadKind(w.Kind), Name: w.Name})] = true
 		}
 	}
 }
 
-// latest are the Migrations as they were written last, where the cache does not show it yet; oldest first.
-func (m *migrations) latest(cached []*v1alpha1.Migration) []*v1alpha1.Migration {
+// latest returns the Migrations, oldest first, with stale cache entries replaced by the result of the last write.
+func (m *migrationController) latest(cached []*v1alpha1.Migration) []*v1alpha1.Migration {
 	out := make([]*v1alpha1.Migration, 0, len(cached))
 	for _, mg := range cached {
-		if w, ok := m.written[mg.UID]; ok && slices.Contains(w.over, mg.ResourceVersion) {
-			mg = w.is
+		if w, ok := m.written[mg.UID]; ok && slices.Contains(w.supersedes, mg.ResourceVersion) {
+			mg = w.migration
 		}
 		out = append(out, mg)
 	}
@@ -203,11 +199,11 @@ func (m *migrations) latest(cached []*v1alpha1.Migration) []*v1alpha1.Migration 
 	return out
 }
 
-// migrationOwners says which Migration counts for each workload: of those that have begun the newest, of two of one second the first by
-// name, as admission has it.
+// migrationOwners returns the Migration that controls each workload: the newest that has started, or the first by name
+// among those created in the same second. Admission uses the same rule.
 func migrationOwners(all []*v1alpha1.Migration) map[string]*v1alpha1.Migration {
 	owners := map[string]*v1alpha1.Migration{}
-	for _, mg := range all { // the last one stays
+	for _, mg := range all { // the last one wins
 		if mg.DeletionTimestamp != nil || mg.Status.Phase == v1alpha1.MigrationRefused {
 			continue
 		}
@@ -222,45 +218,45 @@ func workloadKey(namespace string, w v1alpha1.WorkloadName) string {
 	return fmt.Sprintf("%s/%s/%s", namespace, w.Kind, w.Name)
 }
 
-// tend takes one Migration a step further.
-func (m *migrations) tend(ctx context.Context, mg *v1alpha1.Migration, around surroundings) {
-	wished := legible(mg)
-	view, mine := m.view(ctx, wished, around)
-	defer func() { around.mark(mg, mine) }()
-	status, wishes := migration.Advance(wished, view, m.cfg.Clock.Now())
+// reconcile advances one Migration.
+func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migration, pass migrationPass) {
+	effective := pauseIfUnreadable(mg)
+	view, workloads := m.view(ctx, effective, pass)
+	defer func() { pass.markMoving(mg, workloads) }()
+	status, placements := migration.Advance(effective, view, m.cfg.Clock.Now())
 	m.reachability.updateCondition(&status.Conditions, mg)
-	told := true
+	propagated := true
 	if !apiequality.Semantic.DeepEqual(status, mg.Status) {
-		now, err := m.write(ctx, mg, status)
+		updated, err := m.patchStatus(ctx, mg, status)
 		if err != nil {
 			if !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) && ctx.Err() == nil {
-				m.cfg.Log.Warn("status of a Migration not written", zap.String("namespace", mg.Namespace), zap.String("name", mg.Name), zap.Error(err))
+				m.cfg.Log.Warn("cannot update Migration status", zap.String("namespace", mg.Namespace), zap.String("name", mg.Name), zap.Error(err))
 			}
 			return
 		}
-		m.tell(mg, now, view)
-		if !policy.SameCourse(mg, now) {
-			wishes, told = nil, false // those who steer new pods are to know it first
+		m.recordEvents(mg, updated, view)
+		if !policy.SameCourse(mg, updated) {
+			placements, propagated = nil, false // admission must see the new status first
 		}
-		mg = now
+		mg = updated
 	}
-	m.gates.follow(ctx, mg)
-	m.assign(ctx, mg, mine)
-	if told {
-		for _, move := range migration.Stranded(mg, slices.DeleteFunc(slices.Clone(mine), m.outdated)) {
+	m.gates.sync(ctx, mg)
+	m.assign(ctx, mg, workloads)
+	if propagated {
+		for _, move := range migration.Stranded(mg, slices.DeleteFunc(slices.Clone(workloads), m.isStale)) {
 			m.move(ctx, move)
 		}
 	}
-	held := false
-	for _, w := range wishes {
-		held = m.fulfil(ctx, w) || held
+	refused := false
+	for _, w := range placements {
+		refused = m.applyPlacement(ctx, w) || refused
 	}
-	m.held[mg.UID] = held
+	m.refused[mg.UID] = refused
 }
 
-// legible is a Migration as it is obeyed: one of which a field cannot be read pauses until it is mended. New pods of its workloads go on
-// being divided.
-func legible(mg *v1alpha1.Migration) *v1alpha1.Migration {
+// pauseIfUnreadable returns a paused copy of a Migration that has an unreadable field, and otherwise the Migration
+// itself. New pods are still split by the current share.
+func pauseIfUnreadable(mg *v1alpha1.Migration) *v1alpha1.Migration {
 	if v1alpha1.Unreadable(mg, "") == "" {
 		return mg
 	}
@@ -269,30 +265,30 @@ func legible(mg *v1alpha1.Migration) *v1alpha1.Migration {
 	return mg
 }
 
-// view gathers what a Migration goes by, and returns those of its workloads, with their pods, that it has a say in.
-func (m *migrations) view(ctx context.Context, mg *v1alpha1.Migration, around surroundings) (migration.View, []placement.Workload) {
+// view collects the input of migration.Advance. It also returns the workloads that the Migration controls.
+func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, pass migrationPass) (migration.View, []placement.Workload) {
 	v := migration.View{Unpeered: m.unpeered(mg), Residency: migrationRules{m.cfg.Policies.Set(mg.Namespace), mg.Namespace}}
-	over := mg.Status.Phase == v1alpha1.MigrationRolledBack || mg.Status.Phase == v1alpha1.MigrationCompleted && !mg.Spec.Rollback
+	finished := mg.Status.Phase == v1alpha1.MigrationRolledBack || mg.Status.Phase == v1alpha1.MigrationCompleted && !mg.Spec.Rollback
 	for _, w := range mg.Status.Workloads {
-		if owner := around.owners[workloadKey(mg.Namespace, w.WorkloadName)]; owner != nil && owner.UID != mg.UID {
+		if owner := pass.owners[workloadKey(mg.Namespace, w.WorkloadName)]; owner != nil && owner.UID != mg.UID {
 			v.TakenOver = fmt.Sprintf("Migration %s is newer and moves %s %s: delete one of them", owner.Name, w.Kind, w.Name)
 			continue
 		}
-		if over && len(around.gated[mg.Namespace])+len(v.Unpeered) == 0 {
+		if finished && len(pass.gated[mg.Namespace])+len(v.Unpeered) == 0 {
 			continue
 		}
-		if found, ok := m.workload(mg.Namespace, w.WorkloadName, around); ok {
+		if found, ok := m.workload(mg.Namespace, w.WorkloadName, pass); ok {
 			v.Workloads = append(v.Workloads, found)
 		}
 	}
 	if mg.Status.StartTime == nil && mg.Status.CompletionTime == nil && !mg.Spec.Paused && !mg.Spec.Rollback {
-		v.Verdict = m.verdict(ctx, mg, around)
+		v.Verdict = m.check(ctx, mg, pass)
 	}
 	v.Gate, v.Restarted = m.gates.view(mg)
-	v.Budget = m.held[mg.UID]
+	v.Budget = m.refused[mg.UID]
 	for _, w := range v.Workloads {
 		for _, member := range w.Members {
-			if v.Stays = m.stays(member.UID); v.Stays != "" {
+			if v.Stays = m.obstacleFor(member.UID); v.Stays != "" {
 				return v, v.Workloads
 			}
 		}
@@ -300,13 +296,13 @@ func (m *migrations) view(ctx context.Context, mg *v1alpha1.Migration, around su
 	return v, v.Workloads
 }
 
-// workload is one with its pods. Of a CronJob, those are the pods of its runs that wait for a place.
-func (m *migrations) workload(namespace string, name v1alpha1.WorkloadName, around surroundings) (placement.Workload, bool) {
+// workload returns a workload with its pods. For a CronJob, those are the gated pods of its Jobs.
+func (m *migrationController) workload(namespace string, name v1alpha1.WorkloadName, pass migrationPass) (placement.Workload, bool) {
 	if name.Kind != v1alpha1.WorkloadCronJob {
-		return m.seen.Find(namespace, name.Kind, name.Name)
+		return m.caches.Find(namespace, name.Kind, name.Name)
 	}
 	w := placement.Workload{Namespace: namespace, Kind: string(name.Kind), Name: name.Name}
-	for _, pod := range around.gated[namespace] {
+	for _, pod := range pass.gated[namespace] {
 		if migration.RunOf(pod, name.Name) {
 			w.Members = append(w.Members, placement.Member{Pod: pod})
 		}
@@ -314,34 +310,35 @@ func (m *migrations) workload(namespace string, name v1alpha1.WorkloadName, arou
 	return w, true
 }
 
-// fulfil makes the next moves towards a wish. held says that a PodDisruptionBudget let one not go.
-func (m *migrations) fulfil(ctx context.Context, w migration.Wish) (held bool) {
-	if m.outdated(w.Workload) {
+// applyPlacement applies the next moves toward a desired placement, and reports whether any was refused.
+func (m *migrationController) applyPlacement(ctx context.Context, w migration.Wish) (refused bool) {
+	if m.isStale(w.Workload) {
 		return false
 	}
 	moves, _ := placement.Next(w.Workload, w.Wish, m.cfg.Clock.Now())
 	for _, move := range moves {
-		held = m.move(ctx, move) || held
+		refused = m.move(ctx, move) || refused
 	}
-	return held
+	return refused
 }
 
-// move makes one move. refused says that a PodDisruptionBudget let the pod not go, or that something else keeps it.
-func (m *migrations) move(ctx context.Context, move placement.Move) (refused bool) {
+// move applies one move, and reports whether a PodDisruptionBudget or another obstacle refused it.
+func (m *migrationController) move(ctx context.Context, move placement.Move) (refused bool) {
 	refused, err := m.mover.Move(ctx, move)
-	moved(move.Kind, becauseMigration, refused, err)
+	recordMove(move.Kind, causeMigration, refused, err)
 	if err != nil && ctx.Err() == nil {
 		m.cfg.Log.Warn("pod not moved", zap.String("namespace", move.Pod.Namespace), zap.String("name", move.Pod.Name),
 			zap.String("step", string(move.Kind)), zap.Error(err))
 	}
 	if !refused && err == nil {
-		m.touched[move.Pod.UID] = touchedPod{move.Pod.ResourceVersion, m.cfg.Clock.Now()}
+		m.expectations[move.Pod.UID] = pendingWrite{move.Pod.ResourceVersion, m.cfg.Clock.Now()}
 	}
 	return refused
 }
 
-// unpeered are the peers of a Migration from which this cluster borrows no more. While that is not known it is as it was.
-func (m *migrations) unpeered(mg *v1alpha1.Migration) []string {
+// unpeered returns the Migration's peers that this cluster no longer borrows from. While that is unknown, it returns
+// the value in the status.
+func (m *migrationController) unpeered(mg *v1alpha1.Migration) []string {
 	if m.cfg.Borrows == nil {
 		return nil
 	}
@@ -363,23 +360,23 @@ func (m *migrations) unpeered(mg *v1alpha1.Migration) []string {
 	return out
 }
 
-// outdated says that the cache does not show yet what was done to pods of a workload.
-func (m *migrations) outdated(w placement.Workload) bool {
+// isStale reports whether the cache has yet to show a write to a pod of the workload.
+func (m *migrationController) isStale(w placement.Workload) bool {
 	return slices.ContainsFunc(w.Members, func(member placement.Member) bool {
-		t, ok := m.touched[member.UID]
-		return ok && t.resourceVersion == member.ResourceVersion && m.cfg.Clock.Since(t.at) < catchUp
+		t, ok := m.expectations[member.UID]
+		return ok && t.resourceVersion == member.ResourceVersion && m.cfg.Clock.Since(t.at) < migrationExpectationsTimeout
 	})
 }
 
-// forget drops what is not needed any more.
-func (m *migrations) forget(all []*v1alpha1.Migration) {
-	there := map[types.UID]bool{}
+// prune drops the state of deleted Migrations, and expired expectations.
+func (m *migrationController) prune(all []*v1alpha1.Migration) {
+	live := map[types.UID]bool{}
 	for _, mg := range all {
-		there[mg.UID] = true
+		live[mg.UID] = true
 	}
-	maps.DeleteFunc(m.written, func(uid types.UID, _ writtenStatus) bool { return !there[uid] })
-	maps.DeleteFunc(m.asked, func(uid types.UID, _ time.Time) bool { return !there[uid] })
-	maps.DeleteFunc(m.held, func(uid types.UID, _ bool) bool { return !there[uid] })
-	maps.DeleteFunc(m.touched, func(_ types.UID, t touchedPod) bool { return m.cfg.Clock.Since(t.at) >= catchUp })
-	m.gates.forget(there)
+	maps.DeleteFunc(m.written, func(uid types.UID, _ writtenStatus) bool { return !live[uid] })
+	maps.DeleteFunc(m.checkFailedAt, func(uid types.UID, _ time.Time) bool { return !live[uid] })
+	maps.DeleteFunc(m.refused, func(uid types.UID, _ bool) bool { return !live[uid] })
+	maps.DeleteFunc(m.expectations, func(_ types.UID, t pendingWrite) bool { return m.cfg.Clock.Since(t.at) >= migrationExpectationsTimeout })
+	m.gates.prune(live)
 }

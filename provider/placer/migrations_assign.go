@@ -31,33 +31,34 @@ func (r migrationRules) KeptAtHome(spec *corev1.PodSpec) string {
 	return ""
 }
 
-// otherGates are the gates of a pod that are not Spillway's; nil, which as a merge patch takes the list away, when there are none.
+// otherGates returns a pod's scheduling gates without Spillway's. If none remain it returns nil, which removes the
+// field in a merge patch.
 func otherGates(pod *corev1.Pod) []corev1.PodSchedulingGate {
-	var left []corev1.PodSchedulingGate
+	var others []corev1.PodSchedulingGate
 	for _, g := range pod.Spec.SchedulingGates {
 		if g.Name != v1alpha1.GatePlacement {
-			left = append(left, g)
+			others = append(others, g)
 		}
 	}
-	return left
+	return others
 }
 
-// keepAtHome adds to the merge patch of a gated pod's spec what keeps it off virtual nodes.
+// keepAtHome adds an affinity that excludes virtual nodes to the merge patch of a gated pod's spec.
 func keepAtHome(spec map[string]any, pod *corev1.Pod) {
-	if stay := policy.StayHome(pod); !apiequality.Semantic.DeepEqual(stay, pod.Spec.Affinity) {
-		spec["affinity"] = stay
+	if affinity := policy.StayHome(pod); !apiequality.Semantic.DeepEqual(affinity, pod.Spec.Affinity) {
+		spec["affinity"] = affinity
 	}
 }
 
-// assignPatch is the merge patch that sends a gated pod to its place and opens the gate. API servers let gated pods be narrowed, not
-// widened, so that what the pod demands itself stays in force.
+// assignPatch returns the merge patch that sends a gated pod to its place and removes the gate. The API server allows
+// only narrowing a gated pod's constraints, so the pod's own constraints stay in force.
 func assignPatch(a migration.Assignment) ([]byte, error) {
 	spec, annotations := map[string]any{"schedulingGates": otherGates(a.Pod)}, map[string]string{v1alpha1.AnnotationPlacement: a.Why}
 	if a.To == placement.Home {
 		keepAtHome(spec, a.Pod)
 	} else {
-		if _, chosen := a.Pod.Annotations[deletionCost]; !chosen { // else a share would grow when the workload shrinks
-			annotations[deletionCost] = remoteDeletionCost
+		if _, hasCost := a.Pod.Annotations[corev1.PodDeletionCost]; !hasCost { // otherwise scaling down would raise the peer's share
+			annotations[corev1.PodDeletionCost] = remoteDeletionCost
 		}
 		spec["nodeSelector"] = map[string]string{v1alpha1.LabelPeer: a.To}
 		spec["tolerations"] = policy.ToleratePeer(a.Pod.Spec.Tolerations, a.To)

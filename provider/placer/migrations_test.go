@@ -40,30 +40,30 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
 
-// migCluster is a cluster with a Deployment, a Migration of it, and those who act on them: admission, the scheduler and kubelets.
-type migCluster struct {
-	t        *testing.T
-	clock    *clocktesting.FakeClock
-	client   *fake.Clientset
-	events   *record.FakeRecorder
-	m        *migrations
-	mg       *v1alpha1.Migration
-	pods     []*corev1.Pod
-	nodes    []*corev1.Node
-	replicas int
-	made     int             // pods that were ever made
-	begun    map[string]int  // pods that were assigned, and for how many seconds
-	moved    int             // moves that were made
-	stale    bool            // somebody else has written the Migration
-	log      []string        // phases
-	faults   map[string]bool // names of pods that a budget keeps
-	rules    func(*v1alpha1.Migration) policy.Set
-	network  reachabilitytest.API
+// migrationFixture simulates a Deployment and its Migration, with admission, the scheduler and kubelets.
+type migrationFixture struct {
+	t           *testing.T
+	clock       *clocktesting.FakeClock
+	client      *fake.Clientset
+	events      *record.FakeRecorder
+	m           *migrationController
+	mg          *v1alpha1.Migration
+	pods        []*corev1.Pod
+	nodes       []*corev1.Node
+	replicas    int
+	created     int             // pods ever created
+	startingFor map[string]int  // seconds that each ungated pod has been starting
+	moved       int             // pods evicted
+	conflict    bool            // status writes fail with a conflict
+	log         []string        // phases
+	refuse      map[string]bool // names of pods whose moves are refused
+	rules       func(*v1alpha1.Migration) policy.Set
+	network     reachabilitytest.API
 }
 
-func newMigCluster(t *testing.T, replicas int32, spec v1alpha1.MigrationSpec) *migCluster {
-	c := &migCluster{t: t, clock: clocktesting.NewFakeClock(time.Date(2026, 1, 2, 15, 0, 0, 0, time.UTC)), client: informertest.NewClientset(),
-		events: record.NewFakeRecorder(1000), replicas: int(replicas), begun: map[string]int{}, faults: map[string]bool{}}
+func newMigrationFixture(t *testing.T, replicas int32, spec v1alpha1.MigrationSpec) *migrationFixture {
+	c := &migrationFixture{t: t, clock: clocktesting.NewFakeClock(time.Date(2026, 1, 2, 15, 0, 0, 0, time.UTC)), client: informertest.NewClientset(),
+		events: record.NewFakeRecorder(1000), replicas: int(replicas), startingFor: map[string]int{}, refuse: map[string]bool{}}
 	c.rules = func(m *v1alpha1.Migration) policy.Set { return policy.NewSet(nil, []*v1alpha1.Migration{m}) }
 	spec.Workloads = v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}
 	c.mg = &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "go", UID: "m", ResourceVersion: "1", Generation: 1}, Spec: spec}
@@ -89,28 +89,28 @@ func newMigCluster(t *testing.T, replicas int32, spec v1alpha1.MigrationSpec) *m
 		c.create()
 	}
 	for range 3 {
-		c.act()
+		c.runKubelets()
 	}
 	c.restart()
 	return c
 }
 
-// restart starts another process.
-func (c *migCluster) restart() {
+// restart simulates a restart of the process.
+func (c *migrationFixture) restart() {
 	if c.m != nil {
-		c.m.gates.wait()
+		c.m.gates.shutdown()
 	}
-	c.m = newMigrations(Config{Client: c.client, REST: &rest.Config{}, Policies: migPolicies{c}, Events: c.events, Log: zap.NewNop(), Clock: c.clock}, c, c)
-	c.m.client = func(string) client.Migrations { return migClient{c: c} }
+	c.m = newMigrationController(Config{Client: c.client, REST: &rest.Config{}, Policies: fixturePolicies{c}, Events: c.events, Log: zap.NewNop(), Clock: c.clock}, c, c)
+	c.m.client = func(string) client.Migrations { return fakeMigrationClient{c: c} }
 	c.m.loadNetwork = c.network.Load
-	c.t.Cleanup(c.m.gates.wait)
+	c.t.Cleanup(c.m.gates.shutdown)
 }
 
-// create makes a pod, as the ReplicaSet and admission do.
-func (c *migCluster) create() {
-	c.made++
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprintf("web-%03d", c.made), UID: types.UID(fmt.Sprint(c.made)),
-		ResourceVersion: fmt.Sprintf("%d-1", c.made), Labels: map[string]string{"app": "web", "pod-template-hash": "x"},
+// create creates a pod, as the ReplicaSet and admission do.
+func (c *migrationFixture) create() {
+	c.created++
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprintf("web-%03d", c.created), UID: types.UID(fmt.Sprint(c.created)),
+		ResourceVersion: fmt.Sprintf("%d-1", c.created), Labels: map[string]string{"app": "web", "pod-template-hash": "x"},
 		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web-x", Controller: new(true)}}}}
 	switch share := c.mg.Status.Share; {
 	case share >= 100:
@@ -121,13 +121,13 @@ func (c *migCluster) create() {
 	c.pods = append(c.pods, pod)
 }
 
-// act is a second of the scheduler and the kubelets: pods are Ready two seconds after they may run.
-func (c *migCluster) act() {
+// runKubelets simulates one second of the scheduler and the kubelets. A pod is Ready two seconds after it is ungated.
+func (c *migrationFixture) runKubelets() {
 	for i, pod := range c.pods {
 		if len(pod.Spec.SchedulingGates) > 0 || pod.Spec.NodeName != "" {
 			continue
 		}
-		if c.begun[pod.Name]++; c.begun[pod.Name] > 2 {
+		if c.startingFor[pod.Name]++; c.startingFor[pod.Name] > 2 {
 			pod = pod.DeepCopy()
 			pod.Spec.NodeName = "node-" + pod.Spec.NodeSelector[v1alpha1.LabelPeer]
 			pod.Status.Phase = corev1.PodRunning
@@ -138,14 +138,14 @@ func (c *migCluster) act() {
 	}
 }
 
-func (c *migCluster) patchPod(action clienttesting.Action) (bool, runtime.Object, error) {
+func (c *migrationFixture) patchPod(action clienttesting.Action) (bool, runtime.Object, error) {
 	patch := action.(clienttesting.PatchAction)
 	i := slices.IndexFunc(c.pods, func(p *corev1.Pod) bool { return p.Name == patch.GetName() })
 	if i < 0 {
 		return true, nil, apierrors.NewNotFound(corev1.Resource("pods"), patch.GetName())
 	}
-	var said metav1.PartialObjectMetadata
-	if err := json.Unmarshal(patch.GetPatch(), &said); err != nil || said.UID != c.pods[i].UID || said.ResourceVersion != c.pods[i].ResourceVersion {
+	var preconditions metav1.PartialObjectMetadata
+	if err := json.Unmarshal(patch.GetPatch(), &preconditions); err != nil || preconditions.UID != c.pods[i].UID || preconditions.ResourceVersion != c.pods[i].ResourceVersion {
 		return true, nil, apierrors.NewConflict(corev1.Resource("pods"), patch.GetName(), err)
 	}
 	pod := &corev1.Pod{}
@@ -168,12 +168,12 @@ func merge(from any, patch []byte, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-// What the loop reads.
+// The following methods implement migrationCaches.
 
-func (c *migCluster) Synced() bool          { return true }
-func (c *migCluster) Pods() []*corev1.Pod   { return slices.Clone(c.pods) }
-func (c *migCluster) Nodes() []*corev1.Node { return c.nodes }
-func (c *migCluster) Find(_ string, kind v1alpha1.WorkloadKind, name string) (placement.Workload, bool) {
+func (c *migrationFixture) Synced() bool          { return true }
+func (c *migrationFixture) Pods() []*corev1.Pod   { return slices.Clone(c.pods) }
+func (c *migrationFixture) Nodes() []*corev1.Node { return c.nodes }
+func (c *migrationFixture) Find(_ string, kind v1alpha1.WorkloadKind, name string) (placement.Workload, bool) {
 	w := placement.Workload{Namespace: "shop", Kind: string(kind), Name: name, Replicas: int32(c.replicas)}
 	for _, pod := range c.pods {
 		w.Members = append(w.Members, placement.Member{Pod: pod, Place: pod.Spec.NodeSelector[v1alpha1.LabelPeer]})
@@ -181,18 +181,18 @@ func (c *migCluster) Find(_ string, kind v1alpha1.WorkloadKind, name string) (pl
 	return w, name == "web"
 }
 
-// Move ends a pod, and its ReplicaSet makes another one.
-func (c *migCluster) Move(_ context.Context, move placement.Move) (refused bool, err error) {
+// Move implements Mover, and creates the replacement as a ReplicaSet does.
+func (c *migrationFixture) Move(_ context.Context, move placement.Move) (refused bool, err error) {
 	i := slices.IndexFunc(c.pods, func(p *corev1.Pod) bool { return p.UID == move.Pod.UID })
 	if i < 0 {
 		c.t.Errorf("pod %s is moved twice", move.Pod.Name)
 		return false, nil
 	}
-	if c.faults[move.Pod.Name] {
+	if c.refuse[move.Pod.Name] {
 		return true, nil
 	}
 	if c.mg.Status.Share == 0 && c.mg.Status.Phase != v1alpha1.MigrationRollingBack {
-		c.t.Errorf("pod %s is moved before it is said where others go", move.Pod.Name)
+		c.t.Errorf("pod %s is moved before the share is in the status", move.Pod.Name)
 	}
 	switch pod := c.pods[i].DeepCopy(); move.Kind {
 	case placement.Release:
@@ -217,8 +217,8 @@ func (c *migCluster) Move(_ context.Context, move placement.Move) (refused bool,
 	return false, nil
 }
 
-// sweep evicts those that were let go of once the ReplicaSet has its pods again, as the other loop does.
-func (c *migCluster) sweep() {
+// sweep evicts released pods once the ReplicaSet has all replicas, as the burst controller does.
+func (c *migrationFixture) sweep() {
 	ready := 0
 	for _, pod := range c.pods {
 		if pod.Labels[v1alpha1.LabelMoving] == "" && pod.Spec.NodeName != "" {
@@ -234,66 +234,64 @@ func (c *migCluster) sweep() {
 	})
 }
 
-func (c *migCluster) Sweep(context.Context) error { return nil }
+type fixturePolicies struct{ c *migrationFixture }
 
-type migPolicies struct{ c *migCluster }
+func (p fixturePolicies) Set(string) policy.Set { return p.c.rules(p.c.mg) }
 
-func (p migPolicies) Set(string) policy.Set { return p.c.rules(p.c.mg) }
+func (fixturePolicies) Synced() bool                    { return true }
+func (fixturePolicies) Governed() map[string]policy.Set { return nil }
+func (fixturePolicies) Notify(func(string)) func()      { return func() {} }
 
-func (migPolicies) Synced() bool                    { return true }
-func (migPolicies) Governed() map[string]policy.Set { return nil }
-func (migPolicies) Notify(func(string)) func()      { return func() {} }
-
-// migClient writes the status of the cluster's Migration.
-type migClient struct {
+// fakeMigrationClient patches the status of the fixture's Migration.
+type fakeMigrationClient struct {
 	client.Migrations
-	c *migCluster
+	c *migrationFixture
 }
 
-func (m migClient) Patch(_ context.Context, name string, _ types.PatchType, patch []byte, _ metav1.PatchOptions, sub ...string) (*v1alpha1.Migration, error) {
-	var said metav1.PartialObjectMetadata
-	if err := json.Unmarshal(patch, &said); err != nil || said.ResourceVersion != m.c.mg.ResourceVersion || m.c.stale {
+func (m fakeMigrationClient) Patch(_ context.Context, name string, _ types.PatchType, patch []byte, _ metav1.PatchOptions, sub ...string) (*v1alpha1.Migration, error) {
+	var preconditions metav1.PartialObjectMetadata
+	if err := json.Unmarshal(patch, &preconditions); err != nil || preconditions.ResourceVersion != m.c.mg.ResourceVersion || m.c.conflict {
 		return nil, apierrors.NewConflict(v1alpha1.MigrationResource.GroupResource(), name, err)
 	}
-	if !slices.Equal(sub, []string{"status"}) || said.UID != m.c.mg.UID {
-		m.c.t.Errorf("patched %v of %s", sub, said.UID)
+	if !slices.Equal(sub, []string{"status"}) || preconditions.UID != m.c.mg.UID {
+		m.c.t.Errorf("patched %v of %s", sub, preconditions.UID)
 	}
-	now := &v1alpha1.Migration{}
-	if err := merge(m.c.mg, patch, now); err != nil {
+	updated := &v1alpha1.Migration{}
+	if err := merge(m.c.mg, patch, updated); err != nil {
 		return nil, err
 	}
-	now.ResourceVersion += "1"
-	if now.Status.Phase != m.c.mg.Status.Phase || now.Status.Share != m.c.mg.Status.Share {
-		m.c.log = append(m.c.log, fmt.Sprintf("%s %d%% %s", now.Status.Phase, now.Status.Share, now.Status.Moved))
+	updated.ResourceVersion += "1"
+	if updated.Status.Phase != m.c.mg.Status.Phase || updated.Status.Share != m.c.mg.Status.Share {
+		m.c.log = append(m.c.log, fmt.Sprintf("%s %d%% %s", updated.Status.Phase, updated.Status.Share, updated.Status.Moved))
 	}
-	m.c.mg = now
-	return now, nil
+	m.c.mg = updated
+	return updated, nil
 }
 
-// spec changes what is wanted.
-func (c *migCluster) spec(change func(*v1alpha1.MigrationSpec)) {
+// updateSpec edits the Migration's spec.
+func (c *migrationFixture) updateSpec(change func(*v1alpha1.MigrationSpec)) {
 	c.mg = c.mg.DeepCopy()
 	change(&c.mg.Spec)
 	c.mg.Generation++
 	c.mg.ResourceVersion += "1"
 }
 
-// second passes one, with two passes of the loop.
-func (c *migCluster) second() {
+// tick simulates one second, with two passes of the controller.
+func (c *migrationFixture) tick() {
 	for range 2 {
-		c.m.pass(c.t.Context(), []*v1alpha1.Migration{c.mg})
+		c.m.reconcileAll(c.t.Context(), []*v1alpha1.Migration{c.mg})
 		c.clock.Step(500 * time.Millisecond)
-		synctest.Wait() // gates run in goroutines of their own
+		synctest.Wait() // gates run in their own goroutines
 	}
 	c.sweep()
-	c.act()
+	c.runKubelets()
 }
 
-func (c *migCluster) until(phase v1alpha1.MigrationPhase) time.Duration {
+func (c *migrationFixture) until(phase v1alpha1.MigrationPhase) time.Duration {
 	c.t.Helper()
 	start := c.clock.Now()
 	for range 1000 {
-		if c.second(); c.mg.Status.Phase == phase {
+		if c.tick(); c.mg.Status.Phase == phase {
 			return c.clock.Since(start)
 		}
 	}
@@ -301,8 +299,8 @@ func (c *migCluster) until(phase v1alpha1.MigrationPhase) time.Duration {
 	return 0
 }
 
-// expect says how many pods are where, and how many were moved.
-func (c *migCluster) expect(home, west, moved int) {
+// expect checks the number of pods at each place, and the number of pods moved.
+func (c *migrationFixture) expect(home, west, moved int) {
 	c.t.Helper()
 	places := map[string]int{}
 	for _, pod := range c.pods {
@@ -313,7 +311,7 @@ func (c *migCluster) expect(home, west, moved int) {
 	}
 }
 
-func (c *migCluster) heard() string {
+func (c *migrationFixture) drainEvents() string {
 	var out []string
 	for len(c.events.Events) > 0 {
 		if e := <-c.events.Events; !strings.Contains(e, "Assigned") {
@@ -327,32 +325,32 @@ func toWest(steps ...int32) v1alpha1.MigrationSpec {
 	return v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "west"}, Steps: steps}
 }
 
-func TestMigrations_Whole(t *testing.T) {
+func TestMigrations_CompleteAndRollBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 10, toWest(10, 50, 100))
+		c := newMigrationFixture(t, 10, toWest(10, 50, 100))
 		c.until(v1alpha1.MigrationCompleted)
 		c.expect(0, 10, 10)
 		want := "Moving 10% 0/10, Gating 10% 1/10, Moving 50% 1/10, Gating 50% 5/10, Moving 100% 5/10, Gating 100% 10/10, Completed 100% 10/10"
-		if have := strings.Join(c.log, ", "); have != want {
-			t.Errorf("phases %s\n want %s", have, want)
+		if got := strings.Join(c.log, ", "); got != want {
+			t.Errorf("phases %s\n want %s", got, want)
 		}
-		heard := c.heard()
-		for _, want := range []string{"Normal Moving step 1 of 3 (10%)", "Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed all has moved to west"} {
-			if !strings.Contains(heard, want) {
-				t.Errorf("no Event %q in\n%s", want, heard)
+		events := c.drainEvents()
+		for _, want := range []string{"Normal Moving step 1 of 3 (10%)", "Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed all workloads have moved to west"} {
+			if !strings.Contains(events, want) {
+				t.Errorf("no Event %q in\n%s", want, events)
 			}
 		}
-		if w, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web"); c.m.wished(w) {
+		if w, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web"); c.m.isMoving(w) {
 			t.Error("a completed Migration moves its workload")
 		}
 		version := c.mg.ResourceVersion
 		for range 20 {
-			c.second()
+			c.tick()
 		}
-		if c.mg.ResourceVersion != version || c.heard() != "" {
+		if c.mg.ResourceVersion != version || c.drainEvents() != "" {
 			t.Error("a completed Migration is written")
 		}
-		c.spec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
+		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
 		c.until(v1alpha1.MigrationRolledBack)
 		c.expect(10, 0, 20)
 	})
@@ -368,10 +366,10 @@ func TestMigrations_FailingGateRollsBack(t *testing.T) {
 		}
 		spec := toWest(50, 100)
 		spec.Gate.HTTP = &v1alpha1.HTTPGate{URL: "http://shop.test"}
-		c := newMigCluster(t, 10, spec)
+		c := newMigrationFixture(t, 10, spec)
 		c.m.gates.http.Transport = handlerTransport{"shop.test": shop}
 		for c.mg.Status.Step < 2 {
-			c.second()
+			c.tick()
 		}
 		broken.Store(true)
 		c.until(v1alpha1.MigrationRollingBack)
@@ -379,54 +377,54 @@ func TestMigrations_FailingGateRollsBack(t *testing.T) {
 			t.Errorf("rolled back in %s", took)
 		}
 		c.expect(10, 0, 20)
-		if heard := c.heard(); !strings.Contains(heard, "Warning GateFailed step 2 of 2 (100%)") || !strings.Contains(heard, "Warning RolledBack rolled back: step 2 of 2") {
-			t.Errorf("Events\n%s", heard)
+		if events := c.drainEvents(); !strings.Contains(events, "Warning GateFailed step 2 of 2 (100%)") || !strings.Contains(events, "Warning RolledBack rolled back: step 2 of 2") {
+			t.Errorf("Events\n%s", events)
 		}
 	})
 }
 
 func TestMigrations_PauseAndResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 10, toWest(50, 100))
+		c := newMigrationFixture(t, 10, toWest(50, 100))
 		w, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web")
-		if !c.m.wished(w) {
-			t.Error("before the first pass it is known that nothing moves")
+		if !c.m.isMoving(w) {
+			t.Error("isMoving = false before the first pass")
 		}
 		for c.moved < 3 {
-			c.second()
+			c.tick()
 		}
-		if !c.m.wished(w) {
-			t.Error("the workload is not moved while it is")
+		if !c.m.isMoving(w) {
+			t.Error("isMoving = false while pods move")
 		}
-		c.spec(func(s *v1alpha1.MigrationSpec) { s.Paused = true })
+		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Paused = true })
 		c.until(v1alpha1.MigrationPaused)
 		for range 20 {
-			c.second() // those on their way arrive
+			c.tick() // let the moves in progress finish
 		}
 		moved := c.moved
 		for range 60 {
-			c.second()
+			c.tick()
 		}
-		if c.m.wished(w) {
+		if c.m.isMoving(w) {
 			t.Error("a paused Migration moves its workload")
 		}
 		if c.expect(10-moved, moved, moved); moved > 5 {
-			t.Errorf("%d were moved, while half of them may", moved)
+			t.Errorf("%d pods moved, want at most half", moved)
 		}
-		c.spec(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
+		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
 		c.until(v1alpha1.MigrationCompleted)
 		c.expect(0, 10, 10)
 	})
 }
 
-// TestMigrations_Restarts: a process that starts anew at any moment goes on, and moves nothing twice.
+// A Migration continues after a restart at any time, and moves no pod twice.
 func TestMigrations_Restarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for every := 1; every < 12; every++ {
-			c := newMigCluster(t, 6, toWest(30, 100))
+			c := newMigrationFixture(t, 6, toWest(30, 100))
 			c.mg.Spec.Gate.Soak = &metav1.Duration{Duration: 4 * time.Second}
 			for i := range 200 {
-				if c.second(); i%every == 0 && i < 40 {
+				if c.tick(); i%every == 0 && i < 40 {
 					c.restart()
 				}
 				if c.mg.Status.Phase == v1alpha1.MigrationCompleted {
@@ -443,47 +441,47 @@ func TestMigrations_Restarts(t *testing.T) {
 
 func TestMigrations_Refused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 2, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "east"}})
+		c := newMigrationFixture(t, 2, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "east"}})
 		c.until(v1alpha1.MigrationRefused)
 		for range 20 {
-			c.second()
+			c.tick()
 		}
 		c.expect(2, 0, 0)
-		if heard := c.heard(); !strings.Contains(heard, "Warning Refused there is no peer east") || strings.Contains(heard, "\n") {
-			t.Errorf("Events\n%s", heard)
+		if events := c.drainEvents(); !strings.Contains(events, "Warning Refused there is no peer east") || strings.Contains(events, "\n") {
+			t.Errorf("Events\n%s", events)
 		}
 	})
 }
 
-// TestMigrations_WaitWhenNotWritten: nothing moves while the status cannot be written.
+// No pod moves while the status cannot be written.
 func TestMigrations_WaitWhenNotWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 2, toWest(100))
-		c.stale = true
+		c := newMigrationFixture(t, 2, toWest(100))
+		c.conflict = true
 		for range 30 {
-			c.second()
+			c.tick()
 		}
 		c.expect(2, 0, 0)
-		c.stale = false
+		c.conflict = false
 		c.until(v1alpha1.MigrationCompleted)
 		c.expect(0, 2, 2)
 	})
 }
 
-func TestMigrations_BudgetThatWaits(t *testing.T) {
+func TestMigrations_WaitForPDB(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 2, toWest(100))
+		c := newMigrationFixture(t, 2, toWest(100))
 		for _, pod := range c.pods {
-			c.faults[pod.Name] = true
+			c.refuse[pod.Name] = true
 		}
 		for range 60 {
-			c.second()
+			c.tick()
 		}
 		c.expect(2, 0, 0)
-		if want := "step 1 of 1 (100%): 0 of 2 pods are Ready in west, 2 of 2 in all; a PodDisruptionBudget lets no more of them go now"; c.mg.Status.Message != want {
-			t.Errorf("says %q", c.mg.Status.Message)
+		if want := "step 1 of 1 (100%): 0 of 2 pods are Ready in west, 2 of 2 in total; a PodDisruptionBudget allows no more evictions now"; c.mg.Status.Message != want {
+			t.Errorf("message = %q", c.mg.Status.Message)
 		}
-		clear(c.faults)
+		clear(c.refuse)
 		c.until(v1alpha1.MigrationCompleted)
 		c.expect(0, 2, 2)
 	})
@@ -500,16 +498,16 @@ func TestMigrations_NewestOwns(t *testing.T) {
 		"old": {at("new", 1, "Refused"), at("old", 2, "Completed")},
 		"a":   {at("b", 1, "Moving"), at("a", 1, "Moving")},
 	} {
-		m := newMigrations(Config{REST: &rest.Config{}}, nil, nil)
-		if have := migrationOwners(m.latest(all))["shop/Deployment/web"].Name; have != want {
-			t.Errorf("%s owns it, want %s", have, want)
+		m := newMigrationController(Config{REST: &rest.Config{}}, nil, nil)
+		if got := migrationOwners(m.latest(all))["shop/Deployment/web"].Name; got != want {
+			t.Errorf("%s owns it, want %s", got, want)
 		}
 	}
 }
 
-// TestMigrations_Run: the loop follows the kind over the API, and writes the status where the API server takes it.
+// The controller watches Migrations and patches their status subresource.
 func TestMigrations_Run(t *testing.T) {
-	c := newMigCluster(t, 1, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "east"}})
+	c := newMigrationFixture(t, 1, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "east"}})
 	c.mg.TypeMeta = metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: "Migration"}
 	patched := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -529,22 +527,22 @@ func TestMigrations_Run(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	m := newMigrations(Config{Client: c.client, REST: &rest.Config{Host: server.URL}, Policies: migPolicies{c}, Events: c.events, Log: zap.NewNop(),
+	m := newMigrationController(Config{Client: c.client, REST: &rest.Config{Host: server.URL}, Policies: fixturePolicies{c}, Events: c.events, Log: zap.NewNop(),
 		Clock: clock.RealClock{}}, c, c)
 	m.loadNetwork = c.network.Load
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	ended := make(chan struct{})
-	go func() { defer close(ended); m.run(ctx) }()
+	done := make(chan struct{})
+	go func() { defer close(done); m.run(ctx) }()
 	select {
-	case have := <-patched:
-		if !strings.HasPrefix(have, "/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/go/status ") || !strings.Contains(have, `"phase":"Refused"`) {
-			t.Errorf("patched %s", have)
+	case got := <-patched:
+		if !strings.HasPrefix(got, "/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/go/status ") || !strings.Contains(got, `"phase":"Refused"`) {
+			t.Errorf("patched %s", got)
 		}
 	case <-ctx.Done():
 		t.Error("nothing was written")
 	}
 	cancel()
-	<-ended
+	<-done
 }
 
 func TestAssignPatch(t *testing.T) {
@@ -563,16 +561,16 @@ func TestAssignPatch(t *testing.T) {
 			`{"key":"spillway.dev/virtual-node","operator":"Equal","value":"west","effect":"NoSchedule"},` +
 			`{"key":"node.kubernetes.io/network-unavailable","operator":"Exists","effect":"NoSchedule"}]}}`,
 	} {
-		have, err := assignPatch(migration.Assignment{Pod: pod, To: to, Why: "so"})
-		if err != nil || cmp.Compare(string(have), want) != 0 {
-			t.Errorf("%v\nhave %s\nwant %s", err, have, want)
+		got, err := assignPatch(migration.Assignment{Pod: pod, To: to, Why: "so"})
+		if err != nil || cmp.Compare(string(got), want) != 0 {
+			t.Errorf("%v\nhave %s\nwant %s", err, got, want)
 		}
 	}
 	anywhere := pod.DeepCopy()
 	anywhere.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
-	if have, err := assignPatch(migration.Assignment{Pod: anywhere, To: placement.Home}); err != nil || !strings.Contains(string(have),
+	if got, err := assignPatch(migration.Assignment{Pod: anywhere, To: placement.Home}); err != nil || !strings.Contains(string(got),
 		`{"key":"disk","operator":"Exists"},{"key":"spillway.dev/peer","operator":"DoesNotExist"}`) {
-		t.Errorf("one that tolerates peers is not kept at home: %v %s", err, have)
+		t.Errorf("one that tolerates peers is not kept at home: %v %s", err, got)
 	}
 	if len(pod.Spec.SchedulingGates) != 2 || *pod.Spec.Tolerations[0].TolerationSeconds != 300 {
 		t.Error("the shared pod was changed")

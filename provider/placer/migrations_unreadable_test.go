@@ -10,30 +10,30 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
 
-// TestLegible: a Migration of which a field cannot be read begins nothing, pauses where it is, and goes on when it is mended.
-func TestLegible(t *testing.T) {
+// A Migration with an unreadable field pauses without moving pods, and resumes when the field is fixed.
+func TestPauseIfUnreadable(t *testing.T) {
 	now := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	started := metav1.NewTime(now.Add(-time.Minute))
 	for name, row := range map[string]struct {
 		status v1alpha1.MigrationStatus
-		mended v1alpha1.MigrationPhase
+		fixed  v1alpha1.MigrationPhase
 	}{
-		"new":        {v1alpha1.MigrationStatus{}, v1alpha1.MigrationPending},
-		"on its way": {v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationMoving, StartTime: &started, StepTime: &started, Step: 1, Share: 50}, v1alpha1.MigrationMoving},
+		"new":         {v1alpha1.MigrationStatus{}, v1alpha1.MigrationPending},
+		"in progress": {v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationMoving, StartTime: &started, StepTime: &started, Step: 1, Share: 50}, v1alpha1.MigrationMoving},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mg := &v1alpha1.Migration{Spec: v1alpha1.MigrationSpec{Steps: []int32{50, 100}}, Status: row.status}
 			if err := v1alpha1.SetUnreadable(mg, map[string]string{"spec.gate.soak": "is wrong"}); err != nil {
 				t.Fatal(err)
 			}
-			var wishes []migration.Wish
-			mg.Status, wishes = migration.Advance(legible(mg), migration.View{}, now)
-			if mg.Status.Phase != v1alpha1.MigrationPaused || len(wishes) > 0 || mg.Status.Share != row.status.Share || mg.Spec.Paused {
-				t.Errorf("it does not pause: %+v, %d wishes", mg.Status, len(wishes))
+			var placements []migration.Wish
+			mg.Status, placements = migration.Advance(pauseIfUnreadable(mg), migration.View{}, now)
+			if mg.Status.Phase != v1alpha1.MigrationPaused || len(placements) > 0 || mg.Status.Share != row.status.Share || mg.Spec.Paused {
+				t.Errorf("it does not pause: %+v, %d desired placements", mg.Status, len(placements))
 			}
 			mg.Annotations = nil
-			if mended, _ := migration.Advance(legible(mg), migration.View{}, now); mended.Phase != row.mended {
-				t.Errorf("mended, it is %s", mended.Phase)
+			if fixed, _ := migration.Advance(pauseIfUnreadable(mg), migration.View{}, now); fixed.Phase != row.fixed {
+				t.Errorf("phase after the fix = %s", fixed.Phase)
 			}
 		})
 	}

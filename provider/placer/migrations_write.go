@@ -18,32 +18,32 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
 
-// write writes a status over the one that it was made from, and returns the Migration with it.
-func (m *migrations) write(ctx context.Context, mg *v1alpha1.Migration, status v1alpha1.MigrationStatus) (*v1alpha1.Migration, error) {
+// patchStatus writes a status if the Migration is unchanged, and returns the updated Migration.
+func (m *migrationController) patchStatus(ctx context.Context, mg *v1alpha1.Migration, status v1alpha1.MigrationStatus) (*v1alpha1.Migration, error) {
 	patch, err := statusPatch(mg, status)
 	if err != nil {
 		return nil, err
 	}
-	now, err := m.client(mg.Namespace).Patch(ctx, mg.Name, types.MergePatchType, patch,
+	updated, err := m.client(mg.Namespace).Patch(ctx, mg.Name, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
 	if err != nil {
 		return nil, fmt.Errorf("patch status of migration %s/%s: %w", mg.Namespace, mg.Name, err)
 	}
-	over := []string{mg.ResourceVersion}
-	if w, ok := m.written[mg.UID]; ok && w.is == mg {
-		over = append(w.over, mg.ResourceVersion) // the cache has not shown that one either
+	supersedes := []string{mg.ResourceVersion}
+	if w, ok := m.written[mg.UID]; ok && w.migration == mg {
+		supersedes = append(w.supersedes, mg.ResourceVersion) // the cache has not shown the previous write either
 	}
-	m.written[mg.UID] = writtenStatus{over: over, is: now}
-	return now, nil
+	m.written[mg.UID] = writtenStatus{supersedes: supersedes, migration: updated}
+	return updated, nil
 }
 
-// statusPatch is a merge patch from the status that a Migration has to another; what is not in that one is taken away.
+// statusPatch returns a merge patch that replaces a Migration's status, and removes the fields that are no longer set.
 func statusPatch(mg *v1alpha1.Migration, status v1alpha1.MigrationStatus) ([]byte, error) {
 	fields := func(s v1alpha1.MigrationStatus) (map[string]any, error) {
 		out := map[string]any{}
 		text, err := json.Marshal(s)
 		if err != nil {
-			return nil, fmt.Errorf("write status of migration %s/%s: %w", mg.Namespace, mg.Name, err)
+			return nil, fmt.Errorf("encode status of migration %s/%s: %w", mg.Namespace, mg.Name, err)
 		}
 		return out, json.Unmarshal(text, &out)
 	}
@@ -65,30 +65,30 @@ func statusPatch(mg *v1alpha1.Migration, status v1alpha1.MigrationStatus) ([]byt
 	})
 }
 
-// tell tells people what has changed.
-func (m *migrations) tell(before, now *v1alpha1.Migration, view migration.View) {
+// recordEvents records Events and metrics for a status change.
+func (m *migrationController) recordEvents(before, after *v1alpha1.Migration, view migration.View) {
 	ref := &corev1.ObjectReference{APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.MigrationKind,
-		Namespace: now.Namespace, Name: now.Name, UID: now.UID, ResourceVersion: now.ResourceVersion}
-	if before.Status.StartTime == nil && now.Status.StartTime != nil && view.Verdict != nil {
+		Namespace: after.Namespace, Name: after.Name, UID: after.UID, ResourceVersion: after.ResourceVersion}
+	if before.Status.StartTime == nil && after.Status.StartTime != nil && view.Verdict != nil {
 		for _, warning := range view.Verdict.Warnings {
 			m.cfg.Events.Event(ref, corev1.EventTypeWarning, "Careful", warning)
 		}
 	}
-	gate := meta.FindStatusCondition(now.Status.Conditions, v1alpha1.ConditionGateHolds)
+	gate := meta.FindStatusCondition(after.Status.Conditions, v1alpha1.ConditionGateHolds)
 	old := meta.FindStatusCondition(before.Status.Conditions, v1alpha1.ConditionGateHolds)
 	if gate != nil && gate.Status != metav1.ConditionUnknown && (old == nil || old.Message != gate.Message) {
 		kind, reason := corev1.EventTypeNormal, "GateHolds"
 		if gate.Status == metav1.ConditionFalse {
 			kind, reason = corev1.EventTypeWarning, "GateFailed"
 		}
-		migrationGates.WithLabelValues(verdictOf(gate.Status)).Inc()
+		migrationGatesTotal.WithLabelValues(gateVerdictLabel(gate.Status)).Inc()
 		m.cfg.Events.Event(ref, kind, reason, gate.Message)
 	}
-	if before.Status.Phase != now.Status.Phase || before.Status.Step != now.Status.Step {
-		migrationSteps.WithLabelValues(string(now.Status.Phase)).Inc()
-		m.cfg.Events.Event(ref, eventType(now.Status), string(now.Status.Phase), now.Status.Message)
-	} else if migration.WaitsForRule(now) && !migration.WaitsForRule(before) {
-		m.cfg.Events.Event(ref, corev1.EventTypeWarning, string(v1alpha1.MigrationPaused), now.Status.Message)
+	if before.Status.Phase != after.Status.Phase || before.Status.Step != after.Status.Step {
+		migrationTransitionsTotal.WithLabelValues(string(after.Status.Phase)).Inc()
+		m.cfg.Events.Event(ref, eventType(after.Status), string(after.Status.Phase), after.Status.Message)
+	} else if migration.WaitsForRule(after) && !migration.WaitsForRule(before) {
+		m.cfg.Events.Event(ref, corev1.EventTypeWarning, string(v1alpha1.MigrationPaused), after.Status.Message)
 	}
 }
 
@@ -100,21 +100,21 @@ func eventType(s v1alpha1.MigrationStatus) string {
 	return corev1.EventTypeNormal
 }
 
-// verdict judges a Migration that has not begun; nil when that is not possible now.
-func (m *migrations) verdict(ctx context.Context, mg *v1alpha1.Migration, around surroundings) *migration.Verdict {
+// check runs the checks for a Migration that has not started. It returns nil if they cannot run now.
+func (m *migrationController) check(ctx context.Context, mg *v1alpha1.Migration, pass migrationPass) *migration.Verdict {
 	now := m.cfg.Clock.Now()
-	if at, ok := m.asked[mg.UID]; ok && now.Sub(at) < checkAgain {
+	if at, ok := m.checkFailedAt[mg.UID]; ok && now.Sub(at) < checkRetryDelay {
 		return nil
 	}
 	// Policies has a cache of its own, and knows the data residency rules of a namespace only once it has seen a Migration there.
 	if m.cfg.Policies.Set(mg.Namespace).Empty() {
 		return nil
 	}
-	in, err := m.gather(ctx, mg, around)
+	in, err := m.checkInput(ctx, mg, pass)
 	if err != nil {
-		m.asked[mg.UID] = now
+		m.checkFailedAt[mg.UID] = now
 		if ctx.Err() == nil {
-			m.cfg.Log.Warn("migration not judged", zap.String("namespace", mg.Namespace), zap.String("name", mg.Name), zap.Error(err))
+			m.cfg.Log.Warn("cannot check Migration", zap.String("namespace", mg.Namespace), zap.String("name", mg.Name), zap.Error(err))
 		}
 		return nil
 	}
@@ -123,20 +123,20 @@ func (m *migrations) verdict(ctx context.Context, mg *v1alpha1.Migration, around
 		v.Refusals = append(v.Refusals, m.cfg.Unsteered)
 	}
 	if len(v.Refusals) == 0 {
-		v.Refusals = m.gates.reach(ctx, mg)
+		v.Refusals = m.gates.probe(ctx, mg)
 	}
 	if ctx.Err() != nil {
-		return nil // what could not be asked says nothing
+		return nil // a canceled probe proves nothing
 	}
 	return &v
 }
 
-// gather reads what a Migration is judged by. It is read once for each, and not from caches: a refusal is
-// final, and what was applied together with the Migration must be there.
-func (m *migrations) gather(ctx context.Context, mg *v1alpha1.Migration, around surroundings) (migration.Input, error) {
+// checkInput reads the input of migration.Check. It lists from the API server, once per Migration, because a refusal is
+// final and must account for objects that were applied together with the Migration.
+func (m *migrationController) checkInput(ctx context.Context, mg *v1alpha1.Migration, pass migrationPass) (migration.Input, error) {
 	set := m.cfg.Policies.Set(mg.Namespace)
-	in := migration.Input{Name: mg.Name, Spec: mg.Spec, Nodes: m.seen.Nodes(), Pods: m.seen.Pods(), Policy: set.For, Residency: set, Volumes: set.Volumes}
-	for _, other := range around.all {
+	in := migration.Input{Name: mg.Name, Spec: mg.Spec, Nodes: m.caches.Nodes(), Pods: m.caches.Pods(), Policy: set.For, Residency: set, Volumes: set.Volumes}
+	for _, other := range pass.all {
 		if other.Namespace == mg.Namespace {
 			in.Others = append(in.Others, other)
 		}
@@ -180,10 +180,10 @@ func (m *migrations) gather(ctx context.Context, mg *v1alpha1.Migration, around 
 	return in, nil
 }
 
-// assign opens the gates of pods that wait to be told where they go.
-func (m *migrations) assign(ctx context.Context, mg *v1alpha1.Migration, mine []placement.Workload) {
-	mine = slices.DeleteFunc(slices.Clone(mine), m.outdated)
-	for _, a := range migration.AssignWithin(mg, mine, m.cfg.Policies.Set(mg.Namespace)) {
+// assign places the gated pods of a Migration's workloads and removes their gates.
+func (m *migrationController) assign(ctx context.Context, mg *v1alpha1.Migration, workloads []placement.Workload) {
+	workloads = slices.DeleteFunc(slices.Clone(workloads), m.isStale)
+	for _, a := range migration.AssignWithin(mg, workloads, m.cfg.Policies.Set(mg.Namespace)) {
 		patch, err := assignPatch(a)
 		if err == nil {
 			_, err = m.cfg.Client.CoreV1().Pods(a.Pod.Namespace).Patch(ctx, a.Pod.Name, types.MergePatchType, patch,
@@ -191,7 +191,7 @@ func (m *migrations) assign(ctx context.Context, mg *v1alpha1.Migration, mine []
 		}
 		switch {
 		case err == nil:
-			m.touched[a.Pod.UID] = touchedPod{a.Pod.ResourceVersion, m.cfg.Clock.Now()}
+			m.expectations[a.Pod.UID] = pendingWrite{a.Pod.ResourceVersion, m.cfg.Clock.Now()}
 			m.cfg.Events.Event(a.Pod, corev1.EventTypeNormal, "Assigned", a.Why)
 		case !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) && ctx.Err() == nil:
 			m.cfg.Log.Warn("pod not assigned", zap.String("namespace", a.Pod.Namespace), zap.String("name", a.Pod.Name), zap.Error(err))

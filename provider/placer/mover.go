@@ -23,15 +23,15 @@ import (
 
 // Reasons of the Events on pods that are moved.
 const (
-	ReasonMoving = "Moving" // it leaves, or another one is made elsewhere first
-	ReasonMoved  = "Moved"  // the other one is Ready, and this one ends
-	ReasonStays  = "Stays"  // it does not leave after all
+	ReasonMoving = "Moving" // the pod is evicted, or released so that a replacement starts first
+	ReasonMoved  = "Moved"  // the replacement is Ready, and the released pod is evicted
+	ReasonStays  = "Stays"  // the released pod is restored
 )
 
-// costOfInstead is the deletion cost of a pod that its ReplicaSet should end before all others.
-const costOfInstead = "-1000000"
+// surplusDeletionCost is the deletion cost of a pod that its ReplicaSet should delete before all others.
+const surplusDeletionCost = "-1000000"
 
-// NewMover returns a Mover that writes with client and tells events what it did.
+// NewMover returns a Mover that writes with client and records an Event for each move.
 func NewMover(client kubernetes.Interface, events record.EventRecorder) Mover {
 	return &mover{client: client, events: events}
 }
@@ -41,8 +41,8 @@ type mover struct {
 	events record.EventRecorder
 }
 
-// Move carries out one move. A pod that is gone, is another one by now, or is not as it was seen, is no error: the next look says what is
-// to be done.
+// Move applies one move. It is not an error if the pod was deleted, recreated or changed, because the next pass decides
+// again.
 func (m *mover) Move(ctx context.Context, move placement.Move) (refused bool, err error) {
 	switch move.Kind {
 	case placement.Release:
@@ -55,21 +55,21 @@ func (m *mover) Move(ctx context.Context, move placement.Move) (refused bool, er
 	return false, fmt.Errorf("move pod %s/%s: unknown kind of move %q", move.Pod.Namespace, move.Pod.Name, move.Kind)
 }
 
-// release changes the label that makes a pod one of its ReplicaSet's. The ReplicaSet takes its owner reference off and makes another pod;
-// Services still select this one, since their selectors do not have that label.
+// release changes the pod's pod-template-hash label. The ReplicaSet then orphans the pod and creates a replacement.
+// Services still select the pod, because their selectors do not use that label.
 func (m *mover) release(ctx context.Context, move placement.Move) error {
 	if move.Moving == nil {
-		return fmt.Errorf("release pod %s/%s: nothing to write on it", move.Pod.Namespace, move.Pod.Name)
+		return fmt.Errorf("release pod %s/%s: Move.Moving is nil", move.Pod.Namespace, move.Pod.Name)
 	}
 	owner := metav1.GetControllerOfNoCopy(move.Pod)
 	if owner == nil {
-		return nil // let go of already, and the cache is late
+		return nil // already released
 	}
 	moving, err := json.Marshal(move.Moving)
 	if err != nil {
 		return fmt.Errorf("release pod %s/%s: %w", move.Pod.Namespace, move.Pod.Name, err)
 	}
-	done, err := m.patch(ctx, move.Pod, metadata{
+	patched, err := m.patch(ctx, move.Pod, metadataPatch{
 		Labels: map[string]*string{
 			appsv1.DefaultDeploymentUniqueLabelKey: new(move.Moving.Hash + placement.MovingSuffix),
 			v1alpha1.LabelMoving:                   new(string(owner.UID)),
@@ -80,56 +80,58 @@ func (m *mover) release(ctx context.Context, move placement.Move) error {
 			"argocd.argoproj.io/compare-options": new("IgnoreExtraneous"), "argocd.argoproj.io/sync-options": new("Prune=false"),
 		},
 	})
-	if done {
+	if patched {
 		m.events.Event(move.Pod, corev1.EventTypeNormal, ReasonMoving,
-			fmt.Sprintf("It goes to %s once another pod is Ready instead of it. %s", placeText(move.Moving.To), move.Why))
+			fmt.Sprintf("The pod moves to %s, and is evicted once its replacement is Ready. %s", describePlace(move.Moving.To), move.Why))
 	}
 	return err
 }
 
-// restore gives a pod its label back. The pod that should go instead is marked first: a ReplicaSet sees both in this order.
+// restore resets a released pod's label. It lowers the deletion cost of the surplus pod first, so that the ReplicaSet
+// sees that change before it adopts the pod.
 func (m *mover) restore(ctx context.Context, move placement.Move) error {
 	hash, released := strings.CutSuffix(move.Pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey], placement.MovingSuffix)
 	if !released {
 		return nil
 	}
-	if move.Instead != nil && move.Instead.Annotations[corev1.PodDeletionCost] != costOfInstead {
-		_, err := m.patch(ctx, move.Instead, metadata{Annotations: map[string]*string{corev1.PodDeletionCost: new(costOfInstead)}})
+	if move.Instead != nil && move.Instead.Annotations[corev1.PodDeletionCost] != surplusDeletionCost {
+		_, err := m.patch(ctx, move.Instead, metadataPatch{Annotations: map[string]*string{corev1.PodDeletionCost: new(surplusDeletionCost)}})
 		if err != nil {
 			return err
 		}
 	}
-	done, err := m.patch(ctx, move.Pod, metadata{
+	patched, err := m.patch(ctx, move.Pod, metadataPatch{
 		Labels:      map[string]*string{appsv1.DefaultDeploymentUniqueLabelKey: &hash, v1alpha1.LabelMoving: nil},
 		Annotations: map[string]*string{v1alpha1.AnnotationMoving: nil, v1alpha1.AnnotationPlacement: new(move.Why)},
 	})
-	if done {
+	if patched {
 		m.events.Event(move.Pod, corev1.EventTypeNormal, ReasonStays, move.Why)
 	}
 	return err
 }
 
-// evict asks for the end of a pod that is as it was seen: one that was not Ready may serve by now, one that was let go of may have been taken
-// back, and then it would be one too many. It is looked at first, since an eviction that fails by its precondition costs the budget a pod for
-// two minutes (PodDisruptionBudgetStatus.disruptedPods).
+// evict evicts a pod unless it has changed since the decision. A pod that has become Ready or was restored must not be
+// evicted. evict gets the pod first, because an eviction that fails its precondition uses up one disruption of the
+// budget for two minutes (PodDisruptionBudgetStatus.disruptedPods).
 func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, err error) {
 	pod := move.Pod
-	is, err := m.client.CoreV1().Pods(pod.Namespace).Get(ctx, pod.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && !asSeen(is, pod) {
-		return false, nil // a cache that is late
+	current, err := m.client.CoreV1().Pods(pod.Namespace).Get(ctx, pod.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) || err == nil && !isUnchanged(current, pod) {
+		return false, nil // the cache was stale
 	}
 	if err != nil {
 		return false, fmt.Errorf("get pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
-	err = eviction.Ask(ctx, m.client, pod, &metav1.Preconditions{UID: &is.UID, ResourceVersion: &is.ResourceVersion})
+	err = eviction.Ask(ctx, m.client, pod, &metav1.Preconditions{UID: &current.UID, ResourceVersion: &current.ResourceVersion})
 	switch {
 	case err == nil && pod.Labels[v1alpha1.LabelMoving] != "":
 		m.events.Event(pod, corev1.EventTypeNormal, ReasonMoved, move.Why)
 		return false, nil
 	case err == nil:
-		m.events.Event(pod, corev1.EventTypeNormal, ReasonMoving, "It ends here, and its controller makes another one. "+move.Why)
+		m.events.Event(pod, corev1.EventTypeNormal, ReasonMoving, "The pod is evicted, and its controller creates a replacement. "+move.Why)
 		return false, nil
-	case apierrors.IsTooManyRequests(err), apierrors.IsConflict(err): // changed this moment: nobody else may wake us
+	// retry after a conflict too: the change may trigger no pass
+	case apierrors.IsTooManyRequests(err), apierrors.IsConflict(err):
 		return true, nil
 	case apierrors.IsNotFound(err):
 		return false, nil
@@ -137,23 +139,23 @@ func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, e
 	return false, fmt.Errorf("evict pod %s/%s: %w", pod.Namespace, pod.Name, err)
 }
 
-// asSeen says that a pod is what a move was decided by.
-func asSeen(is, seen *corev1.Pod) bool {
-	return is.UID == seen.UID && is.DeletionTimestamp == nil && placement.Ready(is) == placement.Ready(seen) &&
-		is.Labels[v1alpha1.LabelMoving] == seen.Labels[v1alpha1.LabelMoving]
+// isUnchanged reports whether the current pod still matches the one that a move was decided for.
+func isUnchanged(current, observed *corev1.Pod) bool {
+	return current.UID == observed.UID && current.DeletionTimestamp == nil && placement.Ready(current) == placement.Ready(observed) &&
+		current.Labels[v1alpha1.LabelMoving] == observed.Labels[v1alpha1.LabelMoving]
 }
 
-// metadata is what a merge patch changes; nil takes a label or an annotation away.
-type metadata struct {
+// metadataPatch is the metadata of a merge patch. A nil value removes a label or annotation.
+type metadataPatch struct {
 	UID         types.UID          `json:"uid"`
 	Labels      map[string]*string `json:"labels,omitempty"`
 	Annotations map[string]*string `json:"annotations,omitempty"`
 }
 
-// patch changes a pod if it is still this one, and says whether it did.
-func (m *mover) patch(ctx context.Context, pod *corev1.Pod, meta metadata) (done bool, err error) {
+// patch patches a pod with its UID as a precondition, and reports whether it did.
+func (m *mover) patch(ctx context.Context, pod *corev1.Pod, meta metadataPatch) (patched bool, err error) {
 	meta.UID = pod.UID
-	body, err := json.Marshal(map[string]metadata{"metadata": meta})
+	body, err := json.Marshal(map[string]metadataPatch{"metadata": meta})
 	if err != nil {
 		return false, fmt.Errorf("patch pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
@@ -168,8 +170,8 @@ func (m *mover) patch(ctx context.Context, pod *corev1.Pod, meta metadata) (done
 	return true, nil
 }
 
-// isGone says that there is no such pod any more, or that the pod of this name is another one, or not as it was seen. An API server calls
-// it invalid to patch the UID that an object has.
+// isGone reports whether an error means that the pod was deleted, recreated or changed. The API server rejects a patch
+// with another UID as invalid.
 func isGone(err error) bool {
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 		return true
@@ -181,7 +183,7 @@ func isGone(err error) bool {
 	return slices.ContainsFunc(status.Status().Details.Causes, func(c metav1.StatusCause) bool { return c.Field == "metadata.uid" })
 }
 
-func placeText(place string) string {
+func describePlace(place string) string {
 	if place == placement.Home {
 		return "a node of this cluster"
 	}

@@ -14,61 +14,61 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// obstacleAgain is how long a pod that cannot leave stays without another look at what keeps it.
-const obstacleAgain = 15 * time.Second
+// obstacleRecheckInterval is how often the obstacle of a blocked pod is checked again.
+const obstacleRecheckInterval = 15 * time.Second
 
-// obstacles is a Mover that lets no pod begin what could not end: one that a quota or two PodDisruptionBudgets would leave half-way.
-// Safe for concurrent use.
-type obstacles struct {
+// checkedMover is a Mover that refuses to start a move that could not finish, because of a quota or overlapping
+// PodDisruptionBudgets. It is safe for concurrent use.
+type checkedMover struct {
 	Mover
 	cfg Config
 
-	mu    sync.Mutex
-	known map[types.UID]obstacle // guarded by mu
+	mu      sync.Mutex
+	blocked map[types.UID]obstacle // guarded by mu
 }
 
-// obstacle is why a move does not begin.
+// obstacle is a blocked move and the reason.
 type obstacle struct {
-	move placement.Move
-	why  string
-	at   time.Time // of the last look
+	move      placement.Move
+	why       string
+	checkedAt time.Time // time of the last check
 }
 
-func newObstacles(cfg Config, mover Mover) *obstacles {
-	return &obstacles{Mover: mover, cfg: cfg, known: map[types.UID]obstacle{}}
+func newCheckedMover(cfg Config, mover Mover) *checkedMover {
+	return &checkedMover{Mover: mover, cfg: cfg, blocked: map[types.UID]obstacle{}}
 }
 
-// Move implements Mover. A pod that something keeps is refused.
-func (o *obstacles) Move(ctx context.Context, m placement.Move) (refused bool, err error) {
+// Move implements Mover. It refuses a move that has an obstacle.
+func (o *checkedMover) Move(ctx context.Context, m placement.Move) (refused bool, err error) {
 	if m.Kind == placement.Restore || !placement.Ready(m.Pod) || m.Pod.Labels[v1alpha1.LabelMoving] != "" {
-		return o.Mover.Move(ctx, m) // nobody misses it, or it is on its way
+		return o.Mover.Move(ctx, m) // the pod serves no traffic, or its move has already started
 	}
 	o.mu.Lock()
-	was, known := o.known[m.Pod.UID]
+	last, known := o.blocked[m.Pod.UID]
 	o.mu.Unlock()
-	if known && o.cfg.Clock.Since(was.at) < obstacleAgain || o.kept(ctx, m) {
+	if known && o.cfg.Clock.Since(last.checkedAt) < obstacleRecheckInterval || o.check(ctx, m) {
 		return true, nil
 	}
 	return o.Mover.Move(ctx, m)
 }
 
-// kept looks at what is in the way of a move, and remembers it.
-func (o *obstacles) kept(ctx context.Context, m placement.Move) bool {
-	why, err := o.find(ctx, m)
-	if err != nil && ctx.Err() == nil { // the move itself will tell
-		o.cfg.Log.Debug("not known whether a pod can leave", zap.String("namespace", m.Pod.Namespace), zap.String("name", m.Pod.Name), zap.Error(err))
+// check reports whether a move has an obstacle, and caches the result.
+func (o *checkedMover) check(ctx context.Context, m placement.Move) bool {
+	why, err := o.findObstacle(ctx, m)
+	if err != nil && ctx.Err() == nil { // the move itself will report any real problem
+		o.cfg.Log.Debug("cannot check PodDisruptionBudgets and quotas", zap.String("namespace", m.Pod.Namespace), zap.String("name", m.Pod.Name), zap.Error(err))
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if why == "" {
-		delete(o.known, m.Pod.UID)
+		delete(o.blocked, m.Pod.UID)
 		return false
 	}
-	o.known[m.Pod.UID] = obstacle{m, why, o.cfg.Clock.Now()}
+	o.blocked[m.Pod.UID] = obstacle{m, why, o.cfg.Clock.Now()}
 	return true
 }
 
-func (o *obstacles) find(ctx context.Context, m placement.Move) (string, error) {
+func (o *checkedMover) findObstacle(ctx context.Context, m placement.Move) (string, error) {
 	budgets, err := o.cfg.Client.PolicyV1().PodDisruptionBudgets(m.Pod.Namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", err
@@ -84,48 +84,49 @@ func (o *obstacles) find(ctx context.Context, m placement.Move) (string, error) 
 	return placement.Obstacle(m.Pod, m.Kind == placement.Release, budgets.Items, quotas), nil
 }
 
-// of is why a pod cannot leave, a sentence; empty: nothing is known to keep it.
-func (o *obstacles) of(pod types.UID) string {
+// reasonFor explains why a pod cannot be moved, or returns "" if no obstacle is known.
+func (o *checkedMover) reasonFor(pod types.UID) string {
 	if o == nil {
 		return ""
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.known[pod].why
+	return o.blocked[pod].why
 }
 
-// look finds out whether what kept pods still does, and says when to look again; zero: nothing is kept. Pods are all that there are.
-func (o *obstacles) look(ctx context.Context, pods []*corev1.Pod) (again time.Time) {
+// recheck checks the obstacles that are due, and drops those of pods that are not in pods. It returns the time of the
+// next check, or zero if no pod is blocked.
+func (o *checkedMover) recheck(ctx context.Context, pods []*corev1.Pod) (next time.Time) {
 	if o == nil {
 		return time.Time{}
 	}
 	now := o.cfg.Clock.Now()
 	var due []placement.Move
 	o.mu.Lock()
-	if len(o.known) > 0 {
-		left := map[types.UID]obstacle{}
+	if len(o.blocked) > 0 {
+		remaining := map[types.UID]obstacle{}
 		for _, pod := range pods {
-			known, ok := o.known[pod.UID]
+			known, ok := o.blocked[pod.UID]
 			if !ok {
 				continue
 			}
-			left[pod.UID] = known
-			if now.Sub(known.at) >= obstacleAgain {
+			remaining[pod.UID] = known
+			if now.Sub(known.checkedAt) >= obstacleRecheckInterval {
 				due = append(due, known.move)
 			}
 		}
-		o.known = left
+		o.blocked = remaining
 	}
 	o.mu.Unlock()
 	for _, m := range due {
-		o.kept(ctx, m)
+		o.check(ctx, m)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, known := range o.known {
-		if at := known.at.Add(obstacleAgain); again.IsZero() || at.Before(again) {
-			again = at
+	for _, known := range o.blocked {
+		if at := known.checkedAt.Add(obstacleRecheckInterval); next.IsZero() || at.Before(next) {
+			next = at
 		}
 	}
-	return again
+	return next
 }

@@ -23,45 +23,46 @@ import (
 )
 
 const (
-	// lookEvery is how often it is asked whether the policies are known by now, and whether the last look at the pods succeeds.
-	lookEvery = time.Second
+	// pollInterval is the delay before retrying while caches are not synced or after a failed list of pods.
+	pollInterval = time.Second
 )
 
-// Config says in which cluster pods are placed.
+// Config configures a Placer.
 type Config struct {
-	// Client reaches this cluster's API server. It must have no rate limit.
+	// Client is the client for this cluster. It must not be rate limited.
 	Client kubernetes.Interface
-	// REST reaches it for the kinds of spillway.dev.
+	// REST configures the clients for the spillway.dev kinds.
 	REST *rest.Config
-	// Policies of this cluster.
+	// Policies provides the policies of this cluster.
 	Policies Policies
-	// Closed says why no pod of a namespace may leave; empty when pods may. Nil: nobody keeps them.
+	// Closed explains why no pod of a namespace may be offloaded, or returns "". If nil, all namespaces are open.
 	Closed func(namespace string) string
 	// NamespaceLabels returns the labels of a namespace. May be nil.
 	NamespaceLabels func(name string) map[string]string
 	// OnVolumeChange registers a handler for changes of what policy.Set.Volumes reads. May be nil.
 	OnVolumeChange func(handler func())
-	// Borrows says whether this cluster borrows from a peer; known is false while that is not known. Nil: it does from all.
+	// Borrows reports whether this cluster borrows from a peer, and whether that is known yet. If nil, it borrows from
+	// all peers.
 	Borrows func(peer string) (yes, known bool)
-	// Unsteered says why nobody steers new pods, a sentence, so that no Migration can begin; empty: somebody does.
+	// Unsteered, if set, explains why new pods are not steered at admission. Every Migration is then refused with it.
 	Unsteered string
 	Events    record.EventRecorder
 	Log       *zap.Logger
-	// Clock is the real one when nil.
+	// Clock defaults to the real clock.
 	Clock clock.Clock
 }
 
-// caches is what the loops read; Caches is the real one.
-type caches interface {
+// clusterCache is the part of Caches that the burst controller uses.
+type clusterCache interface {
 	Workloads
 	Run(ctx context.Context)
 	Synced() bool
-	// Pods and Nodes of the cluster. Shared: they are not changed.
+	// Pods and Nodes return shared objects, which must not be modified.
 	Pods() []*corev1.Pod
 	Nodes() []*corev1.Node
 }
 
-// Placer runs the loops that place pods. Make it with New, then Run it once.
+// Placer runs the controllers that place pods. Create it with New and call Run once.
 type Placer struct {
 	cfg    Config
 	client func(namespace string) client.Policies
@@ -82,89 +83,91 @@ func New(cfg Config) (*Placer, error) {
 	return &Placer{cfg: cfg, client: policies}, nil
 }
 
-// Run places pods until ctx ends, and waits for its goroutines. It watches the cluster's pods once there is a policy with when: Burst,
-// a Migration, a pending pod that needs it, or something that an earlier process has begun; a cluster without them pays nothing.
+// Run places pods until ctx is done, and waits for its goroutines. To keep idle clusters cheap, it starts its informers
+// only once there is a policy with when: Burst, a Migration, a pending pod that needs it, or unfinished work of an
+// earlier process.
 func (p *Placer) Run(ctx context.Context) {
-	changed := newBell()
-	stop := p.cfg.Policies.Notify(func(string) { changed.ring() })
-	begin := p.await(ctx, changed)
+	changed := newNotifier()
+	stop := p.cfg.Policies.Notify(func(string) { changed.notify() })
+	needed := p.waitUntilNeeded(ctx, changed)
 	stop()
-	if !begin {
+	if !needed {
 		return
 	}
-	b := newBursts(p.cfg, p.client)
-	seen := NewCaches(p.cfg.Client, b.bell.ring)
+	b := newBurstController(p.cfg, p.client)
+	caches := NewCaches(p.cfg.Client, b.changed.notify)
 	if p.cfg.OnVolumeChange != nil {
-		p.cfg.OnVolumeChange(b.bell.ring)
+		p.cfg.OnVolumeChange(b.changed.notify)
 	}
-	mover := newObstacles(p.cfg, NewMover(p.cfg.Client, p.cfg.Events))
-	b.caches, b.mover, b.obstacles = seen, mover, mover
-	m := newMigrations(p.cfg, seen, mover)
-	m.stays = mover.of
-	monitor := &reachabilityMonitor{cfg: p.cfg, caches: seen, load: m.loadNetwork, changed: b.bell.ring}
+	mover := newCheckedMover(p.cfg, NewMover(p.cfg.Client, p.cfg.Events))
+	b.caches, b.mover, b.obstacles = caches, mover, mover
+	m := newMigrationController(p.cfg, caches, mover)
+	m.obstacleFor = mover.reasonFor
+	monitor := &reachabilityMonitor{cfg: p.cfg, caches: caches, load: m.loadNetwork, changed: b.changed.notify}
 	m.reachability, b.statuses.reachability = monitor, monitor
 	b.sweep = func(ctx context.Context) (bool, error) {
-		return Sweep(ctx, seen, noting{b}, m.wished, p.cfg.Clock.Now())
+		return Sweep(ctx, caches, sweepMover{b}, m.isMoving, p.cfg.Clock.Now())
 	}
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){seen.Run, b.run, m.run, monitor.run} {
+	for _, run := range []func(context.Context){caches.Run, b.run, m.run, monitor.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()
 }
 
-// await returns true once there is something to place, and false when ctx has ended.
-func (p *Placer) await(ctx context.Context, changed *bell) bool {
+// waitUntilNeeded returns true once there are pods to place, and false when ctx is done.
+func (p *Placer) waitUntilNeeded(ctx context.Context, changed *notifier) bool {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	needed := newBell()
+	needed := newNotifier()
 	watchPending := sync.OnceFunc(func() { watching.Go(func() { p.watchPending(ctx, needed) }) })
-	looked := false
+	listed := false
 	for {
 		if p.cfg.Policies.Synced() {
 			sets := p.cfg.Policies.Governed()
-			if wanted(sets) {
+			if hasBurstsOrMigrations(sets) {
 				return true
 			}
 			if len(sets) > 0 {
 				watchPending()
 			}
-			if !looked {
-				left, err := leftBehind(ctx, p.cfg.Client)
+			if !listed {
+				unfinished, err := hasUnfinishedPods(ctx, p.cfg.Client)
 				if err != nil && ctx.Err() == nil {
-					p.cfg.Log.Warn("pods not looked at", zap.Error(err))
+					p.cfg.Log.Warn("cannot check for gated or released pods", zap.Error(err))
 				}
-				if left {
+				if unfinished {
 					return true
 				}
-				looked = err == nil
+				listed = err == nil
 			}
 		}
 		var retry <-chan time.Time
-		if !looked {
-			retry = p.cfg.Clock.After(lookEvery)
+		if !listed {
+			retry = p.cfg.Clock.After(pollInterval)
 		}
 		select {
 		case <-ctx.Done():
 			return false
-		case <-needed.rung:
+		case <-needed.ch:
 			return true
-		case <-changed.rung:
+		case <-changed.ch:
 		case <-retry:
 		}
 	}
 }
 
-// watchPending rings when an unscheduled pod needs the placer because of its PVCs or its affinity. It caches nothing.
-func (p *Placer) watchPending(ctx context.Context, needed *bell) {
+// watchPending notifies needed when an unscheduled pod needs the placer because of its PVCs or its affinity. It caches
+// nothing.
+func (p *Placer) watchPending(ctx context.Context, needed *notifier) {
 	pending := informer.ListWatch(p.cfg.Client, p.cfg.Client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 		o.FieldSelector = "spec.nodeName="
 	})
 	informer.Stream(ctx, "unscheduled pods", pending, func(pod *corev1.Pod) {
 		if needsPlacer(p.cfg.Policies.Set(pod.Namespace), pod) {
-			needed.ring()
+			needed.notify()
 		}
 	})
 }
@@ -173,18 +176,18 @@ func needsPlacer(set policy.Set, pod *corev1.Pod) bool {
 	if placement.Gated(pod) {
 		return true
 	}
-	if !steered(set, pod) {
+	if !isSteered(set, pod) {
 		return false
 	}
 	if !set.PeersOnly(pod) {
-		return unschedulable(pod) && podaffinity.NeedsBinding(pod)
+		return isUnschedulable(pod) && podaffinity.NeedsBinding(pod)
 	}
 	v := set.Volumes(pod)
-	return v.HomeOnly() || v.Peer != "" && unschedulable(pod)
+	return v.HomeOnly() || v.Peer != "" && isUnschedulable(pod)
 }
 
-// wanted says whether a namespace has pods to place.
-func wanted(sets map[string]policy.Set) bool {
+// hasBurstsOrMigrations reports whether any namespace has a burst policy or a Migration.
+func hasBurstsOrMigrations(sets map[string]policy.Set) bool {
 	for _, set := range sets {
 		if len(set.Bursts()) > 0 || len(set.Migrations()) > 0 {
 			return true
@@ -193,9 +196,9 @@ func wanted(sets map[string]policy.Set) bool {
 	return false
 }
 
-// leftBehind says whether pods wait for Spillway, or were taken from their controllers by it: by an earlier process, for a policy or
-// Migration that is gone by now.
-func leftBehind(ctx context.Context, client kubernetes.Interface) (found bool, err error) {
+// hasUnfinishedPods reports whether any pod is gated or released. An earlier process may have left such pods for a
+// policy or Migration that no longer exists.
+func hasUnfinishedPods(ctx context.Context, client kubernetes.Interface) (found bool, err error) {
 	for _, o := range []metav1.ListOptions{{LabelSelector: v1alpha1.LabelMoving}, {FieldSelector: "spec.nodeName="}} {
 		if err := informer.Each(ctx, client.CoreV1().Pods(metav1.NamespaceAll).List, o, func(pod *corev1.Pod) bool {
 			_, released := pod.Labels[v1alpha1.LabelMoving]
@@ -208,15 +211,15 @@ func leftBehind(ctx context.Context, client kubernetes.Interface) (found bool, e
 	return found, nil
 }
 
-// bell wakes one who waits; ringing it twice wakes him once.
-type bell struct{ rung chan struct{} }
+// notifier wakes one waiting goroutine. It coalesces notifications.
+type notifier struct{ ch chan struct{} }
 
-func newBell() *bell { return &bell{rung: make(chan struct{}, 1)} }
+func newNotifier() *notifier { return &notifier{ch: make(chan struct{}, 1)} }
 
-// ring does not block.
-func (b *bell) ring() {
+// notify never blocks.
+func (b *notifier) notify() {
 	select {
-	case b.rung <- struct{}{}:
+	case b.ch <- struct{}{}:
 	default:
 	}
 }

@@ -17,27 +17,28 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestPlacer_BeginsWhenItIsNeeded: a cluster without bursts and Migrations is not watched, unless an earlier process has left something.
-func TestPlacer_BeginsWhenItIsNeeded(t *testing.T) {
+// The informers do not start without a burst policy or Migration, unless an earlier process left gated or released
+// pods.
+func TestPlacer_StartsWhenNeeded(t *testing.T) {
 	never := burstPolicy()
 	never.Spec.When = v1alpha1.OffloadNever
 	released := webPod("moving")
 	released.Labels[v1alpha1.LabelMoving] = "uid"
 	for name, row := range map[string]struct {
-		policy *v1alpha1.OffloadPolicy // nil: none
+		policy *v1alpha1.OffloadPolicy // may be nil
 		pods   []runtime.Object
-		begins bool
+		starts bool
 	}{
-		"no policy":                    {nil, []runtime.Object{webPod("web")}, false},
-		"a policy of another kind":     {never, []runtime.Object{webPod("web")}, false},
-		"a policy that bursts":         {burstPolicy(), nil, true},
-		"a pod that waits for us":      {nil, []runtime.Object{webPod("web"), webPod("gated", behindGate)}, true},
-		"a pod that was let go by one": {nil, []runtime.Object{released}, true},
+		"no policy":                {nil, []runtime.Object{webPod("web")}, false},
+		"a policy of another kind": {never, []runtime.Object{webPod("web")}, false},
+		"a policy that bursts":     {burstPolicy(), nil, true},
+		"a gated pod":              {nil, []runtime.Object{webPod("web"), webPod("gated", withGate)}, true},
+		"a released pod":           {nil, []runtime.Object{released}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				policies := &fakePolicies{sets: map[string]policy.Set{}}
-				policies.unknown.Store(true)
+				policies.unsynced.Store(true)
 				if row.policy != nil {
 					policies.sets["shop"] = policy.NewSet([]*v1alpha1.OffloadPolicy{row.policy}, nil)
 				}
@@ -51,35 +52,35 @@ func TestPlacer_BeginsWhenItIsNeeded(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				changed := newBell()
-				begun := make(chan bool, 1)
-				go func() { begun <- p.await(t.Context(), changed) }()
-				<-time.After(5 * lookEvery)
+				changed := newNotifier()
+				started := make(chan bool, 1)
+				go func() { started <- p.waitUntilNeeded(t.Context(), changed) }()
+				<-time.After(5 * pollInterval)
 				if len(client.Actions()) != 0 {
-					t.Error("looked before the policies are known")
+					t.Error("listed pods before the policies have synced")
 				}
-				policies.unknown.Store(false)
-				<-time.After(5 * lookEvery)
+				policies.unsynced.Store(false)
+				<-time.After(5 * pollInterval)
 				before := len(client.Actions())
 				<-time.After(time.Hour)
 				if len(client.Actions()) != before {
-					t.Error("looks again and again")
+					t.Error("keeps listing pods")
 				}
 				select {
-				case <-begun:
-					if !row.begins {
-						t.Error("begun for nothing")
+				case <-started:
+					if !row.starts {
+						t.Error("started needlessly")
 					}
 				default:
-					if row.begins {
-						t.Error("not begun")
+					if row.starts {
+						t.Error("did not start")
 					}
 				}
-				if !row.begins {
+				if !row.starts {
 					policies.sets = map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{burstPolicy()}, nil)}
-					changed.ring()
-					if synctest.Wait(); !<-begun {
-						t.Error("not begun when there is a policy")
+					changed.notify()
+					if synctest.Wait(); !<-started {
+						t.Error("did not start for a new burst policy")
 					}
 				}
 			})

@@ -159,7 +159,7 @@ func groupPods(governed map[string]policy.Set, pods []*corev1.Pod, nodes []*core
 	}
 	for _, pod := range pods {
 		set, ok := governed[pod.Namespace]
-		if !ok || placement.Ended(pod) || elsewhere(pod) {
+		if !ok || placement.Ended(pod) || isPinnedToNode(pod) {
 			continue
 		}
 		if course, ok := set.Course(pod); ok {

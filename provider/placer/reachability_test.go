@@ -36,10 +36,10 @@ func TestMigrations_UnreachableBeforeStart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newMigCluster(t, 2, row.spec)
+				c := newMigrationFixture(t, 2, row.spec)
 				c.network = reachabilitytest.API{Objects: []string{reachabilitytest.NEGService}, Errors: map[string]int{servicesPath: row.code}}
 				c.until(row.phase)
-				if events := c.heard(); !strings.Contains(events, row.event) {
+				if events := c.drainEvents(); !strings.Contains(events, row.event) {
 					t.Errorf("Events lack %q:\n%s", row.event, events)
 				}
 			})
@@ -49,7 +49,7 @@ func TestMigrations_UnreachableBeforeStart(t *testing.T) {
 
 func TestMigrations_UnreachableAfterStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 4, toWest(50, 100))
+		c := newMigrationFixture(t, 4, toWest(50, 100))
 		c.until(v1alpha1.MigrationGating)
 		c.network.Objects = []string{reachabilitytest.NEGService}
 		c.restart()
@@ -60,35 +60,35 @@ func TestMigrations_UnreachableAfterStart(t *testing.T) {
 			monitor.cfg.Policies = &fakePolicies{sets: map[string]policy.Set{"shop": c.rules(c.mg)}}
 			c.clock.Step(reachabilityResyncInterval)
 			monitor.sync(t.Context())
-			if c.second(); meta.IsStatusConditionFalse(c.mg.Status.Conditions, v1alpha1.ConditionReachable) != unreachable {
+			if c.tick(); meta.IsStatusConditionFalse(c.mg.Status.Conditions, v1alpha1.ConditionReachable) != unreachable {
 				t.Errorf("conditions are %+v, want unreachable: %t", c.mg.Status.Conditions, unreachable)
 			}
 		}
 		expect(true)
 		c.until(v1alpha1.MigrationCompleted)
 		expect(true)
-		c.spec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
+		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
 		c.until(v1alpha1.MigrationRolledBack)
 		expect(false)
-		if events := c.heard(); strings.Count(events, "Warning UnreachableInPeer") != 1 {
+		if events := c.drainEvents(); strings.Count(events, "Warning UnreachableInPeer") != 1 {
 			t.Errorf("want one warning, got:\n%s", events)
 		}
 	})
 }
 
 func TestBursts_Unreachable(t *testing.T) {
-	pod := webPod("web-1", findsNoNode)
-	w := newWorld(t, nil, pod)
+	pod := webPod("web-1", markUnschedulable)
+	w := newBurstFixture(t, nil, pod)
 	api := &reachabilitytest.API{Objects: []string{reachabilitytest.NEGService}}
-	monitor := &reachabilityMonitor{cfg: w.cfg, caches: w.caches, load: api.Load, changed: w.bell.ring}
+	monitor := &reachabilityMonitor{cfg: w.cfg, caches: w.caches, load: api.Load, changed: w.changed.notify}
 	w.statuses.reachability = monitor
 	resync := func() *metav1.Condition {
 		w.clock.Step(reachabilityResyncInterval)
 		monitor.sync(t.Context())
-		w.pass(t.Context())
+		w.reconcile(t.Context())
 		return meta.FindStatusCondition(w.status.applied[len(w.status.applied)-1], v1alpha1.ConditionReachable)
 	}
-	if c, events := resync(), w.heard(); c == nil || !strings.Contains(c.Message, "Service web") || len(events) != 1 {
+	if c, events := resync(), w.drainEvents(); c == nil || !strings.Contains(c.Message, "Service web") || len(events) != 1 {
 		t.Fatalf("before the burst: condition %v, Events %q", c, events)
 	}
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west"}}

@@ -30,7 +30,7 @@ func restricted(set policy.Set, selector string) policy.Set {
 	return set.Restrict(ns, peerings, func(kind residency.Kind, name string) bool { return kind == residency.Secret && name == "keys" })
 }
 
-func (c *migCluster) restrict(selector string) {
+func (c *migrationFixture) restrict(selector string) {
 	c.rules = func(m *v1alpha1.Migration) policy.Set {
 		return restricted(policy.NewSet(nil, []*v1alpha1.Migration{m}), selector)
 	}
@@ -55,24 +55,24 @@ func TestBursts_Residency(t *testing.T) {
 		selector, event string
 		overflows       bool
 	}{
-		"no rule applies":              {pod: webPod("web", findsNoNode), event: "Sent to", overflows: true},
-		"a disabled Secret":            {pod: webPod("web", findsNoNode, needsKeys), event: "Warning KeptAtHome No room at home, and this pod needs secret keys"},
-		"the same, over the threshold": {pod: webPod("web", behindGate, needsKeys), policy: threshold, event: "Warning KeptAtHome This pod needs secret keys"},
-		"excluded peers":               {pod: webPod("web", findsNoNode), selector: "region=eu", event: "may not use peer east"},
-		"an invalid selector":          {pod: webPod("web", findsNoNode), selector: "region=", event: "is invalid"},
+		"no rule applies":              {pod: webPod("web", markUnschedulable), event: "Sent to", overflows: true},
+		"a disabled Secret":            {pod: webPod("web", markUnschedulable, needsKeys), event: "Warning KeptAtHome No capacity at home, and this pod needs secret keys"},
+		"the same, over the threshold": {pod: webPod("web", withGate, needsKeys), policy: threshold, event: "Warning KeptAtHome This pod needs secret keys"},
+		"excluded peers":               {pod: webPod("web", markUnschedulable), selector: "region=eu", event: "may not use peer east"},
+		"an invalid selector":          {pod: webPod("web", markUnschedulable), selector: "region=", event: "is invalid"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, row.policy, row.pod)
-			w.bursts.decide, w.policies.sets["shop"] = placement.Decide, restricted(w.policies.sets["shop"], row.selector)
+			w := newBurstFixture(t, row.policy, row.pod)
+			w.burstController.decide, w.policies.sets["shop"] = placement.Decide, restricted(w.policies.sets["shop"], row.selector)
 			for _, n := range w.caches.nodes {
 				n.Status.Allocatable = corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110")}
 				n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 			}
-			w.pass(t.Context())
+			w.reconcile(t.Context())
 			if patches := strings.Join(w.patches(), "\n"); strings.Contains(patches, "tolerations") != row.overflows {
 				t.Errorf("patches: %s", patches)
 			}
-			if events := w.heard(); len(events) != 1 || !strings.Contains(events[0], row.event) {
+			if events := w.drainEvents(); len(events) != 1 || !strings.Contains(events[0], row.event) {
 				t.Errorf("Events %q, want one with %q", events, row.event)
 			}
 		})
@@ -82,7 +82,7 @@ func TestBursts_Residency(t *testing.T) {
 func TestMigrations_RefusedByResidency(t *testing.T) {
 	for selector, want := range map[string]string{"region=eu": "may not use peer west", "region=": "is invalid", "region=us": "needs secret keys"} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newMigCluster(t, 2, toWest(100))
+			c := newMigrationFixture(t, 2, toWest(100))
 			needsKeys(c.pods[0])
 			c.rules = func(*v1alpha1.Migration) policy.Set { return policy.Set{} } // Policies has not seen the Migration yet
 			c.until(v1alpha1.MigrationPending)
@@ -95,29 +95,29 @@ func TestMigrations_RefusedByResidency(t *testing.T) {
 	}
 }
 
-// stands lets more than the step timeout pass, and checks that no pod is created meanwhile.
-func (c *migCluster) stands(phase v1alpha1.MigrationPhase, message string) {
+// expectStalled lets more than the step timeout pass, and checks that no pod is created meanwhile.
+func (c *migrationFixture) expectStalled(phase v1alpha1.MigrationPhase, message string) {
 	c.t.Helper()
-	made := c.made
+	created := c.created
 	for range 10 {
-		c.second()
+		c.tick()
 		c.clock.Step(2 * time.Minute)
 	}
-	if s := c.mg.Status; s.Phase != phase || !strings.Contains(s.Message, message) || c.made != made {
-		c.t.Fatalf("%s (%s), %d new pods; want %s with %q, and none", s.Phase, s.Message, c.made-made, phase, message)
+	if s := c.mg.Status; s.Phase != phase || !strings.Contains(s.Message, message) || c.created != created {
+		c.t.Fatalf("%s (%s), %d new pods; want %s with %q, and none", s.Phase, s.Message, c.created-created, phase, message)
 	}
 }
 
 func TestMigrations_PauseWhileExcluded(t *testing.T) {
 	for _, selector := range []string{"region=eu", "region="} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newMigCluster(t, 4, toWest(50, 100))
-			for c.made == 4 {
-				c.m.pass(t.Context(), []*v1alpha1.Migration{c.mg})
+			c := newMigrationFixture(t, 4, toWest(50, 100))
+			for c.created == 4 {
+				c.m.reconcileAll(t.Context(), []*v1alpha1.Migration{c.mg})
 				c.clock.Step(time.Second)
 			}
 			c.restrict(selector) // one pod is released, and its replacement is gated
-			c.stands(v1alpha1.MigrationPaused, residency.Annotation)
+			c.expectStalled(v1alpha1.MigrationPaused, residency.Annotation)
 			c.expect(4, 0, 1)
 			c.restart()
 			c.restrict("region=us")
@@ -129,14 +129,14 @@ func TestMigrations_PauseWhileExcluded(t *testing.T) {
 
 func TestMigrations_PauseForDisabledSecret(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 4, toWest(50, 100))
+		c := newMigrationFixture(t, 4, toWest(50, 100))
 		c.until(v1alpha1.MigrationGating)
 		for _, pod := range c.pods {
 			needsKeys(pod)
 		}
 		c.restrict("")
-		c.stands(v1alpha1.MigrationPaused, "needs secret keys")
-		c.spec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
+		c.expectStalled(v1alpha1.MigrationPaused, "needs secret keys")
+		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
 		c.until(v1alpha1.MigrationRolledBack)
 		c.expect(4, 0, 4)
 	})
@@ -144,22 +144,22 @@ func TestMigrations_PauseForDisabledSecret(t *testing.T) {
 
 func TestMigrations_AwayFromExcludedPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 2, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Home: true}, Steps: []int32{50, 99, 100}})
+		c := newMigrationFixture(t, 2, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Home: true}, Steps: []int32{50, 99, 100}})
 		for _, pod := range c.pods {
 			pod.Spec.NodeName, pod.Spec.NodeSelector = "node-west", map[string]string{v1alpha1.LabelPeer: "west"}
 		}
 		c.restrict("region=eu")
 		c.until(v1alpha1.MigrationCompleted)
 		c.expect(2, 0, 2)
-		if events := c.heard(); !strings.Contains(events, "cannot be rolled back to west") {
+		if events := c.drainEvents(); !strings.Contains(events, "cannot be rolled back to west") {
 			t.Errorf("Events: %s", events)
 		}
-		c.spec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
-		c.stands(v1alpha1.MigrationRollingBack, "the rollback is paused")
+		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
+		c.expectStalled(v1alpha1.MigrationRollingBack, "the rollback is paused")
 		c.restrict("region=us")
-		for i := 0; c.made == 4; i++ {
-			if c.second(); i > 10 {
-				t.Fatalf("the rollback does not go on: %s", c.mg.Status.Message)
+		for i := 0; c.created == 4; i++ {
+			if c.tick(); i > 10 {
+				t.Fatalf("the rollback did not resume: %s", c.mg.Status.Message)
 			}
 		}
 	})

@@ -8,19 +8,19 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// Sweep ends pods that were let go of, of workloads of which nothing is wished any more: as soon as their ReplicaSet has its Ready pods
-// again, or when it is gone. wished says that somebody has a wish for a workload, and takes care of its pods himself; nil: nobody has. refused
-// says that not all of it may be done now: a PodDisruptionBudget does not allow it, or the others are not Ready, or not for long enough. It must
-// not be called before caches are synced.
-func Sweep(ctx context.Context, caches *Caches, m Mover, wished func(placement.Workload) bool, now time.Time) (refused bool, err error) {
+// Sweep evicts the released pods of workloads that have no desired placement any more, once their ReplicaSet has all
+// replicas available or is deleted. It skips workloads for which isManaged, which may be nil, returns true. refused is
+// true if Sweep should be retried, because a PodDisruptionBudget refused an eviction or the replacements are not
+// available yet. The caches must be synced.
+func Sweep(ctx context.Context, caches *Caches, m Mover, isManaged func(placement.Workload) bool, now time.Time) (refused bool, err error) {
 	type name struct{ namespace, kind, name string }
 	seen := map[name]bool{}
-	var failed []error
-	do := func(moves ...placement.Move) {
+	var errs []error
+	apply := func(moves ...placement.Move) {
 		for _, move := range moves {
-			no, err := m.Move(ctx, move)
-			refused = refused || no
-			failed = append(failed, err)
+			moveRefused, err := m.Move(ctx, move)
+			refused = refused || moveRefused
+			errs = append(errs, err)
 		}
 	}
 	for _, pod := range caches.pods.Index(indexMoving, "") {
@@ -29,14 +29,14 @@ func Sweep(ctx context.Context, caches *Caches, m Mover, wished func(placement.W
 		switch {
 		case pod.DeletionTimestamp != nil:
 		case !ok:
-			do(placement.Move{Kind: placement.Evict, Pod: pod, Why: "Its controller is gone."})
-		case seen[key] || wished != nil && wished(w):
+			apply(placement.Move{Kind: placement.Evict, Pod: pod, Why: "The pod's controller was deleted."})
+		case seen[key] || isManaged != nil && isManaged(w):
 		default:
 			seen[key] = true
 			moves := placement.Leftovers(w, now)
-			do(moves...)
-			refused = refused || len(moves) == 0 // time may be all that is missing: others have to be Ready for long enough, or none can be made
+			apply(moves...)
+			refused = refused || len(moves) == 0 // MinReady and the replacement timeout expire without an event
 		}
 	}
-	return refused, errors.Join(failed...)
+	return refused, errors.Join(errs...)
 }

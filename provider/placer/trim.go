@@ -19,7 +19,7 @@ import (
 // maxAnnotationBytes is how much of an object's annotations is cached.
 const maxAnnotationBytes = 8 << 10
 
-// trimMeta drops who wrote which field, the copy of itself that kubectl leaves, and annotations beyond maxAnnotationBytes.
+// trimMeta drops managed fields, the last-applied annotation, and annotations beyond maxAnnotationBytes.
 func trimMeta[T metav1.Object](o T) {
 	o.SetManagedFields(nil)
 	if a := o.GetAnnotations(); a[corev1.LastAppliedConfigAnnotation] != "" {
@@ -38,18 +38,19 @@ func trimMeta[T metav1.Object](o T) {
 
 // placementAnnotations returns the annotations that placement reads, as far as they fit into maxAnnotationBytes.
 func placementAnnotations(all map[string]string) map[string]string {
-	kept, room := map[string]string{}, maxAnnotationBytes
+	kept, remaining := map[string]string{}, maxAnnotationBytes
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		read := key == corev1.PodDeletionCost || key == corev1.MirrorPodAnnotationKey || strings.HasPrefix(key, v1alpha1.GroupVersion.Group+"/")
-		if size := len(key) + len(all[key]); read && size <= room {
-			kept[key], room = all[key], room-size
+		if size := len(key) + len(all[key]); read && size <= remaining {
+			kept[key], remaining = all[key], remaining-size
 		}
 	}
 	return kept
 }
 
-// trimPod keeps what the rules of the scheduler, placement and the checks of a Migration read. The pods of the whole cluster pass
-// through here: without what their containers are told they take a fraction of the memory. Why one is not Ready stays as a sentence, the message.
+// trimPod keeps the fields that the scheduling rules, placement and the Migration checks read. All pods of the cluster
+// are cached, and dropping most container fields saves most of the memory. The reason why a pod is not Ready is kept in
+// status.message.
 func trimPod(pod *corev1.Pod) {
 	trimMeta(pod)
 	references := envReferences(&pod.Spec)
@@ -102,7 +103,7 @@ func trimContainer(c corev1.Container) corev1.Container {
 	}
 }
 
-// trimNode keeps what the rules of the scheduler read.
+// trimNode keeps the fields that the scheduling rules read.
 func trimNode(node *corev1.Node) {
 	trimMeta(node)
 	node.Status = corev1.NodeStatus{
@@ -111,7 +112,7 @@ func trimNode(node *corev1.Node) {
 	}
 }
 
-// trimReplicaSet drops the template, except for a peer that it demands: a Deployment has as many ReplicaSets as it remembers versions.
+// trimReplicaSet drops the template, except for its peer selector. A Deployment keeps one ReplicaSet per revision.
 func trimReplicaSet(rs *appsv1.ReplicaSet) {
 	trimMeta(rs)
 	rs.Annotations = nil
@@ -128,7 +129,7 @@ func trimStatefulSet(set *appsv1.StatefulSet) {
 	trimTemplate(&set.Spec.Template)
 }
 
-// trimTemplate keeps only the peer that a template demands.
+// trimTemplate keeps only the template's peer selector.
 func trimTemplate(template *corev1.PodTemplateSpec) {
 	peer := template.Spec.NodeSelector[v1alpha1.LabelPeer]
 	*template = corev1.PodTemplateSpec{}
@@ -137,8 +138,8 @@ func trimTemplate(template *corev1.PodTemplateSpec) {
 	}
 }
 
-// samePod says that nothing has changed in a pod that placement reads. It looks at what changes in practice: most changes of pods are of
-// containers' states, which the cache does not even have.
+// samePod reports whether an update is irrelevant to placement. It compares only the fields that change in practice.
+// Most pod updates change container statuses, which are not cached.
 func samePod(a, b *corev1.Pod) bool {
 	return a.Spec.NodeName == b.Spec.NodeName && a.Status.Phase == b.Status.Phase && a.Generation == b.Generation &&
 		a.DeletionTimestamp.Equal(b.DeletionTimestamp) && maps.Equal(a.Labels, b.Labels) && maps.Equal(a.Annotations, b.Annotations) &&
@@ -155,7 +156,7 @@ func samePodCondition(a, b corev1.PodCondition) bool {
 	return a.Type == b.Type && a.Status == b.Status && a.Reason == b.Reason && a.LastTransitionTime.Equal(&b.LastTransitionTime)
 }
 
-// sameNode leaves out the times of heartbeats.
+// sameNode ignores heartbeat times.
 func sameNode(a, b *corev1.Node) bool {
 	return a.Spec.Unschedulable == b.Spec.Unschedulable && maps.Equal(a.Labels, b.Labels) &&
 		a.DeletionTimestamp.Equal(b.DeletionTimestamp) && equality.Semantic.DeepEqual(a.Spec.Taints, b.Spec.Taints) &&
@@ -170,7 +171,7 @@ func sameReplicaSet(a, b *appsv1.ReplicaSet) bool {
 	return sameSpec(a, b) && sameOwner(a, b)
 }
 
-// sameSpec leaves out the status: the pods are looked at themselves. The API server counts changes of the spec.
+// sameSpec compares specs by generation. It ignores the status, because placement reads the pods directly.
 func sameSpec[T metav1.Object](a, b T) bool {
 	return a.GetGeneration() == b.GetGeneration() && maps.Equal(a.GetLabels(), b.GetLabels()) &&
 		a.GetDeletionTimestamp().Equal(b.GetDeletionTimestamp())

@@ -30,11 +30,11 @@ func TestPlacer_StartsForPendingPods(t *testing.T) {
 		pod    *corev1.Pod
 		starts bool
 	}{
-		"an unschedulable pod":              {v1alpha1.OffloadAllowed, webPod("web", findsNoNode), false},
+		"an unschedulable pod":              {v1alpha1.OffloadAllowed, webPod("web", markUnschedulable), false},
 		"a new pod with affinity":           {v1alpha1.OffloadAllowed, webPod("web", affinity), false},
-		"an unschedulable one":              {v1alpha1.OffloadAllowed, webPod("web", affinity, findsNoNode), true},
-		"one that may not leave":            {v1alpha1.OffloadNever, webPod("web", affinity, findsNoNode), false},
-		"a gated pod":                       {v1alpha1.OffloadAlways, webPod("web", behindGate), true},
+		"an unschedulable one":              {v1alpha1.OffloadAllowed, webPod("web", affinity, markUnschedulable), true},
+		"one that may not leave":            {v1alpha1.OffloadNever, webPod("web", affinity, markUnschedulable), false},
+		"a gated pod":                       {v1alpha1.OffloadAlways, webPod("web", withGate), true},
 		"a volume that may keep it pending": {v1alpha1.OffloadAlways, webPod("web", withOrdinaryEphemeralVolume), true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -47,7 +47,7 @@ func TestPlacer_StartsForPendingPods(t *testing.T) {
 					t.Fatal(err)
 				}
 				started := make(chan bool, 1)
-				go func() { started <- p.await(t.Context(), newBell()) }()
+				go func() { started <- p.waitUntilNeeded(t.Context(), newNotifier()) }()
 				synctest.Wait()
 				if _, err := client.CoreV1().Pods("shop").Create(t.Context(), row.pod, metav1.CreateOptions{}); err != nil {
 					t.Fatal(err)
@@ -62,7 +62,7 @@ func TestPlacer_StartsForPendingPods(t *testing.T) {
 
 func TestMigrations_PauseForPVCThatCannotFollow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newMigCluster(t, 4, toWest(50, 100))
+		c := newMigrationFixture(t, 4, toWest(50, 100))
 		c.until(v1alpha1.MigrationGating)
 		for _, pod := range c.pods {
 			pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "uploads"}}}}
@@ -71,6 +71,6 @@ func TestMigrations_PauseForPVCThatCannotFollow(t *testing.T) {
 		c.rules = func(m *v1alpha1.Migration) policy.Set {
 			return policy.NewSet(nil, []*v1alpha1.Migration{m}).WithVolumes(snapshot)
 		}
-		c.stands(v1alpha1.MigrationPaused, "PVC uploads cannot follow")
+		c.expectStalled(v1alpha1.MigrationPaused, "PVC uploads cannot follow")
 	})
 }

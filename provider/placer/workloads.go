@@ -23,18 +23,18 @@ const (
 
 var _ Workloads = (*Caches)(nil)
 
-// Of returns the workload that made a pod, with all its members: those that it was made to let go of too. False: the pod is of none, of a
-// Job or a DaemonSet, which are not moved, or its controller is not there (any more).
+// Of returns a pod's workload with all its members, including released pods. It returns false if the pod has no
+// controller, has one whose pods are not moved, such as a Job or DaemonSet, or if the controller is not in the cache.
 func (c *Caches) Of(pod *corev1.Pod) (placement.Workload, bool) {
-	if had := pod.Labels[v1alpha1.LabelMoving]; had != "" {
-		return c.ofReplicaSet(types.UID(had))
+	if formerOwner := pod.Labels[v1alpha1.LabelMoving]; formerOwner != "" {
+		return c.workloadOfReplicaSet(types.UID(formerOwner))
 	}
 	owner := metav1.GetControllerOfNoCopy(pod)
 	switch {
 	case owner == nil:
 		return placement.Workload{}, false
 	case isApps(owner, kindReplicaSet):
-		return c.ofReplicaSet(owner.UID)
+		return c.workloadOfReplicaSet(owner.UID)
 	case isApps(owner, kindStatefulSet):
 		if set, ok := c.statefulSets.Get(pod.Namespace, owner.Name); ok && set.UID == owner.UID {
 			return c.statefulSet(set), true
@@ -43,7 +43,7 @@ func (c *Caches) Of(pod *corev1.Pod) (placement.Workload, bool) {
 	return placement.Workload{}, false
 }
 
-// Find returns a Deployment or StatefulSet by its name, with its members; false when it is not there, or of another kind.
+// Find returns a Deployment or StatefulSet with its members. It returns false for a missing object and for other kinds.
 func (c *Caches) Find(namespace string, kind v1alpha1.WorkloadKind, name string) (placement.Workload, bool) {
 	switch kind {
 	case v1alpha1.WorkloadDeployment:
@@ -62,8 +62,8 @@ func isApps(owner *metav1.OwnerReference, kind string) bool {
 	return owner.Kind == kind && owner.APIVersion == appsv1.SchemeGroupVersion.String()
 }
 
-// ofReplicaSet is the Deployment of a ReplicaSet; the ReplicaSet itself when it stands alone, or is one of something that Spillway does not know.
-func (c *Caches) ofReplicaSet(uid types.UID) (placement.Workload, bool) {
+// workloadOfReplicaSet returns the Deployment that owns a ReplicaSet, or the ReplicaSet itself if no Deployment does.
+func (c *Caches) workloadOfReplicaSet(uid types.UID) (placement.Workload, bool) {
 	rs, ok := c.replicaSetByUID(uid)
 	if !ok {
 		return placement.Workload{}, false
@@ -72,8 +72,8 @@ func (c *Caches) ofReplicaSet(uid types.UID) (placement.Workload, bool) {
 	if owner == nil || !isApps(owner, kindDeployment) {
 		return placement.Workload{
 			Namespace: rs.Namespace, Kind: kindReplicaSet, Name: rs.Name, Replicas: replicasOf(rs.Spec.Replicas),
-			NoSurge: !letsGo(rs), Members: c.membersOf(rs), MinReady: time.Duration(rs.Spec.MinReadySeconds) * time.Second,
-			Pinned: pinned(&rs.Spec.Template),
+			NoSurge: !selectsTemplateHash(rs), Members: c.membersOf(rs), MinReady: time.Duration(rs.Spec.MinReadySeconds) * time.Second,
+			Pinned: selectsPeer(&rs.Spec.Template),
 		}, true
 	}
 	d, ok := c.deployments.Get(rs.Namespace, owner.Name)
@@ -87,18 +87,18 @@ func (c *Caches) deployment(d *appsv1.Deployment) placement.Workload {
 	w := placement.Workload{
 		Namespace: d.Namespace, Kind: kindDeployment, Name: d.Name, Replicas: replicasOf(d.Spec.Replicas),
 		NoSurge: d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType, MinReady: time.Duration(d.Spec.MinReadySeconds) * time.Second,
-		Pinned: pinned(&d.Spec.Template),
+		Pinned: selectsPeer(&d.Spec.Template),
 	}
 	for _, rs := range c.replicaSets.Index(indexOwner, string(d.UID)) {
 		w.Members = append(w.Members, c.membersOf(rs)...)
-		w.NoSurge = w.NoSurge || !letsGo(rs)
-		w.Refused = cmp.Or(w.Refused, refusalOf(rs))
+		w.NoSurge = w.NoSurge || !selectsTemplateHash(rs)
+		w.Refused = cmp.Or(w.Refused, replicaFailure(rs))
 	}
 	return w
 }
 
-// refusalOf is why a ReplicaSet could not make its last pod; empty when it could.
-func refusalOf(rs *appsv1.ReplicaSet) string {
+// replicaFailure returns the message of a ReplicaSet's ReplicaFailure condition, or "".
+func replicaFailure(rs *appsv1.ReplicaSet) string {
 	for _, c := range rs.Status.Conditions {
 		if c.Type == appsv1.ReplicaSetReplicaFailure && c.Status == corev1.ConditionTrue {
 			return c.Message
@@ -107,20 +107,20 @@ func refusalOf(rs *appsv1.ReplicaSet) string {
 	return ""
 }
 
-// letsGo says that a ReplicaSet lets go of a pod whose label pod-template-hash has changed.
-func letsGo(rs *appsv1.ReplicaSet) bool {
+// selectsTemplateHash reports whether a ReplicaSet orphans a pod whose pod-template-hash label changes.
+func selectsTemplateHash(rs *appsv1.ReplicaSet) bool {
 	return rs.Spec.Selector != nil && rs.Spec.Selector.MatchLabels[appsv1.DefaultDeploymentUniqueLabelKey] != ""
 }
 
-// membersOf are the pods that a ReplicaSet has or was made to let go of, and those that it is about to take back.
+// membersOf returns a ReplicaSet's pods, including released pods and orphans that it is about to adopt.
 func (c *Caches) membersOf(rs *appsv1.ReplicaSet) []placement.Member {
 	members := c.members(rs.UID)
-	if !letsGo(rs) {
+	if !selectsTemplateHash(rs) {
 		return members
 	}
 	selector, err := metav1.LabelSelectorAsSelector(rs.Spec.Selector)
 	if err != nil {
-		return members // an API server does not take such a ReplicaSet
+		return members // the API server rejects such a ReplicaSet
 	}
 	hash := rs.Spec.Selector.MatchLabels[appsv1.DefaultDeploymentUniqueLabelKey]
 	for _, pod := range c.pods.Index(indexOrphan, rs.Namespace+"/"+hash) {
@@ -134,11 +134,11 @@ func (c *Caches) membersOf(rs *appsv1.ReplicaSet) []placement.Member {
 func (c *Caches) statefulSet(set *appsv1.StatefulSet) placement.Workload {
 	return placement.Workload{
 		Namespace: set.Namespace, Kind: kindStatefulSet, Name: set.Name, Replicas: replicasOf(set.Spec.Replicas),
-		Members: c.members(set.UID), Pinned: pinned(&set.Spec.Template),
+		Members: c.members(set.UID), Pinned: selectsPeer(&set.Spec.Template),
 	}
 }
 
-func pinned(template *corev1.PodTemplateSpec) bool {
+func selectsPeer(template *corev1.PodTemplateSpec) bool {
 	return template.Spec.NodeSelector[v1alpha1.LabelPeer] != ""
 }
 
