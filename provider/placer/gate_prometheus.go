@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/api"
+	promv1 "github.com/prometheus/client_golang/api/prometheus/v1"
 	"github.com/prometheus/common/model"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -44,6 +46,8 @@ var errNoNumber = errors.New("the query must return one number")
 
 // errHistogram is not an errNoNumber: traffic will not change the result's type, so a Migration reports it before the first step.
 var errHistogram = errors.New("the query returns a native histogram: reduce it to a number, for example with histogram_quantile or histogram_count")
+
+var errMalformed = errors.New("the response has no valid query result")
 
 func isNoNumber(err error) bool { return errors.Is(err, errNoNumber) }
 
@@ -82,65 +86,104 @@ func checkBounds(gate *v1alpha1.PrometheusGate, value float64) migration.GateVie
 
 // query runs the gate's query as an instant query.
 func (g *gateRunner) query(ctx context.Context, gate *v1alpha1.PrometheusGate) (queryResult, error) {
-	// By default, Thanos and VictoriaMetrics answer from the remaining stores when one is down. Prometheus ignores both parameters.
-	params := url.Values{"query": {gate.Query}, "partial_response": {"false"}, "deny_partial_response": {"1"}}
-	address := strings.TrimSuffix(gate.URL, "/") + "/api/v1/query?" + params.Encode()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	client, err := api.NewClient(api.Config{Address: gate.URL})
 	if err != nil {
 		return queryResult{}, err
 	}
-	resp, err := g.http.Do(req)
+	value, warnings, err := promv1.NewAPI(gateClient{Client: client, http: g.http}).Query(ctx, gate.Query, time.Time{})
 	if err != nil {
-		return queryResult{}, err
+		return queryResult{warnings: warnings}, err
 	}
-	defer func() { _ = resp.Body.Close() }()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
-	if err != nil {
-		return queryResult{}, fmt.Errorf("read response from %s: %w", gate.URL, err)
-	}
-	return parseQueryResponse(resp.StatusCode, text)
+	number, err := singleNumber(value)
+	return queryResult{value: number, warnings: warnings}, err
 }
 
-// parseQueryResponse reads the answer to an instant query (prometheus.io/docs/prometheus/latest/querying/api).
-func parseQueryResponse(status int, text []byte) (queryResult, error) {
-	var answer struct {
-		Status   string   `json:"status"`
-		Error    string   `json:"error"`
-		Warnings []string `json:"warnings"`
-		Data     struct {
-			Type   model.ValueType `json:"resultType"`
-			Result json.RawMessage `json:"result"`
-		} `json:"data"`
-	}
-	if err := json.Unmarshal(text, &answer); err != nil {
-		return queryResult{}, fmt.Errorf("response with status %d is not from a Prometheus API", status)
-	}
-	if answer.Status != "success" {
-		return queryResult{}, fmt.Errorf("status %d: %s", status, answer.Error)
-	}
-	value, err := readNumber(answer.Data.Type, answer.Data.Result)
-	return queryResult{value: value, warnings: answer.Warnings}, err
-}
-
-// readNumber returns the value of a scalar, or of a vector with one float sample.
-func readNumber(resultType model.ValueType, result json.RawMessage) (float64, error) {
-	switch resultType {
-	case model.ValScalar:
-		var scalar model.Scalar
-		err := json.Unmarshal(result, &scalar)
-		return float64(scalar.Value), err
-	case model.ValVector:
-		var vector model.Vector
-		if err := json.Unmarshal(result, &vector); err != nil {
-			return 0, fmt.Errorf("read vector: %w", err)
-		}
-		if len(vector) != 1 {
-			return 0, fmt.Errorf("%w: it returned %d", errNoNumber, len(vector))
-		}
-		if vector[0].Histogram != nil {
+// singleNumber returns the value of a scalar, or of a vector with one float sample.
+func singleNumber(value model.Value) (float64, error) {
+	switch v := value.(type) {
+	case nil:
+		return 0, errMalformed
+	case *model.Scalar:
+		return float64(v.Value), nil
+	case model.Vector:
+		switch {
+		case len(v) != 1:
+			return 0, fmt.Errorf("%w: it returned %d", errNoNumber, len(v))
+		case v[0] == nil:
+			return 0, errMalformed
+		case v[0].Histogram != nil:
 			return 0, errHistogram
 		}
-		return float64(vector[0].Value), nil
+		return float64(v[0].Value), nil
 	}
-	return 0, fmt.Errorf("%w: it returned a %s", errNoNumber, resultType)
+	return 0, fmt.Errorf("%w: it returned a %s", errNoNumber, value.Type())
+}
+
+// gateClient is an api.Client for a URL that the author of a Migration chooses. Unlike the default client, it sends
+// only GET requests and limits the size of the response.
+type gateClient struct {
+	api.Client
+	http *http.Client
+}
+
+// Do implements api.Client.
+func (c gateClient) Do(ctx context.Context, req *http.Request) (*http.Response, []byte, error) {
+	if err := req.ParseForm(); err != nil {
+		return nil, nil, err
+	}
+	// By default, Thanos and VictoriaMetrics answer from the remaining stores when one is down. Prometheus ignores both
+	// parameters.
+	req.Form.Set("partial_response", "false")
+	req.Form.Set("deny_partial_response", "1")
+	req.URL.RawQuery = req.Form.Encode()
+	get, err := http.NewRequestWithContext(ctx, http.MethodGet, req.URL.String(), nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	resp, err := c.http.Do(get)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	if err != nil {
+		return nil, nil, fmt.Errorf("read response from %s: %w", req.URL.Host, err)
+	}
+	if err := validateResponse(resp.StatusCode, body); err != nil {
+		return nil, nil, err
+	}
+	return resp, body, nil
+}
+
+// validateResponse rejects the responses that promv1 handles badly. promv1 quotes a body that it cannot parse, which
+// would copy content of any server into the Migration's status. It also drops the error message of a 5xx response, and
+// decodes a sample without a value as zero, which could pass a gate.
+func validateResponse(code int, body []byte) error {
+	var envelope struct {
+		Status, Error string
+		Data          json.RawMessage
+	}
+	if err := json.Unmarshal(body, &envelope); err != nil {
+		return fmt.Errorf("response with status %d is not from a Prometheus API", code)
+	}
+	if envelope.Status != "success" {
+		return fmt.Errorf("status %d: %s", code, envelope.Error)
+	}
+	var data struct {
+		ResultType model.ValueType
+		Result     []json.RawMessage
+	}
+	if err := json.Unmarshal(envelope.Data, &data); err != nil || data.Result == nil {
+		return errMalformed
+	}
+	if data.ResultType == model.ValVector && slices.ContainsFunc(data.Result, lacksValue) {
+		return errMalformed
+	}
+	return nil
+}
+
+// lacksValue reports whether a sample of a vector has neither a float value nor a histogram.
+func lacksValue(sample json.RawMessage) bool {
+	var s struct{ Value, Histogram [2]any }
+	return json.Unmarshal(sample, &s) != nil || s.Value[1] == nil && s.Histogram[1] == nil
 }

@@ -50,3 +50,54 @@ func TestGate_PrometheusMisleadingZero(t *testing.T) {
 		})
 	}
 }
+
+func TestQuery_RejectsBadResponses(t *testing.T) {
+	const private = "private content"
+	result := func(resultType, result string) string {
+		return `{"status":"success","data":{"resultType":"` + resultType + `","result":` + result + `}}`
+	}
+	for name, body := range map[string]string{
+		"null sample":            result("vector", `[null]`),
+		"sample without a value": result("vector", `[{"metric":{}}]`),
+		"null value":             result("vector", `[{"value":[1,null]}]`),
+		"timestamp only":         result("vector", `[{"value":[1]}]`),
+		"invalid value":          result("vector", `[{"value":[1,"x"]}]`),
+		"null histogram":         result("vector", `[{"histogram":[1,null]}]`),
+		"null vector":            result("vector", `null`),
+		"null scalar":            result("scalar", `null`),
+		"empty scalar":           result("scalar", `[]`),
+		"null series":            result("matrix", `[null]`),
+		"null data":              `{"status":"success","data":null}`,
+		"no status":              `{"data":{"resultType":"scalar","result":[1,"0"]}}`,
+		"not JSON":               private,
+		"other JSON":             `{"status":"success","data":"` + private + `"}`,
+		"too large":              strings.Repeat(" ", maxResponseBytes) + result("scalar", `[1,"0"]`),
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newTestGateRunner(t)
+			g.http.Transport = handlerTransport{"prometheus.test": func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = io.WriteString(w, body)
+			}}
+			got, err := g.query(t.Context(), &v1alpha1.PrometheusGate{URL: "http://prometheus.test", Query: "up"})
+			if err == nil || strings.Contains(err.Error(), private) {
+				t.Errorf("query() = %v, %v; want an error that does not quote the body", got.value, err)
+			}
+		})
+	}
+}
+
+func TestQuery_SendsCredentialsAndIgnoresRedirects(t *testing.T) {
+	requests := 0
+	g := newTestGateRunner(t)
+	g.http.Transport = handlerTransport{"prometheus.test": func(w http.ResponseWriter, r *http.Request) {
+		requests++
+		if user, password, _ := r.BasicAuth(); user != "user" || password != "secret" {
+			t.Errorf("basic auth = %q, %q; want the credentials of the URL", user, password)
+		}
+		http.Redirect(w, r, "/elsewhere", http.StatusFound)
+	}}
+	_, err := g.query(t.Context(), &v1alpha1.PrometheusGate{URL: "http://user:secret@prometheus.test", Query: "up"})
+	if err == nil || requests != 1 {
+		t.Errorf("got error %v after %d requests, want an error after 1", err, requests)
+	}
+}
