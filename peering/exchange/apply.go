@@ -32,8 +32,8 @@ func updateOptions() metav1.UpdateOptions {
 	return metav1.UpdateOptions{FieldManager: v1alpha1.FieldManager}
 }
 
-func equal(a, f any) bool                       { return apiequality.Semantic.DeepEqual(a, f) }
-func sameOwner(a, f metav1.OwnerReference) bool { return a.UID == f.UID && a.Kind == f.Kind }
+func equal(a, b any) bool                       { return apiequality.Semantic.DeepEqual(a, b) }
+func sameOwner(a, b metav1.OwnerReference) bool { return a.UID == b.UID && a.Kind == b.Kind }
 func isImportObject(o metav1.Object) bool {
 	return o.GetLabels()[v1alpha1.LabelExchange] == v1alpha1.ExchangeImport
 }

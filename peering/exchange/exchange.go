@@ -306,5 +306,5 @@ func (e *Exchange) processNextItem(ctx context.Context) bool {
 func (e *Exchange) peerSyncers() []*peerSyncer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return slices.SortedFunc(maps.Values(e.peers), func(a, f *peerSyncer) int { return strings.Compare(a.name, f.name) })
+	return slices.SortedFunc(maps.Values(e.peers), func(a, b *peerSyncer) int { return strings.Compare(a.name, b.name) })
 }
