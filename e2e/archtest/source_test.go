@@ -1,6 +1,6 @@
-// Package archtest holds the rules of the house that a machine can check: who may import whom, and how source looks.
+// Package archtest enforces the import table and the source conventions of CONTRIBUTING.md.
 //
-// It is tests only. Each failure says what is wrong and why the rule is there. It knows nothing of what the code does.
+// It contains only tests. Each failure states the rule and its reason.
 package archtest
 
 import (
@@ -15,6 +15,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -35,8 +36,8 @@ type source struct {
 	ast  *ast.File
 }
 
-func (s source) isTest() bool { return strings.HasSuffix(s.path, "_test.go") }
-func (s source) room() string { return roomOf(path.Dir(s.path)).path }
+func (s source) isTest() bool      { return strings.HasSuffix(s.path, "_test.go") }
+func (s source) component() string { return componentOf(path.Dir(s.path)).path }
 
 // generated reports whether the file carries the "Code generated … DO NOT EDIT." line.
 func (s source) generated() bool { return ast.IsGenerated(s.ast) }
@@ -45,62 +46,68 @@ func (s source) at(node ast.Node) string {
 	return fmt.Sprintf("%s:%d", s.path, s.fset.Position(node.Pos()).Line)
 }
 
-// rule returns one sentence per place where a file breaks it.
+// A rule returns one message for each violation in a file.
 type rule func(source) []string
 
-// rules are those that look at one file at a time.
+// rules returns the checks that apply to a single file.
 func rules() []rule {
-	return []rule{formatted, shortFile, shortFunctions, fewParameters, tellingPackageName, noInit, noBackground, noSleep, plainErrors, boundedServers}
+	return []rule{
+		formatted, shortFile, shortFunctions, fewParameters, specificPackageName, noInit, noBackground, noSleep, plainErrors,
+		boundedServers, wellKnownKeys,
+	}
 }
 
 func TestSource_FollowsTheRules(t *testing.T) {
-	described := map[string]bool{} // folder → some file has a package comment
+	described := map[string]bool{} // dir → some file has a package comment
 	for _, s := range readSources(t) {
 		for _, check := range rules() {
-			for _, complaint := range check(s) {
-				t.Error(complaint)
+			for _, violation := range check(s) {
+				t.Error(violation)
 			}
 		}
-		folder := path.Dir(s.path)
-		described[folder] = described[folder] || s.ast.Doc != nil
+		dir := path.Dir(s.path)
+		described[dir] = described[dir] || s.ast.Doc != nil
 	}
-	for folder, ok := range described {
+	for dir, ok := range described {
 		if !ok {
-			t.Errorf("%s has no package comment: say what the package knows, what it does not know, and give one example", folder)
+			t.Errorf("%s has no package comment: describe what the package is responsible for", dir)
 		}
 	}
 }
 
-func TestSource_ComplaintsGiveTheReason(t *testing.T) {
+func TestSource_ViolationsGiveTheReason(t *testing.T) {
 	const head = "package provider\n\n"
 	long := "func long() {\n" + strings.Repeat("\tprintln()\n", maxFunctionLines) + "}\n"
 	for name, row := range map[string]struct {
 		path, text string
-		want       string // part of the only complaint; empty: none
+		want       string // part of the only violation; empty: none
 	}{
-		"nothing wrong":               {"provider/a.go", head + "func f() {}\n", ""},
-		"not gofmt-ed":                {"provider/a.go", head + "func f()   {}\n", "gofmt"},
-		"a long function":             {"provider/a.go", head + long, "long has 62 lines"},
-		"a long function in a test":   {"provider/a_test.go", head + long, ""},
-		"a long file":                 {"provider/a.go", head + strings.Repeat("// x\n", maxFileLines), "the file has 502 lines"},
-		"many parameters":             {"provider/a.go", head + "func f(a, b, c int, d, e, g string) {}\n", "6 parameters"},
-		"a package that says nothing": {"provider/util/a.go", "package util\n", "says nothing"},
-		"an init":                     {"provider/a.go", head + "func init() {}\n", "init()"},
-		"Background in a loop":        {"provider/a.go", head + "import \"context\"\n\nvar x = context.Background()\n", "context.Background"},
-		"Background in main":          {"cmd/spillwayd/main.go", "package main\n\nimport \"context\"\n\nvar x = context.Background()\n", ""},
-		"a sleep in a test":           {"provider/a_test.go", head + "import \"time\"\n\nfunc f() { time.Sleep(1) }\n", "time.Sleep"},
-		"a clock in translate":        {"reflector/translate/a.go", "package translate\n\nimport \"time\"\n\nvar x = time.Now()\n", "no clock"},
-		"a server of its own":         {"provider/a.go", head + "import \"net/http\"\n\nvar x = http.Server{}\n", "internal/httpserver"},
-		"a server without any limit":  {"cmd/spillwayd/a.go", "package main\n\nimport \"net/http\"\n\nvar x = http.ListenAndServe(\"\", nil)\n", "internal/httpserver"},
-		"a server of the lab":         {"e2e/lab/a.go", "package lab\n\nimport \"net/http\"\n\nvar x = http.Server{}\n", ""},
-		"failed to":                   {"provider/a.go", head + "import \"errors\"\n\nvar err = errors.New(\"failed to run\")\n", "failed to"},
+		"valid file":                 {"provider/a.go", head + "func f() {}\n", ""},
+		"not gofmt-ed":               {"provider/a.go", head + "func f()   {}\n", "gofmt"},
+		"a long function":            {"provider/a.go", head + long, "long has 62 lines"},
+		"a long function in a test":  {"provider/a_test.go", head + long, ""},
+		"a long file":                {"provider/a.go", head + strings.Repeat("// x\n", maxFileLines), "the file has 502 lines"},
+		"many parameters":            {"provider/a.go", head + "func f(a, b, c int, d, e, g string) {}\n", "6 parameters"},
+		"a generic package name":     {"provider/util/a.go", "package util\n", "too generic"},
+		"an init":                    {"provider/a.go", head + "func init() {}\n", "init()"},
+		"Background in a loop":       {"provider/a.go", head + "import \"context\"\n\nvar x = context.Background()\n", "context.Background"},
+		"Background in main":         {"cmd/spillwayd/main.go", "package main\n\nimport \"context\"\n\nvar x = context.Background()\n", ""},
+		"a sleep in a test":          {"provider/a_test.go", head + "import \"time\"\n\nfunc f() { time.Sleep(1) }\n", "time.Sleep"},
+		"a clock in translate":       {"reflector/translate/a.go", "package translate\n\nimport \"time\"\n\nvar x = time.Now()\n", "no clock"},
+		"an unbounded server":        {"provider/a.go", head + "import \"net/http\"\n\nvar x = http.Server{}\n", "internal/httpserver"},
+		"a server without any limit": {"cmd/spillwayd/a.go", "package main\n\nimport \"net/http\"\n\nvar x = http.ListenAndServe(\"\", nil)\n", "internal/httpserver"},
+		"a server of the lab":        {"e2e/lab/a.go", "package lab\n\nimport \"net/http\"\n\nvar x = http.Server{}\n", ""},
+		"a key outside the API":      {"provider/a.go", head + "const key = \"spillway.dev/peer\"\n", "peering/v1alpha1"},
+		"a key in the API":           {"peering/v1alpha1/a.go", "package v1alpha1\n\nconst key = \"spillway.dev/peer\"\n", ""},
+		"a key in a message":         {"provider/a.go", head + "const hint = \"set the label spillway.dev/peer\"\n", ""},
+		"failed to":                  {"provider/a.go", head + "import \"errors\"\n\nvar err = errors.New(\"failed to run\")\n", "failed to"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var complaints []string
+			var violations []string
 			for _, check := range rules() {
-				complaints = append(complaints, check(parse(t, row.path, []byte(row.text)))...)
+				violations = append(violations, check(parse(t, row.path, []byte(row.text)))...)
 			}
-			expectOne(t, complaints, row.want)
+			expectOne(t, violations, row.want)
 		})
 	}
 }
@@ -118,7 +125,7 @@ func shortFile(s source) []string {
 	if s.isTest() || s.generated() || lines <= maxFileLines {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s: the file has %d lines, %d at most: it knows more than one thing; split it by what each part knows",
+	return []string{fmt.Sprintf("%s: the file has %d lines, %d at most: split it by responsibility",
 		s.path, lines, maxFileLines)}
 }
 
@@ -126,66 +133,66 @@ func shortFunctions(s source) []string {
 	if s.isTest() || s.generated() {
 		return nil
 	}
-	var complaints []string
+	var violations []string
 	for _, function := range functions(s) {
 		lines := s.fset.Position(function.End()).Line - s.fset.Position(function.Pos()).Line + 1
 		if lines > maxFunctionLines {
-			complaints = append(complaints, fmt.Sprintf("%s: %s has %d lines, %d at most: nobody can keep more in mind; take the decision out of the doing",
+			violations = append(violations, fmt.Sprintf("%s: %s has %d lines, %d at most: separate the decision from the I/O",
 				s.at(function), function.Name.Name, lines, maxFunctionLines))
 		}
 	}
-	return complaints
+	return violations
 }
 
 func fewParameters(s source) []string {
 	if s.isTest() || s.generated() {
 		return nil
 	}
-	var complaints []string
+	var violations []string
 	for _, function := range functions(s) {
 		if n := function.Type.Params.NumFields(); n > maxParameters {
-			complaints = append(complaints, fmt.Sprintf("%s: %s has %d parameters, %d at most: callers mix them up; take a struct",
+			violations = append(violations, fmt.Sprintf("%s: %s has %d parameters, %d at most: callers mix them up; take a struct",
 				s.at(function), function.Name.Name, n, maxParameters))
 		}
 	}
-	return complaints
+	return violations
 }
 
-func tellingPackageName(s source) []string {
+func specificPackageName(s source) []string {
 	switch name := strings.TrimSuffix(s.ast.Name.Name, "_test"); name {
 	case "util", "utils", "common", "helper", "helpers", "types", "interfaces", "misc", "shared":
-		return []string{fmt.Sprintf("%s: a package named %s says nothing and collects everything: name it by what it knows", s.path, name)}
+		return []string{fmt.Sprintf("%s: a package named %s is too generic: name it after its responsibility", s.path, name)}
 	}
 	return nil
 }
 
 func noInit(s source) []string {
-	var complaints []string
+	var violations []string
 	for _, function := range functions(s) {
 		if function.Name.Name == "init" && function.Recv == nil {
-			complaints = append(complaints, s.at(function)+": no init(): what runs by being imported cannot be tested or ordered; call it from main")
+			violations = append(violations, s.at(function)+": no init(): code that runs on import cannot be tested or ordered; call it from main")
 		}
 	}
-	return complaints
+	return violations
 }
 
 func noBackground(s source) []string {
-	if s.isTest() || under(s.path, "cmd") || under(s.path, "build") || under(s.path, "e2e") {
+	if s.isTest() || isUnder(s.path, "cmd") || isUnder(s.path, "build") || isUnder(s.path, "e2e") {
 		return nil
 	}
-	return calls(s, "a context made here is never cancelled: take ctx as the first parameter", "context.Background", "context.TODO")
+	return calls(s, "a context created here is never cancelled: take ctx as the first parameter", "context.Background", "context.TODO")
 }
 
 func noSleep(s source) []string {
-	complaints := calls(s, "a sleep is too long or too short, never right: wait for the condition, a timer with ctx, or use a fake clock", "time.Sleep")
-	if s.room() == "reflector/translate" && !s.isTest() {
-		complaints = append(complaints, calls(s, "translate is pure and has no clock: take the time as an argument", "time.Now", "time.Since", "time.Until")...)
+	violations := calls(s, "a fixed sleep is slow or flaky: wait for the condition, a timer with ctx, or use a fake clock", "time.Sleep")
+	if s.component() == "reflector/translate" && !s.isTest() {
+		violations = append(violations, calls(s, "translate is pure and has no clock: take the time as an argument", "time.Now", "time.Since", "time.Until")...)
 	}
-	return complaints
+	return violations
 }
 
 func plainErrors(s source) []string {
-	var complaints []string
+	var violations []string
 	ast.Inspect(s.ast, func(node ast.Node) bool {
 		call, ok := node.(*ast.CallExpr)
 		if !ok || len(call.Args) == 0 {
@@ -193,33 +200,49 @@ func plainErrors(s source) []string {
 		}
 		text, ok := call.Args[0].(*ast.BasicLit)
 		if name := callee(call); ok && (name == "fmt.Errorf" || name == "errors.New") && strings.HasPrefix(text.Value, `"failed to`) {
-			complaints = append(complaints, s.at(call)+`: an error that starts with "failed to" piles up when wrapped: say the deed, as in "create pod x on y: %w"`)
+			violations = append(violations, s.at(call)+`: an error that starts with "failed to" piles up when wrapped: name the action, as in "create pod x on y: %w"`)
 		}
 		return true
 	})
-	return complaints
+	return violations
 }
 
 func boundedServers(s source) []string {
-	if s.isTest() || under(s.path, "e2e") || under(s.path, "internal/httpserver") {
+	if s.isTest() || isUnder(s.path, "e2e") || isUnder(s.path, "internal/httpserver") {
 		return nil
 	}
 	const why = "a server without limits serves until it has no memory left: use internal/httpserver"
-	complaints := calls(s, why, "http.Serve", "http.ServeTLS", "http.ListenAndServe", "http.ListenAndServeTLS")
+	violations := calls(s, why, "http.Serve", "http.ServeTLS", "http.ListenAndServe", "http.ListenAndServeTLS")
 	ast.Inspect(s.ast, func(node ast.Node) bool {
 		if literal, ok := node.(*ast.CompositeLit); ok {
 			if t, ok := literal.Type.(*ast.SelectorExpr); ok && fmt.Sprint(t.X, ".", t.Sel) == "http.Server" {
-				complaints = append(complaints, s.at(literal)+": "+why)
+				violations = append(violations, s.at(literal)+": "+why)
 			}
 		}
 		return true
 	})
-	return complaints
+	return violations
 }
 
-// calls returns a complaint for each call of one of the named functions.
+func wellKnownKeys(s source) []string {
+	// The token audience in tunnel/report is not a key, and tunnel must not import Kubernetes types.
+	if s.isTest() || isUnder(s.path, "e2e") || isUnder(s.path, "peering/v1alpha1") || isUnder(s.path, "tunnel/report") {
+		return nil
+	}
+	key := regexp.MustCompile(`^"([a-z]+\.)?spillway\.dev/[\w-]*"$`)
+	var violations []string
+	ast.Inspect(s.ast, func(node ast.Node) bool {
+		if literal, ok := node.(*ast.BasicLit); ok && key.MatchString(literal.Value) {
+			violations = append(violations, fmt.Sprintf("%s: %s is spelled out: use the constant in peering/v1alpha1", s.at(literal), literal.Value))
+		}
+		return true
+	})
+	return violations
+}
+
+// calls returns a violation for each call of one of the named functions.
 func calls(s source, why string, names ...string) []string {
-	var complaints []string
+	var violations []string
 	ast.Inspect(s.ast, func(node ast.Node) bool {
 		call, ok := node.(*ast.CallExpr)
 		if !ok {
@@ -227,15 +250,15 @@ func calls(s source, why string, names ...string) []string {
 		}
 		for _, name := range names {
 			if callee(call) == name {
-				complaints = append(complaints, fmt.Sprintf("%s: no %s here: %s", s.at(call), name, why))
+				violations = append(violations, fmt.Sprintf("%s: no %s here: %s", s.at(call), name, why))
 			}
 		}
 		return true
 	})
-	return complaints
+	return violations
 }
 
-// callee is "package.Function" as written, or empty.
+// callee returns "package.Function" as written, or "".
 func callee(call *ast.CallExpr) string {
 	selector, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
@@ -266,7 +289,7 @@ func readSources(t *testing.T) []source {
 			return err
 		}
 		if entry.IsDir() {
-			return skipFolder(name, entry.Name())
+			return skipDir(name, entry.Name())
 		}
 		if !strings.HasSuffix(name, ".go") {
 			return nil
@@ -288,8 +311,8 @@ func readSources(t *testing.T) []source {
 	return sources
 }
 
-// skipFolder returns fs.SkipDir for folders whose Go files are not of this module.
-func skipFolder(name, base string) error {
+// skipDir returns fs.SkipDir for directories whose Go files do not belong to this module.
+func skipDir(name, base string) error {
 	if name == root {
 		return nil
 	}
