@@ -4,7 +4,7 @@ package archtest
 type component struct {
 	path      string // of the dir; the packages below it belong to it unless another component is closer
 	mayImport []string
-	why       string // said when an arrow is not in mayImport
+	reason    string // said when an arrow is not in mayImport
 }
 
 // rooms is the import table. An arrow that is not here does not exist.
