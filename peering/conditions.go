@@ -85,7 +85,7 @@ func computeConditions(before []metav1.Condition, o observation) []metav1.Condit
 	}
 	apply(v1alpha1.ConditionTenantReady, o.spec.Share != nil, tenantReadyCondition)
 	apply(v1alpha1.ConditionAuthenticated, o.spec.Borrow != nil, authenticatedCondition)
-	apply(v1alpha1.ConditionTunnelUp, network.Joined(&o.spec), tunnelUpCondition)
+	apply(v1alpha1.ConditionTunnelUp, network.HasTunnel(&o.spec), tunnelUpCondition)
 	apply(v1alpha1.ConditionNodeReady, o.spec.Borrow != nil, nodeReadyCondition)
 	setCondition(&out, v1alpha1.ConditionReady, ready, o.generation)
 	apply(v1alpha1.ConditionServicesExchanged, o.spec.Services != nil, servicesExchangedCondition) // these two do not affect Ready
@@ -103,8 +103,8 @@ func tenantReadyCondition(o observation) conditionState {
 	if o.tenantErr != nil {
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonTenantFailed, o.tenantErr.Error()}
 	}
-	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTenantReady, "the ServiceAccount, RBAC and namespaces are ready" + tenant.KeptWords(o.retainedNamespaces) +
-		tenant.OverWords(o.excessNamespaces, o.spec.Share.MaxNamespaces)}
+	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTenantReady, "the ServiceAccount, RBAC and namespaces are ready" + tenant.RetainedSuffix(o.retainedNamespaces) +
+		tenant.OverLimitSuffix(o.excessNamespaces, o.spec.Share.MaxNamespaces)}
 }
 
 func authenticatedCondition(o observation) conditionState {
@@ -142,7 +142,7 @@ func (o observation) server() string { return link.ServerName(o.spec.API, networ
 // tunnelDownSuffix returns a message suffix if the peer's API server is reached through the tunnel and the tunnel is
 // down.
 func (o observation) tunnelDownSuffix() string {
-	if o.spec.API.Via != v1alpha1.APIViaTunnel || !network.Joined(&o.spec) {
+	if o.spec.API.Via != v1alpha1.APIViaTunnel || !network.HasTunnel(&o.spec) {
 		return ""
 	}
 	if v := tunnelUpCondition(o); v.status != metav1.ConditionTrue {
@@ -180,7 +180,7 @@ func nodeGuardedCondition(o observation) conditionState {
 // lostMessage explains why a peer is considered lost.
 func lostMessage(server string, err error) string {
 	message := fmt.Sprintf("%s has not responded for %s", server, link.LostAfter.Round(time.Second))
-	if link.Barred(err) {
+	if link.IsAccessDenied(err) {
 		message = server + " denies access to this cluster"
 	}
 	message += ": the state of the pods there is unknown, and they are left unchanged"

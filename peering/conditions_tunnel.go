@@ -52,7 +52,7 @@ func tunnelUpCondition(o observation) conditionState {
 
 // overlappingEndpoint returns a gateway endpoint of the peer that is in a local pod or Service CIDR, or "" if there is
 // none.
-func overlappingEndpoint(remote *v1alpha1.ClusterNetwork, local network.Own) string {
+func overlappingEndpoint(remote *v1alpha1.ClusterNetwork, local network.LocalCIDRs) string {
 	cidrs := slices.Clone(local.Pods)
 	for _, api := range local.API {
 		cidrs = append(cidrs, network.GuessServices([]netip.Addr{api.Addr()})...) // agents make the same guess
@@ -126,7 +126,7 @@ func withWarning(o observation, message string) string {
 
 // pathCondition evaluates one path. It also checks the gateway's node, because a failed gateway cannot report its own
 // failure.
-func pathCondition(path v1alpha1.TunnelPath, cluster network.Surroundings) conditionState {
+func pathCondition(path v1alpha1.TunnelPath, cluster network.ClusterNetworkInfo) conditionState {
 	failed := func(reason, format string, args ...any) conditionState {
 		return conditionState{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
 	}

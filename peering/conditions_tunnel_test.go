@@ -20,14 +20,14 @@ import (
 
 // tunnelObservation returns the observation of a healthy tunnel with two gateways and one slot, held by a.
 func tunnelObservation(change ...func(*observation)) observation {
-	cluster := network.Surroundings{
+	cluster := network.ClusterNetworkInfo{
 		Gateways: 1, Holder: map[int]string{0: "a"},
 		Nodes: []*corev1.Node{peeringtest.Gateway(peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")),
 			peeringtest.Gateway(peeringtest.NetNode("b", []string{"192.168.1.11"}))},
 	}
 	o := observation{
 		generation: 3, tunnel: netcontroller.Result{Cluster: cluster, LocalCIDRs: cluster.Ranges()},
-		spec:  v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}, Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Remote: peeringtest.Theirs()}},
+		spec:  v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}, Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Remote: peeringtest.RemoteNetwork()}},
 		paths: []v1alpha1.TunnelPath{{Slot: 0, Node: "a", Up: true, RTT: &metav1.Duration{Duration: time.Millisecond}, Endpoint: "203.0.113.7:51820"}},
 	}
 	for _, c := range change {
@@ -62,7 +62,7 @@ func TestTunnelUp(t *testing.T) {
 		"no keys":                 {tunnelObservation(func(o *observation) { o.tunnel.KeysErr = errors.New("secrets is forbidden") }), "False NoGateway", "forbidden"},
 		"no network announced":    {tunnelObservation(func(o *observation) { o.spec.Tunnel.Remote = nil }), "False NoNetwork", "mode Tunnel"},
 		"the peer has no gateway": {tunnelObservation(func(o *observation) { o.spec.Tunnel.Remote.Gateways = nil }), "False NoGateway", "there"},
-		"invalid network":         {tunnelObservation(func(o *observation) { o.tunnel.RemoteErr = network.ErrRefused }), "False RangesRefused", "not accepted"},
+		"invalid network":         {tunnelObservation(func(o *observation) { o.tunnel.RemoteErr = network.ErrInvalidNetwork }), "False RangesRefused", "not accepted"},
 		"duplicate key": {tunnelObservation(func(o *observation) { o.tunnel.RemoteErr = fmt.Errorf("%w: that of west", network.ErrKey) }),
 			"False KeyTaken", "west"},
 		"endpoint in a local pod CIDR": {tunnelObservation(down(v1alpha1.ReasonNoHandshake, nil), func(o *observation) {

@@ -76,7 +76,7 @@ type Controller struct {
 	caches       *tenant.Caches
 	tenants      *tenant.Tenants
 	network      *netcontroller.Controller
-	farEndpoints *tenant.FarEndpoints
+	farEndpoints *tenant.HomeEndpoints
 	services     *exchange.Exchange // nil if Config.Services is false
 
 	ctx           context.Context       // the context of Run
@@ -107,9 +107,9 @@ func New(cfg Config) (*Controller, error) {
 		Peerings: func() []*v1alpha1.Peering { return c.peerings.List() },
 		Go:       func(run func(context.Context)) { c.wg.Go(func() { run(c.ctx) }) },
 	})
-	c.farEndpoints = tenant.NewFarEndpoints(cfg.Client, cfg.Log)
+	c.farEndpoints = tenant.NewHomeEndpoints(cfg.Client, cfg.Log)
 	c.tenants = &tenant.Tenants{Client: cfg.Client, Caches: c.caches, Made: map[string]*tenant.State{}, Callers: func(p *v1alpha1.Peering) []string {
-		return network.Callers(p, c.peerings.List())
+		return network.ShortcutSourceCIDRs(p, c.peerings.List())
 	}}
 	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimPeering,
@@ -117,7 +117,7 @@ func New(cfg Config) (*Controller, error) {
 			if before == nil || current == nil || !isUnchanged(before, current) {
 				c.queue.Add(nameOf(before, current))
 			}
-			if network.Entangled(before, current) {
+			if network.AffectsShortcuts(before, current) {
 				c.enqueueTunnels()
 			}
 		},
@@ -163,7 +163,7 @@ func (c *Controller) Run(ctx context.Context) {
 	defer collector.Add(c.collectMetrics)()
 	c.wg.Go(func() { c.peerings.Run(ctx) })
 	c.wg.Go(func() {
-		offload.NewMisfits(offload.MisfitsConfig{REST: c.cfg.REST, Client: c.cfg.Client, Policies: c.cfg.Policies, Pods: c.cfg.Nodes, Log: c.cfg.Log}).Run(ctx)
+		offload.NewController(offload.ControllerConfig{REST: c.cfg.REST, Client: c.cfg.Client, Policies: c.cfg.Policies, Pods: c.cfg.Nodes, Log: c.cfg.Log}).Run(ctx)
 	})
 	c.wg.Go(func() { c.pollRoutes(ctx) })
 	if c.services != nil {
@@ -264,7 +264,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 	after = tenant.Soonest(after, obs.tunnel.RequeueAfter())
 	status.Conditions = computeConditions(p.Status.Conditions, obs)
 	if shares {
-		c.farEndpoints.Set(p.Spec.ClusterID, network.Down(status.Conditions), network.ReachedDirectly(p, c.peerings.List()))
+		c.farEndpoints.Set(p.Spec.ClusterID, network.IsTunnelDown(status.Conditions), network.ReachedDirectly(p, c.peerings.List()))
 	}
 	return tenant.Soonest(after, removalDelay), c.status.write(ctx, p, status)
 }
@@ -296,7 +296,7 @@ func (c *Controller) reconcileProvider(ctx context.Context, p *v1alpha1.Peering,
 	if waiting {
 		return namespacePollInterval
 	}
-	return state.Again()
+	return state.RequeueAfter()
 }
 
 // reconcileConsumer reconciles spec.borrow.
@@ -308,9 +308,9 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 		c.queue.AddAfter(p.Name, 2*time.Second)
 		return
 	}
-	l.Through(network.APIAddress(&p.Spec))
+	l.SetTunnelAddress(network.APIAddress(&p.Spec))
 	if status.Tunnel != nil && status.Tunnel.Local != nil {
-		l.Hand(status.Tunnel.Local)
+		l.PublishNetwork(status.Tunnel.Local)
 	}
 	obs.link = l.State()
 	if obs.link.Remote != nil && isWrongCluster(*obs) {
@@ -324,7 +324,7 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 		status.Nodes = []v1alpha1.VirtualNode{{Name: v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)}}
 	}
 	if obs.node.Wanted != nil && obs.link.Answered && obs.link.Err == nil {
-		l.Want(c.cfg.Policies.Wishes(obs.node.Wanted), link.GivenBy(obs.link.Remote))
+		l.RequestAsync(c.cfg.Policies.NamespaceRequests(obs.node.Wanted), link.GrantedNamespaces(obs.link.Remote))
 	}
 }
 
@@ -356,11 +356,11 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	default:
 		return nil
 	}
-	last.Addresses, last.OwnAddresses = network.SeenAs(&p.Spec, c.network.KnownCIDRs()...), network.OwnSeenAs(&p.Spec)
+	last.Addresses, last.OwnAddresses = network.PeerAddressTable(&p.Spec, c.network.KnownCIDRs()...), network.LocalAddressTable(&p.Spec)
 	last.OwnPods, last.HomeAPI = network.OwnPods(p), network.OwnAPI(p, last.OwnAddresses)
 	c.lastNodes[p.Name] = last
 	// Without a remote Peering, the labels were read from the existing Node and are complete.
-	c.cfg.Policies.SetPlace(last.Peer, last.NodeName, last.Labels, s.Remote == nil || len(s.Remote.Status.NodeLabels) > 0)
+	c.cfg.Policies.SetVirtualNode(last.Peer, last.NodeName, last.Labels, s.Remote == nil || len(s.Remote.Status.NodeLabels) > 0)
 	c.cfg.Nodes.Ensure(last)
 	return nil
 }
@@ -375,7 +375,7 @@ func (c *Controller) pollOffers(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-ticker.C:
-			if miscounted := c.caches.Miscounted(now); c.caches.TakeChanged() || miscounted {
+			if miscounted := c.caches.NeedsQuotaRecount(now); c.caches.TakeChanged() || miscounted {
 				c.enqueueProviders()
 			}
 		}
@@ -417,7 +417,7 @@ func (c *Controller) pollRoutes(ctx context.Context) {
 // enqueueTunnels enqueues every Peering with tunnel mode Tunnel or External.
 func (c *Controller) enqueueTunnels() {
 	for _, p := range c.peerings.List() {
-		if network.Joined(&p.Spec) || network.External(&p.Spec) {
+		if network.HasTunnel(&p.Spec) || network.External(&p.Spec) {
 			c.queue.Add(p.Name)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 var (
-	scrape = metrics.NewScraped()
+	scrape = metrics.NewCollector()
 
 	peeringCondition = scrape.Gauge(metrics.Spec{
 		Name: "spillway_peering_condition",
@@ -28,14 +28,14 @@ var (
 		In:   metrics.Controller, Labels: []string{"peer", "resource", "unit"},
 	})
 
-	collector = scrape.Registered() // must follow the declarations above
+	collector = scrape.Register() // must follow the declarations above
 )
 
 func (c *Controller) collectMetrics(s *metrics.Sink) {
 	for _, p := range c.peerings.List() {
 		for _, condition := range p.Status.Conditions {
 			for _, status := range []metav1.ConditionStatus{metav1.ConditionTrue, metav1.ConditionFalse, metav1.ConditionUnknown} {
-				s.Set(peeringCondition, metrics.Is(condition.Status == status), p.Name, condition.Type, strings.ToLower(string(status)))
+				s.Set(peeringCondition, metrics.FromBool(condition.Status == status), p.Name, condition.Type, strings.ToLower(string(status)))
 			}
 		}
 		if p.Spec.Share == nil {

@@ -127,15 +127,15 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 		return false, after, err
 	}
 	if peer == peerUsable && !hasLiveDuplicate(p, c.peerings.List()) {
-		granted := link.GivenBy(s.Remote)
-		l.Want(nil, granted) // keep the background sync from requesting them again
+		granted := link.GrantedNamespaces(s.Remote)
+		l.RequestAsync(nil, granted) // keep the background sync from requesting them again
 		if err := l.Request(ctx, nil, granted); err != nil {
 			c.cfg.Log.Warn("failed to release tenant namespaces", zap.String("peer", p.Name), zap.Error(err))
 		}
 	}
 	c.closeLink(p.Name)
 	delete(c.lastNodes, p.Name)
-	c.cfg.Policies.DropPlace(node)
+	c.cfg.Policies.DeleteVirtualNode(node)
 	return true, 0, nil
 }
 

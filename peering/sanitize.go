@@ -20,7 +20,7 @@ const maxUnknownNamespaces = 64
 func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace string) bool) *v1alpha1.PeeringStatus {
 	out := *remote
 	out.NodeLabels = map[string]string{}
-	for _, key := range tenant.ToldLabels() {
+	for _, key := range tenant.PublishedNodeLabels() {
 		if value := remote.NodeLabels[key]; value != "" && len(validation.IsValidLabelValue(value)) == 0 {
 			out.NodeLabels[key] = value
 		}

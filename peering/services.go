@@ -32,22 +32,22 @@ func (c *Controller) exchangeServices(p *v1alpha1.Peering, status *v1alpha1.Peer
 		c.withdrawExports(p, status)
 		return
 	}
-	down := network.Down(p.Status.Conditions)
-	if network.Joined(&p.Spec) && !obs.tunnel.Syncing {
+	down := network.IsTunnelDown(p.Status.Conditions)
+	if network.HasTunnel(&p.Spec) && !obs.tunnel.Syncing {
 		v := tunnelUpCondition(*obs)
-		down = network.Down([]metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: v.status, Reason: v.reason}})
+		down = network.IsTunnelDown([]metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: v.status, Reason: v.reason}})
 	}
 	location := locateExchange(p, status, c.cfg.ClusterID, obs.exchangeErr, obs.link.Remote)
 	peer := exchange.Peer{
-		Name: p.Name, ClusterID: p.Spec.ClusterID, Namespaces: p.Spec.Services.Namespaces, Seen: cmp.Or(network.SeenAs(&p.Spec), &address.Table{}),
+		Name: p.Name, ClusterID: p.Spec.ClusterID, Namespaces: p.Spec.Services.Namespaces, Seen: cmp.Or(network.PeerAddressTable(&p.Spec), &address.Table{}),
 		Labels: p.Labels, MaxImports: int(p.Spec.Services.MaxImports), Changed: func() { c.Wake(p.Name) }, Down: down, Why: location.problem, Silent: location.pending,
 	}
 	switch l := c.links[p.Name]; {
 	case location.problem != "":
 	case location.local:
-		peer.Place = &exchange.Place{Client: c.cfg.Client, Namespace: status.Tenant.Namespace, Provider: true}
+		peer.Place = &exchange.Location{Client: c.cfg.Client, Namespace: status.Tenant.Namespace, Provider: true}
 	case l != nil:
-		peer.Place = &exchange.Place{Client: l.Client, Namespace: p.Spec.API.TenantNamespace}
+		peer.Place = &exchange.Location{Client: l.Client, Namespace: p.Spec.API.TenantNamespace}
 	}
 	c.services.Set(peer)
 	obs.servicesProblem = cmp.Or(location.problem, c.services.Refusals(p.Name))
@@ -63,7 +63,7 @@ func (c *Controller) withdrawExports(p *v1alpha1.Peering, status *v1alpha1.Peeri
 		return
 	}
 	c.services.Set(exchange.Peer{
-		Name: p.Name, ClusterID: p.Spec.ClusterID, Seen: &address.Table{}, Place: &exchange.Place{Client: l.Client, Namespace: p.Spec.API.TenantNamespace},
+		Name: p.Name, ClusterID: p.Spec.ClusterID, Seen: &address.Table{}, Place: &exchange.Location{Client: l.Client, Namespace: p.Spec.API.TenantNamespace},
 	})
 }
 
@@ -78,7 +78,7 @@ type exchangeLocation struct {
 // may not write to this cluster. remote is the peer's Peering for this cluster, or nil while unknown.
 func locateExchange(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, localID string, rbacErr error, remote *v1alpha1.Peering) exchangeLocation {
 	switch {
-	case !network.Joined(&p.Spec):
+	case !network.HasTunnel(&p.Spec):
 		return exchangeLocation{problem: "Services are exchanged through a tunnel: run spillway peer with --tunnel Tunnel"}
 	case p.Spec.Share != nil && (p.Spec.Borrow == nil || localID < p.Spec.ClusterID):
 		switch {

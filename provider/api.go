@@ -176,7 +176,7 @@ func (n *Nodes) reservePorts(ctx context.Context) error {
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
 		if port := node.Status.DaemonEndpoints.KubeletEndpoint.Port; port > 0 && port <= math.MaxUint16 {
-			n.cfg.Kubelet.Keep(node.Name, uint16(port))
+			n.cfg.Kubelet.ReservePort(node.Name, uint16(port))
 		}
 	}
 	n.portsReserved = true

@@ -1,6 +1,10 @@
 package provider
 
-import "github.com/spillway-dev/spillway/peering/v1alpha1"
+import (
+	"net/netip"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
 
 const (
 	// Deprecated: Use v1alpha1.LabelPeer.
@@ -12,3 +16,6 @@ const (
 	// Deprecated: Use v1alpha1.AnnotationPodSecurity.
 	AnnotationPodSecurity = v1alpha1.AnnotationPodSecurity
 )
+
+// Deprecated: Use ExternalIPs.
+func (n *Nodes) Outside() ([]netip.Addr, bool) { return n.ExternalIPs() }

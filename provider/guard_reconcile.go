@@ -60,7 +60,7 @@ func (g *guardReconciler) run(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		var requeue <-chan time.Time
-		rejected, next := g.manager.home.Unwelcome(g.node)
+		rejected, next := g.manager.home.RejectedTemplates(g.node)
 		if !next.IsZero() {
 			requeue = time.After(time.Until(next))
 		}

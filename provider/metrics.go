@@ -13,7 +13,7 @@ import (
 var (
 	resourceLabels = []string{"peer", "resource", "unit"}
 
-	collector = metrics.NewScraped()
+	collector = metrics.NewCollector()
 
 	capacityOffered = collector.Gauge(metrics.Spec{
 		Name: "spillway_capacity_offered",
@@ -44,7 +44,7 @@ var (
 		In: metrics.Controller, Labels: []string{"peer"},
 	})
 
-	registeredCollector = collector.Registered() // must follow the declarations above
+	registeredCollector = collector.Register() // must follow the declarations above
 )
 
 // nodeSnapshot is the state of a virtual node at scrape time.
@@ -71,8 +71,8 @@ func (n *Nodes) collectMetrics(s *metrics.Sink) {
 }
 
 func (c nodeSnapshot) collect(s *metrics.Sink) {
-	s.Set(nodeRegistered, metrics.Is(c.registered), c.peer)
-	s.Set(peerLost, metrics.Is(c.lost), c.peer)
+	s.Set(nodeRegistered, metrics.FromBool(c.registered), c.peer)
+	s.Set(peerLost, metrics.FromBool(c.lost), c.peer)
 	s.Set(twins, float64(c.pair.Twins()), c.peer)
 	phases := map[corev1.PodPhase]int{corev1.PodPending: 0, corev1.PodRunning: 0, corev1.PodSucceeded: 0, corev1.PodFailed: 0}
 	requested, ready := corev1.ResourceList{}, 0

@@ -118,7 +118,7 @@ type (
 
 // ExternalIPs returns the sorted external IPs behind the Services that offloaded pods may use. The second result is
 // false while they are unknown.
-func (n *Nodes) Outside() ([]netip.Addr, bool) { return n.home.Outside() }
+func (n *Nodes) ExternalIPs() ([]netip.Addr, bool) { return n.home.ExternalEndpoints() }
 
 // State is the observed state of a virtual node.
 type State struct {
@@ -374,7 +374,7 @@ func (n *Nodes) Remove(ctx context.Context, name, nodeName string, force bool) (
 		return false, 0, err
 	}
 	n.closeAPI(name)
-	reflector.PeerGone(name)
+	reflector.DeletePeerMetrics(name)
 	return true, 0, nil // the Lease is garbage collected with the Node that owns it
 }
 

@@ -66,7 +66,7 @@ func TestHome_WithoutPeersWatchesNoObjects(t *testing.T) {
 		defer cancel()
 		running.Go(func() { home.Run(ctx) })
 		synctest.Wait()
-		if _, known := home.Outside(); !known {
+		if _, known := home.ExternalEndpoints(); !known {
 			t.Error("the tunnel waits for watches that do not run")
 		}
 		synctest.Wait()

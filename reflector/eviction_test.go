@@ -106,11 +106,11 @@ func TestPair_PermanentRejection(t *testing.T) {
 				if c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil || !strings.Contains(c.Message, row.message) {
 					t.Errorf("unexpected condition %v", c)
 				}
-				if rejected, _ := env.pair.home.Unwelcome("far"); len(rejected) > 0 {
+				if rejected, _ := env.pair.home.RejectedTemplates("far"); len(rejected) > 0 {
 					t.Errorf("template rejected after one refusal, which may be transient: %v", rejected)
 				}
 				env.advance(core.RejectedRetryInterval)
-				rejected, _ := env.pair.home.Unwelcome("far")
+				rejected, _ := env.pair.home.RejectedTemplates("far")
 				if row.wantRejected != (len(rejected) == 1 && rejected[0] == Template{Namespace: "shop", Label: "pod-template-hash", Value: "abc"}) {
 					t.Errorf("rejected templates: %v", rejected)
 				}
@@ -119,7 +119,7 @@ func TestPair_PermanentRejection(t *testing.T) {
 					t.Errorf("evicted: %v", evicted)
 				}
 				env.advance(pods.RejectionTTL)
-				if rejected, _ := env.pair.home.Unwelcome("far"); !row.wantRejected && len(rejected) > 0 {
+				if rejected, _ := env.pair.home.RejectedTemplates("far"); !row.wantRejected && len(rejected) > 0 {
 					t.Errorf("still rejected: %v", rejected)
 				}
 			})

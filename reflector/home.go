@@ -132,7 +132,7 @@ func (h *Home) Excluded(node string) []string {
 
 // RejectedTemplates returns the templates whose pods are to be kept off a virtual node because its peer rejects them,
 // and when to call it again. With the zero time, the result is valid until OpenChanged is called.
-func (h *Home) Unwelcome(node string) ([]Template, time.Time) {
+func (h *Home) RejectedTemplates(node string) ([]Template, time.Time) {
 	if p := h.pair(node); p != nil {
 		return p.pods.RejectedTemplates()
 	}
@@ -141,7 +141,9 @@ func (h *Home) Unwelcome(node string) ([]Template, time.Time) {
 
 // ExternalEndpoints returns, sorted, the custom endpoints outside of this cluster (machines and offloaded pods) of the
 // Services that pods in peers may use. It returns false while they are not known.
-func (h *Home) Outside() (addresses []netip.Addr, known bool) { return h.objects.ExternalEndpoints() }
+func (h *Home) ExternalEndpoints() (addresses []netip.Addr, known bool) {
+	return h.objects.ExternalEndpoints()
+}
 
 // Volumes lists the volumes in a peer by namespace/name of their PVCs, or by their own name if they have no claimRef.
 // The second result is false until the cache has synced.

@@ -15,7 +15,7 @@ import (
 
 // Starting a pod counts its steps and observes the latency in both directions.
 func TestMetrics_OnePod(t *testing.T) {
-	PeerGone("west") // reset what other tests have counted
+	DeletePeerMetrics("west") // reset what other tests have counted
 	runPair(t, objs(LocalPod()), nil, nil, func(env *testEnv) {
 		twin := env.twin()
 		twin.Spec.NodeName, twin.Status = "remote-1", ReadyStatus()

@@ -39,7 +39,7 @@ func TestPair_FallbackName(t *testing.T) {
 	atPeer := configMap("shop-1f2e", "mesh", "the provider's")
 	runPair(t, objs(LocalPod(withConfigMap("mesh")), configMap("shop", "mesh", "home's")), objs(atPeer), nil, func(env *testEnv) {
 		maps := env.peer.CoreV1().ConfigMaps("shop-1f2e")
-		copied, err := maps.Get(t.Context(), translate.OtherName("mesh"), metav1.GetOptions{})
+		copied, err := maps.Get(t.Context(), translate.FallbackName("mesh"), metav1.GetOptions{})
 		if err != nil || copied.Data["data"] != "home's" {
 			t.Fatalf("the copy: %v %v", copied, err)
 		}

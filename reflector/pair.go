@@ -163,4 +163,4 @@ func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
 func Idle(pod *corev1.Pod) bool { return core.IsIdle(pod) }
 
 // DeletePeerMetrics deletes all metric series of a peer that was removed.
-func PeerGone(peer string) { core.DeleteMetrics(peer) }
+func DeletePeerMetrics(peer string) { core.DeleteMetrics(peer) }

@@ -220,7 +220,7 @@ func TestKeepMarks(t *testing.T) {
 		"recreated with the same":             {service("1", "10.96.0.7", ""), "2", ""},
 	} {
 		want := service(row.uid, "", "")
-		translate.KeepMarks(want, row.have, service(row.uid, "10.96.0.7", ""))
+		translate.KeepOriginAddress(want, row.have, service(row.uid, "10.96.0.7", ""))
 		if got := want.Annotations[v1alpha1.AnnotationOriginAddress]; got != row.want {
 			t.Errorf("%s: %q is recorded, want %q", name, got, row.want)
 		}
@@ -238,7 +238,7 @@ func TestExternalEndpoints_OffloadedCustomEndpoints(t *testing.T) {
 		webSlice("far", "100.64.0.1"), custom("offloaded", "shop", "far", "100.64.0.2"),
 		custom("at-home", "shop", "home-1", "10.1.0.3"), custom("closed", "private", "far", "100.64.0.4"),
 	), nil, nil, func(env *testEnv) {
-		if got, known := env.pair.home.Outside(); !known || fmt.Sprint(got) != "[100.64.0.2]" {
+		if got, known := env.pair.home.ExternalEndpoints(); !known || fmt.Sprint(got) != "[100.64.0.2]" {
 			t.Errorf("got %v (known: %t), want only the offloaded custom endpoint of the open namespace", got, known)
 		}
 	})

@@ -23,7 +23,7 @@ type Config struct {
 	Packets   Packets
 	// LeftOut lists the peer CIDRs that were skipped because they contain an address of this cluster's nodes or API
 	// server.
-	LeftOut []report.LeftOut
+	LeftOut []report.ExcludedCIDR
 }
 
 // Link is a network device.
@@ -121,8 +121,8 @@ type PacketPeer struct {
 	Remote    []netip.Prefix
 	SlotRange netip.Prefix
 	Reachable []netip.Addr
-	Ports     []Door
-	Doors     []Door // empty unless this node holds a slot
+	Ports     []AllowedPort
+	Doors     []AllowedPort // empty unless this node holds a slot
 	Services  []ServiceAddress
 	Twins     []netip.Addr // empty without Services
 	// Guarded forbids Strangers to open connections to the peer.
@@ -131,10 +131,10 @@ type PacketPeer struct {
 	// Exchanges exempts connections to Offered and Offers from Guarded.
 	Exchanges bool
 	Offered   []netip.Addr
-	Offers    []Door
+	Offers    []AllowedPort
 	// Shortcuts are a subset of Remote. Opened are additional aliases of local CIDRs.
 	Shortcuts []Shortcut
-	Opened    []PacketOpened
+	Opened    []PacketAllowedCIDR
 	// Translate are the aliases of local CIDRs that this node applies to packets to and from Remote.
 	Translate []address.Alias
 	// API is the address at which the peer reaches this cluster's API server. Zero means no access.
@@ -146,11 +146,11 @@ type PacketPeer struct {
 }
 
 // PacketAllowedCIDR is the nftables configuration for an AllowedCIDR. Translate is this node's part of the alias.
-type PacketOpened struct {
+type PacketAllowedCIDR struct {
 	As        netip.Prefix
 	Translate []address.Alias
 	Reachable []netip.Addr
-	Ports     []Door
+	Ports     []AllowedPort
 }
 
 func (l Link) String() string {

@@ -21,7 +21,7 @@ const synSent = 1
 // DeletePendingConnections deletes the conntrack entries of unanswered connections to Service endpoints in the given
 // CIDRs, so that the next SYN picks another endpoint. Otherwise the choice made for the first packet lasts for minutes,
 // even for new connections from the same port.
-func ForgetAttempts(cidrs []netip.Prefix) error {
+func DeletePendingConnections(cidrs []netip.Prefix) error {
 	h, err := netlink.NewHandle(unix.NETLINK_NETFILTER)
 	if err != nil {
 		return fmt.Errorf("delete conntrack entries of an unreachable peer: %w", err)

@@ -58,7 +58,7 @@ func isUnicast(r netlink.Route) bool {
 // filterConflictingCIDRs returns the peers without the CIDRs that contain an address of this cluster's nodes or API
 // server, even if they were configured explicitly. Such a route would cut the node off from its cluster, so the node
 // could never learn that it should remove it.
-func filterConflictingCIDRs(t Topology) (peers []Peer, leftOut []report.LeftOut) {
+func filterConflictingCIDRs(t Topology) (peers []Peer, leftOut []report.ExcludedCIDR) {
 	var own []netip.Addr
 	for _, n := range t.Nodes {
 		own = append(own, n.Addrs...)
@@ -74,7 +74,7 @@ func filterConflictingCIDRs(t Topology) (peers []Peer, leftOut []report.LeftOut)
 				remote = append(remote, m)
 				continue
 			}
-			leftOut = append(leftOut, report.LeftOut{Peer: peer.Name, Range: m.As, Holds: own[i]})
+			leftOut = append(leftOut, report.ExcludedCIDR{Peer: peer.Name, Range: m.As, Holds: own[i]})
 		}
 		peer.Remote = remote
 		peers = append(peers, peer)

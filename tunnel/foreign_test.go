@@ -30,8 +30,8 @@ func TestPlan_SkipsConflictingCIDRs(t *testing.T) {
 				if got.String() != want {
 					t.Errorf("%s: got plan\n%s\nwant\n%s", self, got, want)
 				}
-				left := report.LeftOut{Peer: "east", Range: netip.MustParsePrefix(row.as), Holds: netip.MustParseAddr(row.conflict)}
-				if !slices.Equal(got.LeftOut, []report.LeftOut{left}) {
+				left := report.ExcludedCIDR{Peer: "east", Range: netip.MustParsePrefix(row.as), Holds: netip.MustParseAddr(row.conflict)}
+				if !slices.Equal(got.LeftOut, []report.ExcludedCIDR{left}) {
 					t.Errorf("%s: left out %v, want %v", self, got.LeftOut, left)
 				}
 			}

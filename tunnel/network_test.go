@@ -289,7 +289,7 @@ func (c *cluster) nodeTopology(j int) Topology {
 	for _, p := range c.topo.Peers {
 		p.Reachable = []netip.Addr{c.podAddr(j), c.podAddr6(j)}
 		if c.onlyPort != 0 {
-			p.Reachable, p.Ports = nil, []Door{{c.podAddr(j), unix.IPPROTO_TCP, c.onlyPort}, {c.podAddr6(j), unix.IPPROTO_TCP, c.onlyPort}}
+			p.Reachable, p.Ports = nil, []AllowedPort{{c.podAddr(j), unix.IPPROTO_TCP, c.onlyPort}, {c.podAddr6(j), unix.IPPROTO_TCP, c.onlyPort}}
 		}
 		t.Peers = append(t.Peers, p)
 	}

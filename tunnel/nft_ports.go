@@ -17,7 +17,7 @@ func pingSet(peer int, f family) string         { return fmt.Sprintf("pings-%d-%
 
 // allowPodPorts accepts a peer's connections to the given pod ports. It also accepts ICMP to those pods, for
 // troubleshooting.
-func (b *tableBuilder) allowPodPorts(c *nftables.Chain, peer int, ports []Door) {
+func (b *tableBuilder) allowPodPorts(c *nftables.Chain, peer int, ports []AllowedPort) {
 	b.allowPorts(c, portSet, peer, ports)
 	for _, f := range families() {
 		b.addSet(&nftables.Set{Name: pingSet(peer, f), KeyType: f.keyType()}, f.addrElements(addressesOf(ports)))
@@ -25,7 +25,7 @@ func (b *tableBuilder) allowPodPorts(c *nftables.Chain, peer int, ports []Door) 
 	}
 }
 
-func addressesOf(ports []Door) []netip.Addr {
+func addressesOf(ports []AllowedPort) []netip.Addr {
 	out := make([]netip.Addr, len(ports))
 	for i, d := range ports {
 		out[i] = d.Addr
@@ -34,7 +34,7 @@ func addressesOf(ports []Door) []netip.Addr {
 }
 
 // allowPorts creates one set per family, even if it is empty, and accepts connections to the ports in it.
-func (b *tableBuilder) allowPorts(c *nftables.Chain, name func(peer int, f family) string, peer int, ports []Door) {
+func (b *tableBuilder) allowPorts(c *nftables.Chain, name func(peer int, f family) string, peer int, ports []AllowedPort) {
 	for _, f := range families() {
 		b.addSet(f.newPortSet(name(peer, f)), f.portElements(ports))
 	}
@@ -62,7 +62,7 @@ func (f family) newPortSet(name string) *nftables.Set {
 	return &nftables.Set{Table: tunnelTable(), Name: name, KeyType: key, Concatenation: true}
 }
 
-func (f family) portElements(ports []Door) []nftables.SetElement {
+func (f family) portElements(ports []AllowedPort) []nftables.SetElement {
 	var out []nftables.SetElement
 	for _, d := range ports {
 		if f.has(d.Addr) { // each part of a key is padded to 32 bits

@@ -25,9 +25,9 @@ func TestExternalEndpoints(t *testing.T) {
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, far)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, far)
 	const tcp = 6
-	b.topo.Peers[0].Doors = []Door{{far.Range.Addr(), tcp, podPort}, {near, tcp, podPort}}
+	b.topo.Peers[0].Doors = []AllowedPort{{far.Range.Addr(), tcp, podPort}, {near, tcp, podPort}}
 	// an external endpoint that is really a pod on the gateway
-	b.topo.Peers[0].Doors = append(b.topo.Peers[0].Doors, Door{b.podAddr(0), tcp, podPort})
+	b.topo.Peers[0].Doors = append(b.topo.Peers[0].Doors, AllowedPort{b.podAddr(0), tcp, podPort})
 	for _, c := range w.clusters {
 		for j, n := range c.nodes {
 			n.setTopology(c.nodeTopology(j))
@@ -62,7 +62,7 @@ func TestPorts(t *testing.T) {
 		for j, n := range b.nodes {
 			topo := b.nodeTopology(j)
 			topo.Peers[0].Reachable = nil
-			topo.Peers[0].Ports = []Door{{b.podAddr(j), row.protocol, row.port}, {b.podAddr6(j), row.protocol, row.port}}
+			topo.Peers[0].Ports = []AllowedPort{{b.podAddr(j), row.protocol, row.port}, {b.podAddr6(j), row.protocol, row.port}}
 			n.setTopology(topo)
 		}
 		for j := range b.pods {

@@ -59,7 +59,7 @@ func updateAllowedCIDRSets(conn *nftables.Conn, peer int, p PacketPeer) error {
 }
 
 // allowedCIDRsWithoutPods returns a copy of the list without pod addresses and ports.
-func allowedCIDRsWithoutPods(list []PacketOpened) []PacketOpened {
+func allowedCIDRsWithoutPods(list []PacketAllowedCIDR) []PacketAllowedCIDR {
 	list = slices.Clone(list)
 	for i := range list {
 		list[i].Reachable, list[i].Ports = nil, nil

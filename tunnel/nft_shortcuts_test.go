@@ -31,7 +31,7 @@ func TestShortcuts(t *testing.T) {
 			nonTenant := a.podAddr(0)
 			peer(a, home).Guarded, peer(a, home).Strangers = true, []netip.Addr{nonTenant}
 			from := peer(c, a)
-			from.Opened = []Opened{{Alias: shortcut}}
+			from.Opened = []AllowedCIDR{{Alias: shortcut}}
 			for _, when := range []string{"no Service", "a Service"} {
 				for _, cluster := range w.clusters {
 					for j, n := range cluster.nodes {
@@ -59,7 +59,7 @@ func TestShortcuts(t *testing.T) {
 					}
 				}
 				for j := range c.pods { // the next iteration updates only sets
-					from.Opened[0].Ports = append(from.Opened[0].Ports, Door{c.podAddr(j), tcp, podPort})
+					from.Opened[0].Ports = append(from.Opened[0].Ports, AllowedPort{c.podAddr(j), tcp, podPort})
 				}
 			}
 		})

@@ -190,7 +190,7 @@ func (s *tableSyncer) updatePodSets(conn *nftables.Conn, want Packets) error {
 	return conn.Flush()
 }
 
-func updatePortSets(conn *nftables.Conn, peer int, ports []Door) error {
+func updatePortSets(conn *nftables.Conn, peer int, ports []AllowedPort) error {
 	for _, f := range families() {
 		if err := replaceElements(conn, f.newPortSet(portSet(peer, f)), f.portElements(ports)); err != nil {
 			return err

@@ -373,7 +373,7 @@ func (p *planner) planPackets() {
 			pp.Translate = append(pp.Translate, p.nodeAliases(m, pp.Doors)...)
 		}
 		for _, o := range peer.Opened {
-			pp.Opened = append(pp.Opened, PacketOpened{o.As, p.nodeAliases(o.Alias, nil), o.Reachable, o.Ports})
+			pp.Opened = append(pp.Opened, PacketAllowedCIDR{o.As, p.nodeAliases(o.Alias, nil), o.Reachable, o.Ports})
 		}
 		out.Peers = append(out.Peers, pp)
 	}
@@ -383,7 +383,7 @@ func (p *planner) planPackets() {
 // nodeAliases returns the parts of an alias that this node translates: its own pod CIDRs and addresses. Both directions
 // of a connection then pass the same conntrack table, whichever gateway they use. Gateways also translate for external
 // endpoints, and for all pods if the nodes' pod CIDRs are unknown.
-func (p *planner) nodeAliases(m address.Alias, external []Door) []address.Alias {
+func (p *planner) nodeAliases(m address.Alias, external []AllowedPort) []address.Alias {
 	if m.Range == m.As {
 		return nil
 	}

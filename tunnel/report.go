@@ -89,7 +89,7 @@ func (e *Engine) ForwardDrops() []report.ForwardDrop {
 
 // LeftOut returns the peer CIDRs that are not routed because they contain an address of this cluster's nodes or API
 // server.
-func (e *Engine) LeftOut() []report.LeftOut {
+func (e *Engine) LeftOut() []report.ExcludedCIDR {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.planned.LeftOut
@@ -97,7 +97,7 @@ func (e *Engine) LeftOut() []report.LeftOut {
 
 // LastReconcile returns the start time and the error of the last reconcile. The time is zero until a Topology has been
 // set and reconciled.
-func (e *Engine) Settled() (at time.Time, err error) {
+func (e *Engine) LastReconcile() (at time.Time, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.status.startTime, e.status.err

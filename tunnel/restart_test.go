@@ -66,7 +66,7 @@ func TestRestartKeepsIdleShortcuts(t *testing.T) {
 		}
 		w.applyTopologies()
 	}
-	far.topo.Peers[0].Opened = []Opened{{Alias: shortcut, Reachable: []netip.Addr{far.podAddr(0), far.podAddr(1)}}}
+	far.topo.Peers[0].Opened = []AllowedCIDR{{Alias: shortcut, Reachable: []netip.Addr{far.podAddr(0), far.podAddr(1)}}}
 	route(toFar)
 	for j, client := range west.pods {
 		client.idle("dial", mapAddr(far.podAddr(j), shortcut.Range, shortcut.As))
@@ -147,7 +147,7 @@ func addHairpin(w *testNetwork) {
 	atHome := home.topo.Peers[0].Remote[0].As
 	hairpin, server := alias(atHome.String(), "100.120.0.0/16"), mapAddr(peer.podAddr(1), peer.podCIDR, atHome)
 	home.topo.Peers[0].Local = append(home.topo.Peers[0].Local, hairpin)
-	home.topo.Peers[0].Doors = []Door{{server, unix.IPPROTO_TCP, idlePort}}
+	home.topo.Peers[0].Doors = []AllowedPort{{server, unix.IPPROTO_TCP, idlePort}}
 	peer.topo.Peers[0].Remote = append(peer.topo.Peers[0].Remote, hairpin)
 	w.applyTopologies()
 	for range 20 { // with two gateways, the source port decides the path
@@ -168,7 +168,7 @@ func addExternalEndpoint(w *testNetwork) {
 	}
 	w.external = append(w.external, server)
 	home.topo.Peers[0].Local = append(home.topo.Peers[0].Local, external)
-	home.topo.Peers[0].Doors = []Door{{external.Range.Addr(), unix.IPPROTO_TCP, idlePort}}
+	home.topo.Peers[0].Doors = []AllowedPort{{external.Range.Addr(), unix.IPPROTO_TCP, idlePort}}
 	peer.topo.Peers[0].Remote = append(peer.topo.Peers[0].Remote, external)
 	w.applyTopologies()
 	peer.pods[1].idle("dial", external.As.Addr())

@@ -73,16 +73,16 @@ type Peer struct {
 	// Shortcuts are the CIDRs in Remote that are reserved for the pods of one tenant of this cluster. Opened are
 	// additional aliases that the peer has for local CIDRs, each of which reaches the pods of one tenant only.
 	Shortcuts []Shortcut
-	Opened    []Opened
+	Opened    []AllowedCIDR
 	// MTU is the path MTU inside the tunnel, in bytes. If it is 0, BaseMTU is used.
 	MTU int
 	// Reachable are the real addresses of this node's pods to which the peer may connect on any port. Ports are the
 	// individual ports that it may reach on the node's other pods.
 	Reachable []netip.Addr
-	Ports     []Door
+	Ports     []AllowedPort
 	// Doors are the external endpoints, outside this cluster, to which the peer may connect. Gateways masquerade that
 	// traffic.
-	Doors []Door
+	Doors []AllowedPort
 	// Services are the peer's Services that its twins address by their cluster IP at home. Twins are the addresses of
 	// those twins on this node.
 	Services []ServiceAddress
@@ -95,7 +95,7 @@ type Peer struct {
 	// ports in Offers.
 	Exchanges bool
 	Offered   []netip.Addr
-	Offers    []Door
+	Offers    []AllowedPort
 }
 
 // Shortcut is an alias of a peer's CIDR to which only the pods of the named tenant may send.
@@ -106,17 +106,17 @@ type Shortcut struct {
 
 // AllowedCIDR is an alias that a peer has for a local CIDR, with the pods of this node that the peer may reach through
 // it: Reachable on any port, and the individual Ports.
-type Opened struct {
+type AllowedCIDR struct {
 	address.Alias
 	Reachable []netip.Addr
-	Ports     []Door
+	Ports     []AllowedPort
 }
 
 // ServiceAddress is the cluster IP of a peer's Service at home, and the cluster IP of its twin in this cluster.
 type ServiceAddress struct{ Home, Here netip.Addr }
 
 // AllowedPort is a port of a pod or an external host to which connections are allowed.
-type Door struct {
+type AllowedPort struct {
 	Addr     netip.Addr
 	Protocol uint8 // IP protocol number; 6 is TCP
 	Port     uint16

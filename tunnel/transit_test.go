@@ -31,7 +31,7 @@ func TestTransit(t *testing.T) {
 			home.topo.Peers[toA].Local = append(home.topo.Peers[toA].Local, transit)
 			const tcp = 6
 			for j := range c.pods {
-				home.topo.Peers[toA].Doors = append(home.topo.Peers[toA].Doors, Door{mapAddr(c.podAddr(j), c.podCIDR, atHome), tcp, podPort})
+				home.topo.Peers[toA].Doors = append(home.topo.Peers[toA].Doors, AllowedPort{mapAddr(c.podAddr(j), c.podCIDR, atHome), tcp, podPort})
 			}
 			for _, cluster := range w.clusters {
 				for j, n := range cluster.nodes {

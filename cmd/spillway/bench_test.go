@@ -24,9 +24,9 @@ func (p *pair) runPods(t *testing.T, broken map[string]string) {
 	c := p.Open(t, "home")
 	var group sync.WaitGroup
 	group.Go(func() {
-		_ = cluster.Follow(ctx, cluster.PodsOf(c), metav1.ListOptions{}, func(pods map[string]*corev1.Pod) bool {
+		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{}, func(pods map[string]*corev1.Pod) bool {
 			for _, pod := range pods {
-				if pod.Status.Phase == "" && strings.HasPrefix(pod.Namespace, bench.BedPrefix) {
+				if pod.Status.Phase == "" && strings.HasPrefix(pod.Namespace, bench.NamespacePrefix) {
 					p.Home.Put("/api/v1/namespaces/"+pod.Namespace+"/pods/"+pod.Name, runPod(pod, broken[pod.Name]))
 				}
 			}
@@ -77,7 +77,7 @@ func joinedPair(t *testing.T) *pair {
 // leftOfBench are the paths of what a bench left, Services aside, which go with their namespace.
 func (p *pair) leftOfBench() []string {
 	return slices.DeleteFunc(p.Home.Paths(), func(path string) bool {
-		return !strings.Contains(path, bench.BedPrefix) || strings.Contains(path, "/services/")
+		return !strings.Contains(path, bench.NamespacePrefix) || strings.Contains(path, "/services/")
 	})
 }
 

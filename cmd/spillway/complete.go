@@ -73,7 +73,7 @@ func contextNames(cmd *cobra.Command, file string) []string {
 func ask(cmd *cobra.Command, names func(context.Context, *cluster.Cluster, string) []string) []string {
 	ctx, cancel := context.WithTimeout(context.Background(), completeWithin)
 	defer cancel()
-	c, namespace, err := cluster.OpenIn(cluster.KubeconfigRef{Kubeconfig: valueOf(cmd, "kubeconfig"), Context: valueOf(cmd, "context")}, valueOf(cmd, "namespace"))
+	c, namespace, err := cluster.OpenWithNamespace(cluster.KubeconfigRef{Kubeconfig: valueOf(cmd, "kubeconfig"), Context: valueOf(cmd, "context")}, valueOf(cmd, "namespace"))
 	if err != nil {
 		return nil
 	}

@@ -140,7 +140,7 @@ func TestRepatriate_FollowsPodsHome(t *testing.T) {
 	c := p.Open(t, "home")
 	go func() { // stands in for spillwayd
 		ctx := t.Context()
-		_ = cluster.Follow(ctx, policiesOf(c), cluster.Named("web"), func(found map[string]*v1alpha1.OffloadPolicy) bool {
+		_ = cluster.WatchUntil(ctx, policiesOf(c), cluster.ByName("web"), func(found map[string]*v1alpha1.OffloadPolicy) bool {
 			if found["shop/web"].Annotations[v1alpha1.AnnotationRepatriate] == "" {
 				return false
 			}
@@ -198,7 +198,7 @@ func TestRepatriate_BadInput(t *testing.T) {
 
 // policiesOf is about the OffloadPolicies of c.
 func policiesOf(c *cluster.Cluster) cluster.Source[*v1alpha1.OffloadPolicy] {
-	return cluster.SourceOf[*v1alpha1.OffloadPolicy](c.Policies(metav1.NamespaceAll))
+	return cluster.NewSource[*v1alpha1.OffloadPolicy](c.Policies(metav1.NamespaceAll))
 }
 
 // TestUnpeer_Foresees: pods whose successors could go nowhere are named, and refuse it without --force. A dry run only says so.

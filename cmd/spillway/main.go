@@ -62,7 +62,7 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 	out := &console.Output{Writer: term.Out}
 	term.Out, term.Err = out, &console.Output{Writer: term.Err}
 	root := rootCommand(args[0], term)
-	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { out.Exact = machineFormat(cmd, args) != "" }
+	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { out.Raw = machineFormat(cmd, args) != "" }
 	root.SetArgs(args[1:])
 	root.SetOut(term.Out)
 	root.SetErr(term.Err)
@@ -70,7 +70,7 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 	if err == nil {
 		return exitOK
 	}
-	if format := machineFormat(cmd, args); format != "" && !out.Used { // else the result says it
+	if format := machineFormat(cmd, args); format != "" && !out.Written { // else the result says it
 		_ = console.PrintFailure(out, format, strings.TrimPrefix(cmd.CommandPath(), cmd.Root().DisplayName()+" "), err)
 	}
 	style := console.StyleFor(term.Err)

@@ -69,7 +69,7 @@ func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 	done := map[types.UID]int{}
 	var group sync.WaitGroup
 	group.Go(func() {
-		_ = cluster.Follow(ctx, migrate.MigrationsOf(c, "shop"), metav1.ListOptions{}, func(found map[string]*v1alpha1.Migration) bool {
+		_ = cluster.WatchUntil(ctx, migrate.Source(c, "shop"), metav1.ListOptions{}, func(found map[string]*v1alpha1.Migration) bool {
 			for _, m := range found {
 				if m.Labels["told"] != "" || done[m.UID] == len(stages) {
 					continue
@@ -237,7 +237,7 @@ func TestMigrate_Steered(t *testing.T) {
 		c := p.Open(t, "home")
 		ctx := t.Context()
 		go func() {
-			_ = cluster.Follow(ctx, migrate.MigrationsOf(c, "shop"), cluster.Named(name), func(found map[string]*v1alpha1.Migration) bool {
+			_ = cluster.WatchUntil(ctx, migrate.Source(c, "shop"), cluster.ByName(name), func(found map[string]*v1alpha1.Migration) bool {
 				m := found["shop/"+name]
 				if m.Generation == 1 || m.Spec.Paused && phase != v1alpha1.MigrationPaused {
 					return false

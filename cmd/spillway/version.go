@@ -43,7 +43,7 @@ func installedAt(ctx context.Context, at cluster.KubeconfigRef) *there {
 	if err != nil {
 		return nil
 	}
-	if found := cluster.Installed(ctx, c); found != "" {
+	if found := cluster.InstalledVersion(ctx, c); found != "" {
 		return &there{Context: c.Context, Version: found, ref: c.Ref()}
 	}
 	return nil
@@ -90,7 +90,7 @@ func versionCommand(term console.Terminal) *cobra.Command {
 				b.Platform, b.Kubernetes)
 			if b.Cluster != nil && err == nil {
 				_, err = fmt.Fprintf(term.Out, "in context %s: %s\n", b.Cluster.Context, b.Cluster.Version)
-				if words := cluster.Skew(b.Cluster.Version, b.Cluster.ref); words != "" {
+				if words := cluster.SkewWarning(b.Cluster.Version, b.Cluster.ref); words != "" {
 					fmt.Fprintln(term.Err, words)
 				}
 			}

@@ -29,7 +29,7 @@ func addAccessFlag(f *pflag.FlagSet, access *string, paths string) {
 }
 
 // newGuard returns a Guard that authorizes callers against the cluster of config, or nil if access is unrestricted.
-func newGuard(access string, config *rest.Config, log *zap.Logger) (*httpserver.Guard, error) {
+func newGuard(access string, config *rest.Config, log *zap.Logger) (*httpserver.AuthFilter, error) {
 	switch access {
 	case accessEverybody:
 		return nil, nil
@@ -37,15 +37,15 @@ func newGuard(access string, config *rest.Config, log *zap.Logger) (*httpserver.
 	default:
 		return nil, fmt.Errorf("--http-access %q: use %s or %s", access, accessEverybody, accessAuthorized)
 	}
-	client, err := httpserver.ReviewClient(config)
+	client, err := httpserver.NewReviewClient(config)
 	if err != nil {
 		return nil, err
 	}
-	reviews, err := httpserver.NewReviews(client, nil)
+	reviews, err := httpserver.NewDelegatedAuth(client, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &httpserver.Guard{Reviews: reviews, Header: report.TokenHeader, Audience: report.Audience, Log: log.Named("http")}, nil
+	return &httpserver.AuthFilter{Auth: reviews, Header: report.TokenHeader, Audience: report.Audience, Log: log.Named("http")}, nil
 }
 
 // serveDebug serves pprof profiles until ctx is done. There is no write timeout, because the client chooses a profile's
@@ -56,8 +56,8 @@ func serveDebug(ctx context.Context, address string, log *zap.Logger) {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	limits := httpserver.Small()
-	limits.Write = 0
+	limits := httpserver.SmallLimits()
+	limits.WriteTimeout = 0
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 	if err == nil {
 		err = httpserver.Run(ctx, listener, httpserver.Config{Handler: mux, Limits: limits, Log: log.Named("debug")})

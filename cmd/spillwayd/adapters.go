@@ -25,7 +25,7 @@ func (v virtualNodes) Namespace(name string) (*corev1.Namespace, bool) {
 	return v.nodes.Namespace(name)
 }
 
-func (v virtualNodes) Outside() ([]netip.Addr, bool) { return v.nodes.Outside() }
+func (v virtualNodes) Outside() ([]netip.Addr, bool) { return v.nodes.ExternalIPs() }
 
 func (v virtualNodes) Busy(peer string) bool { return v.nodes.Busy(peer) }
 

@@ -155,7 +155,7 @@ func (o *controllerOptions) serveAndElect(ctx context.Context, cfg peering.Confi
 	}
 	cfg.Policies = policies
 	if webhook != nil {
-		defer context.AfterFunc(ctx, webhook.Leave)()
+		defer context.AfterFunc(ctx, webhook.Drain)()
 	}
 	kubelets, err := o.kubelet.start(serveCtx, cfg.Client, cfg.Log)
 	if err != nil {
@@ -272,7 +272,7 @@ func runControllers(ctx context.Context, webhook *admission.Server, kubelets *ku
 	if webhook != nil {
 		var webhookDone sync.WaitGroup
 		webhookDone.Go(func() { webhook.Register(ctx) })
-		webhookDone.Go(func() { webhook.Judge(ctx, controller.Shares()) })
+		webhookDone.Go(func() { webhook.EnforceShares(ctx, controller.Shares()) })
 		defer webhookDone.Wait() // must stop before the Lease is released
 	}
 	controller.Run(ctx)

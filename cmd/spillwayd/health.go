@@ -71,7 +71,7 @@ func replicaPort(listener net.Listener) uint16 {
 }
 
 // newHealthServer returns the controller's health server, at which standby replicas also watch the leader.
-func newHealthServer(candidate *leader.Candidate, ready health.Check, guard *httpserver.Guard, log *zap.Logger) health.Server {
+func newHealthServer(candidate *leader.Candidate, ready health.Check, guard *httpserver.AuthFilter, log *zap.Logger) health.Server {
 	return health.Server{
 		Live: candidate.Healthy, Ready: ready, Guard: guard, Log: log,
 		Extra: map[string]http.Handler{"GET " + leader.Path: candidate},

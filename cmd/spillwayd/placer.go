@@ -31,7 +31,7 @@ func newPlacer(cfg peering.Config, controller *peering.Controller, nodes *provid
 			if !ok {
 				return "" // not cached yet; the reflector refuses pods that must not leave
 			}
-			return cfg.Policies.Set(namespace).Closed(ns)
+			return cfg.Policies.Set(namespace).ClosedReason(ns)
 		},
 	})
 }

@@ -101,7 +101,7 @@ func (w *world) simulateTailscale(t *testing.T, cluster string) {
 	}
 	framework.Eventually(t, soon, "the agents report Tailscale's route", func(ctx context.Context) error {
 		lease, err := s.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.RoutesLease, metav1.GetOptions{})
-		if err == nil && !slices.ContainsFunc(v1alpha1.ParseNodeRoutes(lease.Annotations).Ranges(), netip.MustParsePrefix(tailscaleCIDR).Overlaps) {
+		if err == nil && !slices.ContainsFunc(v1alpha1.ParseNodeRoutes(lease.Annotations).CIDRs(), netip.MustParsePrefix(tailscaleCIDR).Overlaps) {
 			err = fmt.Errorf("the Lease has %v", lease.Annotations)
 		}
 		return err

@@ -140,7 +140,7 @@ func (w *world) makeDeployment(name string, replicas int32) {
 		Spec:       policyv1.PodDisruptionBudgetSpec{Selector: selector, MinAvailable: new(intstr.FromInt32(replicas))},
 	}, metav1.CreateOptions{})
 	w.must(err)
-	w.follow(v1alpha1.WorkloadDeployment, name, placement.Wish{To: placement.Home, Count: int(replicas)}, nil)
+	w.follow(v1alpha1.WorkloadDeployment, name, placement.DesiredPlacement{To: placement.Home, Count: int(replicas)}, nil)
 	w.until("all pods are Ready", func() bool {
 		found, _ := w.caches.Find(namespace, v1alpha1.WorkloadDeployment, name)
 		ready := slices.DeleteFunc(found.Members, func(m placement.Member) bool { return !placement.Ready(m.Pod) })
@@ -150,7 +150,7 @@ func (w *world) makeDeployment(name string, replicas int32) {
 
 // follow makes moves until a wish is fulfilled, or enough says so after a move. It returns the moves, and sets w.least to how many Ready
 // pods there were at least, those that were let go of too.
-func (w *world) follow(kind v1alpha1.WorkloadKind, name string, wish placement.Wish, enough func(moves []string) bool) []string {
+func (w *world) follow(kind v1alpha1.WorkloadKind, name string, wish placement.DesiredPlacement, enough func(moves []string) bool) []string {
 	w.Helper()
 	ctx, cancel := context.WithTimeout(w.Context(), atMost)
 	defer cancel()
@@ -229,7 +229,7 @@ func deployment(w *world) {
 	w.makeDeployment("web", 6)
 	for _, to := range []string{west, placement.Home} {
 		w.to = to
-		log := w.follow(v1alpha1.WorkloadDeployment, "web", placement.Wish{To: to, Count: 6, AtOnce: 2, Why: "Because."}, nil)
+		log := w.follow(v1alpha1.WorkloadDeployment, "web", placement.DesiredPlacement{To: to, Count: 6, AtOnce: 2, Why: "Because."}, nil)
 		w.expect(log, 12) // each is let go of, and evicted
 		if n := w.least.Load(); n < 6 {
 			w.Errorf("to %q: %d Ready pods of 6", to, n)
@@ -241,7 +241,7 @@ func deployment(w *world) {
 func turnsRound(w *world) {
 	w.makeDeployment("turn", 4)
 	w.to = "north" // a peer without nodes
-	wish := placement.Wish{To: w.to, Count: 4, AtOnce: 2, Why: "Because."}
+	wish := placement.DesiredPlacement{To: w.to, Count: 4, AtOnce: 2, Why: "Because."}
 	w.follow(v1alpha1.WorkloadDeployment, "turn", wish, func(moves []string) bool { return len(moves) >= 2 })
 	w.until("the ReplicaSet has made others", func() bool {
 		found, _ := w.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
@@ -290,7 +290,7 @@ func statefulSet(w *world) {
 		Spec:       appsv1.StatefulSetSpec{Replicas: new(int32(3)), Selector: selector, Template: pods, ServiceName: "db"},
 	}, metav1.CreateOptions{})
 	w.must(err)
-	wish := placement.Wish{To: placement.Home, Count: 3, AtOnce: 3, Why: "Because."}
+	wish := placement.DesiredPlacement{To: placement.Home, Count: 3, AtOnce: 3, Why: "Because."}
 	w.follow(v1alpha1.WorkloadStatefulSet, "db", wish, nil)
 	for _, to := range []string{west, placement.Home} {
 		w.to = to

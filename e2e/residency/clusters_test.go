@@ -61,16 +61,16 @@ func (*rules) StorageClass(string, string) string { return "" }
 
 func (r *rules) Namespace(ns *corev1.Namespace) reflector.NamespaceRules {
 	set := r.now.Load().sets[ns.Name]
-	return reflector.NamespaceRules{Refusal: set.Closed(ns), Serves: set.Serves(ns)}
+	return reflector.NamespaceRules{Refusal: set.ClosedReason(ns), Serves: set.SharesServices(ns)}
 }
 
 func (r *rules) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) reflector.PodRules {
-	return reflector.PodRules{Refusal: r.now.Load().sets[ns.Name].JudgeByPolicies(ns, pod, policy.Place{Peer: node}).Refusal}
+	return reflector.PodRules{Refusal: r.now.Load().sets[ns.Name].EvaluatePolicies(ns, pod, policy.VirtualNode{Peer: node}).Refusal}
 }
 
 func (r *rules) Grant(ns *corev1.Namespace, node string) residency.Grant {
 	now := r.now.Load()
-	return now.sets[ns.Name].Grant(ns, now.peerings[node], policy.Place{Peer: node}, true)
+	return now.sets[ns.Name].Grant(ns, now.peerings[node], policy.VirtualNode{Peer: node}, true)
 }
 
 // clusters are a home and three peers. Tenant namespaces have the names that they have at home.

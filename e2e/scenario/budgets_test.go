@@ -92,7 +92,7 @@ func (s *scenario) evictTwins(app string) (evicted int, last error) {
 		if twin.Labels["app"] != app || twin.DeletionTimestamp != nil || !isTrue(twin, corev1.PodReady) {
 			continue
 		}
-		if err := eviction.Ask(s.ctx, s.provider.Kube, twin, nil); err != nil {
+		if err := eviction.Evict(s.ctx, s.provider.Kube, twin, nil); err != nil {
 			last = err
 			continue
 		}

@@ -24,7 +24,7 @@ func TestJobPodEvicted(t *testing.T) {
 	if len(pod.Finalizers) == 0 {
 		t.Fatalf("pod %s has no finalizer: this shows nothing", name)
 	}
-	s.check(eviction.Ask(s.ctx, s.consumer.Kube, pod, nil))
+	s.check(eviction.Evict(s.ctx, s.consumer.Kube, pod, nil))
 	s.eventually(soon, "it is gone", func(ctx context.Context) error { return errors.Join(s.gone(ctx, name), s.twinGone(ctx, twin)) })
 	s.eventually(soon, "another runs", func(ctx context.Context) error {
 		pods, err := s.podsOf(ctx, "away")

@@ -47,7 +47,9 @@ type Table struct {
 }
 
 // Identity returns a Table that maps every address to itself, except those in excluded, which it does not map.
-func Plain(excluded []netip.Prefix) *Table { return &Table{identity: true, excluded: Merge(excluded)} }
+func Identity(excluded []netip.Prefix) *Table {
+	return &Table{identity: true, excluded: Merge(excluded)}
+}
 
 // NewTable returns a Table of aliases. It returns an error if an alias is invalid, or if two overlap on either side,
 // which would make an address ambiguous.
@@ -86,7 +88,7 @@ func (t *Table) Map(a netip.Addr) (netip.Addr, bool) {
 }
 
 // MapBack is the inverse of Map.
-func (t *Table) Back(a netip.Addr) (netip.Addr, bool) {
+func (t *Table) MapBack(a netip.Addr) (netip.Addr, bool) {
 	if t.identity {
 		return t.mapIdentity(a)
 	}
@@ -131,11 +133,11 @@ func mapSorted(sorted []Alias, a netip.Addr, direction func(Alias) (from, to net
 }
 
 // ErrInvalidCIDR is returned for CIDRs that a cluster cannot use.
-var ErrRefused = errors.New("invalid cluster CIDR")
+var ErrInvalidCIDR = errors.New("invalid cluster CIDR")
 
 const (
 	// MaxCIDRs is the maximum number of CIDRs of one cluster.
-	MaxRanges     = 64
+	MaxCIDRs      = 64
 	minPrefixLen4 = 8
 	minPrefixLen6 = 16
 )
@@ -144,16 +146,16 @@ const (
 // unspecified addresses; CIDRs larger than /8 (IPv6: /16); CIDRs with host bits set; overlapping CIDRs; and more than
 // MaxCIDRs. The error wraps ErrInvalidCIDR.
 func Check(cidrs []netip.Prefix) error {
-	if len(cidrs) > MaxRanges {
-		return fmt.Errorf("%d CIDRs exceed the limit of %d: %w", len(cidrs), MaxRanges, ErrRefused)
+	if len(cidrs) > MaxCIDRs {
+		return fmt.Errorf("%d CIDRs exceed the limit of %d: %w", len(cidrs), MaxCIDRs, ErrInvalidCIDR)
 	}
 	for i, r := range cidrs {
 		if reason := invalidReason(r); reason != "" {
-			return fmt.Errorf("%s: %s: %w", r, reason, ErrRefused)
+			return fmt.Errorf("%s: %s: %w", r, reason, ErrInvalidCIDR)
 		}
 		for _, other := range cidrs[:i] {
 			if r.Overlaps(other) {
-				return fmt.Errorf("%s and %s overlap: %w", other, r, ErrRefused)
+				return fmt.Errorf("%s and %s overlap: %w", other, r, ErrInvalidCIDR)
 			}
 		}
 	}

@@ -79,7 +79,7 @@ func TestTable_RoundTrip(t *testing.T) {
 				if !ok || !a.As.Contains(local) {
 					t.Fatalf("%s of %s maps to %s, not in %s", remote, a.Range, local, a.As)
 				}
-				if back, ok := table.Back(local); !ok || back != remote {
+				if back, ok := table.MapBack(local); !ok || back != remote {
 					t.Fatalf("%s maps to %s, which maps back to %s", remote, local, back)
 				}
 				if netip.PrefixFrom(remote, a.Range.Bits()).Masked() == netip.PrefixFrom(local, a.As.Bits()).Masked() && remote != local {
@@ -114,15 +114,15 @@ func TestTable_Edges(t *testing.T) {
 }
 
 func TestIdentity(t *testing.T) {
-	table := Plain(prefixes("10.1.0.0/16", "fd00:1::/48"))
+	table := Identity(prefixes("10.1.0.0/16", "fd00:1::/48"))
 	for addr, want := range map[string]bool{"10.1.2.3": false, "::ffff:10.1.2.3": false, "10.2.0.1": true, "fd00:1::7": false, "fd00:2::7": true} {
 		a := netip.MustParseAddr(addr)
 		got, ok := table.Map(a)
-		if back, okBack := table.Back(a); ok != want || okBack != want || ok && (got != a || back != a) {
+		if back, okBack := table.MapBack(a); ok != want || okBack != want || ok && (got != a || back != a) {
 			t.Errorf("%s maps to %s (%t), want %t", addr, got, ok, want)
 		}
 	}
-	if !table.Equal(Plain(prefixes("fd00:1::/48", "10.1.0.0/16"))) || table.Equal(Plain(nil)) || table.Equal(&Table{}) || table.Equal(nil) || len(table.Aliases()) > 0 {
+	if !table.Equal(Identity(prefixes("fd00:1::/48", "10.1.0.0/16"))) || table.Equal(Identity(nil)) || table.Equal(&Table{}) || table.Equal(nil) || len(table.Aliases()) > 0 {
 		t.Error("Equal or Aliases is wrong for an identity table")
 	}
 }
@@ -147,7 +147,7 @@ func TestCheck(t *testing.T) {
 		"169.254.169.254/32": "link-local", "fe80::/64": "link-local", "0.0.0.0/8": "this network", "10.1.2.3/16": "not canonical",
 		"255.255.255.255/32": "broadcast", "::ffff:10.0.0.0/104": "not canonical", "168.0.0.0/6": "larger",
 	} {
-		if err := Check(prefixes(invalid)); !errors.Is(err, ErrRefused) {
+		if err := Check(prefixes(invalid)); !errors.Is(err, ErrInvalidCIDR) {
 			t.Errorf("%s (%s) was not refused: %v", invalid, reason, err)
 		}
 	}
@@ -156,18 +156,18 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%s was refused: %v", valid, err)
 		}
 	}
-	if err := Check(prefixes("10.0.0.0/8", "10.1.0.0/16")); !errors.Is(err, ErrRefused) {
+	if err := Check(prefixes("10.0.0.0/8", "10.1.0.0/16")); !errors.Is(err, ErrInvalidCIDR) {
 		t.Errorf("overlapping CIDRs were not refused: %v", err)
 	}
-	many := make([]netip.Prefix, MaxRanges+1)
+	many := make([]netip.Prefix, MaxCIDRs+1)
 	for i := range many {
 		many[i] = netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(i)}), 16)
 	}
-	if err := Check(many); !errors.Is(err, ErrRefused) {
+	if err := Check(many); !errors.Is(err, ErrInvalidCIDR) {
 		t.Errorf("%d CIDRs were not refused: %v", len(many), err)
 	}
 	if err := Check(many[1:]); err != nil {
-		t.Errorf("%d CIDRs were refused: %v", MaxRanges, err)
+		t.Errorf("%d CIDRs were refused: %v", MaxCIDRs, err)
 	}
 }
 
@@ -248,8 +248,8 @@ func TestCover(t *testing.T) {
 }
 
 // randomCIDRs returns n valid, disjoint CIDRs from a small space, so that those of different clusters often collide.
-func randomCIDRs(random *rand.Rand, n int) []Range {
-	var out []Range
+func randomCIDRs(random *rand.Rand, n int) []PeerCIDR {
+	var out []PeerCIDR
 	for len(out) < n {
 		var p netip.Prefix
 		if random.IntN(3) > 0 {
@@ -262,14 +262,14 @@ func randomCIDRs(random *rand.Rand, n int) []Range {
 			a := [16]byte{0: 0xfd, 1: byte(random.IntN(2)), 7: byte(random.IntN(8)), 15: byte(random.IntN(256))}
 			p = netip.PrefixFrom(netip.AddrFrom16(a), 40+random.IntN(89)).Masked()
 		}
-		if !slices.ContainsFunc(out, func(r Range) bool { return r.Overlaps(p) }) {
-			out = append(out, Range{Prefix: p, Always: random.IntN(3) == 0, Unasked: random.IntN(3) == 0})
+		if !slices.ContainsFunc(out, func(r PeerCIDR) bool { return r.Overlaps(p) }) {
+			out = append(out, PeerCIDR{Prefix: p, AlwaysAlias: random.IntN(3) == 0, Unapproved: random.IntN(3) == 0})
 		}
 	}
 	return out
 }
 
-func merged(cidrs []Range) []netip.Prefix {
+func merged(cidrs []PeerCIDR) []netip.Prefix {
 	var out []netip.Prefix
 	for _, r := range cidrs {
 		out = append(out, r.Prefix)

@@ -11,14 +11,14 @@ import (
 )
 
 // PeerCIDR is a CIDR of a peer, with the constraints on its alias.
-type Range struct {
+type PeerCIDR struct {
 	netip.Prefix
 	// AlwaysAlias requires an alias that differs from the CIDR.
-	Always bool
+	AlwaysAlias bool
 	// Unapproved means that using the CIDR untranslated was not approved. It stays untranslated only if it already was.
-	Unasked bool
+	Unapproved bool
 	// Avoid are CIDRs that its alias must not overlap, in addition to those in the Request.
-	Keep []netip.Prefix
+	Avoid []netip.Prefix
 }
 
 // Request is the input of Allocate, which does not modify it.
@@ -26,7 +26,7 @@ type Request struct {
 	// Peer is the ID of the cluster that owns Ranges. It seeds the search in a pool, so that all clusters that peer
 	// with it choose the same alias if they can.
 	Peer   string
-	Ranges []Range
+	Ranges []PeerCIDR
 	// Fixed are manually configured aliases, and Previous the result of an earlier call. Entries for CIDRs that are not
 	// in Ranges are ignored.
 	Fixed, Previous []Alias
@@ -45,13 +45,13 @@ type Request struct {
 // ErrConflict means that a fixed alias overlaps a CIDR that is in use. ErrPoolsExhausted means that no pool has a free
 // block.
 var (
-	ErrTaken  = errors.New("overlaps a CIDR that is in use")
-	ErrNoRoom = errors.New("no free CIDR for an alias")
+	ErrConflict       = errors.New("overlaps a CIDR that is in use")
+	ErrPoolsExhausted = errors.New("no free CIDR for an alias")
 )
 
 // DefaultPools returns the default pools of IPv4 aliases: the carrier-grade NAT space (RFC 6598) and the former class E
 // (RFC 1112). IPv6 aliases come from a unique local /48 (RFC 4193) that is derived from the peer's ID.
-func Pools() []netip.Prefix {
+func DefaultPools() []netip.Prefix {
 	return []netip.Prefix{
 		netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10), netip.PrefixFrom(netip.AddrFrom4([4]byte{240}), 4),
 	}
@@ -66,7 +66,7 @@ func Pools() []netip.Prefix {
 // individual CIDRs, which are omitted from the result.
 func Allocate(r Request) ([]Alias, error) {
 	cidrs := slices.Clone(r.Ranges)
-	slices.SortFunc(cidrs, func(a, b Range) int { // largest first: they are the hardest to place
+	slices.SortFunc(cidrs, func(a, b PeerCIDR) int { // largest first: they are the hardest to place
 		if a.Bits() != b.Bits() {
 			return a.Bits() - b.Bits()
 		}
@@ -80,7 +80,7 @@ func Allocate(r Request) ([]Alias, error) {
 		return nil, err
 	}
 	a := allocation{Request: r, peerCIDRs: prefixes, taken: slices.Concat(r.Own, r.Used), done: map[netip.Prefix]bool{}}
-	for _, step := range []func(Range) error{a.tryFixed, a.tryPrevious, a.tryUntranslated, a.tryPools} {
+	for _, step := range []func(PeerCIDR) error{a.tryFixed, a.tryPrevious, a.tryUntranslated, a.tryPools} {
 		for _, cidr := range cidrs {
 			if a.done[cidr.Prefix] {
 				continue
@@ -105,7 +105,7 @@ type allocation struct {
 	errs      []error
 }
 
-func (a *allocation) accept(cidr Range, as netip.Prefix) {
+func (a *allocation) accept(cidr PeerCIDR, as netip.Prefix) {
 	a.out = append(a.out, Alias{cidr.Prefix, as})
 	a.taken = append(a.taken, as)
 	a.done[cidr.Prefix] = true
@@ -128,7 +128,7 @@ func firstOverlap(list []netip.Prefix, p netip.Prefix) *netip.Prefix {
 	return &list[i]
 }
 
-func findAlias(list []Alias, cidr Range) (netip.Prefix, bool) {
+func findAlias(list []Alias, cidr PeerCIDR) (netip.Prefix, bool) {
 	for _, e := range list {
 		if e.Range == cidr.Prefix && isValidAlias(e) {
 			return e.As.Masked(), true
@@ -137,40 +137,40 @@ func findAlias(list []Alias, cidr Range) (netip.Prefix, bool) {
 	return netip.Prefix{}, false
 }
 
-func (a *allocation) tryFixed(cidr Range) error {
+func (a *allocation) tryFixed(cidr PeerCIDR) error {
 	as, ok := findAlias(a.Fixed, cidr)
 	if !ok {
 		return nil
 	}
 	if reason := invalidReason(as); reason != "" {
-		return fmt.Errorf("map %s to %s: %s: %w", cidr.Prefix, as, reason, ErrTaken)
+		return fmt.Errorf("map %s to %s: %s: %w", cidr.Prefix, as, reason, ErrConflict)
 	}
 	if other := firstOverlap(a.taken, as); other != nil {
-		return fmt.Errorf("map %s to %s: %w: %s", cidr.Prefix, as, ErrTaken, other)
+		return fmt.Errorf("map %s to %s: %w: %s", cidr.Prefix, as, ErrConflict, other)
 	}
 	if route := firstOverlap(a.Routed, as); route != nil && as == cidr.Prefix {
-		return fmt.Errorf("use %s without translation: %w: nodes of this cluster have a route to %s", cidr.Prefix, ErrTaken, route)
+		return fmt.Errorf("use %s without translation: %w: nodes of this cluster have a route to %s", cidr.Prefix, ErrConflict, route)
 	}
 	a.accept(cidr, as)
 	return nil
 }
 
-func (a *allocation) tryPrevious(cidr Range) error {
-	if as, ok := findAlias(a.Previous, cidr); ok && a.isFree(as) && firstOverlap(cidr.Keep, as) == nil && !(cidr.Always && as == cidr.Prefix) {
+func (a *allocation) tryPrevious(cidr PeerCIDR) error {
+	if as, ok := findAlias(a.Previous, cidr); ok && a.isFree(as) && firstOverlap(cidr.Avoid, as) == nil && !(cidr.AlwaysAlias && as == cidr.Prefix) {
 		a.accept(cidr, as)
 	}
 	return nil
 }
 
-func (a *allocation) tryUntranslated(cidr Range) error {
-	if !cidr.Always && !cidr.Unasked && a.isFree(cidr.Prefix) {
+func (a *allocation) tryUntranslated(cidr PeerCIDR) error {
+	if !cidr.AlwaysAlias && !cidr.Unapproved && a.isFree(cidr.Prefix) {
 		a.accept(cidr, cidr.Prefix)
 	}
 	return nil
 }
 
-func (a *allocation) tryPools(cidr Range) error {
-	taken := slices.Concat(a.taken, a.peerCIDRs, a.Avoid, a.Routed, cidr.Keep)
+func (a *allocation) tryPools(cidr PeerCIDR) error {
+	taken := slices.Concat(a.taken, a.peerCIDRs, a.Avoid, a.Routed, cidr.Avoid)
 	var as netip.Prefix
 	var ok bool
 	if cidr.Addr().Is6() {
@@ -178,7 +178,7 @@ func (a *allocation) tryPools(cidr Range) error {
 	} else {
 		pools := a.Pools
 		if pools == nil {
-			pools, taken = Pools(), append(taken, usedByOtherSoftware(a.Routed)...)
+			pools, taken = DefaultPools(), append(taken, usedByOtherSoftware(a.Routed)...)
 		}
 		for i := 0; i < len(pools) && !ok; i++ {
 			as, ok = findFreeBlock(pools[i], cidr.Prefix, a.Peer, taken)
@@ -188,7 +188,7 @@ func (a *allocation) tryPools(cidr Range) error {
 		as, ok = previous, true
 	}
 	if !ok {
-		return fmt.Errorf("%s: %w: the pools are full, or nodes of this cluster have routes to them", cidr.Prefix, ErrNoRoom)
+		return fmt.Errorf("%s: %w: the pools are full, or nodes of this cluster have routes to them", cidr.Prefix, ErrPoolsExhausted)
 	}
 	a.accept(cidr, as)
 	return nil

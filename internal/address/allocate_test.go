@@ -11,14 +11,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func peerCIDRs(texts ...string) []Range {
-	var out []Range
+func peerCIDRs(texts ...string) []PeerCIDR {
+	var out []PeerCIDR
 	for _, s := range texts {
 		always, unapproved := s[0] == '!', s[0] == '?'
 		if always || unapproved {
 			s = s[1:]
 		}
-		out = append(out, Range{Prefix: prefix(s), Always: always, Unasked: unapproved})
+		out = append(out, PeerCIDR{Prefix: prefix(s), AlwaysAlias: always, Unapproved: unapproved})
 	}
 	return out
 }
@@ -86,7 +86,7 @@ func TestAllocate(t *testing.T) {
 			want: []string{"10.1.0.0/16 as 10.200.0.0/16"},
 		},
 		"no new alias in a routed pool": {
-			request: Request{Ranges: peerCIDRs("?10.1.0.0/16"), Routed: prefixes("10.0.0.0/8"), Pools: prefixes("10.200.0.0/16")}, err: ErrNoRoom,
+			request: Request{Ranges: peerCIDRs("?10.1.0.0/16"), Routed: prefixes("10.0.0.0/8"), Pools: prefixes("10.200.0.0/16")}, err: ErrPoolsExhausted,
 		},
 		"fixed alias may overlap a route": {
 			request: Request{
@@ -98,7 +98,7 @@ func TestAllocate(t *testing.T) {
 			request: Request{
 				Ranges: peerCIDRs("10.1.0.0/16"), Routed: prefixes("10.1.77.0/24"), Fixed: []Alias{{prefix("10.1.0.0/16"), prefix("10.1.0.0/16")}},
 			},
-			err: ErrTaken,
+			err: ErrConflict,
 		},
 		"previous alias stays after the overlap is gone": {
 			request: Request{Ranges: peerCIDRs("10.1.0.0/16"), Previous: []Alias{{prefix("10.1.0.0/16"), prefix("100.99.0.0/16")}}},
@@ -130,7 +130,7 @@ func TestAllocate(t *testing.T) {
 				Ranges: peerCIDRs("10.1.0.0/16", "10.3.0.0/16"), Own: prefixes("10.200.5.0/24"),
 				Fixed: []Alias{{prefix("10.1.0.0/16"), prefix("10.200.0.0/16")}},
 			},
-			want: []string{"10.3.0.0/16 as 10.3.0.0/16"}, err: ErrTaken,
+			want: []string{"10.3.0.0/16 as 10.3.0.0/16"}, err: ErrConflict,
 		},
 		"fixed alias takes precedence over a previous alias": {
 			request: Request{
@@ -145,10 +145,10 @@ func TestAllocate(t *testing.T) {
 		},
 		"the only pool is full": {
 			request: Request{Ranges: peerCIDRs("10.0.0.0/16", "fd00:1::/64"), Own: prefixes("10.0.0.0/16"), Pools: prefixes("100.64.0.0/17")},
-			want:    []string{"fd00:1::/64 as fd00:1::/64"}, err: ErrNoRoom,
+			want:    []string{"fd00:1::/64 as fd00:1::/64"}, err: ErrPoolsExhausted,
 		},
 		"invalid CIDR": {
-			request: Request{Ranges: peerCIDRs("10.1.0.0/16", "0.0.0.0/0")}, err: ErrRefused,
+			request: Request{Ranges: peerCIDRs("10.1.0.0/16", "0.0.0.0/0")}, err: ErrInvalidCIDR,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -222,8 +222,8 @@ func checkInvariants(t *testing.T, r Request, got []Alias) {
 				t.Fatalf("aliases overlap: %s maps to %s and %s to %s", a.Range, a.As, b.Range, b.As)
 			}
 		}
-		always := slices.ContainsFunc(r.Ranges, func(cidr Range) bool { return cidr.Prefix == a.Range && cidr.Always })
-		unapproved := slices.ContainsFunc(r.Ranges, func(cidr Range) bool { return cidr.Prefix == a.Range && cidr.Unasked })
+		always := slices.ContainsFunc(r.Ranges, func(cidr PeerCIDR) bool { return cidr.Prefix == a.Range && cidr.AlwaysAlias })
+		unapproved := slices.ContainsFunc(r.Ranges, func(cidr PeerCIDR) bool { return cidr.Prefix == a.Range && cidr.Unapproved })
 		before := slices.Contains(r.Previous, Alias{a.Range, a.Range})
 		if a.As == a.Range && (always || unapproved && !before) {
 			t.Fatalf("%s is not translated", a.Range)
@@ -234,7 +234,7 @@ func checkInvariants(t *testing.T, r Request, got []Alias) {
 // testCluster is a cluster in a full mesh of peerings.
 type testCluster struct {
 	id      string
-	cidrs   []Range
+	cidrs   []PeerCIDR
 	aliases map[string][]Alias // by peer ID
 }
 
@@ -307,7 +307,7 @@ func checkUnambiguous(t *testing.T, random *rand.Rand, a *testCluster, all []*te
 		for _, r := range b.cidrs {
 			remote := randomAddr(random, r.Prefix)
 			local, ok := table.Map(remote)
-			if back, _ := table.Back(local); !ok || back != remote {
+			if back, _ := table.MapBack(local); !ok || back != remote {
 				t.Fatalf("%s of %s is %s in %s, and back %s", remote, b.id, local, a.id, back)
 			}
 			if firstOverlap(a.own(), netip.PrefixFrom(local, local.BitLen())) != nil {

@@ -42,7 +42,7 @@ type Config struct {
 	// protocol. HTTPPort serves /metrics, /report, /healthz and /readyz.
 	Port, GossipPort, HTTPPort uint16
 	// Guard authorizes requests for /metrics and /report. If nil, all are allowed.
-	Guard *httpserver.Guard
+	Guard *httpserver.AuthFilter
 	// StateFile stores the last snapshot, so that the agent can start without an API server.
 	StateFile string
 	// Userspace uses wireguard-go even where the kernel has WireGuard.

@@ -61,7 +61,7 @@ func (l *lostPeers) run(ctx context.Context, setProblem func(error)) {
 		case <-ctx.Done():
 			return
 		case cidrs := <-l.queue:
-			setProblem(tunnel.ForgetAttempts(cidrs))
+			setProblem(tunnel.DeletePendingConnections(cidrs))
 		}
 	}
 }

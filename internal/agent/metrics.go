@@ -15,7 +15,7 @@ var (
 	peerLabels   = []string{"peer"}
 	reasonLabels = []string{"peer", "reason"}
 
-	scrape = metrics.NewScraped()
+	scrape = metrics.NewCollector()
 
 	gatewaySlots = gauge("spillway_gateway_slots", "Number of gateway slots that this node holds.")
 	failovers    = metrics.NewCounter(metrics.Spec{
@@ -45,7 +45,7 @@ var (
 	sampleRTT = gauge("spillway_sample_rtt_seconds", "Median round-trip time from this node to a node of the peer.", peerLabels...)
 	refused   = counter("spillway_refused_packets_total", "Packets that the filter or WireGuard refused, either from a peer or from this cluster's own pods to a consumer; peer is empty if unknown.", reasonLabels...)
 
-	scraped = scrape.Registered() // must follow the declarations above
+	scraped = scrape.Register() // must follow the declarations above
 )
 
 func gauge(name, help string, labels ...string) metrics.Value {
@@ -62,7 +62,7 @@ func (a *Agent) collectMetrics(s *metrics.Sink) {
 	s.Set(gatewaySlots, float64(len(r.Slots)))
 	s.Set(members, float64(len(r.Members)))
 	s.Set(problems, float64(len(r.Problems)))
-	s.Set(offline, metrics.Is(r.Offline))
+	s.Set(offline, metrics.FromBool(r.Offline))
 	s.Set(deviceMTU, float64(r.MTU))
 	s.Set(repairs, float64(r.Tunnel.Repairs))
 	s.Set(lastReconcileTime, float64(max(r.Tunnel.LastRoundUnix, 0)))
@@ -76,7 +76,7 @@ func (a *Agent) collectMetrics(s *metrics.Sink) {
 		collectPathMetrics(s, p)
 	}
 	for _, p := range r.Samples {
-		s.Set(sampleUp, metrics.Is(p.Up), p.Peer)
+		s.Set(sampleUp, metrics.FromBool(p.Up), p.Peer)
 		s.Set(sampleRTT, float64(p.RTTMicros)/1e6, p.Peer)
 	}
 	for _, c := range r.Tunnel.Refused {
@@ -87,7 +87,7 @@ func (a *Agent) collectMetrics(s *metrics.Sink) {
 // collectPathMetrics sets the metrics of one tunnel.
 func collectPathMetrics(s *metrics.Sink, p report.Path) {
 	slot := strconv.Itoa(p.Slot)
-	s.Set(tunnelUp, metrics.Is(p.Up), p.Peer, slot)
+	s.Set(tunnelUp, metrics.FromBool(p.Up), p.Peer, slot)
 	s.Set(tunnelRTT, float64(p.RTTMicros)/1e6, p.Peer, slot)
 	s.Set(tunnelLoss, float64(p.LossPercent)/100, p.Peer, slot)
 	s.Set(tunnelMTU, float64(p.MTU), p.Peer, slot)

@@ -49,7 +49,7 @@ func (a *Agent) PublishRoutes(ctx context.Context) {
 		if cidrs, ok := a.readExternalRoutes(); ok {
 			delay = routePollInterval
 			if !slices.Equal(cidrs, published) || time.Since(publishedAt) >= routeResyncInterval {
-				err := a.view.TellRoutes(ctx, cidrs)
+				err := a.view.PublishRoutes(ctx, cidrs)
 				if err == nil {
 					published, publishedAt = cidrs, time.Now()
 				}

@@ -43,7 +43,7 @@ func (a *Agent) syncSlotServices(ctx context.Context) {
 func (a *Agent) ensureSlotEndpoint(ctx context.Context, slot int, self netip.Addr) error {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
-	_, err := a.view.Enter(ctx, slot, self, a.cfg.Port+uint16(slot))
+	_, err := a.view.EnsureSlotEndpoint(ctx, slot, self, a.cfg.Port+uint16(slot))
 	return err
 }
 

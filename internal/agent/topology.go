@@ -63,7 +63,7 @@ func buildPeer(p view.Peer, t tunnel.Topology, state localState) tunnel.Peer {
 		peer.Shortcuts = append(peer.Shortcuts, tunnel.Shortcut{As: s.As, Tenant: s.Tenant})
 	}
 	for _, o := range p.Opened {
-		peer.Opened = append(peer.Opened, tunnel.Opened{Alias: o.Alias, Reachable: o.Reachable, Ports: allowedPorts(o.Ports)})
+		peer.Opened = append(peer.Opened, tunnel.AllowedCIDR{Alias: o.Alias, Reachable: o.Reachable, Ports: allowedPorts(o.Ports)})
 	}
 	for _, s := range p.Services {
 		peer.Services, peer.Twins = append(peer.Services, tunnel.ServiceAddress(s)), p.Twins
@@ -82,10 +82,10 @@ func buildPeer(p view.Peer, t tunnel.Topology, state localState) tunnel.Peer {
 	return peer
 }
 
-func allowedPorts(list []view.Door) []tunnel.Door {
-	var out []tunnel.Door
+func allowedPorts(list []view.AllowedPort) []tunnel.AllowedPort {
+	var out []tunnel.AllowedPort
 	for _, d := range list {
-		out = append(out, tunnel.Door(d))
+		out = append(out, tunnel.AllowedPort(d))
 	}
 	return out
 }

@@ -20,7 +20,7 @@ const evictionTimeout = 3 * time.Second
 
 // Evict evicts a pod if it meets the preconditions. A timeout is reported like a rejection by a PodDisruptionBudget
 // (apierrors.IsTooManyRequests), so the caller should retry later.
-func Ask(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, preconditions *metav1.Preconditions) error {
+func Evict(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod, preconditions *metav1.Preconditions) error {
 	timeoutCtx, cancel := context.WithTimeout(ctx, evictionTimeout)
 	defer cancel()
 	err := client.PolicyV1().Evictions(pod.Namespace).Evict(timeoutCtx, &policyv1.Eviction{

@@ -36,7 +36,7 @@ func TestEvict(t *testing.T) {
 					return true, nil, row.err
 				})
 				pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
-				if err := Ask(t.Context(), client, pod, nil); !row.check(err) {
+				if err := Evict(t.Context(), client, pod, nil); !row.check(err) {
 					t.Errorf("unexpected result: %v", err)
 				}
 			})

@@ -26,21 +26,21 @@ func Lines(r io.Reader) *bufio.Scanner {
 }
 
 // Metadata is a # HELP or # TYPE line.
-type Heading struct {
+type Metadata struct {
 	Family []byte // empty for a quoted name, which is not supported
 	IsType bool
 	Text   []byte // the help text or the type
 }
 
 // ParseMetadata parses a # HELP or # TYPE line. It returns false for any other line.
-func ReadHeading(line []byte) (Heading, bool) {
+func ParseMetadata(line []byte) (Metadata, bool) {
 	if len(line) == 0 || line[0] != '#' {
-		return Heading{}, false
+		return Metadata{}, false
 	}
 	keyword, rest := cutWord(trimBlank(line[1:]))
-	h := Heading{IsType: string(keyword) == "TYPE"}
+	h := Metadata{IsType: string(keyword) == "TYPE"}
 	if !h.IsType && string(keyword) != "HELP" {
-		return Heading{}, false
+		return Metadata{}, false
 	}
 	h.Family, rest = cutWord(trimBlank(rest))
 	if len(h.Family) > 0 && h.Family[0] == '"' {
@@ -52,7 +52,7 @@ func ReadHeading(line []byte) (Heading, bool) {
 
 // InFamily reports whether a sample name belongs to a metric family. Histograms and summaries have several sample
 // names.
-func Belongs(sample []byte, family, metricType string) bool {
+func InFamily(sample []byte, family, metricType string) bool {
 	if len(sample) < len(family) || string(sample[:len(family)]) != family {
 		return false
 	}
@@ -151,7 +151,7 @@ func (l *Labels) Name() []byte { return l.name }
 func (l *Labels) Value() []byte { return l.text[l.from:l.to] }
 
 // ValueOffsets returns the bounds of the current value in the block.
-func (l *Labels) Place() (from, to int) { return l.from, l.to }
+func (l *Labels) ValueOffsets() (from, to int) { return l.from, l.to }
 
 // Rest returns the text after the block, once Next has returned false. It returns false if the block is malformed.
 func (l *Labels) Rest() ([]byte, bool) {

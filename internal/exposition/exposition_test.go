@@ -66,7 +66,7 @@ func TestParseMetadata(t *testing.T) {
 		"a 1":                  "-",
 	} {
 		got := "-"
-		if h, ok := ReadHeading([]byte(line)); ok {
+		if h, ok := ParseMetadata([]byte(line)); ok {
 			got = fmt.Sprintf("%s %v %s", h.Family, h.IsType, h.Text)
 		}
 		if got != want {
@@ -83,7 +83,7 @@ func TestInFamily(t *testing.T) {
 		{"a", "a", "gauge", true}, {"a_sum", "a", "summary", true}, {"a_bucket", "a", "histogram", true}, {"a_count", "a", "histogram", true},
 		{"a_sum", "a", "gauge", false}, {"a_bucket", "a", "summary", false}, {"ab", "a", "gauge", false}, {"a", "ab", "gauge", false},
 	} {
-		if got := Belongs([]byte(row.sample), row.family, row.metricType); got != row.want {
+		if got := InFamily([]byte(row.sample), row.family, row.metricType); got != row.want {
 			t.Errorf("%s of the %s %s: %v", row.sample, row.metricType, row.family, got)
 		}
 	}

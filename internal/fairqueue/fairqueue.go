@@ -23,7 +23,7 @@ func New[K comparable](name string, provider workqueue.MetricsProvider, rateLimi
 }
 
 // NewNamespaced returns a fair queue of object names with exponential backoff per key.
-func OfNames(name string, baseDelay, maxDelay time.Duration) workqueue.TypedRateLimitingInterface[types.NamespacedName] {
+func NewNamespaced(name string, baseDelay, maxDelay time.Duration) workqueue.TypedRateLimitingInterface[types.NamespacedName] {
 	return New(name, metrics.Queues{}, workqueue.NewTypedItemExponentialFailureRateLimiter[types.NamespacedName](baseDelay, maxDelay),
 		func(key types.NamespacedName) string { return key.Namespace })
 }

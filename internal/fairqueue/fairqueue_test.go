@@ -21,7 +21,7 @@ func TestQueue_RoundRobin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				queue := OfNames("", time.Second, time.Minute)
+				queue := NewNamespaced("", time.Second, time.Minute)
 				defer queue.ShutDown()
 				var got []string
 				take := func() {

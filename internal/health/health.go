@@ -32,7 +32,7 @@ func (c Check) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type Server struct {
 	Live, Ready Check
 	// Guard authorizes requests for /metrics. If nil, all are allowed.
-	Guard *httpserver.Guard
+	Guard *httpserver.AuthFilter
 	// Extra maps [http.ServeMux] patterns to additional handlers, which Guard does not protect.
 	Extra map[string]http.Handler
 	Log   *zap.Logger
@@ -52,6 +52,6 @@ func (s Server) Run(ctx context.Context, listener net.Listener) error {
 		return err
 	}
 	return httpserver.Run(ctx, listener, httpserver.Config{
-		Handler: mux, Limits: httpserver.Small(), TLS: cert, Plain: true, Log: s.Log.Named("http"),
+		Handler: mux, Limits: httpserver.SmallLimits(), TLS: cert, AllowPlainHTTP: true, Log: s.Log.Named("http"),
 	})
 }

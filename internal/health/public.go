@@ -19,14 +19,14 @@ func ServePublic(ctx context.Context, listener net.Listener, handler http.Handle
 		_ = listener.Close()
 		return err
 	}
-	return httpserver.Run(ctx, listener, httpserver.Config{Handler: handler, Limits: publicLimits(), TLS: cert, Plain: true, Log: log, Level: zap.DebugLevel})
+	return httpserver.Run(ctx, listener, httpserver.Config{Handler: handler, Limits: publicLimits(), TLS: cert, AllowPlainHTTP: true, Log: log, Level: zap.DebugLevel})
 }
 
 // publicLimits suit clients that send one short request at a time. The limit per caller is high, because clients behind
 // a load balancer share one address.
 func publicLimits() httpserver.Limits {
-	limits := httpserver.Small()
-	limits.Write, limits.Idle = 5*time.Second, time.Second
-	limits.Connections, limits.PerCaller = 256, 128
+	limits := httpserver.SmallLimits()
+	limits.WriteTimeout, limits.IdleTimeout = 5*time.Second, time.Second
+	limits.MaxConns, limits.MaxConnsPerClient = 256, 128
 	return limits
 }

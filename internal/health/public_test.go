@@ -25,7 +25,7 @@ func TestServePublic(t *testing.T) {
 	services := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ready: 1\n") })
 	go func() { done <- ServePublic(ctx, listener, services, zap.NewNop()) }()
 	addr := listener.Addr().String()
-	for range publicLimits().PerCaller / 2 {
+	for range publicLimits().MaxConnsPerClient / 2 {
 		idle, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)

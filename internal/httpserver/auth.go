@@ -29,7 +29,7 @@ const (
 
 // NewReviewClient returns a rate-limited client for TokenReviews and SubjectAccessReviews. Unauthenticated clients can
 // send any number of tokens, and each new one causes an API request.
-func ReviewClient(config *rest.Config) (kubernetes.Interface, error) {
+func NewReviewClient(config *rest.Config) (kubernetes.Interface, error) {
 	config = rest.CopyConfig(config)
 	config.QPS, config.Burst = reviewQPS, 2*reviewQPS
 	client, err := kubernetes.NewForConfig(config)
@@ -41,14 +41,14 @@ func ReviewClient(config *rest.Config) (kubernetes.Interface, error) {
 
 // DelegatedAuth authenticates and authorizes requests through the API server, and caches the results. Safe for
 // concurrent use.
-type Reviews struct {
+type DelegatedAuth struct {
 	authenticator.Request
 	authorizer.Authorizer
 }
 
 // NewDelegatedAuth delegates to the API server of client. clientCA verifies client certificates and may change. If it
 // is nil, client certificates are ignored.
-func NewReviews(client kubernetes.Interface, clientCA dynamiccertificates.CAContentProvider) (Reviews, error) {
+func NewDelegatedAuth(client kubernetes.Interface, clientCA dynamiccertificates.CAContentProvider) (DelegatedAuth, error) {
 	authn, _, err := authenticatorfactory.DelegatingAuthenticatorConfig{
 		TokenAccessReviewClient:            client.AuthenticationV1(),
 		TokenAccessReviewTimeout:           reviewTimeout,
@@ -57,7 +57,7 @@ func NewReviews(client kubernetes.Interface, clientCA dynamiccertificates.CACont
 		ClientCertificateCAContentProvider: clientCA,
 	}.New()
 	if err != nil {
-		return Reviews{}, fmt.Errorf("create authenticator: %w", err)
+		return DelegatedAuth{}, fmt.Errorf("create authenticator: %w", err)
 	}
 	authz, err := authorizerfactory.DelegatingAuthorizerConfig{
 		SubjectAccessReviewClient: client.AuthorizationV1(),
@@ -66,9 +66,9 @@ func NewReviews(client kubernetes.Interface, clientCA dynamiccertificates.CACont
 		WebhookRetryBackoff:       reviewBackoff(),
 	}.New()
 	if err != nil {
-		return Reviews{}, fmt.Errorf("create authorizer: %w", err)
+		return DelegatedAuth{}, fmt.Errorf("create authorizer: %w", err)
 	}
-	return Reviews{authn, authz}, nil
+	return DelegatedAuth{authn, authz}, nil
 }
 
 // reviewBackoff returns the default backoff of k8s.io/apiserver for delegated authentication and authorization.
@@ -79,8 +79,8 @@ func reviewBackoff() *wait.Backoff {
 // AuthFilter admits requests from users whom RBAC allows to get the path as a non-resource URL. Requests from a
 // loopback address need no token, because they come from this host or pod. A nil AuthFilter admits all requests. Safe
 // for concurrent use.
-type Guard struct {
-	Reviews Reviews
+type AuthFilter struct {
+	Auth DelegatedAuth
 	// Header optionally names a header that carries a token through the API server's proxy, which strips Authorization.
 	// Such a token must be issued for Audience.
 	Header, Audience string
@@ -88,7 +88,7 @@ type Guard struct {
 }
 
 // Protect returns a handler that passes only authorized requests to next.
-func (f *Guard) Protect(next http.Handler) http.Handler {
+func (f *AuthFilter) Protect(next http.Handler) http.Handler {
 	if f == nil {
 		return next
 	}
@@ -108,17 +108,17 @@ func (f *Guard) Protect(next http.Handler) http.Handler {
 
 // check returns the status and message with which to reject a request. The message is empty if the request is
 // authorized.
-func (f *Guard) check(r *http.Request) (status int, message string) {
+func (f *AuthFilter) check(r *http.Request) (status int, message string) {
 	if !isTLS(r) { // reject tokens sent in clear text, so that clients stop sending them
 		return http.StatusUnauthorized, "Unauthorized: use HTTPS and a bearer token"
 	}
-	response, ok, err := f.Reviews.AuthenticateRequest(f.withToken(r))
+	response, ok, err := f.Auth.AuthenticateRequest(f.withToken(r))
 	if err != nil || !ok {
 		f.Log.Debug("authentication failed", zap.String("path", r.URL.Path), zap.Error(err))
 		return http.StatusUnauthorized, "Unauthorized: send a valid bearer token"
 	}
 	name := response.User.GetName()
-	decision, _, err := f.Reviews.Authorize(r.Context(), authorizer.AttributesRecord{User: response.User, Verb: "get", Path: r.URL.Path})
+	decision, _, err := f.Auth.Authorize(r.Context(), authorizer.AttributesRecord{User: response.User, Verb: "get", Path: r.URL.Path})
 	switch {
 	case err != nil:
 		f.Log.Warn("authorization check failed", zap.String("user", name), zap.Error(err))
@@ -131,7 +131,7 @@ func (f *Guard) check(r *http.Request) (status int, message string) {
 
 // withToken returns a copy of r to authenticate. A token in f.Header replaces the Authorization header, and is checked
 // against f.Audience.
-func (f *Guard) withToken(r *http.Request) *http.Request {
+func (f *AuthFilter) withToken(r *http.Request) *http.Request {
 	token := r.Header.Get(f.Header)
 	if f.Header == "" || token == "" {
 		return r.Clone(r.Context()) // the authenticator deletes the Authorization header

@@ -48,15 +48,15 @@ func (v *fakeReviewServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(&review)
 }
 
-func (v *fakeReviewServer) delegatedAuth(t *testing.T) Reviews {
+func (v *fakeReviewServer) delegatedAuth(t *testing.T) DelegatedAuth {
 	t.Helper()
 	api := httptest.NewServer(v)
 	t.Cleanup(api.Close)
-	client, err := ReviewClient(&rest.Config{Host: api.URL, QPS: -1})
+	client, err := NewReviewClient(&rest.Config{Host: api.URL, QPS: -1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	reviews, err := NewReviews(client, nil)
+	reviews, err := NewDelegatedAuth(client, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,9 +99,9 @@ func TestAuthFilter(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			filter := &Guard{Reviews: api.delegatedAuth(t), Header: header, Audience: audience, Log: zap.NewNop()}
+			filter := &AuthFilter{Auth: api.delegatedAuth(t), Header: header, Audience: audience, Log: zap.NewNop()}
 			ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-			addr := run(t, Config{TLS: config, Plain: true, Limits: Small(), Handler: withRemoteAddr(row.from, filter.Protect(ok))})
+			addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(), Handler: withRemoteAddr(row.from, filter.Protect(ok))})
 			for range 2 {
 				if status, text := get(t, row.scheme+"://"+addr+row.path, row.header); status != row.want {
 					t.Errorf("%d %q, want %d", status, text, row.want)
@@ -134,7 +134,7 @@ func TestReviewClient_IsRateLimited(t *testing.T) {
 
 func TestAuthFilter_NilAdmitsAll(t *testing.T) {
 	w := httptest.NewRecorder()
-	(*Guard)(nil).Protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/report", nil))
+	(*AuthFilter)(nil).Protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/report", nil))
 	if w.Code != http.StatusOK {
 		t.Errorf("%d", w.Code)
 	}

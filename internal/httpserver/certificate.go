@@ -20,7 +20,7 @@ const selfSignedValidity = 10 * 365 * 24 * time.Hour
 // SelfSigned returns a TLS configuration with a new in-memory certificate. It protects against eavesdropping, but does
 // not authenticate the server.
 func SelfSigned() (*tls.Config, error) {
-	cert, key, err := MakeCertificate("spillway", selfSignedValidity)
+	cert, key, err := GenerateSelfSignedCertKey("spillway", selfSignedValidity)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func SelfSigned() (*tls.Config, error) {
 
 // GenerateSelfSignedCertKey returns a self-signed certificate for a host name or IP address, and its key, both as PEM.
 // The key is ECDSA, whose handshake is about 20 times faster than RSA's.
-func MakeCertificate(host string, validity time.Duration) (cert, key []byte, err error) {
+func GenerateSelfSignedCertKey(host string, validity time.Duration) (cert, key []byte, err error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, fmt.Errorf("generate key: %w", err)

@@ -8,11 +8,11 @@ import (
 
 // limit applies the connection limits to a listener.
 func (l Limits) limit(listener net.Listener) net.Listener {
-	if l.Connections > 0 {
-		listener = &fairListener{Listener: listener, slots: make(chan struct{}, l.Connections)}
+	if l.MaxConns > 0 {
+		listener = &fairListener{Listener: listener, slots: make(chan struct{}, l.MaxConns)}
 	}
-	if l.PerCaller > 0 {
-		listener = &perClientListener{Listener: listener, limit: l.PerCaller, conns: map[netip.Addr]int{}}
+	if l.MaxConnsPerClient > 0 {
+		listener = &perClientListener{Listener: listener, limit: l.MaxConnsPerClient, conns: map[netip.Addr]int{}}
 	}
 	return listener
 }

@@ -44,7 +44,7 @@ func getsResponse(conn net.Conn) bool {
 func servePipes(t *testing.T, slots int) *pipeListener {
 	listener := &pipeListener{conns: make(chan net.Conn)}
 	go func() {
-		_ = Run(t.Context(), listener, Config{Limits: Limits{Connections: slots}, Handler: http.NotFoundHandler(), Log: zap.NewNop()})
+		_ = Run(t.Context(), listener, Config{Limits: Limits{MaxConns: slots}, Handler: http.NotFoundHandler(), Log: zap.NewNop()})
 	}()
 	return listener
 }
@@ -98,7 +98,7 @@ func TestRun_EvictsLongestIdle(t *testing.T) {
 func TestSplitBySNI_SilentClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := &pipeListener{conns: make(chan net.Conn)}
-		named, others := ByName(listener, "webhook")
+		named, others := SplitBySNI(listener, "webhook")
 		defer named.Close()
 		defer others.Close()
 		start := time.Now()

@@ -21,20 +21,20 @@ import (
 // Limits bound the resources that clients can use. Zero means no limit.
 type Limits struct {
 	// The timeouts are as in http.Server. ReadHeaderTimeout includes the TLS handshake.
-	Header, Read, Write, Idle time.Duration
+	ReadHeaderTimeout, ReadTimeout, WriteTimeout, IdleTimeout time.Duration
 	// MaxHeaderBytes limits the request headers. Zero means 1 MiB.
-	MaxHeader int
+	MaxHeaderBytes int
 	// MaxConns limits the connections that are served concurrently. Others wait, or evict the longest idle connection
 	// of a client that has more than its share. MaxConnsPerClient limits the connections of one address, including
 	// waiting ones. Further connections are closed.
-	Connections, PerCaller int
+	MaxConns, MaxConnsPerClient int
 }
 
 // SmallLimits returns limits for health and metrics servers, which get small requests from few clients.
-func Small() Limits {
+func SmallLimits() Limits {
 	return Limits{
-		Header: 5 * time.Second, Read: 5 * time.Second, Write: 30 * time.Second, Idle: 2 * time.Minute,
-		MaxHeader: 64 << 10, Connections: 64, PerCaller: 16,
+		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute,
+		MaxHeaderBytes: 64 << 10, MaxConns: 64, MaxConnsPerClient: 16,
 	}
 }
 
@@ -45,11 +45,11 @@ type Config struct {
 	// TLS is nil for plain HTTP.
 	TLS *tls.Config
 	// AllowPlainHTTP also accepts plain HTTP on the TLS port.
-	Plain bool
+	AllowPlainHTTP bool
 	// ShutdownTimeout is how long in-flight requests may take on shutdown. Zero aborts them.
-	Leave time.Duration
+	ShutdownTimeout time.Duration
 	// BaseContext is the parent of all request contexts. If it is nil, they are cancelled only with their connections.
-	Base context.Context
+	BaseContext context.Context
 	// Log receives connection errors at Level.
 	Log   *zap.Logger
 	Level zapcore.Level
@@ -72,7 +72,7 @@ func Run(ctx context.Context, listener net.Listener, c Config) error {
 	switch {
 	case c.TLS == nil:
 		err = server.Serve(limited)
-	case c.Plain:
+	case c.AllowPlainHTTP:
 		err = server.Serve(optionalTLSListener{limited, c.TLS})
 	default:
 		err = server.ServeTLS(limited, "", "")
@@ -91,14 +91,14 @@ func (c Config) server() (*http.Server, error) {
 		return nil, fmt.Errorf("create HTTP error logger: %w", err)
 	}
 	server := &http.Server{
-		Handler: withPanicRecovery(c.Handler, c.Log), ErrorLog: errorLog, TLSConfig: c.TLS, MaxHeaderBytes: c.MaxHeader,
-		ReadHeaderTimeout: c.Header, ReadTimeout: c.Read, WriteTimeout: c.Write, IdleTimeout: c.Idle,
+		Handler: withPanicRecovery(c.Handler, c.Log), ErrorLog: errorLog, TLSConfig: c.TLS, MaxHeaderBytes: c.MaxHeaderBytes,
+		ReadHeaderTimeout: c.ReadHeaderTimeout, ReadTimeout: c.ReadTimeout, WriteTimeout: c.WriteTimeout, IdleTimeout: c.IdleTimeout,
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
 			return context.WithValue(ctx, connKey{}, conn)
 		},
 	}
-	if c.Base != nil {
-		server.BaseContext = func(net.Listener) context.Context { return c.Base }
+	if c.BaseContext != nil {
+		server.BaseContext = func(net.Listener) context.Context { return c.BaseContext }
 	}
 	return server, nil
 }
@@ -124,8 +124,8 @@ func withPanicRecovery(next http.Handler, log *zap.Logger) http.Handler {
 
 // shutdown waits up to ShutdownTimeout for in-flight requests, and closes the server.
 func (c Config) shutdown(ctx context.Context, server *http.Server) {
-	if c.Leave > 0 {
-		timeoutCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Leave)
+	if c.ShutdownTimeout > 0 {
+		timeoutCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.ShutdownTimeout)
 		defer cancel()
 		if server.Shutdown(timeoutCtx) == nil {
 			return

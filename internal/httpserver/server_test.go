@@ -94,7 +94,7 @@ func TestRun_PlainAndTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := run(t, Config{TLS: config, Plain: true, Limits: Small(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = fmt.Fprint(w, isTLS(r))
 	})})
 	for scheme, want := range map[string]string{"http": "false", "https": "true"} {
@@ -105,7 +105,7 @@ func TestRun_PlainAndTLS(t *testing.T) {
 }
 
 func TestRun_ExcessConnectionsWait(t *testing.T) {
-	addr := run(t, Config{Limits: Limits{Connections: 2}, Handler: http.NotFoundHandler()})
+	addr := run(t, Config{Limits: Limits{MaxConns: 2}, Handler: http.NotFoundHandler()})
 	first, _ := dial(t, addr), dial(t, addr)
 	answered := make(chan error, 1)
 	waiting := dial(t, addr)
@@ -129,7 +129,7 @@ func TestRun_ExcessConnectionsWait(t *testing.T) {
 
 // Connections beyond the limit are closed until the client closes an earlier one.
 func TestRun_LimitsConnectionsPerClient(t *testing.T) {
-	addr := run(t, Config{Limits: Limits{Connections: 8, PerCaller: 1}, Handler: http.NotFoundHandler()})
+	addr := run(t, Config{Limits: Limits{MaxConns: 8, MaxConnsPerClient: 1}, Handler: http.NotFoundHandler()})
 	first := dial(t, addr)
 	if _, err := dial(t, addr).Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("a second connection of one address was not closed: %v", err)
@@ -152,8 +152,8 @@ func TestRun_ClosesStalledConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	limits := Limits{Header: 50 * time.Millisecond, Read: 50 * time.Millisecond, Idle: 50 * time.Millisecond}
-	addr := run(t, Config{TLS: config, Plain: true, Limits: limits, Handler: http.NotFoundHandler()})
+	limits := Limits{ReadHeaderTimeout: 50 * time.Millisecond, ReadTimeout: 50 * time.Millisecond, IdleTimeout: 50 * time.Millisecond}
+	addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: limits, Handler: http.NotFoundHandler()})
 	for name, data := range map[string]string{
 		"nothing": "", "partial handshake": "\x16\x03", "partial header": "GET / HT", "no body": "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n",
 		"no second request": "GET / HTTP/1.1\r\nHost: a\r\n\r\n",
@@ -202,7 +202,7 @@ func TestRun_LongResponses(t *testing.T) {
 		})
 		listener := &pipeListener{conns: make(chan net.Conn)}
 		go func() {
-			_ = Run(t.Context(), listener, Config{Limits: Limits{Read: time.Second}, Handler: handler, Log: zap.NewNop()})
+			_ = Run(t.Context(), listener, Config{Limits: Limits{ReadTimeout: time.Second}, Handler: handler, Log: zap.NewNop()})
 		}()
 		conn, server := net.Pipe()
 		defer conn.Close()
@@ -250,7 +250,7 @@ func TestRun_Shutdown(t *testing.T) {
 				}
 				answered <- err
 			}()
-			if err := Run(ctx, listener, Config{Handler: handler, Leave: timeout, Log: zap.NewNop()}); err != nil {
+			if err := Run(ctx, listener, Config{Handler: handler, ShutdownTimeout: timeout, Log: zap.NewNop()}); err != nil {
 				t.Error(err)
 			}
 			if err := <-answered; (err == nil) != (timeout > 0) {

@@ -20,7 +20,7 @@ const (
 // SplitBySNI splits a listener between two servers, so that each can have its own certificate and limits. named gets
 // the TLS connections with the given server name, and others gets the rest, including those of clients that dial an IP
 // address. listener is closed when both are closed.
-func ByName(listener net.Listener, name string) (named, others net.Listener) {
+func SplitBySNI(listener net.Listener, name string) (named, others net.Listener) {
 	r := &sniRouter{Listener: listener, name: name, open: 2}
 	one, two := r.newListener(), r.newListener()
 	go r.run(one, two)
@@ -145,7 +145,7 @@ func (c *recordingConn) Write(p []byte) (int, error) { return len(p), nil }
 
 // Abort aborts a response, so that the client does not mistake it for complete. It closes an HTTP/1 connection, or
 // resets an HTTP/2 stream. Call it before the handler returns.
-func Cut(w http.ResponseWriter, r *http.Request) {
+func Abort(w http.ResponseWriter, r *http.Request) {
 	if conn, ok := r.Context().Value(connKey{}).(net.Conn); ok && r.ProtoMajor < 2 {
 		if tlsConn, ok := conn.(*tls.Conn); ok {
 			conn = tlsConn.NetConn() // skip close_notify, which can block

@@ -18,7 +18,7 @@ import (
 // serveName runs a server that has a certificate for name and responds with name, until ctx is done.
 func serveName(t *testing.T, ctx context.Context, running *sync.WaitGroup, listener net.Listener, name string) {
 	t.Helper()
-	cert, key, err := MakeCertificate(name, time.Hour)
+	cert, key, err := GenerateSelfSignedCertKey(name, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func serveName(t *testing.T, ctx context.Context, running *sync.WaitGroup, liste
 	}
 	running.Go(func() {
 		err := Run(ctx, listener, Config{
-			Limits: Small(), Log: zap.NewNop(), TLS: &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}},
+			Limits: SmallLimits(), Log: zap.NewNop(), TLS: &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}},
 			Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, name) }),
 		})
 		if err != nil {
@@ -43,7 +43,7 @@ func TestSplitBySNI(t *testing.T) {
 		t.Fatal(err)
 	}
 	addr := listener.Addr().String()
-	named, others := ByName(listener, "hook.system.svc")
+	named, others := SplitBySNI(listener, "hook.system.svc")
 	var running sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
 	defer running.Wait()

@@ -8,7 +8,7 @@ import (
 
 // Collector computes metrics at scrape time from callbacks. The metrics cost nothing between scrapes, and disappear
 // with the objects that they describe. Declare one per package. Safe for concurrent use.
-type Scraped struct {
+type Collector struct {
 	descs []*prometheus.Desc
 
 	mu      sync.Mutex
@@ -25,17 +25,17 @@ type Value struct {
 }
 
 // NewCollector returns a Collector without metrics.
-func NewScraped() *Scraped {
-	return &Scraped{sources: map[*source]struct{}{}}
+func NewCollector() *Collector {
+	return &Collector{sources: map[*source]struct{}{}}
 }
 
 // Gauge declares a gauge. It must be called before Register.
-func (s *Scraped) Gauge(spec Spec) Value { return s.value(Gauge, prometheus.GaugeValue, spec) }
+func (s *Collector) Gauge(spec Spec) Value { return s.value(Gauge, prometheus.GaugeValue, spec) }
 
 // Counter declares a counter whose value the callback provides. It must be called before Register.
-func (s *Scraped) Counter(spec Spec) Value { return s.value(Counter, prometheus.CounterValue, spec) }
+func (s *Collector) Counter(spec Spec) Value { return s.value(Counter, prometheus.CounterValue, spec) }
 
-func (s *Scraped) value(t Type, kind prometheus.ValueType, spec Spec) Value {
+func (s *Collector) value(t Type, kind prometheus.ValueType, spec Spec) Value {
 	declared.add(t, spec)
 	desc := prometheus.NewDesc(spec.Name, spec.Help, spec.Labels, nil)
 	s.descs = append(s.descs, desc)
@@ -43,13 +43,13 @@ func (s *Scraped) value(t Type, kind prometheus.ValueType, spec Spec) Value {
 }
 
 // Register adds s to the Registry and returns s.
-func (s *Scraped) Registered() *Scraped {
+func (s *Collector) Register() *Collector {
 	Registry.MustRegister(s)
 	return s
 }
 
 // Add calls collect on each scrape until stop is called. collect must be fast and safe for concurrent use.
-func (s *Scraped) Add(collect func(*Sink)) (stop func()) {
+func (s *Collector) Add(collect func(*Sink)) (stop func()) {
 	src := &source{collect}
 	s.mu.Lock()
 	s.sources[src] = struct{}{}
@@ -62,14 +62,14 @@ func (s *Scraped) Add(collect func(*Sink)) (stop func()) {
 }
 
 // Describe implements prometheus.Collector.
-func (s *Scraped) Describe(out chan<- *prometheus.Desc) {
+func (s *Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range s.descs {
 		out <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (s *Scraped) Collect(out chan<- prometheus.Metric) {
+func (s *Collector) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
 	sources := make([]*source, 0, len(s.sources))
 	for src := range s.sources {
@@ -90,7 +90,7 @@ func (s *Sink) Set(v Value, value float64, labels ...string) {
 }
 
 // FromBool returns 1 for true and 0 for false.
-func Is(b bool) float64 {
+func FromBool(b bool) float64 {
 	if b {
 		return 1
 	}

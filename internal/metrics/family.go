@@ -65,7 +65,7 @@ func (f Family) Unit() string {
 }
 
 // DurationBuckets returns buckets in seconds that span from the response of a nearby API server to a timeout.
-func Seconds() []float64 {
+func DurationBuckets() []float64 {
 	return []float64{.005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 15, 60}
 }
 
@@ -121,7 +121,7 @@ func NewGauge(s Spec) *prometheus.GaugeVec {
 func NewHistogram(s Spec) *prometheus.HistogramVec {
 	declared.add(Histogram, s)
 	if s.Buckets == nil {
-		s.Buckets = Seconds()
+		s.Buckets = DurationBuckets()
 	}
 	v := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: s.Name, Help: s.Help, Buckets: s.Buckets,

@@ -61,7 +61,7 @@ type instrumentedTransport struct {
 
 // RoundTrip implements http.RoundTripper.
 func (c *instrumentedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	verb, resource := Request(r)
+	verb, resource := RequestInfo(r)
 	start := time.Now()
 	response, err := c.next.RoundTrip(r)
 	code := "error"
@@ -99,7 +99,7 @@ const verbWatch = "watch"
 // RequestInfo returns the verb of an API request (get, list, watch, create, update, patch, apply, delete or other) and
 // its resource as RBAC names it, for example pods/status. The resource is "none" for a non-resource URL such as
 // /version.
-func Request(r *http.Request) (verb, resource string) {
+func RequestInfo(r *http.Request) (verb, resource string) {
 	resource, named := parseResourcePath(r.URL.Path)
 	switch r.Method {
 	case http.MethodGet:

@@ -36,7 +36,7 @@ func TestRequestInfo(t *testing.T) {
 		if applies {
 			r.Header.Set("Content-Type", "application/apply-patch+yaml")
 		}
-		if verb, resource := Request(r); verb+" "+resource != want {
+		if verb, resource := RequestInfo(r); verb+" "+resource != want {
 			t.Errorf("%s is %q, want %q", row, verb+" "+resource, want)
 		}
 	}

@@ -27,11 +27,11 @@ type Options struct {
 // Result is the result of Run. Skipped measurements are zero.
 type Result struct {
 	Target string `json:"target"`
-	Figures
+	Measurements
 }
 
 // Measurements are the throughput and latency between two processes.
-type Figures struct {
+type Measurements struct {
 	UpBitsPerSecond   float64 `json:"upBitsPerSecond"`   // from the client to the server, TCP payload
 	DownBitsPerSecond float64 `json:"downBitsPerSecond"` // from the server to the client
 	TCP               Latency `json:"tcp"`

@@ -78,7 +78,7 @@ func (c Cleaner) Run(ctx context.Context, port uint16, log *zap.Logger) error {
 	}))
 	served := make(chan error, 1)
 	go func() {
-		served <- c.serve(ctx, port, httpserver.Config{Handler: mux, Limits: httpserver.Small(), Log: log})
+		served <- c.serve(ctx, port, httpserver.Config{Handler: mux, Limits: httpserver.SmallLimits(), Log: log})
 	}()
 	retry := time.NewTicker(retryInterval)
 	defer retry.Stop()

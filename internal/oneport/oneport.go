@@ -37,7 +37,7 @@ type Server struct {
 // New returns a Server that takes ownership of a TCP listener.
 func New(listener net.Listener) *Server {
 	s := &Server{Port: uint16(listener.Addr().(*net.TCPAddr).Port)}
-	s.Webhook, s.others = httpserver.ByName(listener, admission.ServiceHost)
+	s.Webhook, s.others = httpserver.SplitBySNI(listener, admission.ServiceHost)
 	return s
 }
 

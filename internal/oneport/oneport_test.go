@@ -36,7 +36,7 @@ func TestServer(t *testing.T) {
 	wg.Go(func() { server.Run(ctx, nil, http.NotFoundHandler(), zap.NewNop()) })
 	wg.Go(func() {
 		webhook := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "webhook") })
-		if err := httpserver.Run(ctx, server.Webhook, httpserver.Config{Handler: webhook, Limits: httpserver.Small(), TLS: config, Log: zap.NewNop()}); err != nil {
+		if err := httpserver.Run(ctx, server.Webhook, httpserver.Config{Handler: webhook, Limits: httpserver.SmallLimits(), TLS: config, Log: zap.NewNop()}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -94,6 +94,6 @@ func NeedsBinding(pod *corev1.Pod) bool {
 // NeedsGate reports whether a pod needs a scheduling gate because its required affinity may match the pod itself. The
 // scheduler ignores pods on nodes without the topology label, so if the whole group is in a peer, it would start a
 // second group at home.
-func Gate(pod *corev1.Pod) bool {
+func NeedsGate(pod *corev1.Pod) bool {
 	return NeedsBinding(pod) && !slices.ContainsFunc(Required(pod), func(t Term) bool { return !t.pods.Matches(labels.Set(pod.Labels)) })
 }

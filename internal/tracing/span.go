@@ -33,10 +33,10 @@ func Current() *Tracer {
 type Attr = attribute.KeyValue
 
 // String returns a string attribute.
-func Text(key, value string) Attr { return attribute.String(key, value) }
+func String(key, value string) Attr { return attribute.String(key, value) }
 
 // Begin starts a trace whose ID is uuid, and returns its root span. It returns nil if the trace is not sampled.
-func (t *Tracer) Begin(ctx context.Context, uuid, name string, at time.Time, attrs ...Attr) *Way {
+func (t *Tracer) Begin(ctx context.Context, uuid, name string, at time.Time, attrs ...Attr) *Span {
 	if t == nil {
 		return nil
 	}
@@ -45,18 +45,18 @@ func (t *Tracer) Begin(ctx context.Context, uuid, name string, at time.Time, att
 		root.End()
 		return nil
 	}
-	return &Way{tracer: t.tracer, root: root, rootCtx: trace.ContextWithSpan(context.WithoutCancel(ctx), root)}
+	return &Span{tracer: t.tracer, root: root, rootCtx: trace.ContextWithSpan(context.WithoutCancel(ctx), root)}
 }
 
 // Span is the root span of a trace. A nil Span is valid and records nothing. Safe for concurrent use.
-type Way struct {
+type Span struct {
 	tracer  trace.Tracer
 	root    trace.Span
 	rootCtx context.Context // carries root as the parent of child spans
 }
 
 // AddChild adds a finished child span. It does nothing if from is zero or after to.
-func (s *Way) Step(name string, from, to time.Time, attrs ...Attr) {
+func (s *Span) AddChild(name string, from, to time.Time, attrs ...Attr) {
 	if s == nil || from.IsZero() || to.Before(from) {
 		return
 	}
@@ -65,14 +65,14 @@ func (s *Way) Step(name string, from, to time.Time, attrs ...Attr) {
 }
 
 // AddEvent adds an event to the span.
-func (s *Way) Note(name string, at time.Time, attrs ...Attr) {
+func (s *Span) AddEvent(name string, at time.Time, attrs ...Attr) {
 	if s != nil {
 		s.root.AddEvent(name, trace.WithTimestamp(at), trace.WithAttributes(attrs...))
 	}
 }
 
 // End ends the span successfully.
-func (s *Way) End(at time.Time) {
+func (s *Span) End(at time.Time) {
 	if s != nil {
 		s.root.SetStatus(codes.Ok, "")
 		s.root.End(trace.WithTimestamp(at))
@@ -80,7 +80,7 @@ func (s *Way) End(at time.Time) {
 }
 
 // Fail ends the span with an error status.
-func (s *Way) Break(at time.Time, message string) {
+func (s *Span) Fail(at time.Time, message string) {
 	if s != nil {
 		s.root.SetStatus(codes.Error, message)
 		s.root.End(trace.WithTimestamp(at))
@@ -89,7 +89,7 @@ func (s *Way) Break(at time.Time, message string) {
 
 // Context returns a context that carries the span. Requests with that context become child spans if their client uses
 // Transport.
-func (s *Way) Into(ctx context.Context) context.Context {
+func (s *Span) Context(ctx context.Context) context.Context {
 	if s == nil {
 		return ctx
 	}
@@ -113,10 +113,10 @@ func (t *tracingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !parent.IsRecording() {
 		return t.next.RoundTrip(r)
 	}
-	verb, resource := metrics.Request(r)
+	verb, resource := metrics.RequestInfo(r)
 	ctx, span := parent.TracerProvider().Tracer(scope).Start(r.Context(), verb+" "+resource, trace.WithSpanKind(trace.SpanKindClient),
-		trace.WithAttributes(Text("http.request.method", r.Method), Text("server.address", r.URL.Host), Text("url.path", r.URL.Path),
-			Text("spillway.cluster", t.cluster), Text("spillway.peer", t.peer)))
+		trace.WithAttributes(String("http.request.method", r.Method), String("server.address", r.URL.Host), String("url.path", r.URL.Path),
+			String("spillway.cluster", t.cluster), String("spillway.peer", t.peer)))
 	defer span.End()
 	response, err := t.next.RoundTrip(r.WithContext(ctx))
 	switch {

@@ -35,14 +35,14 @@ func newTestTracer(t *testing.T, ratio float64) (*Tracer, *tracetest.InMemoryExp
 func TestSpan_TraceIDIsPodUID(t *testing.T) {
 	tr, spans := newTestTracer(t, 1)
 	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	span := tr.Begin(t.Context(), uid, "offload pod", start, Text("spillway.peer", "west"))
-	span.Step("create twin", start, start.Add(20*time.Millisecond))
-	span.Step("never", time.Time{}, start)              // unknown start time
-	span.Step("backwards", start.Add(time.Hour), start) // the clock was stepped
+	span := tr.Begin(t.Context(), uid, "offload pod", start, String("spillway.peer", "west"))
+	span.AddChild("create twin", start, start.Add(20*time.Millisecond))
+	span.AddChild("never", time.Time{}, start)              // unknown start time
+	span.AddChild("backwards", start.Add(time.Hour), start) // the clock was stepped
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
 	client := &http.Client{Transport: Transport("peer", "west")(http.DefaultTransport)}
-	get(t, client, span.Into(t.Context()), server.URL+"/api/v1/namespaces/shop/pods/web/status")
+	get(t, client, span.Context(t.Context()), server.URL+"/api/v1/namespaces/shop/pods/web/status")
 	get(t, client, t.Context(), server.URL+"/version") // not traced
 	span.End(start.Add(time.Second))
 
@@ -118,8 +118,8 @@ func TestOff_DoesNothing(t *testing.T) {
 	ctx := t.Context()
 	if allocs := testing.AllocsPerRun(100, func() {
 		span := off.Begin(ctx, uid, "offload pod", time.Time{})
-		span.Step("create twin", time.Time{}, time.Time{})
-		if span.Into(ctx) != ctx {
+		span.AddChild("create twin", time.Time{}, time.Time{})
+		if span.Context(ctx) != ctx {
 			t.Error("the context changed")
 		}
 		span.End(time.Time{})
@@ -174,8 +174,8 @@ func TestStart_SendsOTLP(t *testing.T) {
 		t.Fatal(err)
 	}
 	span := Current().Begin(t.Context(), uid, "offload pod", time.Now())
-	span.Step("create twin", time.Now(), time.Now())
-	span.Break(time.Now(), "gone")
+	span.AddChild("create twin", time.Now(), time.Now())
+	span.Fail(time.Now(), "gone")
 	if err := stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}

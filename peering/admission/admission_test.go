@@ -344,7 +344,7 @@ func TestDrain(t *testing.T) {
 	defer server.Close()
 	for _, draining := range []bool{false, true} {
 		if draining {
-			s.Leave()
+			s.Drain()
 		}
 		recorder, err := server.Client().Post(server.URL+steerPath, "application/json", bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{})))
 		if err != nil {

@@ -44,7 +44,7 @@ type announcement struct {
 // Requests are not authenticated, so nothing is written for a namespace that does not exist, and writes for one that
 // does are rate-limited.
 func (s *Server) announce(ctx context.Context, namespace string) {
-	if set := s.cfg.Policies.Set(namespace); set.Len() > 0 && len(set.Needs(true)) == len(set.Needs(false)) {
+	if set := s.cfg.Policies.Set(namespace); set.Len() > 0 && len(set.Partitions(true)) == len(set.Partitions(false)) {
 		return // the webhook already matches all pods of the namespace
 	}
 	if len(validation.IsDNS1123Label(namespace)) > 0 {

@@ -31,7 +31,7 @@ func TestWebhookConfigs_WrittenOnlyOnDrift(t *testing.T) {
 		defer running.Wait()
 		defer cancel()
 		running.Go(func() { s.Register(ctx) })
-		running.Go(func() { s.Judge(ctx, l) })
+		running.Go(func() { s.EnforceShares(ctx, l) })
 		writesWithin := func(d time.Duration) (n int) {
 			<-time.After(d)
 			synctest.Wait()

@@ -155,7 +155,7 @@ const certLifetime = 365 * 24 * time.Hour
 
 // generateSecretData returns Secret data with a new self-signed certificate.
 func generateSecretData(host string) (map[string][]byte, error) {
-	cert, key, err := httpserver.MakeCertificate(host, certLifetime)
+	cert, key, err := httpserver.GenerateSelfSignedCertKey(host, certLifetime)
 	if err != nil {
 		return nil, fmt.Errorf("generate the webhook certificate: %w", err)
 	}

@@ -65,7 +65,7 @@ func newPeeringCache(client peeringclient.Peerings, changed func()) *informer.Ca
 func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 	out := map[string][]address.Alias{}
 	for _, p := range peerings {
-		if p.Spec.Borrow == nil || !network.Joined(&p.Spec) || p.Spec.Tunnel.Remote == nil {
+		if p.Spec.Borrow == nil || !network.HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil {
 			continue
 		}
 		// In a flat network, pods have addresses in the CIDRs of nodes.
@@ -74,7 +74,7 @@ func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 			kind = v1alpha1.RangePods
 		}
 		node := v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)
-		for _, a := range network.PeerSeen(&p.Spec) {
+		for _, a := range network.PeerAliases(&p.Spec) {
 			if a.Range != a.As && slices.Contains(cidrs, v1alpha1.NetworkRange{CIDR: a.Range.String(), Kind: kind}) {
 				out[node] = append(out[node], a)
 			}

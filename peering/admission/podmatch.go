@@ -40,11 +40,11 @@ func (s *Server) podMatches(now time.Time) []podMatch {
 	for _, keepSelectors := range []func(policy.Set) bool{
 		func(policy.Set) bool { return true }, policy.Set.Strict, func(policy.Set) bool { return false },
 	} {
-		partitions := make(map[string][]policy.Need, len(governed))
+		partitions := make(map[string][]policy.Partition, len(governed))
 		for namespace, set := range governed {
-			partitions[namespace] = []policy.Need{{Strict: set.Strict()}}
+			partitions[namespace] = []policy.Partition{{Strict: set.Strict()}}
 			if keepSelectors(set) {
-				partitions[namespace] = set.Needs(slices.Contains(announced, namespace))
+				partitions[namespace] = set.Partitions(slices.Contains(announced, namespace))
 			}
 		}
 		if out = groupPartitions(partitions); len(out) <= maxPodWebhooks && estimateSize(out) <= maxConfigBytes {
@@ -67,7 +67,7 @@ func estimateSize(matches []podMatch) int {
 }
 
 // groupPartitions merges namespaces with the same partition into one podMatch.
-func groupPartitions(partitions map[string][]policy.Need) []podMatch {
+func groupPartitions(partitions map[string][]policy.Partition) []podMatch {
 	byName := map[string]*podMatch{}
 	for _, namespace := range slices.Sorted(maps.Keys(partitions)) {
 		for _, n := range partitions[namespace] {
@@ -87,7 +87,7 @@ func groupPartitions(partitions map[string][]policy.Need) []podMatch {
 }
 
 // webhookName returns a webhook name that depends only on the partition's selector and failure policy.
-func webhookName(n policy.Need) string {
+func webhookName(n policy.Partition) string {
 	name := "steer"
 	if n.Strict {
 		name = "steer-or-wait"

@@ -135,7 +135,7 @@ func (s *Server) Ready() bool {
 
 // Drain prepares for shutdown. The server keeps serving, but closes each connection after its response. Otherwise a
 // request could race with the closing of an idle connection, and its pod be rejected.
-func (s *Server) Leave() { s.draining.Store(true) }
+func (s *Server) Drain() { s.draining.Store(true) }
 
 // Run serves until ctx is done, then finishes the requests in flight.
 func (s *Server) Run(ctx context.Context) {
@@ -152,9 +152,9 @@ func (s *Server) Run(ctx context.Context) {
 	mux.HandleFunc("POST "+sharePath+"{key}", s.handleShare)
 	err := httpserver.Run(ctx, s.listener, httpserver.Config{
 		// the API server retries slower requests on another replica
-		Handler: mux, Log: s.cfg.Log.Named("webhook"), Leave: shutdownTimeout,
+		Handler: mux, Log: s.cfg.Log.Named("webhook"), ShutdownTimeout: shutdownTimeout,
 		Limits: httpserver.Limits{
-			Read: webhookTimeoutSeconds * time.Second, Write: 2 * webhookTimeoutSeconds * time.Second, Idle: idleTimeout, MaxHeader: maxHeaderBytes, Connections: maxConnections,
+			ReadTimeout: webhookTimeoutSeconds * time.Second, WriteTimeout: 2 * webhookTimeoutSeconds * time.Second, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes, MaxConns: maxConnections,
 		},
 		TLS: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: s.cert.getCertificate},
 	})

@@ -26,7 +26,7 @@ const (
 
 // EnforceShares checks tenant pods against shares until ctx is done, and keeps the share webhook registered while there
 // are tenants. Only the leader runs it. It leaves the configuration in place.
-func (s *Server) Judge(ctx context.Context, shares Shares) {
+func (s *Server) EnforceShares(ctx context.Context, shares Shares) {
 	s.shares.Store(&shares)
 	defer s.shares.Store(nil)
 	ticker := time.NewTicker(tenantPollInterval)

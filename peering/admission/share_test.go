@@ -253,7 +253,7 @@ func TestEnforceShares(t *testing.T) {
 	l.lends.Store(true)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); leader.Judge(ctx, l) }()
+	go func() { defer close(done); leader.EnforceShares(ctx, l) }()
 	registered := func(want int) []admissionregistrationv1.ValidatingWebhook {
 		t.Helper()
 		for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) {

@@ -25,7 +25,7 @@ func port(name string, number int32) mcs.ServicePort {
 }
 
 // clusterExport returns a cluster's export of shop/web, created at the given hour of a fixed day.
-func clusterExport(cluster string, hour int, change func(*Export)) From {
+func clusterExport(cluster string, hour int, change func(*Export)) ClusterExport {
 	e := Export{
 		Namespace: "shop", Name: "web", Created: metav1.Date(2026, 1, 2, hour, 0, 0, 0, time.UTC), Type: mcs.ClusterSetIP,
 		Ports: []mcs.ServicePort{port("http", 80)}, IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol},
@@ -33,7 +33,7 @@ func clusterExport(cluster string, hour int, change func(*Export)) From {
 	if change != nil {
 		change(&e)
 	}
-	return From{Cluster: cluster, Export: e}
+	return ClusterExport{Cluster: cluster, Export: e}
 }
 
 // slice returns a Slice with one endpoint and one port.
@@ -108,7 +108,7 @@ func TestMerge_Conflicts(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := Merge([]From{clusterExport("west", 2, row.newer), clusterExport("east", 1, row.older)})
+			got := Merge([]ClusterExport{clusterExport("west", 2, row.newer), clusterExport("east", 1, row.older)})
 			reason := ""
 			if got.Conflict != nil {
 				if reason = got.Conflict.Reason; !strings.Contains(got.Conflict.Message, "of cluster east, the oldest export") {
@@ -131,14 +131,14 @@ func TestMerge_Conflicts(t *testing.T) {
 func TestMerge_Age(t *testing.T) {
 	headless := func(e *Export) { e.Type = mcs.Headless }
 	a, b := clusterExport("a", 1, headless), clusterExport("b", 1, nil)
-	if one, other := Merge([]From{a, b}), Merge([]From{b, a}); one.Spec.Type != mcs.Headless || other.Spec.Type != mcs.Headless {
+	if one, other := Merge([]ClusterExport{a, b}), Merge([]ClusterExport{b, a}); one.Spec.Type != mcs.Headless || other.Spec.Type != mcs.Headless {
 		t.Errorf("%s and %s, want both %s", one.Spec.Type, other.Spec.Type, mcs.Headless)
 	}
 }
 
 // An import has the ports of all exports, and each port routes to every cluster that exports it.
 func TestMerge_Ports(t *testing.T) {
-	got := Merge([]From{
+	got := Merge([]ClusterExport{
 		clusterExport("east", 1, func(e *Export) {
 			e.Ports, e.Slices = []mcs.ServicePort{port("", 80)}, []Slice{slice("e", "10.1.0.1", "", 8080)}
 		}),
@@ -177,7 +177,7 @@ func TestNewExport(t *testing.T) {
 		"load balancer":  {service(corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, ClusterIP: "10.0.0.1"}), "", mcs.ClusterSetIP},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, refusal := Of(export, row.service, nil)
+			got, refusal := NewExport(export, row.service, nil)
 			if refusal == nil {
 				refusal = &Refusal{}
 			}
@@ -193,7 +193,7 @@ func TestNewExport(t *testing.T) {
 func TestObjects(t *testing.T) {
 	long := strings.Repeat("n", 63)
 	change := func(e *Export) { e.Name, e.Slices = long, []Slice{slice("e", "10.1.0.1", "http", 8080)} }
-	merged := Merge([]From{clusterExport("east", 1, change), clusterExport("west", 2, change)})
+	merged := Merge([]ClusterExport{clusterExport("east", 1, change), clusterExport("west", 2, change)})
 	object := merged.ServiceImport([]string{"10.96.0.9"})
 	object.UID = "1"
 	service := merged.Service(object)
@@ -236,18 +236,18 @@ func TestTranslate(t *testing.T) {
 	e := clusterExport("west", 1, func(e *Export) {
 		e.Slices = []Slice{slice("a", "10.1.0.1", "http", 80), slice("b", "192.0.2.1", "http", 80)}
 	}).Export
-	got := e.Seen(translate, false)
+	got := e.Translate(translate, false)
 	if got.Slices[0].Endpoints[0].Addresses[0] != "100.64.0.1" || len(got.Slices[1].Endpoints) != 0 || e.Slices[0].Endpoints[0].Addresses[0] != "10.1.0.1" {
 		t.Errorf("%+v of %+v", got.Slices, e.Slices)
 	}
-	if ready := e.Seen(translate, true).Slices[0].Endpoints[0].Conditions.Ready; ready == nil || *ready {
+	if ready := e.Translate(translate, true).Slices[0].Endpoints[0].Conditions.Ready; ready == nil || *ready {
 		t.Error("an unreachable endpoint is ready")
 	}
 }
 
 func TestValidate(t *testing.T) {
 	good := clusterExport("west", 1, func(e *Export) { e.Slices = []Slice{slice("a", "10.1.0.1", "http", 80)} }).Export
-	if err := Sound(good); err != nil {
+	if err := Validate(good); err != nil {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(*Export){
@@ -282,7 +282,7 @@ func TestValidate(t *testing.T) {
 		"no address":            func(e *Export) { e.Slices[0].Endpoints[0].Addresses = nil },
 		"names as addresses":    func(e *Export) { e.Slices[0].AddressType = discoveryv1.AddressTypeFQDN },
 		"an endpoint's port":    func(e *Export) { e.Slices[0].Ports[0].Port = ptr.To[int32](-1) },
-		"too many endpoints":    func(e *Export) { e.Slices[0].Endpoints = make([]discoveryv1.Endpoint, MostEndpoints+1) },
+		"too many endpoints":    func(e *Export) { e.Slices[0].Endpoints = make([]discoveryv1.Endpoint, MaxEndpoints+1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			text, err := json.Marshal(good)
@@ -294,8 +294,8 @@ func TestValidate(t *testing.T) {
 				t.Fatal(err)
 			}
 			change(&bad)
-			if err := Sound(bad); !errors.Is(err, ErrUnsound) {
-				t.Errorf("%v, want %v", err, ErrUnsound)
+			if err := Validate(bad); !errors.Is(err, ErrInvalidExport) {
+				t.Errorf("%v, want %v", err, ErrInvalidExport)
 			}
 		})
 	}
@@ -314,12 +314,12 @@ func TestIncludesNamespace(t *testing.T) {
 		"listed system namespace": {[]string{"*", "kube-system"}, "kube-system", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := Exchanged(row.namespaces, row.namespace); got != row.want {
+			if got := IncludesNamespace(row.namespaces, row.namespace); got != row.want {
 				t.Errorf("%v, want %v", got, row.want)
 			}
 		})
 	}
-	if !MayReach("", "west") || !MayReach(" far, west", "west") || MayReach("far", "west") {
+	if !IsExportedTo("", "west") || !IsExportedTo(" far, west", "west") || IsExportedTo("far", "west") {
 		t.Error("want the peers in the annotation, or all peers if it is empty")
 	}
 }

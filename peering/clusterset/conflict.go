@@ -62,12 +62,14 @@ func conflictFields() []conflictField {
 }
 
 // findConflict compares the exports with the first, which is the oldest, and describes what the import drops.
-func findConflict(exports []From) *Conflict {
+func findConflict(exports []ClusterExport) *Conflict {
 	var reasons, messages []string
 	oldest := exports[0]
 	for _, p := range conflictFields() {
 		applies := func(e Export) bool { return p.appliesTo == nil || p.appliesTo(e) }
-		value := func(from From) string { return cmp.Or(abbreviate(p.text(from.Export)), "none") + " of " + from.title() }
+		value := func(from ClusterExport) string {
+			return cmp.Or(abbreviate(p.text(from.Export)), "none") + " of " + from.title()
+		}
 		var differing []string
 		for _, from := range exports[1:] {
 			if applies(oldest.Export) && applies(from.Export) && p.text(from.Export) != p.text(oldest.Export) {
@@ -93,7 +95,7 @@ func findConflict(exports []From) *Conflict {
 }
 
 // portOutcome describes what mergePorts drops of each export.
-func portOutcome(exports []From) string {
+func portOutcome(exports []ClusterExport) string {
 	merged := mergePorts(exports)
 	var dropped []string
 	for _, from := range exports {

@@ -73,7 +73,7 @@ func Weight(ready, total, current int) int {
 }
 
 // Records returns the weighted records that point a public name at a cluster.
-func Records(name, cluster string, to Outside, weight int, properties []Property) []Record {
+func Records(name, cluster string, to ExternalTarget, weight int, properties []Property) []Record {
 	targets := map[string][]string{}
 	for _, a := range to.Addresses {
 		addressType := "A"

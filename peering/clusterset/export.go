@@ -54,14 +54,14 @@ type Slice struct {
 }
 
 // ClusterExport is an Export with its source cluster.
-type From struct {
+type ClusterExport struct {
 	Cluster string // name in the cluster set, see Name
 	Export  Export
 	// Title names the cluster in messages, such as "this cluster" or "cluster west". The default is "cluster ID".
 	Title string
 }
 
-func (f From) title() string { return cmp.Or(f.Title, "cluster "+f.Cluster) }
+func (f ClusterExport) title() string { return cmp.Or(f.Title, "cluster "+f.Cluster) }
 
 func servicePort(p corev1.ServicePort) mcs.ServicePort {
 	return mcs.ServicePort{Name: p.Name, Protocol: cmp.Or(p.Protocol, corev1.ProtocolTCP), AppProtocol: p.AppProtocol, Port: p.Port}
@@ -86,7 +86,7 @@ type Refusal struct {
 }
 
 // NewExport builds the export of the Service that a ServiceExport names. service is nil if it does not exist.
-func Of(export *mcs.ServiceExport, service *corev1.Service, endpoints []*discoveryv1.EndpointSlice) (Export, *Refusal) {
+func NewExport(export *mcs.ServiceExport, service *corev1.Service, endpoints []*discoveryv1.EndpointSlice) (Export, *Refusal) {
 	if service == nil {
 		return Export{}, &Refusal{mcs.ServiceExportReasonNoService, "there is no Service " + export.Name + " in this namespace: it will be exported once it exists"}
 	}
@@ -112,14 +112,14 @@ func Of(export *mcs.ServiceExport, service *corev1.Service, endpoints []*discove
 	}
 	slices.SortFunc(e.Slices, func(a, b Slice) int { return strings.Compare(a.Name, b.Name) })
 	if names, _ := PublicNames(export); len(names) > 0 {
-		e.Public = ReadyIn(e.Slices)
+		e.Public = CountReadyPods(e.Slices)
 	}
 	return e, nil
 }
 
 // WithoutLocalFields drops the endpoint fields that are meaningful only in the exporting cluster: node names, target
 // references and topology hints.
-func (e Export) ForOthers() Export {
+func (e Export) WithoutLocalFields() Export {
 	e.Slices = slices.Clone(e.Slices)
 	for i := range e.Slices {
 		endpoints := slices.Clone(e.Slices[i].Endpoints)
@@ -133,7 +133,7 @@ func (e Export) ForOthers() Export {
 
 // Translate maps the endpoints' addresses to their aliases in this cluster, and drops those without an alias. If
 // unreachable is true, all endpoints are marked not ready.
-func (e Export) Seen(translate func(netip.Addr) (netip.Addr, bool), unreachable bool) Export {
+func (e Export) Translate(translate func(netip.Addr) (netip.Addr, bool), unreachable bool) Export {
 	e.Slices = slices.Clone(e.Slices)
 	for i := range e.Slices {
 		var endpoints []discoveryv1.Endpoint
@@ -154,7 +154,7 @@ func (e Export) Seen(translate func(netip.Addr) (netip.Addr, bool), unreachable 
 			}
 		}
 		if unreachable {
-			endpoints = Lost(endpoints)
+			endpoints = MarkNotReady(endpoints)
 		}
 		e.Slices[i].Endpoints, e.Slices[i].Origins = endpoints, origins
 	}
@@ -162,7 +162,7 @@ func (e Export) Seen(translate func(netip.Addr) (netip.Addr, bool), unreachable 
 }
 
 // MarkNotReady returns a copy of the endpoints that are neither ready nor serving.
-func Lost(endpoints []discoveryv1.Endpoint) []discoveryv1.Endpoint {
+func MarkNotReady(endpoints []discoveryv1.Endpoint) []discoveryv1.Endpoint {
 	out, no := slices.Clone(endpoints), false
 	for i := range out {
 		out[i].Conditions = discoveryv1.EndpointConditions{Ready: &no, Serving: &no, Terminating: out[i].Conditions.Terminating}
@@ -172,7 +172,7 @@ func Lost(endpoints []discoveryv1.Endpoint) []discoveryv1.Endpoint {
 
 // IsExportedTo reports whether a value of the annotation spillway.dev/export-to includes a peer. An empty value
 // includes all peers.
-func MayReach(annotation, peer string) bool {
+func IsExportedTo(annotation, peer string) bool {
 	if strings.TrimSpace(annotation) == "" {
 		return true
 	}
@@ -181,7 +181,7 @@ func MayReach(annotation, peer string) bool {
 
 // IncludesNamespace reports whether a Peering's namespace list includes a namespace. "*" matches all but the system
 // namespaces.
-func Exchanged(namespaces []string, namespace string) bool {
+func IncludesNamespace(namespaces []string, namespace string) bool {
 	if slices.Contains(namespaces, namespace) {
 		return true
 	}

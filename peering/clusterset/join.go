@@ -124,15 +124,15 @@ const JoinShare = "Share"
 // JoinedSlices returns the EndpointSlices that add the endpoints of other clusters to a local Service. own is the name
 // of this cluster, and local are the Service's own slices. With JoinFallback, remote endpoints are ready only while no
 // local one is.
-func (i Import) Usual(service *corev1.Service, own string, local []*discoveryv1.EndpointSlice) []*discoveryv1.EndpointSlice {
+func (i Import) JoinedSlices(service *corev1.Service, own string, local []*discoveryv1.EndpointSlice) []*discoveryv1.EndpointSlice {
 	sharing := SharingOf(service)
 	if sharing.Join == "" || service.Spec.Type == corev1.ServiceTypeExternalName {
 		return nil
 	}
-	i.Slices = slices.DeleteFunc(i.remoteSlices(own), func(s SliceFrom) bool { // a share must not count unusable endpoints
+	i.Slices = slices.DeleteFunc(i.remoteSlices(own), func(s ClusterSlice) bool { // a share must not count unusable endpoints
 		return service.Spec.ClusterIP != corev1.ClusterIPNone && len(s.Ports) > 0 && len(joinedPorts(s.Ports, i.Spec.Ports, service.Spec.Ports)) == 0
 	})
-	ready, selected := Ready(local), map[string]bool(nil)
+	ready, selected := CountReady(local), map[string]bool(nil)
 	if sharing.Join == JoinShare && ready > 0 {
 		selected = selectRemoteEndpoints(i.Slices, local, sharing.Share)
 	}
@@ -141,7 +141,7 @@ func (i Import) Usual(service *corev1.Service, own string, local []*discoveryv1.
 	for _, s := range i.Slices {
 		endpoints := s.Endpoints
 		if sharing.Join == v1alpha1.JoinFallback && ready > 0 {
-			endpoints = Lost(endpoints)
+			endpoints = MarkNotReady(endpoints)
 		}
 		endpoints = hints.apply(keepReady(endpoints, selected), s.Cluster)
 		out = append(out, &discoveryv1.EndpointSlice{
@@ -160,12 +160,12 @@ func (i Import) Usual(service *corev1.Service, own string, local []*discoveryv1.
 }
 
 // remoteSlices returns the slices of other clusters that have endpoints.
-func (i Import) remoteSlices(own string) []SliceFrom {
-	return slices.DeleteFunc(slices.Clone(i.Slices), func(s SliceFrom) bool { return s.Cluster == own || len(s.Endpoints) == 0 })
+func (i Import) remoteSlices(own string) []ClusterSlice {
+	return slices.DeleteFunc(slices.Clone(i.Slices), func(s ClusterSlice) bool { return s.Cluster == own || len(s.Endpoints) == 0 })
 }
 
 // CountReady returns the number of ready endpoints.
-func Ready(all []*discoveryv1.EndpointSlice) int {
+func CountReady(all []*discoveryv1.EndpointSlice) int {
 	n := 0
 	for _, s := range all {
 		n += len(readyEndpoints(s.Endpoints))

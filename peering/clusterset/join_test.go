@@ -48,21 +48,21 @@ func TestJoinedSlices_ReadyRemoteEndpoints(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Annotations: map[string]string{v1alpha1.AnnotationJoin: row.join}}}
 			local := []*discoveryv1.EndpointSlice{{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: endpoints(1, row.local, false)}}
-			merged := Import{Namespace: "shop", Name: "web", Slices: []SliceFrom{
+			merged := Import{Namespace: "shop", Name: "web", Slices: []ClusterSlice{
 				{"east", Slice{Name: "own", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: local[0].Endpoints}},
 				{"west", Slice{Name: "w", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: endpoints(2, row.remote, false)}},
 			}}
-			got := merged.Usual(service, "east", local)
+			got := merged.JoinedSlices(service, "east", local)
 			if row.want < 0 {
 				if got != nil {
 					t.Errorf("%d slices, want none", len(got))
 				}
 				return
 			}
-			if len(got) != 1 || Ready(got) != row.want || len(got[0].Endpoints) != row.remote {
-				t.Fatalf("%d of %d endpoints are ready, want %d", Ready(got), len(got[0].Endpoints), row.want)
+			if len(got) != 1 || CountReady(got) != row.want || len(got[0].Endpoints) != row.remote {
+				t.Fatalf("%d of %d endpoints are ready, want %d", CountReady(got), len(got[0].Endpoints), row.want)
 			}
-			if diff := cmp.Diff(got, merged.Usual(service, "east", local)); diff != "" {
+			if diff := cmp.Diff(got, merged.JoinedSlices(service, "east", local)); diff != "" {
 				t.Errorf("a second call returns other slices: %s", diff)
 			}
 		})
@@ -74,11 +74,11 @@ func TestJoinedSlices_TopologyHints(t *testing.T) {
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Annotations: map[string]string{v1alpha1.AnnotationJoin: "Always"}}}
 	remote := endpoints(2, 2, false)
 	remote[1].Zone = nil
-	merged := Import{Name: "web", Slices: []SliceFrom{{"west", Slice{Name: "w", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: remote}}}}
+	merged := Import{Name: "web", Slices: []ClusterSlice{{"west", Slice{Name: "w", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: remote}}}}
 	for hinted, want := range map[bool][]string{true: {"a", "west"}, false: {"", ""}} {
 		local := []*discoveryv1.EndpointSlice{{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: endpoints(1, 2, hinted)}}
 		var zones []string
-		for _, e := range merged.Usual(service, "east", local)[0].Endpoints {
+		for _, e := range merged.JoinedSlices(service, "east", local)[0].Endpoints {
 			zone := ""
 			if e.Hints != nil {
 				zone = e.Hints.ForZones[0].Name

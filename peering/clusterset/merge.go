@@ -18,7 +18,7 @@ type Import struct {
 	// Clusters are the exporting clusters, sorted.
 	Clusters []string
 	// Slices hold the endpoints, with the port names of Spec. See droppedPortPrefix for other ports.
-	Slices []SliceFrom
+	Slices []ClusterSlice
 	// Types has the type of each cluster's export, which Spec.Type may override.
 	Types map[string]mcs.ServiceImportType
 	// Conflict is nil if the exports agree.
@@ -26,15 +26,15 @@ type Import struct {
 }
 
 // ClusterSlice is a Slice with its source cluster.
-type SliceFrom struct {
+type ClusterSlice struct {
 	Cluster string
 	Slice
 }
 
 // Merge merges one or more exports of the same name. The oldest export wins conflicts.
-func Merge(exports []From) Import {
+func Merge(exports []ClusterExport) Import {
 	exports = slices.Clone(exports)
-	slices.SortFunc(exports, func(a, b From) int {
+	slices.SortFunc(exports, func(a, b ClusterExport) int {
 		if c := a.Export.Created.Time.Compare(b.Export.Created.Time); c != 0 {
 			return c
 		}
@@ -57,7 +57,7 @@ func Merge(exports []From) Import {
 		out.Clusters, out.Types[from.Cluster] = append(out.Clusters, from.Cluster), from.Export.Type
 		for _, s := range from.Export.Slices {
 			s.Ports = importedPorts(s.Ports, from.Export.Ports, ports)
-			out.Slices = append(out.Slices, SliceFrom{from.Cluster, s})
+			out.Slices = append(out.Slices, ClusterSlice{from.Cluster, s})
 		}
 	}
 	slices.Sort(out.Clusters)
@@ -65,7 +65,7 @@ func Merge(exports []From) Import {
 }
 
 // mergeIPFamilies returns the union of the exports' IP families, in the order of the exports.
-func mergeIPFamilies(exports []From) []corev1.IPFamily {
+func mergeIPFamilies(exports []ClusterExport) []corev1.IPFamily {
 	var out []corev1.IPFamily
 	for _, from := range exports {
 		for _, f := range from.Export.IPFamilies {

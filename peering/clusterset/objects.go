@@ -155,7 +155,7 @@ func setHostnames(endpoints []discoveryv1.Endpoint, origins map[string]string) {
 
 // hostnameSlice copies a slice of a headless import for the derived Service, with hostnames that are unique across
 // clusters. The copy lacks the MCS labels, so MCS clients do not see the endpoints twice.
-func (i Import) hostnameSlice(slice *discoveryv1.EndpointSlice, from SliceFrom) *discoveryv1.EndpointSlice {
+func (i Import) hostnameSlice(slice *discoveryv1.EndpointSlice, from ClusterSlice) *discoveryv1.EndpointSlice {
 	out := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: slice.Namespace, Name: slice.Name + "-named", OwnerReferences: slice.OwnerReferences,

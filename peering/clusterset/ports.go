@@ -31,7 +31,7 @@ func hasPortName(ports []mcs.ServicePort, name string) bool {
 
 // mergePorts returns the union of the ports of exports, which are sorted by age. As KEP-1645 requires, neither a name
 // nor a protocol and number occurs twice: the older export wins.
-func mergePorts(exports []From) []mcs.ServicePort {
+func mergePorts(exports []ClusterExport) []mcs.ServicePort {
 	out := []mcs.ServicePort{}
 	for _, from := range exports {
 		for _, p := range from.Export.Ports {

@@ -14,7 +14,7 @@ import (
 )
 
 // exportWithPort returns an export of one port, whose target port is 1000 higher.
-func exportWithPort(cluster string, hour int, p mcs.ServicePort) From {
+func exportWithPort(cluster string, hour int, p mcs.ServicePort) ClusterExport {
 	return clusterExport(cluster, hour, func(e *Export) {
 		e.Ports, e.Slices = []mcs.ServicePort{p}, []Slice{slice(cluster, fmt.Sprintf("10.%d.0.1", hour), p.Name, p.Port+1000)}
 	})
@@ -53,14 +53,14 @@ func TestMerge_MatchesPortsByProtocolAndNumber(t *testing.T) {
 		"identical":                 {port("http", 80), port("http", 80), both},
 	} {
 		t.Run(name, func(t *testing.T) {
-			merged := Merge([]From{exportWithPort("home", 1, row.home), exportWithPort("peer", 2, row.peer)})
+			merged := Merge([]ClusterExport{exportWithPort("home", 1, row.home), exportWithPort("peer", 2, row.peer)})
 			if diff := cmp.Diff([]mcs.ServicePort{row.home}, merged.Spec.Ports); diff != "" {
 				t.Errorf("ports (-want +got): %s", diff)
 			}
 			if diff := cmp.Diff(row.want, backends(row.home.Name, merged.EndpointSlices(merged.ServiceImport(nil), "home", ""))); diff != "" {
 				t.Errorf("backends of the import (-want +got): %s", diff)
 			}
-			if got := backends(row.home.Name, merged.Usual(joinedService(row.home.Name, 80), "home", nil)); len(got) != len(row.want)-1 {
+			if got := backends(row.home.Name, merged.JoinedSlices(joinedService(row.home.Name, 80), "home", nil)); len(got) != len(row.want)-1 {
 				t.Errorf("the joined Service has the remote backends %v", got)
 			}
 		})
@@ -70,10 +70,10 @@ func TestMerge_MatchesPortsByProtocolAndNumber(t *testing.T) {
 // A port that loses a conflict still serves a joined Service with its number, also after a restart has rebuilt the
 // export from the import.
 func TestJoinedSlices_DroppedPort(t *testing.T) {
-	merged := Merge([]From{exportWithPort("west", 1, port("http", 80)), exportWithPort("north", 2, port("http", 8080))})
-	rebuilt := Merge([]From{{Cluster: "north", Export: Export{Ports: merged.Spec.Ports, Slices: []Slice{merged.Slices[1].Slice}}}})
+	merged := Merge([]ClusterExport{exportWithPort("west", 1, port("http", 80)), exportWithPort("north", 2, port("http", 8080))})
+	rebuilt := Merge([]ClusterExport{{Cluster: "north", Export: Export{Ports: merged.Spec.Ports, Slices: []Slice{merged.Slices[1].Slice}}}})
 	for _, i := range []Import{merged, rebuilt} {
-		if diff := cmp.Diff(map[string]int32{"10.2.0.1": 9080}, backends("http", i.Usual(joinedService("http", 8080), "home", nil))); diff != "" {
+		if diff := cmp.Diff(map[string]int32{"10.2.0.1": 9080}, backends("http", i.JoinedSlices(joinedService("http", 8080), "home", nil))); diff != "" {
 			t.Errorf("backends (-want +got): %s", diff)
 		}
 	}
@@ -99,7 +99,7 @@ func TestMerge_ConflictMessages(t *testing.T) {
 	} {
 		own, peer := clusterExport("id-1", 1, nil), clusterExport("id-2", 2, change)
 		own.Title, peer.Title = "this cluster", "cluster cloud"
-		if got := Merge([]From{own, peer}).Conflict.Message; got != want {
+		if got := Merge([]ClusterExport{own, peer}).Conflict.Message; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}

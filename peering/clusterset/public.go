@@ -48,14 +48,14 @@ func isPublicName(name string) bool {
 }
 
 // ExternalTarget is the target of a public DNS name: either addresses or a host name.
-type Outside struct {
+type ExternalTarget struct {
 	Addresses []netip.Addr // sorted
 	Host      string
 }
 
 // ExternalTargetOf returns the target for a public name of a Service: the Service's load balancer and external IPs, or
 // else the load balancers of the Ingresses that route the name to the Service.
-func OutsideOf(name string, service *corev1.Service, ingresses []*networkingv1.Ingress) Outside {
+func ExternalTargetOf(name string, service *corev1.Service, ingresses []*networkingv1.Ingress) ExternalTarget {
 	candidates := append([]string{}, service.Spec.ExternalIPs...)
 	for _, i := range service.Status.LoadBalancer.Ingress {
 		candidates = append(candidates, i.IP, i.Hostname)
@@ -77,8 +77,8 @@ func OutsideOf(name string, service *corev1.Service, ingresses []*networkingv1.I
 
 // parseTarget picks the addresses among the candidates, or else one host name other than name itself. DNS allows only
 // one CNAME record, and no address records next to it.
-func parseTarget(name string, candidates []string) Outside {
-	var out Outside
+func parseTarget(name string, candidates []string) ExternalTarget {
+	var out ExternalTarget
 	var hosts []string
 	for _, text := range candidates {
 		if a, err := netip.ParseAddr(text); err == nil {
@@ -139,7 +139,7 @@ func Backends(ingress *networkingv1.Ingress) []string {
 
 // CountReadyPods returns the number of ready endpoints in the largest address family. A dual-stack pod is in the slices
 // of both families.
-func ReadyIn(all []Slice) int {
+func CountReadyPods(all []Slice) int {
 	count := map[discoveryv1.AddressType]int{}
 	largest := 0
 	for _, s := range all {
@@ -154,10 +154,10 @@ func ReadyIn(all []Slice) int {
 }
 
 // PublicEndpoints returns the number of ready endpoints in all clusters that give the Service a public name.
-func PublicEndpoints(all []From) int {
+func PublicEndpoints(all []ClusterExport) int {
 	count := 0
 	for _, from := range all {
-		count += max(0, min(from.Export.Public, MostEndpoints)) // the value comes from a peer and is not trusted
+		count += max(0, min(from.Export.Public, MaxEndpoints)) // the value comes from a peer and is not trusted
 	}
 	return count
 }

@@ -96,7 +96,7 @@ func TestExternalTargetOf(t *testing.T) {
 		"Ingress for another Service": {&corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "db"}}, ingress(""), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := OutsideOf("shop.example.com", row.service, row.ingresses)
+			got := ExternalTargetOf("shop.example.com", row.service, row.ingresses)
 			var all []string
 			for _, a := range got.Addresses {
 				all = append(all, a.String())
@@ -147,18 +147,18 @@ func TestPublicEndpoints(t *testing.T) {
 	second := slice.DeepCopy()
 	second.AddressType = discoveryv1.AddressTypeIPv6
 	service := &corev1.Service{Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1"}}
-	home, _ := Of(annotatedExport(v1alpha1.AnnotationDNSName, "shop.example.com"), service, []*discoveryv1.EndpointSlice{slice, second})
-	private, _ := Of(annotatedExport("a", "b"), service, []*discoveryv1.EndpointSlice{slice})
+	home, _ := NewExport(annotatedExport(v1alpha1.AnnotationDNSName, "shop.example.com"), service, []*discoveryv1.EndpointSlice{slice, second})
+	private, _ := NewExport(annotatedExport("a", "b"), service, []*discoveryv1.EndpointSlice{slice})
 	home.Slices = nil
-	if got := PublicEndpoints([]From{{Cluster: "home", Export: home}, {Cluster: "west", Export: private}, {Cluster: "far", Export: Export{Public: -7}}}); got != 2 {
+	if got := PublicEndpoints([]ClusterExport{{Cluster: "home", Export: home}, {Cluster: "west", Export: private}, {Cluster: "far", Export: Export{Public: -7}}}); got != 2 {
 		t.Errorf("%d endpoints, want 2", got)
 	}
 }
 
 // Records round-trip through a DNSEndpoint, and only changes to a non-zero weight can wait.
 func TestRecords(t *testing.T) {
-	to := func(service corev1.ServiceSpec) Outside {
-		return OutsideOf("shop.example.com", &corev1.Service{Spec: service}, nil)
+	to := func(service corev1.ServiceSpec) ExternalTarget {
+		return ExternalTargetOf("shop.example.com", &corev1.Service{Spec: service}, nil)
 	}
 	both := to(corev1.ServiceSpec{ExternalIPs: []string{"192.0.2.1", "2001:db8::1"}})
 	health := []Property{{"aws/health-check-id", "7"}}
@@ -177,7 +177,7 @@ func TestRecords(t *testing.T) {
 	if diff := cmp.Diff(have, RecordsOf(object)); diff != "" || WeightOf(have) != 3 || object.GetOwnerReferences()[0].UID != "1" {
 		t.Errorf("%+v: %s", object, diff)
 	}
-	if host := Records("shop.example.com", "east", Outside{Host: "a.example.net"}, 1, nil); len(host) != 1 || host[0].RecordType != "CNAME" {
+	if host := Records("shop.example.com", "east", ExternalTarget{Host: "a.example.net"}, 1, nil); len(host) != 1 || host[0].RecordType != "CNAME" {
 		t.Errorf("%+v", host)
 	}
 	for name, row := range map[string]struct {

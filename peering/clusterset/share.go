@@ -11,7 +11,7 @@ import (
 // selectRemoteEndpoints picks enough remote endpoints to receive about percent of the requests, given that kube-proxy
 // balances evenly over endpoints. It returns their first addresses. The selection is stable while the endpoints do not
 // change.
-func selectRemoteEndpoints(remote []SliceFrom, local []*discoveryv1.EndpointSlice, percent int) map[string]bool {
+func selectRemoteEndpoints(remote []ClusterSlice, local []*discoveryv1.EndpointSlice, percent int) map[string]bool {
 	out := map[string]bool{}
 	for _, family := range []discoveryv1.AddressType{discoveryv1.AddressTypeIPv4, discoveryv1.AddressTypeIPv6} {
 		localReady, candidates := 0, map[string]string{}
@@ -59,7 +59,7 @@ func keepReady(endpoints []discoveryv1.Endpoint, selected map[string]bool) []dis
 	out := slices.Clone(endpoints)
 	for i := range out {
 		if !selected[out[i].Addresses[0]] {
-			out[i] = Lost(out[i : i+1])[0]
+			out[i] = MarkNotReady(out[i : i+1])[0]
 		}
 	}
 	return out
@@ -71,7 +71,7 @@ type topologyHints struct{ zones, nodes bool }
 
 // commonHints returns the kinds of hints that all ready endpoints have.
 func commonHints(all []*discoveryv1.EndpointSlice) topologyHints {
-	out := topologyHints{Ready(all) > 0, Ready(all) > 0}
+	out := topologyHints{CountReady(all) > 0, CountReady(all) > 0}
 	for _, s := range all {
 		for _, e := range readyEndpoints(s.Endpoints) {
 			out.zones = out.zones && e.Hints != nil && len(e.Hints.ForZones) > 0

@@ -20,7 +20,7 @@ func (s *Size) Add(endpoints []discoveryv1.Endpoint) {
 }
 
 // MaxSize returns the largest export that a cluster imports in full.
-func MaxSize() Size { return Size{Slices: 200, Addresses: MostEndpoints} }
+func MaxSize() Size { return Size{Slices: 200, Addresses: MaxEndpoints} }
 
 // Truncate cuts an export down to a size, and returns how many endpoints it omits. Ready endpoints come first, then the order of the slices counts,
 // so the choice is stable while the export is.

@@ -17,7 +17,7 @@ import (
 )
 
 // MaxEndpoints limits the endpoints of an export, which must fit into one ConfigMap.
-const MostEndpoints = 5000
+const MaxEndpoints = 5000
 
 // maxPorts is the API's limit for an EndpointSlice.
 const maxPorts = 100
@@ -35,13 +35,13 @@ const maxEndpointsPerSlice = 1000
 const maxAddresses = 100
 
 // ErrInvalidExport means that an export does not describe a valid Service.
-var ErrUnsound = errors.New("invalid export")
+var ErrInvalidExport = errors.New("invalid export")
 
 // Validate returns an ErrInvalidExport if the API server would reject the objects built from an export. Exports are
 // merged, so an invalid one would otherwise block the exports of other clusters.
-func Sound(e Export) error {
+func Validate(e Export) error {
 	invalid := func(format string, args ...any) error {
-		return fmt.Errorf("%w: "+format, append([]any{ErrUnsound}, args...)...)
+		return fmt.Errorf("%w: "+format, append([]any{ErrInvalidExport}, args...)...)
 	}
 	switch {
 	case len(validation.IsDNS1123Label(e.Namespace)) > 0:
@@ -94,13 +94,13 @@ func Sound(e Export) error {
 func validatePort(p mcs.ServicePort, before []mcs.ServicePort) error {
 	switch {
 	case !isValidProtocol(p.Protocol) || len(validation.IsValidPortNum(int(p.Port))) > 0:
-		return fmt.Errorf("%w: port %d/%s", ErrUnsound, p.Port, p.Protocol)
+		return fmt.Errorf("%w: port %d/%s", ErrInvalidExport, p.Port, p.Protocol)
 	case p.Name != "" && len(validation.IsDNS1123Label(p.Name)) > 0:
-		return fmt.Errorf("%w: port name %q", ErrUnsound, p.Name)
+		return fmt.Errorf("%w: port name %q", ErrInvalidExport, p.Name)
 	case p.AppProtocol != nil && len(content.IsLabelKey(*p.AppProtocol)) > 0:
-		return fmt.Errorf("%w: application protocol %q", ErrUnsound, *p.AppProtocol)
+		return fmt.Errorf("%w: application protocol %q", ErrInvalidExport, *p.AppProtocol)
 	case slices.ContainsFunc(before, func(o mcs.ServicePort) bool { return o.Name == p.Name || sameNumber(o, p) }):
-		return fmt.Errorf("%w: duplicate port %d/%s", ErrUnsound, p.Port, p.Protocol)
+		return fmt.Errorf("%w: duplicate port %d/%s", ErrInvalidExport, p.Port, p.Protocol)
 	}
 	return nil
 }
@@ -113,17 +113,17 @@ func validateSlices(all []Slice) error {
 	count, names := 0, sets.New[string]()
 	for _, s := range all {
 		if s.AddressType != discoveryv1.AddressTypeIPv4 && s.AddressType != discoveryv1.AddressTypeIPv6 {
-			return fmt.Errorf("%w: addresses of type %q", ErrUnsound, s.AddressType)
+			return fmt.Errorf("%w: addresses of type %q", ErrInvalidExport, s.AddressType)
 		}
 		if len(validation.IsDNS1123Subdomain(s.Name)) > 0 {
-			return fmt.Errorf("%w: an EndpointSlice named %q", ErrUnsound, s.Name)
+			return fmt.Errorf("%w: an EndpointSlice named %q", ErrInvalidExport, s.Name)
 		}
 		if names.Has(s.Name) {
-			return fmt.Errorf("%w: two EndpointSlices named %q", ErrUnsound, s.Name)
+			return fmt.Errorf("%w: two EndpointSlices named %q", ErrInvalidExport, s.Name)
 		}
 		names.Insert(s.Name)
-		if count += len(s.Endpoints); count > MostEndpoints || len(s.Endpoints) > maxEndpointsPerSlice {
-			return fmt.Errorf("%w: more than %d endpoints, or more than %d in one EndpointSlice", ErrUnsound, MostEndpoints, maxEndpointsPerSlice)
+		if count += len(s.Endpoints); count > MaxEndpoints || len(s.Endpoints) > maxEndpointsPerSlice {
+			return fmt.Errorf("%w: more than %d endpoints, or more than %d in one EndpointSlice", ErrInvalidExport, MaxEndpoints, maxEndpointsPerSlice)
 		}
 		for _, e := range s.Endpoints {
 			if err := validateEndpoint(e, s.AddressType); err != nil {
@@ -136,7 +136,7 @@ func validateSlices(all []Slice) error {
 			case p.Port != nil && len(validation.IsValidPortNum(int(*p.Port))) > 0, p.Protocol != nil && !isValidProtocol(*p.Protocol),
 				p.AppProtocol != nil && len(content.IsLabelKey(*p.AppProtocol)) > 0,
 				ports.Has(ptr.Deref(p.Name, "")):
-				return fmt.Errorf("%w: port %q of an endpoint", ErrUnsound, ptr.Deref(p.Name, ""))
+				return fmt.Errorf("%w: port %q of an endpoint", ErrInvalidExport, ptr.Deref(p.Name, ""))
 			}
 			ports.Insert(ptr.Deref(p.Name, ""))
 		}
@@ -146,17 +146,17 @@ func validateSlices(all []Slice) error {
 
 func validateEndpoint(e discoveryv1.Endpoint, addressType discoveryv1.AddressType) error {
 	if e.Hostname != nil && len(validation.IsDNS1123Label(*e.Hostname)) > 0 {
-		return fmt.Errorf("%w: host name %q", ErrUnsound, *e.Hostname)
+		return fmt.Errorf("%w: host name %q", ErrInvalidExport, *e.Hostname)
 	}
 	if e.Zone != nil && len(content.IsLabelValue(*e.Zone)) > 0 {
-		return fmt.Errorf("%w: zone %q", ErrUnsound, *e.Zone)
+		return fmt.Errorf("%w: zone %q", ErrInvalidExport, *e.Zone)
 	}
 	if len(e.Addresses) == 0 || len(e.Addresses) > maxAddresses {
-		return fmt.Errorf("%w: an endpoint with %d addresses", ErrUnsound, len(e.Addresses))
+		return fmt.Errorf("%w: an endpoint with %d addresses", ErrInvalidExport, len(e.Addresses))
 	}
 	for _, text := range e.Addresses {
 		if a, err := netip.ParseAddr(text); err != nil || a.Is4In6() || a.Zone() != "" || a.Is4() != (addressType == discoveryv1.AddressTypeIPv4) {
-			return fmt.Errorf("%w: address %q of type %s", ErrUnsound, text, addressType)
+			return fmt.Errorf("%w: address %q of type %s", ErrInvalidExport, text, addressType)
 		}
 	}
 	return nil

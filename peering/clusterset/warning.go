@@ -97,13 +97,13 @@ func JoinsNodeLocal(service *corev1.Service) bool {
 // JoinWarnings reports the ports of a joined Service for which no other cluster has endpoints, although some have
 // endpoints for other ports. own is the name of this cluster.
 func (i Import) JoinWarnings(service *corev1.Service, own string) []Warning {
-	remote := slices.DeleteFunc(i.remoteSlices(own), func(s SliceFrom) bool { return len(s.Ports) == 0 })
+	remote := slices.DeleteFunc(i.remoteSlices(own), func(s ClusterSlice) bool { return len(s.Ports) == 0 })
 	if SharingOf(service).Join == "" || len(remote) == 0 || service.Spec.ClusterIP == corev1.ClusterIPNone {
 		return nil
 	}
 	var missing []string
 	for _, p := range service.Spec.Ports {
-		if !slices.ContainsFunc(remote, func(s SliceFrom) bool { return len(joinedPorts(s.Ports, i.Spec.Ports, []corev1.ServicePort{p})) > 0 }) {
+		if !slices.ContainsFunc(remote, func(s ClusterSlice) bool { return len(joinedPorts(s.Ports, i.Spec.Ports, []corev1.ServicePort{p})) > 0 }) {
 			missing = append(missing, numberText(servicePort(p)))
 		}
 	}

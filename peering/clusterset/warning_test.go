@@ -62,8 +62,8 @@ func TestEndpointSlices_Hostnames(t *testing.T) {
 	alias := func(netip.Addr) (netip.Addr, bool) { return netip.MustParseAddr("100.64.0.1"), true }
 	for address, want := range map[string]string{"10.1.0.1": "10-1-0-1", "fd00::": "fd00--0"} {
 		west := clusterExport("west", 1, func(e *Export) { e.Type, e.Slices = mcs.Headless, []Slice{slice("a", address, "http", 80)} })
-		west.Export = west.Export.Seen(alias, false)
-		merged, got := Merge([]From{west}), map[string]string{}
+		west.Export = west.Export.Translate(alias, false)
+		merged, got := Merge([]ClusterExport{west}), map[string]string{}
 		for _, s := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "") {
 			got[s.Labels[v1alpha1.LabelHostnamesOf]] = *s.Endpoints[0].Hostname
 			if service := s.Labels[discoveryv1.LabelServiceName]; !IsDerived(service) {

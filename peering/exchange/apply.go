@@ -212,8 +212,8 @@ func (e *Exchange) writeSlices(ctx context.Context, namespace string, have, want
 // readyCondition returns the Ready condition of an import. refused is the permanent error of a write, if any.
 func (e *Exchange) readyCondition(want desiredImport, unsupportedFamily bool, refused error) metav1.Condition {
 	nodeLocal := clusterset.NodeLocal(want.Spec)
-	serves := func(s clusterset.SliceFrom) bool {
-		return (!nodeLocal || s.Cluster == e.self) && !clusterset.PortsDropped(want.Spec, s.Ports) && clusterset.ReadyIn([]clusterset.Slice{s.Slice}) > 0
+	serves := func(s clusterset.ClusterSlice) bool {
+		return (!nodeLocal || s.Cluster == e.self) && !clusterset.PortsDropped(want.Spec, s.Ports) && clusterset.CountReadyPods([]clusterset.Slice{s.Slice}) > 0
 	}
 	ready := metav1.Condition{Type: string(mcs.ServiceImportConditionReady), Status: metav1.ConditionFalse}
 	switch {

@@ -96,7 +96,7 @@ func New(cfg Config) (*Exchange, error) {
 func newExchange(cfg Config, client mcsclient.MulticlusterV1beta1Interface) *Exchange {
 	e := &Exchange{
 		cfg: cfg, self: clusterset.Name(cfg.ClusterID), mcs: client, started: make(chan struct{}), peers: map[string]*peerSyncer{},
-		queue: fairqueue.OfNames("exchange", 50*time.Millisecond, 30*time.Second), warnings: newWarningRecorder(cfg.Log),
+		queue: fairqueue.NewNamespaced("exchange", 50*time.Millisecond, 30*time.Second), warnings: newWarningRecorder(cfg.Log),
 	}
 	e.exports = informer.New(informer.Options[*mcs.ServiceExport]{
 		Name: "serviceexports", ListWatch: informer.IfServed(informer.ListWatch(client, client.ServiceExports(metav1.NamespaceAll), nil)),

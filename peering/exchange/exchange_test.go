@@ -38,7 +38,7 @@ type fixture struct {
 	*testing.T
 	core      kubernetes.Interface
 	mcsClient noWatchListClient
-	place     *Place
+	place     *Location
 }
 
 func newFixture(t *testing.T, objects ...runtime.Object) *fixture {
@@ -49,7 +49,7 @@ func newFixture(t *testing.T, objects ...runtime.Object) *fixture {
 	core := informertest.NewClientset(objects...)
 	mcsClient := fake.NewSimpleClientset()
 	informertest.Versioned(&mcsClient.Fake, mcsClient.Tracker())
-	return &fixture{T: t, core: core, mcsClient: noWatchListClient{mcsClient.MulticlusterV1beta1()}, place: &Place{Client: core, Namespace: "spillway-tenant-west", Provider: true}}
+	return &fixture{T: t, core: core, mcsClient: noWatchListClient{mcsClient.MulticlusterV1beta1()}, place: &Location{Client: core, Namespace: "spillway-tenant-west", Provider: true}}
 }
 
 // peerMessage returns west's export of the Service web in a namespace.

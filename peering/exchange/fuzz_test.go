@@ -84,15 +84,15 @@ func FuzzMessage(f *testing.F) {
 		if err != nil {
 			return
 		}
-		theirs, _ = theirs.Seen(aliases.Map, false).Truncate(clusterset.MaxSize())
-		for _, all := range [][]clusterset.From{{{Cluster: "west", Export: theirs}}, {{Cluster: "west", Export: theirs}, {Cluster: "own", Export: own}}} {
+		theirs, _ = theirs.Translate(aliases.Map, false).Truncate(clusterset.MaxSize())
+		for _, all := range [][]clusterset.ClusterExport{{{Cluster: "west", Export: theirs}}, {{Cluster: "west", Export: theirs}, {Cluster: "own", Export: own}}} {
 			merged := clusterset.Merge(all)
 			imported := merged.ServiceImport(nil)
 			imported.UID = "2"
 			checkMeta(t, &imported.ObjectMeta)
 			checkService(t, merged.Service(imported))
 			names := sets.New[string]()
-			for _, s := range slices.Concat(merged.EndpointSlices(imported, "own", "west"), merged.Usual(service, "own", local)) {
+			for _, s := range slices.Concat(merged.EndpointSlices(imported, "own", "west"), merged.JoinedSlices(service, "own", local)) {
 				if names.Has(s.Name) {
 					t.Errorf("two EndpointSlices are named %s", s.Name)
 				}

@@ -19,7 +19,7 @@ import (
 func (e *Exchange) syncJoinedSlices(ctx context.Context, merged clusterset.Import, service *corev1.Service) error {
 	key := merged.Namespace + "/" + merged.Name
 	return e.writeSlices(ctx, merged.Namespace, e.endpoints.Index(indexService, joinedPrefix+key),
-		merged.Usual(service, e.self, e.endpoints.Index(indexService, key)))
+		merged.JoinedSlices(service, e.self, e.endpoints.Index(indexService, key)))
 }
 
 // syncImpliedExport creates or deletes the ServiceExport that a Service's annotations imply, and reports whether it

@@ -133,7 +133,7 @@ func (f *fixture) sentToPeer(name string) func() string {
 		}
 		export, err := decode(c.Data[exportKey], inShop(name))
 		f.must(nil, err)
-		return fmt.Sprintf("<%d endpoints>", clusterset.ReadyIn(export.Slices))
+		return fmt.Sprintf("<%d endpoints>", clusterset.CountReadyPods(export.Slices))
 	}
 }
 
@@ -289,8 +289,8 @@ func TestExchange_ExporterLearnsOfRefusal(t *testing.T) {
 // TestExchange_MaxSize: only a part of an export with too many slices is imported. An import that is already larger keeps its size.
 func TestExchange_MaxSize(t *testing.T) {
 	limit := clusterset.MaxSize().Slices
-	seen := exportOf("old", limit+5, 1).Seen(newFixture(t).peer(nil).Seen.Map, false)
-	old := clusterset.Merge([]clusterset.From{{Cluster: "id-west", Export: seen}})
+	seen := exportOf("old", limit+5, 1).Translate(newFixture(t).peer(nil).Seen.Map, false)
+	old := clusterset.Merge([]clusterset.ClusterExport{{Cluster: "id-west", Export: seen}})
 	var existing []runtime.Object
 	for _, s := range old.EndpointSlices(old.ServiceImport(nil), "id-own", "") {
 		existing = append(existing, s)
@@ -346,8 +346,8 @@ func TestEncode_Bytes(t *testing.T) {
 	if err != nil || omitted == 0 || len(text) > maxMessageBytes {
 		t.Fatalf("%d bytes without %d endpoints: %v", len(text), omitted, err)
 	}
-	if got, err := decode(text, inShop("web")); err != nil || clusterset.ReadyIn(got.Slices) != 1000 {
-		t.Errorf("%d ready endpoints (%v), want all 1000", clusterset.ReadyIn(got.Slices), err)
+	if got, err := decode(text, inShop("web")); err != nil || clusterset.CountReadyPods(got.Slices) != 1000 {
+		t.Errorf("%d ready endpoints (%v), want all 1000", clusterset.CountReadyPods(got.Slices), err)
 	}
 	export = exportOf("web", 1, 1)
 	export.TrafficDistribution = ptr.To(strings.Repeat("x", maxMessageBytes))

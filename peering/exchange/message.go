@@ -20,15 +20,15 @@ var ErrTooLarge = errors.New("the export is too large")
 // encode returns an export as JSON. It truncates an export that is too large, and returns the number of omitted
 // endpoints.
 func encode(export clusterset.Export) (text string, omitted int, err error) {
-	export = export.ForOthers()
+	export = export.WithoutLocalFields()
 	part, limit, endpoints := export, clusterset.MaxSize(), 0
 	for _, s := range export.Slices {
 		endpoints += len(s.Endpoints)
 	}
-	if endpoints > clusterset.MostEndpoints {
+	if endpoints > clusterset.MaxEndpoints {
 		part, omitted = export.Truncate(limit)
 	}
-	if err := clusterset.Sound(part); err != nil {
+	if err := clusterset.Validate(part); err != nil {
 		return "", 0, err // the peer would refuse it
 	}
 	for {
@@ -55,7 +55,7 @@ func decode(text string, key types.NamespacedName) (clusterset.Export, error) {
 	if export.Namespace != key.Namespace || export.Name != key.Name {
 		return clusterset.Export{}, fmt.Errorf("it describes another Service, %s/%s", export.Namespace, export.Name)
 	}
-	return export.ForOthers(), clusterset.Sound(export)
+	return export.WithoutLocalFields(), clusterset.Validate(export)
 }
 
 // shortMessage truncates an error for a condition. The error may quote what a peer sent.

@@ -55,14 +55,14 @@ type Peer struct {
 	// Down means that the peer's pods are unreachable.
 	Down bool
 	// Place is the exchange namespace. If it is nil, Why explains to the user what is missing.
-	Place *Place
+	Place *Location
 	Why   string
 	// Silent means that the peer has not responded since this process started. Its existing imports are kept.
 	Silent bool
 }
 
 // Location identifies the exchange namespace, to which both clusters write their exports.
-type Place struct {
+type Location struct {
 	Client    kubernetes.Interface
 	Namespace string
 	Provider  bool // this cluster is the provider, and holds the namespace
@@ -145,12 +145,12 @@ func (e *Exchange) enqueueAll() {
 	}
 }
 
-func sameLocation(a, b *Place) bool { return a == b || a != nil && b != nil && *a == *b }
+func sameLocation(a, b *Location) bool { return a == b || a != nil && b != nil && *a == *b }
 
 func newPeerSyncer(e *Exchange, p Peer) *peerSyncer {
 	s := &peerSyncer{
 		name: p.Name, exchange: e, peer: p, sendErrors: map[types.NamespacedName]string{}, cancel: func() {},
-		quota: newImportQuota(), sendQueue: fairqueue.OfNames("exports", 50*time.Millisecond, 30*time.Second),
+		quota: newImportQuota(), sendQueue: fairqueue.NewNamespaced("exports", 50*time.Millisecond, 30*time.Second),
 	}
 	if p.Place == nil {
 		return s
@@ -249,7 +249,7 @@ func (s *peerSyncer) keys() []types.NamespacedName {
 }
 
 // sides returns the label values of this cluster's messages and of the peer's.
-func (p Place) sides() (ours, theirs string) {
+func (p Location) sides() (ours, theirs string) {
 	if p.Provider {
 		return v1alpha1.ExchangeProvider, v1alpha1.ExchangeConsumer
 	}
@@ -273,7 +273,7 @@ func messageName(key types.NamespacedName, side string) string {
 
 // receive returns the part of the peer's export that this cluster imports, and the number of endpoints that it omits.
 // It updates the import quota.
-func (s *peerSyncer) receive(key types.NamespacedName) (from clusterset.From, omitted int, ok bool) {
+func (s *peerSyncer) receive(key types.NamespacedName) (from clusterset.ClusterExport, omitted int, ok bool) {
 	p, e := s.current(), s.exchange
 	cluster := clusterset.Name(p.ClusterID)
 	_, theirs := p.Place.sides()
@@ -300,10 +300,10 @@ func (s *peerSyncer) receive(key types.NamespacedName) (from clusterset.From, om
 		}
 	}
 	if !result.admitted {
-		return clusterset.From{}, 0, false
+		return clusterset.ClusterExport{}, 0, false
 	}
-	export, omitted = export.Seen(p.Seen.Map, p.Down).Truncate(e.sizeLimit(key, cluster))
-	return clusterset.From{Cluster: cluster, Export: export}, omitted, true
+	export, omitted = export.Translate(p.Seen.Map, p.Down).Truncate(e.sizeLimit(key, cluster))
+	return clusterset.ClusterExport{Cluster: cluster, Export: export}, omitted, true
 }
 
 // refusalsChanged triggers an update of the import report and of the Peering's status.
@@ -393,7 +393,7 @@ func (s *peerSyncer) desiredMessage(key types.NamespacedName) (message *corev1.C
 
 // exchangesNamespace reports whether the Services of a namespace are exchanged with the peer.
 func (s *peerSyncer) exchangesNamespace(namespace string) bool {
-	return clusterset.Exchanged(s.current().Namespaces, namespace) && !s.exchange.isTenantNamespace(namespace)
+	return clusterset.IncludesNamespace(s.current().Namespaces, namespace) && !s.exchange.isTenantNamespace(namespace)
 }
 
 // isDelivered reports whether the message for a Service is up to date, and how many endpoints it omits.

@@ -54,7 +54,7 @@ type publishState struct {
 func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 	p := &publisher{
 		exchange: e, client: client.Resource(clusterset.DNSEndpoints()), started: make(chan struct{}), states: map[types.NamespacedName]publishState{},
-		queue: fairqueue.OfNames("public-names", 50*time.Millisecond, 30*time.Second),
+		queue: fairqueue.NewNamespaced("public-names", 50*time.Millisecond, 30*time.Second),
 	}
 	p.endpoints = informer.New(informer.Options[*unstructured.Unstructured]{
 		Name: "dnsendpoints", ListWatch: informer.IfServed(informer.ListWatch(client, p.client.Namespace(metav1.NamespaceAll), nil)),
@@ -96,7 +96,7 @@ func backends(ingress *networkingv1.Ingress) []types.NamespacedName {
 
 // enqueue records the exports of a Service and queues its DNSEndpoint. serviceExport is nil if this cluster does not
 // export the Service.
-func (p *publisher) enqueue(key types.NamespacedName, serviceExport *mcs.ServiceExport, all []clusterset.From) {
+func (p *publisher) enqueue(key types.NamespacedName, serviceExport *mcs.ServiceExport, all []clusterset.ClusterExport) {
 	if p == nil {
 		return
 	}

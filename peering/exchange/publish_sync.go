@@ -86,7 +86,7 @@ func (p *publisher) desiredRecords(serviceExport *mcs.ServiceExport, current []c
 	}
 	key := types.NamespacedName{Namespace: serviceExport.Namespace, Name: serviceExport.Name}
 	service, _ := e.services.Get(key.Namespace, key.Name)
-	own, refusal := clusterset.Of(serviceExport, service, e.endpoints.Index(indexService, key.String()))
+	own, refusal := clusterset.NewExport(serviceExport, service, e.endpoints.Index(indexService, key.String()))
 	if refusal != nil {
 		return nil, notPublished(reasonNoExport, refusal.Message)
 	}
@@ -94,7 +94,7 @@ func (p *publisher) desiredRecords(serviceExport *mcs.ServiceExport, current []c
 	var out []clusterset.Record
 	var withoutTarget []string
 	for _, name := range names {
-		target := clusterset.OutsideOf(name, service, p.ingresses.Index(indexBackend, key.String()))
+		target := clusterset.ExternalTargetOf(name, service, p.ingresses.Index(indexBackend, key.String()))
 		records := clusterset.Records(name, e.self, target, weight, properties)
 		if len(records) == 0 {
 			withoutTarget = append(withoutTarget, name)

@@ -30,7 +30,7 @@ func trimNamespace(ns *corev1.Namespace) {
 // shouldExport reports whether an export is sent to the peer. If only the namespace's data residency rule prevents
 // that, withheld explains why.
 func (s *peerSyncer) shouldExport(export *mcs.ServiceExport) (ok bool, withheld string) {
-	if !s.exchangesNamespace(export.Namespace) || !clusterset.MayReach(export.Annotations[v1alpha1.AnnotationExportTo], s.name) {
+	if !s.exchangesNamespace(export.Namespace) || !clusterset.IsExportedTo(export.Annotations[v1alpha1.AnnotationExportTo], s.name) {
 		return false, ""
 	}
 	rule := residency.Rule{Verdict: residency.Invalid, Message: "namespace " + export.Namespace + " has not been read yet"}

@@ -178,7 +178,7 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 		notes = append(notes, "exported to "+strings.Join(delivered, ", "))
 	}
 	if all.omitted > 0 {
-		notes = append(notes, fmt.Sprintf("%d endpoints are omitted, because an export is limited to %d endpoints and 1 MiB: split the Service", all.omitted, clusterset.MostEndpoints))
+		notes = append(notes, fmt.Sprintf("%d endpoints are omitted, because an export is limited to %d endpoints and 1 MiB: split the Service", all.omitted, clusterset.MaxEndpoints))
 	}
 	if len(noNamespace) > 0 {
 		notes = append(notes, fmt.Sprintf("%s: no namespace %s there, so nothing is imported until it is created", strings.Join(noNamespace, ", "), export.Namespace))

@@ -20,7 +20,7 @@ import (
 // localExport builds this cluster's export for a ServiceExport.
 func (e *Exchange) localExport(serviceExport *mcs.ServiceExport) (clusterset.Export, *clusterset.Refusal) {
 	service, _ := e.services.Get(serviceExport.Namespace, serviceExport.Name)
-	return clusterset.Of(serviceExport, service, e.endpoints.Index(indexService, serviceExport.Namespace+"/"+serviceExport.Name))
+	return clusterset.NewExport(serviceExport, service, e.endpoints.Index(indexService, serviceExport.Namespace+"/"+serviceExport.Name))
 }
 
 // sync merges the local and remote exports of one name and applies the import. It returns the delay after which to sync
@@ -46,7 +46,7 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 	if exported {
 		var own clusterset.Export
 		if own, result.refusal = e.localExport(serviceExport); result.refusal == nil {
-			in.exports = append(in.exports, clusterset.From{Cluster: e.self, Export: own, Title: "this cluster"})
+			in.exports = append(in.exports, clusterset.ClusterExport{Cluster: e.self, Export: own, Title: "this cluster"})
 		}
 	}
 	e.collect(key, have, &in)
@@ -86,7 +86,7 @@ type syncResult struct {
 
 // collectedExports are all exports of one name.
 type collectedExports struct {
-	exports       []clusterset.From
+	exports       []clusterset.ClusterExport
 	truncated     []string // for each peer whose export is too large, how many endpoints are omitted
 	down          []string // the exporting Peerings whose tunnel is down
 	reconstructed bool     // an export comes from reconstructExport
@@ -95,7 +95,7 @@ type collectedExports struct {
 // collect adds the peers' exports of a name, and queues this cluster's export for sending.
 func (e *Exchange) collect(key types.NamespacedName, have *mcs.ServiceImport, in *collectedExports) {
 	for _, syncer := range e.peerSyncers() {
-		p, from, omitted, ok := syncer.current(), clusterset.From{}, 0, false
+		p, from, omitted, ok := syncer.current(), clusterset.ClusterExport{}, 0, false
 		switch {
 		case syncer.hasSynced():
 			syncer.sendQueue.Add(key)
@@ -104,7 +104,7 @@ func (e *Exchange) collect(key types.NamespacedName, have *mcs.ServiceImport, in
 			from, ok = e.reconstructExport(have, p)
 			in.reconstructed = in.reconstructed || ok
 		}
-		if ok && !slices.ContainsFunc(in.exports, func(other clusterset.From) bool { return other.Cluster == from.Cluster }) {
+		if ok && !slices.ContainsFunc(in.exports, func(other clusterset.ClusterExport) bool { return other.Cluster == from.Cluster }) {
 			from.Title = "cluster " + syncer.name
 			in.exports = append(in.exports, from)
 			if p.Down {
@@ -134,10 +134,10 @@ func (e *Exchange) allowedPeers(serviceExport *mcs.ServiceExport, exported bool)
 // reconstructExport rebuilds a peer's export from the existing import while the peer's messages are unknown: after a
 // restart, or because the peer does not respond. The export has no creation time, so it wins all conflicts and the
 // import does not change.
-func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterset.From, bool) {
+func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterset.ClusterExport, bool) {
 	cluster := clusterset.Name(p.ClusterID)
 	if !importsFrom(have, cluster) {
-		return clusterset.From{}, false
+		return clusterset.ClusterExport{}, false
 	}
 	export := clusterset.Export{
 		Namespace: have.Namespace, Name: have.Name, Labels: have.Labels, Annotations: have.Annotations, Type: have.Spec.Type, Ports: have.Spec.Ports,
@@ -151,13 +151,13 @@ func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterse
 			})
 		}
 	}
-	export.Public = clusterset.ReadyIn(export.Slices)
+	export.Public = clusterset.CountReadyPods(export.Slices)
 	if p.Down {
 		for i := range export.Slices {
-			export.Slices[i].Endpoints = clusterset.Lost(export.Slices[i].Endpoints)
+			export.Slices[i].Endpoints = clusterset.MarkNotReady(export.Slices[i].Endpoints)
 		}
 	}
-	return clusterset.From{Cluster: cluster, Export: export}, true
+	return clusterset.ClusterExport{Cluster: cluster, Export: export}, true
 }
 
 // sameSlice reports whether an EndpointSlice is up to date.

@@ -267,11 +267,11 @@ func (l *Link) Unusable(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	unresponsive := s.Err != nil && now.Sub(l.lastResponse) > probeInterval+probeTimeout && now.Sub(l.started) > probeTimeout
-	return s.Lost || unresponsive || Barred(s.Err)
+	return s.Lost || unresponsive || IsAccessDenied(s.Err)
 }
 
 // IsAccessDenied reports whether err means that the peer denies access or that the credential is missing.
-func Barred(err error) bool {
+func IsAccessDenied(err error) bool {
 	return apierrors.IsUnauthorized(err) || apierrors.IsForbidden(err) || errors.Is(err, ErrCredentialMissing)
 }
 

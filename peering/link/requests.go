@@ -42,7 +42,7 @@ type namespaceRequester struct {
 
 // RequestAsync is like Request but returns immediately, so that an unresponsive peer does not block others. The caller
 // must not modify the arguments afterwards.
-func (l *Link) Want(wanted map[string]string, granted []v1alpha1.TenantNamespace) {
+func (l *Link) RequestAsync(wanted map[string]string, granted []v1alpha1.TenantNamespace) {
 	l.requester.mu.Lock()
 	l.requester.wanted, l.requester.granted = wanted, granted
 	l.requester.mu.Unlock()
@@ -111,7 +111,7 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []
 }
 
 // GrantedNamespaces returns the tenant namespaces listed in the peer's Peering.
-func GivenBy(remote *v1alpha1.Peering) []v1alpha1.TenantNamespace {
+func GrantedNamespaces(remote *v1alpha1.Peering) []v1alpha1.TenantNamespace {
 	if remote == nil || remote.Status.Tenant == nil {
 		return nil
 	}

@@ -54,7 +54,7 @@ func (l *Link) dialPeer(ctx context.Context, network, addr string) (net.Conn, er
 
 // SetTunnelAddress sets the address of the peer's API server in the tunnel and closes connections to the previous
 // address.
-func (l *Link) Through(address string) {
+func (l *Link) SetTunnelAddress(address string) {
 	l.mu.Lock()
 	before := l.address
 	l.address = address
@@ -94,7 +94,7 @@ func newNetworkPublisher() networkPublisher { return networkPublisher{updated: m
 
 // PublishNetwork sets the network to announce to the peer. It does not block, and the peer is written to only if its
 // copy differs.
-func (l *Link) Hand(network *v1alpha1.ClusterNetwork) {
+func (l *Link) PublishNetwork(network *v1alpha1.ClusterNetwork) {
 	payload, err := json.Marshal(network)
 	if err != nil {
 		panic(err) // plain strings always marshal

@@ -48,14 +48,14 @@ func TestLink_ViaTunnel(t *testing.T) {
 	if err := get(); !errors.Is(err, errNoAddress) {
 		t.Errorf("before the address is known: %v, want %v", err, errNoAddress)
 	}
-	l.Through(server.Listener.Addr().String())
+	l.SetTunnelAddress(server.Listener.Addr().String())
 	if err := get(); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := names.Load("kubernetes.default.svc kubernetes.default.svc"); !ok {
 		names.Range(func(k, _ any) bool { t.Errorf("got host and server name %s", k); return true })
 	}
-	l.Through("127.0.0.1:1")
+	l.SetTunnelAddress("127.0.0.1:1")
 	if err := get(); err == nil {
 		t.Error("the address changed, but the old connection is still used")
 	}
@@ -112,7 +112,7 @@ func TestPublishNetwork(t *testing.T) {
 			return have.Data[v1alpha1.NetworkKey]
 		}
 		one := &v1alpha1.ClusterNetwork{SampleNodes: []string{"192.168.1.1"}}
-		l.Hand(one)
+		l.PublishNetwork(one)
 		advance(time.Minute)
 		if got := patches(); got < 4 || got > 8 {
 			t.Errorf("%d attempts in a minute with an unreachable peer", got)
@@ -123,7 +123,7 @@ func TestPublishNetwork(t *testing.T) {
 		if diff := cmp.Diff(want, read()); diff != "" || patches() != 1 {
 			t.Errorf("after the peer recovered (-want +got):\n%s", diff)
 		}
-		l.Hand(one.DeepCopy())
+		l.PublishNetwork(one.DeepCopy())
 		advance(time.Hour)
 		if got := patches(); got != 0 {
 			t.Errorf("%d writes although nothing changed", got)

@@ -13,8 +13,8 @@ import (
 
 // PeerAliases returns the aliases of the peer's CIDRs, including identity aliases, sorted by CIDR. A CIDR without an
 // entry in spec.tunnel.aliases, even briefly during an edit, may overlap a local network and must not be routed.
-func PeerSeen(spec *v1alpha1.PeeringSpec) []address.Alias {
-	if !Joined(spec) || spec.Tunnel.Remote == nil {
+func PeerAliases(spec *v1alpha1.PeeringSpec) []address.Alias {
+	if !HasTunnel(spec) || spec.Tunnel.Remote == nil {
 		return nil
 	}
 	return validAliases(slices.DeleteFunc(ParseAliases(spec.Tunnel.Aliases), func(a address.Alias) bool {
@@ -24,8 +24,8 @@ func PeerSeen(spec *v1alpha1.PeeringSpec) []address.Alias {
 
 // LocalAliases returns the peer's aliases for the local CIDRs that it has acknowledged, including identity aliases,
 // sorted by CIDR. An unacknowledged CIDR may overlap one of the peer's and must not be used.
-func HomeSeen(spec *v1alpha1.PeeringSpec) []address.Alias {
-	if !Joined(spec) || spec.Tunnel.Remote == nil {
+func LocalAliases(spec *v1alpha1.PeeringSpec) []address.Alias {
+	if !HasTunnel(spec) || spec.Tunnel.Remote == nil {
 		return nil
 	}
 	aliases := validAliases(ParseAliases(spec.Tunnel.Remote.Aliases))
@@ -54,23 +54,23 @@ func validAliases(list []address.Alias) []address.Alias {
 // mapped, because it is unreachable and may belong to something else here. With tunnel mode Off no address is mapped.
 // With mode External, addresses map to themselves unless they are in local, the CIDRs of this cluster's pods and
 // Services. A nil table means no translation.
-func SeenAs(spec *v1alpha1.PeeringSpec, local ...netip.Prefix) *address.Table {
+func PeerAddressTable(spec *v1alpha1.PeeringSpec, local ...netip.Prefix) *address.Table {
 	switch {
 	case External(spec) && len(local) == 0:
 		return nil
 	case External(spec):
-		return address.Plain(local)
+		return address.Identity(local)
 	}
-	return tableOf(PeerSeen(spec))
+	return tableOf(PeerAliases(spec))
 }
 
 // LocalAddressTable maps local addresses to their aliases in the peer, omitting CIDRs that the peer has not
 // acknowledged. Without a Spillway tunnel it returns nil, which means no translation.
-func OwnSeenAs(spec *v1alpha1.PeeringSpec) *address.Table {
-	if !Joined(spec) {
+func LocalAddressTable(spec *v1alpha1.PeeringSpec) *address.Table {
+	if !HasTunnel(spec) {
 		return nil
 	}
-	return tableOf(HomeSeen(spec))
+	return tableOf(LocalAliases(spec))
 }
 
 func tableOf(list []address.Alias) *address.Table {
@@ -118,10 +118,10 @@ const apiPort = 443
 
 // APIAddress returns the address of the peer's API server in the tunnel, or "" while it is unknown.
 func APIAddress(spec *v1alpha1.PeeringSpec) string {
-	if !Joined(spec) || spec.Tunnel.Remote == nil {
+	if !HasTunnel(spec) || spec.Tunnel.Remote == nil {
 		return ""
 	}
-	table := SeenAs(spec)
+	table := PeerAddressTable(spec)
 	for _, r := range spec.Tunnel.Remote.Ranges {
 		p, err := netip.ParsePrefix(r.CIDR)
 		if r.Kind != v1alpha1.RangeAPI || err != nil {
@@ -136,7 +136,7 @@ func APIAddress(spec *v1alpha1.PeeringSpec) string {
 
 // IsTunnelDown reports whether the TunnelUp condition is False, unless the reason is that only some pods are
 // unreachable.
-func Down(conditions []metav1.Condition) bool {
+func IsTunnelDown(conditions []metav1.Condition) bool {
 	up := meta.FindStatusCondition(conditions, v1alpha1.ConditionTunnelUp)
 	return up != nil && up.Status == metav1.ConditionFalse && up.Reason != v1alpha1.ReasonPodsUnreached
 }

@@ -29,7 +29,7 @@ func TestPeerAddressTable(t *testing.T) {
 			p := peeringtest.PeeringWith([]v1alpha1.Alias{{Range: "10.244.0.0/16", As: "100.70.0.0/16"}, {Range: "10.96.0.1/32", As: "100.71.0.1/32"}}, nil, nil)
 			row.edit(p.Spec.Tunnel)
 			got := "10.244.1.2"
-			if table := SeenAs(&p.Spec); table != nil {
+			if table := PeerAddressTable(&p.Spec); table != nil {
 				got = ""
 				if alias, ok := table.Map(netip.MustParseAddr("10.244.1.2")); ok {
 					got = alias.String()
@@ -41,7 +41,7 @@ func TestPeerAddressTable(t *testing.T) {
 		})
 	}
 	none := v1alpha1.PeeringSpec{}
-	if !SeenAs(&none).Equal(&address.Table{}) || APIAddress(&none) != "" {
+	if !PeerAddressTable(&none).Equal(&address.Table{}) || APIAddress(&none) != "" {
 		t.Error("a Peering without a tunnel maps addresses")
 	}
 }
@@ -49,7 +49,7 @@ func TestPeerAddressTable(t *testing.T) {
 // With mode External, local addresses are not mapped.
 func TestPeerAddressTable_External(t *testing.T) {
 	spec := v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeExternal}}
-	table := SeenAs(&spec, peeringtest.Ranges("10.244.0.0/16", "10.96.0.0/12")...)
+	table := PeerAddressTable(&spec, peeringtest.Ranges("10.244.0.0/16", "10.96.0.0/12")...)
 	for text, want := range map[string]bool{"10.244.1.2": false, "10.97.0.1": false, "10.245.1.2": true} {
 		if _, ok := table.Map(netip.MustParseAddr(text)); ok != want {
 			t.Errorf("%s is mapped: %t, want %t", text, ok, want)

@@ -90,7 +90,7 @@ type Occupied struct {
 	SeenAs  []netip.Prefix // the peer's aliases for this cluster
 	Besides []netip.Prefix // other peers' aliases for this cluster
 	Taken   []netip.Prefix // CIDRs that the peer has declared taken
-	GiveWay bool           // on a collision with SeenAs, this cluster moves rather than the peer
+	GiveWay bool           // on a collision with PeerAddressTable, this cluster moves rather than the peer
 
 	All      []*v1alpha1.Peering // all Peerings of this cluster
 	Crowded  bool                // the peer requests a shortcut whose alias overlaps Used
@@ -120,8 +120,8 @@ func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
 	keep := shortcutExclusions(p, o.All)
 	for _, r := range p.Spec.Tunnel.Remote.Ranges {
 		for _, prefix := range Prefixes([]string{r.CIDR}) {
-			request.Ranges = append(request.Ranges, address.Range{
-				Prefix: prefix, Always: r.Kind != v1alpha1.RangePods, Unasked: !slices.Contains(accepted, prefix), Keep: keep[r.CIDR],
+			request.Ranges = append(request.Ranges, address.PeerCIDR{
+				Prefix: prefix, AlwaysAlias: r.Kind != v1alpha1.RangePods, Unapproved: !slices.Contains(accepted, prefix), Avoid: keep[r.CIDR],
 			})
 		}
 	}
@@ -170,7 +170,7 @@ func OwnAliases(p *v1alpha1.Peering) []netip.Prefix {
 
 // TakenCIDRs returns the CIDRs that the peer must avoid, or nil if it has no conflict. It lists all of them, so that
 // the peer does not oscillate between taken CIDRs.
-func (o Occupied) Named() []string {
+func (o Occupied) TakenCIDRs() []string {
 	if o.Clash() == nil && !o.Crowded {
 		return nil
 	}
@@ -185,7 +185,7 @@ func (o Occupied) Named() []string {
 	slices.Sort(overlapping)
 	slices.Sort(others)
 	out := slices.Compact(append(overlapping, others...)) // the overlapping ones must survive truncation
-	out = out[:min(len(out), address.MaxRanges)]
+	out = out[:min(len(out), address.MaxCIDRs)]
 	slices.Sort(out)
 	return out
 }

@@ -24,7 +24,7 @@ const (
 )
 
 // ClusterNetworkInfo is what is known about this cluster's network. The objects are shared and read-only.
-type Surroundings struct {
+type ClusterNetworkInfo struct {
 	Nodes    []*corev1.Node            // real nodes, sorted by name
 	Gateways int                       // number of active gateways; 0 means all
 	Pods     []netip.Prefix            // configured pod CIDRs; nil derives them from Places
@@ -42,32 +42,32 @@ type Surroundings struct {
 }
 
 // LocalCIDRs are the CIDRs of this cluster.
-type Own struct {
+type LocalCIDRs struct {
 	Pods, Nodes, API, Services []netip.Prefix
 	Outside                    []netip.Prefix // single external endpoints, announced only to providers
-	Beyond                     []Range        // transit CIDRs for one particular peer
+	Beyond                     []TransitCIDR  // transit CIDRs for one particular peer
 }
 
 // TransitCIDR is the local alias of a CIDR of another peer.
-type Range struct {
+type TransitCIDR struct {
 	netip.Prefix
 	StandsFor string // see v1alpha1.NetworkRange
 }
 
 // All returns the CIDRs that aliases must avoid. It omits the transit CIDRs, which are aliases themselves.
-func (r Own) All() []netip.Prefix {
+func (r LocalCIDRs) All() []netip.Prefix {
 	return slices.Concat(r.Pods, r.Nodes, r.API, r.Services, r.Outside)
 }
 
 // announced returns the CIDRs to announce to a peer. Service CIDRs are omitted because they are not routed. External
 // endpoints and transit CIDRs are announced as node CIDRs.
-func (r Own) announced(withExternal bool) []v1alpha1.NetworkRange {
+func (r LocalCIDRs) announced(withExternal bool) []v1alpha1.NetworkRange {
 	var out []v1alpha1.NetworkRange
 	nodes := r.Nodes
 	if withExternal {
 		nodes = slices.Concat(nodes, r.Outside)
 	}
-	remaining := max(0, address.MaxRanges-len(nodes)-len(r.Pods)-len(r.API))
+	remaining := max(0, address.MaxCIDRs-len(nodes)-len(r.Pods)-len(r.API))
 	for _, part := range []struct {
 		kind   v1alpha1.RangeKind
 		ranges []netip.Prefix
@@ -84,8 +84,8 @@ func (r Own) announced(withExternal bool) []v1alpha1.NetworkRange {
 
 // Ranges computes this cluster's CIDRs. Apart from the Service CIDRs they do not overlap: if pods have addresses in the
 // node network, as with some cloud CNIs, that CIDR counts as a node CIDR.
-func (s Surroundings) Ranges() Own {
-	var out Own
+func (s ClusterNetworkInfo) Ranges() LocalCIDRs {
+	var out LocalCIDRs
 	out.Services = s.Services
 	for _, a := range s.API {
 		out.API = append(out.API, Single(a))
@@ -93,13 +93,13 @@ func (s Surroundings) Ranges() Own {
 	nodeAddrs := s.nodeAddrs()
 	pods := s.Pods
 	if pods == nil {
-		pods = s.clusterPodCIDRs(slices.Concat(Surround(nodeAddrs, NodeBits4, NodeBits6), out.Services, out.API))
+		pods = s.clusterPodCIDRs(slices.Concat(EnclosingCIDRs(nodeAddrs, NodeBits4, NodeBits6), out.Services, out.API))
 	}
 	pods = address.Merge(usable(pods))
 	for bits := NodeBits4; ; bits-- {
-		out.Nodes = address.Merge(Surround(nodeAddrs, bits, bits-NodeBits4+NodeBits6))
+		out.Nodes = address.Merge(EnclosingCIDRs(nodeAddrs, bits, bits-NodeBits4+NodeBits6))
 		out.Nodes, out.Pods = mergeIntoNodeCIDRs(out.Nodes, pods)
-		if len(out.Nodes)+len(out.Pods)+len(out.API) <= address.MaxRanges || bits <= podBits4 {
+		if len(out.Nodes)+len(out.Pods)+len(out.API) <= address.MaxCIDRs || bits <= podBits4 {
 			break
 		}
 	}
@@ -109,7 +109,7 @@ func (s Surroundings) Ranges() Own {
 
 // ExclusiveCIDRs returns the CIDRs and addresses that are known to belong to this cluster alone. Unlike Ranges it does
 // not widen them.
-func (s Surroundings) Certain() []netip.Prefix {
+func (s ClusterNetworkInfo) ExclusiveCIDRs() []netip.Prefix {
 	out := slices.Concat(s.Services, s.Pods)
 	for _, a := range slices.Concat(s.API, s.nodeAddrs()) {
 		out = append(out, Single(a))
@@ -123,8 +123,8 @@ func (s Surroundings) Certain() []netip.Prefix {
 }
 
 // externalEndpoints returns the external endpoints outside the cluster's CIDRs, up to the number that can be announced.
-func (s Surroundings) externalEndpoints(own Own) []netip.Prefix {
-	remaining := max(0, address.MaxRanges-len(own.Nodes)-len(own.Pods)-len(own.API))
+func (s ClusterNetworkInfo) externalEndpoints(own LocalCIDRs) []netip.Prefix {
+	remaining := max(0, address.MaxCIDRs-len(own.Nodes)-len(own.Pods)-len(own.API))
 	var out []netip.Prefix
 	for _, a := range s.Outside {
 		endpoint := []netip.Prefix{Single(a)}
@@ -147,7 +147,7 @@ func mergeIntoNodeCIDRs(nodes, pods []netip.Prefix) (allNodes, onlyPods []netip.
 	return address.Merge(nodes), onlyPods
 }
 
-func (s Surroundings) nodeAddrs() []netip.Addr {
+func (s ClusterNetworkInfo) nodeAddrs() []netip.Addr {
 	var out []netip.Addr
 	for _, n := range s.Nodes {
 		out = append(out, nodeAddresses(n, corev1.NodeInternalIP)...)
@@ -156,7 +156,7 @@ func (s Surroundings) nodeAddrs() []netip.Addr {
 }
 
 // EnclosingCIDRs returns the CIDR of the given prefix length around each address.
-func Surround(list []netip.Addr, bits4, bits6 int) []netip.Prefix {
+func EnclosingCIDRs(list []netip.Addr, bits4, bits6 int) []netip.Prefix {
 	var out []netip.Prefix
 	for _, a := range list {
 		bits := bits4
@@ -173,7 +173,7 @@ func usable(ranges []netip.Prefix) []netip.Prefix {
 	return slices.DeleteFunc(slices.Clone(ranges), func(p netip.Prefix) bool { return address.Check([]netip.Prefix{p}) != nil })
 }
 
-func (s Surroundings) podCIDRsOf(n *corev1.Node) []netip.Prefix {
+func (s ClusterNetworkInfo) podCIDRsOf(n *corev1.Node) []netip.Prefix {
 	if s.Places != nil {
 		return s.Places[n.Name]
 	}
@@ -183,7 +183,7 @@ func (s Surroundings) podCIDRsOf(n *corev1.Node) []netip.Prefix {
 // clusterPodCIDRs derives the cluster's pod CIDRs from those of its nodes. The API does not expose the cluster CIDR,
 // and CIDRs that changed with every new node would break connections. It is therefore assumed to have the usual size,
 // narrowed where it would overlap others.
-func (s Surroundings) clusterPodCIDRs(others []netip.Prefix) []netip.Prefix {
+func (s ClusterNetworkInfo) clusterPodCIDRs(others []netip.Prefix) []netip.Prefix {
 	groups := map[netip.Prefix][]netip.Prefix{} // by enclosing CIDR
 	for _, n := range s.Nodes {
 		for _, p := range usable(s.podCIDRsOf(n)) {
@@ -210,7 +210,7 @@ func (s Surroundings) clusterPodCIDRs(others []netip.Prefix) []netip.Prefix {
 }
 
 // unknownPodSubnet returns a subnet with pods that is outside the known pod and node CIDRs, if there is one.
-func (s Surroundings) unknownPodSubnet(own Own) (netip.Prefix, bool) {
+func (s ClusterNetworkInfo) unknownPodSubnet(own LocalCIDRs) (netip.Prefix, bool) {
 	known := slices.Concat(own.Pods, own.Nodes)
 	i := slices.IndexFunc(s.PodNets, func(p netip.Prefix) bool { return !address.Overlapping([]netip.Prefix{p}, known) })
 	if i < 0 {
@@ -220,12 +220,12 @@ func (s Surroundings) unknownPodSubnet(own Own) (netip.Prefix, bool) {
 }
 
 // GatewayNodes returns the nodes that are labeled as gateways.
-func (s Surroundings) GatewayNodes() []*corev1.Node {
+func (s ClusterNetworkInfo) GatewayNodes() []*corev1.Node {
 	return slices.DeleteFunc(slices.Clone(s.Nodes), func(n *corev1.Node) bool { return !IsGateway(n) })
 }
 
 // Slots returns the number of active gateways.
-func (s Surroundings) Slots() int {
+func (s ClusterNetworkInfo) Slots() int {
 	n := min(len(s.GatewayNodes()), v1alpha1.MaxSlots)
 	if s.Gateways > 0 {
 		n = min(n, s.Gateways)
@@ -234,7 +234,7 @@ func (s Surroundings) Slots() int {
 }
 
 // Node returns the real node with the given name, or nil.
-func (s Surroundings) Node(name string) *corev1.Node {
+func (s ClusterNetworkInfo) Node(name string) *corev1.Node {
 	i := slices.IndexFunc(s.Nodes, func(n *corev1.Node) bool { return n.Name == name })
 	if i < 0 {
 		return nil
@@ -243,7 +243,7 @@ func (s Surroundings) Node(name string) *corev1.Node {
 }
 
 // Local returns the network to announce to the peer of a Peering, without aliases.
-func (s Surroundings) Local(spec *v1alpha1.PeeringSpec, own Own, publicKeys []string) *v1alpha1.ClusterNetwork {
+func (s ClusterNetworkInfo) Local(spec *v1alpha1.PeeringSpec, own LocalCIDRs, publicKeys []string) *v1alpha1.ClusterNetwork {
 	tunnel := spec.Tunnel
 	out := &v1alpha1.ClusterNetwork{Ranges: own.announced(spec.Borrow != nil), SampleNodes: s.sampleNodes(), SamplePods: s.samplePods()}
 	for slot := range min(s.Slots(), len(publicKeys)) {
@@ -256,7 +256,7 @@ func (s Surroundings) Local(spec *v1alpha1.PeeringSpec, own Own, publicKeys []st
 
 // endpoints returns the UDP and TLS endpoints of a slot: the configured ones, else those of its Service, else those of
 // the gateway nodes.
-func (s Surroundings) endpoints(slot int, configured []string) (udp, tls []string) {
+func (s ClusterNetworkInfo) endpoints(slot int, configured []string) (udp, tls []string) {
 	if len(configured) > 0 {
 		if configured[0] == "none" || slot >= len(configured) {
 			return nil, nil
@@ -276,7 +276,7 @@ func (s Surroundings) endpoints(slot int, configured []string) (udp, tls []strin
 
 // gatewayHosts returns the addresses of the gateway nodes: external before internal, and within each type the slot
 // holder's first.
-func (s Surroundings) gatewayHosts(slot int) []string {
+func (s ClusterNetworkInfo) gatewayHosts(slot int) []string {
 	nodes := s.GatewayNodes()
 	slices.SortStableFunc(nodes, func(a, b *corev1.Node) int {
 		return trueFirst(a.Name == s.Holder[slot], b.Name == s.Holder[slot])
@@ -337,7 +337,7 @@ func endpointsAt(hosts []string, port int) []string {
 }
 
 // sampleNodes returns node addresses for peers to probe: some gateways, and other nodes up to the limit.
-func (s Surroundings) sampleNodes() []string {
+func (s ClusterNetworkInfo) sampleNodes() []string {
 	var gateways, others []string
 	for _, n := range s.Nodes {
 		addrs := nodeAddresses(n, corev1.NodeInternalIP)
@@ -355,7 +355,7 @@ func (s Surroundings) sampleNodes() []string {
 
 // Sampled returns the Ready nodes whose sample pod is announced. Non-gateway nodes come first, because the path to
 // their pods is the longest.
-func (s Surroundings) Sampled() (out []*corev1.Node) {
+func (s ClusterNetworkInfo) Sampled() (out []*corev1.Node) {
 	for _, gateways := range []bool{false, true} {
 		for _, n := range s.Nodes {
 			if _, ok := s.Samples[n.Name]; ok && len(out) < maxSamples && Ready(n) && IsGateway(n) == gateways && len(nodeAddresses(n, corev1.NodeInternalIP)) > 0 {
@@ -366,7 +366,7 @@ func (s Surroundings) Sampled() (out []*corev1.Node) {
 	return out
 }
 
-func (s Surroundings) samplePods() (out []v1alpha1.SamplePod) {
+func (s ClusterNetworkInfo) samplePods() (out []v1alpha1.SamplePod) {
 	for _, n := range s.Sampled() {
 		out = append(out, v1alpha1.SamplePod{Address: s.Samples[n.Name].String(), Node: nodeAddresses(n, corev1.NodeInternalIP)[0].String()})
 	}
@@ -420,7 +420,7 @@ func Single(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) 
 
 // NoPodRange returns a warning if no pod CIDR was found or pods have addresses outside the known CIDRs, and otherwise
 // "".
-func (s Surroundings) NoPodRange(own Own) string {
+func (s ClusterNetworkInfo) NoPodRange(own LocalCIDRs) string {
 	const advice = "set the pod CIDRs with spillwayd controller --pod-ranges"
 	if p, ok := s.unknownPodSubnet(own); ok {
 		return fmt.Sprintf("pods with addresses in %s cannot be reached from the peer: they are in no known CIDR; %s", p, advice)

@@ -59,7 +59,7 @@ func Conflicts(p *v1alpha1.Peering, all []*v1alpha1.Peering) Conflict {
 // RoutableAliases returns LocalAliases without those that Conflicts reports.
 func RoutableAliases(p *v1alpha1.Peering, all []*v1alpha1.Peering) []address.Alias {
 	conflict := Conflicts(p, all)
-	return slices.DeleteFunc(HomeSeen(&p.Spec), func(a address.Alias) bool { return slices.Contains(conflict.Aliases, a) })
+	return slices.DeleteFunc(LocalAliases(&p.Spec), func(a address.Alias) bool { return slices.Contains(conflict.Aliases, a) })
 }
 
 // routedCIDRs returns the pod and node CIDRs that this cluster announces to the peer of p. The gateway translates the
@@ -78,5 +78,5 @@ func routedCIDRs(p *v1alpha1.Peering) []netip.Prefix {
 }
 
 func aliasesFor(p *v1alpha1.Peering, cidrs []netip.Prefix) []address.Alias {
-	return slices.DeleteFunc(HomeSeen(&p.Spec), func(a address.Alias) bool { return !slices.Contains(cidrs, a.Range) })
+	return slices.DeleteFunc(LocalAliases(&p.Spec), func(a address.Alias) bool { return !slices.Contains(cidrs, a.Range) })
 }

@@ -54,11 +54,11 @@ func TestConflicts(t *testing.T) {
 			}
 			o := Occupied{SeenAs: OwnAliases(newer), Conflict: Conflicts(newer, all)}
 			var unrouted, moved []netip.Prefix
-			for _, a := range HomeSeen(&newer.Spec) {
+			for _, a := range LocalAliases(&newer.Spec) {
 				if !slices.Contains(RoutableAliases(newer, all), a) {
 					unrouted = append(unrouted, a.As)
 				}
-				if slices.ContainsFunc(Prefixes(o.Named()), a.As.Overlaps) {
+				if slices.ContainsFunc(Prefixes(o.TakenCIDRs()), a.As.Overlaps) {
 					moved = append(moved, a.As)
 				}
 			}
@@ -73,10 +73,10 @@ func TestConflicts(t *testing.T) {
 func TestOccupied_TakenCIDRs_Truncated(t *testing.T) {
 	last := netip.MustParsePrefix("240.0.0.0/16")
 	o := Occupied{SeenAs: []netip.Prefix{last}, Used: []netip.Prefix{last}}
-	for i := range address.MaxRanges {
+	for i := range address.MaxCIDRs {
 		o.Used = append(o.Used, netip.MustParsePrefix(fmt.Sprintf("100.64.%d.0/24", i)))
 	}
-	if got := o.Named(); len(got) != address.MaxRanges || !slices.Contains(got, last.String()) {
+	if got := o.TakenCIDRs(); len(got) != address.MaxCIDRs || !slices.Contains(got, last.String()) {
 		t.Errorf("taken CIDRs: %v", got)
 	}
 }

@@ -26,18 +26,18 @@ const maxUpstreams = 8
 
 // HasClusterWideUpstream reports whether an upstream is reachable from every node. A link-local address belongs to a
 // cache that may run on only some nodes.
-func (c DNSConfig) Certain() bool {
+func (c DNSConfig) HasClusterWideUpstream() bool {
 	return slices.ContainsFunc(c.Upstream, func(a netip.AddrPort) bool { return !a.Addr().IsLinkLocalUnicast() })
 }
 
 // With returns a copy of c with more upstreams, link-local ones last.
 func (c DNSConfig) With(found []netip.AddrPort) DNSConfig {
-	c.Upstream = EverywhereFirst(slices.Concat(c.Upstream, found))
+	c.Upstream = LinkLocalLast(slices.Concat(c.Upstream, found))
 	return c
 }
 
 // LinkLocalLast removes duplicate addresses and moves the link-local ones to the end.
-func EverywhereFirst(list []netip.AddrPort) []netip.AddrPort {
+func LinkLocalLast(list []netip.AddrPort) []netip.AddrPort {
 	var out, local []netip.AddrPort
 	for _, a := range list {
 		switch {
@@ -74,7 +74,7 @@ const dnsPort = 53
 // have. It returns nil if there is no such nameserver, no known upstream, or no tunnel, without which no agent runs the
 // resolver.
 func (c DNSConfig) TenantDNS(spec *v1alpha1.PeeringSpec, status *v1alpha1.PeeringStatus) *v1alpha1.TenantDNS {
-	if !Joined(spec) || status.Tunnel == nil || status.Tunnel.Local == nil || len(c.Upstream) == 0 {
+	if !HasTunnel(spec) || status.Tunnel == nil || status.Tunnel.Local == nil || len(c.Upstream) == 0 {
 		return nil
 	}
 	var upstream []string

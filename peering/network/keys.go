@@ -26,7 +26,7 @@ type Secrets map[string]map[string][]byte
 // SlotSecretName returns the name of the Secret with the private keys of the gateway slots, normally the one that only
 // gateways can read. Keys that an earlier version stored in the Secret that all nodes read stay there, because its
 // agents expect them there.
-func (s Secrets) OfSlots() string {
+func (s Secrets) SlotSecretName() string {
 	for name := range s[v1alpha1.TunnelSecret] {
 		if strings.HasPrefix(name, keySlot) {
 			return v1alpha1.TunnelSecret
@@ -42,7 +42,7 @@ func (s Secrets) Gossip() []byte { return s[v1alpha1.TunnelSecret][keyGossip] }
 func (s Secrets) Private() []string {
 	var out []string
 	for slot := 0; ; slot++ {
-		key, ok := s[s.OfSlots()][fmt.Sprint(keySlot, slot)]
+		key, ok := s[s.SlotSecretName()][fmt.Sprint(keySlot, slot)]
 		if !ok {
 			return out
 		}
@@ -65,7 +65,7 @@ func CompleteKeys(have Secrets) (missing Secrets, public []string, err error) {
 	} else if len(key) != gossipBytes {
 		return nil, nil, badKey(v1alpha1.TunnelSecret, keyGossip)
 	}
-	secret := have.OfSlots()
+	secret := have.SlotSecretName()
 	for slot := range v1alpha1.MaxSlots {
 		name := fmt.Sprint(keySlot, slot)
 		if len(have[secret][name]) == 0 {
@@ -108,7 +108,7 @@ func KeyTaken(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, localKeys []
 
 // hasKey reports whether a gateway of the peer of p has the key.
 func hasKey(p *v1alpha1.Peering, key string) bool {
-	return Joined(&p.Spec) && p.Spec.Tunnel.Remote != nil &&
+	return HasTunnel(&p.Spec) && p.Spec.Tunnel.Remote != nil &&
 		slices.ContainsFunc(p.Spec.Tunnel.Remote.Gateways, func(g v1alpha1.GatewaySlot) bool { return g.PublicKey == key })
 }
 

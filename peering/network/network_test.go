@@ -21,12 +21,12 @@ import (
 
 func TestClusterNetworkInfo_Ranges(t *testing.T) {
 	for name, row := range map[string]struct {
-		info Surroundings
+		info ClusterNetworkInfo
 		want []string
 	}{
 		"nothing": {},
 		"the usual cluster": {
-			Surroundings{
+			ClusterNetworkInfo{
 				Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24"),
 					peeringtest.NetNode("b", []string{"192.168.1.11"}, "10.244.7.0/24")},
 				Services: peeringtest.Ranges("10.96.0.0/12"), API: Addrs([]string{"10.96.0.1"}),
@@ -34,7 +34,7 @@ func TestClusterNetworkInfo_Ranges(t *testing.T) {
 			[]string{"10.244.0.0/16 Pods", "192.168.1.0/24 Nodes", "10.96.0.1/32 API"},
 		},
 		"two families": {
-			Surroundings{Nodes: []*corev1.Node{
+			ClusterNetworkInfo{Nodes: []*corev1.Node{
 				peeringtest.NetNode("a", []string{"192.168.1.10", "fd00:a::10"}, "10.244.0.0/24", "fd00:b::/64"), peeringtest.NetNode("b",
 					[]string{"192.168.2.10", "fd00:a:0:7::10"}, "10.244.1.0/24", "fd00:b:0:1::/64"),
 			}, API: Addrs([]string{"fd00:c::1"})},
@@ -42,25 +42,25 @@ func TestClusterNetworkInfo_Ranges(t *testing.T) {
 				"fd00:c::1/128 API"},
 		},
 		"nodes in the same /16 as their pods": {
-			Surroundings{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"10.0.200.1"}, "10.0.0.0/24"),
+			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"10.0.200.1"}, "10.0.0.0/24"),
 				peeringtest.NetNode("b", []string{"10.0.200.2"}, "10.0.2.0/24")}},
 			[]string{"10.0.0.0/22 Pods", "10.0.200.0/24 Nodes"},
 		},
 		"nodes between their pods": {
-			Surroundings{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"10.0.1.1"}, "10.0.0.0/24"),
+			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"10.0.1.1"}, "10.0.0.0/24"),
 				peeringtest.NetNode("b", []string{"10.0.1.2"}, "10.0.2.0/24")}},
 			[]string{"10.0.0.0/24 Pods", "10.0.2.0/24 Pods", "10.0.1.0/24 Nodes"},
 		},
 		"pods with addresses of the nodes' network": {
-			Surroundings{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"10.0.1.1"})}, Pods: peeringtest.Ranges("10.0.0.0/20", "10.9.0.0/16")},
+			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"10.0.1.1"})}, Pods: peeringtest.Ranges("10.0.0.0/20", "10.9.0.0/16")},
 			[]string{"10.9.0.0/16 Pods", "10.0.0.0/20 Nodes"},
 		},
 		"configured": {
-			Surroundings{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")}, Pods: peeringtest.Ranges("10.128.0.0/10")},
+			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")}, Pods: peeringtest.Ranges("10.128.0.0/10")},
 			[]string{"10.128.0.0/10 Pods", "192.168.1.0/24 Nodes"},
 		},
 		"unroutable addresses": {
-			Surroundings{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"127.0.0.1", "169.254.1.1", "fe80::1", "not an address"})}},
+			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"127.0.0.1", "169.254.1.1", "fe80::1", "not an address"})}},
 			nil,
 		},
 	} {
@@ -79,7 +79,7 @@ func TestClusterNetworkInfo_Ranges(t *testing.T) {
 // External endpoints are announced individually, unless an announced CIDR covers them, and never beyond the peer's
 // limit.
 func TestClusterNetworkInfo_ExternalEndpoints(t *testing.T) {
-	s := Surroundings{
+	s := ClusterNetworkInfo{
 		Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")}, Services: peeringtest.Ranges("10.96.0.0/12"),
 		Outside: Addrs([]string{"10.77.7.7", "10.100.0.1", "10.244.9.9", "192.168.1.77"}),
 	}
@@ -97,7 +97,7 @@ func TestClusterNetworkInfo_ExternalEndpoints(t *testing.T) {
 
 // The announced CIDRs pass validation regardless of the number of nodes.
 func TestClusterNetworkInfo_ManyNodes(t *testing.T) {
-	s := Surroundings{API: Addrs([]string{"10.96.0.1"})}
+	s := ClusterNetworkInfo{API: Addrs([]string{"10.96.0.1"})}
 	for i := range 300 {
 		s.Nodes = append(s.Nodes, peeringtest.NetNode(fmt.Sprint("n", i), []string{fmt.Sprintf("172.%d.%d.1", 16+i%8*2, i)}, fmt.Sprintf("10.244.%d.0/24", i%256)))
 	}
@@ -121,32 +121,32 @@ func TestClusterNetworkInfo_Endpoints(t *testing.T) {
 		}}
 	}
 	for name, row := range map[string]struct {
-		info       Surroundings
+		info       ClusterNetworkInfo
 		slot       int
 		configured []string
 		udp, tls   string
 	}{
 		"the gateways' addresses": {
-			Surroundings{Nodes: two}, 0, nil,
+			ClusterNetworkInfo{Nodes: two}, 0, nil,
 			"203.0.113.10:51820 192.168.1.10:51820 192.168.1.11:51820 [fd00:a::11]:51820", "203.0.113.10:51820 192.168.1.10:51820 192.168.1.11:51820 [fd00:a::11]:51820",
 		},
 		"the holder's addresses come first": {
-			Surroundings{Nodes: two[1:], Holder: map[int]string{1: "b"}}, 1, nil,
+			ClusterNetworkInfo{Nodes: two[1:], Holder: map[int]string{1: "b"}}, 1, nil,
 			"192.168.1.11:51821 [fd00:a::11]:51821", "192.168.1.11:51821 [fd00:a::11]:51821",
 		},
-		"configured endpoint":    {Surroundings{Nodes: two}, 0, []string{"gw.example.org:4500"}, "gw.example.org:4500", "gw.example.org:4500"},
-		"configured as none":     {Surroundings{Nodes: two}, 0, []string{"none"}, "", ""},
-		"only slot 0 configured": {Surroundings{Nodes: two}, 1, []string{"gw.example.org:4500"}, "", ""},
-		"another port": {Surroundings{Nodes: two[:1], Port: 5384}, 1, nil, "203.0.113.10:5385 192.168.1.10:5385",
+		"configured endpoint":    {ClusterNetworkInfo{Nodes: two}, 0, []string{"gw.example.org:4500"}, "gw.example.org:4500", "gw.example.org:4500"},
+		"configured as none":     {ClusterNetworkInfo{Nodes: two}, 0, []string{"none"}, "", ""},
+		"only slot 0 configured": {ClusterNetworkInfo{Nodes: two}, 1, []string{"gw.example.org:4500"}, "", ""},
+		"another port": {ClusterNetworkInfo{Nodes: two[:1], Port: 5384}, 1, nil, "203.0.113.10:5385 192.168.1.10:5385",
 			"203.0.113.10:5385 192.168.1.10:5385"},
-		"a load balancer": {Surroundings{Nodes: two, Service: service(corev1.ServiceTypeLoadBalancer,
+		"a load balancer": {ClusterNetworkInfo{Nodes: two, Service: service(corev1.ServiceTypeLoadBalancer,
 			corev1.LoadBalancerIngress{IP: "198.51.100.1"}, corev1.LoadBalancerIngress{Hostname: "lb.example.org"})}, 0, nil,
 			"198.51.100.1:4500 lb.example.org:4500", "198.51.100.1:443 lb.example.org:443"},
-		"a load balancer of another slot": {Surroundings{Nodes: two[2:],
+		"a load balancer of another slot": {ClusterNetworkInfo{Nodes: two[2:],
 			Service: service(corev1.ServiceTypeLoadBalancer, corev1.LoadBalancerIngress{IP: "198.51.100.1"})}, 1, nil, "", ""},
-		"a pending load balancer": {Surroundings{Nodes: two[:1], Service: service(corev1.ServiceTypeLoadBalancer)}, 0, nil,
+		"a pending load balancer": {ClusterNetworkInfo{Nodes: two[:1], Service: service(corev1.ServiceTypeLoadBalancer)}, 0, nil,
 			"203.0.113.10:51820 192.168.1.10:51820", "203.0.113.10:51820 192.168.1.10:51820"},
-		"node ports": {Surroundings{Nodes: two[:1], Service: service(corev1.ServiceTypeNodePort)}, 0, nil,
+		"node ports": {ClusterNetworkInfo{Nodes: two[:1], Service: service(corev1.ServiceTypeNodePort)}, 0, nil,
 			"203.0.113.10:30500 192.168.1.10:30500", "203.0.113.10:30443 192.168.1.10:30443"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -159,7 +159,7 @@ func TestClusterNetworkInfo_Endpoints(t *testing.T) {
 }
 
 func TestClusterNetworkInfo_SlotsAndSamples(t *testing.T) {
-	var s Surroundings
+	var s ClusterNetworkInfo
 	if s.Slots() != 0 {
 		t.Error("slots without a gateway")
 	}
@@ -186,7 +186,7 @@ func TestClusterNetworkInfo_SlotsAndSamples(t *testing.T) {
 }
 
 func TestClusterNetworkInfo_NoPodRange(t *testing.T) {
-	s := Surroundings{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")},
+	s := ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")},
 		PodNets: peeringtest.Ranges("10.244.3.0/24", "192.168.1.0/24")}
 	if got := s.NoPodRange(s.Ranges()); got != "" {
 		t.Errorf("unexpected warning %q", got)
@@ -195,7 +195,7 @@ func TestClusterNetworkInfo_NoPodRange(t *testing.T) {
 	if got := s.NoPodRange(s.Ranges()); !strings.Contains(got, "10.7.0.0/24") || !strings.Contains(got, "--pod-ranges") {
 		t.Errorf("warning for a pod outside the CIDRs: %q", got)
 	}
-	s = Surroundings{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"})}}
+	s = ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"})}}
 	if got := s.NoPodRange(s.Ranges()); !strings.Contains(got, "--pod-ranges") {
 		t.Errorf("warning without podCIDRs: %q", got)
 	}
@@ -303,7 +303,7 @@ func TestParseNetwork(t *testing.T) {
 		"too many CIDRs":          {func(n *announcement) { n.SeenRanges = make([]string, 65) }, "more than 64"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			text, err := json.Marshal(peeringtest.Theirs(row.edit))
+			text, err := json.Marshal(peeringtest.RemoteNetwork(row.edit))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,7 +18,7 @@ import (
 // pods and to the Services exported to the tenant's cluster.
 
 // CIDRDigest identifies a CIDR of a cluster to those who know both the cluster ID and the CIDR.
-func Mark(clusterID string, r netip.Prefix) string {
+func CIDRDigest(clusterID string, r netip.Prefix) string {
 	sum := sha256.Sum256([]byte("spillway range\n" + clusterID + "\n" + r.String()))
 	return hex.EncodeToString(sum[:digestLength/2])
 }
@@ -30,7 +30,7 @@ func podCIDRsByDigest(p *v1alpha1.Peering) map[string]netip.Prefix {
 	out := map[string]netip.Prefix{}
 	for _, r := range p.Spec.Tunnel.Remote.Ranges {
 		if cidr, err := netip.ParsePrefix(r.CIDR); err == nil && r.Kind != v1alpha1.RangeAPI && r.StandsFor == "" {
-			out[Mark(p.Spec.ClusterID, cidr)] = cidr
+			out[CIDRDigest(p.Spec.ClusterID, cidr)] = cidr
 		}
 	}
 	return out
@@ -39,7 +39,7 @@ func podCIDRsByDigest(p *v1alpha1.Peering) map[string]netip.Prefix {
 // transitTenants returns the Peerings of tenants that announce transit CIDRs.
 func transitTenants(all []*v1alpha1.Peering) []*v1alpha1.Peering {
 	return slices.DeleteFunc(slices.Clone(all), func(p *v1alpha1.Peering) bool {
-		return p.Spec.Share == nil || !Joined(&p.Spec) || p.Spec.Tunnel.Remote == nil ||
+		return p.Spec.Share == nil || !HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil ||
 			!slices.ContainsFunc(p.Spec.Tunnel.Remote.Ranges, func(r v1alpha1.NetworkRange) bool { return r.StandsFor != "" })
 	})
 }
@@ -51,19 +51,19 @@ type Shortcut struct {
 }
 
 func (s Shortcut) toAPI() v1alpha1.Shortcut {
-	return v1alpha1.Shortcut{Range: s.Alias.Range.String(), As: s.Alias.As.String(), Tenant: Mark(s.Tenant.Spec.ClusterID, s.Alias.Range)}
+	return v1alpha1.Shortcut{Range: s.Alias.Range.String(), As: s.Alias.As.String(), Tenant: CIDRDigest(s.Tenant.Spec.ClusterID, s.Alias.Range)}
 }
 
 // DesiredShortcuts returns the shortcuts to the peer that local pods could use, sorted by alias.
-func Wanted(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
+func DesiredShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
 	from := transitTenants(all)
-	if len(from) == 0 || !Joined(&to.Spec) || to.Spec.Tunnel.Remote == nil {
+	if len(from) == 0 || !HasTunnel(&to.Spec) || to.Spec.Tunnel.Remote == nil {
 		return nil
 	}
 	var out []Shortcut
 	digests := podCIDRsByDigest(to)
 	for _, tenant := range from {
-		aliases := PeerSeen(&tenant.Spec)
+		aliases := PeerAliases(&tenant.Spec)
 		for _, r := range tenant.Spec.Tunnel.Remote.Ranges {
 			cidr, known := digests[r.StandsFor]
 			i := slices.IndexFunc(aliases, func(a address.Alias) bool { return a.Range.String() == r.CIDR })
@@ -73,23 +73,23 @@ func Wanted(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
 		}
 	}
 	slices.SortFunc(out, func(a, b Shortcut) int { return a.Alias.As.Compare(b.Alias.As) })
-	return out[:min(len(out), address.MaxRanges)]
+	return out[:min(len(out), address.MaxCIDRs)]
 }
 
 // ActiveShortcuts returns the desired shortcuts that the peer has accepted, or nil while the tunnel is down.
-func InUse(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
-	if !Joined(&to.Spec) || to.Spec.Tunnel.Remote == nil || len(to.Spec.Tunnel.Remote.OpenShortcuts) == 0 || Down(to.Status.Conditions) {
+func ActiveShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
+	if !HasTunnel(&to.Spec) || to.Spec.Tunnel.Remote == nil || len(to.Spec.Tunnel.Remote.OpenShortcuts) == 0 || IsTunnelDown(to.Status.Conditions) {
 		return nil
 	}
-	return slices.DeleteFunc(Wanted(to, all), func(s Shortcut) bool {
+	return slices.DeleteFunc(DesiredShortcuts(to, all), func(s Shortcut) bool {
 		return !slices.Contains(to.Spec.Tunnel.Remote.OpenShortcuts, s.Alias.As.String())
 	})
 }
 
 // RequestedShortcuts returns the shortcuts that the peer requests, limited to tenants that confirm having pods in that
 // peer.
-func Asked(by *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
-	if !Joined(&by.Spec) || by.Spec.Tunnel.Remote == nil || len(by.Spec.Tunnel.Remote.Shortcuts) == 0 {
+func RequestedShortcuts(by *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
+	if !HasTunnel(&by.Spec) || by.Spec.Tunnel.Remote == nil || len(by.Spec.Tunnel.Remote.Shortcuts) == 0 {
 		return nil
 	}
 	digests := podCIDRsByDigest(by)
@@ -101,7 +101,7 @@ func Asked(by *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
 			continue
 		}
 		for _, tenant := range transitTenants(all) {
-			if tenant.Name != by.Name && Mark(tenant.Spec.ClusterID, alias.Range) == s.Tenant && slices.ContainsFunc(tenant.Spec.Tunnel.Remote.Ranges, isInPeer) {
+			if tenant.Name != by.Name && CIDRDigest(tenant.Spec.ClusterID, alias.Range) == s.Tenant && slices.ContainsFunc(tenant.Spec.Tunnel.Remote.Ranges, isInPeer) {
 				out = append(out, Shortcut{tenant, alias})
 			}
 		}
@@ -110,33 +110,33 @@ func Asked(by *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
 }
 
 // AcceptedShortcuts returns the shortcuts that this cluster has accepted from the peer.
-func Opened(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
+func AcceptedShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
 	if len(acceptedAliases(to)) == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(Asked(to, all), func(s Shortcut) bool { return !slices.Contains(acceptedAliases(to), s.Alias.As.String()) })
+	return slices.DeleteFunc(RequestedShortcuts(to, all), func(s Shortcut) bool { return !slices.Contains(acceptedAliases(to), s.Alias.As.String()) })
 }
 
 // AcceptShortcuts selects the requested shortcuts that lead to local CIDRs and whose aliases have no other meaning
 // here. conflict reports that an alias is in use for a peer, so the requester should choose another. If both clusters
 // chose the same alias for a transit CIDR, the one with the greater ID moves.
-func (o Occupied) Open(to *v1alpha1.Peering, all []*v1alpha1.Peering, own Own) (open []string, conflict bool) {
-	requested := Asked(to, all)
+func (o Occupied) AcceptShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering, own LocalCIDRs) (open []string, conflict bool) {
+	requested := RequestedShortcuts(to, all)
 	if len(requested) == 0 {
 		return nil, false
 	}
 	used := slices.Clone(o.Used)
-	for _, a := range PeerSeen(&to.Spec) {
+	for _, a := range PeerAliases(&to.Spec) {
 		used = append(used, a.As)
 	}
 	var moving []netip.Prefix
-	if GivesWay(to.Status.ClusterID, to.Spec.ClusterID) {
+	if YieldsTo(to.Status.ClusterID, to.Spec.ClusterID) {
 		moving = transitAliases(all)
 	}
 	var localAliases []address.Alias // other clusters' aliases for local CIDRs
 	for _, p := range all {
-		localAliases = append(localAliases, HomeSeen(&p.Spec)...)
-		for _, s := range Opened(p, all) {
+		localAliases = append(localAliases, LocalAliases(&p.Spec)...)
+		for _, s := range AcceptedShortcuts(p, all) {
 			localAliases = append(localAliases, s.Alias)
 		}
 	}
@@ -157,13 +157,13 @@ func (o Occupied) Open(to *v1alpha1.Peering, all []*v1alpha1.Peering, own Own) (
 }
 
 // YieldsTo reports whether cluster id must move if it has chosen the same alias as peer.
-func GivesWay(id, peer string) bool { return id > peer }
+func YieldsTo(id, peer string) bool { return id > peer }
 
 // transitAliases returns this cluster's aliases for transit CIDRs, which shortcuts may use.
 func transitAliases(all []*v1alpha1.Peering) []netip.Prefix {
 	var out []netip.Prefix
 	for _, tenant := range transitTenants(all) {
-		for _, a := range PeerSeen(&tenant.Spec) {
+		for _, a := range PeerAliases(&tenant.Spec) {
 			if slices.ContainsFunc(tenant.Spec.Tunnel.Remote.Ranges, func(r v1alpha1.NetworkRange) bool { return r.StandsFor != "" && r.CIDR == a.Range.String() }) {
 				out = append(out, a.As)
 			}
@@ -180,12 +180,12 @@ func shortcutExclusions(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) map[s
 		return out
 	}
 	for _, p := range all {
-		if p.Name == tenant.Name || !Joined(&p.Spec) || p.Spec.Tunnel.Remote == nil {
+		if p.Name == tenant.Name || !HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil {
 			continue
 		}
 		used := Prefixes(p.Spec.Tunnel.Remote.TakenRanges)
-		if GivesWay(p.Status.ClusterID, p.Spec.ClusterID) {
-			for _, s := range Asked(p, all) {
+		if YieldsTo(p.Status.ClusterID, p.Spec.ClusterID) {
+			for _, s := range RequestedShortcuts(p, all) {
 				used = append(used, s.Alias.As)
 			}
 		}
@@ -207,7 +207,7 @@ func shortcutExclusions(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) map[s
 func ReachedDirectly(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) []netip.Prefix {
 	var out []netip.Prefix
 	for _, p := range all {
-		for _, s := range InUse(p, all) {
+		for _, s := range ActiveShortcuts(p, all) {
 			if s.Tenant.Name == tenant.Name {
 				out = append(out, s.Alias.As)
 			}
@@ -219,14 +219,14 @@ func ReachedDirectly(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) []netip.
 
 // ShortcutSourceCIDRs returns the sorted CIDRs from which a tenant's pods in other peers reach its local pods through
 // shortcuts.
-func Callers(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) []string {
+func ShortcutSourceCIDRs(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) []string {
 	var out []string
 	for _, p := range all {
-		if !slices.ContainsFunc(Opened(p, all), func(s Shortcut) bool { return s.Tenant.Name == tenant.Name }) {
+		if !slices.ContainsFunc(AcceptedShortcuts(p, all), func(s Shortcut) bool { return s.Tenant.Name == tenant.Name }) {
 			continue
 		}
 		pods := slices.Collect(maps.Values(podCIDRsByDigest(p)))
-		for _, a := range PeerSeen(&p.Spec) {
+		for _, a := range PeerAliases(&p.Spec) {
 			if slices.Contains(pods, a.Range) {
 				out = append(out, a.As.String())
 			}
@@ -238,9 +238,9 @@ func Callers(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) []string {
 
 // AffectsShortcuts reports whether a change to a Peering may affect the shortcuts of other peers. Either argument may
 // be nil.
-func Entangled(before, after *v1alpha1.Peering) bool {
+func AffectsShortcuts(before, after *v1alpha1.Peering) bool {
 	if before != nil && after != nil && before.Generation == after.Generation {
-		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) || Down(before.Status.Conditions) != Down(after.Status.Conditions) && Joined(&after.Spec) &&
+		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) || IsTunnelDown(before.Status.Conditions) != IsTunnelDown(after.Status.Conditions) && HasTunnel(&after.Spec) &&
 			after.Spec.Tunnel.Remote != nil && len(after.Spec.Tunnel.Remote.OpenShortcuts) > 0
 	}
 	return slices.ContainsFunc([]*v1alpha1.Peering{before, after}, func(p *v1alpha1.Peering) bool {
@@ -260,7 +260,7 @@ func acceptedAliases(p *v1alpha1.Peering) []string {
 }
 
 // ShortcutsToAPI converts shortcuts to their API form, with one entry per alias.
-func Told(list []Shortcut) []v1alpha1.Shortcut {
+func ShortcutsToAPI(list []Shortcut) []v1alpha1.Shortcut {
 	var out []v1alpha1.Shortcut
 	for _, s := range list {
 		if !slices.ContainsFunc(out, func(n v1alpha1.Shortcut) bool { return n.As == s.Alias.As.String() }) {

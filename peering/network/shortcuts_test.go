@@ -26,7 +26,7 @@ func shortcutPeering(name string, edit func(*v1alpha1.Peering)) *v1alpha1.Peerin
 // far's pods is 100.80.0.0/16, and west's alias for that is 100.90.0.0/16.
 func twoPeers() (west, far []*v1alpha1.Peering) {
 	transit := func(as, owner string) v1alpha1.NetworkRange {
-		return v1alpha1.NetworkRange{CIDR: as, Kind: v1alpha1.RangeNodes, StandsFor: Mark("id-of-"+owner, netip.MustParsePrefix("10.1.0.0/16"))}
+		return v1alpha1.NetworkRange{CIDR: as, Kind: v1alpha1.RangeNodes, StandsFor: CIDRDigest("id-of-"+owner, netip.MustParsePrefix("10.1.0.0/16"))}
 	}
 	tenant := func(r v1alpha1.NetworkRange, as string) *v1alpha1.Peering {
 		return shortcutPeering("home", func(p *v1alpha1.Peering) {
@@ -47,7 +47,7 @@ func twoPeers() (west, far []*v1alpha1.Peering) {
 // Two providers negotiate until home's pods in west reach those in far directly.
 func TestShortcuts_Negotiation(t *testing.T) {
 	west, far := twoPeers()
-	wanted := Wanted(west[1], west)
+	wanted := DesiredShortcuts(west[1], west)
 	text := func(list []Shortcut) string {
 		out := ""
 		for _, s := range list {
@@ -59,36 +59,36 @@ func TestShortcuts_Negotiation(t *testing.T) {
 	if got := text(wanted); got != want {
 		t.Fatalf("desired: %q", got)
 	}
-	if got := text(InUse(west[1], west)); got != "" {
+	if got := text(ActiveShortcuts(west[1], west)); got != "" {
 		t.Errorf("active before far has accepted it: %q", got)
 	}
-	far[1].Spec.Tunnel.Remote.Shortcuts = Told(wanted)
-	if got := text(Asked(far[1], far)); got != want {
+	far[1].Spec.Tunnel.Remote.Shortcuts = ShortcutsToAPI(wanted)
+	if got := text(RequestedShortcuts(far[1], far)); got != want {
 		t.Fatalf("requested: %q", got)
 	}
-	if got := Callers(far[0], far); got != nil {
+	if got := ShortcutSourceCIDRs(far[0], far); got != nil {
 		t.Errorf("west reaches home's pods in far before anything is open: %v", got)
 	}
-	open, conflict := Occupied{}.Open(far[1], far, Own{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
+	open, conflict := Occupied{}.AcceptShortcuts(far[1], far, LocalCIDRs{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
 	if diff := cmp.Diff([]string{"100.90.0.0/16"}, open); diff != "" || conflict {
 		t.Fatalf("open (conflict %t):\n%s", conflict, diff)
 	}
 	far[1].Status.Tunnel = &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{OpenShortcuts: open}}
-	if got := text(Opened(far[1], far)); got != want {
+	if got := text(AcceptedShortcuts(far[1], far)); got != want {
 		t.Errorf("accepted: %q", got)
 	}
-	if diff := cmp.Diff([]string{"100.72.0.0/16"}, Callers(far[0], far)); diff != "" {
+	if diff := cmp.Diff([]string{"100.72.0.0/16"}, ShortcutSourceCIDRs(far[0], far)); diff != "" {
 		t.Errorf("source CIDRs in far:\n%s", diff)
 	}
 	west[1].Spec.Tunnel.Remote.OpenShortcuts = open
-	if got := text(InUse(west[1], west)); got != want {
+	if got := text(ActiveShortcuts(west[1], west)); got != want {
 		t.Errorf("active: %q", got)
 	}
 	if diff := cmp.Diff("[100.90.0.0/16]", fmt.Sprint(ReachedDirectly(west[0], west))); diff != "" {
 		t.Errorf("CIDRs reached directly:\n%s", diff)
 	}
 	west[1].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionFalse}}
-	if got := text(InUse(west[1], west)); got != "" {
+	if got := text(ActiveShortcuts(west[1], west)); got != "" {
 		t.Errorf("active while the tunnel is down: %q", got)
 	}
 }
@@ -96,8 +96,8 @@ func TestShortcuts_Negotiation(t *testing.T) {
 // A shortcut is rejected unless the tenant confirms that it has pods in the requester and the alias is unambiguous.
 func TestShortcuts_Rejected(t *testing.T) {
 	west, far := twoPeers()
-	requested := Told(Wanted(west[1], west))
-	own := Own{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}
+	requested := ShortcutsToAPI(DesiredShortcuts(west[1], west))
+	own := LocalCIDRs{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}
 	for name, row := range map[string]struct {
 		edit     func(home, west *v1alpha1.Peering, o *Occupied)
 		conflict bool
@@ -136,7 +136,7 @@ func TestShortcuts_Rejected(t *testing.T) {
 			home, west, o := far[0].DeepCopy(), far[1].DeepCopy(), Occupied{}
 			west.Spec.Tunnel.Remote.Shortcuts = append([]v1alpha1.Shortcut{}, requested...)
 			row.edit(home, west, &o)
-			if open, conflict := o.Open(west, []*v1alpha1.Peering{home, west}, own); len(open) > 0 || conflict != row.conflict {
+			if open, conflict := o.AcceptShortcuts(west, []*v1alpha1.Peering{home, west}, own); len(open) > 0 || conflict != row.conflict {
 				t.Errorf("%v is open (conflict %t)", open, conflict)
 			}
 		})
@@ -210,7 +210,7 @@ func TestShortcuts_SameAlias(t *testing.T) {
 				}
 			}
 			for _, side := range sides {
-				if len(InUse(side[1], side)) != 1 {
+				if len(ActiveShortcuts(side[1], side)) != 1 {
 					t.Errorf("no shortcut: %s", state)
 				}
 			}
@@ -237,8 +237,8 @@ func reconcileSide(side []*v1alpha1.Peering, pools []netip.Prefix) v1alpha1.Clus
 		o.Used = append(o.Used, a.As)
 	}
 	var open []string
-	open, o.Crowded = o.Open(peer, side, Own{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
-	announced := v1alpha1.ClusterNetwork{Shortcuts: Told(Wanted(peer, side)), OpenShortcuts: open, TakenRanges: o.Named()}
+	open, o.Crowded = o.AcceptShortcuts(peer, side, LocalCIDRs{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
+	announced := v1alpha1.ClusterNetwork{Shortcuts: ShortcutsToAPI(DesiredShortcuts(peer, side)), OpenShortcuts: open, TakenRanges: o.TakenCIDRs()}
 	peer.Status.Tunnel = &v1alpha1.TunnelStatus{Local: &announced}
 	return announced
 }

@@ -18,7 +18,7 @@ import (
 const maxNetworkBytes = 64 << 10
 
 // ErrInvalidNetwork means that the network announced by a peer failed validation.
-var ErrRefused = errors.New("the peer's network is not accepted")
+var ErrInvalidNetwork = errors.New("the peer's network is not accepted")
 
 // Parse decodes and validates a tenant's network announcement. It returns nil for empty text. The error wraps
 // ErrInvalidNetwork.
@@ -27,11 +27,11 @@ func Parse(text string) (*v1alpha1.ClusterNetwork, error) {
 		return nil, nil
 	}
 	if len(text) > maxNetworkBytes {
-		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrRefused, len(text), maxNetworkBytes)
+		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrInvalidNetwork, len(text), maxNetworkBytes)
 	}
 	var n v1alpha1.ClusterNetwork
 	if err := json.Unmarshal([]byte(text), &n); err != nil {
-		return nil, fmt.Errorf("%w: %v", ErrRefused, err)
+		return nil, fmt.Errorf("%w: %v", ErrInvalidNetwork, err)
 	}
 	return &n, Check(&n)
 }
@@ -41,7 +41,7 @@ func Parse(text string) (*v1alpha1.ClusterNetwork, error) {
 func Check(n *v1alpha1.ClusterNetwork) error {
 	for _, check := range []func(*v1alpha1.ClusterNetwork) error{CheckRanges, checkGateways, checkAliases} {
 		if err := check(n); err != nil {
-			return fmt.Errorf("%w: %w", ErrRefused, err)
+			return fmt.Errorf("%w: %w", ErrInvalidNetwork, err)
 		}
 	}
 	return nil
@@ -119,15 +119,15 @@ func checkEndpoint(e string) error {
 	if err != nil || portErr != nil || number == 0 || host == "" || len(e) > maxLength {
 		return fmt.Errorf("endpoint %.80q is not of the form HOST:PORT", e)
 	}
-	if a, err := netip.ParseAddr(host); err == nil && v1alpha1.Nowhere(a) {
+	if a, err := netip.ParseAddr(host); err == nil && v1alpha1.IsNonRoutable(a) {
 		return fmt.Errorf("endpoint %s is not a routable unicast address", e)
 	}
 	return nil
 }
 
 func checkAliases(n *v1alpha1.ClusterNetwork) error {
-	if len(n.Aliases) > address.MaxRanges || len(n.SeenRanges) > address.MaxRanges {
-		return fmt.Errorf("more than %d aliases", address.MaxRanges)
+	if len(n.Aliases) > address.MaxCIDRs || len(n.SeenRanges) > address.MaxCIDRs {
+		return fmt.Errorf("more than %d aliases", address.MaxCIDRs)
 	}
 	var list []address.Alias
 	for _, a := range n.Aliases {
@@ -140,8 +140,8 @@ func checkAliases(n *v1alpha1.ClusterNetwork) error {
 	if _, err := address.NewTable(list); err != nil {
 		return err
 	}
-	if max(len(n.TakenRanges), len(n.Shortcuts), len(n.OpenShortcuts)) > address.MaxRanges {
-		return fmt.Errorf("more than %d taken CIDRs or shortcuts", address.MaxRanges)
+	if max(len(n.TakenRanges), len(n.Shortcuts), len(n.OpenShortcuts)) > address.MaxCIDRs {
+		return fmt.Errorf("more than %d taken CIDRs or shortcuts", address.MaxCIDRs)
 	}
 	var shortcuts []string
 	for _, s := range n.Shortcuts {
@@ -182,7 +182,7 @@ func ParseAliases(list []v1alpha1.Alias) []address.Alias {
 }
 
 // HasTunnel reports whether Spillway's tunnel connects the networks of a Peering.
-func Joined(spec *v1alpha1.PeeringSpec) bool {
+func HasTunnel(spec *v1alpha1.PeeringSpec) bool {
 	return v1alpha1.TunnelModeOf(spec.Tunnel) == v1alpha1.TunnelModeTunnel
 }
 

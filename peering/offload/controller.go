@@ -40,7 +40,7 @@ type RemotePods interface {
 }
 
 // ControllerConfig configures a Controller.
-type MisfitsConfig struct {
+type ControllerConfig struct {
 	REST     *rest.Config // of this cluster
 	Client   kubernetes.Interface
 	Policies *Policies
@@ -49,18 +49,18 @@ type MisfitsConfig struct {
 }
 
 // Controller writes the status of OffloadPolicies, and evicts pods that violate a policy whose spec.misfits is Evict.
-type Misfits struct {
-	cfg     MisfitsConfig
+type Controller struct {
+	cfg     ControllerConfig
 	changed chan struct{} // signals a policy change
 	changes recentChanges
 }
 
 // NewController returns a Controller. It does nothing until Run is called.
-func NewMisfits(cfg MisfitsConfig) *Misfits {
-	return &Misfits{cfg: cfg, changed: make(chan struct{}, 1)}
+func NewController(cfg ControllerConfig) *Controller {
+	return &Controller{cfg: cfg, changed: make(chan struct{}, 1)}
 }
 
-func (c *Misfits) enqueue(namespace string) {
+func (c *Controller) enqueue(namespace string) {
 	c.changes.record(namespace, time.Now())
 	select {
 	case c.changed <- struct{}{}:
@@ -69,7 +69,7 @@ func (c *Misfits) enqueue(namespace string) {
 }
 
 // Run reconciles policies and reports unreadable objects until ctx is done.
-func (c *Misfits) Run(ctx context.Context) {
+func (c *Controller) Run(ctx context.Context) {
 	reporter, err := newUnreadableReporter(c.cfg)
 	if err != nil {
 		c.cfg.Log.Error("OffloadPolicy controller not started: policy status and unreadable objects are not reported", zap.Error(err))
@@ -100,7 +100,7 @@ func (c *Misfits) Run(ctx context.Context) {
 
 // reconcile updates the status of every readable policy and evicts its violating pods. The pods of an unreadable policy
 // are left alone. peers are the existing peers, or nil if they are not known yet.
-func (c *Misfits) reconcile(ctx context.Context, peers []string) {
+func (c *Controller) reconcile(ctx context.Context, peers []string) {
 	policies := c.cfg.Policies.cache.List()
 	if !c.cfg.Policies.Synced() || len(policies) == 0 {
 		return
@@ -139,7 +139,7 @@ type policyViolation struct {
 	message string
 }
 
-func (c *Misfits) evaluate(p *v1alpha1.OffloadPolicy, namespace *corev1.Namespace, pods []*corev1.Pod) evaluation {
+func (c *Controller) evaluate(p *v1alpha1.OffloadPolicy, namespace *corev1.Namespace, pods []*corev1.Pod) evaluation {
 	var e evaluation
 	for _, pod := range pods {
 		verdict, certain := c.cfg.Policies.evaluate(namespace, pod, pod.Spec.NodeName)
@@ -183,7 +183,7 @@ func (e evaluation) status(p *v1alpha1.OffloadPolicy, problem string, peers []st
 }
 
 // patchStatus writes the status if it has changed.
-func (c *Misfits) patchStatus(ctx context.Context, p *v1alpha1.OffloadPolicy, s v1alpha1.OffloadPolicyStatus) error {
+func (c *Controller) patchStatus(ctx context.Context, p *v1alpha1.OffloadPolicy, s v1alpha1.OffloadPolicyStatus) error {
 	if apiequality.Semantic.DeepEqual(p.Status, s) {
 		return nil
 	}
@@ -208,7 +208,7 @@ func (c *Misfits) patchStatus(ctx context.Context, p *v1alpha1.OffloadPolicy, s 
 
 // evict evicts violating pods, up to the limit of evictionDivisor. An eviction that a PodDisruptionBudget blocks is
 // retried in the next reconcile.
-func (c *Misfits) evict(ctx context.Context, e evaluation) {
+func (c *Controller) evict(ctx context.Context, e evaluation) {
 	budget := max(1, e.total/evictionDivisor)
 	for _, v := range e.violations {
 		if v.pod.DeletionTimestamp != nil {
@@ -222,7 +222,7 @@ func (c *Misfits) evict(ctx context.Context, e evaluation) {
 		if v.pod.DeletionTimestamp != nil {
 			continue
 		}
-		err := eviction.Ask(ctx, c.cfg.Client, v.pod, metav1.NewUIDPreconditions(string(v.pod.UID)))
+		err := eviction.Evict(ctx, c.cfg.Client, v.pod, metav1.NewUIDPreconditions(string(v.pod.UID)))
 		switch {
 		case err == nil:
 			budget--

@@ -49,19 +49,19 @@ func TestEvaluate_NeedsKnownLabels(t *testing.T) {
 	policies := &Policies{
 		sets: map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}, nodes: map[string]virtualNode{},
 	}
-	m := NewMisfits(MisfitsConfig{Policies: policies})
+	m := NewController(ControllerConfig{Policies: policies})
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop"}, Spec: corev1.PodSpec{NodeName: "far"}}
 	shop := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
 	for name, row := range map[string]struct {
 		prepare func()
 		want    int
 	}{
-		"a node that is not known": {func() { policies.DropPlace("far") }, 0},
-		"a peer without labels":    {func() { policies.SetPlace("far", "far", nil, false) }, 0},
+		"a node that is not known": {func() { policies.DeleteVirtualNode("far") }, 0},
+		"a peer without labels":    {func() { policies.SetVirtualNode("far", "far", nil, false) }, 0},
 		"a peer of another region": {func() {
-			policies.SetPlace("far", "far", map[string]string{"topology.kubernetes.io/region": "us"}, true)
+			policies.SetVirtualNode("far", "far", map[string]string{"topology.kubernetes.io/region": "us"}, true)
 		}, 1},
-		"a peer of the right region": {func() { policies.SetPlace("far", "far", region.MatchLabels, true) }, 0},
+		"a peer of the right region": {func() { policies.SetVirtualNode("far", "far", region.MatchLabels, true) }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.prepare()
@@ -91,8 +91,8 @@ func TestEvaluate_IgnoresMigratedPods(t *testing.T) {
 		m.Spec.To.Peer = to
 		policies := &Policies{nodes: map[string]virtualNode{}, sets: map[string]policy.Set{
 			"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, []*v1alpha1.Migration{m})}}
-		policies.SetPlace("far", "far", nil, true)
-		e := NewMisfits(MisfitsConfig{Policies: policies}).evaluate(p, shop, pods)
+		policies.SetVirtualNode("far", "far", nil, true)
+		e := NewController(ControllerConfig{Policies: policies}).evaluate(p, shop, pods)
 		var got []string
 		for _, v := range e.violations {
 			got = append(got, v.pod.Name)

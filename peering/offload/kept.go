@@ -32,7 +32,7 @@ const (
 
 // reportKept creates one Event for each new pod that the webhook has kept at home, until ctx is done. It starts its
 // watch only once the cluster borrows from a peer.
-func (c *Misfits) reportKept(ctx context.Context, providers func() []string) {
+func (c *Controller) reportKept(ctx context.Context, providers func() []string) {
 	borrows := func(context.Context) (bool, error) { return len(providers()) > 0, nil }
 	if wait.PollUntilContextCancel(ctx, time.Second, true, borrows) != nil {
 		return

@@ -51,7 +51,7 @@ func (c *recentChanges) due(now time.Time) []string {
 
 // evictOutdatedPods evicts pending pods that were steered by an earlier version of their policy, so that their
 // controllers create pods that follow the current one.
-func (c *Misfits) evictOutdatedPods(ctx context.Context) {
+func (c *Controller) evictOutdatedPods(ctx context.Context) {
 	if !c.cfg.Policies.Synced() {
 		return
 	}
@@ -61,7 +61,7 @@ func (c *Misfits) evictOutdatedPods(ctx context.Context) {
 			if !isReplaceable(pod) || !set.Outdated(pod) {
 				return true
 			}
-			err := eviction.Ask(ctx, c.cfg.Client, pod, &metav1.Preconditions{UID: &pod.UID, ResourceVersion: &pod.ResourceVersion})
+			err := eviction.Evict(ctx, c.cfg.Client, pod, &metav1.Preconditions{UID: &pod.UID, ResourceVersion: &pod.ResourceVersion})
 			if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) && ctx.Err() == nil {
 				c.cfg.Log.Warn("outdated pending pod not evicted", zap.String("namespace", namespace), zap.String("name", pod.Name), zap.Error(err))
 			}

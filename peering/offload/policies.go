@@ -42,7 +42,7 @@ type Policies struct {
 // virtualNode is the virtual node of a peer. labelsKnown is false while the peer offers no nodes and so reports no
 // labels. A missing label must then not count against running pods.
 type virtualNode struct {
-	policy.Place
+	policy.VirtualNode
 	labelsKnown bool
 }
 
@@ -109,7 +109,7 @@ func newMigrationCache(all peeringclient.Migrations, changed func(namespace stri
 		Name: "migrations", ListWatch: informer.IfServed(informer.IfAllowed(informer.ListWatch(all, all, nil))),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
 		Changed: func(oldObj, newObj *v1alpha1.Migration) {
-			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID || !policy.SameCourse(oldObj, newObj) {
+			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID || !policy.SameMigrationPlacement(oldObj, newObj) {
 				changed(cmp.Or(newObj, oldObj).Namespace)
 			}
 		},
@@ -201,13 +201,13 @@ func (p *Policies) Governed() map[string]policy.Set {
 }
 
 // SetVirtualNode records the labels of a peer's virtual node. labelsKnown is false while the peer reports no labels.
-func (p *Policies) SetPlace(peer, node string, reported map[string]string, labelsKnown bool) {
+func (p *Policies) SetVirtualNode(peer, node string, reported map[string]string, labelsKnown bool) {
 	labels := map[string]string{corev1.LabelHostname: node, corev1.LabelOSStable: "linux"}
 	maps.Copy(labels, reported)
 	labels[v1alpha1.LabelPeer] = peer
 	p.mu.Lock()
 	oldObj, known := p.nodes[node]
-	p.nodes[node] = virtualNode{policy.Place{Peer: peer, Labels: labels}, labelsKnown}
+	p.nodes[node] = virtualNode{policy.VirtualNode{Peer: peer, Labels: labels}, labelsKnown}
 	governed := slices.Collect(maps.Keys(p.sets))
 	p.mu.Unlock()
 	if !known || oldObj.labelsKnown != labelsKnown || !maps.Equal(oldObj.Labels, labels) {
@@ -216,7 +216,7 @@ func (p *Policies) SetPlace(peer, node string, reported map[string]string, label
 }
 
 // DeleteVirtualNode forgets a virtual node.
-func (p *Policies) DropPlace(node string) {
+func (p *Policies) DeleteVirtualNode(node string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.nodes, node)
@@ -230,7 +230,7 @@ func (p *Policies) evaluate(namespace *corev1.Namespace, pod *corev1.Pod, node s
 	p.mu.RUnlock()
 	_, err := residency.Parse(namespace.Annotations[residency.Annotation])
 	_, restricted := namespace.Annotations[residency.Annotation]
-	return set.Judge(namespace, pod, vnode.Place), vnode.labelsKnown && (!restricted || err == nil)
+	return set.Evaluate(namespace, pod, vnode.VirtualNode), vnode.labelsKnown && (!restricted || err == nil)
 }
 
 // Grant returns what a namespace allows towards the peer of a virtual node. It reads the data residency rule from the given namespace.
@@ -240,11 +240,11 @@ func (p *Policies) Grant(ns *corev1.Namespace, node string) residency.Grant {
 	p.mu.RUnlock()
 	peering, known := p.residency.peerings.Get("", vnode.Peer)
 	if !known {
-		g := set.Grant(ns, &v1alpha1.Peering{}, vnode.Place, false)
+		g := set.Grant(ns, &v1alpha1.Peering{}, vnode.VirtualNode, false)
 		g.Rule = residency.Rule{Verdict: residency.Invalid, Message: "the Peering of " + node + " is not known yet"}
 		return g
 	}
-	return set.Grant(ns, peering, vnode.Place, vnode.labelsKnown)
+	return set.Grant(ns, peering, vnode.VirtualNode, vnode.labelsKnown)
 }
 
 // GrantWithoutNode is Grant for a Peering whose virtual node is not reconciled, so that its labels are not known.
@@ -252,7 +252,7 @@ func (p *Policies) GrantWithoutNode(ns *corev1.Namespace, peering *v1alpha1.Peer
 	p.mu.RLock()
 	set := p.sets[ns.Name]
 	p.mu.RUnlock()
-	return set.Grant(ns, peering, policy.Place{Peer: peering.Name}, false)
+	return set.Grant(ns, peering, policy.VirtualNode{Peer: peering.Name}, false)
 }
 
 // NamespaceRules describes which objects of a namespace may leave this cluster. Kinds are in lower case. Callers must
@@ -269,10 +269,10 @@ func (p *Policies) Namespace(ns *corev1.Namespace) NamespaceRules {
 	set := p.sets[ns.Name]
 	p.mu.RUnlock()
 	if ns.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices {
-		return NamespaceRules{Refusal: set.Closed(ns), Serves: true, None: map[string]bool{"ingress": true, "networkpolicy": true}}
+		return NamespaceRules{Refusal: set.ClosedReason(ns), Serves: true, None: map[string]bool{"ingress": true, "networkpolicy": true}}
 	}
 	all, none := set.Kinds()
-	return NamespaceRules{Refusal: set.Closed(ns), All: all, None: none}
+	return NamespaceRules{Refusal: set.ClosedReason(ns), All: all, None: none}
 }
 
 // Open returns the sorted names of the namespaces that allow offloading through a policy or Migration rather than a
@@ -283,7 +283,7 @@ func (p *Policies) Open(lookup func(name string) (*corev1.Namespace, bool)) []st
 	var out []string
 	for name, set := range p.Governed() {
 		ns, ok := lookup(name)
-		if ok && ns.Labels[v1alpha1.LabelOffload] != v1alpha1.OffloadEnabled && set.Closed(ns) == "" {
+		if ok && ns.Labels[v1alpha1.LabelOffload] != v1alpha1.OffloadEnabled && set.ClosedReason(ns) == "" {
 			out = append(out, name)
 		}
 	}
@@ -307,7 +307,7 @@ func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRu
 	p.mu.RLock()
 	set, vnode := p.sets[ns.Name], p.nodes[node]
 	p.mu.RUnlock()
-	v := set.JudgeByPolicies(ns, pod, vnode.Place) // the scheduler used the node's current labels
+	v := set.EvaluatePolicies(ns, pod, vnode.VirtualNode) // the scheduler used the node's current labels
 	rules := PodRules{Refusal: v.Refusal, RecreateAfter: v.RecreateAfter}
 	if v.Patch != nil {
 		rules.NodeSelector, rules.Tolerations = v.Patch.NodeSelector, v.Patch.Tolerations
@@ -321,14 +321,14 @@ func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRu
 func (p *Policies) StorageClass(namespace, node string) string {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.sets[namespace].StorageClass(p.nodes[node].Place)
+	return p.sets[namespace].StorageClass(p.nodes[node].VirtualNode)
 }
 
 // NamespaceRequests returns, for each namespace, the encoded request for its name in a peer.
-func (p *Policies) Wishes(namespaces []string) map[string]string {
+func (p *Policies) NamespaceRequests(namespaces []string) map[string]string {
 	out := make(map[string]string, len(namespaces))
 	for _, name := range namespaces {
-		out[name] = v1alpha1.NamespaceWish(p.Set(name).Remote())
+		out[name] = v1alpha1.NamespaceRequest(p.Set(name).Remote())
 	}
 	return out
 }

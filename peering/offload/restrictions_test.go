@@ -57,7 +57,7 @@ func TestPolicies_FollowsResidencyRules(t *testing.T) {
 		west := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "west"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 		peerings := fakePeerings{items: []v1alpha1.Peering{west}, changes: watch.NewFake()}
 		p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, fakeMigrations{changes: watch.NewFake()}, peerings, objects, informertest.NewClientset())
-		p.SetPlace("west", "far", map[string]string{"region": "eu"}, true)
+		p.SetVirtualNode("west", "far", map[string]string{"region": "eu"}, true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()

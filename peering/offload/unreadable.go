@@ -41,7 +41,7 @@ type statusObject struct {
 	conditions []metav1.Condition
 }
 
-func newUnreadableReporter(cfg MisfitsConfig) (*unreadableReporter, error) {
+func newUnreadableReporter(cfg ControllerConfig) (*unreadableReporter, error) {
 	peerings, err := peeringclient.New(cfg.REST)
 	if err != nil {
 		return nil, err

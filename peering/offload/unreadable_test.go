@@ -90,7 +90,7 @@ func TestPolicies_OneIsUnreadable(t *testing.T) {
 		for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); <-time.After(5 * time.Millisecond) {
 			got = ""
 			for _, namespace := range []string{"blog", "shop", "typo"} {
-				if len(policies.Set(namespace).Bursts()) > 0 {
+				if len(policies.Set(namespace).BurstPolicies()) > 0 {
 					got += namespace + " "
 				}
 			}

@@ -72,7 +72,7 @@ func Gateway(n *corev1.Node, external ...string) *corev1.Node {
 }
 
 // RemoteNetwork returns a valid network announcement of a peer.
-func Theirs(change ...func(*v1alpha1.ClusterNetwork)) *v1alpha1.ClusterNetwork {
+func RemoteNetwork(change ...func(*v1alpha1.ClusterNetwork)) *v1alpha1.ClusterNetwork {
 	n := &v1alpha1.ClusterNetwork{
 		Gateways: []v1alpha1.GatewaySlot{{PublicKey: base64.StdEncoding.EncodeToString(make([]byte, 32)), Endpoints: []string{"203.0.113.7:51820"}}},
 		Ranges: []v1alpha1.NetworkRange{
@@ -92,7 +92,7 @@ func Theirs(change ...func(*v1alpha1.ClusterNetwork)) *v1alpha1.ClusterNetwork {
 func PeeringWith(aliases []v1alpha1.Alias, manual, edited []string) *v1alpha1.Peering {
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud", UID: types.UID("uid"), ResourceVersion: "7"}}
 	p.Spec.ClusterID = "id-cloud"
-	p.Spec.Tunnel = &v1alpha1.Tunnel{Remote: Theirs(), Aliases: aliases}
+	p.Spec.Tunnel = &v1alpha1.Tunnel{Remote: RemoteNetwork(), Aliases: aliases}
 	record := func(manager string, op metav1.ManagedFieldsOperationType, keys map[string]string) {
 		entries := map[string]any{}
 		for r, fields := range keys {
@@ -121,7 +121,7 @@ func PeeringWith(aliases []v1alpha1.Alias, manual, edited []string) *v1alpha1.Pe
 }
 
 // NamespaceRequests returns requests for namespaces without a preferred remote name.
-func Asked(names ...string) map[string]string {
+func NamespaceRequests(names ...string) map[string]string {
 	out := map[string]string{}
 	for _, name := range names {
 		out[name] = ""

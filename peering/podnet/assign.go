@@ -22,7 +22,7 @@ const (
 func sources() []Source { return []Source{PodCIDRs, Calico, Cilium, OVN} }
 
 // NodeAddrs pairs a node name with the IPs of one of its pods, or of the node itself.
-type Seat struct {
+type NodeAddrs struct {
 	Node  string
 	Addrs []netip.Addr
 }
@@ -30,8 +30,8 @@ type Seat struct {
 // Input is the read-only input of AssignCIDRs.
 type Input struct {
 	Declared map[Source]map[string][]netip.Prefix // CIDRs by source and node name
-	Seats    []Seat                               // pod IPs, excluding hostNetwork pods; for a duplicate IP the last entry wins
-	Own      []Seat                               // the nodes' own IPs
+	Seats    []NodeAddrs                          // pod IPs, excluding hostNetwork pods; for a duplicate IP the last entry wins
+	Own      []NodeAddrs                          // the nodes' own IPs
 	Before   Source                               // the previously selected source; may be empty
 }
 
@@ -44,7 +44,7 @@ type Network struct {
 
 // EffectiveSource returns the source to report to agents. It is Pods instead of PodCIDRs if any pod is outside its
 // node's spec.podCIDRs.
-func (n Network) Told() Source {
+func (n Network) EffectiveSource() Source {
 	if n.Source == PodCIDRs && !n.Plain {
 		return Pods
 	}
@@ -57,7 +57,7 @@ const blockBits4, blockBits6 = 28, 80
 
 // AssignCIDRs selects a source and computes the pod CIDRs of each node. Actual pod IPs override declared CIDRs: an IP
 // outside its node's CIDRs is still assigned to that node.
-func Divide(in Input) Network {
+func AssignCIDRs(in Input) Network {
 	nodeByIP := map[netip.Addr]string{}
 	for _, entry := range in.Seats {
 		for _, a := range entry.Addrs {
@@ -140,7 +140,7 @@ func splitAround(r netip.Prefix, a netip.Addr) []netip.Prefix {
 
 // blockFunc returns a function that maps an address to its block, or to the address alone if several nodes share the
 // block.
-func blockFunc(entries []Seat) func(netip.Addr) netip.Prefix {
+func blockFunc(entries []NodeAddrs) func(netip.Addr) netip.Prefix {
 	blockOf := func(a netip.Addr) netip.Prefix {
 		bits := blockBits4
 		if a.Is6() {

@@ -29,7 +29,7 @@ type Finder struct {
 
 // podEntry holds a pod's IPs and the order in which they were observed.
 type podEntry struct {
-	addrs Seat
+	addrs NodeAddrs
 	order int
 }
 
@@ -99,7 +99,7 @@ func (f *Finder) SetPod(uid types.UID, pod *corev1.Pod) {
 		f.mu.Unlock()
 		return
 	}
-	entry := Seat{Node: pod.Spec.NodeName}
+	entry := NodeAddrs{Node: pod.Spec.NodeName}
 	for _, ip := range pod.Status.PodIPs {
 		if a, err := netip.ParseAddr(ip.IP); err == nil {
 			entry.Addrs = append(entry.Addrs, a)
@@ -156,9 +156,9 @@ func (f *Finder) Network() Network {
 		}
 	}
 	for node, own := range f.nodes {
-		in.Own = append(in.Own, Seat{node, own})
+		in.Own = append(in.Own, NodeAddrs{node, own})
 	}
-	f.network = Divide(in)
+	f.network = AssignCIDRs(in)
 	f.network.Plain = f.network.Source == PodCIDRs && maps.EqualFunc(f.network.Nodes, in.Declared[PodCIDRs], func(a, b []netip.Prefix) bool {
 		return slices.Equal(a, address.Merge(b))
 	})

@@ -28,8 +28,8 @@ func TestFinder(t *testing.T) {
 	expect := func(what string, source Source, a, b string, times int) {
 		t.Helper()
 		n := f.Network()
-		if n.Told() != source || fmt.Sprint(n.Nodes["a"]) != a || fmt.Sprint(n.Nodes["b"]) != b || notified != times {
-			t.Errorf("%s: source %s, CIDRs %v, notified %d times; want %s, %s and %s, %d times", what, n.Told(), n.Nodes, notified, source, a, b, times)
+		if n.EffectiveSource() != source || fmt.Sprint(n.Nodes["a"]) != a || fmt.Sprint(n.Nodes["b"]) != b || notified != times {
+			t.Errorf("%s: source %s, CIDRs %v, notified %d times; want %s, %s and %s, %d times", what, n.EffectiveSource(), n.Nodes, notified, source, a, b, times)
 		}
 	}
 	expect("two nodes", PodCIDRs, "[10.0.0.0/24]", "[10.0.1.0/24]", 0)

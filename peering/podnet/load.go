@@ -12,7 +12,7 @@ import (
 
 // LoadCNIObjects lists the IPAM objects of the supported CNIs once and passes them to finder. It skips kinds that are
 // not installed or not readable.
-func Look(ctx context.Context, config *rest.Config, finder *Finder) error {
+func LoadCNIObjects(ctx context.Context, config *rest.Config, finder *Finder) error {
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
 		return fmt.Errorf("create dynamic client: %w", err)

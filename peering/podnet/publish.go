@@ -26,7 +26,7 @@ type Publisher struct {
 // pods.
 func (p *Publisher) Publish(ctx context.Context, n Network) error {
 	data := map[string]string{}
-	if n.Told() != PodCIDRs {
+	if n.EffectiveSource() != PodCIDRs {
 		data = format(n.Nodes)
 	}
 	if p.published != nil && maps.Equal(p.published, data) {

@@ -8,7 +8,7 @@ import (
 )
 
 // BurstPolicies returns the readable policies with when: Burst, in order of precedence. They must not be modified.
-func (s Set) Bursts() []*v1alpha1.OffloadPolicy {
+func (s Set) BurstPolicies() []*v1alpha1.OffloadPolicy {
 	var out []*v1alpha1.OffloadPolicy
 	for _, r := range s.rules {
 		if r.policy.Spec.When == v1alpha1.OffloadBurst && !r.unreadable {
@@ -19,7 +19,7 @@ func (s Set) Bursts() []*v1alpha1.OffloadPolicy {
 }
 
 // NonBurstPolicies returns the policies with any other value of when. They must not be modified.
-func (s Set) Others() []*v1alpha1.OffloadPolicy {
+func (s Set) NonBurstPolicies() []*v1alpha1.OffloadPolicy {
 	var out []*v1alpha1.OffloadPolicy
 	for _, r := range s.rules {
 		if r.policy.Spec.When != v1alpha1.OffloadBurst {
@@ -31,26 +31,26 @@ func (s Set) Others() []*v1alpha1.OffloadPolicy {
 
 // PeerMatch is a peer that a policy allows, with the matching entry of spec.peers. Choice is nil if spec.peers is
 // empty.
-type Chosen struct {
+type PeerMatch struct {
 	Peer   string
 	Choice *v1alpha1.PeerChoice
 }
 
 // MatchingPeers returns the peers of the virtual nodes that the named policy allows, without duplicates, ordered by
 // spec.peers and then by name. It omits peers that a data residency rule excludes.
-func (s Set) Chosen(name string, places []Place) []Chosen {
+func (s Set) MatchingPeers(name string, places []VirtualNode) []PeerMatch {
 	i := slices.IndexFunc(s.rules, func(r rule) bool { return r.policy.Name == name })
 	if i < 0 {
 		return nil
 	}
 	r := &s.rules[i]
-	var out []Chosen
+	var out []PeerMatch
 	for _, node := range places {
-		if c, ok := r.matchPeer(node); ok && s.Excluded(node.Peer) == "" && !slices.ContainsFunc(out, func(o Chosen) bool { return o.Peer == node.Peer }) {
-			out = append(out, Chosen{Peer: node.Peer, Choice: c})
+		if c, ok := r.matchPeer(node); ok && s.Excluded(node.Peer) == "" && !slices.ContainsFunc(out, func(o PeerMatch) bool { return o.Peer == node.Peer }) {
+			out = append(out, PeerMatch{Peer: node.Peer, Choice: c})
 		}
 	}
-	rank := func(c Chosen) int {
+	rank := func(c PeerMatch) int {
 		for i := range r.policy.Spec.Peers {
 			if &r.policy.Spec.Peers[i] == c.Choice {
 				return i
@@ -58,6 +58,6 @@ func (s Set) Chosen(name string, places []Place) []Chosen {
 		}
 		return -1
 	}
-	slices.SortFunc(out, func(a, b Chosen) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Peer, b.Peer)) })
+	slices.SortFunc(out, func(a, b PeerMatch) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Peer, b.Peer)) })
 	return out
 }

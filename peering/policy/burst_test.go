@@ -11,7 +11,7 @@ import (
 
 func TestMatchingPeers(t *testing.T) {
 	eu := &metav1.LabelSelector{MatchLabels: map[string]string{"region": "eu"}}
-	places := []Place{
+	places := []VirtualNode{
 		{Peer: "west", Labels: map[string]string{"region": "us"}},
 		{Peer: "south", Labels: map[string]string{"region": "eu"}},
 		{Peer: "north", Labels: map[string]string{"region": "eu"}},
@@ -33,13 +33,13 @@ func TestMatchingPeers(t *testing.T) {
 				Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst, Peers: row.peers}}
 			set := NewSet([]*v1alpha1.OffloadPolicy{p}, nil)
 			var got []string
-			for _, c := range set.Chosen("p", places) {
+			for _, c := range set.MatchingPeers("p", places) {
 				got = append(got, c.Peer)
 			}
 			if diff := cmp.Diff(row.want, got); diff != "" {
 				t.Errorf("peers (-want +got):\n%s", diff)
 			}
-			if len(set.Bursts()) != 1 || len(set.Others()) != 0 || set.Chosen("q", places) != nil {
+			if len(set.BurstPolicies()) != 1 || len(set.NonBurstPolicies()) != 0 || set.MatchingPeers("q", places) != nil {
 				t.Error("want exactly one policy, a Burst policy named p")
 			}
 		})

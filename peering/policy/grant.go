@@ -11,11 +11,11 @@ import (
 
 // Grant returns what the namespace allows for a Peering and its virtual node. labelsKnown is false while the peer
 // reports no node labels; a selector that does not match then makes the grant uncertain instead of revoking it.
-func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node Place, labelsKnown bool) residency.Grant {
+func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node VirtualNode, labelsKnown bool) residency.Grant {
 	g := residency.Grant{Rule: residency.Check(namespace, peering)}
 	label := namespace.Labels[v1alpha1.LabelOffload]
 	g.Services = label == v1alpha1.OffloadServices
-	if s.Closed(namespace) != "" {
+	if s.ClosedReason(namespace) != "" {
 		if !g.Services {
 			g.All, g.None = reflectedKinds(s.reflect)
 		}
@@ -45,7 +45,7 @@ func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node 
 }
 
 // rulesAllowing returns the policies that allow pods on a virtual node, and those that might.
-func (s Set) rulesAllowing(node Place, labelsKnown bool) (certain, uncertain []rule) {
+func (s Set) rulesAllowing(node VirtualNode, labelsKnown bool) (certain, uncertain []rule) {
 	hasSelector := func(c v1alpha1.PeerChoice) bool { return c.Selector != nil && (c.Name == "" || c.Name == node.Peer) }
 	for _, r := range s.rules {
 		_, matches := r.matchPeer(node)

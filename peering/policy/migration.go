@@ -21,7 +21,7 @@ const fullShare = 100
 
 // MigrationPlacement is where a Migration sends the pods of a workload. The Migration is shared and must not be
 // modified.
-type Course struct {
+type MigrationPlacement struct {
 	Migration *v1alpha1.Migration
 	Workload  v1alpha1.MigratedWorkload
 	// Place is the peer for new pods, or empty for home. It is meaningless if Divided is true.
@@ -89,8 +89,8 @@ func activeMigrations(migrations []*v1alpha1.Migration) []*v1alpha1.Migration {
 }
 
 // placementsOf returns the placement of each workload. The first Migration that names a workload wins.
-func (r restrictions) placementsOf(migrations []*v1alpha1.Migration) map[v1alpha1.WorkloadName]Course {
-	out := map[v1alpha1.WorkloadName]Course{}
+func (r restrictions) placementsOf(migrations []*v1alpha1.Migration) map[v1alpha1.WorkloadName]MigrationPlacement {
+	out := map[v1alpha1.WorkloadName]MigrationPlacement{}
 	for _, m := range migrations {
 		if m.Status.Phase == "" {
 			continue // not reconciled yet
@@ -112,9 +112,9 @@ func isActive(m *v1alpha1.Migration) bool {
 
 // placement returns the placement of one workload. It sends no pod to an excluded peer: until the Migration has
 // finished, those pods go to its other end if they may run there.
-func (r restrictions) placement(m *v1alpha1.Migration, w v1alpha1.MigratedWorkload) Course {
+func (r restrictions) placement(m *v1alpha1.Migration, w v1alpha1.MigratedWorkload) MigrationPlacement {
 	unavailable := func(place string) bool { return isUnpeered(m, place) || r.excludes(place) }
-	c := Course{Migration: m, Workload: w, Place: w.From}
+	c := MigrationPlacement{Migration: m, Workload: w, Place: w.From}
 	switch share := destinationShare(m); {
 	case share >= fullShare || w.From == m.Spec.To.Peer:
 		c.Place = m.Spec.To.Peer
@@ -156,7 +156,7 @@ func destinationShare(m *v1alpha1.Migration) int32 {
 
 // SameMigrationPlacement reports whether two versions of a Migration place pods in the same way, regardless of their
 // progress.
-func SameCourse(a, b *v1alpha1.Migration) bool {
+func SameMigrationPlacement(a, b *v1alpha1.Migration) bool {
 	return isActive(a) == isActive(b) && (a.Status.Phase == "") == (b.Status.Phase == "") && isFinished(a) == isFinished(b) && destinationShare(a) == destinationShare(b) && a.Spec.To == b.Spec.To && a.CreationTimestamp.Equal(&b.CreationTimestamp) &&
 		slices.Equal(a.Status.Unpeered, b.Status.Unpeered) &&
 		slices.EqualFunc(a.Status.Workloads, b.Status.Workloads, func(v, w v1alpha1.MigratedWorkload) bool {
@@ -170,13 +170,13 @@ func (s Set) Migrations() []*v1alpha1.Migration { return s.migrations }
 
 // MigrationPlacement returns where a Migration sends new pods of the pod's workload, or false if no Migration governs
 // the pod.
-func (s Set) Course(pod metav1.Object) (Course, bool) {
+func (s Set) MigrationPlacement(pod metav1.Object) (MigrationPlacement, bool) {
 	if len(s.placements) == 0 {
-		return Course{}, false
+		return MigrationPlacement{}, false
 	}
 	w, ok := WorkloadOf(pod)
 	if !ok {
-		return Course{}, false
+		return MigrationPlacement{}, false
 	}
 	c, ok := s.placements[w]
 	return c, ok
@@ -184,19 +184,19 @@ func (s Set) Course(pod metav1.Object) (Course, bool) {
 
 // Migration returns the Migration that governs a pod, or nil. Its progress may be stale. It must not be modified.
 func (s Set) Migration(pod metav1.Object) *v1alpha1.Migration {
-	c, _ := s.Course(pod)
+	c, _ := s.MigrationPlacement(pod)
 	return c.Migration
 }
 
 // allowsPeer reports whether a peer is the workload's source or destination.
-func (c Course) allowsPeer(peer string) bool {
+func (c MigrationPlacement) allowsPeer(peer string) bool {
 	return peer != "" && (peer == c.Migration.Spec.To.Peer || peer == c.Workload.From)
 }
 
 // YieldsToPolicy reports whether new pods of the workload follow their OffloadPolicy instead of the Migration. That is
 // the case if the Migration has finished with the pods at home, or if they would go to a peer that is unpeered or that
 // a data residency rule excludes.
-func (c Course) Over() bool {
+func (c MigrationPlacement) YieldsToPolicy() bool {
 	if !c.Divided && (c.excluded || isUnpeered(c.Migration, c.Place)) {
 		return true
 	}
@@ -208,18 +208,20 @@ func isFinished(m *v1alpha1.Migration) bool {
 }
 
 // involvesPeer reports whether pods of the workload are or will be in a peer.
-func (c Course) involvesPeer() bool { return c.Migration.Spec.To.Peer != "" || c.Workload.From != "" }
+func (c MigrationPlacement) involvesPeer() bool {
+	return c.Migration.Spec.To.Peer != "" || c.Workload.From != ""
+}
 
 // steer returns the changes for a new pod of the workload. A pod of a divided workload is only gated; it is placed
 // later.
-func (c Course) steer(pod *corev1.Pod) Steered {
+func (c MigrationPlacement) steer(pod *corev1.Pod) Steered {
 	out := unsteered(pod)
 	out.Annotations = map[string]string{v1alpha1.AnnotationPlacement: c.message()}
 	switch {
 	case c.Divided:
 		out.Gates = withPlacementGate(pod)
 	case c.Place == "":
-		out.Affinity = StayHome(pod)
+		out.Affinity = HomeAffinity(pod)
 	default:
 		out.Tolerations = ToleratePeer(out.Tolerations, c.Place)
 		onPeer := peerLabelRequirement(corev1.NodeSelectorOpIn)
@@ -230,7 +232,7 @@ func (c Course) steer(pod *corev1.Pod) Steered {
 }
 
 // message returns the value of v1alpha1.AnnotationPlacement for pods that the Migration places.
-func (c Course) message() string {
+func (c MigrationPlacement) message() string {
 	name, to := c.Migration.Name, c.Migration.Spec.To.Peer
 	switch {
 	case c.Divided && to == "":

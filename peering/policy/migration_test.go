@@ -225,11 +225,11 @@ func TestHomeAffinity(t *testing.T) {
 	disk := corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk", Operator: corev1.NodeSelectorOpExists}}}
 	pod := &corev1.Pod{Spec: corev1.PodSpec{Affinity: &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{}, disk}}}}}}
-	if diff := cmp.Diff(pod.Spec.Affinity, StayHome(pod)); diff != "" {
+	if diff := cmp.Diff(pod.Spec.Affinity, HomeAffinity(pod)); diff != "" {
 		t.Errorf("the pod could not be offloaded later: %s", diff)
 	}
 	pod.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
-	terms := StayHome(pod).NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms
+	terms := HomeAffinity(pod).NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms
 	home := corev1.NodeSelectorRequirement{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist}
 	want := []corev1.NodeSelectorTerm{{}, {MatchExpressions: []corev1.NodeSelectorRequirement{disk.MatchExpressions[0], home}}}
 	if diff := cmp.Diff(want, terms); diff != "" {
@@ -293,10 +293,10 @@ func TestMigration_Verdicts(t *testing.T) {
 			Verdict{Refusal: closed}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(row.want, row.set.Judge(namespace(row.label), &row.pod, Place{row.peer, nodes()[row.peer]})); diff != "" {
+			if diff := cmp.Diff(row.want, row.set.Evaluate(namespace(row.label), &row.pod, VirtualNode{row.peer, nodes()[row.peer]})); diff != "" {
 				t.Error(diff)
 			}
-			if message := row.set.Closed(namespace(row.label)); (message == "") != row.open {
+			if message := row.set.ClosedReason(namespace(row.label)); (message == "") != row.open {
 				t.Errorf("open: %v (%s)", !row.open, message)
 			}
 		})
@@ -324,7 +324,7 @@ func TestSameMigrationPlacement(t *testing.T) {
 			before := migration("m", "", "west", v1alpha1.MigrationMoving, 50)
 			now := before.DeepCopy()
 			row.change(now)
-			if SameCourse(before, now) != row.want || SameCourse(now, before) != row.want {
+			if SameMigrationPlacement(before, now) != row.want || SameMigrationPlacement(now, before) != row.want {
 				t.Errorf("same placement: %v", !row.want)
 			}
 		})
@@ -338,11 +338,11 @@ func TestSameMigrationPlacement_Unreconciled(t *testing.T) {
 	for _, phase := range []v1alpha1.MigrationPhase{v1alpha1.MigrationPending, v1alpha1.MigrationRefused} {
 		now := fresh.DeepCopy()
 		now.Status.Phase = phase
-		if SameCourse(fresh, now) {
+		if SameMigrationPlacement(fresh, now) {
 			t.Errorf("phase %s does not count as a change", phase)
 		}
 	}
-	if s := withMigrations(fresh); s.Empty() || s.Closed(namespace("")) == "" {
+	if s := withMigrations(fresh); s.Empty() || s.ClosedReason(namespace("")) == "" {
 		t.Error("an unreconciled Migration must be in the set without opening the namespace")
 	}
 }

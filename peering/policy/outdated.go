@@ -22,7 +22,7 @@ func (s Set) Outdated(pod *corev1.Pod) bool {
 		return true
 	}
 	steeredBy := pod.Annotations[v1alpha1.AnnotationPolicy]
-	if _, migrates := s.Course(pod); steeredBy == "" || migrates || hasAssignedNode(pod) || s.formerRuleFor(pod.Labels) != nil {
+	if _, migrates := s.MigrationPlacement(pod); steeredBy == "" || migrates || hasAssignedNode(pod) || s.formerRuleFor(pod.Labels) != nil {
 		return false
 	}
 	r := s.ruleFor(pod.Labels)

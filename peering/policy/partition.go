@@ -18,7 +18,7 @@ const (
 )
 
 // Partition is a subset of a namespace's new pods, with its behavior when the webhook is unavailable.
-type Need struct {
+type Partition struct {
 	Pods   []metav1.LabelSelectorRequirement // empty selects all pods
 	Strict bool                              // reject the pods if they cannot be steered
 }
@@ -29,9 +29,9 @@ type Need struct {
 // Pods that no policy selects are included if includeRest is true, if there is a Migration (which identifies pods by
 // controller, not by label), or if data residency rules restrict a namespace that its label opens. If the selectors
 // would yield too many or too large partitions, the result is one partition of all pods.
-func (s Set) Needs(includeRest bool) []Need {
-	var out []Need
-	undivided := []Need{{Strict: s.Strict()}}
+func (s Set) Partitions(includeRest bool) []Partition {
+	var out []Partition
+	undivided := []Partition{{Strict: s.Strict()}}
 	steering := slices.DeleteFunc(slices.Concat(s.rules, s.unreadable), func(r rule) bool { return r.unreadable && !r.isStrict() && !r.isNever() })
 	slices.SortFunc(steering, func(a, b rule) int { return cmp.Compare(a.policy.Name, b.policy.Name) })
 	// a policy can be in both lists
@@ -52,7 +52,7 @@ func (s Set) Needs(includeRest bool) []Need {
 				return undivided
 			}
 			if selected.isSatisfiable() {
-				out = append(out, Need{Pods: selected, Strict: r.isStrict()})
+				out = append(out, Partition{Pods: selected, Strict: r.isStrict()})
 			}
 			next = append(next, part.subtract(selector)...)
 		}
@@ -64,7 +64,7 @@ func (s Set) Needs(includeRest bool) []Need {
 		return out
 	}
 	for _, part := range remaining {
-		out = append(out, Need{Pods: part})
+		out = append(out, Partition{Pods: part})
 	}
 	return out
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // matchingPartitions returns the partitions that select a pod with these labels, as the API server evaluates them.
-func matchingPartitions(t *testing.T, partitions []Need, pod labels.Set) (out []Need) {
+func matchingPartitions(t *testing.T, partitions []Partition, pod labels.Set) (out []Partition) {
 	t.Helper()
 	for _, n := range partitions {
 		selector, err := metav1.LabelSelectorAsSelector(&metav1.LabelSelector{MatchExpressions: n.Pods})
@@ -57,7 +57,7 @@ func TestPartitions(t *testing.T) {
 			policies = append(policies, policyOf(fmt.Sprint("p", i), spec))
 		}
 		set := NewSet(policies, nil)
-		partitions, all := set.Needs(false), set.Needs(true)
+		partitions, all := set.Partitions(false), set.Partitions(true)
 		if len(partitions) == 1 && len(partitions[0].Pods) == 0 {
 			continue // a single partition of all pods
 		}
@@ -93,24 +93,24 @@ func TestPartitions_Examples(t *testing.T) {
 	for i := range maxPartitions + 1 {
 		many = append(many, policyOf(fmt.Sprint("p", i), v1alpha1.OffloadPolicySpec{PodSelector: selector("app", fmt.Sprint(i))}))
 	}
-	encoders := Need{Pods: []metav1.LabelSelectorRequirement{in(metav1.LabelSelectorOpIn, "encoder")}, Strict: true}
-	others := Need{Pods: []metav1.LabelSelectorRequirement{in(metav1.LabelSelectorOpNotIn, "encoder")}}
+	encoders := Partition{Pods: []metav1.LabelSelectorRequirement{in(metav1.LabelSelectorOpIn, "encoder")}, Strict: true}
+	others := Partition{Pods: []metav1.LabelSelectorRequirement{in(metav1.LabelSelectorOpNotIn, "encoder")}}
 	for name, row := range map[string]struct {
 		set  Set
-		want []Need
+		want []Partition
 	}{
 		"none":                                  {NewSet(nil, nil), nil},
-		"one":                                   {NewSet([]*v1alpha1.OffloadPolicy{encoder}, nil), []Need{encoders}},
-		"one, and one for the rest":             {NewSet([]*v1alpha1.OffloadPolicy{encoder, everything}, nil), []Need{encoders, others}},
-		"one, and a Migration":                  {NewSet([]*v1alpha1.OffloadPolicy{encoder}, []*v1alpha1.Migration{m}), []Need{encoders, others}},
-		"all":                                   {NewSet([]*v1alpha1.OffloadPolicy{everything}, nil), []Need{{}}},
-		"too many policies":                     {NewSet(many, nil), []Need{{}}},
-		"too many policies, one of them strict": {NewSet(append(many, encoder), nil), []Need{{Strict: true}}},
+		"one":                                   {NewSet([]*v1alpha1.OffloadPolicy{encoder}, nil), []Partition{encoders}},
+		"one, and one for the rest":             {NewSet([]*v1alpha1.OffloadPolicy{encoder, everything}, nil), []Partition{encoders, others}},
+		"one, and a Migration":                  {NewSet([]*v1alpha1.OffloadPolicy{encoder}, []*v1alpha1.Migration{m}), []Partition{encoders, others}},
+		"all":                                   {NewSet([]*v1alpha1.OffloadPolicy{everything}, nil), []Partition{{}}},
+		"too many policies":                     {NewSet(many, nil), []Partition{{}}},
+		"too many policies, one of them strict": {NewSet(append(many, encoder), nil), []Partition{{Strict: true}}},
 		"an unreadable policy":                  {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, everything.DeepCopy(), "spec.burst.after", true)}, nil), nil},
-		"an unreadable strict policy":           {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, encoder.DeepCopy(), "spec.burst.after", true)}, nil), []Need{encoders}},
+		"an unreadable strict policy":           {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, encoder.DeepCopy(), "spec.burst.after", true)}, nil), []Partition{encoders}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(row.want, row.set.Needs(false)); diff != "" {
+			if diff := cmp.Diff(row.want, row.set.Partitions(false)); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -140,19 +140,19 @@ func TestPartitions_LargeSelectors(t *testing.T) {
 	}
 	for name, row := range map[string]struct {
 		policies []*v1alpha1.OffloadPolicy
-		want     Need
+		want     Partition
 	}{
-		"2000 labels":                       {withLabels(2000), Need{Strict: true}},
-		"one term with many values":         {withValues(1, 100), Need{}},
-		"selectors that are large together": {withValues(3, 30), Need{}},
+		"2000 labels":                       {withLabels(2000), Partition{Strict: true}},
+		"one term with many values":         {withValues(1, 100), Partition{}},
+		"selectors that are large together": {withValues(3, 30), Partition{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := NewSet(row.policies, nil).Needs(false); len(got) != 1 || len(got[0].Pods) > 0 || got[0].Strict != row.want.Strict {
+			if got := NewSet(row.policies, nil).Partitions(false); len(got) != 1 || len(got[0].Pods) > 0 || got[0].Strict != row.want.Strict {
 				t.Errorf("%d partitions, want only %+v", len(got), row.want)
 			}
 		})
 	}
-	if got := NewSet(withValues(1, 30), nil).Needs(false); len(got) != 1 || len(got[0].Pods) != 1 {
+	if got := NewSet(withValues(1, 30), nil).Partitions(false); len(got) != 1 || len(got[0].Pods) != 1 {
 		t.Errorf("a selector within the limits gives %+v", got)
 	}
 }

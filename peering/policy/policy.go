@@ -19,11 +19,11 @@ const defaultRecreateAfter = 5 * time.Minute
 
 // Set holds the policies and Migrations of one namespace. The zero value is empty. It is safe to copy.
 type Set struct {
-	rules       []rule                           // policies that govern pods, or did until they became unreadable
-	unreadable  []rule                           // policies with an unreadable field
-	policyCount int                              // number of policies, readable or not
-	migrations  []*v1alpha1.Migration            // active Migrations, newest first
-	placements  map[v1alpha1.WorkloadName]Course // never modified once built
+	rules       []rule                                       // policies that govern pods, or did until they became unreadable
+	unreadable  []rule                                       // policies with an unreadable field
+	policyCount int                                          // number of policies, readable or not
+	migrations  []*v1alpha1.Migration                        // active Migrations, newest first
+	placements  map[v1alpha1.WorkloadName]MigrationPlacement // never modified once built
 	reflect     v1alpha1.Reflect
 	remote      *v1alpha1.RemoteNamespace
 	volumes     volumes.Lister // nil if PVCs are unknown
@@ -137,7 +137,7 @@ func (s Set) Empty() bool { return s.policyCount+len(s.migrations) == 0 && !s.st
 
 // ClosedReason returns why no pod of the namespace may be offloaded, and what to do. It returns "" if the namespace's
 // label, a policy, or a Migration to or from a peer allows offloading.
-func (s Set) Closed(namespace *corev1.Namespace) string {
+func (s Set) ClosedReason(namespace *corev1.Namespace) string {
 	if !isClosedByLabel(namespace) {
 		for _, c := range s.placements {
 			if c.involvesPeer() {
@@ -150,8 +150,8 @@ func (s Set) Closed(namespace *corev1.Namespace) string {
 
 // SharesServices reports whether pods in peers may use the namespace's Services, because it allows offloading or is
 // labelled to share only Services.
-func (s Set) Serves(namespace *corev1.Namespace) bool {
-	return namespace.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices || s.Closed(namespace) == ""
+func (s Set) SharesServices(namespace *corev1.Namespace) bool {
+	return namespace.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices || s.ClosedReason(namespace) == ""
 }
 
 // isClosedByLabel reports whether the namespace's label forbids offloading, regardless of policies and Migrations.
@@ -210,7 +210,7 @@ func (s Set) Problem(name string) string {
 }
 
 // VirtualNode identifies a virtual node by its peer and labels.
-type Place struct {
+type VirtualNode struct {
 	Peer   string            // name of the Peering
 	Labels map[string]string // labels of the Node
 }
@@ -231,20 +231,20 @@ type Verdict struct {
 }
 
 // Evaluate returns whether a pod may run on a virtual node, and with which settings. It uses only the pod's metadata.
-func (s Set) Judge(namespace *corev1.Namespace, pod metav1.Object, node Place) Verdict {
-	v := s.JudgeByPolicies(namespace, pod, node)
+func (s Set) Evaluate(namespace *corev1.Namespace, pod metav1.Object, node VirtualNode) Verdict {
+	v := s.EvaluatePolicies(namespace, pod, node)
 	v.Refusal = cmp.Or(v.Refusal, s.Excluded(node.Peer))
 	return v
 }
 
 // EvaluatePolicies is like Evaluate but ignores data residency rules.
-func (s Set) JudgeByPolicies(namespace *corev1.Namespace, pod metav1.Object, node Place) Verdict {
+func (s Set) EvaluatePolicies(namespace *corev1.Namespace, pod metav1.Object, node VirtualNode) Verdict {
 	r := s.ruleFor(pod.GetLabels())
 	var v Verdict
 	if r != nil {
 		v.Policy, v.RecreateAfter = r.policy.Name, r.recreateAfter()
 	}
-	if c, ok := s.Course(pod); ok && c.allowsPeer(node.Peer) && !r.isNever() && !isClosedByLabel(namespace) {
+	if c, ok := s.MigrationPlacement(pod); ok && c.allowsPeer(node.Peer) && !r.isNever() && !isClosedByLabel(namespace) {
 		v.Migration = c.Migration.Name
 		if r != nil {
 			if choice, _ := r.matchPeer(node); choice != nil {
@@ -285,7 +285,7 @@ func (s Set) JudgeByPolicies(namespace *corev1.Namespace, pod metav1.Object, nod
 
 // StorageClass returns the class for the namespace's PVCs on a virtual node, from the first policy that sets one, or
 // "". Pod selectors are ignored, because a PVC gets its class before any pod uses it.
-func (s Set) StorageClass(node Place) string {
+func (s Set) StorageClass(node VirtualNode) string {
 	for i := range s.rules {
 		c, _ := s.rules[i].matchPeer(node)
 		if c != nil && c.Patch != nil && c.Patch.StorageClassName != nil {
@@ -297,7 +297,7 @@ func (s Set) StorageClass(node Place) string {
 
 // matchPeer returns the first entry of spec.peers that matches the node. It returns nil and true if spec.peers is
 // empty.
-func (r *rule) matchPeer(node Place) (*v1alpha1.PeerChoice, bool) {
+func (r *rule) matchPeer(node VirtualNode) (*v1alpha1.PeerChoice, bool) {
 	if len(r.policy.Spec.Peers) == 0 {
 		return nil, true
 	}

@@ -99,7 +99,7 @@ func TestSteerAndEvaluateAgree(t *testing.T) {
 				if labels[v1alpha1.LabelPeer] == "" {
 					continue
 				}
-				if set.Judge(namespace(""), pod, Place{peer, labels}).Refusal == "" {
+				if set.Evaluate(namespace(""), pod, VirtualNode{peer, labels}).Refusal == "" {
 					fit = append(fit, peer)
 				}
 			}
@@ -211,7 +211,7 @@ func TestVerdicts(t *testing.T) {
 		policyOf("a-db", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever, PodSelector: selector("app", "db")}),
 	}, nil)
 	web, db := map[string]string{"app": "web"}, map[string]string{"app": "db"}
-	east := Place{"east", nodes()["east"]}
+	east := VirtualNode{"east", nodes()["east"]}
 	for name, row := range map[string]struct {
 		set   Set
 		label string
@@ -231,7 +231,7 @@ func TestVerdicts(t *testing.T) {
 			Verdict{Policy: "p", Refusal: "the OffloadPolicies of namespace shop keep its pods at home"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(row.want, row.set.Judge(namespace(row.label), &metav1.ObjectMeta{Labels: row.pod}, east)); diff != "" {
+			if diff := cmp.Diff(row.want, row.set.Evaluate(namespace(row.label), &metav1.ObjectMeta{Labels: row.pod}, east)); diff != "" {
 				t.Error(diff)
 			}
 		})

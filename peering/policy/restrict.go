@@ -48,7 +48,7 @@ func (r restrictions) excludes(peer string) bool {
 func (s Set) Excluded(peer string) string { return s.excluded[peer].Message }
 
 // ExcludedFrom is like Excluded for the first of the nodes that the policy allows but the rule excludes.
-func (s Set) ExcludedFrom(policy string, places []Place) string {
+func (s Set) ExcludedFrom(policy string, places []VirtualNode) string {
 	i := slices.IndexFunc(s.rules, func(r rule) bool { return r.policy.Name == policy })
 	if i < 0 {
 		return ""
@@ -66,7 +66,7 @@ func (s Set) KeptAtHome(spec *corev1.PodSpec) string {
 	if s.disabled == nil {
 		return ""
 	}
-	for _, r := range translate.Referred(spec) {
+	for _, r := range translate.ListReferences(spec) {
 		kind := residency.ConfigMap
 		if r.Secret {
 			kind = residency.Secret
@@ -97,7 +97,7 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 	}
 	if reason := cmp.Or(s.KeptAtHome(&pod.Spec), s.keptByVolume(pod, out)); reason != "" && s.mayOffload(pod, out) {
 		home := unsteered(pod)
-		home.Affinity = StayHome(pod)
+		home.Affinity = HomeAffinity(pod)
 		home.Labels = map[string]string{v1alpha1.LabelKeptAtHome: "true"}
 		home.Annotations = map[string]string{v1alpha1.AnnotationPlacement: reason}
 		return home, true

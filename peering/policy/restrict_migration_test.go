@@ -28,10 +28,10 @@ func TestMigrationPlacement_ExcludedPeers(t *testing.T) {
 		m.Status = v1alpha1.MigrationStatus{Phase: row.phase, Share: row.share, Workloads: []v1alpha1.MigratedWorkload{
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, From: row.from}}}
 		pod := webPod()
-		c, _ := NewSet(nil, []*v1alpha1.Migration{m}).Restrict(shopNamespace("", row.selector), peerings, nil).Course(&pod)
+		c, _ := NewSet(nil, []*v1alpha1.Migration{m}).Restrict(shopNamespace("", row.selector), peerings, nil).MigrationPlacement(&pod)
 		got := "to " + c.Place
 		switch {
-		case c.Over():
+		case c.YieldsToPolicy():
 			got = "over"
 		case c.Divided:
 			got = "divided"
@@ -44,7 +44,7 @@ func TestMigrationPlacement_ExcludedPeers(t *testing.T) {
 
 func TestPartitions_RestrictedNamespace(t *testing.T) {
 	set := setOf().Restrict(shopNamespace(v1alpha1.OffloadEnabled, "region=eu"), []*v1alpha1.Peering{peeringInRegion("us", "us")}, nil)
-	if partitions := set.Needs(false); len(partitions) != 1 || len(partitions[0].Pods) > 0 || partitions[0].Strict {
+	if partitions := set.Partitions(false); len(partitions) != 1 || len(partitions[0].Pods) > 0 || partitions[0].Strict {
 		t.Errorf("partitions %+v, want one for all pods", partitions)
 	}
 }

@@ -61,7 +61,7 @@ func TestGrant(t *testing.T) {
 		if row.old {
 			peering.Status.Nodes = []v1alpha1.VirtualNode{{Name: "spillway-edge"}}
 		}
-		g := row.set.Grant(shopNamespace(row.label, ""), peering, Place{Peer: "edge"}, !row.noLabels)
+		g := row.set.Grant(shopNamespace(row.label, ""), peering, VirtualNode{Peer: "edge"}, !row.noLabels)
 		if got := (result{g.Pods, g.Services, g.ServicesIfActive, g.Uncertain, g.All["secret"], g.None["ingress"]}); got != row.want {
 			t.Errorf("%s: %+v, want %+v", name, got, row.want)
 		}
@@ -140,10 +140,10 @@ func TestSteer_Residency(t *testing.T) {
 func TestResidency_OverridesPoliciesAndBursts(t *testing.T) {
 	ns := shopNamespace("", "region=eu")
 	set := setOf(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst}).Restrict(ns, []*v1alpha1.Peering{peeringInRegion("eu", "eu"), peeringInRegion("us", "us")}, nil)
-	if chosen := set.Chosen("a", []Place{{Peer: "eu"}, {Peer: "us"}}); len(chosen) != 1 || chosen[0].Peer != "eu" {
+	if chosen := set.MatchingPeers("a", []VirtualNode{{Peer: "eu"}, {Peer: "us"}}); len(chosen) != 1 || chosen[0].Peer != "eu" {
 		t.Errorf("bursts go to %v", chosen)
 	}
-	if eu, us := set.Judge(ns, &corev1.Pod{}, Place{Peer: "eu"}), set.Judge(ns, &corev1.Pod{}, Place{Peer: "us"}); eu.Refusal != "" || us.Refusal == "" {
+	if eu, us := set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "eu"}), set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "us"}); eu.Refusal != "" || us.Refusal == "" {
 		t.Errorf("refusals: eu %q, us %q", eu.Refusal, us.Refusal)
 	}
 }

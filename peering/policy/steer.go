@@ -36,7 +36,7 @@ type Steered struct {
 // steer is Steer without data residency rules.
 func (s Set) steer(pod *corev1.Pod) (Steered, bool) {
 	r := s.ruleFor(pod.Labels)
-	if c, ok := s.Course(pod); ok && !r.isNever() && !c.Over() {
+	if c, ok := s.MigrationPlacement(pod); ok && !r.isNever() && !c.YieldsToPolicy() {
 		out := c.steer(pod)
 		if c.Divided || c.Place != "" {
 			out.relaxSpread(pod, topologyKeys()...)
@@ -54,7 +54,7 @@ func (s Set) steer(pod *corev1.Pod) (Steered, bool) {
 
 // HomeAffinity returns the affinity for a pod that must stay at home for now. It excludes virtual nodes only if the pod
 // tolerates their taint. Required affinity cannot be removed, so it would keep a pending pod from bursting later.
-func StayHome(pod *corev1.Pod) *corev1.Affinity {
+func HomeAffinity(pod *corev1.Pod) *corev1.Affinity {
 	if !slices.ContainsFunc(pod.Spec.Tolerations, toleratesVirtualNodes) {
 		return pod.Spec.Affinity.DeepCopy()
 	}
@@ -88,7 +88,7 @@ func (r *rule) steer(pod *corev1.Pod) (Steered, bool) {
 		if !tolerated {
 			return Steered{}, false
 		}
-		out.Affinity = StayHome(pod)
+		out.Affinity = HomeAffinity(pod)
 		return out, true
 	}
 	if !slices.ContainsFunc(pod.Spec.Tolerations, toleratesAllPeers) {

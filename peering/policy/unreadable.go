@@ -72,7 +72,7 @@ func (s Set) Unsteerable(pod *corev1.Pod) string {
 
 // UnreadablePolicies returns the sorted names of the unreadable policies that select pods with these labels, or whose
 // selector is itself unreadable.
-func (s Set) Unread(podLabels map[string]string) []string {
+func (s Set) UnreadablePolicies(podLabels map[string]string) []string {
 	var out []string
 	for _, r := range s.unreadable {
 		if v1alpha1.Unreadable(r.policy, "spec.podSelector") != "" || r.pods.Matches(labels.Set(podLabels)) {

@@ -59,17 +59,17 @@ func TestUnreadable(t *testing.T) {
 			if steered.Policy != row.steeredBy {
 				t.Errorf("steered by %q, want %q", steered.Policy, row.steeredBy)
 			}
-			if diff := cmp.Diff(row.refusal, set.Judge(namespace(""), pod, Place{"east", nodes()["east"]}).Refusal); diff != "" {
+			if diff := cmp.Diff(row.refusal, set.Evaluate(namespace(""), pod, VirtualNode{"east", nodes()["east"]}).Refusal); diff != "" {
 				t.Errorf("in a peer: %s", diff)
 			}
 			if why := set.Unsteerable(pod); (why == "") != row.created || !row.created && !strings.Contains(why, "OffloadPolicy p") {
 				t.Errorf("created: %t, want %t: %s", why == "", row.created, why)
 			}
-			if diff := cmp.Diff([]string{"p"}, set.Unread(pod.Labels)); diff != "" {
+			if diff := cmp.Diff([]string{"p"}, set.UnreadablePolicies(pod.Labels)); diff != "" {
 				t.Errorf("unreadable policies: %s", diff)
 			}
-			if set.Len() != 2 || len(set.Bursts()) != 0 {
-				t.Errorf("%d policies, %d burst", set.Len(), len(set.Bursts()))
+			if set.Len() != 2 || len(set.BurstPolicies()) != 0 {
+				t.Errorf("%d policies, %d burst", set.Len(), len(set.BurstPolicies()))
 			}
 		})
 	}
@@ -80,7 +80,7 @@ func TestUnreadable_OpensNothing(t *testing.T) {
 	for wasReadable, open := range map[bool]bool{false: false, true: true} {
 		set := NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, policyOf("p", v1alpha1.OffloadPolicySpec{
 			When: v1alpha1.OffloadBurst, Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll}}), "spec.burst.after", wasReadable)}, nil)
-		if closed := set.Closed(namespace("")); (closed == "") != open || (set.Reflect().Secrets == v1alpha1.ReflectAll) != open {
+		if closed := set.ClosedReason(namespace("")); (closed == "") != open || (set.Reflect().Secrets == v1alpha1.ReflectAll) != open {
 			t.Errorf("was readable %t: closed %q, reflected Secrets: %s", wasReadable, closed, set.Reflect().Secrets)
 		}
 	}

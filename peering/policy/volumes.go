@@ -24,8 +24,8 @@ func (s Set) Volumes(pod *corev1.Pod) volumes.Verdict {
 
 // PeersOnly reports whether the policy of a pod has when: Always, and neither a Migration nor a data residency rule overrides it.
 func (s Set) PeersOnly(pod *corev1.Pod) bool {
-	placement, migrates := s.Course(pod)
-	return s.ruleFor(pod.Labels).isPeersOnly() && (!migrates || placement.Over()) && s.KeptAtHome(&pod.Spec) == ""
+	placement, migrates := s.MigrationPlacement(pod)
+	return s.ruleFor(pod.Labels).isPeersOnly() && (!migrates || placement.YieldsToPolicy()) && s.KeptAtHome(&pod.Spec) == ""
 }
 
 // keptByVolume returns a message that names the PVC that keeps a pod with the given steering at home, or "".
@@ -55,5 +55,5 @@ func (s Set) needsGate(pod *corev1.Pod) bool {
 	case s.PeersOnly(pod):
 		return v.ExcludesPeers()
 	}
-	return podaffinity.Gate(pod)
+	return podaffinity.NeedsGate(pod)
 }

@@ -130,7 +130,7 @@ func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for _, slice := range s.endpoints.Index(indexService, key) {
 		all = append(all, clusterset.Slice{AddressType: slice.AddressType, Endpoints: slice.Endpoints})
 	}
-	count := clusterset.ReadyIn(all)
+	count := clusterset.CountReadyPods(all)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	if count == 0 {

@@ -36,7 +36,7 @@ const indexOrigin = "origin"
 // HomeEndpoints manages the readiness of the endpoints that consumers reflect from home. While the tunnel to a consumer
 // is down, they are unreachable and the consumer cannot update them. The provider therefore marks them not ready, and
 // restores them afterwards.
-type FarEndpoints struct {
+type HomeEndpoints struct {
 	client kubernetes.Interface
 	log    *zap.Logger
 	slices *informer.Cache[*discoveryv1.EndpointSlice]
@@ -51,10 +51,10 @@ type FarEndpoints struct {
 type lostConsumer struct{ reachable []netip.Prefix }
 
 // NewHomeEndpoints returns a HomeEndpoints. It does nothing until Run is called.
-func NewFarEndpoints(client kubernetes.Interface, log *zap.Logger) *FarEndpoints {
-	f := &FarEndpoints{
+func NewHomeEndpoints(client kubernetes.Interface, log *zap.Logger) *HomeEndpoints {
+	f := &HomeEndpoints{
 		client: client, log: log, lost: map[string]lostConsumer{},
-		queue: fairqueue.OfNames("endpoints", 20*time.Millisecond, 10*time.Second),
+		queue: fairqueue.NewNamespaced("endpoints", 20*time.Millisecond, 10*time.Second),
 	}
 	reflected := labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}.String()
 	f.slices = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
@@ -74,7 +74,7 @@ func NewFarEndpoints(client kubernetes.Interface, log *zap.Logger) *FarEndpoints
 }
 
 // Set records whether the tunnel to a consumer is down, and which of its CIDRs are still reachable. It does not block.
-func (f *FarEndpoints) Set(origin string, lost bool, reachable []netip.Prefix) {
+func (f *HomeEndpoints) Set(origin string, lost bool, reachable []netip.Prefix) {
 	f.mu.Lock()
 	before, wasLost := f.lost[origin]
 	changed := wasLost != lost || lost && !slices.Equal(before.reachable, reachable)
@@ -93,7 +93,7 @@ func (f *FarEndpoints) Set(origin string, lost bool, reachable []netip.Prefix) {
 }
 
 // reachabilityCheck returns a predicate for the reachable endpoints of a consumer, or nil if all are reachable.
-func (f *FarEndpoints) reachabilityCheck(origin string) func(discoveryv1.Endpoint) bool {
+func (f *HomeEndpoints) reachabilityCheck(origin string) func(discoveryv1.Endpoint) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	consumer, lost := f.lost[origin]
@@ -109,7 +109,7 @@ func (f *FarEndpoints) reachabilityCheck(origin string) func(discoveryv1.Endpoin
 }
 
 // Run processes EndpointSlices until ctx is done, and waits for its workers.
-func (f *FarEndpoints) Run(ctx context.Context) {
+func (f *HomeEndpoints) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { f.slices.Run(ctx) })
 	for range 4 {
@@ -123,7 +123,7 @@ func (f *FarEndpoints) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-func (f *FarEndpoints) processNextItem(ctx context.Context) bool {
+func (f *HomeEndpoints) processNextItem(ctx context.Context) bool {
 	name, quit := f.queue.Get()
 	if quit {
 		return false
@@ -138,7 +138,7 @@ func (f *FarEndpoints) processNextItem(ctx context.Context) bool {
 	return true
 }
 
-func (f *FarEndpoints) sync(ctx context.Context, name types.NamespacedName) error {
+func (f *HomeEndpoints) sync(ctx context.Context, name types.NamespacedName) error {
 	cached, ok := f.slices.Get(name.Namespace, name.Name)
 	if !ok {
 		return nil

@@ -33,7 +33,7 @@ func TestHomeEndpoints(t *testing.T) {
 			}
 		}
 		client := informertest.NewClientset(slice("web", "lost"), slice("db", "well"))
-		f := NewFarEndpoints(client, zaptest.NewLogger(t))
+		f := NewHomeEndpoints(client, zaptest.NewLogger(t))
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { f.Run(ctx) })

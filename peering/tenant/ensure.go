@@ -86,7 +86,7 @@ type appliedNamespace struct {
 }
 
 // RequeueAfter returns when to reconcile the tenant again without a change, or 0 if that is not needed.
-func (s *State) Again() time.Duration { return s.requeueAfter }
+func (s *State) RequeueAfter() time.Duration { return s.requeueAfter }
 
 // forget drops the state of a namespace.
 func (s *State) forget(homeName, name string) {

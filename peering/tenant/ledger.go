@@ -304,14 +304,14 @@ func applyShare(free, scheduled amounts, share *v1alpha1.Share) amounts {
 }
 
 // PublishedNodeLabels returns the keys of the node labels that a provider reports to its consumers.
-func ToldLabels() []string {
+func PublishedNodeLabels() []string {
 	return []string{corev1.LabelArchStable, corev1.LabelOSStable, corev1.LabelTopologyRegion, corev1.LabelTopologyZone}
 }
 
 // commonLabels returns the published labels that have the same value in a and b. A nil a matches every value.
 func commonLabels(a, b map[string]string) map[string]string {
 	out := map[string]string{}
-	for _, name := range ToldLabels() {
+	for _, name := range PublishedNodeLabels() {
 		if v := b[name]; v != "" && (a == nil || a[name] == v) {
 			out[name] = v
 		}

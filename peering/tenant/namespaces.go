@@ -68,7 +68,7 @@ func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *Stat
 // the share allows that and the name is free.
 func (t *Tenants) chooseName(ctx context.Context, want Tenant, homeName string) error {
 	request, requested := want.requests[homeName]
-	name := v1alpha1.WishedNamespace(homeName, request)
+	name := v1alpha1.RequestedNamespace(homeName, request)
 	if want.names[homeName] != "" || !requested || !want.allowsUnsuffixed(name) {
 		return nil
 	}

@@ -129,7 +129,7 @@ func TestEnsure_PodsOfTheProviderCauseNoWrites(t *testing.T) {
 		if refusal := p.tenants.Caches.Admit(pod("large", p.want.namespaceName("n0"), "", "990", "0"), true, p.now); refusal == "" {
 			t.Error("the webhook does not enforce the exact share")
 		}
-		p.now = p.now.Add(p.tenants.Made["home"].Again() - time.Second)
+		p.now = p.now.Add(p.tenants.Made["home"].RequeueAfter() - time.Second)
 		p.check(p.reconcile())
 		expect("the offer has settled", "985", 1, 0)
 		p.startPod("all", "default", "985")

@@ -65,7 +65,7 @@ func (r *recounts) forget(namespace string) {
 }
 
 // NeedsQuotaRecount reports whether a quota has been overcounting pods and must be rewritten. Call it periodically.
-func (c *Caches) Miscounted(now time.Time) bool {
+func (c *Caches) NeedsQuotaRecount(now time.Time) bool {
 	if !c.Synced() {
 		return false
 	}

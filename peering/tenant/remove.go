@@ -78,7 +78,7 @@ func (t *Tenants) hasPVCs(ctx context.Context, namespace string) (bool, error) {
 
 // RetainedSuffix returns a suffix for a condition message that names the namespaces retained for their PVCs, or "" if
 // there are none.
-func KeptWords(kept []string) string { return asSuffix(retainedMessage(kept)) }
+func RetainedSuffix(kept []string) string { return asSuffix(retainedMessage(kept)) }
 
 // retainedMessage names the namespaces that are kept for their PVCs. It is empty if there are none.
 func retainedMessage(kept []string) string {

@@ -90,7 +90,9 @@ func applyNamespaceLimit(needed []string, existing []*corev1.Namespace, limit in
 
 // OverLimitSuffix returns a suffix for a condition message that names the namespaces over the limit, or "" if there are
 // none.
-func OverWords(over []string, limit *int32) string { return asSuffix(overLimitMessage(over, limit)) }
+func OverLimitSuffix(over []string, limit *int32) string {
+	return asSuffix(overLimitMessage(over, limit))
+}
 
 // overLimitMessage names the namespaces that the tenant does not get. It is empty if there are none.
 func overLimitMessage(over []string, limit *int32) string {

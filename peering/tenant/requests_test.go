@@ -38,7 +38,7 @@ func TestApplyNamespaceLimit(t *testing.T) {
 			if !slices.Equal(allowed, strings.Fields(row.allowed)) || !slices.Equal(over, strings.Fields(row.over)) {
 				t.Errorf("allowed %v, over the limit %v", allowed, over)
 			}
-			if message := OverWords(over, &row.limit); !strings.Contains(message, row.message) || (message == "") != (len(over) == 0) {
+			if message := OverLimitSuffix(over, &row.limit); !strings.Contains(message, row.message) || (message == "") != (len(over) == 0) {
 				t.Errorf("message %q", message)
 			}
 		})

@@ -66,7 +66,7 @@ type Tenant struct {
 // tunnel.
 func peerCIDRs(spec *v1alpha1.PeeringSpec) []string {
 	var out []string
-	if table := network.SeenAs(spec); table != nil {
+	if table := network.PeerAddressTable(spec); table != nil {
 		for _, a := range table.Aliases() {
 			out = append(out, a.As.String())
 		}

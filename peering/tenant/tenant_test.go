@@ -184,7 +184,7 @@ func TestTenant_AllowsUnsuffixed(t *testing.T) {
 	if got := chosen.namespaceName("shop"); got != "shop" {
 		t.Errorf("a chosen name became %q", got)
 	}
-	if (Tenant{share: v1alpha1.Share{NamespaceNames: v1alpha1.NamespaceNamesSameIfFree}}).allowsUnsuffixed(v1alpha1.WishedNamespace("shop", "Chosen/../x")) {
+	if (Tenant{share: v1alpha1.Share{NamespaceNames: v1alpha1.NamespaceNamesSameIfFree}}).allowsUnsuffixed(v1alpha1.RequestedNamespace("shop", "Chosen/../x")) {
 		t.Error("an invalid name is allowed")
 	}
 }
@@ -254,7 +254,7 @@ func TestNeededNamespaces(t *testing.T) {
 	}
 	requestsWith := func(released string, names ...string) *corev1.ConfigMap {
 		return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationReleased: released}},
-			Data: peeringtest.Asked(names...)}
+			Data: peeringtest.NamespaceRequests(names...)}
 	}
 	for name, row := range map[string]struct {
 		requests *corev1.ConfigMap

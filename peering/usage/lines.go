@@ -69,7 +69,7 @@ func readPage(in io.Reader, wanted map[string]bool) (*page, error) {
 
 // addComment records HELP and TYPE lines and ignores other comments.
 func (r *pageBuilder) addComment(line []byte) {
-	h, ok := exposition.ReadHeading(line)
+	h, ok := exposition.ParseMetadata(line)
 	if !ok {
 		return
 	}
@@ -116,7 +116,7 @@ func (r *pageBuilder) addSample(line []byte) {
 	if !ok {
 		return
 	}
-	if r.current < 0 || !exposition.Belongs(name, r.families[r.current].name, r.families[r.current].metricType) {
+	if r.current < 0 || !exposition.InFamily(name, r.families[r.current].name, r.families[r.current].metricType) {
 		r.selectFamily(name)
 	}
 	added := r.store(line)

@@ -76,7 +76,7 @@ func (s *Server) ensureService(ctx context.Context) error {
 			return fmt.Errorf("apply Service %s: %w", v1alpha1.UsageService, err)
 		}
 	}
-	desired := desiredEndpoints(s.cfg.Pod, s.At())
+	desired := desiredEndpoints(s.cfg.Pod, s.Addr())
 	liveEndpoints, err := endpoints.Get(ctx, v1alpha1.UsageService, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("get Endpoints %s: %w", v1alpha1.UsageService, err)
@@ -100,7 +100,7 @@ func sameEndpoints(live *corev1.Endpoints, want *coreac.EndpointsApplyConfigurat
 }
 
 // Addr returns the address on which the Server is reached.
-func (s *Server) At() netip.AddrPort {
+func (s *Server) Addr() netip.AddrPort {
 	if s.listener == nil {
 		return s.cfg.Address
 	}

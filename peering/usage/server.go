@@ -82,7 +82,7 @@ type Server struct {
 
 // New opens the listener, and fails if the address is in use. No request is served before Run.
 func New(cfg Config) (*Server, error) {
-	reviews, err := httpserver.ReviewClient(cfg.REST)
+	reviews, err := httpserver.NewReviewClient(cfg.REST)
 	if err != nil {
 		return nil, err
 	}
@@ -131,10 +131,10 @@ func (s *Server) Run(ctx context.Context) {
 // listen serves on the Server's own listener until ctx is done.
 func (s *Server) listen(ctx context.Context) {
 	err := httpserver.Run(ctx, s.listener, httpserver.Config{
-		Handler: s.handler(), Log: s.cfg.Log.Named("usage"), Leave: shutdownTimeout,
+		Handler: s.handler(), Log: s.cfg.Log.Named("usage"), ShutdownTimeout: shutdownTimeout,
 		Limits: httpserver.Limits{
-			Header: headerTimeout, Read: headerTimeout, Write: writeTimeout, Idle: idleTimeout, MaxHeader: maxHeaderBytes,
-			Connections: maxConnections, PerCaller: maxConnections / 2,
+			ReadHeaderTimeout: headerTimeout, ReadTimeout: headerTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+			MaxConns: maxConnections, MaxConnsPerClient: maxConnections / 2,
 		},
 		TLS: s.cert,
 	})

@@ -335,7 +335,7 @@ func TestServer_Run(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // as the API server does
 	defer client.CloseIdleConnections()
 	for i, token := range []string{"good", "good", "bad", "bad"} {
-		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("https://%s/v1/resource", s.At()), nil)
+		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("https://%s/v1/resource", s.Addr()), nil)
 		r.Header.Set(tokenHeader, "Bearer "+token)
 		response, err := client.Do(r)
 		if err != nil {
@@ -391,7 +391,7 @@ func TestEnsureService(t *testing.T) {
 	}
 	endpoints, err := client.CoreV1().Endpoints(v1alpha1.SystemNamespace).Get(t.Context(), "spillway-usage", metav1.GetOptions{})
 	if err != nil || len(endpoints.Subsets) != 1 || len(endpoints.Subsets[0].Addresses) != 1 || endpoints.Subsets[0].Addresses[0].TargetRef.Name != "two" ||
-		endpoints.Subsets[0].Ports[0].Port != int32(s.At().Port()) {
+		endpoints.Subsets[0].Ports[0].Port != int32(s.Addr().Port()) {
 		t.Errorf("endpoints %+v: %v", endpoints, err)
 	}
 }

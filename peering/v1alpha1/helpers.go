@@ -25,7 +25,7 @@ func TunnelModeOf(t *Tunnel) TunnelMode {
 }
 
 // Matcher returns a function that reports whether c selects a workload.
-func (c *WorkloadChoice) Means() (func(name WorkloadName, ls map[string]string) bool, error) {
+func (c *WorkloadChoice) Matcher() (func(name WorkloadName, ls map[string]string) bool, error) {
 	selector, err := metav1.LabelSelectorAsSelector(c.Selector) // nil selects nothing
 	if err != nil {
 		return nil, err

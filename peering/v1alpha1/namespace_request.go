@@ -6,7 +6,7 @@ import "strings"
 const chosenPrefix = string(RemoteNamingChosen) + "/"
 
 // NamespaceRequest encodes remote as a value of RequestsConfigMap. An empty value leaves the naming to the provider.
-func NamespaceWish(remote *RemoteNamespace) string {
+func NamespaceRequest(remote *RemoteNamespace) string {
 	switch {
 	case remote == nil:
 		return ""
@@ -18,7 +18,7 @@ func NamespaceWish(remote *RemoteNamespace) string {
 
 // RequestedNamespace decodes a value of RequestsConfigMap. It returns the name that the consumer requests for its
 // namespace local, or "" for a suffixed name.
-func WishedNamespace(local, request string) string {
+func RequestedNamespace(local, request string) string {
 	if name, ok := strings.CutPrefix(request, chosenPrefix); ok {
 		return name
 	}

@@ -13,7 +13,7 @@ func TestRequestedNamespace(t *testing.T) {
 		"chosen":        {&RemoteNamespace{Naming: RemoteNamingChosen, Name: "acme-shop"}, "acme-shop"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := WishedNamespace("shop", NamespaceWish(row.remote)); got != row.want {
+			if got := RequestedNamespace("shop", NamespaceRequest(row.remote)); got != row.want {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})

@@ -28,7 +28,7 @@ func ParseNodeRoutes(annotations map[string]string) NodeRoutes {
 }
 
 // CIDRs returns the valid CIDRs, sorted.
-func (r NodeRoutes) Ranges() []netip.Prefix {
+func (r NodeRoutes) CIDRs() []netip.Prefix {
 	var out []netip.Prefix
 	for text := range r {
 		if p, err := netip.ParsePrefix(text); err == nil {
@@ -50,7 +50,7 @@ func (in *Peering) OlderThan(other *Peering) bool {
 
 // IsNonRoutable reports whether a cannot be the address of a remote host: it is unspecified, loopback, link-local or
 // multicast.
-func Nowhere(a netip.Addr) bool {
+func IsNonRoutable(a netip.Addr) bool {
 	a = a.Unmap()
 	return a.IsUnspecified() || a.IsLoopback() || a.IsLinkLocalUnicast() || a.IsMulticast()
 }

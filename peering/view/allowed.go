@@ -22,7 +22,7 @@ const managedByKubernetes = "endpointslice-controller.k8s.io"
 //   - if this cluster borrows from it, the endpoints of the Services that are open towards it, limited to the Services'
 //     ports if the Peering says so;
 //   - the endpoints of the Services that are exported to it.
-func allowedPods(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Addr, ports []Door) {
+func allowedPods(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Addr, ports []AllowedPort) {
 	if p.Spec.Share != nil {
 		for _, addr := range twinIPs(p, in.pods) {
 			if a, ok := s.parsePodIP(addr, true); ok {
@@ -120,18 +120,18 @@ func allowsAllPorts(slice *discoveryv1.EndpointSlice) bool {
 }
 
 // endpointPorts returns the ports of a slice at one of its addresses.
-func endpointPorts(addr netip.Addr, slice *discoveryv1.EndpointSlice) []Door {
-	var out []Door
+func endpointPorts(addr netip.Addr, slice *discoveryv1.EndpointSlice) []AllowedPort {
+	var out []AllowedPort
 	for _, port := range slice.Ports {
 		if number, ok := protocols()[protocolOf(port)]; ok && port.Port != nil {
-			out = append(out, Door{addr, number, uint16(*port.Port)})
+			out = append(out, AllowedPort{addr, number, uint16(*port.Port)})
 		}
 	}
 	return out
 }
 
-func sortedPorts(ports []Door) []Door {
-	slices.SortFunc(ports, func(a, b Door) int {
+func sortedPorts(ports []AllowedPort) []AllowedPort {
+	slices.SortFunc(ports, func(a, b AllowedPort) int {
 		return cmp.Or(a.Addr.Compare(b.Addr), cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol))
 	})
 	return slices.Compact(ports)

@@ -156,7 +156,7 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 	if peer.Exchanges = p.Spec.Services != nil; peer.Exchanges && peer.Guarded {
 		peer.Offered, peer.Offers = importedEndpoints(p, in)
 	}
-	peer.Lost = peer.Exchanges && network.Down(p.Status.Conditions)
+	peer.Lost = peer.Exchanges && network.IsTunnelDown(p.Status.Conditions)
 	if peer.Shares {
 		peer.Namespaces, peer.Twins = tenantPods(p, in.pods)
 		peer.Services = serviceAddresses(peer.Namespaces, in.tenantServices)
@@ -170,7 +170,7 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 		slot.OurEndpoints = k < len(local.Gateways) && len(local.Gateways[k].Endpoints) > 0
 		peer.Slots = append(peer.Slots, slot)
 	}
-	peer.Remote = slices.DeleteFunc(network.PeerSeen(&p.Spec), func(a address.Alias) bool { return !slices.Contains(local.SeenRanges, a.Range.String()) })
+	peer.Remote = slices.DeleteFunc(network.PeerAliases(&p.Spec), func(a address.Alias) bool { return !slices.Contains(local.SeenRanges, a.Range.String()) })
 	peer.SampleNodes = network.Addrs(remote.SampleNodes)
 	for _, pod := range remote.SamplePods {
 		if addrs := network.Addrs([]string{pod.Address, pod.Node}); len(addrs) == 2 {

@@ -83,7 +83,7 @@ func TestBuild(t *testing.T) {
 			func(in *input) { restrictToPort(in, ptr.To(int32(80)), nil) },
 			func(s *Snapshot) {
 				s.Peers[0].Reachable = s.Peers[0].Reachable[:1]
-				s.Peers[0].Ports = []Door{{Addr: netip.MustParseAddr("10.1.1.9"), Protocol: 6, Port: 80}}
+				s.Peers[0].Ports = []AllowedPort{{Addr: netip.MustParseAddr("10.1.1.9"), Protocol: 6, Port: 80}}
 			},
 		},
 		"an endpoint of a headless Service is allowed on any port": {
@@ -236,7 +236,7 @@ func TestBuild_Shortcuts(t *testing.T) {
 	home.Spec.Tunnel.Aliases = []v1alpha1.Alias{{Range: "10.1.0.0/16", As: "100.70.0.0/16"}, {Range: "100.80.0.0/16", As: alias.String()}}
 	home.Spec.Tunnel.Remote.Gateways[0].PublicKey = "home-0"
 	home.Spec.Tunnel.Remote.Ranges = append(home.Spec.Tunnel.Remote.Ranges, v1alpha1.NetworkRange{
-		CIDR: "100.80.0.0/16", Kind: v1alpha1.RangeNodes, StandsFor: network.Mark("id-far", pods),
+		CIDR: "100.80.0.0/16", Kind: v1alpha1.RangeNodes, StandsFor: network.CIDRDigest("id-far", pods),
 	})
 	home.Status.Tunnel.Local.SeenRanges = []string{"10.1.0.0/16", "100.80.0.0/16"}
 	home.Status.Tenant = &v1alpha1.Tenant{Namespaces: []v1alpha1.TenantNamespace{{Name: "shop", RemoteName: "shop-1f2e"}}}
@@ -261,7 +261,7 @@ func TestBuild_Shortcuts(t *testing.T) {
 	if got := len(find("home").Remote); got != 2 {
 		t.Errorf("through home, before far accepts the shortcut: %d CIDRs, want 2", got)
 	}
-	requested := v1alpha1.Shortcut{Range: "10.1.0.0/16", As: "100.91.0.0/16", Tenant: network.Mark("id-home", pods)}
+	requested := v1alpha1.Shortcut{Range: "10.1.0.0/16", As: "100.91.0.0/16", Tenant: network.CIDRDigest("id-home", pods)}
 	far.Spec.Tunnel.Remote.OpenShortcuts, far.Spec.Tunnel.Remote.Shortcuts = []string{alias.String()}, []v1alpha1.Shortcut{requested}
 	far.Status.Tunnel.Local.OpenShortcuts = []string{requested.As}
 	if got := len(find("home").Remote); got != 1 {
@@ -271,7 +271,7 @@ func TestBuild_Shortcuts(t *testing.T) {
 	if want := []Shortcut{{address.Alias{Range: pods, As: alias}, "home"}}; len(got.Shortcuts) != 1 || got.Shortcuts[0] != want[0] {
 		t.Errorf("shortcuts: %v, want %v", got.Shortcuts, want)
 	}
-	if len(got.Opened) != 1 || len(got.Opened[0].Ports) != 1 || got.Opened[0].Ports[0] != (Door{netip.MustParseAddr("10.1.1.5"), 6, 80}) || len(got.Opened[0].Reachable) > 0 {
+	if len(got.Opened) != 1 || len(got.Opened[0].Ports) != 1 || got.Opened[0].Ports[0] != (AllowedPort{netip.MustParseAddr("10.1.1.5"), 6, 80}) || len(got.Opened[0].Reachable) > 0 {
 		t.Errorf("inbound shortcuts: %+v, want port 80 of the tenant's pod", got.Opened)
 	}
 
@@ -283,7 +283,7 @@ func TestBuild_Shortcuts(t *testing.T) {
 		},
 		Ports: []discoveryv1.EndpointPort{{Port: ptr.To(int32(81))}}, Endpoints: []discoveryv1.Endpoint{endpoint("10.1.1.9")},
 	}}
-	if got = find("far"); len(got.Opened[0].Ports) != 2 || got.Opened[0].Ports[1] != (Door{netip.MustParseAddr("10.1.1.9"), 6, 81}) {
+	if got = find("far"); len(got.Opened[0].Ports) != 2 || got.Opened[0].Ports[1] != (AllowedPort{netip.MustParseAddr("10.1.1.9"), 6, 81}) {
 		t.Errorf("inbound shortcuts: %+v, want the port that is exported to the tenant too", got.Opened)
 	}
 }

@@ -66,7 +66,7 @@ func exportedSlices(p *v1alpha1.Peering, in input) (out []*discoveryv1.EndpointS
 
 // exportedEndpoints returns this node's endpoints of the Services that are exported to the peer. Those of a headless
 // Service are allowed on any port, the others on the Service's ports.
-func exportedEndpoints(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Addr, ports []Door) {
+func exportedEndpoints(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Addr, ports []AllowedPort) {
 	for _, slice := range exportedSlices(p, in) {
 		for _, a := range s.localEndpoints(in.self, slice) {
 			anyPort, ports = appendEndpoint(a, slice, anyPort, ports)
@@ -76,7 +76,7 @@ func exportedEndpoints(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []net
 }
 
 // importedEndpoints returns the endpoints that the peer exports, under their local aliases.
-func importedEndpoints(p *v1alpha1.Peering, in input) (anyPort []netip.Addr, ports []Door) {
+func importedEndpoints(p *v1alpha1.Peering, in input) (anyPort []netip.Addr, ports []AllowedPort) {
 	for _, slice := range in.exchangeSlices {
 		if slice.Labels[mcs.LabelSourceCluster] != clusterset.Name(p.Spec.ClusterID) || !mayExchange(p, slice, in.peerings) {
 			continue
@@ -96,7 +96,7 @@ func importedEndpoints(p *v1alpha1.Peering, in input) (anyPort []netip.Addr, por
 // mayExchange reports whether the Services in a slice's namespace are exchanged with the peer. Tenant namespaces never
 // are, because tenants can write EndpointSlices there.
 func mayExchange(p *v1alpha1.Peering, slice *discoveryv1.EndpointSlice, all []*v1alpha1.Peering) bool {
-	if p.Spec.Services == nil || !clusterset.Exchanged(p.Spec.Services.Namespaces, slice.Namespace) || slice.Labels[v1alpha1.LabelOrigin] != "" {
+	if p.Spec.Services == nil || !clusterset.IncludesNamespace(p.Spec.Services.Namespaces, slice.Namespace) || slice.Labels[v1alpha1.LabelOrigin] != "" {
 		return false
 	}
 	return !slices.ContainsFunc(all, func(other *v1alpha1.Peering) bool {
@@ -111,7 +111,7 @@ func isHeadless(slice *discoveryv1.EndpointSlice) bool {
 	return labelled && slice.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP)
 }
 
-func appendEndpoint(a netip.Addr, slice *discoveryv1.EndpointSlice, anyPort []netip.Addr, ports []Door) ([]netip.Addr, []Door) {
+func appendEndpoint(a netip.Addr, slice *discoveryv1.EndpointSlice, anyPort []netip.Addr, ports []AllowedPort) ([]netip.Addr, []AllowedPort) {
 	if isHeadless(slice) {
 		return append(anyPort, a), ports
 	}

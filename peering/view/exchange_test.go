@@ -25,11 +25,11 @@ func TestBuild_OwnExportDecidesPorts(t *testing.T) {
 		local, remote mcs.ServiceImportType
 		slicePorts    []discoveryv1.EndpointPort
 		anyPort       []netip.Addr
-		ports         []Door
+		ports         []AllowedPort
 	}{
-		"only the peer's is headless": {local: mcs.ClusterSetIP, remote: mcs.Headless, slicePorts: http, ports: []Door{{pod, 6, 8080}}},
+		"only the peer's is headless": {local: mcs.ClusterSetIP, remote: mcs.Headless, slicePorts: http, ports: []AllowedPort{{pod, 6, 8080}}},
 		"both are headless":           {local: mcs.Headless, remote: mcs.Headless, slicePorts: http, anyPort: []netip.Addr{pod}},
-		"neither is headless":         {local: mcs.ClusterSetIP, remote: mcs.ClusterSetIP, slicePorts: http, ports: []Door{{pod, 6, 8080}}},
+		"neither is headless":         {local: mcs.ClusterSetIP, remote: mcs.ClusterSetIP, slicePorts: http, ports: []AllowedPort{{pod, 6, 8080}}},
 		"the pod lacks the port":      {local: mcs.ClusterSetIP, remote: mcs.ClusterSetIP},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestBuild_OwnExportDecidesPorts(t *testing.T) {
 				Name: "web-1", AddressType: discoveryv1.AddressTypeIPv4, Ports: row.slicePorts,
 				Endpoints: []discoveryv1.Endpoint{{Addresses: []string{pod.String()}, NodeName: ptr.To("worker-1")}},
 			}}
-			merged := clusterset.Merge([]clusterset.From{{Cluster: "id-east", Export: local}, {Cluster: "id-west", Export: export(row.remote, 1000)}})
+			merged := clusterset.Merge([]clusterset.ClusterExport{{Cluster: "id-east", Export: local}, {Cluster: "id-west", Export: export(row.remote, 1000)}})
 			written := merged.EndpointSlices(merged.ServiceImport(nil), "id-east", "west")
 			for _, offloaded := range []bool{false, true} {
 				in := exampleInput()

@@ -14,7 +14,7 @@ import (
 
 // externalPorts returns the endpoints outside this cluster, including pods in other clusters, of the Services that the
 // peer may use. It returns only those in the CIDRs that the peer has accepted.
-func externalPorts(p *v1alpha1.Peering, in input, accepted []address.Alias, nodes []Node) []Door {
+func externalPorts(p *v1alpha1.Peering, in input, accepted []address.Alias, nodes []Node) []AllowedPort {
 	all := exportedSlices(p, in)
 	if p.Spec.Borrow != nil {
 		all = append(all, openSlices(p, in)...)
@@ -26,7 +26,7 @@ func externalPorts(p *v1alpha1.Peering, in input, accepted []address.Alias, node
 	for _, n := range in.nodes {
 		virtual[n.Name] = n.Labels[v1alpha1.LabelPeer] != ""
 	}
-	var out []Door
+	var out []AllowedPort
 	for _, slice := range all {
 		if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[v1alpha1.LabelOrigin] != "" ||
 			// the API server is handled separately

@@ -60,7 +60,7 @@ func (k *slotKeys) run(ctx context.Context, needed func() bool) {
 // can read.
 func (v *View) needsKeys() bool {
 	return v.secrets.HasSynced() && isGateway(v.cfg.Node, v.nodes.List()) && slices.ContainsFunc(v.peerings.List(), hasTunnel) &&
-		v.keySecrets().OfSlots() == v1alpha1.GatewaySecret
+		v.keySecrets().SlotSecretName() == v1alpha1.GatewaySecret
 }
 
 // keySecrets returns the key Secrets that this node has read.

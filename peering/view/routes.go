@@ -26,7 +26,7 @@ const (
 
 // PublishRoutes records the CIDRs to which this node has routes, so that the controller allocates no alias in them. All
 // nodes share one Lease and skip CIDRs that are already recorded, so a call usually costs one read.
-func (v *View) TellRoutes(ctx context.Context, cidrs []netip.Prefix) error {
+func (v *View) PublishRoutes(ctx context.Context, cidrs []netip.Prefix) error {
 	leases := v.cfg.Client.CoordinationV1().Leases(v1alpha1.SystemNamespace)
 	lease, err := leases.Get(ctx, v1alpha1.RoutesLease, metav1.GetOptions{})
 	missing := apierrors.IsNotFound(err)

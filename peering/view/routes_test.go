@@ -62,13 +62,13 @@ func TestPublishRoutes(t *testing.T) {
 	for _, node := range []string{"a", "b", "c"} {
 		v := &View{cfg: Config{Client: client, Node: node}}
 		for range 2 {
-			if err := v.TellRoutes(t.Context(), corporate); err != nil {
+			if err := v.PublishRoutes(t.Context(), corporate); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	other := &View{cfg: Config{Client: client, Node: "d"}}
-	if err := other.TellRoutes(t.Context(), []netip.Prefix{netip.MustParsePrefix("172.17.0.0/16")}); err != nil {
+	if err := other.PublishRoutes(t.Context(), []netip.Prefix{netip.MustParsePrefix("172.17.0.0/16")}); err != nil {
 		t.Fatal(err)
 	}
 	writes := 0
@@ -82,7 +82,7 @@ func TestPublishRoutes(t *testing.T) {
 		t.Fatal(err)
 	}
 	routes := v1alpha1.ParseNodeRoutes(lease.Annotations)
-	if writes != 2 || fmt.Sprint(routes.Ranges()) != "[10.0.0.0/8 172.17.0.0/16]" || routes["10.0.0.0/8"].Node != "a" {
+	if writes != 2 || fmt.Sprint(routes.CIDRs()) != "[10.0.0.0/8 172.17.0.0/16]" || routes["10.0.0.0/8"].Node != "a" {
 		t.Errorf("%d writes, want 2; routes: %v", writes, routes)
 	}
 }

@@ -22,7 +22,7 @@ func hasOpenShortcuts(p *v1alpha1.Peering) bool {
 func shortcutNamespaces(all []*v1alpha1.Peering) []string {
 	var out []string
 	for _, p := range all {
-		for _, s := range network.Opened(p, all) {
+		for _, s := range network.AcceptedShortcuts(p, all) {
 			if s.Tenant.Status.Tenant == nil {
 				continue
 			}
@@ -38,7 +38,7 @@ func shortcutNamespaces(all []*v1alpha1.Peering) []string {
 // outboundShortcuts returns the shortcuts that pods in this cluster use to reach a peer.
 func outboundShortcuts(p *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
 	var out []Shortcut
-	for _, s := range network.InUse(p, all) {
+	for _, s := range network.ActiveShortcuts(p, all) {
 		out = append(out, Shortcut{s.Alias, s.Tenant.Name})
 	}
 	return out
@@ -61,10 +61,10 @@ func (s *Snapshot) dropTransitAliases() {
 
 // inboundShortcuts returns a peer's shortcuts to pods in this cluster. Each allows what the tenant's pods could reach
 // through their home cluster: the tenant's pods behind Services, and the Services that are exported to the tenant.
-func inboundShortcuts(p *v1alpha1.Peering, in input, snapshot Snapshot) []Opened {
-	var out []Opened
-	for _, s := range network.Opened(p, in.peerings) {
-		o := Opened{Alias: s.Alias}
+func inboundShortcuts(p *v1alpha1.Peering, in input, snapshot Snapshot) []AllowedCIDR {
+	var out []AllowedCIDR
+	for _, s := range network.AcceptedShortcuts(p, in.peerings) {
+		o := AllowedCIDR{Alias: s.Alias}
 		o.Reachable, o.Ports = exportedEndpoints(s.Tenant, in, snapshot)
 		namespaces, twins := tenantPods(s.Tenant, in.pods)
 		tenantNamespaces, hairpins := slices.Collect(maps.Values(namespaces)), hairpinAliases(s.Tenant)
@@ -93,8 +93,8 @@ func inboundShortcuts(p *v1alpha1.Peering, in input, snapshot Snapshot) []Opened
 // hairpinAliases returns the CIDRs of this cluster, each with the alias that leads to it through a tenant's cluster.
 func hairpinAliases(tenant *v1alpha1.Peering) []address.Alias {
 	var out []address.Alias
-	atHome := network.HomeSeen(&tenant.Spec)
-	for _, local := range network.PeerSeen(&tenant.Spec) {
+	atHome := network.LocalAliases(&tenant.Spec)
+	for _, local := range network.PeerAliases(&tenant.Spec) {
 		if i := slices.IndexFunc(atHome, func(a address.Alias) bool { return a.As == local.Range }); i >= 0 {
 			out = append(out, address.Alias{Range: atHome[i].Range, As: local.As})
 		}

@@ -20,12 +20,12 @@ import (
 // SlotServiceName returns the name of the Service, in the system namespace, that exposes a slot whose gateways peers
 // cannot reach directly. The administrator creates it with type LoadBalancer or NodePort, no selector, a port named udp
 // and, for TLS, one named tls.
-func EntranceName(slot int) string { return v1alpha1.GatewayPrefix + strconv.Itoa(slot) }
+func SlotServiceName(slot int) string { return v1alpha1.GatewayPrefix + strconv.Itoa(slot) }
 
 // EnsureSlotEndpoint makes this node the only endpoint of a slot's Service, because packets must reach only the slot's
 // holder. It reports whether the Service exists. It does not write if the EndpointSlice is up to date.
-func (v *View) Enter(ctx context.Context, slot int, addr netip.Addr, port uint16) (bool, error) {
-	name := EntranceName(slot)
+func (v *View) EnsureSlotEndpoint(ctx context.Context, slot int, addr netip.Addr, port uint16) (bool, error) {
+	name := SlotServiceName(slot)
 	service, err := v.cfg.Client.CoreV1().Services(v1alpha1.SystemNamespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) || err == nil && len(service.Spec.Selector) > 0 {
 		return false, nil

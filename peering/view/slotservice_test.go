@@ -14,26 +14,26 @@ import (
 
 func TestEnsureSlotEndpoint(t *testing.T) {
 	service := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: EntranceName(0)},
+		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: SlotServiceName(0)},
 		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{
 			{Name: "udp", Protocol: corev1.ProtocolUDP, Port: 51820}, {Name: "tls", Protocol: corev1.ProtocolTCP, Port: 443},
 		}},
 	}
 	client := informertest.NewClientset(service)
 	v := &View{cfg: Config{Client: client, Node: "worker-1"}}
-	if exists, err := v.Enter(t.Context(), 1, netip.MustParseAddr("192.0.2.1"), 51821); exists || err != nil {
+	if exists, err := v.EnsureSlotEndpoint(t.Context(), 1, netip.MustParseAddr("192.0.2.1"), 51821); exists || err != nil {
 		t.Errorf("slot without a Service: got %v, %v; want false, nil", exists, err)
 	}
 	for _, node := range []string{"192.0.2.1", "192.0.2.1", "192.0.2.2"} { // acquired, unchanged, taken over
-		if exists, err := v.Enter(t.Context(), 0, netip.MustParseAddr(node), 51820); !exists || err != nil {
+		if exists, err := v.EnsureSlotEndpoint(t.Context(), 0, netip.MustParseAddr(node), 51820); !exists || err != nil {
 			t.Fatalf("set the endpoint to %s: %v, %v", node, exists, err)
 		}
-		slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), EntranceName(0), metav1.GetOptions{})
-		if err != nil || !isSliceUpToDate(slice, netip.MustParseAddr(node), 51820, service) || slice.Labels[discoveryv1.LabelServiceName] != EntranceName(0) {
+		slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), SlotServiceName(0), metav1.GetOptions{})
+		if err != nil || !isSliceUpToDate(slice, netip.MustParseAddr(node), 51820, service) || slice.Labels[discoveryv1.LabelServiceName] != SlotServiceName(0) {
 			t.Errorf("the slice does not point to %s: %v %+v", node, err, slice)
 		}
 	}
-	slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), EntranceName(0), metav1.GetOptions{})
+	slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), SlotServiceName(0), metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,15 +64,15 @@ type Peer struct {
 	// Shortcuts are additional aliases of the peer's CIDRs, each for the pods of one tenant of this cluster. Opened are
 	// the peer's shortcuts to this cluster's CIDRs.
 	Shortcuts []Shortcut
-	Opened    []Opened
+	Opened    []AllowedCIDR
 	// MTU is the path MTU to the peer in bytes, as last published by the gateways, or 0 if unknown.
 	MTU int
 	// Reachable are the sorted addresses of this node's pods to which the peer may connect on any port.
 	Reachable []netip.Addr
 	// Ports are the sorted Service ports of this node's other pods to which the peer may connect.
-	Ports []Door
+	Ports []AllowedPort
 	// Doors are the sorted external endpoints, outside this cluster, to which the peer may connect.
-	Doors []Door
+	Doors []AllowedPort
 	// Shares is true if the peer's pods may run in this cluster. Namespaces then maps the peer's namespaces to their
 	// tenant namespaces, and Twins are the sorted addresses of this node's pods in those, except hostNetwork pods.
 	Shares     bool
@@ -87,7 +87,7 @@ type Peer struct {
 	// peer is Guarded.
 	Exchanges bool
 	Offered   []netip.Addr
-	Offers    []Door
+	Offers    []AllowedPort
 	// Lost is true if Services are exchanged with the peer and none of its pods is reachable.
 	Lost bool
 	// Services map the cluster IPs that the peer's pods know from home to those of the reflected Services, sorted by
@@ -99,7 +99,7 @@ type Peer struct {
 type ServiceAddress struct{ Home, Here netip.Addr }
 
 // AllowedPort is one port of an endpoint of a Service that the peer may use. The endpoint is a pod or an external host.
-type Door struct {
+type AllowedPort struct {
 	Addr     netip.Addr
 	Protocol uint8 // IP protocol number
 	Port     uint16
@@ -114,10 +114,10 @@ type Shortcut struct {
 
 // AllowedCIDR is a peer's shortcut to one of this cluster's CIDRs. Through it, the peer may connect to the pods in
 // Reachable on any port, and to Ports.
-type Opened struct {
+type AllowedCIDR struct {
 	address.Alias
 	Reachable []netip.Addr
-	Ports     []Door
+	Ports     []AllowedPort
 }
 
 // SamplePod is the address of a peer's pod and of the pod's node.

@@ -38,7 +38,7 @@ func dnsUpstreams(peerings []*v1alpha1.Peering, services []*corev1.Service) []ne
 			}
 		}
 	}
-	return network.EverywhereFirst(out)
+	return network.LinkLocalLast(out)
 }
 
 // tenantPods returns a peer's tenant namespaces, keyed by their names at home, and the addresses of this node's pods in

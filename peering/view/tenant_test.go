@@ -103,12 +103,12 @@ func TestExternalPorts(t *testing.T) {
 	for name, row := range map[string]struct {
 		peering *v1alpha1.Peering
 		slice   *discoveryv1.EndpointSlice
-		want    []Door
+		want    []AllowedPort
 	}{
-		"an external host": {borrows, slice(nil), []Door{{host, 17, 53}, {host, 6, 80}}},
+		"an external host": {borrows, slice(nil), []AllowedPort{{host, 17, 53}, {host, 6, 80}}},
 		"a pod in another peer": {borrows, slice(func(s *discoveryv1.EndpointSlice) {
 			s.Endpoints[0].NodeName = ptr.To("virtual")
-		}), []Door{{host, 17, 53}, {host, 6, 80}}},
+		}), []AllowedPort{{host, 17, 53}, {host, 6, 80}}},
 		"a peer that borrows": {&v1alpha1.Peering{}, slice(nil), nil},
 		"a tenant's slice":    {borrows, slice(func(s *discoveryv1.EndpointSlice) { s.Labels[v1alpha1.LabelOrigin] = "x" }), nil},
 		"the API server": {borrows, slice(func(s *discoveryv1.EndpointSlice) {

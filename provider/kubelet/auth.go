@@ -35,12 +35,12 @@ type AuthConfig struct {
 
 // Auth authenticates and authorizes the callers of all kubelet APIs of this process, which share its caches. It is safe
 // for concurrent use.
-type Auth struct{ reviews httpserver.Reviews }
+type Auth struct{ reviews httpserver.DelegatedAuth }
 
 // NewAuth returns an Auth that behaves like a kubelet with --anonymous-auth=false, webhook authentication and webhook
 // authorization.
 func NewAuth(config AuthConfig) (*Auth, error) {
-	reviews, err := httpserver.NewReviews(config.Client, config.ClientCA)
+	reviews, err := httpserver.NewDelegatedAuth(config.Client, config.ClientCA)
 	if err != nil {
 		return nil, fmt.Errorf("set up kubelet API authentication: %w", err)
 	}

@@ -180,7 +180,7 @@ func (c *Certificate) ensureSelfSigned() error {
 	if c.selfSigned.Load() != nil {
 		return nil
 	}
-	cert, key, err := httpserver.MakeCertificate(c.cfg.Address.String(), selfSignedValidity)
+	cert, key, err := httpserver.GenerateSelfSignedCertKey(c.cfg.Address.String(), selfSignedValidity)
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func NewServer(cfg ServerConfig) *Server {
 func (s *Server) Address() netip.Addr { return s.cfg.Address }
 
 // ReservePort records a node's previous port. The node gets it again if it is free, and no other node does.
-func (s *Server) Keep(node string, port uint16) {
+func (s *Server) ReservePort(node string, port uint16) {
 	if s.cfg.Shared != nil {
 		s.cfg.Shared.addKnown(node)
 		return
@@ -107,7 +107,7 @@ func (s *Server) Serve(ctx context.Context, node Node, listening func(port uint1
 	conns := connrotation.NewConnectionTracker()
 	listening(port)
 	config := ServeConfig(inFlight.wrap(handler), s.cfg.Certificate, s.cfg.Log)
-	config.Base = base
+	config.BaseContext = base
 	err = httpserver.Run(ctx, trackedListener{listener, conns}, config)
 	inFlight.shutdown(func() { conns.CloseAll(); cancelRequests() })
 	if err != nil {
@@ -125,7 +125,7 @@ func (s *Server) bind(port uint16) (net.Listener, error) {
 func ServeConfig(handler http.Handler, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), log *zap.Logger) httpserver.Config {
 	return httpserver.Config{
 		Handler: handler, Log: log, Level: zap.DebugLevel, // unauthenticated clients can cause these errors
-		Limits: httpserver.Limits{Header: headerTimeout, Idle: idleTimeout, MaxHeader: maxHeaderBytes, Connections: maxConnections},
+		Limits: httpserver.Limits{ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes, MaxConns: maxConnections},
 		TLS:    &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: certificate, ClientAuth: tls.RequestClientCert},
 	}
 }

@@ -195,7 +195,7 @@ func (n *sharedNode) shutdown() {
 	n.mu.Lock()
 	n.stopped = true
 	for request := range n.requests {
-		httpserver.Cut(request.w, request.r)
+		httpserver.Abort(request.w, request.r)
 		request.cancel()
 	}
 	n.mu.Unlock()

@@ -125,8 +125,8 @@ func (f sharedFixture) expect(t *testing.T, path, token string, status int, text
 func TestShared_Routing(t *testing.T) {
 	f := newSharedFixture(t)
 	f.expect(t, "/containerLogs/shop/web/main", "alice", http.StatusServiceUnavailable, "no virtual node is served here")
-	f.Keep("east", 10351) // as recorded in the Node objects
-	f.Keep("west", 10250)
+	f.ReservePort("east", 10351) // as recorded in the Node objects
+	f.ReservePort("west", 10250)
 	defer f.startNode(t, "east", map[string]int64{"shop/web": 1, "shop/moved": 1})()
 	f.expect(t, "/containerLogs/shop/db/main", "alice", http.StatusServiceUnavailable, "try again")
 	f.expect(t, "/metrics/resource", "alice", http.StatusBadRequest, "/nodes/NODE/metrics/resource")

@@ -15,7 +15,7 @@ func parseLabelBlock(text string) (b labelBlock, pod podName, ok bool) {
 	b.text = text
 	labels := exposition.Block([]byte(text))
 	for labels.Next() {
-		from, to := labels.Place()
+		from, to := labels.ValueOffsets()
 		switch value := text[from:to]; string(labels.Name()) {
 		case "namespace":
 			pod.namespace, b.namespace, b.namespaceEnd = value, int32(from), int32(to)

@@ -177,7 +177,7 @@ func isNewer(one, other []byte) bool {
 
 // parseComment handles a HELP or TYPE line. The first of each per family wins.
 func (p *metricParser) parseComment(text []byte) {
-	h, ok := exposition.ReadHeading(text)
+	h, ok := exposition.ParseMetadata(text)
 	if !ok {
 		return
 	}
@@ -210,7 +210,7 @@ func (p *metricParser) internSampleName(name []byte) int32 {
 		return index
 	}
 	s := sampleName{name: string(name), kind: metricKindOf(string(name)), family: p.currentFamily}
-	if s.family < 0 || !exposition.Belongs(name, p.families[s.family].name, p.families[s.family].metricType) {
+	if s.family < 0 || !exposition.InFamily(name, p.families[s.family].name, p.families[s.family].metricType) {
 		s.family = p.internFamily(s.name)
 	}
 	index := int32(len(p.sampleNames))

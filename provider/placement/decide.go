@@ -67,7 +67,7 @@ type candidatePod struct {
 	policy   *policyState // nil without a burst policy
 	location location
 	peer     string // set for atPeer and sentToPeer
-	attempts []Sent
+	attempts []BurstAttempt
 	shape    *podShape
 
 	node         *node             // the node that the pod is bound to, or that this pass binds it to

@@ -49,7 +49,7 @@ type Workload struct {
 }
 
 // DesiredPlacement is where the pods of a workload should run.
-type Wish struct {
+type DesiredPlacement struct {
 	// To is the destination for pods from all other places.
 	To string
 	// Count is how many pods should be at To, capped at the number of replicas. A lower Count never moves pods away
@@ -96,7 +96,7 @@ type Move struct {
 //
 // Next is stateless. It reads the moves in progress from the pods, so another process can continue after a crash. The
 // same pods yield the same moves, so a stale cache repeats a move instead of starting an additional one.
-func Next(w Workload, desired Wish, now time.Time) (moves []Move, done bool) {
+func Next(w Workload, desired DesiredPlacement, now time.Time) (moves []Move, done bool) {
 	v := newMoveView(w, desired, now)
 	if w.Kind == kindStatefulSet {
 		return v.nextForStatefulSet()
@@ -108,8 +108,8 @@ func Next(w Workload, desired Wish, now time.Time) (moves []Move, done bool) {
 // all replicas available. It is stricter than Next, so it is safe even if the workload does have a desired placement,
 // but it may evict a pod that Next would restore. If a quota blocks new pods, it evicts the surplus immediately,
 // because those pods use the quota that the replacements need.
-func Leftovers(w Workload, now time.Time) []Move {
-	v := newMoveView(w, Wish{}, now)
+func CleanupMoves(w Workload, now time.Time) []Move {
+	v := newMoveView(w, DesiredPlacement{}, now)
 	if hash, uniform := v.templateHash(); uniform {
 		if restores := v.restoreUnreplaced(hash); len(restores) > 0 {
 			return restores

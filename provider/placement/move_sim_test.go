@@ -19,17 +19,17 @@ func TestNext_RandomInterleaving(t *testing.T) {
 			t.Run(fmt.Sprintf("%s of %d, seed %d", kind, replicas, seed), func(t *testing.T) {
 				c := movetest.New(t, seed, kind, replicas)
 				for _, share := range []int{(replicas + 1) / 2, replicas} {
-					if !c.Until(placement.Wish{To: "west", Count: share, AtOnce: atOnce}, 5000) || c.At("west") != share {
-						t.Fatalf("%d of %d moved:\n%s", c.At("west"), share, c)
+					if !c.Until(placement.DesiredPlacement{To: "west", Count: share, AtOnce: atOnce}, 5000) || c.ReadyAt("west") != share {
+						t.Fatalf("%d of %d moved:\n%s", c.ReadyAt("west"), share, c)
 					}
 				}
-				c.MovedOnce(replicas)
-				c.Moved, c.Made = map[types.UID]int{}, 0
-				back := placement.Wish{To: placement.Home, Count: replicas, AtOnce: atOnce}
-				if !c.Until(back, 5000) || c.At(placement.Home) != replicas {
-					t.Fatalf("%d of %d moved back:\n%s", c.At(placement.Home), replicas, c)
+				c.ExpectMovedOnce(replicas)
+				c.Moved, c.Created = map[types.UID]int{}, 0
+				back := placement.DesiredPlacement{To: placement.Home, Count: replicas, AtOnce: atOnce}
+				if !c.Until(back, 5000) || c.ReadyAt(placement.Home) != replicas {
+					t.Fatalf("%d of %d moved back:\n%s", c.ReadyAt(placement.Home), replicas, c)
 				}
-				c.MovedOnce(replicas)
+				c.ExpectMovedOnce(replicas)
 			})
 		}
 	}
@@ -44,11 +44,11 @@ func TestNext_ReversedMidway(t *testing.T) {
 					replicas := 1 + int(seed%7)
 					c := movetest.New(t, seed, kind, replicas)
 					c.Broken = broken
-					c.Until(placement.Wish{To: "west", Count: replicas, AtOnce: 2}, int(seed%60))
+					c.Until(placement.DesiredPlacement{To: "west", Count: replicas, AtOnce: 2}, int(seed%60))
 					before := len(c.Moved)
 					c.Moved = map[types.UID]int{}
-					if !c.Until(placement.Wish{To: placement.Home, Count: replicas, AtOnce: 2, Why: "Back."}, 5000) || c.At(placement.Home) != replicas {
-						t.Fatalf("%d of %d are back:\n%s", c.At(placement.Home), replicas, c)
+					if !c.Until(placement.DesiredPlacement{To: placement.Home, Count: replicas, AtOnce: 2, Why: "Back."}, 5000) || c.ReadyAt(placement.Home) != replicas {
+						t.Fatalf("%d of %d are back:\n%s", c.ReadyAt(placement.Home), replicas, c)
 					}
 					if len(c.Moved) > before {
 						t.Errorf("%d pods left, %d came back", before, len(c.Moved))
@@ -69,25 +69,25 @@ func TestNext_WithFaults(t *testing.T) {
 				to    string
 				share int
 			}{{"west", 50}, {"west", 100}, {placement.Home, 100}} {
-				desired := func() placement.Wish {
-					w := placement.Wish{To: goal.to, Count: (c.Replicas*goal.share + 99) / 100, AtOnce: 1 + int(seed%3)}
+				desired := func() placement.DesiredPlacement {
+					w := placement.DesiredPlacement{To: goal.to, Count: (c.Replicas*goal.share + 99) / 100, AtOnce: 1 + int(seed%3)}
 					c.To, c.Share = w.To, w.Count
 					return w
 				}
-				for range c.Dice.IntN(200) {
-					if c.Dice.IntN(20) == 0 {
-						c.Trouble()
+				for range c.Rand.IntN(200) {
+					if c.Rand.IntN(20) == 0 {
+						c.InjectFault()
 					}
 					c.Step(desired())
 				}
-				c.Full, c.Broken, c.Made = false, "none", 0
-				if now := desired(); !c.Until(now, 5000) || c.At(goal.to) < now.Count || c.Serving() != c.Replicas {
-					t.Fatalf("%d of %d are at %q:\n%s", c.At(goal.to), now.Count, goal.to, c)
+				c.QuotaExceeded, c.Broken, c.Created = false, "none", 0
+				if now := desired(); !c.Until(now, 5000) || c.ReadyAt(goal.to) < now.Count || c.ReadyPods() != c.Replicas {
+					t.Fatalf("%d of %d are at %q:\n%s", c.ReadyAt(goal.to), now.Count, goal.to, c)
 				}
-				if c.Made > c.Replicas {
-					t.Fatalf("%d pods created for %d replicas: a pod moved back and forth", c.Made, c.Replicas)
+				if c.Created > c.Replicas {
+					t.Fatalf("%d pods created for %d replicas: a pod moved back and forth", c.Created, c.Replicas)
 				}
-				c.Least = c.Replicas
+				c.MinReadyPods = c.Replicas
 			}
 		})
 	}

@@ -100,7 +100,7 @@ type moveRow struct {
 func (r moveRow) check(t *testing.T, kind string) {
 	t.Helper()
 	w := Workload{Namespace: "shop", Kind: kind, Name: "web", Replicas: r.replicas, NoSurge: r.noSurge, Members: parseMembers(r.pods)}
-	desired := Wish{To: r.to, Count: r.count, Only: r.only, AtOnce: r.atOnce, Why: "Step 1."}
+	desired := DesiredPlacement{To: r.to, Count: r.count, Only: r.only, AtOnce: r.atOnce, Why: "Step 1."}
 	for range len(w.Members) + 1 { // try every rotation of the members
 		if diff := cmp.Diff(r.want, formatMoves(Next(w, desired, moveTime()))); diff != "" {
 			t.Fatalf("moves (-want +got):\n%s", diff)
@@ -180,7 +180,7 @@ func TestNext_StatefulSet(t *testing.T) {
 
 func TestNext_ReleaseAnnotation(t *testing.T) {
 	w := Workload{Kind: "Deployment", Replicas: 1, Members: parseMembers("a@home")}
-	moves, _ := Next(w, Wish{To: "west", Count: 1, AtOnce: 1, Why: "Step 1."}, moveTime())
+	moves, _ := Next(w, DesiredPlacement{To: "west", Count: 1, AtOnce: 1, Why: "Step 1."}, moveTime())
 	want := &Moving{Controller: "web-1a", Hash: "1a", To: "west", Why: "Step 1.", At: moveTime()}
 	if diff := cmp.Diff(want, moves[0].Moving); diff != "" {
 		t.Errorf("moving (-want +got):\n%s", diff)
@@ -198,7 +198,7 @@ func TestCleanupMoves(t *testing.T) {
 		"a@home,starting b@home,released c@home,released d@west": "",
 	} {
 		w := Workload{Kind: "Deployment", Replicas: 2, Members: parseMembers(pods)}
-		if diff := cmp.Diff(want, formatMoves(Leftovers(w, moveTime()), false)); diff != "" {
+		if diff := cmp.Diff(want, formatMoves(CleanupMoves(w, moveTime()), false)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", pods, diff)
 		}
 	}

@@ -20,7 +20,7 @@ const terminationSlack = 15 * time.Second
 // moveView groups the pods of a workload by their state in a move.
 type moveView struct {
 	Workload
-	desired Wish
+	desired DesiredPlacement
 	now     time.Time
 
 	arrived     []Member // owned, at the destination
@@ -34,7 +34,7 @@ type moveView struct {
 }
 
 // newMoveView groups and sorts the members, so that their order in w does not matter.
-func newMoveView(w Workload, desired Wish, now time.Time) *moveView {
+func newMoveView(w Workload, desired DesiredPlacement, now time.Time) *moveView {
 	v := &moveView{Workload: w, desired: desired, now: now}
 	for _, m := range w.Members {
 		switch {
@@ -162,7 +162,7 @@ func Ready(pod *corev1.Pod) bool {
 }
 
 // IsInactive reports whether a pod is terminal or terminating.
-func Ended(pod *corev1.Pod) bool {
+func IsInactive(pod *corev1.Pod) bool {
 	return podstatus.IsTerminal(pod) || pod.DeletionTimestamp != nil
 }
 

@@ -19,17 +19,17 @@ import (
 // API would always reject it, or, with surge, a quota would reject the replacement. budgets and quotas are those of the
 // pod's namespace.
 func Obstacle(pod *corev1.Pod, surge bool, budgets []policyv1.PodDisruptionBudget, quotas []corev1.ResourceQuota) string {
-	if found := BudgetsOver(budgets, pod.Labels); len(found) > 1 {
+	if found := MatchingPDBs(budgets, pod.Labels); len(found) > 1 {
 		return fmt.Sprintf("the PodDisruptionBudgets %s all select it, so the Eviction API rejects it: change them so that only one does", strings.Join(found, ", "))
 	}
 	if surge {
-		return QuotaShort(quotas, &pod.Spec)
+		return QuotaShortfall(quotas, &pod.Spec)
 	}
 	return ""
 }
 
 // MatchingPDBs returns the sorted names of the PodDisruptionBudgets that select pods with the given labels.
-func BudgetsOver(budgets []policyv1.PodDisruptionBudget, podLabels map[string]string) []string {
+func MatchingPDBs(budgets []policyv1.PodDisruptionBudget, podLabels map[string]string) []string {
 	var names []string
 	for i := range budgets {
 		selector, err := metav1.LabelSelectorAsSelector(budgets[i].Spec.Selector)
@@ -43,7 +43,7 @@ func BudgetsOver(budgets []policyv1.PodDisruptionBudget, podLabels map[string]st
 
 // QuotaShortfall explains which quota would reject one more pod with the given spec, or returns "". It ignores quotas
 // with scopes, which apply to some pods only.
-func QuotaShort(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string {
+func QuotaShortfall(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string {
 	usage := quotaUsage(spec)
 	quotas = slices.Clone(quotas)
 	slices.SortFunc(quotas, func(a, b corev1.ResourceQuota) int { return cmp.Compare(a.Name, b.Name) })

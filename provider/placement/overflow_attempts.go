@@ -10,22 +10,22 @@ import (
 const maxAttempts = 64
 
 // BurstAttempt is one entry of AnnotationBurst: a peer that a pod was sent to, and when.
-type Sent struct {
+type BurstAttempt struct {
 	Peer string
 	At   time.Time
 }
 
 // ParseBurst parses the value of AnnotationBurst, oldest entry first. It skips invalid entries.
-func ParseBurst(value string) []Sent {
+func ParseBurst(value string) []BurstAttempt {
 	if value == "" {
 		return nil
 	}
-	var out []Sent
+	var out []BurstAttempt
 	for entry := range strings.SplitSeq(value, ",") {
 		peer, when, _ := strings.Cut(strings.TrimSpace(entry), "=")
 		at, err := time.Parse(time.RFC3339, when)
 		if peer != "" && err == nil {
-			out = append(out, Sent{peer, at})
+			out = append(out, BurstAttempt{peer, at})
 		}
 	}
 	return out

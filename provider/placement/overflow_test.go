@@ -356,7 +356,7 @@ func TestBurstAnnotation_RoundTrip(t *testing.T) {
 	if want := "west=2026-03-01T12:00:00Z,east=2026-03-01T12:01:00Z"; value != want {
 		t.Fatalf("wrote %q, want %q", value, want)
 	}
-	if diff := cmp.Diff([]Sent{{"west", noon()}, {"east", noon().Add(time.Minute)}}, ParseBurst("nonsense, =,"+value)); diff != "" {
+	if diff := cmp.Diff([]BurstAttempt{{"west", noon()}, {"east", noon().Add(time.Minute)}}, ParseBurst("nonsense, =,"+value)); diff != "" {
 		t.Errorf("read (-want +got):\n%s", diff)
 	}
 	for range 200 {

@@ -18,7 +18,7 @@ func TestNext_RollbackDuringRollout(t *testing.T) {
 		want int
 	}{"there": {false, 0}, "back": {true, 2}} {
 		t.Run(name, func(t *testing.T) {
-			moves, _ := Next(w, Wish{To: Home, Count: 4, AtOnce: 2, Back: row.back}, moveTime())
+			moves, _ := Next(w, DesiredPlacement{To: Home, Count: 4, AtOnce: 2, Back: row.back}, moveTime())
 			if len(moves) != row.want {
 				t.Fatalf("%d moves, want %d", len(moves), row.want)
 			}
@@ -61,7 +61,7 @@ func TestCleanupMoves_MinReady(t *testing.T) {
 	w := Workload{Kind: "Deployment", Replicas: 2, MinReady: 15 * time.Second, Members: parseMembers("a@home b@home c@west,released")}
 	w.Members[1].Status.Conditions[0].LastTransitionTime = metav1.NewTime(moveTime())
 	for after, want := range map[time.Duration]int{14 * time.Second: 0, 15 * time.Second: 1} {
-		if moves := Leftovers(w, moveTime().Add(after)); len(moves) != want {
+		if moves := CleanupMoves(w, moveTime().Add(after)); len(moves) != want {
 			t.Errorf("after %s: %d evictions, want %d", after, len(moves), want)
 		}
 	}
@@ -81,8 +81,8 @@ func TestNext_RestoresUnreplacedPod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := Workload{Kind: "Deployment", Replicas: 2, Refused: row.refused, Members: parseMembers("a@home b@west,released")}
 			now := movingOf(w.Members[1]).At.Add(row.after)
-			next, _ := Next(w, Wish{To: Home, Count: 2, AtOnce: 1}, now)
-			for _, moves := range [][]Move{next, Leftovers(w, now)} {
+			next, _ := Next(w, DesiredPlacement{To: Home, Count: 2, AtOnce: 1}, now)
+			for _, moves := range [][]Move{next, CleanupMoves(w, now)} {
 				if len(moves) != row.want || row.want > 0 && (moves[0].Kind != Restore || moves[0].Pod.Name != "b") {
 					t.Errorf("moves %v, want %d", moves, row.want)
 				}
@@ -95,7 +95,7 @@ func TestNext_RestoresUnreplacedPod(t *testing.T) {
 func TestCleanupMoves_FullQuota(t *testing.T) {
 	for refused, want := range map[string]int{"": 0, "exceeded quota: small": 1} {
 		w := Workload{Kind: "Deployment", Replicas: 3, Refused: refused, Members: parseMembers("a@home b@home c@west,released d@west,released")}
-		if moves := Leftovers(w, movingOf(w.Members[2]).At); len(moves) != want || want > 0 && moves[0].Kind != Evict {
+		if moves := CleanupMoves(w, movingOf(w.Members[2]).At); len(moves) != want || want > 0 && moves[0].Kind != Evict {
 			t.Errorf("refused %q: moves %v, want %d", refused, moves, want)
 		}
 	}

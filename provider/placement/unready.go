@@ -55,10 +55,10 @@ func formatReason(reason, message string) string {
 // WhyWorkloadNotReady explains why a pod of a workload at a place has been not Ready for startupGrace, or returns "".
 // Of several such pods, it reports the first by name. A cache that drops container statuses must store the result of
 // WhyNotReady in status.message.
-func WhyLate(w Workload, place string, now time.Time) string {
+func WhyWorkloadNotReady(w Workload, place string, now time.Time) string {
 	var first *corev1.Pod
 	for _, m := range w.Members {
-		late := m.Place == place && !Ended(m.Pod) && !Released(m.Pod) && !Gated(m.Pod) && !Ready(m.Pod) &&
+		late := m.Place == place && !IsInactive(m.Pod) && !Released(m.Pod) && !Gated(m.Pod) && !Ready(m.Pod) &&
 			now.Sub(unreadySince(m.Pod)) >= startupGrace
 		if late && (first == nil || m.Name < first.Name) {
 			first = m.Pod

@@ -32,7 +32,7 @@ type burstController struct {
 	caches clusterCache
 	mover  Mover
 	decide func(placement.Input) placement.Outcome
-	next   func(placement.Workload, placement.Wish, time.Time) (moves []placement.Move, done bool)
+	next   func(placement.Workload, placement.DesiredPlacement, time.Time) (moves []placement.Move, done bool)
 	// sweep evicts released pods that are no longer needed. See Sweep.
 	sweep   func(ctx context.Context) (refused bool, err error)
 	changed *notifier // notified on every relevant change

@@ -15,7 +15,7 @@ const defaultMaxConcurrent = 5
 type workloadReturn struct {
 	workload  placement.Workload
 	decisions map[types.UID]placement.Decision
-	desired   placement.Wish
+	desired   placement.DesiredPlacement
 }
 
 // comeHome starts the moves that placement.Next allows for each workload. A later pass decides again for the other
@@ -48,7 +48,7 @@ func (b *burstController) groupByWorkload(g *burstInput, decisions []placement.D
 			if workload.NoSurge {
 				limit = 1 // without surge, concurrent moves could take the workload down
 			}
-			h = &workloadReturn{workload: workload, decisions: map[types.UID]placement.Decision{}, desired: placement.Wish{
+			h = &workloadReturn{workload: workload, decisions: map[types.UID]placement.Decision{}, desired: placement.DesiredPlacement{
 				To: placement.Home, Count: int(workload.Replicas), AtOnce: limit, Why: d.Message,
 			}}
 			byName[key] = h

@@ -50,9 +50,9 @@ func (b *burstController) collectInput(ctx context.Context, pods []*corev1.Pod, 
 	sets := b.cfg.Policies.Governed()
 	for _, namespace := range slices.Sorted(maps.Keys(sets)) {
 		set := sets[namespace]
-		g.others = append(g.others, set.Others()...)
-		for _, p := range set.Bursts() {
-			g.addPolicy(p, b.cfg.Closed(namespace), set.Chosen(p.Name, places), set.ExcludedFrom(p.Name, places))
+		g.others = append(g.others, set.NonBurstPolicies()...)
+		for _, p := range set.BurstPolicies() {
+			g.addPolicy(p, b.cfg.Closed(namespace), set.MatchingPeers(p.Name, places), set.ExcludedFrom(p.Name, places))
 		}
 	}
 	for _, pod := range pods {
@@ -65,19 +65,19 @@ func (b *burstController) collectInput(ctx context.Context, pods []*corev1.Pod, 
 }
 
 // peerPlaces returns the places of the virtual nodes, sorted by peer.
-func peerPlaces(nodes []*corev1.Node) []policy.Place {
-	var places []policy.Place
+func peerPlaces(nodes []*corev1.Node) []policy.VirtualNode {
+	var places []policy.VirtualNode
 	for _, n := range nodes {
 		if peer := n.Labels[v1alpha1.LabelPeer]; peer != "" {
-			places = append(places, policy.Place{Peer: peer, Labels: n.Labels})
+			places = append(places, policy.VirtualNode{Peer: peer, Labels: n.Labels})
 		}
 	}
-	slices.SortFunc(places, func(a, b policy.Place) int { return cmp.Compare(a.Peer, b.Peer) })
+	slices.SortFunc(places, func(a, b policy.VirtualNode) int { return cmp.Compare(a.Peer, b.Peer) })
 	return places
 }
 
 // addPolicy adds a policy and the peers that it selects.
-func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen []policy.Chosen, excluded string) {
+func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen []policy.PeerMatch, excluded string) {
 	out := placement.Policy{Namespace: p.Namespace, Name: p.Name, Excluded: excluded}
 	if p.Spec.Burst != nil {
 		out.Burst = *p.Spec.Burst
@@ -106,8 +106,8 @@ func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen 
 // addPod adds a pod. Pods without a policy are needed too, because they use capacity.
 func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set) {
 	out := placement.Pod{Pod: pod, Policy: -1, Requests: b.requestsOf(pod)}
-	course, governed := set.Course(pod)
-	out.Migrating = governed && !course.Over()
+	course, governed := set.MigrationPlacement(pod)
+	out.Migrating = governed && !course.YieldsToPolicy()
 	if p := set.For(pod.Labels); p != nil && !isPinnedToNode(pod) {
 		if i, ok := g.index[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}]; ok {
 			out.Policy, out.KeptAtHome = i, set.KeptAtHome(&pod.Spec)
@@ -131,8 +131,8 @@ func isSteered(set policy.Set, pod *corev1.Pod) bool {
 	if p := set.For(pod.Labels); p != nil {
 		return p.Spec.When != v1alpha1.OffloadNever
 	}
-	course, governed := set.Course(pod)
-	return governed && !course.Over()
+	course, governed := set.MigrationPlacement(pod)
+	return governed && !course.YieldsToPolicy()
 }
 
 func (b *burstController) requestsOf(pod *corev1.Pod) corev1.ResourceList {

@@ -134,8 +134,8 @@ func TestBursts_ComeHome(t *testing.T) {
 		p.Spec.Burst = &v1alpha1.Burst{ComeHome: v1alpha1.ComeHome{MaxConcurrent: &limit}}
 	}, pods...)
 	w.caches.workloads["web"] = placement.Workload{Namespace: "shop", Kind: "Deployment", Name: "web", Replicas: 3}
-	var desired placement.Wish
-	w.next = func(_ placement.Workload, d placement.Wish, _ time.Time) ([]placement.Move, bool) {
+	var desired placement.DesiredPlacement
+	w.next = func(_ placement.Workload, d placement.DesiredPlacement, _ time.Time) ([]placement.Move, bool) {
 		desired = d
 		return []placement.Move{{Kind: placement.Release, Pod: pods[2]}, {Kind: placement.Release, Pod: pods[1]}}, false
 	}
@@ -144,7 +144,7 @@ func TestBursts_ComeHome(t *testing.T) {
 		w.outcome.Decisions = append(w.outcome.Decisions, placement.Decision{Pod: pods[i], Action: placement.ComeHome, Peer: "west", Message: "capacity at home"})
 	}
 	requeueAt := w.reconcile(t.Context())
-	want := placement.Wish{To: placement.Home, Count: 3, AtOnce: 2, Why: "Capacity at home", Only: []types.UID{"uid-web-2", "uid-web-1"}}
+	want := placement.DesiredPlacement{To: placement.Home, Count: 3, AtOnce: 2, Why: "Capacity at home", Only: []types.UID{"uid-web-2", "uid-web-1"}}
 	if diff := cmp.Diff(want, desired); diff != "" {
 		t.Errorf("desired placement (-want +got):\n%s", diff)
 	}

@@ -247,7 +247,7 @@ func finishJob(t *testing.T, g *gateRunner, name string, condition batchv1.JobCo
 		if owner := metav1.GetControllerOf(job); owner == nil || owner.UID != "m" || owner.Kind != "Migration" || job.Labels["app"] != "smoke" {
 			t.Errorf("the Job is %v", job.ObjectMeta)
 		}
-		if migration.RunOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{Kind: "Job", Name: name, Controller: new(true)}}}}, "go-gate-1") {
+		if migration.BelongsToCronJob(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{Kind: "Job", Name: name, Controller: new(true)}}}}, "go-gate-1") {
 			t.Error("the Job counts as a run of a CronJob")
 		}
 		job.Status.Conditions = []batchv1.JobCondition{{Type: condition, Status: corev1.ConditionTrue, Message: "no answer"}}

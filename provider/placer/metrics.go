@@ -36,13 +36,13 @@ var (
 		In: metrics.Controller, Labels: []string{"verdict"},
 	})
 
-	scrape = metrics.NewScraped()
+	scrape = metrics.NewCollector()
 
 	migrationCount = scrape.Gauge(metrics.Spec{
 		Name: "spillway_migrations", Help: "Migrations in the cluster, by phase.", In: metrics.Controller, Labels: []string{"phase"},
 	})
 
-	scraped = scrape.Registered() // after all of the above are declared
+	scraped = scrape.Register() // after all of the above are declared
 )
 
 // Values of the label "because".

@@ -235,7 +235,7 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 			return
 		}
 		m.recordEvents(mg, updated, view)
-		if !policy.SameCourse(mg, updated) {
+		if !policy.SameMigrationPlacement(mg, updated) {
 			placements, propagated = nil, false // admission must see the new status first
 		}
 		mg = updated
@@ -303,7 +303,7 @@ func (m *migrationController) workload(namespace string, name v1alpha1.WorkloadN
 	}
 	w := placement.Workload{Namespace: namespace, Kind: string(name.Kind), Name: name.Name}
 	for _, pod := range pass.gated[namespace] {
-		if migration.RunOf(pod, name.Name) {
+		if migration.BelongsToCronJob(pod, name.Name) {
 			w.Members = append(w.Members, placement.Member{Pod: pod})
 		}
 	}
@@ -311,7 +311,7 @@ func (m *migrationController) workload(namespace string, name v1alpha1.WorkloadN
 }
 
 // applyPlacement applies the next moves toward a desired placement, and reports whether any was refused.
-func (m *migrationController) applyPlacement(ctx context.Context, w migration.Wish) (refused bool) {
+func (m *migrationController) applyPlacement(ctx context.Context, w migration.WorkloadPlacement) (refused bool) {
 	if m.isStale(w.Workload) {
 		return false
 	}

@@ -45,7 +45,7 @@ func otherGates(pod *corev1.Pod) []corev1.PodSchedulingGate {
 
 // keepAtHome adds an affinity that excludes virtual nodes to the merge patch of a gated pod's spec.
 func keepAtHome(spec map[string]any, pod *corev1.Pod) {
-	if affinity := policy.StayHome(pod); !apiequality.Semantic.DeepEqual(affinity, pod.Spec.Affinity) {
+	if affinity := policy.HomeAffinity(pod); !apiequality.Semantic.DeepEqual(affinity, pod.Spec.Affinity) {
 		spec["affinity"] = affinity
 	}
 }

@@ -122,7 +122,7 @@ func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, e
 	if err != nil {
 		return false, fmt.Errorf("get pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
-	err = eviction.Ask(ctx, m.client, pod, &metav1.Preconditions{UID: &current.UID, ResourceVersion: &current.ResourceVersion})
+	err = eviction.Evict(ctx, m.client, pod, &metav1.Preconditions{UID: &current.UID, ResourceVersion: &current.ResourceVersion})
 	switch {
 	case err == nil && pod.Labels[v1alpha1.LabelMoving] != "":
 		m.events.Event(pod, corev1.EventTypeNormal, ReasonMoved, move.Why)

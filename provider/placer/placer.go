@@ -189,7 +189,7 @@ func needsPlacer(set policy.Set, pod *corev1.Pod) bool {
 // hasBurstsOrMigrations reports whether any namespace has a burst policy or a Migration.
 func hasBurstsOrMigrations(sets map[string]policy.Set) bool {
 	for _, set := range sets {
-		if len(set.Bursts()) > 0 || len(set.Migrations()) > 0 {
+		if len(set.BurstPolicies()) > 0 || len(set.Migrations()) > 0 {
 			return true
 		}
 	}

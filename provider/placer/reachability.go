@@ -159,10 +159,10 @@ func groupPods(governed map[string]policy.Set, pods []*corev1.Pod, nodes []*core
 	}
 	for _, pod := range pods {
 		set, ok := governed[pod.Namespace]
-		if !ok || placement.Ended(pod) || isPinnedToNode(pod) {
+		if !ok || placement.IsInactive(pod) || isPinnedToNode(pod) {
 			continue
 		}
-		if course, ok := set.Course(pod); ok {
+		if course, ok := set.MigrationPlacement(pod); ok {
 			to := course.Migration.Spec.To.Peer
 			if to != "" && (course.Divided || course.Place == to) && !slices.Contains(course.Migration.Status.Unpeered, to) {
 				add(v1alpha1.MigrationKind, course.Migration, pod).peers = []string{to}
@@ -170,7 +170,7 @@ func groupPods(governed map[string]policy.Set, pods []*corev1.Pod, nodes []*core
 		}
 		if p := set.For(pod.Labels); p != nil && p.Spec.When == v1alpha1.OffloadBurst {
 			if g := add(v1alpha1.OffloadPolicyKind, p, pod); len(g.pods) == 1 {
-				for _, chosen := range set.Chosen(p.Name, places) {
+				for _, chosen := range set.MatchingPeers(p.Name, places) {
 					g.peers = append(g.peers, chosen.Peer)
 				}
 			}

@@ -33,7 +33,7 @@ func Sweep(ctx context.Context, caches *Caches, m Mover, isManaged func(placemen
 		case seen[key] || isManaged != nil && isManaged(w):
 		default:
 			seen[key] = true
-			moves := placement.Leftovers(w, now)
+			moves := placement.CleanupMoves(w, now)
 			apply(moves...)
 			refused = refused || len(moves) == 0 // MinReady and the replacement timeout expire without an event
 		}

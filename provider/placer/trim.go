@@ -75,7 +75,7 @@ func trimPod(pod *corev1.Pod) {
 func envReferences(spec *corev1.PodSpec) []corev1.EnvFromSource {
 	var out []corev1.EnvFromSource
 	containers := corev1.PodSpec{InitContainers: spec.InitContainers, Containers: spec.Containers, EphemeralContainers: spec.EphemeralContainers}
-	for _, r := range translate.Referred(&containers) {
+	for _, r := range translate.ListReferences(&containers) {
 		name := corev1.LocalObjectReference{Name: r.Name}
 		if r.Secret {
 			out = append(out, corev1.EnvFromSource{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: name}})

@@ -92,7 +92,7 @@ func mirroredCondition(local, twin *corev1.Pod, kind corev1.PodConditionType, ob
 		return nil
 	}
 	c := *remote
-	c.Message = AtHome(c.Message, twin.Namespace, local.Namespace)
+	c.Message = LocalizeMessage(c.Message, twin.Namespace, local.Namespace)
 	if kind == corev1.PodReady && len(local.Spec.ReadinessGates) > 0 {
 		c = applyReadinessGates(local, readyIgnoringGate(twin, c))
 	}
@@ -152,7 +152,7 @@ func unschedulableCondition(local, twin *corev1.Pod) *corev1.PodCondition {
 	}
 	return &corev1.PodCondition{
 		Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse,
-		Reason: ReasonUnschedulable, Message: AtHome(remote.Message, twin.Namespace, local.Namespace),
+		Reason: ReasonUnschedulable, Message: LocalizeMessage(remote.Message, twin.Namespace, local.Namespace),
 		LastTransitionTime: remote.LastTransitionTime,
 		ObservedGeneration: conditionGeneration(local, v1alpha1.PodConditionOffloaded, 0, 0),
 	}
@@ -167,7 +167,7 @@ func disruptionCondition(local, twin *corev1.Pod, phase corev1.PodPhase, observe
 	}
 	if remote := Condition(twin.Status.Conditions, corev1.DisruptionTarget); remote != nil && remote.Status == corev1.ConditionTrue {
 		c := *remote
-		c.Message = AtHome(c.Message, twin.Namespace, local.Namespace)
+		c.Message = LocalizeMessage(c.Message, twin.Namespace, local.Namespace)
 		c.ObservedGeneration = conditionGeneration(local, c.Type, remote.ObservedGeneration, observed)
 		return &c
 	}

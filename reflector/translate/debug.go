@@ -9,7 +9,7 @@ import (
 
 // DropDebugCapabilities removes the added capabilities from a patch that adds ephemeral containers. It returns the new
 // patch and the removed capabilities.
-func DebugWithLess(patch []byte) (reduced []byte, dropped []string, err error) {
+func DropDebugCapabilities(patch []byte) (reduced []byte, dropped []string, err error) {
 	var wanted struct {
 		Spec struct {
 			EphemeralContainers []corev1.EphemeralContainer `json:"ephemeralContainers"`

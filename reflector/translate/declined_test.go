@@ -105,7 +105,7 @@ func TestDeclined_IgnoresAdditions(t *testing.T) {
 
 func TestDropDebugCapabilities(t *testing.T) {
 	patch := `{"spec":{"ephemeralContainers":[{"name":"debugger-x","image":"busybox","securityContext":{"capabilities":{"add":["SYS_PTRACE"]}},"targetContainerName":"app"}]}}`
-	reduced, dropped, err := DebugWithLess([]byte(patch))
+	reduced, dropped, err := DropDebugCapabilities([]byte(patch))
 	if err != nil || len(dropped) != 1 || dropped[0] != "SYS_PTRACE" {
 		t.Fatalf("dropped %v, %v", dropped, err)
 	}

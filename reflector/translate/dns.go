@@ -22,7 +22,7 @@ type DNS struct {
 	Nameservers []netip.Addr
 	// Domain is the peer's cluster domain, for example cluster.local.
 	Domain string
-	// AtHome reports whether an address belongs to home's cluster DNS. It is nil if that is unknown.
+	// LocalizeMessage reports whether an address belongs to home's cluster DNS. It is nil if that is unknown.
 	AtHome func(netip.Addr) bool
 }
 

@@ -75,7 +75,7 @@ type Env struct {
 	// HasKey reports whether a ConfigMap or Secret in the local object's namespace has a key. If nil, none does.
 	HasKey func(secret bool, name, key string) bool
 
-	// OtherName returns the name in the peer of a ConfigMap or Secret in the local object's namespace: its fallback
+	// FallbackName returns the name in the peer of a ConfigMap or Secret in the local object's namespace: its fallback
 	// name if its own is taken. If nil, names are unchanged. It must be pure.
 	OtherName func(secret bool, name string) string
 

@@ -300,7 +300,7 @@ func ephemeralDrift(local, twin *corev1.Pod, env Env) []corev1.EphemeralContaine
 		}
 		added := want.DeepCopy()
 		c := (*corev1.Container)(&added.EphemeralContainerCommon)
-		if hasAPIServerAlias(&twin.Spec) && TokensFollow(env) {
+		if hasAPIServerAlias(&twin.Spec) && CanDeliverTokens(env) {
 			setAPIServerEnv(c, env)
 		}
 		translateDownwardAPIEnv(c.Env, local)

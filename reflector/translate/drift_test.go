@@ -208,7 +208,7 @@ func TestDrift(t *testing.T) {
 			change: func(p pods) {
 				toleration := corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](10)}
 				p.twin.Spec.Tolerations = append(p.twin.Spec.Tolerations, toleration)
-				toleration.TolerationSeconds = ptr.To[int64](Held(10))
+				toleration.TolerationSeconds = ptr.To[int64](HeldTolerationSeconds(10))
 				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, toleration)
 			},
 		},

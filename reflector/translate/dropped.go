@@ -30,7 +30,7 @@ func UnsupportedFields(local *corev1.Pod, env Env) []string {
 		for _, source := range volume.Projected.Sources {
 			add(prefix+"podCertificate", source.PodCertificate != nil)
 			add(prefix+"clusterTrustBundle", source.ClusterTrustBundle != nil)
-			add(prefix+"serviceAccountToken", projectsToken(source) && !TokensFollow(env) && !strings.HasPrefix(volume.Name, apiAccessPrefix))
+			add(prefix+"serviceAccountToken", projectsToken(source) && !CanDeliverTokens(env) && !strings.HasPrefix(volume.Name, apiAccessPrefix))
 		}
 	}
 	add("evictionResponders", len(spec.EvictionResponders) > 0)

@@ -27,7 +27,7 @@ func CustomEndpoints(slice *discoveryv1.EndpointSlice) bool {
 // provider rejects EndpointSlices with addresses in its own pod CIDR. Node names and zones apply only at home and are
 // dropped.
 func EndpointSlice(local *discoveryv1.EndpointSlice, env Env) *discoveryv1.EndpointSlice {
-	if local.Labels[discoveryv1.LabelServiceName] == "" || OfAPIServer(local) {
+	if local.Labels[discoveryv1.LabelServiceName] == "" || IsAPIServerSlice(local) {
 		return nil
 	}
 	twin := &discoveryv1.EndpointSlice{ObjectMeta: twinMeta(&local.ObjectMeta, env), AddressType: local.AddressType}
@@ -50,7 +50,7 @@ func EndpointSlice(local *discoveryv1.EndpointSlice, env Env) *discoveryv1.Endpo
 }
 
 // IsAPIServerSlice reports whether a slice belongs to the default/kubernetes Service.
-func OfAPIServer(local *discoveryv1.EndpointSlice) bool {
+func IsAPIServerSlice(local *discoveryv1.EndpointSlice) bool {
 	return local.Namespace == metav1.NamespaceDefault && local.Labels[discoveryv1.LabelServiceName] == "kubernetes"
 }
 

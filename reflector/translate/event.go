@@ -26,7 +26,7 @@ const EventComponent = "spillway"
 //
 // The caller must have checked that remote is about the current twin of local.
 func Event(remote *corev1.Event, local *corev1.Pod, env Env) *corev1.Event {
-	if remote.Type != corev1.EventTypeWarning && !HearsAll(local) || remote.InvolvedObject.Kind != "Pod" {
+	if remote.Type != corev1.EventTypeWarning && !WantsAllEvents(local) || remote.InvolvedObject.Kind != "Pod" {
 		return nil
 	}
 	return localEvent(remote, &local.ObjectMeta, env)
@@ -39,7 +39,7 @@ func PersistentVolumeClaimEvent(remote *corev1.Event, local *corev1.PersistentVo
 
 // localEvent returns remote as an Event about local, which must be of the same kind as remote's involved object.
 func localEvent(remote *corev1.Event, local *metav1.ObjectMeta, env Env) *corev1.Event {
-	message := AtHome(remote.Message, env.RemoteNamespace, local.Namespace)
+	message := LocalizeMessage(remote.Message, env.RemoteNamespace, local.Namespace)
 	first, last := EventSeen(remote)
 	return &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Name: eventName(local, remote.Reason, message), Namespace: local.Namespace},
@@ -55,7 +55,7 @@ func localEvent(remote *corev1.Event, local *metav1.ObjectMeta, env Env) *corev1
 }
 
 // WantsAllEvents reports whether a pod requests its twin's Normal Events as well as the Warnings.
-func HearsAll(local *corev1.Pod) bool {
+func WantsAllEvents(local *corev1.Pod) bool {
 	return strings.EqualFold(local.Annotations[v1alpha1.KeyEvents], v1alpha1.EventsAll)
 }
 

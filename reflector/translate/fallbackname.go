@@ -18,7 +18,7 @@ import (
 const fallbackNamePrefix = "home-"
 
 // FallbackName returns the name that a twin gets if an unrelated object in the peer already has its name.
-func OtherName(name string) string {
+func FallbackName(name string) string {
 	fallback := fallbackNamePrefix + name
 	if len(fallback) <= validation.DNS1123SubdomainMaxLength {
 		return fallback
@@ -28,14 +28,14 @@ func OtherName(name string) string {
 }
 
 // SetFallbackName renames a new twin to its fallback name and records the original name in an annotation.
-func GiveOtherName(twin metav1.Object) {
+func SetFallbackName(twin metav1.Object) {
 	annotations := twin.GetAnnotations()
 	if annotations == nil {
 		annotations = map[string]string{}
 	}
 	annotations[v1alpha1.AnnotationOriginName] = twin.GetName()
 	twin.SetAnnotations(annotations)
-	twin.SetName(OtherName(twin.GetName()))
+	twin.SetName(FallbackName(twin.GetName()))
 }
 
 // OriginName returns the name of a twin's local object.

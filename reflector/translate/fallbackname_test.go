@@ -12,16 +12,16 @@ import (
 func TestFallbackName(t *testing.T) {
 	long := strings.Repeat("a", validation.DNS1123SubdomainMaxLength)
 	for _, name := range []string{"regcred", "kube.conf", long, long[:len(long)-1] + "b", strings.Repeat("a.", 126) + "a"} {
-		fallback := OtherName(name)
+		fallback := FallbackName(name)
 		if problems := validation.IsDNS1123Subdomain(fallback); len(problems) > 0 || fallback == name {
 			t.Errorf("%s has fallback name %s: %v", name, fallback, problems)
 		}
 		twin := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}}
-		if GiveOtherName(twin); twin.Name != fallback || OriginName(twin) != name {
+		if SetFallbackName(twin); twin.Name != fallback || OriginName(twin) != name {
 			t.Errorf("the twin of %s is %s, with origin name %s", name, twin.Name, OriginName(twin))
 		}
 	}
-	if OtherName(long) == OtherName(long[:len(long)-1]+"b") {
+	if FallbackName(long) == FallbackName(long[:len(long)-1]+"b") {
 		t.Error("two long names have the same fallback name")
 	}
 }
@@ -47,7 +47,7 @@ func TestTwin_FallbackNames(t *testing.T) {
 	env := testEnv()
 	env.OtherName = func(secret bool, name string) string {
 		if name == "regcred" && secret || name == "mesh" && !secret {
-			return OtherName(name)
+			return FallbackName(name)
 		}
 		return name
 	}

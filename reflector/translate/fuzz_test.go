@@ -63,7 +63,7 @@ func callAll(local, twin *corev1.Pod) (failure string) {
 	}
 	patches = append(patches, patch)
 	for _, want := range []corev1.PodStatus{
-		PodStatus(local, twin, env), Gone(local, now), Refused(local, "Reason", "message", now),
+		PodStatus(local, twin, env), TwinDeletedStatus(local, now), RejectedStatus(local, "Reason", "message", now),
 	} {
 		if patch, err = StatusPatch(local, want); err != nil {
 			return "status patch: " + err.Error()

@@ -86,7 +86,7 @@ func hasEnvVar(userEnv []corev1.EnvVar, envFrom []corev1.EnvFromSource, name str
 
 // NeedsTokenSecret reports whether a pod uses ServiceAccount tokens or the root CA, which its twin reads from a
 // TokenSecret.
-func AsksForHome(spec *corev1.PodSpec) bool {
+func NeedsTokenSecret(spec *corev1.PodSpec) bool {
 	if slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return mountsRootCA(&v.VolumeSource) }) {
 		return true
 	}

@@ -69,7 +69,7 @@ func TestTwin_MountsHomeCA(t *testing.T) {
 	local.Spec.Volumes = []corev1.Volume{{Name: "ca", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{
 		LocalObjectReference: corev1.LocalObjectReference{Name: "kube-root-ca.crt"}, DefaultMode: ptr.To(int32(0o400)),
 	}}}}
-	if !translate.AsksForHome(&local.Spec) {
+	if !translate.NeedsTokenSecret(&local.Spec) {
 		t.Error("the pod should need a token Secret")
 	}
 	if got := translate.Twin(local, env).Spec.Volumes[0]; got.ConfigMap == nil {

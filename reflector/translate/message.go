@@ -26,7 +26,7 @@ func truncateMessage(message string) string {
 // LocalizeMessage truncates a message from the provider and replaces the tenant namespace remote with the local
 // namespace home wherever it is a whole word, as in web_app-8f3c1d2e(uid) or app-8f3c1d2e/web. The rest, including the
 // twin's UID, is kept so that the provider's administrator can search for it.
-func AtHome(message, remote, home string) string {
+func LocalizeMessage(message, remote, home string) string {
 	message = truncateMessage(message)
 	if remote == "" || remote == home || !strings.Contains(message, remote) {
 		return message
@@ -78,7 +78,7 @@ func localizeStatuses(list []corev1.ContainerStatus, remote, home string) []core
 // localizeState localizes the messages of one container state. The result shares unchanged parts with s.
 func localizeState(s corev1.ContainerState, remote, home string) corev1.ContainerState {
 	if s.Waiting != nil {
-		if message := AtHome(s.Waiting.Message, remote, home); message != s.Waiting.Message {
+		if message := LocalizeMessage(s.Waiting.Message, remote, home); message != s.Waiting.Message {
 			waiting := *s.Waiting
 			waiting.Message, s.Waiting = message, &waiting
 		}
@@ -86,7 +86,7 @@ func localizeState(s corev1.ContainerState, remote, home string) corev1.Containe
 	if s.Terminated != nil {
 		message := truncateMessage(s.Terminated.Message)
 		if !hasTerminationLog(s.Terminated.Reason) {
-			message = AtHome(message, remote, home)
+			message = LocalizeMessage(message, remote, home)
 		}
 		if message != s.Terminated.Message {
 			terminated := *s.Terminated

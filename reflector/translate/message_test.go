@@ -26,18 +26,18 @@ func TestLocalizeMessage(t *testing.T) {
 		"the name in capital letters": {"APP-8F3C1D2E", "APP-8F3C1D2E"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := AtHome(row.message, "app-8f3c1d2e", "app"); got != row.want {
+			if got := LocalizeMessage(row.message, "app-8f3c1d2e", "app"); got != row.want {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
 	}
-	if got := AtHome(strings.Repeat("é", maxMessageBytes), "app-8f3c1d2e", "app"); len(got) > maxMessageBytes || !utf8.ValidString(got) || !strings.HasSuffix(got, "é…") {
+	if got := LocalizeMessage(strings.Repeat("é", maxMessageBytes), "app-8f3c1d2e", "app"); len(got) > maxMessageBytes || !utf8.ValidString(got) || !strings.HasSuffix(got, "é…") {
 		t.Errorf("a long message was truncated to %d bytes, ending in %q", len(got), got[max(0, len(got)-8):])
 	}
-	if got := AtHome("app/web", "app", "app"); got != "app/web" {
+	if got := LocalizeMessage("app/web", "app", "app"); got != "app/web" {
 		t.Errorf("a namespace of the same name: %q", got)
 	}
-	if got := AtHome("message", "", "app"); got != "message" {
+	if got := LocalizeMessage("message", "", "app"); got != "message" {
 		t.Errorf("a pod without a twin: %q", got)
 	}
 }

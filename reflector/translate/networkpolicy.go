@@ -78,7 +78,7 @@ func SelectsNamespaces(policy *networkingv1.NetworkPolicy) bool {
 }
 
 // MatchesNamespace reports whether a namespaceSelector of the policy matches a namespace with the given labels.
-func NamesNamespace(policy *networkingv1.NetworkPolicy, namespace labels.Set) bool {
+func MatchesNamespace(policy *networkingv1.NetworkPolicy, namespace labels.Set) bool {
 	return slices.ContainsFunc(peersOf(policy), func(p networkingv1.NetworkPolicyPeer) bool {
 		selector, err := metav1.LabelSelectorAsSelector(p.NamespaceSelector) // nil matches nothing
 		return err == nil && selector.Matches(namespace)

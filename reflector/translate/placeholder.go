@@ -13,7 +13,7 @@ import (
 // Running and Ready but gets no IP, so no Service routes to it. Its Offloaded condition is False with the given
 // CamelCase reason and message. Repeating the call at a later time gives the same status. The result shares memory with
 // local.
-func StandIn(local *corev1.Pod, reason, message string, now metav1.Time) corev1.PodStatus {
+func PlaceholderStatus(local *corev1.Pod, reason, message string, now metav1.Time) corev1.PodStatus {
 	now = now.Rfc3339Copy()
 	s := local.Status
 	s.ObservedGeneration = local.Generation

@@ -15,7 +15,7 @@ func TestPlaceholderStatus_IsStable(t *testing.T) {
 		{Type: corev1.PodScheduled, Status: corev1.ConditionTrue}, {Type: corev1.PodReady, Status: corev1.ConditionFalse},
 	}}}
 	before := local.DeepCopy()
-	s := StandIn(local, "OffloadNotAllowed", "real nodes only", now)
+	s := PlaceholderStatus(local, "OffloadNotAllowed", "real nodes only", now)
 	if patch, err := StatusPatch(before, local.Status); patch != nil || err != nil {
 		t.Errorf("the pod itself was changed: %s, %v", patch, err)
 	}
@@ -26,7 +26,7 @@ func TestPlaceholderStatus_IsStable(t *testing.T) {
 		t.Error("PodScheduled is gone")
 	}
 	local.Status = s
-	patch, err := StatusPatch(local, StandIn(local, "OffloadNotAllowed", "real nodes only", metav1.NewTime(now.Add(time.Hour))))
+	patch, err := StatusPatch(local, PlaceholderStatus(local, "OffloadNotAllowed", "real nodes only", metav1.NewTime(now.Add(time.Hour))))
 	if patch != nil || err != nil {
 		t.Errorf("the same call an hour later gives a patch: %s, %v", patch, err)
 	}

@@ -111,7 +111,7 @@ func twinSpec(local *corev1.Pod, env Env) *corev1.PodSpec {
 	spec.Tolerations = reflectedTolerations(spec.Tolerations)
 	spec.Affinity = twinAffinity(local, spec)
 	spec.TopologySpreadConstraints = softSpreadConstraints(local, spec.TopologySpreadConstraints)
-	if TokensFollow(env) {
+	if CanDeliverTokens(env) {
 		redirectTokenVolumes(spec, local.UID)
 		useHomeAPIServer(spec, local, env)
 	}

@@ -72,7 +72,7 @@ func PersistentVolumeClaimConditions(local, twin *corev1.PersistentVolumeClaim, 
 		sameType := func(c corev1.PersistentVolumeClaimCondition) bool { return c.Type == kind }
 		if i := slices.IndexFunc(pending, sameType); i >= 0 {
 			c := pending[i]
-			c.Reason, c.Message = truncateMessage(c.Reason), AtHome(c.Message, remote, local.Namespace)
+			c.Reason, c.Message = truncateMessage(c.Reason), LocalizeMessage(c.Message, remote, local.Namespace)
 			conditions, pending = append(conditions, c), slices.DeleteFunc(pending, sameType)
 		}
 	}

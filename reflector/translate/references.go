@@ -18,7 +18,7 @@ type Reference struct {
 // without duplicates. It accepts the spec of a local pod or of a twin. It omits kube-root-ca.crt, which every namespace
 // in the peer already has.
 func References(pod *corev1.PodSpec) (configMaps, secrets []string) {
-	for _, r := range Referred(pod) {
+	for _, r := range ListReferences(pod) {
 		if r.Secret {
 			secrets = append(secrets, r.Name)
 		} else {
@@ -30,7 +30,7 @@ func References(pod *corev1.PodSpec) (configMaps, secrets []string) {
 
 // ListReferences is like References but returns one list: ConfigMaps first, then Secrets, each sorted by name. A
 // reference is optional only if all its uses are.
-func Referred(pod *corev1.PodSpec) []Reference {
+func ListReferences(pod *corev1.PodSpec) []Reference {
 	var out []Reference
 	referenceVisitor(func(secret bool, name *string, optional *bool) {
 		out = append(out, Reference{Secret: secret, Name: *name, Optional: isTrue(optional)})

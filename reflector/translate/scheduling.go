@@ -69,7 +69,7 @@ func dropHoldTolerations(list []corev1.Toleration) []corev1.Toleration {
 
 // HeldTolerationSeconds returns the tolerationSeconds that holds a pod on an unavailable virtual node indefinitely. The
 // user's value is encoded as the excess over v1alpha1.HeldSeconds (100 years), so that the twin can still get it.
-func Held(seconds int64) int64 {
+func HeldTolerationSeconds(seconds int64) int64 {
 	if seconds == defaultTolerationSeconds {
 		return v1alpha1.HeldSeconds
 	}

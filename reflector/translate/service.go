@@ -82,7 +82,7 @@ func ServiceReplace(want, have *corev1.Service) bool {
 
 // RequestHomeClusterIP sets the cluster IP of a new twin to that of local, so that pods that use the IP directly also
 // work in the peer. Many clusters have the same Service CIDR. It reports whether there was an IP to request.
-func AskForAddress(twin, local *corev1.Service) bool {
+func RequestHomeClusterIP(twin, local *corev1.Service) bool {
 	if twin.Spec.Type != corev1.ServiceTypeClusterIP || twin.Spec.ClusterIP != "" || local.Spec.ClusterIP == "" {
 		return false
 	}
@@ -92,7 +92,7 @@ func AskForAddress(twin, local *corev1.Service) bool {
 
 // SetOriginAddress records the cluster IP of local on a new twin that cannot have it because the peer has a different
 // Service CIDR. Nodes redirect that IP to the twin.
-func LeadFromAddress(twin, local *corev1.Service) { setOriginAddress(twin, local.Spec.ClusterIP) }
+func SetOriginAddress(twin, local *corev1.Service) { setOriginAddress(twin, local.Spec.ClusterIP) }
 
 func setOriginAddress(twin *corev1.Service, address string) {
 	twin.Labels[v1alpha1.LabelByAddress], twin.Annotations[v1alpha1.AnnotationOriginAddress] = "true", address
@@ -100,11 +100,11 @@ func setOriginAddress(twin *corev1.Service, address string) {
 
 // KeepOriginAddress copies the origin address recorded on have to want. If the local Service has been recreated, it
 // records the new cluster IP instead, unless the twin has that IP.
-func KeepMarks(want, have, local *corev1.Service) {
+func KeepOriginAddress(want, have, local *corev1.Service) {
 	address := have.Annotations[v1alpha1.AnnotationOriginAddress]
 	if recreated := want.Annotations[v1alpha1.AnnotationOriginUID] != have.Annotations[v1alpha1.AnnotationOriginUID]; recreated {
 		address = ""
-		if AskForAddress(want.DeepCopy(), local) && have.Spec.ClusterIP != local.Spec.ClusterIP {
+		if RequestHomeClusterIP(want.DeepCopy(), local) && have.Spec.ClusterIP != local.Spec.ClusterIP {
 			address = local.Spec.ClusterIP
 		}
 	}

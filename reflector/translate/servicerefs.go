@@ -10,25 +10,25 @@ import (
 )
 
 // ServiceRef is a pod's reference to a Service in another namespace.
-type Call struct {
+type ServiceRef struct {
 	Service, Namespace string
 	Where              string // location of the reference, for display: "variable VAULT_ADDR"
 }
 
 // String returns the DNS name of the Service, without the cluster domain.
-func (c Call) String() string { return c.Service + "." + c.Namespace + ".svc" }
+func (c ServiceRef) String() string { return c.Service + "." + c.Namespace + ".svc" }
 
 // ServiceRefs returns, without duplicates, the Services of other namespaces that a pod mentions in its environment
 // variables, commands and ConfigMaps. data holds the contents of the ConfigMaps by name, and exists reports whether a
 // Service exists. Services that the program discovers in other ways are not detected.
-func Calls(namespace string, spec *corev1.PodSpec, data map[string]map[string]string, exists func(service, namespace string) bool) []Call {
-	var out []Call
+func ServiceRefs(namespace string, spec *corev1.PodSpec, data map[string]map[string]string, exists func(service, namespace string) bool) []ServiceRef {
+	var out []ServiceRef
 	scan := func(text, where string) {
 		for _, host := range hostnames(text) {
 			service, serviceNamespace := parseServiceHost(host, exists)
-			named := func(c Call) bool { return c.Service == service && c.Namespace == serviceNamespace }
+			named := func(c ServiceRef) bool { return c.Service == service && c.Namespace == serviceNamespace }
 			if service != "" && serviceNamespace != namespace && !slices.ContainsFunc(out, named) {
-				out = append(out, Call{service, serviceNamespace, where})
+				out = append(out, ServiceRef{service, serviceNamespace, where})
 			}
 		}
 	}

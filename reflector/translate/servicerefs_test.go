@@ -28,7 +28,7 @@ func TestServiceRefs(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			spec := webPod().Spec
 			spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: text}}
-			got := Calls("shop", &spec, nil, exists)
+			got := ServiceRefs("shop", &spec, nil, exists)
 			if len(got) > 1 || (len(got) == 0) != (want == "") || len(got) == 1 && got[0].String() != want {
 				t.Errorf("%v, want %q", got, want)
 			}
@@ -37,8 +37,8 @@ func TestServiceRefs(t *testing.T) {
 	spec := webPod().Spec
 	spec.Containers[0].Args = []string{"serve", "--db", "db.data.svc"}
 	spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
-	got := Calls("shop", &spec, map[string]map[string]string{"settings": {"again": "db.data", "vault": "vault.vault.svc"}, "other": {"x": "otel.telemetry"}}, exists)
-	want := []Call{{"db", "data", "command of container web"}, {"vault", "vault", "ConfigMap settings, key vault"}}
+	got := ServiceRefs("shop", &spec, map[string]map[string]string{"settings": {"again": "db.data", "vault": "vault.vault.svc"}, "other": {"x": "otel.telemetry"}}, exists)
+	want := []ServiceRef{{"db", "data", "command of container web"}, {"vault", "vault", "ConfigMap settings, key vault"}}
 	if !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}

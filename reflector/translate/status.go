@@ -28,7 +28,7 @@ func PodStatus(local, twin *corev1.Pod, env Env) corev1.PodStatus {
 	s := local.Status // home owns the fields that are not set below; see fields.md
 	s.ObservedGeneration = observedGeneration(local, twin, env)
 	s.Phase = desiredPhase(local, twin)
-	s.Message, s.Reason = AtHome(from.Message, twin.Namespace, local.Namespace), truncateMessage(from.Reason)
+	s.Message, s.Reason = LocalizeMessage(from.Message, twin.Namespace, local.Namespace), truncateMessage(from.Reason)
 	s.StartTime = from.StartTime
 	s.PodIP, s.PodIPs = podIPs(from, env)
 	s.HostIP, s.HostIPs = hostIPs(from, env)
@@ -181,8 +181,8 @@ func filterStatuses(statuses []corev1.ContainerStatus, isKnown func(name string)
 // TwinDeletedStatus returns the status of a local pod whose twin has disappeared and will not be recreated. It adds
 // DisruptionTarget to FailedStatus, so that Jobs do not count an application failure. A terminal pod keeps its status.
 // The result is a deep copy.
-func Gone(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
-	s := Over(local, now)
+func TwinDeletedStatus(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
+	s := FailedStatus(local, now)
 	if podstatus.IsTerminal(local) {
 		return s
 	}
@@ -198,7 +198,7 @@ func Gone(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
 // FailedStatus returns the final status of a deleted local pod whose containers' exits were never observed. The pod is
 // Failed, and its unfinished containers are terminated with ContainerStatusUnknown and exit code 137, as the kubelet
 // reports containers that it cannot find. A terminal pod keeps its status. The result is a deep copy.
-func Over(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
+func FailedStatus(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
 	s := *local.Status.DeepCopy()
 	if podstatus.IsTerminal(local) {
 		return s
@@ -241,7 +241,7 @@ func markStatusUnknown(c *corev1.ContainerStatus, now metav1.Time) {
 // had a twin, and its Offloaded condition is False with the given CamelCase reason and the provider's message.
 // Repeating the call at a later time gives the same status. A terminal pod keeps its status. The result shares memory
 // with local.
-func Refused(local *corev1.Pod, reason, message string, now metav1.Time) corev1.PodStatus {
+func RejectedStatus(local *corev1.Pod, reason, message string, now metav1.Time) corev1.PodStatus {
 	if podstatus.IsTerminal(local) {
 		return local.Status
 	}

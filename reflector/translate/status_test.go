@@ -300,7 +300,7 @@ func TestTwinDeletedStatus(t *testing.T) {
 	local.Status = PodStatus(local, runningTwin(local), testEnv())
 	local.Status.ContainerStatuses[0].State = corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 3}}
 	before := local.DeepCopy()
-	got := Gone(local, at(60))
+	got := TwinDeletedStatus(local, at(60))
 	if diff := gocmp.Diff(before, local); diff != "" {
 		t.Errorf("TwinDeletedStatus changed its input:\n%s", diff)
 	}
@@ -314,27 +314,27 @@ func TestTwinDeletedStatus(t *testing.T) {
 		t.Errorf("containers %v and %v", done, got.ContainerStatuses[1])
 	}
 	local.Status = got
-	if patch, _ := StatusPatch(local, Gone(local, at(99))); patch != nil {
+	if patch, _ := StatusPatch(local, TwinDeletedStatus(local, at(99))); patch != nil {
 		t.Errorf("a second call gives %s", patch)
 	}
 }
 
 func TestRejectedStatus(t *testing.T) {
 	local := boundPod()
-	local.Status = Refused(local, "Forbidden", "exceeded quota: share", metav1.Now())
+	local.Status = RejectedStatus(local, "Forbidden", "exceeded quota: share", metav1.Now())
 	want := []string{"PodScheduled=True ", "spillway.dev/Offloaded=False Forbidden"}
 	if diff := gocmp.Diff(want, formatConditions(local.Status.Conditions)); diff != "" || local.Status.Phase != corev1.PodPending {
 		t.Errorf("phase %s, conditions (-want +got):\n%s", local.Status.Phase, diff)
 	}
-	if patch, _ := StatusPatch(local, Refused(local, "Forbidden", "exceeded quota: share", at(1e6))); patch != nil {
+	if patch, _ := StatusPatch(local, RejectedStatus(local, "Forbidden", "exceeded quota: share", at(1e6))); patch != nil {
 		t.Errorf("the same message gives %s", patch)
 	}
-	if patch, _ := StatusPatch(local, Refused(local, "Forbidden", "another message", at(1e6))); patch == nil {
+	if patch, _ := StatusPatch(local, RejectedStatus(local, "Forbidden", "another message", at(1e6))); patch == nil {
 		t.Error("another message gives no patch")
 	}
 	ran := boundPod()
 	ran.Status = PodStatus(ran, runningTwin(ran), testEnv())
-	if s := Refused(ran, "Forbidden", "exceeded quota", at(9)); s.PodIP != "" || Condition(s.Conditions, corev1.PodReady) != nil {
+	if s := RejectedStatus(ran, "Forbidden", "exceeded quota", at(9)); s.PodIP != "" || Condition(s.Conditions, corev1.PodReady) != nil {
 		t.Errorf("a pod that ran and is now rejected keeps its address or is Ready: %v", s)
 	}
 }

@@ -52,7 +52,7 @@ func Tokens(spec *corev1.PodSpec) []Token {
 
 // CanDeliverTokens reports whether twins get ServiceAccount tokens from home, which requires that they can reach home's
 // API server.
-func TokensFollow(env Env) bool { return env.HomeAPI.IsValid() }
+func CanDeliverTokens(env Env) bool { return env.HomeAPI.IsValid() }
 
 // TokenSecretName returns the name of the Secret in the tenant namespace that holds the tokens of the local pod with
 // this UID.

@@ -29,7 +29,7 @@ const (
 )
 
 // Selection is the endpoint that a path uses.
-type Way struct {
+type Selection struct {
 	// Addr is the WireGuard endpoint: the peer's address for UDP, or a loopback port of this process for TLS. It is
 	// invalid if no endpoint is known.
 	Addr netip.AddrPort
@@ -69,7 +69,7 @@ type entry struct {
 	key        Key
 	candidates Candidates
 	state      pathState
-	selection  Way
+	selection  Selection
 }
 
 // New returns a Chooser without paths.
@@ -160,13 +160,13 @@ func (c *Chooser) Report(key Key, up bool) {
 
 // Current returns the endpoint that a path should use. The zero value means that none is known, and the peer must
 // initiate.
-func (c *Chooser) Current(key Key) Way {
+func (c *Chooser) Current(key Key) Selection {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.entries[key]; e != nil {
 		return e.selection
 	}
-	return Way{}
+	return Selection{}
 }
 
 // enqueue makes Run reconcile all paths.

@@ -53,7 +53,7 @@ func newFixture(t *testing.T, port uint16) *fixture {
 }
 
 // waitForSelection waits until the selection for a key satisfies cond.
-func (w *fixture) waitForSelection(key Key, what string, cond func(Way) bool) Way {
+func (w *fixture) waitForSelection(key Key, what string, cond func(Selection) bool) Selection {
 	w.t.Helper()
 	deadline := time.After(15 * time.Second)
 	for {
@@ -103,21 +103,21 @@ func (w *fixture) advance(key Key, d time.Duration) {
 func TestChooser_NotifiesAndRemovesPaths(t *testing.T) {
 	key, other := Key{Peer: "berlin"}, Key{Peer: "berlin", Slot: 1}
 	w := newFixture(t, 51820)
-	want := Way{Addr: netip.MustParseAddrPort("192.0.2.1:51820"), Transport: UDP, Name: "192.0.2.1:51820"}
+	want := Selection{Addr: netip.MustParseAddrPort("192.0.2.1:51820"), Transport: UDP, Name: "192.0.2.1:51820"}
 	paths := map[Key]Candidates{key: {UDP: []string{"nonsense", "192.0.2.1:51820", "[2001:db8::1]:51820", "192.0.2.1:0"}}, other: {}}
 	w.chooser.Set(paths)
-	w.waitForSelection(key, "first candidate", func(sel Way) bool { return sel == want })
+	w.waitForSelection(key, "first candidate", func(sel Selection) bool { return sel == want })
 	w.chooser.Report(Key{Peer: "unknown"}, true)
 	w.chooser.Report(key, false)
 	w.advance(key, udpAttemptTimeout)
-	w.waitForSelection(key, "second candidate", func(sel Way) bool { return sel.Name == "[2001:db8::1]:51820" })
-	if sel := w.chooser.Current(other); sel != (Way{}) {
+	w.waitForSelection(key, "second candidate", func(sel Selection) bool { return sel.Name == "[2001:db8::1]:51820" })
+	if sel := w.chooser.Current(other); sel != (Selection{}) {
 		t.Errorf("a path without candidates has selection %+v", sel)
 	}
 	w.chooser.Set(paths) // no change
 	delete(paths, key)
 	w.chooser.Set(paths)
-	if sel := w.chooser.Current(key); sel != (Way{}) {
+	if sel := w.chooser.Current(key); sel != (Selection{}) {
 		t.Errorf("a removed path has selection %+v", sel)
 	}
 	w.mu.Lock()
@@ -131,14 +131,14 @@ func TestChooser_ResolvesNames(t *testing.T) {
 	key := Key{Peer: "berlin"}
 	w := newFixture(t, 51820)
 	w.chooser.Set(map[Key]Candidates{key: {UDP: []string{"localhost:51820"}}})
-	sel := w.waitForSelection(key, "resolved", func(sel Way) bool { return sel.Addr.IsValid() })
+	sel := w.waitForSelection(key, "resolved", func(sel Selection) bool { return sel.Addr.IsValid() })
 	if !sel.Addr.Addr().IsLoopback() || sel.Addr.Port() != 51820 || sel.Name != "localhost:51820" {
 		t.Errorf("localhost is at %+v", sel)
 	}
 	w.chooser.Set(nil)
 	w.chooser.Set(map[Key]Candidates{key: {UDP: []string{"unknown.invalid:51820"}, TLS: []string{"127.0.0.1:9"}}})
 	w.advance(key, tlsFallbackDelay)
-	w.waitForSelection(key, "a name that does not resolve", func(sel Way) bool { return sel.Transport == TLS && sel.Name == "127.0.0.1:9" })
+	w.waitForSelection(key, "a name that does not resolve", func(sel Selection) bool { return sel.Transport == TLS && sel.Name == "127.0.0.1:9" })
 }
 
 // TestChooser_SkipsLocalAddresses checks that an address local to this node is never a target, even if a name resolves
@@ -345,9 +345,9 @@ func TestChooser_FallsBackToTLSAndRecovers(t *testing.T) {
 	w := newFixture(t, a.listenAddr().Port()-1)
 	blocked := Candidates{UDP: []string{blackhole.LocalAddr().String()}, TLS: []string{server}}
 	w.chooser.Set(map[Key]Candidates{key: blocked})
-	w.waitForSelection(key, "at first", func(sel Way) bool { return sel.Transport == UDP })
+	w.waitForSelection(key, "at first", func(sel Selection) bool { return sel.Transport == UDP })
 	w.advance(key, tlsFallbackDelay)
-	sel := w.waitForSelection(key, "UDP is blocked", func(sel Way) bool { return sel.Transport == TLS })
+	sel := w.waitForSelection(key, "UDP is blocked", func(sel Selection) bool { return sel.Transport == TLS })
 	if sel.Name != server || !sel.Addr.Addr().IsLoopback() {
 		t.Errorf("got selection %+v, want the relay", sel)
 	}
@@ -361,7 +361,7 @@ func TestChooser_FallsBackToTLSAndRecovers(t *testing.T) {
 	open := Candidates{UDP: []string{blackhole.LocalAddr().String(), b.listenAddr().String()}, TLS: []string{server}}
 	w.chooser.Set(map[Key]Candidates{key: open})
 	w.advance(key, udpProbeInterval)
-	sel = w.waitForSelection(key, "UDP works", func(sel Way) bool { return sel.Transport == UDP })
+	sel = w.waitForSelection(key, "UDP works", func(sel Selection) bool { return sel.Transport == UDP })
 	if sel.Addr != b.listenAddr() {
 		t.Errorf("back on UDP the selection is %+v, want the address that answered", sel)
 	}

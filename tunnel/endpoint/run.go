@@ -99,14 +99,14 @@ func (c *Chooser) reconcile(ctx context.Context, r *runner) []Key {
 }
 
 // syncSelection returns a path's current selection, and starts or renews its relay if needed.
-func (r *runner) syncSelection(ctx context.Context, now time.Time, e *entry) Way {
+func (r *runner) syncSelection(ctx context.Context, now time.Time, e *entry) Selection {
 	state := &e.state
 	active := r.relays[e]
 	switch {
 	case !state.onTLS && state.udpTarget.addr.IsValid():
-		return Way{Addr: state.udpTarget.addr, Transport: UDP, Name: state.udpTarget.name}
+		return Selection{Addr: state.udpTarget.addr, Transport: UDP, Name: state.udpTarget.name}
 	case !state.onTLS:
-		return Way{}
+		return Selection{}
 	case active != nil && active.name == state.relay:
 		if !state.up && active.attemptStart != state.attemptStart {
 			active.client.Renew()
@@ -115,10 +115,10 @@ func (r *runner) syncSelection(ctx context.Context, now time.Time, e *entry) Way
 	default:
 		if active = r.startRelay(ctx, e); active == nil {
 			r.requeueAt(now.Add(relayRetryInterval))
-			return Way{}
+			return Selection{}
 		}
 	}
-	return Way{Addr: active.client.LocalAddr(), Transport: TLS, Name: active.name}
+	return Selection{Addr: active.client.LocalAddr(), Transport: TLS, Name: active.name}
 }
 
 // startRelay starts the relay that a path has selected, replacing the previous one.

@@ -104,8 +104,8 @@ type Tunnel struct {
 	Reachable int `json:"reachable"`
 	// Refused counts the packets that were refused since the agent started.
 	Refused []Refused `json:"refused"`
-	// LeftOut are the peers' CIDRs that are not routed, because they contain addresses of this cluster's own hosts.
-	LeftOut []LeftOut `json:"leftOut,omitempty"`
+	// ExcludedCIDR are the peers' CIDRs that are not routed, because they contain addresses of this cluster's own hosts.
+	LeftOut []ExcludedCIDR `json:"leftOut,omitempty"`
 	// Repairs counts the external changes to the kernel state that the agent has reverted.
 	Repairs uint64 `json:"repairs"`
 	// LastError is the error of the last reconcile, if any. LastRoundUnix is the time of that reconcile, and TookMicros
@@ -143,7 +143,7 @@ const (
 )
 
 // ExcludedCIDR is a peer's CIDR that is not routed, because it contains an address of one of this cluster's own hosts.
-type LeftOut struct {
+type ExcludedCIDR struct {
 	Peer  string       `json:"peer"`
 	Range netip.Prefix `json:"range"` // the local alias
 	Holds netip.Addr   `json:"holds"`

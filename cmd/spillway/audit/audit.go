@@ -20,7 +20,7 @@ import (
 )
 
 // requestTimeout limits each request to the API server.
-const requestTimeout = 4 * cluster.ReachTimeout
+const requestTimeout = 4 * cluster.RequestTimeout
 
 type options struct {
 	local     cluster.KubeconfigRef
@@ -80,7 +80,7 @@ func run(ctx context.Context, term console.Terminal, opts options) error {
 	}
 	failure := r.failure()
 	if r.OK = failure == nil; !r.OK {
-		r.Error = console.MishapOf(failure)
+		r.Error = console.NewJSONError(failure)
 	}
 	if opts.format == console.FormatJSON || opts.format == console.FormatYAML {
 		return cmp.Or(console.Print(term.Out, opts.format, r), failure)
@@ -93,7 +93,7 @@ func gather(ctx context.Context, opts options) (report, error) {
 	if err != nil {
 		return report{}, err
 	}
-	if err := cluster.Reach(ctx, c); err != nil {
+	if err := cluster.Probe(ctx, c); err != nil {
 		return report{}, err
 	}
 	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -109,7 +109,7 @@ func gather(ctx context.Context, opts options) (report, error) {
 		return r, nil
 	}
 	in := input{flags: c.Flags}
-	if alive, why, err := cluster.Alive(ctx, c, false); err == nil && !alive { // an auditor may lack the permission to read Leases
+	if alive, why, err := cluster.ControllerAlive(ctx, c, false); err == nil && !alive { // an auditor may lack the permission to read Leases
 		in.controllerDown = why
 	}
 	for i := range all {
@@ -132,7 +132,7 @@ func readInventory(ctx context.Context, c *cluster.Cluster, peer string) (data m
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, cluster.Explain(c, "read ConfigMap "+v1alpha1.SystemNamespace+"/"+name, err)
+		return nil, false, cluster.WrapError(c, "read ConfigMap "+v1alpha1.SystemNamespace+"/"+name, err)
 	}
 	return configMap.Data, true, nil
 }

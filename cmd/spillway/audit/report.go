@@ -18,12 +18,12 @@ import (
 
 // report is what audit prints.
 type report struct {
-	Command   string          `json:"command"`
-	OK        bool            `json:"ok"`
-	Context   string          `json:"context"`
-	Namespace string          `json:"namespace,omitempty"` // the filter
-	Peers     []peerReport    `json:"peers"`
-	Error     *console.Mishap `json:"error,omitempty"`
+	Command   string             `json:"command"`
+	OK        bool               `json:"ok"`
+	Context   string             `json:"context"`
+	Namespace string             `json:"namespace,omitempty"` // the filter
+	Peers     []peerReport       `json:"peers"`
+	Error     *console.JSONError `json:"error,omitempty"`
 
 	peerings int // selected Peerings, including those that only share
 	ref      cluster.KubeconfigRef
@@ -38,13 +38,13 @@ const (
 )
 
 type peerReport struct {
-	Name       string            `json:"name"`
-	Inventory  string            `json:"inventory"` // its state
-	ChangedAt  *time.Time        `json:"changedAt,omitempty"`
-	Omitted    int               `json:"omittedNamespaces,omitempty"`
-	Warnings   []console.Mishap  `json:"warnings,omitempty"`
-	Namespaces []namespaceReport `json:"namespaces"`
-	Violations []violation       `json:"violations,omitempty"`
+	Name       string              `json:"name"`
+	Inventory  string              `json:"inventory"` // its state
+	ChangedAt  *time.Time          `json:"changedAt,omitempty"`
+	Omitted    int                 `json:"omittedNamespaces,omitempty"`
+	Warnings   []console.JSONError `json:"warnings,omitempty"`
+	Namespaces []namespaceReport   `json:"namespaces"`
+	Violations []violation         `json:"violations,omitempty"`
 }
 
 type namespaceReport struct {
@@ -126,7 +126,7 @@ func (in input) fromStatus(v v1alpha1.Violation) violation {
 }
 
 func (r *peerReport) warn(action, format string, args ...any) {
-	r.Warnings = append(r.Warnings, console.Mishap{Message: fmt.Sprintf(format, args...), Action: action})
+	r.Warnings = append(r.Warnings, console.JSONError{Message: fmt.Sprintf(format, args...), Action: action})
 }
 
 func (r *peerReport) addNamespace(in input, ns residency.NamespaceInventory) {
@@ -198,10 +198,10 @@ func (r report) failure() error {
 	}
 	var problems []string
 	if len(violating) > 0 {
-		problems = append(problems, "data residency rules are violated in "+console.Shortened(violating, 5))
+		problems = append(problems, "data residency rules are violated in "+console.JoinNames(violating, 5))
 	}
 	if len(unknown) > 0 {
-		problems = append(problems, "the audit is incomplete for "+console.Shortened(unknown, 5))
+		problems = append(problems, "the audit is incomplete for "+console.JoinNames(unknown, 5))
 	}
 	if len(problems) == 0 {
 		return nil

@@ -34,22 +34,22 @@ const formatTable = "table"
 
 // Result is what bench network prints.
 type Result struct {
-	Command string          `json:"command"`
-	OK      bool            `json:"ok"`
-	Peering string          `json:"peering,omitempty"`
-	Image   string          `json:"image,omitempty"`
-	Tunnel  *measurement    `json:"tunnel,omitempty"` // from a local pod to a pod in the peer
-	Beside  *measurement    `json:"beside,omitempty"` // baseline between two local pods
-	Steps   []console.Step  `json:"steps"`
-	Error   *console.Mishap `json:"error,omitempty"`
-	Seconds float64         `json:"seconds"`
+	Command string             `json:"command"`
+	OK      bool               `json:"ok"`
+	Peering string             `json:"peering,omitempty"`
+	Image   string             `json:"image,omitempty"`
+	Tunnel  *measurement       `json:"tunnel,omitempty"` // from a local pod to a pod in the peer
+	Beside  *measurement       `json:"beside,omitempty"` // baseline between two local pods
+	Steps   []console.Step     `json:"steps"`
+	Error   *console.JSONError `json:"error,omitempty"`
+	Seconds float64            `json:"seconds"`
 }
 
 // measurement holds the results for one pair of pods.
 type measurement struct {
 	Client string `json:"client"` // node name
 	Server string `json:"server"` // node name
-	netbench.Figures
+	netbench.Measurements
 }
 
 // Command returns `spillway bench`.
@@ -117,7 +117,7 @@ type runner struct {
 	opts    options
 	steps   *console.Steps
 	home    *cluster.Cluster
-	fixture *Bed
+	fixture *Fixture
 	result  Result
 }
 
@@ -137,8 +137,8 @@ func runBench(ctx context.Context, term console.Terminal, opts options) error {
 }
 
 // Ended records the steps and the error of the command.
-func (r *Result) Ended(s *console.Steps, failure *console.Mishap) {
-	r.OK, r.Error, r.Steps, r.Seconds = failure == nil, failure, s.Done, console.Seconds(s.Took())
+func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
+	r.OK, r.Error, r.Steps, r.Seconds = failure == nil, failure, s.Done, console.Seconds(s.Elapsed())
 }
 
 func (r *runner) run(ctx context.Context) (err error) {
@@ -161,13 +161,13 @@ func (r *runner) run(ctx context.Context) (err error) {
 		if r.fixture == nil || r.fixture.namespace == "" {
 			return
 		}
-		cleanupErr := r.steps.Run("temporary namespace is gone", func() (string, error) { return "", r.fixture.Clear(ctx) })
+		cleanupErr := r.steps.Run("temporary namespace is gone", func() (string, error) { return "", r.fixture.Cleanup(ctx) })
 		if err == nil {
 			err = cleanupErr
 		}
 	}()
 	err = r.steps.Run("temporary namespace", func() (result string, err error) {
-		r.fixture, err = NewBed(ctx, r.home, peering, r.opts.image, r.steps)
+		r.fixture, err = NewFixture(ctx, r.home, peering, r.opts.image, r.steps)
 		r.result.Image = r.fixture.image
 		return r.fixture.namespace, err
 	})
@@ -179,12 +179,12 @@ func (r *runner) run(ctx context.Context) (err error) {
 
 // findPeering selects the Peering, and checks the user's permissions and the tunnel.
 func (r *runner) findPeering(ctx context.Context) (*v1alpha1.Peering, error) {
-	if err := cluster.Reach(ctx, r.home); err != nil {
+	if err := cluster.Probe(ctx, r.home); err != nil {
 		return nil, err
 	}
-	permissions := []cluster.Right{{Verb: "create", Resource: "namespaces"}, {Verb: "delete", Resource: "namespaces"}, {Verb: "create", Resource: "pods"},
+	permissions := []cluster.Permission{{Verb: "create", Resource: "namespaces"}, {Verb: "delete", Resource: "namespaces"}, {Verb: "create", Resource: "pods"},
 		{Verb: "watch", Resource: "pods"}}
-	if err := cluster.CheckRights(ctx, r.home, permissions); err != nil {
+	if err := cluster.CheckPermissions(ctx, r.home, permissions); err != nil {
 		return nil, err
 	}
 	peerings, err := peerings.List(ctx, r.home, r.opts.name)
@@ -262,7 +262,7 @@ func (r *runner) measure(ctx context.Context) error {
 				return "", err
 			}
 			node = client.Spec.NodeName
-			server.Client, server.Figures = node, got
+			server.Client, server.Measurements = node, got
 			*run.result = server
 			return fmt.Sprintf("%s up, %s down", bitRate(got.UpBitsPerSecond), bitRate(got.DownBitsPerSecond)), nil
 		})

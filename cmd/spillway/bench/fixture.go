@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	BedPrefix = "spillway-bench-" // prefix of the temporary namespace
-	benchPort = 5201
+	NamespacePrefix = "spillway-bench-" // prefix of the temporary namespace
+	benchPort       = 5201
 
 	// cleanupTimeout limits the deletion of the temporary namespace, including its twins.
 	cleanupTimeout = time.Minute
@@ -38,7 +38,7 @@ const (
 
 // Fixture is a temporary namespace, enabled for offloading, with pods that measure the network. Always call Cleanup,
 // even if NewFixture failed.
-type Bed struct {
+type Fixture struct {
 	home      *cluster.Cluster
 	peering   *v1alpha1.Peering
 	image     string
@@ -50,8 +50,8 @@ type Bed struct {
 var errNoImage = errors.New("no image")
 
 // NewFixture creates the temporary namespace. An empty image defaults to the cluster's spillwayd image.
-func NewBed(ctx context.Context, c *cluster.Cluster, peering *v1alpha1.Peering, image string, s *console.Steps) (*Bed, error) {
-	f := &Bed{home: c, peering: peering, image: image, steps: s}
+func NewFixture(ctx context.Context, c *cluster.Cluster, peering *v1alpha1.Peering, image string, s *console.Steps) (*Fixture, error) {
+	f := &Fixture{home: c, peering: peering, image: image, steps: s}
 	if f.image == "" {
 		found, err := findImage(ctx, c)
 		if err != nil {
@@ -60,11 +60,11 @@ func NewBed(ctx context.Context, c *cluster.Cluster, peering *v1alpha1.Peering, 
 		f.image = found
 	}
 	created, err := c.Kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
-		Name:   BedPrefix + fmt.Sprintf("%x", time.Now().UnixNano()&0xffffffff),
+		Name:   NamespacePrefix + fmt.Sprintf("%x", time.Now().UnixNano()&0xffffffff),
 		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled, cluster.LabelManagedBy: cluster.ManagedBy, v1alpha1.LabelBench: "network"},
 	}}, metav1.CreateOptions{})
 	if err != nil {
-		return f, cluster.Explain(c, "create a temporary namespace", err)
+		return f, cluster.WrapError(c, "create a temporary namespace", err)
 	}
 	f.namespace = created.Name
 	return f, nil
@@ -75,11 +75,11 @@ func findImage(ctx context.Context, c *cluster.Cluster) (string, error) {
 	apps := c.Kube.AppsV1()
 	deployments, err := apps.Deployments(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return "", cluster.Explain(c, "list Deployments of "+v1alpha1.SystemNamespace, err)
+		return "", cluster.WrapError(c, "list Deployments of "+v1alpha1.SystemNamespace, err)
 	}
 	daemonSets, err := apps.DaemonSets(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return "", cluster.Explain(c, "list DaemonSets of "+v1alpha1.SystemNamespace, err)
+		return "", cluster.WrapError(c, "list DaemonSets of "+v1alpha1.SystemNamespace, err)
 	}
 	var specs []corev1.PodSpec
 	for i := range deployments.Items {
@@ -109,14 +109,14 @@ type podOptions struct {
 	node   string   // required node; if empty, the pod prefers a node other than that of localServer
 }
 
-func (f *Bed) createPod(ctx context.Context, opts podOptions) error {
+func (f *Fixture) createPod(ctx context.Context, opts podOptions) error {
 	pod := f.newPod(opts)
 	_, err := f.home.Kube.CoreV1().Pods(f.namespace).Create(ctx, pod, metav1.CreateOptions{})
-	return cluster.Explain(f.home, fmt.Sprintf("create pod %s/%s", f.namespace, pod.Name), err)
+	return cluster.WrapError(f.home, fmt.Sprintf("create pod %s/%s", f.namespace, pod.Name), err)
 }
 
 // newPod returns a pod that satisfies the restricted Pod Security Standard.
-func (f *Bed) newPod(opts podOptions) *corev1.Pod {
+func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
 	yes, no, user, deadline, grace := true, false, int64(65532), int64(900), int64(1)
 	labels := map[string]string{v1alpha1.LabelBench: opts.name, cluster.LabelManagedBy: cluster.ManagedBy}
 	spec := corev1.PodSpec{
@@ -151,17 +151,17 @@ func (f *Bed) newPod(opts podOptions) *corev1.Pod {
 
 // createService puts the local server behind a Service, because pods in the peer may only connect to endpoints of
 // Services.
-func (f *Bed) createService(ctx context.Context) error {
+func (f *Fixture) createService(ctx context.Context) error {
 	_, err := f.home.Kube.CoreV1().Services(f.namespace).Create(ctx, &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Name: localServer, Namespace: f.namespace, Labels: map[string]string{cluster.LabelManagedBy: cluster.ManagedBy}},
 		Spec: corev1.ServiceSpec{Selector: map[string]string{v1alpha1.LabelBench: localServer}, ClusterIP: corev1.ClusterIPNone,
 			Ports: []corev1.ServicePort{{Port: benchPort}}},
 	}, metav1.CreateOptions{})
-	return cluster.Explain(f.home, fmt.Sprintf("create Service %s/%s", f.namespace, localServer), err)
+	return cluster.WrapError(f.home, fmt.Sprintf("create Service %s/%s", f.namespace, localServer), err)
 }
 
 // waitForRunning waits until the pod is running with an IP, or has terminated.
-func (f *Bed) waitForRunning(ctx context.Context, name string) (*corev1.Pod, error) {
+func (f *Fixture) waitForRunning(ctx context.Context, name string) (*corev1.Pod, error) {
 	return f.waitForPod(ctx, name, func(pod *corev1.Pod) bool {
 		return pod.Status.Phase == corev1.PodRunning && pod.Status.PodIP != "" || podstatus.IsTerminal(pod)
 	})
@@ -169,15 +169,15 @@ func (f *Bed) waitForRunning(ctx context.Context, name string) (*corev1.Pod, err
 
 // measure runs a client pod against address and returns its results and the pod. The results are passed in the
 // termination message, because the logs of a pod in a peer may be unavailable.
-func (f *Bed) measure(ctx context.Context, opts podOptions, address netip.Addr) (netbench.Figures, *corev1.Pod, error) {
+func (f *Fixture) measure(ctx context.Context, opts podOptions, address netip.Addr) (netbench.Measurements, *corev1.Pod, error) {
 	opts.args = append([]string{"run", "--target", netip.AddrPortFrom(address, benchPort).String(), "--message", corev1.TerminationMessagePathDefault},
 		opts.args...)
 	if err := f.createPod(ctx, opts); err != nil {
-		return netbench.Figures{}, nil, err
+		return netbench.Measurements{}, nil, err
 	}
 	pod, err := f.waitForPod(ctx, opts.name, podstatus.IsTerminal)
 	if err != nil {
-		return netbench.Figures{}, pod, err
+		return netbench.Measurements{}, pod, err
 	}
 	message := ""
 	for _, status := range pod.Status.ContainerStatuses {
@@ -185,18 +185,18 @@ func (f *Bed) measure(ctx context.Context, opts podOptions, address netip.Addr) 
 			message = strings.TrimSpace(status.State.Terminated.Message)
 		}
 	}
-	var result netbench.Figures
+	var result netbench.Measurements
 	if pod.Status.Phase != corev1.PodSucceeded || json.Unmarshal([]byte(message), &result) != nil {
-		return netbench.Figures{}, pod, console.Problemf("Check the tunnel: "+f.home.Flags.Spillway("doctor", f.peering.Name)+".", "pod %s on node %s returned no results: %s",
+		return netbench.Measurements{}, pod, console.Problemf("Check the tunnel: "+f.home.Flags.Spillway("doctor", f.peering.Name)+".", "pod %s on node %s returned no results: %s",
 			opts.name, console.OrDash(pod.Spec.NodeName), console.OrDash(message))
 	}
 	return result, pod, nil
 }
 
 // waitForPod waits until done returns true. On a timeout, the error describes the pod's state.
-func (f *Bed) waitForPod(ctx context.Context, name string, done func(*corev1.Pod) bool) (*corev1.Pod, error) {
+func (f *Fixture) waitForPod(ctx context.Context, name string, done func(*corev1.Pod) bool) (*corev1.Pod, error) {
 	var last *corev1.Pod
-	err := cluster.Follow(ctx, cluster.PodsWithin(f.home, f.namespace), cluster.Named(name), func(pods map[string]*corev1.Pod) bool {
+	err := cluster.WatchUntil(ctx, cluster.NamespacedPodSource(f.home, f.namespace), cluster.ByName(name), func(pods map[string]*corev1.Pod) bool {
 		if pod := pods[f.namespace+"/"+name]; pod != nil {
 			last = pod
 			f.steps.Progress("pod %s is %s", name, describeStatus(pod))
@@ -210,7 +210,7 @@ func (f *Bed) waitForPod(ctx context.Context, name string, done func(*corev1.Pod
 	case errors.Is(err, context.DeadlineExceeded) && last != nil:
 		return last, console.Problemf("Fix the cause, or increase --timeout.", "timed out waiting for pod %s; it is %s", name, describeStatus(last))
 	}
-	return last, cluster.Explain(f.home, "watch pod "+name, err)
+	return last, cluster.WrapError(f.home, "watch pod "+name, err)
 }
 
 // describeStatus returns the pod's phase and the reason why it is not progressing, if any.
@@ -233,7 +233,7 @@ func describeStatus(pod *corev1.Pod) string {
 }
 
 // Cleanup deletes the namespace and waits until it is gone, even if ctx is done.
-func (f *Bed) Clear(ctx context.Context) error {
+func (f *Fixture) Cleanup(ctx context.Context) error {
 	if f.namespace == "" {
 		return nil
 	}
@@ -250,9 +250,9 @@ func (f *Bed) Clear(ctx context.Context) error {
 	}
 	err := f.home.Kube.CoreV1().Namespaces().Delete(ctx, f.namespace, metav1.DeleteOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return console.Problemf("Delete it manually: "+command, "the temporary namespace %s could not be deleted: %s", f.namespace, cluster.ServerWords(err))
+		return console.Problemf("Delete it manually: "+command, "the temporary namespace %s could not be deleted: %s", f.namespace, cluster.StatusMessage(err))
 	}
-	err = cluster.Follow(ctx, namespaceSource(f.home), cluster.Named(f.namespace), func(found map[string]*corev1.Namespace) bool { return len(found) == 0 })
+	err = cluster.WatchUntil(ctx, namespaceSource(f.home), cluster.ByName(f.namespace), func(found map[string]*corev1.Namespace) bool { return len(found) == 0 })
 	if err != nil {
 		return console.Problemf("It disappears once its pods have terminated. To check: "+f.home.Ref().Kubectl("get all -n", f.namespace),
 			"the temporary namespace %s is still terminating", f.namespace)
@@ -261,7 +261,7 @@ func (f *Bed) Clear(ctx context.Context) error {
 }
 
 func namespaceSource(c *cluster.Cluster) cluster.Source[*corev1.Namespace] {
-	return cluster.SourceOf[*corev1.Namespace](c.Kube.CoreV1().Namespaces())
+	return cluster.NewSource[*corev1.Namespace](c.Kube.CoreV1().Namespaces())
 }
 
 func podIP(pod *corev1.Pod) (netip.Addr, error) {
@@ -292,14 +292,14 @@ func aliasInPeer(p *v1alpha1.Peering, local netip.Addr) netip.Addr {
 }
 
 // CheckConnectivity tests connections from a local pod to a pod in the peer, and in the opposite direction.
-func (f *Bed) BothWays(ctx context.Context) *Trips {
+func (f *Fixture) CheckConnectivity(ctx context.Context) *Connectivity {
 	if err := f.createService(ctx); err != nil {
-		return &Trips{Err: err.Error()}
+		return &Connectivity{SetupError: err.Error()}
 	}
 	serverIPs := map[string]netip.Addr{}
 	for _, name := range []string{localServer, remoteServer} {
 		if err := f.createPod(ctx, podOptions{name: name, args: []string{"serve"}, remote: name == remoteServer}); err != nil {
-			return &Trips{Err: err.Error()}
+			return &Connectivity{SetupError: err.Error()}
 		}
 	}
 	for _, name := range []string{localServer, remoteServer} {
@@ -308,25 +308,25 @@ func (f *Bed) BothWays(ctx context.Context) *Trips {
 			serverIPs[name], err = podIP(pod)
 		}
 		if err != nil {
-			return &Trips{Err: err.Error()}
+			return &Connectivity{SetupError: err.Error()}
 		}
 	}
-	result := &Trips{}
+	result := &Connectivity{}
 	shortRun := []string{"--duration", "0s", "--count", "20", "--wait", "15s", "--timeout", "40s"}
 	mapped, _, err := f.measure(ctx, podOptions{name: "near-client", args: shortRun}, serverIPs[remoteServer])
 	if err != nil {
-		result.There = err.Error()
+		result.OutboundError = err.Error()
 	}
-	result.ThereRTTMicro = mapped.TCP.MedianMicros
+	result.OutboundRTTMicros = mapped.TCP.MedianMicros
 	if _, _, err := f.measure(ctx, podOptions{name: "far-client", args: shortRun, remote: true}, aliasInPeer(f.peering, serverIPs[localServer])); err != nil {
-		result.Back = err.Error()
+		result.InboundError = err.Error()
 	}
 	return result
 }
 
 // Connectivity is the result of CheckConnectivity.
-type Trips struct {
-	Err           string // empty if the server pods started
-	There, Back   string // empty if the direction works
-	ThereRTTMicro float64
+type Connectivity struct {
+	SetupError                  string // empty if the server pods started
+	OutboundError, InboundError string // empty if the direction works
+	OutboundRTTMicros           float64
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestFixture_PodPlacement(t *testing.T) {
-	f := &Bed{peering: &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}}, image: "x", namespace: "n"}
+	f := &Fixture{peering: &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}}, image: "x", namespace: "n"}
 	remote := f.newPod(podOptions{name: "far", remote: true}).Spec
 	if remote.NodeSelector[v1alpha1.LabelPeer] != "cloud" || len(remote.Tolerations) != 1 || remote.Tolerations[0].Key != v1alpha1.TaintVirtualNode {
 		t.Errorf("remote pod: %+v", remote)

@@ -16,7 +16,7 @@ import (
 
 // WrapError converts an error from c's API server to a console.Problem. operation describes the request, for example
 // "read Peering x". nil and Problems are returned unchanged.
-func Explain(c *Cluster, operation string, err error) error {
+func WrapError(c *Cluster, operation string, err error) error {
 	var p *console.Problem
 	switch {
 	case err == nil:
@@ -28,24 +28,24 @@ func Explain(c *Cluster, operation string, err error) error {
 			"the API server of %s at %s does not accept your credential: it is missing, expired or invalid", c.Title(), c.Server)
 	case apierrors.IsForbidden(err):
 		p = console.Problemf("Ask an administrator of that cluster for this permission, or use a context that has it.",
-			"you may not %s in %s: %s", operation, c.Title(), ServerWords(err))
+			"you may not %s in %s: %s", operation, c.Title(), StatusMessage(err))
 	case errors.Is(err, context.Canceled):
 		p = console.Problemf("Run the same command again to continue.", "interrupted while trying to %s", operation)
-	case Unreachable(err):
+	case IsUnreachable(err):
 		p = console.Problemf("Check that the cluster is running and that the server address in the kubeconfig is correct.",
 			"the API server of %s at %s does not answer: %s", c.Title(), c.Server, networkMessage(err))
 	case isUntrustedCertificate(err):
 		p = console.Problemf("Check the server address and certificate-authority-data of that context in the kubeconfig.",
 			"the certificate of %s at %s is not trusted: %s", c.Title(), c.Server, networkMessage(err))
 	default:
-		p = console.Problemf("", "cannot %s in %s: %s", operation, c.Title(), ServerWords(err))
+		p = console.Problemf("", "cannot %s in %s: %s", operation, c.Title(), StatusMessage(err))
 	}
 	p.Cause = err
 	return p
 }
 
 // IsUnreachable reports whether err is a connection error or a timeout.
-func Unreachable(err error) bool {
+func IsUnreachable(err error) bool {
 	if isUntrustedCertificate(err) {
 		return false
 	}
@@ -64,7 +64,7 @@ func isUntrustedCertificate(err error) bool {
 // networkMessage returns the message of a network error without the request's method and URL.
 func networkMessage(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Sprintf("no answer within %d s", int(ReachTimeout/time.Second))
+		return fmt.Sprintf("no answer within %d s", int(RequestTimeout/time.Second))
 	}
 	var urlErr *url.Error
 	if errors.As(err, &urlErr) {
@@ -74,7 +74,7 @@ func networkMessage(err error) string {
 }
 
 // StatusMessage returns the message of an API status error, or err.Error() for other errors.
-func ServerWords(err error) string {
+func StatusMessage(err error) string {
 	var status apierrors.APIStatus
 	if errors.As(err, &status) && status.Status().Message != "" {
 		return status.Status().Message

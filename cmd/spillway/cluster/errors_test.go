@@ -25,7 +25,7 @@ func TestWrapError(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			got := Explain(c, "list nodes", test.err)
+			got := WrapError(c, "list nodes", test.err)
 			if !strings.Contains(got.Error(), test.want) || !errors.Is(got, test.err) {
 				t.Errorf("got %q, want %q in it", got, test.want)
 			}

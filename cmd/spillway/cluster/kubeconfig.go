@@ -32,18 +32,18 @@ import (
 
 // Cluster holds the clients and connection details of one kubeconfig context.
 type Cluster struct {
-	Role     string        // consumer, provider or cluster; used in messages
-	Context  string        // name of the kubeconfig context
-	Flags    KubeconfigRef // as the user gave them; Flags.Context is empty for the current context
-	Server   string        // URL of the API server as in the kubeconfig
-	CABundle []byte        // PEM; empty means the system roots
-	Insecure bool          // insecure-skip-tls-verify of the kubeconfig
-	Proxied  string        // why Server seems to be a login proxy, which rejects the API server's own tokens; empty if it does not
-	ID       string        // cluster ID; empty until ReadID is called
-	Config   *rest.Config  // config of the clients; read-only
-	Kube     kubernetes.Interface
-	Peerings client.Peerings
-	Policies func(namespace string) client.Policies
+	Role             string        // consumer, provider or cluster; used in messages
+	Context          string        // name of the kubeconfig context
+	Flags            KubeconfigRef // as the user gave them; Flags.Context is empty for the current context
+	Server           string        // URL of the API server as in the kubeconfig
+	CABundle         []byte        // PEM; empty means the system roots
+	Insecure         bool          // insecure-skip-tls-verify of the kubeconfig
+	LoginProxyReason string        // why Server seems to be a login proxy, which rejects the API server's own tokens; empty if it does not
+	ID               string        // cluster ID; empty until ReadID is called
+	Config           *rest.Config  // config of the clients; read-only
+	Kube             kubernetes.Interface
+	Peerings         client.Peerings
+	Policies         func(namespace string) client.Policies
 	// Migrations returns the client for a namespace. metav1.NamespaceAll supports only list and watch.
 	Migrations func(namespace string) client.Migrations
 	Clock      *Clock
@@ -72,7 +72,7 @@ func AddFlags(flags *pflag.FlagSet, local, remote *KubeconfigRef) {
 }
 
 // RemoteRef returns remote with its kubeconfig defaulted to that of local.
-func RemoteAccess(local, remote KubeconfigRef) KubeconfigRef {
+func RemoteRef(local, remote KubeconfigRef) KubeconfigRef {
 	remote.Kubeconfig = cmp.Or(remote.Kubeconfig, local.Kubeconfig)
 	return remote
 }
@@ -135,7 +135,7 @@ func Open(ref KubeconfigRef, role string) (*Cluster, error) {
 }
 
 // OpenWithNamespace is Open for namespaced commands. It also returns namespace, defaulted to that of the context.
-func OpenIn(ref KubeconfigRef, namespace string) (c *Cluster, resolvedNamespace string, err error) {
+func OpenWithNamespace(ref KubeconfigRef, namespace string) (c *Cluster, resolvedNamespace string, err error) {
 	raw, err := Load(ref.Kubeconfig)
 	if err != nil {
 		return nil, "", err
@@ -162,7 +162,7 @@ func OpenContext(raw *clientcmdapi.Config, ref KubeconfigRef, role string) (*Clu
 		return nil, console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
 	c := &Cluster{Role: role, Context: name, Flags: ref, Server: entry.Server, CABundle: ca, Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
-	c.Proxied, c.TLSServerName, c.HasProxyURL = detectLoginProxy(entry), entry.TLSServerName, entry.ProxyURL != ""
+	c.LoginProxyReason, c.TLSServerName, c.HasProxyURL = detectLoginProxy(entry), entry.TLSServerName, entry.ProxyURL != ""
 	return c, c.Connect(config)
 }
 

@@ -26,16 +26,16 @@ const (
 
 // ControllerAlive reports whether a spillwayd controller is running in c, and if not, why. With wait, it waits for a
 // controller that was running recently: the API server may have been down, or another replica may be taking over.
-func Alive(ctx context.Context, c *Cluster, wait bool) (alive bool, reason string, err error) {
+func ControllerAlive(ctx context.Context, c *Cluster, wait bool) (alive bool, reason string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
-	err = Follow(ctx, leaseSource(c), Named(v1alpha1.ControllerLease), func(leases map[string]*coordinationv1.Lease) bool {
+	err = WatchUntil(ctx, leaseSource(c), ByName(v1alpha1.ControllerLease), func(leases map[string]*coordinationv1.Lease) bool {
 		lease := leases[leaseName().String()]
-		alive, reason = JudgeLease(lease, c.Clock.Now())
+		alive, reason = CheckLease(lease, c.Clock.Now())
 		return alive || !wait || !renewedRecently(lease, c.Clock.Now())
 	})
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) || reason == "" && !alive {
-		return false, "", Explain(c, fmt.Sprintf("read the Lease %s", leaseName()), err)
+		return false, "", WrapError(c, fmt.Sprintf("read the Lease %s", leaseName()), err)
 	}
 	return alive, reason, nil
 }
@@ -49,7 +49,7 @@ func leaseName() types.NamespacedName {
 }
 
 // CheckLease reports whether the holder of lease is alive at now, and if not, why. lease is nil if it does not exist.
-func JudgeLease(lease *coordinationv1.Lease, now time.Time) (alive bool, reason string) {
+func CheckLease(lease *coordinationv1.Lease, now time.Time) (alive bool, reason string) {
 	switch {
 	case lease == nil:
 		return false, fmt.Sprintf("there is no Lease %s", leaseName())
@@ -70,19 +70,19 @@ func JudgeLease(lease *coordinationv1.Lease, now time.Time) (alive bool, reason 
 }
 
 // NoControllerError returns the error for a cluster without a running controller.
-func NoController(c *Cluster, reason string) *console.Problem {
+func NoControllerError(c *Cluster, reason string) *console.Problem {
 	return console.Problemf(fmt.Sprintf("Install one: %s (or run it outside the cluster: spillwayd controller --context %s).", c.Ref().Spillway("install"), c.Context),
 		"no spillwayd controller is running in %s: %s", c.Title(), reason)
 }
 
 // RequireController returns an error unless a controller is running in c.
 func RequireController(ctx context.Context, c *Cluster) error {
-	alive, reason, err := Alive(ctx, c, true)
+	alive, reason, err := ControllerAlive(ctx, c, true)
 	if err != nil {
 		return err
 	}
 	if !alive {
-		return NoController(c, reason)
+		return NoControllerError(c, reason)
 	}
 	return nil
 }

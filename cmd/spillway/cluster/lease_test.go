@@ -31,7 +31,7 @@ func TestCheckLease(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			alive, reason := JudgeLease(test.lease, now)
+			alive, reason := CheckLease(test.lease, now)
 			if alive != test.alive || reason != test.reason {
 				t.Errorf("got %v %q, want %v %q", alive, reason, test.alive, test.reason)
 			}

@@ -21,7 +21,7 @@ func IsVirtual(node *corev1.Node) bool {
 }
 
 // IsNodeReady reports whether node's Ready condition is True.
-func NodeReady(node *corev1.Node) bool {
+func IsNodeReady(node *corev1.Node) bool {
 	_, ready := nodeutil.GetNodeCondition(&node.Status, corev1.NodeReady)
 	return ready != nil && ready.Status == corev1.ConditionTrue
 }

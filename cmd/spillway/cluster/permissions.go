@@ -13,12 +13,12 @@ import (
 )
 
 // Permission is an RBAC permission that a command needs.
-type Right struct {
+type Permission struct {
 	Verb, Group, Resource, Namespace string // an empty Namespace means cluster-wide
 }
 
 // String formats the permission like "create peerings.spillway.dev" or "get secrets in namespace x".
-func (p Right) String() string {
+func (p Permission) String() string {
 	if p.Resource == "namespaces" && p.Namespace != "" {
 		return p.Verb + " namespace " + p.Namespace
 	}
@@ -33,30 +33,30 @@ func (p Right) String() string {
 }
 
 // PeeringPermissions returns one permission on Peerings for each verb.
-func PeeringRights(verbs ...string) []Right {
-	var permissions []Right
+func PeeringPermissions(verbs ...string) []Permission {
+	var permissions []Permission
 	for _, verb := range verbs {
-		permissions = append(permissions, Right{Verb: verb, Group: v1alpha1.GroupName, Resource: v1alpha1.PeeringResource.Resource})
+		permissions = append(permissions, Permission{Verb: verb, Group: v1alpha1.GroupName, Resource: v1alpha1.PeeringResource.Resource})
 	}
 	return permissions
 }
 
 // CheckPermissions returns an error that lists the required permissions that the user lacks.
-func CheckRights(ctx context.Context, c *Cluster, required []Right) error {
-	ctx, cancel := context.WithTimeout(ctx, ReachTimeout)
+func CheckPermissions(ctx context.Context, c *Cluster, required []Permission) error {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	missing := make([]bool, len(required))
 	errs := make([]error, len(required))
 	var group sync.WaitGroup
 	for i, p := range required {
-		group.Go(func() { missing[i], errs[i] = Lacks(ctx, c, p) })
+		group.Go(func() { missing[i], errs[i] = IsDenied(ctx, c, p) })
 	}
 	group.Wait()
 	var names string
 	for i, p := range required {
 		// if the review is forbidden, the real request reports any missing permission
 		if errs[i] != nil && !apierrors.IsForbidden(errs[i]) {
-			return Explain(c, "check your permissions", errs[i])
+			return WrapError(c, "check your permissions", errs[i])
 		}
 		if missing[i] {
 			names += "\n  - " + p.String()
@@ -70,7 +70,7 @@ func CheckRights(ctx context.Context, c *Cluster, required []Right) error {
 }
 
 // IsDenied reports whether a SelfSubjectAccessReview denies the user p.
-func Lacks(ctx context.Context, c *Cluster, p Right) (bool, error) {
+func IsDenied(ctx context.Context, c *Cluster, p Permission) (bool, error) {
 	review := &authorizationv1.SelfSubjectAccessReview{Spec: authorizationv1.SelfSubjectAccessReviewSpec{
 		ResourceAttributes: &authorizationv1.ResourceAttributes{Verb: p.Verb, Group: p.Group, Resource: p.Resource, Namespace: p.Namespace},
 	}}

@@ -12,7 +12,7 @@ import (
 )
 
 // IgnoreForbidden wraps the result of a get or list, and returns nil, nil if the request was forbidden.
-func MayRead[T any](object *T, err error) (*T, error) {
+func IgnoreForbidden[T any](object *T, err error) (*T, error) {
 	if apierrors.IsForbidden(err) {
 		return nil, nil
 	}
@@ -23,13 +23,13 @@ func MayRead[T any](object *T, err error) (*T, error) {
 }
 
 // ListPods lists the matching pods of all namespaces. It returns none if the request is forbidden.
-func ReadPods(ctx context.Context, c *Cluster, selector metav1.ListOptions) ([]corev1.Pod, error) {
+func ListPods(ctx context.Context, c *Cluster, selector metav1.ListOptions) ([]corev1.Pod, error) {
 	list, err := c.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, selector)
 	if apierrors.IsForbidden(err) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, Explain(c, "list pods", err)
+		return nil, WrapError(c, "list pods", err)
 	}
 	return list.Items, nil
 }
@@ -38,14 +38,14 @@ func ReadPods(ctx context.Context, c *Cluster, selector metav1.ListOptions) ([]c
 func VirtualNodes(ctx context.Context, c *Cluster, peering string) ([]corev1.Node, error) {
 	list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + peering})
 	if err != nil {
-		return nil, Explain(c, "list the virtual nodes", err)
+		return nil, WrapError(c, "list the virtual nodes", err)
 	}
 	return list.Items, nil
 }
 
 // IsDaemonSetPod reports whether a DaemonSet controls pod. Such a pod has no twin, so commands do not wait for it to
 // leave a virtual node.
-func GoesWithNode(pod *corev1.Pod) bool {
+func IsDaemonSetPod(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOfNoCopy(pod)
 	return owner != nil && owner.Kind == "DaemonSet"
 }

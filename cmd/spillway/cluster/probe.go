@@ -16,13 +16,13 @@ import (
 
 const (
 	// RequestTimeout limits a single request. A healthy API server responds in well under a second.
-	ReachTimeout = 5 * time.Second
+	RequestTimeout = 5 * time.Second
 )
 
 // Probe requests discovery of Spillway's API group. That verifies that the API server responds, accepts the credential
 // and has the CRDs.
-func Reach(ctx context.Context, c *Cluster) error {
-	ctx, cancel := context.WithTimeout(ctx, ReachTimeout)
+func Probe(ctx context.Context, c *Cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	data, err := c.Get(ctx, "/apis/"+v1alpha1.GroupVersion.String())
 	if apierrors.IsNotFound(err) {
@@ -36,7 +36,7 @@ func Reach(ctx context.Context, c *Cluster) error {
 		return p
 	}
 	if err != nil {
-		return Explain(c, "discover API resources", err)
+		return WrapError(c, "discover API resources", err)
 	}
 	var list metav1.APIResourceList
 	if err := json.Unmarshal(data, &list); err != nil {
@@ -57,7 +57,7 @@ func (c *Cluster) Get(ctx context.Context, path string) ([]byte, error) {
 }
 
 // ForBoth calls fn for a and b concurrently. It returns a's error, or else b's.
-func Both(a, b *Cluster, fn func(*Cluster) error) error {
+func ForBoth(a, b *Cluster, fn func(*Cluster) error) error {
 	var errA, errB error
 	var group sync.WaitGroup
 	group.Go(func() { errA = fn(a) })
@@ -70,15 +70,15 @@ func Both(a, b *Cluster, fn func(*Cluster) error) error {
 }
 
 // ReadID sets c.ID unless it is already known.
-func Identify(ctx context.Context, c *Cluster) error {
+func ReadID(ctx context.Context, c *Cluster) error {
 	if c.ID != "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	id, err := peeringclient.ClusterID(ctx, c.Kube)
 	if err != nil {
-		return Explain(c, "read the cluster ID", err)
+		return WrapError(c, "read the cluster ID", err)
 	}
 	c.ID = id
 	return nil

@@ -13,7 +13,7 @@ import (
 )
 
 // ControllerDeployment returns the controller's Deployment, or nil if it does not exist or cannot be read.
-func Controller(ctx context.Context, c *Cluster) *appsv1.Deployment {
+func ControllerDeployment(ctx context.Context, c *Cluster) *appsv1.Deployment {
 	d, err := c.Kube.AppsV1().Deployments(v1alpha1.SystemNamespace).Get(ctx, ControllerName, metav1.GetOptions{})
 	if err != nil {
 		return nil
@@ -22,7 +22,9 @@ func Controller(ctx context.Context, c *Cluster) *appsv1.Deployment {
 }
 
 // InstalledVersion returns the version of Spillway in c, or "" if it is not installed or cannot be read.
-func Installed(ctx context.Context, c *Cluster) string { return VersionOf(Controller(ctx, c)) }
+func InstalledVersion(ctx context.Context, c *Cluster) string {
+	return VersionOf(ControllerDeployment(ctx, c))
+}
 
 // VersionOf returns the version of the controller's Deployment, or "" if d is nil.
 func VersionOf(d *appsv1.Deployment) string {
@@ -34,7 +36,7 @@ func VersionOf(d *appsv1.Deployment) string {
 
 // SkewWarning returns a warning if the installed version is more than one minor version away from the CLI's, and ""
 // otherwise.
-func Skew(installed string, ref KubeconfigRef) string {
+func SkewWarning(installed string, ref KubeconfigRef) string {
 	return skewWarning(installed, version.Version(), ref)
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 // PollInterval is the interval for polling state that cannot be watched.
-const LookEvery = 500 * time.Millisecond
+const PollInterval = 500 * time.Millisecond
 
 // relistDelay is the delay before a broken watch is restarted. It spares an API server that is starting, and is short
 // enough for an interactive command.
@@ -39,7 +39,7 @@ type Source[T object] struct {
 // WatchUntil calls condition with the objects that match selector, keyed by namespace/name, at first and after each
 // change, until it returns true. It restarts broken watches, and fails when ctx is done or the request is forbidden or
 // unauthorized. condition must not retain or modify the map.
-func Follow[T object](ctx context.Context, source Source[T], selector metav1.ListOptions, condition func(map[string]T) bool) error {
+func WatchUntil[T object](ctx context.Context, source Source[T], selector metav1.ListOptions, condition func(map[string]T) bool) error {
 	var lastErr error
 	for {
 		done, err := listAndWatch(ctx, source, selector, condition)
@@ -118,7 +118,7 @@ func applyEvent[T object](known map[string]T, event watch.Event) bool {
 }
 
 // ByName selects the object with the given name.
-func Named(name string) metav1.ListOptions {
+func ByName(name string) metav1.ListOptions {
 	return metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", name).String()}
 }
 
@@ -146,7 +146,7 @@ type listObject interface {
 }
 
 // NewSource returns a Source backed by a typed client.
-func SourceOf[T object, L listObject](client lister[L]) Source[T] {
+func NewSource[T object, L listObject](client lister[L]) Source[T] {
 	return Source[T]{
 		List: func(ctx context.Context, opts metav1.ListOptions) (items []T, version string, err error) {
 			list, err := client.List(ctx, opts)
@@ -164,24 +164,26 @@ func SourceOf[T object, L listObject](client lister[L]) Source[T] {
 }
 
 // PeeringSource returns a Source of c's Peerings.
-func PeeringsOf(c *Cluster) Source[*v1alpha1.Peering] {
-	return SourceOf[*v1alpha1.Peering](c.Peerings)
+func PeeringSource(c *Cluster) Source[*v1alpha1.Peering] {
+	return NewSource[*v1alpha1.Peering](c.Peerings)
 }
 
 // PodSource returns a Source of c's pods in all namespaces.
-func PodsOf(c *Cluster) Source[*corev1.Pod] { return PodsWithin(c, metav1.NamespaceAll) }
+func PodSource(c *Cluster) Source[*corev1.Pod] { return NamespacedPodSource(c, metav1.NamespaceAll) }
 
 // NamespacedPodSource returns a Source of the pods in namespace, which may be metav1.NamespaceAll.
-func PodsWithin(c *Cluster, namespace string) Source[*corev1.Pod] {
-	return SourceOf[*corev1.Pod](c.Kube.CoreV1().Pods(namespace))
+func NamespacedPodSource(c *Cluster, namespace string) Source[*corev1.Pod] {
+	return NewSource[*corev1.Pod](c.Kube.CoreV1().Pods(namespace))
 }
 
 // NodeSource returns a Source of c's nodes, including virtual nodes.
-func NodesOf(c *Cluster) Source[*corev1.Node] { return SourceOf[*corev1.Node](c.Kube.CoreV1().Nodes()) }
+func NodeSource(c *Cluster) Source[*corev1.Node] {
+	return NewSource[*corev1.Node](c.Kube.CoreV1().Nodes())
+}
 
 // leaseSource returns a Source of the Leases in Spillway's system namespace.
 func leaseSource(c *Cluster) Source[*coordinationv1.Lease] {
-	return SourceOf[*coordinationv1.Lease](c.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace))
+	return NewSource[*coordinationv1.Lease](c.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace))
 }
 
 // Pointers returns a pointer to each element of items.

@@ -46,13 +46,13 @@ func (k *Controller) Run(t *testing.T) {
 	}
 	var group sync.WaitGroup
 	group.Go(func() {
-		_ = cluster.Follow(ctx, cluster.PeeringsOf(c), metav1.ListOptions{}, func(map[string]*v1alpha1.Peering) bool { poke(); return false })
+		_ = cluster.WatchUntil(ctx, cluster.PeeringSource(c), metav1.ListOptions{}, func(map[string]*v1alpha1.Peering) bool { poke(); return false })
 	})
 	group.Go(func() {
-		_ = cluster.Follow(ctx, secretsOf(c), metav1.ListOptions{}, func(map[string]*corev1.Secret) bool { poke(); return false })
+		_ = cluster.WatchUntil(ctx, secretsOf(c), metav1.ListOptions{}, func(map[string]*corev1.Secret) bool { poke(); return false })
 	})
 	group.Go(func() {
-		_ = cluster.Follow(ctx, cluster.PodsOf(c), metav1.ListOptions{}, func(map[string]*corev1.Pod) bool { poke(); return false })
+		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{}, func(map[string]*corev1.Pod) bool { poke(); return false })
 	})
 	group.Go(func() {
 		for {
@@ -283,5 +283,5 @@ func (k *Controller) clean(ctx context.Context, p *v1alpha1.Peering) error {
 }
 
 func secretsOf(c *cluster.Cluster) cluster.Source[*corev1.Secret] {
-	return cluster.SourceOf[*corev1.Secret](c.Kube.CoreV1().Secrets(metav1.NamespaceAll))
+	return cluster.NewSource[*corev1.Secret](c.Kube.CoreV1().Secrets(metav1.NamespaceAll))
 }

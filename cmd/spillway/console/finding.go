@@ -14,19 +14,19 @@ const (
 
 // Finding is the result of one preflight check.
 type Finding struct {
-	Check string `json:"check"`
-	Level string `json:"level"`
-	What  string `json:"what"`
-	Do    string `json:"do,omitempty"`
+	Check   string `json:"check"`
+	Level   string `json:"level"`
+	Message string `json:"what"`
+	Action  string `json:"do,omitempty"`
 }
 
 // String returns the message followed by the action.
 func (f Finding) String() string {
-	return strings.TrimSpace(Sentence(f.What) + " " + Sentence(f.Do))
+	return strings.TrimSpace(Sentence(f.Message) + " " + Sentence(f.Action))
 }
 
 // Pass returns a Finding with LevelOK.
-func Good(check, format string, args ...any) Finding {
+func Pass(check, format string, args ...any) Finding {
 	return Finding{check, LevelOK, fmt.Sprintf(format, args...), ""}
 }
 
@@ -36,6 +36,6 @@ func Warn(check, action, format string, args ...any) Finding {
 }
 
 // Fail returns a Finding with LevelProblem.
-func Stop(check, action, format string, args ...any) Finding {
+func Fail(check, action, format string, args ...any) Finding {
 	return Finding{check, LevelProblem, fmt.Sprintf(format, args...), action}
 }

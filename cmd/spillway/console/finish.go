@@ -24,39 +24,39 @@ func AsFailure(err error) error {
 // commandResult is the object that a command prints with -o json or yaml.
 type commandResult interface {
 	// Ended records the steps and the error of the command. failure is nil on success.
-	Ended(s *Steps, failure *Mishap)
+	Ended(s *Steps, failure *JSONError)
 }
 
 // JSONError is the form of an error in JSON and YAML output.
-type Mishap struct {
+type JSONError struct {
 	Message string `json:"message"`
 	Action  string `json:"action,omitempty"`
 }
 
 // NewJSONError converts err to a JSONError.
-func MishapOf(err error) *Mishap {
+func NewJSONError(err error) *JSONError {
 	var p *Problem
 	if errors.As(err, &p) {
-		return &Mishap{Message: Sentence(p.What), Action: Sentence(p.Do)}
+		return &JSONError{Message: Sentence(p.Message), Action: Sentence(p.Action)}
 	}
-	return &Mishap{Message: Sentence(err.Error())}
+	return &JSONError{Message: Sentence(err.Error())}
 }
 
 // PrintFailure prints the error of a command that has printed no result. It uses the keys that all results share.
 func PrintFailure(w io.Writer, format, command string, err error) error {
 	return Print(w, format, struct {
-		Command string  `json:"command"`
-		OK      bool    `json:"ok"`
-		Error   *Mishap `json:"error"`
-	}{command, false, MishapOf(err)})
+		Command string     `json:"command"`
+		OK      bool       `json:"ok"`
+		Error   *JSONError `json:"error"`
+	}{command, false, NewJSONError(err)})
 }
 
 // Finish completes result, prints it if format is set, and returns err as a Failure.
 func Finish(t Terminal, s *Steps, format string, result commandResult, err error) error {
 	s.Clear()
-	var failure *Mishap
+	var failure *JSONError
 	if err != nil {
-		failure = MishapOf(err)
+		failure = NewJSONError(err)
 	}
 	result.Ended(s, failure)
 	if format != "" {
@@ -77,8 +77,8 @@ func FinishChange(t Terminal, s *Steps, format string, result commandResult, err
 	case errors.As(err, &p) && p.isUsage:
 		return Finish(t, s, "", result, err)
 	case p == nil:
-		p = &Problem{What: err.Error(), Cause: err}
+		p = &Problem{Message: err.Error(), Cause: err}
 	}
 	_ = Finish(t, s, format, result, err) // returns err, which is wrapped below
-	return AsFailure(&Problem{What: p.What, Do: strings.TrimSpace(Sentence(p.Do) + " " + s.changeSummary()), Cause: err})
+	return AsFailure(&Problem{Message: p.Message, Action: strings.TrimSpace(Sentence(p.Action) + " " + s.changeSummary()), Cause: err})
 }

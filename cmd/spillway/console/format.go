@@ -9,7 +9,7 @@ import (
 )
 
 // JoinMessages joins the first three messages with semicolons and counts the rest.
-func InShort(messages []string) string {
+func JoinMessages(messages []string) string {
 	if len(messages) > 3 {
 		return strings.Join(messages[:3], "; ") + fmt.Sprintf(" and %d more", len(messages)-3)
 	}
@@ -25,7 +25,7 @@ func TimeOf(t metav1.Time) *time.Time {
 }
 
 // JoinNames joins the first limit names with commas and counts the rest.
-func Shortened(names []string, limit int) string {
+func JoinNames(names []string, limit int) string {
 	if len(names) > limit {
 		return strings.Join(names[:limit], ", ") + fmt.Sprintf(" and %d more", len(names)-limit)
 	}

@@ -33,13 +33,13 @@ type Terminal struct {
 // Output is a writer that escapes terminal control characters.
 type Output struct {
 	io.Writer
-	Used  bool // whether anything was written
-	Exact bool // the output is machine-readable and is not escaped
+	Written bool // whether anything was written
+	Raw     bool // the output is machine-readable and is not escaped
 }
 
 func (o *Output) Write(p []byte) (int, error) {
-	o.Used = o.Used || len(p) > 0
-	if o.Exact {
+	o.Written = o.Written || len(p) > 0
+	if o.Raw {
 		return o.Writer.Write(p)
 	}
 	_, err := o.Writer.Write([]byte(escape(string(p))))
@@ -195,7 +195,7 @@ func (s *Steps) record(step Step) {
 }
 
 // DeferNote prints a note after the current step has finished.
-func (s *Steps) Below(format string, args ...any) {
+func (s *Steps) DeferNote(format string, args ...any) {
 	s.pendingNotes = append(s.pendingNotes, fmt.Sprintf(format, args...))
 }
 
@@ -240,7 +240,7 @@ func (s *Steps) Clear() {
 }
 
 // Elapsed returns the time since the command started.
-func (s *Steps) Took() time.Duration { return time.Since(s.started) }
+func (s *Steps) Elapsed() time.Duration { return time.Since(s.started) }
 
 // changeSummary tells the user in which state a failed command left the clusters.
 func (s *Steps) changeSummary() string {
@@ -251,7 +251,7 @@ func (s *Steps) changeSummary() string {
 }
 
 // PhaseProgress is like Progress, but bypasses the rate limit when a new phase starts.
-func (s *Steps) Stage(newPhase bool, text string) {
+func (s *Steps) PhaseProgress(newPhase bool, text string) {
 	if newPhase {
 		s.lastProgressTime = time.Time{}
 	}
@@ -266,7 +266,7 @@ const (
 )
 
 // WriteResult returns Updated if the object existed before the write, and Created otherwise.
-func Verdict(existed bool) string {
+func WriteResult(existed bool) string {
 	if existed {
 		return Updated
 	}

@@ -7,8 +7,8 @@ import (
 
 // Problem is a user-facing error: what is wrong, and what to do about it.
 type Problem struct {
-	What    string
-	Do      string
+	Message string
+	Action  string
 	isUsage bool  // whether the command line is invalid
 	Cause   error // may be nil
 }
@@ -16,22 +16,22 @@ type Problem struct {
 // Error returns the message followed by the action.
 func (p *Problem) Error() string {
 	switch {
-	case p.Do == "":
-		return Sentence(p.What)
-	case strings.Contains(p.What, "\n"): // a multi-line list
-		return p.What + "\n" + Sentence(p.Do)
+	case p.Action == "":
+		return Sentence(p.Message)
+	case strings.Contains(p.Message, "\n"): // a multi-line list
+		return p.Message + "\n" + Sentence(p.Action)
 	}
-	return Sentence(p.What) + " " + Sentence(p.Do)
+	return Sentence(p.Message) + " " + Sentence(p.Action)
 }
 
 func (p *Problem) Unwrap() error { return p.Cause }
 
 // Problemf returns a Problem with the given action and formatted message.
 func Problemf(action, format string, args ...any) *Problem {
-	return &Problem{What: fmt.Sprintf(format, args...), Do: action}
+	return &Problem{Message: fmt.Sprintf(format, args...), Action: action}
 }
 
 // Usagef is Problemf for an invalid command line.
 func Usagef(action, format string, args ...any) *Problem {
-	return &Problem{What: fmt.Sprintf(format, args...), Do: action, isUsage: true}
+	return &Problem{Message: fmt.Sprintf(format, args...), Action: action, isUsage: true}
 }

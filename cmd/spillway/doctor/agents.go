@@ -50,7 +50,7 @@ func (a *agents) introduce(ctx context.Context) {
 	case apierrors.IsForbidden(err):
 		a.why = fmt.Sprintf("you may not create serviceaccounts/token for %s in namespace %s", report.Reader, cluster.NodeNamespace)
 	default:
-		a.why = fmt.Sprintf("there is no token for ServiceAccount %s/%s: %s", cluster.NodeNamespace, report.Reader, cluster.ServerWords(err))
+		a.why = fmt.Sprintf("there is no token for ServiceAccount %s/%s: %s", cluster.NodeNamespace, report.Reader, cluster.StatusMessage(err))
 	}
 }
 
@@ -116,5 +116,5 @@ func refusal(body []byte, err error) string {
 	if json.Unmarshal(body, &status) == nil && status.Message != "" {
 		return status.Message
 	}
-	return cluster.ServerWords(err)
+	return cluster.StatusMessage(err)
 }

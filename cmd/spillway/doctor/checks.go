@@ -186,7 +186,7 @@ func checkAgents(in inspection) finding {
 		if len(silent) > 0 {
 			return broken(fmt.Sprintf("Look at the DaemonSet: %s. The API server must reach TCP %d of the nodes, and you "+
 				"need the right to get nodes/proxy.",
-				s.ref().Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), cluster.AgentPort), "%s: no answer from the agent of %s", s.context, console.InShort(silent))
+				s.ref().Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), cluster.AgentPort), "%s: no answer from the agent of %s", s.context, console.JoinMessages(silent))
 		}
 	}
 	if away > 0 {
@@ -208,7 +208,7 @@ func checkKernels(in inspection) finding {
 				words = append(slices.Clone(words), n.report.Tunnel.LastError)
 			}
 			if len(words) > 0 {
-				return broken(agentRemedy(s.flags, n), "%s, node %s: %s", s.context, n.name, console.InShort(words))
+				return broken(agentRemedy(s.flags, n), "%s, node %s: %s", s.context, n.name, console.JoinMessages(words))
 			}
 			if len(n.report.Slots) > 0 {
 				kind := "WireGuard in the agent"

@@ -31,14 +31,14 @@ type doctorWish struct {
 
 // Diagnosis is what doctor prints.
 type Diagnosis struct {
-	Command string          `json:"command"`
-	OK      bool            `json:"ok"`
-	Local   *cluster.Side   `json:"local,omitempty"`
-	Remote  *cluster.Side   `json:"remote,omitempty"`
-	Hops    []hop           `json:"hops"`
-	Failed  *hop            `json:"failed,omitempty"` // the first that failed
-	Error   *console.Mishap `json:"error,omitempty"`  // why the path could not be walked
-	Seconds float64         `json:"seconds"`
+	Command string             `json:"command"`
+	OK      bool               `json:"ok"`
+	Local   *cluster.Side      `json:"local,omitempty"`
+	Remote  *cluster.Side      `json:"remote,omitempty"`
+	Hops    []hop              `json:"hops"`
+	Failed  *hop               `json:"failed,omitempty"` // the first that failed
+	Error   *console.JSONError `json:"error,omitempty"`  // why the path could not be walked
+	Seconds float64            `json:"seconds"`
 }
 
 func Command(term console.Terminal) *cobra.Command {
@@ -90,7 +90,7 @@ func (w *doctorWish) complete() error {
 		return console.Usagef("Give a time like 60s or 2m.", "--timeout %s is not a time to wait", w.timeout)
 	}
 	w.remoteGiven = w.remote != cluster.KubeconfigRef{}
-	w.remote = cluster.RemoteAccess(w.local, w.remote)
+	w.remote = cluster.RemoteRef(w.local, w.remote)
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
 
@@ -131,8 +131,8 @@ func runDoctor(ctx context.Context, term console.Terminal, wish doctorWish) erro
 }
 
 // Ended adds how the command went. That a hop fails is no error of its own.
-func (d *Diagnosis) Ended(s *console.Steps, bad *console.Mishap) {
-	if d.OK, d.Seconds = bad == nil, console.Seconds(s.Took()); d.Failed == nil {
+func (d *Diagnosis) Ended(s *console.Steps, bad *console.JSONError) {
+	if d.OK, d.Seconds = bad == nil, console.Seconds(s.Elapsed()); d.Failed == nil {
 		d.Error = bad
 	}
 }
@@ -208,16 +208,16 @@ func (d *doctorRun) find(ctx context.Context) error {
 		if c == nil {
 			continue
 		}
-		if err := cluster.Reach(ctx, c); err != nil {
+		if err := cluster.Probe(ctx, c); err != nil {
 			return err
 		}
-		if err := cluster.Identify(ctx, c); err != nil {
+		if err := cluster.ReadID(ctx, c); err != nil {
 			return err
 		}
 	}
 	list, err := d.home.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return cluster.Explain(d.home, "list Peerings", err)
+		return cluster.WrapError(d.home, "list Peerings", err)
 	}
 	if len(list.Items) == 0 {
 		return console.Problemf(peerings.HowToPeer(d.home.Ref()), "%s is not peered with any cluster", d.home.Title())
@@ -227,7 +227,7 @@ func (d *doctorRun) find(ctx context.Context) error {
 	}
 	there, err := d.remote.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return cluster.Explain(d.remote, "list Peerings", err)
+		return cluster.WrapError(d.remote, "list Peerings", err)
 	}
 	for i := range there.Items {
 		if there.Items[i].Spec.ClusterID == d.home.ID {

@@ -15,8 +15,8 @@ import (
 // inspection is everything that the checks look at. Plain values.
 type inspection struct {
 	now   time.Time
-	sides []sideView   // the local one first; the other one only if it was looked at
-	pods  *bench.Trips // nil: not asked for
+	sides []sideView          // the local one first; the other one only if it was looked at
+	pods  *bench.Connectivity // nil: not asked for
 }
 
 func (s sideView) ref() cluster.KubeconfigRef { return s.flags.WithContext(s.context) }

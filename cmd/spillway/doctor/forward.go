@@ -66,7 +66,7 @@ func (s sideView) dropPolicies() []dropPolicy {
 
 // losesForwardedPackets reports whether probes or test pods fail to reach pods.
 func (in inspection) losesForwardedPackets() bool {
-	if in.pods != nil && (in.pods.There != "" || in.pods.Back != "") {
+	if in.pods != nil && (in.pods.OutboundError != "" || in.pods.InboundError != "") {
 		return true
 	}
 	return slices.ContainsFunc(in.sides, func(s sideView) bool {

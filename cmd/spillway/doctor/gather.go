@@ -29,7 +29,7 @@ const (
 // gather fills in everything but the Peering. What the user may not read is left out.
 func (s *sideView) gather(ctx context.Context, a *agents) error {
 	c := a.cluster
-	alive, why, err := cluster.Alive(ctx, c, false)
+	alive, why, err := cluster.ControllerAlive(ctx, c, false)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (s *sideView) gather(ctx context.Context, a *agents) error {
 	}
 	list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return cluster.Explain(c, "list nodes", err)
+		return cluster.WrapError(c, "list nodes", err)
 	}
 	s.nodes = nil
 	for i := range list.Items {
@@ -56,7 +56,7 @@ func (s *sideView) gather(ctx context.Context, a *agents) error {
 }
 
 func viewNode(n *corev1.Node) nodeView {
-	v := nodeView{name: n.Name, kernel: n.Status.NodeInfo.KernelVersion, ready: cluster.NodeReady(n)}
+	v := nodeView{name: n.Name, kernel: n.Status.NodeInfo.KernelVersion, ready: cluster.IsNodeReady(n)}
 	_, v.gateway = n.Labels[v1alpha1.LabelGateway]
 	return v
 }
@@ -163,21 +163,21 @@ func lookUp(ctx context.Context, name string) string {
 }
 
 // tryPods makes a pod here and one in the peer and lets each reach the other.
-func (d *doctorRun) tryPods(ctx context.Context) *bench.Trips {
+func (d *doctorRun) tryPods(ctx context.Context) *bench.Connectivity {
 	home, peering := d.home, d.atHome
 	if peering.Spec.Borrow == nil {
 		if d.atRemote == nil || d.atRemote.Spec.Borrow == nil {
-			return &bench.Trips{Err: "this cluster borrows nothing from the peer, so no pod of it can run there; try it from the other cluster"}
+			return &bench.Connectivity{SetupError: "this cluster borrows nothing from the peer, so no pod of it can run there; try it from the other cluster"}
 		}
 		home, peering = d.remote, d.atRemote // the consumer is the other one
 	}
-	b, err := bench.NewBed(ctx, home, peering, d.wish.image, d.steps)
+	b, err := bench.NewFixture(ctx, home, peering, d.wish.image, d.steps)
 	if err != nil {
-		return &bench.Trips{Err: err.Error()}
+		return &bench.Connectivity{SetupError: err.Error()}
 	}
-	trips := b.BothWays(ctx)
-	if err := b.Clear(ctx); err != nil && trips.Err == "" {
-		trips.Err = err.Error()
+	trips := b.CheckConnectivity(ctx)
+	if err := b.Cleanup(ctx); err != nil && trips.SetupError == "" {
+		trips.SetupError = err.Error()
 	}
 	return trips
 }

@@ -235,7 +235,7 @@ func checkRoutes(in inspection) finding {
 			case len(t.Missing) > 0:
 				return broken("The agent puts it back within seconds. If it goes again, something else on that node takes it away (a network manager, another CNI, a "+
 					"firewall service): let that leave Spillway's devices, tables and routes alone.",
-					"%s: node %s lacks %s", s.context, n.name, console.InShort(t.Missing))
+					"%s: node %s lacks %s", s.context, n.name, console.JoinMessages(t.Missing))
 			case len(t.LeftOut) > 0:
 				out := t.LeftOut[0]
 				return broken(fmt.Sprintf("Correct the entry with as: %s in spec.tunnel.aliases of the Peering %s, or take it away: another range is found then.",
@@ -329,10 +329,10 @@ func checkSamples(in inspection) finding {
 			case of > 0 && len(bad) == of:
 				return broken("The way from that node to its gateway is broken: let UDP 5380 (vxlan) pass between the nodes of that cluster: security group, host "+
 					"firewall, network policy of the CNI.",
-					"%s: node %s reaches no node of the peer (%s)", s.context, n.name, console.InShort(bad))
+					"%s: node %s reaches no node of the peer (%s)", s.context, n.name, console.JoinMessages(bad))
 			case len(bad) > 0:
 				return broken("The way from the peer's gateway to that node is broken: let UDP 5380 (vxlan) pass between the nodes of the peer.",
-					"%s: node %s does not reach node %s of the peer", s.context, n.name, console.InShort(bad))
+					"%s: node %s does not reach node %s of the peer", s.context, n.name, console.JoinMessages(bad))
 			}
 		}
 	}
@@ -347,12 +347,12 @@ func checkPods(in inspection) finding {
 	switch p := in.pods; {
 	case p == nil:
 		return skipped("--pods tries it with two small pods")
-	case p.Err != "":
-		return broken("Solve the problem in the message, or leave --pods out.", "the pods could not be made: %s", p.Err)
-	case p.There != "":
-		return broken(policy, "a pod of the consumer does not reach one at the provider: %s", p.There)
-	case p.Back != "":
-		return broken(policy, "a pod at the provider does not reach one of the consumer: %s", p.Back)
+	case p.SetupError != "":
+		return broken("Solve the problem in the message, or leave --pods out.", "the pods could not be made: %s", p.SetupError)
+	case p.OutboundError != "":
+		return broken(policy, "a pod of the consumer does not reach one at the provider: %s", p.OutboundError)
+	case p.InboundError != "":
+		return broken(policy, "a pod at the provider does not reach one of the consumer: %s", p.InboundError)
 	}
-	return fine("both ways, %s there and back", console.Milliseconds(time.Duration(in.pods.ThereRTTMicro)*time.Microsecond))
+	return fine("both ways, %s there and back", console.Milliseconds(time.Duration(in.pods.OutboundRTTMicros)*time.Microsecond))
 }

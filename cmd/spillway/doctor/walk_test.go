@@ -117,7 +117,7 @@ func sick() map[string]func(*inspection) {
 			in.sides[home].nodes[1].report.Tunnel.Missing = []string{"ip route add 100.64.0.0/16 via 192.0.2.1 dev spillway-vx onlink table 5380 proto 83"}
 		},
 		"a range over our own nodes": func(in *inspection) {
-			in.sides[home].nodes[1].report.Tunnel.LeftOut = []report.LeftOut{{Peer: "cloud", Range: netip.MustParsePrefix("192.0.2.0/24"),
+			in.sides[home].nodes[1].report.Tunnel.LeftOut = []report.ExcludedCIDR{{Peer: "cloud", Range: netip.MustParsePrefix("192.0.2.0/24"),
 				Holds: netip.MustParseAddr("192.0.2.2")}}
 		},
 		"key of another": func(in *inspection) {
@@ -152,10 +152,10 @@ func sick() map[string]func(*inspection) {
 		"pod network":           func(in *inspection) { in.sides[cloud].obstacle.What = "Cilium leads packets past" },
 		"node cut off":          func(in *inspection) { s := in.sides[home].nodes[1].report.Samples; s[0].Up, s[1].Up = false, false },
 		"node of peer cut off":  func(in *inspection) { in.sides[home].nodes[1].report.Samples[1].Up = false },
-		"pods reach each other": func(in *inspection) { in.pods = &bench.Trips{ThereRTTMicro: 12900} },
-		"pods not made":         func(in *inspection) { in.pods = &bench.Trips{Err: "no image"} },
-		"pods: no way there":    func(in *inspection) { in.pods = &bench.Trips{There: "connect: i/o timeout"} },
-		"pods: no way back":     func(in *inspection) { in.pods = &bench.Trips{Back: "connect: i/o timeout"} },
+		"pods reach each other": func(in *inspection) { in.pods = &bench.Connectivity{OutboundRTTMicros: 12900} },
+		"pods not made":         func(in *inspection) { in.pods = &bench.Connectivity{SetupError: "no image"} },
+		"pods: no way there":    func(in *inspection) { in.pods = &bench.Connectivity{OutboundError: "connect: i/o timeout"} },
+		"pods: no way back":     func(in *inspection) { in.pods = &bench.Connectivity{InboundError: "connect: i/o timeout"} },
 	}
 }
 
@@ -176,8 +176,11 @@ func forwardPolicyCases() map[string]func(*inspection) {
 		"policy DROP on the only node":            func(in *inspection) { drop(in, 0); in.sides[1].nodes = in.sides[1].nodes[:1] },
 		"policy DROP on a worker":                 func(in *inspection) { drop(in, 1) },
 		"policy DROP on a worker, pods unreached": func(in *inspection) { drop(in, 1); unreached(in) },
-		"policy DROP on a worker, test pods fail": func(in *inspection) { drop(in, 1); in.pods = &bench.Trips{There: "connect: i/o timeout"} },
-		"pods unreached":                          unreached,
+		"policy DROP on a worker, test pods fail": func(in *inspection) {
+			drop(in, 1)
+			in.pods = &bench.Connectivity{OutboundError: "connect: i/o timeout"}
+		},
+		"pods unreached": unreached,
 	}
 }
 

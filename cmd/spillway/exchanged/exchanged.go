@@ -28,12 +28,12 @@ type Clusters struct {
 
 // Read finds them, as far as the user may know them.
 func Read(ctx context.Context, c *cluster.Cluster) (Clusters, error) {
-	if err := cluster.Identify(ctx, c); err != nil && !apierrors.IsForbidden(err) {
+	if err := cluster.ReadID(ctx, c); err != nil && !apierrors.IsForbidden(err) {
 		return Clusters{}, err
 	}
-	list, err := cluster.MayRead(c.Peerings.List(ctx, metav1.ListOptions{}))
+	list, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return Clusters{}, cluster.Explain(c, "list Peerings", err)
+		return Clusters{}, cluster.WrapError(c, "list Peerings", err)
 	}
 	if list == nil {
 		return Clusters{Own: c.ID, Unread: true}, nil

@@ -118,7 +118,7 @@ func (w *explainWish) complete(args []string) error {
 	if w.remoteGiven && w.kind == kindService {
 		return console.Usagef("To see the Service from the other cluster, name that with --context.", "--remote-context is for pods only")
 	}
-	w.remote = cluster.RemoteAccess(w.local, w.remote)
+	w.remote = cluster.RemoteRef(w.local, w.remote)
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
 

@@ -46,12 +46,12 @@ type podFacts struct {
 	virtual      []corev1.Node // all virtual nodes
 	idle         string        // why no controller works at home; empty: one does, or it may not be read
 	needs        []Need
-	follows      []Need           // what else is at the provider for the pod, although it does not name it
-	calls        []translate.Call // Services that pods in peers do not find
-	hidden       *peerings.Hidden // why they do not; nil if that is not known
-	events       []corev1.Event   // of the pod
-	volumes      volumes.Verdict  // zero also if the user may not read volumes
-	pvcWarnings  []corev1.Event   // of the PVCs of a pod that has not started
+	follows      []Need                 // what else is at the provider for the pod, although it does not name it
+	calls        []translate.ServiceRef // Services that pods in peers do not find
+	hidden       *peerings.Hidden       // why they do not; nil if that is not known
+	events       []corev1.Event         // of the pod
+	volumes      volumes.Verdict        // zero also if the user may not read volumes
+	pvcWarnings  []corev1.Event         // of the PVCs of a pod that has not started
 	twin         twinFacts
 	traffic      trafficReport
 }
@@ -102,7 +102,7 @@ func needsOf(spec *corev1.PodSpec) []Need {
 	add := func(kind, name string, optional bool) {
 		list = append(list, Need{Kind: kind, Name: name, Optional: optional, Home: presenceUnknown, Provider: presenceUnknown})
 	}
-	for _, r := range translate.Referred(spec) {
+	for _, r := range translate.ListReferences(spec) {
 		kind := KindConfigMap
 		if r.Secret {
 			kind = KindSecret
@@ -137,7 +137,7 @@ func (f podFacts) mayLeave() (allowed, known bool) {
 	if f.namespace == nil {
 		return false, false
 	}
-	return f.policies.Closed(f.namespace) == "", true
+	return f.policies.ClosedReason(f.namespace) == "", true
 }
 
 // whyClosed says why no pod of the namespace may leave; empty when pods may.
@@ -145,7 +145,7 @@ func (f podFacts) whyClosed() string {
 	if _, labelled := f.namespace.Labels[v1alpha1.LabelOffload]; f.policies.Len() == 0 && !labelled {
 		return fmt.Sprintf("namespace %s does not allow it (no label %s=%s, no OffloadPolicy)", f.namespace.Name, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
 	}
-	return f.policies.Closed(f.namespace)
+	return f.policies.ClosedReason(f.namespace)
 }
 
 // verdict is what the policies say about the pod where it is; the zero value for a pod that is not on a virtual node, or whose
@@ -155,21 +155,21 @@ func (f podFacts) verdict() policy.Verdict {
 	if name == "" || f.namespace == nil || f.node == nil {
 		return policy.Verdict{}
 	}
-	return f.policies.Judge(f.namespace, f.pod, policy.Place{Peer: name, Labels: f.node.Labels})
+	return f.policies.Evaluate(f.namespace, f.pod, policy.VirtualNode{Peer: name, Labels: f.node.Labels})
 }
 
 // course is where a Migration sends the pod; false when none does, a policy keeps it at home, or a data residency rule
 // excludes that place.
-func (f podFacts) course() (policy.Course, bool) {
+func (f podFacts) course() (policy.MigrationPlacement, bool) {
 	if p := f.policies.For(f.pod.Labels); p != nil && p.Spec.When == v1alpha1.OffloadNever {
-		return policy.Course{}, false
+		return policy.MigrationPlacement{}, false
 	}
-	c, ok := f.policies.Course(f.pod)
+	c, ok := f.policies.MigrationPlacement(f.pod)
 	return c, ok && f.policies.Excluded(c.Place) == ""
 }
 
 // keptBy says what keptHome says, of a Migration.
-func (f podFacts) keptBy(c policy.Course) string {
+func (f podFacts) keptBy(c policy.MigrationPlacement) string {
 	known := slices.ContainsFunc(f.virtual, func(n corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] == c.Place })
 	switch {
 	case c.Divided:
@@ -204,8 +204,8 @@ func (f podFacts) keptHome() string {
 		return fmt.Sprintf("OffloadPolicy %s keeps it at home", p.Name)
 	}
 	for i := range f.virtual {
-		place := policy.Place{Peer: f.virtual[i].Labels[v1alpha1.LabelPeer], Labels: f.virtual[i].Labels}
-		if f.policies.Judge(f.namespace, f.pod, place).Refusal == "" {
+		place := policy.VirtualNode{Peer: f.virtual[i].Labels[v1alpha1.LabelPeer], Labels: f.virtual[i].Labels}
+		if f.policies.Evaluate(f.namespace, f.pod, place).Refusal == "" {
 			return ""
 		}
 	}

@@ -21,9 +21,9 @@ func (f *podFacts) gatherFollows(ctx context.Context, c *cluster.Cluster) error 
 	if f.peerName() == "" {
 		return nil
 	}
-	services, err := cluster.MayRead(c.Kube.CoreV1().Services(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
+	services, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Services(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return cluster.Explain(c, "list the Services of namespace "+f.pod.Namespace, err)
+		return cluster.WrapError(c, "list the Services of namespace "+f.pod.Namespace, err)
 	}
 	if services != nil {
 		f.follows = servicesOf(f.pod, services.Items)

@@ -33,7 +33,7 @@ func openHome(ctx context.Context, wish explainWish) (raw *clientcmdapi.Config, 
 	if home, err = cluster.OpenContext(raw, wish.local, "cluster"); err != nil {
 		return nil, nil, "", err
 	}
-	return raw, home, cmp.Or(wish.namespace, raw.Contexts[home.Context].Namespace, metav1.NamespaceDefault), cluster.Reach(ctx, home)
+	return raw, home, cmp.Or(wish.namespace, raw.Contexts[home.Context].Namespace, metav1.NamespaceDefault), cluster.Probe(ctx, home)
 }
 
 // gatherPod reads everything about the pod of wish.
@@ -68,9 +68,9 @@ func readPod(ctx context.Context, c *cluster.Cluster, namespace, name string) (*
 		return pod, nil
 	}
 	if !apierrors.IsNotFound(err) {
-		return nil, cluster.Explain(c, fmt.Sprintf("read pod %s/%s", namespace, name), err)
+		return nil, cluster.WrapError(c, fmt.Sprintf("read pod %s/%s", namespace, name), err)
 	}
-	elsewhere, err := cluster.ReadPods(ctx, c, cluster.Named(name))
+	elsewhere, err := cluster.ListPods(ctx, c, cluster.ByName(name))
 	if err != nil {
 		return nil, err
 	}
@@ -115,21 +115,21 @@ func meant(kind, name string, elsewhere, beside []string) string {
 
 // gatherHome reads what the pod's own cluster knows of it.
 func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err error) {
-	if f.namespace, err = cluster.MayRead(c.Kube.CoreV1().Namespaces().Get(ctx, f.pod.Namespace, metav1.GetOptions{})); err != nil {
-		return cluster.Explain(c, "read namespace "+f.pod.Namespace, err)
+	if f.namespace, err = cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().Get(ctx, f.pod.Namespace, metav1.GetOptions{})); err != nil {
+		return cluster.WrapError(c, "read namespace "+f.pod.Namespace, err)
 	}
 	if f.pod.Spec.NodeName != "" {
-		f.node, err = cluster.MayRead(c.Kube.CoreV1().Nodes().Get(ctx, f.pod.Spec.NodeName, metav1.GetOptions{}))
+		f.node, err = cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().Get(ctx, f.pod.Spec.NodeName, metav1.GetOptions{}))
 		if f.nodeGone = apierrors.IsNotFound(err); f.nodeGone {
 			f.node, err = nil, nil
 		}
 		if err != nil {
-			return cluster.Explain(c, "read node "+f.pod.Spec.NodeName, err)
+			return cluster.WrapError(c, "read node "+f.pod.Spec.NodeName, err)
 		}
 	}
-	nodes, err := cluster.MayRead(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer}))
+	nodes, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer}))
 	if err != nil {
-		return cluster.Explain(c, "list the virtual nodes", err)
+		return cluster.WrapError(c, "list the virtual nodes", err)
 	}
 	if nodes != nil {
 		f.virtual = nodes.Items
@@ -160,9 +160,9 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 
 // gatherPolicies reads the OffloadPolicies and Migrations of the pod's namespace. A cluster that does not know the kinds has none.
 func (f *podFacts) gatherPolicies(ctx context.Context, c *cluster.Cluster) error {
-	list, err := cluster.MayRead(c.Policies(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
+	list, err := cluster.IgnoreForbidden(c.Policies(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "list OffloadPolicies", err)
+		return cluster.WrapError(c, "list OffloadPolicies", err)
 	}
 	var policies []*v1alpha1.OffloadPolicy
 	if list != nil {
@@ -170,9 +170,9 @@ func (f *podFacts) gatherPolicies(ctx context.Context, c *cluster.Cluster) error
 			policies = append(policies, &list.Items[i])
 		}
 	}
-	moving, err := cluster.MayRead(c.Migrations(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
+	moving, err := cluster.IgnoreForbidden(c.Migrations(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "list Migrations", err)
+		return cluster.WrapError(c, "list Migrations", err)
 	}
 	var migrations []*v1alpha1.Migration
 	if moving != nil {
@@ -186,9 +186,9 @@ func (f *podFacts) gatherPolicies(ctx context.Context, c *cluster.Cluster) error
 
 // gatherPeerings reads the Peerings that borrow, that of the pod's node among them, and whether the controller works.
 func (f *podFacts) gatherPeerings(ctx context.Context, c *cluster.Cluster) error {
-	list, err := cluster.MayRead(c.Peerings.List(ctx, metav1.ListOptions{}))
+	list, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return cluster.Explain(c, "list Peerings", err)
+		return cluster.WrapError(c, "list Peerings", err)
 	}
 	if f.peeringsRead = list != nil; f.peeringsRead {
 		for i := range list.Items {
@@ -200,7 +200,7 @@ func (f *podFacts) gatherPeerings(ctx context.Context, c *cluster.Cluster) error
 	if name := f.peerName(); name != "" {
 		f.peering = peerings.Find(f.borrowing, name)
 	}
-	alive, why, err := cluster.Alive(ctx, c, false)
+	alive, why, err := cluster.ControllerAlive(ctx, c, false)
 	if err == nil && !alive {
 		f.idle = why
 	}
@@ -209,11 +209,11 @@ func (f *podFacts) gatherPeerings(ctx context.Context, c *cluster.Cluster) error
 
 // eventsOf lists the Events of a pod. None if they may not be read.
 func eventsOf(ctx context.Context, c *cluster.Cluster, pod *corev1.Pod) ([]corev1.Event, error) {
-	list, err := cluster.MayRead(c.Kube.CoreV1().Events(pod.Namespace).List(ctx, metav1.ListOptions{
+	list, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(pod.Namespace).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.OneTermEqualSelector("involvedObject.uid", string(pod.UID)).String(),
 	}))
 	if err != nil {
-		return nil, cluster.Explain(c, "list the events of pod "+pod.Name, err)
+		return nil, cluster.WrapError(c, "list the events of pod "+pod.Name, err)
 	}
 	if list == nil {
 		return nil, nil
@@ -267,10 +267,10 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 	case f.peering == nil:
 		return console.Problemf("", "no Peering of this cluster says which cluster the provider is")
 	}
-	if err := cluster.Reach(ctx, c); err != nil {
+	if err := cluster.Probe(ctx, c); err != nil {
 		return err
 	}
-	if err := cluster.Both(home, c, func(c *cluster.Cluster) error { return cluster.Identify(ctx, c) }); err != nil {
+	if err := cluster.ForBoth(home, c, func(c *cluster.Cluster) error { return cluster.ReadID(ctx, c) }); err != nil {
 		return err
 	}
 	if c.ID != f.peering.Spec.ClusterID {
@@ -278,7 +278,7 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 	}
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return cluster.Explain(c, "list Peerings", err)
+		return cluster.WrapError(c, "list Peerings", err)
 	}
 	i := slices.IndexFunc(list.Items, func(p v1alpha1.Peering) bool { return p.Spec.ClusterID == home.ID })
 	if i < 0 {
@@ -301,7 +301,7 @@ func (f *podFacts) gatherTwinPod(ctx context.Context, c *cluster.Cluster, origin
 		return nil
 	}
 	if err != nil {
-		return cluster.Explain(c, fmt.Sprintf("read pod %s/%s", f.twin.namespace, f.pod.Name), err)
+		return cluster.WrapError(c, fmt.Sprintf("read pod %s/%s", f.twin.namespace, f.pod.Name), err)
 	}
 	if pod.Labels[v1alpha1.LabelOrigin] != origin || pod.Annotations[v1alpha1.AnnotationOriginUID] != string(f.pod.UID) {
 		f.twin.foreign = true

@@ -29,7 +29,7 @@ func (f *podFacts) gatherCalls(ctx context.Context, c *cluster.Cluster) error {
 	}
 	hidden, err := peerings.HiddenServices(ctx, c, peerings.TargetsOf(f.borrowing, f.virtual, f.runsOrMayRun))
 	if err != nil {
-		return cluster.Explain(c, "list the Services of other namespaces", err)
+		return cluster.WrapError(c, "list the Services of other namespaces", err)
 	}
 	if hidden == nil {
 		return nil
@@ -41,19 +41,19 @@ func (f *podFacts) gatherCalls(ctx context.Context, c *cluster.Cluster) error {
 			data[name] = o.Data
 		}
 	}
-	f.calls, f.hidden = translate.Calls(f.pod.Namespace, &f.pod.Spec, data, hidden.Has), hidden
+	f.calls, f.hidden = translate.ServiceRefs(f.pod.Namespace, &f.pod.Spec, data, hidden.Has), hidden
 	return nil
 }
 
 // runsOrMayRun reports whether the pod is in a peer or, if it is in none, may go there.
-func (f podFacts) runsOrMayRun(at policy.Place) bool {
+func (f podFacts) runsOrMayRun(at policy.VirtualNode) bool {
 	if name := f.peerName(); name != "" || f.namespace == nil {
 		return name == at.Peer
 	}
-	return f.policies.Judge(f.namespace, f.pod, at).Refusal == ""
+	return f.policies.Evaluate(f.namespace, f.pod, at).Refusal == ""
 }
 
-func (f podFacts) missed(call translate.Call) missed {
+func (f podFacts) missed(call translate.ServiceRef) missed {
 	m := missed{Service: call.Service, Namespace: call.Namespace, Where: call.Where}
 	if f.hidden != nil {
 		m.Why = f.hidden.Why(call.Namespace)

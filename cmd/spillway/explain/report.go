@@ -148,7 +148,7 @@ func whereIs(f podFacts) whereabouts {
 	if p := f.policies.For(f.pod.Labels); p != nil {
 		w.Policy, w.PolicyWhen = p.Name, string(p.Spec.When)
 	}
-	w.Unreadable = f.policies.Unread(f.pod.Labels)
+	w.Unreadable = f.policies.UnreadablePolicies(f.pod.Labels)
 	if c, ok := f.course(); ok {
 		w.Migration, w.MigrationAt, w.Share = c.Migration.Name, string(c.Migration.Status.Phase), c.Migration.Status.Share
 	}

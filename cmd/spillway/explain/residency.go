@@ -52,10 +52,10 @@ func (f podFacts) exclusions() (messages []string, others bool) {
 	}
 	unrestricted := f.policies.Restrict(f.namespace, nil, nil)
 	for i := range f.virtual {
-		at := policy.Place{Peer: f.virtual[i].Labels[v1alpha1.LabelPeer], Labels: f.virtual[i].Labels}
+		at := policy.VirtualNode{Peer: f.virtual[i].Labels[v1alpha1.LabelPeer], Labels: f.virtual[i].Labels}
 		why := f.policies.Excluded(at.Peer)
 		switch {
-		case unrestricted.Judge(f.namespace, f.pod, at).Refusal != "":
+		case unrestricted.Evaluate(f.namespace, f.pod, at).Refusal != "":
 		case why == "":
 			others = true
 		case len(messages) == 0 || messages[len(messages)-1] != why: // an invalid selector has one message for all peers

@@ -67,7 +67,7 @@ func (f serviceFacts) shares() []peerShare {
 		case !f.exchangedWith(p):
 			s.Says = "does not get it: its Peering does not list the namespace " + f.namespace + " in spec.services"
 			s.next = f.howToExchange(p)
-		case !clusterset.MayReach(to, p.Name):
+		case !clusterset.IsExportedTo(to, p.Name):
 			s.Says = "does not get it: the annotation " + v1alpha1.AnnotationExportTo + " of the ServiceExport names only " + to
 			known := slices.DeleteFunc(strings.Split(strings.ReplaceAll(to, " ", ""), ","), func(name string) bool { return peerings.Find(f.clusters.Peerings, name) == nil })
 			s.next = "To export it to " + p.Name + ", too: " + f.howToExport() + " --to " + strings.Join(append(known, p.Name), ",")
@@ -168,7 +168,7 @@ func (f serviceFacts) warnings() []clusterset.Warning {
 	}
 	imported := clusterset.Import{Spec: f.imported.Spec}
 	for _, s := range f.endpoints {
-		imported.Slices = append(imported.Slices, clusterset.SliceFrom{
+		imported.Slices = append(imported.Slices, clusterset.ClusterSlice{
 			Cluster: s.Labels[mcs.LabelSourceCluster], Slice: clusterset.Slice{Ports: s.Ports, Endpoints: s.Endpoints},
 		})
 	}
@@ -190,7 +190,7 @@ func (f serviceFacts) implied() bool {
 
 // exchangedWith says whether Services of the namespace are exchanged by a Peering.
 func (f serviceFacts) exchangedWith(p *v1alpha1.Peering) bool {
-	return p.Spec.Services != nil && clusterset.Exchanged(p.Spec.Services.Namespaces, f.namespace)
+	return p.Spec.Services != nil && clusterset.IncludesNamespace(p.Spec.Services.Namespaces, f.namespace)
 }
 
 // answer is what an import has from one cluster.
@@ -226,7 +226,7 @@ func (f serviceFacts) answering() []answer {
 			case clusterset.PortsDropped(f.imported.Spec, s.Ports):
 				dropped = true
 			default:
-				a.Ready += clusterset.Ready([]*discoveryv1.EndpointSlice{s})
+				a.Ready += clusterset.CountReady([]*discoveryv1.EndpointSlice{s})
 			}
 		}
 		switch {

@@ -48,10 +48,10 @@ func gatherService(ctx context.Context, wish explainWish) (serviceFacts, error) 
 	}
 	f.contexts = contextsOf(raw, f.clusters.Peerings)
 	f.traffic = f.checkTraffic(ctx, home)
-	if d := cluster.Controller(ctx, home); d != nil && !exchanges(&d.Spec.Template.Spec) {
+	if d := cluster.ControllerDeployment(ctx, home); d != nil && !exchanges(&d.Spec.Template.Spec) {
 		f.off = true
 	}
-	alive, why, err := cluster.Alive(ctx, home, false)
+	alive, why, err := cluster.ControllerAlive(ctx, home, false)
 	if err == nil && !alive {
 		f.idle = why
 	}
@@ -80,9 +80,9 @@ func contextsOf(raw *clientcmdapi.Config, all []v1alpha1.Peering) map[string]str
 
 // readService reads the Service of this cluster with its endpoints, if there is one.
 func (f *serviceFacts) readService(ctx context.Context, c *cluster.Cluster) error {
-	namespace, err := cluster.MayRead(c.Kube.CoreV1().Namespaces().Get(ctx, f.namespace, metav1.GetOptions{}))
+	namespace, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().Get(ctx, f.namespace, metav1.GetOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "read namespace "+f.namespace, err)
+		return cluster.WrapError(c, "read namespace "+f.namespace, err)
 	}
 	f.rules = namespace
 	f.tenant = namespace != nil && namespace.Labels[v1alpha1.LabelTenant] != ""
@@ -92,15 +92,15 @@ func (f *serviceFacts) readService(ctx context.Context, c *cluster.Cluster) erro
 		return nil
 	}
 	if err != nil {
-		return cluster.Explain(c, fmt.Sprintf("read Service %s/%s", f.namespace, f.name), err)
+		return cluster.WrapError(c, fmt.Sprintf("read Service %s/%s", f.namespace, f.name), err)
 	}
 	own, err := c.Kube.DiscoveryV1().EndpointSlices(f.namespace).List(ctx, metav1.ListOptions{
 		LabelSelector: discoveryv1.LabelServiceName + "=" + f.name + ",!" + v1alpha1.LabelExchange,
 	})
 	if err != nil {
-		return cluster.Explain(c, "list the EndpointSlices of Service "+f.name, err)
+		return cluster.WrapError(c, "list the EndpointSlices of Service "+f.name, err)
 	}
-	f.ready = clusterset.Ready(cluster.Pointers(own.Items))
+	f.ready = clusterset.CountReady(cluster.Pointers(own.Items))
 	return nil
 }
 
@@ -110,16 +110,16 @@ func (f *serviceFacts) readKinds(ctx context.Context, c *cluster.Cluster) error 
 	if err != nil {
 		return err
 	}
-	exports, err := client.ServiceExports(f.namespace).List(ctx, cluster.Named(f.name))
+	exports, err := client.ServiceExports(f.namespace).List(ctx, cluster.ByName(f.name))
 	if f.off = apierrors.IsNotFound(err); f.off {
 		return nil
 	}
 	if err != nil {
-		return cluster.Explain(c, "list ServiceExports", err)
+		return cluster.WrapError(c, "list ServiceExports", err)
 	}
-	imports, err := client.ServiceImports(f.namespace).List(ctx, cluster.Named(f.name))
+	imports, err := client.ServiceImports(f.namespace).List(ctx, cluster.ByName(f.name))
 	if err != nil {
-		return cluster.Explain(c, "list ServiceImports", err)
+		return cluster.WrapError(c, "list ServiceImports", err)
 	}
 	if len(exports.Items) > 0 {
 		f.export = &exports.Items[0]
@@ -130,7 +130,7 @@ func (f *serviceFacts) readKinds(ctx context.Context, c *cluster.Cluster) error 
 	f.imported = &imports.Items[0]
 	endpoints, err := c.Kube.DiscoveryV1().EndpointSlices(f.namespace).List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelServiceName + "=" + f.name})
 	if err != nil {
-		return cluster.Explain(c, "list the EndpointSlices of ServiceImport "+f.name, err)
+		return cluster.WrapError(c, "list the EndpointSlices of ServiceImport "+f.name, err)
 	}
 	f.endpoints = endpoints.Items
 	return nil
@@ -146,11 +146,11 @@ func (f *serviceFacts) readRefusal(ctx context.Context, c *cluster.Cluster) erro
 	if f.off || f.imported != nil || !failing && !f.clusters.Unread {
 		return nil
 	}
-	events, err := cluster.MayRead(c.Kube.CoreV1().Events(f.namespace).List(ctx, metav1.ListOptions{
+	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(f.namespace).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.Set{"involvedObject.name": f.name, "reason": clusterset.ReasonImportFailed}.String(),
 	}))
 	if err != nil {
-		return cluster.Explain(c, "list Events", err)
+		return cluster.WrapError(c, "list Events", err)
 	}
 	if events != nil && len(events.Items) > 0 {
 		f.refused = slices.MaxFunc(events.Items, func(a, b corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) }).Message
@@ -162,7 +162,7 @@ func (f *serviceFacts) readRefusal(ctx context.Context, c *cluster.Cluster) erro
 func (f serviceFacts) missing(ctx context.Context, c *cluster.Cluster) error {
 	what := fmt.Sprintf("there is no Service %q in namespace %q of %s, and no other cluster exports one to it", f.name, f.namespace, c.Title())
 	var elsewhere, beside []string
-	if list, err := c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, cluster.Named(f.name)); err == nil { // only for a hint
+	if list, err := c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, cluster.ByName(f.name)); err == nil { // only for a hint
 		for i := range list.Items {
 			elsewhere = append(elsewhere, list.Items[i].Namespace)
 		}

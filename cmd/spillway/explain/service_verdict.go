@@ -84,7 +84,7 @@ func judgeUnexported(f serviceFacts) *ruling {
 // unfit says why no cluster could export such a Service; empty: this one could.
 func (f serviceFacts) unfit() string {
 	wish := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: f.name}}
-	if _, refusal := clusterset.Of(wish, f.service, nil); refusal != nil {
+	if _, refusal := clusterset.NewExport(wish, f.service, nil); refusal != nil {
 		return refusal.Message
 	}
 	return ""

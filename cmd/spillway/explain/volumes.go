@@ -33,7 +33,7 @@ func (f *podFacts) gatherVolumes(ctx context.Context, c *cluster.Cluster) error 
 	for _, name := range slices.Concat(translate.Claims(&f.pod.Spec), translate.EphemeralClaims(f.pod)) {
 		events, err := warningsOfPVC(ctx, c, f.pod.Namespace, name)
 		if err != nil {
-			return cluster.Explain(c, "read the Events of PVC "+name, err)
+			return cluster.WrapError(c, "read the Events of PVC "+name, err)
 		}
 		f.pvcWarnings = append(f.pvcWarnings, events...)
 	}
@@ -42,12 +42,12 @@ func (f *podFacts) gatherVolumes(ctx context.Context, c *cluster.Cluster) error 
 
 // warningsOfPVC lists the Warnings of a PVC, without those of an earlier PVC of that name. There are none if the user may not read them.
 func warningsOfPVC(ctx context.Context, c *cluster.Cluster, namespace, name string) ([]corev1.Event, error) {
-	pvcs, err := cluster.MayRead(c.Kube.CoreV1().PersistentVolumeClaims(namespace).List(ctx, cluster.Named(name)))
+	pvcs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumeClaims(namespace).List(ctx, cluster.ByName(name)))
 	if pvcs == nil || len(pvcs.Items) == 0 {
 		return nil, err
 	}
 	selector := fields.Set{"involvedObject.uid": string(pvcs.Items[0].UID), "type": corev1.EventTypeWarning}
-	events, err := cluster.MayRead(c.Kube.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{FieldSelector: selector.String()}))
+	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{FieldSelector: selector.String()}))
 	if events == nil {
 		return nil, err
 	}

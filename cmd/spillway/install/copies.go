@@ -92,15 +92,15 @@ func newTenantNamespace(peer legacyPeer, home *homeNamespace) *tenantNamespace {
 	t := &tenantNamespace{peer: peer, home: home, referred: map[objectRef]bool{}, wanted: map[objectRef]bool{}, inUse: map[objectRef]bool{}}
 	disabled := func(kind residency.Kind, name string) bool { return home.objects[objectRef{kind, name}].disabled }
 	t.set = policy.NewSet(home.policies, home.migrations).Restrict(home.Namespace, []*v1alpha1.Peering{peer.peering}, disabled)
-	at := policy.Place{Peer: peer.peering.Name, Labels: peer.node.Labels}
+	at := policy.VirtualNode{Peer: peer.peering.Name, Labels: peer.node.Labels}
 	// A peer that offers no node reports no labels either.
 	labelsKnown := peer.node.Labels[corev1.LabelArchStable] != "" || !peer.node.Status.Allocatable.Pods().IsZero()
 	t.grant = t.set.Grant(home.Namespace, peer.peering, at, labelsKnown)
 	for _, pod := range peer.pods[home.Name] {
-		if cluster.GoesWithNode(pod) {
+		if cluster.IsDaemonSetPod(pod) {
 			continue
 		}
-		allowed := t.set.Judge(home.Namespace, pod, at).Refusal == "" && t.set.KeptAtHome(&pod.Spec) == ""
+		allowed := t.set.Evaluate(home.Namespace, pod, at).Refusal == "" && t.set.KeptAtHome(&pod.Spec) == ""
 		running := hasTwin(pod)
 		t.bound, t.running = true, t.running || running
 		for _, ref := range references(pod) {
@@ -119,14 +119,14 @@ func hasTwin(pod *corev1.Pod) bool {
 
 func references(pod *corev1.Pod) []objectRef {
 	var refs []objectRef
-	for _, r := range translate.Referred(&pod.Spec) {
+	for _, r := range translate.ListReferences(&pod.Spec) {
 		kind := residency.ConfigMap
 		if r.Secret {
 			kind = residency.Secret
 		}
 		refs = append(refs, objectRef{kind, r.Name})
 	}
-	if translate.AsksForHome(&pod.Spec) {
+	if translate.NeedsTokenSecret(&pod.Spec) {
 		refs = append(refs, objectRef{residency.Token, translate.TokenSecretName(pod.UID)})
 	}
 	return refs
@@ -166,7 +166,7 @@ func (t *tenantNamespace) stays(ref objectRef) bool {
 // legacyCopies returns what a legacy controller copies. The value is that of obsoleteCopy.IfIngresses.
 func (t *tenantNamespace) legacyCopies() map[objectRef]bool {
 	ns := t.home.Namespace
-	open := t.set.Serves(ns)
+	open := t.set.SharesServices(ns)
 	if ns.DeletionTimestamp != nil || !open && !t.bound && !t.peer.volumes[ns.Name] {
 		return nil
 	}
@@ -205,7 +205,7 @@ func (t *tenantNamespace) legacyKinds() (all, none map[string]bool) {
 	if t.home.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices {
 		return nil, map[string]bool{string(residency.Ingress): true, string(residency.NetworkPolicy): true}
 	}
-	if all, none = t.set.Kinds(); t.set.Closed(t.home.Namespace) != "" {
+	if all, none = t.set.Kinds(); t.set.ClosedReason(t.home.Namespace) != "" {
 		return nil, none
 	}
 	return all, none
@@ -227,5 +227,5 @@ func (t *tenantNamespace) addIngresses(copies map[objectRef]bool) {
 // hasEndpointsToCopy reports whether an EndpointSlice has endpoints that the peer's own controller does not find.
 func (t *tenantNamespace) hasEndpointsToCopy(slice *discoveryv1.EndpointSlice) bool {
 	elsewhere := func(e discoveryv1.Endpoint) bool { return e.NodeName == nil || *e.NodeName != t.peer.node.Name }
-	return slice.Labels[discoveryv1.LabelServiceName] != "" && !translate.OfAPIServer(slice) && slices.ContainsFunc(slice.Endpoints, elsewhere)
+	return slice.Labels[discoveryv1.LabelServiceName] != "" && !translate.IsAPIServerSlice(slice) && slices.ContainsFunc(slice.Endpoints, elsewhere)
 }

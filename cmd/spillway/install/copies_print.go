@@ -28,7 +28,7 @@ func (i *installRun) reportObsoleteCopies(ctx context.Context) {
 	defer cancel()
 	var err error
 	if i.obsolete, err = findObsoleteCopies(ctx, i.home); err != nil {
-		i.obsoleteError = strings.Join(strings.Fields(cluster.ServerWords(err)), " ")
+		i.obsoleteError = strings.Join(strings.Fields(cluster.StatusMessage(err)), " ")
 		i.steps.Note("cannot list the copies that the upgrade removes from peers, which does not affect the upgrade: %s", i.obsoleteError)
 		return
 	}

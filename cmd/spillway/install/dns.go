@@ -42,7 +42,7 @@ func DetachCoreDNS(ctx context.Context, c *cluster.Cluster) (changed bool, err e
 	configMaps := c.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem)
 	list, err := configMaps.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return false, cluster.Explain(c, "list the ConfigMaps of kube-system", err)
+		return false, cluster.WrapError(c, "list the ConfigMaps of kube-system", err)
 	}
 	var edited *corev1.ConfigMap
 	for i := range list.Items {
@@ -61,7 +61,7 @@ func DetachCoreDNS(ctx context.Context, c *cluster.Cluster) (changed bool, err e
 		return false, nil
 	}
 	_, err = configMaps.Update(ctx, edited, metav1.UpdateOptions{})
-	return err == nil, cluster.Explain(c, "write ConfigMap "+dnsName, err)
+	return err == nil, cluster.WrapError(c, "write ConfigMap "+dnsName, err)
 }
 
 // exchanges says whether a release with these values exchanges Services.
@@ -158,7 +158,7 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 		_, err = configMaps.Update(ctx, config, metav1.UpdateOptions{})
 	}
 	if err != nil {
-		return "", cluster.Explain(i.home, "write ConfigMap "+config.Name, err)
+		return "", cluster.WrapError(i.home, "write ConfigMap "+config.Name, err)
 	}
 	i.steps.Changed = true
 	if !edit.restart {
@@ -170,7 +170,7 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 	if err == nil {
 		return "changed and restarted", nil
 	}
-	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.ReachTimeout)
+	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.RequestTimeout)
 	defer cancel()
 	if undo := i.revertDNS(late, edit); undo != nil {
 		return "", console.Problemf("Put its old configuration back: "+i.home.Flags.Kubectl("edit configmap", config.Name, "-n kube-system"),
@@ -190,7 +190,7 @@ func (i *installRun) revertDNS(ctx context.Context, edit *dnsEdit) error {
 		_, err = i.home.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Patch(ctx, edit.configMap.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 	}
 	if err != nil {
-		return cluster.Explain(i.home, "write ConfigMap "+edit.configMap.Name, err)
+		return cluster.WrapError(i.home, "write ConfigMap "+edit.configMap.Name, err)
 	}
 	return i.restartDNS(ctx)
 }
@@ -198,7 +198,7 @@ func (i *installRun) revertDNS(ctx context.Context, edit *dnsEdit) error {
 func (i *installRun) restartDNS(ctx context.Context) error {
 	patch := fmt.Appendf(nil, `{"spec":{"template":{"metadata":{"annotations":{"kubectl.kubernetes.io/restartedAt":%q}}}}}`, time.Now().Format(time.RFC3339Nano))
 	_, err := i.home.Kube.AppsV1().Deployments(metav1.NamespaceSystem).Patch(ctx, dnsName, types.StrategicMergePatchType, patch, metav1.PatchOptions{})
-	return cluster.Explain(i.home, "restart Deployment "+dnsName, err)
+	return cluster.WrapError(i.home, "restart Deployment "+dnsName, err)
 }
 
 // awaitDNS waits until all pods of the DNS are new and answer.

@@ -95,7 +95,7 @@ func unfitGateway(node *corev1.Node) string {
 		return "its operating system is " + node.Status.NodeInfo.OperatingSystem
 	case node.Spec.Unschedulable:
 		return "it is cordoned"
-	case !cluster.NodeReady(node):
+	case !cluster.IsNodeReady(node):
 		return "it is not Ready"
 	}
 	return ""
@@ -134,5 +134,5 @@ func LabelNode(ctx context.Context, c *cluster.Cluster, name, value string) erro
 		return fmt.Errorf("encode label of node %s: %w", name, err)
 	}
 	_, err = c.Kube.CoreV1().Nodes().Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: ManagerInstall})
-	return cluster.Explain(c, "label node "+name, err)
+	return cluster.WrapError(c, "label node "+name, err)
 }

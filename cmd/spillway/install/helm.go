@@ -138,7 +138,7 @@ func (h *Helm) Last() (*release.Release, error) {
 	if errors.Is(err, driver.ErrReleaseNotFound) {
 		return nil, nil
 	}
-	return found, cluster.Explain(h.cluster, "read the Helm release "+ReleaseName, err)
+	return found, cluster.WrapError(h.cluster, "read the Helm release "+ReleaseName, err)
 }
 
 // install makes the first release. With dry, it only says what it would be.
@@ -179,8 +179,8 @@ func (h *Helm) Explain(deed string, err error) error {
 		return nil
 	}
 	var status apierrors.APIStatus
-	if errors.As(err, &status) || cluster.Unreachable(err) {
-		return cluster.Explain(h.cluster, deed, err)
+	if errors.As(err, &status) || cluster.IsUnreachable(err) {
+		return cluster.WrapError(h.cluster, deed, err)
 	}
 	return console.Problemf("", "cannot %s in %s: %s", deed, h.cluster.Title(), strings.TrimSpace(err.Error()))
 }
@@ -214,7 +214,7 @@ func (h *Helm) missing(manifest string) ([]string, error) {
 		case apierrors.IsNotFound(err):
 			names = append(names, InfoName(info))
 		case err != nil:
-			return cluster.Explain(h.cluster, "read "+InfoName(info), err)
+			return cluster.WrapError(h.cluster, "read "+InfoName(info), err)
 		}
 		return nil
 	})

@@ -125,20 +125,20 @@ func (w *installWish) complete() error {
 
 // installed is what install and upgrade print with -o json or yaml.
 type installed struct {
-	Command   string            `json:"command"` // install or upgrade
-	OK        bool              `json:"ok"`
-	Changed   bool              `json:"changed"` // something was written to the cluster
-	DryRun    bool              `json:"dryRun,omitempty"`
-	Cluster   *cluster.Side     `json:"cluster,omitempty"`
-	Version   string            `json:"version,omitempty"`  // of the chart that is to be there
-	From      string            `json:"from,omitempty"`     // of the chart that was there
-	Revision  int               `json:"revision,omitempty"` // of the Helm release
-	Preflight []console.Finding `json:"preflight,omitempty"`
-	Gateways  []string          `json:"gateways,omitempty"` // nodes that were labelled
-	Objects   []plannedObject   `json:"objects,omitempty"`  // with --dry-run
-	Steps     []console.Step    `json:"steps"`
-	Error     *console.Mishap   `json:"error,omitempty"`
-	Seconds   float64           `json:"seconds"`
+	Command   string             `json:"command"` // install or upgrade
+	OK        bool               `json:"ok"`
+	Changed   bool               `json:"changed"` // something was written to the cluster
+	DryRun    bool               `json:"dryRun,omitempty"`
+	Cluster   *cluster.Side      `json:"cluster,omitempty"`
+	Version   string             `json:"version,omitempty"`  // of the chart that is to be there
+	From      string             `json:"from,omitempty"`     // of the chart that was there
+	Revision  int                `json:"revision,omitempty"` // of the Helm release
+	Preflight []console.Finding  `json:"preflight,omitempty"`
+	Gateways  []string           `json:"gateways,omitempty"` // nodes that were labelled
+	Objects   []plannedObject    `json:"objects,omitempty"`  // with --dry-run
+	Steps     []console.Step     `json:"steps"`
+	Error     *console.JSONError `json:"error,omitempty"`
+	Seconds   float64            `json:"seconds"`
 
 	// ObsoleteCopies are what the upgrade removes from peers. ObsoleteCopiesError says why they could not be listed.
 	ObsoleteCopies      []obsoleteCopy `json:"obsoleteCopies,omitempty"`
@@ -173,8 +173,8 @@ func (i *installRun) result() installed {
 }
 
 // Ended is set by finish.
-func (r *installed) Ended(s *console.Steps, bad *console.Mishap) {
-	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Took())
+func (r *installed) Ended(s *console.Steps, bad *console.JSONError) {
+	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }
 
 func (i *installRun) run(ctx context.Context) (err error) {
@@ -346,7 +346,7 @@ func (i *installRun) farewell() {
 		i.steps.Headline("Spillway %s is installed already: nothing to do.", i.chart.Metadata.Version)
 		return
 	}
-	text := fmt.Sprintf("%s in %s.", verdict, console.ShortDuration(i.steps.Took()))
+	text := fmt.Sprintf("%s in %s.", verdict, console.ShortDuration(i.steps.Elapsed()))
 	if i.wish.noWait {
 		text += " The command did not wait for its pods."
 	}

@@ -33,9 +33,9 @@ func (i *installRun) ensureNamespace(ctx context.Context) (string, error) {
 	case apierrors.IsNotFound(err):
 		i.steps.Changed = true
 		_, err = namespaces.Create(ctx, wantNamespace(), metav1.CreateOptions{FieldManager: ManagerInstall})
-		return console.Created, cluster.Explain(i.home, "create namespace "+v1alpha1.SystemNamespace, err)
+		return console.Created, cluster.WrapError(i.home, "create namespace "+v1alpha1.SystemNamespace, err)
 	case err != nil:
-		return "", cluster.Explain(i.home, "read namespace "+v1alpha1.SystemNamespace, err)
+		return "", cluster.WrapError(i.home, "read namespace "+v1alpha1.SystemNamespace, err)
 	case have.DeletionTimestamp != nil:
 		return "", console.Problemf("Wait until it is gone, then run the same command again.", "the namespace %s is being deleted", have.Name)
 	}
@@ -49,7 +49,7 @@ func (i *installRun) ensureNamespace(ctx context.Context) (string, error) {
 	}
 	i.steps.Changed = true
 	_, err = namespaces.Patch(ctx, have.Name, types.MergePatchType, data, metav1.PatchOptions{FieldManager: ManagerInstall})
-	return console.Updated, cluster.Explain(i.home, "label namespace "+have.Name, err)
+	return console.Updated, cluster.WrapError(i.home, "label namespace "+have.Name, err)
 }
 
 func wantNamespace() *corev1.Namespace {
@@ -88,7 +88,7 @@ func (h *Helm) Unlock(had *release.Release, force bool) error {
 			"another installation is under way in %s: revision %d is %s since %s", h.cluster.Title(), had.Version, had.Info.Status, age.Round(time.Second))
 	}
 	had.SetStatus(release.StatusFailed, "interrupted")
-	return cluster.Explain(h.cluster, "mark the interrupted release", h.Config.Releases.Update(had))
+	return cluster.WrapError(h.cluster, "mark the interrupted release", h.Config.Releases.Update(had))
 }
 
 // sameValues says whether two sets of values say the same.

@@ -173,17 +173,17 @@ func (i *installRun) howToGoBack(err error) error {
 		return err
 	}
 	back := fmt.Sprintf("To go back to revision %d (version %s): %s.", i.had.Version, i.had.Chart.Metadata.Version, i.home.Ref().Spillway("rollback"))
-	return &console.Problem{What: p.What, Do: strings.TrimSpace(console.Sentence(p.Do) + " " + back), Cause: err}
+	return &console.Problem{Message: p.Message, Action: strings.TrimSpace(console.Sentence(p.Action) + " " + back), Cause: err}
 }
 
 // Answers is nil when c's API server answers and takes the credential.
 func Answers(ctx context.Context, c *cluster.Cluster) error {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	_, err := c.Get(ctx, "/api/v1")
 	if apierrors.IsForbidden(err) {
 		return console.Problemf("Log in, or use a context whose user the API server knows.",
 			"the API server of %s at %s does not even tell you what it serves (403): it takes you for anonymous", c.Title(), c.Server)
 	}
-	return cluster.Explain(c, "read the list of kinds", err)
+	return cluster.WrapError(c, "read the list of kinds", err)
 }

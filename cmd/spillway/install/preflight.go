@@ -78,13 +78,13 @@ const signerOfEKS = "beta.eks.amazonaws.com/app-serving"
 func judgeSigner(f facts) console.Finding {
 	const check = "certificates"
 	if f.signer == "" {
-		return console.Good(check, "you supply that of the kubelet APIs of peers")
+		return console.Pass(check, "you supply that of the kubelet APIs of peers")
 	}
 	if strings.Contains(f.version, "-eks-") && f.signer != signerOfEKS {
 		return console.Warn(check, "Install with --set controller.kubelet.signer="+signerOfEKS+", or supply a certificate (docs/kubelet.md).",
 			"the signer %s of EKS takes no addresses of pods: kubectl logs and exec of pods in a peer would fail", f.signer)
 	}
-	return console.Good(check, "%s signs for the kubelet APIs of peers", f.signer)
+	return console.Pass(check, "%s signs for the kubelet APIs of peers", f.signer)
 }
 
 // Minor versions of Kubernetes that Spillway is made for.
@@ -100,36 +100,36 @@ func judgeVersion(f facts) console.Finding {
 	case err != nil:
 		return console.Warn(check, fmt.Sprintf("Spillway needs 1.%d or newer.", oldestMinor), "the API server calls its version %q", f.version)
 	case v.Major() < 1 || v.Major() == 1 && v.Minor() < oldestMinor:
-		return console.Stop(check, fmt.Sprintf("Upgrade the cluster to 1.%d or newer.", oldestMinor), "Kubernetes %s is too old", f.version)
+		return console.Fail(check, fmt.Sprintf("Upgrade the cluster to 1.%d or newer.", oldestMinor), "Kubernetes %s is too old", f.version)
 	case v.Major() > 1 || v.Minor() > newestMinor:
 		return console.Warn(check, "Look whether there is a newer Spillway.", "Kubernetes %s is newer than this Spillway was tested with (1.%d to 1.%d)",
 			f.version, oldestMinor, newestMinor)
 	}
-	return console.Good(check, "%s", f.version)
+	return console.Pass(check, "%s", f.version)
 }
 
 func judgeRights(f facts) console.Finding {
 	if len(f.missing) > 0 {
-		return console.Stop("rights", "Ask an administrator for them (cluster-admin has them all), or use a context that has them.", "you may not %s",
+		return console.Fail("rights", "Ask an administrator for them (cluster-admin has them all), or use a context that has them.", "you may not %s",
 			strings.Join(f.missing, "; "))
 	}
-	return console.Good("rights", "you may create everything in the chart")
+	return console.Pass("rights", "you may create everything in the chart")
 }
 
 func judgeRelease(f facts) console.Finding {
 	const check = "release"
 	switch {
 	case len(f.otherRelease) > 0:
-		return console.Stop(check, "Remove it with helm uninstall; there is one Spillway in a cluster, in "+v1alpha1.SystemNamespace+".",
+		return console.Fail(check, "Remove it with helm uninstall; there is one Spillway in a cluster, in "+v1alpha1.SystemNamespace+".",
 			"Spillway is installed elsewhere: %s", strings.Join(f.otherRelease, ", "))
 	case f.release == "" && len(f.leftovers) > 0:
-		return console.Warn(check, "They are taken over.", "there is no release, but objects of Spillway are there: %s", console.InShort(f.leftovers))
+		return console.Warn(check, "They are taken over.", "there is no release, but objects of Spillway are there: %s", console.JoinMessages(f.leftovers))
 	case f.release == "":
-		return console.Good(check, "none yet")
+		return console.Pass(check, "none yet")
 	case f.release != "deployed":
 		return console.Warn(check, "The next revision replaces it.", "revision %d of the release is %s", f.revision, f.release)
 	}
-	return console.Good(check, "version %s, revision %d", f.releasedAs, f.revision)
+	return console.Pass(check, "version %s, revision %d", f.releasedAs, f.revision)
 }
 
 func judgeNamespaces(f facts) console.Finding {
@@ -140,17 +140,17 @@ func judgeNamespaces(f facts) console.Finding {
 		switch {
 		case !there:
 		case namespace.DeletionTimestamp != nil:
-			return console.Stop(check, "Wait until it is gone; `"+f.flags.Kubectl("get namespace", name, "-o yaml")+"` says what holds it.",
+			return console.Fail(check, "Wait until it is gone; `"+f.flags.Kubectl("get namespace", name, "-o yaml")+"` says what holds it.",
 				"the namespace %s is being deleted", name)
 		case name == cluster.NodeNamespace && f.withAgents && level != "" && level != "privileged":
-			return console.Stop(check, "Remove the label: "+f.flags.Kubectl("label namespace", name, labelEnforce+"-")+".",
+			return console.Fail(check, "Remove the label: "+f.flags.Kubectl("label namespace", name, labelEnforce+"-")+".",
 				"the namespace %s admits pods of level %s only, and the agents need the host network", name, level)
 		case name == v1alpha1.SystemNamespace && level != "" && level != levelRestrict:
 			return console.Warn(check, "It may be stricter: "+f.flags.Kubectl("label --overwrite namespace", name, labelEnforce+"="+levelRestrict)+".",
 				"the namespace %s admits pods of level %s", name, level)
 		}
 	}
-	return console.Good(check, "%s (Pod Security %s), %s (privileged)", v1alpha1.SystemNamespace, levelRestrict, cluster.NodeNamespace)
+	return console.Pass(check, "%s (Pod Security %s), %s (privileged)", v1alpha1.SystemNamespace, levelRestrict, cluster.NodeNamespace)
 }
 
 func judgeNodes(f facts) console.Finding {
@@ -163,7 +163,7 @@ func judgeNodes(f facts) console.Finding {
 		switch {
 		case arch != "" && arch != "amd64" && arch != "arm64":
 			foreign = append(foreign, fmt.Sprintf("%s (%s)", node.Name, arch))
-		case cluster.NodeReady(node):
+		case cluster.IsNodeReady(node):
 			ready = append(ready, node.Name)
 		default:
 			sick = append(sick, node.Name)
@@ -175,11 +175,11 @@ func judgeNodes(f facts) console.Finding {
 			"no Linux node of the architectures amd64 and arm64 is Ready")
 	case len(foreign) > 0:
 		return console.Warn(check, "Pods that go there cannot start: keep Spillway off with node.nodeSelector and controller.nodeSelector.",
-			"the image is for amd64 and arm64, but there are %s", console.InShort(foreign))
+			"the image is for amd64 and arm64, but there are %s", console.JoinMessages(foreign))
 	case len(sick) > 0:
-		return console.Warn(check, "Install may wait for them; --no-wait does not.", "%s not Ready: %s", console.Plural(len(sick), "node"), console.InShort(sick))
+		return console.Warn(check, "Install may wait for them; --no-wait does not.", "%s not Ready: %s", console.Plural(len(sick), "node"), console.JoinMessages(sick))
 	case len(ready) == 1:
 		return console.Warn(check, "Both replicas of the controller run on it: when it fails, nobody takes over.", "one node is Ready")
 	}
-	return console.Good(check, "%d Linux nodes are Ready", len(ready))
+	return console.Pass(check, "%d Linux nodes are Ready", len(ready))
 }

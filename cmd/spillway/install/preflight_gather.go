@@ -37,7 +37,7 @@ func (i *installRun) preflight(ctx context.Context) error {
 	for _, finding := range i.findings {
 		switch finding.Level {
 		case console.LevelOK:
-			i.steps.OK("preflight: "+finding.Check, finding.What)
+			i.steps.OK("preflight: "+finding.Check, finding.Message)
 		case console.LevelWarning:
 			i.steps.Warned("preflight: "+finding.Check, "warning")
 			i.steps.Note("%s", finding)
@@ -57,7 +57,7 @@ func (i *installRun) preflight(ctx context.Context) error {
 // gather reads what preflight judges and what the choice of gateways needs. What the user may not see is noted, and nothing
 // more: the deed itself will tell.
 func (i *installRun) gather(ctx context.Context) (facts, error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
 	g := &gathering{cluster: i.home, finder: podnet.NewFinder(func() {}), facts: facts{withAgents: !i.wish.noTunnel && agentsWanted(i.values), ports: agentPorts(i.values, i.had),
 		agent:      agentRequests(i.chart.Values, i.values),
@@ -138,7 +138,7 @@ func (g *gathering) ended(deed string, err error) {
 		g.facts.unread = append(g.facts.unread, "you may not "+deed+", so that is not checked")
 		return
 	}
-	g.err = cluster.Explain(g.cluster, deed, err)
+	g.err = cluster.WrapError(g.cluster, deed, err)
 }
 
 // note changes the facts.
@@ -164,8 +164,8 @@ func (g *gathering) readVersion(ctx context.Context) error {
 }
 
 // chartRights are the rights to make what the chart has.
-func chartRights() []cluster.Right {
-	kinds := []cluster.Right{
+func chartRights() []cluster.Permission {
+	kinds := []cluster.Permission{
 		{Verb: "", Group: "", Resource: "namespaces", Namespace: ""}, {Verb: "", Group: "apiextensions.k8s.io", Resource: "customresourcedefinitions", Namespace: ""},
 		{Verb: "", Group: "rbac.authorization.k8s.io", Resource: "clusterroles", Namespace: ""}, {Verb: "", Group: "rbac.authorization.k8s.io",
 			Resource: "clusterrolebindings", Namespace: ""},
@@ -180,15 +180,15 @@ func chartRights() []cluster.Right {
 		{Verb: "", Group: "policy", Resource: "poddisruptionbudgets", Namespace: v1alpha1.SystemNamespace}, {Verb: "", Group: "apps",
 			Resource: "daemonsets", Namespace: cluster.NodeNamespace},
 	}
-	var rights []cluster.Right
+	var rights []cluster.Permission
 	for _, kind := range kinds {
 		kind.Verb = "create"
 		rights = append(rights, kind)
 	}
 	// The API server accepts an admission policy with Peerings as its parameters only from a user who may read them.
-	rights = append(rights, cluster.PeeringRights("get", "list")...)
-	return append(rights, cluster.Right{Verb: "escalate", Group: "rbac.authorization.k8s.io", Resource: "clusterroles", Namespace: ""},
-		cluster.Right{Verb: "patch", Group: "", Resource: "nodes", Namespace: ""})
+	rights = append(rights, cluster.PeeringPermissions("get", "list")...)
+	return append(rights, cluster.Permission{Verb: "escalate", Group: "rbac.authorization.k8s.io", Resource: "clusterroles", Namespace: ""},
+		cluster.Permission{Verb: "patch", Group: "", Resource: "nodes", Namespace: ""})
 }
 
 // readRights asks which rights the user lacks. Who may not escalate may still have each right of the chart himself, so that is only
@@ -199,7 +199,7 @@ func (g *gathering) readRights(ctx context.Context) error {
 	errs := make([]error, len(wanted))
 	var group sync.WaitGroup
 	for i, r := range wanted {
-		group.Go(func() { missing[i], errs[i] = cluster.Lacks(ctx, g.cluster, r) })
+		group.Go(func() { missing[i], errs[i] = cluster.IsDenied(ctx, g.cluster, r) })
 	}
 	group.Wait()
 	var names []string
@@ -231,7 +231,7 @@ func (g *gathering) readNodes(ctx context.Context) error {
 
 // readNetwork finds out where pods are, now that nodes and pods are known, and what may be in the way.
 func (g *gathering) readNetwork(ctx context.Context) error {
-	err := podnet.Look(ctx, g.cluster.Config, g.finder)
+	err := podnet.LoadCNIObjects(ctx, g.cluster.Config, g.finder)
 	found, otherErr := podnetwork.Find(ctx, g.cluster, g.facts.networks)
 	g.facts.obstacle, g.facts.places = found, g.finder.Network()
 	for _, node := range slices.Sorted(maps.Keys(g.facts.places.Nodes)) {

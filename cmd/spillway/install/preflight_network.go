@@ -49,10 +49,10 @@ func judgeKernels(f facts) console.Finding {
 	switch {
 	case len(slow) > 0:
 		return console.Warn(check, "Upgrade these nodes to Linux "+oldestKernel+" or newer, or keep the agents off them with node.nodeSelector.",
-			"Linux before %s has no WireGuard in the kernel, and maybe not all of nftables: %s", wireGuardKernel, console.InShort(slow))
+			"Linux before %s has no WireGuard in the kernel, and maybe not all of nftables: %s", wireGuardKernel, console.JoinMessages(slow))
 	case len(old) > 0:
 		return console.Warn(check, "Upgrade these nodes, or keep the agents off them with node.nodeSelector.",
-			"Linux before %s may lack what the agents need of nftables: %s", oldestKernel, console.InShort(old))
+			"Linux before %s may lack what the agents need of nftables: %s", oldestKernel, console.JoinMessages(old))
 	case len(seen) == 0:
 		return console.Warn(check, "Spillway needs Linux "+oldestKernel+" or newer.", "%s", unsaid(len(unknown)))
 	}
@@ -61,7 +61,7 @@ func judgeKernels(f facts) console.Finding {
 		versions = append(versions, v)
 	}
 	slices.Sort(versions)
-	return console.Good(check, "Linux %s; agents use a WireGuard of their own where the kernel was built without", strings.Join(versions, ", "))
+	return console.Pass(check, "Linux %s; agents use a WireGuard of their own where the kernel was built without", strings.Join(versions, ", "))
 }
 
 func unsaid(n int) string {
@@ -90,7 +90,7 @@ func judgeNetwork(f facts) console.Finding {
 	case name == "":
 		return console.Warn(check, "After you have peered, "+f.flags.Spillway("doctor")+" checks the path hop by hop.", "no known network plug-in was recognised; %s", how)
 	default:
-		return console.Good(check, "%s; %s", name, how)
+		return console.Pass(check, "%s; %s", name, how)
 	}
 }
 
@@ -103,7 +103,7 @@ func judgeRanges(f facts) console.Finding {
 	for _, pod := range f.podRanges {
 		for _, service := range f.services {
 			if pod.Overlaps(service) {
-				return console.Stop(check, "Change one of them in the cluster's configuration: no route can tell them apart.",
+				return console.Fail(check, "Change one of them in the cluster's configuration: no route can tell them apart.",
 					"the pod range %s overlaps with the Service range %s", pod, service)
 			}
 		}
@@ -122,7 +122,7 @@ func judgeRanges(f facts) console.Finding {
 	if len(f.services) == 0 {
 		return console.Warn(check, "Spillway asks the API server for ServiceCIDRs; else say the range: network.serviceRanges.", "the Service range was not found")
 	}
-	return console.Good(check, "pods %s; Services %s", joinPrefixes(summary(f.podRanges)), joinPrefixes(f.services))
+	return console.Pass(check, "pods %s; Services %s", joinPrefixes(summary(f.podRanges)), joinPrefixes(f.services))
 }
 
 // checkConfiguredPodCIDRs compares network.podRanges, which replaces the detected CIDRs, with the IPs of the pods on real nodes.
@@ -141,7 +141,7 @@ func checkConfiguredPodCIDRs(check string, f facts) (finding console.Finding, fo
 	report := console.Warn
 	// An upgrade that keeps the value makes nothing worse.
 	if len(outside) == total && !slices.Equal(f.configuredPodCIDRs, f.releasePodCIDRs) {
-		report = console.Stop
+		report = console.Fail
 	}
 	return report(check, "Correct the value, or let Spillway detect the pod CIDRs: --set network.podRanges=null",
 		"network.podRanges (%s) contains %d of %d pod IPs: peers may not reach pods such as %s",
@@ -226,12 +226,12 @@ func judgePorts(f facts) console.Finding {
 		}
 	}
 	if len(taken) > 0 {
-		return console.Stop(check, "Move one of them: network.port, network.gossipPort and node.httpPort move Spillway's.",
-			"ports of the nodes that the agents need are taken: %s", console.InShort(taken))
+		return console.Fail(check, "Move one of them: network.port, network.gossipPort and node.httpPort move Spillway's.",
+			"ports of the nodes that the agents need are taken: %s", console.JoinMessages(taken))
 	}
 	var numbers []string
 	for _, number := range slices.Sorted(maps.Keys(f.ports)) {
 		numbers = append(numbers, fmt.Sprint(number))
 	}
-	return console.Good(check, "%s of the nodes are not taken by pods or Services", strings.Join(numbers, ", "))
+	return console.Pass(check, "%s of the nodes are not taken by pods or Services", strings.Join(numbers, ", "))
 }

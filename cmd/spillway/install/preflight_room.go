@@ -97,7 +97,7 @@ func book(used, requests corev1.ResourceList) {
 func judgeRoom(f facts) console.Finding {
 	const check = "room"
 	if f.release != "" {
-		return console.Good(check, "the agents have theirs")
+		return console.Pass(check, "the agents have theirs")
 	}
 	var full []string
 	for _, node := range cluster.RealNodes(f.nodes) {
@@ -106,12 +106,12 @@ func judgeRoom(f facts) console.Finding {
 		}
 	}
 	if len(full) == 0 {
-		return console.Good(check, "every node has room for an agent")
+		return console.Pass(check, "every node has room for an agent")
 	}
 	cpu, memory := f.agent[corev1.ResourceCPU], f.agent[corev1.ResourceMemory]
 	return console.Warn(check, "Agents displace no pods: until there is room, pods there do not reach peers. Move some away, or have agents ask for less "+
 		"(node.resources.requests).",
-		"%s no room for an agent, which asks for %s of CPU and %s of memory: %s", has(len(full), "node"), cpu.String(), memory.String(), console.InShort(full))
+		"%s no room for an agent, which asks for %s of CPU and %s of memory: %s", has(len(full), "node"), cpu.String(), memory.String(), console.JoinMessages(full))
 }
 
 func has(n int, thing string) string {

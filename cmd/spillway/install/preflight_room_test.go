@@ -34,8 +34,8 @@ func TestJudgeRoom(t *testing.T) {
 			f := fitFacts()
 			f.nodes = []corev1.Node{clustertest.RealNode("a", sized), clustertest.RealNode("b", sized)}
 			f.used, f.release = map[string]corev1.ResourceList{"a": row.used}, row.release
-			if got := judgeRoom(f); !strings.Contains(got.What, row.want) {
-				t.Errorf("got %q, want %q", got.What, row.want)
+			if got := judgeRoom(f); !strings.Contains(got.Message, row.want) {
+				t.Errorf("got %q, want %q", got.Message, row.want)
 			}
 		})
 	}

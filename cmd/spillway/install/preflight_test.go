@@ -127,7 +127,7 @@ func TestJudgeFacts(t *testing.T) {
 					t.Errorf("%q does not say %q", found, word)
 				}
 			}
-			if found.Level != console.LevelOK && found.Do == "" {
+			if found.Level != console.LevelOK && found.Action == "" {
 				t.Errorf("%q says not what to do", found)
 			}
 		})

@@ -116,7 +116,7 @@ func (i *installRun) goBack(ctx context.Context, revision int) (err error) {
 	}
 	history, err := i.helm.Config.Releases.History(ReleaseName)
 	if err != nil {
-		return cluster.Explain(i.home, "read the history of the release", err)
+		return cluster.WrapError(i.home, "read the history of the release", err)
 	}
 	target, err := pickRevision(history, i.had.Version, revision)
 	if err != nil {
@@ -153,7 +153,7 @@ func (i *installRun) rollBack(ctx context.Context, target *release.Release) erro
 	if err := i.awaitReady(ctx); err != nil {
 		return err
 	}
-	i.steps.Headline("Back at version %s after %s.", target.Chart.Metadata.Version, console.ShortDuration(i.steps.Took()))
+	i.steps.Headline("Back at version %s after %s.", target.Chart.Metadata.Version, console.ShortDuration(i.steps.Elapsed()))
 	return nil
 }
 
@@ -203,7 +203,7 @@ func (i *installRun) checkStored(ctx context.Context, manifest string) error {
 		}
 		stored, err := storedVersions(ctx, i.home, crd)
 		if err != nil {
-			return cluster.Explain(i.home, "read CustomResourceDefinition "+crd, err)
+			return cluster.WrapError(i.home, "read CustomResourceDefinition "+crd, err)
 		}
 		var next customKind
 		if err := yaml.Unmarshal([]byte(text), &next); err != nil {

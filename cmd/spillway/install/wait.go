@@ -40,7 +40,7 @@ func (r Rollout) done() bool { return r.settled && r.ready >= r.wanted }
 func (r Rollout) String() string {
 	text := fmt.Sprintf("%s %d of %d ready", r.what, r.ready, r.wanted)
 	if len(r.stuck) > 0 {
-		text += " (" + console.InShort(r.stuck) + ")"
+		text += " (" + console.JoinMessages(r.stuck) + ")"
 	}
 	return text
 }
@@ -54,7 +54,7 @@ func (i *installRun) awaitReady(ctx context.Context) error {
 		return err
 	}
 	if there, err := controllers(ctx, i.home); err != nil || there == nil {
-		return cluster.Explain(i.home, "read the Deployment "+cluster.ControllerName, err)
+		return cluster.WrapError(i.home, "read the Deployment "+cluster.ControllerName, err)
 	}
 	return i.steps.Run("a controller leads", func() (string, error) { return "", i.awaitLeader(ctx) })
 }
@@ -112,7 +112,7 @@ func AwaitRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, loo
 	var last *Rollout
 	var lastErr error
 	s.Current("waiting for the pods")
-	err := wait.PollUntilContextCancel(ctx, cluster.LookEvery, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		now, err := look(ctx)
 		if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
 			return false, err
@@ -138,7 +138,7 @@ func AwaitRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, loo
 	case lastErr != nil:
 		err = lastErr
 	}
-	return cluster.Explain(c, "see whether the pods are ready", err)
+	return cluster.WrapError(c, "see whether the pods are ready", err)
 }
 
 // adviceOn says what to do about a rollout that does not come to its end.
@@ -173,22 +173,22 @@ func whyStuck(pods []corev1.Pod) []string {
 // awaitLeader waits until a controller has taken the Lease.
 func (i *installRun) awaitLeader(ctx context.Context) error {
 	var why string
-	err := wait.PollUntilContextCancel(ctx, cluster.LookEvery, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		lease, err := i.home.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			lease, err = nil, nil
 		}
 		if err != nil {
-			why = cluster.ServerWords(err)
+			why = cluster.StatusMessage(err)
 			return false, nil
 		}
 		var alive bool
-		alive, why = cluster.JudgeLease(lease, i.home.Clock.Now())
+		alive, why = cluster.CheckLease(lease, i.home.Clock.Now())
 		return alive, nil
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
 		return console.Problemf("Its log says more: "+i.home.Ref().ControllerLogs()+".",
 			"no controller has begun to work in time: %s", why)
 	}
-	return cluster.Explain(i.home, "read the controller's Lease", err)
+	return cluster.WrapError(i.home, "read the controller's Lease", err)
 }

@@ -145,7 +145,7 @@ func (f *peerFlags) register(cmd *cobra.Command) {
 // parse turns what was typed into a wish that cannot be wrong in itself.
 func (f *peerFlags) parse() (peerWish, error) {
 	wish := peerWish{
-		local: f.local, remote: cluster.RemoteAccess(f.local, f.remote), remoteServer: f.remoteServer, timeout: f.timeout, format: f.format,
+		local: f.local, remote: cluster.RemoteRef(f.local, f.remote), remoteServer: f.remoteServer, timeout: f.timeout, format: f.format,
 		name: f.name, consumerName: f.consumerName, nodeName: f.nodeName,
 	}
 	if f.remote == (cluster.KubeconfigRef{}) {

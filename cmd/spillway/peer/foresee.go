@@ -24,10 +24,10 @@ type ground struct {
 
 // foresee says what of the clusters' own the peering would touch, before anything is written.
 func (p *peerRun) foresee(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout) // as install, which lists as much
+	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout) // as install, which lists as much
 	defer cancel()
 	var home, away ground
-	err := cluster.Both(p.consumer, p.provider, func(c *cluster.Cluster) (err error) {
+	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) (err error) {
 		if c == p.provider {
 			away, err = survey(ctx, c)
 			return err
@@ -48,7 +48,7 @@ func (p *peerRun) foresee(ctx context.Context) (string, error) {
 	}
 	p.findings = append(p.findings, p.proxyURLFindings()...)
 	for _, finding := range p.findings {
-		p.steps.Below("%s", finding)
+		p.steps.DeferNote("%s", finding)
 	}
 	if len(p.findings) > 0 {
 		return console.Plural(len(p.findings), "thing"), nil
@@ -73,7 +73,7 @@ func survey(ctx context.Context, c *cluster.Cluster) (g ground, err error) {
 	switch {
 	case apierrors.IsForbidden(err):
 	case err != nil:
-		return g, cluster.Explain(c, "list nodes", err)
+		return g, cluster.WrapError(c, "list nodes", err)
 	default:
 		g.nodes = nodes.Items
 	}
@@ -103,14 +103,14 @@ func judgeOverlaps(here string, routes []netip.Prefix, there string, nodes []cor
 	words = slices.Compact(words)
 	return []console.Finding{console.Warn("ranges",
 		"Nothing is to be done: there these pods get other addresses, and your machines stay reachable. spillway status shows them.",
-		"nodes of %s have routes of their own into ranges of %s's pods: %s", here, there, console.InShort(words))}
+		"nodes of %s have routes of their own into ranges of %s's pods: %s", here, there, console.JoinMessages(words))}
 }
 
 // readRoutes asks where the nodes of c have routes of their own. That is not known before there are agents, nor to those who may not see it.
 func readRoutes(ctx context.Context, c *cluster.Cluster) routeList {
-	list, err := c.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).List(ctx, cluster.Named(v1alpha1.RoutesLease))
+	list, err := c.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).List(ctx, cluster.ByName(v1alpha1.RoutesLease))
 	if err != nil || len(list.Items) == 0 {
 		return routeList{}
 	}
-	return routeList{true, v1alpha1.ParseNodeRoutes(list.Items[0].Annotations).Ranges()}
+	return routeList{true, v1alpha1.ParseNodeRoutes(list.Items[0].Annotations).CIDRs()}
 }

@@ -26,14 +26,14 @@ func judgeHints(home ground, virtual string, labels map[string]string, ref clust
 	}
 	return []console.Finding{console.Warn("topology hints", advice,
 		"%s of %s share their endpoints among zones, which Kubernetes gives up with a node that tells no zone: %s",
-		console.Plural(len(home.hinted), "Service"), ref.Context, console.InShort(home.hinted))}
+		console.Plural(len(home.hinted), "Service"), ref.Context, console.JoinMessages(home.hinted))}
 }
 
 // hinted are the Services that ask for endpoints by zone.
 func hinted(ctx context.Context, c *cluster.Cluster) ([]string, error) {
 	list, err := c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil && !apierrors.IsForbidden(err) {
-		return nil, cluster.Explain(c, "list Services", err)
+		return nil, cluster.WrapError(c, "list Services", err)
 	}
 	if err != nil {
 		return nil, nil

@@ -17,14 +17,14 @@ type Outcome struct {
 	// Services is absent if the clusters exchange none. Exchanged is true if both Peerings report it.
 	Services *services.Exchange `json:"services,omitempty"`
 	// Findings are what of the clusters' own peering touches, and what to do about it.
-	Findings []console.Finding `json:"findings,omitempty"`
-	Nodes    []string          `json:"nodes,omitempty"` // the virtual nodes
-	Steps    []console.Step    `json:"steps"`
-	Error    *console.Mishap   `json:"error,omitempty"`
-	Seconds  float64           `json:"seconds"`
+	Findings []console.Finding  `json:"findings,omitempty"`
+	Nodes    []string           `json:"nodes,omitempty"` // the virtual nodes
+	Steps    []console.Step     `json:"steps"`
+	Error    *console.JSONError `json:"error,omitempty"`
+	Seconds  float64            `json:"seconds"`
 }
 
 // Ended adds how the command went.
-func (o *Outcome) Ended(s *console.Steps, bad *console.Mishap) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Took())
+func (o *Outcome) Ended(s *console.Steps, bad *console.JSONError) {
+	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }

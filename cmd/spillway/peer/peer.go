@@ -131,31 +131,31 @@ func (p *peerRun) open() (err error) {
 }
 
 func (p *peerRun) reach(ctx context.Context) (string, error) {
-	err := cluster.Both(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.Reach(ctx, c) })
+	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.Probe(ctx, c) })
 	return p.consumer.Server + ", " + p.provider.Server, err
 }
 
 func (p *peerRun) checkRights(ctx context.Context) (string, error) {
-	common := append(cluster.PeeringRights("get", "list", "watch", "create", "patch"),
-		cluster.Right{Verb: "get", Resource: "namespaces", Namespace: metav1.NamespaceSystem}, cluster.Right{Verb: "list", Group: "coordination.k8s.io",
+	common := append(cluster.PeeringPermissions("get", "list", "watch", "create", "patch"),
+		cluster.Permission{Verb: "get", Resource: "namespaces", Namespace: metav1.NamespaceSystem}, cluster.Permission{Verb: "list", Group: "coordination.k8s.io",
 			Resource: "leases", Namespace: v1alpha1.SystemNamespace},
-		cluster.Right{Verb: "watch", Group: "coordination.k8s.io", Resource: "leases", Namespace: v1alpha1.SystemNamespace})
+		cluster.Permission{Verb: "watch", Group: "coordination.k8s.io", Resource: "leases", Namespace: v1alpha1.SystemNamespace})
 	// The tenant's namespace is not known before the provider has made it; then only a right to all of them is sure.
-	atProvider := append(common[:len(common):len(common)], cluster.Right{Verb: "get", Resource: "secrets"})
-	atConsumer := append(common[:len(common):len(common)], cluster.Right{Verb: "get", Resource: "nodes"})
+	atProvider := append(common[:len(common):len(common)], cluster.Permission{Verb: "get", Resource: "secrets"})
+	atConsumer := append(common[:len(common):len(common)], cluster.Permission{Verb: "get", Resource: "nodes"})
 	for _, verb := range []string{"get", "create", "patch"} {
-		atConsumer = append(atConsumer, cluster.Right{Verb: verb, Resource: "secrets", Namespace: v1alpha1.SystemNamespace})
+		atConsumer = append(atConsumer, cluster.Permission{Verb: verb, Resource: "secrets", Namespace: v1alpha1.SystemNamespace})
 	}
-	return "", cluster.Both(p.consumer, p.provider, func(c *cluster.Cluster) error {
+	return "", cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error {
 		if c == p.consumer {
-			return cluster.CheckRights(ctx, c, atConsumer)
+			return cluster.CheckPermissions(ctx, c, atConsumer)
 		}
-		return cluster.CheckRights(ctx, c, atProvider)
+		return cluster.CheckPermissions(ctx, c, atProvider)
 	})
 }
 
 func (p *peerRun) identify(ctx context.Context) (string, error) {
-	if err := cluster.Both(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.Identify(ctx, c) }); err != nil {
+	if err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.ReadID(ctx, c) }); err != nil {
 		return "", err
 	}
 	if p.consumer.ID == p.provider.ID {
@@ -166,17 +166,17 @@ func (p *peerRun) identify(ctx context.Context) (string, error) {
 }
 
 func (p *peerRun) checkControllers(ctx context.Context) (string, error) {
-	return "", cluster.Both(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.RequireController(ctx, c) })
+	return "", cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.RequireController(ctx, c) })
 }
 
 // lookAround reads what is there already and refuses what cannot be combined with it.
 func (p *peerRun) lookAround(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
-	err := cluster.Both(p.consumer, p.provider, func(c *cluster.Cluster) error {
+	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error {
 		list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 		if err != nil {
-			return cluster.Explain(c, "list Peerings", err)
+			return cluster.WrapError(c, "list Peerings", err)
 		}
 		if c == p.consumer {
 			p.atConsumer = peerings.Find(list.Items, p.name)
@@ -209,11 +209,11 @@ func (p *peerRun) checkWay() error {
 		(meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionAuthenticated) || p.wish.via == nil && e.Spec.API.Via == v1alpha1.APIViaTunnel) {
 		return nil // it works as it is
 	}
-	if p.provider.Proxied == "" || wantServer(p.atConsumer, p.wish, p.provider.Server) != p.provider.Server || p.wish.via != nil && *p.wish.via == v1alpha1.APIViaTunnel {
+	if p.provider.LoginProxyReason == "" || wantServer(p.atConsumer, p.wish, p.provider.Server) != p.provider.Server || p.wish.via != nil && *p.wish.via == v1alpha1.APIViaTunnel {
 		return nil
 	}
 	return console.Problemf("Give the address of the API server itself, as pods of the consumer reach it: --remote-server https://ADDRESS:6443",
-		"%s is reached through a login proxy (%s), which does not know the credential that it gives to the consumer", p.provider.Title(), p.provider.Proxied)
+		"%s is reached through a login proxy (%s), which does not know the credential that it gives to the consumer", p.provider.Title(), p.provider.LoginProxyReason)
 }
 
 func (p *peerRun) lookAtNode(ctx context.Context) error {
@@ -223,7 +223,7 @@ func (p *peerRun) lookAtNode(ctx context.Context) error {
 		node, err = nil, nil
 	}
 	if err != nil {
-		return cluster.Explain(p.consumer, "read node "+v1alpha1.VirtualNodeOf(p.name, want), err)
+		return cluster.WrapError(p.consumer, "read node "+v1alpha1.VirtualNodeOf(p.name, want), err)
 	}
 	return checkNode(p.consumer.Flags, p.atConsumer, p.name, want, node)
 }
@@ -235,7 +235,7 @@ func (p *peerRun) lookAtSecret(ctx context.Context) error {
 		return nil
 	}
 	if err != nil {
-		return cluster.Explain(p.consumer, "read Secret "+name, err)
+		return cluster.WrapError(p.consumer, "read Secret "+name, err)
 	}
 	if secret.Labels[cluster.LabelManagedBy] != cluster.ManagedBy {
 		return console.Problemf("Delete or rename that Secret, or choose another --name.",
@@ -266,7 +266,7 @@ func (p *peerRun) awaitToken(ctx context.Context, tenant v1alpha1.Tenant) error 
 	short, cancel := context.WithTimeout(ctx, tokenWithin)
 	defer cancel()
 	var last error
-	err := wait.PollUntilContextCancel(short, cluster.LookEvery, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(short, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		var secret *corev1.Secret
 		secret, last = p.provider.Kube.CoreV1().Secrets(tenant.Namespace).Get(ctx, tenant.RenewalSecretName, metav1.GetOptions{})
 		if last != nil && !apierrors.IsNotFound(last) {
@@ -279,7 +279,7 @@ func (p *peerRun) awaitToken(ctx context.Context, tenant v1alpha1.Tenant) error 
 	case err == nil:
 		return nil
 	case last != nil && !wait.Interrupted(err) || ctx.Err() != nil:
-		return cluster.Explain(p.provider, fmt.Sprintf("read the Secret %s/%s with the credential", tenant.Namespace, tenant.RenewalSecretName), err)
+		return cluster.WrapError(p.provider, fmt.Sprintf("read the Secret %s/%s with the credential", tenant.Namespace, tenant.RenewalSecretName), err)
 	}
 	return console.Problemf("Check that the provider's controller-manager runs (it fills such Secrets), then try again.",
 		"the Secret %s/%s in %s has no token after %s", tenant.Namespace, tenant.RenewalSecretName, p.provider.Title(), tokenWithin)
@@ -317,7 +317,7 @@ func (p *peerRun) detail(conditionType string) string {
 func (p *peerRun) await(ctx context.Context, c *cluster.Cluster, peering **v1alpha1.Peering, types []string, done func() bool) error {
 	name := (*peering).Name
 	gone := false
-	err := cluster.Follow(ctx, cluster.PeeringsOf(c), cluster.Named(name), func(found map[string]*v1alpha1.Peering) bool {
+	err := cluster.WatchUntil(ctx, cluster.PeeringSource(c), cluster.ByName(name), func(found map[string]*v1alpha1.Peering) bool {
 		now, ok := found["/"+name]
 		if !ok {
 			gone = true
@@ -340,11 +340,11 @@ func (p *peerRun) await(ctx context.Context, c *cluster.Cluster, peering **v1alp
 		what, do := peerings.WhyNot(c.Flags, *peering, types)
 		return console.Problemf(do, "the peering is not ready after %s; in %s %s", p.wish.timeout.Round(time.Second), c.Title(), what)
 	}
-	return cluster.Explain(c, "watch Peering "+name, err)
+	return cluster.WrapError(c, "watch Peering "+name, err)
 }
 
 func (p *peerRun) farewell() {
-	verdict := "Peered in " + console.ShortDuration(p.steps.Took())
+	verdict := "Peered in " + console.ShortDuration(p.steps.Elapsed())
 	if !p.steps.Changed {
 		verdict = "Peered already, nothing had to be changed"
 	}

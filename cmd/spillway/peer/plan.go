@@ -104,7 +104,7 @@ func wantTLSServerName(existing *v1alpha1.Peering, server string, provider *clus
 		meta.IsStatusConditionTrue(existing.Status.Conditions, v1alpha1.ConditionAuthenticated) {
 		return existing.Spec.API.TLSServerName
 	}
-	if provider.Proxied != "" {
+	if provider.LoginProxyReason != "" {
 		return ""
 	}
 	return provider.TLSServerName

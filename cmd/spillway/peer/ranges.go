@@ -101,7 +101,7 @@ func (p *peerRun) clearNetworkPending(ctx context.Context) error {
 		name := (*e.peering).Name
 		got, err := e.cluster.Peerings.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
 		if err != nil {
-			return cluster.Explain(e.cluster, "write Peering "+name, err)
+			return cluster.WrapError(e.cluster, "write Peering "+name, err)
 		}
 		*e.peering, p.steps.Changed = got, true
 	}
@@ -119,7 +119,7 @@ func (p *peerRun) awaitRoutes(ctx context.Context) {
 		}
 		p.steps.Progress("%s: waiting for the agents to report the routes of their nodes", e.cluster.Role)
 		// A timeout is no error: the wait for the tunnel reports agents that do not run.
-		_ = wait.PollUntilContextCancel(ctx, cluster.LookEvery, true, func(ctx context.Context) (bool, error) {
+		_ = wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 			return readRoutes(ctx, e.cluster).known, nil
 		})
 	}

@@ -57,7 +57,7 @@ func (p *peerRun) endServices(ctx context.Context, c *cluster.Cluster, manager s
 	}
 	got, err := c.Peerings.Patch(ctx, got.Name, types.MergePatchType, []byte(`{"spec":{"services":null}}`), metav1.PatchOptions{FieldManager: manager})
 	if err != nil {
-		return nil, cluster.Explain(c, "end the exchange of Services in Peering", err)
+		return nil, cluster.WrapError(c, "end the exchange of Services in Peering", err)
 	}
 	return got, nil
 }

@@ -46,7 +46,7 @@ func (p *peerRun) ends() []*end {
 // decideTunnel settles how the networks are joined.
 func (p *peerRun) decideTunnel(ctx context.Context) (string, error) {
 	var consumer, provider sighting
-	err := cluster.Both(p.consumer, p.provider, func(c *cluster.Cluster) (err error) {
+	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) (err error) {
 		if c == p.consumer {
 			consumer, err = sight(ctx, c)
 		} else {
@@ -63,14 +63,14 @@ func (p *peerRun) decideTunnel(ctx context.Context) (string, error) {
 
 // sight looks for gateways in c.
 func sight(ctx context.Context, c *cluster.Cluster) (sighting, error) {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelGateway})
 	if apierrors.IsForbidden(err) {
 		return sighting{hidden: true}, nil
 	}
 	if err != nil {
-		return sighting{}, cluster.Explain(c, "list the gateway nodes", err)
+		return sighting{}, cluster.WrapError(c, "list the gateway nodes", err)
 	}
 	return sighting{gateways: len(list.Items)}, nil
 }
@@ -182,7 +182,7 @@ func (p *peerRun) followEnds(ctx context.Context, ends []*end, see func() (bool,
 	for _, e := range ends {
 		name := (*e.peering).Name
 		group.Go(func() {
-			err := cluster.Follow(ctx, cluster.PeeringsOf(e.cluster), cluster.Named(name), func(found map[string]*v1alpha1.Peering) bool {
+			err := cluster.WatchUntil(ctx, cluster.PeeringSource(e.cluster), cluster.ByName(name), func(found map[string]*v1alpha1.Peering) bool {
 				return tell(news{end: e, peering: found["/"+name]})
 			})
 			if err != nil {
@@ -213,7 +213,7 @@ func explainWatch(c *cluster.Cluster, p *v1alpha1.Peering, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	return cluster.Explain(c, "watch Peering "+p.Name, err)
+	return cluster.WrapError(c, "watch Peering "+p.Name, err)
 }
 
 // tell writes what there's cluster says of its network into here's Peering, whole, as the controllers do afterwards, and accepts the
@@ -246,7 +246,7 @@ func (p *peerRun) tell(ctx context.Context, here, there *end) (settled bool, err
 	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil:
 		return false, ctx.Err()
 	case err != nil:
-		return false, cluster.Explain(here.cluster, "write the peer's network into Peering "+name, err)
+		return false, cluster.WrapError(here.cluster, "write the peer's network into Peering "+name, err)
 	}
 	p.steps.Changed = true
 	*here.peering = got

@@ -37,7 +37,7 @@ func (p *peerRun) writeShare(ctx context.Context) (string, error) {
 	if sameShare(p.atProvider, want) {
 		return console.Unchanged, nil
 	}
-	result := console.Verdict(p.atProvider != nil)
+	result := console.WriteResult(p.atProvider != nil)
 	got, err := p.apply(ctx, p.provider, peerings.ManagerShare, want)
 	if err != nil {
 		return "", err
@@ -69,7 +69,7 @@ func (p *peerRun) writeBorrow(ctx context.Context) (string, error) {
 	if sameBorrow(p.atConsumer, want) {
 		return console.Unchanged, nil
 	}
-	result := console.Verdict(p.atConsumer != nil)
+	result := console.WriteResult(p.atConsumer != nil)
 	got, err := p.apply(ctx, p.consumer, peerings.ManagerBorrow, want)
 	if err != nil {
 		return "", err
@@ -88,7 +88,7 @@ func (p *peerRun) authorities(ctx context.Context, server string) []byte {
 	if err != nil { // it may not be ours to read; the one of the kubeconfig is most often the same
 		return p.provider.CABundle
 	}
-	return authorities(p.provider.CABundle, []byte(own.Data["ca.crt"]), p.provider.Proxied != "")
+	return authorities(p.provider.CABundle, []byte(own.Data["ca.crt"]), p.provider.LoginProxyReason != "")
 }
 
 // authorities are those of the kubeconfig and the cluster's own. None in the kubeconfig means those that every machine has, and is kept, but for
@@ -115,10 +115,10 @@ func (p *peerRun) writeCredential(ctx context.Context) (string, error) {
 		WithOwnerReferences(applymetav1.OwnerReference().WithAPIVersion(owner.APIVersion).WithKind(owner.Kind).WithName(owner.Name).WithUID(owner.UID))
 	_, err := p.consumer.Kube.CoreV1().Secrets(want.Namespace).Apply(ctx, config, metav1.ApplyOptions{FieldManager: peerings.ManagerBorrow, Force: true})
 	if err != nil {
-		return "", cluster.Explain(p.consumer, fmt.Sprintf("write Secret %s/%s", want.Namespace, want.Name), err)
+		return "", cluster.WrapError(p.consumer, fmt.Sprintf("write Secret %s/%s", want.Namespace, want.Name), err)
 	}
 	p.steps.Changed = true
-	return fmt.Sprintf("Secret %s/%s %s", want.Namespace, want.Name, console.Verdict(p.secret != nil)), nil
+	return fmt.Sprintf("Secret %s/%s %s", want.Namespace, want.Name, console.WriteResult(p.secret != nil)), nil
 }
 
 // wantSecret is the Secret with the credential token for peering.
@@ -148,7 +148,7 @@ func (p *peerRun) apply(ctx context.Context, c *cluster.Cluster, manager string,
 	force := true
 	got, err := c.Peerings.Patch(ctx, want.Name, types.ApplyPatchType, data, metav1.PatchOptions{FieldManager: manager, Force: &force})
 	if err != nil {
-		return nil, cluster.Explain(c, "write Peering "+want.Name, err)
+		return nil, cluster.WrapError(c, "write Peering "+want.Name, err)
 	}
 	p.steps.Changed = true
 	return p.endServices(ctx, c, manager, got)

@@ -30,7 +30,7 @@ func TestAuthorities(t *testing.T) {
 // TestCheckWay: a kubeconfig of a login proxy is refused, with the one thing to give instead.
 func TestCheckWay(t *testing.T) {
 	const server = "https://rancher.example/k8s/clusters/c-1"
-	p := &peerRun{provider: &cluster.Cluster{Context: "cloud", Role: "provider", Server: server, Proxied: "its address has a path"}}
+	p := &peerRun{provider: &cluster.Cluster{Context: "cloud", Role: "provider", Server: server, LoginProxyReason: "its address has a path"}}
 	if err := p.checkWay(); err == nil || !strings.Contains(err.Error(), "--remote-server https://") {
 		t.Errorf("by the proxy: %v", err)
 	}
@@ -61,7 +61,7 @@ func TestProxyURLFindings(t *testing.T) {
 }
 
 func TestWantTLSServerName_DropsThatOfALoginProxy(t *testing.T) {
-	provider := &cluster.Cluster{TLSServerName: "kube-teleport-proxy-alpn.example", Proxied: "Teleport"}
+	provider := &cluster.Cluster{TLSServerName: "kube-teleport-proxy-alpn.example", LoginProxyReason: "Teleport"}
 	if got := wantTLSServerName(nil, "https://192.0.2.7", provider); got != "" {
 		t.Errorf("got %q", got)
 	}

@@ -63,7 +63,7 @@ func TenantOf(p *v1alpha1.Peering) (tenant v1alpha1.Tenant, ready bool) {
 func List(ctx context.Context, c *cluster.Cluster, name string) ([]v1alpha1.Peering, error) {
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return nil, cluster.Explain(c, "list Peerings", err)
+		return nil, cluster.WrapError(c, "list Peerings", err)
 	}
 	if name == "" {
 		return list.Items, nil

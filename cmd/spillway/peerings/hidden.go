@@ -36,7 +36,7 @@ type Target struct {
 }
 
 // TargetsOf returns the peers that this cluster borrows from and that want accepts.
-func TargetsOf(all []v1alpha1.Peering, nodes []corev1.Node, want func(policy.Place) bool) []Target {
+func TargetsOf(all []v1alpha1.Peering, nodes []corev1.Node, want func(policy.VirtualNode) bool) []Target {
 	var out []Target
 	for i := range all {
 		t := Target{Peering: &all[i]}
@@ -50,31 +50,31 @@ func TargetsOf(all []v1alpha1.Peering, nodes []corev1.Node, want func(policy.Pla
 	return out
 }
 
-func (t Target) place() policy.Place {
+func (t Target) place() policy.VirtualNode {
 	if t.Node == nil {
-		return policy.Place{Peer: t.Peering.Name}
+		return policy.VirtualNode{Peer: t.Peering.Name}
 	}
-	return policy.Place{Peer: t.Peering.Name, Labels: t.Node.Labels}
+	return policy.VirtualNode{Peer: t.Peering.Name, Labels: t.Node.Labels}
 }
 
 // HiddenServices says which Services of a cluster pods do not find in one of the targets at least; without targets, those that no peer gets.
 // It returns nil if the user may not read enough to know.
 func HiddenServices(ctx context.Context, c *cluster.Cluster, targets []Target) (*Hidden, error) {
 	every := metav1.ListOptions{}
-	namespaces, err := cluster.MayRead(c.Kube.CoreV1().Namespaces().List(ctx, every))
+	namespaces, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().List(ctx, every))
 	if namespaces == nil || err != nil {
 		return nil, err
 	}
-	services, err := cluster.MayRead(c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, every))
+	services, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, every))
 	if services == nil || err != nil {
 		return nil, err
 	}
 	// A cluster that does not know these kinds has none.
-	policies, err := cluster.MayRead(c.Policies(metav1.NamespaceAll).List(ctx, every))
+	policies, err := cluster.IgnoreForbidden(c.Policies(metav1.NamespaceAll).List(ctx, every))
 	if policies == nil && !apierrors.IsNotFound(err) {
 		return nil, err
 	}
-	migrations, err := cluster.MayRead(c.Migrations(metav1.NamespaceAll).List(ctx, every))
+	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, every))
 	if migrations == nil && !apierrors.IsNotFound(err) {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func hides(set policy.Set, ns *corev1.Namespace, targets []Target) (why string, 
 		case residency.Decide(g, residency.Object{Kind: residency.Service}) != residency.Remove:
 		case g.Rule.Verdict == residency.Excluded:
 			return g.Rule.Message, true
-		case !set.Serves(ns): // closed to every peer
+		case !set.SharesServices(ns): // closed to every peer
 		case g.None[string(residency.Service)]:
 			return fmt.Sprintf("the OffloadPolicies of namespace %s set reflect.services to None", ns.Name), true
 		default:
@@ -119,7 +119,7 @@ func hides(set policy.Set, ns *corev1.Namespace, targets []Target) (why string, 
 				"Peering %[2]s to All", ns.Name, t.Peering.Name), true
 		}
 	}
-	return "", !set.Serves(ns)
+	return "", !set.SharesServices(ns)
 }
 
 // everywhere says whether pods find a Service in every cluster: the API server, to which they are led home.

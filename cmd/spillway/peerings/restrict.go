@@ -29,7 +29,7 @@ func Restrict(ctx context.Context, c *cluster.Cluster, set policy.Set, namespace
 	for _, kind := range []residency.Kind{residency.Secret, residency.ConfigMap} {
 		items, err := listDisabled(ctx, c, namespace.Name, kind)
 		if err != nil && !apierrors.IsForbidden(err) {
-			return set, cluster.Explain(c, fmt.Sprintf("list the %ss of namespace %s", kind, namespace.Name), err)
+			return set, cluster.WrapError(c, fmt.Sprintf("list the %ss of namespace %s", kind, namespace.Name), err)
 		}
 		for i := range items {
 			found[object{kind, items[i].Name}] = true

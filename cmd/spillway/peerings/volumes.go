@@ -17,17 +17,17 @@ func ReadVolumes(ctx context.Context, c *cluster.Cluster, namespace string, spec
 	if !slices.ContainsFunc(specs, volumes.HasPVC) {
 		return nil, nil
 	}
-	classes, err := cluster.MayRead(c.Kube.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{}))
+	classes, err := cluster.IgnoreForbidden(c.Kube.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{}))
 	if classes == nil {
-		return nil, cluster.Explain(c, "list StorageClasses", err)
+		return nil, cluster.WrapError(c, "list StorageClasses", err)
 	}
-	pvcs, err := cluster.MayRead(c.Kube.CoreV1().PersistentVolumeClaims(namespace).List(ctx, metav1.ListOptions{}))
+	pvcs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumeClaims(namespace).List(ctx, metav1.ListOptions{}))
 	if pvcs == nil {
-		return nil, cluster.Explain(c, "list the PersistentVolumeClaims of namespace "+namespace, err)
+		return nil, cluster.WrapError(c, "list the PersistentVolumeClaims of namespace "+namespace, err)
 	}
-	pvs, err := cluster.MayRead(c.Kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{}))
+	pvs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{}))
 	if pvs == nil {
-		return nil, cluster.Explain(c, "list PersistentVolumes", err)
+		return nil, cluster.WrapError(c, "list PersistentVolumes", err)
 	}
 	return &volumes.Snapshot{PVCs: cluster.Pointers(pvcs.Items), PVs: cluster.Pointers(pvs.Items), Classes: cluster.Pointers(classes.Items)}, nil
 }

@@ -36,11 +36,11 @@ func List(ctx context.Context, c *cluster.Cluster) (*Objects, error) {
 		return &Objects{}, nil
 	}
 	if err != nil {
-		return nil, cluster.Explain(c, "list ServiceImports", err)
+		return nil, cluster.WrapError(c, "list ServiceImports", err)
 	}
 	exports, err := client.ServiceExports(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return nil, cluster.Explain(c, "list ServiceExports", err)
+		return nil, cluster.WrapError(c, "list ServiceExports", err)
 	}
 	return &Objects{Exports: exports.Items, Imports: imports.Items}, nil
 }
@@ -77,7 +77,7 @@ func Summarize(p *v1alpha1.Peering, objects *Objects) *Exchange {
 		e.Imports = append(e.Imports, i.Namespace+"/"+i.Name)
 	}
 	for _, export := range objects.Exports {
-		if clusterset.Exchanged(e.Namespaces, export.Namespace) && clusterset.MayReach(export.Annotations[v1alpha1.AnnotationExportTo], p.Name) {
+		if clusterset.IncludesNamespace(e.Namespaces, export.Namespace) && clusterset.IsExportedTo(export.Annotations[v1alpha1.AnnotationExportTo], p.Name) {
 			e.Exports = append(e.Exports, export.Namespace+"/"+export.Name)
 		}
 	}
@@ -101,7 +101,7 @@ func (e *Exchange) String() string {
 		if len(names) == 0 {
 			return console.Plural(0, noun)
 		}
-		return fmt.Sprintf("%s (%s)", console.Plural(len(names), noun), console.Shortened(names, maxNames))
+		return fmt.Sprintf("%s (%s)", console.Plural(len(names), noun), console.JoinNames(names, maxNames))
 	}
 	return fmt.Sprintf("%s; %s, %s", text, count(e.Imports, "import"), count(e.Exports, "export"))
 }

@@ -36,22 +36,22 @@ type exportWish struct {
 
 // Outcome is what export and unexport print with -o.
 type Outcome struct {
-	Command   string          `json:"command"`
-	OK        bool            `json:"ok"`
-	Changed   bool            `json:"changed"` // something was written to the cluster
-	Namespace string          `json:"namespace,omitempty"`
-	Service   string          `json:"service,omitempty"`
-	Name      string          `json:"name,omitempty"` // in DNS
-	Says      string          `json:"says,omitempty"` // the controller, of the export
-	Warnings  []string        `json:"warnings,omitempty"`
-	Steps     []console.Step  `json:"steps"`
-	Error     *console.Mishap `json:"error,omitempty"`
-	Seconds   float64         `json:"seconds"`
+	Command   string             `json:"command"`
+	OK        bool               `json:"ok"`
+	Changed   bool               `json:"changed"` // something was written to the cluster
+	Namespace string             `json:"namespace,omitempty"`
+	Service   string             `json:"service,omitempty"`
+	Name      string             `json:"name,omitempty"` // in DNS
+	Says      string             `json:"says,omitempty"` // the controller, of the export
+	Warnings  []string           `json:"warnings,omitempty"`
+	Steps     []console.Step     `json:"steps"`
+	Error     *console.JSONError `json:"error,omitempty"`
+	Seconds   float64            `json:"seconds"`
 }
 
 // Ended adds how the command went.
-func (o *Outcome) Ended(s *console.Steps, bad *console.Mishap) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Took())
+func (o *Outcome) Ended(s *console.Steps, bad *console.JSONError) {
+	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
 	if o.Steps == nil {
 		o.Steps = []console.Step{}
 	}
@@ -112,13 +112,13 @@ func exporting(term console.Terminal, wish *exportWish, cmd *cobra.Command) *cob
 }
 
 func runExport(ctx context.Context, s *console.Steps, wish exportWish, out *Outcome) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout+4*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, wish.timeout+4*cluster.RequestTimeout)
 	defer cancel()
-	c, namespace, err := cluster.OpenIn(wish.local, wish.namespace)
+	c, namespace, err := cluster.OpenWithNamespace(wish.local, wish.namespace)
 	if err != nil {
 		return err
 	}
-	if err := s.Run("the API server answers", func() (string, error) { return c.Server, cluster.Reach(ctx, c) }); err != nil {
+	if err := s.Run("the API server answers", func() (string, error) { return c.Server, cluster.Probe(ctx, c) }); err != nil {
 		return err
 	}
 	client, err := mcsclient.NewForConfig(c.Config)
@@ -176,9 +176,9 @@ func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names
 	if len(names) == 0 {
 		return nil
 	}
-	list, err := cluster.MayRead(c.Peerings.List(ctx, metav1.ListOptions{}))
+	list, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return cluster.Explain(c, "list Peerings", err)
+		return cluster.WrapError(c, "list Peerings", err)
 	}
 	if list == nil {
 		out.warn(s, "the names in --to were not checked, because you may not list Peerings")
@@ -224,10 +224,10 @@ func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports m
 		}
 	}
 	if err != nil {
-		return "", "", cluster.Explain(c, "write ServiceExport "+wish.service, err)
+		return "", "", cluster.WrapError(c, "write ServiceExport "+wish.service, err)
 	}
 	s.Changed = true
-	return console.Verdict(updated != ""), updated, nil
+	return console.WriteResult(updated != ""), updated, nil
 }
 
 func unexport(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports mcsclient.ServiceExportInterface, service string) (string, error) {
@@ -236,7 +236,7 @@ func unexport(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports
 		return "there is none", nil
 	}
 	if err != nil {
-		return "", cluster.Explain(c, "delete ServiceExport "+service, err)
+		return "", cluster.WrapError(c, "delete ServiceExport "+service, err)
 	}
 	s.Changed = true
 	return "deleted", nil

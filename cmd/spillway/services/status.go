@@ -91,13 +91,13 @@ it, and where exports of one name disagree.`,
 }
 
 func gather(ctx context.Context, access cluster.KubeconfigRef, namespace string) (Overview, error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
 	c, err := cluster.Open(access, "cluster")
 	if err != nil {
 		return Overview{}, err
 	}
-	if err := cluster.Reach(ctx, c); err != nil {
+	if err := cluster.Probe(ctx, c); err != nil {
 		return Overview{}, err
 	}
 	client, err := mcsclient.NewForConfig(c.Config)
@@ -112,19 +112,19 @@ func gather(ctx context.Context, access cluster.KubeconfigRef, namespace string)
 	exports, err := client.ServiceExports(namespace).List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
 		p := exchanged.NotServed(c)
-		p.Do = strings.TrimSuffix(p.Do+". "+note, ". ")
+		p.Action = strings.TrimSuffix(p.Action+". "+note, ". ")
 		return Overview{}, p
 	}
 	if err != nil {
-		return Overview{}, cluster.Explain(c, "list ServiceExports", err)
+		return Overview{}, cluster.WrapError(c, "list ServiceExports", err)
 	}
 	imports, err := client.ServiceImports(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return Overview{}, cluster.Explain(c, "list ServiceImports", err)
+		return Overview{}, cluster.WrapError(c, "list ServiceImports", err)
 	}
 	endpoints, err := c.Kube.DiscoveryV1().EndpointSlices(namespace).List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelSourceCluster})
 	if err != nil {
-		return Overview{}, cluster.Explain(c, "list EndpointSlices", err)
+		return Overview{}, cluster.WrapError(c, "list EndpointSlices", err)
 	}
 	return Overview{Context: c.Context, Services: rows(exports.Items, imports.Items, endpoints.Items, clusters), Note: note, flags: c.Flags}, nil
 }
@@ -152,7 +152,7 @@ func rows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []
 		if r == nil || r.Ready == nil {
 			continue
 		}
-		r.Ready[clusters.NameOf(s.Labels[mcs.LabelSourceCluster])] += clusterset.Ready([]*discoveryv1.EndpointSlice{&s})
+		r.Ready[clusters.NameOf(s.Labels[mcs.LabelSourceCluster])] += clusterset.CountReady([]*discoveryv1.EndpointSlice{&s})
 	}
 	for i := range exports {
 		r := at(exports[i].ObjectMeta)

@@ -21,7 +21,7 @@ func (o *Overview) addExchange(ctx context.Context, c *cluster.Cluster, selected
 	if !slices.ContainsFunc(selected, func(p v1alpha1.Peering) bool { return p.Spec.Services != nil }) {
 		return nil
 	}
-	objects, err := cluster.MayRead(services.List(ctx, c))
+	objects, err := cluster.IgnoreForbidden(services.List(ctx, c))
 	if err != nil {
 		return err
 	}

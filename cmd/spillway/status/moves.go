@@ -31,20 +31,20 @@ type burstRow struct {
 // lookAtMoves reads the Migrations that go on and the policies that burst. What the user may not read is left out, and so is what
 // an older Spillway does not know.
 func (o *Overview) lookAtMoves(ctx context.Context, c *cluster.Cluster, peer string) error {
-	migrations, err := cluster.MayRead(c.Migrations(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
+	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "list Migrations", err)
+		return cluster.WrapError(c, "list Migrations", err)
 	}
 	for i := 0; migrations != nil && i < len(migrations.Items); i++ {
 		m := &migrations.Items[i]
 		o.addUnreadable(v1alpha1.MigrationKind, m)
 		if !migrate.IsFinished(m) && (peer == "" || concerns(m, peer)) {
-			o.Migrations = append(o.Migrations, migrate.RowOf(m))
+			o.Migrations = append(o.Migrations, migrate.NewRow(m))
 		}
 	}
-	policies, err := cluster.MayRead(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
+	policies, err := cluster.IgnoreForbidden(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "list OffloadPolicies", err)
+		return cluster.WrapError(c, "list OffloadPolicies", err)
 	}
 	for i := 0; policies != nil && i < len(policies.Items); i++ {
 		p := &policies.Items[i]

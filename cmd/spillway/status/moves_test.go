@@ -20,7 +20,7 @@ func TestOverview_PrintMoves(t *testing.T) {
 	burst.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionBursting, Message: "4 of 20 pods found no room at home: 4 in cloud"},
 		{Type: v1alpha1.ConditionComingHome, Message: "there is room for 2, for 40s of 5m"},
 		{Type: v1alpha1.ConditionReachable, Message: "pods lose traffic in a peer"}}
-	Overview{Migrations: []migrate.Row{migrate.RowOf(clustertest.Migrated(func(*v1alpha1.Migration) {}))},
+	Overview{Migrations: []migrate.Row{migrate.NewRow(clustertest.Migrated(func(*v1alpha1.Migration) {}))},
 		Bursts: []burstRow{burstOf(burst), burstOf(&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "quiet"}})}}.printMoves(&text)
 	golden.Compare(t, "moves", map[string]string{"overview": text.String()})
 }

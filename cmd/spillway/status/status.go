@@ -89,7 +89,7 @@ func runStatus(ctx context.Context, term console.Terminal, wish statusWish) erro
 			return late // there is nothing to show
 		}
 		if late != nil {
-			show.Error = console.MishapOf(late)
+			show.Error = console.NewJSONError(late)
 		}
 	} else if show, _, err = gather(ctx, wish); err != nil {
 		return err
@@ -104,13 +104,13 @@ func runStatus(ctx context.Context, term console.Terminal, wish statusWish) erro
 
 // gather reads everything that is shown.
 func gather(ctx context.Context, wish statusWish) (Overview, *cluster.Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
 	c, err := cluster.Open(wish.local, "cluster")
 	if err != nil {
 		return Overview{}, nil, err
 	}
-	if err := cluster.Reach(ctx, c); err != nil {
+	if err := cluster.Probe(ctx, c); err != nil {
 		return Overview{}, nil, err
 	}
 	selected, err := peerings.List(ctx, c, wish.name)
@@ -122,7 +122,7 @@ func gather(ctx context.Context, wish statusWish) (Overview, *cluster.Cluster, e
 		return Overview{}, nil, err
 	}
 	show := Overview{Context: c.Context, Peerings: []row{}, flags: c.Flags}
-	alive, why, err := cluster.Alive(ctx, c, false)
+	alive, why, err := cluster.ControllerAlive(ctx, c, false)
 	if show.ControllerAlive = alive; !alive && err == nil {
 		show.ControllerWhy = why
 	}
@@ -141,7 +141,7 @@ func gather(ctx context.Context, wish statusWish) (Overview, *cluster.Cluster, e
 	if err := show.lookAtMoves(ctx, c, wish.name); err != nil {
 		return Overview{}, nil, err
 	}
-	controller := cluster.Controller(ctx, c)
+	controller := cluster.ControllerDeployment(ctx, c)
 	show.Version, show.Notes = cluster.VersionOf(controller), installationNotes(c.Ref(), controller)
 	if agents, err := c.Kube.CoreV1().Namespaces().Get(ctx, cluster.NodeNamespace, metav1.GetOptions{}); err == nil { // not everybody may read it
 		show.Notes = append(show.Notes, clusterNotes(c.Flags, agents)...)
@@ -156,13 +156,13 @@ func look(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (row, er
 	if p.Spec.Borrow != nil {
 		list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + p.Name})
 		if err != nil && !apierrors.IsForbidden(err) {
-			return row{}, cluster.Explain(c, "list the virtual nodes", err)
+			return row{}, cluster.WrapError(c, "list the virtual nodes", err)
 		}
 		if err == nil {
 			nodes = list.Items
 		}
 		for i := range nodes {
-			more, err := cluster.ReadPods(ctx, c, cluster.OffloadedTo(nodes[i].Name))
+			more, err := cluster.ListPods(ctx, c, cluster.OffloadedTo(nodes[i].Name))
 			if err != nil {
 				return row{}, err
 			}
@@ -171,7 +171,7 @@ func look(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (row, er
 	}
 	if p.Spec.Share != nil {
 		var err error
-		twins, err = cluster.ReadPods(ctx, c, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + p.Spec.ClusterID})
+		twins, err = cluster.ListPods(ctx, c, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + p.Spec.ClusterID})
 		if err != nil {
 			return row{}, err
 		}

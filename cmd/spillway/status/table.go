@@ -41,7 +41,7 @@ type Overview struct {
 	// Notes are about the installation itself.
 	Notes []note `json:"notes,omitempty"`
 	// Error is, with --wait, why pods cannot be offloaded.
-	Error *console.Mishap `json:"error,omitempty"`
+	Error *console.JSONError `json:"error,omitempty"`
 
 	flags cluster.KubeconfigRef // for suggested commands
 }
@@ -181,7 +181,7 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	if !o.ControllerAlive && o.ControllerWhy != "" {
 		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): what follows may be old.\n\n", o.Context, o.ControllerWhy)
 	}
-	if words := cluster.Skew(o.Version, o.ref()); words != "" {
+	if words := cluster.SkewWarning(o.Version, o.ref()); words != "" {
 		fmt.Fprintf(w, "%s\n\n", words)
 	}
 	if len(o.Peerings) == 0 {

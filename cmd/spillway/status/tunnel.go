@@ -72,7 +72,7 @@ func describeTunnel(p *v1alpha1.Peering) *tunnelRow {
 	return r
 }
 
-// console.InShort is the tunnel's cell in the table of peerings.
+// console.JoinMessages is the tunnel's cell in the table of peerings.
 func (r *tunnelRow) inShort() string {
 	switch {
 	case r == nil:

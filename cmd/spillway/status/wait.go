@@ -40,7 +40,7 @@ func await(ctx context.Context, steps *console.Steps, wish statusWish) (Overview
 			}
 		case ctx.Err() != nil: // what was seen before says more
 		case errors.As(err, &problem):
-			why, do = problem.What, problem.Do
+			why, do = problem.Message, problem.Action
 		default:
 			why = err.Error()
 		}
@@ -79,7 +79,7 @@ func (o Overview) whyNot() (why, do string) {
 
 // deadNodes is how many nodes are not ready, whose agents cannot be either; 0 where the user may not see them.
 func deadNodes(ctx context.Context, c *cluster.Cluster) (dead int32) {
-	nodes, err := cluster.MayRead(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: "!" + v1alpha1.LabelPeer}))
+	nodes, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: "!" + v1alpha1.LabelPeer}))
 	if err != nil || nodes == nil {
 		return 0
 	}
@@ -94,7 +94,7 @@ func deadNodes(ctx context.Context, c *cluster.Cluster) (dead int32) {
 // unready says which of Spillway's own pods are not ready, and what to do; empty: all are, or the user may not see them.
 func unready(ctx context.Context, c *cluster.Cluster) (why, do string) {
 	listPods := func(namespace string) string { return "Look at them: " + c.Ref().Kubectl("-n", namespace, "get pods") }
-	controller, err := cluster.MayRead(c.Kube.AppsV1().Deployments(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{}))
+	controller, err := cluster.IgnoreForbidden(c.Kube.AppsV1().Deployments(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{}))
 	if err != nil {
 		return "the controller's Deployment cannot be read: " + err.Error(), "Run the same command again."
 	}
@@ -104,7 +104,7 @@ func unready(ctx context.Context, c *cluster.Cluster) (why, do string) {
 			return "no controller is ready", listPods(v1alpha1.SystemNamespace)
 		}
 	}
-	agents, err := cluster.MayRead(c.Kube.AppsV1().DaemonSets(cluster.NodeNamespace).List(ctx, metav1.ListOptions{}))
+	agents, err := cluster.IgnoreForbidden(c.Kube.AppsV1().DaemonSets(cluster.NodeNamespace).List(ctx, metav1.ListOptions{}))
 	if err != nil {
 		return "the agents' DaemonSet cannot be read: " + err.Error(), "Run the same command again."
 	}

@@ -34,7 +34,7 @@ func exchangedKinds() []exchangedKind {
 func (u *uninstallRun) exchangedObjects(ctx context.Context, kind exchangedKind) ([]metav1.ObjectMeta, error) {
 	found, err := listNames(ctx, u.home, kind.group+"/"+kind.plural, v1alpha1.LabelExchange)
 	if err != nil && !apierrors.IsNotFound(err) {
-		return nil, cluster.Explain(u.home, "list what was made for exported Services", err)
+		return nil, cluster.WrapError(u.home, "list what was made for exported Services", err)
 	}
 	return found, nil
 }

@@ -76,7 +76,7 @@ func (t traces) lines() []string {
 	add(len(t.Offloaded), "%s in peers to come home or be lost with their node", console.Plural(len(t.Offloaded), "pod"))
 	add(len(t.Guests), "%s of other clusters (pods and claims)", console.Plural(len(t.Guests), "object"))
 	add(len(t.Objects), "%s of the chart", console.Plural(len(t.Objects), "object"))
-	add(len(t.Made), "made since: %s", console.InShort(t.Made))
+	add(len(t.Made), "made since: %s", console.JoinMessages(t.Made))
 	return lines
 }
 
@@ -105,7 +105,7 @@ func (u *uninstallRun) look(ctx context.Context) (traces, error) {
 func (u *uninstallRun) lookAtKinds(ctx context.Context, t *traces) error {
 	list, err := listNames(ctx, u.home, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "")
 	if err != nil {
-		return cluster.Explain(u.home, "list CustomResourceDefinitions", err)
+		return cluster.WrapError(u.home, "list CustomResourceDefinitions", err)
 	}
 	for _, item := range list {
 		if strings.HasSuffix(item.Name, "."+v1alpha1.GroupName) {
@@ -125,7 +125,7 @@ func (u *uninstallRun) lookAtPeerings(ctx context.Context, t *traces) error {
 		return nil
 	}
 	if err != nil {
-		return cluster.Explain(u.home, "list Peerings", err)
+		return cluster.WrapError(u.home, "list Peerings", err)
 	}
 	t.peerings = list.Items
 	for i := range list.Items {
@@ -139,7 +139,7 @@ func (u *uninstallRun) lookAtPeerings(ctx context.Context, t *traces) error {
 func (u *uninstallRun) lookAtNodes(ctx context.Context, t *traces) error {
 	nodes, err := u.home.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return cluster.Explain(u.home, "list nodes", err)
+		return cluster.WrapError(u.home, "list nodes", err)
 	}
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
@@ -154,10 +154,10 @@ func (u *uninstallRun) lookAtNodes(ctx context.Context, t *traces) error {
 		t.Made = append(t.Made, "Node "+node.Name)
 		pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OffloadedTo(node.Name))
 		if err != nil {
-			return cluster.Explain(u.home, "list the pods on node "+node.Name, err)
+			return cluster.WrapError(u.home, "list the pods on node "+node.Name, err)
 		}
 		for j := range pods.Items {
-			if pod := &pods.Items[j]; !cluster.Ended(pod) && !cluster.GoesWithNode(pod) {
+			if pod := &pods.Items[j]; !cluster.Ended(pod) && !cluster.IsDaemonSetPod(pod) {
 				t.Offloaded = append(t.Offloaded, pod.Namespace+"/"+pod.Name)
 				if peer := node.Labels[v1alpha1.LabelPeer]; !slices.Contains(t.away, peer) {
 					t.away = append(t.away, peer)
@@ -175,7 +175,7 @@ func (u *uninstallRun) lookAtNodes(ctx context.Context, t *traces) error {
 func (u *uninstallRun) lookAtGuests(ctx context.Context, t *traces) error {
 	pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
 	if err != nil {
-		return cluster.Explain(u.home, "list the pods of tenants", err)
+		return cluster.WrapError(u.home, "list the pods of tenants", err)
 	}
 	for i := range pods.Items {
 		if pod := &pods.Items[i]; !podstatus.IsTerminal(pod) {
@@ -184,7 +184,7 @@ func (u *uninstallRun) lookAtGuests(ctx context.Context, t *traces) error {
 	}
 	claims, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
 	if err != nil {
-		return cluster.Explain(u.home, "list the claims of tenants", err)
+		return cluster.WrapError(u.home, "list the claims of tenants", err)
 	}
 	for i := range claims.Items {
 		claim := &claims.Items[i]
@@ -197,7 +197,7 @@ func (u *uninstallRun) lookAtGuests(ctx context.Context, t *traces) error {
 func (u *uninstallRun) lookAtClaims(ctx context.Context, t *traces) error {
 	classes, err := u.home.Kube.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return cluster.Explain(u.home, "list StorageClasses", err)
+		return cluster.WrapError(u.home, "list StorageClasses", err)
 	}
 	ours := map[string]bool{}
 	for i := range classes.Items {
@@ -205,7 +205,7 @@ func (u *uninstallRun) lookAtClaims(ctx context.Context, t *traces) error {
 	}
 	claims, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return cluster.Explain(u.home, "list PersistentVolumeClaims", err)
+		return cluster.WrapError(u.home, "list PersistentVolumeClaims", err)
 	}
 	for i := range claims.Items {
 		claim := &claims.Items[i]
@@ -226,7 +226,7 @@ func (u *uninstallRun) lookAtTenants(ctx context.Context, t *traces) error {
 	} {
 		found, err := listNames(ctx, u.home, path, v1alpha1.LabelTenant)
 		if err != nil {
-			return cluster.Explain(u.home, "list what was made for tenants", err)
+			return cluster.WrapError(u.home, "list what was made for tenants", err)
 		}
 		for _, item := range found {
 			t.Made = append(t.Made, kind+" "+item.Name)
@@ -246,7 +246,7 @@ func (u *uninstallRun) lookAtRequests(ctx context.Context, t *traces) error {
 		return nil // they go by themselves after a while
 	}
 	if err != nil {
-		return cluster.Explain(u.home, "list CertificateSigningRequests", err)
+		return cluster.WrapError(u.home, "list CertificateSigningRequests", err)
 	}
 	for i := range list.Items {
 		if list.Items[i].Spec.Username == controllerUser {
@@ -264,7 +264,7 @@ func (u *uninstallRun) lookAtNamespaces(ctx context.Context, t *traces) error {
 			continue
 		}
 		if err != nil {
-			return cluster.Explain(u.home, "read namespace "+name, err)
+			return cluster.WrapError(u.home, "read namespace "+name, err)
 		}
 		t.rooms = append(t.rooms, *namespace)
 		t.Made = append(t.Made, "Namespace "+name)
@@ -298,7 +298,7 @@ func (u *uninstallRun) lookAtChart(ctx context.Context, t *traces) error {
 				t.chart = append(t.chart, info)
 				t.Objects = append(t.Objects, name)
 			} else if !apierrors.IsNotFound(err) {
-				return cluster.Explain(u.home, "read "+name, err)
+				return cluster.WrapError(u.home, "read "+name, err)
 			}
 		}
 	}

@@ -20,11 +20,11 @@ import (
 func (u *uninstallRun) dropPolicies(ctx context.Context) error {
 	policies, err := u.home.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(u.home, "list OffloadPolicies", err)
+		return cluster.WrapError(u.home, "list OffloadPolicies", err)
 	}
 	migrations, errMigrations := u.home.Migrations(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if errMigrations != nil && !apierrors.IsNotFound(errMigrations) {
-		return cluster.Explain(u.home, "list Migrations", errMigrations)
+		return cluster.WrapError(u.home, "list Migrations", errMigrations)
 	}
 	total := 0
 	if err == nil {
@@ -56,7 +56,7 @@ func (u *uninstallRun) awaitNoGates(ctx context.Context) error {
 	short, cancel := context.WithTimeout(ctx, letGo)
 	defer cancel()
 	var held []string
-	err := wait.PollUntilContextCancel(short, cluster.LookEvery, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(short, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending"})
 		if err != nil {
 			return false, nil
@@ -70,9 +70,9 @@ func (u *uninstallRun) awaitNoGates(ctx context.Context) error {
 		return len(held) == 0, nil
 	})
 	if err != nil && ctx.Err() == nil && len(held) > 0 {
-		u.remains = append(u.remains, fmt.Sprintf("These pods still wait for Spillway; delete them, and their controllers create others: %s", console.InShort(held)))
+		u.remains = append(u.remains, fmt.Sprintf("These pods still wait for Spillway; delete them, and their controllers create others: %s", console.JoinMessages(held)))
 	}
-	return cluster.Explain(u.home, "wait for pods to be placed", ctx.Err())
+	return cluster.WrapError(u.home, "wait for pods to be placed", ctx.Err())
 }
 
 // renewSteered has the controllers of pods that Spillway sent to a peer, and that wait for one, make others, which go where home has room: what
@@ -80,7 +80,7 @@ func (u *uninstallRun) awaitNoGates(ctx context.Context) error {
 func (u *uninstallRun) renewSteered(ctx context.Context) (string, error) {
 	pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName="})
 	if err != nil {
-		return "", cluster.Explain(u.home, "list pods that wait", err)
+		return "", cluster.WrapError(u.home, "list pods that wait", err)
 	}
 	renewed, bare := 0, []string(nil)
 	for i := range pods.Items {
@@ -99,7 +99,7 @@ func (u *uninstallRun) renewSteered(ctx context.Context) (string, error) {
 		renewed++
 	}
 	if len(bare) > 0 {
-		u.remains = append(u.remains, "These pods wait for a peer and have no controller; create them again yourself: "+console.InShort(bare))
+		u.remains = append(u.remains, "These pods wait for a peer and have no controller; create them again yourself: "+console.JoinMessages(bare))
 	}
 	if renewed == 0 {
 		return "", nil

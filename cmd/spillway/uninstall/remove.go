@@ -61,7 +61,7 @@ func (u *uninstallRun) deleted(what string, err error) error {
 		return nil
 	}
 	u.steps.Changed = u.steps.Changed || err == nil
-	return cluster.Explain(u.home, "delete "+what, err)
+	return cluster.WrapError(u.home, "delete "+what, err)
 }
 
 // unpeerAll ends every Peering as unpeer does: gently when a controller works, by force else.
@@ -69,7 +69,7 @@ func (u *uninstallRun) unpeerAll(ctx context.Context) error {
 	if len(u.seen.peerings) == 0 {
 		return nil
 	}
-	alive, why, err := cluster.Alive(ctx, u.home, true)
+	alive, why, err := cluster.ControllerAlive(ctx, u.home, true)
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (u *uninstallRun) cleanNodes(ctx context.Context) error {
 	}
 	there, err := install.Agents(ctx, u.home)
 	if err != nil || there == nil {
-		return cluster.Explain(u.home, "read the DaemonSet "+cluster.AgentName, err)
+		return cluster.WrapError(u.home, "read the DaemonSet "+cluster.AgentName, err)
 	}
 	if !install.IsCleaning(u.had.Config) {
 		err = u.steps.Run("the agents clean up", func() (string, error) { return "begun", u.beginCleaning(ctx) })
@@ -138,7 +138,7 @@ func (u *uninstallRun) noteUncleaned(ctx context.Context) error {
 	if err == nil && there != nil {
 		u.remains = append(u.remains, "The release was gone, so that the agents could not be asked to clean their nodes. "+cleanByHand)
 	}
-	return cluster.Explain(u.home, "read the DaemonSet "+cluster.AgentName, err)
+	return cluster.WrapError(u.home, "read the DaemonSet "+cluster.AgentName, err)
 }
 
 func (u *uninstallRun) beginCleaning(ctx context.Context) error {
@@ -213,24 +213,24 @@ func (u *uninstallRun) awaitNoPods(ctx context.Context) (string, error) {
 func (u *uninstallRun) await(ctx context.Context, what string, look func(context.Context) (left []string, err error)) error {
 	var left []string
 	var last error
-	err := wait.PollUntilContextCancel(ctx, cluster.LookEvery, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		now, err := look(ctx)
 		if last = err; err != nil {
 			return false, nil
 		}
 		if left = now; len(left) > 0 {
-			u.steps.Progress("waiting for %s", console.InShort(left))
+			u.steps.Progress("waiting for %s", console.JoinMessages(left))
 		}
 		return len(left) == 0, nil
 	})
 	if errors.Is(err, context.DeadlineExceeded) && len(left) > 0 {
 		return console.Problemf("To see why: "+u.home.Flags.Kubectl("get … -o yaml")+" shows finalizers and conditions.",
-			"%s after %s: %s", what, u.wish.timeout, console.InShort(left))
+			"%s after %s: %s", what, u.wish.timeout, console.JoinMessages(left))
 	}
 	if err != nil && last != nil {
 		err = last
 	}
-	return cluster.Explain(u.home, "wait for the removal", err)
+	return cluster.WrapError(u.home, "wait for the removal", err)
 }
 
 func (u *uninstallRun) dropTenants(ctx context.Context) (string, error) {
@@ -294,7 +294,7 @@ func (u *uninstallRun) dropKinds(ctx context.Context) (string, error) {
 	}
 	list, err := u.home.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return "", cluster.Explain(u.home, "list Peerings", err)
+		return "", cluster.WrapError(u.home, "list Peerings", err)
 	}
 	for i := range pointersOf(list) {
 		p := &list.Items[i]

@@ -53,21 +53,21 @@ type uninstallRun struct {
 
 // uninstalled is what uninstall prints with -o json or yaml.
 type uninstalled struct {
-	Command string          `json:"command"`
-	OK      bool            `json:"ok"`
-	Changed bool            `json:"changed"` // something was written to the cluster
-	DryRun  bool            `json:"dryRun,omitempty"`
-	Cluster *cluster.Side   `json:"cluster,omitempty"`
-	Version string          `json:"version,omitempty"` // of the chart that was there
-	Traces  *traces         `json:"traces,omitempty"`  // what was there
-	Remains []string        `json:"remains,omitempty"` // what could not be removed, and how to do it later
-	Steps   []console.Step  `json:"steps"`
-	Error   *console.Mishap `json:"error,omitempty"`
-	Seconds float64         `json:"seconds"`
+	Command string             `json:"command"`
+	OK      bool               `json:"ok"`
+	Changed bool               `json:"changed"` // something was written to the cluster
+	DryRun  bool               `json:"dryRun,omitempty"`
+	Cluster *cluster.Side      `json:"cluster,omitempty"`
+	Version string             `json:"version,omitempty"` // of the chart that was there
+	Traces  *traces            `json:"traces,omitempty"`  // what was there
+	Remains []string           `json:"remains,omitempty"` // what could not be removed, and how to do it later
+	Steps   []console.Step     `json:"steps"`
+	Error   *console.JSONError `json:"error,omitempty"`
+	Seconds float64            `json:"seconds"`
 }
 
-func (r *uninstalled) Ended(s *console.Steps, bad *console.Mishap) {
-	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Took())
+func (r *uninstalled) Ended(s *console.Steps, bad *console.JSONError) {
+	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }
 
 func Command(term console.Terminal) *cobra.Command {
@@ -245,10 +245,10 @@ func (u *uninstallRun) confirm(ctx context.Context) error {
 
 func (u *uninstallRun) farewell() {
 	if len(u.remains) == 0 {
-		u.steps.Headline("Removed in %s; nothing is left.", console.ShortDuration(u.steps.Took()))
+		u.steps.Headline("Removed in %s; nothing is left.", console.ShortDuration(u.steps.Elapsed()))
 		return
 	}
-	u.steps.Headline("Removed in %s, but for this:", console.ShortDuration(u.steps.Took()))
+	u.steps.Headline("Removed in %s, but for this:", console.ShortDuration(u.steps.Elapsed()))
 	for _, line := range u.remains {
 		u.steps.Headline("  - %s", line)
 	}

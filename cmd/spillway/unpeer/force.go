@@ -53,27 +53,27 @@ func ForceNodeAway(ctx context.Context, c *cluster.Cluster, node *corev1.Node) e
 	_, err := nodes.Patch(ctx, node.Name, types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`),
 		metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "cordon node "+node.Name, err)
+		return cluster.WrapError(c, "cordon node "+node.Name, err)
 	}
 	pods, err := c.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OnNode(node.Name))
 	if err != nil {
-		return cluster.Explain(c, "list the pods on node "+node.Name, err)
+		return cluster.WrapError(c, "list the pods on node "+node.Name, err)
 	}
 	for i := range pods.Items {
 		pod := &pods.Items[i]
 		now := metav1.DeleteOptions{GracePeriodSeconds: new(int64), Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
 		err := c.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, now)
 		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
-			return cluster.Explain(c, fmt.Sprintf("delete pod %s/%s", pod.Namespace, pod.Name), err)
+			return cluster.WrapError(c, fmt.Sprintf("delete pod %s/%s", pod.Namespace, pod.Name), err)
 		}
 	}
 	err = nodes.Delete(ctx, node.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(node.UID))})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "delete node "+node.Name, err)
+		return cluster.WrapError(c, "delete node "+node.Name, err)
 	}
 	err = c.Kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Delete(ctx, node.Name, metav1.DeleteOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "delete the Lease of node "+node.Name, err)
+		return cluster.WrapError(c, "delete the Lease of node "+node.Name, err)
 	}
 	return nil
 }
@@ -84,23 +84,23 @@ func ForceTenantAway(ctx context.Context, c *cluster.Cluster, id string) error {
 	ofTenant := metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant + "=" + id}
 	namespaces, err := c.Kube.CoreV1().Namespaces().List(ctx, ofTenant)
 	if err != nil {
-		return cluster.Explain(c, "list the namespaces of the tenant", err)
+		return cluster.WrapError(c, "list the namespaces of the tenant", err)
 	}
 	for i := range namespaces.Items {
 		namespace := &namespaces.Items[i]
 		err := c.Kube.CoreV1().Namespaces().Delete(ctx, namespace.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(namespace.UID))})
 		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
-			return cluster.Explain(c, "delete namespace "+namespace.Name, err)
+			return cluster.WrapError(c, "delete namespace "+namespace.Name, err)
 		}
 	}
 	rbac := c.Kube.RbacV1()
 	if err := rbac.ClusterRoleBindings().DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant); err != nil {
-		return cluster.Explain(c, "delete the ClusterRoleBindings of the tenant", err)
+		return cluster.WrapError(c, "delete the ClusterRoleBindings of the tenant", err)
 	}
 	if err := rbac.RoleBindings(v1alpha1.SystemNamespace).DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant); err != nil {
-		return cluster.Explain(c, "delete the RoleBindings of the tenant", err)
+		return cluster.WrapError(c, "delete the RoleBindings of the tenant", err)
 	}
-	return cluster.Explain(c, "delete the ClusterRoles of the tenant", rbac.ClusterRoles().DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant))
+	return cluster.WrapError(c, "delete the ClusterRoles of the tenant", rbac.ClusterRoles().DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant))
 }
 
 // dropFinalizers takes the controllers' finalizers off what r removes.
@@ -110,7 +110,7 @@ func dropFinalizers(ctx context.Context, r removal) error {
 		return nil
 	}
 	if err != nil {
-		return cluster.Explain(r.cluster, "read Peering "+r.peering.Name, err)
+		return cluster.WrapError(r.cluster, "read Peering "+r.peering.Name, err)
 	}
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"finalizers": r.keptFinalizers(now.Finalizers), "resourceVersion": now.ResourceVersion,
@@ -122,7 +122,7 @@ func dropFinalizers(ctx context.Context, r removal) error {
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
-	return cluster.Explain(r.cluster, "take the finalizers off Peering "+now.Name, err)
+	return cluster.WrapError(r.cluster, "take the finalizers off Peering "+now.Name, err)
 }
 
 // keptFinalizers are those of finalizers that r leaves: all that are not Spillway's, and those of a part that stays.

@@ -41,7 +41,7 @@ func (u *Run) previewImports(ctx context.Context, other Located) {
 }
 
 func readImpact(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) importImpact {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	impact := importImpact{Context: c.Context}
 	objects, err := services.List(ctx, c)
@@ -70,11 +70,11 @@ func (i importImpact) lines() []string {
 	var lines []string
 	if len(i.Broken) > 0 {
 		lines = append(lines, fmt.Sprintf("In %s, %s will stop working: %s",
-			i.Context, console.Plural(len(i.Broken), "imported Service"), console.Shortened(i.Broken, maxNames)))
+			i.Context, console.Plural(len(i.Broken), "imported Service"), console.JoinNames(i.Broken, maxNames)))
 	}
 	if len(i.Reduced) > 0 {
 		lines = append(lines, fmt.Sprintf("In %s, %s will lose the peer's endpoints and keep the others: %s",
-			i.Context, console.Plural(len(i.Reduced), "imported Service"), console.Shortened(i.Reduced, maxNames)))
+			i.Context, console.Plural(len(i.Reduced), "imported Service"), console.JoinNames(i.Reduced, maxNames)))
 	}
 	return lines
 }

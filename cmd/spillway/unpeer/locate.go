@@ -62,13 +62,13 @@ func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha
 			return result
 		case err == nil:
 			continue
-		case cluster.Unreachable(err):
+		case cluster.IsUnreachable(err):
 			unreachable = append(unreachable, at)
 		}
 		if result.why == "" {
 			result.why = err.Error()
 		}
-		if result.context == "" && cluster.Unreachable(err) && cluster.SameServer(entry.Server, api.Server) {
+		if result.context == "" && cluster.IsUnreachable(err) && cluster.SameServer(entry.Server, api.Server) {
 			result.context = name
 		}
 	}
@@ -84,26 +84,26 @@ func connect(ctx context.Context, raw *clientcmdapi.Config, ref cluster.Kubeconf
 	if err != nil {
 		return nil, err
 	}
-	if err := cluster.Reach(ctx, c); err != nil {
+	if err := cluster.Probe(ctx, c); err != nil {
 		return nil, err
 	}
-	return c, cluster.Identify(ctx, c)
+	return c, cluster.ReadID(ctx, c)
 }
 
 // inspect finds the Peering for home in c.
 func (u *Run) inspect(ctx context.Context, c *cluster.Cluster) Located {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	c.Role = "provider"
 	if !borrows(u.Peering) {
 		c.Role = "consumer"
 	}
-	if err := cluster.Identify(ctx, u.Home); err != nil {
+	if err := cluster.ReadID(ctx, u.Home); err != nil {
 		return Located{why: err.Error()}
 	}
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return Located{why: cluster.Explain(c, "list Peerings", err).Error()}
+		return Located{why: cluster.WrapError(c, "list Peerings", err).Error()}
 	}
 	for i := range list.Items {
 		if list.Items[i].Spec.ClusterID == u.Home.ID {

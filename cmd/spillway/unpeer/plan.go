@@ -65,7 +65,7 @@ func (f fates) refusal(peer string) error {
 		return nil
 	}
 	return console.Problemf("Let them run elsewhere first, for example at home with when: Allowed in their OffloadPolicy; or continue anyway with --force.",
-		"%s can run in %s only, and would stay Pending elsewhere: %s (%s)", console.Plural(len(f.Pending), "pod"), peer, f.Pending[0].Pod, f.Pending[0].Why)
+		"%s can run in %s only, and would stay Pending elsewhere: %s (%s)", console.Plural(len(f.Pending), "pod"), peer, f.Pending[0].Pod, f.Pending[0].Reason)
 }
 
 // lines tell f to people.
@@ -88,14 +88,14 @@ func (f fates) lines() []string {
 		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(f.Lost), "pod"), strings.Join(f.Lost, ", ")))
 	}
 	for _, s := range f.Pending[:min(len(f.Pending), 5)] {
-		lines = append(lines, fmt.Sprintf("The next %s would stay Pending: %s", s.Pod, s.Why))
+		lines = append(lines, fmt.Sprintf("The next %s would stay Pending: %s", s.Pod, s.Reason))
 	}
 	if more := len(f.Pending) - 5; more > 0 {
 		lines = append(lines, console.Plural(more, "other pod")+" likewise")
 	}
 	if len(f.Migrations) > 0 {
 		lines = append(lines, "New pods of workloads that these Migrations moved there will go where their OffloadPolicy says, or home: "+
-			""+console.Shortened(f.Migrations, 5))
+			""+console.JoinNames(f.Migrations, 5))
 	}
 	if f.Finished > 0 {
 		lines = append(lines, fmt.Sprintf("%s already ended; their records and logs will go", console.Plural(f.Finished, "pod")))

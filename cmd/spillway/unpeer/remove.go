@@ -59,22 +59,22 @@ func (u *Run) Remove(ctx context.Context, finding <-chan Located) error {
 
 // mayRemove checks, before anything is written, the rights and that somebody is there to do the work.
 func (u *Run) mayRemove(ctx context.Context, r removal) (alive bool, err error) {
-	rights := cluster.PeeringRights("get", "list", "watch", "delete")
+	rights := cluster.PeeringPermissions("get", "list", "watch", "delete")
 	if !r.whole() {
-		rights = cluster.PeeringRights("get", "list", "watch", "patch")
+		rights = cluster.PeeringPermissions("get", "list", "watch", "patch")
 	}
 	if r.borrow {
-		rights = append(rights, cluster.Right{Verb: "watch", Resource: "pods"}, cluster.Right{Verb: "watch", Resource: "nodes"})
+		rights = append(rights, cluster.Permission{Verb: "watch", Resource: "pods"}, cluster.Permission{Verb: "watch", Resource: "nodes"})
 	}
-	if err := cluster.CheckRights(ctx, r.cluster, rights); err != nil {
+	if err := cluster.CheckPermissions(ctx, r.cluster, rights); err != nil {
 		return false, err
 	}
-	alive, why, err := cluster.Alive(ctx, r.cluster, !u.Wish.Force)
+	alive, why, err := cluster.ControllerAlive(ctx, r.cluster, !u.Wish.Force)
 	if err != nil || alive || u.Wish.Force {
 		return alive, err
 	}
-	p := cluster.NoController(r.cluster, why)
-	p.Do = console.Sentence(p.Do) + " Or repeat the command with --force, which removes everything from here without ending pods gently."
+	p := cluster.NoControllerError(r.cluster, why)
+	p.Action = console.Sentence(p.Action) + " Or repeat the command with --force, which removes everything from here without ending pods gently."
 	return false, p
 }
 
@@ -136,7 +136,7 @@ func (u *Run) begin(ctx context.Context, r removal) (string, error) {
 	if !r.whole() {
 		_, err := c.Peerings.Patch(ctx, p.Name, types.MergePatchType, []byte(r.patch()), metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
 		u.Steps.Changed = u.Steps.Changed || err == nil
-		return "", cluster.Explain(c, "change Peering "+p.Name, err)
+		return "", cluster.WrapError(c, "change Peering "+p.Name, err)
 	}
 	if p.DeletionTimestamp != nil {
 		return "already under way", nil
@@ -146,7 +146,7 @@ func (u *Run) begin(ctx context.Context, r removal) (string, error) {
 		return "already gone", nil
 	}
 	u.Steps.Changed = u.Steps.Changed || err == nil
-	return "", cluster.Explain(c, "delete Peering "+p.Name, err)
+	return "", cluster.WrapError(c, "delete Peering "+p.Name, err)
 }
 
 // awaitEmpty waits until the virtual nodes of r have no pods and are gone.
@@ -171,10 +171,10 @@ func (u *Run) awaitEmpty(ctx context.Context, r removal) error {
 
 func (u *Run) awaitNoPods(ctx context.Context, c *cluster.Cluster, node string) (string, error) {
 	most, left := 0, []string(nil)
-	err := cluster.Follow(ctx, cluster.PodsOf(c), cluster.OffloadedTo(node), func(pods map[string]*corev1.Pod) bool {
+	err := cluster.WatchUntil(ctx, cluster.PodSource(c), cluster.OffloadedTo(node), func(pods map[string]*corev1.Pod) bool {
 		left = left[:0]
 		for name, pod := range pods {
-			if !cluster.GoesWithNode(pod) {
+			if !cluster.IsDaemonSetPod(pod) {
 				left = append(left, name)
 			}
 		}
@@ -213,7 +213,7 @@ func (u *Run) awaitPeering(ctx context.Context, r removal, pending func(now *v1a
 	name := r.peering.Name
 	what := fmt.Sprintf("the Peering %q is still there", name)
 	var patchErr error
-	err := cluster.Follow(ctx, cluster.PeeringsOf(r.cluster), cluster.Named(name), func(found map[string]*v1alpha1.Peering) bool {
+	err := cluster.WatchUntil(ctx, cluster.PeeringSource(r.cluster), cluster.ByName(name), func(found map[string]*v1alpha1.Peering) bool {
 		now := found["/"+name]
 		if r.finished(now) {
 			return true
@@ -239,11 +239,11 @@ func (u *Run) awaitPeering(ctx context.Context, r removal, pending func(now *v1a
 // late turns the error of a wait into a problem: what says what has not happened.
 func (u *Run) late(ctx context.Context, c *cluster.Cluster, err error, what string) error {
 	if err == nil || !errors.Is(err, context.DeadlineExceeded) {
-		return cluster.Explain(c, "watch the removal", err)
+		return cluster.WrapError(c, "watch the removal", err)
 	}
 	do := "The removal continues: run the same command again to watch it. If it does not end: " + c.Ref().ControllerLogs()
 	// The controller was alive at the beginning; it may have died on the way.
-	if alive, why, aliveErr := cluster.Alive(context.WithoutCancel(ctx), c, false); aliveErr == nil && !alive {
+	if alive, why, aliveErr := cluster.ControllerAlive(context.WithoutCancel(ctx), c, false); aliveErr == nil && !alive {
 		what += "; and spillwayd has stopped working there: " + why
 		do = "Start it again, or repeat the command with --force."
 	}
@@ -262,7 +262,7 @@ func removeSecret(ctx context.Context, r removal) error {
 		return nil
 	}
 	if err != nil {
-		return cluster.Explain(r.cluster, "read Secret "+r.peering.Spec.API.SecretName, err)
+		return cluster.WrapError(r.cluster, "read Secret "+r.peering.Spec.API.SecretName, err)
 	}
 	ours := func(owner metav1.OwnerReference) bool { return owner.UID == r.peering.UID }
 	if !slices.ContainsFunc(secret.OwnerReferences, ours) {
@@ -272,11 +272,11 @@ func removeSecret(ctx context.Context, r removal) error {
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) || apierrors.IsConflict(err) {
 		return nil
 	}
-	return cluster.Explain(r.cluster, "delete Secret "+secret.Name, err)
+	return cluster.WrapError(r.cluster, "delete Secret "+secret.Name, err)
 }
 
 func (u *Run) sayRemains(clean *cluster.Cluster) {
-	u.Steps.Headline("Un-peered in %s; %s is clean.", console.ShortDuration(u.Steps.Took()), clean.Context)
+	u.Steps.Headline("Un-peered in %s; %s is clean.", console.ShortDuration(u.Steps.Elapsed()), clean.Context)
 	for _, line := range u.Remains {
 		u.Steps.Headline("%s", line)
 	}
@@ -291,8 +291,8 @@ func (u *Run) farewell() {
 		return
 	}
 	if u.Wish.borrowOnly && u.Peering.Spec.Share != nil {
-		u.Steps.Headline("%s no longer borrows; it still shares with %s. (%s)", u.Home.Context, u.Peering.Name, console.ShortDuration(u.Steps.Took()))
+		u.Steps.Headline("%s no longer borrows; it still shares with %s. (%s)", u.Home.Context, u.Peering.Name, console.ShortDuration(u.Steps.Elapsed()))
 		return
 	}
-	u.Steps.Headline("Un-peered in %s; nothing is left.", console.ShortDuration(u.Steps.Took()))
+	u.Steps.Headline("Un-peered in %s; nothing is left.", console.ShortDuration(u.Steps.Elapsed()))
 }

@@ -114,7 +114,7 @@ func (w *Wish) complete() error {
 		return console.Usagef("Give a time like 60s or 2m.", "--timeout %s is not a time to wait", w.Timeout)
 	}
 	w.remoteGiven = w.Remote != cluster.KubeconfigRef{}
-	w.Remote = cluster.RemoteAccess(w.Local, w.Remote)
+	w.Remote = cluster.RemoteRef(w.Local, w.Remote)
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
 
@@ -200,15 +200,15 @@ func (u *Run) open() (err error) {
 // obstacle; one that refuses the user is, since the user can mend it.
 func (u *Run) reach(ctx context.Context) (string, error) {
 	if u.remote == nil {
-		return u.Home.Server, cluster.Reach(ctx, u.Home)
+		return u.Home.Server, cluster.Probe(ctx, u.Home)
 	}
 	var remoteErr error
-	err := cluster.Both(u.Home, u.remote, func(c *cluster.Cluster) error {
+	err := cluster.ForBoth(u.Home, u.remote, func(c *cluster.Cluster) error {
 		if c == u.Home {
-			return cluster.Reach(ctx, c)
+			return cluster.Probe(ctx, c)
 		}
-		if remoteErr = cluster.Reach(ctx, c); remoteErr == nil {
-			remoteErr = cluster.Identify(ctx, c)
+		if remoteErr = cluster.Probe(ctx, c); remoteErr == nil {
+			remoteErr = cluster.ReadID(ctx, c)
 		}
 		return nil
 	})
@@ -217,21 +217,21 @@ func (u *Run) reach(ctx context.Context) (string, error) {
 	}
 	var p *console.Problem
 	if errors.As(remoteErr, &p) {
-		if p.Cause != nil && !cluster.Unreachable(p.Cause) {
+		if p.Cause != nil && !cluster.IsUnreachable(p.Cause) {
 			return "", remoteErr
 		}
-		u.remoteWhy = p.What
+		u.remoteWhy = p.Message
 	}
 	return u.Home.Server, nil
 }
 
 // find picks the Peering that is meant.
 func (u *Run) find(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	list, err := u.Home.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return "", cluster.Explain(u.Home, "list Peerings", err)
+		return "", cluster.WrapError(u.Home, "list Peerings", err)
 	}
 	peering, err := peerings.Pick(u.Home, list.Items, u.Wish.Name, u.remote)
 	if err != nil {
@@ -250,7 +250,7 @@ func (u *Run) find(ctx context.Context) (string, error) {
 
 // preview looks at what runs on the virtual nodes and says what will become of it.
 func (u *Run) preview(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
 	if line := tunnelFate(u.Peering, u.Wish.borrowOnly); line != "" {
 		u.Steps.Note("%s", line)
@@ -270,9 +270,9 @@ func (u *Run) preview(ctx context.Context) error {
 	for _, node := range nodes {
 		pods, err := u.Home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OffloadedTo(node.Name))
 		if err != nil {
-			return cluster.Explain(u.Home, "list the pods on node "+node.Name, err)
+			return cluster.WrapError(u.Home, "list the pods on node "+node.Name, err)
 		}
-		bound = append(bound, slices.DeleteFunc(pods.Items, func(pod corev1.Pod) bool { return cluster.GoesWithNode(&pod) })...)
+		bound = append(bound, slices.DeleteFunc(pods.Items, func(pod corev1.Pod) bool { return cluster.IsDaemonSetPod(&pod) })...)
 	}
 	u.fates = judgePods(bound)
 	if len(u.fates.Elsewhere) > 0 {
@@ -290,7 +290,7 @@ func (u *Run) previewTwins(ctx context.Context) error {
 	twins, err := u.Home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + u.Peering.Spec.ClusterID})
 	if err != nil {
-		return cluster.Explain(u.Home, "list the pods of the consumer", err)
+		return cluster.WrapError(u.Home, "list the pods of the consumer", err)
 	}
 	if len(twins.Items) == 0 {
 		u.Steps.Note("No pods of that consumer run here.")

@@ -29,7 +29,7 @@ func (u *Run) abandonVolumes(ctx context.Context, r removal) error {
 	name := r.peering.Name
 	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:"true"}}}`, r.peering.UID, v1alpha1.AnnotationAbandonVolumes)
 	if _, err := r.cluster.Peerings.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: peerings.ManagerBorrow}); err != nil {
-		return cluster.Explain(r.cluster, "annotate Peering "+name, err)
+		return cluster.WrapError(r.cluster, "annotate Peering "+name, err)
 	}
 	u.Steps.Changed, u.abandoned = true, append(u.abandoned, r.cluster)
 	u.Steps.Note("The volumes in %s are given up: their PersistentVolumes are deleted here, and their data stays there.", name)
@@ -47,7 +47,7 @@ func (u *Run) leftData(ctx context.Context, consumer *cluster.Cluster, p *v1alph
 	if err != nil {
 		// Without --force, the controller has waited for the volumes.
 		if u.Wish.Force {
-			u.Steps.Note("Volumes may be left in the provider: %s", cluster.Explain(consumer, "list PersistentVolumes", err))
+			u.Steps.Note("Volumes may be left in the provider: %s", cluster.WrapError(consumer, "list PersistentVolumes", err))
 		}
 		return u.Wish.Force
 	}
@@ -59,7 +59,7 @@ func (u *Run) previewPVCs(ctx context.Context) {
 	pvcs, err := u.Home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + u.Peering.Spec.ClusterID})
 	if err != nil {
-		u.Steps.Note("Any PVCs of that cluster will be deleted here: %s", cluster.Explain(u.Home, "list PersistentVolumeClaims", err))
+		u.Steps.Note("Any PVCs of that cluster will be deleted here: %s", cluster.WrapError(u.Home, "list PersistentVolumeClaims", err))
 		return
 	}
 	var names []string
@@ -67,6 +67,6 @@ func (u *Run) previewPVCs(ctx context.Context) {
 		names = append(names, pvc.Namespace+"/"+pvc.Name)
 	}
 	if len(names) > 0 {
-		u.Steps.Note("%s of that cluster will be deleted here, with the data: %s", console.Plural(len(names), "PVC"), console.Shortened(names, 5))
+		u.Steps.Note("%s of that cluster will be deleted here, with the data: %s", console.Plural(len(names), "PVC"), console.JoinNames(names, 5))
 	}
 }

@@ -105,8 +105,8 @@ func (c *Controller) KnownCIDRs() []netip.Prefix { return c.knownCIDRs }
 // Result is the outcome of reconciling the tunnel of one Peering.
 type Result struct {
 	Syncing        bool // this cluster's network has not been discovered yet
-	Cluster        network.Surroundings
-	LocalCIDRs     network.Own
+	Cluster        network.ClusterNetworkInfo
+	LocalCIDRs     network.LocalCIDRs
 	announced      *v1alpha1.ClusterNetwork // the peer's current announcement; nil if there is none
 	RemoteErr      error                    // why the peer's network was rejected
 	aliases        []address.Alias          // the aliases in effect for the peer's CIDRs
@@ -122,7 +122,7 @@ type Result struct {
 // It writes only on change and returns the updated Peering. It returns an error only for a conflict with a concurrent
 // write; other failures are reported in the Result.
 func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alpha1.Peering, Result, error) {
-	if !network.Joined(&p.Spec) || p.DeletionTimestamp != nil {
+	if !network.HasTunnel(&p.Spec) || p.DeletionTimestamp != nil {
 		c.Forget(p.Name)
 		if network.External(&p.Spec) && p.Spec.Borrow != nil {
 			c.updateKnownCIDRs()
@@ -153,11 +153,11 @@ func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alp
 			p = updated
 		}
 	}
-	if !network.Joined(&p.Spec) || p.Spec.Tunnel.Remote == nil {
+	if !network.HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil {
 		return p, result, nil
 	}
 	if err := network.CheckRanges(p.Spec.Tunnel.Remote); err != nil {
-		result.RemoteErr = errors.Join(result.RemoteErr, fmt.Errorf("%w: %w", network.ErrRefused, err)) // it was edited manually
+		result.RemoteErr = errors.Join(result.RemoteErr, fmt.Errorf("%w: %w", network.ErrInvalidNetwork, err)) // it was edited manually
 		return p, result, nil
 	}
 	if result.RemoteErr == nil {
@@ -170,7 +170,7 @@ func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alp
 func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, result Result) (*v1alpha1.Peering, Result, error) {
 	occupied := c.occupiedCIDRs(p, &result)
 	allocated := network.Allocate(p, occupied, c.cfg.Network.AliasPools)
-	result.AliasErr, result.takenCIDRs = errors.Join(allocated.Err, occupied.Clash()), occupied.Named()
+	result.AliasErr, result.takenCIDRs = errors.Join(allocated.Err, occupied.Clash()), occupied.TakenCIDRs()
 	if allocated.Write {
 		updated, err := c.writeAliases(ctx, p, allocated.Apply)
 		if isConflict(err) {
@@ -203,7 +203,7 @@ func (c *Controller) ensureStarted() {
 func (c *Controller) updateKnownCIDRs() {
 	c.ensureStarted()
 	if c.discovery.hasSynced() {
-		c.knownCIDRs = c.discovery.clusterInfo().Certain()
+		c.knownCIDRs = c.discovery.clusterInfo().ExclusiveCIDRs()
 	}
 }
 
@@ -249,10 +249,10 @@ func isNetworkPending(p *v1alpha1.Peering) bool {
 func (c *Controller) occupiedCIDRs(p *v1alpha1.Peering, result *Result) network.Occupied {
 	o := network.Occupied{
 		Own: slices.Concat(result.LocalCIDRs.All(), result.Cluster.Reserved), Routed: result.Cluster.Routed, SeenAs: network.OwnAliases(p),
-		Taken: network.Prefixes(p.Spec.Tunnel.Remote.TakenRanges), GiveWay: network.GivesWay(c.cfg.ClusterID, p.Spec.ClusterID), All: c.cfg.Peerings(),
+		Taken: network.Prefixes(p.Spec.Tunnel.Remote.TakenRanges), GiveWay: network.YieldsTo(c.cfg.ClusterID, p.Spec.ClusterID), All: c.cfg.Peerings(),
 	}
 	for _, other := range o.All {
-		if other.Name == p.Name || !network.Joined(&other.Spec) {
+		if other.Name == p.Name || !network.HasTunnel(&other.Spec) {
 			continue
 		}
 		aliases, ok := c.aliases[other.Name]
@@ -265,7 +265,7 @@ func (c *Controller) occupiedCIDRs(p *v1alpha1.Peering, result *Result) network.
 		o.Besides = append(o.Besides, network.OwnAliases(other)...)
 	}
 	o.Conflict = network.Conflicts(p, o.All)
-	result.openShortcuts, o.Crowded = o.Open(p, o.All, result.LocalCIDRs)
+	result.openShortcuts, o.Crowded = o.AcceptShortcuts(p, o.All, result.LocalCIDRs)
 	return o
 }
 
@@ -298,7 +298,7 @@ func (c *Controller) writeAliases(ctx context.Context, p *v1alpha1.Peering, alia
 // UpdateStatus fills in status.tunnel from result, leaving the paths to the gateways. It creates missing tunnel keys,
 // publishes the gateways to the agents, and records failures of either in result.
 func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, result *Result, status *v1alpha1.PeeringStatus) {
-	if !network.Joined(&p.Spec) {
+	if !network.HasTunnel(&p.Spec) {
 		status.Tunnel = nil
 		return
 	}
@@ -319,7 +319,7 @@ func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, resu
 		local.SeenRanges = append(local.SeenRanges, s.Range.String())
 	}
 	local.TakenRanges, local.TakesOthers = result.takenCIDRs, poolHasCapacity(c.cfg.Network.AliasPools)
-	local.Shortcuts, local.OpenShortcuts = network.Told(network.Wanted(p, c.cfg.Peerings())), result.openShortcuts
+	local.Shortcuts, local.OpenShortcuts = network.ShortcutsToAPI(network.DesiredShortcuts(p, c.cfg.Peerings())), result.openShortcuts
 	open := openPorts(p.Spec.Borrow, status.Tunnel)
 	if status.Tunnel == nil {
 		status.Tunnel = &v1alpha1.TunnelStatus{}

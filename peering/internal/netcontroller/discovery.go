@@ -92,7 +92,7 @@ func routesOf(l *coordinationv1.Lease) []netip.Prefix {
 	if l == nil {
 		return nil
 	}
-	return v1alpha1.ParseNodeRoutes(l.Annotations).Ranges()
+	return v1alpha1.ParseNodeRoutes(l.Annotations).CIDRs()
 }
 
 func sameRoutes(a, b *coordinationv1.Lease) bool { return slices.Equal(routesOf(a), routesOf(b)) }
@@ -115,12 +115,12 @@ func (d *networkDiscovery) hasSynced() bool {
 
 // clusterInfo returns the current view of the cluster's network and starts watching its sample pods. Only the worker
 // calls it, after hasSynced.
-func (d *networkDiscovery) clusterInfo() network.Surroundings {
+func (d *networkDiscovery) clusterInfo() network.ClusterNetworkInfo {
 	d.mu.Lock()
 	found := *d.lastPoll
 	d.mu.Unlock()
 	outside, _ := d.cfg.Nodes.Outside() // hasSynced has checked that these are known
-	s := network.Surroundings{
+	s := network.ClusterNetworkInfo{
 		Gateways: d.cfg.Network.Gateways, Pods: d.cfg.Network.PodRanges, Services: found.serviceCIDRs, API: found.apiServiceIPs,
 		PodNets: found.podSubnets, Service: map[int]*corev1.Service{}, Holder: map[int]string{}, Port: d.cfg.Network.Port,
 		Reserved: slices.Clone(d.cfg.Network.Reserved), Outside: outside, Places: d.podCIDRs.byNode(), Samples: map[string]netip.Addr{},
@@ -251,7 +251,7 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 		node, known := d.cfg.Caches.Nodes.Get("", pod.Spec.NodeName)
 		if known && node.Labels[v1alpha1.LabelPeer] == "" && !pod.Spec.HostNetwork {
 			d.podCIDRs.checkPod(node, &pod)
-			found.podSubnets = append(found.podSubnets, network.Surround(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)
+			found.podSubnets = append(found.podSubnets, network.EnclosingCIDRs(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)
 		}
 	}
 	found.podSubnets, found.samples = address.Merge(found.podSubnets), samplePods(pods)

@@ -15,9 +15,9 @@ import (
 // discovered, it returns the previous settings.
 func (c *Controller) TenantDNS(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) *v1alpha1.TenantDNS {
 	config := c.cfg.Network.DNS
-	if len(config.Nameservers) > 0 && !config.Certain() {
+	if len(config.Nameservers) > 0 && !config.HasClusterWideUpstream() {
 		found, polled := c.discovery.nameservers()
-		if !polled && network.Joined(&p.Spec) && p.Status.Tenant != nil {
+		if !polled && network.HasTunnel(&p.Spec) && p.Status.Tenant != nil {
 			return p.Status.Tenant.DNS
 		}
 		config = config.With(found)
@@ -37,7 +37,7 @@ func (d *networkDiscovery) nameservers() (found []netip.AddrPort, polled bool) {
 
 // listNameservers finds the cluster DNS among the Services, unless it is already known or tenant DNS is disabled.
 func (d *networkDiscovery) listNameservers(ctx context.Context) ([]netip.AddrPort, error) {
-	if config := d.cfg.Network.DNS; len(config.Nameservers) == 0 || config.Certain() {
+	if config := d.cfg.Network.DNS; len(config.Nameservers) == 0 || config.HasClusterWideUpstream() {
 		return nil, nil
 	}
 	list, err := d.cfg.Client.CoreV1().Services(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{})

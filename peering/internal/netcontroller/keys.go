@@ -136,7 +136,7 @@ func (k *keyManager) publishGateways(ctx context.Context, gateways []*corev1.Nod
 		return nil // no agents are installed
 	}
 	have, _ := k.cached()
-	change := gatewayAnnotationPatch(namespace.Annotations, gateways, have.OfSlots())
+	change := gatewayAnnotationPatch(namespace.Annotations, gateways, have.SlotSecretName())
 	if len(change) == 0 {
 		return nil
 	}

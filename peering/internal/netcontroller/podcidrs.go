@@ -81,7 +81,7 @@ func (p *podCIDRTracker) source() podnet.Source {
 	if !isClosed(p.needed) {
 		return podnet.PodCIDRs
 	}
-	return p.finder.Network().Told()
+	return p.finder.Network().EffectiveSource()
 }
 
 // run waits until the tracker is needed, then publishes the pod CIDRs to the gateways until ctx is canceled.

@@ -22,7 +22,7 @@ const maxTransitCIDRs = 8
 // is announced while a gateway does not forward transit traffic, as during an upgrade, or if the peer has no alias
 // capacity, because a CIDR without an alias marks the tunnel as down. With hairpin, the peer also needs a route to the
 // pods that it runs itself; see hostsEndpoints.
-func transitCIDRs(target *v1alpha1.Peering, all []*v1alpha1.Peering, busy func(peering string) bool, hairpin bool) []network.Range {
+func transitCIDRs(target *v1alpha1.Peering, all []*v1alpha1.Peering, busy func(peering string) bool, hairpin bool) []network.TransitCIDR {
 	paths := network.Paths(&target.Status)
 	peerAccepts := target.Spec.Tunnel != nil && target.Spec.Tunnel.Remote != nil && target.Spec.Tunnel.Remote.TakesOthers
 	canForward := peerAccepts && len(paths) > 0 && !slices.ContainsFunc(paths, func(path v1alpha1.TunnelPath) bool { return !path.LeadsOn })
@@ -32,9 +32,9 @@ func transitCIDRs(target *v1alpha1.Peering, all []*v1alpha1.Peering, busy func(p
 			announced[r.CIDR] = true
 		}
 	}
-	var out []network.Range
+	var out []network.TransitCIDR
 	for _, p := range all {
-		if !network.Joined(&p.Spec) {
+		if !network.HasTunnel(&p.Spec) {
 			continue
 		}
 		hasOffloadedPods := p.Spec.Borrow != nil && busy(p.Name)
@@ -48,8 +48,8 @@ func transitCIDRs(target *v1alpha1.Peering, all []*v1alpha1.Peering, busy func(p
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b network.Range) int { // already announced CIDRs first
-		rank := func(r network.Range) int {
+	slices.SortFunc(out, func(a, b network.TransitCIDR) int { // already announced CIDRs first
+		rank := func(r network.TransitCIDR) int {
 			if announced[r.String()] {
 				return 0
 			}
@@ -67,7 +67,7 @@ func (c *Controller) needsHairpin(p *v1alpha1.Peering) bool {
 
 // hostsEndpoints reports whether any of the endpoints of Services without a selector is a pod in the Peering's peer.
 func hostsEndpoints(p *v1alpha1.Peering, endpoints []netip.Addr) bool {
-	return slices.ContainsFunc(podAliases(p), func(r network.Range) bool { return slices.ContainsFunc(endpoints, r.Contains) })
+	return slices.ContainsFunc(podAliases(p), func(r network.TransitCIDR) bool { return slices.ContainsFunc(endpoints, r.Contains) })
 }
 
 // poolHasCapacity reports whether the alias pools are large enough for transit CIDRs. An empty list means the default
@@ -78,17 +78,17 @@ func poolHasCapacity(pools []netip.Prefix) bool {
 }
 
 // podAliases returns the aliases of a peer's pod CIDRs or, in a flat network, of its node CIDRs.
-func podAliases(p *v1alpha1.Peering) []network.Range {
+func podAliases(p *v1alpha1.Peering) []network.TransitCIDR {
 	if p.Spec.Tunnel.Remote == nil {
 		return nil
 	}
-	aliases := network.PeerSeen(&p.Spec)
+	aliases := network.PeerAliases(&p.Spec)
 	for _, kind := range []v1alpha1.RangeKind{v1alpha1.RangePods, v1alpha1.RangeNodes} {
-		var out []network.Range
+		var out []network.TransitCIDR
 		for _, r := range p.Spec.Tunnel.Remote.Ranges {
 			i := slices.IndexFunc(aliases, func(a address.Alias) bool { return a.Range.String() == r.CIDR })
 			if r.Kind == kind && i >= 0 && r.StandsFor == "" {
-				out = append(out, network.Range{Prefix: aliases[i].As, StandsFor: network.Mark(p.Spec.ClusterID, aliases[i].Range)})
+				out = append(out, network.TransitCIDR{Prefix: aliases[i].As, StandsFor: network.CIDRDigest(p.Spec.ClusterID, aliases[i].Range)})
 			}
 		}
 		if len(out) > 0 {
@@ -103,7 +103,7 @@ func podAliases(p *v1alpha1.Peering) []network.Range {
 func (c *Controller) BusyPeers() string {
 	var out []string
 	for _, p := range c.cfg.Peerings() {
-		if p.Spec.Borrow != nil && network.Joined(&p.Spec) && c.cfg.Nodes.Busy(p.Name) {
+		if p.Spec.Borrow != nil && network.HasTunnel(&p.Spec) && c.cfg.Nodes.Busy(p.Name) {
 			out = append(out, p.Name)
 		}
 	}

@@ -85,9 +85,9 @@ type GateView struct {
 }
 
 // WorkloadPlacement is a workload with its desired placement.
-type Wish struct {
+type WorkloadPlacement struct {
 	Workload placement.Workload
-	Wish     placement.Wish
+	Wish     placement.DesiredPlacement
 }
 
 // Soak returns how long the pods of a step must stay Ready.
@@ -101,7 +101,7 @@ func Soak(spec *v1alpha1.MigrationSpec) time.Duration {
 // Advance returns the next status of a Migration and the desired placement of its workloads. The status is the only
 // state. If its share, phase or workloads change, the caller must write it before moving pods, because admission places
 // new pods by it.
-func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.MigrationStatus, []Wish) {
+func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.MigrationStatus, []WorkloadPlacement) {
 	a := &stateMachine{m: m, spec: &m.Spec, status: *m.Status.DeepCopy(), view: view, now: now}
 	if !isFinal(a.status.Phase) {
 		a.updateCounts()

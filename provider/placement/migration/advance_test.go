@@ -58,7 +58,7 @@ func (x *fixture) tick() {
 	x.now = x.now.Add(time.Second)
 }
 
-func (x *fixture) applyPlacement(desired placement.Wish) {
+func (x *fixture) applyPlacement(desired placement.DesiredPlacement) {
 	atDestination := 0
 	for _, m := range x.w.Members {
 		if m.Place == desired.To {

@@ -162,7 +162,7 @@ func nodesOf(all []*corev1.Node, place string) (peers map[string]string, nodes [
 // selectWorkloads resolves spec.workloads.
 func (c *checker) selectWorkloads() {
 	choice := c.in.Spec.Workloads
-	selects, err := choice.Means()
+	selects, err := choice.Matcher()
 	if err != nil {
 		c.refuse("spec.workloads.selector is invalid: %v", err)
 		return
@@ -243,11 +243,11 @@ func (c *checker) members(s *metav1.LabelSelector, kind string) []placement.Memb
 
 // cronJobPods returns the pods of a CronJob's Jobs.
 func (c *checker) cronJobPods(cronJob string) []placement.Member {
-	return c.filterPods(func(pod *corev1.Pod) bool { return RunOf(pod, cronJob) })
+	return c.filterPods(func(pod *corev1.Pod) bool { return BelongsToCronJob(pod, cronJob) })
 }
 
 // BelongsToCronJob reports whether a pod's Job has a name that the CronJob controller would generate for cronJob.
-func RunOf(pod *corev1.Pod, cronJob string) bool {
+func BelongsToCronJob(pod *corev1.Pod, cronJob string) bool {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil || owner.Kind != "Job" {
 		return false
@@ -259,7 +259,7 @@ func RunOf(pod *corev1.Pod, cronJob string) bool {
 func (c *checker) filterPods(match func(*corev1.Pod) bool) []placement.Member {
 	var out []placement.Member
 	for _, pod := range c.in.Pods {
-		if pod.Namespace == c.in.Namespace.Name && !placement.Ended(pod) && match(pod) {
+		if pod.Namespace == c.in.Namespace.Name && !placement.IsInactive(pod) && match(pod) {
 			out = append(out, placement.Member{Pod: pod, Place: placement.PlaceOf(pod, c.peerOf)})
 		}
 	}

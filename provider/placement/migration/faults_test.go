@@ -39,7 +39,7 @@ func (c *migratingCluster) tick() {
 	}
 	view := View{Workloads: []placement.Workload{w}, Gate: GateView{State: GateHolds},
 		Verdict: &Verdict{To: "west", Workloads: []Plan{{WorkloadName: c.m.Spec.Workloads.Names[0], Replicas: w.Replicas}}}}
-	if c.Full && !c.Refused {
+	if c.QuotaExceeded && !c.Refused {
 		view.Stays = "the ResourceQuota small does not allow a replacement pod"
 	}
 	before := c.m.Status
@@ -55,10 +55,10 @@ func (c *migratingCluster) tick() {
 	// otherwise the status is written first
 	if len(placements) > 0 && status.Phase == before.Phase && status.Share == before.Share {
 		c.Step(placements[0].Wish)
-	} else if c.Steps++; c.Dice.IntN(2) == 0 {
-		c.Control()
+	} else if c.Steps++; c.Rand.IntN(2) == 0 {
+		c.SyncController()
 	} else {
-		c.Kubelet()
+		c.SyncKubelet()
 	}
 	c.checkStallIsExplained()
 }
@@ -66,7 +66,7 @@ func (c *migratingCluster) tick() {
 // checkStallIsExplained fails the test if nothing has happened for a minute and the message gives no reason.
 func (c *migratingCluster) checkStallIsExplained() {
 	c.T.Helper()
-	counts := [4]int{c.Serial, len(c.Pods), c.Serving()}
+	counts := [4]int{c.Serial, len(c.Pods), c.ReadyPods()}
 	for _, m := range c.Pods {
 		if placement.Released(m.Pod) {
 			counts[3]++
@@ -90,23 +90,23 @@ func TestAdvance_WithFaults(t *testing.T) {
 	for seed := range uint64(1000) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			c := newMigratingCluster(t, seed)
-			for range c.Dice.IntN(1500) {
-				if c.Dice.IntN(100) == 0 {
-					c.Trouble()
+			for range c.Rand.IntN(1500) {
+				if c.Rand.IntN(100) == 0 {
+					c.InjectFault()
 				}
 				if c.tick(); isFinal(c.m.Status.Phase) {
 					break
 				}
 			}
-			c.Full, c.Broken = false, "none"
+			c.QuotaExceeded, c.Broken = false, "none"
 			for range 10000 {
-				if c.tick(); isFinal(c.m.Status.Phase) && c.Serving() == c.Replicas && len(c.Pods) == c.Replicas {
+				if c.tick(); isFinal(c.m.Status.Phase) && c.ReadyPods() == c.Replicas && len(c.Pods) == c.Replicas {
 					break
 				}
 			}
 			place := map[v1alpha1.MigrationPhase]string{v1alpha1.MigrationCompleted: "west", v1alpha1.MigrationRolledBack: placement.Home}
-			if where, final := place[c.m.Status.Phase]; !final || c.At(where) != c.Replicas {
-				t.Fatalf("it is %s (%s), with %d of %d in west:\n%s", c.m.Status.Phase, c.m.Status.Message, c.At("west"), c.Replicas, c)
+			if where, final := place[c.m.Status.Phase]; !final || c.ReadyAt(where) != c.Replicas {
+				t.Fatalf("it is %s (%s), with %d of %d in west:\n%s", c.m.Status.Phase, c.m.Status.Message, c.ReadyAt("west"), c.Replicas, c)
 			}
 			if c.rollbacks > 1 {
 				t.Errorf("%d rollbacks, want at most 1", c.rollbacks)

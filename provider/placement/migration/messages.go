@@ -61,7 +61,7 @@ func (a *stateMachine) blockedSuffix() string {
 			place = mw.From
 		}
 		w, _ := a.findWorkload(mw.WorkloadName)
-		if why := placement.WhyLate(w, place, a.now); why != "" {
+		if why := placement.WhyWorkloadNotReady(w, place, a.now); why != "" {
 			return "; " + why
 		}
 	}
@@ -79,7 +79,7 @@ func (a *stateMachine) rolloutSuffix() string {
 		w, _ := a.findWorkload(mw.WorkloadName)
 		versions := map[string]bool{}
 		for _, m := range w.Members {
-			if !placement.Ended(m.Pod) && !placement.Released(m.Pod) {
+			if !placement.IsInactive(m.Pod) && !placement.Released(m.Pod) {
 				versions[version(m.Pod)] = true
 			}
 		}

@@ -76,7 +76,7 @@ func (a *stateMachine) updateMovedTotal() {
 // pods.
 func countReady(w placement.Workload, place string) (atPlace, all int32) {
 	for _, m := range w.Members {
-		if placement.Ended(m.Pod) || placement.Released(m.Pod) || !placement.Ready(m.Pod) {
+		if placement.IsInactive(m.Pod) || placement.Released(m.Pod) || !placement.Ready(m.Pod) {
 			continue
 		}
 		all++
@@ -89,13 +89,13 @@ func countReady(w placement.Workload, place string) (atPlace, all int32) {
 
 // hasReleasedPods reports whether a workload has released pods that are still active.
 func hasReleasedPods(w placement.Workload) bool {
-	return slices.ContainsFunc(w.Members, func(m placement.Member) bool { return placement.Released(m.Pod) && !placement.Ended(m.Pod) })
+	return slices.ContainsFunc(w.Members, func(m placement.Member) bool { return placement.Released(m.Pod) && !placement.IsInactive(m.Pod) })
 }
 
 // countReleasedReady returns how many released pods of a workload are still Ready.
 func countReleasedReady(w placement.Workload) (n int32) {
 	for _, m := range w.Members {
-		if placement.Released(m.Pod) && !placement.Ended(m.Pod) && placement.Ready(m.Pod) {
+		if placement.Released(m.Pod) && !placement.IsInactive(m.Pod) && placement.Ready(m.Pod) {
 			n++
 		}
 	}
@@ -110,7 +110,7 @@ func countUnschedulable(w placement.Workload, to string) int32 {
 		scheduled := !slices.ContainsFunc(m.Status.Conditions, func(c corev1.PodCondition) bool {
 			return c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse && c.Reason == corev1.PodReasonUnschedulable
 		})
-		if m.Place != to && !scheduled && !placement.Ended(m.Pod) && !placement.Released(m.Pod) {
+		if m.Place != to && !scheduled && !placement.IsInactive(m.Pod) && !placement.Released(m.Pod) {
 			n++
 		}
 	}
@@ -137,54 +137,54 @@ func (a *stateMachine) isStepSettled() bool {
 // isRolledBack reports whether all pods of a workload are Ready at its source.
 func isRolledBack(w placement.Workload, from string) bool {
 	atPlace, _ := countReady(w, from)
-	elsewhere := slices.ContainsFunc(w.Members, func(m placement.Member) bool { return m.Place != from && !placement.Ended(m.Pod) })
+	elsewhere := slices.ContainsFunc(w.Members, func(m placement.Member) bool { return m.Place != from && !placement.IsInactive(m.Pod) })
 	return atPlace >= w.Replicas && !elsewhere && !hasReleasedPods(w)
 }
 
 // desiredPlacements derives the desired placement of each workload from the status.
-func (a *stateMachine) desiredPlacements() []Wish {
-	var out []Wish
+func (a *stateMachine) desiredPlacements() []WorkloadPlacement {
+	var out []WorkloadPlacement
 	for _, mw := range a.status.Workloads {
 		w, ok := a.findWorkload(mw.WorkloadName)
 		if !ok {
 			continue
 		}
 		if desired, ok := a.desiredPlacement(w, mw.From); ok {
-			out = append(out, Wish{Workload: w, Wish: desired})
+			out = append(out, WorkloadPlacement{Workload: w, Wish: desired})
 		}
 	}
 	return out
 }
 
-func (a *stateMachine) desiredPlacement(w placement.Workload, from string) (placement.Wish, bool) {
+func (a *stateMachine) desiredPlacement(w placement.Workload, from string) (placement.DesiredPlacement, bool) {
 	name := fmt.Sprintf("Migration %s/%s", a.m.Namespace, a.m.Name)
 	maxConcurrent := 0
 	if a.spec.MaxConcurrent != nil {
 		maxConcurrent = int(*a.spec.MaxConcurrent)
 	}
 	if a.status.StepTime == nil || a.now.Sub(a.status.StepTime.Time) < propagationDelay {
-		return placement.Wish{}, false
+		return placement.DesiredPlacement{}, false
 	}
 	switch a.status.Phase {
 	case v1alpha1.MigrationMoving, v1alpha1.MigrationGating:
 		if maxConcurrent == 0 {
 			maxConcurrent = (int(w.Replicas) + 3) / 4
 		}
-		return placement.Wish{
+		return placement.DesiredPlacement{
 			To: placeOf(a.spec.To), Count: int(Count(w.Replicas, a.status.Share)), AtOnce: max(maxConcurrent, 1),
 			Why: fmt.Sprintf("%s, %s: moves to %s", name, a.stepLabel(), a.status.To),
 		}, true
 	case v1alpha1.MigrationRollingBack:
 		if slices.Contains(a.status.Unpeered, from) || workloadRestriction(a.view.Residency, w, from) != "" {
-			return placement.Wish{}, false
+			return placement.DesiredPlacement{}, false
 		}
 		// A rollback is urgent, so it moves more pods concurrently.
-		return placement.Wish{
+		return placement.DesiredPlacement{
 			To: from, Count: int(w.Replicas), AtOnce: max(maxConcurrent, (int(w.Replicas)+1)/2, 1), Back: true,
 			Why: fmt.Sprintf("%s is rolling back: moves back to %s", name, placeName(from)),
 		}, true
 	}
-	return placement.Wish{}, false
+	return placement.DesiredPlacement{}, false
 }
 
 // Assignment is the place for a gated pod.
@@ -222,7 +222,7 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 	atPlace, gated := map[string]int32{}, []*corev1.Pod(nil)
 	for _, member := range w.Members {
 		switch {
-		case placement.Ended(member.Pod) || placement.Released(member.Pod):
+		case placement.IsInactive(member.Pod) || placement.Released(member.Pod):
 		case placement.Gated(member.Pod):
 			gated = append(gated, member.Pod)
 		case member.Place == to:
@@ -272,7 +272,7 @@ func Stranded(m *v1alpha1.Migration, workloads []placement.Workload) []placement
 	for _, w := range workloads {
 		for _, member := range w.Members {
 			pod := member.Pod
-			if pod.Spec.NodeName != "" || placement.Ended(pod) || placement.Gated(pod) || metav1.GetControllerOfNoCopy(pod) == nil ||
+			if pod.Spec.NodeName != "" || placement.IsInactive(pod) || placement.Gated(pod) || metav1.GetControllerOfNoCopy(pod) == nil ||
 				!Placed(pod) || !slices.Contains(m.Status.Unpeered, member.Place) {
 				continue
 			}

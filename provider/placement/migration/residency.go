@@ -45,7 +45,7 @@ func workloadRestriction(rules Residency, w placement.Workload, place string) st
 	}
 	var first string // the lowest, so that the message does not depend on the order of the members
 	for _, m := range w.Members {
-		if why := podRestriction(rules, &m.Spec, place); why != "" && !placement.Ended(m.Pod) && (first == "" || why < first) {
+		if why := podRestriction(rules, &m.Spec, place); why != "" && !placement.IsInactive(m.Pod) && (first == "" || why < first) {
 			first = why
 		}
 	}

@@ -175,7 +175,7 @@ func (c *checker) checkPDBs(s *workloadInfo) {
 			c.refuse("PodDisruptionBudget %s never allows evicting a pod of %s (%s): change it to allow at least one disruption", b.Name, s, why)
 		}
 	}
-	if found := placement.BudgetsOver(c.in.Budgets, s.template.Labels); len(found) > 1 {
+	if found := placement.MatchingPDBs(c.in.Budgets, s.template.Labels); len(found) > 1 {
 		c.refuse("PodDisruptionBudgets %s all select the pods of %s, so the Eviction API rejects them: change the selectors so that only one does",
 			strings.Join(found, ", "), s)
 	}
@@ -186,7 +186,7 @@ func (c *checker) checkQuotas(s *workloadInfo) {
 	if s.Kind != v1alpha1.WorkloadDeployment || s.disruption != "" || s.replicas == 0 || c.atDestination(s) == s.replicas {
 		return
 	}
-	if why := placement.QuotaShort(c.in.Quotas, &s.template.Spec); why != "" {
+	if why := placement.QuotaShortfall(c.in.Quotas, &s.template.Spec); why != "" {
 		c.refuse("%s creates each replacement before it evicts the old pod, but %s", s, why)
 	}
 }

@@ -34,7 +34,7 @@ func (c *checker) checkPodSecurity(s *workloadInfo) {
 		return
 	}
 	level := c.nodes[0].Annotations[v1alpha1.AnnotationPodSecurity]
-	if why := Forbidden(level, s.samplePod()); why != "" {
+	if why := PodSecurityViolations(level, s.samplePod()); why != "" {
 		c.warn("%s would be refused by %s, which enforces the Pod Security Standard %s: %s. Change its template, or ask the provider for another level "+
 			"(spillway peer --pod-security)", s, c.to, level, why)
 	}
@@ -42,7 +42,7 @@ func (c *checker) checkPodSecurity(s *workloadInfo) {
 
 // PodSecurityViolations describes how a pod violates a level of the Pod Security Standards. It returns "" if the pod
 // complies or the level is unknown.
-func Forbidden(level string, pod *corev1.Pod) string {
+func PodSecurityViolations(level string, pod *corev1.Pod) string {
 	enforced, err := security.ParseLevel(level)
 	if err != nil || level == "" {
 		return ""
@@ -65,7 +65,7 @@ func (c *checker) checkServiceReferences(s *workloadInfo) {
 	if c.to == placement.Home || c.in.Hidden == nil {
 		return
 	}
-	for _, call := range translate.Calls(c.in.Namespace.Name, &s.samplePod().Spec, c.in.ConfigMaps, c.in.Hidden) {
+	for _, call := range translate.ServiceRefs(c.in.Namespace.Name, &s.samplePod().Spec, c.in.ConfigMaps, c.in.Hidden) {
 		if c.in.WhyHidden != nil && c.in.WhyHidden(call.Namespace) != "" {
 			c.warn("%s references %s (%s), which pods in %s cannot resolve: %s", s, call, call.Where, c.to, c.in.WhyHidden(call.Namespace))
 			continue

@@ -59,7 +59,7 @@ func (c *checker) checkDisruption(s *workloadInfo) {
 	case v1alpha1.WorkloadStatefulSet:
 		c.warn("%s has one replica: it is unavailable from the eviction until the replacement is Ready", s)
 	case v1alpha1.WorkloadDeployment:
-		if len(placement.BudgetsOver(c.in.Budgets, s.template.Labels)) == 0 {
+		if len(placement.MatchingPDBs(c.in.Budgets, s.template.Labels)) == 0 {
 			c.warn("%s has one replica and no PodDisruptionBudget: the move creates the replacement first, but nothing protects the pod from other evictions",
 				s)
 		}

@@ -29,43 +29,43 @@ func startTime() time.Time { return time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 
 // Cluster simulates one workload, its controller and a kubelet, which act in random order.
 type Cluster struct {
-	T          *testing.T
-	Dice       *rand.Rand
-	kind       string
-	Replicas   int
-	To         string // where the webhook sends new pods while fewer than Share are there
-	Share      int
-	Broken     string // pods never become Ready at this place
-	Full       bool   // a quota rejects new pods
-	Refused    bool   // the controller has failed to create a pod
-	Steps      int    // steps taken, one per second
-	Least      int    // the minimum number of Ready pods
-	Pods       []placement.Member
-	history    [][]placement.Member // earlier states, which a stale cache may show
-	cacheIndex int                  // the index in history that the cache has reached
-	Made       int                  // pods created since the test last reset it
-	Serial     int                  // pods ever created
-	Moved      map[types.UID]int    // moves by pod: a release, or an eviction without a release
+	T             *testing.T
+	Rand          *rand.Rand
+	kind          string
+	Replicas      int
+	To            string // where the webhook sends new pods while fewer than Share are there
+	Share         int
+	Broken        string // pods never become Ready at this place
+	QuotaExceeded bool   // a quota rejects new pods
+	Refused       bool   // the controller has failed to create a pod
+	Steps         int    // steps taken, one per second
+	MinReadyPods  int    // the minimum number of Ready pods
+	Pods          []placement.Member
+	history       [][]placement.Member // earlier states, which a stale cache may show
+	cacheIndex    int                  // the index in history that the cache has reached
+	Created       int                  // pods created since the test last reset it
+	Serial        int                  // pods ever created
+	Moved         map[types.UID]int    // moves by pod: a release, or an eviction without a release
 }
 
 // New returns a Cluster whose pods all run at home. seed determines the order of steps.
 func New(t *testing.T, seed uint64, kind string, replicas int) *Cluster {
-	c := &Cluster{T: t, Dice: rand.New(rand.NewPCG(seed, 1)), kind: kind, Replicas: replicas, To: placement.Home, Share: replicas, Broken: "none",
-		Least: replicas, Moved: map[types.UID]int{}}
+	c := &Cluster{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), kind: kind, Replicas: replicas, To: placement.Home, Share: replicas, Broken: "none",
+		MinReadyPods: replicas, Moved: map[types.UID]int{}}
 	if kind == statefulSet {
-		c.Least--
+		c.MinReadyPods--
 	}
-	for c.At(placement.Home) < replicas {
-		c.Control()
-		c.Kubelet()
+	for c.ReadyAt(placement.Home) < replicas {
+		c.SyncController()
+		c.SyncKubelet()
 	}
-	c.Made = 0
+	c.Created = 0
 	return c
 }
 
 // SyncController runs the controller once. A ReplicaSet orphans, adopts, creates and deletes pods. A StatefulSet
 // creates one missing pod.
-func (c *Cluster) Control() {
+func (c *Cluster) SyncController() {
 	if c.kind == statefulSet {
 		for i := range c.Replicas {
 			if name := fmt.Sprintf("db-%d", i); !slices.ContainsFunc(c.Pods, func(m placement.Member) bool { return m.Name == name }) {
@@ -90,14 +90,14 @@ func (c *Cluster) Control() {
 			active = append(active, c.Pods[i])
 		}
 	}
-	c.Refused = c.Full && len(active) < c.Replicas
+	c.Refused = c.QuotaExceeded && len(active) < c.Replicas
 	for range c.Replicas - len(active) {
-		if c.Full {
+		if c.QuotaExceeded {
 			break
 		}
 		c.create(fmt.Sprintf("web-%d", c.Serial), "1a")
 	}
-	c.Dice.Shuffle(len(active), func(i, j int) { active[i], active[j] = active[j], active[i] })
+	c.Rand.Shuffle(len(active), func(i, j int) { active[i], active[j] = active[j], active[i] })
 	slices.SortStableFunc(active, func(a, b placement.Member) int { return deletionRank(a) - deletionRank(b) })
 	for _, m := range active[:max(0, len(active)-c.Replicas)] {
 		c.deletePod(m.UID)
@@ -128,17 +128,17 @@ func (c *Cluster) create(name, hash string) {
 	if hash != "" {
 		pod.Labels["pod-template-hash"] = hash
 	}
-	c.Made++
+	c.Created++
 	c.Serial++
 	c.Pods = append(c.Pods, placement.Member{Pod: pod, Place: place})
 }
 
 // SyncKubelet starts one pod, or removes one that is terminating.
-func (c *Cluster) Kubelet() {
+func (c *Cluster) SyncKubelet() {
 	if len(c.Pods) == 0 {
 		return
 	}
-	i := c.Dice.IntN(len(c.Pods))
+	i := c.Rand.IntN(len(c.Pods))
 	switch m := c.Pods[i]; {
 	case m.DeletionTimestamp != nil:
 		c.Pods = slices.Delete(slices.Clone(c.Pods), i, i+1)
@@ -212,16 +212,16 @@ func changeMember(m placement.Member, mutate func(*corev1.Pod)) placement.Member
 }
 
 // Step runs one random actor. The mover may read a stale cache, and may apply only some of its moves.
-func (c *Cluster) Step(desired placement.Wish) (done bool) {
+func (c *Cluster) Step(desired placement.DesiredPlacement) (done bool) {
 	c.Steps++
 	c.history = append(c.history, slices.Clone(c.Pods))
-	switch c.Dice.IntN(4) {
+	switch c.Rand.IntN(4) {
 	case 0:
-		c.Control()
+		c.SyncController()
 	case 1, 2:
-		c.Kubelet()
+		c.SyncKubelet()
 	case 3:
-		c.cacheIndex = max(c.cacheIndex, len(c.history)-1-c.Dice.IntN(6))
+		c.cacheIndex = max(c.cacheIndex, len(c.history)-1-c.Rand.IntN(6))
 		seen := c.history[c.cacheIndex]
 		var moves []placement.Move
 		w := placement.Workload{Kind: c.kind, Replicas: int32(c.Replicas), Members: seen}
@@ -230,13 +230,13 @@ func (c *Cluster) Step(desired placement.Wish) (done bool) {
 		}
 		moves, done = placement.Next(w, desired, c.Now())
 		if len(moves) > 0 {
-			moves = moves[:c.Dice.IntN(len(moves)+1)]
+			moves = moves[:c.Rand.IntN(len(moves)+1)]
 		}
-		if c.Dice.IntN(2) == 0 { // the sweep, which does not know the desired placement
-			moves = append(moves, placement.Leftovers(w, c.Now())...)
+		if c.Rand.IntN(2) == 0 { // the sweep, which does not know the desired placement
+			moves = append(moves, placement.CleanupMoves(w, c.Now())...)
 		}
 		for _, m := range moves {
-			if c.Full && m.Kind == placement.Release {
+			if c.QuotaExceeded && m.Kind == placement.Release {
 				continue // the mover checks the quota first
 			}
 			c.apply(m)
@@ -250,7 +250,7 @@ func (c *Cluster) Step(desired placement.Wish) (done bool) {
 // check verifies the invariants.
 func (c *Cluster) check() {
 	c.T.Helper()
-	ready := c.Serving()
+	ready := c.ReadyPods()
 	names := map[string]bool{}
 	for _, m := range c.Pods {
 		if names[m.Name] {
@@ -258,8 +258,8 @@ func (c *Cluster) check() {
 		}
 		names[m.Name] = true
 	}
-	if ready < c.Least {
-		c.T.Fatalf("%d pods are Ready, want at least %d:\n%s", ready, c.Least, c)
+	if ready < c.MinReadyPods {
+		c.T.Fatalf("%d pods are Ready, want at least %d:\n%s", ready, c.MinReadyPods, c)
 	}
 }
 
@@ -272,7 +272,7 @@ func (c *Cluster) String() string {
 }
 
 // Until steps until the desired placement is reached, and reports whether that took at most limit steps.
-func (c *Cluster) Until(desired placement.Wish, limit int) bool {
+func (c *Cluster) Until(desired placement.DesiredPlacement, limit int) bool {
 	c.To, c.Share = desired.To, desired.Count
 	c.history, c.cacheIndex = nil, 0
 	for range limit {
@@ -284,7 +284,7 @@ func (c *Cluster) Until(desired placement.Wish, limit int) bool {
 }
 
 // ReadyAt returns how many pods are Ready at a place.
-func (c *Cluster) At(place string) int {
+func (c *Cluster) ReadyAt(place string) int {
 	n := 0
 	for _, m := range c.Pods {
 		if m.Place == place && placement.Ready(m.Pod) {
@@ -295,28 +295,28 @@ func (c *Cluster) At(place string) int {
 }
 
 // ExpectMovedOnce fails the test unless want distinct pods moved and want pods were created.
-func (c *Cluster) MovedOnce(want int) {
+func (c *Cluster) ExpectMovedOnce(want int) {
 	c.T.Helper()
-	if len(c.Moved) != want || c.Made != want {
-		c.T.Errorf("%d pods moved and %d were created, want %d: %v", len(c.Moved), c.Made, want, c.Moved)
+	if len(c.Moved) != want || c.Created != want {
+		c.T.Errorf("%d pods moved and %d were created, want %d: %v", len(c.Moved), c.Created, want, c.Moved)
 	}
 }
 
 // InjectFault randomly toggles the quota, toggles whether pods start in west, or scales the workload.
-func (c *Cluster) Trouble() {
-	switch c.Dice.IntN(3) {
+func (c *Cluster) InjectFault() {
+	switch c.Rand.IntN(3) {
 	case 0:
-		c.Full = !c.Full
+		c.QuotaExceeded = !c.QuotaExceeded
 	case 1:
 		c.Broken = map[string]string{"none": "west", "west": "none"}[c.Broken]
 	case 2:
-		c.Replicas = 1 + c.Dice.IntN(8)
-		c.Least = min(c.Least, c.Replicas)
+		c.Replicas = 1 + c.Rand.IntN(8)
+		c.MinReadyPods = min(c.MinReadyPods, c.Replicas)
 	}
 }
 
 // ReadyPods returns how many pods are Ready.
-func (c *Cluster) Serving() (n int) {
+func (c *Cluster) ReadyPods() (n int) {
 	for _, m := range c.Pods {
 		if placement.Ready(m.Pod) {
 			n++

@@ -28,7 +28,7 @@ func (c *Copies[T]) copyOf(name string) (twin T, found bool) {
 	if o, ok := c.Get(c.namespace, name); ok && translate.OriginName(o) == name {
 		return o, true
 	}
-	if o, ok := c.Get(c.namespace, translate.OtherName(name)); ok && translate.OriginName(o) == name {
+	if o, ok := c.Get(c.namespace, translate.FallbackName(name)); ok && translate.OriginName(o) == name {
 		return o, true
 	}
 	return twin, false

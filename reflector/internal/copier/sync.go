@@ -51,7 +51,7 @@ func Sync[T informer.Object](ctx context.Context, ns *core.RemoteNamespace, k co
 	var none T
 	p, err := ns.Pair, in.Err
 	if in.Want != none && (in.Have != none && in.Have.GetName() != in.Want.GetName() || p.Expectations.UsesFallbackName(k)) {
-		translate.GiveOtherName(in.Want)
+		translate.SetFallbackName(in.Want)
 	}
 	if in.CarryOver != nil && in.Want != none && in.Have != none {
 		in.CarryOver(in.Want, in.Have, in.Local)
@@ -136,7 +136,7 @@ func (in Input[T]) create(ctx context.Context, client ObjectClient[T], k core.Ke
 		if !errors.Is(err, core.ErrForeignObject) || in.FixedName || in.Want.GetName() != k.Name {
 			return none, err
 		}
-		translate.GiveOtherName(in.Want)
+		translate.SetFallbackName(in.Want)
 	}
 }
 

@@ -91,7 +91,7 @@ func (ns *RemoteNamespace) Env() translate.Env {
 
 // PeerMessage returns the message of an error from the peer, with the tenant namespace replaced by the local one.
 func (ns *RemoteNamespace) PeerMessage(err error) string {
-	return translate.AtHome(StatusMessage(err), ns.Remote, ns.Local)
+	return translate.LocalizeMessage(StatusMessage(err), ns.Remote, ns.Local)
 }
 
 // TrackRunning enqueues the objects that only running pods keep in the peer, when a twin starts or terminates.

@@ -201,7 +201,7 @@ func (p *Pair) EnqueueReferences(pod *corev1.Pod) {
 	for _, name := range translate.EphemeralClaims(pod) {
 		p.Home.Queue.Add(p.KeyFor(KindPVC, pod.Namespace, name)) // other pods may mount it while this one exists
 	}
-	if translate.AsksForHome(&pod.Spec) {
+	if translate.NeedsTokenSecret(&pod.Spec) {
 		p.Home.Queue.Add(p.KeyFor(KindToken, pod.Namespace, translate.TokenSecretName(pod.UID)))
 	}
 }

@@ -156,7 +156,7 @@ func pvcIndex(obj any) ([]string, error) {
 // tokenIndex indexes the pods that need a token Secret by namespace/name of that Secret.
 func tokenIndex(obj any) ([]string, error) {
 	pod := obj.(*corev1.Pod)
-	if !translate.AsksForHome(&pod.Spec) {
+	if !translate.NeedsTokenSecret(&pod.Spec) {
 		return nil, nil
 	}
 	return []string{pod.Namespace + "/" + translate.TokenSecretName(pod.UID)}, nil

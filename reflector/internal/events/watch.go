@@ -107,10 +107,10 @@ func (c *Controller) OnPodChange(p *core.Pair, before, after *corev1.Pod) {
 // onPodChange starts the watch of Normal Events for the first pod that opts in, and restarts it for a pod that opts in
 // later in its life. before may be nil.
 func (w *watcher) onPodChange(before, after *corev1.Pod) {
-	if !translate.HearsAll(after) {
+	if !translate.WantsAllEvents(after) {
 		return
 	}
-	late := before != nil && !translate.HearsAll(before)
+	late := before != nil && !translate.WantsAllEvents(before)
 	if first := !w.normalRequested.Swap(true); first || late {
 		trigger(w.restartNormal)
 	}

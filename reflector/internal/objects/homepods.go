@@ -103,5 +103,5 @@ func (c *Controller) onHomePodChange(before, after *corev1.Pod) {
 	if ns, ok := c.home.Namespaces.Get("", namespace); ok {
 		set = ns.Labels
 	}
-	c.enqueueNamespacePolicies(func(policy *networkingv1.NetworkPolicy) bool { return translate.NamesNamespace(policy, set) })
+	c.enqueueNamespacePolicies(func(policy *networkingv1.NetworkPolicy) bool { return translate.MatchesNamespace(policy, set) })
 }

@@ -99,9 +99,9 @@ func (c *Controller) serviceConfig() copier.Config[*corev1.Service] {
 		Equal:         translate.ServiceEqual,
 		NeedsRecreate: translate.ServiceReplace,
 		KeepAssigned:  translate.KeepService,
-		CarryOver:     translate.KeepMarks,
+		CarryOver:     translate.KeepOriginAddress,
 		Preference: &copier.Preference[*corev1.Service]{
-			Apply: translate.AskForAddress, CheckError: checkClusterIPError, Fallback: translate.LeadFromAddress, Scope: guessServiceCIDR,
+			Apply: translate.RequestHomeClusterIP, CheckError: checkClusterIPError, Fallback: translate.SetOriginAddress, Scope: guessServiceCIDR,
 		},
 		OptionalFields: map[string]func(*corev1.Service){
 			"spec.trafficDistribution": func(twin *corev1.Service) { twin.Spec.TrafficDistribution = nil },

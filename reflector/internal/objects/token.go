@@ -54,7 +54,7 @@ func (c *Controller) ReconcileToken(ctx context.Context, ns *core.RemoteNamespac
 	if action == residency.Remove && local != nil && !p.IsRunning(local) {
 		local = nil
 	}
-	next, requeueAfter := planTokens(local, have, action == residency.Sync && translate.TokensFollow(ns.Env()), time.Now())
+	next, requeueAfter := planTokens(local, have, action == residency.Sync && translate.CanDeliverTokens(ns.Env()), time.Now())
 	client := p.Config.Remote.CoreV1().Secrets(ns.Remote)
 	if next != core.StepCreate && next != core.StepPatch {
 		p.Expectations.ClearCreate(k)

@@ -248,7 +248,7 @@ func (c *Controller) changeReadTime(next step, twin *corev1.Pod, now time.Time) 
 
 // checkEventsAnnotation warns about an unsupported value of the annotation v1alpha1.KeyEvents.
 func (c *Controller) checkEventsAnnotation(local *corev1.Pod) {
-	if value, set := local.Annotations[v1alpha1.KeyEvents]; set && !translate.HearsAll(local) {
+	if value, set := local.Annotations[v1alpha1.KeyEvents]; set && !translate.WantsAllEvents(local) {
 		c.home.Config.Events.Eventf(local, corev1.EventTypeWarning, "UnsupportedValue", "the annotation %s has no effect: its only value is %s, not %.64q",
 			v1alpha1.KeyEvents, v1alpha1.EventsAll, value)
 	}

@@ -40,7 +40,7 @@ func (c *Controller) retryWithoutCapabilities(ctx context.Context, local, twin *
 	if !apierrors.IsForbidden(rejection) || !strings.Contains(rejection.Error(), "PodSecurity") {
 		return rejection
 	}
-	restricted, dropped, err := translate.DebugWithLess(patch)
+	restricted, dropped, err := translate.DropDebugCapabilities(patch)
 	if err != nil {
 		return err
 	}

@@ -122,7 +122,7 @@ func planTaintEviction(node string) step {
 // retried.
 func (c *Controller) evict(ctx context.Context, local *corev1.Pod, next step) error {
 	preconditions := metav1.NewUIDPreconditions(string(local.UID))
-	remove := func() error { return eviction.Ask(ctx, c.home.Config.Client, local, preconditions) }
+	remove := func() error { return eviction.Evict(ctx, c.home.Config.Client, local, preconditions) }
 	if next.force {
 		remove = func() error {
 			return c.home.Config.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name, metav1.DeleteOptions{Preconditions: preconditions})

@@ -12,7 +12,7 @@ import (
 // holdPatch returns a JSON merge patch that makes a local pod tolerate an outage of its virtual node indefinitely. By
 // default the taint manager would delete the pod after five minutes, although it keeps running in the peer. The patch
 // is nil if the pod already tolerates the outage, or has no such toleration at all. The twin does not get the change
-// (see translate.Held), so it is still evicted from failed nodes of the provider.
+// (see translate.HeldTolerationSeconds), so it is still evicted from failed nodes of the provider.
 //
 // The API server allows adding tolerations and changing their seconds (ValidatePodUpdate). More seconds are not enough:
 // once the node is tainted, the taint manager cancels a scheduled eviction only if the first matching toleration has no
@@ -24,7 +24,7 @@ func holdPatch(local *corev1.Pod) ([]byte, error) {
 		unlimited := t
 		unlimited.TolerationSeconds = nil
 		if isTimeLimited(t) && !slices.Contains(held, unlimited) {
-			t.TolerationSeconds = new(translate.Held(*t.TolerationSeconds))
+			t.TolerationSeconds = new(translate.HeldTolerationSeconds(*t.TolerationSeconds))
 			held = append(held, unlimited)
 		}
 		held = append(held, t)

@@ -37,5 +37,5 @@ func planIdle(local *corev1.Pod, now time.Time) step {
 	if owner := metav1.GetControllerOfNoCopy(local); owner != nil {
 		message += fmt.Sprintf("; to avoid this pod, let DaemonSet %s select nodes without the label type=virtual-kubelet", owner.Name)
 	}
-	return planStatus(local, translate.StandIn(local, core.ReasonNotAllowed, message, metav1.NewTime(now)))
+	return planStatus(local, translate.PlaceholderStatus(local, core.ReasonNotAllowed, message, metav1.NewTime(now)))
 }

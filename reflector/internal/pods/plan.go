@@ -122,7 +122,7 @@ func planDeleteTwin(twin *corev1.Pod, grace time.Duration) step {
 // planDeleting handles a terminating local pod. The pod is removed only after its containers have terminated.
 func planDeleting(local, twin *corev1.Pod, env planEnv) step {
 	if twin == nil {
-		if final := planFinalStatus(local, translate.Over(local, metav1.NewTime(env.apiNow()))); final.kind != core.StepNone {
+		if final := planFinalStatus(local, translate.FailedStatus(local, metav1.NewTime(env.apiNow()))); final.kind != core.StepNone {
 			final.confirmTwinGone = !env.sawTwinDeleted
 			return final
 		}
@@ -207,7 +207,7 @@ func planTerminal(local, twin *corev1.Pod, env planEnv) step {
 // planWithoutTwin handles a local pod that should run and has no twin.
 func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 	if core.HasStarted(local) && local.Spec.RestartPolicy != corev1.RestartPolicyAlways {
-		s := planStatus(local, translate.Gone(local, metav1.NewTime(env.apiNow())))
+		s := planStatus(local, translate.TwinDeletedStatus(local, metav1.NewTime(env.apiNow())))
 		s.confirmTwinGone = !env.sawTwinDeleted
 		return s
 	}
@@ -272,7 +272,7 @@ func planRecreate(local *corev1.Pod, now time.Time) step {
 
 // planNotOffloaded sets the Offloaded condition to False and records an Event.
 func planNotOffloaded(local *corev1.Pod, reason, message string, now time.Time) step {
-	s := planStatus(local, translate.Refused(local, reason, message, metav1.NewTime(now)))
+	s := planStatus(local, translate.RejectedStatus(local, reason, message, metav1.NewTime(now)))
 	s.reason, s.message = reason, message
 	return s
 }

@@ -247,7 +247,7 @@ func TestPlan_LocalTerminal(t *testing.T) {
 func TestPlan_RefusalIsWrittenOnce(t *testing.T) {
 	env := planEnv{Env: translate.Env{Origin: "consumer-1", NodeName: "far", RemoteNamespace: "shop-1f2e"}, now: PlanTime(), refusal: "no"}
 	local := LocalPod()
-	local.Status = translate.Refused(local, core.ReasonNotAllowed, "no", metav1.NewTime(PlanTime()))
+	local.Status = translate.RejectedStatus(local, core.ReasonNotAllowed, "no", metav1.NewTime(PlanTime()))
 	env.now = PlanTime().Add(time.Hour)
 	if got := plan(local, nil, env); got.kind != core.StepNone || got.reason != core.ReasonNotAllowed {
 		t.Errorf("the same refusal an hour later: %+v, want no write", got.summary())

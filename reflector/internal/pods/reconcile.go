@@ -210,7 +210,7 @@ func (c *Controller) reconcileWithoutNamespace(ctx context.Context, local *corev
 
 // isMissingTokens reports whether a pod still waits for its token Secret.
 func isMissingTokens(ns *core.RemoteNamespace, local *corev1.Pod) bool {
-	return translate.TokensFollow(ns.Env()) && translate.AsksForHome(&local.Spec) &&
+	return translate.CanDeliverTokens(ns.Env()) && translate.NeedsTokenSecret(&local.Spec) &&
 		!ns.Copies[core.KindSecret].Has(translate.TokenSecretName(local.UID))
 }
 

@@ -25,7 +25,7 @@ type startupTrace struct {
 	created   time.Time // when the twin was created
 	scheduled time.Time // when the twin was first seen on a node of the peer
 	ready     time.Time // when the twin was first seen Ready
-	span      *tracing.Way
+	span      *tracing.Span
 }
 
 // startupTraces tracks the pods that are starting, until they are Ready, terminal or deleted. The watches and the
@@ -58,7 +58,7 @@ func (t *startupTraces) begin(local *corev1.Pod) {
 }
 
 // startSpan returns the root span of a pod, or nil if the pod is not traced.
-func (t *startupTraces) startSpan(local *corev1.Pod, bound time.Time) *tracing.Way {
+func (t *startupTraces) startSpan(local *corev1.Pod, bound time.Time) *tracing.Span {
 	if t.tracer == nil {
 		return nil
 	}
@@ -67,9 +67,9 @@ func (t *startupTraces) startSpan(local *corev1.Pod, bound time.Time) *tracing.W
 		return nil
 	}
 	return t.tracer.Begin(ctx, string(local.UID), "offload pod", bound,
-		tracing.Text("k8s.pod.name", local.Name), tracing.Text("k8s.namespace.name", local.Namespace),
-		tracing.Text("k8s.pod.uid", string(local.UID)), tracing.Text("k8s.node.name", t.pair.Config.Node),
-		tracing.Text("spillway.peer", t.pair.Config.Peer))
+		tracing.String("k8s.pod.name", local.Name), tracing.String("k8s.namespace.name", local.Namespace),
+		tracing.String("k8s.pod.uid", string(local.UID)), tracing.String("k8s.node.name", t.pair.Config.Node),
+		tracing.String("spillway.peer", t.pair.Config.Peer))
 }
 
 // boundAt returns when a pod was bound. That is now, unless its PodScheduled condition is clearly older.
@@ -88,7 +88,7 @@ func (t *startupTraces) withSpan(ctx context.Context, local *corev1.Pod) context
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if trace := t.active[local.UID]; trace != nil {
-		return trace.span.Into(ctx)
+		return trace.span.Context(ctx)
 	}
 	return ctx
 }
@@ -127,7 +127,7 @@ func (t *startupTraces) onTwinChange(twin *corev1.Pod) {
 func (t *startupTrace) markCreated(namespace string, now time.Time) {
 	if t.requested {
 		t.requested, t.created = false, now
-		t.span.Step("create twin", t.bound, now, tracing.Text("spillway.remote.namespace", namespace))
+		t.span.AddChild("create twin", t.bound, now, tracing.String("spillway.remote.namespace", namespace))
 	}
 }
 
@@ -136,11 +136,11 @@ func (t *startupTrace) advance(twin *corev1.Pod, now time.Time) {
 	t.markCreated(twin.Namespace, now)
 	if t.scheduled.IsZero() && twin.Spec.NodeName != "" {
 		t.scheduled = now
-		t.span.Step("schedule at peer", t.created, now, tracing.Text("spillway.remote.node", twin.Spec.NodeName))
+		t.span.AddChild("schedule at peer", t.created, now, tracing.String("spillway.remote.node", twin.Spec.NodeName))
 	}
 	if t.ready.IsZero() && isReady(twin) {
 		t.ready = now
-		t.span.Step("start containers", t.scheduled, now)
+		t.span.AddChild("start containers", t.scheduled, now)
 	}
 }
 
@@ -163,12 +163,12 @@ func (t *startupTraces) onStatusWritten(local, twin *corev1.Pod) {
 	trace.advance(twin, now)
 	switch {
 	case podstatus.IsTerminal(twin):
-		trace.span.Step("report", trace.ready, now)
-		trace.span.Note("ended", now, tracing.Text("k8s.pod.phase", string(twin.Status.Phase)))
+		trace.span.AddChild("report", trace.ready, now)
+		trace.span.AddEvent("ended", now, tracing.String("k8s.pod.phase", string(twin.Status.Phase)))
 	case !isReady(twin):
 		return // even if the watch has already seen a later version that is Ready
 	default:
-		trace.span.Step("report", trace.ready, now)
+		trace.span.AddChild("report", trace.ready, now)
 		t.pair.Metrics.Ready.Observe(now.Sub(trace.bound).Seconds())
 	}
 	trace.span.End(now)
@@ -198,7 +198,7 @@ func (t *startupTraces) abort(local types.UID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if trace := t.active[local]; trace != nil {
-		trace.span.Break(time.Now(), "the pod was deleted before it was Ready")
+		trace.span.Fail(time.Now(), "the pod was deleted before it was Ready")
 		delete(t.active, local)
 	}
 }

@@ -73,13 +73,13 @@ func onePeerArg(cmd *cobra.Command, args []string) error {
 
 // runCordon cordons or uncordons the virtual nodes of a peer and returns their names.
 func runCordon(ctx context.Context, s *console.Steps, opts cordonOptions) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
 	c, err := cluster.Open(opts.local, "cluster")
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Run("the API server answers", func() (string, error) { return c.Server, cluster.Reach(ctx, c) }); err != nil {
+	if err := s.Run("the API server answers", func() (string, error) { return c.Server, cluster.Probe(ctx, c) }); err != nil {
 		return nil, err
 	}
 	nodes, err := peerNodes(ctx, c, opts.peer)
@@ -102,7 +102,7 @@ func peerNodes(ctx context.Context, c *cluster.Cluster, peer string) ([]corev1.N
 	}
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return nil, cluster.Explain(c, "list Peerings", err)
+		return nil, cluster.WrapError(c, "list Peerings", err)
 	}
 	p := peerings.Find(list.Items, peer)
 	switch {
@@ -140,7 +140,7 @@ func setUnschedulable(ctx context.Context, c *cluster.Cluster, s *console.Steps,
 			}
 			_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(patch), metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 			if err != nil {
-				return "", cluster.Explain(c, "patch node "+nodes[i].Name, err)
+				return "", cluster.WrapError(c, "patch node "+nodes[i].Name, err)
 			}
 			s.Changed = true
 			return console.Updated, nil

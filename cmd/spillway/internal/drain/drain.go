@@ -136,7 +136,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 		return err
 	}
 	c := d.home
-	if err := d.steps.Run("the API server answers", func() (string, error) { return c.Server, cluster.Reach(ctx, c) }); err != nil {
+	if err := d.steps.Run("the API server answers", func() (string, error) { return c.Server, cluster.Probe(ctx, c) }); err != nil {
 		return err
 	}
 	if d.nodes, err = peerNodes(ctx, c, d.opts.peer); err != nil {
@@ -183,27 +183,27 @@ func (d *drainer) readSnapshot(ctx context.Context) error {
 	for i := range d.nodes {
 		list, err := c.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OnNode(d.nodes[i].Name))
 		if err != nil {
-			return cluster.Explain(c, "list the pods on node "+d.nodes[i].Name, err)
+			return cluster.WrapError(c, "list the pods on node "+d.nodes[i].Name, err)
 		}
 		snap.pods = append(snap.pods, list.Items...)
 	}
 	nodes, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer})
 	if err != nil {
-		return cluster.Explain(c, "list the virtual nodes", err)
+		return cluster.WrapError(c, "list the virtual nodes", err)
 	}
 	for _, node := range nodes.Items {
 		if node.Labels[v1alpha1.LabelPeer] != d.opts.peer {
 			snap.otherNodes = append(snap.otherNodes, node)
 		}
 	}
-	if budgets, err := cluster.MayRead(c.Kube.PolicyV1().PodDisruptionBudgets(metav1.NamespaceAll).List(ctx, all)); err != nil {
-		return cluster.Explain(c, "list PodDisruptionBudgets", err)
+	if budgets, err := cluster.IgnoreForbidden(c.Kube.PolicyV1().PodDisruptionBudgets(metav1.NamespaceAll).List(ctx, all)); err != nil {
+		return cluster.WrapError(c, "list PodDisruptionBudgets", err)
 	} else if budgets != nil {
 		snap.budgets = budgets.Items
 	}
-	migrations, err := cluster.MayRead(c.Migrations(metav1.NamespaceAll).List(ctx, all))
+	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, all))
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "list Migrations", err)
+		return cluster.WrapError(c, "list Migrations", err)
 	}
 	if migrations != nil {
 		snap.migrations = migrations.Items
@@ -215,17 +215,17 @@ func (d *drainer) readSnapshot(ctx context.Context) error {
 // readPolicies adds the pods' namespaces and their policies to d.snapshot.
 func (d *drainer) readPolicies(ctx context.Context) error {
 	c := d.home
-	list, err := cluster.MayRead(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
+	list, err := cluster.IgnoreForbidden(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.Explain(c, "list OffloadPolicies", err)
+		return cluster.WrapError(c, "list OffloadPolicies", err)
 	}
-	namespaces, err := cluster.MayRead(c.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{}))
+	namespaces, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return cluster.Explain(c, "list namespaces", err)
+		return cluster.WrapError(c, "list namespaces", err)
 	}
-	peers, err := cluster.MayRead(c.Peerings.List(ctx, metav1.ListOptions{}))
+	peers, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return cluster.Explain(c, "list Peerings", err)
+		return cluster.WrapError(c, "list Peerings", err)
 	}
 	if peers == nil {
 		peers = &v1alpha1.PeeringList{}
@@ -261,19 +261,19 @@ func (d *drainer) readPolicies(ctx context.Context) error {
 
 // Result is what drain, cordon and uncordon print with -o json or yaml.
 type Result struct {
-	Command string          `json:"command"`
-	OK      bool            `json:"ok"`
-	Changed bool            `json:"changed"` // something was written to the cluster
-	DryRun  bool            `json:"dryRun,omitempty"`
-	Drain   *drainSummary   `json:"drain,omitempty"`
-	Nodes   []string        `json:"nodes,omitempty"` // cordoned or uncordoned
-	Steps   []console.Step  `json:"steps"`
-	Error   *console.Mishap `json:"error,omitempty"`
-	Seconds float64         `json:"seconds"`
+	Command string             `json:"command"`
+	OK      bool               `json:"ok"`
+	Changed bool               `json:"changed"` // something was written to the cluster
+	DryRun  bool               `json:"dryRun,omitempty"`
+	Drain   *drainSummary      `json:"drain,omitempty"`
+	Nodes   []string           `json:"nodes,omitempty"` // cordoned or uncordoned
+	Steps   []console.Step     `json:"steps"`
+	Error   *console.JSONError `json:"error,omitempty"`
+	Seconds float64            `json:"seconds"`
 }
 
 // Ended records the steps and the error of the command.
-func (r *Result) Ended(s *console.Steps, failure *console.Mishap) {
-	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Took())
+func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
+	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Elapsed())
 	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
 }

@@ -162,7 +162,7 @@ func (d *drainer) evictAll(ctx context.Context) (string, error) {
 
 // evict requests the eviction of one pod.
 func (d *drainer) evict(ctx context.Context, e *evictionTracker, pod *corev1.Pod) error {
-	err := eviction.Ask(ctx, d.home.Kube, pod, metav1.NewUIDPreconditions(string(pod.UID)))
+	err := eviction.Evict(ctx, d.home.Kube, pod, metav1.NewUIDPreconditions(string(pod.UID)))
 	switch {
 	// a conflict means that the pod was replaced; the watch reports the deletion
 	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err):
@@ -171,11 +171,11 @@ func (d *drainer) evict(ctx context.Context, e *evictionTracker, pod *corev1.Pod
 	case apierrors.IsTooManyRequests(err):
 		e.markBlocked(pod.UID, "budget "+d.snapshot.budgetNames(pod), time.Now().Add(evictionRetryDelay))
 	case apierrors.IsInternalError(err): // the API server refuses to evict a pod that several budgets select
-		e.markBlocked(pod.UID, "a fix of budget "+d.snapshot.budgetNames(pod)+" ("+cluster.ServerWords(err)+")", time.Now().Add(evictionRetryDelay))
+		e.markBlocked(pod.UID, "a fix of budget "+d.snapshot.budgetNames(pod)+" ("+cluster.StatusMessage(err)+")", time.Now().Add(evictionRetryDelay))
 	case ctx.Err() != nil, pastDeadline(ctx):
 		return d.incompleteError(ctx, e.progress())
 	default:
-		return cluster.Explain(d.home, fmt.Sprintf("evict pod %s/%s", pod.Namespace, pod.Name), err)
+		return cluster.WrapError(d.home, fmt.Sprintf("evict pod %s/%s", pod.Namespace, pod.Name), err)
 	}
 	return nil
 }
@@ -193,7 +193,7 @@ func (d *drainer) watchPods(ctx context.Context, updates chan podsByUID) error {
 	if len(d.nodes) == 1 {
 		selector = cluster.OnNode(d.nodes[0].Name)
 	}
-	err := cluster.Follow(ctx, cluster.PodsOf(d.home), selector, func(pods map[string]*corev1.Pod) bool {
+	err := cluster.WatchUntil(ctx, cluster.PodSource(d.home), selector, func(pods map[string]*corev1.Pod) bool {
 		current := podsByUID{}
 		for _, pod := range pods {
 			if slices.ContainsFunc(d.nodes, func(n corev1.Node) bool { return n.Name == pod.Spec.NodeName }) {
@@ -210,7 +210,7 @@ func (d *drainer) watchPods(ctx context.Context, updates chan podsByUID) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	return cluster.Explain(d.home, "watch pods", err)
+	return cluster.WrapError(d.home, "watch pods", err)
 }
 
 // incompleteError returns the error for a drain that timed out or was interrupted.

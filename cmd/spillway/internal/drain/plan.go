@@ -48,8 +48,8 @@ type drainPlan struct {
 
 // StrandedPod is a pod whose replacement could only run in the drained peer.
 type StrandedPod struct {
-	Pod string `json:"pod"`
-	Why string `json:"why"`
+	Pod    string `json:"pod"`
+	Reason string `json:"why"`
 }
 
 func planDrain(snap snapshot) drainPlan {
@@ -101,7 +101,7 @@ func (snap snapshot) strandedReason(pod *corev1.Pod) string {
 	if ns.policies.KeptAtHome(&pod.Spec) != "" {
 		return ""
 	}
-	if c, ok := ns.policies.Course(pod); ok && !c.Divided && !c.Over() && !(snap.unpeering && c.Place == snap.peer) {
+	if c, ok := ns.policies.MigrationPlacement(pod); ok && !c.Divided && !c.YieldsToPolicy() && !(snap.unpeering && c.Place == snap.peer) {
 		if c.Place == snap.peer {
 			return fmt.Sprintf("the Migration %s keeps its pods there", c.Migration.Name)
 		}
@@ -111,14 +111,14 @@ func (snap snapshot) strandedReason(pod *corev1.Pod) string {
 	if rule == nil || rule.Spec.When != v1alpha1.OffloadAlways && rule.Spec.When != "" {
 		return "" // the pod may run at home
 	}
-	var schedulable []policy.Place
+	var schedulable []policy.VirtualNode
 	for i := range snap.otherNodes {
 		node := &snap.otherNodes[i]
 		if node.Spec.Unschedulable {
 			continue
 		}
-		place := policy.Place{Peer: node.Labels[v1alpha1.LabelPeer], Labels: node.Labels}
-		if ns.policies.Judge(ns.objectOrDefault(pod.Namespace), pod, place).Refusal == "" {
+		place := policy.VirtualNode{Peer: node.Labels[v1alpha1.LabelPeer], Labels: node.Labels}
+		if ns.policies.Evaluate(ns.objectOrDefault(pod.Namespace), pod, place).Refusal == "" {
 			return ""
 		}
 		schedulable = append(schedulable, place)
@@ -158,16 +158,16 @@ func (p drainPlan) lines() []string {
 		lines = append(lines, "Ignored: "+console.Plural(p.ignored, "pod")+" of DaemonSets or of the node itself")
 	}
 	if len(p.jobs) > 0 {
-		lines = append(lines, fmt.Sprintf("%s of Jobs will be restarted: %s", console.Plural(len(p.jobs), "pod"), console.Shortened(p.jobs, 5)))
+		lines = append(lines, fmt.Sprintf("%s of Jobs will be restarted: %s", console.Plural(len(p.jobs), "pod"), console.JoinNames(p.jobs, 5)))
 	}
 	if p.withEmptyDir > 0 {
 		lines = append(lines, console.Plural(p.withEmptyDir, "pod")+" will lose the data in their emptyDir volumes")
 	}
 	if len(p.bare) > 0 {
-		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(p.bare), "pod"), console.Shortened(p.bare, 5)))
+		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(p.bare), "pod"), console.JoinNames(p.bare, 5)))
 	}
 	for _, s := range p.stranded[:min(len(p.stranded), 5)] {
-		lines = append(lines, fmt.Sprintf("The replacement of %s would stay Pending: %s", s.Pod, s.Why))
+		lines = append(lines, fmt.Sprintf("The replacement of %s would stay Pending: %s", s.Pod, s.Reason))
 	}
 	if more := len(p.stranded) - 5; more > 0 {
 		lines = append(lines, console.Plural(more, "other pod")+" would also stay Pending")
@@ -181,13 +181,13 @@ func (p drainPlan) checkSafe(peer string) error {
 	switch {
 	case len(p.bare) > 0:
 		return console.Problemf(action, "%s on %s would be lost, because they have no controller: %s", console.Plural(len(p.bare), "pod"), peer,
-			console.Shortened(p.bare, 10))
+			console.JoinNames(p.bare, 10))
 	case len(p.stranded) > 0:
 		var names []string
 		for _, s := range p.stranded {
 			names = append(names, s.Pod)
 		}
-		return console.Problemf(action, "%s can run in %s only: %s (%s)", console.Plural(len(names), "pod"), peer, console.Shortened(names, 5), p.stranded[0].Why)
+		return console.Problemf(action, "%s can run in %s only: %s (%s)", console.Plural(len(names), "pod"), peer, console.JoinNames(names, 5), p.stranded[0].Reason)
 	}
 	return nil
 }

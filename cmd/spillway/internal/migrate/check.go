@@ -25,12 +25,12 @@ type dryRunResult struct {
 
 // plannedMove is the plan for one workload.
 type plannedMove struct {
-	Workload string  `json:"workload"`
-	From     string  `json:"from"`
-	To       string  `json:"to"`
-	Pods     int32   `json:"pods"`
-	There    int32   `json:"there,omitempty"` // pods already at the destination
-	Steps    []int32 `json:"steps,omitempty"` // pods at the destination after each step
+	Workload     string  `json:"workload"`
+	From         string  `json:"from"`
+	To           string  `json:"to"`
+	Pods         int32   `json:"pods"`
+	AlreadyMoved int32   `json:"there,omitempty"` // pods already at the destination
+	Steps        []int32 `json:"steps,omitempty"` // pods at the destination after each step
 }
 
 // dryRun runs the controller's preflight check on snap. It skips the gates, which only the controller can reach.
@@ -46,7 +46,7 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 	dependencies := map[string]bool{}
 	for _, w := range verdict.Workloads {
 		r.Moves = append(r.Moves, plannedMove{Workload: formatWorkload(w.WorkloadName), From: cmp.Or(w.From, peerings.Home), To: cmp.Or(verdict.To, peerings.Home),
-			Pods: w.Replicas, There: w.There, Steps: w.Steps})
+			Pods: w.Replicas, AlreadyMoved: w.There, Steps: w.Steps})
 		for _, name := range w.Along {
 			dependencies[name] = true
 		}
@@ -84,7 +84,7 @@ func (r dryRunResult) lines() []string {
 	for _, m := range r.Moves {
 		text := fmt.Sprintf("%s moves from %s to %s", m.Workload, m.From, m.To)
 		switch {
-		case m.There > 0 && m.There >= m.Pods:
+		case m.AlreadyMoved > 0 && m.AlreadyMoved >= m.Pods:
 			text = fmt.Sprintf("%s is already at %s (%s)", m.Workload, m.To, console.Plural(int(m.Pods), "pod"))
 		case len(m.Steps) == 0:
 			text += ": applies to its next runs, after the last step"

@@ -51,7 +51,7 @@ type operationRunner struct {
 func (r *operationRunner) result(op operation) Result {
 	result := Result{Command: "migrate " + op.name}
 	if r.migration != nil {
-		row := RowOf(r.migration)
+		row := NewRow(r.migration)
 		result.Migration = &row
 	}
 	return result
@@ -95,7 +95,7 @@ func (r *operationRunner) patch(ctx context.Context, p specPatch) error {
 		got, err := r.home.Migrations(r.migration.Namespace).Patch(ctx, r.migration.Name, types.MergePatchType, []byte(`{"spec":`+p.spec+`}`),
 			metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 		if err != nil {
-			return "", cluster.Explain(r.home, "patch Migration "+r.migration.Name, err)
+			return "", cluster.WrapError(r.home, "patch Migration "+r.migration.Name, err)
 		}
 		r.migration, r.steps.Changed = got, true
 		return "", nil

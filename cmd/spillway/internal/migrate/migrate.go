@@ -198,20 +198,20 @@ func runMigrate(ctx context.Context, term console.Terminal, opts migrateOptions)
 
 // Result is what the commands of this package print with -o json or yaml.
 type Result struct {
-	Command   string          `json:"command"`
-	OK        bool            `json:"ok"`
-	Changed   bool            `json:"changed"` // something was written to the cluster
-	DryRun    bool            `json:"dryRun,omitempty"`
-	Migration *Row            `json:"migration,omitempty"`
-	Check     *dryRunResult   `json:"check,omitempty"`
-	Replaces  []string        `json:"replaces,omitempty"` // Migrations that the new one supersedes
-	Steps     []console.Step  `json:"steps"`
-	Error     *console.Mishap `json:"error,omitempty"`
-	Seconds   float64         `json:"seconds"`
+	Command   string             `json:"command"`
+	OK        bool               `json:"ok"`
+	Changed   bool               `json:"changed"` // something was written to the cluster
+	DryRun    bool               `json:"dryRun,omitempty"`
+	Migration *Row               `json:"migration,omitempty"`
+	Check     *dryRunResult      `json:"check,omitempty"`
+	Replaces  []string           `json:"replaces,omitempty"` // Migrations that the new one supersedes
+	Steps     []console.Step     `json:"steps"`
+	Error     *console.JSONError `json:"error,omitempty"`
+	Seconds   float64            `json:"seconds"`
 }
 
 // Ended records the steps and the error of the command.
-func (r *Result) Ended(s *console.Steps, failure *console.Mishap) {
-	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Took())
+func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
+	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Elapsed())
 	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
 }

@@ -30,19 +30,19 @@ type migrator struct {
 func (m *migrator) result() Result {
 	result := Result{Command: m.opts.command, DryRun: m.opts.dryRun, Check: m.check, Replaces: m.superseded}
 	if m.migration != nil {
-		r := RowOf(m.migration)
+		r := NewRow(m.migration)
 		result.Migration = &r
 	}
 	return result
 }
 
 func (m *migrator) run(ctx context.Context) error {
-	home, namespace, err := cluster.OpenIn(m.opts.local, m.opts.namespace)
+	home, namespace, err := cluster.OpenWithNamespace(m.opts.local, m.opts.namespace)
 	if err != nil {
 		return err
 	}
 	m.home = home
-	if err := m.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Reach(ctx, home) }); err != nil {
+	if err := m.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Probe(ctx, home) }); err != nil {
 		return err
 	}
 	if !m.opts.dryRun {
@@ -70,7 +70,7 @@ func (m *migrator) run(ctx context.Context) error {
 
 // prepare reads the snapshot, validates the request against it, and names the Migration.
 func (m *migrator) prepare(ctx context.Context) (result string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
 	if m.snapshot, err = readSnapshot(ctx, m.home, m.migration); err != nil {
 		return "", err
@@ -92,7 +92,7 @@ func (m *migrator) prepare(ctx context.Context) (result string, err error) {
 	for _, w := range selectWorkloads(m.opts.choice, m.snapshot.workloads()) {
 		names = append(names, formatWorkload(w.WorkloadName))
 	}
-	return console.Shortened(names, 5), nil
+	return console.JoinNames(names, 5), nil
 }
 
 // preflight prints the result of a dry run, and fails if the controller would refuse the Migration.
@@ -118,7 +118,7 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 	err := m.steps.Run("Migration "+m.migration.Name, func() (string, error) {
 		created, err := m.home.Migrations(m.migration.Namespace).Create(ctx, m.migration, metav1.CreateOptions{FieldManager: cluster.MoveFieldManager})
 		if err != nil {
-			return "", cluster.Explain(m.home, "create Migration "+m.migration.Name, err)
+			return "", cluster.WrapError(m.home, "create Migration "+m.migration.Name, err)
 		}
 		m.migration, m.steps.Changed = created, true
 		return console.Created, nil
@@ -135,7 +135,7 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 		err = statusError(m.home.Flags, watcher.migration)
 	}
 	if err == nil {
-		m.steps.Headline("%s in %s.", formatSummary(watcher.migration), console.ShortDuration(m.steps.Took()))
+		m.steps.Headline("%s in %s.", formatSummary(watcher.migration), console.ShortDuration(m.steps.Elapsed()))
 	}
 	return err
 }
@@ -178,7 +178,7 @@ func (m *migrator) deleteSuperseded(ctx context.Context, current *v1alpha1.Migra
 	for _, name := range names {
 		err := m.home.Migrations(current.Namespace).Delete(ctx, name, metav1.DeleteOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {
-			m.steps.Note("The finished Migration %s could not be deleted (%s). It no longer has any effect.", name, cluster.ServerWords(err))
+			m.steps.Note("The finished Migration %s could not be deleted (%s). It no longer has any effect.", name, cluster.StatusMessage(err))
 			continue
 		}
 		m.steps.Note("Deleted the finished Migration %s, which this one supersedes.", name)

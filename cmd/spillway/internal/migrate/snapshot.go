@@ -55,13 +55,13 @@ type workload struct {
 func readSnapshot(ctx context.Context, c *cluster.Cluster, migration *v1alpha1.Migration) (snapshot, error) {
 	s := snapshot{migration: migration}
 	ns := migration.Namespace
-	namespace, err := cluster.MayRead(c.Kube.CoreV1().Namespaces().Get(ctx, ns, metav1.GetOptions{}))
+	namespace, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().Get(ctx, ns, metav1.GetOptions{}))
 	if apierrors.IsNotFound(err) {
 		return s, console.Problemf("To list them: "+c.Ref().Kubectl("get namespaces"), "there is no namespace %q in %s", ns,
 			c.Title())
 	}
 	if err != nil {
-		return s, cluster.Explain(c, "read namespace "+ns, err)
+		return s, cluster.WrapError(c, "read namespace "+ns, err)
 	}
 	s.namespace = namespace
 	if err := s.readWorkloads(ctx, c); err != nil {
@@ -72,7 +72,7 @@ func readSnapshot(ctx context.Context, c *cluster.Cluster, migration *v1alpha1.M
 	}
 	if !migration.Spec.To.Home {
 		if s.network, err = reachability.Load(ctx, c.Kube.Discovery().RESTClient(), ns); err != nil && !migration.Spec.AllowUnreachable {
-			return s, cluster.Explain(c, "check load balancers and network policies", err)
+			return s, cluster.WrapError(c, "check load balancers and network policies", err)
 		}
 	}
 	return s, s.readPolicies(ctx, c)
@@ -83,15 +83,15 @@ func (s *snapshot) readWorkloads(ctx context.Context, c *cluster.Cluster) error 
 	ns, all := s.migration.Namespace, metav1.ListOptions{}
 	deployments, err := c.Kube.AppsV1().Deployments(ns).List(ctx, all)
 	if err != nil {
-		return cluster.Explain(c, "list the Deployments of namespace "+ns, err)
+		return cluster.WrapError(c, "list the Deployments of namespace "+ns, err)
 	}
 	statefulSets, err := c.Kube.AppsV1().StatefulSets(ns).List(ctx, all)
 	if err != nil {
-		return cluster.Explain(c, "list the StatefulSets of namespace "+ns, err)
+		return cluster.WrapError(c, "list the StatefulSets of namespace "+ns, err)
 	}
 	cronJobs, err := c.Kube.BatchV1().CronJobs(ns).List(ctx, all)
 	if err != nil {
-		return cluster.Explain(c, "list the CronJobs of namespace "+ns, err)
+		return cluster.WrapError(c, "list the CronJobs of namespace "+ns, err)
 	}
 	s.deployments, s.statefulSets, s.cronJobs = deployments.Items, statefulSets.Items, cronJobs.Items
 	s.migrations, err = listMigrations(ctx, c, ns)
@@ -102,28 +102,28 @@ func (s *snapshot) readWorkloads(ctx context.Context, c *cluster.Cluster) error 
 func (s *snapshot) readRelated(ctx context.Context, c *cluster.Cluster) error {
 	ns, all := s.migration.Namespace, metav1.ListOptions{}
 	core := c.Kube.CoreV1()
-	if list, err := cluster.MayRead(core.Pods(ns).List(ctx, all)); err != nil {
-		return cluster.Explain(c, "list the pods of namespace "+ns, err)
+	if list, err := cluster.IgnoreForbidden(core.Pods(ns).List(ctx, all)); err != nil {
+		return cluster.WrapError(c, "list the pods of namespace "+ns, err)
 	} else if list != nil {
 		s.pods = list.Items
 	}
-	if list, err := cluster.MayRead(core.Services(ns).List(ctx, all)); err != nil {
-		return cluster.Explain(c, "list the Services of namespace "+ns, err)
+	if list, err := cluster.IgnoreForbidden(core.Services(ns).List(ctx, all)); err != nil {
+		return cluster.WrapError(c, "list the Services of namespace "+ns, err)
 	} else if list != nil {
 		s.services = list.Items
 	}
-	if list, err := cluster.MayRead(c.Kube.PolicyV1().PodDisruptionBudgets(ns).List(ctx, all)); err != nil {
-		return cluster.Explain(c, "list the PodDisruptionBudgets of namespace "+ns, err)
+	if list, err := cluster.IgnoreForbidden(c.Kube.PolicyV1().PodDisruptionBudgets(ns).List(ctx, all)); err != nil {
+		return cluster.WrapError(c, "list the PodDisruptionBudgets of namespace "+ns, err)
 	} else if list != nil {
 		s.budgets = list.Items
 	}
-	if list, err := cluster.MayRead(core.ResourceQuotas(ns).List(ctx, all)); err != nil {
-		return cluster.Explain(c, "list the ResourceQuotas of namespace "+ns, err)
+	if list, err := cluster.IgnoreForbidden(core.ResourceQuotas(ns).List(ctx, all)); err != nil {
+		return cluster.WrapError(c, "list the ResourceQuotas of namespace "+ns, err)
 	} else if list != nil {
 		s.quotas = list.Items
 	}
-	if list, err := cluster.MayRead(core.ConfigMaps(ns).List(ctx, all)); err != nil {
-		return cluster.Explain(c, "list the ConfigMaps of namespace "+ns, err)
+	if list, err := cluster.IgnoreForbidden(core.ConfigMaps(ns).List(ctx, all)); err != nil {
+		return cluster.WrapError(c, "list the ConfigMaps of namespace "+ns, err)
 	} else if list != nil {
 		s.configMaps = map[string]map[string]string{}
 		for i := range list.Items {
@@ -137,9 +137,9 @@ func (s *snapshot) readRelated(ctx context.Context, c *cluster.Cluster) error {
 // the destination.
 func (s *snapshot) readPolicies(ctx context.Context, c *cluster.Cluster) error {
 	ns := s.migration.Namespace
-	list, err := cluster.MayRead(c.Policies(ns).List(ctx, metav1.ListOptions{}))
+	list, err := cluster.IgnoreForbidden(c.Policies(ns).List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return cluster.Explain(c, "list the OffloadPolicies of namespace "+ns, err)
+		return cluster.WrapError(c, "list the OffloadPolicies of namespace "+ns, err)
 	}
 	if list == nil {
 		list = &v1alpha1.OffloadPolicyList{}
@@ -161,23 +161,23 @@ func (s *snapshot) readPolicies(ctx context.Context, c *cluster.Cluster) error {
 	if volumes != nil {
 		s.policies = s.policies.WithVolumes(volumes)
 	}
-	destination := peerings.TargetsOf(s.peerings, s.nodes, func(place policy.Place) bool { return place.Peer == s.migration.Spec.To.Peer })
+	destination := peerings.TargetsOf(s.peerings, s.nodes, func(place policy.VirtualNode) bool { return place.Peer == s.migration.Spec.To.Peer })
 	if s.hiddenServices, err = peerings.HiddenServices(ctx, c, destination); err != nil {
-		return cluster.Explain(c, "list the Services of other namespaces", err)
+		return cluster.WrapError(c, "list the Services of other namespaces", err)
 	}
 	return nil
 }
 
 // readDestinations reads the nodes, the Peerings, and the pods that already run in the destination peer.
 func (s *snapshot) readDestinations(ctx context.Context, c *cluster.Cluster) error {
-	if list, err := cluster.MayRead(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})); err != nil {
-		return cluster.Explain(c, "list the nodes", err)
+	if list, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})); err != nil {
+		return cluster.WrapError(c, "list the nodes", err)
 	} else if list != nil {
 		s.nodes = list.Items
 	}
-	list, err := cluster.MayRead(c.Peerings.List(ctx, metav1.ListOptions{}))
+	list, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return cluster.Explain(c, "list Peerings", err)
+		return cluster.WrapError(c, "list Peerings", err)
 	}
 	if s.peeringsRead = list != nil; s.peeringsRead {
 		s.peerings = list.Items
@@ -186,7 +186,7 @@ func (s *snapshot) readDestinations(ctx context.Context, c *cluster.Cluster) err
 		if peer := s.migration.Spec.To.Peer; peer == "" || s.nodes[i].Labels[v1alpha1.LabelPeer] != peer {
 			continue
 		}
-		pods, err := cluster.ReadPods(ctx, c, cluster.OffloadedTo(s.nodes[i].Name))
+		pods, err := cluster.ListPods(ctx, c, cluster.OffloadedTo(s.nodes[i].Name))
 		if err != nil {
 			return err
 		}
@@ -203,7 +203,7 @@ func listMigrations(ctx context.Context, c *cluster.Cluster, namespace string) (
 			"%s does not know the kind Migration: its CRDs are from an older version of Spillway", c.Title())
 	}
 	if err != nil {
-		return nil, cluster.Explain(c, "list Migrations", err)
+		return nil, cluster.WrapError(c, "list Migrations", err)
 	}
 	return list.Items, nil
 }
@@ -238,7 +238,7 @@ func desiredReplicas(replicas *int32) int32 {
 
 // selectWorkloads returns the workloads that match choice.
 func selectWorkloads(choice v1alpha1.WorkloadChoice, all []workload) []workload {
-	matches, err := choice.Means()
+	matches, err := choice.Matcher()
 	if err != nil {
 		return nil // the preflight check reports the invalid selector
 	}

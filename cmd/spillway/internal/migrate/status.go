@@ -52,7 +52,7 @@ type Row struct {
 }
 
 // NewRow returns the Row for m.
-func RowOf(m *v1alpha1.Migration) Row {
+func NewRow(m *v1alpha1.Migration) Row {
 	r := Row{Namespace: m.Namespace, Name: m.Name, To: destinationOf(m), Phase: string(phaseOf(m)), Step: m.Status.Step, Steps: stepsOf(m),
 		Share: m.Status.Share, Message: m.Status.Message, Workloads: m.Status.Workloads, Since: console.TimeOf(m.CreationTimestamp), Progress: formatProgress(m,
 			false),
@@ -108,7 +108,7 @@ func statusCommand(term console.Terminal) *cobra.Command {
 			return console.AsFailure(err)
 		}
 		if opts.format != "" {
-			return console.AsFailure(console.Print(term.Out, opts.format, RowOf(m)))
+			return console.AsFailure(console.Print(term.Out, opts.format, NewRow(m)))
 		}
 		return console.AsFailure(printMigration(term.Out, c.Flags, m, c.Clock.Now()))
 	})
@@ -116,13 +116,13 @@ func statusCommand(term console.Terminal) *cobra.Command {
 
 // getMigration returns the named Migration. If it does not exist, the error lists those that do.
 func (w controlOptions) getMigration(ctx context.Context) (*cluster.Cluster, *v1alpha1.Migration, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
-	c, namespace, err := cluster.OpenIn(w.local, w.namespace)
+	c, namespace, err := cluster.OpenWithNamespace(w.local, w.namespace)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := cluster.Reach(ctx, c); err != nil {
+	if err := cluster.Probe(ctx, c); err != nil {
 		return nil, nil, err
 	}
 	m, err := c.Migrations(namespace).Get(ctx, w.name, metav1.GetOptions{})
@@ -130,7 +130,7 @@ func (w controlOptions) getMigration(ctx context.Context) (*cluster.Cluster, *v1
 		return c, m, nil
 	}
 	if !apierrors.IsNotFound(err) {
-		return nil, nil, cluster.Explain(c, "read Migration "+w.name, err)
+		return nil, nil, cluster.WrapError(c, "read Migration "+w.name, err)
 	}
 	others, err := listMigrations(ctx, c, namespace)
 	if err != nil {
@@ -142,7 +142,7 @@ func (w controlOptions) getMigration(ctx context.Context) (*cluster.Cluster, *v1
 	}
 	action := "The namespace has none. To list those of all namespaces: " + c.Flags.Spillway("migrate list --all-namespaces")
 	if len(names) > 0 {
-		action = "There are: " + console.Shortened(names, 10) + "."
+		action = "There are: " + console.JoinNames(names, 10) + "."
 	}
 	return nil, nil, console.Problemf(action, "there is no Migration %q in namespace %q of %s", w.name, namespace, c.Title())
 }
@@ -211,13 +211,13 @@ func listCommand(term console.Terminal) *cobra.Command {
 }
 
 func runList(ctx context.Context, term console.Terminal, opts controlOptions) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
-	c, namespace, err := cluster.OpenIn(opts.local, opts.namespace)
+	c, namespace, err := cluster.OpenWithNamespace(opts.local, opts.namespace)
 	if err != nil {
 		return err
 	}
-	if err := cluster.Reach(ctx, c); err != nil {
+	if err := cluster.Probe(ctx, c); err != nil {
 		return err
 	}
 	if opts.allNamespaces {
@@ -229,7 +229,7 @@ func runList(ctx context.Context, term console.Terminal, opts controlOptions) er
 	}
 	rows := []Row{}
 	for i := range list {
-		rows = append(rows, RowOf(&list[i]))
+		rows = append(rows, NewRow(&list[i]))
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	if opts.format != "" {

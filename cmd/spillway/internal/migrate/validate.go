@@ -62,7 +62,7 @@ func (s snapshot) knownWorkloads(all []workload, kind v1alpha1.WorkloadKind) str
 	if len(names) == 0 {
 		return fmt.Sprintf("The namespace has no %s.", kind)
 	}
-	return "There are: " + console.Shortened(names, 10) + "."
+	return "There are: " + console.JoinNames(names, 10) + "."
 }
 
 // validateDestination fails if the peer does not exist or accepts no pods.

@@ -16,8 +16,8 @@ import (
 )
 
 // Source returns a cluster.Source of the Migrations in namespace.
-func MigrationsOf(c *cluster.Cluster, namespace string) cluster.Source[*v1alpha1.Migration] {
-	return cluster.SourceOf[*v1alpha1.Migration](c.Migrations(namespace))
+func Source(c *cluster.Cluster, namespace string) cluster.Source[*v1alpha1.Migration] {
+	return cluster.NewSource[*v1alpha1.Migration](c.Migrations(namespace))
 }
 
 // progressWatcher watches a Migration and prints its progress.
@@ -44,7 +44,7 @@ func isPaused(m *v1alpha1.Migration) bool {
 func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone func(*v1alpha1.Migration) bool) error {
 	uid, gone := w.migration.UID, false
 	w.reportedSteps = max(0, int(w.migration.Status.Step)-1)
-	err := cluster.Follow(ctx, MigrationsOf(w.home, w.migration.Namespace), cluster.Named(w.migration.Name), func(found map[string]*v1alpha1.Migration) bool {
+	err := cluster.WatchUntil(ctx, Source(w.home, w.migration.Namespace), cluster.ByName(w.migration.Name), func(found map[string]*v1alpha1.Migration) bool {
 		current := found[w.migration.Namespace+"/"+w.migration.Name]
 		if gone = current == nil || current.UID != uid; gone {
 			return true
@@ -65,7 +65,7 @@ func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone fun
 	case errors.Is(err, context.Canceled):
 		return w.interruptedError()
 	}
-	return cluster.Explain(w.home, fmt.Sprintf("wait until Migration %s %s", w.migration.Name, goal), err)
+	return cluster.WrapError(w.home, fmt.Sprintf("wait until Migration %s %s", w.migration.Name, goal), err)
 }
 
 // interruptedError tells the user that the Migration continues, and how to control it.
@@ -91,7 +91,7 @@ func (w *progressWatcher) printProgress(current *v1alpha1.Migration) {
 	}
 	newPhase := w.phase != current.Status.Phase
 	w.phase = current.Status.Phase
-	w.steps.Stage(newPhase, formatProgress(current, w.steps.Style.TTY))
+	w.steps.PhaseProgress(newPhase, formatProgress(current, w.steps.Style.TTY))
 }
 
 // barWidth is the width of the progress bar in characters.

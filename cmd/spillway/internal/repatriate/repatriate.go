@@ -127,7 +127,7 @@ func runRepatriate(ctx context.Context, term console.Terminal, opts options) err
 }
 
 func (r *runner) run(ctx context.Context) error {
-	home, namespace, err := cluster.OpenIn(r.opts.local, r.opts.namespace)
+	home, namespace, err := cluster.OpenWithNamespace(r.opts.local, r.opts.namespace)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (r *runner) run(ctx context.Context) error {
 	if r.opts.allNamespaces {
 		namespace = metav1.NamespaceAll
 	}
-	if err := r.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Reach(ctx, home) }); err != nil {
+	if err := r.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Probe(ctx, home) }); err != nil {
 		return err
 	}
 	if err := r.steps.Run("a controller is running", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
@@ -143,7 +143,7 @@ func (r *runner) run(ctx context.Context) error {
 	}
 	list, err := home.Policies(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return cluster.Explain(home, "list OffloadPolicies", err)
+		return cluster.WrapError(home, "list OffloadPolicies", err)
 	}
 	r.policies = list.Items
 	selected, err := selectPolicies(home.Flags, r.policies, r.opts.names, namespace)
@@ -180,7 +180,7 @@ func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy
 		if !slices.Contains(all, name) {
 			action := "There is none."
 			if len(all) > 0 {
-				action = "There are: " + console.Shortened(all, 10) + "."
+				action = "There are: " + console.JoinNames(all, 10) + "."
 			}
 			return nil, console.Problemf(action, "there is no OffloadPolicy %q in namespace %q", name, namespace)
 		}
@@ -208,7 +208,7 @@ func (r *runner) annotate(ctx context.Context, selected []*v1alpha1.OffloadPolic
 		name := p.Namespace + "/" + p.Name
 		err := r.steps.Run("OffloadPolicy "+name+" is annotated", func() (string, error) {
 			_, err := r.home.Policies(p.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
-			return "", cluster.Explain(r.home, "patch OffloadPolicy "+name, err)
+			return "", cluster.WrapError(r.home, "patch OffloadPolicy "+name, err)
 		})
 		if err != nil {
 			return err
@@ -223,14 +223,14 @@ func (r *runner) annotate(ctx context.Context, selected []*v1alpha1.OffloadPolic
 func (r *runner) waitForPods(ctx context.Context, namespace string) (string, error) {
 	nodes, err := r.home.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer})
 	if err != nil {
-		return "", cluster.Explain(r.home, "list the virtual nodes", err)
+		return "", cluster.WrapError(r.home, "list the virtual nodes", err)
 	}
 	for i := range nodes.Items {
 		r.virtualNodes[nodes.Items[i].Name] = true
 	}
 	sets := policySets(r.policies)
 	var offloaded map[string]int
-	err = cluster.Follow(ctx, cluster.PodsWithin(r.home, namespace), metav1.ListOptions{}, func(pods map[string]*corev1.Pod) bool {
+	err = cluster.WatchUntil(ctx, cluster.NamespacedPodSource(r.home, namespace), metav1.ListOptions{}, func(pods map[string]*corev1.Pod) bool {
 		offloaded = r.countOffloaded(pods, sets)
 		remaining := 0
 		for _, n := range offloaded {
@@ -250,7 +250,7 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 	case err == nil:
 		return console.Plural(r.result.Pods, "pod") + " came home", nil
 	case !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled):
-		return "", cluster.Explain(r.home, "watch pods", err)
+		return "", cluster.WrapError(r.home, "watch pods", err)
 	}
 	return "", r.incompleteError(context.WithoutCancel(ctx), offloaded)
 }
@@ -287,7 +287,7 @@ func policySets(policies []v1alpha1.OffloadPolicy) map[string]policy.Set {
 
 // incompleteError reports why pods remain in peers after a timeout or an interrupt.
 func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) error {
-	ctx, cancel := context.WithTimeout(ctx, cluster.ReachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	var lines []string
 	for _, name := range slices.Sorted(maps.Keys(offloaded)) {
@@ -298,7 +298,7 @@ func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) 
 		case apierrors.IsNotFound(err):
 			s.Why = "its policy was deleted"
 		case err != nil:
-			s.Why = cluster.ServerWords(err)
+			s.Why = cluster.StatusMessage(err)
 		default:
 			if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionComingHome); c != nil && c.Message != "" {
 				s.Why = c.Message
@@ -313,17 +313,17 @@ func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) 
 
 // Result is what repatriate prints with -o json or yaml.
 type Result struct {
-	Command string          `json:"command"`
-	OK      bool            `json:"ok"`
-	Changed bool            `json:"changed"` // something was written to the cluster
-	Return  *summary        `json:"return,omitempty"`
-	Steps   []console.Step  `json:"steps"`
-	Error   *console.Mishap `json:"error,omitempty"`
-	Seconds float64         `json:"seconds"`
+	Command string             `json:"command"`
+	OK      bool               `json:"ok"`
+	Changed bool               `json:"changed"` // something was written to the cluster
+	Return  *summary           `json:"return,omitempty"`
+	Steps   []console.Step     `json:"steps"`
+	Error   *console.JSONError `json:"error,omitempty"`
+	Seconds float64            `json:"seconds"`
 }
 
 // Ended records the steps and the error of the command.
-func (r *Result) Ended(s *console.Steps, failure *console.Mishap) {
-	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Took())
+func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
+	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Elapsed())
 	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
 }

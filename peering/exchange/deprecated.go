@@ -1,0 +1,6 @@
+package exchange
+
+type (
+	// Deprecated: Use Location.
+	Place = Location
+)

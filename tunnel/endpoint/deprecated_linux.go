@@ -1,0 +1,8 @@
+//go:build linux
+
+package endpoint
+
+type (
+	// Deprecated: Use Selection.
+	Way = Selection
+)

@@ -1,0 +1,6 @@
+package report
+
+type (
+	// Deprecated: Use ExcludedCIDR.
+	LeftOut = ExcludedCIDR
+)
