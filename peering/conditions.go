@@ -103,8 +103,9 @@ func tenantReadyCondition(o observation) conditionState {
 	if o.tenantErr != nil {
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonTenantFailed, o.tenantErr.Error()}
 	}
-	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTenantReady, "the ServiceAccount, RBAC and namespaces are ready" + tenant.RetainedSuffix(o.retainedNamespaces) +
-		tenant.OverLimitSuffix(o.excessNamespaces, o.spec.Share.MaxNamespaces)}
+	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTenantReady,
+		"the ServiceAccount, RBAC and namespaces are ready" + tenant.RetainedSuffix(o.retainedNamespaces) +
+			tenant.OverLimitSuffix(o.excessNamespaces, o.spec.Share.MaxNamespaces)}
 }
 
 func authenticatedCondition(o observation) conditionState {

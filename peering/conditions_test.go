@@ -49,20 +49,24 @@ func TestConditions(t *testing.T) {
 		"healthy consumer": {obs: consumerObservation(), want: map[string]string{
 			"Authenticated": "True Authenticated", "NodeReady": "True NodeReady", "Ready": "True PeeringReady",
 		}},
-		"the guard is denied": {obs: consumerObservation(func(o *observation) { o.node.GuardErr = errors.New("denied") }), want: map[string]string{
-			"Authenticated": "True Authenticated", "NodeReady": "True NodeReady", "Ready": "True PeeringReady", "NodeGuarded": "False GuardFailed",
-		}},
+		"the guard is denied": {obs: consumerObservation(func(o *observation) { o.node.GuardErr = errors.New("denied") }),
+			want: map[string]string{
+				"Authenticated": "True Authenticated", "NodeReady": "True NodeReady", "Ready": "True PeeringReady",
+				"NodeGuarded": "False GuardFailed",
+			}},
 		"a consumer that has just started": {obs: consumerObservation(unknown), want: map[string]string{
 			"Authenticated": "Unknown Starting", "NodeReady": "Unknown Starting", "Ready": "Unknown Starting",
 		}, wantMessage: "https://cloud:6443"},
 		"the Secret is missing": {
-			obs:         consumerObservation(unknown, func(o *observation) { o.linkErr = link.ErrCredentialMissing }),
-			want:        map[string]string{"Authenticated": "False CredentialMissing", "NodeReady": "Unknown Starting", "Ready": "False CredentialMissing"},
+			obs: consumerObservation(unknown, func(o *observation) { o.linkErr = link.ErrCredentialMissing }),
+			want: map[string]string{"Authenticated": "False CredentialMissing", "NodeReady": "Unknown Starting",
+				"Ready": "False CredentialMissing"},
 			wantMessage: "spillway peer again",
 		},
 		"the peer rejects the credential": {
-			obs:         consumerObservation(func(o *observation) { o.link.Err = apierrors.NewUnauthorized("no") }),
-			want:        map[string]string{"Authenticated": "False CredentialRejected", "NodeReady": "True NodeReady", "Ready": "False CredentialRejected"},
+			obs: consumerObservation(func(o *observation) { o.link.Err = apierrors.NewUnauthorized("no") }),
+			want: map[string]string{"Authenticated": "False CredentialRejected", "NodeReady": "True NodeReady",
+				"Ready": "False CredentialRejected"},
 			wantMessage: "spillway-system/peering-cloud",
 		},
 		"the peer denies a permission": {
@@ -72,13 +76,15 @@ func TestConditions(t *testing.T) {
 			want: map[string]string{"Authenticated": "False Forbidden", "NodeReady": "True NodeReady", "Ready": "False Forbidden"},
 		},
 		"the peer has never responded": {
-			obs:         consumerObservation(unknown, func(o *observation) { o.link.Err = errors.New("connection refused") }),
-			want:        map[string]string{"Authenticated": "Unknown Unreachable", "NodeReady": "Unknown Starting", "Ready": "Unknown Unreachable"},
+			obs: consumerObservation(unknown, func(o *observation) { o.link.Err = errors.New("connection refused") }),
+			want: map[string]string{"Authenticated": "Unknown Unreachable", "NodeReady": "Unknown Starting",
+				"Ready": "Unknown Unreachable"},
 			wantMessage: "connection refused",
 		},
 		"the peer no longer responds": {
-			obs:         consumerObservation(func(o *observation) { o.link.Lost, o.link.Err = true, errors.New("connection refused") }),
-			want:        map[string]string{"Authenticated": "True Authenticated", "NodeReady": "False Unreachable", "Ready": "False Unreachable"},
+			obs: consumerObservation(func(o *observation) { o.link.Lost, o.link.Err = true, errors.New("connection refused") }),
+			want: map[string]string{"Authenticated": "True Authenticated", "NodeReady": "False Unreachable",
+				"Ready": "False Unreachable"},
 			wantMessage: "the state of the pods there is unknown",
 		},
 		"one probe failed": {
@@ -86,8 +92,9 @@ func TestConditions(t *testing.T) {
 			want: map[string]string{"Authenticated": "True Authenticated", "NodeReady": "True NodeReady", "Ready": "True PeeringReady"},
 		},
 		"another cluster responds": {
-			obs:         consumerObservation(func(o *observation) { o.link.Remote.Status.ClusterID = "id-third" }),
-			want:        map[string]string{"Authenticated": "False WrongCluster", "NodeReady": "True NodeReady", "Ready": "False WrongCluster"},
+			obs: consumerObservation(func(o *observation) { o.link.Remote.Status.ClusterID = "id-third" }),
+			want: map[string]string{"Authenticated": "False WrongCluster", "NodeReady": "True NodeReady",
+				"Ready": "False WrongCluster"},
 			wantMessage: "id-third",
 		},
 		"the peer expects another consumer": {
@@ -100,11 +107,13 @@ func TestConditions(t *testing.T) {
 			wantMessage: "check Peering home in the provider",
 		},
 		"home refuses the node": {
-			obs:         consumerObservation(func(o *observation) { o.node = NodeState{Err: errors.New("node name is taken")} }),
-			want:        map[string]string{"Authenticated": "True Authenticated", "NodeReady": "False NodeFailed", "Ready": "False NodeFailed"},
+			obs: consumerObservation(func(o *observation) { o.node = NodeState{Err: errors.New("node name is taken")} }),
+			want: map[string]string{"Authenticated": "True Authenticated", "NodeReady": "False NodeFailed",
+				"Ready": "False NodeFailed"},
 			wantMessage: "node name is taken",
 		},
-		"healthy provider": {obs: providerObservation(nil), want: map[string]string{"TenantReady": "True TenantReady", "Ready": "True PeeringReady"}},
+		"healthy provider": {obs: providerObservation(nil),
+			want: map[string]string{"TenantReady": "True TenantReady", "Ready": "True PeeringReady"}},
 		"a provider that cannot create the tenant": {
 			obs: providerObservation(errors.New("namespace exists")), wantMessage: "namespace exists",
 			want: map[string]string{"TenantReady": "False TenantFailed", "Ready": "False TenantFailed"},
@@ -166,9 +175,10 @@ func TestIsWarmingUp(t *testing.T) {
 		after time.Duration
 		want  bool
 	}{
-		"no response yet":                {observation{spec: borrow, link: link.State{Started: start}}, time.Second, true},
-		"no response after the timeout":  {observation{spec: borrow, link: link.State{Started: start}}, time.Minute, false},
-		"the first response is an error": {observation{spec: borrow, link: link.State{Started: start, Err: link.ErrCredentialMissing}}, time.Second, false},
+		"no response yet":               {observation{spec: borrow, link: link.State{Started: start}}, time.Second, true},
+		"no response after the timeout": {observation{spec: borrow, link: link.State{Started: start}}, time.Minute, false},
+		"the first response is an error": {observation{spec: borrow,
+			link: link.State{Started: start, Err: link.ErrCredentialMissing}}, time.Second, false},
 		"the node is being registered": {
 			observation{spec: borrow, link: link.State{Started: start, Answered: true, Remote: &v1alpha1.Peering{}}}, time.Second, true,
 		},

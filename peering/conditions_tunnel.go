@@ -31,10 +31,12 @@ func tunnelUpCondition(o observation) conditionState {
 	case result.RemoteErr != nil:
 		return failed(v1alpha1.ReasonRangesRefused, "%v", result.RemoteErr)
 	case result.Pending:
-		return failed(v1alpha1.ReasonNoNetwork, "waiting for spillway peer to write the peer's network; if it has stopped, run it again or remove the annotation %s",
+		return failed(v1alpha1.ReasonNoNetwork,
+			"waiting for spillway peer to write the peer's network; if it has stopped, run it again or remove the annotation %s",
 			v1alpha1.AnnotationNetworkPending)
 	case remote == nil || len(remote.Ranges) == 0:
-		return failed(v1alpha1.ReasonNoNetwork, "the peer has not announced its network yet: check that its Peering has a tunnel of mode Tunnel")
+		return failed(v1alpha1.ReasonNoNetwork,
+			"the peer has not announced its network yet: check that its Peering has a tunnel of mode Tunnel")
 	case len(remote.Gateways) == 0:
 		return failed(v1alpha1.ReasonNoGateway, "the peer has no gateway: kubectl label node NAME %s= there", v1alpha1.LabelGateway)
 	case result.AliasErr != nil:
@@ -95,10 +97,12 @@ func pathsCondition(o observation) conditionState {
 	unreached = slices.Compact(unreached)
 	switch {
 	case up > 0 && len(unreached) > 0:
-		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonPodsUnreached, fmt.Sprintf("the tunnel works, but no packet reaches the peer's pods at %s: "+
-			"check the peer's CNI, the FORWARD policy of its nodes and firewalls between them", strings.Join(unreached, ", "))}
+		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonPodsUnreached,
+			fmt.Sprintf("the tunnel works, but no packet reaches the peer's pods at %s: "+
+				"check the peer's CNI, the FORWARD policy of its nodes and firewalls between them", strings.Join(unreached, ", "))}
 	case up > 0 && up < usable:
-		return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp, withWarning(o, fmt.Sprintf("%d of %d paths carry full-size packets", up, usable))}
+		return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp,
+			withWarning(o, fmt.Sprintf("%d of %d paths carry full-size packets", up, usable))}
 	case up > 0:
 		return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp, withWarning(o, "full-size packets pass in both directions")}
 	case len(down) > 0:
@@ -133,11 +137,13 @@ func pathCondition(path v1alpha1.TunnelPath, cluster network.ClusterNetworkInfo)
 	node, holder := cluster.Node(path.Node), cluster.Holder[int(path.Slot)]
 	switch {
 	case node == nil:
-		return failed(v1alpha1.ReasonProbesLost, "gateway %s is gone, and no other gateway has taken over slot %d yet", path.Node, path.Slot)
+		return failed(v1alpha1.ReasonProbesLost, "gateway %s is gone, and no other gateway has taken over slot %d yet",
+			path.Node, path.Slot)
 	case holder != "" && holder != path.Node:
 		return failed(v1alpha1.ReasonProbesLost, "gateway %s is taking over slot %d from %s", holder, path.Slot, path.Node)
 	case !network.Ready(node):
-		return failed(v1alpha1.ReasonProbesLost, "gateway %s is not ready, and no other gateway has taken over slot %d", path.Node, path.Slot)
+		return failed(v1alpha1.ReasonProbesLost, "gateway %s is not ready, and no other gateway has taken over slot %d",
+			path.Node, path.Slot)
 	case path.Up:
 		return conditionState{status: metav1.ConditionTrue}
 	}
@@ -147,7 +153,8 @@ func pathCondition(path v1alpha1.TunnelPath, cluster network.ClusterNetworkInfo)
 	}
 	switch reason := downReason(path); reason {
 	case v1alpha1.ReasonNoHandshake:
-		return failed(reason, "gateway %s has never had a response from the peer%s: check the endpoint, firewall and key", path.Node, atEndpoint)
+		return failed(reason, "gateway %s has never had a response from the peer%s: check the endpoint, firewall and key",
+			path.Node, atEndpoint)
 	case v1alpha1.ReasonLargePacketsLost:
 		return failed(reason, "small packets from gateway %s pass, but large ones do not%s", path.Node, atEndpoint)
 	default:
@@ -176,6 +183,7 @@ func samePaths(a, b *v1alpha1.TunnelStatus) bool {
 		listB = b.Paths
 	}
 	return slices.EqualFunc(listA, listB, func(x, y v1alpha1.TunnelPath) bool {
-		return x.Slot == y.Slot && x.Node == y.Node && x.Up == y.Up && x.Endpoint == y.Endpoint && downReason(x) == downReason(y) && slices.Equal(x.Unreached, y.Unreached)
+		return x.Slot == y.Slot && x.Node == y.Node && x.Up == y.Up && x.Endpoint == y.Endpoint &&
+			downReason(x) == downReason(y) && slices.Equal(x.Unreached, y.Unreached)
 	})
 }

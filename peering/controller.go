@@ -99,7 +99,8 @@ func New(cfg Config) (*Controller, error) {
 			workqueue.TypedRateLimitingQueueConfig[string]{Name: "peerings", MetricsProvider: metrics.Queues{}}),
 	}
 	c.inventories = newInventoryWriter(cfg.Client)
-	c.caches = tenant.NewCaches(cfg.Client, c.enqueueProviders, func(before, current *corev1.Node) { c.network.NodeChanged(before, current) },
+	c.caches = tenant.NewCaches(cfg.Client, c.enqueueProviders,
+		func(before, current *corev1.Node) { c.network.NodeChanged(before, current) },
 		func(uid types.UID, pod *corev1.Pod) { c.network.PodChanged(uid, pod) })
 	c.network = netcontroller.New(netcontroller.Config{
 		REST: cfg.REST, Client: cfg.Client, PeeringClient: peerings, ClusterID: cfg.ClusterID, Network: cfg.Network,
@@ -108,9 +109,10 @@ func New(cfg Config) (*Controller, error) {
 		Go:       func(run func(context.Context)) { c.wg.Go(func() { run(c.ctx) }) },
 	})
 	c.farEndpoints = tenant.NewHomeEndpoints(cfg.Client, cfg.Log)
-	c.tenants = &tenant.Tenants{Client: cfg.Client, Caches: c.caches, Made: map[string]*tenant.State{}, Callers: func(p *v1alpha1.Peering) []string {
-		return network.ShortcutSourceCIDRs(p, c.peerings.List())
-	}}
+	c.tenants = &tenant.Tenants{Client: cfg.Client, Caches: c.caches, Made: map[string]*tenant.State{},
+		Callers: func(p *v1alpha1.Peering) []string {
+			return network.ShortcutSourceCIDRs(p, c.peerings.List())
+		}}
 	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimPeering,
 		Changed: func(before, current *v1alpha1.Peering) {
@@ -123,7 +125,8 @@ func New(cfg Config) (*Controller, error) {
 		},
 	})
 	if cfg.Services {
-		c.services, err = exchange.New(exchange.Config{REST: cfg.REST, Client: cfg.Client, ClusterID: cfg.ClusterID, Expected: c.exchangePeers, Log: cfg.Log})
+		c.services, err = exchange.New(exchange.Config{REST: cfg.REST, Client: cfg.Client, ClusterID: cfg.ClusterID,
+			Expected: c.exchangePeers, Log: cfg.Log})
 	}
 	return c, err
 }
@@ -163,7 +166,8 @@ func (c *Controller) Run(ctx context.Context) {
 	defer collector.Add(c.collectMetrics)()
 	c.wg.Go(func() { c.peerings.Run(ctx) })
 	c.wg.Go(func() {
-		offload.NewController(offload.ControllerConfig{REST: c.cfg.REST, Client: c.cfg.Client, Policies: c.cfg.Policies, Pods: c.cfg.Nodes, Log: c.cfg.Log}).Run(ctx)
+		offload.NewController(offload.ControllerConfig{REST: c.cfg.REST, Client: c.cfg.Client, Policies: c.cfg.Policies,
+			Pods: c.cfg.Nodes, Log: c.cfg.Log}).Run(ctx)
 	})
 	c.wg.Go(func() { c.pollRoutes(ctx) })
 	if c.services != nil {
@@ -270,7 +274,8 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 }
 
 // reconcileProvider reconciles spec.share and returns the requeue delay.
-func (c *Controller) reconcileProvider(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, obs *observation) time.Duration {
+func (c *Controller) reconcileProvider(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus,
+	obs *observation) time.Duration {
 	c.startProvider.Do(func() {
 		c.wg.Go(func() { c.caches.Run(c.ctx) })
 		c.wg.Go(func() { c.pollOffers(c.ctx) })

@@ -26,7 +26,8 @@ func TestSupersededBy(t *testing.T) {
 	}
 	all := []*v1alpha1.Peering{
 		peering("zebra", "one", 0, true, false), peering("copy", "one", 1, true, false), peering("borrows", "one", 2, false, true),
-		peering("other", "two", 0, true, true), peering("a-restored", "three", 0, true, false), peering("b-restored", "three", 0, true, false),
+		peering("other", "two", 0, true, true), peering("a-restored", "three", 0, true, false),
+		peering("b-restored", "three", 0, true, false),
 	}
 	for i, want := range []string{"", "zebra", "", "", "", "a-restored"} {
 		first := ""

@@ -49,16 +49,19 @@ func (c *Controller) reachableWithoutNode(ctx context.Context, p *v1alpha1.Peeri
 		return nil
 	}
 	reachable := map[string]bool{}
-	onNode := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)).String()}
+	onNode := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName",
+		v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)).String()}
 	for _, name := range p.Status.OpenNamespaces {
 		ns, known := c.cfg.Nodes.Namespace(name)
-		keep := !known || residency.Decide(c.cfg.Policies.GrantWithoutNode(ns, p).WithActive(true), residency.Object{Kind: residency.Traffic}) != residency.Remove
+		keep := !known || residency.Decide(c.cfg.Policies.GrantWithoutNode(ns, p).WithActive(true),
+			residency.Object{Kind: residency.Traffic}) != residency.Remove
 		if !keep {
 			if err := informer.Each(ctx, c.cfg.Client.CoreV1().Pods(name).List, onNode, func(pod *corev1.Pod) bool {
 				keep = runsInPeer(pod)
 				return !keep
 			}); err != nil {
-				c.cfg.Log.Warn("failed to list the pods of a virtual node", zap.String("peer", p.Name), zap.String("namespace", name), zap.Error(err))
+				c.cfg.Log.Warn("failed to list the pods of a virtual node", zap.String("peer", p.Name),
+					zap.String("namespace", name), zap.Error(err))
 				return nil
 			}
 		}
@@ -78,7 +81,8 @@ func runsInPeer(pod *corev1.Pod) bool {
 
 // setAccess records in status what the peer may reach and which data residency rules are violated.
 func setAccess(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, node NodeState) {
-	// Agents take status.openServices as the sign that status.openNamespaces is complete, so an existing Peering gets both together.
+	// Agents take status.openServices as the sign that status.openNamespaces is complete, so an existing Peering gets
+	// both together.
 	if node.Reachable != nil || len(p.Status.Nodes) == 0 {
 		status.OpenServices = v1alpha1.OpenServicesOf(p)
 	}
@@ -133,7 +137,8 @@ func (w *inventoryWriter) write(ctx context.Context, p *v1alpha1.Peering, invent
 		}
 		var stored residency.Inventory
 		if err == nil && metav1.IsControlledBy(have, p) && json.Unmarshal([]byte(have.Data[residency.InventoryKey]), &stored) == nil &&
-			len(stored.Namespaces) == len(inventory.Namespaces) && (len(stored.Namespaces) == 0 || reflect.DeepEqual(stored.Namespaces, inventory.Namespaces)) {
+			len(stored.Namespaces) == len(inventory.Namespaces) &&
+			(len(stored.Namespaces) == 0 || reflect.DeepEqual(stored.Namespaces, inventory.Namespaces)) {
 			w.written[p.Name] = inventory
 			return nil
 		}
@@ -143,7 +148,8 @@ func (w *inventoryWriter) write(ctx context.Context, p *v1alpha1.Peering, invent
 		return err
 	}
 	owner := metav1ac.OwnerReference().WithAPIVersion(v1alpha1.GroupVersion.String()).WithKind("Peering").WithName(p.Name).WithUID(p.UID).WithController(true)
-	want := corev1ac.ConfigMap(name, v1alpha1.SystemNamespace).WithOwnerReferences(owner).WithData(map[string]string{residency.InventoryKey: string(data)})
+	want := corev1ac.ConfigMap(name,
+		v1alpha1.SystemNamespace).WithOwnerReferences(owner).WithData(map[string]string{residency.InventoryKey: string(data)})
 	if _, err := configMaps.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
 		return fmt.Errorf("apply ConfigMap %s: %w", name, err)
 	}

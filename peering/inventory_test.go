@@ -16,7 +16,8 @@ func TestSetAccess(t *testing.T) {
 	nodes := []v1alpha1.VirtualNode{{Name: "spillway-cloud"}}
 	violated := &residency.Inventory{Namespaces: []residency.NamespaceInventory{
 		{Namespace: "blog"},
-		{Namespace: "shop", Violations: []residency.Violation{{Kind: residency.ConfigMap, Count: 1, Message: "why"}, {Kind: residency.Pod, Count: 2}}},
+		{Namespace: "shop", Violations: []residency.Violation{{Kind: residency.ConfigMap, Count: 1, Message: "why"},
+			{Kind: residency.Pod, Count: 2}}},
 	}}
 	for name, row := range map[string]struct {
 		spec         v1alpha1.OpenServices
@@ -32,8 +33,9 @@ func TestSetAccess(t *testing.T) {
 			want: status{Nodes: nodes, OpenServices: v1alpha1.OpenServicesAll, OpenNamespaces: []string{"shop"}},
 		},
 		"an upgraded Peering opts in": {
-			spec: v1alpha1.OpenServicesAllowed, before: status{Nodes: nodes, OpenServices: v1alpha1.OpenServicesAll, OpenNamespaces: []string{"shop"}},
-			node: NodeState{Reachable: map[string]bool{}}, want: status{Nodes: nodes, OpenServices: v1alpha1.OpenServicesAllowed},
+			spec:   v1alpha1.OpenServicesAllowed,
+			before: status{Nodes: nodes, OpenServices: v1alpha1.OpenServicesAll, OpenNamespaces: []string{"shop"}},
+			node:   NodeState{Reachable: map[string]bool{}}, want: status{Nodes: nodes, OpenServices: v1alpha1.OpenServicesAllowed},
 		},
 		"an invalid rule opens and closes nothing": {
 			before: status{OpenNamespaces: []string{"shop"}}, node: NodeState{Reachable: map[string]bool{"shop": false, "blog": false}},
@@ -41,7 +43,8 @@ func TestSetAccess(t *testing.T) {
 		},
 		"violations": {
 			node: NodeState{Inventory: violated},
-			want: status{OpenServices: v1alpha1.OpenServicesAllowed, Violations: []v1alpha1.Violation{{Namespace: "shop", Pods: 2, Message: "why"}}},
+			want: status{OpenServices: v1alpha1.OpenServicesAllowed,
+				Violations: []v1alpha1.Violation{{Namespace: "shop", Pods: 2, Message: "why"}}},
 		},
 	} {
 		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: row.spec}}, Status: row.before}
@@ -56,7 +59,8 @@ func TestSetAccess(t *testing.T) {
 func TestInventoryWriter_WritesChangesOnly(t *testing.T) {
 	client, p := fake.NewClientset(), &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud", UID: "uid"}}
 	pods := func(n int) *residency.Inventory {
-		return &residency.Inventory{Namespaces: []residency.NamespaceInventory{{Namespace: "shop", Objects: map[residency.Kind]int{residency.Pod: n}}}}
+		return &residency.Inventory{Namespaces: []residency.NamespaceInventory{{Namespace: "shop",
+			Objects: map[residency.Kind]int{residency.Pod: n}}}}
 	}
 	first, restarted, one := newInventoryWriter(client), newInventoryWriter(client), pods(1)
 	for _, step := range []struct {
@@ -64,7 +68,8 @@ func TestInventoryWriter_WritesChangesOnly(t *testing.T) {
 		writer    inventoryWriter
 		inventory *residency.Inventory
 		writes    int
-	}{{"not counted yet", first, nil, 0}, {"counted", first, one, 1}, {"unchanged", first, one, 0}, {"after a restart", restarted, pods(1), 0}, {"changed", restarted, pods(2), 1}} {
+	}{{"not counted yet", first, nil, 0}, {"counted", first, one, 1}, {"unchanged", first, one, 0},
+		{"after a restart", restarted, pods(1), 0}, {"changed", restarted, pods(2), 1}} {
 		client.ClearActions()
 		if err := step.writer.write(t.Context(), p, step.inventory); err != nil {
 			t.Fatal(err)

@@ -35,7 +35,8 @@ func (c *Controller) collectMetrics(s *metrics.Sink) {
 	for _, p := range c.peerings.List() {
 		for _, condition := range p.Status.Conditions {
 			for _, status := range []metav1.ConditionStatus{metav1.ConditionTrue, metav1.ConditionFalse, metav1.ConditionUnknown} {
-				s.Set(peeringCondition, metrics.FromBool(condition.Status == status), p.Name, condition.Type, strings.ToLower(string(status)))
+				s.Set(peeringCondition, metrics.FromBool(condition.Status == status), p.Name, condition.Type,
+					strings.ToLower(string(status)))
 			}
 		}
 		if p.Spec.Share == nil {

@@ -122,7 +122,8 @@ func (c *Controller) namespaceMayExist(namespace string) bool {
 func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExists func(namespace string) bool) Node {
 	remote := sanitizeRemoteStatus(&s.Remote.Status, namespaceExists)
 	labels := maps.Clone(remote.NodeLabels)
-	for key, topologyKey := range map[string]string{v1alpha1.LabelZone: corev1.LabelTopologyZone, v1alpha1.LabelRegion: corev1.LabelTopologyRegion} {
+	for key, topologyKey := range map[string]string{v1alpha1.LabelZone: corev1.LabelTopologyZone,
+		v1alpha1.LabelRegion: corev1.LabelTopologyRegion} {
 		if value := labels[topologyKey]; value != "" {
 			labels[key] = value
 		}

@@ -78,7 +78,8 @@ func (s Shares) Lends() (yes, known bool) {
 	if !s.c.peerings.HasSynced() {
 		return false, false
 	}
-	return slices.ContainsFunc(s.c.peerings.List(), func(p *v1alpha1.Peering) bool { return p.Spec.Share != nil && p.DeletionTimestamp == nil }), true
+	return slices.ContainsFunc(s.c.peerings.List(),
+		func(p *v1alpha1.Peering) bool { return p.Spec.Share != nil && p.DeletionTimestamp == nil }), true
 }
 
 // Admit returns why the pod would exceed its tenant's share, or "" if it fits.

@@ -31,20 +31,24 @@ func TestOccupancy(t *testing.T) {
 			Status: corev1.PodStatus{Phase: phase}}
 	}
 	client := informertest.NewClientset(
-		tenantNamespace("spillway-tenant-home", "id-1"), tenantNamespace("shop-1", "id-1"), tenantNamespace("shop-2", "id-2"), tenantNamespace("spillway-tenant-odd", "id-2"),
+		tenantNamespace("spillway-tenant-home", "id-1"), tenantNamespace("shop-1", "id-1"),
+		tenantNamespace("shop-2", "id-2"), tenantNamespace("spillway-tenant-odd", "id-2"),
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Status: corev1.NodeStatus{
 			DaemonEndpoints: corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: 10250}}}},
-		pod("shop-1", "web", "n1", corev1.PodRunning), pod("shop-1", "done", "n2", corev1.PodSucceeded), pod("shop-1", "new", "", corev1.PodPending),
+		pod("shop-1", "web", "n1", corev1.PodRunning), pod("shop-1", "done", "n2", corev1.PodSucceeded),
+		pod("shop-1", "new", "", corev1.PodPending),
 		pod("kube-system", "dns", "n3", corev1.PodRunning), pod("shop-2", "web", "n1", corev1.PodRunning),
 	)
 	share := func(name, consumer string) v1alpha1.Peering {
-		return v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{ClusterID: consumer, Share: &v1alpha1.Share{}}}
+		return v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name},
+			Spec: v1alpha1.PeeringSpec{ClusterID: consumer, Share: &v1alpha1.Share{}}}
 	}
 	borrows := share("loan", "id-3")
 	borrows.Spec.Share = nil
 	c := &Controller{}
 	c.caches = tenant.NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
-	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings", ListWatch: staticListWatch(client, share("home", "id-1"), share("odd", "id-4"), borrows)})
+	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings",
+		ListWatch: staticListWatch(client, share("home", "id-1"), share("odd", "id-4"), borrows)})
 	o := c.Occupancy()
 	if o.Synced() {
 		t.Error("Synced is true before the caches have started")
@@ -58,7 +62,8 @@ func TestOccupancy(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := map[string]map[string]bool{}
-	for _, identity := range []string{"spillway-tenant-home", "home", "spillway-tenant-", "shop-1", "spillway-tenant-odd", "spillway-tenant-loan"} {
+	for _, identity := range []string{"spillway-tenant-home", "home", "spillway-tenant-", "shop-1",
+		"spillway-tenant-odd", "spillway-tenant-loan"} {
 		if namespaces, ok := o.Tenant(identity); ok {
 			got[identity] = namespaces
 		}

@@ -28,13 +28,15 @@ func TestStateOfPeer(t *testing.T) {
 		age    time.Duration
 		want   peerState
 	}{
-		"no response yet":              {want: peerPending},
-		"the watch has just started":   {link: link.State{Answered: true}, age: time.Second, want: peerPending},
-		"the peer's Peering is gone":   {link: link.State{Answered: true}, synced: true, want: peerUnusable},
-		"wrong peeringName":            {link: link.State{Answered: true}, age: link.LostAfter, want: peerUnusable},
-		"no offer":                     {link: link.State{Answered: true, Remote: remote("home", nil)}, synced: true, want: peerUnusable},
-		"peered with another consumer": {link: link.State{Answered: true, Remote: remote("other", corev1.ResourceList{})}, synced: true, want: peerUnusable},
-		"the peer shares with home":    {link: link.State{Answered: true, Remote: remote("home", corev1.ResourceList{})}, synced: true, want: peerUsable},
+		"no response yet":            {want: peerPending},
+		"the watch has just started": {link: link.State{Answered: true}, age: time.Second, want: peerPending},
+		"the peer's Peering is gone": {link: link.State{Answered: true}, synced: true, want: peerUnusable},
+		"wrong peeringName":          {link: link.State{Answered: true}, age: link.LostAfter, want: peerUnusable},
+		"no offer":                   {link: link.State{Answered: true, Remote: remote("home", nil)}, synced: true, want: peerUnusable},
+		"peered with another consumer": {link: link.State{Answered: true, Remote: remote("other", corev1.ResourceList{})},
+			synced: true, want: peerUnusable},
+		"the peer shares with home": {link: link.State{Answered: true, Remote: remote("home", corev1.ResourceList{})},
+			synced: true, want: peerUsable},
 	} {
 		o := observation{spec: v1alpha1.PeeringSpec{ClusterID: "cloud"}, localClusterID: "home", link: row.link}
 		if got := stateOfPeer(o, row.synced, row.link.Started.Add(row.age)); got != row.want {
@@ -62,10 +64,11 @@ func TestAwaitVolumes(t *testing.T) {
 		annotation     string
 		reason, advice string // empty: the volumes are abandoned
 	}{
-		"the peer responds":            {usable: true, reason: v1alpha1.ReasonVolumesInPeer, advice: "delete these PVCs"},
-		"the peer responds, annotated": {usable: true, annotation: "true", reason: v1alpha1.ReasonVolumesInPeer, advice: "(a/1, a/2, a/3, a/4, a/5 and 1 more)"},
-		"an outage":                    {reason: v1alpha1.ReasonVolumesUnreachable, advice: "spillway unpeer cloud --force"},
-		"an outage, annotated":         {annotation: "true"},
+		"the peer responds": {usable: true, reason: v1alpha1.ReasonVolumesInPeer, advice: "delete these PVCs"},
+		"the peer responds, annotated": {usable: true, annotation: "true", reason: v1alpha1.ReasonVolumesInPeer,
+			advice: "(a/1, a/2, a/3, a/4, a/5 and 1 more)"},
+		"an outage":            {reason: v1alpha1.ReasonVolumesUnreachable, advice: "spillway unpeer cloud --force"},
+		"an outage, annotated": {annotation: "true"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			stored := &fakePeeringClient{stored: &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{

@@ -21,7 +21,8 @@ const (
 	maxListedVolumes = 5
 )
 
-// PeerVolumes is implemented by VirtualNodes that keep volumes in peers. Their Remove does not finish while a peer has any.
+// PeerVolumes is implemented by VirtualNodes that keep volumes in peers. Their Remove does not finish while a peer has
+// any.
 type PeerVolumes interface {
 	// Volumes returns the sorted names of the volumes whose data is in a peer.
 	Volumes(peer string) []string
@@ -30,8 +31,9 @@ type PeerVolumes interface {
 	AbandonVolumes(ctx context.Context, peer string) error
 }
 
-// awaitVolumes reports the volumes that block the removal of a virtual node, and returns when to reconcile again. An outage alone never
-// deletes a PersistentVolume, which is the only record of the data at home: that also takes the administrator's annotation.
+// awaitVolumes reports the volumes that block the removal of a virtual node, and returns when to reconcile again. An
+// outage alone never deletes a PersistentVolume, which is the only record of the data at home: that also takes the
+// administrator's annotation.
 func (c *Controller) awaitVolumes(ctx context.Context, p *v1alpha1.Peering, usable bool) (time.Duration, error) {
 	var names []string
 	volumes, ok := c.cfg.Nodes.(PeerVolumes)
@@ -98,13 +100,16 @@ func (c *Controller) clearVolumesCondition(ctx context.Context, p *v1alpha1.Peer
 	return c.status.write(ctx, p, status)
 }
 
-// clearAbandonVolumes removes the annotation, so that one left by an earlier removal or copied with a manifest does not apply to the next.
+// clearAbandonVolumes removes the annotation, so that one left by an earlier removal or copied with a manifest does not
+// apply to the next.
 func (c *Controller) clearAbandonVolumes(ctx context.Context, p *v1alpha1.Peering) error {
 	if _, ok := p.Annotations[v1alpha1.AnnotationAbandonVolumes]; !ok {
 		return nil
 	}
-	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:null}}}`, p.ResourceVersion, v1alpha1.AnnotationAbandonVolumes)
-	if _, err := c.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}); err != nil {
+	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:null}}}`, p.ResourceVersion,
+		v1alpha1.AnnotationAbandonVolumes)
+	if _, err := c.client.Patch(ctx, p.Name, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}); err != nil {
 		return fmt.Errorf("remove annotation %s from Peering %s: %w", v1alpha1.AnnotationAbandonVolumes, p.Name, err)
 	}
 	return nil

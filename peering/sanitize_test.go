@@ -41,7 +41,8 @@ func TestSanitizeRemoteStatus(t *testing.T) {
 			s.Offer[corev1.ResourceMemory], s.Offer["no name"] = resource.MustParse("-1"), resource.MustParse("1")
 		},
 		"duplicate and invalid namespaces": func(s *v1alpha1.PeeringStatus) {
-			s.Tenant.Namespaces = append(s.Tenant.Namespaces, namespaces("vault", "shop-1f2e", "shop", "other", "no name", "x", "db", "../x")...)
+			s.Tenant.Namespaces = append(s.Tenant.Namespaces,
+				namespaces("vault", "shop-1f2e", "shop", "other", "no name", "x", "db", "../x")...)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -59,7 +60,8 @@ func TestSanitizeRemoteStatus(t *testing.T) {
 func TestSanitizeRemoteStatus_UnknownNamespaces(t *testing.T) {
 	remote := v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{}}
 	for i := range 10 * maxUnknownNamespaces {
-		remote.Tenant.Namespaces = append(remote.Tenant.Namespaces, v1alpha1.TenantNamespace{Name: fmt.Sprintf("n%d", i), RemoteName: fmt.Sprintf("r%d", i)})
+		remote.Tenant.Namespaces = append(remote.Tenant.Namespaces,
+			v1alpha1.TenantNamespace{Name: fmt.Sprintf("n%d", i), RemoteName: fmt.Sprintf("r%d", i)})
 	}
 	got := sanitizeRemoteStatus(&remote, func(namespace string) bool { return namespace > "n5" })
 	local := 0
@@ -76,7 +78,8 @@ func TestSanitizeRemoteStatus_UnknownNamespaces(t *testing.T) {
 // TestSupportedFeatures fails when Kubernetes adds, renames or removes a node feature.
 func TestSupportedFeatures(t *testing.T) {
 	unsupported := []string{
-		"DRANodeAllocatableResources", "DRAOptionalNodeOperations", "ExtendWebSocketsToKubelet", "InPlacePodVerticalScalingMemoryBackedVolumes",
+		"DRANodeAllocatableResources", "DRAOptionalNodeOperations", "ExtendWebSocketsToKubelet",
+		"InPlacePodVerticalScalingMemoryBackedVolumes",
 	}
 	var known []string
 	for _, feature := range features.AllFeatures {

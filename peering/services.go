@@ -39,8 +39,10 @@ func (c *Controller) exchangeServices(p *v1alpha1.Peering, status *v1alpha1.Peer
 	}
 	location := locateExchange(p, status, c.cfg.ClusterID, obs.exchangeErr, obs.link.Remote)
 	peer := exchange.Peer{
-		Name: p.Name, ClusterID: p.Spec.ClusterID, Namespaces: p.Spec.Services.Namespaces, Seen: cmp.Or(network.PeerAddressTable(&p.Spec), &address.Table{}),
-		Labels: p.Labels, MaxImports: int(p.Spec.Services.MaxImports), Changed: func() { c.Wake(p.Name) }, Down: down, Why: location.problem, Silent: location.pending,
+		Name: p.Name, ClusterID: p.Spec.ClusterID, Namespaces: p.Spec.Services.Namespaces,
+		Seen:   cmp.Or(network.PeerAddressTable(&p.Spec), &address.Table{}),
+		Labels: p.Labels, MaxImports: int(p.Spec.Services.MaxImports), Changed: func() { c.Wake(p.Name) }, Down: down,
+		Why: location.problem, Silent: location.pending,
 	}
 	switch l := c.links[p.Name]; {
 	case location.problem != "":
@@ -63,7 +65,8 @@ func (c *Controller) withdrawExports(p *v1alpha1.Peering, status *v1alpha1.Peeri
 		return
 	}
 	c.services.Set(exchange.Peer{
-		Name: p.Name, ClusterID: p.Spec.ClusterID, Seen: &address.Table{}, Place: &exchange.Location{Client: l.Client, Namespace: p.Spec.API.TenantNamespace},
+		Name: p.Name, ClusterID: p.Spec.ClusterID, Seen: &address.Table{},
+		Place: &exchange.Location{Client: l.Client, Namespace: p.Spec.API.TenantNamespace},
 	})
 }
 
@@ -76,7 +79,8 @@ type exchangeLocation struct {
 
 // locateExchange picks the provider or, if both clusters lend, the cluster with the smaller ID. rbacErr is why the peer
 // may not write to this cluster. remote is the peer's Peering for this cluster, or nil while unknown.
-func locateExchange(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, localID string, rbacErr error, remote *v1alpha1.Peering) exchangeLocation {
+func locateExchange(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, localID string, rbacErr error,
+	remote *v1alpha1.Peering) exchangeLocation {
 	switch {
 	case !network.HasTunnel(&p.Spec):
 		return exchangeLocation{problem: "Services are exchanged through a tunnel: run spillway peer with --tunnel Tunnel"}
@@ -93,9 +97,11 @@ func locateExchange(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, localID
 	case remote == nil:
 		return exchangeLocation{problem: "the peer has not responded yet", pending: true}
 	case remote.Spec.Services == nil:
-		return exchangeLocation{problem: "the peer does not exchange Services with this cluster: set spec.services in Peering " + remote.Name + " there"}
+		return exchangeLocation{problem: "the peer does not exchange Services with this cluster: set spec.services in Peering " +
+			remote.Name + " there"}
 	case remote.Status.Tenant == nil || !remote.Status.Tenant.Exchange:
-		return exchangeLocation{problem: "the peer has not prepared the exchange of Services: check the condition ServicesExchanged of Peering " + remote.Name + " there"}
+		return exchangeLocation{problem: "the peer has not prepared the exchange of Services: check the condition ServicesExchanged of Peering " +
+			remote.Name + " there"}
 	}
 	return exchangeLocation{}
 }

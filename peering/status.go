@@ -62,7 +62,8 @@ func (w *statusWriter) write(ctx context.Context, p *v1alpha1.Peering, status *v
 	if err != nil || string(patch) == "{}" {
 		return err
 	}
-	stored, err := w.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
+	stored, err := w.client.Patch(ctx, p.Name, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
 	w.recordResponse(p.Name, "write", stored, err)
 	return w.errs[p.Name]
 }

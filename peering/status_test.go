@@ -30,7 +30,8 @@ func (s *fakePeeringClient) Get(context.Context, string, metav1.GetOptions) (*v1
 	return s.stored.DeepCopy(), nil
 }
 
-func (s *fakePeeringClient) Patch(_ context.Context, _ string, _ types.PatchType, patch []byte, _ metav1.PatchOptions, _ ...string) (*v1alpha1.Peering, error) {
+func (s *fakePeeringClient) Patch(_ context.Context, _ string, _ types.PatchType, patch []byte, _ metav1.PatchOptions,
+	_ ...string) (*v1alpha1.Peering, error) {
 	data, err := json.Marshal(s.stored)
 	if err != nil {
 		return nil, err

@@ -133,7 +133,8 @@ func (n *Nodes) runAPI(ctx context.Context, a *nodeAPI) {
 		if ctx.Err() != nil {
 			return
 		}
-		n.cfg.Log.Warn("cannot serve the kubelet API of a virtual node", zap.String("node", a.node), zap.Duration("again", retryAfter), zap.Error(err))
+		n.cfg.Log.Warn("cannot serve the kubelet API of a virtual node", zap.String("node", a.node),
+			zap.Duration("again", retryAfter), zap.Error(err))
 		select {
 		case <-ctx.Done():
 		case <-time.After(retryAfter):

@@ -39,7 +39,8 @@ func describeNodeHandler(n kubelet.Node) (http.Handler, error) {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		remote, _ := n.RemoteNamespace("shop")
 		_, found := n.Pod("shop", "web")
-		fmt.Fprintf(w, "%s of %s at %s: %d pods, web %v, shop is %q, lost: %v", n.Name(), n.Peer(), n.Remote().Host, len(n.Pods()), found, remote, n.Lost())
+		fmt.Fprintf(w, "%s of %s at %s: %d pods, web %v, shop is %q, lost: %v", n.Name(), n.Peer(), n.Remote().Host,
+			len(n.Pods()), found, remote, n.Lost())
 	}), nil
 }
 
@@ -215,7 +216,8 @@ func TestNodes_KeepPortsAcrossRestart(t *testing.T) {
 	}
 	for _, a := range client.Actions() {
 		patch, ok := a.(clienttesting.PatchAction)
-		if ok && a.GetResource().Resource == "nodes" && patch.GetName() != "spillway-north" && strings.Contains(string(patch.GetPatch()), `"daemonEndpoints"`) {
+		if ok && a.GetResource().Resource == "nodes" && patch.GetName() != "spillway-north" &&
+			strings.Contains(string(patch.GetPatch()), `"daemonEndpoints"`) {
 			t.Errorf("the port was patched again: %s", patch.GetPatch())
 		}
 	}

@@ -45,7 +45,8 @@ func newGuardManager(cfg *Config) *guardManager {
 	if cfg.VolumeNamespace == "" {
 		return nil
 	}
-	g := &guardManager{cfg: cfg, reconcilers: map[string]*guardReconciler{}, openChanges: make(chan struct{}, 1), nodeAdded: make(chan struct{}, 1), ready: make(chan struct{})}
+	g := &guardManager{cfg: cfg, reconcilers: map[string]*guardReconciler{}, openChanges: make(chan struct{}, 1),
+		nodeAdded: make(chan struct{}, 1), ready: make(chan struct{})}
 	g.boundPods = newBoundPods(cfg, g.enqueueAll)
 	g.pods = informer.New(informer.Options[*corev1.Pod]{
 		Name: "guards of virtual nodes",

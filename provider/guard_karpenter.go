@@ -127,7 +127,8 @@ func newBoundPods(cfg *Config, changed func()) *informer.Cache[*corev1.Pod] {
 			return nil, nil
 		}},
 		Changed: func(oldPod, newPod *corev1.Pod) {
-			if tolerates := toleratesTaint(newPod); tolerates != toleratesTaint(oldPod) || tolerates && !maps.Equal(oldPod.Labels, newPod.Labels) {
+			if tolerates := toleratesTaint(newPod); tolerates != toleratesTaint(oldPod) ||
+				tolerates && !maps.Equal(oldPod.Labels, newPod.Labels) {
 				changed()
 			}
 		},
@@ -136,7 +137,8 @@ func newBoundPods(cfg *Config, changed func()) *informer.Cache[*corev1.Pod] {
 
 // trimBoundPod keeps only what toleratesTaint and toleratingPodTerms read.
 func trimBoundPod(pod *corev1.Pod) {
-	trimmed := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, ResourceVersion: pod.ResourceVersion}}
+	trimmed := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID,
+		ResourceVersion: pod.ResourceVersion}}
 	if toleratesTaint(pod) && !podstatus.IsTerminal(pod) {
 		trimmed.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
 		if t, ok := revisionOf(pod); ok {

@@ -83,7 +83,8 @@ func TestGuard_ManyTemplatesSelectTheNamespace(t *testing.T) {
 		in.tolerating = append(in.tolerating, boundPod("closed", fmt.Sprint(i)))
 	}
 	terms := toleratingPodTerms(in)
-	if len(terms) != 1 || !slices.Equal(terms[0].Namespaces, []string{"closed"}) || len(terms[0].LabelSelector.MatchExpressions[0].Values) > 0 {
+	if len(terms) != 1 || !slices.Equal(terms[0].Namespaces, []string{"closed"}) ||
+		len(terms[0].LabelSelector.MatchExpressions[0].Values) > 0 {
 		t.Errorf("got %v, want one term for the whole namespace", terms)
 	}
 }

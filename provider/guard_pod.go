@@ -41,10 +41,12 @@ func (g *guardReconciler) desiredPods(in guardInput) []*corev1.Pod {
 		selector, terms = pendingPods(), append(terms, toleratingPodTerms(in)...)
 	}
 	if len(in.excluded) > 0 {
-		// For pods that the webhook has not seen, the scheduler would keep choosing this node and have each binding refused.
+		// For pods that the webhook has not seen, the scheduler would keep choosing this node and have each binding
+		// refused.
 		terms = append(terms, corev1.PodAffinityTerm{LabelSelector: selector, Namespaces: in.excluded})
 	}
-	out := []*corev1.Pod{g.newPod(in.topologyKey, corev1.PodAffinityTerm{LabelSelector: selector, NamespaceSelector: closedNamespaces(in.open)}, g.revision.Load())}
+	out := []*corev1.Pod{g.newPod(in.topologyKey,
+		corev1.PodAffinityTerm{LabelSelector: selector, NamespaceSelector: closedNamespaces(in.open)}, g.revision.Load())}
 	for _, term := range terms {
 		out = append(out, g.newPod(in.topologyKey, term, 0))
 	}
@@ -70,7 +72,8 @@ func templateTerms(templates []reflector.Template) (terms []corev1.PodAffinityTe
 }
 
 func nonDaemonSetPods() *metav1.LabelSelector {
-	return &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: labelGeneration, Operator: metav1.LabelSelectorOpDoesNotExist}}}
+	return &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: labelGeneration,
+		Operator: metav1.LabelSelectorOpDoesNotExist}}}
 }
 
 // antiAffinityTerms returns the required anti-affinity of a guard.
@@ -123,7 +126,8 @@ func closedNamespaces(open []*corev1.Namespace) *metav1.LabelSelector {
 // guardStatus returns the status that a kubelet would report for a running guard.
 func guardStatus(pod *corev1.Pod, now metav1.Time) corev1.PodStatus {
 	s := corev1.PodStatus{Phase: corev1.PodRunning, StartTime: &now}
-	for _, conditionType := range []corev1.PodConditionType{corev1.PodScheduled, corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady} {
+	for _, conditionType := range []corev1.PodConditionType{corev1.PodScheduled, corev1.PodInitialized,
+		corev1.ContainersReady, corev1.PodReady} {
 		s.Conditions = append(s.Conditions, corev1.PodCondition{Type: conditionType, Status: corev1.ConditionTrue, LastTransitionTime: now})
 	}
 	for _, c := range pod.Spec.Containers {

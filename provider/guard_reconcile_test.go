@@ -126,9 +126,10 @@ func TestGuard_Denied(t *testing.T) {
 		served   []*metav1.APIResourceList
 		want     []string
 	}{
-		"the node is registered without a guard":        {},
-		"an equivalent old guard stays":                 {existing: []runtime.Object{old}, want: []string{v1alpha1.LabelPeer + "=cloud"}},
-		"an old guard that blocks Karpenter is deleted": {existing: []runtime.Object{old}, served: apiResources(karpenterAPI, karpenterNodePools)},
+		"the node is registered without a guard": {},
+		"an equivalent old guard stays":          {existing: []runtime.Object{old}, want: []string{v1alpha1.LabelPeer + "=cloud"}},
+		"an old guard that blocks Karpenter is deleted": {existing: []runtime.Object{old},
+			served: apiResources(karpenterAPI, karpenterNodePools)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -138,7 +139,8 @@ func TestGuard_Denied(t *testing.T) {
 				denied.Store(true)
 				n := runWithGuards(t, client)
 				got, _ := guardedDomains(t, client)
-				if state, _ := n.State("cloud"); !slices.Equal(got, row.want) || !state.Registered || state.Err != nil || !isDenied(state.GuardErr) {
+				if state, _ := n.State("cloud"); !slices.Equal(got, row.want) || !state.Registered || state.Err != nil ||
+					!isDenied(state.GuardErr) {
 					t.Errorf("while denied: guards %v, want %v; state %+v", got, row.want, state)
 				}
 				denied.Store(false)
@@ -155,25 +157,29 @@ func TestGuard_CopiesControllerFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(&corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "spillway-system", Name: "controller", Labels: map[string]string{
-				"team": "platform", "app.kubernetes.io/name": "spillway", "app.kubernetes.io/component": "controller", "pod-template-hash": "a",
+				"team": "platform", "app.kubernetes.io/name": "spillway", "app.kubernetes.io/component": "controller",
+				"pod-template-hash": "a",
 			}},
 			Spec: corev1.PodSpec{
 				ImagePullSecrets: []corev1.LocalObjectReference{{Name: "registry"}},
 				Containers: []corev1.Container{
 					{Name: "sidecar", Image: "proxy"},
-					{Name: controllerContainer, Image: "registry.example/spillwayd:1", SecurityContext: &corev1.SecurityContext{RunAsUser: new(int64(7))}},
+					{Name: controllerContainer, Image: "registry.example/spillwayd:1",
+						SecurityContext: &corev1.SecurityContext{RunAsUser: new(int64(7))}},
 				},
 			},
 		})
 		runWithGuards(t, client)
 		guardedDomains(t, client)
 		guard := onlyGuard(t, client)
-		want := map[string]string{"team": "platform", "app.kubernetes.io/name": "spillway-guard", "app.kubernetes.io/component": "guard", v1alpha1.LabelGuard: "cloud"}
+		want := map[string]string{"team": "platform", "app.kubernetes.io/name": "spillway-guard",
+			"app.kubernetes.io/component": "guard", v1alpha1.LabelGuard: "cloud"}
 		if diff := cmp.Diff(want, guard.Labels); diff != "" {
 			t.Errorf("labels (-want +got):\n%s", diff)
 		}
 		c := guard.Spec.Containers[0]
-		if c.Image != "registry.example/spillwayd:1" || c.SecurityContext.RunAsUser == nil || c.Resources.Limits.Memory().IsZero() || len(guard.Spec.ImagePullSecrets) > 0 {
+		if c.Image != "registry.example/spillwayd:1" || c.SecurityContext.RunAsUser == nil ||
+			c.Resources.Limits.Memory().IsZero() || len(guard.Spec.ImagePullSecrets) > 0 {
 			t.Errorf("want the controller's image and user, a memory limit and no pull secret: %v", guard.Spec)
 		}
 	})

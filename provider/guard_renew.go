@@ -110,10 +110,11 @@ func nextRevision(revision int32, existing []*corev1.Pod, renew bool) int32 {
 // hasRejectedPods reports whether any of the namespaces has a pod that is unschedulable because of another pod's
 // anti-affinity.
 func (g *guardManager) hasRejectedPods(ctx context.Context, namespaces map[string]bool) (found bool, err error) {
-	err = informer.Each(ctx, g.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: "spec.nodeName="}, func(pod *corev1.Pod) bool {
-		found = namespaces[pod.Namespace] && isRejectedByAntiAffinity(pod)
-		return !found
-	})
+	err = informer.Each(ctx, g.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List,
+		metav1.ListOptions{FieldSelector: "spec.nodeName="}, func(pod *corev1.Pod) bool {
+			found = namespaces[pod.Namespace] && isRejectedByAntiAffinity(pod)
+			return !found
+		})
 	return found, err
 }
 

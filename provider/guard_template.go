@@ -57,8 +57,9 @@ func guardTemplate(controller *corev1.Pod) *corev1.Pod {
 				Name: "guard", Image: defaultGuardImage,
 				Resources: corev1.ResourceRequirements{
 					// Explicit zeros keep limits and LimitRanges from defaulting the requests.
-					Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("0"), corev1.ResourceMemory: resource.MustParse("0")},
-					Limits:   corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("16Mi")},
+					Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("0"),
+						corev1.ResourceMemory: resource.MustParse("0")},
+					Limits: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("16Mi")},
 				},
 				SecurityContext: &corev1.SecurityContext{
 					AllowPrivilegeEscalation: new(bool), ReadOnlyRootFilesystem: new(true),

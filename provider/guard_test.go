@@ -24,7 +24,8 @@ import (
 )
 
 func testGuard() *guardReconciler {
-	return &guardReconciler{manager: &guardManager{cfg: &Config{VolumeNamespace: "spillway-system"}, template: guardTemplate(nil)}, peer: "cloud", node: "spillway-cloud"}
+	return &guardReconciler{manager: &guardManager{cfg: &Config{VolumeNamespace: "spillway-system"}, template: guardTemplate(nil)},
+		peer: "cloud", node: "spillway-cloud"}
 }
 
 // namespaceGuard returns the guard against closed namespaces, in a cluster without Karpenter.
@@ -192,9 +193,10 @@ func TestGuard_RenewedForRejectedPods(t *testing.T) {
 		"0/2 nodes are available: 2 Insufficient cpu.":                                                             false,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "media"}, Status: corev1.PodStatus{Conditions: []corev1.PodCondition{
-				{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: message},
-			}}}
+			pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "media"},
+				Status: corev1.PodStatus{Conditions: []corev1.PodCondition{
+					{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: message},
+				}}}
 			client := informertest.NewClientset(namespaceWith("media", ""), pending)
 			rules := &openRules{open: map[string]bool{}}
 			n := NewNodes(Config{
@@ -234,8 +236,9 @@ func TestGuard_Restart(t *testing.T) {
 		settle := func() { <-time.After(10 * time.Second); synctest.Wait() }
 		runProcess := func(whileRunning func(*Nodes)) string {
 			n := NewNodes(Config{
-				Client: client, ClusterID: "id-1", Rules: &openRules{open: map[string]bool{"media": true}}, VolumeNamespace: "spillway-system",
-				Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
+				Client: client, ClusterID: "id-1", Rules: &openRules{open: map[string]bool{"media": true}},
+				VolumeNamespace: "spillway-system",
+				Changed:         func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 			})
 			ctx, cancel := context.WithCancel(t.Context())
 			ready, done := make(chan struct{}), make(chan struct{})
@@ -265,7 +268,8 @@ func TestGuard_Restart(t *testing.T) {
 func createsAndDeletes(client *fake.Clientset) (out []string) {
 	for _, a := range client.Actions() {
 		action := a.GetVerb() + " " + a.GetResource().Resource
-		if slices.Contains([]string{"create", "delete"}, a.GetVerb()) && a.GetSubresource() == "" && !strings.HasSuffix(action, "leases") && !slices.Contains(out, action) {
+		if slices.Contains([]string{"create", "delete"}, a.GetVerb()) && a.GetSubresource() == "" &&
+			!strings.HasSuffix(action, "leases") && !slices.Contains(out, action) {
 			out = append(out, action)
 		}
 	}
@@ -289,7 +293,8 @@ func TestGuard_OneTermEach(t *testing.T) {
 		{Namespace: "shop", Label: "pod-template-hash", Value: "b"},
 	}
 	g := testGuard()
-	guards := g.desiredPods(guardInput{topologyKey: v1alpha1.LabelPeer, open: []*corev1.Namespace{namespaceWith("media", ""), namespaceWith("shop", "")}, rejected: rejected})
+	guards := g.desiredPods(guardInput{topologyKey: v1alpha1.LabelPeer,
+		open: []*corev1.Namespace{namespaceWith("media", ""), namespaceWith("shop", "")}, rejected: rejected})
 	if len(guards) != 3 {
 		t.Errorf("%d guards, want one for namespaces and one for each kind of template", len(guards))
 	}
@@ -341,14 +346,16 @@ func TestGuard_Residency(t *testing.T) {
 				t.Error(err)
 			}
 			for _, guard := range guards.Items {
-				namespaces = append(namespaces, guard.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].Namespaces...)
+				namespaces = append(namespaces,
+					guard.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].Namespaces...)
 			}
 			return namespaces
 		}
 		if got := guardedNamespaces(); !slices.Equal(got, []string{"shop"}) {
 			t.Errorf("the guards select %v, want shop", got)
 		}
-		if _, err := client.CoreV1().Namespaces().Update(t.Context(), namespaceWith("shop", v1alpha1.OffloadEnabled), metav1.UpdateOptions{}); err != nil {
+		if _, err := client.CoreV1().Namespaces().Update(t.Context(), namespaceWith("shop", v1alpha1.OffloadEnabled),
+			metav1.UpdateOptions{}); err != nil {
 			t.Error(err)
 		}
 		if got := guardedNamespaces(); len(got) > 0 {

@@ -51,7 +51,8 @@ func (n *Nodes) pollCilium(ctx context.Context) {
 			}
 		case !known:
 			interval = registerRetryInterval
-			n.cfg.Log.Warn("cannot discover the CNI; pods on virtual nodes are not synced until it is known", zap.Duration("again", interval), zap.Error(err))
+			n.cfg.Log.Warn("cannot discover the CNI; pods on virtual nodes are not synced until it is known",
+				zap.Duration("again", interval), zap.Error(err))
 		}
 		select {
 		case <-ctx.Done():

@@ -46,7 +46,8 @@ func peerRunningPods() *fake.Clientset {
 		pod := a.(clienttesting.CreateAction).GetObject().(*corev1.Pod)
 		pod.UID = types.UID("twin-of-" + pod.Name)
 		pod.Status = corev1.PodStatus{
-			Phase: corev1.PodRunning, HostIP: "192.0.2.9", HostIPs: []corev1.HostIP{{IP: "192.0.2.9"}}, PodIP: "10.101.0.7", PodIPs: []corev1.PodIP{{IP: "10.101.0.7"}},
+			Phase: corev1.PodRunning, HostIP: "192.0.2.9", HostIPs: []corev1.HostIP{{IP: "192.0.2.9"}},
+			PodIP: "10.101.0.7", PodIPs: []corev1.PodIP{{IP: "10.101.0.7"}},
 			Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}},
 		}
 		return false, nil, nil
@@ -74,7 +75,8 @@ func waitForHostIP(t *testing.T, home *fake.Clientset, hostIP string) {
 // hostIPWrites returns the patches that change the pod's hostIP.
 func hostIPWrites(home *fake.Clientset) (out []string) {
 	for _, a := range home.Actions() {
-		if p, ok := a.(clienttesting.PatchAction); ok && a.Matches("patch", "pods/status") && strings.Contains(string(p.GetPatch()), `"hostIP"`) {
+		if p, ok := a.(clienttesting.PatchAction); ok && a.Matches("patch", "pods/status") &&
+			strings.Contains(string(p.GetPatch()), `"hostIP"`) {
 			out = append(out, string(p.GetPatch()))
 		}
 	}

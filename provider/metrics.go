@@ -33,7 +33,8 @@ var (
 		In: metrics.Controller, Labels: []string{"peer"},
 	})
 	twins = collector.Gauge(metrics.Spec{
-		Name: "spillway_twins", Help: "Number of twins in the tenant namespaces at the peer.", In: metrics.Controller, Labels: []string{"peer"},
+		Name: "spillway_twins", Help: "Number of twins in the tenant namespaces at the peer.", In: metrics.Controller,
+		Labels: []string{"peer"},
 	})
 	nodeRegistered = collector.Gauge(metrics.Spec{
 		Name: "spillway_virtual_node_registered", Help: "1 while the Node object exists and is kept up to date.",

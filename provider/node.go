@@ -57,7 +57,8 @@ type nodeState struct {
 }
 
 func (s nodeState) equal(o nodeState) bool {
-	return maps.Equal(s.labels, o.labels) && apiequality.Semantic.DeepEqual(s.allocatable, o.allocatable) && slices.Equal(s.features, o.features) &&
+	return maps.Equal(s.labels, o.labels) && apiequality.Semantic.DeepEqual(s.allocatable, o.allocatable) &&
+		slices.Equal(s.features, o.features) &&
 		s.version == o.version && s.podSecurity == o.podSecurity && s.ready == o.ready && s.reason == o.reason && s.message == o.message
 }
 
@@ -299,7 +300,8 @@ func (n *nodeController) desiredNode() *corev1.Node {
 		ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: labels, Annotations: annotations},
 		Spec: corev1.NodeSpec{
 			ProviderID: providerID(n.name),
-			Taints:     []corev1.Taint{{Key: v1alpha1.TaintVirtualNode, Value: n.state.labels[v1alpha1.LabelPeer], Effect: corev1.TaintEffectNoSchedule}},
+			Taints: []corev1.Taint{{Key: v1alpha1.TaintVirtualNode, Value: n.state.labels[v1alpha1.LabelPeer],
+				Effect: corev1.TaintEffectNoSchedule}},
 		},
 		Status: corev1.NodeStatus{
 			Capacity:    n.state.allocatable,
@@ -337,7 +339,8 @@ func (n *nodeController) allocatableLocked() corev1.ResourceList {
 // type, at port 10250 by default, where a real kubelet may be listening. So a node without a kubelet API has only its
 // name as an address. A node with one has a single address of the given type, and omits its name, which does not
 // resolve.
-func nodeAddresses(name string, endpoint netip.AddrPort, addressType corev1.NodeAddressType) (addresses []corev1.NodeAddress, endpoints corev1.NodeDaemonEndpoints) {
+func nodeAddresses(name string, endpoint netip.AddrPort,
+	addressType corev1.NodeAddressType) (addresses []corev1.NodeAddress, endpoints corev1.NodeDaemonEndpoints) {
 	if !endpoint.IsValid() {
 		return []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}}, endpoints
 	}

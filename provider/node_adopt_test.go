@@ -69,10 +69,11 @@ func TestNode_AdoptKeepsTopologyLabels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := map[string]string{corev1.LabelHostname: "spillway-cloud", corev1.LabelTopologyZone: "eu-1", "gone": "yes"}
 		peer := peerWithOffer()
-		client := informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName, Labels: old, Annotations: map[string]string{
-			annotationLastAppliedMeta:                     `{"name":"spillway-cloud","labels":{"kubernetes.io/hostname":"spillway-cloud","topology.kubernetes.io/zone":"eu-1","gone":"yes"}}`,
-			"virtual-kubelet.io/last-applied-node-status": `{}`,
-		}}})
+		client := informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName, Labels: old,
+			Annotations: map[string]string{
+				annotationLastAppliedMeta:                     `{"name":"spillway-cloud","labels":{"kubernetes.io/hostname":"spillway-cloud","topology.kubernetes.io/zone":"eu-1","gone":"yes"}}`,
+				"virtual-kubelet.io/last-applied-node-status": `{}`,
+			}}})
 		labels := func() map[string]string {
 			node, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
 			if err != nil {
@@ -85,11 +86,13 @@ func TestNode_AdoptKeepsTopologyLabels(t *testing.T) {
 		<-time.After(time.Minute)
 		synctest.Wait()
 		got := labels()
-		if got[corev1.LabelHostname] == "" || got[corev1.LabelTopologyZone] == "" || got["gone"] != "" || got[labelExcludeDisruption] == "" {
+		if got[corev1.LabelHostname] == "" || got[corev1.LabelTopologyZone] == "" || got["gone"] != "" ||
+			got[labelExcludeDisruption] == "" {
 			t.Errorf("labels %v: want hostname and zone kept, other stale labels removed, and new labels added", got)
 		}
 		patch := []byte(`{"metadata":{"labels":{"kubernetes.io/hostname":null}}}`)
-		if _, err := client.CoreV1().Nodes().Patch(t.Context(), peer.NodeName, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+		if _, err := client.CoreV1().Nodes().Patch(t.Context(), peer.NodeName, types.MergePatchType, patch,
+			metav1.PatchOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(time.Hour)
@@ -105,7 +108,8 @@ func TestNode_KeepsProviderID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const old = "spillway://5f0f3d0e-2a38-4b6c-9f5d-6b1c3f1f8a11"
 		peer := peerWithOffer()
-		client := informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName}, Spec: corev1.NodeSpec{ProviderID: old}})
+		client := informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName},
+			Spec: corev1.NodeSpec{ProviderID: old}})
 		n := newNodeController(peer.NodeName, client, desiredNodeState(peer), func() {})
 		go n.run(t.Context())
 		<-time.After(time.Minute)

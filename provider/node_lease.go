@@ -24,7 +24,8 @@ func (l retryingLeaseClient) Get(ctx context.Context, name string, o metav1.GetO
 }
 
 // Create implements [coordinationclient.LeaseInterface].
-func (l retryingLeaseClient) Create(ctx context.Context, lease *coordinationv1.Lease, o metav1.CreateOptions) (*coordinationv1.Lease, error) {
+func (l retryingLeaseClient) Create(ctx context.Context, lease *coordinationv1.Lease,
+	o metav1.CreateOptions) (*coordinationv1.Lease, error) {
 	return retryLeaseRequest(ctx, func() (*coordinationv1.Lease, error) { return l.LeaseInterface.Create(ctx, lease, o) })
 }
 

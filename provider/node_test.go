@@ -32,7 +32,8 @@ func peerWithOffer() Peer {
 	return Peer{
 		Peer: "cloud", NodeName: "spillway-cloud", Version: "v1.36.3",
 		Labels: map[string]string{
-			corev1.LabelArchStable: "arm64", v1alpha1.LabelPeer: "of the user", corev1.LabelTopologyZone: "eu-1", corev1.LabelTopologyRegion: "eu", "spillway.dev/zone": "eu-1",
+			corev1.LabelArchStable: "arm64", v1alpha1.LabelPeer: "of the user", corev1.LabelTopologyZone: "eu-1",
+			corev1.LabelTopologyRegion: "eu", "spillway.dev/zone": "eu-1",
 		},
 		Offer: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")},
 	}
@@ -65,12 +66,14 @@ func TestDesiredNodeState(t *testing.T) {
 func TestDesiredNode(t *testing.T) {
 	n := newNodeController("spillway-cloud", nil, desiredNodeState(peerWithOffer()), func() {})
 	node := n.desiredNode()
-	if len(node.Spec.Taints) != 1 || node.Spec.Taints[0] != (corev1.Taint{Key: v1alpha1.TaintVirtualNode, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}) {
+	if len(node.Spec.Taints) != 1 ||
+		node.Spec.Taints[0] != (corev1.Taint{Key: v1alpha1.TaintVirtualNode, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}) {
 		t.Errorf("taints %v: want only the virtual node taint", node.Spec.Taints)
 	}
 	for label, want := range map[string]string{
 		"type": "virtual-kubelet", corev1.LabelNodeExcludeBalancers: "true", "node.kubernetes.io/exclude-disruption": "true",
-		corev1.LabelArchStable: "arm64", corev1.LabelOSStable: "linux", corev1.LabelHostname: "", corev1.LabelTopologyZone: "", corev1.LabelTopologyRegion: "",
+		corev1.LabelArchStable: "arm64", corev1.LabelOSStable: "linux", corev1.LabelHostname: "",
+		corev1.LabelTopologyZone: "", corev1.LabelTopologyRegion: "",
 	} {
 		if node.Labels[label] != want {
 			t.Errorf("label %s is %q, want %q", label, node.Labels[label], want)
@@ -289,7 +292,8 @@ func TestNode_KeepsNetworkUnavailable(t *testing.T) {
 			<-time.After(syncPeriod)
 			synctest.Wait()
 			if elapsed%time.Minute == 0 { // the peer's offer changes
-				peer.Offer = corev1.ResourceList{corev1.ResourceCPU: *resource.NewQuantity(int64(elapsed/time.Minute)+1, resource.DecimalSI)}
+				peer.Offer = corev1.ResourceList{corev1.ResourceCPU: *resource.NewQuantity(int64(elapsed/time.Minute)+1,
+					resource.DecimalSI)}
 				n.setState(desiredNodeState(peer))
 				synctest.Wait()
 			}
@@ -300,7 +304,8 @@ func TestNode_KeepsNetworkUnavailable(t *testing.T) {
 			if !isNodeReady(node) {
 				t.Fatalf("after %s the node is not Ready", elapsed)
 			}
-			if _, c := nodeutil.GetNodeCondition(&node.Status, corev1.NodeNetworkUnavailable); c != nil && c.Status == corev1.ConditionTrue {
+			if _, c := nodeutil.GetNodeCondition(&node.Status, corev1.NodeNetworkUnavailable); c != nil &&
+				c.Status == corev1.ConditionTrue {
 				continue
 			}
 			conditionWrites++

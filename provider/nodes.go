@@ -167,7 +167,8 @@ type virtualNode struct {
 
 // NewNodes returns an empty Nodes. Call Run to start it.
 func NewNodes(cfg Config) *Nodes {
-	n := &Nodes{cfg: cfg, guards: newGuardManager(&cfg), peers: map[string]*virtualNode{}, apis: map[string]*nodeAPI{}, ciliumKnown: make(chan struct{})}
+	n := &Nodes{cfg: cfg, guards: newGuardManager(&cfg), peers: map[string]*virtualNode{}, apis: map[string]*nodeAPI{},
+		ciliumKnown: make(chan struct{})}
 	n.home = reflector.NewHome(reflector.HomeConfig{
 		Client: cfg.Client, Origin: cfg.ClusterID, Rules: cfg.Rules, Events: cfg.Events, Log: cfg.Log,
 		VolumeNamespace: cfg.VolumeNamespace, OpenChanged: n.guards.openNamespacesChanged,
@@ -269,7 +270,8 @@ func desiredNodeState(peer Peer) nodeState {
 // reflectorStateLocked returns the state for a peer's reflector.Pair.
 func (n *Nodes) reflectorStateLocked(peer Peer) reflector.State {
 	return reflector.State{
-		Namespaces: peer.Namespaces, NodeIPs: n.hostIPsLocked(), Addresses: peer.Addresses, OwnAddresses: peer.OwnAddresses, OwnPods: peer.OwnPods, HomeAPI: peer.HomeAPI,
+		Namespaces: peer.Namespaces, NodeIPs: n.hostIPsLocked(), Addresses: peer.Addresses,
+		OwnAddresses: peer.OwnAddresses, OwnPods: peer.OwnPods, HomeAPI: peer.HomeAPI,
 		Nameservers: peer.Nameservers, ClusterDomain: peer.ClusterDomain, IngressClass: peer.IngressClass,
 		NoIngressToNames: peer.NoIngressToNames, Lost: peer.Lost, Since: peer.Since,
 		Terms: reflector.Terms{

@@ -20,12 +20,13 @@ func isWorkloadPod(pod *corev1.Pod) bool { return !reflector.Idle(pod) }
 // forceDeletePods deletes the matching pods of a node without a grace period, and returns their number.
 func (n *Nodes) forceDeletePods(ctx context.Context, nodeName string, matches func(*corev1.Pod) bool) (deleted int, err error) {
 	var pods []metav1.ObjectMeta
-	if err := informer.Each(ctx, n.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: "spec.nodeName=" + nodeName}, func(pod *corev1.Pod) bool {
-		if matches(pod) {
-			pods = append(pods, metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID})
-		}
-		return true
-	}); err != nil {
+	if err := informer.Each(ctx, n.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List,
+		metav1.ListOptions{FieldSelector: "spec.nodeName=" + nodeName}, func(pod *corev1.Pod) bool {
+			if matches(pod) {
+				pods = append(pods, metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID})
+			}
+			return true
+		}); err != nil {
 		return 0, fmt.Errorf("list pods on node %s: %w", nodeName, err)
 	}
 	for _, pod := range pods {
@@ -47,7 +48,8 @@ func (n *Nodes) Volumes(peer string) []string {
 	return names
 }
 
-// AbandonVolumes does one round of deleting the PersistentVolumes of a peer, without contacting it. Call it again while there are Volumes.
+// AbandonVolumes does one round of deleting the PersistentVolumes of a peer, without contacting it. Call it again while
+// there are Volumes.
 func (n *Nodes) AbandonVolumes(ctx context.Context, peer string) error {
 	_, err := n.home.DropVolumes(ctx, peer)
 	return err

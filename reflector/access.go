@@ -29,7 +29,8 @@ func (p *Pair) Access() (Access, bool) {
 		}
 	}
 	for namespace, g := range grants {
-		if residency.Decide(g, residency.Object{Kind: residency.Namespace, Present: p.core.Namespace(namespace) != nil, InUse: held[namespace]}) == residency.Sync {
+		if residency.Decide(g, residency.Object{Kind: residency.Namespace, Present: p.core.Namespace(namespace) != nil,
+			InUse: held[namespace]}) == residency.Sync {
 			access.Tenant = append(access.Tenant, namespace)
 		}
 		traffic := residency.Object{Kind: residency.Traffic, InUse: held[namespace] && p.core.HasRunningPods(namespace)}

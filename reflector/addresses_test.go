@@ -77,7 +77,8 @@ func TestPair_HostIP(t *testing.T) {
 		}
 		another := LocalPod(func(pod *corev1.Pod) { pod.UID = "another" })
 		if env.pair.Absent(pod) || !env.pair.Absent(another) {
-			env.Errorf("Absent is %[2]t for the twin's pod %[1]s and %[3]t for a recreated pod, want false and true", pod.UID, env.pair.Absent(pod), env.pair.Absent(another))
+			env.Errorf("Absent is %[2]t for the twin's pod %[1]s and %[3]t for a recreated pod, want false and true",
+				pod.UID, env.pair.Absent(pod), env.pair.Absent(another))
 		}
 		env.advance(time.Minute)
 		env.expectWrites("an idle minute", nil, nil)

@@ -29,12 +29,14 @@ import (
 )
 
 func largeSecret(namespace, name string) *corev1.Secret {
-	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: namespace}, Data: map[string][]byte{"key": make([]byte, Large)}}
+	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: namespace},
+		Data: map[string][]byte{"key": make([]byte, Large)}}
 }
 
 func TestPair_CachesHoldOnlyWhatIsOffloaded(t *testing.T) {
 	text := map[string]string{"text": strings.Repeat("x", Large)}
-	atHome := objs(LocalPod(withSecrets("used")), largeSecret("shop", "used"), largeSecret("shop", "unused"), largeSecret("closed", "other"),
+	atHome := objs(LocalPod(withSecrets("used")), largeSecret("shop", "used"), largeSecret("shop", "unused"),
+		largeSecret("closed", "other"),
 		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "data", Namespace: "closed"}, Data: text},
 		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "annotated", Namespace: "shop", Annotations: text}},
 		&corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "annotated", Namespace: "closed", Annotations: text}},
@@ -86,7 +88,8 @@ func TestPair_NamespaceBudget(t *testing.T) {
 		env.pair.home.core.Budget.PerNamespace = 3 * Large // one Secret and its copy
 		env.setState(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "blog": "blog-1f2e"} })
 	}
-	atHome := objs(blog, LocalPod(withSecrets("first")), largeSecret("shop", "first"), largeSecret("shop", "second"), largeSecret("blog", "key"))
+	atHome := objs(blog, LocalPod(withSecrets("first")), largeSecret("shop", "first"), largeSecret("shop", "second"),
+		largeSecret("blog", "key"))
 	runPair(t, atHome, nil, prepare, func(env *testEnv) {
 		env.writes(env.peer)
 		for _, pod := range objs(second, elsewhere) {
@@ -102,7 +105,8 @@ func TestPair_NamespaceBudget(t *testing.T) {
 		}
 		env.remove(env.home, "pods", "shop", "web")
 		env.advance(core.RejectedRetryInterval + time.Second)
-		env.expectPeerWrites("the budget has capacity", "delete pods shop-1f2e/web", "delete secrets shop-1f2e/first", "create secrets shop-1f2e/second", "create pods shop-1f2e/second")
+		env.expectPeerWrites("the budget has capacity", "delete pods shop-1f2e/web", "delete secrets shop-1f2e/first",
+			"create secrets shop-1f2e/second", "create pods shop-1f2e/second")
 	})
 }
 
@@ -130,7 +134,8 @@ func TestPair_PeerBudget(t *testing.T) {
 	})
 }
 
-// waitingReasons counts the pods of a namespace by the reason of their condition Offloaded, and those that are cached in full.
+// waitingReasons counts the pods of a namespace by the reason of their condition Offloaded, and those that are cached
+// in full.
 func (env *testEnv) waitingReasons(namespace string) map[string]int {
 	counts := map[string]int{}
 	for _, pod := range env.pair.core.Pods.Index(cache.NamespaceIndex, namespace) {
@@ -161,7 +166,8 @@ func TestPair_LargePods(t *testing.T) {
 		}
 		env.advance(time.Minute)
 		env.expectPeerWrites("beyond the limit")
-		for namespace, want := range map[string]map[string]int{"shop": {core.ReasonTooLarge: 10, "cached": 1}, "closed": {core.ReasonNotAllowed: 10}} {
+		for namespace, want := range map[string]map[string]int{"shop": {core.ReasonTooLarge: 10, "cached": 1},
+			"closed": {core.ReasonNotAllowed: 10}} {
 			if got := env.waitingReasons(namespace); !maps.Equal(got, want) {
 				t.Errorf("pods of %s: %v, want %v", namespace, got, want)
 			}
@@ -196,16 +202,18 @@ func TestPair_StubWithTwinKeepsItsSecret(t *testing.T) {
 			return unavailable.Load(), nil, errors.New("unavailable")
 		})
 	}
-	runPair(t, objs(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}, pod, secret), objs(TwinOf(pod), copied), prepare, func(env *testEnv) {
-		env.setState(func(s *State) { s.Namespaces = map[string]string{"closed": "shop-1f2e"} })
-		env.advance(10 * time.Second)
-		env.expectPeerWrites("while the pod is loaded")
-		unavailable.Store(false)
-		env.advance(time.Minute)
-		if now, _ := env.pair.Pod("closed", "web"); core.IsStub(now) || !env.pair.core.Namespace("closed").Copies[core.KindSecret].Has("key") {
-			t.Errorf("the pod is a stub: %t; writes at the peer: %v", core.IsStub(now), env.writes(env.peer))
-		}
-	})
+	runPair(t, objs(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}, pod, secret),
+		objs(TwinOf(pod), copied), prepare, func(env *testEnv) {
+			env.setState(func(s *State) { s.Namespaces = map[string]string{"closed": "shop-1f2e"} })
+			env.advance(10 * time.Second)
+			env.expectPeerWrites("while the pod is loaded")
+			unavailable.Store(false)
+			env.advance(time.Minute)
+			if now, _ := env.pair.Pod("closed", "web"); core.IsStub(now) ||
+				!env.pair.core.Namespace("closed").Copies[core.KindSecret].Has("key") {
+				t.Errorf("the pod is a stub: %t; writes at the peer: %v", core.IsStub(now), env.writes(env.peer))
+			}
+		})
 }
 
 // Many small pods are limited by their twins.

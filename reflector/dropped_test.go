@@ -44,11 +44,13 @@ func TestPair_DroppedFieldsAreReportedOnce(t *testing.T) {
 		pod  *corev1.Pod
 		want []string
 	}{
-		"ordinary pod":    {LocalPod(), nil},
-		"pod certificate": {LocalPod(certificates(1)), []string{"Warning FieldsNotSupported far does not support spec.volumes[tls-0].projected.sources.podCertificate:"}},
-		"many fields":     {LocalPod(certificates(pods.MaxReportedFields + 2)), []string{"podCertificate and 2 more:"}},
+		"ordinary pod": {LocalPod(), nil},
+		"pod certificate": {LocalPod(certificates(1)),
+			[]string{"Warning FieldsNotSupported far does not support spec.volumes[tls-0].projected.sources.podCertificate:"}},
+		"many fields": {LocalPod(certificates(pods.MaxReportedFields + 2)), []string{"podCertificate and 2 more:"}},
 		"feature gate disabled in the peer": {
-			LocalPod(func(pod *corev1.Pod) { pod.Spec.HostnameOverride = new("db") }), []string{"Warning FieldsDroppedByProvider far dropped spec.hostnameOverride:"},
+			LocalPod(func(pod *corev1.Pod) { pod.Spec.HostnameOverride = new("db") }),
+			[]string{"Warning FieldsDroppedByProvider far dropped spec.hostnameOverride:"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -109,8 +111,9 @@ func TestPair_RefusedResize(t *testing.T) {
 		}
 	}
 	for want, refusal := range map[string]error{
-		"exceeded quota":              apierrors.NewForbidden(corev1.Resource("pods"), "web", errors.New("exceeded quota")),
-		"cannot resize pods in place": apierrors.NewGenericServerResponse(http.StatusNotFound, "", schema.GroupResource{}, "", "", 0, false),
+		"exceeded quota": apierrors.NewForbidden(corev1.Resource("pods"), "web", errors.New("exceeded quota")),
+		"cannot resize pods in place": apierrors.NewGenericServerResponse(http.StatusNotFound, "",
+			schema.GroupResource{}, "", "", 0, false),
 	} {
 		t.Run(want, func(t *testing.T) {
 			var accepts atomic.Bool

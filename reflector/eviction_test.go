@@ -52,7 +52,8 @@ func TestPair_DisplacedPodIsEvicted(t *testing.T) {
 				if strings.Join(evictions, ",") != strings.Join(row.want, ",") {
 					env.Errorf("writes at home %v, want %v", evictions, row.want)
 				}
-				if c := translate.Condition(env.localPod().Status.Conditions, "spillway.dev/Offloaded"); c == nil || !strings.Contains(c.Message, "no capacity") {
+				if c := translate.Condition(env.localPod().Status.Conditions, "spillway.dev/Offloaded"); c == nil ||
+					!strings.Contains(c.Message, "no capacity") {
 					env.Errorf("the pod does not say why it waits: %v", c)
 				}
 			})
@@ -85,10 +86,13 @@ func TestPair_PermanentRejection(t *testing.T) {
 		wantRejected bool
 		wantEvicted  bool
 	}{
-		"by pod security":          {LocalPod(OwnedByReplicaSet, template), `violates PodSecurity "baseline:latest": host namespaces`, true, true},
-		"and a Job controls it":    {LocalPod(OwnedByReplicaSet, template, job), `violates PodSecurity "baseline:latest": host namespaces`, true, false},
-		"by a quota":               {LocalPod(OwnedByReplicaSet, template), "exceeded quota: spillway", false, false},
-		"and is for this peer":     {LocalPod(OwnedByReplicaSet, template, pinned), `violates PodSecurity "baseline:latest": host namespaces`, false, false},
+		"by pod security": {LocalPod(OwnedByReplicaSet, template),
+			`violates PodSecurity "baseline:latest": host namespaces`, true, true},
+		"and a Job controls it": {LocalPod(OwnedByReplicaSet, template, job),
+			`violates PodSecurity "baseline:latest": host namespaces`, true, false},
+		"by a quota": {LocalPod(OwnedByReplicaSet, template), "exceeded quota: spillway", false, false},
+		"and is for this peer": {LocalPod(OwnedByReplicaSet, template, pinned),
+			`violates PodSecurity "baseline:latest": host namespaces`, false, false},
 		"and it has no controller": {LocalPod(template), `violates PodSecurity "baseline:latest": host namespaces`, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -103,7 +107,8 @@ func TestPair_PermanentRejection(t *testing.T) {
 				})
 			}
 			runPair(t, objs(row.pod), nil, refuses, func(env *testEnv) {
-				if c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil || !strings.Contains(c.Message, row.message) {
+				if c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil ||
+					!strings.Contains(c.Message, row.message) {
 					t.Errorf("unexpected condition %v", c)
 				}
 				if rejected, _ := env.pair.home.RejectedTemplates("far"); len(rejected) > 0 {
@@ -111,7 +116,8 @@ func TestPair_PermanentRejection(t *testing.T) {
 				}
 				env.advance(core.RejectedRetryInterval)
 				rejected, _ := env.pair.home.RejectedTemplates("far")
-				if row.wantRejected != (len(rejected) == 1 && rejected[0] == Template{Namespace: "shop", Label: "pod-template-hash", Value: "abc"}) {
+				if row.wantRejected != (len(rejected) == 1 &&
+					rejected[0] == Template{Namespace: "shop", Label: "pod-template-hash", Value: "abc"}) {
 					t.Errorf("rejected templates: %v", rejected)
 				}
 				env.advance(2 * pods.RescheduleTimeout)

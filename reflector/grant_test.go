@@ -19,7 +19,8 @@ import (
 )
 
 func secretNamed(name string) *corev1.Secret {
-	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", UID: types.UID(name)}, Data: map[string][]byte{"key": []byte("1")}}
+	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", UID: types.UID(name)},
+		Data: map[string][]byte{"key": []byte("1")}}
 }
 
 func withSecrets(secrets ...string) func(*corev1.Pod) {
@@ -81,24 +82,26 @@ func TestPair_PodThatNoPolicySelectsKeepsItsSecretsAtHome(t *testing.T) {
 
 func TestPair_RunningPodKeepsWhatItUses(t *testing.T) {
 	prepare := func(env *testEnv) { env.rules.all = map[string]bool{"secret": true} }
-	runPair(t, objs(LocalPod(withSecrets("key"), RestartNever), secretNamed("key"), secretNamed("unused"), webService()), nil, prepare, func(env *testEnv) {
-		env.writes(env.peer)
-		env.closeShop()
-		env.expectPeerWrites("the namespace is closed", "delete secrets shop-1f2e/unused")
-		env.expectAccess("the namespace is closed", []string{"shop"}, map[string]bool{"shop": true})
-		rotated := secretNamed("key")
-		rotated.Data["key"] = []byte("2")
-		env.update(env.home, "secrets", rotated)
-		env.settle()
-		env.expectPeerWrites("its Secret is rotated", "update secrets shop-1f2e/key")
-		env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){func(pod *corev1.Pod) { pod.Status.Phase = corev1.PodSucceeded }}))
-		env.settle()
-		env.expectPeerWrites("it has terminated", "delete secrets shop-1f2e/key", "delete services shop-1f2e/web")
-		env.expectAccess("it has terminated", []string{"shop"}, map[string]bool{})
-		env.remove(env.home, "pods", "shop", "web")
-		env.settle()
-		env.expectAccess("it is gone", []string{}, map[string]bool{})
-	})
+	runPair(t, objs(LocalPod(withSecrets("key"), RestartNever), secretNamed("key"), secretNamed("unused"), webService()),
+		nil, prepare, func(env *testEnv) {
+			env.writes(env.peer)
+			env.closeShop()
+			env.expectPeerWrites("the namespace is closed", "delete secrets shop-1f2e/unused")
+			env.expectAccess("the namespace is closed", []string{"shop"}, map[string]bool{"shop": true})
+			rotated := secretNamed("key")
+			rotated.Data["key"] = []byte("2")
+			env.update(env.home, "secrets", rotated)
+			env.settle()
+			env.expectPeerWrites("its Secret is rotated", "update secrets shop-1f2e/key")
+			env.update(env.peer, "pods",
+				Modify(env.twin(), []func(*corev1.Pod){func(pod *corev1.Pod) { pod.Status.Phase = corev1.PodSucceeded }}))
+			env.settle()
+			env.expectPeerWrites("it has terminated", "delete secrets shop-1f2e/key", "delete services shop-1f2e/web")
+			env.expectAccess("it has terminated", []string{"shop"}, map[string]bool{})
+			env.remove(env.home, "pods", "shop", "web")
+			env.settle()
+			env.expectAccess("it is gone", []string{}, map[string]bool{})
+		})
 }
 
 func TestPair_TightenedRule(t *testing.T) {
@@ -120,16 +123,19 @@ func TestPair_TightenedRule(t *testing.T) {
 				rotated.Data["key"], service.Spec.Ports[0].Port = []byte("2"), 81
 				env.update(env.home, "secrets", rotated)
 				env.update(env.home, "services", service)
-				for _, o := range objs(secretNamed("new"), LocalPod(withSecrets("new"), func(pod *corev1.Pod) { pod.Name, pod.UID = "new", "local-2" })) {
+				for _, o := range objs(secretNamed("new"),
+					LocalPod(withSecrets("new"), func(pod *corev1.Pod) { pod.Name, pod.UID = "new", "local-2" })) {
 					if err := env.home.Tracker().Add(o); err != nil {
 						t.Fatal(err)
 					}
 				}
 				env.advance(31 * time.Minute)
-				env.expectPeerWrites("changes at home", "update services shop-1f2e/web", "update secrets shop-1f2e/"+translate.TokenSecretName(pod.UID))
+				env.expectPeerWrites("changes at home", "update services shop-1f2e/web",
+					"update secrets shop-1f2e/"+translate.TokenSecretName(pod.UID))
 				env.expectAccess("changes at home", []string{"shop"}, map[string]bool{"shop": true})
 				got := env.pair.Inventory().Namespaces[0]
-				if got.Objects[residency.Pod] != 1 || got.Objects[residency.Token] != 1 || len(got.Violations) == 0 || got.Violations[0].Message != "not there" {
+				if got.Objects[residency.Pod] != 1 || got.Objects[residency.Token] != 1 || len(got.Violations) == 0 ||
+					got.Violations[0].Message != "not there" {
 					t.Errorf("inventory: %+v", got)
 				}
 			})
@@ -147,7 +153,8 @@ func TestPair_DisabledSecret(t *testing.T) {
 		}
 		env.update(env.home, "secrets", secretNamed("key"))
 		env.settle()
-		env.expectPeerWrites("without the label", "create secrets shop-1f2e/key", "create secrets shop-1f2e/other", "create pods shop-1f2e/web")
+		env.expectPeerWrites("without the label", "create secrets shop-1f2e/key", "create secrets shop-1f2e/other",
+			"create pods shop-1f2e/web")
 		disabled.Data["key"] = []byte("2")
 		env.update(env.home, "secrets", disabled)
 		env.advance(time.Minute)

@@ -45,7 +45,8 @@ func TestPair_Ingress(t *testing.T) {
 		env.setState(func(s *State) { s.IngressClass = "tenants" })
 		env.settle()
 		env.expectExactPeerWrites("it serves them", "create ingresses shop-1f2e/web", "create secrets shop-1f2e/web-tls")
-		if _, err := env.home.NetworkingV1().Ingresses("shop").Update(t.Context(), webIngress("next-tls"), metav1.UpdateOptions{}); err != nil {
+		if _, err := env.home.NetworkingV1().Ingresses("shop").Update(t.Context(), webIngress("next-tls"),
+			metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		env.settle()
@@ -117,7 +118,8 @@ func TestPair_IngressRefused(t *testing.T) {
 		for len(env.events.Events) > 0 {
 			got = append(got, <-env.events.Events)
 		}
-		if len(got) != 1 || !cmp.Equal(got[0], `Warning RefusedByProvider ingress web cannot be copied to far: ingresses.networking.k8s.io "web" is forbidden: host of shop/web is ours`) {
+		if len(got) != 1 || !cmp.Equal(got[0],
+			`Warning RefusedByProvider ingress web cannot be copied to far: ingresses.networking.k8s.io "web" is forbidden: host of shop/web is ours`) {
 			env.Errorf("Events: %q", got)
 		}
 	})
@@ -140,7 +142,8 @@ func TestPair_ClosedNamespace(t *testing.T) {
 		open.Labels = map[string]string{"leave": "yes"}
 		env.update(env.home, "namespaces", open)
 		env.settle()
-		env.expectExactPeerWrites("home opens it", "create ingresses vault-1f2e/web", "create secrets vault-1f2e/web-tls", "create services vault-1f2e/web")
+		env.expectExactPeerWrites("home opens it", "create ingresses vault-1f2e/web",
+			"create secrets vault-1f2e/web-tls", "create services vault-1f2e/web")
 	})
 }
 

@@ -30,7 +30,8 @@ func TestMetrics_OnePod(t *testing.T) {
 		if counterValue(t, m.Steps[core.StepSetStatus].Done) < 1 {
 			t.Error("no set status was counted")
 		}
-		for name, o := range map[string]prometheus.Observer{"to the peer": m.ToPeer[core.KindPod], "to home": m.ToHome, "until Ready": m.Ready} {
+		for name, o := range map[string]prometheus.Observer{"to the peer": m.ToPeer[core.KindPod], "to home": m.ToHome,
+			"until Ready": m.Ready} {
 			if n := sampleCount(t, o); n < 1 {
 				t.Errorf("nothing was timed %s", name)
 			}
@@ -79,7 +80,8 @@ func TestTrace_FromBoundToReady(t *testing.T) {
 		ids[s.SpanContext.TraceID().String()] = true
 		if s.Name == "offload pod" {
 			for _, key := range []string{"k8s.pod.uid", "spillway.peer", "k8s.namespace.name", "k8s.node.name"} {
-				if !slices.ContainsFunc(s.Attributes, func(a attribute.KeyValue) bool { return string(a.Key) == key && a.Value.AsString() != "" }) {
+				if !slices.ContainsFunc(s.Attributes,
+					func(a attribute.KeyValue) bool { return string(a.Key) == key && a.Value.AsString() != "" }) {
 					t.Errorf("the root span lacks the attribute %s", key)
 				}
 			}

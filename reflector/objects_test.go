@@ -23,7 +23,8 @@ import (
 )
 
 func configMap(namespace, name, data string) *corev1.ConfigMap {
-	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: "cm-1"}, Data: map[string]string{"data": data}}
+	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: "cm-1"},
+		Data: map[string]string{"data": data}}
 }
 
 func withConfigMap(name string) func(*corev1.Pod) {
@@ -72,7 +73,8 @@ func TestPair_AdmissionChangesAreKept(t *testing.T) {
 	admission := func(env *testEnv) {
 		for _, verb := range []string{"create", "update"} {
 			env.peer.PrependReactor(verb, "configmaps", func(a clienttesting.Action) (bool, runtime.Object, error) {
-				a.(clienttesting.CreateAction).GetObject().(*corev1.ConfigMap).Data["proxy"] = "proxy.cloud" // an UpdateAction has the same
+				// an UpdateAction has the same
+				a.(clienttesting.CreateAction).GetObject().(*corev1.ConfigMap).Data["proxy"] = "proxy.cloud"
 				return false, nil, nil
 			})
 		}
@@ -133,7 +135,8 @@ func TestPair_ExistingCopiesLoseToolAnnotations(t *testing.T) {
 				metav1.SetMetaDataAnnotation(meta, key, "web.example.org")
 				meta.ManagedFields = []metav1.ManagedFieldsEntry{{
 					Manager: manager, Operation: metav1.ManagedFieldsOperationUpdate, APIVersion: "v1", FieldsType: "FieldsV1",
-					FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:` + key + `":{},"f:argocd.argoproj.io/sync-options":{}}}}`),
+					FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:` + key +
+						`":{},"f:argocd.argoproj.io/sync-options":{}}}}`),
 				}}
 			}
 			runPair(t, objs(pod, service), objs(twin, copied), nil, func(env *testEnv) {

@@ -31,7 +31,8 @@ func admittedByOpenShift(pod *corev1.Pod) {
 	pod.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{RunAsUser: new(homeID), RunAsNonRoot: new(true)}
 }
 
-// openShiftHome annotates home's namespace, and makes the peer reject pods that set one of the given fields, as an SCC does.
+// openShiftHome annotates home's namespace, and makes the peer reject pods that set one of the given fields, as an SCC
+// does.
 func openShiftHome(rejected ...string) func(*testEnv) {
 	return func(env *testEnv) {
 		env.update(env.home, "namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
@@ -40,7 +41,8 @@ func openShiftHome(rejected ...string) func(*testEnv) {
 		}})
 		admit := func(body []byte) (bool, runtime.Object, error) {
 			denied := slices.ContainsFunc(rejected, func(field string) bool { return strings.Contains(string(body), field) })
-			return denied, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web", errors.New("unable to validate against any security context constraint"))
+			return denied, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web",
+				errors.New("unable to validate against any security context constraint"))
 		}
 		env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			body, err := json.Marshal(a.(clienttesting.CreateAction).GetObject())
@@ -99,7 +101,8 @@ func TestOpenShift_ExplicitUserIsNotReplaced(t *testing.T) {
 	local := LocalPod(admittedByOpenShift)
 	local.Spec.Containers[0].SecurityContext.RunAsUser = new(int64(70))
 	runPair(t, objs(local), nil, openShiftHome("runAsUser"), func(env *testEnv) {
-		if c := env.localPod().Status.Conditions; len(c) != 1 || c[0].Reason != core.ReasonRefused || !strings.Contains(c[0].Message, "security context constraint") {
+		if c := env.localPod().Status.Conditions; len(c) != 1 || c[0].Reason != core.ReasonRefused ||
+			!strings.Contains(c[0].Message, "security context constraint") {
 			env.Errorf("conditions: %v, want the provider's rejection", c)
 		}
 	})

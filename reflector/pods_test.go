@@ -158,7 +158,8 @@ func TestPair_TwinDeletedByProvider(t *testing.T) {
 	runPair(t, objs(LocalPod(Running)), objs(TwinOf(LocalPod(), Running)), nil, func(env *testEnv) {
 		env.remove(env.peer, "pods", "shop-1f2e", "web")
 		env.settle()
-		env.expectWrites("its twin is gone", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"}) // no longer Ready
+		// no longer Ready
+		env.expectWrites("its twin is gone", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"})
 	})
 }
 
@@ -353,14 +354,17 @@ func TestPair_QuotaReleased(t *testing.T) {
 	other := LocalPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "other", "local-2" })
 	prepare := func(env *testEnv) {
 		env.peer.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
-			existing, err := env.peer.Tracker().List(corev1.SchemeGroupVersion.WithResource("pods"), corev1.SchemeGroupVersion.WithKind("Pod"), "shop-1f2e")
+			existing, err := env.peer.Tracker().List(corev1.SchemeGroupVersion.WithResource("pods"),
+				corev1.SchemeGroupVersion.WithKind("Pod"), "shop-1f2e")
 			if err != nil {
 				return true, nil, err
 			}
-			if !slices.ContainsFunc(existing.(*corev1.PodList).Items, func(pod corev1.Pod) bool { return pod.Status.Phase != corev1.PodSucceeded }) {
+			if !slices.ContainsFunc(existing.(*corev1.PodList).Items,
+				func(pod corev1.Pod) bool { return pod.Status.Phase != corev1.PodSucceeded }) {
 				return false, nil, nil
 			}
-			return true, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web", errors.New("exceeded quota: spillway, requested: pods=1, used: pods=1, limited: pods=1"))
+			return true, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web",
+				errors.New("exceeded quota: spillway, requested: pods=1, used: pods=1, limited: pods=1"))
 		})
 	}
 	runPair(t, objs(LocalPod(), other), nil, prepare, func(env *testEnv) {
@@ -393,7 +397,8 @@ func TestPair_PodsOfDaemonSets(t *testing.T) {
 			if err != nil {
 				env.Fatal(err)
 			}
-			ready, offloaded := translate.Condition(pod.Status.Conditions, corev1.PodReady), translate.Condition(pod.Status.Conditions, "spillway.dev/Offloaded")
+			ready, offloaded := translate.Condition(pod.Status.Conditions,
+				corev1.PodReady), translate.Condition(pod.Status.Conditions, "spillway.dev/Offloaded")
 			if pod.Status.Phase != corev1.PodRunning || ready == nil || ready.Status != corev1.ConditionTrue {
 				env.Errorf("%s: the pod is %s, Ready %v", namespace, pod.Status.Phase, ready)
 			}

@@ -39,7 +39,8 @@ func webPolicy(from ...networkingv1.NetworkPolicyPeer) *networkingv1.NetworkPoli
 
 // homePod runs on a real node of home.
 func homePod(namespace, name, ip string, set map[string]string) *corev1.Pod {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: "pod-1", Labels: set}, Spec: corev1.PodSpec{NodeName: "home-1"}}
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: "pod-1", Labels: set},
+		Spec: corev1.PodSpec{NodeName: "home-1"}}
 	pod.Status.Phase, pod.Status.PodIPs = corev1.PodRunning, []corev1.PodIP{{IP: ip}}
 	return pod
 }
@@ -90,7 +91,8 @@ func (env *testEnv) allowedPeers() string {
 			case peer.IPBlock != nil:
 				out = append(out, peer.IPBlock.CIDR)
 			case peer.NamespaceSelector != nil:
-				out = append(out, strings.Join(peer.NamespaceSelector.MatchExpressions[0].Values, ",")+"/"+metav1.FormatLabelSelector(peer.PodSelector))
+				out = append(out, strings.Join(peer.NamespaceSelector.MatchExpressions[0].Values, ",")+"/"+
+					metav1.FormatLabelSelector(peer.PodSelector))
 			default:
 				out = append(out, metav1.FormatLabelSelector(peer.PodSelector))
 			}
@@ -150,7 +152,8 @@ func TestPair_NetworkPolicies(t *testing.T) {
 // write.
 func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 	db := map[string]string{"app": "db"}
-	table, err := address.NewTable([]address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"), As: netip.MustParsePrefix("100.71.0.0/16")}})
+	table, err := address.NewTable([]address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"),
+		As: netip.MustParsePrefix("100.71.0.0/16")}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +185,8 @@ func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 		env.settle()
 		env.writes(env.home) // of the pod on the virtual node
 		env.expectWrites("twenty pods were added", nil, []string{"update networkpolicies shop-1f2e/web"})
-		if got := env.allowedPeers(); len(strings.Fields(got)) != 22 || !strings.Contains(got, "100.71.3.19/32") || strings.Contains(got, "7.7") {
+		if got := env.allowedPeers(); len(strings.Fields(got)) != 22 || !strings.Contains(got, "100.71.3.19/32") ||
+			strings.Contains(got, "7.7") {
 			t.Errorf("twenty pods were added: %s", got)
 		}
 		busy := here.DeepCopy()
@@ -234,7 +238,8 @@ func TestPair_PolicyRestartWritesNothing(t *testing.T) {
 		Origin: "consumer-1", RemoteNamespace: "shop-1f2e",
 	})
 	copied.UID = "made-1"
-	copied.Spec.Ingress[0].From = append(copied.Spec.Ingress[0].From, networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "10.1.2.3/32"}})
+	copied.Spec.Ingress[0].From = append(copied.Spec.Ingress[0].From,
+		networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "10.1.2.3/32"}})
 	runPair(t, objs(policy, pod), objs(copied), honorFieldSelectors, func(env *testEnv) {
 		env.advance(time.Hour)
 		env.expectWrites("an hour after the start", nil, nil)

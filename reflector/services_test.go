@@ -23,7 +23,8 @@ import (
 
 func webService() *corev1.Service {
 	return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "svc-1"}, Spec: corev1.ServiceSpec{
-		Type: corev1.ServiceTypeClusterIP, ClusterIP: "10.2.0.7", Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Port: 80}},
+		Type: corev1.ServiceTypeClusterIP, ClusterIP: "10.2.0.7", Selector: map[string]string{"app": "web"},
+		Ports: []corev1.ServicePort{{Port: 80}},
 	}}
 }
 
@@ -74,7 +75,8 @@ func TestPair_ServicesOfTwins(t *testing.T) {
 func TestPair_ServiceAddress(t *testing.T) {
 	const home = "10.96.0.7"
 	local := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "svc-1"},
-		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: home, ClusterIPs: []string{home}, Ports: []corev1.ServicePort{{Port: 80}}}}
+		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: home, ClusterIPs: []string{home},
+			Ports: []corev1.ServicePort{{Port: 80}}}}
 	for name, row := range map[string]struct {
 		refusal    string // error for the requested IP
 		want       string // cluster IP of the copy
@@ -105,7 +107,8 @@ func TestPair_ServiceAddress(t *testing.T) {
 					t.Fatal(err)
 				}
 				if twin.Spec.ClusterIP != row.want || twin.Annotations[v1alpha1.AnnotationOriginAddress] != row.annotation {
-					t.Errorf("the twin has the address %q and the annotation %q", twin.Spec.ClusterIP, twin.Annotations[v1alpha1.AnnotationOriginAddress])
+					t.Errorf("the twin has the address %q and the annotation %q", twin.Spec.ClusterIP,
+						twin.Annotations[v1alpha1.AnnotationOriginAddress])
 				}
 				reported := false
 				for len(env.events.Events) > 0 {
@@ -137,10 +140,12 @@ func TestPair_ServiceHints(t *testing.T) {
 			svc := a.(clienttesting.CreateAction).GetObject().(*corev1.Service) // an update has the same methods
 			var wrong field.ErrorList
 			if d := svc.Spec.TrafficDistribution; d != nil && *d != corev1.ServiceTrafficDistributionPreferClose {
-				wrong = append(wrong, field.NotSupported(field.NewPath("spec", "trafficDistribution"), *d, []string{corev1.ServiceTrafficDistributionPreferClose}))
+				wrong = append(wrong, field.NotSupported(field.NewPath("spec", "trafficDistribution"), *d,
+					[]string{corev1.ServiceTrafficDistributionPreferClose}))
 			}
 			if svc.Spec.SessionAffinity == "Cookie" {
-				wrong = append(wrong, field.NotSupported(field.NewPath("spec", "sessionAffinity"), svc.Spec.SessionAffinity, []string{"ClientIP", "None"}))
+				wrong = append(wrong,
+					field.NotSupported(field.NewPath("spec", "sessionAffinity"), svc.Spec.SessionAffinity, []string{"ClientIP", "None"}))
 			}
 			if len(wrong) > 0 {
 				return true, nil, apierrors.NewInvalid(schema.GroupKind{Kind: "Service"}, svc.Name, wrong)
@@ -151,7 +156,8 @@ func TestPair_ServiceHints(t *testing.T) {
 		env.peer.PrependReactor("update", "services", refuse)
 	}
 	local := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "svc-1"}, Spec: corev1.ServiceSpec{
-		Type: corev1.ServiceTypeClusterIP, Ports: []corev1.ServicePort{{Port: 80}}, TrafficDistribution: new(corev1.ServiceTrafficDistributionPreferSameZone)}}
+		Type: corev1.ServiceTypeClusterIP, Ports: []corev1.ServicePort{{Port: 80}},
+		TrafficDistribution: new(corev1.ServiceTrafficDistributionPreferSameZone)}}
 	runPair(t, objs(local), nil, old, func(env *testEnv) {
 		twin := func() *corev1.Service {
 			t.Helper()
@@ -201,7 +207,8 @@ func TestPair_ServiceHints(t *testing.T) {
 // The recorded cluster IP is kept until the local Service is recreated with another one.
 func TestKeepMarks(t *testing.T) {
 	service := func(uid, address, annotation string) *corev1.Service {
-		svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{}, Annotations: map[string]string{v1alpha1.AnnotationOriginUID: uid}},
+		svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{},
+			Annotations: map[string]string{v1alpha1.AnnotationOriginUID: uid}},
 			Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: address}}
 		if annotation != "" {
 			svc.Annotations[v1alpha1.AnnotationOriginAddress] = annotation

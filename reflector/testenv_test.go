@@ -130,7 +130,8 @@ func (env *testEnv) expectWrites(what string, home, peer []string) {
 // its key is queued again before the watch reports it.
 func (env *testEnv) expectPeerWrites(what string, want ...string) {
 	env.Helper()
-	got := slices.CompactFunc(slices.Sorted(slices.Values(env.writes(env.peer))), func(a, b string) bool { return a == b && strings.HasPrefix(a, "delete ") })
+	got := slices.CompactFunc(slices.Sorted(slices.Values(env.writes(env.peer))),
+		func(a, b string) bool { return a == b && strings.HasPrefix(a, "delete ") })
 	if diff := cmp.Diff(slices.Sorted(slices.Values(want)), got); diff != "" {
 		env.Errorf("%s: writes at the peer (-want +got):\n%s", what, diff)
 	}

@@ -20,11 +20,13 @@ import (
 func podWithToken() (local *corev1.Pod, atHome []runtime.Object, prepare func(*testEnv)) {
 	local = LocalPod(func(pod *corev1.Pod) {
 		pod.Spec.ServiceAccountName = "web"
-		pod.Spec.Volumes = []corev1.Volume{{Name: "kube-api-access-x", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
-			Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}}},
-		}}}}
+		pod.Spec.Volumes = []corev1.Volume{{Name: "kube-api-access-x",
+			VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
+				Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}}},
+			}}}}
 	})
-	roots := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: objects.RootCAConfigMap, Namespace: "shop"}, Data: map[string]string{"ca.crt": "PEM"}}
+	roots := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: objects.RootCAConfigMap, Namespace: "shop"},
+		Data: map[string]string{"ca.crt": "PEM"}}
 	return local, objs(local, roots), func(env *testEnv) {
 		env.setState(func(s *State) { s.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443") })
 		env.home.PrependReactor("create", "serviceaccounts", func(a clienttesting.Action) (bool, runtime.Object, error) {

@@ -363,15 +363,19 @@ func TestPair_NoEmptyVolumeInPlaceOfData(t *testing.T) {
 		message string
 	}{
 		"a snapshot": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
-			pvc.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: new("snapshot.storage.k8s.io"), Kind: "VolumeSnapshot", Name: "daily"}
+			pvc.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: new("snapshot.storage.k8s.io"),
+				Kind: "VolumeSnapshot", Name: "daily"}
 		}, "VolumeSnapshot daily"},
 		"a populator": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
-			pvc.Spec.DataSource, pvc.Spec.DataSourceRef = nil, &corev1.TypedObjectReference{APIGroup: new("example.com"), Kind: "Import", Name: "dump"}
+			pvc.Spec.DataSource, pvc.Spec.DataSourceRef = nil, &corev1.TypedObjectReference{APIGroup: new("example.com"),
+				Kind: "Import", Name: "dump"}
 		}, "Import dump"},
 		"another namespace": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
-			pvc.Spec.DataSource, pvc.Spec.DataSourceRef = nil, &corev1.TypedObjectReference{Kind: core.PVCKind, Name: "data", Namespace: new("blog")}
+			pvc.Spec.DataSource, pvc.Spec.DataSourceRef = nil, &corev1.TypedObjectReference{Kind: core.PVCKind,
+				Name: "data", Namespace: new("blog")}
 		}, "another namespace"},
-		"a missing source": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) { pvc.Spec.DataSource.Name = "typo" }, "typo does not exist"},
+		"a missing source": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) { pvc.Spec.DataSource.Name = "typo" },
+			"typo does not exist"},
 		"a source of an ordinary class": {func(env *testEnv, pvc *corev1.PersistentVolumeClaim) {
 			env.add(ordinaryPVC())
 			pvc.Spec.DataSource.Name = "uploads"
@@ -437,13 +441,14 @@ func TestPair_PVCOwnedByPod(t *testing.T) {
 	}
 	for name, twin := range map[string]bool{"exec-1-pvc-0": true, "driver-exec-1": true, "driver-scratch": false} {
 		t.Run(name, func(t *testing.T) {
-			runPair(t, objs(owned(name), driver(), podWithPVC(name), VolumeClass(nil), NewNode("far", "west")), nil, nil, func(env *testEnv) {
-				env.bindPVC(env.pvc(name), "pvc-c1")
-				env.expectTwinMounts(name)
-				if got := slices.Contains(env.writes(env.peer), "create "+pvcResource+" shop-1f2e/"+name); got != twin {
-					t.Errorf("a twin PVC is created: %v, want %v", got, twin)
-				}
-			})
+			runPair(t, objs(owned(name), driver(), podWithPVC(name), VolumeClass(nil), NewNode("far", "west")), nil,
+				nil, func(env *testEnv) {
+					env.bindPVC(env.pvc(name), "pvc-c1")
+					env.expectTwinMounts(name)
+					if got := slices.Contains(env.writes(env.peer), "create "+pvcResource+" shop-1f2e/"+name); got != twin {
+						t.Errorf("a twin PVC is created: %v, want %v", got, twin)
+					}
+				})
 		})
 	}
 }
@@ -501,7 +506,8 @@ func TestPair_RestoredTwinIsNotReplaced(t *testing.T) {
 		pvc, restored := env.pvc("data"), env.twinPVC("data")
 		pvc.Annotations[v1alpha1.KeyRemoteClass] = "fast"
 		env.update(env.home, pvcResource, pvc)
-		if err := env.peer.CoreV1().PersistentVolumeClaims(tenantNamespace).Delete(env.Context(), "data", metav1.DeleteOptions{}); err != nil {
+		if err := env.peer.CoreV1().PersistentVolumeClaims(tenantNamespace).Delete(env.Context(), "data",
+			metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		env.settle()
@@ -523,13 +529,15 @@ func TestPair_PVCEventsAndConditionsAreForwarded(t *testing.T) {
 			if err := env.peer.Tracker().Add(&corev1.Event{
 				ObjectMeta:     metav1.ObjectMeta{Name: name, Namespace: tenantNamespace},
 				InvolvedObject: corev1.ObjectReference{Kind: core.PVCKind, Namespace: tenantNamespace, Name: "data", UID: uid},
-				Type:           corev1.EventTypeNormal, Reason: "FailedBinding", Message: name + " shop-1f2e/data", LastTimestamp: metav1.Now(),
+				Type:           corev1.EventTypeNormal, Reason: "FailedBinding", Message: name + " shop-1f2e/data",
+				LastTimestamp: metav1.Now(),
 			}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		twin.Status.Conditions = []corev1.PersistentVolumeClaimCondition{
-			{Type: corev1.PersistentVolumeClaimFileSystemResizePending, Status: corev1.ConditionTrue}, {Type: "Unused", Status: corev1.ConditionTrue},
+			{Type: corev1.PersistentVolumeClaimFileSystemResizePending, Status: corev1.ConditionTrue},
+			{Type: "Unused", Status: corev1.ConditionTrue},
 		}
 		env.update(env.peer, pvcResource, twin)
 		env.advance(time.Minute)

@@ -21,7 +21,8 @@ func provisionedVolume(pvc *corev1.PersistentVolumeClaim, peer string) *corev1.P
 	return &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: name, Labels: map[string]string{v1alpha1.LabelPeer: peer}, Finalizers: []string{v1alpha1.FinalizerVolume},
-			Annotations: map[string]string{"pv.kubernetes.io/provisioned-by": v1alpha1.VolumeProvisioner, v1alpha1.AnnotationTwinState: "Pending"},
+			Annotations: map[string]string{"pv.kubernetes.io/provisioned-by": v1alpha1.VolumeProvisioner,
+				v1alpha1.AnnotationTwinState: "Pending"},
 		},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity: pvc.Spec.Resources.Requests.DeepCopy(), AccessModes: pvc.Spec.AccessModes,
@@ -102,7 +103,8 @@ func TestPair_Volumes(t *testing.T) {
 		twin.Status.Capacity = Gigabytes(2)
 		env.update(env.peer, "persistentvolumeclaims", twin)
 		env.settle()
-		env.expectWrites("the peer has it", []string{"patch persistentvolumes /pvc-c1", "patch persistentvolumeclaims/status shop/data"}, nil)
+		env.expectWrites("the peer has it",
+			[]string{"patch persistentvolumes /pvc-c1", "patch persistentvolumeclaims/status shop/data"}, nil)
 	})
 }
 
@@ -112,9 +114,11 @@ func TestPair_VolumesAreDeleted(t *testing.T) {
 		home, peer []string
 		lost       bool
 	}{
-		"Delete":                        {corev1.PersistentVolumeReclaimDelete, []string{removeFinalizer, deleteVolume}, []string{deleteTwinPVC}, false},
-		"Retain":                        {corev1.PersistentVolumeReclaimRetain, nil, nil, false},
-		"Delete, while the peer's lost": {corev1.PersistentVolumeReclaimDelete, []string{removeFinalizer, deleteVolume}, []string{deleteTwinPVC}, true},
+		"Delete": {corev1.PersistentVolumeReclaimDelete, []string{removeFinalizer, deleteVolume},
+			[]string{deleteTwinPVC}, false},
+		"Retain": {corev1.PersistentVolumeReclaimRetain, nil, nil, false},
+		"Delete, while the peer's lost": {corev1.PersistentVolumeReclaimDelete, []string{removeFinalizer, deleteVolume},
+			[]string{deleteTwinPVC}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runPair(t, objs(PendingPVC("far"), VolumeClass(nil), NewNode("far", "west")), nil, nil, func(env *testEnv) {
@@ -128,7 +132,8 @@ func TestPair_VolumesAreDeleted(t *testing.T) {
 					env.settle()
 				}
 				env.expectDistinctWrites("deleted at home", row.home, row.peer)
-				if diff := cmp.Diff(row.home == nil, len(env.pair.Wanted()) == 1 && len(env.pair.home.volumes.InPeer("west")) == 1); diff != "" {
+				if diff := cmp.Diff(row.home == nil,
+					len(env.pair.Wanted()) == 1 && len(env.pair.home.volumes.InPeer("west")) == 1); diff != "" {
 					t.Errorf("the volume is kept (-want +got):\n%s", diff)
 				}
 				env.advance(time.Hour)
@@ -232,12 +237,14 @@ func TestPair_VolumeAtHome(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		backing.Spec.VolumeName, backing.Status = source.Name, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: Gigabytes(1)}
+		backing.Spec.VolumeName, backing.Status = source.Name, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound,
+			Capacity: Gigabytes(1)}
 		env.update(env.home, "persistentvolumeclaims", backing)
 		env.settle()
 		env.expectWrites("the backing PVC is bound", []string{createVolume}, nil)
 		env.bind()
 		env.release(corev1.PersistentVolumeReclaimDelete)
-		env.expectDistinctWrites("deleted", []string{"delete persistentvolumeclaims spillway-system/pvc-c1", removeFinalizer, deleteVolume}, nil)
+		env.expectDistinctWrites("deleted",
+			[]string{"delete persistentvolumeclaims spillway-system/pvc-c1", removeFinalizer, deleteVolume}, nil)
 	})
 }

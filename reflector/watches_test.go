@@ -24,14 +24,16 @@ func TestWatchesAtHome(t *testing.T) {
 		mapping := map[string]string{}
 		for i := range namespaces {
 			name := fmt.Sprintf("shop-%d", i)
-			objects = append(objects, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"leave": "yes"}}},
+			objects = append(objects,
+				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"leave": "yes"}}},
 				&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "settings", Namespace: name}})
 			mapping[name] = name + "-1f2e"
 		}
 		server := informertest.NewClientset(objects...)
 		home := NewHome(HomeConfig{
-			Client: server, Origin: "consumer-1", Events: record.NewFakeRecorder(1), Rules: &testRules{all: map[string]bool{"configmap": true}},
-			Log: zaptest.NewLogger(t),
+			Client: server, Origin: "consumer-1", Events: record.NewFakeRecorder(1),
+			Rules: &testRules{all: map[string]bool{"configmap": true}},
+			Log:   zaptest.NewLogger(t),
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup

@@ -352,7 +352,8 @@ func (c probeRequest) ping() (string, error) {
 				break
 			}
 			got, parseErr := icmp.ParseMessage(proto, buf[:n])
-			if parseErr == nil && from.String() == c.To.Addr().String() && (got.Type == ipv4.ICMPTypeEchoReply || got.Type == ipv6.ICMPTypeEchoReply) {
+			if parseErr == nil && from.String() == c.To.Addr().String() &&
+				(got.Type == ipv4.ICMPTypeEchoReply || got.Type == ipv6.ICMPTypeEchoReply) {
 				return "echo", nil
 			}
 		}

@@ -42,7 +42,8 @@ func removeTable() error {
 	return nil
 }
 
-// removeDeviceState removes the counting tables and configuration sockets that an earlier process left for its WireGuard devices.
+// removeDeviceState removes the counting tables and configuration sockets that an earlier process left for its
+// WireGuard devices.
 func removeDeviceState(deviceName func(slot int) string) error {
 	conn, err := openNftables()
 	if err != nil {

@@ -155,7 +155,8 @@ type PacketAllowedCIDR struct {
 
 func (l Link) String() string {
 	if l.VXLAN {
-		return fmt.Sprintf("ip link add %s type vxlan id %d dstport %d local %s nolearning mtu %d", l.Name, vxlanID, vxlanPort, l.Local, l.MTU)
+		return fmt.Sprintf("ip link add %s type vxlan id %d dstport %d local %s nolearning mtu %d", l.Name, vxlanID,
+			vxlanPort, l.Local, l.MTU)
 	}
 	if l.Dummy {
 		return fmt.Sprintf("ip link add %s type dummy mtu %d", l.Name, l.MTU)
@@ -166,7 +167,8 @@ func (l Link) String() string {
 func (a Address) String() string { return fmt.Sprintf("ip address add %s dev %s", a.Addr, a.Link) }
 
 func (n Neighbor) String() string {
-	return fmt.Sprintf("ip neigh replace %s lladdr %s dev %s; bridge fdb replace %s dev %s dst %s", n.Addr, n.MAC, underlayLink, n.MAC, underlayLink, n.Node)
+	return fmt.Sprintf("ip neigh replace %s lladdr %s dev %s; bridge fdb replace %s dev %s dst %s", n.Addr, n.MAC,
+		underlayLink, n.MAC, underlayLink, n.Node)
 }
 
 func (r Route) String() string {

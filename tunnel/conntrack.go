@@ -18,9 +18,10 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// natGracePeriod is how long an established TCP connection keeps its conntrack entry after its NAT rule has changed. The rule often
-// comes back: a restarted agent learns only after a moment that it holds a slot, and a shortcut is routed through home while the
-// other gateway restarts. Without its entry, an idle connection cannot be resumed by the server.
+// natGracePeriod is how long an established TCP connection keeps its conntrack entry after its NAT rule has changed.
+// The rule often comes back: a restarted agent learns only after a moment that it holds a slot, and a shortcut is
+// routed through home while the other gateway restarts. Without its entry, an idle connection cannot be resumed by the
+// server.
 const natGracePeriod = time.Minute
 
 // natRules are the aliases that a node applies to connections with peers, by the peer's CIDR.
@@ -31,7 +32,8 @@ func natRulesOf(peers []PacketPeer) natRules {
 	for _, p := range peers {
 		merged := address.MergeAliases(p.Translate)
 		for _, remote := range p.Remote {
-			rules[remote] = slices.DeleteFunc(slices.Clone(merged), func(a address.Alias) bool { return a.Range.Addr().Is4() != remote.Addr().Is4() })
+			rules[remote] = slices.DeleteFunc(slices.Clone(merged),
+				func(a address.Alias) bool { return a.Range.Addr().Is4() != remote.Addr().Is4() })
 		}
 	}
 	return rules
@@ -56,7 +58,8 @@ type natChange struct {
 func (s staleFlows) isEmpty() bool { return len(s.cidrs)+len(s.changes)+len(s.rerouted) == 0 }
 
 func (s *staleFlows) add(other staleFlows) {
-	s.cidrs, s.changes, s.rerouted = append(s.cidrs, other.cidrs...), append(s.changes, other.changes...), append(s.rerouted, other.rerouted...)
+	s.cidrs, s.changes, s.rerouted = append(s.cidrs, other.cidrs...), append(s.changes,
+		other.changes...), append(s.rerouted, other.rerouted...)
 }
 
 // staleFlowsBetween selects the connections with peers whose NAT differs between two configurations. A node that gains

@@ -60,13 +60,16 @@ func TestStaleFlowsBetween(t *testing.T) {
 		"slot gained, pods have no alias": {packets(base), packets(base, "a"), []string{"node to pod"}},
 		"slot gained, pods have an alias": {packets(withPodAlias), packets(withPodAlias, "a"), []string{"node to pod", "pod to pod"}},
 		"slot lost":                       {packets(withPodAlias, "a"), packets(withPodAlias), nil},
-		"pods get an alias":               {packets(base, "a"), packets(withPodAlias, "a"), []string{"pod to pod", "pod through ClusterIP"}},
-		"pods lose their alias":           {packets(withPodAlias, "a"), packets(base, "a"), []string{"pod to pod, as alias"}},
-		"slot with a hairpin lost":        {packets(hairpin, "a"), packets(base), nil},
-		"nodes get another alias":         {packets(base), packets(renumbered), []string{"pod to node, as alias", "masqueraded as the node"}},
-		"peer gains a CIDR":               {packets(base, "a"), packets(withExtraCIDR, "a"), []string{"pod to pod of 10.3"}},
+		"pods get an alias": {packets(base, "a"), packets(withPodAlias, "a"),
+			[]string{"pod to pod", "pod through ClusterIP"}},
+		"pods lose their alias":    {packets(withPodAlias, "a"), packets(base, "a"), []string{"pod to pod, as alias"}},
+		"slot with a hairpin lost": {packets(hairpin, "a"), packets(base), nil},
+		"nodes get another alias": {packets(base), packets(renumbered),
+			[]string{"pod to node, as alias", "masqueraded as the node"}},
+		"peer gains a CIDR": {packets(base, "a"), packets(withExtraCIDR, "a"), []string{"pod to pod of 10.3"}},
 		"peer removed": {packets(base, "a"), &Packets{Devices: []string{"a"}}, []string{
-			"pod to pod", "pod to pod, as alias", "node to pod", "pod to node, as alias", "peer's pod to its node", "pod through ClusterIP", "masqueraded as the node",
+			"pod to pod", "pod to pod, as alias", "node to pod", "pod to node, as alias", "peer's pod to its node",
+			"pod through ClusterIP", "masqueraded as the node",
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -86,7 +89,8 @@ func TestStaleFlowsBetween(t *testing.T) {
 
 func TestRerouted(t *testing.T) {
 	packets := func(slots int, devices ...string) *Packets {
-		return &Packets{Devices: devices, Peers: []PacketPeer{{Name: "west", Slots: slots, Remote: []netip.Prefix{netip.MustParsePrefix("10.2.0.0/16")}}}}
+		return &Packets{Devices: devices,
+			Peers: []PacketPeer{{Name: "west", Slots: slots, Remote: []netip.Prefix{netip.MustParsePrefix("10.2.0.0/16")}}}}
 	}
 	tcp := func(dst, endpoint string, state uint8) *netlink.ConntrackFlow {
 		f := newFlow("10.1.0.5", dst, endpoint, "10.1.0.5")
@@ -119,7 +123,8 @@ func TestNATGracePeriod(t *testing.T) {
 	p := netip.MustParsePrefix
 	route := func(podsAs string, shortcuts ...Shortcut) Packets {
 		return Packets{Peers: []PacketPeer{{
-			Remote: []netip.Prefix{p("10.2.0.0/16")}, Shortcuts: shortcuts, Translate: []address.Alias{{Range: p("10.1.0.0/16"), As: p(podsAs)}},
+			Remote: []netip.Prefix{p("10.2.0.0/16")}, Shortcuts: shortcuts,
+			Translate: []address.Alias{{Range: p("10.1.0.0/16"), As: p(podsAs)}},
 		}}}
 	}
 	direct, viaHome := route("10.71.0.0/16", Shortcut{As: p("10.2.0.0/16")}), route("10.72.0.0/16")

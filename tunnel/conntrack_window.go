@@ -19,9 +19,9 @@ const tcpBeLiberal = 0x08
 
 // disableWindowChecks makes conntrack accept segments of the TCP flows whatever their sequence numbers.
 //
-// While a flow passes another gateway, the window in this node's entry falls behind. When the flow returns, its segments are invalid, and
-// kube-proxy in iptables mode drops them. Deleting the entry would also discard its NAT mapping and its direction, which the filters need
-// to accept replies.
+// While a flow passes another gateway, the window in this node's entry falls behind. When the flow returns, its
+// segments are invalid, and kube-proxy in iptables mode drops them. Deleting the entry would also discard its NAT
+// mapping and its direction, which the filters need to accept replies.
 func disableWindowChecks(flows []*netlink.ConntrackFlow) error {
 	if len(flows) == 0 {
 		return nil
@@ -34,8 +34,9 @@ func disableWindowChecks(flows []*netlink.ConntrackFlow) error {
 	var last error
 	for _, flow := range flows {
 		_, err := conn.Execute(mdnetlink.Message{
-			Header: mdnetlink.Header{Type: unix.NFNL_SUBSYS_CTNETLINK<<8 | nl.IPCTNL_MSG_CT_NEW, Flags: mdnetlink.Request | mdnetlink.Acknowledge},
-			Data:   liberalUpdate(flow),
+			Header: mdnetlink.Header{Type: unix.NFNL_SUBSYS_CTNETLINK<<8 | nl.IPCTNL_MSG_CT_NEW,
+				Flags: mdnetlink.Request | mdnetlink.Acknowledge},
+			Data: liberalUpdate(flow),
 		})
 		if err != nil && !errors.Is(err, unix.ENOENT) { // the entry may have expired
 			last = fmt.Errorf("disable the TCP window check of a conntrack entry: %w", err)

@@ -13,8 +13,8 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// TestReroutedFlowStaysValid: conntrack misses a part of a connection, as it does while another gateway has the slot. The connection
-// keeps its entry and continues although invalid packets are dropped.
+// TestReroutedFlowStaysValid: conntrack misses a part of a connection, as it does while another gateway has the slot.
+// The connection keeps its entry and continues although invalid packets are dropped.
 func TestReroutedFlowStaysValid(t *testing.T) {
 	for _, cidr := range []string{"127.0.0.1/32", "::1/128"} {
 		t.Run(cidr, func(t *testing.T) {
@@ -32,7 +32,8 @@ func TestReroutedFlowStaysValid(t *testing.T) {
 			nft("flush chain inet host bypass")
 
 			peers := []PacketPeer{{Name: "west", Remote: []netip.Prefix{remote}}}
-			if err := deleteStaleFlows(staleFlowsBetween(Packets{Peers: peers}, Packets{Peers: peers, Devices: []string{DeviceName(0)}})); err != nil {
+			if err := deleteStaleFlows(staleFlowsBetween(Packets{Peers: peers},
+				Packets{Peers: peers, Devices: []string{DeviceName(0)}})); err != nil {
 				t.Fatal(err)
 			}
 			roundTrip()

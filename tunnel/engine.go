@@ -227,7 +227,8 @@ func (e *Engine) plan(topo *Topology, uplink string, uplinkMTU int) Config {
 		want.Packets.Uplink = uplink
 	}
 	if len(want.LeftOut) > 0 && !slices.Equal(want.LeftOut, e.lastPlan.config.LeftOut) {
-		e.opts.Log.Warn("not routing peer CIDRs that contain an address of this cluster's nodes or API server", zap.Any("ranges", want.LeftOut))
+		e.opts.Log.Warn("not routing peer CIDRs that contain an address of this cluster's nodes or API server",
+			zap.Any("ranges", want.LeftOut))
 	}
 	e.lastPlan = cachedPlan{topo: topo, uplink: uplink, uplinkMTU: uplinkMTU, config: want}
 	return want

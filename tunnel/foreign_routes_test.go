@@ -58,7 +58,8 @@ func TestForeignRoutes(t *testing.T) {
 		t.Errorf("the default route is among %v", before)
 	}
 	for _, command := range []string{
-		"ip route add 10.101.77.0/24 via 192.168.10.1", "ip route add 100.64.9.9 via 192.168.10.1 table 52", "ip route add blackhole 172.20.0.0/16",
+		"ip route add 10.101.77.0/24 via 192.168.10.1", "ip route add 100.64.9.9 via 192.168.10.1 table 52",
+		"ip route add blackhole 172.20.0.0/16",
 		"ip address add 10.50.0.1/32 dev lo", "ip -6 route add fd00:77::/48 via fd99:0::b",
 	} {
 		if out := n.command(strings.Fields(command)...); out != "" {

@@ -25,7 +25,8 @@ func TestPlan_SkipsConflictingCIDRs(t *testing.T) {
 				topo := baseTopology(self)
 				topo.API.Endpoints = append(topo.API.Endpoints, netip.MustParseAddrPort("198.51.100.9:6443"))
 				want := Plan(topo, 1500).String()
-				topo.Peers[0].Remote = append(topo.Peers[0].Remote, address.Alias{Range: netip.MustParsePrefix(row.as), As: netip.MustParsePrefix(row.as)})
+				topo.Peers[0].Remote = append(topo.Peers[0].Remote,
+					address.Alias{Range: netip.MustParsePrefix(row.as), As: netip.MustParsePrefix(row.as)})
 				got := Plan(topo, 1500)
 				if got.String() != want {
 					t.Errorf("%s: got plan\n%s\nwant\n%s", self, got, want)

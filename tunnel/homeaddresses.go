@@ -52,7 +52,8 @@ func (b *tableBuilder) addHomeAddressChains() {
 	replies := b.addChain("home-answers", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityAfterSNAT)
 	b.addRule(connections, matchHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}), setHomeMark(
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}, true),
-		setHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, &expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, false))
+		setHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
+			&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, false))
 	for i, p := range b.packets.Peers {
 		if len(p.Services) == 0 {
 			continue
@@ -60,9 +61,11 @@ func (b *tableBuilder) addHomeAddressChains() {
 		for _, f := range families() {
 			b.addRule(requests, f.match(), []expr.Any{f.loadSource(1), lookup(twinSet(i, f)), f.loadDestination(1),
 				&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: serviceMap(i, f)}, f.storeAddress(f.daddr)},
-				setHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, &expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, true))
-			b.addRule(replies, f.match(), matchHomeMark(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}), []expr.Any{f.loadDestination(1), lookup(twinSet(i, f)), f.loadSource(1),
-				&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: replyMap(i, f)}, f.storeAddress(f.saddr)})
+				setHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
+					&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, true))
+			b.addRule(replies, f.match(), matchHomeMark(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}),
+				[]expr.Any{f.loadDestination(1), lookup(twinSet(i, f)), f.loadSource(1),
+					&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: replyMap(i, f)}, f.storeAddress(f.saddr)})
 		}
 	}
 }
@@ -84,7 +87,8 @@ func (f family) serviceElements(services []ServiceAddress) (toLocal, toHome []nf
 func (f family) storeAddress(offset uint32) expr.Any {
 	const pseudoHeader = 1 // NFT_PAYLOAD_L4CSUM_PSEUDOHDR: TCP, UDP and ICMPv6 checksums cover the addresses
 	out := &expr.Payload{
-		OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: f.size, CsumFlags: pseudoHeader,
+		OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset,
+		Len: f.size, CsumFlags: pseudoHeader,
 	}
 	if f.size == 4 {
 		out.CsumType, out.CsumOffset = expr.CsumTypeInet, 10
@@ -96,7 +100,8 @@ func (f family) storeAddress(offset uint32) expr.Any {
 func matchHomeMark(load expr.Any) []expr.Any {
 	return []expr.Any{
 		load,
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(homeAddressMark), Xor: make([]byte, 4)},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(homeAddressMark),
+			Xor: make([]byte, 4)},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, 4)},
 	}
 }
@@ -109,7 +114,8 @@ func setHomeMark(load, store expr.Any, set bool) []expr.Any {
 	}
 	return []expr.Any{
 		load,
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(^uint32(homeAddressMark)), Xor: binaryutil.NativeEndian.PutUint32(bit)},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4,
+			Mask: binaryutil.NativeEndian.PutUint32(^uint32(homeAddressMark)), Xor: binaryutil.NativeEndian.PutUint32(bit)},
 		store,
 	}
 }

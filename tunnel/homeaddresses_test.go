@@ -40,7 +40,8 @@ func TestHomeAddresses(t *testing.T) {
 	topo := b.nodeTopology(1) // a twin starts on the other node
 	topo.Peers[0].Services, topo.Peers[0].Twins = []ServiceAddress{{home, here}}, []netip.Addr{b.podAddr(1)}
 	b.nodes[1].setTopology(topo)
-	b.nodes[1].command("nft", fmt.Sprintf("flush chain ip services pre; add rule ip services pre ip daddr %s dnat to %s", here, b.podAddr(0)))
+	b.nodes[1].command("nft", fmt.Sprintf("flush chain ip services pre; add rule ip services pre ip daddr %s dnat to %s",
+		here, b.podAddr(0)))
 	if got := probe(b.pods[1], "tcp", home, false); got != b.podAddr(1).String() {
 		t.Errorf("new twin to the home cluster IP: %s", got)
 	}

@@ -9,7 +9,8 @@ import (
 
 const (
 	// linkPrefix starts with "cni" because Cilium's device detection and Calico's address autodetection skip such links.
-	// Otherwise Cilium masquerades on our links and adopts their MTU, and Calico takes their IPv6 addresses for the node's.
+	// Otherwise Cilium masquerades on our links and adopts their MTU, and Calico takes their IPv6 addresses for the
+	// node's.
 	linkPrefix = "cni-spill"
 	// underlayLink is the VXLAN link to the other nodes.
 	underlayLink = linkPrefix + "-vx"

@@ -43,7 +43,8 @@ func TestLinkNames_ExcludedByNetworkPlugins(t *testing.T) {
 
 func TestIsOwnLink(t *testing.T) {
 	for name, want := range map[string]bool{
-		"cni-spill0": true, "cni-spill-vx": true, "spillway0": true, "spillway-dns": true, "cni0": false, "cni-podman0": false, "eth0": false,
+		"cni-spill0": true, "cni-spill-vx": true, "spillway0": true, "spillway-dns": true, "cni0": false,
+		"cni-podman0": false, "eth0": false,
 	} {
 		if got := isOwnLink(name); got != want {
 			t.Errorf("isOwnLink(%q) = %t, want %t", name, got, want)
@@ -53,13 +54,16 @@ func TestIsOwnLink(t *testing.T) {
 
 func TestLegacyChanges_Order(t *testing.T) {
 	peer := netip.MustParsePrefix("10.2.0.0/16")
-	have := Config{Links: []Link{{Name: "spillway-vx", VXLAN: true}, {Name: "spillway-dns", Dummy: true}, {Name: "spillway0"}, {Name: DeviceName(1)}}}
-	planned := Config{Routes: []Route{{Table: tableMain, Dst: peer, Link: underlayLink}, {Table: tableMain, Dst: peer, Blackhole: true, Metric: metricBlackhole}}}
+	have := Config{Links: []Link{{Name: "spillway-vx", VXLAN: true}, {Name: "spillway-dns", Dummy: true},
+		{Name: "spillway0"}, {Name: DeviceName(1)}}}
+	planned := Config{Routes: []Route{{Table: tableMain, Dst: peer, Link: underlayLink},
+		{Table: tableMain, Dst: peer, Blackhole: true, Metric: metricBlackhole}}}
 	var got []string
 	for _, c := range legacyChanges(have, planned) {
 		got = append(got, c.String())
 	}
-	want := []string{"ip route add blackhole 10.2.0.0/16 table 5380 metric 300 proto 83", "ip link del spillway0", "ip link del spillway-vx"}
+	want := []string{"ip route add blackhole 10.2.0.0/16 table 5380 metric 300 proto 83", "ip link del spillway0",
+		"ip link del spillway-vx"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

@@ -30,9 +30,9 @@ const (
 	ipsConfirmed = 1 << 3
 )
 
-// preserveMasqueraded lets peers' TCP connections to other nodes, such as watches on the API server, outlive the VXLAN link.
-// A gateway masquerades them, and the kernel deletes a masqueraded conntrack entry together with its output link. Each entry is
-// therefore replaced by one with the same translation as plain SNAT. routes are our routes in the kernel.
+// preserveMasqueraded lets peers' TCP connections to other nodes, such as watches on the API server, outlive the VXLAN
+// link. A gateway masquerades them, and the kernel deletes a masqueraded conntrack entry together with its output link.
+// Each entry is therefore replaced by one with the same translation as plain SNAT. routes are our routes in the kernel.
 func preserveMasqueraded(routes []Route) error {
 	var otherNodes []netip.Prefix
 	for _, r := range routes {
@@ -74,8 +74,8 @@ func anyContains(prefixes []netip.Prefix, ip net.IP) bool {
 	return slices.ContainsFunc(prefixes, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// recreateFlow deletes an entry and creates it again, because its NAT cannot be updated. Both requests share one system call,
-// so the process cannot be killed between them.
+// recreateFlow deletes an entry and creates it again, because its NAT cannot be updated. Both requests share one system
+// call, so the process cannot be killed between them.
 func recreateFlow(conn *mdnetlink.Conn, f *netlink.ConntrackFlow) error {
 	request := func(kind mdnetlink.HeaderType, flags mdnetlink.HeaderFlags, attrs ...*nl.RtAttr) mdnetlink.Message {
 		m := mdnetlink.Message{

@@ -105,7 +105,8 @@ func (w *testNetwork) checkConnectivity(from, to *cluster, as aliasFunc) {
 						want = "echo"
 					}
 					if got != want {
-						w.t.Errorf("%s pod %d → %s pod %d (%s) %s %d bytes: %q, want %s", from.id, i, to.id, j, target, c.Proto, c.Size, got, want)
+						w.t.Errorf("%s pod %d → %s pod %d (%s) %s %d bytes: %q, want %s", from.id, i, to.id, j, target,
+							c.Proto, c.Size, got, want)
 					}
 				}
 			}
@@ -137,11 +138,13 @@ func TestFilter(t *testing.T) {
 	}
 	for i, client := range a.pods {
 		for j := range b.pods {
-			if got := b.pods[j].call(probeRequest{"tcp", netip.AddrPortFrom(a.podAddr(i), podPort), 3000, false}); got != b.podAddr(j).String() {
+			if got := b.pods[j].call(probeRequest{"tcp", netip.AddrPortFrom(a.podAddr(i), podPort), 3000,
+				false}); got != b.podAddr(j).String() {
 				t.Errorf("a reply was dropped: %s", got)
 			}
 			for _, proto := range []string{"tcp", "udp", "icmp"} {
-				if got := client.call(probeRequest{proto, netip.AddrPortFrom(b.podAddr(j), podPort), 10, true}); !strings.HasPrefix(got, "error") {
+				if got := client.call(probeRequest{proto, netip.AddrPortFrom(b.podAddr(j), podPort), 10,
+					true}); !strings.HasPrefix(got, "error") {
 					t.Errorf("pod %d reaches pod %d of the peer over %s although it is not allowed: %s", i, j, proto, got)
 				}
 			}
@@ -219,13 +222,15 @@ func TestDrift(t *testing.T) {
 		node  int
 		shell string
 	}{
-		{0, "ip route flush table 5380"}, {1, "ip route flush table 5380"}, {0, "ip rule del priority 980"}, {1, "ip rule del priority 980"},
+		{0, "ip route flush table 5380"}, {1, "ip route flush table 5380"}, {0, "ip rule del priority 980"},
+		{1, "ip rule del priority 980"},
 		{0, "ip rule del priority 960"}, {0, "nft delete table inet spillway"}, {1, "nft delete table inet spillway"},
 		{0, "nft flush chain inet spillway translate-in"}, {0, "nft flush chain inet spillway translate-out"},
 		{0, "ip link set cni-spill0 down"}, {0, "ip link del cni-spill0"}, {0, "ip link del cni-spill-vx"}, {1, "ip link del cni-spill-vx"},
 		{0, "ip address flush dev cni-spill0"}, {0, "ip address flush dev cni-spill-vx"}, {1, "ip address flush dev cni-spill-vx"},
 		{0, "ip route change 10.1.1.0/24 via 192.168.10.1 dev eth0 onlink table 5379 metric 100 proto 83"}, {0, "strip"},
-		{1, "ip neigh flush dev cni-spill-vx nud permanent"}, {1, "bridge fdb del $(bridge fdb show dev cni-spill-vx | head -1 | cut -d' ' -f1) dev cni-spill-vx self"},
+		{1, "ip neigh flush dev cni-spill-vx nud permanent"},
+		{1, "bridge fdb del $(bridge fdb show dev cni-spill-vx | head -1 | cut -d' ' -f1) dev cni-spill-vx self"},
 	} {
 		var out string
 		if broken.shell == "strip" {
@@ -303,11 +308,13 @@ func TestAPI(t *testing.T) {
 			}
 		}
 		for i, pod := range a.pods {
-			if got := pod.call(probeRequest{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 3000, false}); strings.HasPrefix(got, "error") {
+			if got := pod.call(probeRequest{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 3000,
+				false}); strings.HasPrefix(got, "error") {
 				t.Errorf("pod %d does not reach the API server on node %d: %s", i, j, got)
 			}
 			for _, closed := range []probeRequest{
-				{"tcp", netip.AddrPortFrom(service.As.Addr(), 444), 10, true}, {"udp", netip.AddrPortFrom(service.As.Addr(), 443), 10, true},
+				{"tcp", netip.AddrPortFrom(service.As.Addr(), 444), 10, true},
+				{"udp", netip.AddrPortFrom(service.As.Addr(), 443), 10, true},
 				{"icmp", netip.AddrPortFrom(service.As.Addr(), 0), 10, true},
 				{"tcp", netip.AddrPortFrom(mapAddr(b.nodeAddr(j), b.cidrs()[2], aliasAll(b, a, b.cidrs()[2])), podPort), 10, true},
 			} {

@@ -106,7 +106,8 @@ func (p *process) setTopology(topo Topology) {
 
 // command runs a program in the process's namespaces and returns its output.
 func (p *process) command(args ...string) string {
-	out, _ := exec.CommandContext(p.t.Context(), "nsenter", append([]string{"-t", fmt.Sprint(p.cmd.Process.Pid), "-n", "-m"}, args...)...).CombinedOutput()
+	out, _ := exec.CommandContext(p.t.Context(), "nsenter",
+		append([]string{"-t", fmt.Sprint(p.cmd.Process.Pid), "-n", "-m"}, args...)...).CombinedOutput()
 	return string(out)
 }
 
@@ -128,7 +129,8 @@ func (p *process) setLinkUp(name string) {
 
 func (p *process) addAddr(name, prefix string) {
 	p.t.Helper()
-	if err := p.handle.AddrReplace(p.link(name), &netlink.Addr{IPNet: toIPNet(netip.MustParsePrefix(prefix)), Flags: unix.IFA_F_NODAD}); err != nil {
+	if err := p.handle.AddrReplace(p.link(name),
+		&netlink.Addr{IPNet: toIPNet(netip.MustParsePrefix(prefix)), Flags: unix.IFA_F_NODAD}); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -289,7 +291,8 @@ func (c *cluster) nodeTopology(j int) Topology {
 	for _, p := range c.topo.Peers {
 		p.Reachable = []netip.Addr{c.podAddr(j), c.podAddr6(j)}
 		if c.onlyPort != 0 {
-			p.Reachable, p.Ports = nil, []AllowedPort{{c.podAddr(j), unix.IPPROTO_TCP, c.onlyPort}, {c.podAddr6(j), unix.IPPROTO_TCP, c.onlyPort}}
+			p.Reachable, p.Ports = nil, []AllowedPort{{c.podAddr(j), unix.IPPROTO_TCP, c.onlyPort},
+				{c.podAddr6(j), unix.IPPROTO_TCP, c.onlyPort}}
 		}
 		t.Peers = append(t.Peers, p)
 	}

@@ -111,7 +111,8 @@ func (b *tableBuilder) addSharedSets() {
 		snat, dnat := f.natElements(merged)
 		b.addSet(&nftables.Set{Name: "out" + f.name, IsMap: true, Interval: true, Concatenation: true, KeyType: pair, DataType: pair}, snat)
 		b.addSet(&nftables.Set{Name: "in" + f.name, IsMap: true, Interval: true, Concatenation: true, KeyType: pair, DataType: pair}, dnat)
-		b.addSet(&nftables.Set{Name: "node" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(), DataType: f.keyType()}, b.nodeAliasElements(f))
+		b.addSet(&nftables.Set{Name: "node" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(), DataType: f.keyType()},
+			b.nodeAliasElements(f))
 	}
 }
 
@@ -242,9 +243,11 @@ func (b *tableBuilder) addSlotMarking() {
 	flows := b.addChain("flows", "", nil, 0)
 	choose := []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: "slots", IsDestRegSet: true}}
 	for _, f := range families() {
-		// Replies of the API server leave by this gateway: their source is not translated back yet, so their hash would be wrong.
+		// Replies of the API server leave by this gateway: their source is not translated back yet, so their hash would
+		// be wrong.
 		b.addRule(flows, f.match(), b.matchAPIServer(f), []expr.Any{accept()})
-		b.addRule(flows, f.match(), []expr.Any{f.loadSource(1), lookupFamily("remote", f), accept()}) // masqueraded here: another gateway could hash it back
+		// masqueraded here: another gateway could hash it back
+		b.addRule(flows, f.match(), []expr.Any{f.loadSource(1), lookupFamily("remote", f), accept()})
 		for n := 2; n <= maxSlots; n++ {
 			for _, first := range []bool{true, false} {
 				name := fmt.Sprintf("flows-%d-%t-%s", n, first, f.name)
@@ -260,7 +263,8 @@ func (b *tableBuilder) addSlotMarking() {
 				}
 				b.addSet(&nftables.Set{Name: name, KeyType: f.keyType(), Interval: true}, elements)
 				for _, proto := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP} {
-					b.addRule(flows, f.match(), matchProtocol(proto), []expr.Any{f.loadDestination(1), lookup(name)}, f.flowHash(true, first, n), choose)
+					b.addRule(flows, f.match(), matchProtocol(proto), []expr.Any{f.loadDestination(1), lookup(name)},
+						f.flowHash(true, first, n), choose)
 				}
 				b.addRule(flows, f.match(), []expr.Any{f.loadDestination(1), lookup(name)}, f.flowHash(false, first, n), choose)
 			}

@@ -58,8 +58,10 @@ func (b *tableBuilder) addEgressFilter() {
 		elements := f.intervalElements(cidrs, func(r netip.Prefix, e *nftables.SetElement) {
 			e.VerdictData = &expr.Verdict{Kind: expr.VerdictJump, Chain: egressChain(owner[r])}
 		})
-		b.addSet(&nftables.Set{Name: "guarded" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(), DataType: nftables.TypeVerdict}, elements)
-		b.addRule(c, f.match(), []expr.Any{f.loadDestination(1), &expr.Lookup{SourceRegister: 1, SetName: "guarded" + f.name, IsDestRegSet: true}})
+		b.addSet(&nftables.Set{Name: "guarded" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(),
+			DataType: nftables.TypeVerdict}, elements)
+		b.addRule(c, f.match(), []expr.Any{f.loadDestination(1),
+			&expr.Lookup{SourceRegister: 1, SetName: "guarded" + f.name, IsDestRegSet: true}})
 	}
 }
 
@@ -73,7 +75,8 @@ func (b *tableBuilder) dropVXLANFromPods(c *nftables.Chain) {
 		vxlan := slices.Concat(f.match(), matchProtocol(unix.IPPROTO_UDP), matchPort(vxlanPort), []expr.Any{f.loadSource(1)})
 		b.countAndDrop(c, unattributedCounter, vxlan, []expr.Any{lookupFamily("own", f)})
 		if len(b.packets.Nodes) > 0 { // pods and nodes share a subnet, so any source that is not a node counts as a pod
-			b.countAndDrop(c, unattributedCounter, vxlan, []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: "nodes" + f.name, Invert: true}})
+			b.countAndDrop(c, unattributedCounter, vxlan,
+				[]expr.Any{&expr.Lookup{SourceRegister: 1, SetName: "nodes" + f.name, Invert: true}})
 		}
 	}
 }

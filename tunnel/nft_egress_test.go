@@ -32,7 +32,8 @@ func TestEgressFilter(t *testing.T) {
 	countReplies := func(i int, noRetry bool) (replies int) {
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
 			for _, to := range []netip.Addr{home.podAddr(0), home.podAddr(1), home.podAddr6(0)} {
-				if got := provider.pods[i].call(probeRequest{proto, netip.AddrPortFrom(to, podPort), 10, noRetry}); !strings.HasPrefix(got, "error") {
+				if got := provider.pods[i].call(probeRequest{proto, netip.AddrPortFrom(to, podPort), 10,
+					noRetry}); !strings.HasPrefix(got, "error") {
 					replies++
 				}
 			}
@@ -44,7 +45,8 @@ func TestEgressFilter(t *testing.T) {
 		if got := countReplies(i, true); got != 0 {
 			t.Errorf("the non-tenant pod on node %d got %d replies, want 0", i, got)
 		}
-		if got := home.pods[0].call(probeRequest{"tcp", netip.AddrPortFrom(provider.podAddr(i), podPort), 3000, false}); strings.HasPrefix(got, "error") {
+		if got := home.pods[0].call(probeRequest{"tcp", netip.AddrPortFrom(provider.podAddr(i), podPort), 3000,
+			false}); strings.HasPrefix(got, "error") {
 			t.Errorf("the reply of the non-tenant pod on node %d was dropped: %s", i, got)
 		}
 		var r report.Tunnel

@@ -30,7 +30,9 @@ func updateExportSets(conn *nftables.Conn, peer int, p PacketPeer) error {
 		if err := replaceElements(conn, f.newPortSet(exportedPortSet(peer, f)), f.portElements(p.Offers)); err != nil {
 			return err
 		}
-		if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: exportedAddrSet(peer, f), KeyType: f.keyType()}, f.addrElements(p.Offered)); err != nil {
+		if err := replaceElements(conn,
+			&nftables.Set{Table: tunnelTable(), Name: exportedAddrSet(peer, f), KeyType: f.keyType()},
+			f.addrElements(p.Offered)); err != nil {
 			return err
 		}
 	}

@@ -49,7 +49,8 @@ func (b *tableBuilder) addTransitFilter(c *nftables.Chain, peer int, p PacketPee
 	}
 	b.countAndDrop(transit, refusedCounter(peer))
 	for _, f := range families() {
-		b.addRule(c, f.match(), []expr.Any{f.loadDestination(1), lookupFamily("remote", f), &expr.Verdict{Kind: expr.VerdictJump, Chain: transit.Name}})
+		b.addRule(c, f.match(), []expr.Any{f.loadDestination(1), lookupFamily("remote", f),
+			&expr.Verdict{Kind: expr.VerdictJump, Chain: transit.Name}})
 	}
 }
 
@@ -59,7 +60,8 @@ func (b *tableBuilder) addCommonPeerChain() *nftables.Chain {
 	b.addRule(c, matchEstablished(), []expr.Any{accept()})
 	for _, f := range families() {
 		b.addRule(c, f.match(), b.matchAPIServer(f), []expr.Any{f.loadDestination(1), lookupFamily("endpoints", f), accept()})
-		b.addRule(c, f.match(), matchProtocol(unix.IPPROTO_UDP), matchPort(ProbePort), []expr.Any{f.loadDestination(1), lookupFamily("self", f), accept()})
+		b.addRule(c, f.match(), matchProtocol(unix.IPPROTO_UDP), matchPort(ProbePort),
+			[]expr.Any{f.loadDestination(1), lookupFamily("self", f), accept()})
 	}
 	if b.packets.Underlay != "" {
 		b.acceptForOtherNodes(c)
@@ -74,12 +76,15 @@ func (b *tableBuilder) acceptForOtherNodes(c *nftables.Chain) {
 		b.addRule(c, fromLink(device), toLink(b.packets.Underlay), []expr.Any{accept()})
 	}
 	b.addSet(&nftables.Set{Name: "network-kinds", KeyType: nftables.TypeIFName}, linkNameElements(overlayLinkKinds()))
-	b.addSet(&nftables.Set{Name: "network-links", KeyType: nftables.TypeIFName}, linkNameElements([]string{b.packets.Uplink, "cilium_host"}))
+	b.addSet(&nftables.Set{Name: "network-links", KeyType: nftables.TypeIFName},
+		linkNameElements([]string{b.packets.Uplink, "cilium_host"}))
 	for _, f := range families() {
 		own := []expr.Any{f.loadDestination(1), lookupFamily("own", f)}
 		for _, from := range append([]string{b.packets.Underlay}, b.packets.Devices...) {
-			b.addRule(c, fromLink(from), f.match(), own, []expr.Any{&expr.Meta{Key: metaOutKind, Register: 1}, lookup("network-kinds"), accept()})
-			b.addRule(c, fromLink(from), f.match(), own, []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, lookup("network-links"), accept()})
+			b.addRule(c, fromLink(from), f.match(), own,
+				[]expr.Any{&expr.Meta{Key: metaOutKind, Register: 1}, lookup("network-kinds"), accept()})
+			b.addRule(c, fromLink(from), f.match(), own,
+				[]expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, lookup("network-links"), accept()})
 		}
 	}
 }
@@ -114,7 +119,8 @@ func (b *tableBuilder) addIngressFilter() {
 		elements := f.intervalElements(cidrs, func(p netip.Prefix, e *nftables.SetElement) {
 			e.VerdictData = &expr.Verdict{Kind: expr.VerdictJump, Chain: peerChain(owner[p])}
 		})
-		b.addSet(&nftables.Set{Name: "peers" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(), DataType: nftables.TypeVerdict}, elements)
+		b.addSet(&nftables.Set{Name: "peers" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(),
+			DataType: nftables.TypeVerdict}, elements)
 	}
 	for _, hook := range []struct {
 		name string
@@ -126,7 +132,8 @@ func (b *tableBuilder) addIngressFilter() {
 			b.answerPodProbes(c)
 		}
 		for _, f := range families() {
-			b.addRule(c, f.match(), []expr.Any{f.loadSource(1), &expr.Lookup{SourceRegister: 1, SetName: "peers" + f.name, IsDestRegSet: true}})
+			b.addRule(c, f.match(),
+				[]expr.Any{f.loadSource(1), &expr.Lookup{SourceRegister: 1, SetName: "peers" + f.name, IsDestRegSet: true}})
 		}
 		for _, device := range b.packets.Devices {
 			b.addRule(c, fromLink(device), matchEstablished(), []expr.Any{accept()})

@@ -12,8 +12,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/address"
 )
 
-// installedNAT reads the NAT rules that an earlier agent left in the kernel. The table does not name peers, so the result has one
-// PacketPeer for each remote CIDR. It is empty if the table cannot be read.
+// installedNAT reads the NAT rules that an earlier agent left in the kernel. The table does not name peers, so the
+// result has one PacketPeer for each remote CIDR. It is empty if the table cannot be read.
 func installedNAT(conn *nftables.Conn) Packets {
 	var out Packets
 	for _, f := range families() {
@@ -44,7 +44,8 @@ func parseIntervals(elements []nftables.SetElement) []netip.Prefix {
 	var out []netip.Prefix
 	for _, first := range starts {
 		last := lastAddr(netip.PrefixFrom(first, 0)) // an interval that reaches the last address has no end
-		if i, _ := slices.BinarySearchFunc(ends, first, func(end, first netip.Addr) int { return cmp.Or(end.Compare(first), -1) }); i < len(ends) {
+		if i, _ := slices.BinarySearchFunc(ends, first,
+			func(end, first netip.Addr) int { return cmp.Or(end.Compare(first), -1) }); i < len(ends) {
 			last = ends[i].Prev()
 		}
 		out = append(out, prefixBetween(first.AsSlice(), last.AsSlice()))
@@ -60,7 +61,8 @@ func (f family) parseTranslations(elements []nftables.SetElement) natRules {
 			continue
 		}
 		remote := prefixBetween(e.Key[:n], e.KeyEnd[:n])
-		rules[remote] = append(rules[remote], address.Alias{Range: prefixBetween(e.Key[n:], e.KeyEnd[n:]), As: prefixBetween(e.Val[:n], e.Val[n:])})
+		rules[remote] = append(rules[remote],
+			address.Alias{Range: prefixBetween(e.Key[n:], e.KeyEnd[n:]), As: prefixBetween(e.Val[:n], e.Val[n:])})
 	}
 	return rules
 }

@@ -26,7 +26,8 @@ func (b *tableBuilder) addNATChains() {
 			f.loadSource(1), f.loadDestination(f.secondRegister()),
 			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "in" + f.name}, f.prefixNAT(expr.NATTypeDestNAT),
 		})
-		b.addRule(snat, f.match(), b.matchAPIServer(f), []expr.Any{f.loadSource(1), lookupFamily("remote", f), f.loadDestination(1), lookupFamily("endpoints", f), &expr.Masq{}})
+		b.addRule(snat, f.match(), b.matchAPIServer(f),
+			[]expr.Any{f.loadSource(1), lookupFamily("remote", f), f.loadDestination(1), lookupFamily("endpoints", f), &expr.Masq{}})
 		asNode := []expr.Any{
 			f.loadDestination(1), &expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "node" + f.name},
 			&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(f.proto), RegAddrMin: 1},
@@ -39,7 +40,8 @@ func (b *tableBuilder) addNATChains() {
 		}
 		b.addRule(snat, f.match(), []expr.Any{
 			f.loadDestination(1), f.loadSource(f.secondRegister()),
-			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "out" + f.name}, f.prefixNAT(expr.NATTypeSourceNAT),
+			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "out" + f.name},
+			f.prefixNAT(expr.NATTypeSourceNAT),
 		})
 		b.addRule(snat, f.match(), matchMasqueradeMark(), asNode)
 		// SNAT to the same address, so that a later rule of the CNI plugin cannot masquerade the packet.

@@ -35,10 +35,12 @@ func TestExternalEndpoints(t *testing.T) {
 	}
 	for i, pod := range a.pods {
 		for _, host := range []netip.Addr{far.As.Addr(), mapAddr(near, nodes, aliasAll(b, a, nodes))} {
-			if got, want := pod.call(probeRequest{"tcp", netip.AddrPortFrom(host, podPort), 3000, false}), b.nodeAddr(0).String(); got != want {
+			if got, want := pod.call(probeRequest{"tcp", netip.AddrPortFrom(host, podPort), 3000,
+				false}), b.nodeAddr(0).String(); got != want {
 				t.Errorf("pod %d to %s: got source %s, want %s", i, host, got, want)
 			}
-			for _, closed := range []probeRequest{{"tcp", netip.AddrPortFrom(host, podPort+1), 10, true}, {"udp", netip.AddrPortFrom(host, podPort), 10, true}, {"icmp", netip.AddrPortFrom(host, 0), 10, true}} {
+			for _, closed := range []probeRequest{{"tcp", netip.AddrPortFrom(host, podPort+1), 10, true},
+				{"udp", netip.AddrPortFrom(host, podPort), 10, true}, {"icmp", netip.AddrPortFrom(host, 0), 10, true}} {
 				if got := pod.call(closed); !strings.HasPrefix(got, "error") {
 					t.Errorf("pod %d reaches %s on closed port %d over %s: %s", i, host, closed.To.Port(), closed.Proto, got)
 				}
@@ -58,7 +60,8 @@ func TestPorts(t *testing.T) {
 		protocol uint8
 		port     uint16
 		open     []string
-	}{{"TCP", 6, podPort, []string{"tcp", "icmp"}}, {"UDP", 17, podPort, []string{"udp", "icmp"}}, {"another port", 6, podPort + 1, []string{"icmp"}}} {
+	}{{"TCP", 6, podPort, []string{"tcp", "icmp"}}, {"UDP", 17, podPort, []string{"udp", "icmp"}},
+		{"another port", 6, podPort + 1, []string{"icmp"}}} {
 		for j, n := range b.nodes {
 			topo := b.nodeTopology(j)
 			topo.Peers[0].Reachable = nil

@@ -29,11 +29,13 @@ func (b *tableBuilder) addAllowedCIDRChains(c *nftables.Chain, peer int, p Packe
 			}
 			b.addSet(f.newPortSet(allowedCIDRSet(peer, i, "ports", f)), f.portElements(o.Ports))
 			b.addSet(&nftables.Set{Name: allowedCIDRSet(peer, i, "reach", f), KeyType: f.keyType()}, f.addrElements(o.Reachable))
-			b.addSet(&nftables.Set{Name: allowedCIDRSet(peer, i, "as", f), KeyType: f.keyType(), Interval: true}, f.intervalElements([]netip.Prefix{o.As}, nil))
+			b.addSet(&nftables.Set{Name: allowedCIDRSet(peer, i, "as", f), KeyType: f.keyType(), Interval: true},
+				f.intervalElements([]netip.Prefix{o.As}, nil))
 			b.addRule(chain, f.loadPortKey(), []expr.Any{lookup(allowedCIDRSet(peer, i, "ports", f)), accept()})
 			b.addRule(chain, []expr.Any{f.loadDestination(1), lookup(allowedCIDRSet(peer, i, "reach", f)), accept()})
 			b.addRule(c, f.match(), []expr.Any{
-				&expr.Ct{Key: expr.CtKeyDST, Register: 1}, lookup(allowedCIDRSet(peer, i, "as", f)), &expr.Verdict{Kind: expr.VerdictJump, Chain: chain.Name},
+				&expr.Ct{Key: expr.CtKeyDST, Register: 1}, lookup(allowedCIDRSet(peer, i, "as", f)),
+				&expr.Verdict{Kind: expr.VerdictJump, Chain: chain.Name},
 			})
 		}
 		b.countAndDrop(chain, refusedCounter(peer))
@@ -50,7 +52,9 @@ func updateAllowedCIDRSets(conn *nftables.Conn, peer int, p PacketPeer) error {
 			if err := replaceElements(conn, f.newPortSet(allowedCIDRSet(peer, i, "ports", f)), f.portElements(o.Ports)); err != nil {
 				return err
 			}
-			if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: allowedCIDRSet(peer, i, "reach", f), KeyType: f.keyType()}, f.addrElements(o.Reachable)); err != nil {
+			if err := replaceElements(conn,
+				&nftables.Set{Table: tunnelTable(), Name: allowedCIDRSet(peer, i, "reach", f), KeyType: f.keyType()},
+				f.addrElements(o.Reachable)); err != nil {
 				return err
 			}
 		}

@@ -51,7 +51,8 @@ func TestShortcuts(t *testing.T) {
 						if open := when == "a Service" && i != 0; open && got != want || !open && !strings.HasPrefix(got, "error") {
 							t.Errorf("%s: pod %d to pod %d at %s: got %s; the client's alias is %s", when, i, j, viaShortcut, got, want)
 						}
-						for _, closed := range []netip.AddrPort{netip.AddrPortFrom(viaShortcut, podPort+1), netip.AddrPortFrom(viaRegularAlias, podPort)} {
+						for _, closed := range []netip.AddrPort{netip.AddrPortFrom(viaShortcut, podPort+1),
+							netip.AddrPortFrom(viaRegularAlias, podPort)} {
 							if got := pod.call(probeRequest{"tcp", closed, 10, true}); !strings.HasPrefix(got, "error") {
 								t.Errorf("%s: pod %d reaches pod %d at %s: %s", when, i, j, closed, got)
 							}

@@ -162,11 +162,13 @@ func (s *tableSyncer) updatePodSets(conn *nftables.Conn, want Packets) error {
 			for _, set := range []struct {
 				name      string
 				old, want []netip.Addr
-			}{{reachableSet(i, f), old.Reachable, p.Reachable}, {twinSet(i, f), old.Twins, p.Twins}, {nonTenantSet(i, f), old.Strangers, p.Strangers}} {
+			}{{reachableSet(i, f), old.Reachable, p.Reachable}, {twinSet(i, f), old.Twins, p.Twins},
+				{nonTenantSet(i, f), old.Strangers, p.Strangers}} {
 				if slices.Equal(set.old, set.want) {
 					continue
 				}
-				if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: set.name, KeyType: f.keyType()}, f.addrElements(set.want)); err != nil {
+				if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: set.name, KeyType: f.keyType()},
+					f.addrElements(set.want)); err != nil {
 					return err
 				}
 			}
@@ -195,7 +197,8 @@ func updatePortSets(conn *nftables.Conn, peer int, ports []AllowedPort) error {
 		if err := replaceElements(conn, f.newPortSet(portSet(peer, f)), f.portElements(ports)); err != nil {
 			return err
 		}
-		if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: pingSet(peer, f), KeyType: f.keyType()}, f.addrElements(addressesOf(ports))); err != nil {
+		if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: pingSet(peer, f), KeyType: f.keyType()},
+			f.addrElements(addressesOf(ports))); err != nil {
 			return err
 		}
 	}

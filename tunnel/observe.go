@@ -140,7 +140,8 @@ func (c *Config) observeRules() error {
 			return fmt.Errorf("list rules: %w", err)
 		}
 		for _, r := range rules {
-			isCurrent, isLegacy := r.Priority >= priorityInbound && r.Priority <= priorityMain, r.Priority >= legacyPriorityMin && r.Priority <= legacyPriorityMax
+			isCurrent, isLegacy := r.Priority >= priorityInbound &&
+				r.Priority <= priorityMain, r.Priority >= legacyPriorityMin && r.Priority <= legacyPriorityMax
 			if r.Table >= tableInbound && r.Table <= tableSlot+MaxSlots && (isCurrent || isLegacy) {
 				c.Rules = append(c.Rules, Rule{Priority: r.Priority, IPv6: v6, Mark: r.Mark, From: r.IifName, Table: r.Table})
 			}

@@ -106,7 +106,8 @@ func (p *planner) planLinks() {
 		p.heldSlots = append(p.heldSlots, k)
 		name := DeviceName(k)
 		p.config.Links = append(p.config.Links, Link{Name: name, MTU: InnerMTU(p.underlayMTU, p.self.Addrs)})
-		p.config.Addresses = append(p.config.Addresses, Address{name, netip.PrefixFrom(SlotAddr(p.topo.ClusterID, k), 128)}, Address{name, placeholderAddr()})
+		p.config.Addresses = append(p.config.Addresses,
+			Address{name, netip.PrefixFrom(SlotAddr(p.topo.ClusterID, k), 128)}, Address{name, placeholderAddr()})
 		d := Device{Link: name, Slot: k, Key: slot.PrivateKey, Port: p.topo.Port + uint16(k)}
 		for _, peer := range p.topo.Peers {
 			if k < len(peer.Slots) {
@@ -120,7 +121,8 @@ func (p *planner) planLinks() {
 	}
 	local := p.self.Addrs[0]
 	p.config.Links = append(p.config.Links, Link{Name: underlayLink, VXLAN: true, MTU: p.vxlanMTU(), Local: local})
-	p.config.Addresses = append(p.config.Addresses, Address{underlayLink, netip.PrefixFrom(linkLocal(local), 64)}, Address{underlayLink, placeholderAddr()})
+	p.config.Addresses = append(p.config.Addresses, Address{underlayLink, netip.PrefixFrom(linkLocal(local), 64)},
+		Address{underlayLink, placeholderAddr()})
 	for _, n := range p.topo.Nodes {
 		outer, ok := p.vxlanEndpoint(n)
 		if !ok || n.Name == p.topo.Self {
@@ -192,7 +194,8 @@ func (p *planner) planPeerRoutes(peer Peer) {
 	for _, k := range p.heldSlots {
 		if k < len(peer.Slots) {
 			p.config.Routes = append(p.config.Routes, Route{
-				Table: tableMain, Dst: netip.PrefixFrom(SlotAddr(peer.ClusterID, k), 128), Link: DeviceName(k), Src: SlotAddr(p.topo.ClusterID, k), Metric: metricPrimary,
+				Table: tableMain, Dst: netip.PrefixFrom(SlotAddr(peer.ClusterID, k), 128), Link: DeviceName(k),
+				Src: SlotAddr(p.topo.ClusterID, k), Metric: metricPrimary,
 			})
 		}
 	}
@@ -332,7 +335,8 @@ func (p *planner) planRules() {
 		}
 		for k := range slots {
 			if slots > 1 {
-				p.config.Rules = append(p.config.Rules, Rule{Priority: prioritySlot + k, IPv6: v6, Mark: uint32(k+1) << markShift, Table: tableSlot + k})
+				p.config.Rules = append(p.config.Rules,
+					Rule{Priority: prioritySlot + k, IPv6: v6, Mark: uint32(k+1) << markShift, Table: tableSlot + k})
 			}
 		}
 	}
@@ -354,7 +358,8 @@ func (p *planner) planPackets() {
 	}
 	for _, peer := range p.topo.Peers {
 		pp := PacketPeer{
-			Name: peer.Name, Reachable: peer.Reachable, Ports: peer.Ports, Services: peer.Services, Twins: peer.Twins, Guarded: peer.Guarded, Strangers: peer.Strangers,
+			Name: peer.Name, Reachable: peer.Reachable, Ports: peer.Ports, Services: peer.Services, Twins: peer.Twins,
+			Guarded: peer.Guarded, Strangers: peer.Strangers,
 			Exchanges: peer.Exchanges, Offered: peer.Offered, Offers: peer.Offers, Shortcuts: peer.Shortcuts,
 			Slots: p.sharedSlotCount(peer), First: p.topo.ClusterID < peer.ClusterID,
 			SlotRange: netip.PrefixFrom(SlotAddr(peer.ClusterID, 0), 64).Masked(),

@@ -28,7 +28,8 @@ func (c Config) String() string {
 		}
 	}
 	p := c.Packets
-	fmt.Fprintf(&b, "nft: devices %s, underlay %q, own %s, self %s, api %s port %d\n", p.Devices, p.Underlay, p.Own, p.Self, p.API, p.APIPort)
+	fmt.Fprintf(&b, "nft: devices %s, underlay %q, own %s, self %s, api %s port %d\n", p.Devices, p.Underlay, p.Own,
+		p.Self, p.API, p.APIPort)
 	for _, q := range p.Peers {
 		fmt.Fprintf(&b, "nft: peer %s from %s and %s, may reach %s, sees the API at %s, %d slots, first %t\n",
 			q.Name, q.Remote, q.SlotRange, q.Reachable, q.API, q.Slots, q.First)
@@ -74,9 +75,10 @@ func baseTopology(self string) Topology {
 		},
 		Peers: []Peer{{
 			Name: "east", ClusterID: "bbbb", MTU: 1380,
-			Slots:     []PeerSlot{{PublicKey: wgtypes.Key{2}, Endpoint: netip.MustParseAddrPort("203.0.113.1:51820")}},
-			Remote:    []address.Alias{identityAlias("10.2.0.0/16"), alias("192.0.2.0/24", "100.64.2.0/24")},
-			Local:     []address.Alias{identityAlias("10.1.0.0/16"), alias("192.0.2.0/24", "100.64.1.0/24"), alias("10.96.0.1/32", "100.64.9.1/32")},
+			Slots:  []PeerSlot{{PublicKey: wgtypes.Key{2}, Endpoint: netip.MustParseAddrPort("203.0.113.1:51820")}},
+			Remote: []address.Alias{identityAlias("10.2.0.0/16"), alias("192.0.2.0/24", "100.64.2.0/24")},
+			Local: []address.Alias{identityAlias("10.1.0.0/16"), alias("192.0.2.0/24", "100.64.1.0/24"),
+				alias("10.96.0.1/32", "100.64.9.1/32")},
 			Reachable: addresses("10.1.3.7"),
 		}},
 	}
@@ -125,7 +127,8 @@ func vacantSlot(self string) Topology {
 
 func TestPlan(t *testing.T) {
 	for name, topology := range map[string]func(self string) Topology{
-		"disjoint": baseTopology, "equal": equalCIDRs, "two-slots": twoSlots, "dual": dualStack, "ipv6": onlyIPv6, "vacant-slot": vacantSlot,
+		"disjoint": baseTopology, "equal": equalCIDRs, "two-slots": twoSlots, "dual": dualStack, "ipv6": onlyIPv6,
+		"vacant-slot": vacantSlot,
 	} {
 		t.Run(name, func(t *testing.T) {
 			files := map[string]string{}
@@ -250,7 +253,8 @@ func simulateChanges(have Config, changes []Change) Config {
 		case Neighbor:
 			c.Neighbors = replaceOrDelete(c.Neighbors, item, change.Add, func(o Neighbor) bool { return o.Addr == item.Addr })
 		case Route:
-			c.Routes = replaceOrDelete(c.Routes, item, change.Add, func(o Route) bool { return o.Table == item.Table && o.Dst == item.Dst && o.Metric == item.Metric })
+			c.Routes = replaceOrDelete(c.Routes, item, change.Add,
+				func(o Route) bool { return o.Table == item.Table && o.Dst == item.Dst && o.Metric == item.Metric })
 		case Rule:
 			c.Rules = replaceOrDelete(c.Rules, item, change.Add, func(o Rule) bool { return o == item })
 		}

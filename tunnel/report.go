@@ -29,7 +29,8 @@ func (e *Engine) Report() report.Tunnel {
 	e.mu.Lock()
 	status, planned, devices := e.status, e.planned, e.devices
 	e.mu.Unlock()
-	r := report.Tunnel{Repairs: status.repairs, LastRoundUnix: status.startTime.Unix(), TookMicros: status.duration.Microseconds(), Peers: e.Peers()}
+	r := report.Tunnel{Repairs: status.repairs, LastRoundUnix: status.startTime.Unix(),
+		TookMicros: status.duration.Microseconds(), Peers: e.Peers()}
 	if status.err != nil {
 		r.LastError = status.err.Error()
 	}
@@ -63,8 +64,8 @@ func (e *Engine) Report() report.Tunnel {
 	return r
 }
 
-// ForwardDrops returns the forward chains of the host whose DROP policy applies to the tunnel's links. It lists all chains, which is
-// expensive in a cluster with many Services.
+// ForwardDrops returns the forward chains of the host whose DROP policy applies to the tunnel's links. It lists all
+// chains, which is expensive in a cluster with many Services.
 func (e *Engine) ForwardDrops() []report.ForwardDrop {
 	e.mu.Lock()
 	planned := e.planned

@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestRestartKeepsIdleConnections restarts the agent of every node under idle TCP connections. The server sends first afterwards.
+// TestRestartKeepsIdleConnections restarts the agent of every node under idle TCP connections. The server sends first
+// afterwards.
 func TestRestartKeepsIdleConnections(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct {
@@ -50,7 +51,8 @@ func TestRestartKeepsIdleConnections(t *testing.T) {
 	}
 }
 
-// TestRestartKeepsIdleShortcuts: while the agent of a peer's gateway restarts, the shortcut to that peer is routed through home.
+// TestRestartKeepsIdleShortcuts: while the agent of a peer's gateway restarts, the shortcut to that peer is routed
+// through home.
 func TestRestartKeepsIdleShortcuts(t *testing.T) {
 	t.Parallel()
 	w := newIdleNetwork(t, "10.1.0.0/16", "10.1.0.0/16", "10.1.0.0/16")
@@ -77,7 +79,8 @@ func TestRestartKeepsIdleShortcuts(t *testing.T) {
 	w.checkIdle()
 }
 
-// newIdleNetwork opens only the servers' port, so that a segment for a client needs the conntrack entry of its connection.
+// newIdleNetwork opens only the servers' port, so that a segment for a client needs the conntrack entry of its
+// connection.
 func newIdleNetwork(t *testing.T, podCIDRs ...string) *testNetwork {
 	t.Helper()
 	w := newTestNetwork(t, podCIDRs...)
@@ -141,7 +144,8 @@ func (p *process) idle(step string, to netip.Addr) {
 	}
 }
 
-// addHairpin lets the pods of the second cluster reach each other through the first, as for an exported Service, and connects two of them.
+// addHairpin lets the pods of the second cluster reach each other through the first, as for an exported Service, and
+// connects two of them.
 func addHairpin(w *testNetwork) {
 	home, peer := w.clusters[0], w.clusters[1]
 	atHome := home.topo.Peers[0].Remote[0].As

@@ -29,8 +29,10 @@ func manyPeersTopology(peers, slots, reachable int) Topology {
 		}
 		as := netip.PrefixFrom(netip.AddrFrom4([4]byte{11 + byte(i/64), byte(4 * i), 0, 0}), 16)
 		nodes := netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64 + byte(i/250), byte(i % 250), 0}), 24)
-		p.Remote = []address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"), As: as}, {Range: netip.MustParsePrefix("192.0.2.0/24"), As: nodes}}
-		p.Local = []address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"), As: netip.PrefixFrom(netip.AddrFrom4([4]byte{99, byte(i), 0, 0}), 16)}}
+		p.Remote = []address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"), As: as},
+			{Range: netip.MustParsePrefix("192.0.2.0/24"), As: nodes}}
+		p.Local = []address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"),
+			As: netip.PrefixFrom(netip.AddrFrom4([4]byte{99, byte(i), 0, 0}), 16)}}
 		p.Reachable = nil
 		for j := range reachable {
 			p.Reachable = append(p.Reachable, netip.AddrFrom4([4]byte{10, 1, byte(j / 200), byte(j%200 + 1)}))
@@ -76,8 +78,8 @@ func TestManyPeers(t *testing.T) {
 	}
 }
 
-// BenchmarkManyPeers measures a gateway with 250 peers: the time to apply the topology and to add one address, and the CPU time of a
-// reconciliation that finds nothing to do, with and without another program changing nftables.
+// BenchmarkManyPeers measures a gateway with 250 peers: the time to apply the topology and to add one address, and the
+// CPU time of a reconciliation that finds nothing to do, with and without another program changing nftables.
 func BenchmarkManyPeers(b *testing.B) {
 	for _, slots := range []int{1, 2} {
 		b.Run(fmt.Sprintf("slots=%d", slots), func(b *testing.B) {

@@ -63,7 +63,8 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 			if family == 1 {
 				target = mapAddr(b.podAddr6(j), b.cidrs()[1], aliasAll(b, a, b.cidrs()[1]))
 			}
-			if got := a.pods[i/4%2].call(probeRequest{"tcp", netip.AddrPortFrom(target, podPort), 10, false}); strings.HasPrefix(got, "error") {
+			if got := a.pods[i/4%2].call(probeRequest{"tcp", netip.AddrPortFrom(target, podPort), 10,
+				false}); strings.HasPrefix(got, "error") {
 				t.Errorf("%s does not answer: %s", target, got)
 			}
 		}
@@ -112,14 +113,16 @@ func TestAPI_TwoGateways(t *testing.T) {
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)
-	b.topo.API = API{Service: netip.MustParseAddrPort("10.96.0.1:443"), Endpoints: []netip.AddrPort{netip.AddrPortFrom(b.nodeAddr(1), podPort)}}
+	b.topo.API = API{Service: netip.MustParseAddrPort("10.96.0.1:443"),
+		Endpoints: []netip.AddrPort{netip.AddrPortFrom(b.nodeAddr(1), podPort)}}
 	for _, c := range w.clusters {
 		for j, n := range c.nodes {
 			n.setTopology(c.nodeTopology(j))
 		}
 	}
 	for i := range 32 {
-		if got := a.pods[i%2].call(probeRequest{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 10, false}); strings.HasPrefix(got, "error") {
+		if got := a.pods[i%2].call(probeRequest{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 10,
+			false}); strings.HasPrefix(got, "error") {
 			t.Fatalf("connection %d: %s", i, got)
 		}
 	}

@@ -31,7 +31,8 @@ func TestTransit(t *testing.T) {
 			home.topo.Peers[toA].Local = append(home.topo.Peers[toA].Local, transit)
 			const tcp = 6
 			for j := range c.pods {
-				home.topo.Peers[toA].Doors = append(home.topo.Peers[toA].Doors, AllowedPort{mapAddr(c.podAddr(j), c.podCIDR, atHome), tcp, podPort})
+				home.topo.Peers[toA].Doors = append(home.topo.Peers[toA].Doors,
+					AllowedPort{mapAddr(c.podAddr(j), c.podCIDR, atHome), tcp, podPort})
 			}
 			for _, cluster := range w.clusters {
 				for j, n := range cluster.nodes {
@@ -48,7 +49,8 @@ func TestTransit(t *testing.T) {
 					if got := pod.call(probeRequest{"tcp", netip.AddrPortFrom(to, podPort), 3000, false}); !slices.Contains(nodes, got) {
 						t.Errorf("pod %d to pod %d at %s: got source %s, want one of %v", i, j, to, got, nodes)
 					}
-					for _, closed := range []probeRequest{{"tcp", netip.AddrPortFrom(to, podPort+1), 10, true}, {"udp", netip.AddrPortFrom(to, podPort), 10, true}} {
+					for _, closed := range []probeRequest{{"tcp", netip.AddrPortFrom(to, podPort+1), 10, true},
+						{"udp", netip.AddrPortFrom(to, podPort), 10, true}} {
 						if got := pod.call(closed); !strings.HasPrefix(got, "error") {
 							t.Errorf("pod %d reaches pod %d on closed port %d over %s: %s", i, j, closed.To.Port(), closed.Proto, got)
 						}

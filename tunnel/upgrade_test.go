@@ -31,7 +31,8 @@ func TestUpgradeReplacesLinks(t *testing.T) {
 			w := newLegacyNetwork(t, row.slots)
 			w.checkStreams("before the upgrade")
 			for _, c := range w.clusters {
-				// As with several API servers: a connection that loses its conntrack entry goes to another one, which resets it.
+				// As with several API servers: a connection that loses its conntrack entry goes to another one, which
+				// resets it.
 				c.topo.API.Endpoints = []netip.AddrPort{netip.AddrPortFrom(c.nodeAddr(0), podPort)}
 				for _, j := range row.order {
 					w.upgradeNode(c, j, row.killed)
@@ -88,7 +89,8 @@ func (p *process) leakedPackets() uint64 {
 	return counters[0].(*nftables.CounterObj).Packets
 }
 
-// newLegacyNetwork returns two clusters that agents of an earlier release have joined. The second has an API server on node 1.
+// newLegacyNetwork returns two clusters that agents of an earlier release have joined. The second has an API server on
+// node 1.
 func newLegacyNetwork(t *testing.T, slots int) *testNetwork {
 	t.Helper()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
@@ -97,7 +99,8 @@ func newLegacyNetwork(t *testing.T, slots int) *testNetwork {
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)
-	b.topo.API = API{Service: netip.MustParseAddrPort("10.96.0.1:443"), Endpoints: []netip.AddrPort{netip.AddrPortFrom(b.nodeAddr(1), podPort)}}
+	b.topo.API = API{Service: netip.MustParseAddrPort("10.96.0.1:443"),
+		Endpoints: []netip.AddrPort{netip.AddrPortFrom(b.nodeAddr(1), podPort)}}
 	for _, c := range w.clusters {
 		c.topo.Answer = []netip.Addr{netip.MustParseAddr("169.254.83.53"), netip.MustParseAddr("fd53::53")}
 		for j, n := range c.nodes {
@@ -129,7 +132,8 @@ func (w *testNetwork) upgradeNode(c *cluster, j int, killed bool) {
 	n.expectNoLegacyNames()
 }
 
-// probeIsolation sends packets from the node's pod to the peer, for countLeaks, and checks that the peer cannot reach the node itself.
+// probeIsolation sends packets from the node's pod to the peer, for countLeaks, and checks that the peer cannot reach
+// the node itself.
 func (w *testNetwork) probeIsolation(c *cluster, j int) {
 	w.t.Helper()
 	peer := w.clusters[1-c.index]

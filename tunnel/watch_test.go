@@ -16,7 +16,8 @@ func TestLinkMTUs(t *testing.T) {
 		head := nl.NewIfInfomsg(unix.AF_UNSPEC)
 		head.Index = link
 		return syscall.NetlinkMessage{
-			Header: syscall.NlMsghdr{Type: kind}, Data: append(head.Serialize(), nl.NewRtAttr(unix.IFLA_MTU, nl.Uint32Attr(mtu)).Serialize()...),
+			Header: syscall.NlMsghdr{Type: kind},
+			Data:   append(head.Serialize(), nl.NewRtAttr(unix.IFLA_MTU, nl.Uint32Attr(mtu)).Serialize()...),
 		}
 	}
 	known := linkMTUs{2: 9000}

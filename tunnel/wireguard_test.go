@@ -34,8 +34,10 @@ func TestPeerChanges_Endpoint(t *testing.T) {
 			for _, endpoint := range row.configured {
 				endpoints[key] = endpoints[key].update(endpoint)
 			}
-			have := wgtypes.Peer{PublicKey: key, Endpoint: net.UDPAddrFromAddrPort(netip.MustParseAddrPort(row.current)), PersistentKeepaliveInterval: keepaliveInterval}
-			changes := peerChanges([]wgtypes.Peer{have}, []DevicePeer{{Key: key, Endpoint: row.configured[len(row.configured)-1]}}, endpoints)
+			have := wgtypes.Peer{PublicKey: key, Endpoint: net.UDPAddrFromAddrPort(netip.MustParseAddrPort(row.current)),
+				PersistentKeepaliveInterval: keepaliveInterval}
+			changes := peerChanges([]wgtypes.Peer{have},
+				[]DevicePeer{{Key: key, Endpoint: row.configured[len(row.configured)-1]}}, endpoints)
 			if again := len(changes) == 1 && changes[0].Endpoint != nil; again != row.want || len(changes) > 1 {
 				t.Errorf("configured %v, current %s: unexpected changes %+v", row.configured, row.current, changes)
 			}
@@ -50,10 +52,13 @@ func TestHasHandshakeSince(t *testing.T) {
 		have []wgtypes.Peer
 		want bool
 	}{
-		"no session yet":                  {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1}}}},
-		"session with the failed gateway": {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1}, LastHandshakeTime: failedAt.Add(-time.Second)}}},
-		"session with a new gateway":      {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1}, LastHandshakeTime: failedAt.Add(time.Second)}}, want: true},
-		"session with another peer":       {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1}}, {PublicKey: wgtypes.Key{2}, LastHandshakeTime: failedAt.Add(time.Second)}}},
+		"no session yet": {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1}}}},
+		"session with the failed gateway": {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1},
+			LastHandshakeTime: failedAt.Add(-time.Second)}}},
+		"session with a new gateway": {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1},
+			LastHandshakeTime: failedAt.Add(time.Second)}}, want: true},
+		"session with another peer": {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1}},
+			{PublicKey: wgtypes.Key{2}, LastHandshakeTime: failedAt.Add(time.Second)}}},
 	} {
 		if got := hasHandshakeSince(row.have, wgtypes.Key{1}, failedAt); got != row.want {
 			t.Errorf("%s: got %t, want %t", name, got, row.want)
@@ -77,7 +82,8 @@ func TestRenewalEndpoint(t *testing.T) {
 			if row.configured != "" {
 				p.Endpoint = netip.MustParseAddrPort(row.configured)
 			}
-			have := []wgtypes.Peer{{PublicKey: wgtypes.Key{2}, Endpoint: net.UDPAddrFromAddrPort(netip.MustParseAddrPort("192.0.2.9:1"))}, {PublicKey: wgtypes.Key{1}}}
+			have := []wgtypes.Peer{{PublicKey: wgtypes.Key{2},
+				Endpoint: net.UDPAddrFromAddrPort(netip.MustParseAddrPort("192.0.2.9:1"))}, {PublicKey: wgtypes.Key{1}}}
 			if row.seen != "" {
 				have[1].Endpoint = net.UDPAddrFromAddrPort(netip.MustParseAddrPort(row.seen))
 			}

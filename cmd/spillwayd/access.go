@@ -24,8 +24,9 @@ const (
 )
 
 func addAccessFlag(f *pflag.FlagSet, access *string, paths string) {
-	f.StringVar(access, "http-access", accessEverybody, "who may read "+paths+" from another host or pod: "+accessEverybody+", or "+accessAuthorized+
-		" for HTTPS clients whose bearer token has permission to get that non-resource URL")
+	f.StringVar(access, "http-access", accessEverybody,
+		"who may read "+paths+" from another host or pod: "+accessEverybody+", or "+accessAuthorized+
+			" for HTTPS clients whose bearer token has permission to get that non-resource URL")
 }
 
 // newGuard returns a Guard that authorizes callers against the cluster of config, or nil if access is unrestricted.

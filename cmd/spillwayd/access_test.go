@@ -48,7 +48,8 @@ func TestHealth_Access(t *testing.T) {
 			go func() {
 				done <- newHealthServer(candidate, nil, guard, zap.NewNop()).Run(ctx, remoteListener{listener})
 			}()
-			client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+			client := http.Client{Timeout: 10 * time.Second,
+				Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 			for path, want := range map[string]int{
 				"/metrics": metricsStatus, "/healthz": http.StatusOK, "/readyz": http.StatusOK, leader.Path: http.StatusConflict,
 			} {

@@ -39,10 +39,12 @@ func (o *healthOptions) addFlags(f *pflag.FlagSet) {
 		drain = inClusterDrainPeriod
 	}
 	f.StringVar(&o.address, "http-address", "",
-		"serve /healthz, /readyz and /metrics on this address; in a cluster, replicas also watch each other on this port (default: "+inClusterHTTPAddress+" in a cluster; otherwise off)")
+		"serve /healthz, /readyz and /metrics on this address; in a cluster, replicas also watch each other on this port (default: "+
+			inClusterHTTPAddress+" in a cluster; otherwise off)")
 	addAccessFlag(f, &o.access, "/metrics")
 	f.DurationVar(&o.drain, "drain", drain,
-		"how long to keep serving the API server after SIGTERM and after releasing leadership, until no more requests are routed here (default: "+inClusterDrainPeriod.String()+" in a cluster; otherwise 0)")
+		"how long to keep serving the API server after SIGTERM and after releasing leadership, until no more requests are routed here (default: "+
+			inClusterDrainPeriod.String()+" in a cluster; otherwise 0)")
 }
 
 // listen opens the listener early, so that a port conflict fails the start. It returns nil if there is no address.

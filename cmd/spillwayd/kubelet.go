@@ -91,7 +91,8 @@ func (o *kubeletOptions) start(ctx context.Context, client kubernetes.Interface,
 		return nil, err
 	}
 	certificate, err := kubelet.NewCertificate(kubelet.CertificateConfig{
-		CertFile: o.certFile, KeyFile: o.keyFile, Client: client, Name: "spillway", Address: addr, Approve: o.approve, Signer: o.signer, Log: log,
+		CertFile: o.certFile, KeyFile: o.keyFile, Client: client, Name: "spillway", Address: addr, Approve: o.approve,
+		Signer: o.signer, Log: log,
 	})
 	if err != nil {
 		return nil, err

@@ -14,11 +14,12 @@ func TestKubeletOptions(t *testing.T) {
 		args []string
 		want string // the address, or part of the error
 	}{
-		"no flags":                         {nil, "invalid IP"},
-		"an address":                       {[]string{"--kubelet-address=192.0.2.7"}, "192.0.2.7"},
-		"IPv6":                             {[]string{"--kubelet-address=2001:db8::7", "--kubelet-approve=false"}, "2001:db8::7"},
-		"IPv4 in IPv6":                     {[]string{"--kubelet-address=::ffff:192.0.2.7"}, "192.0.2.7"},
-		"a certificate":                    {[]string{"--kubelet-address=192.0.2.7", "--kubelet-cert-file=a", "--kubelet-key-file=b"}, "192.0.2.7"},
+		"no flags":     {nil, "invalid IP"},
+		"an address":   {[]string{"--kubelet-address=192.0.2.7"}, "192.0.2.7"},
+		"IPv6":         {[]string{"--kubelet-address=2001:db8::7", "--kubelet-approve=false"}, "2001:db8::7"},
+		"IPv4 in IPv6": {[]string{"--kubelet-address=::ffff:192.0.2.7"}, "192.0.2.7"},
+		"a certificate": {[]string{"--kubelet-address=192.0.2.7", "--kubelet-cert-file=a",
+			"--kubelet-key-file=b"}, "192.0.2.7"},
 		"a name":                           {[]string{"--kubelet-address=localhost"}, "use an IP address"},
 		"a port with the address":          {[]string{"--kubelet-address=192.0.2.7:10250"}, "use an IP address"},
 		"the unspecified address":          {[]string{"--kubelet-address=0.0.0.0"}, "the unicast address"},

@@ -39,12 +39,18 @@ func logsCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return runLogs(cmd.Context(), o) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.store.URL, "url", "", "ingestion URL of the log store; the path defaults to that of the format: /v1/logs or /loki/api/v1/push")
-	f.StringVar(&o.store.Format, "format", logs.OTLP, "format of the log store: "+logs.OTLP+", OpenTelemetry's protocol over HTTP in protobuf; or "+logs.Loki+", Loki's push API with the labels that Promtail sets")
-	f.StringVar(&o.store.HeadersDir, "headers-dir", "", "directory with one file per HTTP header to send, named after the header, for example Authorization; reloaded for each request (default: none)")
-	f.StringVar(&o.store.CAFile, "ca-file", "", "PEM file with CAs for the log store's certificate, in addition to the system's (default: none)")
+	f.StringVar(&o.store.URL, "url", "",
+		"ingestion URL of the log store; the path defaults to that of the format: /v1/logs or /loki/api/v1/push")
+	f.StringVar(&o.store.Format, "format", logs.OTLP,
+		"format of the log store: "+logs.OTLP+", OpenTelemetry's protocol over HTTP in protobuf; or "+logs.Loki+
+			", Loki's push API with the labels that Promtail sets")
+	f.StringVar(&o.store.HeadersDir, "headers-dir", "",
+		"directory with one file per HTTP header to send, named after the header, for example Authorization; reloaded for each request (default: none)")
+	f.StringVar(&o.store.CAFile, "ca-file", "",
+		"PEM file with CAs for the log store's certificate, in addition to the system's (default: none)")
 	o.client.addFlags(f)
-	f.StringVar(&o.health.address, "http-address", "", "serve /healthz, /readyz and /metrics on this address (default: "+inClusterHTTPAddress+" in a cluster; otherwise off)")
+	f.StringVar(&o.health.address, "http-address", "",
+		"serve /healthz, /readyz and /metrics on this address (default: "+inClusterHTTPAddress+" in a cluster; otherwise off)")
 	addAccessFlag(f, &o.health.access, "/metrics")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
 	if err := cmd.MarkFlagRequired("url"); err != nil {
@@ -91,7 +97,8 @@ func runLogs(ctx context.Context, o logsOptions) error {
 			}
 		})
 	}
-	err = logs.New(logs.Config{Client: client, Nodes: virtualNodeSelector, Store: store, Namespace: v1alpha1.SystemNamespace, Log: log}).Run(ctx)
+	err = logs.New(logs.Config{Client: client, Nodes: virtualNodeSelector, Store: store,
+		Namespace: v1alpha1.SystemNamespace, Log: log}).Run(ctx)
 	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, context.Canceled) {
 		return cause
 	}

@@ -39,7 +39,8 @@ func run() int {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(controllerCommand(), nodeCommand(), logsCommand(), netbenchCommand(), preDeleteCommand(), versionCommand(), clidoc.Command())
+	root.AddCommand(controllerCommand(), nodeCommand(), logsCommand(), netbenchCommand(), preDeleteCommand(),
+		versionCommand(), clidoc.Command())
 	if err := root.ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "spillwayd: "+err.Error())
 		return 1

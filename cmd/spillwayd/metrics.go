@@ -11,7 +11,8 @@ import (
 )
 
 var leaderGauge = metrics.NewGauge(metrics.Spec{
-	Name: "spillway_leader", Help: "1 while this replica is the leader, 0 after it has lost leadership; absent until it first becomes the leader.", In: metrics.Controller,
+	Name: "spillway_leader", Help: "1 while this replica is the leader, 0 after it has lost leadership; absent until it first becomes the leader.",
+	In: metrics.Controller,
 })
 
 // markLeader sets the leader gauge until the returned function is called.

@@ -56,11 +56,13 @@ func renderPage(families []metrics.Family) []byte {
 
 The controller serves ` + "`/metrics`" + ` on port 9641 of its pods, the node agent on port 9640 of its node, and the log collector
 on port 9641 of its pod. Values are in base units, which are part of the name. Histograms are both classic and native. No label contains a pod name, so cardinality is bounded by the number of peers, kinds and
-actions. All programs also export the metrics of the Go runtime (` + "`go_*`" + `) and of the process (` + "`process_*`" + `: memory, CPU, open files).
+actions. All programs also export the metrics of the Go runtime (` + "`go_*`" + `) and of the process (` + "`process_*`" +
+		`: memory, CPU, open files).
 
 A peer's series are removed with its Peering. Kubelet API requests and container streams do not count as API server requests.
 
-The chart has a dashboard and alerts for these metrics (` + "`metrics.dashboard`, `metrics.prometheusRule`" + `), and objects that make Prometheus scrape them
+The chart has a dashboard and alerts for these metrics (` + "`metrics.dashboard`, `metrics.prometheusRule`" +
+		`), and objects that make Prometheus scrape them
 (` + "`metrics.serviceMonitor`, `metrics.podMonitor`" + `).
 `)
 	for _, section := range []struct {
@@ -76,7 +78,8 @@ The chart has a dashboard and alerts for these metrics (` + "`metrics.dashboard`
 			for _, l := range f.Labels {
 				labels = append(labels, "`"+l+"`")
 			}
-			fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.Name, f.Type, f.Unit(), strings.Join(labels, ", "), strings.ReplaceAll(f.Help, "|", "\\|"))
+			fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.Name, f.Type, f.Unit(), strings.Join(labels, ", "),
+				strings.ReplaceAll(f.Help, "|", "\\|"))
 		}
 	}
 	b.WriteString(tracesSection)
@@ -87,7 +90,8 @@ The chart has a dashboard and alerts for these metrics (` + "`metrics.dashboard`
 const tracesSection = `
 ## Traces
 
-With ` + "`tracing.endpoint`" + ` (the flag ` + "`--otlp-endpoint`" + `) the controller sends a trace for each pod that it samples (` + "`tracing.sampleRatio`" + `) to an
+With ` + "`tracing.endpoint`" + ` (the flag ` + "`--otlp-endpoint`" +
+	`) the controller sends a trace for each pod that it samples (` + "`tracing.sampleRatio`" + `) to an
 OpenTelemetry collector, over gRPC or HTTP. It is off by default, and then costs nothing. The trace ID is the pod's UID without dashes. The root span,
 ` + "`offload pod`" + `, lasts from the binding to the virtual node until the status at home is Ready, and has these child spans:
 
@@ -192,7 +196,8 @@ func TestMetrics_ChartQueries(t *testing.T) {
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
 			alerts["alert "+r.Alert] = r.Expr
-			if _, section, _ := strings.Cut(r.Annotations["runbook_url"], "docs/operations.md#"); "spillway"+section != strings.ToLower(r.Alert) {
+			if _, section, _ := strings.Cut(r.Annotations["runbook_url"], "docs/operations.md#"); "spillway"+
+				section != strings.ToLower(r.Alert) {
 				t.Errorf("alert %s points at section %q of docs/operations.md, want the one of its name", r.Alert, section)
 			}
 			for _, key := range []string{"summary", "description", "runbook_url"} {

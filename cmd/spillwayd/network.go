@@ -26,14 +26,22 @@ type networkOptions struct {
 }
 
 func (o *networkOptions) addFlags(f *pflag.FlagSet) {
-	f.IntVar(&o.gateways, "gateways", 1, "number of active gateways among the nodes labelled spillway.dev/gateway, 1 to 8, or 0 for all; the others stand by. One is enough until it is the bottleneck")
-	f.StringSliceVar(&o.podCIDRs, "pod-ranges", nil, "this cluster's pod CIDRs, for example 10.244.0.0/16 (default: discovered from the podCIDRs of nodes)")
-	f.StringSliceVar(&o.serviceCIDRs, "service-ranges", nil, "this cluster's Service CIDRs, which are never used as aliases (default: discovered from its ServiceCIDRs)")
-	f.StringSliceVar(&o.aliasPools, "alias-pools", nil, "IPv4 CIDRs from which aliases are allocated for overlapping CIDRs of peers (default: 100.64.0.0/10, then 240.0.0.0/4)")
-	f.StringSliceVar(&o.reserved, "reserved-ranges", nil, "CIDRs of surrounding networks that are never used for peers, for example 10.0.0.0/8; those to which nodes have routes are discovered automatically")
-	f.Uint16Var(&o.port, "tunnel-port", v1alpha1.TunnelPort, "port of gateway slot 0 to advertise to peers; must match --port of spillwayd node")
-	f.BoolVar(&o.dns, "dns", true, "advertise to tenants with a tunnel that the nodes resolve the DNS names of their home clusters; must match --dns of spillwayd node")
-	f.StringSliceVar(&o.dnsUpstream, "dns-upstream", nil, "addresses of this cluster's DNS servers, for example 10.96.0.10; passed on to the agents (default: the nameservers of this pod; outside a cluster, the Service in kube-system with the label k8s-app=kube-dns)")
+	f.IntVar(&o.gateways, "gateways", 1,
+		"number of active gateways among the nodes labelled spillway.dev/gateway, 1 to 8, or 0 for all; the others stand by. One is enough until it is the bottleneck")
+	f.StringSliceVar(&o.podCIDRs, "pod-ranges", nil,
+		"this cluster's pod CIDRs, for example 10.244.0.0/16 (default: discovered from the podCIDRs of nodes)")
+	f.StringSliceVar(&o.serviceCIDRs, "service-ranges", nil,
+		"this cluster's Service CIDRs, which are never used as aliases (default: discovered from its ServiceCIDRs)")
+	f.StringSliceVar(&o.aliasPools, "alias-pools", nil,
+		"IPv4 CIDRs from which aliases are allocated for overlapping CIDRs of peers (default: 100.64.0.0/10, then 240.0.0.0/4)")
+	f.StringSliceVar(&o.reserved, "reserved-ranges", nil,
+		"CIDRs of surrounding networks that are never used for peers, for example 10.0.0.0/8; those to which nodes have routes are discovered automatically")
+	f.Uint16Var(&o.port, "tunnel-port", v1alpha1.TunnelPort,
+		"port of gateway slot 0 to advertise to peers; must match --port of spillwayd node")
+	f.BoolVar(&o.dns, "dns", true,
+		"advertise to tenants with a tunnel that the nodes resolve the DNS names of their home clusters; must match --dns of spillwayd node")
+	f.StringSliceVar(&o.dnsUpstream, "dns-upstream", nil,
+		"addresses of this cluster's DNS servers, for example 10.96.0.10; passed on to the agents (default: the nameservers of this pod; outside a cluster, the Service in kube-system with the label k8s-app=kube-dns)")
 	f.StringVar(&o.clusterDomain, "cluster-domain", defaultClusterDomain, "DNS domain of this cluster, as configured in its kubelets")
 }
 
@@ -46,7 +54,8 @@ func (o *networkOptions) parse() (network.Config, error) {
 		name   string
 		values []string
 		to     *[]netip.Prefix
-	}{{"pod-ranges", o.podCIDRs, &c.PodRanges}, {"service-ranges", o.serviceCIDRs, &c.ServiceRanges}, {"alias-pools", o.aliasPools, &c.AliasPools}, {"reserved-ranges", o.reserved, &c.Reserved}} {
+	}{{"pod-ranges", o.podCIDRs, &c.PodRanges}, {"service-ranges", o.serviceCIDRs, &c.ServiceRanges},
+		{"alias-pools", o.aliasPools, &c.AliasPools}, {"reserved-ranges", o.reserved, &c.Reserved}} {
 		for _, value := range flag.values {
 			p, err := netip.ParsePrefix(value)
 			if err != nil {
@@ -63,7 +72,8 @@ func (o *networkOptions) parse() (network.Config, error) {
 		if err != nil {
 			return c, err
 		}
-		c.DNS = network.DNSConfig{Nameservers: []netip.Addr{names.Address4(), names.Address6()}, Domain: o.clusterDomain, Upstream: upstream}
+		c.DNS = network.DNSConfig{Nameservers: []netip.Addr{names.Address4(), names.Address6()}, Domain: o.clusterDomain,
+			Upstream: upstream}
 		if err := validateClusterDomain(o.clusterDomain); err != nil {
 			return c, err
 		}

@@ -13,8 +13,9 @@ func TestNetworkOptions(t *testing.T) {
 		options networkOptions
 		want    string // part of the error; empty: none
 	}{
-		"defaults":                     {networkOptions{gateways: 1}, ""},
-		"all":                          {networkOptions{podCIDRs: []string{"10.244.0.0/16", "fd00:1::/48"}, serviceCIDRs: []string{"10.96.0.0/12"}, aliasPools: []string{"240.0.0.0/8"}}, ""},
+		"defaults": {networkOptions{gateways: 1}, ""},
+		"all": {networkOptions{podCIDRs: []string{"10.244.0.0/16", "fd00:1::/48"},
+			serviceCIDRs: []string{"10.96.0.0/12"}, aliasPools: []string{"240.0.0.0/8"}}, ""},
 		"too many gateways":            {networkOptions{gateways: 9}, "--gateways 9"},
 		"an address instead of a CIDR": {networkOptions{podCIDRs: []string{"10.244.0.0"}}, "--pod-ranges"},
 		"the default route":            {networkOptions{podCIDRs: []string{"0.0.0.0/0"}}, "the default route"},

@@ -64,17 +64,24 @@ func nodeCommand() *cobra.Command {
 	o.client.addFlags(f)
 	f.StringVar(&o.node, "node-name", host, "name of the Node object (default: $NODE_NAME, or the hostname)")
 	f.StringVar(&o.address, "node-address", "", "address at which other nodes reach this one (default: the Node's first internal address)")
-	f.StringVar(&o.stateFile, "state-file", defaultStateFile, "file that caches the cluster's state, for starting while the API server is unavailable; readable by root only")
-	f.StringVar(&o.sysctls, "sysctl-dir", tunnel.Sysctls, "writable directory of the kernel's network sysctls; in an unprivileged container, the mount path of the host's "+tunnel.Sysctls)
-	f.Uint16Var(&o.port, "port", v1alpha1.TunnelPort, "UDP port of gateway slot 0, and its TCP port for TLS; slot N uses this port plus N; must be the same on all nodes")
+	f.StringVar(&o.stateFile, "state-file", defaultStateFile,
+		"file that caches the cluster's state, for starting while the API server is unavailable; readable by root only")
+	f.StringVar(&o.sysctls, "sysctl-dir", tunnel.Sysctls,
+		"writable directory of the kernel's network sysctls; in an unprivileged container, the mount path of the host's "+tunnel.Sysctls)
+	f.Uint16Var(&o.port, "port", v1alpha1.TunnelPort,
+		"UDP port of gateway slot 0, and its TCP port for TLS; slot N uses this port plus N; must be the same on all nodes")
 	f.Uint16Var(&o.gossipPort, "gossip-port", 7947, "UDP and TCP port of the agents' membership protocol; must be the same on all nodes")
-	f.Uint16Var(&o.httpPort, "http-port", defaultHTTPPort, "TCP port of /metrics, /report, /healthz and /readyz; spillway doctor reads 9640")
+	f.Uint16Var(&o.httpPort, "http-port", defaultHTTPPort,
+		"TCP port of /metrics, /report, /healthz and /readyz; spillway doctor reads 9640")
 	addAccessFlag(f, &o.access, "/metrics and /report")
 	f.BoolVar(&o.userspace, "userspace", false, "use userspace WireGuard even if the kernel supports WireGuard")
-	f.BoolVar(&o.dns, "dns", true, "serve DNS on a link-local address of this node, for tenants' pods whose namespaces have different names here than at home; must match --dns of the controller")
-	f.StringSliceVar(&o.dnsUpstream, "dns-upstream", nil, "addresses of this cluster's DNS servers, for example 10.96.0.10 (default: those that the controller reports)")
+	f.BoolVar(&o.dns, "dns", true,
+		"serve DNS on a link-local address of this node, for tenants' pods whose namespaces have different names here than at home; must match --dns of the controller")
+	f.StringSliceVar(&o.dnsUpstream, "dns-upstream", nil,
+		"addresses of this cluster's DNS servers, for example 10.96.0.10 (default: those that the controller reports)")
 	f.StringVar(&o.clusterDomain, "cluster-domain", defaultClusterDomain, "DNS domain of this cluster, as configured in its kubelets")
-	f.StringVar(&o.debugAddress, "debug-address", "", "serve profiles (/debug/pprof) on this address, for example 127.0.0.1:6060 (default: off)")
+	f.StringVar(&o.debugAddress, "debug-address", "",
+		"serve profiles (/debug/pprof) on this address, for example 127.0.0.1:6060 (default: off)")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
 	cmd.AddCommand(cleanCommand())
 	return cmd

@@ -14,10 +14,12 @@ func TestListenOnePort_InvalidFlags(t *testing.T) {
 		inCluster bool
 		want      string
 	}{
-		"off":                    {controllerOptions{}, true, ""},
-		"with a webhook address": {controllerOptions{onePort: 10250, webhook: webhookOptions{address: ":9443"}}, true, "remove --webhook-address"},
-		"with a webhook URL":     {controllerOptions{onePort: 10250, webhook: webhookOptions{url: "https://192.0.2.7"}}, true, "remove --webhook-address"},
-		"outside a cluster":      {controllerOptions{onePort: 10250}, false, "run this in a cluster"},
+		"off": {controllerOptions{}, true, ""},
+		"with a webhook address": {controllerOptions{onePort: 10250, webhook: webhookOptions{address: ":9443"}}, true,
+			"remove --webhook-address"},
+		"with a webhook URL": {controllerOptions{onePort: 10250, webhook: webhookOptions{url: "https://192.0.2.7"}},
+			true, "remove --webhook-address"},
+		"outside a cluster": {controllerOptions{onePort: 10250}, false, "run this in a cluster"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("KUBERNETES_SERVICE_HOST", map[bool]string{true: "10.96.0.1"}[row.inCluster])

@@ -11,7 +11,8 @@ import (
 )
 
 // newPlacer creates the controllers that place the pods of OffloadPolicies and Migrations.
-func newPlacer(cfg peering.Config, controller *peering.Controller, nodes *provider.Nodes, events record.EventRecorder, hasWebhook bool) (*placer.Placer, error) {
+func newPlacer(cfg peering.Config, controller *peering.Controller, nodes *provider.Nodes, events record.EventRecorder,
+	hasWebhook bool) (*placer.Placer, error) {
 	noWebhookMessage := ""
 	if !hasWebhook {
 		noWebhookMessage = "spillwayd serves no admission webhook, so the workload's new pods would not be steered: set --webhook-address"

@@ -21,7 +21,8 @@ type readyOptions struct{ address string }
 
 func (o *readyOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.address, "services-address", "",
-		"serve unauthenticated health checks for global load balancers on this address, for example :9642; they report whether an exported Service with a public DNS name has ready endpoints in this cluster: GET "+ready.Path+"NAMESPACE/NAME (default: off)")
+		"serve unauthenticated health checks for global load balancers on this address, for example :9642; they report whether an exported Service with a public DNS name has ready endpoints in this cluster: GET "+
+			ready.Path+"NAMESPACE/NAME (default: off)")
 }
 
 // start serves the health checks until ctx is done, in goroutines of servers. Every replica does, because a load

@@ -25,7 +25,8 @@ type tracingOptions struct {
 func (o *tracingOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.endpoint, "otlp-endpoint", "",
 		"send traces of pods, from their binding until they are Ready at home, to this OpenTelemetry collector: host:port or a URL (default: no tracing)")
-	f.StringVar(&o.protocol, "otlp-protocol", tracing.GRPC, "protocol of the collector: grpc (usually port 4317) or http/protobuf (port 4318)")
+	f.StringVar(&o.protocol, "otlp-protocol", tracing.GRPC,
+		"protocol of the collector: grpc (usually port 4317) or http/protobuf (port 4318)")
 	f.BoolVar(&o.insecure, "otlp-insecure", false, "connect to the collector without TLS; for a collector in the same pod or cluster")
 	f.Float64Var(&o.ratio, "otlp-sample-ratio", 0.1, "fraction of pods to trace, from 0 to 1; each pod produces about ten spans")
 }

@@ -35,10 +35,12 @@ func (o *usageOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.address, "usage-address", "",
 		"as a provider, serve the resource usage of tenants' pods on this IP or IP:PORT, for example $(POD_IP); PORT defaults to 9444, and 0 picks a free one (default: off, so a tenant's kubectl top does not show its pods in this cluster)")
 	f.StringVar(&o.pod, "usage-pod", os.Getenv("POD_NAME"),
-		"name of the pod in "+v1alpha1.SystemNamespace+" that runs this process and has the IP of usage-address; the API server proxies tenants' requests only to pods (default: $POD_NAME)")
+		"name of the pod in "+v1alpha1.SystemNamespace+
+			" that runs this process and has the IP of usage-address; the API server proxies tenants' requests only to pods (default: $POD_NAME)")
 	f.DurationVar(&o.interval, "usage-interval", 10*time.Second,
 		"minimum interval between kubelet scrapes, and maximum age of cached metrics; kubelets are scraped only on a tenant's request, and refresh their own metrics about every 10 s")
-	f.BoolVar(&o.insecure, "usage-kubelet-insecure-tls", false, "do not verify the kubelets' certificates; for clusters whose CA does not sign them")
+	f.BoolVar(&o.insecure, "usage-kubelet-insecure-tls", false,
+		"do not verify the kubelets' certificates; for clusters whose CA does not sign them")
 }
 
 // parse validates the flags and returns the listen address. The zero address disables the server.

@@ -27,14 +27,16 @@ type webhookOptions struct {
 
 func (o *webhookOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.address, "webhook-address", "",
-		"serve the admission webhook for new pods on this address (default: "+inClusterWebhookAddress+" in a cluster; otherwise off, and OffloadPolicies steer no pods)")
+		"serve the admission webhook for new pods on this address (default: "+inClusterWebhookAddress+
+			" in a cluster; otherwise off, and OffloadPolicies steer no pods)")
 	f.StringVar(&o.url, "webhook-url", "",
 		"URL at which the API server reaches webhook-address, for example https://192.0.2.7:9443 (default: the webhook's Service in a cluster; otherwise https://ADDRESS)")
 }
 
 // start watches the policies and serves the webhook until ctx is done, in goroutines of servers. Every replica does.
 // leader returns the address of the leader if that is another replica. The Server is nil if the webhook is disabled.
-func (o *webhookOptions) start(ctx context.Context, cfg peering.Config, leader func() string, servers *sync.WaitGroup) (*offload.Policies, *admission.Server, error) {
+func (o *webhookOptions) start(ctx context.Context, cfg peering.Config, leader func() string,
+	servers *sync.WaitGroup) (*offload.Policies, *admission.Server, error) {
 	policies, err := offload.NewPolicies(cfg.REST)
 	if err != nil {
 		return nil, nil, err
@@ -56,8 +58,9 @@ func (o *webhookOptions) start(ctx context.Context, cfg peering.Config, leader f
 		return nil, nil, err
 	}
 	server, err := admission.New(admission.Config{
-		Client: cfg.Client, Policies: policies, Peerings: peerings, Address: address, Listener: o.listener, URL: o.url, InCluster: inCluster(),
-		Leader: leader, Log: cfg.Log,
+		Client: cfg.Client, Policies: policies, Peerings: peerings, Address: address, Listener: o.listener, URL: o.url,
+		InCluster: inCluster(),
+		Leader:    leader, Log: cfg.Log,
 	})
 	if err != nil {
 		return nil, nil, err

@@ -57,7 +57,8 @@ func pageViolations(page, text, makefile string, tests []string) []string {
 	name := filepath.ToSlash(strings.TrimPrefix(page, root+string(filepath.Separator)))
 	for _, link := range links(text) {
 		if _, err := os.Stat(filepath.Join(filepath.Dir(page), link[1])); err != nil {
-			violations = append(violations, fmt.Sprintf("%s links to %s, which does not exist: write the page or remove the link", name, link[1]))
+			violations = append(violations,
+				fmt.Sprintf("%s links to %s, which does not exist: write the page or remove the link", name, link[1]))
 		}
 	}
 	for _, link := range regexp.MustCompile(`\]\(([^)#:\s]*)#([^)]+)\)`).FindAllStringSubmatch(prose(text), -1) {
@@ -70,7 +71,8 @@ func pageViolations(page, text, makefile string, tests []string) []string {
 			target = string(other)
 		}
 		if !slices.Contains(headings(target), link[2]) {
-			violations = append(violations, fmt.Sprintf("%s links to %s#%s, which matches no heading: correct the fragment", name, link[1], link[2]))
+			violations = append(violations,
+				fmt.Sprintf("%s links to %s#%s, which matches no heading: correct the fragment", name, link[1], link[2]))
 		}
 	}
 	for _, target := range regexp.MustCompile("(?m)(?:^|`)make ([a-z][a-z0-9-]*)").FindAllStringSubmatch(text, -1) {
@@ -80,8 +82,9 @@ func pageViolations(page, text, makefile string, tests []string) []string {
 	}
 	for _, run := range regexp.MustCompile(`RUN=(Test\w+)`).FindAllStringSubmatch(text, -1) {
 		if !strings.Contains("\n"+strings.Join(tests, "\n"), "\n"+run[1]) {
-			violations = append(violations, fmt.Sprintf("%s names the test %s, which does not exist: go test -run would pass without running anything",
-				name, run[1]))
+			violations = append(violations,
+				fmt.Sprintf("%s names the test %s, which does not exist: go test -run would pass without running anything",
+					name, run[1]))
 		}
 	}
 	return violations

@@ -82,25 +82,29 @@ func TestSource_ViolationsGiveTheReason(t *testing.T) {
 		path, text string
 		want       string // part of the only violation; empty: none
 	}{
-		"valid file":                 {"provider/a.go", head + "func f() {}\n", ""},
-		"not gofmt-ed":               {"provider/a.go", head + "func f()   {}\n", "gofmt"},
-		"a long function":            {"provider/a.go", head + long, "long has 62 lines"},
-		"a long function in a test":  {"provider/a_test.go", head + long, ""},
-		"a long file":                {"provider/a.go", head + strings.Repeat("// x\n", maxFileLines), "the file has 502 lines"},
-		"many parameters":            {"provider/a.go", head + "func f(a, b, c int, d, e, g string) {}\n", "6 parameters"},
-		"a generic package name":     {"provider/util/a.go", "package util\n", "too generic"},
-		"an init":                    {"provider/a.go", head + "func init() {}\n", "init()"},
-		"Background in a loop":       {"provider/a.go", head + "import \"context\"\n\nvar x = context.Background()\n", "context.Background"},
-		"Background in main":         {"cmd/spillwayd/main.go", "package main\n\nimport \"context\"\n\nvar x = context.Background()\n", ""},
-		"a sleep in a test":          {"provider/a_test.go", head + "import \"time\"\n\nfunc f() { time.Sleep(1) }\n", "time.Sleep"},
-		"a clock in translate":       {"reflector/translate/a.go", "package translate\n\nimport \"time\"\n\nvar x = time.Now()\n", "no clock"},
-		"an unbounded server":        {"provider/a.go", head + "import \"net/http\"\n\nvar x = http.Server{}\n", "internal/httpserver"},
-		"a server without any limit": {"cmd/spillwayd/a.go", "package main\n\nimport \"net/http\"\n\nvar x = http.ListenAndServe(\"\", nil)\n", "internal/httpserver"},
-		"a server of the lab":        {"e2e/lab/a.go", "package lab\n\nimport \"net/http\"\n\nvar x = http.Server{}\n", ""},
-		"a key outside the API":      {"provider/a.go", head + "const key = \"spillway.dev/peer\"\n", "peering/v1alpha1"},
-		"a key in the API":           {"peering/v1alpha1/a.go", "package v1alpha1\n\nconst key = \"spillway.dev/peer\"\n", ""},
-		"a key in a message":         {"provider/a.go", head + "const hint = \"set the label spillway.dev/peer\"\n", ""},
-		"failed to":                  {"provider/a.go", head + "import \"errors\"\n\nvar err = errors.New(\"failed to run\")\n", "failed to"},
+		"valid file":                {"provider/a.go", head + "func f() {}\n", ""},
+		"not gofmt-ed":              {"provider/a.go", head + "func f()   {}\n", "gofmt"},
+		"a long function":           {"provider/a.go", head + long, "long has 62 lines"},
+		"a long function in a test": {"provider/a_test.go", head + long, ""},
+		"a long file":               {"provider/a.go", head + strings.Repeat("// x\n", maxFileLines), "the file has 502 lines"},
+		"many parameters":           {"provider/a.go", head + "func f(a, b, c int, d, e, g string) {}\n", "6 parameters"},
+		"a generic package name":    {"provider/util/a.go", "package util\n", "too generic"},
+		"an init":                   {"provider/a.go", head + "func init() {}\n", "init()"},
+		"Background in a loop": {"provider/a.go", head + "import \"context\"\n\nvar x = context.Background()\n",
+			"context.Background"},
+		"Background in main": {"cmd/spillwayd/main.go", "package main\n\nimport \"context\"\n\nvar x = context.Background()\n", ""},
+		"a sleep in a test":  {"provider/a_test.go", head + "import \"time\"\n\nfunc f() { time.Sleep(1) }\n", "time.Sleep"},
+		"a clock in translate": {"reflector/translate/a.go",
+			"package translate\n\nimport \"time\"\n\nvar x = time.Now()\n", "no clock"},
+		"an unbounded server": {"provider/a.go", head + "import \"net/http\"\n\nvar x = http.Server{}\n", "internal/httpserver"},
+		"a server without any limit": {"cmd/spillwayd/a.go",
+			"package main\n\nimport \"net/http\"\n\nvar x = http.ListenAndServe(\"\", nil)\n", "internal/httpserver"},
+		"a server of the lab":   {"e2e/lab/a.go", "package lab\n\nimport \"net/http\"\n\nvar x = http.Server{}\n", ""},
+		"a key outside the API": {"provider/a.go", head + "const key = \"spillway.dev/peer\"\n", "peering/v1alpha1"},
+		"a key in the API":      {"peering/v1alpha1/a.go", "package v1alpha1\n\nconst key = \"spillway.dev/peer\"\n", ""},
+		"a key in a message":    {"provider/a.go", head + "const hint = \"set the label spillway.dev/peer\"\n", ""},
+		"failed to": {"provider/a.go",
+			head + "import \"errors\"\n\nvar err = errors.New(\"failed to run\")\n", "failed to"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var violations []string
@@ -170,7 +174,8 @@ func noInit(s source) []string {
 	var violations []string
 	for _, function := range functions(s) {
 		if function.Name.Name == "init" && function.Recv == nil {
-			violations = append(violations, s.at(function)+": no init(): code that runs on import cannot be tested or ordered; call it from main")
+			violations = append(violations,
+				s.at(function)+": no init(): code that runs on import cannot be tested or ordered; call it from main")
 		}
 	}
 	return violations
@@ -186,7 +191,8 @@ func noBackground(s source) []string {
 func noSleep(s source) []string {
 	violations := calls(s, "a fixed sleep is slow or flaky: wait for the condition, a timer with ctx, or use a fake clock", "time.Sleep")
 	if s.component() == "reflector/translate" && !s.isTest() {
-		violations = append(violations, calls(s, "translate is pure and has no clock: take the time as an argument", "time.Now", "time.Since", "time.Until")...)
+		violations = append(violations, calls(s, "translate is pure and has no clock: take the time as an argument",
+			"time.Now", "time.Since", "time.Until")...)
 	}
 	return violations
 }
@@ -200,7 +206,8 @@ func plainErrors(s source) []string {
 		}
 		text, ok := call.Args[0].(*ast.BasicLit)
 		if name := callee(call); ok && (name == "fmt.Errorf" || name == "errors.New") && strings.HasPrefix(text.Value, `"failed to`) {
-			violations = append(violations, s.at(call)+`: an error that starts with "failed to" piles up when wrapped: name the action, as in "create pod x on y: %w"`)
+			violations = append(violations,
+				s.at(call)+`: an error that starts with "failed to" piles up when wrapped: name the action, as in "create pod x on y: %w"`)
 		}
 		return true
 	})
@@ -233,7 +240,8 @@ func wellKnownKeys(s source) []string {
 	var violations []string
 	ast.Inspect(s.ast, func(node ast.Node) bool {
 		if literal, ok := node.(*ast.BasicLit); ok && key.MatchString(literal.Value) {
-			violations = append(violations, fmt.Sprintf("%s: %s is spelled out: use the constant in peering/v1alpha1", s.at(literal), literal.Value))
+			violations = append(violations,
+				fmt.Sprintf("%s: %s is spelled out: use the constant in peering/v1alpha1", s.at(literal), literal.Value))
 		}
 		return true
 	})

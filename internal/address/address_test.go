@@ -115,14 +115,16 @@ func TestTable_Edges(t *testing.T) {
 
 func TestIdentity(t *testing.T) {
 	table := Identity(prefixes("10.1.0.0/16", "fd00:1::/48"))
-	for addr, want := range map[string]bool{"10.1.2.3": false, "::ffff:10.1.2.3": false, "10.2.0.1": true, "fd00:1::7": false, "fd00:2::7": true} {
+	for addr, want := range map[string]bool{"10.1.2.3": false, "::ffff:10.1.2.3": false, "10.2.0.1": true,
+		"fd00:1::7": false, "fd00:2::7": true} {
 		a := netip.MustParseAddr(addr)
 		got, ok := table.Map(a)
 		if back, okBack := table.MapBack(a); ok != want || okBack != want || ok && (got != a || back != a) {
 			t.Errorf("%s maps to %s (%t), want %t", addr, got, ok, want)
 		}
 	}
-	if !table.Equal(Identity(prefixes("fd00:1::/48", "10.1.0.0/16"))) || table.Equal(Identity(nil)) || table.Equal(&Table{}) || table.Equal(nil) || len(table.Aliases()) > 0 {
+	if !table.Equal(Identity(prefixes("fd00:1::/48", "10.1.0.0/16"))) || table.Equal(Identity(nil)) ||
+		table.Equal(&Table{}) || table.Equal(nil) || len(table.Aliases()) > 0 {
 		t.Error("Equal or Aliases is wrong for an identity table")
 	}
 }
@@ -151,7 +153,8 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%s (%s) was not refused: %v", invalid, reason, err)
 		}
 	}
-	for _, valid := range []string{"10.0.0.0/8", "10.96.0.1/32", "192.168.1.0/24", "100.64.0.0/10", "fd00::/16", "2001:db8::/32", "203.0.113.0/24"} {
+	for _, valid := range []string{"10.0.0.0/8", "10.96.0.1/32", "192.168.1.0/24", "100.64.0.0/10", "fd00::/16",
+		"2001:db8::/32", "203.0.113.0/24"} {
 		if err := Check(prefixes(valid)); err != nil {
 			t.Errorf("%s was refused: %v", valid, err)
 		}
@@ -196,14 +199,17 @@ func TestMergeAliases(t *testing.T) {
 		}
 		return out
 	}
-	apart, crossed := aliases("10.0.0.0/32", "10.9.0.1/32", "10.0.0.1/32", "10.9.0.2/32"), aliases("10.0.0.0/32", "10.9.0.1/32", "10.0.0.1/32", "10.9.0.0/32")
+	apart, crossed := aliases("10.0.0.0/32", "10.9.0.1/32", "10.0.0.1/32", "10.9.0.2/32"), aliases("10.0.0.0/32",
+		"10.9.0.1/32", "10.0.0.1/32", "10.9.0.0/32")
 	for name, row := range map[string]struct{ in, want []Alias }{
 		"none": {},
 		"halves of halves": {
-			aliases("10.0.0.3/32", "10.9.0.7/32", "10.0.0.0/31", "10.9.0.4/31", "10.0.0.2/32", "10.9.0.6/32"), aliases("10.0.0.0/30", "10.9.0.4/30"),
+			aliases("10.0.0.3/32", "10.9.0.7/32", "10.0.0.0/31", "10.9.0.4/31", "10.0.0.2/32", "10.9.0.6/32"),
+			aliases("10.0.0.0/30", "10.9.0.4/30"),
 		},
 		"within another": {
-			aliases("10.0.0.0/32", "10.9.0.0/32", "10.0.0.9/32", "10.9.0.9/32", "10.0.0.0/24", "10.9.0.0/24"), aliases("10.0.0.0/24", "10.9.0.0/24"),
+			aliases("10.0.0.0/32", "10.9.0.0/32", "10.0.0.9/32", "10.9.0.9/32", "10.0.0.0/24", "10.9.0.0/24"),
+			aliases("10.0.0.0/24", "10.9.0.0/24"),
 		},
 		"IPv6":                   {aliases("fd00::/128", "fd09::/128", "fd00::1/128", "fd09::1/128"), aliases("fd00::/127", "fd09::/127")},
 		"aliases are not halves": {apart, apart},

@@ -156,7 +156,8 @@ func (a *allocation) tryFixed(cidr PeerCIDR) error {
 }
 
 func (a *allocation) tryPrevious(cidr PeerCIDR) error {
-	if as, ok := findAlias(a.Previous, cidr); ok && a.isFree(as) && firstOverlap(cidr.Avoid, as) == nil && !(cidr.AlwaysAlias && as == cidr.Prefix) {
+	if as, ok := findAlias(a.Previous, cidr); ok && a.isFree(as) && firstOverlap(cidr.Avoid, as) == nil &&
+		!(cidr.AlwaysAlias && as == cidr.Prefix) {
 		a.accept(cidr, as)
 	}
 	return nil

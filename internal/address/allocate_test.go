@@ -64,7 +64,8 @@ func TestAllocate(t *testing.T) {
 		},
 		"routed CIDR is translated even if it was not before": {
 			request: Request{
-				Ranges: peerCIDRs("?10.1.0.0/16"), Routed: prefixes("10.0.0.0/8"), Previous: []Alias{{prefix("10.1.0.0/16"), prefix("10.1.0.0/16")}},
+				Ranges: peerCIDRs("?10.1.0.0/16"), Routed: prefixes("10.0.0.0/8"),
+				Previous: []Alias{{prefix("10.1.0.0/16"), prefix("10.1.0.0/16")}},
 			},
 			want: []string{"10.1.0.0/16 as 100.100.0.0/16"},
 		},
@@ -74,7 +75,8 @@ func TestAllocate(t *testing.T) {
 		},
 		"routed alias moves": {
 			request: Request{
-				Ranges: peerCIDRs("?10.1.0.0/16"), Routed: prefixes("100.99.5.0/24"), Previous: []Alias{{prefix("10.1.0.0/16"), prefix("100.99.0.0/16")}},
+				Ranges: peerCIDRs("?10.1.0.0/16"), Routed: prefixes("100.99.5.0/24"),
+				Previous: []Alias{{prefix("10.1.0.0/16"), prefix("100.99.0.0/16")}},
 			},
 			want: []string{"10.1.0.0/16 as 100.100.0.0/16"},
 		},
@@ -86,17 +88,20 @@ func TestAllocate(t *testing.T) {
 			want: []string{"10.1.0.0/16 as 10.200.0.0/16"},
 		},
 		"no new alias in a routed pool": {
-			request: Request{Ranges: peerCIDRs("?10.1.0.0/16"), Routed: prefixes("10.0.0.0/8"), Pools: prefixes("10.200.0.0/16")}, err: ErrPoolsExhausted,
+			request: Request{Ranges: peerCIDRs("?10.1.0.0/16"), Routed: prefixes("10.0.0.0/8"), Pools: prefixes("10.200.0.0/16")},
+			err:     ErrPoolsExhausted,
 		},
 		"fixed alias may overlap a route": {
 			request: Request{
-				Ranges: peerCIDRs("10.1.0.0/16"), Routed: prefixes("10.0.0.0/8"), Fixed: []Alias{{prefix("10.1.0.0/16"), prefix("10.200.0.0/16")}},
+				Ranges: peerCIDRs("10.1.0.0/16"), Routed: prefixes("10.0.0.0/8"),
+				Fixed: []Alias{{prefix("10.1.0.0/16"), prefix("10.200.0.0/16")}},
 			},
 			want: []string{"10.1.0.0/16 as 10.200.0.0/16"},
 		},
 		"fixed identity alias may not overlap a route": {
 			request: Request{
-				Ranges: peerCIDRs("10.1.0.0/16"), Routed: prefixes("10.1.77.0/24"), Fixed: []Alias{{prefix("10.1.0.0/16"), prefix("10.1.0.0/16")}},
+				Ranges: peerCIDRs("10.1.0.0/16"), Routed: prefixes("10.1.77.0/24"),
+				Fixed: []Alias{{prefix("10.1.0.0/16"), prefix("10.1.0.0/16")}},
 			},
 			err: ErrConflict,
 		},
@@ -106,7 +111,8 @@ func TestAllocate(t *testing.T) {
 		},
 		"previous alias is dropped if it overlaps a local CIDR": {
 			request: Request{
-				Ranges: peerCIDRs("10.1.0.0/16"), Own: prefixes("100.99.5.0/24"), Previous: []Alias{{prefix("10.1.0.0/16"), prefix("100.99.0.0/16")}},
+				Ranges: peerCIDRs("10.1.0.0/16"), Own: prefixes("100.99.5.0/24"),
+				Previous: []Alias{{prefix("10.1.0.0/16"), prefix("100.99.0.0/16")}},
 			},
 			want: []string{"10.1.0.0/16 as 10.1.0.0/16"},
 		},
@@ -144,8 +150,9 @@ func TestAllocate(t *testing.T) {
 			want:    []string{"10.0.0.0/8 as 240.0.0.0/8"},
 		},
 		"the only pool is full": {
-			request: Request{Ranges: peerCIDRs("10.0.0.0/16", "fd00:1::/64"), Own: prefixes("10.0.0.0/16"), Pools: prefixes("100.64.0.0/17")},
-			want:    []string{"fd00:1::/64 as fd00:1::/64"}, err: ErrPoolsExhausted,
+			request: Request{Ranges: peerCIDRs("10.0.0.0/16", "fd00:1::/64"), Own: prefixes("10.0.0.0/16"),
+				Pools: prefixes("100.64.0.0/17")},
+			want: []string{"fd00:1::/64 as fd00:1::/64"}, err: ErrPoolsExhausted,
 		},
 		"invalid CIDR": {
 			request: Request{Ranges: peerCIDRs("10.1.0.0/16", "0.0.0.0/0")}, err: ErrInvalidCIDR,
@@ -171,7 +178,8 @@ func TestAllocate_Properties(t *testing.T) {
 	for i := range 500 {
 		own := merged(randomCIDRs(random, random.IntN(8)))
 		r := Request{
-			Peer: fmt.Sprint("id-", i), Ranges: randomCIDRs(random, random.IntN(20)), Own: own, Used: merged(randomCIDRs(random, random.IntN(20))),
+			Peer: fmt.Sprint("id-", i), Ranges: randomCIDRs(random, random.IntN(20)), Own: own,
+			Used:   merged(randomCIDRs(random, random.IntN(20))),
 			Routed: merged(randomCIDRs(random, random.IntN(4))),
 		}
 		got, err := Allocate(r)
@@ -266,7 +274,8 @@ func TestAllocate_SeveralClusters(t *testing.T) {
 	for range 100 {
 		clusters := make([]*testCluster, 2+random.IntN(4))
 		for i := range clusters {
-			clusters[i] = &testCluster{id: fmt.Sprint("id-", random.Uint64()), cidrs: randomCIDRs(random, 1+random.IntN(6)), aliases: map[string][]Alias{}}
+			clusters[i] = &testCluster{id: fmt.Sprint("id-", random.Uint64()),
+				cidrs: randomCIDRs(random, 1+random.IntN(6)), aliases: map[string][]Alias{}}
 		}
 		for range 3 * len(clusters) * len(clusters) {
 			a, b := clusters[random.IntN(len(clusters))], clusters[random.IntN(len(clusters))]

@@ -7,8 +7,8 @@ import (
 
 // usedByOtherSoftware returns the parts of the default pools that other software uses without a route that covers them.
 func usedByOtherSoftware(routes []netip.Prefix) []netip.Prefix {
-	// Tailscale drops packets from its whole CIDR that reach the node on another link. It has routes only to single addresses, and one of
-	// them is always its own service address.
+	// Tailscale drops packets from its whole CIDR that reach the node on another link. It has routes only to single
+	// addresses, and one of them is always its own service address.
 	if slices.ContainsFunc(routes, netip.MustParsePrefix("100.100.100.100/32").Overlaps) {
 		return []netip.Prefix{netip.MustParsePrefix("100.64.0.0/10")}
 	}

@@ -19,7 +19,8 @@ func TestAllocate_AvoidsOtherSoftware(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for id := range 500 {
-				got, err := Allocate(Request{Peer: fmt.Sprint(id), Ranges: peerCIDRs("?10.128.0.0/14", "?10.1.0.0/16", "!192.168.1.0/24"), Routed: row.routes})
+				got, err := Allocate(Request{Peer: fmt.Sprint(id),
+					Ranges: peerCIDRs("?10.128.0.0/14", "?10.1.0.0/16", "!192.168.1.0/24"), Routed: row.routes})
 				if err != nil || len(got) != 3 {
 					t.Fatalf("peer %d: got %v, %v", id, got, err)
 				}

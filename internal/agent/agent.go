@@ -98,14 +98,16 @@ const debounceDelay = 5 * time.Millisecond
 
 // New returns an Agent that does nothing until Run is called.
 func New(cfg Config) (*Agent, error) {
-	a := &Agent{cfg: cfg, wake: make(chan struct{}, 1), holdersChanged: make(chan struct{}, 1), problems: map[string]error{}, lastSessionReset: map[probe.Key]time.Time{}, pathMTUs: map[probe.Key]pathMTU{}}
+	a := &Agent{cfg: cfg, wake: make(chan struct{}, 1), holdersChanged: make(chan struct{}, 1),
+		problems: map[string]error{}, lastSessionReset: map[probe.Key]time.Time{}, pathMTUs: map[probe.Key]pathMTU{}}
 	var err error
 	if a.view, err = view.New(view.Config{
 		REST: cfg.REST, Client: cfg.Client, Node: cfg.Node, DNS: !cfg.DNS.Off, Changed: a.viewChanged, Log: cfg.Log.Named("view"),
 	}); err != nil {
 		return nil, err
 	}
-	if a.engine, err = tunnel.New(tunnel.Options{Log: cfg.Log.Named("tunnel"), Userspace: cfg.Userspace, Sysctls: cfg.Sysctls, Changed: a.Wake}); err != nil {
+	if a.engine, err = tunnel.New(tunnel.Options{Log: cfg.Log.Named("tunnel"), Userspace: cfg.Userspace,
+		Sysctls: cfg.Sysctls, Changed: a.Wake}); err != nil {
 		return nil, err
 	}
 	a.prober = probe.New(probe.Options{Log: cfg.Log.Named("probe"), Changed: func(probe.Key) { a.Wake() }})
@@ -234,7 +236,8 @@ func (a *Agent) reconcileLoop(ctx context.Context) {
 func (a *Agent) canSkipReconcile(now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.saved.Nodes) >= largeClusterNodes && now.Sub(a.lastFullReconcile) < fullResyncInterval && !a.stale.Load() && len(a.problems) == 0 && !a.relays.hasFailed()
+	return len(a.saved.Nodes) >= largeClusterNodes && now.Sub(a.lastFullReconcile) < fullResyncInterval && !a.stale.Load() &&
+		len(a.problems) == 0 && !a.relays.hasFailed()
 }
 
 // reconcile hands the desired state to each component of the agent. It does not wait for the network.

@@ -56,7 +56,8 @@ func newDNSForwarder(cfg Config) *dnsForwarder {
 	return &dnsForwarder{
 		cfg: cfg, hosts: hosts, start: make(chan []netip.Addr, 1),
 		server: names.New(names.Options{Log: cfg.Log.Named("dns"), Domain: cfg.DNS.Domain, Set: names.ClusterSet{
-			Domain: clusterset.Domain, Service: clusterset.ServiceName, Host: clusterset.HostName, Pod: hosts.Lookup, Derived: clusterset.IsDerived,
+			Domain: clusterset.Domain, Service: clusterset.ServiceName, Host: clusterset.HostName, Pod: hosts.Lookup,
+			Derived: clusterset.IsDerived,
 		}}),
 	}
 }

@@ -21,8 +21,10 @@ func providerSnapshot() view.Snapshot {
 		Pods:  []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")},
 		DNS:   []netip.AddrPort{netip.MustParseAddrPort("10.2.0.10:53")},
 		Peers: []view.Peer{
-			{Name: "east", Shares: true, Namespaces: map[string]string{"app": "app-1"}, Twins: []netip.Addr{netip.MustParseAddr("10.1.1.5")}},
-			{Name: "far", Shares: true, Namespaces: map[string]string{"app": "app-2"}, Twins: []netip.Addr{netip.MustParseAddr("10.1.1.6")}},
+			{Name: "east", Shares: true, Namespaces: map[string]string{"app": "app-1"},
+				Twins: []netip.Addr{netip.MustParseAddr("10.1.1.5")}},
+			{Name: "far", Shares: true, Namespaces: map[string]string{"app": "app-2"},
+				Twins: []netip.Addr{netip.MustParseAddr("10.1.1.6")}},
 			{Name: "west"},
 		},
 	}
@@ -66,7 +68,8 @@ func TestDNSListenAddrs(t *testing.T) {
 		off  bool
 		want []netip.Addr
 	}{
-		"flat network":   {view.Snapshot{Peers: providerSnapshot().Peers, NodeRanges: dual.Pods[1:]}, false, []netip.Addr{names.Address6()}},
+		"flat network": {view.Snapshot{Peers: providerSnapshot().Peers, NodeRanges: dual.Pods[1:]}, false,
+			[]netip.Addr{names.Address6()}},
 		"shares":         {providerSnapshot(), false, []netip.Addr{names.Address4()}},
 		"dual stack":     {dual, false, []netip.Addr{names.Address4(), names.Address6()}},
 		"only borrows":   {borrowing, false, nil},
@@ -116,7 +119,8 @@ func TestDNSForwarder_ReportsMissingUpstream(t *testing.T) {
 		s     view.Snapshot
 		after time.Duration
 		want  error
-	}{{noUpstream, 0, nil}, {noUpstream, 9 * time.Second, nil}, {noUpstream, 11 * time.Second, errNoUpstream}, {providerSnapshot(), 12 * time.Second, nil}, {noUpstream, 13 * time.Second, nil}, {noUpstream, 30 * time.Second, nil}} {
+	}{{noUpstream, 0, nil}, {noUpstream, 9 * time.Second, nil}, {noUpstream, 11 * time.Second, errNoUpstream},
+		{providerSnapshot(), 12 * time.Second, nil}, {noUpstream, 13 * time.Second, nil}, {noUpstream, 30 * time.Second, nil}} {
 		if err := f.sync(row.s, start.Add(row.after)); err != row.want {
 			t.Errorf("after %s: %v, want %v", row.after, err, row.want)
 		}

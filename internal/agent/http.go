@@ -35,7 +35,8 @@ func (a *Agent) serve(ctx context.Context) error {
 	if listener == nil {
 		return nil
 	}
-	return httpserver.Run(ctx, listener, httpserver.Config{Handler: a.handler(), Limits: httpserver.SmallLimits(), TLS: cert, AllowPlainHTTP: true, Log: a.cfg.Log.Named("http")})
+	return httpserver.Run(ctx, listener, httpserver.Config{Handler: a.handler(), Limits: httpserver.SmallLimits(),
+		TLS: cert, AllowPlainHTTP: true, Log: a.cfg.Log.Named("http")})
 }
 
 // handler serves /report, /metrics, /healthz and /readyz, all of which are read-only.

@@ -16,7 +16,8 @@ func TestLostPeers(t *testing.T) {
 	alias := address.Alias{Range: netip.MustParsePrefix("10.1.0.0/16"), As: netip.MustParsePrefix("100.64.0.0/16")}
 	peers := func(lost bool) view.Snapshot {
 		return view.Snapshot{Peers: []view.Peer{
-			{Name: "west", Exchanges: true, Lost: lost, Remote: []address.Alias{alias}}, {Name: "far", Exchanges: true}, {Name: "old", Lost: lost},
+			{Name: "west", Exchanges: true, Lost: lost, Remote: []address.Alias{alias}}, {Name: "far", Exchanges: true},
+			{Name: "old", Lost: lost},
 		}}
 	}
 	l, start := newLostPeers(), time.Now()

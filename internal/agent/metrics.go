@@ -22,15 +22,18 @@ var (
 		Name: "spillway_gateway_failovers_total", Help: "Number of times that this node saw a gateway slot move from one node to another.",
 		In: metrics.Node, Labels: []string{"slot"},
 	})
-	members               = gauge("spillway_members", "Number of live agents in the cluster, including this one.")
-	problems              = gauge("spillway_agent_problems", "Number of current problems of this node's agent; its /report describes them.")
-	offline               = gauge("spillway_agent_offline", "1 while the agent has not synced with the API server since it started, and works from its state file.")
-	deviceMTU             = gauge("spillway_tunnel_device_mtu_bytes", "Largest tunnel MTU that this node's network allows.")
-	repairs               = counter("spillway_tunnel_repairs_total", "Number of times that kernel state had drifted from the desired state and was repaired.")
+	members  = gauge("spillway_members", "Number of live agents in the cluster, including this one.")
+	problems = gauge("spillway_agent_problems", "Number of current problems of this node's agent; its /report describes them.")
+	offline  = gauge("spillway_agent_offline",
+		"1 while the agent has not synced with the API server since it started, and works from its state file.")
+	deviceMTU = gauge("spillway_tunnel_device_mtu_bytes", "Largest tunnel MTU that this node's network allows.")
+	repairs   = counter("spillway_tunnel_repairs_total",
+		"Number of times that kernel state had drifted from the desired state and was repaired.")
 	lastReconcileTime     = gauge("spillway_tunnel_last_round_timestamp_seconds", "Time of the last reconcile of kernel state.")
 	lastReconcileDuration = gauge("spillway_tunnel_last_round_duration_seconds", "Duration of the last reconcile of kernel state.")
-	dnsOutcomes           = counter("spillway_dns_outcomes_total", "DNS queries of tenants' pods that were rewritten (renamed), got no upstream response (failed), or were dropped because of overload (refused).", "outcome")
-	dnsQueries            = counter("spillway_dns_questions_total", "DNS queries that this node's forwarder received from pods.")
+	dnsOutcomes           = counter("spillway_dns_outcomes_total",
+		"DNS queries of tenants' pods that were rewritten (renamed), got no upstream response (failed), or were dropped because of overload (refused).", "outcome")
+	dnsQueries = counter("spillway_dns_questions_total", "DNS queries that this node's forwarder received from pods.")
 
 	tunnelUp        = gauge("spillway_tunnel_up", "1 while full-size packets pass in both directions.", pathLabels...)
 	tunnelRTT       = gauge("spillway_tunnel_rtt_seconds", "Median round-trip time of recent probes.", pathLabels...)
@@ -38,12 +41,15 @@ var (
 	tunnelMTU       = gauge("spillway_tunnel_mtu_bytes", "Probed MTU of the tunnel.", pathLabels...)
 	tunnelReceived  = counter("spillway_tunnel_received_bytes_total", "Bytes received from the peer.", pathLabels...)
 	tunnelSent      = counter("spillway_tunnel_sent_bytes_total", "Bytes sent to the peer.", pathLabels...)
-	tunnelHandshake = gauge("spillway_tunnel_last_handshake_timestamp_seconds", "Time of the last WireGuard handshake with the peer; absent before the first one.", pathLabels...)
-	tunnelTransport = gauge("spillway_tunnel_transport", "1 for the transport in use: udp, or tls if UDP is blocked.", "peer", "slot", "transport")
+	tunnelHandshake = gauge("spillway_tunnel_last_handshake_timestamp_seconds",
+		"Time of the last WireGuard handshake with the peer; absent before the first one.", pathLabels...)
+	tunnelTransport = gauge("spillway_tunnel_transport", "1 for the transport in use: udp, or tls if UDP is blocked.",
+		"peer", "slot", "transport")
 
 	sampleUp  = gauge("spillway_sample_up", "1 while this node reaches a node of the peer.", peerLabels...)
 	sampleRTT = gauge("spillway_sample_rtt_seconds", "Median round-trip time from this node to a node of the peer.", peerLabels...)
-	refused   = counter("spillway_refused_packets_total", "Packets that the filter or WireGuard refused, either from a peer or from this cluster's own pods to a consumer; peer is empty if unknown.", reasonLabels...)
+	refused   = counter("spillway_refused_packets_total",
+		"Packets that the filter or WireGuard refused, either from a peer or from this cluster's own pods to a consumer; peer is empty if unknown.", reasonLabels...)
 
 	scraped = scrape.Register() // must follow the declarations above
 )

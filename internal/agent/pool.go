@@ -26,7 +26,8 @@ func (a *Agent) ensurePool(ctx context.Context, s view.Snapshot) {
 	a.setProblem("gateway keys", a.checkKeys(s))
 	// Restart the pool if it failed or its settings changed. After a reboot, the node's address may differ from the one
 	// in the state file, or the port may briefly be in use.
-	upToDate := a.pool != nil && bytes.Equal(a.poolKey, s.Gossip) && a.poolGateway == isGateway && a.poolAddr == self && !a.poolFailed.Load()
+	upToDate := a.pool != nil && bytes.Equal(a.poolKey, s.Gossip) && a.poolGateway == isGateway && a.poolAddr == self &&
+		!a.poolFailed.Load()
 	if len(s.Peers) == 0 || len(s.Gossip) == 0 || !self.IsValid() || a.pool != nil && !upToDate {
 		a.shutDownPool()
 	}
@@ -45,7 +46,8 @@ func (a *Agent) ensurePool(ctx context.Context, s view.Snapshot) {
 const keysGracePeriod = 10 * time.Second
 
 var errNoKeys = errors.New("this node has the gateway label but holds no slot, because the API server does not let its agent read the keys. " +
-	"Run the agent in its DaemonSet, or give its kubeconfig permission to read the Secret " + v1alpha1.SystemNamespace + "/" + v1alpha1.GatewaySecret)
+	"Run the agent in its DaemonSet, or give its kubeconfig permission to read the Secret " + v1alpha1.SystemNamespace +
+	"/" + v1alpha1.GatewaySecret)
 
 // checkKeys returns errNoKeys if this node has been a gateway without keys for longer than keysGracePeriod.
 func (a *Agent) checkKeys(s view.Snapshot) error {

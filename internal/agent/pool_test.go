@@ -20,7 +20,8 @@ func TestEnsurePool_Retries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &Agent{cfg: Config{Node: "one", GossipPort: uint16(listener.Addr().(*net.TCPAddr).Port), Log: zap.NewNop()}, wake: make(chan struct{}, 1), problems: map[string]error{}}
+	a := &Agent{cfg: Config{Node: "one", GossipPort: uint16(listener.Addr().(*net.TCPAddr).Port), Log: zap.NewNop()},
+		wake: make(chan struct{}, 1), problems: map[string]error{}}
 	s := view.Snapshot{
 		Gossip: make([]byte, 32), Peers: []view.Peer{{Name: "west"}}, Slots: 1,
 		Nodes: []view.Node{{Name: "one", Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},

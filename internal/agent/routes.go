@@ -28,8 +28,9 @@ const (
 )
 
 var excludedCIDRs = metrics.NewGauge(metrics.Spec{
-	Name: "spillway_left_out_ranges", Help: "Number of a peer's CIDRs that are not routed, because they contain addresses of this cluster's own hosts.",
-	In: metrics.Node, Labels: peerLabels,
+	Name: "spillway_left_out_ranges",
+	Help: "Number of a peer's CIDRs that are not routed, because they contain addresses of this cluster's own hosts.",
+	In:   metrics.Node, Labels: peerLabels,
 })
 
 // PublishRoutes reports the CIDRs to which this node has routes to the controller, until ctx is done.

@@ -17,8 +17,10 @@ import (
 // are skipped.
 func TestExternalRoutes(t *testing.T) {
 	nodes := []view.Node{
-		{Name: "a", Addrs: []netip.Addr{netip.MustParseAddr("192.168.1.10")}, PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/24")}},
-		{Name: "b", Addrs: []netip.Addr{netip.MustParseAddr("192.168.1.11"), netip.MustParseAddr("fd00:a::11")}, PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}},
+		{Name: "a", Addrs: []netip.Addr{netip.MustParseAddr("192.168.1.10")},
+			PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/24")}},
+		{Name: "b", Addrs: []netip.Addr{netip.MustParseAddr("192.168.1.11"), netip.MustParseAddr("fd00:a::11")},
+			PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}},
 	}
 	for name, row := range map[string]struct{ routes, want string }{
 		"no routes":                       {"", ""},

@@ -28,7 +28,8 @@ func TestLoadState_FirstFormat(t *testing.T) {
 		}
 		pods := netip.MustParsePrefix("10.244.0.0/16")
 		got := [][]address.Alias{s.Peers[0].Remote, s.Peers[0].Local}
-		want := [][]address.Alias{{{Range: pods, As: netip.MustParsePrefix("100.64.0.0/16")}}, {{Range: pods, As: netip.MustParsePrefix("100.65.0.0/16")}}}
+		want := [][]address.Alias{{{Range: pods, As: netip.MustParsePrefix("100.64.0.0/16")}},
+			{{Range: pods, As: netip.MustParsePrefix("100.65.0.0/16")}}}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: aliases %v, want %v", when, got, want)
 		}

@@ -30,7 +30,8 @@ type localState struct {
 // buildTopology computes the desired state of the tunnel engine.
 func buildTopology(s view.Snapshot, state localState) tunnel.Topology {
 	t := tunnel.Topology{
-		ClusterID: s.ClusterID, Self: state.self, Pods: s.Pods, NodeRanges: s.NodeRanges, Port: state.port, Answer: state.dnsAddrs, Told: s.Told,
+		ClusterID: s.ClusterID, Self: state.self, Pods: s.Pods, NodeRanges: s.NodeRanges, Port: state.port,
+		Answer: state.dnsAddrs, Told: s.Told,
 		API: tunnel.API{Service: s.APIService, Endpoints: s.APIEndpoints},
 	}
 	for _, n := range s.Nodes {
@@ -187,7 +188,8 @@ func sampleTarget(s view.Snapshot, self string, p view.Peer) (probe.Target, bool
 	for i := range p.SampleNodes {
 		remote, ok := aliasOf(p.Remote, p.SampleNodes[(index+i)%len(p.SampleNodes)])
 		if ok && local.IsValid() && remote.Is4() == local.Is4() {
-			return probe.Target{Key: probe.Key{Peer: p.Name, Slot: sampleSlot}, Local: local, Remote: remote, Initiate: true, MaxMTU: p.MTU}, true
+			return probe.Target{Key: probe.Key{Peer: p.Name, Slot: sampleSlot}, Local: local, Remote: remote,
+				Initiate: true, MaxMTU: p.MTU}, true
 		}
 	}
 	return probe.Target{}, false

@@ -25,7 +25,8 @@ func TestIsInitiator_BothSidesAgree(t *testing.T) {
 			atB := view.Peer{ClusterID: a, Slots: []view.PeerSlot{{OurEndpoints: bAnnounces, UDP: endpointsIf(aAnnounces)}}}
 			first, second := isInitiator(a, atA, 0), isInitiator(b, atB, 0)
 			if first == second {
-				t.Errorf("a announces %v, b announces %v: a initiates %v, b initiates %v; want exactly one", aAnnounces, bAnnounces, first, second)
+				t.Errorf("a announces %v, b announces %v: a initiates %v, b initiates %v; want exactly one", aAnnounces,
+					bAnnounces, first, second)
 			}
 			if first && !bAnnounces && aAnnounces || second && !aAnnounces && bAnnounces {
 				t.Errorf("a announces %v, b announces %v: the initiator knows no endpoint", aAnnounces, bAnnounces)
@@ -58,7 +59,8 @@ func TestWithPreviousKeys(t *testing.T) {
 		"no longer a gateway": {nil, false, peers, "[]", []string{"two"}},
 		"no tunnel left":      {nil, true, nil, "[]", []string{"two"}},
 	} {
-		current := withPreviousKeys(view.Snapshot{Keys: row.keys, Peers: row.peers, Nodes: []view.Node{{Name: "one", Gateway: row.gateway}, {Name: "two", Gateway: true}}}, before, "one")
+		current := withPreviousKeys(view.Snapshot{Keys: row.keys, Peers: row.peers,
+			Nodes: []view.Node{{Name: "one", Gateway: row.gateway}, {Name: "two", Gateway: true}}}, before, "one")
 		if got := fmt.Sprint(current.Keys); got != row.want {
 			t.Errorf("%s: keys %s, want %s", name, got, row.want)
 		}
@@ -97,8 +99,10 @@ func TestProbeTargets(t *testing.T) {
 	}
 	got := probeTargets(s, localState{self: "two", holders: []string{"one", "two"}}, func(probe.Key) int { return 1420 })
 	want := []probe.Target{
-		{Key: probe.Key{Peer: "b", Slot: 1}, Local: tunnel.SlotAddr("id-a", 1), Remote: tunnel.SlotAddr("id-b", 1), Initiate: true, MaxMTU: 1420},
-		{Key: probe.Key{Peer: "b", Slot: -1}, Local: netip.MustParseAddr("192.0.2.2"), Remote: netip.MustParseAddr("100.64.1.2"), Initiate: true},
+		{Key: probe.Key{Peer: "b", Slot: 1}, Local: tunnel.SlotAddr("id-a", 1), Remote: tunnel.SlotAddr("id-b", 1),
+			Initiate: true, MaxMTU: 1420},
+		{Key: probe.Key{Peer: "b", Slot: -1}, Local: netip.MustParseAddr("192.0.2.2"),
+			Remote: netip.MustParseAddr("100.64.1.2"), Initiate: true},
 	}
 	if diff := cmp.Diff(want, got, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
 		t.Errorf("targets (-want +got):\n%s", diff)

@@ -47,7 +47,8 @@ func TestSample(t *testing.T) {
 				t.Errorf("%q, want %q", got, row.want)
 			}
 			if open := strings.IndexByte(row.line, '{'); row.want != "-" {
-				if end := BlockEnd([]byte(row.line[open:])); row.line[open+end-1] != '}' || !strings.HasSuffix(row.want, ":"+row.line[open+end:]) {
+				if end := BlockEnd([]byte(row.line[open:])); row.line[open+end-1] != '}' ||
+					!strings.HasSuffix(row.want, ":"+row.line[open+end:]) {
 					t.Errorf("the block ends at %d", end)
 				}
 			}
@@ -80,7 +81,8 @@ func TestInFamily(t *testing.T) {
 		sample, family, metricType string
 		want                       bool
 	}{
-		{"a", "a", "gauge", true}, {"a_sum", "a", "summary", true}, {"a_bucket", "a", "histogram", true}, {"a_count", "a", "histogram", true},
+		{"a", "a", "gauge", true}, {"a_sum", "a", "summary", true}, {"a_bucket", "a", "histogram", true},
+		{"a_count", "a", "histogram", true},
 		{"a_sum", "a", "gauge", false}, {"a_bucket", "a", "summary", false}, {"ab", "a", "gauge", false}, {"a", "ab", "gauge", false},
 	} {
 		if got := InFamily([]byte(row.sample), row.family, row.metricType); got != row.want {
@@ -91,7 +93,8 @@ func TestInFamily(t *testing.T) {
 
 // For a line that expfmt also parses, both find the same number of labels.
 func FuzzSample(f *testing.F) {
-	for _, line := range []string{`a{b="\",c=\"y",d="x"} 1`, `a{b="x",} 1 5`, `{"a b",c="x"} 1`, `a{"b"="x"} 1`, "a\t{b=\"x\"}1", `a{b="\\"}1`, `a{`, `a{b="`} {
+	for _, line := range []string{`a{b="\",c=\"y",d="x"} 1`, `a{b="x",} 1 5`, `{"a b",c="x"} 1`, `a{"b"="x"} 1`,
+		"a\t{b=\"x\"}1", `a{b="\\"}1`, `a{`, `a{b="`} {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {

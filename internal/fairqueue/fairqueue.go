@@ -14,11 +14,13 @@ import (
 )
 
 // New returns a rate-limited fair queue. name labels its metrics, and namespace returns the namespace of a key.
-func New[K comparable](name string, provider workqueue.MetricsProvider, rateLimiter workqueue.TypedRateLimiter[K], namespace func(K) string) workqueue.TypedRateLimitingInterface[K] {
+func New[K comparable](name string, provider workqueue.MetricsProvider, rateLimiter workqueue.TypedRateLimiter[K],
+	namespace func(K) string) workqueue.TypedRateLimitingInterface[K] {
 	queue := workqueue.NewTypedWithConfig(workqueue.TypedQueueConfig[K]{
 		Name: name, MetricsProvider: provider, Queue: &roundRobin[K]{namespace: namespace, byNamespace: map[string][]K{}},
 	})
-	delaying := workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{Name: name, MetricsProvider: provider, Queue: queue})
+	delaying := workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{Name: name,
+		MetricsProvider: provider, Queue: queue})
 	return workqueue.NewTypedRateLimitingQueueWithConfig(rateLimiter, workqueue.TypedRateLimitingQueueConfig[K]{DelayingQueue: delaying})
 }
 

@@ -1,5 +1,6 @@
-// Package firewall finds the host's forward chains whose DROP policy applies to given network links. It reads nftables, which includes
-// iptables-nft, and the IPv4 filter table of legacy iptables. It changes nothing.
+// Package firewall finds the host's forward chains whose DROP policy applies to given network links. It reads nftables,
+// which includes iptables-nft, and the IPv4 filter table of legacy iptables. It changes nothing.
 //
-// An accept verdict in one table does not override a drop in another, so only a rule in the dropping chain lets the traffic pass.
+// An accept verdict in one table does not override a drop in another, so only a rule in the dropping chain lets the
+// traffic pass.
 package firewall

@@ -19,8 +19,8 @@ type Chain struct {
 	rules    ruleList
 }
 
-// Dropping returns the chains that do not accept new TCP connections from and to all of the links. Chains that only see IPv6 are
-// ignored unless ipv6 is set. After an error, the result has the chains that could be read.
+// Dropping returns the chains that do not accept new TCP connections from and to all of the links. Chains that only see
+// IPv6 are ignored unless ipv6 is set. After an error, the result has the chains that could be read.
 func Dropping(links []string, ipv6 bool) ([]Chain, error) {
 	chains, nftErr := nftablesChains(ipv6)
 	legacy, legacyErr := legacyChains()
@@ -36,8 +36,8 @@ func Dropping(links []string, ipv6 bool) ([]Chain, error) {
 	return out, errors.Join(errs...)
 }
 
-// AcceptCommands returns shell commands that make the chain accept all links with the name prefix. The commands append, so that
-// rules which enforce NetworkPolicies still come first.
+// AcceptCommands returns shell commands that make the chain accept all links with the name prefix. The commands append,
+// so that rules which enforce NetworkPolicies still come first.
 func (c Chain) AcceptCommands(prefix string) []string {
 	if c.iptables != "" {
 		return []string{
@@ -76,7 +76,8 @@ const (
 	verdictGoto
 )
 
-// rule matches TCP packets by their links. A rule with any other condition is parsed as the zero value, which has no effect.
+// rule matches TCP packets by their links. A rule with any other condition is parsed as the zero value, which has no
+// effect.
 type rule struct {
 	in, out string // prefixes of the NUL-padded link names
 	verdict verdict

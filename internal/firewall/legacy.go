@@ -63,7 +63,8 @@ func legacyChains() ([]Chain, error) {
 	if policy, _, err := table.parseEntry(int(info.Underflow[unix.NF_INET_FORWARD])); policy.verdict != verdictDrop {
 		return nil, err
 	}
-	return []Chain{{Name: "iptables-legacy FORWARD", iptables: "iptables-legacy", rules: table.rules(int(info.HookEntry[unix.NF_INET_FORWARD]))}}, nil
+	return []Chain{{Name: "iptables-legacy FORWARD", iptables: "iptables-legacy",
+		rules: table.rules(int(info.HookEntry[unix.NF_INET_FORWARD]))}}, nil
 }
 
 // readLegacyFilter uses a UDP socket, because the raw socket that iptables uses would need CAP_NET_RAW.
@@ -84,7 +85,8 @@ func readLegacyFilter() (info iptInfo, table legacyTable, err error) {
 }
 
 func getsockopt(fd int, option uintptr, value unsafe.Pointer, size uint32) error {
-	if _, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_IP, option, uintptr(value), uintptr(unsafe.Pointer(&size)), 0); errno != 0 {
+	if _, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_IP, option, uintptr(value),
+		uintptr(unsafe.Pointer(&size)), 0); errno != 0 {
 		return errno
 	}
 	return nil

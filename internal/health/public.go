@@ -19,7 +19,8 @@ func ServePublic(ctx context.Context, listener net.Listener, handler http.Handle
 		_ = listener.Close()
 		return err
 	}
-	return httpserver.Run(ctx, listener, httpserver.Config{Handler: handler, Limits: publicLimits(), TLS: cert, AllowPlainHTTP: true, Log: log, Level: zap.DebugLevel})
+	return httpserver.Run(ctx, listener, httpserver.Config{Handler: handler, Limits: publicLimits(), TLS: cert,
+		AllowPlainHTTP: true, Log: log, Level: zap.DebugLevel})
 }
 
 // publicLimits suit clients that send one short request at a time. The limit per caller is high, because clients behind

@@ -32,7 +32,8 @@ func TestServePublic(t *testing.T) {
 		}
 		defer func() { _ = idle.Close() }()
 	}
-	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	client := http.Client{Timeout: 10 * time.Second,
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	get := func(url string) error {
 		response, err := client.Get(url)
 		if err != nil {

@@ -32,7 +32,8 @@ func (v *fakeReviewServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		var review authorizationv1.SubjectAccessReview
 		_ = json.NewDecoder(r.Body).Decode(&review)
 		url := review.Spec.NonResourceAttributes
-		review.Status.Allowed = review.Spec.User == "reader" && url != nil && *url == authorizationv1.NonResourceAttributes{Path: "/report", Verb: "get"}
+		review.Status.Allowed = review.Spec.User == "reader" && url != nil &&
+			*url == authorizationv1.NonResourceAttributes{Path: "/report", Verb: "get"}
 		_ = json.NewEncoder(w).Encode(&review)
 		return
 	}
@@ -90,8 +91,10 @@ func TestAuthFilter(t *testing.T) {
 		"IPv4-mapped loopback":                    {"[::ffff:127.0.0.1]:4000", "http", nil, "/report", http.StatusOK},
 		"proxied token":                           {remote, "https", bearer(header, "reader-for-reports"), "/report", http.StatusOK},
 		"proxied token for another audience":      {remote, "https", bearer(header, "reader"), "/report", http.StatusUnauthorized},
-		"proxy token in Authorization":            {remote, "https", bearer("Authorization", "reader-for-reports"), "/report", http.StatusUnauthorized},
-		"loopback in X-Forwarded-For":             {remote, "https", http.Header{"X-Forwarded-For": {"127.0.0.1"}}, "/report", http.StatusUnauthorized},
+		"proxy token in Authorization": {remote, "https", bearer("Authorization", "reader-for-reports"),
+			"/report", http.StatusUnauthorized},
+		"loopback in X-Forwarded-For": {remote, "https", http.Header{"X-Forwarded-For": {"127.0.0.1"}},
+			"/report", http.StatusUnauthorized},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var api fakeReviewServer
@@ -101,7 +104,8 @@ func TestAuthFilter(t *testing.T) {
 			}
 			filter := &AuthFilter{Auth: api.delegatedAuth(t), Header: header, Audience: audience, Log: zap.NewNop()}
 			ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-			addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(), Handler: withRemoteAddr(row.from, filter.Protect(ok))})
+			addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(),
+				Handler: withRemoteAddr(row.from, filter.Protect(ok))})
 			for range 2 {
 				if status, text := get(t, row.scheme+"://"+addr+row.path, row.header); status != row.want {
 					t.Errorf("%d %q, want %d", status, text, row.want)
@@ -134,7 +138,8 @@ func TestReviewClient_IsRateLimited(t *testing.T) {
 
 func TestAuthFilter_NilAdmitsAll(t *testing.T) {
 	w := httptest.NewRecorder()
-	(*AuthFilter)(nil).Protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/report", nil))
+	(*AuthFilter)(nil).Protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(w,
+		httptest.NewRequest(http.MethodGet, "/report", nil))
 	if w.Code != http.StatusOK {
 		t.Errorf("%d", w.Code)
 	}

@@ -89,8 +89,9 @@ func (b *backlog) remove(conn net.Conn) {
 	b.conns.remove(conn)
 }
 
-// fairListener limits how many connections are served at a time, and shares the slots among client addresses. One client may use all
-// slots while no other needs one. A connection waits for its slot in its first Read, so that it does not delay Accept.
+// fairListener limits how many connections are served at a time, and shares the slots among client addresses. One
+// client may use all slots while no other needs one. A connection waits for its slot in its first Read, so that it does
+// not delay Accept.
 type fairListener struct {
 	net.Listener
 	slots   chan struct{} // has one element for each served connection
@@ -160,8 +161,9 @@ func (l *fairListener) acquire(c *fairConn) bool {
 	return false
 }
 
-// takeOver gives c the slot of the longest idle connection of the client that has the most, and returns that connection. It returns nil
-// if the slots would not be shared more evenly then. A client without a connection always gets one.
+// takeOver gives c the slot of the longest idle connection of the client that has the most, and returns that
+// connection. It returns nil if the slots would not be shared more evenly then. A client without a connection always
+// gets one.
 func (l *fairListener) takeOver(c *fairConn) net.Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -103,8 +103,8 @@ func (c Config) server() (*http.Server, error) {
 	return server, nil
 }
 
-// withPanicRecovery reports a panic of next, and then aborts the response, so that the client does not mistake a partial one for complete.
-// A panic with [http.ErrAbortHandler] is deliberate and is not reported.
+// withPanicRecovery reports a panic of next, and then aborts the response, so that the client does not mistake a
+// partial one for complete. A panic with [http.ErrAbortHandler] is deliberate and is not reported.
 func withPanicRecovery(next http.Handler, log *zap.Logger) http.Handler {
 	reporter := recovery.New(log, "http")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

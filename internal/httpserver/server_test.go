@@ -94,9 +94,10 @@ func TestRun_PlainAndTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = fmt.Fprint(w, isTLS(r))
-	})})
+	addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = fmt.Fprint(w, isTLS(r))
+		})})
 	for scheme, want := range map[string]string{"http": "false", "https": "true"} {
 		if status, text := get(t, scheme+"://"+addr, nil); status != http.StatusOK || text != want {
 			t.Errorf("%s: %d, encrypted: %s", scheme, status, text)
@@ -155,7 +156,8 @@ func TestRun_ClosesStalledConnections(t *testing.T) {
 	limits := Limits{ReadHeaderTimeout: 50 * time.Millisecond, ReadTimeout: 50 * time.Millisecond, IdleTimeout: 50 * time.Millisecond}
 	addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: limits, Handler: http.NotFoundHandler()})
 	for name, data := range map[string]string{
-		"nothing": "", "partial handshake": "\x16\x03", "partial header": "GET / HT", "no body": "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n",
+		"nothing": "", "partial handshake": "\x16\x03", "partial header": "GET / HT",
+		"no body":           "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n",
 		"no second request": "GET / HTTP/1.1\r\nHost: a\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {

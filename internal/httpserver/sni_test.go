@@ -63,7 +63,8 @@ func TestSplitBySNI(t *testing.T) {
 	} {
 		for _, protocol := range []string{"HTTP/1.1", "HTTP/2.0"} {
 			transport := &http.Transport{
-				TLSClientConfig: &tls.Config{ServerName: row.serverName, InsecureSkipVerify: true}, ForceAttemptHTTP2: protocol == "HTTP/2.0", DisableKeepAlives: true,
+				TLSClientConfig:   &tls.Config{ServerName: row.serverName, InsecureSkipVerify: true},
+				ForceAttemptHTTP2: protocol == "HTTP/2.0", DisableKeepAlives: true,
 			}
 			response, err := (&http.Client{Transport: transport}).Get("https://" + addr)
 			if err != nil {
@@ -71,8 +72,10 @@ func TestSplitBySNI(t *testing.T) {
 			}
 			body, err := io.ReadAll(response.Body)
 			_ = response.Body.Close()
-			if err != nil || string(body) != row.want || response.TLS.PeerCertificates[0].DNSNames[0] != row.want || response.Proto != protocol {
-				t.Errorf("server name %q over %s reached %q (%s, %v), want %q", row.serverName, protocol, body, response.Proto, err, row.want)
+			if err != nil || string(body) != row.want || response.TLS.PeerCertificates[0].DNSNames[0] != row.want ||
+				response.Proto != protocol {
+				t.Errorf("server name %q over %s reached %q (%s, %v), want %q", row.serverName, protocol, body,
+					response.Proto, err, row.want)
 			}
 		}
 	}
@@ -82,7 +85,8 @@ func TestSplitBySNI(t *testing.T) {
 	}
 
 	stopRest() // the named server keeps running
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{ServerName: "hook.system.svc", InsecureSkipVerify: true}, DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{ServerName: "hook.system.svc",
+		InsecureSkipVerify: true}, DisableKeepAlives: true}}
 	response, err := client.Get("https://" + addr)
 	if err != nil {
 		t.Fatal(err)

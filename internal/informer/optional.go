@@ -27,13 +27,15 @@ const (
 // empty, so callers must treat an empty cache as unknown. A permission that is granted later takes effect within a
 // minute. Losing the permission after a successful list is an ordinary error.
 func IfAllowed(lw cache.ListerWatcher) cache.ListerWatcher {
-	return &optionalListWatch{ListerWatcher: lw, inner: cache.ToListerWatcherWithContext(lw), isUnavailable: apierrors.IsForbidden, threshold: forbiddenThreshold, retryInterval: forbiddenRetryInterval}
+	return &optionalListWatch{ListerWatcher: lw, inner: cache.ToListerWatcherWithContext(lw),
+		isUnavailable: apierrors.IsForbidden, threshold: forbiddenThreshold, retryInterval: forbiddenRetryInterval}
 }
 
 // IfServed is like IfAllowed for a resource that the API server may not serve, for example because the installed CRDs
 // are older. A resource that is added later is picked up within seconds.
 func IfServed(lw cache.ListerWatcher) cache.ListerWatcher {
-	return &optionalListWatch{ListerWatcher: lw, inner: cache.ToListerWatcherWithContext(lw), isUnavailable: apierrors.IsNotFound, threshold: notFoundThreshold, retryInterval: notFoundRetryInterval}
+	return &optionalListWatch{ListerWatcher: lw, inner: cache.ToListerWatcherWithContext(lw),
+		isUnavailable: apierrors.IsNotFound, threshold: notFoundThreshold, retryInterval: notFoundRetryInterval}
 }
 
 // optionalListWatch returns an empty list while its resource is unavailable.

@@ -21,7 +21,8 @@ type outageDetector struct {
 }
 
 // startWatch starts a watch. After an outage it returns an Expired error instead, which makes the Reflector relist.
-func (d *outageDetector) startWatch(o metav1.ListOptions, start func(metav1.ListOptions) (watch.Interface, error)) (watch.Interface, error) {
+func (d *outageDetector) startWatch(o metav1.ListOptions,
+	start func(metav1.ListOptions) (watch.Interface, error)) (watch.Interface, error) {
 	if o.SendInitialEvents != nil || o.ResourceVersion == "" || o.ResourceVersion == "0" {
 		requestMostRecent(&o) // this watch starts with a list
 		return start(o)

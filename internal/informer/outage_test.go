@@ -77,7 +77,8 @@ func TestListWatch_Outage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				api := &flakyServer{clientRetries: c.clientRetries, list: corev1.ConfigMapList{
-					ListMeta: metav1.ListMeta{ResourceVersion: "100"}, Items: []corev1.ConfigMap{*configMap("a", "1", "90"), *configMap("b", "2", "99")},
+					ListMeta: metav1.ListMeta{ResourceVersion: "100"},
+					Items:    []corev1.ConfigMap{*configMap("a", "1", "90"), *configMap("b", "2", "99")},
 				}}
 				configMaps := New(Options[*corev1.ConfigMap]{Name: "test", ListWatch: ListWatch(fake.NewClientset(), api, nil)})
 				ctx, cancel := context.WithCancel(t.Context())
@@ -89,7 +90,8 @@ func TestListWatch_Outage(t *testing.T) {
 				api.update(func() { api.down = c.down > 0; api.watched.Stop() })
 				<-time.After(c.down)
 				api.update(func() {
-					api.list = corev1.ConfigMapList{ListMeta: metav1.ListMeta{ResourceVersion: "95"}, Items: []corev1.ConfigMap{*configMap("a", "1", "90")}}
+					api.list = corev1.ConfigMapList{ListMeta: metav1.ListMeta{ResourceVersion: "95"},
+						Items: []corev1.ConfigMap{*configMap("a", "1", "90")}}
 					api.down = false
 				})
 				<-time.After(10 * time.Second)
@@ -114,7 +116,8 @@ func TestRequestMostRecent(t *testing.T) {
 		"initial list": {metav1.ListOptions{ResourceVersion: "0"}, metav1.ListOptions{ResourceVersion: "0"}},
 		"relist":       {metav1.ListOptions{ResourceVersion: "100"}, metav1.ListOptions{}},
 		"streaming relist": {
-			metav1.ListOptions{ResourceVersion: "100", ResourceVersionMatch: metav1.ResourceVersionMatchNotOlderThan, SendInitialEvents: new(true)},
+			metav1.ListOptions{ResourceVersion: "100", ResourceVersionMatch: metav1.ResourceVersionMatchNotOlderThan,
+				SendInitialEvents: new(true)},
 			metav1.ListOptions{ResourceVersionMatch: metav1.ResourceVersionMatchNotOlderThan, SendInitialEvents: new(true)},
 		},
 		"the next page": {metav1.ListOptions{Continue: "x"}, metav1.ListOptions{Continue: "x"}},

@@ -22,7 +22,8 @@ const (
 
 var errStopped = errors.New("the list was stopped")
 
-// paged lists in pages and trims each of them, so that the untrimmed objects of a large list are never in memory together.
+// paged lists in pages and trims each of them, so that the untrimmed objects of a large list are never in memory
+// together.
 func paged[T Object](lw cache.ListerWatcher, size int64, trim func(T)) cache.ListerWatcher {
 	inner := cache.ToListerWatcherWithContext(lw)
 	return pagedListWatch{streams: !watchlist.DoesClientNotSupportWatchListSemantics(lw), ListWatch: &cache.ListWatch{
@@ -58,7 +59,8 @@ func (l pagedListWatch) IsWatchListSemanticsUnSupported() bool { return !l.strea
 
 // Each lists in small pages, and calls visit for each object until it returns false. Objects that users create can be a
 // megabyte each, and decoding a list takes several times its size.
-func Each[T Object, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error), o metav1.ListOptions, visit func(T) bool) error {
+func Each[T Object, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error),
+	o metav1.ListOptions, visit func(T) bool) error {
 	pages := pager.New(func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return list(ctx, o) })
 	pages.PageSize, pages.PageBufferSize = EachPageSize, 0
 	err := pages.EachListItem(ctx, o, func(item runtime.Object) error {

@@ -37,7 +37,8 @@ func (p *pagedServer) List(_ context.Context, o metav1.ListOptions) (*corev1.Con
 			list.Continue = strconv.Itoa(i)
 			break
 		}
-		list.Items = append(list.Items, corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: strconv.Itoa(i)}, Data: map[string]string{"a": "b"}})
+		list.Items = append(list.Items,
+			corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: strconv.Itoa(i)}, Data: map[string]string{"a": "b"}})
 	}
 	p.untrimmed += len(list.Items)
 	p.maxUntrimmed = max(p.maxUntrimmed, p.untrimmed)

@@ -63,7 +63,8 @@ type Candidate struct {
 
 // New returns a Candidate that joins the election when Run is called.
 func New(cfg Config) *Candidate {
-	return &Candidate{cfg: cfg, health: leaderelection.NewLeaderHealthzAdaptor(healthzTimeout), log: cfg.Log, dial: (&net.Dialer{Timeout: dialTimeout}).DialContext}
+	return &Candidate{cfg: cfg, health: leaderelection.NewLeaderHealthzAdaptor(healthzTimeout), log: cfg.Log,
+		dial: (&net.Dialer{Timeout: dialTimeout}).DialContext}
 }
 
 // Healthy returns an error if this replica leads and has failed to renew its Lease for longer than the lease duration.

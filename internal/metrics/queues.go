@@ -13,7 +13,8 @@ var (
 		Name: "spillway_workqueue_adds_total", Help: "Keys added to a work queue.", In: Controller, Labels: []string{"queue"},
 	})
 	queueLatency = NewHistogram(Spec{
-		Name: "spillway_workqueue_queue_duration_seconds", Help: "Time that a key waited in a work queue before it was processed.", In: Controller,
+		Name: "spillway_workqueue_queue_duration_seconds",
+		Help: "Time that a key waited in a work queue before it was processed.", In: Controller,
 		Labels: []string{"queue"}, Buckets: queueBuckets(),
 	})
 	queueWorkDuration = NewHistogram(Spec{
@@ -25,8 +26,9 @@ var (
 		In: Controller, Labels: []string{"queue"},
 	})
 	queueLongest = NewGauge(Spec{
-		Name: "spillway_workqueue_longest_running_processor_seconds", Help: "Time that the longest-running worker has spent on its current key.",
-		In: Controller, Labels: []string{"queue"},
+		Name: "spillway_workqueue_longest_running_processor_seconds",
+		Help: "Time that the longest-running worker has spent on its current key.",
+		In:   Controller, Labels: []string{"queue"},
 	})
 	queueRetries = NewCounter(Spec{
 		Name: "spillway_workqueue_retries_total", Help: "Keys requeued after a failure.", In: Controller, Labels: []string{"queue"},

@@ -18,8 +18,9 @@ func TestSharedQueue(t *testing.T) {
 			gauge prometheus.Gauge
 			want  float64
 		}{
-			"depth": {queueDepth.WithLabelValues(shared.Name), depth}, "unfinished": {queueUnfinished.WithLabelValues(shared.Name), unfinished},
-			"longest": {queueLongest.WithLabelValues(shared.Name), longest},
+			"depth":      {queueDepth.WithLabelValues(shared.Name), depth},
+			"unfinished": {queueUnfinished.WithLabelValues(shared.Name), unfinished},
+			"longest":    {queueLongest.WithLabelValues(shared.Name), longest},
 		} {
 			var m dto.Metric
 			if err := row.gauge.Write(&m); err != nil {

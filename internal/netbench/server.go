@@ -15,8 +15,8 @@ import (
 
 // Server responds to Run. Create it with Listen and call Serve once.
 type Server struct {
-	// OnPanic gets the value of a panic in a handler, and the server continues. Nil: a panic terminates the process. It is a hook
-	// because the CLI imports this package, and links neither the logger nor the metrics.
+	// OnPanic gets the value of a panic in a handler, and the server continues. Nil: a panic terminates the process. It
+	// is a hook because the CLI imports this package, and links neither the logger nor the metrics.
 	OnPanic func(value any)
 
 	tcp *net.TCPListener

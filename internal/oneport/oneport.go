@@ -50,7 +50,8 @@ func (s *Server) MountUsage(handler http.Handler) (unmount func()) {
 
 // Run serves everything except the webhook until ctx is done. nodes handles the kubelet APIs. If certificate is nil,
 // Run uses a self-signed one.
-func (s *Server) Run(ctx context.Context, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), nodes http.Handler, log *zap.Logger) {
+func (s *Server) Run(ctx context.Context, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error),
+	nodes http.Handler, log *zap.Logger) {
 	selfSigned, err := httpserver.SelfSigned()
 	if certificate == nil && err == nil {
 		certificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &selfSigned.Certificates[0], nil }

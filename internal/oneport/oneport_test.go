@@ -36,13 +36,15 @@ func TestServer(t *testing.T) {
 	wg.Go(func() { server.Run(ctx, nil, http.NotFoundHandler(), zap.NewNop()) })
 	wg.Go(func() {
 		webhook := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "webhook") })
-		if err := httpserver.Run(ctx, server.Webhook, httpserver.Config{Handler: webhook, Limits: httpserver.SmallLimits(), TLS: config, Log: zap.NewNop()}); err != nil {
+		if err := httpserver.Run(ctx, server.Webhook,
+			httpserver.Config{Handler: webhook, Limits: httpserver.SmallLimits(), TLS: config, Log: zap.NewNop()}); err != nil {
 			t.Error(err)
 		}
 	})
 	get := func(name, path string) string {
 		t.Helper()
-		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, ServerName: name}}}
+		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+			TLSClientConfig: &tls.Config{InsecureSkipVerify: true, ServerName: name}}}
 		response, err := client.Get("https://" + listener.Addr().String() + path)
 		if err != nil {
 			t.Fatal(err)

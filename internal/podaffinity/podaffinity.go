@@ -66,7 +66,8 @@ func parseSelector(s *metav1.LabelSelector) labels.Selector {
 
 // Matches reports whether the term selects a pod whose namespace has these labels.
 func (t Term) Matches(pod *corev1.Pod, namespace labels.Set) bool {
-	return (slices.Contains(t.namespaces, pod.Namespace) || t.namespaceSelector.Matches(namespace)) && t.pods.Matches(labels.Set(pod.Labels))
+	return (slices.Contains(t.namespaces, pod.Namespace) || t.namespaceSelector.Matches(namespace)) &&
+		t.pods.Matches(labels.Set(pod.Labels))
 }
 
 // CrossNamespace reports whether the term can select pods outside a namespace.
@@ -74,7 +75,8 @@ func (t Term) CrossNamespace(namespace string) bool {
 	return t.hasNamespaceSelector || slices.ContainsFunc(t.namespaces, func(name string) bool { return name != namespace })
 }
 
-// ByLocation reports whether the topology key is the host name, zone or region. A virtual node has none of these labels by default.
+// ByLocation reports whether the topology key is the host name, zone or region. A virtual node has none of these labels
+// by default.
 func (t Term) ByLocation() bool {
 	return t.TopologyKey == corev1.LabelHostname || t.TopologyKey == corev1.LabelTopologyZone || t.TopologyKey == corev1.LabelTopologyRegion
 }

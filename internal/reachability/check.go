@@ -1,6 +1,6 @@
-// Package reachability finds the traffic that a pod loses when it runs in a peer: that of cloud load balancers that target pod IPs, and
-// that which Cilium allows by pod labels. Load reads a Snapshot from the API server. Everything else is pure, so that Migrations, bursts
-// and the CLI come to the same result.
+// Package reachability finds the traffic that a pod loses when it runs in a peer: that of cloud load balancers that
+// target pod IPs, and that which Cilium allows by pod labels. Load reads a Snapshot from the API server. Everything
+// else is pure, so that Migrations, bursts and the CLI come to the same result.
 package reachability
 
 import (
@@ -27,7 +27,8 @@ type Finding struct {
 	Advisory bool `json:"advisory,omitempty"`
 }
 
-// Snapshot is the load balancer and network policy configuration of a cluster. It is read-only. A nil Snapshot has no findings.
+// Snapshot is the load balancer and network policy configuration of a cluster. It is read-only. A nil Snapshot has no
+// findings.
 type Snapshot struct {
 	services        map[string][]service            // by namespace
 	loadBalancers   map[types.NamespacedName]string // by Service: the load balancer that targets its pod IPs

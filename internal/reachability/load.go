@@ -32,8 +32,8 @@ const (
 	requestTimeout = 15 * time.Second
 )
 
-// Load reads what Check needs for the pods of some namespaces. It skips resources that the cluster does not serve. Lists that are forbidden
-// or too large are not errors: Incomplete names them.
+// Load reads what Check needs for the pods of some namespaces. It skips resources that the cluster does not serve.
+// Lists that are forbidden or too large are not errors: Incomplete names them.
 func Load(ctx context.Context, client rest.Interface, namespaces ...string) (*Snapshot, error) {
 	s := &Snapshot{services: map[string][]service{}, loadBalancers: map[types.NamespacedName]string{},
 		namespaceLabels: map[string]map[string]string{}, cidrRules: map[ruleScope][]rule{}, podCIDRs: map[string][]netip.Prefix{}}
@@ -63,7 +63,8 @@ func (l *loader) loadLoadBalancers(ctx context.Context) {
 	l.listNamespaces(ctx, networkingAPI, "ingresses", decode(func(ing *networkingv1.Ingress) {
 		if controllers == nil {
 			controllers = map[string]string{}
-			l.list(ctx, networkingAPI, "ingressclasses", decode(func(c *networkingv1.IngressClass) { controllers[c.Name] = c.Spec.Controller }))
+			l.list(ctx, networkingAPI, "ingressclasses",
+				decode(func(c *networkingv1.IngressClass) { controllers[c.Name] = c.Spec.Controller }))
 		}
 		s.addIngress(ing, controllers)
 	}))
@@ -105,7 +106,8 @@ func (l *loader) loadPolicies(ctx context.Context) {
 	}
 }
 
-// discover returns the resources of an API version. A list cannot tell: without permission it is forbidden even if there is no such CRD.
+// discover returns the resources of an API version. A list cannot tell: without permission it is forbidden even if
+// there is no such CRD.
 func (l *loader) discover(ctx context.Context, api string) map[string]bool {
 	var list metav1.APIResourceList
 	l.get(ctx, l.client.Get().AbsPath(api), maxListBytes, &list)
@@ -164,7 +166,8 @@ func (l *loader) list(ctx context.Context, prefix, resource string, visit visito
 	}
 }
 
-// get decodes a response of at most limit bytes. ok is false if it is larger, forbidden or fails. What is not found counts as empty.
+// get decodes a response of at most limit bytes. ok is false if it is larger, forbidden or fails. What is not found
+// counts as empty.
 func (l *loader) get(ctx context.Context, request *rest.Request, limit int64, into any) (size int64, ok bool) {
 	if l.err != nil {
 		return 0, false

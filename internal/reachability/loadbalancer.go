@@ -70,8 +70,10 @@ func (s *Snapshot) checkLoadBalancers(pod *corev1.Pod) []Finding {
 	}
 	for _, gate := range pod.Spec.ReadinessGates {
 		name := string(gate.ConditionType)
-		// If a Service has GKE's annotation, its status and its Ingresses have already shown that no load balancer uses it.
-		if name == gkeReadinessGate && !ingressNEG || strings.HasPrefix(name, awsReadinessGatePrefix) || strings.HasPrefix(name, awsLegacyGatePrefix) {
+		// If a Service has GKE's annotation, its status and its Ingresses have already shown that no load balancer uses
+		// it.
+		if name == gkeReadinessGate && !ingressNEG || strings.HasPrefix(name, awsReadinessGatePrefix) ||
+			strings.HasPrefix(name, awsLegacyGatePrefix) {
 			return []Finding{{Problem: fmt.Sprintf("readiness gate %s shows that a load balancer targets the pod IPs", name),
 				Remedy: loadBalancerRemedy + ", then restart the pods"}}
 		}
@@ -102,11 +104,13 @@ func (s *Snapshot) addService(svc *corev1.Service) {
 	case len(neg.ExposedPorts)+len(neg.Groups) > 0:
 		s.addLoadBalancer(svc.Namespace, svc.Name, "a GKE network endpoint group")
 	case svc.Annotations[awsTypeAnnotation] == "nlb-ip",
-		svc.Annotations[awsNLBTargetTypeAnnotation] == "ip" && (svc.Annotations[awsTypeAnnotation] == "external" || svc.Spec.LoadBalancerClass != nil):
+		svc.Annotations[awsNLBTargetTypeAnnotation] == "ip" &&
+			(svc.Annotations[awsTypeAnnotation] == "external" || svc.Spec.LoadBalancerClass != nil):
 		s.addLoadBalancer(svc.Namespace, svc.Name, "an AWS Network Load Balancer")
 	}
-	s.services[svc.Namespace] = append(s.services[svc.Namespace], service{name: svc.Name, selector: labels.SelectorFromSet(svc.Spec.Selector),
-		ingressNEG: neg.Ingress, albTargetType: svc.Annotations[awsALBTargetTypeAnnotation]})
+	s.services[svc.Namespace] = append(s.services[svc.Namespace],
+		service{name: svc.Name, selector: labels.SelectorFromSet(svc.Spec.Selector),
+			ingressNEG: neg.Ingress, albTargetType: svc.Annotations[awsALBTargetTypeAnnotation]})
 }
 
 // addIngress needs the Services of the namespace. controllers maps IngressClasses to their controllers.
@@ -119,7 +123,8 @@ func (s *Snapshot) addIngress(ing *networkingv1.Ingress, controllers map[string]
 		case !backends.Has(svc.name):
 		case svc.ingressNEG && is("", "gce", "gce-internal", "gce-regional-external"):
 			s.addLoadBalancer(ing.Namespace, svc.name, "the GKE load balancer of Ingress "+ing.Name)
-		case cmp.Or(svc.albTargetType, ing.Annotations[awsALBTargetTypeAnnotation]) == "ip" && is("", "alb", "ingress.k8s.aws/alb", "eks.amazonaws.com/alb"):
+		case cmp.Or(svc.albTargetType, ing.Annotations[awsALBTargetTypeAnnotation]) == "ip" &&
+			is("", "alb", "ingress.k8s.aws/alb", "eks.amazonaws.com/alb"):
 			s.addLoadBalancer(ing.Namespace, svc.name, "the AWS load balancer of Ingress "+ing.Name)
 		case is(azureGatewayController, azureContainersController, "azure-application-gateway") || class == "azure-alb-external":
 			s.addLoadBalancer(ing.Namespace, svc.name, "the Azure Application Gateway of Ingress "+ing.Name)
@@ -175,7 +180,8 @@ type route struct {
 type routeParent struct{ ControllerName string }
 
 func (s *Snapshot) addRoute(r *route) {
-	if !slices.Contains(r.Status.Parents, routeParent{gkeGatewayController}) && !slices.Contains(r.Status.Parents, routeParent{azureContainersController}) {
+	if !slices.Contains(r.Status.Parents, routeParent{gkeGatewayController}) &&
+		!slices.Contains(r.Status.Parents, routeParent{azureContainersController}) {
 		return
 	}
 	via := "the cloud load balancer of " + objectName(r.Kind, &r.Metadata)

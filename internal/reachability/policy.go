@@ -15,7 +15,8 @@ func (s *Snapshot) addNetworkPolicy(p *networkingv1.NetworkPolicy) {
 	add := func(direction string, peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.NetworkPolicyPort) {
 		r := rule{ruleScope: ruleScope{p.Namespace, subject, direction}, policy: name}
 		for _, from := range ports {
-			r.ports = append(r.ports, port{string(ptr.Deref(from.Protocol, corev1.ProtocolTCP)), from.Port.String(), ptr.Deref(from.EndPort, 0)})
+			r.ports = append(r.ports,
+				port{string(ptr.Deref(from.Protocol, corev1.ProtocolTCP)), from.Port.String(), ptr.Deref(from.EndPort, 0)})
 		}
 		if len(peers) == 0 {
 			r.blocks = allAddresses()
@@ -102,7 +103,8 @@ func (c ciliumRule) convert(policy string, scope ruleScope) rule {
 	return r
 }
 
-// endpointSelector limits a selector to the policy's namespace unless it selects namespaces itself. It is empty if it matches all pods.
+// endpointSelector limits a selector to the policy's namespace unless it selects namespaces itself. It is empty if it
+// matches all pods.
 func endpointSelector(from *metav1.LabelSelector, namespace string) selector {
 	s := newSelector(from, "")
 	if namespace != "" && !slices.ContainsFunc(s, func(r metav1.LabelSelectorRequirement) bool {

@@ -58,10 +58,11 @@ func allAddresses() []ipBlock { return []ipBlock{{CIDR: "0.0.0.0/0"}, {CIDR: "::
 
 func (b ipBlock) contains(cidr netip.Prefix) bool {
 	block, err := netip.ParsePrefix(b.CIDR)
-	return err == nil && block.Bits() <= cidr.Bits() && block.Contains(cidr.Addr()) && !slices.ContainsFunc(b.Except, func(text string) bool {
-		except, err := netip.ParsePrefix(text)
-		return err == nil && except.Overlaps(cidr)
-	})
+	return err == nil && block.Bits() <= cidr.Bits() && block.Contains(cidr.Addr()) &&
+		!slices.ContainsFunc(b.Except, func(text string) bool {
+			except, err := netip.ParsePrefix(text)
+			return err == nil && except.Overlaps(cidr)
+		})
 }
 
 // selector matches Cilium identities. labels.Selector cannot, because their keys need not be valid label keys.
@@ -142,7 +143,8 @@ func (s *Snapshot) identity(pod *corev1.Pod) map[string]string {
 	return identity
 }
 
-// checkPolicies finds the rules that allow the pods by labels only. A pod in a peer has no Cilium identity at home, so only CIDRs match it.
+// checkPolicies finds the rules that allow the pods by labels only. A pod in a peer has no Cilium identity at home, so
+// only CIDRs match it.
 func (s *Snapshot) checkPolicies(pods []*corev1.Pod, peers []string) []Finding {
 	if len(s.labelRules) == 0 {
 		return nil
@@ -186,11 +188,14 @@ func (r rule) finding(identities []map[string]string) (Finding, bool) {
 		return Finding{}, false
 	}
 	// Many add-ons open their metrics ports to all namespaces. That must not block every Migration of the cluster.
-	related := r.namespace == "" || slices.ContainsFunc(identities, func(id map[string]string) bool { return id[namespaceLabel] == r.namespace })
-	return Finding{Problem: fmt.Sprintf("%s allows %s all pods at home", r.policy, r.direction), Advisory: r.direction == ingress && !related}, true
+	related := r.namespace == "" ||
+		slices.ContainsFunc(identities, func(id map[string]string) bool { return id[namespaceLabel] == r.namespace })
+	return Finding{Problem: fmt.Sprintf("%s allows %s all pods at home", r.policy, r.direction),
+		Advisory: r.direction == ingress && !related}, true
 }
 
-// allowsCIDRs reports whether r, or other rules for the same pods and ports, allow all CIDRs. If the CIDRs are not known, any block counts.
+// allowsCIDRs reports whether r, or other rules for the same pods and ports, allow all CIDRs. If the CIDRs are not
+// known, any block counts.
 func (s *Snapshot) allowsCIDRs(r rule, cidrs []netip.Prefix) bool {
 	missing := slices.Clone(cidrs)
 	for _, scope := range []ruleScope{r.ruleScope, {r.namespace, "", r.direction}, {"", "", r.direction}} {

@@ -1,4 +1,5 @@
-// Package recovery keeps a panic in a request handler from terminating the process. It logs and counts the panic; the request is lost.
+// Package recovery keeps a panic in a request handler from terminating the process. It logs and counts the panic; the
+// request is lost.
 //
 //	s.recovery = recovery.New(log, "dns")
 //
@@ -45,7 +46,8 @@ func (r *Reporter) Recover() {
 	}
 }
 
-// Report logs and counts a value that recover returned. Call it from the deferred function, where the stack still shows the panic.
+// Report logs and counts a value that recover returned. Call it from the deferred function, where the stack still shows
+// the panic.
 func (r *Reporter) Report(value any) {
 	r.count.Inc()
 	r.log.Error(Message, zap.String("handler", r.handler), zap.String("panic", fmt.Sprint(value)), zap.Stack("stack"))

@@ -30,7 +30,8 @@ type Grant struct {
 	Pods bool
 	// Services is true if pods of other namespaces that run in the peer may use the Services of this one.
 	Services bool
-	// ServicesIfActive is like Services, but holds only while the peer runs pods of this cluster or may do so. See WithActive.
+	// ServicesIfActive is like Services, but holds only while the peer runs pods of this cluster or may do so. See
+	// WithActive.
 	ServicesIfActive bool
 	// Uncertain is true if the grant depends on labels that the peer does not report at the moment.
 	Uncertain bool
@@ -106,7 +107,8 @@ func (g Grant) covers(o Object) bool {
 	return g.Pods
 }
 
-// isData reports whether a kind carries the data that a residency rule protects. The other kinds keep running pods working.
+// isData reports whether a kind carries the data that a residency rule protects. The other kinds keep running pods
+// working.
 func (k Kind) isData() bool {
 	return k == Pod || k == Secret || k == ConfigMap || k == Ingress
 }

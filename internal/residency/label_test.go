@@ -20,7 +20,8 @@ func TestDisabled_UnknownValuesStayAtHome(t *testing.T) {
 		}
 	}
 	check(nil, false)
-	for value, want := range map[string]bool{"disabled": true, "Disabled": true, "disable": true, "false": true, "": true, "enabled": false, "services": false} {
+	for value, want := range map[string]bool{"disabled": true, "Disabled": true, "disable": true, "false": true,
+		"": true, "enabled": false, "services": false} {
 		check(labels.Set{v1alpha1.LabelOffload: value}, want)
 	}
 }

@@ -17,9 +17,11 @@ func TestCheck(t *testing.T) {
 		t.Errorf("without the annotation: %+v", got)
 	}
 	for selector, want := range map[string]Verdict{
-		"region=eu": Allowed, " region == eu , example.com/tier in (gold, silver)": Allowed, "!public": Allowed, "region notin (us)": Allowed,
-		"region=us": Excluded, "region!=eu": Excluded, "public": Excluded, "region=eu,example.com/tier=silver": Excluded,
-		"": Invalid, " ": Invalid, "region=": Invalid, "region: eu": Invalid, "region in (eu": Invalid, "region in ()": Invalid, "cpus>1": Invalid,
+		"region=eu": Allowed, " region == eu , example.com/tier in (gold, silver)": Allowed, "!public": Allowed,
+		"region notin (us)": Allowed,
+		"region=us":         Excluded, "region!=eu": Excluded, "public": Excluded, "region=eu,example.com/tier=silver": Excluded,
+		"": Invalid, " ": Invalid, "region=": Invalid, "region: eu": Invalid, "region in (eu": Invalid,
+		"region in ()": Invalid, "cpus>1": Invalid,
 		"region=eu\n": Invalid, strings.Repeat("region=eu,", 103) + "region=eu": Invalid, strings.Repeat("a", 254) + "/b": Invalid,
 	} {
 		got := Check(&metav1.ObjectMeta{Name: "shop", Annotations: map[string]string{Annotation: selector}}, peering)
@@ -65,22 +67,23 @@ func TestDecide(t *testing.T) {
 		object Object
 		want   Action
 	}{
-		"a Secret of an allowed pod":              {open, Object{Kind: Secret, Wanted: true}, Sync},
-		"a Secret that no pod refers to":          {open, Object{Kind: Secret}, Remove},
-		"all Secrets":                             {all, Object{Kind: Secret}, Sync},
-		"all Secrets but ServiceAccount tokens":   {all, Object{Kind: Secret, OnlyIfWanted: true}, Remove},
-		"all Secrets but disabled ones":           {all, Object{Kind: Secret, Wanted: true, Disabled: true}, Remove},
-		"a disabled Secret of a running pod":      {open, Object{Kind: Secret, InUse: true, Disabled: true}, Retain},
-		"a pod that needs a disabled Secret":      {open, Object{Kind: Pod, Wanted: true, Disabled: true}, Remove},
-		"a Secret of a closed namespace":          {closed, Object{Kind: Secret, Wanted: true, Present: true}, Remove},
-		"a running pod's Secret after closing":    {closed, Object{Kind: Secret, InUse: true}, Sync},
-		"a Service of a closed namespace":         {closed, Object{Kind: Service, Present: true}, Remove},
-		"Services only: a Service":                {services, Object{Kind: Service}, Sync},
-		"Services only: a Secret":                 {services, Object{Kind: Secret}, Remove},
-		"Services only: an Ingress":               {services, Object{Kind: Ingress}, Remove},
-		"an idle peer of an old Peering":          {Grant{ServicesIfActive: true}.WithActive(false), Object{Kind: Traffic}, Remove},
-		"an active peer of an old Peering":        {Grant{ServicesIfActive: true}.WithActive(true), Object{Kind: Traffic}, Sync},
-		"a kind that is turned off":               {Grant{Pods: true, None: map[string]bool{"service": true}}, Object{Kind: Service, InUse: true}, Remove},
+		"a Secret of an allowed pod":            {open, Object{Kind: Secret, Wanted: true}, Sync},
+		"a Secret that no pod refers to":        {open, Object{Kind: Secret}, Remove},
+		"all Secrets":                           {all, Object{Kind: Secret}, Sync},
+		"all Secrets but ServiceAccount tokens": {all, Object{Kind: Secret, OnlyIfWanted: true}, Remove},
+		"all Secrets but disabled ones":         {all, Object{Kind: Secret, Wanted: true, Disabled: true}, Remove},
+		"a disabled Secret of a running pod":    {open, Object{Kind: Secret, InUse: true, Disabled: true}, Retain},
+		"a pod that needs a disabled Secret":    {open, Object{Kind: Pod, Wanted: true, Disabled: true}, Remove},
+		"a Secret of a closed namespace":        {closed, Object{Kind: Secret, Wanted: true, Present: true}, Remove},
+		"a running pod's Secret after closing":  {closed, Object{Kind: Secret, InUse: true}, Sync},
+		"a Service of a closed namespace":       {closed, Object{Kind: Service, Present: true}, Remove},
+		"Services only: a Service":              {services, Object{Kind: Service}, Sync},
+		"Services only: a Secret":               {services, Object{Kind: Secret}, Remove},
+		"Services only: an Ingress":             {services, Object{Kind: Ingress}, Remove},
+		"an idle peer of an old Peering":        {Grant{ServicesIfActive: true}.WithActive(false), Object{Kind: Traffic}, Remove},
+		"an active peer of an old Peering":      {Grant{ServicesIfActive: true}.WithActive(true), Object{Kind: Traffic}, Sync},
+		"a kind that is turned off": {Grant{Pods: true, None: map[string]bool{"service": true}},
+			Object{Kind: Service, InUse: true}, Remove},
 		"excluded: a pod":                         {excluded, Object{Kind: Pod, Wanted: true}, Remove},
 		"excluded: the tenant namespace":          {excluded, Object{Kind: Namespace, Present: true}, Remove},
 		"excluded: a running pod's Secret":        {excluded, Object{Kind: Secret, InUse: true}, Retain},
@@ -104,7 +107,8 @@ func TestInventory_FitsIntoAConfigMap(t *testing.T) {
 	const namespaces = 20_000
 	var in Inventory
 	for i := range namespaces {
-		in.Namespaces = append(in.Namespaces, NamespaceInventory{Namespace: fmt.Sprint("shop-", i), Objects: map[Kind]int{Pod: 1, Secret: 2}})
+		in.Namespaces = append(in.Namespaces,
+			NamespaceInventory{Namespace: fmt.Sprint("shop-", i), Objects: map[Kind]int{Pod: 1, Secret: 2}})
 	}
 	in.Namespaces[namespaces-1].Violations = []Violation{{Kind: Pod, Count: 1}}
 	encoded, err := in.Encode()

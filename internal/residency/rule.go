@@ -68,7 +68,8 @@ func Check(namespace, peering metav1.Object) Rule {
 	}
 	selector, err := Parse(text)
 	if err != nil {
-		return Rule{Invalid, fmt.Sprintf("annotation %s of namespace %s is invalid, so nothing new goes to any peer: %v", Annotation, namespace.GetName(), err)}
+		return Rule{Invalid, fmt.Sprintf("annotation %s of namespace %s is invalid, so nothing new goes to any peer: %v",
+			Annotation, namespace.GetName(), err)}
 	}
 	if !selector.Matches(labels.Set(peering.GetLabels())) {
 		return Rule{Excluded, fmt.Sprintf("namespace %s may not use peer %s: the labels of the Peering do not match its annotation %s=%q",
@@ -86,7 +87,8 @@ func Disabled(o metav1.Object) bool {
 }
 
 // DisabledSelector is the label selector of the objects for which Disabled is true.
-const DisabledSelector = v1alpha1.LabelOffload + "," + v1alpha1.LabelOffload + " notin (" + v1alpha1.OffloadEnabled + "," + v1alpha1.OffloadServices + ")"
+const DisabledSelector = v1alpha1.LabelOffload + "," + v1alpha1.LabelOffload + " notin (" + v1alpha1.OffloadEnabled + "," +
+	v1alpha1.OffloadServices + ")"
 
 // DisabledLabels returns a label set for which Disabled is true.
 func DisabledLabels() map[string]string {
@@ -98,5 +100,6 @@ const DisabledInUse = "running pods use a Secret or ConfigMap with the label " +
 
 // DisabledMessage explains why a pod that needs a disabled object stays at home.
 func DisabledMessage(kind Kind, name string) string {
-	return fmt.Sprintf("this pod needs %s %s, which may not leave the cluster: it has the label %s=%s, or an unknown value of it", kind, name, v1alpha1.LabelOffload, v1alpha1.OffloadDisabled)
+	return fmt.Sprintf("this pod needs %s %s, which may not leave the cluster: it has the label %s=%s, or an unknown value of it",
+		kind, name, v1alpha1.LabelOffload, v1alpha1.OffloadDisabled)
 }

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Both are set by the linker: -X github.com/spillway-dev/spillway/internal/version.version=0.2.0. The version has no leading v.
+// Both are set by the linker: -X github.com/spillway-dev/spillway/internal/version.version=0.2.0. The version has no
+// leading v.
 var version, commit string
 
 // Version returns the semantic version of this program without a leading v, or "0.0.0-dev" if it was built without one.

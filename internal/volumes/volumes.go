@@ -236,7 +236,8 @@ func storageClass(l Lister, pvc *corev1.PersistentVolumeClaim) (string, *storage
 	return name, nil
 }
 
-// defaultClass returns the class that Kubernetes assigns to a PVC without one: the newest default, then the first by name.
+// defaultClass returns the class that Kubernetes assigns to a PVC without one: the newest default, then the first by
+// name.
 func defaultClass(classes []*storagev1.StorageClass) string {
 	defaults := slices.DeleteFunc(slices.Clone(classes), func(c *storagev1.StorageClass) bool {
 		return c.Annotations[AnnotationDefaultClass] != "true"
@@ -258,7 +259,8 @@ func (c checker) checkSource(pvc *corev1.PersistentVolumeClaim) Verdict {
 	if ref == nil {
 		return Verdict{}
 	}
-	unsupported := c.verdict(CannotFollow, fmt.Sprintf("has the data source %s %s, from which Spillway cannot provision", ref.Kind, ref.Name),
+	unsupported := c.verdict(CannotFollow,
+		fmt.Sprintf("has the data source %s %s, from which Spillway cannot provision", ref.Kind, ref.Name),
 		"clone a PVC of class spillway in the same namespace, or use another StorageClass and run the pod at home")
 	if ref.Kind != "PersistentVolumeClaim" || ref.APIGroup != nil && *ref.APIGroup != "" ||
 		ref.Namespace != nil && *ref.Namespace != "" && *ref.Namespace != c.pod.Namespace {

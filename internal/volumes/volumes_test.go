@@ -18,22 +18,27 @@ func testSnapshot() *Snapshot {
 		{ObjectMeta: metav1.ObjectMeta{Name: "nfs"}, Provisioner: "nfs.csi.k8s.io"},
 	}}
 	for name, labels := range map[string]map[string]string{
-		"pv-home": {v1alpha1.LabelPeer: ""}, "pv-west": {v1alpha1.LabelPeer: "west"}, "pv-east": {v1alpha1.LabelPeer: "east"}, "pv-nfs": nil,
+		"pv-home": {v1alpha1.LabelPeer: ""}, "pv-west": {v1alpha1.LabelPeer: "west"},
+		"pv-east": {v1alpha1.LabelPeer: "east"}, "pv-nfs": nil,
 	} {
 		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}})
 	}
 	spillway, nfs := new("spillway"), new("nfs")
 	clone := func(source string) corev1.PersistentVolumeClaimSpec {
-		return corev1.PersistentVolumeClaimSpec{StorageClassName: spillway, DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: source}}
+		return corev1.PersistentVolumeClaimSpec{StorageClassName: spillway,
+			DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: source}}
 	}
 	for name, spec := range map[string]corev1.PersistentVolumeClaimSpec{
-		"new": {StorageClassName: spillway}, "no-class": {}, "empty-class": {StorageClassName: new("")}, "typo": {StorageClassName: new("spilway")},
-		"nfs": {StorageClassName: nfs}, "nfs-bound": {StorageClassName: nfs, VolumeName: "pv-nfs"},
+		"new": {StorageClassName: spillway}, "no-class": {}, "empty-class": {StorageClassName: new("")},
+		"typo": {StorageClassName: new("spilway")},
+		"nfs":  {StorageClassName: nfs}, "nfs-bound": {StorageClassName: nfs, VolumeName: "pv-nfs"},
 		"home": {StorageClassName: spillway, VolumeName: "pv-home"}, "west": {StorageClassName: spillway, VolumeName: "pv-west"},
 		"east":   {StorageClassName: new("deleted"), VolumeName: "pv-east"},
 		"static": {StorageClassName: spillway, VolumeName: "pv-nfs"}, "binding": {StorageClassName: spillway, VolumeName: "pv-missing"},
-		"clone-west": clone("west"), "clone-home": clone("home"), "clone-nfs": clone("nfs"), "clone-new": clone("new"), "clone-missing": clone("missing"),
-		"restore": {StorageClassName: spillway, DataSourceRef: &corev1.TypedObjectReference{APIGroup: new("snapshot.storage.k8s.io"), Kind: "VolumeSnapshot", Name: "s"}},
+		"clone-west": clone("west"), "clone-home": clone("home"), "clone-nfs": clone("nfs"), "clone-new": clone("new"),
+		"clone-missing": clone("missing"),
+		"restore": {StorageClassName: spillway,
+			DataSourceRef: &corev1.TypedObjectReference{APIGroup: new("snapshot.storage.k8s.io"), Kind: "VolumeSnapshot", Name: "s"}},
 	} {
 		s.PVCs = append(s.PVCs, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: spec})
 	}
@@ -55,9 +60,10 @@ func TestCheck(t *testing.T) {
 		want          Constraint
 		peer, message string
 	}{
-		"no PVC":                                {"", None, "", ""},
-		"unbound, of Spillway's class":          {"new", None, "", ""},
-		"of an ordinary class":                  {"nfs", CannotFollow, "", "PVC nfs cannot follow the pod to a peer, because its StorageClass nfs does not"},
+		"no PVC":                       {"", None, "", ""},
+		"unbound, of Spillway's class": {"new", None, "", ""},
+		"of an ordinary class": {"nfs", CannotFollow, "",
+			"PVC nfs cannot follow the pod to a peer, because its StorageClass nfs does not"},
 		"bound without node affinity":           {"nfs-bound", CannotFollow, "", "PVC nfs-bound cannot follow"},
 		"no class and no default":               {"no-class", CannotFollow, "", "has no StorageClass"},
 		"the empty class":                       {"empty-class", CannotFollow, "", "has no StorageClass"},
@@ -80,7 +86,8 @@ func TestCheck(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := Check(testSnapshot(), podWith(strings.Fields(row.pvcs)...))
-			if got.Constraint != row.want || got.Peer != row.peer || !strings.Contains(got.Message, row.message) || (got.Advice == "") != (row.want == None) {
+			if got.Constraint != row.want || got.Peer != row.peer || !strings.Contains(got.Message, row.message) ||
+				(got.Advice == "") != (row.want == None) {
 				t.Errorf("got %d, peer %q, %q; want %d, peer %q, %q", got.Constraint, got.Peer, got, row.want, row.peer, row.message)
 			}
 		})
@@ -139,7 +146,8 @@ func TestCheck_Ephemeral(t *testing.T) {
 		return pod
 	}
 	s := testSnapshot()
-	if got := Check(s, ephemeral("nfs")); got.Constraint != OrdinaryEphemeral || !strings.Contains(got.Message, "ephemeral volume scratch") {
+	if got := Check(s, ephemeral("nfs")); got.Constraint != OrdinaryEphemeral ||
+		!strings.Contains(got.Message, "ephemeral volume scratch") {
 		t.Errorf("an ordinary class: got %d, %q", got.Constraint, got)
 	}
 	for _, inPeer := range []string{"west", "clone-west"} {
@@ -150,8 +158,9 @@ func TestCheck_Ephemeral(t *testing.T) {
 		}
 	}
 	pvc := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-scratch", OwnerReferences: []metav1.OwnerReference{{UID: "earlier", Controller: new(true)}}},
-		Spec:       corev1.PersistentVolumeClaimSpec{VolumeName: "pv-west"},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-scratch",
+			OwnerReferences: []metav1.OwnerReference{{UID: "earlier", Controller: new(true)}}},
+		Spec: corev1.PersistentVolumeClaimSpec{VolumeName: "pv-west"},
 	}
 	s.PVCs = append(s.PVCs, pvc)
 	if got := Check(s, ephemeral("spillway")); got.Constraint != None || len(got.Unbound) != 1 {

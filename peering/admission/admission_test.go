@@ -40,7 +40,8 @@ func (f staticPolicies) Notify(func(namespace string)) func() { return func() {}
 // newTestServer returns a Server without a listener.
 func newTestServer(policies Policies) *Server {
 	return &Server{
-		cfg: Config{Policies: policies}, announced: map[string]announcement{}, lastAwaited: map[string]time.Time{}, changed: make(chan struct{}, 1),
+		cfg: Config{Policies: policies}, announced: map[string]announcement{}, lastAwaited: map[string]time.Time{},
+		changed: make(chan struct{}, 1),
 	}
 }
 
@@ -94,7 +95,8 @@ func TestReview(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			recorder := httptest.NewRecorder()
-			newTestServer(policies).handle(recorder, httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, row.namespace, row.operation, row.pod))))
+			newTestServer(policies).handle(recorder,
+				httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, row.namespace, row.operation, row.pod))))
 			var got admissionv1.AdmissionReview
 			if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || recorder.Code != http.StatusOK {
 				t.Fatalf("code %d: %v", recorder.Code, err)
@@ -133,7 +135,8 @@ func TestReview_Migration(t *testing.T) {
 	}{"some": {50, gated}, "all": {100, sent}} {
 		t.Run(name, func(t *testing.T) {
 			recorder := httptest.NewRecorder()
-			newTestServer(staticPolicies{"shop": migrationSet(row.share)}).handle(recorder, httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, web))))
+			newTestServer(staticPolicies{"shop": migrationSet(row.share)}).handle(recorder,
+				httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, web))))
 			var got admissionv1.AdmissionReview
 			if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || got.Response == nil {
 				t.Fatalf("code %d: %v", recorder.Code, err)
@@ -150,8 +153,9 @@ func TestReview_Migration(t *testing.T) {
 func TestSteeringPatch_CoversAllFields(t *testing.T) {
 	steered := policy.Steered{
 		Policy: "p", Tolerations: []corev1.Toleration{{Key: "k"}}, Affinity: &corev1.Affinity{PodAffinity: &corev1.PodAffinity{}},
-		Spread: []corev1.TopologySpreadConstraint{{TopologyKey: "zone"}}, Gates: []corev1.PodSchedulingGate{{Name: "g"}}, Annotations: map[string]string{"a": "b"},
-		Labels: map[string]string{"added": "1"},
+		Spread: []corev1.TopologySpreadConstraint{{TopologyKey: "zone"}}, Gates: []corev1.PodSchedulingGate{{Name: "g"}},
+		Annotations: map[string]string{"a": "b"},
+		Labels:      map[string]string{"added": "1"},
 	}
 	for field, value := range reflect.ValueOf(steered).Fields() {
 		if value.IsZero() {
@@ -163,8 +167,10 @@ func TestSteeringPatch_CoversAllFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"a": "b", v1alpha1.AnnotationPolicy: "p"}}, Spec: corev1.PodSpec{
-		Tolerations: steered.Tolerations, Affinity: steered.Affinity, TopologySpreadConstraints: steered.Spread, SchedulingGates: steered.Gates}}
+	want := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"a": "b", v1alpha1.AnnotationPolicy: "p"}},
+		Spec: corev1.PodSpec{
+			Tolerations: steered.Tolerations, Affinity: steered.Affinity, TopologySpreadConstraints: steered.Spread,
+			SchedulingGates: steered.Gates}}
 	want.Labels = map[string]string{"own": "1", "added": "1"}
 	if diff := cmp.Diff(want, applyPatch(t, &before, patch)); diff != "" {
 		t.Error(diff)
@@ -218,7 +224,8 @@ func TestAnnounce(t *testing.T) {
 		}
 		server.cert.current.Store(&keyPair{ca: []byte("ca")})
 		server.announce(t.Context(), "shop")
-		got, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
+		got, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(t.Context(),
+			v1alpha1.WebhookName, metav1.GetOptions{})
 		if err != nil || len(got.Webhooks) != 2 || got.Webhooks[1].NamespaceSelector.MatchExpressions[0].Values[0] != "shop" {
 			t.Fatalf("not registered: %v %+v", err, got.Webhooks)
 		}
@@ -227,7 +234,8 @@ func TestAnnounce(t *testing.T) {
 			policies.add("shop", policySet(v1alpha1.OffloadPolicySpec{}))
 		}()
 		recorder := httptest.NewRecorder()
-		server.handle(recorder, httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{}))))
+		server.handle(recorder, httptest.NewRequest(http.MethodPost, steerPath,
+			bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{}))))
 		if !strings.Contains(recorder.Body.String(), "patch") {
 			t.Errorf("the pod is not steered: %s", recorder.Body)
 		}
@@ -251,9 +259,11 @@ func TestAnnounce_LimitsWrites(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}},
-				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog"}},
+				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
+				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog"}},
 				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "bank"}})
-			server, err := New(Config{Client: client, Policies: staticPolicies{"shop": all, "bank": some}, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
+			server, err := New(Config{Client: client, Policies: staticPolicies{"shop": all, "bank": some},
+				Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -346,7 +356,8 @@ func TestDrain(t *testing.T) {
 		if draining {
 			s.Drain()
 		}
-		recorder, err := server.Client().Post(server.URL+steerPath, "application/json", bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{})))
+		recorder, err := server.Client().Post(server.URL+steerPath, "application/json",
+			bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{})))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -371,7 +382,8 @@ func TestReview_Unsteerable(t *testing.T) {
 		if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || got.Response == nil {
 			t.Fatalf("code %d: %v", recorder.Code, err)
 		}
-		if got.Response.Allowed != allowed || len(got.Response.Patch) > 0 || !allowed && !strings.Contains(got.Response.Result.Message, `"1d" is not a duration`) {
+		if got.Response.Allowed != allowed || len(got.Response.Patch) > 0 ||
+			!allowed && !strings.Contains(got.Response.Result.Message, `"1d" is not a duration`) {
 			t.Errorf("failurePolicy %s: %+v", failure, got.Response)
 		}
 	}
@@ -400,7 +412,8 @@ func TestReview_BadRequests(t *testing.T) {
 
 // The webhooks match exactly the pods that policies or Migrations select.
 func TestRegister(t *testing.T) {
-	encoders := v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail, PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "encoder"}}}
+	encoders := v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail,
+		PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "encoder"}}}
 	client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
 	policies := staticPolicies{
 		"shop": policySet(v1alpha1.OffloadPolicySpec{}), "blog": policySet(v1alpha1.OffloadPolicySpec{}),
@@ -444,10 +457,12 @@ func TestRegister(t *testing.T) {
 // There are at most maxPodWebhooks. Selectors of webhooks that fail open are dropped first.
 func TestPodMatches(t *testing.T) {
 	setFor := func(i int, failure v1alpha1.FailurePolicy) policy.Set {
-		return policySet(v1alpha1.OffloadPolicySpec{FailurePolicy: failure, PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": fmt.Sprint(i)}}})
+		return policySet(v1alpha1.OffloadPolicySpec{FailurePolicy: failure,
+			PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": fmt.Sprint(i)}}})
 	}
 	for name, row := range map[string]struct{ ignore, fail, want, labelled int }{
-		"none": {0, 0, 0, 0}, "few": {3, 2, 5, 5}, "many that fail open": {maxPodWebhooks, 2, 3, 2}, "many that fail closed": {1, maxPodWebhooks + 1, 2, 0},
+		"none": {0, 0, 0, 0}, "few": {3, 2, 5, 5}, "many that fail open": {maxPodWebhooks, 2, 3, 2},
+		"many that fail closed": {1, maxPodWebhooks + 1, 2, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			policies := staticPolicies{}
@@ -466,7 +481,8 @@ func TestPodMatches(t *testing.T) {
 				}
 			}
 			if len(got) != row.want || labelled != row.labelled || namespaces != len(policies) {
-				t.Errorf("%d webhooks, %d of them with a pod selector, cover %d of %d namespaces", len(got), labelled, namespaces, len(policies))
+				t.Errorf("%d webhooks, %d of them with a pod selector, cover %d of %d namespaces", len(got), labelled,
+					namespaces, len(policies))
 			}
 		})
 	}
@@ -474,7 +490,8 @@ func TestPodMatches(t *testing.T) {
 
 func TestNew_BadURL(t *testing.T) {
 	for _, url := range []string{"http://192.0.2.1:9443", "https://", "::"} {
-		if _, err := New(Config{Client: informertest.NewClientset(), Policies: staticPolicies{}, Address: "127.0.0.1:0", URL: url}); err == nil {
+		if _, err := New(Config{Client: informertest.NewClientset(), Policies: staticPolicies{}, Address: "127.0.0.1:0",
+			URL: url}); err == nil {
 			t.Errorf("%q was accepted", url)
 		}
 	}

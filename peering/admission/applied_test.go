@@ -20,7 +20,8 @@ func TestWebhookConfigs_WrittenOnlyOnDrift(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		meta := metav1.ObjectMeta{Name: v1alpha1.WebhookName, ResourceVersion: "1"}
 		client := informertest.NewClientset(
-			&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: meta}, &admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: meta})
+			&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: meta},
+			&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: meta})
 		s := newTestServer(staticPolicies{})
 		s.cfg.Client, s.cfg.Log, s.cert = client, zaptest.NewLogger(t), newCertManager(client, ServiceHost, s.wake)
 		s.cert.current.Store(&keyPair{ca: []byte("ca")})

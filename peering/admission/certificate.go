@@ -142,7 +142,8 @@ func (c *certManager) ensure(ctx context.Context, now time.Time) error {
 			"metadata": map[string]any{"resourceVersion": secret.ResourceVersion}, "data": data,
 		})
 		if err == nil {
-			_, err = secrets.Patch(ctx, v1alpha1.WebhookName, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
+			_, err = secrets.Patch(ctx, v1alpha1.WebhookName, types.MergePatchType, patch,
+				metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 		}
 	}
 	if err != nil && !apierrors.IsAlreadyExists(err) && !apierrors.IsConflict(err) {

@@ -30,9 +30,9 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// An offloaded pod knows only its address in the peer. If the peer's pod CIDR has an alias, that address leads nowhere at home, or to
-// another pod. So when such a pod writes its address into Endpoints or an EndpointSlice, as Patroni does, the webhook replaces it
-// with the alias. A later correction would not do: the writer would revert it.
+// An offloaded pod knows only its address in the peer. If the peer's pod CIDR has an alias, that address leads nowhere
+// at home, or to another pod. So when such a pod writes its address into Endpoints or an EndpointSlice, as Patroni
+// does, the webhook replaces it with the alias. A later correction would not do: the writer would revert it.
 
 // Keys of the user info of a pod's ServiceAccount token.
 const (
@@ -41,7 +41,8 @@ const (
 )
 
 const (
-	// endpointsTimeoutSeconds is well below the 10 s in which Patroni must renew its leader lock, which is the same write.
+	// endpointsTimeoutSeconds is well below the 10 s in which Patroni must renew its leader lock, which is the same
+	// write.
 	endpointsTimeoutSeconds = 3
 	// podLookupTimeout bounds all lookups of one review.
 	podLookupTimeout = 2 * time.Second
@@ -61,7 +62,8 @@ func newPeeringCache(client peeringclient.Peerings, changed func()) *informer.Ca
 	})
 }
 
-// aliasesByNode returns the aliases of the peers whose pods may have another address at home, by the name of the virtual node.
+// aliasesByNode returns the aliases of the peers whose pods may have another address at home, by the name of the
+// virtual node.
 func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 	out := map[string][]address.Alias{}
 	for _, p := range peerings {
@@ -163,8 +165,8 @@ func (r endpointsReview) respond(ctx context.Context) (*admissionv1.AdmissionRes
 	return response, err
 }
 
-// translate returns the alias of an address that belongs to an offloaded pod. The pod is identified by the endpoint's nodeName, else
-// by its targetRef. Without both, only the writer's own address is translated.
+// translate returns the alias of an address that belongs to an offloaded pod. The pod is identified by the endpoint's
+// nodeName, else by its targetRef. Without both, only the writer's own address is translated.
 func (r endpointsReview) translate(ctx context.Context, a endpointAddress) (netip.Addr, bool) {
 	ip, err := netip.ParseAddr(a.ip)
 	if err != nil {
@@ -214,7 +216,8 @@ func (r endpointsReview) podHasIP(ctx context.Context, name string, ip netip.Add
 	return err == nil && slices.Contains(ips, corev1.PodIP{IP: ip.String()})
 }
 
-// unusedAtHome reports whether no pod of the namespace has the address at home. With overlapping CIDRs, the writer may mean that pod.
+// unusedAtHome reports whether no pod of the namespace has the address at home. With overlapping CIDRs, the writer may
+// mean that pod.
 func (r endpointsReview) unusedAtHome(ctx context.Context, ip netip.Addr) bool {
 	pods, err := r.client.CoreV1().Pods(r.request.Namespace).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.OneTermEqualSelector("status.podIP", ip.String()).String(), ResourceVersion: "0",

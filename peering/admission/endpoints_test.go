@@ -43,7 +43,8 @@ func admitEndpoints(t *testing.T, client kubernetes.Interface, writer, object st
 	t.Helper()
 	response, err := endpointsReview{client, aliasesByNode(peeringWithAlias("west", "100.64.0.0/16")), &admissionv1.AdmissionRequest{
 		Namespace: "shop", Object: runtime.RawExtension{Raw: []byte(object)},
-		UserInfo: authenticationv1.UserInfo{Extra: map[string]authenticationv1.ExtraValue{extraNodeName: {"spillway-west"}, extraPodName: {writer}}},
+		UserInfo: authenticationv1.UserInfo{Extra: map[string]authenticationv1.ExtraValue{extraNodeName: {"spillway-west"},
+			extraPodName: {writer}}},
 	}}.respond(t.Context())
 	if err != nil || !response.Allowed {
 		t.Fatalf("response %+v, error %v", response, err)
@@ -101,7 +102,8 @@ func TestEndpoints_WaitsForThePodIP(t *testing.T) {
 			t.Errorf("without a pod IP: stored %s", got)
 		}
 		time.AfterFunc(time.Second, func() {
-			if _, err := client.CoreV1().Pods("shop").UpdateStatus(t.Context(), podAt("db-0", "spillway-west", "100.64.0.5"), metav1.UpdateOptions{}); err != nil {
+			if _, err := client.CoreV1().Pods("shop").UpdateStatus(t.Context(),
+				podAt("db-0", "spillway-west", "100.64.0.5"), metav1.UpdateOptions{}); err != nil {
 				t.Error(err)
 			}
 		})

@@ -63,7 +63,8 @@ func TestRegister_Size(t *testing.T) {
 	for i := range 1200 {
 		crowded[fmt.Sprintf("%063d", i)] = manySet
 	}
-	for name, policies := range map[string]staticPolicies{"a huge selector": {"a": hugeSet, "b": policySet(v1alpha1.OffloadPolicySpec{})}, "many namespaces with many policies": crowded} {
+	for name, policies := range map[string]staticPolicies{"a huge selector": {"a": hugeSet,
+		"b": policySet(v1alpha1.OffloadPolicySpec{})}, "many namespaces with many policies": crowded} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestServer(policies)
 			var webhooks []any

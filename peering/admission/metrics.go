@@ -18,7 +18,8 @@ var (
 	reviewDuration = metrics.NewHistogram(metrics.Spec{
 		Name: "spillway_webhook_duration_seconds",
 		Help: "Latency of admission reviews. The review of a namespace's first policy includes the wait for the API server to load the new webhook configuration.",
-		In:   metrics.Controller, Labels: []string{"resource"}, Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
+		In:   metrics.Controller, Labels: []string{"resource"},
+		Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 	})
 )
 

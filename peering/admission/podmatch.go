@@ -16,8 +16,8 @@ import (
 // maxPodWebhooks limits the number of pod webhooks, because the API server evaluates all of them for each new pod.
 const maxPodWebhooks = 64
 
-// maxConfigBytes bounds the selectors and namespace names in the webhook configuration. By default etcd accepts 1.5 MiB, and each
-// webhook also has a CA bundle and managed fields.
+// maxConfigBytes bounds the selectors and namespace names in the webhook configuration. By default etcd accepts 1.5
+// MiB, and each webhook also has a CA bundle and managed fields.
 const maxConfigBytes = 768 << 10
 
 // podMatch describes one pod webhook: it matches new pods by labels and namespace.

@@ -99,7 +99,8 @@ func (s *Server) respond(ctx context.Context, request *admissionv1.AdmissionRequ
 }
 
 // steer adds to response the patch that the pod's policy or Migration requires, or rejects the pod.
-func steer(ctx context.Context, policies Policies, request *admissionv1.AdmissionRequest, response *admissionv1.AdmissionResponse) (*admissionv1.AdmissionResponse, error) {
+func steer(ctx context.Context, policies Policies, request *admissionv1.AdmissionRequest,
+	response *admissionv1.AdmissionResponse) (*admissionv1.AdmissionResponse, error) {
 	var pod corev1.Pod
 	if err := json.Unmarshal(request.Object.Raw, &pod); err != nil {
 		return nil, fmt.Errorf("decode the pod: %w", err)
@@ -107,7 +108,8 @@ func steer(ctx context.Context, policies Policies, request *admissionv1.Admissio
 	pod.Namespace = request.Namespace
 	set := policies.Set(request.Namespace)
 	if reason := set.Unsteerable(&pod); reason != "" {
-		response.Allowed, response.Result = false, &metav1.Status{Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: reason}
+		response.Allowed, response.Result = false, &metav1.Status{Status: metav1.StatusFailure,
+			Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: reason}
 		return response, nil
 	}
 	awaitVolumes(ctx, set, &pod)

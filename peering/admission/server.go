@@ -91,7 +91,8 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for the webhook: %w", err)
 	}
-	s := &Server{cfg: cfg, listener: listener, changed: make(chan struct{}, 1), announced: map[string]announcement{}, lastAwaited: map[string]time.Time{}}
+	s := &Server{cfg: cfg, listener: listener, changed: make(chan struct{}, 1), announced: map[string]announcement{},
+		lastAwaited: map[string]time.Time{}}
 	host := ServiceHost
 	if cfg.URL != "" || !cfg.InCluster {
 		rawURL := cfg.URL
@@ -154,7 +155,8 @@ func (s *Server) Run(ctx context.Context) {
 		// the API server retries slower requests on another replica
 		Handler: mux, Log: s.cfg.Log.Named("webhook"), ShutdownTimeout: shutdownTimeout,
 		Limits: httpserver.Limits{
-			ReadTimeout: webhookTimeoutSeconds * time.Second, WriteTimeout: 2 * webhookTimeoutSeconds * time.Second, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes, MaxConns: maxConnections,
+			ReadTimeout: webhookTimeoutSeconds * time.Second, WriteTimeout: 2 * webhookTimeoutSeconds * time.Second,
+			IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes, MaxConns: maxConnections,
 		},
 		TLS: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: s.cert.getCertificate},
 	})
@@ -175,7 +177,8 @@ func (s *Server) Register(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			if !last.isCurrent(s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, metav1.GetOptions{})) {
+			if !last.isCurrent(s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(ctx,
+				v1alpha1.WebhookName, metav1.GetOptions{})) {
 				last = appliedConfig{}
 			}
 		case <-s.changed:
@@ -245,7 +248,8 @@ func (s *Server) podWebhook(match podMatch, ca []byte) *registrationac.MutatingW
 			WithAPIGroups(corev1.GroupName).WithAPIVersions("v1").WithResources("pods")).
 		WithNamespaceSelector(metaac.LabelSelector().WithMatchExpressions(
 			metaac.LabelSelectorRequirement().WithKey(corev1.LabelMetadataName).WithOperator(metav1.LabelSelectorOpIn).WithValues(match.namespaces...),
-			metaac.LabelSelectorRequirement().WithKey(v1alpha1.LabelOffload).WithOperator(metav1.LabelSelectorOpNotIn).WithValues(v1alpha1.OffloadDisabled, v1alpha1.OffloadServices)))
+			metaac.LabelSelectorRequirement().WithKey(v1alpha1.LabelOffload).WithOperator(metav1.LabelSelectorOpNotIn).WithValues(v1alpha1.OffloadDisabled,
+				v1alpha1.OffloadServices)))
 	if len(match.pods) > 0 {
 		selector := metaac.LabelSelector()
 		for _, r := range match.pods {

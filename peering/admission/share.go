@@ -109,7 +109,8 @@ func reviewShare(shares Shares, body []byte) (decision string, result []byte, er
 		pod.Namespace = review.Request.Namespace
 		if reason := shares.Admit(&pod, review.Request.DryRun != nil && *review.Request.DryRun); reason != "" {
 			decision, response.Allowed = "refused", false
-			response.Result = &metav1.Status{Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: reason}
+			response.Result = &metav1.Status{Status: metav1.StatusFailure, Code: http.StatusForbidden,
+				Reason: metav1.StatusReasonForbidden, Message: reason}
 		}
 	}
 	review.Request, review.Response = nil, response

@@ -57,7 +57,8 @@ func (l *fakeShares) Admit(pod *corev1.Pod, dryRun bool) string {
 func newReplica(t *testing.T, cert *keyPair, leader func() string) *Server {
 	t.Helper()
 	client := informertest.NewClientset(&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
-	s, err := New(Config{Client: client, Policies: staticPolicies{}, Address: "127.0.0.1:0", URL: "https://127.0.0.1:9443", Leader: leader, Log: zaptest.NewLogger(t)})
+	s, err := New(Config{Client: client, Policies: staticPolicies{}, Address: "127.0.0.1:0",
+		URL: "https://127.0.0.1:9443", Leader: leader, Log: zaptest.NewLogger(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +103,8 @@ type podNetwork struct {
 func newPodNetwork(t *testing.T, leader string) *podNetwork {
 	t.Helper()
 	cert := newKeyPair(t)
-	n := &podNetwork{replicas: map[string]*Server{leaderIP: newReplica(t, cert, nil), standbyIP: newReplica(t, cert, func() string { return leader })}}
+	n := &podNetwork{replicas: map[string]*Server{leaderIP: newReplica(t, cert, nil),
+		standbyIP: newReplica(t, cert, func() string { return leader })}}
 	n.replicas[standbyIP].leader = leaderClient{cert: cert, http: &http.Client{Transport: n}}
 	t.Cleanup(n.handlers.Wait)
 	return n
@@ -173,14 +175,16 @@ func TestShare(t *testing.T) {
 			if code != http.StatusOK || got.Allowed != row.want {
 				t.Fatalf("pod %d: code %d, %+v", i, code, got)
 			}
-			if !row.want && (got.Result.Message != quotaMessage || got.Result.Reason != metav1.StatusReasonForbidden || got.Result.Code != http.StatusForbidden) {
+			if !row.want && (got.Result.Message != quotaMessage || got.Result.Reason != metav1.StatusReasonForbidden ||
+				got.Result.Code != http.StatusForbidden) {
 				t.Errorf("pod %d is not rejected like an exceeded ResourceQuota: %+v", i, got.Result)
 			}
 		}
 	})
 }
 
-// TestShare_ReplicasTrustEachOther: the client that forwards reviews accepts the certificate that all replicas share, and no other.
+// TestShare_ReplicasTrustEachOther: the client that forwards reviews accepts the certificate that all replicas share,
+// and no other.
 func TestShare_ReplicasTrustEachOther(t *testing.T) {
 	leader := runReplica(t)
 	cert := leader.cert.current.Load()
@@ -235,7 +239,8 @@ func TestShare_WrongKey(t *testing.T) {
 	shares := Shares(l)
 	leader.shares.Store(&shares)
 	for _, key := range []string{"x", strings.Repeat("0", len(leader.cert.current.Load().shareKey))} {
-		if code, _ := postShareReview(t, leader, key, podReview(t, "shop", admissionv1.Create, &corev1.Pod{})); code != http.StatusNotFound || l.admitted.Load() != 0 {
+		if code, _ := postShareReview(t, leader, key,
+			podReview(t, "shop", admissionv1.Create, &corev1.Pod{})); code != http.StatusNotFound || l.admitted.Load() != 0 {
 			t.Errorf("key %q: code %d, and %d pods count", key, code, l.admitted.Load())
 		}
 	}
@@ -257,7 +262,8 @@ func TestEnforceShares(t *testing.T) {
 	registered := func(want int) []admissionregistrationv1.ValidatingWebhook {
 		t.Helper()
 		for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) {
-			got, err := leader.cfg.Client.AdmissionregistrationV1().ValidatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
+			got, err := leader.cfg.Client.AdmissionregistrationV1().ValidatingWebhookConfigurations().Get(t.Context(),
+				v1alpha1.WebhookName, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -274,7 +280,8 @@ func TestEnforceShares(t *testing.T) {
 	if err != nil || namespaces.String() != "!"+v1alpha1.LabelSole+","+v1alpha1.LabelTenant {
 		t.Errorf("namespace selector %q: %v", namespaces, err)
 	}
-	if *w.FailurePolicy != admissionregistrationv1.Ignore || *w.TimeoutSeconds != shareTimeoutSeconds || *w.SideEffects != admissionregistrationv1.SideEffectClassNoneOnDryRun {
+	if *w.FailurePolicy != admissionregistrationv1.Ignore || *w.TimeoutSeconds != shareTimeoutSeconds ||
+		*w.SideEffects != admissionregistrationv1.SideEffectClassNoneOnDryRun {
 		t.Errorf("wrong failure policy, timeout or side effects: %+v", w)
 	}
 	if want := "https://127.0.0.1:9443" + sharePath + leader.cert.current.Load().shareKey; *w.ClientConfig.URL != want {

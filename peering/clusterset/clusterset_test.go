@@ -75,7 +75,8 @@ func TestMerge_Conflicts(t *testing.T) {
 			newer: func(e *Export) {
 				e.SessionAffinity, e.SessionAffinityConfig = corev1.ServiceAffinityClientIP, timeout(90)
 			},
-			reason: "SessionAffinityConfigConflict", field: func(s mcs.ServiceImportSpec) any { return *s.SessionAffinityConfig.ClientIP.TimeoutSeconds }, want: int32(60),
+			reason: "SessionAffinityConfigConflict",
+			field:  func(s mcs.ServiceImportSpec) any { return *s.SessionAffinityConfig.ClientIP.TimeoutSeconds }, want: int32(60),
 		},
 		"internal traffic policy": {
 			newer:  func(e *Export) { e.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal) },
@@ -91,7 +92,8 @@ func TestMerge_Conflicts(t *testing.T) {
 		},
 		"IP families": {
 			newer: func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol} }, reason: "IPFamilyConflict",
-			field: func(s mcs.ServiceImportSpec) any { return s.IPFamilies }, want: []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol},
+			field: func(s mcs.ServiceImportSpec) any { return s.IPFamilies },
+			want:  []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol},
 		},
 		"the same families in another order": {
 			older: func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol, corev1.IPv4Protocol} },
@@ -131,7 +133,8 @@ func TestMerge_Conflicts(t *testing.T) {
 func TestMerge_Age(t *testing.T) {
 	headless := func(e *Export) { e.Type = mcs.Headless }
 	a, b := clusterExport("a", 1, headless), clusterExport("b", 1, nil)
-	if one, other := Merge([]ClusterExport{a, b}), Merge([]ClusterExport{b, a}); one.Spec.Type != mcs.Headless || other.Spec.Type != mcs.Headless {
+	if one, other := Merge([]ClusterExport{a, b}), Merge([]ClusterExport{b, a}); one.Spec.Type != mcs.Headless ||
+		other.Spec.Type != mcs.Headless {
 		t.Errorf("%s and %s, want both %s", one.Spec.Type, other.Spec.Type, mcs.Headless)
 	}
 }
@@ -143,7 +146,8 @@ func TestMerge_Ports(t *testing.T) {
 			e.Ports, e.Slices = []mcs.ServicePort{port("", 80)}, []Slice{slice("e", "10.1.0.1", "", 8080)}
 		}),
 		clusterExport("west", 2, func(e *Export) {
-			e.Ports, e.Slices = []mcs.ServicePort{port("http", 80), port("metrics", 9090)}, []Slice{slice("w", "10.2.0.1", "http", 3000), slice("m", "10.2.0.1", "metrics", 3001)}
+			e.Ports, e.Slices = []mcs.ServicePort{port("http", 80),
+				port("metrics", 9090)}, []Slice{slice("w", "10.2.0.1", "http", 3000), slice("m", "10.2.0.1", "metrics", 3001)}
 		}),
 	})
 	if diff := cmp.Diff([]mcs.ServicePort{port("tcp-80", 80), port("metrics", 9090)}, got.Spec.Ports); diff != "" {
@@ -172,9 +176,11 @@ func TestNewExport(t *testing.T) {
 		addressType mcs.ServiceImportType
 	}{
 		"no Service yet": {nil, mcs.ServiceExportReasonNoService, ""},
-		"ExternalName":   {service(corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName}), mcs.ServiceExportReasonInvalidServiceType, ""},
-		"headless":       {service(corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: corev1.ClusterIPNone}), "", mcs.Headless},
-		"load balancer":  {service(corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, ClusterIP: "10.0.0.1"}), "", mcs.ClusterSetIP},
+		"ExternalName": {service(corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName}),
+			mcs.ServiceExportReasonInvalidServiceType, ""},
+		"headless": {service(corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: corev1.ClusterIPNone}),
+			"", mcs.Headless},
+		"load balancer": {service(corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, ClusterIP: "10.0.0.1"}), "", mcs.ClusterSetIP},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, refusal := NewExport(export, row.service, nil)
@@ -206,7 +212,8 @@ func TestObjects(t *testing.T) {
 	}
 	for _, s := range slices {
 		own := s.Labels[mcs.LabelSourceCluster] == "east"
-		if s.Labels[mcs.LabelServiceName] != long || s.Labels[discoveryv1.LabelServiceName] != service.Name || s.OwnerReferences[0].UID != "1" ||
+		if s.Labels[mcs.LabelServiceName] != long || s.Labels[discoveryv1.LabelServiceName] != service.Name ||
+			s.OwnerReferences[0].UID != "1" ||
 			own != (s.Annotations[v1alpha1.AnnotationExportedTo] == "west,far") {
 			t.Errorf("%+v", s.ObjectMeta)
 		}
@@ -237,7 +244,8 @@ func TestTranslate(t *testing.T) {
 		e.Slices = []Slice{slice("a", "10.1.0.1", "http", 80), slice("b", "192.0.2.1", "http", 80)}
 	}).Export
 	got := e.Translate(translate, false)
-	if got.Slices[0].Endpoints[0].Addresses[0] != "100.64.0.1" || len(got.Slices[1].Endpoints) != 0 || e.Slices[0].Endpoints[0].Addresses[0] != "10.1.0.1" {
+	if got.Slices[0].Endpoints[0].Addresses[0] != "100.64.0.1" || len(got.Slices[1].Endpoints) != 0 ||
+		e.Slices[0].Endpoints[0].Addresses[0] != "10.1.0.1" {
 		t.Errorf("%+v of %+v", got.Slices, e.Slices)
 	}
 	if ready := e.Translate(translate, true).Slices[0].Endpoints[0].Conditions.Ready; ready == nil || *ready {

@@ -84,7 +84,8 @@ func findConflict(exports []ClusterExport) *Conflict {
 		case mcs.ServiceExportReasonPortConflict:
 			message = fmt.Sprintf("%s, the oldest export, against %s; %s", value(oldest), firstFew(differing), portOutcome(exports))
 		case mcs.ServiceExportReasonIPFamilyConflict:
-			message = fmt.Sprintf("%s, the oldest export, against %s; each family is routed only to the clusters that have it", value(oldest), firstFew(differing))
+			message = fmt.Sprintf("%s, the oldest export, against %s; each family is routed only to the clusters that have it",
+				value(oldest), firstFew(differing))
 		}
 		reasons, messages = append(reasons, string(p.reason)), append(messages, p.name+": "+message)
 	}

@@ -117,7 +117,8 @@ func CanWait(have, want []Record) bool {
 func withoutWeight(records []Record) []Record {
 	out := slices.Clone(records)
 	for i := range out {
-		out[i].ProviderSpecific = slices.DeleteFunc(slices.Clone(out[i].ProviderSpecific), func(p Property) bool { return p.Name == weightProperty })
+		out[i].ProviderSpecific = slices.DeleteFunc(slices.Clone(out[i].ProviderSpecific),
+			func(p Property) bool { return p.Name == weightProperty })
 	}
 	return out
 }

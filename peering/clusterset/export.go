@@ -88,15 +88,19 @@ type Refusal struct {
 // NewExport builds the export of the Service that a ServiceExport names. service is nil if it does not exist.
 func NewExport(export *mcs.ServiceExport, service *corev1.Service, endpoints []*discoveryv1.EndpointSlice) (Export, *Refusal) {
 	if service == nil {
-		return Export{}, &Refusal{mcs.ServiceExportReasonNoService, "there is no Service " + export.Name + " in this namespace: it will be exported once it exists"}
+		return Export{}, &Refusal{mcs.ServiceExportReasonNoService,
+			"there is no Service " + export.Name + " in this namespace: it will be exported once it exists"}
 	}
 	if service.Spec.Type == corev1.ServiceTypeExternalName {
-		return Export{}, &Refusal{mcs.ServiceExportReasonInvalidServiceType, "a Service of type ExternalName cannot be exported: create it in each cluster"}
+		return Export{}, &Refusal{mcs.ServiceExportReasonInvalidServiceType,
+			"a Service of type ExternalName cannot be exported: create it in each cluster"}
 	}
 	spec := &service.Spec
 	e := Export{
-		Namespace: export.Namespace, Name: export.Name, Created: export.CreationTimestamp, Labels: export.Spec.ExportedLabels, Annotations: export.Spec.ExportedAnnotations,
-		Type: mcs.ClusterSetIP, IPFamilies: spec.IPFamilies, SessionAffinity: spec.SessionAffinity, SessionAffinityConfig: spec.SessionAffinityConfig,
+		Namespace: export.Namespace, Name: export.Name, Created: export.CreationTimestamp,
+		Labels: export.Spec.ExportedLabels, Annotations: export.Spec.ExportedAnnotations,
+		Type: mcs.ClusterSetIP, IPFamilies: spec.IPFamilies, SessionAffinity: spec.SessionAffinity,
+		SessionAffinityConfig: spec.SessionAffinityConfig,
 		InternalTrafficPolicy: spec.InternalTrafficPolicy, TrafficDistribution: spec.TrafficDistribution,
 	}
 	if spec.ClusterIP == corev1.ClusterIPNone {
@@ -185,7 +189,8 @@ func IncludesNamespace(namespaces []string, namespace string) bool {
 	if slices.Contains(namespaces, namespace) {
 		return true
 	}
-	system := strings.HasPrefix(namespace, "kube-") || strings.HasPrefix(namespace, "spillway-") || strings.HasPrefix(namespace, "openshift")
+	system := strings.HasPrefix(namespace, "kube-") || strings.HasPrefix(namespace, "spillway-") ||
+		strings.HasPrefix(namespace, "openshift")
 	return slices.Contains(namespaces, "*") && !system
 }
 

@@ -41,7 +41,8 @@ const (
 func SharingAnnotations(service *corev1.Service) map[string]string {
 	const maxValueBytes = 256
 	var out map[string]string
-	for _, key := range []string{ciliumGlobal, ciliumGlobalOld, ciliumShared, ciliumSharedOld, ciliumAffinity, ciliumAffinityOld, v1alpha1.AnnotationJoin} {
+	for _, key := range []string{ciliumGlobal, ciliumGlobalOld, ciliumShared, ciliumSharedOld, ciliumAffinity,
+		ciliumAffinityOld, v1alpha1.AnnotationJoin} {
 		if value, ok := service.Annotations[key]; ok {
 			if out == nil {
 				out = map[string]string{}
@@ -64,7 +65,8 @@ func parseSharing(service *corev1.Service) (Sharing, []Warning) {
 	}
 	var warnings []Warning
 	unsupported := func(key, value, advice string) {
-		warnings = append(warnings, Warning{ReasonUnsupportedValue, fmt.Sprintf("%s: %q is not supported: %s", key, abbreviate(value), advice)})
+		warnings = append(warnings,
+			Warning{ReasonUnsupportedValue, fmt.Sprintf("%s: %q is not supported: %s", key, abbreviate(value), advice)})
 	}
 	// read returns the lower-case value of the first key that is set.
 	read := func(from map[string]string, keys []string, supported ...string) string {
@@ -130,7 +132,8 @@ func (i Import) JoinedSlices(service *corev1.Service, own string, local []*disco
 		return nil
 	}
 	i.Slices = slices.DeleteFunc(i.remoteSlices(own), func(s ClusterSlice) bool { // a share must not count unusable endpoints
-		return service.Spec.ClusterIP != corev1.ClusterIPNone && len(s.Ports) > 0 && len(joinedPorts(s.Ports, i.Spec.Ports, service.Spec.Ports)) == 0
+		return service.Spec.ClusterIP != corev1.ClusterIPNone && len(s.Ports) > 0 &&
+			len(joinedPorts(s.Ports, i.Spec.Ports, service.Spec.Ports)) == 0
 	})
 	ready, selected := CountReady(local), map[string]bool(nil)
 	if sharing.Join == JoinShare && ready > 0 {
@@ -148,7 +151,8 @@ func (i Import) JoinedSlices(service *corev1.Service, own string, local []*disco
 			ObjectMeta: metav1.ObjectMeta{
 				Namespace: i.Namespace, Name: "joined-" + hash(i.Name, s.Cluster, s.Name),
 				Labels: map[string]string{
-					discoveryv1.LabelServiceName: service.Name, discoveryv1.LabelManagedBy: v1alpha1.ManagedByExchange, v1alpha1.LabelExchange: v1alpha1.ExchangeJoined,
+					discoveryv1.LabelServiceName: service.Name, discoveryv1.LabelManagedBy: v1alpha1.ManagedByExchange,
+					v1alpha1.LabelExchange: v1alpha1.ExchangeJoined,
 				},
 				OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: service.Name, UID: service.UID}},
 			},
@@ -174,5 +178,6 @@ func CountReady(all []*discoveryv1.EndpointSlice) int {
 }
 
 func readyEndpoints(all []discoveryv1.Endpoint) []discoveryv1.Endpoint {
-	return slices.DeleteFunc(slices.Clone(all), func(e discoveryv1.Endpoint) bool { return e.Conditions.Ready != nil && !*e.Conditions.Ready })
+	return slices.DeleteFunc(slices.Clone(all),
+		func(e discoveryv1.Endpoint) bool { return e.Conditions.Ready != nil && !*e.Conditions.Ready })
 }

@@ -46,7 +46,8 @@ func TestJoinedSlices_ReadyRemoteEndpoints(t *testing.T) {
 		"half":                             {"50%", 4, 9, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
-			service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Annotations: map[string]string{v1alpha1.AnnotationJoin: row.join}}}
+			service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web",
+				Annotations: map[string]string{v1alpha1.AnnotationJoin: row.join}}}
 			local := []*discoveryv1.EndpointSlice{{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: endpoints(1, row.local, false)}}
 			merged := Import{Namespace: "shop", Name: "web", Slices: []ClusterSlice{
 				{"east", Slice{Name: "own", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: local[0].Endpoints}},
@@ -71,10 +72,12 @@ func TestJoinedSlices_ReadyRemoteEndpoints(t *testing.T) {
 
 // kube-proxy ignores all hints if one endpoint has none, so remote endpoints get hints if the local ones have them.
 func TestJoinedSlices_TopologyHints(t *testing.T) {
-	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Annotations: map[string]string{v1alpha1.AnnotationJoin: "Always"}}}
+	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web",
+		Annotations: map[string]string{v1alpha1.AnnotationJoin: "Always"}}}
 	remote := endpoints(2, 2, false)
 	remote[1].Zone = nil
-	merged := Import{Name: "web", Slices: []ClusterSlice{{"west", Slice{Name: "w", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: remote}}}}
+	merged := Import{Name: "web", Slices: []ClusterSlice{{"west",
+		Slice{Name: "w", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: remote}}}}
 	for hinted, want := range map[bool][]string{true: {"a", "west"}, false: {"", ""}} {
 		local := []*discoveryv1.EndpointSlice{{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: endpoints(1, 2, hinted)}}
 		var zones []string
@@ -102,16 +105,20 @@ func TestSharingOf(t *testing.T) {
 		labels, annotations map[string]string
 		want                Sharing
 	}{
-		"nothing":                {nil, nil, Sharing{}},
-		"Cilium":                 {nil, map[string]string{"service.cilium.io/global": "true"}, Sharing{Export: true, Join: "Always"}},
-		"Cilium, local affinity": {nil, map[string]string{"service.cilium.io/global": "true", "service.cilium.io/affinity": "local"}, Sharing{Export: true, Join: "Fallback"}},
-		"Cilium, not shared":     {nil, map[string]string{"service.cilium.io/global": "true", "service.cilium.io/shared": "false"}, Sharing{Join: "Always"}},
-		"Linkerd":                {map[string]string{"mirror.linkerd.io/exported": "true"}, nil, Sharing{Export: true}},
-		"Istio":                  {map[string]string{"istio.io/global": "true"}, nil, Sharing{Export: true, Join: "Always"}},
-		"join overrides Istio":   {map[string]string{"istio.io/global": "true"}, map[string]string{v1alpha1.AnnotationJoin: "Fallback"}, Sharing{Export: true, Join: "Fallback"}},
-		"a twin":                 {map[string]string{"istio.io/global": "true", v1alpha1.LabelOrigin: "x"}, nil, Sharing{}},
+		"nothing": {nil, nil, Sharing{}},
+		"Cilium":  {nil, map[string]string{"service.cilium.io/global": "true"}, Sharing{Export: true, Join: "Always"}},
+		"Cilium, local affinity": {nil, map[string]string{"service.cilium.io/global": "true",
+			"service.cilium.io/affinity": "local"}, Sharing{Export: true, Join: "Fallback"}},
+		"Cilium, not shared": {nil,
+			map[string]string{"service.cilium.io/global": "true", "service.cilium.io/shared": "false"}, Sharing{Join: "Always"}},
+		"Linkerd": {map[string]string{"mirror.linkerd.io/exported": "true"}, nil, Sharing{Export: true}},
+		"Istio":   {map[string]string{"istio.io/global": "true"}, nil, Sharing{Export: true, Join: "Always"}},
+		"join overrides Istio": {map[string]string{"istio.io/global": "true"},
+			map[string]string{v1alpha1.AnnotationJoin: "Fallback"}, Sharing{Export: true, Join: "Fallback"}},
+		"a twin": {map[string]string{"istio.io/global": "true", v1alpha1.LabelOrigin: "x"}, nil, Sharing{}},
 	} {
-		if got := SharingOf(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: row.labels, Annotations: row.annotations}}); got != row.want {
+		if got := SharingOf(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: row.labels,
+			Annotations: row.annotations}}); got != row.want {
 			t.Errorf("%s: %+v, want %+v", name, got, row.want)
 		}
 	}

@@ -63,14 +63,16 @@ func (i Import) ServiceImport(ips []string) *mcs.ServiceImport {
 }
 
 func ownerReferences(owner *mcs.ServiceImport) []metav1.OwnerReference {
-	return []metav1.OwnerReference{{APIVersion: mcs.GroupVersion.String(), Kind: mcs.ServiceImportKindName, Name: owner.Name, UID: owner.UID}}
+	return []metav1.OwnerReference{{APIVersion: mcs.GroupVersion.String(), Kind: mcs.ServiceImportKindName,
+		Name: owner.Name, UID: owner.UID}}
 }
 
 // Service builds the derived Service, whose cluster IP kube-proxy routes to the import's endpoints. A headless import
 // has one too, for DNS servers that do not support ServiceImports.
 func (i Import) Service(owner *mcs.ServiceImport) *corev1.Service {
 	out := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: i.Namespace, Name: ServiceName(i.Name), Labels: i.labels(), OwnerReferences: ownerReferences(owner)},
+		ObjectMeta: metav1.ObjectMeta{Namespace: i.Namespace, Name: ServiceName(i.Name), Labels: i.labels(),
+			OwnerReferences: ownerReferences(owner)},
 		Spec: corev1.ServiceSpec{
 			Type: corev1.ServiceTypeClusterIP, SessionAffinity: cmp.Or(i.Spec.SessionAffinity, corev1.ServiceAffinityNone),
 			SessionAffinityConfig: i.Spec.SessionAffinityConfig, InternalTrafficPolicy: i.Spec.InternalTrafficPolicy,
@@ -86,7 +88,8 @@ func (i Import) Service(owner *mcs.ServiceImport) *corev1.Service {
 		out.Spec.SessionAffinity, out.Spec.SessionAffinityConfig = corev1.ServiceAffinityNone, nil
 	}
 	for _, p := range i.Spec.Ports {
-		out.Spec.Ports = append(out.Spec.Ports, corev1.ServicePort{Name: p.Name, Protocol: p.Protocol, AppProtocol: p.AppProtocol, Port: p.Port})
+		out.Spec.Ports = append(out.Spec.Ports,
+			corev1.ServicePort{Name: p.Name, Protocol: p.Protocol, AppProtocol: p.AppProtocol, Port: p.Port})
 	}
 	return out
 }
@@ -112,7 +115,8 @@ func (i Import) EndpointSlices(owner *mcs.ServiceImport, own, exportedTo string)
 		}
 		slice := &discoveryv1.EndpointSlice{
 			ObjectMeta: metav1.ObjectMeta{
-				Namespace: i.Namespace, Name: ServiceName(i.Name) + "-" + hash(s.Cluster, s.Name), Labels: labels, OwnerReferences: ownerReferences(owner),
+				Namespace: i.Namespace, Name: ServiceName(i.Name) + "-" + hash(s.Cluster, s.Name), Labels: labels,
+				OwnerReferences: ownerReferences(owner),
 			},
 			AddressType: s.AddressType, Ports: s.Ports, Endpoints: hints.apply(s.Endpoints, s.Cluster),
 		}

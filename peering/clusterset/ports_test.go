@@ -57,10 +57,12 @@ func TestMerge_MatchesPortsByProtocolAndNumber(t *testing.T) {
 			if diff := cmp.Diff([]mcs.ServicePort{row.home}, merged.Spec.Ports); diff != "" {
 				t.Errorf("ports (-want +got): %s", diff)
 			}
-			if diff := cmp.Diff(row.want, backends(row.home.Name, merged.EndpointSlices(merged.ServiceImport(nil), "home", ""))); diff != "" {
+			if diff := cmp.Diff(row.want,
+				backends(row.home.Name, merged.EndpointSlices(merged.ServiceImport(nil), "home", ""))); diff != "" {
 				t.Errorf("backends of the import (-want +got): %s", diff)
 			}
-			if got := backends(row.home.Name, merged.JoinedSlices(joinedService(row.home.Name, 80), "home", nil)); len(got) != len(row.want)-1 {
+			if got := backends(row.home.Name,
+				merged.JoinedSlices(joinedService(row.home.Name, 80), "home", nil)); len(got) != len(row.want)-1 {
 				t.Errorf("the joined Service has the remote backends %v", got)
 			}
 		})
@@ -73,7 +75,8 @@ func TestJoinedSlices_DroppedPort(t *testing.T) {
 	merged := Merge([]ClusterExport{exportWithPort("west", 1, port("http", 80)), exportWithPort("north", 2, port("http", 8080))})
 	rebuilt := Merge([]ClusterExport{{Cluster: "north", Export: Export{Ports: merged.Spec.Ports, Slices: []Slice{merged.Slices[1].Slice}}}})
 	for _, i := range []Import{merged, rebuilt} {
-		if diff := cmp.Diff(map[string]int32{"10.2.0.1": 9080}, backends("http", i.JoinedSlices(joinedService("http", 8080), "home", nil))); diff != "" {
+		if diff := cmp.Diff(map[string]int32{"10.2.0.1": 9080},
+			backends("http", i.JoinedSlices(joinedService("http", 8080), "home", nil))); diff != "" {
 			t.Errorf("backends (-want +got): %s", diff)
 		}
 	}
@@ -95,7 +98,8 @@ func TestMerge_ConflictMessages(t *testing.T) {
 			`; dropped: port 8080/TCP of cluster cloud (an older port has the name "http")`: func(e *Export) { e.Ports[0].Port = 8080 },
 		"ports: http 80/TCP of this cluster, the oldest export, against web 80/TCP of cluster cloud" + byNumber +
 			`; dropped: the name "web" of port 80/TCP of cluster cloud`: func(e *Export) { e.Ports[0].Name = "web" },
-		"ports: http 80/TCP of this cluster, the oldest export, against web 81/TCP of cluster cloud" + byNumber: func(e *Export) { e.Ports[0] = port("web", 81) },
+		"ports: http 80/TCP of this cluster, the oldest export, against web 81/TCP of cluster cloud" +
+			byNumber: func(e *Export) { e.Ports[0] = port("web", 81) },
 	} {
 		own, peer := clusterExport("id-1", 1, nil), clusterExport("id-2", 2, change)
 		own.Title, peer.Title = "this cluster", "cluster cloud"

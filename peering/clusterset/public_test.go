@@ -17,7 +17,8 @@ import (
 )
 
 func annotatedExport(key, value string) *mcs.ServiceExport {
-	return &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1", Annotations: map[string]string{key: value}}}
+	return &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1",
+		Annotations: map[string]string{key: value}}}
 }
 
 func TestPublicNames(t *testing.T) {
@@ -53,7 +54,8 @@ func TestPublicNames(t *testing.T) {
 
 func TestProperties(t *testing.T) {
 	got, invalid := Properties(annotatedExport(v1alpha1.AnnotationDNSProperties, "aws/health-check-id=1=2, aws/weight=3,alias,=x"))
-	if diff := cmp.Diff([]Property{{"aws/health-check-id", "1=2"}}, got); diff != "" || !slices.Equal(invalid, []string{"aws/weight=3", "alias", "=x"}) {
+	if diff := cmp.Diff([]Property{{"aws/health-check-id", "1=2"}}, got); diff != "" ||
+		!slices.Equal(invalid, []string{"aws/weight=3", "alias", "=x"}) {
 		t.Errorf("invalid %q; %s", invalid, diff)
 	}
 }
@@ -61,7 +63,8 @@ func TestProperties(t *testing.T) {
 // The Service's own addresses take precedence over those of Ingresses.
 func TestExternalTargetOf(t *testing.T) {
 	balancer := func(at ...corev1.LoadBalancerIngress) *corev1.Service {
-		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Status: corev1.ServiceStatus{LoadBalancer: corev1.LoadBalancerStatus{Ingress: at}}}
+		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"},
+			Status: corev1.ServiceStatus{LoadBalancer: corev1.LoadBalancerStatus{Ingress: at}}}
 	}
 	backend := networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web"}}
 	ingress := func(host string) []*networkingv1.Ingress {
@@ -81,11 +84,16 @@ func TestExternalTargetOf(t *testing.T) {
 		ingresses []*networkingv1.Ingress
 		want      string // addresses and host, separated by spaces
 	}{
-		"no address yet":              {balancer(), nil, ""},
-		"addresses":                   {balancer(corev1.LoadBalancerIngress{IP: "192.0.2.2"}, corev1.LoadBalancerIngress{IP: "192.0.2.1"}, corev1.LoadBalancerIngress{IP: "2001:db8::1"}), nil, "192.0.2.1 192.0.2.2 2001:db8::1"},
-		"a host name":                 {balancer(corev1.LoadBalancerIngress{Hostname: "a.elb.example.net"}), ingress(""), "a.elb.example.net"},
-		"an address and a host name":  {balancer(corev1.LoadBalancerIngress{IP: "192.0.2.1", Hostname: "a.elb.example.net"}), nil, "192.0.2.1"},
-		"two host names":              {balancer(corev1.LoadBalancerIngress{Hostname: "b.example.net"}, corev1.LoadBalancerIngress{Hostname: "a.example.net"}), nil, "a.example.net"},
+		"no address yet": {balancer(), nil, ""},
+		"addresses": {balancer(corev1.LoadBalancerIngress{IP: "192.0.2.2"},
+			corev1.LoadBalancerIngress{IP: "192.0.2.1"}, corev1.LoadBalancerIngress{IP: "2001:db8::1"}), nil,
+			"192.0.2.1 192.0.2.2 2001:db8::1"},
+		"a host name": {balancer(corev1.LoadBalancerIngress{Hostname: "a.elb.example.net"}),
+			ingress(""), "a.elb.example.net"},
+		"an address and a host name": {balancer(corev1.LoadBalancerIngress{IP: "192.0.2.1", Hostname: "a.elb.example.net"}),
+			nil, "192.0.2.1"},
+		"two host names": {balancer(corev1.LoadBalancerIngress{Hostname: "b.example.net"},
+			corev1.LoadBalancerIngress{Hostname: "a.example.net"}), nil, "a.example.net"},
 		"the public name itself":      {balancer(corev1.LoadBalancerIngress{Hostname: "shop.example.com"}), nil, ""},
 		"external addresses":          {external, nil, "198.51.100.1"},
 		"behind an Ingress":           {clusterIP, ingress("shop.example.com"), "192.0.2.9"},
@@ -142,15 +150,18 @@ func TestWeight(t *testing.T) {
 // not count.
 func TestPublicEndpoints(t *testing.T) {
 	slice := &discoveryv1.EndpointSlice{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{
-		{Addresses: []string{"10.1.0.1"}}, {Addresses: []string{"100.64.0.1"}}, {Addresses: []string{"100.64.0.2"}, Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(false)}},
+		{Addresses: []string{"10.1.0.1"}}, {Addresses: []string{"100.64.0.1"}},
+		{Addresses: []string{"100.64.0.2"}, Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(false)}},
 	}}
 	second := slice.DeepCopy()
 	second.AddressType = discoveryv1.AddressTypeIPv6
 	service := &corev1.Service{Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1"}}
-	home, _ := NewExport(annotatedExport(v1alpha1.AnnotationDNSName, "shop.example.com"), service, []*discoveryv1.EndpointSlice{slice, second})
+	home, _ := NewExport(annotatedExport(v1alpha1.AnnotationDNSName, "shop.example.com"), service,
+		[]*discoveryv1.EndpointSlice{slice, second})
 	private, _ := NewExport(annotatedExport("a", "b"), service, []*discoveryv1.EndpointSlice{slice})
 	home.Slices = nil
-	if got := PublicEndpoints([]ClusterExport{{Cluster: "home", Export: home}, {Cluster: "west", Export: private}, {Cluster: "far", Export: Export{Public: -7}}}); got != 2 {
+	if got := PublicEndpoints([]ClusterExport{{Cluster: "home", Export: home}, {Cluster: "west", Export: private},
+		{Cluster: "far", Export: Export{Public: -7}}}); got != 2 {
 		t.Errorf("%d endpoints, want 2", got)
 	}
 }
@@ -177,16 +188,18 @@ func TestRecords(t *testing.T) {
 	if diff := cmp.Diff(have, RecordsOf(object)); diff != "" || WeightOf(have) != 3 || object.GetOwnerReferences()[0].UID != "1" {
 		t.Errorf("%+v: %s", object, diff)
 	}
-	if host := Records("shop.example.com", "east", ExternalTarget{Host: "a.example.net"}, 1, nil); len(host) != 1 || host[0].RecordType != "CNAME" {
+	if host := Records("shop.example.com", "east", ExternalTarget{Host: "a.example.net"}, 1, nil); len(host) != 1 ||
+		host[0].RecordType != "CNAME" {
 		t.Errorf("%+v", host)
 	}
 	for name, row := range map[string]struct {
 		next []Record
 		wait bool
 	}{
-		"another weight":   {Records("shop.example.com", "east", both, 5, health), true},
-		"no pod":           {Records("shop.example.com", "east", both, 0, health), false},
-		"another address":  {Records("shop.example.com", "east", to(corev1.ServiceSpec{ExternalIPs: []string{"192.0.2.1"}}), 5, health), false},
+		"another weight": {Records("shop.example.com", "east", both, 5, health), true},
+		"no pod":         {Records("shop.example.com", "east", both, 0, health), false},
+		"another address": {Records("shop.example.com", "east",
+			to(corev1.ServiceSpec{ExternalIPs: []string{"192.0.2.1"}}), 5, health), false},
 		"another property": {Records("shop.example.com", "east", both, 3, nil), false},
 	} {
 		if got := CanWait(have, row.next); got != row.wait {

@@ -22,8 +22,8 @@ func (s *Size) Add(endpoints []discoveryv1.Endpoint) {
 // MaxSize returns the largest export that a cluster imports in full.
 func MaxSize() Size { return Size{Slices: 200, Addresses: MaxEndpoints} }
 
-// Truncate cuts an export down to a size, and returns how many endpoints it omits. Ready endpoints come first, then the order of the slices counts,
-// so the choice is stable while the export is.
+// Truncate cuts an export down to a size, and returns how many endpoints it omits. Ready endpoints come first, then the
+// order of the slices counts, so the choice is stable while the export is.
 func (e Export) Truncate(limit Size) (part Export, omitted int) {
 	var size Size
 	for _, s := range e.Slices {

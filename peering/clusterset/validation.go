@@ -64,7 +64,8 @@ func Validate(e Export) error {
 			return invalid("session affinity timeout of %d s", t)
 		}
 	}
-	if p := e.InternalTrafficPolicy; p != nil && *p != corev1.ServiceInternalTrafficPolicyCluster && *p != corev1.ServiceInternalTrafficPolicyLocal {
+	if p := e.InternalTrafficPolicy; p != nil && *p != corev1.ServiceInternalTrafficPolicyCluster &&
+		*p != corev1.ServiceInternalTrafficPolicyLocal {
 		return invalid("internal traffic policy %q", *p)
 	}
 	for i, p := range e.Ports {
@@ -123,7 +124,8 @@ func validateSlices(all []Slice) error {
 		}
 		names.Insert(s.Name)
 		if count += len(s.Endpoints); count > MaxEndpoints || len(s.Endpoints) > maxEndpointsPerSlice {
-			return fmt.Errorf("%w: more than %d endpoints, or more than %d in one EndpointSlice", ErrInvalidExport, MaxEndpoints, maxEndpointsPerSlice)
+			return fmt.Errorf("%w: more than %d endpoints, or more than %d in one EndpointSlice", ErrInvalidExport,
+				MaxEndpoints, maxEndpointsPerSlice)
 		}
 		for _, e := range s.Endpoints {
 			if err := validateEndpoint(e, s.AddressType); err != nil {
@@ -155,7 +157,8 @@ func validateEndpoint(e discoveryv1.Endpoint, addressType discoveryv1.AddressTyp
 		return fmt.Errorf("%w: an endpoint with %d addresses", ErrInvalidExport, len(e.Addresses))
 	}
 	for _, text := range e.Addresses {
-		if a, err := netip.ParseAddr(text); err != nil || a.Is4In6() || a.Zone() != "" || a.Is4() != (addressType == discoveryv1.AddressTypeIPv4) {
+		if a, err := netip.ParseAddr(text); err != nil || a.Is4In6() || a.Zone() != "" ||
+			a.Is4() != (addressType == discoveryv1.AddressTypeIPv4) {
 			return fmt.Errorf("%w: address %q of type %s", ErrInvalidExport, text, addressType)
 		}
 	}

@@ -54,14 +54,16 @@ const TrafficPolicyLocalMessage = "the oldest export has internalTrafficPolicy: 
 // the Services of its namespace.
 func ExportWarnings(export *mcs.ServiceExport, imported mcs.ServiceImportSpec, peers []string) []Warning {
 	var out []Warning
-	unknown := slices.DeleteFunc(splitList(export.Annotations[v1alpha1.AnnotationExportTo]), func(name string) bool { return slices.Contains(peers, name) })
+	unknown := slices.DeleteFunc(splitList(export.Annotations[v1alpha1.AnnotationExportTo]),
+		func(name string) bool { return slices.Contains(peers, name) })
 	if len(unknown) > 0 {
 		advice := "list the namespace in spec.services.namespaces of a Peering"
 		if len(peers) > 0 {
 			advice = "choose from " + abbreviate(strings.Join(peers, ", "))
 		}
-		out = append(out, Warning{ReasonUnknownPeer, fmt.Sprintf("the annotation %s names %q, but no Peering of that name exchanges the Services of namespace %s: %s",
-			v1alpha1.AnnotationExportTo, abbreviate(strings.Join(unknown, ", ")), export.Namespace, advice)})
+		out = append(out, Warning{ReasonUnknownPeer,
+			fmt.Sprintf("the annotation %s names %q, but no Peering of that name exchanges the Services of namespace %s: %s",
+				v1alpha1.AnnotationExportTo, abbreviate(strings.Join(unknown, ", ")), export.Namespace, advice)})
 	}
 	if export.Annotations[v1alpha1.AnnotationDNSProperties] != "" && len(splitList(export.Annotations[v1alpha1.AnnotationDNSName])) == 0 {
 		out = append(out, Warning{ReasonUnsupportedValue, fmt.Sprintf("the annotation %s has no effect without a public name: set %s",
@@ -103,7 +105,8 @@ func (i Import) JoinWarnings(service *corev1.Service, own string) []Warning {
 	}
 	var missing []string
 	for _, p := range service.Spec.Ports {
-		if !slices.ContainsFunc(remote, func(s ClusterSlice) bool { return len(joinedPorts(s.Ports, i.Spec.Ports, []corev1.ServicePort{p})) > 0 }) {
+		if !slices.ContainsFunc(remote,
+			func(s ClusterSlice) bool { return len(joinedPorts(s.Ports, i.Spec.Ports, []corev1.ServicePort{p})) > 0 }) {
 			missing = append(missing, numberText(servicePort(p)))
 		}
 	}

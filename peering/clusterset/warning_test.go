@@ -22,19 +22,23 @@ func TestServiceWarnings(t *testing.T) {
 		want                Sharing
 		warning             string
 	}{
-		"affinity none":        {nil, values{ciliumGlobal: "true", ciliumAffinity: "none"}, always, ""},
-		"affinity remote":      {nil, values{ciliumGlobal: "true", ciliumAffinity: "remote"}, always, `service.cilium.io/affinity: "remote" is not supported: use local or none`},
-		"affinity overridden":  {nil, values{ciliumGlobal: "true", ciliumAffinity: "remote", v1alpha1.AnnotationJoin: "Fallback"}, fallback, ""},
+		"affinity none": {nil, values{ciliumGlobal: "true", ciliumAffinity: "none"}, always, ""},
+		"affinity remote": {nil, values{ciliumGlobal: "true", ciliumAffinity: "remote"}, always,
+			`service.cilium.io/affinity: "remote" is not supported: use local or none`},
+		"affinity overridden": {nil,
+			values{ciliumGlobal: "true", ciliumAffinity: "remote", v1alpha1.AnnotationJoin: "Fallback"}, fallback, ""},
 		"affinity in capitals": {nil, values{ciliumGlobal: "true", ciliumAffinity: "Local"}, fallback, ""},
-		"Cilium's older keys":  {nil, values{ciliumGlobalOld: "true", ciliumSharedOld: "false", ciliumAffinityOld: "local"}, Sharing{Join: "Fallback"}, ""},
-		"global yes":           {nil, values{ciliumGlobal: "yes"}, Sharing{}, `service.cilium.io/global: "yes"`},
-		"shared no":            {nil, values{ciliumGlobal: "true", ciliumShared: "no"}, Sharing{Join: "Always"}, `service.cilium.io/shared: "no"`},
-		"misspelt join":        {nil, values{v1alpha1.AnnotationJoin: "Allways"}, Sharing{}, `spillway.dev/join: "Allways"`},
-		"share of 100%":        {nil, values{v1alpha1.AnnotationJoin: "100%"}, Sharing{}, `spillway.dev/join: "100%"`},
-		"Linkerd's discovery":  {values{linkerdExported: "remote-discovery"}, nil, Sharing{Export: true}, ""},
-		"Linkerd enabled":      {values{linkerdExported: "enabled"}, nil, Sharing{}, `mirror.linkerd.io/exported: "enabled"`},
-		"Istio 1":              {values{istioGlobal: "1"}, nil, Sharing{}, `istio.io/global: "1"`},
-		"a twin":               {values{istioGlobal: "1", v1alpha1.LabelOrigin: "x"}, nil, Sharing{}, ""},
+		"Cilium's older keys": {nil, values{ciliumGlobalOld: "true", ciliumSharedOld: "false", ciliumAffinityOld: "local"},
+			Sharing{Join: "Fallback"}, ""},
+		"global yes": {nil, values{ciliumGlobal: "yes"}, Sharing{}, `service.cilium.io/global: "yes"`},
+		"shared no": {nil, values{ciliumGlobal: "true", ciliumShared: "no"}, Sharing{Join: "Always"},
+			`service.cilium.io/shared: "no"`},
+		"misspelt join":       {nil, values{v1alpha1.AnnotationJoin: "Allways"}, Sharing{}, `spillway.dev/join: "Allways"`},
+		"share of 100%":       {nil, values{v1alpha1.AnnotationJoin: "100%"}, Sharing{}, `spillway.dev/join: "100%"`},
+		"Linkerd's discovery": {values{linkerdExported: "remote-discovery"}, nil, Sharing{Export: true}, ""},
+		"Linkerd enabled":     {values{linkerdExported: "enabled"}, nil, Sharing{}, `mirror.linkerd.io/exported: "enabled"`},
+		"Istio 1":             {values{istioGlobal: "1"}, nil, Sharing{}, `istio.io/global: "1"`},
+		"a twin":              {values{istioGlobal: "1", v1alpha1.LabelOrigin: "x"}, nil, Sharing{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: row.labels, Annotations: row.annotations}}
@@ -43,7 +47,8 @@ func TestServiceWarnings(t *testing.T) {
 				t.Errorf("sharing %+v, want %+v", got, row.want)
 			}
 			got := ServiceWarnings(service)
-			if row.warning == "" && len(got) > 0 || row.warning != "" && (len(got) != 1 || !strings.HasPrefix(got[0].Message, row.warning)) {
+			if row.warning == "" && len(got) > 0 ||
+				row.warning != "" && (len(got) != 1 || !strings.HasPrefix(got[0].Message, row.warning)) {
 				t.Errorf("warnings %v, want %q", got, row.warning)
 			}
 		})

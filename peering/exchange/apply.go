@@ -91,12 +91,14 @@ func isPermanentError(err error) bool {
 	}
 	stale := apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || apierrors.IsNotFound(err) ||
 		apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause)
-	overloaded := apierrors.IsTooManyRequests(err) || apierrors.IsServiceUnavailable(err) || apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err)
+	overloaded := apierrors.IsTooManyRequests(err) || apierrors.IsServiceUnavailable(err) || apierrors.IsTimeout(err) ||
+		apierrors.IsServerTimeout(err)
 	return !stale && !overloaded
 }
 
 // applyImport updates a ServiceImport. It returns the stored object, also with an error.
-func (e *Exchange) applyImport(ctx context.Context, want clusterset.Import, have *mcs.ServiceImport, service *corev1.Service) (*mcs.ServiceImport, error) {
+func (e *Exchange) applyImport(ctx context.Context, want clusterset.Import, have *mcs.ServiceImport,
+	service *corev1.Service) (*mcs.ServiceImport, error) {
 	var ips []string
 	if service != nil && !isHeadless(service) {
 		ips, want.Spec.IPFamilies = service.Spec.ClusterIPs, service.Spec.IPFamilies
@@ -116,7 +118,8 @@ func (e *Exchange) applyImport(ctx context.Context, want clusterset.Import, have
 
 // applyService creates or updates the derived Service. unsupportedFamily means that this cluster lacks the IP family of
 // the import.
-func (e *Exchange) applyService(ctx context.Context, want clusterset.Import, owner *mcs.ServiceImport) (service *corev1.Service, unsupportedFamily bool, err error) {
+func (e *Exchange) applyService(ctx context.Context, want clusterset.Import,
+	owner *mcs.ServiceImport) (service *corev1.Service, unsupportedFamily bool, err error) {
 	name, services := clusterset.ServiceName(want.Name), e.cfg.Client.CoreV1().Services(want.Namespace)
 	have, exists := e.services.Get(want.Namespace, name)
 	wanted := want.Service(owner)
@@ -166,14 +169,16 @@ func setServiceDefaults(spec *corev1.ServiceSpec) {
 		spec.SessionAffinityConfig = nil
 		return
 	}
-	if spec.SessionAffinityConfig == nil || spec.SessionAffinityConfig.ClientIP == nil || spec.SessionAffinityConfig.ClientIP.TimeoutSeconds == nil {
+	if spec.SessionAffinityConfig == nil || spec.SessionAffinityConfig.ClientIP == nil ||
+		spec.SessionAffinityConfig.ClientIP.TimeoutSeconds == nil {
 		spec.SessionAffinityConfig = &corev1.SessionAffinityConfig{ClientIP: &corev1.ClientIPConfig{TimeoutSeconds: ptr.To(corev1.DefaultClientIPServiceAffinitySeconds)}}
 	}
 }
 
 // applySlices reconciles the EndpointSlices of an import.
 func (e *Exchange) applySlices(ctx context.Context, want clusterset.Import, owner *mcs.ServiceImport, allowedPeers string) error {
-	return e.writeSlices(ctx, want.Namespace, e.endpoints.Index(indexService, importPrefix+want.Namespace+"/"+want.Name), want.EndpointSlices(owner, e.self, allowedPeers))
+	return e.writeSlices(ctx, want.Namespace, e.endpoints.Index(indexService, importPrefix+want.Namespace+"/"+want.Name),
+		want.EndpointSlices(owner, e.self, allowedPeers))
 }
 
 // writeSlices turns the existing EndpointSlices into the desired ones. It deletes first and continues after an error,
@@ -213,13 +218,15 @@ func (e *Exchange) writeSlices(ctx context.Context, namespace string, have, want
 func (e *Exchange) readyCondition(want desiredImport, unsupportedFamily bool, refused error) metav1.Condition {
 	nodeLocal := clusterset.NodeLocal(want.Spec)
 	serves := func(s clusterset.ClusterSlice) bool {
-		return (!nodeLocal || s.Cluster == e.self) && !clusterset.PortsDropped(want.Spec, s.Ports) && clusterset.CountReadyPods([]clusterset.Slice{s.Slice}) > 0
+		return (!nodeLocal || s.Cluster == e.self) && !clusterset.PortsDropped(want.Spec, s.Ports) &&
+			clusterset.CountReadyPods([]clusterset.Slice{s.Slice}) > 0
 	}
 	ready := metav1.Condition{Type: string(mcs.ServiceImportConditionReady), Status: metav1.ConditionFalse}
 	switch {
 	case unsupportedFamily:
 		ready.Reason = string(mcs.ServiceImportReasonIPFamilyNotSupported)
-		ready.Message = fmt.Sprintf("the exported Service has only the IP families %v, which this cluster does not support for Services", want.Spec.IPFamilies)
+		ready.Message = fmt.Sprintf("the exported Service has only the IP families %v, which this cluster does not support for Services",
+			want.Spec.IPFamilies)
 	case refused != nil:
 		ready.Reason, ready.Message = string(mcs.ServiceImportReasonPending), shortMessage(refused)
 	case slices.ContainsFunc(want.Slices, serves):
@@ -228,7 +235,8 @@ func (e *Exchange) readyCondition(want desiredImport, unsupportedFamily bool, re
 		ready.Reason, ready.Message = clusterset.ReasonTrafficPolicyLocal, clusterset.TrafficPolicyLocalMessage
 	case len(want.down) == len(want.Clusters):
 		ready.Reason = clusterset.ReasonExportersUnreachable
-		ready.Message = "the tunnel to every exporting cluster is down: see the condition TunnelUp of Peering " + strings.Join(want.down, ", ")
+		ready.Message = "the tunnel to every exporting cluster is down: see the condition TunnelUp of Peering " +
+			strings.Join(want.down, ", ")
 	default:
 		ready.Reason = clusterset.ReasonNoReadyEndpoints
 		ready.Message = "no ready endpoint serves the import: run spillway explain service/" + want.Name + " -n " + want.Namespace
@@ -270,7 +278,8 @@ func (e *Exchange) deleteImport(ctx context.Context, have *mcs.ServiceImport) er
 	}
 	err := e.applySlices(ctx, clusterset.Import{Namespace: have.Namespace, Name: have.Name}, have, "")
 	if service, ok := e.services.Get(have.Namespace, clusterset.ServiceName(have.Name)); ok && isImportObject(service) {
-		if deleteErr := ignore(e.cfg.Client.CoreV1().Services(have.Namespace).Delete(ctx, service.Name, deleteOptions(service)), apierrors.IsNotFound); deleteErr != nil {
+		if deleteErr := ignore(e.cfg.Client.CoreV1().Services(have.Namespace).Delete(ctx, service.Name,
+			deleteOptions(service)), apierrors.IsNotFound); deleteErr != nil {
 			err = errors.Join(err, fmt.Errorf("delete Service %s/%s: %w", service.Namespace, service.Name, deleteErr))
 		}
 	}

@@ -263,7 +263,8 @@ func (e *Exchange) isTenantNamespace(namespace string) bool {
 
 // hasSynced reports whether all caches have synced and all expected peers are set, so that deleting objects is safe.
 func (e *Exchange) hasSynced() bool {
-	if !e.exports.HasSynced() || !e.imports.HasSynced() || !e.services.HasSynced() || !e.endpoints.HasSynced() || !e.namespaces.HasSynced() {
+	if !e.exports.HasSynced() || !e.imports.HasSynced() || !e.services.HasSynced() || !e.endpoints.HasSynced() ||
+		!e.namespaces.HasSynced() {
 		return false
 	}
 	names, known := e.cfg.Expected()
@@ -288,7 +289,8 @@ func (e *Exchange) processNextItem(ctx context.Context) bool {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		e.cfg.Log.Debug("failed to sync exchanged Service", zap.Stringer("service", key), zap.Int("attempt", e.queue.NumRequeues(key)), zap.Error(err))
+		e.cfg.Log.Debug("failed to sync exchanged Service", zap.Stringer("service", key),
+			zap.Int("attempt", e.queue.NumRequeues(key)), zap.Error(err))
 		e.queue.AddRateLimited(key)
 	default:
 		e.queue.Forget(key)

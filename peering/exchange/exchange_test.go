@@ -49,7 +49,8 @@ func newFixture(t *testing.T, objects ...runtime.Object) *fixture {
 	core := informertest.NewClientset(objects...)
 	mcsClient := fake.NewSimpleClientset()
 	informertest.Versioned(&mcsClient.Fake, mcsClient.Tracker())
-	return &fixture{T: t, core: core, mcsClient: noWatchListClient{mcsClient.MulticlusterV1beta1()}, place: &Location{Client: core, Namespace: "spillway-tenant-west", Provider: true}}
+	return &fixture{T: t, core: core, mcsClient: noWatchListClient{mcsClient.MulticlusterV1beta1()},
+		place: &Location{Client: core, Namespace: "spillway-tenant-west", Provider: true}}
 }
 
 // peerMessage returns west's export of the Service web in a namespace.
@@ -57,15 +58,18 @@ func peerMessage(t *testing.T, namespace string) *corev1.ConfigMap {
 	t.Helper()
 	key := types.NamespacedName{Namespace: namespace, Name: "web"}
 	text, err := json.Marshal(clusterset.Export{
-		Namespace: key.Namespace, Name: key.Name, Created: metav1.Now(), Type: mcs.ClusterSetIP, Ports: []mcs.ServicePort{{Protocol: corev1.ProtocolTCP, Port: 80}},
-		Slices: []clusterset.Slice{{Name: "web-1", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.1.0.1"}}}}},
+		Namespace: key.Namespace, Name: key.Name, Created: metav1.Now(), Type: mcs.ClusterSetIP,
+		Ports: []mcs.ServicePort{{Protocol: corev1.ProtocolTCP, Port: 80}},
+		Slices: []clusterset.Slice{{Name: "web-1", AddressType: discoveryv1.AddressTypeIPv4,
+			Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.1.0.1"}}}}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "spillway-tenant-west", Name: messageName(key, v1alpha1.ExchangeConsumer), Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
+			Namespace: "spillway-tenant-west", Name: messageName(key, v1alpha1.ExchangeConsumer),
+			Labels:      map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
 			Annotations: map[string]string{v1alpha1.AnnotationExchanged: key.String()},
 		},
 		Data: map[string]string{exportKey: string(text)},
@@ -74,7 +78,8 @@ func peerMessage(t *testing.T, namespace string) *corev1.ConfigMap {
 
 // start runs a new Exchange, as after a restart.
 func (f *fixture) start() (e *Exchange, stop func()) {
-	e = newExchange(Config{Client: f.core, ClusterID: "id-own", Expected: func() ([]string, bool) { return []string{"west"}, true }, Log: zap.NewNop()}, f.mcsClient)
+	e = newExchange(Config{Client: f.core, ClusterID: "id-own",
+		Expected: func() ([]string, bool) { return []string{"west"}, true }, Log: zap.NewNop()}, f.mcsClient)
 	ctx, cancel := context.WithCancel(f.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); e.Run(ctx) }()
@@ -82,7 +87,8 @@ func (f *fixture) start() (e *Exchange, stop func()) {
 }
 
 func (f *fixture) peer(change func(*Peer)) Peer {
-	seen, err := address.NewTable([]address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"), As: netip.MustParsePrefix("100.64.0.0/16")}})
+	seen, err := address.NewTable([]address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"),
+		As: netip.MustParsePrefix("100.64.0.0/16")}})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -124,7 +130,8 @@ func TestExchange_KeepsImportsUntilWithdrawn(t *testing.T) {
 	e, stop = f.start()
 	e.Set(f.peer(func(p *Peer) { p.Place, p.Silent = nil, true }))
 	key := types.NamespacedName{Namespace: "shop", Name: "web"}
-	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 20*time.Second, true, func(context.Context) (bool, error) { return e.hasSynced(), nil }); err != nil {
+	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 20*time.Second, true,
+		func(context.Context) (bool, error) { return e.hasSynced(), nil }); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := e.sync(t.Context(), key); err != nil {
@@ -137,7 +144,8 @@ func TestExchange_KeepsImportsUntilWithdrawn(t *testing.T) {
 	f.expectImports("when it is exchanged again", "shop")
 	stop()
 
-	if err := f.core.CoreV1().ConfigMaps(f.place.Namespace).Delete(t.Context(), peerMessage(t, "shop").Name, metav1.DeleteOptions{}); err != nil {
+	if err := f.core.CoreV1().ConfigMaps(f.place.Namespace).Delete(t.Context(), peerMessage(t, "shop").Name,
+		metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	e, stop = f.start()
@@ -150,8 +158,9 @@ func TestExchange_KeepsImportsUntilWithdrawn(t *testing.T) {
 func TestExchange_Tenants(t *testing.T) {
 	global := func(namespace string) *corev1.Service {
 		return &corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "db", UID: types.UID(namespace), Annotations: map[string]string{"service.cilium.io/global": "true"}},
-			Spec:       corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
+			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "db", UID: types.UID(namespace),
+				Annotations: map[string]string{"service.cilium.io/global": "true"}},
+			Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
 		}
 	}
 	f := newFixture(t, peerMessage(t, "guests"), peerMessage(t, "shop"), global("guests"), global("shop"))

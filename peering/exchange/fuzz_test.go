@@ -30,7 +30,8 @@ func seedMessages(f *testing.F) {
 		},
 		func(e *clusterset.Export) {
 			e.Ports = append(e.Ports, mcs.ServicePort{Name: "tcp-80", Protocol: corev1.ProtocolUDP, Port: 53, AppProtocol: ptr.To("dns")})
-			e.Slices[0].Ports = []discoveryv1.EndpointPort{{Port: ptr.To[int32](8080)}, {Name: ptr.To("tcp-80"), Protocol: ptr.To(corev1.ProtocolUDP)}}
+			e.Slices[0].Ports = []discoveryv1.EndpointPort{{Port: ptr.To[int32](8080)},
+				{Name: ptr.To("tcp-80"), Protocol: ptr.To(corev1.ProtocolUDP)}}
 		},
 		func(e *clusterset.Export) {
 			e.Labels, e.Annotations, e.Public = map[string]string{"a": "b"}, map[string]string{"a/b": "c"}, 7
@@ -85,7 +86,8 @@ func FuzzMessage(f *testing.F) {
 			return
 		}
 		theirs, _ = theirs.Translate(aliases.Map, false).Truncate(clusterset.MaxSize())
-		for _, all := range [][]clusterset.ClusterExport{{{Cluster: "west", Export: theirs}}, {{Cluster: "west", Export: theirs}, {Cluster: "own", Export: own}}} {
+		for _, all := range [][]clusterset.ClusterExport{{{Cluster: "west", Export: theirs}},
+			{{Cluster: "west", Export: theirs}, {Cluster: "own", Export: own}}} {
 			merged := clusterset.Merge(all)
 			imported := merged.ServiceImport(nil)
 			imported.UID = "2"
@@ -100,7 +102,8 @@ func FuzzMessage(f *testing.F) {
 				checkSlice(t, s)
 				checkOpened(t, s)
 			}
-			if errs := metavalidation.ValidateCondition(stamped(conflictCondition(merged.Conflict)), field.NewPath("conflict")); len(errs) > 0 {
+			if errs := metavalidation.ValidateCondition(stamped(conflictCondition(merged.Conflict)),
+				field.NewPath("conflict")); len(errs) > 0 {
 				t.Error(errs)
 			}
 			if weight := clusterset.Weight(1, clusterset.PublicEndpoints(all), 0); weight != 1 {
@@ -156,7 +159,8 @@ func checkSlice(t *testing.T, s *discoveryv1.EndpointSlice) {
 			t.Errorf("invalid endpoint %+v", e)
 		}
 		for _, text := range e.Addresses {
-			if a, err := netip.ParseAddr(text); err != nil || a.Zone() != "" || a.Is4In6() || a.Is4() != (s.AddressType == discoveryv1.AddressTypeIPv4) {
+			if a, err := netip.ParseAddr(text); err != nil || a.Zone() != "" || a.Is4In6() ||
+				a.Is4() != (s.AddressType == discoveryv1.AddressTypeIPv4) {
 				t.Errorf("invalid address %q of type %s", text, s.AddressType)
 			}
 		}

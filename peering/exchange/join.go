@@ -24,7 +24,8 @@ func (e *Exchange) syncJoinedSlices(ctx context.Context, merged clusterset.Impor
 
 // syncImpliedExport creates or deletes the ServiceExport that a Service's annotations imply, and reports whether it
 // did. It never deletes a ServiceExport that a user created.
-func (e *Exchange) syncImpliedExport(ctx context.Context, key types.NamespacedName, service *corev1.Service, have *mcs.ServiceExport) (changed bool, err error) {
+func (e *Exchange) syncImpliedExport(ctx context.Context, key types.NamespacedName, service *corev1.Service,
+	have *mcs.ServiceExport) (changed bool, err error) {
 	exchanges := func(s *peerSyncer) bool { return s.exchangesNamespace(key.Namespace) }
 	wanted := clusterset.SharingOf(service).Export && service.DeletionTimestamp == nil && slices.ContainsFunc(e.peerSyncers(), exchanges)
 	exports := e.mcs.ServiceExports(key.Namespace)

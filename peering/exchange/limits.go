@@ -25,7 +25,8 @@ const (
 	maxCachedBytes = 64 << 20
 )
 
-// importQuota counts the Services that are imported from one peer, and records which exports are refused. Safe for concurrent use.
+// importQuota counts the Services that are imported from one peer, and records which exports are refused. Safe for
+// concurrent use.
 type importQuota struct {
 	seed sync.Once // fills admitted from the ServiceImports that exist
 
@@ -125,8 +126,8 @@ func (q *importQuota) refusals() (names []string, reason string) {
 	return names, reasons[keys[0]]
 }
 
-// Refusals describes the exports of a peer that are not imported because they are invalid, exceed a limit or cannot be written.
-// It is empty if there are none.
+// Refusals describes the exports of a peer that are not imported because they are invalid, exceed a limit or cannot be
+// written. It is empty if there are none.
 func (e *Exchange) Refusals(peer string) string {
 	e.mu.Lock()
 	m := e.peers[peer]
@@ -175,7 +176,8 @@ func (b *cacheBudget) trim(c *corev1.ConfigMap) {
 	}
 	*c = corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
 		Namespace: c.Namespace, Name: c.Name, UID: c.UID, ResourceVersion: c.ResourceVersion,
-		Labels: map[string]string{v1alpha1.LabelExchange: c.Labels[v1alpha1.LabelExchange]}, Annotations: map[string]string{v1alpha1.AnnotationExchanged: service},
+		Labels:      map[string]string{v1alpha1.LabelExchange: c.Labels[v1alpha1.LabelExchange]},
+		Annotations: map[string]string{v1alpha1.AnnotationExchanged: service},
 	}}
 	kept, size := map[string]string{}, messageSize{theirs: c.Labels[v1alpha1.LabelExchange] == b.theirs}
 	for _, key := range []string{exportKey, missingKey, refusedKey} {

@@ -45,10 +45,12 @@ func podEndpoints(first, count int) (out []discoveryv1.Endpoint) {
 // exportOf returns an export in namespace shop with count slices of equal size.
 func exportOf(name string, count, each int) clusterset.Export {
 	export := clusterset.Export{
-		Namespace: "shop", Name: name, Created: metav1.Unix(1000, 0), Type: mcs.ClusterSetIP, Ports: []mcs.ServicePort{{Protocol: corev1.ProtocolTCP, Port: 80}},
+		Namespace: "shop", Name: name, Created: metav1.Unix(1000, 0), Type: mcs.ClusterSetIP,
+		Ports: []mcs.ServicePort{{Protocol: corev1.ProtocolTCP, Port: 80}},
 	}
 	for n := range count {
-		export.Slices = append(export.Slices, clusterset.Slice{Name: fmt.Sprint(name, "-", n), AddressType: discoveryv1.AddressTypeIPv4, Endpoints: podEndpoints(n*each, each)})
+		export.Slices = append(export.Slices, clusterset.Slice{Name: fmt.Sprint(name, "-", n),
+			AddressType: discoveryv1.AddressTypeIPv4, Endpoints: podEndpoints(n*each, each)})
 	}
 	return export
 }
@@ -91,7 +93,8 @@ func (f *fixture) write(side string, export clusterset.Export) {
 func (f *fixture) addSlice(service string, first, count int) {
 	f.Helper()
 	f.must(f.core.DiscoveryV1().EndpointSlices("shop").Create(f.Context(), &discoveryv1.EndpointSlice{
-		ObjectMeta:  metav1.ObjectMeta{Name: fmt.Sprint(service, "-", first), Labels: map[string]string{discoveryv1.LabelServiceName: service}},
+		ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(service, "-", first),
+			Labels: map[string]string{discoveryv1.LabelServiceName: service}},
 		AddressType: discoveryv1.AddressTypeIPv4, Endpoints: podEndpoints(first, count),
 	}, metav1.CreateOptions{}))
 }
@@ -100,7 +103,8 @@ func (f *fixture) addSlice(service string, first, count int) {
 func (f *fixture) export(name string) {
 	f.Helper()
 	f.must(f.core.CoreV1().Services("shop").Create(f.Context(), &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
+		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Spec:       corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
 	}, metav1.CreateOptions{}))
 	f.must(f.mcsClient.ServiceExports("shop").Create(f.Context(), &mcs.ServiceExport{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, CreationTimestamp: metav1.Unix(2000, 0)},
@@ -127,7 +131,8 @@ func (f *fixture) imported(name, cluster string) func() string {
 // sentToPeer describes this cluster's message for a Service. It is empty if there is none.
 func (f *fixture) sentToPeer(name string) func() string {
 	return func() string {
-		c, err := f.core.CoreV1().ConfigMaps(f.place.Namespace).Get(f.Context(), messageName(inShop(name), v1alpha1.ExchangeProvider), metav1.GetOptions{})
+		c, err := f.core.CoreV1().ConfigMaps(f.place.Namespace).Get(f.Context(),
+			messageName(inShop(name), v1alpha1.ExchangeProvider), metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			return ""
 		}
@@ -175,7 +180,8 @@ func (f *fixture) importNames() string {
 	return fmt.Sprint(names)
 }
 
-// TestExchange_RefusedWrite: a write that the API server refuses does not keep our pods open, nor the other endpoints stale.
+// TestExchange_RefusedWrite: a write that the API server refuses does not keep our pods open, nor the other endpoints
+// stale.
 func TestExchange_RefusedWrite(t *testing.T) {
 	for name, refuses := range map[string]func(runtime.Object) bool{
 		"one slice of the peer": func(o runtime.Object) bool {
@@ -189,7 +195,8 @@ func TestExchange_RefusedWrite(t *testing.T) {
 			var refusing atomic.Bool
 			f.core.(*fake.Clientset).PrependReactor("*", "*", func(a clienttesting.Action) (bool, runtime.Object, error) {
 				write, ok := a.(clienttesting.CreateAction) // also updates
-				return ok && refusing.Load() && refuses(write.GetObject()), nil, apierrors.NewInvalid(schema.GroupKind{Kind: "Object"}, "refused", nil)
+				return ok && refusing.Load() &&
+					refuses(write.GetObject()), nil, apierrors.NewInvalid(schema.GroupKind{Kind: "Object"}, "refused", nil)
 			})
 			f.export("web")
 			f.addSlice("web", 0, 1)
@@ -236,7 +243,8 @@ func TestExchange_MaxImports(t *testing.T) {
 		return f.peer(func(p *Peer) { p.MaxImports, p.Changed = n, func() { changes.Add(1) } })
 	}
 	withdraw := func(name string) {
-		f.must(nil, f.core.CoreV1().ConfigMaps(f.place.Namespace).Delete(t.Context(), messageName(inShop(name), v1alpha1.ExchangeConsumer), metav1.DeleteOptions{}))
+		f.must(nil, f.core.CoreV1().ConfigMaps(f.place.Namespace).Delete(t.Context(),
+			messageName(inShop(name), v1alpha1.ExchangeConsumer), metav1.DeleteOptions{}))
 	}
 	for _, name := range []string{"x", "y", "z"} {
 		f.write(v1alpha1.ExchangeConsumer, exportOf(name, 1, 1))
@@ -275,7 +283,8 @@ func TestExchange_MaxImports(t *testing.T) {
 func TestExchange_ExporterLearnsOfRefusal(t *testing.T) {
 	f := newFixture(t, &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "spillway-tenant-west", Name: reportPrefix + v1alpha1.ExchangeConsumer, Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
+			Namespace: "spillway-tenant-west", Name: reportPrefix + v1alpha1.ExchangeConsumer,
+			Labels: map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeConsumer},
 		},
 		Data: map[string]string{missingKey: "[]", refusedKey: `["shop/web"]`},
 	})
@@ -286,7 +295,8 @@ func TestExchange_ExporterLearnsOfRefusal(t *testing.T) {
 	f.expect("the ServiceExport", "False Pending: not known yet to west: it refuses the import", f.exportReady("web"))
 }
 
-// TestExchange_MaxSize: only a part of an export with too many slices is imported. An import that is already larger keeps its size.
+// TestExchange_MaxSize: only a part of an export with too many slices is imported. An import that is already larger
+// keeps its size.
 func TestExchange_MaxSize(t *testing.T) {
 	limit := clusterset.MaxSize().Slices
 	seen := exportOf("old", limit+5, 1).Translate(newFixture(t).peer(nil).Seen.Map, false)
@@ -300,14 +310,17 @@ func TestExchange_MaxSize(t *testing.T) {
 	e, stop := f.start()
 	defer stop()
 	e.Set(f.peer(nil))
-	f.expect("the import", "False ExportTooLarge: 2 endpoints of west are not imported", f.importCondition("old", v1alpha1.ConditionExportComplete))
+	f.expect("the import", "False ExportTooLarge: 2 endpoints of west are not imported",
+		f.importCondition("old", v1alpha1.ConditionExportComplete))
 	f.expect("its endpoints", fmt.Sprintf("<%d slices", limit+5), f.imported("old", "id-west"))
 	f.write(v1alpha1.ExchangeConsumer, exportOf("old", limit, 1))
 	f.expect("the import within the limit", "", f.importCondition("old", v1alpha1.ConditionExportComplete))
-	f.expect("the limit afterwards", fmt.Sprint(clusterset.MaxSize()), func() string { return fmt.Sprint(e.sizeLimit(inShop("old"), "id-west")) })
+	f.expect("the limit afterwards", fmt.Sprint(clusterset.MaxSize()),
+		func() string { return fmt.Sprint(e.sizeLimit(inShop("old"), "id-west")) })
 }
 
-// TestExchange_GrowsTooLarge: the peer never keeps an outdated export. It gets a part of one that is too large, and loses one that is invalid.
+// TestExchange_GrowsTooLarge: the peer never keeps an outdated export. It gets a part of one that is too large, and
+// loses one that is invalid.
 func TestExchange_GrowsTooLarge(t *testing.T) {
 	f := newFixture(t)
 	f.export("web")
@@ -333,13 +346,15 @@ func TestExchange_GrowsTooLarge(t *testing.T) {
 	f.expect("its ServiceExport", "True Exported: exported to west. 1 endpoints are omitted", f.exportReady("web"))
 }
 
-// TestEncode_Bytes: an export within the number of endpoints is cut down until it fits into a ConfigMap, and keeps ready endpoints first.
+// TestEncode_Bytes: an export within the number of endpoints is cut down until it fits into a ConfigMap, and keeps
+// ready endpoints first.
 func TestEncode_Bytes(t *testing.T) {
 	export := exportOf("web", 5, 1000)
 	for i, s := range export.Slices {
 		for j := range s.Endpoints {
 			s.Endpoints[j].Hostname, s.Endpoints[j].Zone = ptr.To(strings.Repeat("h", 63)), ptr.To(strings.Repeat("z", 63))
-			s.Endpoints[j].Conditions = discoveryv1.EndpointConditions{Ready: ptr.To(i == 4), Serving: ptr.To(i == 4), Terminating: ptr.To(false)}
+			s.Endpoints[j].Conditions = discoveryv1.EndpointConditions{Ready: ptr.To(i == 4), Serving: ptr.To(i == 4),
+				Terminating: ptr.To(false)}
 		}
 	}
 	text, omitted, err := encode(export)
@@ -384,8 +399,9 @@ func TestCacheBudget(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
 	kept := func(n int, side string) bool {
 		c := &corev1.ConfigMap{
-			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(n), Labels: map[string]string{v1alpha1.LabelExchange: side}, Annotations: map[string]string{v1alpha1.AnnotationExchanged: large}},
-			Data:       map[string]string{exportKey: large, "unread": large}, BinaryData: map[string][]byte{"unread": {1}},
+			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(n), Labels: map[string]string{v1alpha1.LabelExchange: side},
+				Annotations: map[string]string{v1alpha1.AnnotationExchanged: large}},
+			Data: map[string]string{exportKey: large, "unread": large}, BinaryData: map[string][]byte{"unread": {1}},
 		}
 		budget.trim(c)
 		budget.trim(c)

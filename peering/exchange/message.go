@@ -39,7 +39,8 @@ func encode(export clusterset.Export) (text string, omitted int, err error) {
 		case len(data) <= maxMessageBytes:
 			return string(data), omitted, nil
 		case limit.Addresses == 0:
-			return "", 0, fmt.Errorf("%w: it takes %d KiB without endpoints: export fewer labels and annotations", ErrTooLarge, len(data)>>10)
+			return "", 0, fmt.Errorf("%w: it takes %d KiB without endpoints: export fewer labels and annotations",
+				ErrTooLarge, len(data)>>10)
 		}
 		limit.Addresses = limit.Addresses * 3 / 4
 		part, omitted = export.Truncate(limit)

@@ -98,7 +98,8 @@ func (e *Exchange) Set(p Peer) {
 	}
 	e.mu.Unlock()
 	if s == old {
-		if before := s.setPeer(p); before.Down == p.Down && before.Seen.Equal(p.Seen) && slices.Equal(before.Namespaces, p.Namespaces) && before.Why == p.Why &&
+		if before := s.setPeer(p); before.Down == p.Down && before.Seen.Equal(p.Seen) &&
+			slices.Equal(before.Namespaces, p.Namespaces) && before.Why == p.Why &&
 			before.Silent == p.Silent && before.MaxImports == p.MaxImports && maps.Equal(before.Labels, p.Labels) {
 			return
 		}
@@ -296,7 +297,8 @@ func (s *peerSyncer) receive(key types.NamespacedName) (from clusterset.ClusterE
 	if result.changed {
 		s.refusalsChanged()
 		if invalid != nil {
-			e.cfg.Log.Warn("export of a peer refused", zap.String("peer", s.name), zap.Stringer("service", key), zap.String("reason", shortMessage(invalid)))
+			e.cfg.Log.Warn("export of a peer refused", zap.String("peer", s.name), zap.Stringer("service", key),
+				zap.String("reason", shortMessage(invalid)))
 		}
 	}
 	if !result.admitted {

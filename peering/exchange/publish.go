@@ -53,8 +53,9 @@ type publishState struct {
 
 func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 	p := &publisher{
-		exchange: e, client: client.Resource(clusterset.DNSEndpoints()), started: make(chan struct{}), states: map[types.NamespacedName]publishState{},
-		queue: fairqueue.NewNamespaced("public-names", 50*time.Millisecond, 30*time.Second),
+		exchange: e, client: client.Resource(clusterset.DNSEndpoints()), started: make(chan struct{}),
+		states: map[types.NamespacedName]publishState{},
+		queue:  fairqueue.NewNamespaced("public-names", 50*time.Millisecond, 30*time.Second),
 	}
 	p.endpoints = informer.New(informer.Options[*unstructured.Unstructured]{
 		Name: "dnsendpoints", ListWatch: informer.IfServed(informer.ListWatch(client, p.client.Namespace(metav1.NamespaceAll), nil)),
@@ -66,7 +67,8 @@ func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 		},
 	})
 	p.ingresses = informer.New(informer.Options[*networkingv1.Ingress]{
-		Name: "ingresses of public names", ListWatch: informer.ListWatch(e.cfg.Client, e.cfg.Client.NetworkingV1().Ingresses(metav1.NamespaceAll), nil),
+		Name:      "ingresses of public names",
+		ListWatch: informer.ListWatch(e.cfg.Client, e.cfg.Client.NetworkingV1().Ingresses(metav1.NamespaceAll), nil),
 		Indexers: cache.Indexers{indexBackend: func(obj any) ([]string, error) {
 			var out []string
 			for _, key := range backends(obj.(*networkingv1.Ingress)) {
@@ -112,7 +114,8 @@ func (p *publisher) enqueue(key types.NamespacedName, serviceExport *mcs.Service
 // needsPublishing reports whether a ServiceExport has or had a public name. The Published condition stays until the
 // DNSEndpoint is deleted.
 func needsPublishing(serviceExport *mcs.ServiceExport) bool {
-	return serviceExport != nil && (serviceExport.Annotations[v1alpha1.AnnotationDNSName] != "" || meta.FindStatusCondition(serviceExport.Status.Conditions, v1alpha1.ConditionPublished) != nil)
+	return serviceExport != nil && (serviceExport.Annotations[v1alpha1.AnnotationDNSName] != "" ||
+		meta.FindStatusCondition(serviceExport.Status.Conditions, v1alpha1.ConditionPublished) != nil)
 }
 
 func (p *publisher) updateState(key types.NamespacedName, change func(*publishState)) {
@@ -176,7 +179,8 @@ func (p *publisher) processNextItem(ctx context.Context) bool {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		p.exchange.cfg.Log.Debug("failed to sync public DNS name", zap.Stringer("service", key), zap.Int("attempt", p.queue.NumRequeues(key)), zap.Error(err))
+		p.exchange.cfg.Log.Debug("failed to sync public DNS name", zap.Stringer("service", key),
+			zap.Int("attempt", p.queue.NumRequeues(key)), zap.Error(err))
 		p.queue.AddRateLimited(key)
 	default:
 		p.queue.Forget(key)

@@ -56,7 +56,9 @@ func (p *publisher) sync(ctx context.Context, key types.NamespacedName) (time.Du
 	want, published := p.desiredRecords(serviceExport, clusterset.RecordsOf(have))
 	if foreign {
 		if published != nil {
-			published = notPublished(reasonNotOwned, "the DNSEndpoint "+key.Name+" was not created by Spillway and is left unchanged: delete it, or remove the annotation "+v1alpha1.AnnotationDNSName)
+			published = notPublished(reasonNotOwned,
+				"the DNSEndpoint "+key.Name+
+					" was not created by Spillway and is left unchanged: delete it, or remove the annotation "+v1alpha1.AnnotationDNSName)
 		}
 		return 0, p.updateCondition(ctx, serviceExport, published)
 	}
@@ -103,19 +105,27 @@ func (p *publisher) desiredRecords(serviceExport *mcs.ServiceExport, current []c
 	}
 	switch {
 	case len(invalidNames) > 0:
-		return out, notPublished(reasonInvalid, fmt.Sprintf("%s is not a public DNS name, such as shop.example.com: correct the annotation %s", strings.Join(invalidNames, ", "), v1alpha1.AnnotationDNSName))
+		return out, notPublished(reasonInvalid,
+			fmt.Sprintf("%s is not a public DNS name, such as shop.example.com: correct the annotation %s",
+				strings.Join(invalidNames, ", "), v1alpha1.AnnotationDNSName))
 	case len(invalidProperties) > 0:
-		return out, notPublished(reasonInvalid, fmt.Sprintf("%s is not a DNS provider property, such as aws/health-check-id=ID: correct the annotation %s", strings.Join(invalidProperties, ", "), v1alpha1.AnnotationDNSProperties))
+		return out, notPublished(reasonInvalid,
+			fmt.Sprintf("%s is not a DNS provider property, such as aws/health-check-id=ID: correct the annotation %s",
+				strings.Join(invalidProperties, ", "), v1alpha1.AnnotationDNSProperties))
 	case len(withoutTarget) > 0:
-		return out, notPublished(reasonNoAddress, fmt.Sprintf("%s has no external address in this cluster: the Service needs type LoadBalancer or an Ingress for this name, with an assigned address", strings.Join(withoutTarget, ", ")))
+		return out, notPublished(reasonNoAddress,
+			fmt.Sprintf("%s has no external address in this cluster: the Service needs type LoadBalancer or an Ingress for this name, with an assigned address",
+				strings.Join(withoutTarget, ", ")))
 	}
 	return out, &metav1.Condition{
-		Type: v1alpha1.ConditionPublished, Status: metav1.ConditionTrue, Reason: reasonPublished, Message: "the DNSEndpoint " + serviceExport.Name + " points " + strings.Join(names, ", ") + " to this cluster",
+		Type: v1alpha1.ConditionPublished, Status: metav1.ConditionTrue, Reason: reasonPublished,
+		Message: "the DNSEndpoint " + serviceExport.Name + " points " + strings.Join(names, ", ") + " to this cluster",
 	}
 }
 
 // write creates, updates or deletes a DNSEndpoint. If the write has to wait, it returns the delay.
-func (p *publisher) write(ctx context.Context, serviceExport *mcs.ServiceExport, have *unstructured.Unstructured, records []clusterset.Record) (time.Duration, error) {
+func (p *publisher) write(ctx context.Context, serviceExport *mcs.ServiceExport, have *unstructured.Unstructured,
+	records []clusterset.Record) (time.Duration, error) {
 	key := types.NamespacedName{Namespace: serviceExport.Namespace, Name: serviceExport.Name}
 	client, last, current := p.client.Namespace(key.Namespace), p.state(key), clusterset.RecordsOf(have)
 	want, err := clusterset.DNSEndpoint(serviceExport, records)
@@ -123,7 +133,8 @@ func (p *publisher) write(ctx context.Context, serviceExport *mcs.ServiceExport,
 		return 0, err
 	}
 	since := time.Since(last.lastWrite)
-	owned := have != nil && slices.ContainsFunc(have.GetOwnerReferences(), func(o metav1.OwnerReference) bool { return o.UID == serviceExport.UID })
+	owned := have != nil && slices.ContainsFunc(have.GetOwnerReferences(),
+		func(o metav1.OwnerReference) bool { return o.UID == serviceExport.UID })
 	switch {
 	case since < cacheLagTimeout && !equal(current, last.records):
 		return cacheLagTimeout - since, nil
@@ -158,7 +169,8 @@ func (p *publisher) write(ctx context.Context, serviceExport *mcs.ServiceExport,
 }
 
 func (p *publisher) remove(ctx context.Context, have *unstructured.Unstructured) error {
-	if err := ignore(p.client.Namespace(have.GetNamespace()).Delete(ctx, have.GetName(), deleteOptions(have)), apierrors.IsNotFound); err != nil {
+	if err := ignore(p.client.Namespace(have.GetNamespace()).Delete(ctx, have.GetName(), deleteOptions(have)),
+		apierrors.IsNotFound); err != nil {
 		return fmt.Errorf("delete DNSEndpoint %s/%s: %w", have.GetNamespace(), have.GetName(), err)
 	}
 	return nil

@@ -39,16 +39,19 @@ type publishFixture struct {
 func runPublishTest(t *testing.T, served bool, test func(*publishFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		service := &corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
-			Status: corev1.ServiceStatus{LoadBalancer: corev1.LoadBalancerStatus{Ingress: []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}}},
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+			Spec:       corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
+			Status:     corev1.ServiceStatus{LoadBalancer: corev1.LoadBalancerStatus{Ingress: []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}}},
 		}
 		s := &publishFixture{fixture: newFixture(t, service, endpoints(3))}
 		s.served.Store(served)
-		s.dns = fake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), map[schema.GroupVersionResource]string{clusterset.DNSEndpoints(): "DNSEndpointList"})
+		s.dns = fake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(),
+			map[schema.GroupVersionResource]string{clusterset.DNSEndpoints(): "DNSEndpointList"})
 		s.dns.PrependReactor("create", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return !s.served.Load(), nil, apierrors.NewNotFound(clusterset.DNSEndpoints().GroupResource(), "")
 		})
-		e := newExchange(Config{Client: s.core, ClusterID: "id-own", Expected: func() ([]string, bool) { return nil, true }, Log: zap.NewNop()}, s.mcsClient)
+		e := newExchange(Config{Client: s.core, ClusterID: "id-own",
+			Expected: func() ([]string, bool) { return nil, true }, Log: zap.NewNop()}, s.mcsClient)
 		e.publisher = newPublisher(e, s.dns)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -62,11 +65,13 @@ func runPublishTest(t *testing.T, served bool, test func(*publishFixture)) {
 // endpoints returns five endpoints of web, of which the given number are ready.
 func endpoints(ready int) *discoveryv1.EndpointSlice {
 	out := &discoveryv1.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-1", Labels: map[string]string{discoveryv1.LabelServiceName: "web"}}, AddressType: discoveryv1.AddressTypeIPv4,
+		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-1",
+			Labels: map[string]string{discoveryv1.LabelServiceName: "web"}}, AddressType: discoveryv1.AddressTypeIPv4,
 	}
 	for i := range 5 {
 		isReady := i < ready
-		out.Endpoints = append(out.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("10.0.0.%d", i+1)}, Conditions: discoveryv1.EndpointConditions{Ready: &isReady}})
+		out.Endpoints = append(out.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("10.0.0.%d", i+1)},
+			Conditions: discoveryv1.EndpointConditions{Ready: &isReady}})
 	}
 	return out
 }
@@ -85,7 +90,8 @@ func (s *publishFixture) export(names string) {
 	err := retry.RetryOnConflict(retry.DefaultRetry, func() error {
 		serviceExport, err := exports.Get(s.Context(), "web", metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
-			serviceExport, err = exports.Create(s.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, metav1.CreateOptions{})
+			serviceExport, err = exports.Create(s.Context(),
+				&mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, metav1.CreateOptions{})
 		}
 		if err == nil {
 			serviceExport.Annotations = map[string]string{v1alpha1.AnnotationDNSName: names}
@@ -190,8 +196,10 @@ func TestPublish_ExportDeleted(t *testing.T) {
 func TestPublish_NotOwned(t *testing.T) {
 	runPublishTest(t, true, func(s *publishFixture) {
 		foreign := &unstructured.Unstructured{Object: map[string]any{
-			"apiVersion": "externaldns.k8s.io/v1alpha1", "kind": "DNSEndpoint", "metadata": map[string]any{"name": "web", "namespace": "shop"},
-			"spec": map[string]any{"endpoints": []any{map[string]any{"dnsName": "a.example.com", "recordType": "A", "targets": []any{"192.0.2.7"}}}},
+			"apiVersion": "externaldns.k8s.io/v1alpha1", "kind": "DNSEndpoint",
+			"metadata": map[string]any{"name": "web", "namespace": "shop"},
+			"spec": map[string]any{"endpoints": []any{map[string]any{"dnsName": "a.example.com", "recordType": "A",
+				"targets": []any{"192.0.2.7"}}}},
 		}}
 		endpoints := s.dns.Resource(clusterset.DNSEndpoints()).Namespace("shop")
 		if _, err := endpoints.Create(t.Context(), foreign, metav1.CreateOptions{}); err != nil {

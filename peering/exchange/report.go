@@ -88,8 +88,9 @@ func (s *peerSyncer) sendReport(ctx context.Context) error {
 		return nil
 	}
 	want := &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Namespace: p.Place.Namespace, Name: reportPrefix + ours, Labels: map[string]string{v1alpha1.LabelExchange: ours}},
-		Data:       data,
+		ObjectMeta: metav1.ObjectMeta{Namespace: p.Place.Namespace, Name: reportPrefix + ours,
+			Labels: map[string]string{v1alpha1.LabelExchange: ours}},
+		Data: data,
 	}
 	messages := p.Place.Client.CoreV1().ConfigMaps(p.Place.Namespace)
 	if exists {

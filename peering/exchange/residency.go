@@ -65,7 +65,8 @@ func (e *Exchange) isWaitingForMessages(key types.NamespacedName) bool {
 	if !known || residency.Check(ns, &metav1.ObjectMeta{}).Verdict != residency.Invalid || len(e.ownSlices(key)) > 0 {
 		return false
 	}
-	return slices.ContainsFunc(e.peerSyncers(), func(s *peerSyncer) bool { return s.current().Place != nil && !s.current().Silent && !s.hasSynced() })
+	return slices.ContainsFunc(e.peerSyncers(),
+		func(s *peerSyncer) bool { return s.current().Place != nil && !s.current().Silent && !s.hasSynced() })
 }
 
 // ownSlices returns the EndpointSlices of an import that hold this cluster's endpoints.
@@ -92,7 +93,8 @@ func (e *Exchange) revoke(ctx context.Context, key types.NamespacedName, allowed
 		if slice.Annotations[v1alpha1.AnnotationExportedTo] = strings.Join(remaining, ","); len(remaining) == 0 {
 			delete(slice.Annotations, v1alpha1.AnnotationExportedTo)
 		}
-		if _, err := e.cfg.Client.DiscoveryV1().EndpointSlices(slice.Namespace).Update(ctx, slice, updateOptions()); ignore(err, apierrors.IsNotFound) != nil {
+		if _, err := e.cfg.Client.DiscoveryV1().EndpointSlices(slice.Namespace).Update(ctx, slice,
+			updateOptions()); ignore(err, apierrors.IsNotFound) != nil {
 			errs = append(errs, fmt.Errorf("update EndpointSlice %s/%s: %w", slice.Namespace, slice.Name, err))
 		}
 	}

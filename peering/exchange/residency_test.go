@@ -54,8 +54,10 @@ func TestResidency_Excluded(t *testing.T) {
 	e.Set(f.peerIn("us"))
 	withheld("with other labels")
 
-	e.Set(Peer{Name: "north", ClusterID: "id-north", Namespaces: []string{"*"}, Labels: map[string]string{"region": "eu"}, Why: "no exchange namespace"})
-	f.expect("with two peers", "not known yet to north: no exchange namespace; west: namespace shop may not use peer west", f.exportReady("web"))
+	e.Set(Peer{Name: "north", ClusterID: "id-north", Namespaces: []string{"*"}, Labels: map[string]string{"region": "eu"},
+		Why: "no exchange namespace"})
+	f.expect("with two peers", "not known yet to north: no exchange namespace; west: namespace shop may not use peer west",
+		f.exportReady("web"))
 	f.expect("with two peers", "open to [north]", f.imported("web", "id-own"))
 }
 
@@ -82,7 +84,8 @@ func TestResidency_Invalid(t *testing.T) {
 	e, stop = f.start()
 	defer stop()
 	e.Set(f.peer(nil))
-	f.expect("the new export", "False DataResidency: withheld from west: annotation "+residency.Annotation+" of namespace shop is invalid", f.exportReady("new"))
+	f.expect("the new export", "False DataResidency: withheld from west: annotation "+residency.Annotation+
+		" of namespace shop is invalid", f.exportReady("new"))
 	f.expect("the new export", "", f.sentToPeer("new"))
 	f.expect("the new export", "<1 slices, 1 addresses> open to []", f.imported("new", "id-own"))
 	f.expect("the old export", "<2 endpoints>", f.sentToPeer("web"))

@@ -32,11 +32,13 @@ func (e *Exchange) updateExportStatus(ctx context.Context, serviceExport *mcs.Se
 	case result.refusal != nil:
 		deliveries.peers = nil
 		valid = condition(mcs.ServiceExportConditionValid, metav1.ConditionFalse, result.refusal.Reason, result.refusal.Message)
-		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonPending, "there is nothing to export"), false
+		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse,
+			mcs.ServiceExportReasonPending, "there is nothing to export"), false
 	case result.failure != "" && len(e.ownSlices(types.NamespacedName{Namespace: serviceExport.Namespace, Name: serviceExport.Name})) == 0:
 		// Agents admit peers only to the endpoints in this cluster's own import.
 		deliveries.peers = nil
-		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonFailed, "peers cannot connect: "+result.failure), false
+		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonFailed,
+			"peers cannot connect: "+result.failure), false
 	}
 	if age := time.Since(serviceExport.CreationTimestamp.Time); waiting && age >= 0 && age < 2*deliveryGracePeriod {
 		return deliveryGracePeriod, nil // a delivery requeues the key earlier
@@ -67,7 +69,8 @@ func (e *Exchange) updateExportStatus(ctx context.Context, serviceExport *mcs.Se
 	return 0, nil
 }
 
-func condition(kind mcs.ServiceExportConditionType, status metav1.ConditionStatus, reason mcs.ServiceExportConditionReason, message string) metav1.Condition {
+func condition(kind mcs.ServiceExportConditionType, status metav1.ConditionStatus,
+	reason mcs.ServiceExportConditionReason, message string) metav1.Condition {
 	return metav1.Condition{Type: string(kind), Status: status, Reason: string(reason), Message: message}
 }
 
@@ -86,7 +89,8 @@ func effectiveCondition(warnings []clusterset.Warning) metav1.Condition {
 		}
 	}
 	return metav1.Condition{
-		Type: v1alpha1.ConditionExportEffective, Status: metav1.ConditionFalse, Reason: strings.Join(reasons, ","), Message: strings.Join(messages, ". "),
+		Type: v1alpha1.ConditionExportEffective, Status: metav1.ConditionFalse, Reason: strings.Join(reasons, ","),
+		Message: strings.Join(messages, ". "),
 	}
 }
 
@@ -138,7 +142,8 @@ func (e *Exchange) deliveries(export *mcs.ServiceExport) exportDeliveries {
 func (all exportDeliveries) peerConditions() []metav1.Condition {
 	var conditions []metav1.Condition
 	for _, d := range all.peers {
-		c := metav1.Condition{Type: v1alpha1.ConditionExportPeerPrefix + d.peer, Status: metav1.ConditionFalse, Reason: d.reason, Message: d.message}
+		c := metav1.Condition{Type: v1alpha1.ConditionExportPeerPrefix + d.peer, Status: metav1.ConditionFalse,
+			Reason: d.reason, Message: d.message}
 		if d.reason == v1alpha1.ReasonExportDelivered {
 			c.Status = metav1.ConditionTrue
 		}
@@ -170,7 +175,8 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 	case len(all.peers) == 0 && withheld != "":
 		return condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, reasonWithheld, "withheld from "+withheld), false
 	case len(all.peers) == 0:
-		return pending("not exported to any peer: list the namespace " + export.Namespace + " in spec.services.namespaces of a Peering" + exportToHint(export)), false
+		return pending("not exported to any peer: list the namespace " + export.Namespace +
+			" in spec.services.namespaces of a Peering" + exportToHint(export)), false
 	case len(undelivered) > 0:
 		return pending(strings.TrimSuffix("not known yet to "+strings.Join(undelivered, "; ")+"; "+withheld, "; ")), waiting
 	}
@@ -178,18 +184,22 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 		notes = append(notes, "exported to "+strings.Join(delivered, ", "))
 	}
 	if all.omitted > 0 {
-		notes = append(notes, fmt.Sprintf("%d endpoints are omitted, because an export is limited to %d endpoints and 1 MiB: split the Service", all.omitted, clusterset.MaxEndpoints))
+		notes = append(notes, fmt.Sprintf("%d endpoints are omitted, because an export is limited to %d endpoints and 1 MiB: split the Service",
+			all.omitted, clusterset.MaxEndpoints))
 	}
 	if len(noNamespace) > 0 {
-		notes = append(notes, fmt.Sprintf("%s: no namespace %s there, so nothing is imported until it is created", strings.Join(noNamespace, ", "), export.Namespace))
+		notes = append(notes, fmt.Sprintf("%s: no namespace %s there, so nothing is imported until it is created",
+			strings.Join(noNamespace, ", "), export.Namespace))
 	}
 	if withheld != "" {
 		notes = append(notes, "withheld from "+withheld)
 	}
-	return condition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, mcs.ServiceExportReasonExported, strings.Join(notes, ". ")), false
+	return condition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, mcs.ServiceExportReasonExported,
+		strings.Join(notes, ". ")), false
 }
 
-// listWithheld formats the peers as "peer: reason". Each reason quotes the selector, so only the first few are given in full.
+// listWithheld formats the peers as "peer: reason". Each reason quotes the selector, so only the first few are given in
+// full.
 func listWithheld(withheld []peerDelivery) string {
 	const maxReasons = 3
 	var entries []string

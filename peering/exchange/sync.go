@@ -31,7 +31,8 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 	service, _ := e.services.Get(key.Namespace, key.Name)
 	if changed, err := e.syncImpliedExport(ctx, key, service, serviceExport); changed || err != nil {
 		if isPermanentError(err) {
-			e.warnings.record(key, warningsOn(serviceRef(service, key), clusterset.Warning{Reason: reasonExportFailed, Message: shortMessage(err)}))
+			e.warnings.record(key,
+				warningsOn(serviceRef(service, key), clusterset.Warning{Reason: reasonExportFailed, Message: shortMessage(err)}))
 		}
 		return 0, err // the watch event or the error requeues the key
 	}
@@ -51,7 +52,8 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 	}
 	e.collect(key, have, &in)
 	e.publisher.enqueue(key, serviceExport, in.exports)
-	want := desiredImport{Import: clusterset.Import{Namespace: key.Namespace, Name: key.Name}, allowedPeers: strings.Join(allowedPeers, ","), truncated: in.truncated, down: in.down}
+	want := desiredImport{Import: clusterset.Import{Namespace: key.Namespace, Name: key.Name},
+		allowedPeers: strings.Join(allowedPeers, ","), truncated: in.truncated, down: in.down}
 	var err error
 	if len(in.exports) == 0 {
 		err = e.deleteImport(ctx, have)
@@ -140,8 +142,10 @@ func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterse
 		return clusterset.ClusterExport{}, false
 	}
 	export := clusterset.Export{
-		Namespace: have.Namespace, Name: have.Name, Labels: have.Labels, Annotations: have.Annotations, Type: have.Spec.Type, Ports: have.Spec.Ports,
-		IPFamilies: have.Spec.IPFamilies, SessionAffinity: have.Spec.SessionAffinity, SessionAffinityConfig: have.Spec.SessionAffinityConfig,
+		Namespace: have.Namespace, Name: have.Name, Labels: have.Labels, Annotations: have.Annotations,
+		Type: have.Spec.Type, Ports: have.Spec.Ports,
+		IPFamilies: have.Spec.IPFamilies, SessionAffinity: have.Spec.SessionAffinity,
+		SessionAffinityConfig: have.Spec.SessionAffinityConfig,
 		InternalTrafficPolicy: have.Spec.InternalTrafficPolicy, TrafficDistribution: have.Spec.TrafficDistribution,
 	}
 	for _, s := range e.endpoints.Index(indexService, importPrefix+have.Namespace+"/"+have.Name) {
@@ -162,6 +166,7 @@ func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterse
 
 // sameSlice reports whether an EndpointSlice is up to date.
 func sameSlice(want, have *discoveryv1.EndpointSlice) bool {
-	return maps.Equal(want.Labels, have.Labels) && maps.Equal(want.Annotations, have.Annotations) && slices.EqualFunc(want.OwnerReferences, have.OwnerReferences, sameOwner) &&
+	return maps.Equal(want.Labels, have.Labels) && maps.Equal(want.Annotations, have.Annotations) &&
+		slices.EqualFunc(want.OwnerReferences, have.OwnerReferences, sameOwner) &&
 		equal(want.Ports, have.Ports) && equal(want.Endpoints, have.Endpoints)
 }

@@ -20,7 +20,8 @@ import (
 func TestCaches_KeepNothingLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		large := strings.Repeat("x", 100<<10)
-		annotated := metav1.ObjectMeta{Namespace: "shop", Name: "web", Annotations: map[string]string{"text": large, v1alpha1.AnnotationJoin: v1alpha1.JoinAlways}}
+		annotated := metav1.ObjectMeta{Namespace: "shop", Name: "web",
+			Annotations: map[string]string{"text": large, v1alpha1.AnnotationJoin: v1alpha1.JoinAlways}}
 		forged := metav1.ObjectMeta{Namespace: "tenant", Name: "web", Labels: map[string]string{v1alpha1.LabelExchange: large}}
 		e := newExchange(Config{Client: informertest.NewClientset(
 			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "tenant", Labels: map[string]string{v1alpha1.LabelTenant: "home"}}},

@@ -76,7 +76,8 @@ func (e *Exchange) recordWarnings(want clusterset.Import, failure string) []clus
 	}
 	// Outside exchanged namespaces, the annotations of Cilium, Linkerd and Istio are not meant for Spillway.
 	if service, ok := e.services.Get(key.Namespace, key.Name); ok && len(peers) > 0 {
-		all = append(all, warningsOn(serviceRef(service, key), slices.Concat(clusterset.ServiceWarnings(service), want.JoinWarnings(service, e.self))...)...)
+		all = append(all, warningsOn(serviceRef(service, key),
+			slices.Concat(clusterset.ServiceWarnings(service), want.JoinWarnings(service, e.self))...)...)
 	}
 	e.warnings.record(key, all)
 	var out []clusterset.Warning
@@ -118,7 +119,8 @@ func (r *warningRecorder) record(key types.NamespacedName, warnings []objectWarn
 		if !ok || time.Since(last) >= warningInterval {
 			last = time.Now()
 			r.events.Event(&w.object, corev1.EventTypeWarning, w.Reason, w.Message)
-			r.log.Warn("exchanged Service needs attention", zap.Stringer("service", key), zap.String("reason", w.Reason), zap.String("error", w.Message))
+			r.log.Warn("exchanged Service needs attention", zap.Stringer("service", key), zap.String("reason", w.Reason),
+				zap.String("error", w.Message))
 		}
 		emitted[w] = last
 	}

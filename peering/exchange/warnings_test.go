@@ -106,7 +106,8 @@ func TestExchange_ReportsDeliveryPerPeer(t *testing.T) {
 	f.export("web")
 	e, stop := f.start()
 	defer stop()
-	west, north := f.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"west"), f.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"north")
+	west, north := f.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"west"), f.exportCondition("web",
+		v1alpha1.ConditionExportPeerPrefix+"north")
 	e.Set(f.peer(nil))
 	e.Set(f.peer(func(p *Peer) { p.Name, p.ClusterID, p.Place, p.Why = "north", "id-north", nil, "no answer" }))
 	f.expect("a connected peer", "True Delivered", west)
@@ -142,7 +143,8 @@ func TestExchange_ImportReadiness(t *testing.T) {
 	e.Set(f.peer(nil))
 	f.expect("at first", "True Ready", ready)
 	e.Set(f.peer(func(p *Peer) { p.Down = true }))
-	f.expect("with a dead exporter", "False ExportersUnreachable: the tunnel to every exporting cluster is down: see the condition TunnelUp of Peering west", ready)
+	f.expect("with a dead exporter",
+		"False ExportersUnreachable: the tunnel to every exporting cluster is down: see the condition TunnelUp of Peering west", ready)
 	e.Set(f.peer(nil))
 	f.expect("when it is back", "True Ready", ready)
 	e.Set(f.peer(func(p *Peer) { p.Place, p.Silent, p.Down = nil, true, true }))
@@ -155,7 +157,8 @@ func TestExchange_ImportReadiness(t *testing.T) {
 	f.expect("with a node-local policy", "False InternalTrafficPolicyLocal", ready)
 	f.export("web")
 	f.addSlice("web", 0, 1)
-	f.expect("our export under that policy", "False InternalTrafficPolicyLocal", f.exportCondition("web", v1alpha1.ConditionExportEffective))
+	f.expect("our export under that policy", "False InternalTrafficPolicyLocal",
+		f.exportCondition("web", v1alpha1.ConditionExportEffective))
 	f.expect("our export's conflict", "Local of cluster west, the oldest export, is used; dropped: Cluster of this cluster",
 		f.exportCondition("web", string(mcs.ServiceExportConditionConflict)))
 	e.Set(f.peer(func(p *Peer) { p.Down = true }))
@@ -167,7 +170,8 @@ func TestExchange_ReportsUnknownPeer(t *testing.T) {
 	f.export("web")
 	exportTo := func(peers string) {
 		f.must(f.mcsClient.ServiceExports("shop").Update(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{
-			Namespace: "shop", Name: "web", CreationTimestamp: metav1.Unix(2000, 0), Annotations: map[string]string{v1alpha1.AnnotationExportTo: peers},
+			Namespace: "shop", Name: "web", CreationTimestamp: metav1.Unix(2000, 0),
+			Annotations: map[string]string{v1alpha1.AnnotationExportTo: peers},
 		}}, metav1.UpdateOptions{}))
 	}
 	exportTo("west, nroth")

@@ -72,8 +72,10 @@ type Link struct {
 func Dial(ctx context.Context, p *v1alpha1.Peering, credential string, log *zap.Logger, onChange func()) (*Link, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	l := &Link{
-		name: p.Name, endpoint: *p.Spec.API.DeepCopy(), Renewal: credential, log: log, onChange: onChange, cancel: cancel, started: time.Now(),
-		address: network.APIAddress(&p.Spec), publisher: newNetworkPublisher(), requester: namespaceRequester{updated: make(chan struct{}, 1)},
+		name: p.Name, endpoint: *p.Spec.API.DeepCopy(), Renewal: credential, log: log, onChange: onChange,
+		cancel: cancel, started: time.Now(),
+		address: network.APIAddress(&p.Spec), publisher: newNetworkPublisher(),
+		requester: namespaceRequester{updated: make(chan struct{}, 1)},
 	}
 	l.dialer, l.streamDialer = connrotation.NewDialer(l.dialPeer), connrotation.NewDialer(l.dialPeer)
 	base := l.config()
@@ -124,7 +126,8 @@ func (l *Link) Close() {
 
 // Same reports whether api still describes this link's endpoint.
 func (l *Link) Same(api *v1alpha1.APIEndpoint) bool {
-	return l.endpoint.Server == api.Server && bytes.Equal(l.endpoint.CABundle, api.CABundle) && l.endpoint.TLSServerName == api.TLSServerName &&
+	return l.endpoint.Server == api.Server && bytes.Equal(l.endpoint.CABundle, api.CABundle) &&
+		l.endpoint.TLSServerName == api.TLSServerName &&
 		l.endpoint.SecretName == api.SecretName && l.endpoint.TenantNamespace == api.TenantNamespace &&
 		l.endpoint.PeeringName == api.PeeringName && (l.endpoint.Via == v1alpha1.APIViaTunnel) == (api.Via == v1alpha1.APIViaTunnel)
 }

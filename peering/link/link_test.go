@@ -90,7 +90,8 @@ func (i *fakeTokenServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if !i.accepted[credential] {
 		w.WriteHeader(http.StatusUnauthorized)
-		resp = &metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: "Failure", Reason: metav1.StatusReasonUnauthorized, Code: 401}
+		resp = &metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: "Failure",
+			Reason: metav1.StatusReasonUnauthorized, Code: 401}
 	}
 	_ = json.NewEncoder(w).Encode(resp)
 }
@@ -106,9 +107,11 @@ func TestTokenSource_Renewal(t *testing.T) {
 		"a fresh token": {age: time.Minute, life: time.Hour, want: "old"},
 		"an old token does not renew itself": {age: 50 * time.Minute, life: time.Hour, accepted: []string{"old", "renewal"},
 			wantRequests: []string{"renewal"}, want: "new"},
-		"an expired token, after a long outage": {age: 5 * time.Hour, life: time.Hour, accepted: []string{"renewal"}, wantRequests: []string{"renewal"},
-			want: "new"},
-		"an old token, and the peer grants no other":     {age: 50 * time.Minute, life: time.Hour, wantRequests: []string{"renewal"}, want: "old"},
+		"an expired token, after a long outage": {age: 5 * time.Hour, life: time.Hour, accepted: []string{"renewal"},
+			wantRequests: []string{"renewal"},
+			want:         "new"},
+		"an old token, and the peer grants no other": {age: 50 * time.Minute, life: time.Hour,
+			wantRequests: []string{"renewal"}, want: "old"},
 		"an expired token, and the peer grants no other": {age: 5 * time.Hour, life: time.Hour, wantRequests: []string{"renewal"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -118,7 +121,8 @@ func TestTokenSource_Renewal(t *testing.T) {
 			}
 			server := httptest.NewServer(i)
 			defer server.Close()
-			source := &tokenSource{ctx: t.Context(), config: &rest.Config{Host: server.URL}, namespace: "spillway-tenant-home", credential: "renewal"}
+			source := &tokenSource{ctx: t.Context(), config: &rest.Config{Host: server.URL},
+				namespace: "spillway-tenant-home", credential: "renewal"}
 			if row.life > 0 {
 				source.fetched = time.Now().Add(-row.age)
 				source.current = &oauth2.Token{AccessToken: "old", Expiry: source.fetched.Add(row.life)}
@@ -140,7 +144,8 @@ func TestTokenSource_Renewal(t *testing.T) {
 
 func TestTokenSource_DiscardsRejectedToken(t *testing.T) {
 	fetched := time.Now().Add(-time.Minute)
-	source := &tokenSource{ctx: context.WithoutCancel(t.Context()), fetched: fetched, current: &oauth2.Token{AccessToken: "old", Expiry: fetched.Add(time.Hour)}}
+	source := &tokenSource{ctx: context.WithoutCancel(t.Context()), fetched: fetched,
+		current: &oauth2.Token{AccessToken: "old", Expiry: fetched.Add(time.Hour)}}
 	source.ResetTokenOlderThan(fetched.Add(-time.Second))
 	if source.current == nil {
 		t.Fatal("a token that is newer than the refused one was forgotten")

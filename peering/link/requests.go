@@ -91,11 +91,13 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []
 			return fmt.Errorf("get namespace requests from peer %s: %w", l.name, err)
 		}
 		before = &requests{
-			names: have.Data, released: have.Annotations[v1alpha1.AnnotationReleased], renewal: have.Annotations[v1alpha1.AnnotationTokenRenewal], syncedAt: now,
+			names: have.Data, released: have.Annotations[v1alpha1.AnnotationReleased],
+			renewal: have.Annotations[v1alpha1.AnnotationTokenRenewal], syncedAt: now,
 		}
 	}
 	next := &requests{
-		names: maps.Clone(wanted), released: releasedAnnotation(before.released, granted, wanted), renewal: string(v1alpha1.TokenRenewalCredential), syncedAt: before.syncedAt,
+		names: maps.Clone(wanted), released: releasedAnnotation(before.released, granted, wanted),
+		renewal: string(v1alpha1.TokenRenewalCredential), syncedAt: before.syncedAt,
 	}
 	if patch := requestPatch(before, next); patch != nil {
 		if _, err := configMaps.Patch(ctx, v1alpha1.RequestsConfigMap, types.MergePatchType, patch,

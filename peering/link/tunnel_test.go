@@ -85,7 +85,8 @@ func TestPublishNetwork(t *testing.T) {
 		peer.PrependReactor("patch", "configmaps", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return broken.Load(), nil, errors.New("connection refused")
 		})
-		l := &Link{name: "cloud", Client: peer, log: zap.NewNop(), publisher: newNetworkPublisher(), endpoint: v1alpha1.APIEndpoint{TenantNamespace: configMap.Namespace}}
+		l := &Link{name: "cloud", Client: peer, log: zap.NewNop(), publisher: newNetworkPublisher(),
+			endpoint: v1alpha1.APIEndpoint{TenantNamespace: configMap.Namespace}}
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { l.publishLoop(ctx) })

@@ -26,7 +26,8 @@ func TestPeerAddressTable(t *testing.T) {
 		"the CIDR was removed":  {func(tu *v1alpha1.Tunnel) { tu.Remote.Ranges = tu.Remote.Ranges[1:] }, "", "100.71.0.1:443"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := peeringtest.PeeringWith([]v1alpha1.Alias{{Range: "10.244.0.0/16", As: "100.70.0.0/16"}, {Range: "10.96.0.1/32", As: "100.71.0.1/32"}}, nil, nil)
+			p := peeringtest.PeeringWith([]v1alpha1.Alias{{Range: "10.244.0.0/16", As: "100.70.0.0/16"},
+				{Range: "10.96.0.1/32", As: "100.71.0.1/32"}}, nil, nil)
 			row.edit(p.Spec.Tunnel)
 			got := "10.244.1.2"
 			if table := PeerAddressTable(&p.Spec); table != nil {

@@ -121,7 +121,8 @@ func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
 	for _, r := range p.Spec.Tunnel.Remote.Ranges {
 		for _, prefix := range Prefixes([]string{r.CIDR}) {
 			request.Ranges = append(request.Ranges, address.PeerCIDR{
-				Prefix: prefix, AlwaysAlias: r.Kind != v1alpha1.RangePods, Unapproved: !slices.Contains(accepted, prefix), Avoid: keep[r.CIDR],
+				Prefix: prefix, AlwaysAlias: r.Kind != v1alpha1.RangePods, Unapproved: !slices.Contains(accepted, prefix),
+				Avoid: keep[r.CIDR],
 			})
 		}
 	}

@@ -128,7 +128,8 @@ func (s ClusterNetworkInfo) externalEndpoints(own LocalCIDRs) []netip.Prefix {
 	var out []netip.Prefix
 	for _, a := range s.Outside {
 		endpoint := []netip.Prefix{Single(a)}
-		if len(out) < remaining && len(usable(endpoint)) > 0 && !address.Overlapping(endpoint, slices.Concat(own.Nodes, own.Pods, own.API, own.Services)) {
+		if len(out) < remaining && len(usable(endpoint)) > 0 &&
+			!address.Overlapping(endpoint, slices.Concat(own.Nodes, own.Pods, own.API, own.Services)) {
 			out = append(out, endpoint[0])
 		}
 	}
@@ -358,7 +359,8 @@ func (s ClusterNetworkInfo) sampleNodes() []string {
 func (s ClusterNetworkInfo) Sampled() (out []*corev1.Node) {
 	for _, gateways := range []bool{false, true} {
 		for _, n := range s.Nodes {
-			if _, ok := s.Samples[n.Name]; ok && len(out) < maxSamples && Ready(n) && IsGateway(n) == gateways && len(nodeAddresses(n, corev1.NodeInternalIP)) > 0 {
+			if _, ok := s.Samples[n.Name]; ok && len(out) < maxSamples && Ready(n) && IsGateway(n) == gateways &&
+				len(nodeAddresses(n, corev1.NodeInternalIP)) > 0 {
 				out = append(out, n)
 			}
 		}
@@ -368,7 +370,8 @@ func (s ClusterNetworkInfo) Sampled() (out []*corev1.Node) {
 
 func (s ClusterNetworkInfo) samplePods() (out []v1alpha1.SamplePod) {
 	for _, n := range s.Sampled() {
-		out = append(out, v1alpha1.SamplePod{Address: s.Samples[n.Name].String(), Node: nodeAddresses(n, corev1.NodeInternalIP)[0].String()})
+		out = append(out, v1alpha1.SamplePod{Address: s.Samples[n.Name].String(),
+			Node: nodeAddresses(n, corev1.NodeInternalIP)[0].String()})
 	}
 	return out
 }

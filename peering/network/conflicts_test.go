@@ -16,7 +16,8 @@ import (
 // server.
 func peeringWithAliases(name string, created int64, as [3]string) *v1alpha1.Peering {
 	local := &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{
-		{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI},
+		{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods},
+		{CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI},
 	}}
 	remote := &v1alpha1.ClusterNetwork{}
 	for i, r := range local.Ranges {

@@ -20,7 +20,8 @@ func TestDNSConfig_TenantDNS(t *testing.T) {
 	}
 	noUpstream := enabled
 	noUpstream.Upstream = nil
-	v4, v6 := v1alpha1.NetworkRange{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}, v1alpha1.NetworkRange{CIDR: "fd00:1::/56", Kind: v1alpha1.RangePods}
+	v4, v6 := v1alpha1.NetworkRange{CIDR: "10.1.0.0/16",
+		Kind: v1alpha1.RangePods}, v1alpha1.NetworkRange{CIDR: "fd00:1::/56", Kind: v1alpha1.RangePods}
 	nodes := v1alpha1.NetworkRange{CIDR: "192.0.2.0/24", Kind: v1alpha1.RangeNodes}
 	for name, row := range map[string]struct {
 		config DNSConfig
@@ -41,7 +42,8 @@ func TestDNSConfig_TenantDNS(t *testing.T) {
 			status := &v1alpha1.PeeringStatus{Tunnel: &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{Ranges: row.ranges}}}
 			var want *v1alpha1.TenantDNS
 			if row.want != "" {
-				want = &v1alpha1.TenantDNS{Nameservers: []string{row.want}, ClusterDomain: "cluster.local", Upstream: []string{"10.43.0.10:53"}}
+				want = &v1alpha1.TenantDNS{Nameservers: []string{row.want}, ClusterDomain: "cluster.local",
+					Upstream: []string{"10.43.0.10:53"}}
 			}
 			got := row.config.TenantDNS(&v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: row.mode}}, status)
 			if diff := cmp.Diff(want, got); diff != "" {
@@ -57,13 +59,16 @@ func TestDNSConfig_TenantDNS(t *testing.T) {
 // The Services are those that each distribution installs in kube-system.
 func TestDNSServices(t *testing.T) {
 	service := func(name, app, address string, ports ...int32) corev1.Service {
-		svc := corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"k8s-app": app}}, Spec: corev1.ServiceSpec{ClusterIPs: []string{address}}}
+		svc := corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"k8s-app": app}},
+			Spec: corev1.ServiceSpec{ClusterIPs: []string{address}}}
 		for _, p := range ports {
-			svc.Spec.Ports = append(svc.Spec.Ports, corev1.ServicePort{Port: p, Protocol: corev1.ProtocolUDP}, corev1.ServicePort{Port: p, Protocol: corev1.ProtocolTCP})
+			svc.Spec.Ports = append(svc.Spec.Ports, corev1.ServicePort{Port: p, Protocol: corev1.ProtocolUDP},
+				corev1.ServicePort{Port: p, Protocol: corev1.ProtocolTCP})
 		}
 		return svc
 	}
-	others := []corev1.Service{service("metrics-server", "metrics-server", "10.43.0.3", 443), service("coredns-metrics", "kube-dns", "10.43.0.4", 9153),
+	others := []corev1.Service{service("metrics-server", "metrics-server", "10.43.0.3", 443),
+		service("coredns-metrics", "kube-dns", "10.43.0.4", 9153),
 		service("external-dns", "bind", "10.43.0.5", 53), service("node-local-dns", "kube-dns", corev1.ClusterIPNone, 53)}
 	for name, row := range map[string]struct {
 		service corev1.Service
@@ -82,7 +87,8 @@ func TestDNSServices(t *testing.T) {
 
 // A provider's DNS settings are validated before they reach a pod.
 func TestAnnouncedDNS(t *testing.T) {
-	got, domain := AnnouncedDNS(&v1alpha1.TenantDNS{Nameservers: []string{"169.254.83.53", "nonsense", "fe80::1%eth0"}, ClusterDomain: "cluster.local"})
+	got, domain := AnnouncedDNS(&v1alpha1.TenantDNS{Nameservers: []string{"169.254.83.53", "nonsense", "fe80::1%eth0"},
+		ClusterDomain: "cluster.local"})
 	if want := []netip.Addr{netip.MustParseAddr("169.254.83.53")}; !slices.Equal(got, want) || domain != "cluster.local" {
 		t.Errorf("%v %q", got, domain)
 	}

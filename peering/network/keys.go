@@ -95,11 +95,13 @@ func KeyTaken(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, localKeys []
 	for slot, g := range remote.Gateways {
 		if slices.Contains(localKeys, g.PublicKey) {
 			return fmt.Errorf("%w: the key of its gateway slot %d belongs to this cluster. If one cluster is a clone of the other, delete the Secrets %s and %s in namespace %s "+
-				"of one of them to generate new keys", ErrKey, slot, v1alpha1.TunnelSecret, v1alpha1.GatewaySecret, v1alpha1.SystemNamespace)
+				"of one of them to generate new keys", ErrKey, slot, v1alpha1.TunnelSecret, v1alpha1.GatewaySecret,
+				v1alpha1.SystemNamespace)
 		}
 		for _, other := range all {
 			if other.Name != p.Name && hasKey(other, g.PublicKey) && (!hasKey(p, g.PublicKey) || other.OlderThan(p)) {
-				return fmt.Errorf("%w: the key of its gateway slot %d belongs to Peering %s, which is not affected", ErrKey, slot, other.Name)
+				return fmt.Errorf("%w: the key of its gateway slot %d belongs to Peering %s, which is not affected",
+					ErrKey, slot, other.Name)
 			}
 		}
 	}

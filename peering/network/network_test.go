@@ -38,7 +38,8 @@ func TestClusterNetworkInfo_Ranges(t *testing.T) {
 				peeringtest.NetNode("a", []string{"192.168.1.10", "fd00:a::10"}, "10.244.0.0/24", "fd00:b::/64"), peeringtest.NetNode("b",
 					[]string{"192.168.2.10", "fd00:a:0:7::10"}, "10.244.1.0/24", "fd00:b:0:1::/64"),
 			}, API: Addrs([]string{"fd00:c::1"})},
-			[]string{"10.244.0.0/16 Pods", "fd00:b::/56 Pods", "192.168.1.0/24 Nodes", "192.168.2.0/24 Nodes", "fd00:a::/64 Nodes", "fd00:a:0:7::/64 Nodes",
+			[]string{"10.244.0.0/16 Pods", "fd00:b::/56 Pods", "192.168.1.0/24 Nodes", "192.168.2.0/24 Nodes",
+				"fd00:a::/64 Nodes", "fd00:a:0:7::/64 Nodes",
 				"fd00:c::1/128 API"},
 		},
 		"nodes in the same /16 as their pods": {
@@ -52,15 +53,18 @@ func TestClusterNetworkInfo_Ranges(t *testing.T) {
 			[]string{"10.0.0.0/24 Pods", "10.0.2.0/24 Pods", "10.0.1.0/24 Nodes"},
 		},
 		"pods with addresses of the nodes' network": {
-			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"10.0.1.1"})}, Pods: peeringtest.Ranges("10.0.0.0/20", "10.9.0.0/16")},
+			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"10.0.1.1"})},
+				Pods: peeringtest.Ranges("10.0.0.0/20", "10.9.0.0/16")},
 			[]string{"10.9.0.0/16 Pods", "10.0.0.0/20 Nodes"},
 		},
 		"configured": {
-			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")}, Pods: peeringtest.Ranges("10.128.0.0/10")},
+			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")},
+				Pods: peeringtest.Ranges("10.128.0.0/10")},
 			[]string{"10.128.0.0/10 Pods", "192.168.1.0/24 Nodes"},
 		},
 		"unroutable addresses": {
-			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"127.0.0.1", "169.254.1.1", "fe80::1", "not an address"})}},
+			ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a",
+				[]string{"127.0.0.1", "169.254.1.1", "fe80::1", "not an address"})}},
 			nil,
 		},
 	} {
@@ -80,8 +84,9 @@ func TestClusterNetworkInfo_Ranges(t *testing.T) {
 // limit.
 func TestClusterNetworkInfo_ExternalEndpoints(t *testing.T) {
 	s := ClusterNetworkInfo{
-		Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")}, Services: peeringtest.Ranges("10.96.0.0/12"),
-		Outside: Addrs([]string{"10.77.7.7", "10.100.0.1", "10.244.9.9", "192.168.1.77"}),
+		Nodes:    []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")},
+		Services: peeringtest.Ranges("10.96.0.0/12"),
+		Outside:  Addrs([]string{"10.77.7.7", "10.100.0.1", "10.244.9.9", "192.168.1.77"}),
 	}
 	if got := s.Ranges().Outside; len(got) != 1 || got[0].String() != "10.77.7.7/32" {
 		t.Errorf("external endpoints: %v", got)
@@ -99,7 +104,8 @@ func TestClusterNetworkInfo_ExternalEndpoints(t *testing.T) {
 func TestClusterNetworkInfo_ManyNodes(t *testing.T) {
 	s := ClusterNetworkInfo{API: Addrs([]string{"10.96.0.1"})}
 	for i := range 300 {
-		s.Nodes = append(s.Nodes, peeringtest.NetNode(fmt.Sprint("n", i), []string{fmt.Sprintf("172.%d.%d.1", 16+i%8*2, i)}, fmt.Sprintf("10.244.%d.0/24", i%256)))
+		s.Nodes = append(s.Nodes, peeringtest.NetNode(fmt.Sprint("n", i),
+			[]string{fmt.Sprintf("172.%d.%d.1", 16+i%8*2, i)}, fmt.Sprintf("10.244.%d.0/24", i%256)))
 	}
 	n := &v1alpha1.ClusterNetwork{Ranges: s.Ranges().announced(false)}
 	if err := Check(n); err != nil || len(n.Ranges) < 3 {
@@ -110,7 +116,8 @@ func TestClusterNetworkInfo_ManyNodes(t *testing.T) {
 func TestClusterNetworkInfo_Endpoints(t *testing.T) {
 	two := []*corev1.Node{
 		peeringtest.Gateway(peeringtest.NetNode("a", []string{"192.168.1.10"}),
-			"203.0.113.10"), peeringtest.Gateway(peeringtest.NetNode("b", []string{"192.168.1.11", "fd00:a::11"})), peeringtest.NetNode("c", []string{"192.168.1.12"}),
+			"203.0.113.10"), peeringtest.Gateway(peeringtest.NetNode("b", []string{"192.168.1.11", "fd00:a::11"})),
+		peeringtest.NetNode("c", []string{"192.168.1.12"}),
 	}
 	service := func(kind corev1.ServiceType, ingress ...corev1.LoadBalancerIngress) map[int]*corev1.Service {
 		return map[int]*corev1.Service{0: {
@@ -128,13 +135,15 @@ func TestClusterNetworkInfo_Endpoints(t *testing.T) {
 	}{
 		"the gateways' addresses": {
 			ClusterNetworkInfo{Nodes: two}, 0, nil,
-			"203.0.113.10:51820 192.168.1.10:51820 192.168.1.11:51820 [fd00:a::11]:51820", "203.0.113.10:51820 192.168.1.10:51820 192.168.1.11:51820 [fd00:a::11]:51820",
+			"203.0.113.10:51820 192.168.1.10:51820 192.168.1.11:51820 [fd00:a::11]:51820",
+			"203.0.113.10:51820 192.168.1.10:51820 192.168.1.11:51820 [fd00:a::11]:51820",
 		},
 		"the holder's addresses come first": {
 			ClusterNetworkInfo{Nodes: two[1:], Holder: map[int]string{1: "b"}}, 1, nil,
 			"192.168.1.11:51821 [fd00:a::11]:51821", "192.168.1.11:51821 [fd00:a::11]:51821",
 		},
-		"configured endpoint":    {ClusterNetworkInfo{Nodes: two}, 0, []string{"gw.example.org:4500"}, "gw.example.org:4500", "gw.example.org:4500"},
+		"configured endpoint": {ClusterNetworkInfo{Nodes: two}, 0, []string{"gw.example.org:4500"},
+			"gw.example.org:4500", "gw.example.org:4500"},
 		"configured as none":     {ClusterNetworkInfo{Nodes: two}, 0, []string{"none"}, "", ""},
 		"only slot 0 configured": {ClusterNetworkInfo{Nodes: two}, 1, []string{"gw.example.org:4500"}, "", ""},
 		"another port": {ClusterNetworkInfo{Nodes: two[:1], Port: 5384}, 1, nil, "203.0.113.10:5385 192.168.1.10:5385",
@@ -225,9 +234,10 @@ func TestCompleteKeys(t *testing.T) {
 		have Secrets
 		want map[string][]string // names of the generated keys, by Secret
 	}{
-		"new":                       {nil, map[string][]string{shared: {keyGossip}, gatewayOnly: names}},
-		"complete":                  {keys, nil},
-		"one is missing":            {Secrets{shared: keys[shared], gatewayOnly: without("slot-3", all(false))}, map[string][]string{gatewayOnly: {"slot-3"}}},
+		"new":      {nil, map[string][]string{shared: {keyGossip}, gatewayOnly: names}},
+		"complete": {keys, nil},
+		"one is missing": {Secrets{shared: keys[shared], gatewayOnly: without("slot-3", all(false))},
+			map[string][]string{gatewayOnly: {"slot-3"}}},
 		"legacy":                    {Secrets{shared: all(true)}, nil},
 		"legacy, one is missing":    {Secrets{shared: without("slot-3", all(true))}, map[string][]string{shared: {"slot-3"}}},
 		"legacy, rotated":           {Secrets{shared: {}}, map[string][]string{shared: {keyGossip}, gatewayOnly: names}},
@@ -248,13 +258,15 @@ func TestCompleteKeys(t *testing.T) {
 			if diff := cmp.Diff(row.want, generated); diff != "" {
 				t.Errorf("generated keys (-want +got):\n%s", diff)
 			}
-			if private := row.have.Private(); generated == nil && (len(public) != v1alpha1.MaxSlots || len(private) != len(public) || private[0] != string(slots["slot-0"])) {
+			if private := row.have.Private(); generated == nil &&
+				(len(public) != v1alpha1.MaxSlots || len(private) != len(public) || private[0] != string(slots["slot-0"])) {
 				t.Errorf("%d public keys of %d private ones", len(public), len(private))
 			}
 		})
 	}
 	slots["slot-3"] = []byte("no key")
-	if _, _, err := CompleteKeys(keys); err == nil || !strings.Contains(err.Error(), "slot-3") || !strings.Contains(err.Error(), gatewayOnly) {
+	if _, _, err := CompleteKeys(keys); err == nil || !strings.Contains(err.Error(), "slot-3") ||
+		!strings.Contains(err.Error(), gatewayOnly) {
 		t.Errorf("invalid key: %v", err)
 	}
 }
@@ -288,10 +300,14 @@ func TestParseNetwork(t *testing.T) {
 		"too many gateways":        {func(n *announcement) { n.Gateways = make([]v1alpha1.GatewaySlot, 9) }, "more than 8"},
 		"an endpoint without port": {func(n *announcement) { n.Gateways[0].Endpoints[0] = "203.0.113.7" }, "HOST:PORT"},
 		"an endpoint with port 0":  {func(n *announcement) { n.Gateways[0].TLSEndpoints = []string{"x:0"} }, "HOST:PORT"},
-		"an endpoint on loopback":  {func(n *announcement) { n.Gateways[0].Endpoints[0] = "127.0.0.1:51820" }, "not a routable unicast address"},
-		"a link-local endpoint":    {func(n *announcement) { n.Gateways[0].TLSEndpoints = []string{"169.254.169.254:80"} }, "not a routable unicast address"},
-		"a multicast endpoint":     {func(n *announcement) { n.Gateways[0].Endpoints[0] = "[ff02::1]:51820" }, "not a routable unicast address"},
-		"an unspecified endpoint":  {func(n *announcement) { n.Gateways[0].Endpoints[0] = "[::ffff:0.0.0.0]:51820" }, "not a routable unicast address"},
+		"an endpoint on loopback": {func(n *announcement) { n.Gateways[0].Endpoints[0] = "127.0.0.1:51820" },
+			"not a routable unicast address"},
+		"a link-local endpoint": {func(n *announcement) { n.Gateways[0].TLSEndpoints = []string{"169.254.169.254:80"} },
+			"not a routable unicast address"},
+		"a multicast endpoint": {func(n *announcement) { n.Gateways[0].Endpoints[0] = "[ff02::1]:51820" },
+			"not a routable unicast address"},
+		"an unspecified endpoint": {func(n *announcement) { n.Gateways[0].Endpoints[0] = "[::ffff:0.0.0.0]:51820" },
+			"not a routable unicast address"},
 		"an alias of another size": {func(n *announcement) { n.Aliases[0].As = "100.64.0.0/17" }, "same size"},
 		"an invalid alias":         {func(n *announcement) { n.Aliases[0].As = "x" }, "alias of"},
 		"two CIDRs with one alias": {func(n *announcement) {
@@ -344,19 +360,22 @@ func TestAllocate_FieldOwnership(t *testing.T) {
 	edited := append([]v1alpha1.Alias{}, all...)
 	edited[pods].As = "10.55.0.0/16"
 	manual := Allocate(peeringtest.PeeringWith(edited, []string{"10.244.0.0/16"}, nil), Occupied{Own: own}, nil)
-	if manual.Write || len(manual.Apply) != 2 || manual.All[0].As.String() != "10.55.0.0/16" && manual.All[1].As.String() != "10.55.0.0/16" {
+	if manual.Write || len(manual.Apply) != 2 ||
+		manual.All[0].As.String() != "10.55.0.0/16" && manual.All[1].As.String() != "10.55.0.0/16" {
 		t.Errorf("manual alias: %+v", manual)
 	}
 	coOwned := Allocate(peeringtest.PeeringWith(edited, nil, []string{"10.244.0.0/16"}), Occupied{Own: own}, nil)
 	if coOwned.Write || len(coOwned.Apply) != 3 || coOwned.Apply[2].As != "10.55.0.0/16" {
 		t.Errorf("an edited alias must be applied with the edit, or it would be deleted: %+v", coOwned)
 	}
-	taken := Allocate(peeringtest.PeeringWith(edited, []string{"10.244.0.0/16"}, nil), Occupied{Own: append(own, peeringtest.Ranges("10.55.7.0/24")...)}, nil)
+	taken := Allocate(peeringtest.PeeringWith(edited, []string{"10.244.0.0/16"}, nil),
+		Occupied{Own: append(own, peeringtest.Ranges("10.55.7.0/24")...)}, nil)
 	if taken.Err == nil || len(taken.All) != 2 {
 		t.Errorf("a manual alias that overlaps a local CIDR: %+v", taken)
 	}
 	patch, err := AliasPatch(peeringtest.PeeringWith(nil, nil, nil), nil)
-	if want := `{"apiVersion":"spillway.dev/v1alpha1","kind":"Peering","metadata":{"name":"cloud","resourceVersion":"7","uid":"uid"},"spec":{"tunnel":{"aliases":[]}}}`; err != nil || string(patch) != want {
+	if want := `{"apiVersion":"spillway.dev/v1alpha1","kind":"Peering","metadata":{"name":"cloud","resourceVersion":"7","uid":"uid"},"spec":{"tunnel":{"aliases":[]}}}`; err != nil ||
+		string(patch) != want {
 		t.Errorf("patch %s (%v), want %s", patch, err, want)
 	}
 }
@@ -382,9 +401,10 @@ func TestAllocate_Accepted(t *testing.T) {
 		"in use since before an upgrade":         {before: []v1alpha1.Alias{identity}, hasPaths: true, want: pods},
 		"in use, and a node has a route there": {before: []v1alpha1.Alias{identity}, hasPaths: true,
 			o: Occupied{Routed: peeringtest.Ranges("10.0.0.0/8")}, want: ""},
-		"accepted a moment after it got an alias":       {before: []v1alpha1.Alias{alias}, accepted: pods, want: pods},
-		"accepted while an alias is in use":             {before: []v1alpha1.Alias{alias}, accepted: pods, hasPaths: true, want: alias.As},
-		"an alias in use, and a node has a route there": {before: []v1alpha1.Alias{alias}, hasPaths: true, o: Occupied{Routed: peeringtest.Ranges(alias.As)}, want: ""},
+		"accepted a moment after it got an alias": {before: []v1alpha1.Alias{alias}, accepted: pods, want: pods},
+		"accepted while an alias is in use":       {before: []v1alpha1.Alias{alias}, accepted: pods, hasPaths: true, want: alias.As},
+		"an alias in use, and a node has a route there": {before: []v1alpha1.Alias{alias}, hasPaths: true,
+			o: Occupied{Routed: peeringtest.Ranges(alias.As)}, want: ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := peeringtest.PeeringWith(row.before, nil, nil)
@@ -401,7 +421,8 @@ func TestAllocate_Accepted(t *testing.T) {
 				t.Fatalf("%+v", out)
 			}
 			got := out.All[0].As
-			if row.want != "" && got.String() != row.want || row.want == "" && (got.String() == pods || !Prefixes([]string{"100.64.0.0/10"})[0].Overlaps(got)) {
+			if row.want != "" && got.String() != row.want ||
+				row.want == "" && (got.String() == pods || !Prefixes([]string{"100.64.0.0/10"})[0].Overlaps(got)) {
 				t.Errorf("alias is %s, want %q", got, row.want)
 			}
 			if address.Overlapping([]netip.Prefix{got}, row.o.Routed) {
@@ -431,8 +452,9 @@ func TestKeyTaken(t *testing.T) {
 		other     *v1alpha1.Peering
 		want      string // substring of the error; empty if there is none
 	}{
-		"unique keys":               {peering("new", 1), gatewaysOf("n0", "n1"), peering("old", 9, "o0"), ""},
-		"a local key":               {peering("new", 1), gatewaysOf("n0", "ours-1"), peering("old", 9, "o0"), "slot 1 belongs to this cluster"},
+		"unique keys": {peering("new", 1), gatewaysOf("n0", "n1"), peering("old", 9, "o0"), ""},
+		"a local key": {peering("new", 1), gatewaysOf("n0", "ours-1"), peering("old", 9, "o0"),
+			"slot 1 belongs to this cluster"},
 		"an older peer's key":       {peering("new", 1), gatewaysOf("o0"), peering("old", 9, "o0"), "Peering old"},
 		"a newer peer's key":        {peering("old", 9, "o0"), gatewaysOf("n0"), peering("new", 1, "n0"), "Peering new"},
 		"shared key, newer Peering": {peering("new", 1, "k"), gatewaysOf("k"), peering("old", 9, "k"), "Peering old"},
@@ -479,7 +501,8 @@ func TestAllocate_Collision(t *testing.T) {
 		"a third cluster had taken it":         {nil, Occupied{Besides: same}, true},
 		"the peer uses it for a third cluster": {all, Occupied{Taken: same}, true},
 		"the peer took another":                {all, Occupied{SeenAs: peeringtest.Ranges("100.127.0.0/24"), GiveWay: true}, false},
-		"partial overlap":                      {all, Occupied{SeenAs: peeringtest.Ranges(pods.As[:len(pods.As)-3] + "/20"), GiveWay: true}, true},
+		"partial overlap": {all,
+			Occupied{SeenAs: peeringtest.Ranges(pods.As[:len(pods.As)-3] + "/20"), GiveWay: true}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.o.Own = own
@@ -508,9 +531,12 @@ func TestOccupied_Clash(t *testing.T) {
 		o    Occupied
 		want bool
 	}{
-		"disjoint":                       {Occupied{SeenAs: peeringtest.Ranges("100.64.0.0/16"), Used: peeringtest.Ranges("100.65.0.0/16")}, false},
-		"overlaps another peer's alias":  {Occupied{SeenAs: peeringtest.Ranges("100.64.0.0/16"), Used: peeringtest.Ranges("100.64.0.0/16")}, true},
-		"other peers use the same alias": {Occupied{SeenAs: peeringtest.Ranges("100.64.0.0/16"), Besides: peeringtest.Ranges("100.64.0.0/16")}, false},
+		"disjoint": {Occupied{SeenAs: peeringtest.Ranges("100.64.0.0/16"),
+			Used: peeringtest.Ranges("100.65.0.0/16")}, false},
+		"overlaps another peer's alias": {Occupied{SeenAs: peeringtest.Ranges("100.64.0.0/16"),
+			Used: peeringtest.Ranges("100.64.0.0/16")}, true},
+		"other peers use the same alias": {Occupied{SeenAs: peeringtest.Ranges("100.64.0.0/16"),
+			Besides: peeringtest.Ranges("100.64.0.0/16")}, false},
 	} {
 		if err := row.o.Clash(); (err != nil) != row.want {
 			t.Errorf("%s: %v", name, err)

@@ -51,7 +51,8 @@ type Shortcut struct {
 }
 
 func (s Shortcut) toAPI() v1alpha1.Shortcut {
-	return v1alpha1.Shortcut{Range: s.Alias.Range.String(), As: s.Alias.As.String(), Tenant: CIDRDigest(s.Tenant.Spec.ClusterID, s.Alias.Range)}
+	return v1alpha1.Shortcut{Range: s.Alias.Range.String(), As: s.Alias.As.String(),
+		Tenant: CIDRDigest(s.Tenant.Spec.ClusterID, s.Alias.Range)}
 }
 
 // DesiredShortcuts returns the shortcuts to the peer that local pods could use, sorted by alias.
@@ -78,7 +79,8 @@ func DesiredShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut 
 
 // ActiveShortcuts returns the desired shortcuts that the peer has accepted, or nil while the tunnel is down.
 func ActiveShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut {
-	if !HasTunnel(&to.Spec) || to.Spec.Tunnel.Remote == nil || len(to.Spec.Tunnel.Remote.OpenShortcuts) == 0 || IsTunnelDown(to.Status.Conditions) {
+	if !HasTunnel(&to.Spec) || to.Spec.Tunnel.Remote == nil || len(to.Spec.Tunnel.Remote.OpenShortcuts) == 0 ||
+		IsTunnelDown(to.Status.Conditions) {
 		return nil
 	}
 	return slices.DeleteFunc(DesiredShortcuts(to, all), func(s Shortcut) bool {
@@ -101,7 +103,8 @@ func RequestedShortcuts(by *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcu
 			continue
 		}
 		for _, tenant := range transitTenants(all) {
-			if tenant.Name != by.Name && CIDRDigest(tenant.Spec.ClusterID, alias.Range) == s.Tenant && slices.ContainsFunc(tenant.Spec.Tunnel.Remote.Ranges, isInPeer) {
+			if tenant.Name != by.Name && CIDRDigest(tenant.Spec.ClusterID, alias.Range) == s.Tenant &&
+				slices.ContainsFunc(tenant.Spec.Tunnel.Remote.Ranges, isInPeer) {
 				out = append(out, Shortcut{tenant, alias})
 			}
 		}
@@ -114,7 +117,8 @@ func AcceptedShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut
 	if len(acceptedAliases(to)) == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(RequestedShortcuts(to, all), func(s Shortcut) bool { return !slices.Contains(acceptedAliases(to), s.Alias.As.String()) })
+	return slices.DeleteFunc(RequestedShortcuts(to, all),
+		func(s Shortcut) bool { return !slices.Contains(acceptedAliases(to), s.Alias.As.String()) })
 }
 
 // AcceptShortcuts selects the requested shortcuts that lead to local CIDRs and whose aliases have no other meaning
@@ -164,7 +168,8 @@ func transitAliases(all []*v1alpha1.Peering) []netip.Prefix {
 	var out []netip.Prefix
 	for _, tenant := range transitTenants(all) {
 		for _, a := range PeerAliases(&tenant.Spec) {
-			if slices.ContainsFunc(tenant.Spec.Tunnel.Remote.Ranges, func(r v1alpha1.NetworkRange) bool { return r.StandsFor != "" && r.CIDR == a.Range.String() }) {
+			if slices.ContainsFunc(tenant.Spec.Tunnel.Remote.Ranges,
+				func(r v1alpha1.NetworkRange) bool { return r.StandsFor != "" && r.CIDR == a.Range.String() }) {
 				out = append(out, a.As)
 			}
 		}
@@ -240,8 +245,9 @@ func ShortcutSourceCIDRs(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) []st
 // be nil.
 func AffectsShortcuts(before, after *v1alpha1.Peering) bool {
 	if before != nil && after != nil && before.Generation == after.Generation {
-		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) || IsTunnelDown(before.Status.Conditions) != IsTunnelDown(after.Status.Conditions) && HasTunnel(&after.Spec) &&
-			after.Spec.Tunnel.Remote != nil && len(after.Spec.Tunnel.Remote.OpenShortcuts) > 0
+		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) ||
+			IsTunnelDown(before.Status.Conditions) != IsTunnelDown(after.Status.Conditions) && HasTunnel(&after.Spec) &&
+				after.Spec.Tunnel.Remote != nil && len(after.Spec.Tunnel.Remote.OpenShortcuts) > 0
 	}
 	return slices.ContainsFunc([]*v1alpha1.Peering{before, after}, func(p *v1alpha1.Peering) bool {
 		if p == nil || p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil {

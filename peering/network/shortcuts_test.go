@@ -15,7 +15,8 @@ import (
 func shortcutPeering(name string, edit func(*v1alpha1.Peering)) *v1alpha1.Peering {
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{
 		ClusterID: "id-of-" + name, Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Remote: &v1alpha1.ClusterNetwork{
-			Ranges: []v1alpha1.NetworkRange{{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI}},
+			Ranges: []v1alpha1.NetworkRange{{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods},
+				{CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI}},
 		}},
 	}}
 	edit(p)
@@ -26,7 +27,8 @@ func shortcutPeering(name string, edit func(*v1alpha1.Peering)) *v1alpha1.Peerin
 // far's pods is 100.80.0.0/16, and west's alias for that is 100.90.0.0/16.
 func twoPeers() (west, far []*v1alpha1.Peering) {
 	transit := func(as, owner string) v1alpha1.NetworkRange {
-		return v1alpha1.NetworkRange{CIDR: as, Kind: v1alpha1.RangeNodes, StandsFor: CIDRDigest("id-of-"+owner, netip.MustParsePrefix("10.1.0.0/16"))}
+		return v1alpha1.NetworkRange{CIDR: as, Kind: v1alpha1.RangeNodes,
+			StandsFor: CIDRDigest("id-of-"+owner, netip.MustParsePrefix("10.1.0.0/16"))}
 	}
 	tenant := func(r v1alpha1.NetworkRange, as string) *v1alpha1.Peering {
 		return shortcutPeering("home", func(p *v1alpha1.Peering) {
@@ -129,7 +131,8 @@ func TestShortcuts_Rejected(t *testing.T) {
 			o.Used = []netip.Prefix{netip.MustParsePrefix("100.90.0.0/16")}
 		}},
 		"home uses the alias for another local CIDR": {edit: func(home, _ *v1alpha1.Peering, _ *Occupied) {
-			home.Spec.Tunnel.Remote.SeenRanges, home.Spec.Tunnel.Remote.Aliases = []string{"192.168.0.0/24"}, []v1alpha1.Alias{{Range: "192.168.0.0/24", As: "100.90.1.0/24"}}
+			home.Spec.Tunnel.Remote.SeenRanges, home.Spec.Tunnel.Remote.Aliases = []string{"192.168.0.0/24"}, []v1alpha1.Alias{{Range: "192.168.0.0/24",
+				As: "100.90.1.0/24"}}
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -238,7 +241,8 @@ func reconcileSide(side []*v1alpha1.Peering, pools []netip.Prefix) v1alpha1.Clus
 	}
 	var open []string
 	open, o.Crowded = o.AcceptShortcuts(peer, side, LocalCIDRs{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
-	announced := v1alpha1.ClusterNetwork{Shortcuts: ShortcutsToAPI(DesiredShortcuts(peer, side)), OpenShortcuts: open, TakenRanges: o.TakenCIDRs()}
+	announced := v1alpha1.ClusterNetwork{Shortcuts: ShortcutsToAPI(DesiredShortcuts(peer, side)), OpenShortcuts: open,
+		TakenRanges: o.TakenCIDRs()}
 	peer.Status.Tunnel = &v1alpha1.TunnelStatus{Local: &announced}
 	return announced
 }

@@ -119,8 +119,10 @@ func (c *Controller) reconcile(ctx context.Context, peers []string) {
 			continue
 		}
 		result := c.evaluate(p, namespace, byNamespace[p.Namespace])
-		if err := c.patchStatus(ctx, p, result.status(p, c.cfg.Policies.Set(p.Namespace).Problem(p.Name), peers, metav1.Now())); err != nil {
-			c.cfg.Log.Warn("OffloadPolicy status not updated", zap.String("namespace", p.Namespace), zap.String("name", p.Name), zap.Error(err))
+		if err := c.patchStatus(ctx, p,
+			result.status(p, c.cfg.Policies.Set(p.Namespace).Problem(p.Name), peers, metav1.Now())); err != nil {
+			c.cfg.Log.Warn("OffloadPolicy status not updated", zap.String("namespace", p.Namespace),
+				zap.String("name", p.Name), zap.Error(err))
 		}
 		if p.Spec.Misfits == v1alpha1.MisfitsEvict {
 			c.evict(ctx, result)
@@ -174,7 +176,8 @@ func (e evaluation) status(p *v1alpha1.OffloadPolicy, problem string, peers []st
 		fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them: set spec.misfits to Evict to move them, or delete them",
 			len(e.violations), e.total)
 		if p.Spec.Misfits == v1alpha1.MisfitsEvict {
-			fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them, and are being moved", len(e.violations), e.total)
+			fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them, and are being moved",
+				len(e.violations), e.total)
 		}
 	}
 	meta.SetStatusCondition(&s.Conditions, fits)

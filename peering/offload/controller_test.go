@@ -19,12 +19,14 @@ func TestPolicyStatus(t *testing.T) {
 	now := metav1.NewTime(time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC))
 	e := evaluation{total: 80}
 	for i := range 60 {
-		e.violations = append(e.violations, policyViolation{&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("web-%02d", i)}}, "no longer"})
+		e.violations = append(e.violations,
+			policyViolation{&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("web-%02d", i)}}, "no longer"})
 	}
 	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Generation: 3}}
 	p.Status = e.status(p, "", nil, now)
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionFits)
-	if c == nil || c.Reason != v1alpha1.ReasonMisfits || p.Status.MisfitCount != 60 || len(p.Status.Misfits) != v1alpha1.MaxMisfits || p.Status.RemotePods != 80 {
+	if c == nil || c.Reason != v1alpha1.ReasonMisfits || p.Status.MisfitCount != 60 ||
+		len(p.Status.Misfits) != v1alpha1.MaxMisfits || p.Status.RemotePods != 80 {
 		t.Errorf("status: %+v", p.Status)
 	}
 	later := e.status(p, "", nil, metav1.NewTime(now.Add(time.Hour)))
@@ -114,12 +116,15 @@ func TestReadyCondition(t *testing.T) {
 		peers   []string
 		want    string // the message, or empty if the policy is ready
 	}{
-		"any peer":          {fits: fits, peers: []string{}},
-		"an existing peer":  {names: []string{"cloud"}, fits: fits, peers: []string{"cloud"}},
-		"not known yet":     {names: []string{"cloud"}, fits: fits},
-		"a typo":            {names: []string{"clowd"}, fits: fits, peers: []string{"cloud", "west"}, want: `unknown peer "clowd"; known peers: cloud, west`},
-		"two":               {names: []string{"a", "west", "b", "a"}, fits: fits, peers: []string{"west"}, want: `unknown peers "a", "b"; known peers: west`},
-		"no peer at all":    {names: []string{"cloud"}, fits: fits, peers: []string{}, want: `unknown peer "cloud"; this cluster borrows from no peer yet`},
+		"any peer":         {fits: fits, peers: []string{}},
+		"an existing peer": {names: []string{"cloud"}, fits: fits, peers: []string{"cloud"}},
+		"not known yet":    {names: []string{"cloud"}, fits: fits},
+		"a typo": {names: []string{"clowd"}, fits: fits, peers: []string{"cloud", "west"},
+			want: `unknown peer "clowd"; known peers: cloud, west`},
+		"two": {names: []string{"a", "west", "b", "a"}, fits: fits, peers: []string{"west"},
+			want: `unknown peers "a", "b"; known peers: west`},
+		"no peer at all": {names: []string{"cloud"}, fits: fits, peers: []string{},
+			want: `unknown peer "cloud"; this cluster borrows from no peer yet`},
 		"misfits that stay": {fits: moving},
 		"misfits that move": {fits: moving, misfits: v1alpha1.MisfitsEvict, want: "1 of 2"},
 	} {

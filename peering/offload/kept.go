@@ -74,7 +74,8 @@ func streamKept(ctx context.Context, pods cache.ListerWatcher, client kubernetes
 			_, err := client.CoreV1().Events(event.Namespace).Create(ctx, event, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
 			if err != nil && !apierrors.IsAlreadyExists(err) {
 				reported.Remove(event.InvolvedObject.UID)
-				log.Debug("Event not created", zap.String("namespace", event.Namespace), zap.String("pod", event.InvolvedObject.Name), zap.Error(err))
+				log.Debug("Event not created", zap.String("namespace", event.Namespace),
+					zap.String("pod", event.InvolvedObject.Name), zap.Error(err))
 			}
 		}
 	}
@@ -89,7 +90,8 @@ func keptEvent(pod *metav1.PartialObjectMetadata) *corev1.Event {
 	return &corev1.Event{
 		ObjectMeta:     metav1.ObjectMeta{Namespace: pod.Namespace, Name: fmt.Sprintf("kept-at-home.%s", pod.UID)},
 		InvolvedObject: corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
-		Type:           corev1.EventTypeWarning, Reason: reasonKeptAtHome, Message: message, Source: corev1.EventSource{Component: "spillway"},
+		Type:           corev1.EventTypeWarning, Reason: reasonKeptAtHome, Message: message,
+		Source:         corev1.EventSource{Component: "spillway"},
 		FirstTimestamp: now, LastTimestamp: now, Count: 1,
 	}
 }

@@ -22,7 +22,8 @@ func TestStreamKept_OneEventForEachNewPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kept := func(name string, age time.Duration) metav1.PartialObjectMetadata {
 			return metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name),
-				CreationTimestamp: metav1.NewTime(time.Now().Add(-age)), Annotations: map[string]string{v1alpha1.AnnotationPlacement: "needs secret keys"}}}
+				CreationTimestamp: metav1.NewTime(time.Now().Add(-age)),
+				Annotations:       map[string]string{v1alpha1.AnnotationPlacement: "needs secret keys"}}}
 		}
 		young, old, client := kept("young", time.Second), kept("old", 2*time.Hour), informertest.NewClientset()
 		for process := 1; process <= 2; process++ {

@@ -63,7 +63,8 @@ func (c *Controller) evictOutdatedPods(ctx context.Context) {
 			}
 			err := eviction.Evict(ctx, c.cfg.Client, pod, &metav1.Preconditions{UID: &pod.UID, ResourceVersion: &pod.ResourceVersion})
 			if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) && ctx.Err() == nil {
-				c.cfg.Log.Warn("outdated pending pod not evicted", zap.String("namespace", namespace), zap.String("name", pod.Name), zap.Error(err))
+				c.cfg.Log.Warn("outdated pending pod not evicted", zap.String("namespace", namespace),
+					zap.String("name", pod.Name), zap.Error(err))
 			}
 			return true
 		})

@@ -71,7 +71,8 @@ func NewPolicies(config *rest.Config) (*Policies, error) {
 	return newPolicies(client, migrations(""), peerings, objects, kube), nil
 }
 
-func newPolicies(client func(namespace string) peeringclient.Policies, migrations peeringclient.Migrations, peerings peeringclient.Peerings, objects metadata.Interface, kube kubernetes.Interface) *Policies {
+func newPolicies(client func(namespace string) peeringclient.Policies, migrations peeringclient.Migrations,
+	peerings peeringclient.Peerings, objects metadata.Interface, kube kubernetes.Interface) *Policies {
 	p := &Policies{
 		client: client, sets: map[string]policy.Set{}, nodes: map[string]virtualNode{}, handlers: map[*func(string)]func(string){},
 	}
@@ -109,7 +110,8 @@ func newMigrationCache(all peeringclient.Migrations, changed func(namespace stri
 		Name: "migrations", ListWatch: informer.IfServed(informer.IfAllowed(informer.ListWatch(all, all, nil))),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
 		Changed: func(oldObj, newObj *v1alpha1.Migration) {
-			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID || !policy.SameMigrationPlacement(oldObj, newObj) {
+			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID ||
+				!policy.SameMigrationPlacement(oldObj, newObj) {
 				changed(cmp.Or(newObj, oldObj).Namespace)
 			}
 		},
@@ -152,7 +154,8 @@ func (p *Policies) Notify(changed func(namespace string)) (stop func()) {
 // that do not use Spillway.
 func (p *Policies) restrictionsChanged(namespace string) {
 	ns, found := p.residency.namespaces.Get("", namespace)
-	if found && ns.Labels[v1alpha1.LabelOffload] != "" || !p.Set(namespace).Empty() || len(p.cache.Index(cache.NamespaceIndex, namespace)) > 0 ||
+	if found && ns.Labels[v1alpha1.LabelOffload] != "" || !p.Set(namespace).Empty() ||
+		len(p.cache.Index(cache.NamespaceIndex, namespace)) > 0 ||
 		len(p.migrations.Index(cache.NamespaceIndex, namespace)) > 0 {
 		p.rebuild(namespace)
 	}
@@ -233,7 +236,8 @@ func (p *Policies) evaluate(namespace *corev1.Namespace, pod *corev1.Pod, node s
 	return set.Evaluate(namespace, pod, vnode.VirtualNode), vnode.labelsKnown && (!restricted || err == nil)
 }
 
-// Grant returns what a namespace allows towards the peer of a virtual node. It reads the data residency rule from the given namespace.
+// Grant returns what a namespace allows towards the peer of a virtual node. It reads the data residency rule from the
+// given namespace.
 func (p *Policies) Grant(ns *corev1.Namespace, node string) residency.Grant {
 	p.mu.RLock()
 	set, vnode := p.sets[ns.Name], p.nodes[node]

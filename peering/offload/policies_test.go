@@ -66,14 +66,16 @@ func (onePolicy) Watch(context.Context, metav1.ListOptions) (watch.Interface, er
 // startPolicies runs a Policies until the test ends. It returns it once synced, with a channel of its notifications.
 func startPolicies(t *testing.T, s fakeMigrations) (*Policies, <-chan string) {
 	t.Helper()
-	p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, s, fakePeerings{}, metadataClient(), informertest.NewClientset())
+	p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, s, fakePeerings{}, metadataClient(),
+		informertest.NewClientset())
 	notified := make(chan string, 100)
 	p.Notify(func(namespace string) { notified <- namespace })
 	var running sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	running.Go(func() { p.Run(ctx) })
 	t.Cleanup(func() { cancel(); running.Wait() })
-	for _, c := range []<-chan struct{}{p.cache.Synced(), p.migrations.Synced(), p.residency.namespaces.Synced(), p.residency.peerings.Synced(),
+	for _, c := range []<-chan struct{}{p.cache.Synced(), p.migrations.Synced(), p.residency.namespaces.Synced(),
+		p.residency.peerings.Synced(),
 		p.residency.disabled["secret"].Synced(), p.residency.disabled["configmap"].Synced(),
 		p.storage.pvcs.Synced(), p.storage.pvs.Synced(), p.storage.classes.Synced()} {
 		select {
@@ -155,16 +157,20 @@ func TestPolicies_WithoutMigrations(t *testing.T) {
 // Open lists the namespaces whose pods may leave because of a policy, and omits those with a label.
 func TestPolicies_Open(t *testing.T) {
 	governed := func(name string, when v1alpha1.OffloadWhen) policy.Set {
-		p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: name}, Spec: v1alpha1.OffloadPolicySpec{When: when}}
+		p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: name},
+			Spec: v1alpha1.OffloadPolicySpec{When: when}}
 		return policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)
 	}
 	p := &Policies{sets: map[string]policy.Set{
-		"shop": governed("shop", v1alpha1.OffloadAlways), "bank": governed("bank", v1alpha1.OffloadBurst), "home": governed("home", v1alpha1.OffloadNever),
-		"shut": governed("shut", v1alpha1.OffloadAlways), "labelled": governed("labelled", v1alpha1.OffloadAlways), "unknown": governed("unknown", v1alpha1.OffloadAlways),
+		"shop": governed("shop", v1alpha1.OffloadAlways), "bank": governed("bank", v1alpha1.OffloadBurst),
+		"home": governed("home", v1alpha1.OffloadNever),
+		"shut": governed("shut", v1alpha1.OffloadAlways), "labelled": governed("labelled", v1alpha1.OffloadAlways),
+		"unknown": governed("unknown", v1alpha1.OffloadAlways),
 	}}
 	labels := map[string]string{"shut": v1alpha1.OffloadDisabled, "labelled": v1alpha1.OffloadEnabled}
 	got := p.Open(func(name string) (*corev1.Namespace, bool) {
-		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelOffload: labels[name]}}}, name != "unknown"
+		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
+			Labels: map[string]string{v1alpha1.LabelOffload: labels[name]}}}, name != "unknown"
 	})
 	if diff := cmp.Diff([]string{"bank", "shop"}, got); diff != "" {
 		t.Error(diff)
@@ -176,10 +182,12 @@ func TestTrimManagedFields_KeepsTimes(t *testing.T) {
 	written := metav1.NewTime(time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC))
 	p := &v1alpha1.OffloadPolicy{
 		ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "shop", ManagedFields: []metav1.ManagedFieldsEntry{
-			{Manager: "kubectl", Time: &written, FieldsV1: metav1.NewFieldsV1("{}")}, {Manager: "spillway", Time: &metav1.Time{}, Subresource: "status"}}},
+			{Manager: "kubectl", Time: &written, FieldsV1: metav1.NewFieldsV1("{}")},
+			{Manager: "spillway", Time: &metav1.Time{}, Subresource: "status"}}},
 		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "clowd"}}},
 	}
-	pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", CreationTimestamp: written, Annotations: map[string]string{v1alpha1.AnnotationPolicy: "p"}}}
+	pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", CreationTimestamp: written,
+		Annotations: map[string]string{v1alpha1.AnnotationPolicy: "p"}}}
 	steered, _ := policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Steer(pending)
 	pending.Spec.Tolerations, pending.Spec.Affinity = steered.Tolerations, steered.Affinity
 	p.Spec.Peers[0].Name = "cloud"

@@ -30,8 +30,9 @@ func (u *unreadableReporter) providerNames() []string {
 // nil if they are not known yet. Violating pods make the policy unready only if it evicts them.
 func readyCondition(p *v1alpha1.OffloadPolicy, fits metav1.Condition, peers []string) metav1.Condition {
 	c := metav1.Condition{
-		Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonPolicyFollowed, ObservedGeneration: p.Generation,
-		Message: "this policy is applied to new pods", LastTransitionTime: fits.LastTransitionTime,
+		Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonPolicyFollowed,
+		ObservedGeneration: p.Generation,
+		Message:            "this policy is applied to new pods", LastTransitionTime: fits.LastTransitionTime,
 	}
 	unknown := unknownPeers(p, peers)
 	switch {
@@ -56,7 +57,8 @@ func readyCondition(p *v1alpha1.OffloadPolicy, fits metav1.Condition, peers []st
 func unknownPeers(p *v1alpha1.OffloadPolicy, peers []string) []string {
 	var out []string
 	for _, c := range p.Spec.Peers {
-		if name := fmt.Sprintf("%q", c.Name); c.Name != "" && peers != nil && !slices.Contains(peers, c.Name) && !slices.Contains(out, name) {
+		if name := fmt.Sprintf("%q", c.Name); c.Name != "" && peers != nil && !slices.Contains(peers, c.Name) &&
+			!slices.Contains(out, name) {
 			out = append(out, name)
 		}
 	}

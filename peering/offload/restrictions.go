@@ -36,12 +36,14 @@ type restrictions struct {
 func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings, changed func(namespace string)) *restrictions {
 	r := &restrictions{disabled: map[residency.Kind]*metadataCache{}, counts: map[string]int{}}
 	watch := func(resource, selector string) cache.ListerWatcher {
-		return informer.ListWatch(client, client.Resource(corev1.SchemeGroupVersion.WithResource(resource)), func(o *metav1.ListOptions) { o.LabelSelector = selector })
+		return informer.ListWatch(client, client.Resource(corev1.SchemeGroupVersion.WithResource(resource)),
+			func(o *metav1.ListOptions) { o.LabelSelector = selector })
 	}
 	r.namespaces = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
 		Name: "data residency rules", ListWatch: watch("namespaces", ""), Trim: trimToRules,
 		Changed: func(oldObj, newObj *metav1.PartialObjectMetadata) {
-			if oldObj == nil || newObj == nil || !maps.Equal(oldObj.Labels, newObj.Labels) || !maps.Equal(oldObj.Annotations, newObj.Annotations) {
+			if oldObj == nil || newObj == nil || !maps.Equal(oldObj.Labels, newObj.Labels) ||
+				!maps.Equal(oldObj.Annotations, newObj.Annotations) {
 				changed(cmp.Or(newObj, oldObj).Name)
 			}
 		},
@@ -118,7 +120,8 @@ func (r *restrictions) run(ctx context.Context) {
 }
 
 func (r *restrictions) synced() bool {
-	return r.namespaces.HasSynced() && r.peerings.HasSynced() && r.disabled[residency.Secret].HasSynced() && r.disabled[residency.ConfigMap].HasSynced()
+	return r.namespaces.HasSynced() && r.peerings.HasSynced() && r.disabled[residency.Secret].HasSynced() &&
+		r.disabled[residency.ConfigMap].HasSynced()
 }
 
 // apply adds the data residency rules of a namespace to its set. A cluster that borrows from no peer has no such rules.

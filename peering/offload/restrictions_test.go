@@ -48,7 +48,8 @@ func metadataClient(objects ...runtime.Object) *fake.FakeMetadataClient {
 func TestPolicies_FollowsResidencyRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ns := metav1.ObjectMeta{
-			Name: "shop", Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}, Annotations: map[string]string{residency.Annotation: "region=eu"},
+			Name: "shop", Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled},
+			Annotations: map[string]string{residency.Annotation: "region=eu"},
 		}
 		key := metav1.ObjectMeta{Name: "key", Namespace: "shop", Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadDisabled}}
 		objects := metadataClient(
@@ -56,7 +57,8 @@ func TestPolicies_FollowsResidencyRules(t *testing.T) {
 			&metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"}, ObjectMeta: key})
 		west := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "west"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 		peerings := fakePeerings{items: []v1alpha1.Peering{west}, changes: watch.NewFake()}
-		p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} }, fakeMigrations{changes: watch.NewFake()}, peerings, objects, informertest.NewClientset())
+		p := newPolicies(func(string) peeringclient.Policies { return onePolicy{} },
+			fakeMigrations{changes: watch.NewFake()}, peerings, objects, informertest.NewClientset())
 		p.SetVirtualNode("west", "far", map[string]string{"region": "eu"}, true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -78,7 +80,8 @@ func TestPolicies_FollowsResidencyRules(t *testing.T) {
 		}
 		west.Labels = map[string]string{"region": "eu"}
 		peerings.changes.Modify(&west)
-		if err := objects.Resource(corev1.SchemeGroupVersion.WithResource("secrets")).Namespace("shop").Delete(ctx, "key", metav1.DeleteOptions{}); err != nil {
+		if err := objects.Resource(corev1.SchemeGroupVersion.WithResource("secrets")).Namespace("shop").Delete(ctx,
+			"key", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()

@@ -32,9 +32,11 @@ func newStorage(kube kubernetes.Interface, objects metadata.Interface) *storage 
 		Trim: trimPVC, PageSize: informer.UserPageSize, Changed: func(_, _ *corev1.PersistentVolumeClaim) { s.notify() },
 	})
 	s.pvs = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
-		Name: "locations of volumes", ListWatch: informer.ListWatch(objects, objects.Resource(corev1.SchemeGroupVersion.WithResource("persistentvolumes")), nil),
+		Name:      "locations of volumes",
+		ListWatch: informer.ListWatch(objects, objects.Resource(corev1.SchemeGroupVersion.WithResource("persistentvolumes")), nil),
 		Trim: func(pv *metav1.PartialObjectMetadata) {
-			pv.ObjectMeta = metav1.ObjectMeta{Name: pv.Name, ResourceVersion: pv.ResourceVersion, Labels: onlyKeys(pv.Labels, v1alpha1.LabelPeer)}
+			pv.ObjectMeta = metav1.ObjectMeta{Name: pv.Name, ResourceVersion: pv.ResourceVersion,
+				Labels: onlyKeys(pv.Labels, v1alpha1.LabelPeer)}
 		},
 		Changed: func(_, _ *metav1.PartialObjectMetadata) { s.notify() },
 	})
@@ -48,14 +50,16 @@ func newStorage(kube kubernetes.Interface, objects metadata.Interface) *storage 
 // trimPVC keeps what volumes.Check and the placer read.
 func trimPVC(pvc *corev1.PersistentVolumeClaim) {
 	meta := metav1.ObjectMeta{
-		Namespace: pvc.Namespace, Name: pvc.Name, UID: pvc.UID, ResourceVersion: pvc.ResourceVersion, DeletionTimestamp: pvc.DeletionTimestamp,
-		Annotations: onlyKeys(pvc.Annotations, corev1.BetaStorageClassAnnotation, volumes.AnnotationSelectedNode),
+		Namespace: pvc.Namespace, Name: pvc.Name, UID: pvc.UID, ResourceVersion: pvc.ResourceVersion,
+		DeletionTimestamp: pvc.DeletionTimestamp,
+		Annotations:       onlyKeys(pvc.Annotations, corev1.BetaStorageClassAnnotation, volumes.AnnotationSelectedNode),
 	}
 	if owner := metav1.GetControllerOfNoCopy(pvc); owner != nil {
 		meta.OwnerReferences = []metav1.OwnerReference{{UID: owner.UID, Controller: owner.Controller}}
 	}
 	*pvc = corev1.PersistentVolumeClaim{ObjectMeta: meta, Spec: corev1.PersistentVolumeClaimSpec{
-		StorageClassName: pvc.Spec.StorageClassName, VolumeName: pvc.Spec.VolumeName, DataSource: pvc.Spec.DataSource, DataSourceRef: pvc.Spec.DataSourceRef,
+		StorageClassName: pvc.Spec.StorageClassName, VolumeName: pvc.Spec.VolumeName, DataSource: pvc.Spec.DataSource,
+		DataSourceRef: pvc.Spec.DataSourceRef,
 	}}
 }
 

@@ -51,7 +51,8 @@ func newUnreadableReporter(cfg ControllerConfig) (*unreadableReporter, error) {
 		return nil, err
 	}
 	u := &unreadableReporter{client: cfg.Client, log: cfg.Log, policies: cfg.Policies}
-	u.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings that may be unreadable", ListWatch: informer.ListWatch(peerings, peerings, nil)})
+	u.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings that may be unreadable",
+		ListWatch: informer.ListWatch(peerings, peerings, nil)})
 	u.patchStatus = func(ctx context.Context, s statusObject, status []byte) (err error) {
 		opts := metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}
 		switch s.kind {
@@ -126,9 +127,11 @@ func (u *unreadableReporter) createEvent(ctx context.Context, s statusObject, me
 	namespace = cmp.Or(namespace, metav1.NamespaceDefault)
 	_, err := u.client.CoreV1().Events(namespace).Create(ctx, &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: fmt.Sprintf("%s.%x", s.GetName(), hash.Sum64())},
-		InvolvedObject: corev1.ObjectReference{APIVersion: v1alpha1.GroupVersion.String(), Kind: s.kind, Namespace: s.GetNamespace(), Name: s.GetName(),
+		InvolvedObject: corev1.ObjectReference{APIVersion: v1alpha1.GroupVersion.String(), Kind: s.kind,
+			Namespace: s.GetNamespace(), Name: s.GetName(),
 			UID: s.GetUID(), ResourceVersion: s.GetResourceVersion()},
-		Type: corev1.EventTypeWarning, Reason: v1alpha1.ReasonFieldsUnreadable, Message: message, Source: corev1.EventSource{Component: "spillway"},
+		Type: corev1.EventTypeWarning, Reason: v1alpha1.ReasonFieldsUnreadable, Message: message,
+		Source:         corev1.EventSource{Component: "spillway"},
 		FirstTimestamp: now, LastTimestamp: now, Count: 1,
 	}, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil && !apierrors.IsAlreadyExists(err) {

@@ -47,7 +47,8 @@ func (s *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		policies, version, kind, events = nil, "meta.k8s.io/v1", "PartialObjectMetadata", nil
 	}
 	if r.URL.Query().Get("watch") == "" {
-		fmt.Fprintf(w, `{"apiVersion":%q,"kind":"%sList","metadata":{"resourceVersion":"1"},"items":[%s]}`, version, kind, strings.Join(policies, ","))
+		fmt.Fprintf(w, `{"apiVersion":%q,"kind":"%sList","metadata":{"resourceVersion":"1"},"items":[%s]}`, version,
+			kind, strings.Join(policies, ","))
 		return
 	}
 	if r.URL.Query().Get("sendInitialEvents") == "true" {
@@ -74,7 +75,8 @@ func policyJSON(name, version, when, after string) string {
 
 // An unreadable policy does not affect those of other namespaces, at startup or later.
 func TestPolicies_OneIsUnreadable(t *testing.T) {
-	s := &fakeAPIServer{policies: []string{policyJSON("shop", "1", "Burst", "3s"), policyJSON("typo", "1", "Burst", "1d")}, events: make(chan string)}
+	s := &fakeAPIServer{policies: []string{policyJSON("shop", "1", "Burst", "3s"), policyJSON("typo", "1", "Burst", "1d")},
+		events: make(chan string)}
 	server := httptest.NewServer(s)
 	policies, err := NewPolicies(&rest.Config{Host: server.URL})
 	if err != nil {
@@ -112,21 +114,23 @@ func TestPolicies_OneIsUnreadable(t *testing.T) {
 func TestUnreadableReporter(t *testing.T) {
 	client := informertest.NewClientset()
 	var written []string
-	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "typo", Namespace: "shop", UID: "u", ResourceVersion: "1", Generation: 2}}
+	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "typo", Namespace: "shop", UID: "u",
+		ResourceVersion: "1", Generation: 2}}
 	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionFits, Status: metav1.ConditionTrue}}
 	var patchErr error
-	u := &unreadableReporter{client: client, log: zaptest.NewLogger(t), patchStatus: func(_ context.Context, s statusObject, patch []byte) error {
-		if patchErr != nil {
-			return patchErr
-		}
-		var change v1alpha1.OffloadPolicy
-		if err := json.Unmarshal(patch, &change); err != nil {
-			t.Fatal(err)
-		}
-		p.Status.Conditions = change.Status.Conditions
-		written = append(written, fmt.Sprintf("%s@%s: %d conditions", s.kind, change.ResourceVersion, len(change.Status.Conditions)))
-		return nil
-	}}
+	u := &unreadableReporter{client: client, log: zaptest.NewLogger(t),
+		patchStatus: func(_ context.Context, s statusObject, patch []byte) error {
+			if patchErr != nil {
+				return patchErr
+			}
+			var change v1alpha1.OffloadPolicy
+			if err := json.Unmarshal(patch, &change); err != nil {
+				t.Fatal(err)
+			}
+			p.Status.Conditions = change.Status.Conditions
+			written = append(written, fmt.Sprintf("%s@%s: %d conditions", s.kind, change.ResourceVersion, len(change.Status.Conditions)))
+			return nil
+		}}
 	report := func() {
 		t.Helper()
 		if err := u.report(t.Context(), statusObject{p, "OffloadPolicy", p.Status.Conditions}); err != nil {
@@ -143,7 +147,8 @@ func TestUnreadableReporter(t *testing.T) {
 	report()
 	report()
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReadable)
-	if c == nil || c.Status != metav1.ConditionFalse || c.Message != `spec.burst.after: "1d" is not a duration` || c.ObservedGeneration != 2 {
+	if c == nil || c.Status != metav1.ConditionFalse || c.Message != `spec.burst.after: "1d" is not a duration` ||
+		c.ObservedGeneration != 2 {
 		t.Errorf("condition: %+v", c)
 	}
 	p.Annotations = nil
@@ -153,7 +158,8 @@ func TestUnreadableReporter(t *testing.T) {
 		t.Error(diff)
 	}
 	events, err := client.CoreV1().Events("shop").List(t.Context(), metav1.ListOptions{})
-	if err != nil || len(events.Items) != 1 || events.Items[0].Type != corev1.EventTypeWarning || events.Items[0].InvolvedObject.Name != "typo" {
+	if err != nil || len(events.Items) != 1 || events.Items[0].Type != corev1.EventTypeWarning ||
+		events.Items[0].InvolvedObject.Name != "typo" {
 		t.Errorf("%v: events %+v", err, events.Items)
 	}
 }

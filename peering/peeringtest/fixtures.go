@@ -74,9 +74,11 @@ func Gateway(n *corev1.Node, external ...string) *corev1.Node {
 // RemoteNetwork returns a valid network announcement of a peer.
 func RemoteNetwork(change ...func(*v1alpha1.ClusterNetwork)) *v1alpha1.ClusterNetwork {
 	n := &v1alpha1.ClusterNetwork{
-		Gateways: []v1alpha1.GatewaySlot{{PublicKey: base64.StdEncoding.EncodeToString(make([]byte, 32)), Endpoints: []string{"203.0.113.7:51820"}}},
+		Gateways: []v1alpha1.GatewaySlot{{PublicKey: base64.StdEncoding.EncodeToString(make([]byte, 32)),
+			Endpoints: []string{"203.0.113.7:51820"}}},
 		Ranges: []v1alpha1.NetworkRange{
-			{CIDR: "10.244.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "192.168.5.0/24", Kind: v1alpha1.RangeNodes}, {CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI},
+			{CIDR: "10.244.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "192.168.5.0/24", Kind: v1alpha1.RangeNodes},
+			{CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI},
 		},
 		Aliases:    []v1alpha1.Alias{{Range: "10.244.0.0/16", As: "100.64.0.0/16"}},
 		SeenRanges: []string{"10.244.0.0/16", "192.168.1.0/24"}, SampleNodes: []string{"192.168.5.1"},
@@ -102,7 +104,8 @@ func PeeringWith(aliases []v1alpha1.Alias, manual, edited []string) *v1alpha1.Pe
 		if err != nil {
 			panic(err)
 		}
-		p.ManagedFields = append(p.ManagedFields, metav1.ManagedFieldsEntry{Manager: manager, Operation: op, FieldsV1: metav1.NewFieldsV1(string(raw))})
+		p.ManagedFields = append(p.ManagedFields,
+			metav1.ManagedFieldsEntry{Manager: manager, Operation: op, FieldsV1: metav1.NewFieldsV1(string(raw))})
 	}
 	controllerFields, userFields := map[string]string{}, map[string]string{}
 	for _, a := range aliases {

@@ -46,40 +46,49 @@ func TestAssignCIDRs(t *testing.T) {
 		want   map[string]string
 	}{
 		"Flannel": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []NodeAddrs{nodeAddrs("a", "10.244.0.9"), nodeAddrs("b", "10.244.1.9")}},
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm},
+				Seats: []NodeAddrs{nodeAddrs("a", "10.244.0.9"), nodeAddrs("b", "10.244.1.9")}},
 			PodCIDRs, map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24]"},
 		},
 		"no pod yet": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}}, PodCIDRs, map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24]"},
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}}, PodCIDRs,
+			map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24]"},
 		},
 		"Calico on kubeadm": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm, Calico: blocks}, Seats: []NodeAddrs{nodeAddrs("a", "10.244.1.9"), nodeAddrs("b", "10.244.0.70"), nodeAddrs("b", "10.244.0.130")}},
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm, Calico: blocks},
+				Seats: []NodeAddrs{nodeAddrs("a", "10.244.1.9"), nodeAddrs("b", "10.244.0.70"), nodeAddrs("b", "10.244.0.130")}},
 			Calico, map[string]string{"a": "[10.244.1.0/26]", "b": "[10.244.0.64/26 10.244.0.128/26]"},
 		},
 		"a borrowed address": {
-			Input{Declared: map[Source]declared{Calico: {"a": parseCIDRs("10.0.0.0/30"), "b": parseCIDRs("10.0.0.4/30")}}, Seats: []NodeAddrs{
-				nodeAddrs("a", "10.0.0.1"), nodeAddrs("a", "10.0.0.2"), nodeAddrs("b", "10.0.0.5"), nodeAddrs("a", "10.0.0.6"),
-			}},
+			Input{Declared: map[Source]declared{Calico: {"a": parseCIDRs("10.0.0.0/30"), "b": parseCIDRs("10.0.0.4/30")}},
+				Seats: []NodeAddrs{
+					nodeAddrs("a", "10.0.0.1"), nodeAddrs("a", "10.0.0.2"), nodeAddrs("b", "10.0.0.5"), nodeAddrs("a", "10.0.0.6"),
+				}},
 			Calico, map[string]string{"a": "[10.0.0.0/30 10.0.0.6/32]", "b": "[10.0.0.4/31 10.0.0.7/32]"},
 		},
 		"an undeclared address": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []NodeAddrs{nodeAddrs("a", "10.244.0.9"), nodeAddrs("b", "10.244.1.9"), nodeAddrs("b", "192.0.2.7")}},
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm},
+				Seats: []NodeAddrs{nodeAddrs("a", "10.244.0.9"), nodeAddrs("b", "10.244.1.9"), nodeAddrs("b", "192.0.2.7")}},
 			PodCIDRs, map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24 192.0.2.7/32]"},
 		},
 		"EKS, with a prefix for each node": {
-			Input{Seats: []NodeAddrs{nodeAddrs("a", "10.0.0.17", "fd00::a:0:0:1"), nodeAddrs("a", "10.0.0.18"), nodeAddrs("b", "10.0.0.33")}},
+			Input{Seats: []NodeAddrs{nodeAddrs("a", "10.0.0.17", "fd00::a:0:0:1"), nodeAddrs("a", "10.0.0.18"),
+				nodeAddrs("b", "10.0.0.33")}},
 			Pods, map[string]string{"a": "[10.0.0.16/28 fd00::a:0:0:0/80]", "b": "[10.0.0.32/28]"},
 		},
 		"EKS, with individual addresses": {
-			Input{Seats: []NodeAddrs{nodeAddrs("a", "10.0.0.17"), nodeAddrs("b", "10.0.0.18"), nodeAddrs("b", "10.0.0.40")}, Own: []NodeAddrs{nodeAddrs("c", "10.0.0.41")}},
+			Input{Seats: []NodeAddrs{nodeAddrs("a", "10.0.0.17"), nodeAddrs("b", "10.0.0.18"), nodeAddrs("b", "10.0.0.40")},
+				Own: []NodeAddrs{nodeAddrs("c", "10.0.0.41")}},
 			Pods, map[string]string{"a": "[10.0.0.17/32]", "b": "[10.0.0.18/32 10.0.0.40/32]"},
 		},
 		"unused podCIDRs": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm}, Seats: []NodeAddrs{nodeAddrs("a", "10.9.0.17"), nodeAddrs("b", "10.9.0.33")}},
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm},
+				Seats: []NodeAddrs{nodeAddrs("a", "10.9.0.17"), nodeAddrs("b", "10.9.0.33")}},
 			Pods, map[string]string{"a": "[10.9.0.16/28]", "b": "[10.9.0.32/28]"},
 		},
 		"the previous source wins a tie": {
-			Input{Declared: map[Source]declared{PodCIDRs: kubeadm, Cilium: kubeadm}, Before: Cilium, Seats: []NodeAddrs{nodeAddrs("a", "10.244.0.9")}},
+			Input{Declared: map[Source]declared{PodCIDRs: kubeadm, Cilium: kubeadm}, Before: Cilium,
+				Seats: []NodeAddrs{nodeAddrs("a", "10.244.0.9")}},
 			Cilium, map[string]string{"a": "[10.244.0.0/24]", "b": "[10.244.1.0/24]"},
 		},
 	} {
@@ -106,7 +115,8 @@ func TestAssignCIDRs_Random(t *testing.T) {
 				in.Declared[source] = declared{}
 				for i, block := range random.Perm(16) {
 					node := nodes[i%len(nodes)]
-					in.Declared[source][node] = append(in.Declared[source][node], netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(block * 16)}), 28))
+					in.Declared[source][node] = append(in.Declared[source][node],
+						netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(block * 16)}), 28))
 				}
 			}
 		}

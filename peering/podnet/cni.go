@@ -22,7 +22,8 @@ type cniKind struct {
 
 func cniKinds() []cniKind {
 	return []cniKind{
-		{Calico, schema.GroupVersionResource{Group: "crd.projectcalico.org", Version: "v1", Resource: "blockaffinities"}, readBlockAffinity},
+		{Calico, schema.GroupVersionResource{Group: "crd.projectcalico.org", Version: "v1", Resource: "blockaffinities"},
+			readBlockAffinity},
 		{Cilium, schema.GroupVersionResource{Group: "cilium.io", Version: "v2", Resource: "ciliumnodes"}, readCiliumNode},
 	}
 }

@@ -159,9 +159,10 @@ func (f *Finder) Network() Network {
 		in.Own = append(in.Own, NodeAddrs{node, own})
 	}
 	f.network = AssignCIDRs(in)
-	f.network.Plain = f.network.Source == PodCIDRs && maps.EqualFunc(f.network.Nodes, in.Declared[PodCIDRs], func(a, b []netip.Prefix) bool {
-		return slices.Equal(a, address.Merge(b))
-	})
+	f.network.Plain = f.network.Source == PodCIDRs &&
+		maps.EqualFunc(f.network.Nodes, in.Declared[PodCIDRs], func(a, b []netip.Prefix) bool {
+			return slices.Equal(a, address.Merge(b))
+		})
 	f.index, f.stale = newNodeIndex(f.network.Nodes), false
 	return f.network
 }

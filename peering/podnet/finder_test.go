@@ -16,7 +16,8 @@ func realNode(name string, podCIDRs ...string) *corev1.Node {
 }
 
 func runningPod(node, address string) *corev1.Pod {
-	return &corev1.Pod{Spec: corev1.PodSpec{NodeName: node}, Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: address}}}}
+	return &corev1.Pod{Spec: corev1.PodSpec{NodeName: node},
+		Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: address}}}}
 }
 
 // Expected pod IPs cause no notification, unexpected ones cause one, and a reused IP follows its latest pod.
@@ -29,7 +30,8 @@ func TestFinder(t *testing.T) {
 		t.Helper()
 		n := f.Network()
 		if n.EffectiveSource() != source || fmt.Sprint(n.Nodes["a"]) != a || fmt.Sprint(n.Nodes["b"]) != b || notified != times {
-			t.Errorf("%s: source %s, CIDRs %v, notified %d times; want %s, %s and %s, %d times", what, n.EffectiveSource(), n.Nodes, notified, source, a, b, times)
+			t.Errorf("%s: source %s, CIDRs %v, notified %d times; want %s, %s and %s, %d times", what,
+				n.EffectiveSource(), n.Nodes, notified, source, a, b, times)
 		}
 	}
 	expect("two nodes", PodCIDRs, "[10.0.0.0/24]", "[10.0.1.0/24]", 0)
@@ -68,12 +70,15 @@ func TestReadCNIObjects(t *testing.T) {
 		node   string
 		want   []netip.Prefix
 	}{
-		"a block":         {readBlockAffinity, spec(map[string]any{"node": "worker", "cidr": "10.0.0.64/26", "state": "confirmed"}), "worker", parseCIDRs("10.0.0.64/26")},
+		"a block": {readBlockAffinity,
+			spec(map[string]any{"node": "worker", "cidr": "10.0.0.64/26", "state": "confirmed"}), "worker", parseCIDRs("10.0.0.64/26")},
 		"a pending block": {readBlockAffinity, spec(map[string]any{"node": "worker", "cidr": "10.0.0.64/26", "state": "pending"}), "", nil},
-		"cluster-pool": {readCiliumNode, spec(map[string]any{"ipam": map[string]any{"podCIDRs": []any{"10.0.3.0/24", "fd00::/120"}}}), "worker",
+		"cluster-pool": {readCiliumNode,
+			spec(map[string]any{"ipam": map[string]any{"podCIDRs": []any{"10.0.3.0/24", "fd00::/120"}}}), "worker",
 			parseCIDRs("10.0.3.0/24", "fd00::/120")},
 		"multi-pool": {readCiliumNode, spec(map[string]any{"ipam": map[string]any{"pools": map[string]any{"allocated": []any{
-			map[string]any{"pool": "default", "cidrs": []any{"10.1.0.0/27", "10.1.0.64/27"}}, map[string]any{"pool": "other", "cidrs": []any{"10.2.0.0/27"}},
+			map[string]any{"pool": "default", "cidrs": []any{"10.1.0.0/27", "10.1.0.64/27"}},
+			map[string]any{"pool": "other", "cidrs": []any{"10.2.0.0/27"}},
 		}}}}), "worker", parseCIDRs("10.1.0.0/27", "10.1.0.64/27", "10.2.0.0/27")},
 		"nothing yet": {readCiliumNode, spec(map[string]any{}), "worker", nil},
 	} {
@@ -81,7 +86,8 @@ func TestReadCNIObjects(t *testing.T) {
 			t.Errorf("%s: %s %v, want %s %v", name, node, got, row.node, row.want)
 		}
 	}
-	for text, want := range map[string]string{`{"default":["10.128.0.0/23","fd01::/64"]}`: "[10.128.0.0/23 fd01::/64]", `{"default":"10.128.2.0/23"}`: "[10.128.2.0/23]", `x`: "[]"} {
+	for text, want := range map[string]string{`{"default":["10.128.0.0/23","fd01::/64"]}`: "[10.128.0.0/23 fd01::/64]",
+		`{"default":"10.128.2.0/23"}`: "[10.128.2.0/23]", `x`: "[]"} {
 		node := realNode("a")
 		node.Annotations = map[string]string{AnnotationOVN: text}
 		if got := fmt.Sprint(declaredByNode(node)[OVN]); got != want {

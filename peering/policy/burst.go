@@ -46,7 +46,8 @@ func (s Set) MatchingPeers(name string, places []VirtualNode) []PeerMatch {
 	r := &s.rules[i]
 	var out []PeerMatch
 	for _, node := range places {
-		if c, ok := r.matchPeer(node); ok && s.Excluded(node.Peer) == "" && !slices.ContainsFunc(out, func(o PeerMatch) bool { return o.Peer == node.Peer }) {
+		if c, ok := r.matchPeer(node); ok && s.Excluded(node.Peer) == "" &&
+			!slices.ContainsFunc(out, func(o PeerMatch) bool { return o.Peer == node.Peer }) {
 			out = append(out, PeerMatch{Peer: node.Peer, Choice: c})
 		}
 	}

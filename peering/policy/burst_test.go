@@ -20,13 +20,14 @@ func TestMatchingPeers(t *testing.T) {
 		peers []v1alpha1.PeerChoice
 		want  []string
 	}{
-		"no entries: all peers by name":             {nil, []string{"north", "south", "west"}},
-		"one by name":                               {[]v1alpha1.PeerChoice{{Name: "south"}}, []string{"south"}},
-		"an unknown peer":                           {[]v1alpha1.PeerChoice{{Name: "moon"}}, nil},
-		"in the order of the entries":               {[]v1alpha1.PeerChoice{{Name: "west"}, {Name: "north"}}, []string{"west", "north"}},
-		"a selector's peers follow, sorted by name": {[]v1alpha1.PeerChoice{{Name: "west"}, {Selector: eu}}, []string{"west", "north", "south"}},
-		"the first matching entry counts":           {[]v1alpha1.PeerChoice{{Name: "south"}, {Selector: eu}}, []string{"south", "north"}},
-		"name and selector must both match":         {[]v1alpha1.PeerChoice{{Name: "west", Selector: eu}}, nil},
+		"no entries: all peers by name": {nil, []string{"north", "south", "west"}},
+		"one by name":                   {[]v1alpha1.PeerChoice{{Name: "south"}}, []string{"south"}},
+		"an unknown peer":               {[]v1alpha1.PeerChoice{{Name: "moon"}}, nil},
+		"in the order of the entries":   {[]v1alpha1.PeerChoice{{Name: "west"}, {Name: "north"}}, []string{"west", "north"}},
+		"a selector's peers follow, sorted by name": {[]v1alpha1.PeerChoice{{Name: "west"}, {Selector: eu}},
+			[]string{"west", "north", "south"}},
+		"the first matching entry counts":   {[]v1alpha1.PeerChoice{{Name: "south"}, {Selector: eu}}, []string{"south", "north"}},
+		"name and selector must both match": {[]v1alpha1.PeerChoice{{Name: "west", Selector: eu}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "p"},

@@ -37,20 +37,24 @@ func TestWorkloadOf(t *testing.T) {
 		pod  metav1.ObjectMeta
 		want v1alpha1.WorkloadName
 	}{
-		"of a Deployment":                       {webPod(), v1alpha1.WorkloadName{Kind: "Deployment", Name: "web"}},
-		"of a bare ReplicaSet":                  {ownedBy("apps/v1", "ReplicaSet", "web-5d4f", nil), v1alpha1.WorkloadName{}},
-		"of a ReplicaSet of another name":       {ownedBy("apps/v1", "ReplicaSet", "web", map[string]string{"pod-template-hash": "5d4f"}), v1alpha1.WorkloadName{}},
-		"of a StatefulSet":                      {ownedBy("apps/v1", "StatefulSet", "db", nil), v1alpha1.WorkloadName{Kind: "StatefulSet", Name: "db"}},
-		"of a third-party StatefulSet":          {ownedBy("apps.example.com/v1", "StatefulSet", "db", nil), v1alpha1.WorkloadName{}},
-		"of a CronJob":                          {ownedBy("batch/v1", "Job", "nightly-mail-29384710", nil), v1alpha1.WorkloadName{Kind: "CronJob", Name: "nightly-mail"}},
-		"of a standalone Job":                   {ownedBy("batch/v1", "Job", "import", nil), v1alpha1.WorkloadName{}},
-		"of a Job that ends in a word":          {ownedBy("batch/v1", "Job", "import-29a", nil), v1alpha1.WorkloadName{}},
-		"of a Job that ends in a dash":          {ownedBy("batch/v1", "Job", "import-", nil), v1alpha1.WorkloadName{}},
-		"of a DaemonSet":                        {ownedBy("apps/v1", "DaemonSet", "agent", nil), v1alpha1.WorkloadName{}},
-		"without an owner":                      {metav1.ObjectMeta{Name: "web-5d4f-x"}, v1alpha1.WorkloadName{}},
-		"released":                              {releasedPod(), v1alpha1.WorkloadName{Kind: "Deployment", Name: "web"}},
-		"released, but still owned":             {stillOwned, v1alpha1.WorkloadName{Kind: "Deployment", Name: "web"}},
-		"released, without the annotation":      {metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelMoving: "uid"}}, v1alpha1.WorkloadName{}},
+		"of a Deployment":      {webPod(), v1alpha1.WorkloadName{Kind: "Deployment", Name: "web"}},
+		"of a bare ReplicaSet": {ownedBy("apps/v1", "ReplicaSet", "web-5d4f", nil), v1alpha1.WorkloadName{}},
+		"of a ReplicaSet of another name": {ownedBy("apps/v1", "ReplicaSet", "web",
+			map[string]string{"pod-template-hash": "5d4f"}), v1alpha1.WorkloadName{}},
+		"of a StatefulSet": {ownedBy("apps/v1", "StatefulSet", "db", nil),
+			v1alpha1.WorkloadName{Kind: "StatefulSet", Name: "db"}},
+		"of a third-party StatefulSet": {ownedBy("apps.example.com/v1", "StatefulSet", "db", nil), v1alpha1.WorkloadName{}},
+		"of a CronJob": {ownedBy("batch/v1", "Job", "nightly-mail-29384710", nil),
+			v1alpha1.WorkloadName{Kind: "CronJob", Name: "nightly-mail"}},
+		"of a standalone Job":          {ownedBy("batch/v1", "Job", "import", nil), v1alpha1.WorkloadName{}},
+		"of a Job that ends in a word": {ownedBy("batch/v1", "Job", "import-29a", nil), v1alpha1.WorkloadName{}},
+		"of a Job that ends in a dash": {ownedBy("batch/v1", "Job", "import-", nil), v1alpha1.WorkloadName{}},
+		"of a DaemonSet":               {ownedBy("apps/v1", "DaemonSet", "agent", nil), v1alpha1.WorkloadName{}},
+		"without an owner":             {metav1.ObjectMeta{Name: "web-5d4f-x"}, v1alpha1.WorkloadName{}},
+		"released":                     {releasedPod(), v1alpha1.WorkloadName{Kind: "Deployment", Name: "web"}},
+		"released, but still owned":    {stillOwned, v1alpha1.WorkloadName{Kind: "Deployment", Name: "web"}},
+		"released, without the annotation": {metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelMoving: "uid"}},
+			v1alpha1.WorkloadName{}},
 		"with the annotation but not the label": {metav1.ObjectMeta{Annotations: releasedPod().Annotations}, v1alpha1.WorkloadName{}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -66,7 +70,8 @@ func migration(name, from, to string, phase v1alpha1.MigrationPhase, share int32
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", CreationTimestamp: metav1.Unix(1000, 0)}}
 	m.Spec.To = v1alpha1.Destination{Peer: to, Home: to == ""}
 	m.Status.Phase, m.Status.Share = phase, share
-	for _, w := range []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, {Kind: v1alpha1.WorkloadCronJob, Name: "nightly"}} {
+	for _, w := range []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"},
+		{Kind: v1alpha1.WorkloadCronJob, Name: "nightly"}} {
 		m.Status.Workloads = append(m.Status.Workloads, v1alpha1.MigratedWorkload{WorkloadName: w, From: from})
 	}
 	return m
@@ -113,7 +118,8 @@ func TestMigration_NewestGoverns(t *testing.T) {
 			if m := withMigrations(row.all...).Migration(&web); m != nil {
 				got = m.Name
 			}
-			if empty := len(withMigrations(row.all...).Migrations()) == 0; empty != withMigrations(row.all...).Empty() || empty && got != "" {
+			if empty := len(withMigrations(row.all...).Migrations()) == 0; empty != withMigrations(row.all...).Empty() ||
+				empty && got != "" {
 				t.Errorf("%q governs, but the set has no Migration", got)
 			}
 			if got != row.want {
@@ -138,27 +144,43 @@ func TestMigration_Steers(t *testing.T) {
 		want      []string // nil if the pod is gated
 		message   string
 	}{
-		"nothing has moved":                {migration: migration("web", "", "west", moving, 0), want: home, message: "Migration web leaves it at home"},
-		"all":                              {migration: migration("web", "", "west", moving, 100), want: west, message: "Migration web sends it to west"},
-		"some":                             {migration: migration("web", "", "west", moving, 50), message: "Migration web sends 50% of deployment web to west: this pod is waiting for placement"},
-		"some, and paused":                 {migration: migration("web", "", "west", paused, 50), message: "Migration web sends 50% of deployment web to west: this pod is waiting for placement"},
-		"completed":                        {migration: migration("web", "", "west", completed, 0), want: west, message: "Migration web sends it to west"},
-		"rolling back":                     {migration: migration("web", "", "west", rollingBack, 50), want: home, message: "Migration web leaves it at home"},
-		"rolled back to a peer":            {migration: migration("web", "east", "west", rolledBack, 50), want: east, message: "Migration web leaves it in east"},
-		"home":                             {migration: migration("web", "west", "", moving, 100), want: home, message: "Migration web sends it home"},
-		"some home":                        {migration: migration("web", "west", "", moving, 10), message: "Migration web brings 10% of deployment web home: this pod is waiting for placement"},
-		"some, to an unpeered peer":        {migration: withUnpeered(migration("web", "", "west", moving, 50), "west"), want: home, message: "Migration web leaves it at home"},
-		"some home, from an unpeered peer": {migration: withUnpeered(migration("web", "west", "", moving, 10), "west"), want: home, message: "Migration web sends it home"},
-		"home, not yet":                    {migration: migration("web", "west", "", moving, 0), want: west, message: "Migration web leaves it in west"},
-		"already at the destination":       {migration: migration("web", "west", "west", moving, 50), want: west, message: "Migration web sends it to west"},
-		"a CronJob, some":                  {migration: migration("web", "", "west", moving, 50), pod: nightly, want: home, message: "Migration web leaves it at home"},
-		"a CronJob, all":                   {migration: migration("web", "", "west", moving, 100), pod: nightly, want: west, message: "Migration web sends it to west"},
+		"nothing has moved": {migration: migration("web", "", "west", moving, 0), want: home,
+			message: "Migration web leaves it at home"},
+		"all": {migration: migration("web", "", "west", moving, 100), want: west,
+			message: "Migration web sends it to west"},
+		"some": {migration: migration("web", "", "west", moving, 50),
+			message: "Migration web sends 50% of deployment web to west: this pod is waiting for placement"},
+		"some, and paused": {migration: migration("web", "", "west", paused, 50),
+			message: "Migration web sends 50% of deployment web to west: this pod is waiting for placement"},
+		"completed": {migration: migration("web", "", "west", completed, 0), want: west,
+			message: "Migration web sends it to west"},
+		"rolling back": {migration: migration("web", "", "west", rollingBack, 50), want: home,
+			message: "Migration web leaves it at home"},
+		"rolled back to a peer": {migration: migration("web", "east", "west", rolledBack, 50), want: east,
+			message: "Migration web leaves it in east"},
+		"home": {migration: migration("web", "west", "", moving, 100), want: home,
+			message: "Migration web sends it home"},
+		"some home": {migration: migration("web", "west", "", moving, 10),
+			message: "Migration web brings 10% of deployment web home: this pod is waiting for placement"},
+		"some, to an unpeered peer": {migration: withUnpeered(migration("web", "", "west", moving, 50), "west"),
+			want: home, message: "Migration web leaves it at home"},
+		"some home, from an unpeered peer": {migration: withUnpeered(migration("web", "west", "", moving, 10), "west"),
+			want: home, message: "Migration web sends it home"},
+		"home, not yet": {migration: migration("web", "west", "", moving, 0), want: west,
+			message: "Migration web leaves it in west"},
+		"already at the destination": {migration: migration("web", "west", "west", moving, 50), want: west,
+			message: "Migration web sends it to west"},
+		"a CronJob, some": {migration: migration("web", "", "west", moving, 50), pod: nightly,
+			want: home, message: "Migration web leaves it at home"},
+		"a CronJob, all": {migration: migration("web", "", "west", moving, 100), pod: nightly,
+			want: west, message: "Migration web sends it to west"},
 		"a pod that tolerates all taints": {migration: migration("web", "", "west", moving, 100), spec: anywhere, want: west,
 			message: "Migration web sends it to west"},
 		"a pod that tolerates all taints stays at home": {migration: migration("web", "", "west", moving, 0), spec: anywhere, want: home,
 			message: "Migration web leaves it at home"},
 		"overrides a policy for another peer": {migration: migration("web", "", "west", moving, 100), want: west,
-			policy: &v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "east"}}}, message: "Migration web sends it to west"},
+			policy:  &v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "east"}}},
+			message: "Migration web sends it to west"},
 		"a Never policy overrides it": {migration: migration("web", "", "west", moving, 100), want: home, spec: anywhere,
 			policy: &v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever}},
 	} {
@@ -222,7 +244,8 @@ func TestMigration_YieldsToPolicy(t *testing.T) {
 // TestHomeAffinity checks that only a pod that tolerates virtual nodes gets the affinity, which cannot be removed
 // later. The pod's own terms must all be kept, because the API forbids removing terms from a gated pod.
 func TestHomeAffinity(t *testing.T) {
-	disk := corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk", Operator: corev1.NodeSelectorOpExists}}}
+	disk := corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk",
+		Operator: corev1.NodeSelectorOpExists}}}
 	pod := &corev1.Pod{Spec: corev1.PodSpec{Affinity: &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{}, disk}}}}}}
 	if diff := cmp.Diff(pod.Spec.Affinity, HomeAffinity(pod)); diff != "" {
@@ -243,7 +266,8 @@ func TestMigration_ExtendsTolerations(t *testing.T) {
 	given := int64(defaultTolerationSeconds)
 	for place, want := range map[string]int64{"": given, "west": v1alpha1.HeldSeconds} {
 		pod := &corev1.Pod{ObjectMeta: webPod(), Spec: corev1.PodSpec{Tolerations: []corev1.Toleration{
-			{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: &given}}}}
+			{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute,
+				TolerationSeconds: &given}}}}
 		s, _ := withMigrations(migration("web", "", place, v1alpha1.MigrationMoving, 100)).Steer(pod)
 		if got := *s.Tolerations[0].TolerationSeconds; got != want {
 			t.Errorf("to %q: tolerates for %d s, want %d", place, got, want)
@@ -258,7 +282,8 @@ func TestMigration_Verdicts(t *testing.T) {
 	gpu := "nvidia"
 	patch := &v1alpha1.TwinPatch{RuntimeClassName: &gpu}
 	eastOnly := func(when v1alpha1.OffloadWhen) []*v1alpha1.OffloadPolicy {
-		return []*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{When: when, Peers: []v1alpha1.PeerChoice{{Name: "east", Patch: patch}}})}
+		return []*v1alpha1.OffloadPolicy{policyOf("p",
+			v1alpha1.OffloadPolicySpec{When: when, Peers: []v1alpha1.PeerChoice{{Name: "east", Patch: patch}}})}
 	}
 	toWest := []*v1alpha1.Migration{migration("m", "", "west", v1alpha1.MigrationMoving, 50)}
 	westHome := []*v1alpha1.Migration{migration("m", "west", "", v1alpha1.MigrationCompleted, 100)}
@@ -272,16 +297,19 @@ func TestMigration_Verdicts(t *testing.T) {
 		want  Verdict
 		open  bool
 	}{
-		"at the destination":               {NewSet(nil, toWest), "", webPod(), "west", Verdict{Migration: "m"}, true},
-		"released, at the destination":     {NewSet(nil, toWest), "", releasedPod(), "west", Verdict{Migration: "m"}, true},
-		"where it came from":               {NewSet(nil, westHome), "", webPod(), "west", Verdict{Migration: "m"}, true},
-		"elsewhere":                        {NewSet(nil, toWest), "", webPod(), "east", Verdict{Refusal: closed}, true},
-		"unknown peer":                     {NewSet(nil, toWest), "", webPod(), "", Verdict{Refusal: closed}, true},
-		"another workload":                 {NewSet(nil, toWest), "", db, "west", Verdict{Refusal: closed}, true},
-		"another workload, open by label":  {NewSet(nil, toWest), "enabled", db, "west", Verdict{}, true},
-		"regardless of the policy's peers": {NewSet(eastOnly(v1alpha1.OffloadAlways), toWest), "", webPod(), "west", Verdict{Policy: "p", Migration: "m"}, true},
-		"where the policy allows it":       {NewSet(eastOnly(v1alpha1.OffloadAlways), toWest), "", webPod(), "east", Verdict{Policy: "p", Patch: patch}, true},
-		"with the policy's patch": {NewSet(eastOnly(v1alpha1.OffloadAlways), []*v1alpha1.Migration{migration("m", "", "east", v1alpha1.MigrationMoving, 50)}),
+		"at the destination":              {NewSet(nil, toWest), "", webPod(), "west", Verdict{Migration: "m"}, true},
+		"released, at the destination":    {NewSet(nil, toWest), "", releasedPod(), "west", Verdict{Migration: "m"}, true},
+		"where it came from":              {NewSet(nil, westHome), "", webPod(), "west", Verdict{Migration: "m"}, true},
+		"elsewhere":                       {NewSet(nil, toWest), "", webPod(), "east", Verdict{Refusal: closed}, true},
+		"unknown peer":                    {NewSet(nil, toWest), "", webPod(), "", Verdict{Refusal: closed}, true},
+		"another workload":                {NewSet(nil, toWest), "", db, "west", Verdict{Refusal: closed}, true},
+		"another workload, open by label": {NewSet(nil, toWest), "enabled", db, "west", Verdict{}, true},
+		"regardless of the policy's peers": {NewSet(eastOnly(v1alpha1.OffloadAlways), toWest), "", webPod(), "west",
+			Verdict{Policy: "p", Migration: "m"}, true},
+		"where the policy allows it": {NewSet(eastOnly(v1alpha1.OffloadAlways), toWest), "", webPod(), "east",
+			Verdict{Policy: "p", Patch: patch}, true},
+		"with the policy's patch": {NewSet(eastOnly(v1alpha1.OffloadAlways),
+			[]*v1alpha1.Migration{migration("m", "", "east", v1alpha1.MigrationMoving, 50)}),
 			"", webPod(), "east", Verdict{Policy: "p", Migration: "m", Patch: patch}, true},
 		"a policy that keeps it at home": {NewSet(eastOnly(v1alpha1.OffloadNever), toWest), "enabled", webPod(), "west",
 			Verdict{Policy: "p", Refusal: "OffloadPolicy p keeps this pod at home"}, true},
@@ -289,11 +317,13 @@ func TestMigration_Verdicts(t *testing.T) {
 			Verdict{Refusal: "namespace shop is closed for offloading by its label spillway.dev/offload=disabled"}, false},
 		"refused": {NewSet(nil, []*v1alpha1.Migration{migration("m", "", "west", v1alpha1.MigrationRefused, 0)}), "", webPod(), "west",
 			Verdict{Refusal: closed}, false},
-		"home, from home": {NewSet(nil, []*v1alpha1.Migration{migration("m", "", "", v1alpha1.MigrationCompleted, 100)}), "", webPod(), "west",
+		"home, from home": {NewSet(nil, []*v1alpha1.Migration{migration("m", "", "", v1alpha1.MigrationCompleted, 100)}),
+			"", webPod(), "west",
 			Verdict{Refusal: closed}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(row.want, row.set.Evaluate(namespace(row.label), &row.pod, VirtualNode{row.peer, nodes()[row.peer]})); diff != "" {
+			if diff := cmp.Diff(row.want,
+				row.set.Evaluate(namespace(row.label), &row.pod, VirtualNode{row.peer, nodes()[row.peer]})); diff != "" {
 				t.Error(diff)
 			}
 			if message := row.set.ClosedReason(namespace(row.label)); (message == "") != row.open {

@@ -56,11 +56,13 @@ func (r *rule) steersSame(pod *corev1.Pod) bool {
 	wanted := requiredNodeTerms(current.Affinity)
 	for _, podTerm := range requiredNodeTerms(pod.Spec.Affinity) {
 		if peers := avoidedPeers(pod); len(peers) > 0 {
-			podTerm.MatchExpressions = slices.DeleteFunc(slices.Clone(podTerm.MatchExpressions), func(e corev1.NodeSelectorRequirement) bool {
-				return slices.ContainsFunc(peers, func(peer string) bool { return e.Key == v1alpha1.LabelPeerPrefix+peer })
-			})
+			podTerm.MatchExpressions = slices.DeleteFunc(slices.Clone(podTerm.MatchExpressions),
+				func(e corev1.NodeSelectorRequirement) bool {
+					return slices.ContainsFunc(peers, func(peer string) bool { return e.Key == v1alpha1.LabelPeerPrefix+peer })
+				})
 		}
-		if len(wanted) == 0 && slices.ContainsFunc(podTerm.MatchExpressions, func(e corev1.NodeSelectorRequirement) bool { return e.Key == v1alpha1.LabelPeer }) {
+		if len(wanted) == 0 && slices.ContainsFunc(podTerm.MatchExpressions,
+			func(e corev1.NodeSelectorRequirement) bool { return e.Key == v1alpha1.LabelPeer }) {
 			return false
 		}
 		isSuffix := func(term corev1.NodeSelectorTerm) bool {

@@ -21,11 +21,13 @@ func TestOutdated(t *testing.T) {
 		return spec
 	}
 	newSet := func(name string, spec v1alpha1.OffloadPolicySpec) Set {
-		return NewSet([]*v1alpha1.OffloadPolicy{{Spec: spec, ObjectMeta: metav1.ObjectMeta{Name: name, ManagedFields: []metav1.ManagedFieldsEntry{
-			{Time: &changed}, {Time: &metav1.Time{Time: changed.Add(time.Hour)}, Subresource: "status"}}}}}, nil)
+		return NewSet([]*v1alpha1.OffloadPolicy{{Spec: spec,
+			ObjectMeta: metav1.ObjectMeta{Name: name, ManagedFields: []metav1.ManagedFieldsEntry{
+				{Time: &changed}, {Time: &metav1.Time{Time: changed.Add(time.Hour)}, Subresource: "status"}}}}}, nil)
 	}
 	pinned := &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
-		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk", Operator: corev1.NodeSelectorOpExists}}}}}}}
+		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk",
+			Operator: corev1.NodeSelectorOpExists}}}}}}}
 	typo, correct := to(v1alpha1.OffloadAlways, "clowd"), to(v1alpha1.OffloadAlways, "cloud")
 	for name, row := range map[string]struct {
 		before, now v1alpha1.OffloadPolicySpec
@@ -46,7 +48,8 @@ func TestOutdated(t *testing.T) {
 		"Burst to Always":                      {before: to(v1alpha1.OffloadBurst), now: correct, want: true},
 		"created just after the change":        {before: typo, now: correct, later: time.Second, want: true},
 		"created later, so the affinity is the pod's own": {before: typo, now: correct, later: 3 * time.Second},
-		"another policy governs it now":                   {before: correct, now: correct, policyName: "other", later: time.Hour, want: true},
+		"another policy governs it now": {before: correct, now: correct, policyName: "other",
+			later: time.Hour, want: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pod := &corev1.Pod{Spec: corev1.PodSpec{Affinity: row.affinity.DeepCopy()}}

@@ -32,7 +32,8 @@ type Partition struct {
 func (s Set) Partitions(includeRest bool) []Partition {
 	var out []Partition
 	undivided := []Partition{{Strict: s.Strict()}}
-	steering := slices.DeleteFunc(slices.Concat(s.rules, s.unreadable), func(r rule) bool { return r.unreadable && !r.isStrict() && !r.isNever() })
+	steering := slices.DeleteFunc(slices.Concat(s.rules, s.unreadable),
+		func(r rule) bool { return r.unreadable && !r.isStrict() && !r.isNever() })
 	slices.SortFunc(steering, func(a, b rule) int { return cmp.Compare(a.policy.Name, b.policy.Name) })
 	// a policy can be in both lists
 	steering = slices.CompactFunc(steering, func(a, b rule) bool { return a.policy == b.policy })
@@ -75,7 +76,8 @@ type conjunction []metav1.LabelSelectorRequirement
 func conjunctionOf(s *metav1.LabelSelector) conjunction {
 	var out conjunction
 	for _, key := range slices.Sorted(maps.Keys(s.MatchLabels)) {
-		out = append(out, metav1.LabelSelectorRequirement{Key: key, Operator: metav1.LabelSelectorOpIn, Values: []string{s.MatchLabels[key]}})
+		out = append(out, metav1.LabelSelectorRequirement{Key: key, Operator: metav1.LabelSelectorOpIn,
+			Values: []string{s.MatchLabels[key]}})
 	}
 	return append(out, s.MatchExpressions...)
 }

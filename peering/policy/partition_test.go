@@ -38,7 +38,8 @@ func TestPartitions(t *testing.T) {
 			s.MatchLabels["k"+value()] = value()
 		}
 		if random.IntN(2) == 0 {
-			s.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: "k" + value(), Operator: metav1.LabelSelectorOpNotIn, Values: []string{value(), value()}}}
+			s.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: "k" + value(),
+				Operator: metav1.LabelSelectorOpNotIn, Values: []string{value(), value()}}}
 		}
 		if random.IntN(3) == 0 {
 			op := []metav1.LabelSelectorOperator{metav1.LabelSelectorOpExists, metav1.LabelSelectorOpDoesNotExist}[random.IntN(2)]
@@ -72,7 +73,8 @@ func TestPartitions(t *testing.T) {
 			if want := min(1, len(got)); (policy != nil) != (want == 1) || len(got) != want || len(gotAll) != 1 {
 				t.Fatalf("pod %v, governed by %v: in %v, with the rest in %v", pod, policy, got, gotAll)
 			}
-			if strict := policy != nil && policy.Spec.FailurePolicy == v1alpha1.FailurePolicyFail; gotAll[0].Strict != strict || policy != nil && got[0].Strict != strict {
+			if strict := policy != nil && policy.Spec.FailurePolicy == v1alpha1.FailurePolicyFail; gotAll[0].Strict != strict ||
+				policy != nil && got[0].Strict != strict {
 				t.Fatalf("pod %v, governed by %v: strict %v", pod, policy, gotAll)
 			}
 		}
@@ -86,7 +88,8 @@ func TestPartitions_Examples(t *testing.T) {
 	in := func(op metav1.LabelSelectorOperator, values ...string) metav1.LabelSelectorRequirement {
 		return metav1.LabelSelectorRequirement{Key: "app", Operator: op, Values: values}
 	}
-	encoder := policyOf("encoders", v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "encoder"), FailurePolicy: v1alpha1.FailurePolicyFail})
+	encoder := policyOf("encoders",
+		v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "encoder"), FailurePolicy: v1alpha1.FailurePolicyFail})
 	everything := policyOf("rest", v1alpha1.OffloadPolicySpec{})
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "m"}}
 	var many []*v1alpha1.OffloadPolicy
@@ -99,15 +102,19 @@ func TestPartitions_Examples(t *testing.T) {
 		set  Set
 		want []Partition
 	}{
-		"none":                                  {NewSet(nil, nil), nil},
-		"one":                                   {NewSet([]*v1alpha1.OffloadPolicy{encoder}, nil), []Partition{encoders}},
-		"one, and one for the rest":             {NewSet([]*v1alpha1.OffloadPolicy{encoder, everything}, nil), []Partition{encoders, others}},
-		"one, and a Migration":                  {NewSet([]*v1alpha1.OffloadPolicy{encoder}, []*v1alpha1.Migration{m}), []Partition{encoders, others}},
+		"none": {NewSet(nil, nil), nil},
+		"one":  {NewSet([]*v1alpha1.OffloadPolicy{encoder}, nil), []Partition{encoders}},
+		"one, and one for the rest": {NewSet([]*v1alpha1.OffloadPolicy{encoder, everything}, nil),
+			[]Partition{encoders, others}},
+		"one, and a Migration": {NewSet([]*v1alpha1.OffloadPolicy{encoder}, []*v1alpha1.Migration{m}),
+			[]Partition{encoders, others}},
 		"all":                                   {NewSet([]*v1alpha1.OffloadPolicy{everything}, nil), []Partition{{}}},
 		"too many policies":                     {NewSet(many, nil), []Partition{{}}},
 		"too many policies, one of them strict": {NewSet(append(many, encoder), nil), []Partition{{Strict: true}}},
-		"an unreadable policy":                  {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, everything.DeepCopy(), "spec.burst.after", true)}, nil), nil},
-		"an unreadable strict policy":           {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, encoder.DeepCopy(), "spec.burst.after", true)}, nil), []Partition{encoders}},
+		"an unreadable policy": {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t,
+			everything.DeepCopy(), "spec.burst.after", true)}, nil), nil},
+		"an unreadable strict policy": {NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, encoder.DeepCopy(),
+			"spec.burst.after", true)}, nil), []Partition{encoders}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if diff := cmp.Diff(row.want, row.set.Partitions(false)); diff != "" {
@@ -125,7 +132,8 @@ func TestPartitions_LargeSelectors(t *testing.T) {
 		for i := range n {
 			s.MatchLabels[fmt.Sprint("k", i)] = "v"
 		}
-		return []*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{PodSelector: s, FailurePolicy: v1alpha1.FailurePolicyFail})}
+		return []*v1alpha1.OffloadPolicy{policyOf("p",
+			v1alpha1.OffloadPolicySpec{PodSelector: s, FailurePolicy: v1alpha1.FailurePolicyFail})}
 	}
 	withValues := func(policies, values int) (out []*v1alpha1.OffloadPolicy) {
 		for p := range policies {
@@ -147,7 +155,8 @@ func TestPartitions_LargeSelectors(t *testing.T) {
 		"selectors that are large together": {withValues(3, 30), Partition{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := NewSet(row.policies, nil).Partitions(false); len(got) != 1 || len(got[0].Pods) > 0 || got[0].Strict != row.want.Strict {
+			if got := NewSet(row.policies, nil).Partitions(false); len(got) != 1 || len(got[0].Pods) > 0 ||
+				got[0].Strict != row.want.Strict {
 				t.Errorf("%d partitions, want only %+v", len(got), row.want)
 			}
 		})

@@ -60,17 +60,25 @@ func TestSteerAndEvaluateAgree(t *testing.T) {
 		pod  corev1.PodSpec
 		want []string
 	}{
-		"always, anywhere":         {v1alpha1.OffloadPolicySpec{When: always}, corev1.PodSpec{}, []string{"east", "west"}},
-		"always, by name":          {v1alpha1.OffloadPolicySpec{When: always, Peers: []v1alpha1.PeerChoice{{Name: "west"}}}, corev1.PodSpec{}, []string{"west"}},
-		"always, by region":        {v1alpha1.OffloadPolicySpec{When: always, Peers: []v1alpha1.PeerChoice{{Selector: byRegion("eu")}}}, corev1.PodSpec{}, []string{"east"}},
-		"always, name and region":  {v1alpha1.OffloadPolicySpec{When: always, Peers: []v1alpha1.PeerChoice{{Name: "west", Selector: byRegion("eu")}}}, corev1.PodSpec{}, nil},
-		"always, one or the other": {v1alpha1.OffloadPolicySpec{When: always, Peers: []v1alpha1.PeerChoice{{Name: "west"}, {Selector: byRegion("eu")}}}, corev1.PodSpec{}, []string{"east", "west"}},
-		"always, not gold":         {v1alpha1.OffloadPolicySpec{When: always, Peers: []v1alpha1.PeerChoice{{Selector: notGold}}}, corev1.PodSpec{}, []string{"west"}},
-		"unreadable means no peer": {v1alpha1.OffloadPolicySpec{When: always, Peers: []v1alpha1.PeerChoice{{Selector: unreadable}}}, corev1.PodSpec{}, nil},
-		"empty selector: any peer": {v1alpha1.OffloadPolicySpec{When: always, Peers: []v1alpha1.PeerChoice{{Selector: &metav1.LabelSelector{}}}}, corev1.PodSpec{}, []string{"east", "west"}},
-		"allowed":                  {v1alpha1.OffloadPolicySpec{When: allowed}, corev1.PodSpec{}, []string{"east", "west", "worker"}},
-		"allowed, one peer":        {v1alpha1.OffloadPolicySpec{When: allowed, Peers: []v1alpha1.PeerChoice{{Name: "east"}}}, corev1.PodSpec{}, []string{"east", "worker"}},
-		"never":                    {v1alpha1.OffloadPolicySpec{When: never}, corev1.PodSpec{}, []string{"worker"}},
+		"always, anywhere": {v1alpha1.OffloadPolicySpec{When: always}, corev1.PodSpec{}, []string{"east", "west"}},
+		"always, by name": {v1alpha1.OffloadPolicySpec{When: always, Peers: []v1alpha1.PeerChoice{{Name: "west"}}},
+			corev1.PodSpec{}, []string{"west"}},
+		"always, by region": {v1alpha1.OffloadPolicySpec{When: always,
+			Peers: []v1alpha1.PeerChoice{{Selector: byRegion("eu")}}}, corev1.PodSpec{}, []string{"east"}},
+		"always, name and region": {v1alpha1.OffloadPolicySpec{When: always,
+			Peers: []v1alpha1.PeerChoice{{Name: "west", Selector: byRegion("eu")}}}, corev1.PodSpec{}, nil},
+		"always, one or the other": {v1alpha1.OffloadPolicySpec{When: always,
+			Peers: []v1alpha1.PeerChoice{{Name: "west"}, {Selector: byRegion("eu")}}}, corev1.PodSpec{}, []string{"east", "west"}},
+		"always, not gold": {v1alpha1.OffloadPolicySpec{When: always,
+			Peers: []v1alpha1.PeerChoice{{Selector: notGold}}}, corev1.PodSpec{}, []string{"west"}},
+		"unreadable means no peer": {v1alpha1.OffloadPolicySpec{When: always,
+			Peers: []v1alpha1.PeerChoice{{Selector: unreadable}}}, corev1.PodSpec{}, nil},
+		"empty selector: any peer": {v1alpha1.OffloadPolicySpec{When: always,
+			Peers: []v1alpha1.PeerChoice{{Selector: &metav1.LabelSelector{}}}}, corev1.PodSpec{}, []string{"east", "west"}},
+		"allowed": {v1alpha1.OffloadPolicySpec{When: allowed}, corev1.PodSpec{}, []string{"east", "west", "worker"}},
+		"allowed, one peer": {v1alpha1.OffloadPolicySpec{When: allowed, Peers: []v1alpha1.PeerChoice{{Name: "east"}}},
+			corev1.PodSpec{}, []string{"east", "worker"}},
+		"never": {v1alpha1.OffloadPolicySpec{When: never}, corev1.PodSpec{}, []string{"worker"}},
 		"never, although it tolerates all": {v1alpha1.OffloadPolicySpec{When: never}, corev1.PodSpec{
 			Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}}, []string{"worker"}},
 		"the pod's own affinity is kept": {v1alpha1.OffloadPolicySpec{When: always}, corev1.PodSpec{Affinity: required(
@@ -219,15 +227,20 @@ func TestVerdicts(t *testing.T) {
 		want  Verdict
 	}{
 		"the first entry that matches the peer": {set, "", web, Verdict{Policy: "b-rest", Patch: patch, RecreateAfter: time.Minute}},
-		"the first policy that selects":         {set, "enabled", db, Verdict{Policy: "a-db", Refusal: "OffloadPolicy a-db keeps this pod at home"}},
+		"the first policy that selects": {set, "enabled", db,
+			Verdict{Policy: "a-db", Refusal: "OffloadPolicy a-db keeps this pod at home"}},
 		"a closed namespace": {set, "disabled", web, Verdict{Policy: "b-rest", RecreateAfter: time.Minute,
 			Refusal: "namespace shop is closed for offloading by its label spillway.dev/offload=disabled"}},
-		"no policy, open":   {Set{}, "enabled", web, Verdict{}},
-		"no policy, closed": {Set{}, "", web, Verdict{Refusal: "namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled, or create an OffloadPolicy in it"}},
-		"not selected": {NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "db")})}, nil), "", web,
+		"no policy, open": {Set{}, "enabled", web, Verdict{}},
+		"no policy, closed": {Set{}, "", web,
+			Verdict{Refusal: "namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled, or create an OffloadPolicy in it"}},
+		"not selected": {NewSet([]*v1alpha1.OffloadPolicy{policyOf("p",
+			v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "db")})}, nil), "", web,
 			Verdict{Refusal: "no OffloadPolicy of namespace shop selects this pod: change a podSelector, or label the namespace spillway.dev/offload=enabled"}},
-		"not selected, open by label": {NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "db")})}, nil), "enabled", web, Verdict{}},
-		"only Never": {NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever})}, nil), "", web,
+		"not selected, open by label": {NewSet([]*v1alpha1.OffloadPolicy{policyOf("p",
+			v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "db")})}, nil), "enabled", web, Verdict{}},
+		"only Never": {NewSet([]*v1alpha1.OffloadPolicy{policyOf("p",
+			v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever})}, nil), "", web,
 			Verdict{Policy: "p", Refusal: "the OffloadPolicies of namespace shop keep its pods at home"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -240,8 +253,10 @@ func TestVerdicts(t *testing.T) {
 
 func TestReflect_WidestWins(t *testing.T) {
 	set := NewSet([]*v1alpha1.OffloadPolicy{
-		policyOf("a", v1alpha1.OffloadPolicySpec{Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll, Services: v1alpha1.ReflectNone, Tokens: v1alpha1.ReflectNone}}),
-		policyOf("b", v1alpha1.OffloadPolicySpec{Reflect: v1alpha1.Reflect{Services: v1alpha1.ReflectNone, Ingresses: v1alpha1.ReflectNone, Tokens: v1alpha1.ReflectNone}}),
+		policyOf("a", v1alpha1.OffloadPolicySpec{Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll,
+			Services: v1alpha1.ReflectNone, Tokens: v1alpha1.ReflectNone}}),
+		policyOf("b", v1alpha1.OffloadPolicySpec{Reflect: v1alpha1.Reflect{Services: v1alpha1.ReflectNone,
+			Ingresses: v1alpha1.ReflectNone, Tokens: v1alpha1.ReflectNone}}),
 	}, nil)
 	want := v1alpha1.Reflect{ConfigMaps: "Used", Secrets: "All", Services: "None", Ingresses: "All", NetworkPolicies: "All", Tokens: "None"}
 	if diff := cmp.Diff(want, set.Reflect()); diff != "" {

@@ -160,7 +160,8 @@ func (s Set) restrictionsChanged(pod *corev1.Pod) bool {
 		v := s.Volumes(pod)
 		return !kept && !v.HomeOnly() && v.Constraint != volumes.Unknown
 	}
-	if !s.steerAllPods && pod.Annotations[v1alpha1.AnnotationPolicy]+pod.Annotations[v1alpha1.AnnotationPlacement] == "" && len(avoidedPeers(pod)) == 0 {
+	if !s.steerAllPods && pod.Annotations[v1alpha1.AnnotationPolicy]+pod.Annotations[v1alpha1.AnnotationPlacement] == "" &&
+		len(avoidedPeers(pod)) == 0 {
 		return false // the webhook would not steer a replacement pod either
 	}
 	if kept && s.mayOffload(pod, Steered{Policy: pod.Annotations[v1alpha1.AnnotationPolicy], Tolerations: pod.Spec.Tolerations}) {

@@ -13,7 +13,8 @@ import (
 
 func peeringInRegion(name, region string) *v1alpha1.Peering {
 	return &v1alpha1.Peering{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"region": region}}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}},
+		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"region": region}},
+		Spec:       v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}},
 	}
 }
 
@@ -45,17 +46,19 @@ func TestGrant(t *testing.T) {
 		old, noLabels bool
 		want          result
 	}{
-		"a policy names another peer":              {set: setOf(allToCloud)},
-		"the same with an old Peering":             {set: setOf(allToCloud), old: true, want: result{ifActive: true}},
-		"a closed namespace with an old Peering":   {set: setOf(), old: true},
-		"the label opens, but not for All":         {set: setOf(allToCloud), label: v1alpha1.OffloadEnabled, want: result{pods: true}},
-		"each peer gets its own policy's settings": {set: setOf(allToCloud, noIngressesToEdge), want: result{pods: true, noIngresses: true}},
-		"no peers means all":                       {set: setOf(spec{Reflect: allToCloud.Reflect}), want: result{pods: true, allSecrets: true}},
-		"when: Never opens nothing":                {set: setOf(spec{When: v1alpha1.OffloadNever}, allToCloud)},
-		"the label for Services":                   {set: setOf(spec{}), label: v1alpha1.OffloadServices, want: result{services: true}},
-		"the label closes":                         {set: setOf(spec{}), label: v1alpha1.OffloadDisabled},
-		"a selector that does not match":           {set: setOf(byArch)},
-		"a selector, and no labels are known":      {set: setOf(byArch), noLabels: true, want: result{pods: true, uncertain: true}},
+		"a policy names another peer":            {set: setOf(allToCloud)},
+		"the same with an old Peering":           {set: setOf(allToCloud), old: true, want: result{ifActive: true}},
+		"a closed namespace with an old Peering": {set: setOf(), old: true},
+		"the label opens, but not for All":       {set: setOf(allToCloud), label: v1alpha1.OffloadEnabled, want: result{pods: true}},
+		"each peer gets its own policy's settings": {set: setOf(allToCloud, noIngressesToEdge),
+			want: result{pods: true, noIngresses: true}},
+		"no peers means all": {set: setOf(spec{Reflect: allToCloud.Reflect}),
+			want: result{pods: true, allSecrets: true}},
+		"when: Never opens nothing":           {set: setOf(spec{When: v1alpha1.OffloadNever}, allToCloud)},
+		"the label for Services":              {set: setOf(spec{}), label: v1alpha1.OffloadServices, want: result{services: true}},
+		"the label closes":                    {set: setOf(spec{}), label: v1alpha1.OffloadDisabled},
+		"a selector that does not match":      {set: setOf(byArch)},
+		"a selector, and no labels are known": {set: setOf(byArch), noLabels: true, want: result{pods: true, uncertain: true}},
 	} {
 		peering := peeringInRegion("edge", "eu")
 		if row.old {
@@ -139,11 +142,13 @@ func TestSteer_Residency(t *testing.T) {
 
 func TestResidency_OverridesPoliciesAndBursts(t *testing.T) {
 	ns := shopNamespace("", "region=eu")
-	set := setOf(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst}).Restrict(ns, []*v1alpha1.Peering{peeringInRegion("eu", "eu"), peeringInRegion("us", "us")}, nil)
+	set := setOf(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst}).Restrict(ns,
+		[]*v1alpha1.Peering{peeringInRegion("eu", "eu"), peeringInRegion("us", "us")}, nil)
 	if chosen := set.MatchingPeers("a", []VirtualNode{{Peer: "eu"}, {Peer: "us"}}); len(chosen) != 1 || chosen[0].Peer != "eu" {
 		t.Errorf("bursts go to %v", chosen)
 	}
-	if eu, us := set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "eu"}), set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "us"}); eu.Refusal != "" || us.Refusal == "" {
+	if eu, us := set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "eu"}), set.Evaluate(ns, &corev1.Pod{},
+		VirtualNode{Peer: "us"}); eu.Refusal != "" || us.Refusal == "" {
 		t.Errorf("refusals: eu %q, us %q", eu.Refusal, us.Refusal)
 	}
 }

@@ -58,7 +58,8 @@ func HomeAffinity(pod *corev1.Pod) *corev1.Affinity {
 	if !slices.ContainsFunc(pod.Spec.Tolerations, toleratesVirtualNodes) {
 		return pod.Spec.Affinity.DeepCopy()
 	}
-	return requireAnyOf(pod.Spec.Affinity.DeepCopy(), []corev1.NodeSelectorTerm{{MatchExpressions: peerLabelRequirement(corev1.NodeSelectorOpDoesNotExist)}})
+	return requireAnyOf(pod.Spec.Affinity.DeepCopy(),
+		[]corev1.NodeSelectorTerm{{MatchExpressions: peerLabelRequirement(corev1.NodeSelectorOpDoesNotExist)}})
 }
 
 // unsteered returns a Steered with the pod's current tolerations and affinity.
@@ -188,9 +189,11 @@ func ToleratePeer(list []corev1.Toleration, peer string) []corev1.Toleration {
 // tolerateNetworkUnavailable adds a toleration for the network-unavailable taint. Every Node gets a pod CIDR, and a
 // cloud's route controller finds no machine behind a virtual node, so the node keeps that taint permanently.
 func tolerateNetworkUnavailable(list []corev1.Toleration) []corev1.Toleration {
-	toleration := corev1.Toleration{Key: corev1.TaintNodeNetworkUnavailable, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule}
+	toleration := corev1.Toleration{Key: corev1.TaintNodeNetworkUnavailable, Operator: corev1.TolerationOpExists,
+		Effect: corev1.TaintEffectNoSchedule}
 	tolerated := func(t corev1.Toleration) bool {
-		return (t.Key == toleration.Key || t.Key == "") && t.Operator == toleration.Operator && (t.Effect == "" || t.Effect == toleration.Effect)
+		return (t.Key == toleration.Key || t.Key == "") && t.Operator == toleration.Operator &&
+			(t.Effect == "" || t.Effect == toleration.Effect)
 	}
 	if slices.ContainsFunc(list, tolerated) {
 		return list

@@ -26,14 +26,17 @@ func TestRelaxSpread(t *testing.T) {
 		pod  constraints
 		want constraints // nil if unchanged
 	}{
-		"nothing hard":                 {v1alpha1.OffloadAlways, constraints{spreadOver(host, soft)}, nil},
-		"over another label":           {v1alpha1.OffloadAlways, constraints{spreadOver("rack", hard)}, nil},
-		"over hosts and zones":         {v1alpha1.OffloadAlways, constraints{spreadOver(host, hard), spreadOver(zone, hard)}, constraints{spreadOver(host, soft), spreadOver(zone, soft)}},
-		"with minDomains":              {v1alpha1.OffloadAlways, constraints{domains}, constraints{spreadOver(host, soft)}},
-		"hard and soft over one label": {v1alpha1.OffloadAlways, constraints{spreadOver(host, hard), spreadOver(host, soft)}, constraints{spreadOver(host, soft)}},
-		"a pod that may stay at home":  {v1alpha1.OffloadAllowed, constraints{spreadOver(host, hard), spreadOver(zone, hard)}, constraints{spreadOver(host, soft), spreadOver(zone, hard)}},
-		"a pod that may burst":         {v1alpha1.OffloadBurst, constraints{spreadOver(host, hard)}, constraints{spreadOver(host, soft)}},
-		"a pod that is kept at home":   {v1alpha1.OffloadNever, constraints{spreadOver(host, hard)}, nil},
+		"nothing hard":       {v1alpha1.OffloadAlways, constraints{spreadOver(host, soft)}, nil},
+		"over another label": {v1alpha1.OffloadAlways, constraints{spreadOver("rack", hard)}, nil},
+		"over hosts and zones": {v1alpha1.OffloadAlways, constraints{spreadOver(host, hard), spreadOver(zone, hard)},
+			constraints{spreadOver(host, soft), spreadOver(zone, soft)}},
+		"with minDomains": {v1alpha1.OffloadAlways, constraints{domains}, constraints{spreadOver(host, soft)}},
+		"hard and soft over one label": {v1alpha1.OffloadAlways,
+			constraints{spreadOver(host, hard), spreadOver(host, soft)}, constraints{spreadOver(host, soft)}},
+		"a pod that may stay at home": {v1alpha1.OffloadAllowed,
+			constraints{spreadOver(host, hard), spreadOver(zone, hard)}, constraints{spreadOver(host, soft), spreadOver(zone, hard)}},
+		"a pod that may burst":       {v1alpha1.OffloadBurst, constraints{spreadOver(host, hard)}, constraints{spreadOver(host, soft)}},
+		"a pod that is kept at home": {v1alpha1.OffloadNever, constraints{spreadOver(host, hard)}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			set := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{When: row.when})}, nil)

@@ -40,11 +40,13 @@ func TestUnreadable(t *testing.T) {
 		refusal     string // why the pod may not run in a peer; empty if it may
 		created     bool
 	}{
-		"new: ignored":                                                    {always, durationField, false, "db", "", none, true},
-		"new: the next one governs":                                       {always, durationField, false, "web", "z", "OffloadPolicy z does not let this pod run in peer east", true},
-		"was readable: running pods stay":                                 {always, durationField, true, "db", "", "", true},
-		"was readable: the next one governs new pods only":                {always, durationField, true, "web", "z", "", true},
-		"Never is honored":                                                {never, durationField, false, "db", "p", "OffloadPolicy p keeps this pod at home", true},
+		"new: ignored": {always, durationField, false, "db", "", none, true},
+		"new: the next one governs": {always, durationField, false, "web", "z",
+			"OffloadPolicy z does not let this pod run in peer east", true},
+		"was readable: running pods stay":                  {always, durationField, true, "db", "", "", true},
+		"was readable: the next one governs new pods only": {always, durationField, true, "web", "z", "", true},
+		"Never is honored": {never, durationField, false, "db", "p",
+			"OffloadPolicy p keeps this pod at home", true},
 		"Never with an unreadable selector":                               {never, selectorField, false, "db", "", none, true},
 		"Fail is honored":                                                 {strict, durationField, false, "db", "", none, false},
 		"Fail with an unreadable selector":                                {strict, selectorField, true, "db", "", none, true},
@@ -52,7 +54,8 @@ func TestUnreadable(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			set := NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, policyOf("p", row.spec), row.field, row.wasReadable),
-				policyOf("z", v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "web"), Peers: []v1alpha1.PeerChoice{{Name: "west"}}})}, nil)
+				policyOf("z", v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "web"),
+					Peers: []v1alpha1.PeerChoice{{Name: "west"}}})}, nil)
 			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": row.pod}}}
 			pod.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}} // so that Never has an effect
 			steered, _ := set.Steer(pod)

@@ -22,7 +22,8 @@ func (s Set) Volumes(pod *corev1.Pod) volumes.Verdict {
 	return volumes.Check(s.volumes, pod)
 }
 
-// PeersOnly reports whether the policy of a pod has when: Always, and neither a Migration nor a data residency rule overrides it.
+// PeersOnly reports whether the policy of a pod has when: Always, and neither a Migration nor a data residency rule
+// overrides it.
 func (s Set) PeersOnly(pod *corev1.Pod) bool {
 	placement, migrates := s.MigrationPlacement(pod)
 	return s.ruleFor(pod.Labels).isPeersOnly() && (!migrates || placement.YieldsToPolicy()) && s.KeptAtHome(&pod.Spec) == ""

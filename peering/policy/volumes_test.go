@@ -15,10 +15,12 @@ import (
 
 func testVolumes() *volumes.Snapshot {
 	s := &volumes.Snapshot{Classes: []*storagev1.StorageClass{
-		{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner}, {ObjectMeta: metav1.ObjectMeta{Name: "shared"}},
+		{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner},
+		{ObjectMeta: metav1.ObjectMeta{Name: "shared"}},
 	}}
 	for name, peer := range map[string]string{"home": "", "west": "west"} {
-		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelPeer: peer}}})
+		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name,
+			Labels: map[string]string{v1alpha1.LabelPeer: peer}}})
 	}
 	spillway := new("spillway")
 	for name, spec := range map[string]corev1.PersistentVolumeClaimSpec{
@@ -66,7 +68,8 @@ func TestSteer_Volumes(t *testing.T) {
 			switch s, _ := set.Steer(podMounting(pvc)); {
 			case s.Labels[v1alpha1.LabelKeptAtHome] != "":
 				got = append(got, "kept")
-				if len(s.Tolerations)+len(s.Gates) > 0 || s.Affinity != nil || !strings.Contains(s.Annotations[v1alpha1.AnnotationPlacement], pvc) {
+				if len(s.Tolerations)+len(s.Gates) > 0 || s.Affinity != nil ||
+					!strings.Contains(s.Annotations[v1alpha1.AnnotationPlacement], pvc) {
 					t.Errorf("%s: a pod that is kept at home is steered: %+v", pvc, s)
 				}
 			case len(s.Gates) > 0:

@@ -53,7 +53,8 @@ func New(config *rest.Config, client kubernetes.Interface) (*Services, error) {
 func newServices(mcsClient mcsclient.MulticlusterV1beta1Interface, client kubernetes.Interface) *Services {
 	s := &Services{needed: make(chan struct{})}
 	s.exports = informer.New(informer.Options[*mcs.ServiceExport]{
-		Name: "serviceexports with public names", ListWatch: informer.IfServed(informer.ListWatch(mcsClient, mcsClient.ServiceExports(metav1.NamespaceAll), nil)),
+		Name:      "serviceexports with public names",
+		ListWatch: informer.IfServed(informer.ListWatch(mcsClient, mcsClient.ServiceExports(metav1.NamespaceAll), nil)),
 		Changed: func(_, export *mcs.ServiceExport) {
 			if isPublic(export) {
 				s.neededOnce.Do(func() { close(s.needed) })
@@ -63,7 +64,8 @@ func newServices(mcsClient mcsclient.MulticlusterV1beta1Interface, client kubern
 	s.endpoints = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
 		Name: "endpoints of public names",
 		// The EndpointSlices that Spillway creates point at other clusters.
-		ListWatch: informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll), func(o *metav1.ListOptions) { o.LabelSelector = "!" + v1alpha1.LabelExchange }),
+		ListWatch: informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
+			func(o *metav1.ListOptions) { o.LabelSelector = "!" + v1alpha1.LabelExchange }),
 		Trim: func(o *discoveryv1.EndpointSlice) {
 			o.Annotations, o.ManagedFields, o.OwnerReferences, o.Ports = nil, nil, nil, nil
 			for i := range o.Endpoints {

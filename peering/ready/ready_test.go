@@ -37,22 +37,26 @@ func newFakeMCSClient() fakeMCSClient {
 func TestServices(t *testing.T) {
 	slice := func(service string, ready ...bool) *discoveryv1.EndpointSlice {
 		out := &discoveryv1.EndpointSlice{
-			ObjectMeta:  metav1.ObjectMeta{Namespace: "shop", Name: service, Labels: map[string]string{discoveryv1.LabelServiceName: service}},
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: service,
+				Labels: map[string]string{discoveryv1.LabelServiceName: service}},
 			AddressType: discoveryv1.AddressTypeIPv4,
 		}
 		for _, isReady := range ready {
-			out.Endpoints = append(out.Endpoints, discoveryv1.Endpoint{Addresses: []string{"10.0.0.1"}, Conditions: discoveryv1.EndpointConditions{Ready: &isReady}})
+			out.Endpoints = append(out.Endpoints,
+				discoveryv1.Endpoint{Addresses: []string{"10.0.0.1"}, Conditions: discoveryv1.EndpointConditions{Ready: &isReady}})
 		}
 		return out
 	}
 	remote := slice("idle", true)
 	remote.Name, remote.Labels[v1alpha1.LabelExchange] = "joined", v1alpha1.ExchangeJoined
 	synctest.Test(t, func(t *testing.T) {
-		core := informertest.NewClientset(slice("web", true, false, true), slice("idle", false), remote, slice("private", true), slice("alone", true),
+		core := informertest.NewClientset(slice("web", true, false, true), slice("idle", false), remote,
+			slice("private", true), slice("alone", true),
 			&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "alone"}})
 		mcsClient := newFakeMCSClient()
 		for name, public := range map[string]string{"web": "shop.example.com", "idle": "idle.example.com", "private": "", "wrong": "a_b"} {
-			export := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationDNSName: public}}}
+			export := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name,
+				Annotations: map[string]string{v1alpha1.AnnotationDNSName: public}}}
 			if _, err := mcsClient.ServiceExports("shop").Create(t.Context(), export, metav1.CreateOptions{}); err != nil {
 				t.Fatal(err)
 			}

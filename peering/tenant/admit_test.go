@@ -66,30 +66,44 @@ func TestAdmit(t *testing.T) {
 			withPods(pod("a", "shop-1f2e", "n1", "3", "1Gi"))(l)
 			withPods(succeeded(pod("a", "shop-1f2e", "n1", "3", "1Gi")))(l)
 		}, pod: next},
-		"a reservation":                   {setup: withAdmitted(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), pod: next, want: exceeded},
-		"reserved and cached":             {setup: withAdmittedAndCached(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), pod: next, want: exceeded},
+		"a reservation": {setup: withAdmitted(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")),
+			pod: next, want: exceeded},
+		"reserved and cached": {setup: withAdmittedAndCached(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")),
+			pod: next, want: exceeded},
 		"reserved and cached counts once": {setup: withAdmittedAndCached(two, start, pod("a", "shop-1f2e", "", "1", "1Gi")), pod: next},
-		"an expired reservation":          {setup: withAdmitted(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")), pod: next, after: reservationTTL + 1},
+		"an expired reservation": {setup: withAdmitted(two, start, pod("a", "shop-1f2e", "", "3", "1Gi")),
+			pod: next, after: reservationTTL + 1},
 		"a dry run reserves nothing": {setup: func(l *ledger) {
-			l.admit(admitRequest{pod: pod("a", "shop-1f2e", "", "3", "1Gi"), limits: testLimits(4, 9), namespaces: two, dryRun: true}, start)
+			l.admit(admitRequest{pod: pod("a", "shop-1f2e", "", "3", "1Gi"), limits: testLimits(4, 9), namespaces: two,
+				dryRun: true}, start)
 		}, pod: next},
 		"a retry under the same name": {
-			setup: withAdmitted(two, start, otherUID(pod("new", "blog-1f2e", "", "2", "1Gi")), pod("a", "shop-1f2e", "", "2", "1Gi")), pod: next},
+			setup: withAdmitted(two, start, otherUID(pod("new", "blog-1f2e", "", "2", "1Gi")),
+				pod("a", "shop-1f2e", "", "2", "1Gi")), pod: next},
 		"a larger reservation for the name is pending": {
-			setup: withAdmitted(two, start, otherUID(pod("new", "blog-1f2e", "", "3", "1Gi")), pod("a", "shop-1f2e", "", "1", "1Gi"), pod("new", "blog-1f2e", "", "1", "1Gi")),
-			pod:   pod("b", "shop-1f2e", "", "1", "1Gi"), want: "exceeded quota: spillway, requested: requests.cpu=1, used: requests.cpu=4, limited: requests.cpu=4"},
-		"a pod stuck terminating":       {setup: withPods(terminating(pod("a", "shop-1f2e", "n1", "3", "1Gi"), start.Add(-2*time.Minute))), pod: next},
-		"a pod within its grace period": {setup: withPods(terminating(pod("a", "shop-1f2e", "n1", "3", "1Gi"), start)), pod: next, want: exceeded},
-		"a pod grows":                   {setup: withPods(pod("new", "blog-1f2e", "n1", "1", "1Gi"), pod("a", "shop-1f2e", "n1", "2", "1Gi")), pod: next},
-		"a pod grows too much":          {setup: withPods(pod("new", "blog-1f2e", "n1", "1", "1Gi"), pod("a", "shop-1f2e", "n1", "3", "1Gi")), pod: next, want: strings.NewReplacer("requested: requests.cpu=2", "requested: requests.cpu=1", "used: requests.cpu=3", "used: requests.cpu=4").Replace(exceeded)},
-		"a withheld resource":           {pod: gpu, want: "exceeded quota: spillway, requested: requests.example.org/gpu=1, used: requests.example.org/gpu=0, limited: requests.example.org/gpu=0"},
+			setup: withAdmitted(two, start, otherUID(pod("new", "blog-1f2e", "", "3", "1Gi")),
+				pod("a", "shop-1f2e", "", "1", "1Gi"), pod("new", "blog-1f2e", "", "1", "1Gi")),
+			pod:  pod("b", "shop-1f2e", "", "1", "1Gi"),
+			want: "exceeded quota: spillway, requested: requests.cpu=1, used: requests.cpu=4, limited: requests.cpu=4"},
+		"a pod stuck terminating": {setup: withPods(terminating(pod("a", "shop-1f2e", "n1", "3", "1Gi"),
+			start.Add(-2*time.Minute))), pod: next},
+		"a pod within its grace period": {setup: withPods(terminating(pod("a", "shop-1f2e", "n1", "3", "1Gi"), start)),
+			pod: next, want: exceeded},
+		"a pod grows": {setup: withPods(pod("new", "blog-1f2e", "n1", "1", "1Gi"),
+			pod("a", "shop-1f2e", "n1", "2", "1Gi")), pod: next},
+		"a pod grows too much": {setup: withPods(pod("new", "blog-1f2e", "n1", "1", "1Gi"), pod("a", "shop-1f2e", "n1", "3", "1Gi")),
+			pod: next, want: strings.NewReplacer("requested: requests.cpu=2", "requested: requests.cpu=1",
+				"used: requests.cpu=3", "used: requests.cpu=4").Replace(exceeded)},
+		"a withheld resource": {pod: gpu,
+			want: "exceeded quota: spillway, requested: requests.example.org/gpu=1, used: requests.example.org/gpu=0, limited: requests.example.org/gpu=0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := ledgerOf(nil)
 			if row.setup != nil {
 				row.setup(l)
 			}
-			if got := l.admit(admitRequest{pod: row.pod, limits: testLimits(4, 9), namespaces: two}, start.Add(row.after)); got != row.want {
+			if got := l.admit(admitRequest{pod: row.pod, limits: testLimits(4, 9), namespaces: two},
+				start.Add(row.after)); got != row.want {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
@@ -132,7 +146,8 @@ func terminating(p *corev1.Pod, deletedAt time.Time) *corev1.Pod {
 func TestAdmit_RandomInterleavings(t *testing.T) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := &simulation{T: t, random: rand.New(rand.NewPCG(seed, 7)), ledger: ledgerOf(nil), tenant: tenantNamespaces(6), now: time.Unix(1e9, 0), pods: map[types.UID]*corev1.Pod{}}
+			w := &simulation{T: t, random: rand.New(rand.NewPCG(seed, 7)), ledger: ledgerOf(nil),
+				tenant: tenantNamespaces(6), now: time.Unix(1e9, 0), pods: map[types.UID]*corev1.Pod{}}
 			for range 600 {
 				w.step()
 				if cpu, pods := w.requested(); cpu > offeredCPU || pods > offeredPods {
@@ -224,7 +239,8 @@ func (w *simulation) drain() {
 		counted += space[corev1.ResourceCPU] / 1000
 	}
 	if actual, _ := w.requested(); counted != actual || len(res.slots)+len(res.slotByUID)+len(res.queue) > 0 {
-		w.Errorf("%d CPUs counted, %d in use; %d slots, %d occupants and %d reservations are left", counted, actual, len(res.slots), len(res.slotByUID), len(res.queue))
+		w.Errorf("%d CPUs counted, %d in use; %d slots, %d occupants and %d reservations are left", counted, actual,
+			len(res.slots), len(res.slotByUID), len(res.queue))
 	}
 }
 

@@ -2,8 +2,8 @@ package tenant
 
 import "slices"
 
-// One worker reconciles all Peerings. Each step of a reconcile therefore handles a bounded number of namespaces, and leaves the others to the next
-// reconcile, which is queued behind those of the other Peerings.
+// One worker reconciles all Peerings. Each step of a reconcile therefore handles a bounded number of namespaces, and
+// leaves the others to the next reconcile, which is queued behind those of the other Peerings.
 const (
 	namespaceBatch = 10 // for steps that send several requests per namespace, or list objects
 	quotaBatch     = 50
@@ -39,5 +39,6 @@ type cursors struct {
 
 // more reports whether a step has left work to the next reconcile.
 func (c *cursors) more() bool {
-	return slices.ContainsFunc([]cursor{c.create, c.update, c.bind, c.rebind, c.newQuotas, c.quotas, c.budgets, c.released}, func(c cursor) bool { return c.more })
+	return slices.ContainsFunc([]cursor{c.create, c.update, c.bind, c.rebind, c.newQuotas, c.quotas, c.budgets, c.released},
+		func(c cursor) bool { return c.more })
 }

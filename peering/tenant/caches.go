@@ -45,11 +45,13 @@ type Caches struct {
 // NewCaches returns caches that are empty until Run. It calls tenantChanged when a tenant's requests, credential or
 // namespaces change, nodeChanged for each change of a node, and podChanged with each new state of a pod, or nil once it
 // is deleted.
-func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged func(oldObj, newObj *corev1.Node), podChanged func(types.UID, *corev1.Pod)) *Caches {
+func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged func(oldObj, newObj *corev1.Node),
+	podChanged func(types.UID, *corev1.Pod)) *Caches {
 	c := &Caches{ledger: newLedger(), readiness: newReadinessController(client)}
 	c.externalNames = newExternalNameController(client, func(namespace string) bool {
 		ns, known := c.Namespaces.Get("", namespace)
-		return known && ns.Labels[v1alpha1.LabelIngressClass] != "" && ns.Annotations[v1alpha1.AnnotationIngressNames] == string(v1alpha1.ExternalNamesRefused)
+		return known && ns.Labels[v1alpha1.LabelIngressClass] != "" &&
+			ns.Annotations[v1alpha1.AnnotationIngressNames] == string(v1alpha1.ExternalNamesRefused)
 	})
 	core := client.CoreV1()
 	selectTenants := func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelTenant }
@@ -62,7 +64,8 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 		},
 	})
 	c.Pods = informer.New(informer.Options[*corev1.Pod]{
-		Name: "pods", ListWatch: informer.ListWatch(client, core.Pods(metav1.NamespaceAll), nil), Trim: trimPod, PageSize: informer.UserPageSize,
+		Name: "pods", ListWatch: informer.ListWatch(client, core.Pods(metav1.NamespaceAll), nil), Trim: trimPod,
+		PageSize: informer.UserPageSize,
 		Changed: func(oldObj, newObj *corev1.Pod) {
 			if oldObj != nil && (newObj == nil || oldObj.UID != newObj.UID) {
 				c.ledger.setPod(oldObj.UID, nil)
@@ -88,7 +91,8 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 		},
 	})
 	c.Requests = informer.New(informer.Options[*corev1.ConfigMap]{
-		Name: "tenant requests", ListWatch: informer.ListWatch(client, core.ConfigMaps(metav1.NamespaceAll), selectTenants), Trim: trimRequests,
+		Name: "tenant requests", ListWatch: informer.ListWatch(client, core.ConfigMaps(metav1.NamespaceAll), selectTenants),
+		Trim: trimRequests,
 		Changed: func(oldObj, newObj *corev1.ConfigMap) {
 			if isRequestsConfigMap(cmp.Or(newObj, oldObj)) {
 				tenantChanged()
@@ -115,7 +119,8 @@ func (c *Caches) initCredentialsAndQuotas(client kubernetes.Interface, selectTen
 		},
 	})
 	c.quotas = informer.New(informer.Options[*corev1.ResourceQuota]{
-		Name: "tenant quotas", ListWatch: informer.IfAllowed(informer.ListWatch(client, core.ResourceQuotas(metav1.NamespaceAll), selectTenants)),
+		Name: "tenant quotas", ListWatch: informer.IfAllowed(informer.ListWatch(client,
+			core.ResourceQuotas(metav1.NamespaceAll), selectTenants)),
 		Trim: trimQuota,
 		Changed: func(oldObj, newObj *corev1.ResourceQuota) {
 			if usedStorage(oldObj) != usedStorage(newObj) || usedBudgets(newObj) > 0 || refusesBudgets(oldObj) != refusesBudgets(newObj) {
@@ -144,7 +149,8 @@ func (c *Caches) takeDeletedNamespaces() []*corev1.Namespace {
 // Run runs the informers and their workers until ctx is done.
 func (c *Caches) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){c.RunNodes, c.RunPods, c.Namespaces.Run, c.Requests.Run, c.credentials.Run, c.quotas.Run, c.readiness.run, c.externalNames.services.Run, c.externalNames.run} {
+	for _, run := range []func(context.Context){c.RunNodes, c.RunPods, c.Namespaces.Run, c.Requests.Run,
+		c.credentials.Run, c.quotas.Run, c.readiness.run, c.externalNames.services.Run, c.externalNames.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()

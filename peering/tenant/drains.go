@@ -119,8 +119,9 @@ func (t *Tenants) keepsBudgets(want Tenant, state *State, previous *v1alpha1.Ten
 	return true
 }
 
-// deleteBudgets deletes all PodDisruptionBudgets, whatever their labels, in a batch of the namespaces that may have none and whose quotas count some. The
-// quota that forbids new ones takes a moment to be enforced. One that is created meanwhile changes the count, which causes another reconcile.
+// deleteBudgets deletes all PodDisruptionBudgets, whatever their labels, in a batch of the namespaces that may have
+// none and whose quotas count some. The quota that forbids new ones takes a moment to be enforced. One that is created
+// meanwhile changes the count, which causes another reconcile.
 func (t *Tenants) deleteBudgets(ctx context.Context, want Tenant, state *State) (err error) {
 	versions := map[string]string{}
 	for namespace := range t.Caches.NamespacesOf(want.consumer) {
@@ -132,7 +133,8 @@ func (t *Tenants) deleteBudgets(ctx context.Context, want Tenant, state *State) 
 			versions[namespace] = quota.ResourceVersion
 		}
 	}
-	// Background propagation removes the finalizers of the garbage collector. A budget that is only terminating still blocks evictions.
+	// Background propagation removes the finalizers of the garbage collector. A budget that is only terminating still
+	// blocks evictions.
 	opts := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}
 	for _, namespace := range state.cursors.budgets.next(slices.Collect(maps.Keys(versions)), namespaceBatch) {
 		deleteErr := t.Client.PolicyV1().PodDisruptionBudgets(namespace).DeleteCollection(ctx, opts, metav1.ListOptions{})

@@ -58,9 +58,10 @@ func NewHomeEndpoints(client kubernetes.Interface, log *zap.Logger) *HomeEndpoin
 	}
 	reflected := labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}.String()
 	f.slices = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
-		Name:      "reflected endpointslices",
-		ListWatch: informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(""), func(o *metav1.ListOptions) { o.LabelSelector = reflected }),
-		Trim:      trimSlice, PageSize: informer.UserPageSize,
+		Name: "reflected endpointslices",
+		ListWatch: informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(""),
+			func(o *metav1.ListOptions) { o.LabelSelector = reflected }),
+		Trim: trimSlice, PageSize: informer.UserPageSize,
 		Indexers: cache.Indexers{indexOrigin: func(obj any) ([]string, error) {
 			return []string{obj.(*discoveryv1.EndpointSlice).Labels[v1alpha1.LabelOrigin]}, nil
 		}},

@@ -27,8 +27,10 @@ func TestHomeEndpoints(t *testing.T) {
 					discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway, v1alpha1.LabelOrigin: origin,
 				}},
 				Endpoints: []discoveryv1.Endpoint{
-					{Addresses: []string{"100.71.0.1"}, Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(true), Serving: ptr.To(true)}},
-					{Addresses: []string{"100.71.0.2"}, Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(false), Serving: ptr.To(true), Terminating: ptr.To(true)}},
+					{Addresses: []string{"100.71.0.1"},
+						Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(true), Serving: ptr.To(true)}},
+					{Addresses: []string{"100.71.0.2"},
+						Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(false), Serving: ptr.To(true), Terminating: ptr.To(true)}},
 				},
 			}
 		}

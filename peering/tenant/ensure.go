@@ -126,7 +126,8 @@ func isValidNamespace(name string) bool { return len(validation.IsDNS1123Label(n
 // Ensure reconciles the tenant of a Peering and fills in status. It writes only what changed since its last apply, and
 // handles a bounded number of namespaces. waiting is true if work is left or a namespace is not ready yet; the caller
 // should then requeue soon.
-func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, now time.Time) (waiting bool, err error) {
+func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus,
+	now time.Time) (waiting bool, err error) {
 	state, previous := t.stateFor(p, now), p.Status.Tenant
 	t.forgetDeletedNamespaces()
 	want := Tenant{Peering: p.Name, consumer: p.Spec.ClusterID, share: *p.Spec.Share, cidrs: peerCIDRs(&p.Spec), names: state.names}
@@ -182,7 +183,8 @@ func (t *Tenants) stateFor(p *v1alpha1.Peering, now time.Time) *State {
 	state := t.Made[p.Name]
 	if state == nil || state.consumer != p.Spec.ClusterID {
 		state = &State{
-			consumer: p.Spec.ClusterID, lastResync: now, namespaces: map[string]appliedNamespace{}, bound: map[string]bool{}, names: map[string]string{},
+			consumer: p.Spec.ClusterID, lastResync: now, namespaces: map[string]appliedNamespace{},
+			bound: map[string]bool{}, names: map[string]string{},
 			quotas: map[string]amounts{}, pvcsFound: map[string]time.Time{}, budgetsDeleted: map[string]string{},
 		}
 		t.Made[p.Name] = state

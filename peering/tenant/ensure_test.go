@@ -39,7 +39,8 @@ func TestTenants_Identity(t *testing.T) {
 			t.Errorf("round %d: %d requests", round, n)
 		}
 	}
-	if diff := cmp.Diff([]string{"spillway-system/spillway-tenant-home spillway-tenant-usage", "spillway-system/spillwayd "}, bindings()); diff != "" {
+	if diff := cmp.Diff([]string{"spillway-system/spillway-tenant-home spillway-tenant-usage", "spillway-system/spillwayd "},
+		bindings()); diff != "" {
 		t.Errorf("RoleBindings outside the tenant's namespaces (-want +got):\n%s", diff)
 	}
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{ClusterID: "id-1"}}

@@ -33,7 +33,8 @@ func (t *Tenants) ensureExchange(ctx context.Context, want Tenant, state *State,
 		}
 	}
 	if _, err := t.Client.RbacV1().RoleBindings(namespace).Apply(ctx, want.exchangeBinding(wanted), opts); err != nil {
-		return previous, fmt.Errorf("apply RoleBinding %s/%s: %w (the role %s comes with the chart's services.enabled)", namespace, exchangeName, err, roleExchange)
+		return previous, fmt.Errorf("apply RoleBinding %s/%s: %w (the role %s comes with the chart's services.enabled)",
+			namespace, exchangeName, err, roleExchange)
 	}
 	state.exchange = wanted
 	return wanted, nil
@@ -44,7 +45,8 @@ func (t *Tenants) ensureExchange(ctx context.Context, want Tenant, state *State,
 func (t Tenant) exchangeBinding(wanted bool) *rbacac.RoleBindingApplyConfiguration {
 	out := rbacac.RoleBinding(exchangeName, t.Namespace()).WithLabels(t.labels()).WithRoleRef(clusterRoleRef(roleExchange))
 	if wanted {
-		out.WithSubjects(serviceAccountSubject(t.Namespace(), v1alpha1.TenantAccount), serviceAccountSubject(v1alpha1.SystemNamespace, accountSpillwayd))
+		out.WithSubjects(serviceAccountSubject(t.Namespace(), v1alpha1.TenantAccount),
+			serviceAccountSubject(v1alpha1.SystemNamespace, accountSpillwayd))
 	}
 	return out
 }

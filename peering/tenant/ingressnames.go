@@ -39,11 +39,13 @@ type externalNameController struct {
 }
 
 func newExternalNameController(client kubernetes.Interface, isForbidden func(namespace string) bool) *externalNameController {
-	e := &externalNameController{client: client, isForbidden: isForbidden, queue: fairqueue.NewNamespaced("external-names", 20*time.Millisecond, 10*time.Second)}
+	e := &externalNameController{client: client, isForbidden: isForbidden,
+		queue: fairqueue.NewNamespaced("external-names", 20*time.Millisecond, 10*time.Second)}
 	e.services = informer.New(informer.Options[*corev1.Service]{
-		Name: "external names", ListWatch: informer.ListWatch(client, client.CoreV1().Services(metav1.NamespaceAll), func(o *metav1.ListOptions) {
-			o.FieldSelector = fields.OneTermEqualSelector("spec.type", string(corev1.ServiceTypeExternalName)).String()
-		}),
+		Name: "external names", ListWatch: informer.ListWatch(client, client.CoreV1().Services(metav1.NamespaceAll),
+			func(o *metav1.ListOptions) {
+				o.FieldSelector = fields.OneTermEqualSelector("spec.type", string(corev1.ServiceTypeExternalName)).String()
+			}),
 		Trim:     func(s *corev1.Service) { *s = corev1.Service{ObjectMeta: trimmedMeta(&s.ObjectMeta)} },
 		PageSize: informer.UserPageSize,
 		Changed: func(oldService, service *corev1.Service) {

@@ -21,7 +21,8 @@ import (
 
 func ingressTo(name string, services ...string) *networkingv1.Ingress {
 	class := "nginx"
-	in := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop"}, Spec: networkingv1.IngressSpec{IngressClassName: &class}}
+	in := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop"},
+		Spec: networkingv1.IngressSpec{IngressClassName: &class}}
 	backend := func(name string) networkingv1.IngressBackend {
 		return networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: name}}
 	}
@@ -53,23 +54,29 @@ func ingressNamespace(names v1alpha1.ExternalNames) *corev1.Namespace {
 func TestPolicies_IngressNames(t *testing.T) {
 	policies, externalName, clusterIP := chartPolicies(t), corev1.ServiceTypeExternalName, corev1.ServiceTypeClusterIP
 	strict, permissive := ingressNamespace(v1alpha1.ExternalNamesRefused), ingressNamespace(v1alpha1.ExternalNamesAllowed)
-	existing := []runtime.Object{serviceOfType("web", clusterIP), serviceOfType("db", externalName), ingressTo("one", "web"), ingressTo("two", "web", "api")}
+	existing := []runtime.Object{serviceOfType("web", clusterIP), serviceOfType("db", externalName),
+		ingressTo("one", "web"), ingressTo("two", "web", "api")}
 	for label, row := range map[string]struct {
 		object    metav1.Object
 		namespace *corev1.Namespace
 		user      string
 		want      string
 	}{
-		"an Ingress to a Service":                       {ingressTo("new", "web", "web"), strict, userTenant, ""},
-		"an Ingress to a missing Service":               {ingressTo("new", "none"), strict, userTenant, ""},
-		"an Ingress to an ExternalName":                 {ingressTo("new", "db"), strict, userTenant, "leads to no Service of type ExternalName"},
-		"an Ingress with a path to an ExternalName":     {ingressTo("new", "web", "web", "db"), strict, userTenant, "leads to no Service of type ExternalName"},
-		"an Ingress to an ExternalName, if allowed":     {ingressTo("new", "db"), permissive, userTenant, ""},
-		"the same by a user of the provider":            {ingressTo("new", "db"), strict, "alice", "leads to no Service of type ExternalName"},
-		"an ExternalName for pods":                      {serviceOfType("cache", externalName), strict, userTenant, ""},
-		"a Service behind an Ingress":                   {serviceOfType("api", clusterIP), strict, userTenant, ""},
-		"an ExternalName behind an Ingress":             {serviceOfType("web", externalName), strict, userTenant, "that an Ingress leads to is not of type ExternalName"},
-		"an ExternalName behind a path of an Ingress":   {serviceOfType("api", externalName), strict, userTenant, "that an Ingress leads to is not of type ExternalName"},
+		"an Ingress to a Service":         {ingressTo("new", "web", "web"), strict, userTenant, ""},
+		"an Ingress to a missing Service": {ingressTo("new", "none"), strict, userTenant, ""},
+		"an Ingress to an ExternalName": {ingressTo("new", "db"), strict, userTenant,
+			"leads to no Service of type ExternalName"},
+		"an Ingress with a path to an ExternalName": {ingressTo("new", "web", "web", "db"), strict, userTenant,
+			"leads to no Service of type ExternalName"},
+		"an Ingress to an ExternalName, if allowed": {ingressTo("new", "db"), permissive, userTenant, ""},
+		"the same by a user of the provider": {ingressTo("new", "db"), strict, "alice",
+			"leads to no Service of type ExternalName"},
+		"an ExternalName for pods":    {serviceOfType("cache", externalName), strict, userTenant, ""},
+		"a Service behind an Ingress": {serviceOfType("api", clusterIP), strict, userTenant, ""},
+		"an ExternalName behind an Ingress": {serviceOfType("web", externalName), strict, userTenant,
+			"that an Ingress leads to is not of type ExternalName"},
+		"an ExternalName behind a path of an Ingress": {serviceOfType("api", externalName), strict, userTenant,
+			"that an Ingress leads to is not of type ExternalName"},
 		"an ExternalName behind an Ingress, if allowed": {serviceOfType("api", externalName), permissive, userTenant, ""},
 	} {
 		got := validate(t, policies, policyRequest{username: row.user, object: row.object, namespace: row.namespace, existing: existing})
@@ -97,7 +104,8 @@ func TestExternalNameController(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if _, err := client.CoreV1().Services("shop").Create(ctx, serviceOfType("db", corev1.ServiceTypeExternalName), metav1.CreateOptions{}); err != nil {
+			if _, err := client.CoreV1().Services("shop").Create(ctx, serviceOfType("db", corev1.ServiceTypeExternalName),
+				metav1.CreateOptions{}); err != nil {
 				t.Fatal(err)
 			}
 			<-time.After(2 * externalNameCheckDelay)

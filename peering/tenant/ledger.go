@@ -75,7 +75,8 @@ type ledgerPod struct {
 
 func newLedger() *ledger {
 	return &ledger{
-		nodes: map[string]ledgerNode{}, pods: map[types.UID]ledgerPod{}, byNode: map[string]map[string]amounts{}, reservations: newReservations(),
+		nodes: map[string]ledgerNode{}, pods: map[types.UID]ledgerPod{}, byNode: map[string]map[string]amounts{},
+		reservations: newReservations(),
 	}
 }
 
@@ -90,7 +91,8 @@ func (l *ledger) setNode(name string, node *corev1.Node) {
 		return
 	}
 	current := ledgerNode{
-		allocatable: amountsOf(node.Status.Allocatable), labels: node.Labels, features: node.Status.DeclaredFeatures, schedulable: isSchedulable(node),
+		allocatable: amountsOf(node.Status.Allocatable), labels: node.Labels, features: node.Status.DeclaredFeatures,
+		schedulable: isSchedulable(node),
 	}
 	same := existed && old.schedulable == current.schedulable && slices.Equal(old.features, current.features) &&
 		maps.Equal(old.allocatable, current.allocatable) && maps.Equal(old.labels, current.labels)
@@ -234,7 +236,8 @@ func (l *ledger) offer(share *v1alpha1.Share, namespaces map[string]bool) offer 
 			}
 		}
 	}
-	o := offer{total: applyShare(free, scheduled, share), used: used, labels: shared, withheld: amounts{}, features: l.commonFeaturesLocked(lent)}
+	o := offer{total: applyShare(free, scheduled, share), used: used, labels: shared, withheld: amounts{},
+		features: l.commonFeaturesLocked(lent)}
 	for _, node := range l.nodes {
 		for name := range node.allocatable {
 			if _, offered := o.total[name]; !offered && node.labels[v1alpha1.LabelPeer] == "" {

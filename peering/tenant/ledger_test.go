@@ -66,7 +66,8 @@ func TestLedger_Offer(t *testing.T) {
 		"includes the tenant's own usage": {nodes: two, pods: []*corev1.Pod{pod("p", "shop-1f2e", "n1", "3", "1Gi")},
 			want: map[string]string{"cpu": "20", "memory": "20Gi"}},
 		"half": {nodes: two, share: v1alpha1.Share{Percent: 50}, want: map[string]string{"cpu": "10", "memory": "10Gi"}},
-		"half, and the tenant uses some": {nodes: two, share: v1alpha1.Share{Percent: 50}, pods: []*corev1.Pod{pod("p", "shop-1f2e", "n1", "3", "1Gi")},
+		"half, and the tenant uses some": {nodes: two, share: v1alpha1.Share{Percent: 50},
+			pods: []*corev1.Pod{pod("p", "shop-1f2e", "n1", "3", "1Gi")},
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
 		"half, and the tenant uses more": {nodes: two, share: v1alpha1.Share{Percent: 50}, pods: []*corev1.Pod{
 			pod("p", "shop-1f2e", "n1", "8", "1Gi"), pod("q", "blog-1f2e", "n2", "8", "1Gi"),
@@ -74,8 +75,9 @@ func TestLedger_Offer(t *testing.T) {
 		"half, and pods of the tenant are unscheduled": {nodes: two, share: v1alpha1.Share{Percent: 50}, pods: []*corev1.Pod{
 			pod("p", "shop-1f2e", "n1", "8", "1Gi"), pod("q", "blog-1f2e", "", "8", "1Gi"),
 		}, want: map[string]string{"cpu": "10", "memory": "10Gi"}},
-		"capped by resources": {nodes: two, share: v1alpha1.Share{Resources: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")}},
-			want: map[string]string{"cpu": "4", "memory": "20Gi"}},
+		"capped by resources": {nodes: two,
+			share: v1alpha1.Share{Resources: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")}},
+			want:  map[string]string{"cpu": "4", "memory": "20Gi"}},
 		"selected nodes only": {nodes: []*corev1.Node{peeringtest.Node("n1", labelled("pool", "lend")), peeringtest.Node("n2")},
 			share: v1alpha1.Share{NodeSelector: map[string]string{"pool": "lend"}}, want: map[string]string{"cpu": "10", "memory": "10Gi"}},
 		"a node is cordoned": {nodes: []*corev1.Node{peeringtest.Node("n1", cordoned), peeringtest.Node("n2")},
@@ -86,12 +88,15 @@ func TestLedger_Offer(t *testing.T) {
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
 		"a node is tainted": {nodes: []*corev1.Node{peeringtest.Node("n1", tainted(corev1.TaintEffectNoSchedule)), peeringtest.Node("n2")},
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
-		"a node has a PreferNoSchedule taint": {nodes: []*corev1.Node{peeringtest.Node("n1", tainted(corev1.TaintEffectPreferNoSchedule)), peeringtest.Node("n2")},
+		"a node has a PreferNoSchedule taint": {nodes: []*corev1.Node{peeringtest.Node("n1",
+			tainted(corev1.TaintEffectPreferNoSchedule)), peeringtest.Node("n2")},
 			want: map[string]string{"cpu": "20", "memory": "20Gi"}},
-		"virtual nodes are not offered": {nodes: []*corev1.Node{peeringtest.Node("n1", labelled(v1alpha1.LabelPeer, "third")), peeringtest.Node("n2")},
+		"virtual nodes are not offered": {nodes: []*corev1.Node{peeringtest.Node("n1", labelled(v1alpha1.LabelPeer, "third")),
+			peeringtest.Node("n2")},
 			want: map[string]string{"cpu": "10", "memory": "10Gi"}},
 		"odd percentages are rounded down": {nodes: []*corev1.Node{peeringtest.Node("n1", func(n *corev1.Node) {
-			n.Status.Allocatable = corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110"), corev1.ResourceCPU: resource.MustParse("1")}
+			n.Status.Allocatable = corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110"),
+				corev1.ResourceCPU: resource.MustParse("1")}
 		})}, share: v1alpha1.Share{Percent: 33}, want: map[string]string{"pods": "36", "cpu": "330m"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -127,7 +132,8 @@ func TestLedger_OfferedLabelsAreThoseOfAllNodes(t *testing.T) {
 
 // After any sequence of updates, the ledger equals a new one for the same cluster.
 func TestLedger_IncrementalUpdates(t *testing.T) {
-	l := ledgerOf([]*corev1.Node{peeringtest.Node("n1"), peeringtest.Node("n2")}, pod("a", "default", "n1", "1", "1Gi"), pod("b", "shop-1f2e", "", "1", "1Gi"))
+	l := ledgerOf([]*corev1.Node{peeringtest.Node("n1"), peeringtest.Node("n2")}, pod("a", "default", "n1", "1", "1Gi"),
+		pod("b", "shop-1f2e", "", "1", "1Gi"))
 	bound := pod("b", "shop-1f2e", "n2", "1", "1Gi")
 	l.setPod(bound.UID, bound)
 	resized := pod("a", "default", "n1", "3", "1Gi")
@@ -177,7 +183,8 @@ func TestLedger_Changed(t *testing.T) {
 
 func TestLedger_PodCountsAsTheSchedulerDoes(t *testing.T) {
 	p := pod("a", "default", "n1", "1", "1Gi")
-	p.Spec.InitContainers = []corev1.Container{{Name: "init", Resources: corev1.ResourceRequirements{Requests: peeringtest.List("4", "1Mi")}}}
+	p.Spec.InitContainers = []corev1.Container{{Name: "init",
+		Resources: corev1.ResourceRequirements{Requests: peeringtest.List("4", "1Mi")}}}
 	p.Spec.Overhead = peeringtest.List("250m", "10Mi")
 	want := map[string]string{"cpu": "4250m", "memory": "1034Mi", "pods": "1"}
 	if diff := cmp.Diff(want, formatAmounts(podRequests(p))); diff != "" {
@@ -191,12 +198,14 @@ func TestQuotas_EachMayTakeWhatTheOthersLeave(t *testing.T) {
 		used map[string]amounts
 		want map[string]amounts
 	}{
-		"nothing is used":            {want: map[string]amounts{"a": cpu(10), "b": cpu(10)}},
-		"one uses some":              {used: map[string]amounts{"a": cpu(3)}, want: map[string]amounts{"a": cpu(10), "b": cpu(7)}},
-		"both use some":              {used: map[string]amounts{"a": cpu(3), "b": cpu(5)}, want: map[string]amounts{"a": cpu(5), "b": cpu(7)}},
+		"nothing is used": {want: map[string]amounts{"a": cpu(10), "b": cpu(10)}},
+		"one uses some":   {used: map[string]amounts{"a": cpu(3)}, want: map[string]amounts{"a": cpu(10), "b": cpu(7)}},
+		"both use some": {used: map[string]amounts{"a": cpu(3), "b": cpu(5)},
+			want: map[string]amounts{"a": cpu(5), "b": cpu(7)}},
 		"one uses more than offered": {used: map[string]amounts{"a": cpu(12)}, want: map[string]amounts{"a": cpu(10), "b": cpu(0)}},
 		"a terminating namespace":    {used: map[string]amounts{"old": cpu(4)}, want: map[string]amounts{"a": cpu(6), "b": cpu(6)}},
-		"a resource not offered":     {used: map[string]amounts{"a": {"example.org/gpu": 1000}}, want: map[string]amounts{"a": cpu(10), "b": cpu(10)}},
+		"a resource not offered": {used: map[string]amounts{"a": {"example.org/gpu": 1000}},
+			want: map[string]amounts{"a": cpu(10), "b": cpu(10)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := namespaceQuotas(offer{total: cpu(10), used: row.used}, map[string]bool{"a": true, "b": true})
@@ -211,7 +220,8 @@ func TestQuotas_EachMayTakeWhatTheOthersLeave(t *testing.T) {
 func TestQuotas_WithheldResources(t *testing.T) {
 	const gpu = "example.org/gpu"
 	gpus := func(n *corev1.Node) { n.Status.Allocatable[gpu] = resource.MustParse("8") }
-	virtual := peeringtest.Node("far", labelled(v1alpha1.LabelPeer, "third"), func(n *corev1.Node) { n.Status.Allocatable["example.org/far"] = resource.MustParse("1") })
+	virtual := peeringtest.Node("far", labelled(v1alpha1.LabelPeer, "third"),
+		func(n *corev1.Node) { n.Status.Allocatable["example.org/far"] = resource.MustParse("1") })
 	for name, row := range map[string]struct {
 		node *corev1.Node
 		want int64

@@ -29,9 +29,10 @@ func activeNames(existing []*corev1.Namespace) map[string]string {
 	return out
 }
 
-// ensureNamespaces applies a batch of the namespaces that are missing or out of date, and returns all that have been applied. One that cannot be
-// created, because its predecessor is terminating for example, does not hold up the others.
-func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *State, homeNames []string, now time.Time) (ensured []string, err error) {
+// ensureNamespaces applies a batch of the namespaces that are missing or out of date, and returns all that have been
+// applied. One that cannot be created, because its predecessor is terminating for example, does not hold up the others.
+func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *State, homeNames []string,
+	now time.Time) (ensured []string, err error) {
 	active, terms := activeNames(t.Caches.Namespaces.Index(indexTenant, want.consumer)), want.terms()
 	var missing, outdated []string
 	for _, homeName := range homeNames {
@@ -43,7 +44,8 @@ func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *Stat
 		}
 	}
 	var errs []error
-	for _, homeName := range slices.Concat(state.cursors.update.next(outdated, namespaceBatch), state.cursors.create.next(missing, namespaceBatch)) {
+	for _, homeName := range slices.Concat(state.cursors.update.next(outdated, namespaceBatch),
+		state.cursors.create.next(missing, namespaceBatch)) {
 		err := t.chooseName(ctx, want, homeName)
 		if err == nil {
 			err = t.ensureNamespace(ctx, want, homeName)
@@ -107,7 +109,8 @@ func (t *Tenants) ensureNamespace(ctx context.Context, want Tenant, homeName str
 // bindNamespaces binds the tenant's role in a batch of ready namespaces. It returns the namespaces that the tenant may
 // use, sorted, and whether all are ready. Namespaces in the previous status stay listed while they are wanted, so that
 // a failed reconcile takes none away from running pods.
-func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State, wanted []string, previous *v1alpha1.Tenant) (usable []v1alpha1.TenantNamespace, allReady bool, err error) {
+func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State, wanted []string,
+	previous *v1alpha1.Tenant) (usable []v1alpha1.TenantNamespace, allReady bool, err error) {
 	published := sets.New[v1alpha1.TenantNamespace]()
 	if previous != nil {
 		published.Insert(previous.Namespaces...)
@@ -135,7 +138,8 @@ func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State,
 			unbound = append(unbound, homeName)
 		}
 	}
-	for _, homeName := range slices.Concat(state.cursors.bind.next(unbound, namespaceBatch), state.cursors.rebind.next(unchecked, namespaceBatch)) {
+	for _, homeName := range slices.Concat(state.cursors.bind.next(unbound, namespaceBatch),
+		state.cursors.rebind.next(unchecked, namespaceBatch)) {
 		bound, bindErr := t.bindNamespace(ctx, want, homeName)
 		state.bound[homeName], allReady, err = bound, allReady && bound, cmp.Or(err, bindErr)
 	}
@@ -150,7 +154,8 @@ func (t *Tenants) bindNamespace(ctx context.Context, want Tenant, homeName strin
 	if ready, err := t.isNamespaceReady(ctx, name); !ready {
 		return false, err
 	}
-	_, err := t.Client.RbacV1().RoleBindings(name).Apply(ctx, want.namespaceObjects(homeName).binding, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
+	_, err := t.Client.RbacV1().RoleBindings(name).Apply(ctx, want.namespaceObjects(homeName).binding,
+		metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {
 		return false, withRoleHint(fmt.Errorf("apply RoleBinding %s/%s: %w", name, objectName, err))
 	}

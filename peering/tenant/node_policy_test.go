@@ -38,14 +38,16 @@ func TestNodePolicies_Tokens(t *testing.T) {
 		seconds   int64
 		want      string // part of the refusal
 	}{
-		"a gateway":                                 {namespace: namespace("gate-1,gate-2"), user: onNode("gate-2")},
-		"another node":                              {namespace: namespace("gate-1,gate-2"), user: onNode("worker"), want: `"worker" is no gateway`},
-		"a node whose name is part of one":          {namespace: namespace("gate-1,gate-2"), user: onNode("gate"), want: "no gateway"},
-		"a token without a node":                    {namespace: namespace("gate-1"), want: "no gateway"},
-		"no token with a node, no gateway":          {namespace: namespace(""), want: "no gateway"},
-		"no gateways annotation":                    {namespace: bare, user: onNode("gate-1"), want: "no gateway"},
-		"a gateway that requests a longer lifetime": {namespace: namespace("gate-1"), user: onNode("gate-1"), seconds: 7200, want: "within an hour"},
-		"an administrator":                          {namespace: namespace("gate-1"), username: "alice", seconds: 7200},
+		"a gateway": {namespace: namespace("gate-1,gate-2"), user: onNode("gate-2")},
+		"another node": {namespace: namespace("gate-1,gate-2"), user: onNode("worker"),
+			want: `"worker" is no gateway`},
+		"a node whose name is part of one": {namespace: namespace("gate-1,gate-2"), user: onNode("gate"), want: "no gateway"},
+		"a token without a node":           {namespace: namespace("gate-1"), want: "no gateway"},
+		"no token with a node, no gateway": {namespace: namespace(""), want: "no gateway"},
+		"no gateways annotation":           {namespace: bare, user: onNode("gate-1"), want: "no gateway"},
+		"a gateway that requests a longer lifetime": {namespace: namespace("gate-1"), user: onNode("gate-1"),
+			seconds: 7200, want: "within an hour"},
+		"an administrator": {namespace: namespace("gate-1"), username: "alice", seconds: 7200},
 	} {
 		t.Run(name, func(t *testing.T) {
 			request := policyRequest{username: userAgent, user: row.user, namespace: row.namespace, object: &authenticationv1.TokenRequest{
@@ -86,7 +88,8 @@ func TestNodePolicies_Label(t *testing.T) {
 		"a user without groups":              {nil, gate, user.DefaultInfo{}, false},
 	} {
 		for _, subresource := range []string{"", "status"} {
-			got := validate(t, policies, policyRequest{username: "system:node:worker", user: row.user, subresource: subresource, old: node(row.before), object: node(row.after)})
+			got := validate(t, policies, policyRequest{username: "system:node:worker", user: row.user,
+				subresource: subresource, old: node(row.before), object: node(row.after)})
 			if (got != "") != row.refused {
 				t.Errorf("%s (%q): got %q", name, subresource, got)
 			}
@@ -117,18 +120,22 @@ func TestNodePolicies_Status(t *testing.T) {
 		before, after map[string]any
 		refused       bool
 	}{
-		"a path":           {before, map[string]any{"clusterID": "home", "tunnel": map[string]any{"local": key("ours"), "paths": paths}}, false},
+		"a path": {before,
+			map[string]any{"clusterID": "home", "tunnel": map[string]any{"local": key("ours"), "paths": paths}}, false},
 		"the first status": {nil, map[string]any{"tunnel": map[string]any{"paths": paths}}, false},
 		"nothing":          {before, before, false},
-		"a key of its own": {before, map[string]any{"clusterID": "home", "tunnel": map[string]any{"local": key("mine"), "paths": paths}}, true},
-		"a key added":      {nil, map[string]any{"tunnel": map[string]any{"local": key("mine")}}, true},
-		"the key removed":  {before, map[string]any{"clusterID": "home", "tunnel": map[string]any{}}, true},
-		"another field":    {before, map[string]any{"clusterID": "other", "tunnel": map[string]any{"local": key("ours")}}, true},
-		"a field added":    {before, map[string]any{"clusterID": "home", "offer": "all", "tunnel": map[string]any{"local": key("ours")}}, true},
-		"a field removed":  {before, map[string]any{"tunnel": map[string]any{"local": key("ours")}}, true},
+		"a key of its own": {before,
+			map[string]any{"clusterID": "home", "tunnel": map[string]any{"local": key("mine"), "paths": paths}}, true},
+		"a key added":     {nil, map[string]any{"tunnel": map[string]any{"local": key("mine")}}, true},
+		"the key removed": {before, map[string]any{"clusterID": "home", "tunnel": map[string]any{}}, true},
+		"another field":   {before, map[string]any{"clusterID": "other", "tunnel": map[string]any{"local": key("ours")}}, true},
+		"a field added": {before,
+			map[string]any{"clusterID": "home", "offer": "all", "tunnel": map[string]any{"local": key("ours")}}, true},
+		"a field removed": {before, map[string]any{"tunnel": map[string]any{"local": key("ours")}}, true},
 	} {
 		for user, restricted := range map[string]bool{userAgent: true, userSpillwayd: false} {
-			got := validate(t, policies, policyRequest{username: user, subresource: "status", old: peering(row.before), object: peering(row.after)})
+			got := validate(t, policies,
+				policyRequest{username: user, subresource: "status", old: peering(row.before), object: peering(row.after)})
 			if (got != "") != (row.refused && restricted) {
 				t.Errorf("%s, by %s: got %q", name, user, got)
 			}

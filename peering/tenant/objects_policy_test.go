@@ -29,17 +29,19 @@ func TestPolicies_Endpoints(t *testing.T) {
 		noTunnel  bool
 		want      bool
 	}{
-		"its own cluster":                          {userTenant, discoveryv1.AddressTypeIPv4, []string{"100.64.3.4"}, false, true},
-		"by IPv6":                                  {userTenant, discoveryv1.AddressTypeIPv6, []string{"fd42:1::7"}, false, true},
-		"the Internet":                             {userTenant, discoveryv1.AddressTypeIPv4, []string{"203.0.113.7"}, false, true},
-		"a DNS name":                               {userTenant, discoveryv1.AddressTypeFQDN, []string{"db.example.com"}, false, true},
-		"a pod of the provider":                    {userTenant, discoveryv1.AddressTypeIPv4, []string{"10.1.2.3"}, false, false},
-		"one among its own":                        {userTenant, discoveryv1.AddressTypeIPv4, []string{"100.64.3.4", "10.1.2.3"}, false, false},
-		"another tenant's cluster":                 {userTenant, discoveryv1.AddressTypeIPv4, []string{"100.65.3.4"}, false, false},
-		"metadata of the provider's cloud":         {userTenant, discoveryv1.AddressTypeIPv4, []string{"169.254.169.254"}, false, false},
-		"the provider by IPv6":                     {userTenant, discoveryv1.AddressTypeIPv6, []string{"fd00::1"}, false, false},
-		"no Spillway tunnel":                       {userTenant, discoveryv1.AddressTypeIPv4, []string{"10.1.2.3"}, true, true},
-		"the EndpointSlice controller lists twins": {"system:serviceaccount:kube-system:endpointslice-controller", discoveryv1.AddressTypeIPv4, []string{"10.1.2.3"}, false, true},
+		"its own cluster":       {userTenant, discoveryv1.AddressTypeIPv4, []string{"100.64.3.4"}, false, true},
+		"by IPv6":               {userTenant, discoveryv1.AddressTypeIPv6, []string{"fd42:1::7"}, false, true},
+		"the Internet":          {userTenant, discoveryv1.AddressTypeIPv4, []string{"203.0.113.7"}, false, true},
+		"a DNS name":            {userTenant, discoveryv1.AddressTypeFQDN, []string{"db.example.com"}, false, true},
+		"a pod of the provider": {userTenant, discoveryv1.AddressTypeIPv4, []string{"10.1.2.3"}, false, false},
+		"one among its own": {userTenant, discoveryv1.AddressTypeIPv4,
+			[]string{"100.64.3.4", "10.1.2.3"}, false, false},
+		"another tenant's cluster":         {userTenant, discoveryv1.AddressTypeIPv4, []string{"100.65.3.4"}, false, false},
+		"metadata of the provider's cloud": {userTenant, discoveryv1.AddressTypeIPv4, []string{"169.254.169.254"}, false, false},
+		"the provider by IPv6":             {userTenant, discoveryv1.AddressTypeIPv6, []string{"fd00::1"}, false, false},
+		"no Spillway tunnel":               {userTenant, discoveryv1.AddressTypeIPv4, []string{"10.1.2.3"}, true, true},
+		"the EndpointSlice controller lists twins": {"system:serviceaccount:kube-system:endpointslice-controller",
+			discoveryv1.AddressTypeIPv4, []string{"10.1.2.3"}, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "web-1", Namespace: "shop"}, AddressType: row.kind}
@@ -56,7 +58,8 @@ func TestPolicies_Endpoints(t *testing.T) {
 			}
 		})
 	}
-	long := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "web-1", Namespace: "shop"}, AddressType: discoveryv1.AddressTypeIPv4}
+	long := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "web-1", Namespace: "shop"},
+		AddressType: discoveryv1.AddressTypeIPv4}
 	for i := range 1000 { // the maximum size of an EndpointSlice
 		long.Endpoints = append(long.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("100.64.%d.%d", i/250, i%250+1)}})
 	}
@@ -72,16 +75,19 @@ func TestPolicies_IngressAnnotations(t *testing.T) {
 		allowed, has []string
 		want         bool
 	}{
-		"any":                      {nil, []string{"external-dns.alpha.kubernetes.io/hostname"}, true},
-		"an allowed one":           {[]string{"example.com/a"}, []string{"example.com/a", "spillway.dev/origin"}, true},
-		"matched by a wildcard":    {[]string{"x.example.com/a", "example.com/*"}, []string{"example.com/a", "example.com/b"}, true},
-		"one that looks alike":     {[]string{"example.com/a"}, []string{"example.com/ab"}, false},
-		"one outside the wildcard": {[]string{"example.com/*"}, []string{"example.com/a", "external-dns.alpha.kubernetes.io/hostname"}, false},
-		"none":                     {[]string{"example.com/*"}, nil, true},
+		"any":                   {nil, []string{"external-dns.alpha.kubernetes.io/hostname"}, true},
+		"an allowed one":        {[]string{"example.com/a"}, []string{"example.com/a", "spillway.dev/origin"}, true},
+		"matched by a wildcard": {[]string{"x.example.com/a", "example.com/*"}, []string{"example.com/a", "example.com/b"}, true},
+		"one that looks alike":  {[]string{"example.com/a"}, []string{"example.com/ab"}, false},
+		"one outside the wildcard": {[]string{"example.com/*"},
+			[]string{"example.com/a", "external-dns.alpha.kubernetes.io/hostname"}, false},
+		"none": {[]string{"example.com/*"}, nil, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			namespace := tenantNamespace("shop", func(want *Tenant) { want.share.IngressClassName, want.share.IngressAnnotations = class, row.allowed })
-			ingress := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", Annotations: map[string]string{}},
+			namespace := tenantNamespace("shop",
+				func(want *Tenant) { want.share.IngressClassName, want.share.IngressAnnotations = class, row.allowed })
+			ingress := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop",
+				Annotations: map[string]string{}},
 				Spec: networkingv1.IngressSpec{IngressClassName: ptr.To(class)}}
 			for _, a := range row.has {
 				ingress.Annotations[a] = "anything"
@@ -113,7 +119,8 @@ func TestPolicies_Finalizers(t *testing.T) {
 		"one of its own":              {userTenant, object("example.com/stay"), nil, "has no finalizers"},
 		"one that is added":           {userTenant, object("example.com/stay"), object(), "has no finalizers"},
 		"one that another user added": {userTenant, object("example.com/stay"), object("example.com/stay"), ""},
-		"that of a PVC, which Kubernetes removes only from PVCs": {userTenant, object("kubernetes.io/pvc-protection"), nil, "has no finalizers"},
+		"that of a PVC, which Kubernetes removes only from PVCs": {userTenant, object("kubernetes.io/pvc-protection"),
+			nil, "has no finalizers"},
 		"one of the provider": {"system:serviceaccount:tools:keeper", object("example.com/stay"), object(), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -153,12 +160,14 @@ func TestPolicies_IngressEndpoints(t *testing.T) {
 			namespace := tenantNamespace("shop", func(want *Tenant) {
 				want.enforced, want.ingressEndpoints, want.share.IngressClassName, want.share.EndpointCIDRs = true, row.endpoints, row.class, row.cidrs
 			})
-			slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "web-1", Namespace: "shop"}, AddressType: discoveryv1.AddressTypeIPv4,
-				Endpoints: []discoveryv1.Endpoint{{Addresses: []string{row.address}}}}
+			slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "web-1", Namespace: "shop"},
+				AddressType: discoveryv1.AddressTypeIPv4,
+				Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{row.address}}}}
 			if strings.HasSuffix(row.address, ".com") {
 				slice.AddressType = discoveryv1.AddressTypeFQDN
 			}
-			if got := validate(t, policies, policyRequest{username: userTenant, object: slice, namespace: namespace}); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if got := validate(t, policies, policyRequest{username: userTenant, object: slice,
+				namespace: namespace}); row.want == "" && got != "" || !strings.Contains(got, row.want) {
 				t.Errorf("refusal %q, want %q", got, row.want)
 			}
 		})
@@ -180,9 +189,11 @@ func TestPolicies_TokenRenewal(t *testing.T) {
 		"the credential of that consumer": {"Any", credential, false},
 	} {
 		applied := Tenant{Peering: "home", consumer: "id-1", tokenRenewal: row.renewal}.identity().namespace
-		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: *applied.Name, Labels: applied.Labels, Annotations: applied.Annotations}}
+		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: *applied.Name, Labels: applied.Labels,
+			Annotations: applied.Annotations}}
 		request := &authenticationv1.TokenRequest{ObjectMeta: metav1.ObjectMeta{Name: "consumer", Namespace: namespace.Name}}
-		if got := validate(t, policies, policyRequest{username: row.user, object: request, namespace: namespace}); (got != "") != row.refused {
+		if got := validate(t, policies,
+			policyRequest{username: row.user, object: request, namespace: namespace}); (got != "") != row.refused {
 			t.Errorf("%s: refusal %q", name, got)
 		}
 	}
@@ -206,13 +217,17 @@ func TestPolicies_Data(t *testing.T) {
 		request policyRequest
 		want    string
 	}{
-		"an opaque Secret":                {policyRequest{username: userTenant, object: &corev1.Secret{ObjectMeta: plain, Type: corev1.SecretTypeOpaque}}, ""},
-		"a token Secret":                  {policyRequest{username: userTenant, object: token}, "is not of type"},
-		"the credential, by spillwayd":    {policyRequest{username: userSpillwayd, object: token}, ""},
-		"a ConfigMap with the label":      {policyRequest{username: userTenant, object: configMap(labelled, 0)}, "the label"},
-		"the label is added":              {policyRequest{username: userTenant, object: configMap(labelled, 0), old: configMap(plain, 0)}, "the label"},
-		"requests at the limit":           {policyRequest{username: userTenant, object: configMap(labelled, 10_000), old: configMap(labelled, 0)}, ""},
-		"requests beyond the limit":       {policyRequest{username: userTenant, object: configMap(labelled, 10_001), old: configMap(labelled, 0)}, "at most 10000"},
+		"an opaque Secret": {policyRequest{username: userTenant,
+			object: &corev1.Secret{ObjectMeta: plain, Type: corev1.SecretTypeOpaque}}, ""},
+		"a token Secret":               {policyRequest{username: userTenant, object: token}, "is not of type"},
+		"the credential, by spillwayd": {policyRequest{username: userSpillwayd, object: token}, ""},
+		"a ConfigMap with the label":   {policyRequest{username: userTenant, object: configMap(labelled, 0)}, "the label"},
+		"the label is added": {policyRequest{username: userTenant, object: configMap(labelled, 0),
+			old: configMap(plain, 0)}, "the label"},
+		"requests at the limit": {policyRequest{username: userTenant, object: configMap(labelled, 10_000),
+			old: configMap(labelled, 0)}, ""},
+		"requests beyond the limit": {policyRequest{username: userTenant, object: configMap(labelled, 10_001),
+			old: configMap(labelled, 0)}, "at most 10000"},
 		"a user's ConfigMap of that name": {policyRequest{username: userTenant, object: configMap(plain, 10_001)}, ""},
 	} {
 		row.request.namespace = namespace

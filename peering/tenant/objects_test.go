@@ -18,7 +18,8 @@ import (
 func TestQuota_Objects(t *testing.T) {
 	hard := *(Tenant{}).quota("shop", amounts{corev1.ResourcePods: 3000, countBudgets: 0}).Spec.Hard
 	for _, name := range []corev1.ResourceName{
-		"pods", "secrets", "configmaps", "services", "persistentvolumeclaims", "endpointslices.discovery.k8s.io", "ingresses.networking.k8s.io", "networkpolicies.networking.k8s.io",
+		"pods", "secrets", "configmaps", "services", "persistentvolumeclaims", "endpointslices.discovery.k8s.io",
+		"ingresses.networking.k8s.io", "networkpolicies.networking.k8s.io",
 	} {
 		if limit, bounded := hard["count/"+name]; !bounded || limit.Value() < 5_000 {
 			t.Errorf("%s: %s (%t)", name, limit.String(), bounded)
@@ -35,12 +36,14 @@ func TestQuota_Objects(t *testing.T) {
 // The PVCs of each namespace may request what the other namespaces leave.
 func TestStorageLeft(t *testing.T) {
 	var objects []runtime.Object
-	for _, row := range []struct{ namespace, consumer, used string }{{"shop", "id-1", "3Gi"}, {"blog", "id-1", "4Gi"}, {"bank", "id-2", "9Gi"}} {
+	for _, row := range []struct{ namespace, consumer, used string }{{"shop", "id-1", "3Gi"}, {"blog", "id-1", "4Gi"},
+		{"bank", "id-2", "9Gi"}} {
 		labels := map[string]string{v1alpha1.LabelTenant: row.consumer}
-		objects = append(objects, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: row.namespace, Labels: labels}}, &corev1.ResourceQuota{
-			ObjectMeta: metav1.ObjectMeta{Namespace: row.namespace, Name: objectName, Labels: labels},
-			Status:     corev1.ResourceQuotaStatus{Used: corev1.ResourceList{requestsStorage: resource.MustParse(row.used)}},
-		})
+		objects = append(objects, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: row.namespace, Labels: labels}},
+			&corev1.ResourceQuota{
+				ObjectMeta: metav1.ObjectMeta{Namespace: row.namespace, Name: objectName, Labels: labels},
+				Status:     corev1.ResourceQuotaStatus{Used: corev1.ResourceList{requestsStorage: resource.MustParse(row.used)}},
+			})
 	}
 	caches := runningCaches(t, informertest.NewClientset(objects...), func() {})
 	<-caches.quotas.Synced()

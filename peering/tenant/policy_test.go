@@ -113,12 +113,14 @@ func (a policyRequest) attributes(t *testing.T) (admission.Attributes, schema.Gr
 	}
 	userInfo := a.user
 	userInfo.Name = a.username
-	return admission.NewAttributesRecord(plain(a.object), plain(a.old), kinds[0], object.GetNamespace(), object.GetName(), resource, subresource, operation,
+	return admission.NewAttributesRecord(plain(a.object), plain(a.old), kinds[0], object.GetNamespace(),
+		object.GetName(), resource, subresource, operation,
 		nil, false, &userInfo), kinds[0]
 }
 
 // matches reports whether a policy's matchConstraints select the request.
-func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy, attr admission.Attributes, namespace *corev1.Namespace) bool {
+func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy, attr admission.Attributes,
+	namespace *corev1.Namespace) bool {
 	t.Helper()
 	rule, resource, name := p.Spec.MatchConstraints.ResourceRules[0], attr.GetResource(), attr.GetResource().Resource
 	if sub := attr.GetSubresource(); sub != "" {
@@ -131,7 +133,8 @@ func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy,
 			t.Fatal(err)
 		}
 	}
-	return slices.Contains(rule.APIGroups, resource.Group) && slices.Contains(rule.Resources, name) && (namespace == nil || selector.Matches(labels.Set(namespace.Labels))) &&
+	return slices.Contains(rule.APIGroups, resource.Group) && slices.Contains(rule.Resources, name) &&
+		(namespace == nil || selector.Matches(labels.Set(namespace.Labels))) &&
 		slices.Contains(rule.Operations, admissionregistrationv1.OperationType(attr.GetOperation()))
 }
 
@@ -140,7 +143,8 @@ func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy,
 func validate(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmissionPolicy, a policyRequest) (refusal string) {
 	t.Helper()
 	attr, kind := a.attributes(t)
-	versioned := &admission.VersionedAttributes{Attributes: attr, VersionedObject: admission.NewLazyObject(attr.GetObject()), VersionedOldObject: admission.NewLazyObject(attr.GetOldObject()), VersionedKind: kind}
+	versioned := &admission.VersionedAttributes{Attributes: attr, VersionedObject: admission.NewLazyObject(attr.GetObject()),
+		VersionedOldObject: admission.NewLazyObject(attr.GetOldObject()), VersionedKind: kind}
 	request := cel.CreateAdmissionRequest(attr, metav1.GroupVersionResource(attr.GetResource()), metav1.GroupVersionKind(kind))
 	// the chart needs 1.31, and an API server compiles new policies with the previous version's CEL environment
 	oldest := version.MajorMinor(1, 30)
@@ -155,8 +159,10 @@ func validate(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmiss
 		declarations := cel.OptionalVariableDeclarations{HasAuthorizer: true, HasParams: p.Spec.ParamKind != nil}
 		var param runtime.Object
 		eval := func(result *celtypes.Type, text string, namespace *corev1.Namespace) any {
-			evaluator := compiler.CompileCondition([]cel.ExpressionAccessor{celExpression{"", text, []*celtypes.Type{result}}}, declarations, environment.NewExpressions)
-			got, _, err := evaluator.ForInput(t.Context(), versioned, request, cel.OptionalVariableBindings{VersionedParams: param}, cel.CreateNamespaceObject(namespace),
+			evaluator := compiler.CompileCondition([]cel.ExpressionAccessor{celExpression{"", text, []*celtypes.Type{result}}},
+				declarations, environment.NewExpressions)
+			got, _, err := evaluator.ForInput(t.Context(), versioned, request,
+				cel.OptionalVariableBindings{VersionedParams: param}, cel.CreateNamespaceObject(namespace),
 				celconfig.RuntimeCELCostBudget)
 			if err != nil || got[0].Error != nil {
 				t.Fatalf("%s: %v", text, errors.Join(err, got[0].Error))
@@ -170,7 +176,8 @@ func validate(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmiss
 			continue
 		}
 		for _, v := range p.Spec.Variables {
-			compiler.CompileAndStoreVariable(celExpression{v.Name, v.Expression, []*celtypes.Type{celtypes.AnyType, celtypes.DynType}}, declarations, environment.NewExpressions)
+			compiler.CompileAndStoreVariable(celExpression{v.Name, v.Expression,
+				[]*celtypes.Type{celtypes.AnyType, celtypes.DynType}}, declarations, environment.NewExpressions)
 		}
 		for _, param = range a.params(t, p) {
 			for _, v := range p.Spec.Validations {
@@ -226,7 +233,8 @@ func TestPolicies(t *testing.T) {
 		return tenantNamespace(name, func(want *Tenant) { want.share.IngressClassName = class })
 	}
 	namespaces := map[string]*corev1.Namespace{
-		"served": namespace("served", "nginx"), "unserved": namespace("unserved", ""), "bare": {ObjectMeta: metav1.ObjectMeta{Name: "bare"}},
+		"served": namespace("served", "nginx"), "unserved": namespace("unserved", ""),
+		"bare": {ObjectMeta: metav1.ObjectMeta{Name: "bare"}},
 	}
 	policies := chartPolicies(t)
 
@@ -238,36 +246,40 @@ func TestPolicies(t *testing.T) {
 		return in
 	}
 	service := func(namespace string, kind corev1.ServiceType, external ...string) metav1.Object {
-		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: namespace}, Spec: corev1.ServiceSpec{Type: kind, ExternalIPs: external}}
+		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: namespace},
+			Spec: corev1.ServiceSpec{Type: kind, ExternalIPs: external}}
 	}
 	old := map[string]string{"kubernetes.io/ingress.class": "internal"}
 	for name, row := range map[string]struct {
 		object metav1.Object
 		want   string // part of the denial message, or empty if allowed
 	}{
-		"an Ingress of the class":                     {ingress("served", "nginx", nil), ""},
-		"an Ingress of another class":                 {ingress("served", "internal", nil), "the class of a tenant is nginx"},
-		"an Ingress of no class":                      {ingress("served", "", nil), "the class of a tenant is nginx"},
-		"an Ingress with the old annotation":          {ingress("served", "nginx", old), "has no annotation kubernetes.io/ingress.class"},
-		"an Ingress with another annotation":          {ingress("served", "nginx", map[string]string{"a": "b"}), ""},
-		"an Ingress where none is served":             {ingress("unserved", "nginx", nil), "no Ingress of a tenant is served here"},
-		"a classless Ingress where none is served":    {ingress("unserved", "", nil), "no Ingress of a tenant is served here"},
-		"an Ingress in a namespace of no tenant":      {ingress("bare", "nginx", nil), ""},
-		"a Service":                                   {service("served", corev1.ServiceTypeClusterIP), ""},
-		"an ExternalName Service":                     {service("served", corev1.ServiceTypeExternalName), ""},
-		"a NodePort Service":                          {service("served", corev1.ServiceTypeNodePort), "of type ClusterIP or ExternalName"},
-		"a Service with a load balancer":              {service("served", corev1.ServiceTypeLoadBalancer), "of type ClusterIP or ExternalName"},
+		"an Ingress of the class":                  {ingress("served", "nginx", nil), ""},
+		"an Ingress of another class":              {ingress("served", "internal", nil), "the class of a tenant is nginx"},
+		"an Ingress of no class":                   {ingress("served", "", nil), "the class of a tenant is nginx"},
+		"an Ingress with the old annotation":       {ingress("served", "nginx", old), "has no annotation kubernetes.io/ingress.class"},
+		"an Ingress with another annotation":       {ingress("served", "nginx", map[string]string{"a": "b"}), ""},
+		"an Ingress where none is served":          {ingress("unserved", "nginx", nil), "no Ingress of a tenant is served here"},
+		"a classless Ingress where none is served": {ingress("unserved", "", nil), "no Ingress of a tenant is served here"},
+		"an Ingress in a namespace of no tenant":   {ingress("bare", "nginx", nil), ""},
+		"a Service":                                {service("served", corev1.ServiceTypeClusterIP), ""},
+		"an ExternalName Service":                  {service("served", corev1.ServiceTypeExternalName), ""},
+		"a NodePort Service":                       {service("served", corev1.ServiceTypeNodePort), "of type ClusterIP or ExternalName"},
+		"a Service with a load balancer": {service("served", corev1.ServiceTypeLoadBalancer),
+			"of type ClusterIP or ExternalName"},
 		"a Service with an external address":          {service("served", corev1.ServiceTypeClusterIP, "192.0.2.1"), "has no externalIPs"},
 		"a load balancer in a namespace of no tenant": {service("bare", corev1.ServiceTypeLoadBalancer), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for user, want := range map[string]string{userTenant: row.want, "alice": row.want, userSpillwayd: ""} {
-				got := validate(t, policies, policyRequest{username: user, object: row.object, namespace: namespaces[row.object.GetNamespace()]})
+				got := validate(t, policies,
+					policyRequest{username: user, object: row.object, namespace: namespaces[row.object.GetNamespace()]})
 				if want == "" && got != "" || !strings.Contains(got, want) {
 					t.Errorf("%s got %q, want %q", user, got, want)
 				}
 			}
-			if got := validate(t, policies, policyRequest{username: "alice", object: row.object, old: row.object, namespace: namespaces[row.object.GetNamespace()]}); got != "" {
+			if got := validate(t, policies, policyRequest{username: "alice", object: row.object, old: row.object,
+				namespace: namespaces[row.object.GetNamespace()]}); got != "" {
 				t.Errorf("an update by a user who is not a tenant got %q", got)
 			}
 		})
@@ -292,7 +304,8 @@ func TestPolicies_PVCs(t *testing.T) {
 		"a pod's with a volume":    {policyRequest{username: userEphemeral, object: bound}, "names no volume"},
 		"a pod's that selects": {policyRequest{username: userEphemeral,
 			object: pvc(corev1.PersistentVolumeClaimSpec{Selector: &metav1.LabelSelector{}})}, "selects no volumes"},
-		"a pod's without class": {policyRequest{username: userEphemeral, object: pvc(corev1.PersistentVolumeClaimSpec{StorageClassName: &none})},
+		"a pod's without class": {policyRequest{username: userEphemeral,
+			object: pvc(corev1.PersistentVolumeClaimSpec{StorageClassName: &none})},
 			"has a storage class"},
 		"one that Kubernetes binds":          {policyRequest{username: userBinder, object: bound, old: plain}, ""},
 		"one that its tenant binds":          {policyRequest{username: userTenant, object: bound, old: plain}, "names no volume"},
@@ -324,7 +337,8 @@ func TestPolicies_NetworkPolicies(t *testing.T) {
 		"a tenant deletes the provider's":          {policyRequest{username: userTenant, old: provider}, "is the provider's"},
 		"a tenant takes over the provider's":       {policyRequest{username: userTenant, object: own, old: provider}, "is the provider's"},
 		"spillwayd creates one":                    {policyRequest{username: userSpillwayd, object: provider}, ""},
-		"Kubernetes deletes it with its namespace": {policyRequest{username: "system:serviceaccount:kube-system:namespace-controller", old: provider}, ""},
+		"Kubernetes deletes it with its namespace": {policyRequest{username: "system:serviceaccount:kube-system:namespace-controller",
+			old: provider}, ""},
 		"Kubernetes' garbage collector writes to it": {policyRequest{username: "system:serviceaccount:kube-system:generic-garbage-collector", object: provider,
 			old: provider}, ""},
 	} {
@@ -362,7 +376,8 @@ func TestPolicies_Tokens(t *testing.T) {
 			if row.seconds > 0 {
 				request.Spec.ExpirationSeconds = &row.seconds
 			}
-			if got := validate(t, policies, policyRequest{username: row.user, object: request, namespace: namespace}); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if got := validate(t, policies, policyRequest{username: row.user, object: request,
+				namespace: namespace}); row.want == "" && got != "" || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
@@ -388,7 +403,8 @@ func TestPolicies_IngressHosts(t *testing.T) {
 		"none":                 {nil, false}, // only a default backend, which would catch all hosts
 	} {
 		t.Run(name, func(t *testing.T) {
-			ingress := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop"}, Spec: networkingv1.IngressSpec{IngressClassName: &class}}
+			ingress := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop"},
+				Spec: networkingv1.IngressSpec{IngressClassName: &class}}
 			for _, host := range row.hosts {
 				ingress.Spec.Rules = append(ingress.Spec.Rules, networkingv1.IngressRule{Host: host})
 			}

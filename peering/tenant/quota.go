@@ -45,8 +45,8 @@ func (f *offerFilter) requeueAfter(now time.Time) time.Duration {
 	return f.since.Add(offerSettleTime).Sub(now)
 }
 
-// differsNotably reports whether two offers name different resources, or differ in one by more than 2% of what the tenant has left of it. So every
-// change counts when capacity runs out or returns.
+// differsNotably reports whether two offers name different resources, or differ in one by more than 2% of what the
+// tenant has left of it. So every change counts when capacity runs out or returns.
 func differsNotably(a, b, used amounts) bool {
 	for name, n := range a {
 		other, ok := b[name]
@@ -109,7 +109,8 @@ func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o
 	}
 	var errs []error
 	opts := metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
-	for _, namespace := range slices.Concat(state.cursors.newQuotas.next(missing, quotaBatch), state.cursors.quotas.next(outdated, quotaBatch)) {
+	for _, namespace := range slices.Concat(state.cursors.newQuotas.next(missing, quotaBatch),
+		state.cursors.quotas.next(outdated, quotaBatch)) {
 		if _, err := t.Client.CoreV1().ResourceQuotas(namespace).Apply(ctx, want.quota(namespace, limits[namespace]), opts); err != nil {
 			errs = append(errs, fmt.Errorf("apply ResourceQuota %s/%s: %w", namespace, objectName, err))
 			continue

@@ -15,8 +15,9 @@ import (
 // The gate's condition follows the annotation from home. Pods without the gate are left alone.
 func TestReadiness(t *testing.T) {
 	gated := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop-1", UID: "1", Annotations: map[string]string{v1alpha1.AnnotationReadyAtHome: "false", "other": "x"}},
-		Spec:       corev1.PodSpec{ReadinessGates: []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}},
+		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop-1", UID: "1",
+			Annotations: map[string]string{v1alpha1.AnnotationReadyAtHome: "false", "other": "x"}},
+		Spec: corev1.PodSpec{ReadinessGates: []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}},
 	}
 	plain := gated.DeepCopy()
 	plain.Name, plain.UID, plain.Spec.ReadinessGates = "plain", "2", nil

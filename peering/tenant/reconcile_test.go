@@ -37,7 +37,8 @@ func newFakeProvider(t *testing.T, namespaces int) *fakeProvider {
 		ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{ClusterID: "id-1", Share: &v1alpha1.Share{}},
 	}}
 	requests := &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.RequestsConfigMap, Namespace: p.want.Namespace(), Labels: p.want.labels()}, Data: map[string]string{},
+		ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.RequestsConfigMap, Namespace: p.want.Namespace(), Labels: p.want.labels()},
+		Data:       map[string]string{},
 	}
 	for i := range namespaces {
 		requests.Data[fmt.Sprint("n", i)] = ""
@@ -46,7 +47,8 @@ func newFakeProvider(t *testing.T, namespaces int) *fakeProvider {
 		Allocatable: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourcePods: resource.MustParse("1000")},
 		Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 	}})
-	for kind, complete := range map[string]runtime.Object{"serviceaccounts": &corev1.ServiceAccount{}, "resourcequotas": &corev1.ResourceQuota{}} {
+	for kind, complete := range map[string]runtime.Object{"serviceaccounts": &corev1.ServiceAccount{},
+		"resourcequotas": &corev1.ResourceQuota{}} {
 		p.client.PrependReactor("get", kind, func(ktesting.Action) (bool, runtime.Object, error) { return true, complete, nil })
 	}
 	p.tenants = &Tenants{Client: p.client, Made: map[string]*State{}, Caches: runningCaches(t, p.client, func() {}), audiences: "api"}
@@ -117,8 +119,10 @@ func TestEnsure_PodsOfTheProviderCauseNoWrites(t *testing.T) {
 		p.settle()
 		expect := func(what, cpu string, statusWrites, quotaWrites int) {
 			t.Helper()
-			if got, quotas := p.peering.Status.Offer.Cpu().String(), p.count("patch", "resourcequotas"); got != cpu || p.statusWrites != statusWrites || quotas != quotaWrites {
-				t.Errorf("%s: %s CPUs after %d status and %d quota writes, want %s after %d and %d", what, got, p.statusWrites, quotas, cpu, statusWrites, quotaWrites)
+			if got, quotas := p.peering.Status.Offer.Cpu().String(), p.count("patch", "resourcequotas"); got != cpu ||
+				p.statusWrites != statusWrites || quotas != quotaWrites {
+				t.Errorf("%s: %s CPUs after %d status and %d quota writes, want %s after %d and %d", what, got,
+					p.statusWrites, quotas, cpu, statusWrites, quotaWrites)
 			}
 		}
 		for i := range 15 {
@@ -217,7 +221,8 @@ func TestEnsure_Budgets(t *testing.T) {
 						selectors = append(selectors, a.(ktesting.DeleteCollectionAction).GetListRestrictions().Labels.String())
 					}
 				}
-				if limit := quota.Spec.Hard[countBudgets]; limit.IsZero() == row.allowed || slices.Equal(selectors, []string{""}) == row.allowed {
+				if limit := quota.Spec.Hard[countBudgets]; limit.IsZero() == row.allowed ||
+					slices.Equal(selectors, []string{""}) == row.allowed {
 					t.Errorf("the quota allows %s, and deletions had the selectors %q", limit.String(), selectors)
 				}
 			})
@@ -252,7 +257,8 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 		ns := p.stored("namespaces", "", name).(*corev1.Namespace)
 		ns.UID = "uid-0"
 		p.check(core.Namespaces().Update(t.Context(), ns, metav1.UpdateOptions{}))
-		p.check(core.PersistentVolumeClaims(name).Create(t.Context(), &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data"}}, metav1.CreateOptions{}))
+		p.check(core.PersistentVolumeClaims(name).Create(t.Context(),
+			&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data"}}, metav1.CreateOptions{}))
 		p.changeRequests(func(cm *corev1.ConfigMap) {
 			cm.Data, cm.Annotations = map[string]string{"other": ""}, map[string]string{v1alpha1.AnnotationReleased: "uid-0"}
 		})
@@ -269,7 +275,8 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 		p.now = p.now.Add(time.Hour)
 		p.settle()
 		labels := p.stored("namespaces", "", name).(*corev1.Namespace).Labels
-		if kept := p.tenants.Made["home"].Kept; !slices.Equal(kept, []string{name}) || labels[v1alpha1.LabelSole] != "" || labels[labelPodSecurity] != "restricted" {
+		if kept := p.tenants.Made["home"].Kept; !slices.Equal(kept, []string{name}) || labels[v1alpha1.LabelSole] != "" ||
+			labels[labelPodSecurity] != "restricted" {
 			t.Errorf("kept %v, with labels %v", kept, labels)
 		}
 		if got := p.peering.Status.Tenant.Warnings; len(got) != 1 || got[0].Reason != v1alpha1.ReasonNamespacesRetained {

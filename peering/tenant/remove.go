@@ -26,7 +26,8 @@ const maxNamesInMessage = 10
 // pods there have terminated. A namespace is retained if it has PVCs, whose data would be lost, or if its PVCs cannot
 // be listed. It returns the home names of the retained ones: the tenant keeps its role there, so terms and quotas still
 // apply.
-func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, state *State, wanted []string, now time.Time) (kept []string, err error) {
+func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, state *State, wanted []string,
+	now time.Time) (kept []string, err error) {
 	released := activeNames(t.Caches.Namespaces.Index(indexTenant, want.consumer))
 	for _, homeName := range wanted {
 		delete(state.pvcsFound, released[homeName])
@@ -55,7 +56,8 @@ func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, sta
 	state.Kept = nil
 	for homeName, name := range released {
 		if _, found := state.pvcsFound[name]; found {
-			kept, state.Kept, state.requeueAfter = append(kept, homeName), append(state.Kept, name), Soonest(state.requeueAfter, recheckInterval)
+			kept, state.Kept, state.requeueAfter = append(kept, homeName), append(state.Kept,
+				name), Soonest(state.requeueAfter, recheckInterval)
 		}
 	}
 	slices.Sort(state.Kept)
@@ -144,7 +146,8 @@ func (t *Tenants) Remove(ctx context.Context, p *v1alpha1.Peering, hasOtherPeeri
 
 // removeNamespaces deletes a batch of a removed tenant's namespaces, or caps the grace periods of their pods. The
 // identity namespace is in the first batch, because deleting it revokes the tenant's access.
-func (t *Tenants) removeNamespaces(ctx context.Context, want Tenant, namespaces []corev1.Namespace, grace time.Duration, now time.Time) error {
+func (t *Tenants) removeNamespaces(ctx context.Context, want Tenant, namespaces []corev1.Namespace, grace time.Duration,
+	now time.Time) error {
 	var blockers, batch, due []string
 	byName := map[string]*corev1.Namespace{}
 	for i := range namespaces {
@@ -153,7 +156,8 @@ func (t *Tenants) removeNamespaces(ctx context.Context, want Tenant, namespaces 
 		switch {
 		case ns.DeletionTimestamp == nil && ns.Name == want.Namespace():
 			batch = append(batch, ns.Name)
-		case ns.DeletionTimestamp == nil, now.Sub(ns.DeletionTimestamp.Time) >= recheckInterval && now.Sub(t.graceCappedAt[ns.UID]) >= recheckInterval:
+		case ns.DeletionTimestamp == nil,
+			now.Sub(ns.DeletionTimestamp.Time) >= recheckInterval && now.Sub(t.graceCappedAt[ns.UID]) >= recheckInterval:
 			due = append(due, ns.Name)
 		}
 		if ns.DeletionTimestamp != nil && len(blockers) < maxNamesInMessage {
@@ -184,7 +188,8 @@ func deletionBlocker(ns *corev1.Namespace, now time.Time) string {
 		return ""
 	}
 	for _, kind := range []corev1.NamespaceConditionType{
-		corev1.NamespaceFinalizersRemaining, corev1.NamespaceDeletionContentFailure, corev1.NamespaceDeletionDiscoveryFailure, corev1.NamespaceContentRemaining,
+		corev1.NamespaceFinalizersRemaining, corev1.NamespaceDeletionContentFailure,
+		corev1.NamespaceDeletionDiscoveryFailure, corev1.NamespaceContentRemaining,
 	} {
 		for _, c := range ns.Status.Conditions {
 			if c.Type == kind && c.Status == corev1.ConditionTrue {
@@ -223,7 +228,8 @@ func (t *Tenants) capGracePeriods(ctx context.Context, ns *corev1.Namespace, lim
 		if pod.DeletionTimestamp == nil || !pod.DeletionTimestamp.After(now.Add(limit)) {
 			return nil
 		}
-		err := pods.Delete(ctx, pod.Name, metav1.DeleteOptions{GracePeriodSeconds: &seconds, Preconditions: metav1.NewUIDPreconditions(string(pod.UID))})
+		err := pods.Delete(ctx, pod.Name,
+			metav1.DeleteOptions{GracePeriodSeconds: &seconds, Preconditions: metav1.NewUIDPreconditions(string(pod.UID))})
 		if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 			return nil
 		}

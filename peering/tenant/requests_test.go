@@ -15,7 +15,8 @@ import (
 
 func TestApplyNamespaceLimit(t *testing.T) {
 	home := func(homeName string) *corev1.Namespace {
-		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: homeName + "-1", Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: homeName}}}
+		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: homeName + "-1",
+			Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: homeName}}}
 	}
 	terminating := home("b")
 	terminating.DeletionTimestamp = &metav1.Time{Time: time.Unix(1000, 0)}
@@ -27,18 +28,23 @@ func TestApplyNamespaceLimit(t *testing.T) {
 		allowed, over string
 		message       string
 	}{
-		"terminating ones beyond the limit": {[]*corev1.Namespace{terminating, terminating, terminating}, 2, "a", "b c d e f", "it may have 2"},
-		"all within the limit":              {nil, 6, "a b c d e f", "", ""},
-		"the first ones":                    {[]*corev1.Namespace{identity}, 1, "a", "b c d e f", "does not get b, c, d and 2 more: it may have 1 namespaces"},
-		"existing ones come first":          {[]*corev1.Namespace{home("e"), home("f"), terminating}, 3, "a e f", "b c d", "does not get b, c, d: it may have 3"},
-		"more exist than the limit":         {[]*corev1.Namespace{home("d"), home("e"), home("f")}, 1, "d e f", "a b c", "does not get a, b, c"},
+		"terminating ones beyond the limit": {[]*corev1.Namespace{terminating, terminating, terminating}, 2, "a",
+			"b c d e f", "it may have 2"},
+		"all within the limit": {nil, 6, "a b c d e f", "", ""},
+		"the first ones": {[]*corev1.Namespace{identity}, 1, "a", "b c d e f",
+			"does not get b, c, d and 2 more: it may have 1 namespaces"},
+		"existing ones come first": {[]*corev1.Namespace{home("e"), home("f"), terminating}, 3, "a e f",
+			"b c d", "does not get b, c, d: it may have 3"},
+		"more exist than the limit": {[]*corev1.Namespace{home("d"), home("e"), home("f")}, 1, "d e f", "a b c",
+			"does not get a, b, c"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			allowed, over := applyNamespaceLimit(needed, row.have, row.limit)
 			if !slices.Equal(allowed, strings.Fields(row.allowed)) || !slices.Equal(over, strings.Fields(row.over)) {
 				t.Errorf("allowed %v, over the limit %v", allowed, over)
 			}
-			if message := OverLimitSuffix(over, &row.limit); !strings.Contains(message, row.message) || (message == "") != (len(over) == 0) {
+			if message := OverLimitSuffix(over, &row.limit); !strings.Contains(message, row.message) ||
+				(message == "") != (len(over) == 0) {
 				t.Errorf("message %q", message)
 			}
 		})

@@ -12,7 +12,8 @@ import (
 // The identity namespace does not count, but requested and retained namespaces do.
 func TestHasSoleNamespace(t *testing.T) {
 	home := func(homeName string) *corev1.Namespace {
-		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: homeName + "-1", Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: homeName}}}
+		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: homeName + "-1",
+			Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: homeName}}}
 	}
 	identity := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "spillway-tenant-home"}}
 	for name, row := range map[string]struct {

@@ -133,7 +133,8 @@ func serviceAccountSubject(namespace, name string) *rbacac.SubjectApplyConfigura
 func (t Tenant) identity() identityObjects {
 	ns, labels := t.Namespace(), t.labels()
 	bind := func(name, role string) *rbacac.RoleBindingApplyConfiguration {
-		return rbacac.RoleBinding(name, ns).WithLabels(labels).WithSubjects(serviceAccountSubject(ns, name)).WithRoleRef(clusterRoleRef(role))
+		return rbacac.RoleBinding(name, ns).WithLabels(labels).WithSubjects(serviceAccountSubject(ns,
+			name)).WithRoleRef(clusterRoleRef(role))
 	}
 	namespace := coreac.Namespace(ns).WithLabels(labels)
 	if t.audiences != "" {
@@ -243,7 +244,8 @@ func (t Tenant) namespaceObjects(homeName string) namespaceObjects {
 	return namespaceObjects{
 		namespace: coreac.Namespace(name).WithLabels(nsLabels).WithAnnotations(annotations),
 		binding: rbacac.RoleBinding(objectName, name).WithLabels(labels).
-			WithSubjects(serviceAccountSubject(t.Namespace(), v1alpha1.TenantAccount), serviceAccountSubject(v1alpha1.SystemNamespace, accountSpillwayd)).
+			WithSubjects(serviceAccountSubject(t.Namespace(), v1alpha1.TenantAccount),
+				serviceAccountSubject(v1alpha1.SystemNamespace, accountSpillwayd)).
 			WithRoleRef(clusterRoleRef(roleTenant)),
 		limitRange: coreac.LimitRange(objectName, name).WithLabels(labels).WithSpec(coreac.LimitRangeSpec().WithLimits(
 			coreac.LimitRangeItem().WithType(corev1.LimitTypeContainer).WithDefaultRequest(t.defaultRequests()))),

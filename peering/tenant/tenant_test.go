@@ -43,8 +43,10 @@ func TestTenant_NamespaceNames(t *testing.T) {
 // An upgraded provider must find the objects that it created before.
 func TestTenant_NamesAreFixed(t *testing.T) {
 	one := Tenant{Peering: "home", consumer: "6f1c3a52-64a9-4d53-8b49-0d6e4b0f1a11"}
-	got := []string{one.Namespace(), one.clusterObjectName(), one.namespaceName("shop"), one.namespaceName(strings.Repeat("long-", 12) + "end")}
-	want := []string{"spillway-tenant-home", "spillway-tenant-home", "shop-71d061c1", "long-long-long-long-long-long-long-long-long--e4855d75-71d061c1"}
+	got := []string{one.Namespace(), one.clusterObjectName(), one.namespaceName("shop"),
+		one.namespaceName(strings.Repeat("long-", 12) + "end")}
+	want := []string{"spillway-tenant-home", "spillway-tenant-home", "shop-71d061c1",
+		"long-long-long-long-long-long-long-long-long--e4855d75-71d061c1"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("names (-want +got):\n%s", diff)
 	}
@@ -80,7 +82,8 @@ func TestTenant_AllObjectsAreLabeled(t *testing.T) {
 	id, h := one.identity(), one.namespaceObjects("shop")
 	quota := one.quota("shop-x", amounts{corev1.ResourceCPU: 1000})
 	for what, labels := range map[string]map[string]string{
-		"the identity's namespace": id.namespace.Labels, "its Secret": id.secret.Labels, "its requests": id.requests.Labels, "its network": id.network.Labels,
+		"the identity's namespace": id.namespace.Labels, "its Secret": id.secret.Labels,
+		"its requests": id.requests.Labels, "its network": id.network.Labels,
 		"its account": id.accounts[0].Labels, "its renewal account": id.accounts[1].Labels,
 		"its binding": id.bindings[0].Labels, "its other binding": id.bindings[1].Labels,
 		"its usage binding": id.usage.Labels,
@@ -134,7 +137,8 @@ func TestTenant_Policies(t *testing.T) {
 	policies := Tenant{Peering: "home", consumer: "id-1", cidrs: []string{"100.71.0.0/16"}}.namespaceObjects("shop").policies
 	got := map[string]string{}
 	for _, p := range policies {
-		if len(p.Spec.PolicyTypes) != 1 || p.Spec.PolicyTypes[0] != networkingv1.PolicyTypeIngress || len(p.Spec.PodSelector.MatchExpressions) != 1 {
+		if len(p.Spec.PolicyTypes) != 1 || p.Spec.PolicyTypes[0] != networkingv1.PolicyTypeIngress ||
+			len(p.Spec.PodSelector.MatchExpressions) != 1 {
 			t.Fatalf("policy %s: %+v", *p.Name, p.Spec)
 		}
 		pods := p.Spec.PodSelector.MatchExpressions[0]
@@ -235,7 +239,8 @@ func TestRequestedNamespaces(t *testing.T) {
 
 func TestAmounts_RoundTrip(t *testing.T) {
 	in := corev1.ResourceList{
-		corev1.ResourceCPU: resource.MustParse("1500m"), corev1.ResourceMemory: resource.MustParse("3Gi"), corev1.ResourcePods: resource.MustParse("110"),
+		corev1.ResourceCPU: resource.MustParse("1500m"), corev1.ResourceMemory: resource.MustParse("3Gi"),
+		corev1.ResourcePods: resource.MustParse("110"),
 	}
 	for name, q := range amountsOf(in).list() {
 		if want := in[name]; q.Cmp(want) != 0 || q.String() != want.String() {
@@ -249,7 +254,8 @@ func TestNeededNamespaces(t *testing.T) {
 	have := []*corev1.Namespace{{ObjectMeta: metav1.ObjectMeta{Name: "spillway-tenant-home", UID: "uid-identity"}}}
 	for _, homeName := range []string{"a", "b"} {
 		have = append(have, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
-			Name: homeName + "-x", UID: types.UID("uid-" + homeName), Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: homeName},
+			Name: homeName + "-x", UID: types.UID("uid-" + homeName),
+			Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: homeName},
 		}})
 	}
 	requestsWith := func(released string, names ...string) *corev1.ConfigMap {

@@ -40,7 +40,8 @@ func (t Tenant) podAdmissionParams() podAdmissionParams {
 	if !t.enforced {
 		return podAdmissionParams{}
 	}
-	params := podAdmissionParams{enforced: true, class: t.priorityClass, taints: strings.Join(slices.Sorted(slices.Values(t.share.TolerableTaints)), ",")}
+	params := podAdmissionParams{enforced: true, class: t.priorityClass,
+		taints: strings.Join(slices.Sorted(slices.Values(t.share.TolerableTaints)), ",")}
 	var nodes []string
 	for _, key := range slices.Sorted(maps.Keys(t.share.NodeSelector)) {
 		nodes = append(nodes, key+"="+t.share.NodeSelector[key])
@@ -88,7 +89,8 @@ func (t Tenant) defaultRequests() corev1.ResourceList {
 		memory = min(memory, max(1, limit.Value()/10/mebi))
 	}
 	return corev1.ResourceList{
-		corev1.ResourceCPU: *resource.NewMilliQuantity(cpu, resource.DecimalSI), corev1.ResourceMemory: *resource.NewQuantity(memory*mebi, resource.BinarySI),
+		corev1.ResourceCPU:    *resource.NewMilliQuantity(cpu, resource.DecimalSI),
+		corev1.ResourceMemory: *resource.NewQuantity(memory*mebi, resource.BinarySI),
 	}
 }
 
@@ -109,12 +111,14 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 	}
 	want.priorityClass = before.PriorityClassName
 	want.volumes = effectiveSetting(want.share.Volumes, previous, before.Volumes, v1alpha1.TenantVolumesPortable, v1alpha1.TenantVolumesAny)
-	want.ingressNames = effectiveSetting(want.share.IngressExternalNames, previous, before.IngressExternalNames, v1alpha1.ExternalNamesRefused, v1alpha1.ExternalNamesAllowed)
+	want.ingressNames = effectiveSetting(want.share.IngressExternalNames, previous, before.IngressExternalNames,
+		v1alpha1.ExternalNamesRefused, v1alpha1.ExternalNamesAllowed)
 	var endpoints v1alpha1.IngressEndpoints
 	if previous != nil {
 		endpoints = previous.IngressEndpoints
 	}
-	want.ingressEndpoints = effectiveSetting(want.share.IngressEndpoints, previous, endpoints, v1alpha1.IngressEndpointsRestricted, v1alpha1.IngressEndpointsAny)
+	want.ingressEndpoints = effectiveSetting(want.share.IngressEndpoints, previous, endpoints,
+		v1alpha1.IngressEndpointsRestricted, v1alpha1.IngressEndpointsAny)
 	want.enforced = t.shouldEnforce(want, state, previous)
 	if requested := want.share.PriorityClassName; !state.resolved || state.requestedClass != requested {
 		class, err := t.priorityClass(ctx, requested)

@@ -48,7 +48,8 @@ func withVolumes(sources ...corev1.VolumeSource) func(*corev1.PodSpec) {
 func withToken(audience string) func(*corev1.PodSpec) {
 	return func(spec *corev1.PodSpec) {
 		spec.Volumes = []corev1.Volume{{Name: "token", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
-			Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token", Audience: audience}}}}}}}
+			Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token",
+				Audience: audience}}}}}}}
 	}
 }
 
@@ -67,22 +68,24 @@ func TestPolicies_Pods(t *testing.T) {
 		change func(*corev1.PodSpec)
 		want   string // in a namespace with terms; empty if allowed
 	}{
-		"compliant":                          {func(*corev1.PodSpec) {}, ""},
-		"another class":                      {func(s *corev1.PodSpec) { s.PriorityClassName = "system-node-critical" }, wrongClass},
-		"no class":                           {func(s *corev1.PodSpec) { s.PriorityClassName = "" }, wrongClass},
-		"no node selector":                   {func(s *corev1.PodSpec) { s.NodeSelector = nil }, wrongNodes},
-		"half of the node selector":          {func(s *corev1.PodSpec) { delete(s.NodeSelector, "zone") }, wrongNodes},
-		"other nodes":                        {func(s *corev1.PodSpec) { s.NodeSelector["pool"] = "own" }, wrongNodes},
-		"a node":                             {func(s *corev1.PodSpec) { s.NodeName = "worker-1" }, wrongNode},
-		"grace period too long":              {func(s *corev1.PodSpec) { s.TerminationGracePeriodSeconds = ptr.To[int64](61) }, wrongGrace},
-		"the default grace period":           {func(s *corev1.PodSpec) { s.TerminationGracePeriodSeconds = nil }, ""},
-		"an unreachable node":                {withTolerations(anyValue(corev1.TaintNodeNotReady), anyValue(corev1.TaintNodeUnreachable)), ""},
-		"a node without memory":              {withTolerations(anyValue(corev1.TaintNodeMemoryPressure)), ""},
-		"a cordoned node":                    {withTolerations(anyValue(corev1.TaintNodeUnschedulable)), wrongTaint},
-		"every taint":                        {withTolerations(anyValue("")), wrongTaint},
-		"every value of an allowed taint":    {withTolerations(anyValue("guests")), ""},
-		"one value of an allowed taint":      {withTolerations(corev1.Toleration{Key: "guests", Value: "yes"}), ""},
-		"an allowed value":                   {withTolerations(corev1.Toleration{Key: "dedicated", Operator: corev1.TolerationOpEqual, Value: "tenants"}), ""},
+		"compliant":                 {func(*corev1.PodSpec) {}, ""},
+		"another class":             {func(s *corev1.PodSpec) { s.PriorityClassName = "system-node-critical" }, wrongClass},
+		"no class":                  {func(s *corev1.PodSpec) { s.PriorityClassName = "" }, wrongClass},
+		"no node selector":          {func(s *corev1.PodSpec) { s.NodeSelector = nil }, wrongNodes},
+		"half of the node selector": {func(s *corev1.PodSpec) { delete(s.NodeSelector, "zone") }, wrongNodes},
+		"other nodes":               {func(s *corev1.PodSpec) { s.NodeSelector["pool"] = "own" }, wrongNodes},
+		"a node":                    {func(s *corev1.PodSpec) { s.NodeName = "worker-1" }, wrongNode},
+		"grace period too long":     {func(s *corev1.PodSpec) { s.TerminationGracePeriodSeconds = ptr.To[int64](61) }, wrongGrace},
+		"the default grace period":  {func(s *corev1.PodSpec) { s.TerminationGracePeriodSeconds = nil }, ""},
+		"an unreachable node": {withTolerations(anyValue(corev1.TaintNodeNotReady),
+			anyValue(corev1.TaintNodeUnreachable)), ""},
+		"a node without memory":           {withTolerations(anyValue(corev1.TaintNodeMemoryPressure)), ""},
+		"a cordoned node":                 {withTolerations(anyValue(corev1.TaintNodeUnschedulable)), wrongTaint},
+		"every taint":                     {withTolerations(anyValue("")), wrongTaint},
+		"every value of an allowed taint": {withTolerations(anyValue("guests")), ""},
+		"one value of an allowed taint":   {withTolerations(corev1.Toleration{Key: "guests", Value: "yes"}), ""},
+		"an allowed value": {withTolerations(corev1.Toleration{Key: "dedicated",
+			Operator: corev1.TolerationOpEqual, Value: "tenants"}), ""},
 		"an allowed value, by default":       {withTolerations(corev1.Toleration{Key: "dedicated", Value: "tenants"}), ""},
 		"another value":                      {withTolerations(corev1.Toleration{Key: "dedicated", Value: "database"}), wrongTaint},
 		"every value if only one is allowed": {withTolerations(anyValue("dedicated")), wrongTaint},
@@ -106,7 +109,8 @@ func TestPolicies_Pods(t *testing.T) {
 				}
 			}
 			for what, namespace := range map[string]*corev1.Namespace{
-				"of a tenant whose consumer does not know the terms": tenantNamespace("shop", func(want *Tenant) { withAllTerms(want); want.enforced = false }),
+				"of a tenant whose consumer does not know the terms": tenantNamespace("shop",
+					func(want *Tenant) { withAllTerms(want); want.enforced = false }),
 				"of no tenant": {ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
 			} {
 				if got := validate(t, policies, policyRequest{username: userTenant, object: pod, namespace: namespace}); got != "" {
@@ -120,7 +124,8 @@ func TestPolicies_Pods(t *testing.T) {
 // Pods that predate the terms can still be updated, but cannot gain forbidden tolerations.
 func TestPolicies_PodUpdates(t *testing.T) {
 	policies, namespace := chartPolicies(t), tenantNamespace("shop", withAllTerms)
-	all, unready := corev1.Toleration{Operator: corev1.TolerationOpExists}, corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists}
+	all, unready := corev1.Toleration{Operator: corev1.TolerationOpExists}, corev1.Toleration{Key: corev1.TaintNodeNotReady,
+		Operator: corev1.TolerationOpExists}
 	database := corev1.Toleration{Key: "dedicated", Value: "database"}
 	old := func(list ...corev1.Toleration) *corev1.Pod {
 		return compliantPod(func(s *corev1.PodSpec) {
@@ -156,16 +161,19 @@ func TestPolicies_AdmitTwins(t *testing.T) {
 	}}
 	local := compliantPod(func(s *corev1.PodSpec) {
 		*s = corev1.PodSpec{
-			NodeName: "cloud", PriorityClassName: "high", NodeSelector: map[string]string{"pool": "own"}, TerminationGracePeriodSeconds: ptr.To[int64](3600),
-			Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}, Containers: s.Containers,
+			NodeName: "cloud", PriorityClassName: "high", NodeSelector: map[string]string{"pool": "own"},
+			TerminationGracePeriodSeconds: ptr.To[int64](3600),
+			Tolerations:                   []corev1.Toleration{{Operator: corev1.TolerationOpExists}}, Containers: s.Containers,
 		}
 	})
-	got := validate(t, chartPolicies(t), policyRequest{username: userTenant, object: translate.Twin(local, env), namespace: tenantNamespace("shop", withAllTerms)})
+	got := validate(t, chartPolicies(t), policyRequest{username: userTenant, object: translate.Twin(local, env),
+		namespace: tenantNamespace("shop", withAllTerms)})
 	if got != "" {
 		t.Errorf("the provider rejects a twin that was built for its terms: %s", got)
 	}
 	env.Terms = translate.Terms{}
-	if validate(t, chartPolicies(t), policyRequest{username: userTenant, object: translate.Twin(local, env), namespace: tenantNamespace("shop", withAllTerms)}) == "" {
+	if validate(t, chartPolicies(t), policyRequest{username: userTenant, object: translate.Twin(local, env),
+		namespace: tenantNamespace("shop", withAllTerms)}) == "" {
 		t.Error("the provider admits a twin that was built without its terms")
 	}
 }

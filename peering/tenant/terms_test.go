@@ -46,8 +46,10 @@ func TestTenant_PodAdmissionParams(t *testing.T) {
 	}{
 		"not enforced": {func(want *Tenant) { withAllTerms(want); want.enforced = false }, map[string]string{}},
 		"everything": {withAllTerms, map[string]string{
-			"spillway.dev/terms": "enforced", "spillway.dev/priority-class": "spillway-tenant", "spillway.dev/node-selector": "pool=lend,zone=",
-			"spillway.dev/tolerable-taints": "dedicated=tenants,guests", "spillway.dev/max-grace-period-seconds": "60", "spillway.dev/volumes": "Portable",
+			"spillway.dev/terms": "enforced", "spillway.dev/priority-class": "spillway-tenant",
+			"spillway.dev/node-selector":    "pool=lend,zone=",
+			"spillway.dev/tolerable-taints": "dedicated=tenants,guests", "spillway.dev/max-grace-period-seconds": "60",
+			"spillway.dev/volumes": "Portable",
 		}},
 		"enforced, without terms": {func(want *Tenant) { want.enforced = true }, map[string]string{"spillway.dev/terms": "enforced"}},
 	} {
@@ -70,11 +72,12 @@ func TestTenant_DefaultRequests(t *testing.T) {
 		limits      corev1.ResourceList
 		cpu, memory string
 	}{
-		"no limit":                    {nil, "0", "0"},
-		"a large one":                 {peeringtest.List("32", "64Gi"), "100m", "128Mi"},
-		"a small one":                 {peeringtest.List("100m", "64Mi"), "10m", "6Mi"},
-		"nothing is lent":             {peeringtest.List("0", "0"), "1m", "1Mi"},
-		"a limit on another resource": {corev1.ResourceList{corev1.ResourcePods: peeringtest.List("5", "0")[corev1.ResourceCPU]}, "100m", "128Mi"},
+		"no limit":        {nil, "0", "0"},
+		"a large one":     {peeringtest.List("32", "64Gi"), "100m", "128Mi"},
+		"a small one":     {peeringtest.List("100m", "64Mi"), "10m", "6Mi"},
+		"nothing is lent": {peeringtest.List("0", "0"), "1m", "1Mi"},
+		"a limit on another resource": {corev1.ResourceList{corev1.ResourcePods: peeringtest.List("5",
+			"0")[corev1.ResourceCPU]}, "100m", "128Mi"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tenant := Tenant{share: v1alpha1.Share{Resources: row.limits}}
@@ -121,14 +124,16 @@ func TestTenants_ShouldEnforce(t *testing.T) {
 		pods     []runtime.Object
 		want     bool
 	}{
-		"a new peering":                                     {want: true},
-		"legacy tenant without pods":                        {previous: legacy},
-		"legacy tenant, old consumer":                       {previous: legacy, pods: []runtime.Object{pod("shop-1", nil)}},
-		"legacy tenant, upgraded consumer":                  {previous: legacy, pods: []runtime.Object{pod("shop-1", compliant)}, want: true},
+		"a new peering":               {want: true},
+		"legacy tenant without pods":  {previous: legacy},
+		"legacy tenant, old consumer": {previous: legacy, pods: []runtime.Object{pod("shop-1", nil)}},
+		"legacy tenant, upgraded consumer": {previous: legacy,
+			pods: []runtime.Object{pod("shop-1", compliant)}, want: true},
 		"legacy tenant, another tenant's pod has the label": {previous: legacy, pods: []runtime.Object{pod("shop-2", compliant)}},
-		"stays enforced":                                    {previous: &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Enforced: true}}, want: true},
-		"disabled in the share":                             {said: ptr.To(false), previous: &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Enforced: true}}},
-		"enabled in the share":                              {said: ptr.To(true), previous: legacy, want: true},
+		"stays enforced": {previous: &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Enforced: true}}, want: true},
+		"disabled in the share": {said: ptr.To(false),
+			previous: &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Enforced: true}}},
+		"enabled in the share": {said: ptr.To(true), previous: legacy, want: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			client := informertest.NewClientset(append(row.pods, namespace("shop-1", "id-1"), namespace("shop-2", "id-2"))...)
@@ -152,12 +157,13 @@ func TestTenants_PriorityClass(t *testing.T) {
 		want      string
 		wantErr   string
 	}{
-		"that of the installation":           {existing: []runtime.Object{class("spillway-tenant", -1000000)}, want: "spillway-tenant"},
-		"a chart that has none":              {},
-		"a chart without the permission":     {forbidden: true},
-		"another one":                        {requested: "guests", existing: []runtime.Object{class("guests", -5)}, want: "guests"},
-		"another one that is missing":        {requested: "guests", wantErr: "PriorityClass guests does not exist: create it"},
-		"one that is not below 0":            {requested: "guests", existing: []runtime.Object{class("guests", 0)}, wantErr: "tenant pods need a value below 0"},
+		"that of the installation":       {existing: []runtime.Object{class("spillway-tenant", -1000000)}, want: "spillway-tenant"},
+		"a chart that has none":          {},
+		"a chart without the permission": {forbidden: true},
+		"another one":                    {requested: "guests", existing: []runtime.Object{class("guests", -5)}, want: "guests"},
+		"another one that is missing":    {requested: "guests", wantErr: "PriorityClass guests does not exist: create it"},
+		"one that is not below 0": {requested: "guests", existing: []runtime.Object{class("guests", 0)},
+			wantErr: "tenant pods need a value below 0"},
 		"another one without the permission": {requested: "guests", forbidden: true, wantErr: "get PriorityClass guests"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -193,7 +199,8 @@ func TestTenants_PublishesTerms(t *testing.T) {
 	want := Tenant{Peering: "home", consumer: "id-1"}
 	client := informertest.NewClientset(
 		&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.TenantPriorityClass}, Value: -1000000},
-		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.RequestsConfigMap, Namespace: want.Namespace(), Labels: want.labels()},
+		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.RequestsConfigMap, Namespace: want.Namespace(),
+			Labels: want.labels()},
 			Data: map[string]string{"shop": ""}},
 		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "default", Namespace: want.namespaceName("shop")}},
 	)
@@ -214,7 +221,8 @@ func TestTenants_PublishesTerms(t *testing.T) {
 	}
 	first := reconcile()
 	if diff := cmp.Diff(&v1alpha1.PodTerms{PriorityClassName: "spillway-tenant", NodeSelector: share.NodeSelector,
-		MaxGracePeriodSeconds: share.MaxGracePeriodSeconds, PodSecurity: v1alpha1.PodSecurityBaseline, Volumes: v1alpha1.TenantVolumesPortable,
+		MaxGracePeriodSeconds: share.MaxGracePeriodSeconds, PodSecurity: v1alpha1.PodSecurityBaseline,
+		Volumes:              v1alpha1.TenantVolumesPortable,
 		IngressExternalNames: v1alpha1.ExternalNamesRefused,
 		HomeReadiness:        true, Enforced: true}, first.Terms); diff != "" {
 		t.Errorf("terms (-want +got):\n%s", diff)
@@ -239,7 +247,8 @@ func TestTenants_PublishesTerms(t *testing.T) {
 		return true, nil, apierrors.NewInternalError(errors.New("a webhook is unavailable"))
 	})
 	status := p.Status.DeepCopy()
-	if _, err := tenants.Ensure(t.Context(), p, status, time.Now().Add(2*resyncInterval)); err == nil || len(status.Tenant.Namespaces) != 1 {
+	if _, err := tenants.Ensure(t.Context(), p, status, time.Now().Add(2*resyncInterval)); err == nil ||
+		len(status.Tenant.Namespaces) != 1 {
 		t.Errorf("a reconcile that fails (%v) leaves the tenant %d of its namespaces", err, len(status.Tenant.Namespaces))
 	}
 }
@@ -286,7 +295,8 @@ func TestEffectiveSetting(t *testing.T) {
 		if row.previous != nil && row.previous.Terms != nil {
 			before = row.previous.Terms.Volumes
 		}
-		if got := effectiveSetting(row.said, row.previous, before, v1alpha1.TenantVolumesPortable, v1alpha1.TenantVolumesAny); got != row.want {
+		if got := effectiveSetting(row.said, row.previous, before, v1alpha1.TenantVolumesPortable,
+			v1alpha1.TenantVolumesAny); got != row.want {
 			t.Errorf("%s may mount %s, want %s", name, got, row.want)
 		}
 	}

@@ -33,7 +33,8 @@ func (t *Tenants) loadAudiences(ctx context.Context) error {
 	if t.audiences != "" {
 		return nil
 	}
-	token, err := t.Client.CoreV1().ServiceAccounts(v1alpha1.SystemNamespace).CreateToken(ctx, accountSpillwayd, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})
+	token, err := t.Client.CoreV1().ServiceAccounts(v1alpha1.SystemNamespace).CreateToken(ctx, accountSpillwayd,
+		&authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	switch {
 	// not installed by the chart; tenant tokens may then have any audience
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):

@@ -13,7 +13,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Tenants write most of what the provider watches, and can make any of it large. The caches keep only the fields that are read.
+// Tenants write most of what the provider watches, and can make any of it large. The caches keep only the fields that
+// are read.
 
 const (
 	// pageSize is how many of a tenant's objects are listed at a time.
@@ -27,7 +28,8 @@ const (
 // trimmedMeta returns the identifying fields of meta, and the named labels.
 func trimmedMeta(meta *metav1.ObjectMeta, labels ...string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
-		Name: meta.Name, Namespace: meta.Namespace, UID: meta.UID, ResourceVersion: meta.ResourceVersion, Labels: onlyKeys(meta.Labels, labels...),
+		Name: meta.Name, Namespace: meta.Namespace, UID: meta.UID, ResourceVersion: meta.ResourceVersion,
+		Labels: onlyKeys(meta.Labels, labels...),
 	}
 }
 
@@ -46,7 +48,8 @@ func onlyKeys[K comparable, V any](m map[K]V, keys ...K) (out map[K]V) {
 
 // isRequestsConfigMap reports whether cm is one of the two ConfigMaps that a consumer writes in its identity namespace.
 func isRequestsConfigMap(cm *corev1.ConfigMap) bool {
-	return strings.HasPrefix(cm.Namespace, Tenant{}.Namespace()) && (cm.Name == v1alpha1.RequestsConfigMap || cm.Name == v1alpha1.NetworkConfigMap)
+	return strings.HasPrefix(cm.Namespace, Tenant{}.Namespace()) &&
+		(cm.Name == v1alpha1.RequestsConfigMap || cm.Name == v1alpha1.NetworkConfigMap)
 }
 
 // trimRequests keeps the valid data of the two request ConfigMaps, and no data of others that have the tenant label.
@@ -66,7 +69,8 @@ func trimRequests(cm *corev1.ConfigMap) {
 // trimQuota keeps the counts and the limit that are read.
 func trimQuota(quota *corev1.ResourceQuota) {
 	*quota = corev1.ResourceQuota{ObjectMeta: trimmedMeta(&quota.ObjectMeta), Status: corev1.ResourceQuotaStatus{
-		Used: onlyKeys(quota.Status.Used, corev1.ResourcePods, requestsStorage, countBudgets), Hard: onlyKeys(quota.Status.Hard, countBudgets),
+		Used: onlyKeys(quota.Status.Used, corev1.ResourcePods, requestsStorage, countBudgets),
+		Hard: onlyKeys(quota.Status.Hard, countBudgets),
 	}}
 }
 

@@ -23,14 +23,16 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		large := strings.Repeat("x", 100_000)
 		meta := func(namespace, name string) metav1.ObjectMeta {
-			m := metav1.ObjectMeta{Namespace: namespace, Name: name, Annotations: map[string]string{"a": large, v1alpha1.AnnotationReadyAtHome: large},
-				Labels: map[string]string{v1alpha1.LabelTenant: "id-1", discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}}
+			m := metav1.ObjectMeta{Namespace: namespace, Name: name,
+				Annotations: map[string]string{"a": large, v1alpha1.AnnotationReadyAtHome: large},
+				Labels:      map[string]string{v1alpha1.LabelTenant: "id-1", discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}}
 			for i := range 1000 {
 				m.Labels[fmt.Sprint("l", i)] = ""
 			}
 			return m
 		}
-		pod := &corev1.Pod{ObjectMeta: meta("shop", "web"), Spec: corev1.PodSpec{ReadinessGates: []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}}}
+		pod := &corev1.Pod{ObjectMeta: meta("shop", "web"),
+			Spec: corev1.PodSpec{ReadinessGates: []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}}}
 		for i := range 1000 {
 			requests := corev1.ResourceList{corev1.ResourceName(fmt.Sprint("example.com/r", i)): resource.MustParse("1")}
 			pod.Spec.Containers = append(pod.Spec.Containers, corev1.Container{Resources: corev1.ResourceRequirements{Requests: requests}})
@@ -48,8 +50,9 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 		go endpoints.Run(t.Context())
 		synctest.Wait()
 		for kind, cached := range map[string]any{
-			"pods": c.Pods.List(), "ConfigMaps": c.Requests.List(), "Secrets": c.credentials.List(), "Services": c.externalNames.services.List(),
-			"quotas": c.quotas.List(), "EndpointSlices": endpoints.slices.List(),
+			"pods": c.Pods.List(), "ConfigMaps": c.Requests.List(), "Secrets": c.credentials.List(),
+			"Services": c.externalNames.services.List(),
+			"quotas":   c.quotas.List(), "EndpointSlices": endpoints.slices.List(),
 		} {
 			if text, err := json.Marshal(cached); err != nil || len(text) > 1000 || !strings.Contains(string(text), "shop") {
 				t.Errorf("%s: %d bytes are cached (%v)", kind, len(text), err)

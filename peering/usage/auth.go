@@ -50,7 +50,8 @@ type httpError struct {
 func (s *Server) authorize(r *http.Request) (map[string]bool, *httpError) {
 	token, ok := bearerToken(r.Header)
 	if !ok {
-		return nil, &httpError{http.StatusUnauthorized, "a tenant token is required: send exactly one " + tokenHeader + " header with Bearer and the token"}
+		return nil, &httpError{http.StatusUnauthorized,
+			"a tenant token is required: send exactly one " + tokenHeader + " header with Bearer and the token"}
 	}
 	if !s.scraper.source.Synced() {
 		return nil, &httpError{http.StatusServiceUnavailable, "spillwayd is still syncing its caches"}

@@ -196,7 +196,8 @@ func namespaceOf(m *dto.Metric) string {
 
 func randomFamilies(r *rand.Rand, node int) []*dto.MetricFamily {
 	var out []*dto.MetricFamily
-	kinds := []dto.MetricType{dto.MetricType_COUNTER, dto.MetricType_GAUGE, dto.MetricType_HISTOGRAM, dto.MetricType_SUMMARY, dto.MetricType_UNTYPED}
+	kinds := []dto.MetricType{dto.MetricType_COUNTER, dto.MetricType_GAUGE, dto.MetricType_HISTOGRAM,
+		dto.MetricType_SUMMARY, dto.MetricType_UNTYPED}
 	for i, kind := range kinds {
 		if r.IntN(4) == 0 {
 			continue
@@ -241,10 +242,12 @@ func randomMetric(r *rand.Rand, kind dto.MetricType, id int) *dto.Metric {
 		m.Untyped = &dto.Untyped{Value: v}
 	case dto.MetricType_HISTOGRAM:
 		m.Histogram = &dto.Histogram{SampleCount: proto.Uint64(3), SampleSum: v, Bucket: []*dto.Bucket{
-			{UpperBound: proto.Float64(0.5), CumulativeCount: proto.Uint64(1)}, {UpperBound: proto.Float64(2), CumulativeCount: proto.Uint64(3)},
+			{UpperBound: proto.Float64(0.5), CumulativeCount: proto.Uint64(1)},
+			{UpperBound: proto.Float64(2), CumulativeCount: proto.Uint64(3)},
 		}}
 	case dto.MetricType_SUMMARY:
-		m.Summary = &dto.Summary{SampleCount: proto.Uint64(3), SampleSum: v, Quantile: []*dto.Quantile{{Quantile: proto.Float64(0.5), Value: v}}}
+		m.Summary = &dto.Summary{SampleCount: proto.Uint64(3), SampleSum: v,
+			Quantile: []*dto.Quantile{{Quantile: proto.Float64(0.5), Value: v}}}
 	}
 	if r.IntN(2) == 0 {
 		m.TimestampMs = proto.Int64(1700000000000 + int64(r.IntN(1e9)))
@@ -254,7 +257,8 @@ func randomMetric(r *rand.Rand, kind dto.MetricType, id int) *dto.Metric {
 
 // For any line that expfmt accepts, parseSample returns the same namespace or rejects the line.
 func FuzzParse(f *testing.F) {
-	for _, line := range []string{`a{b="\",namespace=\"y",namespace="x"} 1`, `a{namespace="x",} 1 5`, `{"a b",namespace="x"} 1`, `a{"namespace"="x"} 1`, "a\t{namespace=\"x\"}1"} {
+	for _, line := range []string{`a{b="\",namespace=\"y",namespace="x"} 1`, `a{namespace="x",} 1 5`,
+		`{"a b",namespace="x"} 1`, `a{"namespace"="x"} 1`, "a\t{namespace=\"x\"}1"} {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
@@ -346,7 +350,8 @@ func TestSummary(t *testing.T) {
 		t.Fatal(err)
 	}
 	const b = `{"cpu":{"usageNanoCores":12345678901234567890,"x":[1.50,null]},"podRef":{"name":"b","namespace":"shop-1"}}`
-	want := `{"node":{"nodeName":"","startTime":null},"pods":[` + b + `,{"podRef":{"name":"c","namespace":"shop-1"},"new":{"figure":1e3}},` + b + "]}\n"
+	want := `{"node":{"nodeName":"","startTime":null},"pods":[` + b +
+		`,{"podRef":{"name":"c","namespace":"shop-1"},"new":{"figure":1e3}},` + b + "]}\n"
 	if diff := cmp.Diff(want, out.String()); diff != "" {
 		t.Errorf("summary (-want +got):\n%s", diff)
 	}

@@ -133,7 +133,8 @@ func (s *Server) listen(ctx context.Context) {
 	err := httpserver.Run(ctx, s.listener, httpserver.Config{
 		Handler: s.handler(), Log: s.cfg.Log.Named("usage"), ShutdownTimeout: shutdownTimeout,
 		Limits: httpserver.Limits{
-			ReadHeaderTimeout: headerTimeout, ReadTimeout: headerTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+			ReadHeaderTimeout: headerTimeout, ReadTimeout: headerTimeout, WriteTimeout: writeTimeout,
+			IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 			MaxConns: maxConnections, MaxConnsPerClient: maxConnections / 2,
 		},
 		TLS: s.cert,

@@ -59,7 +59,8 @@ func newFakeKubelet(t *testing.T, token string) *fakeKubelet {
 		}
 		switch r.URL.Path {
 		case "/metrics/resource":
-			_, _ = io.WriteString(w, "# TYPE a gauge\na{namespace=\"shop-1\",pod=\"web\"} 1.50 17\na{namespace=\"secret-2\",pod=\"x\"} 2 17\n")
+			_, _ = io.WriteString(w,
+				"# TYPE a gauge\na{namespace=\"shop-1\",pod=\"web\"} 1.50 17\na{namespace=\"secret-2\",pod=\"x\"} 2 17\n")
 		case "/stats/summary":
 			_, _ = io.WriteString(w, `{"node":{"nodeName":"real","startTime":null},"pods":[`+
 				`{"podRef":{"name":"web","namespace":"shop-1","uid":"u"},"cpu":{"usageNanoCores":12}},{"podRef":{"name":"x","namespace":"secret-2"}}]}`)
@@ -83,7 +84,8 @@ func newFakeKubelet(t *testing.T, token string) *fakeKubelet {
 func (k *fakeKubelet) node(name string) *corev1.Node {
 	addr := netip.MustParseAddrPort(k.Listener.Addr().String())
 	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
-	n.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}, {Type: corev1.NodeInternalIP, Address: addr.Addr().String()}}
+	n.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name},
+		{Type: corev1.NodeInternalIP, Address: addr.Addr().String()}}
 	n.Status.DaemonEndpoints.KubeletEndpoint.Port = int32(addr.Port())
 	return n
 }
@@ -169,7 +171,8 @@ func TestServer_ServesOwnPods(t *testing.T) {
 	if err != nil || scraped < before || scraped > time.Now().UnixMilli() || w.Header().Get("Spillway-Nodes-Failed") != "" {
 		t.Errorf("headers %v: %v", w.Header(), err)
 	}
-	if w := doGet(t, s, "/v1/resource", "system:serviceaccount:spillway-tenant-idle:consumer"); w.Code != http.StatusOK || w.Body.Len() > 0 {
+	if w := doGet(t, s, "/v1/resource", "system:serviceaccount:spillway-tenant-idle:consumer"); w.Code != http.StatusOK ||
+		w.Body.Len() > 0 {
 		t.Errorf("a tenant without pods: %d %q", w.Code, w.Body)
 	}
 	if n := k.requests.Load(); n != 2 {
@@ -231,7 +234,8 @@ func TestServer_AuthenticatesBeforeLimiting(t *testing.T) {
 	k := newFakeKubelet(t, "own")
 	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one")}}, k, time.Hour)
 	s.inflight = make(chan struct{}) // no capacity
-	for token, want := range map[string]int{"": http.StatusUnauthorized, "x": http.StatusUnauthorized, tenantToken: http.StatusServiceUnavailable} {
+	for token, want := range map[string]int{"": http.StatusUnauthorized, "x": http.StatusUnauthorized,
+		tenantToken: http.StatusServiceUnavailable} {
 		if w := doGet(t, s, "/v1/resource", token); w.Code != want {
 			t.Errorf("token %q: %d, want %d", token, w.Code, want)
 		}
@@ -288,7 +292,8 @@ func TestServer_SnapshotExpires(t *testing.T) {
 	k := newFakeKubelet(t, "own")
 	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one")}}, k, 20*time.Millisecond)
 	eventually := func(what string, condition func() bool) {
-		err := wait.PollUntilContextTimeout(t.Context(), time.Millisecond, 10*time.Second, true, func(context.Context) (bool, error) { return condition(), nil })
+		err := wait.PollUntilContextTimeout(t.Context(), time.Millisecond, 10*time.Second, true,
+			func(context.Context) (bool, error) { return condition(), nil })
 		if err != nil {
 			t.Error(what)
 		}
@@ -311,7 +316,8 @@ func TestServer_Run(t *testing.T) {
 		reviews.Add(1)
 		var review authenticationv1.TokenReview
 		_ = json.NewDecoder(r.Body).Decode(&review)
-		review.Status = authenticationv1.TokenReviewStatus{Authenticated: review.Spec.Token == "good", User: authenticationv1.UserInfo{Username: tenantToken}}
+		review.Status = authenticationv1.TokenReviewStatus{Authenticated: review.Spec.Token == "good",
+			User: authenticationv1.UserInfo{Username: tenantToken}}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusCreated)
 		_ = json.NewEncoder(w).Encode(review)
@@ -332,7 +338,8 @@ func TestServer_Run(t *testing.T) {
 		defer close(done)
 		s.Run(ctx)
 	}()
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // as the API server does
+	// as the API server does
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	defer client.CloseIdleConnections()
 	for i, token := range []string{"good", "good", "bad", "bad"} {
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("https://%s/v1/resource", s.Addr()), nil)
@@ -343,7 +350,8 @@ func TestServer_Run(t *testing.T) {
 		}
 		body, err := io.ReadAll(response.Body)
 		_ = response.Body.Close()
-		if want := i < 2; err != nil || (response.StatusCode == http.StatusOK) != want || strings.Contains(string(body), "1.50 17") != want || want && !response.Uncompressed {
+		if want := i < 2; err != nil || (response.StatusCode == http.StatusOK) != want ||
+			strings.Contains(string(body), "1.50 17") != want || want && !response.Uncompressed {
 			t.Errorf("token %s: %s %q %v", token, response.Status, body, err)
 		}
 	}
@@ -355,7 +363,8 @@ func TestServer_Run(t *testing.T) {
 	}
 	cancel()
 	<-done
-	err = wait.PollUntilContextTimeout(t.Context(), time.Millisecond, 10*time.Second, true, func(context.Context) (bool, error) { return k.open.Load() == 0, nil })
+	err = wait.PollUntilContextTimeout(t.Context(), time.Millisecond, 10*time.Second, true,
+		func(context.Context) (bool, error) { return k.open.Load() == 0, nil })
 	if err != nil {
 		t.Errorf("%d connections to the kubelet are left", k.open.Load())
 	}
@@ -364,7 +373,8 @@ func TestServer_Run(t *testing.T) {
 // Objects are written only when they differ.
 func TestEnsureService(t *testing.T) {
 	client := fake.NewClientset()
-	s, err := New(Config{REST: &rest.Config{}, Client: kubernetes.NewForConfigOrDie(&rest.Config{Host: "127.0.0.1"}), Address: netip.MustParseAddrPort("127.0.0.1:0")})
+	s, err := New(Config{REST: &rest.Config{}, Client: kubernetes.NewForConfigOrDie(&rest.Config{Host: "127.0.0.1"}),
+		Address: netip.MustParseAddrPort("127.0.0.1:0")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -390,7 +400,8 @@ func TestEnsureService(t *testing.T) {
 		}
 	}
 	endpoints, err := client.CoreV1().Endpoints(v1alpha1.SystemNamespace).Get(t.Context(), "spillway-usage", metav1.GetOptions{})
-	if err != nil || len(endpoints.Subsets) != 1 || len(endpoints.Subsets[0].Addresses) != 1 || endpoints.Subsets[0].Addresses[0].TargetRef.Name != "two" ||
+	if err != nil || len(endpoints.Subsets) != 1 || len(endpoints.Subsets[0].Addresses) != 1 ||
+		endpoints.Subsets[0].Addresses[0].TargetRef.Name != "two" ||
 		endpoints.Subsets[0].Ports[0].Port != int32(s.Addr().Port()) {
 		t.Errorf("endpoints %+v: %v", endpoints, err)
 	}

@@ -59,7 +59,8 @@ func openSlices(p *v1alpha1.Peering, in input) []*discoveryv1.EndpointSlice {
 	return slices.DeleteFunc(slices.Clone(in.slices), func(slice *discoveryv1.EndpointSlice) bool { return !open.Has(slice.Namespace) })
 }
 
-// localEndpoints returns the addresses of a slice's endpoints that are pods of a node. Custom endpoints need not name their node.
+// localEndpoints returns the addresses of a slice's endpoints that are pods of a node. Custom endpoints need not name
+// their node.
 func (s *Snapshot) localEndpoints(node string, slice *discoveryv1.EndpointSlice) []netip.Addr {
 	var out []netip.Addr
 	for _, e := range slice.Endpoints {
@@ -116,7 +117,8 @@ func twinIPs(p *v1alpha1.Peering, pods []*corev1.Pod) []string {
 func allowsAllPorts(slice *discoveryv1.EndpointSlice) bool {
 	manager := slice.Labels[discoveryv1.LabelManagedBy]
 	custom := manager != managedByKubernetes && manager != v1alpha1.ManagedByExchange
-	return isHeadless(slice) || custom && len(slice.Ports) == 0 || slices.ContainsFunc(slice.Ports, func(p discoveryv1.EndpointPort) bool { return p.Port == nil })
+	return isHeadless(slice) || custom && len(slice.Ports) == 0 ||
+		slices.ContainsFunc(slice.Ports, func(p discoveryv1.EndpointPort) bool { return p.Port == nil })
 }
 
 // endpointPorts returns the ports of a slice at one of its addresses.

@@ -22,7 +22,8 @@ import (
 const (
 	maxCacheBytes     = 24 << 20
 	maxNamespaceBytes = 8 << 20
-	// reservedBytes is what a namespace may use even if the cache is full, so that large namespaces do not starve small ones.
+	// reservedBytes is what a namespace may use even if the cache is full, so that large namespaces do not starve small
+	// ones.
 	reservedBytes = 32 << 10
 	// relistInterval is how often a cache that has refused an object lists again, in case the object fits by then.
 	relistInterval = 10 * time.Minute
@@ -35,7 +36,8 @@ type budget struct {
 	total      int
 }
 
-// set replaces the size of an object and reports whether the object fits. One that does not fit, or has size 0, is no longer counted.
+// set replaces the size of an object and reports whether the object fits. One that does not fit, or has size 0, is no
+// longer counted.
 func (b *budget) set(key types.NamespacedName, size int) bool {
 	if b.sizes == nil {
 		b.sizes, b.namespaces = map[types.NamespacedName]int{}, map[string]int{}
@@ -87,10 +89,12 @@ func (c *boundedCache[T]) run(ctx context.Context) {
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			cache.NewReflectorWithOptions(c.lw, c.empty(), c, cache.ReflectorOptions{
-				Name: c.name, Backoff: &wait.Backoff{Duration: 100 * time.Millisecond, Cap: 2 * time.Second, Steps: 20, Factor: 2, Jitter: 0.5},
+				Name: c.name, Backoff: &wait.Backoff{Duration: 100 * time.Millisecond, Cap: 2 * time.Second, Steps: 20,
+					Factor: 2, Jitter: 0.5},
 			}).RunWithContext(watchCtx)
 		})
-		_ = wait.PollUntilContextCancel(ctx, relistInterval, false, func(context.Context) (bool, error) { return c.takeRefused(), nil }) // fails only when ctx is done
+		// fails only when ctx is done
+		_ = wait.PollUntilContextCancel(ctx, relistInterval, false, func(context.Context) (bool, error) { return c.takeRefused(), nil })
 		stop()
 		wg.Wait()
 	}
@@ -137,8 +141,10 @@ func (c *boundedCache[T]) admit(b *budget, o T, size int) bool {
 	fits := b.set(types.NamespacedName{Namespace: namespace, Name: o.GetName()}, size)
 	if !fits && !c.refused[namespace] {
 		c.refused[namespace] = true
-		c.log.Error("objects exceed the agent's memory limit and are ignored: delete those that are not needed", zap.String("cache", c.name),
-			zap.String("namespace", namespace), zap.String("name", o.GetName()), zap.Int("maxNamespaceBytes", maxNamespaceBytes), zap.Int("maxCacheBytes", maxCacheBytes))
+		c.log.Error("objects exceed the agent's memory limit and are ignored: delete those that are not needed",
+			zap.String("cache", c.name),
+			zap.String("namespace", namespace), zap.String("name", o.GetName()),
+			zap.Int("maxNamespaceBytes", maxNamespaceBytes), zap.Int("maxCacheBytes", maxCacheBytes))
 	}
 	return fits && size > 0
 }
@@ -188,7 +194,8 @@ func (c *boundedCache[T]) Replace(objs []any, _ string) error {
 	return nil
 }
 
-// Transformer applies the budget while the Reflector collects a streaming list. Only the name remains of an object that is not kept.
+// Transformer applies the budget while the Reflector collects a streaming list. Only the name remains of an object that
+// is not kept.
 func (c *boundedCache[T]) Transformer() cache.TransformFunc {
 	return func(obj any) (any, error) {
 		o := obj.(T)

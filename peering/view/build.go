@@ -152,7 +152,8 @@ func apiEndpoints(apiSlices []*discoveryv1.EndpointSlice) []netip.AddrPort {
 }
 
 func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
-	peer := Peer{Name: p.Name, ClusterID: p.Spec.ClusterID, Shares: p.Spec.Share != nil, Guarded: isProviderOnly(p), Strangers: nonTenantPodIPs(p, in)}
+	peer := Peer{Name: p.Name, ClusterID: p.Spec.ClusterID, Shares: p.Spec.Share != nil, Guarded: isProviderOnly(p),
+		Strangers: nonTenantPodIPs(p, in)}
 	if peer.Exchanges = p.Spec.Services != nil; peer.Exchanges && peer.Guarded {
 		peer.Offered, peer.Offers = importedEndpoints(p, in)
 	}
@@ -170,7 +171,8 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 		slot.OurEndpoints = k < len(local.Gateways) && len(local.Gateways[k].Endpoints) > 0
 		peer.Slots = append(peer.Slots, slot)
 	}
-	peer.Remote = slices.DeleteFunc(network.PeerAliases(&p.Spec), func(a address.Alias) bool { return !slices.Contains(local.SeenRanges, a.Range.String()) })
+	peer.Remote = slices.DeleteFunc(network.PeerAliases(&p.Spec),
+		func(a address.Alias) bool { return !slices.Contains(local.SeenRanges, a.Range.String()) })
 	peer.SampleNodes = network.Addrs(remote.SampleNodes)
 	for _, pod := range remote.SamplePods {
 		if addrs := network.Addrs([]string{pod.Address, pod.Node}); len(addrs) == 2 {

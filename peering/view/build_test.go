@@ -23,18 +23,21 @@ func TestBuild(t *testing.T) {
 		edit func(*input)
 		want func(*Snapshot)
 	}{
-		"complete input":                         {func(*input) {}, func(*Snapshot) {}},
-		"mode Off has no peers":                  {func(in *input) { in.peerings[0].Spec.Tunnel.Mode = v1alpha1.TunnelModeOff }, onlyNodes},
-		"mode External has no peers":             {func(in *input) { in.peerings[0].Spec.Tunnel.Mode = v1alpha1.TunnelModeExternal }, onlyNodes},
-		"no spec.tunnel has no peers":            {func(in *input) { in.peerings[0].Spec.Tunnel = nil }, onlyNodes},
-		"no status.tunnel has no peers":          {func(in *input) { in.peerings[0].Status.Tunnel = nil }, onlyNodes},
-		"a terminating Peering keeps its tunnel": {func(in *input) { in.peerings[0].DeletionTimestamp = ptr.To(metav1.Now()) }, func(*Snapshot) {}},
-		"a CIDR that is not accepted is dropped": {func(in *input) { in.peerings[0].Status.Tunnel.Local.SeenRanges = nil }, func(s *Snapshot) { s.Peers[0].Remote = nil }},
+		"complete input":                {func(*input) {}, func(*Snapshot) {}},
+		"mode Off has no peers":         {func(in *input) { in.peerings[0].Spec.Tunnel.Mode = v1alpha1.TunnelModeOff }, onlyNodes},
+		"mode External has no peers":    {func(in *input) { in.peerings[0].Spec.Tunnel.Mode = v1alpha1.TunnelModeExternal }, onlyNodes},
+		"no spec.tunnel has no peers":   {func(in *input) { in.peerings[0].Spec.Tunnel = nil }, onlyNodes},
+		"no status.tunnel has no peers": {func(in *input) { in.peerings[0].Status.Tunnel = nil }, onlyNodes},
+		"a terminating Peering keeps its tunnel": {func(in *input) { in.peerings[0].DeletionTimestamp = ptr.To(metav1.Now()) },
+			func(*Snapshot) {}},
+		"a CIDR that is not accepted is dropped": {func(in *input) { in.peerings[0].Status.Tunnel.Local.SeenRanges = nil },
+			func(s *Snapshot) { s.Peers[0].Remote = nil }},
 		"a namespace that is open towards this peer": {func(in *input) {
 			in.peerings[0].Status.OpenServices, in.peerings[0].Status.OpenNamespaces = v1alpha1.OpenServicesAllowed, []string{in.slices[0].Namespace}
 		}, func(*Snapshot) {}},
 		"a namespace that is open towards other peers only": {
-			func(in *input) { in.peerings[0].Status.OpenServices = v1alpha1.OpenServicesAllowed }, func(s *Snapshot) { s.Peers[0].Reachable = s.Peers[0].Reachable[:1] },
+			func(in *input) { in.peerings[0].Status.OpenServices = v1alpha1.OpenServicesAllowed },
+			func(s *Snapshot) { s.Peers[0].Reachable = s.Peers[0].Reachable[:1] },
 		},
 		"an accepted CIDR without an alias is dropped": {
 			func(in *input) { in.peerings[0].Spec.Tunnel.Aliases = nil }, func(s *Snapshot) { s.Peers[0].Remote = nil },
@@ -44,7 +47,8 @@ func TestBuild(t *testing.T) {
 			func(s *Snapshot) { s.Peers[0].Remote[0].As = s.Peers[0].Remote[0].Range },
 		},
 		"a peer that reuses a local key has no slot": {
-			func(in *input) { in.peerings[0].Spec.Tunnel.Remote.Gateways[0].PublicKey = "east-0" }, func(s *Snapshot) { s.Peers[0].Slots = nil },
+			func(in *input) { in.peerings[0].Spec.Tunnel.Remote.Gateways[0].PublicKey = "east-0" },
+			func(s *Snapshot) { s.Peers[0].Slots = nil },
 		},
 		"a peer that reuses an older peer's key has no slot": {
 			func(in *input) {
@@ -60,7 +64,8 @@ func TestBuild(t *testing.T) {
 		},
 		"endpoints in the pod and Service CIDRs are dropped": {
 			func(in *input) {
-				in.peerings[0].Spec.Tunnel.Remote.Gateways[0].Endpoints = []string{"10.1.7.7:1", "10.96.0.10:53", "127.0.0.1:1", "203.0.113.1:51820", "gw.example.org:1"}
+				in.peerings[0].Spec.Tunnel.Remote.Gateways[0].Endpoints = []string{"10.1.7.7:1", "10.96.0.10:53",
+					"127.0.0.1:1", "203.0.113.1:51820", "gw.example.org:1"}
 			},
 			func(s *Snapshot) { s.Peers[0].Slots[0].UDP = []string{"203.0.113.1:51820", "gw.example.org:1"} },
 		},
@@ -127,7 +132,8 @@ func TestBuild(t *testing.T) {
 			row.edit(&in)
 			row.want(&want)
 			compare := []cmp.Option{cmpopts.EquateEmpty(), cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
-				cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(func(a, b netip.AddrPort) bool { return a == b })}
+				cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }),
+				cmp.Comparer(func(a, b netip.AddrPort) bool { return a == b })}
 			if diff := cmp.Diff(want, build(in), compare...); diff != "" {
 				t.Errorf("snapshot (-want +got):\n%s", diff)
 			}
@@ -173,27 +179,31 @@ func exampleInput() input {
 					},
 				},
 			},
-			Status: v1alpha1.PeeringStatus{ClusterID: "id-east", Nodes: []v1alpha1.VirtualNode{{Name: "spillway-west"}}, Tunnel: &v1alpha1.TunnelStatus{
-				Local: &v1alpha1.ClusterNetwork{
-					Gateways: []v1alpha1.GatewaySlot{{PublicKey: "east-0", Endpoints: []string{"198.51.100.1:51820"}}},
-					Ranges: []v1alpha1.NetworkRange{
-						{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI},
+			Status: v1alpha1.PeeringStatus{ClusterID: "id-east", Nodes: []v1alpha1.VirtualNode{{Name: "spillway-west"}},
+				Tunnel: &v1alpha1.TunnelStatus{
+					Local: &v1alpha1.ClusterNetwork{
+						Gateways: []v1alpha1.GatewaySlot{{PublicKey: "east-0", Endpoints: []string{"198.51.100.1:51820"}}},
+						Ranges: []v1alpha1.NetworkRange{
+							{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI},
+						},
+						SeenRanges: []string{"10.1.0.0/16"},
 					},
-					SeenRanges: []string{"10.1.0.0/16"},
-				},
-				Paths: []v1alpha1.TunnelPath{{Slot: 0, Up: true, MTU: 1420}, {Slot: 1, Up: false, MTU: 1200}},
-			}},
+					Paths: []v1alpha1.TunnelPath{{Slot: 0, Up: true, MTU: 1420}, {Slot: 1, Up: false, MTU: 1200}},
+				}},
 		}},
 		nodes: []*corev1.Node{
-			node("worker-1", "192.0.2.1", "10.1.1.0/24", map[string]string{v1alpha1.LabelGateway: ""}), node("worker-2", "192.0.2.2", "10.1.2.0/24", nil),
+			node("worker-1", "192.0.2.1", "10.1.1.0/24", map[string]string{v1alpha1.LabelGateway: ""}),
+			node("worker-2", "192.0.2.2", "10.1.2.0/24", nil),
 		},
-		secrets: network.Secrets{v1alpha1.TunnelSecret: {"gossip": []byte("gossip")}, v1alpha1.GatewaySecret: {"slot-0": []byte("private")}},
+		secrets: network.Secrets{v1alpha1.TunnelSecret: {"gossip": []byte("gossip")},
+			v1alpha1.GatewaySecret: {"slot-0": []byte("private")}},
 		pods: []*corev1.Pod{{
 			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelOrigin: "id-west"}},
 			Status:     corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.1.1.5"}}},
 		}},
 		slices: []*discoveryv1.EndpointSlice{{Endpoints: []discoveryv1.Endpoint{
-			{Addresses: []string{"10.1.1.9"}, NodeName: ptr.To("worker-1")}, {Addresses: []string{"100.64.3.3"}, NodeName: ptr.To("spillway-west")},
+			{Addresses: []string{"10.1.1.9"}, NodeName: ptr.To("worker-1")},
+			{Addresses: []string{"100.64.3.3"}, NodeName: ptr.To("spillway-west")},
 		}}},
 		apiSlices: []*discoveryv1.EndpointSlice{{
 			Ports:     []discoveryv1.EndpointPort{{Port: ptr.To(int32(6443))}},
@@ -207,8 +217,10 @@ func exampleSnapshot() Snapshot {
 	return Snapshot{
 		ClusterID: "id-east",
 		Nodes: []Node{
-			{Name: "worker-1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.1.1.0/24")}, Gateway: true},
-			{Name: "worker-2", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.2")}, PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.1.2.0/24")}},
+			{Name: "worker-1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")},
+				PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.1.1.0/24")}, Gateway: true},
+			{Name: "worker-2", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.2")},
+				PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.1.2.0/24")}},
 		},
 		Slots: 1, Keys: []string{"private"}, Gossip: []byte("gossip"), Pods: []netip.Prefix{pods},
 		APIService:   netip.MustParseAddrPort("10.96.0.1:443"),
@@ -271,7 +283,8 @@ func TestBuild_Shortcuts(t *testing.T) {
 	if want := []Shortcut{{address.Alias{Range: pods, As: alias}, "home"}}; len(got.Shortcuts) != 1 || got.Shortcuts[0] != want[0] {
 		t.Errorf("shortcuts: %v, want %v", got.Shortcuts, want)
 	}
-	if len(got.Opened) != 1 || len(got.Opened[0].Ports) != 1 || got.Opened[0].Ports[0] != (AllowedPort{netip.MustParseAddr("10.1.1.5"), 6, 80}) || len(got.Opened[0].Reachable) > 0 {
+	if len(got.Opened) != 1 || len(got.Opened[0].Ports) != 1 ||
+		got.Opened[0].Ports[0] != (AllowedPort{netip.MustParseAddr("10.1.1.5"), 6, 80}) || len(got.Opened[0].Reachable) > 0 {
 		t.Errorf("inbound shortcuts: %+v, want port 80 of the tenant's pod", got.Opened)
 	}
 

@@ -32,8 +32,9 @@ type exchangeSliceCache struct {
 func newExchangeSliceCache(cfg Config, trim func(*discoveryv1.EndpointSlice) int) *exchangeSliceCache {
 	return &exchangeSliceCache{
 		start: make(chan struct{}),
-		slices: newBoundedCache(cfg, "EndpointSlices of exchanged Services", informer.ListWatch(cfg.Client, cfg.Client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
-			func(o *metav1.ListOptions) { o.LabelSelector = mcs.LabelSourceCluster }), trim),
+		slices: newBoundedCache(cfg, "EndpointSlices of exchanged Services",
+			informer.ListWatch(cfg.Client, cfg.Client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
+				func(o *metav1.ListOptions) { o.LabelSelector = mcs.LabelSourceCluster }), trim),
 	}
 }
 
@@ -96,11 +97,13 @@ func importedEndpoints(p *v1alpha1.Peering, in input) (anyPort []netip.Addr, por
 // mayExchange reports whether the Services in a slice's namespace are exchanged with the peer. Tenant namespaces never
 // are, because tenants can write EndpointSlices there.
 func mayExchange(p *v1alpha1.Peering, slice *discoveryv1.EndpointSlice, all []*v1alpha1.Peering) bool {
-	if p.Spec.Services == nil || !clusterset.IncludesNamespace(p.Spec.Services.Namespaces, slice.Namespace) || slice.Labels[v1alpha1.LabelOrigin] != "" {
+	if p.Spec.Services == nil || !clusterset.IncludesNamespace(p.Spec.Services.Namespaces, slice.Namespace) ||
+		slice.Labels[v1alpha1.LabelOrigin] != "" {
 		return false
 	}
 	return !slices.ContainsFunc(all, func(other *v1alpha1.Peering) bool {
-		return other.Status.Tenant != nil && slices.ContainsFunc(other.Status.Tenant.Namespaces, func(n v1alpha1.TenantNamespace) bool { return n.RemoteName == slice.Namespace })
+		return other.Status.Tenant != nil && slices.ContainsFunc(other.Status.Tenant.Namespaces,
+			func(n v1alpha1.TenantNamespace) bool { return n.RemoteName == slice.Namespace })
 	})
 }
 
@@ -111,7 +114,8 @@ func isHeadless(slice *discoveryv1.EndpointSlice) bool {
 	return labelled && slice.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP)
 }
 
-func appendEndpoint(a netip.Addr, slice *discoveryv1.EndpointSlice, anyPort []netip.Addr, ports []AllowedPort) ([]netip.Addr, []AllowedPort) {
+func appendEndpoint(a netip.Addr, slice *discoveryv1.EndpointSlice, anyPort []netip.Addr,
+	ports []AllowedPort) ([]netip.Addr, []AllowedPort) {
 	if isHeadless(slice) {
 		return append(anyPort, a), ports
 	}

@@ -27,10 +27,12 @@ func TestBuild_OwnExportDecidesPorts(t *testing.T) {
 		anyPort       []netip.Addr
 		ports         []AllowedPort
 	}{
-		"only the peer's is headless": {local: mcs.ClusterSetIP, remote: mcs.Headless, slicePorts: http, ports: []AllowedPort{{pod, 6, 8080}}},
-		"both are headless":           {local: mcs.Headless, remote: mcs.Headless, slicePorts: http, anyPort: []netip.Addr{pod}},
-		"neither is headless":         {local: mcs.ClusterSetIP, remote: mcs.ClusterSetIP, slicePorts: http, ports: []AllowedPort{{pod, 6, 8080}}},
-		"the pod lacks the port":      {local: mcs.ClusterSetIP, remote: mcs.ClusterSetIP},
+		"only the peer's is headless": {local: mcs.ClusterSetIP, remote: mcs.Headless, slicePorts: http,
+			ports: []AllowedPort{{pod, 6, 8080}}},
+		"both are headless": {local: mcs.Headless, remote: mcs.Headless, slicePorts: http, anyPort: []netip.Addr{pod}},
+		"neither is headless": {local: mcs.ClusterSetIP, remote: mcs.ClusterSetIP, slicePorts: http,
+			ports: []AllowedPort{{pod, 6, 8080}}},
+		"the pod lacks the port": {local: mcs.ClusterSetIP, remote: mcs.ClusterSetIP},
 	} {
 		t.Run(name, func(t *testing.T) {
 			export := func(kind mcs.ServiceImportType, created int64) clusterset.Export {
@@ -44,7 +46,8 @@ func TestBuild_OwnExportDecidesPorts(t *testing.T) {
 				Name: "web-1", AddressType: discoveryv1.AddressTypeIPv4, Ports: row.slicePorts,
 				Endpoints: []discoveryv1.Endpoint{{Addresses: []string{pod.String()}, NodeName: ptr.To("worker-1")}},
 			}}
-			merged := clusterset.Merge([]clusterset.ClusterExport{{Cluster: "id-east", Export: local}, {Cluster: "id-west", Export: export(row.remote, 1000)}})
+			merged := clusterset.Merge([]clusterset.ClusterExport{{Cluster: "id-east", Export: local},
+				{Cluster: "id-west", Export: export(row.remote, 1000)}})
 			written := merged.EndpointSlices(merged.ServiceImport(nil), "id-east", "west")
 			for _, offloaded := range []bool{false, true} {
 				in := exampleInput()
@@ -55,7 +58,8 @@ func TestBuild_OwnExportDecidesPorts(t *testing.T) {
 					in.slices = written
 				}
 				if got := build(trimmed(in)).Peers[0]; !slices.Equal(got.Reachable, row.anyPort) || !slices.Equal(got.Ports, row.ports) {
-					t.Errorf("namespace offloaded %t: all ports of %v and %v are open, want %v and %v", offloaded, got.Reachable, got.Ports, row.anyPort, row.ports)
+					t.Errorf("namespace offloaded %t: all ports of %v and %v are open, want %v and %v", offloaded,
+						got.Reachable, got.Ports, row.anyPort, row.ports)
 				}
 			}
 		})

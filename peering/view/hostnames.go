@@ -29,7 +29,8 @@ type Hostnames struct {
 // NewHostnames returns a Hostnames that is empty before Run.
 func NewHostnames(log *zap.Logger) *Hostnames {
 	h := &Hostnames{}
-	h.slices = newBoundedCache(Config{Log: log, Changed: func() { h.stale.Store(true) }}, "EndpointSlices of headless imports", nil, trimHostnames)
+	h.slices = newBoundedCache(Config{Log: log, Changed: func() { h.stale.Store(true) }},
+		"EndpointSlices of headless imports", nil, trimHostnames)
 	return h
 }
 

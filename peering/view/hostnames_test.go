@@ -19,8 +19,9 @@ func TestHostnames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slice := func(cluster string) *discoveryv1.EndpointSlice {
 			return &discoveryv1.EndpointSlice{
-				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: cluster, Labels: map[string]string{v1alpha1.LabelHostnamesOf: cluster}},
-				Endpoints:  []discoveryv1.Endpoint{{Hostname: ptr.To("db-0")}, {}},
+				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: cluster,
+					Labels: map[string]string{v1alpha1.LabelHostnamesOf: cluster}},
+				Endpoints: []discoveryv1.Endpoint{{Hostname: ptr.To("db-0")}, {}},
 			}
 		}
 		client, h := informertest.NewClientset(slice("east"), slice("west"), slice("no.label")), NewHostnames(nil)

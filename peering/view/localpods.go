@@ -30,10 +30,11 @@ func newLocalPodCache(cfg Config) *localPodCache {
 	core := cfg.Client.CoreV1()
 	return &localPodCache{
 		start: make(chan struct{}),
-		pods: newBoundedCache(cfg, "other pods on this node", informer.ListWatch(cfg.Client, core.Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
-			o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String()
-			o.LabelSelector = "!" + v1alpha1.LabelOrigin
-		}), trimPod),
+		pods: newBoundedCache(cfg, "other pods on this node",
+			informer.ListWatch(cfg.Client, core.Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
+				o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String()
+				o.LabelSelector = "!" + v1alpha1.LabelOrigin
+			}), trimPod),
 		ingressNamespaces: newWatchCache(cfg, "namespaces of ingress controllers", informer.ListWatch(cfg.Client, core.Namespaces(),
 			func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelIngressController }), trimNamespace),
 	}

@@ -30,10 +30,11 @@ func newPodCIDRCache(cfg Config) *podCIDRCache {
 // run watches the ConfigMap while needed returns true, until ctx is done.
 func (p *podCIDRCache) run(ctx context.Context, needed func() bool) {
 	p.onDemand.run(ctx, needed, func(ctx context.Context) {
-		configMaps := newWatchCache(p.cfg, "pod CIDRs", informer.ListWatch(p.cfg.Client, p.cfg.Client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace),
-			func(o *metav1.ListOptions) {
-				o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.PodsConfigMap).String()
-			}), trimConfigMap)
+		configMaps := newWatchCache(p.cfg, "pod CIDRs",
+			informer.ListWatch(p.cfg.Client, p.cfg.Client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace),
+				func(o *metav1.ListOptions) {
+					o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.PodsConfigMap).String()
+				}), trimConfigMap)
 		p.configMaps.Store(configMaps)
 		var wg sync.WaitGroup
 		wg.Go(func() {

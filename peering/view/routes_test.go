@@ -34,13 +34,16 @@ func TestAddRoutes(t *testing.T) {
 		want    []string
 		changed bool
 	}{
-		"no routes":                {nil, "", nil, false},
-		"a new route":              {map[string]time.Duration{"10.0.0.0/8": 0}, "172.17.0.0/16", []string{"10.0.0.0/8", "172.17.0.0/16"}, true},
-		"recorded by another node": {map[string]time.Duration{"172.17.0.0/16": time.Hour}, "172.17.0.0/16", []string{"172.17.0.0/16"}, false},
-		"due for renewal":          {map[string]time.Duration{"172.17.0.0/16": routeRenewInterval}, "172.17.0.0/16", []string{"172.17.0.0/16"}, true},
-		"expired":                  {map[string]time.Duration{"172.17.0.0/16": routeTTL}, "", nil, true},
-		"not expired yet":          {map[string]time.Duration{"172.17.0.0/16": routeRenewInterval}, "", []string{"172.17.0.0/16"}, false},
-		"at the limit":             {full, "172.17.0.0/16", slices.Sorted(maps.Keys(full)), false},
+		"no routes": {nil, "", nil, false},
+		"a new route": {map[string]time.Duration{"10.0.0.0/8": 0}, "172.17.0.0/16",
+			[]string{"10.0.0.0/8", "172.17.0.0/16"}, true},
+		"recorded by another node": {map[string]time.Duration{"172.17.0.0/16": time.Hour}, "172.17.0.0/16",
+			[]string{"172.17.0.0/16"}, false},
+		"due for renewal": {map[string]time.Duration{"172.17.0.0/16": routeRenewInterval}, "172.17.0.0/16",
+			[]string{"172.17.0.0/16"}, true},
+		"expired":         {map[string]time.Duration{"172.17.0.0/16": routeTTL}, "", nil, true},
+		"not expired yet": {map[string]time.Duration{"172.17.0.0/16": routeRenewInterval}, "", []string{"172.17.0.0/16"}, false},
+		"at the limit":    {full, "172.17.0.0/16", slices.Sorted(maps.Keys(full)), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var local []netip.Prefix

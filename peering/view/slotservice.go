@@ -37,7 +37,8 @@ func (v *View) EnsureSlotEndpoint(ctx context.Context, slot int, addr netip.Addr
 	if old, err := slices.Get(ctx, name, metav1.GetOptions{}); err == nil && isSliceUpToDate(old, addr, port, service) {
 		return true, nil
 	}
-	if _, err := slices.Apply(ctx, slotEndpointSlice(service, addr, port), metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
+	if _, err := slices.Apply(ctx, slotEndpointSlice(service, addr, port),
+		metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
 		return true, fmt.Errorf("apply EndpointSlice %s: %w", name, err)
 	}
 	return true, nil

@@ -28,8 +28,10 @@ func TestEnsureSlotEndpoint(t *testing.T) {
 		if exists, err := v.EnsureSlotEndpoint(t.Context(), 0, netip.MustParseAddr(node), 51820); !exists || err != nil {
 			t.Fatalf("set the endpoint to %s: %v, %v", node, exists, err)
 		}
-		slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), SlotServiceName(0), metav1.GetOptions{})
-		if err != nil || !isSliceUpToDate(slice, netip.MustParseAddr(node), 51820, service) || slice.Labels[discoveryv1.LabelServiceName] != SlotServiceName(0) {
+		slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), SlotServiceName(0),
+			metav1.GetOptions{})
+		if err != nil || !isSliceUpToDate(slice, netip.MustParseAddr(node), 51820, service) ||
+			slice.Labels[discoveryv1.LabelServiceName] != SlotServiceName(0) {
 			t.Errorf("the slice does not point to %s: %v %+v", node, err, slice)
 		}
 	}

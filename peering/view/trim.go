@@ -28,7 +28,8 @@ const (
 // trimMeta keeps the identity of an object and the given labels.
 func trimMeta(m *metav1.ObjectMeta, labels ...string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
-		Namespace: m.Namespace, Name: m.Name, ResourceVersion: m.ResourceVersion, CreationTimestamp: m.CreationTimestamp, Labels: pick(m.Labels, labels...),
+		Namespace: m.Namespace, Name: m.Name, ResourceVersion: m.ResourceVersion, CreationTimestamp: m.CreationTimestamp,
+		Labels: pick(m.Labels, labels...),
 	}
 }
 
@@ -109,8 +110,8 @@ func trimDNSService(s *corev1.Service) {
 	*s = corev1.Service{ObjectMeta: trimMeta(&s.ObjectMeta), Spec: corev1.ServiceSpec{ClusterIPs: s.Spec.ClusterIPs}}
 }
 
-// trimPod returns the size of a pod that holds an address in the pod network, and 0 for any other. A terminated pod still shows its
-// address, which another pod may have by now.
+// trimPod returns the size of a pod that holds an address in the pod network, and 0 for any other. A terminated pod
+// still shows its address, which another pod may have by now.
 func trimPod(p *corev1.Pod) int {
 	ips := p.Status.PodIPs
 	if p.Spec.HostNetwork || podstatus.IsTerminal(p) {
@@ -135,11 +136,12 @@ func trimTenantService(s *corev1.Service) int {
 	return objectBytes
 }
 
-// trimSlice keeps the endpoints on this node, and those that may be outside the cluster. It returns the size of the EndpointSlice, and 0 if no
-// endpoint remains. isReal reports whether a node is known and not virtual.
+// trimSlice keeps the endpoints on this node, and those that may be outside the cluster. It returns the size of the
+// EndpointSlice, and 0 if no endpoint remains. isReal reports whether a node is known and not virtual.
 func trimSlice(s *discoveryv1.EndpointSlice, self string, isReal func(node string) bool) int {
 	annotations := pick(s.Annotations, v1alpha1.AnnotationExportedTo, v1alpha1.AnnotationExportedType)
-	s.ObjectMeta = trimMeta(&s.ObjectMeta, discoveryv1.LabelServiceName, discoveryv1.LabelManagedBy, corev1.IsHeadlessService, mcs.LabelSourceCluster,
+	s.ObjectMeta = trimMeta(&s.ObjectMeta, discoveryv1.LabelServiceName, discoveryv1.LabelManagedBy,
+		corev1.IsHeadlessService, mcs.LabelSourceCluster,
 		v1alpha1.LabelOrigin, v1alpha1.LabelCustomEndpoints)
 	// A tenant's copies have no endpoints here, except custom ones.
 	onlyLocal := s.Labels[v1alpha1.LabelOrigin] != "" && s.Labels[v1alpha1.LabelCustomEndpoints] == ""

@@ -33,9 +33,12 @@ func trimmed(in input) input {
 		return slices.ContainsFunc(in.nodes, func(n *corev1.Node) bool { return n.Name == name && n.Labels[v1alpha1.LabelPeer] == "" })
 	}
 	slice := func(s *discoveryv1.EndpointSlice) int { return trimSlice(s, in.self, isReal) }
-	in.peerings, in.nodes, in.ingressNamespaces = trimAll(in.peerings, alwaysKeep(trimPeering)), trimAll(in.nodes, alwaysKeep(trimNode)), trimAll(in.ingressNamespaces, alwaysKeep(trimNamespace))
-	in.pods, in.localPods, in.tenantServices = trimAll(in.pods, trimPod), trimAll(in.localPods, trimPod), trimAll(in.tenantServices, trimTenantService)
-	in.slices, in.apiSlices, in.exchangeSlices, in.tenantSlices = trimAll(in.slices, slice), trimAll(in.apiSlices, slice), trimAll(in.exchangeSlices, slice), trimAll(in.tenantSlices, slice)
+	in.peerings, in.nodes, in.ingressNamespaces = trimAll(in.peerings, alwaysKeep(trimPeering)), trimAll(in.nodes,
+		alwaysKeep(trimNode)), trimAll(in.ingressNamespaces, alwaysKeep(trimNamespace))
+	in.pods, in.localPods, in.tenantServices = trimAll(in.pods, trimPod), trimAll(in.localPods,
+		trimPod), trimAll(in.tenantServices, trimTenantService)
+	in.slices, in.apiSlices, in.exchangeSlices, in.tenantSlices = trimAll(in.slices, slice), trimAll(in.apiSlices,
+		slice), trimAll(in.exchangeSlices, slice), trimAll(in.tenantSlices, slice)
 	return in
 }
 
@@ -58,8 +61,9 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 	const unread = "unread"
 	meta := func(namespace, name string, labels ...string) metav1.ObjectMeta {
 		m := metav1.ObjectMeta{
-			Namespace: namespace, Name: name, Labels: map[string]string{unread: ""}, Annotations: map[string]string{unread: "", v1alpha1.AnnotationOriginAddress: "10.96.0.7"},
-			Finalizers: []string{unread}, OwnerReferences: []metav1.OwnerReference{{Name: unread}},
+			Namespace: namespace, Name: name, Labels: map[string]string{unread: ""},
+			Annotations: map[string]string{unread: "", v1alpha1.AnnotationOriginAddress: "10.96.0.7"},
+			Finalizers:  []string{unread}, OwnerReferences: []metav1.OwnerReference{{Name: unread}},
 		}
 		for pair := range slices.Chunk(labels, 2) {
 			m.Labels[pair[0]] = pair[1]
@@ -67,9 +71,11 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 		return m
 	}
 	slice := func(m metav1.ObjectMeta) *discoveryv1.EndpointSlice {
-		return &discoveryv1.EndpointSlice{ObjectMeta: m, Ports: []discoveryv1.EndpointPort{{Name: ptr.To(unread)}}, Endpoints: []discoveryv1.Endpoint{
-			{Addresses: []string{"10.1.1.9"}, NodeName: ptr.To("worker-1"), Hostname: ptr.To(unread), TargetRef: &corev1.ObjectReference{Kind: "Pod", Name: unread}},
-		}}
+		return &discoveryv1.EndpointSlice{ObjectMeta: m, Ports: []discoveryv1.EndpointPort{{Name: ptr.To(unread)}},
+			Endpoints: []discoveryv1.Endpoint{
+				{Addresses: []string{"10.1.1.9"}, NodeName: ptr.To("worker-1"), Hostname: ptr.To(unread),
+					TargetRef: &corev1.ObjectReference{Kind: "Pod", Name: unread}},
+			}}
 	}
 	elsewhere := slice(meta("shop", unread))
 	elsewhere.Endpoints[0].NodeName = ptr.To("worker-2")
@@ -77,25 +83,32 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 	service := corev1.ServiceSpec{ClusterIP: "10.96.0.9", Selector: map[string]string{unread: ""}}
 	client := informertest.NewClientset(
 		&corev1.Node{ObjectMeta: meta("", "worker-2"), Spec: corev1.NodeSpec{ProviderID: unread}},
-		&corev1.Namespace{ObjectMeta: meta("", "shop", v1alpha1.LabelOffload, v1alpha1.OffloadEnabled, v1alpha1.LabelIngressController, "public")},
+		&corev1.Namespace{ObjectMeta: meta("", "shop", v1alpha1.LabelOffload, v1alpha1.OffloadEnabled,
+			v1alpha1.LabelIngressController, "public")},
 		&corev1.Secret{ObjectMeta: meta(v1alpha1.SystemNamespace, v1alpha1.TunnelSecret)},
 		&corev1.Pod{ObjectMeta: meta("shop", "twin", v1alpha1.LabelOrigin, "id-west"), Status: running},
 		&corev1.Pod{ObjectMeta: meta("shop", "local"), Status: running},
-		&corev1.Pod{ObjectMeta: meta("shop", unread, v1alpha1.LabelOrigin, "id-west"), Status: corev1.PodStatus{PodIPs: running.PodIPs, Phase: corev1.PodSucceeded}},
+		&corev1.Pod{ObjectMeta: meta("shop", unread, v1alpha1.LabelOrigin, "id-west"),
+			Status: corev1.PodStatus{PodIPs: running.PodIPs, Phase: corev1.PodSucceeded}},
 		&corev1.Service{ObjectMeta: meta(dnsNamespace, dnsService), Spec: service},
 		&corev1.Service{ObjectMeta: meta("shop", "web", v1alpha1.LabelByAddress, "true"), Spec: service},
-		slice(meta("default", "kubernetes", discoveryv1.LabelServiceName, "kubernetes")), slice(meta("shop", "web", mcs.LabelSourceCluster, "id-east")), elsewhere,
+		slice(meta("default", "kubernetes", discoveryv1.LabelServiceName, "kubernetes")),
+		slice(meta("shop", "web", mcs.LabelSourceCluster, "id-east")), elsewhere,
 	)
 	borrows, shares := exampleInput().peerings[0], exampleInput().peerings[0]
 	borrows.Spec.API, borrows.Status.Offer = &v1alpha1.APIEndpoint{Server: unread}, corev1.ResourceList{unread: resource.MustParse("1")}
-	shares.ObjectMeta, shares.Spec.Borrow, shares.Spec.Services = meta("", "north"), nil, &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
+	shares.ObjectMeta, shares.Spec.Borrow, shares.Spec.Services = meta("",
+		"north"), nil, &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
 	v := runView(t, Config{Client: client, Node: "worker-1", DNS: true, Changed: func() {}}, borrows, shares)
 	for name, objects := range map[string]any{
-		"peerings": v.peerings.List(), "nodes": v.nodes.List(), "secrets": v.secrets.List(), "namespaces": v.namespaces.List(), "dns": v.dns.List(),
+		"peerings": v.peerings.List(), "nodes": v.nodes.List(), "secrets": v.secrets.List(),
+		"namespaces": v.namespaces.List(), "dns": v.dns.List(),
 		"pods": v.pods.list(), "apiSlices": v.apiSlices.list(), "slices": v.slices.list(), "tenantServices": v.tenantServices.list(),
-		"exchangeSlices": v.exchangeSlices.slices.list(), "localPods": v.localPods.pods.list(), "ingressNamespaces": v.localPods.ingressNamespaces.List(),
+		"exchangeSlices": v.exchangeSlices.slices.list(), "localPods": v.localPods.pods.list(),
+		"ingressNamespaces": v.localPods.ingressNamespaces.List(),
 	} {
-		if text, err := json.Marshal(objects); err != nil || !strings.Contains(string(text), "metadata") || strings.Contains(string(text), unread) {
+		if text, err := json.Marshal(objects); err != nil || !strings.Contains(string(text), "metadata") ||
+			strings.Contains(string(text), unread) {
 			t.Errorf("cache %s holds %s (%v), want objects without unread fields", name, text, err)
 		}
 	}
@@ -112,7 +125,8 @@ func startView(t *testing.T, cfg Config, peerings ...*v1alpha1.Peering) *View {
 		case query.Has("watch"):
 			<-r.Context().Done()
 		default:
-			_ = json.NewEncoder(w).Encode(map[string]any{"apiVersion": v1alpha1.GroupVersion.String(), "kind": "PeeringList", "items": peerings})
+			_ = json.NewEncoder(w).Encode(map[string]any{"apiVersion": v1alpha1.GroupVersion.String(),
+				"kind": "PeeringList", "items": peerings})
 		}
 	}))
 	t.Cleanup(server.Close)

@@ -80,7 +80,8 @@ type csrHookResourceClient struct {
 }
 
 // Create creates a CSR and passes it to onCreate.
-func (r csrHookResourceClient) Create(ctx context.Context, csr *certificatesv1.CertificateSigningRequest, o metav1.CreateOptions) (*certificatesv1.CertificateSigningRequest, error) {
+func (r csrHookResourceClient) Create(ctx context.Context, csr *certificatesv1.CertificateSigningRequest,
+	o metav1.CreateOptions) (*certificatesv1.CertificateSigningRequest, error) {
 	created, err := r.CertificateSigningRequestInterface.Create(ctx, csr, o)
 	if err == nil {
 		r.onCreate(ctx, created)

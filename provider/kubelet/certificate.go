@@ -221,7 +221,8 @@ func describePendingCSR(r *certificatesv1.CertificateSigningRequest) string {
 	case !approved:
 		return fmt.Sprintf("%s is not approved: run kubectl certificate approve %s", subject, r.Name)
 	case len(r.Status.Certificate) == 0:
-		return subject + " is approved but not signed: does this cluster have a signer for " + r.Spec.SignerName + "? If not, set --kubelet-signer or --kubelet-cert-file"
+		return subject + " is approved but not signed: does this cluster have a signer for " + r.Spec.SignerName +
+			"? If not, set --kubelet-signer or --kubelet-cert-file"
 	}
 	return subject + " was signed, but the certificate has expired"
 }

@@ -168,7 +168,8 @@ func TestCertificate_NotApproved(t *testing.T) {
 				return true, nil, apierrors.NewForbidden(certificatesv1.Resource("certificatesigningrequests"), "", errors.New("no"))
 			})
 			c := runCertificate(t, client, row.approve, 0)
-			eventually(t, func() bool { return c.csrName.Load() != nil && isWatchingCSRs(client) }, func() string { return "no CSR was created" })
+			eventually(t, func() bool { return c.csrName.Load() != nil && isWatchingCSRs(client) },
+				func() string { return "no CSR was created" })
 			if reason := c.pendingReason(t.Context()); !strings.Contains(reason, "kubectl certificate approve "+*c.csrName.Load()) {
 				t.Errorf("the logged reason is %q", reason)
 			}
@@ -213,7 +214,8 @@ func TestCertificate_SelfSignedFallback(t *testing.T) {
 				}
 				request := a.(clienttesting.UpdateAction).GetObject().(*certificatesv1.CertificateSigningRequest)
 				if conditionType != "" {
-					request.Status.Conditions = []certificatesv1.CertificateSigningRequestCondition{{Type: conditionType, Status: corev1.ConditionTrue, Message: "no"}}
+					request.Status.Conditions = []certificatesv1.CertificateSigningRequestCondition{{Type: conditionType,
+						Status: corev1.ConditionTrue, Message: "no"}}
 				}
 				return false, nil, nil
 			})
@@ -256,9 +258,12 @@ func TestDescribePendingCSR(t *testing.T) {
 		status certificatesv1.CertificateSigningRequestStatus
 		want   string
 	}{
-		"not approved": {certificatesv1.CertificateSigningRequestStatus{}, "certificate signing request csr-1 is not approved: run kubectl certificate approve csr-1"},
-		"denied":       {condition(certificatesv1.CertificateDenied, "not today"), "certificate signing request csr-1 was denied: not today"},
-		"failed":       {condition(certificatesv1.CertificateFailed, "bad subject"), "certificate signing request csr-1 could not be signed: bad subject"},
+		"not approved": {certificatesv1.CertificateSigningRequestStatus{},
+			"certificate signing request csr-1 is not approved: run kubectl certificate approve csr-1"},
+		"denied": {condition(certificatesv1.CertificateDenied, "not today"),
+			"certificate signing request csr-1 was denied: not today"},
+		"failed": {condition(certificatesv1.CertificateFailed, "bad subject"),
+			"certificate signing request csr-1 could not be signed: bad subject"},
 		"not signed": {condition(certificatesv1.CertificateApproved, ""), "certificate signing request csr-1 is approved but not signed: " +
 			"does this cluster have a signer for kubernetes.io/kubelet-serving? If not, set --kubelet-signer or --kubelet-cert-file"},
 	} {
@@ -301,5 +306,6 @@ func TestCertificate_FromFiles(t *testing.T) {
 		t.Error("the same files are parsed again")
 	}
 	write()
-	eventually(t, func() bool { current, err := c.Get(nil); return err == nil && current != first }, func() string { return "files that changed were not read" })
+	eventually(t, func() bool { current, err := c.Get(nil); return err == nil && current != first },
+		func() string { return "files that changed were not read" })
 }

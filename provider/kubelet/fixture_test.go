@@ -201,7 +201,8 @@ func (p *fakePeer) stream(w http.ResponseWriter, r *http.Request, sub string) {
 	}
 	var handler http.Handler = proxy.NewUpgradeAwareHandler(location, http.DefaultTransport, false, true, responder{})
 	if sub == "portforward" {
-		handler = apiproxy.NewTranslatingHandler(handler, apiproxy.NewTunnelingHandler(handler), wsstream.IsWebSocketRequestWithTunnelingProtocol)
+		handler = apiproxy.NewTranslatingHandler(handler, apiproxy.NewTunnelingHandler(handler),
+			wsstream.IsWebSocketRequestWithTunnelingProtocol)
 	} else {
 		translator := apiproxy.NewStreamTranslatorHandler(location, http.DefaultTransport, 0, options)
 		handler = apiproxy.NewTranslatingHandler(handler, translator, wsstream.IsWebSocketRequestWithStreamCloseProtocol)
@@ -245,7 +246,8 @@ func (responder) Error(w http.ResponseWriter, _ *http.Request, err error) {
 }
 
 // Exec implements streaming.Runtime with a few commands.
-func (p *fakePeer) Exec(_ context.Context, _ string, cmd []string, in io.Reader, out, errOut io.WriteCloser, _ bool, resize <-chan remotecommand.TerminalSize) error {
+func (p *fakePeer) Exec(_ context.Context, _ string, cmd []string, in io.Reader, out, errOut io.WriteCloser, _ bool,
+	resize <-chan remotecommand.TerminalSize) error {
 	defer func() { p.exited <- struct{}{} }()
 	switch cmd[0] {
 	case "cat":
@@ -267,7 +269,8 @@ func (p *fakePeer) Exec(_ context.Context, _ string, cmd []string, in io.Reader,
 }
 
 // Attach implements streaming.Runtime by echoing its input.
-func (p *fakePeer) Attach(_ context.Context, _ string, in io.Reader, out, _ io.WriteCloser, _ bool, _ <-chan remotecommand.TerminalSize) error {
+func (p *fakePeer) Attach(_ context.Context, _ string, in io.Reader, out, _ io.WriteCloser, _ bool,
+	_ <-chan remotecommand.TerminalSize) error {
 	defer func() { p.exited <- struct{}{} }()
 	_, err := io.Copy(out, in)
 	return err

@@ -34,7 +34,8 @@ func respond(usage Usage, method, path string) *httptest.ResponseRecorder {
 	waiting.Name, waiting.Status.Phase = "waiting", corev1.PodPending
 	node := &fakeNode{pods: []*corev1.Pod{webPod(), waiting}}
 	w := httptest.NewRecorder()
-	NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Usage: usage, Log: zap.NewNop()}).ServeHTTP(w, httptest.NewRequest(method, path, nil))
+	NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Usage: usage, Log: zap.NewNop()}).ServeHTTP(w,
+		httptest.NewRequest(method, path, nil))
 	return w
 }
 

@@ -122,11 +122,13 @@ func (s *Server) bind(port uint16) (net.Listener, error) {
 
 // ServeConfig returns a kubelet's server settings: client certificates are requested but verified by the handler, and
 // streams have no timeout.
-func ServeConfig(handler http.Handler, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), log *zap.Logger) httpserver.Config {
+func ServeConfig(handler http.Handler, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error),
+	log *zap.Logger) httpserver.Config {
 	return httpserver.Config{
 		Handler: handler, Log: log, Level: zap.DebugLevel, // unauthenticated clients can cause these errors
-		Limits: httpserver.Limits{ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes, MaxConns: maxConnections},
-		TLS:    &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: certificate, ClientAuth: tls.RequestClientCert},
+		Limits: httpserver.Limits{ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout,
+			MaxHeaderBytes: maxHeaderBytes, MaxConns: maxConnections},
+		TLS: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: certificate, ClientAuth: tls.RequestClientCert},
 	}
 }
 

@@ -202,7 +202,8 @@ func TestServer_StopClosesAllConnections(t *testing.T) {
 	if _, err := io.ReadAll(hanging.Body); err == nil {
 		t.Error("an aborted response looks complete")
 	}
-	if _, err := io.Copy(io.Discard, stream); err != nil && !strings.Contains(err.Error(), "EOF") && !strings.Contains(err.Error(), "reset") {
+	if _, err := io.Copy(io.Discard, stream); err != nil && !strings.Contains(err.Error(), "EOF") &&
+		!strings.Contains(err.Error(), "reset") {
 		t.Errorf("the stream ends with %v", err)
 	}
 	client.CloseIdleConnections()

@@ -90,7 +90,8 @@ func (s *Shared) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case node == nil:
 		writeError(w, *routeErr)
 	case routeErr != nil:
-		withAuth(s.access(node.node.Name()), s.log, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeError(w, *routeErr) })).ServeHTTP(w, r)
+		withAuth(s.access(node.node.Name()), s.log,
+			http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeError(w, *routeErr) })).ServeHTTP(w, r)
 	default:
 		node.ServeHTTP(w, r)
 	}
@@ -102,7 +103,8 @@ func (s *Shared) route(r *http.Request) (*sharedNode, *httpError) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if len(s.served) == 0 {
-		return nil, &httpError{http.StatusServiceUnavailable, "no virtual node is served here: send the request to the spillwayd leader, whose address is in the Node objects"}
+		return nil, &httpError{http.StatusServiceUnavailable,
+			"no virtual node is served here: send the request to the spillwayd leader, whose address is in the Node objects"}
 	}
 	fallback := s.served[slices.Min(slices.Collect(maps.Keys(s.served)))]
 	parts := strings.SplitN(strings.TrimPrefix(r.URL.Path, "/"), "/", 4)
@@ -119,11 +121,13 @@ func (s *Shared) route(r *http.Request) (*sharedNode, *httpError) {
 			return node, nil
 		}
 		if len(s.served) < len(s.known) {
-			return fallback, &httpError{http.StatusServiceUnavailable, fmt.Sprintf("pod %q is not on any virtual node that is served yet: try again", parts[2])}
+			return fallback, &httpError{http.StatusServiceUnavailable,
+				fmt.Sprintf("pod %q is not on any virtual node that is served yet: try again", parts[2])}
 		}
 		return fallback, nil // its handler reports that the pod does not exist
 	case len(s.known) > 1:
-		return fallback, &httpError{http.StatusBadRequest, fmt.Sprintf("%d virtual nodes share this port: request %sNODE%s", len(s.known), nodesPath, r.URL.Path)}
+		return fallback, &httpError{http.StatusBadRequest,
+			fmt.Sprintf("%d virtual nodes share this port: request %sNODE%s", len(s.known), nodesPath, r.URL.Path)}
 	}
 	return fallback, nil
 }
@@ -164,7 +168,8 @@ func (n *sharedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	request := &inFlightRequest{w, r, cancel}
 	if !n.tryAdd(request) {
-		writeError(w, httpError{http.StatusServiceUnavailable, fmt.Sprintf("virtual node %s is no longer served here: try again", n.node.Name())})
+		writeError(w, httpError{http.StatusServiceUnavailable,
+			fmt.Sprintf("virtual node %s is no longer served here: try again", n.node.Name())})
 		return
 	}
 	defer n.done(request)

@@ -149,7 +149,8 @@ func TestShared_Routing(t *testing.T) {
 		f.expect(t, path, "", http.StatusUnauthorized, "Unauthorized")
 	}
 	for path, status := range map[string]int{
-		"/metrics": http.StatusBadRequest, "/metrics/cadvisor": http.StatusBadRequest, "/stats/summary": http.StatusBadRequest, "/pods": http.StatusBadRequest,
+		"/metrics": http.StatusBadRequest, "/metrics/cadvisor": http.StatusBadRequest,
+		"/stats/summary": http.StatusBadRequest, "/pods": http.StatusBadRequest,
 		"/nodes/north/metrics": http.StatusNotFound,
 	} {
 		f.expect(t, path, "alice", status, "virtual node")

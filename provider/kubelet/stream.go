@@ -69,7 +69,8 @@ func (s *streamProxy) findTarget(r *http.Request) (streamTarget, error) {
 			fmt.Sprintf("pod %q not found at peer %s: namespace %s is not offloaded there", name, s.node.Peer(), namespace)}
 	}
 	if s.node.Absent(pod) {
-		return streamTarget{}, httpError{http.StatusBadRequest, fmt.Sprintf("pod %q is waiting to start: it is not at peer %s yet", name, s.node.Peer())}
+		return streamTarget{}, httpError{http.StatusBadRequest,
+			fmt.Sprintf("pod %q is waiting to start: it is not at peer %s yet", name, s.node.Peer())}
 	}
 	return streamTarget{namespace: remote, pod: name, container: container}, nil
 }

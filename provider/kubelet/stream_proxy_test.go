@@ -44,7 +44,8 @@ func TestStreams_PortForward(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			stop, ready := make(chan struct{}), make(chan struct{})
-			f, err := portforward.NewOnAddressesForStreaming(dialer, []string{"127.0.0.1"}, []string{"0:8080"}, stop, ready, io.Discard, io.Discard)
+			f, err := portforward.NewOnAddressesForStreaming(dialer, []string{"127.0.0.1"}, []string{"0:8080"}, stop,
+				ready, io.Discard, io.Discard)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -107,12 +108,16 @@ func TestStreams_StripsCallerHeaders(t *testing.T) {
 		"log with upgrade headers": {"/containerLogs/shop/web/main",
 			http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}, http.Header{"Connection": {"close"}}},
 		"SPDY": {"/exec/shop/web/init?command=true&output=1",
-			http.Header{"Connection": {"Upgrade, Impersonate-User"}, "Upgrade": {"SPDY/3.1"}, "X-Stream-Protocol-Version": {"v4.channel.k8s.io"}},
+			http.Header{"Connection": {"Upgrade, Impersonate-User"}, "Upgrade": {"SPDY/3.1"},
+				"X-Stream-Protocol-Version": {"v4.channel.k8s.io"}},
 			http.Header{"Connection": {"Upgrade"}, "Upgrade": {"SPDY/3.1"}, "X-Stream-Protocol-Version": {"v4.channel.k8s.io"}}},
 		"WebSocket with a token": {"/exec/shop/web/init?command=true&output=1",
-			http.Header{"Connection": {"upgrade"}, "Upgrade": {"websocket"}, "Sec-Websocket-Key": {"AAAAAAAAAAAAAAAAAAAAAA=="}, "Sec-Websocket-Version": {"13"},
-				"Sec-Websocket-Protocol": {"base64url.bearer.authorization.k8s.io.Y2FsbGVy, v5.channel.k8s.io", "v4.channel.k8s.io"}, "Origin": {"https://evil"}},
-			http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}, "Sec-Websocket-Key": {"AAAAAAAAAAAAAAAAAAAAAA=="}, "Sec-Websocket-Version": {"13"},
+			http.Header{"Connection": {"upgrade"}, "Upgrade": {"websocket"},
+				"Sec-Websocket-Key": {"AAAAAAAAAAAAAAAAAAAAAA=="}, "Sec-Websocket-Version": {"13"},
+				"Sec-Websocket-Protocol": {"base64url.bearer.authorization.k8s.io.Y2FsbGVy, v5.channel.k8s.io",
+					"v4.channel.k8s.io"}, "Origin": {"https://evil"}},
+			http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"},
+				"Sec-Websocket-Key": {"AAAAAAAAAAAAAAAAAAAAAA=="}, "Sec-Websocket-Version": {"13"},
 				"Sec-Websocket-Protocol": {"v5.channel.k8s.io, v4.channel.k8s.io"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -190,7 +195,8 @@ func TestStreams_ForwardsPeerErrors(t *testing.T) {
 	remote := f.peer.config()
 	remote.BearerToken = "stale"
 	f.node.remote = remote // a new credential needs no new handler
-	if code, body = f.get(t, "/containerLogs/shop/web/main", nil); code != http.StatusBadGateway || body != "peer west rejects the credential of this cluster: who are you" {
+	if code, body = f.get(t, "/containerLogs/shop/web/main", nil); code != http.StatusBadGateway ||
+		body != "peer west rejects the credential of this cluster: who are you" {
 		t.Errorf("stale credential: %d %s", code, body)
 	}
 }
@@ -202,7 +208,8 @@ func expectUnreachable(t *testing.T, reason string, get func(path string) (code 
 		"/exec/shop/web/main?command=true&output=1": http.StatusServiceUnavailable,
 		"/containerLogs/shop/web/main":              http.StatusBadGateway,
 	} {
-		if code, body := get(path); code != wantCode || !strings.HasPrefix(body, "peer west does not answer: ") || !strings.Contains(body, reason) {
+		if code, body := get(path); code != wantCode || !strings.HasPrefix(body, "peer west does not answer: ") ||
+			!strings.Contains(body, reason) {
 			t.Errorf("%s: %d %s", path, code, body)
 		}
 	}
@@ -355,7 +362,8 @@ func TestStreams_NoGoroutineLeak(t *testing.T) {
 	use(10)
 	deadline := time.After(10 * time.Second)
 	for tick := time.NewTicker(20 * time.Millisecond); ; {
-		left := goroutinesIn("kubelet.(*streamProxy)", "kubelet.(*peerClient)", "tryUpgrade", "httputil.(*ReverseProxy)", "http.(*persistConn)")
+		left := goroutinesIn("kubelet.(*streamProxy)", "kubelet.(*peerClient)", "tryUpgrade", "httputil.(*ReverseProxy)",
+			"http.(*persistConn)")
 		if left == "" {
 			return
 		}

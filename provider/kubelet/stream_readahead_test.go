@@ -14,7 +14,8 @@ func TestReadAhead_KeepsBytesInOrder(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{1})
 	_, _ = random.Read(want)
 	for name, body := range map[string]io.Reader{
-		"whole": bytes.NewReader(want), "halves": iotest.HalfReader(bytes.NewReader(want)), "end with data": iotest.DataErrReader(bytes.NewReader(want)),
+		"whole": bytes.NewReader(want), "halves": iotest.HalfReader(bytes.NewReader(want)),
+		"end with data": iotest.DataErrReader(bytes.NewReader(want)),
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := newReadAheadReader(io.NopCloser(body))

@@ -24,15 +24,22 @@ func TestUsageAccumulator(t *testing.T) {
 	containers := func(name string, seconds float64) podUsage { u := podCPU(name, seconds); u.podLevel = false; return u }
 	unknown := podUsage{pod: podName{"shop", "a"}}
 	for name, steps := range map[string][]step{
-		"two running pods":               {{0, []podUsage{podCPU("a", 1), podCPU("b", 2)}, 3}, {minute, []podUsage{podCPU("a", 2), podCPU("b", 4)}, 6}},
-		"a pod is deleted":               {{0, []podUsage{podCPU("a", 1), podCPU("b", 2)}, 3}, {minute, []podUsage{podCPU("b", 3)}, 4}, {10 * minute, []podUsage{podCPU("b", 4)}, 5}},
-		"all pods are deleted":           {{0, []podUsage{podCPU("a", 1)}, 1}, {10 * minute, nil, 1}, {10 * minute, nil, 1}},
-		"a pod is replaced":              {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, []podUsage{podCPU("a", 1)}, 11}, {minute, []podUsage{podCPU("a", 2)}, 12}},
-		"a node is briefly missing":      {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, nil, 10}, {minute, []podUsage{podCPU("a", 12)}, 12}},
-		"a name is reused much later":    {{0, []podUsage{podCPU("a", 10)}, 10}, {6 * minute, nil, 10}, {minute, []podUsage{podCPU("a", 12)}, 22}},
-		"pod-level sample is missing":    {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, []podUsage{containers("a", 9)}, 10}, {minute, []podUsage{podCPU("a", 11)}, 11}},
-		"pod-level sample appears later": {{0, []podUsage{containers("a", 10.5)}, 10.5}, {minute, []podUsage{podCPU("a", 10)}, 10.5}, {minute, []podUsage{podCPU("a", 11)}, 11}},
-		"a pod without samples":          {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, []podUsage{unknown}, 10}},
+		"two running pods": {{0, []podUsage{podCPU("a", 1), podCPU("b", 2)}, 3},
+			{minute, []podUsage{podCPU("a", 2), podCPU("b", 4)}, 6}},
+		"a pod is deleted": {{0, []podUsage{podCPU("a", 1), podCPU("b", 2)}, 3},
+			{minute, []podUsage{podCPU("b", 3)}, 4}, {10 * minute, []podUsage{podCPU("b", 4)}, 5}},
+		"all pods are deleted": {{0, []podUsage{podCPU("a", 1)}, 1}, {10 * minute, nil, 1}, {10 * minute, nil, 1}},
+		"a pod is replaced": {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, []podUsage{podCPU("a", 1)}, 11},
+			{minute, []podUsage{podCPU("a", 2)}, 12}},
+		"a node is briefly missing": {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, nil, 10},
+			{minute, []podUsage{podCPU("a", 12)}, 12}},
+		"a name is reused much later": {{0, []podUsage{podCPU("a", 10)}, 10}, {6 * minute, nil, 10},
+			{minute, []podUsage{podCPU("a", 12)}, 22}},
+		"pod-level sample is missing": {{0, []podUsage{podCPU("a", 10)}, 10},
+			{minute, []podUsage{containers("a", 9)}, 10}, {minute, []podUsage{podCPU("a", 11)}, 11}},
+		"pod-level sample appears later": {{0, []podUsage{containers("a", 10.5)}, 10.5},
+			{minute, []podUsage{podCPU("a", 10)}, 10.5}, {minute, []podUsage{podCPU("a", 11)}, 11}},
+		"a pod without samples": {{0, []podUsage{podCPU("a", 10)}, 10}, {minute, []podUsage{unknown}, 10}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := time.Unix(1e9, 0)
@@ -135,7 +142,8 @@ func summaryOf(text string) string {
 		_, rest, _ := strings.Cut(line, `pod="`)
 		name, rest, _ := strings.Cut(rest, `"`)
 		_, _ = fmt.Sscanf(rest, "} %g", &seconds)
-		pods = append(pods, fmt.Sprintf(`{"podRef":{"name":%q,"namespace":"home-shop"},"cpu":{"time":null,"usageCoreNanoSeconds":%d}}`, name, int64(seconds*1e9)))
+		pods = append(pods, fmt.Sprintf(`{"podRef":{"name":%q,"namespace":"home-shop"},"cpu":{"time":null,"usageCoreNanoSeconds":%d}}`,
+			name, int64(seconds*1e9)))
 	}
 	return `{"pods":[` + strings.Join(pods, ",") + `]}`
 }
@@ -156,10 +164,12 @@ func nodeCPU(t *testing.T, u Usage, node Node) (value float64) {
 // peerText returns the resource metrics of a peer whose pods have two containers each, with twenty pods per namespace.
 func peerText(pods int) string {
 	var text strings.Builder
-	for _, family := range []string{"container_cpu_usage_seconds_total", "container_memory_working_set_bytes", "container_start_time_seconds", "container_swap_usage_bytes"} {
+	for _, family := range []string{"container_cpu_usage_seconds_total", "container_memory_working_set_bytes",
+		"container_start_time_seconds", "container_swap_usage_bytes"} {
 		fmt.Fprintf(&text, "# HELP %s [STABLE] Something\n# TYPE %s counter\n", family, family)
 		for i := range 2 * pods {
-			fmt.Fprintf(&text, "%s{container=\"c%d\",namespace=\"home-ns%d\",pod=\"pod-%d\"} %d.25 1763740800000\n", family, i%2, i/2/20, i/2, i)
+			fmt.Fprintf(&text, "%s{container=\"c%d\",namespace=\"home-ns%d\",pod=\"pod-%d\"} %d.25 1763740800000\n",
+				family, i%2, i/2/20, i/2, i)
 		}
 	}
 	for _, family := range []string{"pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes", "pod_swap_usage_bytes"} {

@@ -112,21 +112,24 @@ func nodeFamilies(total nodeUsage, partial bool) []nodeFamily {
 		return " " + formatNumber(value) + " " + strconv.FormatInt(total.millis, 10) + "\n"
 	}
 	nodeMetrics := []nodeFamily{
-		{"node_cpu_usage_seconds_total", "# HELP node_cpu_usage_seconds_total [STABLE] Cumulative cpu time consumed by the node in core-seconds\n" +
-			"# TYPE node_cpu_usage_seconds_total counter\n", withTimestamp(float64(total.cpu) / 1e9)},
+		{"node_cpu_usage_seconds_total",
+			"# HELP node_cpu_usage_seconds_total [STABLE] Cumulative cpu time consumed by the node in core-seconds\n" +
+				"# TYPE node_cpu_usage_seconds_total counter\n", withTimestamp(float64(total.cpu) / 1e9)},
 		{"node_memory_working_set_bytes", "# HELP node_memory_working_set_bytes [STABLE] Current working set of the node in bytes\n" +
 			"# TYPE node_memory_working_set_bytes gauge\n", withTimestamp(float64(total.memory.workingSet))},
 	}
 	if total.swapKnown {
-		nodeMetrics = append(nodeMetrics, nodeFamily{"node_swap_usage_bytes", "# HELP node_swap_usage_bytes [ALPHA] Current swap usage of the node in bytes. " +
-			"Reported only on non-windows systems\n# TYPE node_swap_usage_bytes gauge\n", withTimestamp(float64(total.swap))})
+		nodeMetrics = append(nodeMetrics,
+			nodeFamily{"node_swap_usage_bytes", "# HELP node_swap_usage_bytes [ALPHA] Current swap usage of the node in bytes. " +
+				"Reported only on non-windows systems\n# TYPE node_swap_usage_bytes gauge\n", withTimestamp(float64(total.swap))})
 	}
 	failed := " 0\n"
 	if partial {
 		failed = " 1\n"
 	}
-	return append(nodeMetrics, nodeFamily{"resource_scrape_error", "# HELP resource_scrape_error [STABLE] 1 if there was an error while getting container metrics, " +
-		"0 otherwise\n# TYPE resource_scrape_error gauge\n", failed})
+	return append(nodeMetrics, nodeFamily{"resource_scrape_error",
+		"# HELP resource_scrape_error [STABLE] 1 if there was an error while getting container metrics, " +
+			"0 otherwise\n# TYPE resource_scrape_error gauge\n", failed})
 }
 
 // formatNumber writes a value as a kubelet does.

@@ -117,7 +117,8 @@ func newPeerScraper(peer string, remote *rest.Config) (*peerScraper, error) {
 		return nil, fmt.Errorf("create client for peer %s: %w", peer, err)
 	}
 	// Following a redirect would leak the token.
-	client = &http.Client{Transport: client.Transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	client = &http.Client{Transport: client.Transport,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	return &peerScraper{
 		peer: peer, remote: remote, client: client, base: base.JoinPath(usagePath), results: map[usageKind]*scrapeResult{},
 	}, nil

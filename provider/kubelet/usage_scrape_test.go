@@ -29,7 +29,8 @@ import (
 const onePod = "# TYPE pod_cpu_usage_seconds_total counter\npod_cpu_usage_seconds_total{namespace=\"home-shop\",pod=\"p\"} 1 1000\n"
 
 func onePodNode(name string, remote *rest.Config) *usageNode {
-	return &usageNode{name: name, peer: "west", remote: remote, pods: []*corev1.Pod{usagePod("shop", "p", "aaaaaaaa-0000-4000-8000-000000000001")}}
+	return &usageNode{name: name, peer: "west", remote: remote,
+		pods: []*corev1.Pod{usagePod("shop", "p", "aaaaaaaa-0000-4000-8000-000000000001")}}
 }
 
 // This test uses a real server, because it depends on the order of client-go's transport wrappers.
@@ -267,7 +268,8 @@ func TestUsage_Errors(t *testing.T) {
 		"forbidden": {403, status(403, `services is forbidden`), noUsage + `(services is forbidden)`, 10 * time.Second},
 		"no endpoints": {503, status(503, `no endpoints available for service "https:spillway-usage:usage"`),
 			noUsage + `(no endpoints available for service "https:spillway-usage:usage")`, 10 * time.Second},
-		"token refused": {401, status(401, "Unauthorized"), "scrape peer west (resource): its API server returned 401 Unauthorized: Unauthorized", 2 * time.Second},
+		"token refused": {401, status(401, "Unauthorized"),
+			"scrape peer west (resource): its API server returned 401 Unauthorized: Unauthorized", 2 * time.Second},
 		"the service itself": {503, "none of the 2 kubelets with pods of yours answered\n",
 			"scrape peer west (resource): its usage service returned 503 Service Unavailable: none of the 2 kubelets with pods of yours answered", 2 * time.Second},
 		"line too long": {200, strings.Repeat("x", 1<<20+1), "scrape peer west (resource): bufio.Scanner: token too long", 2 * time.Second},
@@ -302,7 +304,8 @@ func TestUsage_Errors(t *testing.T) {
 
 func TestUsage_Lost(t *testing.T) {
 	var requests atomic.Int32
-	node := onePodNode("west", countingConfig(&requests, func(r *http.Request) (*http.Response, error) { return usageResponse(r, 200, onePod), nil }))
+	node := onePodNode("west", countingConfig(&requests,
+		func(r *http.Request) (*http.Response, error) { return usageResponse(r, 200, onePod), nil }))
 	u := NewUsage(UsageConfig{})
 	node.lost = errors.New("no answer since 12:00")
 	if _, err := u.Summary(t.Context(), node); fmt.Sprint(err) != "peer west does not answer: no answer since 12:00" {

@@ -211,7 +211,8 @@ func seriesOf(t *testing.T, text []byte, keep func(map[string]string) bool) []st
 				labels[label.GetName()] = label.GetValue()
 			}
 			if keep(labels) {
-				out = append(out, fmt.Sprint(name, family.GetType(), family.GetHelp(), labels, valueOfMetric(metric), metric.GetTimestampMs()))
+				out = append(out, fmt.Sprint(name, family.GetType(), family.GetHelp(), labels, valueOfMetric(metric),
+					metric.GetTimestampMs()))
 			}
 		}
 	}
@@ -237,7 +238,8 @@ func TestUsage_KubeletOrder(t *testing.T) {
 		}
 	}
 	want := []string{
-		"container_cpu_usage_seconds_total", "container_memory_working_set_bytes", "container_start_time_seconds", "container_swap_usage_bytes",
+		"container_cpu_usage_seconds_total", "container_memory_working_set_bytes", "container_start_time_seconds",
+		"container_swap_usage_bytes",
 		"node_cpu_usage_seconds_total", "node_memory_working_set_bytes", "node_swap_usage_bytes",
 		"pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes", "pod_swap_usage_bytes", "resource_scrape_error",
 	}
@@ -317,13 +319,15 @@ func TestLabelBlock_RewritesUID(t *testing.T) {
 		"cgroupfs, guaranteed": {"/kubepods/pod" + twin, "/kubepods/pod" + home},
 		"systemd": {"/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod" + twin_ + ".slice/cri-containerd-abc.scope",
 			"/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod" + home_ + ".slice/cri-containerd-abc.scope"},
-		"systemd, guaranteed":  {"/kubepods.slice/kubepods-pod" + twin_ + ".slice", "/kubepods.slice/kubepods-pod" + home_ + ".slice"},
-		"nested cgroup root":   {"/kubelet.slice/kubelet-kubepods.slice/pod" + twin + "/c", "/kubelet.slice/kubelet-kubepods.slice/pod" + home + "/c"},
-		"no pod":               {"/system.slice/kubelet.service", "/system.slice/kubelet.service"},
-		"too short":            {"/kubepods/pod" + twin[:35], "/kubepods/pod" + twin[:35]},
-		"mixed":                {"/pod0d9a4c1e-5b1f_4f0e-9b39-5a2f5f1f7a01", "/pod0d9a4c1e-5b1f_4f0e-9b39-5a2f5f1f7a01"},
-		"a hash of a manifest": {"/kubepods/pod0123456789abcdef0123456789abcdef/some-more", "/kubepods/pod0123456789abcdef0123456789abcdef/some-more"},
-		"empty":                {"", ""},
+		"systemd, guaranteed": {"/kubepods.slice/kubepods-pod" + twin_ + ".slice", "/kubepods.slice/kubepods-pod" + home_ + ".slice"},
+		"nested cgroup root": {"/kubelet.slice/kubelet-kubepods.slice/pod" + twin + "/c",
+			"/kubelet.slice/kubelet-kubepods.slice/pod" + home + "/c"},
+		"no pod":    {"/system.slice/kubelet.service", "/system.slice/kubelet.service"},
+		"too short": {"/kubepods/pod" + twin[:35], "/kubepods/pod" + twin[:35]},
+		"mixed":     {"/pod0d9a4c1e-5b1f_4f0e-9b39-5a2f5f1f7a01", "/pod0d9a4c1e-5b1f_4f0e-9b39-5a2f5f1f7a01"},
+		"a hash of a manifest": {"/kubepods/pod0123456789abcdef0123456789abcdef/some-more",
+			"/kubepods/pod0123456789abcdef0123456789abcdef/some-more"},
+		"empty": {"", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, pod, ok := parseLabelBlock(`{id="` + row.id + `",namespace="home-shop",pod="p"}`)

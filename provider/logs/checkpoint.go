@@ -132,7 +132,8 @@ func (s *checkpointStore) save(ctx context.Context) error {
 	text, dropped, err := encodeCheckpoints(all, maxCheckpointSize)
 	if err == nil {
 		config := applycore.ConfigMap(checkpointConfigMap, s.cfg.Namespace).WithBinaryData(map[string][]byte{checkpointKey: text})
-		_, err = s.cfg.Client.CoreV1().ConfigMaps(s.cfg.Namespace).Apply(ctx, config, metav1.ApplyOptions{FieldManager: checkpointConfigMap, Force: true})
+		_, err = s.cfg.Client.CoreV1().ConfigMaps(s.cfg.Namespace).Apply(ctx, config,
+			metav1.ApplyOptions{FieldManager: checkpointConfigMap, Force: true})
 	}
 	if err != nil {
 		s.mu.Lock()

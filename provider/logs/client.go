@@ -25,7 +25,8 @@ func Client(config *rest.Config) (*kubernetes.Clientset, error) {
 	}
 	transport, err := rest.HTTPWrappersForConfig(config, &http.Transport{
 		Proxy: proxy, TLSClientConfig: tls, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute,
-		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamReceiveBufferSize, SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second},
+		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamReceiveBufferSize, SendPingTimeout: 30 * time.Second,
+			PingTimeout: 15 * time.Second},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)

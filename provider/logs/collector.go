@@ -70,9 +70,10 @@ func (c *Collector) Run(ctx context.Context) error {
 	defer stop()
 	c.running.Go(func() { c.checkpoints.run(readCtx) })
 	nodes := informer.New(informer.Options[*corev1.Node]{
-		Name:      "virtual nodes",
-		ListWatch: informer.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Nodes(), func(o *metav1.ListOptions) { o.LabelSelector = c.cfg.Nodes }),
-		Changed:   func(oldObj, newObj *corev1.Node) { c.nodeChanged(readCtx, oldObj, newObj) },
+		Name: "virtual nodes",
+		ListWatch: informer.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Nodes(),
+			func(o *metav1.ListOptions) { o.LabelSelector = c.cfg.Nodes }),
+		Changed: func(oldObj, newObj *corev1.Node) { c.nodeChanged(readCtx, oldObj, newObj) },
 	})
 	c.running.Go(func() { nodes.Run(readCtx) })
 	(&sender{chunks: c.chunks, store: c.cfg.Store, checkpoints: c.checkpoints, log: c.cfg.Log}).run(ctx)

@@ -10,7 +10,8 @@ import (
 const (
 	// attemptsBeforeProbe is how often a batch fails before its lines are suspected.
 	attemptsBeforeProbe = 3
-	// rejectionsBeforeDrop is how often in a row a single line must fail between two accepted probes before it is dropped.
+	// rejectionsBeforeDrop is how often in a row a single line must fail between two accepted probes before it is
+	// dropped.
 	rejectionsBeforeDrop = 3
 
 	probeContainer = "spillway-probe"
@@ -53,8 +54,8 @@ func (s *sender) deliver(ctx context.Context, batch []*chunk) {
 	s.checkpoints.markSent(batch)
 }
 
-// sendParts sends the parts of a batch in order, and returns those to retry with the last error. It stops at the first failure,
-// except that with isolate it narrows errMaybePermanent down to single lines and continues after them.
+// sendParts sends the parts of a batch in order, and returns those to retry with the last error. It stops at the first
+// failure, except that with isolate it narrows errMaybePermanent down to single lines and continues after them.
 func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) (retry [][]*chunk, lastErr error) {
 	for len(parts) > 0 {
 		part := parts[0]
@@ -85,8 +86,9 @@ func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) 
 	return retry, lastErr
 }
 
-// probe reports whether the store accepts a harmless line. An empty request would not do: the OpenTelemetry Collector accepts it
-// without calling its exporters. The line names the pod of src, to be routed like its logs, but is in no real container's stream.
+// probe reports whether the store accepts a harmless line. An empty request would not do: the OpenTelemetry Collector
+// accepts it without calling its exporters. The line names the pod of src, to be routed like its logs, but is in no
+// real container's stream.
 func (s *sender) probe(ctx context.Context, src *source) bool {
 	probe := *src
 	probe.container, probe.labels = probeContainer, nil

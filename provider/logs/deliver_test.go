@@ -126,7 +126,8 @@ func TestDeliver_OutageLosesNoLine(t *testing.T) {
 				done := store.deliver(t, batch...)
 				slices.Sort(store.stored)
 				if !done || !slices.Equal(store.stored, []string{"a", "b", "c"}) {
-					t.Errorf("batch %q, outage of %d requests from request %d: stored %q, checkpointed %t", batch, length, start, store.stored, done)
+					t.Errorf("batch %q, outage of %d requests from request %d: stored %q, checkpointed %t", batch,
+						length, start, store.stored, done)
 				}
 			}
 		}

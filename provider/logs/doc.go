@@ -26,7 +26,7 @@ const (
 	batchTimeout = time.Second
 	// readBufferSize is the buffer that each reader holds, even when idle.
 	readBufferSize = 4 << 10
-	// maxOpeningPerNode is how many streams of one virtual node are requested at a time. Nodes share no limit, so a slow peer delays only
-	// its own logs.
+	// maxOpeningPerNode is how many streams of one virtual node are requested at a time. Nodes share no limit, so a
+	// slow peer delays only its own logs.
 	maxOpeningPerNode = 32
 )

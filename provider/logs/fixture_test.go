@@ -60,7 +60,8 @@ type containerInstance struct {
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, containers: map[string]*fakeContainer{}}
-	f.home = informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{"virtual": ""}}})
+	f.home = informertest.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud",
+		Labels: map[string]string{"virtual": ""}}})
 	f.Interface = f.home
 	f.logs = kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://home", Transport: fakeKubelet{f}, QPS: -1})
 	store, err := NewStore(StoreConfig{URL: "http://store", Format: OTLP})
@@ -148,7 +149,8 @@ func (f *fixture) startContainer(name string) {
 	if n := len(c.instances); n > 0 {
 		c.instances[n-1].terminated = true
 	}
-	c.instances = append(c.instances, &containerInstance{id: fmt.Sprintf("containerd://%s-%d", name, len(c.instances)), startedAt: time.Now(), restarts: int32(len(c.instances))})
+	c.instances = append(c.instances, &containerInstance{id: fmt.Sprintf("containerd://%s-%d", name, len(c.instances)),
+		startedAt: time.Now(), restarts: int32(len(c.instances))})
 	f.wakeStreamsLocked()
 }
 
@@ -249,7 +251,8 @@ func (k fakeKubelet) RoundTrip(r *http.Request) (*http.Response, error) {
 		return response, nil
 	}
 	since, _ := time.Parse(time.RFC3339, q.Get("sinceTime")) // zero if absent
-	out := &logStream{f: k.f, instance: c.instances[i], follow: q.Get("follow") == "true", since: since, wake: make(chan struct{}, 1), ctx: r.Context()}
+	out := &logStream{f: k.f, instance: c.instances[i], follow: q.Get("follow") == "true", since: since,
+		wake: make(chan struct{}, 1), ctx: r.Context()}
 	k.f.streams = append(k.f.streams, out)
 	response.Body = out
 	return response, nil

@@ -22,7 +22,8 @@ func TestLineScanner(t *testing.T) {
 		want []line
 		err  error
 	}{
-		"lines":                      {stamp + "one\n" + stamp + "\n" + stamp + " a b\r\n", []line{{at, "one", false}, {at, "", false}, {at, " a b\r", false}}, io.EOF},
+		"lines": {stamp + "one\n" + stamp + "\n" + stamp + " a b\r\n",
+			[]line{{at, "one", false}, {at, "", false}, {at, " a b\r", false}}, io.EOF},
 		"the rest of a line":         {"rest\n" + stamp + "one\n", []line{{at, "one", false}}, io.EOF},
 		"a kubelet message":          {"unable to retrieve container logs for containerd://x", nil, io.EOF},
 		"invalid UTF-8":              {stamp + "a\xff\xfeb\n", []line{{at, "a\uFFFDb", false}}, io.EOF},

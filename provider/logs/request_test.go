@@ -21,21 +21,27 @@ func TestNextRequest(t *testing.T) {
 		done   completedLogs
 		want   *logRequest // nil if there is nothing to read
 	}{
-		"not started":          {corev1.ContainerStatus{State: waiting}, completedLogs{}, nil},
-		"running":              {corev1.ContainerStatus{ContainerID: "a", State: running}, completedLogs{}, &logRequest{containerID: "a", follow: true, startedAt: 100e9}},
-		"terminated":           {corev1.ContainerStatus{ContainerID: "a", State: terminated("a")}, completedLogs{}, &logRequest{containerID: "a", startedAt: 100e9}},
+		"not started": {corev1.ContainerStatus{State: waiting}, completedLogs{}, nil},
+		"running": {corev1.ContainerStatus{ContainerID: "a", State: running}, completedLogs{},
+			&logRequest{containerID: "a", follow: true, startedAt: 100e9}},
+		"terminated": {corev1.ContainerStatus{ContainerID: "a", State: terminated("a")}, completedLogs{},
+			&logRequest{containerID: "a", startedAt: 100e9}},
 		"terminated, all read": {corev1.ContainerStatus{ContainerID: "a", State: terminated("a")}, completedLogs{current: "a"}, nil},
 		"restarted: previous instance first": {
-			corev1.ContainerStatus{ContainerID: "b", State: running, LastTerminationState: terminated("a"), RestartCount: 1}, completedLogs{current: "a"},
+			corev1.ContainerStatus{ContainerID: "b", State: running, LastTerminationState: terminated("a"), RestartCount: 1},
+			completedLogs{current: "a"},
 			&logRequest{containerID: "a", previous: true, startedAt: 100e9}},
 		"restarted, previous instance read": {
-			corev1.ContainerStatus{ContainerID: "b", State: running, LastTerminationState: terminated("a"), RestartCount: 1}, completedLogs{previous: "a"},
+			corev1.ContainerStatus{ContainerID: "b", State: running, LastTerminationState: terminated("a"), RestartCount: 1},
+			completedLogs{previous: "a"},
 			&logRequest{containerID: "b", follow: true, restarts: 1, startedAt: 100e9}},
 		"waiting to restart": {
-			corev1.ContainerStatus{ContainerID: "b", State: waiting, LastTerminationState: terminated("b"), RestartCount: 1}, completedLogs{previous: "a"},
+			corev1.ContainerStatus{ContainerID: "b", State: waiting, LastTerminationState: terminated("b"), RestartCount: 1},
+			completedLogs{previous: "a"},
 			&logRequest{containerID: "b", previous: true, restarts: 1, startedAt: maxTime}},
 		"waiting to restart, all read": {
-			corev1.ContainerStatus{ContainerID: "b", State: waiting, LastTerminationState: terminated("b"), RestartCount: 1}, completedLogs{previous: "b"}, nil},
+			corev1.ContainerStatus{ContainerID: "b", State: waiting, LastTerminationState: terminated("b"), RestartCount: 1},
+			completedLogs{previous: "b"}, nil},
 		"terminated without a container ID": {corev1.ContainerStatus{State: terminated("")}, completedLogs{}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -37,8 +37,8 @@ func (o Outcome) String() string {
 	return [...]string{"failed", "taken", "refused", "too large"}[o]
 }
 
-// errMaybePermanent marks status 500 from an OTLP store. The OpenTelemetry Collector returns it for data that it will never accept,
-// but stores and proxies also return it during an outage.
+// errMaybePermanent marks status 500 from an OTLP store. The OpenTelemetry Collector returns it for data that it will
+// never accept, but stores and proxies also return it during an outage.
 var errMaybePermanent = errors.New("the error may be permanent")
 
 // The supported request formats.
@@ -176,7 +176,8 @@ func (s *Store) Send(ctx context.Context, batch []*chunk) (Outcome, error) {
 // classify maps a response to an Outcome. Only 400, 413 and 422 are about the lines; other errors concern the URL, the
 // credentials or the store.
 func (s *Store) classify(code int, body []byte) (Outcome, error) {
-	statusErr := fmt.Errorf("%s returned %d: %s", s.url, code, strings.TrimSpace(strings.ToValidUTF8(string(body[:min(len(body), maxErrorTextSize)]), "")))
+	statusErr := fmt.Errorf("%s returned %d: %s", s.url, code,
+		strings.TrimSpace(strings.ToValidUTF8(string(body[:min(len(body), maxErrorTextSize)]), "")))
 	switch {
 	case code/100 == 2:
 		return Taken, s.format.partialError(body)

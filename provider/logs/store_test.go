@@ -61,7 +61,8 @@ func TestStore_Request(t *testing.T) {
 	src := newSource(pod, "main", 1)
 	for _, token := range []string{"Bearer one", "Bearer two"} {
 		write("Authorization", token)
-		outcome, err := store.Send(t.Context(), []*chunk{{source: src, lines: []line{{timestamp: 5, text: "a"}, {timestamp: 6, text: "b \"c\""}}}})
+		outcome, err := store.Send(t.Context(),
+			[]*chunk{{source: src, lines: []line{{timestamp: 5, text: "a"}, {timestamp: 6, text: "b \"c\""}}}})
 		if outcome != Taken || err != nil {
 			t.Fatal(outcome, err)
 		}
@@ -120,7 +121,8 @@ func TestStore_Classify(t *testing.T) {
 		t.Fatal(err)
 	}
 	for code, want := range map[int]Outcome{
-		200: Taken, 204: Taken, 301: Failed, 400: Refused, 401: Failed, 403: Failed, 404: Failed, 408: Failed, 413: TooLarge, 422: Refused, 429: Failed, 500: Failed, 503: Failed,
+		200: Taken, 204: Taken, 301: Failed, 400: Refused, 401: Failed, 403: Failed, 404: Failed, 408: Failed,
+		413: TooLarge, 422: Refused, 429: Failed, 500: Failed, 503: Failed,
 	} {
 		if got, _ := store.classify(code, nil); got != want {
 			t.Errorf("%d: %s, want %s", code, got, want)
@@ -165,7 +167,8 @@ func TestSender_TooLarge(t *testing.T) {
 	cp := s.checkpoints.claim("web")
 	src, spans := &source{}, []span{{1, 9, 1}}
 	s.deliver(t.Context(), []*chunk{
-		{source: src, lines: []line{{text: "aaaa"}, {text: "bbbb"}, {text: strings.Repeat("x", 11)}, {text: "cccc"}}, checkpoint: cp, spans: spans},
+		{source: src, lines: []line{{text: "aaaa"}, {text: "bbbb"}, {text: strings.Repeat("x", 11)}, {text: "cccc"}},
+			checkpoint: cp, spans: spans},
 		{source: src, lines: []line{{text: "dddd"}}, checkpoint: s.checkpoints.claim("other"), spans: spans},
 	})
 	if want := []string{"aaaa", "bbbb", "cccc", "dddd"}; !slices.Equal(got, want) {
@@ -182,7 +185,8 @@ func TestCheckpoints_SizeLimit(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC).UnixNano()
 	for i := range 3000 {
 		at := now + int64(i)*1_234_567_891
-		all[fmt.Sprintf("%08x-%04x-4fff-8fff-%012x/main", uint32(i)*2654435761, i*40503&0xffff, int64(i)*11400714819323&0xffffffffffff)] = []span{
+		all[fmt.Sprintf("%08x-%04x-4fff-8fff-%012x/main", uint32(i)*2654435761, i*40503&0xffff,
+			int64(i)*11400714819323&0xffffffffffff)] = []span{
 			{at, at + 777_777_777, 1}, {at + 888_888_888, at + 999_999_999, 2}}
 	}
 	text, dropped, err := encodeCheckpoints(all, maxCheckpointSize)

@@ -88,7 +88,8 @@ func (p *pass) namespaceLabels(name string) labels.Set {
 	return found
 }
 
-// hasAffinityLabels reports whether a node has the topology labels of a pod's required affinity, so that the scheduler evaluates it.
+// hasAffinityLabels reports whether a node has the topology labels of a pod's required affinity, so that the scheduler
+// evaluates it.
 func hasAffinityLabels(pod *corev1.Pod, n *node) bool {
 	return !slices.ContainsFunc(podaffinity.Required(pod), func(t podaffinity.Term) bool { return !hasLabel(n, t.TopologyKey) })
 }

@@ -122,7 +122,8 @@ func (p *pass) reportVolumes(c *candidatePod) {
 	case p.in.Now.Before(due):
 		p.requeueAt(due)
 	case elsewhere:
-		p.decide(c, Wait, "", ReasonPVCCannotFollow, fmt.Sprintf("%s, which %s", v.Message, p.snapshot.eligibleNodes(c.shape.podClass, v.Peer).why))
+		p.decide(c, Wait, "", ReasonPVCCannotFollow,
+			fmt.Sprintf("%s, which %s", v.Message, p.snapshot.eligibleNodes(c.shape.podClass, v.Peer).why))
 	default:
 		p.waitForVolume(c)
 	}
@@ -135,8 +136,10 @@ func (p *pass) virtualNodeFor(c *candidatePod, accept func(*node) bool) *node {
 	for _, peer := range slices.Sorted(maps.Keys(p.snapshot.peers)) {
 		for _, i := range p.snapshot.eligibleNodes(c.shape.podClass, peer).nodes {
 			n := &p.snapshot.nodes[i]
-			_, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, c.Spec.Tolerations, noSchedule, true)
-			if untolerated || c.reserved != n && p.capacity.free[i].firstInsufficient(c.shape.requests) >= 0 || p.conflict(c, n) != "" || !accept(n) {
+			_, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints,
+				c.Spec.Tolerations, noSchedule, true)
+			if untolerated || c.reserved != n && p.capacity.free[i].firstInsufficient(c.shape.requests) >= 0 ||
+				p.conflict(c, n) != "" || !accept(n) {
 				continue
 			}
 			if c.reserved != n {
@@ -151,14 +154,17 @@ func (p *pass) virtualNodeFor(c *candidatePod, accept func(*node) bool) *node {
 // isBindable reports whether the scheduler has given up on a pod that Spillway may have to bind. It excludes pods that
 // need scheduler features that bind does not reproduce.
 func (c *candidatePod) isBindable() bool {
-	if !c.Steered || c.Spec.NodeName != "" || c.unschedulableCondition() == nil || c.Status.NominatedNodeName != "" || len(c.Spec.SchedulingGates) > 0 {
+	if !c.Steered || c.Spec.NodeName != "" || c.unschedulableCondition() == nil || c.Status.NominatedNodeName != "" ||
+		len(c.Spec.SchedulingGates) > 0 {
 		return false
 	}
 	return podaffinity.NeedsBinding(c.Pod.Pod) && c.KeptAtHome == "" && !c.Volumes.HomeOnly() && c.Volumes.Constraint != volumes.Unknown &&
-		len(c.Spec.ResourceClaims) == 0 && c.Spec.SchedulingGroup == nil && !slices.ContainsFunc(c.Spec.TopologySpreadConstraints, isHardSpread)
+		len(c.Spec.ResourceClaims) == 0 && c.Spec.SchedulingGroup == nil &&
+		!slices.ContainsFunc(c.Spec.TopologySpreadConstraints, isHardSpread)
 }
 
-// bind decides to bind a pod to the virtual node of a peer that satisfies its required affinity, and reports whether it did.
+// bind decides to bind a pod to the virtual node of a peer that satisfies its required affinity, and reports whether it
+// did.
 func (p *pass) bind(c *candidatePod) bool {
 	if !c.isBindable() {
 		return false
@@ -167,7 +173,8 @@ func (p *pass) bind(c *candidatePod) bool {
 		provisionedElsewhere := func(pvc *corev1.PersistentVolumeClaim) bool {
 			return cmp.Or(pvc.Annotations[volumes.AnnotationSelectedNode], n.Name) != n.Name
 		}
-		return !hasAffinityLabels(c.Pod.Pod, n) && !slices.ContainsFunc(c.Volumes.Unbound, provisionedElsewhere) && !p.violatesAntiAffinity(c, n)
+		return !hasAffinityLabels(c.Pod.Pod, n) && !slices.ContainsFunc(c.Volumes.Unbound, provisionedElsewhere) &&
+			!p.violatesAntiAffinity(c, n)
 	})
 	if n == nil {
 		return false

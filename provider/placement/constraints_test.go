@@ -91,7 +91,8 @@ func withTopology(peer string) podOption {
 }
 
 func withZoneSpread(p *Pod) {
-	p.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{TopologyKey: corev1.LabelTopologyZone, WhenUnsatisfiable: corev1.DoNotSchedule}}
+	p.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{TopologyKey: corev1.LabelTopologyZone,
+		WhenUnsatisfiable: corev1.DoNotSchedule}}
 }
 
 type constraintRow struct {
@@ -117,11 +118,13 @@ func threshold(pods int32) v1alpha1.Burst {
 func TestDecide_Volumes(t *testing.T) {
 	pending := unschedulableFor(time.Minute)
 	one := func(options ...podOption) []Pod { return []Pod{appPod("db-0", options...)} }
-	ordinary, unknown, clone := withVolume(volumes.CannotFollow, ""), withVolume(volumes.Unknown, ""), withVolume(volumes.CloneInPeer, "west")
+	ordinary, unknown, clone := withVolume(volumes.CannotFollow, ""), withVolume(volumes.Unknown,
+		""), withVolume(volumes.CloneInPeer, "west")
 	runConstraintRows(t, map[string]constraintRow{
-		"Burst, an ordinary PVC":               {pods: one(ordinary, pending), want: "Wait db-0 KeptAtHome"},
-		"Burst, a missing PVC":                 {pods: one(unknown, pending)},
-		"Burst, a volume in the second peer":   {pods: one(withVolume(volumes.BoundInPeer, "west"), pending), want: "Overflow db-0 west NoRoomAtHome"},
+		"Burst, an ordinary PVC": {pods: one(ordinary, pending), want: "Wait db-0 KeptAtHome"},
+		"Burst, a missing PVC":   {pods: one(unknown, pending)},
+		"Burst, a volume in the second peer": {pods: one(withVolume(volumes.BoundInPeer, "west"), pending),
+			want: "Overflow db-0 west NoRoomAtHome"},
 		"Burst, a class for the second peer":   {pods: one(withTopology("west"), pending), want: "Overflow db-0 west NoRoomAtHome"},
 		"Burst, a clone":                       {pods: one(clone, withGate), want: "Overflow db-0 west RequiresPeer"},
 		"over the threshold, an ordinary PVC":  {threshold(0), one(ordinary, withGate), "Admit db-0 KeptAtHome"},
@@ -129,7 +132,8 @@ func TestDecide_Volumes(t *testing.T) {
 		"over the threshold, a missing PVC":    {threshold(0), one(unknown, withGate), "Wait db-0 WaitingForPVC"},
 		"over the threshold, a hard spread":    {threshold(0), one(withZoneSpread, withGate), "Admit db-0 NoPeerHasRoom"},
 		"over the threshold, a resource claim": {
-			threshold(0), one(withGate, func(p *Pod) { p.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "gpu"}} }), "Admit db-0 NoPeerHasRoom"},
+			threshold(0), one(withGate, func(p *Pod) { p.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "gpu"}} }),
+			"Admit db-0 NoPeerHasRoom"},
 		"Allowed, an ordinary PVC has appeared":           {pods: one(whenAllowed, ordinary, withGate), want: "Admit db-0 KeptAtHome"},
 		"Allowed, a PVC of Spillway's class has appeared": {pods: one(whenAllowed, withGate), want: "Admit db-0 NoThreshold"},
 		"Allowed, a clone":                                {pods: one(whenAllowed, clone, withGate), want: "Admit db-0 west RequiresPeer"},
@@ -137,11 +141,15 @@ func TestDecide_Volumes(t *testing.T) {
 		"Always, a clone in another peer": {
 			pods: one(whenAlways, clone, withGate, selecting(v1alpha1.LabelPeer, "east")), want: "Wait db-0 NoPeerHasRoom"},
 		"Always, a volume in another peer": {
-			pods: one(whenAlways, withVolume(volumes.BoundInPeer, "west"), pending, selecting(v1alpha1.LabelPeer, "east")), want: "Wait db-0 PVCCannotFollow"},
-		"Always, a new pod with an ephemeral volume": {pods: one(whenAlways, withVolume(volumes.OrdinaryEphemeral, ""), createdAgo(time.Second))},
-		"Always, one that stays unscheduled":         {pods: one(whenAlways, withVolume(volumes.OrdinaryEphemeral, "")), want: "Wait db-0 PVCCannotFollow"},
+			pods: one(whenAlways, withVolume(volumes.BoundInPeer, "west"), pending, selecting(v1alpha1.LabelPeer, "east")),
+			want: "Wait db-0 PVCCannotFollow"},
+		"Always, a new pod with an ephemeral volume": {pods: one(whenAlways, withVolume(volumes.OrdinaryEphemeral, ""),
+			createdAgo(time.Second))},
+		"Always, one that stays unscheduled": {pods: one(whenAlways, withVolume(volumes.OrdinaryEphemeral, "")),
+			want: "Wait db-0 PVCCannotFollow"},
 		"a refusal does not apply to other pods of the same size": {
-			pods: []Pod{appPod("db-0", withZoneSpread, pending), appPod("web-0", pending)}, want: "Wait db-0 NoPeerHasRoom, Overflow web-0 east NoRoomAtHome"},
+			pods: []Pod{appPod("db-0", withZoneSpread, pending), appPod("web-0", pending)},
+			want: "Wait db-0 NoPeerHasRoom, Overflow web-0 east NoRoomAtHome"},
 	})
 }
 
@@ -177,42 +185,58 @@ func TestDecide_PodAffinity(t *testing.T) {
 		"its volume is in another peer":         {pods: []Pod{cache, web(withVolume(volumes.BoundInPeer, "east"))}},
 		"its class forbids the peer":            {pods: []Pod{cache, web(withTopology("east"))}},
 		"its twin would lose the term":          {pods: []Pod{cache, web(anyNamespace)}},
-		"a host port for one of two":            {pods: []Pod{cache, web(hostPort), appPod("web-1", whenAllowed, toCache, pending, hostPort)}, want: bound},
-		"a guard repels it":                     {pods: []Pod{cache, partnerOn("guard-0", inWest, withAntiAffinity("web", v1alpha1.LabelPeer)), web()}},
-		"its anti-affinity to the peer":         {pods: []Pod{cache, partnerOn("db-0", inWest), web(withAntiAffinity("db", v1alpha1.LabelPeer))}},
-		"capacity for one of two":               {pods: []Pod{cache, web(requesting("cpu", "2")), appPod("web-1", whenAllowed, toCache, pending, requesting("cpu", "2"))}, want: bound},
+		"a host port for one of two": {pods: []Pod{cache, web(hostPort),
+			appPod("web-1", whenAllowed, toCache, pending, hostPort)}, want: bound},
+		"a guard repels it": {pods: []Pod{cache,
+			partnerOn("guard-0", inWest, withAntiAffinity("web", v1alpha1.LabelPeer)), web()}},
+		"its anti-affinity to the peer": {pods: []Pod{cache, partnerOn("db-0", inWest),
+			web(withAntiAffinity("db", v1alpha1.LabelPeer))}},
+		"capacity for one of two": {pods: []Pod{cache, web(requesting("cpu", "2")),
+			appPod("web-1", whenAllowed, toCache, pending, requesting("cpu", "2"))}, want: bound},
 		"one pod for each host of a partner": {
-			pods: []Pod{cache, web(withAntiAffinity("web", host)), appPod("web-1", whenAllowed, toCache, pending, withAntiAffinity("web", host))}, want: bound},
+			pods: []Pod{cache, web(withAntiAffinity("web", host)),
+				appPod("web-1", whenAllowed, toCache, pending, withAntiAffinity("web", host))}, want: bound},
 
-		"Burst chooses the partner's peer":    {pods: []Pod{cache, appPod("web-0", toCache, pending)}, want: "Overflow web-0 west NoRoomAtHome"},
-		"Burst binds it after that":           {pods: []Pod{cache, appPod("web-0", toCache, pending, requesting("cpu", "3"), sentTo("west", 0), tolerating("west"))}, want: bound},
-		"Burst without a partner in a peer":   {pods: []Pod{appPod("web-0", toCache, pending)}, want: "Wait web-0 NoPeerHasRoom"},
-		"over the threshold, partner at home": {threshold(0), []Pod{partnerOn("cache-0", "home"), appPod("web-0", toCache, withGate)}, "Admit web-0 NoPeerHasRoom"},
-		"it stays with its partner":           {pods: []Pod{cache, appPod("web-0", toCache, on(inWest), sentTo("west", time.Hour))}},
+		"Burst chooses the partner's peer": {pods: []Pod{cache, appPod("web-0", toCache, pending)},
+			want: "Overflow web-0 west NoRoomAtHome"},
+		"Burst binds it after that": {pods: []Pod{cache,
+			appPod("web-0", toCache, pending, requesting("cpu", "3"), sentTo("west", 0), tolerating("west"))}, want: bound},
+		"Burst without a partner in a peer": {pods: []Pod{appPod("web-0", toCache, pending)}, want: "Wait web-0 NoPeerHasRoom"},
+		"over the threshold, partner at home": {threshold(0),
+			[]Pod{partnerOn("cache-0", "home"), appPod("web-0", toCache, withGate)}, "Admit web-0 NoPeerHasRoom"},
+		"it stays with its partner": {pods: []Pod{cache, appPod("web-0", toCache, on(inWest), sentTo("west", time.Hour))}},
 		"it follows its partner home": {
-			pods: []Pod{partnerOn("cache-0", "home"), appPod("web-0", toCache, on(inWest), sentTo("west", time.Hour))}, want: "ComeHome web-0 west Repatriated"},
+			pods: []Pod{partnerOn("cache-0", "home"), appPod("web-0", toCache, on(inWest), sentTo("west", time.Hour))},
+			want: "ComeHome web-0 west Repatriated"},
 	})
 }
 
 func TestDecide_SelfAffineGroup(t *testing.T) {
 	self, pending := withAffinity("web", corev1.LabelHostname), unschedulableFor(time.Minute)
 	runConstraintRows(t, map[string]constraintRow{
-		"the first pod is left to the scheduler": {pods: []Pod{appPod("web-0", whenAllowed, self, withGate)}, want: "Admit web-0 NoThreshold"},
+		"the first pod is left to the scheduler": {pods: []Pod{appPod("web-0", whenAllowed, self, withGate)},
+			want: "Admit web-0 NoThreshold"},
 		"home is full": {
 			pods: []Pod{appPod("web-0", whenAllowed, self, pending, tolerating("west")), appPod("web-1", whenAllowed, self, pending)},
 			want: "Bind web-0 west PodAffinity, Bind web-1 west PodAffinity"},
 		"the group is at home and its host is full": {pods: []Pod{partnerOn("web-0", "home"), appPod("web-1", whenAllowed, self, pending)}},
-		"the group is in a peer":                    {pods: []Pod{partnerOn("web-0", inWest), appPod("web-1", whenAllowed, self, withGate)}, want: "Admit web-1 west RequiresPeer"},
-		"the same with Burst":                       {pods: []Pod{partnerOn("web-0", inWest), appPod("web-1", self, withGate)}, want: "Overflow web-1 west RequiresPeer"},
+		"the group is in a peer": {pods: []Pod{partnerOn("web-0", inWest),
+			appPod("web-1", whenAllowed, self, withGate)}, want: "Admit web-1 west RequiresPeer"},
+		"the same with Burst": {pods: []Pod{partnerOn("web-0", inWest), appPod("web-1", self, withGate)},
+			want: "Overflow web-1 west RequiresPeer"},
 		"the group is in the second region": {
-			pods: []Pod{partnerOn("web-0", inWest), appPod("web-1", whenAllowed, withAffinity("web", corev1.LabelTopologyRegion), withGate)},
+			pods: []Pod{partnerOn("web-0", inWest),
+				appPod("web-1", whenAllowed, withAffinity("web", corev1.LabelTopologyRegion), withGate)},
 			want: "Admit web-1 west RequiresPeer"},
 		"the group's peer is full": {
-			pods: []Pod{partnerOn("web-0", inEast, requesting("cpu", "4")), appPod("web-1", whenAllowed, self, withGate)}, want: "Wait web-1 NoPeerHasRoom"},
+			pods: []Pod{partnerOn("web-0", inEast, requesting("cpu", "4")), appPod("web-1", whenAllowed, self, withGate)},
+			want: "Wait web-1 NoPeerHasRoom"},
 		"a threshold does not split it": {
-			threshold(1), []Pod{appPod("web-0", self, withGate), appPod("web-1", self, withGate)}, "Admit web-0 WithinThreshold, Admit web-1 NoPeerHasRoom"},
+			threshold(1), []Pod{appPod("web-0", self, withGate), appPod("web-1", self, withGate)},
+			"Admit web-0 WithinThreshold, Admit web-1 NoPeerHasRoom"},
 		"weights do not split it": {
-			v1alpha1.Burst{Threshold: threshold(0).Threshold, Choose: v1alpha1.BurstWeighted}, []Pod{appPod("web-0", self, withGate), appPod("web-1", self, withGate)},
+			v1alpha1.Burst{Threshold: threshold(0).Threshold, Choose: v1alpha1.BurstWeighted},
+			[]Pod{appPod("web-0", self, withGate), appPod("web-1", self, withGate)},
 			"Overflow web-0 east OverThreshold, Overflow web-1 east RequiresPeer"},
 	})
 }

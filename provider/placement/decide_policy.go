@@ -45,10 +45,12 @@ func newPolicyStates(p *pass) []*policyState {
 	for _, policy := range p.in.Policies {
 		b := policy.Burst
 		r := &policyState{
-			Policy: policy, after: durationOrDefault(b.After, defaultAfter), autoscalerWait: durationOrDefault(b.AutoscalerWait, defaultAutoscalerWait),
-			stabilization: durationOrDefault(b.ComeHome.Stabilization, defaultStabilization), maxConcurrent: defaultMaxConcurrent,
+			Policy: policy, after: durationOrDefault(b.After, defaultAfter),
+			autoscalerWait: durationOrDefault(b.AutoscalerWait, defaultAutoscalerWait),
+			stabilization:  durationOrDefault(b.ComeHome.Stabilization, defaultStabilization), maxConcurrent: defaultMaxConcurrent,
 			headroom: defaultHeadroomPercent, state: State{Peers: map[string]int{}},
-			homeUsage: p.snapshot.resources.toVector(nil), peerUsage: map[string]vector{}, availability: map[*podShape]*peerAvailability{}, refused: map[*podShape]string{},
+			homeUsage: p.snapshot.resources.toVector(nil), peerUsage: map[string]vector{},
+			availability: map[*podShape]*peerAvailability{}, refused: map[*podShape]string{},
 		}
 		if b.ComeHome.MaxConcurrent != nil {
 			r.maxConcurrent = int(*b.ComeHome.MaxConcurrent)

@@ -48,7 +48,8 @@ type replicaSet struct {
 func newSimulation(t *testing.T, homeCPU string, sets ...*replicaSet) *simulation {
 	return &simulation{
 		t: t, now: noon(), sets: sets, sent: map[types.UID]int{},
-		nodes:    []*corev1.Node{localNode("own-a", homeCPU), localNode("own-b", homeCPU), virtualNode("west", "500"), virtualNode("east", "500")},
+		nodes: []*corev1.Node{localNode("own-a", homeCPU), localNode("own-b", homeCPU), virtualNode("west", "500"),
+			virtualNode("east", "500")},
 		policies: []Policy{newPolicy(v1alpha1.Burst{}, "west", "east")},
 	}
 }
@@ -159,7 +160,8 @@ func (s *simulation) updatePod(p *Pod, mutate func(p *corev1.Pod)) {
 
 func (s *simulation) start() {
 	for _, p := range s.pods {
-		if c := p.Status.Conditions; len(c) == 1 && c[0].Status == corev1.ConditionTrue && s.now.Sub(c[0].LastTransitionTime.Time) >= startupDelay {
+		if c := p.Status.Conditions; len(c) == 1 && c[0].Status == corev1.ConditionTrue &&
+			s.now.Sub(c[0].LastTransitionTime.Time) >= startupDelay {
 			s.updatePod(p, func(p *corev1.Pod) {
 				p.Status.Conditions = append(p.Status.Conditions, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
 			})
@@ -234,7 +236,8 @@ func (s *simulation) countPods(set *replicaSet) (home, away int) {
 }
 
 func TestSimulation_OscillatingLoad(t *testing.T) {
-	for _, period := range []time.Duration{30 * time.Second, time.Minute, 3 * time.Minute, 4 * time.Minute, 10 * time.Minute, 20 * time.Minute} {
+	for _, period := range []time.Duration{30 * time.Second, time.Minute, 3 * time.Minute, 4 * time.Minute,
+		10 * time.Minute, 20 * time.Minute} {
 		for name, foreign := range map[string]bool{"policy's pods": false, "other pods": true} {
 			if foreign && period > 5*time.Minute {
 				continue // capacity lasts longer than the stabilization window, so coming home is correct
@@ -358,6 +361,7 @@ func TestSimulation_Restart(t *testing.T) {
 	s.history, s.changed = History{}, true
 	s.run(defaultStabilization+time.Minute, nil)
 	if home, _ := s.countPods(web); home != 10 || len(s.cameHome) != 10 || len(s.pods) != 10 {
-		t.Errorf("%d at home after %d moves, %d pods: want 10 after 10\n%s", home, len(s.cameHome), len(s.pods), strings.Join(s.cameHome, "\n"))
+		t.Errorf("%d at home after %d moves, %d pods: want 10 after 10\n%s", home, len(s.cameHome), len(s.pods),
+			strings.Join(s.cameHome, "\n"))
 	}
 }

@@ -74,7 +74,8 @@ func (p *pass) withoutFailingPeers(r *policyState, options []peerOption) []peerO
 // tryOtherPeer moves a stuck pod out of its peer if home has no capacity and another peer has, and reports whether it
 // did.
 func (h *returnPlanner) tryOtherPeer(c *candidatePod) bool {
-	if stuck, _ := h.pass.isStuck(c); !stuck || c.KeptAtHome != "" || h.stable > 0 || h.policy.returnsOnRequest() || !h.isFailing(h.policy, c.peer) {
+	if stuck, _ := h.pass.isStuck(c); !stuck || c.KeptAtHome != "" || h.stable > 0 || h.policy.returnsOnRequest() ||
+		!h.isFailing(h.policy, c.peer) {
 		return false
 	}
 	options, _ := h.peerOptions(c)
@@ -87,6 +88,7 @@ func (h *returnPlanner) tryOtherPeer(c *candidatePod) bool {
 	h.slots--
 	h.started++
 	h.decide(c, ComeHome, c.peer, ReasonNotReadyAway,
-		fmt.Sprintf("leaves %s, where it has not been Ready for %s: home has no capacity, but %s does", c.peer, stuckTimeout, h.policy.Peers[to.index].Name))
+		fmt.Sprintf("leaves %s, where it has not been Ready for %s: home has no capacity, but %s does", c.peer,
+			stuckTimeout, h.policy.Peers[to.index].Name))
 	return true
 }

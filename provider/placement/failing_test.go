@@ -15,7 +15,8 @@ import (
 func unready(ago time.Duration) func(*Pod) {
 	return func(p *Pod) {
 		p.CreationTimestamp = metav1.NewTime(noon().Add(-ago))
-		p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: p.CreationTimestamp}}
+		p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse,
+			LastTransitionTime: p.CreationTimestamp}}
 	}
 }
 
@@ -35,12 +36,17 @@ func TestDecide_NextPeer(t *testing.T) {
 		since       time.Time // the last transition of west's Ready condition
 		want        []string  // prefixes of the decisions
 	}{
-		"still starting":      {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout/2))}, peers: []string{"west", "east"}},
-		"stuck":               {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))}, peers: []string{"west", "east"}, want: []string{leaves}},
-		"node unreachable":    {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))}, peers: []string{"west", "east"}, unreachable: true},
-		"node just recovered": {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))}, peers: []string{"west", "east"}, since: noon()},
-		"no other peer":       {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))}, peers: []string{"west"}},
-		"the next fails too": {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))}, peers: []string{"west", "east"},
+		"still starting": {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout/2))},
+			peers: []string{"west", "east"}},
+		"stuck": {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))},
+			peers: []string{"west", "east"}, want: []string{leaves}},
+		"node unreachable": {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))},
+			peers: []string{"west", "east"}, unreachable: true},
+		"node just recovered": {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))},
+			peers: []string{"west", "east"}, since: noon()},
+		"no other peer": {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))}, peers: []string{"west"}},
+		"the next fails too": {pods: []Pod{full, newPod("web-1", on("spillway-west"), unready(stuckTimeout))},
+			peers:   []string{"west", "east"},
 			history: History{Failing: map[string]time.Time{"shop/burst east": noon().Add(-time.Minute)}}},
 		"another goes elsewhere": {pods: []Pod{full, pending}, peers: []string{"west", "east"}, want: []string{sent("east")},
 			history: History{Failing: map[string]time.Time{"shop/burst west": noon().Add(-time.Minute)}}},

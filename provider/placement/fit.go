@@ -63,7 +63,8 @@ type podShape struct {
 
 func newNodeSnapshot(in Input) *nodeSnapshot {
 	b := &nodeSnapshot{
-		exclusive: newExclusiveResources(in.Pods), peers: map[string][]int{}, byName: map[string]int{}, classes: map[string]*podClass{}, shapes: map[string]*podShape{},
+		exclusive: newExclusiveResources(in.Pods), peers: map[string][]int{}, byName: map[string]int{},
+		classes: map[string]*podClass{}, shapes: map[string]*podShape{},
 	}
 	b.resources = newResourceIndex(in.Pods, b.exclusive)
 	nodes := slices.SortedFunc(slices.Values(in.Nodes), func(a, c *corev1.Node) int { return cmp.Compare(a.Name, c.Name) })
@@ -150,7 +151,8 @@ func (b *nodeSnapshot) classOf(pod *corev1.Pod) *podClass {
 	c := b.classes[key]
 	if c == nil {
 		c = &podClass{
-			id: len(b.classes), affinity: nodeaffinity.GetRequiredNodeAffinity(pod), tolerations: pod.Spec.Tolerations, peers: map[string]peerNodes{},
+			id: len(b.classes), affinity: nodeaffinity.GetRequiredNodeAffinity(pod), tolerations: pod.Spec.Tolerations,
+			peers: map[string]peerNodes{},
 			total: make(vector, len(b.resources)), features: requiredFeatures(pod),
 		}
 		for _, i := range b.home {
@@ -199,7 +201,8 @@ func (b *nodeSnapshot) mismatchReason(c *podClass, i int) string {
 		return (t.Effect == corev1.TaintEffectNoSchedule || t.Effect == corev1.TaintEffectNoExecute) &&
 			(n.peer == Home || !Tolerated(t))
 	}
-	taint, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, c.tolerations, blocksScheduling, true)
+	taint, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, c.tolerations,
+		blocksScheduling, true)
 	if untolerated {
 		return "has the taint " + taint.Key + ", which the pod does not tolerate"
 	}

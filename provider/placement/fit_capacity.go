@@ -108,7 +108,8 @@ func (u resourceIndex) format(i int, n int64) string {
 		return string(name)
 	case name == corev1.ResourceCPU:
 		return "cpu " + resource.NewMilliQuantity(n, resource.DecimalSI).String()
-	case name == corev1.ResourceMemory || name == corev1.ResourceEphemeralStorage || strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix):
+	case name == corev1.ResourceMemory || name == corev1.ResourceEphemeralStorage ||
+		strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix):
 		return string(name) + " " + resource.NewQuantity(n, resource.BinarySI).String()
 	default:
 		return string(name) + " " + resource.NewQuantity(n, resource.DecimalSI).String()
@@ -149,7 +150,8 @@ func newFreeCapacity(b *nodeSnapshot) *freeCapacity {
 }
 
 func (r *freeCapacity) clone() *freeCapacity {
-	c := &freeCapacity{nodeSnapshot: r.nodeSnapshot, free: make([]vector, len(r.free)), searchFrom: maps.Clone(r.searchFrom), sums: map[*podClass]vector{}}
+	c := &freeCapacity{nodeSnapshot: r.nodeSnapshot, free: make([]vector, len(r.free)),
+		searchFrom: maps.Clone(r.searchFrom), sums: map[*podClass]vector{}}
 	for i := range r.free {
 		c.free[i] = slices.Clone(r.free[i])
 	}

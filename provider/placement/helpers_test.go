@@ -53,7 +53,8 @@ func newPod(name string, options ...podOption) Pod {
 		Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: name, UID: types.UID("uid-" + name), CreationTimestamp: metav1.NewTime(noon().Add(-time.Hour)),
 			Annotations: map[string]string{}, Labels: map[string]string{},
-			OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: owner, UID: types.UID("uid-" + owner), Controller: &controller}},
+			OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: owner, UID: types.UID("uid-" + owner),
+				Controller: &controller}},
 		}},
 		Requests: resourceList("cpu", "1"), Movable: true, Settled: true,
 	}

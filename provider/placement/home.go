@@ -239,7 +239,8 @@ func (h *returnPlanner) consider(c *candidatePod) {
 	h.started++
 	if stuck {
 		h.stable--
-		h.decide(c, ComeHome, c.peer, ReasonNotReadyAway, fmt.Sprintf("comes home from %s, where it has not been Ready for %s", c.peer, stuckTimeout))
+		h.decide(c, ComeHome, c.peer, ReasonNotReadyAway,
+			fmt.Sprintf("comes home from %s, where it has not been Ready for %s", c.peer, stuckTimeout))
 		return
 	}
 	if repatriated {

@@ -84,7 +84,8 @@ func (p *pass) heldReason(r *policyState, h *returnPlanner, fitting int, why str
 		held := fmt.Sprintf("home has had capacity for %s since %s; the move home starts at %s if that lasts", formatPodCount(since.Count),
 			formatTime(since.At), formatTime(since.At.Add(r.stabilization)))
 		if r.failedReturns > 0 {
-			held += fmt.Sprintf(" (the stabilization window is %s, because home filled up again soon after each of the last %d returns)", r.stabilization, r.failedReturns)
+			held += fmt.Sprintf(" (the stabilization window is %s, because home filled up again soon after each of the last %d returns)",
+				r.stabilization, r.failedReturns)
 		}
 		return held
 	}

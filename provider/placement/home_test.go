@@ -41,27 +41,32 @@ func TestDecide_ComeHome(t *testing.T) {
 			state: State{Held: "home has had capacity for 1 pod since 2026-03-01T11:56:00Z; the move home starts at 2026-03-01T12:01:00Z if that lasts"},
 		},
 		"for one of two": {
-			history: History{Room: map[string][]Sample{"shop/burst": {{noon().Add(-6 * time.Minute), 1}, {noon().Add(-2 * time.Minute), 2}}}},
-			pods:    []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", on("spillway-west"))}, next: 3 * time.Minute,
+			history: History{Room: map[string][]Sample{"shop/burst": {{noon().Add(-6 * time.Minute), 1},
+				{noon().Add(-2 * time.Minute), 2}}}},
+			pods: []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", on("spillway-west"))}, next: 3 * time.Minute,
 			want:  "ComeHome web-2 west: RoomAtHome: comes home from west: there has been capacity for 1 pod of policy shop/burst for 5m0s\n",
 			state: State{Returning: 1, Returnable: 1},
 		},
 		"blocked by an obstacle": {
-			history: stable, pods: []Pod{newPod("web-1", on("spillway-west"), func(p *Pod) { p.Stays = "the ResourceQuota small is full" })},
+			history: stable, pods: []Pod{newPod("web-1", on("spillway-west"),
+				func(p *Pod) { p.Stays = "the ResourceQuota small is full" })},
 			state: State{Returnable: 1, Held: "web-1 stays in west: the ResourceQuota small is full"},
 		},
 		"headroom": {
-			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", on("own-a")), newPod("db-1", on("own-a"), requesting("cpu", "6"))},
+			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", on("own-a")),
+				newPod("db-1", on("own-a"), requesting("cpu", "6"))},
 			state: State{Held: "there is no capacity at home: 10% of home's cpu must stay free"},
 		},
 		"less headroom": {
 			burst:   v1alpha1.Burst{ComeHome: v1alpha1.ComeHome{HeadroomPercent: new(int32(0))}},
-			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", on("own-a")), newPod("db-1", on("own-a"), requesting("cpu", "6"))},
+			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", on("own-a")),
+				newPod("db-1", on("own-a"), requesting("cpu", "6"))},
 			want:  "ComeHome web-1 west: RoomAtHome: comes home from west: there has been capacity for 1 pod of policy shop/burst for 5m0s\n",
 			state: State{Returning: 1, Returnable: 1},
 		},
 		"pending pods go first": {
-			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")), newPod("db-1", requesting("cpu", "8"), func(p *Pod) { p.Policy = -1 })},
+			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")),
+				newPod("db-1", requesting("cpu", "8"), func(p *Pod) { p.Policy = -1 })},
 			state: State{Held: "there is no capacity at home: no node has capacity for cpu 1"},
 		},
 		"a recently unschedulable pod": {
@@ -79,12 +84,14 @@ func TestDecide_ComeHome(t *testing.T) {
 		},
 		"it was gated, and bound to its peer": {
 			burst:   v1alpha1.Burst{Threshold: &v1alpha1.BurstThreshold{Pods: new(int32(1))}},
-			history: stable, pods: []Pod{newPod("web-1", on("spillway-west"), sentTo("west", time.Hour), selecting(v1alpha1.LabelPeer, "west"))},
+			history: stable, pods: []Pod{newPod("web-1", on("spillway-west"), sentTo("west", time.Hour),
+				selecting(v1alpha1.LabelPeer, "west"))},
 			want:  "ComeHome web-1 west: RoomAtHome: comes home from west: there has been capacity for 1 pod of policy shop/burst for 5m0s\n",
 			state: State{Returning: 1, Returnable: 1},
 		},
 		"it was gated, and there is no threshold any more": {
-			history: stable, pods: []Pod{newPod("web-1", on("spillway-west"), sentTo("west", time.Hour), selecting(v1alpha1.LabelPeer, "west"))},
+			history: stable, pods: []Pod{newPod("web-1", on("spillway-west"), sentTo("west", time.Hour),
+				selecting(v1alpha1.LabelPeer, "west"))},
 			want:  "ComeHome web-1 west: RoomAtHome: comes home from west: there has been capacity for 1 pod of policy shop/burst for 5m0s\n",
 			state: State{Returning: 1, Returnable: 1},
 		},
@@ -96,8 +103,10 @@ func TestDecide_ComeHome(t *testing.T) {
 		"the last peer first, the newest first": {
 			burst:   v1alpha1.Burst{ComeHome: v1alpha1.ComeHome{MaxConcurrent: new(int32(3))}},
 			history: stable, pods: []Pod{
-				newPod("web-1", on("spillway-west"), createdAgo(time.Minute)), newPod("web-2", on("spillway-east"), createdAgo(3*time.Minute)),
-				newPod("web-3", on("spillway-east"), createdAgo(2*time.Minute)), newPod("web-4", on("spillway-west"), createdAgo(4*time.Minute)),
+				newPod("web-1", on("spillway-west"), createdAgo(time.Minute)),
+				newPod("web-2", on("spillway-east"), createdAgo(3*time.Minute)),
+				newPod("web-3", on("spillway-east"), createdAgo(2*time.Minute)),
+				newPod("web-4", on("spillway-west"), createdAgo(4*time.Minute)),
 			},
 			want:  "ComeHome web-3 east\nComeHome web-2 east\nComeHome web-1 west\n",
 			state: State{Returning: 3, Returnable: 4},
@@ -131,7 +140,8 @@ func TestDecide_ComeHome(t *testing.T) {
 		},
 		"new ones at home are not Ready": {
 			burst:   v1alpha1.Burst{ComeHome: v1alpha1.ComeHome{MaxConcurrent: new(int32(1))}},
-			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", createdAgo(time.Minute))}, next: 4 * time.Minute,
+			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", createdAgo(time.Minute))},
+			next:  4 * time.Minute,
 			state: State{Returnable: 1, Held: "other pods of the policy are still moving, or not Ready at home yet"},
 		},
 		"other replicas are not Ready": {
@@ -143,7 +153,8 @@ func TestDecide_ComeHome(t *testing.T) {
 			state: State{Returnable: 1, Held: "1 pod in peers not Ready"}, next: stuckTimeout / 2,
 		},
 		"self anti-affinity": {
-			history: stable, pods: []Pod{newPod("web-1", on("spillway-west"), withSelfAntiAffinity), newPod("web-2", on("own-a"), withSelfAntiAffinity)},
+			history: stable, pods: []Pod{newPod("web-1", on("spillway-west"), withSelfAntiAffinity),
+				newPod("web-2", on("own-a"), withSelfAntiAffinity)},
 			state: State{Held: "there is no capacity at home: no node has capacity for cpu 1 and another pod of shop/app=web"},
 		},
 		"its host port is taken": {

@@ -47,7 +47,8 @@ func TestNext_ReversedMidway(t *testing.T) {
 					c.Until(placement.DesiredPlacement{To: "west", Count: replicas, AtOnce: 2}, int(seed%60))
 					before := len(c.Moved)
 					c.Moved = map[types.UID]int{}
-					if !c.Until(placement.DesiredPlacement{To: placement.Home, Count: replicas, AtOnce: 2, Why: "Back."}, 5000) || c.ReadyAt(placement.Home) != replicas {
+					if !c.Until(placement.DesiredPlacement{To: placement.Home, Count: replicas, AtOnce: 2, Why: "Back."}, 5000) ||
+						c.ReadyAt(placement.Home) != replicas {
 						t.Fatalf("%d of %d are back:\n%s", c.ReadyAt(placement.Home), replicas, c)
 					}
 					if len(c.Moved) > before {

@@ -88,7 +88,8 @@ func (v *moveView) compareReleased(a, b Member) int {
 		}
 		return -1
 	}
-	return cmp.Or(movingOf(a).At.Compare(movingOf(b).At), a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
+	return cmp.Or(movingOf(a).At.Compare(movingOf(b).At), a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
+		cmp.Compare(a.Name, b.Name))
 }
 
 // owned returns the number of the controller's pods that are not terminating, and how many of them are Ready.

@@ -20,7 +20,8 @@ import (
 // pod's namespace.
 func Obstacle(pod *corev1.Pod, surge bool, budgets []policyv1.PodDisruptionBudget, quotas []corev1.ResourceQuota) string {
 	if found := MatchingPDBs(budgets, pod.Labels); len(found) > 1 {
-		return fmt.Sprintf("the PodDisruptionBudgets %s all select it, so the Eviction API rejects it: change them so that only one does", strings.Join(found, ", "))
+		return fmt.Sprintf("the PodDisruptionBudgets %s all select it, so the Eviction API rejects it: change them so that only one does",
+			strings.Join(found, ", "))
 	}
 	if surge {
 		return QuotaShortfall(quotas, &pod.Spec)
@@ -60,7 +61,8 @@ func QuotaShortfall(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string 
 			used, hard := q.Status.Used[name].DeepCopy(), q.Status.Hard[name]
 			if used.Add(need); used.Cmp(hard) > 0 {
 				current := q.Status.Used[name]
-				return fmt.Sprintf("the ResourceQuota %s does not allow a replacement pod (%s: %s of %s used): raise it by one pod", q.Name, name, current.String(), hard.String())
+				return fmt.Sprintf("the ResourceQuota %s does not allow a replacement pod (%s: %s of %s used): raise it by one pod",
+					q.Name, name, current.String(), hard.String())
 			}
 		}
 	}

@@ -42,7 +42,8 @@ func (p *pass) place(c *candidatePod) {
 	switch {
 	case c.location == gated:
 		p.decideGated(c)
-	case (c.location == unscheduled || c.location == sentToPeer) && c.policy != nil && c.usesDefaultScheduler() && len(c.Spec.SchedulingGates) == 0:
+	case (c.location == unscheduled || c.location == sentToPeer) && c.policy != nil && c.usesDefaultScheduler() &&
+		len(c.Spec.SchedulingGates) == 0:
 		p.overflow(c)
 	case (c.location == unscheduled || c.location == sentToPeer) && c.PeersOnly:
 		p.reportVolumes(c)
@@ -128,7 +129,8 @@ func (p *pass) overflow(c *candidatePod) {
 		p.decide(c, Wait, "", ReasonKeptAtHome, "no capacity at home, and "+c.KeptAtHome)
 		return
 	}
-	p.send(c, ReasonNoRoomAtHome, fmt.Sprintf("unschedulable at home for %s: %s", p.in.Now.Sub(cond.LastTransitionTime.Time).Round(time.Second), trimSchedulerMessage(cond.Message)))
+	p.send(c, ReasonNoRoomAtHome, fmt.Sprintf("unschedulable at home for %s: %s",
+		p.in.Now.Sub(cond.LastTransitionTime.Time).Round(time.Second), trimSchedulerMessage(cond.Message)))
 }
 
 func later(a, b time.Time) time.Time {

@@ -171,7 +171,8 @@ func (p *pass) insufficientReason(nodes []int, requests vector) string {
 	if unit >= p.snapshot.numRegular() {
 		return "has no capacity for " + p.snapshot.resources.format(unit, 1)
 	}
-	return fmt.Sprintf("has no capacity for %s (%s free)", p.snapshot.resources.format(unit, requests[unit]), p.snapshot.resources.format(unit, max(0, free[unit])))
+	return fmt.Sprintf("has no capacity for %s (%s free)", p.snapshot.resources.format(unit, requests[unit]),
+		p.snapshot.resources.format(unit, max(0, free[unit])))
 }
 
 // joinRefusals joins the refusals of the first peers, and counts the remaining peers.

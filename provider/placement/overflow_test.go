@@ -31,14 +31,17 @@ func TestDecide_Overflow(t *testing.T) {
 			pods: []Pod{newPod("web-1", unschedulableFor(9*time.Second))}, next: time.Second,
 		},
 		"custom after": {
-			burst: v1alpha1.Burst{After: durationOf(time.Minute)}, pods: []Pod{newPod("web-1", unschedulableFor(50*time.Second))}, next: 10 * time.Second,
+			burst: v1alpha1.Burst{After: durationOf(time.Minute)},
+			pods:  []Pod{newPod("web-1", unschedulableFor(50*time.Second))}, next: 10 * time.Second,
 		},
 		"not yet seen by the scheduler": {pods: []Pod{newPod("web-1")}},
 		"no policy":                     {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute), func(p *Pod) { p.Policy = -1 })}},
-		"another scheduler":             {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute), func(p *Pod) { p.Spec.SchedulerName = "batch" })}},
-		"terminating":                   {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute), terminating)}},
-		"a Migration places it":         {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute), func(p *Pod) { p.Migrating = true })}},
-		"terminal":                      {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute), func(p *Pod) { p.Status.Phase = corev1.PodFailed })}},
+		"another scheduler": {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute),
+			func(p *Pod) { p.Spec.SchedulerName = "batch" })}},
+		"terminating":           {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute), terminating)}},
+		"a Migration places it": {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute), func(p *Pod) { p.Migrating = true })}},
+		"terminal": {pods: []Pod{newPod("web-1", unschedulableFor(time.Minute),
+			func(p *Pod) { p.Status.Phase = corev1.PodFailed })}},
 		"the first is full": {
 			pods: []Pod{full, newPod("web-1", unschedulableFor(10*time.Second))},
 			want: "Overflow web-1 east: NoRoomAtHome: " + unschedulable10s + "Sent to east, the only peer with capacity\n",
@@ -49,7 +52,8 @@ func TestDecide_Overflow(t *testing.T) {
 				"No peer accepts it: west has no capacity for cpu 4500m (cpu 0 free); east has no capacity for cpu 4500m (cpu 4 free)\n",
 		},
 		"earlier decisions reserve capacity": {
-			pods: []Pod{newPod("web-1", unschedulableFor(10*time.Second), requesting("cpu", "3")), newPod("web-2", unschedulableFor(10*time.Second), requesting("cpu", "3"))},
+			pods: []Pod{newPod("web-1", unschedulableFor(10*time.Second), requesting("cpu", "3")),
+				newPod("web-2", unschedulableFor(10*time.Second), requesting("cpu", "3"))},
 			want: "Overflow web-1 west: NoRoomAtHome: " + unschedulable10s + "Sent to west, the first of 2 peers with capacity\n" +
 				"Overflow web-2 east: NoRoomAtHome: " + unschedulable10s + "Sent to east, the only peer with capacity\n",
 		},
@@ -99,7 +103,8 @@ func TestDecide_Overflow(t *testing.T) {
 		"the network-unavailable taint": {
 			change: func(in *Input) {
 				for _, n := range in.Nodes[1:] {
-					n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: corev1.TaintNodeNetworkUnavailable, Effect: corev1.TaintEffectNoSchedule})
+					n.Spec.Taints = append(n.Spec.Taints,
+						corev1.Taint{Key: corev1.TaintNodeNetworkUnavailable, Effect: corev1.TaintEffectNoSchedule})
 				}
 			},
 			pods: []Pod{newPod("web-1", unschedulableFor(10*time.Second))},
@@ -258,14 +263,18 @@ func TestDecide_PeersBeforeNodes(t *testing.T) {
 		pods  []Pod
 		want  string
 	}{
-		"capacity at home":    {burst: last, west: "4", pods: []Pod{newPod("web-1", on("own")), newPod("web-2", withGate)}, want: "Admit web-2: " + home},
-		"no capacity at home": {burst: last, west: "4", pods: []Pod{newPod("web-1", on("own")), newPod("web-2", on("own")), newPod("web-3", withGate)}, want: "Overflow web-3 west: " + full},
+		"capacity at home": {burst: last, west: "4", pods: []Pod{newPod("web-1", on("own")), newPod("web-2", withGate)},
+			want: "Admit web-2: " + home},
+		"no capacity at home": {burst: last, west: "4",
+			pods: []Pod{newPod("web-1", on("own")), newPod("web-2", on("own")), newPod("web-3", withGate)},
+			want: "Overflow web-3 west: " + full},
 		"one after the other": {
 			burst: last, west: "4", pods: []Pod{newPod("web-1", withGate), newPod("web-2", withGate), newPod("web-3", withGate)},
 			want: "Admit web-1: " + home + "Admit web-2: " + home + "Overflow web-3 west: " + full,
 		},
 		"pending pods reserve the capacity": {
-			burst: last, west: "4", pods: []Pod{newPod("web-1"), newPod("web-2"), newPod("web-3", withGate)}, want: "Overflow web-3 west: " + full,
+			burst: last, west: "4", pods: []Pod{newPod("web-1"), newPod("web-2"), newPod("web-3", withGate)},
+			want: "Overflow web-3 west: " + full,
 		},
 		"no capacity anywhere": {
 			burst: last, west: "500m", pods: []Pod{newPod("web-1", on("own")), newPod("web-2", on("own")), newPod("web-3", withGate)},
@@ -273,19 +282,23 @@ func TestDecide_PeersBeforeNodes(t *testing.T) {
 				"stays at home, where an autoscaler may add a node\n",
 		},
 		"may preempt at home": {
-			burst: last, west: "4", pods: []Pod{newPod("web-1", on("own")), newPod("web-2", on("own")), newPod("web-3", withGate, withPriority(7))},
+			burst: last, west: "4",
+			pods: []Pod{newPod("web-1", on("own")), newPod("web-2", on("own")), newPod("web-3", withGate, withPriority(7))},
 			want: "Admit web-3: " + home,
 		},
 		"preemptionPolicy Never": {
-			burst: last, west: "4", pods: []Pod{newPod("web-1", on("own")), newPod("web-2", on("own")), newPod("web-3", withGate, withPriority(7), func(p *Pod) {
+			burst: last, west: "4",
+			pods: []Pod{newPod("web-1", on("own")), newPod("web-2", on("own")), newPod("web-3", withGate, withPriority(7), func(p *Pod) {
 				p.Spec.PreemptionPolicy = new(corev1.PreemptNever)
 			})},
 			want: "Overflow web-3 west: " + full,
 		},
 		"the threshold applies first": {
-			burst: v1alpha1.Burst{ClusterAutoscaler: v1alpha1.AutoscalerLast, Threshold: &v1alpha1.BurstThreshold{Pods: new(int32(1))}}, west: "4",
+			burst: v1alpha1.Burst{ClusterAutoscaler: v1alpha1.AutoscalerLast,
+				Threshold: &v1alpha1.BurstThreshold{Pods: new(int32(1))}}, west: "4",
 			pods: []Pod{newPod("web-1", withGate), newPod("web-2", withGate)},
-			want: "Admit web-1: " + home + "Overflow web-2 west: OverThreshold: policy shop/burst has 1 pod at home, and its threshold is 1 pod. " +
+			want: "Admit web-1: " + home +
+				"Overflow web-2 west: OverThreshold: policy shop/burst has 1 pod at home, and its threshold is 1 pod. " +
 				"Sent to west, the only peer with capacity\n",
 		},
 	} {
@@ -321,7 +334,8 @@ func TestDecide_WeightsAreProportions(t *testing.T) {
 func TestDecide_TruncatesPeerList(t *testing.T) {
 	out := Decide(Input{
 		Now: noon(), Policies: []Policy{newPolicy(v1alpha1.Burst{}, "a", "b", "c", "d", "e"), newPolicy(v1alpha1.Burst{})},
-		Pods: []Pod{newPod("web-1", unschedulableFor(10*time.Second)), newPod("web-2", unschedulableFor(10*time.Second), func(p *Pod) { p.Policy = 1 })},
+		Pods: []Pod{newPod("web-1", unschedulableFor(10*time.Second)),
+			newPod("web-2", unschedulableFor(10*time.Second), func(p *Pod) { p.Policy = 1 })},
 	})
 	want := "Wait web-1: NoPeerHasRoom: " + unschedulable10s +
 		"No peer accepts it: a has no virtual node; b has no virtual node; c has no virtual node; and 2 others\n" +
@@ -337,7 +351,8 @@ func TestDecide_States(t *testing.T) {
 		Policies: []Policy{newPolicy(v1alpha1.Burst{}, "west")},
 		Pods: []Pod{
 			newPod("web-1", on("own")), newPod("web-2", on("spillway-west")), newPod("web-3", sentTo("west", time.Second)),
-			newPod("web-4", unschedulableFor(10*time.Second)), newPod("web-5", unschedulableFor(10*time.Second)), newPod("web-6", unschedulableFor(10*time.Second)),
+			newPod("web-4", unschedulableFor(10*time.Second)), newPod("web-5", unschedulableFor(10*time.Second)),
+			newPod("web-6", unschedulableFor(10*time.Second)),
 			newPod("web-7"), newPod("web-8", on("gone")),
 		},
 	})

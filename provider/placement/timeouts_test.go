@@ -36,7 +36,8 @@ func TestDecide_StuckInPeer(t *testing.T) {
 	away := func(ago time.Duration) Pod {
 		return newPod("web-1", on("spillway-west"), createdAgo(ago), func(p *Pod) {
 			p.Settled = false
-			p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: metav1.NewTime(noon().Add(-ago))}}
+			p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse,
+				LastTransitionTime: metav1.NewTime(noon().Add(-ago))}}
 		})
 	}
 	for name, row := range map[string]struct {
@@ -44,11 +45,13 @@ func TestDecide_StuckInPeer(t *testing.T) {
 		want string
 	}{
 		"before the timeout": {away(stuckTimeout / 2), ""},
-		"after the timeout":  {away(2 * stuckTimeout), "ComeHome web-1 west: NotReadyAway: comes home from west, where it has not been Ready for 1m0s\n"},
+		"after the timeout": {away(2 * stuckTimeout),
+			"ComeHome web-1 west: NotReadyAway: comes home from west, where it has not been Ready for 1m0s\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			out := Decide(Input{Now: noon(), Nodes: []*corev1.Node{localNode("own-a", "8"), virtualNode("west", "8")},
-				Policies: []Policy{newPolicy(v1alpha1.Burst{}, "west")}, Pods: []Pod{row.pod}, History: historyWithCapacity(100, 5*time.Minute)})
+				Policies: []Policy{newPolicy(v1alpha1.Burst{}, "west")}, Pods: []Pod{row.pod},
+				History: historyWithCapacity(100, 5*time.Minute)})
 			if got := formatDecisions(out.Decisions); got != row.want {
 				t.Errorf("decided %q, want %q", got, row.want)
 			}
@@ -94,7 +97,8 @@ func TestNext_RestoresUnreplacedPod(t *testing.T) {
 // Released pods must not use up the quota that the replacements need.
 func TestCleanupMoves_FullQuota(t *testing.T) {
 	for refused, want := range map[string]int{"": 0, "exceeded quota: small": 1} {
-		w := Workload{Kind: "Deployment", Replicas: 3, Refused: refused, Members: parseMembers("a@home b@home c@west,released d@west,released")}
+		w := Workload{Kind: "Deployment", Replicas: 3, Refused: refused,
+			Members: parseMembers("a@home b@home c@west,released d@west,released")}
 		if moves := CleanupMoves(w, movingOf(w.Members[2]).At); len(moves) != want || want > 0 && moves[0].Kind != Evict {
 			t.Errorf("refused %q: moves %v, want %d", refused, moves, want)
 		}

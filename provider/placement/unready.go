@@ -36,7 +36,8 @@ func WhyNotReady(pod *corev1.Pod) string {
 		case waiting != nil && waiting.Reason != "" && waiting.Reason != "ContainerCreating" && waiting.Reason != "PodInitializing":
 			return formatReason(waiting.Reason, waiting.Message)
 		case !status.Ready && terminated != nil:
-			return fmt.Sprintf("container %s has restarted %d times, last exit code %d %s", status.Name, status.RestartCount, terminated.ExitCode, strings.TrimSpace(terminated.Message))
+			return fmt.Sprintf("container %s has restarted %d times, last exit code %d %s", status.Name,
+				status.RestartCount, terminated.ExitCode, strings.TrimSpace(terminated.Message))
 		case !status.Ready && status.State.Running != nil:
 			return fmt.Sprintf("container %s is running but not ready", status.Name)
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// bind binds a pod to a virtual node. Like the scheduler, it first selects that node for the pod's unbound PVCs, and binds
-// the pod in a later pass, when they have their volumes.
+// bind binds a pod to a virtual node. Like the scheduler, it first selects that node for the pod's unbound PVCs, and
+// binds the pod in a later pass, when they have their volumes.
 func (b *burstController) bind(ctx context.Context, d placement.Decision, w *requeue) {
 	for _, pvc := range d.Unbound {
 		if pvc.UID == "" || pvc.Annotations[volumes.AnnotationSelectedNode] != "" {

@@ -56,7 +56,8 @@ type pendingWrite struct {
 func newBurstController(cfg Config, policies func(namespace string) client.Policies) *burstController {
 	return &burstController{
 		cfg: cfg, decide: placement.Decide, next: placement.Next, changed: newNotifier(),
-		requests: map[types.UID]cachedRequests{}, expectations: map[types.UID]pendingWrite{}, retryAt: map[types.UID]time.Time{}, waitMessages: map[types.UID]string{},
+		requests: map[types.UID]cachedRequests{}, expectations: map[types.UID]pendingWrite{},
+		retryAt: map[types.UID]time.Time{}, waitMessages: map[types.UID]string{},
 		statuses: newStatusWriter(policies),
 	}
 }

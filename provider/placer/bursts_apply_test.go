@@ -28,16 +28,20 @@ func TestPatches(t *testing.T) {
 		gatesWhenAdmitted string
 	}{
 		"a pod that finds no node": {
-			pod:         webPod("p"),
-			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z", "controller.kubernetes.io/pod-deletion-cost": "-100"},
+			pod: webPod("p"),
+			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z",
+				"controller.kubernetes.io/pod-deletion-cost": "-100"},
 			tolerations: `[` + west + `]`, gatesWhenAdmitted: "null",
 		},
 		"only default tolerations are extended": {
 			pod: webPod("p", tolerates(
-				corev1.Toleration{Key: "node.kubernetes.io/not-ready", Operator: "Exists", Effect: "NoExecute", TolerationSeconds: seconds(300)},
-				corev1.Toleration{Key: "node.kubernetes.io/unreachable", Operator: "Exists", Effect: "NoExecute", TolerationSeconds: seconds(20)},
+				corev1.Toleration{Key: "node.kubernetes.io/not-ready", Operator: "Exists", Effect: "NoExecute",
+					TolerationSeconds: seconds(300)},
+				corev1.Toleration{Key: "node.kubernetes.io/unreachable", Operator: "Exists", Effect: "NoExecute",
+					TolerationSeconds: seconds(20)},
 			)),
-			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z", "controller.kubernetes.io/pod-deletion-cost": "-100"},
+			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z",
+				"controller.kubernetes.io/pod-deletion-cost": "-100"},
 			tolerations: `[{"key":"node.kubernetes.io/not-ready","operator":"Exists","effect":"NoExecute","tolerationSeconds":3153600000},` +
 				`{"key":"node.kubernetes.io/unreachable","operator":"Exists","effect":"NoExecute","tolerationSeconds":20},` + west + `]`,
 			gatesWhenAdmitted: "null",
@@ -54,12 +58,15 @@ func TestPatches(t *testing.T) {
 		},
 		"a gated pod for which peers go first": {
 			pod: webPod("p", withGate), reason: placement.ReasonNoRoomAtHome, gates: "null", gatesWhenAdmitted: "null",
-			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z", "controller.kubernetes.io/pod-deletion-cost": "-100"},
+			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z",
+				"controller.kubernetes.io/pod-deletion-cost": "-100"},
 			tolerations: `[` + west + `]`,
 		},
 		"one over a threshold is kept from home": {
-			pod: webPod("p", withGate), reason: placement.ReasonOverThreshold, selector: `{"spillway.dev/peer":"west"}`, gates: "null", gatesWhenAdmitted: "null",
-			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z", "controller.kubernetes.io/pod-deletion-cost": "-100"},
+			pod: webPod("p", withGate), reason: placement.ReasonOverThreshold, selector: `{"spillway.dev/peer":"west"}`,
+			gates: "null", gatesWhenAdmitted: "null",
+			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z",
+				"controller.kubernetes.io/pod-deletion-cost": "-100"},
 			tolerations: `[` + west + `]`,
 		},
 		"another gate and deletion cost are kept": {
@@ -67,9 +74,10 @@ func TestPatches(t *testing.T) {
 				p.Annotations = map[string]string{corev1.PodDeletionCost: "5"}
 				p.Spec.SchedulingGates = append(p.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: "quota"})
 			}),
-			reason: placement.ReasonOverThreshold, selector: `{"spillway.dev/peer":"west"}`, gates: `[{"name":"quota"}]`, gatesWhenAdmitted: `[{"name":"quota"}]`,
-			annotations: map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z"},
-			tolerations: `[` + west + `]`,
+			reason: placement.ReasonOverThreshold, selector: `{"spillway.dev/peer":"west"}`, gates: `[{"name":"quota"}]`,
+			gatesWhenAdmitted: `[{"name":"quota"}]`,
+			annotations:       map[string]string{"spillway.dev/burst": "west=2026-01-02T15:04:05Z"},
+			tolerations:       `[` + west + `]`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -79,12 +87,14 @@ func TestPatches(t *testing.T) {
 			if diff := cmp.Diff(row.annotations, patch.Metadata.Annotations); diff != "" {
 				t.Errorf("annotations (-want +got):\n%s", diff)
 			}
-			for field, want := range map[string]string{"tolerations": row.tolerations, "nodeSelector": row.selector, "schedulingGates": row.gates} {
+			for field, want := range map[string]string{"tolerations": row.tolerations, "nodeSelector": row.selector,
+				"schedulingGates": row.gates} {
 				if got := specField(t, patch, field); got != want {
 					t.Errorf("%s:\n%s, want\n%s", field, got, want)
 				}
 			}
-			if got := specField(t, admitPatch(placement.Decision{Pod: row.pod, Message: "there is capacity"}), "schedulingGates"); got != row.gatesWhenAdmitted {
+			if got := specField(t, admitPatch(placement.Decision{Pod: row.pod, Message: "there is capacity"}),
+				"schedulingGates"); got != row.gatesWhenAdmitted {
 				t.Errorf("admitted, its gates are %s, want %s", got, row.gatesWhenAdmitted)
 			}
 			if diff := cmp.Diff(before, row.pod); diff != "" {

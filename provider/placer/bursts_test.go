@@ -25,7 +25,8 @@ import (
 func TestBursts_OverflowOnceWithEvent(t *testing.T) {
 	pod := webPod("web-1", markUnschedulable)
 	w := newBurstFixture(t, nil, pod)
-	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west", Reason: "Overflowed", Message: "unschedulable at home for 10s"}}
+	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west", Reason: "Overflowed",
+		Message: "unschedulable at home for 10s"}}
 	requeueAt := w.reconcile(t.Context())
 	want := []string{`web-1 {"metadata":{"uid":"uid-web-1","resourceVersion":"7","annotations":{` +
 		`"controller.kubernetes.io/pod-deletion-cost":"-100","spillway.dev/burst":"west=2026-01-02T15:04:05Z",` +
@@ -79,7 +80,8 @@ func TestBursts_RetriesFailedWrites(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			pod := webPod("web-1", markUnschedulable)
 			w := newBurstFixture(t, nil, pod)
-			w.client.PrependReactor("patch", "pods", func(clienttesting.Action) (bool, runtime.Object, error) { return row.err != nil, pod, row.err })
+			w.client.PrependReactor("patch", "pods",
+				func(clienttesting.Action) (bool, runtime.Object, error) { return row.err != nil, pod, row.err })
 			w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west"}}
 			w.reconcile(t.Context())
 			if got := len(w.drainEvents()) > 0; got != row.event || len(w.patches()) != 1 {
@@ -141,10 +143,12 @@ func TestBursts_ComeHome(t *testing.T) {
 	}
 	w.mover.refuse["web-1"] = true
 	for _, i := range []int{2, 1} {
-		w.outcome.Decisions = append(w.outcome.Decisions, placement.Decision{Pod: pods[i], Action: placement.ComeHome, Peer: "west", Message: "capacity at home"})
+		w.outcome.Decisions = append(w.outcome.Decisions,
+			placement.Decision{Pod: pods[i], Action: placement.ComeHome, Peer: "west", Message: "capacity at home"})
 	}
 	requeueAt := w.reconcile(t.Context())
-	want := placement.DesiredPlacement{To: placement.Home, Count: 3, AtOnce: 2, Why: "Capacity at home", Only: []types.UID{"uid-web-2", "uid-web-1"}}
+	want := placement.DesiredPlacement{To: placement.Home, Count: 3, AtOnce: 2, Why: "Capacity at home",
+		Only: []types.UID{"uid-web-2", "uid-web-1"}}
 	if diff := cmp.Diff(want, desired); diff != "" {
 		t.Errorf("desired placement (-want +got):\n%s", diff)
 	}
@@ -235,8 +239,10 @@ func TestBursts_AutoscalerFirst(t *testing.T) {
 		return n
 	}
 	requeueAt := w.reconcile(t.Context())
-	if w.reconcile(t.Context()); lists() != 1 || requeueAt.Sub(w.clock.Now()) != autoscalerPollInterval || w.lastInput.Pods[0].ScaleUpRefused {
-		t.Errorf("before the Event: ScaleUpRefused = %v, requeue after %s", w.lastInput.Pods[0].ScaleUpRefused, requeueAt.Sub(w.clock.Now()))
+	if w.reconcile(t.Context()); lists() != 1 || requeueAt.Sub(w.clock.Now()) != autoscalerPollInterval ||
+		w.lastInput.Pods[0].ScaleUpRefused {
+		t.Errorf("before the Event: ScaleUpRefused = %v, requeue after %s", w.lastInput.Pods[0].ScaleUpRefused,
+			requeueAt.Sub(w.clock.Now()))
 	}
 	_, err := w.client.CoreV1().Events("shop").Create(t.Context(), &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Name: "e"}, Reason: notTriggerScaleUp,

@@ -40,8 +40,9 @@ func NewCaches(client kubernetes.Interface, changed func()) *Caches {
 	all := metav1.NamespaceAll
 	return &Caches{
 		pods: informer.New(informer.Options[*corev1.Pod]{
-			Name: "pods to place", ListWatch: informer.ListWatch(client, core.Pods(all), nil), Trim: trimPod, PageSize: informer.UserPageSize,
-			Changed: onRelevantChange(samePod, changed), Indexers: cache.Indexers{
+			Name: "pods to place", ListWatch: informer.ListWatch(client, core.Pods(all), nil), Trim: trimPod,
+			PageSize: informer.UserPageSize,
+			Changed:  onRelevantChange(samePod, changed), Indexers: cache.Indexers{
 				indexOwner: podOwnerIndexFunc, indexOrphan: orphanIndexFunc, indexMoving: movingIndexFunc,
 			},
 		}),
@@ -50,15 +51,19 @@ func NewCaches(client kubernetes.Interface, changed func()) *Caches {
 			Changed: onRelevantChange(sameNode, changed),
 		}),
 		replicaSets: informer.New(informer.Options[*appsv1.ReplicaSet]{
-			Name: "replicasets", ListWatch: informer.ListWatch(client, apps.ReplicaSets(all), nil), Trim: trimReplicaSet, PageSize: informer.UserPageSize,
-			Changed: onRelevantChange(sameReplicaSet, changed), Indexers: cache.Indexers{indexOwner: controllerIndexFunc, indexUID: uidIndexFunc},
+			Name: "replicasets", ListWatch: informer.ListWatch(client, apps.ReplicaSets(all), nil), Trim: trimReplicaSet,
+			PageSize: informer.UserPageSize,
+			Changed:  onRelevantChange(sameReplicaSet, changed),
+			Indexers: cache.Indexers{indexOwner: controllerIndexFunc, indexUID: uidIndexFunc},
 		}),
 		deployments: informer.New(informer.Options[*appsv1.Deployment]{
-			Name: "deployments", ListWatch: informer.ListWatch(client, apps.Deployments(all), nil), Trim: trimDeployment, PageSize: informer.UserPageSize,
-			Changed: onRelevantChange(sameSpec[*appsv1.Deployment], changed),
+			Name: "deployments", ListWatch: informer.ListWatch(client, apps.Deployments(all), nil), Trim: trimDeployment,
+			PageSize: informer.UserPageSize,
+			Changed:  onRelevantChange(sameSpec[*appsv1.Deployment], changed),
 		}),
 		statefulSets: informer.New(informer.Options[*appsv1.StatefulSet]{
-			Name: "statefulsets", ListWatch: informer.ListWatch(client, apps.StatefulSets(all), nil), Trim: trimStatefulSet, PageSize: informer.UserPageSize,
+			Name: "statefulsets", ListWatch: informer.ListWatch(client, apps.StatefulSets(all), nil),
+			Trim: trimStatefulSet, PageSize: informer.UserPageSize,
 			Changed: onRelevantChange(sameSpec[*appsv1.StatefulSet], changed),
 		}),
 	}

@@ -244,7 +244,8 @@ func TestTrimPod(t *testing.T) {
 	pod.Annotations = map[string]string{corev1.LastAppliedConfigAnnotation: "{}", "keep": "1"}
 	pod.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "kubectl"}}
 	pod.Spec.Containers = []corev1.Container{{
-		Name: "c", Image: "i", Env: []corev1.EnvVar{{Name: "A", Value: "1"}}, Ports: []corev1.ContainerPort{{HostPort: 80}, {ContainerPort: 81}},
+		Name: "c", Image: "i", Env: []corev1.EnvVar{{Name: "A", Value: "1"}},
+		Ports:     []corev1.ContainerPort{{HostPort: 80}, {ContainerPort: 81}},
 		Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}},
 	}}
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: "k"}}
@@ -263,7 +264,8 @@ func TestTrimPod(t *testing.T) {
 func TestTrim_KeepsNothingLarge(t *testing.T) {
 	large := strings.Repeat("x", 100<<10)
 	pod := cachedPod("web", "", nil)
-	pod.Annotations = map[string]string{"text": large, "spillway.dev/text": large, v1alpha1.AnnotationBurst: "cloud", corev1.PodDeletionCost: "1"}
+	pod.Annotations = map[string]string{"text": large, "spillway.dev/text": large, v1alpha1.AnnotationBurst: "cloud",
+		corev1.PodDeletionCost: "1"}
 	template := corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Args: []string{large}}}}}
 	deployment, set := &appsv1.Deployment{Spec: appsv1.DeploymentSpec{Template: template}}, &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Template: template}}
 	trimPod(pod)

@@ -90,7 +90,8 @@ func (f *fakeStatus) Get(context.Context, string, metav1.GetOptions) (*v1alpha1.
 	return &v1alpha1.OffloadPolicy{Status: v1alpha1.OffloadPolicyStatus{Conditions: f.conditions}}, nil
 }
 
-func (f *fakeStatus) Patch(_ context.Context, _ string, kind types.PatchType, data []byte, opts metav1.PatchOptions, sub ...string) (*v1alpha1.OffloadPolicy, error) {
+func (f *fakeStatus) Patch(_ context.Context, _ string, kind types.PatchType, data []byte, opts metav1.PatchOptions,
+	sub ...string) (*v1alpha1.OffloadPolicy, error) {
 	if kind != types.ApplyPatchType || opts.FieldManager != v1alpha1.FieldManagerBurst || len(sub) != 1 || sub[0] != "status" {
 		return nil, errors.New("not an apply of the status")
 	}

@@ -106,7 +106,8 @@ func (s *samples) evaluate(gate *v1alpha1.HTTPGate, expected int) migration.Gate
 	}
 	n := max(len(s.latencies), expected)
 	if s.errors*100 > percent*n {
-		return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("%d of %d requests failed; the limit is %d%%", s.errors, len(s.latencies), percent)}
+		return migration.GateView{State: migration.GateFails,
+			Why: fmt.Sprintf("%d of %d requests failed; the limit is %d%%", s.errors, len(s.latencies), percent)}
 	}
 	if expected > 0 || len(s.latencies) == 0 {
 		return migration.GateView{}
@@ -114,7 +115,8 @@ func (s *samples) evaluate(gate *v1alpha1.HTTPGate, expected int) migration.Gate
 	p99 := percentile99(s.latencies)
 	if gate.MaxP99 != nil && p99 > gate.MaxP99.Duration {
 		return migration.GateView{State: migration.GateFails,
-			Why: fmt.Sprintf("p99 of %d requests was %s; the limit is %s", len(s.latencies), p99.Round(time.Millisecond), gate.MaxP99.Duration)}
+			Why: fmt.Sprintf("p99 of %d requests was %s; the limit is %s", len(s.latencies), p99.Round(time.Millisecond),
+				gate.MaxP99.Duration)}
 	}
 	return migration.GateView{State: migration.GateHolds,
 		Why: fmt.Sprintf("%d of %d requests failed, p99 was %s", s.errors, len(s.latencies), p99.Round(time.Millisecond))}

@@ -39,7 +39,8 @@ func (g *gateRunner) checkJob(ctx context.Context, mg *v1alpha1.Migration, _ tim
 				return v, true
 			}
 		case err == nil && !metav1.IsControlledBy(job, mg):
-			return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("Job %s already exists and belongs to another owner", name)}, true
+			return migration.GateView{State: migration.GateFails,
+				Why: fmt.Sprintf("Job %s already exists and belongs to another owner", name)}, true
 		case err == nil:
 			if v := jobResult(job); v.State != migration.GateWaits {
 				return v, true
@@ -74,7 +75,8 @@ func (g *gateRunner) startJob(ctx context.Context, mg *v1alpha1.Migration, name 
 	if err != nil {
 		return migration.GateView{}
 	}
-	_, err = g.client.BatchV1().Jobs(mg.Namespace).Create(ctx, gateJob(mg, cron, name), metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
+	_, err = g.client.BatchV1().Jobs(mg.Namespace).Create(ctx, gateJob(mg, cron, name),
+		metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
 		return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("cannot create a Job from CronJob %s: %v", from, err)}
 	}

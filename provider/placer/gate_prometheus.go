@@ -44,7 +44,8 @@ func (r queryResult) warningSuffix() string {
 // errNoNumber means that a query did not return exactly one number.
 var errNoNumber = errors.New("the query must return one number")
 
-// errHistogram is not an errNoNumber: traffic will not change the result's type, so a Migration reports it before the first step.
+// errHistogram is not an errNoNumber: traffic will not change the result's type, so a Migration reports it before the
+// first step.
 var errHistogram = errors.New("the query returns a native histogram: reduce it to a number, for example with histogram_quantile or histogram_count")
 
 var errMalformed = errors.New("the response has no valid query result")
@@ -67,7 +68,8 @@ func (g *gateRunner) checkPrometheus(ctx context.Context, mg *v1alpha1.Migration
 			return view, true
 		}
 		if attempt == maxQueryAttempts || !g.sleepUntil(ctx, g.clock.Now().Add(queryRetryDelay)) {
-			return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("the query failed: %v%s", err, result.warningSuffix())}, true
+			return migration.GateView{State: migration.GateFails,
+				Why: fmt.Sprintf("the query failed: %v%s", err, result.warningSuffix())}, true
 		}
 	}
 }

@@ -21,14 +21,18 @@ func TestGate_PrometheusMisleadingZero(t *testing.T) {
 		state            migration.GateState
 		why              string
 	}{
-		"Thanos with a store down":          {sample: zero, strictParam: "partial_response=false", state: migration.GateFails, why: "a store is down"},
-		"VictoriaMetrics with a store down": {sample: zero, strictParam: "deny_partial_response=1", state: migration.GateFails, why: "a store is down"},
+		"Thanos with a store down": {sample: zero, strictParam: "partial_response=false",
+			state: migration.GateFails, why: "a store is down"},
+		"VictoriaMetrics with a store down": {sample: zero, strictParam: "deny_partial_response=1",
+			state: migration.GateFails, why: "a store is down"},
 		"native histogram": {
-			sample: `"histogram":[1,{"count":"7","sum":"21","buckets":[[0,"2","4","7"]]}]`, state: migration.GateFails, why: "native histogram",
+			sample: `"histogram":[1,{"count":"7","sum":"21","buckets":[[0,"2","4","7"]]}]`, state: migration.GateFails,
+			why: "native histogram",
 		},
 		"warnings are shown": {sample: zero, warnings: `"one","two"`, state: migration.GateHolds, why: "returned 0 (warning: one; two)"},
 		"long warnings are truncated": {
-			sample: zero, warnings: `"` + strings.Repeat("x", 1000) + `"`, state: migration.GateHolds, why: ": " + strings.Repeat("x", maxWarningLength) + ")",
+			sample: zero, warnings: `"` + strings.Repeat("x", 1000) + `"`, state: migration.GateHolds,
+			why: ": " + strings.Repeat("x", maxWarningLength) + ")",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -38,10 +42,13 @@ func TestGate_PrometheusMisleadingZero(t *testing.T) {
 					http.Error(w, `{"status":"error","error":"a store is down"}`, http.StatusServiceUnavailable)
 					return
 				}
-				_, _ = io.WriteString(w, `{"status":"success","warnings":[`+tc.warnings+`],"data":{"resultType":"vector","result":[{"metric":{},`+tc.sample+`}]}}`)
+				_, _ = io.WriteString(w,
+					`{"status":"success","warnings":[`+tc.warnings+
+						`],"data":{"resultType":"vector","result":[{"metric":{},`+tc.sample+`}]}}`)
 			}))
 			defer server.Close()
-			mg := gatingMigration(v1alpha1.MigrationGate{Soak: &metav1.Duration{}, Prometheus: &v1alpha1.PrometheusGate{URL: server.URL, Query: "errors", Max: "1"}})
+			mg := gatingMigration(v1alpha1.MigrationGate{Soak: &metav1.Duration{},
+				Prometheus: &v1alpha1.PrometheusGate{URL: server.URL, Query: "errors", Max: "1"}})
 			g := newTestGateRunner(t)
 			if problems := g.probe(t.Context(), mg); (len(problems) > 0) != (tc.state == migration.GateFails) {
 				t.Errorf("problems before the first step: %q", problems)

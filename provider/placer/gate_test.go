@@ -38,7 +38,8 @@ func newTestGateRunner(t *testing.T, objects ...*batchv1.CronJob) *gateRunner {
 // gatingMigration returns a Migration whose soak starts now.
 func gatingMigration(gate v1alpha1.MigrationGate) *v1alpha1.Migration {
 	now := metav1.Now()
-	return &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "go", UID: "m"}, Spec: v1alpha1.MigrationSpec{Gate: gate},
+	return &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "go", UID: "m"},
+		Spec:   v1alpha1.MigrationSpec{Gate: gate},
 		Status: v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationGating, Step: 1, ReadyTime: &now}}
 }
 
@@ -102,12 +103,17 @@ func TestGate_HTTP(t *testing.T) {
 		state migration.GateState
 		why   string
 	}{
-		"all good":                            {v1alpha1.HTTPGate{URL: url}, migration.GateHolds, "its pods were Ready for 300ms; 0 of 10 requests failed, p99 was"},
-		"404 is not a failure":                {v1alpha1.HTTPGate{URL: url + "/missing"}, migration.GateHolds, "0 of 10 requests failed"},
-		"every other fails":                   {v1alpha1.HTTPGate{URL: url + "/broken"}, migration.GateFails, "requests failed; the limit is 1%"},
-		"every other fails, within the limit": {v1alpha1.HTTPGate{URL: url + "/broken", MaxErrorPercent: &half}, migration.GateHolds, "5 of 10 requests failed"},
-		"slow":                                {v1alpha1.HTTPGate{URL: url + "/slow", MaxP99: &metav1.Duration{Duration: 100 * time.Millisecond}}, migration.GateFails, "the limit is 100ms"},
-		"connection refused":                  {v1alpha1.HTTPGate{URL: "http://gone.test"}, migration.GateFails, "requests failed; the limit is 1%"},
+		"all good": {v1alpha1.HTTPGate{URL: url}, migration.GateHolds,
+			"its pods were Ready for 300ms; 0 of 10 requests failed, p99 was"},
+		"404 is not a failure": {v1alpha1.HTTPGate{URL: url + "/missing"}, migration.GateHolds, "0 of 10 requests failed"},
+		"every other fails": {v1alpha1.HTTPGate{URL: url + "/broken"}, migration.GateFails,
+			"requests failed; the limit is 1%"},
+		"every other fails, within the limit": {v1alpha1.HTTPGate{URL: url + "/broken", MaxErrorPercent: &half},
+			migration.GateHolds, "5 of 10 requests failed"},
+		"slow": {v1alpha1.HTTPGate{URL: url + "/slow",
+			MaxP99: &metav1.Duration{Duration: 100 * time.Millisecond}}, migration.GateFails, "the limit is 100ms"},
+		"connection refused": {v1alpha1.HTTPGate{URL: "http://gone.test"}, migration.GateFails,
+			"requests failed; the limit is 1%"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -126,9 +132,11 @@ func TestGate_Probe(t *testing.T) {
 	gone.Close()
 	bad := httptest.NewServer(http.NotFoundHandler())
 	defer bad.Close()
-	mg := gatingMigration(v1alpha1.MigrationGate{HTTP: &v1alpha1.HTTPGate{URL: gone.URL}, Prometheus: &v1alpha1.PrometheusGate{URL: bad.URL, Query: "up"}})
+	mg := gatingMigration(v1alpha1.MigrationGate{HTTP: &v1alpha1.HTTPGate{URL: gone.URL},
+		Prometheus: &v1alpha1.PrometheusGate{URL: bad.URL, Query: "up"}})
 	got := strings.Join(newTestGateRunner(t).probe(t.Context(), mg), "\n")
-	for _, want := range []string{"the gate's url cannot be reached from Spillway", "response with status 404 is not from a Prometheus API"} {
+	for _, want := range []string{"the gate's url cannot be reached from Spillway",
+		"response with status 404 is not from a Prometheus API"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing from: %s", want, got)
 		}
@@ -165,16 +173,18 @@ func TestGate_Prometheus(t *testing.T) {
 		"above max": {one("1.5"), migration.GateFails, "the query returned 1.5, more than 1"},
 		"below min": {one("-2"), migration.GateFails, "the query returned -2, less than 0"},
 		"NaN":       {one("NaN"), migration.GateFails, "the query returned NaN"},
-		"a scalar":  {`{"status":"success","data":{"resultType":"scalar","result":[1435781451.781,"1"]}}`, migration.GateHolds, "returned 1"},
-		"nothing":   {fmt.Sprintf(vector, ""), migration.GateFails, "must return one number: it returned 0"},
-		"two":       {fmt.Sprintf(vector, fmt.Sprintf(sample, "1")+","+fmt.Sprintf(sample, "1")), migration.GateFails, "it returned 2"},
-		"a matrix":  {`{"status":"success","data":{"resultType":"matrix","result":[]}}`, migration.GateFails, "it returned a matrix"},
-		"an error":  {`{"status":"error","errorType":"bad_data","error":"parse error"}`, migration.GateFails, "parse error"},
+		"a scalar": {`{"status":"success","data":{"resultType":"scalar","result":[1435781451.781,"1"]}}`,
+			migration.GateHolds, "returned 1"},
+		"nothing":  {fmt.Sprintf(vector, ""), migration.GateFails, "must return one number: it returned 0"},
+		"two":      {fmt.Sprintf(vector, fmt.Sprintf(sample, "1")+","+fmt.Sprintf(sample, "1")), migration.GateFails, "it returned 2"},
+		"a matrix": {`{"status":"success","data":{"resultType":"matrix","result":[]}}`, migration.GateFails, "it returned a matrix"},
+		"an error": {`{"status":"error","errorType":"bad_data","error":"parse error"}`, migration.GateFails, "parse error"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Method != http.MethodGet || r.URL.Path != "/prom/api/v1/query" || r.URL.Query().Get("query") != `sum(rate(a{b="c"}[1m]))` {
+				if r.Method != http.MethodGet || r.URL.Path != "/prom/api/v1/query" ||
+					r.URL.Query().Get("query") != `sum(rate(a{b="c"}[1m]))` {
 					t.Errorf("unexpected request %s %s", r.Method, r.URL)
 				}
 				_, _ = w.Write([]byte(row.response))
@@ -196,9 +206,10 @@ func TestGate_Job(t *testing.T) {
 		state     migration.GateState
 		why       string
 	}{
-		"succeeds":   {cron, batchv1.JobComplete, migration.GateHolds, "has succeeded"},
-		"fails":      {cron, batchv1.JobFailed, migration.GateFails, "has failed: no answer"},
-		"is missing": {&batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "x"}}, "", migration.GateFails, "there is no CronJob smoke"},
+		"succeeds": {cron, batchv1.JobComplete, migration.GateHolds, "has succeeded"},
+		"fails":    {cron, batchv1.JobFailed, migration.GateFails, "has failed: no answer"},
+		"is missing": {&batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "x"}}, "",
+			migration.GateFails, "there is no CronJob smoke"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -220,7 +231,8 @@ func TestGateJobName(t *testing.T) {
 	seen := map[string]bool{}
 	for _, name := range []string{"go", strings.Repeat("a", 35) + ".b", strings.Repeat("x-", 100) + "x"} {
 		for _, query := range []string{"errors", `sum(rate(http_requests{code=~"5.."}[1m]))`} {
-			mg := gatingMigration(v1alpha1.MigrationGate{Job: &v1alpha1.JobGate{FromCronJob: "smoke"}, Prometheus: &v1alpha1.PrometheusGate{Query: query}})
+			mg := gatingMigration(v1alpha1.MigrationGate{Job: &v1alpha1.JobGate{FromCronJob: "smoke"},
+				Prometheus: &v1alpha1.PrometheusGate{Query: query}})
 			mg.Name, mg.Status.Step = name, 100
 			job := gateJobName(mg)
 			if why := slices.Concat(validation.IsDNS1123Subdomain(job), validation.IsValidLabelValue(job)); len(why) > 0 || seen[job] {
@@ -244,10 +256,12 @@ func finishJob(t *testing.T, g *gateRunner, name string, condition batchv1.JobCo
 			t.Error(err)
 			return
 		}
-		if owner := metav1.GetControllerOf(job); owner == nil || owner.UID != "m" || owner.Kind != "Migration" || job.Labels["app"] != "smoke" {
+		if owner := metav1.GetControllerOf(job); owner == nil || owner.UID != "m" || owner.Kind != "Migration" ||
+			job.Labels["app"] != "smoke" {
 			t.Errorf("the Job is %v", job.ObjectMeta)
 		}
-		if migration.BelongsToCronJob(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{Kind: "Job", Name: name, Controller: new(true)}}}}, "go-gate-1") {
+		if migration.BelongsToCronJob(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{Kind: "Job",
+			Name: name, Controller: new(true)}}}}, "go-gate-1") {
 			t.Error("the Job counts as a run of a CronJob")
 		}
 		job.Status.Conditions = []batchv1.JobCondition{{Type: condition, Status: corev1.ConditionTrue, Message: "no answer"}}

@@ -24,8 +24,9 @@ var (
 		In: metrics.Controller, Labels: []string{"kind", "because", "result"},
 	})
 	passDuration = metrics.NewHistogram(metrics.Spec{
-		Name: "spillway_placement_pass_duration_seconds", Help: "Duration of one reconcile pass over all pods or Migrations, including writes.",
-		In: metrics.Controller, Labels: []string{"loop"}, Buckets: []float64{.001, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 15},
+		Name: "spillway_placement_pass_duration_seconds",
+		Help: "Duration of one reconcile pass over all pods or Migrations, including writes.",
+		In:   metrics.Controller, Labels: []string{"loop"}, Buckets: []float64{.001, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 15},
 	})
 	migrationTransitionsTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_migration_transitions_total", Help: "Transitions of Migrations to another phase or step.",

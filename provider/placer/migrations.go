@@ -194,7 +194,8 @@ func (m *migrationController) latest(cached []*v1alpha1.Migration) []*v1alpha1.M
 		out = append(out, mg)
 	}
 	slices.SortFunc(out, func(a, b *v1alpha1.Migration) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(b.Name, a.Name), cmp.Compare(a.Namespace, b.Namespace))
+		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(b.Name, a.Name),
+			cmp.Compare(a.Namespace, b.Namespace))
 	})
 	return out
 }
@@ -230,7 +231,8 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 		updated, err := m.patchStatus(ctx, mg, status)
 		if err != nil {
 			if !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) && ctx.Err() == nil {
-				m.cfg.Log.Warn("cannot update Migration status", zap.String("namespace", mg.Namespace), zap.String("name", mg.Name), zap.Error(err))
+				m.cfg.Log.Warn("cannot update Migration status", zap.String("namespace", mg.Namespace),
+					zap.String("name", mg.Name), zap.Error(err))
 			}
 			return
 		}
@@ -377,6 +379,7 @@ func (m *migrationController) prune(all []*v1alpha1.Migration) {
 	maps.DeleteFunc(m.written, func(uid types.UID, _ writtenStatus) bool { return !live[uid] })
 	maps.DeleteFunc(m.checkFailedAt, func(uid types.UID, _ time.Time) bool { return !live[uid] })
 	maps.DeleteFunc(m.refused, func(uid types.UID, _ bool) bool { return !live[uid] })
-	maps.DeleteFunc(m.expectations, func(_ types.UID, t pendingWrite) bool { return m.cfg.Clock.Since(t.at) >= migrationExpectationsTimeout })
+	maps.DeleteFunc(m.expectations,
+		func(_ types.UID, t pendingWrite) bool { return m.cfg.Clock.Since(t.at) >= migrationExpectationsTimeout })
 	m.gates.prune(live)
 }

@@ -62,11 +62,13 @@ type migrationFixture struct {
 }
 
 func newMigrationFixture(t *testing.T, replicas int32, spec v1alpha1.MigrationSpec) *migrationFixture {
-	c := &migrationFixture{t: t, clock: clocktesting.NewFakeClock(time.Date(2026, 1, 2, 15, 0, 0, 0, time.UTC)), client: informertest.NewClientset(),
+	c := &migrationFixture{t: t, clock: clocktesting.NewFakeClock(time.Date(2026, 1, 2, 15, 0, 0, 0, time.UTC)),
+		client: informertest.NewClientset(),
 		events: record.NewFakeRecorder(1000), replicas: int(replicas), startingFor: map[string]int{}, refuse: map[string]bool{}}
 	c.rules = func(m *v1alpha1.Migration) policy.Set { return policy.NewSet(nil, []*v1alpha1.Migration{m}) }
 	spec.Workloads = v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}
-	c.mg = &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "go", UID: "m", ResourceVersion: "1", Generation: 1}, Spec: spec}
+	c.mg = &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "go", UID: "m",
+		ResourceVersion: "1", Generation: 1}, Spec: spec}
 	for _, peer := range []string{"", "west"} {
 		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-" + peer, Labels: map[string]string{}}, Status: corev1.NodeStatus{
 			Allocatable: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110")},
@@ -78,7 +80,8 @@ func newMigrationFixture(t *testing.T, replicas int32, spec v1alpha1.MigrationSp
 	}
 	labels := map[string]string{"app": "web"}
 	d := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: appsv1.DeploymentSpec{Replicas: &replicas,
-		Selector: &metav1.LabelSelector{MatchLabels: labels}, Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}}}}
+		Selector: &metav1.LabelSelector{MatchLabels: labels},
+		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}}}}
 	for _, o := range []runtime.Object{d, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}} {
 		if err := c.client.Tracker().Add(o); err != nil {
 			t.Fatal(err)
@@ -100,7 +103,8 @@ func (c *migrationFixture) restart() {
 	if c.m != nil {
 		c.m.gates.shutdown()
 	}
-	c.m = newMigrationController(Config{Client: c.client, REST: &rest.Config{}, Policies: fixturePolicies{c}, Events: c.events, Log: zap.NewNop(), Clock: c.clock}, c, c)
+	c.m = newMigrationController(Config{Client: c.client, REST: &rest.Config{}, Policies: fixturePolicies{c},
+		Events: c.events, Log: zap.NewNop(), Clock: c.clock}, c, c)
 	c.m.client = func(string) client.Migrations { return fakeMigrationClient{c: c} }
 	c.m.loadNetwork = c.network.Load
 	c.t.Cleanup(c.m.gates.shutdown)
@@ -109,7 +113,8 @@ func (c *migrationFixture) restart() {
 // create creates a pod, as the ReplicaSet and admission do.
 func (c *migrationFixture) create() {
 	c.created++
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprintf("web-%03d", c.created), UID: types.UID(fmt.Sprint(c.created)),
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprintf("web-%03d", c.created),
+		UID:             types.UID(fmt.Sprint(c.created)),
 		ResourceVersion: fmt.Sprintf("%d-1", c.created), Labels: map[string]string{"app": "web", "pod-template-hash": "x"},
 		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web-x", Controller: new(true)}}}}
 	switch share := c.mg.Status.Share; {
@@ -145,7 +150,8 @@ func (c *migrationFixture) patchPod(action clienttesting.Action) (bool, runtime.
 		return true, nil, apierrors.NewNotFound(corev1.Resource("pods"), patch.GetName())
 	}
 	var preconditions metav1.PartialObjectMetadata
-	if err := json.Unmarshal(patch.GetPatch(), &preconditions); err != nil || preconditions.UID != c.pods[i].UID || preconditions.ResourceVersion != c.pods[i].ResourceVersion {
+	if err := json.Unmarshal(patch.GetPatch(), &preconditions); err != nil || preconditions.UID != c.pods[i].UID ||
+		preconditions.ResourceVersion != c.pods[i].ResourceVersion {
 		return true, nil, apierrors.NewConflict(corev1.Resource("pods"), patch.GetName(), err)
 	}
 	pod := &corev1.Pod{}
@@ -248,7 +254,8 @@ type fakeMigrationClient struct {
 	c *migrationFixture
 }
 
-func (m fakeMigrationClient) Patch(_ context.Context, name string, _ types.PatchType, patch []byte, _ metav1.PatchOptions, sub ...string) (*v1alpha1.Migration, error) {
+func (m fakeMigrationClient) Patch(_ context.Context, name string, _ types.PatchType, patch []byte,
+	_ metav1.PatchOptions, sub ...string) (*v1alpha1.Migration, error) {
 	var preconditions metav1.PartialObjectMetadata
 	if err := json.Unmarshal(patch, &preconditions); err != nil || preconditions.ResourceVersion != m.c.mg.ResourceVersion || m.c.conflict {
 		return nil, apierrors.NewConflict(v1alpha1.MigrationResource.GroupResource(), name, err)
@@ -335,7 +342,8 @@ func TestMigrations_CompleteAndRollBack(t *testing.T) {
 			t.Errorf("phases %s\n want %s", got, want)
 		}
 		events := c.drainEvents()
-		for _, want := range []string{"Normal Moving step 1 of 3 (10%)", "Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed all workloads have moved to west"} {
+		for _, want := range []string{"Normal Moving step 1 of 3 (10%)",
+			"Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed all workloads have moved to west"} {
 			if !strings.Contains(events, want) {
 				t.Errorf("no Event %q in\n%s", want, events)
 			}
@@ -377,7 +385,8 @@ func TestMigrations_FailingGateRollsBack(t *testing.T) {
 			t.Errorf("rolled back in %s", took)
 		}
 		c.expect(10, 0, 20)
-		if events := c.drainEvents(); !strings.Contains(events, "Warning GateFailed step 2 of 2 (100%)") || !strings.Contains(events, "Warning RolledBack rolled back: step 2 of 2") {
+		if events := c.drainEvents(); !strings.Contains(events, "Warning GateFailed step 2 of 2 (100%)") ||
+			!strings.Contains(events, "Warning RolledBack rolled back: step 2 of 2") {
 			t.Errorf("Events\n%s", events)
 		}
 	})
@@ -491,7 +500,8 @@ func TestMigrations_NewestOwns(t *testing.T) {
 	workloads := []v1alpha1.MigratedWorkload{{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}
 	at := func(name string, age int, phase v1alpha1.MigrationPhase) *v1alpha1.Migration {
 		return &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name),
-			CreationTimestamp: metav1.NewTime(time.Unix(int64(1000-age), 0))}, Status: v1alpha1.MigrationStatus{Phase: phase, Workloads: workloads}}
+			CreationTimestamp: metav1.NewTime(time.Unix(int64(1000-age), 0))},
+			Status: v1alpha1.MigrationStatus{Phase: phase, Workloads: workloads}}
 	}
 	for want, all := range map[string][]*v1alpha1.Migration{
 		"new": {at("new", 1, "Moving"), at("old", 2, "Completed")},
@@ -522,12 +532,14 @@ func TestMigrations_Run(t *testing.T) {
 		case r.URL.Query().Get("watch") != "":
 			<-r.Context().Done()
 		default:
-			_ = json.NewEncoder(w).Encode(v1alpha1.MigrationList{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: "MigrationList"},
+			_ = json.NewEncoder(w).Encode(v1alpha1.MigrationList{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(),
+				Kind: "MigrationList"},
 				ListMeta: metav1.ListMeta{ResourceVersion: "1"}, Items: []v1alpha1.Migration{*c.mg}})
 		}
 	}))
 	defer server.Close()
-	m := newMigrationController(Config{Client: c.client, REST: &rest.Config{Host: server.URL}, Policies: fixturePolicies{c}, Events: c.events, Log: zap.NewNop(),
+	m := newMigrationController(Config{Client: c.client, REST: &rest.Config{Host: server.URL},
+		Policies: fixturePolicies{c}, Events: c.events, Log: zap.NewNop(),
 		Clock: clock.RealClock{}}, c, c)
 	m.loadNetwork = c.network.Load
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -535,7 +547,8 @@ func TestMigrations_Run(t *testing.T) {
 	go func() { defer close(done); m.run(ctx) }()
 	select {
 	case got := <-patched:
-		if !strings.HasPrefix(got, "/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/go/status ") || !strings.Contains(got, `"phase":"Refused"`) {
+		if !strings.HasPrefix(got, "/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/go/status ") ||
+			!strings.Contains(got, `"phase":"Refused"`) {
 			t.Errorf("patched %s", got)
 		}
 	case <-ctx.Done():
@@ -548,9 +561,11 @@ func TestMigrations_Run(t *testing.T) {
 func TestAssignPatch(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u", ResourceVersion: "7"}, Spec: corev1.PodSpec{
 		SchedulingGates: []corev1.PodSchedulingGate{{Name: "other"}, {Name: v1alpha1.GatePlacement}},
-		Tolerations:     []corev1.Toleration{{Key: corev1.TaintNodeNotReady, Operator: "Exists", Effect: "NoExecute", TolerationSeconds: new(int64(300))}},
+		Tolerations: []corev1.Toleration{{Key: corev1.TaintNodeNotReady, Operator: "Exists", Effect: "NoExecute",
+			TolerationSeconds: new(int64(300))}},
 		Affinity: &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
-			NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk", Operator: "Exists"}}}}}}},
+			NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk",
+				Operator: "Exists"}}}}}}},
 	}}
 	const head = `{"metadata":{"annotations":{"spillway.dev/placement":"so"},"resourceVersion":"7","uid":"u"},"spec":{`
 	const away = `{"metadata":{"annotations":{"controller.kubernetes.io/pod-deletion-cost":"-100","spillway.dev/placement":"so"},"resourceVersion":"7","uid":"u"},"spec":{`

@@ -18,8 +18,9 @@ func TestPauseIfUnreadable(t *testing.T) {
 		status v1alpha1.MigrationStatus
 		fixed  v1alpha1.MigrationPhase
 	}{
-		"new":         {v1alpha1.MigrationStatus{}, v1alpha1.MigrationPending},
-		"in progress": {v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationMoving, StartTime: &started, StepTime: &started, Step: 1, Share: 50}, v1alpha1.MigrationMoving},
+		"new": {v1alpha1.MigrationStatus{}, v1alpha1.MigrationPending},
+		"in progress": {v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationMoving, StartTime: &started,
+			StepTime: &started, Step: 1, Share: 50}, v1alpha1.MigrationMoving},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mg := &v1alpha1.Migration{Spec: v1alpha1.MigrationSpec{Steps: []int32{50, 100}}, Status: row.status}

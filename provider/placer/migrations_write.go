@@ -19,7 +19,8 @@ import (
 )
 
 // patchStatus writes a status if the Migration is unchanged, and returns the updated Migration.
-func (m *migrationController) patchStatus(ctx context.Context, mg *v1alpha1.Migration, status v1alpha1.MigrationStatus) (*v1alpha1.Migration, error) {
+func (m *migrationController) patchStatus(ctx context.Context, mg *v1alpha1.Migration,
+	status v1alpha1.MigrationStatus) (*v1alpha1.Migration, error) {
 	patch, err := statusPatch(mg, status)
 	if err != nil {
 		return nil, err
@@ -93,7 +94,8 @@ func (m *migrationController) recordEvents(before, after *v1alpha1.Migration, vi
 }
 
 func eventType(s v1alpha1.MigrationStatus) string {
-	warn := []v1alpha1.MigrationPhase{v1alpha1.MigrationRefused, v1alpha1.MigrationRollingBack, v1alpha1.MigrationRolledBack, v1alpha1.MigrationPaused}
+	warn := []v1alpha1.MigrationPhase{v1alpha1.MigrationRefused, v1alpha1.MigrationRollingBack,
+		v1alpha1.MigrationRolledBack, v1alpha1.MigrationPaused}
 	if slices.Contains(warn, s.Phase) {
 		return corev1.EventTypeWarning
 	}
@@ -106,7 +108,8 @@ func (m *migrationController) check(ctx context.Context, mg *v1alpha1.Migration,
 	if at, ok := m.checkFailedAt[mg.UID]; ok && now.Sub(at) < checkRetryDelay {
 		return nil
 	}
-	// Policies has a cache of its own, and knows the data residency rules of a namespace only once it has seen a Migration there.
+	// Policies has a cache of its own, and knows the data residency rules of a namespace only once it has seen a
+	// Migration there.
 	if m.cfg.Policies.Set(mg.Namespace).Empty() {
 		return nil
 	}
@@ -135,7 +138,8 @@ func (m *migrationController) check(ctx context.Context, mg *v1alpha1.Migration,
 // final and must account for objects that were applied together with the Migration.
 func (m *migrationController) checkInput(ctx context.Context, mg *v1alpha1.Migration, pass migrationPass) (migration.Input, error) {
 	set := m.cfg.Policies.Set(mg.Namespace)
-	in := migration.Input{Name: mg.Name, Spec: mg.Spec, Nodes: m.caches.Nodes(), Pods: m.caches.Pods(), Policy: set.For, Residency: set, Volumes: set.Volumes}
+	in := migration.Input{Name: mg.Name, Spec: mg.Spec, Nodes: m.caches.Nodes(), Pods: m.caches.Pods(), Policy: set.For,
+		Residency: set, Volumes: set.Volumes}
 	for _, other := range pass.all {
 		if other.Namespace == mg.Namespace {
 			in.Others = append(in.Others, other)

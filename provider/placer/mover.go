@@ -95,7 +95,8 @@ func (m *mover) restore(ctx context.Context, move placement.Move) error {
 		return nil
 	}
 	if move.Instead != nil && move.Instead.Annotations[corev1.PodDeletionCost] != surplusDeletionCost {
-		_, err := m.patch(ctx, move.Instead, metadataPatch{Annotations: map[string]*string{corev1.PodDeletionCost: new(surplusDeletionCost)}})
+		_, err := m.patch(ctx, move.Instead,
+			metadataPatch{Annotations: map[string]*string{corev1.PodDeletionCost: new(surplusDeletionCost)}})
 		if err != nil {
 			return err
 		}

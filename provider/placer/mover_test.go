@@ -94,14 +94,16 @@ func TestMover_Move(t *testing.T) {
 		},
 		"released already": {move: placement.Move{Kind: placement.Release, Pod: released(), Moving: moving}},
 		"evict": {
-			move: placement.Move{Kind: placement.Evict, Pod: owned(), Why: "Step 1."}, writes: []string{"evict web-0 uid web-0 resourceVersion 8"},
+			move:   placement.Move{Kind: placement.Evict, Pod: owned(), Why: "Step 1."},
+			writes: []string{"evict web-0 uid web-0 resourceVersion 8"},
 			events: []string{"Normal Moving The pod is evicted, and its controller creates a replacement. Step 1."},
 		},
 		"evict a pod that became Ready":   {move: placement.Move{Kind: placement.Evict, Pod: starting(owned())}, current: owned()},
 		"evict a pod that became unready": {move: placement.Move{Kind: placement.Evict, Pod: owned()}, current: starting(owned())},
 		"evict a restored pod":            {move: placement.Move{Kind: placement.Evict, Pod: released()}, current: owned()},
 		"evict a released pod": {
-			move: placement.Move{Kind: placement.Evict, Pod: released(), Why: "Replaced."}, writes: []string{"evict web-0 uid web-0 resourceVersion 8"},
+			move:   placement.Move{Kind: placement.Evict, Pod: released(), Why: "Replaced."},
+			writes: []string{"evict web-0 uid web-0 resourceVersion 8"},
 			events: []string{"Normal Moved Replaced."},
 		},
 		"restore": {
@@ -146,7 +148,8 @@ func TestMover_Move(t *testing.T) {
 func TestMover_APIErrors(t *testing.T) {
 	pods, kind := schema.GroupResource{Resource: "pods"}, schema.GroupKind{Kind: "Pod"}
 	invalid := func(path string) error {
-		return apierrors.NewInvalid(kind, "web-0", field.ErrorList{field.Invalid(field.NewPath("metadata", path), "x", "field is immutable")})
+		return apierrors.NewInvalid(kind, "web-0",
+			field.ErrorList{field.Invalid(field.NewPath("metadata", path), "x", "field is immutable")})
 	}
 	for name, row := range map[string]struct {
 		apiErr  error
@@ -163,7 +166,8 @@ func TestMover_APIErrors(t *testing.T) {
 	} {
 		for _, move := range []placement.Move{
 			{Kind: placement.Evict, Pod: cachedPod("web-0", "node-1", nil)},
-			{Kind: placement.Release, Pod: cachedPod("web-0", "node-1", ownerOf("apps/v1", "ReplicaSet", "web")), Moving: &placement.Moving{}},
+			{Kind: placement.Release, Pod: cachedPod("web-0", "node-1", ownerOf("apps/v1", "ReplicaSet", "web")),
+				Moving: &placement.Moving{}},
 		} {
 			client, events := informertest.NewClientset(move.Pod), record.NewFakeRecorder(10)
 			recordPodWrites(client, row.apiErr)
@@ -179,7 +183,8 @@ func TestMover_APIErrors(t *testing.T) {
 			}
 		}
 	}
-	if _, err := NewMover(informertest.NewClientset(), record.NewFakeRecorder(1)).Move(t.Context(), placement.Move{Pod: &corev1.Pod{}}); err == nil {
+	if _, err := NewMover(informertest.NewClientset(), record.NewFakeRecorder(1)).Move(t.Context(),
+		placement.Move{Pod: &corev1.Pod{}}); err == nil {
 		t.Error("no error for a move without a kind")
 	}
 }
@@ -212,7 +217,8 @@ func TestSweep(t *testing.T) {
 				})
 				c, client := runCaches(t, func() {}, append(objects, terminating, cachedDeployment("web", row.replicas))...)
 				writes := recordPodWrites(client, nil)
-				if refused, err := Sweep(t.Context(), c, NewMover(client, record.NewFakeRecorder(10)), row.isManaged, time.Now()); err != nil || refused != row.wantRetry {
+				if refused, err := Sweep(t.Context(), c, NewMover(client, record.NewFakeRecorder(10)), row.isManaged,
+					time.Now()); err != nil || refused != row.wantRetry {
 					t.Fatalf("refused %v, %v", refused, err)
 				}
 				var evicted []string

@@ -56,7 +56,8 @@ func (o *checkedMover) Move(ctx context.Context, m placement.Move) (refused bool
 func (o *checkedMover) check(ctx context.Context, m placement.Move) bool {
 	why, err := o.findObstacle(ctx, m)
 	if err != nil && ctx.Err() == nil { // the move itself will report any real problem
-		o.cfg.Log.Debug("cannot check PodDisruptionBudgets and quotas", zap.String("namespace", m.Pod.Namespace), zap.String("name", m.Pod.Name), zap.Error(err))
+		o.cfg.Log.Debug("cannot check PodDisruptionBudgets and quotas", zap.String("namespace", m.Pod.Namespace),
+			zap.String("name", m.Pod.Name), zap.Error(err))
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

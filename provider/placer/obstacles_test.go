@@ -17,7 +17,8 @@ import (
 // A move does not start while a quota would reject the replacement, and starts soon after the quota is raised.
 func TestCheckedMover(t *testing.T) {
 	quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "small"}, Status: corev1.ResourceQuotaStatus{
-		Hard: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("4")}, Used: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("4")},
+		Hard: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("4")},
+		Used: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("4")},
 	}}
 	client, clock, mover := informertest.NewClientset(quota), clocktesting.NewFakeClock(time.Unix(1000, 0)), &fakeMover{}
 	o := newCheckedMover(Config{Client: client, Clock: clock, Log: zap.NewNop()}, mover)

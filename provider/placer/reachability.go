@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// reachabilityPollInterval is how often the caches are searched for policies and Migrations that have not been checked.
+	// reachabilityPollInterval is how often the caches are searched for policies and Migrations that have not been
+	// checked.
 	reachabilityPollInterval = 5 * time.Second
 	// reachabilityResyncInterval is how often all of them are checked again.
 	reachabilityResyncInterval = time.Minute
@@ -36,8 +37,8 @@ func newNetworkLoader(cfg Config) networkLoader {
 	}
 }
 
-// reachabilityMonitor computes the Reachable condition of burst policies and of Migrations that have begun. It runs in its own goroutine,
-// so that a slow or failing list never delays a pod.
+// reachabilityMonitor computes the Reachable condition of burst policies and of Migrations that have begun. It runs in
+// its own goroutine, so that a slow or failing list never delays a pod.
 type reachabilityMonitor struct {
 	cfg     Config
 	caches  placementLister
@@ -127,7 +128,8 @@ func (r *reachabilityMonitor) publish(network *reachability.Snapshot, groups map
 	}
 }
 
-// updateCondition sets or removes the Reachable condition of an object. Before the first check, and on a nil monitor, it does nothing.
+// updateCondition sets or removes the Reachable condition of an object. Before the first check, and on a nil monitor,
+// it does nothing.
 func (r *reachabilityMonitor) updateCondition(conditions *[]metav1.Condition, owner metav1.Object) {
 	if r == nil {
 		return

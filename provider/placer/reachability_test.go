@@ -37,7 +37,8 @@ func TestMigrations_UnreachableBeforeStart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newMigrationFixture(t, 2, row.spec)
-				c.network = reachabilitytest.API{Objects: []string{reachabilitytest.NEGService}, Errors: map[string]int{servicesPath: row.code}}
+				c.network = reachabilitytest.API{Objects: []string{reachabilitytest.NEGService},
+					Errors: map[string]int{servicesPath: row.code}}
 				c.until(row.phase)
 				if events := c.drainEvents(); !strings.Contains(events, row.event) {
 					t.Errorf("Events lack %q:\n%s", row.event, events)

@@ -16,7 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// restricted applies a selector, unless it is empty, to the peers west and east, both with region=us. Secret keys stays at home.
+// restricted applies a selector, unless it is empty, to the peers west and east, both with region=us. Secret keys stays
+// at home.
 func restricted(set policy.Set, selector string) policy.Set {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
 	if selector != "" {
@@ -25,7 +26,8 @@ func restricted(set policy.Set, selector string) policy.Set {
 	var peerings []*v1alpha1.Peering
 	for _, name := range []string{"west", "east"} {
 		peerings = append(peerings, &v1alpha1.Peering{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"region": "us"}}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}})
+			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"region": "us"}},
+			Spec:       v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}})
 	}
 	return set.Restrict(ns, peerings, func(kind residency.Kind, name string) bool { return kind == residency.Secret && name == "keys" })
 }
@@ -55,11 +57,13 @@ func TestBursts_Residency(t *testing.T) {
 		selector, event string
 		overflows       bool
 	}{
-		"no rule applies":              {pod: webPod("web", markUnschedulable), event: "Sent to", overflows: true},
-		"a disabled Secret":            {pod: webPod("web", markUnschedulable, needsKeys), event: "Warning KeptAtHome No capacity at home, and this pod needs secret keys"},
-		"the same, over the threshold": {pod: webPod("web", withGate, needsKeys), policy: threshold, event: "Warning KeptAtHome This pod needs secret keys"},
-		"excluded peers":               {pod: webPod("web", markUnschedulable), selector: "region=eu", event: "may not use peer east"},
-		"an invalid selector":          {pod: webPod("web", markUnschedulable), selector: "region=", event: "is invalid"},
+		"no rule applies": {pod: webPod("web", markUnschedulable), event: "Sent to", overflows: true},
+		"a disabled Secret": {pod: webPod("web", markUnschedulable, needsKeys),
+			event: "Warning KeptAtHome No capacity at home, and this pod needs secret keys"},
+		"the same, over the threshold": {pod: webPod("web", withGate, needsKeys), policy: threshold,
+			event: "Warning KeptAtHome This pod needs secret keys"},
+		"excluded peers":      {pod: webPod("web", markUnschedulable), selector: "region=eu", event: "may not use peer east"},
+		"an invalid selector": {pod: webPod("web", markUnschedulable), selector: "region=", event: "is invalid"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newBurstFixture(t, row.policy, row.pod)
@@ -80,7 +84,8 @@ func TestBursts_Residency(t *testing.T) {
 }
 
 func TestMigrations_RefusedByResidency(t *testing.T) {
-	for selector, want := range map[string]string{"region=eu": "may not use peer west", "region=": "is invalid", "region=us": "needs secret keys"} {
+	for selector, want := range map[string]string{"region=eu": "may not use peer west", "region=": "is invalid",
+		"region=us": "needs secret keys"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newMigrationFixture(t, 2, toWest(100))
 			needsKeys(c.pods[0])

@@ -45,7 +45,8 @@ func newStatusWriter(policies func(namespace string) client.Policies) *statusWri
 }
 
 // write applies the conditions if they have changed. It returns when to retry if the write is rate limited, or zero.
-func (s *statusWriter) write(ctx context.Context, p *v1alpha1.OffloadPolicy, desired []metav1.Condition, now time.Time) (retryAt time.Time, err error) {
+func (s *statusWriter) write(ctx context.Context, p *v1alpha1.OffloadPolicy, desired []metav1.Condition,
+	now time.Time) (retryAt time.Time, err error) {
 	last, known := s.written[p.UID]
 	if !known {
 		current, err := s.client(p.Namespace).Get(ctx, p.Name, metav1.GetOptions{})
@@ -166,11 +167,13 @@ func comingHomeCondition(s placement.State, inPeers int) metav1.Condition {
 	}
 	switch {
 	case s.Returning > 0:
-		c.Status, c.Reason, c.Message = metav1.ConditionTrue, v1alpha1.ReasonReturning, fmt.Sprintf("%s moving home", formatPodCount(s.Returning))
+		c.Status, c.Reason, c.Message = metav1.ConditionTrue, v1alpha1.ReasonReturning, fmt.Sprintf("%s moving home",
+			formatPodCount(s.Returning))
 	case s.Returnable > 0 && s.Held != "":
 		c.Message = fmt.Sprintf("there is capacity for %s, but %s", formatPodCount(s.Returnable), s.Held)
 	case s.Returnable > 0:
-		c.Status, c.Reason, c.Message = metav1.ConditionTrue, v1alpha1.ReasonReturning, fmt.Sprintf("%s can come home", formatPodCount(s.Returnable))
+		c.Status, c.Reason, c.Message = metav1.ConditionTrue, v1alpha1.ReasonReturning, fmt.Sprintf("%s can come home",
+			formatPodCount(s.Returnable))
 	case inPeers == 0:
 		c.Reason, c.Message = v1alpha1.ReasonNothingToReturn, "no pod of this policy is in a peer"
 	case s.Held == "":

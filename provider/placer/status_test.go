@@ -20,10 +20,12 @@ func TestConditions(t *testing.T) {
 	}{
 		"all at home": {placement.State{Home: 8}, "",
 			"False AtHome: 8 pods at home, none in peers", "False NothingToReturn: no pod of this policy is in a peer"},
-		"some in peers": {placement.State{Home: 1, Peers: map[string]int{"west": 7, "east": 5, "far": 0}, Held: "there is no capacity at home"}, "",
+		"some in peers": {placement.State{Home: 1, Peers: map[string]int{"west": 7, "east": 5, "far": 0},
+			Held: "there is no capacity at home"}, "",
 			"True Overflowed: 1 pod at home, 12 in peers (east 5, west 7)", "False Held: there is no capacity at home"},
 		"some are pending with a reason": {placement.State{Home: 8, Pending: 2, Waiting: "west is full"}, "",
-			"False AtHome: 8 pods at home, none in peers; 2 pending: west is full", "False NothingToReturn: no pod of this policy is in a peer"},
+			"False AtHome: 8 pods at home, none in peers; 2 pending: west is full",
+			"False NothingToReturn: no pod of this policy is in a peer"},
 		"some are pending": {placement.State{Home: 8, Pending: 2}, "",
 			"False AtHome: 8 pods at home, none in peers; 2 pending", "False NothingToReturn: no pod of this policy is in a peer"},
 		"the namespace is closed": {placement.State{Home: 8}, "it is closed",
@@ -32,8 +34,10 @@ func TestConditions(t *testing.T) {
 			"True Overflowed: 0 pods at home, 7 in peers (west 7)", "True Returning: 1 pod moving home"},
 		"some can come home": {placement.State{Peers: map[string]int{"west": 7}, Returnable: 2}, "",
 			"True Overflowed: 0 pods at home, 7 in peers (west 7)", "True Returning: 2 pods can come home"},
-		"blocked by a quota": {placement.State{Peers: map[string]int{"west": 7}, Returnable: 2, Held: "web-1 stays in west: the quota is full"}, "",
-			"True Overflowed: 0 pods at home, 7 in peers (west 7)", "False Held: there is capacity for 2 pods, but web-1 stays in west: the quota is full"},
+		"blocked by a quota": {placement.State{Peers: map[string]int{"west": 7}, Returnable: 2,
+			Held: "web-1 stays in west: the quota is full"}, "",
+			"True Overflowed: 0 pods at home, 7 in peers (west 7)",
+			"False Held: there is capacity for 2 pods, but web-1 stays in west: the quota is full"},
 		"none is movable": {placement.State{Peers: map[string]int{"west": 7}}, "",
 			"True Overflowed: 0 pods at home, 7 in peers (west 7)",
 			"False NothingToReturn: none of the pods in peers can come home: a pod must have overflowed, be running, have no PVC, and belong to a ReplicaSet or StatefulSet"},
@@ -77,7 +81,8 @@ func TestStatusWriter_WritesOnlyChanges(t *testing.T) {
 		t.Errorf("want lastTransitionTime %s, got %s; generation %d", since, c.LastTransitionTime, c.ObservedGeneration)
 	}
 	write(placement.State{Home: 4}, now.Add(time.Minute))
-	if retryAt := write(placement.State{Home: 5}, now.Add(time.Minute+minStatusInterval/2)); !retryAt.Equal(now.Add(time.Minute + minStatusInterval)) {
+	if retryAt := write(placement.State{Home: 5},
+		now.Add(time.Minute+minStatusInterval/2)); !retryAt.Equal(now.Add(time.Minute + minStatusInterval)) {
 		t.Errorf("a rate-limited write is retried at %s", retryAt)
 	}
 	if write(placement.State{Home: 5}, now.Add(time.Minute+minStatusInterval)); len(server.applied) != 3 {

@@ -40,7 +40,8 @@ func trimMeta[T metav1.Object](o T) {
 func placementAnnotations(all map[string]string) map[string]string {
 	kept, remaining := map[string]string{}, maxAnnotationBytes
 	for _, key := range slices.Sorted(maps.Keys(all)) {
-		read := key == corev1.PodDeletionCost || key == corev1.MirrorPodAnnotationKey || strings.HasPrefix(key, v1alpha1.GroupVersion.Group+"/")
+		read := key == corev1.PodDeletionCost || key == corev1.MirrorPodAnnotationKey ||
+			strings.HasPrefix(key, v1alpha1.GroupVersion.Group+"/")
 		if size := len(key) + len(all[key]); read && size <= remaining {
 			kept[key], remaining = all[key], remaining-size
 		}
@@ -71,10 +72,12 @@ func trimPod(pod *corev1.Pod) {
 	}
 }
 
-// envReferences names each Secret and ConfigMap that the containers of a pod read variables from, once. Any of them can keep the pod at home.
+// envReferences names each Secret and ConfigMap that the containers of a pod read variables from, once. Any of them can
+// keep the pod at home.
 func envReferences(spec *corev1.PodSpec) []corev1.EnvFromSource {
 	var out []corev1.EnvFromSource
-	containers := corev1.PodSpec{InitContainers: spec.InitContainers, Containers: spec.Containers, EphemeralContainers: spec.EphemeralContainers}
+	containers := corev1.PodSpec{InitContainers: spec.InitContainers, Containers: spec.Containers,
+		EphemeralContainers: spec.EphemeralContainers}
 	for _, r := range translate.ListReferences(&containers) {
 		name := corev1.LocalObjectReference{Name: r.Name}
 		if r.Secret {
@@ -144,7 +147,8 @@ func samePod(a, b *corev1.Pod) bool {
 	return a.Spec.NodeName == b.Spec.NodeName && a.Status.Phase == b.Status.Phase && a.Generation == b.Generation &&
 		a.DeletionTimestamp.Equal(b.DeletionTimestamp) && maps.Equal(a.Labels, b.Labels) && maps.Equal(a.Annotations, b.Annotations) &&
 		len(a.Spec.SchedulingGates) == len(b.Spec.SchedulingGates) && len(a.Spec.Tolerations) == len(b.Spec.Tolerations) &&
-		maps.Equal(a.Spec.NodeSelector, b.Spec.NodeSelector) && sameOwner(a, b) && slices.EqualFunc(a.Status.Conditions, b.Status.Conditions, samePodCondition)
+		maps.Equal(a.Spec.NodeSelector, b.Spec.NodeSelector) && sameOwner(a, b) &&
+		slices.EqualFunc(a.Status.Conditions, b.Status.Conditions, samePodCondition)
 }
 
 func sameOwner(a, b metav1.Object) bool {

@@ -42,7 +42,8 @@ func TestPlacer_StartsForPendingPods(t *testing.T) {
 				rule, client := burstPolicy(), informertest.NewClientset()
 				rule.Spec.When = row.when
 				set := policy.NewSet([]*v1alpha1.OffloadPolicy{rule}, nil).WithVolumes(&volumes.Snapshot{})
-				p, err := New(Config{Client: client, REST: &rest.Config{}, Policies: &fakePolicies{sets: map[string]policy.Set{"shop": set}}, Log: zap.NewNop()})
+				p, err := New(Config{Client: client, REST: &rest.Config{},
+					Policies: &fakePolicies{sets: map[string]policy.Set{"shop": set}}, Log: zap.NewNop()})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -67,7 +68,8 @@ func TestMigrations_PauseForPVCThatCannotFollow(t *testing.T) {
 		for _, pod := range c.pods {
 			pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "uploads"}}}}
 		}
-		snapshot := &volumes.Snapshot{PVCs: []*corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "uploads"}}}}
+		snapshot := &volumes.Snapshot{PVCs: []*corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop",
+			Name: "uploads"}}}}
 		c.rules = func(m *v1alpha1.Migration) policy.Set {
 			return policy.NewSet(nil, []*v1alpha1.Migration{m}).WithVolumes(snapshot)
 		}

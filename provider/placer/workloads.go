@@ -86,8 +86,9 @@ func (c *Caches) workloadOfReplicaSet(uid types.UID) (placement.Workload, bool) 
 func (c *Caches) deployment(d *appsv1.Deployment) placement.Workload {
 	w := placement.Workload{
 		Namespace: d.Namespace, Kind: kindDeployment, Name: d.Name, Replicas: replicasOf(d.Spec.Replicas),
-		NoSurge: d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType, MinReady: time.Duration(d.Spec.MinReadySeconds) * time.Second,
-		Pinned: selectsPeer(&d.Spec.Template),
+		NoSurge:  d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType,
+		MinReady: time.Duration(d.Spec.MinReadySeconds) * time.Second,
+		Pinned:   selectsPeer(&d.Spec.Template),
 	}
 	for _, rs := range c.replicaSets.Index(indexOwner, string(d.UID)) {
 		w.Members = append(w.Members, c.membersOf(rs)...)

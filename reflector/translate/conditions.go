@@ -128,7 +128,8 @@ func applyReadinessGates(local *corev1.Pod, ready corev1.PodCondition) corev1.Po
 		if c == nil {
 			missing = append(missing, fmt.Sprintf("corresponding condition of pod readiness gate %q does not exist.", gate.ConditionType))
 		} else if c.Status != corev1.ConditionTrue {
-			missing = append(missing, fmt.Sprintf("the status of pod readiness gate %q is not \"True\", but %v", gate.ConditionType, c.Status))
+			missing = append(missing,
+				fmt.Sprintf("the status of pod readiness gate %q is not \"True\", but %v", gate.ConditionType, c.Status))
 		}
 	}
 	if len(missing) > 0 {

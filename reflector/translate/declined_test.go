@@ -81,7 +81,8 @@ func TestDeclined(t *testing.T) {
 	}
 	local.Spec.Containers[0].Resources.Requests[corev1.ResourceMemory] = resource.MustParse("1Gi")
 	twin.Labels["team"], twin.Labels["version"] = "red", "2"
-	if got, want := driftString(t, local, twin), `resize{"spec":{"containers":[{"name":"web","resources":{"requests":{"memory":"1Gi"}}}]}}`; got != want {
+	if got, want := driftString(t, local,
+		twin), `resize{"spec":{"containers":[{"name":"web","resources":{"requests":{"memory":"1Gi"}}}]}}`; got != want {
 		t.Errorf("more memory: %s, want %s", got, want)
 	}
 
@@ -144,7 +145,8 @@ func TestTwin_OverridesEnv(t *testing.T) {
 		t.Errorf("there is no %s: %q", text, names)
 		return -1
 	}
-	if indexOf("REGION=eu") > indexOf("AGENT=http://$(HOST_IP):4318/$(REGION)") || indexOf("HOST_IP=collector.telemetry.svc") > indexOf("AGENT=http://$(HOST_IP):4318/$(REGION)") {
+	if indexOf("REGION=eu") > indexOf("AGENT=http://$(HOST_IP):4318/$(REGION)") ||
+		indexOf("HOST_IP=collector.telemetry.svc") > indexOf("AGENT=http://$(HOST_IP):4318/$(REGION)") {
 		t.Errorf("a variable comes after one that refers to it: %q", names)
 	}
 	if local.Spec.Containers[0].Env[0].ValueFrom == nil {

@@ -88,7 +88,8 @@ func AsksForHome(spec *corev1.PodSpec) bool { return NeedsTokenSecret(spec) }
 func AtHome(message, remote, home string) string { return LocalizeMessage(message, remote, home) }
 
 // Deprecated: Use ServiceRefs.
-func Calls(namespace string, spec *corev1.PodSpec, data map[string]map[string]string, exists func(service, namespace string) bool) []ServiceRef {
+func Calls(namespace string, spec *corev1.PodSpec, data map[string]map[string]string,
+	exists func(service, namespace string) bool) []ServiceRef {
 	return ServiceRefs(namespace, spec, data, exists)
 }
 

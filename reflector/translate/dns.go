@@ -34,7 +34,8 @@ func (d DNS) domain() string { return cmp.Or(d.Domain, "cluster.local") }
 // spec in place.
 func configureDNS(spec *corev1.PodSpec, namespace string, env Env) {
 	replaceNameservers(spec.DNSConfig, env.DNS)
-	usesClusterDNS := spec.DNSPolicy == corev1.DNSClusterFirst || spec.DNSPolicy == corev1.DNSClusterFirstWithHostNet || spec.DNSPolicy == ""
+	usesClusterDNS := spec.DNSPolicy == corev1.DNSClusterFirst || spec.DNSPolicy == corev1.DNSClusterFirstWithHostNet ||
+		spec.DNSPolicy == ""
 	if !usesClusterDNS || spec.HostNetwork || namespace == env.RemoteNamespace || len(env.DNS.Nameservers) == 0 {
 		return
 	}

@@ -53,7 +53,8 @@ func TestTwin_DNS(t *testing.T) {
 			spec: corev1.PodSpec{DNSPolicy: corev1.DNSNone, DNSConfig: custom}, policy: corev1.DNSNone, want: custom,
 		},
 		"same namespace name in the peer": {
-			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, env: func(e *Env) { e.RemoteNamespace = "shop" }, policy: corev1.DNSClusterFirst,
+			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, env: func(e *Env) { e.RemoteNamespace = "shop" },
+			policy: corev1.DNSClusterFirst,
 		},
 		"peer without nameservers": {
 			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, env: func(e *Env) { e.DNS = DNS{} }, policy: corev1.DNSClusterFirst,

@@ -150,7 +150,8 @@ func mapDrift(want, have map[string]string, isSynced func(string) bool) patchMap
 func removeStaleKeys(local, twin *corev1.Pod, labels, annotations patchMap) (patchMap, patchMap) {
 	staleLabel := func(key string) bool { return isStale(local.Labels, key, isReflectedLabel) }
 	staleAnnotation := func(key string) bool {
-		return isStale(local.Annotations, key, isSyncedAnnotation) || isToolAnnotation(key) && key != argoCompareOptions && key != argoSyncOptions
+		return isStale(local.Annotations, key, isSyncedAnnotation) ||
+			isToolAnnotation(key) && key != argoCompareOptions && key != argoSyncOptions
 	}
 	if !anyKey(twin.Labels, staleLabel) && !anyKey(twin.Annotations, staleAnnotation) {
 		return labels, annotations

@@ -54,7 +54,8 @@ func admittedTwin(local *corev1.Pod) *corev1.Pod {
 	twin.Spec.TerminationGracePeriodSeconds = &grace
 	twin.Spec.ImagePullSecrets = []corev1.LocalObjectReference{{Name: "mirror"}}
 	twin.Spec.Tolerations = append(twin.Spec.Tolerations, corev1.Toleration{
-		Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: &seconds,
+		Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute,
+		TolerationSeconds: &seconds,
 	})
 	twin.Spec.Containers = append([]corev1.Container{{Name: "mesh", Image: "mesh:9"}}, twin.Spec.Containers...)
 	for i := range twin.Spec.Containers {
@@ -164,14 +165,16 @@ func TestDrift(t *testing.T) {
 		},
 		"a toleration is added": {
 			change: func(p pods) {
-				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, corev1.Toleration{Key: corev1.TaintNodeUnreachable, Operator: corev1.TolerationOpExists})
+				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations,
+					corev1.Toleration{Key: corev1.TaintNodeUnreachable, Operator: corev1.TolerationOpExists})
 			},
 			patch: `{"spec":{"tolerations":[{"key":"node.kubernetes.io/not-ready","operator":"Exists","effect":"NoExecute",` +
 				`"tolerationSeconds":300},{"key":"node.kubernetes.io/unreachable","operator":"Exists"}]}}`,
 		},
 		"a toleration of a taint of home is added": {
 			change: func(p pods) {
-				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, corev1.Toleration{Key: "gpu", Operator: corev1.TolerationOpExists})
+				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations,
+					corev1.Toleration{Key: "gpu", Operator: corev1.TolerationOpExists})
 			},
 		},
 		"a twin from an older version has all local tolerations": {
@@ -199,14 +202,16 @@ func TestDrift(t *testing.T) {
 		"tolerationSeconds changes": {
 			change: func(p pods) {
 				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, corev1.Toleration{
-					Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](10),
+					Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists,
+					Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](10),
 				})
 			},
 			patch: `{"spec":{"tolerations":[{"key":"node.kubernetes.io/not-ready","operator":"Exists","effect":"NoExecute","tolerationSeconds":10}]}}`,
 		},
 		"the pod is held during an outage": {
 			change: func(p pods) {
-				toleration := corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](10)}
+				toleration := corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists,
+					Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](10)}
 				p.twin.Spec.Tolerations = append(p.twin.Spec.Tolerations, toleration)
 				toleration.TolerationSeconds = ptr.To[int64](HeldTolerationSeconds(10))
 				p.local.Spec.Tolerations = append(p.local.Spec.Tolerations, toleration)
@@ -292,7 +297,8 @@ func TestDrift_LastEphemeralContainerFirst(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text := `{"spec":{"ephemeralContainers":[{"name":"` + want + `","image":"box","resources":{}}]}}`; string(patch) != text || subresource != SubresourceEphemeralContainers {
+		if text := `{"spec":{"ephemeralContainers":[{"name":"` + want +
+			`","image":"box","resources":{}}]}}`; string(patch) != text || subresource != SubresourceEphemeralContainers {
 			t.Errorf("patch %s of %q, want %s", patch, subresource, text)
 		}
 		twin = applyPatch(t, twin, patch)

@@ -30,7 +30,8 @@ func UnsupportedFields(local *corev1.Pod, env Env) []string {
 		for _, source := range volume.Projected.Sources {
 			add(prefix+"podCertificate", source.PodCertificate != nil)
 			add(prefix+"clusterTrustBundle", source.ClusterTrustBundle != nil)
-			add(prefix+"serviceAccountToken", projectsToken(source) && !CanDeliverTokens(env) && !strings.HasPrefix(volume.Name, apiAccessPrefix))
+			add(prefix+"serviceAccountToken",
+				projectsToken(source) && !CanDeliverTokens(env) && !strings.HasPrefix(volume.Name, apiAccessPrefix))
 		}
 	}
 	add("evictionResponders", len(spec.EvictionResponders) > 0)
@@ -39,7 +40,8 @@ func UnsupportedFields(local *corev1.Pod, env Env) []string {
 	grace := ptr.Deref(spec.TerminationGracePeriodSeconds, defaultGrace)
 	add("terminationGracePeriodSeconds", grace != defaultGrace && env.Terms.Grace > 0 && grace > env.Terms.Grace)
 	for _, c := range spec.TopologySpreadConstraints {
-		add("topologySpreadConstraints.whenUnsatisfiable", c.WhenUnsatisfiable == corev1.DoNotSchedule && isWellKnownTopologyKey(c.TopologyKey))
+		add("topologySpreadConstraints.whenUnsatisfiable",
+			c.WhenUnsatisfiable == corev1.DoNotSchedule && isWellKnownTopologyKey(c.TopologyKey))
 	}
 	const required = ".requiredDuringSchedulingIgnoredDuringExecution"
 	if a := spec.Affinity; a != nil && a.PodAffinity != nil {
@@ -94,8 +96,9 @@ func EssentialFields(spec *corev1.PodSpec) sets.Set[string] {
 	return paths
 }
 
-// PrunedFields returns the paths of the fields that are set in sent but not in stored. An API server drops unknown fields, and those
-// of disabled feature gates, without an error. Paths have no list indexes, because admission may insert and reorder items.
+// PrunedFields returns the paths of the fields that are set in sent but not in stored. An API server drops unknown
+// fields, and those of disabled feature gates, without an error. Paths have no list indexes, because admission may
+// insert and reorder items.
 func PrunedFields(sent, stored *corev1.PodSpec) ([]string, error) {
 	want, err := fieldParents(sent)
 	if err != nil {

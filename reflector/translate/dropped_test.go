@@ -30,28 +30,35 @@ func TestUnsupportedFields(t *testing.T) {
 		tokens     bool
 		maxGrace   int64
 	}{
-		"pod certificate":             {spec: volume("tls", "podCertificate"), tokens: true, want: "spec.volumes[tls].projected.sources.podCertificate"},
-		"token that stays at home":    {spec: volume("vault", "serviceAccountToken"), want: "spec.volumes[vault].projected.sources.serviceAccountToken"},
-		"token that is delivered":     {spec: volume("vault", "serviceAccountToken"), tokens: true},
-		"default token":               {spec: volume("kube-api-access-x", "serviceAccountToken")},
-		"trust bundle":                {spec: volume("ca", "clusterTrustBundle"), want: "spec.volumes[ca].projected.sources.clusterTrustBundle"},
-		"resource claims":             {spec: "resourceClaims: [{name: gpu}]", want: "spec.resourceClaims"},
-		"grace period over the limit": {spec: "terminationGracePeriodSeconds: 600", maxGrace: 60, want: "spec.terminationGracePeriodSeconds"},
-		"grace period at the limit":   {spec: "terminationGracePeriodSeconds: 60", maxGrace: 60},
-		"grace period, no limit":      {spec: "terminationGracePeriodSeconds: 600"},
-		"default grace period":        {spec: "terminationGracePeriodSeconds: 30", maxGrace: 10},
-		"eviction responders":         {spec: "evictionResponders: [{}]", want: "spec.evictionResponders"},
-		"scheduling group":            {spec: "schedulingGroup: {}", want: "spec.schedulingGroup"},
-		"choice of the virtual node":  {spec: "nodeSelector: {pool: a}, schedulerName: other, priorityClassName: high, tolerations: [{key: a}]"},
-		"hard spread over hosts":      {spec: spread("kubernetes.io/hostname", "DoNotSchedule"), want: "spec.topologySpreadConstraints.whenUnsatisfiable"},
-		"soft spread over hosts":      {spec: spread("kubernetes.io/hostname", "ScheduleAnyway")},
-		"hard spread over peers":      {spec: spread(v1alpha1.LabelPeer, "DoNotSchedule")},
-		"anti-affinity by host":       {spec: affinity("podAntiAffinity", "topologyKey: kubernetes.io/hostname, namespaces: [shop]")},
+		"pod certificate": {spec: volume("tls", "podCertificate"), tokens: true,
+			want: "spec.volumes[tls].projected.sources.podCertificate"},
+		"token that stays at home": {spec: volume("vault", "serviceAccountToken"),
+			want: "spec.volumes[vault].projected.sources.serviceAccountToken"},
+		"token that is delivered": {spec: volume("vault", "serviceAccountToken"), tokens: true},
+		"default token":           {spec: volume("kube-api-access-x", "serviceAccountToken")},
+		"trust bundle": {spec: volume("ca", "clusterTrustBundle"),
+			want: "spec.volumes[ca].projected.sources.clusterTrustBundle"},
+		"resource claims": {spec: "resourceClaims: [{name: gpu}]", want: "spec.resourceClaims"},
+		"grace period over the limit": {spec: "terminationGracePeriodSeconds: 600", maxGrace: 60,
+			want: "spec.terminationGracePeriodSeconds"},
+		"grace period at the limit":  {spec: "terminationGracePeriodSeconds: 60", maxGrace: 60},
+		"grace period, no limit":     {spec: "terminationGracePeriodSeconds: 600"},
+		"default grace period":       {spec: "terminationGracePeriodSeconds: 30", maxGrace: 10},
+		"eviction responders":        {spec: "evictionResponders: [{}]", want: "spec.evictionResponders"},
+		"scheduling group":           {spec: "schedulingGroup: {}", want: "spec.schedulingGroup"},
+		"choice of the virtual node": {spec: "nodeSelector: {pool: a}, schedulerName: other, priorityClassName: high, tolerations: [{key: a}]"},
+		"hard spread over hosts": {spec: spread("kubernetes.io/hostname", "DoNotSchedule"),
+			want: "spec.topologySpreadConstraints.whenUnsatisfiable"},
+		"soft spread over hosts": {spec: spread("kubernetes.io/hostname", "ScheduleAnyway")},
+		"hard spread over peers": {spec: spread(v1alpha1.LabelPeer, "DoNotSchedule")},
+		"anti-affinity by host":  {spec: affinity("podAntiAffinity", "topologyKey: kubernetes.io/hostname, namespaces: [shop]")},
 		"anti-affinity by zone": {
-			spec: affinity("podAntiAffinity", "topologyKey: topology.kubernetes.io/zone"), want: "spec.affinity.podAntiAffinity." + required,
+			spec: affinity("podAntiAffinity", "topologyKey: topology.kubernetes.io/zone"),
+			want: "spec.affinity.podAntiAffinity." + required,
 		},
 		"affinity to another namespace": {
-			spec: affinity("podAffinity", "topologyKey: kubernetes.io/hostname, namespaces: [db]"), want: "spec.affinity.podAffinity." + required,
+			spec: affinity("podAffinity", "topologyKey: kubernetes.io/hostname, namespaces: [db]"),
+			want: "spec.affinity.podAffinity." + required,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,13 +79,15 @@ func TestUnsupportedFields(t *testing.T) {
 
 func TestPrunedFields(t *testing.T) {
 	for name, tc := range map[string]struct{ sent, stored, want string }{
-		"user namespace and pod-level resources": {sent: `hostUsers: false, resources: {limits: {cpu: 1}}`, want: "spec.hostUsers spec.resources"},
+		"user namespace and pod-level resources": {sent: `hostUsers: false, resources: {limits: {cpu: 1}}`,
+			want: "spec.hostUsers spec.resources"},
 		"restart rules": {
 			sent: `containers: [{name: a, restartPolicyRules: [{action: RestartAllContainers}]}]`, stored: `containers: [{name: a}]`,
 			want: "spec.containers.restartPolicyRules",
 		},
 		"image volume that defaults to emptyDir": {
-			sent: `volumes: [{name: a, image: {reference: model}}]`, stored: `volumes: [{name: a, emptyDir: {}}]`, want: "spec.volumes.image",
+			sent: `volumes: [{name: a, image: {reference: model}}]`, stored: `volumes: [{name: a, emptyDir: {}}]`,
+			want: "spec.volumes.image",
 		},
 		"defaults, a sidecar and a rewritten image": {
 			sent:   `containers: [{name: a, image: app, tty: true}]`,
@@ -120,8 +129,8 @@ func TestEssentialFields(t *testing.T) {
 	}
 }
 
-// TestFields_AreDocumented requires docs/differences.md to name each field of a PodSpec that a twin does not get unchanged,
-// and each field that an Event or a refusal can name.
+// TestFields_AreDocumented requires docs/differences.md to name each field of a PodSpec that a twin does not get
+// unchanged, and each field that an Event or a refusal can name.
 func TestFields_AreDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/differences.md")
 	if err != nil {

@@ -10,11 +10,12 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// managedByKubernetes is the value of discoveryv1.LabelManagedBy on EndpointSlices that are derived from a Service's selector.
+// managedByKubernetes is the value of discoveryv1.LabelManagedBy on EndpointSlices that are derived from a Service's
+// selector.
 const managedByKubernetes = "endpointslice-controller.k8s.io"
 
-// CustomEndpoints reports whether a user or an operator chose the endpoints of a slice, directly or in an Endpoints object that
-// Kubernetes mirrors.
+// CustomEndpoints reports whether a user or an operator chose the endpoints of a slice, directly or in an Endpoints
+// object that Kubernetes mirrors.
 func CustomEndpoints(slice *discoveryv1.EndpointSlice) bool {
 	return slice.Labels[discoveryv1.LabelManagedBy] != managedByKubernetes && slice.Labels[v1alpha1.LabelExchange] == ""
 }
@@ -61,7 +62,8 @@ func twinEndpoint(local *discoveryv1.Endpoint, slice *discoveryv1.EndpointSlice,
 	if inThisPeer && !exported && !CustomEndpoints(slice) {
 		return nil
 	}
-	outsideHome := inThisPeer || exported && local.NodeName == nil || local.NodeName != nil && env.Virtual != nil && env.Virtual(*local.NodeName)
+	outsideHome := inThisPeer || exported && local.NodeName == nil ||
+		local.NodeName != nil && env.Virtual != nil && env.Virtual(*local.NodeName)
 	if inThisPeer && !exported && env.MapOwn == nil {
 		outsideHome = false // without a tunnel, home shows the twin's own address
 	}

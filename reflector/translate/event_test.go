@@ -13,9 +13,10 @@ import (
 
 func backOffEvent() *corev1.Event {
 	return &corev1.Event{
-		ObjectMeta:     metav1.ObjectMeta{Name: "web.18", Namespace: "tenant-shop"},
-		InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: "tenant-shop", Name: "web", UID: "twin-1", FieldPath: "spec.containers{web}"},
-		Type:           corev1.EventTypeWarning, Reason: "BackOff",
+		ObjectMeta: metav1.ObjectMeta{Name: "web.18", Namespace: "tenant-shop"},
+		InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: "tenant-shop", Name: "web", UID: "twin-1",
+			FieldPath: "spec.containers{web}"},
+		Type: corev1.EventTypeWarning, Reason: "BackOff",
 		Message: "Back-off restarting failed container web in pod web_tenant-shop(twin-1)",
 		Source:  corev1.EventSource{Component: "kubelet", Host: "worker-1"},
 		Count:   3, FirstTimestamp: at(10), LastTimestamp: at(40),
@@ -31,8 +32,9 @@ func TestEvent(t *testing.T) {
 		},
 		Type: corev1.EventTypeWarning, Reason: "BackOff",
 		Message: "Back-off restarting failed container web in pod web_" + local.Namespace + "(twin-1)",
-		Source:  corev1.EventSource{Component: "spillway", Host: "spillway-peer"}, ReportingController: "spillway", ReportingInstance: "spillway-peer",
-		Count: 3, FirstTimestamp: at(10), LastTimestamp: at(40),
+		Source:  corev1.EventSource{Component: "spillway", Host: "spillway-peer"}, ReportingController: "spillway",
+		ReportingInstance: "spillway-peer",
+		Count:             3, FirstTimestamp: at(10), LastTimestamp: at(40),
 	}
 	for name, row := range map[string]struct {
 		remote func(*corev1.Event)

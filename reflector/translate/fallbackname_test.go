@@ -32,7 +32,8 @@ func TestTwin_FallbackNames(t *testing.T) {
 	local := webPod()
 	local.Spec.ImagePullSecrets = []corev1.LocalObjectReference{ref("regcred")}
 	local.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{
-		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref("mesh")}}, {SecretRef: &corev1.SecretEnvSource{LocalObjectReference: ref("regcred")}},
+		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref("mesh")}},
+		{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: ref("regcred")}},
 	}
 	local.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", ValueFrom: &corev1.EnvVarSource{
 		SecretKeyRef: &corev1.SecretKeySelector{LocalObjectReference: ref("regcred"), Key: "a"}}}}
@@ -41,7 +42,8 @@ func TestTwin_FallbackNames(t *testing.T) {
 		{Name: "b", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "regcred"}}},
 		{Name: "c", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "own"}}},
 		{Name: "d", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{
-			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref("mesh")}}, {ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref(rootCAConfigMap)}},
+			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref("mesh")}},
+			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref(rootCAConfigMap)}},
 		}}}},
 	}
 	env := testEnv()
@@ -53,7 +55,8 @@ func TestTwin_FallbackNames(t *testing.T) {
 	}
 	twin := Twin(local, env)
 	configMaps, secrets := References(&twin.Spec)
-	if got := strings.Join(append(configMaps, secrets...), " "); got != "home-mesh home-regcred own" && !strings.Contains(got, "home-mesh home-regcred own") {
+	if got := strings.Join(append(configMaps, secrets...), " "); got != "home-mesh home-regcred own" &&
+		!strings.Contains(got, "home-mesh home-regcred own") {
 		t.Errorf("the twin refers to %s", got)
 	}
 	if configMaps, secrets := References(&local.Spec); strings.Join(append(configMaps, secrets...), " ") != "mesh own regcred" {

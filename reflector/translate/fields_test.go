@@ -123,7 +123,8 @@ func TestFields_NewFieldIsReported(t *testing.T) {
 	}
 	table := map[string]string{"Thing.probes": "inside", "Probe.old": "copied"}
 	var got []string
-	findUnlistedFields(reflect.TypeFor[Thing](), "thing", table, map[string]bool{}, func(path, key string) { got = append(got, path+" "+key) })
+	findUnlistedFields(reflect.TypeFor[Thing](), "thing", table, map[string]bool{},
+		func(path, key string) { got = append(got, path+" "+key) })
 	if want := []string{"thing.probes.new Probe.new"}; !reflect.DeepEqual(got, want) {
 		t.Errorf("reported %q, want %q", got, want)
 	}
@@ -193,7 +194,8 @@ func checkContainers(t *testing.T, table map[string]string, local, twin *corev1.
 			mounted[m.Name] = true
 		}
 		for _, e := range c.Env {
-			if e.ValueFrom != nil && e.ValueFrom.FieldRef != nil && twinFieldPath(e.ValueFrom.FieldRef.FieldPath) != e.ValueFrom.FieldRef.FieldPath {
+			if e.ValueFrom != nil && e.ValueFrom.FieldRef != nil &&
+				twinFieldPath(e.ValueFrom.FieldRef.FieldPath) != e.ValueFrom.FieldRef.FieldPath {
 				t.Fatalf("the twin's environment reads %s of the peer", e.ValueFrom.FieldRef.FieldPath)
 			}
 		}
@@ -306,7 +308,8 @@ func nameVolumes(spec *corev1.PodSpec, c randfill.Continue) {
 
 // setUniqueListKeys makes the merge keys of the lists in a status unique.
 func setUniqueListKeys(s *corev1.PodStatus, c randfill.Continue) {
-	kinds := []corev1.PodConditionType{corev1.PodScheduled, corev1.PodReady, corev1.ContainersReady, corev1.DisruptionTarget, v1alpha1.PodConditionOffloaded, "example.com/gate"}
+	kinds := []corev1.PodConditionType{corev1.PodScheduled, corev1.PodReady, corev1.ContainersReady,
+		corev1.DisruptionTarget, v1alpha1.PodConditionOffloaded, "example.com/gate"}
 	shift := c.Intn(len(kinds))
 	for i := range s.Conditions {
 		s.Conditions[i].Type = kinds[(i+shift)%len(kinds)]

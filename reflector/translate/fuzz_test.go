@@ -82,7 +82,8 @@ func callAll(local, twin *corev1.Pod) (failure string) {
 // take about a second.
 func invalidFiller(seed int64) *randfill.Filler {
 	values := []string{ // few values, so that names collide
-		"", "a", "b", "kube-api-access-x", corev1.LabelHostname, "metadata.uid", "spec.serviceAccountName", "10.0.0.1", "::1", "-", "\x00\xff",
+		"", "a", "b", "kube-api-access-x", corev1.LabelHostname, "metadata.uid", "spec.serviceAccountName", "10.0.0.1",
+		"::1", "-", "\x00\xff",
 		v1alpha1.LabelOrigin, v1alpha1.AnnotationImages, v1alpha1.TaintVirtualNode,
 	}
 	return randfill.NewWithSeed(seed).NilChance(0.7).NumElements(0, 2).MaxDepth(11).Funcs(
@@ -91,7 +92,8 @@ func invalidFiller(seed int64) *randfill.Filler {
 			*p = pick(c, []corev1.PodPhase{"", "else", corev1.PodPending, corev1.PodRunning, corev1.PodSucceeded, corev1.PodFailed})
 		},
 		func(k *corev1.PodConditionType, c randfill.Continue) {
-			*k = pick(c, []corev1.PodConditionType{"", "else", corev1.PodReady, corev1.ContainersReady, corev1.PodScheduled, corev1.DisruptionTarget, v1alpha1.PodConditionOffloaded})
+			*k = pick(c, []corev1.PodConditionType{"", "else", corev1.PodReady, corev1.ContainersReady,
+				corev1.PodScheduled, corev1.DisruptionTarget, v1alpha1.PodConditionOffloaded})
 		},
 		func(o *corev1.TolerationOperator, c randfill.Continue) {
 			*o = pick(c, []corev1.TolerationOperator{"", "else", corev1.TolerationOpExists, corev1.TolerationOpEqual})

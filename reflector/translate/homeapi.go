@@ -24,7 +24,8 @@ func useHomeAPIServer(spec *corev1.PodSpec, local *corev1.Pod, env Env) {
 	if spec.HostNetwork {
 		return // leave the host's /etc/hosts alone
 	}
-	spec.HostAliases = append(spec.HostAliases, corev1.HostAlias{IP: env.HomeAPI.Addr().String(), Hostnames: apiServerHostnames(local.Namespace, env.DNS.domain())})
+	spec.HostAliases = append(spec.HostAliases,
+		corev1.HostAlias{IP: env.HomeAPI.Addr().String(), Hostnames: apiServerHostnames(local.Namespace, env.DNS.domain())})
 	eachContainer(spec, func(c *corev1.Container) { setAPIServerEnv(c, env) })
 }
 
@@ -96,7 +97,8 @@ func NeedsTokenSecret(spec *corev1.PodSpec) bool {
 }
 
 func mountsRootCA(v *corev1.VolumeSource) bool {
-	return v.ConfigMap != nil && v.ConfigMap.Name == rootCAConfigMap || v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, projectsRootCA)
+	return v.ConfigMap != nil && v.ConfigMap.Name == rootCAConfigMap ||
+		v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, projectsRootCA)
 }
 
 func projectsRootCA(s corev1.VolumeProjection) bool {
@@ -111,7 +113,8 @@ func readsRootCA(e corev1.EnvVar) bool {
 func redirectRootCAVolume(volume *corev1.VolumeSource, uid types.UID) {
 	if configMap := volume.ConfigMap; configMap != nil && configMap.Name == rootCAConfigMap {
 		*volume = corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{
-			SecretName: TokenSecretName(uid), Items: rootCAItems(configMap.Items), DefaultMode: configMap.DefaultMode, Optional: configMap.Optional,
+			SecretName: TokenSecretName(uid), Items: rootCAItems(configMap.Items), DefaultMode: configMap.DefaultMode,
+			Optional: configMap.Optional,
 		}}
 	}
 	if volume.Projected == nil {

@@ -41,12 +41,15 @@ func TestTwin_UsesHomeAPIServer(t *testing.T) {
 		{Name: "CA", ValueFrom: &corev1.EnvVarSource{ConfigMapKeyRef: &corev1.ConfigMapKeySelector{
 			LocalObjectReference: corev1.LocalObjectReference{Name: "kube-root-ca.crt"}, Key: "ca.crt"}}},
 	}
-	c.EnvFrom = []corev1.EnvFromSource{{Prefix: "KUBERNETES_", ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
+	c.EnvFrom = []corev1.EnvFromSource{{Prefix: "KUBERNETES_",
+		ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
 	spec := translate.Twin(local, env).Spec
 
 	want := map[string]string{
-		"KUBERNETES_SERVICE_HOST": "kubernetes.default.svc", "KUBERNETES_SERVICE_PORT": "6443", "KUBERNETES_PORT": "tcp://kubernetes.default.svc:6443",
-		"KUBERNETES_PORT_443_TCP": "tcp://kubernetes.default.svc:6443", "KUBERNETES_PORT_443_TCP_PROTO": "tcp", "KUBERNETES_PORT_443_TCP_PORT": "6443",
+		"KUBERNETES_SERVICE_HOST": "kubernetes.default.svc", "KUBERNETES_SERVICE_PORT": "6443",
+		"KUBERNETES_PORT":         "tcp://kubernetes.default.svc:6443",
+		"KUBERNETES_PORT_443_TCP": "tcp://kubernetes.default.svc:6443", "KUBERNETES_PORT_443_TCP_PROTO": "tcp",
+		"KUBERNETES_PORT_443_TCP_PORT": "6443",
 		"KUBERNETES_PORT_443_TCP_ADDR": "10.0.0.1", "URL": "https://kubernetes.default.svc:6443", "CA": "",
 	}
 	if diff := cmp.Diff(want, expandEnv(&spec.Containers[0])); diff != "" {
@@ -91,7 +94,8 @@ func TestDrift_EphemeralContainerUsesHomeAPIServer(t *testing.T) {
 	twin := translate.Twin(local, env)
 	local.Spec.EphemeralContainers = []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug"}}}
 	patch, subresource, err := translate.Drift(local, twin, env)
-	if err != nil || subresource != translate.SubresourceEphemeralContainers || !strings.Contains(string(patch), "KUBERNETES_SERVICE_HOST") {
+	if err != nil || subresource != translate.SubresourceEphemeralContainers ||
+		!strings.Contains(string(patch), "KUBERNETES_SERVICE_HOST") {
 		t.Errorf("%s: %s, %v", subresource, patch, err)
 	}
 }
@@ -105,7 +109,8 @@ func TestTwin_FitsHostname(t *testing.T) {
 	local.Name, local.Namespace = "broker-server-0", "messaging"
 	local.Spec.Subdomain, local.Spec.SetHostnameAsFQDN = "broker-nodes-01", ptr.To(true)
 	spec := translate.Twin(local, env).Spec
-	if got := ptr.Deref(spec.HostnameOverride, ""); got != "broker-server-0.broker-nodes-01.messaging.svc.cluster.local" || spec.SetHostnameAsFQDN != nil {
+	if got := ptr.Deref(spec.HostnameOverride, ""); got != "broker-server-0.broker-nodes-01.messaging.svc.cluster.local" ||
+		spec.SetHostnameAsFQDN != nil {
 		t.Errorf("host name %q, %v", got, spec.SetHostnameAsFQDN)
 	}
 	local.Spec.Subdomain = "broker"

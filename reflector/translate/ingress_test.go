@@ -12,11 +12,13 @@ import (
 )
 
 func serviceBackend(name string) networkingv1.IngressBackend {
-	return networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: name, Port: networkingv1.ServiceBackendPort{Number: 80}}}
+	return networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: name,
+		Port: networkingv1.ServiceBackendPort{Number: 80}}}
 }
 
 func resourceBackend() networkingv1.IngressBackend {
-	return networkingv1.IngressBackend{Resource: &corev1.TypedLocalObjectReference{APIGroup: new("k8s.example.org"), Kind: "Bucket", Name: "static"}}
+	return networkingv1.IngressBackend{Resource: &corev1.TypedLocalObjectReference{APIGroup: new("k8s.example.org"),
+		Kind: "Bucket", Name: "static"}}
 }
 
 func ruleFor(host string, backends ...networkingv1.IngressBackend) networkingv1.IngressRule {
@@ -65,14 +67,17 @@ func TestIngress(t *testing.T) {
 		"cert-manager annotations": {
 			local: func(in *networkingv1.Ingress) {
 				in.Annotations = map[string]string{
-					"cert-manager.io/cluster-issuer": "acme", "acme.cert-manager.io/http01-edit-in-place": "true", "not-cert-manager.io/x": "y",
+					"cert-manager.io/cluster-issuer": "acme", "acme.cert-manager.io/http01-edit-in-place": "true",
+					"not-cert-manager.io/x": "y",
 				}
 			},
 			want: func(in *networkingv1.Ingress) { in.Annotations["not-cert-manager.io/x"] = "y" },
 		},
 		"rule with a resource backend": {
 			local: func(in *networkingv1.Ingress) {
-				in.Spec.Rules = append(in.Spec.Rules, ruleFor("static.example.org", serviceBackend("web"), resourceBackend()), ruleFor("db.example.org", serviceBackend("db")))
+				in.Spec.Rules = append(in.Spec.Rules,
+					ruleFor("static.example.org", serviceBackend("web"), resourceBackend()),
+					ruleFor("db.example.org", serviceBackend("db")))
 			},
 			want: func(in *networkingv1.Ingress) {
 				in.Spec.Rules = append(in.Spec.Rules, ruleFor("db.example.org", serviceBackend("db")))
@@ -106,7 +111,8 @@ func TestIngress(t *testing.T) {
 			want := localIngress(nil)
 			want.ObjectMeta = metav1.ObjectMeta{
 				Name: "web", Namespace: env.RemoteNamespace, Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: env.Origin},
-				Annotations: withArgoIgnore(map[string]string{v1alpha1.AnnotationOriginUID: "ingress-1", v1alpha1.AnnotationOriginNamespace: "shop"}),
+				Annotations: withArgoIgnore(map[string]string{v1alpha1.AnnotationOriginUID: "ingress-1",
+					v1alpha1.AnnotationOriginNamespace: "shop"}),
 			}
 			want.Spec.IngressClassName, want.Status = new("tenants"), networkingv1.IngressStatus{}
 			if row.want != nil {
@@ -134,7 +140,8 @@ func TestIngress(t *testing.T) {
 
 func TestIngressSecrets(t *testing.T) {
 	in := localIngress(func(in *networkingv1.Ingress) {
-		in.Spec.TLS = append(in.Spec.TLS, networkingv1.IngressTLS{}, networkingv1.IngressTLS{SecretName: "other"}, networkingv1.IngressTLS{SecretName: "web-tls"})
+		in.Spec.TLS = append(in.Spec.TLS, networkingv1.IngressTLS{}, networkingv1.IngressTLS{SecretName: "other"},
+			networkingv1.IngressTLS{SecretName: "web-tls"})
 	})
 	if diff := gocmp.Diff([]string{"web-tls", "other"}, IngressSecrets(in)); diff != "" {
 		t.Errorf("Secrets (-want +got):\n%s", diff)
@@ -147,7 +154,8 @@ func TestIngress_AnnotatedSecrets(t *testing.T) {
 	const nginx = "nginx.ingress.kubernetes.io/"
 	local := &networkingv1.Ingress{
 		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", Annotations: map[string]string{
-			nginx + "auth-secret": "users", nginx + "auth-tls-secret": "shop/ca", nginx + "proxy-ssl-secret": "other/cert", nginx + "auth-type": "basic",
+			nginx + "auth-secret": "users", nginx + "auth-tls-secret": "shop/ca",
+			nginx + "proxy-ssl-secret": "other/cert", nginx + "auth-type": "basic",
 		}},
 		Spec: networkingv1.IngressSpec{
 			TLS:            []networkingv1.IngressTLS{{SecretName: "tls"}, {SecretName: "users"}},
@@ -159,7 +167,8 @@ func TestIngress_AnnotatedSecrets(t *testing.T) {
 	}
 	env := Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e", IngressClass: "edge"}
 	got := Ingress(local, env).Annotations
-	if got[nginx+"auth-secret"] != "users" || got[nginx+"auth-tls-secret"] != "shop-1f2e/ca" || got[nginx+"proxy-ssl-secret"] != "other/cert" {
+	if got[nginx+"auth-secret"] != "users" || got[nginx+"auth-tls-secret"] != "shop-1f2e/ca" ||
+		got[nginx+"proxy-ssl-secret"] != "other/cert" {
 		t.Errorf("annotations at the peer: %v", got)
 	}
 }

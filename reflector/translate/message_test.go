@@ -31,7 +31,8 @@ func TestLocalizeMessage(t *testing.T) {
 			}
 		})
 	}
-	if got := LocalizeMessage(strings.Repeat("é", maxMessageBytes), "app-8f3c1d2e", "app"); len(got) > maxMessageBytes || !utf8.ValidString(got) || !strings.HasSuffix(got, "é…") {
+	if got := LocalizeMessage(strings.Repeat("é", maxMessageBytes), "app-8f3c1d2e", "app"); len(got) > maxMessageBytes ||
+		!utf8.ValidString(got) || !strings.HasSuffix(got, "é…") {
 		t.Errorf("a long message was truncated to %d bytes, ending in %q", len(got), got[max(0, len(got)-8):])
 	}
 	if got := LocalizeMessage("app/web", "app", "app"); got != "app/web" {

@@ -34,10 +34,12 @@ type trafficEndpoint struct {
 
 // isAllowed implements NetworkPolicy semantics: a pod that no policy selects allows all traffic, and a selected pod
 // allows the union of its policies' rules.
-func isAllowed(policies []*networkingv1.NetworkPolicy, target, other podIdentity, direction networkingv1.PolicyType, port networkingv1.NetworkPolicyPort) bool {
+func isAllowed(policies []*networkingv1.NetworkPolicy, target, other podIdentity, direction networkingv1.PolicyType,
+	port networkingv1.NetworkPolicyPort) bool {
 	selected := false
 	for _, p := range policies {
-		if p.Namespace != target.namespace || !selectorMatches(&p.Spec.PodSelector, target.podLabels) || !slices.Contains(policyTypes(&p.Spec), direction) {
+		if p.Namespace != target.namespace || !selectorMatches(&p.Spec.PodSelector, target.podLabels) ||
+			!slices.Contains(policyTypes(&p.Spec), direction) {
 			continue
 		}
 		selected = true
@@ -67,7 +69,8 @@ func sameService(peers []networkingv1.NetworkPolicyPeer, namespace string, other
 	return len(peers) == 0 || slices.ContainsFunc(peers, func(p networkingv1.NetworkPolicyPeer) bool {
 		if p.IPBlock != nil {
 			b, ok := parseIPBlock(p.IPBlock)
-			return ok && b.cidr.Contains(other.addr) && !slices.ContainsFunc(b.except, func(e netip.Prefix) bool { return e.Contains(other.addr) })
+			return ok && b.cidr.Contains(other.addr) &&
+				!slices.ContainsFunc(b.except, func(e netip.Prefix) bool { return e.Contains(other.addr) })
 		}
 		if other.podLabels == nil || p.PodSelector != nil && !selectorMatches(p.PodSelector, other.podLabels) {
 			return false
@@ -135,7 +138,8 @@ func newClusterPair(d random) *clusterPair {
 		f := podIdentity{addr: netip.MustParseAddr(a)}
 		w.endpoints = append(w.endpoints, trafficEndpoint{name: a, home: f, peer: f, ingress: true})
 	}
-	dns := podIdentity{namespace: "kube-system", namespaceLabels: w.namespaces["kube-system"], podLabels: labels.Set{"app": "dns"}, addr: netip.MustParseAddr("100.64.0.53")}
+	dns := podIdentity{namespace: "kube-system", namespaceLabels: w.namespaces["kube-system"],
+		podLabels: labels.Set{"app": "dns"}, addr: netip.MustParseAddr("100.64.0.53")}
 	dnsAtPeer := dns
 	dnsAtPeer.namespaceLabels = labels.Set{corev1.LabelMetadataName: "kube-system"}
 	dnsAtPeer.addr = w.atPeer(dns.addr)
@@ -174,17 +178,21 @@ func (w *clusterPair) addHomePod(i int) {
 	}
 	ns := anyOf(w.random, "shop", "blog", "private", "kube-system")
 	home := podIdentity{namespace: ns, namespaceLabels: w.namespaces[ns], podLabels: w.podLabels(), addr: a}
-	w.endpoints = append(w.endpoints, trafficEndpoint{name: fmt.Sprint("home pod ", i), home: home, peer: podIdentity{addr: w.atPeer(a)}, ingress: true})
+	w.endpoints = append(w.endpoints,
+		trafficEndpoint{name: fmt.Sprint("home pod ", i), home: home, peer: podIdentity{addr: w.atPeer(a)}, ingress: true})
 }
 
 func (w *clusterPair) addTwin(i int) {
 	a := netip.AddrFrom4([4]byte{100, 64, byte(w.IntN(4)), byte(i + 1)})
 	ns := anyOf(w.random, "shop", "blog")
 	set := w.podLabels()
-	w.locals = append(w.locals, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "twin", Labels: set, UID: types.UID(fmt.Sprint(i))}})
+	w.locals = append(w.locals, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "twin", Labels: set,
+		UID: types.UID(fmt.Sprint(i))}})
 	w.twins = append(w.twins, trafficEndpoint{
-		name: fmt.Sprint("twin ", i), ingress: true, home: podIdentity{namespace: ns, namespaceLabels: w.namespaces[ns], podLabels: set, addr: a},
-		peer: podIdentity{namespace: w.tenant[ns], addr: w.atPeer(a), namespaceLabels: labels.Set{corev1.LabelMetadataName: w.tenant[ns], "spillway.dev/tenant": "id"}},
+		name: fmt.Sprint("twin ", i), ingress: true,
+		home: podIdentity{namespace: ns, namespaceLabels: w.namespaces[ns], podLabels: set, addr: a},
+		peer: podIdentity{namespace: w.tenant[ns], addr: w.atPeer(a),
+			namespaceLabels: labels.Set{corev1.LabelMetadataName: w.tenant[ns], "spillway.dev/tenant": "id"}},
 	})
 }
 
@@ -223,7 +231,8 @@ func (w *clusterPair) env(namespace string) Env {
 func (w *clusterPair) policy(i int) *networkingv1.NetworkPolicy {
 	p := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("p", i), Namespace: anyOf(w.random, "shop", "blog")}}
 	p.Spec.PodSelector = anyOf(w.random, metav1.LabelSelector{}, *w.selector())
-	p.Spec.PolicyTypes = anyOf(w.random, nil, []networkingv1.PolicyType{networkingv1.PolicyTypeIngress}, []networkingv1.PolicyType{networkingv1.PolicyTypeEgress},
+	p.Spec.PolicyTypes = anyOf(w.random, nil, []networkingv1.PolicyType{networkingv1.PolicyTypeIngress},
+		[]networkingv1.PolicyType{networkingv1.PolicyTypeEgress},
 		[]networkingv1.PolicyType{networkingv1.PolicyTypeIngress, networkingv1.PolicyTypeEgress})
 	for range w.IntN(3) {
 		p.Spec.Ingress = append(p.Spec.Ingress, networkingv1.NetworkPolicyIngressRule{From: w.peers(), Ports: w.ports()})
@@ -242,7 +251,8 @@ func (w *clusterPair) selector() *metav1.LabelSelector {
 	if w.oneIn(10) {
 		key = corev1.LabelTopologyZone
 	}
-	r := metav1.LabelSelectorRequirement{Key: key, Operator: anyOf(w.random, metav1.LabelSelectorOpExists, metav1.LabelSelectorOpDoesNotExist, metav1.LabelSelectorOpIn, metav1.LabelSelectorOpNotIn)}
+	r := metav1.LabelSelectorRequirement{Key: key, Operator: anyOf(w.random, metav1.LabelSelectorOpExists,
+		metav1.LabelSelectorOpDoesNotExist, metav1.LabelSelectorOpIn, metav1.LabelSelectorOpNotIn)}
 	if r.Operator == metav1.LabelSelectorOpIn || r.Operator == metav1.LabelSelectorOpNotIn {
 		r.Values = []string{anyOf(w.random, "front", "web", "a")}
 	}
@@ -256,9 +266,11 @@ func (w *clusterPair) peers() (peers []networkingv1.NetworkPolicyPeer) {
 		case 0:
 			p.PodSelector = w.selector()
 		case 1:
-			p.NamespaceSelector = anyOf(w.random, &metav1.LabelSelector{}, withLabel("team", "red"), namespaceNamed("kube-system", "private"))
+			p.NamespaceSelector = anyOf(w.random, &metav1.LabelSelector{}, withLabel("team", "red"),
+				namespaceNamed("kube-system", "private"))
 		case 2:
-			p.NamespaceSelector, p.PodSelector = anyOf(w.random, withLabel("team", "blue"), namespaceNamed("kube-system", "shop")), w.selector()
+			p.NamespaceSelector, p.PodSelector = anyOf(w.random, withLabel("team", "blue"),
+				namespaceNamed("kube-system", "shop")), w.selector()
 		case 3:
 			p.IPBlock = w.block()
 		}
@@ -268,7 +280,8 @@ func (w *clusterPair) peers() (peers []networkingv1.NetworkPolicyPeer) {
 }
 
 func (w *clusterPair) block() *networkingv1.IPBlock {
-	pool := []string{"0.0.0.0/0", "10.0.0.0/8", "10.1.0.0/16", "10.1.2.0/23", "10.1.2.0/24", "100.0.0.0/8", "100.64.0.0/10", "100.64.0.0/16",
+	pool := []string{"0.0.0.0/0", "10.0.0.0/8", "10.1.0.0/16", "10.1.2.0/23", "10.1.2.0/24", "100.0.0.0/8",
+		"100.64.0.0/10", "100.64.0.0/16",
 		"100.64.2.0/24", "100.71.0.0/16", "10.3.1.0/24", "192.0.2.0/24", "::/0", "fd00:1::/48", "fd00:a::/48", "fd00:1::2/127"}
 	b := &networkingv1.IPBlock{CIDR: anyOf(w.random, pool...)}
 	for _, e := range pool {
@@ -281,7 +294,8 @@ func (w *clusterPair) block() *networkingv1.IPBlock {
 
 func (w *clusterPair) ports() (ports []networkingv1.NetworkPolicyPort) {
 	for range w.IntN(2) {
-		port := networkingv1.NetworkPolicyPort{Protocol: anyOf(w.random, nil, pointer.To(corev1.ProtocolTCP), pointer.To(corev1.ProtocolUDP))}
+		port := networkingv1.NetworkPolicyPort{Protocol: anyOf(w.random, nil, pointer.To(corev1.ProtocolTCP),
+			pointer.To(corev1.ProtocolUDP))}
 		if w.oneIn(2) {
 			port.Port = pointer.To(intstr.FromInt32(anyOf[int32](w.random, 53, 80)))
 			port.EndPort = anyOf(w.random, nil, pointer.To[int32](443))
@@ -300,14 +314,16 @@ func isLossy(p *networkingv1.NetworkPolicy) bool {
 // providerPolicies returns the policies that a provider creates in a tenant namespace.
 func (w *clusterPair) providerPolicies(remote string) []*networkingv1.NetworkPolicy {
 	allow := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: remote}}
-	allow.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: v1alpha1.LabelIsolated, Operator: metav1.LabelSelectorOpDoesNotExist}}
+	allow.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: v1alpha1.LabelIsolated,
+		Operator: metav1.LabelSelectorOpDoesNotExist}}
 	from := []networkingv1.NetworkPolicyPeer{{NamespaceSelector: withLabel("spillway.dev/tenant", "id")}}
 	for _, v := range []View{w.views[0], w.views[2]} {
 		from = append(from, networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: v.Peer.String()}})
 	}
 	allow.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{From: from}}
 	deny := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: remote}}
-	deny.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: v1alpha1.LabelIsolated, Operator: metav1.LabelSelectorOpExists}}
+	deny.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: v1alpha1.LabelIsolated,
+		Operator: metav1.LabelSelectorOpExists}}
 	return []*networkingv1.NetworkPolicy{allow, deny}
 }
 
@@ -342,7 +358,8 @@ func TestNetworkPolicy_PreservesSemantics(t *testing.T) {
 						peer := isAllowed(atPeer, twin.peer, other.peer, direction, port)
 						verdicts[home]++
 						if peer != home && (exact || peer) {
-							t.Fatalf("seed %d: %s and %s, %s, port %v: %v at home, %v at the peer", seed, twin.name, other.name, direction, port.Port, home, peer)
+							t.Fatalf("seed %d: %s and %s, %s, port %v: %v at home, %v at the peer", seed, twin.name,
+								other.name, direction, port.Port, home, peer)
 						}
 					}
 				}
@@ -356,7 +373,8 @@ func TestNetworkPolicy_PreservesSemantics(t *testing.T) {
 
 func probePorts() (ports []networkingv1.NetworkPolicyPort) {
 	for _, port := range []int32{53, 80, 8080} {
-		ports = append(ports, networkingv1.NetworkPolicyPort{Protocol: pointer.To(corev1.ProtocolTCP), Port: pointer.To(intstr.FromInt32(port))})
+		ports = append(ports, networkingv1.NetworkPolicyPort{Protocol: pointer.To(corev1.ProtocolTCP),
+			Port: pointer.To(intstr.FromInt32(port))})
 	}
 	ports = append(ports, networkingv1.NetworkPolicyPort{Protocol: pointer.To(corev1.ProtocolUDP), Port: pointer.To(intstr.FromInt32(53))})
 	return ports

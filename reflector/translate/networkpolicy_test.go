@@ -104,25 +104,30 @@ func TestNetworkPolicy_Peers(t *testing.T) {
 			in:   "tenant-blog/app=web 100.71.0.2/32", out: "tenant-blog/app=web 100.71.0.2/32",
 		},
 		"a namespace that stays at home": {
-			peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: namespaceNamed("monitoring")}, in: "100.71.0.4/32", out: "100.71.0.4/32",
+			peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: namespaceNamed("monitoring")}, in: "100.71.0.4/32",
+			out: "100.71.0.4/32",
 		},
 		"DNS": {
-			peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: namespaceNamed("kube-system"), PodSelector: withLabel("k8s-app", "kube-dns")},
-			out:  "kube-system/k8s-app=kube-dns 169.254.83.53/32",
+			peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: namespaceNamed("kube-system"),
+				PodSelector: withLabel("k8s-app", "kube-dns")},
+			out: "kube-system/k8s-app=kube-dns 169.254.83.53/32",
 		},
 		"no such namespace": {peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: namespaceNamed("nowhere")}},
 		"invalid selector": {
-			peer: networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "app", Operator: "Like"}}}},
+			peer: networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "app",
+				Operator: "Like"}}}},
 		},
 		"a block": {
-			peer: networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "10.1.2.0/24"}}, in: "100.71.2.0/24", out: "100.71.2.0/24",
+			peer: networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "10.1.2.0/24"}},
+			in:   "100.71.2.0/24", out: "100.71.2.0/24",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: networkingv1.NetworkPolicySpec{
-				Ingress: []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{row.peer}}},
-				Egress:  []networkingv1.NetworkPolicyEgressRule{{To: []networkingv1.NetworkPolicyPeer{row.peer}}},
-			}}
+			local := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+				Spec: networkingv1.NetworkPolicySpec{
+					Ingress: []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{row.peer}}},
+					Egress:  []networkingv1.NetworkPolicyEgressRule{{To: []networkingv1.NetworkPolicyPeer{row.peer}}},
+				}}
 			before := local.DeepCopy()
 			twin := NetworkPolicy(local, policyEnv())
 			var in, out []string
@@ -190,22 +195,25 @@ func TestNetworkPolicy_Spec(t *testing.T) {
 	if diff := gocmp.Diff(*want, twin.Spec); diff != "" {
 		t.Errorf("spec (-want +got):\n%s", diff)
 	}
-	if twin.Namespace != "tenant-shop" || twin.Labels[v1alpha1.LabelOrigin] == "" || twin.Labels["team"] != "blue" || twin.Annotations[v1alpha1.AnnotationOriginUID] != "np-1" {
+	if twin.Namespace != "tenant-shop" || twin.Labels[v1alpha1.LabelOrigin] == "" || twin.Labels["team"] != "blue" ||
+		twin.Annotations[v1alpha1.AnnotationOriginUID] != "np-1" {
 		t.Errorf("metadata %+v", twin.ObjectMeta)
 	}
 	local.Spec.PodSelector.MatchLabels[corev1.LabelTopologyZone] = "a"
 	twin = NetworkPolicy(local, policyEnv())
-	if got := metav1.FormatLabelSelector(&twin.Spec.PodSelector); got != "app=web" || len(twin.Spec.Ingress) != 0 || len(twin.Spec.PolicyTypes) != 1 {
+	if got := metav1.FormatLabelSelector(&twin.Spec.PodSelector); got != "app=web" || len(twin.Spec.Ingress) != 0 ||
+		len(twin.Spec.PolicyTypes) != 1 {
 		t.Errorf("podSelector with an unreflected label: %s %+v", got, twin.Spec)
 	}
 }
 
 // TestNetworkPolicyEqual checks that API defaults are ignored and all other differences are detected.
 func TestNetworkPolicyEqual(t *testing.T) {
-	local := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: networkingv1.NetworkPolicySpec{
-		Ingress: []networkingv1.NetworkPolicyIngressRule{{Ports: []networkingv1.NetworkPolicyPort{{}}}},
-		Egress:  []networkingv1.NetworkPolicyEgressRule{{Ports: []networkingv1.NetworkPolicyPort{{}}}},
-	}}
+	local := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+		Spec: networkingv1.NetworkPolicySpec{
+			Ingress: []networkingv1.NetworkPolicyIngressRule{{Ports: []networkingv1.NetworkPolicyPort{{}}}},
+			Egress:  []networkingv1.NetworkPolicyEgressRule{{Ports: []networkingv1.NetworkPolicyPort{{}}}},
+		}}
 	want := NetworkPolicy(local, policyEnv())
 	stored, tcp := want.DeepCopy(), corev1.ProtocolTCP
 	stored.Spec.Ingress[0].Ports[0].Protocol, stored.Spec.Egress[0].Ports[0].Protocol = &tcp, &tcp
@@ -236,11 +244,12 @@ func TestTranslateIPBlock(t *testing.T) {
 		block string // "CIDR-EXCEPT…"
 		want  string // space-separated blocks
 	}{
-		"the internet":                           {"192.0.2.0/24", "192.0.2.0/24"},
-		"all addresses":                          {"0.0.0.0/0", "0.0.0.0/0"},
-		"all IPv6 addresses":                     {"::/0", "::/0"},
-		"all except home's pods":                 {"0.0.0.0/0-10.1.0.0/16", "0.0.0.0/0-10.1.0.0/16-100.71.0.0/16 10.1.0.0/16"},
-		"all except some of home's pods":         {"0.0.0.0/0-10.1.2.0/24", "0.0.0.0/0-10.1.2.0/24-100.71.0.0/16 100.71.0.0/16-100.71.2.0/24 10.1.0.0/16"},
+		"the internet":           {"192.0.2.0/24", "192.0.2.0/24"},
+		"all addresses":          {"0.0.0.0/0", "0.0.0.0/0"},
+		"all IPv6 addresses":     {"::/0", "::/0"},
+		"all except home's pods": {"0.0.0.0/0-10.1.0.0/16", "0.0.0.0/0-10.1.0.0/16-100.71.0.0/16 10.1.0.0/16"},
+		"all except some of home's pods": {"0.0.0.0/0-10.1.2.0/24",
+			"0.0.0.0/0-10.1.2.0/24-100.71.0.0/16 100.71.0.0/16-100.71.2.0/24 10.1.0.0/16"},
 		"all except the peer's pods":             {"0.0.0.0/0-100.64.0.0/16", "0.0.0.0/0-100.64.0.0/16-10.1.0.0/16"},
 		"all except private addresses":           {"0.0.0.0/0-10.0.0.0/8", "0.0.0.0/0-10.0.0.0/8-100.71.0.0/16 10.1.0.0/16"},
 		"private addresses":                      {"10.0.0.0/8", "10.0.0.0/8-10.1.0.0/16 100.71.0.0/16"},

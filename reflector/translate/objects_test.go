@@ -29,7 +29,8 @@ func withArgoIgnore(annotations map[string]string) map[string]string {
 func settingsConfigMap() *corev1.ConfigMap {
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "shop", Name: "settings", UID: "1111", ResourceVersion: "7", Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: "x"},
+			Namespace: "shop", Name: "settings", UID: "1111", ResourceVersion: "7",
+			Labels:          map[string]string{"app": "web", v1alpha1.LabelOrigin: "x"},
 			Annotations:     map[string]string{corev1.LastAppliedConfigAnnotation: "{}", "note": "hello"},
 			OwnerReferences: []metav1.OwnerReference{{Name: "owner"}}, Finalizers: []string{"f"},
 		},
@@ -41,7 +42,8 @@ func TestConfigMap(t *testing.T) {
 	want := &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "tenant-shop", Name: "settings", Labels: map[string]string{"app": "web", v1alpha1.LabelOrigin: "0a1b2c3d-consumer"},
-			Annotations: withArgoIgnore(map[string]string{"note": "hello", v1alpha1.AnnotationOriginUID: "1111", v1alpha1.AnnotationOriginNamespace: "shop"}),
+			Annotations: withArgoIgnore(map[string]string{"note": "hello", v1alpha1.AnnotationOriginUID: "1111",
+				v1alpha1.AnnotationOriginNamespace: "shop"}),
 		},
 		Data: map[string]string{"a": "1"}, BinaryData: map[string][]byte{"b": {2}},
 	}

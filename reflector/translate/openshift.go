@@ -17,10 +17,12 @@ const (
 	AnnotationSCCLevel  = "openshift.io/sa.scc.mcs"
 )
 
-// ClearAllocatedLevel removes from spec the SELinux level that OpenShift has allocated to ns. It reports whether spec changed.
+// ClearAllocatedLevel removes from spec the SELinux level that OpenShift has allocated to ns. It reports whether spec
+// changed.
 func ClearAllocatedLevel(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bool) {
 	withoutLevel := func(options *corev1.SELinuxOptions) *corev1.SELinuxOptions {
-		if options == nil || options.Level == "" || !slices.Equal(levelParts(options.Level), levelParts(ns.Annotations[AnnotationSCCLevel])) {
+		if options == nil || options.Level == "" ||
+			!slices.Equal(levelParts(options.Level), levelParts(ns.Annotations[AnnotationSCCLevel])) {
 			return options
 		}
 		options.Level, changed = "", true
@@ -45,8 +47,9 @@ func levelParts(level string) []string {
 	return slices.Sorted(strings.FieldsFuncSeq(level, func(r rune) bool { return r == ':' || r == ',' }))
 }
 
-// ClearAllocatedIDs removes from spec the user and group IDs that OpenShift has allocated to ns. It reports whether spec changed.
-// A container that loses its user gets runAsNonRoot, so it cannot fall back to root. SCCs do not check runAsGroup, which is kept.
+// ClearAllocatedIDs removes from spec the user and group IDs that OpenShift has allocated to ns. It reports whether
+// spec changed. A container that loses its user gets runAsNonRoot, so it cannot fall back to root. SCCs do not check
+// runAsGroup, which is kept.
 func ClearAllocatedIDs(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bool) {
 	users := ns.Annotations[AnnotationSCCUsers]
 	groups := cmp.Or(ns.Annotations[AnnotationSCCGroups], users)
@@ -69,7 +72,8 @@ func ClearAllocatedIDs(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bool
 	return changed || len(pod.SupplementalGroups) < before
 }
 
-// inIDBlocks reports whether id is in a comma-separated list of blocks, each FIRST/SIZE or FIRST-LAST. Malformed blocks are ignored.
+// inIDBlocks reports whether id is in a comma-separated list of blocks, each FIRST/SIZE or FIRST-LAST. Malformed blocks
+// are ignored.
 func inIDBlocks(id *int64, blocks string) bool {
 	if id == nil {
 		return false

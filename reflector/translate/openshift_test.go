@@ -39,9 +39,10 @@ func TestClearAllocated(t *testing.T) {
 			spec: `containers: [{securityContext: {seLinuxOptions: {level: "s0:c5,c26", type: container_t}}}]`,
 			want: `containers: [{securityContext: {seLinuxOptions: {type: container_t}}}]`,
 		},
-		"values that the user chose": {users: "1000/10", spec: `securityContext: {runAsUser: 70, fsGroup: 70, seLinuxOptions: {level: "s0:c1,c2"}}`},
-		"malformed blocks":           {users: "x/10,/,-,0,0/0", spec: `securityContext: {runAsUser: 0}`},
-		"no security context":        {users: "1000/10", spec: `containers: [{}]`},
+		"values that the user chose": {users: "1000/10",
+			spec: `securityContext: {runAsUser: 70, fsGroup: 70, seLinuxOptions: {level: "s0:c1,c2"}}`},
+		"malformed blocks":    {users: "x/10,/,-,0,0/0", spec: `securityContext: {runAsUser: 0}`},
+		"no security context": {users: "1000/10", spec: `containers: [{}]`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{

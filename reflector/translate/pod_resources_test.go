@@ -25,7 +25,8 @@ func TestTwin_PodLevelRequests(t *testing.T) {
 			local, want := webPod(), parseSpec(t, tc.want)
 			local.Spec = *parseSpec(t, tc.spec)
 			twin := Twin(local, testEnv())
-			if diff := gocmp.Diff(append(want.InitContainers, want.Containers...), append(twin.Spec.InitContainers, twin.Spec.Containers...)); diff != "" {
+			if diff := gocmp.Diff(append(want.InitContainers, want.Containers...),
+				append(twin.Spec.InitContainers, twin.Spec.Containers...)); diff != "" {
 				t.Errorf("containers (-want +got):\n%s", diff)
 			}
 			if patch, _, err := Drift(local, twin, testEnv()); patch != nil || err != nil {

@@ -50,7 +50,8 @@ func TestPersistentVolumeClaim(t *testing.T) {
 			want := &corev1.PersistentVolumeClaim{
 				ObjectMeta: metav1.ObjectMeta{
 					Name: "data", Namespace: "shop-1f2e", Labels: map[string]string{"app": "db", v1alpha1.LabelOrigin: "consumer-1"},
-					Annotations: withArgoIgnore(map[string]string{"note": "mine", v1alpha1.AnnotationOriginUID: "claim-1", v1alpha1.AnnotationOriginNamespace: "shop"}),
+					Annotations: withArgoIgnore(map[string]string{"note": "mine", v1alpha1.AnnotationOriginUID: "claim-1",
+						v1alpha1.AnnotationOriginNamespace: "shop"}),
 				},
 				Spec: corev1.PersistentVolumeClaimSpec{
 					AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, VolumeMode: &mode, StorageClassName: row.want,

@@ -19,7 +19,8 @@ func addReadyAtHomeGate(twin, local *corev1.Pod, env Env) {
 }
 
 func hasReadyAtHomeGate(twin *corev1.Pod) bool {
-	return slices.ContainsFunc(twin.Spec.ReadinessGates, func(g corev1.PodReadinessGate) bool { return g.ConditionType == v1alpha1.ConditionReadyAtHome })
+	return slices.ContainsFunc(twin.Spec.ReadinessGates,
+		func(g corev1.PodReadinessGate) bool { return g.ConditionType == v1alpha1.ConditionReadyAtHome })
 }
 
 // readyAtHome returns "true" if all readiness gates of local are satisfied, and "false" otherwise.

@@ -60,7 +60,8 @@ func reflectedTolerations(list []corev1.Toleration) []corev1.Toleration {
 func dropHoldTolerations(list []corev1.Toleration) []corev1.Toleration {
 	for i := len(list) - 2; i >= 0; i-- {
 		next := &list[i+1]
-		if list[i].TolerationSeconds == nil && list[i].MatchToleration(next) && next.TolerationSeconds != nil && *next.TolerationSeconds >= v1alpha1.HeldSeconds {
+		if list[i].TolerationSeconds == nil && list[i].MatchToleration(next) && next.TolerationSeconds != nil &&
+			*next.TolerationSeconds >= v1alpha1.HeldSeconds {
 			list = slices.Delete(list, i, i+1)
 		}
 	}

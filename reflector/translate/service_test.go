@@ -33,7 +33,8 @@ func localService(change func(*corev1.ServiceSpec)) *corev1.Service {
 	s := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", UID: "svc-1", Labels: map[string]string{"app": "web"}},
 		Spec: corev1.ServiceSpec{
-			Type: corev1.ServiceTypeClusterIP, ClusterIP: "10.2.0.7", ClusterIPs: []string{"10.2.0.7"}, Selector: map[string]string{"app": "web"},
+			Type: corev1.ServiceTypeClusterIP, ClusterIP: "10.2.0.7", ClusterIPs: []string{"10.2.0.7"},
+			Selector:   map[string]string{"app": "web"},
 			Ports:      []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80, TargetPort: intstr.FromInt32(8080)}},
 			IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol}, IPFamilyPolicy: ptr.To(corev1.IPFamilyPolicySingleStack),
 			SessionAffinity: corev1.ServiceAffinityNone, InternalTrafficPolicy: ptr.To(corev1.ServiceInternalTrafficPolicyCluster),
@@ -93,12 +94,14 @@ func TestService(t *testing.T) {
 			if diff := cmp.Diff(want, twin.Spec); diff != "" {
 				t.Errorf("spec (-want +got):\n%s", diff)
 			}
-			if twin.Namespace != "shop-1f2e" || twin.Name != "web" || twin.Labels[v1alpha1.LabelOrigin] != "consumer-1" || twin.Labels["app"] != "web" {
+			if twin.Namespace != "shop-1f2e" || twin.Name != "web" || twin.Labels[v1alpha1.LabelOrigin] != "consumer-1" ||
+				twin.Labels["app"] != "web" {
 				t.Errorf("metadata %+v", twin.ObjectMeta)
 			}
 		})
 	}
-	if twin := translate.Service(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "kubernetes"}}, serviceEnv); twin != nil {
+	if twin := translate.Service(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "kubernetes"}},
+		serviceEnv); twin != nil {
 		t.Errorf("default/kubernetes has a twin: %+v", twin)
 	}
 }
@@ -165,7 +168,8 @@ func endpoint(node string, addresses ...string) discoveryv1.Endpoint {
 
 func TestEndpointSlice(t *testing.T) {
 	twin := translate.EndpointSlice(localSlice(
-		endpoint("home-1", "10.1.2.3"), endpoint("far", "10.1.2.4"), endpoint("other", "10.3.2.5"), endpoint("other", "10.4.2.5"), endpoint("other", "9.9.9.9"), endpoint("", "192.168.7.7"), endpoint("", "8.8.8.8"),
+		endpoint("home-1", "10.1.2.3"), endpoint("far", "10.1.2.4"), endpoint("other", "10.3.2.5"),
+		endpoint("other", "10.4.2.5"), endpoint("other", "9.9.9.9"), endpoint("", "192.168.7.7"), endpoint("", "8.8.8.8"),
 	), serviceEnv)
 	ready := discoveryv1.EndpointConditions{Ready: ptr.To(true)}
 	want := []discoveryv1.Endpoint{
@@ -176,7 +180,8 @@ func TestEndpointSlice(t *testing.T) {
 	if diff := cmp.Diff(want, twin.Endpoints); diff != "" {
 		t.Errorf("endpoints (-want +got):\n%s", diff)
 	}
-	if l := twin.Labels; l[discoveryv1.LabelServiceName] != "web" || l[discoveryv1.LabelManagedBy] != "spillway.dev" || l[v1alpha1.LabelOrigin] != "consumer-1" {
+	if l := twin.Labels; l[discoveryv1.LabelServiceName] != "web" || l[discoveryv1.LabelManagedBy] != "spillway.dev" ||
+		l[v1alpha1.LabelOrigin] != "consumer-1" {
 		t.Errorf("labels %v", l)
 	}
 	if !translate.EndpointSliceEqual(twin, twin.DeepCopy()) {

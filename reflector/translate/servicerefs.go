@@ -21,7 +21,8 @@ func (c ServiceRef) String() string { return c.Service + "." + c.Namespace + ".s
 // ServiceRefs returns, without duplicates, the Services of other namespaces that a pod mentions in its environment
 // variables, commands and ConfigMaps. data holds the contents of the ConfigMaps by name, and exists reports whether a
 // Service exists. Services that the program discovers in other ways are not detected.
-func ServiceRefs(namespace string, spec *corev1.PodSpec, data map[string]map[string]string, exists func(service, namespace string) bool) []ServiceRef {
+func ServiceRefs(namespace string, spec *corev1.PodSpec, data map[string]map[string]string,
+	exists func(service, namespace string) bool) []ServiceRef {
 	var out []ServiceRef
 	scan := func(text, where string) {
 		for _, host := range hostnames(text) {

@@ -37,7 +37,9 @@ func TestServiceRefs(t *testing.T) {
 	spec := webPod().Spec
 	spec.Containers[0].Args = []string{"serve", "--db", "db.data.svc"}
 	spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
-	got := ServiceRefs("shop", &spec, map[string]map[string]string{"settings": {"again": "db.data", "vault": "vault.vault.svc"}, "other": {"x": "otel.telemetry"}}, exists)
+	got := ServiceRefs("shop", &spec,
+		map[string]map[string]string{"settings": {"again": "db.data", "vault": "vault.vault.svc"},
+			"other": {"x": "otel.telemetry"}}, exists)
 	want := []ServiceRef{{"db", "data", "command of container web"}, {"vault", "vault", "ConfigMap settings, key vault"}}
 	if !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

@@ -81,7 +81,8 @@ func TestPodStatus_Running(t *testing.T) {
 		PodIP: "10.0.0.8", PodIPs: []corev1.PodIP{{IP: "10.0.0.8"}},
 		ContainerStatuses: []corev1.ContainerStatus{twin.Status.ContainerStatuses[0], twin.Status.ContainerStatuses[2]},
 		Conditions: []corev1.PodCondition{
-			podCondition(corev1.PodScheduled, corev1.ConditionTrue, 1), podCondition(corev1.PodReadyToStartContainers, corev1.ConditionTrue, 3),
+			podCondition(corev1.PodScheduled, corev1.ConditionTrue, 1),
+			podCondition(corev1.PodReadyToStartContainers, corev1.ConditionTrue, 3),
 			podCondition(corev1.PodReady, corev1.ConditionTrue, 5), podCondition(corev1.ContainersReady, corev1.ConditionTrue, 5),
 		},
 	}
@@ -236,8 +237,10 @@ func TestPodStatus_ReadinessGates(t *testing.T) {
 		"condition is true":    {containers: "True", gate: "True", want: "True", since: 8},
 		"containers not ready": {containers: "False", gate: "True", want: "False", reason: "ContainersNotReady", since: 5},
 		"ready as before":      {containers: "True", gate: "True", before: "True", want: "True", since: 6},
-		"not ready as before":  {containers: "True", gate: "False", before: "False", want: "False", reason: "ReadinessGatesNotReady", since: 6},
-		"a gate becomes false": {containers: "True", gate: "False", before: "True", want: "False", reason: "ReadinessGatesNotReady", since: 8},
+		"not ready as before": {containers: "True", gate: "False", before: "False", want: "False",
+			reason: "ReadinessGatesNotReady", since: 6},
+		"a gate becomes false": {containers: "True", gate: "False", before: "True", want: "False",
+			reason: "ReadinessGatesNotReady", since: 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			local := boundPod()
@@ -256,7 +259,8 @@ func TestPodStatus_ReadinessGates(t *testing.T) {
 			}
 			c := Condition(PodStatus(local, twin, testEnv()).Conditions, corev1.PodReady)
 			if c.Status != row.want || c.Reason != row.reason || !c.LastTransitionTime.Equal(ptrTime(at(row.since))) {
-				t.Errorf("Ready is %s %q since %s, want %s %q since %s", c.Status, c.Reason, c.LastTransitionTime, row.want, row.reason, at(row.since))
+				t.Errorf("Ready is %s %q since %s, want %s %q since %s", c.Status, c.Reason, c.LastTransitionTime,
+					row.want, row.reason, at(row.since))
 			}
 		})
 	}
@@ -310,7 +314,8 @@ func TestTwinDeletedStatus(t *testing.T) {
 		t.Errorf("phase %s, conditions (-want +got):\n%s", got.Phase, diff)
 	}
 	done, lost := got.ContainerStatuses[0].State.Terminated, got.ContainerStatuses[1].State.Terminated
-	if done.ExitCode != 3 || lost == nil || lost.ExitCode != 137 || lost.Reason != "ContainerStatusUnknown" || got.ContainerStatuses[1].Ready {
+	if done.ExitCode != 3 || lost == nil || lost.ExitCode != 137 || lost.Reason != "ContainerStatusUnknown" ||
+		got.ContainerStatuses[1].Ready {
 		t.Errorf("containers %v and %v", done, got.ContainerStatuses[1])
 	}
 	local.Status = got
@@ -375,7 +380,8 @@ func TestReadiness_AtHome(t *testing.T) {
 		t.Fatalf("gates %v, annotation %q", twin.Spec.ReadinessGates, twin.Annotations[v1alpha1.AnnotationReadyAtHome])
 	}
 	twin.Status.Phase = corev1.PodRunning
-	twin.Status.Conditions = []corev1.PodCondition{{Type: corev1.ContainersReady, Status: corev1.ConditionTrue}, {Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: reasonReadinessGatesNotReady}}
+	twin.Status.Conditions = []corev1.PodCondition{{Type: corev1.ContainersReady, Status: corev1.ConditionTrue},
+		{Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: reasonReadinessGatesNotReady}}
 	ready := func() corev1.ConditionStatus {
 		return Condition(PodStatus(local, twin, env).Conditions, corev1.PodReady).Status
 	}

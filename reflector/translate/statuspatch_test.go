@@ -118,7 +118,8 @@ func checkStatusPatch(t *testing.T, local *corev1.Pod, want corev1.PodStatus) {
 func TestStatusPatch(t *testing.T) {
 	at := metav1.Unix(1.7e9, 0)
 	ready := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: at}
-	unready := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: at, Reason: "ContainersNotReady"}
+	unready := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: at,
+		Reason: "ContainersNotReady"}
 	scheduled := corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: at}
 
 	for name, row := range map[string]struct {

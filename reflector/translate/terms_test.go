@@ -26,7 +26,8 @@ func TestTwin_Terms(t *testing.T) {
 	local.Spec.PriorityClassName = "critical-at-home"
 	local.Spec.NodeSelector = map[string]string{corev1.LabelArchStable: "arm64", "pool": "home", "disk": "ssd"}
 	yes, no := true, false
-	owner := []metav1.OwnerReference{{APIVersion: "v1", Kind: "Namespace", Name: "tenant-shop", UID: "ns-uid", Controller: &yes, BlockOwnerDeletion: &no}}
+	owner := []metav1.OwnerReference{{APIVersion: "v1", Kind: "Namespace", Name: "tenant-shop", UID: "ns-uid",
+		Controller: &yes, BlockOwnerDeletion: &no}}
 
 	for name, row := range map[string]struct {
 		env   Env
@@ -36,14 +37,16 @@ func TestTwin_Terms(t *testing.T) {
 		label string
 	}{
 		"a provider with terms": {
-			env: termsEnv(), class: "spillway-tenant", nodes: map[string]string{corev1.LabelArchStable: "arm64", "pool": "lend"}, owner: owner, label: v1alpha1.TermsKept,
+			env: termsEnv(), class: "spillway-tenant",
+			nodes: map[string]string{corev1.LabelArchStable: "arm64", "pool": "lend"}, owner: owner, label: v1alpha1.TermsKept,
 		},
 		"a provider of an earlier version": {env: testEnv(), nodes: map[string]string{corev1.LabelArchStable: "arm64"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			twin := Twin(local, row.env)
 			if twin.Spec.PriorityClassName != row.class || twin.Labels[v1alpha1.LabelTerms] != row.label {
-				t.Errorf("class %q, want %q; label %q, want %q", twin.Spec.PriorityClassName, row.class, twin.Labels[v1alpha1.LabelTerms], row.label)
+				t.Errorf("class %q, want %q; label %q, want %q", twin.Spec.PriorityClassName, row.class,
+					twin.Labels[v1alpha1.LabelTerms], row.label)
 			}
 			if diff := gocmp.Diff(row.nodes, twin.Spec.NodeSelector); diff != "" {
 				t.Errorf("node selector (-want +got):\n%s", diff)
@@ -96,10 +99,12 @@ func TestTwin_Grace(t *testing.T) {
 
 func TestTwin_Tolerations(t *testing.T) {
 	local := webPod()
-	unreachable := corev1.Toleration{Key: corev1.TaintNodeUnreachable, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](5)}
+	unreachable := corev1.Toleration{Key: corev1.TaintNodeUnreachable, Operator: corev1.TolerationOpExists,
+		Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](5)}
 	guests := corev1.Toleration{Key: "guests", Operator: corev1.TolerationOpExists}
 	local.Spec.Tolerations = []corev1.Toleration{
-		{Operator: corev1.TolerationOpExists}, {Key: "dedicated", Value: "database"}, {Key: corev1.TaintNodeUnschedulable, Operator: corev1.TolerationOpExists}, unreachable,
+		{Operator: corev1.TolerationOpExists}, {Key: "dedicated", Value: "database"},
+		{Key: corev1.TaintNodeUnschedulable, Operator: corev1.TolerationOpExists}, unreachable,
 	}
 	env := testEnv()
 	env.Patch.Tolerations = []corev1.Toleration{guests}
@@ -107,9 +112,11 @@ func TestTwin_Tolerations(t *testing.T) {
 		terms Terms
 		want  []corev1.Toleration
 	}{
-		"a provider of an earlier version":       {Terms{}, []corev1.Toleration{unreachable, guests}},
-		"the provider allows the taint":          {Terms{Namespace: "ns-uid", Taints: []string{"guests"}}, []corev1.Toleration{unreachable, guests}},
-		"the provider allows only another value": {Terms{Namespace: "ns-uid", Taints: []string{"guests=many"}}, []corev1.Toleration{unreachable}},
+		"a provider of an earlier version": {Terms{}, []corev1.Toleration{unreachable, guests}},
+		"the provider allows the taint": {Terms{Namespace: "ns-uid", Taints: []string{"guests"}},
+			[]corev1.Toleration{unreachable, guests}},
+		"the provider allows only another value": {Terms{Namespace: "ns-uid", Taints: []string{"guests=many"}},
+			[]corev1.Toleration{unreachable}},
 	} {
 		env.Terms = row.terms
 		if diff := gocmp.Diff(row.want, Twin(local, env).Spec.Tolerations); diff != "" {
@@ -123,7 +130,8 @@ func TestTwin_Tolerations(t *testing.T) {
 func TestDrift_TermsAreForNewTwins(t *testing.T) {
 	other := termsEnv()
 	other.Terms = Terms{PriorityClass: "other", Nodes: map[string]string{"pool": "other"}, Grace: 1, Namespace: "other"}
-	for name, createEnv := range map[string]Env{"created without terms": testEnv(), "created with the same terms": termsEnv(), "created with other terms": other} {
+	for name, createEnv := range map[string]Env{"created without terms": testEnv(),
+		"created with the same terms": termsEnv(), "created with other terms": other} {
 		t.Run(name, func(t *testing.T) {
 			local := webPod()
 			local.Spec.TerminationGracePeriodSeconds = ptr.To[int64](3600)

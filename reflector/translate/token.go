@@ -160,7 +160,8 @@ func dropShadowedPaths(sources []corev1.VolumeProjection) []corev1.VolumeProject
 			s.ConfigMap.Items = slices.DeleteFunc(s.ConfigMap.Items, func(k corev1.KeyToPath) bool { return isDuplicate(k.Path) })
 			shadowed = len(s.ConfigMap.Items) == 0
 		case s.DownwardAPI != nil:
-			s.DownwardAPI.Items = slices.DeleteFunc(s.DownwardAPI.Items, func(f corev1.DownwardAPIVolumeFile) bool { return isDuplicate(f.Path) })
+			s.DownwardAPI.Items = slices.DeleteFunc(s.DownwardAPI.Items,
+				func(f corev1.DownwardAPIVolumeFile) bool { return isDuplicate(f.Path) })
 		case s.ClusterTrustBundle != nil:
 			shadowed = isDuplicate(s.ClusterTrustBundle.Path)
 		}

@@ -24,7 +24,8 @@ func podWithToken() *corev1.Pod {
 			{Path: "namespace", FieldRef: &corev1.ObjectFieldSelector{APIVersion: "v1", FieldPath: "metadata.namespace"}}}}},
 	}
 	vault := []corev1.VolumeProjection{
-		{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Audience: "vault", ExpirationSeconds: ptr.To(int64(700)), Path: "vault"}},
+		{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Audience: "vault",
+			ExpirationSeconds: ptr.To(int64(700)), Path: "vault"}},
 	}
 	volume := func(name string, sources []corev1.VolumeProjection) corev1.Volume {
 		return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: sources}}}
@@ -34,7 +35,8 @@ func podWithToken() *corev1.Pod {
 		Spec: corev1.PodSpec{
 			ServiceAccountName: "web", Volumes: []corev1.Volume{volume("kube-api-access-x", defaultSources), volume("vault", vault)},
 			Containers: []corev1.Container{{Name: "app", Env: []corev1.EnvVar{{Name: "KUBERNETES_SERVICE_PORT", Value: "1"}},
-				VolumeMounts: []corev1.VolumeMount{{Name: "kube-api-access-x", MountPath: "/var/run/secrets/kubernetes.io/serviceaccount"}}}},
+				VolumeMounts: []corev1.VolumeMount{{Name: "kube-api-access-x",
+					MountPath: "/var/run/secrets/kubernetes.io/serviceaccount"}}}},
 		},
 	}
 }
@@ -43,25 +45,30 @@ func podWithToken() *corev1.Pod {
 // server.
 func TestTwin_Tokens(t *testing.T) {
 	env := serviceEnv
-	if spec := translate.Twin(podWithToken(), env).Spec; len(spec.Volumes) != 0 || len(spec.HostAliases) != 0 || len(spec.Containers[0].VolumeMounts) != 0 {
+	if spec := translate.Twin(podWithToken(), env).Spec; len(spec.Volumes) != 0 || len(spec.HostAliases) != 0 ||
+		len(spec.Containers[0].VolumeMounts) != 0 {
 		t.Errorf("without access to home's API server: %+v", spec)
 	}
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
 	spec := translate.Twin(podWithToken(), env).Spec
 	from := func(key, path string) corev1.VolumeProjection {
 		return corev1.VolumeProjection{Secret: &corev1.SecretProjection{
-			LocalObjectReference: corev1.LocalObjectReference{Name: "spillway-token-1111"}, Items: []corev1.KeyToPath{{Key: key, Path: path}},
+			LocalObjectReference: corev1.LocalObjectReference{Name: "spillway-token-1111"},
+			Items:                []corev1.KeyToPath{{Key: key, Path: path}},
 		}}
 	}
 	got := append(spec.Volumes[0].Projected.Sources[:2:2], spec.Volumes[1].Projected.Sources...)
-	if diff := cmp.Diff([]corev1.VolumeProjection{from("token-0", "token"), from("ca.crt", "ca.crt"), from("token-1", "vault")}, got); diff != "" {
+	if diff := cmp.Diff([]corev1.VolumeProjection{from("token-0", "token"), from("ca.crt", "ca.crt"),
+		from("token-1", "vault")}, got); diff != "" {
 		t.Errorf("volumes (-want +got):\n%s", diff)
 	}
-	if a := spec.HostAliases; len(a) != 1 || a[0].IP != "100.71.0.1" || spec.ServiceAccountName != "" || *spec.AutomountServiceAccountToken {
+	if a := spec.HostAliases; len(a) != 1 || a[0].IP != "100.71.0.1" || spec.ServiceAccountName != "" ||
+		*spec.AutomountServiceAccountToken {
 		t.Errorf("names %v, account %q", a, spec.ServiceAccountName)
 	}
 	tokens := translate.Tokens(&podWithToken().Spec)
-	if diff := cmp.Diff([]translate.Token{{Key: "token-0", Seconds: 3600}, {Key: "token-1", Audience: "vault", Seconds: 700}}, tokens); diff != "" {
+	if diff := cmp.Diff([]translate.Token{{Key: "token-0", Seconds: 3600}, {Key: "token-1", Audience: "vault", Seconds: 700}},
+		tokens); diff != "" {
 		t.Errorf("tokens (-want +got):\n%s", diff)
 	}
 }
@@ -70,7 +77,8 @@ func TestTokenSecret(t *testing.T) {
 	at := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	s := translate.TokenSecret(podWithToken(), serviceEnv, map[string]string{"token-0": "abc"}, "PEM", at)
 	if s.Name != "spillway-token-1111" || s.Namespace != "shop-1f2e" || s.Labels[v1alpha1.LabelOrigin] != "consumer-1" ||
-		string(s.Data["token-0"]) != "abc" || string(s.Data["ca.crt"]) != "PEM" || !translate.IsTokenSecret(s.Name) || !translate.RenewAt(s).Equal(at) {
+		string(s.Data["token-0"]) != "abc" || string(s.Data["ca.crt"]) != "PEM" || !translate.IsTokenSecret(s.Name) ||
+		!translate.RenewAt(s).Equal(at) {
 		t.Errorf("%+v", s)
 	}
 	if !translate.RenewAt(&corev1.Secret{}).IsZero() {
@@ -85,7 +93,8 @@ func TestTwin_TokenPathCollision(t *testing.T) {
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
 	item := func(path string) []corev1.KeyToPath { return []corev1.KeyToPath{{Key: "key", Path: path}} }
 	token := corev1.VolumeProjection{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}}
-	own := corev1.VolumeProjection{Secret: &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "own"}, Items: item("token")}}
+	own := corev1.VolumeProjection{Secret: &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "own"},
+		Items: item("token")}}
 	local := podWithToken()
 	for name, row := range map[string]struct {
 		sources []corev1.VolumeProjection

@@ -23,8 +23,9 @@ func TestTwin_DropsToolAnnotations(t *testing.T) {
 		},
 	}
 	want := map[string]string{
-		"prometheus.io/scrape": "true", "argocd.argoproj.io/compare-options": "IgnoreExtraneous", "argocd.argoproj.io/sync-options": "Prune=false",
-		v1alpha1.AnnotationOriginUID: "1", v1alpha1.AnnotationOriginNamespace: "shop",
+		"prometheus.io/scrape": "true", "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
+		"argocd.argoproj.io/sync-options": "Prune=false",
+		v1alpha1.AnnotationOriginUID:      "1", v1alpha1.AnnotationOriginNamespace: "shop",
 	}
 	pod := &corev1.Pod{ObjectMeta: meta}
 	twin := translate.Twin(pod, serviceEnv)

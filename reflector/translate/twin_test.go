@@ -73,7 +73,8 @@ func asYAML(t *testing.T, pod *corev1.Pod) string {
 func TestTwin_MatchLabelKeys(t *testing.T) {
 	local := webPod()
 	local.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{
-		{TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.DoNotSchedule, LabelSelector: selector("app", "web"), MatchLabelKeys: []string{"app"}},
+		{TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.DoNotSchedule,
+			LabelSelector: selector("app", "web"), MatchLabelKeys: []string{"app"}},
 		{TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.ScheduleAnyway, LabelSelector: selector("app", "web")},
 	}
 	local.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{
@@ -105,7 +106,8 @@ func TestTwin_DataSourceInOwnNamespace(t *testing.T) {
 		}}}
 	}
 	local := webPod()
-	local.Spec.Volumes = []corev1.Volume{source(local.Namespace), source("other"), {Name: "none", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}}}
+	local.Spec.Volumes = []corev1.Volume{source(local.Namespace), source("other"),
+		{Name: "none", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}}}
 	volumes := Twin(local, testEnv()).Spec.Volumes
 	if got := volumes[0].Ephemeral.VolumeClaimTemplate.Spec.DataSourceRef.Namespace; got != nil {
 		t.Errorf("the twin's data comes from %s", *got)
@@ -157,7 +159,8 @@ func TestReferences(t *testing.T) {
 	if want := []string{"c-env", "c-from", "c-proj", "c-vol"}; !slices.Equal(configMaps, want) {
 		t.Errorf("ConfigMaps %q, want %q", configMaps, want)
 	}
-	want := []string{"azure", "ceph", "cinder", "csi", "flex", "iscsi", "pull", "rbd", "s-debug", "s-from", "s-proj", "scaleio", "storageos", "twice"}
+	want := []string{"azure", "ceph", "cinder", "csi", "flex", "iscsi", "pull", "rbd", "s-debug", "s-from", "s-proj",
+		"scaleio", "storageos", "twice"}
 	if !slices.Equal(secrets, want) {
 		t.Errorf("Secrets %q, want %q", secrets, want)
 	}

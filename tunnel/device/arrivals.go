@@ -107,7 +107,8 @@ func (d *Device) table() *nftables.Table {
 func (d *Device) chain(table *nftables.Table) *nftables.Chain {
 	// after the firewall, whose drops must not count
 	priority := nftables.ChainPriority(*nftables.ChainPriorityFilter + 100)
-	return &nftables.Chain{Name: "arrivals", Table: table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: &priority}
+	return &nftables.Chain{Name: "arrivals", Table: table, Type: nftables.ChainTypeFilter,
+		Hooknum: nftables.ChainHookInput, Priority: &priority}
 }
 
 // replaceTable recreates the counting table, which resets the counter.

@@ -25,7 +25,8 @@ func (t *countingTUN) Read(bufs [][]byte, sizes []int, offset int) (int, error) 
 // checksum on purpose.
 func fixZeroChecksum(packet []byte) {
 	const nextHeader, addresses, udp, checksum = 6, 8, 40, 46
-	if len(packet) < checksum+2 || packet[0]>>4 != 6 || packet[nextHeader] != unix.IPPROTO_UDP || binary.BigEndian.Uint16(packet[checksum:]) != 0 {
+	if len(packet) < checksum+2 || packet[0]>>4 != 6 || packet[nextHeader] != unix.IPPROTO_UDP ||
+		binary.BigEndian.Uint16(packet[checksum:]) != 0 {
 		return
 	}
 	sum := uint64(unix.IPPROTO_UDP + len(packet) - udp)

@@ -99,7 +99,8 @@ func addAddr(name, prefix string) error {
 func connectVeth(t *testing.T, a, b *namespace, mtu int) {
 	t.Helper()
 	a.must(func() error {
-		v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", MTU: mtu}, PeerName: "eth0", PeerMTU: uint32(mtu), PeerNamespace: netlink.NsFd(b.handle)}
+		v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", MTU: mtu}, PeerName: "eth0", PeerMTU: uint32(mtu),
+			PeerNamespace: netlink.NsFd(b.handle)}
 		return errors.Join(netlink.LinkAdd(v), addAddr("eth0", "192.0.2.1/24"))
 	})
 	b.must(func() error { return addAddr("eth0", "192.0.2.2/24") })

@@ -82,8 +82,8 @@ func New(o Options) *Chooser {
 	return c
 }
 
-// Exclude sets the CIDRs in which no peer can be, such as those of this cluster's pods and Services. No candidate with an address in them
-// is tried, over UDP or TLS, even if a name resolves to it.
+// Exclude sets the CIDRs in which no peer can be, such as those of this cluster's pods and Services. No candidate with
+// an address in them is tried, over UDP or TLS, even if a name resolves to it.
 func (c *Chooser) Exclude(cidrs []netip.Prefix) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -138,7 +138,8 @@ func TestChooser_ResolvesNames(t *testing.T) {
 	w.chooser.Set(nil)
 	w.chooser.Set(map[Key]Candidates{key: {UDP: []string{"unknown.invalid:51820"}, TLS: []string{"127.0.0.1:9"}}})
 	w.advance(key, tlsFallbackDelay)
-	w.waitForSelection(key, "a name that does not resolve", func(sel Selection) bool { return sel.Transport == TLS && sel.Name == "127.0.0.1:9" })
+	w.waitForSelection(key, "a name that does not resolve",
+		func(sel Selection) bool { return sel.Transport == TLS && sel.Name == "127.0.0.1:9" })
 }
 
 // TestChooser_SkipsLocalAddresses checks that an address local to this node is never a target, even if a name resolves
@@ -149,7 +150,8 @@ func TestChooser_SkipsLocalAddresses(t *testing.T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	got, _ := c.targetsLocked([]string{
-		"127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "169.254.169.254:1", "[fe80::1]:1", "224.0.0.1:1", "0.0.0.0:1", "localhost:1", "192.0.2.1:1",
+		"127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "169.254.169.254:1", "[fe80::1]:1", "224.0.0.1:1",
+		"0.0.0.0:1", "localhost:1", "192.0.2.1:1",
 	})
 	want := []target{{"localhost:1", netip.MustParseAddrPort("198.51.100.1:1")}, {"192.0.2.1:1", netip.MustParseAddrPort("192.0.2.1:1")}}
 	if !slices.Equal(got, want) {
@@ -157,7 +159,8 @@ func TestChooser_SkipsLocalAddresses(t *testing.T) {
 	}
 }
 
-// TestChooser_ExcludedCIDRs: an address in an excluded CIDR is not used although a name resolves to it, also when the CIDR is learned later.
+// TestChooser_ExcludedCIDRs: an address in an excluded CIDR is not used although a name resolves to it, also when the
+// CIDR is learned later.
 func TestChooser_ExcludedCIDRs(t *testing.T) {
 	key, public := Key{Peer: "berlin"}, netip.MustParseAddr("198.51.100.1")
 	c := New(Options{Port: 51820})

@@ -89,7 +89,8 @@ func (c *Chooser) reconcile(ctx context.Context, r *runner) []Key {
 		}
 		r.requeueAt(e.state.nextDeadline())
 		if selection != e.selection {
-			c.opts.Log.Info("selected peer endpoint", zap.String("peer", key.Peer), zap.Int("slot", key.Slot), zap.String("transport", selection.Transport),
+			c.opts.Log.Info("selected peer endpoint", zap.String("peer", key.Peer), zap.Int("slot", key.Slot),
+				zap.String("transport", selection.Transport),
 				zap.String("endpoint", selection.Name), zap.Stringer("address", selection.Addr))
 			e.selection = selection
 			changed = append(changed, key)

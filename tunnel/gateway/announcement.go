@@ -124,5 +124,6 @@ func decodeMessage(b []byte) (message, error) {
 		return message{}, errMalformed
 	}
 	fromEnd, targetEnd := 3+int(b[1]), 3+int(b[1])+int(b[2])
-	return message{kind: b[0], from: string(b[3:fromEnd]), target: string(b[fromEnd:targetEnd]), announcement: append([]byte(nil), b[targetEnd:]...)}, nil
+	return message{kind: b[0], from: string(b[3:fromEnd]), target: string(b[fromEnd:targetEnd]),
+		announcement: append([]byte(nil), b[targetEnd:]...)}, nil
 }

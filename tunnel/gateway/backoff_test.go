@@ -43,7 +43,8 @@ func TestFailoverBackoff(t *testing.T) {
 				t.Fatalf("delay is %s, want %s", got, row.want)
 			}
 			now = now.Add(initialFailoverBackoff)
-			tab.recordAnnouncement("b", announcement{session: row.session, version: 3, claims: claims(5)}, now) // b takes the slot back
+			// b takes the slot back
+			tab.recordAnnouncement("b", announcement{session: row.session, version: 3, claims: claims(5)}, now)
 			tab.recordPing("b", true, now)
 			delay := tab.backoff.delay(now)
 			if delay == 0 || delay < 2*row.want {

@@ -32,7 +32,8 @@ func fuzzCall(callback, node byte, payload []byte) []byte {
 func FuzzDelegate(f *testing.F) {
 	meta := announcement{session: 2, version: 1, gateway: true, claims: claims(1, math.MaxUint64)}.encode()
 	join := fuzzCall(callJoin, 1, meta)
-	f.Add(slices.Concat(join, fuzzCall(callUpdate, 1, announcement{session: 2, version: 2, leaving: true}.encode()), fuzzCall(callLeave, 1, nil)))
+	f.Add(slices.Concat(join, fuzzCall(callUpdate, 1, announcement{session: 2, version: 2, leaving: true}.encode()),
+		fuzzCall(callLeave, 1, nil)))
 	f.Add(slices.Concat(fuzzCall(callMerge, 0, encodeHolders([]Holder{{"a", 7}, {"", 2}, {"x", 3}})), fuzzCall(callLeave, 2, nil)))
 	for kind := msgAnnouncement; kind <= msgHeartbeat; kind++ {
 		f.Add(slices.Concat(join, fuzzCall(callMsg, 0, message{kind: kind, from: "b", target: "b", announcement: meta}.encode())))
@@ -47,7 +48,8 @@ func FuzzDelegate(f *testing.F) {
 			node := &memberlist.Node{Name: []string{"a", "b", "c", "other", ""}[steps[1]%5], Meta: payload}
 			map[byte]func(){
 				callMsg: func() { d.NotifyMsg(payload) }, callMerge: func() { d.MergeRemoteState(payload, false) },
-				callJoin: func() { d.NotifyJoin(node) }, callUpdate: func() { d.NotifyUpdate(node) }, callLeave: func() { d.NotifyLeave(node) },
+				callJoin: func() { d.NotifyJoin(node) }, callUpdate: func() { d.NotifyUpdate(node) },
+				callLeave: func() { d.NotifyLeave(node) },
 			}[steps[0]%callbacks]()
 			steps = steps[end:]
 

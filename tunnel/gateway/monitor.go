@@ -85,7 +85,8 @@ func (t *slotTable) recordPing(name string, answered bool, now time.Time) (indir
 		m.silentSince = now
 	}
 	m.misses++
-	m.lost = m.misses >= lostThreshold && now.Sub(m.lastIndirectAck) >= indirectAckTTL && now.Sub(m.silentSince) >= t.backoff.delayFor(name, now)
+	m.lost = m.misses >= lostThreshold && now.Sub(m.lastIndirectAck) >= indirectAckTTL &&
+		now.Sub(m.silentSince) >= t.backoff.delayFor(name, now)
 	return m.misses >= indirectPingThreshold
 }
 

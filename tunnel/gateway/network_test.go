@@ -115,7 +115,8 @@ func newSocketNetwork(t testing.TB, names ...string) *testNetwork {
 
 func newNetworkOnPort(t testing.TB, port uint16, names []string) *testNetwork {
 	n := &testNetwork{t: t, fence: &fakeFence{}, port: port, names: names, changed: make(chan struct{}, 1),
-		partition: map[string]int{}, sendDelay: map[string]time.Duration{}, dialDelay: map[string]time.Duration{}, pools: map[string]*Pool{}, stops: map[string]func(){}}
+		partition: map[string]int{}, sendDelay: map[string]time.Duration{}, dialDelay: map[string]time.Duration{},
+		pools: map[string]*Pool{}, stops: map[string]func(){}}
 	t.Cleanup(n.stopAll)
 	return n
 }
@@ -220,7 +221,8 @@ type memoryNetwork struct {
 func (m *memoryNetwork) listen(addr netip.AddrPort) *memoryTransport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	t := &memoryTransport{memory: m, addr: addr, packets: make(chan *memberlist.Packet, 1024), streams: make(chan net.Conn), closed: make(chan struct{})}
+	t := &memoryTransport{memory: m, addr: addr, packets: make(chan *memberlist.Packet, 1024),
+		streams: make(chan net.Conn), closed: make(chan struct{})}
 	m.listening[addr.String()] = t
 	return t
 }

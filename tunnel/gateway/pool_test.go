@@ -306,7 +306,8 @@ func TestPool_WrongKeyIsRefused(t *testing.T) {
 		n.start("g1", 1, make([]byte, 32))
 		n.start("n1", 1, make([]byte, 32))
 		wrong := n.start("n2", 1, append(make([]byte, 31), 1))
-		n.waitFor("two members", []string{"g1", "n1"}, func(_ string, p *Pool) bool { return len(p.Members()) == 2 && allHeld(p, anyHolder) })
+		n.waitFor("two members", []string{"g1", "n1"},
+			func(_ string, p *Pool) bool { return len(p.Members()) == 2 && allHeld(p, anyHolder) })
 		<-time.After(2 * joinInterval) // let n2 try to join
 		if members := n.pools["g1"].Members(); len(members) != 2 || len(wrong.Members()) != 1 {
 			t.Errorf("members %+v, and %+v on the node with the wrong key", members, wrong.Members())
@@ -330,7 +331,8 @@ func TestPool_PortInUse(t *testing.T) {
 func TestPool_JoinTargets(t *testing.T) {
 	p := New(Config{Node: "g1", Port: 7947, Gateway: true, Log: zap.NewNop()})
 	r := &runner{Pool: p}
-	nodes := []NodeAddr{{"g1", netip.MustParseAddr("192.0.2.1")}, {"g2", netip.MustParseAddr("192.0.2.2")}, {"n1", netip.MustParseAddr("192.0.2.3")}}
+	nodes := []NodeAddr{{"g1", netip.MustParseAddr("192.0.2.1")}, {"g2", netip.MustParseAddr("192.0.2.2")},
+		{"n1", netip.MustParseAddr("192.0.2.3")}}
 	p.SetCluster([]string{"g1", "g2"}, nodes, 1)
 	<-p.wake
 	if all, gateways := r.joinTargets(false); len(all) != 2 || gateways != 1 || all[0] != "192.0.2.2:7947" {

@@ -84,7 +84,8 @@ func (r *runner) reconcile(ctx context.Context, before snapshot) snapshot {
 		r.group.Go(func() { r.take(ctx, slot) })
 	}
 	after := snapshot{own: r.table.announce(), holders: r.table.holders(now), members: slices.Sorted(maps.Keys(r.table.members))}
-	changed := before.own.leaving != after.own.leaving || before.own.gateway != after.own.gateway || !maps.Equal(before.own.claims, after.own.claims)
+	changed := before.own.leaving != after.own.leaving || before.own.gateway != after.own.gateway ||
+		!maps.Equal(before.own.claims, after.own.claims)
 	if changed {
 		r.table.version++
 	}

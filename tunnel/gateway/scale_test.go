@@ -51,7 +51,8 @@ func TestPool_ThirtyNodes(t *testing.T) {
 	})
 }
 
-// BenchmarkPool_ThirtyNodes measures thirty nodes over loopback: the time to converge, the CPU use of an idle node, and the time to fail over.
+// BenchmarkPool_ThirtyNodes measures thirty nodes over loopback: the time to converge, the CPU use of an idle node, and
+// the time to fail over.
 func BenchmarkPool_ThirtyNodes(b *testing.B) {
 	var converge, failover time.Duration
 	var cores float64

@@ -9,13 +9,14 @@ import (
 )
 
 const (
-	// encryptionVersion is the first byte of every encrypted message that members send. Memberlist does not authenticate that byte, and
-	// panics on the missing padding when it is changed to 0. It does so in its own goroutines, so the transport must drop such messages.
+	// encryptionVersion is the first byte of every encrypted message that members send. Memberlist does not
+	// authenticate that byte, and panics on the missing padding when it is changed to 0. It does so in its own
+	// goroutines, so the transport must drop such messages.
 	encryptionVersion = 1
 	// streamVersionOffset is the offset of the version in a stream, after the message's type and length.
 	streamVersionOffset = 5
-	// maxBuffered bounds the bytes that all open accepted streams have delivered. Memberlist buffers up to 20 MiB of each stream before it
-	// checks the key. The state of 5000 members takes about 1 MiB.
+	// maxBuffered bounds the bytes that all open accepted streams have delivered. Memberlist buffers up to 20 MiB of
+	// each stream before it checks the key. The state of 5000 members takes about 1 MiB.
 	maxBuffered = 32 << 20
 )
 

@@ -87,7 +87,8 @@ type slotTable struct {
 func newSlotTable(self string, initialGateway bool, session uint32, start time.Time) *slotTable {
 	return &slotTable{
 		self: self, initialGateway: initialGateway, session: session, start: start, members: map[string]*member{}, seen: map[string]bool{},
-		own: map[int]ownClaim{}, pending: map[int]Holder{}, notBefore: map[int]time.Time{}, drops: map[int]int{}, backoff: newFailoverBackoff(),
+		own: map[int]ownClaim{}, pending: map[int]Holder{}, notBefore: map[int]time.Time{}, drops: map[int]int{},
+		backoff: newFailoverBackoff(),
 	}
 }
 
@@ -223,7 +224,8 @@ func (t *slotTable) assignmentInput(now time.Time) ([]candidate, []string) {
 	for n, c := range present {
 		names[n] = c.name
 	}
-	waiting := now.Sub(t.start) < startupGracePeriod && slices.ContainsFunc(t.gateways, func(g string) bool { return g != t.self && !(t.seen[g] && t.synced) })
+	waiting := now.Sub(t.start) < startupGracePeriod &&
+		slices.ContainsFunc(t.gateways, func(g string) bool { return g != t.self && !(t.seen[g] && t.synced) })
 	const reserved = "\x00" // not a valid node name
 	holders := make([]string, t.slots)
 	for slot, h := range t.holders(now) {

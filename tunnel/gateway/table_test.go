@@ -372,7 +372,8 @@ func TestAnnouncement_RoundTrip(t *testing.T) {
 	}
 	b := want.encode()
 	got, err := decodeAnnouncement(b)
-	if err != nil || got.session != want.session || got.version != want.version || !got.gateway || !got.leaving || !maps.Equal(got.claims, want.claims) {
+	if err != nil || got.session != want.session || got.version != want.version || !got.gateway || !got.leaving ||
+		!maps.Equal(got.claims, want.claims) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if len(b) > 512 {
@@ -415,7 +416,8 @@ func TestTakeoverReason(t *testing.T) {
 		"silent": {func(tab *slotTable, now time.Time) {
 			tab.members["b"].lost, tab.members["b"].silentSince = true, now.Add(-time.Second)
 		}, "gateway b has not answered for 1s"},
-		"dead":        {func(tab *slotTable, now time.Time) { tab.leave("b", now.Add(-2*time.Second)) }, "gateway b has been unreachable for 2s"},
+		"dead": {func(tab *slotTable, now time.Time) { tab.leave("b", now.Add(-2*time.Second)) },
+			"gateway b has been unreachable for 2s"},
 		"demoted":     {func(tab *slotTable, _ time.Time) { tab.gateways = []string{"a"} }, "node b is no longer a gateway"},
 		"rebalancing": {func(*slotTable, time.Time) {}, "gateway b holds several slots"},
 	} {

@@ -37,7 +37,8 @@ func TestClusterSet(t *testing.T) {
 		"an SRV target": {"x1.web.shop.svc.clusterset.local.", "x1.derived-web.shop-1f2e.svc.cluster.local.",
 			"x1.derived-web.shop-1f2e.svc.cluster.local. 5 IN A 10.2.0.7", "x1.web.shop.svc.clusterset.local. 5 IN A 10.2.0.7"},
 		"a pod": {"db-0.East.web.shop.svc.clusterset.local.", "db-0-of-east.derived-web.shop-1f2e.svc.cluster.local.",
-			"db-0-of-east.derived-web.shop-1f2e.svc.cluster.local. 5 IN A 10.2.0.7", "db-0.East.web.shop.svc.clusterset.local. 5 IN A 10.2.0.7"},
+			"db-0-of-east.derived-web.shop-1f2e.svc.cluster.local. 5 IN A 10.2.0.7",
+			"db-0.East.web.shop.svc.clusterset.local. 5 IN A 10.2.0.7"},
 		"a namespace":      {qname: "shop.svc.clusterset.local."},
 		"the domain":       {qname: "clusterset.local."},
 		"the pod zone":     {qname: "web.shop.pod.clusterset.local."},
@@ -127,12 +128,14 @@ func TestServer_HidesInternalNames(t *testing.T) {
 		"the target resolves": {"db-0.east." + set, dns.TypeA, []string{"db-0.east." + set + " 5 IN A 10.2.0.1"}},
 		"CNAME to an exported Service": {"alias.app.svc.cluster.local.", dns.TypeA,
 			[]string{"alias.app.svc.cluster.local. 5 IN CNAME db-0.east." + set, "db-0.east." + set + " 5 IN A 10.2.0.1"}},
-		"PTR of a pod":     {"1.0.2.10.in-addr.arpa.", dns.TypePTR, []string{"1.0.2.10.in-addr.arpa. 5 IN PTR db-0.db.app.svc.cluster.local."}},
+		"PTR of a pod": {"1.0.2.10.in-addr.arpa.", dns.TypePTR,
+			[]string{"1.0.2.10.in-addr.arpa. 5 IN PTR db-0.db.app.svc.cluster.local."}},
 		"PTR of an import": {"9.0.96.10.in-addr.arpa.", dns.TypePTR, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := exchange(t, "udp", addr, newQuery(row.qname, row.qtype))
-			if diff := cmp.Diff(recordStrings(records(t, row.want)), recordStrings(got.Answer)); diff != "" || (got.Rcode == dns.RcodeNameError) != (row.want == nil) {
+			if diff := cmp.Diff(recordStrings(records(t, row.want)), recordStrings(got.Answer)); diff != "" ||
+				(got.Rcode == dns.RcodeNameError) != (row.want == nil) {
 				t.Errorf("%s (-want +got): %s", dns.RcodeToString[got.Rcode], diff)
 			}
 		})

@@ -57,7 +57,8 @@ func (r rewrite) cnameToFollow(m *dns.Msg, qtype uint16, set ClusterSet) *dns.CN
 		if !ok || !strings.EqualFold(c.Hdr.Name, r.upstreamName) {
 			continue
 		}
-		if _, isHomeName := r.zones.replaceNamespace(c.Target, r.names.toLocal); isHomeName && r.upstreamName != r.clientName || set.contains(c.Target) {
+		if _, isHomeName := r.zones.replaceNamespace(c.Target, r.names.toLocal); isHomeName &&
+			r.upstreamName != r.clientName || set.contains(c.Target) {
 			return c
 		}
 		return nil

@@ -63,7 +63,8 @@ func (l *oneShotListener) Accept() (net.Conn, error) {
 	return conn, nil
 }
 
-// deliver passes a message through the server of package dns to s, and returns the response, if any, after the handler has returned.
+// deliver passes a message through the server of package dns to s, and returns the response, if any, after the handler
+// has returned.
 func deliver(t *testing.T, s *Server, message []byte, tcp, setPort bool) []byte {
 	conn := &oneShot{in: bytes.NewReader(message)}
 	pods, servers := sockets{packets: []net.PacketConn{conn}}, sockets{}
@@ -86,7 +87,8 @@ func TestServer_QueryWithoutQuestion(t *testing.T) {
 	for _, tcp := range []bool{false, true} {
 		for _, setPort := range []bool{false, true} {
 			var got dns.Msg
-			if err := got.Unpack(deliver(t, s, []byte(headerOnly), tcp, setPort)); err != nil || got.Rcode != dns.RcodeFormatError || got.Id != 0x1234 {
+			if err := got.Unpack(deliver(t, s, []byte(headerOnly), tcp, setPort)); err != nil ||
+				got.Rcode != dns.RcodeFormatError || got.Id != 0x1234 {
 				t.Errorf("tcp=%t, setPort=%t: response %v, error %v, want FORMERR", tcp, setPort, &got, err)
 			}
 		}
@@ -100,7 +102,8 @@ func (addressOnly) RemoteAddr() net.Addr { return &net.UDPAddr{IP: loopback.AsSl
 
 func TestServer_RecoversFromPanic(t *testing.T) {
 	s := New(Options{Log: recoverytest.Expect(t, 1), Domain: "cluster.local"})
-	s.handle(t.Context(), addressOnly{}, newQuery("example.com.", dns.TypeA), func(context.Context, netip.Addr, *dns.Msg, bool) *dns.Msg { panic("bug") }, false)
+	s.handle(t.Context(), addressOnly{}, newQuery("example.com.", dns.TypeA),
+		func(context.Context, netip.Addr, *dns.Msg, bool) *dns.Msg { panic("bug") }, false)
 	if s.queryLimiter.total != 0 {
 		t.Errorf("%d queries still count against the limit", s.queryLimiter.total)
 	}

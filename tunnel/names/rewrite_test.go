@@ -15,9 +15,10 @@ import (
 func TestRewrite(t *testing.T) {
 	names := Of(map[string]string{"a": "b", "b": "c", "app": "app-8f3c1d2e", "same": "same"})
 	for name, row := range map[string]struct{ qname, upstreamName string }{
-		"a Service":                             {"svc.app.svc.cluster.local.", "svc.app-8f3c1d2e.svc.cluster.local."},
-		"a pod of a headless Service":           {"db-0.db.app.svc.cluster.local.", "db-0.db.app-8f3c1d2e.svc.cluster.local."},
-		"a port":                                {"_http._tcp.svc.app.svc.cluster.local.", "_http._tcp.svc.app-8f3c1d2e.svc.cluster.local."},
+		"a Service":                   {"svc.app.svc.cluster.local.", "svc.app-8f3c1d2e.svc.cluster.local."},
+		"a pod of a headless Service": {"db-0.db.app.svc.cluster.local.", "db-0.db.app-8f3c1d2e.svc.cluster.local."},
+		"a port": {"_http._tcp.svc.app.svc.cluster.local.",
+			"_http._tcp.svc.app-8f3c1d2e.svc.cluster.local."},
 		"a pod by address":                      {"10-1-2-3.app.pod.cluster.local.", "10-1-2-3.app-8f3c1d2e.pod.cluster.local."},
 		"a namespace":                           {"app.svc.cluster.local.", "app-8f3c1d2e.svc.cluster.local."},
 		"upper case":                            {"SVC.App.Svc.Cluster.LOCAL.", "SVC.app-8f3c1d2e.Svc.Cluster.LOCAL."},
@@ -64,7 +65,8 @@ func TestRewrite_ReverseLookup(t *testing.T) {
 	r := newRewrite(zonesOf("cluster.local"), names, qname)
 	m := &dns.Msg{Answer: records(t, []string{"9.0.3.10.in-addr.arpa. 5 IN PTR web.app-8f3c1d2e.svc.cluster.local."})}
 	r.restoreResponse(m)
-	if got, want := recordStrings(m.Answer), recordStrings(records(t, []string{qname + " 5 IN PTR web.app.svc.cluster.local."})); r.upstreamName != "9.0.3.10.in-addr.arpa." || !slices.Equal(got, want) {
+	if got, want := recordStrings(m.Answer), recordStrings(records(t,
+		[]string{qname + " 5 IN PTR web.app.svc.cluster.local."})); r.upstreamName != "9.0.3.10.in-addr.arpa." || !slices.Equal(got, want) {
 		t.Errorf("forwarded as %s, answered %v", r.upstreamName, got)
 	}
 }
@@ -91,7 +93,8 @@ func TestRestoreResponse(t *testing.T) {
 		"a CNAME to another namespace": {"out.app.svc.cluster.local.",
 			[]string{"out.app-8f3c1d2e.svc.cluster.local. 5 IN CNAME in.data-8f3c1d2e.svc.cluster.local.",
 				"in.data-8f3c1d2e.svc.cluster.local. 5 IN A 10.2.0.9"},
-			[]string{"out.app.svc.cluster.local. 5 IN CNAME in.data.svc.cluster.local.", "in.data.svc.cluster.local. 5 IN A 10.2.0.9"}, false},
+			[]string{"out.app.svc.cluster.local. 5 IN CNAME in.data.svc.cluster.local.",
+				"in.data.svc.cluster.local. 5 IN A 10.2.0.9"}, false},
 		"a local namespace name": {"svc.app-8f3c1d2e.svc.cluster.local.",
 			[]string{"svc.app-8f3c1d2e.svc.cluster.local. 5 IN A 10.2.0.7"},
 			[]string{"svc.app-8f3c1d2e.svc.cluster.local. 5 IN A 10.2.0.7"}, false},

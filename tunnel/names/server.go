@@ -71,8 +71,10 @@ type Server struct {
 // New returns a Server. It serves queries after Set and Run have been called.
 func New(o Options) *Server {
 	return &Server{
-		log: o.Log, recovery: recovery.New(o.Log, "dns"), zones: zonesOf(o.Domain), domain: o.Domain, set: o.Set, queryLimiter: newLimiter(maxQueries, maxQueriesPerSource),
-		connLimiter: newLimiter(maxConnections, maxConnectionsPerSource), replaced: make(chan struct{}), unknownClients: map[netip.Addr]time.Time{},
+		log: o.Log, recovery: recovery.New(o.Log, "dns"), zones: zonesOf(o.Domain), domain: o.Domain, set: o.Set,
+		queryLimiter: newLimiter(maxQueries, maxQueriesPerSource),
+		connLimiter:  newLimiter(maxConnections, maxConnectionsPerSource), replaced: make(chan struct{}),
+		unknownClients: map[netip.Addr]time.Time{},
 	}
 }
 
@@ -99,7 +101,8 @@ func (s *Server) Run(ctx context.Context, addrs []netip.Addr) error {
 	}
 	servers, err := listen(ctx, addrs, SetPort)
 	if err != nil {
-		s.log.Warn("cannot serve cluster set queries from the cluster's DNS servers on this node", zap.Error(err)) // pods are still served
+		// pods are still served
+		s.log.Warn("cannot serve cluster set queries from the cluster's DNS servers on this node", zap.Error(err))
 	}
 	return s.serve(ctx, pods, servers)
 }

@@ -179,18 +179,25 @@ func TestServer_Renames(t *testing.T) {
 		want  []string
 		code  int
 	}{
-		"A":             {"svc.app.svc.cluster.local.", dns.TypeA, []string{"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.1"}, dns.RcodeSuccess},
-		"AAAA":          {"SVC.app.svc.cluster.local.", dns.TypeAAAA, []string{"SVC.app.svc.cluster.local.\t5\tIN\tAAAA\tfd00::1"}, dns.RcodeSuccess},
-		"SRV":           {"_http._tcp.svc.app.svc.cluster.local.", dns.TypeSRV, []string{"_http._tcp.svc.app.svc.cluster.local.\t5\tIN\tSRV\t0 50 80 svc.app.svc.cluster.local."}, dns.RcodeSuccess},
-		"PTR":           {"1.0.2.10.in-addr.arpa.", dns.TypePTR, []string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app.svc.cluster.local."}, dns.RcodeSuccess},
+		"A": {"svc.app.svc.cluster.local.", dns.TypeA,
+			[]string{"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.1"}, dns.RcodeSuccess},
+		"AAAA": {"SVC.app.svc.cluster.local.", dns.TypeAAAA,
+			[]string{"SVC.app.svc.cluster.local.\t5\tIN\tAAAA\tfd00::1"}, dns.RcodeSuccess},
+		"SRV": {"_http._tcp.svc.app.svc.cluster.local.", dns.TypeSRV,
+			[]string{"_http._tcp.svc.app.svc.cluster.local.\t5\tIN\tSRV\t0 50 80 svc.app.svc.cluster.local."}, dns.RcodeSuccess},
+		"PTR": {"1.0.2.10.in-addr.arpa.", dns.TypePTR,
+			[]string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app.svc.cluster.local."}, dns.RcodeSuccess},
 		"NXDOMAIN":      {"none.app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeNameError},
 		"no data":       {"svc.app.svc.cluster.local.", dns.TypeMX, nil, dns.RcodeSuccess},
 		"external name": {"example.com.", dns.TypeA, []string{"example.com.\t5\tIN\tA\t192.0.2.1"}, dns.RcodeSuccess},
 		"CNAME to a home name": {"out.app.svc.cluster.local.", dns.TypeA, []string{
-			"out.app.svc.cluster.local.\t5\tIN\tCNAME\tsvc.app.svc.cluster.local.", "svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.1"}, dns.RcodeSuccess},
+			"out.app.svc.cluster.local.\t5\tIN\tCNAME\tsvc.app.svc.cluster.local.",
+			"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.1"}, dns.RcodeSuccess},
 		"CNAME to an external name": {"web.app.svc.cluster.local.", dns.TypeA, []string{
 			"web.app.svc.cluster.local.\t5\tIN\tCNAME\texample.com.", "example.com.\t5\tIN\tA\t192.0.2.1"}, dns.RcodeSuccess},
-		"CNAME query":   {"out.app.svc.cluster.local.", dns.TypeCNAME, []string{"out.app.svc.cluster.local.\t5\tIN\tCNAME\tsvc.app.svc.cluster.local.", "svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.99"}, dns.RcodeSuccess},
+		"CNAME query": {"out.app.svc.cluster.local.", dns.TypeCNAME,
+			[]string{"out.app.svc.cluster.local.\t5\tIN\tCNAME\tsvc.app.svc.cluster.local.",
+				"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.99"}, dns.RcodeSuccess},
 		"CNAME loop":    {"ring.app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeServerFailure},
 		"too long":      {strings.Repeat("a23456789.", 23) + "app.svc.cluster.local.", dns.TypeA, nil, dns.RcodeNameError},
 		"zone transfer": {"cluster.local.", dns.TypeAXFR, nil, dns.RcodeRefused},
@@ -249,7 +256,8 @@ func TestServer_DoesNotRewriteForOtherClients(t *testing.T) {
 		t.Error(diff)
 	}
 	got = exchange(t, "udp", addr, newQuery("1.0.2.10.in-addr.arpa.", dns.TypePTR))
-	if diff := cmp.Diff([]string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app-1.svc.cluster.local."}, recordStrings(got.Answer)); diff != "" {
+	if diff := cmp.Diff([]string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app-1.svc.cluster.local."},
+		recordStrings(got.Answer)); diff != "" {
 		t.Error(diff)
 	}
 }

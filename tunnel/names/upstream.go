@@ -27,7 +27,8 @@ func queryUpstream(ctx context.Context, upstream []netip.AddrPort, query *dns.Ms
 	if len(upstream) == 0 {
 		return nil, errNoUpstream
 	}
-	client, attempts, timeout := dns.Client{Net: "udp", UDPSize: maxUDPResponseSize, Timeout: queryTimeout}, max(udpAttempts, len(upstream)), initialUDPTimeout
+	client, attempts, timeout := dns.Client{Net: "udp", UDPSize: maxUDPResponseSize,
+		Timeout: queryTimeout}, max(udpAttempts, len(upstream)), initialUDPTimeout
 	if tcp {
 		client.Net, attempts, timeout = "tcp", len(upstream), queryTimeout/2
 	}

@@ -42,7 +42,8 @@ func TestProber_UsesDeviceMTUNotRouteMTU(t *testing.T) {
 				if err := netlink.AddrAdd(lo, &netlink.Addr{IPNet: host, Flags: unix.IFA_F_NODAD}); err != nil {
 					t.Fatal(err)
 				}
-				limited := &netlink.Route{LinkIndex: lo.Attrs().Index, Dst: host, Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL, MTU: route, Scope: netlink.SCOPE_HOST}
+				limited := &netlink.Route{LinkIndex: lo.Attrs().Index, Dst: host, Table: unix.RT_TABLE_LOCAL,
+					Type: unix.RTN_LOCAL, MTU: route, Scope: netlink.SCOPE_HOST}
 				if err := netlink.RouteReplace(limited); err != nil {
 					t.Fatal(err)
 				}

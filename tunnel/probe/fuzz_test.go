@@ -14,7 +14,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/recovery/recoverytest"
 )
 
-// A step of FuzzMachines is a delay in units of 10 ms, a byte that selects the sent message to reply to (0: none), and a header.
+// A step of FuzzMachines is a delay in units of 10 ms, a byte that selects the sent message to reply to (0: none), and
+// a header.
 const stepSize = 2 + headerSize
 
 func fuzzStep(delay, replyTo byte, m message) []byte {

@@ -234,7 +234,8 @@ func (i *initiator) newRequest(now time.Duration, s sentProbe) message {
 	i.sent = append(i.sent, s)
 	return message{
 		kind: kindRequest, flags: i.flags(), loss: uint8(i.losses.percent()), seq: i.seq, size: s.size, maxMTU: i.target.MaxMTU, mtu: i.mtu,
-		wait: i.interval() + timeout + (failureThreshold-2)*suspectInterval + responderGracePeriod, rtt: i.rtt.median(), nonce: i.nonce, echo: i.peerNonce,
+		wait: i.interval() + timeout + (failureThreshold-2)*suspectInterval + responderGracePeriod, rtt: i.rtt.median(),
+		nonce: i.nonce, echo: i.peerNonce,
 	}
 }
 
@@ -283,7 +284,8 @@ func (i *initiator) finishSearch(now time.Duration) {
 
 func (i *initiator) state() State {
 	return State{
-		Up: i.up, Ever: i.everUp, LargeLost: i.largeLost, RTT: i.rtt.median(), LossPercent: i.losses.percent(), MTU: i.mtu, PeerMTU: i.peerMaxMTU,
+		Up: i.up, Ever: i.everUp, LargeLost: i.largeLost, RTT: i.rtt.median(), LossPercent: i.losses.percent(),
+		MTU: i.mtu, PeerMTU: i.peerMaxMTU,
 		Undecided: !i.decided,
 	}
 }

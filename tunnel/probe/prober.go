@@ -307,7 +307,8 @@ func (p *Prober) wakeIfEarlier() {
 
 func (p *Prober) add(now time.Duration, t Target) {
 	if p.pairs[addrPair{t.Local, t.Remote}] != nil {
-		p.log.Warn("ignoring probe target with the same addresses as another", zap.String("peer", t.Peer), zap.Int("slot", t.Slot), zap.Stringer("remote", t.Remote))
+		p.log.Warn("ignoring probe target with the same addresses as another", zap.String("peer", t.Peer),
+			zap.Int("slot", t.Slot), zap.Stringer("remote", t.Remote))
 		return
 	}
 	e := &entry{target: t, to: netip.AddrPortFrom(t.Remote, p.options.remotePort), since: time.Now()}

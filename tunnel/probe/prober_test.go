@@ -135,7 +135,8 @@ func TestProber_AnswersOnlyAllowedSources(t *testing.T) {
 				synctest.Wait()
 				pb.Answer(row.sources)
 				key := Key{Peer: "b", Slot: -1}
-				pa.Set([]Target{{Key: key, Local: netip.MustParseAddr("10.9.0.1"), Remote: netip.MustParseAddr("10.7.0.1"), Initiate: true, MaxMTU: 1350}})
+				pa.Set([]Target{{Key: key, Local: netip.MustParseAddr("10.9.0.1"),
+					Remote: netip.MustParseAddr("10.7.0.1"), Initiate: true, MaxMTU: 1350}})
 				<-time.After(3 * time.Second)
 				if s, _ := pa.State(key); s.Up != row.want || s.Undecided || s.MTU != 1350 {
 					t.Errorf("state %+v, want up=%v", s, row.want)
@@ -203,7 +204,8 @@ func TestProber_OverSockets(t *testing.T) {
 	go x.serve()
 	changed := make(chan struct{}, 1)
 	notify := func(Key) { signal(changed) }
-	pa, pb := New(Options{Port: ports[0], remotePort: x.port(), Changed: notify}), New(Options{Port: ports[1], remotePort: x.port(), Changed: notify})
+	pa, pb := New(Options{Port: ports[0], remotePort: x.port(), Changed: notify}), New(Options{Port: ports[1],
+		remotePort: x.port(), Changed: notify})
 	key := Key{Peer: "other"}
 	target := Target{Key: key, Local: netip.IPv6Loopback(), Remote: netip.IPv6Loopback(), MaxMTU: 8920}
 	pb.Set([]Target{target})

@@ -273,7 +273,8 @@ func TestPath_BlackHole(t *testing.T) {
 			})
 			t.Logf("found after %v", took)
 			if took > row.within || sim.initiator.up != row.wantUp || sim.responder.view.Up != row.wantUp {
-				t.Errorf("after %v: %+v and %+v, want up=%v within %v", took, sim.initiator.state(), sim.responder.state(), row.wantUp, row.within)
+				t.Errorf("after %v: %+v and %+v, want up=%v within %v", took, sim.initiator.state(),
+					sim.responder.state(), row.wantUp, row.within)
 			}
 			sim.run(10 * time.Second)
 			if sim.initiator.up != row.wantUp || row.wantUp && (sim.initiator.mtu <= row.pathMTU-8 || sim.initiator.mtu > row.pathMTU) {
@@ -328,7 +329,8 @@ func TestPath_IgnoresForgedMessages(t *testing.T) {
 	if len(out) != 1 || out[0].size > forged.size || out[0].kind != kindReply {
 		t.Errorf("replies %+v, want one, not larger than the request", out)
 	}
-	for _, m := range []message{{kind: kindReply, seq: sim.initiator.seq, size: 1420, echo: 98, nonce: 1}, {kind: kindReply, seq: 1 << 30, size: 1420, echo: 4711, nonce: 1}} {
+	for _, m := range []message{{kind: kindReply, seq: sim.initiator.seq, size: 1420, echo: 98, nonce: 1},
+		{kind: kindReply, seq: 1 << 30, size: 1420, echo: 4711, nonce: 1}} {
 		if out := sim.initiator.receive(sim.now, m, nil); len(out) > 0 || sim.initiator.peerNonce != 815 {
 			t.Errorf("forged reply %+v was accepted: %+v", m, out)
 		}
@@ -339,7 +341,8 @@ func TestResponder_AnswersAtALimitedRate(t *testing.T) {
 	sim := newSimulation(t, 1420, 1420)
 	replies := 0
 	for n := range 10_000 {
-		replies += len(sim.responder.receive(time.Minute+time.Duration(n)*ms/10, message{kind: kindRequest, seq: uint32(n), size: 1420, nonce: 99}, nil))
+		replies += len(sim.responder.receive(time.Minute+time.Duration(n)*ms/10,
+			message{kind: kindRequest, seq: uint32(n), size: 1420, nonce: 99}, nil))
 	}
 	if replies > 2*maxRepliesPerTarget+1 {
 		t.Errorf("%d replies in a second", replies)
@@ -379,7 +382,8 @@ func TestInitiator_DeviceShrinks(t *testing.T) {
 	highest := sim.initiator.mtu
 	sim.runUntil(5*time.Second, func() bool { highest = max(highest, sim.initiator.mtu); return !sim.initiator.up })
 	if !sim.bothUp() || highest > 1300 || sim.initiator.mtu <= tunnel.BaseMTU {
-		t.Errorf("up %t, MTU %d and %d at most; want up, more than %d, and never more than the path carries", sim.initiator.up, sim.initiator.mtu, highest, tunnel.BaseMTU)
+		t.Errorf("up %t, MTU %d and %d at most; want up, more than %d, and never more than the path carries",
+			sim.initiator.up, sim.initiator.mtu, highest, tunnel.BaseMTU)
 	}
 }
 

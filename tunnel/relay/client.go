@@ -56,7 +56,8 @@ func Dial(o Options) (*Client, error) {
 		o.Log = zap.NewNop()
 	}
 	return &Client{
-		options: o, recovery: recovery.New(o.Log, "relay"), socket: newSocket(c), queue: newQueue(), reconnect: make(chan struct{}, 1), closed: make(chan struct{}),
+		options: o, recovery: recovery.New(o.Log, "relay"), socket: newSocket(c), queue: newQueue(),
+		reconnect: make(chan struct{}, 1), closed: make(chan struct{}),
 	}, nil
 }
 
@@ -174,7 +175,8 @@ func (c *Client) runConnection(ctx context.Context) error {
 	}
 	stream := conn.(*tls.Conn)
 	if stream.ConnectionState().NegotiatedProtocol != Protocol {
-		return errors.Join(fmt.Errorf("connect to the relay at %s: the server does not support the relay protocol", c.options.Server), stream.Close())
+		return errors.Join(fmt.Errorf("connect to the relay at %s: the server does not support the relay protocol",
+			c.options.Server), stream.Close())
 	}
 	tuneTCP(stream.NetConn())
 	c.connected.Store(stream)

@@ -43,7 +43,8 @@ func sinkSocket(t testing.TB) *socket {
 }
 
 func newTestBridge(stream io.Reader, to *socket, log *zap.Logger, admit func([]byte) bool) *bridge {
-	return &bridge{stream: readOnlyConn{stream: stream}, socket: to, queue: newQueue(), admit: admit, onActivity: func() {}, recovery: recovery.New(log, "relay")}
+	return &bridge{stream: readOnlyConn{stream: stream}, socket: to, queue: newQueue(), admit: admit,
+		onActivity: func() {}, recovery: recovery.New(log, "relay")}
 }
 
 func TestBridge_RecoversFromPanic(t *testing.T) {
@@ -53,7 +54,8 @@ func TestBridge_RecoversFromPanic(t *testing.T) {
 	}
 }
 
-// FuzzBridge: no stream panics a bridge, and it sees exactly the complete frames before the first invalid one, however the stream is split.
+// FuzzBridge: no stream panics a bridge, and it sees exactly the complete frames before the first invalid one, however
+// the stream is split.
 func FuzzBridge(f *testing.F) {
 	f.Add([]byte{0, 1, 4, 0, 2, 7, 7, 0, 3, 2}, uint8(3))
 	f.Add([]byte{0, 1, 4, 0, 0, 0, 1, 4}, uint8(0))

@@ -194,7 +194,8 @@ func TestClient_RefusesForbiddenAddress(t *testing.T) {
 	}
 }
 
-// TestRelay_FirstHandshakeWaitsForTheConnection uses plain sockets in place of WireGuard, which would retransmit a lost handshake.
+// TestRelay_FirstHandshakeWaitsForTheConnection uses plain sockets in place of WireGuard, which would retransmit a lost
+// handshake.
 func TestRelay_FirstHandshakeWaitsForTheConnection(t *testing.T) {
 	a, b := listenUDP(t), listenUDP(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -283,7 +284,8 @@ func TestServer_LimitsUnauthenticatedSessions(t *testing.T) {
 }
 
 func connect(addr, protocol string) (*tls.Conn, error) {
-	return tls.DialWithDialer(&net.Dialer{Timeout: timeout}, "tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})
+	return tls.DialWithDialer(&net.Dialer{Timeout: timeout}, "tcp", addr,
+		&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}})
 }
 
 func TestServer_ClosesOnProtocolViolation(t *testing.T) {

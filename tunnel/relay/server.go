@@ -64,8 +64,9 @@ func (s Server) serve(ctx context.Context, l net.Listener) error {
 		s.Log = zap.NewNop()
 	}
 	rs := &runningServer{
-		Server: s, recovery: recovery.New(s.Log, "relay"), seed: maphash.MakeSeed(), limiter: sessionLimiter{bySource: map[netip.Prefix]int{}},
-		config: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol}},
+		Server: s, recovery: recovery.New(s.Log, "relay"), seed: maphash.MakeSeed(),
+		limiter: sessionLimiter{bySource: map[netip.Prefix]int{}},
+		config:  &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol}},
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -165,9 +166,10 @@ func (rs *runningServer) forward(ctx context.Context, sess *session, stream net.
 			sess.queue.put(datagram)
 		})
 	})
-	b := bridge{stream: stream, socket: sess.socket, queue: sess.queue, onActivity: sess.extendDeadline, recovery: rs.recovery, admit: func(datagram []byte) bool {
-		return sess.authenticated.Load() || sess.unauthenticatedBytes.Add(int64(len(datagram))) <= maxUnauthenticatedBytes
-	}}
+	b := bridge{stream: stream, socket: sess.socket, queue: sess.queue, onActivity: sess.extendDeadline,
+		recovery: rs.recovery, admit: func(datagram []byte) bool {
+			return sess.authenticated.Load() || sess.unauthenticatedBytes.Add(int64(len(datagram))) <= maxUnauthenticatedBytes
+		}}
 	return b.run(ctx)
 }
 
@@ -189,7 +191,8 @@ func (rs *runningServer) markAuthenticated(sess *session) {
 // extendDeadline postpones the idle timeout of an authenticated session, at most once a second.
 func (sess *session) extendDeadline() {
 	now := time.Now()
-	if last := sess.deadlineSetAt.Load(); !sess.authenticated.Load() || last == now.Unix() || !sess.deadlineSetAt.CompareAndSwap(last, now.Unix()) {
+	if last := sess.deadlineSetAt.Load(); !sess.authenticated.Load() || last == now.Unix() ||
+		!sess.deadlineSetAt.CompareAndSwap(last, now.Unix()) {
 		return
 	}
 	_ = sess.stream.SetDeadline(now.Add(idleTimeout))

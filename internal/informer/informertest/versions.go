@@ -71,7 +71,8 @@ func (v *versioner) update(a clienttesting.Action) (bool, runtime.Object, error)
 }
 
 // write passes a copy of o to store, which sets the next resource version and saves it. It returns the stored object.
-func (v *versioner) write(resource schema.GroupVersionResource, o runtime.Object, store func(updated runtime.Object, setVersion func()) error) (runtime.Object, error) {
+func (v *versioner) write(resource schema.GroupVersionResource, o runtime.Object,
+	store func(updated runtime.Object, setVersion func()) error) (runtime.Object, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	version := max(v.last[resource], 1) + 1 // the tracker starts at 2

@@ -34,7 +34,8 @@ func TestVersioned(t *testing.T) {
 	if _, err := pods.UpdateStatus(ctx, running, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if now, err := pods.Get(ctx, "web", metav1.GetOptions{}); err != nil || now.Status.Phase != corev1.PodRunning || now.Labels["app"] != "web" {
+	if now, err := pods.Get(ctx, "web", metav1.GetOptions{}); err != nil || now.Status.Phase != corev1.PodRunning ||
+		now.Labels["app"] != "web" {
 		t.Errorf("now %v: %v", now, err)
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/recovery"
 )
 
-// Forbid returns a logger that fails the test at its end if a handler recovered from a panic. Without it, recovery hides what a fuzz test finds.
+// Forbid returns a logger that fails the test at its end if a handler recovered from a panic. Without it, recovery
+// hides what a fuzz test finds.
 func Forbid(t testing.TB) *zap.Logger { return Expect(t, 0) }
 
 // Expect returns a logger that fails the test at its end unless handlers recovered from exactly want panics.

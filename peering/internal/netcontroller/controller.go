@@ -157,7 +157,8 @@ func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alp
 		return p, result, nil
 	}
 	if err := network.CheckRanges(p.Spec.Tunnel.Remote); err != nil {
-		result.RemoteErr = errors.Join(result.RemoteErr, fmt.Errorf("%w: %w", network.ErrInvalidNetwork, err)) // it was edited manually
+		// it was edited manually
+		result.RemoteErr = errors.Join(result.RemoteErr, fmt.Errorf("%w: %w", network.ErrInvalidNetwork, err))
 		return p, result, nil
 	}
 	if result.RemoteErr == nil {
@@ -192,7 +193,8 @@ func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, r
 // endpoint cannot force an alias to move.
 func (c *Controller) isPeerAddress(addr netip.Addr) bool {
 	return slices.ContainsFunc(c.cfg.Peerings(), func(p *v1alpha1.Peering) bool {
-		return p.Spec.Tunnel != nil && slices.ContainsFunc(network.ParseAliases(p.Spec.Tunnel.Aliases), func(alias address.Alias) bool { return alias.As.Contains(addr) })
+		return p.Spec.Tunnel != nil && slices.ContainsFunc(network.ParseAliases(p.Spec.Tunnel.Aliases),
+			func(alias address.Alias) bool { return alias.As.Contains(addr) })
 	})
 }
 
@@ -239,7 +241,8 @@ func (c *Controller) announcedNetwork(p *v1alpha1.Peering) (*v1alpha1.ClusterNet
 	return network.Parse(configMap.Data[v1alpha1.NetworkKey])
 }
 
-// isNetworkPending reports whether `spillway peer` is about to write the first spec.tunnel.remote of a Peering with a tunnel.
+// isNetworkPending reports whether `spillway peer` is about to write the first spec.tunnel.remote of a Peering with a
+// tunnel.
 func isNetworkPending(p *v1alpha1.Peering) bool {
 	return p.Spec.Tunnel.Remote == nil && metav1.HasAnnotation(p.ObjectMeta, v1alpha1.AnnotationNetworkPending)
 }
@@ -249,7 +252,8 @@ func isNetworkPending(p *v1alpha1.Peering) bool {
 func (c *Controller) occupiedCIDRs(p *v1alpha1.Peering, result *Result) network.Occupied {
 	o := network.Occupied{
 		Own: slices.Concat(result.LocalCIDRs.All(), result.Cluster.Reserved), Routed: result.Cluster.Routed, SeenAs: network.OwnAliases(p),
-		Taken: network.Prefixes(p.Spec.Tunnel.Remote.TakenRanges), GiveWay: network.YieldsTo(c.cfg.ClusterID, p.Spec.ClusterID), All: c.cfg.Peerings(),
+		Taken:   network.Prefixes(p.Spec.Tunnel.Remote.TakenRanges),
+		GiveWay: network.YieldsTo(c.cfg.ClusterID, p.Spec.ClusterID), All: c.cfg.Peerings(),
 	}
 	for _, other := range o.All {
 		if other.Name == p.Name || !network.HasTunnel(&other.Spec) {
@@ -275,11 +279,13 @@ func (c *Controller) writeRemote(ctx context.Context, p *v1alpha1.Peering, remot
 	if err != nil {
 		return nil, err
 	}
-	updated, err := c.cfg.PeeringClient.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManagerNetwork})
+	updated, err := c.cfg.PeeringClient.Patch(ctx, p.Name, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: fieldManagerNetwork})
 	if err != nil {
 		return nil, fmt.Errorf("patch spec.tunnel.remote of Peering %s: %w", p.Name, err)
 	}
-	c.cfg.Log.Info("network of peer changed", zap.String("peer", p.Name), zap.Int("gateways", len(remote.Gateways)), zap.Int("ranges", len(remote.Ranges)))
+	c.cfg.Log.Info("network of peer changed", zap.String("peer", p.Name), zap.Int("gateways", len(remote.Gateways)),
+		zap.Int("ranges", len(remote.Ranges)))
 	return updated, nil
 }
 
@@ -288,7 +294,8 @@ func (c *Controller) writeAliases(ctx context.Context, p *v1alpha1.Peering, alia
 	if err != nil {
 		return nil, err
 	}
-	updated, err := c.cfg.PeeringClient.Patch(ctx, p.Name, types.ApplyPatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerAddress})
+	updated, err := c.cfg.PeeringClient.Patch(ctx, p.Name, types.ApplyPatchType, patch,
+		metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerAddress})
 	if err != nil {
 		return nil, fmt.Errorf("apply spec.tunnel.aliases of Peering %s: %w", p.Name, err)
 	}

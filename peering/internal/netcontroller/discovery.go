@@ -58,7 +58,8 @@ type pollResult struct {
 }
 
 func newNetworkDiscovery(cfg *Config) *networkDiscovery {
-	d := &networkDiscovery{cfg: cfg, keys: newKeyManager(cfg), podCIDRs: newPodCIDRTracker(cfg), sampleWatcher: newSampleWatcher(cfg.Client)}
+	d := &networkDiscovery{cfg: cfg, keys: newKeyManager(cfg), podCIDRs: newPodCIDRTracker(cfg),
+		sampleWatcher: newSampleWatcher(cfg.Client)}
 	core, ns := cfg.Client.CoreV1(), v1alpha1.SystemNamespace
 	d.services = informer.New(informer.Options[*corev1.Service]{
 		Name: "gateway services", ListWatch: informer.ListWatch(cfg.Client, core.Services(ns), nil),
@@ -72,7 +73,8 @@ func newNetworkDiscovery(cfg *Config) *networkDiscovery {
 		Name: "gateway leases", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoordinationV1().Leases(ns), nil),
 		Changed: func(before, current *coordinationv1.Lease) {
 			name := cmp.Or(current, before).Name
-			if _, ok := network.SlotOf(name); ok && holderOf(before) != holderOf(current) || name == v1alpha1.RoutesLease && !sameRoutes(before, current) {
+			if _, ok := network.SlotOf(name); ok && holderOf(before) != holderOf(current) ||
+				name == v1alpha1.RoutesLease && !sameRoutes(before, current) {
 				cfg.OnChange()
 			}
 		},
@@ -99,7 +101,8 @@ func sameRoutes(a, b *coordinationv1.Lease) bool { return slices.Equal(routesOf(
 
 func (d *networkDiscovery) run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){d.cfg.Caches.RunNodes, d.keys.run, d.services.Run, d.leases.Run, d.pollLoop, d.podCIDRs.run, d.sampleWatcher.run} {
+	for _, run := range []func(context.Context){d.cfg.Caches.RunNodes, d.keys.run, d.services.Run, d.leases.Run,
+		d.pollLoop, d.podCIDRs.run, d.sampleWatcher.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()
@@ -110,7 +113,8 @@ func (d *networkDiscovery) hasSynced() bool {
 	polled := d.lastPoll != nil
 	d.mu.Unlock()
 	_, hasEndpoints := d.cfg.Nodes.Outside()
-	return polled && hasEndpoints && d.cfg.Caches.Nodes.HasSynced() && d.keys.hasSynced() && d.services.HasSynced() && d.leases.HasSynced() && d.podCIDRs.hasSynced()
+	return polled && hasEndpoints && d.cfg.Caches.Nodes.HasSynced() && d.keys.hasSynced() && d.services.HasSynced() &&
+		d.leases.HasSynced() && d.podCIDRs.hasSynced()
 }
 
 // clusterInfo returns the current view of the cluster's network and starts watching its sample pods. Only the worker
@@ -161,7 +165,8 @@ func (d *networkDiscovery) clusterInfo() network.ClusterNetworkInfo {
 // nodeChanged calls OnChange if a field of a real node that matters to the tunnel has changed.
 func (d *networkDiscovery) nodeChanged(before, current *corev1.Node) {
 	d.podCIDRs.nodeChanged(cmp.Or(current, before).Name, current)
-	if before != nil && current != nil && network.Ready(before) == network.Ready(current) && network.IsGateway(before) == network.IsGateway(current) &&
+	if before != nil && current != nil && network.Ready(before) == network.Ready(current) &&
+		network.IsGateway(before) == network.IsGateway(current) &&
 		slices.Equal(before.Spec.PodCIDRs, current.Spec.PodCIDRs) && slices.Equal(before.Status.Addresses, current.Status.Addresses) {
 		return
 	}
@@ -208,8 +213,10 @@ func (d *networkDiscovery) record(found *pollResult) (changed bool) {
 	defer d.mu.Unlock()
 	before := d.lastPoll
 	d.lastPoll = found
-	return before == nil || !slices.Equal(before.serviceCIDRs, found.serviceCIDRs) || !slices.Equal(before.apiServiceIPs, found.apiServiceIPs) ||
-		!slices.Equal(before.apiServerAddrs, found.apiServerAddrs) || !slices.Equal(before.podSubnets, found.podSubnets) || !slices.Equal(before.dns, found.dns) || !maps.Equal(before.samples, found.samples)
+	return before == nil || !slices.Equal(before.serviceCIDRs, found.serviceCIDRs) ||
+		!slices.Equal(before.apiServiceIPs, found.apiServiceIPs) ||
+		!slices.Equal(before.apiServerAddrs, found.apiServerAddrs) || !slices.Equal(before.podSubnets, found.podSubnets) ||
+		!slices.Equal(before.dns, found.dns) || !maps.Equal(before.samples, found.samples)
 }
 
 func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
@@ -251,7 +258,8 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 		node, known := d.cfg.Caches.Nodes.Get("", pod.Spec.NodeName)
 		if known && node.Labels[v1alpha1.LabelPeer] == "" && !pod.Spec.HostNetwork {
 			d.podCIDRs.checkPod(node, &pod)
-			found.podSubnets = append(found.podSubnets, network.EnclosingCIDRs(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)
+			found.podSubnets = append(found.podSubnets,
+				network.EnclosingCIDRs(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)
 		}
 	}
 	found.podSubnets, found.samples = address.Merge(found.podSubnets), samplePods(pods)
@@ -261,7 +269,8 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 // listFirstPods returns up to maxPolledPods pods, trimmed to the fields that poll reads.
 func (d *networkDiscovery) listFirstPods(ctx context.Context) (pods []corev1.Pod, err error) {
 	err = informer.Each(ctx, d.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{}, func(pod *corev1.Pod) bool {
-		kept := corev1.Pod{ObjectMeta: pod.ObjectMeta, Spec: corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork}, Status: pod.Status}
+		kept := corev1.Pod{ObjectMeta: pod.ObjectMeta,
+			Spec: corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork}, Status: pod.Status}
 		kept.Labels, kept.Annotations, kept.ManagedFields = nil, nil, nil
 		pods = append(pods, kept)
 		return len(pods) < maxPolledPods

@@ -17,7 +17,8 @@ import (
 // Tenants get DNS settings only if the nodes have an upstream server, whatever its Service is named. The previous
 // settings hold until the first poll.
 func TestController_TenantDNS(t *testing.T) {
-	rke2 := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "rke2-coredns-rke2-coredns", Labels: map[string]string{"k8s-app": "kube-dns"}},
+	rke2 := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "rke2-coredns-rke2-coredns",
+		Labels: map[string]string{"k8s-app": "kube-dns"}},
 		Spec: corev1.ServiceSpec{ClusterIPs: []string{"10.43.0.10"}, Ports: []corev1.ServicePort{{Port: 53, Protocol: corev1.ProtocolUDP}}}}
 	tenantDNS := func(upstream ...string) *v1alpha1.TenantDNS {
 		return &v1alpha1.TenantDNS{Nameservers: []string{"169.254.83.53"}, ClusterDomain: "cluster.local", Upstream: upstream}
@@ -28,15 +29,18 @@ func TestController_TenantDNS(t *testing.T) {
 		want       *v1alpha1.TenantDNS // after the first poll
 		requests   int
 	}{
-		"in cluster":                         {"172.30.0.10:53", nil, tenantDNS("172.30.0.10:53"), 0},
-		"node-local cache":                   {"169.254.20.10:53", []runtime.Object{rke2}, tenantDNS("10.43.0.10:53", "169.254.20.10:53"), 1},
+		"in cluster": {"172.30.0.10:53", nil, tenantDNS("172.30.0.10:53"), 0},
+		"node-local cache": {"169.254.20.10:53", []runtime.Object{rke2},
+			tenantDNS("10.43.0.10:53", "169.254.20.10:53"), 1},
 		"node-local cache without a Service": {"169.254.20.10:53", nil, tenantDNS("169.254.20.10:53"), 1},
 		"out of cluster":                     {"", []runtime.Object{rke2}, tenantDNS("10.43.0.10:53"), 1},
 		"out of cluster without a Service":   {"", nil, nil, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			client := informertest.NewClientset(row.services...)
-			cfg := Config{Client: client, Network: network.Config{DNS: network.DNSConfig{Nameservers: []netip.Addr{netip.MustParseAddr("169.254.83.53")}, Domain: "cluster.local"}}}
+			cfg := Config{Client: client,
+				Network: network.Config{DNS: network.DNSConfig{Nameservers: []netip.Addr{netip.MustParseAddr("169.254.83.53")},
+					Domain: "cluster.local"}}}
 			if row.nameserver != "" {
 				cfg.Network.DNS.Upstream = []netip.AddrPort{netip.MustParseAddrPort(row.nameserver)}
 			}

@@ -39,13 +39,15 @@ func newKeyManager(cfg *Config) *keyManager {
 	k := &keyManager{cfg: cfg, secrets: map[string]*informer.Cache[*corev1.Secret]{}}
 	for _, name := range []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret} {
 		k.secrets[name] = informer.New(informer.Options[*corev1.Secret]{
-			Name: "keys in " + name, ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace), byName(name)),
-			Changed: func(_, _ *corev1.Secret) { cfg.OnChange() },
+			Name:      "keys in " + name,
+			ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace), byName(name)),
+			Changed:   func(_, _ *corev1.Secret) { cfg.OnChange() },
 		})
 	}
 	k.namespace = informer.New(informer.Options[*corev1.Namespace]{
-		Name: "namespace of the agents", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Namespaces(), byName(v1alpha1.AgentNamespace)),
-		Changed: func(_, _ *corev1.Namespace) { cfg.OnChange() },
+		Name:      "namespace of the agents",
+		ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Namespaces(), byName(v1alpha1.AgentNamespace)),
+		Changed:   func(_, _ *corev1.Namespace) { cfg.OnChange() },
 	})
 	return k
 }
@@ -148,7 +150,8 @@ func (k *keyManager) publishGateways(ctx context.Context, gateways []*corev1.Nod
 	if patchKey == k.lastPatch {
 		return nil // the cache has not observed the patch yet
 	}
-	_, err = k.cfg.Client.CoreV1().Namespaces().Patch(ctx, v1alpha1.AgentNamespace, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
+	_, err = k.cfg.Client.CoreV1().Namespaces().Patch(ctx, v1alpha1.AgentNamespace, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil {
 		return fmt.Errorf("annotate Namespace %s with the gateway nodes: %w", v1alpha1.AgentNamespace, err)
 	}

@@ -19,13 +19,15 @@ func TestGatewayAnnotationPatch(t *testing.T) {
 		secret      string
 		want        map[string]any
 	}{
-		"new":                    {nil, two, v1alpha1.GatewaySecret, map[string]any{gateways: "a,b"}},
-		"unchanged":              {map[string]string{gateways: "a,b", "else": "x"}, two, v1alpha1.GatewaySecret, nil},
-		"gateway removed":        {map[string]string{gateways: "a,b"}, two[:1], v1alpha1.GatewaySecret, map[string]any{gateways: "a"}},
-		"none":                   {map[string]string{gateways: "a"}, nil, v1alpha1.GatewaySecret, map[string]any{gateways: ""}},
-		"legacy keys":            {map[string]string{gateways: "a,b"}, two, v1alpha1.TunnelSecret, map[string]any{readers: v1alpha1.KeyReadersNodes}},
+		"new":             {nil, two, v1alpha1.GatewaySecret, map[string]any{gateways: "a,b"}},
+		"unchanged":       {map[string]string{gateways: "a,b", "else": "x"}, two, v1alpha1.GatewaySecret, nil},
+		"gateway removed": {map[string]string{gateways: "a,b"}, two[:1], v1alpha1.GatewaySecret, map[string]any{gateways: "a"}},
+		"none":            {map[string]string{gateways: "a"}, nil, v1alpha1.GatewaySecret, map[string]any{gateways: ""}},
+		"legacy keys": {map[string]string{gateways: "a,b"}, two, v1alpha1.TunnelSecret,
+			map[string]any{readers: v1alpha1.KeyReadersNodes}},
 		"legacy keys, annotated": {map[string]string{gateways: "a,b", readers: v1alpha1.KeyReadersNodes}, two, v1alpha1.TunnelSecret, nil},
-		"legacy keys, rotated":   {map[string]string{gateways: "a,b", readers: v1alpha1.KeyReadersNodes}, two, v1alpha1.GatewaySecret, map[string]any{readers: nil}},
+		"legacy keys, rotated": {map[string]string{gateways: "a,b", readers: v1alpha1.KeyReadersNodes}, two,
+			v1alpha1.GatewaySecret, map[string]any{readers: nil}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := gatewayAnnotationPatch(row.annotations, row.gateways, row.secret)

@@ -116,7 +116,8 @@ func (p *podCIDRTracker) run(ctx context.Context) {
 			wait = publishRetryInterval
 		}
 		if first {
-			p.cfg.Log.Info("spec.podCIDRs of the Nodes does not cover all pods", zap.String("source", string(current.Source)), zap.Int("nodes", len(current.Nodes)))
+			p.cfg.Log.Info("spec.podCIDRs of the Nodes does not cover all pods",
+				zap.String("source", string(current.Source)), zap.Int("nodes", len(current.Nodes)))
 			close(p.ready) // the ConfigMap is written before the status points gateways to it
 		}
 		p.cfg.OnChange()

@@ -48,7 +48,8 @@ func samplePods(pods []corev1.Pod) map[string]sample {
 			continue
 		}
 		other := best[pod.Spec.NodeName]
-		if other == nil || cmp.Or(rank(pod)-rank(other), pod.CreationTimestamp.Compare(other.CreationTimestamp.Time), strings.Compare(string(pod.UID), string(other.UID))) < 0 {
+		if other == nil || cmp.Or(rank(pod)-rank(other), pod.CreationTimestamp.Compare(other.CreationTimestamp.Time),
+			strings.Compare(string(pod.UID), string(other.UID))) < 0 {
 			best[pod.Spec.NodeName], out[pod.Spec.NodeName] = pod, s
 		}
 	}

@@ -30,12 +30,17 @@ func (noExternalEndpoints) Outside() ([]netip.Addr, bool) { return nil, true }
 func clientWithPods(nodes int) *fake.Clientset {
 	var objects []runtime.Object
 	for n := range nodes {
-		objects = append(objects, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(n)}, Spec: corev1.NodeSpec{PodCIDRs: []string{fmt.Sprintf("10.1.%d.0/24", n)}},
-			Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: fmt.Sprintf("192.0.2.%d", n+1)}},
+		objects = append(objects, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(n)},
+			Spec: corev1.NodeSpec{PodCIDRs: []string{fmt.Sprintf("10.1.%d.0/24", n)}},
+			Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP,
+				Address: fmt.Sprintf("192.0.2.%d", n+1)}},
 				Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}}})
 		for i, age := range []string{"old", "young"} {
-			objects = append(objects, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprint(n, "-", age), CreationTimestamp: metav1.Unix(int64(i), 0)},
-				Spec: corev1.PodSpec{NodeName: fmt.Sprint(n)}, Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: fmt.Sprintf("10.1.%d.%d", n, i+1)}}}})
+			objects = append(objects,
+				&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprint(n, "-", age),
+					CreationTimestamp: metav1.Unix(int64(i), 0)},
+					Spec:   corev1.PodSpec{NodeName: fmt.Sprint(n)},
+					Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: fmt.Sprintf("10.1.%d.%d", n, i+1)}}}})
 		}
 	}
 	return informertest.NewClientset(objects...)
@@ -57,7 +62,8 @@ func startDiscovery(t *testing.T, client *fake.Clientset) *networkDiscovery {
 // podRequests counts the pod lists of polls and the watches of single pods.
 func podRequests(client *fake.Clientset) (polls, watches int) {
 	for _, a := range client.Actions() {
-		if list, ok := a.(clienttesting.ListActionImpl); ok && a.Matches("list", "pods") && list.ListOptions.Limit == informer.EachPageSize {
+		if list, ok := a.(clienttesting.ListActionImpl); ok && a.Matches("list", "pods") &&
+			list.ListOptions.Limit == informer.EachPageSize {
 			polls++
 		}
 		if a.Matches("watch", "pods") && a.GetNamespace() != "" {

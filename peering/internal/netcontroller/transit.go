@@ -88,7 +88,8 @@ func podAliases(p *v1alpha1.Peering) []network.TransitCIDR {
 		for _, r := range p.Spec.Tunnel.Remote.Ranges {
 			i := slices.IndexFunc(aliases, func(a address.Alias) bool { return a.Range.String() == r.CIDR })
 			if r.Kind == kind && i >= 0 && r.StandsFor == "" {
-				out = append(out, network.TransitCIDR{Prefix: aliases[i].As, StandsFor: network.CIDRDigest(p.Spec.ClusterID, aliases[i].Range)})
+				out = append(out, network.TransitCIDR{Prefix: aliases[i].As,
+					StandsFor: network.CIDRDigest(p.Spec.ClusterID, aliases[i].Range)})
 			}
 		}
 		if len(out) > 0 {

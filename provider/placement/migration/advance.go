@@ -189,7 +189,8 @@ func (a *stateMachine) enterStep(step int32) {
 	step = min(max(step, 1), int32(len(steps)))
 	a.status.Step, a.status.Share = step, steps[step-1]
 	a.status.StepTime, a.status.ReadyTime, a.status.MostMoved = a.timestamp(), nil, a.moved()
-	a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionUnknown, reasonMoving, "the pods of "+a.stepLabel()+" are not all Ready yet")
+	a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionUnknown, reasonMoving,
+		"the pods of "+a.stepLabel()+" are not all Ready yet")
 	a.reportMoving()
 }
 
@@ -200,10 +201,12 @@ func (a *stateMachine) syncStep() {
 	}
 	if a.hasNoPods() {
 		a.status.ReadyTime, a.status.Step = nil, max(a.status.Step, 1)
-		a.setProgress(v1alpha1.MigrationMoving, reasonNoPods, a.inStep("its workloads have no pods now; waiting for pods before the step can pass"))
+		a.setProgress(v1alpha1.MigrationMoving, reasonNoPods,
+			a.inStep("its workloads have no pods now; waiting for pods before the step can pass"))
 		return
 	}
-	if progressing := meta.FindStatusCondition(a.m.Status.Conditions, v1alpha1.ConditionProgressing); progressing != nil && progressing.Reason == reasonNoPods {
+	if progressing := meta.FindStatusCondition(a.m.Status.Conditions, v1alpha1.ConditionProgressing); progressing != nil &&
+		progressing.Reason == reasonNoPods {
 		a.status.StepTime = a.timestamp() // the time without pods does not count
 	}
 	if !a.isStepSettled() {
@@ -219,7 +222,8 @@ func (a *stateMachine) syncStep() {
 		// The status stores whole seconds. Round up, so that the soak is never too short.
 		ready := metav1.NewTime(a.now.Add(time.Second - 1).Truncate(time.Second))
 		a.status.ReadyTime = &ready
-		a.setProgress(v1alpha1.MigrationGating, reasonSoaking, a.inStep(fmt.Sprintf("%s; they soak for %s", a.progressMessage(), Soak(a.spec))))
+		a.setProgress(v1alpha1.MigrationGating, reasonSoaking,
+			a.inStep(fmt.Sprintf("%s; they soak for %s", a.progressMessage(), Soak(a.spec))))
 		return
 	}
 	soaked := a.now.Sub(a.status.ReadyTime.Time) - Soak(a.spec)
@@ -368,7 +372,8 @@ func (a *stateMachine) reportRollingBack() {
 		}
 	}
 	a.setProgress(v1alpha1.MigrationRollingBack, reasonRollingBack,
-		prefixed("rolling back", fmt.Sprintf("%d of %d pods are Ready at their source%s%s", back, all, a.blockedSuffix(), a.rolloutSuffix())))
+		prefixed("rolling back", fmt.Sprintf("%d of %d pods are Ready at their source%s%s", back, all,
+			a.blockedSuffix(), a.rolloutSuffix())))
 }
 
 func (a *stateMachine) setCondition(conditionType string, status metav1.ConditionStatus, reason, message string) {

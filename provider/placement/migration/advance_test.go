@@ -31,7 +31,8 @@ func newFixture(replicas int, steps ...int32) *fixture {
 	x := &fixture{
 		now: time.Date(2026, 1, 2, 15, 0, 0, 0, time.UTC), gate: GateView{State: GateHolds},
 		m: &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "go", Generation: 1}, Spec: v1alpha1.MigrationSpec{
-			Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{name}}, To: v1alpha1.Destination{Peer: "west"}, Steps: steps}},
+			Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{name}},
+			To:        v1alpha1.Destination{Peer: "west"}, Steps: steps}},
 		w:    placement.Workload{Namespace: "shop", Kind: "Deployment", Name: "web", Replicas: int32(replicas)},
 		view: View{Verdict: &Verdict{To: "west", Workloads: []Plan{{WorkloadName: name, Replicas: int32(replicas)}}}},
 	}
@@ -48,7 +49,8 @@ func (x *fixture) tick() {
 	before := x.m.Status
 	status, placements := Advance(x.m, view, x.now)
 	x.m.Status, x.view.Restarted = status, false
-	if s := fmt.Sprintf("%s %d%% %s", status.Phase, status.Share, status.Moved); status.Phase != before.Phase || status.Share != before.Share {
+	if s := fmt.Sprintf("%s %d%% %s", status.Phase, status.Share, status.Moved); status.Phase != before.Phase ||
+		status.Share != before.Share {
 		x.trace = append(x.trace, s)
 		placements = nil // the status is written first
 	}
@@ -111,7 +113,8 @@ func (x *fixture) condition(kind string) string {
 func TestAdvance_WholeMigration(t *testing.T) {
 	x := newFixture(10, 10, 50, 100)
 	took := x.until(t, v1alpha1.MigrationCompleted)
-	x.expect(t, 10, "Moving 10% 0/10", "Gating 10% 1/10", "Moving 50% 1/10", "Gating 50% 5/10", "Moving 100% 5/10", "Gating 100% 10/10", "Completed 100% 10/10")
+	x.expect(t, 10, "Moving 10% 0/10", "Gating 10% 1/10", "Moving 50% 1/10", "Gating 50% 5/10", "Moving 100% 5/10",
+		"Gating 100% 10/10", "Completed 100% 10/10")
 	if took > time.Minute {
 		t.Errorf("took %s", took)
 	}
@@ -220,7 +223,8 @@ func TestAdvance_PausedItself(t *testing.T) {
 	x.until(t, v1alpha1.MigrationCompleted)
 	x.m.Spec.Rollback, x.m.Generation = true, x.m.Generation+1
 	x.until(t, v1alpha1.MigrationRolledBack)
-	x.expect(t, 8, "Moving 50% 0/4", "Gating 50% 2/4", "Paused 50% 2/4", "Moving 50% 2/4", "Gating 50% 2/4", "Moving 100% 2/4", "Gating 100% 4/4",
+	x.expect(t, 8, "Moving 50% 0/4", "Gating 50% 2/4", "Paused 50% 2/4", "Moving 50% 2/4", "Gating 50% 2/4",
+		"Moving 100% 2/4", "Gating 100% 4/4",
 		"Completed 100% 4/4", "RollingBack 0% 4/4", "RolledBack 0% 0/4")
 }
 
@@ -229,17 +233,20 @@ func TestAdvance_BeforeStart(t *testing.T) {
 		change func(*fixture)
 		want   string
 	}{
-		"not checked yet":  {func(x *fixture) { x.view.Verdict = nil }, "Pending: checking the workloads and the destination"},
-		"refused":          {func(x *fixture) { x.view.Verdict.Refusals = []string{"no capacity", "no peer"} }, "Refused: no capacity; no peer"},
-		"paused":           {func(x *fixture) { x.m.Spec.Paused = true }, "Paused: paused before anything has moved"},
-		"rolled back":      {func(x *fixture) { x.m.Spec.Rollback = true }, "RolledBack: rolled back before anything had moved"},
-		"paused, and back": {func(x *fixture) { x.m.Spec.Paused = true; x.tick(); x.m.Spec.Rollback = true }, "RolledBack: rolled back before anything had moved"},
+		"not checked yet": {func(x *fixture) { x.view.Verdict = nil }, "Pending: checking the workloads and the destination"},
+		"refused": {func(x *fixture) { x.view.Verdict.Refusals = []string{"no capacity", "no peer"} },
+			"Refused: no capacity; no peer"},
+		"paused":      {func(x *fixture) { x.m.Spec.Paused = true }, "Paused: paused before anything has moved"},
+		"rolled back": {func(x *fixture) { x.m.Spec.Rollback = true }, "RolledBack: rolled back before anything had moved"},
+		"paused, and back": {func(x *fixture) { x.m.Spec.Paused = true; x.tick(); x.m.Spec.Rollback = true },
+			"RolledBack: rolled back before anything had moved"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newFixture(4, 100)
 			row.change(x)
 			x.tick()
-			if have := fmt.Sprintf("%s: %s", x.m.Status.Phase, x.m.Status.Message); have != row.want || x.m.Status.Share != 0 || x.m.Status.Workloads != nil {
+			if have := fmt.Sprintf("%s: %s", x.m.Status.Phase, x.m.Status.Message); have != row.want ||
+				x.m.Status.Share != 0 || x.m.Status.Workloads != nil {
 				t.Errorf("%s, share %d", have, x.m.Status.Share)
 			}
 		})
@@ -272,7 +279,8 @@ func TestAdvance_UnschedulableAtHome(t *testing.T) {
 	x := newFixture(4, 25, 100)
 	for _, i := range []int{2, 3} {
 		pod := &x.w.Members[i].Pod.Status
-		pod.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable}}
+		pod.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse,
+			Reason: corev1.PodReasonUnschedulable}}
 	}
 	x.until(t, v1alpha1.MigrationGating)
 	x.w.Members[1].Status.Conditions = nil
@@ -334,7 +342,8 @@ func TestAssign_DividesByShare(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newFixture(8, 100)
-			x.m.Status = v1alpha1.MigrationStatus{Share: row.share, To: "west", Workloads: []v1alpha1.MigratedWorkload{{WorkloadName: x.m.Spec.Workloads.Names[0]}}}
+			x.m.Status = v1alpha1.MigrationStatus{Share: row.share, To: "west",
+				Workloads: []v1alpha1.MigratedWorkload{{WorkloadName: x.m.Spec.Workloads.Names[0]}}}
 			x.w.Members = []placement.Member{{Pod: podAt("web", "west"), Place: "west"}, gated("b"), gated("a"), gated("d"), gated("c")}
 			var have []string
 			for _, a := range Assign(x.m, []placement.Workload{x.w}) {

@@ -31,7 +31,8 @@ func (c *checker) checkCapacity() {
 		pods := s.replicas - c.atDestination(s)
 		for n := range pods {
 			add(need, requests)
-			if !reserve(free, requests) && !slices.ContainsFunc(missing, func(m string) bool { return strings.HasSuffix(m, " of "+s.String()) }) {
+			if !reserve(free, requests) &&
+				!slices.ContainsFunc(missing, func(m string) bool { return strings.HasSuffix(m, " of "+s.String()) }) {
 				missing = append(missing, fmt.Sprintf("%d of %d pods of %s", pods-n, pods, s))
 			}
 		}
@@ -44,7 +45,8 @@ func (c *checker) checkCapacity() {
 	if c.to == placement.Home {
 		report, place = c.warn, "home"
 	}
-	report("%s has no capacity for %s: %s; free or add capacity, or move fewer workloads", place, strings.Join(missing, ", "), describeShortfall(need, total))
+	report("%s has no capacity for %s: %s; free or add capacity, or move fewer workloads", place,
+		strings.Join(missing, ", "), describeShortfall(need, total))
 }
 
 // freeCapacity returns the free resources of each schedulable node of the destination.

@@ -34,7 +34,8 @@ func newNode(name, peer, cpu string) *corev1.Node {
 
 func newQuota(name string, resourceName corev1.ResourceName, used, hard string) corev1.ResourceQuota {
 	return corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.ResourceQuotaStatus{
-		Hard: corev1.ResourceList{resourceName: resource.MustParse(hard)}, Used: corev1.ResourceList{resourceName: resource.MustParse(used)},
+		Hard: corev1.ResourceList{resourceName: resource.MustParse(hard)},
+		Used: corev1.ResourceList{resourceName: resource.MustParse(used)},
 	}}
 }
 
@@ -72,7 +73,8 @@ func newInput() Input {
 		Deployments: []appsv1.Deployment{newDeployment("web", 10)},
 		CronJobs: []batchv1.CronJob{{ObjectMeta: metav1.ObjectMeta{Name: "report", Namespace: "shop"}, Spec: batchv1.CronJobSpec{
 			JobTemplate: batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: newTemplate("report")}}}}},
-		Nodes: []*corev1.Node{newNode("a", "", "8"), newNode("b", "", "8"), newNode("spillway-west", "west", "8"), newNode("spillway-full", "full", "2")},
+		Nodes: []*corev1.Node{newNode("a", "", "8"), newNode("b", "", "8"), newNode("spillway-west", "west", "8"),
+			newNode("spillway-full", "full", "2")},
 		Spec: v1alpha1.MigrationSpec{
 			Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}},
 			To:        v1alpha1.Destination{Peer: "west"}, Steps: []int32{10, 50, 100},
@@ -104,11 +106,13 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 				Capabilities: &corev1.Capabilities{Add: []corev1.Capability{"NET_ADMIN"}}}
 		}, "", `would be refused by west, which enforces the Pod Security Standard baseline: non-default capabilities (container "c" must not include "NET_ADMIN"`},
 		"a Service that the peer cannot resolve": {func(in *Input) {
-			in.Deployments[0].Spec.Template.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "VAULT_ADDR", Value: "https://vault.vault.svc:8200"}}
+			in.Deployments[0].Spec.Template.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "VAULT_ADDR",
+				Value: "https://vault.vault.svc:8200"}}
 			in.Hidden = func(service, namespace string) bool { return service == "vault" && namespace == "vault" }
 		}, "", "references vault.vault.svc (variable VAULT_ADDR), which pods in west cannot resolve: to expose its Services, run kubectl label namespace vault spillway.dev/offload=services"},
 		"status.hostIP": {withPodSpec(func(s *corev1.PodSpec) {
-			s.Containers[0].Env = []corev1.EnvVar{{Name: "HOST_IP", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "status.hostIP"}}}}
+			s.Containers[0].Env = []corev1.EnvVar{{Name: "HOST_IP",
+				ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "status.hostIP"}}}}
 		}), "", "reads its node's IP (HOST_IP)"},
 		"externalTrafficPolicy Local": {func(in *Input) {
 			in.Services = []corev1.Service{{ObjectMeta: metav1.ObjectMeta{Name: "front"}, Spec: corev1.ServiceSpec{
@@ -142,10 +146,12 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 		}, "", "home has no capacity for 6 of 10 pods"},
 		"steps that do not increase": {func(in *Input) { in.Spec.Steps = []int32{50, 10, 100} }, "do not increase to 100", ""},
 		"steps that end early":       {func(in *Input) { in.Spec.Steps = []int32{10, 50} }, "do not end with 100", ""},
-		"a namespace that is closed": {func(in *Input) { in.Namespace.Labels = map[string]string{v1alpha1.LabelOffload: "disabled"} }, "closed for offloading", ""},
+		"a namespace that is closed": {func(in *Input) { in.Namespace.Labels = map[string]string{v1alpha1.LabelOffload: "disabled"} },
+			"closed for offloading", ""},
 		"a policy that forbids": {func(in *Input) {
 			in.Policy = func(l map[string]string) *v1alpha1.OffloadPolicy {
-				return &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "stay"}, Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever}}
+				return &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "stay"},
+					Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever}}
 			}
 		}, "OffloadPolicy stay keeps the pods of deployment/web at home", ""},
 		"a PVC": {withPodSpec(func(s *corev1.PodSpec) {
@@ -153,7 +159,8 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "db"}}}}
 		}), "volume data (PVC db), which cannot follow", ""},
 		"a hostPath": {withPodSpec(func(s *corev1.PodSpec) {
-			s.Volumes = []corev1.Volume{{Name: "logs", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/var/log"}}}}
+			s.Volumes = []corev1.Volume{{Name: "logs",
+				VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/var/log"}}}}
 		}), "(hostPath /var/log)", ""},
 		"volumes that follow": {withPodSpec(func(s *corev1.PodSpec) {
 			s.Volumes = []corev1.Volume{{Name: "tmp", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
@@ -184,26 +191,32 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 			other.Spec.NodeName, other.Spec.Containers = "spillway-west", []corev1.Container{{Image: "shop:2"}}
 			in.Pods = append(in.Pods, other)
 		}, "", ""},
-		"a nodeSelector": {withPodSpec(func(s *corev1.PodSpec) { s.NodeSelector = map[string]string{"disk": "ssd"} }), "selects nodes by labels", ""},
+		"a nodeSelector": {withPodSpec(func(s *corev1.PodSpec) { s.NodeSelector = map[string]string{"disk": "ssd"} }),
+			"selects nodes by labels", ""},
 		"a taint": {func(in *Input) {
 			in.Nodes[2].Spec.Taints = append(in.Nodes[2].Spec.Taints, corev1.Taint{Key: "gpu", Effect: "NoSchedule"})
 		}, "does not tolerate taint gpu", ""},
 		"the network-unavailable taint": {func(in *Input) {
-			in.Nodes[2].Spec.Taints = append(in.Nodes[2].Spec.Taints, corev1.Taint{Key: corev1.TaintNodeNetworkUnavailable, Effect: "NoSchedule"})
+			in.Nodes[2].Spec.Taints = append(in.Nodes[2].Spec.Taints,
+				corev1.Taint{Key: corev1.TaintNodeNetworkUnavailable, Effect: "NoSchedule"})
 		}, "", ""},
-		"a hostPort of ten": {withPodSpec(func(s *corev1.PodSpec) { s.Containers[0].Ports = []corev1.ContainerPort{{HostPort: 80}} }), "hostPort 80", ""},
+		"a hostPort of ten": {withPodSpec(func(s *corev1.PodSpec) { s.Containers[0].Ports = []corev1.ContainerPort{{HostPort: 80}} }),
+			"hostPort 80", ""},
 		"a gate's CronJob that is missing": {func(in *Input) {
 			in.Spec.Gate.Job = &v1alpha1.JobGate{FromCronJob: "smoke"}
 		}, "the gate's CronJob smoke is not in namespace shop", ""},
 		"a gate's CronJob": {func(in *Input) { in.Spec.Gate.Job = &v1alpha1.JobGate{FromCronJob: "report"} }, "", ""},
-		"Recreate":         {func(in *Input) { in.Deployments[0].Spec.Strategy.Type = appsv1.RecreateDeploymentStrategyType }, "", "strategy Recreate"},
-		"one replica":      {func(in *Input) { *in.Deployments[0].Spec.Replicas = 1 }, "", "one replica and no PodDisruptionBudget"},
+		"Recreate": {func(in *Input) { in.Deployments[0].Spec.Strategy.Type = appsv1.RecreateDeploymentStrategyType },
+			"", "strategy Recreate"},
+		"one replica": {func(in *Input) { *in.Deployments[0].Spec.Replicas = 1 }, "", "one replica and no PodDisruptionBudget"},
 		"a spread that counts others": {withPodSpec(func(s *corev1.PodSpec) {
-			s.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{TopologyKey: "zone", WhenUnsatisfiable: corev1.DoNotSchedule, NodeAffinityPolicy: &ignore}}
+			s.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{TopologyKey: "zone",
+				WhenUnsatisfiable: corev1.DoNotSchedule, NodeAffinityPolicy: &ignore}}
 		}), "", "nodeAffinityPolicy Ignore"},
 		"another Migration": {func(in *Input) {
-			in.Others = []*v1alpha1.Migration{{ObjectMeta: metav1.ObjectMeta{Name: "old"}, Status: v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationMoving,
-				Workloads: []v1alpha1.MigratedWorkload{{WorkloadName: in.Spec.Workloads.Names[0]}}}}}
+			in.Others = []*v1alpha1.Migration{{ObjectMeta: metav1.ObjectMeta{Name: "old"},
+				Status: v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationMoving,
+					Workloads: []v1alpha1.MigratedWorkload{{WorkloadName: in.Spec.Workloads.Names[0]}}}}}
 		}, "", "Migration old moves deployment/web too"},
 		"an empty namespace": {func(in *Input) {
 			in.Spec.Workloads, in.Deployments, in.CronJobs = v1alpha1.WorkloadChoice{All: true}, nil, nil
@@ -218,7 +231,8 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 			in := newInput()
 			row.change(&in)
 			v := Check(in)
-			for _, c := range []struct{ got, want string }{{strings.Join(v.Refusals, "\n"), row.refusals}, {strings.Join(v.Warnings, "\n"), row.warning}} {
+			for _, c := range []struct{ got, want string }{{strings.Join(v.Refusals, "\n"), row.refusals},
+				{strings.Join(v.Warnings, "\n"), row.warning}} {
 				if !strings.Contains(c.got, c.want) || (c.want == "") != (c.got == "") || strings.Contains(c.got, "\n") {
 					t.Errorf("got %q, want one message with %q", c.got, c.want)
 				}
@@ -236,7 +250,8 @@ func TestCheck_PlanAndDependencies(t *testing.T) {
 	spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
 		LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
 	spec.Volumes = []corev1.Volume{{Name: "tls", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "tls"}}}}
-	in.Services = []corev1.Service{{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}}},
+	in.Services = []corev1.Service{{ObjectMeta: metav1.ObjectMeta{Name: "web"},
+		Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}}},
 		{ObjectMeta: metav1.ObjectMeta{Name: "other"}, Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "other"}}}}
 	for i := range 10 {
 		pod := podAt("web", map[bool]string{true: "west", false: ""}[i < 2])
@@ -244,7 +259,8 @@ func TestCheck_PlanAndDependencies(t *testing.T) {
 	}
 	want := []Plan{
 		{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: "report"}, Along: []string{}},
-		{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, There: 2, Steps: []int32{2, 5, 10},
+		{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, There: 2,
+			Steps: []int32{2, 5, 10},
 			Along: []string{"configmap/settings", "secret/registry", "secret/tls", "service/web", "serviceaccount/web"}},
 	}
 	v := Check(in)
@@ -255,8 +271,10 @@ func TestCheck_PlanAndDependencies(t *testing.T) {
 
 // podAt returns a pod of a Deployment that is Ready at a place.
 func podAt(app, place string) *corev1.Pod {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: app, Namespace: "shop", Labels: map[string]string{"app": app}}, Spec: newTemplate(app).Spec,
-		Status: corev1.PodStatus{Phase: corev1.PodRunning, Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}}
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: app, Namespace: "shop", Labels: map[string]string{"app": app}},
+		Spec: newTemplate(app).Spec,
+		Status: corev1.PodStatus{Phase: corev1.PodRunning,
+			Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}}
 	pod.Spec.NodeName = "a"
 	if place != "" {
 		pod.Spec.NodeName = "spillway-" + place

@@ -78,7 +78,8 @@ func (c *migratingCluster) checkStallIsExplained() {
 	}
 	c.stalledFor++
 	moves := c.m.Status.Phase == v1alpha1.MigrationMoving || c.m.Status.Phase == v1alpha1.MigrationRollingBack
-	if moves && c.stalledFor >= 60 && !strings.Contains(c.message, "quota") && !strings.Contains(c.message, "Quota") && !strings.Contains(c.message, "is not Ready: ") {
+	if moves && c.stalledFor >= 60 && !strings.Contains(c.message, "quota") && !strings.Contains(c.message, "Quota") &&
+		!strings.Contains(c.message, "is not Ready: ") {
 		c.T.Fatalf("stalled for a minute with message %q:\n%s", c.message, c)
 	}
 }
@@ -106,7 +107,8 @@ func TestAdvance_WithFaults(t *testing.T) {
 			}
 			place := map[v1alpha1.MigrationPhase]string{v1alpha1.MigrationCompleted: "west", v1alpha1.MigrationRolledBack: placement.Home}
 			if where, final := place[c.m.Status.Phase]; !final || c.ReadyAt(where) != c.Replicas {
-				t.Fatalf("it is %s (%s), with %d of %d in west:\n%s", c.m.Status.Phase, c.m.Status.Message, c.ReadyAt("west"), c.Replicas, c)
+				t.Fatalf("it is %s (%s), with %d of %d in west:\n%s", c.m.Status.Phase, c.m.Status.Message,
+					c.ReadyAt("west"), c.Replicas, c)
 			}
 			if c.rollbacks > 1 {
 				t.Errorf("%d rollbacks, want at most 1", c.rollbacks)

@@ -89,7 +89,8 @@ func countReady(w placement.Workload, place string) (atPlace, all int32) {
 
 // hasReleasedPods reports whether a workload has released pods that are still active.
 func hasReleasedPods(w placement.Workload) bool {
-	return slices.ContainsFunc(w.Members, func(m placement.Member) bool { return placement.Released(m.Pod) && !placement.IsInactive(m.Pod) })
+	return slices.ContainsFunc(w.Members,
+		func(m placement.Member) bool { return placement.Released(m.Pod) && !placement.IsInactive(m.Pod) })
 }
 
 // countReleasedReady returns how many released pods of a workload are still Ready.
@@ -200,8 +201,8 @@ func Assign(m *v1alpha1.Migration, workloads []placement.Workload) []Assignment 
 	return AssignWithin(m, workloads, nil)
 }
 
-// AssignWithin is Assign under data residency rules, which may be nil: a pod that may not go to its place goes to the other end of the
-// Migration, or stays at home.
+// AssignWithin is Assign under data residency rules, which may be nil: a pod that may not go to its place goes to the
+// other end of the Migration, or stays at home.
 func AssignWithin(m *v1alpha1.Migration, workloads []placement.Workload, rules Residency) []Assignment {
 	var out []Assignment
 	for _, mw := range m.Status.Workloads {
@@ -283,8 +284,8 @@ func Stranded(m *v1alpha1.Migration, workloads []placement.Workload) []placement
 	return out
 }
 
-// Placed reports whether Spillway has chosen the place of a pod, so that its node selector may be Spillway's. A pod that is kept at home has
-// the placement annotation too, but only the selector of its author.
+// Placed reports whether Spillway has chosen the place of a pod, so that its node selector may be Spillway's. A pod
+// that is kept at home has the placement annotation too, but only the selector of its author.
 func Placed(pod *corev1.Pod) bool {
 	_, kept := pod.Labels[v1alpha1.LabelKeptAtHome]
 	return !kept && pod.Annotations[v1alpha1.AnnotationPlacement] != ""

@@ -7,7 +7,8 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// checkReachability refuses workloads that a load balancer or a network policy would cut off in the peer, unless the Migration allows that.
+// checkReachability refuses workloads that a load balancer or a network policy would cut off in the peer, unless the
+// Migration allows that.
 func (c *checker) checkReachability() {
 	if c.to == placement.Home {
 		return
@@ -37,7 +38,8 @@ func (c *checker) checkReachability() {
 	}
 }
 
-// podsWithTemplate returns a workload's template as a pod, and its pods, which also have the labels and readiness gates added at creation.
+// podsWithTemplate returns a workload's template as a pod, and its pods, which also have the labels and readiness gates
+// added at creation.
 func (c *checker) podsWithTemplate(s *workloadInfo) []*corev1.Pod {
 	pods := []*corev1.Pod{{ObjectMeta: s.template.ObjectMeta, Spec: s.template.Spec}}
 	pods[0].Namespace = c.in.Namespace.Name

@@ -13,7 +13,8 @@ import (
 // The selector of a pod that is kept at home comes from its template, so each replacement would be evicted too.
 func TestStranded_NotPodsKeptAtHome(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-		Annotations: map[string]string{v1alpha1.AnnotationPlacement: "why"}, OwnerReferences: []metav1.OwnerReference{{Controller: new(true)}}}}
+		Annotations:     map[string]string{v1alpha1.AnnotationPlacement: "why"},
+		OwnerReferences: []metav1.OwnerReference{{Controller: new(true)}}}}
 	m := &v1alpha1.Migration{Status: v1alpha1.MigrationStatus{Unpeered: []string{"west"}}}
 	workloads := []placement.Workload{{Members: []placement.Member{{Pod: pod, Place: "west"}}}}
 	if moves := Stranded(m, workloads); len(moves) != 1 {

@@ -112,7 +112,8 @@ func (c *checker) checkGate() {
 			return
 		}
 	}
-	c.refuse("the gate's CronJob %s is not in namespace %s: create it with suspend: true, or name another", job.FromCronJob, c.in.Namespace.Name)
+	c.refuse("the gate's CronJob %s is not in namespace %s: create it with suspend: true, or name another",
+		job.FromCronJob, c.in.Namespace.Name)
 }
 
 func (c *checker) checkPolicy(s *workloadInfo) {
@@ -234,14 +235,16 @@ func (c *checker) checkNodeConstraints(s *workloadInfo) {
 	}
 	var untolerated string
 	tolerated := func(n *corev1.Node) bool {
-		taint, found := corev1helpers.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, pod.Spec.Tolerations, isBlockingTaint, false)
+		taint, found := corev1helpers.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, pod.Spec.Tolerations,
+			isBlockingTaint, false)
 		if found {
 			untolerated = taint.ToString()
 		}
 		return !found
 	}
 	if !slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return matches(n) && tolerated(n) }) {
-		c.refuse("%s does not tolerate taint %s of the virtual node of peer %s: tolerate it in the template, or remove the taint", s, untolerated, c.to)
+		c.refuse("%s does not tolerate taint %s of the virtual node of peer %s: tolerate it in the template, or remove the taint",
+			s, untolerated, c.to)
 	}
 }
 

@@ -70,7 +70,8 @@ func (c *checker) checkServiceReferences(s *workloadInfo) {
 			c.warn("%s references %s (%s), which pods in %s cannot resolve: %s", s, call, call.Where, c.to, c.in.WhyHidden(call.Namespace))
 			continue
 		}
-		c.warn("%s references %s (%s), which pods in %s cannot resolve: to expose its Services, run kubectl label namespace %s %s=%s", s, call, call.Where, c.to,
+		c.warn("%s references %s (%s), which pods in %s cannot resolve: to expose its Services, run kubectl label namespace %s %s=%s",
+			s, call, call.Where, c.to,
 			call.Namespace, v1alpha1.LabelOffload, v1alpha1.OffloadServices)
 	}
 }
@@ -85,7 +86,8 @@ func (c *checker) checkHostIP(s *workloadInfo) {
 	pod := s.samplePod()
 	for _, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		for _, v := range container.Env {
-			if v.ValueFrom != nil && v.ValueFrom.FieldRef != nil && v.ValueFrom.FieldRef.FieldPath == "status.hostIP" && !slices.Contains(variables, v.Name) {
+			if v.ValueFrom != nil && v.ValueFrom.FieldRef != nil && v.ValueFrom.FieldRef.FieldPath == "status.hostIP" &&
+				!slices.Contains(variables, v.Name) {
 				variables = append(variables, v.Name)
 			}
 		}
@@ -104,7 +106,8 @@ func (c *checker) checkLocalTraffic(s *workloadInfo) {
 	for i := range c.in.Services {
 		svc := &c.in.Services[i]
 		external := svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
-		if !external || len(svc.Spec.Selector) == 0 || !labels.SelectorFromSet(svc.Spec.Selector).Matches(labels.Set(s.template.Labels)) || c.hasRemainingBackend(svc) {
+		if !external || len(svc.Spec.Selector) == 0 ||
+			!labels.SelectorFromSet(svc.Spec.Selector).Matches(labels.Set(s.template.Labels)) || c.hasRemainingBackend(svc) {
 			continue
 		}
 		c.warn("Service %s has externalTrafficPolicy Local: when the last pod of %s has left home, external requests fail; set it to Cluster to route "+

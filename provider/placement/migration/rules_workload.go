@@ -81,7 +81,8 @@ func (c *checker) checkTopologySpread(s *workloadInfo) {
 // checkOtherMigrations warns if an unfinished Migration moves the same workload.
 func (c *checker) checkOtherMigrations(s *workloadInfo) {
 	for _, m := range c.in.Others {
-		overlaps := slices.ContainsFunc(m.Status.Workloads, func(w v1alpha1.MigratedWorkload) bool { return w.WorkloadName == s.WorkloadName })
+		overlaps := slices.ContainsFunc(m.Status.Workloads,
+			func(w v1alpha1.MigratedWorkload) bool { return w.WorkloadName == s.WorkloadName })
 		if overlaps && m.Name != c.in.Name && !isFinal(m.Status.Phase) {
 			c.warn("Migration %s moves %s too: the newer one takes over, and the older one pauses", m.Name, s)
 		}
@@ -122,6 +123,7 @@ func (c *checker) checkImages(s *workloadInfo) {
 		}
 	}
 	if len(untested) > 0 {
-		c.warn("%s has not run a pod of this cluster with %s yet: %s starts there only if the peer can pull the image", c.to, strings.Join(untested, " and "), s)
+		c.warn("%s has not run a pod of this cluster with %s yet: %s starts there only if the peer can pull the image",
+			c.to, strings.Join(untested, " and "), s)
 	}
 }

@@ -50,7 +50,8 @@ type Cluster struct {
 
 // New returns a Cluster whose pods all run at home. seed determines the order of steps.
 func New(t *testing.T, seed uint64, kind string, replicas int) *Cluster {
-	c := &Cluster{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), kind: kind, Replicas: replicas, To: placement.Home, Share: replicas, Broken: "none",
+	c := &Cluster{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), kind: kind, Replicas: replicas, To: placement.Home,
+		Share: replicas, Broken: "none",
 		MinReadyPods: replicas, Moved: map[types.UID]int{}}
 	if kind == statefulSet {
 		c.MinReadyPods--
@@ -123,7 +124,8 @@ func (c *Cluster) create(name, hash string) {
 	if atDestination >= c.Share {
 		place = map[string]string{placement.Home: "west", "west": placement.Home}[c.To]
 	}
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(fmt.Sprintf("%s-%d", name, c.Serial)), Labels: map[string]string{}}}
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(fmt.Sprintf("%s-%d", name, c.Serial)),
+		Labels: map[string]string{}}}
 	pod.OwnerReferences = []metav1.OwnerReference{{UID: "rs", Name: "web-1a", Controller: new(true)}}
 	if hash != "" {
 		pod.Labels["pod-template-hash"] = hash
@@ -156,7 +158,8 @@ func (c *Cluster) apply(move placement.Move) {
 	if i < 0 || c.Pods[i].DeletionTimestamp != nil {
 		return
 	}
-	unchanged := placement.Ready(c.Pods[i].Pod) == placement.Ready(move.Pod) && c.Pods[i].Labels[v1alpha1.LabelMoving] == move.Pod.Labels[v1alpha1.LabelMoving]
+	unchanged := placement.Ready(c.Pods[i].Pod) == placement.Ready(move.Pod) &&
+		c.Pods[i].Labels[v1alpha1.LabelMoving] == move.Pod.Labels[v1alpha1.LabelMoving]
 	if move.Kind == placement.Evict && !unchanged {
 		return
 	}
@@ -266,7 +269,8 @@ func (c *Cluster) check() {
 func (c *Cluster) String() string {
 	var b strings.Builder
 	for _, m := range c.Pods {
-		fmt.Fprintf(&b, "%s at %q ready %v ending %v labels %v\n", m.Name, m.Place, placement.Ready(m.Pod), m.DeletionTimestamp != nil, m.Labels)
+		fmt.Fprintf(&b, "%s at %q ready %v ending %v labels %v\n", m.Name, m.Place, placement.Ready(m.Pod),
+			m.DeletionTimestamp != nil, m.Labels)
 	}
 	return b.String()
 }

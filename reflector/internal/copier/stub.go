@@ -80,7 +80,8 @@ func (c *Copier[T]) reserve(copyKey core.Key, local T) bool {
 	return false
 }
 
-// load replaces a stub by its object. That queues the object's key again, and so does the watch if the object has changed meanwhile.
+// load replaces a stub by its object. That queues the object's key again, and so does the watch if the object has
+// changed meanwhile.
 func (c *Copier[T]) load(ctx context.Context, stub T) error {
 	full, err := c.Client(c.home.Config.Client, stub.GetNamespace()).Get(ctx, stub.GetName(), metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {

@@ -38,7 +38,8 @@ func memoryLimit() int {
 // Cost returns how many bytes of a budget an object takes.
 func Cost(o any) int { return o.(interface{ Size() int }).Size() + ObjectOverhead }
 
-// ByteBudget limits the bytes that caches hold: for each namespace, for each virtual node, and in total. Safe for concurrent use.
+// ByteBudget limits the bytes that caches hold: for each namespace, for each virtual node, and in total. Safe for
+// concurrent use.
 type ByteBudget struct {
 	PerNamespace, perNode, Total int
 	guaranteed                   int  // bytes that each namespace may use even if perNode or total is exhausted
@@ -55,12 +56,13 @@ type namespaceUsage struct {
 	objects map[Key]int
 }
 
-// newSendBudget limits what home sends to peers. Its limit for a virtual node is below that of newPeerBudget, so that new objects wait long
-// before the watches of a peer are suspended.
+// newSendBudget limits what home sends to peers. Its limit for a virtual node is below that of newPeerBudget, so that
+// new objects wait long before the watches of a peer are suspended.
 func newSendBudget() *ByteBudget {
 	limit := memoryLimit()
 	return &ByteBudget{
-		PerNamespace: limit / namespaceShare, perNode: limit / peerShare * 3 / 4, Total: limit / 2, guaranteed: guaranteedBytes, limitsPods: true,
+		PerNamespace: limit / namespaceShare, perNode: limit / peerShare * 3 / 4, Total: limit / 2,
+		guaranteed: guaranteedBytes, limitsPods: true,
 		nodes: map[string]int{}, namespaces: map[string]*namespaceUsage{},
 	}
 }
@@ -68,7 +70,8 @@ func newSendBudget() *ByteBudget {
 // newPeerBudget limits what the watches of one peer deliver.
 func newPeerBudget() *ByteBudget {
 	return &ByteBudget{
-		PerNamespace: math.MaxInt, perNode: math.MaxInt, Total: memoryLimit() / peerShare, nodes: map[string]int{}, namespaces: map[string]*namespaceUsage{},
+		PerNamespace: math.MaxInt, perNode: math.MaxInt, Total: memoryLimit() / peerShare, nodes: map[string]int{},
+		namespaces: map[string]*namespaceUsage{},
 	}
 }
 
@@ -152,8 +155,10 @@ func (b *ByteBudget) releaseLocked(k Key) {
 // BudgetError returns the SyncError of an object that does not fit into the budget.
 func (ns *RemoteNamespace) BudgetError(k Key) SyncError {
 	b := ns.Pair.Home.Budget
-	return SyncError{ReasonTooLarge, ns.copyFailedMessage(k, fmt.Sprintf("offloaded objects may take %d MiB for each namespace, counted at home and in each peer, "+
-		"%d MiB for each peer and %d MiB in total: offload less, or raise the memory limit of Spillway's controller", b.PerNamespace>>20, b.perNode>>20, b.Total>>20))}
+	return SyncError{ReasonTooLarge,
+		ns.copyFailedMessage(k, fmt.Sprintf("offloaded objects may take %d MiB for each namespace, counted at home and in each peer, "+
+			"%d MiB for each peer and %d MiB in total: offload less, or raise the memory limit of Spillway's controller",
+			b.PerNamespace>>20, b.perNode>>20, b.Total>>20))}
 }
 
 // NewRemoteCache returns a cache of a tenant namespace whose objects count against the budget of the peer.
@@ -176,8 +181,8 @@ func NewRemoteCache[T informer.Object](ns *RemoteNamespace, k Kind, o informer.O
 	return informer.New(o)
 }
 
-// suspend stops all watches of a peer that sends more than its budget, so that it cannot exhaust the memory of the process that serves the
-// others. Nothing is created or deleted there until they start again.
+// suspend stops all watches of a peer that sends more than its budget, so that it cannot exhaust the memory of the
+// process that serves the others. Nothing is created or deleted there until they start again.
 func (p *Pair) suspend() {
 	if p.suspended.Swap(true) {
 		return

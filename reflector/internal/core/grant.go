@@ -44,7 +44,8 @@ func (p *Pair) PodRefusal(local *corev1.Pod, rules PodRules) string {
 	if residency.Decide(g, residency.Object{Kind: residency.Pod, Wanted: rules.Refusal == "", Disabled: disabled != ""}) == residency.Sync {
 		return ""
 	}
-	return cmp.Or(rules.Refusal, g.Rule.Message, disabled, "namespace "+local.Namespace+" is not open towards peer "+p.Config.Peer+": `spillway explain` says why")
+	return cmp.Or(rules.Refusal, g.Rule.Message, disabled,
+		"namespace "+local.Namespace+" is not open towards peer "+p.Config.Peer+": `spillway explain` says why")
 }
 
 // DisabledReference returns a message that names a ConfigMap or Secret of the pod that is labeled to stay at home, or
@@ -102,7 +103,8 @@ func (p *Pair) needsNewObjects(namespace string, k Kind) bool {
 // Grants returns the grants of all namespaces that are not terminating. It also records whether the peer is active,
 // that is, runs pods of home or may do so.
 func (p *Pair) Grants() map[string]residency.Grant {
-	grants, active := map[string]residency.Grant{}, slices.ContainsFunc(p.Pods.List(), func(pod *corev1.Pod) bool { return IsReportedRunning(pod) || p.IsRunning(pod) })
+	grants, active := map[string]residency.Grant{}, slices.ContainsFunc(p.Pods.List(),
+		func(pod *corev1.Pod) bool { return IsReportedRunning(pod) || p.IsRunning(pod) })
 	for _, ns := range p.Home.Namespaces.List() {
 		if ns.DeletionTimestamp == nil {
 			g := p.Home.Grant(ns.Name, p.Config.Node)
@@ -131,5 +133,6 @@ func (p *Pair) PodRules(local *corev1.Pod) PodRules {
 
 // isIngressSecret reports whether an Ingress that the peer would serve references a Secret.
 func (p *Pair) isIngressSecret(namespace, secret string) bool {
-	return p.State().IngressClass != "" && p.Home.Copiers[KindIngress].ReferencesSecret(namespace, secret) && !p.Grant(namespace).None[string(residency.Ingress)]
+	return p.State().IngressClass != "" && p.Home.Copiers[KindIngress].ReferencesSecret(namespace, secret) &&
+		!p.Grant(namespace).None[string(residency.Ingress)]
 }

@@ -115,7 +115,8 @@ func (h *Home) RemovePair(node string) {
 func trimNamespace(ns *corev1.Namespace) {
 	all := ns.Annotations
 	ns.Annotations, ns.ManagedFields = nil, nil
-	for _, key := range []string{residency.Annotation, translate.AnnotationSCCUsers, translate.AnnotationSCCGroups, translate.AnnotationSCCLevel} {
+	for _, key := range []string{residency.Annotation, translate.AnnotationSCCUsers, translate.AnnotationSCCGroups,
+		translate.AnnotationSCCLevel} {
 		if value, ok := all[key]; ok {
 			metav1.SetMetaDataAnnotation(&ns.ObjectMeta, key, value)
 		}

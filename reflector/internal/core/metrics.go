@@ -62,9 +62,11 @@ func newPairMetrics(peer string) *PairMetrics {
 	}
 	for _, s := range []StepKind{StepNone, StepCreate, StepPatch, StepDeleteTwin, StepSetStatus, StepDeleteLocal, StepHold, StepEvict} {
 		steps := podSteps.MustCurryWith(prometheus.Labels{"peer": peer, "step": stepLabel(s)})
-		m.Steps[s] = &StepCounters{steps.WithLabelValues(resultDone), steps.WithLabelValues(resultFailed), steps.WithLabelValues(resultRefused), steps.WithLabelValues(resultDeferred)}
+		m.Steps[s] = &StepCounters{steps.WithLabelValues(resultDone), steps.WithLabelValues(resultFailed),
+			steps.WithLabelValues(resultRefused), steps.WithLabelValues(resultDeferred)}
 	}
-	for _, k := range []Kind{KindPod, KindConfigMap, KindSecret, KindService, KindEndpointSlice, KindNetworkPolicy, KindIngress, KindPDB, KindPVC} {
+	for _, k := range []Kind{KindPod, KindConfigMap, KindSecret, KindService, KindEndpointSlice, KindNetworkPolicy,
+		KindIngress, KindPDB, KindPVC} {
 		m.ToPeer[k] = reflectionDuration.WithLabelValues(peer, "to_peer", string(k))
 	}
 	return m

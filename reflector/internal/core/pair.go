@@ -227,5 +227,6 @@ func (p *Pair) StartedAt() time.Time {
 	return p.startedAt
 }
 
-// InventoryStale returns a channel that has a value when the objects in the peer may have changed. It is for one receiver.
+// InventoryStale returns a channel that has a value when the objects in the peer may have changed. It is for one
+// receiver.
 func (p *Pair) InventoryStale() <-chan struct{} { return p.inventoryStale }

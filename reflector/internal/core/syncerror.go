@@ -59,7 +59,8 @@ func (ns *RemoteNamespace) ClassifyError(k Key, err error) (syncErr SyncError, r
 	if rejected && (!IsRBACDenied(err) || retries >= MaxQuickRetries) {
 		return SyncError{reason, ns.copyFailedMessage(k, ns.PeerMessage(err))}, true, true
 	}
-	return SyncError{ReasonDelayed, ns.copyFailedMessage(k, ns.FailureMessage(err)+": retrying")}, false, retries >= MaxQuickRetries && !p.IsLost()
+	return SyncError{ReasonDelayed,
+		ns.copyFailedMessage(k, ns.FailureMessage(err)+": retrying")}, false, retries >= MaxQuickRetries && !p.IsLost()
 }
 
 func (ns *RemoteNamespace) copyFailedMessage(k Key, cause string) string {
@@ -83,7 +84,9 @@ func (ns *RemoteNamespace) FailureMessage(err error) string {
 func (p *Pair) ReportIfObjectSlow(k Key) (stop func() bool) {
 	return time.AfterFunc(SlowRequestThreshold, func() {
 		if ns := p.Namespace(k.Namespace); ns != nil && !p.IsLost() {
-			p.SetSyncError(k, SyncError{ReasonDelayed, ns.copyFailedMessage(k, "it has not responded for "+SlowRequestThreshold.String()+": an admission webhook there may be slow")})
+			p.SetSyncError(k, SyncError{ReasonDelayed,
+				ns.copyFailedMessage(k,
+					"it has not responded for "+SlowRequestThreshold.String()+": an admission webhook there may be slow")})
 		}
 	}).Stop
 }

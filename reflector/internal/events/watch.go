@@ -20,7 +20,8 @@ import (
 type watcher struct {
 	hasVolumes chan struct{} // starts the watch of PVC Events; capacity 1
 
-	// Normal Events are forwarded only for pods that opt in, because each pod has three or four, and they are rarely read.
+	// Normal Events are forwarded only for pods that opt in, because each pod has three or four, and they are rarely
+	// read.
 	normalRequested atomic.Bool
 	restartNormal   chan struct{} // (re)starts their watch, which lists past Events too; capacity 1
 }
@@ -40,7 +41,8 @@ func (c *Controller) StartWatches(ctx context.Context, ns *core.RemoteNamespace,
 	wg.Go(func() { c.watch(ctx, ns, "events", podEvents(corev1.EventTypeWarning)) })
 	wg.Go(func() { c.watchNormalEvents(ctx, ns, w) })
 	wg.Go(func() {
-		// Normal Events are included, because Kubernetes reports a missing provisioner or default StorageClass with that type.
+		// Normal Events are included, because Kubernetes reports a missing provisioner or default StorageClass with
+		// that type.
 		if core.WaitForAll(ctx, w.hasVolumes) {
 			c.watch(ctx, ns, "PVC events", fields.Set{"involvedObject.kind": core.PVCKind})
 		}

@@ -53,7 +53,8 @@ func (c *Controller) Run(ctx context.Context) {
 		case <-p.InventoryStale():
 		}
 		namespaces := p.AllNamespaces()
-		starting := time.Since(startedAt) < inventorySyncTimeout && slices.ContainsFunc(namespaces, func(ns *core.RemoteNamespace) bool { return !ns.HasSynced() })
+		starting := time.Since(startedAt) < inventorySyncTimeout &&
+			slices.ContainsFunc(namespaces, func(ns *core.RemoteNamespace) bool { return !ns.HasSynced() })
 		if starting || !p.Home.HasSynced() || !p.Pods.HasSynced() || p.IsLost() || p.IsSuspended() {
 			p.MarkInventoryStale()
 			continue
@@ -114,5 +115,6 @@ func isDisabled(ns *core.RemoteNamespace, k core.Kind, name string) bool {
 
 func violation(k core.Kind, names []string, message string) residency.Violation {
 	slices.Sort(names)
-	return residency.Violation{Kind: residency.Kind(k), Count: len(names), Names: slices.Clone(names[:min(len(names), residency.MaxNames)]), Message: message}
+	return residency.Violation{Kind: residency.Kind(k), Count: len(names),
+		Names: slices.Clone(names[:min(len(names), residency.MaxNames)]), Message: message}
 }

@@ -73,7 +73,8 @@ func customEndpointsOn(slice *discoveryv1.EndpointSlice, matches func(node strin
 // externalAddresses returns the private addresses of endpoints without a node. Public addresses are reachable from
 // everywhere, and pods of other clusters are not external.
 func externalAddresses(slice *discoveryv1.EndpointSlice) []netip.Addr {
-	if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[v1alpha1.LabelOrigin] != "" || slice.Labels[v1alpha1.LabelExchange] != "" || translate.IsAPIServerSlice(slice) {
+	if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[v1alpha1.LabelOrigin] != "" ||
+		slice.Labels[v1alpha1.LabelExchange] != "" || translate.IsAPIServerSlice(slice) {
 		return nil
 	}
 	var out []netip.Addr

@@ -57,16 +57,19 @@ func (b *pdbTracker) config() copier.Config[*policyv1.PodDisruptionBudget] {
 }
 
 // desired returns the desired copy of a PodDisruptionBudget. local and have may be nil.
-func (b *pdbTracker) desired(ns *core.RemoteNamespace, local, have *policyv1.PodDisruptionBudget) (want *policyv1.PodDisruptionBudget, skip bool, err error) {
+func (b *pdbTracker) desired(ns *core.RemoteNamespace,
+	local, have *policyv1.PodDisruptionBudget) (want *policyv1.PodDisruptionBudget, skip bool, err error) {
 	if local == nil || local.DeletionTimestamp != nil || !honorsPDBs(ns.Pair) {
 		return nil, false, nil
 	}
-	if action := ns.Pair.Decide(local.Namespace, local.Name, residency.Object{Kind: residency.PodDisruptionBudget, Present: have != nil}); action != residency.Sync {
+	if action := ns.Pair.Decide(local.Namespace, local.Name,
+		residency.Object{Kind: residency.PodDisruptionBudget, Present: have != nil}); action != residency.Sync {
 		return nil, action == residency.Retain, nil
 	}
 	want = translate.Budget(local, minAvailable(&local.Status, local.Generation, countHealthyPods(ns.Pair, local)), ns.Env())
 	k := ns.Pair.KeyFor(core.KindPDB, local.Namespace, local.Name)
-	if have == nil || want != nil && want.Spec.MinAvailable.IntValue() >= have.Spec.MinAvailable.IntValue() || b.decreasingFor(k, time.Now()) >= DecreaseDelay {
+	if have == nil || want != nil && want.Spec.MinAvailable.IntValue() >= have.Spec.MinAvailable.IntValue() ||
+		b.decreasingFor(k, time.Now()) >= DecreaseDelay {
 		b.forget(k)
 		return want, false, nil
 	}
@@ -92,7 +95,8 @@ func countHealthyPods(p *core.Pair, budget *policyv1.PodDisruptionBudget) int32 
 	var n int32
 	for _, pod := range p.Pods.Index(cache.NamespaceIndex, budget.Namespace) {
 		ready := translate.Condition(pod.Status.Conditions, corev1.PodReady)
-		if pod.DeletionTimestamp == nil && ready != nil && ready.Status == corev1.ConditionTrue && selector.Matches(labels.Set(pod.Labels)) {
+		if pod.DeletionTimestamp == nil && ready != nil && ready.Status == corev1.ConditionTrue &&
+			selector.Matches(labels.Set(pod.Labels)) {
 			n++
 		}
 	}

@@ -18,7 +18,8 @@ func TestMinAvailable(t *testing.T) {
 		"home has not counted the last one yet":        {3, 3, 4, 4, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			status := policyv1.PodDisruptionBudgetStatus{DesiredHealthy: row.desired, CurrentHealthy: row.current, ExpectedPods: row.expected}
+			status := policyv1.PodDisruptionBudgetStatus{DesiredHealthy: row.desired, CurrentHealthy: row.current,
+				ExpectedPods: row.expected}
 			if got := max(0, minAvailable(&status, 0, row.inPeer)); got != row.want {
 				t.Errorf("minAvailable is %d, want %d", got, row.want)
 			}

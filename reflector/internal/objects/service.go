@@ -64,7 +64,8 @@ func checkClusterIPError(local *corev1.Service, err error) (unrelated bool, reas
 	if !strings.Contains(err.Error(), "already allocated") {
 		return false, "", "" // the peer has another Service CIDR
 	}
-	return false, ReasonAddressTaken, fmt.Sprintf("the address %s belongs to another Service there: pods in the peer find this one by its name only", local.Spec.ClusterIP)
+	return false, ReasonAddressTaken, fmt.Sprintf("the address %s belongs to another Service there: pods in the peer find this one by its name only",
+		local.Spec.ClusterIP)
 }
 
 // guessServiceCIDR returns the CIDR of the usual size around a Service's cluster IP. A peer that rejects one IP of it
@@ -101,7 +102,8 @@ func (c *Controller) serviceConfig() copier.Config[*corev1.Service] {
 		KeepAssigned:  translate.KeepService,
 		CarryOver:     translate.KeepOriginAddress,
 		Preference: &copier.Preference[*corev1.Service]{
-			Apply: translate.RequestHomeClusterIP, CheckError: checkClusterIPError, Fallback: translate.SetOriginAddress, Scope: guessServiceCIDR,
+			Apply: translate.RequestHomeClusterIP, CheckError: checkClusterIPError, Fallback: translate.SetOriginAddress,
+			Scope: guessServiceCIDR,
 		},
 		OptionalFields: map[string]func(*corev1.Service){
 			"spec.trafficDistribution": func(twin *corev1.Service) { twin.Spec.TrafficDistribution = nil },

@@ -119,9 +119,11 @@ func (c *Controller) requestTokens(ctx context.Context, ns *core.RemoteNamespace
 			request.Spec.Audiences = []string{t.Audience}
 		}
 		now := time.Now()
-		got, err := c.home.Config.Client.CoreV1().ServiceAccounts(local.Namespace).CreateToken(ctx, local.Spec.ServiceAccountName, request, metav1.CreateOptions{})
+		got, err := c.home.Config.Client.CoreV1().ServiceAccounts(local.Namespace).CreateToken(ctx,
+			local.Spec.ServiceAccountName, request, metav1.CreateOptions{})
 		if err != nil {
-			return nil, fmt.Errorf("request a token of ServiceAccount %s/%s for pod %s: %w", local.Namespace, local.Spec.ServiceAccountName, local.Name, err)
+			return nil, fmt.Errorf("request a token of ServiceAccount %s/%s for pod %s: %w", local.Namespace,
+				local.Spec.ServiceAccountName, local.Name, err)
 		}
 		tokens[t.Key] = got.Status.Token
 		// Renew at half of the lifetime, so that the other half covers an outage of the controller or of the peer's API

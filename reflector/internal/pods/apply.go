@@ -105,7 +105,8 @@ func (c *Controller) createTwin(ctx context.Context, ns *core.RemoteNamespace, l
 			return err
 		}
 		sent = pod
-		stored, err = c.pair.Config.Remote.CoreV1().Pods(pod.Namespace).Create(ctx, pod, metav1.CreateOptions{FieldManager: core.FieldManager})
+		stored, err = c.pair.Config.Remote.CoreV1().Pods(pod.Namespace).Create(ctx, pod,
+			metav1.CreateOptions{FieldManager: core.FieldManager})
 		return err
 	})
 	if apierrors.IsAlreadyExists(err) {
@@ -119,7 +120,8 @@ func (c *Controller) createTwin(ctx context.Context, ns *core.RemoteNamespace, l
 	c.reportDroppedFields(ns, local, sent, stored)
 	c.checkEventsAnnotation(local)
 	if message := c.twinDeletionMessage(local.UID); message != "" {
-		c.home.Config.Events.Eventf(local, corev1.EventTypeNormal, reasonTwinRecreated, "%s terminated this pod and has recreated it: %s", c.pair.Config.Node, message)
+		c.home.Config.Events.Eventf(local, corev1.EventTypeNormal, reasonTwinRecreated,
+			"%s terminated this pod and has recreated it: %s", c.pair.Config.Node, message)
 	}
 	c.forgetTwinDeleted(local.UID)
 	return nil
@@ -178,7 +180,8 @@ func (c *Controller) recordAdmissionChanges(ctx context.Context, local, stored *
 		_, err = c.sendPatch(ctx, stored, patch, "")
 	}
 	if err != nil {
-		c.home.Config.Log.Debug("cannot record the provider's admission changes on the twin", zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
+		c.home.Config.Log.Debug("cannot record the provider's admission changes on the twin",
+			zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
 	}
 }
 
@@ -249,7 +252,8 @@ func (c *Controller) changeReadTime(next step, twin *corev1.Pod, now time.Time) 
 // checkEventsAnnotation warns about an unsupported value of the annotation v1alpha1.KeyEvents.
 func (c *Controller) checkEventsAnnotation(local *corev1.Pod) {
 	if value, set := local.Annotations[v1alpha1.KeyEvents]; set && !translate.WantsAllEvents(local) {
-		c.home.Config.Events.Eventf(local, corev1.EventTypeWarning, "UnsupportedValue", "the annotation %s has no effect: its only value is %s, not %.64q",
+		c.home.Config.Events.Eventf(local, corev1.EventTypeWarning, "UnsupportedValue",
+			"the annotation %s has no effect: its only value is %s, not %.64q",
 			v1alpha1.KeyEvents, v1alpha1.EventsAll, value)
 	}
 }

@@ -48,11 +48,13 @@ func podStub(pod *corev1.Pod, size int) corev1.Pod {
 	stub := corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, ResourceVersion: pod.ResourceVersion, Generation: pod.Generation,
-			CreationTimestamp: pod.CreationTimestamp, DeletionTimestamp: pod.DeletionTimestamp, DeletionGracePeriodSeconds: pod.DeletionGracePeriodSeconds,
-			Finalizers: slices.Clone(pod.Finalizers[:min(len(pod.Finalizers), 1)]),
+			CreationTimestamp: pod.CreationTimestamp, DeletionTimestamp: pod.DeletionTimestamp,
+			DeletionGracePeriodSeconds: pod.DeletionGracePeriodSeconds,
+			Finalizers:                 slices.Clone(pod.Finalizers[:min(len(pod.Finalizers), 1)]),
 		},
 		Spec: corev1.PodSpec{
-			NodeName: pod.Spec.NodeName, RestartPolicy: pod.Spec.RestartPolicy, TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds,
+			NodeName: pod.Spec.NodeName, RestartPolicy: pod.Spec.RestartPolicy,
+			TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds,
 		},
 		Status: pod.Status,
 	}
@@ -65,7 +67,8 @@ func podStub(pod *corev1.Pod, size int) corev1.Pod {
 			return strings.Clone(text[:min(len(text), validation.DNS1123SubdomainMaxLength)])
 		}
 		stub.OwnerReferences = []metav1.OwnerReference{
-			{APIVersion: truncate(owner.APIVersion), Kind: truncate(owner.Kind), Name: truncate(owner.Name), UID: types.UID(truncate(string(owner.UID))), Controller: new(true)},
+			{APIVersion: truncate(owner.APIVersion), Kind: truncate(owner.Kind), Name: truncate(owner.Name),
+				UID: types.UID(truncate(string(owner.UID))), Controller: new(true)},
 		}
 	}
 	for _, c := range pod.Spec.Containers[:min(len(pod.Spec.Containers), maxStubContainers)] {
@@ -74,8 +77,8 @@ func podStub(pod *corev1.Pod, size int) corev1.Pod {
 	return stub
 }
 
-// reservePod charges a large pod, or the pod of a stub, to the budget of its namespace, and reports whether to cache it in full. A pod that has a
-// twin always is.
+// reservePod charges a large pod, or the pod of a stub, to the budget of its namespace, and reports whether to cache it
+// in full. A pod that has a twin always is.
 func (c *Controller) reservePod(pod *corev1.Pod, size int) bool {
 	if core.IsReportedRunning(pod) || c.pair.TwinOf(pod) != nil {
 		c.home.Budget.Reserve(core.LocalPodKey(pod), size) // best effort: an existing twin is never refused

@@ -15,7 +15,8 @@ func TestPodStub(t *testing.T) {
 	pod := LargePodNamed("shop", "web")
 	pod.Labels, pod.Finalizers = map[string]string{"app": "web"}, []string{"batch.kubernetes.io/job-tracking"}
 	pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: strings.Repeat("x", Large), Controller: new(true)}}
-	if stub := podStub(pod, core.Cost(pod)); !core.IsIdle(&stub) || stub.Labels["app"] != "web" || len(stub.Finalizers) != 1 || core.Cost(&stub) > 2*core.ObjectOverhead {
+	if stub := podStub(pod, core.Cost(pod)); !core.IsIdle(&stub) || stub.Labels["app"] != "web" ||
+		len(stub.Finalizers) != 1 || core.Cost(&stub) > 2*core.ObjectOverhead {
 		t.Errorf("stub: %+v", stub.ObjectMeta)
 	}
 }

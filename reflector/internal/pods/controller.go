@@ -79,7 +79,8 @@ func (c *Controller) OnPodChange(before, after *corev1.Pod) {
 	if before == nil {
 		c.pair.EnqueueReferences(after)
 		c.traces.begin(after)
-	} else if after != nil && (core.IsStub(before) || !maps.Equal(before.Labels, after.Labels) || len(before.Spec.EphemeralContainers) != len(after.Spec.EphemeralContainers)) {
+	} else if after != nil && (core.IsStub(before) || !maps.Equal(before.Labels, after.Labels) ||
+		len(before.Spec.EphemeralContainers) != len(after.Spec.EphemeralContainers)) {
 		c.pair.EnqueueReferences(after) // a different policy may select the pod now
 	}
 	k := c.pair.PodKey(pod.Namespace, pod.Name)

@@ -16,7 +16,8 @@ import (
 // requested.
 const reasonDebugRestricted = "DebugWithLess"
 
-// addEphemeralContainer sends a patch that adds an ephemeral container to the twin, and adapts it if the peer's admission rejects it.
+// addEphemeralContainer sends a patch that adds an ephemeral container to the twin, and adapts it if the peer's
+// admission rejects it.
 func (c *Controller) addEphemeralContainer(ctx context.Context, local, twin *corev1.Pod, patch []byte) error {
 	var added corev1.Pod
 	if err := json.Unmarshal(patch, &added); err != nil {
@@ -47,7 +48,8 @@ func (c *Controller) retryWithoutCapabilities(ctx context.Context, local, twin *
 	if len(dropped) > 0 {
 		if _, err := c.sendPatch(ctx, twin, restricted, translate.SubresourceEphemeralContainers); err == nil {
 			c.home.Config.Events.Event(local, corev1.EventTypeWarning, reasonDebugRestricted, fmt.Sprintf(
-				"%s does not allow %s: the debug container runs without it, and cannot trace other processes or change the network", c.pair.Config.Node, strings.Join(dropped, ", ")))
+				"%s does not allow %s: the debug container runs without it, and cannot trace other processes or change the network",
+				c.pair.Config.Node, strings.Join(dropped, ", ")))
 			return nil
 		}
 	}

@@ -16,7 +16,8 @@ import (
 // request returns.
 func (c *Controller) reportIfSlow(ctx context.Context, local *corev1.Pod) (stop func() bool) {
 	return time.AfterFunc(core.SlowRequestThreshold, func() {
-		c.reportDelay(ctx, local, fmt.Sprintf("the request to create this pod has had no response for %s: an admission webhook there may be slow", core.SlowRequestThreshold))
+		c.reportDelay(ctx, local, fmt.Sprintf("the request to create this pod has had no response for %s: an admission webhook there may be slow",
+			core.SlowRequestThreshold))
 	}).Stop
 }
 
@@ -35,7 +36,8 @@ func (c *Controller) reportDelay(ctx context.Context, local *corev1.Pod, message
 	}
 	next := planNotOffloaded(local, core.ReasonDelayed, c.pair.Config.Node+": "+message, serverclock.Home.Now())
 	if err := c.apply(ctx, nil, local, nil, next); err != nil {
-		c.home.Config.Log.Debug("cannot report the delay in the pod's status", zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
+		c.home.Config.Log.Debug("cannot report the delay in the pod's status", zap.String("namespace", local.Namespace),
+			zap.String("name", local.Name), zap.Error(err))
 	}
 }
 

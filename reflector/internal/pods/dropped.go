@@ -37,7 +37,8 @@ func (c *Controller) reportDroppedFields(ns *core.RemoteNamespace, local, sent, 
 	}
 	paths, err := translate.PrunedFields(&sent.Spec, &stored.Spec)
 	if err != nil {
-		cfg.Log.Error("cannot check the twin for dropped fields", zap.String("namespace", local.Namespace), zap.String("name", local.Name), zap.Error(err))
+		cfg.Log.Error("cannot check the twin for dropped fields", zap.String("namespace", local.Namespace),
+			zap.String("name", local.Name), zap.Error(err))
 	}
 	if len(paths) > 0 {
 		cfg.Events.Eventf(local, corev1.EventTypeWarning, reasonFieldsPruned, "%s dropped %s: %s", node, joinFields(paths), prunedAdvice)
@@ -63,8 +64,8 @@ func (c *Controller) checkEssentialFields(ctx context.Context, twin *corev1.Pod)
 	return nil
 }
 
-// checkResizeSupported turns the NotFound error of an API server without pods/resize into a BadRequest error, so that it is
-// not taken for a deleted twin. It returns other errors unchanged.
+// checkResizeSupported turns the NotFound error of an API server without pods/resize into a BadRequest error, so that
+// it is not taken for a deleted twin. It returns other errors unchanged.
 func checkResizeSupported(subresource string, err error) error {
 	var status apierrors.APIStatus
 	if subresource != translate.SubresourceResize || !apierrors.IsNotFound(err) || !errors.As(err, &status) {

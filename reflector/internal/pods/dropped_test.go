@@ -10,7 +10,8 @@ import (
 )
 
 func TestCheckResizeSupported_DeletedTwin(t *testing.T) {
-	if err := checkResizeSupported(translate.SubresourceResize, apierrors.NewNotFound(corev1.Resource("pods"), "web")); !apierrors.IsNotFound(err) {
+	if err := checkResizeSupported(translate.SubresourceResize,
+		apierrors.NewNotFound(corev1.Resource("pods"), "web")); !apierrors.IsNotFound(err) {
 		t.Errorf("got %v, want NotFound", err)
 	}
 }

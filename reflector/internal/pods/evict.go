@@ -99,7 +99,8 @@ func planEviction(node string, twinSeenGone bool) step {
 			"%s permanently rejects this pod: its controller creates a replacement, which runs elsewhere", node)}
 	}
 	return step{kind: core.StepEvict, reason: reasonPlaceLost, message: fmt.Sprintf(
-		"%s terminated this pod and has had no capacity for it for %s: its controller creates a replacement, which may run anywhere that its policy allows", node, RescheduleTimeout)}
+		"%s terminated this pod and has had no capacity for it for %s: its controller creates a replacement, which may run anywhere that its policy allows",
+		node, RescheduleTimeout)}
 }
 
 // isTaintEvicted reports whether the provider's taint manager is deleting the twin of a pod that has a controller.
@@ -125,7 +126,8 @@ func (c *Controller) evict(ctx context.Context, local *corev1.Pod, next step) er
 	remove := func() error { return eviction.Evict(ctx, c.home.Config.Client, local, preconditions) }
 	if next.force {
 		remove = func() error {
-			return c.home.Config.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name, metav1.DeleteOptions{Preconditions: preconditions})
+			return c.home.Config.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name,
+				metav1.DeleteOptions{Preconditions: preconditions})
 		}
 	}
 	err := remove()

@@ -33,7 +33,8 @@ func TestIsReplaceable(t *testing.T) {
 		"without a controller":      {LocalPod(), false},
 		"with a volume at the peer": {LocalPod(OwnedByReplicaSet, withPVC), false},
 		"sent there by a Migration": {LocalPod(OwnedByReplicaSet, withAnnotation(v1alpha1.AnnotationPlacement)), false},
-		"sent there by bursting":    {LocalPod(OwnedByReplicaSet, withAnnotation(v1alpha1.AnnotationPlacement), withAnnotation(v1alpha1.AnnotationBurst)), true},
+		"sent there by bursting": {LocalPod(OwnedByReplicaSet, withAnnotation(v1alpha1.AnnotationPlacement),
+			withAnnotation(v1alpha1.AnnotationBurst)), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := isReplaceable(row.pod); got != row.want {
@@ -46,16 +47,20 @@ func TestIsReplaceable(t *testing.T) {
 // A pod that was never scheduled is not displaced.
 func TestIsDisplaced(t *testing.T) {
 	refused := LocalPod(func(pod *corev1.Pod) {
-		pod.Status.Conditions = []corev1.PodCondition{{Type: "spillway.dev/Offloaded", Status: corev1.ConditionFalse, Reason: core.ReasonRefused}}
+		pod.Status.Conditions = []corev1.PodCondition{{Type: "spillway.dev/Offloaded", Status: corev1.ConditionFalse,
+			Reason: core.ReasonRefused}}
 	})
 	for name, row := range map[string]struct {
 		local, twin *corev1.Pod
 		gone, want  bool
 	}{
-		"its first twin finds no node":             {LocalPod(), TwinOf(LocalPod(), Unschedulable), false, false},
-		"its next twin finds no node":              {LocalPod(), TwinOf(LocalPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount), Unschedulable), false, true},
-		"its next twin is about to be scheduled":   {LocalPod(), TwinOf(LocalPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount)), false, false},
-		"its next twin runs":                       {LocalPod(), TwinOf(LocalPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount), Running), false, false},
+		"its first twin finds no node": {LocalPod(), TwinOf(LocalPod(), Unschedulable), false, false},
+		"its next twin finds no node": {LocalPod(),
+			TwinOf(LocalPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount), Unschedulable), false, true},
+		"its next twin is about to be scheduled": {LocalPod(),
+			TwinOf(LocalPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount)), false, false},
+		"its next twin runs": {LocalPod(),
+			TwinOf(LocalPod(), withAnnotation(v1alpha1.AnnotationRescheduleCount), Running), false, false},
 		"its first twin is refused":                {refused, nil, false, false},
 		"its next twin is refused, over the quota": {refused, nil, true, true},
 		"its next twin is not created yet":         {LocalPod(Running), nil, true, false},

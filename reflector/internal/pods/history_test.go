@@ -59,7 +59,8 @@ func TestWriteHistory_Rejection(t *testing.T) {
 	}
 	patch, status := step{kind: core.StepPatch, patch: []byte("1")}, step{kind: core.StepPatch, patch: []byte("1"), subresource: "resize"}
 	h.recordPatch(k, patch, at)
-	if !h.wasPatchSent(k, patch, at) || h.wasPatchSent(k, status, at) || h.wasPatchSent(k, patch, at.Add(core.RejectedRetryInterval)) || h.wasPatchSent(k, step{kind: core.StepCreate}, at) {
+	if !h.wasPatchSent(k, patch, at) || h.wasPatchSent(k, status, at) ||
+		h.wasPatchSent(k, patch, at.Add(core.RejectedRetryInterval)) || h.wasPatchSent(k, step{kind: core.StepCreate}, at) {
 		t.Error("a patch counts as sent to another subresource, forever, or not at all")
 	}
 }

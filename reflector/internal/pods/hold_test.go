@@ -13,7 +13,8 @@ import (
 
 func TestHoldPatch_CancelsEvictionAndLeavesTwinUnchanged(t *testing.T) {
 	notReady := func(seconds *int64) corev1.Toleration {
-		return corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: seconds}
+		return corev1.Toleration{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists,
+			Effect: corev1.TaintEffectNoExecute, TolerationSeconds: seconds}
 	}
 	for name, own := range map[string][]corev1.Toleration{
 		"the default":           {notReady(new(int64(300)))},
@@ -40,7 +41,8 @@ func TestHoldPatch_CancelsEvictionAndLeavesTwinUnchanged(t *testing.T) {
 			if requeueAfter, err := holdPatch(after); requeueAfter != nil || err != nil {
 				t.Errorf("the patch is not idempotent: %s, %v", requeueAfter, err)
 			}
-			if diff := cmp.Diff(translate.Twin(before, translate.Env{}).Spec.Tolerations, translate.Twin(after, translate.Env{}).Spec.Tolerations); diff != "" {
+			if diff := cmp.Diff(translate.Twin(before, translate.Env{}).Spec.Tolerations,
+				translate.Twin(after, translate.Env{}).Spec.Tolerations); diff != "" {
 				t.Errorf("the twin tolerates something else (-before +after):\n%s", diff)
 			}
 		})

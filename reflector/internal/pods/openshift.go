@@ -9,11 +9,12 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// writeWithSCCFallback calls write with pod. While the peer's security context constraints (SCCs) reject it, it retries with a copy
-// that lacks what OpenShift has allocated to the namespace at home, so that the peer fills in its own values.
+// writeWithSCCFallback calls write with pod. While the peer's security context constraints (SCCs) reject it, it retries
+// with a copy that lacks what OpenShift has allocated to the namespace at home, so that the peer fills in its own
+// values.
 //
-// Only a rejection shows that the peer will do so. Plain Kubernetes assigns no user, and neither do the SCCs anyuid and nonroot.
-// Those still require their own SELinux level, so the level is removed first.
+// Only a rejection shows that the peer will do so. Plain Kubernetes assigns no user, and neither do the SCCs anyuid and
+// nonroot. Those still require their own SELinux level, so the level is removed first.
 func (c *Controller) writeWithSCCFallback(namespace string, pod *corev1.Pod, write func(*corev1.Pod) error) error {
 	err := write(pod)
 	if !isSCCRejection(err) {

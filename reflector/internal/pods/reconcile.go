@@ -22,7 +22,8 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 	local, _ := c.pair.Pods.Get(k.Namespace, k.Name)
 	switch {
 	case local == nil:
-		c.home.Budget.Release(core.Key{Kind: core.KindPod, Namespace: k.Namespace, Name: k.Name}) // a worker may have reserved it during the deletion
+		// a worker may have reserved it during the deletion
+		c.home.Budget.Release(core.Key{Kind: core.KindPod, Namespace: k.Namespace, Name: k.Name})
 	case core.IsIdle(local):
 		return c.reconcileIdle(ctx, local)
 	case core.IsStub(local) && c.reservePod(local, core.StubCost(local)):
@@ -87,7 +88,8 @@ func (c *Controller) onTwinCreated(k core.Key, local *corev1.Pod, now time.Time)
 
 // planPod wraps plan. It creates no twin that exceeds the budget, and skips patches that were sent recently. It also
 // returns when to requeue the pod.
-func (c *Controller) planPod(ns *core.RemoteNamespace, k core.Key, local, twin *corev1.Pod, env planEnv) (next step, requeueAfter time.Duration) {
+func (c *Controller) planPod(ns *core.RemoteNamespace, k core.Key, local, twin *corev1.Pod,
+	env planEnv) (next step, requeueAfter time.Duration) {
 	requeueAfter = cmp.Or(env.recreateIn, env.evictIn)
 	if !c.chargeTwin(k, local, twin) && env.refusal == "" && !podstatus.IsTerminal(local) {
 		env.syncErr, requeueAfter = ns.BudgetError(k), core.Earliest(requeueAfter, core.RejectedRetryInterval)
@@ -179,7 +181,8 @@ func (c *Controller) reconcileWithoutNamespace(ctx context.Context, local *corev
 	if local == nil {
 		return 0, nil
 	}
-	if state := c.pair.State(); local.DeletionTimestamp != nil && !state.Lost && state.Namespaces != nil && state.Namespaces[local.Namespace] == "" {
+	if state := c.pair.State(); local.DeletionTimestamp != nil && !state.Lost && state.Namespaces != nil &&
+		state.Namespaces[local.Namespace] == "" {
 		next := planDeletingWithoutNamespace(local, planEnv{now: time.Now(), clockSkew: serverclock.Home.Ahead()})
 		return next.requeueAfter, c.apply(ctx, nil, local, nil, next)
 	}
@@ -204,7 +207,8 @@ func (c *Controller) reconcileWithoutNamespace(ctx context.Context, local *corev
 	if wait := c.namespaceWaitLeft(local, now); wait > 0 {
 		return wait, nil
 	}
-	message := fmt.Sprintf("%s: there is no tenant namespace for the pods of %s yet: `spillway status` says why", c.pair.Config.Node, local.Namespace)
+	message := fmt.Sprintf("%s: there is no tenant namespace for the pods of %s yet: `spillway status` says why",
+		c.pair.Config.Node, local.Namespace)
 	return 0, c.apply(ctx, nil, local, nil, planNotOffloaded(local, core.ReasonDelayed, message, serverclock.Home.Now()))
 }
 

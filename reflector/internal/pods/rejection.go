@@ -41,7 +41,8 @@ const (
 type Template struct{ Namespace, Label, Value string }
 
 func templateOf(pod *corev1.Pod) (Template, bool) {
-	for _, label := range [...]string{appsv1.DefaultDeploymentUniqueLabelKey, appsv1.ControllerRevisionHashLabelKey, batchv1.ControllerUidLabel} {
+	for _, label := range [...]string{appsv1.DefaultDeploymentUniqueLabelKey, appsv1.ControllerRevisionHashLabelKey,
+		batchv1.ControllerUidLabel} {
 		if value := pod.Labels[label]; value != "" {
 			return Template{pod.Namespace, label, value}, true
 		}
@@ -172,7 +173,8 @@ func (c *Controller) fitsElsewhere(local *corev1.Pod) bool {
 			return
 		}
 		fits, err := affinity.Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: o.Config.Node, Labels: map[string]string{
-			v1alpha1.LabelPeer: o.Config.Peer, labelType: virtualKubelet, corev1.LabelHostname: o.Config.Node, corev1.LabelOSStable: string(corev1.Linux),
+			v1alpha1.LabelPeer: o.Config.Peer, labelType: virtualKubelet, corev1.LabelHostname: o.Config.Node,
+			corev1.LabelOSStable:                     string(corev1.Linux),
 			v1alpha1.LabelPeerPrefix + o.Config.Peer: "",
 		}}})
 		found = found || err == nil && fits
@@ -186,7 +188,8 @@ func (c *Controller) requiresVirtualNode(spec *corev1.PodSpec) bool {
 	if selector[v1alpha1.LabelPeer] != "" || selector[labelType] == virtualKubelet || selector[corev1.LabelHostname] == c.pair.Config.Node {
 		return true
 	}
-	if spec.Affinity == nil || spec.Affinity.NodeAffinity == nil || spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
+	if spec.Affinity == nil || spec.Affinity.NodeAffinity == nil ||
+		spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return false
 	}
 	terms := spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms // terms are ORed
@@ -209,7 +212,8 @@ func (c *Controller) matchesOnlyVirtualNodes(r corev1.NodeSelectorRequirement) b
 }
 
 // handleCreateError reports a rejection by the provider to the user. Other errors are retried with backoff.
-func (c *Controller) handleCreateError(ctx context.Context, ns *core.RemoteNamespace, local, twin *corev1.Pod, err error) (time.Duration, error) {
+func (c *Controller) handleCreateError(ctx context.Context, ns *core.RemoteNamespace, local, twin *corev1.Pod,
+	err error) (time.Duration, error) {
 	reason, rejected := core.RejectionReason(err)
 	k := c.pair.PodKey(local.Namespace, local.Name)
 	retries := c.home.Queue.NumRequeues(k)

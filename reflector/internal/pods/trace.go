@@ -74,7 +74,8 @@ func (t *startupTraces) startSpan(local *corev1.Pod, bound time.Time) *tracing.S
 
 // boundAt returns when a pod was bound. That is now, unless its PodScheduled condition is clearly older.
 func boundAt(local *corev1.Pod, now time.Time) time.Time {
-	if c := translate.Condition(local.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) > timestampResolution {
+	if c := translate.Condition(local.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionTrue &&
+		now.Sub(c.LastTransitionTime.Time) > timestampResolution {
 		return c.LastTransitionTime.Time
 	}
 	return now

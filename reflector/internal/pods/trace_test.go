@@ -37,13 +37,14 @@ func runTraces(t *testing.T, atHome []runtime.Object, test func(*testing.T, *sta
 // The watches and the worker race. Every order must yield each span once, without gaps.
 func TestStartupTraces_AnyOrder(t *testing.T) {
 	for name, order := range map[string][]string{
-		"the response is first":             {"added", "requested", "created", "saw scheduled", "saw ready", "wrote ready"},
-		"the twin is scheduled before it":   {"added", "requested", "saw scheduled", "created", "saw ready", "wrote ready"},
-		"the twin is Ready before it":       {"added", "requested", "saw scheduled", "saw ready", "created", "wrote ready"},
-		"the response is lost":              {"added", "requested", "saw scheduled", "saw ready", "wrote ready"},
-		"the worker finds the pod first":    {"requested", "created", "added", "saw scheduled", "saw ready", "wrote ready"},
-		"the worker finds it Ready first":   {"added", "requested", "created", "saw scheduled", "wrote ready", "saw ready"},
-		"an older status is written second": {"added", "requested", "created", "saw scheduled", "saw ready", "wrote scheduled", "wrote ready"},
+		"the response is first":           {"added", "requested", "created", "saw scheduled", "saw ready", "wrote ready"},
+		"the twin is scheduled before it": {"added", "requested", "saw scheduled", "created", "saw ready", "wrote ready"},
+		"the twin is Ready before it":     {"added", "requested", "saw scheduled", "saw ready", "created", "wrote ready"},
+		"the response is lost":            {"added", "requested", "saw scheduled", "saw ready", "wrote ready"},
+		"the worker finds the pod first":  {"requested", "created", "added", "saw scheduled", "saw ready", "wrote ready"},
+		"the worker finds it Ready first": {"added", "requested", "created", "saw scheduled", "wrote ready", "saw ready"},
+		"an older status is written second": {"added", "requested", "created", "saw scheduled", "saw ready",
+			"wrote scheduled", "wrote ready"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			spans := RecordSpans(t)
@@ -73,7 +74,8 @@ func TestStartupTraces_AnyOrder(t *testing.T) {
 				for _, s := range got {
 					names = append(names, s.Name)
 				}
-				if diff := cmp.Diff([]string{"create twin", "schedule at peer", "start containers", "report", "offload pod"}, names); diff != "" {
+				if diff := cmp.Diff([]string{"create twin", "schedule at peer", "start containers", "report", "offload pod"},
+					names); diff != "" {
 					t.Fatalf("spans (-want +got):\n%s", diff)
 				}
 				for _, s := range got[:len(got)-1] {
@@ -83,7 +85,8 @@ func TestStartupTraces_AnyOrder(t *testing.T) {
 					start = s.EndTime
 				}
 				if !start.Equal(reported) || len(traces.active) > 0 {
-					t.Errorf("the trace ends %s before the pod is Ready at home; %d traces are left", reported.Sub(start), len(traces.active))
+					t.Errorf("the trace ends %s before the pod is Ready at home; %d traces are left",
+						reported.Sub(start), len(traces.active))
 				}
 			})
 		})

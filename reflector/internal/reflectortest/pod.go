@@ -26,7 +26,8 @@ func LocalPod(change ...func(*corev1.Pod)) *corev1.Pod {
 		Spec: corev1.PodSpec{
 			NodeName: "far", RestartPolicy: corev1.RestartPolicyAlways, Containers: []corev1.Container{{Name: "app", Image: "app:1"}},
 			Tolerations: []corev1.Toleration{
-				{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: &seconds},
+				{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute,
+					TolerationSeconds: &seconds},
 			},
 		},
 		Status: corev1.PodStatus{Phase: corev1.PodPending},
@@ -83,7 +84,8 @@ func Deleted(grace, left int64) func(*corev1.Pod) {
 // EvictedByTaint marks a pod as deleted by the taint manager.
 func EvictedByTaint(pod *corev1.Pod) {
 	Deleted(5, 5)(pod)
-	pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByTaintManager"})
+	pod.Status.Conditions = append(pod.Status.Conditions,
+		corev1.PodCondition{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByTaintManager"})
 }
 
 // OwnedByReplicaSet makes a ReplicaSet the controller of a pod.

@@ -20,8 +20,8 @@ func hasDataSource(pvc *corev1.PersistentVolumeClaim) bool {
 	return pvc.Spec.DataSource != nil || pvc.Spec.DataSourceRef != nil
 }
 
-// sourceName returns the PVC that a PVC with a data source is cloned from. Other sources exist only in the user's namespace
-// at home, where neither a twin nor a backing PVC can refer to them.
+// sourceName returns the PVC that a PVC with a data source is cloned from. Other sources exist only in the user's
+// namespace at home, where neither a twin nor a backing PVC can refer to them.
 func sourceName(pvc *corev1.PersistentVolumeClaim) (string, error) {
 	ref := pvc.Spec.DataSourceRef
 	if from := pvc.Spec.DataSource; ref == nil {
@@ -31,7 +31,8 @@ func sourceName(pvc *corev1.PersistentVolumeClaim) (string, error) {
 		return "", fmt.Errorf("this StorageClass cannot fill a volume from %s %s: use a StorageClass of home for that", ref.Kind, ref.Name)
 	}
 	if namespace := ptr.Deref(ref.Namespace, ""); namespace != "" && namespace != pvc.Namespace {
-		return "", fmt.Errorf("this StorageClass cannot clone PVC %s/%s from another namespace: use a StorageClass of home for that", namespace, ref.Name)
+		return "", fmt.Errorf("this StorageClass cannot clone PVC %s/%s from another namespace: use a StorageClass of home for that",
+			namespace, ref.Name)
 	}
 	return ref.Name, nil
 }
@@ -72,7 +73,8 @@ func (c *Controller) cloneSourceOf(pvc *corev1.PersistentVolumeClaim) (*cloneSou
 	return &cloneSource{pv, backing}, nil
 }
 
-// apply makes spec a clone of the source. Clones have the StorageClass of their source, so that the same driver serves both.
+// apply makes spec a clone of the source. Clones have the StorageClass of their source, so that the same driver serves
+// both.
 func (c *cloneSource) apply(spec *corev1.PersistentVolumeClaimSpec) {
 	spec.StorageClassName = c.backing.Spec.StorageClassName
 	spec.DataSource = &corev1.TypedLocalObjectReference{Kind: core.PVCKind, Name: c.backing.Name}

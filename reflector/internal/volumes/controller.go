@@ -100,7 +100,8 @@ func (c *Controller) onVolumeChange(before, after *corev1.PersistentVolume) {
 		if c.isInPeer(p, pv) && (before == nil || after == nil || namespaceOf(before) != namespaceOf(after)) {
 			p.NotifyWantedChanged()
 		}
-		if k := p.KeyFor(core.KindPVC, ref.Namespace, ref.Name); c.isInPeer(p, pv) || len(p.ReferencingPods(k.Kind, k.Namespace, k.Name)) > 0 {
+		if k := p.KeyFor(core.KindPVC, ref.Namespace, ref.Name); c.isInPeer(p, pv) ||
+			len(p.ReferencingPods(k.Kind, k.Namespace, k.Name)) > 0 {
 			queue.Add(k)
 			p.EnqueueReferencingPods(k, false)
 		}

@@ -52,7 +52,8 @@ func (c *Controller) LocalPVCOf(ns *core.RemoteNamespace, e *corev1.Event) *core
 		}
 		return nil
 	}
-	// The peer's PVC of an ephemeral volume is in no cache. Its age tells it from that of an earlier pod with the same name.
+	// The peer's PVC of an ephemeral volume is in no cache. Its age tells it from that of an earlier pod with the same
+	// name.
 	in := c.twinInputFor(ns, e.InvolvedObject.Name)
 	if !in.isInPeer() || !in.isEphemeral() || !in.ownerOnNode {
 		return nil

@@ -87,7 +87,8 @@ func (c *Controller) addPeerInput(ctx context.Context, in *provisionInput) error
 		node = ns.Pair.Config.Node
 	}
 	in.policyClass = c.home.Config.Rules.StorageClass(pvc.Namespace, node)
-	if g := c.home.Grant(pvc.Namespace, node); residency.Decide(g, residency.Object{Kind: residency.PersistentVolumeClaim}) != residency.Sync {
+	if g := c.home.Grant(pvc.Namespace, node); residency.Decide(g,
+		residency.Object{Kind: residency.PersistentVolumeClaim}) != residency.Sync {
 		in.refusal = cmp.Or(g.Rule.Message, "namespace "+pvc.Namespace+" is not open towards it")
 	}
 	owner := ephemeralOwner(pvc)

@@ -117,7 +117,8 @@ func planVolume(in provisionInput) volumeStep {
 	step := volumeStep{kind: volumeCreate, pv: remoteVolume(in, peer)}
 	if peer != in.node.Labels[v1alpha1.LabelPeer] {
 		step.reason = ReasonClonedAtSource
-		step.message = fmt.Sprintf("the clone cannot be created for node %s: it is created at peer %s, where its source is, and its pods must run there", in.node.Name, peer)
+		step.message = fmt.Sprintf("the clone cannot be created for node %s: it is created at peer %s, where its source is, and its pods must run there",
+			in.node.Name, peer)
 	}
 	return step
 }
@@ -134,7 +135,8 @@ func checkSupported(in provisionInput) error {
 	case ptr.Deref(in.pvc.Spec.VolumeAttributesClassName, "") != "":
 		return errors.New("this StorageClass does not support volumeAttributesClassName: create the PVC without it")
 	case in.clone != nil && peerOf(in.clone.pv) != "" && named != "" && named != remoteClass(in):
-		return fmt.Errorf("a clone has the StorageClass of its source, %s: remove the annotation %s", remoteClass(in), v1alpha1.KeyRemoteClass)
+		return fmt.Errorf("a clone has the StorageClass of its source, %s: remove the annotation %s", remoteClass(in),
+			v1alpha1.KeyRemoteClass)
 	}
 	return nil
 }
@@ -212,7 +214,8 @@ func planBacking(in provisionInput) volumeStep {
 	if left := in.backing.CreationTimestamp.Add(backingTimeout).Sub(in.now); left > 0 {
 		return volumeStep{kind: volumeNone, requeueAfter: left}
 	}
-	return reportFailure("StorageClass %s has not provisioned the backing PVC yet: see kubectl -n %s describe pvc %s", class, in.backing.Namespace, in.backing.Name)
+	return reportFailure("StorageClass %s has not provisioned the backing PVC yet: see kubectl -n %s describe pvc %s",
+		class, in.backing.Namespace, in.backing.Name)
 }
 
 // localVolume returns a second PersistentVolume for the storage of a bound backing PVC.
@@ -309,7 +312,8 @@ func newVolume(in provisionInput) *corev1.PersistentVolume {
 }
 
 func reportFailure(format string, args ...any) volumeStep {
-	return volumeStep{kind: volumeReport, reason: ReasonProvisioningFailed, message: fmt.Sprintf(format, args...), requeueAfter: core.RejectedRetryInterval}
+	return volumeStep{kind: volumeReport, reason: ReasonProvisioningFailed, message: fmt.Sprintf(format, args...),
+		requeueAfter: core.RejectedRetryInterval}
 }
 
 // shouldDelete reports whether a volume is released and has the reclaim policy Delete.

@@ -36,32 +36,45 @@ func TestPlanVolume(t *testing.T) {
 		peer  string // of the volume
 		class string // at the peer
 	}{
-		"no pod yet":          {provisionInput{pvc: PendingPVC(""), class: VolumeClass(nil)}, volumeNone, "", ""},
-		"binds at once":       {provisionInput{pvc: PendingPVC(""), class: immediate}, volumeReport, "", ""},
-		"the node is gone":    {provisionInput{pvc: PendingPVC("far"), class: VolumeClass(nil)}, volumeReschedule, "", ""},
-		"scheduled to a peer": {provisionInput{pvc: PendingPVC("far"), class: VolumeClass(nil), node: NewNode("far", "west")}, volumeCreate, "west", ""},
-		"a clone at home": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""), backingNamespace: "sys", clone: cloneFrom("")},
+		"no pod yet":       {provisionInput{pvc: PendingPVC(""), class: VolumeClass(nil)}, volumeNone, "", ""},
+		"binds at once":    {provisionInput{pvc: PendingPVC(""), class: immediate}, volumeReport, "", ""},
+		"the node is gone": {provisionInput{pvc: PendingPVC("far"), class: VolumeClass(nil)}, volumeReschedule, "", ""},
+		"scheduled to a peer": {provisionInput{pvc: PendingPVC("far"), class: VolumeClass(nil), node: NewNode("far", "west")},
+			volumeCreate, "west", ""},
+		"a clone at home": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""),
+			backingNamespace: "sys", clone: cloneFrom("")},
 			volumeCreateBacking, "", ""},
-		"a clone of a volume at home, scheduled to a peer": {provisionInput{pvc: PendingPVC("far"), class: VolumeClass(nil), node: NewNode("far", "west"), clone: cloneFrom("")},
+		"a clone of a volume at home, scheduled to a peer": {provisionInput{pvc: PendingPVC("far"),
+			class: VolumeClass(nil), node: NewNode("far", "west"), clone: cloneFrom("")},
 			volumeReschedule, "", ""},
-		"a clone of a volume in another peer": {provisionInput{pvc: PendingPVC("far"), class: VolumeClass(nil), node: NewNode("far", "west"), clone: cloneFrom("south")},
+		"a clone of a volume in another peer": {provisionInput{pvc: PendingPVC("far"), class: VolumeClass(nil),
+			node: NewNode("far", "west"), clone: cloneFrom("south")},
 			volumeCreate, "south", "disk"},
-		"a clone that names another class": {provisionInput{pvc: annotated, class: VolumeClass(nil), node: NewNode("far", "west"), clone: cloneFrom("west")},
+		"a clone that names another class": {provisionInput{pvc: annotated, class: VolumeClass(nil),
+			node: NewNode("far", "west"), clone: cloneFrom("west")},
 			volumeReport, "", ""},
-		"the class names one": {provisionInput{pvc: PendingPVC("far"), class: VolumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: NewNode("far", "west")},
+		"the class names one": {provisionInput{pvc: PendingPVC("far"),
+			class: VolumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: NewNode("far", "west")},
 			volumeCreate, "west", "fast"},
-		"a policy names one": {provisionInput{policyClass: "cheap", pvc: PendingPVC("far"), class: VolumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: NewNode("far", "west")},
+		"a policy names one": {provisionInput{policyClass: "cheap", pvc: PendingPVC("far"),
+			class: VolumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: NewNode("far", "west")},
 			volumeCreate, "west", "cheap"},
-		"the PVC names one": {provisionInput{pvc: annotated, class: VolumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: NewNode("far", "west")},
+		"the PVC names one": {provisionInput{pvc: annotated,
+			class: VolumeClass(map[string]string{v1alpha1.KeyRemoteClass: "fast"}), node: NewNode("far", "west")},
 			volumeCreate, "west", "precious"},
-		"scheduled at home, no class there": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""), backingNamespace: "sys"}, volumeReport, "", ""},
-		"scheduled at home, disks are provisioned manually": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""), backingNamespace: "sys", localClass: manual},
+		"scheduled at home, no class there": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil),
+			node: NewNode("n1", ""), backingNamespace: "sys"}, volumeReport, "", ""},
+		"scheduled at home, disks are provisioned manually": {provisionInput{pvc: PendingPVC("n1"),
+			class: VolumeClass(nil), node: NewNode("n1", ""), backingNamespace: "sys", localClass: manual},
 			volumeReport, "", ""},
-		"scheduled at home": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""), backingNamespace: "sys", localClass: disk},
+		"scheduled at home": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""),
+			backingNamespace: "sys", localClass: disk},
 			volumeCreateBacking, "", ""},
-		"at home, not bound": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""), backingNamespace: "sys", localClass: disk, backing: unbound},
+		"at home, not bound": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""),
+			backingNamespace: "sys", localClass: disk, backing: unbound},
 			volumeNone, "", ""},
-		"at home, bound": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""), backingNamespace: "sys", localClass: disk, backing: unbound, backingVolume: source},
+		"at home, bound": {provisionInput{pvc: PendingPVC("n1"), class: VolumeClass(nil), node: NewNode("n1", ""),
+			backingNamespace: "sys", localClass: disk, backing: unbound, backingVolume: source},
 			volumeCreate, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,16 +82,19 @@ func TestPlanVolume(t *testing.T) {
 			if got.kind != row.want {
 				t.Fatalf("step %s %s, want %s", got.kind, got.message, row.want)
 			}
-			if got.kind == volumeCreateBacking && (got.backing.Name != "pvc-c1" || got.backing.Namespace != "sys" || *got.backing.Spec.StorageClassName != "disk") {
+			if got.kind == volumeCreateBacking &&
+				(got.backing.Name != "pvc-c1" || got.backing.Namespace != "sys" || *got.backing.Spec.StorageClassName != "disk") {
 				t.Errorf("the backing PVC: %+v", got.backing)
 			}
-			if got.kind == volumeCreateBacking && row.input.clone != nil && (got.backing.Spec.DataSource == nil || got.backing.Spec.DataSource.Name != "pvc-c0") {
+			if got.kind == volumeCreateBacking && row.input.clone != nil &&
+				(got.backing.Spec.DataSource == nil || got.backing.Spec.DataSource.Name != "pvc-c0") {
 				t.Errorf("the backing PVC is no clone: %+v", got.backing.Spec)
 			}
 			if got.kind != volumeCreate {
 				return
 			}
-			if ref := claimRef(got.pv); got.pv.Name != "pvc-c1" || ref.UID != "c1" || peerOf(got.pv) != row.peer || classOf(got.pv) != row.class {
+			if ref := claimRef(got.pv); got.pv.Name != "pvc-c1" || ref.UID != "c1" || peerOf(got.pv) != row.peer ||
+				classOf(got.pv) != row.class {
 				t.Errorf("volume %+v", got.pv)
 			}
 			op := corev1.NodeSelectorOpIn

@@ -41,8 +41,8 @@ func volumeID(pv *corev1.PersistentVolume) types.UID {
 	return cmp.Or(core.OriginUID(pv), pvcUID(pv.Spec.CSI.VolumeHandle))
 }
 
-// volumeIDs returns the origin UIDs that the twin of a volume may have, best first. Earlier releases gave a retained volume
-// a second twin when it was bound to another PVC, and pods have written to that one since.
+// volumeIDs returns the origin UIDs that the twin of a volume may have, best first. Earlier releases gave a retained
+// volume a second twin when it was bound to another PVC, and pods have written to that one since.
 func volumeIDs(pv *corev1.PersistentVolume) []types.UID {
 	id, bound := volumeID(pv), claimRef(pv).UID
 	if stateOf(pv) == twinUnrecorded && bound != "" && bound != id {
@@ -91,8 +91,8 @@ func isEmpty(pvc *corev1.PersistentVolumeClaim) bool {
 	return pvc.Spec.VolumeName == "" && !hasDataSource(pvc)
 }
 
-// planRecord returns the annotations to set on a volume, or nil. twin is nil if the peer has none. namespace is the namespace
-// at home that the twin belongs to, and class is the StorageClass that the user asks for now.
+// planRecord returns the annotations to set on a volume, or nil. twin is nil if the peer has none. namespace is the
+// namespace at home that the twin belongs to, and class is the StorageClass that the user asks for now.
 func planRecord(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClaim, namespace, class string) map[string]string {
 	state := stateOf(pv)
 	switch {
@@ -104,7 +104,8 @@ func planRecord(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClaim,
 		return nil
 	}
 	return map[string]string{
-		v1alpha1.AnnotationTwinState: string(twinCreated), v1alpha1.AnnotationTwinName: twin.Name, v1alpha1.AnnotationTwinUID: string(twin.UID),
+		v1alpha1.AnnotationTwinState: string(twinCreated), v1alpha1.AnnotationTwinName: twin.Name,
+		v1alpha1.AnnotationTwinUID:   string(twin.UID),
 		v1alpha1.AnnotationOriginUID: string(core.OriginUID(twin)), v1alpha1.AnnotationOriginNamespace: namespace,
 	}
 }

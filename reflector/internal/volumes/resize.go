@@ -55,9 +55,11 @@ func (c *Controller) resize(ctx context.Context, pv *corev1.PersistentVolume, pv
 	backing, requested := c.backingPVC(pv), storage(pvc.Spec.Resources.Requests)
 	switch planResize(pvc, pv, backing) {
 	case resizeBacking:
-		err = c.patchPVC(ctx, backing, jsonObject{"spec": jsonObject{"resources": jsonObject{"requests": jsonObject{"storage": requested}}}})
+		err = c.patchPVC(ctx, backing,
+			jsonObject{"spec": jsonObject{"resources": jsonObject{"requests": jsonObject{"storage": requested}}}})
 		if _, rejected := core.RejectionReason(err); rejected {
-			c.home.Config.Events.Eventf(pvc, corev1.EventTypeWarning, reasonResizeFailed, "backing PVC %s/%s: %s", backing.Namespace, backing.Name, core.StatusMessage(err))
+			c.home.Config.Events.Eventf(pvc, corev1.EventTypeWarning, reasonResizeFailed, "backing PVC %s/%s: %s",
+				backing.Namespace, backing.Name, core.StatusMessage(err))
 			return core.RejectedRetryInterval, nil
 		}
 	case resizeVolume:
@@ -76,7 +78,8 @@ func (c *Controller) resize(ctx context.Context, pv *corev1.PersistentVolume, pv
 }
 
 // syncConditions copies the resize conditions of a twin to its PVC. Operators read them to know when to restart a pod.
-func (c *Controller) syncConditions(ctx context.Context, ns *core.RemoteNamespace, pvc, twin *corev1.PersistentVolumeClaim) (time.Duration, error) {
+func (c *Controller) syncConditions(ctx context.Context, ns *core.RemoteNamespace,
+	pvc, twin *corev1.PersistentVolumeClaim) (time.Duration, error) {
 	want := translate.PersistentVolumeClaimConditions(pvc, twin, ns.Remote)
 	if slices.EqualFunc(want, pvc.Status.Conditions, func(a, b corev1.PersistentVolumeClaimCondition) bool {
 		return apiequality.Semantic.DeepEqual(a, b)

@@ -87,7 +87,8 @@ func (c *pvcCopier) EnqueueLocal(ns *core.RemoteNamespace) {
 	}
 }
 
-// Reconcile deletes the twin with the key's name if its volume is released, and otherwise reconciles the twin of the PVC with that name.
+// Reconcile deletes the twin with the key's name if its volume is released, and otherwise reconciles the twin of the
+// PVC with that name.
 func (c *pvcCopier) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k core.Key) (time.Duration, error) {
 	v, in := c.volumes, copier.Input[*corev1.PersistentVolumeClaim]{Config: c.Config}
 	if twin, ok := twinPVCs(ns).Get(ns.Remote, k.Name); ok && twin.DeletionTimestamp == nil && v.shouldReclaim(ns, twin) {

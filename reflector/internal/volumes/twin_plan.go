@@ -46,8 +46,8 @@ func (in *twinInput) isEphemeral() bool {
 	return state == twinEphemeral || state == twinUnrecorded && in.twin == nil && ephemeralOwner(in.local) != nil
 }
 
-// isMountable reports whether a pod in the peer that mounts the PVC gets the data of its volume. It does not depend on whether
-// the twin is up to date.
+// isMountable reports whether a pod in the peer that mounts the PVC gets the data of its volume. It does not depend on
+// whether the twin is up to date.
 func (in *twinInput) isMountable() bool {
 	switch {
 	case !in.isInPeer():
@@ -72,10 +72,13 @@ func (in *twinInput) unusableError() error {
 	case in.binding:
 		return nil
 	case in.local.Status.Phase != corev1.ClaimBound:
-		return core.RejectionErrorf(ReasonVolumeUnavailable, "it is not bound to a volume: see its Events, and let the scheduler choose the pod's node")
+		return core.RejectionErrorf(ReasonVolumeUnavailable,
+			"it is not bound to a volume: see its Events, and let the scheduler choose the pod's node")
 	}
-	return core.RejectionErrorf(ReasonVolumeUnavailable, "its volume %s is at home, and only volumes of the provisioner %s can be in a peer: "+
-		"run the pod at home, or give it a new PVC with the StorageClass spillway", in.local.Spec.VolumeName, v1alpha1.VolumeProvisioner)
+	return core.RejectionErrorf(ReasonVolumeUnavailable,
+		"its volume %s is at home, and only volumes of the provisioner %s can be in a peer: "+
+			"run the pod at home, or give it a new PVC with the StorageClass spillway", in.local.Spec.VolumeName,
+		v1alpha1.VolumeProvisioner)
 }
 
 // planTwin returns the desired twin of a PVC. With skip or an error, nothing is written. Otherwise a nil want means
@@ -89,7 +92,8 @@ func planTwin(in *twinInput, env translate.Env) (want *corev1.PersistentVolumeCl
 	}
 	switch state := stateOf(in.pv); {
 	case in.isEphemeral() && in.used && !in.ownerOnNode:
-		return nil, true, core.RejectionErrorf(ReasonVolumeLost, "it is an ephemeral volume, whose data in the peer lasts only as long as its pod")
+		return nil, true, core.RejectionErrorf(ReasonVolumeLost,
+			"it is an ephemeral volume, whose data in the peer lasts only as long as its pod")
 	case in.isEphemeral():
 		return nil, true, nil
 	case state == twinReplacing:
@@ -97,15 +101,18 @@ func planTwin(in *twinInput, env translate.Env) (want *corev1.PersistentVolumeCl
 	case state == twinPending && in.twin == nil:
 		return planNewTwin(in, env)
 	case namespaceOf(in.pv) != in.local.Namespace:
-		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable, "the data of volume %s belongs to namespace %s: bind the volume to a PVC there",
+		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable,
+			"the data of volume %s belongs to namespace %s: bind the volume to a PVC there",
 			in.pv.Name, namespaceOf(in.pv))
 	case in.twin == nil:
 		return nil, true, core.RejectionErrorf(ReasonVolumeLost, "the PVC that held its data there is gone: have the provider restore it, "+
-			"or start with an empty volume: kubectl annotate pv %s --overwrite %s=%s", in.pv.Name, v1alpha1.AnnotationTwinState, twinPending)
+			"or start with an empty volume: kubectl annotate pv %s --overwrite %s=%s", in.pv.Name,
+			v1alpha1.AnnotationTwinState, twinPending)
 	case in.twin.DeletionTimestamp != nil && state == twinPending:
 		return nil, true, nil
 	case in.twin.DeletionTimestamp != nil:
-		return nil, true, core.RejectionErrorf(ReasonVolumeLost, "the provider is deleting the PVC that holds its data: copy the data while a pod still mounts it")
+		return nil, true, core.RejectionErrorf(ReasonVolumeLost,
+			"the provider is deleting the PVC that holds its data: copy the data while a pod still mounts it")
 	}
 	want = desiredTwin(in, in.twin.Name, env)
 	want.Annotations[v1alpha1.AnnotationOriginUID] = string(core.OriginUID(in.twin))
@@ -126,7 +133,8 @@ func planNewTwin(in *twinInput, env translate.Env) (want *corev1.PersistentVolum
 	case in.sourceErr != nil:
 		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable, "%v", in.sourceErr)
 	case in.source != nil && peerOf(in.source.pv) != in.peer:
-		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable, "its source is no longer in this peer: delete the PVC and create it again")
+		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable,
+			"its source is no longer in this peer: delete the PVC and create it again")
 	}
 	name := twinName(in.pv, in.local)
 	if in.nameTaken {

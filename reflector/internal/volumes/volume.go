@@ -168,7 +168,8 @@ func (c *Controller) deleteBacking(ctx context.Context, pvc *corev1.PersistentVo
 	return nil
 }
 
-// removeUnusedBacking deletes the backing PVC with that name if it is unbound and the PVC that it was created for is gone.
+// removeUnusedBacking deletes the backing PVC with that name if it is unbound and the PVC that it was created for is
+// gone.
 func (c *Controller) removeUnusedBacking(ctx context.Context, name string) error {
 	backing, ok := c.pvcs.Local.Get(c.home.Config.VolumeNamespace, name)
 	if !ok || backing.Spec.VolumeName != "" || name != volumeName(core.OriginUID(backing)) ||
