@@ -168,7 +168,7 @@ func (c *Certificate) runFallback(ctx context.Context) {
 			c.cfg.Log.Error("the kubelet API has no certificate and cannot accept connections", zap.Error(err))
 		}
 		certificateSelfSigned.WithLabelValues().Set(1)
-		c.cfg.Log.Warn("the kubelet API uses a self-signed certificate: if logs and exec of offloaded pods fail with x509 errors, your API server verifies kubelets;"+
+		c.cfg.Log.Warn("the kubelet API uses a self-signed certificate: if logs and exec of offloaded pods fail with x509 errors, your API server verifies kubelets; "+
 			"set a signer that it trusts (--kubelet-signer, or controller.kubelet.signer in the chart), or provide a certificate (--kubelet-cert-file)",
 			zap.String("why", c.pendingReason(ctx)))
 		delay = min(2*delay, maxWarningInterval)

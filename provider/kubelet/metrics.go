@@ -9,7 +9,7 @@ import (
 var (
 	streamsTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_kubelet_streams_total",
-		Help: "Number of logs, exec, attach and portforward requests to virtual nodes. The result is handed_over (proxied to the peer) or" +
+		Help: "Number of logs, exec, attach and portforward requests to virtual nodes. The result is handed_over (proxied to the peer) or " +
 			"refused (the container does not exist, or the peer is unreachable).",
 		In: metrics.Controller, Labels: []string{"peer", "stream", "result"},
 	})
