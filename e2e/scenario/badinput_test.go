@@ -59,7 +59,7 @@ func TestBadInput(t *testing.T) {
 		"un-peering what is not peered": {with("unpeer", "--context", east, "nobody"), 1,
 			[]string{`no Peering "nobody"`, "There are: " + west, "Nothing was changed."}},
 		"too few rights at the provider": {with("peer", "--context", east, "--remote-context", "viewer"), 1,
-			[]string{"too few rights in the provider", "create peerings.spillway.dev", "Ask an administrator", "Nothing was changed."}},
+			[]string{"you lack permissions in the provider", "create peerings.spillway.dev", "Ask an administrator", "Nothing was changed."}},
 		"too few rights to un-peer": {with("unpeer", "--context", "viewer-home", west), 1,
 			[]string{"delete peerings.spillway.dev", "Ask an administrator", "Nothing was changed."}},
 		"CRDs not installed": {with("peer", "--context", east, "--remote-kubeconfig", third, "--remote-context", "bare"), 1,

@@ -157,8 +157,8 @@ func (s *scenario) stepsThatFall() {
 			ObjectMeta: metav1.ObjectMeta{Name: "steps", Namespace: s.ns},
 			Spec:       v1alpha1.MigrationSpec{Workloads: named(v1alpha1.WorkloadDeployment, "site"), To: v1alpha1.Destination{Peer: west}, Steps: steps},
 		}, metav1.CreateOptions{})
-		if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "steps rise to 100") {
-			s.Errorf("steps %v: %v, want to be told that steps rise to 100", steps, err)
+		if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "steps must increase and end at 100") {
+			s.Errorf("steps %v: %v, want to be told that steps must increase and end at 100", steps, err)
 		}
 		text := strings.Trim(strings.ReplaceAll(fmt.Sprint(steps), " ", ","), "[]")
 		s.commandRefuses([]string{"deployment/site", "--to", west, "--steps", text}, []string{"steps"})

@@ -146,7 +146,7 @@ func TestPolicy(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c == nil || c.Message != `names the peer "wset"; there are: `+west {
+		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c == nil || c.Message != `unknown peer "wset"; known peers: `+west {
 			return fmt.Errorf("%+v", c)
 		}
 		return nil

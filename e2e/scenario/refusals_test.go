@@ -251,7 +251,7 @@ func (s *scenario) foreignService(remote string) {
 	_, err = s.consumer.Kube.CoreV1().Services(s.ns).Create(s.ctx, service(s.ns), metav1.CreateOptions{})
 	s.check(err)
 	s.eventually(soon, "the Service's owner is told", func(ctx context.Context) error {
-		return s.oneEvent(ctx, "Service", "taken", "was not made by Spillway")
+		return s.oneEvent(ctx, "Service", "taken", "was not created by Spillway")
 	})
 }
 
