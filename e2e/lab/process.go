@@ -127,13 +127,20 @@ func (p *Proc) startLocked() error {
 func (p *Proc) restartIfLeaseLost(r *run) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.run != r || r.stopped || !strings.HasSuffix(tail(p.log, 1), leader.ErrStuck.Error()) {
+	if p.run != r || r.stopped || !isLeaseLost(tail(p.log, 1)) {
 		return
 	}
 	fmt.Fprintf(os.Stderr, "restarting %s, which lost its Lease; see %s\n", p.spec.Name, p.log)
 	if err := p.startLocked(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}
+}
+
+// isLeaseLost reports whether line is the exit message of a controller that lost its Lease, in this version or in
+// PreviousRelease.
+func isLeaseLost(line string) bool {
+	const previous = "the Lease is lost and the work does not end"
+	return strings.HasSuffix(line, leader.ErrStuck.Error()) || strings.HasSuffix(line, previous)
 }
 
 // markStopped returns the current run, which is then not restarted.
