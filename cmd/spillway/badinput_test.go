@@ -34,7 +34,7 @@ func TestBadInput(t *testing.T) {
 		"no CRDs for status": {prepare: func(_ *testing.T, p *pair) { p.Home.NoCRDs = true }, args: []string{"status"}, code: 1,
 			want: []string{"CRDs are not installed"}},
 		"too few rights": {prepare: func(_ *testing.T, p *pair) { p.Cloud.Deny("create peerings", "get secrets") }, args: peerCloud, code: 1,
-			want: []string{"too few rights in the provider", "- create peerings.spillway.dev", "- get secrets", "Nothing was changed."}},
+			want: []string{"you lack permissions in the provider", "- create peerings.spillway.dev", "- get secrets", "Nothing was changed."}},
 		"no controller": {args: peerCloud, code: 1, want: []string{"no spillwayd controller is running in the consumer", "spillway install --context"}},
 		"second peering": {prepare: peered, args: []string{"peer", "--remote-context", "cloud", "--name", "other"}, code: 1,
 			want: []string{`already peered with that cluster, under the name "cloud"`, "Nothing was changed."}},

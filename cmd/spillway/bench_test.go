@@ -129,7 +129,7 @@ func TestBench_CleansUpAfterFailure(t *testing.T) {
 func TestBench_PodsThatNeverRun(t *testing.T) {
 	p := joinedPair(t)
 	code, _, errs := p.run(t, "bench", "network", "--timeout", "1s")
-	if code != exitFailed || !strings.Contains(errs, "pod near-server did not come so far in time; it is Pending") {
+	if code != exitFailed || !strings.Contains(errs, "timed out waiting for pod near-server; it is Pending") {
 		t.Errorf("exit %d: %s", code, errs)
 	}
 	if left := p.leftOfBench(); len(left) > 0 {
@@ -141,13 +141,13 @@ func TestBench_Refuses(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	for _, test := range []struct{ do, want string }{
-		{"bench network", "borrows from nobody"},
+		{"bench network", "does not borrow from any peer"},
 		{"peer --remote-context cloud", ""},
 		{"bench network", `the tunnel of Peering "cloud" is Off`},
-		{"bench network --duration 0s", "cannot be measured"},
+		{"bench network --duration 0s", "--duration 0s is out of range"},
 		{"peer --remote-context cloud --tunnel External", ""},
-		{"bench network", "tells which image has spillwayd"},
-		{"bench network --context cloud", "borrows from nobody"},
+		{"bench network", "uses a spillwayd image"},
+		{"bench network --context cloud", "does not borrow from any peer"},
 	} {
 		code, out, errs := p.run(t, strings.Fields(test.do)...)
 		if (code == 0) != (test.want == "") || !strings.Contains(errs, test.want) {

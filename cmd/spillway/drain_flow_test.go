@@ -46,7 +46,7 @@ func TestDrain_EvictsUnderBudgets(t *testing.T) {
 	asked := 0
 	p.Home.Budget = func(string, int) bool { asked++; return asked == 3 } // the third question comes too early
 	out := p.must(t, "drain", "cloud", "--max-concurrent", "2")
-	for _, want := range []string{"12 pods will go", "✓ node spillway-cloud is cordoned", "✓ the pods are gone", "12 pods went", "spillway uncordon cloud"} {
+	for _, want := range []string{"12 pods will be evicted", "✓ node spillway-cloud is cordoned", "✓ the pods are gone", "12 pods evicted", "spillway uncordon cloud"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
@@ -56,7 +56,7 @@ func TestDrain_EvictsUnderBudgets(t *testing.T) {
 		slices.IndexFunc(writes, evicted) < slices.Index(writes, "PATCH /api/v1/nodes/spillway-cloud") {
 		t.Errorf("%d pods are left; written: %v", n, writes)
 	}
-	if out := p.must(t, "uncordon", "cloud"); !strings.Contains(out, "✓ node spillway-cloud is open") {
+	if out := p.must(t, "uncordon", "cloud"); !strings.Contains(out, "✓ node spillway-cloud is uncordoned") {
 		t.Error(out)
 	}
 	if out := p.must(t, "uncordon", "cloud"); !strings.Contains(out, console.Unchanged) {
@@ -73,7 +73,7 @@ func TestDrain_SaysWhatHolds(t *testing.T) {
 	p.Home.Budget = func(_ string, evictions int) bool { return evictions == 1 }
 	code, out, errs := p.run(t, "drain", "cloud", "--timeout", "1s", "-o", "json")
 	if code != exitFailed || !strings.Contains(errs, "is not empty after 1s: 1 of 3 gone; 2 wait for budget web-pdb.") ||
-		!strings.Contains(errs, "The peer stays closed") {
+		!strings.Contains(errs, "The peer stays cordoned") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
 	var result drain.Result
@@ -101,17 +101,17 @@ func TestDrain_Refuses(t *testing.T) {
 		"nowhere to go": {prepare: func(p *pair) { p.govern(always, nil) }, args: []string{"drain", "cloud"}, code: 1,
 			want: []string{"can run in cloud only", "OffloadPolicy web", "--force"}, pods: 1},
 		"nowhere, by force": {prepare: func(p *pair) { p.govern(always, nil) }, args: []string{"drain", "cloud", "--force"},
-			want: []string{"The next shop/web-7-00 would stay Pending"}},
+			want: []string{"The replacement of shop/web-7-00 would stay Pending"}},
 		"a bursting policy": {prepare: func(p *pair) { p.govern(map[string]any{"when": "Burst"}, nil) }, args: []string{"drain", "cloud"},
-			want: []string{"1 pod went"}},
-		"dry run":                   {args: []string{"drain", "cloud", "--dry-run"}, want: []string{"1 pod will go", "nothing was changed"}, pods: 1},
+			want: []string{"1 pod evicted"}},
+		"dry run":                   {args: []string{"drain", "cloud", "--dry-run"}, want: []string{"1 pod will be evicted", "nothing was changed"}, pods: 1},
 		"no such peer":              {args: []string{"drain", "clout"}, code: 1, want: []string{`no peer "clout"`, "There are: cloud."}, pods: 1},
 		"a peer that lends nothing": {args: []string{"drain", "home", "--context", "cloud"}, code: 1, want: []string{"only shares"}, pods: 1},
 		"cordon of no peer":         {args: []string{"cordon", "clout"}, code: 1, want: []string{`no peer "clout"`}, pods: 1},
 		"two peers":                 {args: []string{"cordon", "a", "b"}, code: 2, want: []string{"one peer, but got 2"}, pods: 1},
 		"bad name":                  {args: []string{"uncordon", "A_B"}, code: 2, want: []string{`PEER "A_B"`}, pods: 1},
-		"nothing at once":           {args: []string{"drain", "cloud", "--max-concurrent", "0"}, code: 2, want: []string{"lets nothing go"}, pods: 1},
-		"no time":                   {args: []string{"drain", "cloud", "--timeout", "0s"}, code: 2, want: []string{"not a time to wait"}, pods: 1},
+		"nothing at once":           {args: []string{"drain", "cloud", "--max-concurrent", "0"}, code: 2, want: []string{"--max-concurrent 0 must be positive"}, pods: 1},
+		"no time":                   {args: []string{"drain", "cloud", "--timeout", "0s"}, code: 2, want: []string{"--timeout 0s must be positive"}, pods: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := withPods(t, 1)
@@ -151,7 +151,7 @@ func TestRepatriate_FollowsPodsHome(t *testing.T) {
 		})
 	}()
 	out := p.must(t, "repatriate", "-n", "shop")
-	for _, want := range []string{"✓ OffloadPolicy shop/web is asked", "✓ the pods are home", "3 pods came home"} {
+	for _, want := range []string{"✓ OffloadPolicy shop/web is annotated", "✓ the pods are home", "3 pods came home"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
@@ -171,14 +171,14 @@ func TestRepatriate_BadInput(t *testing.T) {
 		want []string
 	}{
 		"some stay": {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--timeout", "1s"}, 1,
-			[]string{"0 of 2 pods came home", "there stay 2 pods of shop/web: home has room for none: 200m CPU is free", "They come home later"}},
-		"not waited for":  {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--no-wait"}, 0, []string{"They come home as far as there is room"}},
+			[]string{"0 of 2 pods came home", "remaining: 2 pods of shop/web: home has room for none: 200m CPU is free", "They move home once there is capacity"}},
+		"not waited for":  {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--no-wait"}, 0, []string{"The pods move home as capacity allows"}},
 		"does not burst":  {map[string]any{"when": "Always"}, []string{"web", "-n", "shop"}, 1, []string{`the OffloadPolicy "web" does not burst (when: Always)`}},
 		"none bursts":     {map[string]any{"when": "Always"}, []string{"-n", "shop"}, 1, []string{`no OffloadPolicy of namespace "shop" bursts`, "--all-namespaces"}},
 		"no such policy":  {map[string]any{"when": "Burst"}, []string{"wep", "-n", "shop"}, 1, []string{`no OffloadPolicy "wep"`, "There are: web."}},
 		"both namespaces": {map[string]any{"when": "Burst"}, []string{"-n", "shop", "-A"}, 2, []string{"all policies of all namespaces"}},
-		"bad name":        {map[string]any{"when": "Burst"}, []string{"Web"}, 2, []string{`"Web" cannot be the name`}},
-		"no time":         {map[string]any{"when": "Burst"}, []string{"--timeout", "-1s"}, 2, []string{"not a time to wait"}},
+		"bad name":        {map[string]any{"when": "Burst"}, []string{"Web"}, 2, []string{`"Web" is not a valid OffloadPolicy name`}},
+		"no time":         {map[string]any{"when": "Burst"}, []string{"--timeout", "-1s"}, 2, []string{"--timeout -1s must be positive"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := withPods(t, 2)
@@ -206,7 +206,7 @@ func TestUnpeer_Foresees(t *testing.T) {
 	p := withPods(t, 2)
 	p.RunControllers(t)
 	p.govern(map[string]any{"when": "Always"}, nil)
-	const says = "the OffloadPolicy web lets its pods run in no other peer that is open, and not at home"
+	const says = "the OffloadPolicy web allows its pods neither at home nor in another schedulable peer"
 	if out := p.must(t, "unpeer", "cloud", "--dry-run"); !strings.Contains(out, "The next shop/web-7-00 would stay Pending: "+says) {
 		t.Errorf("dry run:\n%s", out)
 	}

@@ -112,8 +112,8 @@ func TestMigrate_ShowsEachStepUntilAllHasMoved(t *testing.T) {
 		at(v1alpha1.MigrationMoving, 3, 5, ""), at(v1alpha1.MigrationCompleted, 3, 10, "all has moved"))
 	out := p.must(t, "migrate", "deploy/web", "-n", "shop", "--to", "cloud", "--steps", "10,50%,100", "--max-concurrent", "2", "--on-failure", "pause",
 		"--soak", "1m", "--http", "http://web.shop.svc", "--max-p99", "300ms")
-	for _, want := range []string{"deployment/web goes from home to cloud: 1, 5, 10 of its 10 pods", "Along go: configmap/settings, service/web",
-		"✓ Migration web-to-cloud-2", "The Migration web-to-cloud, which had ended, is deleted", "✓ step 1 of 3 (10 %)", "✓ step 2 of 3 (50 %)",
+	for _, want := range []string{"deployment/web moves from home to cloud: 1, 5, 10 of its 10 pods", "Dependencies: configmap/settings, service/web",
+		"✓ Migration web-to-cloud-2", "Deleted the finished Migration web-to-cloud,", "✓ step 1 of 3 (10 %)", "✓ step 2 of 3 (50 %)",
 		"✓ step 3 of 3 (100 %)",
 		"1 workload moved to cloud (10 pods) in"} {
 		if !strings.Contains(out, want) {
@@ -157,7 +157,7 @@ func TestMigrate_Ends(t *testing.T) {
 			want: []string{"It continues without this command", "spillway migrate status web-to-cloud -n shop"}},
 		"not waited for, refused": {args: []string{"--wait=false"}, stages: []stage{at(v1alpha1.MigrationRefused, 0, 0, "no room")}, code: 1,
 			want: []string{"was refused: no room"}},
-		"dry run": {args: []string{"--dry-run"}, want: []string{"deployment/web goes from home to cloud: 10 pods in one step",
+		"dry run": {args: []string{"--dry-run"}, want: []string{"deployment/web moves from home to cloud: 10 pods in one step",
 			"nothing was changed"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -309,14 +309,14 @@ func badMigrations() map[string]badLine {
 	rows := map[string]badLine{
 		"nothing":           {[]string{"migrate", "--to", "cloud"}, 2, []string{"there is no workload to move", "deployment/web"}},
 		"no destination":    {queue(), 2, []string{"there is no destination"}},
-		"both":              {web("--all"), 2, []string{"exclude each other"}},
+		"both":              {web("--all"), 2, []string{"are mutually exclusive"}},
 		"twice":             {web("deploy/web"), 2, []string{"deployment/web is given twice"}},
 		"bare name":         {[]string{"migrate", "web", "--to", "cloud"}, 2, []string{`"web" does not name a workload`}},
-		"kind":              {[]string{"migrate", "replicationcontroller/x", "--to", "cloud"}, 2, []string{`no kind "replicationcontroller"`}},
+		"kind":              {[]string{"migrate", "replicationcontroller/x", "--to", "cloud"}, 2, []string{`"replicationcontroller" is not a kind of workload`}},
 		"DaemonSet":         {[]string{"migrate", "ds/x", "--to", "cloud"}, 2, []string{`"ds/x" cannot be moved`, "belong to the nodes"}},
 		"pod":               {[]string{"migrate", "pod/x", "--to", "cloud"}, 2, []string{"that creates it"}},
 		"selector":          {[]string{"migrate", "-l", "a==b==c", "--to", "cloud"}, 2, []string{`--selector "a==b==c"`}},
-		"place":             {queue("--to", "The_Cloud"), 2, []string{`--to "The_Cloud" cannot be the name of a peer`}},
+		"place":             {queue("--to", "The_Cloud"), 2, []string{`--to "The_Cloud" is not a valid peer name`}},
 		"falling steps":     {web("--steps", "50,10,100"), 2, []string{"10 does not come after 50", "rise to 100"}},
 		"equal steps":       {web("--steps", "50,50,100"), 2, []string{"50 does not come after 50"}},
 		"steps that stop":   {web("--steps", "10,50"), 2, []string{"ends at 50"}},
@@ -326,17 +326,17 @@ func badMigrations() map[string]badLine {
 		"soak":              {web("--soak", "60"), 2, []string{`--soak "60" is not a time`}},
 		"step timeout":      {web("--step-timeout", "0s"), 2, []string{"--step-timeout 0s"}},
 		"failure":           {web("--on-failure", "panic"), 2, []string{"Use rollback or pause."}},
-		"none at once":      {web("--max-concurrent", "0"), 2, []string{"lets nothing move"}},
-		"no http":           {web("--max-p99", "1s"), 2, []string{"--max-p99 belongs to --http"}},
-		"no address":        {web("--http", "web.shop.svc"), 2, []string{`--http "web.shop.svc" is not an http address`}},
+		"none at once":      {web("--max-concurrent", "0"), 2, []string{"--max-concurrent 0 must be positive"}},
+		"no http":           {web("--max-p99", "1s"), 2, []string{"--max-p99 requires --http"}},
+		"no address":        {web("--http", "web.shop.svc"), 2, []string{`--http "web.shop.svc" is not an HTTP URL`}},
 		"errors":            {web("--http", "http://web", "--max-error-percent", "101"), 2, []string{"--max-error-percent 101"}},
-		"no prometheus":     {web("--query", "up"), 2, []string{"--query belongs to --prometheus"}},
+		"no prometheus":     {web("--query", "up"), 2, []string{"--query requires --prometheus"}},
 		"no query":          {web("--prometheus", "http://prom", "--max", "1"), 2, []string{"the query for Prometheus is missing"}},
-		"no limit":          {web("--prometheus", "http://prom", "--query", "up"), 2, []string{"Say --min or --max."}},
+		"no limit":          {web("--prometheus", "http://prom", "--query", "up"), 2, []string{"Add --min or --max."}},
 		"limit":             {web("--prometheus", "http://prom", "--query", "up", "--min", "one"), 2, []string{`--min "one"`}},
 		"job":               {web("--job", "A"), 2, []string{`--job "A"`}},
-		"name":              {web("--name", "A"), 2, []string{`"A" cannot be the name of a Migration`}},
-		"namespace":         {[]string{"migrate", "--all", "-n", "A", "--to", "cloud"}, 2, []string{`"A" cannot be the name of a namespace`}},
+		"name":              {web("--name", "A"), 2, []string{`"A" is not a valid Migration name`}},
+		"namespace":         {[]string{"migrate", "--all", "-n", "A", "--to", "cloud"}, 2, []string{`"A" is not a valid namespace name`}},
 		"unknown flag":      {web("--step"), 2, []string{"unknown flag: --step", "migrate --help"}},
 		"two namespaces":    {[]string{"switch", "namespace", "a", "b", "--to", "cloud"}, 2, []string{"one namespace"}},
 		"no such namespace": {[]string{"switch", "namespace", "shoop", "--to", "cloud"}, 1, []string{`no namespace "shoop"`}},
@@ -346,9 +346,9 @@ func badMigrations() map[string]badLine {
 		"no such peer":     {queue("--to", "clout"), 1, []string{`no peer "clout"`, "There are: cloud, and home."}},
 		"no such job":      {queue("--to", "cloud", "--job", "smoke"), 1, []string{`no CronJob "smoke"`, "There are: report."}},
 		"volume": {[]string{"migrate", "sts/db", "-n", "shop", "--to", "cloud"}, 1,
-			[]string{"statefulset/db has volumes of its own (volumeClaimTemplates data), which cannot follow", "Nothing has moved."}},
-		"moved already": {web(), 1, []string{`the Migration "busy" moves deployment/web already (Paused)`, "spillway migrate rollback busy -n shop"}},
-		"name taken":    {queue("--to", "cloud", "--name", "done"), 1, []string{`a Migration "done" already`}},
+			[]string{"statefulset/db has PVCs (volumeClaimTemplates data), which cannot follow", "Nothing has moved."}},
+		"moved already": {web(), 1, []string{`the Migration "busy" is already moving deployment/web (Paused)`, "spillway migrate rollback busy -n shop"}},
+		"name taken":    {queue("--to", "cloud", "--name", "done"), 1, []string{`the Migration "done" already exists`}},
 	}
 	for verb, reason := range map[string]string{"pause": "there is nothing to pause", "resume": "there is nothing to resume", "status": "", "rollback": ""} {
 		rows[verb+" of nothing"] = badLine{[]string{"migrate", verb}, 2, []string{"takes the name of one Migration"}}

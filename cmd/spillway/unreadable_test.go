@@ -49,7 +49,7 @@ func TestUnreadable(t *testing.T) {
 	}{
 		{[]string{"status"}, "OffloadPolicy blog/typo cannot be read, so it governs no new pods, and those that run stay where they are: " + day +
 			"\n  → Correct it: kubectl --context home edit offloadpolicy typo -n blog\n"},
-		{[]string{"migrate", "status", "move", "-n", "shop"}, "It pauses until it can be read: " + soak},
+		{[]string{"migrate", "status", "move", "-n", "shop"}, "It is paused until it can be read: " + soak},
 		{[]string{"migrate", "list", "-A"}, "move"},
 		{[]string{"explain", "pod/web", "-n", "blog"}, "OffloadPolicy typo, which is for this pod or may be: see spillway status"},
 	} {

@@ -167,7 +167,7 @@ func TestRollout(t *testing.T) {
 		"it is only starting": {judgeDeployment(deployment(2, 2, 2, 1), []corev1.Pod{waiting("ContainerCreating", "")}), false, "controller 1 of 2 ready"},
 		"no room": {judgeDeployment(deployment(2, 2, 2, 0), []corev1.Pod{unschedulable, unschedulable}), false,
 			"controller 0 of 2 ready (Unschedulable: 0/3 nodes are available)"},
-		"a probe": {judgeDeployment(deployment(2, 2, 2, 0), []corev1.Pod{probed}), false, "controller 0 of 2 ready (c runs and is not ready yet)"},
+		"a probe": {judgeDeployment(deployment(2, 2, 2, 0), []corev1.Pod{probed}), false, "controller 0 of 2 ready (container c is running but not ready)"},
 		"agents": {judgeDaemonSet(&appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Generation: 1}, Status: appsv1.DaemonSetStatus{
 			ObservedGeneration: 1, DesiredNumberScheduled: 4, NumberReady: 4, UpdatedNumberScheduled: 3}}, nil), false, "agents 3 of 4 ready"},
 	} {
