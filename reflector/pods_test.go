@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -239,8 +240,8 @@ func TestPair_LostPeer(t *testing.T) {
 		env.setState(func(s *State) { s.Lost, s.Since = true, time.Now() })
 		env.advance(time.Hour)
 		env.expectWrites("the pod is held", []string{"patch pods shop/web"}, nil)
-		if has := env.localPod().Spec.Tolerations; has[0].TolerationSeconds != nil || *has[1].TolerationSeconds != translate.HeldSeconds {
-			env.Errorf("the pod tolerates %v, want the outage indefinitely and then for %d s", has, translate.HeldSeconds)
+		if has := env.localPod().Spec.Tolerations; has[0].TolerationSeconds != nil || *has[1].TolerationSeconds != v1alpha1.HeldSeconds {
+			env.Errorf("the pod tolerates %v, want the outage indefinitely and then for %d s", has, v1alpha1.HeldSeconds)
 		}
 		now, grace := metav1.NewTime(time.Now()), int64(30)
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {

@@ -252,7 +252,7 @@ func TestPair_IsolatedTwins(t *testing.T) {
 	local := LocalPod(func(pod *corev1.Pod) { pod.Labels = web })
 	runPair(t, objs(local, webPolicy()), nil, nil, func(env *testEnv) {
 		env.writes(env.peer)
-		if got := env.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
+		if got := env.twin().Labels[v1alpha1.LabelIsolated]; got != v1alpha1.IsolatedIngress {
 			t.Errorf("a twin that a policy selects has %s=%q", v1alpha1.LabelIsolated, got)
 		}
 		other := webPolicy()
@@ -267,7 +267,7 @@ func TestPair_IsolatedTwins(t *testing.T) {
 		}
 		env.setPolicy(webPolicy())
 		env.advance(time.Minute)
-		if got := env.twin().Labels[v1alpha1.LabelIsolated]; got != translate.IsolatedIngress {
+		if got := env.twin().Labels[v1alpha1.LabelIsolated]; got != v1alpha1.IsolatedIngress {
 			t.Errorf("the policy selects it again, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
 		env.writes(env.peer)

@@ -8,7 +8,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/spillway-dev/spillway/reflector/translate"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 	// milliseconds to reach every part of an API server.
 	MaxQuickRetries = 6
 	// FieldManager is the field manager of all writes.
-	FieldManager = translate.FieldManager
+	FieldManager = v1alpha1.FieldManager
 	// ReconcileTimeout bounds a reconcile that may write to the peer. It exceeds the 30 s that an admission webhook may
 	// take: a canceled create starts over, and leaks the pod's quota usage until the quota is recalculated.
 	ReconcileTimeout = 35 * time.Second

@@ -23,7 +23,7 @@ func endpointSliceConfig() copier.Config[*discoveryv1.EndpointSlice] {
 		CopyAll: true,
 		// The peer's EndpointSlice controller copies the Service's labels, including the origin label, to its own
 		// slices.
-		CopyLabels: labels.Set{discoveryv1.LabelManagedBy: translate.ManagedBySpillway},
+		CopyLabels: labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway},
 		ListWatch: func(c kubernetes.Interface, namespace string, tweak func(*metav1.ListOptions)) cache.ListerWatcher {
 			return informer.ListWatch(c, c.DiscoveryV1().EndpointSlices(namespace), tweak)
 		},

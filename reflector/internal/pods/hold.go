@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -37,6 +38,6 @@ func holdPatch(local *corev1.Pod) ([]byte, error) {
 
 // isTimeLimited reports whether t tolerates a not-ready or unreachable node for a limited time only.
 func isTimeLimited(t corev1.Toleration) bool {
-	return t.TolerationSeconds != nil && *t.TolerationSeconds < translate.HeldSeconds && t.Effect == corev1.TaintEffectNoExecute &&
+	return t.TolerationSeconds != nil && *t.TolerationSeconds < v1alpha1.HeldSeconds && t.Effect == corev1.TaintEffectNoExecute &&
 		(t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable)
 }
