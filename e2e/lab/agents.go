@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// agentAccount is the ServiceAccount of the agents, in AgentNamespace.
-	agentAccount = "spillway-node"
-	agentProgram = "spillwayd"
-	gatewayLabel = "spillway.dev/gateway"
-	agentConfig  = "agent.kubeconfig"
+	// agentServiceAccount is the ServiceAccount of the agents, in AgentNamespace.
+	agentServiceAccount = "spillway-node"
+	agentProgram        = "spillwayd"
+	gatewayLabel        = "spillway.dev/gateway"
+	agentConfig         = "agent.kubeconfig"
 )
 
-// AgentLog is the file with the output of a node's agent. A restart appends.
+// AgentLog returns the path of the log of a node's agent. A restart appends to it.
 func (l *Lab) AgentLog(node string) string { return filepath.Join(l.dir, "log", node+"-agent.log") }
 
-// StartAgents makes every real node a gateway of the tunnel and runs an agent on it, as SpillwayOptions.Agents does from the start.
+// StartAgents labels every real node as a gateway and starts an agent on it, as SpillwayOptions.Agents does at startup.
 func (l *Lab) StartAgents(ctx context.Context, binary string) error {
 	for _, c := range l.clusters {
 		if err := c.startAgents(ctx, binary); err != nil {
@@ -37,7 +37,6 @@ func (l *Lab) StartAgents(ctx context.Context, binary string) error {
 	return nil
 }
 
-// startAgents makes every real node a gateway and runs an agent on it.
 func (c *Cluster) startAgents(ctx context.Context, binary string) error {
 	for _, node := range c.lab.real.names(c.index) {
 		label := fmt.Appendf(nil, `{"metadata":{"labels":{%q:""}}}`, gatewayLabel)
@@ -55,8 +54,8 @@ func (c *Cluster) startAgents(ctx context.Context, binary string) error {
 	return nil
 }
 
-// InstallAgent puts the program spillwayd (binary) and a kubeconfig where the
-// real node sees them. The chart must have been applied, see InstallSpillway.
+// InstallAgent copies the spillwayd binary and a kubeconfig to the real node. The chart must already be applied; see
+// InstallSpillway.
 func (c *Cluster) InstallAgent(ctx context.Context, node, binary string) error {
 	dir := c.lab.RealNodes().Dir(node)
 	program, err := os.ReadFile(binary)
@@ -66,18 +65,18 @@ func (c *Cluster) InstallAgent(ctx context.Context, node, binary string) error {
 	if err := os.WriteFile(filepath.Join(dir, agentProgram), program, 0o755); err != nil {
 		return fmt.Errorf("install the agent of node %s: %w", node, err)
 	}
-	// The token says on which node the agent is, as that of a pod does.
-	as, err := c.boundAccess(ctx, AgentNamespace, agentAccount, &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: node})
+	// Like a pod's token, this token names the agent's node.
+	as, err := c.boundAccess(ctx, AgentNamespace, agentServiceAccount, &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: node})
 	if err != nil {
 		return err
 	}
 	return writeKubeconfig(filepath.Join(dir, agentConfig), as)
 }
 
-// StartAgent runs `spillwayd node` in all namespaces of a real node. It ends
-// with the node, and its output is in AgentLog.
+// StartAgent runs `spillwayd node` in all namespaces of a real node. The agent terminates with the node and logs to
+// AgentLog.
 func (c *Cluster) StartAgent(ctx context.Context, node string) error {
-	if err := c.lab.showsAgent(ctx, node); err != nil {
+	if err := c.lab.waitForAgentBinary(ctx, node); err != nil {
 		return err
 	}
 	cmd, err := c.lab.RealNodes().Command(context.WithoutCancel(ctx), node, "/node/"+agentProgram, "node", "--node-name", node,
@@ -95,13 +94,12 @@ func (c *Cluster) StartAgent(ctx context.Context, node string) error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the agent of node %s: %w", node, err)
 	}
-	go func() { _ = cmd.Wait() }() // it ends when somebody kills it, or with the node
+	go func() { _ = cmd.Wait() }() // the agent exits when it or its node is killed
 	return nil
 }
 
-// showsAgent waits until the node shows the program: one that has just been
-// started mounts its files a moment later.
-func (l *Lab) showsAgent(ctx context.Context, node string) error {
+// waitForAgentBinary waits until the binary is visible on the node. A node mounts its files shortly after it starts.
+func (l *Lab) waitForAgentBinary(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var last error

@@ -63,13 +63,13 @@ func (a *applier) apply(ctx context.Context, documents []byte) error {
 		if len(o.Object) == 0 {
 			continue
 		}
-		if err := a.one(ctx, &o); err != nil {
+		if err := a.applyObject(ctx, &o); err != nil {
 			return fmt.Errorf("apply %s %s: %w", o.GetKind(), o.GetName(), err)
 		}
 	}
 }
 
-func (a *applier) one(ctx context.Context, o *unstructured.Unstructured) error {
+func (a *applier) applyObject(ctx context.Context, o *unstructured.Unstructured) error {
 	mapping, err := a.mapper.RESTMapping(o.GroupVersionKind().GroupKind(), o.GroupVersionKind().Version)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (a *applier) waitEstablished(ctx context.Context) error {
 	return nil
 }
 
-// hasCondition says whether the object's status has a condition that is True.
+// hasCondition reports whether the object has the named status condition with status True.
 func hasCondition(o *unstructured.Unstructured, name string) bool {
 	conditions, _, _ := unstructured.NestedSlice(o.Object, "status", "conditions")
 	for _, c := range conditions {

@@ -19,9 +19,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// Attach gives the running lab of that name, which another process owns and serves (see Serve). What is asked of it is done there, or
-// here where that makes no difference: it cannot start clusters, nor Spillway in them. Down ends what Start has started, and leaves the
-// lab to its owner.
+// Attach returns the named running lab, which another process owns and serves (see Serve). Operations that need the
+// owner are forwarded to it. An attached lab cannot start clusters or Spillway. Its Down stops only the processes that
+// its Start started.
 func Attach(name string) (*Lab, error) {
 	state, err := ReadState(name)
 	if err != nil {
@@ -30,7 +30,7 @@ func Attach(name string) (*Lab, error) {
 	if !state.Ready || !Alive(name) {
 		return nil, fmt.Errorf("use lab %s: it is starting or ending, or its owner is dead; see `lab status`", name)
 	}
-	l := &Lab{opts: Options{Name: name, Serve: true}, dir: Dir(name), begun: time.Now(), out: io.Discard, state: state, attached: true}
+	l := &Lab{opts: Options{Name: name, Serve: true}, dir: Dir(name), startedAt: time.Now(), out: io.Discard, state: state, attached: true}
 	for i := range state.Clusters {
 		c, err := attachCluster(l, i)
 		if err != nil {
@@ -55,11 +55,11 @@ func attachCluster(l *Lab, index int) (*Cluster, error) {
 		lab: l, index: index, layout: layout{pki: pki{dir: dir}, name: s.Name, dir: dir, podCIDR: s.PodCIDR, serviceCIDR: s.ServiceCIDR},
 		opts: ClusterOptions{Name: s.Name, PodCIDR: s.PodCIDR, ServiceCIDR: s.ServiceCIDR, Real: s.Real, Network: s.Network},
 	}
-	c.owner = func(ctx context.Context, what string, ask, answer any) error {
-		return call(ctx, l.Name(), []string{"clusters", s.Name, what}, ask, answer)
+	c.callOwner = func(ctx context.Context, action string, request, response any) error {
+		return callControl(ctx, l.Name(), []string{"clusters", s.Name, action}, request, response)
 	}
-	c.link = &Link{at: strings.TrimPrefix(s.Proxy, "https://"), owner: func(ask linkRequest) (now LinkState, err error) {
-		return now, c.owner(context.Background(), "link", ask, &now) // a socket of this machine: it answers at once
+	c.link = &Link{ownerAddr: strings.TrimPrefix(s.Proxy, "https://"), callOwner: func(request linkRequest) (now LinkState, err error) {
+		return now, c.callOwner(context.Background(), "link", request, &now) // a local socket responds immediately
 	}}
 	var err error
 	if c.ca, err = readAuthority(c.layout.cert("ca"), c.layout.key("ca")); err != nil {
@@ -78,7 +78,7 @@ func attachCluster(l *Lab, index int) (*Cluster, error) {
 	return c, nil
 }
 
-// readAuthority reads what newAuthority made.
+// readAuthority loads a CA that newAuthority created.
 func readAuthority(certFile, keyFile string) (*authority, error) {
 	a := &authority{}
 	var err error
@@ -102,7 +102,8 @@ func readAuthority(certFile, keyFile string) (*authority, error) {
 	return a, nil
 }
 
-// component is a process that the lab's owner has started, as it is now; nil when there is none of that name.
+// component returns the current state of a process that the lab's owner started, or nil if there is none with that
+// name.
 func (l *Lab) component(name string) *Proc {
 	state, err := ReadState(l.Name())
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// auditPolicy: one event per request, when it ends; a watch, when it begins.
+// auditPolicy logs requests at the Metadata level, without the RequestReceived stage.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
@@ -27,7 +27,7 @@ rules:
 - level: Metadata
 `
 
-// auditCounter counts what an audit log holds, reading on where it stopped.
+// auditCounter counts the requests in an audit log incrementally.
 type auditCounter struct {
 	mu      sync.Mutex // guards the following
 	offset  int64
@@ -35,12 +35,11 @@ type auditCounter struct {
 	markers int
 }
 
-// markerAgent is the user agent of a request that marks a place in the log.
+// markerAgent is the user agent of a request that marks a position in the log.
 const markerAgent = userAgent + "-marker"
 
-// read counts all requests that ended before the call. The log is written
-// asynchronously but in order: a request of our own, when it is there, shows
-// that all earlier ones are.
+// read counts all requests that completed before the call. The log is written asynchronously but in order, so once the
+// marker request appears, all earlier requests are in the log.
 func (a *auditCounter) read(ctx context.Context, c *Cluster) ([]RequestCount, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -61,7 +60,7 @@ func (a *auditCounter) read(ctx context.Context, c *Cluster) ([]RequestCount, er
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	err = poll(ctx, 20*time.Millisecond, func(context.Context) (bool, error) {
-		return a.readOnLocked(c.layout.auditLog(), marker)
+		return a.readToMarkerLocked(c.layout.auditLog(), marker)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read the audit log of %s: %w", c.Name(), err)
@@ -69,9 +68,8 @@ func (a *auditCounter) read(ctx context.Context, c *Cluster) ([]RequestCount, er
 	return sortedCounts(a.counts), nil
 }
 
-// readOnLocked counts whole new lines up to the marker and says whether it
-// came to it.
-func (a *auditCounter) readOnLocked(path, marker string) (bool, error) {
+// readToMarkerLocked counts new complete lines up to the marker and reports whether it reached the marker.
+func (a *auditCounter) readToMarkerLocked(path, marker string) (bool, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return false, err
@@ -103,7 +101,7 @@ func (a *auditCounter) readOnLocked(path, marker string) (bool, error) {
 	}
 }
 
-// auditEvent is what is needed of audit.k8s.io/v1 Event.
+// auditEvent is the required subset of an audit.k8s.io/v1 Event.
 type auditEvent struct {
 	Stage      string `json:"stage"`
 	RequestURI string `json:"requestURI"`
@@ -119,8 +117,7 @@ type auditEvent struct {
 	} `json:"responseStatus"`
 }
 
-// parseAudit gives the kind of request and the whole user agent of one line;
-// an empty key for what does not count.
+// parseAudit returns the request key and the full user agent of one line. The key is empty if the event is not counted.
 func parseAudit(line []byte) (RequestKey, string, error) {
 	var e auditEvent
 	if err := json.Unmarshal(line, &e); err != nil {
@@ -134,7 +131,7 @@ func parseAudit(line []byte) (RequestKey, string, error) {
 	}
 	verb := e.Verb
 	if u, err := url.Parse(e.RequestURI); err == nil && verb == "patch" && u.Query().Has("force") {
-		verb = "apply" // only server-side apply takes it
+		verb = "apply" // only server-side apply has this parameter
 	}
 	return RequestKey{
 		Verb: verb, Group: e.ObjectRef.APIGroup, Resource: e.ObjectRef.Resource,
@@ -142,8 +139,7 @@ func parseAudit(line []byte) (RequestKey, string, error) {
 	}, e.UserAgent, nil
 }
 
-// clientName is the program's name of a user agent such as
-// "kubectl/v1.36.3 (linux/amd64) kubernetes/abc".
+// clientName returns the program name from a user agent such as "kubectl/v1.36.3 (linux/amd64) kubernetes/abc".
 func clientName(agent string) string {
 	if end := strings.IndexAny(agent, "/ "); end >= 0 {
 		return agent[:end]

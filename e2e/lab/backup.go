@@ -8,30 +8,30 @@ import (
 	"os"
 )
 
-// Backup copies what the cluster has stored. Its etcd is away for that moment.
+// Backup copies the cluster's etcd data. etcd is stopped during the copy.
 func (c *Cluster) Backup(ctx context.Context) error {
 	if err := c.Component(Etcd).Stop(ctx); err != nil {
 		return err
 	}
-	if err := c.copyStored(c.layout.file("etcd"), c.layout.file("backup")); err != nil {
+	if err := c.replaceDir(c.layout.file("etcd"), c.layout.file("backup")); err != nil {
 		return err
 	}
 	return c.Restart(ctx, Etcd)
 }
 
-// RestoreBackup brings back what the cluster had stored at the last Backup, in the order that Kubernetes' manual gives: etcd, the API server,
-// and then whatever keeps a copy of objects. That is started anew: a scheduler that goes on watching from a version that has yet to come never
-// sees the pods that are made until then.
+// RestoreBackup restores the last Backup and restarts the components in the order that the Kubernetes documentation
+// gives: etcd, the API server, then every component that caches objects. Without a restart, the scheduler would keep
+// watching from a future resourceVersion and miss the pods created before that version is reached.
 func (c *Cluster) RestoreBackup(ctx context.Context) error {
-	copies := []string{ControllerManager, Scheduler, Kwok}
-	for _, name := range append([]string{APIServer, Etcd}, copies...) {
+	cachingComponents := []string{ControllerManager, Scheduler, Kwok}
+	for _, name := range append([]string{APIServer, Etcd}, cachingComponents...) {
 		if p := c.Component(name); p != nil {
 			if err := p.Kill(); err != nil {
 				return err
 			}
 		}
 	}
-	if err := c.copyStored(c.layout.file("backup"), c.layout.file("etcd")); err != nil {
+	if err := c.replaceDir(c.layout.file("backup"), c.layout.file("etcd")); err != nil {
 		return err
 	}
 	if err := c.Component(Etcd).Restart(); err != nil {
@@ -43,7 +43,7 @@ func (c *Cluster) RestoreBackup(ctx context.Context) error {
 	if err := c.Restart(ctx, APIServer); err != nil {
 		return err
 	}
-	for _, name := range copies {
+	for _, name := range cachingComponents {
 		if p := c.Component(name); p != nil {
 			if err := p.Restart(); err != nil {
 				return err
@@ -53,8 +53,8 @@ func (c *Cluster) RestoreBackup(ctx context.Context) error {
 	return nil
 }
 
-// copyStored makes a folder equal to another.
-func (c *Cluster) copyStored(from, to string) error {
+// replaceDir replaces the directory to with a copy of from.
+func (c *Cluster) replaceDir(from, to string) error {
 	if err := os.RemoveAll(to); err != nil {
 		return err
 	}

@@ -13,8 +13,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// BinaryNames lists the programs that clusters need which have only real
-// nodes, or only simulated ones.
+// BinaryNames lists the binaries needed by clusters that have only real nodes, or only simulated nodes.
 func BinaryNames(real bool) []string {
 	names := []string{Etcd, APIServer, ControllerManager, Scheduler}
 	if real {
@@ -23,7 +22,7 @@ func BinaryNames(real bool) []string {
 	return append(names, Kwok)
 }
 
-// AllBinaryNames lists all programs the lab can make.
+// AllBinaryNames lists all binaries that the lab can build.
 func AllBinaryNames() []string {
 	var names []string
 	for _, m := range modules() {
@@ -32,20 +31,19 @@ func AllBinaryNames() []string {
 	return names
 }
 
-// Binary returns the path of a program (see AllBinaryNames), from the cache or
-// built into it, which takes minutes on an empty Go build cache. The cache is
-// $SPILLWAY_LAB_CACHE, else spillway-lab in the user's cache folder; in it a
-// folder per content: a module's versions and sums, the flags, and the Go
-// version. Progress gets lines while it builds; nil means none.
+// Binary returns the path of a cached binary (see AllBinaryNames) and builds it if it is missing, which takes minutes
+// with an empty Go build cache. The cache is $SPILLWAY_LAB_CACHE, or spillway-lab in the user's cache directory. Its
+// subdirectories are keyed by module versions and sums, build flags and Go version. Build progress is written to
+// progress, which may be nil.
 //
-// With SPILLWAY_LAB_DOWNLOAD=1 the official release file is downloaded instead,
-// if there is one with a checksum; below $SPILLWAY_LAB_MIRROR if that is set.
+// With SPILLWAY_LAB_DOWNLOAD=1, the official release file is downloaded instead if one with a checksum exists.
+// $SPILLWAY_LAB_MIRROR overrides the download location.
 func Binary(ctx context.Context, name string, progress io.Writer) (string, error) {
 	paths, err := Binaries(ctx, progress, name)
 	return paths[name], err
 }
 
-// Binaries does the same for several programs, by name.
+// Binaries is like Binary for several binaries. The result is keyed by name.
 func Binaries(ctx context.Context, progress io.Writer, names ...string) (map[string]string, error) {
 	progress = cmp.Or[io.Writer](progress, io.Discard)
 	if !wantsDownload() {
@@ -57,14 +55,14 @@ func Binaries(ctx context.Context, progress io.Writer, names ...string) (map[str
 	}
 	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return paths[name] != "" })
 	reason := "no release has these with a checksum, so they are built: " + strings.Join(others, ", ")
-	built, err := build(ctx, &headed{progress, reason}, others)
+	built, err := build(ctx, &headerWriter{progress, reason}, others)
 	maps.Copy(paths, built)
 	return paths, err
 }
 
-// build finds the programs in the cache or builds them, all of a module in one go.
+// build returns the paths of cached binaries and builds the missing ones, module by module.
 func build(ctx context.Context, progress io.Writer, names []string) (map[string]string, error) {
-	caches := map[string]*cache{} // by folder of the module
+	caches := map[string]*cache{} // keyed by module directory
 	wanted := map[*cache][]string{}
 	for _, name := range names {
 		m, err := findProgram(name)

@@ -23,10 +23,10 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
-// cacheEnv moves the cache of built binaries.
+// cacheEnv overrides the location of the binary cache.
 const cacheEnv = "SPILLWAY_LAB_CACHE"
 
-// cache is the folder for one content of one module.
+// cache is the directory of binaries for one version of one module.
 type cache struct {
 	module   module
 	dir      string
@@ -50,7 +50,7 @@ func openCache(ctx context.Context, m module, progress io.Writer) (*cache, error
 	return c, nil
 }
 
-// cacheBase is the folder for all contents.
+// cacheBase returns the root directory of all caches.
 func cacheBase() (string, error) {
 	if base := os.Getenv(cacheEnv); base != "" {
 		return base, nil
@@ -62,7 +62,7 @@ func cacheBase() (string, error) {
 	return filepath.Join(user, "spillway-lab"), nil
 }
 
-// cacheKey names the folder for all that decides what the binaries are.
+// cacheKey hashes all inputs of a build into a directory name.
 func cacheKey(files map[string][]byte, groups []buildGroup, toolchain string) string {
 	h := sha256.New()
 	fmt.Fprintf(h, "%s\n%+v\n", toolchain, groups)
@@ -79,7 +79,7 @@ func (c *cache) has(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// get gives the paths of programs of the module, and builds those that are not there.
+// get returns the paths of the module's named binaries and builds the missing ones.
 func (c *cache) get(ctx context.Context, names []string) (map[string]string, error) {
 	paths := map[string]string{}
 	for _, name := range names {
@@ -93,7 +93,8 @@ func (c *cache) get(ctx context.Context, names []string) (map[string]string, err
 		return nil, fmt.Errorf("lock the cache of binaries: %w", err)
 	}
 	defer lock.Close()
-	for _, group := range together(c.missing(names)) { // somebody else may have built some while we waited
+	// another process may have built some while this one waited for the lock
+	for _, group := range mergeGroups(c.missing(names)) {
 		if err := c.build(ctx, group); err != nil {
 			return nil, fmt.Errorf("build %s: %w", strings.Join(group.names(), ", "), err)
 		}
@@ -101,7 +102,7 @@ func (c *cache) get(ctx context.Context, names []string) (map[string]string, err
 	return paths, nil
 }
 
-// missing are the groups of which a program has yet to be built.
+// missing returns the groups that contain a named binary that is not built yet.
 func (c *cache) missing(names []string) (groups []buildGroup) {
 	for _, g := range c.module.groups {
 		if slices.ContainsFunc(g.names(), func(name string) bool { return slices.Contains(names, name) && !c.has(name) }) {
@@ -111,15 +112,15 @@ func (c *cache) missing(names []string) (groups []buildGroup) {
 	return groups
 }
 
-// lock makes sure that one process builds at a time; closing unlocks.
+// lock ensures that only one process builds at a time. Closing the file unlocks it.
 func (c *cache) lock(ctx context.Context) (*os.File, error) {
 	var lock *os.File
-	said := false
+	logged := false
 	err := poll(ctx, 200*time.Millisecond, func(context.Context) (bool, error) {
 		var err error
-		lock, err = lockNow(filepath.Join(c.dir, "lock"))
-		if errors.Is(err, errLocked) && !said {
-			said = true
+		lock, err = tryLock(filepath.Join(c.dir, "lock"))
+		if errors.Is(err, errLocked) && !logged {
+			logged = true
 			fmt.Fprintln(c.progress, "another process makes the programs: waiting for it")
 		}
 		return err == nil, err
@@ -127,8 +128,8 @@ func (c *cache) lock(ctx context.Context) (*os.File, error) {
 	return lock, err
 }
 
-// build makes all programs of a group under other names and then moves them
-// into place, so that nobody ever sees half of one.
+// build builds a group in a temporary directory and renames the binaries into place, so that other processes never see
+// a partial file.
 func (c *cache) build(ctx context.Context, g buildGroup) error {
 	work, err := c.workDir()
 	if err != nil {
@@ -139,11 +140,11 @@ func (c *cache) build(ctx context.Context, g buildGroup) error {
 		return err
 	}
 	defer os.RemoveAll(out)
-	begun := time.Now()
+	start := time.Now()
 	names := strings.Join(g.names(), ", ")
 	fmt.Fprintf(c.progress, "building %s (once; the first time takes minutes)\n", names)
-	stop := every(15*time.Second, func() {
-		fmt.Fprintf(c.progress, "building %s: %s so far\n", names, time.Since(begun).Round(time.Second))
+	stop := runPeriodically(15*time.Second, func() {
+		fmt.Fprintf(c.progress, "building %s: %s so far\n", names, time.Since(start).Round(time.Second))
 	})
 	err = c.run(ctx, work, out, g)
 	stop()
@@ -159,7 +160,7 @@ func (c *cache) build(ctx context.Context, g buildGroup) error {
 			return err
 		}
 	}
-	fmt.Fprintf(c.progress, "built %s in %s\n", names, time.Since(begun).Round(time.Second))
+	fmt.Fprintf(c.progress, "built %s in %s\n", names, time.Since(start).Round(time.Second))
 	return nil
 }
 
@@ -169,7 +170,7 @@ func (c *cache) run(ctx context.Context, work, out string, g buildGroup) error {
 		target += g.names()[0]
 	}
 	args := []string{"build", "-o", target, "-ldflags", cmp.Or(g.ldflags, "-s -w")}
-	if c.module.open {
+	if c.module.incompleteSum {
 		args = append(args, "-mod=mod")
 	}
 	if g.tags != "" {
@@ -200,8 +201,7 @@ func (c *cache) run(ctx context.Context, work, out string, g buildGroup) error {
 	return nil
 }
 
-// workDir makes the folder of the nested module, which is not there when the
-// lab runs without its checkout.
+// workDir writes the nested module to the cache, because the lab may run without its checkout.
 func (c *cache) workDir() (string, error) {
 	dir := filepath.Join(c.dir, "module")
 	for name, content := range c.module.files {
@@ -213,8 +213,8 @@ func (c *cache) workDir() (string, error) {
 	return dir, nil
 }
 
-// every calls f again and again until it is stopped.
-func every(d time.Duration, f func()) (stop func()) {
+// runPeriodically calls f every d until stop is called.
+func runPeriodically(d time.Duration, f func()) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -14,11 +14,12 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
-// ClockAhead is the variable of the environment that says, in seconds, how far the clock of a spillwayd of BuildWithClock is ahead.
+// ClockAhead is the environment variable that sets the clock offset, in seconds, of a spillwayd built by
+// BuildWithClock.
 const ClockAhead = "SPILLWAY_LAB_CLOCK_AHEAD"
 
-// aheadSource is the one file that such a program has besides.
-const aheadSource = `package main
+// clockSkewSource is the extra source file of that build.
+const clockSkewSource = `package main
 
 import (
 	"os"
@@ -33,23 +34,23 @@ func init() {
 }
 `
 
-// BuildWithClock builds spillwayd of the checkout with a clock that can be wrong while that of the machine is right.
+// BuildWithClock builds the checkout's spillwayd with a clock that can be skewed from the machine's clock.
 func BuildWithClock(ctx context.Context) (program string, err error) {
 	folder, err := programFolder("clock")
 	if err != nil {
 		return "", err
 	}
-	root, err := checkout()
+	root, err := checkoutRoot()
 	if err != nil {
 		return "", err
 	}
-	source := filepath.Join(folder, "ahead.go.txt") // so that nobody takes it for a part of Spillway
+	source := filepath.Join(folder, "ahead.go.txt") // the suffix keeps Go tools from treating the file as source
 	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, "cmd", Spillwayd, "ahead.go"): source}})
 	if err != nil {
 		return "", err
 	}
 	list := filepath.Join(folder, "overlay.json")
-	if err := errors.Join(os.WriteFile(source, []byte(aheadSource), 0o644), os.WriteFile(list, overlay, 0o644)); err != nil {
+	if err := errors.Join(os.WriteFile(source, []byte(clockSkewSource), 0o644), os.WriteFile(list, overlay, 0o644)); err != nil {
 		return "", err
 	}
 	program = filepath.Join(folder, Spillwayd)

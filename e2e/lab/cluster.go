@@ -18,51 +18,48 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// Cluster is one running cluster of a Lab. Its methods may be called by
-// several goroutines.
+// Cluster is one running cluster of a Lab. It is safe for concurrent use.
 type Cluster struct {
 	lab    *Lab
 	index  int
 	opts   ClusterOptions
 	layout layout
 	ca     *authority
-	admin  access // direct
+	admin  access // bypasses the proxy
 	link   *Link
-	egress *egress // nil: the API server dials by itself
+	egress *egress // nil if the API server dials directly
 	audit  auditCounter
-	// owner asks the process that owns the lab; nil when it is this one.
-	owner func(ctx context.Context, what string, ask, answer any) error
+	// callOwner sends a request to the process that owns the lab. It is nil in the owner.
+	callOwner func(ctx context.Context, action string, request, response any) error
 
 	mu    sync.Mutex // guards procs
 	procs map[string]*Proc
 }
 
-// Name of the cluster and of its context through the proxy.
+// Name returns the name of the cluster, which is also the name of its proxied context.
 func (c *Cluster) Name() string { return c.opts.Name }
 
-// PodCIDR is the range of its nodes' podCIDRs. With some networks the pods of
-// real nodes have addresses elsewhere, see RealNodes().Plan().
+// PodCIDR returns the CIDR that contains the nodes' podCIDRs. With some networks, pods on real nodes have addresses
+// outside it; see RealNodes().Plan().
 func (c *Cluster) PodCIDR() string { return c.opts.PodCIDR }
 
-// ServiceCIDR is the range of its Services' addresses.
+// ServiceCIDR returns the cluster's Service CIDR.
 func (c *Cluster) ServiceCIDR() string { return c.opts.ServiceCIDR }
 
-// Config is an administrator's way straight to the API server, without a
-// client-side limit. The caller owns it.
+// Config returns a new admin config that connects directly to the API server, without client-side rate limiting.
 func (c *Cluster) Config() *rest.Config { return c.admin.restConfig() }
 
-// ProxiedConfig is the same through the proxy, see Link.
+// ProxiedConfig is like Config but connects through the proxy; see Link.
 func (c *Cluster) ProxiedConfig() *rest.Config { return c.proxied().restConfig() }
 
-// Link is the way to the cluster's API server as others see it.
+// Link returns the proxy through which other clusters reach the API server.
 func (c *Cluster) Link() *Link { return c.link }
 
-// CA is the certificate (PEM) that the API server and the kubelets trust and
-// are trusted by.
+// CA returns the PEM certificate of the CA that the API server and the kubelets use to verify each other.
 func (c *Cluster) CA() []byte { return c.ca.certPEM }
 
-// Issue makes a certificate and key (PEM) signed by the cluster's CA: a user
-// with these groups, and with hosts (names, IP addresses) also a server.
+// Issue returns a PEM certificate and key, signed by the cluster's CA, for a user in the given groups. With hosts (DNS
+// names or IP addresses), it is also a serving certificate.
 func (c *Cluster) Issue(name string, groups, hosts []string) (cert, key []byte, err error) {
 	return c.ca.issue(subject{name: name, groups: groups, hosts: hosts})
 }
@@ -75,14 +72,14 @@ func (c *Cluster) proxied() access {
 }
 
 func (c *Cluster) client() kubernetes.Interface {
-	return kubernetes.NewForConfigOrDie(c.Config()) // the configuration is our own
+	return kubernetes.NewForConfigOrDie(c.Config()) // the lab generated the config, so it is valid
 }
 
-// adminGroup may do everything, in every Kubernetes cluster.
+// adminGroup has all permissions in every Kubernetes cluster.
 const adminGroup = "system:masters"
 
-// newCluster makes the cluster's files and its proxy, and starts nothing yet.
-// address is where nodes reach the API server; empty when no node has to.
+// newCluster creates the cluster's files and proxies but starts no component. address is where nodes reach the API
+// server, or empty if no node needs to.
 func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluster, error) {
 	opts := l.opts.Clusters[index]
 	dir := filepath.Join(l.dir, "run", opts.Name)
@@ -95,15 +92,15 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 	}
 	address = cmp.Or(address, "127.0.0.1")
 	var err error
-	if c.layout.port, err = holdPort(address); err != nil {
+	if c.layout.port, err = reservePort(address); err != nil {
 		return c, err
 	}
 	if opts.Metrics {
-		if c.layout.metrics, err = holdPort("127.0.0.1"); err != nil {
+		if c.layout.metrics, err = reservePort("127.0.0.1"); err != nil {
 			return c, err
 		}
 	}
-	if err := c.openWays(ctx); err != nil {
+	if err := c.startProxies(ctx); err != nil {
 		return c, fmt.Errorf("start the proxies of cluster %s: %w", opts.Name, err)
 	}
 	if err := c.writeFiles(); err != nil {
@@ -112,12 +109,11 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 	return c, nil
 }
 
-// openWays starts the way to the API server and, if asked for, that from it
-// into the cluster.
-func (c *Cluster) openWays(ctx context.Context) error {
+// startProxies starts the proxy in front of the API server and, if enabled, its egress proxy.
+func (c *Cluster) startProxies(ctx context.Context) error {
 	at := "127.0.0.1"
 	if c.layout.egress {
-		at = c.layout.port.ip // peers are pods, which reach this one
+		at = c.layout.port.ip // peers run in pods, which can reach this address
 	}
 	var err error
 	if c.link, err = newLink(ctx, at, c.layout.port.addr()); err != nil || !c.layout.egress {
@@ -126,7 +122,7 @@ func (c *Cluster) openWays(ctx context.Context) error {
 	return c.startEgress(ctx)
 }
 
-// writeFiles makes certificates, kubeconfigs and configuration.
+// writeFiles writes certificates, kubeconfigs and configuration files.
 func (c *Cluster) writeFiles() error {
 	ca, err := newAuthority("spillway-lab " + c.Name())
 	if err != nil {
@@ -147,13 +143,13 @@ func (c *Cluster) writeFiles() error {
 		c.layout.write("ca", ca.certPEM, ca.keyPEM),
 		c.layout.write("front-proxy-ca", front.certPEM, front.keyPEM),
 		c.layout.write("service-account", nil, serviceAccountKey),
-		c.certify(ca, "apiserver", subject{name: "kube-apiserver", hosts: hosts}),
-		c.certify(ca, "kubelet-client", subject{name: "kube-apiserver-kubelet-client", groups: []string{adminGroup}}),
-		c.certify(ca, MetricsServer, subject{name: MetricsServer, hosts: []string{metricsHost}}),
-		c.certify(front, "front-proxy-client", subject{name: "front-proxy-client"}),
-		c.identify(ControllerManager, subject{name: "system:kube-controller-manager"}),
-		c.identify(Scheduler, subject{name: "system:kube-scheduler"}),
-		c.identify(Kwok, subject{name: "kwok", groups: []string{adminGroup}}),
+		c.writeCert(ca, "apiserver", subject{name: "kube-apiserver", hosts: hosts}),
+		c.writeCert(ca, "kubelet-client", subject{name: "kube-apiserver-kubelet-client", groups: []string{adminGroup}}),
+		c.writeCert(ca, MetricsServer, subject{name: MetricsServer, hosts: []string{metricsHost}}),
+		c.writeCert(front, "front-proxy-client", subject{name: "front-proxy-client"}),
+		c.writeUserKubeconfig(ControllerManager, subject{name: "system:kube-controller-manager"}),
+		c.writeUserKubeconfig(Scheduler, subject{name: "system:kube-scheduler"}),
+		c.writeUserKubeconfig(Kwok, subject{name: "kwok", groups: []string{adminGroup}}),
 		c.layout.writeKwokConfig(),
 		os.WriteFile(c.layout.file("audit-policy.yaml"), []byte(auditPolicy), 0o600),
 		os.WriteFile(c.layout.file("egress.yaml"), fmt.Appendf(nil, egressConfig, c.layout.egressSocket()), 0o600),
@@ -166,7 +162,7 @@ func (c *Cluster) writeFiles() error {
 	return err
 }
 
-func (c *Cluster) certify(by *authority, name string, s subject) error {
+func (c *Cluster) writeCert(by *authority, name string, s subject) error {
 	cert, key, err := by.issue(s)
 	if err != nil {
 		return err
@@ -174,8 +170,8 @@ func (c *Cluster) certify(by *authority, name string, s subject) error {
 	return c.layout.write(name, cert, key)
 }
 
-// identify writes a kubeconfig straight to the API server.
-func (c *Cluster) identify(file string, s subject) error {
+// writeUserKubeconfig writes a kubeconfig for s that connects directly to the API server.
+func (c *Cluster) writeUserKubeconfig(file string, s subject) error {
 	a, err := c.access(s)
 	if err != nil {
 		return err
@@ -241,12 +237,12 @@ func (c *Cluster) up(ctx context.Context) error {
 
 // start starts a component for the first time.
 func (c *Cluster) start(component string, args []string, env ...string) error {
-	path, err := lookup(c.lab.binaries, c.opts.program(component))
+	path, err := binaryPath(c.lab.binaries, c.opts.program(component))
 	if err != nil {
 		return err
 	}
 	p, err := c.lab.startProcess(Process{
-		Name: c.Name() + "-" + component, Path: path, Args: args, Env: env, Dir: c.layout.dir, thrifty: true, favoured: component == APIServer,
+		Name: c.Name() + "-" + component, Path: path, Args: args, Env: env, Dir: c.layout.dir, tuned: true, prioritized: component == APIServer,
 	})
 	if err != nil {
 		return err
@@ -257,11 +253,10 @@ func (c *Cluster) start(component string, args []string, env ...string) error {
 	return nil
 }
 
-// startTimeout is how long a component may take on a busy machine.
+// startTimeout is how long a component may take to start on a busy machine.
 const startTimeout = 2 * time.Minute
 
-// waitFor waits until ready returns nil; an end of the component, or the
-// timeout, is an error with the end of its log.
+// waitFor calls ready with startTimeout. If the component exits first, the error includes the tail of its log.
 func (c *Cluster) waitFor(ctx context.Context, component string, ready func(context.Context) error) error {
 	p := c.Component(component)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
@@ -274,7 +269,7 @@ func (c *Cluster) waitFor(ctx context.Context, component string, ready func(cont
 	case <-p.Done():
 		cancel()
 		<-result
-		return p.failure()
+		return p.exitError()
 	}
 }
 
@@ -293,7 +288,7 @@ func (c *Cluster) apiReady(ctx context.Context) error {
 	err := poll(ctx, 50*time.Millisecond, func(ctx context.Context) (bool, error) {
 		answer, err := client.Get().AbsPath("/readyz").DoRaw(ctx)
 		if err != nil && len(answer) > 0 {
-			err = errors.New(failedChecks(answer)) // the error has all checks in it
+			err = errors.New(failedChecks(answer)) // the original error lists the passing checks too
 		}
 		return err == nil, err
 	})
@@ -303,7 +298,7 @@ func (c *Cluster) apiReady(ctx context.Context) error {
 	return nil
 }
 
-// failedChecks keeps the lines of /readyz that say what is missing.
+// failedChecks returns the failed checks of a /readyz response.
 func failedChecks(answer []byte) string {
 	var failed []string
 	for line := range strings.Lines(string(answer)) {
@@ -314,7 +309,7 @@ func failedChecks(answer []byte) string {
 	return strings.Join(failed, ", ")
 }
 
-// close ends what lives in the owner's process.
+// close releases the proxies and ports that the owner's process holds.
 func (c *Cluster) close() {
 	if c.link != nil {
 		c.link.close()

@@ -16,12 +16,10 @@ const (
 	Kwok              = "kwok"
 )
 
-// simulatedLabel is carried by the nodes that kwok manages, and by no other:
-// kwok leaves every other node and its pods alone.
+// simulatedLabel selects the nodes that kwok manages. kwok ignores all other nodes and their pods.
 const simulatedLabel = "lab.spillway.dev/simulated"
 
-// layout is where a cluster's files are and how its components find each
-// other. It is all that the components' arguments depend on.
+// layout holds a cluster's paths and addresses. The components' arguments depend on nothing else.
 type layout struct {
 	pki
 	name        string
@@ -29,8 +27,8 @@ type layout struct {
 	podCIDR     string
 	serviceCIDR string
 	port        *port
-	metrics     *port  // of metrics-server; nil: none
-	advertise   string // address for Service kubernetes; empty: none
+	metrics     *port  // port of metrics-server, or nil
+	advertise   string // address for the kubernetes Service, or empty
 	audit       bool
 	egress      bool // the API server reaches the cluster through egressSocket
 }
@@ -41,17 +39,16 @@ func (l layout) etcdSocket() string            { return l.file("etcd.sock") }
 func (l layout) egressSocket() string          { return l.file("egress.sock") }
 func (l layout) server() string                { return "https://" + l.port.addr() }
 
-// etcdPeer makes a socket named peer:1 in the working folder: etcd wants what
-// looks like a host and a port.
+// etcdPeer creates a socket named peer:1 in the working directory. etcd requires the host:port form.
 const etcdPeer = "unix://peer:1"
 
-// etcd listens on Unix sockets: no port, and nobody else gets in.
+// etcdArgs has etcd listen on Unix sockets, which need no port and are closed to other users.
 func (l layout) etcdArgs() []string {
 	return []string{
 		"--name=" + l.name,
 		"--data-dir=" + l.file("etcd"),
 		"--listen-client-urls=unix://" + l.etcdSocket(),
-		"--advertise-client-urls=unix://client:1", // nobody asks for it
+		"--advertise-client-urls=unix://client:1", // unused
 		"--listen-peer-urls=" + etcdPeer,
 		"--initial-advertise-peer-urls=" + etcdPeer,
 		"--initial-cluster=" + l.name + "=" + etcdPeer,
@@ -63,8 +60,8 @@ func (l layout) etcdArgs() []string {
 	}
 }
 
-// The API server's settings are the same for every cluster, so that numbers
-// compare: profiling off, the default limits on requests in flight.
+// apiServerArgs uses the same settings for every cluster, so that measurements are comparable: profiling off and the
+// default in-flight request limits.
 func (l layout) apiServerArgs() []string {
 	args := []string{
 		"--etcd-servers=unix://" + l.etcdSocket(),
@@ -97,8 +94,8 @@ func (l layout) apiServerArgs() []string {
 	if l.advertise != "" {
 		args = append(args, "--advertise-address="+l.advertise)
 	} else {
-		// Nothing could reach it: no pod of this cluster has a network. An
-		// address for documentation keeps it from looking for one (RFC 5737).
+		// No pod of this cluster has a network, so the address is unused. An RFC 5737 documentation address keeps the
+		// API server from detecting one.
 		args = append(args, "--advertise-address=192.0.2.1", "--endpoint-reconciler-type=none")
 	}
 	if l.egress {
@@ -118,15 +115,15 @@ func (l layout) apiServerArgs() []string {
 
 func (l layout) auditLog() string { return l.file("audit.log") }
 
-// apiLimits lifts the client-side limits, which otherwise hold plain
-// Kubernetes at 20 pods/s and make every comparison meaningless.
+// apiLimits raises the client-side rate limits, which would cap plain Kubernetes at 20 pods/s and make comparisons
+// meaningless.
 func apiLimits() []string { return []string{"--kube-api-qps=500", "--kube-api-burst=1000"} }
 
 func (l layout) controllerManagerArgs() []string {
 	controllers := "*"
 	if !l.egress {
-		// It has the API server describe all its kinds, to write hints for the
-		// authors of policies. It runs where Spillway is installed as users do.
+		// This controller fetches the schemas of all kinds only to write warnings for policy authors. It stays enabled
+		// where Spillway is installed in the cluster.
 		controllers += ",-validatingadmissionpolicy-status-controller"
 	}
 	return append(apiLimits(),
@@ -143,7 +140,7 @@ func (l layout) controllerManagerArgs() []string {
 		"--cluster-name="+l.name,
 		"--cluster-cidr="+l.podCIDR,
 		"--service-cluster-ip-range="+l.serviceCIDR,
-		// The lab itself gives the nodes their ranges, see podRanges.
+		// The lab assigns node CIDRs itself; see podCIDRAllocator.
 		"--allocate-node-cidrs=false",
 		"--controllers="+controllers,
 	)

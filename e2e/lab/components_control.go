@@ -13,10 +13,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Component gives the process of a component (see the constants), for its
-// Usage, PID and Log; nil when the cluster has none.
+// Component returns the process of a component (see the name constants), or nil if the cluster has no such component.
 func (c *Cluster) Component(name string) *Proc {
-	if c.owner != nil {
+	if c.callOwner != nil {
 		return c.lab.component(c.Name() + "-" + name)
 	}
 	c.mu.Lock()
@@ -24,7 +23,7 @@ func (c *Cluster) Component(name string) *Proc {
 	return c.procs[name]
 }
 
-// Components lists the names of the cluster's components in order.
+// Components returns the sorted names of the cluster's components.
 func (c *Cluster) Components() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -36,13 +35,12 @@ func (c *Cluster) Components() []string {
 	return names
 }
 
-// Kill ends a component or a node at once, as a crash would; it stays away
-// until Restart. Killing a simulated node takes it from kwok: its lease is no
-// longer renewed and its pods stand still. Killing a real one ends its
-// processes; NODE/COMPONENT only that of its containerd, kubelet or kube-proxy.
+// Kill terminates a component or node immediately, like a crash. It stays down until Restart. A simulated node is
+// removed from kwok, so its Lease is no longer renewed and its pods stop changing. A real node's processes are killed;
+// NODE/COMPONENT kills only its containerd, kubelet or kube-proxy.
 func (c *Cluster) Kill(ctx context.Context, name string) error {
-	if c.owner != nil {
-		return c.owner(ctx, "kill", nameRequest{name}, nil)
+	if c.callOwner != nil {
+		return c.callOwner(ctx, "kill", nameRequest{name}, nil)
 	}
 	if p := c.Component(name); p != nil {
 		return p.Kill()
@@ -56,13 +54,12 @@ func (c *Cluster) Kill(ctx context.Context, name string) error {
 	return setSimulated(ctx, c.client(), name, false)
 }
 
-// Restart kills a component or a node if it runs, and starts it again. For
-// etcd and the API server it waits until the API server is ready; when that was
-// away, the controllers begin anew, as where they lose their Lease and end.
-// Else they would try again only after up to a minute.
+// Restart kills a component or node if it is running and starts it again. For etcd and the API server, it waits until
+// the API server is ready. If the component was down, the controllers are restarted too, as they would be after losing
+// their Lease. Otherwise they would back off for up to a minute.
 func (c *Cluster) Restart(ctx context.Context, name string) error {
-	if c.owner != nil {
-		return c.owner(ctx, "restart", nameRequest{name}, nil)
+	if c.callOwner != nil {
+		return c.callOwner(ctx, "restart", nameRequest{name}, nil)
 	}
 	if p := c.Component(name); p != nil {
 		return c.restart(ctx, name, p)
@@ -77,19 +74,19 @@ func (c *Cluster) Restart(ctx context.Context, name string) error {
 }
 
 func (c *Cluster) restart(ctx context.Context, name string, p *Proc) error {
-	away := !p.Running()
+	wasDown := !p.Running()
 	if err := p.Restart(); err != nil {
 		return err
 	}
 	if name != Etcd && name != APIServer {
 		return nil
 	}
-	if err := c.waitFor(ctx, name, c.apiReady); err != nil || !away {
+	if err := c.waitFor(ctx, name, c.apiReady); err != nil || !wasDown {
 		return err
 	}
 	for _, controller := range []string{ControllerManager, Scheduler} {
 		if p := c.Component(controller); p != nil && p.Running() {
-			if err := beginAnew(ctx, p); err != nil {
+			if err := restartUntilStable(ctx, p); err != nil {
 				return err
 			}
 		}
@@ -97,33 +94,33 @@ func (c *Cluster) restart(ctx context.Context, name string, p *Proc) error {
 	return nil
 }
 
-// beginAnew starts a controller until it stays, as a kubelet would: an API server that says it is ready may not know yet who may do what,
-// and a controller that is denied a right ends.
-func beginAnew(ctx context.Context, p *Proc) error {
-	const tries, stays = 10, 2 * time.Second
-	for range tries {
+// restartUntilStable restarts a controller until it keeps running, as a kubelet would. A ready API server may not have
+// loaded RBAC yet, and a controller exits when it is denied a permission.
+func restartUntilStable(ctx context.Context, p *Proc) error {
+	const maxAttempts, minUptime = 10, 2 * time.Second
+	for range maxAttempts {
 		if err := p.Restart(); err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(stays):
+		case <-time.After(minUptime):
 			return nil
 		case <-p.Done():
 		}
 	}
-	return p.failure()
+	return p.exitError()
 }
 
-// isReal takes NODE and NODE/COMPONENT.
+// isReal reports whether name (NODE or NODE/COMPONENT) refers to a real node.
 func (c *Cluster) isReal(name string) bool {
 	node, _, _ := strings.Cut(name, "/")
 	return slices.Contains(c.lab.real.names(c.index), node)
 }
 
-// checkSimulated: an unknown name, or a node of others such as a virtual node,
-// is an error that says what there is.
+// checkSimulated returns an error unless name is one of the lab's simulated nodes. For an unknown name, the error lists
+// the valid ones.
 func (c *Cluster) checkSimulated(ctx context.Context, name string) error {
 	nodes := c.simulatedNames()
 	if slices.Contains(nodes, name) {

@@ -17,15 +17,15 @@ import (
 	"time"
 )
 
-// The owner of a lab answers others over a socket in the state directory, which only the lab's user can reach, by HTTP and JSON:
+// The owner of a lab serves JSON over HTTP on a socket in the state directory, which only the lab's user can access:
 //
 //	GET  /status                              []ClusterStatus
 //	POST /clusters/{cluster}/link             linkRequest
 //	POST /clusters/{cluster}/{kill,restart}   nameRequest
-//	POST /clusters/{cluster}/blocks           nameRequest, of a node; answers the new block
+//	POST /clusters/{cluster}/blocks           nameRequest for a node; returns the new block
 //	GET  /clusters/{cluster}/requests         []RequestCount
 //
-// An error is a status above 299 with one sentence.
+// An error is a status above 299 with a one-sentence body.
 
 type linkRequest struct {
 	Cut     CutMode        `json:"cut,omitempty"`
@@ -37,14 +37,14 @@ type nameRequest struct {
 	Name string `json:"name"`
 }
 
-// ClusterStatus is what only the owner knows about a cluster.
+// ClusterStatus is the runtime status of a cluster, which only the lab's owner knows.
 type ClusterStatus struct {
 	Name       string            `json:"name"`
 	Link       LinkState         `json:"link"`
 	Components []ComponentStatus `json:"components"`
 }
 
-// ComponentStatus is how a process of a cluster is.
+// ComponentStatus is the status of one process of a cluster.
 type ComponentStatus struct {
 	Name       string  `json:"name"`
 	PID        int     `json:"pid"`
@@ -56,13 +56,13 @@ type ComponentStatus struct {
 
 func socketPath(name string) string { return filepath.Join(Dir(name), "control.sock") }
 
-// Serve lets other processes use the lab, see Attach, until ctx ends. It calls ready once they can.
+// Serve lets other processes use the lab (see Attach) until ctx is done. It calls ready once it is listening.
 func (l *Lab) Serve(ctx context.Context, ready func()) error {
 	ln, err := (&net.ListenConfig{}).Listen(ctx, "unix", socketPath(l.Name()))
 	if err != nil {
 		return fmt.Errorf("listen on the control socket: %w", err)
 	}
-	server := &http.Server{Handler: l.control(), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: l.controlHandler(), ReadHeaderTimeout: 10 * time.Second}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(ln) }()
 	ready()
@@ -76,31 +76,31 @@ func (l *Lab) Serve(ctx context.Context, ready func()) error {
 	return err
 }
 
-func (l *Lab) control() http.Handler {
+func (l *Lab) controlHandler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { reply(w, l.statuses(), nil) })
+	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { writeResponse(w, l.statuses(), nil) })
 	on := func(pattern string, do func(*http.Request, *Cluster) (any, error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			c := l.Cluster(r.PathValue("cluster"))
 			if c == nil {
-				reply(w, nil, fmt.Errorf("lab %s has no cluster %q, only %s", l.Name(), r.PathValue("cluster"), l.clusterNames()))
+				writeResponse(w, nil, fmt.Errorf("lab %s has no cluster %q, only %s", l.Name(), r.PathValue("cluster"), l.clusterNames()))
 				return
 			}
-			answer, err := do(r, c)
-			reply(w, answer, err)
+			result, err := do(r, c)
+			writeResponse(w, result, err)
 		})
 	}
 	on("POST /clusters/{cluster}/link", changeLink)
 	on("POST /clusters/{cluster}/kill", func(r *http.Request, c *Cluster) (any, error) {
-		name, err := body[nameRequest](r)
+		name, err := decodeBody[nameRequest](r)
 		return struct{}{}, errors.Join(err, c.Kill(r.Context(), name.Name))
 	})
 	on("POST /clusters/{cluster}/restart", func(r *http.Request, c *Cluster) (any, error) {
-		name, err := body[nameRequest](r)
+		name, err := decodeBody[nameRequest](r)
 		return struct{}{}, errors.Join(err, c.Restart(r.Context(), name.Name))
 	})
 	on("POST /clusters/{cluster}/blocks", func(r *http.Request, c *Cluster) (any, error) {
-		node, err := body[nameRequest](r)
+		node, err := decodeBody[nameRequest](r)
 		if err != nil {
 			return nil, err
 		}
@@ -113,15 +113,15 @@ func (l *Lab) control() http.Handler {
 }
 
 func changeLink(r *http.Request, c *Cluster) (any, error) {
-	ask, err := body[linkRequest](r)
+	request, err := decodeBody[linkRequest](r)
 	switch {
 	case err != nil:
-	case ask.Restore:
+	case request.Restore:
 		err = c.Link().Restore()
-	case ask.RTT != nil:
-		err = c.Link().Slow(*ask.RTT)
-	case ask.Cut != "":
-		err = c.Link().Cut(ask.Cut)
+	case request.RTT != nil:
+		err = c.Link().Slow(*request.RTT)
+	case request.Cut != "":
+		err = c.Link().Cut(request.Cut)
 	}
 	return c.Link().State(), err
 }
@@ -140,7 +140,7 @@ func (l *Lab) statuses() []ClusterStatus {
 		s := ClusterStatus{Name: c.Name(), Link: c.Link().State()}
 		for _, name := range c.Components() {
 			p := c.Component(name)
-			u, _ := p.Usage() // zero if it just ended
+			u, _ := p.Usage() // zero if the process just exited
 			s.Components = append(s.Components, ComponentStatus{
 				Name: name, PID: p.PID(), Running: p.Running(), CPUSeconds: u.CPU.Seconds(), RSS: u.RSS, Log: p.Log(),
 			})
@@ -150,37 +150,38 @@ func (l *Lab) statuses() []ClusterStatus {
 	return all
 }
 
-func body[T any](r *http.Request) (T, error) {
+func decodeBody[T any](r *http.Request) (T, error) {
 	var v T
 	return v, json.NewDecoder(r.Body).Decode(&v)
 }
 
-func reply(w http.ResponseWriter, answer any, err error) {
+func writeResponse(w http.ResponseWriter, result any, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusUnprocessableEntity)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(answer) // the client is gone, then
+	_ = json.NewEncoder(w).Encode(result) // fails only if the client has disconnected
 }
 
-// Statuses asks the owner of the lab of that name how its clusters are.
+// Statuses requests the status of all clusters from the owner of the named lab.
 func Statuses(ctx context.Context, name string) ([]ClusterStatus, error) {
 	var all []ClusterStatus
-	return all, call(ctx, name, []string{"status"}, nil, &all)
+	return all, callControl(ctx, name, []string{"status"}, nil, &all)
 }
 
-// call asks the owner of the lab of that name: to tell something (GET, ask is nil) or to do something (POST). answer may be nil.
-func call(ctx context.Context, name string, path []string, ask, answer any) error {
+// callControl sends a request to the owner of the named lab: a GET if request is nil, otherwise a POST. result may be
+// nil.
+func callControl(ctx context.Context, name string, path []string, request, result any) error {
 	method := http.MethodGet
-	if ask != nil {
+	if request != nil {
 		method = http.MethodPost
 	}
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socketPath(name))
 	}}}
 	defer client.CloseIdleConnections()
-	data, err := json.Marshal(ask)
+	data, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
@@ -203,8 +204,8 @@ func call(ctx context.Context, name string, path []string, ask, answer any) erro
 	if response.StatusCode >= 300 {
 		return errors.New(strings.TrimSpace(string(text)))
 	}
-	if answer == nil {
+	if result == nil {
 		return nil
 	}
-	return json.Unmarshal(text, answer)
+	return json.Unmarshal(text, result)
 }

@@ -1,20 +1,15 @@
 //go:build linux
 
-// Package lab starts real Kubernetes clusters on one Linux machine, without
-// Docker and without images: etcd, kube-apiserver, kube-controller-manager and
-// kube-scheduler per cluster, as plain processes on the loopback device.
-// Simulated nodes come from kwok; real nodes (as root) from package realnode.
+// Package lab starts real Kubernetes clusters on one Linux machine, without Docker or images. Each cluster runs etcd,
+// kube-apiserver, kube-controller-manager and kube-scheduler as plain processes on the loopback device. Simulated nodes
+// come from kwok, and real nodes (which need root) from package realnode. ClusterOptions.Metrics adds a metrics-server.
 //
-// With ClusterOptions.Metrics there is a metrics-server beside a cluster.
+// The package manages processes, certificates, ports and proxies, and their cleanup. StartSpillway runs one spillwayd
+// per cluster: as a local process or, with Options.InCluster, in pods, as users install it.
 //
-// It knows processes, certificates, ports, proxies and how to take all of it
-// away again. It does not know what Spillway is, but for StartSpillway, which
-// runs a spillwayd per cluster: a process beside it or, with Options.InCluster,
-// pods in it, as people install them.
-//
-// A lab belongs to the process that called [Up]. All it makes is noted in a
-// state directory and marked (environment variable SPILLWAY_LAB), so that
-// [Sweep] and [DownNamed] can remove it when that process was killed.
+// A lab is owned by the process that called [Up]. Its resources are recorded in a state directory and its processes are
+// marked with the environment variable SPILLWAY_LAB, so that [Sweep] and [DownNamed] can remove them if the owner is
+// killed.
 //
 //	l, err := lab.Up(ctx, lab.Options{Clusters: []lab.ClusterOptions{
 //		{Name: "east", Simulated: []lab.NodeGroup{{Count: 2}}},
@@ -24,9 +19,8 @@
 //	defer l.Down(context.Background())
 //	client := kubernetes.NewForConfigOrDie(l.Cluster("east").Config())
 //
-// The first use builds the binaries, which takes minutes, or downloads them if
-// SPILLWAY_LAB_DOWNLOAD=1 is set; they are cached by content and shared by all
-// checkouts, see [Binary].
+// The first use builds the binaries, which takes minutes, or downloads them if SPILLWAY_LAB_DOWNLOAD=1 is set. They are
+// cached by content and shared by all checkouts; see [Binary].
 //
 //suite:needs cores=0.6 memory=2GiB takes=1m
 package lab

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Down ends everything and removes every trace but the cached binaries. It may
-// be called several times, also on a lab that is half up.
+// Down stops the lab and removes everything except the cached binaries. It is idempotent and works on a partially
+// started lab.
 func (l *Lab) Down(ctx context.Context) error {
 	l.mu.Lock()
 	if l.down {
@@ -23,8 +23,7 @@ func (l *Lab) Down(ctx context.Context) error {
 	}
 	procs := l.procs
 	l.mu.Unlock()
-	// In the order in which they depend on each other: what was started on top
-	// of the clusters may want to say goodbye.
+	// Stop in reverse order and before the clusters, which these processes may need for a graceful shutdown.
 	var errs []error
 	for i := len(procs) - 1; i >= 0; i-- {
 		errs = append(errs, procs[i].Stop(ctx))
@@ -32,7 +31,7 @@ func (l *Lab) Down(ctx context.Context) error {
 	if l.attached {
 		return errors.Join(errs...)
 	}
-	errs = append(errs, erase(ctx, l.Name()))
+	errs = append(errs, removeLab(ctx, l.Name()))
 	for _, c := range l.clusters {
 		c.close()
 	}
@@ -45,8 +44,7 @@ func (l *Lab) Down(ctx context.Context) error {
 	return l.lock.Close()
 }
 
-// Sweep removes what labs of this user left whose owner is dead. Labs with a
-// living owner are not touched.
+// Sweep removes this user's labs whose owner has exited. It skips labs with a running owner.
 func Sweep(ctx context.Context) error {
 	names, err := Names()
 	if err != nil {
@@ -56,28 +54,27 @@ func Sweep(ctx context.Context) error {
 	for _, name := range names {
 		errs = append(errs, sweep(ctx, name))
 	}
-	errs = append(errs, sweepClaims())
+	errs = append(errs, sweepTempDirs())
 	return errors.Join(errs...)
 }
 
 func sweep(ctx context.Context, name string) error {
-	lock, err := lockDead(ctx, name)
+	lock, err := lockOrphaned(ctx, name)
 	if errors.Is(err, errLocked) || errors.Is(err, os.ErrNotExist) {
-		return nil // alive, or gone meanwhile
+		return nil // still owned, or already removed
 	}
 	if err != nil {
 		return fmt.Errorf("look at lab %s: %w", name, err)
 	}
 	defer lock.Close()
-	return erase(ctx, name)
+	return removeLab(ctx, name)
 }
 
-// lockDead takes the lock of a lab whose owner is dead. It waits for those that
-// may hold it a moment longer: a child that the owner was just starting, or
-// another sweeper.
-func lockDead(ctx context.Context, name string) (*os.File, error) {
+// lockOrphaned locks a lab whose owner has exited. It waits for processes that may briefly hold the lock: a child that
+// the owner was starting, or another sweeper.
+func lockOrphaned(ctx context.Context, name string) (*os.File, error) {
 	path := filepath.Join(Dir(name), lockFile)
-	lock, err := lockNow(path)
+	lock, err := tryLock(path)
 	if !errors.Is(err, errLocked) {
 		return lock, err
 	}
@@ -87,21 +84,20 @@ func lockDead(ctx context.Context, name string) (*os.File, error) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	_ = poll(ctx, 10*time.Millisecond, func(context.Context) (bool, error) {
-		lock, err = lockNow(path)
+		lock, err = tryLock(path)
 		return !errors.Is(err, errLocked), err
 	})
-	return lock, err // of the last try
+	return lock, err // result of the last attempt
 }
 
-// sweepClaims removes state directories that were never finished: their owner
-// died within the first milliseconds.
-func sweepClaims() error {
-	left, err := filepath.Glob(filepath.Join(Root(), ".new-*"))
+// sweepTempDirs removes temporary state directories whose owner exited while creating or removing them.
+func sweepTempDirs() error {
+	remaining, err := filepath.Glob(filepath.Join(Root(), ".new-*"))
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for _, dir := range left {
+	for _, dir := range remaining {
 		if info, err := os.Stat(dir); err == nil && time.Since(info.ModTime()) > time.Minute {
 			errs = append(errs, os.RemoveAll(dir))
 		}
@@ -109,33 +105,31 @@ func sweepClaims() error {
 	return errors.Join(errs...)
 }
 
-// ErrInUse says that a lab belongs to a living process that has not agreed to
-// end it.
+// ErrInUse means that a lab is owned by a running process that does not accept shutdown requests.
 var ErrInUse = errors.New("the lab is in use")
 
-// ownerEnds is how long an owner may take to end its lab when asked to.
-const ownerEnds = 60 * time.Second
+// ownerShutdownTimeout is how long an owner may take to shut down its lab after SIGTERM.
+const ownerShutdownTimeout = 60 * time.Second
 
-// DownNamed removes the lab of that name, whoever made it and whatever is left
-// of it. An owner that serves (see Options.Serve) is asked to end it; another
-// living owner is an ErrInUse, unless force: then it is killed.
+// DownNamed removes the named lab, regardless of its owner and state. An owner that serves (see Options.Serve) is asked
+// to shut it down. Any other running owner causes ErrInUse, or is killed if force is set.
 func DownNamed(ctx context.Context, name string, force bool) error {
 	if _, err := os.Stat(Dir(name)); err != nil {
-		left, _ := marked(name)
-		if len(left) == 0 {
+		remaining, _ := markedProcesses(name)
+		if len(remaining) == 0 {
 			return fmt.Errorf("%w: %s", ErrNotFound, name)
 		}
-		return erase(ctx, name)
+		return removeLab(ctx, name)
 	}
 	if Alive(name) {
-		if err := endOwner(ctx, name, force); err != nil {
+		if err := terminateOwner(ctx, name, force); err != nil {
 			return err
 		}
 	}
 	return sweep(ctx, name)
 }
 
-func endOwner(ctx context.Context, name string, force bool) error {
+func terminateOwner(ctx context.Context, name string, force bool) error {
 	s, err := ReadState(name)
 	if errors.Is(err, ErrNotFound) {
 		return nil
@@ -156,7 +150,7 @@ func endOwner(ctx context.Context, name string, force bool) error {
 	if err := syscall.Kill(s.Owner.PID, signal); err != nil && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("end the owner of lab %s, process %s: %w", name, s.Owner, err)
 	}
-	wait, cancel := context.WithTimeout(ctx, ownerEnds)
+	wait, cancel := context.WithTimeout(ctx, ownerShutdownTimeout)
 	defer cancel()
 	err = poll(wait, 50*time.Millisecond, func(context.Context) (bool, error) { return !Alive(name), nil })
 	if err == nil {
@@ -171,9 +165,9 @@ func endOwner(ctx context.Context, name string, force bool) error {
 	return poll(ctx, 50*time.Millisecond, func(context.Context) (bool, error) { return !Alive(name), nil })
 }
 
-// erase removes all traces of a lab whose owner is dead or is the caller:
-// processes first, then what real nodes left in the kernel, then the files.
-func erase(ctx context.Context, name string) error {
+// removeLab removes a lab whose owner has exited or is the caller: first its processes, then the kernel state of real
+// nodes, then its files.
+func removeLab(ctx context.Context, name string) error {
 	if err := killMarked(ctx, name); err != nil {
 		return err
 	}
@@ -186,25 +180,25 @@ func erase(ctx context.Context, name string) error {
 	if err := removeDir(name); err != nil {
 		return fmt.Errorf("remove the files of lab %s: %w", name, err)
 	}
-	_ = os.Remove(Root()) // when this was the last one
+	_ = os.Remove(Root()) // succeeds only if this was the last lab
 	return nil
 }
 
-// killTimeout is how long killed processes may take to go away.
+// killTimeout is how long killed processes may take to exit.
 const killTimeout = 30 * time.Second
 
-// killMarked kills the lab's processes until none is left: a dying one may
-// just have started another.
+// killMarked kills the lab's processes repeatedly until none is left, because a dying process may have just started
+// another.
 func killMarked(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	return poll(ctx, 20*time.Millisecond, func(context.Context) (bool, error) {
-		left, err := marked(name)
-		if err != nil || len(left) == 0 {
+		remaining, err := markedProcesses(name)
+		if err != nil || len(remaining) == 0 {
 			return err == nil, err
 		}
 		var names []string
-		for _, p := range left {
+		for _, p := range remaining {
 			names = append(names, p.String())
 			err = errors.Join(err, p.kill())
 		}
@@ -212,7 +206,7 @@ func killMarked(ctx context.Context, name string) error {
 	})
 }
 
-// kill ends that very process; one that is gone is no error.
+// kill kills the process unless it has exited or its PID was reused.
 func (p ProcessState) kill() error {
 	if !p.running() {
 		return nil

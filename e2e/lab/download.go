@@ -18,14 +18,13 @@ import (
 )
 
 const (
-	// downloadEnv, unless empty or 0, takes official release files where there
-	// are some. An environment variable, so that child processes agree.
+	// downloadEnv, unless empty or 0, selects official release files where they exist. It is an environment variable so
+	// that child processes inherit it.
 	downloadEnv = "SPILLWAY_LAB_DOWNLOAD"
-	// mirrorEnv is an address that replaces those of the release hosts.
+	// mirrorEnv is a URL that replaces the release hosts.
 	mirrorEnv = "SPILLWAY_LAB_MIRROR"
-	// downloadsAtOnce: one transfer alone rarely fills the line, and many only
-	// make each of them slow.
-	downloadsAtOnce = 3
+	// maxConcurrentDownloads is a compromise: one transfer rarely saturates the link, and many slow each other down.
+	maxConcurrentDownloads = 3
 )
 
 func wantsDownload() bool {
@@ -33,8 +32,8 @@ func wantsDownload() bool {
 	return v != "" && v != "0"
 }
 
-// download finds the programs in the cache or downloads them. Those that no
-// release has are missing in the result.
+// download returns the paths of cached binaries and downloads the missing ones. Binaries that are in no release are
+// omitted from the result.
 func download(ctx context.Context, progress io.Writer, names []string) (map[string]string, error) {
 	files, err := release.Files(goMod, runtime.GOARCH)
 	if err != nil {
@@ -69,22 +68,21 @@ func downloadFiles(ctx context.Context, progress io.Writer, files []release.File
 	return paths, err
 }
 
-// headed writes a line before the first that comes, if any does.
-type headed struct {
+// headerWriter writes a header line before the first write.
+type headerWriter struct {
 	io.Writer
-	head string
+	header string
 }
 
-func (h *headed) Write(p []byte) (int, error) {
-	if h.head != "" {
-		fmt.Fprintln(h.Writer, h.head)
-		h.head = ""
+func (h *headerWriter) Write(p []byte) (int, error) {
+	if h.header != "" {
+		fmt.Fprintln(h.Writer, h.header)
+		h.header = ""
 	}
 	return h.Writer.Write(p)
 }
 
-// openDownloads makes the folder for all release files of these versions from
-// this source.
+// openDownloads creates the cache directory for these release files from this source.
 func openDownloads(source *release.Source, files []release.File, progress io.Writer) (*cache, error) {
 	base, err := cacheBase()
 	if err != nil {
@@ -101,9 +99,9 @@ func openDownloads(source *release.Source, files []release.File, progress io.Wri
 	return c, nil
 }
 
-// fetch downloads the files whose programs are not all there.
+// fetch downloads the files that contain a missing binary.
 func (c *cache) fetch(ctx context.Context, source *release.Source, files []release.File) error {
-	if len(c.lacking(files)) == 0 {
+	if len(c.missingFiles(files)) == 0 {
 		return nil
 	}
 	lock, err := c.lock(ctx)
@@ -115,37 +113,36 @@ func (c *cache) fetch(ctx context.Context, source *release.Source, files []relea
 	if err != nil {
 		return err
 	}
-	for _, dir := range left { // of a process that was killed
+	for _, dir := range left { // left by a killed process
 		if err := os.RemoveAll(dir); err != nil {
 			return err
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(downloadsAtOnce)
-	for _, f := range c.lacking(files) { // others may have been at work while we waited
+	g.SetLimit(maxConcurrentDownloads)
+	for _, f := range c.missingFiles(files) { // another process may have downloaded some while this one waited for the lock
 		g.Go(func() error { return source.Fetch(ctx, f, c.dir) })
 	}
 	return g.Wait()
 }
 
-// lacking are those of the files of which a program is missing, each once.
-func (c *cache) lacking(files []release.File) []release.File {
-	var lacking []release.File
+// missingFiles returns the files that contain a missing binary, without duplicates.
+func (c *cache) missingFiles(files []release.File) []release.File {
+	var missing []release.File
 	seen := map[string]bool{}
 	for _, f := range files {
 		for program := range f.Programs {
 			if !c.has(program) && !seen[f.Path] {
 				seen[f.Path] = true
-				lacking = append(lacking, f)
+				missing = append(missing, f)
 			}
 		}
 	}
-	return lacking
+	return missing
 }
 
-// PackReleases builds the programs that projects publish and packs them as
-// their release files below a folder, which then serves as a mirror (see
-// Binary) for who cannot reach the release hosts.
+// PackReleases builds the binaries that upstream projects publish and packs them as release files under folder. The
+// folder can serve as a mirror (see Binary) for machines that cannot reach the release hosts.
 func PackReleases(ctx context.Context, progress io.Writer, folder string) error {
 	files, err := release.Files(goMod, runtime.GOARCH)
 	if err != nil {

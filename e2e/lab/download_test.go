@@ -25,14 +25,14 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/release"
 )
 
-// fromMirror makes this test's labs download from a folder of release files,
-// into a cache of their own, and counts the requests by path.
-func fromMirror(t *testing.T, packed string) (cache string, asked *sync.Map) {
+// useMirror makes the test's labs download from a directory of release files into a separate cache. It counts the
+// requests by path.
+func useMirror(t *testing.T, packed string) (cache string, requests *sync.Map) {
 	t.Helper()
-	asked = &sync.Map{}
+	requests = &sync.Map{}
 	files := http.FileServer(http.Dir(packed))
 	mirror := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		n, _ := asked.LoadOrStore(r.URL.Path, new(atomic.Int64))
+		n, _ := requests.LoadOrStore(r.URL.Path, new(atomic.Int64))
 		n.(*atomic.Int64).Add(1)
 		files.ServeHTTP(w, r)
 	}))
@@ -41,11 +41,11 @@ func fromMirror(t *testing.T, packed string) (cache string, asked *sync.Map) {
 	t.Setenv(cacheEnv, cache)
 	t.Setenv(downloadEnv, "1")
 	t.Setenv(mirrorEnv, mirror.URL+"/")
-	return cache, asked
+	return cache, requests
 }
 
-// packWords makes release files whose programs are only words.
-func packWords(t *testing.T) string {
+// packFakeReleases creates release files whose binaries are placeholder text.
+func packFakeReleases(t *testing.T) string {
 	t.Helper()
 	files, err := release.Files(goMod, runtime.GOARCH)
 	if err != nil {
@@ -68,10 +68,10 @@ func packWords(t *testing.T) string {
 	return packed
 }
 
-// TestDownload: several at once get each file once, what a killed process left
-// goes, and afterwards no server is needed.
+// TestDownload checks that concurrent callers download each file once, that leftovers of a killed process are removed,
+// and that no server is needed afterwards.
 func TestDownload(t *testing.T) {
-	cache, asked := fromMirror(t, packWords(t))
+	cache, requests := useMirror(t, packFakeReleases(t))
 	names := BinaryNames(true)
 	first, err := Binary(t.Context(), Etcd, nil)
 	if err != nil {
@@ -96,7 +96,7 @@ func TestDownload(t *testing.T) {
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	asked.Range(func(path, n any) bool {
+	requests.Range(func(path, n any) bool {
 		if n := n.(*atomic.Int64).Load(); n != 1 {
 			t.Errorf("%s was asked for %d times", path, n)
 		}
@@ -110,9 +110,9 @@ func TestDownload(t *testing.T) {
 	}
 }
 
-// TestDownload_Refused: an error says how to go on without the release hosts.
+// TestDownload_Refused checks that the error explains how to proceed without the release hosts.
 func TestDownload_Refused(t *testing.T) {
-	fromMirror(t, t.TempDir())
+	useMirror(t, t.TempDir())
 	_, err := Binary(t.Context(), Kwok+"ctl", nil)
 	if err == nil || !strings.Contains(err.Error(), "the lab builds no") {
 		t.Errorf("a program that nobody has: %v", err)
@@ -123,8 +123,8 @@ func TestDownload_Refused(t *testing.T) {
 	}
 }
 
-// TestDownload_Versions: every version that is asked for is one that is built,
-// and only those have to be built that no release has.
+// TestDownload_Versions checks that downloaded versions match the built ones, and that only binaries without a release
+// must be built.
 func TestDownload_Versions(t *testing.T) {
 	files, err := release.Files(goMod, "amd64")
 	if err != nil {
@@ -172,8 +172,8 @@ func TestNeededBinaries(t *testing.T) {
 	}
 }
 
-// TestDownload_RealNodes: real programs, packed as their projects do, run a
-// cluster with a real node, and nothing is compiled for it.
+// TestDownload_RealNodes checks that real binaries, packed as upstream releases, run a cluster with a real node without
+// being compiled.
 func TestDownload_RealNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a real node")
@@ -185,7 +185,7 @@ func TestDownload_RealNodes(t *testing.T) {
 	if err := PackReleases(t.Context(), logWriter{t}, packed); err != nil {
 		t.Fatal(err)
 	}
-	cache, _ := fromMirror(t, packed)
+	cache, _ := useMirror(t, packed)
 	var said bytes.Buffer
 	begun := time.Now()
 	l, err := Up(t.Context(), Options{Progress: &said, Clusters: []ClusterOptions{{Name: "east", Real: 1}}})

@@ -16,11 +16,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// egress leads an API server to the nodes, pods and Services of its cluster,
-// which are in networks of their own: of two clusters they may have the same
-// addresses. It is a proxy (HTTP CONNECT on a Unix socket) that dials from
-// inside a real node of the cluster, whose kube-proxy knows the Services. The
-// API server is sent there by an EgressSelectorConfiguration, see
+// egress connects an API server to the nodes, pods and Services of its cluster. These are in separate networks, so two
+// clusters may use the same addresses. It is an HTTP CONNECT proxy on a Unix socket that dials from inside a real node,
+// whose kube-proxy handles Services. An EgressSelectorConfiguration points the API server at it; see
 // https://kep.k8s.io/1281.
 type egress struct {
 	dial   func(ctx context.Context, address string) (net.Conn, error)
@@ -33,7 +31,7 @@ type egress struct {
 	wg     sync.WaitGroup
 }
 
-// egressConfig sends all that is meant for the cluster through the socket.
+// egressConfig routes all cluster traffic through the socket.
 const egressConfig = `apiVersion: apiserver.k8s.io/v1beta1
 kind: EgressSelectorConfiguration
 egressSelections:
@@ -65,40 +63,40 @@ func (e *egress) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "only CONNECT", http.StatusMethodNotAllowed)
 		return
 	}
-	far, err := e.dial(r.Context(), r.Host)
+	backend, err := e.dial(r.Context(), r.Host)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
 	}
-	defer far.Close()
-	near, _, err := http.NewResponseController(w).Hijack() // nothing is buffered: the caller waits for the answer
+	defer backend.Close()
+	client, _, err := http.NewResponseController(w).Hijack() // nothing is buffered, because the client waits for the response
 	if err != nil {
 		return
 	}
-	defer near.Close()
-	if !e.keep(near, far) {
+	defer client.Close()
+	if !e.track(client, backend) {
 		return
 	}
-	defer e.forget(near, far)
-	if _, err := fmt.Fprint(near, "HTTP/1.1 200 OK\r\n\r\n"); err != nil {
+	defer e.untrack(client, backend)
+	if _, err := fmt.Fprint(client, "HTTP/1.1 200 OK\r\n\r\n"); err != nil {
 		return
 	}
 	var both sync.WaitGroup
-	both.Go(func() { passOn(far, near) })
-	passOn(near, far)
+	both.Go(func() { copyAndCloseWrite(backend, client) })
+	copyAndCloseWrite(client, backend)
 	both.Wait()
 }
 
-// passOn copies until the end of from, and tells to that there is no more.
-func passOn(to, from net.Conn) {
-	_, _ = io.Copy(to, from) // either end may go at any time
+// copyAndCloseWrite copies until EOF and then half-closes to.
+func copyAndCloseWrite(to, from net.Conn) {
+	_, _ = io.Copy(to, from) // either side may disconnect at any time
 	if w, ok := to.(interface{ CloseWrite() error }); ok {
 		_ = w.CloseWrite()
 	}
 }
 
-// keep notes connections that close has to end; false when it is too late.
-func (e *egress) keep(conns ...net.Conn) bool {
+// track registers connections for close. It returns false if the proxy is already closed.
+func (e *egress) track(conns ...net.Conn) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
@@ -111,7 +109,7 @@ func (e *egress) keep(conns ...net.Conn) bool {
 	return true
 }
 
-func (e *egress) forget(conns ...net.Conn) {
+func (e *egress) untrack(conns ...net.Conn) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, c := range conns {
@@ -120,7 +118,7 @@ func (e *egress) forget(conns ...net.Conn) {
 	e.wg.Done()
 }
 
-// close ends all connections and waits for those who serve them.
+// close closes all connections and waits for their handlers.
 func (e *egress) close() {
 	_ = e.server.Close()
 	<-e.served
@@ -133,21 +131,20 @@ func (e *egress) close() {
 	e.wg.Wait()
 }
 
-// startEgress serves the cluster's API server, which need not run yet.
+// startEgress starts the egress proxy. The API server need not be running yet.
 func (c *Cluster) startEgress(ctx context.Context) error {
 	var err error
 	c.egress, err = serveEgress(ctx, c.layout.egressSocket(), c.dialInside)
 	return err
 }
 
-// dialInside connects with an address as the cluster's nodes see it: from the
-// first of them that runs. What listens on this machine alone, such as
-// metrics-server, is reached from here.
+// dialInside dials an address from the cluster's first running node. Loopback addresses, such as that of
+// metrics-server, are dialed from the host.
 func (c *Cluster) dialInside(ctx context.Context, address string) (net.Conn, error) {
 	if at, err := netip.ParseAddrPort(address); err == nil && at.Addr().IsLoopback() {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	}
-	nodes, err := realnode.Open(realDir(c.lab.Name())) // also before all nodes are ready
+	nodes, err := realnode.Open(realDir(c.lab.Name())) // works before all nodes are ready
 	if err != nil {
 		return nil, err
 	}

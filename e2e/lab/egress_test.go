@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-// connect asks the proxy for an address, as an API server does.
+// connect sends a CONNECT request to the proxy, as an API server does.
 func connect(t *testing.T, socket, address string) (net.Conn, *http.Response) {
 	t.Helper()
 	conn, err := net.Dial("unix", socket)
@@ -63,7 +63,7 @@ func TestEgress(t *testing.T) {
 	if _, err := io.ReadFull(conn, got); err != nil || string(got) != "pong" {
 		t.Errorf("got %q back: %v", got, err)
 	}
-	e.close() // waits for those who serve
+	e.close() // waits for the handlers
 	if _, err := far.Read(got); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("the connection is still open: %v", err)
 	}

@@ -11,16 +11,16 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
-// ExternalDNS is the module of that program, in the version that is tried.
+// ExternalDNS is the module and version of external-dns that the tests use.
 const ExternalDNS = "sigs.k8s.io/external-dns@v0.21.0"
 
-// BuildExternalDNS takes minutes the first time, as it has a library for each cloud.
+// BuildExternalDNS builds external-dns. The first build takes minutes, because it includes an SDK for each cloud.
 func BuildExternalDNS(ctx context.Context) (program string, err error) {
 	folder, err := programFolder("others")
 	if err != nil {
 		return "", err
 	}
-	const unoptimized = gobuild.Quick + " -N -l" // it runs for a second
+	const unoptimized = gobuild.Quick + " -N -l" // the binary runs for only a second
 	cmd := exec.CommandContext(ctx, "go", "install", unoptimized, gobuild.QuickLink, ExternalDNS)
 	cmd.Dir, cmd.Env = folder, append(gobuild.Env(false), "GOBIN="+folder)
 	if out, err := cmd.CombinedOutput(); err != nil {

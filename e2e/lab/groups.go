@@ -10,20 +10,18 @@ import (
 	"strings"
 )
 
-// kubernetesVersion is what the components report. It has to be the version
-// in binaries/go.mod; a test compares them.
+// kubernetesVersion is the version that the components report. A test checks that it matches binaries/go.mod.
 const kubernetesVersion = "v1.37.3"
 
-// buildGroup is a set of programs that one `go build` makes.
+// buildGroup is a set of binaries that one `go build` produces.
 type buildGroup struct {
-	packages []string // the program's name is the last element, or as in programName
+	packages []string // see programName for the binaries' names
 	cgo      bool
 	tags     string
 	ldflags  string
 }
 
-// buildGroups says how everything is built. Any change changes the cache's
-// folder.
+// buildGroups describes how the binaries are built. Any change alters the cache key.
 func buildGroups() []buildGroup {
 	kube := kubernetesFlags(kubernetesVersion)
 	const cni = "github.com/containernetworking/plugins/plugins/"
@@ -43,7 +41,7 @@ func buildGroups() []buildGroup {
 	}
 }
 
-// kubernetesFlags make programs of Kubernetes say that they are of this version.
+// kubernetesFlags returns the linker flags that set the version of Kubernetes binaries.
 func kubernetesFlags(version string) string {
 	major, minor, _ := strings.Cut(strings.TrimPrefix(version, "v"), ".")
 	minor, _, _ = strings.Cut(minor, ".")
@@ -71,7 +69,7 @@ func programName(pkg string) string {
 	return filepath.Base(pkg)
 }
 
-// fileName is what the go command calls a program: versions are no names.
+// fileName returns the name that the go command gives a binary, which skips a major version suffix.
 func fileName(pkg string) string {
 	if base := filepath.Base(pkg); !majorVersion.MatchString(base) {
 		return base
@@ -81,9 +79,9 @@ func fileName(pkg string) string {
 
 var majorVersion = regexp.MustCompile(`^v[0-9]+$`)
 
-// together joins groups that can be built with the same flags: then one program is linked while another is compiled. What some of them are told
-// of their version, the others do not have.
-func together(groups []buildGroup) (joined []buildGroup) {
+// mergeGroups merges groups with compatible flags, so that one binary is linked while another is compiled. Version
+// flags have no effect on binaries that lack those variables.
+func mergeGroups(groups []buildGroup) (joined []buildGroup) {
 	for _, g := range groups {
 		i := slices.IndexFunc(joined, func(j buildGroup) bool {
 			return j.cgo == g.cgo && j.tags == g.tags && (j.ldflags == g.ldflags || j.ldflags == "" || g.ldflags == "")

@@ -19,9 +19,8 @@ import (
 	"github.com/spillway-dev/spillway/charts"
 )
 
-// ImportImage makes the images of a docker archive known to every real node,
-// under the names that the archive gives them. Nodes keep them when they are
-// killed.
+// ImportImage imports the images of a Docker archive into every real node, under their names in the archive. The images
+// survive a node restart.
 func (l *Lab) ImportImage(ctx context.Context, archive string) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range l.clusters {
@@ -32,8 +31,8 @@ func (l *Lab) ImportImage(ctx context.Context, archive string) error {
 	return g.Wait()
 }
 
-// LoadSpillway packs spillwayd (o.Binary) as the image that the chart of this
-// checkout asks for, and imports it. It needs Options.InCluster.
+// LoadSpillway packs spillwayd (o.Binary) as the default image of this checkout's chart and imports it. It requires
+// Options.InCluster.
 func (l *Lab) LoadSpillway(ctx context.Context, o SpillwayOptions) error {
 	o, err := o.withDefaults(ctx, l)
 	if err != nil {
@@ -50,8 +49,8 @@ func (l *Lab) LoadSpillway(ctx context.Context, o SpillwayOptions) error {
 	return nil
 }
 
-// LoadSpillwayd imports a built spillwayd as the chart's image of that version.
-// Unlike that of PackSpillwayd it is not compressed, which saves seconds.
+// LoadSpillwayd imports a built spillwayd as the chart's image with the given version. Unlike PackSpillwayd, it does
+// not compress the image, which saves seconds.
 func (l *Lab) LoadSpillwayd(ctx context.Context, binary, version string) error {
 	spec := image.Spillwayd(binary, runtime.GOARCH)
 	spec.Stored = true
@@ -70,7 +69,7 @@ func (l *Lab) LoadSpillwayd(ctx context.Context, binary, version string) error {
 	return l.ImportImage(ctx, archive.Name())
 }
 
-// chartVersion is the tag of the image that the chart asks for by default.
+// chartVersion returns the chart's default image tag.
 func chartVersion() (string, error) {
 	chart, err := charts.Load()
 	if err != nil {
@@ -79,10 +78,10 @@ func chartVersion() (string, error) {
 	return chart.AppVersion(), nil
 }
 
-// PackSpillwayd writes the image of a built spillwayd for this machine as a
-// release has it, as a docker archive in folder. The version becomes the image's tag.
+// PackSpillwayd packs a built spillwayd as a release image for this machine's platform and writes it to folder as a
+// Docker archive. version is the image tag.
 func PackSpillwayd(ctx context.Context, binary, version, folder string) (archive string, err error) {
-	root, err := checkout()
+	root, err := checkoutRoot()
 	if err != nil {
 		return "", err
 	}
@@ -101,7 +100,7 @@ func PackSpillwayd(ctx context.Context, binary, version, folder string) (archive
 	return filepath.Join(folder, fmt.Sprintf("spillwayd-%s-linux-%s.tar", version, runtime.GOARCH)), nil
 }
 
-// installAll puts Spillway into all clusters as users do.
+// installAll installs Spillway in all clusters with the CLI.
 func (l *Lab) installAll(ctx context.Context, o SpillwayOptions) error {
 	if !l.opts.InCluster {
 		return invalid("Spillway can run in the clusters only if Options.InCluster says so from the start")

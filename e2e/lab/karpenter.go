@@ -26,7 +26,7 @@ const (
 	karpenterPackage = karpenterModule + "/kwok"
 )
 
-// defaultNodePool has simulatedLabel, so that the cluster's kwok plays the kubelets of its nodes.
+// defaultNodePool sets simulatedLabel, so that the cluster's kwok simulates the kubelets of its nodes.
 const defaultNodePool = `apiVersion: karpenter.kwok.sh/v1alpha1
 kind: KWOKNodeClass
 metadata: {name: default}
@@ -80,7 +80,7 @@ func (c *Cluster) startKarpenter(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.identify(Karpenter, subject{name: Karpenter, groups: []string{adminGroup}}); err != nil {
+	if err := c.writeUserKubeconfig(Karpenter, subject{name: Karpenter, groups: []string{adminGroup}}); err != nil {
 		return err
 	}
 	args := []string{"--disable-leader-election", "--metrics-port=0", "--health-probe-port=0"}

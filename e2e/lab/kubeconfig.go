@@ -10,7 +10,7 @@ import (
 	api "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// access is one way into a cluster: where, trusting whom, as whom.
+// access holds the server address, CA and credentials for connecting to a cluster.
 type access struct {
 	name      string
 	server    string
@@ -19,9 +19,8 @@ type access struct {
 	token     string
 }
 
-// kubeconfigOf makes a kubeconfig with one context per access; the first is
-// the current one.
-func kubeconfigOf(accesses ...access) *api.Config {
+// newKubeconfig returns a kubeconfig with one context per access. The first is the current context.
+func newKubeconfig(accesses ...access) *api.Config {
 	c := api.NewConfig()
 	for _, a := range accesses {
 		c.Clusters[a.name] = &api.Cluster{Server: a.server, CertificateAuthorityData: a.ca}
@@ -37,13 +36,13 @@ func kubeconfigOf(accesses ...access) *api.Config {
 }
 
 func writeKubeconfig(path string, accesses ...access) error {
-	if err := clientcmd.WriteToFile(*kubeconfigOf(accesses...), path); err != nil {
+	if err := clientcmd.WriteToFile(*newKubeconfig(accesses...), path); err != nil {
 		return fmt.Errorf("write kubeconfig %s: %w", path, err)
 	}
 	return nil
 }
 
-// restConfig is the same for client-go, without a client-side limit.
+// restConfig returns a client-go config without client-side rate limiting.
 func (a access) restConfig() *rest.Config {
 	return &rest.Config{
 		Host:        a.server,
@@ -56,5 +55,5 @@ func (a access) restConfig() *rest.Config {
 	}
 }
 
-// userAgent is how the lab's own requests are recognised.
+// userAgent identifies the lab's own requests.
 const userAgent = "spillway-lab"

@@ -22,33 +22,33 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/release"
 )
 
-// kubernetesEnv is a folder that has programs of Kubernetes already, in a folder
-// for each version: 1.34/kube-apiserver. What is not there is built.
+// kubernetesEnv names a directory of prebuilt Kubernetes binaries with one subdirectory per version, such as
+// 1.34/kube-apiserver. Missing binaries are built.
 const kubernetesEnv = "SPILLWAY_LAB_KUBERNETES"
 
-// versionsEnv gives the versions of clusters for which nobody asked for one: one
-// for all of a lab, or one after the other, such as 1.34,1.37.
+// versionsEnv sets the version of clusters that do not specify one: a single version for all, or a list such as
+// 1.34,1.37 that is assigned round-robin.
 const versionsEnv = "SPILLWAY_LAB_VERSIONS"
 
-// versionFor is the version of cluster number i of a lab.
-func versionFor(asked string, i int) (string, error) {
-	if all := os.Getenv(versionsEnv); asked == "" && all != "" {
+// versionFor returns the version of the lab's cluster with index i.
+func versionFor(requested string, i int) (string, error) {
+	if all := os.Getenv(versionsEnv); requested == "" && all != "" {
 		versions := strings.Split(all, ",")
-		asked = versions[i%len(versions)]
+		requested = versions[i%len(versions)]
 	}
-	return releaseOf(asked)
+	return resolveVersion(requested)
 }
 
-// patches are the releases that stand for a minor version, so that a lab is the
-// same tomorrow. The version of binaries/go.mod is the default, and not here.
-var patches = map[string]string{
+// patchReleases pins each minor version to a release, so that labs are reproducible. It omits the default version,
+// which is in binaries/go.mod.
+var patchReleases = map[string]string{
 	"1.31": "v1.31.0", "1.32": "v1.32.2", "1.33": "v1.33.13", "1.34": "v1.34.4", "1.35": "v1.35.12", "1.36": "v1.36.8",
 }
 
 var validRelease = regexp.MustCompile(`^v?(1\.[0-9]{1,3})(\.[0-9]{1,3})?$`)
 
-// releaseOf is what somebody means by 1.34, v1.34 or 1.34.4; empty for the default.
-func releaseOf(version string) (string, error) {
+// resolveVersion resolves 1.34, v1.34 or 1.34.4 to a release. It returns "" for the default version.
+func resolveVersion(version string) (string, error) {
 	parts := validRelease.FindStringSubmatch(version)
 	switch {
 	case version == "":
@@ -59,32 +59,32 @@ func releaseOf(version string) (string, error) {
 		return "", nil
 	case parts[2] != "":
 		return "v" + parts[1] + parts[2], nil
-	case patches[parts[1]] != "":
-		return patches[parts[1]], nil
+	case patchReleases[parts[1]] != "":
+		return patchReleases[parts[1]], nil
 	}
-	minors := slices.Sorted(maps.Keys(patches))
+	minors := slices.Sorted(maps.Keys(patchReleases))
 	return "", invalid("Kubernetes %q: give a whole version such as %s.0, or one of %s", version, parts[1], strings.Join(minors, ", "))
 }
 
-// versioned are the programs that make the version of a cluster. All others are the same for every cluster.
-func versioned() []string {
+// versionedPrograms returns the binaries that depend on a cluster's version. All others are shared by every cluster.
+func versionedPrograms() []string {
 	return append([]string{APIServer, ControllerManager, Scheduler}, nodePrograms()...)
 }
 
 func nodePrograms() []string { return []string{realnode.Kubelet, realnode.KubeProxy} }
 
-// program is the name of a program for this cluster, with the version if that is not the default: kubelet@v1.34.4.
+// program returns the name of a binary for this cluster, with a suffix for a non-default version: kubelet@v1.34.4.
 func (c ClusterOptions) program(name string) string {
-	if c.Kubernetes == "" || !slices.Contains(versioned(), name) {
+	if c.Kubernetes == "" || !slices.Contains(versionedPrograms(), name) {
 		return name
 	}
 	return name + "@" + c.Kubernetes
 }
 
-// version is what the cluster's programs say of themselves.
+// version returns the version that the cluster's components report.
 func (c ClusterOptions) version() string { return cmp.Or(c.Kubernetes, kubernetesVersion) }
 
-// otherVersions lists those of the programs that clusters need in another version than the default.
+// otherVersions returns the versioned names of the programs that clusters need in a non-default version.
 func (o Options) otherVersions(programs []string) []string {
 	var names []string
 	for _, c := range o.Clusters {
@@ -99,20 +99,21 @@ func (o Options) otherVersions(programs []string) []string {
 	return names
 }
 
-// older finds, downloads or builds programs of other versions than the default. Their names are as ClusterOptions.program says.
-func older(ctx context.Context, progress io.Writer, names []string) (map[string]string, error) {
+// versionedBinaries finds, downloads or builds binaries of non-default versions. Names have the format of
+// ClusterOptions.program.
+func versionedBinaries(ctx context.Context, progress io.Writer, names []string) (map[string]string, error) {
 	paths := map[string]string{}
 	byVersion := map[string][]string{}
 	for _, name := range names {
 		program, version, _ := strings.Cut(name, "@")
-		if ready := readyProgram(program, version); ready != "" {
+		if ready := prebuiltBinary(program, version); ready != "" {
 			paths[name] = ready
 			continue
 		}
 		byVersion[version] = append(byVersion[version], program)
 	}
 	for _, version := range slices.Sorted(maps.Keys(byVersion)) {
-		found, err := ofVersion(ctx, progress, version, byVersion[version])
+		found, err := binariesForVersion(ctx, progress, version, byVersion[version])
 		if err != nil {
 			return nil, fmt.Errorf("programs of Kubernetes %s: %w", version, err)
 		}
@@ -123,8 +124,8 @@ func older(ctx context.Context, progress io.Writer, names []string) (map[string]
 	return paths, nil
 }
 
-// readyProgram is in the folder that somebody has named; empty when it is not.
-func readyProgram(program, version string) string {
+// prebuiltBinary returns the path of a binary under kubernetesEnv, or "" if it is not there.
+func prebuiltBinary(program, version string) string {
 	base := os.Getenv(kubernetesEnv)
 	if base == "" {
 		return ""
@@ -139,7 +140,7 @@ func readyProgram(program, version string) string {
 	return ""
 }
 
-func ofVersion(ctx context.Context, progress io.Writer, version string, programs []string) (map[string]string, error) {
+func binariesForVersion(ctx context.Context, progress io.Writer, version string, programs []string) (map[string]string, error) {
 	if wantsDownload() {
 		return downloadFiles(ctx, progress, release.Kubernetes(version, runtime.GOARCH), programs)
 	}
@@ -154,8 +155,8 @@ func ofVersion(ctx context.Context, progress io.Writer, version string, programs
 	return c.get(ctx, programs)
 }
 
-// kubernetesModule is one that requires what that release of Kubernetes was built with. The release's own go.mod looks for Kubernetes' libraries
-// beside it, where only its repository has them.
+// kubernetesModule returns a module with the dependencies of that Kubernetes release. The release's own go.mod points
+// at staging directories, which exist only in its repository.
 func kubernetesModule(ctx context.Context, version string) (module, error) {
 	work, err := os.MkdirTemp("", "spillway-lab-module-")
 	if err != nil {
@@ -182,14 +183,14 @@ func kubernetesModule(ctx context.Context, version string) (module, error) {
 	if out, err = goCommand(ctx, work, "mod", "edit", "-json"); err != nil {
 		return module{}, err
 	}
-	var asked struct {
+	var modFile struct {
 		Replace []struct{ Old, New struct{ Path string } }
 	}
-	if err := json.Unmarshal(out, &asked); err != nil {
+	if err := json.Unmarshal(out, &modFile); err != nil {
 		return module{}, fmt.Errorf("read its go.mod: %w", err)
 	}
 	edit := []string{"mod", "edit", "-module=github.com/spillway-dev/spillway/e2e/lab/kubernetes", "-require=k8s.io/kubernetes@" + version}
-	for _, r := range asked.Replace {
+	for _, r := range modFile.Replace {
 		if strings.HasPrefix(r.New.Path, "./staging/") {
 			edit = append(edit, "-replace="+r.Old.Path+"="+r.Old.Path+"@v0"+strings.TrimPrefix(version, "v1"))
 		}
@@ -200,7 +201,7 @@ func kubernetesModule(ctx context.Context, version string) (module, error) {
 	if files["go.mod"], err = os.ReadFile(filepath.Join(work, "go.mod")); err != nil {
 		return module{}, err
 	}
-	return module{folder: "kubernetes " + version, files: files, groups: []buildGroup{controlPlane(version), kubernetesNode(version)}, open: true}, nil
+	return module{folder: "kubernetes " + version, files: files, groups: []buildGroup{controlPlane(version), kubernetesNode(version)}, incompleteSum: true}, nil
 }
 
 func goCommand(ctx context.Context, dir string, args ...string) ([]byte, error) {

@@ -15,20 +15,20 @@ func TestReleaseOf(t *testing.T) {
 	minor, _, _ := strings.Cut(strings.TrimPrefix(kubernetesVersion, "v1."), ".")
 	for version, want := range map[string]string{
 		"": "", kubernetesVersion: "", "1." + minor: "", // the default one is in binaries
-		"1.34": patches["1.34"], "v1.34": patches["1.34"], "1.34.2": "v1.34.2", "v1.34.2": "v1.34.2",
+		"1.34": patchReleases["1.34"], "v1.34": patchReleases["1.34"], "1.34.2": "v1.34.2", "v1.34.2": "v1.34.2",
 	} {
-		if got, err := releaseOf(version); got != want || err != nil {
+		if got, err := resolveVersion(version); got != want || err != nil {
 			t.Errorf("%q is %q, %v; want %q", version, got, err, want)
 		}
 	}
 	for version, want := range map[string]string{"34": "such as 1.34", "1.34.2-rc.0": "such as 1.34", "latest": "such as 1.34", "1.3": "give a whole version such as 1.3.0"} {
-		if _, err := releaseOf(version); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
+		if _, err := resolveVersion(version); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", version, err, want)
 		}
 	}
 }
 
-// TestVersionFor: the environment counts for clusters for which nobody asked for a version.
+// TestVersionFor checks that the environment applies to clusters that specify no version.
 func TestVersionFor(t *testing.T) {
 	t.Setenv(versionsEnv, "1.34,"+kubernetesVersion)
 	o, err := Options{Clusters: []ClusterOptions{{}, {}, {Kubernetes: "1.33"}, {}}}.withDefaults()
@@ -39,12 +39,13 @@ func TestVersionFor(t *testing.T) {
 	for _, c := range o.Clusters {
 		got = append(got, c.Kubernetes)
 	}
-	if want := []string{patches["1.34"], "", patches["1.33"], ""}; !slices.Equal(got, want) {
+	if want := []string{patchReleases["1.34"], "", patchReleases["1.33"], ""}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// TestOtherVersions: a cluster of another version has its own API server, controllers and kubelets, and shares all others.
+// TestOtherVersions checks that a cluster of a non-default version has its own API server, controllers and kubelets,
+// and shares all other binaries.
 func TestOtherVersions(t *testing.T) {
 	o, err := Options{Clusters: []ClusterOptions{{Name: "new", Real: 1}, {Name: "old", Kubernetes: "1.34.2"}, {Name: "older", Kubernetes: "1.33.13", Real: 1}}}.withDefaults()
 	if err != nil {
@@ -52,7 +53,7 @@ func TestOtherVersions(t *testing.T) {
 	}
 	want := []string{"kube-apiserver@v1.34.2", "kube-apiserver@v1.33.13", "kube-controller-manager@v1.34.2", "kube-controller-manager@v1.33.13",
 		"kube-scheduler@v1.34.2", "kube-scheduler@v1.33.13", "kubelet@v1.33.13", "kube-proxy@v1.33.13"}
-	got := o.otherVersions(versioned())
+	got := o.otherVersions(versionedPrograms())
 	slices.Sort(want)
 	slices.Sort(got)
 	if !slices.Equal(want, got) {
@@ -63,7 +64,7 @@ func TestOtherVersions(t *testing.T) {
 	}
 }
 
-// TestReadyPrograms: who has programs of a version need not build them.
+// TestReadyPrograms checks that prebuilt binaries are used instead of being built.
 func TestReadyPrograms(t *testing.T) {
 	base := t.TempDir()
 	want := map[string]string{}
@@ -73,16 +74,16 @@ func TestReadyPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		if program := filepath.Base(path); want[program] == "" {
-			want[program] = path // the whole version wins
+			want[program] = path // the full version takes precedence
 		}
 	}
 	t.Setenv(kubernetesEnv, base)
 	for program, path := range want {
-		if got := readyProgram(program, "v1.34.4"); got != path {
+		if got := prebuiltBinary(program, "v1.34.4"); got != path {
 			t.Errorf("%s is %q, want %q", program, got, path)
 		}
 	}
-	if got := readyProgram("kube-scheduler", "v1.34.4"); got != "" {
+	if got := prebuiltBinary("kube-scheduler", "v1.34.4"); got != "" {
 		t.Errorf("found %s, which is not there", got)
 	}
 }

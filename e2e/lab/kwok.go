@@ -9,28 +9,26 @@ import (
 	"os"
 )
 
-// Annotations that tell a simulated kubelet how a pod's containers behave.
+// Annotations that control how the containers of a simulated pod behave.
 const (
-	// RunForAnnotation ends the containers that long after their start, such
-	// as 3s; without it they run for ever, but a Job's end at once.
+	// RunForAnnotation terminates the containers that long after they start, such as 3s. Without it they run forever,
+	// except that a Job's containers exit immediately.
 	RunForAnnotation = "lab.spillway.dev/run-for"
-	// ExitCodeAnnotation is what they then end with; 0 if it is not set.
+	// ExitCodeAnnotation is their exit code. The default is 0.
 	ExitCodeAnnotation = "lab.spillway.dev/exit-code"
-	// IgnoreSIGTERMAnnotation, with any value, lets a deleted pod's containers
-	// run until the end of the grace period.
+	// IgnoreSIGTERMAnnotation, with any value, keeps a deleted pod's containers running until the grace period expires.
 	IgnoreSIGTERMAnnotation = "lab.spillway.dev/ignore-sigterm"
 )
 
-// The stages are kwok's own (kustomize/stage of its module), but for those
-// named lab-*, for the two conditions that leave pods to those, and for one
-// that saves a second, useless delete of each pod. Without any, kwok does
-// nothing.
+// stages are kwok's default stages (kustomize/stage in its module), with three changes: the lab-* stages, two
+// conditions that leave pods to those stages, and one that avoids a redundant second delete of each pod. kwok does
+// nothing without stages.
 //
 //go:embed stages/*.yaml
 var stages embed.FS
 
-// kwokOptions: enough workers that the simulated kubelets are never what a
-// benchmark waits for (the default is 4), and a kubelet's lease duration.
+// kwokOptions sets a kubelet's Lease duration, and enough workers (the default is 4) that kwok is never a benchmark's
+// bottleneck.
 const kwokOptions = `apiVersion: config.kwok.x-k8s.io/v1alpha1
 kind: KwokConfiguration
 options:

@@ -19,32 +19,29 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// Lab is a number of running clusters. Its methods may be called by several
-// goroutines.
+// Lab is a set of running clusters. It is safe for concurrent use.
 type Lab struct {
-	opts     Options
-	dir      string
-	begun    time.Time
-	binaries map[string]string
-	clusters []*Cluster
-	real     *realNodes
-	lock     *os.File
-	attached bool // another process owns it
+	opts      Options
+	dir       string
+	startedAt time.Time
+	binaries  map[string]string
+	clusters  []*Cluster
+	real      *realNodes
+	lock      *os.File
+	attached  bool // another process owns the lab
 
 	mu    sync.Mutex // guards state, procs, out, down
 	state State
-	procs []*Proc // of Start, oldest first
+	procs []*Proc // started by Start, oldest first
 	out   io.Writer
 	down  bool
 }
 
-// Up starts the clusters and returns when all their nodes are Ready. Before,
-// it removes what labs left whose owner is dead, and builds missing binaries.
-// On an error, or when ctx is done, it removes what it has made. The caller
-// owns the lab and has to call Down.
+// Up starts the clusters and returns when all their nodes are Ready. It first removes labs whose owner has exited and
+// builds missing binaries. On an error, or when ctx is done, it removes everything it created. The caller owns the lab
+// and must call Down.
 //
-// Errors: ErrInvalid, ErrExists, ErrNeedsRoot, or what went wrong with the end
-// of a component's log.
+// The error is ErrInvalid, ErrExists, ErrNeedsRoot, or a startup failure with the tail of the component's log.
 func Up(ctx context.Context, o Options) (*Lab, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -60,7 +57,7 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	others, err := older(ctx, o.Progress, o.otherVersions(versioned()))
+	others, err := versionedBinaries(ctx, o.Progress, o.otherVersions(versionedPrograms()))
 	if err != nil {
 		return nil, err
 	}
@@ -69,14 +66,15 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Lab{opts: o, dir: Dir(o.Name), begun: time.Now(), binaries: binaries, real: real, out: o.Progress}
-	l.state = State{Name: o.Name, Owner: self(), Serve: o.Serve, Created: time.Now().UTC()}
-	if l.lock, err = claim(l.state); err != nil {
+	l := &Lab{opts: o, dir: Dir(o.Name), startedAt: time.Now(), binaries: binaries, real: real, out: o.Progress}
+	l.state = State{Name: o.Name, Owner: currentProcess(), Serve: o.Serve, Created: time.Now().UTC()}
+	if l.lock, err = createStateDir(l.state); err != nil {
 		return nil, err
 	}
 	if err := l.up(ctx); err != nil {
 		if ctx.Err() != nil {
-			err = fmt.Errorf("start lab %s: %w", l.Name(), context.Cause(ctx)) // what else failed, failed of that
+			// any other error is a result of the cancellation
+			err = fmt.Errorf("start lab %s: %w", l.Name(), context.Cause(ctx))
 		}
 		return nil, errors.Join(err, l.Down(context.WithoutCancel(ctx)))
 	}
@@ -110,12 +108,12 @@ func (l *Lab) up(ctx context.Context) error {
 	}
 	for i := range l.opts.Clusters {
 		c, err := newCluster(ctx, l, i, l.real.apiAddress(i))
-		l.clusters = append(l.clusters, c) // also half made: Down closes it
+		l.clusters = append(l.clusters, c) // even if incomplete, so that Down closes it
 		if err != nil {
 			return err
 		}
 	}
-	if err := l.describe(); err != nil {
+	if err := l.recordClusters(); err != nil {
 		return err
 	}
 	g, gctx := errgroup.WithContext(ctx)
@@ -131,12 +129,12 @@ func (l *Lab) up(ctx context.Context) error {
 			return err
 		}
 	}
-	l.progress("lab %s: ready after %.1f s", l.Name(), time.Since(l.begun).Seconds())
-	return l.update(func(s *State) { s.Ready = true })
+	l.progress("lab %s: ready after %.1f s", l.Name(), time.Since(l.startedAt).Seconds())
+	return l.updateState(func(s *State) { s.Ready = true })
 }
 
-// describe writes the kubeconfig, and the clusters into the state.
-func (l *Lab) describe() error {
+// recordClusters writes the kubeconfig and records the clusters in the state.
+func (l *Lab) recordClusters() error {
 	var accesses []access
 	var states []ClusterState
 	for _, c := range l.clusters {
@@ -150,21 +148,20 @@ func (l *Lab) describe() error {
 	if err := writeKubeconfig(l.Kubeconfig(), accesses...); err != nil {
 		return err
 	}
-	return l.update(func(s *State) { s.Clusters = states })
+	return l.updateState(func(s *State) { s.Clusters = states })
 }
 
-// Name of the lab.
+// Name returns the name of the lab.
 func (l *Lab) Name() string { return l.opts.Name }
 
-// Dir is the lab's state directory: logs in log/, kubeconfig, state.json.
+// Dir returns the lab's state directory, which contains log/, kubeconfig and state.json.
 func (l *Lab) Dir() string { return l.dir }
 
-// Kubeconfig is the path of a file with the contexts NAME (through the proxy)
-// and NAME-direct (straight to the API server) for each cluster, as
-// administrator.
+// Kubeconfig returns the path of an admin kubeconfig with two contexts per cluster: NAME (through the proxy) and
+// NAME-direct.
 func (l *Lab) Kubeconfig() string { return filepath.Join(l.dir, "kubeconfig") }
 
-// Cluster gives the cluster of that name; nil if there is none.
+// Cluster returns the named cluster, or nil if there is none.
 func (l *Lab) Cluster(name string) *Cluster {
 	for _, c := range l.clusters {
 		if c.Name() == name {
@@ -174,12 +171,11 @@ func (l *Lab) Cluster(name string) *Cluster {
 	return nil
 }
 
-// Clusters in the order of the options.
+// Clusters returns the clusters in the order of Options.Clusters.
 func (l *Lab) Clusters() []*Cluster { return l.clusters }
 
-// Start runs a program as part of the lab: it carries the lab's mark, its
-// output goes to log/NAME.log in the state directory, and Down ends it before
-// the clusters. ctx is for the start only.
+// Start runs a program as part of the lab. The process carries the lab's mark and logs to log/NAME.log in the state
+// directory, and Down stops it before the clusters. ctx applies only to the start.
 func (l *Lab) Start(ctx context.Context, spec Process) (*Proc, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.Name, err)
@@ -195,14 +191,14 @@ func (l *Lab) Start(ctx context.Context, spec Process) (*Proc, error) {
 }
 
 func (l *Lab) startProcess(spec Process) (*Proc, error) {
-	return startProcess(l.dir, l.Name(), spec, func(p *Proc) { l.noteProcess(p.spec.Name, p.run) })
+	return startProcess(l.dir, l.Name(), spec, func(p *Proc) { l.recordProcess(p.spec.Name, p.run) })
 }
 
-// noteProcess keeps the state's list of processes; the marks are what counts.
-func (l *Lab) noteProcess(name string, r *run) {
+// recordProcess updates the state's process list. The list is best effort, because cleanup relies on markEnv.
+func (l *Lab) recordProcess(name string, r *run) {
 	now := r.process
 	now.Name = name
-	_ = l.update(func(s *State) {
+	_ = l.updateState(func(s *State) {
 		for i, p := range s.Processes {
 			if p.Name == name {
 				s.Processes[i] = now
@@ -213,7 +209,7 @@ func (l *Lab) noteProcess(name string, r *run) {
 	})
 }
 
-func (l *Lab) update(change func(*State)) error {
+func (l *Lab) updateState(change func(*State)) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.down || l.attached {
@@ -226,7 +222,7 @@ func (l *Lab) update(change func(*State)) error {
 	return nil
 }
 
-func lookup(binaries map[string]string, name string) (string, error) {
+func binaryPath(binaries map[string]string, name string) (string, error) {
 	path, ok := binaries[name]
 	if !ok {
 		return "", fmt.Errorf("binary %s was not built", name)
@@ -238,10 +234,10 @@ func lookup(binaries map[string]string, name string) (string, error) {
 func (l *Lab) progress(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	fmt.Fprintf(l.out, "%5.1f s  %s\n", time.Since(l.begun).Seconds(), fmt.Sprintf(format, args...))
+	fmt.Fprintf(l.out, "%5.1f s  %s\n", time.Since(l.startedAt).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// firstAddress is the address of Service kubernetes.
+// firstAddress returns the address of the kubernetes Service.
 func firstAddress(cidr string) string {
 	return netip.MustParsePrefix(cidr).Addr().Next().String() // checked in withDefaults
 }

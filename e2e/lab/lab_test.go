@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// logWriter passes progress on to the test's log.
+// logWriter writes progress to the test's log.
 type logWriter struct{ t *testing.T }
 
 func (w logWriter) Write(p []byte) (int, error) {
@@ -173,7 +173,7 @@ func (s *scenario) podsRun() {
 	}
 }
 
-// otherNodesAreLeftAlone: kwok must not touch a virtual node or its pods.
+// otherNodesAreLeftAlone checks that kwok ignores a virtual node and its pods.
 func (s *scenario) otherNodesAreLeftAlone() {
 	client := s.client(s.east.Config())
 	_, err := client.CoreV1().Nodes().Create(s.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "virtual"}}, metav1.CreateOptions{})
@@ -195,7 +195,7 @@ func (s *scenario) otherNodesAreLeftAlone() {
 	}
 	n, err := client.CoreV1().Nodes().Get(s.Context(), "virtual", metav1.GetOptions{})
 	s.must(err)
-	if nodeReady(n) || n.Status.Phase != "" {
+	if isNodeReady(n) || n.Status.Phase != "" {
 		s.Errorf("the other node's status was written: %+v", n.Status)
 	}
 	s.must(client.CoreV1().Nodes().Delete(s.Context(), "virtual", metav1.DeleteOptions{}))
@@ -238,7 +238,7 @@ func (s *scenario) requests() {
 	s.metricsCount()
 }
 
-// metricsCount checks the other way of counting, too.
+// metricsCount checks the request counts that come from the API server's metrics.
 func (s *scenario) metricsCount() {
 	text, err := s.east.metrics(s.Context())
 	s.must(err)
@@ -278,10 +278,10 @@ func (s *scenario) links() {
 	}
 }
 
-// installSpillway: the kinds are served, and spillwayd is itself, not the
+// installSpillway checks that the CRDs are served and that spillwayd authenticates as its ServiceAccount, not as the
 // administrator.
 func (s *scenario) installSpillway() {
-	for range 2 { // a second time changes nothing
+	for range 2 { // must be idempotent
 		path, err := s.east.InstallSpillway(s.Context())
 		s.must(err)
 		config, err := clientcmd.BuildConfigFromFlags("", path)
@@ -336,7 +336,7 @@ func (s *scenario) process() {
 // assertGone fails if a process or file of the lab is left.
 func assertGone(t *testing.T, name string) {
 	t.Helper()
-	left, err := marked(name)
+	left, err := markedProcesses(name)
 	if err != nil || len(left) > 0 {
 		t.Errorf("processes left: %v (%v)", left, err)
 	}

@@ -14,38 +14,37 @@ import (
 type CutMode string
 
 const (
-	// Refuse closes all connections and refuses new ones, like a machine whose
-	// server has ended.
+	// Refuse closes all connections and refuses new ones, like a host whose server has exited.
 	Refuse CutMode = "refuse"
-	// Blackhole keeps connections and takes new ones, but passes nothing, like
-	// a network that loses every packet. After Restore what was sent goes on.
+	// Blackhole keeps connections and accepts new ones but forwards nothing, like a network that drops every packet.
+	// Pending data is delivered after Restore.
 	Blackhole CutMode = "blackhole"
 )
 
-// Link is a TCP proxy in front of a cluster's API server, in the process that
-// owns the lab: the network between that cluster and the world. Its methods
-// may be called by several goroutines.
+// Link is a TCP proxy in front of a cluster's API server that simulates the network between the cluster and its
+// clients. It runs in the process that owns the lab. It is safe for concurrent use.
 type Link struct {
 	port   *port
 	target string
 
-	// owner asks the process that owns the lab, where the proxy is, which is reached at this address; nil when it is this one.
-	owner func(linkRequest) (LinkState, error)
-	at    string
+	// callOwner sends a request to the process that owns the lab, whose proxy listens at ownerAddr. It is nil in the
+	// owner.
+	callOwner func(linkRequest) (LinkState, error)
+	ownerAddr string
 
 	mu     sync.Mutex // guards the following
 	ln     net.Listener
 	cut    CutMode       // "" when not cut
 	oneWay time.Duration // half the round trip time
-	open   chan struct{} // closed while bytes may pass
+	open   chan struct{} // closed while data may be forwarded
 	conns  map[*linkConn]struct{}
 	closed bool
 	wg     sync.WaitGroup
 }
 
-// newLink listens at a port of its own of the address.
+// newLink listens on a free port of address.
 func newLink(ctx context.Context, address, target string) (*Link, error) {
-	p, err := holdPort(address)
+	p, err := reservePort(address)
 	if err != nil {
 		return nil, err
 	}
@@ -60,18 +59,18 @@ func newLink(ctx context.Context, address, target string) (*Link, error) {
 	return l, nil
 }
 
-// Addr is IP:PORT of the proxy; it never changes.
+// Addr returns the proxy's IP:PORT, which never changes.
 func (l *Link) Addr() string {
-	if l.owner != nil {
-		return l.at
+	if l.callOwner != nil {
+		return l.ownerAddr
 	}
 	return l.port.addr()
 }
 
 // Cut interrupts the link until Restore.
 func (l *Link) Cut(mode CutMode) error {
-	if l.owner != nil {
-		_, err := l.owner(linkRequest{Cut: mode})
+	if l.callOwner != nil {
+		_, err := l.callOwner(linkRequest{Cut: mode})
 		return err
 	}
 	l.mu.Lock()
@@ -100,15 +99,14 @@ func (l *Link) Cut(mode CutMode) error {
 	return nil
 }
 
-// Slow makes every round trip take rtt longer, without limiting how much
-// passes at a time. A new connection costs one round trip more, as TCP's does.
-// It does not restore a link that is cut. 0 is as fast as can be.
+// Slow adds rtt to every round trip without limiting bandwidth. A new connection costs one extra round trip, like a TCP
+// handshake. Slow does not restore a cut link. An rtt of 0 removes the delay.
 func (l *Link) Slow(rtt time.Duration) error {
 	if rtt < 0 {
 		return fmt.Errorf("round trip time %s: must not be negative", rtt)
 	}
-	if l.owner != nil {
-		_, err := l.owner(linkRequest{RTT: &rtt})
+	if l.callOwner != nil {
+		_, err := l.callOwner(linkRequest{RTT: &rtt})
 		return err
 	}
 	l.mu.Lock()
@@ -117,10 +115,10 @@ func (l *Link) Slow(rtt time.Duration) error {
 	return nil
 }
 
-// Restore ends Cut and Slow.
+// Restore undoes Cut and Slow.
 func (l *Link) Restore() error {
-	if l.owner != nil {
-		_, err := l.owner(linkRequest{Restore: true})
+	if l.callOwner != nil {
+		_, err := l.callOwner(linkRequest{Restore: true})
 		return err
 	}
 	l.mu.Lock()
@@ -131,16 +129,16 @@ func (l *Link) Restore() error {
 	return l.listenLocked(context.Background())
 }
 
-// LinkState is what was asked of a Link.
+// LinkState is the configured state of a Link.
 type LinkState struct {
 	Cut CutMode       `json:"cut,omitempty"`
 	RTT time.Duration `json:"rtt,omitempty"` // nanoseconds
 }
 
-// State says what the link does at present.
+// State returns the link's current state.
 func (l *Link) State() LinkState {
-	if l.owner != nil {
-		state, _ := l.owner(linkRequest{}) // its owner has ended, and the lab with it
+	if l.callOwner != nil {
+		state, _ := l.callOwner(linkRequest{}) // fails only if the owner, and so the lab, is gone
 		return state
 	}
 	l.mu.Lock()
@@ -154,7 +152,7 @@ func (l *Link) openLocked() {
 	}
 }
 
-// listenLocked makes sure that connections are taken.
+// listenLocked starts the listener unless it is running or the link is closed.
 func (l *Link) listenLocked(ctx context.Context) error {
 	if l.ln != nil || l.closed {
 		return nil
@@ -189,7 +187,7 @@ func (l *Link) accept(ln net.Listener) {
 	}
 }
 
-// add takes a connection in, unless its listener was closed meanwhile.
+// add registers a connection, unless its listener has been closed.
 func (l *Link) add(ln net.Listener, c *linkConn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -213,8 +211,8 @@ func (l *Link) delay() time.Duration {
 	return l.oneWay
 }
 
-// pass waits while the link is a black hole; false when done comes first.
-func (l *Link) pass(done <-chan struct{}) bool {
+// waitUnblocked blocks while the link is in Blackhole mode. It returns false if done is closed first.
+func (l *Link) waitUnblocked(done <-chan struct{}) bool {
 	for {
 		l.mu.Lock()
 		open, blocked := l.open, l.cut == Blackhole
@@ -230,7 +228,7 @@ func (l *Link) pass(done <-chan struct{}) bool {
 	}
 }
 
-// close ends the proxy and all its connections and waits for them.
+// close closes the proxy and all its connections and waits for their goroutines.
 func (l *Link) close() {
 	l.mu.Lock()
 	l.closed = true

@@ -33,9 +33,8 @@ func (c *linkConn) close() {
 
 func (c *linkConn) run() {
 	defer c.close()
-	// The kernel has answered the client's SYN already; what a far server's
-	// answer would have cost is waited for here.
-	if !c.wait(2*c.link.delay()) || !c.link.pass(c.done) || !c.dial() {
+	// The kernel has already answered the client's SYN, so simulate the handshake's round trip here.
+	if !c.wait(2*c.link.delay()) || !c.link.waitUnblocked(c.done) || !c.dial() {
 		return
 	}
 	var wg sync.WaitGroup
@@ -78,20 +77,19 @@ func (c *linkConn) wait(d time.Duration) bool {
 
 const (
 	chunkSize = 64 << 10
-	// queueSize bounds what is on its way in one direction: 64 MiB, so at
-	// 200 ms round trip more than 5 Gbit/s.
+	// queueSize limits the data in flight in one direction to 64 MiB, which allows more than 5 Gbit/s at a 200 ms round
+	// trip.
 	queueSize = 1024
 )
 
-// parcel is a chunk on its way; the last one, without data, is the end.
-type parcel struct {
+// delayedChunk is a chunk in flight. One without data signals EOF.
+type delayedChunk struct {
 	data []byte
 	due  time.Time
 }
 
-// pump carries one direction. It writes what it reads at once while the link
-// is fast; from the first delay on, chunks go through a queue to a second
-// goroutine, for the rest of the connection, so that their order is kept.
+// pump forwards one direction. It writes directly while the link has no delay. After the first delay, all chunks of the
+// connection go through a queue to a second goroutine, which preserves their order.
 func (c *linkConn) pump(dst, src net.Conn) {
 	buf := make([]byte, chunkSize)
 	for {
@@ -100,19 +98,19 @@ func (c *linkConn) pump(dst, src net.Conn) {
 			c.pumpSlow(dst, src, buf[:n], err)
 			return
 		}
-		if n > 0 && (!c.link.pass(c.done) || !c.write(dst, buf[:n])) {
+		if n > 0 && (!c.link.waitUnblocked(c.done) || !c.write(dst, buf[:n])) {
 			return
 		}
 		if err != nil {
-			c.end(dst)
+			c.closeWrite(dst)
 			return
 		}
 	}
 }
 
-// pumpSlow carries on from what was read last.
+// pumpSlow forwards through the queue, starting with the result of the last read.
 func (c *linkConn) pumpSlow(dst, src net.Conn, first []byte, err error) {
-	queue := make(chan parcel, queueSize)
+	queue := make(chan delayedChunk, queueSize)
 	var wg sync.WaitGroup
 	wg.Add(1)
 	go func() { defer wg.Done(); c.deliver(dst, queue) }()
@@ -123,11 +121,11 @@ func (c *linkConn) pumpSlow(dst, src net.Conn, first []byte, err error) {
 	buf := make([]byte, chunkSize)
 	for {
 		due := time.Now().Add(c.link.delay())
-		if len(data) > 0 && !c.enqueue(queue, parcel{data, due}) {
+		if len(data) > 0 && !c.enqueue(queue, delayedChunk{data, due}) {
 			return
 		}
 		if err != nil {
-			c.enqueue(queue, parcel{nil, due})
+			c.enqueue(queue, delayedChunk{nil, due})
 			return
 		}
 		var n int
@@ -136,7 +134,7 @@ func (c *linkConn) pumpSlow(dst, src net.Conn, first []byte, err error) {
 	}
 }
 
-func (c *linkConn) enqueue(queue chan<- parcel, p parcel) bool {
+func (c *linkConn) enqueue(queue chan<- delayedChunk, p delayedChunk) bool {
 	select {
 	case queue <- p:
 		return true
@@ -145,13 +143,13 @@ func (c *linkConn) enqueue(queue chan<- parcel, p parcel) bool {
 	}
 }
 
-func (c *linkConn) deliver(dst net.Conn, queue <-chan parcel) {
+func (c *linkConn) deliver(dst net.Conn, queue <-chan delayedChunk) {
 	for p := range queue {
-		if !c.wait(time.Until(p.due)) || !c.link.pass(c.done) {
+		if !c.wait(time.Until(p.due)) || !c.link.waitUnblocked(c.done) {
 			return
 		}
 		if p.data == nil {
-			c.end(dst)
+			c.closeWrite(dst)
 		} else if !c.write(dst, p.data) {
 			return
 		}
@@ -166,8 +164,8 @@ func (c *linkConn) write(dst net.Conn, data []byte) bool {
 	return true
 }
 
-// end passes on that the other side has finished sending.
-func (c *linkConn) end(dst net.Conn) {
+// closeWrite propagates EOF to dst.
+func (c *linkConn) closeWrite(dst net.Conn) {
 	if tcp, ok := dst.(*net.TCPConn); ok && tcp.CloseWrite() == nil {
 		return
 	}

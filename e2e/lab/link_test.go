@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// echo is a server that sends back what it gets, behind a Link.
+// newEchoLink returns a Link in front of an echo server.
 func echo(t *testing.T) *Link {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -51,11 +51,11 @@ func dial(t *testing.T, l *Link) net.Conn {
 	return c
 }
 
-// tripTimeout ends a round trip that is expected to succeed.
-const tripTimeout = time.Minute
+// roundTripTimeout bounds a round trip that is expected to succeed.
+const roundTripTimeout = time.Minute
 
-// trip sends a byte there and back.
-func trip(c net.Conn, timeout time.Duration) (time.Duration, error) {
+// roundTrip sends one byte and waits for its echo.
+func roundTrip(c net.Conn, timeout time.Duration) (time.Duration, error) {
 	begun := time.Now()
 	_ = c.SetDeadline(begun.Add(timeout))
 	if _, err := c.Write([]byte("x")); err != nil {
@@ -68,22 +68,22 @@ func trip(c net.Conn, timeout time.Duration) (time.Duration, error) {
 func TestLink_Slow(t *testing.T) {
 	l := echo(t)
 	c := dial(t, l)
-	if _, err := trip(c, tripTimeout); err != nil {
+	if _, err := roundTrip(c, roundTripTimeout); err != nil {
 		t.Errorf("fast: %v", err)
 	}
 	if err := l.Slow(100 * time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
-	if took, err := trip(c, tripTimeout); err != nil || took < 100*time.Millisecond {
+	if took, err := roundTrip(c, roundTripTimeout); err != nil || took < 100*time.Millisecond {
 		t.Errorf("an open connection on a slow link: %s, %v", took, err)
 	}
-	if took, err := trip(dial(t, l), tripTimeout); err != nil || took < 200*time.Millisecond {
+	if took, err := roundTrip(dial(t, l), roundTripTimeout); err != nil || took < 200*time.Millisecond {
 		t.Errorf("a new connection on a slow link, first trip: %s, %v", took, err)
 	}
-	if err := errors.Join(l.Slow(time.Hour), l.Restore()); err != nil { // a delay that stayed would outlast the timeout
+	if err := errors.Join(l.Slow(time.Hour), l.Restore()); err != nil { // a remaining delay would exceed the timeout
 		t.Fatal(err)
 	}
-	if _, err := trip(c, tripTimeout); err != nil {
+	if _, err := roundTrip(c, roundTripTimeout); err != nil {
 		t.Errorf("restored: %v", err)
 	}
 	if err := l.Slow(-1); err == nil {
@@ -91,8 +91,8 @@ func TestLink_Slow(t *testing.T) {
 	}
 }
 
-// TestLink_SlowIsWide: delay must not limit how much passes at a time. A link that delayed the 512 chunks one after the other would need
-// over two minutes.
+// TestLink_SlowIsWide checks that delay does not limit bandwidth. Delaying the 512 chunks sequentially would take over
+// two minutes.
 func TestLink_SlowIsWide(t *testing.T) {
 	l := echo(t)
 	if err := l.Slow(500 * time.Millisecond); err != nil {
@@ -100,7 +100,7 @@ func TestLink_SlowIsWide(t *testing.T) {
 	}
 	c := dial(t, l)
 	sent := bytes.Repeat([]byte("0123456789abcdef"), 2<<20) // 32 MiB
-	_ = c.SetDeadline(time.Now().Add(tripTimeout))
+	_ = c.SetDeadline(time.Now().Add(roundTripTimeout))
 	go func() {
 		_, _ = c.Write(sent)
 		_ = c.(*net.TCPConn).CloseWrite()
@@ -114,13 +114,13 @@ func TestLink_SlowIsWide(t *testing.T) {
 func TestLink_Refuse(t *testing.T) {
 	l := echo(t)
 	c := dial(t, l)
-	if _, err := trip(c, tripTimeout); err != nil {
+	if _, err := roundTrip(c, roundTripTimeout); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Cut(Refuse); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := trip(c, tripTimeout); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := roundTrip(c, roundTripTimeout); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("open connection: %v, want it closed", err)
 	}
 	if _, err := net.Dial("tcp", l.Addr()); err == nil {
@@ -132,7 +132,7 @@ func TestLink_Refuse(t *testing.T) {
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := trip(dial(t, l), tripTimeout); err != nil {
+	if _, err := roundTrip(dial(t, l), roundTripTimeout); err != nil {
 		t.Errorf("restored: %v", err)
 	}
 }
@@ -140,21 +140,21 @@ func TestLink_Refuse(t *testing.T) {
 func TestLink_Blackhole(t *testing.T) {
 	l := echo(t)
 	c := dial(t, l)
-	if _, err := trip(c, tripTimeout); err != nil {
+	if _, err := roundTrip(c, roundTripTimeout); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Cut(Blackhole); err != nil {
 		t.Fatal(err)
 	}
 	for name, conn := range map[string]net.Conn{"open": c, "new": dial(t, l)} {
-		if _, err := trip(conn, 100*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+		if _, err := roundTrip(conn, 100*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s connection: %v, want nothing to come", name, err)
 		}
 	}
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)
 	}
-	_ = c.SetDeadline(time.Now().Add(tripTimeout))
+	_ = c.SetDeadline(time.Now().Add(roundTripTimeout))
 	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
 		t.Errorf("what was sent into the black hole: %v, want it to come after all", err)
 	}
@@ -163,7 +163,7 @@ func TestLink_Blackhole(t *testing.T) {
 	}
 }
 
-// TestLink_CutChanges: from a black hole to refusing and back.
+// TestLink_CutChanges switches from Blackhole to Refuse and back.
 func TestLink_CutChanges(t *testing.T) {
 	l := echo(t)
 	for _, mode := range []CutMode{Blackhole, Refuse, Refuse, Blackhole, Blackhole} {
@@ -175,7 +175,7 @@ func TestLink_CutChanges(t *testing.T) {
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := trip(c, tripTimeout); err != nil {
+	if _, err := roundTrip(c, roundTripTimeout); err != nil {
 		t.Error(err)
 	}
 }

@@ -16,19 +16,17 @@ import (
 )
 
 const (
-	// MetricsServer is the name of the component that a cluster with Metrics
-	// has, for Component, Kill and Restart.
+	// MetricsServer is the component that ClusterOptions.Metrics starts, for Component, Kill and Restart.
 	MetricsServer = "metrics-server"
-	// MetricsResolution is how often it asks the kubelets: the least it takes.
+	// MetricsResolution is the interval at which metrics-server scrapes the kubelets. It is the minimum allowed.
 	MetricsResolution = 10 * time.Second
-	// AutoscalerPeriod is how often the autoscalers of a cluster look.
-	// Kubernetes' own default, 15 s, is made for metrics every 15 s.
+	// AutoscalerPeriod is the HorizontalPodAutoscaler sync period. The Kubernetes default of 15 s assumes a 15 s
+	// metrics resolution.
 	AutoscalerPeriod = 5 * time.Second
 )
 
-// metricsManifest is metrics-server's own (manifests/base of its module), but
-// for the Deployment, and for the way to it: it is no pod here, so the
-// aggregator is sent to an address of the machine, and knows whom to expect.
+// metricsManifest is the upstream manifest (manifests/base in the module) without the Deployment. metrics-server is not
+// a pod here, so the aggregator is given a host address and a CA bundle.
 const metricsManifest = `apiVersion: v1
 kind: ServiceAccount
 metadata: {name: metrics-server, namespace: kube-system}
@@ -89,8 +87,7 @@ spec:
 // metricsHost is the name that the aggregator expects in the certificate.
 const metricsHost = "metrics-server.kube-system.svc"
 
-// metricsArgs are those of its manifest, and what a process outside of the
-// cluster has to be told.
+// metricsArgs returns the upstream manifest's arguments, plus those needed outside the cluster.
 func (l layout) metricsArgs() []string {
 	kubeconfig := l.kubeconfig(MetricsServer)
 	return []string{
@@ -105,9 +102,9 @@ func (l layout) metricsArgs() []string {
 		"--kubelet-certificate-authority=" + l.cert("ca"),
 		"--kubelet-preferred-address-types=InternalIP,Hostname",
 		"--kubelet-use-node-status-port",
-		"--node-selector=" + simulatedLabel + "!=true", // nobody listens at their addresses
+		"--node-selector=" + simulatedLabel + "!=true", // simulated nodes have no kubelet
 		"--metric-resolution=" + MetricsResolution.String(),
-		"--kubelet-request-timeout=" + (MetricsResolution - time.Second).String(), // has to be shorter
+		"--kubelet-request-timeout=" + (MetricsResolution - time.Second).String(), // must be shorter than the resolution
 	}
 }
 
@@ -119,9 +116,8 @@ func (l layout) metricsObjects(ca []byte) string {
 	).Replace(metricsManifest)
 }
 
-// startMetrics starts metrics-server, as the ServiceAccount it has in its own
-// manifest, and waits until the API server answers metrics.k8s.io through it.
-// It knows pods and nodes only after it has asked their kubelets twice.
+// startMetrics starts metrics-server as its upstream ServiceAccount and waits until metrics.k8s.io is served. Pod and
+// node metrics are available only after two scrapes.
 func (c *Cluster) startMetrics(ctx context.Context) error {
 	if !c.opts.Metrics {
 		return nil
@@ -130,10 +126,10 @@ func (c *Cluster) startMetrics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// kube-system and its roles come a moment after /readyz.
-	soon, cancel := context.WithTimeout(ctx, startTimeout)
+	// kube-system and its roles are created shortly after /readyz succeeds.
+	applyCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	err = poll(soon, 50*time.Millisecond, func(ctx context.Context) (bool, error) {
+	err = poll(applyCtx, 50*time.Millisecond, func(ctx context.Context) (bool, error) {
 		err := a.apply(ctx, []byte(c.layout.metricsObjects(c.ca.certPEM)))
 		return err == nil, err
 	})
@@ -150,15 +146,15 @@ func (c *Cluster) startMetrics(ctx context.Context) error {
 	if err := c.start(MetricsServer, c.layout.metricsArgs()); err != nil {
 		return err
 	}
-	if err := c.waitFor(ctx, MetricsServer, func(ctx context.Context) error { return metricsAvailable(ctx, a.client) }); err != nil {
+	if err := c.waitFor(ctx, MetricsServer, func(ctx context.Context) error { return waitForMetricsAPI(ctx, a.client) }); err != nil {
 		return err
 	}
 	c.lab.progress("cluster %s: metrics-server ready", c.Name())
 	return nil
 }
 
-// metricsAvailable waits until the API server finds metrics-server.
-func metricsAvailable(ctx context.Context, client dynamic.Interface) error {
+// waitForMetricsAPI waits until the APIService of metrics-server is Available.
+func waitForMetricsAPI(ctx context.Context, client dynamic.Interface) error {
 	services := client.Resource(schema.GroupVersionResource{Group: "apiregistration.k8s.io", Version: "v1", Resource: "apiservices"})
 	err := poll(ctx, 100*time.Millisecond, func(ctx context.Context) (bool, error) {
 		s, err := services.Get(ctx, "v1beta1.metrics.k8s.io", metav1.GetOptions{})
@@ -170,18 +166,17 @@ func metricsAvailable(ctx context.Context, client dynamic.Interface) error {
 	return nil
 }
 
-// tokenLife outlasts every lab: in a cluster, the kubelet would renew the
-// token.
-const tokenLife = 30 * 24 * time.Hour
+// tokenTTL outlasts any lab, because no kubelet renews these tokens.
+const tokenTTL = 30 * 24 * time.Hour
 
-// tokenAccess is the way of a ServiceAccount into its cluster.
+// tokenAccess returns credentials for a ServiceAccount.
 func (c *Cluster) tokenAccess(ctx context.Context, namespace, account string) (access, error) {
 	return c.boundAccess(ctx, namespace, account, nil)
 }
 
-// boundAccess is tokenAccess with a token that says what it belongs to, and ends with it.
+// boundAccess is like tokenAccess, but the token is bound to an object and is invalid once that object is deleted.
 func (c *Cluster) boundAccess(ctx context.Context, namespace, account string, to *authenticationv1.BoundObjectReference) (access, error) {
-	seconds := int64(tokenLife / time.Second)
+	seconds := int64(tokenTTL / time.Second)
 	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &seconds, BoundObjectRef: to}}
 	token, err := c.client().CoreV1().ServiceAccounts(namespace).CreateToken(ctx, account, request, metav1.CreateOptions{})
 	if err != nil {

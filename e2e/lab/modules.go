@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Copies of the nested modules' files, since a module's files cannot be
-// embedded from outside it. A test compares them.
+// Copies of the nested modules' files, because a module's files cannot be embedded from outside it. A test checks that
+// they are current.
 //
 //go:generate cp binaries/go.mod modules/go.mod.txt
 //go:generate cp binaries/go.sum modules/go.sum.txt
@@ -76,16 +76,16 @@ var storageSum []byte
 // VictoriaLogs is a log store, for tests that want one (see Binary).
 const VictoriaLogs = "victoria-logs"
 
-// module is a nested module and what is built in it.
+// module is a nested module and the binaries built from it.
 type module struct {
-	folder string            // of the module, beside this file
-	files  map[string][]byte // by path in it: go.mod, go.sum and programs of its own
-	groups []buildGroup
-	open   bool // go.sum lacks some: the go command asks the checksum database for them
+	folder        string            // relative to this file
+	files         map[string][]byte // go.mod, go.sum and the module's own sources, keyed by relative path
+	groups        []buildGroup
+	incompleteSum bool // the go command must fetch missing sums from the checksum database
 }
 
-// modules are more than one because metrics-server, Flannel and the CSI sidecars ask for later
-// versions of what Kubernetes is built with, and Karpenter and a log store for others.
+// modules returns the nested modules. There are several because metrics-server, Flannel and the CSI sidecars need newer
+// versions of Kubernetes' dependencies, and Karpenter and the log store need different ones.
 func modules() []module {
 	return []module{
 		{folder: "binaries", files: map[string][]byte{"go.mod": goMod, "go.sum": goSum, "coredns/main.go": corednsMain}, groups: buildGroups()},
@@ -113,7 +113,7 @@ func modules() []module {
 	}
 }
 
-// programs lists what is built in the module.
+// programs lists the binaries built from the module.
 func (m module) programs() []string {
 	var names []string
 	for _, g := range m.groups {
@@ -122,7 +122,7 @@ func (m module) programs() []string {
 	return names
 }
 
-// findProgram says where a program is built.
+// findProgram returns the module that builds the named binary.
 func findProgram(name string) (module, error) {
 	var all []string
 	for _, m := range modules() {

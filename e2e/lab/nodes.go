@@ -19,14 +19,13 @@ import (
 	nodeutil "k8s.io/component-helpers/node/util"
 )
 
-// podRanges cuts one /24 per node out of a cluster's pod range: number i goes
-// to the node of that number, real nodes first.
-type podRanges netip.Prefix
+// podCIDRAllocator splits a cluster's pod CIDR into one /24 per node, by node index. Real nodes come first.
+type podCIDRAllocator netip.Prefix
 
 const nodeBits = 24
 
-// node returns the range of node number i; false when there are not so many.
-func (r podRanges) node(i int) (netip.Prefix, bool) {
+// node returns the CIDR of node i, or false if the pod CIDR is exhausted.
+func (r podCIDRAllocator) node(i int) (netip.Prefix, bool) {
 	all := netip.Prefix(r)
 	if all.Bits() > nodeBits || i >= 1<<(nodeBits-all.Bits()) {
 		return netip.Prefix{}, false
@@ -40,10 +39,9 @@ func addTo(a netip.Addr, n uint32) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-// simulatedNodes makes the Node objects that kwok then brings to life. index
-// is the cluster's number in the lab.
+// simulatedNodes returns the Node objects for kwok to manage. index is the cluster's index in the lab.
 func simulatedNodes(index int, o ClusterOptions) []*corev1.Node {
-	ranges := podRanges(netip.MustParsePrefix(o.PodCIDR))
+	cidrs := podCIDRAllocator(netip.MustParsePrefix(o.PodCIDR))
 	hosts := netip.AddrFrom4([4]byte{172, 20, byte(index * 4), 0})
 	var nodes []*corev1.Node
 	for _, g := range o.Simulated {
@@ -54,7 +52,7 @@ func simulatedNodes(index int, o ClusterOptions) []*corev1.Node {
 				{Type: corev1.NodeInternalIP, Address: addTo(hosts, uint32(number+1)).String()},
 				{Type: corev1.NodeHostName, Address: n.Name},
 			}
-			if p, ok := ranges.node(o.Real + number); ok {
+			if p, ok := cidrs.node(o.Real + number); ok {
 				n.Spec.PodCIDR, n.Spec.PodCIDRs = p.String(), []string{p.String()}
 			}
 			nodes = append(nodes, n)
@@ -85,7 +83,7 @@ func simulatedNode(name, version string, g NodeGroup) *corev1.Node {
 	}
 }
 
-// createNodes makes the nodes; one that is there already is left as it is.
+// createNodes creates the nodes that do not exist yet.
 func createNodes(ctx context.Context, client kubernetes.Interface, nodes []*corev1.Node) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
@@ -105,7 +103,7 @@ func createNodes(ctx context.Context, client kubernetes.Interface, nodes []*core
 // pods can be created in namespace default (its ServiceAccount is there).
 func waitUsable(ctx context.Context, client kubernetes.Interface, count int) error {
 	err := poll(ctx, 50*time.Millisecond, func(ctx context.Context) (bool, error) {
-		err := begun(ctx, client)
+		err := checkNamespacesInitialized(ctx, client)
 		return err == nil, err
 	})
 	if err != nil {
@@ -127,9 +125,9 @@ func waitUsable(ctx context.Context, client kubernetes.Interface, count int) err
 	return nil
 }
 
-// begun says what the cluster's controllers have not made yet of what each namespace gets: tests that compare what there was before and
-// after take it for a difference.
-func begun(ctx context.Context, client kubernetes.Interface) error {
+// checkNamespacesInitialized returns an error until the built-in namespaces have their default objects. Tests that
+// compare snapshots would otherwise report those objects as changes.
+func checkNamespacesInitialized(ctx context.Context, client kubernetes.Interface) error {
 	namespaces, err := client.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
@@ -151,14 +149,14 @@ func begun(ctx context.Context, client kubernetes.Interface) error {
 func countReady(nodes []corev1.Node) int {
 	n := 0
 	for i := range nodes {
-		if nodeReady(&nodes[i]) {
+		if isNodeReady(&nodes[i]) {
 			n++
 		}
 	}
 	return n
 }
 
-func nodeReady(n *corev1.Node) bool {
+func isNodeReady(n *corev1.Node) bool {
 	for _, t := range n.Spec.Taints {
 		if t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable {
 			return false
@@ -168,8 +166,8 @@ func nodeReady(n *corev1.Node) bool {
 	return ready != nil && ready.Status == corev1.ConditionTrue
 }
 
-// setSimulated gives a node to kwok or takes it away: then its lease is no
-// longer renewed and its pods stand still, as if its kubelet had died.
+// setSimulated adds a node to kwok or removes it. A removed node's Lease is no longer renewed and its pods stop
+// changing, as if its kubelet had died.
 func setSimulated(ctx context.Context, client kubernetes.Interface, node string, on bool) error {
 	value := "null"
 	if on {
@@ -183,11 +181,11 @@ func setSimulated(ctx context.Context, client kubernetes.Interface, node string,
 	return nil
 }
 
-// poll calls f until it says true or ctx is done; then it returns f's last
-// error, or why ctx was done.
-func poll(ctx context.Context, every time.Duration, f func(context.Context) (bool, error)) error {
+// poll calls f until it returns true or ctx is done. If ctx is done, poll returns f's last error, or else the cause of
+// ctx.
+func poll(ctx context.Context, interval time.Duration, f func(context.Context) (bool, error)) error {
 	var last error
-	for began := time.Now(); ; {
+	for start := time.Now(); ; {
 		ok, err := f(ctx)
 		if ok {
 			return nil
@@ -201,7 +199,8 @@ func poll(ctx context.Context, every time.Duration, f func(context.Context) (boo
 				last = context.Cause(ctx)
 			}
 			return last
-		case <-time.After(every + min(time.Since(began)/20, time.Second/2)): // who takes long is busy enough
+		// back off, because a long wait suggests a busy machine
+		case <-time.After(interval + min(time.Since(start)/20, time.Second/2)):
 		}
 	}
 }

@@ -19,26 +19,24 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// Options says what Up makes. The zero value is two clusters, east and west,
-// with two simulated nodes each.
+// Options configures Up. The zero value is two clusters, east and west, with two simulated nodes each.
 type Options struct {
-	// Name of the lab, unique for this user of this machine; at most 20 of
-	// a-z, 0-9 and '-'. Empty means a random one.
+	// Name must be unique per user and machine, and consist of at most 20 of a-z, 0-9 and '-'. The default is a random
+	// name.
 	Name string
 	// Clusters in order. Empty means DefaultClusters(2).
 	Clusters []ClusterOptions
-	// Progress gets a line per step. Nil means none.
+	// Progress receives one line per step. It may be nil.
 	Progress io.Writer `json:"-"`
-	// Audit makes the API servers write an audit log, so that Requests can
-	// count by client. It costs some CPU: off for benchmarks.
+	// Audit enables the API servers' audit logs, so that Requests can count by client. It costs CPU, so benchmarks
+	// leave it off.
 	Audit bool
 	// InCluster prepares the clusters for Spillway in pods: API servers reach
 	// the pods and Services of their cluster, through its real nodes, and pods
 	// reach the API server of every cluster, also through its proxy. Each
 	// cluster needs a real node.
 	InCluster bool
-	// Serve says that the owner answers on the control socket and ends the lab
-	// on SIGTERM, see DownNamed.
+	// Serve means that the owner serves the control socket and shuts the lab down on SIGTERM; see DownNamed.
 	Serve bool
 }
 
@@ -50,9 +48,8 @@ type ClusterOptions struct {
 	Simulated []NodeGroup
 	// Real is the number of real nodes; more than 0 needs root.
 	Real int
-	// Metrics runs metrics-server beside the cluster, so that metrics.k8s.io
-	// answers (`kubectl top`, a HorizontalPodAutoscaler on CPU). It asks all
-	// nodes but simulated ones, which have no kubelet.
+	// Metrics runs metrics-server next to the cluster to serve metrics.k8s.io (for `kubectl top` or a CPU-based
+	// HorizontalPodAutoscaler). It scrapes all nodes except simulated ones, which have no kubelet.
 	Metrics bool
 	// Karpenter runs Karpenter beside the cluster, with a NodePool of simulated nodes.
 	Karpenter bool
@@ -60,8 +57,7 @@ type ClusterOptions struct {
 	// realnode.Bridge. With Blocks, Pools and Flat pods have addresses that are
 	// not in their node's podCIDR.
 	Network realnode.Network
-	// Policies makes the real nodes enforce NetworkPolicies on packets; in other
-	// clusters nobody does.
+	// Policies enables NetworkPolicy enforcement on the real nodes. Without it, policies are not enforced.
 	Policies bool
 	// Storage installs a CSI driver for the real nodes, with the StorageClasses
 	// ClassDisk (the default), ClassFixed, ClassXFS and ClassShared.
@@ -69,41 +65,40 @@ type ClusterOptions struct {
 	// KubeProxy is the mode of kube-proxy on the real nodes; the default is
 	// realnode.IPTables.
 	KubeProxy realnode.ProxyMode
-	// Kubernetes is the version of the API server, the controllers and the
-	// kubelets, such as 1.34 or 1.34.4; empty for the one that the lab knows best.
+	// Kubernetes is the version of the API server, the controllers and the kubelets, such as 1.34 or 1.34.4. Empty
+	// means the lab's default.
 	Kubernetes string
 	// PodCIDR and ServiceCIDR default to 10.(100+i).0.0/16 and
 	// 10.(200+i).0.0/16 for cluster number i. Two clusters may overlap.
 	PodCIDR, ServiceCIDR string
 }
 
-// NodeGroup is a number of equal simulated nodes, named PREFIX-1, PREFIX-2, …
+// NodeGroup is a set of identical simulated nodes, named PREFIX-1, PREFIX-2, …
 type NodeGroup struct {
-	// Prefix defaults to CLUSTER-node, with the group's number from the second
-	// group on.
+	// Prefix defaults to CLUSTER-node, followed by the group's number for all groups but the first.
 	Prefix string
 	Count  int
-	// Capacity defaults to 32 CPUs, 128Gi and 250 pods; given keys win.
+	// Capacity overrides the defaults of 32 CPUs, 128Gi and 250 pods, key by key.
 	Capacity corev1.ResourceList
 	Labels   map[string]string
 	Taints   []corev1.Taint
 }
 
-// DefaultClusters gives the clusters east and west with n simulated nodes each.
+// DefaultClusters returns the clusters east and west with n simulated nodes each.
 func DefaultClusters(n int) []ClusterOptions {
 	group := []NodeGroup{{Count: n}}
 	return []ClusterOptions{{Name: "east", Simulated: group}, {Name: "west", Simulated: group}}
 }
 
-// maxClusters is what the default address ranges leave room for.
+// maxClusters is limited by the default CIDRs.
 const maxClusters = 50
 
 var (
-	// ErrInvalid is wrapped by every error about bad options: nothing was made.
+	// ErrInvalid is wrapped by every error about invalid options. Nothing was created.
 	ErrInvalid = errors.New("invalid lab options")
-	// ErrExists says that a lab of this name runs already.
+	// ErrExists means that a lab with this name is already running.
 	ErrExists = errors.New("a lab of this name runs already")
-	// ErrNotFound says that there is no lab of this name.
+	// ErrNotFound means that there is no lab with this name.
 	ErrNotFound = errors.New("no such lab")
 
 	validName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,18}[a-z0-9])?$`)
@@ -113,7 +108,7 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// withDefaults fills in what was left empty and checks the rest.
+// withDefaults applies defaults and validates the options.
 func (o Options) withDefaults() (Options, error) {
 	if o.Name == "" {
 		o.Name = randomName()

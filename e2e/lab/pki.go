@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// certLife is how long a lab's certificates are valid.
-const certLife = 365 * 24 * time.Hour
+// certValidity is how long a lab's certificates are valid.
+const certValidity = 365 * 24 * time.Hour
 
 // authority is a certificate authority held in memory.
 type authority struct {
@@ -29,8 +29,8 @@ type authority struct {
 	keyPEM  []byte
 }
 
-// subject says who a certificate is for. With hosts (names or IP addresses)
-// it also serves.
+// subject is the identity in a certificate. With hosts (DNS names or IP addresses), the certificate is also a serving
+// certificate.
 type subject struct {
 	name   string
 	groups []string
@@ -57,7 +57,7 @@ func newAuthority(name string) (*authority, error) {
 	return &authority{cert: cert, key: key, certPEM: certPEM(der), keyPEM: keyPEM}, nil
 }
 
-// issue makes a certificate and its key, both as PEM.
+// issue returns a new certificate and its key, both as PEM.
 func (a *authority) issue(s subject) (cert, key []byte, err error) {
 	k, key, err := newKey()
 	if err != nil {
@@ -76,7 +76,7 @@ func newTemplate(s subject) *x509.Certificate {
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: s.name, Organization: s.groups},
 		NotBefore:    time.Now().Add(-time.Hour),
-		NotAfter:     time.Now().Add(certLife),
+		NotAfter:     time.Now().Add(certValidity),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}

@@ -12,10 +12,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// customKind is a kind of objects in which a pod network tells where pods have
-// their addresses. Group, kind and fields are those of the original, whose
-// checks are left out.
-const customKind = `apiVersion: apiextensions.k8s.io/v1
+// crdTemplate is a CRD in which a pod network publishes its pod CIDRs. The group, kind and fields match upstream;
+// validation is omitted.
+const crdTemplate = `apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: %[3]s.%[1]s}
 spec:
@@ -29,15 +28,15 @@ spec:
     schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 `
 
-// networkKind is what the network's objects need; empty when it has none.
-func networkKind(n realnode.Network) string {
+// networkCRD returns the CRD for the network's objects, or "" if it has none.
+func networkCRD(n realnode.Network) string {
 	kind := func(group, version, name string) string {
 		singular := strings.ToLower(name)
 		plural := singular + "s"
 		if stem, ok := strings.CutSuffix(singular, "y"); ok {
 			plural = stem + "ies"
 		}
-		return fmt.Sprintf(customKind, group, version, plural, name, singular)
+		return fmt.Sprintf(crdTemplate, group, version, plural, name, singular)
 	}
 	switch n {
 	case realnode.Blocks:
@@ -48,7 +47,7 @@ func networkKind(n realnode.Network) string {
 	return ""
 }
 
-// networkObjects say where the pods of a cluster's nodes have their addresses.
+// networkObjects returns the objects that publish the pod CIDRs of a cluster's nodes.
 func networkObjects(c realnode.ClusterPlan) string {
 	var all strings.Builder
 	for _, n := range c.Nodes {
@@ -75,9 +74,9 @@ spec: {node: %s, cidr: %s, state: confirmed, deleted: "false"}
 }
 
 func ciliumNode(n realnode.NodePlan) string {
-	var ranges []string
+	var cidrs []string
 	for _, p := range n.Pods {
-		ranges = append(ranges, p.String())
+		cidrs = append(cidrs, p.String())
 	}
 	return fmt.Sprintf(`---
 apiVersion: cilium.io/v2
@@ -86,12 +85,12 @@ metadata: {name: %s}
 spec:
   addresses: [{type: InternalIP, ip: %s}]
   ipam: {podCIDRs: [%s]}
-`, n.Name, n.Addr, strings.Join(ranges, ", "))
+`, n.Name, n.Addr, strings.Join(cidrs, ", "))
 }
 
-// publishNetwork makes the objects of the cluster's pod network.
+// publishNetwork creates the objects of the cluster's pod network.
 func (c *Cluster) publishNetwork(ctx context.Context) error {
-	kind := networkKind(c.opts.Network)
+	kind := networkCRD(c.opts.Network)
 	if kind == "" {
 		return nil
 	}
@@ -105,20 +104,19 @@ func (c *Cluster) publishNetwork(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	return poll(ctx, 50*time.Millisecond, func(ctx context.Context) (bool, error) {
-		a.mapper.Reset() // the kind is served a moment after it is made
+		a.mapper.Reset() // discovery lags behind the CRD
 		err := a.apply(ctx, []byte(networkObjects(c.lab.real.plan.Clusters[c.index])))
 		return err == nil, err
 	})
 }
 
-// AddBlock gives a running real node a further block for pods, as Calico does
-// when one is full: the next pods of the node have addresses there, and a
-// BlockAffinity says so. It needs network realnode.Blocks. A node has at most
-// four blocks, or fewer if the cluster's pod range is small.
+// AddBlock adds an IPAM block to a running real node, as Calico does when a block is full. The node's next pods get
+// addresses from it, and a BlockAffinity records it. It requires the realnode.Blocks network. A node has at most four
+// blocks, or fewer if the cluster's pod CIDR is small.
 func (c *Cluster) AddBlock(ctx context.Context, node string) (netip.Prefix, error) {
-	if c.owner != nil {
+	if c.callOwner != nil {
 		var block netip.Prefix
-		err := c.owner(ctx, "blocks", nameRequest{node}, &block)
+		err := c.callOwner(ctx, "blocks", nameRequest{node}, &block)
 		return block, err
 	}
 	if !c.isReal(node) {

@@ -12,17 +12,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// port is a TCP port chosen by the kernel and held, without listening, until
-// it is closed. A listener that also sets SO_REUSEPORT can come and go on it
-// meanwhile: kube-apiserver with --permit-port-sharing, or listen below. So
-// nobody else gets the port while a component restarts.
+// port is a kernel-assigned TCP port that stays bound, without listening, until it is closed. Listeners that set
+// SO_REUSEPORT, such as kube-apiserver with --permit-port-sharing or the listen method, can use it meanwhile. This
+// keeps the port reserved while a component restarts.
 type port struct {
 	fd     int
 	number int
 	ip     string
 }
 
-func holdPort(ip string) (*port, error) {
+func reservePort(ip string) (*port, error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("hold a port: %w", err)
@@ -57,7 +56,7 @@ func (p *port) bind() error {
 // addr is IP:PORT.
 func (p *port) addr() string { return net.JoinHostPort(p.ip, strconv.Itoa(p.number)) }
 
-// listen starts a listener on the held port.
+// listen starts a listener on the reserved port.
 func (p *port) listen(ctx context.Context) (net.Listener, error) {
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		var opt error

@@ -22,54 +22,53 @@ import (
 	"github.com/spillway-dev/spillway/internal/leader"
 )
 
-// Process says what to run, see Lab.Start.
+// Process describes a program to run; see Lab.Start.
 type Process struct {
-	// Name in messages and of the log file, unique in the lab.
+	// Name is used in messages and for the log file. It must be unique in the lab.
 	Name string
 	// Path of the program.
 	Path string
 	Args []string
 	// Env is added to the caller's environment.
 	Env []string
-	// Dir is the working folder; empty means the state directory.
+	// Dir is the working directory. The default is the state directory.
 	Dir string
 
-	thrifty  bool // it is a program of Kubernetes, see package thrift
-	favoured bool // it is an API server
+	tuned       bool // a Kubernetes component; see package tuning
+	prioritized bool // an API server
 }
 
-// Proc is a process of a lab: in a session of its own (so Ctrl-C reaches only
-// the owner), marked, and ended with the lab. Its methods may be called by
-// several goroutines.
+// Proc is a process of a lab. It runs in its own session (so Ctrl-C reaches only the owner), carries the lab's mark and
+// terminates with the lab. It is safe for concurrent use.
 type Proc struct {
 	spec Process
 	log  string
 
-	mu   sync.Mutex // guards run
-	run  *run
-	note func(*Proc) // called after each start
+	mu      sync.Mutex // guards run
+	run     *run
+	onStart func(*Proc) // called after each start
 }
 
-// run is one life of a Proc.
+// run is one execution of a Proc.
 type run struct {
 	process ProcessState
-	cmd     *exec.Cmd     // nil when another process has started it
+	cmd     *exec.Cmd     // nil if another process started it
 	done    chan struct{} // closed after cmd.Wait
 	stopped bool          // guarded by Proc.mu; Kill or Stop was called
 }
 
-// stopAfter is how long Stop waits between SIGTERM and SIGKILL.
-const stopAfter = 10 * time.Second
+// stopGracePeriod is how long Stop waits between SIGTERM and SIGKILL.
+const stopGracePeriod = 10 * time.Second
 
-func startProcess(dir, mark string, spec Process, note func(*Proc)) (*Proc, error) {
+func startProcess(dir, mark string, spec Process, onStart func(*Proc)) (*Proc, error) {
 	spec.Dir = cmp.Or(spec.Dir, dir)
 	spec.Env = append(cleanEnv(os.Environ()), append(spec.Env, markEnv+"="+mark)...)
-	p := &Proc{spec: spec, log: filepath.Join(dir, "log", spec.Name+".log"), note: note}
+	p := &Proc{spec: spec, log: filepath.Join(dir, "log", spec.Name+".log"), onStart: onStart}
 	return p, p.start()
 }
 
-// cleanEnv leaves out what would change the components' ways: a proxy for
-// HTTP, etcd's flags, and the mark of a lab the caller itself may belong to.
+// cleanEnv drops variables that would affect the components: HTTP proxies, KUBECONFIG, etcd flags, and the mark of any
+// lab that the caller belongs to.
 func cleanEnv(env []string) []string {
 	var kept []string
 	for _, kv := range env {
@@ -78,7 +77,7 @@ func cleanEnv(env []string) []string {
 		case "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "KUBECONFIG", markEnv:
 			continue
 		}
-		if !strings.HasPrefix(key, "ETCD_") { // each of etcd's flags has one
+		if !strings.HasPrefix(key, "ETCD_") { // etcd reads its flags from these
 			kept = append(kept, kv)
 		}
 	}
@@ -92,7 +91,7 @@ func (p *Proc) start() error {
 }
 
 func (p *Proc) startLocked() error {
-	if p.run != nil && !p.run.ended() {
+	if p.run != nil && !p.run.hasExited() {
 		return nil
 	}
 	logFile, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -115,8 +114,8 @@ func (p *Proc) startLocked() error {
 		close(r.done)
 		p.restartIfLeaseLost(r)
 	}()
-	if p.note != nil {
-		p.note(p)
+	if p.onStart != nil {
+		p.onStart(p)
 	}
 	return nil
 }
@@ -152,18 +151,18 @@ func (p *Proc) markStopped() *run {
 }
 
 func (p Process) start(cmd *exec.Cmd) error {
-	if !p.thrifty {
+	if !p.tuned {
 		return cmd.Start()
 	}
 	cmd.Env = slices.Concat(cmd.Env, tuning.Env())
 	err := tuning.WithLateTimers(cmd.Start)
-	if err == nil && p.favoured {
+	if err == nil && p.prioritized {
 		tuning.Favour(cmd.Process.Pid)
 	}
 	return err
 }
 
-func (r *run) ended() bool {
+func (r *run) hasExited() bool {
 	if r.cmd == nil {
 		return !r.process.running()
 	}
@@ -181,23 +180,23 @@ func (p *Proc) current() *run {
 	return p.run
 }
 
-// Name is the name it was started under.
+// Name returns the name that the process was started with.
 func (p *Proc) Name() string { return p.spec.Name }
 
-// Log is the path of the file with its output. A restart appends.
+// Log returns the path of the process's log. A restart appends to it.
 func (p *Proc) Log() string { return p.log }
 
-// PID is its process number, also after its end.
+// PID returns the process ID, even after the process has exited.
 func (p *Proc) PID() int { return p.current().process.PID }
 
-// Running says whether it has not ended yet.
-func (p *Proc) Running() bool { return !p.current().ended() }
+// Running reports whether the process is running.
+func (p *Proc) Running() bool { return !p.current().hasExited() }
 
-// Done is closed when the present life of the process has ended. Only who has started it may ask, and end it.
+// Done returns a channel that is closed when the current run exits. Only the process that started p may call Done, Kill
+// or Stop.
 func (p *Proc) Done() <-chan struct{} { return p.current().done }
 
-// Kill ends it at once (SIGKILL) and waits until it is gone. Killing what has
-// ended is no error.
+// Kill sends SIGKILL and waits for the process to exit. It is not an error if the process has already exited.
 func (p *Proc) Kill() error {
 	r := p.markStopped()
 	if err := r.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -207,14 +206,13 @@ func (p *Proc) Kill() error {
 	return nil
 }
 
-// Stop asks it to end (SIGTERM), waits, and kills it when it has not ended
-// after 10 seconds or when ctx is done.
+// Stop sends SIGTERM and waits. It kills the process after 10 seconds or when ctx is done.
 func (p *Proc) Stop(ctx context.Context) error {
 	r := p.markStopped()
 	if err := r.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("stop %s: %w", p.spec.Name, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, stopAfter)
+	ctx, cancel := context.WithTimeout(ctx, stopGracePeriod)
 	defer cancel()
 	select {
 	case <-r.done:
@@ -224,7 +222,7 @@ func (p *Proc) Stop(ctx context.Context) error {
 	}
 }
 
-// Restart kills it if it runs and starts it again with the same arguments.
+// Restart kills the process if it is running and starts it again with the same arguments.
 func (p *Proc) Restart() error {
 	if err := p.Kill(); err != nil {
 		return err
@@ -232,11 +230,10 @@ func (p *Proc) Restart() error {
 	return p.start()
 }
 
-// Usage is what the present life of the process has used; after its end the
-// whole of it.
+// Usage returns the resource usage of the current run, or its total if it has exited.
 func (p *Proc) Usage() (Usage, error) {
 	r := p.current()
-	if !r.ended() {
+	if !r.hasExited() {
 		if u, err := readUsage(r.process.PID); err == nil {
 			return u, nil
 		}
@@ -244,7 +241,7 @@ func (p *Proc) Usage() (Usage, error) {
 	if r.cmd == nil {
 		return Usage{}, fmt.Errorf("%s has ended: only who has started it knows what it has used", p.spec.Name)
 	}
-	<-r.done // it may have ended in between
+	<-r.done // the process may have just exited
 	state := r.cmd.ProcessState
 	u := Usage{CPU: state.UserTime() + state.SystemTime()}
 	if ru, ok := state.SysUsage().(*syscall.Rusage); ok {
@@ -253,8 +250,8 @@ func (p *Proc) Usage() (Usage, error) {
 	return u, nil
 }
 
-// failure explains an unexpected end with the last lines of the log.
-func (p *Proc) failure() error {
+// exitError describes an unexpected exit, with the tail of the log.
+func (p *Proc) exitError() error {
 	return fmt.Errorf("%s ended (%s); the end of %s:\n%s",
 		p.spec.Name, p.current().cmd.ProcessState, p.log, tail(p.log, 10))
 }

@@ -17,8 +17,8 @@ import (
 // clockTicks is USER_HZ, which is 100 on every Linux architecture Go runs on.
 const clockTicks = 100
 
-// statFields returns the fields of /proc/PID/stat from the state (field 3 of
-// proc(5)) on; the command name before it may hold blanks and brackets.
+// statFields returns the fields of /proc/PID/stat, starting at the state (field 3 in proc(5)). The command name before
+// it may contain spaces and parentheses.
 func statFields(pid int) ([]string, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -32,8 +32,7 @@ func statFields(pid int) ([]string, error) {
 	return fields, nil
 }
 
-// startTime is when the process started, in clock ticks since boot: together
-// with its number it identifies a process.
+// startTime returns the process's start time in clock ticks since boot. Together with the PID, it identifies a process.
 func startTime(pid int) (uint64, error) {
 	fields, err := statFields(pid)
 	if err != nil {
@@ -42,15 +41,14 @@ func startTime(pid int) (uint64, error) {
 	return strconv.ParseUint(fields[19], 10, 64)
 }
 
-// running says whether that very process still runs; a zombie does not.
+// running reports whether the process is still running. A zombie or a reused PID does not count.
 func (p ProcessState) running() bool {
 	fields, err := statFields(p.PID)
 	return err == nil && fields[0] != "Z" && fields[19] == strconv.FormatUint(p.Start, 10)
 }
 
-// marked lists the processes of this user that carry the mark of the lab of
-// that name, but for the caller.
-func marked(name string) ([]ProcessState, error) {
+// markedProcesses lists this user's processes that carry the named lab's mark, except the caller.
+func markedProcesses(name string) ([]ProcessState, error) {
 	dirs, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
 		return nil, err
@@ -59,7 +57,7 @@ func marked(name string) ([]ProcessState, error) {
 	var found []ProcessState
 	for _, dir := range dirs {
 		pid, err := strconv.Atoi(filepath.Base(dir))
-		if err != nil || pid == os.Getpid() || !ownProcess(dir) || !hasMark(dir, mark) {
+		if err != nil || pid == os.Getpid() || !isOwnProcess(dir) || !hasMark(dir, mark) {
 			continue
 		}
 		start, err := startTime(pid)
@@ -72,7 +70,7 @@ func marked(name string) ([]ProcessState, error) {
 	return found, nil
 }
 
-func ownProcess(dir string) bool {
+func isOwnProcess(dir string) bool {
 	info, err := os.Stat(dir)
 	if err != nil {
 		return false
@@ -94,10 +92,10 @@ func hasMark(dir string, mark []byte) bool {
 	return false
 }
 
-// Usage is what a process has used since its start.
+// Usage is the resource usage of a process since it started.
 type Usage struct {
 	CPU     time.Duration // user and system
-	RSS     int64         // bytes now; 0 after its end
+	RSS     int64         // current bytes; 0 after exit
 	PeakRSS int64         // bytes, VmHWM
 }
 

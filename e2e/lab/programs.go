@@ -15,11 +15,12 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// builtEnv says that the programs of the checkout have been built for this run, so that nobody asks the go command again: with this many
-// modules the answer "nothing to do" takes it a second or two, for each lab.
+// builtEnv signals that the checkout's binaries are already built for this run. With this many modules, even a no-op go
+// build costs a second or two per lab.
 const builtEnv = "SPILLWAY_LAB_BUILT"
 
-// Build builds everything of the checkout that labs run, and returns the environment that tells child processes so.
+// Build builds all binaries of the checkout that labs run. It returns environment variables that let child processes
+// skip the build.
 func Build(ctx context.Context, progress io.Writer) (environment []string, err error) {
 	if _, err := Programs(ctx, progress); err != nil {
 		return nil, err
@@ -32,9 +33,9 @@ func Build(ctx context.Context, progress io.Writer) (environment []string, err e
 	return []string{builtEnv + "=1"}, tools.BuildOwn(ctx)
 }
 
-// Programs builds spillway and spillwayd of the checkout, as users run them and of the version that the chart asks for, and returns the
-// folder that has them. It is one folder per checkout, and the go command knows when there is nothing to do: tests and benches that run
-// one after the other, or side by side, build them once. Progress gets a line now and then; nil: none.
+// Programs builds the checkout's spillway and spillwayd with the chart's appVersion and returns their directory. There
+// is one directory per checkout, so sequential and concurrent tests and benchmarks share one build. Progress is
+// reported periodically to progress, which may be nil.
 func Programs(ctx context.Context, progress io.Writer) (folder string, err error) {
 	version, err := chartVersion()
 	if err != nil {
@@ -43,7 +44,7 @@ func Programs(ctx context.Context, progress io.Writer) (folder string, err error
 	if folder, err = programFolder("programs"); err != nil || os.Getenv(builtEnv) != "" {
 		return folder, err
 	}
-	return folder, buildInTurn(ctx, version, folder, progress)
+	return folder, buildWithLock(ctx, version, folder, progress)
 }
 
 // ProgramsAs is Programs with another version, for upgrades.
@@ -51,14 +52,14 @@ func ProgramsAs(ctx context.Context, version string) (folder string, err error) 
 	if folder, err = programFolder("programs-" + version); err != nil {
 		return "", err
 	}
-	return folder, buildInTurn(ctx, version, folder, nil)
+	return folder, buildWithLock(ctx, version, folder, nil)
 }
 
-// buildInTurn is buildPrograms into a folder that other processes may build into as well.
-func buildInTurn(ctx context.Context, version, folder string, progress io.Writer) error {
+// buildWithLock calls buildPrograms under a file lock, because other processes may build into the same directory.
+func buildWithLock(ctx context.Context, version, folder string, progress io.Writer) error {
 	var lock *os.File
 	err := poll(ctx, 100*time.Millisecond, func(context.Context) (held bool, err error) {
-		lock, err = lockNow(filepath.Join(folder, "lock"))
+		lock, err = tryLock(filepath.Join(folder, "lock"))
 		return err == nil, err
 	})
 	if err != nil {
@@ -66,14 +67,14 @@ func buildInTurn(ctx context.Context, version, folder string, progress io.Writer
 	}
 	defer lock.Close()
 	if progress != nil {
-		defer every(15*time.Second, func() { fmt.Fprintln(progress, "still building spillway and spillwayd") })()
+		defer runPeriodically(15*time.Second, func() { fmt.Fprintln(progress, "still building spillway and spillwayd") })()
 	}
 	return buildPrograms(ctx, version, folder)
 }
 
-// programFolder makes a folder in bin of the checkout.
+// programFolder creates a directory under the checkout's bin.
 func programFolder(name string) (string, error) {
-	root, err := checkout()
+	root, err := checkoutRoot()
 	if err != nil {
 		return "", err
 	}
@@ -84,9 +85,9 @@ func programFolder(name string) (string, error) {
 	return folder, nil
 }
 
-// buildPrograms builds spillway and spillwayd of the checkout into folder; they say that they are of this version.
+// buildPrograms builds the checkout's spillway and spillwayd into folder, with the given version.
 func buildPrograms(ctx context.Context, version, folder string) error {
-	root, err := checkout()
+	root, err := checkoutRoot()
 	if err != nil {
 		return err
 	}

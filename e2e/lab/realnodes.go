@@ -15,10 +15,10 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// ErrNeedsRoot says that real nodes were asked for by a user who is not root.
+// ErrNeedsRoot means that a non-root user requested real nodes.
 var ErrNeedsRoot = errors.New("real nodes need root: run as root, or use simulated nodes")
 
-// realNodes is the lab's side of package realnode. A nil one has no nodes.
+// realNodes wraps package realnode. A nil *realNodes has no nodes.
 type realNodes struct {
 	config realnode.Config
 	tools  realnode.Tools
@@ -30,7 +30,7 @@ func (o Options) wantsReal() bool {
 	return slices.ContainsFunc(o.Clusters, func(c ClusterOptions) bool { return c.Real > 0 })
 }
 
-// networkPrograms are those that only some pod networks need.
+// networkPrograms returns the binaries that only some pod networks need.
 func (o Options) networkPrograms() []string {
 	var names []string
 	for _, c := range o.Clusters {
@@ -43,7 +43,7 @@ func (o Options) networkPrograms() []string {
 	return names
 }
 
-// checkReal says before anything is made why real nodes cannot start here.
+// checkReal runs the preflight checks for real nodes, before anything is created.
 func checkReal(o Options) error {
 	if !o.wantsReal() {
 		return nil
@@ -61,10 +61,11 @@ func checkReal(o Options) error {
 	return nil
 }
 
-// realDir is what package realnode has for itself in the state directory.
+// realDir returns package realnode's part of the state directory.
 func realDir(name string) string { return filepath.Join(Dir(name), "real") }
 
-// prepareReal builds what real nodes need; nil if no cluster has any. It adds the CSI driver to binaries.
+// prepareReal builds the binaries for real nodes and adds the CSI driver to binaries. It returns nil if no cluster has
+// real nodes.
 func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*realNodes, error) {
 	if !o.wantsReal() {
 		return nil, nil
@@ -78,7 +79,7 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 		tools: realnode.Tools{
 			Built: os.Getenv(builtEnv) != "", Cache: filepath.Join(cache, "real"), More: slices.Concat(o.networkPrograms(), o.otherVersions(nodePrograms())),
 			Storage: o.wantsStorage(),
-			Binary:  func(_ context.Context, name string) (string, error) { return lookup(binaries, name) },
+			Binary:  func(_ context.Context, name string) (string, error) { return binaryPath(binaries, name) },
 		},
 	}
 	for _, c := range o.Clusters {
@@ -100,7 +101,7 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 	return r, err
 }
 
-// reserve takes the addresses at which the API servers then listen.
+// reserve reserves the addresses on which the API servers will listen.
 func (r *realNodes) reserve(ctx context.Context) error {
 	if r == nil {
 		return nil
@@ -113,8 +114,8 @@ func (r *realNodes) reserve(ctx context.Context) error {
 	return nil
 }
 
-// apiAddress is where nodes of all clusters reach the API server of cluster
-// number i; empty when there are no real nodes.
+// apiAddress returns the address at which nodes of all clusters reach the API server of cluster i, or "" if there are
+// no real nodes.
 func (r *realNodes) apiAddress(i int) string {
 	if r == nil {
 		return ""
@@ -122,8 +123,7 @@ func (r *realNodes) apiAddress(i int) string {
 	return r.plan.Clusters[i].APIServer.String()
 }
 
-// start returns when all real nodes are Ready. The clusters may come up
-// meanwhile.
+// start returns when all real nodes are Ready. The clusters may start concurrently.
 func (r *realNodes) start(ctx context.Context, l *Lab) error {
 	if r == nil {
 		return nil
@@ -141,7 +141,7 @@ func (r *realNodes) start(ctx context.Context, l *Lab) error {
 	return nil
 }
 
-// names of the real nodes of cluster number i.
+// names returns the names of the real nodes of cluster i.
 func (r *realNodes) names(i int) []string {
 	if r == nil {
 		return nil
@@ -153,8 +153,7 @@ func (r *realNodes) names(i int) []string {
 	return names
 }
 
-// kill ends a real node, or with NODE/COMPONENT its containerd, kubelet or
-// kube-proxy.
+// kill kills a real node or, given NODE/COMPONENT, its containerd, kubelet or kube-proxy.
 func (r *realNodes) kill(ctx context.Context, name string) error {
 	if node, component, ok := strings.Cut(name, "/"); ok {
 		return r.nodes.KillComponent(ctx, node, component)
@@ -169,8 +168,8 @@ func (r *realNodes) restart(ctx context.Context, name string) error {
 	return r.nodes.Restart(ctx, name)
 }
 
-// RealNodes works on the lab's real nodes: runs commands in them, loads
-// images, ends them. Nil when there are none.
+// RealNodes returns a handle for running commands on, loading images into and killing the real nodes. It is nil if
+// there are none.
 func (l *Lab) RealNodes() *realnode.Nodes {
 	if l.real == nil {
 		return nil
@@ -178,8 +177,7 @@ func (l *Lab) RealNodes() *realnode.Nodes {
 	return l.real.nodes
 }
 
-// cleanReal removes what real nodes of that lab left, if it ever had any. Only
-// root can have made some.
+// cleanReal removes any state left by the named lab's real nodes. Only root can have created some.
 func cleanReal(ctx context.Context, name string) error {
 	if os.Geteuid() != 0 {
 		return nil

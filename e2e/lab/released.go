@@ -27,13 +27,13 @@ func FirstRelease() Release { return Release{Commit: "4473527", Version: "0.2.0"
 // PreviousRelease is the latest release before the checkout.
 func PreviousRelease() Release { return Release{Commit: "3e218c5", Version: "0.2.0"} }
 
-// ErrNoHistory says that the checkout does not have the commit of a release.
+// ErrNoHistory means that the checkout does not have the commit of a release.
 var ErrNoHistory = errors.New("this checkout does not have the commit: clone it with its history, or run git fetch --unshallow")
 
-// Build returns a folder with spillway and spillwayd of the release.
-// They have the libraries of their time, so the first call can take minutes. All checkouts share the result.
+// Build returns a directory with the release's spillway and spillwayd. They use that release's dependencies, so the
+// first call can take minutes. All checkouts share the result.
 func (r Release) Build(ctx context.Context) (folder string, err error) {
-	root, err := checkout()
+	root, err := checkoutRoot()
 	if err != nil {
 		return "", err
 	}

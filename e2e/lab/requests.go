@@ -14,7 +14,7 @@ import (
 	"strings"
 )
 
-// RequestKey says what kind of request was made.
+// RequestKey identifies a kind of API request.
 type RequestKey struct {
 	// Verb is get, list, watch, create, update, patch, apply (server-side),
 	// delete, deletecollection or connect.
@@ -30,13 +30,13 @@ type RequestKey struct {
 	Code int `json:"code"`
 }
 
-// RequestCount is how many of one kind were made.
+// RequestCount is the number of requests of one kind.
 type RequestCount struct {
 	RequestKey
 	Count int64 `json:"count"`
 }
 
-// Write says whether a request of this kind writes.
+// Write reports whether the request is a write.
 func (k RequestKey) Write() bool {
 	switch k.Verb {
 	case "create", "update", "patch", "apply", "delete", "deletecollection":
@@ -45,18 +45,16 @@ func (k RequestKey) Write() bool {
 	return false
 }
 
-// Requests counts the requests to the cluster's API server, sorted, without
-// those for other than API objects (health, discovery, metrics).
+// Requests returns sorted counts of the requests to the cluster's API server, excluding non-resource requests (health,
+// discovery, metrics).
 //
-// Without Options.Audit they come from apiserver_request_total, which begins
-// anew when the API server restarts. With it they come from the audit log and
-// have a Client; there a server-side apply that does not force looks like a
-// patch. A watch counts when it ends in the former and when it begins in the
-// latter; see Watches for the open ones.
+// Without Options.Audit, the counts come from apiserver_request_total, which resets when the API server restarts, and a
+// watch is counted when it ends. With Options.Audit, they come from the audit log and have a Client, a watch is counted
+// when it starts, and a server-side apply without force is counted as a patch. See Watches for open watches.
 func (c *Cluster) Requests(ctx context.Context) ([]RequestCount, error) {
-	if c.owner != nil {
+	if c.callOwner != nil {
 		var counts []RequestCount
-		return counts, c.owner(ctx, "requests", nil, &counts)
+		return counts, c.callOwner(ctx, "requests", nil, &counts)
 	}
 	if c.layout.audit {
 		return c.audit.read(ctx, c)
@@ -98,7 +96,7 @@ func (c *Cluster) metrics(ctx context.Context) ([]byte, error) {
 	return text, nil
 }
 
-// DiffRequests is what was requested between two calls of Requests.
+// DiffRequests returns the requests made between two calls of Requests.
 func DiffRequests(before, after []RequestCount) []RequestCount {
 	counts := map[RequestKey]int64{}
 	for _, r := range after {
@@ -126,7 +124,7 @@ func parseRequests(text []byte) ([]RequestCount, error) {
 	return sortedCounts(counts), err
 }
 
-// metricVerb turns the HTTP verb of the metrics into Kubernetes' own.
+// metricVerb converts a metric's HTTP verb to the Kubernetes verb.
 func metricVerb(v string) string {
 	switch v {
 	case "POST":

@@ -20,41 +20,38 @@ const (
 	// Spillwayd is the name of the component that StartSpillway adds to each
 	// cluster, for Component, Kill and Restart.
 	Spillwayd = "spillwayd"
-	// SpillwayNamespace holds its ServiceAccount, of the name Spillwayd; AgentNamespace that of the agents.
+	// SpillwayNamespace holds the ServiceAccount named Spillwayd, and AgentNamespace holds the agents' ServiceAccount.
 	SpillwayNamespace = charts.ReleaseNamespace
 	AgentNamespace    = "spillway-node"
 )
 
-// SpillwayOptions says which Spillway to run.
+// SpillwayOptions configures StartSpillway.
 type SpillwayOptions struct {
-	// Binary is a built spillwayd; empty means: build that of the checkout.
+	// Binary is the path of spillwayd. If empty, it is built from the checkout.
 	Binary string
-	// Args follow `controller --kubeconfig FILE --context CLUSTER --webhook-address 127.0.0.1:0 --kubelet-address ADDRESS`, and where
-	// there are real nodes the flags that make it tell what pods use. They replace what they repeat. ADDRESS is where nodes and pods
-	// reach the API server too, or 127.0.0.1 where there are no real ones.
+	// Args are appended to, and override, `controller --kubeconfig FILE --context CLUSTER --webhook-address 127.0.0.1:0
+	// --kubelet-address ADDRESS` and, with real nodes, the pod usage flags. ADDRESS is where nodes and pods reach the
+	// API server, or 127.0.0.1 without real nodes.
 	Args []string
 	// Env is added to the environment.
 	Env []string
-	// ArgsOf gives what follows Args in one cluster, such as an address of its
-	// own; nil means nothing.
+	// ArgsOf, if set, returns per-cluster arguments that follow Args, such as an address.
 	ArgsOf func(cluster string) []string
-	// Services has the clusters exchange the Services that they export, where their Peerings say so.
+	// Services enables the exchange of exported Services between clusters whose Peerings allow it.
 	Services bool
 	// Agents makes every real node a gateway of the tunnel, with an agent
 	// (`spillwayd node`) on it.
 	Agents bool
-	// InCluster runs Spillway in pods of the clusters, as `spillway install`
-	// puts them there, and not as processes beside them; Options.InCluster must
-	// be set too. Args, Env and ArgsOf are not for this way.
+	// InCluster runs Spillway in pods, using `spillway install`, instead of as local processes. It requires
+	// Options.InCluster. Args, Env and ArgsOf are ignored.
 	InCluster bool
-	// CLI is a built spillway, for InCluster; empty means: build that of the
-	// checkout.
+	// CLI is the path of spillway, for InCluster. If empty, it is built from the checkout.
 	CLI string
 	// Values of the chart, for InCluster.
 	Values map[string]any
 }
 
-// withDefaults fills in what comes from the checkout.
+// withDefaults builds the unspecified binaries from the checkout.
 func (o SpillwayOptions) withDefaults(ctx context.Context, l *Lab) (SpillwayOptions, error) {
 	if o.Binary != "" && (o.CLI != "" || !o.InCluster) {
 		return o, nil
@@ -69,13 +66,13 @@ func (o SpillwayOptions) withDefaults(ctx context.Context, l *Lab) (SpillwayOpti
 	return o, nil
 }
 
-// VersionFlag is what the linker has to be told for a program to have a version.
+// VersionFlag returns the linker flag that sets a binary's version.
 func VersionFlag(version string) string {
 	return "-X github.com/spillway-dev/spillway/internal/version.version=" + version
 }
 
-// checkout is the root of the source tree that this program was built from.
-func checkout() (string, error) {
+// checkoutRoot returns the root of the source tree that this program was built from.
+func checkoutRoot() (string, error) {
 	_, file, _, _ := runtime.Caller(0)
 	root := filepath.Join(filepath.Dir(file), "..", "..")
 	if _, err := os.Stat(filepath.Join(root, "cmd", Spillwayd)); err != nil {
@@ -84,11 +81,10 @@ func checkout() (string, error) {
 	return root, nil
 }
 
-// StartSpillway installs Spillway's kinds and rights in every cluster and runs
-// one spillwayd for each, with that cluster's own API server reached directly:
-// a cut Link parts clusters, not a cluster from itself. It returns when the
-// processes run; they need not be ready yet. With o.InCluster it returns when
-// all pods of Spillway are ready; their logs are those of pods.
+// StartSpillway installs Spillway's CRDs and RBAC in every cluster and runs one spillwayd per cluster. Each connects
+// directly to its own API server, so cutting a Link affects only peers. It returns once the processes have started,
+// possibly before they are ready. With o.InCluster, it returns when all Spillway pods are ready, and the logs are pod
+// logs.
 func (l *Lab) StartSpillway(ctx context.Context, o SpillwayOptions) error {
 	o, err := o.withDefaults(ctx, l)
 	if err != nil {
@@ -119,7 +115,7 @@ func (c *Cluster) startSpillway(ctx context.Context, o SpillwayOptions) error {
 		values["services"] = map[string]any{"enabled": true}
 		o.Args = append([]string{"--exchange-services"}, o.Args...)
 	}
-	kubeconfig, err := c.installOutside(ctx, values)
+	kubeconfig, err := c.installOutOfCluster(ctx, values)
 	if err != nil {
 		return err
 	}
@@ -144,14 +140,14 @@ func (c *Cluster) startSpillway(ctx context.Context, o SpillwayOptions) error {
 	return nil
 }
 
-// InstallSpillway applies what the chart has for a spillwayd that runs outside of the cluster: CRDs, rights, admission policies,
-// storage class. It returns a kubeconfig for spillwayd, whose context is the cluster's name, as its ServiceAccount with these rights.
+// InstallSpillway applies the chart's objects for an out-of-cluster spillwayd: CRDs, RBAC, admission policies and the
+// StorageClass. It returns a kubeconfig for spillwayd's ServiceAccount, whose context is named after the cluster.
 func (c *Cluster) InstallSpillway(ctx context.Context) (kubeconfig string, err error) {
-	return c.installOutside(ctx, map[string]any{})
+	return c.installOutOfCluster(ctx, map[string]any{})
 }
 
-// installOutside is InstallSpillway with more values of the chart.
-func (c *Cluster) installOutside(ctx context.Context, values map[string]any) (kubeconfig string, err error) {
+// installOutOfCluster is InstallSpillway with additional chart values.
+func (c *Cluster) installOutOfCluster(ctx context.Context, values map[string]any) (kubeconfig string, err error) {
 	values["controller"], values["node"] = map[string]any{"enabled": false}, map[string]any{"enabled": false}
 	manifests, err := charts.Render(values, charts.RenderOptions{})
 	if err != nil {
@@ -161,7 +157,7 @@ func (c *Cluster) installOutside(ctx context.Context, values map[string]any) (ku
 	if err != nil {
 		return "", err
 	}
-	if err := a.apply(ctx, []byte(spillwayNamespace)); err != nil {
+	if err := a.apply(ctx, []byte(namespaceManifest)); err != nil {
 		return "", err
 	}
 	if err := a.apply(ctx, charts.Join(manifests)); err != nil {
@@ -185,8 +181,8 @@ func (c *Cluster) SpillwaydKubeconfig(ctx context.Context) (string, error) {
 	return path, writeKubeconfig(path, as)
 }
 
-// spillwayNamespace is the release's namespace, which Helm makes and no chart.
-const spillwayNamespace = `apiVersion: v1
+// namespaceManifest is the release namespace, which Helm creates and the chart does not contain.
+const namespaceManifest = `apiVersion: v1
 kind: Namespace
 metadata:
   name: ` + SpillwayNamespace + `

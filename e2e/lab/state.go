@@ -16,17 +16,16 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// State is what a lab's state.json says: enough to show the lab and to remove
-// it when its owner is gone.
+// State is the content of a lab's state.json. It is enough to display the lab and to remove it after its owner has
+// exited.
 type State struct {
 	Name     string         `json:"name"`
 	Owner    ProcessState   `json:"owner"`
-	Serve    bool           `json:"serve,omitempty"` // the owner ends the lab on SIGTERM
+	Serve    bool           `json:"serve,omitempty"` // the owner shuts the lab down on SIGTERM
 	Ready    bool           `json:"ready"`
 	Created  time.Time      `json:"created"`
 	Clusters []ClusterState `json:"clusters"`
-	// Processes that were started, oldest first. Those of real nodes are not
-	// here: they carry the mark, see markedProcesses.
+	// Processes lists the started processes, oldest first. It omits those of real nodes, which markedProcesses finds.
 	Processes []ProcessState `json:"processes,omitempty"`
 }
 
@@ -45,7 +44,7 @@ type ClusterState struct {
 	Kubernetes string `json:"kubernetes"`
 }
 
-// ProcessState identifies a process even when its number was used again.
+// ProcessState identifies a process even if its PID is reused.
 type ProcessState struct {
 	Name  string `json:"name"`
 	PID   int    `json:"pid"`
@@ -55,17 +54,16 @@ type ProcessState struct {
 const (
 	stateFile = "state.json"
 	lockFile  = "owner.lock"
-	// markEnv is set in the environment of every process of a lab, to its name.
-	// So labs need different names, also in different folders.
+	// markEnv is set to the lab's name in the environment of each of its processes. Lab names must therefore be unique
+	// even across root directories.
 	markEnv = "SPILLWAY_LAB"
-	// rootEnv moves the folder that holds the state directories.
+	// rootEnv overrides the parent of the state directories.
 	rootEnv = "SPILLWAY_LAB_DIR"
 )
 
-// Root is the folder that holds one state directory per lab of this user:
-// $SPILLWAY_LAB_DIR, else /var/tmp/spillway-lab-UID. It is short, since Unix
-// sockets live in it, and on a disk, since an overlay file system cannot hold
-// the real nodes' containers.
+// Root returns the parent of this user's state directories: $SPILLWAY_LAB_DIR, or /var/tmp/spillway-lab-UID. The path
+// is short because it contains Unix sockets, and on a disk because an overlay file system cannot hold the real nodes'
+// containers.
 func Root() string {
 	if d := os.Getenv(rootEnv); d != "" {
 		return d
@@ -73,14 +71,13 @@ func Root() string {
 	return fmt.Sprintf("/var/tmp/spillway-lab-%d", os.Getuid())
 }
 
-// Dir is the state directory of the lab of that name.
+// Dir returns the state directory of the named lab.
 func Dir(name string) string { return filepath.Join(Root(), name) }
 
-// newDir makes a folder in Root. The last lab to go removes Root, perhaps just
-// now: hence the second try.
-func newDir() (string, error) {
+// newTempDir creates a temporary directory in Root. It retries, because the last lab to shut down removes Root.
+func newTempDir() (string, error) {
 	for try := 0; ; try++ {
-		if err := makeRoot(); err != nil {
+		if err := ensureRoot(); err != nil {
 			return "", err
 		}
 		tmp, err := os.MkdirTemp(Root(), ".new-")
@@ -90,8 +87,8 @@ func newDir() (string, error) {
 	}
 }
 
-// makeRoot makes Root for this user alone.
-func makeRoot() error {
+// ensureRoot creates Root, private to this user.
+func ensureRoot() error {
 	if err := os.MkdirAll(Root(), 0o700); err != nil {
 		return fmt.Errorf("make the labs' folder: %w", err)
 	}
@@ -106,15 +103,14 @@ func makeRoot() error {
 	return nil
 }
 
-// claim makes the state directory with its first state in one step, so that
-// nobody sees a lab without an owner. The lock is held as long as the owner
-// lives and does not close it.
-func claim(s State) (*os.File, error) {
-	tmp, err := newDir()
+// createStateDir atomically creates the state directory with its initial state, so that a lab is never visible without
+// an owner. The returned lock is held until the owner closes it or exits.
+func createStateDir(s State) (*os.File, error) {
+	tmp, err := newTempDir()
 	if err != nil {
 		return nil, fmt.Errorf("make the state directory: %w", err)
 	}
-	lock, err := fillNew(tmp, s)
+	lock, err := initStateDir(tmp, s)
 	if err == nil {
 		err = os.Rename(tmp, Dir(s.Name))
 	}
@@ -131,23 +127,22 @@ func claim(s State) (*os.File, error) {
 	return nil, fmt.Errorf("make the state directory of lab %s: %w", s.Name, err)
 }
 
-// removeDir takes the state directory out of sight first: others who look at the
-// lab would make its lock file again. If this process dies meanwhile, the rest
-// is swept like an unfinished claim.
+// removeDir renames the state directory before removing it, because concurrent readers would recreate its lock file. If
+// this process dies in between, sweepTempDirs removes the rest.
 func removeDir(name string) error {
-	gone := filepath.Join(Root(), fmt.Sprintf(".new-%s-%d", name, time.Now().UnixNano()))
-	if err := os.Rename(Dir(name), gone); err != nil {
-		gone = Dir(name) // it is not there, or the disk is full
+	trash := filepath.Join(Root(), fmt.Sprintf(".new-%s-%d", name, time.Now().UnixNano()))
+	if err := os.Rename(Dir(name), trash); err != nil {
+		trash = Dir(name) // the directory is missing, or the disk is full
 	}
-	err := os.RemoveAll(gone)
-	if errors.Is(err, syscall.ENOTEMPTY) { // somebody was on the way in when it was renamed
-		return os.RemoveAll(gone)
+	err := os.RemoveAll(trash)
+	if errors.Is(err, syscall.ENOTEMPTY) { // another process created a file during the rename
+		return os.RemoveAll(trash)
 	}
 	return err
 }
 
-func fillNew(dir string, s State) (*os.File, error) {
-	lock, err := lockNow(filepath.Join(dir, lockFile))
+func initStateDir(dir string, s State) (*os.File, error) {
+	lock, err := tryLock(filepath.Join(dir, lockFile))
 	if err != nil {
 		return nil, err
 	}
@@ -159,12 +154,12 @@ func fillNew(dir string, s State) (*os.File, error) {
 	return lock, writeState(dir, s)
 }
 
-// errLocked says that another process holds the lock.
+// errLocked means that another process holds the lock.
 var errLocked = errors.New("locked by another process")
 
-// lockNow takes an exclusive lock on the file, or returns errLocked at once.
-// The lock goes with the file's closing or the process's end.
-func lockNow(path string) (*os.File, error) {
+// tryLock locks the file exclusively, or returns errLocked without blocking. The lock is released when the file is
+// closed or the process exits.
+func tryLock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
@@ -188,7 +183,7 @@ func writeState(dir string, s State) error {
 	return writeFile(filepath.Join(dir, stateFile), append(data, '\n'), 0o600)
 }
 
-// writeFile replaces the file in one step.
+// writeFile replaces the file atomically.
 func writeFile(path string, data []byte, mode os.FileMode) error {
 	tmp := path + ".tmp"
 	if err := os.WriteFile(tmp, data, mode); err != nil {
@@ -197,8 +192,7 @@ func writeFile(path string, data []byte, mode os.FileMode) error {
 	return os.Rename(tmp, path)
 }
 
-// ReadState reads the state of the lab of that name; ErrNotFound when there is
-// none.
+// ReadState reads the state of the named lab. It returns ErrNotFound if there is none.
 func ReadState(name string) (State, error) {
 	var s State
 	data, err := os.ReadFile(filepath.Join(Dir(name), stateFile))
@@ -214,7 +208,7 @@ func ReadState(name string) (State, error) {
 	return s, nil
 }
 
-// Names lists the labs of this user, with or without a living owner.
+// Names lists this user's labs, whether or not their owner is running.
 func Names() ([]string, error) {
 	entries, err := os.ReadDir(Root())
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -229,16 +223,16 @@ func Names() ([]string, error) {
 	return names, nil
 }
 
-// Alive says whether the process that owns the lab still runs.
+// Alive reports whether the process that owns the lab is running.
 func Alive(name string) bool {
-	lock, err := lockNow(filepath.Join(Dir(name), lockFile))
+	lock, err := tryLock(filepath.Join(Dir(name), lockFile))
 	if err == nil {
 		_ = lock.Close()
 	}
 	return errors.Is(err, errLocked)
 }
 
-func self() ProcessState {
+func currentProcess() ProcessState {
 	pid := os.Getpid()
 	start, _ := startTime(pid)
 	return ProcessState{Name: filepath.Base(os.Args[0]), PID: pid, Start: start}

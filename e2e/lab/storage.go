@@ -85,7 +85,7 @@ func (c *Cluster) startStorage(ctx context.Context) error {
 	if err := c.Apply(ctx, []byte(storageObjects)); err != nil {
 		return err
 	}
-	if err := c.identify(realnode.CSIDriver, subject{name: realnode.CSIDriver, groups: []string{adminGroup}}); err != nil {
+	if err := c.writeUserKubeconfig(realnode.CSIDriver, subject{name: realnode.CSIDriver, groups: []string{adminGroup}}); err != nil {
 		return err
 	}
 	socket, kubeconfig := c.layout.file("csi.sock"), c.layout.kubeconfig(realnode.CSIDriver)
@@ -125,7 +125,7 @@ func (c *Cluster) waitForStorage(ctx context.Context) error {
 	}
 	for _, sidecar := range []string{CSIProvisioner, CSIResizer} {
 		if p := c.Component(sidecar); !p.Running() {
-			return p.failure()
+			return p.exitError()
 		}
 	}
 	c.lab.progress("cluster %s: CSI driver ready", c.Name())

@@ -21,13 +21,13 @@ const ownerEnv = "SPILLWAY_LAB_TEST_OWNER"
 
 func TestMain(m *testing.M) {
 	if name := os.Getenv(ownerEnv); name != "" {
-		os.Exit(own(name))
+		os.Exit(runOwner(name))
 	}
 	os.Exit(m.Run())
 }
 
-// own starts a lab, says so, and waits to be killed.
-func own(name string) int {
+// runOwner starts a lab, reports that it is up, and waits to be killed.
+func runOwner(name string) int {
 	_, err := Up(context.Background(), Options{Name: name, Clusters: DefaultClusters(1), Progress: os.Stdout})
 	if err != nil {
 		_ = json.NewEncoder(os.Stdout).Encode(err.Error())
@@ -39,16 +39,16 @@ func own(name string) int {
 // owner is another process that owns a lab.
 type owner struct {
 	*os.Process
-	ended chan struct{} // closed when it has ended and is no zombie
+	exited chan struct{} // closed once the process has been reaped
 }
 
 func (o *owner) kill() {
-	_ = o.Kill() // it may have ended
-	<-o.ended
+	_ = o.Kill() // it may have already exited
+	<-o.exited
 }
 
-// startOwner returns when the owner has said the words.
-func startOwner(t *testing.T, name, words string) *owner {
+// startOwner returns once the owner has printed message.
+func startOwner(t *testing.T, name, message string) *owner {
 	t.Helper()
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), ownerEnv+"="+name)
@@ -64,17 +64,17 @@ func startOwner(t *testing.T, name, words string) *owner {
 	said := false
 	for !said && lines.Scan() {
 		t.Log(lines.Text())
-		said = strings.Contains(lines.Text(), words)
+		said = strings.Contains(lines.Text(), message)
 	}
 	go func() {
-		defer close(o.ended)
+		defer close(o.exited)
 		_ = cmd.Wait() // it is killed
 	}()
 	t.Cleanup(o.kill)
 	if said {
 		return o
 	}
-	t.Fatalf("the owner ended without saying %q", words)
+	t.Fatalf("the owner ended without saying %q", message)
 	return nil
 }
 
@@ -82,9 +82,9 @@ func TestSweep_OwnerKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two clusters")
 	}
-	for _, words := range []string{"API server ready", ": ready after"} {
+	for _, message := range []string{"API server ready", ": ready after"} {
 		name := randomName()
-		owner := startOwner(t, name, words)
+		owner := startOwner(t, name, message)
 		if !Alive(name) {
 			t.Errorf("lab %s is not alive while its owner runs", name)
 		}
@@ -92,7 +92,7 @@ func TestSweep_OwnerKilled(t *testing.T) {
 			t.Errorf("sweep with a living owner: %v, alive %v", err, Alive(name))
 		}
 		owner.kill()
-		if left, _ := marked(name); len(left) < 2 {
+		if left, _ := markedProcesses(name); len(left) < 2 {
 			t.Errorf("%d processes survive their owner, so this test tests nothing", len(left))
 		}
 		begun := time.Now()
@@ -122,8 +122,7 @@ func TestDownNamed(t *testing.T) {
 	}
 }
 
-// TestDownNamed_FilesGone: the processes are found even when somebody has
-// removed the state directory.
+// TestDownNamed_FilesGone checks that the processes are found even if the state directory was removed.
 func TestDownNamed_FilesGone(t *testing.T) {
 	name := randomName()
 	cmd := exec.Command("/bin/sleep", "1000")
@@ -144,11 +143,11 @@ func TestDownNamed_FilesGone(t *testing.T) {
 
 func TestClaim(t *testing.T) {
 	t.Setenv(rootEnv, t.TempDir())
-	lock, err := claim(State{Name: "claimed"})
+	lock, err := createStateDir(State{Name: "claimed"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := claim(State{Name: "claimed"}); !errors.Is(err, ErrExists) {
+	if _, err := createStateDir(State{Name: "claimed"}); !errors.Is(err, ErrExists) {
 		t.Errorf("second claim: %v", err)
 	}
 	if !Alive("claimed") {
@@ -170,7 +169,7 @@ func TestClaim(t *testing.T) {
 	}
 }
 
-// TestRemoveDir_WhileOthersLook: whoever asks whether a lab lives makes its lock file, if that is missing.
+// TestRemoveDir_WhileOthersLook covers the race with Alive, which recreates a missing lock file.
 func TestRemoveDir_WhileOthersLook(t *testing.T) {
 	t.Setenv(rootEnv, t.TempDir())
 	const name = "looked-at"
@@ -182,7 +181,7 @@ func TestRemoveDir_WhileOthersLook(t *testing.T) {
 		}
 	})
 	for range 200 {
-		lock, err := claim(State{Name: name})
+		lock, err := createStateDir(State{Name: name})
 		if err != nil {
 			t.Fatal(err)
 		}

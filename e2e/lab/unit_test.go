@@ -113,10 +113,10 @@ func TestCacheKey(t *testing.T) {
 	}
 }
 
-// TestTogether: programs that are built with the same flags are built in one go, and all are found under their names.
+// TestTogether checks that binaries with the same flags are built together and are all found by name.
 func TestTogether(t *testing.T) {
 	kube := kubernetesFlags(kubernetesVersion)
-	got := together([]buildGroup{
+	got := mergeGroups([]buildGroup{
 		{packages: []string{"go.etcd.io/etcd/server/v3"}}, {packages: []string{"a/b"}, tags: "x"}, {packages: []string{"k8s.io/x", "k8s.io/y"}, ldflags: kube},
 		{packages: []string{"c"}, cgo: true}, {packages: []string{"d"}}, {packages: []string{"e"}, ldflags: "-X e=1"},
 	})
@@ -134,8 +134,8 @@ func TestTogether(t *testing.T) {
 	}
 }
 
-// TestModules: what is embedded are the nested modules, of the version that the
-// components are told to report, and they name every program as a tool.
+// TestModules checks that the embedded files match the nested modules, that those have the version that the components
+// report, and that they list every binary as a tool.
 func TestModules(t *testing.T) {
 	for _, m := range modules() {
 		for name, embedded := range m.files {
@@ -217,7 +217,7 @@ func TestSimulatedNodes(t *testing.T) {
 	}
 }
 
-// TestMetricsObjects: all that the manifest leaves open is filled in.
+// TestMetricsObjects checks that all placeholders in the manifest are replaced.
 func TestMetricsObjects(t *testing.T) {
 	l := layout{pki: pki{dir: "/d"}, dir: "/d", metrics: &port{ip: "127.0.0.1", number: 4711}}
 	got := l.metricsObjects([]byte("CA"))

@@ -13,22 +13,22 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// usageArgs make spillwayd tell tenants what their pods use, in clusters with real nodes: kwok's know nothing of it.
+// usageArgs returns the flags with which spillwayd serves pod usage to tenants. It returns none without real nodes,
+// because kwok nodes report no usage.
 func (c *Cluster) usageArgs(ctx context.Context) ([]string, error) {
 	if c.opts.Real == 0 {
 		return nil, nil
 	}
 	address := c.lab.real.apiAddress(c.index)
-	if err := c.standIn(ctx, address); err != nil {
+	if err := c.createPlaceholderPod(ctx, address); err != nil {
 		return nil, fmt.Errorf("make a pod that stands for spillwayd: %w", err)
 	}
 	return []string{"--usage-address", net.JoinHostPort(address, "0"), "--usage-pod", Spillwayd}, nil
 }
 
-// standIn makes a pod that has spillwayd's address and never runs: the API
-// server hands requests for a Service on to addresses of pods only, and the
-// lab's spillwayd is a process beside its cluster.
-func (c *Cluster) standIn(ctx context.Context, address string) error {
+// createPlaceholderPod creates a pod that has spillwayd's address and never runs. The API server proxies Service
+// requests only to pod addresses, and the lab's spillwayd runs outside the cluster.
+func (c *Cluster) createPlaceholderPod(ctx context.Context, address string) error {
 	pods := c.client().CoreV1().Pods(SpillwayNamespace)
 	_, err := pods.Create(ctx, &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: Spillwayd},
