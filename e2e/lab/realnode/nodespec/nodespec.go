@@ -1,7 +1,7 @@
-// Package nodespec is what a lab writes down for the first process of a node, and the few words they exchange afterwards.
+// Package nodespec defines the configuration that a lab passes to a node's init process, and the protocol between them.
 //
-// It knows only the standard library, so that the node's first process stays small. Paths are absolute; "host path" is one in the
-// file system of the machine, "node path" one inside the node.
+// It imports only the standard library, to keep the init process small. Paths are absolute: a "host path" is in the
+// host's file system, a "node path" is inside the node.
 package nodespec
 
 import (
@@ -19,22 +19,23 @@ const (
 	EnvNode = "SPILLWAY_LAB_NODE"
 )
 
-// Words on the standard input of a node's first process, one per line and in this order. When the input ends before the last
-// one, whoever started the node is gone and the node ends as well.
+// Startup phases, written to the stdin of a node's init process one per line, in this order. EOF before the last phase
+// means that the parent is gone, and the node exits.
 const (
-	// PhaseNetwork says that eth0 has its address and routes.
+	// PhaseNetwork means that eth0 has its address and routes.
 	PhaseNetwork = "network"
-	// PhaseAPI says that the cluster's API server is ready.
+	// PhaseAPI means that the cluster's API server is ready.
 	PhaseAPI = "api"
 )
 
-// Verbs of the control socket: "VERB COMPONENT\n", answered by "ok\n" or by a sentence.
+// Verbs of the control socket. A request is the line "VERB COMPONENT"; the reply is the line "ok" or an error message.
 const (
-	// VerbKill ends the component with SIGKILL and keeps it down.
+	// VerbKill sends SIGKILL to the component and keeps it stopped.
 	VerbKill = "kill"
-	// VerbRestart ends the component, if it runs, and starts it.
+	// VerbRestart kills the component if it is running, and starts it.
 	VerbRestart = "restart"
-	// VerbDial has an address, IP:PORT, in place of the component. After "ok\n" the connection leads there, over TCP.
+	// VerbDial takes IP:PORT instead of a component. After the "ok" line, the connection is proxied to that address
+	// over TCP.
 	VerbDial = "dial"
 )
 
@@ -56,7 +57,7 @@ const (
 	DiskImage = "disk.img"
 )
 
-// Role is what the process is for.
+// Role selects what the init process does.
 type Role string
 
 const (
@@ -64,7 +65,7 @@ const (
 	Node Role = "node"
 	// Router holds a network namespace and does nothing else.
 	Router Role = "router"
-	// Images runs the components, then Run, then stops the components and ends.
+	// Images starts the components, runs Spec.Run, stops the components and exits.
 	Images Role = "images"
 )
 
@@ -81,23 +82,23 @@ type Spec struct {
 	Etc map[string]string `json:"etc,omitempty"`
 	// Sysctls are written once in the node's namespaces; the keys are paths below /proc/sys.
 	Sysctls map[string]string `json:"sysctls,omitempty"`
-	// Connected are the same for the node's own device, written when that is there.
+	// Connected are sysctls for the node's primary device, written once the device exists.
 	Connected map[string]string `json:"connected,omitempty"`
-	// Shadowed are machine-wide sysctls that components want to change: the node sees a file with this content in their place, so
-	// that the machine keeps its own.
+	// Shadowed are host-wide sysctls that components try to change. The node sees a regular file with the given content
+	// instead, so the host's values are unaffected.
 	Shadowed   map[string]string `json:"shadowed,omitempty"`
 	Cgroups    []Cgroup          `json:"cgroups,omitempty"`
 	Components []Component       `json:"components,omitempty"`
 	// Rules is the node path of an nftables script to load with the network, or empty.
 	Rules string `json:"rules,omitempty"`
-	// Run are the commands of the role Images; they begin when somebody listens on the Unix socket Await.
+	// Run lists the commands for the role Images. They start once the Unix socket Await accepts connections.
 	Run   [][]string `json:"run,omitempty"`
 	Await string     `json:"await,omitempty"`
 }
 
 // Cgroup is one hierarchy the node joins.
 type Cgroup struct {
-	// Mount is where the hierarchy is mounted, on the host and in the node alike.
+	// Mount is the hierarchy's mount point, both on the host and in the node.
 	Mount string `json:"mount"`
 	// Options are the controllers, or name=…, of a v1 hierarchy; empty for v2.
 	Options string `json:"options,omitempty"`
@@ -114,7 +115,7 @@ type Component struct {
 	Args []string `json:"args"` // the program first, as a node path
 	// After is the phase that must have been reached, or empty.
 	After string `json:"after,omitempty"`
-	// StartsPods says that the processes of pods descend from it.
+	// StartsPods means that pod processes are descendants of this component.
 	StartsPods bool `json:"startsPods,omitempty"`
 }
 
