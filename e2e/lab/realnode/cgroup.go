@@ -19,8 +19,8 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// parseHierarchies finds the cgroup hierarchies in the text of /proc/self/mountinfo; group becomes the Group of each. Where a
-// hierarchy is mounted twice the first mount counts.
+// parseHierarchies returns the cgroup hierarchies in the contents of /proc/self/mountinfo, each with its Group set to
+// group. If a hierarchy is mounted twice, the first mount wins.
 func parseHierarchies(mountinfo io.Reader, group string) ([]nodespec.Cgroup, error) {
 	var found []nodespec.Cgroup
 	seen := map[string]bool{}
@@ -50,7 +50,7 @@ func parseHierarchies(mountinfo io.Reader, group string) ([]nodespec.Cgroup, err
 	return found, nil
 }
 
-// hierarchyOptions keeps the controllers and the name of the super block's options.
+// hierarchyOptions filters the superblock options down to the controllers and the hierarchy name.
 func hierarchyOptions(super string) string {
 	var kept []string
 	for _, option := range strings.Split(super, ",") {
@@ -64,7 +64,7 @@ func hierarchyOptions(super string) string {
 	return strings.Join(kept, ",")
 }
 
-func hierarchies(group string) ([]nodespec.Cgroup, error) {
+func cgroupHierarchies(group string) ([]nodespec.Cgroup, error) {
 	f, err := os.Open("/proc/self/mountinfo")
 	if err != nil {
 		return nil, fmt.Errorf("read mounts: %w", err)
@@ -73,14 +73,14 @@ func hierarchies(group string) ([]nodespec.Cgroup, error) {
 	return parseHierarchies(f, group)
 }
 
-// makeGroups makes a node's group in each hierarchy.
-func makeGroups(groups []nodespec.Cgroup) error {
+// createCgroups creates a node's cgroup in each hierarchy.
+func createCgroups(groups []nodespec.Cgroup) error {
 	for _, cg := range groups {
 		for _, dir := range []string{filepath.Dir(cg.Path()), cg.Path()} {
 			if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 				return fmt.Errorf("make cgroup: %w", err)
 			}
-			if err := openGroup(cg, dir); err != nil {
+			if err := initCgroup(cg, dir); err != nil {
 				return err
 			}
 		}
@@ -109,8 +109,8 @@ func setCPUWeight(dir string) error {
 	return nil
 }
 
-// openGroup does what each kind of hierarchy asks for before a group can be used.
-func openGroup(cg nodespec.Cgroup, dir string) error {
+// initCgroup does the setup that each type of hierarchy requires before a cgroup can be used.
+func initCgroup(cg nodespec.Cgroup, dir string) error {
 	if strings.Contains(cg.Options, "cpuset") {
 		for _, name := range []string{"cpuset.cpus", "cpuset.mems"} {
 			value, err := os.ReadFile(filepath.Join(filepath.Dir(dir), name))
@@ -125,7 +125,7 @@ func openGroup(cg nodespec.Cgroup, dir string) error {
 	if cg.Options != "" || dir == cg.Path() {
 		return nil
 	}
-	// v2: hand down to the nodes what the machine hands down to us.
+	// cgroup v2: delegate all available controllers to the nodes.
 	controllers, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
 	if err != nil {
 		return fmt.Errorf("list cgroup controllers: %w", err)
@@ -138,9 +138,8 @@ func openGroup(cg nodespec.Cgroup, dir string) error {
 	return nil
 }
 
-// removeGroups removes the named groups and all below them, leaves first. Groups whose processes are just ending are tried again
-// until ctx ends.
-func removeGroups(ctx context.Context, groups []nodespec.Cgroup) error {
+// removeCgroups removes the cgroups and their descendants, leaves first. It retries busy cgroups until ctx is done.
+func removeCgroups(ctx context.Context, groups []nodespec.Cgroup) error {
 	for _, cg := range groups {
 		for {
 			err := removeTree(cg.Path())
@@ -150,7 +149,7 @@ func removeGroups(ctx context.Context, groups []nodespec.Cgroup) error {
 			if !errors.Is(err, syscall.EBUSY) {
 				return fmt.Errorf("remove cgroup: %w", err)
 			}
-			if wait(ctx, 20*time.Millisecond) != nil {
+			if sleep(ctx, 20*time.Millisecond) != nil {
 				return fmt.Errorf("remove cgroup: %w: a process is still in it", err)
 			}
 		}
@@ -180,8 +179,8 @@ func removeTree(dir string) error {
 	return nil
 }
 
-// wait waits for d, or returns the error of ctx.
-func wait(ctx context.Context, d time.Duration) error {
+// sleep waits for d. It returns ctx.Err() if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -19,7 +19,7 @@ import (
 	nodeutil "k8s.io/component-helpers/node/util"
 )
 
-// corefile answers for the cluster only: there is nobody else to ask.
+// corefile serves only cluster names: the lab has no upstream resolver.
 const corefile = `.:53 {
     errors
     ready
@@ -30,12 +30,13 @@ const corefile = `.:53 {
 }
 `
 
-// RealLabel is on every real node.
+// RealLabel is set on every real node.
 const RealLabel = "lab.spillway.dev/real"
 
 const dnsName = "coredns"
 
-// createObjects waits for the API server and makes what the nodes and the cluster's DNS need. What exists already stays as it is.
+// createObjects waits for the API server and creates the Nodes and the cluster DNS objects. Existing objects are left
+// unchanged.
 func createObjects(ctx context.Context, client kubernetes.Interface, c Cluster, plan ClusterPlan) error {
 	err := retry(ctx, func() error {
 		return client.Discovery().RESTClient().Get().AbsPath("/readyz").Do(ctx).Error()
@@ -45,7 +46,7 @@ func createObjects(ctx context.Context, client kubernetes.Interface, c Cluster, 
 	}
 	for j, n := range plan.Nodes {
 		node := nodeObject(c.Nodes[j], n)
-		if plan.Network == Flannel { // it dies of a node without annotations, and those of kubeadm have this one
+		if plan.Network == Flannel { // Flannel crashes on a node without annotations; kubeadm sets this one
 			node.Annotations = map[string]string{"kubeadm.alpha.kubernetes.io/cri-socket": "unix://" + criSocket}
 		}
 		_, err := client.CoreV1().Nodes().Create(ctx, node, metav1.CreateOptions{})
@@ -56,7 +57,8 @@ func createObjects(ctx context.Context, client kubernetes.Interface, c Cluster, 
 	return createDNS(ctx, client, plan)
 }
 
-// nodeObject exists before its kubelet, because labels of any kind and the pod range are not a kubelet's to set.
+// nodeObject returns the Node to create before the kubelet starts, because a kubelet cannot set arbitrary labels or the
+// pod CIDR.
 func nodeObject(want Node, n NodePlan) *corev1.Node {
 	labels := map[string]string{corev1.LabelHostname: n.Name, RealLabel: "true"}
 	for k, v := range want.Labels {
@@ -152,7 +154,7 @@ func dnsService(plan ClusterPlan) *corev1.Service {
 	}
 }
 
-// dnsDeployment is bound to no particular node, so that DNS survives a killed one after the usual time.
+// dnsDeployment is not pinned to a node, so that DNS is rescheduled after the usual timeout if its node is killed.
 func dnsDeployment(meta metav1.ObjectMeta) *appsv1.Deployment {
 	replicas, labels := int32(1), map[string]string{"k8s-app": "kube-dns"}
 	container := corev1.Container{
@@ -190,7 +192,7 @@ func dnsDeployment(meta metav1.ObjectMeta) *appsv1.Deployment {
 	}
 }
 
-// onRealNodes keeps pods off simulated nodes, which a cluster may have too.
+// onRealNodes returns an affinity that keeps pods off the cluster's simulated nodes.
 func onRealNodes() *corev1.Affinity {
 	real := corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: RealLabel, Operator: corev1.NodeSelectorOpExists}}}
 	return &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
@@ -198,27 +200,27 @@ func onRealNodes() *corev1.Affinity {
 	}}
 }
 
-// waitReady waits until the planned nodes are Ready and a DNS pod is. It gives up when one of them is no longer alive.
-func waitReady(ctx context.Context, client kubernetes.Interface, plan ClusterPlan, alive func(node string) error) error {
-	var dead error
+// waitReady waits until the planned nodes and a DNS pod are Ready. It fails early if a node exits.
+func waitReady(ctx context.Context, client kubernetes.Interface, plan ClusterPlan, checkAlive func(node string) error) error {
+	var exitErr error
 	err := retry(ctx, func() error {
 		for _, n := range plan.Nodes {
-			if dead = alive(n.Name); dead != nil {
+			if exitErr = checkAlive(n.Name); exitErr != nil {
 				return nil
 			}
 		}
-		return ready(ctx, client, plan)
+		return checkReady(ctx, client, plan)
 	})
-	return errors.Join(dead, err)
+	return errors.Join(exitErr, err)
 }
 
-func ready(ctx context.Context, client kubernetes.Interface, plan ClusterPlan) error {
+func checkReady(ctx context.Context, client kubernetes.Interface, plan ClusterPlan) error {
 	for _, n := range plan.Nodes {
 		node, err := client.CoreV1().Nodes().Get(ctx, n.Name, metav1.GetOptions{})
 		if err != nil {
 			return fmt.Errorf("get node %s: %w", n.Name, err)
 		}
-		if reason := notReady(node); reason != "" {
+		if reason := notReadyReason(node); reason != "" {
 			return fmt.Errorf("node %s is not Ready: %s", n.Name, reason)
 		}
 		if _, network := nodeutil.GetNodeCondition(&node.Status, corev1.NodeNetworkUnavailable); network == nil && plan.Network == Flannel {
@@ -235,8 +237,8 @@ func ready(ctx context.Context, client kubernetes.Interface, plan ClusterPlan) e
 	return nil
 }
 
-// notReady says why a node cannot run pods, or nothing.
-func notReady(node *corev1.Node) string {
+// notReadyReason returns why a node cannot run pods, or "" if it can.
+func notReadyReason(node *corev1.Node) string {
 	for _, t := range node.Spec.Taints {
 		if t.Key == corev1.TaintNodeNotReady {
 			return "it has the taint " + t.Key
@@ -251,10 +253,10 @@ func notReady(node *corev1.Node) string {
 	return ""
 }
 
-// retry calls f until it succeeds; when ctx ends it returns f's last error, or the one before when that is only about ctx.
+// retry calls f until it succeeds or ctx is done. It returns f's last error, preferring one from before ctx was done.
 func retry(ctx context.Context, f func() error) error {
 	var last error
-	for began := time.Now(); ; {
+	for start := time.Now(); ; {
 		err := f()
 		if err == nil {
 			return nil
@@ -262,7 +264,8 @@ func retry(ctx context.Context, f func() error) error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if wait(ctx, min(50*time.Millisecond+time.Since(began)/20, time.Second/2)) != nil { // who is asked is busy enough
+		// back off: the server is already busy
+		if sleep(ctx, min(50*time.Millisecond+time.Since(start)/20, time.Second/2)) != nil {
 			return last
 		}
 	}

@@ -18,32 +18,34 @@ const (
 	Policies   = "policies" // only with Cluster.Policies
 )
 
-// Images that every node has. Pods use them with imagePullPolicy Never (or IfNotPresent).
+// Images that are preloaded on every node. Pods use them with imagePullPolicy Never or IfNotPresent.
 const (
 	// AppImage is the test program, see images/app.
 	AppImage = "spillway.dev/lab/app:v1"
 	// DNSImage is CoreDNS, PauseImage holds the namespaces of pods.
-	DNSImage   = "spillway.dev/lab/coredns:v1.14.7" // as binaries/go.mod has it: who changes its configuration looks at the tag
+	// the tag matches binaries/go.mod: tools that edit the CoreDNS configuration read it
+	DNSImage   = "spillway.dev/lab/coredns:v1.14.7"
 	PauseImage = "spillway.dev/lab/pause:v1"
 )
 
-// SyncFrequency is how often the kubelets of the lab look at a pod again without a cause, so also how soon a changed ConfigMap or
-// Secret is in the files of a running pod: after SyncFrequency plus up to half of it (the jitter of kubelet's pod workers) plus the
-// second between two looks into their queue. Kubelet's own default, a minute, makes every test of mounted files wait for 91 s.
+// SyncFrequency is the kubelets' pod resync interval. It bounds how long a ConfigMap or Secret update takes to reach a
+// running pod's files: SyncFrequency, plus up to 50% jitter in the pod workers, plus their 1s queue poll. With the
+// default of one minute, every test of mounted files would wait for 91s.
 const SyncFrequency = 10 * time.Second
 
 // clusterDomain is the DNS suffix of the clusters' Services.
 const clusterDomain = "cluster.local"
 
-// inNode is the node path of a file of the node's directory.
-func inNode(name string) string { return path.Join(nodespec.DirInNode, name) }
+// nodePath returns the path, inside the node, of a file in the node's directory.
+func nodePath(name string) string { return path.Join(nodespec.DirInNode, name) }
 
-// criSocket is where kubelet finds containerd, on each node.
+// criSocket is containerd's socket on each node.
 const criSocket = "/run/containerd/containerd.sock"
 
-// containerdConfig: restrict_oom_score_adj, because without CAP_SYS_RESOURCE runc cannot lower its score and dies. Who enforces policies
-// learns a pod's address over NRI, before the API server does. What containers use is read as often as a kubelet does: every second, the default,
-// takes a third of all that containerd does.
+// containerdConfig returns containerd's configuration. restrict_oom_score_adj is set because runc fails to lower its
+// score without CAP_SYS_RESOURCE. NRI is enabled for the NetworkPolicy enforcer, which uses it to learn pod IPs before
+// the API server does. Container stats are collected at the kubelet's interval: the default of 1s accounts for a third
+// of containerd's work.
 func containerdConfig(snapshotter string, policies bool) string {
 	nri := `"io.containerd.nri.v1.nri", `
 	if policies {
@@ -76,11 +78,12 @@ disabled_plugins = [%s"io.containerd.internal.v1.tracing", "io.containerd.tracin
       [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
         BinaryName = %q
         SystemdCgroup = false
-`, nri, criSocket, snapshotter, PauseImage, nodespec.CNIInNode, inNode("cni.d"), path.Join(nodespec.BinInNode, "runc"))
+`, nri, criSocket, snapshotter, PauseImage, nodespec.CNIInNode, nodePath("cni.d"), path.Join(nodespec.BinInNode, "runc"))
 }
 
-// kubeletConfig: a log is not cut in two before a bench has read it. The eviction and garbage collection limits are those of a developer's full disk; oomScoreAdj 0 because lowering it
-// takes CAP_SYS_RESOURCE.
+// kubeletConfig returns the kubelet's configuration. The log size limit avoids rotation before a benchmark has read the
+// log. The eviction and garbage collection thresholds tolerate a nearly full disk. oomScoreAdj is 0 because lowering it
+// requires CAP_SYS_RESOURCE.
 func kubeletConfig(c ClusterPlan, n NodePlan, maxPods int32) string {
 	return fmt.Sprintf(`apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -112,11 +115,12 @@ syncFrequency: %[10]s
 tlsCertFile: %[8]s
 tlsPrivateKeyFile: %[9]s
 volumePluginDir: /var/lib/kubelet/volume-plugins
-`, n.Addr, inNode("pki/ca.crt"), c.DNS, clusterDomain, criSocket, maxPods, n.PodCIDR, inNode("pki/serving.crt"), inNode("pki/serving.key"),
-		SyncFrequency, evictBelow)
+`, n.Addr, nodePath("pki/ca.crt"), c.DNS, clusterDomain, criSocket, maxPods, n.PodCIDR, nodePath("pki/serving.crt"), nodePath("pki/serving.key"),
+		SyncFrequency, evictionThreshold)
 }
 
-// proxyConfig: conntrack limits stay as they are, they belong to the machine. Endpoints are followed within 0.1 s instead of 1 s.
+// proxyConfig returns kube-proxy's configuration. It leaves the host-wide conntrack limits unchanged, and syncs
+// endpoints within 100ms instead of 1s.
 func proxyConfig(c ClusterPlan, n NodePlan) string {
 	return fmt.Sprintf(`apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
@@ -129,10 +133,10 @@ metricsBindAddress: 127.0.0.1:10249
 mode: %[4]s
 %[4]s: {minSyncPeriod: 100ms}
 oomScoreAdj: 0
-`, inNode("proxy.kubeconfig"), c.Pods, n.Name, c.KubeProxy)
+`, nodePath("proxy.kubeconfig"), c.Pods, n.Name, c.KubeProxy)
 }
 
-// nodeKubeconfig: name is that of the certificate's files, NAME.crt and NAME.key.
+// nodeKubeconfig returns a kubeconfig that authenticates with the files NAME.crt and NAME.key.
 func nodeKubeconfig(server, name string) string {
 	return fmt.Sprintf(`apiVersion: v1
 kind: Config
@@ -140,10 +144,10 @@ clusters: [{name: lab, cluster: {server: %q, certificate-authority: %s}}]
 users: [{name: node, user: {client-certificate: %s, client-key: %s}}]
 contexts: [{name: lab, context: {cluster: lab, user: node}}]
 current-context: lab
-`, server, inNode("pki/ca.crt"), inNode("pki/"+name+".crt"), inNode("pki/"+name+".key"))
+`, server, nodePath("pki/ca.crt"), nodePath("pki/"+name+".crt"), nodePath("pki/"+name+".key"))
 }
 
-// hostsFile and the empty resolv.conf are the node's: nobody outside the lab is to be found.
+// hostsFile returns a node's /etc/hosts. Its resolv.conf is empty, so names outside the lab do not resolve.
 func hostsFile(c ClusterPlan) string {
 	text := "127.0.0.1 localhost\n::1 localhost\n"
 	for _, other := range c.Nodes {
@@ -152,7 +156,7 @@ func hostsFile(c ClusterPlan) string {
 	return text
 }
 
-// shadowedSysctls are those that kubelet sets for the whole machine, with the values it wants to find.
+// shadowedSysctls returns the host-wide sysctls that the kubelet would set, with the values that it expects.
 func shadowedSysctls() map[string]string {
 	return map[string]string{
 		"vm/overcommit_memory":      "1",
@@ -164,7 +168,8 @@ func shadowedSysctls() map[string]string {
 	}
 }
 
-// networkSysctls are per network namespace: forward, and accept packets that come another way than they would go, as tunnels do.
+// networkSysctls returns the per-namespace sysctls that enable forwarding and allow asymmetric routing, which tunnels
+// need.
 func networkSysctls() map[string]string {
 	return map[string]string{
 		"net/ipv4/ip_forward":             "1",
@@ -173,43 +178,43 @@ func networkSysctls() map[string]string {
 	}
 }
 
-// program is the file of a program that clusters have in several versions.
-func (c ClusterPlan) program(name string) string {
+// binaryName returns the file name of a binary for the cluster's Kubernetes release.
+func (c ClusterPlan) binaryName(name string) string {
 	if c.Release == "" {
 		return name
 	}
 	return name + "@" + c.Release
 }
 
-// components are what a node runs. kubelet and kube-proxy wait for the API server: their informers would otherwise back off for
-// seconds.
+// components returns the processes that a node runs. The kubelet and kube-proxy wait for the API server, because their
+// informers would otherwise back off for seconds.
 func components(c ClusterPlan, n NodePlan) []nodespec.Component {
 	bin := func(name string) string { return path.Join(nodespec.BinInNode, name) }
 	all := []nodespec.Component{
-		{Name: Containerd, StartsPods: true, Args: []string{bin(Containerd), "--config=" + inNode("containerd.toml"), "--log-level=warn"}},
+		{Name: Containerd, StartsPods: true, Args: []string{bin(Containerd), "--config=" + nodePath("containerd.toml"), "--log-level=warn"}},
 		{Name: Kubelet, After: nodespec.PhaseAPI, Args: []string{
-			bin(c.program(Kubelet)),
-			"--config=" + inNode("kubelet.yaml"),
-			"--kubeconfig=" + inNode("kubelet.kubeconfig"),
+			bin(c.binaryName(Kubelet)),
+			"--config=" + nodePath("kubelet.yaml"),
+			"--kubeconfig=" + nodePath("kubelet.kubeconfig"),
 			"--hostname-override=" + n.Name,
 			"--node-ip=" + n.Addr.String(),
 			"--root-dir=/var/lib/kubelet",
 		}},
-		{Name: KubeProxy, After: nodespec.PhaseAPI, Args: []string{bin(c.program(KubeProxy)), "--config=" + inNode("proxy.yaml")}},
+		{Name: KubeProxy, After: nodespec.PhaseAPI, Args: []string{bin(c.binaryName(KubeProxy)), "--config=" + nodePath("proxy.yaml")}},
 	}
 	if c.Network == Flannel {
 		all = append(all, nodespec.Component{Name: string(Flannel), After: nodespec.PhaseAPI, Args: []string{
-			bin(string(Flannel)), "--kubeconfig-file=" + inNode("flannel.kubeconfig"), "--net-config-path=" + inNode("flannel.json"), "--iface=" + nodeDevice,
+			bin(string(Flannel)), "--kubeconfig-file=" + nodePath("flannel.kubeconfig"), "--net-config-path=" + nodePath("flannel.json"), "--iface=" + nodeDevice,
 		}})
 	}
 	if c.Policies {
 		all = append(all, nodespec.Component{Name: Policies, After: nodespec.PhaseAPI, Args: []string{
-			bin(Policies), "--kubeconfig=" + inNode("policies.kubeconfig"), "--pods=" + c.Pods.String(),
+			bin(Policies), "--kubeconfig=" + nodePath("policies.kubeconfig"), "--pods=" + c.Pods.String(),
 		}})
 	}
 	if c.Storage {
 		all = append(all, nodespec.Component{Name: CSIDriver, After: nodespec.PhaseAPI, Args: []string{
-			path.Join(ownInNode, CSIDriver), "node", volumesInNode, n.Name, c.Name,
+			path.Join(helpersInNode, CSIDriver), "node", volumesInNode, n.Name, c.Name,
 		}})
 	}
 	return all

@@ -14,49 +14,51 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// Dial connects over TCP with an address, IP:PORT, as a program of the node does: a pod of its cluster, a Service, another node. The
-// connection ends with the node. ErrNotRunning says that the node cannot be asked; another one of its cluster may know the way.
+// Dial opens a TCP connection from inside the node to IP:PORT, such as a pod, a Service or another node. The connection
+// closes when the node exits. ErrNotRunning means that the node is unreachable; the caller can try another node of the
+// cluster.
 func (ns *Nodes) Dial(ctx context.Context, node, address string) (net.Conn, error) {
-	return ns.ask(ctx, node, nodespec.VerbDial, address)
+	return ns.request(ctx, node, nodespec.VerbDial, address)
 }
 
-// askWithin bounds what a node does for a request; the connection itself may last.
-const askWithin = 30 * time.Second
+// requestTimeout bounds a control request, but not the lifetime of the connection.
+const requestTimeout = 30 * time.Second
 
-// ask sends a request to the node's first process and waits for its ok. The caller owns the connection.
-func (ns *Nodes) ask(ctx context.Context, node, verb, what string) (net.Conn, error) {
+// request sends a control request to the node's init process and waits for "ok". The caller must close the connection.
+func (ns *Nodes) request(ctx context.Context, node, verb, arg string) (net.Conn, error) {
 	pid, err := ns.PID(node)
 	if err != nil {
 		return nil, err
 	}
 	var dialer net.Dialer
-	// Through the node's own root: short enough for a socket's address, wherever the lab's directory is.
+	// The path through /proc/PID/root fits in a socket address however long the lab's directory is.
 	conn, err := dialer.DialContext(ctx, "unix", filepath.Join("/proc", strconv.Itoa(pid), "root", nodespec.ControlSocket))
 	if err != nil {
 		return nil, fmt.Errorf("reach node %s: %w", node, errors.Join(ErrNotRunning, err))
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	if err := errors.Join(conn.SetDeadline(time.Now().Add(askWithin)), converse(conn, verb, what), conn.SetDeadline(time.Time{})); err != nil {
-		return nil, errors.Join(fmt.Errorf("%s %s on node %s: %w", verb, what, node, err), conn.Close())
+	if err := errors.Join(conn.SetDeadline(time.Now().Add(requestTimeout)), roundTrip(conn, verb, arg), conn.SetDeadline(time.Time{})); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s %s on node %s: %w", verb, arg, node, err), conn.Close())
 	}
 	return conn, nil
 }
 
-// converse says one line and reads one, and not a byte more: what follows is not ours.
-func converse(conn net.Conn, verb, what string) error {
-	if _, err := fmt.Fprintln(conn, verb, what); err != nil {
+// roundTrip writes one line and reads one. It reads byte by byte, because the data after the reply belongs to the
+// caller.
+func roundTrip(conn net.Conn, verb, arg string) error {
+	if _, err := fmt.Fprintln(conn, verb, arg); err != nil {
 		return err
 	}
-	var answer []byte
-	for one := make([]byte, 1); one[0] != '\n'; {
-		if _, err := conn.Read(one); err != nil {
+	var reply []byte
+	for buf := make([]byte, 1); buf[0] != '\n'; {
+		if _, err := conn.Read(buf); err != nil {
 			return err
 		}
-		answer = append(answer, one[0])
+		reply = append(reply, buf[0])
 	}
-	if words := string(answer[:len(answer)-1]); words != "ok" {
-		return errors.New(words)
+	if message := string(reply[:len(reply)-1]); message != "ok" {
+		return errors.New(message)
 	}
 	return nil
 }

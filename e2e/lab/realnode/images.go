@@ -10,19 +10,19 @@ import (
 	"github.com/spillway-dev/spillway/build/image"
 )
 
-// Image is one static program made into a container image.
+// Image is a container image that holds one statically linked binary.
 type Image struct {
-	// Name with tag, such as AppImage.
+	// Name includes the tag, for example AppImage.
 	Name string
-	// Program is the host path of a statically linked binary; in the image it is /NAME-OF-THE-FILE and the entry point.
+	// Program is the host path of the binary. It is placed in the image's root directory and is the entrypoint.
 	Program string
 	// Args are the default arguments.
 	Args []string
-	// Links are further names of the program, which it then finds in its argument 0.
+	// Links are additional names for the binary, which sees them in argv[0].
 	Links []string
 }
 
-// Pack writes the image as a docker-archive, readable by "ctr images import". The same image gives the same bytes.
+// Pack writes the image as a docker-archive for "ctr images import". The output is reproducible.
 func (im Image) Pack(w io.Writer) error {
 	built, err := image.Spec{Arch: runtime.GOARCH, Program: im.Program, Args: im.Args, Links: im.Links, Stored: true}.Build()
 	if err != nil {

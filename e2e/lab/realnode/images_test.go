@@ -92,7 +92,7 @@ func TestImagePack_NoProgram(t *testing.T) {
 	}
 }
 
-// TestCloneStore_SharesOnlyWhatNeverChanges: databases are copies, blobs and snapshots are the same file.
+// Databases are copied; blobs and snapshots are hard-linked.
 func TestCloneStore_SharesOnlyWhatNeverChanges(t *testing.T) {
 	from, to := t.TempDir(), filepath.Join(t.TempDir(), "clone")
 	shared := map[string]bool{

@@ -19,7 +19,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// ownerEnv makes the test binary the owner of a lab with that name.
+// ownerEnv makes the test binary start and own a lab with the given name.
 const ownerEnv = "SPILLWAY_REALNODE_TEST_OWNER"
 
 func TestMain(m *testing.M) {
@@ -36,33 +36,33 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestRealNodes_OwnerKilled: whatever its owner was doing when it was killed, the next one removes all of it.
+// TestRealNodes_OwnerKilled checks that the next owner cleans up a lab whose owner was killed, at whatever stage.
 func TestRealNodes_OwnerKilled(t *testing.T) {
-	needReal(t)
+	requireRealNodes(t)
 	if _, err := lab.Binaries(t.Context(), logWriter{t}, lab.BinaryNames(true)...); err != nil {
 		t.Fatal(err)
 	}
-	before := look(t)
-	for i, words := range []string{"API server ready", "real nodes joining", "ready after"} {
+	before := readHostState(t)
+	for i, trigger := range []string{"API server ready", "real nodes joining", "ready after"} {
 		name := fmt.Sprintf("killed-%d-%d", os.Getpid(), i)
-		plan := killOwner(t, name, words)
+		plan := killOwner(t, name, trigger)
 		begun := time.Now()
 		if err := lab.Sweep(t.Context()); err != nil {
 			t.Error(err)
 		}
-		t.Logf("killed at %q, swept in %.2f s", words, time.Since(begun).Seconds())
-		traces{lab: name, dir: lab.Dir(name), uplink: plan.Uplink}.gone(t)
+		t.Logf("killed at %q, swept in %.2f s", trigger, time.Since(begun).Seconds())
+		leakCheck{lab: name, dir: lab.Dir(name), uplink: plan.Uplink}.expectNoLeaks(t)
 		if _, err := os.Stat(lab.Dir(name)); !os.IsNotExist(err) {
 			t.Errorf("the lab's directory: %v", err)
 		}
 	}
-	if diff := cmp.Diff(before, look(t)); diff != "" {
+	if diff := cmp.Diff(before, readHostState(t)); diff != "" {
 		t.Errorf("the machine has changed: -before +after:\n%s", diff)
 	}
 }
 
-// killOwner starts a lab in another process and kills that when it says the words.
-func killOwner(t *testing.T, name, words string) realnode.Plan {
+// killOwner starts a lab in another process and kills that process when it prints trigger.
+func killOwner(t *testing.T, name, trigger string) realnode.Plan {
 	t.Helper()
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), ownerEnv+"="+name)
@@ -75,7 +75,7 @@ func killOwner(t *testing.T, name, words string) realnode.Plan {
 	}
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		if !strings.Contains(lines.Text(), words) {
+		if !strings.Contains(lines.Text(), trigger) {
 			continue
 		}
 		nodes, err := realnode.Open(filepath.Join(lab.Dir(name), "real"))
@@ -84,6 +84,6 @@ func killOwner(t *testing.T, name, words string) realnode.Plan {
 		}
 		return nodes.Plan()
 	}
-	t.Fatalf("the owner ended without saying %q", words)
+	t.Fatalf("the owner ended without saying %q", trigger)
 	return realnode.Plan{}
 }

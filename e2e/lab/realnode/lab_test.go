@@ -27,8 +27,8 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// needReal skips where real nodes cannot run, with the reason.
-func needReal(t *testing.T) {
+// requireRealNodes skips the test if real nodes cannot run.
+func requireRealNodes(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts real nodes")
@@ -45,8 +45,8 @@ func (w logWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// clusters is a lab of two clusters with an app pod on each node.
-type clusters struct {
+// testLab is a lab with an app pod on each node of its clusters.
+type testLab struct {
 	*testing.T
 	lab   *lab.Lab
 	nodes *realnode.Nodes
@@ -56,31 +56,31 @@ type clusters struct {
 }
 
 func TestRealNodes(t *testing.T) {
-	needReal(t)
-	before := look(t)
-	// The binaries' build is not part of the time that is measured.
+	requireRealNodes(t)
+	before := readHostState(t)
+	// Build the binaries first, so that the build is not timed.
 	if _, err := lab.Binaries(t.Context(), logWriter{t}, lab.BinaryNames(true)...); err != nil {
 		t.Fatal(err)
 	}
-	begun := time.Now()
+	start := time.Now()
 	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t}, Clusters: []lab.ClusterOptions{
 		{Name: "east", Real: 2, Metrics: true}, {Name: "west", Real: 2},
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("two clusters of two real nodes, Ready with DNS: %.1f s", time.Since(begun).Seconds())
-	c := &clusters{T: t, lab: l, nodes: l.RealNodes(), names: []string{"east", "west"},
+	t.Logf("two clusters of two real nodes, Ready with DNS: %.1f s", time.Since(start).Seconds())
+	c := &testLab{T: t, lab: l, nodes: l.RealNodes(), names: []string{"east", "west"},
 		kube: map[string]kubernetes.Interface{}, pods: map[string][]corev1.Pod{}}
-	left := traces{lab: l.Name(), dir: filepath.Join(l.Dir(), "real"), uplink: c.nodes.Plan().Uplink}
+	leaks := leakCheck{lab: l.Name(), dir: filepath.Join(l.Dir(), "real"), uplink: c.nodes.Plan().Uplink}
 	t.Cleanup(func() {
-		begun := time.Now()
+		start := time.Now()
 		if err := l.Down(context.WithoutCancel(t.Context())); err != nil {
 			t.Error(err)
 		}
-		t.Logf("down: %.1f s", time.Since(begun).Seconds())
-		left.gone(t)
-		if diff := cmp.Diff(before, look(t)); diff != "" {
+		t.Logf("down: %.1f s", time.Since(start).Seconds())
+		leaks.expectNoLeaks(t)
+		if diff := cmp.Diff(before, readHostState(t)); diff != "" {
 			t.Errorf("the machine has changed: -before +after:\n%s", diff)
 		}
 		if err := realnode.Clean(context.WithoutCancel(t.Context()), l.Name(), filepath.Join(l.Dir(), "real")); err != nil {
@@ -90,17 +90,17 @@ func TestRealNodes(t *testing.T) {
 	c.startPods()
 	for _, step := range []struct {
 		name string
-		run  func(*clusters)
+		run  func(*testLab)
 	}{
-		{"PodToPod", (*clusters).podToPod},
-		{"ServiceAndDNS", (*clusters).serviceAndDNS},
-		{"PodToAPIServer", (*clusters).podToAPIServer},
-		{"LogsAndEndings", (*clusters).logsAndEndings},
-		{"BetweenClusters", (*clusters).betweenClusters},
-		{"Top", (*clusters).top},
-		{"RestartedComponentsLeavePodsAlone", (*clusters).restartedComponents},
-		{"KilledNode", (*clusters).killedNode},
-		{"UnknownNames", (*clusters).unknownNames},
+		{"PodToPod", (*testLab).podToPod},
+		{"ServiceAndDNS", (*testLab).serviceAndDNS},
+		{"PodToAPIServer", (*testLab).podToAPIServer},
+		{"LogsAndEndings", (*testLab).logsAndExitCode},
+		{"BetweenClusters", (*testLab).betweenClusters},
+		{"Top", (*testLab).top},
+		{"RestartedComponentsLeavePodsAlone", (*testLab).restartedComponents},
+		{"KilledNode", (*testLab).killedNode},
+		{"UnknownNames", (*testLab).unknownNames},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			sub := *c
@@ -111,9 +111,9 @@ func TestRealNodes(t *testing.T) {
 }
 
 // startPods runs one app pod per node, behind Service app on port 80.
-func (c *clusters) startPods() {
+func (c *testLab) startPods() {
 	c.Helper()
-	begun := time.Now()
+	start := time.Now()
 	for _, name := range c.names {
 		client, err := kubernetes.NewForConfig(c.lab.Cluster(name).Config())
 		if err != nil {
@@ -130,11 +130,11 @@ func (c *clusters) startPods() {
 	for _, name := range c.names {
 		c.pods[name] = c.waitPods(name, "app=app", 2)
 	}
-	c.Logf("two pods per cluster Ready: %.1f s", time.Since(begun).Seconds())
+	c.Logf("two pods per cluster Ready: %.1f s", time.Since(start).Seconds())
 }
 
 // waitPods waits until n pods are Ready and returns them.
-func (c *clusters) waitPods(cluster, selector string, n int) []corev1.Pod {
+func (c *testLab) waitPods(cluster, selector string, n int) []corev1.Pod {
 	c.Helper()
 	var pods []corev1.Pod
 	c.eventually(5*time.Minute, func() error {
@@ -166,26 +166,26 @@ func isReady(p corev1.Pod) bool {
 	return false
 }
 
-// eventually tries until f succeeds; the test ends with f's last error.
-func (c *clusters) eventually(within time.Duration, f func() error) {
+// eventually polls f until it succeeds. On timeout, it fails the test with f's last error.
+func (c *testLab) eventually(timeout time.Duration, f func() error) {
 	c.Helper()
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
-	deadline := time.Now().Add(within)
+	deadline := time.Now().Add(timeout)
 	for {
 		err := f()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			c.Fatalf("not within %s: %v", within, err)
+			c.Fatalf("not within %s: %v", timeout, err)
 		}
 		<-ticker.C
 	}
 }
 
-// app runs the app of a pod once more, with other arguments, and returns what it printed.
-func (c *clusters) app(cluster string, pod corev1.Pod, args ...string) (string, error) {
+// execApp runs the app binary in a pod with the given arguments and returns its output.
+func (c *testLab) execApp(cluster string, pod corev1.Pod, args ...string) (string, error) {
 	config := c.lab.Cluster(cluster).Config()
 	client, ok := c.kube[cluster].CoreV1().RESTClient().(*rest.RESTClient)
 	if !ok {
@@ -197,15 +197,15 @@ func (c *clusters) app(cluster string, pod corev1.Pod, args ...string) (string, 
 	if err != nil {
 		return "", err
 	}
-	var out, errs bytes.Buffer // two, because both are written at once
+	var out, errs bytes.Buffer // separate buffers, because the streams are written concurrently
 	err = executor.StreamWithContext(c.Context(), remotecommand.StreamOptions{Stdout: &out, Stderr: &errs})
 	return out.String() + errs.String(), err
 }
 
-// expect runs the app of a pod and wants all of these words in what it prints.
-func (c *clusters) expect(cluster string, pod corev1.Pod, want []string, args ...string) {
+// expectOutput runs the app binary in a pod and checks that the output contains every string in want.
+func (c *testLab) expectOutput(cluster string, pod corev1.Pod, want []string, args ...string) {
 	c.Helper()
-	out, err := c.app(cluster, pod, args...)
+	out, err := c.execApp(cluster, pod, args...)
 	if err != nil {
 		c.Errorf("%s on %s: %v: %s", args, pod.Name, err, out)
 	}
@@ -216,11 +216,11 @@ func (c *clusters) expect(cluster string, pod corev1.Pod, want []string, args ..
 	}
 }
 
-func (c *clusters) podToPod() {
+func (c *testLab) podToPod() {
 	for _, name := range c.names {
 		for _, from := range c.pods[name] {
 			for _, to := range c.pods[name] {
-				c.expect(name, from, []string{
+				c.expectOutput(name, from, []string{
 					"pod: " + to.Name, "node: " + to.Spec.NodeName, "namespace: default", "client: " + from.Status.PodIP + ":",
 				}, "get", "http://"+to.Status.PodIP+":8080/")
 			}
@@ -228,7 +228,7 @@ func (c *clusters) podToPod() {
 	}
 }
 
-func (c *clusters) serviceAndDNS() {
+func (c *testLab) serviceAndDNS() {
 	for _, name := range c.names {
 		service, err := c.kube[name].CoreV1().Services("default").Get(c.Context(), "app", metav1.GetOptions{})
 		if err != nil {
@@ -236,40 +236,40 @@ func (c *clusters) serviceAndDNS() {
 		}
 		for _, from := range c.pods[name] {
 			c.eventually(2*time.Minute, func() error { // kube-proxy learns of endpoints a moment after they are Ready
-				out, err := c.app(name, from, "get", "http://"+service.Spec.ClusterIP+"/")
+				out, err := c.execApp(name, from, "get", "http://"+service.Spec.ClusterIP+"/")
 				if err == nil && !strings.Contains(out, "pod: app-") {
 					err = fmt.Errorf("%s answers %q", service.Spec.ClusterIP, out)
 				}
 				return err
 			})
-			c.expect(name, from, []string{service.Spec.ClusterIP}, "resolve", "app.default.svc.cluster.local")
-			c.expect(name, from, []string{"pod: app-"}, "get", "http://app/")
+			c.expectOutput(name, from, []string{service.Spec.ClusterIP}, "resolve", "app.default.svc.cluster.local")
+			c.expectOutput(name, from, []string{"pod: app-"}, "get", "http://app/")
 		}
 	}
 }
 
-func (c *clusters) podToAPIServer() {
+func (c *testLab) podToAPIServer() {
 	for _, name := range c.names {
 		for _, from := range c.pods[name] {
-			c.expect(name, from, []string{`"gitVersion"`}, "get", "https://kubernetes.default.svc/version")
+			c.expectOutput(name, from, []string{`"gitVersion"`}, "get", "https://kubernetes.default.svc/version")
 		}
 	}
 }
 
-// logsAndEndings: logs of a running pod, the exit code and the words of one that ended.
-func (c *clusters) logsAndEndings() {
+// logsAndExitCode checks the logs of a running pod and the exit code of a terminated one.
+func (c *testLab) logsAndExitCode() {
 	client, pod := c.kube["east"], c.pods["east"][0]
 	log, err := client.CoreV1().Pods("default").GetLogs(pod.Name, &corev1.PodLogOptions{}).DoRaw(c.Context())
 	if err != nil || string(log) != "serving on :8080\n" {
 		c.Errorf("log of %s: %q, %v", pod.Name, log, err)
 	}
-	ending := &corev1.Pod{
+	exiting := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "ending", Namespace: "default"},
 		Spec: corev1.PodSpec{RestartPolicy: corev1.RestartPolicyNever, Containers: []corev1.Container{
 			{Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"exit", "7"}},
 		}},
 	}
-	if _, err := client.CoreV1().Pods("default").Create(c.Context(), ending, metav1.CreateOptions{}); err != nil {
+	if _, err := client.CoreV1().Pods("default").Create(c.Context(), exiting, metav1.CreateOptions{}); err != nil {
 		c.Fatal(err)
 	}
 	c.eventually(2*time.Minute, func() error {
@@ -287,31 +287,31 @@ func (c *clusters) logsAndEndings() {
 	})
 }
 
-// betweenClusters: nodes reach each other over the router, pods are unknown to it, and each API server is there for all.
-func (c *clusters) betweenClusters() {
+// betweenClusters checks that nodes and API servers are reachable from another cluster, and that pods are not.
+func (c *testLab) betweenClusters() {
 	from := c.pods["east"][0]
 	service, err := c.kube["west"].CoreV1().Services("default").Get(c.Context(), "app", metav1.GetOptions{})
 	if err != nil {
 		c.Fatal(err)
 	}
 	west := c.nodes.Plan().Clusters[1]
-	c.expect("east", from, []string{"pod: app-"},
+	c.expectOutput("east", from, []string{"pod: app-"},
 		"get", fmt.Sprintf("http://%s:%d/", west.Nodes[0].Addr, service.Spec.Ports[0].NodePort))
-	if out, err := c.app("east", from, "get", "http://"+c.pods["west"][0].Status.PodIP+":8080/"); err == nil {
+	if out, err := c.execApp("east", from, "get", "http://"+c.pods["west"][0].Status.PodIP+":8080/"); err == nil {
 		c.Errorf("a pod of west answered a pod of east through the router: %s", out)
 	}
 	server, err := url.Parse(c.lab.Cluster("west").Config().Host)
 	if err != nil {
 		c.Fatal(err)
 	}
-	out, err := c.app("east", from, "get", "https://"+west.APIServer.String()+":"+server.Port()+"/version")
-	if err == nil || !strings.Contains(out, "certificate") { // it answers, with a certificate of another CA
+	out, err := c.execApp("east", from, "get", "https://"+west.APIServer.String()+":"+server.Port()+"/version")
+	if err == nil || !strings.Contains(out, "certificate") { // reachable, but its certificate is from another CA
 		c.Errorf("west's API server from a pod of east: %v: %s", err, out)
 	}
 }
 
-// containers are the ids of all containers of the app pods, which change when one is restarted.
-func (c *clusters) containers(cluster string) map[string]string {
+// containerIDs returns the container IDs of the app pods. An ID changes when its container restarts.
+func (c *testLab) containerIDs(cluster string) map[string]string {
 	c.Helper()
 	ids := map[string]string{}
 	for _, p := range c.waitPods(cluster, "app=app", 2) {
@@ -322,16 +322,16 @@ func (c *clusters) containers(cluster string) map[string]string {
 	return ids
 }
 
-func (c *clusters) restartedComponents() {
-	before := c.containers("east")
+func (c *testLab) restartedComponents() {
+	before := c.containerIDs("east")
 	pod := c.pods["east"][0]
 	node := pod.Spec.NodeName
 	other := c.pods["east"][1]
 	if err := c.nodes.KillComponent(c.Context(), node, realnode.Kubelet); err != nil {
 		c.Fatal(err)
 	}
-	c.expect("east", other, []string{"pod: " + pod.Name}, "get", "http://"+pod.Status.PodIP+":8080/")
-	if out, err := c.app("east", pod, "env"); err == nil {
+	c.expectOutput("east", other, []string{"pod: " + pod.Name}, "get", "http://"+pod.Status.PodIP+":8080/")
+	if out, err := c.execApp("east", pod, "env"); err == nil {
 		c.Errorf("exec without a kubelet worked: %s", out)
 	}
 	for _, component := range []string{realnode.Containerd, realnode.Kubelet, realnode.KubeProxy} {
@@ -340,42 +340,42 @@ func (c *clusters) restartedComponents() {
 		}
 	}
 	c.eventually(2*time.Minute, func() error {
-		_, err := c.app("east", pod, "get", "http://app/")
+		_, err := c.execApp("east", pod, "get", "http://app/")
 		return err
 	})
-	if diff := cmp.Diff(before, c.containers("east")); diff != "" {
+	if diff := cmp.Diff(before, c.containerIDs("east")); diff != "" {
 		c.Errorf("containers: -before +after:\n%s", diff)
 	}
 }
 
-// killedNode: everything of the node is gone at once; after Restart the same pods run again.
-func (c *clusters) killedNode() {
+// killedNode checks that Kill stops a node immediately, and that the same pods run again after Restart.
+func (c *testLab) killedNode() {
 	pod, other := c.pods["west"][0], c.pods["west"][1]
 	node := pod.Spec.NodeName
-	begun := time.Now()
+	start := time.Now()
 	if err := c.nodes.Kill(c.Context(), node); err != nil {
 		c.Fatal(err)
 	}
-	c.Logf("node killed: %.2f s", time.Since(begun).Seconds())
+	c.Logf("node killed: %.2f s", time.Since(start).Seconds())
 	if _, err := c.nodes.PID(node); !errors.Is(err, realnode.ErrNotRunning) {
 		c.Errorf("process of a killed node: %v", err)
 	}
-	if out, err := c.app("west", other, "get", "http://"+pod.Status.PodIP+":8080/"); err == nil {
+	if out, err := c.execApp("west", other, "get", "http://"+pod.Status.PodIP+":8080/"); err == nil {
 		c.Errorf("a pod on a killed node answered: %s", out)
 	}
 	if err := c.nodes.Kill(c.Context(), node); err != nil {
 		c.Errorf("killing a dead node: %v", err)
 	}
-	begun = time.Now()
+	start = time.Now()
 	if err := c.nodes.Restart(c.Context(), node); err != nil {
 		c.Fatal(err)
 	}
-	c.backAgain("west", pod, other)
-	c.Logf("node back with its pods: %.1f s", time.Since(begun).Seconds())
+	c.waitForPodRecovery("west", pod, other)
+	c.Logf("node back with its pods: %.1f s", time.Since(start).Seconds())
 }
 
-// backAgain waits until a pod runs again after its node was killed, the same as before, and until another one reaches it.
-func (c *clusters) backAgain(cluster string, pod, other corev1.Pod) {
+// waitForPodRecovery waits until the same pod runs again after its node was killed, and is reachable from other.
+func (c *testLab) waitForPodRecovery(cluster string, pod, other corev1.Pod) {
 	c.Helper()
 	c.eventually(5*time.Minute, func() error {
 		p, err := c.kube[cluster].CoreV1().Pods("default").Get(c.Context(), pod.Name, metav1.GetOptions{})
@@ -385,7 +385,7 @@ func (c *clusters) backAgain(cluster string, pod, other corev1.Pod) {
 		if p.UID != pod.UID || !isReady(*p) || p.Status.ContainerStatuses[0].RestartCount == 0 {
 			return fmt.Errorf("pod %s: UID %s, Ready %v, %d restarts", p.Name, p.UID, isReady(*p), p.Status.ContainerStatuses[0].RestartCount)
 		}
-		out, err := c.app(cluster, other, "get", "http://"+p.Status.PodIP+":8080/")
+		out, err := c.execApp(cluster, other, "get", "http://"+p.Status.PodIP+":8080/")
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -393,7 +393,7 @@ func (c *clusters) backAgain(cluster string, pod, other corev1.Pod) {
 	})
 }
 
-func (c *clusters) unknownNames() {
+func (c *testLab) unknownNames() {
 	if err := c.nodes.Kill(c.Context(), "nobody"); !errors.Is(err, realnode.ErrInvalid) {
 		c.Errorf("kill an unknown node: %v", err)
 	}
@@ -410,18 +410,19 @@ func (c *clusters) unknownNames() {
 	}
 }
 
-// deadPlane is a control plane that never answers.
-type deadPlane struct{}
+// unreachablePlane is a control plane that never responds.
+type unreachablePlane struct{}
 
-func (deadPlane) CA() []byte           { return []byte("none") }
-func (deadPlane) Config() *rest.Config { return &rest.Config{Host: "https://127.0.0.1:1"} }
-func (deadPlane) Issue(string, []string, []string) (cert, key []byte, err error) {
+func (unreachablePlane) CA() []byte           { return []byte("none") }
+func (unreachablePlane) Config() *rest.Config { return &rest.Config{Host: "https://127.0.0.1:1"} }
+func (unreachablePlane) Issue(string, []string, []string) (cert, key []byte, err error) {
 	return []byte("none"), []byte("none"), nil
 }
 
-// TestClean_HalfWay: nodes that never got to their API server, and whose starter gave up, leave nothing.
+// TestClean_HalfWay checks that Clean leaves nothing behind after Start is canceled before the nodes reach their API
+// server.
 func TestClean_HalfWay(t *testing.T) {
-	needReal(t)
+	requireRealNodes(t)
 	paths, err := lab.Binaries(t.Context(), logWriter{t}, lab.BinaryNames(true)...)
 	if err != nil {
 		t.Fatal(err)
@@ -430,7 +431,7 @@ func TestClean_HalfWay(t *testing.T) {
 		Cache:  t.TempDir(),
 		Binary: func(_ context.Context, name string) (string, error) { return paths[name], nil },
 	}
-	before := look(t)
+	before := readHostState(t)
 	dir := filepath.Join(t.TempDir(), "real")
 	cfg := realnode.Config{Lab: fmt.Sprintf("half-%d", os.Getpid()), Dir: dir, Clusters: []realnode.Cluster{{
 		Name: "half", Nodes: make([]realnode.Node, 2),
@@ -450,7 +451,7 @@ func TestClean_HalfWay(t *testing.T) {
 			}
 		}
 	}()
-	if _, err := realnode.Start(ctx, cfg, plan, tools, []realnode.ControlPlane{deadPlane{}}); err == nil {
+	if _, err := realnode.Start(ctx, cfg, plan, tools, []realnode.ControlPlane{unreachablePlane{}}); err == nil {
 		t.Error("started without an API server")
 	}
 	for range 2 {
@@ -458,11 +459,11 @@ func TestClean_HalfWay(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	traces{lab: cfg.Lab, dir: dir, uplink: plan.Uplink}.gone(t)
+	leakCheck{lab: cfg.Lab, dir: dir, uplink: plan.Uplink}.expectNoLeaks(t)
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the nodes' directory: %v", err)
 	}
-	if diff := cmp.Diff(before, look(t)); diff != "" {
+	if diff := cmp.Diff(before, readHostState(t)); diff != "" {
 		t.Errorf("the machine has changed: -before +after:\n%s", diff)
 	}
 }

@@ -16,21 +16,21 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// starter is the way to a node that is being started: it sends the phases. Until the last one the node ends with the starter.
-type starter struct {
+// initHandle sends startup phases to a node's init process. The node exits if in is closed before the last phase.
+type initHandle struct {
 	pid int
 	in  io.WriteCloser
 }
 
-func (s *starter) send(phase string) error {
+func (s *initHandle) send(phase string) error {
 	if _, err := fmt.Fprintln(s.in, phase); err != nil {
 		return fmt.Errorf("tell the node that it has %s: %w", phase, err)
 	}
 	return nil
 }
 
-// launch starts the first process of a node and returns its pid as the machine sees it. in becomes its standard input. With the
-// role Images it returns when that is done.
+// launch starts a node's init process, with in as its stdin, and returns its host PID. For the role Images, it blocks
+// until the import is done.
 func launch(ctx context.Context, nodeInit string, spec nodespec.Spec, in *os.File) (int, error) {
 	if err := os.MkdirAll(filepath.Join(spec.Dir, "log"), 0o755); err != nil {
 		return 0, fmt.Errorf("make directory of %s: %w", spec.Hostname, err)
@@ -39,26 +39,26 @@ func launch(ctx context.Context, nodeInit string, spec nodespec.Spec, in *os.Fil
 	if err := spec.Write(file); err != nil {
 		return 0, err
 	}
-	var out, errs bytes.Buffer
+	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, nodeInit, "launch", file)
 	cmd.Env = append(os.Environ(), nodespec.EnvLab+"="+spec.Lab, nodespec.EnvNode+"="+spec.Dir)
-	cmd.Stdout, cmd.Stderr = &out, &errs
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if in != nil {
 		cmd.Stdin = in
 	}
 	if err := cmd.Run(); err != nil {
-		return 0, fmt.Errorf("start %s: %w: %s%s", spec.Hostname, err, errs.String(), lastLines(filepath.Join(spec.Dir, "log", "init.log")))
+		return 0, fmt.Errorf("start %s: %w: %s%s", spec.Hostname, err, stderr.String(), tailLog(filepath.Join(spec.Dir, "log", "init.log")))
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(out.String()))
+	pid, err := strconv.Atoi(strings.TrimSpace(stdout.String()))
 	if err != nil {
 		return 0, fmt.Errorf("start %s: %w", spec.Hostname, err)
 	}
-	_ = os.WriteFile(filepath.Join(spec.Dir, initFile), []byte(strconv.Itoa(pid)), 0o644) // it is found without that, too
+	_ = os.WriteFile(filepath.Join(spec.Dir, initPIDFile), []byte(strconv.Itoa(pid)), 0o644) // only a cache for findInitPID
 	return pid, nil
 }
 
-// launchWaiting starts a node or router that waits for its phases.
-func launchWaiting(ctx context.Context, nodeInit string, spec nodespec.Spec) (*starter, error) {
+// launchPhased starts a node or router that waits for its startup phases.
+func launchPhased(ctx context.Context, nodeInit string, spec nodespec.Spec) (*initHandle, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.Hostname, err)
@@ -69,20 +69,20 @@ func launchWaiting(ctx context.Context, nodeInit string, spec nodespec.Spec) (*s
 		w.Close()
 		return nil, err
 	}
-	return &starter{pid: pid, in: w}, nil
+	return &initHandle{pid: pid, in: w}, nil
 }
 
-// lastLines is the end of a log, for error messages.
-func lastLines(file string) string {
-	const most = 2000
+// tailLog returns the end of a log file, for error messages.
+func tailLog(file string) string {
+	const maxBytes = 2000
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return ""
 	}
-	return string(data[max(0, len(data)-most):])
+	return string(data[max(0, len(data)-maxBytes):])
 }
 
-// writeFiles writes files below dir and makes directories as needed.
+// writeFiles writes files under dir, creating directories as needed.
 func writeFiles(dir string, files map[string]string) error {
 	for name, content := range files {
 		file := filepath.Join(dir, name)

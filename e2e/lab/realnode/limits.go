@@ -13,29 +13,29 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// A kubelet takes six inotify instances, a control plane ten, and Linux gives a user 128: too few for a few labs at once, and then
-// kubelets end for no visible reason. This is the one machine-wide setting that real nodes change. The first lab raises it, and Clean
-// of the last one puts back what was there; in between the old value is in a file that goes with the machine's next start, as the
-// setting itself does.
+// A kubelet uses six inotify instances and a control plane ten. The default limit of 128 per user is too low for
+// several labs, and kubelets then exit without a clear error. This is the only host-wide setting that real nodes
+// change. The first lab raises it and the last lab's Clean restores it. The old value is saved in a file that, like the
+// sysctl, does not survive a reboot.
 const (
-	inotifySysctl = "/proc/sys/fs/inotify/max_user_instances"
-	inotifySaved  = "/run/spillway-lab-inotify"
-	inotifyWanted = 4096
+	inotifySysctl       = "/proc/sys/fs/inotify/max_user_instances"
+	inotifyBackupFile   = "/run/spillway-lab-inotify"
+	minInotifyInstances = 4096
 )
 
-// raiseLimits is called with the lock of lockNetwork held.
+// raiseLimits raises the inotify instance limit. The caller must hold the lock from lockNetwork.
 func raiseLimits() error {
-	now, err := readNumber(inotifySysctl)
-	if err != nil || now >= inotifyWanted {
+	current, err := readNumber(inotifySysctl)
+	if err != nil || current >= minInotifyInstances {
 		return err
 	}
-	if err := os.WriteFile(inotifySaved, []byte(strconv.Itoa(now)), 0o600); err != nil {
+	if err := os.WriteFile(inotifyBackupFile, []byte(strconv.Itoa(current)), 0o600); err != nil {
 		return fmt.Errorf("save the number of inotify instances: %w", err)
 	}
-	return writeNumber(inotifySysctl, inotifyWanted)
+	return writeNumber(inotifySysctl, minInotifyInstances)
 }
 
-// restoreLimits does nothing while another lab has its uplink.
+// restoreLimits restores the inotify instance limit, unless another lab's uplink exists.
 func restoreLimits() error {
 	unlock, err := lockNetwork()
 	if err != nil {
@@ -51,23 +51,23 @@ func restoreLimits() error {
 			return nil
 		}
 	}
-	saved, err := readNumber(inotifySaved)
+	saved, err := readNumber(inotifyBackupFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	now, err := readNumber(inotifySysctl)
+	current, err := readNumber(inotifySysctl)
 	if err != nil {
 		return err
 	}
-	if now == inotifyWanted { // nobody else has changed it
+	if current == minInotifyInstances { // unchanged since raiseLimits
 		if err := writeNumber(inotifySysctl, saved); err != nil {
 			return err
 		}
 	}
-	if err := os.Remove(inotifySaved); err != nil {
+	if err := os.Remove(inotifyBackupFile); err != nil {
 		return fmt.Errorf("remove saved number of inotify instances: %w", err)
 	}
 	return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// usedRanges lists the ranges of the machine's addresses and routes, without default routes.
-func usedRanges() ([]netip.Prefix, error) {
+// usedCIDRs returns the CIDRs of the host's addresses and routes, except default routes.
+func usedCIDRs() ([]netip.Prefix, error) {
 	addrs, err := netlink.AddrList(nil, netlink.FAMILY_V4)
 	if err != nil {
 		return nil, fmt.Errorf("list the machine's addresses: %w", err)
@@ -52,10 +52,10 @@ func toIPNet(addr netip.Addr, bits int) *net.IPNet {
 	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(bits, addr.BitLen())}
 }
 
-func rangeNet(p netip.Prefix) *net.IPNet { return toIPNet(p.Addr(), p.Bits()) }
+func prefixToIPNet(p netip.Prefix) *net.IPNet { return toIPNet(p.Addr(), p.Bits()) }
 
-// inNamespace gives a netlink handle into the network namespace of a process.
-func inNamespace(pid int) (*netlink.Handle, error) {
+// netlinkHandleForPID returns a netlink handle for the network namespace of a process.
+func netlinkHandleForPID(pid int) (*netlink.Handle, error) {
 	ns, err := netns.GetFromPid(pid)
 	if err != nil {
 		return nil, fmt.Errorf("open network namespace of process %d: %w", pid, err)
@@ -68,9 +68,10 @@ func inNamespace(pid int) (*netlink.Handle, error) {
 	return h, nil
 }
 
-// connectRouter makes the uplink and one bridge per cluster. Devices that exist already are an error: another lab's.
+// connectRouter creates the uplink and one bridge per cluster. It fails if a device exists, since that belongs to
+// another lab.
 func connectRouter(plan Plan, router int) error {
-	h, err := inNamespace(router)
+	h, err := netlinkHandleForPID(router)
 	if err != nil {
 		return err
 	}
@@ -81,19 +82,19 @@ func connectRouter(plan Plan, router int) error {
 	if err := netlink.LinkAdd(uplink); err != nil {
 		return fmt.Errorf("make device %s: %w", plan.Uplink, err)
 	}
-	machine, err := netlink.NewHandle()
+	host, err := netlink.NewHandle()
 	if err != nil {
 		return fmt.Errorf("open netlink: %w", err)
 	}
-	defer machine.Close()
-	own := make([]netip.Addr, 0, len(plan.Clusters))
+	defer host.Close()
+	hostAddrs := make([]netip.Addr, 0, len(plan.Clusters))
 	for _, c := range plan.Clusters {
-		own = append(own, c.APIServer)
+		hostAddrs = append(hostAddrs, c.APIServer)
 	}
-	if err := configure(machine, plan.Uplink, plan.Transfer.Bits(), own...); err != nil {
+	if err := configureLink(host, plan.Uplink, plan.Transfer.Bits(), hostAddrs...); err != nil {
 		return err
 	}
-	if err := configure(h, plan.UplinkPeer, plan.Transfer.Bits(), plan.RouterAddr); err != nil {
+	if err := configureLink(h, plan.UplinkPeer, plan.Transfer.Bits(), plan.RouterAddr); err != nil {
 		return err
 	}
 	for _, c := range plan.Clusters {
@@ -101,18 +102,18 @@ func connectRouter(plan Plan, router int) error {
 		if err := h.LinkAdd(bridge); err != nil {
 			return fmt.Errorf("make bridge %s: %w", c.Bridge, err)
 		}
-		if err := configure(h, c.Bridge, c.NodeRange.Bits(), c.Gateway); err != nil {
+		if err := configureLink(h, c.Bridge, c.NodeRange.Bits(), c.Gateway); err != nil {
 			return err
 		}
-		if err := route(machine, plan.Uplink, c.NodeRange, plan.RouterAddr); err != nil {
+		if err := replaceRoute(host, plan.Uplink, c.NodeRange, plan.RouterAddr); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// configure gives the device its addresses and brings it up.
-func configure(h *netlink.Handle, device string, bits int, addrs ...netip.Addr) error {
+// configureLink assigns addresses to a device and brings it up.
+func configureLink(h *netlink.Handle, device string, bits int, addrs ...netip.Addr) error {
 	link, err := h.LinkByName(device)
 	if err != nil {
 		return fmt.Errorf("find device %s: %w", device, err)
@@ -128,12 +129,12 @@ func configure(h *netlink.Handle, device string, bits int, addrs ...netip.Addr) 
 	return nil
 }
 
-func route(h *netlink.Handle, device string, to netip.Prefix, via netip.Addr) error {
+func replaceRoute(h *netlink.Handle, device string, to netip.Prefix, via netip.Addr) error {
 	link, err := h.LinkByName(device)
 	if err != nil {
 		return fmt.Errorf("find device %s: %w", device, err)
 	}
-	r := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: rangeNet(to), Gw: via.AsSlice()}
+	r := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: prefixToIPNet(to), Gw: via.AsSlice()}
 	if err := h.RouteReplace(r); err != nil {
 		return fmt.Errorf("route %s via %s: %w", to, via, err)
 	}
@@ -143,32 +144,32 @@ func route(h *netlink.Handle, device string, to netip.Prefix, via netip.Addr) er
 // nodeDevice is the name of a node's device inside the node.
 const nodeDevice = "eth0"
 
-// connectNode plugs a node's process into its cluster's bridge and gives it its routes; an old port of the node goes first.
-func connectNode(at place, pid int) error {
-	c, n := at.cluster, at.node
-	if err := plug(at, pid); err != nil {
+// connectNode attaches a node to its cluster's bridge, replacing any old port, and installs the node's routes.
+func connectNode(attachment nodeAttachment, pid int) error {
+	c, n := attachment.cluster, attachment.node
+	if err := attachToBridge(attachment, pid); err != nil {
 		return err
 	}
-	h, err := inNamespace(pid)
+	h, err := netlinkHandleForPID(pid)
 	if err != nil {
 		return err
 	}
 	defer h.Close()
-	if err := configure(h, nodeDevice, c.NodeRange.Bits(), n.Addr); err != nil {
+	if err := configureLink(h, nodeDevice, c.NodeRange.Bits(), n.Addr); err != nil {
 		return err
 	}
-	if err := route(h, nodeDevice, netip.PrefixFrom(netip.IPv4Unspecified(), 0), c.Gateway); err != nil {
+	if err := replaceRoute(h, nodeDevice, netip.PrefixFrom(netip.IPv4Unspecified(), 0), c.Gateway); err != nil {
 		return err
 	}
 	switch c.Network {
 	case Flat:
-		return policyRules(h, c, n)
-	case Flannel: // it tells the way itself
+		return addPolicyRules(h, c, n)
+	case Flannel: // Flannel installs its own routes
 		return nil
 	}
 	for _, owner := range c.Nodes {
 		for _, pods := range owner.Pods {
-			if err := routePods(h, at, owner, pods); err != nil {
+			if err := routePods(h, attachment, owner, pods); err != nil {
 				return err
 			}
 		}
@@ -176,9 +177,9 @@ func connectNode(at place, pid int) error {
 	return nil
 }
 
-func plug(at place, pid int) error {
-	c, n := at.cluster, at.node
-	h, err := inNamespace(at.router)
+func attachToBridge(attachment nodeAttachment, pid int) error {
+	c, n := attachment.cluster, attachment.node
+	h, err := netlinkHandleForPID(attachment.router)
 	if err != nil {
 		return err
 	}
@@ -205,12 +206,12 @@ func plug(at place, pid int) error {
 	return nil
 }
 
-// removeUplink removes the lab's device from the machine, should the router's end not have taken it along already.
+// removeUplink removes the lab's device from the host, unless it already disappeared with its peer in the router.
 func removeUplink(device string) error {
 	link, err := netlink.LinkByName(device)
 	if err != nil {
-		var gone netlink.LinkNotFoundError
-		if errors.As(err, &gone) {
+		var notFound netlink.LinkNotFoundError
+		if errors.As(err, &notFound) {
 			return nil
 		}
 		return fmt.Errorf("look for device %s: %w", device, err)
@@ -221,8 +222,8 @@ func removeUplink(device string) error {
 	return nil
 }
 
-// lockNetwork makes choosing a free block and taking it one step among all labs of the machine. The lock is on a directory that is
-// there anyway, so that no file is left.
+// lockNetwork serializes address block allocation among all labs on the host. It locks an existing directory so that no
+// lock file is left behind.
 func lockNetwork() (unlock func(), err error) {
 	dir, err := os.Open("/sys/class/net")
 	if err != nil {

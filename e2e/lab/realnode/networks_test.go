@@ -23,15 +23,15 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// TestNetworks: where podCIDRs do not tell the pods' addresses, the network's own objects do. In all kinds everything works as elsewhere.
-// The clusters have the names of their networks.
+// TestNetworks checks that every network type works, and that the network's own objects describe the pod IPs where
+// podCIDRs do not. Each cluster is named after its network.
 func TestNetworks(t *testing.T) {
-	needReal(t)
-	c := &clusters{T: t, kube: map[string]kubernetes.Interface{}, pods: map[string][]corev1.Pod{}}
+	requireRealNodes(t)
+	c := &testLab{T: t, kube: map[string]kubernetes.Interface{}, pods: map[string][]corev1.Pod{}}
 	var options []lab.ClusterOptions
 	for _, network := range realnode.Networks()[1:] {
 		c.names = append(c.names, string(network))
-		options = append(options, lab.ClusterOptions{Name: string(network), Real: 2, Network: network, Policies: network == enforcing})
+		options = append(options, lab.ClusterOptions{Name: string(network), Real: 2, Network: network, Policies: network == enforcingNetwork})
 	}
 	begun := time.Now()
 	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t}, Clusters: options})
@@ -48,16 +48,16 @@ func TestNetworks(t *testing.T) {
 	c.startPods()
 	for _, step := range []struct {
 		name string
-		run  func(*clusters)
+		run  func(*testLab)
 	}{
-		{"PodToPod", (*clusters).podToPod},
-		{"NodeToPod", (*clusters).nodeToPod},
-		{"ServiceAndDNS", (*clusters).serviceAndDNS},
-		{"Outside", (*clusters).outside},
-		{"AddressesAreWhereTheNetworkSays", (*clusters).placed},
-		{"Policies", (*clusters).policies},
-		{"AddBlock", (*clusters).addBlock},
-		{"Reboot", (*clusters).reboot},
+		{"PodToPod", (*testLab).podToPod},
+		{"NodeToPod", (*testLab).nodeToPod},
+		{"ServiceAndDNS", (*testLab).serviceAndDNS},
+		{"Outside", (*testLab).egressMasquerade},
+		{"AddressesAreWhereTheNetworkSays", (*testLab).podIPAllocation},
+		{"Policies", (*testLab).policies},
+		{"AddBlock", (*testLab).addBlock},
+		{"Reboot", (*testLab).reboot},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			sub := *c
@@ -67,8 +67,8 @@ func TestNetworks(t *testing.T) {
 	}
 }
 
-// nodeToPod: programs of a node reach the pods of all nodes.
-func (c *clusters) nodeToPod() {
+// nodeToPod checks that processes on a node reach the pods of all nodes.
+func (c *testLab) nodeToPod() {
 	for _, name := range c.names {
 		for _, from := range c.pods[name] {
 			for _, to := range c.pods[name] {
@@ -85,8 +85,9 @@ func (c *clusters) nodeToPod() {
 	}
 }
 
-// outside: pods that speak to another cluster have their node's address there. The pod that answers is on the node that is asked.
-func (c *clusters) outside() {
+// egressMasquerade checks that pod traffic to another cluster has the node's address as its source. The responding pod
+// is on the target node.
+func (c *testLab) egressMasquerade() {
 	for i, name := range c.names {
 		to := (i + 1) % len(c.names)
 		local := appService()
@@ -97,9 +98,9 @@ func (c *clusters) outside() {
 		}
 		address := fmt.Sprintf("http://%s:%d/", c.nodes.Plan().Clusters[to].Nodes[0].Addr, service.Spec.Ports[0].NodePort)
 		for _, from := range c.pods[name] {
-			node := c.planned(i, from.Spec.NodeName)
+			node := c.nodePlan(i, from.Spec.NodeName)
 			c.eventually(2*time.Minute, func() error {
-				out, err := c.app(name, from, "get", address)
+				out, err := c.execApp(name, from, "get", address)
 				if err == nil && !strings.Contains(out, "client: "+node.Addr.String()+":") {
 					err = fmt.Errorf("%s of %s: %q, want its node's address %s", from.Name, name, out, node.Addr)
 				}
@@ -109,7 +110,7 @@ func (c *clusters) outside() {
 	}
 }
 
-func (c *clusters) planned(cluster int, node string) realnode.NodePlan {
+func (c *testLab) nodePlan(cluster int, node string) realnode.NodePlan {
 	c.Helper()
 	nodes := c.nodes.Plan().Clusters[cluster].Nodes
 	i := slices.IndexFunc(nodes, func(n realnode.NodePlan) bool { return n.Name == node })
@@ -119,10 +120,10 @@ func (c *clusters) planned(cluster int, node string) realnode.NodePlan {
 	return nodes[i]
 }
 
-// placed compares the pods' addresses with the podCIDRs, which are wrong but with Flannel, and with what is right.
-func (c *clusters) placed() {
+// podIPAllocation compares the pod IPs with the podCIDRs, which only Flannel uses, and with the actual CIDRs.
+func (c *testLab) podIPAllocation() {
 	for i, name := range c.names {
-		told := c.told(name)
+		told := c.publishedPodCIDRs(name)
 		for _, pod := range c.pods[name] {
 			address := netip.MustParseAddr(pod.Status.PodIP)
 			node, err := c.kube[name].CoreV1().Nodes().Get(c.Context(), pod.Spec.NodeName, metav1.GetOptions{})
@@ -132,32 +133,33 @@ func (c *clusters) placed() {
 			if podCIDR := netip.MustParsePrefix(node.Spec.PodCIDRs[0]); podCIDR.Contains(address) != (name == string(realnode.Flannel)) {
 				c.Errorf("%s: pod %s, its node's podCIDR %s", name, address, podCIDR)
 			}
-			if !in(address, told[pod.Spec.NodeName]) {
+			if !inAnyCIDR(address, told[pod.Spec.NodeName]) {
 				c.Errorf("%s: pod %s on %s: its network says %v", name, address, pod.Spec.NodeName, told)
 			}
-			if !in(address, c.planned(i, pod.Spec.NodeName).Pods) {
-				c.Errorf("%s: pod %s on %s: its plan says %v", name, address, pod.Spec.NodeName, c.planned(i, pod.Spec.NodeName))
+			if !inAnyCIDR(address, c.nodePlan(i, pod.Spec.NodeName).Pods) {
+				c.Errorf("%s: pod %s on %s: its plan says %v", name, address, pod.Spec.NodeName, c.nodePlan(i, pod.Spec.NodeName))
 			}
 		}
 	}
 }
 
-func in(address netip.Addr, ranges []netip.Prefix) bool {
-	return slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(address) })
+func inAnyCIDR(address netip.Addr, cidrs []netip.Prefix) bool {
+	return slices.ContainsFunc(cidrs, func(p netip.Prefix) bool { return p.Contains(address) })
 }
 
-// told is what the network of a cluster says of its nodes' pods: in objects or, where there are none, by having pods among the nodes.
-func (c *clusters) told(cluster string) map[string][]netip.Prefix {
+// publishedPodCIDRs returns each node's pod CIDRs according to the network's objects. A network without objects has its
+// pods in the node CIDR.
+func (c *testLab) publishedPodCIDRs(cluster string) map[string][]netip.Prefix {
 	c.Helper()
 	told := map[string][]netip.Prefix{}
-	add := func(node string, ranges ...string) {
-		for _, r := range ranges {
+	add := func(node string, cidrs ...string) {
+		for _, r := range cidrs {
 			told[node] = append(told[node], netip.MustParsePrefix(r))
 		}
 	}
 	switch realnode.Network(cluster) {
 	case realnode.Blocks:
-		for _, o := range c.objects(cluster, "crd.projectcalico.org", "v1", "blockaffinities") {
+		for _, o := range c.listObjects(cluster, "crd.projectcalico.org", "v1", "blockaffinities") {
 			spec, _, _ := unstructured.NestedStringMap(o.Object, "spec")
 			if spec["state"] != "confirmed" || spec["deleted"] != "false" {
 				c.Errorf("block %s: %v", o.GetName(), spec)
@@ -165,12 +167,12 @@ func (c *clusters) told(cluster string) map[string][]netip.Prefix {
 			add(spec["node"], spec["cidr"])
 		}
 	case realnode.Pools:
-		for _, o := range c.objects(cluster, "cilium.io", "v2", "ciliumnodes") {
-			ranges, _, _ := unstructured.NestedStringSlice(o.Object, "spec", "ipam", "podCIDRs")
-			add(o.GetName(), ranges...)
+		for _, o := range c.listObjects(cluster, "cilium.io", "v2", "ciliumnodes") {
+			cidrs, _, _ := unstructured.NestedStringSlice(o.Object, "spec", "ipam", "podCIDRs")
+			add(o.GetName(), cidrs...)
 		}
 	case realnode.Flannel:
-		c.flannel(add)
+		c.flannelRoutes(add)
 	default:
 		for _, n := range c.nodes.Plan().Clusters[slices.Index(c.names, cluster)].Nodes {
 			add(n.Name, netip.PrefixFrom(n.Addr, 24).Masked().String())
@@ -179,8 +181,8 @@ func (c *clusters) told(cluster string) map[string][]netip.Prefix {
 	return told
 }
 
-// flannel asks the nodes for their routes: Flannel told them.
-func (c *clusters) flannel(add func(node string, ranges ...string)) {
+// flannelRoutes reads the routes that Flannel installed on the nodes.
+func (c *testLab) flannelRoutes(add func(node string, cidrs ...string)) {
 	c.Helper()
 	nodes := c.nodes.Plan().Clusters[slices.Index(c.names, string(realnode.Flannel))].Nodes
 	for i, n := range nodes {
@@ -197,7 +199,7 @@ func (c *clusters) flannel(add func(node string, ranges ...string)) {
 	}
 }
 
-func (c *clusters) objects(cluster, group, version, resource string) []unstructured.Unstructured {
+func (c *testLab) listObjects(cluster, group, version, resource string) []unstructured.Unstructured {
 	c.Helper()
 	client, err := dynamic.NewForConfig(c.lab.Cluster(cluster).Config())
 	if err != nil {
@@ -210,8 +212,9 @@ func (c *clusters) objects(cluster, group, version, resource string) []unstructu
 	return list.Items
 }
 
-// addBlock asks as another process does. The next pod has an address in the new block, and others reach it.
-func (c *clusters) addBlock() {
+// addBlock adds a block the way a separate process would. The next pod must get an IP in the new block and be
+// reachable.
+func (c *testLab) addBlock() {
 	name := string(realnode.Blocks)
 	node, other := c.pods[name][0].Spec.NodeName, c.pods[name][1]
 	ctx, stop := context.WithCancel(c.Context())
@@ -237,7 +240,7 @@ func (c *clusters) addBlock() {
 	if err != nil {
 		c.Fatal(err)
 	}
-	if told := c.told(name); !slices.Contains(told[node], block) || len(told[node]) != 2 {
+	if told := c.publishedPodCIDRs(name); !slices.Contains(told[node], block) || len(told[node]) != 2 {
 		c.Errorf("%s has block %s, but the network says %v", node, block, told)
 	}
 	if _, err := attached.Cluster(string(realnode.Flat)).AddBlock(c.Context(), "flat-real-1"); err == nil || !strings.Contains(err.Error(), "network flat") {
@@ -247,11 +250,11 @@ func (c *clusters) addBlock() {
 	if !block.Contains(netip.MustParseAddr(pod.Status.PodIP)) {
 		c.Errorf("the next pod has address %s, want one of %s", pod.Status.PodIP, block)
 	}
-	c.expect(name, other, []string{"pod: next"}, "get", "http://"+pod.Status.PodIP+":8080/")
+	c.expectOutput(name, other, []string{"pod: next"}, "get", "http://"+pod.Status.PodIP+":8080/")
 }
 
-// startPod starts one more app pod on a node, with its name as label app.
-func (c *clusters) startPod(cluster, node, name string) corev1.Pod {
+// startPod starts another app pod on a node, with the label app set to its name.
+func (c *testLab) startPod(cluster, node, name string) corev1.Pod {
 	c.Helper()
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"app": name}}, Spec: appDaemonSet().Spec.Template.Spec}
 	pod.Spec.NodeName = node
@@ -261,8 +264,8 @@ func (c *clusters) startPod(cluster, node, name string) corev1.Pod {
 	return c.waitPods(cluster, "app="+name, 1)[0]
 }
 
-// reboot one node of each cluster: its pods are back, and others reach them.
-func (c *clusters) reboot() {
+// reboot restarts one node of each cluster and checks that its pods recover and are reachable.
+func (c *testLab) reboot() {
 	g, ctx := errgroup.WithContext(c.Context())
 	for _, name := range c.names {
 		g.Go(func() error { return c.lab.Cluster(name).Restart(ctx, c.pods[name][0].Spec.NodeName) })
@@ -271,6 +274,6 @@ func (c *clusters) reboot() {
 		c.Fatal(err)
 	}
 	for _, name := range c.names {
-		c.backAgain(name, c.pods[name][0], c.pods[name][1])
+		c.waitForPodRecovery(name, c.pods[name][0], c.pods[name][1])
 	}
 }

@@ -12,15 +12,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// ErrInvalid marks a Config that cannot work; the message says what to change.
+// ErrInvalid is wrapped by errors about an invalid Config.
 var ErrInvalid = errors.New("invalid configuration of real nodes")
 
-// Config is what the user wants. It is only read.
+// Config describes the real nodes of a lab. This package does not modify it.
 type Config struct {
-	// Lab is the lab's name; it is in the mark of every process and in the names of groups and devices.
+	// Lab is the lab's name. It is used in every process's environment and in the names of cgroups and devices.
 	Lab string
-	// Dir is the absolute path of a directory for the nodes alone, on a file system that can hold an overlay (ext4, xfs). It is made
-	// by Reserve and removed by Clean.
+	// Dir is the absolute path of a directory dedicated to the nodes, on a file system that supports overlays (ext4,
+	// xfs). Reserve creates it and Clean removes it.
 	Dir      string
 	Clusters []Cluster
 }
@@ -29,17 +29,18 @@ type Config struct {
 type Cluster struct {
 	Name  string
 	Nodes []Node
-	// PodCIDR and ServiceCIDR are IPv4 ranges; clusters may overlap.
+	// PodCIDR and ServiceCIDR must be IPv4. They may overlap with those of other clusters.
 	PodCIDR, ServiceCIDR netip.Prefix
 	// Network defaults to Bridge.
 	Network Network
-	// Policies makes the nodes enforce NetworkPolicies on packets.
+	// Policies makes the nodes enforce NetworkPolicies.
 	Policies bool
 	// Storage runs the node service of the CSI driver on the nodes. It needs Tools.Storage.
 	Storage bool
 	// KubeProxy defaults to IPTables.
 	KubeProxy ProxyMode
-	// Release, if set, is of kubelet and kube-proxy here. Tools.More then has them, as kubelet@RELEASE.
+	// Release, if set, selects the version of kubelet and kube-proxy. Tools.More must then list them, as in
+	// kubelet@RELEASE.
 	Release string
 }
 
@@ -53,11 +54,12 @@ type Node struct {
 	MaxPods int32
 }
 
-// Plan is every address and device name of a lab. It is a function of the Config and of what the machine uses already.
+// Plan holds all addresses and device names of a lab. It is derived from the Config and the CIDRs already in use on the
+// host.
 type Plan struct {
-	// Block holds all addresses of the lab that the machine can reach.
+	// Block contains all of the lab's addresses that are reachable from the host.
 	Block netip.Prefix
-	// Uplink is the device on the machine, UplinkPeer its other end in the router, Transfer the range between them.
+	// Uplink is the veth device on the host, UplinkPeer its peer in the router, and Transfer the CIDR of that link.
 	Uplink, UplinkPeer string
 	Transfer           netip.Prefix
 	// RouterAddr is the router's address on the uplink.
@@ -68,10 +70,10 @@ type Plan struct {
 // ClusterPlan is one cluster's part of a Plan.
 type ClusterPlan struct {
 	Name string
-	// APIServer is the address, on the machine's end of the uplink, at which nodes and pods of all clusters reach this cluster's API
-	// server. The API server advertises it, listens on it and has it in its certificate.
+	// APIServer is the address, on the host's end of the uplink, at which nodes and pods of all clusters reach this
+	// cluster's API server. It is the server's advertise and bind address, and is in its certificate.
 	APIServer netip.Addr
-	// Bridge is the device in the router, Gateway its address, NodeRange the range of the nodes' addresses.
+	// Bridge is the device in the router, Gateway its address, and NodeRange the CIDR of the node addresses.
 	Bridge    string
 	Gateway   netip.Addr
 	NodeRange netip.Prefix
@@ -82,7 +84,7 @@ type ClusterPlan struct {
 	Storage              bool
 	KubeProxy            ProxyMode
 	Release              string
-	// Pods is the range in which all pods have their addresses: only with some networks that is PodCIDR.
+	// Pods is the CIDR that contains all pod IPs. Depending on the Network, it can differ from PodCIDR.
 	Pods netip.Prefix
 	// DNS is the address of the cluster's DNS service.
 	DNS   netip.Addr
@@ -93,32 +95,32 @@ type ClusterPlan struct {
 type NodePlan struct {
 	Name string
 	Addr netip.Addr
-	// PodCIDR is this node's part of its cluster's range, as the Node says.
+	// PodCIDR is the Node's spec.podCIDR.
 	PodCIDR netip.Prefix
-	// Pods are the ranges in which its pods really have their addresses, oldest first.
+	// Pods are the CIDRs that the node actually allocates pod IPs from, oldest first.
 	Pods []netip.Prefix
 	// Port is the node's device in the router; in the node it is eth0.
 	Port string
 }
 
 const (
-	blockBits  = 20 // of a lab: 64 ranges
-	rangeBits  = 26 // of the transfer network and of each cluster: 61 nodes
-	maxPodBits = 24 // of a node: 254 pods
-	firstNode  = 10 // the number of a cluster's first node in its range
-	dnsNumber  = 10 // the number of the DNS service in its range, as everywhere
+	blockBits       = 20 // prefix length of a lab's block: 64 subnets
+	subnetBits      = 26 // prefix length of the transfer network and of each cluster's node CIDR
+	maxPodBits      = 24 // prefix length of a node's pod CIDR: 254 pods
+	firstNodeOffset = 10 // offset of a cluster's first node in its node CIDR
+	dnsOffset       = 10 // conventional offset of the DNS Service in the service CIDR
 )
 
-// pools are where blocks come from: first the range set aside for network benchmarks (RFC 2544), which nobody routes, then private
-// addresses.
-func pools() []netip.Prefix {
+// blockPools returns the CIDRs that blocks are allocated from: first the unrouted benchmarking CIDR (RFC 2544), then a
+// private one.
+func blockPools() []netip.Prefix {
 	return []netip.Prefix{netip.MustParsePrefix("198.18.0.0/15"), netip.MustParsePrefix("172.16.0.0/12")}
 }
 
-// NewPlan chooses all addresses and names. It takes the first free block of the pools, beginning at one that depends on the lab's
-// name, that overlaps neither used nor the clusters' own ranges. Errors wrap ErrInvalid.
+// NewPlan allocates all addresses and names. It picks the first block that overlaps neither used nor the clusters'
+// CIDRs, starting at an offset derived from the lab's name. Errors wrap ErrInvalid.
 func NewPlan(cfg Config, used []netip.Prefix) (Plan, error) {
-	if err := cfg.check(); err != nil {
+	if err := cfg.validate(); err != nil {
 		return Plan{}, err
 	}
 	for _, c := range cfg.Clusters {
@@ -128,24 +130,24 @@ func NewPlan(cfg Config, used []netip.Prefix) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	transfer := subnet(block, rangeBits, 0)
+	transfer := subnet(block, subnetBits, 0)
 	plan := Plan{
 		Block:      block,
 		Uplink:     deviceName(cfg.Lab, cfg.Dir),
 		UplinkPeer: "uplink",
 		Transfer:   transfer,
-		RouterAddr: number(transfer, 1),
+		RouterAddr: nthAddr(transfer, 1),
 	}
-	ranges, err := nodeRanges(cfg.Clusters, block)
+	cidrs, err := nodeCIDRs(cfg.Clusters, block)
 	if err != nil {
 		return Plan{}, err
 	}
 	for i, c := range cfg.Clusters {
-		cp, err := planCluster(c, i, ranges[i])
+		cp, err := planCluster(c, i, cidrs[i])
 		if err != nil {
 			return Plan{}, err
 		}
-		cp.APIServer = number(transfer, 2+i)
+		cp.APIServer = nthAddr(transfer, 2+i)
 		plan.Clusters = append(plan.Clusters, cp)
 	}
 	return plan, nil
@@ -155,7 +157,7 @@ func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 	cp := ClusterPlan{
 		Name:        c.Name,
 		Bridge:      fmt.Sprintf("br-%d", i),
-		Gateway:     number(nodes, 1),
+		Gateway:     nthAddr(nodes, 1),
 		NodeRange:   nodes,
 		PodCIDR:     c.PodCIDR,
 		ServiceCIDR: c.ServiceCIDR,
@@ -164,24 +166,24 @@ func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 		Storage:     c.Storage,
 		KubeProxy:   cmp.Or(c.KubeProxy, IPTables),
 		Release:     c.Release,
-		DNS:         number(c.ServiceCIDR, dnsNumber),
+		DNS:         nthAddr(c.ServiceCIDR, dnsOffset),
 	}
 	podBits := max(maxPodBits, c.PodCIDR.Bits()+4)
 	if podBits > 28 || len(c.Nodes) > 1<<(podBits-c.PodCIDR.Bits()) {
 		return cp, fmt.Errorf("%w: cluster %s: pod range %s is too small for %d nodes: use a /16", ErrInvalid, c.Name, c.PodCIDR, len(c.Nodes))
 	}
-	if len(c.Nodes) > 1<<(32-rangeBits)-firstNode-1 {
+	if len(c.Nodes) > 1<<(32-subnetBits)-firstNodeOffset-1 {
 		return cp, fmt.Errorf("%w: cluster %s: %d nodes are too many", ErrInvalid, c.Name, len(c.Nodes))
 	}
 	for j, n := range c.Nodes {
 		cp.Nodes = append(cp.Nodes, NodePlan{
 			Name:    n.name(c.Name, j),
-			Addr:    number(nodes, firstNode+j),
+			Addr:    nthAddr(nodes, firstNodeOffset+j),
 			PodCIDR: subnet(c.PodCIDR, podBits, j),
 			Port:    fmt.Sprintf("node-%d-%d", i, j),
 		})
 	}
-	return cp, cp.placePods()
+	return cp, cp.allocatePodCIDRs()
 }
 
 func (n Node) name(cluster string, j int) string {
@@ -191,11 +193,11 @@ func (n Node) name(cluster string, j int) string {
 	return fmt.Sprintf("%s-real-%d", cluster, j+1)
 }
 
-func (cfg Config) check() error {
+func (cfg Config) validate() error {
 	switch {
 	case cfg.Lab == "":
 		return fmt.Errorf("%w: the lab has no name", ErrInvalid)
-	case len(cfg.Clusters) > 1<<(rangeBits-blockBits)-4:
+	case len(cfg.Clusters) > 1<<(subnetBits-blockBits)-4:
 		return fmt.Errorf("%w: %d clusters are too many", ErrInvalid, len(cfg.Clusters))
 	}
 	seen := map[string]bool{}
@@ -208,7 +210,7 @@ func (cfg Config) check() error {
 		if c.PodCIDR.Overlaps(c.ServiceCIDR) {
 			return fmt.Errorf("%w: cluster %s: pods %s and services %s overlap", ErrInvalid, c.Name, c.PodCIDR, c.ServiceCIDR)
 		}
-		if err := c.checkNetwork(); err != nil {
+		if err := c.validateNetwork(); err != nil {
 			return err
 		}
 		for j, n := range c.Nodes {
@@ -222,8 +224,8 @@ func (cfg Config) check() error {
 	return nil
 }
 
-// find gives the cluster's and the node's index of a node's name.
-func (p Plan) find(node string) (cluster, index int, err error) {
+// findNode returns the cluster index and the node index of the named node.
+func (p Plan) findNode(node string) (cluster, index int, err error) {
 	for i, c := range p.Clusters {
 		for j, n := range c.Nodes {
 			if n.Name == node {
@@ -235,7 +237,7 @@ func (p Plan) find(node string) (cluster, index int, err error) {
 }
 
 func freeBlock(lab string, used []netip.Prefix) (netip.Prefix, error) {
-	for _, pool := range pools() {
+	for _, pool := range blockPools() {
 		n := 1 << (blockBits - pool.Bits())
 		first := int(hash(lab) % uint32(n))
 		for i := range n {
@@ -245,7 +247,7 @@ func freeBlock(lab string, used []netip.Prefix) (netip.Prefix, error) {
 			}
 		}
 	}
-	return netip.Prefix{}, fmt.Errorf("%w: the machine uses parts of every /%d of %v: free one", ErrInvalid, blockBits, pools())
+	return netip.Prefix{}, fmt.Errorf("%w: the machine uses parts of every /%d of %v: free one", ErrInvalid, blockBits, blockPools())
 }
 
 func overlapsAny(p netip.Prefix, used []netip.Prefix) bool {
@@ -257,16 +259,16 @@ func overlapsAny(p netip.Prefix, used []netip.Prefix) bool {
 	return false
 }
 
-// deviceName is unique per lab and within the kernel's 15 characters.
+// deviceName returns a name that is unique per lab and within the kernel's limit of 15 characters.
 func deviceName(lab, dir string) string {
 	return fmt.Sprintf("%s%08x", devicePrefix, hash(lab+" "+dir))
 }
 
-// devicePrefix begins the name of every lab's device on the machine.
+// devicePrefix is the name prefix of every lab's device on the host.
 const devicePrefix = "spill-"
 
-// groupName is the lab's cgroup in each hierarchy; unique per lab.
-func groupName(lab, dir string) string {
+// cgroupName returns the name of the lab's cgroup in each hierarchy. It is unique per lab.
+func cgroupName(lab, dir string) string {
 	return fmt.Sprintf("spillway-lab-%s-%08x", lab, hash(lab+" "+dir))
 }
 
@@ -276,13 +278,13 @@ func hash(s string) uint32 {
 	return h.Sum32()
 }
 
-// subnet is the i-th range of that many bits in p.
+// subnet returns the i-th subnet of p with the given prefix length.
 func subnet(p netip.Prefix, bits, i int) netip.Prefix {
-	return netip.PrefixFrom(number(p, i<<(32-bits)), bits)
+	return netip.PrefixFrom(nthAddr(p, i<<(32-bits)), bits)
 }
 
-// number is the i-th address of p, counting from 0.
-func number(p netip.Prefix, i int) netip.Addr {
+// nthAddr returns the i-th address of p, counting from 0.
+func nthAddr(p netip.Prefix, i int) netip.Addr {
 	a := p.Masked().Addr().As4()
 	v := uint32(a[0])<<24 | uint32(a[1])<<16 | uint32(a[2])<<8 | uint32(a[3])
 	v += uint32(i)

@@ -60,11 +60,11 @@ func TestNewPlan_AvoidsUsedRanges(t *testing.T) {
 	if second.Block.Overlaps(first.Block) {
 		t.Errorf("block %s overlaps the used %s", second.Block, first.Block)
 	}
-	elsewhere := mustPlan(t, testConfig(), pools()[0])
-	if !pools()[1].Contains(elsewhere.Block.Addr()) {
-		t.Errorf("block %s is not in %s", elsewhere.Block, pools()[1])
+	elsewhere := mustPlan(t, testConfig(), blockPools()[0])
+	if !blockPools()[1].Contains(elsewhere.Block.Addr()) {
+		t.Errorf("block %s is not in %s", elsewhere.Block, blockPools()[1])
 	}
-	if _, err := NewPlan(testConfig(), pools()); !errors.Is(err, ErrInvalid) {
+	if _, err := NewPlan(testConfig(), blockPools()); !errors.Is(err, ErrInvalid) {
 		t.Errorf("with everything used: got %v", err)
 	}
 	own := testConfig()
@@ -80,12 +80,12 @@ func TestNewPlan_TwoLabsDiffer(t *testing.T) {
 	if mustPlan(t, a).Uplink == mustPlan(t, b).Uplink {
 		t.Error("two labs have the same device on the machine")
 	}
-	if groupName(a.Lab, a.Dir) == groupName(b.Lab, b.Dir) {
+	if cgroupName(a.Lab, a.Dir) == cgroupName(b.Lab, b.Dir) {
 		t.Error("two labs have the same cgroup")
 	}
 }
 
-// TestNewPlan_Unique checks a plan of the largest size: every address once, ranges apart, names as the kernel takes them.
+// TestNewPlan_Unique checks that the largest possible plan has unique addresses, disjoint CIDRs and valid device names.
 func TestNewPlan_Unique(t *testing.T) {
 	cfg := Config{Lab: strings.Repeat("x", 20), Dir: "/d"}
 	for i := range 50 {
@@ -227,7 +227,7 @@ func TestParseHierarchies(t *testing.T) {
 }
 
 func TestLackingControllers(t *testing.T) {
-	if got := lackingControllers("cpu io memory pids\n"); !slices.Equal(got, []string{"cpuset"}) {
+	if got := missingControllers("cpu io memory pids\n"); !slices.Equal(got, []string{"cpuset"}) {
 		t.Errorf("got %v", got)
 	}
 }

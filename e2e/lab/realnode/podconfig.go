@@ -10,14 +10,14 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// cniConfig: no masquerading here, see networkRules.
+// cniConfig returns a node's CNI configuration. Masquerading is left to networkRules.
 func cniConfig(c ClusterPlan, n NodePlan) string {
 	plugin, mtu := "", ""
 	if c.Network == Flannel {
-		mtu = fmt.Sprintf("\n      \"mtu\": %d,", nodeMTU-vxlanBytes)
+		mtu = fmt.Sprintf("\n      \"mtu\": %d,", nodeMTU-vxlanOverhead)
 	}
 	switch {
-	case c.Network.followsPodCIDR() && !c.Policies: // on a bridge, pods of a node reach each other past all policies
+	case c.Network.usesPodCIDR() && !c.Policies: // bridged traffic between pods on a node would bypass NetworkPolicies
 		plugin = fmt.Sprintf(`"type": "bridge",%s
       "bridge": "cni0",
       "isGateway": true,
@@ -25,13 +25,13 @@ func cniConfig(c ClusterPlan, n NodePlan) string {
       "hairpinMode": true,
       "ipam": {"type": "host-local", "ranges": [[{"subnet": %q}]], "dataDir": "/var/lib/cni/networks"}`, mtu, n.PodCIDR)
 	case c.Network == Blocks:
-		plugin = fmt.Sprintf(routedPods, mtu, newestBlock, `{"subnet": "`+blockWord+`"}`)
+		plugin = fmt.Sprintf(ptpPluginTemplate, mtu, newestBlock, `{"subnet": "`+blockPlaceholder+`"}`)
 	default:
-		var ranges []string
+		var cidrs []string
 		for _, p := range n.Pods {
-			ranges = append(ranges, fmt.Sprintf(`{"subnet": %q}`, p))
+			cidrs = append(cidrs, fmt.Sprintf(`{"subnet": %q}`, p))
 		}
-		plugin = fmt.Sprintf(routedPods, mtu, "host-local", strings.Join(ranges, ", "))
+		plugin = fmt.Sprintf(ptpPluginTemplate, mtu, "host-local", strings.Join(cidrs, ", "))
 	}
 	return fmt.Sprintf(`{
   "cniVersion": "1.0.0",
@@ -47,43 +47,44 @@ func cniConfig(c ClusterPlan, n NodePlan) string {
 }
 
 const (
-	nodeMTU    = 1500 // of a node's device
-	vxlanBytes = 50   // that vxlan adds to each packet
+	nodeMTU       = 1500 // of a node's device
+	vxlanOverhead = 50   // bytes that VXLAN adds to each packet
 )
 
-// flannelConfig is what people have in the ConfigMap kube-flannel-cfg, with nftables.
+// flannelConfig returns the usual contents of the ConfigMap kube-flannel-cfg, with nftables enabled.
 func flannelConfig(c ClusterPlan) string {
 	return fmt.Sprintf(`{"Network": %q, "EnableNFTables": true, "Backend": {"Type": "vxlan"}}
 `, c.PodCIDR)
 }
 
-// routedPods gives each pod a device and a route of its own on the node.
-const routedPods = `"type": "ptp",%s
+// ptpPluginTemplate gives each pod its own device and route on the node.
+const ptpPluginTemplate = `"type": "ptp",%s
       "ipam": {"type": %q, "ranges": [[%s]], "routes": [{"dst": "0.0.0.0/0"}], "dataDir": "/var/lib/cni/networks"}`
 
 const (
-	// newestBlock is host-local in the block that the file blockFile of the node's directory names at that moment. A range in the
-	// configuration itself would change only when containerd has read it anew, which it does some time later.
-	newestBlock = "newest-block"
-	blockFile   = "block"
-	blockWord   = "NEWEST"
+	// newestBlock is an IPAM plugin that runs host-local with the CIDR currently in the node's blockFile. A CIDR in the
+	// CNI configuration would only take effect after containerd reloads it, which is delayed.
+	newestBlock      = "newest-block"
+	blockFile        = "block"
+	blockPlaceholder = "NEWEST"
 )
 
-// newestBlockScript is the program newestBlock.
+// newestBlockScript implements the newestBlock plugin.
 const newestBlockScript = `#!/bin/sh
-sed "s|` + blockWord + `|$(cat ` + nodespec.DirInNode + "/" + blockFile + `)|" | "${0%/*}/host-local"
+sed "s|` + blockPlaceholder + `|$(cat ` + nodespec.DirInNode + "/" + blockFile + `)|" | "${0%/*}/host-local"
 `
 
-// networkRules hide pods behind their node where the network outside does not know them. Inside the cluster, and on other devices than
-// the node's own (a tunnel), pods keep their addresses. Flannel has rules of its own for that, on all devices.
+// networkRules returns a node's nftables rules. They masquerade pod traffic that leaves the cluster through the node's
+// primary device. Traffic within the cluster or through other devices, such as a tunnel, keeps the pod IP. Flannel
+// installs its own masquerade rules, for all devices.
 func networkRules(c ClusterPlan, n NodePlan) string {
-	more := ""
+	connMarks := ""
 	if c.Network == Flat {
-		more = fmt.Sprintf(connectionMarks, nodeDevice, entryMark)
+		connMarks = fmt.Sprintf(connMarkChain, nodeDevice, ingressMark)
 	}
-	leaving := ""
+	masquerade := ""
 	if c.Network != Flannel {
-		leaving = fmt.Sprintf(leavingPods, nodeDevice, anyOf(n.Pods), c.Pods)
+		masquerade = fmt.Sprintf(masqueradeChain, nodeDevice, nftSet(n.Pods), c.Pods)
 	}
 	untranslated := ""
 	if c.KubeProxy == NFTables {
@@ -93,7 +94,7 @@ func networkRules(c ClusterPlan, n NodePlan) string {
 delete table ip lab
 table ip lab {
 %s%s%s}
-`, leaving, untranslated, more)
+`, masquerade, untranslated, connMarks)
 }
 
 // dropUntranslated hides a race of kube-proxy's nftables mode: while the endpoints of a Service are replaced, a SYN may match none of them,
@@ -110,31 +111,31 @@ const dropUntranslated = `  set lost {
   }
 `
 
-const leavingPods = `  chain leaving {
+const masqueradeChain = `  chain leaving {
     type nat hook postrouting priority srcnat
     oifname %q ip saddr %s ip daddr != %s masquerade
   }
 `
 
-// entryMark is on connections that came in at the node's own address, and on the answers of its pods: they leave as the node's own packets
-// do, see policyRules.
-const entryMark = 0x80
+// ingressMark marks connections to the node's own address and the replies from its pods, so that the replies are routed
+// like the node's own packets. See addPolicyRules.
+const ingressMark = 0x80
 
-const connectionMarks = `  chain entries {
+const connMarkChain = `  chain entries {
     type filter hook prerouting priority mangle
     iifname %[1]q fib daddr . iif type local ct mark set ct mark or %#[2]x
     iifname != %[1]q ct mark and %#[2]x == %#[2]x meta mark set meta mark or %#[2]x
   }
 `
 
-// anyOf writes ranges as nftables reads them.
-func anyOf(ranges []netip.Prefix) string {
-	if len(ranges) == 1 {
-		return ranges[0].String()
+// nftSet formats CIDRs as an nftables value or anonymous set.
+func nftSet(cidrs []netip.Prefix) string {
+	if len(cidrs) == 1 {
+		return cidrs[0].String()
 	}
-	var words []string
-	for _, p := range ranges {
-		words = append(words, p.String())
+	var elements []string
+	for _, p := range cidrs {
+		elements = append(elements, p.String())
 	}
-	return "{ " + strings.Join(words, ", ") + " }"
+	return "{ " + strings.Join(elements, ", ") + " }"
 }

@@ -8,27 +8,29 @@ import (
 	"slices"
 )
 
-// Network is a kind of pod network: where pods get their addresses, how packets find them, and which objects tell others. In all kinds
-// Node.spec.podCIDRs is set, as kubeadm does; only Bridge and Flannel keep to it.
+// Network is a type of pod network. It determines how pod IPs are allocated and routed, and which API objects publish
+// them. Node.spec.podCIDRs is always set, as with kubeadm, but only Bridge and Flannel use it.
 type Network string
 
 const (
-	// Bridge gives pods addresses of their node's podCIDR, on a bridge, with a route per node. It is the default.
+	// Bridge allocates pod IPs from the node's podCIDR, on a bridge, with one route per node. It is the default.
 	Bridge Network = "bridge"
-	// Blocks is what Calico does: a node has /26 blocks of the cluster's pod range, here out of another node's podCIDR, with a route each.
+	// Blocks mimics Calico: a node owns /26 blocks of the cluster's pod CIDR, each with a route. They are taken from
+	// another node's podCIDR.
 	Blocks Network = "blocks"
-	// Pools is what Cilium does: a node has a part of a pool that is outside of all podCIDRs.
+	// Pools mimics Cilium: a node owns a subnet of a pool that is outside all podCIDRs.
 	Pools Network = "pools"
-	// Flat is what the VPC CNI of EKS does: pods have addresses of the nodes' own network, where their node answers for them.
+	// Flat mimics the VPC CNI of EKS: pod IPs come from the node network, and nodes answer ARP for their pods.
 	Flat Network = "flat"
-	// Flannel is Flannel itself: addresses are as with Bridge, and packets for other nodes go through its vxlan.
+	// Flannel runs real Flannel: pod IPs are allocated as with Bridge, and traffic between nodes uses VXLAN.
 	Flannel Network = "flannel"
 )
 
-// Networks are all kinds.
+// Networks returns all network types.
 func Networks() []Network { return []Network{Bridge, Blocks, Pools, Flat, Flannel} }
 
-// Programs are the names of what nodes with such a network run in addition, see Tools.More. They are components of that name.
+// Programs returns the additional binaries that nodes with this network run; see Tools.More. Each is a component of the
+// same name.
 func Programs(n Network, policies bool) []string {
 	var names []string
 	if n == Flannel {
@@ -40,38 +42,38 @@ func Programs(n Network, policies bool) []string {
 	return names
 }
 
-// followsPodCIDR says that pods have addresses of their node's podCIDR.
-func (n Network) followsPodCIDR() bool { return n == Bridge || n == Flannel }
+// usesPodCIDR reports whether pod IPs come from the node's podCIDR.
+func (n Network) usesPodCIDR() bool { return n == Bridge || n == Flannel }
 
 const (
-	blockSize  = 26 // bits of a block
-	flatBits   = 24 // of the range of a cluster's nodes where pods have addresses there, too
-	prefixBits = 28 // of a part that a node has for pods in such a range
-	firstPods  = 4  // the number of the first such part: nodes come before it
-	mostParts  = 4  // that a node has
-	poolBits   = 16 // of a pool, at most
+	podBlockBits   = 26 // prefix length of a block
+	flatBits       = 24 // prefix length of the node CIDR with network Flat
+	prefixBits     = 28 // prefix length of a pod prefix within that CIDR
+	firstPodPrefix = 4  // index of the first pod prefix; the earlier ones hold node addresses
+	maxPodPrefixes = 4  // per node
+	poolBits       = 16 // minimum prefix length of a pool
 )
 
-// nodeRanges are the ranges of the clusters' nodes: small ones from the front of the block on, after the transfer network, and larger ones
-// from its end on for those that share them with pods.
-func nodeRanges(clusters []Cluster, block netip.Prefix) ([]netip.Prefix, error) {
-	free := 1 << (flatBits - blockBits) // large ones
-	ranges := make([]netip.Prefix, len(clusters))
+// nodeCIDRs returns the node CIDR of each cluster. Small CIDRs are allocated from the start of the block, after the
+// transfer network. Flat clusters, whose pods share the CIDR, get larger ones from the end.
+func nodeCIDRs(clusters []Cluster, block netip.Prefix) ([]netip.Prefix, error) {
+	free := 1 << (flatBits - blockBits) // number of unallocated large CIDRs
+	cidrs := make([]netip.Prefix, len(clusters))
 	for i, c := range clusters {
-		ranges[i] = subnet(block, rangeBits, i+1)
+		cidrs[i] = subnet(block, subnetBits, i+1)
 		if c.Network == Flat && free > 0 {
 			free--
-			ranges[i] = subnet(block, flatBits, free)
+			cidrs[i] = subnet(block, flatBits, free)
 		}
 	}
-	if len(clusters) >= free<<(rangeBits-flatBits) {
+	if len(clusters) >= free<<(subnetBits-flatBits) {
 		return nil, fmt.Errorf("%w: %d clusters are too many with network %s", ErrInvalid, len(clusters), Flat)
 	}
-	return ranges, nil
+	return cidrs, nil
 }
 
-// placePods says where the pods of a cluster's nodes have their addresses.
-func (c *ClusterPlan) placePods() error {
+// allocatePodCIDRs sets the CIDRs that the cluster and its nodes allocate pod IPs from.
+func (c *ClusterPlan) allocatePodCIDRs() error {
 	c.Pods = c.PodCIDR
 	switch c.Network {
 	case Pools:
@@ -84,15 +86,15 @@ func (c *ClusterPlan) placePods() error {
 	}
 	for j := range c.Nodes {
 		var err error
-		if c.Nodes[j].Pods, err = c.podsOf(j); err != nil {
+		if c.Nodes[j].Pods, err = c.initialPodCIDRs(j); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// podsOf are the ranges that node number j begins with.
-func (c *ClusterPlan) podsOf(j int) ([]netip.Prefix, error) {
+// initialPodCIDRs returns the pod CIDRs that node j starts with.
+func (c *ClusterPlan) initialPodCIDRs(j int) ([]netip.Prefix, error) {
 	podCIDR := c.Nodes[j].PodCIDR
 	switch c.Network {
 	case Blocks:
@@ -101,27 +103,28 @@ func (c *ClusterPlan) podsOf(j int) ([]netip.Prefix, error) {
 	case Pools:
 		return []netip.Prefix{subnet(c.Pods, podCIDR.Bits(), j)}, nil
 	case Flat:
-		return c.parts(j)
+		return c.podPrefixes(j)
 	}
 	return []netip.Prefix{podCIDR}, nil
 }
 
-// nextBlock is the block that node number j gets after those it has: out of the podCIDR of the next node or, if there is none, out of the
-// end of the cluster's range.
+// nextBlock returns the next block for node j. It comes from the next node's podCIDR or, in a single-node cluster, from
+// the end of the cluster's pod CIDR.
 func (c *ClusterPlan) nextBlock(j int) (netip.Prefix, error) {
 	own := c.Nodes[j].PodCIDR
-	lender := c.Nodes[(j+1)%len(c.Nodes)].PodCIDR
+	parent := c.Nodes[(j+1)%len(c.Nodes)].PodCIDR
 	if len(c.Nodes) == 1 {
-		lender = subnet(c.PodCIDR, own.Bits(), 1<<(own.Bits()-c.PodCIDR.Bits())-1)
+		parent = subnet(c.PodCIDR, own.Bits(), 1<<(own.Bits()-c.PodCIDR.Bits())-1)
 	}
-	has := len(c.Nodes[j].Pods)
-	if lender.Bits() > blockSize || has >= 1<<(blockSize-lender.Bits()) {
-		return lender, fmt.Errorf("%w: cluster %s: pod range %s has no further block for node %s, which has %d", ErrInvalid, c.Name, c.PodCIDR, c.Nodes[j].Name, has)
+	allocated := len(c.Nodes[j].Pods)
+	if parent.Bits() > podBlockBits || allocated >= 1<<(podBlockBits-parent.Bits()) {
+		return parent, fmt.Errorf("%w: cluster %s: pod range %s has no further block for node %s, which has %d", ErrInvalid, c.Name, c.PodCIDR, c.Nodes[j].Name, allocated)
 	}
-	return subnet(lender, blockSize, has), nil
+	return subnet(parent, podBlockBits, allocated), nil
 }
 
-// pool is a range of its own for pods, a function of the cluster's ranges: clusters with equal ones have equal pools.
+// pool returns a separate CIDR for pods. It is derived from the cluster's CIDRs, so clusters with equal CIDRs get equal
+// pools.
 func (c *ClusterPlan) pool() (netip.Prefix, error) {
 	near := c.PodCIDR.Addr().As4()
 	for i := range 256 {
@@ -134,35 +137,36 @@ func (c *ClusterPlan) pool() (netip.Prefix, error) {
 	return netip.Prefix{}, fmt.Errorf("%w: cluster %s: pods %s leave no room for a pool in 10.0.0.0/8: use a /16", ErrInvalid, c.Name, c.PodCIDR)
 }
 
-// parts of the nodes' range are for the pods of node number j: every so many of them, so that no node has a range in one piece.
-func (c *ClusterPlan) parts(j int) ([]netip.Prefix, error) {
-	all := 1<<(prefixBits-flatBits) - firstPods
-	each := min(mostParts, all/len(c.Nodes))
-	if each == 0 {
+// podPrefixes returns the subnets of the node CIDR for the pods of node j. They are interleaved so that a node's
+// prefixes are not contiguous.
+func (c *ClusterPlan) podPrefixes(j int) ([]netip.Prefix, error) {
+	all := 1<<(prefixBits-flatBits) - firstPodPrefix
+	perNode := min(maxPodPrefixes, all/len(c.Nodes))
+	if perNode == 0 {
 		return nil, fmt.Errorf("%w: cluster %s: %d nodes are too many with network %s: at most %d", ErrInvalid, c.Name, len(c.Nodes), Flat, all)
 	}
-	var parts []netip.Prefix
-	for i := range each {
-		parts = append(parts, subnet(c.NodeRange, prefixBits, firstPods+i*len(c.Nodes)+j))
+	var prefixes []netip.Prefix
+	for i := range perNode {
+		prefixes = append(prefixes, subnet(c.NodeRange, prefixBits, firstPodPrefix+i*len(c.Nodes)+j))
 	}
-	return parts, nil
+	return prefixes, nil
 }
 
-// maxPods is how many pods a node takes unless the user says it: Kubernetes' default, or fewer where addresses are few. Of each range the
-// first and the last are nobody's, and one is the node's.
+// maxPods returns a node's default pod limit: the Kubernetes default, or less if addresses are scarce. In each CIDR,
+// the first and last addresses are reserved and one belongs to the node.
 func (c ClusterPlan) maxPods(n NodePlan) int32 {
-	const most = 110
-	if c.Network.followsPodCIDR() {
-		return most
+	const defaultMaxPods = 110
+	if c.Network.usesPodCIDR() {
+		return defaultMaxPods
 	}
-	room := 0
+	capacity := 0
 	for _, p := range n.Pods {
-		room += 1<<(32-p.Bits()) - 3
+		capacity += 1<<(32-p.Bits()) - 3
 	}
-	return int32(min(most, room))
+	return int32(min(defaultMaxPods, capacity))
 }
 
-func (c Cluster) checkNetwork() error {
+func (c Cluster) validateNetwork() error {
 	if c.Network != "" && !slices.Contains(Networks(), c.Network) {
 		return fmt.Errorf("%w: cluster %s: there is no network %q, only %v", ErrInvalid, c.Name, c.Network, Networks())
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/golden"
 )
 
-// networkConfig is a lab with a cluster of three nodes per kind of network.
+// networkConfig returns a lab with one three-node cluster per network type.
 func networkConfig() Config {
 	cfg := Config{Lab: "demo", Dir: "/var/tmp/labs/demo/real"}
 	for i, network := range Networks() {
@@ -33,12 +33,12 @@ func TestNewPlan_Networks(t *testing.T) {
 		text += fmt.Sprintf("%s: nodes %s, podCIDRs in %s, pods in %s\n", c.Name, c.NodeRange, c.PodCIDR, c.Pods)
 		var taken []netip.Prefix
 		for _, n := range c.Nodes {
-			text += fmt.Sprintf("  %s %s: podCIDR %s, pods %s, at most %d\n", n.Name, n.Addr, n.PodCIDR, anyOf(n.Pods), c.maxPods(n))
+			text += fmt.Sprintf("  %s %s: podCIDR %s, pods %s, at most %d\n", n.Name, n.Addr, n.PodCIDR, nftSet(n.Pods), c.maxPods(n))
 			for _, p := range n.Pods {
 				if overlapsAny(p, taken) || !c.Pods.Contains(p.Addr()) || p.Contains(n.Addr) {
 					t.Errorf("%s: pods %s are those of another node, or outside of %s", n.Name, p, c.Pods)
 				}
-				if c.Network.followsPodCIDR() != p.Overlaps(n.PodCIDR) {
+				if c.Network.usesPodCIDR() != p.Overlaps(n.PodCIDR) {
 					t.Errorf("%s: pods %s and podCIDR %s", n.Name, p, n.PodCIDR)
 				}
 				taken = append(taken, p)
@@ -53,7 +53,7 @@ func TestNewPlan_Networks(t *testing.T) {
 	golden.Compare(t, "networks", files)
 }
 
-// TestCNIConfig_Policies: pods on a bridge would reach each other past the node's rules.
+// Bridged traffic between pods would bypass the node's NetworkPolicy rules.
 func TestCNIConfig_Policies(t *testing.T) {
 	for _, c := range mustPlan(t, networkConfig()).Clusters {
 		c.Policies = true
@@ -63,13 +63,13 @@ func TestCNIConfig_Policies(t *testing.T) {
 	}
 }
 
-// TestNodeRanges: as many clusters as there may be, one half of them with large ranges.
+// TestNodeRanges allocates node CIDRs for the maximum number of clusters, half of them with large CIDRs.
 func TestNodeRanges(t *testing.T) {
 	clusters := make([]Cluster, 20)
 	for i := range 10 {
 		clusters[2*i].Network = Flat
 	}
-	ranges, err := nodeRanges(clusters, netip.MustParsePrefix("198.18.0.0/20"))
+	ranges, err := nodeCIDRs(clusters, netip.MustParsePrefix("198.18.0.0/20"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestNextBlock(t *testing.T) {
 			}
 		}
 		want := strings.Fields(row.blocks)
-		got := strings.Fields(strings.NewReplacer("{", "", "}", "", ",", "").Replace(anyOf(c.Nodes[0].Pods)))
+		got := strings.Fields(strings.NewReplacer("{", "", "}", "", ",", "").Replace(nftSet(c.Nodes[0].Pods)))
 		if !slices.Equal(got, want) || !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "no further block") {
 			t.Errorf("%s: got %v, then %v; want %v", row.name, got, err, want)
 		}

@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// routePods tells the node at a place the way to a range of a node's pods. A node itself has a route for each of its pods, and with blocks
-// one that ends packets for addresses without a pod.
-func routePods(h *netlink.Handle, at place, owner NodePlan, pods netip.Prefix) error {
-	if owner.Name != at.node.Name {
-		return route(h, nodeDevice, pods, owner.Addr)
+// routePods installs, on the attached node, a route to a pod CIDR of owner. The owner itself has a route per pod and,
+// with network Blocks, gets a blackhole route for unused addresses.
+func routePods(h *netlink.Handle, attachment nodeAttachment, owner NodePlan, pods netip.Prefix) error {
+	if owner.Name != attachment.node.Name {
+		return replaceRoute(h, nodeDevice, pods, owner.Addr)
 	}
-	if at.cluster.Network != Blocks {
+	if attachment.cluster.Network != Blocks {
 		return nil
 	}
-	if err := h.RouteReplace(&netlink.Route{Dst: rangeNet(pods), Type: unix.RTN_BLACKHOLE}); err != nil {
+	if err := h.RouteReplace(&netlink.Route{Dst: prefixToIPNet(pods), Type: unix.RTN_BLACKHOLE}); err != nil {
 		return fmt.Errorf("end packets for %s: %w", pods, err)
 	}
 	return nil
@@ -32,18 +32,18 @@ func routePods(h *netlink.Handle, at place, owner NodePlan, pods netip.Prefix) e
 const (
 	// podTable is the routing table for packets of pods with network Flat.
 	podTable = 2
-	// The rules' priorities are those of the VPC CNI of EKS: to a pod, by entryMark, from a pod.
-	toPods, byMark, fromPods = 512, 1024, 1536
+	// Rule priorities, as in the VPC CNI of EKS.
+	toPodPriority, markPriority, fromPodPriority = 512, 1024, 1536
 )
 
-// policyRules send what pods say to the node's gateway, also if it is for a neighbour.
-func policyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
+// addPolicyRules routes traffic from pods through the node's gateway, even if the destination is on the same subnet.
+func addPolicyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
 	link, err := h.LinkByName(nodeDevice)
 	if err != nil {
 		return fmt.Errorf("find device %s: %w", nodeDevice, err)
 	}
 	all := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
-	way := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: rangeNet(all), Gw: c.Gateway.AsSlice(), Table: podTable}
+	way := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: prefixToIPNet(all), Gw: c.Gateway.AsSlice(), Table: podTable}
 	if err := h.RouteReplace(way); err != nil {
 		return fmt.Errorf("route packets of pods via %s: %w", c.Gateway, err)
 	}
@@ -52,12 +52,12 @@ func policyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
 		r.Priority, r.Table, r.Family = priority, table, netlink.FAMILY_V4
 		return r
 	}
-	mark, mask := rule(byMark, unix.RT_TABLE_MAIN), uint32(entryMark)
-	mark.Mark, mark.Mask = entryMark, &mask
+	mark, mask := rule(markPriority, unix.RT_TABLE_MAIN), uint32(ingressMark)
+	mark.Mark, mark.Mask = ingressMark, &mask
 	rules := []*netlink.Rule{mark}
 	for _, pods := range n.Pods {
-		to, from := rule(toPods, unix.RT_TABLE_MAIN), rule(fromPods, podTable)
-		to.Dst, from.Src = rangeNet(pods), rangeNet(pods)
+		to, from := rule(toPodPriority, unix.RT_TABLE_MAIN), rule(fromPodPriority, podTable)
+		to.Dst, from.Src = prefixToIPNet(pods), prefixToIPNet(pods)
 		rules = append(rules, to, from)
 	}
 	for _, r := range rules {
@@ -68,7 +68,7 @@ func policyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
 	return nil
 }
 
-// deviceSysctls let a node answer for its pods on its own network, at once: by default it waits for up to 0.8 s.
+// deviceSysctls enables proxy ARP for a node's pods with network Flat, without the default delay of up to 0.8s.
 func deviceSysctls(network Network) map[string]string {
 	if network != Flat {
 		return nil
@@ -79,16 +79,17 @@ func deviceSysctls(network Network) map[string]string {
 	}
 }
 
-// hardwareAddr is the same after a reboot where others know a node's pods by it; nil leaves it to the kernel.
+// hardwareAddr returns a MAC address that is stable across reboots for network Flat, where neighbors cache it for the
+// node's pods. Otherwise it returns nil, and the kernel picks one.
 func hardwareAddr(network Network, n NodePlan) net.HardwareAddr {
 	if network != Flat {
 		return nil
 	}
-	return append(net.HardwareAddr{0x02, 0}, n.Addr.AsSlice()...) // 02: chosen by whoever runs the machine
+	return append(net.HardwareAddr{0x02, 0}, n.Addr.AsSlice()...) // 02: locally administered
 }
 
-// AddBlock gives a running node of a cluster with network Blocks a further block: from now on its new pods have addresses there. announce is
-// called when the other nodes know the way, and before the first pod.
+// AddBlock adds a block to a running node of a cluster with network Blocks. New pods on the node get their IPs from it.
+// announce is called after the other nodes have a route to the block and before any pod uses it.
 func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block netip.Prefix) error) (netip.Prefix, error) {
 	none := netip.Prefix{}
 	dir := ns.state.Config.Dir
@@ -97,15 +98,15 @@ func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block 
 		return none, err
 	}
 	defer unlock()
-	now, err := readState(dir)
+	current, err := readState(dir)
 	if err != nil {
 		return none, err
 	}
-	i, j, err := now.Plan.find(node)
+	i, j, err := current.Plan.findNode(node)
 	if err != nil {
 		return none, err
 	}
-	c := now.Plan.Clusters[i]
+	c := current.Plan.Clusters[i]
 	if c.Network != Blocks {
 		return none, fmt.Errorf("%w: cluster %s has network %s: only with %s its nodes have blocks", ErrInvalid, c.Name, c.Network, Blocks)
 	}
@@ -117,7 +118,7 @@ func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block 
 		return none, err
 	}
 	c.Nodes[j].Pods = append(c.Nodes[j].Pods, block)
-	if err := now.write(); err != nil { // nodes that boot from now on know it
+	if err := current.write(); err != nil { // for nodes that boot later
 		return none, err
 	}
 	if err := ns.routeBlock(c, c.Nodes[j], block); err != nil {
@@ -129,7 +130,7 @@ func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block 
 	return block, ns.useBlock(ctx, c, c.Nodes[j], block)
 }
 
-// routeBlock tells all nodes that run.
+// routeBlock installs the route to a block on all running nodes.
 func (ns *Nodes) routeBlock(c ClusterPlan, owner NodePlan, block netip.Prefix) error {
 	for _, n := range c.Nodes {
 		pid, err := ns.PID(n.Name)
@@ -139,11 +140,11 @@ func (ns *Nodes) routeBlock(c ClusterPlan, owner NodePlan, block netip.Prefix) e
 		if err != nil {
 			return err
 		}
-		h, err := inNamespace(pid)
+		h, err := netlinkHandleForPID(pid)
 		if err != nil {
 			return err
 		}
-		err = routePods(h, place{cluster: c, node: n}, owner, block)
+		err = routePods(h, nodeAttachment{cluster: c, node: n}, owner, block)
 		h.Close()
 		if err != nil {
 			return fmt.Errorf("node %s: %w", n.Name, err)
@@ -152,12 +153,12 @@ func (ns *Nodes) routeBlock(c ClusterPlan, owner NodePlan, block netip.Prefix) e
 	return nil
 }
 
-// useBlock changes the node's files, which it keeps when it boots again, and its rules.
+// useBlock updates the node's nftables rules and its files, which persist across reboots.
 func (ns *Nodes) useBlock(ctx context.Context, c ClusterPlan, n NodePlan, block netip.Prefix) error {
 	if err := writeFiles(ns.Dir(n.Name), map[string]string{"network.nft": networkRules(c, n)}); err != nil {
 		return err
 	}
-	load, err := ns.Command(ctx, n.Name, "nft", "-f", inNode("network.nft"))
+	load, err := ns.Command(ctx, n.Name, "nft", "-f", nodePath("network.nft"))
 	if err != nil {
 		return err
 	}

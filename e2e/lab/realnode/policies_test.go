@@ -16,13 +16,13 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// enforcing is the network whose cluster enforces policies in TestNetworks.
-const enforcing = realnode.Pools
+// enforcingNetwork is the network whose cluster enforces NetworkPolicies in TestNetworks.
+const enforcingNetwork = realnode.Pools
 
-// policies: with a policy that lets only guests in, pods answer a guest and nobody else, on the same node and on another. Without it they
-// answer everybody.
-func (c *clusters) policies() {
-	name := string(enforcing)
+// policies checks that a NetworkPolicy for guest pods admits only those, from the same node or another, and that all
+// pods are admitted without it.
+func (c *testLab) policies() {
+	name := string(enforcingNetwork)
 	guest, far := c.pods[name][0], c.pods[name][1]
 	near := c.startPod(name, guest.Spec.NodeName, "near")
 	patch := []byte(`{"metadata":{"labels":{"guest":"yes"}}}`)
@@ -30,31 +30,31 @@ func (c *clusters) policies() {
 		c.Fatal(err)
 	}
 	policies := c.kube[name].NetworkingV1().NetworkPolicies("default")
-	if _, err := policies.Create(c.Context(), onlyGuests(), metav1.CreateOptions{}); err != nil {
+	if _, err := policies.Create(c.Context(), guestsOnlyPolicy(), metav1.CreateOptions{}); err != nil {
 		c.Fatal(err)
 	}
-	c.reach(true, way{guest, near}, way{guest, far})
-	c.reach(false, way{near, guest}, way{far, guest})
-	if err := policies.Delete(c.Context(), onlyGuests().Name, metav1.DeleteOptions{}); err != nil {
+	c.waitForReachability(true, defaultRoute{guest, near}, defaultRoute{guest, far})
+	c.waitForReachability(false, defaultRoute{near, guest}, defaultRoute{far, guest})
+	if err := policies.Delete(c.Context(), guestsOnlyPolicy().Name, metav1.DeleteOptions{}); err != nil {
 		c.Fatal(err)
 	}
-	c.reach(true, way{near, guest}, way{far, guest})
+	c.waitForReachability(true, defaultRoute{near, guest}, defaultRoute{far, guest})
 }
 
-type way struct{ from, to corev1.Pod }
+type defaultRoute struct{ from, to corev1.Pod }
 
-// reach waits until there are answers on all these ways, or on none.
-func (c *clusters) reach(want bool, ways ...way) {
+// waitForReachability waits until every pair is reachable or, if want is false, none is.
+func (c *testLab) waitForReachability(want bool, pairs ...defaultRoute) {
 	c.Helper()
 	c.eventually(2*time.Minute, func() error {
 		var g errgroup.Group
-		for _, w := range ways {
+		for _, w := range pairs {
 			g.Go(func() error {
-				out, err := c.app(string(enforcing), w.from, "get", "http://"+w.to.Status.PodIP+":8080/")
+				out, err := c.execApp(string(enforcingNetwork), w.from, "get", "http://"+w.to.Status.PodIP+":8080/")
 				if want && (err != nil || !strings.Contains(out, "pod: "+w.to.Name)) {
 					return fmt.Errorf("%s does not answer %s: %q, %w", w.to.Name, w.from.Name, out, err)
 				}
-				if !want && (err == nil || !strings.Contains(out, "Timeout")) { // a lost packet, and no other reason
+				if !want && (err == nil || !strings.Contains(out, "Timeout")) { // only a dropped packet counts
 					return fmt.Errorf("%s should not get through to %s: %q, %v", w.from.Name, w.to.Name, out, err)
 				}
 				return nil
@@ -64,7 +64,7 @@ func (c *clusters) reach(want bool, ways ...way) {
 	})
 }
 
-func onlyGuests() *networkingv1.NetworkPolicy {
+func guestsOnlyPolicy() *networkingv1.NetworkPolicy {
 	guests := &metav1.LabelSelector{MatchLabels: map[string]string{"guest": "yes"}}
 	return &networkingv1.NetworkPolicy{
 		ObjectMeta: metav1.ObjectMeta{Name: "only-guests"},

@@ -17,15 +17,16 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// process is a running process that carries the mark of a node.
+// process is a running process with nodespec.EnvNode in its environment.
 type process struct {
 	pid  int
 	dir  string // the node's Spec.Dir
-	init bool   // process 1 of its own pid namespace, or the router
+	init bool   // PID 1 of its own PID namespace, or the router
 }
 
-// marked finds the processes of the nodes below dir, the routers included. Processes that end meanwhile are left out.
-func marked(dir string) ([]process, error) {
+// listNodeProcesses returns the processes of the nodes and routers under dir. It skips processes that exit during the
+// scan.
+func listNodeProcesses(dir string) ([]process, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
@@ -36,7 +37,7 @@ func marked(dir string) ([]process, error) {
 		if err != nil {
 			continue
 		}
-		node, ok := markOf(pid)
+		node, ok := nodeDirOfProcess(pid)
 		if ok && (node == dir || strings.HasPrefix(node, dir+"/")) {
 			found = append(found, process{pid: pid, dir: node, init: isInit(pid)})
 		}
@@ -44,7 +45,7 @@ func marked(dir string) ([]process, error) {
 	return found, nil
 }
 
-func markOf(pid int) (dir string, ok bool) {
+func nodeDirOfProcess(pid int) (dir string, ok bool) {
 	environ, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "environ"))
 	if err != nil {
 		return "", false
@@ -57,7 +58,7 @@ func markOf(pid int) (dir string, ok bool) {
 	return "", false
 }
 
-// isInit says whether the process is "nodeinit init", by its command line: the launcher and the components have others.
+// isInit reports whether the process's command line is "nodeinit init", which excludes the launcher and the components.
 func isInit(pid int) bool {
 	cmdline, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cmdline"))
 	if err != nil {
@@ -67,18 +68,19 @@ func isInit(pid int) bool {
 	return len(args) > 2 && args[1] == "init"
 }
 
-// initFile in a node's directory says which its first process was when it started. Looking through all processes of a busy machine takes long.
-const initFile = "init.pid"
+// initPIDFile, in a node's directory, caches the PID of its init process. Scanning all processes is slow on a busy
+// host.
+const initPIDFile = "init.pid"
 
-// initOf finds the first process of the node with that directory; 0 when it does not run.
-func initOf(dir string) (int, error) {
-	noted, _ := os.ReadFile(filepath.Join(dir, initFile)) // it only saves time
-	if pid, err := strconv.Atoi(string(noted)); err == nil {
-		if node, _ := markOf(pid); node == dir && isInit(pid) {
+// findInitPID returns the PID of the init process of the node with the given directory, or 0 if it is not running.
+func findInitPID(dir string) (int, error) {
+	cached, _ := os.ReadFile(filepath.Join(dir, initPIDFile)) // only a cache
+	if pid, err := strconv.Atoi(string(cached)); err == nil {
+		if node, _ := nodeDirOfProcess(pid); node == dir && isInit(pid) {
 			return pid, nil
 		}
 	}
-	all, err := marked(dir)
+	all, err := listNodeProcesses(dir)
 	if err != nil {
 		return 0, err
 	}
@@ -90,10 +92,10 @@ func initOf(dir string) (int, error) {
 	return 0, nil
 }
 
-// killMarked ends all processes of the nodes below dir and waits until they are gone; ctx bounds the wait.
-func killMarked(ctx context.Context, dir string) error {
+// killNodeProcesses kills all processes of the nodes under dir and waits until they are gone or ctx is done.
+func killNodeProcesses(ctx context.Context, dir string) error {
 	for {
-		all, err := marked(dir)
+		all, err := listNodeProcesses(dir)
 		if err != nil {
 			return err
 		}
@@ -105,7 +107,7 @@ func killMarked(ctx context.Context, dir string) error {
 				return fmt.Errorf("kill process %d: %w", p.pid, err)
 			}
 		}
-		if err := wait(ctx, 10*time.Millisecond); err != nil {
+		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return fmt.Errorf("wait for %d processes of %s to end: %w", len(all), dir, err)
 		}
 	}

@@ -22,23 +22,25 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Tools are what the lab lends.
+// Tools holds the dependencies that the lab supplies.
 type Tools struct {
-	// Binary builds or finds a program by its name (see Binaries) and returns its absolute host path. Called by several goroutines.
+	// Binary builds or finds the named program (see Binaries) and returns its absolute host path. It is called
+	// concurrently.
 	Binary func(ctx context.Context, name string) (string, error)
-	// Cache is the absolute path of a directory that outlives labs, on a disk, best the one of Config.Dir. Made when missing.
+	// Cache is the absolute path of an on-disk directory that outlives labs, ideally on the file system of Config.Dir.
+	// It is created if missing.
 	Cache string
-	// More are further names for Binary, of programs that the clusters' networks need: see Programs.
+	// More lists additional programs to get from Binary, such as those that the clusters' networks need. See Programs.
 	More []string
 	// Storage also builds the CSI driver.
 	Storage bool
-	// Built says that BuildOwn has run, and that nothing has changed since.
+	// Built means that BuildOwn has run and nothing has changed since.
 	Built bool
-	// Progress gets a line for people, without newline; nil means nobody wants it. Called by several goroutines.
+	// Progress, if not nil, receives progress messages without a trailing newline. It is called concurrently.
 	Progress func(format string, args ...any)
 }
 
-// Binaries are the names that Tools.Binary must know.
+// Binaries returns the names that Tools.Binary must support.
 func Binaries() []string {
 	return append(append(nodeBinaries(), cniPlugins()...), "coredns")
 }
@@ -51,15 +53,15 @@ func cniPlugins() []string { return []string{"bridge", "host-local", "loopback",
 
 // programs are the host paths of all programs a lab's nodes need.
 type programs struct {
-	lent map[string]string // by name, see Binaries
-	own  string            // directory with nodeinit, noseccomp, app, pause and csi-driver
-	dir  string            // directory with bin/ and cni/, for the nodes
+	external  map[string]string // by name, see Binaries
+	helperDir string            // directory with nodeinit, noseccomp, app, pause and csi-driver
+	dir       string            // directory with bin/ and cni/, for the nodes
 }
 
-func (p programs) nodeInit() string { return filepath.Join(p.own, "nodeinit") }
+func (p programs) nodeInit() string { return filepath.Join(p.helperDir, "nodeinit") }
 
-// inNode maps directories in the node to directories of the host.
-func (p programs) inNode() map[string]string {
+// mounts maps directories in the node to directories on the host.
+func (p programs) mounts() map[string]string {
 	return map[string]string{
 		nodespec.BinInNode: filepath.Join(p.dir, "bin"),
 		nodespec.CNIInNode: filepath.Join(p.dir, "cni"),
@@ -68,17 +70,17 @@ func (p programs) inNode() map[string]string {
 
 func (p programs) images() []Image {
 	return []Image{
-		{Name: PauseImage, Program: filepath.Join(p.own, "pause")},
-		{Name: AppImage, Program: filepath.Join(p.own, "app"), Args: []string{"serve"}, Links: []string{"tar", "test"}},
-		{Name: DNSImage, Program: p.lent["coredns"]},
+		{Name: PauseImage, Program: filepath.Join(p.helperDir, "pause")},
+		{Name: AppImage, Program: filepath.Join(p.helperDir, "app"), Args: []string{"serve"}, Links: []string{"tar", "test"}},
+		{Name: DNSImage, Program: p.external["coredns"]},
 	}
 }
 
-// gather finds or builds every program.
-func (t Tools) gather(ctx context.Context) (programs, error) {
+// resolvePrograms finds or builds every program.
+func (t Tools) resolvePrograms(ctx context.Context) (programs, error) {
 	names := append(Binaries(), t.More...)
 	paths := make([]string, len(names))
-	p := programs{lent: map[string]string{}}
+	p := programs{external: map[string]string{}}
 	g, gctx := errgroup.WithContext(ctx)
 	for i, name := range names {
 		g.Go(func() (err error) {
@@ -87,40 +89,41 @@ func (t Tools) gather(ctx context.Context) (programs, error) {
 		})
 	}
 	g.Go(func() (err error) {
-		p.own, err = t.buildOwn(gctx)
+		p.helperDir, err = t.buildHelpers(gctx)
 		return err
 	})
 	if err := g.Wait(); err != nil {
 		return p, err
 	}
 	for i, name := range names {
-		p.lent[name] = paths[i]
+		p.external[name] = paths[i]
 	}
 	var err error
-	p.dir, err = t.collect(ctx, p)
+	p.dir, err = t.assembleProgramDir(ctx, p)
 	return p, err
 }
 
-// quickRuntime is the program that starts containers where a machine has it: it does what runc does, without starting Go's runtime three times
-// for each. On busy nodes that is a third of all work.
-const quickRuntime = "crun"
+// fastRuntime replaces runc if the host has it. runc starts the Go runtime three times per container, which is a third
+// of the load on a busy node.
+const fastRuntime = "crun"
 
-// collect makes one directory of the nodes' programs, by hard links where it can; there is one per set of programs.
-func (t Tools) collect(ctx context.Context, p programs) (string, error) {
-	runtimeCall := noseccompRunc
-	if quick, err := exec.LookPath(quickRuntime); err == nil {
-		p.lent["runc"], runtimeCall = quick, olderRuntime
+// assembleProgramDir puts the nodes' programs in one directory, using hard links where possible. Each set of programs
+// has its own directory.
+func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, error) {
+	runcWrapper := noseccompRunc
+	if crun, err := exec.LookPath(fastRuntime); err == nil {
+		p.external["runc"], runcWrapper = crun, crunWrapper
 	}
-	key, err := stamp(p.lent, append(Binaries(), t.More...)...)
+	key, err := fingerprint(p.external, append(Binaries(), t.More...)...)
 	if err != nil {
 		return "", err
 	}
-	own, err := digest(filepath.Join(p.own, "noseccomp"))
+	noseccompDigest, err := digest(filepath.Join(p.helperDir, "noseccomp"))
 	if err != nil {
 		return "", fmt.Errorf("collect programs: %w", err)
 	}
-	ours := sha256.Sum256([]byte(own + runtimeCall + fmt.Sprint(nodeScripts())))
-	dir := filepath.Join(t.Cache, "programs-"+key+hex.EncodeToString(ours[:4]))
+	helperHash := sha256.Sum256([]byte(noseccompDigest + runcWrapper + fmt.Sprint(nodeScripts())))
+	dir := filepath.Join(t.Cache, "programs-"+key+hex.EncodeToString(helperHash[:4]))
 	unlock, err := lockFile(dir + ".lock")
 	if err != nil {
 		return "", err
@@ -133,16 +136,16 @@ func (t Tools) collect(ctx context.Context, p programs) (string, error) {
 	defer os.RemoveAll(work)
 	files := map[string]string{}
 	for _, name := range append(nodeBinaries(), t.More...) {
-		files[filepath.Join("bin", name)] = p.lent[name]
+		files[filepath.Join("bin", name)] = p.external[name]
 	}
 	for _, name := range cniPlugins() {
-		files[filepath.Join("cni", name)] = p.lent[name]
+		files[filepath.Join("cni", name)] = p.external[name]
 	}
-	if version, err := exec.CommandContext(ctx, p.lent["runc"], "--version").Output(); err != nil {
+	if version, err := exec.CommandContext(ctx, p.external["runc"], "--version").Output(); err != nil {
 		return "", fmt.Errorf("ask runc for its version: %w", err)
 	} else if !bytes.Contains(version, []byte("libseccomp")) {
-		files["bin/runc.real"] = p.lent["runc"]
-		files["bin/noseccomp"] = filepath.Join(p.own, "noseccomp")
+		files["bin/runc.real"] = p.external["runc"]
+		files["bin/noseccomp"] = filepath.Join(p.helperDir, "noseccomp")
 		delete(files, "bin/runc")
 	}
 	for name, from := range files {
@@ -156,7 +159,7 @@ func (t Tools) collect(ctx context.Context, p programs) (string, error) {
 	}
 	scripts := nodeScripts()
 	if files["bin/runc"] == "" {
-		scripts["bin/runc"] = runtimeCall
+		scripts["bin/runc"] = runcWrapper
 	}
 	if err := writeScripts(work, scripts); err != nil {
 		return "", fmt.Errorf("collect programs: %w", err)
@@ -186,16 +189,17 @@ func writeScripts(dir string, scripts map[string]string) error {
 	return nil
 }
 
-// noseccompRunc is the runc of nodes where the real one needs noseccomp. Only the making of a container does, and of all calls few are that.
+// noseccompRunc wraps a runc that was built without seccomp. Only "create", a small share of all calls, needs to go
+// through noseccomp.
 const noseccompRunc = `#!/bin/sh
 bin=${0%/*}
 case " $* " in *" create "*) exec "$bin/noseccomp" "$@" ;; esac
 exec "$bin/runc.real" "$@"
 `
 
-// olderRuntime is the runc of nodes where crun stands in for it. That of Debian 12 refuses a configuration of a version that it does not know,
-// though not what is in it. And runc lets every container use /dev/net/tun, while crun has to be told.
-const olderRuntime = `#!/bin/sh
+// crunWrapper lets crun stand in for runc. The crun of Debian 12 rejects an unknown ociVersion, although it supports
+// the configuration. It also needs an explicit rule for /dev/net/tun, which runc allows in every container.
+const crunWrapper = `#!/bin/sh
 case " $* " in *" create "*)
 	before=
 	for word; do
@@ -207,8 +211,8 @@ esac
 exec "${0%/*}/runc.real" "$@"
 `
 
-// stamp stands for the content of big files: it is the hash of their paths, sizes and times of change.
-func stamp(paths map[string]string, names ...string) (string, error) {
+// fingerprint hashes the paths, sizes and modification times of files that are too large to hash by content.
+func fingerprint(paths map[string]string, names ...string) (string, error) {
 	sum := sha256.New()
 	for _, name := range names {
 		info, err := os.Stat(paths[name])
@@ -220,28 +224,29 @@ func stamp(paths map[string]string, names ...string) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)[:8]), nil
 }
 
-// ownPackage is the folder of this package's programs.
-const ownPackage = "github.com/spillway-dev/spillway/e2e/lab/realnode/"
+// helperImportPrefix is the import path prefix of this package's helper programs.
+const helperImportPrefix = "github.com/spillway-dev/spillway/e2e/lab/realnode/"
 
-// BuildOwn builds the programs of this package's folders ahead of time.
+// BuildOwn builds this package's helper programs ahead of time.
 func (t Tools) BuildOwn(ctx context.Context) error {
-	_, err := t.buildOwn(ctx)
+	_, err := t.buildHelpers(ctx)
 	return err
 }
 
-// buildOwn builds the programs of this package's folders; the go command knows when there is nothing to do. One directory per
-// checkout, since two may differ.
-func (t Tools) buildOwn(ctx context.Context) (string, error) {
+// buildHelpers builds this package's helper programs, relying on the go command to skip those that are up to date. Each
+// checkout has its own output directory.
+func (t Tools) buildHelpers(ctx context.Context) (string, error) {
 	source, err := sourceDir()
 	if err != nil {
 		return "", err
 	}
-	dir := t.ownDir(source)
+	dir := t.helperDir(source)
 	packages := []string{"nodeinit", "noseccomp", "images/app", "images/pause"}
 	if t.Storage {
 		packages = append(packages, CSIDriver)
 	}
-	if _, err := os.Stat(filepath.Join(dir, filepath.Base(packages[len(packages)-1]))); t.Built && err == nil { // in another cache they have to be made
+	// BuildOwn may have used a different cache
+	if _, err := os.Stat(filepath.Join(dir, filepath.Base(packages[len(packages)-1]))); t.Built && err == nil {
 		return dir, nil
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -254,7 +259,7 @@ func (t Tools) buildOwn(ctx context.Context) (string, error) {
 	defer unlock()
 	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir+"/")
 	for _, pkg := range packages {
-		cmd.Args = append(cmd.Args, ownPackage+pkg)
+		cmd.Args = append(cmd.Args, helperImportPrefix+pkg)
 	}
 	cmd.Dir = source
 	cmd.Env = gobuild.Env(false)
@@ -264,11 +269,12 @@ func (t Tools) buildOwn(ctx context.Context) (string, error) {
 	return dir, nil
 }
 
-func (t Tools) ownDir(source string) string {
+func (t Tools) helperDir(source string) string {
 	return filepath.Join(t.Cache, fmt.Sprintf("own-%08x", hash(source)))
 }
 
-// sourceDir is a directory of the checkout: this package's own folder, or the working directory where the compiler kept no paths.
+// sourceDir returns a directory in the checkout: this package's, or the working directory if the binary was built with
+// -trimpath.
 func sourceDir() (string, error) {
 	_, file, _, _ := runtime.Caller(0)
 	if _, err := os.Stat(file); err == nil && filepath.IsAbs(file) {
@@ -281,7 +287,7 @@ func sourceDir() (string, error) {
 	return dir, nil
 }
 
-// lockFile waits for an exclusive lock on the file, which it makes if it is missing.
+// lockFile blocks until it holds an exclusive lock on the file, which it creates if missing.
 func lockFile(path string) (unlock func(), err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -290,7 +296,7 @@ func lockFile(path string) (unlock func(), err error) {
 	return lockOpen(f)
 }
 
-// lockOpen takes an exclusive lock on f, which is closed by unlock, or on an error.
+// lockOpen takes an exclusive lock on f. f is closed by unlock, or on error.
 func lockOpen(f *os.File) (unlock func(), err error) {
 	for {
 		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX)

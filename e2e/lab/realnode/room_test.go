@@ -10,10 +10,10 @@ import (
 
 func TestRoom(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "not", "made yet")
-	if err := checkRoom(dir, 1); err != nil {
+	if err := checkDiskSpace(dir, 1); err != nil {
 		t.Errorf("a folder that is still to be made: %v", err)
 	}
-	if err := checkRoom(dir, 1<<62); !errors.Is(err, ErrDiskFull) {
+	if err := checkDiskSpace(dir, 1<<62); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("a lab larger than the disk: %v, want %v", err, ErrDiskFull)
 	}
 }

@@ -24,18 +24,19 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// ControlPlane is one cluster's control plane as the lab provides it. Its API server has the certificate of Issue's CA for the
-// planned address, listens there on the port of Config's host, and may not be up yet.
+// ControlPlane is one cluster's control plane, as provided by the lab. Its API server listens on the planned address,
+// at the port of Config().Host, with a certificate for that address signed by CA. It may not be up yet.
 type ControlPlane interface {
-	// CA is the certificate (PEM) that signs for API server, kubelets and clients.
+	// CA returns the PEM certificate that signs the API server, kubelet and client certificates.
 	CA() []byte
-	// Issue makes a client certificate and its key (PEM); with hosts (names or addresses) also for serving.
+	// Issue returns a PEM client certificate and key. If hosts (names or IPs) are given, it is also a serving
+	// certificate.
 	Issue(name string, groups, hosts []string) (cert, key []byte, err error)
-	// Config is an administrator's way in, from the machine.
+	// Config returns an admin client configuration for use from the host.
 	Config() *rest.Config
 }
 
-// state is what other processes need to work on a lab's nodes; in Config.Dir.
+// state is stored in Config.Dir so that other processes can control a lab's nodes.
 type state struct {
 	Config   Config `json:"config"`
 	Plan     Plan   `json:"plan"`
@@ -44,10 +45,10 @@ type state struct {
 
 const stateFile = "realnode.json"
 
-// Prepare builds and caches all that Start needs: programs, images. Start does it too; calling it before keeps minutes of building
-// out of the start of a lab.
+// Prepare builds and caches the programs and images that Start needs. It is optional: calling it first keeps minutes of
+// build time out of Start.
 func Prepare(ctx context.Context, tools Tools) error {
-	p, err := tools.gather(ctx)
+	p, err := tools.resolvePrograms(ctx)
 	if err != nil {
 		return err
 	}
@@ -59,26 +60,26 @@ func Prepare(ctx context.Context, tools Tools) error {
 	return err
 }
 
-// Reserve chooses the addresses and takes them: it starts the router and makes the uplink. Only then may API servers listen on
-// the planned addresses. Undone by Clean.
+// Reserve allocates the addresses, starts the router and creates the uplink. API servers can listen on the planned
+// addresses once it returns. Clean undoes it.
 func Reserve(ctx context.Context, cfg Config, tools Tools) (Plan, error) {
-	if err := cfg.check(); err != nil {
+	if err := cfg.validate(); err != nil {
 		return Plan{}, err
 	}
-	if err := checkRoom(cfg.Dir, roomForLab); err != nil {
+	if err := checkDiskSpace(cfg.Dir, minFreeDisk); err != nil {
 		return Plan{}, err
 	}
-	own, err := tools.buildOwn(ctx)
+	helperDir, err := tools.buildHelpers(ctx)
 	if err != nil {
 		return Plan{}, err
 	}
-	nodeInit := programs{own: own}.nodeInit()
+	nodeInit := programs{helperDir: helperDir}.nodeInit()
 	unlock, err := lockNetwork()
 	if err != nil {
 		return Plan{}, err
 	}
 	defer unlock()
-	used, err := usedRanges()
+	used, err := usedCIDRs()
 	if err != nil {
 		return Plan{}, err
 	}
@@ -95,11 +96,11 @@ func Reserve(ctx context.Context, cfg Config, tools Tools) (Plan, error) {
 	if err := startRouter(ctx, cfg, plan, nodeInit); err != nil {
 		return plan, err
 	}
-	return plan, raiseLimits() // after the uplink, which keeps others from restoring them
+	return plan, raiseLimits() // after creating the uplink, which stops other labs from restoring the limits
 }
 
 func startRouter(ctx context.Context, cfg Config, plan Plan, nodeInit string) error {
-	router, err := launchWaiting(ctx, nodeInit, nodespec.Spec{
+	router, err := launchPhased(ctx, nodeInit, nodespec.Spec{
 		Lab: cfg.Lab, Role: nodespec.Router, Hostname: "router", Dir: routerDir(cfg.Dir), Sysctls: networkSysctls(),
 	})
 	if err != nil {
@@ -112,13 +113,13 @@ func startRouter(ctx context.Context, cfg Config, plan Plan, nodeInit string) er
 	return router.send(nodespec.PhaseNetwork)
 }
 
-// Start makes all nodes of all clusters at once and returns when they are Ready and each cluster's DNS runs. planes are in the order
-// of cfg.Clusters; it waits for their API servers, so they may come up meanwhile. On error the caller cleans up with Clean.
+// Start starts the nodes of all clusters concurrently and returns when the nodes and each cluster's DNS are ready.
+// planes must be in the order of cfg.Clusters; Start waits for their API servers. On error, the caller must call Clean.
 func Start(ctx context.Context, cfg Config, plan Plan, tools Tools, planes []ControlPlane) (*Nodes, error) {
 	if len(planes) != len(cfg.Clusters) {
 		return nil, fmt.Errorf("%w: %d control planes for %d clusters", ErrInvalid, len(planes), len(cfg.Clusters))
 	}
-	p, err := tools.gather(ctx)
+	p, err := tools.resolvePrograms(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -130,11 +131,11 @@ func Start(ctx context.Context, cfg Config, plan Plan, tools Tools, planes []Con
 	if err != nil {
 		return nil, err
 	}
-	s := &starting{cfg: cfg, plan: plan, programs: p, store: store, snapshotter: snapshotter, progress: tools.Progress}
+	s := &startup{cfg: cfg, plan: plan, programs: p, store: store, snapshotter: snapshotter, progress: tools.Progress}
 	if s.progress == nil {
 		s.progress = func(string, ...any) {}
 	}
-	if s.router, err = initOf(routerDir(cfg.Dir)); err != nil {
+	if s.router, err = findInitPID(routerDir(cfg.Dir)); err != nil {
 		return nil, err
 	}
 	if s.router == 0 {
@@ -146,7 +147,7 @@ func Start(ctx context.Context, cfg Config, plan Plan, tools Tools, planes []Con
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range cfg.Clusters {
 		if len(cfg.Clusters[i].Nodes) > 0 {
-			g.Go(func() error { return s.cluster(ctx, i, planes[i]) })
+			g.Go(func() error { return s.startCluster(ctx, i, planes[i]) })
 		}
 	}
 	if err := g.Wait(); err != nil {
@@ -155,8 +156,8 @@ func Start(ctx context.Context, cfg Config, plan Plan, tools Tools, planes []Con
 	return s.nodes, nil
 }
 
-// starting is one call of Start.
-type starting struct {
+// startup holds the state of one call to Start.
+type startup struct {
 	cfg         Config
 	plan        Plan
 	programs    programs
@@ -167,20 +168,20 @@ type starting struct {
 	progress    func(format string, args ...any)
 }
 
-// cluster makes the nodes of one cluster while its API server comes up, then lets them join.
-func (s *starting) cluster(ctx context.Context, i int, plane ControlPlane) error {
+// startCluster boots the nodes of one cluster while its API server starts, then lets them join.
+func (s *startup) startCluster(ctx context.Context, i int, plane ControlPlane) error {
 	c := s.cfg.Clusters[i]
 	client, err := kubernetes.NewForConfig(plane.Config())
 	if err != nil {
 		return fmt.Errorf("reach cluster %s: %w", c.Name, err)
 	}
-	nodes := make([]*starter, len(c.Nodes))
+	nodes := make([]*initHandle, len(c.Nodes))
 	defer closeAll(nodes)
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return createObjects(gctx, client, c, s.plan.Clusters[i]) })
 	for j := range c.Nodes {
 		g.Go(func() (err error) {
-			nodes[j], err = s.node(gctx, i, j, plane)
+			nodes[j], err = s.startNode(gctx, i, j, plane)
 			return err
 		})
 	}
@@ -193,10 +194,10 @@ func (s *starting) cluster(ctx context.Context, i int, plane ControlPlane) error
 		}
 	}
 	s.progress("cluster %s: %d real nodes joining", c.Name, len(nodes))
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	if err := waitReady(ctx, client, s.plan.Clusters[i], s.alive); err != nil {
-		return fmt.Errorf("cluster %s: %w\n%s", c.Name, err, s.lastWords(i))
+	if err := waitReady(ctx, client, s.plan.Clusters[i], s.checkAlive); err != nil {
+		return fmt.Errorf("cluster %s: %w\n%s", c.Name, err, s.kubeletLogTails(i))
 	}
 	if err := s.nodes.waitForProxies(ctx, s.plan.Clusters[i]); err != nil {
 		return fmt.Errorf("cluster %s: %w", c.Name, err)
@@ -205,29 +206,29 @@ func (s *starting) cluster(ctx context.Context, i int, plane ControlPlane) error
 	return nil
 }
 
-// readyWithin is ten times what joining takes on two busy cores.
-const readyWithin = 2 * time.Minute
+// readyTimeout is ten times what joining takes on two busy cores.
+const readyTimeout = 2 * time.Minute
 
-// alive gives the reason why a node has died.
-func (s *starting) alive(node string) error {
+// checkAlive returns an error with the end of the node's init log if the node has exited.
+func (s *startup) checkAlive(node string) error {
 	dir := nodeDir(s.cfg.Dir, node)
-	pid, err := initOf(dir)
+	pid, err := findInitPID(dir)
 	if err == nil && pid == 0 {
-		err = fmt.Errorf("node %s has ended: %s", node, lastLines(filepath.Join(dir, "log", "init.log")))
+		err = fmt.Errorf("node %s has ended: %s", node, tailLog(filepath.Join(dir, "log", "init.log")))
 	}
 	return err
 }
 
-// lastWords are the ends of the kubelets' logs of a cluster: the files will be gone when somebody reads the error.
-func (s *starting) lastWords(i int) string {
+// kubeletLogTails returns the ends of a cluster's kubelet logs for an error message, because cleanup removes the files.
+func (s *startup) kubeletLogTails(i int) string {
 	var b strings.Builder
 	for _, n := range s.plan.Clusters[i].Nodes {
-		fmt.Fprintf(&b, "%s: …%s\n", n.Name, lastLines(filepath.Join(nodeDir(s.cfg.Dir, n.Name), "log", Kubelet+".log")))
+		fmt.Fprintf(&b, "%s: …%s\n", n.Name, tailLog(filepath.Join(nodeDir(s.cfg.Dir, n.Name), "log", Kubelet+".log")))
 	}
 	return b.String()
 }
 
-func closeAll(nodes []*starter) {
+func closeAll(nodes []*initHandle) {
 	for _, n := range nodes {
 		if n != nil {
 			n.in.Close()
@@ -235,8 +236,8 @@ func closeAll(nodes []*starter) {
 	}
 }
 
-// node makes one node up to the point where it has a network.
-func (s *starting) node(ctx context.Context, i, j int, plane ControlPlane) (*starter, error) {
+// startNode boots one node up to nodespec.PhaseNetwork.
+func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (*initHandle, error) {
 	c, n := s.plan.Clusters[i], s.plan.Clusters[i].Nodes[j]
 	dir := nodeDir(s.cfg.Dir, n.Name)
 	files, err := nodeFiles(c, n, s.cfg.Clusters[i].Nodes[j], plane)
@@ -250,19 +251,19 @@ func (s *starting) node(ctx context.Context, i, j int, plane ControlPlane) (*sta
 	if err := cloneStore(s.store, filepath.Join(dir, "containerd")); err != nil {
 		return nil, err
 	}
-	groups, err := hierarchies(filepath.Join(groupName(s.cfg.Lab, s.cfg.Dir), n.Name))
+	groups, err := cgroupHierarchies(filepath.Join(cgroupName(s.cfg.Lab, s.cfg.Dir), n.Name))
 	if err != nil {
 		return nil, err
 	}
 	spec := nodespec.Spec{
 		Lab: s.cfg.Lab, Role: nodespec.Node, Hostname: n.Name, Dir: dir,
-		Mounts:     s.programs.inNode(),
+		Mounts:     s.programs.mounts(),
 		Etc:        map[string]string{"hosts": hostsFile(c), "hostname": n.Name + "\n", "resolv.conf": "", "machine-id": machineID(dir)},
 		Sysctls:    networkSysctls(),
 		Shadowed:   shadowedSysctls(),
 		Cgroups:    groups,
 		Components: components(c, n),
-		Rules:      inNode("network.nft"),
+		Rules:      nodePath("network.nft"),
 		Connected:  deviceSysctls(c.Network),
 	}
 	if c.Storage {
@@ -270,30 +271,30 @@ func (s *starting) node(ctx context.Context, i, j int, plane ControlPlane) (*sta
 		if err := os.MkdirAll(volumes, 0o700); err != nil {
 			return nil, fmt.Errorf("create the directory of volumes: %w", err)
 		}
-		spec.Mounts[ownInNode], spec.Mounts[volumesInNode] = s.programs.own, volumes
+		spec.Mounts[helpersInNode], spec.Mounts[volumesInNode] = s.programs.helperDir, volumes
 	}
-	return boot(ctx, s.programs.nodeInit(), spec, place{cluster: c, node: n, router: s.router})
+	return boot(ctx, s.programs.nodeInit(), spec, nodeAttachment{cluster: c, node: n, router: s.router})
 }
 
-// place is where a node is plugged in: at the router with that pid.
-type place struct {
+// nodeAttachment says where a node is connected. router is the router's PID.
+type nodeAttachment struct {
 	cluster ClusterPlan
 	node    NodePlan
 	router  int
 }
 
 // boot starts a node's process and connects it.
-func boot(ctx context.Context, nodeInit string, spec nodespec.Spec, at place) (*starter, error) {
-	if err := makeGroups(spec.Cgroups); err != nil {
+func boot(ctx context.Context, nodeInit string, spec nodespec.Spec, attachment nodeAttachment) (*initHandle, error) {
+	if err := createCgroups(spec.Cgroups); err != nil {
 		return nil, err
 	}
-	node, err := launchWaiting(ctx, nodeInit, spec)
+	node, err := launchPhased(ctx, nodeInit, spec)
 	if err != nil {
 		return nil, err
 	}
-	if err := connectNode(at, node.pid); err != nil {
+	if err := connectNode(attachment, node.pid); err != nil {
 		node.in.Close()
-		return nil, fmt.Errorf("connect node %s: %w", at.node.Name, err)
+		return nil, fmt.Errorf("connect node %s: %w", attachment.node.Name, err)
 	}
 	if err := node.send(nodespec.PhaseNetwork); err != nil {
 		node.in.Close()
@@ -302,14 +303,14 @@ func boot(ctx context.Context, nodeInit string, spec nodespec.Spec, at place) (*
 	return node, nil
 }
 
-// certificate is one that a node has, in the files FILE.crt and FILE.key.
+// certificate describes a node certificate, stored in FILE.crt and FILE.key.
 type certificate struct {
 	file, name string
 	groups     []string
 	hosts      []string
 }
 
-// nodeFiles are a node's configuration and certificates, by their names in its directory.
+// nodeFiles returns a node's configuration files and certificates, keyed by path in its directory.
 func nodeFiles(c ClusterPlan, n NodePlan, want Node, plane ControlPlane) (map[string]string, error) {
 	server, err := serverURL(c, plane.Config())
 	if err != nil {
@@ -350,7 +351,7 @@ func nodeFiles(c ClusterPlan, n NodePlan, want Node, plane ControlPlane) (map[st
 	return files, nil
 }
 
-// serverURL is the API server as the nodes reach it.
+// serverURL returns the URL at which the nodes reach the API server.
 func serverURL(c ClusterPlan, admin *rest.Config) (string, error) {
 	u, err := url.Parse(admin.Host)
 	if err != nil {
@@ -395,7 +396,7 @@ func readState(dir string) (s state, err error) {
 	return s, nil
 }
 
-// replaceFile writes a file in one step: others read it at any time.
+// replaceFile writes a file atomically, because other processes may read it at any time.
 func replaceFile(name string, data []byte) error {
 	if err := os.WriteFile(name+".new", data, 0o600); err != nil {
 		return err

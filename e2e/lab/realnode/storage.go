@@ -13,12 +13,12 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// CSIDriver is the program in csi-driver, and its component on the nodes of a cluster with Storage.
+// CSIDriver is the name of the program in csi-driver, and of its component on the nodes of a cluster with Storage.
 const CSIDriver = "csi-driver"
 
 // Node paths that exist with Cluster.Storage.
 const (
-	ownInNode     = "/opt/lab/own"
+	helpersInNode = "/opt/lab/own"
 	volumesInNode = "/var/lib/volumes"
 )
 
@@ -29,14 +29,14 @@ func VolumesDir(dir, cluster string) string { return filepath.Join(dir, "volumes
 // CSIDriverPath is the host path of the CSI driver, which Prepare builds if Tools.Storage is set.
 func (t Tools) CSIDriverPath() (string, error) {
 	source, err := sourceDir()
-	return filepath.Join(t.ownDir(source), CSIDriver), err
+	return filepath.Join(t.helperDir(source), CSIDriver), err
 }
 
 // StoragePreflight is Preflight for the additional requirements of Cluster.Storage.
 func StoragePreflight() []string {
 	var missing []string
 	for _, p := range []struct{ program, name string }{{"mkfs.ext4", "e2fsprogs"}, {"mkfs.xfs", "xfsprogs"}} {
-		if _, err := exec.LookPath(p.program); err != nil && !inSbin(p.program) {
+		if _, err := exec.LookPath(p.program); err != nil && !isInSbin(p.program) {
 			missing = append(missing, fmt.Sprintf("the CSI driver needs the program %s: apt-get install %s", p.program, p.name))
 		}
 	}

@@ -36,12 +36,12 @@ const (
 
 // storageTest is a cluster with the CSI driver and two real nodes.
 type storageTest struct {
-	*clusters
+	*testLab
 	client kubernetes.Interface
 }
 
 func TestStorage(t *testing.T) {
-	needReal(t)
+	requireRealNodes(t)
 	if missing := realnode.StoragePreflight(); len(missing) > 0 {
 		t.Skip(strings.Join(missing, "; "))
 	}
@@ -60,7 +60,7 @@ func TestStorage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(storageTest{&clusters{T: t, lab: l, nodes: l.RealNodes(), kube: map[string]kubernetes.Interface{"east": client}}, client})
+			run(storageTest{&testLab{T: t, lab: l, nodes: l.RealNodes(), kube: map[string]kubernetes.Interface{"east": client}}, client})
 		})
 	}
 }
@@ -88,7 +88,7 @@ func downWithMountedVolumes(t *testing.T, l *lab.Lab) {
 	if _, err := os.Stat(l.Dir()); !os.IsNotExist(err) {
 		t.Errorf("the lab's directory: %v", err)
 	}
-	traces{lab: l.Name(), dir: l.Dir(), uplink: l.RealNodes().Plan().Uplink}.gone(t)
+	leakCheck{lab: l.Name(), dir: l.Dir(), uplink: l.RealNodes().Plan().Uplink}.expectNoLeaks(t)
 }
 
 func loopDevicesOf(handle string) (devices []string) {
@@ -104,7 +104,7 @@ func loopDevicesOf(handle string) (devices []string) {
 func (s storageTest) fillExpandAndMove() {
 	s.createPVC(newPVC("moved", "", "32Mi"))
 	first := s.runPod("first", "moved", node1)
-	s.expect("east", first, nil, "touch", "/data/by-fsgroup")
+	s.expectOutput("east", first, nil, "touch", "/data/by-fsgroup")
 	sum := s.mustWrite(first, "data", mebibyte)
 	if _, err := s.write(first, "large", 40*mebibyte); !errors.Is(err, syscall.ENOSPC) {
 		s.Fatalf("write 40Mi to a volume of 32Mi: got %v, want ENOSPC", err)
@@ -112,7 +112,7 @@ func (s storageTest) fillExpandAndMove() {
 	s.expand("moved", "96Mi")
 	s.deletePod(first)
 	second := s.runPod("second", "moved", node2)
-	s.expect("east", second, []string{sum}, "sum", "/data/data")
+	s.expectOutput("east", second, []string{sum}, "sum", "/data/data")
 	s.waitForCapacity("moved", "96Mi")
 	s.mustWrite(second, "large", 40*mebibyte)
 	if got := s.attachments(s.pv("moved").Name); len(got) != 1 || got[0].Spec.NodeName != node2 {
@@ -140,9 +140,9 @@ func (s storageTest) cloneAndDelete() {
 	pvc.Spec.DataSource = &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "source"}
 	s.createPVC(pvc)
 	clone := s.runPod("clone", "clone", node1)
-	s.expect("east", clone, []string{sum}, "sum", "/data/data")
+	s.expectOutput("east", clone, []string{sum}, "sum", "/data/data")
 	s.mustWrite(clone, "data", 40*mebibyte)
-	s.expect("east", source, []string{sum}, "sum", "/data/data")
+	s.expectOutput("east", source, []string{sum}, "sum", "/data/data")
 
 	pv := s.pv("clone")
 	dir := filepath.Join(s.lab.Cluster("east").VolumesDir(), pv.Spec.CSI.VolumeHandle)
@@ -178,7 +178,7 @@ func (s storageTest) twoPVsOneDisk() {
 	pvc.Spec.VolumeName = alias.Name
 	s.createPVC(pvc)
 	pod := s.runPod("alias", "alias", node2)
-	s.expect("east", pod, []string{s.mustWrite(original, "data", mebibyte)}, "sum", "/data/data")
+	s.expectOutput("east", pod, []string{s.mustWrite(original, "data", mebibyte)}, "sum", "/data/data")
 	if got := slices.Concat(s.attachments(pv.Name), s.attachments(alias.Name)); len(got) != 1 {
 		s.Errorf("want one VolumeAttachment for both PVs: %+v", got)
 	}
@@ -195,7 +195,7 @@ func (s storageTest) readWriteMany() {
 		s.Errorf("the shared PV has the node affinity %v", pv.Spec.NodeAffinity)
 	}
 	writer, reader := s.runPod("writer", "shared", node1), s.runPod("reader", "shared", node2)
-	s.expect("east", reader, []string{s.mustWrite(writer, "data", mebibyte)}, "sum", "/data/data")
+	s.expectOutput("east", reader, []string{s.mustWrite(writer, "data", mebibyte)}, "sum", "/data/data")
 	s.eventually(storageTimeout, func() error {
 		events, err := s.client.CoreV1().Events("default").List(s.Context(), metav1.ListOptions{
 			FieldSelector: "involvedObject.name=refused,reason=ProvisioningFailed",

@@ -21,11 +21,11 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// A store is containerd's directory with all images imported and unpacked. It is made once, by a containerd in a namespace, and kept
-// in the cache by content; each node gets a copy whose big files are hard links, which takes milliseconds and no disk. That is safe:
-// containerd never changes a blob or a committed snapshot.
+// A store is a containerd root directory with all images imported and unpacked. It is built once, by a containerd in
+// its own namespaces, and cached by content. Each node gets a copy whose large files are hard links, which takes
+// milliseconds and no disk space. This is safe because containerd never modifies a blob or a committed snapshot.
 
-// prepareStore returns the host path of the store for these programs, and makes it when it is missing.
+// prepareStore returns the host path of the store for these programs, building it if missing.
 func (t Tools) prepareStore(ctx context.Context, p programs, snapshotter string) (string, error) {
 	key, err := storeKey(p, snapshotter)
 	if err != nil {
@@ -40,7 +40,7 @@ func (t Tools) prepareStore(ctx context.Context, p programs, snapshotter string)
 	if now := time.Now(); os.Chtimes(store, now, now) == nil {
 		return store, nil
 	}
-	if err := t.dropOldStores(); err != nil {
+	if err := t.pruneStores(); err != nil {
 		return "", err
 	}
 	work := store + ".new"
@@ -57,17 +57,17 @@ func (t Tools) prepareStore(ctx context.Context, p programs, snapshotter string)
 	return store, nil
 }
 
-// storesKeptFor bounds the cache: a store that no lab has used for so long is removed when another is made.
-const storesKeptFor = 7 * 24 * time.Hour
+// storeTTL bounds the cache: stores unused for this long are removed when a new one is built.
+const storeTTL = 7 * 24 * time.Hour
 
-func (t Tools) dropOldStores() error {
+func (t Tools) pruneStores() error {
 	stores, err := filepath.Glob(filepath.Join(t.Cache, "store-*"))
 	if err != nil {
 		return fmt.Errorf("list image stores: %w", err)
 	}
 	for _, store := range stores {
 		info, err := os.Stat(store)
-		if err != nil || !info.IsDir() || time.Since(info.ModTime()) < storesKeptFor {
+		if err != nil || !info.IsDir() || time.Since(info.ModTime()) < storeTTL {
 			continue
 		}
 		if err := os.RemoveAll(store); err != nil {
@@ -77,14 +77,14 @@ func (t Tools) dropOldStores() error {
 	return nil
 }
 
-// storeKey depends on all that is in the store, and on containerd, whose database it is.
+// storeKey hashes the contents of the store and the containerd binary, which determines the database format.
 func storeKey(p programs, snapshotter string) (string, error) {
-	big, err := stamp(p.lent, "coredns", Containerd)
+	binaries, err := fingerprint(p.external, "coredns", Containerd)
 	if err != nil {
 		return "", err
 	}
 	sum := sha256.New()
-	fmt.Fprintln(sum, snapshotter, big)
+	fmt.Fprintln(sum, snapshotter, binaries)
 	for _, im := range p.images() {
 		fmt.Fprintln(sum, im.Name, im.Args, im.Links)
 		if im.Name == DNSImage {
@@ -99,13 +99,13 @@ func storeKey(p programs, snapshotter string) (string, error) {
 	return fmt.Sprintf("%x", sum.Sum(nil)[:8]), nil
 }
 
-// importImages runs containerd in namespaces of its own below work and imports all images.
+// importImages runs containerd in its own namespaces under work and imports all images.
 func importImages(ctx context.Context, p programs, work, snapshotter string) error {
 	spec := nodespec.Spec{
 		Role: nodespec.Images, Lab: "images", Hostname: "images", Dir: work, Await: criSocket,
-		Mounts: p.inNode(),
+		Mounts: p.mounts(),
 		Components: []nodespec.Component{
-			{Name: Containerd, Args: []string{path.Join(nodespec.BinInNode, Containerd), "--config=" + inNode("containerd.toml")}},
+			{Name: Containerd, Args: []string{path.Join(nodespec.BinInNode, Containerd), "--config=" + nodePath("containerd.toml")}},
 		},
 	}
 	ctr := path.Join(nodespec.BinInNode, "ctr")
@@ -118,7 +118,7 @@ func importImages(ctx context.Context, p programs, work, snapshotter string) err
 			return err
 		}
 		spec.Run = append(spec.Run, []string{
-			ctr, "--address=" + criSocket, "-n", "k8s.io", "images", "import", "--local", "--snapshotter=" + snapshotter, inNode(name),
+			ctr, "--address=" + criSocket, "-n", "k8s.io", "images", "import", "--local", "--snapshotter=" + snapshotter, nodePath(name),
 		})
 	}
 	files := map[string]string{"containerd.toml": containerdConfig(snapshotter, false)}
@@ -141,7 +141,8 @@ func (im Image) packTo(file string) error {
 	return f.Close()
 }
 
-// snapshotterFor chooses overlayfs unless one of the directories is itself on an overlay, which cannot hold another.
+// snapshotterFor returns overlayfs, or native if one of the directories is itself on an overlay, since overlays cannot
+// be nested.
 func snapshotterFor(dirs ...string) (string, error) {
 	for _, dir := range dirs {
 		var st unix.Statfs_t
@@ -155,7 +156,7 @@ func snapshotterFor(dirs ...string) (string, error) {
 	return "overlayfs", nil
 }
 
-// cloneStore copies a store; files that are never changed become hard links where the file system allows.
+// cloneStore copies a store, hard-linking immutable files where the file system allows.
 func cloneStore(from, to string) error {
 	err := filepath.WalkDir(from, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -165,7 +166,7 @@ func cloneStore(from, to string) error {
 		if err != nil {
 			return err
 		}
-		return cloneEntry(name, filepath.Join(to, rel), d, immutable(rel))
+		return cloneEntry(name, filepath.Join(to, rel), d, isImmutable(rel))
 	})
 	if err != nil {
 		return fmt.Errorf("copy image store: %w", err)
@@ -173,7 +174,7 @@ func cloneStore(from, to string) error {
 	return nil
 }
 
-func immutable(rel string) bool {
+func isImmutable(rel string) bool {
 	return strings.Contains(rel, "/blobs/") || strings.Contains(rel, "/snapshots/")
 }
 
@@ -195,14 +196,14 @@ func cloneEntry(from, to string, d fs.DirEntry, immutable bool) error {
 		}
 		return os.Symlink(link, to)
 	case !d.Type().IsRegular():
-		return nil // sockets are made anew
+		return nil // sockets are recreated
 	case immutable:
 		return linkFile(from, to, info.Mode())
 	}
 	return copyFile(from, to, info.Mode())
 }
 
-// linkFile makes a hard link, or a copy where the file systems differ.
+// linkFile creates a hard link, or a copy across file systems.
 func linkFile(from, to string, mode fs.FileMode) error {
 	err := os.Link(from, to)
 	if errors.Is(err, syscall.EXDEV) {

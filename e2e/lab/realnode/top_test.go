@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// top: metrics-server has figures of the nodes and the pods, and kubectl shows them.
-func (c *clusters) top() {
+// top checks that kubectl top shows metrics for the nodes and the pods.
+func (c *testLab) top() {
 	kubectl, err := lab.Binary(c.Context(), "kubectl", logWriter{c.T})
 	if err != nil {
 		c.Fatal(err)
@@ -27,12 +27,12 @@ func (c *clusters) top() {
 		pods = append(pods, p.Name)
 		nodes = append(nodes, p.Spec.NodeName)
 	}
-	// A rate needs two looks, and a kubelet's own figures are up to 15 s old.
+	// A rate needs two scrapes, and the kubelet's metrics are up to 15s old.
 	var last error
 	err = wait.PollUntilContextTimeout(c.Context(), time.Second, 5*time.Minute, true, func(ctx context.Context) (bool, error) {
 		last = errors.Join(
-			c.shown(ctx, pods, kubectl, "top", "pods", "--no-headers"),
-			c.shown(ctx, nodes, kubectl, "top", "nodes", "--no-headers"),
+			c.checkTopOutput(ctx, pods, kubectl, "top", "pods", "--no-headers"),
+			c.checkTopOutput(ctx, nodes, kubectl, "top", "nodes", "--no-headers"),
 		)
 		return last == nil, nil
 	})
@@ -41,8 +41,8 @@ func (c *clusters) top() {
 	}
 }
 
-// shown: kubectl's answer has a line `NAME CPU MEMORY` of each of these names.
-func (c *clusters) shown(ctx context.Context, names []string, kubectl string, args ...string) error {
+// checkTopOutput checks that kubectl prints a line `NAME CPU MEMORY` for each name.
+func (c *testLab) checkTopOutput(ctx context.Context, names []string, kubectl string, args ...string) error {
 	cmd := exec.CommandContext(ctx, kubectl, append([]string{"--context", "east"}, args...)...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+c.lab.Kubeconfig())
 	out, err := cmd.CombinedOutput()

@@ -20,15 +20,15 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// machine is what belongs to the whole machine and other labs do not change either.
-type machine struct {
+// hostState holds host-wide settings that no lab may change.
+type hostState struct {
 	Sysctls map[string]string
 }
 
-// look reads the sysctls that components of nodes are known to change.
-func look(t *testing.T) machine {
+// readHostState reads the sysctls that node components are known to change.
+func readHostState(t *testing.T) hostState {
 	t.Helper()
-	m := machine{Sysctls: map[string]string{}}
+	m := hostState{Sysctls: map[string]string{}}
 	for _, name := range []string{
 		"vm/overcommit_memory", "vm/panic_on_oom", "kernel/panic", "kernel/panic_on_oops", "kernel/keys/root_maxkeys",
 		"kernel/keys/root_maxbytes", "kernel/hostname", "net/ipv4/ip_forward", "net/ipv4/conf/all/rp_filter",
@@ -43,11 +43,11 @@ func look(t *testing.T) machine {
 	return m
 }
 
-// traces is where a lab's nodes would leave something behind.
-type traces struct{ lab, dir, uplink string }
+// leakCheck identifies the resources that a lab's nodes could leak.
+type leakCheck struct{ lab, dir, uplink string }
 
-// gone fails the test for everything that is still there.
-func (tr traces) gone(t *testing.T) {
+// expectNoLeaks fails the test for every resource that still exists.
+func (tr leakCheck) expectNoLeaks(t *testing.T) {
 	t.Helper()
 	if link, err := netlink.LinkByName(tr.uplink); err == nil {
 		t.Errorf("device %s is left", link.Attrs().Name)
@@ -66,17 +66,17 @@ func (tr traces) gone(t *testing.T) {
 		if err == nil && d.IsDir() && strings.Contains(d.Name(), "-"+tr.lab+"-") {
 			t.Errorf("cgroup %s is left", path)
 		}
-		return nil // others' groups come and go
+		return nil // other labs' cgroups can disappear during the walk
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr.processesGone(t)
-	limitRestored(t)
+	tr.expectNoProcesses(t)
+	expectLimitRestored(t)
 }
 
-// limitRestored: the machine's limit is back, unless another lab still needs it raised.
-func limitRestored(t *testing.T) {
+// expectLimitRestored checks that the host's inotify limit is restored, unless another lab still needs it.
+func expectLimitRestored(t *testing.T) {
 	t.Helper()
 	links, err := netlink.LinkList()
 	if err != nil {
@@ -92,9 +92,10 @@ func limitRestored(t *testing.T) {
 	}
 }
 
-// processesGone looks for the mark; containers do not carry it, but are in the cgroups that must be gone. A network namespace can
-// outlive its processes only in a mount, or in a file that this process forgot to close.
-func (tr traces) processesGone(t *testing.T) {
+// expectNoProcesses searches for the lab's environment marker. Containers do not inherit it, but the cgroup check
+// covers them. A network namespace can outlive its processes only through a mount or a file descriptor leaked by this
+// process.
+func (tr leakCheck) expectNoProcesses(t *testing.T) {
 	t.Helper()
 	procs, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
