@@ -17,13 +17,13 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// cluster is one of the chosen lab, which another process owns.
-func (c *common) cluster(name string) (*lab.Cluster, error) {
-	chosen, err := pick(c.lab)
+// cluster attaches to the selected lab, which another process owns, and returns the named cluster.
+func (c *globalOptions) cluster(name string) (*lab.Cluster, error) {
+	labName, err := resolveLab(c.lab)
 	if err != nil {
 		return nil, err
 	}
-	l, err := lab.Attach(chosen)
+	l, err := lab.Attach(labName)
 	if err != nil {
 		return nil, err
 	}
@@ -31,13 +31,13 @@ func (c *common) cluster(name string) (*lab.Cluster, error) {
 		return found, nil
 	}
 	var names []string
-	for _, there := range l.Clusters() {
-		names = append(names, there.Name())
+	for _, cluster := range l.Clusters() {
+		names = append(names, cluster.Name())
 	}
-	return nil, fmt.Errorf("lab %s has no cluster %q, only %s", chosen, name, strings.Join(names, ", "))
+	return nil, fmt.Errorf("lab %s has no cluster %q, only %s", labName, name, strings.Join(names, ", "))
 }
 
-func cutCommand(c *common) *cobra.Command {
+func cutCommand(c *globalOptions) *cobra.Command {
 	var mode string
 	cmd := &cobra.Command{
 		Use:   "cut CLUSTER",
@@ -48,14 +48,14 @@ func cutCommand(c *common) *cobra.Command {
 			"  lab cut west --mode blackhole   # connections stay, nothing passes",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.link(cmd, args[0], func(l *lab.Link) error { return l.Cut(lab.CutMode(mode)) })
+			return c.updateLink(cmd, args[0], func(l *lab.Link) error { return l.Cut(lab.CutMode(mode)) })
 		},
 	}
 	cmd.Flags().StringVar(&mode, "mode", string(lab.Refuse), "refuse or blackhole")
 	return cmd
 }
 
-func slowCommand(c *common) *cobra.Command {
+func slowCommand(c *globalOptions) *cobra.Command {
 	rtt := 50 * time.Millisecond
 	cmd := &cobra.Command{
 		Use:     "slow CLUSTER",
@@ -63,37 +63,37 @@ func slowCommand(c *common) *cobra.Command {
 		Example: "  lab slow west --rtt 200ms",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.link(cmd, args[0], func(l *lab.Link) error { return l.Slow(rtt) })
+			return c.updateLink(cmd, args[0], func(l *lab.Link) error { return l.Slow(rtt) })
 		},
 	}
 	cmd.Flags().DurationVar(&rtt, "rtt", rtt, "how much longer a round trip takes; 0 is not at all")
 	return cmd
 }
 
-func restoreCommand(c *common) *cobra.Command {
+func restoreCommand(c *globalOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:   "restore CLUSTER",
 		Short: "End cut and slow",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.link(cmd, args[0], (*lab.Link).Restore)
+			return c.updateLink(cmd, args[0], (*lab.Link).Restore)
 		},
 	}
 }
 
-func (c *common) link(cmd *cobra.Command, name string, change func(*lab.Link) error) error {
+func (c *globalOptions) updateLink(cmd *cobra.Command, name string, update func(*lab.Link) error) error {
 	cluster, err := c.cluster(name)
 	if err != nil {
 		return err
 	}
-	if err := change(cluster.Link()); err != nil {
+	if err := update(cluster.Link()); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "way to %s: %s\n", name, linkWords(cluster.Link().State()))
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "way to %s: %s\n", name, describeLink(cluster.Link().State()))
 	return err
 }
 
-func linkWords(s lab.LinkState) string {
+func describeLink(s lab.LinkState) string {
 	switch {
 	case s.Cut != "":
 		return "cut (" + string(s.Cut) + ")"
@@ -104,20 +104,20 @@ func linkWords(s lab.LinkState) string {
 	}
 }
 
-// act does something to args[1], a component or node of cluster args[0].
-func (c *common) act(cmd *cobra.Command, do func(*lab.Cluster, context.Context, string) error, done string, args []string) error {
+// runAction applies action to args[1], a component or node of the cluster args[0].
+func (c *globalOptions) runAction(cmd *cobra.Command, action func(*lab.Cluster, context.Context, string) error, pastVerb string, args []string) error {
 	cluster, err := c.cluster(args[0])
 	if err != nil {
 		return err
 	}
-	if err := do(cluster, cmd.Context(), args[1]); err != nil {
+	if err := action(cluster, cmd.Context(), args[1]); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s of %s\n", done, args[1], args[0])
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s of %s\n", pastVerb, args[1], args[0])
 	return err
 }
 
-func killCommand(c *common) *cobra.Command {
+func killCommand(c *globalOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:   "kill CLUSTER COMPONENT|NODE",
 		Short: "End a component or a node as a crash would; it stays away until restart",
@@ -125,19 +125,19 @@ func killCommand(c *common) *cobra.Command {
 			"  lab kill west west-real-1/kubelet   # of a real node: also containerd, kube-proxy",
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.act(cmd, (*lab.Cluster).Kill, "killed", args)
+			return c.runAction(cmd, (*lab.Cluster).Kill, "killed", args)
 		},
 	}
 }
 
-func restartCommand(c *common) *cobra.Command {
+func restartCommand(c *globalOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:     "restart CLUSTER COMPONENT|NODE",
 		Short:   "Start a component or a node again, after killing it if it runs",
 		Example: "  lab restart west etcd\n  lab restart west west-node-1",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.act(cmd, (*lab.Cluster).Restart, "restarted", args)
+			return c.runAction(cmd, (*lab.Cluster).Restart, "restarted", args)
 		},
 	}
 }
@@ -174,8 +174,8 @@ func kubectlCommand() *cobra.Command {
 		Example:            "  lab kubectl --context east get pods -A\n  lab kubectl --lab=demo get nodes",
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			chosen, args := takeLab(args)
-			name, err := pick(chosen)
+			labName, args := cutLabFlag(args)
+			name, err := resolveLab(labName)
 			if err != nil {
 				return err
 			}
@@ -196,8 +196,8 @@ func kubectlCommand() *cobra.Command {
 	}
 }
 
-// takeLab takes --lab off the front: all else is kubectl's.
-func takeLab(args []string) (name string, rest []string) {
+// cutLabFlag removes a leading --lab flag. The remaining arguments are for kubectl.
+func cutLabFlag(args []string) (name string, rest []string) {
 	if len(args) >= 2 && args[0] == "--lab" {
 		return args[1], args[2:]
 	}

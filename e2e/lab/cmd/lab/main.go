@@ -1,7 +1,7 @@
 //go:build linux
 
-// Command lab starts real Kubernetes clusters on this machine, without Docker,
-// and takes them away again. See package lab for what they are made of.
+// Command lab starts and deletes real Kubernetes clusters on this machine, without Docker. See package lab for their
+// components.
 //
 //	lab up                      two clusters, east and west, with simulated nodes
 //	lab up --real 2             as root: real nodes, in network namespaces
@@ -31,7 +31,7 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	err := newRoot().ExecuteContext(ctx)
+	err := newRootCommand().ExecuteContext(ctx)
 	if err == nil {
 		return 0
 	}
@@ -43,18 +43,18 @@ func run() int {
 	return 1
 }
 
-// exitCode ends the command without a word: kubectl has said what is wrong.
+// exitCode is an error that sets the exit code and prints nothing, because kubectl has already reported the failure.
 type exitCode int
 
 func (e exitCode) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
 
-// common is what all commands share.
-type common struct {
+// globalOptions holds the flags that all commands share.
+type globalOptions struct {
 	lab string // --lab
 }
 
-func newRoot() *cobra.Command {
-	var c common
+func newRootCommand() *cobra.Command {
+	var c globalOptions
 	root := &cobra.Command{
 		Use:   "lab",
 		Short: "Real Kubernetes clusters on this machine, without Docker",
@@ -71,8 +71,8 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// pick is the lab that a command is about.
-func pick(name string) (string, error) {
+// resolveLab returns name if that lab exists, or the only lab if name is empty.
+func resolveLab(name string) (string, error) {
 	names, err := lab.Names()
 	if err != nil {
 		return "", err
@@ -84,17 +84,17 @@ func pick(name string) (string, error) {
 				return name, nil
 			}
 		}
-		return "", fmt.Errorf("there is no lab %q, only %s", name, list(names))
+		return "", fmt.Errorf("there is no lab %q, only %s", name, joinNames(names))
 	case len(names) == 1:
 		return names[0], nil
 	case len(names) == 0:
 		return "", errors.New("there is no lab: start one with `lab up`")
 	default:
-		return "", fmt.Errorf("there are several labs (%s): choose one with --lab", list(names))
+		return "", fmt.Errorf("there are several labs (%s): choose one with --lab", joinNames(names))
 	}
 }
 
-func list(names []string) string {
+func joinNames(names []string) string {
 	if len(names) == 0 {
 		return "none"
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// TestMain lets the test binary be the owner that up starts.
+// TestMain lets the test binary act as the `lab serve` process that `lab up` starts.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "serve" {
 		os.Exit(run())
@@ -24,11 +24,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// labCommand runs the command and returns what it prints.
-func labCommand(t *testing.T, args ...string) (string, error) {
+// runLab runs the lab command and returns its output.
+func runLab(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
-	root := newRoot()
+	root := newRootCommand()
 	root.SetArgs(args)
 	root.SetOut(&out)
 	root.SetErr(&out)
@@ -40,63 +40,63 @@ func TestCommand(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
-	t.Setenv("SPILLWAY_LAB_DIR", t.TempDir()) // no other labs to see
-	must := func(args ...string) string {
+	t.Setenv("SPILLWAY_LAB_DIR", t.TempDir()) // hides the user's other labs
+	mustRun := func(args ...string) string {
 		t.Helper()
-		out, err := labCommand(t, args...)
+		out, err := runLab(t, args...)
 		if err != nil {
 			t.Fatalf("lab %s: %v\n%s", strings.Join(args, " "), err, out)
 		}
 		return out
 	}
-	fails := func(want string, args ...string) {
+	expectError := func(want string, args ...string) {
 		t.Helper()
-		if out, err := labCommand(t, args...); err == nil || !strings.Contains(err.Error(), want) {
+		if out, err := runLab(t, args...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("lab %s: got %v, want %q\n%s", strings.Join(args, " "), err, want, out)
 		}
 	}
-	fails("lab up", "down")
-	fails(`unknown kube-proxy mode "ipvs"`, "up", "--name", "one", "--kube-proxy", "ipvs")
-	out := must("up", "--name", "one", "--clusters", "c", "--nodes", "1")
-	t.Cleanup(func() { _, _ = labCommand(t, "down", "one") })
+	expectError("lab up", "down")
+	expectError(`unknown kube-proxy mode "ipvs"`, "up", "--name", "one", "--kube-proxy", "ipvs")
+	out := mustRun("up", "--name", "one", "--clusters", "c", "--nodes", "1")
+	t.Cleanup(func() { _, _ = runLab(t, "down", "one") })
 	if !strings.Contains(out, "export KUBECONFIG=") || !strings.Contains(out, "ready after") {
 		t.Errorf("up says:\n%s", out)
 	}
-	fails("runs already", "up", "--name", "one")
-	fails("no cluster", "cut", "d")
-	fails("unknown way to cut", "cut", "c", "--mode", "half")
-	fails("no component or node", "kill", "c", "nonesuch")
-	must("cut", "c", "--mode", "blackhole")
-	if out := must("status"); !strings.Contains(out, "cut (blackhole)") {
+	expectError("runs already", "up", "--name", "one")
+	expectError("no cluster", "cut", "d")
+	expectError("unknown way to cut", "cut", "c", "--mode", "half")
+	expectError("no component or node", "kill", "c", "nonesuch")
+	mustRun("cut", "c", "--mode", "blackhole")
+	if out := mustRun("status"); !strings.Contains(out, "cut (blackhole)") {
 		t.Errorf("status says:\n%s", out)
 	}
-	must("restore", "c")
-	must("slow", "c", "--rtt", "10ms")
-	must("restart", "c", "kube-scheduler")
+	mustRun("restore", "c")
+	mustRun("slow", "c", "--rtt", "10ms")
+	mustRun("restart", "c", "kube-scheduler")
 	var status []labStatus
-	if err := json.Unmarshal([]byte(must("status", "-o", "json")), &status); err != nil {
+	if err := json.Unmarshal([]byte(mustRun("status", "-o", "json")), &status); err != nil {
 		t.Fatal(err)
 	}
 	if len(status) != 1 || !status[0].Alive || len(status[0].Live) != 1 || len(status[0].Live[0].Components) != 5 {
 		t.Errorf("status: %+v", status)
 	}
-	if out := must("requests", "c"); !strings.Contains(out, "nodes") {
+	if out := mustRun("requests", "c"); !strings.Contains(out, "nodes") {
 		t.Errorf("requests says:\n%s", out)
 	}
-	must("down")
-	fails("no such lab", "down", "one")
+	mustRun("down")
+	expectError("no such lab", "down", "one")
 }
 
 func TestUpOptions(t *testing.T) {
 	o := upOptions{name: "demo", clusters: []string{"a"}, nodes: 1, real: 2, cpu: "8", memory: "32Gi", pods: "10",
 		labels: []string{"pool=gpu"}, taints: []string{"gpu=yes:NoSchedule", "alone:NoExecute"}}
-	opts, word, err := o.labOptions(false)
+	opts, warning, err := o.labOptions(false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := opts.Clusters[0]
-	if c.Real != 0 || c.Simulated[0].Count != 3 || !strings.Contains(word, "need root") {
-		t.Errorf("without root: %+v, said %q", c, word)
+	if c.Real != 0 || c.Simulated[0].Count != 3 || !strings.Contains(warning, "need root") {
+		t.Errorf("without root: %+v, said %q", c, warning)
 	}
 	want := []corev1.Taint{
 		{Key: "gpu", Value: "yes", Effect: corev1.TaintEffectNoSchedule},
@@ -105,8 +105,8 @@ func TestUpOptions(t *testing.T) {
 	if diff := cmp.Diff(want, c.Simulated[0].Taints); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	if opts, word, _ := o.labOptions(true); opts.Clusters[0].Real != 2 || word != "" {
-		t.Errorf("as root: %+v, said %q", opts, word)
+	if opts, warning, _ := o.labOptions(true); opts.Clusters[0].Real != 2 || warning != "" {
+		t.Errorf("as root: %+v, said %q", opts, warning)
 	}
 	o.clusters, o.networks, o.policies = []string{"a", "b"}, []string{"blocks", "flat"}, true
 	if opts, _, _ := o.labOptions(true); opts.Clusters[0].Network != realnode.Blocks || opts.Clusters[1].Network != realnode.Flat || !opts.Clusters[1].Policies {
@@ -129,15 +129,16 @@ func TestUpOptions(t *testing.T) {
 	if opts, _, _ := o.labOptions(true); opts.Clusters[1].Network != realnode.Pools {
 		t.Errorf("one network for all: %+v", opts.Clusters)
 	}
-	for name, change := range map[string]func(*upOptions){
+	for name, mutate := range map[string]func(*upOptions){
 		"--network": func(o *upOptions) { o.networks = []string{"pools", "flat", "flat"} },
 		"--cpu":     func(o *upOptions) { o.cpu = "lots" },
 		"--label":   func(o *upOptions) { o.labels = []string{"x"} },
 		"--taint":   func(o *upOptions) { o.taints = []string{"x=y:Sometimes"} },
-		"--nodes":   func(o *upOptions) { o.inCluster, o.spillway = true, true }, // its pods could come to simulated ones
+		// Spillway's pods could be scheduled to simulated nodes
+		"--nodes": func(o *upOptions) { o.inCluster, o.spillway = true, true },
 	} {
 		bad := o
-		change(&bad)
+		mutate(&bad)
 		if _, _, err := bad.labOptions(true); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -151,7 +152,7 @@ func TestTakeLab(t *testing.T) {
 		{"get --lab=x", "", "get --lab=x"},
 		{"", "", ""},
 	} {
-		name, rest := takeLab(strings.Fields(row.args))
+		name, rest := cutLabFlag(strings.Fields(row.args))
 		if name != row.name || strings.Join(rest, " ") != row.rest {
 			t.Errorf("%q: %q %q", row.args, name, rest)
 		}

@@ -26,12 +26,12 @@ func mirrorCommand() *cobra.Command {
 		Example: "  lab mirror\n  SPILLWAY_LAB_MIRROR=http://127.0.0.1:8036 make demo DOWNLOAD=1   # in another shell",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			folder, err := os.MkdirTemp("", "spillway-lab-mirror-")
+			dir, err := os.MkdirTemp("", "spillway-lab-mirror-")
 			if err != nil {
 				return err
 			}
-			defer os.RemoveAll(folder)
-			if err := lab.PackReleases(cmd.Context(), cmd.ErrOrStderr(), folder); err != nil {
+			defer os.RemoveAll(dir)
+			if err := lab.PackReleases(cmd.Context(), cmd.ErrOrStderr(), dir); err != nil {
 				return err
 			}
 			listener, err := (&net.ListenConfig{}).Listen(cmd.Context(), "tcp", address)
@@ -39,15 +39,15 @@ func mirrorCommand() *cobra.Command {
 				return fmt.Errorf("offer the release files: %w", err)
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "SPILLWAY_LAB_MIRROR=http://%s\n", listener.Addr())
-			return offer(cmd.Context(), listener, http.FileServer(http.Dir(folder)))
+			return serveFiles(cmd.Context(), listener, http.FileServer(http.Dir(dir)))
 		},
 	}
 	cmd.Flags().StringVar(&address, "address", address, "where to listen; others reach it only at an address of this machine's network")
 	return cmd
 }
 
-// offer serves until ctx is done.
-func offer(ctx context.Context, listener net.Listener, files http.Handler) error {
+// serveFiles serves files over HTTP until ctx is done.
+func serveFiles(ctx context.Context, listener net.Listener, files http.Handler) error {
 	server := &http.Server{Handler: files, ReadHeaderTimeout: 10 * time.Second}
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	defer stop()

@@ -29,17 +29,17 @@ func serveCommand() *cobra.Command {
 	}
 }
 
-// messagesFD is the descriptor that up reads from.
+// messagesFD is the file descriptor of the pipe to `lab up`.
 const messagesFD = 3
 
-// messenger tells up what happens, until it has said that all is ready. It is
-// an io.Writer for progress.
-type messenger struct {
+// startupReporter sends messages to `lab up` until it has reported readiness or an error. It implements io.Writer for
+// progress output.
+type startupReporter struct {
 	mu   sync.Mutex // guards pipe
-	pipe *os.File   // nil when nobody listens any more
+	pipe *os.File   // nil after the final message or a failed write
 }
 
-func (m *messenger) send(msg message) {
+func (m *startupReporter) send(msg startupMessage) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.pipe == nil {
@@ -52,16 +52,15 @@ func (m *messenger) send(msg message) {
 	}
 }
 
-func (m *messenger) Write(p []byte) (int, error) {
-	m.send(message{Progress: string(p)})
+func (m *startupReporter) Write(p []byte) (int, error) {
+	m.send(startupMessage{Progress: string(p)})
 	return len(p), nil
 }
 
-// serve starts the lab, answers on its control socket, and takes it down when
-// ctx is done.
+// serve starts the lab, serves its control socket, and tears the lab down when ctx is done.
 func serve(ctx context.Context, in io.Reader) error {
-	unix.CloseOnExec(messagesFD) // else every process of the lab would hold it
-	m := &messenger{pipe: os.NewFile(messagesFD, "messages")}
+	unix.CloseOnExec(messagesFD) // otherwise every process of the lab would keep the pipe open
+	m := &startupReporter{pipe: os.NewFile(messagesFD, "messages")}
 	var request serveRequest
 	if err := json.NewDecoder(in).Decode(&request); err != nil {
 		return fmt.Errorf("read what to serve (`lab serve` is for `lab up` only): %w", err)
@@ -69,43 +68,43 @@ func serve(ctx context.Context, in io.Reader) error {
 	request.Options.Progress = m
 	l, err := lab.Up(ctx, request.Options)
 	if err != nil {
-		m.send(message{Error: err.Error()})
+		m.send(startupMessage{Error: err.Error()})
 		return err
 	}
-	err = own(ctx, l, m, request)
+	err = runUntilStopped(ctx, l, m, request)
 	err = errors.Join(err, l.Down(context.WithoutCancel(ctx)))
 	if err != nil {
-		m.send(message{Error: err.Error()})
+		m.send(startupMessage{Error: err.Error()})
 	}
 	return err
 }
 
-func own(ctx context.Context, l *lab.Lab, m *messenger, request serveRequest) error {
-	if err := redirect(filepath.Join(l.Dir(), "log", "lab.log")); err != nil {
+func runUntilStopped(ctx context.Context, l *lab.Lab, m *startupReporter, request serveRequest) error {
+	if err := redirectOutput(filepath.Join(l.Dir(), "log", "lab.log")); err != nil {
 		return err
 	}
 	if err := startSpillway(ctx, l, request); err != nil {
 		return err
 	}
-	return l.Serve(ctx, func() { m.send(message{Ready: true}) })
+	return l.Serve(ctx, func() { m.send(startupMessage{Ready: true}) })
 }
 
-// startSpillway does with Spillway what was asked for.
+// startSpillway starts Spillway, or only loads its image, as the request specifies.
 func startSpillway(ctx context.Context, l *lab.Lab, request serveRequest) error {
-	in := request.Options.InCluster
-	o := lab.SpillwayOptions{Agents: request.Tunnel || in, InCluster: in}
+	inCluster := request.Options.InCluster
+	o := lab.SpillwayOptions{Agents: request.Tunnel || inCluster, InCluster: inCluster}
 	switch {
 	case request.Spillway:
 		return l.StartSpillway(ctx, o)
-	case in:
+	case inCluster:
 		return l.LoadSpillway(ctx, lab.SpillwayOptions{})
 	default:
 		return nil
 	}
 }
 
-// redirect sends what this process itself prints, such as a panic, to a file.
-func redirect(path string) error {
+// redirectOutput sends this process's stdout and stderr, including panics, to a file.
+func redirectOutput(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("open the lab's log: %w", err)

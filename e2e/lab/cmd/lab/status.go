@@ -20,35 +20,35 @@ import (
 // labStatus is one lab in `lab status -o json`.
 type labStatus struct {
 	lab.State
-	Alive      bool                `json:"alive"` // its owner runs
+	Alive      bool                `json:"alive"` // the lab's owner process is running
 	Kubeconfig string              `json:"kubeconfig"`
-	Live       []lab.ClusterStatus `json:"live,omitempty"` // if the owner answers
+	Live       []lab.ClusterStatus `json:"live,omitempty"` // set only if the owner process responds
 }
 
-func statusCommand(c *common) *cobra.Command {
+func statusCommand(c *globalOptions) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the labs of this user and what runs in them",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := statuses(cmd.Context(), c.lab)
+			all, err := listStatuses(cmd.Context(), c.lab)
 			if err != nil {
 				return err
 			}
-			return show(cmd.OutOrStdout(), format, all, func(w io.Writer) { showStatus(w, all) })
+			return printOutput(cmd.OutOrStdout(), format, all, func(w io.Writer) { printStatus(w, all) })
 		},
 	}
-	outputFlag(cmd, &format)
+	addOutputFlag(cmd, &format)
 	return cmd
 }
 
-func outputFlag(cmd *cobra.Command, format *string) {
+func addOutputFlag(cmd *cobra.Command, format *string) {
 	cmd.Flags().StringVarP(format, "output", "o", "", "json, for machines")
 }
 
-// show writes v as JSON if asked to, else as a table.
-func show(out io.Writer, format string, v any, table func(io.Writer)) error {
+// printOutput writes v as JSON if format is "json", and as a table if format is empty.
+func printOutput(out io.Writer, format string, v any, table func(io.Writer)) error {
 	switch format {
 	case "json":
 		e := json.NewEncoder(out)
@@ -63,57 +63,57 @@ func show(out io.Writer, format string, v any, table func(io.Writer)) error {
 	}
 }
 
-func statuses(ctx context.Context, only string) ([]labStatus, error) {
+func listStatuses(ctx context.Context, labName string) ([]labStatus, error) {
 	names, err := lab.Names()
 	if err != nil {
 		return nil, err
 	}
-	if only != "" {
-		if _, err := pick(only); err != nil {
+	if labName != "" {
+		if _, err := resolveLab(labName); err != nil {
 			return nil, err
 		}
-		names = []string{only}
+		names = []string{labName}
 	}
 	all := []labStatus{}
 	for _, name := range names {
 		state, err := lab.ReadState(name)
 		if errors.Is(err, lab.ErrNotFound) {
-			continue // just taken down
+			continue // deleted since it was listed
 		}
 		if err != nil {
 			return nil, err
 		}
 		s := labStatus{State: state, Alive: lab.Alive(name), Kubeconfig: filepath.Join(lab.Dir(name), "kubeconfig")}
 		if s.Alive && s.Serve && s.Ready {
-			s.Live, _ = lab.Statuses(ctx, name) // it may be ending
+			s.Live, _ = lab.Statuses(ctx, name) // the lab may be shutting down
 		}
 		all = append(all, s)
 	}
 	return all, nil
 }
 
-func showStatus(w io.Writer, all []labStatus) {
+func printStatus(w io.Writer, all []labStatus) {
 	if len(all) == 0 {
 		fmt.Fprintln(w, "There is no lab. Start one with `lab up`.")
 	}
 	for _, s := range all {
-		fmt.Fprintf(w, "lab %s: %s, since %s\n", s.Name, ownerWords(s), s.Created.Local().Format("15:04:05"))
+		fmt.Fprintf(w, "lab %s: %s, since %s\n", s.Name, describeOwner(s), s.Created.Local().Format("15:04:05"))
 		fmt.Fprintf(w, "kubeconfig %s\n", s.Kubeconfig)
 		for i, c := range s.Clusters {
-			way := ""
+			linkInfo := ""
 			if i < len(s.Live) {
-				way = ", way " + linkWords(s.Live[i].Link)
+				linkInfo = ", way " + describeLink(s.Live[i].Link)
 			}
 			fmt.Fprintf(w, "\ncluster %s: %s, Kubernetes %s, %d simulated and %d real nodes, network %s, pods %s, services %s%s\n",
-				c.Name, c.Server, c.Kubernetes, c.Simulated, c.Real, c.Network, c.PodCIDR, c.ServiceCIDR, way)
+				c.Name, c.Server, c.Kubernetes, c.Simulated, c.Real, c.Network, c.PodCIDR, c.ServiceCIDR, linkInfo)
 			if i < len(s.Live) {
-				showComponents(w, s.Live[i].Components)
+				printComponents(w, s.Live[i].Components)
 			}
 		}
 	}
 }
 
-func ownerWords(s labStatus) string {
+func describeOwner(s labStatus) string {
 	switch {
 	case !s.Alive:
 		return "its owner is dead; `lab down " + s.Name + "` removes what is left"
@@ -124,7 +124,7 @@ func ownerWords(s labStatus) string {
 	}
 }
 
-func showComponents(w io.Writer, components []lab.ComponentStatus) {
+func printComponents(w io.Writer, components []lab.ComponentStatus) {
 	fmt.Fprintln(w, "  COMPONENT\tPID\tSTATE\tCPU\tMEMORY")
 	for _, c := range components {
 		state := "running"
@@ -135,7 +135,7 @@ func showComponents(w io.Writer, components []lab.ComponentStatus) {
 	}
 }
 
-func requestsCommand(c *common) *cobra.Command {
+func requestsCommand(c *globalOptions) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
 		Use:   "requests CLUSTER",
@@ -151,14 +151,14 @@ func requestsCommand(c *common) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return show(cmd.OutOrStdout(), format, counts, func(w io.Writer) { showRequests(w, counts) })
+			return printOutput(cmd.OutOrStdout(), format, counts, func(w io.Writer) { printRequests(w, counts) })
 		},
 	}
-	outputFlag(cmd, &format)
+	addOutputFlag(cmd, &format)
 	return cmd
 }
 
-func showRequests(w io.Writer, counts []lab.RequestCount) {
+func printRequests(w io.Writer, counts []lab.RequestCount) {
 	slices.SortStableFunc(counts, func(a, b lab.RequestCount) int { return int(b.Count - a.Count) })
 	fmt.Fprintln(w, "COUNT\tVERB\tRESOURCE\tCODE\tCLIENT")
 	for _, r := range counts {
@@ -173,7 +173,7 @@ func showRequests(w io.Writer, counts []lab.RequestCount) {
 	}
 }
 
-func downCommand(c *common) *cobra.Command {
+func downCommand(c *globalOptions) *cobra.Command {
 	var all, force bool
 	cmd := &cobra.Command{
 		Use:   "down [NAME]",
@@ -183,14 +183,14 @@ func downCommand(c *common) *cobra.Command {
 		Example: "  lab down\n  lab down demo\n  lab down --all",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			names, err := downNames(args, c.lab, all)
+			names, err := labsToDelete(args, c.lab, all)
 			if err != nil {
 				return err
 			}
 			var errs []error
 			for _, name := range names {
 				if err := lab.DownNamed(cmd.Context(), name, force); err != nil {
-					errs = append(errs, downError(err))
+					errs = append(errs, withForceHint(err))
 					continue
 				}
 				fmt.Fprintf(cmd.OutOrStdout(), "lab %s is gone\n", name)
@@ -203,21 +203,21 @@ func downCommand(c *common) *cobra.Command {
 	return cmd
 }
 
-func downNames(args []string, flag string, all bool) ([]string, error) {
+func labsToDelete(args []string, flag string, all bool) ([]string, error) {
 	switch {
 	case all && len(args) > 0:
 		return nil, errors.New("give a name or --all, not both")
 	case all:
 		return lab.Names()
 	case len(args) > 0:
-		return args, nil // perhaps only its processes are left
+		return args, nil // not validated: the lab's directory may be gone while its processes remain
 	default:
-		name, err := pick(flag)
+		name, err := resolveLab(flag)
 		return []string{name}, err
 	}
 }
 
-func downError(err error) error {
+func withForceHint(err error) error {
 	if errors.Is(err, lab.ErrInUse) {
 		return fmt.Errorf("%w (--force)", err)
 	}

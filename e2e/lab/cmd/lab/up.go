@@ -30,11 +30,11 @@ type upOptions struct {
 	clusters []string
 	nodes    int
 	real     int
-	networks []string // of the real nodes: one for all clusters, or one for each
+	networks []string // pod networks of the real nodes: one for all clusters, or one per cluster
 	policies bool
 	storage  bool
-	proxy    string   // mode of kube-proxy
-	versions []string // of Kubernetes: one for all clusters, or one for each
+	proxy    string   // kube-proxy mode
+	versions []string // Kubernetes versions: one for all clusters, or one per cluster
 
 	cpu, memory, pods string
 	labels, taints    []string
@@ -94,30 +94,30 @@ func upCommand() *cobra.Command {
 	return cmd
 }
 
-// serveRequest is what up tells the process that will own the lab.
+// serveRequest is the input that `lab up` passes to the process that will own the lab.
 type serveRequest struct {
 	Options  lab.Options
 	Spillway bool
 	Tunnel   bool
 }
 
-// labOptions turns the flags into options. Without root, the real nodes become
-// simulated ones, and word says so.
-func (o upOptions) labOptions(root bool) (lab.Options, string, error) {
+// labOptions converts the flags to lab.Options. Without root it replaces real nodes with simulated ones and returns a
+// warning about that.
+func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 	opts := lab.Options{Name: o.name, Audit: o.audit, Serve: true, InCluster: o.inCluster}
-	word := ""
-	if o.inCluster && (o.real == 0 || !root) {
+	warning := ""
+	if o.inCluster && (o.real == 0 || !isRoot) {
 		return opts, "", errors.New("--in-cluster needs real nodes: run as root, with --real 1 or more")
 	}
 	if o.inCluster && o.spillway && o.nodes > 0 {
 		return opts, "", errors.New("--spillway --in-cluster needs --nodes 0: on simulated nodes the pods of Spillway would only seem to run")
 	}
-	if o.real > 0 && !root {
-		word = fmt.Sprintf("Real nodes need root. You get simulated nodes instead (%d per cluster): the API servers and the\n"+
+	if o.real > 0 && !isRoot {
+		warning = fmt.Sprintf("Real nodes need root. You get simulated nodes instead (%d per cluster): the API servers and the\n"+
 			"scheduler are real, the pods are not processes. For real nodes run: sudo lab up --real %d\n", o.real, o.real)
 		o.nodes, o.real = o.nodes+o.real, 0
 	}
-	group, err := o.group()
+	group, err := o.nodeGroup()
 	if err != nil {
 		return opts, "", err
 	}
@@ -129,21 +129,21 @@ func (o upOptions) labOptions(root bool) (lab.Options, string, error) {
 	}
 	for i, name := range o.clusters {
 		c := lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{group}, Real: o.real, Metrics: o.metrics, Karpenter: o.karpenter}
-		if len(o.networks) > 0 && word == "" { // simulated nodes have none
+		if len(o.networks) > 0 && warning == "" { // simulated nodes have no pod network
 			c.Network = realnode.Network(o.networks[i%len(o.networks)])
 		}
 		if len(o.versions) > 0 {
 			c.Kubernetes = o.versions[i%len(o.versions)]
 		}
 		c.KubeProxy = realnode.ProxyMode(o.proxy)
-		c.Policies = o.policies && word == ""
-		c.Storage = o.storage && word == ""
+		c.Policies = o.policies && warning == ""
+		c.Storage = o.storage && warning == ""
 		opts.Clusters = append(opts.Clusters, c)
 	}
-	return opts, word, nil
+	return opts, warning, nil
 }
 
-func (o upOptions) group() (lab.NodeGroup, error) {
+func (o upOptions) nodeGroup() (lab.NodeGroup, error) {
 	g := lab.NodeGroup{Count: o.nodes, Capacity: corev1.ResourceList{}, Labels: map[string]string{}}
 	for name, value := range map[corev1.ResourceName]string{
 		corev1.ResourceCPU: o.cpu, corev1.ResourceMemory: o.memory, corev1.ResourcePods: o.pods,
@@ -183,38 +183,38 @@ func parseTaint(s string) (corev1.Taint, error) {
 	return corev1.Taint{}, fmt.Errorf("--taint %q: write KEY=VALUE:EFFECT with effect NoSchedule, PreferNoSchedule or NoExecute", s)
 }
 
-// up starts the owner in the background and follows it until the lab is ready.
+// up starts the lab's owner process in the background and waits until the lab is ready.
 func up(ctx context.Context, out, progress io.Writer, o upOptions) error {
-	opts, word, err := o.labOptions(os.Geteuid() == 0)
+	opts, warning, err := o.labOptions(os.Geteuid() == 0)
 	if err != nil {
 		return err
 	}
-	fmt.Fprint(progress, word)
+	fmt.Fprint(progress, warning)
 	if _, err := lab.ReadState(o.name); err == nil && lab.Alive(o.name) {
 		return fmt.Errorf("lab %s runs already: end it with `lab down %s`, or choose another --name", o.name, o.name)
 	}
-	begun := time.Now()
-	if err := follow(ctx, progress, serveRequest{opts, o.spillway, o.tunnel}); err != nil {
+	start := time.Now()
+	if err := startOwner(ctx, progress, serveRequest{opts, o.spillway, o.tunnel}); err != nil {
 		return err
 	}
 	state, err := lab.ReadState(o.name)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "ready after %.1f s\n", time.Since(begun).Seconds())
-	return welcome(out, state)
+	fmt.Fprintf(progress, "ready after %.1f s\n", time.Since(start).Seconds())
+	return printQuickStart(out, state)
 }
 
-// message is a line from the owner: progress, or the end of starting.
-type message struct {
+// startupMessage is one line from the owner process: progress, readiness or an error.
+type startupMessage struct {
 	Progress string `json:",omitempty"`
 	Ready    bool   `json:",omitempty"`
 	Error    string `json:",omitempty"`
 }
 
-// follow starts `lab serve` in a session of its own. It reads the request on
-// its input and writes messages to descriptor 3.
-func follow(ctx context.Context, progress io.Writer, request serveRequest) error {
+// startOwner starts `lab serve` in a new session and relays its progress until the lab is ready. The child reads the
+// request from stdin and writes messages to messagesFD.
+func startOwner(ctx context.Context, progress io.Writer, request serveRequest) error {
 	input, err := json.Marshal(request)
 	if err != nil {
 		return err
@@ -235,8 +235,7 @@ func follow(ctx context.Context, progress io.Writer, request serveRequest) error
 	if err != nil {
 		return fmt.Errorf("start the lab's owner: %w", err)
 	}
-	// Ctrl-C reaches this process only: pass it on, then go on reading until
-	// the owner has cleaned up.
+	// Ctrl-C reaches only this process. Forward it, and keep reading until the owner has cleaned up.
 	stop := context.AfterFunc(ctx, func() {
 		fmt.Fprintln(progress, "interrupted: taking the lab down")
 		_ = cmd.Process.Signal(syscall.SIGTERM)
@@ -245,7 +244,7 @@ func follow(ctx context.Context, progress io.Writer, request serveRequest) error
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
-		var m message
+		var m startupMessage
 		if err := json.Unmarshal(lines.Bytes(), &m); err != nil {
 			return fmt.Errorf("read from the lab's owner: %w", err)
 		}
@@ -262,7 +261,7 @@ func follow(ctx context.Context, progress io.Writer, request serveRequest) error
 	return fmt.Errorf("the lab's owner ended without a word (%w): is the machine out of memory?", cmd.Wait())
 }
 
-func welcome(out io.Writer, s lab.State) error {
+func printQuickStart(out io.Writer, s lab.State) error {
 	kubeconfig := filepath.Join(lab.Dir(s.Name), "kubeconfig")
 	var names, direct []string
 	for _, c := range s.Clusters {
