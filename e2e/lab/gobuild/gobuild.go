@@ -1,5 +1,5 @@
-// Package gobuild has the go command build everything of this project for use here in one way: Go compiles a package again for each other
-// set of flags. It knows nothing of what is built.
+// Package gobuild provides one set of go command flags for all local builds of this project, because Go recompiles a
+// package for each distinct set of flags.
 //
 //	cmd.Env = gobuild.Env(false)
 package gobuild
@@ -9,19 +9,20 @@ import (
 	"strings"
 )
 
-// Quick leaves out what only debuggers read. The compiler takes a fifth less time without it.
+// Quick omits DWARF debug information, which saves a fifth of the compile time.
 const Quick = "-gcflags=all=-dwarf=false"
 
-// QuickLink has the linker leave that out too, and the table of symbols. Stack traces and profiles need neither.
+// QuickLink makes the linker omit debug information and the symbol table. Stack traces and profiles need neither.
 const QuickLink = "-ldflags=-s"
 
-// Spacious has compilers collect no garbage, which takes a fifth of their time or more. With the limit, two of them find room on a machine of 8 GiB.
+// Spacious returns environment variables that disable garbage collection, which takes at least a fifth of the
+// compiler's time, below a memory limit. The limit lets two compilers fit on a machine with 8 GiB.
 func Spacious() []string { return []string{"GOGC=off", "GOMEMLIMIT=2GiB"} }
 
-// Env is the environment of this process for the go command, with cgo or without.
+// Env returns the environment for the go command, with cgo enabled or disabled.
 func Env(cgo bool) []string { return append(Inherited(cgo), Spacious()...) }
 
-// Inherited is that for programs that run the go command some time: they collect their own garbage.
+// Inherited is like Env but leaves garbage collection on. It is for programs that may run the go command themselves.
 func Inherited(cgo bool) []string {
 	flags := os.Getenv("GOFLAGS")
 	if !strings.Contains(flags, "-gcflags") {
