@@ -14,36 +14,37 @@ import (
 	"strings"
 )
 
-// maxUnpacked is what may come out of an archive on the way to its last program.
-const maxUnpacked = 2 << 30
+// maxUnpackedBytes limits how much of an archive is decompressed to find its binaries.
+const maxUnpackedBytes = 2 << 30
 
-// install puts the programs of a downloaded file into the folder. The file is in a folder beside them that nobody else uses.
-func install(f File, file, folder string) error {
-	ready := map[string]string{} // where each program is until it is moved
-	for program, place := range f.Programs {
-		ready[program] = file
-		if place != "" {
-			ready[program] = filepath.Join(filepath.Dir(file), "program-"+program)
+// install moves the binaries of a downloaded file into dir. The file must be in a private temporary directory on the
+// same file system.
+func install(f File, file, dir string) error {
+	staged := map[string]string{} // temporary path of each binary
+	for program, member := range f.Programs {
+		staged[program] = file
+		if member != "" {
+			staged[program] = filepath.Join(filepath.Dir(file), "program-"+program)
 		}
 	}
 	if f.isArchive() {
-		if err := unpack(f, file, ready); err != nil {
+		if err := unpack(f, file, staged); err != nil {
 			return fmt.Errorf("unpack %s: %w", f.name(), err)
 		}
 	}
-	for program, at := range ready {
-		if err := os.Chmod(at, 0o755); err != nil {
+	for program, stagedPath := range staged {
+		if err := os.Chmod(stagedPath, 0o755); err != nil {
 			return err
 		}
-		if err := os.Rename(at, filepath.Join(folder, program)); err != nil {
+		if err := os.Rename(stagedPath, filepath.Join(dir, program)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// unpack takes the programs out of an archive, to the given paths, and leaves all else in it.
-func unpack(f File, file string, to map[string]string) error {
+// unpack extracts only f's binaries from the archive, to the paths in dst.
+func unpack(f File, file string, dst map[string]string) error {
 	in, err := os.Open(file)
 	if err != nil {
 		return err
@@ -53,7 +54,7 @@ func unpack(f File, file string, to map[string]string) error {
 	if err != nil {
 		return err
 	}
-	archive := tar.NewReader(io.LimitReader(zipped, maxUnpacked))
+	archive := tar.NewReader(io.LimitReader(zipped, maxUnpackedBytes))
 	missing := maps.Clone(f.Programs)
 	for len(missing) > 0 {
 		header, err := archive.Next()
@@ -63,14 +64,14 @@ func unpack(f File, file string, to map[string]string) error {
 		if err != nil {
 			return err
 		}
-		for program, place := range missing {
-			if path.Clean(header.Name) != place {
+		for program, member := range missing {
+			if path.Clean(header.Name) != member {
 				continue
 			}
 			if header.Typeflag != tar.TypeReg {
-				return fmt.Errorf("%w: %s in it is no plain file", ErrRefused, place)
+				return fmt.Errorf("%w: %s in it is no plain file", ErrRefused, member)
 			}
-			if err := write(to[program], archive); err != nil {
+			if err := writeAndSync(dst[program], archive); err != nil {
 				return err
 			}
 			delete(missing, program)
@@ -80,14 +81,14 @@ func unpack(f File, file string, to map[string]string) error {
 	return nil
 }
 
-// write makes a file that is on the disk when its name is.
-func write(to string, from io.Reader) error {
-	out, err := os.Create(to)
+// writeAndSync writes a file and syncs it, so that a later rename cannot expose incomplete content.
+func writeAndSync(dst string, src io.Reader) error {
+	out, err := os.Create(dst)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	if _, err := io.Copy(out, from); err != nil {
+	if _, err := io.Copy(out, src); err != nil {
 		return err
 	}
 	return errors.Join(out.Sync(), out.Close())

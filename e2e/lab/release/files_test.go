@@ -22,7 +22,7 @@ require (
 )
 `
 
-// TestFiles: the addresses, as the projects' release scripts make them.
+// TestFiles checks the URLs against those that the projects' release scripts produce.
 func TestFiles(t *testing.T) {
 	files, err := Files([]byte(goMod), "arm64")
 	if err != nil {

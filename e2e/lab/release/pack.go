@@ -14,60 +14,60 @@ import (
 	"slices"
 )
 
-// Pack makes the files of programs (by name, their paths), with checksums, below a folder that an HTTP server can then offer as a mirror. A
-// file that is its program becomes a link to it.
-func Pack(files []File, programs map[string]string, folder string) error {
+// Pack creates release files and their checksums under dir, which an HTTP server can then serve as a mirror. programs
+// maps binary names to paths. A release file that is a bare binary becomes a symlink.
+func Pack(files []File, programs map[string]string, dir string) error {
 	sums := map[string]string{}
 	for _, f := range files {
-		to := filepath.Join(folder, filepath.FromSlash(f.Path))
-		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+		dst := filepath.Join(dir, filepath.FromSlash(f.Path))
+		if err := os.MkdirAll(filepath.Dir(dst), 0o755); err != nil {
 			return err
 		}
-		if err := pack(f, programs, to); err != nil {
+		if err := pack(f, programs, dst); err != nil {
 			return fmt.Errorf("pack %s: %w", f.name(), err)
 		}
-		sum, err := digest(to)
+		sum, err := fileSHA256(dst)
 		if err != nil {
 			return fmt.Errorf("pack %s: %w", f.name(), err)
 		}
 		if f.Host == kubernetesHost {
-			sums[f.Sums] = sum // Kubernetes writes nothing else
+			sums[f.Sums] = sum // Kubernetes publishes the bare checksum
 		} else {
 			sums[f.Sums] += sum + "  " + f.name() + "\n"
 		}
 	}
 	for name, text := range sums {
-		if err := os.WriteFile(filepath.Join(folder, filepath.FromSlash(name)), []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, filepath.FromSlash(name)), []byte(text), 0o644); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func pack(f File, programs map[string]string, to string) error {
+func pack(f File, programs map[string]string, dst string) error {
 	names := slices.Sorted(maps.Keys(f.Programs))
 	if !f.isArchive() {
-		return os.Symlink(programs[names[0]], to)
+		return os.Symlink(programs[names[0]], dst)
 	}
-	out, err := os.Create(to)
+	out, err := os.Create(dst)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	zipped, err := gzip.NewWriterLevel(out, gzip.NoCompression) // the way to a mirror is short
+	zipped, err := gzip.NewWriterLevel(out, gzip.NoCompression) // mirrors are local, so compression does not pay off
 	if err != nil {
 		return err
 	}
 	archive := tar.NewWriter(zipped)
 	for _, name := range names {
-		if err := add(archive, f.Programs[name], programs[name]); err != nil {
+		if err := addToArchive(archive, f.Programs[name], programs[name]); err != nil {
 			return err
 		}
 	}
 	return errors.Join(archive.Close(), zipped.Close(), out.Close())
 }
 
-func add(archive *tar.Writer, place, program string) error {
+func addToArchive(archive *tar.Writer, member, program string) error {
 	in, err := os.Open(program)
 	if err != nil {
 		return err
@@ -77,14 +77,14 @@ func add(archive *tar.Writer, place, program string) error {
 	if err != nil {
 		return err
 	}
-	if err := archive.WriteHeader(&tar.Header{Name: "./" + path.Clean(place), Mode: 0o755, Size: info.Size(), Typeflag: tar.TypeReg}); err != nil {
+	if err := archive.WriteHeader(&tar.Header{Name: "./" + path.Clean(member), Mode: 0o755, Size: info.Size(), Typeflag: tar.TypeReg}); err != nil {
 		return err
 	}
 	_, err = io.Copy(archive, in)
 	return err
 }
 
-func digest(file string) (string, error) {
+func fileSHA256(file string) (string, error) {
 	in, err := os.Open(file)
 	if err != nil {
 		return "", err

@@ -19,39 +19,40 @@ import (
 )
 
 const (
-	// maxFile is more than twice the biggest program of Kubernetes.
-	maxFile = 512 << 20
-	maxSums = 1 << 20
-	// tries of one file; the pause doubles after each.
-	tries = 4
+	// maxFileBytes is more than twice the size of the largest Kubernetes binary.
+	maxFileBytes         = 512 << 20
+	maxChecksumFileBytes = 1 << 20
+	// maxAttempts limits the attempts per file. The backoff doubles after each one.
+	maxAttempts = 4
 )
 
-// ErrRefused says that a file is not what its project published.
+// ErrRefused is returned for a file that cannot be verified as the one that its project published.
 var ErrRefused = errors.New("the file is refused")
 
-// Source is where files come from. Its methods may be called by several goroutines.
+// Source downloads release files. It is safe for concurrent use.
 type Source struct {
-	mirror *url.URL // nil: the official places
+	mirror *url.URL // nil for the official hosts
 	client *http.Client
 
-	stall time.Duration // a transfer in which nothing comes for so long is cut; a slow one is not
-	pause time.Duration // before the second try
-	every time.Duration // between two lines about one file
+	stallTimeout     time.Duration // aborts a transfer that receives no data for this long; slow transfers continue
+	initialBackoff   time.Duration // delay before the second attempt
+	progressInterval time.Duration // between two progress lines for one file
 
 	mu       sync.Mutex // guards progress
 	progress io.Writer
 }
 
-// NewSource takes the files from the official places or, if mirror is an address, from the same paths below it. Proxies are those of the
-// environment (HTTPS_PROXY). Progress gets lines for people; nil means none.
+// NewSource returns a Source that downloads from the official hosts or, if mirror is a URL, from the same paths under
+// it. It honors the proxy environment variables (HTTPS_PROXY). Human-readable progress is written to progress, which
+// may be nil.
 //
-// A test has to name a mirror: none ever calls at the official places.
+// Tests must specify a mirror, so that they never contact the official hosts.
 func NewSource(mirror string, progress io.Writer) (*Source, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.DisableCompression = true // an archive that was unpacked on its way has another checksum
+	transport.DisableCompression = true // transparent decompression would change an archive's checksum
 	s := &Source{
-		client: &http.Client{Transport: transport},
-		stall:  30 * time.Second, pause: time.Second, every: 5 * time.Second,
+		client:       &http.Client{Transport: transport},
+		stallTimeout: 30 * time.Second, initialBackoff: time.Second, progressInterval: 5 * time.Second,
 		progress: cmp.Or[io.Writer](progress, io.Discard),
 	}
 	if mirror == "" {
@@ -60,51 +61,51 @@ func NewSource(mirror string, progress io.Writer) (*Source, error) {
 		}
 		return s, nil
 	}
-	at, err := url.Parse(strings.TrimRight(mirror, "/"))
-	if err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" {
+	u, err := url.Parse(strings.TrimRight(mirror, "/"))
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, fmt.Errorf("the mirror %q is no address such as https://mirror.example/kubernetes", mirror)
 	}
-	s.mirror = at
+	s.mirror = u
 	return s, nil
 }
 
-// address of a path of a file.
-func (s *Source) address(f File, path string) (*url.URL, error) {
+// resolveURL returns the URL of path on the mirror, or on f's host if there is no mirror.
+func (s *Source) resolveURL(f File, path string) (*url.URL, error) {
 	if s.mirror != nil {
 		return s.mirror.JoinPath(path), nil
 	}
 	return url.Parse(f.Host + path)
 }
 
-// Address is where the file comes from.
+// Address returns the URL that f is downloaded from, with any password redacted.
 func (s *Source) Address(f File) string {
-	at, err := s.address(f, f.Path)
+	u, err := s.resolveURL(f, f.Path)
 	if err != nil {
 		return f.Host + f.Path
 	}
-	return at.Redacted()
+	return u.Redacted()
 }
 
-func (s *Source) say(format string, args ...any) {
+func (s *Source) logf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fmt.Fprintf(s.progress, format+"\n", args...)
 }
 
-// Fetch downloads a file, compares it with its checksum, and puts its programs into the folder, each of them whole or not at all. What it
-// needs meanwhile is in a folder with the prefix [Unfinished], which only a killed process leaves.
-func (s *Source) Fetch(ctx context.Context, f File, folder string) error {
-	want, err := s.published(ctx, f)
+// Fetch downloads a file, verifies its checksum, and installs each of its binaries atomically into dir. Temporary files
+// go into a subdirectory with the prefix [Unfinished], which is left behind only if the process is killed.
+func (s *Source) Fetch(ctx context.Context, f File, dir string) error {
+	want, err := s.fetchChecksum(ctx, f)
 	if err != nil {
 		return fmt.Errorf("get the checksum of %s: %w", f.name(), err)
 	}
-	work, err := os.MkdirTemp(folder, Unfinished)
+	tmpDir, err := os.MkdirTemp(dir, Unfinished)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(work)
-	file := filepath.Join(work, "file")
-	got, err := s.save(ctx, f, file)
+	defer os.RemoveAll(tmpDir)
+	file := filepath.Join(tmpDir, "file")
+	got, err := s.download(ctx, f, file)
 	if err != nil {
 		return fmt.Errorf("download %s: %w", f.name(), err)
 	}
@@ -112,67 +113,67 @@ func (s *Source) Fetch(ctx context.Context, f File, folder string) error {
 		return fmt.Errorf("%w: %s has the SHA-256 %s, but its project published %s: it was damaged or changed on its way, try again or take it from elsewhere",
 			ErrRefused, s.Address(f), got, want)
 	}
-	return install(f, file, folder)
+	return install(f, file, dir)
 }
 
-// Unfinished is how the names of folders begin in which files arrive.
+// Unfinished is the name prefix of temporary download directories.
 const Unfinished = ".download-"
 
-// published is the checksum that the project gives for the file.
-func (s *Source) published(ctx context.Context, f File) (string, error) {
-	at, err := s.address(f, f.Sums)
+// fetchChecksum returns the SHA-256 that the project publishes for f.
+func (s *Source) fetchChecksum(ctx context.Context, f File) (string, error) {
+	u, err := s.resolveURL(f, f.Sums)
 	if err != nil {
 		return "", err
 	}
 	var text strings.Builder
-	err = s.again(ctx, func() error {
+	err = s.retry(ctx, func() error {
 		text.Reset()
-		return s.get(ctx, transfer{from: at, to: &text, limit: maxSums})
+		return s.get(ctx, transfer{from: u, to: &text, limit: maxChecksumFileBytes})
 	})
 	if err != nil {
 		return "", err
 	}
 	sum, ok := findSum(text.String(), f.name())
 	if !ok {
-		return "", fmt.Errorf("%w: %s has no SHA-256 of %s, and without one nothing is taken", ErrRefused, at.Redacted(), f.name())
+		return "", fmt.Errorf("%w: %s has no SHA-256 of %s, and without one nothing is taken", ErrRefused, u.Redacted(), f.name())
 	}
 	return sum, nil
 }
 
-// findSum reads what sha256sum writes, also with a signature around it, or a checksum alone.
+// findSum returns the checksum of name from sha256sum output, which may be clearsigned, or from a bare checksum.
 func findSum(text, name string) (string, bool) {
-	if words := strings.Fields(text); len(words) == 1 && isSum(words[0]) {
-		return strings.ToLower(words[0]), true
+	if fields := strings.Fields(text); len(fields) == 1 && isSHA256(fields[0]) {
+		return strings.ToLower(fields[0]), true
 	}
 	for line := range strings.Lines(text) {
-		words := strings.Fields(line)
-		if len(words) == 2 && isSum(words[0]) && strings.TrimPrefix(words[1], "*") == name {
-			return strings.ToLower(words[0]), true
+		fields := strings.Fields(line)
+		if len(fields) == 2 && isSHA256(fields[0]) && strings.TrimPrefix(fields[1], "*") == name {
+			return strings.ToLower(fields[0]), true
 		}
 	}
 	return "", false
 }
 
-func isSum(word string) bool {
-	b, err := hex.DecodeString(word)
+func isSHA256(s string) bool {
+	b, err := hex.DecodeString(s)
 	return err == nil && len(b) == sha256.Size
 }
 
-// save downloads the file and returns its SHA-256.
-func (s *Source) save(ctx context.Context, f File, to string) (string, error) {
-	at, err := s.address(f, f.Path)
+// download saves f to the path dst and returns its SHA-256.
+func (s *Source) download(ctx context.Context, f File, dst string) (string, error) {
+	u, err := s.resolveURL(f, f.Path)
 	if err != nil {
 		return "", err
 	}
-	out, err := os.Create(to)
+	out, err := os.Create(dst)
 	if err != nil {
 		return "", err
 	}
 	defer out.Close()
-	s.say("downloading %s", at.Redacted())
-	begun := time.Now()
+	s.logf("downloading %s", u.Redacted())
+	start := time.Now()
 	sum := sha256.New()
-	err = s.again(ctx, func() error {
+	err = s.retry(ctx, func() error {
 		sum.Reset()
 		if _, err := out.Seek(0, io.SeekStart); err != nil {
 			return err
@@ -180,14 +181,14 @@ func (s *Source) save(ctx context.Context, f File, to string) (string, error) {
 		if err := out.Truncate(0); err != nil {
 			return err
 		}
-		return s.get(ctx, transfer{name: f.name(), from: at, to: io.MultiWriter(out, sum), limit: maxFile})
+		return s.get(ctx, transfer{name: f.name(), from: u, to: io.MultiWriter(out, sum), limit: maxFileBytes})
 	})
 	if err != nil {
 		return "", err
 	}
 	size, err := out.Seek(0, io.SeekCurrent)
-	s.say("downloaded %s: %s in %.1f s", f.name(), mib(size), time.Since(begun).Seconds())
+	s.logf("downloaded %s: %s in %.1f s", f.name(), formatMiB(size), time.Since(start).Seconds())
 	return hex.EncodeToString(sum.Sum(nil)), errors.Join(err, out.Sync(), out.Close())
 }
 
-func mib(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+func formatMiB(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }

@@ -12,93 +12,93 @@ import (
 	"time"
 )
 
-// passing is a fault that may be gone at the next try.
-type passing struct{ error }
+// transientError marks an error that is worth retrying.
+type transientError struct{ error }
 
-func (p passing) Unwrap() error { return p.error }
+func (p transientError) Unwrap() error { return p.error }
 
-// again calls f until it succeeds, fails for good, or has failed too often.
-func (s *Source) again(ctx context.Context, f func() error) error {
-	pause := s.pause
-	for try := 1; ; try++ {
+// retry calls f until it succeeds, returns a permanent error, or has failed maxAttempts times.
+func (s *Source) retry(ctx context.Context, f func() error) error {
+	backoff := s.initialBackoff
+	for attempt := 1; ; attempt++ {
 		err := f()
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if !errors.As(err, new(passing)) {
+		if !errors.As(err, new(transientError)) {
 			return err
 		}
-		if try == tries {
-			return fmt.Errorf("%w (tried %d times)", err, tries)
+		if attempt == maxAttempts {
+			return fmt.Errorf("%w (tried %d times)", err, maxAttempts)
 		}
-		s.say("%v: trying again in %s", err, pause)
+		s.logf("%v: trying again in %s", err, backoff)
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
-		pause *= 2
+		backoff *= 2
 	}
 }
 
-// transfer is one try to get one address.
+// transfer is one attempt to download a URL.
 type transfer struct {
-	name  string // in lines of progress; empty: none
+	name  string // shown in progress lines; empty disables them
 	from  *url.URL
 	to    io.Writer
-	limit int64 // of bytes
+	limit int64 // in bytes
 }
 
 func (s *Source) get(ctx context.Context, t transfer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(s.stall, func() { cancel(fmt.Errorf("nothing has come for %s", s.stall)) })
-	defer silence.Stop()
+	stallTimer := time.AfterFunc(s.stallTimeout, func() { cancel(fmt.Errorf("nothing has come for %s", s.stallTimeout)) })
+	defer stallTimer.Stop()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, t.from.String(), nil)
 	if err != nil {
 		return err
 	}
-	answer, err := s.client.Do(request)
+	resp, err := s.client.Do(request)
 	if err != nil {
-		return fault(ctx, t.from, err)
+		return classifyError(ctx, t.from, err)
 	}
-	defer answer.Body.Close()
-	if err := judge(answer, t); err != nil {
+	defer resp.Body.Close()
+	if err := checkResponse(resp, t); err != nil {
 		return err
 	}
-	m := &meter{Reader: answer.Body, each: func() { silence.Reset(s.stall) }}
+	m := &countingReader{Reader: resp.Body, onRead: func() { stallTimer.Reset(s.stallTimeout) }}
 	if t.name != "" {
-		begun := time.Now()
-		m.each = func() {
-			silence.Reset(s.stall)
-			if time.Since(begun) >= s.every {
-				begun = time.Now()
-				s.say("downloading %s: %s", t.name, share(m.count, answer.ContentLength))
+		lastReport := time.Now()
+		m.onRead = func() {
+			stallTimer.Reset(s.stallTimeout)
+			if time.Since(lastReport) >= s.progressInterval {
+				lastReport = time.Now()
+				s.logf("downloading %s: %s", t.name, formatProgress(m.count, resp.ContentLength))
 			}
 		}
 	}
 	n, err := io.Copy(t.to, io.LimitReader(m, t.limit+1))
 	switch {
 	case m.err != nil:
-		return fault(ctx, t.from, m.err)
+		return classifyError(ctx, t.from, m.err)
 	case err != nil:
-		return err // of the writer
+		return err // write error
 	case n > t.limit:
-		return tooBig(t)
+		return tooLargeError(t)
 	}
 	return nil
 }
 
-// judge says what an answer means that is no file, or none that is wanted.
-func judge(answer *http.Response, t transfer) error {
-	err := fmt.Errorf("%s answers %s", t.from.Redacted(), answer.Status)
-	switch code := answer.StatusCode; {
-	case code == http.StatusOK && answer.ContentLength > t.limit:
-		return tooBig(t)
+// checkResponse returns an error unless the response is 200 OK and within the size limit.
+func checkResponse(resp *http.Response, t transfer) error {
+	err := fmt.Errorf("%s answers %s", t.from.Redacted(), resp.Status)
+	switch code := resp.StatusCode; {
+	case code == http.StatusOK && resp.ContentLength > t.limit:
+		return tooLargeError(t)
 	case code == http.StatusOK:
 		return nil
 	case code >= 500, code == http.StatusTooManyRequests, code == http.StatusRequestTimeout:
-		return passing{err}
+		return transientError{err}
 	case code == http.StatusNotFound:
 		return fmt.Errorf("%w: that release, or that mirror, does not have it", err)
 	default:
@@ -106,40 +106,40 @@ func judge(answer *http.Response, t transfer) error {
 	}
 }
 
-func tooBig(t transfer) error {
-	return fmt.Errorf("%w: %s has more than %s, which none of these files has", ErrRefused, t.from.Redacted(), mib(t.limit))
+func tooLargeError(t transfer) error {
+	return fmt.Errorf("%w: %s has more than %s, which none of these files has", ErrRefused, t.from.Redacted(), formatMiB(t.limit))
 }
 
-// fault names why nothing (more) came. All may pass, but for a name that does not exist and a wrong certificate.
-func fault(ctx context.Context, from *url.URL, err error) error {
+// classifyError wraps a network error. All errors are transient except an unknown host name and an invalid certificate.
+func classifyError(ctx context.Context, from *url.URL, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {
-		err = wrapped.Err // which says the address once more
+		err = wrapped.Err // url.Error would repeat the URL
 	}
 	err = fmt.Errorf("get %s: %w", from.Redacted(), err)
 	var dns *net.DNSError
 	if errors.As(err, &dns) && dns.IsNotFound || errors.As(err, new(*tls.CertificateVerificationError)) {
 		return err
 	}
-	return passing{err}
+	return transientError{err}
 }
 
-// meter counts what passes and keeps the reader's own error.
-type meter struct {
+// countingReader counts the bytes read and records read errors, to distinguish them from write errors.
+type countingReader struct {
 	io.Reader
-	each  func() // after each piece
-	count int64
-	err   error // but for the end
+	onRead func() // called after each read that returns data
+	count  int64
+	err    error // never io.EOF
 }
 
-func (m *meter) Read(p []byte) (int, error) {
+func (m *countingReader) Read(p []byte) (int, error) {
 	n, err := m.Reader.Read(p)
 	m.count += int64(n)
 	if n > 0 {
-		m.each()
+		m.onRead()
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		m.err = err
@@ -147,9 +147,9 @@ func (m *meter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func share(n, all int64) string {
-	if all <= 0 {
-		return mib(n)
+func formatProgress(n, total int64) string {
+	if total <= 0 {
+		return formatMiB(n)
 	}
-	return fmt.Sprintf("%d %% of %s", n*100/all, mib(all))
+	return fmt.Sprintf("%d %% of %s", n*100/total, formatMiB(total))
 }
