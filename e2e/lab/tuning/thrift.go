@@ -1,9 +1,11 @@
 //go:build linux
 
-// Package tuning starts the programs of Kubernetes so that many of them share few cores. Left to itself, Go's runtime takes up to half of their time:
-// it wakes a second thread for every message, looks after them every 20 µs, and collects garbage. What the programs do stays the same.
+// Package tuning reduces the CPU overhead of Kubernetes components so that many can share few cores. By default the Go
+// runtime takes up to half of their CPU time: it wakes a second thread for every message, polls its threads every 20
+// µs, and collects garbage. The components' behavior does not change.
 //
-// It is for tests that run side by side. Benchmarks, the demo, and Spillway's own programs run as they do for users.
+// It is for tests that run in parallel. Benchmarks, the demo and Spillway's own binaries run untuned, as they do for
+// users.
 //
 //	cmd.Env = append(cmd.Env, tuning.Env()...)
 //	err := tuning.WithLateTimers(cmd.Start)
@@ -18,43 +20,44 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Variable of the environment asks for it, unless it is empty.
+// Variable is the environment variable that enables tuning when it is not empty.
 const Variable = "SPILLWAY_LAB_THRIFT"
 
-// late is by how much the kernel may delay a timer, so that one wake-up serves several.
-const late = 2 * time.Millisecond
+// timerSlack is how long the kernel may delay a timer, so that one wake-up serves several timers.
+const timerSlack = 2 * time.Millisecond
 
-func asked() bool { return os.Getenv(Variable) != "" }
+func isEnabled() bool { return os.Getenv(Variable) != "" }
 
-// Env is what to add to the environment of such a program.
+// Env returns the environment variables to add for a tuned process, or nil if tuning is disabled.
 func Env() []string {
-	if !asked() {
+	if !isEnabled() {
 		return nil
 	}
 	return []string{"GOMAXPROCS=1", "GOGC=300", "GODEBUG=gcshrinkstackoff=1"}
 }
 
-// WithLateTimers calls start. The process that it starts has late timers, and hands them on to its own children.
+// WithLateTimers calls start. If tuning is enabled, the started process and its children get an increased timer slack.
 func WithLateTimers(start func() error) error {
-	if !asked() {
+	if !isEnabled() {
 		return start()
 	}
-	runtime.LockOSThread() // the setting is one of the thread that forks
+	runtime.LockOSThread() // the child inherits the timer slack of the thread that forks
 	defer runtime.UnlockOSThread()
-	if before, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err == nil {
-		setSlack(late)
-		defer setSlack(time.Duration(before))
+	if previous, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err == nil {
+		setTimerSlack(timerSlack)
+		defer setTimerSlack(time.Duration(previous))
 	}
 	return start()
 }
 
-// Favour gives a program that leads a session of its own the part of busy cores that three others get. It is for API servers, which have a third of
-// all work and for which everybody waits: with an equal part, one that gets 100 requests at once does not answer for seconds, and counts as lost.
+// Favour triples the CPU share of a session leader if tuning is enabled. It is for API servers, which do a third of all
+// work and which all other components wait for. With an equal share, an API server that gets 100 requests at once does
+// not respond for seconds and is considered unreachable.
 func Favour(pid int) {
-	if asked() {
+	if isEnabled() {
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte("-5"), 0) // needs root; best effort
 	}
 }
 
-// setSlack: where that is not allowed, programs only wake more often.
-func setSlack(d time.Duration) { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(d), 0, 0, 0) }
+// setTimerSlack ignores errors: without the slack, processes only wake up more often.
+func setTimerSlack(d time.Duration) { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(d), 0, 0, 0) }
