@@ -1,18 +1,19 @@
 //go:build linux && (amd64 || arm64)
 
-// Package wrongclock sets the clock of one Go program wrong, while that of the machine stays right. Linux cannot do that: its time namespaces leave
-// the wall clock alone.
+// Package wrongclock skews the wall clock of one Go process without changing the machine's clock. Linux time namespaces
+// cannot do that, because they do not cover the wall clock.
 //
-// Go's runtime asks for the time through a pointer to a function of the kernel, and this package puts its own there. So a program only has to
-// be linked once more: with a changed package time, all that imports it would have to be compiled again. It knows nothing of Spillway.
+// The Go runtime reads the time through a pointer to a vDSO function, and this package replaces that pointer. A program
+// therefore only needs relinking, whereas patching package time would recompile every package that imports it.
 //
 //	wrongclock.Set(10 * time.Minute)
 package wrongclock
 
 import "time"
 
-// Set puts time.Now ahead of the machine by so many whole seconds. Timers and the durations between two moments stay right.
+// Set offsets time.Now from the machine's clock by ahead, truncated to whole seconds. Timers and monotonic durations
+// are not affected.
 func Set(ahead time.Duration) { set(int64(ahead / time.Second)) }
 
-// set is in the files for each processor.
+// set is implemented in assembly for each architecture.
 func set(seconds int64)

@@ -4,7 +4,7 @@
 
 GLOBL ahead<>(SB), NOPTR, $8
 
-// clockGettime is called as in C: DI is the clock, SI where its seconds go. Clock 0 is the wall clock.
+// clockGettime uses the C ABI: DI is the clock ID, and SI points to the timespec. Clock 0 is the wall clock.
 TEXT clockGettime<>(SB), NOSPLIT|NOFRAME, $0
 	MOVQ  $SYS_clock_gettime, AX
 	SYSCALL

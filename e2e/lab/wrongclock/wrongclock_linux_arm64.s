@@ -4,7 +4,7 @@
 
 GLOBL ahead<>(SB), NOPTR, $8
 
-// clockGettime is called as in C: R0 is the clock, R1 where its seconds go. Clock 0 is the wall clock.
+// clockGettime uses the C ABI: R0 is the clock ID, and R1 points to the timespec. Clock 0 is the wall clock.
 TEXT clockGettime<>(SB), NOSPLIT|NOFRAME, $0
 	MOVW R0, R2
 	MOVD $SYS_clock_gettime, R8

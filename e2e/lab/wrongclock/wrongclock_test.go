@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// TestSet fails when a version of Go asks for the time in another way.
+// TestSet fails if a new Go version changes how the runtime reads the time.
 func TestSet(t *testing.T) {
 	defer Set(0)
 	for _, ahead := range []time.Duration{10 * time.Minute, -10 * time.Minute, 0} {
-		began := time.Now()
+		start := time.Now()
 		Set(ahead)
 		var machine syscall.Timeval
 		if err := syscall.Gettimeofday(&machine); err != nil {
@@ -21,8 +21,8 @@ func TestSet(t *testing.T) {
 		if got := time.Since(time.Unix(machine.Unix())); (got - ahead).Abs() > time.Minute {
 			t.Errorf("the clock is ahead by %s, want %s", got, ahead)
 		}
-		if took := time.Since(began); took < 0 || took > time.Minute {
-			t.Errorf("setting it ahead by %s seems to have taken %s", ahead, took)
+		if elapsed := time.Since(start); elapsed < 0 || elapsed > time.Minute {
+			t.Errorf("setting it ahead by %s seems to have taken %s", ahead, elapsed)
 		}
 	}
 }
