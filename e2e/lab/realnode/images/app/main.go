@@ -1,34 +1,34 @@
-// Command app is the one program in the lab's test image. Its first argument says what it does:
+// Command app is the only binary in the lab's test image. Its first argument selects a subcommand:
 //
-//	serve [ADDR]       answers HTTP on ADDR (:8080) with one "key: value" line per fact about the pod; /healthz answers ok, /exit?code=N ends
-//	sleep [DURATION]   sleeps, for ever without DURATION; ends at once on SIGTERM
-//	ignore-term        prints a line for each SIGTERM and goes on
-//	exit N             ends with exit code N
-//	crash              prints a line and ends with a panic
-//	log N [EVERY]      prints N numbered lines, one each EVERY (0s), then ends
+//	serve [ADDR]       serves HTTP on ADDR (:8080): / describes the pod in "key: value" lines, /healthz returns ok, /exit?code=N exits
+//	sleep [DURATION]   sleeps, forever by default; exits immediately on SIGTERM
+//	ignore-term        prints a line for each SIGTERM and keeps running
+//	exit N             exits with code N
+//	crash              prints a line and panics
+//	log N [INTERVAL]   prints N numbered lines, one per INTERVAL (0s), then exits
 //	cat FILE...        prints files
-//	env [NAME...]      prints the environment, or only these variables
-//	get URL            prints what URL answers; ends with 1 if it does not answer 200. To the own API server it goes as the pod's
-//	                   service account
+//	env [NAME...]      prints the environment, or only the named variables
+//	get URL            prints the response body; exits with 1 unless the status is 200. Requests to kubernetes.default use the
+//	                   pod's service account
 //	resolve NAME       prints the addresses of NAME, one per line
-//	see WHAT...        notes what it sees in the termination message, see see.go
+//	see STEP...        records observations in the termination message; see see.go
 //	true               does nothing
-//	copy               prints its standard input
-//	sum [FILE]         prints the length and SHA-256 of FILE or of its standard input
-//	bytes N [heard]    prints N bytes of every value, the same in each run; then their sum on the standard error;
-//	                   with heard it stays until the standard input ends
-//	fill N             prints N numbered lines of 100 bytes at once
-//	say OUT ERR CODE   prints OUT and, on the standard error, ERR, and ends with CODE
-//	tty                prints the size of its terminal whenever it changes, and what is typed, until a line says end
-//	busy FILE          takes CPU while FILE exists
-//	touch FILE         makes FILE, empty
+//	copy               copies stdin to stdout
+//	sum [FILE]         prints the length and SHA-256 of FILE or stdin
+//	bytes N [heard]    prints N deterministic pseudo-random bytes, then their length and SHA-256 on stderr;
+//	                   with heard, it then waits for EOF on stdin
+//	fill N             prints N numbered lines of 100 bytes without delay
+//	say OUT ERR CODE   prints OUT on stdout and ERR on stderr, and exits with CODE
+//	tty                prints the terminal size whenever it changes, and echoes input until it reads the line "end"
+//	busy FILE          burns CPU while FILE exists
+//	touch FILE         creates an empty FILE
 //	rm FILE            removes FILE
-//	echo [ADDR]        gives back what TCP connections to ADDR (:7) bring
+//	echo [ADDR]        runs a TCP echo server on ADDR (:7)
 //	ps                 prints the command line of each process
-//	load URL [RATE [TIMEOUT]]  asks URL so often in a second (100), over new connections, and prints a line of JSON per second with what came
-//	                   of it (package load); a request fails after TIMEOUT (2s)
+//	load URL [RATE [TIMEOUT]]  sends RATE (100) requests per second to URL over new connections, and prints the results as one JSON
+//	                   line per second (package load); a request fails after TIMEOUT (2s)
 //
-// Called as tar or test it does what kubectl cp wants of these, see tar.go.
+// When invoked as tar or test, it implements the subset of those commands that kubectl cp needs; see tar.go.
 package main
 
 import (
@@ -53,8 +53,8 @@ import (
 )
 
 func main() {
-	runtime.GOMAXPROCS(1) // hundreds of these share the cores, and with more each request wakes two threads
-	known, err := called(filepath.Base(os.Args[0]), os.Args[1:])
+	runtime.GOMAXPROCS(1) // hundreds of instances share the cores, and with a higher value each request wakes two threads
+	known, err := runAs(filepath.Base(os.Args[0]), os.Args[1:])
 	if !known {
 		err = run(os.Args[1:])
 	}
@@ -71,13 +71,13 @@ func run(args []string) error {
 	rest := args[1:]
 	switch args[0] {
 	case "serve":
-		return serve(argument(rest, 0, ":8080"))
+		return serve(argOrDefault(rest, 0, ":8080"))
 	case "sleep":
-		return sleep(argument(rest, 0, ""))
+		return sleep(argOrDefault(rest, 0, ""))
 	case "ignore-term":
 		ignoreTerm()
 	case "exit":
-		code, err := strconv.Atoi(argument(rest, 0, "0"))
+		code, err := strconv.Atoi(argOrDefault(rest, 0, "0"))
 		if err != nil {
 			return fmt.Errorf("exit code: %w", err)
 		}
@@ -86,37 +86,37 @@ func run(args []string) error {
 		fmt.Println("about to crash")
 		panic("crashed as told")
 	case "log":
-		return logLines(argument(rest, 0, "10"), argument(rest, 1, "0s"))
+		return logLines(argOrDefault(rest, 0, "10"), argOrDefault(rest, 1, "0s"))
 	case "cat":
 		return cat(rest)
 	case "env":
 		printEnv(rest)
 		return nil
 	case "get":
-		return get(argument(rest, 0, ""))
+		return get(argOrDefault(rest, 0, ""))
 	case "resolve":
-		return resolve(argument(rest, 0, ""))
+		return resolve(argOrDefault(rest, 0, ""))
 	case "see":
 		return see(rest)
 	case "load":
 		return loadURL(rest)
 	}
-	if known, err := stream(args[0], rest); known {
+	if known, err := runStreamCommand(args[0], rest); known {
 		return err
 	}
 	return fmt.Errorf("cannot %q", args[0])
 }
 
-func argument(args []string, i int, otherwise string) string {
+func argOrDefault(args []string, i int, defaultValue string) string {
 	if i < len(args) {
 		return args[i]
 	}
-	return otherwise
+	return defaultValue
 }
 
 func serve(addr string) error {
 	mux := http.NewServeMux()
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, facts(r)) })
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, describePod(r)) })
 	mux.HandleFunc("/healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok\n") })
 	mux.HandleFunc("/exit", func(_ http.ResponseWriter, r *http.Request) {
 		code, _ := strconv.Atoi(r.URL.Query().Get("code"))
@@ -135,21 +135,21 @@ func serve(addr string) error {
 }
 
 func loadURL(args []string) error {
-	rate, err := strconv.Atoi(argument(args, 1, "100"))
+	rate, err := strconv.Atoi(argOrDefault(args, 1, "100"))
 	if err != nil {
 		return fmt.Errorf("requests per second: %w", err)
 	}
-	timeout, err := time.ParseDuration(argument(args, 2, "2s"))
+	timeout, err := time.ParseDuration(argOrDefault(args, 2, "2s"))
 	if err != nil {
 		return fmt.Errorf("time for one request: %w", err)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	return load.Run(ctx, load.Options{URL: argument(args, 0, ""), Rate: rate, Timeout: timeout}, os.Stdout)
+	return load.Run(ctx, load.Options{URL: argOrDefault(args, 0, ""), Rate: rate, Timeout: timeout}, os.Stdout)
 }
 
-// facts are what a test wants to know of the pod that answered; POD, NODE and NAMESPACE come from the downward API.
-func facts(r *http.Request) string {
+// describePod returns details of the pod that handles r. POD, NODE and NAMESPACE come from the downward API.
+func describePod(r *http.Request) string {
 	host, _ := os.Hostname()
 	var b strings.Builder
 	for _, name := range []string{"POD", "NODE", "NAMESPACE"} {
@@ -203,18 +203,18 @@ func ignoreTerm() {
 	}
 }
 
-func logLines(count, every string) error {
+func logLines(count, interval string) error {
 	n, err := strconv.Atoi(count)
 	if err != nil {
 		return fmt.Errorf("number of lines: %w", err)
 	}
-	pause, err := time.ParseDuration(every)
+	delay, err := time.ParseDuration(interval)
 	if err != nil {
 		return fmt.Errorf("time between lines: %w", err)
 	}
 	for i := 1; i <= n; i++ {
 		fmt.Println("line", i)
-		<-time.After(pause)
+		<-time.After(delay)
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestTar_ThereAndBack: what pack writes, unpack makes again below another folder.
+// TestTar_ThereAndBack checks that unpack recreates, in another directory, the files that pack archived.
 func TestTar_ThereAndBack(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	want := []byte{0, 1, 0xff, '\n'}
@@ -42,7 +42,7 @@ func TestCalled(t *testing.T) {
 		{"test", []string{"-d", dir + "/none"}, true, false},
 		{"tar", []string{"t"}, true, false},
 	} {
-		known, err := called(row.program, row.args)
+		known, err := runAs(row.program, row.args)
 		if known != row.known || (err == nil) != row.ok {
 			t.Errorf("%s %q: %v, %v", row.program, row.args, known, err)
 		}

@@ -18,52 +18,54 @@ import (
 	"time"
 )
 
-// witness notes what a container sees where the kubelet reads it when the container ends: the pod's status shows it then.
-type witness struct {
-	to   string // a file, "-" is the standard output
+// recorder collects what a container observes. By default it writes to the termination log, so that the result appears
+// in the pod's status.
+type recorder struct {
+	path string // output file, or "-" for stdout
 	text strings.Builder
 }
 
-// see does each of its arguments in order. VERB:ARGUMENT notes a line `VERB:ARGUMENT "what there is"`, except those that do something:
+// see executes its arguments in order. Each has the form VERB or VERB:ARGUMENT. The verbs in the first line below
+// record a line `VERB:ARGUMENT "result"`, and those in the second are actions:
 //
 //	env:NAME file:PATH tree:DIR host cwd id args procs mount:PATH write:PATH resolve:NAME finds:NAME status:FIELD proc:PATH get:URL stdin
 //	to:PATH touch:PATH until:PATH until:PATH=CONTENT first:PATH:CODE flush serve:ADDR stay hog:MEGABYTES exit:CODE kill
 //
-// After the word -- come arguments of no meaning, for args.
-func see(words []string) error {
-	w := &witness{to: "/dev/termination-log"}
-	for _, word := range words {
-		if word == "--" {
+// Arguments after -- are not executed. They only appear in the output of args.
+func see(steps []string) error {
+	w := &recorder{path: "/dev/termination-log"}
+	for _, step := range steps {
+		if step == "--" {
 			break
 		}
-		verb, argument, _ := strings.Cut(word, ":")
-		if err := w.do(verb, argument); err != nil {
-			return fmt.Errorf("%s: %w", word, errors.Join(err, w.flush()))
+		verb, argument, _ := strings.Cut(step, ":")
+		if err := w.runAction(verb, argument); err != nil {
+			return fmt.Errorf("%s: %w", step, errors.Join(err, w.flush()))
 		}
-		if what, ok := look(verb, argument); ok {
-			fmt.Fprintf(&w.text, "%s %q\n", word, what)
+		if result, ok := observe(verb, argument); ok {
+			fmt.Fprintf(&w.text, "%s %q\n", step, result)
 		}
 	}
 	return w.flush()
 }
 
-func (w *witness) flush() error {
-	if w.to == "-" {
+func (w *recorder) flush() error {
+	if w.path == "-" {
 		_, err := io.WriteString(os.Stdout, w.text.String())
 		return err
 	}
-	if _, err := os.Stat(w.to); err == nil {
-		return os.WriteFile(w.to, []byte(w.text.String()), 0o644) // it may be mounted
+	if _, err := os.Stat(w.path); err == nil {
+		return os.WriteFile(w.path, []byte(w.text.String()), 0o644) // a mount point cannot be replaced by a rename
 	}
-	// Others wait for a new file, and read it as soon as it is there.
-	if err := os.WriteFile(w.to+".new", []byte(w.text.String()), 0o644); err != nil {
+	// Create the file atomically: other containers read it as soon as it exists.
+	if err := os.WriteFile(w.path+".new", []byte(w.text.String()), 0o644); err != nil {
 		return err
 	}
-	return os.Rename(w.to+".new", w.to)
+	return os.Rename(w.path+".new", w.path)
 }
 
-// end notes what was seen and ends the container.
-func (w *witness) end(code int) error {
+// exit flushes the output and exits with code.
+func (w *recorder) exit(code int) error {
 	if err := w.flush(); err != nil {
 		return err
 	}
@@ -71,18 +73,18 @@ func (w *witness) end(code int) error {
 	return nil
 }
 
-// do is for the words that change something; it knows nothing of the others.
-func (w *witness) do(verb, argument string) error {
+// runAction executes an action verb and ignores all other verbs.
+func (w *recorder) runAction(verb, argument string) error {
 	switch verb {
 	case "to":
-		w.to = argument
+		w.path = argument
 	case "touch":
 		return os.WriteFile(argument, nil, 0o644)
 	case "flush":
 		defer w.text.Reset()
 		return w.flush()
 	case "until":
-		return await(argument)
+		return waitForFile(argument)
 	case "first":
 		path, code, _ := strings.Cut(argument, ":")
 		if _, err := os.Stat(path); err == nil {
@@ -95,13 +97,13 @@ func (w *witness) do(verb, argument string) error {
 		if err := os.WriteFile(path, nil, 0o644); err != nil {
 			return err
 		}
-		return w.end(n)
+		return w.exit(n)
 	case "serve":
 		l, err := net.Listen("tcp", argument)
 		if err != nil {
 			return err
 		}
-		go func() { _ = http.Serve(l, http.HandlerFunc(health)) }() // it ends with the program
+		go func() { _ = http.Serve(l, http.HandlerFunc(handleHealth)) }() // runs until the process exits
 	case "stay":
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		defer stop()
@@ -111,10 +113,10 @@ func (w *witness) do(verb, argument string) error {
 		if err != nil {
 			return err
 		}
-		return w.end(n)
+		return w.exit(n)
 	case "hog":
 		n, err := strconv.Atoi(argument)
-		return errors.Join(err, hog(n))
+		return errors.Join(err, allocateMemory(n))
 	case "kill":
 		if err := w.flush(); err != nil {
 			return err
@@ -124,8 +126,8 @@ func (w *witness) do(verb, argument string) error {
 	return nil
 }
 
-// hog takes that many megabytes of memory, and gives them back.
-func hog(megabytes int) error {
+// allocateMemory allocates that many MiB and touches every page.
+func allocateMemory(megabytes int) error {
 	data := make([]byte, megabytes<<20)
 	for i := 0; i < len(data); i += 4096 {
 		data[i] = 1
@@ -133,21 +135,21 @@ func hog(megabytes int) error {
 	return nil
 }
 
-// health answers ok, and 500 for /broken.
-func health(w http.ResponseWriter, r *http.Request) {
+// handleHealth responds with "ok", and with status 500 for /broken.
+func handleHealth(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/broken" {
 		w.WriteHeader(http.StatusInternalServerError)
 	}
 	_, _ = io.WriteString(w, "ok\n")
 }
 
-// await waits until a file exists, with that content if one is said (PATH=CONTENT), for a minute at most.
-func await(what string) error {
-	path, want, said := strings.Cut(what, "=")
+// waitForFile waits up to a minute for a file to exist. spec is PATH, or PATH=CONTENT to also wait for that content.
+func waitForFile(spec string) error {
+	path, want, hasContent := strings.Cut(spec, "=")
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for range 3000 {
-		if data, err := os.ReadFile(path); err == nil && (!said || string(data) == want) {
+		if data, err := os.ReadFile(path); err == nil && (!hasContent || string(data) == want) {
 			return nil
 		}
 		<-tick.C
@@ -155,8 +157,8 @@ func await(what string) error {
 	return errors.New("it does not come")
 }
 
-// look says what there is; false for a word that is not about looking.
-func look(verb, argument string) (string, bool) {
+// observe returns the result of an observation verb, or false for any other verb.
+func observe(verb, argument string) (string, bool) {
 	switch verb {
 	case "env":
 		if v, ok := os.LookupEnv(argument); ok {
@@ -164,72 +166,72 @@ func look(verb, argument string) (string, bool) {
 		}
 		return "(unset)", true
 	case "file":
-		return file(argument), true
+		return describeFile(argument), true
 	case "tree":
-		return tree(argument), true
+		return describeTree(argument), true
 	case "host":
 		name, err := os.Hostname()
-		return told(name, err), true
+		return valueOrError(name, err), true
 	case "cwd":
 		dir, err := os.Getwd()
-		return told(dir, err), true
+		return valueOrError(dir, err), true
 	case "id":
 		groups, err := os.Getgroups()
 		slices.Sort(groups)
-		return told(fmt.Sprint(os.Getuid(), os.Getgid(), groups), err), true
+		return valueOrError(fmt.Sprint(os.Getuid(), os.Getgid(), groups), err), true
 	case "args":
 		return strings.Join(os.Args[2:], " "), true
 	case "procs":
-		return processes(), true
+		return processNames(), true
 	case "mount":
-		return mount(argument), true
+		return describeMount(argument), true
 	case "write":
-		return told("written", os.WriteFile(argument, []byte("x"), 0o644)), true
+		return valueOrError("written", os.WriteFile(argument, []byte("x"), 0o644)), true
 	case "resolve":
 		found, err := net.DefaultResolver.LookupHost(context.Background(), argument)
 		slices.Sort(found)
-		return told(strings.Join(found, " "), err), true
+		return valueOrError(strings.Join(found, " "), err), true
 	case "finds":
-		return finds(argument), true
+		return checkResolves(argument), true
 	case "status":
-		return field("/proc/self/status", argument), true
+		return readField("/proc/self/status", argument), true
 	case "proc":
 		data, err := os.ReadFile(argument)
-		return told(strings.TrimSpace(string(data)), err), true
+		return valueOrError(strings.TrimSpace(string(data)), err), true
 	case "get":
-		return fetched(argument), true
+		return describeResponse(argument), true
 	case "stdin":
 		data, err := io.ReadAll(os.Stdin)
-		return told(string(data), err), true
+		return valueOrError(string(data), err), true
 	}
 	return "", false
 }
 
-// finds says whether DNS has addresses of a name, whatever they are.
-func finds(name string) string {
+// checkResolves returns "yes" if name resolves to any address, and the error otherwise.
+func checkResolves(name string) string {
 	_, err := net.DefaultResolver.LookupHost(context.Background(), name)
-	var answer *net.DNSError
+	var dnsErr *net.DNSError
 	switch {
 	case err == nil:
 		return "yes"
-	case errors.As(err, &answer):
-		return answer.Err // without the address of the server
+	case errors.As(err, &dnsErr):
+		return dnsErr.Err // omits the DNS server's address
 	}
-	return told("", err)
+	return valueOrError("", err)
 }
 
-func told(what string, err error) string {
+func valueOrError(value string, err error) string {
 	if err != nil {
 		return "error: " + err.Error()
 	}
-	return what
+	return value
 }
 
-// file is the mode, owner and content of one, links followed.
-func file(path string) string {
+// describeFile returns the mode, owner and content of a file, following symlinks.
+func describeFile(path string) string {
 	info, err := os.Stat(path)
 	if err != nil {
-		return told("", err)
+		return valueOrError("", err)
 	}
 	owner := ""
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {
@@ -239,11 +241,11 @@ func file(path string) string {
 		return fmt.Sprint(info.Mode(), " ", owner)
 	}
 	data, err := os.ReadFile(path)
-	return fmt.Sprint(info.Mode(), " ", owner, " ", told(string(data), err))
+	return fmt.Sprint(info.Mode(), " ", owner, " ", valueOrError(string(data), err))
 }
 
-// tree is file of all that a directory holds, but for the kubelet's own ..data and what it points to.
-func tree(dir string) string {
+// describeTree describes every entry under dir, except the kubelet's ..data symlink and its target.
+func describeTree(dir string) string {
 	var lines []string
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -256,14 +258,14 @@ func tree(dir string) string {
 			return nil
 		}
 		name, _ := filepath.Rel(dir, path)
-		lines = append(lines, name+" "+file(path))
+		lines = append(lines, name+" "+describeFile(path))
 		return nil
 	})
-	return told(strings.Join(lines, "; "), err)
+	return valueOrError(strings.Join(lines, "; "), err)
 }
 
-// processes are the names of those that the container sees, sorted.
-func processes() string {
+// processNames returns the sorted names of the processes that are visible in the container.
+func processNames() string {
 	found, err := filepath.Glob("/proc/[0-9]*/comm")
 	var names []string
 	for _, path := range found {
@@ -272,11 +274,11 @@ func processes() string {
 		}
 	}
 	slices.Sort(names)
-	return told(strings.Join(names, " "), err)
+	return valueOrError(strings.Join(names, " "), err)
 }
 
-// mount is the kind and the options of what is mounted at a path.
-func mount(path string) string {
+// describeMount returns the file system type and options of the mount at path.
+func describeMount(path string) string {
 	data, err := os.ReadFile("/proc/self/mountinfo")
 	for _, line := range strings.Split(string(data), "\n") {
 		before, after, _ := strings.Cut(line, " - ")
@@ -292,26 +294,26 @@ func mount(path string) string {
 		}
 		return right[0] + " " + left[5] + size
 	}
-	return told("not mounted", err)
+	return valueOrError("not mounted", err)
 }
 
-func field(path, name string) string {
+func readField(path, name string) string {
 	data, err := os.ReadFile(path)
 	for _, line := range strings.Split(string(data), "\n") {
 		if v, ok := strings.CutPrefix(line, name+":"); ok {
 			return strings.Join(strings.Fields(v), " ")
 		}
 	}
-	return told("(none)", err)
+	return valueOrError("(none)", err)
 }
 
-func fetched(url string) string {
+func describeResponse(url string) string {
 	client := http.Client{Timeout: 5 * time.Second}
 	resp, err := client.Get(url)
 	if err != nil {
-		return told("", err)
+		return valueOrError("", err)
 	}
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
-	return told(resp.Status+" "+string(data), err)
+	return valueOrError(resp.Status+" "+string(data), err)
 }

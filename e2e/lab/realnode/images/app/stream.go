@@ -21,9 +21,9 @@ import (
 	"golang.org/x/term"
 )
 
-// stream does what is about bytes that come and go; false when it knows no such word.
-func stream(word string, args []string) (known bool, err error) {
-	switch word {
+// runStreamCommand runs the subcommands that are defined in this file. known is false for any other name.
+func runStreamCommand(name string, args []string) (known bool, err error) {
+	switch name {
 	case "true":
 		return true, nil
 	case "copy":
@@ -31,19 +31,19 @@ func stream(word string, args []string) (known bool, err error) {
 	case "sum":
 		err = sum(args)
 	case "bytes":
-		err = someBytes(argument(args, 0, "0"), argument(args, 1, "") == "heard")
+		err = writeRandomBytes(argOrDefault(args, 0, "0"), argOrDefault(args, 1, "") == "heard")
 	case "fill":
-		err = fill(argument(args, 0, "0"))
+		err = fill(argOrDefault(args, 0, "0"))
 	case "say":
 		err = say(args)
 	case "tty":
 		err = tty()
 	case "busy":
-		err = busy(argument(args, 0, ""))
+		err = busy(argOrDefault(args, 0, ""))
 	case "touch", "rm":
-		err = mark(argument(args, 0, ""), word == "touch")
+		err = touchOrRemove(argOrDefault(args, 0, ""), name == "touch")
 	case "echo":
-		err = echo(argument(args, 0, ":7"))
+		err = echo(argOrDefault(args, 0, ":7"))
 	case "ps":
 		err = ps()
 	default:
@@ -52,7 +52,7 @@ func stream(word string, args []string) (known bool, err error) {
 	return true, err
 }
 
-// sum prints how many bytes there were and their SHA-256, of a file or of the standard input until its end.
+// sum prints the length and SHA-256 of the first file, or of stdin if there is none.
 func sum(files []string) error {
 	in := os.Stdin
 	if len(files) > 0 {
@@ -69,9 +69,9 @@ func sum(files []string) error {
 	return err
 }
 
-// someBytes writes bytes of every value, the same in each run, and then their sum (see sum) on the standard error. With heard it then
-// stays until the standard input ends.
-func someBytes(count string, heard bool) error {
+// writeRandomBytes writes deterministic pseudo-random bytes to stdout, then their length and SHA-256 to stderr. If
+// waitForEOF is set, it then waits until stdin is closed.
+func writeRandomBytes(count string, waitForEOF bool) error {
 	n, err := strconv.ParseInt(count, 10, 64)
 	if err != nil {
 		return fmt.Errorf("number of bytes: %w", err)
@@ -81,13 +81,13 @@ func someBytes(count string, heard bool) error {
 		return err
 	}
 	fmt.Fprintln(os.Stderr, n, hex.EncodeToString(h.Sum(nil)))
-	if heard {
+	if waitForEOF {
 		_, err = io.Copy(io.Discard, os.Stdin)
 	}
 	return err
 }
 
-// fill prints numbered lines of 100 bytes, as fast as somebody reads them.
+// fill prints numbered lines of 100 bytes as fast as the reader consumes them.
 func fill(lines string) error {
 	n, err := strconv.Atoi(lines)
 	if err != nil {
@@ -100,11 +100,11 @@ func fill(lines string) error {
 	return out.Flush()
 }
 
-// say prints its first word on the standard output, its second on the standard error, and ends with its third.
-func say(words []string) error {
-	fmt.Fprintln(os.Stdout, argument(words, 0, ""))
-	fmt.Fprintln(os.Stderr, argument(words, 1, ""))
-	code, err := strconv.Atoi(argument(words, 2, "0"))
+// say prints its first argument to stdout and its second to stderr, and exits with the third as the code.
+func say(args []string) error {
+	fmt.Fprintln(os.Stdout, argOrDefault(args, 0, ""))
+	fmt.Fprintln(os.Stderr, argOrDefault(args, 1, ""))
+	code, err := strconv.Atoi(argOrDefault(args, 2, "0"))
 	if err != nil {
 		return fmt.Errorf("exit code: %w", err)
 	}
@@ -112,13 +112,13 @@ func say(words []string) error {
 	return nil
 }
 
-// tty prints the size of its terminal, again whenever it changes, and ends with a line that says so.
+// tty prints the terminal size at the start and on every change. It echoes input until EOF or the line "end".
 func tty() error {
 	if !term.IsTerminal(int(os.Stdin.Fd())) {
 		return errors.New("this is no terminal")
 	}
-	changed, lines := make(chan os.Signal, 8), make(chan string)
-	signal.Notify(changed, syscall.SIGWINCH)
+	resized, lines := make(chan os.Signal, 8), make(chan string)
+	signal.Notify(resized, syscall.SIGWINCH)
 	go func() {
 		for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 			lines <- in.Text()
@@ -136,7 +136,7 @@ func tty() error {
 			last = size
 		}
 		select {
-		case <-changed:
+		case <-resized:
 		case line, ok := <-lines:
 			if !ok || line == "end" {
 				return nil
@@ -146,10 +146,10 @@ func tty() error {
 	}
 }
 
-// busy takes all the CPU it gets while the file exists, and none while it does not.
+// busy burns CPU while the file exists and idles otherwise.
 func busy(file string) error {
-	ended := make(chan os.Signal, 1)
-	signal.Notify(ended, syscall.SIGTERM)
+	sigterm := make(chan os.Signal, 1)
+	signal.Notify(sigterm, syscall.SIGTERM)
 	idle := time.NewTicker(100 * time.Millisecond)
 	defer idle.Stop()
 	for {
@@ -158,21 +158,21 @@ func busy(file string) error {
 				_ = sha256.Sum256([]byte{byte(h)})
 			}
 			select {
-			case <-ended:
+			case <-sigterm:
 				return nil
 			default:
 				continue
 			}
 		}
 		select {
-		case <-ended:
+		case <-sigterm:
 			return nil
 		case <-idle.C:
 		}
 	}
 }
 
-// echo gives back what TCP connections bring, each until its other side ends writing.
+// echo runs a TCP echo server. It closes each connection when the client stops writing.
 func echo(addr string) error {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -184,14 +184,14 @@ func echo(addr string) error {
 		if err != nil {
 			return err
 		}
-		go func() { // it ends with its connection
+		go func() { // exits when the connection is closed
 			defer conn.Close()
 			_, _ = io.Copy(conn, conn)
 		}()
 	}
 }
 
-// ps prints the command line of each process that the container sees, sorted.
+// ps prints the sorted command lines of the processes that are visible in the container.
 func ps() error {
 	found, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	var lines []string
@@ -205,9 +205,9 @@ func ps() error {
 	return err
 }
 
-// mark makes or removes an empty file.
-func mark(file string, there bool) error {
-	if there {
+// touchOrRemove creates an empty file, or removes it if create is false.
+func touchOrRemove(file string, create bool) error {
+	if create {
 		return os.WriteFile(file, nil, 0o644)
 	}
 	return os.Remove(file)

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// called does what a program of that name would, as far as kubectl cp asks for it; false when it is none of them.
-func called(program string, args []string) (known bool, err error) {
+// runAs emulates the subset of tar or test that kubectl cp needs. known is false for any other program name.
+func runAs(program string, args []string) (known bool, err error) {
 	switch program {
 	case "tar":
 		return true, tarCommand(args)
@@ -22,15 +22,16 @@ func called(program string, args []string) (known bool, err error) {
 	return false, nil
 }
 
-// tarCommand knows `tar -xmf - [-C DIR]` and `tar cf - FILE...`, with - or without, and in any order of the letters.
+// tarCommand supports `tar -xmf - [-C DIR]` and `tar cf - FILE...`. The leading dash is optional, and the flag letters
+// may be in any order.
 func tarCommand(args []string) error {
-	flags := strings.TrimPrefix(argument(args, 0, ""), "-")
+	flags := strings.TrimPrefix(argOrDefault(args, 0, ""), "-")
 	dir, names := ".", []string(nil)
 	for i := 1; i < len(args); i++ {
 		switch args[i] {
 		case "-C":
 			i++
-			dir = argument(args, i, ".")
+			dir = argOrDefault(args, i, ".")
 		case "-", "--no-same-permissions", "--no-same-owner":
 		default:
 			names = append(names, args[i])
@@ -114,9 +115,9 @@ func packOne(w *tar.Writer, path string, e fs.DirEntry) error {
 	return err
 }
 
-// testCommand knows `test -d PATH` and `test -e PATH`.
+// testCommand supports `test -d PATH` and `test -e PATH`.
 func testCommand(args []string) error {
-	info, err := os.Stat(argument(args, 1, ""))
+	info, err := os.Stat(argOrDefault(args, 1, ""))
 	if err == nil && args[0] == "-d" && !info.IsDir() {
 		err = fmt.Errorf("%s is no directory", args[1])
 	}
