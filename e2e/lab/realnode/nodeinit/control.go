@@ -15,13 +15,13 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// request is one line of the control socket; the supervisor sends exactly one answer.
+// request is a command from the control socket. The supervisor sends exactly one result.
 type request struct {
 	verb, component string
-	answer          chan error
+	result          chan error
 }
 
-// serveControl listens on the control socket and hands each request to the supervisor.
+// serveControl listens on the control socket and forwards kill and restart requests to the supervisor.
 func serveControl(requests chan<- request) error {
 	if err := os.Remove(nodespec.ControlSocket); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove old control socket: %w", err)
@@ -36,13 +36,13 @@ func serveControl(requests chan<- request) error {
 			if err != nil {
 				return
 			}
-			go answer(conn, requests)
+			go handleControlConn(conn, requests)
 		}
 	}()
 	return nil
 }
 
-func answer(conn net.Conn, requests chan<- request) {
+func handleControlConn(conn net.Conn, requests chan<- request) {
 	defer conn.Close()
 	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		return
@@ -60,9 +60,9 @@ func answer(conn net.Conn, requests chan<- request) {
 		fmt.Fprintf(conn, "unknown verb %q\n", verb)
 		return
 	}
-	r := request{verb: verb, component: name, answer: make(chan error, 1)}
+	r := request{verb: verb, component: name, result: make(chan error, 1)}
 	requests <- r
-	if err := <-r.answer; err != nil {
+	if err := <-r.result; err != nil {
 		fmt.Fprintln(conn, err)
 		return
 	}

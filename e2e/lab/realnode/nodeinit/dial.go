@@ -10,32 +10,32 @@ import (
 	"time"
 )
 
-// dialWithin is how long an address of the cluster may take to answer.
-const dialWithin = 10 * time.Second
+// dialTimeout limits connecting to an address in the cluster.
+const dialTimeout = 10 * time.Second
 
-// dial connects the caller with an address as this node reaches it. It ends with the node: a killed one holds no connection, and so no
-// network namespace.
+// dial proxies the caller's connection to address from the node's network namespace. It runs inside the node, so that a
+// killed node leaves no connection that would keep the namespace alive.
 func dial(caller net.Conn, address string) {
-	far, err := net.DialTimeout("tcp", address, dialWithin)
+	upstream, err := net.DialTimeout("tcp", address, dialTimeout)
 	if err != nil {
 		fmt.Fprintln(caller, err)
 		return
 	}
-	defer far.Close()
+	defer upstream.Close()
 	fmt.Fprintln(caller, "ok")
 	if err := caller.SetDeadline(time.Time{}); err != nil {
 		return
 	}
-	var both sync.WaitGroup
-	both.Go(func() { pass(far, caller) })
-	pass(caller, far)
-	both.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { copyAndCloseWrite(upstream, caller) })
+	copyAndCloseWrite(caller, upstream)
+	wg.Wait()
 }
 
-// pass copies until the end of from, and tells to that there is no more.
-func pass(to, from net.Conn) {
-	_, _ = io.Copy(to, from) // either end may go at any time
-	if w, ok := to.(interface{ CloseWrite() error }); ok {
+// copyAndCloseWrite copies src to dst until EOF, then half-closes dst.
+func copyAndCloseWrite(dst, src net.Conn) {
+	_, _ = io.Copy(dst, src) // either side may disconnect at any time
+	if w, ok := dst.(interface{ CloseWrite() error }); ok {
 		_ = w.CloseWrite()
 	}
 }

@@ -1,11 +1,12 @@
 //go:build linux
 
-// Command nodeinit is the first process of a lab's node.
+// Command nodeinit is the init process of a lab node.
 //
-//	nodeinit launch SPEC   joins the node's cgroups, starts "nodeinit init SPEC" in new namespaces, prints its pid and ends
-//	nodeinit init SPEC     becomes the node
+//	nodeinit launch SPEC   joins the node's cgroups, starts "nodeinit init SPEC" in new namespaces, prints its PID and exits
+//	nodeinit init SPEC     sets up the node and supervises its components
 //
-// Killing the second one removes the node: the kernel ends everything in its pid namespace and drops its mounts and devices.
+// Killing the init process removes the node: the kernel kills every process in its PID namespace and releases its
+// mounts and devices.
 package main
 
 import (
@@ -40,12 +41,13 @@ func run(args []string) error {
 	case "launch":
 		return launch(spec, args[1])
 	case "init":
-		return become(spec)
+		return runInit(spec)
 	}
 	return fmt.Errorf("unknown verb %q", args[0])
 }
 
-// launch runs in two steps because a cgroup namespace is rooted where its creator is: first join, then clone.
+// launch joins the node's cgroups before it starts the init process, because a cgroup namespace is rooted at its
+// creator's cgroup.
 func launch(spec nodespec.Spec, path string) error {
 	for _, cg := range spec.Cgroups {
 		procs := filepath.Join(cg.Path(), "cgroup.procs")
@@ -66,7 +68,7 @@ func launch(spec nodespec.Spec, path string) error {
 	cmd.Dir = "/"
 	cmd.Env = append(os.Environ(), "PATH="+nodespec.BinInNode+":/usr/sbin:/usr/bin:/sbin:/bin")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: namespaces(spec.Role)}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: cloneFlags(spec.Role)}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", spec.Hostname, err)
 	}
@@ -77,20 +79,20 @@ func launch(spec nodespec.Spec, path string) error {
 	return nil
 }
 
-func namespaces(role nodespec.Role) uintptr {
+func cloneFlags(role nodespec.Role) uintptr {
 	if role == nodespec.Router {
 		return unix.CLONE_NEWNET
 	}
 	return unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC | unix.CLONE_NEWCGROUP
 }
 
-// become turns this process into the node. It returns only on errors, or when a node of the role Images is done.
-func become(spec nodespec.Spec) error {
+// runInit sets up the node and runs it. It returns only on error, or when a node with the role Images has finished.
+func runInit(spec nodespec.Spec) error {
 	if spec.Role == nodespec.Router {
 		if err := writeSysctls(spec.Sysctls); err != nil {
 			return err
 		}
-		return hold()
+		return holdNamespace()
 	}
 	if err := unix.Sethostname([]byte(spec.Hostname)); err != nil {
 		return fmt.Errorf("set host name: %w", err)
@@ -101,7 +103,7 @@ func become(spec nodespec.Spec) error {
 	if err := writeSysctls(spec.Sysctls); err != nil {
 		return err
 	}
-	if err := shadow(spec.Shadowed); err != nil {
+	if err := shadowSysctls(spec.Shadowed); err != nil {
 		return err
 	}
 	if err := loopbackUp(); err != nil {
@@ -110,14 +112,15 @@ func become(spec nodespec.Spec) error {
 	return newSupervisor(spec).run()
 }
 
-// hold waits until it is told that the namespace is in use, and then for ever; it ends when whoever started it died before.
-func hold() error {
+// holdNamespace blocks forever to keep a router's network namespace alive. It returns an error if the process that
+// started the node exits before the network phase.
+func holdNamespace() error {
 	phases := readPhases(os.Stdin)
 	if p, ok := <-phases; !ok || p != nodespec.PhaseNetwork {
 		return fmt.Errorf("the starter ended before the network was ready")
 	}
 	for {
-		_ = unix.Pause() // returns after each signal that is handled, such as the runtime's own
+		_ = unix.Pause() // returns after every handled signal, including the Go runtime's own
 	}
 }
 
@@ -130,21 +133,21 @@ func writeSysctls(values map[string]string) error {
 	return nil
 }
 
-// shadow covers machine-wide sysctls with files of the node's own.
-func shadow(values map[string]string) error {
+// shadowSysctls bind-mounts node-local files over machine-wide sysctls.
+func shadowSysctls(values map[string]string) error {
 	for name, value := range values {
 		target := filepath.Join("/proc/sys", name)
 		if _, err := os.Stat(target); err != nil {
-			continue // a kernel without it
+			continue // this kernel does not have the sysctl
 		}
-		cover := filepath.Join("/run/sysctl", name)
-		if err := os.MkdirAll(filepath.Dir(cover), 0o755); err != nil {
+		localFile := filepath.Join("/run/sysctl", name)
+		if err := os.MkdirAll(filepath.Dir(localFile), 0o755); err != nil {
 			return fmt.Errorf("shadow sysctl: %w", err)
 		}
-		if err := os.WriteFile(cover, []byte(value+"\n"), 0o644); err != nil {
+		if err := os.WriteFile(localFile, []byte(value+"\n"), 0o644); err != nil {
 			return fmt.Errorf("shadow sysctl: %w", err)
 		}
-		if err := unix.Mount(cover, target, "", unix.MS_BIND, ""); err != nil {
+		if err := unix.Mount(localFile, target, "", unix.MS_BIND, ""); err != nil {
 			return fmt.Errorf("shadow sysctl %s: %w", name, err)
 		}
 	}

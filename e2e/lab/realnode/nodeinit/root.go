@@ -15,18 +15,19 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
-// shared lists what a node takes from the machine's root, read-only; links are copied as links.
-func shared() []string {
+// hostDirs lists the host's top-level directories that a node mounts read-only. Symlinks are copied as symlinks.
+func hostDirs() []string {
 	return []string{"usr", "bin", "sbin", "lib", "lib32", "lib64", "libx32"}
 }
 
-// fromEtc lists the files of the machine's /etc that programs in the node look for.
-func fromEtc() []string {
+// hostEtcFiles lists the files that are copied from the host's /etc, because programs in the node need them.
+func hostEtcFiles() []string {
 	return []string{"passwd", "group", "nsswitch.conf", "protocols", "services", "ld.so.cache", "ld.so.conf", "os-release", "localtime"}
 }
 
-// kept maps node paths to names in Spec.Dir: what survives a restart of the node, on a real file system because overlayfs needs one.
-func kept() map[string]string {
+// persistentDirs maps paths in the node to subdirectories of Spec.Dir. They survive a node restart, and are on a real
+// file system because overlayfs requires one.
+func persistentDirs() map[string]string {
 	return map[string]string{
 		"var/lib/containerd": "containerd",
 		"var/lib/kubelet":    "kubelet",
@@ -35,7 +36,7 @@ func kept() map[string]string {
 	}
 }
 
-// enterRoot gives this mount namespace a root of its own, a tmpfs, and leaves the machine's behind.
+// enterRoot builds a root file system on a tmpfs and pivots this mount namespace into it.
 func enterRoot(spec nodespec.Spec) error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("detach mounts: %w", err)
@@ -44,13 +45,13 @@ func enterRoot(spec nodespec.Spec) error {
 	if err := mount("tmpfs", root, "tmpfs", unix.MS_NOSUID, "mode=755"); err != nil {
 		return err
 	}
-	steps := []func(nodespec.Spec, string) error{shareSystem, fillEtc, mountKernel, mountCgroups, bindKept, bindMounts}
+	steps := []func(nodespec.Spec, string) error{mountHostDirs, populateEtc, mountKernel, mountCgroups, mountPersistentDirs, bindMounts}
 	for _, step := range steps {
 		if err := step(spec, root); err != nil {
 			return err
 		}
 	}
-	return pivot(root)
+	return pivotRoot(root)
 }
 
 func mount(source, target, fstype string, flags uintptr, data string) error {
@@ -63,8 +64,8 @@ func mount(source, target, fstype string, flags uintptr, data string) error {
 	return nil
 }
 
-func shareSystem(_ nodespec.Spec, root string) error {
-	for _, name := range shared() {
+func mountHostDirs(_ nodespec.Spec, root string) error {
+	for _, name := range hostDirs() {
 		host, target := "/"+name, filepath.Join(root, name)
 		info, err := os.Lstat(host)
 		switch {
@@ -92,12 +93,12 @@ func shareSystem(_ nodespec.Spec, root string) error {
 	return nil
 }
 
-func fillEtc(spec nodespec.Spec, root string) error {
+func populateEtc(spec nodespec.Spec, root string) error {
 	etc := filepath.Join(root, "etc")
 	if err := os.MkdirAll(etc, 0o755); err != nil {
 		return fmt.Errorf("make /etc: %w", err)
 	}
-	for _, name := range fromEtc() {
+	for _, name := range hostEtcFiles() {
 		data, err := os.ReadFile(filepath.Join("/etc", name))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -146,7 +147,8 @@ func mountKernel(_ nodespec.Spec, root string) error {
 	return nil
 }
 
-// mountCgroups mounts what the node joined: because of its cgroup namespace the roots are its own groups.
+// mountCgroups mounts the cgroup hierarchies that the node joined. The cgroup namespace makes the node's own cgroups
+// their roots.
 func mountCgroups(spec nodespec.Spec, root string) error {
 	const flags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 	if len(spec.Cgroups) == 1 && spec.Cgroups[0].Options == "" {
@@ -179,16 +181,17 @@ func mountCgroups(spec nodespec.Spec, root string) error {
 	return nil
 }
 
-// mountUnified also moves this process out of the way: a v2 group that has children with controllers must hold no process.
+// mountUnified mounts cgroup v2 and moves this process into a child cgroup, because a cgroup that enables controllers
+// for its children must not contain processes.
 func mountUnified(target string) error {
 	if err := mount("cgroup2", target, "cgroup2", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		return err
 	}
-	own := filepath.Join(target, "init")
-	if err := os.Mkdir(own, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+	initCgroup := filepath.Join(target, "init")
+	if err := os.Mkdir(initCgroup, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("make cgroup: %w", err)
 	}
-	if err := os.WriteFile(filepath.Join(own, "cgroup.procs"), []byte("0"), 0); err != nil {
+	if err := os.WriteFile(filepath.Join(initCgroup, "cgroup.procs"), []byte("0"), 0); err != nil {
 		return fmt.Errorf("move into cgroup: %w", err)
 	}
 	controllers, err := os.ReadFile(filepath.Join(target, "cgroup.controllers"))
@@ -196,7 +199,7 @@ func mountUnified(target string) error {
 		return fmt.Errorf("list cgroup controllers: %w", err)
 	}
 	for _, controller := range strings.Fields(string(controllers)) {
-		// It fails until the launcher has ended, which is in the group, too.
+		// The write fails until the launcher, which is in the same cgroup, has exited.
 		err := retry(func() error {
 			return os.WriteFile(filepath.Join(target, "cgroup.subtree_control"), []byte("+"+controller), 0)
 		})
@@ -207,8 +210,8 @@ func mountUnified(target string) error {
 	return nil
 }
 
-func bindKept(spec nodespec.Spec, root string) error {
-	for target, name := range kept() {
+func mountPersistentDirs(spec nodespec.Spec, root string) error {
+	for target, name := range persistentDirs() {
 		source := filepath.Join(spec.Dir, name)
 		if err := os.MkdirAll(source, 0o755); err != nil {
 			return fmt.Errorf("make node directory: %w", err)
@@ -220,8 +223,8 @@ func bindKept(spec nodespec.Spec, root string) error {
 	return mount(spec.Dir, filepath.Join(root, nodespec.DirInNode), "", unix.MS_BIND, "")
 }
 
-// bindMounts binds whole directories: runc makes an overlay of the directory it is in, and would see an empty file in place of a
-// file that is a mount point.
+// bindMounts mounts directories rather than single files: runc creates an overlay of the directory that contains its
+// binary, in which a bind-mounted file would appear empty.
 func bindMounts(spec nodespec.Spec, root string) error {
 	for target, source := range spec.Mounts {
 		if err := mount(source, filepath.Join(root, target), "", unix.MS_BIND, ""); err != nil {
@@ -231,7 +234,7 @@ func bindMounts(spec nodespec.Spec, root string) error {
 	return nil
 }
 
-func pivot(root string) error {
+func pivotRoot(root string) error {
 	old := filepath.Join(root, ".old")
 	if err := os.Mkdir(old, 0o700); err != nil {
 		return fmt.Errorf("make place for the old root: %w", err)
@@ -248,7 +251,7 @@ func pivot(root string) error {
 	if err := os.Remove("/.old"); err != nil {
 		return fmt.Errorf("leave the old root: %w", err)
 	}
-	// kubelet hands mounts to containers and back, which needs a shared root.
+	// The kubelet's mount propagation to and from containers requires a shared root mount.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil {
 		return fmt.Errorf("share mounts: %w", err)
 	}

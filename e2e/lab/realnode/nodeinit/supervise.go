@@ -19,20 +19,20 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/tuning"
 )
 
-// restartAfter keeps a component that dies at once from eating a core.
-const restartAfter = time.Second
+// restartDelay keeps a crash-looping component from using a whole core.
+const restartDelay = time.Second
 
-// retryWithin is long enough for containerd on a busy machine.
-const retryWithin = 30 * time.Second
+// retryTimeout is long enough for containerd to start on a busy machine.
+const retryTimeout = 30 * time.Second
 
-// component is one supervised program; all fields belong to the supervisor's goroutine.
+// component is a supervised process. Only the supervisor's goroutine accesses its fields.
 type component struct {
 	nodespec.Component
-	pid    int  // 0 while it does not run
-	wanted bool // keep it running
+	pid         int  // 0 when not running
+	keepRunning bool // restart the process when it exits
 }
 
-// supervisor is process 1 of a node: one goroutine owns all state, everything else sends it events.
+// supervisor is PID 1 of a node. One goroutine owns all state, and the others send it events.
 type supervisor struct {
 	spec       nodespec.Spec
 	components []*component
@@ -49,8 +49,8 @@ func newSupervisor(spec nodespec.Spec) *supervisor {
 }
 
 func (s *supervisor) run() error {
-	children := make(chan os.Signal, 1)
-	signal.Notify(children, syscall.SIGCHLD)
+	sigchld := make(chan os.Signal, 1)
+	signal.Notify(sigchld, syscall.SIGCHLD)
 	if err := s.startAfter(""); err != nil {
 		return err
 	}
@@ -60,34 +60,34 @@ func (s *supervisor) run() error {
 	if err := serveControl(s.requests); err != nil {
 		return err
 	}
-	phases, reached := readPhases(os.Stdin), ""
+	phases, lastPhase := readPhases(os.Stdin), ""
 	for {
 		select {
-		case <-children:
+		case <-sigchld:
 			s.reap()
 		case c := <-s.restarts:
-			if c.wanted && c.pid == 0 {
+			if c.keepRunning && c.pid == 0 {
 				s.logError(s.start(c))
 			}
 		case r := <-s.requests:
-			r.answer <- s.handle(r)
+			r.result <- s.handle(r)
 		case phase, open := <-phases:
-			if !open && reached != nodespec.PhaseAPI {
+			if !open && lastPhase != nodespec.PhaseAPI {
 				return errors.New("the starter ended before the node was complete")
 			}
 			if !open {
 				phases = nil
 				continue
 			}
-			reached = phase
-			if err := s.enter(phase); err != nil {
+			lastPhase = phase
+			if err := s.enterPhase(phase); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-func (s *supervisor) enter(phase string) error {
+func (s *supervisor) enterPhase(phase string) error {
 	if phase == nodespec.PhaseNetwork {
 		if err := writeSysctls(s.spec.Connected); err != nil {
 			return err
@@ -113,7 +113,7 @@ func (s *supervisor) startAfter(phase string) error {
 	return nil
 }
 
-// start forks without os/exec: process 1 reaps whatever ends, so nobody else may wait.
+// start avoids os/exec, because PID 1 reaps every child and no other code may wait for one.
 func (s *supervisor) start(c *component) error {
 	log, err := os.OpenFile(filepath.Join("/var/log", c.Name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -135,7 +135,7 @@ func (s *supervisor) start(c *component) error {
 		})
 		return err
 	}
-	if c.StartsPods { // they would inherit late timers, but not the environment
+	if c.StartsPods { // pods would inherit the timer slack, though not the environment
 		err = fork()
 	} else {
 		err = tuning.WithLateTimers(fork)
@@ -143,11 +143,11 @@ func (s *supervisor) start(c *component) error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", c.Name, err)
 	}
-	c.pid, c.wanted = pid, true
+	c.pid, c.keepRunning = pid, true
 	return nil
 }
 
-// reap collects every ended process, the orphans of containers too.
+// reap collects all exited children, including orphans from containers.
 func (s *supervisor) reap() {
 	for {
 		var status syscall.WaitStatus
@@ -158,30 +158,30 @@ func (s *supervisor) reap() {
 		if err != nil || pid <= 0 {
 			return
 		}
-		s.ended(pid, status)
+		s.handleExit(pid, status)
 	}
 }
 
-func (s *supervisor) ended(pid int, status syscall.WaitStatus) {
+func (s *supervisor) handleExit(pid int, status syscall.WaitStatus) {
 	for _, c := range s.components {
 		if c.pid != pid {
 			continue
 		}
 		c.pid = 0
 		fmt.Fprintf(os.Stderr, "%s ended: exit %d, signal %d\n", c.Name, status.ExitStatus(), status.Signal())
-		if c.wanted {
-			time.AfterFunc(restartAfter, func() { s.restarts <- c })
+		if c.keepRunning {
+			time.AfterFunc(restartDelay, func() { s.restarts <- c })
 		}
 	}
 }
 
-// handle executes one request of the control socket.
+// handle executes a request from the control socket.
 func (s *supervisor) handle(r request) error {
 	for _, c := range s.components {
 		if c.Name != r.component {
 			continue
 		}
-		c.wanted = false
+		c.keepRunning = false
 		if err := s.kill(c); err != nil {
 			return err
 		}
@@ -193,7 +193,7 @@ func (s *supervisor) handle(r request) error {
 	return fmt.Errorf("no component %q on this node", r.component)
 }
 
-// kill ends c and waits until it is gone; SIGKILL, because a component must survive that and it is what a lab wants to see.
+// kill kills c and waits for it to exit. It uses SIGKILL, because labs test that components recover from crashes.
 func (s *supervisor) kill(c *component) error {
 	if c.pid == 0 {
 		return nil
@@ -221,9 +221,10 @@ func (s *supervisor) loadRules() error {
 	return nil
 }
 
-// runCommands is the life of the role Images: the commands, then an orderly end so that databases are complete.
+// runCommands implements the role Images: it runs the spec's commands, then stops the components gracefully so that
+// they flush their databases.
 func (s *supervisor) runCommands() error {
-	if err := await(s.spec.Await); err != nil {
+	if err := waitForSocket(s.spec.Await); err != nil {
 		return err
 	}
 	for _, args := range s.spec.Run {
@@ -244,8 +245,8 @@ func (s *supervisor) runCommands() error {
 	return nil
 }
 
-// await waits until somebody listens on a Unix socket.
-func await(socket string) error {
+// waitForSocket waits until a Unix socket accepts connections.
+func waitForSocket(socket string) error {
 	err := retry(func() error {
 		conn, err := net.Dial("unix", socket)
 		if err != nil {
@@ -259,13 +260,13 @@ func await(socket string) error {
 	return nil
 }
 
-// retry calls f until it succeeds; after retryWithin it returns f's last error.
+// retry calls f until it succeeds, and returns the last error after retryTimeout.
 func retry(f func() error) error {
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
-	for end := time.Now().Add(retryWithin); ; <-ticker.C {
+	for deadline := time.Now().Add(retryTimeout); ; <-ticker.C {
 		err := f()
-		if err == nil || time.Now().After(end) {
+		if err == nil || time.Now().After(deadline) {
 			return err
 		}
 	}
@@ -277,7 +278,7 @@ func (s *supervisor) logError(err error) {
 	}
 }
 
-// readPhases sends each line of in and closes the channel at its end.
+// readPhases sends each line of in to the returned channel, and closes the channel at EOF.
 func readPhases(in io.Reader) <-chan string {
 	phases := make(chan string)
 	go func() {
