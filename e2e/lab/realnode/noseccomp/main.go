@@ -1,6 +1,7 @@
-// Command noseccomp stands in for a runc that was built without libseccomp, which otherwise refuses every container with a seccomp
-// profile, and containerd gives one to each pod. It takes the profile out of the container's configuration and becomes the runc
-// beside it, runc.real. So pods of the lab may make any system call, whatever profile they name.
+// Command noseccomp wraps a runc that was built without libseccomp. Such a runc rejects any container with a seccomp
+// profile, and containerd sets one for every pod. The wrapper removes the profile from the container's configuration
+// and execs runc.real in the same directory. Lab pods can therefore make any system call, regardless of their seccomp
+// profile.
 package main
 
 import (
@@ -22,7 +23,7 @@ func main() {
 
 func run(args []string) error {
 	if bundle, ok := bundleOf(args); ok {
-		if err := dropProfile(filepath.Join(bundle, "config.json")); err != nil {
+		if err := removeSeccompProfile(filepath.Join(bundle, "config.json")); err != nil {
 			return err
 		}
 	}
@@ -30,14 +31,14 @@ func run(args []string) error {
 	if err != nil {
 		return fmt.Errorf("find own program: %w", err)
 	}
-	real := filepath.Join(filepath.Dir(self), "runc.real")
-	if err := syscall.Exec(real, args, os.Environ()); err != nil {
-		return fmt.Errorf("run %s: %w", real, err)
+	runcPath := filepath.Join(filepath.Dir(self), "runc.real")
+	if err := syscall.Exec(runcPath, args, os.Environ()); err != nil {
+		return fmt.Errorf("run %s: %w", runcPath, err)
 	}
 	return nil
 }
 
-// bundleOf finds the directory of a container that is to be created.
+// bundleOf returns the bundle directory if args are a `runc create` command.
 func bundleOf(args []string) (string, bool) {
 	i := slices.Index(args, "--bundle")
 	if !slices.Contains(args, "create") || i < 0 || i+1 >= len(args) {
@@ -46,13 +47,13 @@ func bundleOf(args []string) (string, bool) {
 	return args[i+1], true
 }
 
-// dropProfile changes linux.seccomp of an OCI configuration and nothing else.
-func dropProfile(file string) error {
+// removeSeccompProfile removes linux.seccomp from an OCI configuration file.
+func removeSeccompProfile(file string) error {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("read container configuration: %w", err)
 	}
-	data, err = without(data, "linux", "seccomp")
+	data, err = deleteNestedKey(data, "linux", "seccomp")
 	if err != nil {
 		return fmt.Errorf("change %s: %w", file, err)
 	}
@@ -62,8 +63,8 @@ func dropProfile(file string) error {
 	return nil
 }
 
-// without removes object.key from a JSON object and keeps all other values as they were written.
-func without(data []byte, object, key string) ([]byte, error) {
+// deleteNestedKey removes object.key from a JSON object and preserves all other values verbatim.
+func deleteNestedKey(data []byte, object, key string) ([]byte, error) {
 	var outer, inner map[string]json.RawMessage
 	if err := json.Unmarshal(data, &outer); err != nil {
 		return nil, err

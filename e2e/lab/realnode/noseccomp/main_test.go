@@ -12,7 +12,7 @@ func TestWithout(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := without([]byte(tt.in), "linux", "seccomp")
+			got, err := deleteNestedKey([]byte(tt.in), "linux", "seccomp")
 			if err != nil || string(got) != tt.want {
 				t.Errorf("got %s, %v, want %s", got, err, tt.want)
 			}
