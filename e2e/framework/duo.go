@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package framework starts what tests and benches of offloaded pods stand on: two clusters with a real node each, Spillway in both, and
-// the second, west, lends to the first, east. It knows nothing of the pods that then run there.
+// Package framework starts the fixture for tests and benchmarks of offloaded pods: two peered clusters, each with one
+// real node and Spillway. The provider, west, lends capacity to the consumer, east.
 //
 //	d, err := framework.Start(ctx, framework.Options{Tunnel: true})
 //	if err != nil { … }
@@ -36,53 +36,56 @@ import (
 )
 
 const (
-	East = "east" // home, the consumer
-	West = "west" // the peer, the provider
-	// VirtualNode is the node that stands for west in east.
+	East = "east" // the consumer (home)
+	West = "west" // the provider
+	// VirtualNode is the name of west's virtual node in east.
 	VirtualNode = "spillway-" + West
-	// Soon is the deadline for anything that usually takes a few seconds.
+	// Soon is the timeout for operations that usually take a few seconds.
 	Soon = 90 * time.Second
 )
 
-// Options of Start.
+// Options configures Start.
 type Options struct {
-	// Metrics runs metrics-server beside both clusters.
+	// Metrics runs metrics-server for both clusters.
 	Metrics bool
-	// Tunnel joins the pods of both clusters: their nodes are gateways with an agent each.
+	// Tunnel connects the pod networks. Each node becomes a gateway and runs an agent.
 	Tunnel bool
-	// Storage installs the lab's CSI driver and its StorageClasses in both clusters. Start then never returns a handed pair.
+	// Storage installs the lab's CSI driver and its StorageClasses in both clusters. Start then never returns the
+	// shared pair.
 	Storage bool
-	// InCluster runs Spillway in pods of both clusters, as people install it, instead of beside them; ArgsOf is not for this way.
+	// InCluster runs Spillway in pods, as in a real installation, instead of as host processes. ArgsOf does not apply
+	// then.
 	InCluster bool
-	// Values of the chart, for InCluster.
+	// Values are the chart values for InCluster.
 	Values map[string]any
-	// Debug has both spillwayd serve profiles, see Duo.Debug; not with InCluster.
+	// Debug makes both spillwayd processes serve profiles at the addresses in Duo.Debug. It does not work with
+	// InCluster.
 	Debug bool
 	// Serve lets other processes use the pair, see lab.Lab.Serve.
 	Serve bool
-	// ArgsOf gives a cluster's spillwayd more arguments; nil: none.
+	// ArgsOf returns extra arguments for a cluster's spillwayd. Optional.
 	ArgsOf func(cluster string) []string
-	// Progress gets a line per step; nil: none.
+	// Progress receives one line per step. Optional.
 	Progress io.Writer
 }
 
-// Duo is the two clusters. Safe for concurrent use.
+// Duo is a pair of peered clusters. It is safe for concurrent use.
 type Duo struct {
 	Lab *lab.Lab
-	// Home and Away are administrators of east and west.
+	// Home and Away are admin clients for east and west.
 	Home, Away kubernetes.Interface
 	// Node is the real node of east.
 	Node string
 
 	features
-	bin    string
-	handed bool // from another process
+	binDir string
+	shared bool // the pair belongs to another process
 
 	mu         sync.Mutex
-	namespaces []string // guarded by mu; made by Namespace
+	namespaces []string // guarded by mu; created by Namespace
 }
 
-// Missing says why real nodes cannot run here; nil when they can.
+// Missing returns the unmet prerequisites for real nodes, or nil if there are none.
 func Missing() []string {
 	if os.Geteuid() != 0 {
 		return []string{"needs root: real nodes"}
@@ -90,7 +93,7 @@ func Missing() []string {
 	return realnode.Preflight()
 }
 
-// NeedsRealNodes skips a test where real nodes cannot run, and in the short mode of go test.
+// NeedsRealNodes skips the test if real nodes cannot run here or -short is set.
 func NeedsRealNodes(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
@@ -101,10 +104,10 @@ func NeedsRealNodes(t testing.TB) {
 	}
 }
 
-// Start returns when west lends to east and no scheduler takes a node for not ready. The caller owns them and has to call Down;
-// after an error nothing is left.
+// Start starts and peers both clusters, and waits until no node has the not-ready taint. The caller must call Down,
+// unless Start returns an error.
 func Start(ctx context.Context, o Options) (*Duo, error) {
-	d, err := handed(ctx, o)
+	d, err := attachShared(ctx, o)
 	if d != nil || err != nil {
 		return d, err
 	}
@@ -114,7 +117,7 @@ func Start(ctx context.Context, o Options) (*Duo, error) {
 			return nil, err
 		}
 	}
-	if d.bin, err = lab.Programs(ctx, o.Progress); err != nil {
+	if d.binDir, err = lab.Programs(ctx, o.Progress); err != nil {
 		return nil, err
 	}
 	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Clusters: []lab.ClusterOptions{
@@ -129,16 +132,16 @@ func Start(ctx context.Context, o Options) (*Duo, error) {
 	return d, nil
 }
 
-// Down takes the lab away, or gives it back to whom it belongs.
+// Down tears down the lab. For the shared pair, it deletes the namespaces created by Namespace and detaches.
 func (d *Duo) Down(ctx context.Context) error {
-	if d.handed {
-		return d.giveBack(ctx)
+	if d.shared {
+		return d.releaseShared(ctx)
 	}
 	return d.Lab.Down(ctx)
 }
 
-// argsOf are more arguments of a cluster's spillwayd.
-func (d *Duo) argsOf(o Options) func(cluster string) []string {
+// extraArgs returns a function that yields the extra arguments of a cluster's spillwayd.
+func (d *Duo) extraArgs(o Options) func(cluster string) []string {
 	return func(cluster string) (args []string) {
 		if o.ArgsOf != nil {
 			args = o.ArgsOf(cluster)
@@ -150,7 +153,7 @@ func (d *Duo) argsOf(o Options) func(cluster string) []string {
 	}
 }
 
-// freeAddresses are some that nobody listened at a moment ago, by name.
+// freeAddresses returns a currently unused loopback address for each name.
 func freeAddresses(ctx context.Context, names ...string) (map[string]string, error) {
 	out := map[string]string{}
 	for _, name := range names {
@@ -158,7 +161,7 @@ func freeAddresses(ctx context.Context, names ...string) (map[string]string, err
 		if err != nil {
 			return nil, err
 		}
-		defer l.Close() // after all have been found: they are to differ
+		defer l.Close() // keep it open until the end so that the addresses differ
 		out[name] = l.Addr().String()
 	}
 	return out, nil
@@ -166,7 +169,7 @@ func freeAddresses(ctx context.Context, names ...string) (map[string]string, err
 
 func (d *Duo) start(ctx context.Context, o Options) error {
 	err := d.Lab.StartSpillway(ctx, lab.SpillwayOptions{
-		Binary: filepath.Join(d.bin, "spillwayd"), CLI: filepath.Join(d.bin, "spillway"), ArgsOf: d.argsOf(o), Agents: o.Tunnel,
+		Binary: filepath.Join(d.binDir, "spillwayd"), CLI: filepath.Join(d.binDir, "spillway"), ArgsOf: d.extraArgs(o), Agents: o.Tunnel,
 		InCluster: o.InCluster, Values: o.Values,
 	})
 	if err != nil {
@@ -179,12 +182,12 @@ func (d *Duo) start(ctx context.Context, o Options) error {
 		return err
 	}
 	if o.Tunnel {
-		err = d.joined(ctx)
+		err = d.waitForTunnel(ctx)
 	}
-	return errors.Join(err, d.tellFeatures())
+	return errors.Join(err, d.writeFeatures())
 }
 
-// connect makes the clients, and waits until Spillway works.
+// connect creates the clients and waits until Spillway is running in both clusters.
 func (d *Duo) connect(ctx context.Context) (err error) {
 	for cluster, client := range map[string]*kubernetes.Interface{East: &d.Home, West: &d.Away} {
 		config := rest.CopyConfig(d.Lab.Cluster(cluster).Config())
@@ -207,8 +210,8 @@ func (d *Duo) connect(ctx context.Context) (err error) {
 	return nil
 }
 
-// joined waits until both sides say that the tunnel is up.
-func (d *Duo) joined(ctx context.Context) error {
+// waitForTunnel waits until both Peerings report that the tunnel is up.
+func (d *Duo) waitForTunnel(ctx context.Context) error {
 	for cluster, peer := range map[string]string{East: West, West: East} {
 		peerings, err := peeringclient.New(d.Lab.Cluster(cluster).Config())
 		if err != nil {
@@ -230,21 +233,21 @@ func (d *Duo) joined(ctx context.Context) error {
 	return nil
 }
 
-// Peer makes west lend to east, with more flags if there are some, and waits until no cluster takes a node for not ready: the node
-// controller takes that back a moment after the node has said so, and until then a scheduler warns.
+// Peer peers east with west, passing flags to `spillway peer`, and waits until no node has the not-ready taint. The
+// node controller removes the taint shortly after a node becomes Ready, and until then the scheduler emits warnings.
 func (d *Duo) Peer(ctx context.Context, flags ...string) error {
 	if out, err := d.Spillway(ctx, append([]string{"peer", "--context", East, "--remote-context", West, "--timeout", Soon.String()}, flags...)...); err != nil {
 		return fmt.Errorf("peer: %w\n%s", err, out)
 	}
 	for _, kube := range []kubernetes.Interface{d.Home, d.Away} {
-		if err := Until(ctx, Soon, func(ctx context.Context) error { return settled(ctx, kube) }); err != nil {
+		if err := Until(ctx, Soon, func(ctx context.Context) error { return checkNodesReady(ctx, kube) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Controls waits until a spillwayd works for the cluster.
+// Controls waits until spillwayd has created its leader election Lease in the cluster.
 func Controls(ctx context.Context, kube kubernetes.Interface) error {
 	return Until(ctx, Soon, func(ctx context.Context) error {
 		_, err := kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(ctx, lab.Spillwayd, metav1.GetOptions{})
@@ -252,15 +255,15 @@ func Controls(ctx context.Context, kube kubernetes.Interface) error {
 	})
 }
 
-// Spillway runs the command for people with the lab's kubeconfig, and gives what it says.
+// Spillway runs the spillway CLI with the lab's kubeconfig and returns its combined output.
 func (d *Duo) Spillway(ctx context.Context, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(d.bin, "spillway"), args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(d.binDir, "spillway"), args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+d.Lab.Kubeconfig())
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-func settled(ctx context.Context, kube kubernetes.Interface) error {
+func checkNodesReady(ctx context.Context, kube kubernetes.Interface) error {
 	nodes, err := kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
@@ -275,7 +278,8 @@ func settled(ctx context.Context, kube kubernetes.Interface) error {
 	return nil
 }
 
-// Namespace makes one at home that may leave, and waits until pods can be made in it.
+// Namespace creates a namespace in east with offloading enabled, and waits for its default ServiceAccount so that pods
+// can be created.
 func (d *Duo) Namespace(ctx context.Context, name string) error {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	if _, err := d.Home.CoreV1().Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil {
@@ -290,7 +294,7 @@ func (d *Duo) Namespace(ctx context.Context, name string) error {
 	})
 }
 
-// Remote waits until the peer has the namespace that stands for one of home, and gives its name.
+// Remote waits for the tenant namespace that corresponds to the consumer namespace local, and returns its name.
 func (d *Duo) Remote(ctx context.Context, local string) (string, error) {
 	remote := ""
 	err := Until(ctx, Soon, func(ctx context.Context) error {

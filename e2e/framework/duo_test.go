@@ -15,9 +15,9 @@ import (
 
 func TestUntil_GivesTheLastErrorThatIsNotAboutTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		looks := 0
+		polls := 0
 		err := Until(t.Context(), time.Second, func(ctx context.Context) error {
-			if looks++; looks > 3 {
+			if polls++; polls > 3 {
 				<-ctx.Done()
 				return ctx.Err()
 			}
@@ -26,58 +26,59 @@ func TestUntil_GivesTheLastErrorThatIsNotAboutTheTime(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "not within 1s: it rains") {
 			t.Errorf("got %v", err)
 		}
-		began := time.Now()
+		start := time.Now()
 		err = Until(t.Context(), time.Minute, func(context.Context) error {
-			if time.Since(began) < time.Second {
+			if time.Since(start) < time.Second {
 				return errors.New("not yet")
 			}
 			return nil
 		})
-		if took := time.Since(began); err != nil || took > 1100*time.Millisecond {
+		if took := time.Since(start); err != nil || took > 1100*time.Millisecond {
 			t.Errorf("got %v after %s", err, took)
 		}
 	})
 }
 
-// TestUntil_LooksLessOftenButInTime: what comes true just before the end is seen.
+// TestUntil_LooksLessOftenButInTime checks that Until backs off, but still sees a condition that is met just before the
+// timeout.
 func TestUntil_LooksLessOftenButInTime(t *testing.T) {
 	t.Setenv(LongForm, "")
 	synctest.Test(t, func(t *testing.T) {
-		looks, began := 0, time.Now()
+		polls, start := 0, time.Now()
 		err := Until(t.Context(), 10*time.Second, func(context.Context) error {
-			if looks++; time.Since(began) < 9900*time.Millisecond {
+			if polls++; time.Since(start) < 9900*time.Millisecond {
 				return errors.New("not yet")
 			}
 			return nil
 		})
-		if err != nil || looks > 50 {
-			t.Errorf("got %v after %d looks", err, looks)
+		if err != nil || polls > 50 {
+			t.Errorf("got %v after %d looks", err, polls)
 		}
 	})
 }
 
-// TestUntil_AfterALookWithoutAnswer: two lost packets do not use up the whole time.
+// TestUntil_AfterALookWithoutAnswer checks that two polls that time out do not use up the overall timeout.
 func TestUntil_AfterALookWithoutAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		looks, began := 0, time.Now()
+		polls, start := 0, time.Now()
 		err := Until(t.Context(), 30*time.Second, func(context.Context) error {
-			if looks++; looks > 2 {
+			if polls++; polls > 2 {
 				return nil
 			}
 			<-time.After(5 * time.Second)
 			return errors.New("no answer")
 		})
-		if took := time.Since(began); err != nil || took > 12*time.Second {
+		if took := time.Since(start); err != nil || took > 12*time.Second {
 			t.Errorf("got %v after %s", err, took)
 		}
 	})
 }
 
-// TestPool: tests have a world each, and those that come later get one that is free again.
+// TestPool checks that concurrent tests each get their own fixture, and that later tests reuse a free one.
 func TestPool(t *testing.T) {
-	var made atomic.Int32
+	var created atomic.Int32
 	p := &Pool[int32]{
-		Start: func(context.Context) (int32, error) { return made.Add(1), nil },
+		Start: func(context.Context) (int32, error) { return created.Add(1), nil },
 		Down:  func(context.Context, int32) error { return errors.New("nobody asked for that") },
 	}
 	var both sync.WaitGroup
@@ -87,15 +88,15 @@ func TestPool(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				p.Take(t)
 				both.Done()
-				both.Wait() // each is still there while the other has one
+				both.Wait() // hold the fixture until the other test has one too
 			})
 		}
 	})
 	t.Run("Later", func(t *testing.T) {
 		t.Run("C", func(t *testing.T) { p.Take(t) })
 	})
-	if made.Load() != 2 || len(p.free) != 2 {
-		t.Errorf("%d worlds were made, %d are free, want 2 and 2", made.Load(), len(p.free))
+	if created.Load() != 2 || len(p.free) != 2 {
+		t.Errorf("%d worlds were made, %d are free, want 2 and 2", created.Load(), len(p.free))
 	}
 }
 

@@ -4,13 +4,14 @@ package framework
 
 import "os"
 
-// LongForm is the environment variable that makes tests repeat things as often as promised: `make test-long`.
+// LongForm is the environment variable that enables the full repetition counts and durations. `make test-long` runs
+// tests that way.
 const LongForm = "SPILLWAY_LONG"
 
-// Long says whether tests run in their long form.
+// Long reports whether tests run in their long form.
 func Long() bool { return os.Getenv(LongForm) != "" }
 
-// Times is how often something is repeated, or how long it lasts: in `make test`, and in the long form.
+// Times returns long in the long form and short otherwise. Use it for repetition counts and durations.
 func Times[N any](short, long N) N {
 	if Long() {
 		return long
@@ -18,6 +19,6 @@ func Times[N any](short, long N) N {
 	return short
 }
 
-// RequestRate is how many requests a second are made where none may fail. Each has a connection of its own, so 200 take up to half a core; two short
-// forms run side by side.
+// RequestRate returns the requests per second for tests in which no request may fail. Each request opens its own
+// connection, so 200 cost up to half a core. The short form uses fewer because two such tests run in parallel.
 func RequestRate() int { return Times(120, 200) }

@@ -16,11 +16,11 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// HandedPair is the environment variable that names the lab of a pair that is handed from package to package: Start then gives that one,
-// if it is as was asked for. Who gets it leaves it as it was.
+// HandedPair is the environment variable that names the lab of the pair shared between test packages. If it is set,
+// Start returns that pair where the options allow it. Tests must leave the pair as they found it.
 const HandedPair = "SPILLWAY_PAIR"
 
-// features are what a pair has, as a file in the lab's folder says.
+// features describes how a pair was started. It is stored in the lab's directory for other processes.
 type features struct {
 	Metrics, Tunnel bool
 	Debug           map[string]string
@@ -28,7 +28,7 @@ type features struct {
 
 func (d *Duo) featuresFile() string { return filepath.Join(d.Lab.Dir(), "duo.json") }
 
-func (d *Duo) tellFeatures() error {
+func (d *Duo) writeFeatures() error {
 	text, err := json.Marshal(d.features)
 	if err != nil {
 		return err
@@ -36,16 +36,16 @@ func (d *Duo) tellFeatures() error {
 	return os.WriteFile(d.featuresFile(), text, 0o600)
 }
 
-// handed gives the pair that was handed to this process; nil when there is none, or when something is asked for that only a pair of one's
-// own can have.
-func handed(ctx context.Context, o Options) (*Duo, error) {
+// attachShared attaches to the shared pair. It returns nil if there is none, or if the options require a dedicated
+// pair.
+func attachShared(ctx context.Context, o Options) (*Duo, error) {
 	name := os.Getenv(HandedPair)
 	if name == "" || o.InCluster || o.Storage || o.ArgsOf != nil {
 		return nil, nil
 	}
-	d := &Duo{handed: true}
+	d := &Duo{shared: true}
 	var err error
-	if d.bin, err = lab.Programs(ctx, o.Progress); err != nil {
+	if d.binDir, err = lab.Programs(ctx, o.Progress); err != nil {
 		return nil, err
 	}
 	if d.Lab, err = lab.Attach(name); err != nil {
@@ -66,18 +66,19 @@ func handed(ctx context.Context, o Options) (*Duo, error) {
 
 // Join adds the tunnel to a pair without one.
 func (d *Duo) Join(ctx context.Context) error {
-	if err := d.Lab.StartAgents(ctx, filepath.Join(d.bin, lab.Spillwayd)); err != nil {
+	if err := d.Lab.StartAgents(ctx, filepath.Join(d.binDir, lab.Spillwayd)); err != nil {
 		return err
 	}
 	if err := d.Peer(ctx, "--tunnel", "Tunnel"); err != nil {
 		return err
 	}
 	d.Tunnel = true
-	return errors.Join(d.joined(ctx), d.tellFeatures())
+	return errors.Join(d.waitForTunnel(ctx), d.writeFeatures())
 }
 
-// giveBack removes the namespaces that were made by Namespace. Everything else is the business of who made it.
-func (d *Duo) giveBack(ctx context.Context) error {
+// releaseShared deletes the namespaces created by Namespace and detaches from the lab. Tests clean up all other objects
+// themselves.
+func (d *Duo) releaseShared(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var errs []error

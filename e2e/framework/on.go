@@ -10,7 +10,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// On selects a node by its name: one of the cluster's own, or one that stands for a peer, which has no host name.
+// On returns a node selector for the named node. A virtual node has no hostname label, so it is selected by its peer
+// label.
 func On(node string) map[string]string {
 	if peer, virtual := strings.CutPrefix(node, "spillway-"); virtual {
 		return map[string]string{v1alpha1.LabelPeer: peer}

@@ -13,12 +13,12 @@ import (
 	"testing"
 )
 
-// Pool lends worlds to tests that break things: each test has one for itself while it runs, and hands it on to the next as it found it.
-// So such tests run side by side. Safe for concurrent use.
+// Pool provides fixtures to disruptive tests so that they can run in parallel. A test has exclusive use of its fixture
+// and must leave it as it found it. Pool is safe for concurrent use.
 type Pool[World any] struct {
-	// Size is how many worlds there are at most, and so how many tests run at a time.
+	// Size is the maximum number of fixtures, and thus of parallel tests.
 	Size int
-	// Start makes a world; Down takes it away again.
+	// Start creates a fixture and Down tears it down.
 	Start func(context.Context) (World, error)
 	Down  func(context.Context, World) error
 
@@ -26,8 +26,8 @@ type Pool[World any] struct {
 	free []World // guarded by mu
 }
 
-// Take lends a world to a test or a benchmark until its cleanups have run. The world of one that failed is taken down, because it can be in
-// any state. A test becomes a parallel one, see Main.
+// Take reserves a fixture for a test or benchmark until its cleanups have run. If the test fails, the fixture is torn
+// down because its state is unknown. Take marks the test as parallel, see Main.
 func (p *Pool[World]) Take(t testing.TB) World {
 	t.Helper()
 	if test, ok := t.(*testing.T); ok {
@@ -63,7 +63,7 @@ func (p *Pool[World]) take(ctx context.Context) (World, error) {
 	return p.Start(ctx)
 }
 
-// Main runs the tests, Size at a time unless -parallel says otherwise, and takes all worlds down.
+// Main runs the tests, Size at a time unless -parallel is set, and then tears down all fixtures.
 func (p *Pool[World]) Main(m *testing.M) int {
 	if err := flag.Set("test.parallel", strconv.Itoa(p.Size)); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -22,22 +22,22 @@ import (
 )
 
 const (
-	// QueueMetric is the name of the external metric that a Queue is.
+	// QueueMetric is the name of the external metric that a Queue serves.
 	QueueMetric = "queue"
 
-	queueService = "queue"
-	queueAPI     = "external.metrics.k8s.io/v1beta1"
-	services     = "/apis/apiregistration.k8s.io/v1/apiservices"
+	queueService    = "queue"
+	queueAPI        = "external.metrics.k8s.io/v1beta1"
+	apiServicesPath = "/apis/apiregistration.k8s.io/v1/apiservices"
 )
 
-// Queue is a length that the autoscalers of a cluster read, through its API server, as they read what KEDA knows of queues.
+// Queue serves a queue length as an external metric, like KEDA does. Autoscalers read it through the API server.
 type Queue struct {
 	length atomic.Int64
 	kube   kubernetes.Interface
 	server *httptest.Server
 }
 
-// NewQueue serves an empty queue until Close. A cluster has one at a time.
+// NewQueue serves an empty queue until Close is called. A cluster can have only one at a time.
 func NewQueue(ctx context.Context, kube kubernetes.Interface) (*Queue, error) {
 	q := &Queue{kube: kube}
 	q.server = httptest.NewTLSServer(q)
@@ -58,7 +58,7 @@ func NewQueue(ctx context.Context, kube kubernetes.Interface) (*Queue, error) {
 		},
 	})
 	if err == nil {
-		err = kube.Discovery().RESTClient().Post().AbsPath(services).Body(registration).Do(ctx).Error()
+		err = kube.Discovery().RESTClient().Post().AbsPath(apiServicesPath).Body(registration).Do(ctx).Error()
 	}
 	if err != nil {
 		return nil, errors.Join(err, q.Close(ctx))
@@ -68,33 +68,33 @@ func NewQueue(ctx context.Context, kube kubernetes.Interface) (*Queue, error) {
 	})
 }
 
-// Set says how long the queue is.
+// Set sets the queue length.
 func (q *Queue) Set(length int64) { q.length.Store(length) }
 
-// Close takes the metric away. Autoscalers that read it stay as they are.
+// Close unregisters the metric. It does not delete the autoscalers that use it.
 func (q *Queue) Close(ctx context.Context) error {
 	group, version, _ := strings.Cut(queueAPI, "/")
-	gone := q.kube.Discovery().RESTClient().Delete().AbsPath(services, version+"."+group).Do(ctx).Error()
-	if apierrors.IsNotFound(gone) {
-		gone = nil
+	unregisterErr := q.kube.Discovery().RESTClient().Delete().AbsPath(apiServicesPath, version+"."+group).Do(ctx).Error()
+	if apierrors.IsNotFound(unregisterErr) {
+		unregisterErr = nil
 	}
 	err := q.kube.CoreV1().Services(metav1.NamespaceSystem).Delete(ctx, queueService, metav1.DeleteOptions{})
 	if apierrors.IsNotFound(err) {
 		err = nil
 	}
 	q.server.Close()
-	return errors.Join(gone, err)
+	return errors.Join(unregisterErr, err)
 }
 
-// ServeHTTP says which metrics there are, or how long the queue is.
+// ServeHTTP serves API discovery and the metric's value.
 func (q *Queue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", runtime.ContentTypeJSON)
-	var answer any = metav1.APIResourceList{
+	var response any = metav1.APIResourceList{
 		TypeMeta: metav1.TypeMeta{Kind: "APIResourceList", APIVersion: "v1"}, GroupVersion: queueAPI,
 		APIResources: []metav1.APIResource{{Name: QueueMetric, Namespaced: true, Kind: "ExternalMetricValueList", Verbs: metav1.Verbs{"get"}}},
 	}
 	if strings.HasSuffix(r.URL.Path, "/"+QueueMetric) {
-		answer = map[string]any{
+		response = map[string]any{
 			"kind": "ExternalMetricValueList", "apiVersion": queueAPI, "metadata": map[string]any{},
 			"items": []any{map[string]any{
 				"metricName": QueueMetric, "metricLabels": map[string]string{}, "timestamp": time.Now().UTC().Format(time.RFC3339),
@@ -105,5 +105,5 @@ func (q *Queue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(answer) // whoever has gone needs none
+	_ = json.NewEncoder(w).Encode(response) // fails only if the client has disconnected
 }

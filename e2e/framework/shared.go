@@ -12,43 +12,43 @@ import (
 	"time"
 )
 
-// Shared is what all tests of a package use, because starting it takes longer than most of them: the first test that asks starts it,
-// and Main takes it down. Safe for concurrent use.
+// Shared is an expensive fixture that all tests of a package share. The first call to Get starts it, and Main tears it
+// down. It is safe for concurrent use.
 type Shared[World any] struct {
-	// Start makes the world; Down takes it away again.
+	// Start creates the fixture and Down tears it down.
 	Start func(context.Context) (World, error)
 	Down  func(context.Context, World) error
 
-	once  sync.Once
-	world World
-	err   error
-	made  bool
+	once    sync.Once
+	fixture World
+	err     error
+	started bool
 }
 
-// Get gives the world, and fails the test when it cannot be started.
+// Get returns the fixture, and fails the test if it cannot be started.
 func (s *Shared[World]) Get(t testing.TB) World {
 	t.Helper()
 	s.once.Do(func() {
-		s.world, s.err = s.Start(context.Background())
-		s.made = s.err == nil
+		s.fixture, s.err = s.Start(context.Background())
+		s.started = s.err == nil
 	})
 	if s.err != nil {
 		t.Fatal(s.err)
 	}
-	return s.world
+	return s.fixture
 }
 
-// Main runs the tests and takes the world down: `func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }`.
+// Main runs the tests and tears down the fixture: `func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }`.
 func (s *Shared[World]) Main(m *testing.M) int {
 	code := m.Run()
-	if !s.made {
+	if !s.started {
 		return code
 	}
-	began := time.Now()
-	if err := s.Down(context.Background(), s.world); err != nil {
+	start := time.Now()
+	if err := s.Down(context.Background(), s.fixture); err != nil {
 		fmt.Fprintln(os.Stderr, errors.Join(errors.New("take down what the tests shared"), err))
 		return 1
 	}
-	fmt.Fprintf(os.Stderr, "taken down in %s\n", time.Since(began).Round(time.Millisecond))
+	fmt.Fprintf(os.Stderr, "taken down in %s\n", time.Since(start).Round(time.Millisecond))
 	return code
 }

@@ -14,15 +14,15 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Side is one cluster of a lab, seen by its administrator.
+// Side is a lab cluster with admin clients.
 type Side struct {
 	*lab.Cluster
 	Kube     kubernetes.Interface
 	Peerings peeringclient.Peerings
-	Nodes    []string // its own, when the Side was made
+	Nodes    []string // names of the nodes that existed when NewSide was called
 }
 
-// NewSide reaches a cluster's API server directly, under this name.
+// NewSide creates clients that connect directly to the cluster's API server with the given user agent.
 func NewSide(ctx context.Context, c *lab.Cluster, userAgent string) (*Side, error) {
 	s := &Side{Cluster: c}
 	config := rest.CopyConfig(c.Config())

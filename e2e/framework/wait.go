@@ -10,40 +10,42 @@ import (
 	"time"
 )
 
-// WaitedAttribute is the test attribute that says how long a test has waited for a condition; there is one per wait.
+// WaitedAttribute is the test attribute that records how long a test waited for a condition. Each wait emits its own.
 const WaitedAttribute = "waited"
 
-// worthTelling is how long a wait has to be to get an attribute.
-const worthTelling = 100 * time.Millisecond
+// minRecordedWait is the shortest wait that is recorded as an attribute.
+const minRecordedWait = 100 * time.Millisecond
 
 const (
-	lookEvery = 50 * time.Millisecond
-	// restAfter is how long Until rests after a look, in looks: one that starts a program would else keep a core busy, which others need.
-	restAfter = 3
-	// restAfterMost ends that rest: a look that took long has mostly waited for an answer, and not computed.
-	restAfterMost = time.Second
-	// restMost is the longest rest of who waits for something, restBriefly that of who watches that something stays.
-	restMost, restBriefly = 500 * time.Millisecond, 200 * time.Millisecond
+	minPollInterval = 50 * time.Millisecond
+	// pollCostFactor is the delay after a poll, as a multiple of the poll's duration. Without it, a condition that runs
+	// a program would keep a core busy.
+	pollCostFactor = 3
+	// maxPollCostDelay caps that delay: a slow poll has mostly waited for a response, not used CPU.
+	maxPollCostDelay = time.Second
+	// maxPollInterval caps the backoff of Until, and maxAlwaysInterval that of Always.
+	maxPollInterval, maxAlwaysInterval = 500 * time.Millisecond, 200 * time.Millisecond
 )
 
-// restPart is the part of the time that it has waited for which Until rests: a look costs API servers something, too. Figures come from the long form.
-func restPart() time.Duration { return Times[time.Duration](8, 40) }
+// backoffDivisor returns the divisor that turns the time waited so far into the poll interval, which limits the load on
+// API servers. The long form polls more often because measurements are taken from it.
+func backoffDivisor() time.Duration { return Times[time.Duration](8, 40) }
 
-// Until waits until holds returns nil, and gives its last error when that is too late: the last that is not only about the end of
-// the time.
-func Until(ctx context.Context, within time.Duration, holds func(context.Context) error) error {
-	return until(ctx, within, restMost, holds)
+// Until polls condition until it returns nil. On timeout, it returns the last error from before the context expired.
+func Until(ctx context.Context, timeout time.Duration, condition func(context.Context) error) error {
+	return until(ctx, timeout, maxPollInterval, condition)
 }
 
-// until rests as long as most between two looks, or in proportion to what a look takes.
-func until(ctx context.Context, within, most time.Duration, holds func(context.Context) error) error {
+// until implements Until. The poll interval grows with the time waited, up to maxInterval, or with the duration of a
+// poll.
+func until(ctx context.Context, timeout, maxInterval time.Duration, condition func(context.Context) error) error {
 	started := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	last := errors.New("there was no time to look")
 	for {
-		began := time.Now()
-		err := holds(ctx)
+		start := time.Now()
+		err := condition(ctx)
 		if err == nil {
 			return nil
 		}
@@ -51,62 +53,62 @@ func until(ctx context.Context, within, most time.Duration, holds func(context.C
 			last = err
 		}
 		waited := time.Since(started)
-		wanted := max(min(restAfter*time.Since(began), restAfterMost), min(waited/restPart(), most))
-		rest := time.NewTimer(max(lookEvery, min(wanted, (within-waited)/2)))
+		delay := max(min(pollCostFactor*time.Since(start), maxPollCostDelay), min(waited/backoffDivisor(), maxInterval))
+		timer := time.NewTimer(max(minPollInterval, min(delay, (timeout-waited)/2)))
 		select {
-		case <-rest.C:
+		case <-timer.C:
 		case <-ctx.Done():
-			rest.Stop()
-			return fmt.Errorf("not within %s: %w", within, last)
+			timer.Stop()
+			return fmt.Errorf("not within %s: %w", timeout, last)
 		}
 	}
 }
 
-// Eventually waits until holds returns nil, says how long that took, and fails the test when it is too late.
-func Eventually(t testing.TB, within time.Duration, what string, holds func(context.Context) error) time.Duration {
+// Eventually polls condition until it returns nil, and returns how long that took. It fails the test on timeout.
+func Eventually(t testing.TB, timeout time.Duration, description string, condition func(context.Context) error) time.Duration {
 	t.Helper()
-	took, err := waiting(t, func() error { return Until(context.WithoutCancel(t.Context()), within, holds) })
+	elapsed, err := recordWait(t, func() error { return Until(context.WithoutCancel(t.Context()), timeout, condition) })
 	if err != nil {
-		t.Fatalf("%s: %v", what, err)
+		t.Fatalf("%s: %v", description, err)
 	}
-	if took > within/2 {
-		t.Logf("near its limit: %s, after %s of %s", what, took.Round(time.Millisecond), within)
+	if elapsed > timeout/2 {
+		t.Logf("near its limit: %s, after %s of %s", description, elapsed.Round(time.Millisecond), timeout)
 	}
-	return took
+	return elapsed
 }
 
-// Always fails the test when holds returns an error before the time is over.
-func Always(t testing.TB, during time.Duration, what string, holds func(context.Context) error) {
+// Always polls condition for the given duration, and fails the test if it returns an error.
+func Always(t testing.TB, duration time.Duration, description string, condition func(context.Context) error) {
 	t.Helper()
-	var broken error
-	_, _ = waiting(t, func() error {
-		return until(context.WithoutCancel(t.Context()), during, Times(restBriefly, lookEvery), func(ctx context.Context) error {
-			if broken = holds(ctx); broken != nil && ctx.Err() == nil {
+	var violation error
+	_, _ = recordWait(t, func() error {
+		return until(context.WithoutCancel(t.Context()), duration, Times(maxAlwaysInterval, minPollInterval), func(ctx context.Context) error {
+			if violation = condition(ctx); violation != nil && ctx.Err() == nil {
 				return nil
 			}
-			broken = nil
+			violation = nil
 			return errors.New("not over")
 		})
 	})
-	if broken != nil {
-		t.Fatalf("%s: %v", what, broken)
+	if violation != nil {
+		t.Fatalf("%s: %v", description, violation)
 	}
 }
 
-// Pass lets time pass, where the moment of what follows is to be anywhere.
+// Pass waits for d. Use it to vary the moment at which the next step happens.
 func Pass(t testing.TB, d time.Duration) {
 	t.Helper()
 	Always(t, d, "time passes", func(context.Context) error { return nil })
 }
 
-// waiting measures a wait, and notes it for whoever looks for slow tests.
-func waiting(t testing.TB, do func() error) (time.Duration, error) {
+// recordWait times do and records the duration as a test attribute, for the report of slow tests.
+func recordWait(t testing.TB, do func() error) (time.Duration, error) {
 	t.Helper()
-	began := time.Now()
+	start := time.Now()
 	err := do()
-	took := time.Since(began)
-	if took >= worthTelling {
-		t.Attr(WaitedAttribute, took.Round(time.Millisecond).String())
+	elapsed := time.Since(start)
+	if elapsed >= minRecordedWait {
+		t.Attr(WaitedAttribute, elapsed.Round(time.Millisecond).String())
 	}
-	return took, err
+	return elapsed, err
 }
