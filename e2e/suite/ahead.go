@@ -11,8 +11,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// buildAhead builds what some tests on real nodes run. They would do it themselves, and keep all cores busy for minutes while others run.
-func (r *runner) buildAhead(ctx context.Context, packages []testPackage) error {
+// prebuild builds the programs that some tests on real nodes need. The tests would otherwise build them on demand, and
+// keep all cores busy for minutes while other tests run.
+func (r *runner) prebuild(ctx context.Context, packages []testPackage) error {
 	for _, program := range []struct {
 		test, what string
 		wanted     bool
@@ -27,8 +28,9 @@ func (r *runner) buildAhead(ctx context.Context, packages []testPackage) error {
 		if !runs || !program.wanted || len(framework.Missing()) > 0 {
 			continue
 		}
-		r.tell.line("building %s for %s, which takes minutes the first time", program.what, program.test)
-		if _, err := program.build(ctx); err != nil && !errors.Is(err, lab.ErrNoHistory) { // the test says that
+		r.reporter.logf("building %s for %s, which takes minutes the first time", program.what, program.test)
+		// the test reports ErrNoHistory itself
+		if _, err := program.build(ctx); err != nil && !errors.Is(err, lab.ErrNoHistory) {
 			return err
 		}
 	}

@@ -23,43 +23,43 @@ type event struct {
 	Key, Value           string  // of an attribute
 }
 
-// result is what has become of a package.
+// result is the result of a package.
 type result struct {
-	path   string
-	log    string // file with everything that it said
-	took   time.Duration
-	busy   time.Duration // of processors, with all that the tests started and waited for
-	tests  []*outcome    // in the order of their ends
-	skips  []string      // the skipped tests and subtests, each with its reason
-	broken error         // the tests did not run as they should
-	said   string        // outside of tests, when something failed
+	path          string
+	log           string // path of the file with the full output
+	took          time.Duration
+	cpuTime       time.Duration // CPU time, including child processes that the tests waited for
+	tests         []*testResult // in order of completion
+	skips         []string      // the skipped tests and subtests, each with its reason
+	err           error         // a failure outside of any test
+	packageOutput string        // output outside of any test; set only on failure or if no test ran
 
-	open map[string]*outcome
+	running map[string]*testResult
 }
 
-// outcome is what has become of a test.
-type outcome struct {
+// testResult is the result of a top-level test.
+type testResult struct {
 	name         string
 	action       string // pass, fail or skip
 	took, waited time.Duration
-	said         []part // what it and its parts said, but for those that passed
+	chunks       []outputChunk // output of the test and its subtests, except those that passed or were skipped
 }
 
-// part is what a test or a part of it said, in one go.
-type part struct{ name, text string }
+// outputChunk is one piece of output of a test or subtest.
+type outputChunk struct{ name, text string }
 
-// output is all that is left to say of a test that failed.
-func (o *outcome) output() string {
+// output returns the retained output of a failed test.
+func (o *testResult) output() string {
 	var b strings.Builder
-	for _, p := range o.said {
+	for _, p := range o.chunks {
 		b.WriteString(p.text)
 	}
 	return b.String()
 }
 
 // lastMessage returns the last line that the test or subtest of this name logged.
-func (o *outcome) lastMessage(name string) string {
-	for _, p := range slices.Backward(o.said) {
+func (o *testResult) lastMessage(name string) string {
+	for _, p := range slices.Backward(o.chunks) {
 		if line := strings.TrimSpace(p.text); p.name == name && line != "" && !strings.HasPrefix(line, "---") && !strings.HasPrefix(line, "===") {
 			return line
 		}
@@ -67,16 +67,16 @@ func (o *outcome) lastMessage(name string) string {
 	return ""
 }
 
-// gist is how its last messages begin.
-func (o *outcome) gist() string {
-	const most = 6
+// summary returns the first lines of the test's last few log messages.
+func (o *testResult) summary() string {
+	const maxMessages = 6
 	messages := regexp.MustCompile(`(?m)^    \w+\.go:\d+: .{0,400}`).FindAllString(o.output(), -1)
-	return strings.Join(append(messages[max(0, len(messages)-most):], ""), "\n")
+	return strings.Join(append(messages[max(0, len(messages)-maxMessages):], ""), "\n")
 }
 
-// read takes in the events until they end, and writes what was said to log.
+// read consumes events until EOF and writes their output to log.
 func (r *result) read(events io.Reader, log io.Writer) error {
-	r.open = map[string]*outcome{}
+	r.running = map[string]*testResult{}
 	var outside strings.Builder
 	for decoder := json.NewDecoder(events); ; {
 		var e event
@@ -92,29 +92,29 @@ func (r *result) read(events io.Reader, log io.Writer) error {
 			outside.WriteString(e.Output)
 			continue
 		}
-		r.note(e)
+		r.record(e)
 	}
-	for _, t := range r.open { // the process has ended in the middle
+	for _, t := range r.running { // the process exited while these tests were running
 		t.action = "fail"
 		r.tests = append(r.tests, t)
 	}
 	if r.failed() || len(r.tests) == 0 {
-		r.said = outside.String()
+		r.packageOutput = outside.String()
 	}
 	return nil
 }
 
-// note takes in an event of a test, or of a part of one, which counts to its test.
-func (r *result) note(e event) {
-	name, _, isPart := strings.Cut(e.Test, "/")
-	t := r.open[name]
+// record handles an event of a test. Events of subtests count toward the top-level test.
+func (r *result) record(e event) {
+	name, _, isSubtest := strings.Cut(e.Test, "/")
+	t := r.running[name]
 	if t == nil {
-		t = &outcome{name: name}
-		r.open[name] = t
+		t = &testResult{name: name}
+		r.running[name] = t
 	}
 	switch e.Action {
 	case "output":
-		t.said = append(t.said, part{e.Test, e.Output})
+		t.chunks = append(t.chunks, outputChunk{e.Test, e.Output})
 	case "attr":
 		if waited, err := time.ParseDuration(e.Value); err == nil && e.Key == framework.WaitedAttribute {
 			t.waited += waited
@@ -124,13 +124,13 @@ func (r *result) note(e event) {
 			r.skips = append(r.skips, e.Test+" was skipped: "+t.lastMessage(e.Test))
 		}
 		if e.Action != "fail" {
-			t.said = slices.DeleteFunc(t.said, func(p part) bool { return p.name == e.Test })
+			t.chunks = slices.DeleteFunc(t.chunks, func(p outputChunk) bool { return p.name == e.Test })
 		}
-		if isPart {
+		if isSubtest {
 			return
 		}
 		t.action, t.took = e.Action, time.Duration(e.Elapsed*float64(time.Second))
-		delete(r.open, name)
+		delete(r.running, name)
 		r.tests = append(r.tests, t)
 	}
 }
@@ -144,20 +144,20 @@ func (r *result) skipError() error {
 }
 
 func (r *result) failed() bool {
-	return r.broken != nil || slices.ContainsFunc(r.tests, func(t *outcome) bool { return t.action == "fail" })
+	return r.err != nil || slices.ContainsFunc(r.tests, func(t *testResult) bool { return t.action == "fail" })
 }
 
-// slowest are the n tests that took longest, of all packages.
+// slowest formats the n slowest tests across all packages.
 func slowest(results []result, n int) []string {
 	type row struct {
 		path string
-		*outcome
+		*testResult
 	}
 	var all []row
 	for _, r := range results {
-		folder, _, _ := strings.Cut(r.path, " ") // the names of a part follow
+		dir, _, _ := strings.Cut(r.path, " ") // strip the suffix that names a part
 		for _, t := range r.tests {
-			all = append(all, row{folder, t})
+			all = append(all, row{dir, t})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b row) int { return cmp.Compare(b.took, a.took) })

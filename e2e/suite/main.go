@@ -1,22 +1,22 @@
 //go:build linux
 
-// Command suite runs the scenarios side by side: as many packages at a time as fit the machine's cores and memory.
+// Command suite runs the scenarios in parallel, with as many packages at a time as fit the machine's cores and memory.
 //
 //	go run ./e2e/suite                      every scenario
 //	go run ./e2e/suite -tier main           those of `make test`, which need no root
-//	go run ./e2e/suite -run TestPeer        the tests of that name, wherever they are
+//	go run ./e2e/suite -run TestPeer        matching tests in any package
 //	go run ./e2e/suite -long ./e2e/joined   one package in its long form
 //
-// A package declares what it needs in a comment in one of its files:
+// A package declares its requirements in a comment in one of its files:
 //
 //	//suite:needs cores=0.7 memory=2GiB takes=4m
 //	//suite:needs main cores=0.5 only=TestPeer,TestPolicy takes=2m
 //
-// A line with only= runs those tests in a process of their own, and main puts them into the main tier. Cores and memory limit how many
-// packages run at once; they reserve nothing. The package that takes longest starts first.
+// A line with only= runs those tests in a separate process, and main puts them into the main tier. Cores and memory
+// limit how many packages run at once; they reserve nothing. The package that takes longest starts first.
 //
-// Packages that say pair, or pair=tunnel, get the same two peered clusters in turn (duo.Start returns them), and have to leave them as
-// they found them.
+// Packages that declare pair or pair=tunnel take turns on the same two peered clusters, which framework.Start returns.
+// They must leave the clusters as they found them.
 package main
 
 import (
@@ -38,13 +38,13 @@ import (
 
 // options are the command's flags and arguments.
 type options struct {
-	run      string        // pattern of test names; empty: all
+	run      string        // test name pattern; empty matches all
 	tier     string        // tierMain, tierE2E or tierAll
 	strict   bool          // a skipped test is a failure
-	long     bool          // the long form of tests that repeat something
-	logs     string        // folder for a log of each package
-	timeout  time.Duration // of one package
-	patterns []string      // of packages
+	long     bool          // run tests in their long form
+	logs     string        // directory for per-package logs
+	timeout  time.Duration // per package
+	patterns []string      // package patterns
 }
 
 // The tiers of scenarios.
@@ -57,14 +57,14 @@ const (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := command(ctx, os.Args[1:], os.Stdout); err != nil {
+	if err := runCommand(ctx, os.Args[1:], os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "suite: "+err.Error())
 		stop()
 		os.Exit(1)
 	}
 }
 
-func parse(args []string, out io.Writer) (options, error) {
+func parseFlags(args []string, out io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("suite", flag.ContinueOnError)
 	flags.SetOutput(out)
@@ -96,9 +96,9 @@ func parse(args []string, out io.Writer) (options, error) {
 	return o, nil
 }
 
-// command does everything; an error is one sentence.
-func command(ctx context.Context, args []string, out io.Writer) error {
-	o, err := parse(args, out)
+// runCommand parses args and runs the suite.
+func runCommand(ctx context.Context, args []string, out io.Writer) error {
+	o, err := parseFlags(args, out)
 	if errors.Is(err, flag.ErrHelp) {
 		return nil
 	}
@@ -112,21 +112,21 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	if err := os.MkdirAll(o.logs, 0o755); err != nil {
 		return fmt.Errorf("make the folder for logs: %w", err)
 	}
-	r := &runner{options: o, work: work, tell: newTeller(out), pair: newPair(o.logs)}
+	r := &runner{options: o, work: work, reporter: newReporter(out), pair: newSharedPair(o.logs)}
 	defer func() {
 		if err := r.pair.down(context.WithoutCancel(ctx)); err != nil {
-			r.tell.line("what packages share could not be removed wholly: %v", err)
+			r.reporter.logf("what packages share could not be removed wholly: %v", err)
 		}
 	}()
 	if err := os.Setenv(tuning.Variable, "1"); err != nil {
 		return err
 	}
-	return r.everything(ctx, out)
+	return r.buildAndRun(ctx, out)
 }
 
-// everything builds and runs what was asked for, and sums up.
-func (r *runner) everything(ctx context.Context, out io.Writer) error {
-	packages, err := listed(ctx, r.patterns)
+// buildAndRun builds and runs the selected tests, and prints a summary.
+func (r *runner) buildAndRun(ctx context.Context, out io.Writer) error {
+	packages, err := listPackages(ctx, r.patterns)
 	if err != nil {
 		return err
 	}
@@ -138,27 +138,27 @@ func (r *runner) everything(ctx context.Context, out io.Writer) error {
 	if _, err := lab.Binaries(ctx, out, programs...); err != nil {
 		return err
 	}
-	r.tell.line("building spillway and spillwayd")
+	r.reporter.logf("building spillway and spillwayd")
 	if r.environment, err = lab.Build(ctx, out); err != nil {
 		return err
 	}
-	r.tell.line("compiling the scenarios")
-	if packages, err = r.compiled(ctx, packages); err != nil {
+	r.reporter.logf("compiling the scenarios")
+	if packages, err = r.compileAll(ctx, packages); err != nil {
 		return err
 	}
-	if err := r.buildAhead(ctx, packages); err != nil {
+	if err := r.prebuild(ctx, packages); err != nil {
 		return err
 	}
-	room, err := roomHere()
+	capacity, err := machineCapacity()
 	if err != nil {
 		return err
 	}
-	r.tell.line("the machine has %g cores and %d GiB available", room.cores, room.memory>>30)
-	results, missed := r.all(ctx, packages, room)
-	if ctx.Err() != nil { // what was killed could not tidy up
+	r.reporter.logf("the machine has %g cores and %d GiB available", capacity.cores, capacity.memory>>30)
+	results, missed := r.runAll(ctx, packages, capacity)
+	if ctx.Err() != nil { // killed tests could not clean up
 		if err := lab.Sweep(context.WithoutCancel(ctx)); err != nil {
-			r.tell.line("what killed tests left could not be removed wholly: %v", err)
+			r.reporter.logf("what killed tests left could not be removed wholly: %v", err)
 		}
 	}
-	return r.tell.end(results, missed)
+	return r.reporter.summarize(results, missed)
 }

@@ -16,33 +16,34 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// needs is what a package asks of the machine while its tests run, or what the machine has.
-type needs struct {
-	cores  float64 // how busy it keeps them on average
-	memory int64   // bytes, of everything that it starts
-	main   bool    // it belongs to the main tier
-	pair   bool    // it uses the two clusters that are handed from package to package
-	tunnel bool    // and they are to be joined by a tunnel
+// requirements describes what a package needs while its tests run. It also represents the machine's capacity.
+type requirements struct {
+	cores  float64 // average CPU usage
+	memory int64   // bytes, including all child processes
+	main   bool    // belongs to the main tier
+	pair   bool    // uses the shared pair of clusters
+	tunnel bool    // needs the shared pair with a tunnel
 	takes  time.Duration
-	// only are the tests that this is about, if not all; not are those that it is not about.
-	only, not []string
+	// only restricts the requirements to these tests, if set. excluded lists the tests that other lines cover.
+	only, excluded []string
 }
 
-const needsComment = "//suite:needs "
+const needsDirective = "//suite:needs "
 
-// errNoLab says that the tests of a package start no clusters: they are among the unit tests.
-var errNoLab = errors.New("it does not say what it needs")
+// errNoRequirements means that a package has no suite:needs line. Its tests start no clusters and run as unit tests.
+var errNoRequirements = errors.New("it does not say what it needs")
 
-// needsOf reads what a package says in its files: once for all of its tests, and once more for each part that needs something else.
-func needsOf(folder string, files []string) ([]needs, error) {
-	var all []needs
+// readRequirements parses the suite:needs lines of a package: one for the package, and one for each group of tests with
+// different requirements.
+func readRequirements(dir string, files []string) ([]requirements, error) {
+	var all []requirements
 	for _, name := range files {
-		text, err := os.ReadFile(filepath.Join(folder, name))
+		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			return nil, err
 		}
 		for line := range strings.Lines(string(text)) {
-			rest, ok := strings.CutPrefix(strings.TrimSpace(line), needsComment)
+			rest, ok := strings.CutPrefix(strings.TrimSpace(line), needsDirective)
 			if !ok {
 				continue
 			}
@@ -53,24 +54,24 @@ func needsOf(folder string, files []string) ([]needs, error) {
 			all = append(all, n)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b needs) int { return cmp.Compare(len(a.only), len(b.only)) })
+	slices.SortStableFunc(all, func(a, b requirements) int { return cmp.Compare(len(a.only), len(b.only)) })
 	switch {
 	case len(all) == 0:
-		return nil, errNoLab
+		return nil, errNoRequirements
 	case len(all[0].only) > 0:
 		return nil, errors.New("it says only what a part of its tests needs: write a line without only= as well")
 	case len(all) > 1 && len(all[1].only) == 0:
 		return nil, errors.New("it says twice what it needs: only one line may do without only=")
 	}
 	for _, part := range all[1:] {
-		all[0].not = append(all[0].not, part.only...)
+		all[0].excluded = append(all[0].excluded, part.only...)
 	}
 	return all, nil
 }
 
 // parseNeeds reads `cores=0.7 memory=2GiB takes=4m` or `main only=TestA,TestB takes=2m`.
-func parseNeeds(text string) (needs, error) {
-	n := needs{memory: 256 << 20, takes: time.Second}
+func parseNeeds(text string) (requirements, error) {
+	n := requirements{memory: 256 << 20, takes: time.Second}
 	for _, word := range strings.Fields(text) {
 		key, value, _ := strings.Cut(word, "=")
 		var err error
@@ -95,23 +96,23 @@ func parseNeeds(text string) (needs, error) {
 			err = errors.New("the words are main, pair, cores=, memory=, takes= and only=")
 		}
 		if err != nil {
-			return n, fmt.Errorf("%s%s: %q: %w", needsComment, text, word, err)
+			return n, fmt.Errorf("%s%s: %q: %w", needsDirective, text, word, err)
 		}
 	}
 	if n.main && n.pair {
-		return n, fmt.Errorf("%s%s: the shared pair has real nodes, which the main tier must not need", needsComment, text)
+		return n, fmt.Errorf("%s%s: the shared pair has real nodes, which the main tier must not need", needsDirective, text)
 	}
 	return n, nil
 }
 
-// fits says whether one more can run beside others.
-func (n needs) fits(room needs, others []needs) bool {
-	if len(others) == 0 {
-		return true // nobody else will ever leave more room
+// fits reports whether n fits into capacity next to the running packages.
+func (n requirements) fits(capacity requirements, running []requirements) bool {
+	if len(running) == 0 {
+		return true // an oversized package runs alone
 	}
-	for _, o := range others {
-		room.cores -= o.cores
-		room.memory -= o.memory
+	for _, o := range running {
+		capacity.cores -= o.cores
+		capacity.memory -= o.memory
 	}
-	return n.cores <= room.cores && n.memory <= room.memory
+	return n.cores <= capacity.cores && n.memory <= capacity.memory
 }

@@ -18,62 +18,62 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// tidied is how long Kubernetes may take to remove what belongs to deleted namespaces.
-const tidied = 2 * time.Minute
+// cleanupTimeout is how long Kubernetes may take to remove the contents of deleted namespaces.
+const cleanupTimeout = 2 * time.Minute
 
-// pair is two peered clusters that packages use one after the other. Each has to leave them as it found them. It is started for the first
-// package that asks, and taken down after the last.
-type pair struct {
-	log string // file for what it says while it starts
+// sharedPair is two peered clusters that packages use in turn. Each package must leave them as it found them. The
+// clusters are started on first use and torn down after the last.
+type sharedPair struct {
+	log string // path of the startup log
 
-	mu     sync.Mutex
-	users  int                            // guarded by mu; parts still to come
-	duo    *framework.Duo                 // guarded by mu; nil: not started
-	stop   func()                         // guarded by mu; ends what others reach it by
-	before map[string]footprint.Footprint // guarded by mu; of each cluster, when a package got it
+	mu       sync.Mutex
+	users    int                            // guarded by mu; packages that have yet to release the pair
+	clusters *framework.Duo                 // guarded by mu; nil until started
+	stop     func()                         // guarded by mu; stops serving the lab to other processes
+	before   map[string]footprint.Footprint // guarded by mu; by cluster, taken when the current package acquired the pair
 }
 
-func newPair(logs string) *pair {
-	return &pair{log: filepath.Join(logs, "pair.log")}
+func newSharedPair(logs string) *sharedPair {
+	return &sharedPair{log: filepath.Join(logs, "pair.log")}
 }
 
-// expect notes a package that will ask for it, or with -1 that it will not, or never again.
-func (p *pair) expect(n needs, more int) {
+// addUsers adjusts the number of remaining users by delta, if n requires the pair.
+func (p *sharedPair) addUsers(n requirements, delta int) {
 	if n.pair {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.users += more
+		p.users += delta
 	}
 }
 
-// take gives the environment by which a package finds the pair.
-func (p *pair) take(ctx context.Context, n needs) (environment []string, err error) {
-	if !n.pair || len(framework.Missing()) > 0 { // its tests say themselves what is missing
+// acquire prepares the pair and returns the environment variables that point a package to it.
+func (p *sharedPair) acquire(ctx context.Context, n requirements) (environment []string, err error) {
+	if !n.pair || len(framework.Missing()) > 0 { // the tests report missing prerequisites themselves
 		return nil, nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.duo != nil && p.duo.Tunnel && !n.tunnel {
+	if p.clusters != nil && p.clusters.Tunnel && !n.tunnel {
 		if err := p.downLocked(ctx); err != nil {
 			return nil, err
 		}
 	}
 	switch {
-	case p.duo == nil:
+	case p.clusters == nil:
 		err = p.startLocked(ctx, n.tunnel)
-	case n.tunnel && !p.duo.Tunnel:
-		err = p.duo.Join(ctx)
+	case n.tunnel && !p.clusters.Tunnel:
+		err = p.clusters.Join(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("start the clusters that packages share: %w", err)
 	}
-	if p.before, err = p.lookLocked(ctx); err != nil {
+	if p.before, err = p.snapshotLocked(ctx); err != nil {
 		return nil, err
 	}
-	return []string{framework.HandedPair + "=" + p.duo.Lab.Name()}, nil
+	return []string{framework.HandedPair + "=" + p.clusters.Lab.Name()}, nil
 }
 
-func (p *pair) startLocked(ctx context.Context, tunnel bool) error {
+func (p *sharedPair) startLocked(ctx context.Context, tunnel bool) error {
 	log, err := os.Create(p.log)
 	if err != nil {
 		return err
@@ -84,22 +84,22 @@ func (p *pair) startLocked(ctx context.Context, tunnel bool) error {
 		return err
 	}
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	ready, ended := make(chan struct{}), make(chan error, 1)
-	go func() { ended <- d.Lab.Serve(serving, func() { close(ready) }) }()
+	ready, done := make(chan struct{}), make(chan error, 1)
+	go func() { done <- d.Lab.Serve(serving, func() { close(ready) }) }()
 	select {
 	case <-ready:
-	case err := <-ended:
+	case err := <-done:
 		cancel()
 		return errors.Join(err, d.Down(ctx))
 	}
-	p.duo, p.stop = d, func() { cancel(); <-ended }
+	p.clusters, p.stop = d, func() { cancel(); <-done }
 	return nil
 }
 
-// lookLocked takes down what is in both clusters.
-func (p *pair) lookLocked(ctx context.Context) (map[string]footprint.Footprint, error) {
+// snapshotLocked returns the footprint of both clusters.
+func (p *sharedPair) snapshotLocked(ctx context.Context) (map[string]footprint.Footprint, error) {
 	out := map[string]footprint.Footprint{}
-	for _, c := range p.duo.Lab.Clusters() {
+	for _, c := range p.clusters.Lab.Clusters() {
 		found, err := footprint.OfCluster(ctx, c.Config())
 		if err != nil {
 			return nil, fmt.Errorf("look at cluster %s: %w", c.Name(), err)
@@ -109,74 +109,78 @@ func (p *pair) lookLocked(ctx context.Context) (map[string]footprint.Footprint, 
 	return out, nil
 }
 
-// back says what a package has left in the clusters. Nobody else gets them then. After the last package they are taken down.
-func (p *pair) back(ctx context.Context, n needs) error {
-	p.expect(n, -1)
+// release returns an error if the package left changes in the clusters. It tears them down in that case, and after the
+// last user.
+func (p *sharedPair) release(ctx context.Context, n requirements) error {
+	p.addUsers(n, -1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !n.pair || p.duo == nil {
+	if !n.pair || p.clusters == nil {
 		return nil
 	}
-	var left error
+	var leftoverErr error
 	if ctx.Err() == nil {
-		left = framework.Until(ctx, tidied, p.cleanLocked)
+		leftoverErr = framework.Until(ctx, cleanupTimeout, p.checkUnchangedLocked)
 	}
-	if left == nil && p.users > 0 && ctx.Err() == nil {
+	if leftoverErr == nil && p.users > 0 && ctx.Err() == nil {
 		return nil
 	}
-	return errors.Join(left, p.downLocked(context.WithoutCancel(ctx)))
+	return errors.Join(leftoverErr, p.downLocked(context.WithoutCancel(ctx)))
 }
 
-func (p *pair) cleanLocked(ctx context.Context) error {
-	now, err := p.lookLocked(ctx)
+func (p *sharedPair) checkUnchangedLocked(ctx context.Context) error {
+	now, err := p.snapshotLocked(ctx)
 	if err != nil {
 		return err
 	}
-	var differs []string
+	var diffs []string
 	for cluster, before := range p.before {
-		for _, words := range footprint.Diff(before, now[cluster]) {
-			if !peeredAgain(words) {
-				differs = append(differs, cluster+": "+words)
+		for _, diff := range footprint.Diff(before, now[cluster]) {
+			if !isExpectedDiff(diff) {
+				diffs = append(diffs, cluster+": "+diff)
 			}
 		}
 	}
-	if len(differs) == 0 {
+	if len(diffs) == 0 {
 		return nil
 	}
-	slices.Sort(differs)
-	const most = 30
-	return fmt.Errorf("the clusters are not as the package found them:\n%s", strings.Join(differs[:min(most, len(differs))], "\n"))
+	slices.Sort(diffs)
+	const maxDiffs = 30
+	return fmt.Errorf("the clusters are not as the package found them:\n%s", strings.Join(diffs[:min(maxDiffs, len(diffs))], "\n"))
 }
 
-// peeredAgain says whether a difference is one that un-peering and peering again makes, or the mere age of the pair.
-func peeredAgain(words string) bool {
-	sign, rest, _ := strings.Cut(words, " ")
-	if strings.HasPrefix(rest, "certificatesigningrequests.") { // they go by themselves after an hour
+// isExpectedDiff reports whether a difference results from unpeering and peering again, or just from the passage of
+// time.
+func isExpectedDiff(diff string) bool {
+	sign, rest, _ := strings.Cut(diff, " ")
+	if strings.HasPrefix(rest, "certificatesigningrequests.") { // garbage collected after an hour
 		return true
 	}
-	lease, isLease := strings.CutPrefix(words, "+ leases.coordination.k8s.io "+v1alpha1.SystemNamespace+"/")
-	if isLease && (lease == v1alpha1.RoutesLease || strings.HasPrefix(lease, v1alpha1.GatewayPrefix)) { // agents make them soon after they begin
+	lease, isLease := strings.CutPrefix(diff, "+ leases.coordination.k8s.io "+v1alpha1.SystemNamespace+"/")
+	// created by agents shortly after they start
+	if isLease && (lease == v1alpha1.RoutesLease || strings.HasPrefix(lease, v1alpha1.GatewayPrefix)) {
 		return true
 	}
-	if strings.HasPrefix(words, "+ configmaps "+v1alpha1.SystemNamespace+"/"+v1alpha1.InventoryPrefix) { // written some seconds after the peering
+	// written a few seconds after peering
+	if strings.HasPrefix(diff, "+ configmaps "+v1alpha1.SystemNamespace+"/"+v1alpha1.InventoryPrefix) {
 		return true
 	}
-	what, _, _ := strings.Cut(rest, ": ")
-	return sign == "~" && (strings.HasPrefix(what, "peerings.") || strings.Contains(what, "spillway"))
+	object, _, _ := strings.Cut(rest, ": ")
+	return sign == "~" && (strings.HasPrefix(object, "peerings.") || strings.Contains(object, "spillway"))
 }
 
-func (p *pair) downLocked(ctx context.Context) error {
-	if p.duo == nil {
+func (p *sharedPair) downLocked(ctx context.Context) error {
+	if p.clusters == nil {
 		return nil
 	}
 	p.stop()
-	err := p.duo.Down(ctx)
-	p.duo, p.stop = nil, nil
+	err := p.clusters.Down(ctx)
+	p.clusters, p.stop = nil, nil
 	return err
 }
 
-// down takes the pair away, whoever still wanted it.
-func (p *pair) down(ctx context.Context) error {
+// down tears down the pair, even if users remain.
+func (p *sharedPair) down(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.downLocked(ctx)

@@ -10,16 +10,16 @@ import (
 	"strings"
 )
 
-// testPackage is a package whose tests are to be run, or the part of one that needs something else than the rest.
+// testPackage is a package to run, or a part of one that has its own requirements.
 type testPackage struct {
 	path   string // such as e2e/joined
-	folder string
-	binary string   // its compiled tests
-	tests  []string // the names of those to run
-	needs
+	dir    string
+	binary string   // path of the test binary
+	tests  []string // names of the tests to run
+	requirements
 }
 
-// name is what people call it, and a part of it.
+// name returns the display name of the package or part.
 func (p testPackage) name() string {
 	switch {
 	case len(p.only) == 0:
@@ -53,15 +53,16 @@ func plan(packages []testPackage, tier string, long bool) []testPackage {
 	return packages
 }
 
-// next returns the index of the package that can start now, or -1. The shared pair gets its tunnel after all packages that want none have used it.
-func next(waiting []testPackage, running []needs, room needs) int {
-	without := slices.ContainsFunc(waiting, func(p testPackage) bool { return p.pair && !p.tunnel })
-	pairInUse := slices.ContainsFunc(running, func(n needs) bool { return n.pair })
+// nextRunnable returns the index of a package that can start now, or -1. Packages that need the shared pair with a
+// tunnel wait for all that need it without one.
+func nextRunnable(waiting []testPackage, running []requirements, capacity requirements) int {
+	plainPairWaiting := slices.ContainsFunc(waiting, func(p testPackage) bool { return p.pair && !p.tunnel })
+	pairInUse := slices.ContainsFunc(running, func(n requirements) bool { return n.pair })
 	for i, p := range waiting {
-		if p.tunnel && without || p.pair && pairInUse {
+		if p.tunnel && plainPairWaiting || p.pair && pairInUse {
 			continue
 		}
-		if p.fits(room, running) {
+		if p.fits(capacity, running) {
 			return i
 		}
 		if p.pair { // smaller packages would starve it, and with it all later users of the pair
@@ -71,24 +72,24 @@ func next(waiting []testPackage, running []needs, room needs) int {
 	return -1
 }
 
-// choose are the tests of a package that match the first part of a pattern of -run, which is about them and not about their parts.
-func (p testPackage) choose(all []string, run string) ([]string, error) {
+// selectTests returns the package's tests that match the top-level element of the -run pattern.
+func (p testPackage) selectTests(all []string, run string) ([]string, error) {
 	top, _, _ := strings.Cut(run, "/")
 	pattern, err := regexp.Compile(top)
 	if err != nil {
 		return nil, fmt.Errorf("-run %s: %w", run, err)
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(name string) bool {
-		return !pattern.MatchString(name) || len(p.only) > 0 && !slices.Contains(p.only, name) || slices.Contains(p.not, name)
+		return !pattern.MatchString(name) || len(p.only) > 0 && !slices.Contains(p.only, name) || slices.Contains(p.excluded, name)
 	}), nil
 }
 
-// pattern is what -test.run has to be for the chosen tests, and for the parts that a pattern of -run asks for.
+// pattern returns the -test.run value for the selected tests, followed by the subtest elements of the -run pattern.
 func (p testPackage) pattern(run string) string {
-	_, parts, some := strings.Cut(run, "/")
+	_, subtests, hasSubtests := strings.Cut(run, "/")
 	pattern := "^(" + strings.Join(p.tests, "|") + ")$"
-	if some {
-		pattern += "/" + parts
+	if hasSubtests {
+		pattern += "/" + subtests
 	}
 	return pattern
 }

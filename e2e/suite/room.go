@@ -12,13 +12,13 @@ import (
 	"strings"
 )
 
-// roomHere returns the cores and memory that this machine has for scenarios.
-func roomHere() (needs, error) {
+// machineCapacity returns the cores and memory available for scenarios.
+func machineCapacity() (requirements, error) {
 	memory, err := availableMemory()
-	return needs{cores: float64(runtime.NumCPU()), memory: memory}, err
+	return requirements{cores: float64(runtime.NumCPU()), memory: memory}, err
 }
 
-// availableMemory is what can be used without swapping, less a reserve.
+// availableMemory returns the bytes that can be used without swapping, minus a reserve.
 func availableMemory() (int64, error) {
 	f, err := os.Open("/proc/meminfo")
 	if err != nil {
@@ -27,8 +27,8 @@ func availableMemory() (int64, error) {
 	defer f.Close()
 	const reserve = 1 << 30
 	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if words := strings.Fields(lines.Text()); len(words) > 1 && words[0] == "MemAvailable:" {
-			kib, err := strconv.ParseInt(words[1], 10, 64)
+		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == "MemAvailable:" {
+			kib, err := strconv.ParseInt(fields[1], 10, 64)
 			return max(kib<<10-reserve, 0), err
 		}
 	}

@@ -22,40 +22,40 @@ import (
 // runner runs the tests of packages.
 type runner struct {
 	options
-	work string // folder for compiled tests; they stay, and the go command knows which need not be linked again
-	tell *teller
-	pair *pair
-	// environment tells the tests what has been built.
+	work     string // directory for test binaries; kept between runs so that the go command can skip relinking
+	reporter *reporter
+	pair     *sharedPair
+	// environment points the tests to the prebuilt binaries.
 	environment []string
 }
 
-// all runs the tests of every package, as many at a time as fit. When ctx ends, those that run are ended, and all that did not get to their end are
-// returned as missed.
-func (r *runner) all(ctx context.Context, waiting []testPackage, room needs) (done []result, missed []string) {
+// runAll runs all packages, as many at a time as fit. If ctx is canceled, it kills the running ones and returns all
+// unfinished packages as missed.
+func (r *runner) runAll(ctx context.Context, waiting []testPackage, capacity requirements) (done []result, missed []string) {
 	for _, p := range waiting {
-		r.pair.expect(p.needs, 1)
+		r.pair.addUsers(p.requirements, 1)
 	}
-	ended := make(chan result)
+	finished := make(chan result)
 	var running []testPackage
 	for {
-		if i := next(waiting, needsOfAll(running), room); i >= 0 && ctx.Err() == nil {
+		if i := nextRunnable(waiting, requirementsOf(running), capacity); i >= 0 && ctx.Err() == nil {
 			p := waiting[i]
 			waiting, running = slices.Delete(waiting, i, i+1), append(running, p)
-			r.tell.line("%s …  (%d run)", p.name(), len(running))
-			go func() { ended <- r.inTurn(ctx, p) }()
+			r.reporter.logf("%s …  (%d run)", p.name(), len(running))
+			go func() { finished <- r.runPackage(ctx, p) }()
 			continue
 		}
 		if len(running) == 0 {
 			break
 		}
-		one := <-ended
-		running = slices.DeleteFunc(running, func(p testPackage) bool { return p.name() == one.path })
+		res := <-finished
+		running = slices.DeleteFunc(running, func(p testPackage) bool { return p.name() == res.path })
 		if ctx.Err() != nil {
-			missed = append(missed, one.path)
+			missed = append(missed, res.path)
 			continue
 		}
-		r.tell.ended(one)
-		done = append(done, one)
+		r.reporter.packageDone(res)
+		done = append(done, res)
 	}
 	for _, p := range waiting {
 		missed = append(missed, p.name())
@@ -63,63 +63,64 @@ func (r *runner) all(ctx context.Context, waiting []testPackage, room needs) (do
 	return done, missed
 }
 
-func needsOfAll(packages []testPackage) []needs {
-	out := make([]needs, len(packages))
+func requirementsOf(packages []testPackage) []requirements {
+	out := make([]requirements, len(packages))
 	for i, p := range packages {
-		out[i] = p.needs
+		out[i] = p.requirements
 	}
 	return out
 }
 
-// inTurn runs the tests of a package, on the clusters that it shares with others if it wants them.
-func (r *runner) inTurn(ctx context.Context, p testPackage) result {
-	began := time.Now()
-	environment, err := r.pair.take(ctx, p.needs)
-	res := result{path: p.name(), broken: err}
+// runPackage runs the tests of a package, holding the shared pair if the package needs it.
+func (r *runner) runPackage(ctx context.Context, p testPackage) result {
+	start := time.Now()
+	environment, err := r.pair.acquire(ctx, p.requirements)
+	res := result{path: p.name(), err: err}
 	if err == nil {
-		res = r.one(ctx, p, environment)
+		res = r.runTests(ctx, p, environment)
 	}
-	res.broken = errors.Join(res.broken, r.pair.back(ctx, p.needs))
+	res.err = errors.Join(res.err, r.pair.release(ctx, p.requirements))
 	if r.strict {
-		res.broken = errors.Join(res.broken, res.skipError())
+		res.err = errors.Join(res.err, res.skipError())
 	}
-	res.took = time.Since(began)
+	res.took = time.Since(start)
 	return res
 }
 
-// one runs the tests of a package and reads what they say.
-func (r *runner) one(ctx context.Context, p testPackage, environment []string) result {
-	began := time.Now()
+// runTests runs the test binary of a package and parses its output.
+func (r *runner) runTests(ctx context.Context, p testPackage, environment []string) result {
+	start := time.Now()
 	res := result{path: p.name(), log: filepath.Join(r.logs, strings.NewReplacer("/", "-", " ", "-", ",", "-").Replace(p.name())+".log")}
 	log, err := os.Create(res.log)
 	if err != nil {
-		res.broken = err
+		res.err = err
 		return res
 	}
 	defer log.Close()
 	cmd := exec.CommandContext(ctx, p.binary, "-test.v=test2json", "-test.count=1", "-test.run="+p.pattern(r.run), "-test.timeout="+r.timeout.String())
-	cmd.Dir = p.folder
+	cmd.Dir = p.dir
 	if cmd.Env = slices.Concat(os.Environ(), r.environment, environment); r.long {
 		cmd.Env = append(cmd.Env, framework.LongForm+"=1")
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Linux shares busy cores between sessions: in one, a package that computes would hold up all
+	// Linux shares CPU fairly between sessions, so a CPU-heavy package cannot starve the others
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	events, end, err := r.translated(cmd, p)
+	events, stop, err := r.startWithTest2JSON(cmd, p)
 	if err != nil {
-		res.broken = fmt.Errorf("start the tests: %w", err)
+		res.err = fmt.Errorf("start the tests: %w", err)
 		return res
 	}
-	ended := make(chan error, 1)
+	finished := make(chan error, 1)
 	go func() {
-		ended <- cmd.Wait()
-		time.AfterFunc(lastWords, end) // somebody that the tests have left may hold their output
+		finished <- cmd.Wait()
+		time.AfterFunc(outputDrainTimeout, stop) // a leaked child process may keep the output pipe open
 	}()
-	res.broken = res.read(events, log)
-	end()
-	if err := <-ended; err != nil && !res.failed() {
-		res.broken = errors.Join(res.broken, err)
+	res.err = res.read(events, log)
+	stop()
+	if err := <-finished; err != nil && !res.failed() {
+		res.err = errors.Join(res.err, err)
 	}
-	if ctx.Err() != nil { // a killed process takes a moment to end, and until then its clusters count as somebody's
+	if ctx.Err() != nil { // wait for the killed processes to exit: until then their labs count as in use
 		_ = framework.Until(context.WithoutCancel(ctx), 10*time.Second, func(context.Context) error {
 			if err := syscall.Kill(-cmd.Process.Pid, 0); err == nil {
 				return errors.New("it is still there")
@@ -127,39 +128,39 @@ func (r *runner) one(ctx context.Context, p testPackage, environment []string) r
 			return nil
 		})
 	}
-	res.took = time.Since(began)
-	res.busy = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	res.took = time.Since(start)
+	res.cpuTime = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	return res
 }
 
-// lastWords is how long the output of tests may go on after their end.
-const lastWords = 10 * time.Second
+// outputDrainTimeout is how long to keep reading output after the test binary has exited.
+const outputDrainTimeout = 10 * time.Second
 
-// translated starts tests and gives what they say as events, until end is called. The tests are no children of test2json: that would have them ignore SIGINT,
-// and all that they start.
-func (r *runner) translated(tests *exec.Cmd, p testPackage) (events io.Reader, end func(), err error) {
+// startWithTest2JSON starts tests and returns their output as test2json events until stop is called. The tests do not
+// run as a child of test2json, because they and their children would then ignore SIGINT.
+func (r *runner) startWithTest2JSON(tests *exec.Cmd, p testPackage) (events io.Reader, stop func(), err error) {
 	from, to, err := os.Pipe()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer from.Close()
 	defer to.Close()
-	translator := exec.Command(r.translator(), "-t", "-p", p.path)
-	translator.Stdin = from
-	if events, err = translator.StdoutPipe(); err != nil {
+	converter := exec.Command(r.test2jsonPath(), "-t", "-p", p.path)
+	converter.Stdin = from
+	if events, err = converter.StdoutPipe(); err != nil {
 		return nil, nil, err
 	}
-	if err := translator.Start(); err != nil {
+	if err := converter.Start(); err != nil {
 		return nil, nil, err
 	}
-	end = sync.OnceFunc(func() {
-		_ = translator.Process.Kill() // it has ended, or nobody listens any more
-		_ = translator.Wait()
+	stop = sync.OnceFunc(func() {
+		_ = converter.Process.Kill() // it has exited, or its output is no longer read
+		_ = converter.Wait()
 	})
 	tests.Stdout, tests.Stderr = to, to
 	if err := tests.Start(); err != nil {
-		end()
+		stop()
 		return nil, nil, err
 	}
-	return events, end, nil
+	return events, stop, nil
 }

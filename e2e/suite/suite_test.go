@@ -17,7 +17,7 @@ import (
 )
 
 func TestParseNeeds(t *testing.T) {
-	for text, want := range map[string]needs{
+	for text, want := range map[string]requirements{
 		"cores=0.7 memory=2GiB takes=4m":  {cores: 0.7, memory: 2 << 30, takes: 4 * time.Minute},
 		"main takes=90s only=TestA,TestB": {main: true, memory: 256 << 20, takes: 90 * time.Second, only: []string{"TestA", "TestB"}},
 		"pair=tunnel":                     {pair: true, tunnel: true, memory: 256 << 20, takes: time.Second},
@@ -34,45 +34,45 @@ func TestParseNeeds(t *testing.T) {
 }
 
 func TestNeedsOf_SaidInAnyFile(t *testing.T) {
-	folder := t.TempDir()
+	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"a.go": "package x\n", "b.go": "// Package x.\n//\n//suite:needs cores=1\r\npackage x\n", "c.go": "//suite:needs main\npackage x\n",
 		"d.go": "//suite:needs main only=TestA,TestC\npackage x\n",
 	} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if all, err := needsOf(folder, []string{"a.go", "b.go"}); err != nil || len(all) != 1 || all[0].cores != 1 {
+	if all, err := readRequirements(dir, []string{"a.go", "b.go"}); err != nil || len(all) != 1 || all[0].cores != 1 {
 		t.Errorf("got %+v, %v", all, err)
 	}
-	if _, err := needsOf(folder, []string{"a.go"}); err != errNoLab {
+	if _, err := readRequirements(dir, []string{"a.go"}); err != errNoRequirements {
 		t.Errorf("a package that says nothing: %v", err)
 	}
 	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only what a part": {"a.go", "d.go"}} {
-		if _, err := needsOf(folder, files); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := readRequirements(dir, files); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want a word about %q", files, err, want)
 		}
 	}
-	all, err := needsOf(folder, []string{"d.go", "b.go"})
+	all, err := readRequirements(dir, []string{"d.go", "b.go"})
 	if err != nil || len(all) != 2 {
 		t.Fatalf("got %+v, %v", all, err)
 	}
 	for i, want := range []string{"^(TestB|TestBoth)$", "^(TestA)$"} { // there is no TestC
-		p := testPackage{needs: all[i]}
-		if p.tests, err = p.choose([]string{"TestA", "TestB", "TestBoth"}, ""); err != nil || p.pattern("") != want {
+		p := testPackage{requirements: all[i]}
+		if p.tests, err = p.selectTests([]string{"TestA", "TestB", "TestBoth"}, ""); err != nil || p.pattern("") != want {
 			t.Errorf("part %d runs %s, %v; want %s", i, p.pattern(""), err, want)
 		}
 	}
-	p := testPackage{needs: all[0]}
-	if p.tests, err = p.choose([]string{"TestA", "TestB", "TestBoth"}, "TestB$/One"); err != nil || p.pattern("TestB$/One") != "^(TestB)$/One" {
+	p := testPackage{requirements: all[0]}
+	if p.tests, err = p.selectTests([]string{"TestA", "TestB", "TestBoth"}, "TestB$/One"); err != nil || p.pattern("TestB$/One") != "^(TestB)$/One" {
 		t.Errorf("one part of a test: %s, %v", p.pattern("TestB$/One"), err)
 	}
 }
 
-// TestPlan: each package is in exactly one of the tiers main and e2e.
+// TestPlan checks that each package is in exactly one of the tiers main and e2e.
 func TestPlan(t *testing.T) {
-	packages := []testPackage{{path: "a", needs: needs{cores: 1}}, {path: "b", needs: needs{main: true}}, {path: "c", needs: needs{pair: true}}}
+	packages := []testPackage{{path: "a", requirements: requirements{cores: 1}}, {path: "b", requirements: requirements{main: true}}, {path: "c", requirements: requirements{pair: true}}}
 	for tier, want := range map[string]string{tierMain: "b", tierE2E: "ca", tierAll: "cab"} {
 		got := ""
 		for _, p := range plan(packages, tier, false) {
@@ -87,7 +87,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// TestSkipError: -strict also finds a skipped subtest of a test that passes.
+// TestSkipError checks that -strict also finds a skipped subtest of a passing test.
 func TestSkipError(t *testing.T) {
 	const passes = `{"Action":"pass","Test":"TestA"}`
 	const skips = `{"Action":"output","Test":"TestA/B","Output":"    a_test.go:7: needs root\n"}
@@ -105,19 +105,19 @@ func TestSkipError(t *testing.T) {
 	}
 }
 
-// TestNext follows the order in which packages begin on two cores, the first of which ends whenever none can begin.
+// TestNext checks the start order on two cores. Whenever no package can start, the oldest running one finishes.
 func TestNext(t *testing.T) {
-	pkg := func(path string, n needs) testPackage { return testPackage{path: path, needs: n} }
+	pkg := func(path string, n requirements) testPackage { return testPackage{path: path, requirements: n} }
 	waiting := []testPackage{
-		pkg("small", needs{cores: 0.2, takes: time.Second}),
-		pkg("long", needs{cores: 1.2, takes: 4 * time.Minute}), pkg("greedy", needs{cores: 5, takes: 3 * time.Minute}),
-		pkg("large", needs{cores: 0.1, memory: 9, takes: 2 * time.Minute}), pkg("wide", needs{cores: 0.1, memory: 9, takes: 2 * time.Minute}),
+		pkg("small", requirements{cores: 0.2, takes: time.Second}),
+		pkg("long", requirements{cores: 1.2, takes: 4 * time.Minute}), pkg("greedy", requirements{cores: 5, takes: 3 * time.Minute}),
+		pkg("large", requirements{cores: 0.1, memory: 9, takes: 2 * time.Minute}), pkg("wide", requirements{cores: 0.1, memory: 9, takes: 2 * time.Minute}),
 	}
 	waiting = plan(waiting, tierAll, false)
 	var steps []string
 	var running []testPackage
 	for len(waiting) > 0 {
-		i := next(waiting, needsOfAll(running), needs{cores: 2, memory: 10})
+		i := nextRunnable(waiting, requirementsOf(running), requirements{cores: 2, memory: 10})
 		if i < 0 {
 			running = running[1:]
 			continue
@@ -136,23 +136,23 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// TestNext_Pair: one package at a time has the clusters that are handed on, and they get their tunnel last.
+// TestNext_Pair checks that one package at a time uses the shared pair, and that those with a tunnel go last.
 func TestNext_Pair(t *testing.T) {
-	joined, plain := testPackage{needs: needs{pair: true, tunnel: true}}, testPackage{needs: needs{pair: true}}
-	room := needs{cores: 2}
-	if i := next([]testPackage{joined, plain}, nil, room); i != 1 {
+	joined, plain := testPackage{requirements: requirements{pair: true, tunnel: true}}, testPackage{requirements: requirements{pair: true}}
+	capacity := requirements{cores: 2}
+	if i := nextRunnable([]testPackage{joined, plain}, nil, capacity); i != 1 {
 		t.Errorf("package %d begins, want the one without a tunnel", i)
 	}
-	if i := next([]testPackage{joined}, []needs{plain.needs}, room); i != -1 {
+	if i := nextRunnable([]testPackage{joined}, []requirements{plain.requirements}, capacity); i != -1 {
 		t.Errorf("package %d begins while another has the clusters", i)
 	}
-	if i := next([]testPackage{joined}, nil, room); i != 0 {
+	if i := nextRunnable([]testPackage{joined}, nil, capacity); i != 0 {
 		t.Errorf("got %d: the one with a tunnel never begins", i)
 	}
 }
 
-// said is what test2json prints of a package in which one test passes, one fails and one is cut off.
-const said = `{"Action":"start"}
+// sampleEvents is test2json output for four tests: one passes, one fails, one is skipped and one is interrupted.
+const sampleEvents = `{"Action":"start"}
 {"Action":"run","Test":"TestA"}
 {"Action":"output","Test":"TestA","Output":"=== RUN   TestA\n"}
 {"Action":"attr","Test":"TestA/part","Key":"waited","Value":"1.5s"}
@@ -173,7 +173,7 @@ const said = `{"Action":"start"}
 func TestRead(t *testing.T) {
 	r := result{path: "e2e/x"}
 	var log strings.Builder
-	if err := r.read(strings.NewReader(said), &log); err != nil {
+	if err := r.read(strings.NewReader(sampleEvents), &log); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
@@ -184,16 +184,16 @@ func TestRead(t *testing.T) {
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("tests (-want +got):\n%s", d)
 	}
-	if !r.failed() || !strings.Contains(r.said, "panic: no") || !strings.Contains(log.String(), "=== RUN   TestA") {
-		t.Errorf("failed %t, outside %q, log %q", r.failed(), r.said, log.String())
+	if !r.failed() || !strings.Contains(r.packageOutput, "panic: no") || !strings.Contains(log.String(), "=== RUN   TestA") {
+		t.Errorf("failed %t, outside %q, log %q", r.failed(), r.packageOutput, log.String())
 	}
 	var out strings.Builder
-	tell := newTeller(&out)
-	tell.ended(r)
-	err := tell.end([]result{r}, []string{"e2e/y"})
-	for _, words := range []string{"TestC was skipped: c_test.go:7: needs root", "it is wrong", "panic: no", "1 passed, 2 failed, 1 skipped\n", "waiting for     2s  e2e/x TestA"} {
-		if !strings.Contains(out.String(), words) {
-			t.Errorf("it does not say %q:\n%s", words, out.String())
+	rep := newReporter(&out)
+	rep.packageDone(r)
+	err := rep.summarize([]result{r}, []string{"e2e/y"})
+	for _, want := range []string{"TestC was skipped: c_test.go:7: needs root", "it is wrong", "panic: no", "1 passed, 2 failed, 1 skipped\n", "waiting for     2s  e2e/x TestA"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("it does not say %q:\n%s", want, out.String())
 		}
 	}
 	if _, end, _ := strings.Cut(out.String(), "the slowest tests"); !strings.Contains(end, "b_test.go:7: it is wrong\nTestD failed") {
@@ -204,7 +204,7 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// TestOne: tests run as `go test` runs them; programs that they start can be interrupted.
+// TestOne checks that tests run as under `go test`, and that their child processes do not ignore SIGINT.
 func TestOne(t *testing.T) {
 	const script = `#!/bin/sh
 echo "=== RUN   TestX"
@@ -218,11 +218,11 @@ exit 1
 		t.Fatal(err)
 	}
 	r := &runner{options: options{logs: t.TempDir(), timeout: time.Minute}, work: t.TempDir(), environment: []string{"SPILLWAY_X=y"}}
-	if err := r.buildTranslator(t.Context()); err != nil {
+	if err := r.buildTest2JSON(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	got := r.one(t.Context(), testPackage{path: "e2e/x", folder: t.TempDir(), binary: binary, tests: []string{"TestX"}}, nil)
-	if len(got.tests) != 1 || got.tests[0].action != "fail" || got.broken != nil {
+	got := r.runTests(t.Context(), testPackage{path: "e2e/x", dir: t.TempDir(), binary: binary, tests: []string{"TestX"}}, nil)
+	if len(got.tests) != 1 || got.tests[0].action != "fail" || got.err != nil {
 		t.Fatalf("got %+v", got)
 	}
 	own, err := os.ReadFile("/proc/self/status")

@@ -10,77 +10,77 @@ import (
 	"time"
 )
 
-// teller writes the short story of a run: a line when a package begins and ends, and everything of a failure.
-type teller struct {
+// reporter prints the progress of a run: a line when a package starts or finishes, and the full output of failures.
+type reporter struct {
 	out   io.Writer
-	began time.Time
+	start time.Time
 }
 
-func newTeller(out io.Writer) *teller { return &teller{out: out, began: time.Now()} }
+func newReporter(out io.Writer) *reporter { return &reporter{out: out, start: time.Now()} }
 
-func (t *teller) line(format string, args ...any) {
-	fmt.Fprintf(t.out, "%5.0f s  %s\n", time.Since(t.began).Seconds(), fmt.Sprintf(format, args...))
+func (t *reporter) logf(format string, args ...any) {
+	fmt.Fprintf(t.out, "%5.0f s  %s\n", time.Since(t.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// ended tells of a package: all that failed tests said, why tests were skipped.
-func (t *teller) ended(r result) {
+// packageDone reports the result of a package, including skip reasons and the output of failed tests.
+func (t *reporter) packageDone(r result) {
 	for _, skip := range r.skips {
-		t.line("%s: %s", r.path, skip)
+		t.logf("%s: %s", r.path, skip)
 	}
 	if !r.failed() {
-		t.line("%s: ok, %s, %d tests, %.1f cores busy", r.path, round(r.took), len(r.tests), r.busy.Seconds()/r.took.Seconds())
+		t.logf("%s: ok, %s, %d tests, %.1f cores busy", r.path, round(r.took), len(r.tests), r.cpuTime.Seconds()/r.took.Seconds())
 		return
 	}
-	t.line("%s: FAILED after %s", r.path, round(r.took))
+	t.logf("%s: FAILED after %s", r.path, round(r.took))
 	for _, test := range r.tests {
 		if test.action == "fail" {
 			fmt.Fprint(t.out, test.output())
 		}
 	}
-	fmt.Fprint(t.out, r.said)
-	if r.broken != nil {
-		fmt.Fprintln(t.out, r.broken)
+	fmt.Fprint(t.out, r.packageOutput)
+	if r.err != nil {
+		fmt.Fprintln(t.out, r.err)
 	}
-	t.line("%s: everything that it said is in %s", r.path, r.log)
+	t.logf("%s: everything that it said is in %s", r.path, r.log)
 }
 
-// failures repeats the gist of each, for who sees only the end of a run.
-func (t *teller) failures(results []result) {
+// printFailures repeats a summary of each failure, so that it is visible at the end of the output.
+func (t *reporter) printFailures(results []result) {
 	for _, r := range results {
-		if r.broken != nil {
-			fmt.Fprintf(t.out, "%s failed: %v\n", r.path, r.broken)
+		if r.err != nil {
+			fmt.Fprintf(t.out, "%s failed: %v\n", r.path, r.err)
 		}
 		for _, test := range r.tests {
 			if test.action == "fail" {
-				fmt.Fprintf(t.out, "%s failed, see %s\n%s", test.name, r.log, test.gist())
+				fmt.Fprintf(t.out, "%s failed, see %s\n%s", test.name, r.log, test.summary())
 			}
 		}
 	}
 }
 
-// end sums up, and returns an error unless everything has run and passed.
-func (t *teller) end(results []result, missed []string) error {
+// summarize prints the totals, and returns an error if a package did not finish or failed.
+func (t *reporter) summarize(results []result, missed []string) error {
 	count := map[string]int{}
-	broken := 0
+	packageErrors := 0
 	for _, r := range results {
 		for _, test := range r.tests {
 			count[test.action]++
 		}
-		if r.broken != nil {
-			broken++
+		if r.err != nil {
+			packageErrors++
 		}
 	}
 	if len(results) > 0 {
-		t.line("the slowest tests:\n%s", strings.Join(slowest(results, 10), "\n"))
+		t.logf("the slowest tests:\n%s", strings.Join(slowest(results, 10), "\n"))
 	}
-	t.failures(results)
+	t.printFailures(results)
 	fmt.Fprintf(t.out, "%d passed, %d failed, %d skipped\n", count["pass"], count["fail"], count["skip"])
 	switch {
 	case len(results)+len(missed) == 0:
 		return errors.New("no test has that name")
 	case len(missed) > 0:
 		return fmt.Errorf("stopped before the end; not reached: %s", strings.Join(missed, ", "))
-	case count["fail"]+broken > 0:
+	case count["fail"]+packageErrors > 0:
 		return errors.New("there are failures, see above")
 	}
 	return nil
