@@ -18,8 +18,8 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Explain tells what a cluster says of a namespace, for people who look why a test did not hold: nodes, pods, policies and Migrations
-// with their status, and the Events that are not of the everyday kind. What cannot be read is told as well.
+// Explain dumps the state of a namespace to help debug a failed test: nodes, pods, PodDisruptionBudgets, non-routine
+// Events, policies and Migrations. Read errors are included in the output.
 func Explain(ctx context.Context, config *rest.Config, namespace string) string {
 	config = rest.CopyConfig(config)
 	config.ContentType, config.AcceptContentTypes = "", ""
@@ -28,18 +28,18 @@ func Explain(ctx context.Context, config *rest.Config, namespace string) string 
 		return err.Error()
 	}
 	var text strings.Builder
-	for _, part := range []func(context.Context, kubernetes.Interface, string) (string, error){nodes, pods, budgets, events} {
-		words, err := part(ctx, kube, namespace)
+	for _, describe := range []func(context.Context, kubernetes.Interface, string) (string, error){describeNodes, describePods, describePDBs, describeEvents} {
+		section, err := describe(ctx, kube, namespace)
 		if err != nil {
-			words += err.Error() + "\n"
+			section += err.Error() + "\n"
 		}
-		text.WriteString(words)
+		text.WriteString(section)
 	}
-	text.WriteString(kinds(ctx, config, namespace))
+	text.WriteString(describeCustomResources(ctx, config, namespace))
 	return text.String()
 }
 
-func nodes(ctx context.Context, kube kubernetes.Interface, _ string) (string, error) {
+func describeNodes(ctx context.Context, kube kubernetes.Interface, _ string) (string, error) {
 	list, err := kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", err
@@ -47,12 +47,12 @@ func nodes(ctx context.Context, kube kubernetes.Interface, _ string) (string, er
 	text := "nodes:\n"
 	for _, n := range list.Items {
 		text += fmt.Sprintf("  %s: allocatable cpu %s, memory %s, pods %s; unschedulable %t, taints %s\n", n.Name, n.Status.Allocatable.Cpu(),
-			n.Status.Allocatable.Memory(), n.Status.Allocatable.Pods(), n.Spec.Unschedulable, line(n.Spec.Taints))
+			n.Status.Allocatable.Memory(), n.Status.Allocatable.Pods(), n.Spec.Unschedulable, toJSON(n.Spec.Taints))
 	}
 	return text, nil
 }
 
-func pods(ctx context.Context, kube kubernetes.Interface, namespace string) (string, error) {
+func describePods(ctx context.Context, kube kubernetes.Interface, namespace string) (string, error) {
 	list, err := kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", err
@@ -60,7 +60,7 @@ func pods(ctx context.Context, kube kubernetes.Interface, namespace string) (str
 	text := fmt.Sprintf("pods of %s:\n", namespace)
 	for _, p := range list.Items {
 		text += fmt.Sprintf("  %s on %s, %s, ending %t, gates %s, labels %s\n", p.Name, cmp.Or(p.Spec.NodeName, "(no node)"), p.Status.Phase,
-			p.DeletionTimestamp != nil, line(p.Spec.SchedulingGates), line(p.Labels))
+			p.DeletionTimestamp != nil, toJSON(p.Spec.SchedulingGates), toJSON(p.Labels))
 		for _, c := range p.Status.Conditions {
 			if c.Status != corev1.ConditionTrue {
 				text += fmt.Sprintf("    %s=%s %s %s\n", c.Type, c.Status, c.Reason, c.Message)
@@ -72,48 +72,48 @@ func pods(ctx context.Context, kube kubernetes.Interface, namespace string) (str
 			}
 		}
 		if p.Spec.NodeName == "" {
-			text += fmt.Sprintf("    tolerations %s\n    nodeSelector %s, affinity %s\n", line(p.Spec.Tolerations), line(p.Spec.NodeSelector), line(p.Spec.Affinity))
+			text += fmt.Sprintf("    tolerations %s\n    nodeSelector %s, affinity %s\n", toJSON(p.Spec.Tolerations), toJSON(p.Spec.NodeSelector), toJSON(p.Spec.Affinity))
 		}
 	}
 	return text, nil
 }
 
-func budgets(ctx context.Context, kube kubernetes.Interface, namespace string) (string, error) {
+func describePDBs(ctx context.Context, kube kubernetes.Interface, namespace string) (string, error) {
 	list, err := kube.PolicyV1().PodDisruptionBudgets(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", err
 	}
 	text := ""
 	for _, b := range list.Items {
-		text += fmt.Sprintf("budget %s: %s\n", b.Name, line(b.Status))
+		text += fmt.Sprintf("budget %s: %s\n", b.Name, toJSON(b.Status))
 	}
 	return text, nil
 }
 
-// everyday are the reasons of Events that say nothing here.
-func everyday() []string {
+// routineReasons returns the Event reasons that Explain omits.
+func routineReasons() []string {
 	return []string{"Scheduled", "Pulled", "Created", "Started", "SuccessfulCreate", "SuccessfulDelete", "Killing", "ScalingReplicaSet"}
 }
 
-func events(ctx context.Context, kube kubernetes.Interface, namespace string) (string, error) {
+func describeEvents(ctx context.Context, kube kubernetes.Interface, namespace string) (string, error) {
 	list, err := kube.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", err
 	}
-	slices.SortStableFunc(list.Items, func(a, b corev1.Event) int { return when(a).Compare(when(b)) })
+	slices.SortStableFunc(list.Items, func(a, b corev1.Event) int { return lastSeen(a).Compare(lastSeen(b)) })
 	text := fmt.Sprintf("Events of %s:\n", namespace)
 	for _, e := range list.Items {
-		if slices.Contains(everyday(), e.Reason) {
+		if slices.Contains(routineReasons(), e.Reason) {
 			continue
 		}
-		text += fmt.Sprintf("  %s %s/%s %s (%s, %d times): %s\n", when(e).UTC().Format(time.TimeOnly), e.InvolvedObject.Kind, e.InvolvedObject.Name,
+		text += fmt.Sprintf("  %s %s/%s %s (%s, %d times): %s\n", lastSeen(e).UTC().Format(time.TimeOnly), e.InvolvedObject.Kind, e.InvolvedObject.Name,
 			e.Reason, cmp.Or(e.Source.Component, e.ReportingController), max(1, e.Count), e.Message)
 	}
 	return text, nil
 }
 
-// when an Event was seen last; of the three fields for that one is filled in.
-func when(e corev1.Event) time.Time {
+// lastSeen returns when an Event last occurred. Which field is set depends on the API that reported it.
+func lastSeen(e corev1.Event) time.Time {
 	for _, t := range []time.Time{e.LastTimestamp.Time, e.EventTime.Time} {
 		if !t.IsZero() {
 			return t
@@ -122,8 +122,8 @@ func when(e corev1.Event) time.Time {
 	return e.CreationTimestamp.Time
 }
 
-// kinds are the policies and Migrations.
-func kinds(ctx context.Context, config *rest.Config, namespace string) string {
+// describeCustomResources describes the policies and Migrations in a namespace.
+func describeCustomResources(ctx context.Context, config *rest.Config, namespace string) string {
 	text := ""
 	if client, err := peeringclient.NewPolicies(config); err != nil {
 		text += err.Error() + "\n"
@@ -131,7 +131,7 @@ func kinds(ctx context.Context, config *rest.Config, namespace string) string {
 		text += err.Error() + "\n"
 	} else {
 		for _, p := range list.Items {
-			text += fmt.Sprintf("policy %s: %s\n  spec %s\n  status %s\n", p.Name, line(p.Annotations), line(p.Spec), line(p.Status))
+			text += fmt.Sprintf("policy %s: %s\n  spec %s\n  status %s\n", p.Name, toJSON(p.Annotations), toJSON(p.Spec), toJSON(p.Status))
 		}
 	}
 	if client, err := peeringclient.NewMigrations(config); err != nil {
@@ -140,14 +140,14 @@ func kinds(ctx context.Context, config *rest.Config, namespace string) string {
 		text += err.Error() + "\n"
 	} else {
 		for _, m := range list.Items {
-			text += fmt.Sprintf("migration %s:\n  spec %s\n  status %s\n", m.Name, line(m.Spec), line(m.Status))
+			text += fmt.Sprintf("migration %s:\n  spec %s\n  status %s\n", m.Name, toJSON(m.Spec), toJSON(m.Status))
 		}
 	}
 	return text
 }
 
-// line is a value as JSON.
-func line(value any) string {
+// toJSON formats a value as one line of JSON.
+func toJSON(value any) string {
 	data, err := json.Marshal(value)
 	if err != nil {
 		return err.Error()

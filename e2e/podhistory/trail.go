@@ -1,5 +1,6 @@
-// Package podhistory writes down what becomes of pods, so that a test can say afterwards what must never have been: a pod that moved twice,
-// a moment with too few of them. It knows pods as home sees them, and their virtual nodes by their names; not why they move.
+// Package podhistory records the lifecycle of pods so that a test can check invariants afterwards, for example that no
+// pod moved twice or that enough pods were Ready at all times. It watches the consumer cluster and recognizes virtual
+// nodes by name.
 //
 //	t := podhistory.New(home, "shop")
 //	go t.Run(ctx)
@@ -25,90 +26,90 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Life is what was seen of one pod; times are those at which it was seen, zero for what never was.
+// Life is the history of one pod. Each time is when the state was first observed, or zero if it never was.
 type Life struct {
 	UID       types.UID
-	Name, App string // App is its label app
+	Name, App string // App is the value of the app label
 	Node      string
 
 	Seen, Stuck, Bound, Ready, Released, Ending, Gone time.Time
-	// Failed says that it was, at some time.
+	// Failed is true if the pod was ever in phase Failed.
 	Failed bool
 
-	ready bool // now
+	ready bool // currently Ready and not terminating
 }
 
-// Away says whether it is, or was, on a virtual node.
+// Away reports whether the pod is, or was, bound to a virtual node.
 func (l Life) Away() bool { return strings.HasPrefix(l.Node, "spillway-") }
 
-// Trail is what was seen of all pods of a namespace. Safe for concurrent use.
+// Trail records the history of all pods in a namespace. It is safe for concurrent use.
 type Trail struct {
 	pods *informer.Cache[*corev1.Pod]
 
-	mu    sync.Mutex // guards what follows
-	lives map[types.UID]*Life
-	least map[string]int // Ready pods by app since Mark
+	mu       sync.Mutex // guards the fields below
+	lives    map[types.UID]*Life
+	minReady map[string]int // minimum number of Ready pods since Mark, by app
 }
 
-// New returns a Trail that sees nothing until Run.
+// New returns a Trail. It records nothing until Run is called.
 func New(kube kubernetes.Interface, namespace string) *Trail {
-	t := &Trail{lives: map[types.UID]*Life{}, least: map[string]int{}}
+	t := &Trail{lives: map[types.UID]*Life{}, minReady: map[string]int{}}
 	t.pods = informer.New(informer.Options[*corev1.Pod]{
-		Name: "pods of " + namespace, ListWatch: informer.ListWatch(kube, kube.CoreV1().Pods(namespace), nil), Changed: t.note,
+		Name: "pods of " + namespace, ListWatch: informer.ListWatch(kube, kube.CoreV1().Pods(namespace), nil), Changed: t.record,
 	})
 	return t
 }
 
-// Run watches until ctx ends. Call it once.
+// Run watches pods until ctx is done. Call it once.
 func (t *Trail) Run(ctx context.Context) { t.pods.Run(ctx) }
 
-// Synced is closed when all pods that there are have been seen.
+// Synced returns a channel that is closed once all existing pods have been recorded.
 func (t *Trail) Synced() <-chan struct{} { return t.pods.Synced() }
 
-func (t *Trail) note(before, now *corev1.Pod) {
+func (t *Trail) record(oldPod, newPod *corev1.Pod) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at := time.Now()
-	if before != nil && (now == nil || now.UID != before.UID) {
-		l := t.lives[before.UID]
+	if oldPod != nil && (newPod == nil || newPod.UID != oldPod.UID) {
+		l := t.lives[oldPod.UID]
 		l.Gone, l.ready = at, false
-		t.count(l.App)
+		t.updateMinReadyLocked(l.App)
 	}
-	if now == nil {
+	if newPod == nil {
 		return
 	}
-	l := t.lives[now.UID]
+	l := t.lives[newPod.UID]
 	if l == nil {
-		l = &Life{UID: now.UID, Name: now.Name, App: now.Labels["app"], Seen: at}
-		t.lives[now.UID] = l
+		l = &Life{UID: newPod.UID, Name: newPod.Name, App: newPod.Labels["app"], Seen: at}
+		t.lives[newPod.UID] = l
 	}
-	l.Node = now.Spec.NodeName
-	l.Failed = l.Failed || now.Status.Phase == corev1.PodFailed
-	l.ready = now.DeletionTimestamp == nil && is(now, corev1.PodReady, corev1.ConditionTrue)
-	_, released := now.Labels[v1alpha1.LabelMoving]
-	first(&l.Stuck, at, l.Node == "" && is(now, corev1.PodScheduled, corev1.ConditionFalse))
-	first(&l.Bound, at, l.Node != "")
-	first(&l.Ready, at, l.ready)
-	first(&l.Released, at, released)
-	first(&l.Ending, at, now.DeletionTimestamp != nil)
-	t.count(l.App)
+	l.Node = newPod.Spec.NodeName
+	l.Failed = l.Failed || newPod.Status.Phase == corev1.PodFailed
+	l.ready = newPod.DeletionTimestamp == nil && hasCondition(newPod, corev1.PodReady, corev1.ConditionTrue)
+	_, released := newPod.Labels[v1alpha1.LabelMoving]
+	setOnce(&l.Stuck, at, l.Node == "" && hasCondition(newPod, corev1.PodScheduled, corev1.ConditionFalse))
+	setOnce(&l.Bound, at, l.Node != "")
+	setOnce(&l.Ready, at, l.ready)
+	setOnce(&l.Released, at, released)
+	setOnce(&l.Ending, at, newPod.DeletionTimestamp != nil)
+	t.updateMinReadyLocked(l.App)
 }
 
-func first(when *time.Time, at time.Time, holds bool) {
-	if holds && when.IsZero() {
+func setOnce(when *time.Time, at time.Time, reached bool) {
+	if reached && when.IsZero() {
 		*when = at
 	}
 }
 
-func is(pod *corev1.Pod, kind corev1.PodConditionType, status corev1.ConditionStatus) bool {
+func hasCondition(pod *corev1.Pod, kind corev1.PodConditionType, status corev1.ConditionStatus) bool {
 	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == kind && c.Status == status })
 }
 
-// count looks how many pods of an app are Ready. t.mu is held.
-func (t *Trail) count(app string) {
-	least, marked := t.least[app]
+// updateMinReadyLocked updates the minimum number of Ready pods of a marked app. The caller must hold t.mu.
+func (t *Trail) updateMinReadyLocked(app string) {
+	least, marked := t.minReady[app]
 	if marked {
-		t.least[app] = min(least, t.readyLocked(app))
+		t.minReady[app] = min(least, t.readyLocked(app))
 	}
 }
 
@@ -122,21 +123,21 @@ func (t *Trail) readyLocked(app string) int {
 	return n
 }
 
-// Mark begins to look how few pods of an app were Ready at once, which Least tells.
+// Mark starts tracking the minimum number of Ready pods of an app, see Least.
 func (t *Trail) Mark(app string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.least[app] = t.readyLocked(app)
+	t.minReady[app] = t.readyLocked(app)
 }
 
-// Least is the smallest number of pods of an app that were Ready, and not ending, at any moment since Mark.
+// Least returns the minimum number of an app's pods that were Ready and not terminating at any time since Mark.
 func (t *Trail) Least(app string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.least[app]
+	return t.minReady[app]
 }
 
-// Of gives the lives of an app's pods, in the order in which they were first seen.
+// Of returns the histories of an app's pods, in the order in which they were first observed.
 func (t *Trail) Of(app string) []Life {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -150,11 +151,11 @@ func (t *Trail) Of(app string) []Life {
 	return out
 }
 
-// Count says how many pods of an app there ever were, and how many of these ran at home and in a peer. Pods that never got a node are
-// in made only.
-func (t *Trail) Count(app string) (made, home, away int) {
+// Count returns how many pods of an app were ever created, and how many of them were bound at home and in a peer. Pods
+// that were never scheduled count only toward created.
+func (t *Trail) Count(app string) (created, home, away int) {
 	for _, l := range t.Of(app) {
-		made++
+		created++
 		switch {
 		case l.Away():
 			away++
@@ -162,11 +163,11 @@ func (t *Trail) Count(app string) (made, home, away int) {
 			home++
 		}
 	}
-	return made, home, away
+	return created, home, away
 }
 
-// Now says how many pods of an app are Ready, at home and in a peer, and how many there are besides, which wait, begin, were released
-// or end.
+// Now returns how many pods of an app are Ready at home and in a peer, and how many others exist: pending, starting,
+// released or terminating.
 func (t *Trail) Now(app string) (home, away, others int) {
 	for _, l := range t.Of(app) {
 		switch {
@@ -182,7 +183,7 @@ func (t *Trail) Now(app string) (home, away, others int) {
 	return home, away, others
 }
 
-// String tells all of it, a line for each pod, with the seconds since the first was seen.
+// String formats the history with one line per pod. Times are in seconds since the first pod was observed.
 func (t *Trail) String() string {
 	t.mu.Lock()
 	apps := map[string]bool{}
@@ -200,17 +201,17 @@ func (t *Trail) String() string {
 	slices.SortFunc(all, func(a, b Life) int {
 		return cmp.Or(cmp.Compare(a.App, b.App), a.Seen.Compare(b.Seen), cmp.Compare(a.Name, b.Name))
 	})
-	began := slices.MinFunc(all, func(a, b Life) int { return a.Seen.Compare(b.Seen) }).Seen
+	start := slices.MinFunc(all, func(a, b Life) int { return a.Seen.Compare(b.Seen) }).Seen
 	var text strings.Builder
-	fmt.Fprintf(&text, "what became of the pods, in seconds since %s:\n", began.UTC().Format(time.TimeOnly))
+	fmt.Fprintf(&text, "what became of the pods, in seconds since %s:\n", start.UTC().Format(time.TimeOnly))
 	for _, l := range all {
-		fmt.Fprintf(&text, "  %-32s %-16s seen %5.1f", l.Name, cmp.Or(l.Node, "(no node)"), l.Seen.Sub(began).Seconds())
+		fmt.Fprintf(&text, "  %-32s %-16s seen %5.1f", l.Name, cmp.Or(l.Node, "(no node)"), l.Seen.Sub(start).Seconds())
 		for _, step := range []struct {
 			what string
 			at   time.Time
 		}{{"unschedulable", l.Stuck}, {"bound", l.Bound}, {"Ready", l.Ready}, {"released", l.Released}, {"ending", l.Ending}, {"gone", l.Gone}} {
 			if !step.at.IsZero() {
-				fmt.Fprintf(&text, ", %s %.1f", step.what, step.at.Sub(began).Seconds())
+				fmt.Fprintf(&text, ", %s %.1f", step.what, step.at.Sub(start).Seconds())
 			}
 		}
 		text.WriteString("\n")

@@ -15,7 +15,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func pod(name, node string, ready bool, change ...func(*corev1.Pod)) *corev1.Pod {
+func makePod(name, node string, ready bool, change ...func(*corev1.Pod)) *corev1.Pod {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", UID: types.UID("uid-" + name), Labels: map[string]string{"app": "web"}},
 		Spec:       corev1.PodSpec{NodeName: node},
@@ -31,22 +31,22 @@ func pod(name, node string, ready bool, change ...func(*corev1.Pod)) *corev1.Pod
 
 func released(p *corev1.Pod) { p.Labels[v1alpha1.LabelMoving] = "uid" }
 
-// TestTrail: one of two pods moves; the trail says how many there ever were where, and that both places had one too few meanwhile.
+// TestTrail moves one of two pods, and checks the counts by location and that only one pod was Ready during the move.
 func TestTrail(t *testing.T) {
 	tr := New(informertest.NewClientset(), "shop")
-	a, b := pod("a", "east-1", true), pod("b", "spillway-west", true)
-	tr.note(nil, a)
-	tr.note(nil, b)
+	a, b := makePod("a", "east-1", true), makePod("b", "spillway-west", true)
+	tr.record(nil, a)
+	tr.record(nil, b)
 	tr.Mark("web")
-	tr.note(b, pod("b", "spillway-west", true, released))
+	tr.record(b, makePod("b", "spillway-west", true, released))
 	if home, away, others := tr.Now("web"); home != 1 || away != 0 || others != 1 {
 		t.Errorf("released: %d %d %d", home, away, others)
 	}
-	tr.note(nil, pod("c", "", false))
-	tr.note(b, nil)
-	tr.note(nil, pod("c", "east-1", true))
-	if made, home, away := tr.Count("web"); made != 3 || home != 2 || away != 1 {
-		t.Errorf("ever: %d %d %d", made, home, away)
+	tr.record(nil, makePod("c", "", false))
+	tr.record(b, nil)
+	tr.record(nil, makePod("c", "east-1", true))
+	if created, home, away := tr.Count("web"); created != 3 || home != 2 || away != 1 {
+		t.Errorf("ever: %d %d %d", created, home, away)
 	}
 	if home, away, others := tr.Now("web"); home != 2 || away != 0 || others != 0 {
 		t.Errorf("now: %d %d %d", home, away, others)
@@ -59,19 +59,19 @@ func TestTrail(t *testing.T) {
 	}
 }
 
-// TestTrail_SeesAReplacedName: the next pod of a StatefulSet has the name of the last one.
+// TestTrail_SeesAReplacedName covers StatefulSets, whose replacement pods reuse the name.
 func TestTrail_SeesAReplacedName(t *testing.T) {
 	tr := New(informertest.NewClientset(), "shop")
-	first, next := pod("db-0", "east-1", true), pod("db-0", "spillway-west", true, func(p *corev1.Pod) { p.UID = "other" })
-	tr.note(nil, first)
-	tr.note(first, next)
-	if made, home, away := tr.Count("web"); made != 2 || home != 1 || away != 1 {
-		t.Errorf("%d %d %d", made, home, away)
+	first, next := makePod("db-0", "east-1", true), makePod("db-0", "spillway-west", true, func(p *corev1.Pod) { p.UID = "other" })
+	tr.record(nil, first)
+	tr.record(first, next)
+	if created, home, away := tr.Count("web"); created != 2 || home != 1 || away != 1 {
+		t.Errorf("%d %d %d", created, home, away)
 	}
 }
 
 func TestTrail_Watches(t *testing.T) {
-	kube := informertest.NewClientset(pod("a", "east-1", true))
+	kube := informertest.NewClientset(makePod("a", "east-1", true))
 	tr := New(kube, "shop")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	done := make(chan struct{})
