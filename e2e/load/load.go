@@ -1,9 +1,9 @@
-// Package load asks a URL at a steady rate, each time over a connection of its own, and counts what comes of it: how many answers, from
-// whom, and what failed. It knows nothing of clusters; who answers is what the lab's app says of itself (its lines node and pod).
+// Package load sends HTTP requests at a constant rate, each on a new connection, and counts responses and failures. It
+// attributes a response to a backend by the node and pod lines that the lab's app returns.
 //
-//	err := load.Run(ctx, load.Options{URL: "http://10.2.0.7/", Rate: 200, Timeout: 2 * time.Second}, os.Stdout) // a line per second
+//	err := load.Run(ctx, load.Options{URL: "http://10.2.0.7/", Rate: 200, Timeout: 2 * time.Second}, os.Stdout) // one line per second
 //
-// The lines are read by a Tally.
+// A Tally parses the output.
 package load
 
 import (
@@ -17,60 +17,61 @@ import (
 	"time"
 )
 
-// Options of Run. All must be given.
+// Options configures Run. All fields are required.
 type Options struct {
 	URL string
-	// Rate is how many requests begin in a second.
+	// Rate is the number of requests started per second.
 	Rate int
-	// Timeout is how long one may take before it has failed.
+	// Timeout is the timeout of each request.
 	Timeout time.Duration
 }
 
-// Second is what ended within one second, a line of JSON.
+// Second summarizes the requests that completed within one second. Run writes it as a line of JSON.
 type Second struct {
 	At     time.Time `json:"at"`
 	OK     int       `json:"ok"`
 	Failed int       `json:"failed"`
-	// Settled is a time before which every request that began has ended, and is counted in this line or an earlier one.
+	// Settled is a watermark: every request started before it has completed and is counted in this line or an earlier
+	// one.
 	Settled time.Time `json:"settled"`
-	// Nodes and Pods are who gave the answers.
+	// Nodes and Pods count successful responses by backend.
 	Nodes map[string]int `json:"nodes,omitempty"`
 	Pods  map[string]int `json:"pods,omitempty"`
-	// Slowest answer, in milliseconds.
+	// Slowest is the highest latency, in milliseconds.
 	Slowest int64 `json:"slowest"`
-	// Errors are the first that there were, a few of them.
+	// Errors holds the first few errors.
 	Errors []string `json:"errors,omitempty"`
 }
 
 const (
-	tick       = 5 * time.Millisecond
-	mostErrors = 5 // of a second that are told
+	tick      = 5 * time.Millisecond
+	maxErrors = 5 // reported per second
 )
 
-// answer is what came of one request.
-type answer struct {
+// result is the outcome of one request.
+type result struct {
 	id        int
 	node, pod string
-	took      time.Duration
+	latency   time.Duration
 	err       error
 }
 
-// inFlight has the start times of the requests that are not counted yet.
+// inFlight tracks the start times of the requests that are not counted yet.
 type inFlight struct {
 	mu    sync.Mutex
-	began map[int]time.Time // guarded by mu; by request
+	start map[int]time.Time // guarded by mu; by request ID
 }
 
 func (f *inFlight) add(id int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.began[id] = time.Now()
+	f.start[id] = time.Now()
 }
 
 func (f *inFlight) remove(id int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.began, id)
+	delete(f.start, id)
 }
 
 // oldest returns the earliest start time, or the current time if no request is in flight.
@@ -78,76 +79,77 @@ func (f *inFlight) oldest() time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	oldest := time.Now()
-	for _, began := range f.began {
-		if began.Before(oldest) {
-			oldest = began
+	for _, start := range f.start {
+		if start.Before(oldest) {
+			oldest = start
 		}
 	}
 	return oldest
 }
 
-// Run asks until ctx ends, and writes a line for each second. What is under way then is waited for.
+// Run sends requests until ctx is done, and writes one line per second. It waits for requests in flight before it
+// returns.
 func Run(ctx context.Context, o Options, out io.Writer) error {
 	client := &http.Client{Timeout: o.Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	ended := make(chan answer, o.Rate)
-	told := make(chan error, 1)
-	pending := &inFlight{began: map[int]time.Time{}}
-	go func() { told <- tell(ended, pending, out) }()
-	var asked sync.WaitGroup
-	pace := time.NewTicker(tick)
-	defer pace.Stop()
-	for began, sent := time.Now(), 0; ctx.Err() == nil; {
-		for due := int(time.Since(began).Seconds() * float64(o.Rate)); sent < due; sent++ {
+	results := make(chan result, o.Rate)
+	reportErr := make(chan error, 1)
+	pending := &inFlight{start: map[int]time.Time{}}
+	go func() { reportErr <- report(results, pending, out) }()
+	var requests sync.WaitGroup
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for start, sent := time.Now(), 0; ctx.Err() == nil; {
+		for due := int(time.Since(start).Seconds() * float64(o.Rate)); sent < due; sent++ {
 			id := sent
 			pending.add(id)
-			asked.Go(func() {
-				a := ask(client, o.URL)
-				a.id = id
-				ended <- a
+			requests.Go(func() {
+				res := doRequest(client, o.URL)
+				res.id = id
+				results <- res
 			})
 		}
 		select {
 		case <-ctx.Done():
-		case <-pace.C:
+		case <-ticker.C:
 		}
 	}
-	asked.Wait()
-	close(ended)
-	return <-told
+	requests.Wait()
+	close(results)
+	return <-reportErr
 }
 
-// tell writes a line for each second until there are no more answers.
-func tell(ended <-chan answer, pending *inFlight, out io.Writer) error {
-	lines := json.NewEncoder(out)
-	every := time.NewTicker(time.Second)
-	defer every.Stop()
-	var now Second
+// report writes one line per second until results is closed.
+func report(results <-chan result, pending *inFlight, out io.Writer) error {
+	encoder := json.NewEncoder(out)
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	var current Second
 	for {
 		select {
-		case a, more := <-ended:
+		case res, more := <-results:
 			if more {
-				now.add(a)
-				pending.remove(a.id)
+				current.add(res)
+				pending.remove(res.id)
 				continue
 			}
-			now.At, now.Settled = time.Now(), pending.oldest()
-			return lines.Encode(now)
-		case now.At = <-every.C:
-			now.Settled = pending.oldest()
-			if err := lines.Encode(now); err != nil {
+			current.At, current.Settled = time.Now(), pending.oldest()
+			return encoder.Encode(current)
+		case current.At = <-ticker.C:
+			current.Settled = pending.oldest()
+			if err := encoder.Encode(current); err != nil {
 				return err
 			}
-			now = Second{}
+			current = Second{}
 		}
 	}
 }
 
-func (s *Second) add(a answer) {
-	s.Slowest = max(s.Slowest, a.took.Milliseconds())
-	if a.err != nil {
+func (s *Second) add(res result) {
+	s.Slowest = max(s.Slowest, res.latency.Milliseconds())
+	if res.err != nil {
 		s.Failed++
-		if len(s.Errors) < mostErrors {
-			s.Errors = append(s.Errors, fmt.Sprintf("%s: %s", time.Now().Add(-a.took).UTC().Format("15:04:05.000"), a.err))
+		if len(s.Errors) < maxErrors {
+			s.Errors = append(s.Errors, fmt.Sprintf("%s: %s", time.Now().Add(-res.latency).UTC().Format("15:04:05.000"), res.err))
 		}
 		return
 	}
@@ -155,31 +157,31 @@ func (s *Second) add(a answer) {
 	if s.Nodes == nil {
 		s.Nodes, s.Pods = map[string]int{}, map[string]int{}
 	}
-	s.Nodes[a.node]++
-	s.Pods[a.pod]++
+	s.Nodes[res.node]++
+	s.Pods[res.pod]++
 }
 
-// ask makes one request; the client's timeout ends it.
-func ask(client *http.Client, url string) (a answer) {
-	began := time.Now()
-	defer func() { a.took = time.Since(began) }()
+// doRequest sends one request, bounded by the client's timeout.
+func doRequest(client *http.Client, url string) (res result) {
+	start := time.Now()
+	defer func() { res.latency = time.Since(start) }()
 	response, err := client.Get(url)
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode != http.StatusOK {
 		err = fmt.Errorf("answered %s", response.Status)
 	}
-	a.err = err
+	res.err = err
 	for line := range strings.Lines(string(body)) {
 		switch key, value, _ := strings.Cut(strings.TrimSpace(line), ": "); key {
 		case "node":
-			a.node = value
+			res.node = value
 		case "pod":
-			a.pod = value
+			res.pod = value
 		}
 	}
-	return a
+	return res
 }

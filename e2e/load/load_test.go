@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// TestRun: every request is counted once, by who answered, and what fails is named.
+// TestRun checks that each request is counted once, by backend, and that errors are reported.
 func TestRun(t *testing.T) {
-	var asked atomic.Int32
+	var requests atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		n := asked.Add(1)
+		n := requests.Add(1)
 		if n == 7 {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
@@ -27,16 +27,16 @@ func TestRun(t *testing.T) {
 	tally, lines := &Tally{}, 0
 	tally.Each = func(Second) {
 		lines++
-		if asked.Load() >= 10 {
+		if requests.Load() >= 10 {
 			cancel()
 		}
 	}
-	began := time.Now()
+	start := time.Now()
 	if err := Run(ctx, Options{URL: server.URL, Rate: 100, Timeout: time.Minute}, tally); err != nil {
 		t.Fatal(err)
 	}
-	sum := tally.Since(began)
-	if total := int(asked.Load()); sum.OK+sum.Failed != total || sum.Failed != 1 || lines < 2 {
+	sum := tally.Since(start)
+	if total := int(requests.Load()); sum.OK+sum.Failed != total || sum.Failed != 1 || lines < 2 {
 		t.Errorf("the server was asked %d times; %d lines say: %s", total, lines, sum)
 	}
 	if sum.Nodes["n-0"] == 0 || sum.Nodes["n-0"]+sum.Nodes["n-1"] != sum.OK || sum.Pods["p"] != sum.OK {
@@ -50,7 +50,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestRun_Settled: a request in flight holds Settled back until it is counted.
+// TestRun_Settled checks that Settled does not advance past a request in flight.
 func TestRun_Settled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

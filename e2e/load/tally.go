@@ -11,23 +11,24 @@ import (
 	"time"
 )
 
-// Tally adds up the lines that Run writes; it is written to. The zero value is ready. Safe for concurrent use.
+// Tally is an io.Writer that aggregates the output of Run. The zero value is ready to use. It is safe for concurrent
+// use.
 type Tally struct {
-	// Each, when set before the first write, is called for each line, in order, and must not block.
+	// Each is called for each line, in order. It is optional, must be set before the first write, and must not block.
 	Each func(Second)
 
-	mu      sync.Mutex // guards what follows
-	rest    []byte
+	mu      sync.Mutex // guards the fields below
+	buf     []byte
 	seconds []Second
 }
 
-// Write takes some of the lines.
+// Write parses the complete lines in p and buffers the remainder.
 func (t *Tally) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.rest = append(t.rest, p...)
+	t.buf = append(t.buf, p...)
 	for {
-		line, rest, ok := bytes.Cut(t.rest, []byte("\n"))
+		line, rest, ok := bytes.Cut(t.buf, []byte("\n"))
 		if !ok {
 			return len(p), nil
 		}
@@ -35,7 +36,7 @@ func (t *Tally) Write(p []byte) (int, error) {
 		if err := json.Unmarshal(line, &s); err != nil {
 			return 0, fmt.Errorf("read what the load says, %q: %w", line, err)
 		}
-		t.rest = bytes.Clone(rest)
+		t.buf = bytes.Clone(rest)
 		t.seconds = append(t.seconds, s)
 		if t.Each != nil {
 			t.Each(s)
@@ -43,7 +44,7 @@ func (t *Tally) Write(p []byte) (int, error) {
 	}
 }
 
-// Since adds up all seconds that ended after a time.
+// Since sums all seconds that ended after the given time.
 func (t *Tally) Since(when time.Time) Sum {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,7 +67,7 @@ func (t *Tally) Since(when time.Time) Sum {
 	return sum
 }
 
-// Last is when the last second ended that is known; zero before the first.
+// Last returns the end of the latest recorded second, or zero if there is none.
 func (t *Tally) Last() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -76,8 +77,8 @@ func (t *Tally) Last() time.Time {
 	return t.seconds[len(t.seconds)-1].At
 }
 
-// Settled returns a time before which every request that began is counted; zero before the first line. Waiting for it is quicker
-// than waiting for the timeout of a request.
+// Settled returns the latest Second.Settled, or zero before the first line. Waiting for it is faster than waiting for
+// the request timeout.
 func (t *Tally) Settled() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -87,15 +88,15 @@ func (t *Tally) Settled() time.Time {
 	return t.seconds[len(t.seconds)-1].Settled
 }
 
-// Sum is what came of some seconds.
+// Sum aggregates several Seconds.
 type Sum struct {
 	Seconds, OK, Failed int
-	Nodes, Pods         map[string]int // who answered
+	Nodes, Pods         map[string]int // successful responses by backend
 	Slowest             time.Duration
 	Errors              []string
 }
 
-// Rate is how many requests ended in a second, answered or not.
+// Rate returns the completed requests per second, including failures.
 func (s Sum) Rate() float64 { return float64(s.OK+s.Failed) / max(1, float64(s.Seconds)) }
 
 func (s Sum) String() string {
