@@ -13,24 +13,24 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// pageSize is how many objects are asked for at once.
+// pageSize is the limit of each list request.
 const pageSize = 500
 
-// OfCluster takes down every object of every kind that the cluster can list, "resource[.group] [namespace/]name". Events and what is
-// measured are not objects in this sense. It needs the rights of an administrator.
+// OfCluster snapshots every object of every listable resource, keyed by "resource[.group] [namespace/]name". It skips
+// Events and metrics, and requires admin permissions.
 func OfCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 	config = rest.CopyConfig(config)
-	config.WarningHandler = rest.NoWarnings{} // of kinds that are old
-	config.QPS, config.Burst = 200, 200       // one list per kind
+	config.WarningHandler = rest.NoWarnings{} // suppress deprecation warnings
+	config.QPS, config.Burst = 200, 200       // one list per resource
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("make a client for %s: %w", config.Host, err)
 	}
-	kinds, err := discovery.NewDiscoveryClientForConfig(config)
+	discoveryClient, err := discovery.NewDiscoveryClientForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("make a client for %s: %w", config.Host, err)
 	}
-	all, err := kinds.ServerPreferredResources()
+	all, err := discoveryClient.ServerPreferredResources()
 	if err != nil {
 		return nil, fmt.Errorf("ask %s which kinds it knows: %w", config.Host, err)
 	}
@@ -41,10 +41,10 @@ func OfCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 			return nil, fmt.Errorf("read which kinds %s knows: %w", config.Host, err)
 		}
 		for _, r := range list.APIResources {
-			if fleeting(group.Group, r.Name) {
+			if isVolatileResource(group.Group, r.Name) {
 				continue
 			}
-			if err := out.addAll(ctx, client.Resource(group.WithResource(r.Name)), named(r.Name, group.Group)); err != nil {
+			if err := out.addAll(ctx, client.Resource(group.WithResource(r.Name)), qualifiedResource(r.Name, group.Group)); err != nil {
 				return nil, err
 			}
 		}
@@ -52,18 +52,18 @@ func OfCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 	return out, nil
 }
 
-// fleeting says whether the objects of a kind come and go, or change, with nobody's doing.
-func fleeting(group, resource string) bool {
+// isVolatileResource reports whether objects of a resource appear, change or disappear on their own.
+func isVolatileResource(group, resource string) bool {
 	switch {
 	case resource == "events", resource == "componentstatuses":
 		return true
 	case group == "metrics.k8s.io", group == "custom.metrics.k8s.io", group == "external.metrics.k8s.io":
 		return true
 	}
-	return group == "internal.apiserver.k8s.io" // what API servers tell each other
+	return group == "internal.apiserver.k8s.io" // coordination between API servers
 }
 
-func named(resource, group string) string {
+func qualifiedResource(resource, group string) string {
 	if group == "" {
 		return resource
 	}
@@ -87,12 +87,12 @@ func (f Footprint) addAll(ctx context.Context, client dynamic.ResourceInterface,
 }
 
 func (f Footprint) addObject(kind string, o *unstructured.Unstructured) {
-	if _, is := o.GetLabels()["apiserver.kubernetes.io/identity"]; is {
-		return // the Lease of an API server, which makes it anew when it starts
+	if _, ok := o.GetLabels()["apiserver.kubernetes.io/identity"]; ok {
+		return // an API server's identity Lease, recreated when it starts
 	}
 	name := kind + " " + o.GetName()
 	if ns := o.GetNamespace(); ns != corev1.NamespaceAll {
 		name = kind + " " + ns + "/" + o.GetName()
 	}
-	f[name] = linesOf(kind, o.Object)
+	f[name] = flatten(kind, o.Object)
 }

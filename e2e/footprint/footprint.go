@@ -1,13 +1,14 @@
-// Package footprint takes down what there is in a cluster and on a node, so that a test can say that an installation has gone
-// without a trace: every object of every kind, and the kernel, the files, the processes and the ports of a node.
+// Package footprint snapshots the state of a cluster or node, so that a test can check that uninstalling leaves nothing
+// behind. It covers all API objects, and a node's kernel state, files, processes and ports.
 //
-// It knows nothing of Spillway. What changes by itself (counters, ages, heartbeats, versions of objects) is left out; everything
-// else counts, also that an object is another one of the same name. Contents of Secrets are told apart, but never shown.
+// The package is independent of Spillway. It omits values that change on their own (counters, ages, heartbeats,
+// resource versions). Everything else counts, including an object recreated under the same name. Secret data is
+// compared by hash and never shown.
 //
 //	before, err := footprint.OfCluster(ctx, config)
 //	…
 //	now, err := footprint.OfCluster(ctx, config)
-//	for _, words := range footprint.Diff(before, now) { … }   // "+ secrets spillway-system/spillway-tunnel"
+//	for _, diff := range footprint.Diff(before, now) { … }   // "+ secrets spillway-system/spillway-tunnel"
 //
 //suite:needs cores=0.15 memory=1GiB takes=70s
 package footprint
@@ -18,39 +19,40 @@ import (
 	"slices"
 )
 
-// Footprint is what there is, by name; each thing has lines that say how it is, in no particular order.
+// Footprint maps the name of each item to unordered lines that describe it.
 type Footprint map[string][]string
 
-// add notes a thing, or more about it.
+// add records an item, or appends lines to an existing one.
 func (f Footprint) add(name string, lines ...string) { f[name] = append(f[name], lines...) }
 
-// Diff says in words, sorted, what came (+), what went (-), and what is not as it was (~). Nil: all is as before.
+// Diff lists the items that were removed (-), added (+) or changed (~), in a stable order. It returns nil if nothing
+// differs.
 func Diff(before, now Footprint) []string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(before)) {
-		if _, there := now[name]; !there {
+		if _, ok := now[name]; !ok {
 			out = append(out, "- "+name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(now)) {
-		was, there := before[name]
-		if !there {
+		oldLines, ok := before[name]
+		if !ok {
 			out = append(out, "+ "+name)
 			continue
 		}
-		gone, come := missing(was, now[name]), missing(now[name], was)
-		for _, line := range gone {
+		removed, added := subtract(oldLines, now[name]), subtract(now[name], oldLines)
+		for _, line := range removed {
 			out = append(out, fmt.Sprintf("~ %s: was %s", name, line))
 		}
-		for _, line := range come {
+		for _, line := range added {
 			out = append(out, fmt.Sprintf("~ %s: now %s", name, line))
 		}
 	}
 	return out
 }
 
-// missing are the lines of a that b does not have as often, sorted.
-func missing(a, b []string) []string {
+// subtract returns the multiset difference a - b, sorted.
+func subtract(a, b []string) []string {
 	count := map[string]int{}
 	for _, line := range b {
 		count[line]++
@@ -65,7 +67,7 @@ func missing(a, b []string) []string {
 	return out
 }
 
-// Without is f without the things that skip names.
+// Without returns a copy of f without the items for which skip returns true.
 func (f Footprint) Without(skip func(name string) bool) Footprint {
 	out := maps.Clone(f)
 	maps.DeleteFunc(out, func(name string, _ []string) bool { return skip(name) })

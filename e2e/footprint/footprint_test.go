@@ -23,8 +23,8 @@ func TestDiff_TellsWhatCameWentAndChanged(t *testing.T) {
 	}
 }
 
-// object is what TestObjects_ starts from.
-const object = `
+// nodeYAML is a Node with both stable and volatile fields.
+const nodeYAML = `
 apiVersion: v1
 kind: Node
 metadata: {name: a, uid: u, resourceVersion: "5", generation: 3, managedFields: [{manager: m}], labels: {x/y: z}}
@@ -36,7 +36,7 @@ status:
 
 func TestObjects_WhatChangesByItselfIsLeftOut(t *testing.T) {
 	f := Footprint{}
-	f.addObject("nodes", parse(t, object))
+	f.addObject("nodes", parse(t, nodeYAML))
 	want := Footprint{"nodes a": {
 		`metadata.labels.x/y = "z"`, `metadata.name = "a"`, `metadata.uid = "u"`, `spec.taints = []`,
 		`status.conditions[Ready].status = "True"`, `status.conditions[Ready].type = "Ready"`,

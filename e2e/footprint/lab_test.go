@@ -21,8 +21,8 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// TestLab: a pod on a real node is seen in the cluster and on the node, and when it has gone all is as before, so that nothing that
-// changes by itself is taken for a trace.
+// TestLab checks that a pod on a real node shows up in both footprints, and that no difference remains after it is
+// deleted. Any remaining difference is volatile state that the package fails to ignore.
 func TestLab(t *testing.T) {
 	if os.Geteuid() != 0 || len(realnode.Preflight()) > 0 {
 		t.Skip("needs root: a real node")
@@ -45,7 +45,7 @@ func TestLab(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	look := func() (cluster, node footprint.Footprint) {
+	snapshot := func() (cluster, node footprint.Footprint) {
 		cluster, err := footprint.OfCluster(t.Context(), c.Config())
 		if err == nil {
 			node, err = footprint.OfNode(t.Context(), func(ctx context.Context, args ...string) (*exec.Cmd, error) {
@@ -57,7 +57,7 @@ func TestLab(t *testing.T) {
 		}
 		return cluster, node
 	}
-	cluster, node := look()
+	cluster, node := snapshot()
 	t.Logf("%d objects; %d things on the node", len(cluster), len(node))
 	grace := int64(0)
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "guest"}, Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace,
@@ -74,7 +74,7 @@ func TestLab(t *testing.T) {
 		}
 		return err
 	})
-	withCluster, withNode := look()
+	withCluster, withNode := snapshot()
 	t.Logf("with a pod: %d and %d differences", len(footprint.Diff(cluster, withCluster)), len(footprint.Diff(node, withNode)))
 	if len(footprint.Diff(cluster, withCluster)) == 0 || len(footprint.Diff(node, withNode)) == 0 {
 		t.Error("the pod is not seen")
@@ -83,7 +83,7 @@ func TestLab(t *testing.T) {
 		t.Fatal(err)
 	}
 	framework.Eventually(t, 3*time.Minute, "all is as before", func(context.Context) error {
-		nowCluster, nowNode := look()
+		nowCluster, nowNode := snapshot()
 		if d := append(footprint.Diff(cluster, nowCluster), footprint.Diff(node, nowNode)...); len(d) > 0 {
 			return errors.New(strings.Join(d, "\n"))
 		}

@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// links reads `ip -j -d link show`. Whether a bridge has a carrier is that of its pods, and addresses of devices are dice.
-func (f Footprint) links(text string) error {
+// addLinks parses `ip -j -d link show`. It ignores carrier state, which for a bridge depends on its pods, and MAC
+// addresses, which are random.
+func (f Footprint) addLinks(text string) error {
 	var all []struct {
 		Name   string   `json:"ifname"`
 		Flags  []string `json:"flags"`
@@ -24,23 +25,23 @@ func (f Footprint) links(text string) error {
 		return err
 	}
 	for _, l := range all {
-		how := []string{fmt.Sprintf("mtu %d", l.MTU)}
+		attrs := []string{fmt.Sprintf("mtu %d", l.MTU)}
 		if slices.Contains(l.Flags, "UP") {
-			how = append(how, "up")
+			attrs = append(attrs, "up")
 		}
 		if l.Info.Kind != "" {
-			how = append(how, "kind "+l.Info.Kind)
+			attrs = append(attrs, "kind "+l.Info.Kind)
 		}
 		if l.Master != "" {
-			how = append(how, "master "+l.Master)
+			attrs = append(attrs, "master "+l.Master)
 		}
-		f.add("link "+l.Name, how...)
+		f.add("link "+l.Name, attrs...)
 	}
 	return nil
 }
 
-// addresses reads `ip -j address show`. Link-local ones are the kernel's: they come with the link.
-func (f Footprint) addresses(text string) error {
+// addAddresses parses `ip -j address show`. It ignores IPv6 link-local addresses, which the kernel assigns.
+func (f Footprint) addAddresses(text string) error {
 	var all []struct {
 		Name  string `json:"ifname"`
 		Addrs []struct {
@@ -62,35 +63,36 @@ func (f Footprint) addresses(text string) error {
 	return nil
 }
 
-// route reads a line of `ip route show table all`. The kernel's own for link-local and multicast come with an address or a carrier.
-func (f Footprint) route(family string) func(string) {
+// routeParser returns a parser for lines of `ip route show table all`. It ignores link-local and multicast routes,
+// which the kernel adds when a link gets an address or carrier.
+func (f Footprint) routeParser(family string) func(string) {
 	return func(line string) {
-		var words []string
+		var fields []string
 		skip := 0
-		for _, word := range strings.Fields(line) {
+		for _, field := range strings.Fields(line) {
 			switch {
 			case skip > 0:
 				skip--
-			case word == "linkdown", word == "dead", word == `\`:
-			case word == "expires", word == "error":
+			case field == "linkdown", field == "dead", field == `\`:
+			case field == "expires", field == "error":
 				skip = 1
 			default:
-				words = append(words, word)
+				fields = append(fields, field)
 			}
 		}
-		if slices.ContainsFunc(words, kernelMade) {
+		if slices.ContainsFunc(fields, isLinkLocalOrMulticast) {
 			return
 		}
-		f.add("route " + family + " " + strings.Join(words, " "))
+		f.add("route " + family + " " + strings.Join(fields, " "))
 	}
 }
 
-func kernelMade(word string) bool {
-	return strings.HasPrefix(word, "fe80:") || strings.HasPrefix(word, "ff00:")
+func isLinkLocalOrMulticast(field string) bool {
+	return strings.HasPrefix(field, "fe80:") || strings.HasPrefix(field, "ff00:")
 }
 
-// ruleset reads `nft -s list ruleset`: a thing per table, chain, set or map. The order of elements is not the order of anything.
-func (f Footprint) ruleset(text string) error {
+// addRuleset parses `nft -s list ruleset` into one item per table, chain, set or map. The order of elements is ignored.
+func (f Footprint) addRuleset(text string) error {
 	table, block := "", ""
 	elements := ""
 	for line := range strings.Lines(text) {
@@ -115,7 +117,7 @@ func (f Footprint) ruleset(text string) error {
 			f.add(cmp.Or(block, table), line)
 		}
 		if strings.HasSuffix(elements, "}") {
-			f.elements(block, elements)
+			f.addElements(block, elements)
 			elements = ""
 		}
 	}
@@ -125,8 +127,8 @@ func (f Footprint) ruleset(text string) error {
 	return nil
 }
 
-// elements notes those of a set, but for a set whose elements go by themselves after a while.
-func (f Footprint) elements(block, text string) {
+// addElements records the elements of a set, unless the set has the timeout flag.
+func (f Footprint) addElements(block, text string) {
 	if slices.ContainsFunc(f[block], func(line string) bool { return strings.HasPrefix(line, "flags ") && strings.Contains(line, "timeout") }) {
 		return
 	}

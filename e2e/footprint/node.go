@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// Command makes a program that runs inside a node, as root in all its namespaces, see realnode.Nodes.Command. OfNode runs it.
+// Command returns a command that runs as root in all namespaces of a node, see realnode.Nodes.Command.
 type Command func(ctx context.Context, args ...string) (*exec.Cmd, error)
 
-// mark begins a section of what the script prints.
-const mark = "### "
+// sectionPrefix starts a section of the script's output.
+const sectionPrefix = "### "
 
-// script prints what there is on a node. Sections that a node has not are empty; what it cannot look at is not there.
+// script prints the state of a node. A section is empty if it does not apply, and unreadable entries are omitted.
 const script = `
-section() { echo "` + mark + `$1"; }
+section() { echo "` + sectionPrefix + `$1"; }
 section links; ip -j -d link show
 section addresses; ip -j address show
 section routes4; ip -o -4 route show table all
@@ -38,40 +38,40 @@ for p in /proc/[0-9]*; do
 done
 `
 
-// OfNode takes down a node: its links, addresses, routes, rules and translations, the settings of its network, WireGuard devices among the links,
-// mounts, files of /etc, /run and the folders of Spillway and the container network, programs and the ports they listen on.
+// OfNode snapshots a node: links (including WireGuard devices), addresses, routes, rules, nftables, network sysctls,
+// mounts, processes, listening ports, and the files in /etc, /run and the directories of Spillway and CNI.
 func OfNode(ctx context.Context, command Command) (Footprint, error) {
 	cmd, err := command(ctx, "sh", "-c", script)
 	if err != nil {
 		return nil, err
 	}
-	var errs bytes.Buffer
-	cmd.Stderr = &errs
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("look at a node: %w: %s", err, errs.String())
+		return nil, fmt.Errorf("look at a node: %w: %s", err, stderr.String())
 	}
-	return readNode(string(out))
+	return parseNode(string(out))
 }
 
-// readNode reads what script printed.
-func readNode(text string) (Footprint, error) {
+// parseNode parses the output of script.
+func parseNode(text string) (Footprint, error) {
 	f := Footprint{}
-	lines := map[string]func(line string){
-		"routes4": f.route("-4"), "routes6": f.route("-6"), "rules4": f.plain("rule -4"), "rules6": f.plain("rule -6"),
-		"neighbours": f.plain("neighbour"), "forwarding": f.plain("fdb"), "settings": f.setting, "mounts": f.mount,
-		"listening": f.port, "files": f.file, "contents": f.content, "processes": f.process,
+	lineParsers := map[string]func(line string){
+		"routes4": f.routeParser("-4"), "routes6": f.routeParser("-6"), "rules4": f.verbatimParser("rule -4"), "rules6": f.verbatimParser("rule -6"),
+		"neighbours": f.verbatimParser("neighbour"), "forwarding": f.verbatimParser("fdb"), "settings": f.addSysctl, "mounts": f.addMount,
+		"listening": f.addPort, "files": f.addFile, "contents": f.addChecksum, "processes": f.addProcess,
 	}
-	whole := map[string]func(text string) error{"links": f.links, "addresses": f.addresses, "nftables": f.ruleset}
-	for _, section := range strings.Split("\n"+text, "\n"+mark)[1:] {
+	sectionParsers := map[string]func(text string) error{"links": f.addLinks, "addresses": f.addAddresses, "nftables": f.addRuleset}
+	for _, section := range strings.Split("\n"+text, "\n"+sectionPrefix)[1:] {
 		name, body, _ := strings.Cut(section, "\n")
-		if read := whole[name]; read != nil {
+		if read := sectionParsers[name]; read != nil {
 			if err := read(body); err != nil {
 				return nil, fmt.Errorf("read %s of a node: %w", name, err)
 			}
 			continue
 		}
-		read := lines[name]
+		read := lineParsers[name]
 		if read == nil {
 			return nil, fmt.Errorf("read a node: what is %q?", name)
 		}
@@ -84,19 +84,19 @@ func readNode(text string) (Footprint, error) {
 	return f, nil
 }
 
-// plain has a line as it is.
-func (f Footprint) plain(kind string) func(string) {
+// verbatimParser returns a parser that records each line as an item, with whitespace normalized.
+func (f Footprint) verbatimParser(kind string) func(string) {
 	return func(line string) { f.add(kind + " " + strings.Join(strings.Fields(line), " ")) }
 }
 
-// setting reads FILE:VALUE of /proc/sys/net. What the kernel counts there is no setting.
-func (f Footprint) setting(line string) {
+// addSysctl parses a FILE:VALUE line from /proc/sys/net. It ignores the conntrack counter.
+func (f Footprint) addSysctl(line string) {
 	file, value, _ := strings.Cut(line, ":")
 	if strings.HasSuffix(file, "/nf_conntrack_count") {
 		return
 	}
 	file = strings.TrimPrefix(file, "/proc/sys/")
-	// Those of a link, net/ipv4/conf/LINK/NAME, come and go with it: they are one thing.
+	// Per-link sysctls (net/ipv4/conf/LINK/NAME) come and go with the link, so they form one item.
 	if parts := strings.SplitN(file, "/", 5); len(parts) == 5 {
 		f.add("settings of "+parts[3], fmt.Sprintf("%s %s %s = %s", parts[1], parts[2], parts[4], value))
 		return
@@ -104,53 +104,53 @@ func (f Footprint) setting(line string) {
 	f.add("setting "+file, value)
 }
 
-// mount reads a line of mountinfo: what is mounted where. Numbers of mounts and devices are nobody's doing.
-func (f Footprint) mount(line string) {
+// addMount parses a line of mountinfo. It ignores mount IDs and device numbers, which are arbitrary.
+func (f Footprint) addMount(line string) {
 	first, last, _ := strings.Cut(line, " - ")
-	words, rest := strings.Fields(first), strings.Fields(last)
-	if len(words) < 5 || len(rest) < 2 {
+	fields, rest := strings.Fields(first), strings.Fields(last)
+	if len(fields) < 5 || len(rest) < 2 {
 		return
 	}
-	f.add("mount "+words[4], rest[0]+" "+rest[1]+" "+words[3])
+	f.add("mount "+fields[4], rest[0]+" "+rest[1]+" "+fields[3])
 }
 
-// port reads a line of ss: who listens where. Who is told without the number of the process.
-func (f Footprint) port(line string) {
-	words := strings.Fields(line)
-	if len(words) < 5 {
+// addPort parses a line of ss. It records the listening program without its PID.
+func (f Footprint) addPort(line string) {
+	fields := strings.Fields(line)
+	if len(fields) < 5 {
 		return
 	}
 	program := "the kernel"
-	if len(words) > 6 {
-		if parts := strings.Split(words[6], `"`); len(parts) > 1 {
+	if len(fields) > 6 {
+		if parts := strings.Split(fields[6], `"`); len(parts) > 1 {
 			program = parts[1]
 		}
 	}
-	f.add("port "+words[0]+" "+words[4], program)
+	f.add("port "+fields[0]+" "+fields[4], program)
 }
 
-// file reads TYPE MODE PATH [TARGET]. What is in files below /run and /var/lib/cni is their programs' state.
-func (f Footprint) file(line string) {
-	words := strings.Fields(line)
-	if len(words) < 3 {
+// addFile parses TYPE MODE PATH [TARGET]. Contents under /run and /var/lib/cni are runtime state and are not compared.
+func (f Footprint) addFile(line string) {
+	fields := strings.Fields(line)
+	if len(fields) < 3 {
 		return
 	}
-	how := words[0] + " " + words[1]
-	if len(words) > 3 {
-		how += " → " + words[len(words)-1]
+	attrs := fields[0] + " " + fields[1]
+	if len(fields) > 3 {
+		attrs += " → " + fields[len(fields)-1]
 	}
-	f.add("file "+words[2], how)
+	f.add("file "+fields[2], attrs)
 }
 
-// content reads a line of sha256sum.
-func (f Footprint) content(line string) {
+// addChecksum parses a line of sha256sum.
+func (f Footprint) addChecksum(line string) {
 	if sum, file, ok := strings.Cut(line, "  "); ok {
 		f.add("file "+file, "contents "+sum[:min(12, len(sum))])
 	}
 }
 
-// process reads a command line; the commands of script itself are none of the node's.
-func (f Footprint) process(line string) {
+// addProcess records a command line. It ignores the commands that run script itself.
+func (f Footprint) addProcess(line string) {
 	program, _, _ := strings.Cut(line, " ")
 	switch program[strings.LastIndexByte(program, '/')+1:] {
 	case "sh", "tr", "readlink", "runc", "nsenter", "xtables-nft-multi":

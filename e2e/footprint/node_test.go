@@ -8,8 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// seen is what a node prints, shortened.
-const seen = `### links
+// sampleOutput is abridged output of script.
+const sampleOutput = `### links
 [{"ifindex":1,"ifname":"lo","flags":["LOOPBACK","UP"],"mtu":65536},
  {"ifindex":7,"ifname":"spillway0","flags":["UP"],"mtu":1420,"linkinfo":{"info_kind":"tun","info_data":{"type":"tun"}}},
  {"ifindex":9,"ifname":"veth1","flags":[],"mtu":1500,"master":"cni0","address":"02:11","linkinfo":{"info_kind":"veth"}}]
@@ -72,7 +72,7 @@ sh -c whatever
 `
 
 func TestNode_IsReadFromWhatItsProgramsPrint(t *testing.T) {
-	got, err := readNode(seen)
+	got, err := parseNode(sampleOutput)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestNode_WhatItCannotReadItSays(t *testing.T) {
 		"half an addresses": "### addresses\n[{\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := readNode(text); err == nil {
+			if _, err := parseNode(text); err == nil {
 				t.Error("no error")
 			}
 		})

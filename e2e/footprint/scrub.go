@@ -8,19 +8,19 @@ import (
 	"strings"
 )
 
-// linesOf says how an object is, one line per field: `spec.replicas = 2`.
-func linesOf(kind string, object map[string]any) []string {
+// flatten formats an object as one line per field: `spec.replicas = 2`.
+func flatten(kind string, object map[string]any) []string {
 	var out []string
 	walk("", object, func(path string, value any) {
-		if restless(kind, path) {
+		if isVolatileField(kind, path) {
 			return
 		}
-		if kind == "secrets" && under(path, "data") {
+		if kind == "secrets" && isUnder(path, "data") {
 			out = append(out, path+" = "+fingerprint(value))
 			return
 		}
 		text, err := json.Marshal(value)
-		if err != nil { // what came as JSON can be written as JSON
+		if err != nil { // unreachable: the value was decoded from JSON
 			text = fmt.Append(nil, value)
 		}
 		out = append(out, path+" = "+string(text))
@@ -29,30 +29,31 @@ func linesOf(kind string, object map[string]any) []string {
 	return out
 }
 
-// walk visits every value below value that has none below it: also empty lists and maps.
+// walk visits every leaf of value, including empty lists and maps.
 func walk(path string, value any, visit func(path string, value any)) {
 	switch v := value.(type) {
 	case map[string]any:
 		if len(v) == 0 && path != "" {
 			visit(path, v)
 		}
-		for key, below := range v {
-			walk(join(path, key), below, visit)
+		for key, child := range v {
+			walk(join(path, key), child, visit)
 		}
 	case []any:
 		if len(v) == 0 {
 			visit(path, v)
 		}
-		for i, below := range v {
-			walk(fmt.Sprintf("%s[%s]", path, place(path, i, below)), below, visit)
+		for i, child := range v {
+			walk(fmt.Sprintf("%s[%s]", path, elementKey(path, i, child)), child, visit)
 		}
 	default:
 		visit(path, v)
 	}
 }
 
-// place is what tells an element of a list from the others: the type of a condition, since controllers write them in any order, else its number.
-func place(path string, i int, element any) string {
+// elementKey identifies a list element: a condition by its type, because controllers write conditions in any order, and
+// anything else by its index.
+func elementKey(path string, i int, element any) string {
 	if condition, ok := element.(map[string]any); ok && lastField(path) == "conditions" {
 		if kind, ok := condition["type"].(string); ok {
 			return kind
@@ -68,33 +69,33 @@ func join(path, key string) string {
 	return path + "." + key
 }
 
-// restless says whether a field changes by itself: versions, heartbeats, times of what has not changed otherwise. It is judged by
-// the name of the field, and by its place where that is not enough.
-func restless(kind, path string) bool {
+// isVolatileField reports whether a field changes on its own, like versions, heartbeats and timestamps. It decides by
+// the field's name, and by its path where the name is ambiguous.
+func isVolatileField(kind, path string) bool {
 	switch last := lastField(path); last {
 	case "lastHeartbeatTime", "lastTransitionTime", "lastProbeTime", "lastUpdateTime", "observedGeneration":
 		return true
 	case "renewTime", "acquireTime", "leaseTransitions", "pingTime":
-		return under(path, "spec")
-	case "last-change-trigger-time": // of EndpointSlices, the end of an annotation's name
+		return isUnder(path, "spec")
+	case "last-change-trigger-time": // suffix of an EndpointSlice annotation
 		return true
 	}
 	switch {
 	case path == "apiVersion", path == "kind", path == "metadata.resourceVersion", path == "metadata.generation",
-		under(path, "metadata.managedFields"):
+		isUnder(path, "metadata.managedFields"):
 		return true
 	case kind == "nodes":
-		return under(path, "status.images") // what the kubelet keeps of images until it needs the room
-	case kind == "pods": // what the kubelet reads of running containers, some time after their start
-		return under(path, "status.resources") || under(path, "status.allocatedResources") ||
-			under(path, "status.containerStatuses") && strings.Contains(path, "esources")
+		return isUnder(path, "status.images") // the kubelet keeps images until it needs the disk space
+	case kind == "pods": // the kubelet reports container resources some time after the start
+		return isUnder(path, "status.resources") || isUnder(path, "status.allocatedResources") ||
+			isUnder(path, "status.containerStatuses") && strings.Contains(path, "esources")
 	case kind == "leases.coordination.k8s.io":
-		return path == "spec.holderIdentity" // who leads among equals
+		return path == "spec.holderIdentity" // any replica may be the leader
 	}
 	return false
 }
 
-// lastField is the end of a path: of `a.b/c[0]` it is c.
+// lastField returns the last element of a path: c for `a.b/c[0]`.
 func lastField(path string) string {
 	if strings.HasSuffix(path, "]") {
 		path = path[:strings.LastIndexByte(path, '[')]
@@ -102,15 +103,15 @@ func lastField(path string) string {
 	return path[strings.LastIndexAny(path, "./")+1:]
 }
 
-// under says whether path is that of parent or of something below it.
-func under(path, parent string) bool {
+// isUnder reports whether path equals parent or is nested in it.
+func isUnder(path, parent string) bool {
 	if len(path) < len(parent) || path[:len(parent)] != parent {
 		return false
 	}
 	return len(path) == len(parent) || path[len(parent)] == '.' || path[len(parent)] == '['
 }
 
-// fingerprint tells contents apart without showing them.
+// fingerprint returns a short hash, so that values can be compared without revealing them.
 func fingerprint(value any) string {
 	sum := sha256.Sum256(fmt.Append(nil, value))
 	return fmt.Sprintf("(sha256 %x…)", sum[:6])
