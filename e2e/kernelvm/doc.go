@@ -1,7 +1,6 @@
-// Package kernelvm tries the tunnel with the kernel's own WireGuard, on machines whose kernel has none: its test boots
-// Debian's cloud kernel in an emulator, with package guest as the first and only program, and reads on the console what
-// came of it. It takes about 20 s, needs no rights, and is skipped with a word where the emulator or the kernel cannot
-// be had.
+// Package kernelvm tests the tunnel with in-kernel WireGuard, even on hosts whose kernel lacks it. The test boots
+// Debian's cloud kernel in QEMU with package guest as init, and reads the results from the console. It takes about 20
+// s, needs no privileges, and is skipped if QEMU or the kernel is unavailable.
 //
 //	go test -v ./e2e/kernelvm
 //

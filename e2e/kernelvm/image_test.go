@@ -14,19 +14,19 @@ import (
 	"testing"
 )
 
-// modules that the guest needs; those they depend on come by themselves.
+// modules lists the kernel modules that the guest needs. Their dependencies are added automatically.
 var modules = []string{
 	"wireguard", "veth", "vxlan", "nf_tables", "nft_ct", "nft_chain_nat", "nft_nat", "nft_masq", "nft_objref", "nft_hash", "nft_numgen",
 	"nf_conntrack_netlink",
 }
 
-// kernel is an unpacked Debian package of a kernel.
+// kernel is an unpacked Debian kernel package.
 type kernel struct {
 	image   string
-	modules string // folder with modules.dep
+	modules string // the kernel's module directory
 }
 
-// fetchKernel takes the kernel from the cache of the lab, or from Debian by apt.
+// fetchKernel returns the kernel from the lab's cache, and downloads it with apt if it is missing.
 func fetchKernel(t *testing.T) kernel {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -51,21 +51,21 @@ func fetchKernel(t *testing.T) kernel {
 		t.Fatalf("linux-image-cloud-amd64 depends on no kernel:\n%s", depends)
 	}
 	download := t.TempDir()
-	if err := os.Chmod(download, 0o777); err != nil { // apt downloads as a user without rights
+	if err := os.Chmod(download, 0o777); err != nil { // apt downloads as an unprivileged user
 		t.Fatal(err)
 	}
-	if out, err := command(t, download, "apt-get", "download", "-q", name); err != nil {
+	if out, err := runIn(t, download, "apt-get", "download", "-q", name); err != nil {
 		t.Skipf("download %s: %v\n%s", name, err, out)
 	}
 	debs, _ := filepath.Glob(filepath.Join(download, "*.deb"))
 	unpacked := dir + ".new"
-	if err := errorsOf(os.RemoveAll(unpacked), os.MkdirAll(unpacked, 0o755)); err != nil {
+	if err := firstError(os.RemoveAll(unpacked), os.MkdirAll(unpacked, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := command(t, download, "dpkg-deb", "-x", debs[0], unpacked); err != nil {
+	if out, err := runIn(t, download, "dpkg-deb", "-x", debs[0], unpacked); err != nil {
 		t.Fatalf("unpack %s: %v\n%s", name, err, out)
 	}
-	if err := errorsOf(os.RemoveAll(dir), os.Rename(unpacked, dir)); err != nil {
+	if err := firstError(os.RemoveAll(dir), os.Rename(unpacked, dir)); err != nil {
 		t.Fatal(err)
 	}
 	k, ok := findKernel(dir)
@@ -75,7 +75,7 @@ func fetchKernel(t *testing.T) kernel {
 	return k
 }
 
-func errorsOf(errs ...error) error {
+func firstError(errs ...error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err
@@ -84,7 +84,7 @@ func errorsOf(errs ...error) error {
 	return nil
 }
 
-func command(t *testing.T, dir, name string, args ...string) ([]byte, error) {
+func runIn(t *testing.T, dir, name string, args ...string) ([]byte, error) {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), name, args...)
 	c.Dir = dir
@@ -109,10 +109,10 @@ func exists(name string) bool {
 	return err == nil
 }
 
-// moduleFiles lists module files such that each comes after those it depends on.
+// moduleFiles returns the module files in dependency order.
 func (k kernel) moduleFiles(t *testing.T) []string {
 	t.Helper()
-	files := map[string]string{} // by name of module
+	files := map[string]string{} // by module name
 	err := filepath.WalkDir(filepath.Join(k.modules, "kernel"), func(path string, _ fs.DirEntry, err error) error {
 		if base, _, ok := strings.Cut(filepath.Base(path), ".ko"); ok {
 			files[strings.ReplaceAll(base, "-", "_")] = path
@@ -127,7 +127,7 @@ func (k kernel) moduleFiles(t *testing.T) []string {
 	add = func(name string) {
 		path, ok := files[strings.ReplaceAll(name, "-", "_")]
 		if !ok || slices.Contains(out, path) {
-			return // built in, or of another version
+			return // already added, built in, or not in this kernel version
 		}
 		for _, dep := range dependencies(t, path) {
 			add(dep)
@@ -140,8 +140,8 @@ func (k kernel) moduleFiles(t *testing.T) []string {
 	return out
 }
 
-// dependencies reads what a module says of itself: packages come without modules.dep, which is made when they are
-// installed.
+// dependencies reads a module's dependencies from its modinfo strings. The package has no modules.dep, which is
+// generated at installation.
 func dependencies(t *testing.T, path string) []string {
 	t.Helper()
 	data := moduleData(t, path)
@@ -160,7 +160,7 @@ func dependencies(t *testing.T, path string) []string {
 	return out
 }
 
-// moduleData reads a module, unpacked.
+// moduleData returns the decompressed contents of a module.
 func moduleData(t *testing.T, path string) []byte {
 	t.Helper()
 	if !strings.HasSuffix(path, ".xz") {
@@ -180,15 +180,15 @@ func moduleData(t *testing.T, path string) []byte {
 	return data
 }
 
-// file is one of an archive.
+// file is an entry of a cpio archive.
 type file struct {
 	name string
 	mode int
 	data []byte
 }
 
-// archive packs files as the kernel takes its first ones: cpio in the "newc" format (Linux, Documentation/driver-api/
-// early-userspace/buffer-format.rst).
+// archive packs files as an initramfs: cpio in the "newc" format (Linux,
+// Documentation/driver-api/early-userspace/buffer-format.rst).
 func archive(files []file) []byte {
 	var out bytes.Buffer
 	pad := func() {
@@ -208,16 +208,16 @@ func archive(files []file) []byte {
 }
 
 const (
-	modeFolder = 0o040755
-	modeFile   = 0o100755
+	modeDir  = 0o040755
+	modeFile = 0o100755
 )
 
-// image is what the kernel unpacks into memory: the guest, and its modules in the order in which they are to be loaded.
-func image(t *testing.T, guest []byte, k kernel) []byte {
+// buildInitramfs returns an initramfs with the guest as init and the modules numbered in load order.
+func buildInitramfs(t *testing.T, guest []byte, k kernel) []byte {
 	t.Helper()
 	files := []file{{"init", modeFile, guest}}
-	for _, folder := range []string{"dev", "proc", "sys", "run", "modules"} {
-		files = append(files, file{folder, modeFolder, nil})
+	for _, dir := range []string{"dev", "proc", "sys", "run", "modules"} {
+		files = append(files, file{dir, modeDir, nil})
 	}
 	for i, path := range k.moduleFiles(t) {
 		files = append(files, file{fmt.Sprintf("modules/%03d-%s", i, strings.TrimSuffix(filepath.Base(path), ".xz")), modeFile, moduleData(t, path)})

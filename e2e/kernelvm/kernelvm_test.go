@@ -13,11 +13,12 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
-// bootAndRun bounds the whole: 20 s on two idle cores.
-const bootAndRun = 10 * time.Minute
+// vmTimeout bounds the VM's run, which takes 20 s on two idle cores.
+const vmTimeout = 10 * time.Minute
 
-// kernelOptions are those of the guest. Without no_timer_check it counts timer ticks while it boots, and panics when a busy host delays them.
-const kernelOptions = "console=ttyS0 panic=-1 quiet no_timer_check"
+// kernelCmdline is the guest's kernel command line. Without no_timer_check, the kernel counts timer ticks during boot
+// and panics if a busy host delays them.
+const kernelCmdline = "console=ttyS0 panic=-1 quiet no_timer_check"
 
 func TestKernelWireGuard(t *testing.T) {
 	qemu, err := exec.LookPath("qemu-system-x86_64")
@@ -37,13 +38,13 @@ func TestKernelWireGuard(t *testing.T) {
 		t.Fatal(err)
 	}
 	initrd := filepath.Join(dir, "initrd")
-	if err := os.WriteFile(initrd, image(t, program, k), 0o600); err != nil {
+	if err := os.WriteFile(initrd, buildInitramfs(t, program, k), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	console := boot(t, qemu, k.image, initrd)
-	told := 0
+	results := 0
 	for line := range strings.Lines(console) {
-		line = line[max(strings.Index(line, "vm-"), 0):] // what switches the screen may come before
+		line = line[max(strings.Index(line, "vm-"), 0):] // terminal escape sequences may precede the marker
 		verdict, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		name, detail, _ := strings.Cut(rest, ": ")
 		switch verdict {
@@ -54,9 +55,9 @@ func TestKernelWireGuard(t *testing.T) {
 		default:
 			continue
 		}
-		told++
+		results++
 	}
-	if told < 2 || !strings.Contains(console, "vm-end") {
+	if results < 2 || !strings.Contains(console, "vm-end") {
 		t.Error("the guest did not come to its end")
 	}
 	if t.Failed() {
@@ -64,19 +65,19 @@ func TestKernelWireGuard(t *testing.T) {
 	}
 }
 
-// boot runs the machine until it switches itself off, and returns what it wrote on its console.
+// boot runs the VM until it powers off, and returns its console output.
 func boot(t *testing.T, qemu, kernel, initrd string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), bootAndRun)
+	ctx, cancel := context.WithTimeout(t.Context(), vmTimeout)
 	defer cancel()
 	vm := exec.CommandContext(ctx, qemu, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "512", "-nographic", "-no-reboot", "-nic", "none",
-		"-kernel", kernel, "-initrd", initrd, "-append", kernelOptions)
+		"-kernel", kernel, "-initrd", initrd, "-append", kernelCmdline)
 	out, err := vm.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	vm.Stderr = os.Stderr
-	began := time.Now()
+	start := time.Now()
 	if err := vm.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -87,8 +88,8 @@ func boot(t *testing.T, qemu, kernel, initrd string) string {
 		text.WriteString(lines.Text() + "\n")
 	}
 	if err := vm.Wait(); err != nil {
-		t.Errorf("the machine ended after %v: %v", time.Since(began), err)
+		t.Errorf("the machine ended after %v: %v", time.Since(start), err)
 	}
-	t.Logf("the machine ran for %v", time.Since(began).Round(time.Second))
+	t.Logf("the machine ran for %v", time.Since(start).Round(time.Second))
 	return text.String()
 }

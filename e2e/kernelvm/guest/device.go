@@ -22,11 +22,11 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/device"
 )
 
-// space is a network namespace.
-type space struct{ h netns.NsHandle }
+// netNS is a network namespace.
+type netNS struct{ h netns.NsHandle }
 
-func newSpace() (space, error) {
-	var s space
+func newNetNS() (netNS, error) {
+	var s netNS
 	err := onThread(func() (err error) {
 		if err = unix.Unshare(unix.CLONE_NEWNET); err == nil {
 			s.h, err = netns.Get()
@@ -39,7 +39,7 @@ func newSpace() (space, error) {
 	return s, err
 }
 
-// onThread runs f on a thread that ends with it.
+// onThread runs f on a dedicated OS thread that exits afterwards.
 func onThread(f func() error) error {
 	done := make(chan error)
 	go func() {
@@ -49,7 +49,7 @@ func onThread(f func() error) error {
 	return <-done
 }
 
-func (s space) run(f func() error) error {
+func (s netNS) run(f func() error) error {
 	return onThread(func() error {
 		if err := netns.Set(s.h); err != nil {
 			return err
@@ -85,7 +85,7 @@ func addAddresses(name string, prefixes ...string) error {
 
 // side is one end of the tunnel.
 type side struct {
-	space
+	netNS
 	name  string
 	key   wgtypes.Key
 	inner netip.Addr
@@ -95,7 +95,8 @@ type side struct {
 
 const port = 51820
 
-// runDevice opens two devices in namespaces of this process, moves bytes through, and looks at what is refused.
+// runDevice opens two devices in separate network namespaces, transfers data between them, and checks the counters of
+// refused packets.
 func runDevice() (string, error) {
 	sides := [2]*side{
 		{name: "cni-spill0", inner: netip.MustParseAddr("10.5.0.1"), outer: netip.MustParseAddr("192.0.2.1")},
@@ -103,7 +104,7 @@ func runDevice() (string, error) {
 	}
 	for _, s := range sides {
 		var err error
-		if s.space, err = newSpace(); err != nil {
+		if s.netNS, err = newNetNS(); err != nil {
 			return "", fmt.Errorf("make a namespace: %w", err)
 		}
 		if s.key, err = wgtypes.GeneratePrivateKey(); err != nil {
@@ -150,13 +151,13 @@ func runDevice() (string, error) {
 	return speed, nil
 }
 
-// open makes the device and tells it of the other side, the way an Engine does.
+// open creates the device and configures its peer, as an Engine does.
 func (s *side) open(peer *side) error {
 	var err error
 	if s.dev, err = device.Open(device.Options{Name: s.name, MTU: 1420, Log: zap.NewNop(), NetNS: s.run}); err != nil {
 		return err
 	}
-	// What a process leaves is taken over by the next.
+	// Open it again: a new process must adopt the device that the previous one left.
 	if s.dev, err = device.Open(device.Options{Name: s.name, MTU: 1420, Log: zap.NewNop(), NetNS: s.run}); err != nil {
 		return err
 	}
@@ -182,7 +183,7 @@ func (s *side) open(peer *side) error {
 	})
 }
 
-// transfer moves bytes by TCP from a to b.
+// transfer sends data over TCP from a to b and returns the throughput.
 func transfer(a, b *side) (string, error) {
 	const size = 8 << 20
 	var l net.Listener
@@ -203,7 +204,7 @@ func transfer(a, b *side) (string, error) {
 		}
 		got <- err
 	}()
-	began := time.Now()
+	start := time.Now()
 	err = a.run(func() error {
 		c, err := net.DialTimeout("tcp", l.Addr().String(), 2*time.Minute)
 		if err != nil {
@@ -218,7 +219,7 @@ func transfer(a, b *side) (string, error) {
 		return "", err
 	}
 	err = <-got
-	return fmt.Sprintf("%.0f Mb/s in the emulator", size*8/time.Since(began).Seconds()/1e6), err
+	return fmt.Sprintf("%.0f Mb/s in the emulator", size*8/time.Since(start).Seconds()/1e6), err
 }
 
 // sendForeign sends a packet whose source the peer does not allow.
@@ -234,10 +235,10 @@ func (s *side) sendForeign(to *side) error {
 	})
 }
 
-// sendForged sends what is not WireGuard's, a forged handshake, a forged packet, and one that the peer had before.
+// sendForged sends a non-WireGuard packet, a forged handshake, a forged data packet and a replayed one.
 func (s *side) sendForged(to *side) error {
 	return s.run(func() error {
-		tap, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM, int(swap(unix.ETH_P_ALL)))
+		tap, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM, int(htons(unix.ETH_P_ALL)))
 		if err != nil {
 			return fmt.Errorf("listen on the wire: %w", err)
 		}
@@ -250,7 +251,7 @@ func (s *side) sendForged(to *side) error {
 		if _, err := ping.Write(make([]byte, 777)); err != nil {
 			return err
 		}
-		had, err := nextData(tap)
+		replayed, err := nextData(tap)
 		if err != nil {
 			return err
 		}
@@ -261,7 +262,7 @@ func (s *side) sendForged(to *side) error {
 		defer c.Close()
 		initiation, data := make([]byte, 148), make([]byte, 100)
 		initiation[0], data[0] = 1, 4
-		for _, packet := range [][]byte{make([]byte, 50), initiation, data, had} {
+		for _, packet := range [][]byte{make([]byte, 50), initiation, data, replayed} {
 			if _, err := c.Write(packet); err != nil {
 				return err
 			}
@@ -270,10 +271,10 @@ func (s *side) sendForged(to *side) error {
 	})
 }
 
-// swap puts a number into the order of the wire.
-func swap(n uint16) uint16 { return n<<8 | n>>8 }
+// htons converts n to network byte order on a little-endian host.
+func htons(n uint16) uint16 { return n<<8 | n>>8 }
 
-// nextData returns the next data packet of WireGuard that is larger than 777 bytes.
+// nextData returns the next WireGuard data packet that is larger than 777 bytes.
 func nextData(tap int) ([]byte, error) {
 	const headers = 20 + 8
 	buf := make([]byte, 65536)
@@ -291,18 +292,19 @@ func nextData(tap int) ([]byte, error) {
 	}
 }
 
-// waitRefused waits until the device counts as wanted, and goes on doing so.
+// waitRefused waits until the device's counters equal want. It first compares them after 3 s, so that late packets are
+// counted too.
 func (s *side) waitRefused(want device.Refused) error {
 	deadline := time.After(2 * time.Minute)
-	enough := time.After(3 * time.Second)
+	settled := time.After(3 * time.Second)
 	for {
 		got := s.dev.Refused()
 		select {
-		case <-enough:
+		case <-settled:
 			if got == want {
 				return nil
 			}
-			enough = time.After(time.Second)
+			settled = time.After(time.Second)
 		case <-time.After(100 * time.Millisecond):
 		case <-deadline:
 			return fmt.Errorf("refused %+v, want %+v", got, want)

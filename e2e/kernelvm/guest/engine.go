@@ -25,24 +25,26 @@ import (
 	"github.com/spillway-dev/spillway/tunnel"
 )
 
-// The guest runs itself again, once per node: an Engine works on the namespace of its process.
+// The guest re-executes itself once per node, because an Engine operates on the network namespace of its process.
 const (
-	roleVariable = "SPILLWAY_GUEST_ROLE"
-	keyVariable  = "SPILLWAY_GUEST_KEYS"
+	roleEnv = "SPILLWAY_GUEST_ROLE"
+	keysEnv = "SPILLWAY_GUEST_KEYS"
 )
 
-// The two clusters use the same range; each sees the other's under an alias. Their pod is an address of the node.
-var roles = map[string]struct{ outer, other, id, otherID, sees, seenAs string }{
+// Both clusters use the same pod CIDR, and each sees the other's under an alias. The pod is simulated by an address on
+// the node.
+var roles = map[string]struct{ outer, other, id, otherID, remoteAlias, localAlias string }{
 	"west": {"192.0.2.1", "192.0.2.2", "id-west", "id-east", "100.72.0.0/16", "100.71.0.0/16"},
 	"east": {"192.0.2.2", "192.0.2.1", "id-east", "id-west", "100.71.0.0/16", "100.72.0.0/16"},
 }
 
 const (
-	pods = "10.244.0.0/16"
-	pod  = "10.244.0.9"
+	podCIDR = "10.244.0.0/16"
+	podIP   = "10.244.0.9"
 )
 
-// runEngine joins two clusters of one node, and checks that a pod is reached under its alias, and seen under its own.
+// runEngine connects two single-node clusters, and checks that each pod can reach the other's alias and appears under
+// its own alias.
 func runEngine() (string, error) {
 	var keys [2]wgtypes.Key
 	for i := range keys {
@@ -69,24 +71,24 @@ func runEngine() (string, error) {
 		return "", fmt.Errorf("join the nodes: %w", err)
 	}
 	for _, n := range []*node{west, east} {
-		if answer, err := n.ask("run"); err != nil || answer != "kernel" {
-			return "", fmt.Errorf("run the engine: %q, %w", answer, err)
+		if response, err := n.send("run"); err != nil || response != "kernel" {
+			return "", fmt.Errorf("run the engine: %q, %w", response, err)
 		}
 	}
 	for _, row := range []struct {
 		from     *node
 		to, want string
 	}{{west, "100.72.0.9", "100.71.0.9"}, {east, "100.71.0.9", "100.72.0.9"}} {
-		if answer, err := row.from.ask("dial " + row.to); err != nil || answer != row.want {
-			return "", fmt.Errorf("dial %s: seen as %q, want %s; %w", row.to, answer, row.want, err)
+		if response, err := row.from.send("dial " + row.to); err != nil || response != row.want {
+			return "", fmt.Errorf("dial %s: seen as %q, want %s; %w", row.to, response, row.want, err)
 		}
 	}
 	if err := upgradeNodes(west, east); err != nil {
 		return "", err
 	}
 	for _, n := range []*node{west, east} {
-		if answer, err := n.ask("clean"); err != nil || answer != "clean" {
-			return "", fmt.Errorf("clean: %q, %w", answer, err)
+		if response, err := n.send("clean"); err != nil || response != "clean" {
+			return "", fmt.Errorf("clean: %q, %w", response, err)
 		}
 	}
 	return "pods of equal ranges reach each other both ways, and their connections survive an upgrade", nil
@@ -101,7 +103,7 @@ type node struct {
 
 func startNode(role string, own, other wgtypes.Key) (*node, error) {
 	n := &node{cmd: exec.CommandContext(context.Background(), "/proc/self/exe")}
-	n.cmd.Env = []string{roleVariable + "=" + role, keyVariable + "=" + own.String() + " " + other.PublicKey().String()}
+	n.cmd.Env = []string{roleEnv + "=" + role, keysEnv + "=" + own.String() + " " + other.PublicKey().String()}
 	n.cmd.Stderr = os.Stderr
 	n.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET}
 	var err error
@@ -116,8 +118,8 @@ func startNode(role string, own, other wgtypes.Key) (*node, error) {
 	return n, n.cmd.Start()
 }
 
-func (n *node) ask(question string) (string, error) {
-	if _, err := fmt.Fprintln(n.in, question); err != nil {
+func (n *node) send(command string) (string, error) {
+	if _, err := fmt.Fprintln(n.in, command); err != nil {
 		return "", err
 	}
 	line, err := n.out.ReadString('\n')
@@ -130,43 +132,43 @@ func (n *node) stop() {
 	_ = n.cmd.Wait()
 }
 
-// nodeMain is the child: it answers lines of stdin.
+// nodeMain runs in the child process. It reads one command per line from stdin and prints one response for each.
 func nodeMain(role string) int {
 	var run engineRun
 	var conn net.Conn
 	in := bufio.NewScanner(os.Stdin)
 	for in.Scan() {
-		word, argument, _ := strings.Cut(in.Text(), " ")
-		var answer string
+		command, argument, _ := strings.Cut(in.Text(), " ")
+		var response string
 		var err error
-		switch word {
+		switch command {
 		case "run":
-			if err = errors.Join(addAddresses("lo", pod+"/32"), addAddresses("eth0", roles[role].outer+"/24"), serve()); err == nil {
-				answer, err = run.start(role)
+			if err = errors.Join(addAddresses("lo", podIP+"/32"), addAddresses("eth0", roles[role].outer+"/24"), serve()); err == nil {
+				response, err = run.start(role)
 			}
 		case "upgrade":
 			if err = errors.Join(run.stop(), renameToLegacy()); err == nil {
-				answer, err = run.start(role)
-				err = errors.Join(err, linkGone(legacyDevice))
+				response, err = run.start(role)
+				err = errors.Join(err, checkLinkDeleted(legacyDevice))
 			}
 		case "dial":
 			if conn, err = dial(argument); err == nil {
-				answer, err = exchange(conn, "")
+				response, err = exchange(conn, "")
 			}
 		case "echo":
-			answer, err = exchange(conn, argument+"\n")
+			response, err = exchange(conn, argument+"\n")
 		case "clean":
-			answer, err = "clean", errors.Join(run.stop(), tunnel.Clean(context.Background()), linkGone(tunnel.DeviceName(0)))
+			response, err = "clean", errors.Join(run.stop(), tunnel.Clean(context.Background()), checkLinkDeleted(tunnel.DeviceName(0)))
 		}
 		if err != nil {
-			answer = "error: " + strings.ReplaceAll(err.Error(), "\n", "; ")
+			response = "error: " + strings.ReplaceAll(err.Error(), "\n", "; ")
 		}
-		fmt.Println(answer)
+		fmt.Println(response)
 	}
 	return 0
 }
 
-func linkGone(name string) error {
+func checkLinkDeleted(name string) error {
 	if _, err := netlink.LinkByName(name); !errors.As(err, &netlink.LinkNotFoundError{}) {
 		return fmt.Errorf("device %s is left: %w", name, err)
 	}
@@ -192,9 +194,9 @@ func (r *engineRun) start(role string) (string, error) {
 	}
 	engine.Set(topo)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	r.stop = func() error { cancel(); return <-ended }
-	go func() { ended <- engine.Run(ctx) }()
+	done := make(chan error, 1)
+	r.stop = func() error { cancel(); return <-done }
+	go func() { done <- engine.Run(ctx) }()
 	deadline := time.After(3 * time.Minute)
 	for {
 		report := engine.Report()
@@ -214,7 +216,7 @@ func (r *engineRun) start(role string) (string, error) {
 
 func topology(role string) (tunnel.Topology, error) {
 	r := roles[role]
-	own, public, _ := strings.Cut(os.Getenv(keyVariable), " ")
+	own, public, _ := strings.Cut(os.Getenv(keysEnv), " ")
 	key, err := wgtypes.ParseKey(own)
 	if err != nil {
 		return tunnel.Topology{}, err
@@ -223,23 +225,23 @@ func topology(role string) (tunnel.Topology, error) {
 	if err != nil {
 		return tunnel.Topology{}, err
 	}
-	real := netip.MustParsePrefix(pods)
+	cidr := netip.MustParsePrefix(podCIDR)
 	return tunnel.Topology{
 		ClusterID: r.id, Self: "node", Port: port,
-		Nodes: []tunnel.Node{{Name: "node", Addrs: []netip.Addr{netip.MustParseAddr(r.outer)}, PodCIDRs: []netip.Prefix{real}}},
+		Nodes: []tunnel.Node{{Name: "node", Addrs: []netip.Addr{netip.MustParseAddr(r.outer)}, PodCIDRs: []netip.Prefix{cidr}}},
 		Slots: []tunnel.Slot{{Holder: "node", PrivateKey: key}},
-		Pods:  []netip.Prefix{real},
+		Pods:  []netip.Prefix{cidr},
 		Peers: []tunnel.Peer{{
 			Name: r.otherID, ClusterID: r.otherID, MTU: 1400,
 			Slots:     []tunnel.PeerSlot{{PublicKey: other, Endpoint: netip.AddrPortFrom(netip.MustParseAddr(r.other), port)}},
-			Remote:    []address.Alias{{Range: real, As: netip.MustParsePrefix(r.sees)}},
-			Local:     []address.Alias{{Range: real, As: netip.MustParsePrefix(r.seenAs)}},
-			Reachable: []netip.Addr{netip.MustParseAddr(pod)},
+			Remote:    []address.Alias{{Range: cidr, As: netip.MustParsePrefix(r.remoteAlias)}},
+			Local:     []address.Alias{{Range: cidr, As: netip.MustParsePrefix(r.localAlias)}},
+			Reachable: []netip.Addr{netip.MustParseAddr(podIP)},
 		}},
 	}, nil
 }
 
-// serve tells who connects how it is seen, and then echoes.
+// serve starts a server that sends each client its observed source address and then echoes its input.
 func serve() error {
 	l, err := net.Listen("tcp", ":7000")
 	if err != nil {
@@ -261,8 +263,8 @@ func serve() error {
 	return nil
 }
 
-// dial connects as the pod does.
+// dial connects from the pod's address.
 func dial(to string) (net.Conn, error) {
-	d := net.Dialer{Timeout: 2 * time.Minute, LocalAddr: &net.TCPAddr{IP: net.ParseIP(pod)}}
+	d := net.Dialer{Timeout: 2 * time.Minute, LocalAddr: &net.TCPAddr{IP: net.ParseIP(podIP)}}
 	return d.Dial("tcp", net.JoinHostPort(to, "7000"))
 }

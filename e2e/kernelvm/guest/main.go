@@ -1,7 +1,7 @@
 //go:build linux
 
-// Command guest is the first program of the virtual machine of package kernelvm. It loads the kernel's modules, runs
-// each scenario, writes one line with the outcome of each to the console, and switches the machine off.
+// Command guest is the init process of the VM in package kernelvm. It loads the kernel modules, runs each scenario,
+// prints one result line for each to the console, and powers off.
 package main
 
 import (
@@ -16,7 +16,7 @@ import (
 )
 
 func main() {
-	if role := os.Getenv(roleVariable); role != "" {
+	if role := os.Getenv(roleEnv); role != "" {
 		os.Exit(nodeMain(role))
 	}
 	if err := prepare(); err != nil {
@@ -39,30 +39,30 @@ func main() {
 	_ = syscall.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
 }
 
-// prepare does what the first program of a system does.
+// prepare mounts the basic file systems and loads the kernel modules.
 func prepare() error {
-	var all []error
+	var errs []error
 	for _, m := range [][2]string{{"proc", "/proc"}, {"sysfs", "/sys"}, {"devtmpfs", "/dev"}, {"tmpfs", "/run"}} {
 		if err := unix.Mount(m[0], m[1], m[0], 0, ""); err != nil && !errors.Is(err, unix.EBUSY) {
-			all = append(all, fmt.Errorf("mount %s: %w", m[1], err))
+			errs = append(errs, fmt.Errorf("mount %s: %w", m[1], err))
 		}
 	}
 	files, err := filepath.Glob("/modules/*")
-	all = append(all, err)
+	errs = append(errs, err)
 	slices.Sort(files)
 	for _, name := range files {
-		all = append(all, load(name))
+		errs = append(errs, loadModule(name))
 	}
-	return errors.Join(all...)
+	return errors.Join(errs...)
 }
 
-func load(name string) error {
+func loadModule(name string) error {
 	f, err := os.Open(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	// ENODEV: code for a processor that this one is not; another module does the same.
+	// ENODEV: the module is for a different CPU, and another module provides the same feature.
 	if err := unix.FinitModule(int(f.Fd()), "", 0); err != nil && !errors.Is(err, unix.EEXIST) && !errors.Is(err, unix.ENODEV) {
 		return fmt.Errorf("load %s: %w", name, err)
 	}

@@ -22,12 +22,12 @@ const legacyDevice = "spillway0"
 // The connections that "dial" has opened must survive.
 func upgradeNodes(nodes ...*node) error {
 	for _, upgraded := range nodes {
-		if answer, err := upgraded.ask("upgrade"); err != nil || answer != "kernel" {
-			return fmt.Errorf("upgrade: %q, %w", answer, err)
+		if response, err := upgraded.send("upgrade"); err != nil || response != "kernel" {
+			return fmt.Errorf("upgrade: %q, %w", response, err)
 		}
 		for _, n := range nodes {
-			if answer, err := n.ask("echo hello"); err != nil || answer != "hello" {
-				return fmt.Errorf("use a connection after an upgrade: %q, %w", answer, err)
+			if response, err := n.send("echo hello"); err != nil || response != "hello" {
+				return fmt.Errorf("use a connection after an upgrade: %q, %w", response, err)
 			}
 		}
 	}
