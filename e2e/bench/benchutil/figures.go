@@ -1,4 +1,4 @@
-// Package benchutil is what all benchmarks do with what they measured.
+// Package benchutil has helpers to summarize and save benchmark results.
 package benchutil
 
 import (
@@ -9,16 +9,17 @@ import (
 	"slices"
 )
 
-// Median of at least one value; of an even number the mean of the two in the middle. values stay as they are.
+// Median returns the median of values, which must not be empty. For an even count it is the mean of the two middle
+// values. It does not modify values.
 func Median(values []float64) float64 {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(sorted)
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
-// Write puts figures into a file, as JSON, and makes its folder. The error says what could not be done.
-func Write(path string, figures any) error {
-	data, err := json.MarshalIndent(figures, "", "  ")
+// Write saves results as JSON at path, creating the directory if needed.
+func Write(path string, results any) error {
+	data, err := json.MarshalIndent(results, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode the figures: %w", err)
 	}
