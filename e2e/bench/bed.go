@@ -23,54 +23,54 @@ import (
 )
 
 const (
-	// plainNamespace holds what runs on a cluster's own nodes, awayNamespace what runs on the virtual node.
-	plainNamespace = "bench-plain"
-	awayNamespace  = "bench-away"
+	// plainNamespace holds the pods that run on a cluster's own nodes, offloadedNamespace those on the virtual node.
+	plainNamespace     = "bench-plain"
+	offloadedNamespace = "bench-away"
 
 	labelOffload, offloadEnabled = "spillway.dev/offload", "enabled"
 
 	consumerName, providerName = "east", "west"
 
-	// nodesPerCluster of 250 pods each have room for the largest load twice.
+	// nodesPerCluster nodes of 250 pods each fit twice the largest default load.
 	nodesPerCluster = 10
 )
 
-// side is one cluster as the bench sees it: straight, not through the link that is slowed down.
-type side struct {
+// benchCluster is one cluster under test. Its client connects directly, not through the link that adds latency.
+type benchCluster struct {
 	client     kubernetes.Interface
-	tally      *tally
-	cluster    *lab.Cluster          // nil when it is not ours
-	containers map[string]lab.Cgroup // of Spillway, by role; nil when the cluster is not ours
+	tracker    *podTracker
+	labCluster *lab.Cluster          // nil for an external cluster
+	containers map[string]lab.Cgroup // Spillway's containers by role; nil for an external cluster
 }
 
-// bed is a peered pair of clusters to measure on.
-type bed struct {
-	consumer, provider *side
+// testbed is a peered pair of clusters to run the benchmark on.
+type testbed struct {
+	consumer, provider *benchCluster
 	node               string // the virtual node, in the consumer
 	image              string
-	lab                *lab.Lab // nil when the clusters are not ours
+	lab                *lab.Lab // nil for external clusters
 	stop               context.CancelFunc
-	made               []madeNamespace
+	namespaces         []createdNamespace
 	peaks              peakMemory
 }
 
-type madeNamespace struct {
-	side *side
-	name string
+type createdNamespace struct {
+	cluster *benchCluster
+	name    string
 }
 
-// openBed makes two peered clusters, or finds those that were named. The caller closes it.
-func openBed(ctx context.Context, o options, say *teller, audit bool) (*bed, error) {
-	b := &bed{node: o.node, image: o.image, stop: func() {}}
+// newTestbed starts two peered clusters, or connects to the external ones in o. The caller must close it.
+func newTestbed(ctx context.Context, o options, logger *progressLogger, audit bool) (*testbed, error) {
+	b := &testbed{node: o.node, image: o.image, stop: func() {}}
 	var consumer, provider *rest.Config
 	var err error
-	if o.outside() {
-		consumer, provider, err = findClusters(o)
+	if o.isExternal() {
+		consumer, provider, err = loadClusterConfigs(o)
 	} else {
-		consumer, provider, err = b.startClusters(ctx, say, audit)
+		consumer, provider, err = b.startClusters(ctx, logger, audit)
 	}
 	if err == nil {
-		err = b.open(ctx, consumer, provider)
+		err = b.setUp(ctx, consumer, provider)
 	}
 	if err != nil {
 		b.close(context.WithoutCancel(ctx))
@@ -79,7 +79,7 @@ func openBed(ctx context.Context, o options, say *teller, audit bool) (*bed, err
 	return b, nil
 }
 
-func findClusters(o options) (consumer, provider *rest.Config, err error) {
+func loadClusterConfigs(o options) (consumer, provider *rest.Config, err error) {
 	load := func(name string) (*rest.Config, error) {
 		rules := clientcmd.NewDefaultClientConfigLoadingRules()
 		rules.ExplicitPath = o.kubeconfig
@@ -96,44 +96,45 @@ func findClusters(o options) (consumer, provider *rest.Config, err error) {
 	return consumer, provider, err
 }
 
-// open makes clients, namespaces and watches.
-func (b *bed) open(ctx context.Context, consumer, provider *rest.Config) error {
-	watching, stop := context.WithCancel(ctx)
+// setUp creates the clients and namespaces, and waits for the pod informers to sync.
+func (b *testbed) setUp(ctx context.Context, consumer, provider *rest.Config) error {
+	watchCtx, stop := context.WithCancel(ctx)
 	b.stop = stop
 	for _, s := range []struct {
-		to     **side
+		to     **benchCluster
 		config *rest.Config
 		name   string
 	}{{&b.consumer, consumer, consumerName}, {&b.provider, provider, providerName}} {
 		config := rest.CopyConfig(s.config)
 		config.QPS = -1
 		config.ContentType = runtime.ContentTypeProtobuf
-		config.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON // versions come as JSON only
+		// /version is served only as JSON
+		config.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
 		config.UserAgent = "bench"
 		client, err := kubernetes.NewForConfig(config)
 		if err != nil {
 			return fmt.Errorf("make a client for %s: %w", config.Host, err)
 		}
-		side := &side{client: client}
-		*s.to = side
+		cluster := &benchCluster{client: client}
+		*s.to = cluster
 		if b.lab == nil {
-			side.tally = newTally(watching, client, nil) // real kubelets fetch the tokens
+			cluster.tracker = newPodTracker(watchCtx, client, nil) // real kubelets fetch the tokens
 			continue
 		}
-		side.cluster, side.tally = b.lab.Cluster(s.name), newTally(watching, client, side.fetchToken)
-		if err := side.findContainers(ctx); err != nil {
+		cluster.labCluster, cluster.tracker = b.lab.Cluster(s.name), newPodTracker(watchCtx, client, cluster.fetchToken)
+		if err := cluster.findContainers(ctx); err != nil {
 			return err
 		}
 	}
 	if b.lab != nil {
-		go wait.UntilWithContext(watching, b.samplePeaks, memorySampleInterval)
+		go wait.UntilWithContext(watchCtx, b.samplePeaks, memorySampleInterval)
 	}
-	if err := b.makeNamespaces(ctx); err != nil {
+	if err := b.createNamespaces(ctx); err != nil {
 		return err
 	}
-	for _, s := range b.sides() {
+	for _, s := range b.clusters() {
 		select {
-		case <-s.tally.synced:
+		case <-s.tracker.synced:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -141,18 +142,18 @@ func (b *bed) open(ctx context.Context, consumer, provider *rest.Config) error {
 	return nil
 }
 
-func (b *bed) sides() []*side { return []*side{b.consumer, b.provider} }
+func (b *testbed) clusters() []*benchCluster { return []*benchCluster{b.consumer, b.provider} }
 
-func (b *bed) makeNamespaces(ctx context.Context) error {
+func (b *testbed) createNamespaces(ctx context.Context) error {
 	for _, want := range []struct {
-		side   *side
-		name   string
-		labels map[string]string
+		cluster *benchCluster
+		name    string
+		labels  map[string]string
 	}{
 		{b.consumer, plainNamespace, nil}, {b.provider, plainNamespace, nil},
-		{b.consumer, awayNamespace, map[string]string{labelOffload: offloadEnabled}},
+		{b.consumer, offloadedNamespace, map[string]string{labelOffload: offloadEnabled}},
 	} {
-		_, err := want.side.client.CoreV1().Namespaces().Create(ctx,
+		_, err := want.cluster.client.CoreV1().Namespaces().Create(ctx,
 			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: want.name, Labels: want.labels}}, metav1.CreateOptions{})
 		if apierrors.IsAlreadyExists(err) {
 			return fmt.Errorf("namespace %s is there already, from another run: delete it in both clusters and try again", want.name)
@@ -160,13 +161,13 @@ func (b *bed) makeNamespaces(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("create namespace %s: %w", want.name, err)
 		}
-		b.made = append(b.made, madeNamespace{want.side, want.name})
+		b.namespaces = append(b.namespaces, createdNamespace{want.cluster, want.name})
 	}
 	return nil
 }
 
-// version is that of the API servers.
-func (b *bed) version() (string, error) {
+// serverVersion returns the Kubernetes version of the provider's API server.
+func (b *testbed) serverVersion() (string, error) {
 	v, err := b.provider.client.Discovery().ServerVersion()
 	if err != nil {
 		return "", fmt.Errorf("ask the provider for its version: %w", err)
@@ -174,16 +175,17 @@ func (b *bed) version() (string, error) {
 	return strings.TrimPrefix(v.GitVersion, "v"), nil
 }
 
-// slow makes every round trip between the consumer and the provider's API server longer.
-func (b *bed) slow(rtt time.Duration) error {
+// setLatency adds rtt to every round trip between the consumer and the provider's API server. It does nothing for
+// external clusters.
+func (b *testbed) setLatency(rtt time.Duration) error {
 	if b.lab == nil {
 		return nil
 	}
-	return b.provider.cluster.Link().Slow(rtt)
+	return b.provider.labCluster.Link().Slow(rtt)
 }
 
-// close removes everything that was made. It may be called on a bed that is half open.
-func (b *bed) close(ctx context.Context) {
+// close deletes everything that the testbed created. It is safe to call after a partial setup.
+func (b *testbed) close(ctx context.Context) {
 	b.stop()
 	if b.lab != nil {
 		if err := b.lab.Down(ctx); err != nil {
@@ -192,11 +194,11 @@ func (b *bed) close(ctx context.Context) {
 		return
 	}
 	var g errgroup.Group
-	for _, made := range b.made {
+	for _, ns := range b.namespaces {
 		g.Go(func() error {
-			err := made.side.client.CoreV1().Namespaces().Delete(ctx, made.name, metav1.DeleteOptions{})
+			err := ns.cluster.client.CoreV1().Namespaces().Delete(ctx, ns.name, metav1.DeleteOptions{})
 			if err != nil && !apierrors.IsNotFound(err) {
-				return fmt.Errorf("delete namespace %s: %w", made.name, err)
+				return fmt.Errorf("delete namespace %s: %w", ns.name, err)
 			}
 			return nil
 		})

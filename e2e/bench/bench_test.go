@@ -31,8 +31,8 @@ var update = flag.Bool("update", false, "write the golden files anew")
 
 func TestParse(t *testing.T) {
 	for name, row := range map[string]struct {
-		args string
-		says string // part of the complaint; empty: none
+		args       string
+		wantOutput string // substring of the error output; empty if the arguments are valid
 	}{
 		"nothing":                  {"", ""},
 		"other numbers":            {"-n 5,7 -rounds 1 -rtt 20ms", ""},
@@ -46,17 +46,17 @@ func TestParse(t *testing.T) {
 		"a flag that is not there": {"-fast", "not defined"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var said bytes.Buffer
-			_, err := parse(strings.Fields(row.args), &said)
-			if (err != nil) != (row.says != "") || !strings.Contains(said.String(), row.says) {
-				t.Errorf("error %v, said %q, want %q", err, said.String(), row.says)
+			var output bytes.Buffer
+			_, err := parseFlags(strings.Fields(row.args), &output)
+			if (err != nil) != (row.wantOutput != "") || !strings.Contains(output.String(), row.wantOutput) {
+				t.Errorf("error %v, said %q, want %q", err, output.String(), row.wantOutput)
 			}
 		})
 	}
 }
 
 func TestParse_QuickYieldsToWhatIsGiven(t *testing.T) {
-	o, err := parse([]string{"-quick", "-n", "1000,3"}, io.Discard)
+	o, err := parseFlags([]string{"-quick", "-n", "1000,3"}, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,8 +68,8 @@ func TestParse_QuickYieldsToWhatIsGiven(t *testing.T) {
 func TestJobs_TakeTurns(t *testing.T) {
 	o := options{pods: []int{10, 100}, rtts: []time.Duration{0, time.Second}}
 	for round, want := range [][]job{
-		{{plain, 10, 0}, {floor, 10, 0}, {spillway, 10, 0}, {plain, 100, 0}, {floor, 100, 0}, {spillway, 100, 0}, {spillway, 100, time.Second}},
-		{{floor, 10, 0}, {spillway, 10, 0}, {plain, 10, 0}, {floor, 100, 0}, {spillway, 100, 0}, {plain, 100, 0}},
+		{{loadPlain, 10, 0}, {loadFloor, 10, 0}, {loadSpillway, 10, 0}, {loadPlain, 100, 0}, {loadFloor, 100, 0}, {loadSpillway, 100, 0}, {loadSpillway, 100, time.Second}},
+		{{loadFloor, 10, 0}, {loadSpillway, 10, 0}, {loadPlain, 10, 0}, {loadFloor, 100, 0}, {loadSpillway, 100, 0}, {loadPlain, 100, 0}},
 	} {
 		if diff := cmp.Diff(want, jobs(o, round), cmp.AllowUnexported(job{})); diff != "" {
 			t.Errorf("round %d (-want +got):\n%s", round, diff)
@@ -77,8 +77,8 @@ func TestJobs_TakeTurns(t *testing.T) {
 	}
 }
 
-func newTestTally() *tally {
-	return &tally{failed: make(chan error, 1), pods: map[types.UID]seen{}, ready: map[string]int{}, present: map[string]int{}}
+func newTestTracker() *podTracker {
+	return &podTracker{errCh: make(chan error, 1), pods: map[types.UID]podState{}, ready: map[string]int{}, present: map[string]int{}}
 }
 
 func testPod(uid types.UID, load, node string, ready bool) *corev1.Pod {
@@ -91,26 +91,26 @@ func testPod(uid types.UID, load, node string, ready bool) *corev1.Pod {
 
 func TestTally_WaitsForOneTokenPerBoundPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tl, results := newTestTally(), make(chan error)
+		tracker, results := newTestTracker(), make(chan error)
 		var requests atomic.Int32
-		tl.fetchToken = func(context.Context, *corev1.Pod) error {
+		tracker.fetchToken = func(context.Context, *corev1.Pod) error {
 			requests.Add(1)
 			return <-results
 		}
-		tl.note(t.Context(), testPod("unbound", plain, "", false))
-		tl.note(t.Context(), testPod("1", plain, "node", false))
-		tl.note(t.Context(), testPod("1", plain, "node", true))
+		tracker.onPodUpdate(t.Context(), testPod("unbound", loadPlain, "", false))
+		tracker.onPodUpdate(t.Context(), testPod("1", loadPlain, "node", false))
+		tracker.onPodUpdate(t.Context(), testPod("1", loadPlain, "node", true))
 		synctest.Wait()
-		if requests.Load() != 1 || tl.ready[plain] != 0 {
-			t.Errorf("%d requests and %d Ready pods before the token arrives, want 1 and 0", requests.Load(), tl.ready[plain])
+		if requests.Load() != 1 || tracker.ready[loadPlain] != 0 {
+			t.Errorf("%d requests and %d Ready pods before the token arrives, want 1 and 0", requests.Load(), tracker.ready[loadPlain])
 		}
 		results <- nil
-		if _, err := tl.waitReady(t.Context(), plain, 1); err != nil {
+		if _, err := tracker.waitReady(t.Context(), loadPlain, 1); err != nil {
 			t.Error(err)
 		}
-		tl.note(t.Context(), testPod("2", plain, "node", true))
+		tracker.onPodUpdate(t.Context(), testPod("2", loadPlain, "node", true))
 		results <- io.EOF
-		if _, err := tl.waitReady(t.Context(), plain, 2); !errors.Is(err, io.EOF) {
+		if _, err := tracker.waitReady(t.Context(), loadPlain, 2); !errors.Is(err, io.EOF) {
 			t.Errorf("got %v, want the error of the token request", err)
 		}
 	})
@@ -133,7 +133,7 @@ func TestReadTokenSecret(t *testing.T) {
 		"a Secret without a token":     {&corev1.Secret{ObjectMeta: secret("1").ObjectMeta}, true},
 		"no token Secret":              {&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "other"}}, true},
 	} {
-		s := &side{client: fake.NewClientset(row.secret)}
+		s := &benchCluster{client: fake.NewClientset(row.secret)}
 		if err := s.readTokenSecret(t.Context(), twin); (err != nil) != row.wantErr {
 			t.Errorf("%s: got error %v", name, err)
 		}
@@ -141,22 +141,22 @@ func TestReadTokenSecret(t *testing.T) {
 }
 
 func TestTally_WaitsForItsOwnLoad(t *testing.T) {
-	tl := newTestTally()
-	tl.note(t.Context(), testPod("1", plain, "node", true))
-	tl.note(t.Context(), testPod("2", floor, "node", true))
-	tl.note(t.Context(), testPod("3", plain, "node", false))
+	tracker := newTestTracker()
+	tracker.onPodUpdate(t.Context(), testPod("1", loadPlain, "node", true))
+	tracker.onPodUpdate(t.Context(), testPod("2", loadFloor, "node", true))
+	tracker.onPodUpdate(t.Context(), testPod("3", loadPlain, "node", false))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := tl.waitReady(ctx, plain, 2); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "2 pods of the load plain are there, 1 of them Ready") {
+	if _, err := tracker.waitReady(ctx, loadPlain, 2); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "2 pods of the load plain are there, 1 of them Ready") {
 		t.Errorf("a pod that is not Ready was counted: %v", err)
 	}
-	tl.note(t.Context(), testPod("3", plain, "node", true))
-	if _, err := tl.waitReady(t.Context(), plain, 2); err != nil {
+	tracker.onPodUpdate(t.Context(), testPod("3", loadPlain, "node", true))
+	if _, err := tracker.waitReady(t.Context(), loadPlain, 2); err != nil {
 		t.Error(err)
 	}
-	tl.note(t.Context(), testPod("3", plain, "node", false))
-	if tl.ready[plain] != 1 || tl.present[plain] != 2 {
-		t.Errorf("a pod that is Ready no more is still counted: %v", tl.ready)
+	tracker.onPodUpdate(t.Context(), testPod("3", loadPlain, "node", false))
+	if tracker.ready[loadPlain] != 1 || tracker.present[loadPlain] != 2 {
+		t.Errorf("a pod that is Ready no more is still counted: %v", tracker.ready)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestCountWrites(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("writes (-want +got):\n%s", diff)
 	}
-	if n := countOf(got, "delete pods"); n != 2 {
+	if n := countAttempts(got, "delete pods"); n != 2 {
 		t.Errorf("a refused delete counts %d times, want 2", n)
 	}
 }
@@ -194,7 +194,7 @@ func TestReplaceBlock(t *testing.T) {
 	}
 }
 
-// TestDocsPage_HasTheMarks keeps -write-docs working.
+// TestDocsPage_HasTheMarks checks that the page has the markers that -write-docs needs.
 func TestDocsPage_HasTheMarks(t *testing.T) {
 	page, err := os.ReadFile("../../" + docsPath)
 	if err != nil {
@@ -222,34 +222,34 @@ func TestRender_Golden(t *testing.T) {
 	}
 }
 
-func exampleMemory(consumerLeader float64) *memory {
-	return &memory{map[string]float64{leader: consumerLeader, standby: 10, gateway: 20}, map[string]float64{leader: 40, standby: 11, gateway: 21}}
+func exampleMemory(consumerLeader float64) *memoryUsage {
+	return &memoryUsage{map[string]float64{roleLeader: consumerLeader, roleStandby: 10, roleGateway: 20}, map[string]float64{roleLeader: 40, roleStandby: 11, roleGateway: 21}}
 }
 
-// exampleResult has round figures.
+// exampleResult returns a result with round numbers.
 func exampleResult() *result {
 	r := &result{
 		Date: time.Date(2030, 1, 2, 3, 4, 0, 0, time.UTC), TookSeconds: 500, Machine: machine{Cores: 2, MemoryGiB: 24, Kernel: "6.1.0"},
 		Spillway: "0123456", Kubernetes: "1.36.3", Go: "go1.26", Rounds: 2, Pods: []int{10, 1000}, RoundTrips: []float64{0, 50},
-		OnePodSeconds:     map[string][]float64{plain: {0.012, 0.014}, spillway: {0.025, 0.03}},
+		OnePodSeconds:     map[string][]float64{loadPlain: {0.012, 0.014}, loadSpillway: {0.025, 0.03}},
 		PeakWorkingSetMiB: exampleMemory(70),
-		Own: &ownWrites{1000,
+		Own: &spillwaydWrites{1000,
 			map[string]int64{"patch pods/status": 1100, "delete pods": 1000, "delete pods (404)": 10, "create serviceaccounts/token": 1000},
 			map[string]int64{"create pods": 1000, "delete pods": 1000, "create secrets": 1000, "delete secrets": 1000}},
 	}
 	use := func(n float64) *costs {
-		c := cost{map[string]int64{"create pods": int64(4 * n)}, map[string]float64{leader: n / 800, lab.APIServer: n / 100, lab.Etcd: n / 1000}}
+		c := cost{map[string]int64{"create pods": int64(4 * n)}, map[string]float64{roleLeader: n / 800, lab.APIServer: n / 100, lab.Etcd: n / 1000}}
 		return &costs{c, c}
 	}
 	for round := range 2 {
 		for _, n := range r.Pods {
-			for i, load := range []string{plain, floor, spillway} {
+			for i, load := range []string{loadPlain, loadFloor, loadSpillway} {
 				seconds := float64(n*(i+1)*(round+1)) / 200
 				r.Samples = append(r.Samples, sample{Load: load, Pods: n, Round: round + 1, ReadySeconds: seconds, GoneSeconds: seconds / 2,
 					OtherCores: 0.2, Start: use(float64(n)), Whole: use(float64(2 * n)), WorkingSetMiB: exampleMemory(60)})
 			}
 		}
 	}
-	r.Samples = append(r.Samples, sample{Load: spillway, Pods: 1000, RoundTripMs: 50, Round: 1, ReadySeconds: 17, GoneSeconds: 9})
+	r.Samples = append(r.Samples, sample{Load: loadSpillway, Pods: 1000, RoundTripMs: 50, Round: 1, ReadySeconds: 17, GoneSeconds: 9})
 	return r
 }

@@ -26,9 +26,9 @@ const tunnelTimeout = 5 * time.Minute
 
 // startClusters starts the lab, installs the chart with its defaults, and peers the clusters through the link to the provider.
 // It returns when the tunnel is up.
-func (b *bed) startClusters(ctx context.Context, say *teller, audit bool) (consumer, provider *rest.Config, err error) {
+func (b *testbed) startClusters(ctx context.Context, logger *progressLogger, audit bool) (consumer, provider *rest.Config, err error) {
 	simulated := []lab.NodeGroup{{Count: nodesPerCluster}}
-	b.lab, err = lab.Up(ctx, lab.Options{InCluster: true, Progress: say, Audit: audit, Clusters: []lab.ClusterOptions{
+	b.lab, err = lab.Up(ctx, lab.Options{InCluster: true, Progress: logger, Audit: audit, Clusters: []lab.ClusterOptions{
 		{Name: consumerName, Real: 1, Simulated: simulated}, {Name: providerName, Real: 1, Simulated: simulated},
 	}})
 	if err != nil {
@@ -51,7 +51,7 @@ func (b *bed) startClusters(ctx context.Context, say *teller, audit bool) (consu
 			return nil, nil, err
 		}
 	}
-	say.line("peered: %s is a virtual node of %s, and the tunnel is up", providerName, consumerName)
+	logger.printf("peered: %s is a virtual node of %s, and the tunnel is up", providerName, consumerName)
 	b.node = "spillway-" + providerName
 	return b.lab.Cluster(consumerName).Config(), b.lab.Cluster(providerName).Config(), nil
 }
@@ -59,7 +59,7 @@ func (b *bed) startClusters(ctx context.Context, say *teller, audit bool) (consu
 func isRealNode(name string) bool { return strings.Contains(name, "-real-") }
 
 // scheduleOn leaves either the real or the simulated nodes of both clusters schedulable, and cordons the others.
-func (b *bed) scheduleOn(ctx context.Context, realNodes bool) error {
+func (b *testbed) scheduleOn(ctx context.Context, realNodes bool) error {
 	for _, c := range b.lab.Clusters() {
 		client, err := kubernetes.NewForConfig(c.Config())
 		if err != nil {
@@ -80,12 +80,12 @@ func (b *bed) scheduleOn(ctx context.Context, realNodes bool) error {
 }
 
 // peer runs `spillway peer`.
-func (b *bed) peer(ctx context.Context) error {
-	folder, err := lab.Programs(ctx, nil)
+func (b *testbed) peer(ctx context.Context) error {
+	dir, err := lab.Programs(ctx, nil)
 	if err != nil {
 		return err
 	}
-	peer := exec.CommandContext(ctx, filepath.Join(folder, "spillway"), "peer", "--kubeconfig", b.lab.Kubeconfig(),
+	peer := exec.CommandContext(ctx, filepath.Join(dir, "spillway"), "peer", "--kubeconfig", b.lab.Kubeconfig(),
 		"--context", consumerName, "--remote-context", providerName)
 	if out, err := peer.CombinedOutput(); err != nil {
 		return fmt.Errorf("peer the clusters: %w\n%s", err, out)

@@ -16,50 +16,49 @@ import (
 
 // Names of the loads.
 const (
-	plain    = "plain"
-	floor    = "floor"
-	spillway = "spillway"
+	loadPlain    = "plain"
+	loadFloor    = "floor"
+	loadSpillway = "spillway"
 )
 
-// loadTimeout ends a load that does not come true.
+// loadTimeout limits the wait for a load's pods to become Ready or be deleted.
 const loadTimeout = 5 * time.Minute
 
-// place is where a load puts pods.
-type place struct {
-	side      *side
+// placement is where a load creates pods.
+type placement struct {
+	cluster   *benchCluster
 	namespace string
 	node      string // empty: the scheduler chooses among the cluster's own nodes
 }
 
-// places of a load.
-func (b *bed) places(load string) []place {
+func (b *testbed) placements(load string) []placement {
 	switch load {
-	case plain:
-		return []place{{b.provider, plainNamespace, ""}}
-	case floor:
-		return []place{{b.consumer, plainNamespace, ""}, {b.provider, plainNamespace, ""}}
-	case spillway:
-		return []place{{b.consumer, awayNamespace, b.node}}
+	case loadPlain:
+		return []placement{{b.provider, plainNamespace, ""}}
+	case loadFloor:
+		return []placement{{b.consumer, plainNamespace, ""}, {b.provider, plainNamespace, ""}}
+	case loadSpillway:
+		return []placement{{b.consumer, offloadedNamespace, b.node}}
 	}
 	panic("bench: no such load: " + load)
 }
 
-// eachPlace does something for all places of a load at once.
-func (b *bed) eachPlace(ctx context.Context, load string, do func(context.Context, place) error) error {
+// forEachPlacement calls fn concurrently for all placements of a load.
+func (b *testbed) forEachPlacement(ctx context.Context, load string, fn func(context.Context, placement) error) error {
 	g, ctx := errgroup.WithContext(ctx)
-	for _, p := range b.places(load) {
-		g.Go(func() error { return do(ctx, p) })
+	for _, p := range b.placements(load) {
+		g.Go(func() error { return fn(ctx, p) })
 	}
 	return g.Wait()
 }
 
-// start makes a Deployment of n pods in every place of a load and returns how long it took until all were Ready.
-func (b *bed) start(ctx context.Context, load string, n int) (time.Duration, error) {
+// startLoad creates a Deployment of n pods for each placement of a load and returns the time until all pods were Ready.
+func (b *testbed) startLoad(ctx context.Context, load string, n int) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	began := time.Now()
-	err := b.eachPlace(ctx, load, func(ctx context.Context, p place) error {
-		deployments := p.side.client.AppsV1().Deployments(p.namespace)
+	start := time.Now()
+	err := b.forEachPlacement(ctx, load, func(ctx context.Context, p placement) error {
+		deployments := p.cluster.client.AppsV1().Deployments(p.namespace)
 		if _, err := deployments.Create(ctx, b.deployment(load, p, n), metav1.CreateOptions{}); err != nil {
 			return fmt.Errorf("create a Deployment: %w", err)
 		}
@@ -68,18 +67,19 @@ func (b *bed) start(ctx context.Context, load string, n int) (time.Duration, err
 	if err != nil {
 		return 0, err
 	}
-	ended, err := b.latest(load, b.whereStarted(load), func(s *side) (time.Time, error) { return s.tally.waitReady(ctx, load, n) })
-	return ended.Sub(began), err
+	end, err := b.waitForAll(load, b.clustersRunning(load), func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, load, n) })
+	return end.Sub(start), err
 }
 
-// remove deletes what start made and returns how long it took until no pod and no token Secret was left in either cluster.
-func (b *bed) remove(ctx context.Context, load string) (time.Duration, error) {
+// deleteLoad deletes the load's Deployments and returns the time until no pod or token Secret was left in either
+// cluster.
+func (b *testbed) deleteLoad(ctx context.Context, load string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	began := time.Now()
+	start := time.Now()
 	background := metav1.DeletePropagationBackground
-	err := b.eachPlace(ctx, load, func(ctx context.Context, p place) error {
-		deployments := p.side.client.AppsV1().Deployments(p.namespace)
+	err := b.forEachPlacement(ctx, load, func(ctx context.Context, p placement) error {
+		deployments := p.cluster.client.AppsV1().Deployments(p.namespace)
 		if err := deployments.Delete(ctx, load, metav1.DeleteOptions{PropagationPolicy: &background}); err != nil {
 			return fmt.Errorf("delete the Deployment: %w", err)
 		}
@@ -88,29 +88,29 @@ func (b *bed) remove(ctx context.Context, load string) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	ended, err := b.latest(load, b.sides(), func(s *side) (time.Time, error) { return s.tally.waitGone(ctx, load) })
-	if err == nil && load == spillway && b.lab != nil {
-		ended, err = b.provider.waitTokenSecretsGone(ctx, ended)
+	end, err := b.waitForAll(load, b.clusters(), func(s *benchCluster) (time.Time, error) { return s.tracker.waitGone(ctx, load) })
+	if err == nil && load == loadSpillway && b.lab != nil {
+		end, err = b.provider.waitTokenSecretsGone(ctx, end)
 	}
-	return ended.Sub(began), err
+	return end.Sub(start), err
 }
 
-// whereStarted are the clusters in which a load's pods are to become Ready.
-func (b *bed) whereStarted(load string) []*side {
-	if load == spillway && b.lab != nil {
-		return b.sides() // the provider's tally reads the token Secrets
+// clustersRunning returns the clusters in which a load's pods must become Ready.
+func (b *testbed) clustersRunning(load string) []*benchCluster {
+	if load == loadSpillway && b.lab != nil {
+		return b.clusters() // the provider's tracker reads the token Secrets
 	}
-	var sides []*side
-	for _, p := range b.places(load) {
-		sides = append(sides, p.side)
+	var clusters []*benchCluster
+	for _, p := range b.placements(load) {
+		clusters = append(clusters, p.cluster)
 	}
-	return sides
+	return clusters
 }
 
-// latest is when the last of the sides was through.
-func (b *bed) latest(load string, sides []*side, wait func(*side) (time.Time, error)) (time.Time, error) {
+// waitForAll calls wait for each cluster and returns the latest of the times.
+func (b *testbed) waitForAll(load string, clusters []*benchCluster, wait func(*benchCluster) (time.Time, error)) (time.Time, error) {
 	var last time.Time
-	for _, s := range sides {
+	for _, s := range clusters {
 		at, err := wait(s)
 		if err != nil {
 			return last, fmt.Errorf("load %s: %w", load, err)
@@ -122,7 +122,7 @@ func (b *bed) latest(load string, sides []*side, wait func(*side) (time.Time, er
 	return last, nil
 }
 
-func (b *bed) deployment(load string, p place, n int) *appsv1.Deployment {
+func (b *testbed) deployment(load string, p placement, n int) *appsv1.Deployment {
 	replicas := int32(n)
 	labels := map[string]string{labelLoad: load}
 	return &appsv1.Deployment{
@@ -135,9 +135,9 @@ func (b *bed) deployment(load string, p place, n int) *appsv1.Deployment {
 	}
 }
 
-// podSpec is one small container; on the virtual node whatever keeps others off it is tolerated, so that any offloader
+// podSpec returns a spec with one small container. On the virtual node it tolerates all taints, so that any offloader
 // can be measured.
-func (b *bed) podSpec(p place) corev1.PodSpec {
+func (b *testbed) podSpec(p placement) corev1.PodSpec {
 	spec := corev1.PodSpec{Containers: []corev1.Container{{
 		Name: "app", Image: b.image,
 		Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{
@@ -154,28 +154,27 @@ func (b *bed) podSpec(p place) corev1.PodSpec {
 	return spec
 }
 
-// single makes one pod, without a Deployment, and returns how long it took until it was Ready. The pod is gone when it
-// returns.
-func (b *bed) single(ctx context.Context, load string) (time.Duration, error) {
+// measureSinglePod creates one bare pod and returns the time until it was Ready. It deletes the pod before it returns.
+func (b *testbed) measureSinglePod(ctx context.Context, load string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	label := "one-" + load
-	p := b.places(load)[0]
-	pods := p.side.client.CoreV1().Pods(p.namespace)
-	began := time.Now()
+	p := b.placements(load)[0]
+	pods := p.cluster.client.CoreV1().Pods(p.namespace)
+	start := time.Now()
 	pod, err := pods.Create(ctx, &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{GenerateName: label + "-", Labels: map[string]string{labelLoad: label}}, Spec: b.podSpec(p),
 	}, metav1.CreateOptions{})
 	if err != nil {
 		return 0, fmt.Errorf("create a pod: %w", err)
 	}
-	ready, err := b.latest(label, b.whereStarted(load), func(s *side) (time.Time, error) { return s.tally.waitReady(ctx, label, 1) })
+	ready, err := b.waitForAll(label, b.clustersRunning(load), func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, label, 1) })
 	if err != nil {
 		return 0, err
 	}
 	if err := pods.Delete(ctx, pod.Name, metav1.DeleteOptions{}); err != nil {
 		return 0, fmt.Errorf("delete pod %s: %w", pod.Name, err)
 	}
-	_, err = b.latest(label, b.sides(), func(s *side) (time.Time, error) { return s.tally.waitGone(ctx, label) })
-	return ready.Sub(began), err
+	_, err = b.waitForAll(label, b.clusters(), func(s *benchCluster) (time.Time, error) { return s.tracker.waitGone(ctx, label) })
+	return ready.Sub(start), err
 }

@@ -2,20 +2,21 @@
 
 // Command bench measures Spillway against plain Kubernetes on the same machine, in the same run.
 //
-// In its own two clusters, Spillway is installed from the chart and runs in pods on one real node each, with the tunnel up. The
-// measured pods run on simulated nodes and have their ServiceAccount token. Run it on a quiet machine:
+// By default it starts two clusters. Spillway is installed from the chart and runs in pods on one real node per
+// cluster, with the tunnel up. The measured pods run on simulated nodes and get a ServiceAccount token. Run it on an
+// idle machine:
 //
-//	go run ./e2e/bench                                # two clusters of its own; needs root
-//	go run ./e2e/bench -quick                         # for a first impression
+//	go run ./e2e/bench          # starts two clusters; needs root
+//	go run ./e2e/bench -quick   # a short run
 //	go run ./e2e/bench -kubeconfig ~/.kube/config -consumer-context home -provider-context cloud -node spillway-cloud
 //
-// A missed target is reported and is not an error.
+// A missed target is reported but is not an error.
 //
-// Three loads take turns, so that what disturbs the machine disturbs all of them:
+// Three loads are interleaved, so that noise on the machine affects all of them alike:
 //
 //	plain     a Deployment in the provider, on its own nodes
-//	floor     two independent plain Deployments at once, one in each cluster: what any transparent offloader has to pay
-//	          for when both clusters share the machine
+//	floor     two independent plain Deployments at once, one in each cluster: the minimum cost of any
+//	          transparent offloader when both clusters share the machine
 //	spillway  a Deployment in the consumer, on the virtual node
 package main
 
@@ -51,80 +52,80 @@ func main() {
 	}
 }
 
-// run does everything and returns what went wrong. The table goes to out, progress to progress.
+// run runs the benchmark. It writes the report to out and progress messages to progress.
 func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	klog.LogToStderr(false)
-	klog.SetOutput(io.Discard) // client-go complains about the watches that end with the clusters
-	o, err := parse(args, progress)
+	klog.SetOutput(io.Discard) // client-go logs errors for the watches that break when the clusters stop
+	o, err := parseFlags(args, progress)
 	if err != nil {
 		return err
 	}
-	if !o.outside() && os.Geteuid() != 0 {
+	if !o.isExternal() && os.Geteuid() != 0 {
 		return errors.New("the benchmark runs Spillway on real nodes, which needs root: run it as root, or measure your own clusters (see -help)")
 	}
-	say := newTeller(progress)
+	logger := newProgressLogger(progress)
 	result := newResult(o, time.Now())
 	if warning := result.Machine.busyWarning(); warning != "" {
-		say.line("%s", warning)
+		logger.printf("%s", warning)
 	}
-	if err := measure(ctx, o, result, say); err != nil {
+	if err := measure(ctx, o, result, logger); err != nil {
 		return err
 	}
-	if o.audit && !o.outside() {
-		if err := auditPass(ctx, o, result, say); err != nil {
+	if o.audit && !o.isExternal() {
+		if err := auditPass(ctx, o, result, logger); err != nil {
 			return err
 		}
 	}
-	result.TookSeconds = time.Since(say.start).Seconds()
+	result.TookSeconds = time.Since(logger.start).Seconds()
 	report := render(result)
 	fmt.Fprint(out, report)
-	if err := benchutil.Write(o.json, result); err != nil {
+	if err := benchutil.Write(o.jsonPath, result); err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "All figures are in %s.\n", o.json)
+	fmt.Fprintf(progress, "All figures are in %s.\n", o.jsonPath)
 	if !o.writeDocs {
 		return nil
 	}
 	return updateDocs(docsPath, report)
 }
 
-// measure brings up the clusters, or finds them, and runs all loads.
-func measure(ctx context.Context, o options, result *result, say *teller) error {
-	b, err := openBed(ctx, o, say, false)
+// measure sets up the testbed and runs all loads.
+func measure(ctx context.Context, o options, result *result, logger *progressLogger) error {
+	b, err := newTestbed(ctx, o, logger, false)
 	if err != nil {
 		return err
 	}
 	defer b.close(context.WithoutCancel(ctx))
-	if result.Kubernetes, err = b.version(); err != nil {
+	if result.Kubernetes, err = b.serverVersion(); err != nil {
 		return err
 	}
-	s := &series{options: o, bed: b, result: result, say: say}
+	s := &runner{options: o, testbed: b, result: result, logger: logger}
 	if err := s.warmUp(ctx); err != nil {
 		return err
 	}
-	if err := s.rounds(ctx); err != nil {
+	if err := s.runRounds(ctx); err != nil {
 		return err
 	}
 	result.PeakWorkingSetMiB = b.peaks.get()
-	return s.onePod(ctx)
+	return s.runSinglePods(ctx)
 }
 
-// teller prints lines with the time since the start before them.
-type teller struct {
+// progressLogger prints lines prefixed with the elapsed time.
+type progressLogger struct {
 	w     io.Writer
 	start time.Time
 }
 
-func newTeller(w io.Writer) *teller { return &teller{w, time.Now()} }
+func newProgressLogger(w io.Writer) *progressLogger { return &progressLogger{w, time.Now()} }
 
-func (t *teller) line(format string, args ...any) {
+func (t *progressLogger) printf(format string, args ...any) {
 	elapsed := int(time.Since(t.start).Seconds())
 	fmt.Fprintf(t.w, "%2d:%02d  %s\n", elapsed/60, elapsed%60, fmt.Sprintf(format, args...))
 }
 
-// Write takes the progress of the lab, line by line.
-func (t *teller) Write(p []byte) (int, error) {
-	t.line("%s", trimNewline(p))
+// Write logs one line of the lab's progress output.
+func (t *progressLogger) Write(p []byte) (int, error) {
+	t.printf("%s", trimNewline(p))
 	return len(p), nil
 }
 

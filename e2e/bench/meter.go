@@ -15,51 +15,51 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// cost is what something took in one cluster.
+// cost is the API writes and CPU time of an operation in one cluster.
 type cost struct {
-	// Writes counts requests that write, such as "create pods" or "patch pods/status", without leases.
+	// Writes counts write requests, such as "create pods" or "patch pods/status", excluding Leases.
 	Writes map[string]int64 `json:"writes"`
-	// CPUSeconds by component.
+	// CPUSeconds is keyed by component.
 	CPUSeconds map[string]float64 `json:"cpuSeconds"`
 }
 
-// costs are those of both clusters; nil when the clusters are not ours.
+// costs holds the cost in both clusters. It is not measured for external clusters.
 type costs struct {
 	Consumer cost `json:"consumer"`
 	Provider cost `json:"provider"`
 }
 
-// meter reads what the clusters have used so far.
+// meter measures the cost in both clusters relative to a baseline.
 type meter struct {
-	bed      *bed
+	testbed  *testbed
 	requests [2][]lab.RequestCount
 	cpu      [2]map[string]time.Duration
 }
 
-// begin notes the present state. The requests are read first, since that itself costs CPU.
-func (b *bed) begin(ctx context.Context) (*meter, error) {
-	m := &meter{bed: b}
+// startMeter records the baseline. It reads the request counts first, because reading them uses CPU.
+func (b *testbed) startMeter(ctx context.Context) (*meter, error) {
+	m := &meter{testbed: b}
 	if b.lab == nil {
 		return m, nil
 	}
 	var err error
-	if m.requests, err = b.requests(ctx); err != nil {
+	if m.requests, err = b.requestCounts(ctx); err != nil {
 		return nil, err
 	}
 	m.cpu, err = b.cpuTimes()
 	return m, err
 }
 
-// end returns what was used since begin.
-func (m *meter) end(ctx context.Context) (*costs, error) {
-	if m.bed.lab == nil {
+// read returns the cost since startMeter, or nil for external clusters.
+func (m *meter) read(ctx context.Context) (*costs, error) {
+	if m.testbed.lab == nil {
 		return nil, nil
 	}
-	cpu, err := m.bed.cpuTimes()
+	cpu, err := m.testbed.cpuTimes()
 	if err != nil {
 		return nil, err
 	}
-	requests, err := m.bed.requests(ctx)
+	requests, err := m.testbed.requestCounts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -73,9 +73,9 @@ func (m *meter) end(ctx context.Context) (*costs, error) {
 	return &costs{Consumer: c[0], Provider: c[1]}, nil
 }
 
-func (b *bed) requests(ctx context.Context) (counts [2][]lab.RequestCount, err error) {
-	for i, s := range b.sides() {
-		if counts[i], err = s.cluster.Requests(ctx); err != nil {
+func (b *testbed) requestCounts(ctx context.Context) (counts [2][]lab.RequestCount, err error) {
+	for i, s := range b.clusters() {
+		if counts[i], err = s.labCluster.Requests(ctx); err != nil {
 			return counts, err
 		}
 	}
@@ -85,12 +85,12 @@ func (b *bed) requests(ctx context.Context) (counts [2][]lab.RequestCount, err e
 // restOfNode names the CPU time of a real node without Spillway's containers: mostly the kubelet and containerd.
 const restOfNode = "rest of the real node"
 
-// cpuTimes are the CPU times of both clusters, by component or role. No time is counted twice.
-func (b *bed) cpuTimes() (all [2]map[string]time.Duration, err error) {
-	for i, s := range b.sides() {
+// cpuTimes returns the CPU times of both clusters, by component or role. No time is counted twice.
+func (b *testbed) cpuTimes() (all [2]map[string]time.Duration, err error) {
+	for i, s := range b.clusters() {
 		all[i] = map[string]time.Duration{}
-		for _, name := range s.cluster.Components() {
-			usage, err := s.cluster.Component(name).Usage()
+		for _, name := range s.labCluster.Components() {
+			usage, err := s.labCluster.Component(name).Usage()
 			if err != nil {
 				return all, fmt.Errorf("read the usage of %s: %w", name, err)
 			}
@@ -99,22 +99,22 @@ func (b *bed) cpuTimes() (all [2]map[string]time.Duration, err error) {
 		for role, cgroup := range s.containers {
 			usage, err := cgroup.Usage()
 			if err != nil {
-				return all, fmt.Errorf("%s in %s: %w", role, s.cluster.Name(), err)
+				return all, fmt.Errorf("%s in %s: %w", role, s.labCluster.Name(), err)
 			}
 			all[i][role] = usage.CPU
 			all[i][restOfNode] -= usage.CPU
 		}
-		node, err := s.containers[leader].Node().Usage()
+		node, err := s.containers[roleLeader].Node().Usage()
 		if err != nil {
-			return all, fmt.Errorf("real node of %s: %w", s.cluster.Name(), err)
+			return all, fmt.Errorf("real node of %s: %w", s.labCluster.Name(), err)
 		}
 		all[i][restOfNode] += node.CPU
 	}
 	return all, nil
 }
 
-// countWrites sums up what writes, but leases, which are renewed whatever happens. Only those of client, if it is given.
-// What the API server refused counts apart, with its code.
+// countWrites sums the write requests, only those of client if it is not empty. Leases are excluded because they are
+// renewed regardless of load. Failed requests are counted separately, by status code.
 func countWrites(requests []lab.RequestCount, client string) map[string]int64 {
 	writes := map[string]int64{}
 	for _, r := range requests {
@@ -133,41 +133,41 @@ func countWrites(requests []lab.RequestCount, client string) map[string]int64 {
 	return writes
 }
 
-// busy is how much CPU time the machine has spent, and how much of it was ours, since the start.
-type busy struct{ machine, ours time.Duration }
+// cpuSnapshot is the cumulative CPU time of the machine, and of the benchmark with its clusters.
+type cpuSnapshot struct{ machine, benchmark time.Duration }
 
-// busy fails only where /proc is not as it should be; then nothing is known.
-func (b *bed) busy() busy {
-	var now busy
+// snapshotCPU returns the zero value for external clusters or if the usage cannot be read.
+func (b *testbed) snapshotCPU() cpuSnapshot {
+	var now cpuSnapshot
 	var self syscall.Rusage
 	if b.lab == nil || syscall.Getrusage(syscall.RUSAGE_SELF, &self) != nil {
 		return now
 	}
-	now.ours = time.Duration(self.Utime.Nano() + self.Stime.Nano())
+	now.benchmark = time.Duration(self.Utime.Nano() + self.Stime.Nano())
 	cpu, err := b.cpuTimes()
 	if err != nil {
-		return busy{}
+		return cpuSnapshot{}
 	}
-	for _, side := range cpu {
-		for _, used := range side {
-			now.ours += used
+	for _, byComponent := range cpu {
+		for _, used := range byComponent {
+			now.benchmark += used
 		}
 	}
-	now.machine = machineBusy()
+	now.machine = machineCPUTime()
 	return now
 }
 
-// othersSince is how many cores other programs used, on average, since before.
-func (b *bed) othersSince(before busy, took time.Duration) float64 {
-	now := b.busy()
-	if took <= 0 || now.machine == 0 {
+// otherCoresSince returns the average number of cores that other programs used since before.
+func (b *testbed) otherCoresSince(before cpuSnapshot, elapsed time.Duration) float64 {
+	now := b.snapshotCPU()
+	if elapsed <= 0 || now.machine == 0 {
 		return 0
 	}
-	return max(0, ((now.machine-before.machine)-(now.ours-before.ours)).Seconds()/took.Seconds())
+	return max(0, ((now.machine-before.machine)-(now.benchmark-before.benchmark)).Seconds()/elapsed.Seconds())
 }
 
-// machineBusy is the time all cores were not idle, from /proc/stat.
-func machineBusy() time.Duration {
+// machineCPUTime returns the non-idle time of all cores, from /proc/stat.
+func machineCPUTime() time.Duration {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0
@@ -175,7 +175,7 @@ func machineBusy() time.Duration {
 	line, _, _ := strings.Cut(string(text), "\n")
 	var ticks int64
 	for i, field := range strings.Fields(line) {
-		if i == 0 || i == 4 || i == 5 || i > 8 { // the name, idle, iowait; guests are part of user
+		if i == 0 || i == 4 || i == 5 || i > 8 { // skip the label, idle and iowait; guest time is included in user
 			continue
 		}
 		n, err := strconv.ParseInt(field, 10, 64)
@@ -188,50 +188,51 @@ func machineBusy() time.Duration {
 }
 
 const (
-	settleEvery  = 250 * time.Millisecond
-	settleAtMost = 15 * time.Second
-	// quietCores is what two clusters at rest stay below.
-	quietCores = 0.30
+	settleInterval = 250 * time.Millisecond
+	settleTimeout  = 15 * time.Second
+	// idleCores is the CPU usage below which the two clusters count as idle.
+	idleCores = 0.30
 )
 
-// settle waits until the clusters are at rest, so that one load does not pay for what another has left.
-func (b *bed) settle(ctx context.Context) error {
-	began := time.Now()
-	before := b.busy()
-	enough := 2
+// settle waits up to settleTimeout for the clusters to be idle, so that a load is not charged for work left by the
+// previous one.
+func (b *testbed) settle(ctx context.Context) error {
+	start := time.Now()
+	before := b.snapshotCPU()
+	requiredSamples := 2
 	if b.lab == nil {
-		enough = 8 // what clusters of others do cannot be seen: wait longer
+		requiredSamples = 8 // the CPU usage of external clusters is unknown, so wait longer
 	}
-	for quiet := 0; quiet < enough && time.Since(began) < settleAtMost; {
+	for idleSamples := 0; idleSamples < requiredSamples && time.Since(start) < settleTimeout; {
 		at := time.Now()
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(settleEvery):
+		case <-time.After(settleInterval):
 		}
-		now := b.busy()
-		if (now.ours - before.ours).Seconds() < quietCores*time.Since(at).Seconds() {
-			quiet++
+		now := b.snapshotCPU()
+		if (now.benchmark - before.benchmark).Seconds() < idleCores*time.Since(at).Seconds() {
+			idleSamples++
 		} else {
-			quiet = 0
+			idleSamples = 0
 		}
 		before = now
 	}
 	return nil
 }
 
-// awaitCalm waits, for some minutes at most, until other programs are at rest.
-func (b *bed) awaitCalm(ctx context.Context) error {
-	const every, atMost, enough = time.Second, 3 * time.Minute, 3
-	for began, calm := time.Now(), 0; calm < enough && time.Since(began) < atMost; {
-		before, at := b.busy(), time.Now()
+// waitForIdleMachine waits up to three minutes for other programs to be idle.
+func (b *testbed) waitForIdleMachine(ctx context.Context) error {
+	const interval, timeout, requiredSamples = time.Second, 3 * time.Minute, 3
+	for start, idleSamples := time.Now(), 0; idleSamples < requiredSamples && time.Since(start) < timeout; {
+		before, at := b.snapshotCPU(), time.Now()
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(every):
+		case <-time.After(interval):
 		}
-		if calm++; b.othersSince(before, time.Since(at)) >= disturbing {
-			calm = 0
+		if idleSamples++; b.otherCoresSince(before, time.Since(at)) >= noiseThresholdCores {
+			idleSamples = 0
 		}
 	}
 	return nil

@@ -13,32 +13,32 @@ import (
 	"time"
 )
 
-// errUsage marks a command line that cannot be used; what is wrong has been printed.
+// errUsage reports an invalid command line. The details have already been printed.
 var errUsage = errors.New("wrong usage")
 
-// options are what was asked for.
+// options holds the command-line flags.
 type options struct {
-	pods   []int // numbers of pods, ascending
-	rounds int
-	rtts   []time.Duration // ascending; the first is 0
-	single int             // pods one after another
-	audit  bool
-	calm   bool // wait for other programs, and repeat what they disturbed
-	json   string
+	pods        []int // pod counts, ascending
+	rounds      int
+	rtts        []time.Duration // ascending; the first is 0
+	singlePods  int             // number of pods to create sequentially
+	audit       bool
+	waitForIdle bool // wait for other programs to be idle, and repeat noisy samples
+	jsonPath    string
 
 	writeDocs bool
 
-	kubeconfig, consumer, provider string // of clusters that exist already
+	kubeconfig, consumer, provider string // select external clusters
 	node                           string // the virtual node
 	image                          string
 }
 
-// outside says that the clusters are not ours.
-func (o options) outside() bool { return o.consumer != "" }
+// isExternal reports whether the benchmark runs on existing clusters instead of starting a lab.
+func (o options) isExternal() bool { return o.consumer != "" }
 
-func (o options) mostPods() int { return o.pods[len(o.pods)-1] }
+func (o options) maxPods() int { return o.pods[len(o.pods)-1] }
 
-func parse(args []string, w io.Writer) (options, error) {
+func parseFlags(args []string, w io.Writer) (options, error) {
 	var o options
 	var pods, rtts string
 	var quick bool
@@ -47,10 +47,10 @@ func parse(args []string, w io.Writer) (options, error) {
 	f.StringVar(&pods, "n", "10,100,1000", "numbers of pods")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each load is measured")
 	f.StringVar(&rtts, "rtt", "0,50ms,200ms", "round trips to the provider's API server, for the largest number of pods, in the first round")
-	f.IntVar(&o.single, "single", 20, "pods made one after another, of either kind")
+	f.IntVar(&o.singlePods, "single", 20, "pods made one after another, of either kind")
 	f.BoolVar(&o.audit, "audit", true, "count what spillwayd alone writes, in a separate pass that is not timed")
-	f.BoolVar(&o.calm, "calm", false, "wait until other programs are at rest, and repeat (twice at most) what they disturbed")
-	f.StringVar(&o.json, "json", "bin/bench.json", "file for all figures")
+	f.BoolVar(&o.waitForIdle, "calm", false, "wait until other programs are at rest, and repeat (twice at most) what they disturbed")
+	f.StringVar(&o.jsonPath, "json", "bin/bench.json", "file for all figures")
 	f.BoolVar(&quick, "quick", false, "one round of 10 and 100 pods, without delays")
 	f.BoolVar(&o.writeDocs, "write-docs", false, "put the table into "+docsPath)
 	f.StringVar(&o.kubeconfig, "kubeconfig", "", "measure clusters that exist already: their kubeconfig")
@@ -62,7 +62,7 @@ func parse(args []string, w io.Writer) (options, error) {
 		return o, errUsage
 	}
 	if quick {
-		setUnlessGiven(f, map[string]string{"n": "10,100", "rounds": "1", "rtt": "0", "single": "5", "audit": "false"})
+		setFlagDefaults(f, map[string]string{"n": "10,100", "rounds": "1", "rtt": "0", "single": "5", "audit": "false"})
 	}
 	err := o.complete(pods, rtts, f.Args())
 	if err != nil {
@@ -72,11 +72,11 @@ func parse(args []string, w io.Writer) (options, error) {
 	return o, nil
 }
 
-func setUnlessGiven(f *flag.FlagSet, values map[string]string) {
+func setFlagDefaults(f *flag.FlagSet, values map[string]string) {
 	f.Visit(func(given *flag.Flag) { delete(values, given.Name) })
 	for name, value := range values {
 		if err := f.Set(name, value); err != nil {
-			panic(err) // a value of ours
+			panic(err) // the values are hard-coded
 		}
 	}
 }
@@ -92,26 +92,26 @@ func (o *options) complete(pods, rtts string, rest []string) (err error) {
 		return fmt.Errorf("-rtt %s: give times like 0,50ms,200ms", rtts)
 	}
 	if o.rtts[0] != 0 {
-		o.rtts = slices.Insert(o.rtts, 0, 0) // what the others are compared with
+		o.rtts = slices.Insert(o.rtts, 0, 0) // the baseline for the other values
 	}
-	if o.rounds < 1 || o.single < 0 {
+	if o.rounds < 1 || o.singlePods < 0 {
 		return errors.New("-rounds is at least 1, -single at least 0")
 	}
-	if !o.outside() && o.provider == "" && o.node == "" && o.kubeconfig == "" {
+	if !o.isExternal() && o.provider == "" && o.node == "" && o.kubeconfig == "" {
 		return nil
 	}
 	if o.consumer == "" || o.provider == "" || o.node == "" {
 		return errors.New("to measure clusters that exist already, give -consumer-context, -provider-context and -node (and -kubeconfig)")
 	}
-	o.rtts = o.rtts[:1] // there is no link of ours to slow down
+	o.rtts = o.rtts[:1] // latency can be added only in a lab
 	return nil
 }
 
-// parseList parses a,b,c, sorts and removes what is there twice.
+// parseList parses a comma-separated list and returns it sorted and deduplicated.
 func parseList[T int | time.Duration](s string, parse func(string) (T, error)) ([]T, error) {
 	var list []T
-	for word := range strings.SplitSeq(s, ",") {
-		v, err := parse(strings.TrimSpace(word))
+	for item := range strings.SplitSeq(s, ",") {
+		v, err := parse(strings.TrimSpace(item))
 		if err != nil {
 			return nil, err
 		}

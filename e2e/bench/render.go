@@ -14,7 +14,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// render is the report for people: plain text, at most 120 wide.
+// render returns the report as plain text, at most 120 columns wide.
 func render(r *result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Spillway %s · Kubernetes %s · %s · %s\n%s\n", r.Spillway, r.Kubernetes, r.Go, r.Date.Format("2006-01-02 15:04 UTC"), r.Machine)
@@ -22,26 +22,26 @@ func render(r *result) string {
 		b.WriteString("Spillway from the chart, in pods on real nodes, tunnel up. Measured pods on simulated nodes, each with its token.\n")
 	}
 	fmt.Fprintf(&b, "%d rounds, loads taking turns. Seconds as min / median / max; ratios are medians of each round's ratio.\n", r.Rounds)
-	loadTable(&b, r, "Until all pods are Ready", ready)
-	loadTable(&b, r, "Until all pods are gone", gone)
+	loadTable(&b, r, "Until all pods are Ready", readySeconds)
+	loadTable(&b, r, "Until all pods are gone", goneSeconds)
 	roundTripTable(&b, r)
 	onePodLine(&b, r)
 	if !r.Outside {
 		writesTable(&b, r)
-		ownTable(&b, r.Own)
+		spillwaydWritesTable(&b, r.Own)
 		cpuTable(&b, r)
 		memoryTable(&b, r)
 	}
 	verdictTable(&b, r)
 	if !r.Outside {
-		fmt.Fprintf(&b, "\nOther programs used at most %.1f cores during a load.", othersAtMost(r))
+		fmt.Fprintf(&b, "\nOther programs used at most %.1f cores during a load.", maxOtherCores(r))
 	}
 	fmt.Fprintf(&b, "\nThe whole run took %.0f s.\n", r.TookSeconds)
 	return b.String()
 }
 
-// table writes aligned columns; cells are separated by tabs.
-func table(b *strings.Builder, title string, rows ...string) {
+// writeTable writes aligned columns; cells are separated by tabs.
+func writeTable(b *strings.Builder, title string, rows ...string) {
 	fmt.Fprintf(b, "\n%s\n", title)
 	w := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
@@ -50,17 +50,17 @@ func table(b *strings.Builder, title string, rows ...string) {
 	_ = w.Flush() // a strings.Builder does not fail
 }
 
-func loadTable(b *strings.Builder, r *result, title string, figure func(sample) float64) {
+func loadTable(b *strings.Builder, r *result, title string, metric func(sample) float64) {
 	rows := []string{"pods\tplain\tfloor\tspillway\tspillway / floor\tspillway / plain\tfloor / plain"}
 	for _, n := range r.Pods {
-		over := func(a, under string) string {
-			return times(ratio(r.byRound(a, n, 0, figure), r.byRound(under, n, 0, figure)))
+		formatRatioOf := func(a, baseline string) string {
+			return formatRatio(medianRatio(r.byRound(a, n, 0, metric), r.byRound(baseline, n, 0, metric)))
 		}
 		rows = append(rows, fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s", n,
-			r.spreadOver(plain, n, 0, figure), r.spreadOver(floor, n, 0, figure), r.spreadOver(spillway, n, 0, figure),
-			over(spillway, floor), over(spillway, plain), over(floor, plain)))
+			r.summarizeRounds(loadPlain, n, 0, metric), r.summarizeRounds(loadFloor, n, 0, metric), r.summarizeRounds(loadSpillway, n, 0, metric),
+			formatRatioOf(loadSpillway, loadFloor), formatRatioOf(loadSpillway, loadPlain), formatRatioOf(loadFloor, loadPlain)))
 	}
-	table(b, title, rows...)
+	writeTable(b, title, rows...)
 }
 
 func roundTripTable(b *strings.Builder, r *result) {
@@ -70,42 +70,42 @@ func roundTripTable(b *strings.Builder, r *result) {
 	n := r.Pods[len(r.Pods)-1]
 	rows := []string{"round trip\tReady\tagainst 0 ms\tgone\tagainst 0 ms"}
 	for _, ms := range r.RoundTrips {
-		against := func(figure func(sample) float64) string {
-			return times(ratio(r.byRound(spillway, n, ms, figure), r.byRound(spillway, n, 0, figure)))
+		against := func(metric func(sample) float64) string {
+			return formatRatio(medianRatio(r.byRound(loadSpillway, n, ms, metric), r.byRound(loadSpillway, n, 0, metric)))
 		}
 		rows = append(rows, fmt.Sprintf("%.0f ms\t%.2f\t%s\t%.2f\t%s", ms,
-			r.byRound(spillway, n, ms, ready)[1], against(ready), r.byRound(spillway, n, ms, gone)[1], against(gone)))
+			r.byRound(loadSpillway, n, ms, readySeconds)[1], against(readySeconds), r.byRound(loadSpillway, n, ms, goneSeconds)[1], against(goneSeconds)))
 	}
-	table(b, fmt.Sprintf("%d pods, with a longer round trip to the provider's API server (first round)", n), rows...)
+	writeTable(b, fmt.Sprintf("%d pods, with a longer round trip to the provider's API server (first round)", n), rows...)
 }
 
 func onePodLine(b *strings.Builder, r *result) {
-	away, home := spreadOf(r.OnePodSeconds[spillway]), spreadOf(r.OnePodSeconds[plain])
-	if away.n == 0 || home.n == 0 {
+	offloaded, local := summarize(r.OnePodSeconds[loadSpillway]), summarize(r.OnePodSeconds[loadPlain])
+	if offloaded.n == 0 || local.n == 0 {
 		return
 	}
 	const ms = 1000
-	fmt.Fprintf(b, "\nOne pod until Ready, median of %d one after another: plain %.0f ms, spillway %.0f ms\n", away.n, home.median*ms, away.median*ms)
+	fmt.Fprintf(b, "\nOne pod until Ready, median of %d one after another: plain %.0f ms, spillway %.0f ms\n", offloaded.n, local.median*ms, offloaded.median*ms)
 }
 
-// writesTable is about everything that the API servers did for the largest number of pods.
+// writesTable prints the API writes of all clients at the largest pod count.
 func writesTable(b *strings.Builder, r *result) {
 	n := r.Pods[len(r.Pods)-1]
 	perPod := func(load string, pick func(sample) *cost) string {
-		s := r.spreadOver(load, n, 0, func(s sample) float64 { return float64(sum(pick(s).Writes)) / float64(n) })
+		s := r.summarizeRounds(load, n, 0, func(s sample) float64 { return float64(sum(pick(s).Writes)) / float64(n) })
 		return fmt.Sprintf("%.1f", s.median)
 	}
 	var rows []string
-	for _, load := range []string{plain, floor, spillway} {
-		rows = append(rows, strings.Join([]string{load, perPod(load, startAtConsumer), perPod(load, startAtProvider),
-			perPod(load, wholeAtConsumer), perPod(load, wholeAtProvider)}, "\t"))
+	for _, load := range []string{loadPlain, loadFloor, loadSpillway} {
+		rows = append(rows, strings.Join([]string{load, perPod(load, consumerStartCost), perPod(load, providerStartCost),
+			perPod(load, consumerTotalCost), perPod(load, providerTotalCost)}, "\t"))
 	}
-	table(b, fmt.Sprintf("API writes per pod by everyone (%d pods; all but leases)", n),
+	writeTable(b, fmt.Sprintf("API writes per pod by everyone (%d pods; all but leases)", n),
 		append([]string{"load\tstart: consumer\tprovider\tstart and delete: consumer\tprovider"}, rows...)...)
 }
 
-// ownTable is about what the spillwayds alone wrote.
-func ownTable(b *strings.Builder, own *ownWrites) {
+// spillwaydWritesTable prints the API writes of spillwayd alone.
+func spillwaydWritesTable(b *strings.Builder, own *spillwaydWrites) {
 	if own == nil {
 		return
 	}
@@ -117,11 +117,11 @@ func ownTable(b *strings.Builder, own *ownWrites) {
 		}
 		return where + "\t" + strings.Join(parts, ", ")
 	}
-	table(b, fmt.Sprintf("API writes per pod by spillwayd alone, start and delete (%d pods, a pass of its own)", own.Pods),
+	writeTable(b, fmt.Sprintf("API writes per pod by spillwayd alone, start and delete (%d pods, a pass of its own)", own.Pods),
 		line("consumer", own.Consumer), line("provider", own.Provider))
 }
 
-// cpuTable is about the largest number of pods.
+// cpuTable prints the CPU time at the largest pod count.
 func cpuTable(b *strings.Builder, r *result) {
 	n := r.Pods[len(r.Pods)-1]
 	rows := []string{"\tplain\tfloor\tspillway\tplain\tfloor\tspillway"}
@@ -129,8 +129,8 @@ func cpuTable(b *strings.Builder, r *result) {
 		title      string
 		components []string
 	}{
-		{leader, []string{leader}},
-		{"standby replica and gateway agent", []string{standby, gateway}},
+		{roleLeader, []string{roleLeader}},
+		{"standby replica and gateway agent", []string{roleStandby, roleGateway}},
 		{"API server and etcd", []string{lab.APIServer, lab.Etcd}},
 		{"controller-manager and scheduler", []string{lab.ControllerManager, lab.Scheduler}},
 		{"simulated kubelets", []string{lab.Kwok}},
@@ -138,62 +138,62 @@ func cpuTable(b *strings.Builder, r *result) {
 		for _, where := range []struct {
 			name         string
 			start, whole func(sample) *cost
-		}{{"consumer", startAtConsumer, wholeAtConsumer}, {"provider", startAtProvider, wholeAtProvider}} {
+		}{{"consumer", consumerStartCost, consumerTotalCost}, {"provider", providerStartCost, providerTotalCost}} {
 			cells := []string{row.title + ", " + where.name}
 			for _, pick := range []func(sample) *cost{where.start, where.whole} {
-				for _, load := range []string{plain, floor, spillway} {
-					cells = append(cells, fmt.Sprintf("%.2f", r.spreadOver(load, n, 0, cpu(pick, row.components...)).median))
+				for _, load := range []string{loadPlain, loadFloor, loadSpillway} {
+					cells = append(cells, fmt.Sprintf("%.2f", r.summarizeRounds(load, n, 0, cpuSeconds(pick, row.components...)).median))
 				}
 			}
 			rows = append(rows, strings.Join(cells, "\t"))
 		}
 	}
-	table(b, fmt.Sprintf("CPU seconds for %d pods (median): start, then start and delete", n), rows...)
+	writeTable(b, fmt.Sprintf("CPU seconds for %d pods (median): start, then start and delete", n), rows...)
 }
 
-// memoryTable has the median with the largest number of pods Ready, and the peak.
+// memoryTable prints the median working set at the largest pod count, and the peak.
 func memoryTable(b *strings.Builder, r *result) {
 	n, peak := r.Pods[len(r.Pods)-1], r.PeakWorkingSetMiB
 	rows := []string{fmt.Sprintf("\tconsumer: %d pods Ready\tpeak\tprovider: %d pods Ready\tpeak", n, n)}
 	for _, role := range roles() {
-		consumer := r.spreadOver(spillway, n, 0, func(s sample) float64 { return s.WorkingSetMiB.Consumer[role] })
-		provider := r.spreadOver(spillway, n, 0, func(s sample) float64 { return s.WorkingSetMiB.Provider[role] })
+		consumer := r.summarizeRounds(loadSpillway, n, 0, func(s sample) float64 { return s.WorkingSetMiB.Consumer[role] })
+		provider := r.summarizeRounds(loadSpillway, n, 0, func(s sample) float64 { return s.WorkingSetMiB.Provider[role] })
 		rows = append(rows, fmt.Sprintf("%s\t%.0f\t%.0f\t%.0f\t%.0f", role, consumer.median, peak.Consumer[role], provider.median, peak.Provider[role]))
 	}
-	table(b, "Working set of each container, MiB", rows...)
+	writeTable(b, "Working set of each container, MiB", rows...)
 }
 
-// verdictTable shows the targets that this run can judge.
+// verdictTable prints the targets that this run measured.
 func verdictTable(b *strings.Builder, r *result) {
 	var rows []string
 	for _, v := range verdicts(r) {
-		if !math.IsNaN(v.figure) {
-			rows = append(rows, fmt.Sprintf("%s\t"+v.format+"\tat most "+v.format+"\t%s", v.what, v.figure, v.most, v.word()))
+		if !math.IsNaN(v.value) {
+			rows = append(rows, fmt.Sprintf("%s\t"+v.format+"\tat most "+v.format+"\t%s", v.name, v.value, v.limit, v.status()))
 		}
 	}
 	if len(rows) == 0 {
 		fmt.Fprintf(b, "\nThe targets are about %d pods (-n %d): this run cannot judge them.\n", targetPods, targetPods)
 		return
 	}
-	table(b, "Targets", rows...)
+	writeTable(b, "Targets", rows...)
 }
 
-func othersAtMost(r *result) float64 {
-	var most float64
+func maxOtherCores(r *result) float64 {
+	var highest float64
 	for _, s := range r.Samples {
-		most = max(most, s.OtherCores)
+		highest = max(highest, s.OtherCores)
 	}
-	return most
+	return highest
 }
 
-func (s spread) String() string {
+func (s summary) String() string {
 	if s.n == 0 {
 		return "–"
 	}
 	return fmt.Sprintf("%.2f / %.2f / %.2f", s.min, s.median, s.max)
 }
 
-func times(ratio float64) string {
+func formatRatio(ratio float64) string {
 	if math.IsNaN(ratio) {
 		return "–"
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// result is everything that was measured; it is what the JSON file holds.
+// result holds all measurements. It is the schema of the JSON file.
 type result struct {
 	Date        time.Time `json:"date"`
 	TookSeconds float64   `json:"tookSeconds"`
@@ -21,37 +21,37 @@ type result struct {
 	Spillway    string    `json:"spillway"`   // commit
 	Kubernetes  string    `json:"kubernetes"` // version
 	Go          string    `json:"go"`
-	Outside     bool      `json:"outside"` // clusters that existed already
+	Outside     bool      `json:"outside"` // true for external clusters
 	Rounds      int       `json:"rounds"`
 	Pods        []int     `json:"pods"`
 	RoundTrips  []float64 `json:"roundTripsMs"`
 
 	Samples           []sample             `json:"samples"`
 	OnePodSeconds     map[string][]float64 `json:"onePodSeconds"`
-	PeakWorkingSetMiB *memory              `json:"peakWorkingSetMiB,omitempty"`
-	Own               *ownWrites           `json:"spillwaydWrites,omitempty"`
+	PeakWorkingSetMiB *memoryUsage         `json:"peakWorkingSetMiB,omitempty"`
+	Own               *spillwaydWrites     `json:"spillwaydWrites,omitempty"`
 }
 
-// ownWrites is what the spillwayds of both clusters wrote to start and delete so many pods.
-type ownWrites struct {
+// spillwaydWrites counts the writes of spillwayd in each cluster to start and delete Pods pods.
+type spillwaydWrites struct {
 	Pods     int              `json:"pods"`
 	Consumer map[string]int64 `json:"consumer"`
 	Provider map[string]int64 `json:"provider"`
 }
 
-// machine is what the figures depend on.
+// machine describes the host that ran the benchmark.
 type machine struct {
 	Cores     int     `json:"cores"`
 	CPU       string  `json:"cpu"`
 	MemoryGiB float64 `json:"memoryGiB"`
 	Kernel    string  `json:"kernel"`
-	LoadAtRun float64 `json:"loadAtStart"` // average of the minute before
+	LoadAtRun float64 `json:"loadAtStart"` // one-minute load average
 }
 
 func newResult(o options, now time.Time) *result {
 	r := &result{
-		Date: now.UTC().Truncate(time.Second), Machine: thisMachine(), Spillway: commit(), Go: runtime.Version(),
-		Outside: o.outside(), Rounds: o.rounds, Pods: o.pods,
+		Date: now.UTC().Truncate(time.Second), Machine: detectMachine(), Spillway: gitCommit(), Go: runtime.Version(),
+		Outside: o.isExternal(), Rounds: o.rounds, Pods: o.pods,
 	}
 	for _, rtt := range o.rtts {
 		r.RoundTrips = append(r.RoundTrips, float64(rtt.Milliseconds()))
@@ -59,9 +59,9 @@ func newResult(o options, now time.Time) *result {
 	return r
 }
 
-// thisMachine says what can be found out; what cannot stays empty.
-func thisMachine() machine {
-	m := machine{Cores: runtime.NumCPU(), CPU: fileValue("/proc/cpuinfo", "model name")}
+// detectMachine describes this host. Fields that cannot be read stay empty.
+func detectMachine() machine {
+	m := machine{Cores: runtime.NumCPU(), CPU: readProcValue("/proc/cpuinfo", "model name")}
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil {
 		m.MemoryGiB = float64(info.Totalram) * float64(info.Unit) / (1 << 30)
@@ -76,8 +76,8 @@ func thisMachine() machine {
 	return m
 }
 
-// fileValue reads a line such as "model name : x".
-func fileValue(path, key string) string {
+// readProcValue returns the value of key in a file with lines such as "model name : x".
+func readProcValue(path, key string) string {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return ""
@@ -105,8 +105,8 @@ func (m machine) String() string {
 	return s
 }
 
-// commit of the source tree, with -dirty when it was changed; unknown outside git.
-func commit() string {
+// gitCommit returns the commit of the source tree, with -dirty if it is modified, or "unknown" outside git.
+func gitCommit() string {
 	out, err := exec.Command("git", "describe", "--always", "--dirty").Output()
 	if err != nil {
 		return "unknown"

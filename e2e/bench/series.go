@@ -10,7 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// sample is one load of one round: started, Ready, deleted, gone.
+// sample is the measurement of one load in one round, from creation to deletion.
 type sample struct {
 	Load         string  `json:"load"`
 	Pods         int     `json:"pods"`
@@ -18,21 +18,22 @@ type sample struct {
 	Round        int     `json:"round"`
 	ReadySeconds float64 `json:"readySeconds"`
 	GoneSeconds  float64 `json:"goneSeconds"`
-	// OtherCores is how many cores other programs used meanwhile, on average.
+	// OtherCores is the average number of cores that other programs used during the sample.
 	OtherCores float64 `json:"otherCores"`
-	// Start is what starting cost, Whole that and deleting, each until the clusters were at rest again.
+	// Start is the cost of starting the pods, Whole that of starting and deleting them. Both extend until the clusters
+	// are idle.
 	Start *costs `json:"start,omitempty"`
 	Whole *costs `json:"whole,omitempty"`
 	// WorkingSetMiB is read when all pods are Ready.
-	WorkingSetMiB *memory `json:"workingSetMiB,omitempty"`
+	WorkingSetMiB *memoryUsage `json:"workingSetMiB,omitempty"`
 }
 
-// series runs loads on a bed.
-type series struct {
+// runner runs loads on a testbed.
+type runner struct {
 	options options
-	bed     *bed
+	testbed *testbed
 	result  *result
-	say     *teller
+	logger  *progressLogger
 }
 
 // job is one load to measure.
@@ -42,15 +43,15 @@ type job struct {
 	rtt  time.Duration
 }
 
-// jobs of one round. Loads that are compared are next to each other; which of them goes first changes with the round.
-// Only the first round has the longer round trips, which would otherwise take half of the run.
+// jobs returns the jobs of one round. Loads that are compared are adjacent, and their order rotates with the round.
+// Only the first round has jobs with added latency, which would otherwise take half of the run.
 func jobs(o options, round int) []job {
 	var all []job
 	for _, n := range o.pods {
-		group := []job{{plain, n, 0}, {floor, n, 0}, {spillway, n, 0}}
-		if n == o.mostPods() && round == 0 {
+		group := []job{{loadPlain, n, 0}, {loadFloor, n, 0}, {loadSpillway, n, 0}}
+		if n == o.maxPods() && round == 0 {
 			for _, rtt := range o.rtts[1:] {
-				group = append(group, job{spillway, n, rtt})
+				group = append(group, job{loadSpillway, n, rtt})
 			}
 		}
 		first := round % len(group)
@@ -59,179 +60,179 @@ func jobs(o options, round int) []job {
 	return all
 }
 
-// warmUp runs each load once without measuring: caches, connections, heaps.
-func (s *series) warmUp(ctx context.Context) error {
-	n := min(100, s.options.mostPods())
-	s.say.line("warming up with %d pods of each load", n)
-	for _, load := range []string{plain, floor, spillway} {
-		if _, err := s.one(ctx, job{load, n, 0}); err != nil {
+// warmUp runs each load once and discards the sample, to warm up caches, connections and heaps.
+func (s *runner) warmUp(ctx context.Context) error {
+	n := min(100, s.options.maxPods())
+	s.logger.printf("warming up with %d pods of each load", n)
+	for _, load := range []string{loadPlain, loadFloor, loadSpillway} {
+		if _, err := s.runJob(ctx, job{load, n, 0}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// rounds measures everything that is asked for.
-func (s *series) rounds(ctx context.Context) error {
+// runRounds runs the jobs of all rounds and records the samples.
+func (s *runner) runRounds(ctx context.Context) error {
 	for round := range s.options.rounds {
 		for _, j := range jobs(s.options, round) {
-			sample, err := s.undisturbed(ctx, j)
+			sample, err := s.runJobWithRetry(ctx, j)
 			if err != nil {
 				return err
 			}
 			sample.Round = round + 1
 			s.result.Samples = append(s.result.Samples, sample)
-			s.say.line("round %d of %d: %4d pods, %-8s%s  Ready after %6.2f s, gone after %6.2f s%s", round+1, s.options.rounds,
-				j.pods, j.load, atRTT(j.rtt), sample.ReadySeconds, sample.GoneSeconds, disturbed(sample.OtherCores))
+			s.logger.printf("round %d of %d: %4d pods, %-8s%s  Ready after %6.2f s, gone after %6.2f s%s", round+1, s.options.rounds,
+				j.pods, j.load, rttSuffix(j.rtt), sample.ReadySeconds, sample.GoneSeconds, noiseSuffix(sample.OtherCores))
 		}
 	}
 	return nil
 }
 
-// undisturbed measures a load; with -calm again while other programs took enough to be seen in the figures.
-func (s *series) undisturbed(ctx context.Context, j job) (sample, error) {
-	const most = 3
-	for try := 1; ; try++ {
-		if s.options.calm {
-			if err := s.bed.awaitCalm(ctx); err != nil {
+// runJobWithRetry runs a job. With -calm it repeats the job, twice at most, if other programs used too much CPU.
+func (s *runner) runJobWithRetry(ctx context.Context, j job) (sample, error) {
+	const maxAttempts = 3
+	for attempt := 1; ; attempt++ {
+		if s.options.waitForIdle {
+			if err := s.testbed.waitForIdleMachine(ctx); err != nil {
 				return sample{}, err
 			}
 		}
-		out, err := s.one(ctx, j)
-		if err != nil || !s.options.calm || out.OtherCores < disturbing || try == most {
+		out, err := s.runJob(ctx, j)
+		if err != nil || !s.options.waitForIdle || out.OtherCores < noiseThresholdCores || attempt == maxAttempts {
 			return out, err
 		}
-		s.say.line("disturbed: other programs used %.1f cores; again", out.OtherCores)
+		s.logger.printf("disturbed: other programs used %.1f cores; again", out.OtherCores)
 	}
 }
 
-func atRTT(rtt time.Duration) string {
+func rttSuffix(rtt time.Duration) string {
 	if rtt == 0 {
 		return ""
 	}
 	return fmt.Sprintf(" at %s", rtt)
 }
 
-// disturbing is how many cores other programs may use before they are seen in the figures.
-const disturbing = 0.1
+// noiseThresholdCores is the CPU usage at which other programs affect the results.
+const noiseThresholdCores = 0.1
 
-// disturbed says so when other programs took enough to be seen in the figures.
-func disturbed(cores float64) string {
-	if cores < disturbing {
+// noiseSuffix returns a warning for the progress line if cores reaches noiseThresholdCores.
+func noiseSuffix(cores float64) string {
+	if cores < noiseThresholdCores {
 		return ""
 	}
 	return fmt.Sprintf("  (other programs used %.1f cores)", cores)
 }
 
-// one starts a load, waits until all is quiet, deletes it, and waits again.
-func (s *series) one(ctx context.Context, j job) (sample, error) {
+// runJob starts a load and deletes it, and waits for the clusters to be idle before and after each step.
+func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	out := sample{Load: j.load, Pods: j.pods, RoundTripMs: float64(j.rtt.Milliseconds())}
-	if err := s.bed.slow(j.rtt); err != nil {
+	if err := s.testbed.setLatency(j.rtt); err != nil {
 		return out, err
 	}
-	if err := s.bed.settle(ctx); err != nil {
+	if err := s.testbed.settle(ctx); err != nil {
 		return out, err
 	}
-	meter, err := s.bed.begin(ctx)
+	meter, err := s.testbed.startMeter(ctx)
 	if err != nil {
 		return out, err
 	}
-	before := s.bed.busy()
-	ready, err := s.bed.start(ctx, j.load, j.pods)
+	before := s.testbed.snapshotCPU()
+	ready, err := s.testbed.startLoad(ctx, j.load, j.pods)
 	if err != nil {
 		return out, err
 	}
-	othersAtStart := s.bed.othersSince(before, ready)
-	if err := s.bed.settle(ctx); err != nil {
+	othersAtStart := s.testbed.otherCoresSince(before, ready)
+	if err := s.testbed.settle(ctx); err != nil {
 		return out, err
 	}
-	if out.Start, err = meter.end(ctx); err != nil {
+	if out.Start, err = meter.read(ctx); err != nil {
 		return out, err
 	}
-	if out.WorkingSetMiB, err = s.bed.workingSets(); err != nil {
+	if out.WorkingSetMiB, err = s.testbed.workingSets(); err != nil {
 		return out, err
 	}
-	before = s.bed.busy()
-	gone, err := s.bed.remove(ctx, j.load)
+	before = s.testbed.snapshotCPU()
+	gone, err := s.testbed.deleteLoad(ctx, j.load)
 	if err != nil {
 		return out, err
 	}
-	out.OtherCores = max(othersAtStart, s.bed.othersSince(before, gone))
-	if err := s.bed.settle(ctx); err != nil {
+	out.OtherCores = max(othersAtStart, s.testbed.otherCoresSince(before, gone))
+	if err := s.testbed.settle(ctx); err != nil {
 		return out, err
 	}
-	out.Whole, err = meter.end(ctx)
+	out.Whole, err = meter.read(ctx)
 	out.ReadySeconds, out.GoneSeconds = ready.Seconds(), gone.Seconds()
 	return out, err
 }
 
-// onePod measures pods one after another, taking turns.
-func (s *series) onePod(ctx context.Context) error {
-	if err := s.bed.slow(0); err != nil {
+// runSinglePods measures pods sequentially, alternating between plain and offloaded ones.
+func (s *runner) runSinglePods(ctx context.Context) error {
+	if err := s.testbed.setLatency(0); err != nil {
 		return err
 	}
-	if err := s.bed.settle(ctx); err != nil {
+	if err := s.testbed.settle(ctx); err != nil {
 		return err
 	}
 	s.result.OnePodSeconds = map[string][]float64{}
-	for i := range s.options.single + 1 {
-		for _, load := range []string{plain, spillway} {
-			took, err := s.bed.single(ctx, load)
+	for i := range s.options.singlePods + 1 {
+		for _, load := range []string{loadPlain, loadSpillway} {
+			took, err := s.testbed.measureSinglePod(ctx, load)
 			if err != nil {
 				return err
 			}
-			if i > 0 { // the first one is to warm up
+			if i > 0 { // the first pod is a warm-up
 				s.result.OnePodSeconds[load] = append(s.result.OnePodSeconds[load], took.Seconds())
 			}
 		}
 	}
-	s.say.line("%d pods one after another, of either kind: done", s.options.single)
+	s.logger.printf("%d pods one after another, of either kind: done", s.options.singlePods)
 	return nil
 }
 
-// auditPass counts what the spillwayds alone write, in clusters whose API servers keep an audit log. That costs time,
-// so nothing is timed here.
-func auditPass(ctx context.Context, o options, result *result, say *teller) error {
-	say.line("a pass that is not timed: what spillwayd alone writes")
-	b, err := openBed(ctx, o, say, true)
+// auditPass counts the writes of spillwayd alone, in clusters with audit logging enabled. Audit logging slows the API
+// servers, so this pass is not timed.
+func auditPass(ctx context.Context, o options, result *result, logger *progressLogger) error {
+	logger.printf("a pass that is not timed: what spillwayd alone writes")
+	b, err := newTestbed(ctx, o, logger, true)
 	if err != nil {
 		return err
 	}
 	defer b.close(context.WithoutCancel(ctx))
-	n := o.mostPods()
+	n := o.maxPods()
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
-	if _, err := b.start(ctx, spillway, min(10, n)); err != nil { // makes the tenant namespace
+	if _, err := b.startLoad(ctx, loadSpillway, min(10, n)); err != nil { // creates the tenant namespace
 		return err
 	}
-	if _, err := b.remove(ctx, spillway); err != nil {
+	if _, err := b.deleteLoad(ctx, loadSpillway); err != nil {
 		return err
 	}
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
-	before, err := b.requests(ctx)
+	before, err := b.requestCounts(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := b.start(ctx, spillway, n); err != nil {
+	if _, err := b.startLoad(ctx, loadSpillway, n); err != nil {
 		return err
 	}
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
-	if _, err := b.remove(ctx, spillway); err != nil {
+	if _, err := b.deleteLoad(ctx, loadSpillway); err != nil {
 		return err
 	}
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
-	after, err := b.requests(ctx)
+	after, err := b.requestCounts(ctx)
 	if err != nil {
 		return err
 	}
-	result.Own = &ownWrites{
+	result.Own = &spillwaydWrites{
 		Pods:     n,
 		Consumer: countWrites(lab.DiffRequests(before[0], after[0]), lab.Spillwayd),
 		Provider: countWrites(lab.DiffRequests(before[1], after[1]), lab.Spillwayd),

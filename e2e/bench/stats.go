@@ -9,24 +9,25 @@ import (
 	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
 )
 
-// spread sums up several measurements of one thing. The zero value has none.
-type spread struct {
+// summary aggregates repeated measurements. The zero value means that there are none.
+type summary struct {
 	min, median, max float64
 	n                int
 }
 
-func spreadOf(values []float64) spread {
+func summarize(values []float64) summary {
 	if len(values) == 0 {
-		return spread{}
+		return summary{}
 	}
-	return spread{slices.Min(values), benchutil.Median(values), slices.Max(values), len(values)}
+	return summary{slices.Min(values), benchutil.Median(values), slices.Max(values), len(values)}
 }
 
-// ratio is the median of the ratios of each round: what disturbs a round disturbs both. NaN when no round has both.
-func ratio(over, under map[int]float64) float64 {
+// medianRatio returns the median of the per-round ratios, which cancels noise that affects a whole round. It returns
+// NaN if no round has both values.
+func medianRatio(numerators, denominators map[int]float64) float64 {
 	var ratios []float64
-	for round, a := range over {
-		if b, ok := under[round]; ok && b > 0 {
+	for round, a := range numerators {
+		if b, ok := denominators[round]; ok && b > 0 {
 			ratios = append(ratios, a/b)
 		}
 	}
@@ -36,31 +37,31 @@ func ratio(over, under map[int]float64) float64 {
 	return benchutil.Median(ratios)
 }
 
-// byRound picks one figure of the samples of a load, by round.
-func (r *result) byRound(load string, pods int, rttMs float64, figure func(sample) float64) map[int]float64 {
+// byRound returns one metric of a load's samples, keyed by round.
+func (r *result) byRound(load string, pods int, rttMs float64, metric func(sample) float64) map[int]float64 {
 	values := map[int]float64{}
 	for _, s := range r.Samples {
 		if s.Load == load && s.Pods == pods && s.RoundTripMs == rttMs {
-			values[s.Round] = figure(s)
+			values[s.Round] = metric(s)
 		}
 	}
 	return values
 }
 
-// spreadOver the rounds.
-func (r *result) spreadOver(load string, pods int, rttMs float64, figure func(sample) float64) spread {
+// summarizeRounds summarizes one metric of a load over all rounds.
+func (r *result) summarizeRounds(load string, pods int, rttMs float64, metric func(sample) float64) summary {
 	var values []float64
-	for _, v := range r.byRound(load, pods, rttMs, figure) {
+	for _, v := range r.byRound(load, pods, rttMs, metric) {
 		values = append(values, v)
 	}
-	return spreadOf(values)
+	return summarize(values)
 }
 
-func ready(s sample) float64 { return s.ReadySeconds }
-func gone(s sample) float64  { return s.GoneSeconds }
+func readySeconds(s sample) float64 { return s.ReadySeconds }
+func goneSeconds(s sample) float64  { return s.GoneSeconds }
 
-// cpu is a figure: the CPU seconds of some components of a cluster.
-func cpu(pick func(sample) *cost, components ...string) func(sample) float64 {
+// cpuSeconds returns a metric that sums the CPU seconds of the given components in one cluster.
+func cpuSeconds(pick func(sample) *cost, components ...string) func(sample) float64 {
 	return func(s sample) float64 {
 		var sum float64
 		for _, name := range components {

@@ -12,17 +12,17 @@ import (
 func TestSpreadOf(t *testing.T) {
 	for name, row := range map[string]struct {
 		values []float64
-		want   spread
+		want   summary
 	}{
-		"nothing":    {nil, spread{}},
-		"one":        {[]float64{2}, spread{2, 2, 2, 1}},
-		"odd":        {[]float64{9, 1, 3}, spread{1, 3, 9, 3}},
-		"even":       {[]float64{4, 1, 2, 9}, spread{1, 3, 9, 4}},
-		"all equal":  {[]float64{5, 5}, spread{5, 5, 5, 2}},
-		"descending": {[]float64{3, 2, 1}, spread{1, 2, 3, 3}},
+		"nothing":    {nil, summary{}},
+		"one":        {[]float64{2}, summary{2, 2, 2, 1}},
+		"odd":        {[]float64{9, 1, 3}, summary{1, 3, 9, 3}},
+		"even":       {[]float64{4, 1, 2, 9}, summary{1, 3, 9, 4}},
+		"all equal":  {[]float64{5, 5}, summary{5, 5, 5, 2}},
+		"descending": {[]float64{3, 2, 1}, summary{1, 2, 3, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := spreadOf(row.values); got != row.want {
+			if got := summarize(row.values); got != row.want {
 				t.Errorf("got %+v, want %+v", got, row.want)
 			}
 		})
@@ -39,8 +39,8 @@ func TestMedian_LeavesItsArgumentAlone(t *testing.T) {
 
 func TestRatio(t *testing.T) {
 	for name, row := range map[string]struct {
-		over, under map[int]float64
-		want        float64 // NaN: unknown
+		numerators, denominators map[int]float64
+		want                     float64 // NaN: unknown
 	}{
 		"no rounds":                       {nil, nil, math.NaN()},
 		"no round in common":              {map[int]float64{1: 2}, map[int]float64{2: 1}, math.NaN()},
@@ -49,7 +49,7 @@ func TestRatio(t *testing.T) {
 		"a zero is no measurement":        {map[int]float64{1: 2, 2: 2}, map[int]float64{1: 0, 2: 1}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := ratio(row.over, row.under)
+			got := medianRatio(row.numerators, row.denominators)
 			if got != row.want && !(math.IsNaN(got) && math.IsNaN(row.want)) {
 				t.Errorf("got %v, want %v", got, row.want)
 			}
@@ -59,7 +59,7 @@ func TestRatio(t *testing.T) {
 
 func TestVerdict_JudgesWhatIsPrinted(t *testing.T) {
 	for name, row := range map[string]struct {
-		figure, most float64
+		value, limit float64
 		want         string
 	}{
 		"below":                   {1.1, 1.25, "met"},
@@ -69,7 +69,7 @@ func TestVerdict_JudgesWhatIsPrinted(t *testing.T) {
 		"more than nothing":       {0.01, 0, "missed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := (verdict{figure: row.figure, most: row.most}).word(); got != row.want {
+			if got := (verdict{value: row.value, limit: row.limit}).status(); got != row.want {
 				t.Errorf("got %s, want %s", got, row.want)
 			}
 		})

@@ -17,50 +17,51 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer"
 )
 
-// labelLoad is on every pod that is measured, and so on its twin. Its value is the load it belongs to.
+// labelLoad is set on every measured pod, and so on its twin. Its value is the name of the load.
 const labelLoad = "bench.spillway.dev/load"
 
-// tally counts the measured pods of one cluster as its one watch tells of them. Safe for concurrent use.
-type tally struct {
+// podTracker counts the measured pods of one cluster from a single watch. It is safe for concurrent use.
+type podTracker struct {
 	synced <-chan struct{}
-	// fetchToken runs once for each pod that is bound, and the pod counts as Ready only after it. Nil: no pod waits for it.
+	// fetchToken runs once for each bound pod, which counts as Ready only after it succeeds. If it is nil, no token is
+	// needed.
 	fetchToken func(context.Context, *corev1.Pod) error
-	failed     chan error // capacity 1: the first error of fetchToken
+	errCh      chan error // capacity 1: the first error of fetchToken
 
 	mu      sync.Mutex
-	pods    map[types.UID]seen // guarded by mu
-	ready   map[string]int     // guarded by mu; by load
-	present map[string]int     // guarded by mu; by load
-	waiting []*waiter          // guarded by mu
+	pods    map[types.UID]podState // guarded by mu
+	ready   map[string]int         // guarded by mu; by load
+	present map[string]int         // guarded by mu; by load
+	waiters []*waiter              // guarded by mu
 }
 
-// seen is what is known of a pod.
-type seen struct {
+// podState is the last observed state of a pod.
+type podState struct {
 	load                     string
 	podReady                 bool
 	tokenRequested, hasToken bool
 }
 
-func (s seen) ready() bool { return s.podReady && s.hasToken }
+func (s podState) isReady() bool { return s.podReady && s.hasToken }
 
-// waiter waits until done says so of the numbers of its load.
+// waiter waits until done returns true for the pod counts of its load.
 type waiter struct {
 	load string
 	done func(ready, present int) bool
 	at   chan time.Time // capacity 1
 }
 
-// newTally watches until ctx ends. It returns at once.
-func newTally(ctx context.Context, client kubernetes.Interface, fetchToken func(context.Context, *corev1.Pod) error) *tally {
-	t := &tally{fetchToken: fetchToken, failed: make(chan error, 1), pods: map[types.UID]seen{}, ready: map[string]int{}, present: map[string]int{}}
+// newPodTracker starts a watch that runs until ctx is canceled. It does not wait for the cache to sync.
+func newPodTracker(ctx context.Context, client kubernetes.Interface, fetchToken func(context.Context, *corev1.Pod) error) *podTracker {
+	t := &podTracker{fetchToken: fetchToken, errCh: make(chan error, 1), pods: map[types.UID]podState{}, ready: map[string]int{}, present: map[string]int{}}
 	_, controller := cache.NewInformerWithOptions(cache.InformerOptions{
 		ListerWatcher: informer.ListWatch(client, client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) { o.LabelSelector = labelLoad }),
 		ObjectType:    &corev1.Pod{},
-		Transform:     func(obj any) (any, error) { return trim(obj), nil },
+		Transform:     func(obj any) (any, error) { return trimPod(obj), nil },
 		Handler: cache.ResourceEventHandlerFuncs{
-			AddFunc:    func(obj any) { t.note(ctx, obj.(*corev1.Pod)) },
-			UpdateFunc: func(_, obj any) { t.note(ctx, obj.(*corev1.Pod)) },
-			DeleteFunc: t.forget,
+			AddFunc:    func(obj any) { t.onPodUpdate(ctx, obj.(*corev1.Pod)) },
+			UpdateFunc: func(_, obj any) { t.onPodUpdate(ctx, obj.(*corev1.Pod)) },
+			DeleteFunc: t.onPodDelete,
 		},
 	})
 	synced := make(chan struct{})
@@ -74,8 +75,8 @@ func newTally(ctx context.Context, client kubernetes.Interface, fetchToken func(
 	return t
 }
 
-// trim keeps of a pod what is counted.
-func trim(obj any) any {
+// trimPod drops the pod fields that the tracker does not need.
+func trimPod(obj any) any {
 	pod, ok := obj.(*corev1.Pod)
 	if !ok {
 		return obj
@@ -92,57 +93,57 @@ func trim(obj any) any {
 	return kept
 }
 
-func (t *tally) note(ctx context.Context, pod *corev1.Pod) {
+func (t *podTracker) onPodUpdate(ctx context.Context, pod *corev1.Pod) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now := t.pods[pod.UID]
-	now.load = pod.Labels[labelLoad]
-	now.podReady = len(pod.Status.Conditions) == 1 && pod.Status.Conditions[0].Status == corev1.ConditionTrue
+	state := t.pods[pod.UID]
+	state.load = pod.Labels[labelLoad]
+	state.podReady = len(pod.Status.Conditions) == 1 && pod.Status.Conditions[0].Status == corev1.ConditionTrue
 	switch {
 	case t.fetchToken == nil:
-		now.hasToken = true
-	case pod.Spec.NodeName != "" && !now.tokenRequested:
-		now.tokenRequested = true
+		state.hasToken = true
+	case pod.Spec.NodeName != "" && !state.tokenRequested:
+		state.tokenRequested = true
 		go func() { t.recordToken(pod.UID, t.fetchToken(ctx, pod)) }()
 	}
-	t.setLocked(pod.UID, now)
+	t.setLocked(pod.UID, state)
 }
 
 // recordToken records the result of fetchToken.
-func (t *tally) recordToken(uid types.UID, err error) {
+func (t *podTracker) recordToken(uid types.UID, err error) {
 	if err != nil {
 		select {
-		case t.failed <- err:
+		case t.errCh <- err:
 		default:
 		}
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now, known := t.pods[uid]; known {
-		now.hasToken = true
-		t.setLocked(uid, now)
+	if state, known := t.pods[uid]; known {
+		state.hasToken = true
+		t.setLocked(uid, state)
 	}
 }
 
-func (t *tally) setLocked(uid types.UID, now seen) {
+func (t *podTracker) setLocked(uid types.UID, state podState) {
 	before, known := t.pods[uid]
-	t.pods[uid] = now
+	t.pods[uid] = state
 	if !known {
-		t.present[now.load]++
+		t.present[state.load]++
 	}
-	if before.ready() {
-		t.ready[now.load]--
+	if before.isReady() {
+		t.ready[state.load]--
 	}
-	if now.ready() {
-		t.ready[now.load]++
+	if state.isReady() {
+		t.ready[state.load]++
 	}
 	t.wakeLocked()
 }
 
-func (t *tally) forget(obj any) {
-	if gone, ok := obj.(cache.DeletedFinalStateUnknown); ok {
-		obj = gone.Obj
+func (t *podTracker) onPodDelete(obj any) {
+	if tombstone, ok := obj.(cache.DeletedFinalStateUnknown); ok {
+		obj = tombstone.Obj
 	}
 	uid := obj.(*corev1.Pod).UID
 	t.mu.Lock()
@@ -153,35 +154,35 @@ func (t *tally) forget(obj any) {
 	}
 	delete(t.pods, uid)
 	t.present[before.load]--
-	if before.ready() {
+	if before.isReady() {
 		t.ready[before.load]--
 	}
 	t.wakeLocked()
 }
 
-func (t *tally) wakeLocked() {
-	kept := t.waiting[:0]
-	for _, w := range t.waiting {
+func (t *podTracker) wakeLocked() {
+	kept := t.waiters[:0]
+	for _, w := range t.waiters {
 		if w.done(t.ready[w.load], t.present[w.load]) {
 			w.at <- time.Now()
 			continue
 		}
 		kept = append(kept, w)
 	}
-	t.waiting = kept
+	t.waiters = kept
 }
 
-// wait returns when done was first true of the numbers of a load.
-func (t *tally) wait(ctx context.Context, load string, done func(ready, present int) bool) (time.Time, error) {
+// wait blocks until done is true for the pod counts of a load, and returns the time at which it saw that.
+func (t *podTracker) wait(ctx context.Context, load string, done func(ready, present int) bool) (time.Time, error) {
 	w := &waiter{load, done, make(chan time.Time, 1)}
 	t.mu.Lock()
-	t.waiting = append(t.waiting, w)
+	t.waiters = append(t.waiters, w)
 	t.wakeLocked()
 	t.mu.Unlock()
 	select {
 	case at := <-w.at:
 		return at, nil
-	case err := <-t.failed:
+	case err := <-t.errCh:
 		return time.Time{}, err
 	case <-ctx.Done():
 		t.mu.Lock()
@@ -190,12 +191,12 @@ func (t *tally) wait(ctx context.Context, load string, done func(ready, present 
 	}
 }
 
-// waitReady returns when n pods of a load were Ready.
-func (t *tally) waitReady(ctx context.Context, load string, n int) (time.Time, error) {
+// waitReady waits until n pods of a load are Ready and returns that time.
+func (t *podTracker) waitReady(ctx context.Context, load string, n int) (time.Time, error) {
 	return t.wait(ctx, load, func(ready, _ int) bool { return ready >= n })
 }
 
-// waitGone returns when no pod of a load was left.
-func (t *tally) waitGone(ctx context.Context, load string) (time.Time, error) {
+// waitGone waits until no pod of a load is left and returns that time.
+func (t *podTracker) waitGone(ctx context.Context, load string) (time.Time, error) {
 	return t.wait(ctx, load, func(_, present int) bool { return present == 0 })
 }

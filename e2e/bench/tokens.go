@@ -25,9 +25,9 @@ import (
 const kubeletTokenSeconds = 3607
 
 // fetchToken makes the request by which a real kubelet gets the token of a bound pod; kwok makes none.
-func (s *side) fetchToken(ctx context.Context, pod *corev1.Pod) error {
+func (s *benchCluster) fetchToken(ctx context.Context, pod *corev1.Pod) error {
 	switch pod.Namespace {
-	case awayNamespace:
+	case offloadedNamespace:
 		return nil // Spillway is the kubelet of the virtual node
 	case plainNamespace:
 		return s.requestToken(ctx, pod)
@@ -35,7 +35,7 @@ func (s *side) fetchToken(ctx context.Context, pod *corev1.Pod) error {
 	return s.readTokenSecret(ctx, pod)
 }
 
-func (s *side) requestToken(ctx context.Context, pod *corev1.Pod) error {
+func (s *benchCluster) requestToken(ctx context.Context, pod *corev1.Pod) error {
 	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{
 		ExpirationSeconds: new(int64(kubeletTokenSeconds)),
 		BoundObjectRef:    &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID},
@@ -48,7 +48,7 @@ func (s *side) requestToken(ctx context.Context, pod *corev1.Pod) error {
 
 // readTokenSecret reads the Secret from which a twin mounts its token. It fails unless the Secret holds a token that is bound
 // to the consumer's pod, which only a TokenRequest for that pod yields.
-func (s *side) readTokenSecret(ctx context.Context, twin *corev1.Pod) error {
+func (s *benchCluster) readTokenSecret(ctx context.Context, twin *corev1.Pod) error {
 	uid := types.UID(twin.Annotations[v1alpha1.AnnotationOriginUID])
 	secret, err := s.client.CoreV1().Secrets(twin.Namespace).Get(ctx, translate.TokenSecretName(uid), metav1.GetOptions{})
 	if err != nil {
@@ -74,8 +74,9 @@ func boundPod(token string) types.UID {
 	return claims.Kubernetes.Pod.UID
 }
 
-// waitTokenSecretsGone returns when the last token Secret was seen to be gone, or podsGone if none outlived the pods.
-func (s *side) waitTokenSecretsGone(ctx context.Context, podsGone time.Time) (time.Time, error) {
+// waitTokenSecretsGone waits until no token Secret is left and returns that time, or podsGone if none outlived the
+// pods.
+func (s *benchCluster) waitTokenSecretsGone(ctx context.Context, podsGone time.Time) (time.Time, error) {
 	polls := 0
 	err := wait.PollUntilContextCancel(ctx, 20*time.Millisecond, true, func(ctx context.Context) (bool, error) {
 		polls++

@@ -7,58 +7,58 @@ import (
 	"strings"
 )
 
-// verdict compares a figure with its target.
+// verdict compares a measured value with its target.
 type verdict struct {
-	what   string
-	figure float64 // NaN: not measured
-	most   float64
-	format string // of figure and most
+	name   string
+	value  float64 // NaN if not measured
+	limit  float64
+	format string // for value and limit
 }
 
-func (v verdict) ok() bool {
-	// What is printed is compared: 1.001 writes per pod are printed as 1.00.
+func (v verdict) isMet() bool {
+	// Compare at the printed precision: 1.001 writes per pod are printed as 1.00.
 	const precision = 100
-	return math.Round(v.figure*precision) <= v.most*precision
+	return math.Round(v.value*precision) <= v.limit*precision
 }
 
-func (v verdict) word() string {
-	if v.ok() {
+func (v verdict) status() string {
+	if v.isMet() {
 		return "met"
 	}
 	return "missed"
 }
 
-// targetPods is the number of pods that the targets are about.
+// targetPods is the pod count that the targets are defined for.
 const targetPods = 1000
 
-// verdicts on what was measured; those about 1000 pods are judged by no other number.
+// verdicts evaluates all targets. Targets for 1000 pods are never judged by samples of another pod count.
 func verdicts(r *result) []verdict {
 	n := targetPods
-	compare := func(load string, rttMs float64, under string, figure func(sample) float64) float64 {
-		return ratio(r.byRound(load, n, rttMs, figure), r.byRound(under, n, 0, figure))
+	compare := func(load string, rttMs float64, baseline string, metric func(sample) float64) float64 {
+		return medianRatio(r.byRound(load, n, rttMs, metric), r.byRound(baseline, n, 0, metric))
 	}
 	list := []verdict{
-		{"1000 pods Ready, against the floor", compare(spillway, 0, floor, ready), 1.25, "%.2f ×"},
-		{"1000 pods deleted, against the floor", compare(spillway, 0, floor, gone), 1.25, "%.2f ×"},
-		{"1000 pods Ready with 50 ms of round trip, against none", compare(spillway, 50, spillway, ready), 1.2, "%.2f ×"},
-		{"1000 pods Ready with 200 ms of round trip, against none", compare(spillway, 200, spillway, ready), 1.6, "%.2f ×"},
+		{"1000 pods Ready, against the floor", compare(loadSpillway, 0, loadFloor, readySeconds), 1.25, "%.2f ×"},
+		{"1000 pods deleted, against the floor", compare(loadSpillway, 0, loadFloor, goneSeconds), 1.25, "%.2f ×"},
+		{"1000 pods Ready with 50 ms of round trip, against none", compare(loadSpillway, 50, loadSpillway, readySeconds), 1.2, "%.2f ×"},
+		{"1000 pods Ready with 200 ms of round trip, against none", compare(loadSpillway, 200, loadSpillway, readySeconds), 1.6, "%.2f ×"},
 	}
-	return append(append(list, ownVerdicts(r.Own)...), costVerdicts(r, n)...)
+	return append(append(list, writeVerdicts(r.Own)...), costVerdicts(r, n)...)
 }
 
-func ownVerdicts(own *ownWrites) []verdict {
-	perPod := func(pick func(*ownWrites) map[string]int64, names ...string) float64 {
+func writeVerdicts(own *spillwaydWrites) []verdict {
+	perPod := func(pick func(*spillwaydWrites) map[string]int64, names ...string) float64 {
 		if own == nil {
 			return math.NaN()
 		}
 		var n int64
 		for _, name := range names {
-			n += countOf(pick(own), name)
+			n += countAttempts(pick(own), name)
 		}
 		return float64(n) / float64(own.Pods)
 	}
-	consumer := func(o *ownWrites) map[string]int64 { return o.Consumer }
-	provider := func(o *ownWrites) map[string]int64 { return o.Provider }
+	consumer := func(o *spillwaydWrites) map[string]int64 { return o.Consumer }
+	provider := func(o *spillwaydWrites) map[string]int64 { return o.Provider }
 	return []verdict{
 		{"writes to the provider, pod creates per pod", perPod(provider, "create pods"), 1, "%.2f"},
 		{"writes to the provider, pod deletes per pod", perPod(provider, "delete pods"), 1, "%.2f"},
@@ -72,8 +72,8 @@ func ownVerdicts(own *ownWrites) []verdict {
 	}
 }
 
-// countOf is how often something was tried, with success or without.
-func countOf(writes map[string]int64, name string) int64 {
+// countAttempts returns the number of writes with the given name, including failed ones.
+func countAttempts(writes map[string]int64, name string) int64 {
 	var n int64
 	for key, count := range writes {
 		if key == name || strings.HasPrefix(key, name+" (") {
@@ -94,7 +94,7 @@ func costVerdicts(r *result, n int) []verdict {
 		if r.Outside {
 			return math.NaN()
 		}
-		s := r.spreadOver(spillway, n, 0, cpu(pick, leader))
+		s := r.summarizeRounds(loadSpillway, n, 0, cpuSeconds(pick, roleLeader))
 		if s.n == 0 {
 			return math.NaN()
 		}
@@ -102,17 +102,17 @@ func costVerdicts(r *result, n int) []verdict {
 	}
 	peak := math.NaN()
 	if r.PeakWorkingSetMiB != nil && len(r.Pods) > 0 && r.Pods[len(r.Pods)-1] >= n {
-		peak = max(r.PeakWorkingSetMiB.Consumer[leader], r.PeakWorkingSetMiB.Provider[leader])
+		peak = max(r.PeakWorkingSetMiB.Consumer[roleLeader], r.PeakWorkingSetMiB.Provider[roleLeader])
 	}
 	return []verdict{
-		{"CPU of the consumer's leader, start of 1000", leaderCPU(startAtConsumer), 3, "%.2f s"},
-		{"CPU of the consumer's leader, start and delete", leaderCPU(wholeAtConsumer), 3, "%.2f s"},
-		{"CPU of the provider's leader, start and delete", leaderCPU(wholeAtProvider), 3, "%.2f s"},
+		{"CPU of the consumer's leader, start of 1000", leaderCPU(consumerStartCost), 3, "%.2f s"},
+		{"CPU of the consumer's leader, start and delete", leaderCPU(consumerTotalCost), 3, "%.2f s"},
+		{"CPU of the provider's leader, start and delete", leaderCPU(providerTotalCost), 3, "%.2f s"},
 		{"working set of the larger leader, peak of all rounds", peak, 100, "%.0f MiB"},
 	}
 }
 
-func startAtConsumer(s sample) *cost { return &s.Start.Consumer }
-func startAtProvider(s sample) *cost { return &s.Start.Provider }
-func wholeAtConsumer(s sample) *cost { return &s.Whole.Consumer }
-func wholeAtProvider(s sample) *cost { return &s.Whole.Provider }
+func consumerStartCost(s sample) *cost { return &s.Start.Consumer }
+func providerStartCost(s sample) *cost { return &s.Start.Provider }
+func consumerTotalCost(s sample) *cost { return &s.Whole.Consumer }
+func providerTotalCost(s sample) *cost { return &s.Whole.Provider }
