@@ -19,20 +19,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// roleVariable is set where the program runs as a child: one process per network namespace, as in production.
-const roleVariable = "SPILLWAY_BENCH_TUNNEL_CHILD"
+// childEnvVar is set when the program runs as a child. There is one process per network namespace, as in production.
+const childEnvVar = "SPILLWAY_BENCH_TUNNEL_CHILD"
 
-// child is a process in network and mount namespaces of its own.
+// child is a process with its own network and mount namespaces.
 type child struct {
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *json.Decoder
-	h   *netlink.Handle // of its network namespace
+	cmd    *exec.Cmd
+	in     io.WriteCloser
+	out    *json.Decoder
+	handle *netlink.Handle // in the child's network namespace
 }
 
 func startChild(ctx context.Context) (*child, error) {
 	c := &child{cmd: exec.CommandContext(ctx, "/proc/self/exe")}
-	c.cmd.Env = append(os.Environ(), roleVariable+"=1")
+	c.cmd.Env = append(os.Environ(), childEnvVar+"=1")
 	c.cmd.Stderr = os.Stderr
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS, Setpgid: true}
 	var err error
@@ -50,13 +50,13 @@ func startChild(ctx context.Context) (*child, error) {
 	ns, err := netns.GetFromPid(c.pid())
 	if err == nil {
 		defer ns.Close()
-		c.h, err = netlink.NewHandleAt(ns)
+		c.handle, err = netlink.NewHandleAt(ns)
 	}
 	if err == nil {
-		_, err = c.ask(order{}) // it is there
+		_, err = c.call(request{}) // an empty request waits for the child to start
 	}
 	if err == nil {
-		err = c.up("lo")
+		err = c.setLinkUp("lo")
 	}
 	if err != nil {
 		c.stop()
@@ -68,44 +68,44 @@ func startChild(ctx context.Context) (*child, error) {
 func (c *child) pid() int { return c.cmd.Process.Pid }
 
 func (c *child) stop() {
-	if c.h != nil {
-		c.h.Close()
+	if c.handle != nil {
+		c.handle.Close()
 	}
 	_ = c.in.Close()
 	_ = c.cmd.Process.Kill()
 	_ = c.cmd.Wait()
 }
 
-// freeze keeps a child from using the processor while others are measured.
+// freeze stops the child so that it uses no CPU while other scenarios are measured.
 func (c *child) freeze() error { return c.cmd.Process.Signal(syscall.SIGSTOP) }
 func (c *child) thaw() error   { return c.cmd.Process.Signal(syscall.SIGCONT) }
 
-// ask gives an order and waits for the answer.
-func (c *child) ask(o order) (answer, error) {
-	var a answer
-	if err := json.NewEncoder(c.in).Encode(o); err != nil {
-		return a, fmt.Errorf("give an order to a node: %w", err)
+// call sends a request to the child and waits for the response.
+func (c *child) call(req request) (response, error) {
+	var resp response
+	if err := json.NewEncoder(c.in).Encode(req); err != nil {
+		return resp, fmt.Errorf("give an order to a node: %w", err)
 	}
-	if err := c.out.Decode(&a); err != nil {
-		return a, fmt.Errorf("read the answer of a node: %w", err)
+	if err := c.out.Decode(&resp); err != nil {
+		return resp, fmt.Errorf("read the answer of a node: %w", err)
 	}
-	if a.Error != "" {
-		return a, errors.New(a.Error)
+	if resp.Error != "" {
+		return resp, errors.New(resp.Error)
 	}
-	return a, nil
+	return resp, nil
 }
 
-func (c *child) up(name string) error {
-	l, err := c.h.LinkByName(name)
+func (c *child) setLinkUp(name string) error {
+	l, err := c.handle.LinkByName(name)
 	if err != nil {
 		return fmt.Errorf("find link %s: %w", name, err)
 	}
-	return c.h.LinkSetUp(l)
+	return c.handle.LinkSetUp(l)
 }
 
-// address gives a link a prefix.
-func (c *child) address(name string, p netip.Prefix) error {
-	l, err := c.h.LinkByName(name)
+// addAddress assigns an address to a link.
+func (c *child) addAddress(name string, p netip.Prefix) error {
+	l, err := c.handle.LinkByName(name)
 	if err != nil {
 		return fmt.Errorf("find link %s: %w", name, err)
 	}
@@ -114,22 +114,22 @@ func (c *child) address(name string, p netip.Prefix) error {
 		return err
 	}
 	a.Flags = unix.IFA_F_NODAD
-	if err := c.h.AddrAdd(l, a); err != nil {
+	if err := c.handle.AddrAdd(l, a); err != nil {
 		return fmt.Errorf("give %s to %s: %w", p, name, err)
 	}
 	return nil
 }
 
-// path is a route; Via and MTU may be zero.
-type path struct {
+// route describes a kernel route. via and mtu are optional.
+type route struct {
 	dst  netip.Prefix
 	via  netip.Addr
 	link string
 	mtu  int
 }
 
-func (c *child) route(p path) error {
-	l, err := c.h.LinkByName(p.link)
+func (c *child) addRoute(p route) error {
+	l, err := c.handle.LinkByName(p.link)
 	if err != nil {
 		return fmt.Errorf("find link %s: %w", p.link, err)
 	}
@@ -143,17 +143,17 @@ func (c *child) route(p path) error {
 	} else {
 		r.Scope = netlink.SCOPE_LINK
 	}
-	if err := c.h.RouteReplace(r); err != nil {
+	if err := c.handle.RouteReplace(r); err != nil {
 		return fmt.Errorf("route %s over %s: %w", p.dst, p.link, err)
 	}
 	return nil
 }
 
-// plug joins two children with a pair of links.
-func plug(a *child, nameA string, b *child, nameB string) error {
+// addVethPair connects two children with a veth pair.
+func addVethPair(a *child, nameA string, b *child, nameB string) error {
 	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: nameA, MTU: underlayMTU}, PeerName: nameB, PeerNamespace: netlink.NsPid(b.pid())}
-	if err := a.h.LinkAdd(v); err != nil {
+	if err := a.handle.LinkAdd(v); err != nil {
 		return fmt.Errorf("join two nodes: %w", err)
 	}
-	return errors.Join(a.up(nameA), b.up(nameB))
+	return errors.Join(a.setLinkUp(nameA), b.setLinkUp(nameB))
 }

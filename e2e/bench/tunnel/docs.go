@@ -8,16 +8,16 @@ import (
 	"strings"
 )
 
-// docsPath is where the last good run is kept, relative to the root of the checkout.
+// docsPath is the page that holds the published report, relative to the repository root.
 const docsPath = "docs/benchmarks.md"
 
-// The lines between which the report goes.
+// Markers that delimit the report in the page.
 const (
 	docsBegin = "<!-- bench-tunnel: begin -->"
 	docsEnd   = "<!-- bench-tunnel: end -->"
 )
 
-// updateDocs puts the report into the page.
+// updateDocs replaces the report in the page at path.
 func updateDocs(path, report string) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -33,7 +33,7 @@ func updateDocs(path, report string) error {
 	return nil
 }
 
-// replaceBlock replaces what is between the two marks.
+// replaceBlock replaces the text between the two markers with report.
 func replaceBlock(page []byte, report string) ([]byte, error) {
 	before, rest, ok := strings.Cut(string(page), docsBegin)
 	_, after, ok2 := strings.Cut(rest, docsEnd)

@@ -15,8 +15,8 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/probe"
 )
 
-// idle is what a gateway costs that has peers, all of which are up, and nothing to do.
-type idle struct {
+// idleUsage is the resource usage of a gateway whose peers are all up and that carries no traffic.
+type idleUsage struct {
 	Peers        int     `json:"peers"`
 	Seconds      float64 `json:"seconds"`
 	CorePercent  float64 `json:"corePercent"`
@@ -24,57 +24,57 @@ type idle struct {
 	OtherCores   float64 `json:"otherCores"`
 }
 
-// settling is how long an idle gateway is left alone before it is watched: what probes search for is found by then.
-const settling = 5 * time.Second
+// settleDelay is the wait before an idle gateway is measured, so that the probes have finished their MTU search.
+const settleDelay = 5 * time.Second
 
-// watchIdle gives a gateway many peers that really are there: another process is all of them.
-func watchIdle(ctx context.Context, o options, say *teller) (*idle, error) {
-	p := &place{}
+// measureIdle measures an idle gateway with many live peers, all of which run in one other process.
+func measureIdle(ctx context.Context, o options, logger *progressLogger) (*idleUsage, error) {
+	p := &testbed{}
 	defer p.close()
 	var err error
-	if p.sides, err = newClusters(false); err != nil {
+	if p.clusters, err = newClusters(false); err != nil {
 		return nil, err
 	}
 	for i := range p.gateways {
-		if p.gateways[i], err = p.start(ctx); err != nil {
+		if p.gateways[i], err = p.addChild(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if err := p.joinGateways(); err != nil {
+	if err := p.connectGateways(); err != nil {
 		return nil, err
 	}
 	watched := p.gateways[0]
 	if err := p.startIdle(o.idlePeers); err != nil {
 		return nil, err
 	}
-	say.line("%d peers are up", o.idlePeers)
-	if err := wait(ctx, settling); err != nil {
+	logger.printf("%d peers are up", o.idlePeers)
+	if err := sleep(ctx, settleDelay); err != nil {
 		return nil, err
 	}
-	if o.profiles != "" {
-		if _, err := watched.ask(order{Profile: o.idle, ProfileTo: filepath.Join(o.profiles, "idle.pprof"), HeapTo: filepath.Join(o.profiles, "idle-heap.pprof")}); err != nil {
+	if o.profileDir != "" {
+		if _, err := watched.call(request{Profile: o.idleDuration, ProfileTo: filepath.Join(o.profileDir, "idle.pprof"), HeapTo: filepath.Join(o.profileDir, "idle-heap.pprof")}); err != nil {
 			return nil, err
 		}
 	}
-	before, err := ranSeconds(watched.pid())
+	before, err := threadCPUSeconds(watched.pid())
 	if err != nil {
 		return nil, err
 	}
-	began, others := time.Now(), foreignSeconds()
-	if err := wait(ctx, o.idle); err != nil {
+	start, others := time.Now(), otherCPUSeconds()
+	if err := sleep(ctx, o.idleDuration); err != nil {
 		return nil, err
 	}
-	after, err := ranSeconds(watched.pid())
+	after, err := threadCPUSeconds(watched.pid())
 	if err != nil {
 		return nil, err
 	}
-	took := time.Since(began).Seconds()
-	out := &idle{Peers: o.idlePeers, Seconds: took, CorePercent: 100 * (after - before) / took, OtherCores: (foreignSeconds() - others) / took}
+	elapsed := time.Since(start).Seconds()
+	out := &idleUsage{Peers: o.idlePeers, Seconds: elapsed, CorePercent: 100 * (after - before) / elapsed, OtherCores: (otherCPUSeconds() - others) / elapsed}
 	out.AnonymousMiB, err = anonymousMiB(watched.pid())
 	return out, err
 }
 
-func wait(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -83,42 +83,42 @@ func wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// startIdle configures the gateway with peers and lets them all come up. The gateway asks all of them: that costs more
-// than answering.
-func (p *place) startIdle(peers int) error {
-	own, other := p.sides[0], p.sides[1]
-	here := tunnel.SlotAddr(own.id, 0)
+// startIdle configures the gateway's peers and waits until all are up. The gateway initiates every probe, which costs
+// more than responding.
+func (p *testbed) startIdle(peers int) error {
+	own, other := p.clusters[0], p.clusters[1]
+	localAddr := tunnel.SlotAddr(own.id, 0)
 	t := own.topology(other, 0)
-	crowd, err := own.crowd(peers)
+	peerConfigs, err := own.inactivePeers(peers)
 	if err != nil {
 		return err
 	}
-	t.Peers = crowd
-	s := swarm{Remote: here}
+	t.Peers = peerConfigs
+	s := peerSimulator{Remote: localAddr}
 	targets := make([]probe.Target, 0, peers)
-	for i := range crowd {
+	for i := range peerConfigs {
 		key, err := wgtypes.GeneratePrivateKey()
 		if err != nil {
 			return fmt.Errorf("make a key: %w", err)
 		}
-		crowd[i].Slots[0].PublicKey = key.PublicKey()
-		there := tunnel.SlotAddr(crowd[i].ClusterID, 0)
-		s.Addrs = append(s.Addrs, there)
+		peerConfigs[i].Slots[0].PublicKey = key.PublicKey()
+		remoteAddr := tunnel.SlotAddr(peerConfigs[i].ClusterID, 0)
+		s.Addrs = append(s.Addrs, remoteAddr)
 		s.Devices = append(s.Devices, bareDevice{
 			Key: key, Peer: own.key.PublicKey(), MTU: innerMTU,
-			Endpoint: netip.AddrPortFrom(own.nodes[0], wireguardPort), Allowed: []netip.Prefix{single(here)},
+			Endpoint: netip.AddrPortFrom(own.nodes[0], wireguardPort), Allowed: []netip.Prefix{hostPrefix(localAddr)},
 		})
 		targets = append(targets, probe.Target{
-			Key: probe.Key{Peer: crowd[i].Name}, Local: here, Remote: there, Initiate: true, MaxMTU: innerMTU,
+			Key: probe.Key{Peer: peerConfigs[i].Name}, Local: localAddr, Remote: remoteAddr, Initiate: true, MaxMTU: innerMTU,
 		})
 	}
-	if _, err := p.gateways[0].ask(order{Topology: &t}); err != nil {
+	if _, err := p.gateways[0].call(request{Topology: &t}); err != nil {
 		return fmt.Errorf("set up the idle gateway: %w", err)
 	}
-	if _, err := p.gateways[1].ask(order{Swarm: &s}); err != nil {
+	if _, err := p.gateways[1].call(request{Swarm: &s}); err != nil {
 		return fmt.Errorf("set up its peers: %w", err)
 	}
-	if _, err := p.gateways[0].ask(order{Probe: targets}); err != nil {
+	if _, err := p.gateways[0].call(request{Probe: targets}); err != nil {
 		return fmt.Errorf("probe its peers: %w", err)
 	}
 	return nil

@@ -1,13 +1,13 @@
 //go:build linux
 
-// Command tunnel measures Spillway's tunnel against wireguard-go as it comes, on the same machine, in the same run.
+// Command tunnel measures Spillway's tunnel against unmodified wireguard-go, on the same machine, in the same run.
 //
-// Every gateway, node and pod is a process in a network namespace of its own: pod – gateway – gateway – pod, over pairs
-// of links. All ways are measured in turn, round by round, while the processes of the others stand still; ratios are
-// made within a round. It knows nothing of Kubernetes. As root, on a quiet machine:
+// Every gateway, node and pod is a process in its own network namespace: pod – gateway – gateway – pod, connected by
+// veth pairs. Each round measures all scenarios in turn, with the processes of the other testbeds stopped. Ratios are
+// computed within a round. Kubernetes is not involved. Run it as root on an idle machine:
 //
 //	go run ./e2e/bench/tunnel            # four minutes
-//	go run ./e2e/bench/tunnel -quick     # one, for a first impression
+//	go run ./e2e/bench/tunnel -quick     # one minute
 //	go run ./e2e/bench/tunnel -rounds 1 -profiles /tmp/profiles
 //
 //suite:needs cores=0.5 memory=1GiB takes=30s
@@ -27,7 +27,7 @@ import (
 )
 
 func main() {
-	if os.Getenv(roleVariable) != "" {
+	if os.Getenv(childEnvVar) != "" {
 		os.Exit(childMain())
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -46,9 +46,9 @@ func main() {
 	}
 }
 
-// run does everything and returns what went wrong. The table goes to out, progress to progress.
+// run runs the benchmark. It writes the report to out and progress messages to progress.
 func run(ctx context.Context, args []string, out, progress io.Writer) error {
-	o, err := parse(args, progress)
+	o, err := parseFlags(args, progress)
 	if err != nil {
 		return err
 	}
@@ -56,35 +56,35 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 		fmt.Fprintln(out, "The tunnel is not measured: network namespaces need root.")
 		return nil
 	}
-	say := newTeller(progress)
+	logger := newProgressLogger(progress)
 	result := newResult(o, time.Now())
 	if warning := result.Machine.busyWarning(); warning != "" {
-		say.line("%s", warning)
+		logger.printf("%s", warning)
 	}
-	if o.profiles != "" {
-		if err := os.MkdirAll(o.profiles, 0o755); err != nil {
+	if o.profileDir != "" {
+		if err := os.MkdirAll(o.profileDir, 0o755); err != nil {
 			return fmt.Errorf("make the folder for profiles: %w", err)
 		}
 	}
-	if err := measure(ctx, o, result, say); err != nil {
+	if err := measure(ctx, o, result, logger); err != nil {
 		return err
 	}
-	result.TookSeconds = time.Since(say.start).Seconds()
+	result.TookSeconds = time.Since(logger.start).Seconds()
 	report := render(result)
 	fmt.Fprint(out, report)
-	if err := benchutil.Write(o.json, result); err != nil {
+	if err := benchutil.Write(o.jsonPath, result); err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "All figures are in %s.\n", o.json)
+	fmt.Fprintf(progress, "All figures are in %s.\n", o.jsonPath)
 	if !o.writeDocs {
 		return nil
 	}
 	return updateDocs(docsPath, report)
 }
 
-func measure(ctx context.Context, o options, r *result, say *teller) error {
+func measure(ctx context.Context, o options, r *result, logger *progressLogger) error {
 	if o.rounds > 0 {
-		s, err := openSeries(ctx, o, say)
+		s, err := newRunner(ctx, o, logger)
 		if err != nil {
 			return err
 		}
@@ -93,24 +93,24 @@ func measure(ctx context.Context, o options, r *result, say *teller) error {
 			return err
 		}
 	}
-	if o.idle > 0 {
+	if o.idleDuration > 0 {
 		var err error
-		if r.Idle, err = watchIdle(ctx, o, say); err != nil {
+		if r.Idle, err = measureIdle(ctx, o, logger); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// teller prints lines with the time since the start before them.
-type teller struct {
+// progressLogger prints lines prefixed with the elapsed time.
+type progressLogger struct {
 	w     io.Writer
 	start time.Time
 }
 
-func newTeller(w io.Writer) *teller { return &teller{w, time.Now()} }
+func newProgressLogger(w io.Writer) *progressLogger { return &progressLogger{w, time.Now()} }
 
-func (t *teller) line(format string, args ...any) {
+func (t *progressLogger) printf(format string, args ...any) {
 	elapsed := int(time.Since(t.start).Seconds())
 	fmt.Fprintf(t.w, "%2d:%02d  %s\n", elapsed/60, elapsed%60, fmt.Sprintf(format, args...))
 }

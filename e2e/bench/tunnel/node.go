@@ -28,33 +28,33 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/probe"
 )
 
-// order is what a child is to do; what is not set is not done.
-type order struct {
+// request tells a child what to do. Unset fields are skipped.
+type request struct {
 	// Serve runs a netbench server.
 	Serve bool
-	// Bare opens a device of wireguard-go as it comes.
+	// Bare opens an unmodified wireguard-go device.
 	Bare *bareDevice
-	// Topology is handed to an Engine; the answer comes when the kernel is as it says.
+	// Topology is passed to an Engine. The response is sent once the kernel state matches it.
 	Topology *tunnel.Topology
 	// Measure runs a netbench client.
 	Measure *netbench.Options
-	// Probe these targets, all of which are up when the answer comes.
+	// Probe lists targets to probe. If the child initiates the probes, it responds once all targets are up.
 	Probe []probe.Target
-	// Swarm is the other side of many tunnels.
-	Swarm *swarm
-	// Profile the processor for so long into a file.
+	// Swarm starts the remote ends of many tunnels.
+	Swarm *peerSimulator
+	// Profile is the duration of a CPU profile, which is written to ProfileTo.
 	Profile    time.Duration
 	ProfileTo  string
 	HeapTo     string
 	FreeMemory bool
 }
 
-type answer struct {
+type response struct {
 	Error  string
 	Result netbench.Result
 }
 
-// bareDevice is a device of wireguard-go with one peer.
+// bareDevice configures a wireguard-go device with one peer.
 type bareDevice struct {
 	Key, Peer wgtypes.Key
 	Endpoint  netip.AddrPort
@@ -62,19 +62,19 @@ type bareDevice struct {
 	MTU       int
 }
 
-// node is what a child holds.
+// node is the state of a child process.
 type node struct {
-	ctx    context.Context
-	log    *zap.Logger
-	engine *tunnel.Engine
-	news   chan struct{}
-	prober *probe.Prober
-	bare   *device.Device
+	ctx     context.Context
+	log     *zap.Logger
+	engine  *tunnel.Engine
+	changed chan struct{}
+	prober  *probe.Prober
+	bare    *device.Device
 }
 
-// childMain takes orders from stdin until it ends, as when the parent does.
+// childMain serves requests from stdin until it is closed, which also happens when the parent exits.
 func childMain() int {
-	// A /run of its own: configuration sockets of devices of one name would collide.
+	// Mount a private /run: the configuration sockets of devices with the same name would collide.
 	err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, "")
 	err = cmp.Or(err, syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""))
 	err = cmp.Or(err, os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o644))
@@ -90,63 +90,63 @@ func childMain() int {
 	if err != nil {
 		log = zap.NewNop()
 	}
-	n := &node{ctx: ctx, log: log, news: make(chan struct{}, 1)}
+	n := &node{ctx: ctx, log: log, changed: make(chan struct{}, 1)}
 	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for {
-		var o order
-		if err := in.Decode(&o); err != nil {
+		var req request
+		if err := in.Decode(&req); err != nil {
 			if !errors.Is(err, io.EOF) {
 				fmt.Fprintf(os.Stderr, "read an order: %v\n", err)
 			}
 			return 0
 		}
-		var a answer
-		if err := n.obey(o, &a); err != nil {
-			a.Error = err.Error()
+		var resp response
+		if err := n.handle(req, &resp); err != nil {
+			resp.Error = err.Error()
 		}
-		if err := out.Encode(a); err != nil {
+		if err := out.Encode(resp); err != nil {
 			return 1
 		}
 	}
 }
 
-func (n *node) obey(o order, a *answer) error {
-	if o.Serve {
+func (n *node) handle(req request, resp *response) error {
+	if req.Serve {
 		if err := n.serve(); err != nil {
 			return err
 		}
 	}
-	if o.Bare != nil {
-		if err := n.openBare(*o.Bare); err != nil {
+	if req.Bare != nil {
+		if err := n.openBare(*req.Bare); err != nil {
 			return err
 		}
 	}
-	if o.Topology != nil {
-		if err := n.set(*o.Topology); err != nil {
+	if req.Topology != nil {
+		if err := n.applyTopology(*req.Topology); err != nil {
 			return err
 		}
 	}
-	if o.Swarm != nil {
-		if err := n.openSwarm(*o.Swarm); err != nil {
+	if req.Swarm != nil {
+		if err := n.startPeerSimulator(*req.Swarm); err != nil {
 			return err
 		}
 	}
-	if o.Probe != nil {
-		if err := n.probe(o.Probe); err != nil {
+	if req.Probe != nil {
+		if err := n.probe(req.Probe); err != nil {
 			return err
 		}
 	}
-	if o.Profile > 0 || o.HeapTo != "" {
-		if err := n.profile(o); err != nil {
+	if req.Profile > 0 || req.HeapTo != "" {
+		if err := n.profile(req); err != nil {
 			return err
 		}
 	}
-	if o.FreeMemory {
+	if req.FreeMemory {
 		debug.FreeOSMemory()
 	}
 	var err error
-	if o.Measure != nil {
-		a.Result, err = netbench.Run(n.ctx, *o.Measure)
+	if req.Measure != nil {
+		resp.Result, err = netbench.Run(n.ctx, *req.Measure)
 	}
 	return err
 }
@@ -164,18 +164,18 @@ func (n *node) serve() error {
 	return nil
 }
 
-// openBare does what the program wireguard-go does.
+// openBare sets up a device in the same way as the wireguard-go binary.
 func (n *node) openBare(b bareDevice) error {
 	t, err := tun.CreateTUN(bareLink, b.MTU)
 	if err != nil {
 		return fmt.Errorf("make device %s: %w", bareLink, err)
 	}
 	n.bare = device.NewDevice(t, conn.NewDefaultBind(), device.NewLogger(device.LogLevelError, ""))
-	return configure(n.bare, b, wireguardPort, 0)
+	return configureDevice(n.bare, b, wireguardPort, 0)
 }
 
-// configure starts a device of wireguard-go.
-func configure(d *device.Device, b bareDevice, port int, keepalive time.Duration) error {
+// configureDevice configures a wireguard-go device and brings it up.
+func configureDevice(d *device.Device, b bareDevice, port int, keepalive time.Duration) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "private_key=%s\nlisten_port=%d\npublic_key=%s\n", hex.EncodeToString(b.Key[:]), port, hex.EncodeToString(b.Peer[:]))
 	fmt.Fprintf(&text, "endpoint=%s\npersistent_keepalive_interval=%d\n", b.Endpoint, int(keepalive.Seconds()))
@@ -188,16 +188,16 @@ func configure(d *device.Device, b bareDevice, port int, keepalive time.Duration
 	return d.Up()
 }
 
-// patience is how long anything may take to come up.
-const patience = 30 * time.Second
+// startupTimeout limits every wait for a component to come up.
+const startupTimeout = 30 * time.Second
 
-// set hands a topology to the engine and waits until a round has made everything so.
-func (n *node) set(t tunnel.Topology) error {
+// applyTopology passes a topology to the engine and waits until the engine has applied all of it.
+func (n *node) applyTopology(t tunnel.Topology) error {
 	if n.engine == nil {
 		var err error
 		n.engine, err = tunnel.New(tunnel.Options{Log: n.log, Userspace: true, Changed: func() {
 			select {
-			case n.news <- struct{}{}:
+			case n.changed <- struct{}{}:
 			default:
 			}
 		}})
@@ -211,12 +211,12 @@ func (n *node) set(t tunnel.Topology) error {
 		}()
 	}
 	n.engine.Set(t)
-	late := time.After(patience)
+	timeout := time.After(startupTimeout)
 	for {
 		select {
-		case <-n.news:
-		case <-late:
-			return fmt.Errorf("the engine is not done after %s: %s", patience, n.engine.Report().LastError)
+		case <-n.changed:
+		case <-timeout:
+			return fmt.Errorf("the engine is not done after %s: %s", startupTimeout, n.engine.Report().LastError)
 		}
 		if r := n.engine.Report(); r.LastError == "" && len(r.Missing) == 0 {
 			return nil
@@ -224,7 +224,7 @@ func (n *node) set(t tunnel.Topology) error {
 	}
 }
 
-// probe starts a prober and waits until every target is up.
+// probe starts a prober. If it is the initiator, it waits until every target is up.
 func (n *node) probe(targets []probe.Target) error {
 	n.prober = probe.New(probe.Options{Log: n.log})
 	n.prober.Set(targets)
@@ -234,10 +234,10 @@ func (n *node) probe(targets []probe.Target) error {
 		}
 	}()
 	if !targets[0].Initiate {
-		return nil // the other side waits
+		return nil // the initiator does the waiting
 	}
-	late, every := time.After(patience), time.NewTicker(100*time.Millisecond)
-	defer every.Stop()
+	timeout, ticker := time.After(startupTimeout), time.NewTicker(100*time.Millisecond)
+	defer ticker.Stop()
 	for {
 		up := 0
 		for _, s := range n.prober.States() {
@@ -249,9 +249,9 @@ func (n *node) probe(targets []probe.Target) error {
 			return nil
 		}
 		select {
-		case <-every.C:
-		case <-late:
-			return fmt.Errorf("%d of %d probed paths are up after %s", up, len(targets), patience)
+		case <-ticker.C:
+		case <-timeout:
+			return fmt.Errorf("%d of %d probed paths are up after %s", up, len(targets), startupTimeout)
 		}
 	}
 }

@@ -11,28 +11,28 @@ import (
 	"github.com/spillway-dev/spillway/internal/netbench"
 )
 
-// place is two gateways that are joined by a pair of links, each with a pod behind it; one side may have an ordinary
-// node with another pod too. Every one is a process in a network of its own.
-type place struct {
-	sides    [2]cluster
+// testbed is two gateways connected by a veth pair, each with a pod behind it. The first cluster may also have an
+// ordinary node with another pod. Each of these is a process in its own network namespace.
+type testbed struct {
+	clusters [2]cluster
 	gateways [2]*child
 	pods     [2]*child
-	node     *child // of the first side; nil: none
+	node     *child // in the first cluster; may be nil
 	nodePod  *child
-	all      []*child
+	children []*child
 }
 
-// kind says what joins the gateways of a place.
-type kind struct {
-	bare    bool // wireguard-go as it comes, and plain routes
-	overlap bool // both sides have the same range of pods
-	node    bool // there is an ordinary node
-	peers   int  // of each gateway, all but one silent
+// testbedConfig selects the tunnel and the topology of a testbed.
+type testbedConfig struct {
+	bare    bool // unmodified wireguard-go with plain routes
+	overlap bool // both clusters have the same pod CIDR
+	node    bool // add an ordinary node
+	peers   int  // peers per gateway; all but one are inactive
 }
 
-func openPlace(ctx context.Context, k kind) (*place, error) {
-	p := &place{}
-	err := p.open(ctx, k)
+func newTestbed(ctx context.Context, config testbedConfig) (*testbed, error) {
+	p := &testbed{}
+	err := p.setUp(ctx, config)
 	if err != nil {
 		p.close()
 		return nil, err
@@ -40,203 +40,203 @@ func openPlace(ctx context.Context, k kind) (*place, error) {
 	return p, nil
 }
 
-func (p *place) open(ctx context.Context, k kind) error {
+func (p *testbed) setUp(ctx context.Context, config testbedConfig) error {
 	var err error
-	if p.sides, err = newClusters(k.overlap); err != nil {
+	if p.clusters, err = newClusters(config.overlap); err != nil {
 		return err
 	}
 	for i := range p.gateways {
-		if p.gateways[i], err = p.start(ctx); err != nil {
+		if p.gateways[i], err = p.addChild(ctx); err != nil {
 			return err
 		}
 	}
-	if err := p.joinGateways(); err != nil {
+	if err := p.connectGateways(); err != nil {
 		return err
 	}
 	for i, gateway := range p.gateways {
-		if p.pods[i], err = p.addPod(ctx, gateway, p.sides[i], 0); err != nil {
+		if p.pods[i], err = p.addPod(ctx, gateway, p.clusters[i], 0); err != nil {
 			return err
 		}
 	}
-	if k.node {
+	if config.node {
 		if err := p.addNode(ctx); err != nil {
 			return err
 		}
 	}
-	if k.bare {
-		err = p.tunnelBare()
+	if config.bare {
+		err = p.setUpBareTunnel()
 	} else {
-		err = p.tunnelOurs(k.peers)
+		err = p.setUpSpillwayTunnel(config.peers)
 	}
-	for _, c := range p.all {
+	for _, c := range p.children {
 		if err == nil {
-			_, err = c.ask(order{Serve: true})
+			_, err = c.call(request{Serve: true})
 		}
 	}
 	return err
 }
 
-func (p *place) start(ctx context.Context) (*child, error) {
+func (p *testbed) addChild(ctx context.Context) (*child, error) {
 	c, err := startChild(ctx)
 	if err == nil {
-		p.all = append(p.all, c)
+		p.children = append(p.children, c)
 	}
 	return c, err
 }
 
-func (p *place) close() {
-	for _, c := range p.all {
+func (p *testbed) close() {
+	for _, c := range p.children {
 		c.stop()
 	}
 }
 
-func (p *place) freeze() error { return p.each((*child).freeze) }
-func (p *place) thaw() error   { return p.each((*child).thaw) }
+func (p *testbed) freeze() error { return p.forEachChild((*child).freeze) }
+func (p *testbed) thaw() error   { return p.forEachChild((*child).thaw) }
 
-func (p *place) each(do func(*child) error) error {
-	var all []error
-	for _, c := range p.all {
-		all = append(all, do(c))
+func (p *testbed) forEachChild(fn func(*child) error) error {
+	var errs []error
+	for _, c := range p.children {
+		errs = append(errs, fn(c))
 	}
-	return errors.Join(all...)
+	return errors.Join(errs...)
 }
 
-func single(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
+func hostPrefix(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 
-func (p *place) joinGateways() error {
-	if err := plug(p.gateways[0], "eth0", p.gateways[1], "eth0"); err != nil {
+func (p *testbed) connectGateways() error {
+	if err := addVethPair(p.gateways[0], "eth0", p.gateways[1], "eth0"); err != nil {
 		return err
 	}
 	for i, gateway := range p.gateways {
-		if err := gateway.address("eth0", single(p.sides[i].nodes[0])); err != nil {
+		if err := gateway.addAddress("eth0", hostPrefix(p.clusters[i].nodes[0])); err != nil {
 			return err
 		}
-		if err := gateway.route(path{dst: single(p.sides[1-i].nodes[0]), link: "eth0"}); err != nil {
+		if err := gateway.addRoute(route{dst: hostPrefix(p.clusters[1-i].nodes[0]), link: "eth0"}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// addPod plugs a pod into a node, as a CNI does that routes.
-func (p *place) addPod(ctx context.Context, node *child, side cluster, number int) (*child, error) {
-	pod, err := p.start(ctx)
+// addPod attaches a pod to a node as a routing CNI plugin does.
+func (p *testbed) addPod(ctx context.Context, node *child, side cluster, number int) (*child, error) {
+	pod, err := p.addChild(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := plug(node, "pod0", pod, "eth0"); err != nil {
+	if err := addVethPair(node, "pod0", pod, "eth0"); err != nil {
 		return nil, err
 	}
-	bits := side.podRange(number).Bits()
-	entry := side.pod(number).Prev()
-	if err := node.address("pod0", netip.PrefixFrom(entry, bits)); err != nil {
+	bits := side.nodePodCIDR(number).Bits()
+	nextHop := side.podAddr(number).Prev()
+	if err := node.addAddress("pod0", netip.PrefixFrom(nextHop, bits)); err != nil {
 		return nil, err
 	}
-	if err := pod.address("eth0", netip.PrefixFrom(side.pod(number), bits)); err != nil {
+	if err := pod.addAddress("eth0", netip.PrefixFrom(side.podAddr(number), bits)); err != nil {
 		return nil, err
 	}
-	return pod, pod.route(path{dst: netip.PrefixFrom(netip.IPv4Unspecified(), 0), via: entry, link: "eth0"})
+	return pod, pod.addRoute(route{dst: netip.PrefixFrom(netip.IPv4Unspecified(), 0), via: nextHop, link: "eth0"})
 }
 
-// addNode gives the first side an ordinary node, with a link to the gateway.
-func (p *place) addNode(ctx context.Context) error {
-	side := &p.sides[0]
-	side.nodes = append(side.nodes, host(side.hosts, 11))
+// addNode adds an ordinary node to the first cluster and links it to the gateway.
+func (p *testbed) addNode(ctx context.Context) error {
+	side := &p.clusters[0]
+	side.nodes = append(side.nodes, hostAddr(side.nodeCIDR, 11))
 	var err error
-	if p.node, err = p.start(ctx); err != nil {
+	if p.node, err = p.addChild(ctx); err != nil {
 		return err
 	}
-	if err := plug(p.gateways[0], "lan0", p.node, "eth0"); err != nil {
+	if err := addVethPair(p.gateways[0], "lan0", p.node, "eth0"); err != nil {
 		return err
 	}
-	if err := p.node.address("eth0", single(side.nodes[1])); err != nil {
+	if err := p.node.addAddress("eth0", hostPrefix(side.nodes[1])); err != nil {
 		return err
 	}
-	if err := p.node.route(path{dst: single(side.nodes[0]), link: "eth0"}); err != nil {
+	if err := p.node.addRoute(route{dst: hostPrefix(side.nodes[0]), link: "eth0"}); err != nil {
 		return err
 	}
-	if err := p.gateways[0].route(path{dst: single(side.nodes[1]), link: "lan0"}); err != nil {
+	if err := p.gateways[0].addRoute(route{dst: hostPrefix(side.nodes[1]), link: "lan0"}); err != nil {
 		return err
 	}
 	p.nodePod, err = p.addPod(ctx, p.node, *side, 1)
 	return err
 }
 
-// bareAddr is the address of a gateway inside the tunnel of wireguard-go.
+// bareAddr returns a gateway's address inside the wireguard-go tunnel.
 func bareAddr(side int) netip.Addr { return netip.AddrFrom4([4]byte{10, 9, 0, byte(1 + side)}) }
 
-func (p *place) tunnelBare() error {
+func (p *testbed) setUpBareTunnel() error {
 	for i, gateway := range p.gateways {
-		other := p.sides[1-i]
+		other := p.clusters[1-i]
 		device := &bareDevice{
-			Key: p.sides[i].key, Peer: other.key.PublicKey(), MTU: innerMTU,
-			Endpoint: netip.AddrPortFrom(other.nodes[0], wireguardPort), Allowed: []netip.Prefix{single(bareAddr(1 - i)), other.pods},
+			Key: p.clusters[i].key, Peer: other.key.PublicKey(), MTU: innerMTU,
+			Endpoint: netip.AddrPortFrom(other.nodes[0], wireguardPort), Allowed: []netip.Prefix{hostPrefix(bareAddr(1 - i)), other.podCIDR},
 		}
-		if _, err := gateway.ask(order{Bare: device}); err != nil {
+		if _, err := gateway.call(request{Bare: device}); err != nil {
 			return err
 		}
-		if err := gateway.address(bareLink, netip.PrefixFrom(bareAddr(i), 24)); err != nil {
+		if err := gateway.addAddress(bareLink, netip.PrefixFrom(bareAddr(i), 24)); err != nil {
 			return err
 		}
-		if err := gateway.up(bareLink); err != nil {
+		if err := gateway.setLinkUp(bareLink); err != nil {
 			return err
 		}
-		if err := gateway.route(path{dst: other.pods, link: bareLink}); err != nil {
+		if err := gateway.addRoute(route{dst: other.podCIDR, link: bareLink}); err != nil {
 			return err
 		}
-		// So that its TCP need not find out what fits.
-		way := path{dst: other.pods, via: p.sides[i].pod(0).Prev(), link: "eth0", mtu: innerMTU}
-		if err := p.pods[i].route(way); err != nil {
+		// Set the route's MTU so that the pod's TCP needs no path MTU discovery.
+		podRoute := route{dst: other.podCIDR, via: p.clusters[i].podAddr(0).Prev(), link: "eth0", mtu: innerMTU}
+		if err := p.pods[i].addRoute(podRoute); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *place) tunnelOurs(peers int) error {
+func (p *testbed) setUpSpillwayTunnel(peers int) error {
 	for i, gateway := range p.gateways {
-		t := p.sides[i].topology(p.sides[1-i], 0)
-		silent, err := p.sides[i].crowd(max(peers-1, 0))
+		t := p.clusters[i].topology(p.clusters[1-i], 0)
+		inactive, err := p.clusters[i].inactivePeers(max(peers-1, 0))
 		if err != nil {
 			return err
 		}
-		t.Peers = append(t.Peers, silent...)
-		if _, err := gateway.ask(order{Topology: &t}); err != nil {
+		t.Peers = append(t.Peers, inactive...)
+		if _, err := gateway.call(request{Topology: &t}); err != nil {
 			return fmt.Errorf("set up gateway %d: %w", i, err)
 		}
 	}
 	if p.node == nil {
 		return nil
 	}
-	t := p.sides[0].topology(p.sides[1], 1)
-	if _, err := p.node.ask(order{Topology: &t}); err != nil {
+	t := p.clusters[0].topology(p.clusters[1], 1)
+	if _, err := p.node.call(request{Topology: &t}); err != nil {
 		return fmt.Errorf("set up the ordinary node: %w", err)
 	}
 	return nil
 }
 
-// ends of what is measured in a place.
-type ends int
+// trafficPath selects the client and the server of a measurement.
+type trafficPath int
 
 const (
-	podToPod ends = iota
+	podToPod trafficPath = iota
 	gatewayToGateway
 	nodePodToPod
 )
 
-// measure runs netbench from one end to the other.
-func (p *place) measure(from ends, bare bool, o options) (netbench.Result, error) {
-	client, target := p.pods[0], p.sides[1].podAs(0)
+// measure runs netbench over the given path.
+func (p *testbed) measure(path trafficPath, bare bool, o options) (netbench.Result, error) {
+	client, target := p.pods[0], p.clusters[1].podAlias(0)
 	switch {
-	case from == gatewayToGateway && bare:
+	case path == gatewayToGateway && bare:
 		client, target = p.gateways[0], bareAddr(1)
-	case from == gatewayToGateway:
-		client, target = p.gateways[0], p.sides[1].nodeAs(0)
-	case from == nodePodToPod:
+	case path == gatewayToGateway:
+		client, target = p.gateways[0], p.clusters[1].nodeAlias(0)
+	case path == nodePodToPod:
 		client = p.nodePod
 	}
-	a, err := client.ask(order{Measure: &netbench.Options{
-		Target: netip.AddrPortFrom(target, netbench.DefaultPort), Duration: o.duration, Count: o.count, Wait: patience,
+	resp, err := client.call(request{Measure: &netbench.Options{
+		Target: netip.AddrPortFrom(target, netbench.DefaultPort), Duration: o.duration, Count: o.count, Wait: startupTimeout,
 	}})
-	return a.Result, err
+	return resp.Result, err
 }

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// profile starts a profile that ends by itself, and writes what is on the heap now.
-func (n *node) profile(o order) error {
-	if o.HeapTo != "" {
-		file, err := os.Create(o.HeapTo)
+// profile writes a heap profile and starts a CPU profile that stops by itself, each if requested.
+func (n *node) profile(req request) error {
+	if req.HeapTo != "" {
+		file, err := os.Create(req.HeapTo)
 		if err != nil {
 			return fmt.Errorf("write a profile: %w", err)
 		}
@@ -21,10 +21,10 @@ func (n *node) profile(o order) error {
 			return fmt.Errorf("write a profile: %w", err)
 		}
 	}
-	if o.Profile == 0 {
+	if req.Profile == 0 {
 		return nil
 	}
-	file, err := os.Create(o.ProfileTo)
+	file, err := os.Create(req.ProfileTo)
 	if err != nil {
 		return fmt.Errorf("write a profile: %w", err)
 	}
@@ -33,7 +33,7 @@ func (n *node) profile(o order) error {
 	}
 	go func() {
 		select {
-		case <-time.After(o.Profile):
+		case <-time.After(req.Profile):
 		case <-n.ctx.Done():
 		}
 		pprof.StopCPUProfile()

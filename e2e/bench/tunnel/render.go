@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 )
 
-// render is the report for people: plain text, at most 120 wide.
+// render returns the report as plain text, at most 120 columns wide.
 func render(r *result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Spillway %s · %s · %s\n%s\n", r.Spillway, r.Go, r.Date.Format("2006-01-02 15:04 UTC"), r.Machine)
@@ -20,13 +20,13 @@ func render(r *result) string {
 	latencyTable(&b, r)
 	idleLine(&b, r.Idle)
 	verdictTable(&b, r)
-	fmt.Fprintf(&b, "\nOther programs used at most %.1f cores during a measurement.", othersAtMost(r))
+	fmt.Fprintf(&b, "\nOther programs used at most %.1f cores during a measurement.", maxOtherCores(r))
 	fmt.Fprintf(&b, "\nThe whole run took %.0f s.\n", r.TookSeconds)
 	return b.String()
 }
 
-// table writes aligned columns; cells are separated by tabs.
-func table(b *strings.Builder, title string, rows ...string) {
+// writeTable writes aligned columns; cells are separated by tabs.
+func writeTable(b *strings.Builder, title string, rows ...string) {
 	fmt.Fprintf(b, "\n%s\n", title)
 	w := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
@@ -35,12 +35,12 @@ func table(b *strings.Builder, title string, rows ...string) {
 	_ = w.Flush() // a strings.Builder does not fail
 }
 
-// title is how a way is called in tables.
-func (r *result) title(way string) string {
-	if way == manyPeers {
+// title returns the name of a scenario as tables show it.
+func (r *result) title(name string) string {
+	if name == manyPeers {
 		return fmt.Sprintf("spillway, pod to pod, %d peers", r.Peers)
 	}
-	return strings.Replace(way, "bare", "wireguard-go", 1)
+	return strings.Replace(name, "bare", "wireguard-go", 1)
 }
 
 func throughputTable(b *strings.Builder, r *result) {
@@ -49,11 +49,11 @@ func throughputTable(b *strings.Builder, r *result) {
 	}
 	const giga = 1e9
 	rows := []string{"\tGb/s, both ways\tCPU seconds per GB, whole machine"}
-	for _, w := range ways() {
-		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", r.title(w.name),
-			r.spreadOver(w.name, func(s sample) float64 { return bits(s) / giga }), r.spreadOver(w.name, cpuPerGB)))
+	for _, sc := range scenarios() {
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", r.title(sc.name),
+			r.summarizeRounds(sc.name, func(s sample) float64 { return bitsPerSecond(s) / giga }), r.summarizeRounds(sc.name, cpuPerGB)))
 	}
-	table(b, "TCP, one connection", rows...)
+	writeTable(b, "TCP, one connection", rows...)
 }
 
 func ratioTable(b *strings.Builder, r *result) {
@@ -62,13 +62,13 @@ func ratioTable(b *strings.Builder, r *result) {
 	}
 	rows := []string{"\tthroughput\tCPU per GB"}
 	for _, pair := range [][2]string{
-		{oursPods, barePods}, {oursGateways, bareGateways}, {oursPods, bareGateways}, {barePods, bareGateways},
-		{manyPeers, oursPods}, {overlapping, oursPods}, {fromNode, oursPods},
+		{spillwayPods, barePods}, {spillwayGateways, bareGateways}, {spillwayPods, bareGateways}, {barePods, bareGateways},
+		{manyPeers, spillwayPods}, {overlapping, spillwayPods}, {fromNode, spillwayPods},
 	} {
 		rows = append(rows, fmt.Sprintf("%s / %s\t%s\t%s", r.title(pair[0]), r.title(pair[1]),
-			times(r.ratio(pair[0], pair[1], bits)), times(r.ratio(pair[0], pair[1], cpuPerGB))))
+			formatRatio(r.medianRatio(pair[0], pair[1], bitsPerSecond)), formatRatio(r.medianRatio(pair[0], pair[1], cpuPerGB))))
 	}
-	table(b, "Against each other", rows...)
+	writeTable(b, "Against each other", rows...)
 }
 
 func latencyTable(b *strings.Builder, r *result) {
@@ -76,61 +76,61 @@ func latencyTable(b *strings.Builder, r *result) {
 		return
 	}
 	rows := []string{"\tTCP\tUDP"}
-	for _, way := range []string{barePods, oursPods, fromNode} {
-		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", r.title(way), r.spreadOver(way, tcpMicros).whole(), r.spreadOver(way, udpMicros).whole()))
+	for _, name := range []string{barePods, spillwayPods, fromNode} {
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", r.title(name), r.summarizeRounds(name, tcpMicros).roundedString(), r.summarizeRounds(name, udpMicros).roundedString()))
 	}
-	rows = append(rows, fmt.Sprintf("spillway / wireguard-go\t%s\t%s", times(r.ratio(oursPods, barePods, tcpMicros)), times(r.ratio(oursPods, barePods, udpMicros))))
-	table(b, "Round trips of 64 bytes, median, µs", rows...)
+	rows = append(rows, fmt.Sprintf("spillway / wireguard-go\t%s\t%s", formatRatio(r.medianRatio(spillwayPods, barePods, tcpMicros)), formatRatio(r.medianRatio(spillwayPods, barePods, udpMicros))))
+	writeTable(b, "Round trips of 64 bytes, median, µs", rows...)
 }
 
-func idleLine(b *strings.Builder, i *idle) {
+func idleLine(b *strings.Builder, i *idleUsage) {
 	if i == nil {
 		return
 	}
-	table(b, fmt.Sprintf("A gateway with %d idle peers, probes running, over %.0f s", i.Peers, i.Seconds),
+	writeTable(b, fmt.Sprintf("A gateway with %d idle peers, probes running, over %.0f s", i.Peers, i.Seconds),
 		fmt.Sprintf("processor\t%.2f %% of a core", i.CorePercent),
 		fmt.Sprintf("anonymous memory\t%.0f MiB", i.AnonymousMiB))
 }
 
-// verdictTable shows the targets that this run can judge.
+// verdictTable prints the targets that this run measured.
 func verdictTable(b *strings.Builder, r *result) {
 	var rows []string
 	for _, v := range verdicts(r) {
-		if !math.IsNaN(v.figure) {
-			rows = append(rows, fmt.Sprintf("%s\t"+v.format+"\t%s "+v.format+"\t%s", v.what, v.figure, v.side(), v.bound, v.word()))
+		if !math.IsNaN(v.value) {
+			rows = append(rows, fmt.Sprintf("%s\t"+v.format+"\t%s "+v.format+"\t%s", v.name, v.value, v.comparison(), v.bound, v.status()))
 		}
 	}
 	if len(rows) > 0 {
-		table(b, "Targets", rows...)
+		writeTable(b, "Targets", rows...)
 	}
 }
 
-func othersAtMost(r *result) float64 {
-	var most float64
+func maxOtherCores(r *result) float64 {
+	var highest float64
 	for _, s := range r.Samples {
-		most = max(most, s.OtherCores)
+		highest = max(highest, s.OtherCores)
 	}
 	if r.Idle != nil {
-		most = max(most, r.Idle.OtherCores)
+		highest = max(highest, r.Idle.OtherCores)
 	}
-	return most
+	return highest
 }
 
-func (s spread) String() string {
+func (s summary) String() string {
 	if s.n == 0 {
 		return "–"
 	}
 	return fmt.Sprintf("%.2f / %.2f / %.2f", s.min, s.median, s.max)
 }
 
-func (s spread) whole() string {
+func (s summary) roundedString() string {
 	if s.n == 0 {
 		return "–"
 	}
 	return fmt.Sprintf("%.0f / %.0f / %.0f", s.min, s.median, s.max)
 }
 
-func times(ratio float64) string {
+func formatRatio(ratio float64) string {
 	if math.IsNaN(ratio) {
 		return "–"
 	}

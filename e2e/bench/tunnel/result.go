@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// result is everything that was measured; it is what the JSON file holds.
+// result holds all measurements. It is the schema of the JSON file.
 type result struct {
 	Date            time.Time `json:"date"`
 	TookSeconds     float64   `json:"tookSeconds"`
@@ -22,30 +22,30 @@ type result struct {
 	Go              string    `json:"go"`
 	Rounds          int       `json:"rounds"`
 	DurationSeconds float64   `json:"durationSeconds"`
-	Peers           int       `json:"peers"` // of the gateways with many
+	Peers           int       `json:"peers"` // per gateway in the many-peers scenario
 
-	Samples []sample `json:"samples"`
-	Idle    *idle    `json:"idle,omitempty"`
+	Samples []sample   `json:"samples"`
+	Idle    *idleUsage `json:"idle,omitempty"`
 }
 
-// machine is what the figures depend on.
+// machine describes the host that ran the benchmark.
 type machine struct {
 	Cores     int     `json:"cores"`
 	CPU       string  `json:"cpu"`
 	MemoryGiB float64 `json:"memoryGiB"`
 	Kernel    string  `json:"kernel"`
-	LoadAtRun float64 `json:"loadAtStart"` // average of the minute before
+	LoadAtRun float64 `json:"loadAtStart"` // one-minute load average
 }
 
 func newResult(o options, now time.Time) *result {
 	return &result{
-		Date: now.UTC().Truncate(time.Second), Machine: thisMachine(), Spillway: commit(), Go: runtime.Version(),
+		Date: now.UTC().Truncate(time.Second), Machine: detectMachine(), Spillway: gitCommit(), Go: runtime.Version(),
 		Rounds: o.rounds, DurationSeconds: o.duration.Seconds(), Peers: o.peers,
 	}
 }
 
-// thisMachine says what can be found out; what cannot stays empty.
-func thisMachine() machine {
+// detectMachine describes this host. Fields that cannot be read stay empty.
+func detectMachine() machine {
 	m := machine{Cores: runtime.NumCPU(), CPU: cpuName()}
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil {
@@ -89,8 +89,8 @@ func (m machine) String() string {
 	return s
 }
 
-// commit of the source tree, with -dirty when it was changed; unknown outside git.
-func commit() string {
+// gitCommit returns the commit of the source tree, with -dirty if it is modified, or "unknown" outside git.
+func gitCommit() string {
 	out, err := exec.Command("git", "describe", "--always", "--dirty").Output()
 	if err != nil {
 		return "unknown"

@@ -9,45 +9,46 @@ import (
 	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
 )
 
-// spread sums up several measurements of one thing. The zero value has none.
-type spread struct {
+// summary aggregates repeated measurements. The zero value means that there are none.
+type summary struct {
 	min, median, max float64
 	n                int
 }
 
-func spreadOf(values []float64) spread {
+func summarize(values []float64) summary {
 	if len(values) == 0 {
-		return spread{}
+		return summary{}
 	}
-	return spread{slices.Min(values), benchutil.Median(values), slices.Max(values), len(values)}
+	return summary{slices.Min(values), benchutil.Median(values), slices.Max(values), len(values)}
 }
 
-// byRound picks one figure of a way, by round.
-func (r *result) byRound(way string, figure func(sample) float64) map[int]float64 {
+// byRound returns one metric of a scenario, keyed by round.
+func (r *result) byRound(name string, metric func(sample) float64) map[int]float64 {
 	values := map[int]float64{}
 	for _, s := range r.Samples {
-		if s.Way == way {
-			values[s.Round] = figure(s)
+		if s.Way == name {
+			values[s.Round] = metric(s)
 		}
 	}
 	return values
 }
 
-// spreadOver the rounds.
-func (r *result) spreadOver(way string, figure func(sample) float64) spread {
+// summarizeRounds summarizes one metric of a scenario over all rounds.
+func (r *result) summarizeRounds(name string, metric func(sample) float64) summary {
 	var values []float64
-	for _, v := range r.byRound(way, figure) {
+	for _, v := range r.byRound(name, metric) {
 		values = append(values, v)
 	}
-	return spreadOf(values)
+	return summarize(values)
 }
 
-// ratio is the median of the ratios of each round: what disturbs a round disturbs both. NaN when no round has both.
-func (r *result) ratio(over, under string, figure func(sample) float64) float64 {
-	below := r.byRound(under, figure)
+// medianRatio returns the median of the per-round ratios, which cancels noise that affects a whole round. It returns
+// NaN if no round has both values.
+func (r *result) medianRatio(name, baseline string, metric func(sample) float64) float64 {
+	baselineValues := r.byRound(baseline, metric)
 	var ratios []float64
-	for round, a := range r.byRound(over, figure) {
-		if b := below[round]; b > 0 {
+	for round, a := range r.byRound(name, metric) {
+		if b := baselineValues[round]; b > 0 {
 			ratios = append(ratios, a/b)
 		}
 	}

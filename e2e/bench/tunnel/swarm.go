@@ -15,47 +15,47 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/probe"
 )
 
-// swarm is many gateways in one process: a device of wireguard-go each, all behind one link, from whose addresses one
-// prober answers. Nothing of it but the answers is measured.
-type swarm struct {
+// peerSimulator simulates many gateways in one process. Each has a wireguard-go device behind a shared TUN link, and
+// one prober responds from all their addresses. Its own resource usage is not measured.
+type peerSimulator struct {
 	Devices []bareDevice
 	// Addrs are the slot addresses of the devices.
 	Addrs []netip.Addr
-	// Remote is whom they answer, by way of the link.
+	// Remote is the address that the probes come from. It is routed through the link.
 	Remote netip.Addr
 }
 
-const swarmLink = "swarm0"
+const simulatorLink = "swarm0"
 
-func (n *node) openSwarm(s swarm) error {
-	link, err := tun.CreateTUN(swarmLink, underlayMTU)
+func (n *node) startPeerSimulator(s peerSimulator) error {
+	link, err := tun.CreateTUN(simulatorLink, underlayMTU)
 	if err != nil {
-		return fmt.Errorf("make device %s: %w", swarmLink, err)
+		return fmt.Errorf("make device %s: %w", simulatorLink, err)
 	}
-	if err := s.attach(); err != nil {
+	if err := s.configureLink(); err != nil {
 		return err
 	}
-	ways := map[netip.Addr]chan []byte{}
+	outbound := map[netip.Addr]chan []byte{}
 	targets := make([]probe.Target, 0, len(s.Devices))
 	for i, b := range s.Devices {
 		c := tuntest.NewChannelTUN()
 		d := device.NewDevice(c.TUN(), conn.NewDefaultBind(), device.NewLogger(device.LogLevelSilent, ""))
-		if err := configure(d, b, 0, keepalive); err != nil {
+		if err := configureDevice(d, b, 0, keepalive); err != nil {
 			return err
 		}
-		ways[s.Addrs[i]] = c.Outbound
+		outbound[s.Addrs[i]] = c.Outbound
 		targets = append(targets, probe.Target{Key: probe.Key{Peer: fmt.Sprint(i)}, Local: s.Addrs[i], Remote: s.Remote, MaxMTU: b.MTU})
-		go deliver(link, c.Inbound)
+		go forwardInbound(link, c.Inbound)
 	}
-	go distribute(link, ways)
+	go forwardOutbound(link, outbound)
 	return n.probe(targets)
 }
 
-// attach gives the link all addresses, and the way to the other side.
-func (s swarm) attach() error {
-	link, err := netlink.LinkByName(swarmLink)
+// configureLink assigns all addresses to the link and adds the route to Remote.
+func (s peerSimulator) configureLink() error {
+	link, err := netlink.LinkByName(simulatorLink)
 	if err != nil {
-		return fmt.Errorf("find device %s: %w", swarmLink, err)
+		return fmt.Errorf("find device %s: %w", simulatorLink, err)
 	}
 	if err := netlink.LinkSetUp(link); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (s swarm) attach() error {
 			return err
 		}
 		if err := netlink.AddrAdd(link, addr); err != nil {
-			return fmt.Errorf("give %s to %s: %w", a, swarmLink, err)
+			return fmt.Errorf("give %s to %s: %w", a, simulatorLink, err)
 		}
 	}
 	dst, err := netlink.ParseIPNet(netip.PrefixFrom(s.Remote, s.Remote.BitLen()).String())
@@ -76,38 +76,38 @@ func (s swarm) attach() error {
 	return netlink.RouteReplace(&netlink.Route{Dst: dst, LinkIndex: link.Attrs().Index})
 }
 
-// room in front of a packet for the header that the kernel wants.
-const room = 64
+// headroom is the space before a packet for the header that the kernel requires.
+const headroom = 64
 
-// deliver hands what came out of a tunnel to the kernel.
-func deliver(link tun.Device, from <-chan []byte) {
+// forwardInbound writes the packets that arrive from a tunnel to the kernel.
+func forwardInbound(link tun.Device, from <-chan []byte) {
 	for packet := range from {
-		buf := make([]byte, room+len(packet), room+underlayMTU)
-		copy(buf[room:], packet)
-		_, _ = link.Write([][]byte{buf}, room) // what the kernel refuses is lost, and the probes show it
+		buf := make([]byte, headroom+len(packet), headroom+underlayMTU)
+		copy(buf[headroom:], packet)
+		_, _ = link.Write([][]byte{buf}, headroom) // a rejected packet is dropped, which the probes detect
 	}
 }
 
-// distribute hands what the kernel sends to the tunnel of its source.
-func distribute(link tun.Device, ways map[netip.Addr]chan []byte) {
+// forwardOutbound sends each packet from the kernel into the tunnel of its source address.
+func forwardOutbound(link tun.Device, outbound map[netip.Addr]chan []byte) {
 	bufs, sizes := make([][]byte, link.BatchSize()), make([]int, link.BatchSize())
 	for i := range bufs {
-		bufs[i] = make([]byte, room+device.MaxContentSize)
+		bufs[i] = make([]byte, headroom+device.MaxContentSize)
 	}
 	for {
-		n, err := link.Read(bufs, sizes, room)
+		n, err := link.Read(bufs, sizes, headroom)
 		if err != nil {
 			return
 		}
 		for i := range n {
-			packet := bufs[i][room : room+sizes[i]]
-			const source, end = 8, 24 // of an IPv6 header
+			packet := bufs[i][headroom : headroom+sizes[i]]
+			const source, end = 8, 24 // offsets of the source address in an IPv6 header
 			if len(packet) < end {
 				continue
 			}
 			from, _ := netip.AddrFromSlice(packet[source:end])
-			if way := ways[from]; way != nil {
-				way <- append([]byte(nil), packet...)
+			if ch := outbound[from]; ch != nil {
+				ch <- append([]byte(nil), packet...)
 			}
 		}
 	}

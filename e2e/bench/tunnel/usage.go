@@ -11,15 +11,15 @@ import (
 	"strings"
 )
 
-// tick of /proc, seconds.
-const tick = 0.01
+// secondsPerTick is the unit of CPU times in /proc.
+const secondsPerTick = 0.01
 
-// process is what /proc says of one.
+// process holds fields of /proc/<pid>/stat.
 type process struct {
-	pid, parent int
-	kernel      bool
-	cpu         float64 // seconds
-	withDead    float64 // cpu and that of children that have ended
+	pid, parent     int
+	kernel          bool
+	cpu             float64 // seconds
+	cpuWithChildren float64 // cpu plus the time of children that have exited
 }
 
 func readProcess(pid int) (process, error) {
@@ -27,7 +27,7 @@ func readProcess(pid int) (process, error) {
 	if err != nil {
 		return process{}, fmt.Errorf("read the times of a process: %w", err)
 	}
-	_, rest, _ := strings.Cut(string(text), ") ") // the name may hold anything
+	_, rest, _ := strings.Cut(string(text), ") ") // the process name may contain spaces
 	fields := strings.Fields(rest)
 	const parent, flags, utime, cstime = 1, 6, 11, 14
 	if len(fields) <= cstime {
@@ -39,14 +39,14 @@ func readProcess(pid int) (process, error) {
 	}
 	const kernelThread = 0x00200000
 	p := process{pid: pid, parent: int(number(parent)), kernel: int(number(flags))&kernelThread != 0}
-	p.cpu = tick * (number(utime) + number(utime+1))
-	p.withDead = p.cpu + tick*(number(cstime-1)+number(cstime))
+	p.cpu = secondsPerTick * (number(utime) + number(utime+1))
+	p.cpuWithChildren = p.cpu + secondsPerTick*(number(cstime-1)+number(cstime))
 	return p, nil
 }
 
-// ranSeconds is how long the threads of a process have run, exactly: the times of readProcess are counted in whole ticks,
-// which is too coarse for a process that sleeps most of the time. Threads that have ended count no more.
-func ranSeconds(pid int) (float64, error) {
+// threadCPUSeconds returns the exact run time of a process's threads. readProcess counts whole ticks, which is too
+// coarse for a process that mostly sleeps. Threads that have exited are not counted.
+func threadCPUSeconds(pid int) (float64, error) {
 	names, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/[0-9]*/schedstat", pid))
 	if err != nil || len(names) == 0 {
 		return 0, fmt.Errorf("read the times of process %d: %w", pid, errors.Join(err, os.ErrNotExist))
@@ -55,7 +55,7 @@ func ranSeconds(pid int) (float64, error) {
 	for _, name := range names {
 		text, err := os.ReadFile(name)
 		if err != nil {
-			continue // it has ended
+			continue // the thread has exited
 		}
 		ran, _, _ := strings.Cut(string(text), " ")
 		n, err := strconv.ParseFloat(ran, 64)
@@ -67,8 +67,8 @@ func ranSeconds(pid int) (float64, error) {
 	return total, nil
 }
 
-// foreignSeconds is the processor time that programs which are not ours have used so far.
-func foreignSeconds() float64 {
+// otherCPUSeconds returns the cumulative CPU time of programs other than the benchmark.
+func otherCPUSeconds() float64 {
 	names, _ := filepath.Glob("/proc/[0-9]*/stat")
 	var total float64
 	self := os.Getpid()
@@ -78,15 +78,17 @@ func foreignSeconds() float64 {
 			continue
 		}
 		p, err := readProcess(pid)
-		if err != nil || p.kernel || p.pid == self || p.parent == self { // it has ended, or is ours
+		// exited, a kernel thread, or part of the benchmark
+		if err != nil || p.kernel || p.pid == self || p.parent == self {
 			continue
 		}
-		total += p.withDead
+		total += p.cpuWithChildren
 	}
 	return total
 }
 
-// anonymousMiB is the resident memory of a process that no file backs. The process has no cgroup of its own, and so no working set.
+// anonymousMiB returns the anonymous resident memory of a process. The process has no cgroup of its own, so its working
+// set is not available.
 func anonymousMiB(pid int) (float64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -101,9 +103,9 @@ func anonymousMiB(pid int) (float64, error) {
 	return 0, fmt.Errorf("the status of process %d has no RssAnon", pid)
 }
 
-func (p *place) cpuSeconds() float64 {
+func (p *testbed) cpuSeconds() float64 {
 	var total float64
-	for _, c := range p.all {
+	for _, c := range p.children {
 		if s, err := readProcess(c.pid()); err == nil {
 			total += s.cpu
 		}

@@ -4,31 +4,31 @@ package main
 
 import "math"
 
-// verdict compares a figure with its target.
+// verdict compares a measured value with its target.
 type verdict struct {
-	what   string
-	figure float64 // NaN: not measured
-	bound  float64
-	least  bool   // the bound is a lower one
-	format string // of figure and bound
+	name         string
+	value        float64 // NaN if not measured
+	bound        float64
+	isLowerBound bool
+	format       string // for value and bound
 }
 
-// ok compares what is printed: 0.8996 is printed as 0.90.
-func (v verdict) ok() bool {
+// isMet compares at the printed precision: 0.8996 is printed as 0.90.
+func (v verdict) isMet() bool {
 	const precision = 100
-	figure, bound := math.Round(v.figure*precision), math.Round(v.bound*precision)
-	return v.least && figure >= bound || !v.least && figure <= bound
+	value, bound := math.Round(v.value*precision), math.Round(v.bound*precision)
+	return v.isLowerBound && value >= bound || !v.isLowerBound && value <= bound
 }
 
-func (v verdict) word() string {
-	if v.ok() {
+func (v verdict) status() string {
+	if v.isMet() {
 		return "met"
 	}
 	return "missed"
 }
 
-func (v verdict) side() string {
-	if v.least {
+func (v verdict) comparison() string {
+	if v.isLowerBound {
 		return "at least"
 	}
 	return "at most"
@@ -36,11 +36,11 @@ func (v verdict) side() string {
 
 func verdicts(r *result) []verdict {
 	list := []verdict{
-		{"pod to pod, against wireguard-go pod to pod", r.ratio(oursPods, barePods, bits), 0.90, true, "%.2f ×"},
+		{"pod to pod, against wireguard-go pod to pod", r.medianRatio(spillwayPods, barePods, bitsPerSecond), 0.90, true, "%.2f ×"},
 		{"250 peers, against one", math.NaN(), 0.97, true, "%.2f ×"},
 	}
 	if r.Peers == 250 {
-		list[1].figure = r.ratio(manyPeers, oursPods, bits)
+		list[1].value = r.medianRatio(manyPeers, spillwayPods, bitsPerSecond)
 	}
 	if r.Idle != nil && r.Idle.Peers == 100 {
 		list = append(list,
