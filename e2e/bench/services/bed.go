@@ -20,36 +20,36 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// perSlice is how many endpoints the controller of Kubernetes puts into one EndpointSlice.
-const perSlice = 100
+// maxEndpointsPerSlice is the default of the Kubernetes EndpointSlice controller.
+const maxEndpointsPerSlice = 100
 
-// bed are two peered clusters, with a watch on what reaches the second.
-type bed struct {
-	home, peer kubernetes.Interface
-	remote     string // the tenant namespace
+// testbed is two peered clusters, with informers on the provider's tenant namespace.
+type testbed struct {
+	home, peer      kubernetes.Interface
+	tenantNamespace string
 
 	mu      sync.Mutex
-	waiting map[string]chan time.Time // by name of a Service or EndpointSlice, guarded by mu
+	waiters map[string]chan time.Time // keyed by Service or EndpointSlice name; guarded by mu
 }
 
-// watch tells waiting when something has come.
-func (b *bed) watch(ctx context.Context) error {
-	b.waiting = map[string]chan time.Time{}
-	ours := labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}.String()
+// startInformers starts informers that notify the waiters of new objects, and waits for them to sync.
+func (b *testbed) startInformers(ctx context.Context) error {
+	b.waiters = map[string]chan time.Time{}
+	selector := labels.Set{discoveryv1.LabelManagedBy: v1alpha1.ManagedBySpillway}.String()
 	slices := informer.New(informer.Options[*discoveryv1.EndpointSlice]{
 		Name:      "slices",
-		ListWatch: informer.ListWatch(b.peer, b.peer.DiscoveryV1().EndpointSlices(b.remote), func(o *metav1.ListOptions) { o.LabelSelector = ours }),
+		ListWatch: informer.ListWatch(b.peer, b.peer.DiscoveryV1().EndpointSlices(b.tenantNamespace), func(o *metav1.ListOptions) { o.LabelSelector = selector }),
 		Changed: func(before, now *discoveryv1.EndpointSlice) {
 			if before == nil {
-				b.came(now.Name)
+				b.notifyCreated(now.Name)
 			}
 		},
 	})
 	services := informer.New(informer.Options[*corev1.Service]{
-		Name: "services", ListWatch: informer.ListWatch(b.peer, b.peer.CoreV1().Services(b.remote), nil),
+		Name: "services", ListWatch: informer.ListWatch(b.peer, b.peer.CoreV1().Services(b.tenantNamespace), nil),
 		Changed: func(before, now *corev1.Service) {
 			if before == nil {
-				b.came(now.Name)
+				b.notifyCreated(now.Name)
 			}
 		},
 	})
@@ -65,28 +65,28 @@ func (b *bed) watch(ctx context.Context) error {
 	return nil
 }
 
-func (b *bed) came(name string) {
+func (b *testbed) notifyCreated(name string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if c := b.waiting[name]; c != nil {
+	if c := b.waiters[name]; c != nil {
 		c <- time.Now()
-		delete(b.waiting, name)
+		delete(b.waiters, name)
 	}
 }
 
-func (b *bed) expect(name string) <-chan time.Time {
+func (b *testbed) expect(name string) <-chan time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c := make(chan time.Time, 1)
-	b.waiting[name] = c
+	b.waiters[name] = c
 	return c
 }
 
-// one makes a Service with that many endpoints and returns how long it took from before the call that makes its last object
-// until all of it was at the provider.
-func (b *bed) one(ctx context.Context, name string, endpoints int) (time.Duration, error) {
+// measureService creates a Service with the given number of endpoints. It returns the time from just before the last
+// create request until all of the objects exist in the provider.
+func (b *testbed) measureService(ctx context.Context, name string, endpoints int) (time.Duration, error) {
 	arrivals := []<-chan time.Time{b.expect(name)}
-	list := slicesOf(name, endpoints)
+	list := newEndpointSlices(name, endpoints)
 	for _, s := range list {
 		arrivals = append(arrivals, b.expect(s.Name))
 	}
@@ -94,9 +94,9 @@ func (b *bed) one(ctx context.Context, name string, endpoints int) (time.Duratio
 	if _, err := b.home.CoreV1().Services(namespace).Create(ctx, svc, metav1.CreateOptions{}); err != nil {
 		return 0, fmt.Errorf("create Service %s: %w", name, err)
 	}
-	var begun time.Time
+	var start time.Time
 	for _, s := range list {
-		begun = time.Now()
+		start = time.Now()
 		if _, err := b.home.DiscoveryV1().EndpointSlices(namespace).Create(ctx, s, metav1.CreateOptions{}); err != nil {
 			return 0, fmt.Errorf("create EndpointSlice %s: %w", s.Name, err)
 		}
@@ -112,11 +112,11 @@ func (b *bed) one(ctx context.Context, name string, endpoints int) (time.Duratio
 			return 0, ctx.Err()
 		}
 	}
-	return last.Sub(begun), nil
+	return last.Sub(start), nil
 }
 
-// slicesOf are the EndpointSlices of a Service, as the controller of Kubernetes makes them.
-func slicesOf(service string, endpoints int) []*discoveryv1.EndpointSlice {
+// newEndpointSlices returns a Service's EndpointSlices as the Kubernetes controller would create them.
+func newEndpointSlices(service string, endpoints int) []*discoveryv1.EndpointSlice {
 	var out []*discoveryv1.EndpointSlice
 	addr := netip.MustParseAddr("10.9.0.1")
 	for endpoints > 0 {
@@ -124,7 +124,7 @@ func slicesOf(service string, endpoints int) []*discoveryv1.EndpointSlice {
 			ObjectMeta:  metav1.ObjectMeta{Name: fmt.Sprintf("%s-%d", service, len(out)), Labels: map[string]string{discoveryv1.LabelServiceName: service}},
 			AddressType: discoveryv1.AddressTypeIPv4, Ports: []discoveryv1.EndpointPort{{Port: ptr.To(int32(80))}},
 		}
-		for range min(endpoints, perSlice) {
+		for range min(endpoints, maxEndpointsPerSlice) {
 			addr = addr.Next()
 			s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{
 				Addresses: []string{addr.String()}, Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(true)}, NodeName: ptr.To("east-node-1"),
@@ -136,25 +136,26 @@ func slicesOf(service string, endpoints int) []*discoveryv1.EndpointSlice {
 	return out
 }
 
-// series makes Services one after the other.
-func (b *bed) series(ctx context.Context, name string, count, endpoints int) ([]time.Duration, error) {
+// measureSequential creates Services one at a time and returns the sorted latencies.
+func (b *testbed) measureSequential(ctx context.Context, name string, count, endpoints int) ([]time.Duration, error) {
 	var out []time.Duration
 	for i := range count {
-		took, err := b.one(ctx, fmt.Sprintf("%s-%d", name, i), endpoints)
+		latency, err := b.measureService(ctx, fmt.Sprintf("%s-%d", name, i), endpoints)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, took)
+		out = append(out, latency)
 	}
 	return sorted(out), nil
 }
 
-// load makes Services at a rate, whether or not those before have arrived.
-func (b *bed) load(ctx context.Context, o options) ([]time.Duration, error) {
+// measureUnderLoad creates Services at a fixed rate, without waiting for earlier ones, and returns the sorted
+// latencies.
+func (b *testbed) measureUnderLoad(ctx context.Context, o options) ([]time.Duration, error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var out []time.Duration
-	var failed error
+	var lastErr error
 	tick := time.NewTicker(time.Second / time.Duration(o.rate))
 	defer tick.Stop()
 	for i := range o.count {
@@ -164,15 +165,15 @@ func (b *bed) load(ctx context.Context, o options) ([]time.Duration, error) {
 			return nil, ctx.Err()
 		}
 		wg.Go(func() {
-			took, err := b.one(ctx, fmt.Sprintf("load-%d", i), 100)
+			latency, err := b.measureService(ctx, fmt.Sprintf("load-%d", i), 100)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				failed = err
+				lastErr = err
 			}
-			out = append(out, took)
+			out = append(out, latency)
 		})
 	}
 	wg.Wait()
-	return sorted(out), failed
+	return sorted(out), lastErr
 }

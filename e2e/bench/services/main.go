@@ -1,11 +1,12 @@
 //go:build linux
 
-// Program services measures how soon a Service of home is at the provider: in the lab, with everything on.
+// Command services measures how long a Service in the home cluster takes to appear in the provider. It runs in the lab,
+// with all features enabled.
 //
 //	make bench-services
 //
-// Times are from before the call that makes the last of a Service's objects at home until a watch of the provider has told of
-// it there. One machine runs both clusters.
+// Latency is measured from just before the request that creates a Service's last object until a watch on the provider
+// has reported all of its objects. Both clusters run on one machine.
 package main
 
 import (
@@ -31,8 +32,8 @@ import (
 )
 
 const (
-	namespace  = "shop"
-	openWithin = time.Minute
+	namespace    = "shop"
+	setupTimeout = time.Minute
 )
 
 func main() {
@@ -45,7 +46,7 @@ func main() {
 }
 
 type options struct {
-	count, rate, many int
+	count, rate, largeCount int
 }
 
 func run(ctx context.Context, args []string) (err error) {
@@ -53,7 +54,7 @@ func run(ctx context.Context, args []string) (err error) {
 	var o options
 	f.IntVar(&o.count, "count", 200, "Services made one by one, and as many under load")
 	f.IntVar(&o.rate, "rate", 50, "Services a second under load")
-	f.IntVar(&o.many, "many", 20, "Services of 1000 endpoints")
+	f.IntVar(&o.largeCount, "many", 20, "Services of 1000 endpoints")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -66,15 +67,15 @@ func run(ctx context.Context, args []string) (err error) {
 			err = e
 		}
 	}()
-	b, err := newBed(ctx, l)
+	b, err := newTestbed(ctx, l)
 	if err != nil {
 		return err
 	}
 	return b.measure(ctx, o)
 }
 
-// newBed peers the two clusters of the lab and has namespace at both.
-func newBed(ctx context.Context, l *lab.Lab) (*bed, error) {
+// newTestbed peers the lab's two clusters and creates the offloaded namespace.
+func newTestbed(ctx context.Context, l *lab.Lab) (*testbed, error) {
 	if err := l.StartSpillway(ctx, lab.SpillwayOptions{}); err != nil {
 		return nil, err
 	}
@@ -99,48 +100,48 @@ func newBed(ctx context.Context, l *lab.Lab) (*bed, error) {
 	if _, err := home.CoreV1().Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil {
 		return nil, err
 	}
-	b := &bed{home: home, peer: peer}
-	return b, b.open(ctx)
+	b := &testbed{home: home, peer: peer}
+	return b, b.waitReady(ctx)
 }
 
-// open waits until the provider has the namespace and Services follow to it.
-func (b *bed) open(ctx context.Context) error {
-	err := wait.PollUntilContextTimeout(ctx, 50*time.Millisecond, openWithin, true, func(ctx context.Context) (bool, error) {
+// waitReady waits until the tenant namespace exists and a first Service has been reflected to it.
+func (b *testbed) waitReady(ctx context.Context) error {
+	err := wait.PollUntilContextTimeout(ctx, 50*time.Millisecond, setupTimeout, true, func(ctx context.Context) (bool, error) {
 		list, err := b.peer.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 		if err != nil {
 			return false, err
 		}
 		for _, ns := range list.Items {
 			if ns.Annotations[v1alpha1.AnnotationOriginNamespace] == namespace {
-				b.remote = ns.Name
+				b.tenantNamespace = ns.Name
 			}
 		}
-		return b.remote != "", nil
+		return b.tenantNamespace != "", nil
 	})
 	if err != nil {
 		return fmt.Errorf("wait for the tenant namespace: %w", err)
 	}
-	if err := b.watch(ctx); err != nil {
+	if err := b.startInformers(ctx); err != nil {
 		return err
 	}
-	bounded, cancel := context.WithTimeout(ctx, openWithin)
+	timeoutCtx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
-	if _, err := b.one(bounded, "first", 1); err != nil {
+	if _, err := b.measureService(timeoutCtx, "first", 1); err != nil {
 		return fmt.Errorf("the first Service does not follow: %w", err)
 	}
 	return nil
 }
 
-func (b *bed) measure(ctx context.Context, o options) error {
-	alone, err := b.series(ctx, "alone", o.count, 100)
+func (b *testbed) measure(ctx context.Context, o options) error {
+	sequential, err := b.measureSequential(ctx, "alone", o.count, 100)
 	if err != nil {
 		return err
 	}
-	loaded, err := b.load(ctx, o)
+	loaded, err := b.measureUnderLoad(ctx, o)
 	if err != nil {
 		return err
 	}
-	many, err := b.series(ctx, "many", o.many, 1000)
+	large, err := b.measureSequential(ctx, "many", o.largeCount, 1000)
 	if err != nil {
 		return err
 	}
@@ -149,9 +150,9 @@ func (b *bed) measure(ctx context.Context, o options) error {
 		got   time.Duration
 		bound time.Duration
 	}{
-		{fmt.Sprintf("Service of 100 endpoints, median of %d", len(alone)), at(alone, 50), 20 * time.Millisecond},
-		{fmt.Sprintf("the same, p99 while %d a second are made", o.rate), at(loaded, 99), 100 * time.Millisecond},
-		{fmt.Sprintf("Service of 1000 endpoints, slowest of %d", len(many)), at(many, 100), 300 * time.Millisecond},
+		{fmt.Sprintf("Service of 100 endpoints, median of %d", len(sequential)), percentile(sequential, 50), 20 * time.Millisecond},
+		{fmt.Sprintf("the same, p99 while %d a second are made", o.rate), percentile(loaded, 99), 100 * time.Millisecond},
+		{fmt.Sprintf("Service of 1000 endpoints, slowest of %d", len(large)), percentile(large, 100), 300 * time.Millisecond},
 	} {
 		verdict := "met"
 		if row.got > row.bound {
@@ -159,12 +160,12 @@ func (b *bed) measure(ctx context.Context, o options) error {
 		}
 		fmt.Printf("%-50s %8s   target: at most %6s   %s\n", row.name, row.got.Round(100*time.Microsecond), row.bound, verdict)
 	}
-	fmt.Printf("under load: median %s, p90 %s, slowest %s\n", at(loaded, 50).Round(time.Millisecond), at(loaded, 90).Round(time.Millisecond), at(loaded, 100).Round(time.Millisecond))
+	fmt.Printf("under load: median %s, p90 %s, slowest %s\n", percentile(loaded, 50).Round(time.Millisecond), percentile(loaded, 90).Round(time.Millisecond), percentile(loaded, 100).Round(time.Millisecond))
 	return nil
 }
 
-// at is a percentile of sorted.
-func at(sorted []time.Duration, percent int) time.Duration {
+// percentile returns the given percentile of a sorted slice.
+func percentile(sorted []time.Duration, percent int) time.Duration {
 	return sorted[min(len(sorted)*percent/100, len(sorted)-1)]
 }
 
