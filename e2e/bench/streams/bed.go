@@ -24,37 +24,37 @@ import (
 
 const namespace, podName = "streams", "subject"
 
-// way is one to the pod: through home, or at the provider directly.
-type way struct {
+// apiServer is an API server through which the pod can be reached: the home cluster's or the provider's.
+type apiServer struct {
 	config    *rest.Config
 	kube      kubernetes.Interface
 	namespace string
 }
 
-// bed is a pod with a long log.
-type bed struct {
-	home, provider way
-	size           int64 // of the log
+// testbed is an offloaded pod with a large log.
+type testbed struct {
+	home, provider apiServer
+	logBytes       int64
 }
 
 const lineBytes = 100
 
-// newBed starts the pod and waits until its log is complete.
-func newBed(ctx context.Context, d *framework.Duo, lines int) (*bed, error) {
+// newTestbed starts the pod and waits until its log is complete.
+func newTestbed(ctx context.Context, d *framework.Duo, lines int) (*testbed, error) {
 	if err := d.Namespace(ctx, namespace); err != nil {
 		return nil, err
 	}
-	if _, err := d.Home.CoreV1().Pods(namespace).Create(ctx, subject(lines), metav1.CreateOptions{}); err != nil {
+	if _, err := d.Home.CoreV1().Pods(namespace).Create(ctx, newPod(lines), metav1.CreateOptions{}); err != nil {
 		return nil, err
 	}
 	remote, err := d.Remote(ctx, namespace)
 	if err != nil {
 		return nil, err
 	}
-	b := &bed{
-		home:     way{d.Lab.Cluster(framework.East).Config(), d.Home, namespace},
-		provider: way{d.Lab.Cluster(framework.West).Config(), d.Away, remote},
-		size:     int64(lines) * lineBytes,
+	b := &testbed{
+		home:     apiServer{d.Lab.Cluster(framework.East).Config(), d.Home, namespace},
+		provider: apiServer{d.Lab.Cluster(framework.West).Config(), d.Away, remote},
+		logBytes: int64(lines) * lineBytes,
 	}
 	err = framework.Until(ctx, 4*framework.Soon, func(ctx context.Context) error {
 		p, err := d.Home.CoreV1().Pods(namespace).Get(ctx, podName, metav1.GetOptions{})
@@ -71,8 +71,8 @@ func newBed(ctx context.Context, d *framework.Duo, lines int) (*bed, error) {
 	return b, err
 }
 
-// subject has a container that has said a lot and one that programs run in.
-func subject(lines int) *corev1.Pod {
+// newPod returns a pod with one container that writes a large log and one to exec into.
+func newPod(lines int) *corev1.Pod {
 	container := func(name string, args ...string) corev1.Container {
 		return corev1.Container{Name: name, Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: args}
 	}
@@ -84,11 +84,11 @@ func subject(lines int) *corev1.Pod {
 	}}
 }
 
-// measure takes the two ways in turn, and begins with the other one each time.
-func (b *bed) measure(ctx context.Context, o options, r *result) error {
-	r.LogBytes = b.size
-	for i := range o.rounds + 1 { // the first is for caches and connections
-		home, provider, err := inTurn(i, func(home bool) (float64, error) { return b.log(ctx, home) })
+// measure measures logs and exec through both API servers, alternating which goes first.
+func (b *testbed) measure(ctx context.Context, o options, r *result) error {
+	r.LogBytes = b.logBytes
+	for i := range o.rounds + 1 { // the first round warms up caches and connections
+		home, provider, err := measureBoth(i, func(home bool) (float64, error) { return b.measureLog(ctx, home) })
 		if err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (b *bed) measure(ctx context.Context, o options, r *result) error {
 		}
 	}
 	for i := range o.execs + 1 {
-		home, provider, err := inTurn(i, func(home bool) (float64, error) { return b.exec(ctx, home) })
+		home, provider, err := measureBoth(i, func(home bool) (float64, error) { return b.measureExec(ctx, home) })
 		if err != nil {
 			return err
 		}
@@ -108,33 +108,33 @@ func (b *bed) measure(ctx context.Context, o options, r *result) error {
 	return nil
 }
 
-func inTurn(i int, measure func(home bool) (float64, error)) (home, provider float64, err error) {
+func measureBoth(i int, measure func(home bool) (float64, error)) (home, provider float64, err error) {
 	for _, atHome := range []bool{i%2 == 0, i%2 != 0} {
-		figure, err := measure(atHome)
+		value, err := measure(atHome)
 		if err != nil {
 			return 0, 0, err
 		}
 		if atHome {
-			home = figure
+			home = value
 		} else {
-			provider = figure
+			provider = value
 		}
 	}
 	return home, provider, nil
 }
 
-func (b *bed) way(home bool) way {
+func (b *testbed) server(home bool) apiServer {
 	if home {
 		return b.home
 	}
 	return b.provider
 }
 
-// log reads all of it and gives the rate in MB/s.
-func (b *bed) log(ctx context.Context, home bool) (float64, error) {
-	w := b.way(home)
-	began := time.Now()
-	in, err := w.kube.CoreV1().Pods(w.namespace).GetLogs(podName, &corev1.PodLogOptions{Container: "log"}).Stream(ctx)
+// measureLog reads the whole log and returns the throughput in MB/s.
+func (b *testbed) measureLog(ctx context.Context, home bool) (float64, error) {
+	server := b.server(home)
+	start := time.Now()
+	in, err := server.kube.CoreV1().Pods(server.namespace).GetLogs(podName, &corev1.PodLogOptions{Container: "log"}).Stream(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("read the log: %w", err)
 	}
@@ -143,24 +143,24 @@ func (b *bed) log(ctx context.Context, home bool) (float64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("read the log: %w", err)
 	}
-	if n != b.size {
-		return 0, fmt.Errorf("the log has %d bytes, not %d", n, b.size)
+	if n != b.logBytes {
+		return 0, fmt.Errorf("the log has %d bytes, not %d", n, b.logBytes)
 	}
-	return float64(n) / 1e6 / time.Since(began).Seconds(), nil
+	return float64(n) / 1e6 / time.Since(start).Seconds(), nil
 }
 
-// exec runs a program that does nothing, as kubectl would, and gives the milliseconds until it has ended.
-func (b *bed) exec(ctx context.Context, home bool) (float64, error) {
-	w := b.way(home)
-	u := w.kube.CoreV1().RESTClient().Post().Resource("pods").Namespace(w.namespace).Name(podName).SubResource("exec").
+// measureExec runs a no-op command as kubectl exec does, and returns the milliseconds until it exits.
+func (b *testbed) measureExec(ctx context.Context, home bool) (float64, error) {
+	server := b.server(home)
+	u := server.kube.CoreV1().RESTClient().Post().Resource("pods").Namespace(server.namespace).Name(podName).SubResource("exec").
 		VersionedParams(&corev1.PodExecOptions{Container: "main", Command: []string{"/app", "true"}, Stdout: true, Stderr: true}, scheme.ParameterCodec).URL()
-	began := time.Now()
-	x, err := remotecommand.NewWebSocketExecutor(w.config, "GET", u.String())
+	start := time.Now()
+	executor, err := remotecommand.NewWebSocketExecutor(server.config, "GET", u.String())
 	if err != nil {
 		return 0, err
 	}
-	if err := x.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: io.Discard, Stderr: io.Discard}); err != nil {
+	if err := executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: io.Discard, Stderr: io.Discard}); err != nil {
 		return 0, fmt.Errorf("exec: %w", err)
 	}
-	return float64(time.Since(began).Microseconds()) / 1e3, nil
+	return float64(time.Since(start).Microseconds()) / 1e3, nil
 }

@@ -1,11 +1,11 @@
 //go:build linux
 
-// Command streams measures what the way through home costs: the log of an offloaded pod, and an exec into it, against the provider's
-// own API server for the same pod, in turn, in the same run. In the lab, two clusters with a real node each. As root, on a quiet
-// machine:
+// Command streams measures the overhead of reading an offloaded pod's log, and of an exec into it, through the home
+// cluster. The baseline is the provider's API server for the same pod, measured alternately in the same run. It starts
+// a lab of two clusters with one real node each. Run it as root on an idle machine:
 //
 //	make bench-streams
-//	go run ./e2e/bench/streams -rounds 3 -execs 10   # for a first impression
+//	go run ./e2e/bench/streams -rounds 3 -execs 10   # a short run
 package main
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// errUsage marks a command line that cannot be used; what is wrong has been printed.
+// errUsage reports an invalid command line. The details have already been printed.
 var errUsage = errors.New("wrong usage")
 
 func main() {
@@ -41,22 +41,22 @@ func main() {
 	}
 }
 
-// options are what was asked for.
+// options holds the command-line flags.
 type options struct {
-	rounds int // of the log
-	lines  int // of the log, 100 bytes each
-	execs  int
-	json   string
+	rounds   int // log reads per API server
+	lines    int // log lines, 100 bytes each
+	execs    int
+	jsonPath string
 }
 
-func parse(args []string, w io.Writer) (options, error) {
+func parseFlags(args []string, w io.Writer) (options, error) {
 	var o options
 	f := flag.NewFlagSet("streams", flag.ContinueOnError)
 	f.SetOutput(w)
 	f.IntVar(&o.rounds, "rounds", 9, "how often the log is read each way")
 	f.IntVar(&o.lines, "lines", 600000, "of the log, 100 bytes each")
 	f.IntVar(&o.execs, "execs", 50, "how often a program is run each way")
-	f.StringVar(&o.json, "json", "bin/bench-streams.json", "file for all figures")
+	f.StringVar(&o.jsonPath, "json", "bin/bench-streams.json", "file for all figures")
 	if err := f.Parse(args); err != nil {
 		return o, errUsage
 	}
@@ -67,9 +67,9 @@ func parse(args []string, w io.Writer) (options, error) {
 	return o, nil
 }
 
-// run does everything. The table goes to out, progress to progress.
+// run runs the benchmark. It writes the report to out and progress messages to progress.
 func run(ctx context.Context, args []string, out, progress io.Writer) (err error) {
-	o, err := parse(args, progress)
+	o, err := parseFlags(args, progress)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Down(context.WithoutCancel(ctx))) }()
-	b, err := newBed(ctx, d, o.lines)
+	b, err := newTestbed(ctx, d, o.lines)
 	if err != nil {
 		return err
 	}
@@ -91,9 +91,9 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 		return err
 	}
 	fmt.Fprint(out, render(r))
-	if err := benchutil.Write(o.json, r); err != nil {
+	if err := benchutil.Write(o.jsonPath, r); err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "All figures are in %s.\n", o.json)
+	fmt.Fprintf(progress, "All figures are in %s.\n", o.jsonPath)
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
 )
 
-// result is everything that was measured; it is what the JSON file holds.
+// result holds all measurements. It is the schema of the JSON file.
 type result struct {
 	Date     time.Time `json:"date"`
 	Cores    int       `json:"cores"`
@@ -22,7 +22,7 @@ type result struct {
 	ExecMs   series    `json:"execMilliseconds"`
 }
 
-// series are figures of both ways, pair by pair.
+// series holds paired measurements through the home cluster and directly at the provider.
 type series struct {
 	Home     []float64 `json:"home"`
 	Provider []float64 `json:"provider"`
@@ -32,24 +32,24 @@ func (s *series) add(home, provider float64) {
 	s.Home, s.Provider = append(s.Home, home), append(s.Provider, provider)
 }
 
-// ratio of the medians.
+// ratio returns the home median divided by the provider median.
 func (s *series) ratio() float64 { return benchutil.Median(s.Home) / benchutil.Median(s.Provider) }
 
 func newResult(now time.Time) *result {
 	return &result{Date: now.UTC().Truncate(time.Second), Cores: runtime.NumCPU(), Go: runtime.Version()}
 }
 
-// The targets.
+// Targets for the ratios.
 const (
-	leastLogRatio = 0.8
-	mostExecRatio = 1.3
+	minLogRatio  = 0.8
+	maxExecRatio = 1.3
 )
 
-func (r *result) logOK() bool { return r.LogMBps.ratio() >= leastLogRatio }
+func (r *result) logOK() bool { return r.LogMBps.ratio() >= minLogRatio }
 
-func (r *result) execOK() bool { return r.ExecMs.ratio() <= mostExecRatio }
+func (r *result) execOK() bool { return r.ExecMs.ratio() <= maxExecRatio }
 
-// render is the report for people.
+// render returns the report as plain text.
 func render(r *result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s · %d cores · %s\nEach way in turn; medians.\n\n", r.Date.Format("2006-01-02 15:04 UTC"), r.Cores, r.Go)
@@ -57,14 +57,14 @@ func render(r *result) string {
 	fmt.Fprintln(w, "\tthrough home\tat the provider\tratio\ttarget")
 	log, exec := r.LogMBps.ratio(), r.ExecMs.ratio()
 	fmt.Fprintf(w, "log of %.0f MB, %d times\t%.1f MB/s\t%.1f MB/s\t%.2f ×\tat least %.2f\t%s\n", float64(r.LogBytes)/1e6, len(r.LogMBps.Home),
-		benchutil.Median(r.LogMBps.Home), benchutil.Median(r.LogMBps.Provider), log, leastLogRatio, word(r.logOK()))
+		benchutil.Median(r.LogMBps.Home), benchutil.Median(r.LogMBps.Provider), log, minLogRatio, targetStatus(r.logOK()))
 	fmt.Fprintf(w, "exec of true, %d times\t%.1f ms\t%.1f ms\t%.2f ×\tat most %.2f\t%s\n", len(r.ExecMs.Home),
-		benchutil.Median(r.ExecMs.Home), benchutil.Median(r.ExecMs.Provider), exec, mostExecRatio, word(r.execOK()))
+		benchutil.Median(r.ExecMs.Home), benchutil.Median(r.ExecMs.Provider), exec, maxExecRatio, targetStatus(r.execOK()))
 	_ = w.Flush() // a strings.Builder does not fail
 	return b.String()
 }
 
-func word(ok bool) string {
+func targetStatus(ok bool) string {
 	if ok {
 		return "met"
 	}

@@ -26,7 +26,7 @@ func TestRender(t *testing.T) {
 func TestInTurn_TheOtherOneFirst(t *testing.T) {
 	var order []bool
 	for i := range 2 {
-		home, provider, err := inTurn(i, func(home bool) (float64, error) {
+		home, provider, err := measureBoth(i, func(home bool) (float64, error) {
 			order = append(order, home)
 			return map[bool]float64{true: 1, false: 2}[home], nil
 		})
