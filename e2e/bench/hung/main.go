@@ -1,6 +1,7 @@
 //go:build linux
 
-// Program hung measures what a peer whose API server hangs costs pods for another peer: in the lab, by turns with it and without.
+// Command hung measures how much a peer whose API server hangs slows down pods for another peer. It runs in the lab and
+// alternates between rounds with and without the hang.
 //
 //	make bench-hung
 package main
@@ -30,15 +31,15 @@ import (
 )
 
 const (
-	namespace = "shop"
-	home      = "east"
-	well      = "west"
-	hangs     = "south"
+	namespace   = "shop"
+	home        = "east"
+	healthyPeer = "west"
+	hungPeer    = "south"
 
-	// most is the target for the ratio of the times with and without a peer that hangs.
-	most = 1.1
-	// endless is how long a step may take before the program gives up.
-	endless = 5 * time.Minute
+	// maxRatio is the target for the ratio of the startup times with and without a hung peer.
+	maxRatio = 1.1
+	// stepTimeout limits each wait.
+	stepTimeout = 5 * time.Minute
 )
 
 func main() {
@@ -50,8 +51,8 @@ func main() {
 	}
 }
 
-// bed is the consumer of two peers.
-type bed struct {
+// testbed is a consumer with two peers.
+type testbed struct {
 	home, hung kubernetes.Interface
 	pods       int
 }
@@ -63,35 +64,35 @@ func run(ctx context.Context, args []string) (err error) {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	clusters := append(lab.DefaultClusters(4), lab.ClusterOptions{Name: hangs, Simulated: []lab.NodeGroup{{Count: 4}}})
+	clusters := append(lab.DefaultClusters(4), lab.ClusterOptions{Name: hungPeer, Simulated: []lab.NodeGroup{{Count: 4}}})
 	l, err := lab.Up(ctx, lab.Options{Clusters: clusters, Progress: os.Stderr})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.Down(context.WithoutCancel(ctx))) }()
-	b := &bed{pods: *pods}
-	if err := b.open(ctx, l); err != nil {
+	b := &testbed{pods: *pods}
+	if err := b.setUp(ctx, l); err != nil {
 		return err
 	}
 	return b.measure(ctx, *rounds)
 }
 
-// open peers the clusters and has a namespace whose pods may leave.
-func (b *bed) open(ctx context.Context, l *lab.Lab) (err error) {
+// setUp peers the clusters and creates a namespace with offloading enabled.
+func (b *testbed) setUp(ctx context.Context, l *lab.Lab) (err error) {
 	if err := l.StartSpillway(ctx, lab.SpillwayOptions{}); err != nil {
 		return err
 	}
 	if b.home, err = kubernetes.NewForConfig(l.Cluster(home).Config()); err != nil {
 		return err
 	}
-	if b.hung, err = kubernetes.NewForConfig(l.Cluster(hangs).Config()); err != nil {
+	if b.hung, err = kubernetes.NewForConfig(l.Cluster(hungPeer).Config()); err != nil {
 		return err
 	}
 	dir, err := lab.Programs(ctx, os.Stderr)
 	if err != nil {
 		return err
 	}
-	for _, peer := range []string{well, hangs} {
+	for _, peer := range []string{healthyPeer, hungPeer} {
 		out, err := exec.CommandContext(ctx, filepath.Join(dir, "spillway"), "peer", "--kubeconfig", l.Kubeconfig(), "--context", home, "--remote-context", peer).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("peer with %s: %w\n%s", peer, err, out)
@@ -102,66 +103,66 @@ func (b *bed) open(ctx context.Context, l *lab.Lab) (err error) {
 	return err
 }
 
-// measure takes turns and prints the ratio.
-func (b *bed) measure(ctx context.Context, rounds int) error {
-	var alone, beside []time.Duration
+// measure alternates between runs with and without the hung peer, and prints the ratio of the medians.
+func (b *testbed) measure(ctx context.Context, rounds int) error {
+	var baseline, withHungPeer []time.Duration
 	for round := range rounds + 1 {
-		one, err := b.start(ctx)
+		baselineTime, err := b.measureStartup(ctx)
 		if err != nil {
 			return err
 		}
-		other, err := b.startBesideHung(ctx)
+		hungTime, err := b.measureStartupWithHungPeer(ctx)
 		if err != nil {
 			return err
 		}
-		if round > 0 { // the first is to warm up
-			alone, beside = append(alone, one), append(beside, other)
+		if round > 0 { // the first round is a warm-up
+			baseline, withHungPeer = append(baseline, baselineTime), append(withHungPeer, hungTime)
 		}
 	}
-	slices.Sort(alone)
-	slices.Sort(beside)
-	ratio := beside[rounds/2].Seconds() / alone[rounds/2].Seconds()
-	word := "met"
-	if ratio > most {
-		word = "missed"
+	slices.Sort(baseline)
+	slices.Sort(withHungPeer)
+	ratio := withHungPeer[rounds/2].Seconds() / baseline[rounds/2].Seconds()
+	status := "met"
+	if ratio > maxRatio {
+		status = "missed"
 	}
 	fmt.Printf("%d pods for a healthy peer, Ready after (median of %d): %s; while %d for another hang: %s\n", b.pods, rounds,
-		alone[rounds/2].Round(time.Millisecond), b.pods, beside[rounds/2].Round(time.Millisecond))
-	fmt.Printf("ratio %.2f   target: at most %.2f   %s\n", ratio, most, word)
+		baseline[rounds/2].Round(time.Millisecond), b.pods, withHungPeer[rounds/2].Round(time.Millisecond))
+	fmt.Printf("ratio %.2f   target: at most %.2f   %s\n", ratio, maxRatio, status)
 	return nil
 }
 
-func (b *bed) startBesideHung(ctx context.Context) (took time.Duration, err error) {
+func (b *testbed) measureStartupWithHungPeer(ctx context.Context) (elapsed time.Duration, err error) {
 	stop, err := framework.HangPods(ctx, b.hung)
 	defer func() { err = errors.Join(err, stop()) }()
 	if err != nil {
 		return 0, err
 	}
-	if err := b.deploy(ctx, hangs); err != nil {
+	if err := b.deploy(ctx, hungPeer); err != nil {
 		return 0, err
 	}
-	if err := b.until(ctx, hangs, func(d *appsv1.Deployment) bool { return int(d.Status.Replicas) == b.pods }); err != nil {
+	if err := b.waitForDeployment(ctx, hungPeer, func(d *appsv1.Deployment) bool { return int(d.Status.Replicas) == b.pods }); err != nil {
 		return 0, err
 	}
-	if took, err = b.start(ctx); err != nil {
+	if elapsed, err = b.measureStartup(ctx); err != nil {
 		return 0, err
 	}
-	return took, b.remove(ctx, hangs)
+	return elapsed, b.deleteDeployment(ctx, hungPeer)
 }
 
-// start is how long it takes until all pods for the healthy peer are Ready. They are gone when it returns.
-func (b *bed) start(ctx context.Context) (time.Duration, error) {
-	began := time.Now()
-	if err := b.deploy(ctx, well); err != nil {
+// measureStartup returns the time until all pods for the healthy peer are Ready. It deletes them before it returns.
+func (b *testbed) measureStartup(ctx context.Context) (time.Duration, error) {
+	start := time.Now()
+	if err := b.deploy(ctx, healthyPeer); err != nil {
 		return 0, err
 	}
-	if err := b.until(ctx, well, func(d *appsv1.Deployment) bool { return int(d.Status.ReadyReplicas) == b.pods }); err != nil {
+	if err := b.waitForDeployment(ctx, healthyPeer, func(d *appsv1.Deployment) bool { return int(d.Status.ReadyReplicas) == b.pods }); err != nil {
 		return 0, err
 	}
-	return time.Since(began), b.remove(ctx, well)
+	return time.Since(start), b.deleteDeployment(ctx, healthyPeer)
 }
 
-func (b *bed) deploy(ctx context.Context, peer string) error {
+func (b *testbed) deploy(ctx context.Context, peer string) error {
 	replicas, labels := int32(b.pods), map[string]string{"to": peer}
 	_, err := b.home.AppsV1().Deployments(namespace).Create(ctx, &appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Name: peer},
@@ -177,20 +178,21 @@ func (b *bed) deploy(ctx context.Context, peer string) error {
 	return err
 }
 
-func (b *bed) until(ctx context.Context, name string, holds func(*appsv1.Deployment) bool) error {
-	return wait.PollUntilContextTimeout(ctx, 20*time.Millisecond, endless, true, func(ctx context.Context) (bool, error) {
+func (b *testbed) waitForDeployment(ctx context.Context, name string, condition func(*appsv1.Deployment) bool) error {
+	return wait.PollUntilContextTimeout(ctx, 20*time.Millisecond, stepTimeout, true, func(ctx context.Context) (bool, error) {
 		d, err := b.home.AppsV1().Deployments(namespace).Get(ctx, name, metav1.GetOptions{})
-		return err == nil && holds(d), err
+		return err == nil && condition(d), err
 	})
 }
 
-// remove deletes a Deployment with its pods, at once where their twins were never made.
-func (b *bed) remove(ctx context.Context, name string) error {
+// deleteDeployment deletes a Deployment and waits until its pods are gone. Pods whose twins were never created go at
+// once.
+func (b *testbed) deleteDeployment(ctx context.Context, name string) error {
 	background := metav1.DeletePropagationBackground
 	if err := b.home.AppsV1().Deployments(namespace).Delete(ctx, name, metav1.DeleteOptions{PropagationPolicy: &background}); err != nil {
 		return err
 	}
-	return wait.PollUntilContextTimeout(ctx, 50*time.Millisecond, endless, true, func(ctx context.Context) (bool, error) {
+	return wait.PollUntilContextTimeout(ctx, 50*time.Millisecond, stepTimeout, true, func(ctx context.Context) (bool, error) {
 		pods, err := b.home.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "to=" + name})
 		return err == nil && len(pods.Items) == 0, err
 	})
