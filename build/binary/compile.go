@@ -9,31 +9,31 @@ import (
 	"strings"
 )
 
-// versionPackage has the variables that the linker sets.
+// versionPackage holds the variables that the linker sets.
 const versionPackage = "github.com/spillway-dev/spillway/internal/version"
 
-// Compilation is one call of the compiler.
+// Compilation describes one invocation of go build.
 type Compilation struct {
-	Folder   string // of the module
+	Folder   string // module root
 	Package  string // such as ./cmd/spillwayd
 	OS, Arch string
-	Out      string // folder for the program
+	Out      string // output directory
 	Version  string
 	Commit   string
 }
 
-// Run builds the program and returns its path. Neither the folder nor the time nor the state of the checkout gets into it, so that the
-// same files give the same program.
+// Run builds the binary and returns its path. The build is reproducible: the result does not depend on the directory,
+// the time or the VCS state.
 func (c Compilation) Run(ctx context.Context) (string, error) {
 	program := filepath.Join(c.Out, filepath.Base(c.Package))
 	if c.OS == "windows" {
 		program += ".exe"
 	}
 	fmt.Fprintf(os.Stderr, "building %s for %s/%s; the first time takes minutes\n", filepath.Base(c.Package), c.OS, c.Arch)
-	linker := fmt.Sprintf("-s -w -buildid= -X %[1]s.version=%[2]s -X %[1]s.commit=%[3]s", versionPackage, c.Version, c.Commit)
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false", "-ldflags", linker, "-o", program, c.Package)
+	ldflags := fmt.Sprintf("-s -w -buildid= -X %[1]s.version=%[2]s -X %[1]s.commit=%[3]s", versionPackage, c.Version, c.Commit)
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false", "-ldflags", ldflags, "-o", program, c.Package)
 	cmd.Dir = c.Folder
-	// What a user has set for other builds must not change this one.
+	// Override the user's Go environment, which would affect the result.
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+c.OS, "GOARCH="+c.Arch, "GOFLAGS=", "GOEXPERIMENT=", "GOFIPS140=off",
 		"GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off")
 	if out, err := cmd.CombinedOutput(); err != nil {
