@@ -69,9 +69,9 @@ func TestFieldsPage(t *testing.T) {
 	}
 }
 
-func manifest(t *testing.T, kind, namespace, name, text string) object {
+func parseManifest(t *testing.T, kind, namespace, name, text string) object {
 	t.Helper()
-	objects, err := parse([]charts.Manifest{{Kind: kind, Namespace: namespace, Name: name, Text: text}})
+	objects, err := parseManifests([]charts.Manifest{{Kind: kind, Namespace: namespace, Name: name, Text: text}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,10 +79,10 @@ func manifest(t *testing.T, kind, namespace, name, text string) object {
 }
 
 func TestRights_ReasonsAreComments(t *testing.T) {
-	role := manifest(t, "ClusterRole", "", "reader", "kind: ClusterRole\nrules:\n  # to read\n  # pods\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get, list]}\n"+
+	role := parseManifest(t, "ClusterRole", "", "reader", "kind: ClusterRole\nrules:\n  # to read\n  # pods\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get, list]}\n"+
 		"  - {apiGroups: [apps], resources: [deployments], resourceNames: [web], verbs: [get]}\n")
-	binding := manifest(t, "RoleBinding", "shop", "reader", "kind: RoleBinding\nroleRef: {kind: ClusterRole, name: reader}\nsubjects:\n  - {kind: ServiceAccount, name: bob, namespace: team}\n")
-	text, err := rightsText([]object{role, binding})
+	binding := parseManifest(t, "RoleBinding", "shop", "reader", "kind: RoleBinding\nroleRef: {kind: ClusterRole, name: reader}\nsubjects:\n  - {kind: ServiceAccount, name: bob, namespace: team}\n")
+	text, err := renderRBAC([]object{role, binding})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestRights_ReasonsAreComments(t *testing.T) {
 }
 
 func TestRights_EachHasAReason(t *testing.T) {
-	role := manifest(t, "ClusterRole", "", "reader", "kind: ClusterRole\nrules:\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get]}\n")
+	role := parseManifest(t, "ClusterRole", "", "reader", "kind: ClusterRole\nrules:\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get]}\n")
 	if _, err := roleGrants(role, "the cluster"); err == nil || !strings.Contains(err.Error(), "without a comment") {
 		t.Errorf("a rule that nobody explains was taken: %v", err)
 	}
@@ -122,7 +122,7 @@ spec:
                 # links and routes
                 - NET_ADMIN
 `
-	text, err := privilegesText([]object{manifest(t, "DaemonSet", "n", "agent", pod), manifest(t, "Deployment", "n", "plain", "kind: Deployment\nspec: {template: {spec: {containers: []}}}\n")})
+	text, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent", pod), parseManifest(t, "Deployment", "n", "plain", "kind: Deployment\nspec: {template: {spec: {containers: []}}}\n")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ spec:
 			t.Errorf("there is no %q in\n%s", want, text)
 		}
 	}
-	if _, err := privilegesText([]object{manifest(t, "DaemonSet", "n", "agent", strings.Replace(pod, " # it is about that", "", 1))}); err == nil {
+	if _, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent", strings.Replace(pod, " # it is about that", "", 1))}); err == nil {
 		t.Error("a privilege that nobody explains was taken")
 	}
 }

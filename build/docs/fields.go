@@ -14,7 +14,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/clidoc"
 )
 
-const fieldsHead = `<!-- make generate writes this page from the CRDs, and those from peering/v1alpha1. -->
+const fieldsHeader = `<!-- make generate writes this page from the CRDs, and those from peering/v1alpha1. -->
 # Fields
 
 Every field of every kind of the group ` + "`spillway.dev/v1alpha1`" + `. ` + "`kubectl explain`" + ` says the same. What the kinds are for is in
@@ -22,14 +22,14 @@ Every field of every kind of the group ` + "`spillway.dev/v1alpha1`" + `. ` + "`
 stands under *allowed* is checked by the API server.
 `
 
-// fieldsPage describes all kinds of the chart.
+// fieldsPage generates the API reference from the chart's CRDs.
 func fieldsPage(chart fs.FS) (string, error) {
 	files, err := crdFiles(chart)
 	if err != nil {
 		return "", err
 	}
 	var b strings.Builder
-	b.WriteString(fieldsHead)
+	b.WriteString(fieldsHeader)
 	for _, name := range files {
 		text, err := fs.ReadFile(chart, name)
 		if err != nil {
@@ -39,12 +39,12 @@ func fieldsPage(chart fs.FS) (string, error) {
 		if err := yaml.UnmarshalStrict(text, &crd); err != nil {
 			return "", fmt.Errorf("read %s: %w", name, err)
 		}
-		b.WriteString(kindText(crd))
+		b.WriteString(renderKind(crd))
 	}
 	return b.String(), nil
 }
 
-// crdFiles are the files with CRDs, wherever in the chart they are.
+// crdFiles returns the paths of the chart's CRD files.
 func crdFiles(chart fs.FS) ([]string, error) {
 	var files []string
 	for _, pattern := range []string{"files/crds/*.yaml", "crds/*.yaml"} {
@@ -60,13 +60,13 @@ func crdFiles(chart fs.FS) ([]string, error) {
 	return files, nil
 }
 
-// described is an object whose fields get a table.
-type described struct {
+// section is an object schema that is rendered as a table of fields.
+type section struct {
 	title  string
 	schema apiextensions.JSONSchemaProps
 }
 
-func kindText(crd apiextensions.CustomResourceDefinition) string {
+func renderKind(crd apiextensions.CustomResourceDefinition) string {
 	kind := crd.Spec.Names.Kind
 	version := crd.Spec.Versions[0]
 	root := *version.Schema.OpenAPIV3Schema
@@ -76,37 +76,37 @@ func kindText(crd apiextensions.CustomResourceDefinition) string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n## %s\n\n%s\n\n%s\n", kind, paragraphs(root.Description), scope)
-	b.WriteString(rulesText(root.XValidations))
+	b.WriteString(renderRules(root.XValidations))
 	for _, part := range []string{"spec", "status"} {
 		if schema, ok := root.Properties[part]; ok {
-			for _, o := range objectsOf(described{kind + " " + part, schema}) {
-				b.WriteString(objectText(o))
+			for _, o := range nestedSections(section{kind + " " + part, schema}) {
+				b.WriteString(renderSection(o))
 			}
 		}
 	}
 	return b.String()
 }
 
-// objectsOf is o and, after it, every object below it that has fields of its own.
-func objectsOf(o described) []described {
-	out := []described{o}
+// nestedSections returns o, followed by a section for each nested object that has fields and is not a well-known type.
+func nestedSections(o section) []section {
+	out := []section{o}
 	for _, name := range fieldNames(o.schema) {
-		inner, suffix := innermost(o.schema.Properties[name])
-		if known(inner) == "" && len(inner.Properties) > 0 {
-			out = append(out, objectsOf(described{o.title + "." + name + suffix, inner})...)
+		inner, suffix := elementSchema(o.schema.Properties[name])
+		if wellKnownType(inner) == "" && len(inner.Properties) > 0 {
+			out = append(out, nestedSections(section{o.title + "." + name + suffix, inner})...)
 		}
 	}
 	return out
 }
 
-// innermost is what a list or map has as elements, and how its path is written.
-func innermost(s apiextensions.JSONSchemaProps) (apiextensions.JSONSchemaProps, string) {
+// elementSchema unwraps lists and maps. It returns the element's schema and the path suffix, such as "[]" or "{}".
+func elementSchema(s apiextensions.JSONSchemaProps) (apiextensions.JSONSchemaProps, string) {
 	switch {
 	case s.Items != nil && s.Items.Schema != nil:
-		inner, suffix := innermost(*s.Items.Schema)
+		inner, suffix := elementSchema(*s.Items.Schema)
 		return inner, "[]" + suffix
 	case s.AdditionalProperties != nil && s.AdditionalProperties.Schema != nil:
-		inner, suffix := innermost(*s.AdditionalProperties.Schema)
+		inner, suffix := elementSchema(*s.AdditionalProperties.Schema)
 		return inner, "{}" + suffix
 	}
 	return s, ""
@@ -121,7 +121,7 @@ func fieldNames(s apiextensions.JSONSchemaProps) []string {
 	return names
 }
 
-func objectText(o described) string {
+func renderSection(o section) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n### %s\n\n", o.title)
 	if o.schema.Description != "" {
@@ -132,21 +132,21 @@ func objectText(o described) string {
 		b.WriteString(fieldRow(o, name))
 	}
 	rules := slices.DeleteFunc(slices.Clone(o.schema.XValidations), func(r apiextensions.ValidationRule) bool { return r.FieldPath != "" })
-	return b.String() + rulesText(rules)
+	return b.String() + renderRules(rules)
 }
 
-func fieldRow(o described, name string) string {
+func fieldRow(o section, name string) string {
 	field := o.schema.Properties[name]
-	shown := "`" + name + "`"
+	label := "`" + name + "`"
 	if slices.Contains(o.schema.Required, name) {
-		shown = "**" + shown + "**"
+		label = "**" + label + "**"
 	}
-	fallback := ""
+	defaultValue := ""
 	if field.Default != nil {
-		fallback = "`" + strings.Trim(string(field.Default.Raw), `"`) + "`"
+		defaultValue = "`" + strings.Trim(string(field.Default.Raw), `"`) + "`"
 	}
-	inner, suffix := innermost(field)
-	says := []string{sentences(field.Description)}
+	inner, suffix := elementSchema(field)
+	description := []string{tableCell(field.Description)}
 	rules := slices.DeleteFunc(slices.Clone(o.schema.XValidations), func(r apiextensions.ValidationRule) bool { return r.FieldPath != "."+name })
 	if len(inner.Properties) == 0 || suffix != "" {
 		rules = append(rules, field.XValidations...)
@@ -155,24 +155,24 @@ func fieldRow(o described, name string) string {
 		rules = append(rules, inner.XValidations...)
 	}
 	for _, rule := range rules {
-		says = append(says, ruleText(rule))
+		description = append(description, renderRule(rule))
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s | %s |\n", shown, typeText(field, o.title+"."+name+suffix), fallback, allowed(field), strings.Join(says, " "))
+	return fmt.Sprintf("| %s | %s | %s | %s | %s |\n", label, renderType(field, o.title+"."+name+suffix), defaultValue, renderConstraints(field), strings.Join(description, " "))
 }
 
-// typeText says what a value is; at is the title of the section about what is in it.
-func typeText(s apiextensions.JSONSchemaProps, at string) string {
+// renderType describes the type of s. title is the heading of the section to link to if s contains an object.
+func renderType(s apiextensions.JSONSchemaProps, title string) string {
 	switch {
-	case known(s) != "":
-		return known(s)
+	case wellKnownType(s) != "":
+		return wellKnownType(s)
 	case s.XIntOrString:
 		return "quantity"
 	case s.Items != nil && s.Items.Schema != nil:
-		return "list of " + plural(typeText(*s.Items.Schema, at))
+		return "list of " + plural(renderType(*s.Items.Schema, title))
 	case s.AdditionalProperties != nil && s.AdditionalProperties.Schema != nil:
-		return "map to " + plural(typeText(*s.AdditionalProperties.Schema, at))
+		return "map to " + plural(renderType(*s.AdditionalProperties.Schema, title))
 	case len(s.Properties) > 0:
-		return "[object](#" + anchor(at) + ")"
+		return "[object](#" + anchor(title) + ")"
 	case s.Format == "date-time":
 		return "time"
 	case s.Format == "byte":
@@ -191,8 +191,9 @@ func plural(kind string) string {
 	return kind + "s"
 }
 
-// known names types of Kubernetes, which its own reference describes.
-func known(s apiextensions.JSONSchemaProps) string {
+// wellKnownType returns the name of the Kubernetes type that s matches, or "". The Kubernetes API reference documents
+// these types.
+func wellKnownType(s apiextensions.JSONSchemaProps) string {
 	has := func(names ...string) bool {
 		return len(s.Properties) == len(names) && !slices.ContainsFunc(names, func(n string) bool { _, ok := s.Properties[n]; return !ok })
 	}
@@ -207,29 +208,29 @@ func known(s apiextensions.JSONSchemaProps) string {
 	return ""
 }
 
-// allowed says which values a field can have.
-func allowed(s apiextensions.JSONSchemaProps) string {
+// renderConstraints describes the values that s allows.
+func renderConstraints(s apiextensions.JSONSchemaProps) string {
 	var out []string
 	for _, value := range s.Enum {
 		out = append(out, "`"+strings.Trim(string(value.Raw), `"`)+"`")
 	}
-	out = append(out, span(number(s.Minimum), number(s.Maximum), "")...)
-	out = append(out, span(count(s.MinLength), count(s.MaxLength), "characters")...)
-	out = append(out, span(count(s.MinItems), count(s.MaxItems), "entries")...)
-	out = append(out, span(count(s.MinProperties), count(s.MaxProperties), "entries")...)
+	out = append(out, renderBounds(formatFloat(s.Minimum), formatFloat(s.Maximum), "")...)
+	out = append(out, renderBounds(formatInt(s.MinLength), formatInt(s.MaxLength), "characters")...)
+	out = append(out, renderBounds(formatInt(s.MinItems), formatInt(s.MaxItems), "entries")...)
+	out = append(out, renderBounds(formatInt(s.MinProperties), formatInt(s.MaxProperties), "entries")...)
 	if s.Pattern != "" {
 		out = append(out, "`"+strings.ReplaceAll(s.Pattern, "|", `\|`)+"`")
 	}
-	if s.Items != nil && s.Items.Schema != nil && known(*s.Items.Schema) == "" {
-		if each := allowed(*s.Items.Schema); each != "" {
+	if s.Items != nil && s.Items.Schema != nil && wellKnownType(*s.Items.Schema) == "" {
+		if each := renderConstraints(*s.Items.Schema); each != "" {
 			out = append(out, "each: "+each)
 		}
 	}
 	return strings.Join(out, ", ")
 }
 
-// span says a range of which either end may be open.
-func span(from, to, unit string) []string {
+// renderBounds describes an interval. Either bound may be empty.
+func renderBounds(from, to, unit string) []string {
 	text := ""
 	switch {
 	case from != "" && to != "":
@@ -244,35 +245,35 @@ func span(from, to, unit string) []string {
 	return []string{strings.TrimSpace(text + " " + unit)}
 }
 
-func number(n *float64) string {
+func formatFloat(n *float64) string {
 	if n == nil {
 		return ""
 	}
 	return strconv.FormatFloat(*n, 'f', -1, 64)
 }
 
-func count(n *int64) string {
+func formatInt(n *int64) string {
 	if n == nil {
 		return ""
 	}
 	return strconv.FormatInt(*n, 10)
 }
 
-// rulesText lists what has to hold among the fields of an object.
-func rulesText(rules []apiextensions.ValidationRule) string {
+// renderRules lists the validation rules that span several fields of an object.
+func renderRules(rules []apiextensions.ValidationRule) string {
 	if len(rules) == 0 {
 		return ""
 	}
 	var b strings.Builder
 	b.WriteString("\nRules among these:\n\n")
 	for _, rule := range rules {
-		b.WriteString("- " + strings.TrimPrefix(ruleText(rule), "*Rule:* ") + "\n")
+		b.WriteString("- " + strings.TrimPrefix(renderRule(rule), "*Rule:* ") + "\n")
 	}
 	return b.String()
 }
 
-// ruleText is the message that a user is given; a rule that looks at the old value is about changes.
-func ruleText(rule apiextensions.ValidationRule) string {
+// renderRule formats the message of a validation rule. Transition rules, which use oldSelf, are labeled as immutable.
+func renderRule(rule apiextensions.ValidationRule) string {
 	text := strings.TrimRight(clidoc.Cell(rule.Message), ".") + "."
 	if strings.Contains(rule.Rule, "oldSelf") {
 		return "*Immutable:* " + text
@@ -280,15 +281,15 @@ func ruleText(rule apiextensions.ValidationRule) string {
 	return "*Rule:* " + text
 }
 
-// sentences is a description on one line.
-func sentences(text string) string { return clidoc.Cell(text) }
+// tableCell formats a description as a Markdown table cell.
+func tableCell(text string) string { return clidoc.Cell(text) }
 
-// paragraphs is a description as prose.
+// paragraphs escapes a description for use as Markdown body text.
 func paragraphs(text string) string {
 	return strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(strings.TrimSpace(text))
 }
 
-// anchor is the name that renderers of Markdown give a heading.
+// anchor returns the anchor that Markdown renderers generate for a heading.
 func anchor(heading string) string {
 	kept := regexp.MustCompile(`[^a-z0-9 _-]`).ReplaceAllString(strings.ToLower(heading), "")
 	return strings.ReplaceAll(kept, " ", "-")

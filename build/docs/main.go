@@ -1,9 +1,9 @@
-// Command docs writes the pages, and parts of pages, that say what the programs, the kinds and the chart say of themselves.
+// Command docs generates the reference documentation from the commands, the CRDs and the chart.
 //
-//	go run ./build/docs            write them
-//	go run ./build/docs -check     only say which are not as they would be written
+//	go run ./build/docs            write the pages
+//	go run ./build/docs -check     only report stale pages
 //
-// It runs in the root of the module. It knows how such a page looks, and nothing of what the things on it do.
+// Run it from the module root.
 package main
 
 import (
@@ -32,10 +32,10 @@ func main() {
 	}
 }
 
-// page is a file below docs and how its text is made from the one that is there.
+// page is a file in docs/ and the function that generates its new content from the old.
 type page struct {
-	name string
-	make func(ctx context.Context, old string) (string, error)
+	name     string
+	generate func(ctx context.Context, old string) (string, error)
 }
 
 func pages() []page {
@@ -54,7 +54,7 @@ func run(ctx context.Context, check bool) error {
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
-		text, err := p.make(ctx, string(old))
+		text, err := p.generate(ctx, string(old))
 		if err != nil {
 			return fmt.Errorf("make %s: %w", path, err)
 		}
@@ -75,26 +75,26 @@ func run(ctx context.Context, check bool) error {
 	return nil
 }
 
-// firstDifference says where two texts part.
+// firstDifference describes the first line in which two texts differ.
 func firstDifference(old, text string) string {
-	was, is := strings.Split(old, "\n"), strings.Split(text, "\n")
-	for i := 0; i < max(len(was), len(is)); i++ {
-		if a, b := at(was, i), at(is, i); a != b {
+	oldLines, newLines := strings.Split(old, "\n"), strings.Split(text, "\n")
+	for i := 0; i < max(len(oldLines), len(newLines)); i++ {
+		if a, b := lineAt(oldLines, i), lineAt(newLines, i); a != b {
 			return fmt.Sprintf("line %d is %q, would be %q", i+1, a, b)
 		}
 	}
 	return "no difference"
 }
 
-func at(lines []string, i int) string {
+func lineAt(lines []string, i int) string {
 	if i < len(lines) {
 		return lines[i]
 	}
 	return ""
 }
 
-// between puts text between the lines <!-- name: begin --> and <!-- name: end --> of a page.
-func between(page, name, text string) (string, error) {
+// replaceSection replaces the text between the lines <!-- name: begin --> and <!-- name: end --> of a page.
+func replaceSection(page, name, text string) (string, error) {
 	begin, end := "<!-- "+name+": begin -->\n", "<!-- "+name+": end -->"
 	head, rest, found := strings.Cut(page, begin)
 	_, tail, closed := strings.Cut(rest, end)

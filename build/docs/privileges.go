@@ -9,83 +9,84 @@ import (
 	"github.com/spillway-dev/spillway/internal/clidoc"
 )
 
-// privilegesText lists, for each workload of the chart, what its pods have that the Pod Security level restricted forbids.
-func privilegesText(objects []object) (string, error) {
+// renderPrivileges lists, for each workload of the chart, the pod settings that the restricted Pod Security level
+// forbids.
+func renderPrivileges(objects []object) (string, error) {
 	var b strings.Builder
 	b.WriteString("| pods of | have | why |\n|---|---|---|\n")
 	for _, o := range objects {
-		pod := get(o.node, "spec", "template", "spec")
+		pod := lookup(o.node, "spec", "template", "spec")
 		if pod == nil {
 			continue
 		}
 		workload := fmt.Sprintf("%s `%s/%s`", o.kind, o.namespace, o.name)
-		found := privileges(pod)
+		found := podPrivileges(pod)
 		if len(found) == 0 {
 			fmt.Fprintf(&b, "| %s | nothing beyond the level restricted | |\n", workload)
 		}
 		for _, p := range found {
-			if p.why == "" {
-				return "", fmt.Errorf("%s has %s, and no comment says why", workload, p.what)
+			if p.reason == "" {
+				return "", fmt.Errorf("%s has %s, and no comment says why", workload, p.setting)
 			}
-			fmt.Fprintf(&b, "| %s | %s | %s |\n", workload, p.what, clidoc.Cell(p.why))
+			fmt.Fprintf(&b, "| %s | %s | %s |\n", workload, p.setting, clidoc.Cell(p.reason))
 		}
 	}
 	return b.String(), nil
 }
 
-type privilege struct{ what, why string }
+type privilege struct{ setting, reason string }
 
-// privileges of a pod: the host's namespaces, paths of the host, and what containers have beyond a plain user.
-func privileges(pod *yaml.Node) []privilege {
+// podPrivileges returns a pod's host namespaces, hostPath volumes and privileged securityContext settings.
+func podPrivileges(pod *yaml.Node) []privilege {
 	var out []privilege
 	for _, key := range []string{"hostNetwork", "hostPID", "hostIPC"} {
-		if text(pod, key) == "true" {
-			out = append(out, privilege{"`" + key + "`", commentOf(pod, key)})
+		if stringAt(pod, key) == "true" {
+			out = append(out, privilege{"`" + key + "`", keyComment(pod, key)})
 		}
 	}
-	for _, volume := range items(pod, "volumes") {
-		if path := text(volume, "hostPath", "path"); path != "" {
-			out = append(out, privilege{"the node's `" + path + "`", comment(volume.HeadComment, firstKey(volume), commentOf(volume, "hostPath"))})
+	for _, volume := range itemsAt(pod, "volumes") {
+		if path := stringAt(volume, "hostPath", "path"); path != "" {
+			out = append(out, privilege{"the node's `" + path + "`", firstComment(volume.HeadComment, firstKeyComment(volume), keyComment(volume, "hostPath"))})
 		}
 	}
-	out = append(out, contextPrivileges(get(pod, "securityContext"))...)
+	out = append(out, securityContextPrivileges(lookup(pod, "securityContext"))...)
 	for _, list := range []string{"initContainers", "containers"} {
-		for _, container := range items(pod, list) {
-			out = append(out, contextPrivileges(get(container, "securityContext"))...)
+		for _, container := range itemsAt(pod, list) {
+			out = append(out, securityContextPrivileges(lookup(container, "securityContext"))...)
 		}
 	}
 	return out
 }
 
-func contextPrivileges(context *yaml.Node) []privilege {
+func securityContextPrivileges(context *yaml.Node) []privilege {
 	var out []privilege
 	for _, key := range []string{"privileged", "allowPrivilegeEscalation"} {
-		if text(context, key) == "true" {
-			out = append(out, privilege{"`" + key + "`", commentOf(context, key)})
+		if stringAt(context, key) == "true" {
+			out = append(out, privilege{"`" + key + "`", keyComment(context, key)})
 		}
 	}
-	if text(context, "runAsUser") == "0" {
-		out = append(out, privilege{"user 0 (root)", commentOf(context, "runAsUser")})
+	if stringAt(context, "runAsUser") == "0" {
+		out = append(out, privilege{"user 0 (root)", keyComment(context, "runAsUser")})
 	}
-	if capabilities := get(context, "capabilities"); capabilities != nil {
-		shared := commentOf(capabilities, "add")
-		for _, c := range items(capabilities, "add") {
-			out = append(out, privilege{"capability `" + c.Value + "`", comment(c.HeadComment, c.LineComment, shared)})
+	if capabilities := lookup(context, "capabilities"); capabilities != nil {
+		shared := keyComment(capabilities, "add")
+		for _, c := range itemsAt(capabilities, "add") {
+			out = append(out, privilege{"capability `" + c.Value + "`", firstComment(c.HeadComment, c.LineComment, shared)})
 		}
 	}
 	for _, key := range []string{"seccompProfile", "appArmorProfile"} {
-		if text(context, key, "type") == "Unconfined" {
-			out = append(out, privilege{"`" + key + "`: Unconfined", commentOf(context, key)})
+		if stringAt(context, key, "type") == "Unconfined" {
+			out = append(out, privilege{"`" + key + "`: Unconfined", keyComment(context, key)})
 		}
 	}
 	return out
 }
 
-// commentOf is the comment above or beside a key of a mapping.
-func commentOf(n *yaml.Node, key string) string {
+// keyComment returns the comment above or next to a mapping key.
+func keyComment(n *yaml.Node, key string) string {
 	for i := 0; n != nil && i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == key {
-			return strings.TrimSpace(comment(n.Content[i].HeadComment, n.Content[i+1].HeadComment, n.Content[i+1].LineComment))
+			return strings.TrimSpace(firstComment(n.Content[i].HeadComment, n.Content[i+1].HeadComment, n.Content[i+1].LineComment))
 		}
 	}
 	return ""

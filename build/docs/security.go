@@ -11,14 +11,14 @@ import (
 	"github.com/spillway-dev/spillway/internal/clidoc"
 )
 
-// securityPage puts what the chart grants into the page old, with the comments of the templates as reasons. The collector of logs is in it, which
-// is off by default.
+// securityPage updates the generated sections of the security page from the rendered chart, using template comments as
+// justifications. It includes the log collector, which is disabled by default.
 func securityPage(old string) (string, error) {
 	manifests, err := charts.Render(map[string]any{"services": map[string]any{"enabled": true}, "logs": map[string]any{"enabled": true, "url": "http://store"}}, charts.RenderOptions{})
 	if err != nil {
 		return "", err
 	}
-	objects, err := parse(manifests)
+	objects, err := parseManifests(manifests)
 	if err != nil {
 		return "", err
 	}
@@ -26,32 +26,32 @@ func securityPage(old string) (string, error) {
 		name string
 		text func([]object) (string, error)
 	}{
-		{"rights", rightsText},
-		{"tenant rights", tenantText},
-		{"tenant refusals", func(objects []object) (string, error) { return refusalsText(objects, "tenant"), nil }},
-		{"node refusals", func(objects []object) (string, error) { return refusalsText(objects, "node"), nil }},
-		{"residency refusals", func(objects []object) (string, error) { return refusalsText(objects, "residency"), nil }},
-		{"privileges", privilegesText},
+		{"rights", renderRBAC},
+		{"tenant rights", renderTenantRBAC},
+		{"tenant refusals", func(objects []object) (string, error) { return renderAdmissionPolicies(objects, "tenant"), nil }},
+		{"node refusals", func(objects []object) (string, error) { return renderAdmissionPolicies(objects, "node"), nil }},
+		{"residency refusals", func(objects []object) (string, error) { return renderAdmissionPolicies(objects, "residency"), nil }},
+		{"privileges", renderPrivileges},
 	} {
 		text, err := part.text(objects)
 		if err != nil {
 			return "", err
 		}
-		if old, err = between(old, part.name, text); err != nil {
+		if old, err = replaceSection(old, part.name, text); err != nil {
 			return "", err
 		}
 	}
 	return old, nil
 }
 
-// object is one of the chart, with its comments.
+// object is a manifest of the chart, parsed with its comments.
 type object struct {
 	kind, namespace, name string
-	why                   string // the comment above it
+	reason                string // the comment above the manifest
 	node                  *yaml.Node
 }
 
-func parse(manifests []charts.Manifest) ([]object, error) {
+func parseManifests(manifests []charts.Manifest) ([]object, error) {
 	var out []object
 	for _, m := range manifests {
 		var document yaml.Node
@@ -61,14 +61,14 @@ func parse(manifests []charts.Manifest) ([]object, error) {
 		root := document.Content[0]
 		out = append(out, object{
 			kind: m.Kind, namespace: m.Namespace, name: m.Name,
-			why: comment(document.HeadComment, root.HeadComment, root.Content[0].HeadComment), node: root,
+			reason: firstComment(document.HeadComment, root.HeadComment, root.Content[0].HeadComment), node: root,
 		})
 	}
 	return out, nil
 }
 
-// comment is the first of some comments that says something, as a sentence.
-func comment(candidates ...string) string {
+// firstComment returns the first non-empty candidate, formatted as a sentence.
+func firstComment(candidates ...string) string {
 	for _, c := range candidates {
 		var words []string
 		for _, line := range strings.Split(c, "\n") {
@@ -84,8 +84,8 @@ func comment(candidates ...string) string {
 	return ""
 }
 
-// get follows keys through mappings; nil when there is nothing.
-func get(n *yaml.Node, keys ...string) *yaml.Node {
+// lookup returns the node at a path of mapping keys, or nil.
+func lookup(n *yaml.Node, keys ...string) *yaml.Node {
 	for _, key := range keys {
 		if n == nil || n.Kind != yaml.MappingNode {
 			return nil
@@ -99,48 +99,48 @@ func get(n *yaml.Node, keys ...string) *yaml.Node {
 	return n
 }
 
-func text(n *yaml.Node, keys ...string) string {
-	if found := get(n, keys...); found != nil {
+func stringAt(n *yaml.Node, keys ...string) string {
+	if found := lookup(n, keys...); found != nil {
 		return found.Value
 	}
 	return ""
 }
 
-// items are the elements of a list; none when there is no list.
-func items(n *yaml.Node, keys ...string) []*yaml.Node {
-	if found := get(n, keys...); found != nil && found.Kind == yaml.SequenceNode {
+// itemsAt returns the elements of the list at a path of keys, or nil if there is no such list.
+func itemsAt(n *yaml.Node, keys ...string) []*yaml.Node {
+	if found := lookup(n, keys...); found != nil && found.Kind == yaml.SequenceNode {
 		return found.Content
 	}
 	return nil
 }
 
-func values(n *yaml.Node, keys ...string) []string {
+func stringsAt(n *yaml.Node, keys ...string) []string {
 	var out []string
-	for _, item := range items(n, keys...) {
+	for _, item := range itemsAt(n, keys...) {
 		out = append(out, item.Value)
 	}
 	return out
 }
 
-// grant is one reason and the rights it is the reason of.
+// grant is a group of RBAC rules that share a justification.
 type grant struct {
-	scope, why string
-	rights     []string
+	scope, reason string
+	rules         []string
 }
 
-// rightsText has a table for each ServiceAccount that the chart binds.
-func rightsText(objects []object) (string, error) {
+// renderRBAC renders a table of permissions for each ServiceAccount that the chart binds to a role.
+func renderRBAC(objects []object) (string, error) {
 	accounts := map[string][]grant{}
 	for _, binding := range objects {
 		if binding.kind != "ClusterRoleBinding" && binding.kind != "RoleBinding" {
 			continue
 		}
-		for _, subject := range items(binding.node, "subjects") {
-			if text(subject, "kind") != "ServiceAccount" {
+		for _, subject := range itemsAt(binding.node, "subjects") {
+			if stringAt(subject, "kind") != "ServiceAccount" {
 				return "", fmt.Errorf("%s %s is not for a ServiceAccount", binding.kind, binding.name)
 			}
-			account := text(subject, "namespace") + "/" + text(subject, "name")
-			granted, err := grantsOf(objects, binding)
+			account := stringAt(subject, "namespace") + "/" + stringAt(subject, "name")
+			granted, err := bindingGrants(objects, binding)
 			if err != nil {
 				return "", err
 			}
@@ -154,100 +154,101 @@ func rightsText(objects []object) (string, error) {
 	return strings.TrimPrefix(b.String(), "\n"), nil
 }
 
-// grantsOf is what a binding gives: the rules of its role, or the role's name where the chart does not make it.
-func grantsOf(objects []object, binding object) ([]grant, error) {
+// bindingGrants returns the rules of a binding's role, or only the role's name if the chart does not define it.
+func bindingGrants(objects []object, binding object) ([]grant, error) {
 	scope := "the cluster"
 	if binding.kind == "RoleBinding" {
 		scope = "`" + binding.namespace + "`"
 	}
-	kind, name := text(binding.node, "roleRef", "kind"), text(binding.node, "roleRef", "name")
+	kind, name := stringAt(binding.node, "roleRef", "kind"), stringAt(binding.node, "roleRef", "name")
 	i := slices.IndexFunc(objects, func(o object) bool {
 		return o.kind == kind && o.name == name && (kind == "ClusterRole" || o.namespace == binding.namespace)
 	})
 	if i < 0 {
-		if binding.why == "" {
+		if binding.reason == "" {
 			return nil, fmt.Errorf("%s %s has no comment that says why", binding.kind, binding.name)
 		}
-		return []grant{{scope, binding.why, []string{fmt.Sprintf("what Kubernetes' %s `%s` allows", kind, name)}}}, nil
+		return []grant{{scope, binding.reason, []string{fmt.Sprintf("what Kubernetes' %s `%s` allows", kind, name)}}}, nil
 	}
 	return roleGrants(objects[i], scope)
 }
 
-// roleGrants goes through the rules of a role. A rule without a comment has the reason of the one before.
+// roleGrants groups a role's rules by justification. A rule without a comment inherits the previous one.
 func roleGrants(role object, scope string) ([]grant, error) {
-	grants := []grant{{scope: scope, why: role.why}}
-	for _, rule := range items(role.node, "rules") {
-		if why := comment(rule.HeadComment, firstKey(rule)); why != "" {
-			grants = append(grants, grant{scope: scope, why: why})
+	grants := []grant{{scope: scope, reason: role.reason}}
+	for _, rule := range itemsAt(role.node, "rules") {
+		if why := firstComment(rule.HeadComment, firstKeyComment(rule)); why != "" {
+			grants = append(grants, grant{scope: scope, reason: why})
 		}
 		last := &grants[len(grants)-1]
-		if last.why == "" {
-			return nil, fmt.Errorf("%s %s has a rule without a comment that says why: %s", role.kind, role.name, right(rule))
+		if last.reason == "" {
+			return nil, fmt.Errorf("%s %s has a rule without a comment that says why: %s", role.kind, role.name, renderPolicyRule(rule))
 		}
-		last.rights = append(last.rights, right(rule))
+		last.rules = append(last.rules, renderPolicyRule(rule))
 	}
-	return slices.DeleteFunc(grants, func(g grant) bool { return len(g.rights) == 0 }), nil
+	return slices.DeleteFunc(grants, func(g grant) bool { return len(g.rules) == 0 }), nil
 }
 
-func firstKey(n *yaml.Node) string {
+func firstKeyComment(n *yaml.Node) string {
 	if len(n.Content) == 0 {
 		return ""
 	}
 	return n.Content[0].HeadComment
 }
 
-// right is a rule on one line.
-func right(rule *yaml.Node) string {
-	group := strings.Join(values(rule, "apiGroups"), ", ")
-	what := strings.Join(values(rule, "resources"), ", ")
-	if urls := values(rule, "nonResourceURLs"); len(urls) > 0 {
-		what = strings.Join(urls, ", ")
+// renderPolicyRule formats an RBAC rule on one line.
+func renderPolicyRule(rule *yaml.Node) string {
+	group := strings.Join(stringsAt(rule, "apiGroups"), ", ")
+	resources := strings.Join(stringsAt(rule, "resources"), ", ")
+	if urls := stringsAt(rule, "nonResourceURLs"); len(urls) > 0 {
+		resources = strings.Join(urls, ", ")
 	}
-	line := "`" + what + "`"
+	line := "`" + resources + "`"
 	if group != "" {
 		line += " (" + group + ")"
 	}
-	if names := values(rule, "resourceNames"); len(names) > 0 {
+	if names := stringsAt(rule, "resourceNames"); len(names) > 0 {
 		line += " named `" + strings.Join(names, "`, `") + "`"
 	}
-	return line + ": " + strings.Join(values(rule, "verbs"), ", ")
+	return line + ": " + strings.Join(stringsAt(rule, "verbs"), ", ")
 }
 
 func grantsTable(grants []grant) string {
 	var b strings.Builder
 	b.WriteString("| in | may | why |\n|---|---|---|\n")
 	for _, g := range grants {
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", g.scope, strings.Join(g.rights, "<br>"), clidoc.Cell(g.why))
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", g.scope, strings.Join(g.rules, "<br>"), clidoc.Cell(g.reason))
 	}
 	return b.String()
 }
 
-// tenantText is about the roles that spillwayd gives to tenants: those that the chart binds to nobody.
-func tenantText(objects []object) (string, error) {
+// renderTenantRBAC renders the ClusterRoles that spillwayd binds to tenants, which are those that the chart leaves
+// unbound.
+func renderTenantRBAC(objects []object) (string, error) {
 	var b strings.Builder
 	for _, role := range objects {
-		if role.kind != "ClusterRole" || bound(objects, role.name) {
+		if role.kind != "ClusterRole" || isBound(objects, role.name) {
 			continue
 		}
 		grants, err := roleGrants(role, "")
 		if err != nil {
 			return "", err
 		}
-		fmt.Fprintf(&b, "\n**`%s`**: %s\n\n| may | why |\n|---|---|\n", role.name, role.why)
+		fmt.Fprintf(&b, "\n**`%s`**: %s\n\n| may | why |\n|---|---|\n", role.name, role.reason)
 		for _, g := range grants {
-			why := clidoc.Cell(g.why)
-			if g.why == role.why {
+			why := clidoc.Cell(g.reason)
+			if g.reason == role.reason {
 				why = ""
 			}
-			fmt.Fprintf(&b, "| %s | %s |\n", strings.Join(g.rights, "<br>"), why)
+			fmt.Fprintf(&b, "| %s | %s |\n", strings.Join(g.rules, "<br>"), why)
 		}
 	}
 	return strings.TrimPrefix(b.String(), "\n"), nil
 }
 
-func bound(objects []object, role string) bool {
+func isBound(objects []object, role string) bool {
 	return slices.ContainsFunc(objects, func(o object) bool {
-		return strings.HasSuffix(o.kind, "RoleBinding") && text(o.node, "roleRef", "name") == role
+		return strings.HasSuffix(o.kind, "RoleBinding") && stringAt(o.node, "roleRef", "name") == role
 	})
 }
 
@@ -261,19 +262,19 @@ func policyGroup(name string) string {
 	return "node"
 }
 
-// refusalsText lists the messages of one group of admission policies.
-func refusalsText(objects []object, group string) string {
+// renderAdmissionPolicies lists the rejection messages of one group of admission policies.
+func renderAdmissionPolicies(objects []object, group string) string {
 	var b strings.Builder
 	b.WriteString("| policy | what it refuses with | why |\n|---|---|---|\n")
 	for _, o := range objects {
 		if o.kind != "ValidatingAdmissionPolicy" || policyGroup(o.name) != group {
 			continue
 		}
-		var words []string
-		for _, validation := range items(o.node, "spec", "validations") {
-			words = append(words, clidoc.Cell(text(validation, "message")))
+		var messages []string
+		for _, validation := range itemsAt(o.node, "spec", "validations") {
+			messages = append(messages, clidoc.Cell(stringAt(validation, "message")))
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", o.name, strings.Join(words, "<br>"), clidoc.Cell(o.why))
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", o.name, strings.Join(messages, "<br>"), clidoc.Cell(o.reason))
 	}
 	return b.String()
 }
