@@ -17,28 +17,28 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// WriteDocker writes one image as a docker-archive, which "docker load" and "ctr images import" read. tag is the name with the tag.
-func WriteDocker(w io.Writer, tag string, built v1.Image) error {
+// WriteDocker writes an image as a docker-archive for "docker load" and "ctr images import". tag has the form name:tag.
+func WriteDocker(w io.Writer, tag string, img v1.Image) error {
 	ref, err := name.NewTag(tag)
 	if err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
-	if err := tarball.Write(ref, built, w); err != nil {
+	if err := tarball.Write(ref, img, w); err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
 	return nil
 }
 
-// Index puts the images of several platforms under one digest, in the order given. annotations describe all of them.
+// Index combines the images of several platforms into an index with the given annotations, preserving their order.
 func Index(images []v1.Image, annotations map[string]string) (v1.ImageIndex, error) {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
-	for _, built := range images {
-		config, err := built.ConfigFile()
+	for _, img := range images {
+		config, err := img.ConfigFile()
 		if err != nil {
 			return nil, fmt.Errorf("read the platform of an image: %w", err)
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add:        built,
+			Add:        img,
 			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: config.OS, Architecture: config.Architecture}},
 		})
 	}
@@ -49,19 +49,19 @@ func Index(images []v1.Image, annotations map[string]string) (v1.ImageIndex, err
 	return annotated, nil
 }
 
-// WriteLayout writes an index with its images as the tar file of an OCI image layout, which skopeo, crane, oras and ctr read. tag is the name
-// with the tag, which containerd gives to the index when it imports the file.
+// WriteLayout writes an index and its images as a tarball in OCI image layout, for skopeo, crane, oras and ctr. tag has
+// the form name:tag; containerd names the index after it on import.
 func WriteLayout(w io.Writer, tag string, index v1.ImageIndex) error {
 	ref, err := name.NewTag(tag)
 	if err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
-	folder, err := os.MkdirTemp("", "layout-*")
+	dir, err := os.MkdirTemp("", "layout-*")
 	if err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
-	defer os.RemoveAll(folder)
-	path, err := layout.Write(folder, empty.Index)
+	defer os.RemoveAll(dir)
+	path, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
@@ -69,25 +69,25 @@ func WriteLayout(w io.Writer, tag string, index v1.ImageIndex) error {
 	if err := path.AppendIndex(index, layout.WithAnnotations(names)); err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
-	if err := writeFolder(w, folder); err != nil {
+	if err := tarDir(w, dir); err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
 	return nil
 }
 
-// writeFolder writes a folder as a tar file in the order of names, without owners and times.
-func writeFolder(w io.Writer, folder string) error {
+// tarDir writes dir as a tarball in lexical order, without owners or timestamps.
+func tarDir(w io.Writer, dir string) error {
 	tw := tar.NewWriter(w)
-	err := filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || path == folder {
+	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || path == dir {
 			return err
 		}
-		relative, err := filepath.Rel(folder, path)
+		relative, err := filepath.Rel(dir, path)
 		if err != nil {
 			return err
 		}
 		if entry.IsDir() {
-			return addFolder(tw, filepath.ToSlash(relative)+"/", 0o755)
+			return addDir(tw, filepath.ToSlash(relative)+"/", 0o755)
 		}
 		content, err := os.ReadFile(path)
 		if err != nil {

@@ -1,10 +1,10 @@
-// Package image makes container images of static Go programs, without a container daemon and without a registry.
+// Package image builds container images from static Go binaries, without a container daemon or a registry.
 //
-// It knows what a program finds in its image and how images are written to files; it does not know which programs there are. The same
-// Spec gives the same bytes, on every machine that has the same version of Go (which has the compression in it):
+// The same Spec yields the same bytes on any machine with the same Go version, which determines the compressor's
+// output:
 //
-//	built, err := image.Spec{Arch: "amd64", Program: "bin/spillwayd"}.Build()
-//	err = image.WriteDocker(file, "ghcr.io/spillway-dev/spillwayd:0.2.0", built)
+//	img, err := image.Spec{Arch: "amd64", Program: "bin/spillwayd"}.Build()
+//	err = image.WriteDocker(file, "ghcr.io/spillway-dev/spillwayd:0.2.0", img)
 package image
 
 import (
@@ -23,49 +23,49 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// Unprivileged is the user and group an image runs as that needs no rights on its machine; /etc/passwd calls it nonroot.
+// Unprivileged is the UID:GID of the nonroot user, for images that need no privileges.
 const Unprivileged = "65532:65532"
 
-// Spec says what is in an image: one program, and the files that programs look for by themselves.
+// Spec describes an image that contains one binary and the system files it needs.
 type Spec struct {
-	// Arch is the architecture in Go's words, such as amd64. The system is always linux.
+	// Arch is a GOARCH value, such as amd64. The OS is always linux.
 	Arch string
 	// Program is the host path of a statically linked binary, the entry point of the image.
 	Program string
-	// Name is the name of the program in the root of the image; empty: that of the file.
+	// Name is the binary's name in the image's root directory. It defaults to the base name of Program.
 	Name string
 	// Args are the default arguments.
 	Args []string
-	// Links are further names of the program, which it then finds in its argument 0.
+	// Links are the names of symlinks to the binary, which can tell them apart by os.Args[0].
 	Links []string
-	// User is UID:GID; empty: root.
+	// User is UID:GID. It defaults to root.
 	User string
-	// Roots puts the certificate authorities that browsers trust into /etc/ssl/certs/ca-certificates.crt.
+	// Roots adds the public root CAs as /etc/ssl/certs/ca-certificates.crt.
 	Roots bool
-	// Labels describe the image; keys are those of the OCI, org.opencontainers.image.*.
+	// Labels are the image's labels, with the OCI keys org.opencontainers.image.*.
 	Labels map[string]string
-	// Created is noted as the time of making; zero: the beginning of 1970. No file carries a time.
+	// Created is the image's creation time. It defaults to the Unix epoch. Files have no timestamps.
 	Created time.Time
-	// Stored leaves the layer as it is: quick, for images that stay on this machine.
+	// Stored skips layer compression, which saves time for images that are only used locally.
 	Stored bool
 }
 
-// Build reads the program and makes the image, which is held in memory.
+// Build reads the binary and builds the image in memory.
 func (s Spec) Build() (v1.Image, error) {
 	layer, err := s.layer()
 	if err != nil {
 		return nil, fmt.Errorf("make an image of %s: %w", s.Program, err)
 	}
-	built := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
+	img := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	created := s.created()
-	built, err = mutate.Append(built, mutate.Addendum{
+	img, err = mutate.Append(img, mutate.Addendum{
 		Layer:   layer,
 		History: v1.History{Created: created, CreatedBy: "spillway build/image " + s.entrypoint()},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("make an image of %s: %w", s.Program, err)
 	}
-	config, err := built.ConfigFile()
+	config, err := img.ConfigFile()
 	if err != nil {
 		return nil, fmt.Errorf("make an image of %s: %w", s.Program, err)
 	}
@@ -75,10 +75,10 @@ func (s Spec) Build() (v1.Image, error) {
 		Entrypoint: []string{"/" + s.entrypoint()}, Cmd: s.Args, Env: []string{"PATH=/"}, WorkingDir: "/",
 		User: s.User, Labels: s.Labels,
 	}
-	if built, err = mutate.ConfigFile(built, config); err != nil {
+	if img, err = mutate.ConfigFile(img, config); err != nil {
 		return nil, fmt.Errorf("make an image of %s: %w", s.Program, err)
 	}
-	return built, nil
+	return img, nil
 }
 
 func (s Spec) entrypoint() string { return cmp.Or(s.Name, filepath.Base(s.Program)) }

@@ -34,17 +34,17 @@ func testSpec(t *testing.T) Spec {
 	}
 }
 
-func build(t *testing.T, s Spec) v1.Image {
+func mustBuild(t *testing.T, s Spec) v1.Image {
 	t.Helper()
-	built, err := s.Build()
+	img, err := s.Build()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return built
+	return img
 }
 
-// entry is what a tar file says of one of its files.
-type entry struct {
+// tarEntry is the metadata and content of a file in a tarball.
+type tarEntry struct {
 	mode     int64
 	link     string
 	content  string
@@ -52,9 +52,9 @@ type entry struct {
 	hasTime  bool
 }
 
-func readTar(t *testing.T, r io.Reader) map[string]entry {
+func readTar(t *testing.T, r io.Reader) map[string]tarEntry {
 	t.Helper()
-	files := map[string]entry{}
+	files := map[string]tarEntry{}
 	for r := tar.NewReader(r); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -67,13 +67,13 @@ func readTar(t *testing.T, r io.Reader) map[string]entry {
 		if err != nil {
 			t.Fatal(err)
 		}
-		files[h.Name] = entry{h.Mode, h.Linkname, string(content), h.Uid, h.Gid, h.ModTime.Unix() != 0}
+		files[h.Name] = tarEntry{h.Mode, h.Linkname, string(content), h.Uid, h.Gid, h.ModTime.Unix() != 0}
 	}
 }
 
-func layerOf(t *testing.T, built v1.Image) map[string]entry {
+func layerFiles(t *testing.T, img v1.Image) map[string]tarEntry {
 	t.Helper()
-	layers, err := built.Layers()
+	layers, err := img.Layers()
 	if err != nil || len(layers) != 1 {
 		t.Fatalf("%d layers, %v", len(layers), err)
 	}
@@ -88,7 +88,7 @@ func layerOf(t *testing.T, built v1.Image) map[string]entry {
 func TestBuild_StoredLayerIsNotCompressed(t *testing.T) {
 	spec := testSpec(t)
 	spec.Stored = true
-	layers, err := build(t, spec).Layers()
+	layers, err := mustBuild(t, spec).Layers()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestBuild_StoredLayerIsNotCompressed(t *testing.T) {
 }
 
 func TestBuild_Config(t *testing.T) {
-	config, err := build(t, testSpec(t)).ConfigFile()
+	config, err := mustBuild(t, testSpec(t)).ConfigFile()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,20 +119,20 @@ func TestBuild_Config(t *testing.T) {
 }
 
 func TestBuild_Files(t *testing.T) {
-	files := layerOf(t, build(t, testSpec(t)))
+	files := layerFiles(t, mustBuild(t, testSpec(t)))
 	roots := files["etc/ssl/certs/ca-certificates.crt"].content
 	delete(files, "etc/ssl/certs/ca-certificates.crt")
-	want := map[string]entry{
+	want := map[string]tarEntry{
 		"etc/":           {mode: 0o755},
 		"etc/ssl/":       {mode: 0o755},
 		"etc/ssl/certs/": {mode: 0o755},
 		"tmp/":           {mode: 0o1777},
-		"etc/passwd":     {mode: 0o644, content: users},
-		"etc/group":      {mode: 0o644, content: groups},
+		"etc/passwd":     {mode: 0o644, content: etcPasswd},
+		"etc/group":      {mode: 0o644, content: etcGroup},
 		"app":            {mode: 0o755, content: "#!program"},
 		"tar":            {mode: 0o777, link: "app"},
 	}
-	if diff := cmp.Diff(want, files, cmp.AllowUnexported(entry{})); diff != "" {
+	if diff := cmp.Diff(want, files, cmp.AllowUnexported(tarEntry{})); diff != "" {
 		t.Errorf("files: -want +got:\n%s", diff)
 	}
 	if n := strings.Count(roots, "BEGIN CERTIFICATE"); n < 50 {
@@ -151,7 +151,7 @@ func TestBuild_NoProgram(t *testing.T) {
 
 func TestWriteDocker_NamesTheImage(t *testing.T) {
 	var out bytes.Buffer
-	if err := WriteDocker(&out, tag, build(t, testSpec(t))); err != nil {
+	if err := WriteDocker(&out, tag, mustBuild(t, testSpec(t))); err != nil {
 		t.Fatal(err)
 	}
 	var manifest tarball.Manifest
@@ -163,11 +163,11 @@ func TestWriteDocker_NamesTheImage(t *testing.T) {
 	}
 }
 
-// TestWriteLayout_HasAllPlatforms unpacks the archive and reads it as others do.
+// TestWriteLayout_HasAllPlatforms unpacks the archive and reads it as an OCI image layout.
 func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 	amd64, arm64 := testSpec(t), testSpec(t)
 	amd64.Arch = "amd64"
-	index, err := Index([]v1.Image{build(t, amd64), build(t, arm64)}, map[string]string{"org.opencontainers.image.version": "1.2.3"})
+	index, err := Index([]v1.Image{mustBuild(t, amd64), mustBuild(t, arm64)}, map[string]string{"org.opencontainers.image.version": "1.2.3"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,9 +175,9 @@ func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 	if err := WriteLayout(&out, tag, index); err != nil {
 		t.Fatal(err)
 	}
-	folder := t.TempDir()
+	dir := t.TempDir()
 	for name, file := range readTar(t, &out) {
-		path := filepath.Join(folder, name)
+		path := filepath.Join(dir, name)
 		if strings.HasSuffix(name, "/") {
 			err = os.MkdirAll(path, 0o755)
 		} else if err = os.MkdirAll(filepath.Dir(path), 0o755); err == nil {
@@ -187,7 +187,7 @@ func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	read, err := layout.ImageIndexFromPath(folder)
+	read, err := layout.ImageIndexFromPath(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,9 +218,9 @@ func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 func TestWrite_SameBytesTwice(t *testing.T) {
 	spec := testSpec(t)
 	for name, write := range map[string]func(io.Writer) error{
-		"docker": func(w io.Writer) error { return WriteDocker(w, tag, build(t, spec)) },
+		"docker": func(w io.Writer) error { return WriteDocker(w, tag, mustBuild(t, spec)) },
 		"layout": func(w io.Writer) error {
-			index, err := Index([]v1.Image{build(t, spec)}, nil)
+			index, err := Index([]v1.Image{mustBuild(t, spec)}, nil)
 			if err != nil {
 				return err
 			}

@@ -10,29 +10,30 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// users lets programs that ask for a user by name find these.
+// Contents of /etc/passwd and /etc/group, for programs that look up users by name.
 const (
-	users  = "root:x:0:0:root:/:/\nnobody:x:65534:65534:nobody:/:/\nnonroot:x:65532:65532:nonroot:/:/\n"
-	groups = "root:x:0:\nnobody:x:65534:\nnonroot:x:65532:\n"
+	etcPasswd = "root:x:0:0:root:/:/\nnobody:x:65534:65534:nobody:/:/\nnonroot:x:65532:65532:nonroot:/:/\n"
+	etcGroup  = "root:x:0:\nnobody:x:65534:\nnonroot:x:65532:\n"
 )
 
-// writeLayer writes the files of the image. Owners are root and times zero, so that the program alone decides about the digest.
+// writeLayer writes the image's files. They are owned by root and have no timestamps, so that the digest is
+// reproducible.
 func (s Spec) writeLayer(w io.Writer) error {
 	tw := tar.NewWriter(w)
-	if err := addFolder(tw, "etc/", 0o755); err != nil {
+	if err := addDir(tw, "etc/", 0o755); err != nil {
 		return err
 	}
-	if err := addFolder(tw, "tmp/", 0o1777); err != nil {
+	if err := addDir(tw, "tmp/", 0o1777); err != nil {
 		return err
 	}
-	if err := addFile(tw, "etc/passwd", []byte(users)); err != nil {
+	if err := addFile(tw, "etc/passwd", []byte(etcPasswd)); err != nil {
 		return err
 	}
-	if err := addFile(tw, "etc/group", []byte(groups)); err != nil {
+	if err := addFile(tw, "etc/group", []byte(etcGroup)); err != nil {
 		return err
 	}
 	if s.Roots {
-		if err := addRoots(tw); err != nil {
+		if err := addRootCAs(tw); err != nil {
 			return err
 		}
 	}
@@ -64,18 +65,18 @@ func (s Spec) addProgram(tw *tar.Writer) error {
 	return err
 }
 
-func addRoots(tw *tar.Writer) error {
-	for _, folder := range []string{"etc/ssl/", "etc/ssl/certs/"} {
-		if err := addFolder(tw, folder, 0o755); err != nil {
+func addRootCAs(tw *tar.Writer) error {
+	for _, dir := range []string{"etc/ssl/", "etc/ssl/certs/"} {
+		if err := addDir(tw, dir, 0o755); err != nil {
 			return err
 		}
 	}
-	return addFile(tw, "etc/ssl/certs/ca-certificates.crt", roots())
+	return addFile(tw, "etc/ssl/certs/ca-certificates.crt", rootCAs())
 }
 
-// roots are the certificate authorities of Mozilla's list as the Go project keeps it. Authorities that Mozilla trusts within limits are
-// left out, since a file of certificates cannot say the limits.
-func roots() []byte {
+// rootCAs returns the Go project's copy of Mozilla's root CA list as PEM. It omits constrained CAs, because PEM cannot
+// express their constraints.
+func rootCAs() []byte {
 	var out bytes.Buffer
 	for root := range bundle.Roots() {
 		if root.Constraint != nil {
@@ -86,7 +87,7 @@ func roots() []byte {
 	return out.Bytes()
 }
 
-func addFolder(tw *tar.Writer, name string, mode int64) error {
+func addDir(tw *tar.Writer, name string, mode int64) error {
 	return tw.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name, Mode: mode})
 }
 

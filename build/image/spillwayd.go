@@ -1,9 +1,9 @@
 package image
 
-// Repository is the name of spillwayd's image that the chart asks for, without a tag.
+// Repository is the chart's default image repository for spillwayd.
 const Repository = "ghcr.io/spillway-dev/spillwayd"
 
-// Spillwayd is what that image has in it, in a release and in the lab.
+// Spillwayd returns the spec of the spillwayd image, for both releases and the lab.
 func Spillwayd(program, arch string) Spec {
 	return Spec{Arch: arch, Program: program, Name: "spillwayd", User: Unprivileged, Roots: true}
 }
