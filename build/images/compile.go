@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// readProgram reads what the go command noted in a program, and refuses one that cannot run in an image of its own on linux/arch.
-func readProgram(program, arch string) (*buildinfo.BuildInfo, error) {
+// readBuildInfo reads a binary's build info. It fails unless the binary was built for linux/arch without cgo.
+func readBuildInfo(program, arch string) (*buildinfo.BuildInfo, error) {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
 		return nil, fmt.Errorf("read how %s was built: %w", program, err)

@@ -35,43 +35,44 @@ func TestParse(t *testing.T) {
 		"something that rests": {[]string{"--version", "1.2.3", "all"}, `"all"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := parse(row.args, io.Discard)
+			_, err := parseFlags(row.args, io.Discard)
 			if row.want == "" && err != nil || row.want != "" && (err == nil || !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("got %v, want an error with %q", err, row.want)
 			}
 		})
 	}
-	if _, err := parse([]string{"-h"}, io.Discard); err != flag.ErrHelp {
+	if _, err := parseFlags([]string{"-h"}, io.Discard); err != flag.ErrHelp {
 		t.Errorf("-h: %v", err)
 	}
 }
 
-// smallModule writes a module with one program in a new folder and returns the folder.
+// smallModule writes a module with one main package to a temporary directory and returns the directory.
 func smallModule(t *testing.T) string {
 	t.Helper()
-	folder := t.TempDir()
+	dir := t.TempDir()
 	for name, content := range map[string]string{
 		"go.mod":        "module example.test/small\n\ngo 1.26\n",
 		"small/main.go": "package main\n\nimport \"os\"\n\nfunc main() { os.Stdout.WriteString(\"hello\\n\") }\n",
 	} {
-		file := filepath.Join(folder, name)
+		file := filepath.Join(dir, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(content), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return folder
+	return dir
 }
 
-// pack builds the small program in a folder of its own, as for linux/arch, writes its image and returns what digests.json says.
-func pack(t *testing.T, arch string) []byte {
+// buildImage builds a small binary for linux/arch in a new directory, writes its image and returns the content of
+// digests.json.
+func buildImage(t *testing.T, arch string) []byte {
 	t.Helper()
-	folder := smallModule(t)
-	program, err := binary.Compilation{Folder: folder, Package: "./small", OS: "linux", Arch: arch, Out: t.TempDir(), Version: "1.2.3", Commit: "abc"}.Run(t.Context())
+	dir := smallModule(t)
+	program, err := binary.Compilation{Folder: dir, Package: "./small", OS: "linux", Arch: arch, Out: t.TempDir(), Version: "1.2.3", Commit: "abc"}.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	out := t.TempDir()
-	o, err := parse([]string{"--version", "1.2.3", "--platforms", "linux/" + arch, "--program", program, "--out", out}, io.Discard)
+	o, err := parseFlags([]string{"--version", "1.2.3", "--platforms", "linux/" + arch, "--program", program, "--out", out}, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,9 +86,9 @@ func pack(t *testing.T, arch string) []byte {
 	return sums
 }
 
-// TestImages_TwoFoldersGiveTheSameDigests: nothing of the folder or the time is in the program, the images or the bill.
+// The binary, the images and the SBOM must not depend on the build directory or the time.
 func TestImages_TwoFoldersGiveTheSameDigests(t *testing.T) {
-	first, second := pack(t, runtime.GOARCH), pack(t, runtime.GOARCH)
+	first, second := buildImage(t, runtime.GOARCH), buildImage(t, runtime.GOARCH)
 	if diff := cmp.Diff(string(first), string(second)); diff != "" {
 		t.Errorf("digests differ: -first +second:\n%s", diff)
 	}
@@ -104,14 +105,14 @@ func TestImages_TwoFoldersGiveTheSameDigests(t *testing.T) {
 }
 
 func TestReadProgram_Refuses(t *testing.T) {
-	this, err := os.Executable()
+	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readProgram(this, "s390x"); err == nil || !strings.Contains(err.Error(), "not for linux/s390x") {
+	if _, err := readBuildInfo(self, "s390x"); err == nil || !strings.Contains(err.Error(), "not for linux/s390x") {
 		t.Errorf("a program of another platform: %v", err)
 	}
-	if _, err := readProgram("images_test.go", "amd64"); err == nil {
+	if _, err := readBuildInfo("images_test.go", "amd64"); err == nil {
 		t.Error("a text file passes for a program")
 	}
 }
@@ -154,7 +155,7 @@ func TestWriteSBOM(t *testing.T) {
 	}
 	var refs []string
 	for _, c := range *bom.Components {
-		if c.Name != rootsModule { // there or not, as the test was linked
+		if c.Name != rootsModule { // present only if linked into the test binary
 			refs = append(refs, c.PackageURL)
 		}
 	}

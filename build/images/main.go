@@ -1,11 +1,11 @@
-// Command images builds spillwayd and writes its container images as files, without a container daemon:
+// Command images builds spillwayd and writes its container images to files, without a container daemon:
 //
 //	spillwayd-V-linux-ARCH.tar   docker-archive of one platform, for "ctr images import" and "docker load"
 //	spillwayd-V.oci.tar          OCI image layout of all platforms, for skopeo, crane and oras
-//	spillwayd-V.cdx.json         what is in the program, in CycloneDX's words
-//	digests.json                 the digests of all of them
+//	spillwayd-V.cdx.json         SBOM in CycloneDX format
+//	digests.json                 digests of the images and files
 //
-// The same commit gives the same bytes with the same version of Go.
+// The output is reproducible for a given commit and Go version.
 package main
 
 import (
@@ -23,13 +23,13 @@ import (
 	"github.com/spillway-dev/spillway/build/image"
 )
 
-// options are what the command line says.
+// options holds the command-line flags.
 type options struct {
 	platforms  []string // linux/ARCH
-	out        string   // folder
+	out        string   // output directory
 	version    string
-	repository string // name of the image without a tag
-	program    string // built already; empty: build it
+	repository string // image name without a tag
+	program    string // path of a prebuilt binary; if empty, the binary is built
 }
 
 func main() { os.Exit(run()) }
@@ -37,7 +37,7 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	o, err := parse(os.Args[1:], os.Stderr)
+	o, err := parseFlags(os.Args[1:], os.Stderr)
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
@@ -51,7 +51,7 @@ func run() int {
 	return 0
 }
 
-func parse(args []string, out io.Writer) (options, error) {
+func parseFlags(args []string, out io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("images", flag.ContinueOnError)
 	flags.SetOutput(out)
@@ -64,13 +64,13 @@ func parse(args []string, out io.Writer) (options, error) {
 		return options{}, err
 	}
 	o.platforms = strings.Split(*platforms, ",")
-	return o, o.check(flags.Args())
+	return o, o.validate(flags.Args())
 }
 
-func (o options) check(rest []string) error {
+func (o options) validate(args []string) error {
 	switch {
-	case len(rest) > 0:
-		return fmt.Errorf("do not know what to do with %q: there are only flags", rest[0])
+	case len(args) > 0:
+		return fmt.Errorf("do not know what to do with %q: there are only flags", args[0])
 	case o.version == "":
 		return errors.New("--version is missing: the version that the image gets as its tag")
 	case strings.HasPrefix(o.version, "v"):
@@ -79,7 +79,7 @@ func (o options) check(rest []string) error {
 		return errors.New("--program is built for one platform: give one with --platforms")
 	}
 	for _, platform := range o.platforms {
-		if system, arch, ok := strings.Cut(platform, "/"); !ok || system != "linux" || arch == "" || strings.Contains(arch, "/") {
+		if goos, arch, ok := strings.Cut(platform, "/"); !ok || goos != "linux" || arch == "" || strings.Contains(arch, "/") {
 			return fmt.Errorf("--platforms: %q is not linux/ARCHITECTURE", platform)
 		}
 	}

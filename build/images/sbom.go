@@ -12,11 +12,11 @@ import (
 	cdx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// rootsModule has the certificate authorities that are in the image beside the program.
+// rootsModule provides the root CAs that are added to the image.
 const rootsModule = "golang.org/x/crypto/x509roots/fallback"
 
-// writeSBOM writes what the programs are made of: the modules that are linked into any of them, the standard library, and the module
-// that the certificate authorities come from. It has no serial number and the time of the source, so that equal programs have equal bills.
+// writeSBOM writes an SBOM that lists the modules linked into any of the binaries, the standard library and
+// rootsModule. To be reproducible, the SBOM has no serial number and uses created as its timestamp.
 func writeSBOM(w io.Writer, version string, created time.Time, programs []*buildinfo.BuildInfo) error {
 	name := programs[0].Main.Path
 	main := cdx.Component{
@@ -24,7 +24,7 @@ func writeSBOM(w io.Writer, version string, created time.Time, programs []*build
 		PackageURL: packageURL(name, version),
 		Licenses:   &cdx.Licenses{{License: &cdx.License{ID: "Apache-2.0"}}},
 	}
-	components := partsOf(programs)
+	components := listComponents(programs)
 	refs := make([]string, len(components))
 	for i, c := range components {
 		refs[i] = c.BOMRef
@@ -40,8 +40,8 @@ func writeSBOM(w io.Writer, version string, created time.Time, programs []*build
 	return cdx.NewBOMEncoder(w, cdx.BOMFileFormatJSON).SetPretty(true).SetEscapeHTML(false).Encode(bom)
 }
 
-// partsOf lists the modules of all programs, each once, by name.
-func partsOf(programs []*buildinfo.BuildInfo) []cdx.Component {
+// listComponents returns the modules of all binaries, deduplicated and sorted.
+func listComponents(programs []*buildinfo.BuildInfo) []cdx.Component {
 	byRef := map[string]cdx.Component{}
 	add := func(m debug.Module) {
 		c := component(m)
@@ -53,8 +53,8 @@ func partsOf(programs []*buildinfo.BuildInfo) []cdx.Component {
 			add(*m)
 		}
 	}
-	if this, ok := debug.ReadBuildInfo(); ok {
-		for _, m := range this.Deps {
+	if self, ok := debug.ReadBuildInfo(); ok {
+		for _, m := range self.Deps {
 			if m.Path == rootsModule {
 				add(*m)
 			}
@@ -82,7 +82,7 @@ func component(m debug.Module) cdx.Component {
 	return c
 }
 
-// packageURL is the name of a Go module as https://github.com/package-url/purl-spec has it.
+// packageURL returns the purl of a Go module. See https://github.com/package-url/purl-spec.
 func packageURL(module, version string) string {
 	url := "pkg:golang/" + module
 	if version == "" {

@@ -19,26 +19,27 @@ import (
 	"github.com/spillway-dev/spillway/build/image"
 )
 
-// digests is what digests.json says.
+// digests is the content of digests.json.
 type digests struct {
-	Version  string                    `json:"version"`
-	Revision string                    `json:"revision,omitempty"`
-	Created  time.Time                 `json:"created"`
-	Image    string                    `json:"image"`  // name and tag
-	Digest   string                    `json:"digest"` // of the index of all platforms: what a registry shows for the tag
+	Version  string    `json:"version"`
+	Revision string    `json:"revision,omitempty"`
+	Created  time.Time `json:"created"`
+	Image    string    `json:"image"` // name and tag
+	// digest of the multi-platform index, which a registry shows for the tag
+	Digest   string                    `json:"digest"`
 	Platform map[string]platformDigest `json:"platforms"`
 	Files    map[string]string         `json:"files"` // SHA-256 of each file
 }
 
-// platformDigest has the digests of one platform's image.
+// platformDigest holds the digests of one platform's image.
 type platformDigest struct {
 	Manifest string `json:"manifest"`
 	Config   string `json:"config"` // the image ID of docker and containerd
 	Program  string `json:"program"`
 }
 
-// packer makes the files of one version.
-type packer struct {
+// builder writes the artifacts of one version.
+type builder struct {
 	options
 	binary.Source
 	images   []v1.Image
@@ -46,13 +47,13 @@ type packer struct {
 	sums     digests
 }
 
-// writeAll builds what is asked and writes it; one line per file goes to stdout.
+// writeAll builds the images, writes all artifacts and prints a summary line to stdout.
 func writeAll(ctx context.Context, o options, stdout io.Writer) error {
 	src, err := binary.ReadSource(ctx, ".")
 	if err != nil {
 		return err
 	}
-	p := &packer{options: o, Source: src, sums: digests{
+	p := &builder{options: o, Source: src, sums: digests{
 		Version: o.version, Revision: src.Revision, Created: src.Created, Image: o.repository + ":" + o.version,
 		Platform: map[string]platformDigest{}, Files: map[string]string{},
 	}}
@@ -60,56 +61,56 @@ func writeAll(ctx context.Context, o options, stdout io.Writer) error {
 		return err
 	}
 	for _, platform := range o.platforms {
-		if err := p.platform(ctx, strings.TrimPrefix(platform, "linux/")); err != nil {
+		if err := p.buildPlatform(ctx, strings.TrimPrefix(platform, "linux/")); err != nil {
 			return err
 		}
 	}
-	if err := p.rest(); err != nil {
+	if err := p.writeMultiPlatform(); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(stdout, "%s@%s in %s\n", p.sums.Image, p.sums.Digest, o.out)
 	return err
 }
 
-// platform builds the program of one architecture and writes its archive.
-func (p *packer) platform(ctx context.Context, arch string) error {
+// buildPlatform builds the image for one architecture and writes its archive.
+func (p *builder) buildPlatform(ctx context.Context, arch string) error {
 	program := p.program
 	if program == "" {
-		folder, err := os.MkdirTemp("", "spillwayd-*")
+		dir, err := os.MkdirTemp("", "spillwayd-*")
 		if err != nil {
 			return err
 		}
-		defer os.RemoveAll(folder)
-		program, err = binary.Compilation{Folder: ".", Package: "./cmd/spillwayd", OS: "linux", Arch: arch, Out: folder, Version: p.version, Commit: p.Revision}.Run(ctx)
+		defer os.RemoveAll(dir)
+		program, err = binary.Compilation{Folder: ".", Package: "./cmd/spillwayd", OS: "linux", Arch: arch, Out: dir, Version: p.version, Commit: p.Revision}.Run(ctx)
 		if err != nil {
 			return err
 		}
 	}
-	info, err := readProgram(program, arch)
+	info, err := readBuildInfo(program, arch)
 	if err != nil {
 		return err
 	}
-	built, err := spec(program, arch, p.version, p.Source).Build()
+	img, err := imageSpec(program, arch, p.version, p.Source).Build()
 	if err != nil {
 		return err
 	}
-	p.images, p.programs = append(p.images, built), append(p.programs, info)
-	if err := p.note(arch, program, built); err != nil {
+	p.images, p.programs = append(p.images, img), append(p.programs, info)
+	if err := p.recordDigests(arch, program, img); err != nil {
 		return err
 	}
-	return p.write("spillwayd-"+p.version+"-linux-"+arch+".tar", func(w io.Writer) error {
-		return image.WriteDocker(w, p.sums.Image, built)
+	return p.writeFile("spillwayd-"+p.version+"-linux-"+arch+".tar", func(w io.Writer) error {
+		return image.WriteDocker(w, p.sums.Image, img)
 	})
 }
 
-// spec is the image of spillwayd.
-func spec(program, arch, version string, src binary.Source) image.Spec {
+// imageSpec returns the spec of the spillwayd image, with release metadata.
+func imageSpec(program, arch, version string, src binary.Source) image.Spec {
 	s := image.Spillwayd(program, arch)
 	s.Created, s.Labels = src.Created, labels(version, src)
 	return s
 }
 
-// labels describe the image in the words of https://github.com/opencontainers/image-spec/blob/main/annotations.md.
+// labels returns the image labels defined in https://github.com/opencontainers/image-spec/blob/main/annotations.md.
 func labels(version string, src binary.Source) map[string]string {
 	const prefix = "org.opencontainers.image."
 	out := map[string]string{
@@ -126,17 +127,17 @@ func labels(version string, src binary.Source) map[string]string {
 	return out
 }
 
-// note keeps the digests of one image.
-func (p *packer) note(arch, program string, built v1.Image) error {
-	manifest, err := built.Digest()
+// recordDigests records the digests of one platform's image.
+func (p *builder) recordDigests(arch, program string, img v1.Image) error {
+	manifest, err := img.Digest()
 	if err != nil {
 		return err
 	}
-	config, err := built.ConfigName()
+	config, err := img.ConfigName()
 	if err != nil {
 		return err
 	}
-	sum, err := fileSum(program)
+	sum, err := fileDigest(program)
 	if err != nil {
 		return err
 	}
@@ -144,8 +145,8 @@ func (p *packer) note(arch, program string, built v1.Image) error {
 	return nil
 }
 
-// rest writes what is made of all platforms.
-func (p *packer) rest() error {
+// writeMultiPlatform writes the artifacts that cover all platforms: the OCI layout, the SBOM and digests.json.
+func (p *builder) writeMultiPlatform() error {
 	index, err := image.Index(p.images, labels(p.version, p.Source))
 	if err != nil {
 		return err
@@ -155,25 +156,25 @@ func (p *packer) rest() error {
 		return err
 	}
 	p.sums.Digest = digest.String()
-	if err := p.write("spillwayd-"+p.version+".oci.tar", func(w io.Writer) error {
+	if err := p.writeFile("spillwayd-"+p.version+".oci.tar", func(w io.Writer) error {
 		return image.WriteLayout(w, p.sums.Image, index)
 	}); err != nil {
 		return err
 	}
-	if err := p.write("spillwayd-"+p.version+".cdx.json", func(w io.Writer) error {
+	if err := p.writeFile("spillwayd-"+p.version+".cdx.json", func(w io.Writer) error {
 		return writeSBOM(w, p.version, p.Created, p.programs)
 	}); err != nil {
 		return err
 	}
-	return p.write("digests.json", func(w io.Writer) error {
+	return p.writeFile("digests.json", func(w io.Writer) error {
 		encoder := json.NewEncoder(w)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(p.sums)
 	})
 }
 
-// write makes one file and keeps its digest. A file is there whole or not at all.
-func (p *packer) write(name string, content func(io.Writer) error) error {
+// writeFile writes a file atomically and records its digest.
+func (p *builder) writeFile(name string, content func(io.Writer) error) error {
 	f, err := os.CreateTemp(p.out, ".new-*")
 	if err != nil {
 		return err
@@ -194,7 +195,7 @@ func (p *packer) write(name string, content func(io.Writer) error) error {
 	return os.Rename(f.Name(), filepath.Join(p.out, name))
 }
 
-func fileSum(name string) (string, error) {
+func fileDigest(name string) (string, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return "", err
