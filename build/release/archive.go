@@ -8,43 +8,43 @@ import (
 	"time"
 )
 
-// file is one file of an archive.
-type file struct {
+// archiveFile is an entry of an archive.
+type archiveFile struct {
 	name string
 	mode int64
-	text []byte
+	data []byte
 }
 
-// writeTar writes files as a .tar.gz whose bytes depend on nothing else.
-func writeTar(w io.Writer, files []file, when time.Time) error {
-	packed := gzip.NewWriter(w)
-	all := tar.NewWriter(packed)
+// writeTar writes files as a reproducible .tar.gz.
+func writeTar(w io.Writer, files []archiveFile, modTime time.Time) error {
+	gz := gzip.NewWriter(w)
+	tw := tar.NewWriter(gz)
 	for _, f := range files {
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: f.name, Mode: f.mode, Size: int64(len(f.text)), ModTime: when, Format: tar.FormatPAX}
-		if err := all.WriteHeader(header); err != nil {
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: f.name, Mode: f.mode, Size: int64(len(f.data)), ModTime: modTime, Format: tar.FormatPAX}
+		if err := tw.WriteHeader(header); err != nil {
 			return err
 		}
-		if _, err := all.Write(f.text); err != nil {
+		if _, err := tw.Write(f.data); err != nil {
 			return err
 		}
 	}
-	if err := all.Close(); err != nil {
+	if err := tw.Close(); err != nil {
 		return err
 	}
-	return packed.Close()
+	return gz.Close()
 }
 
-// writeZip is the same for Windows.
-func writeZip(w io.Writer, files []file, when time.Time) error {
-	all := zip.NewWriter(w)
+// writeZip writes files as a reproducible .zip, for Windows.
+func writeZip(w io.Writer, files []archiveFile, modTime time.Time) error {
+	zw := zip.NewWriter(w)
 	for _, f := range files {
-		entry, err := all.CreateHeader(&zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: when})
+		entry, err := zw.CreateHeader(&zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: modTime})
 		if err != nil {
 			return err
 		}
-		if _, err := entry.Write(f.text); err != nil {
+		if _, err := entry.Write(f.data); err != nil {
 			return err
 		}
 	}
-	return all.Close()
+	return zw.Close()
 }

@@ -1,11 +1,11 @@
-// Command release writes everything that a release of Spillway needs into one folder, always the same bytes from the same commit:
+// Command release reproducibly writes the artifacts of a Spillway release to one directory:
 //
-//	spillway_V_OS_ARCH.tar.gz    the command line for Linux and macOS, with its completion for kubectl; .zip for Windows
-//	spillway-V.tgz               the chart
-//	spillway-V.yaml              its objects with the defaults, for kubectl apply
-//	spillway.krew.yaml           manifest for krew
-//	spillway.rb                  formula for Homebrew
-//	checksums.txt                SHA-256 of these and of everything else in the folder, such as the images of `make images`
+//	spillway_V_OS_ARCH.tar.gz    the CLI for Linux and macOS, with kubectl completion; .zip for Windows
+//	spillway-V.tgz               the Helm chart
+//	spillway-V.yaml              the chart rendered with default values, for kubectl apply
+//	spillway.krew.yaml           krew manifest
+//	spillway.rb                  Homebrew formula
+//	checksums.txt                SHA-256 of every other file in the directory, including the output of `make images`
 package main
 
 import (
@@ -21,16 +21,16 @@ import (
 	"syscall"
 )
 
-// everywhere are the platforms that people work on.
-const everywhere = "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64"
+// supportedPlatforms are the platforms for which the CLI is released.
+const supportedPlatforms = "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64"
 
-// options are what the command line says.
+// options holds the command-line flags.
 type options struct {
 	platforms []string // OS/ARCH
-	out       string   // folder
+	out       string   // output directory
 	version   string
-	program   string // built already; empty: build it
-	from      string // address below which the release is published, without the version
+	program   string // path of a prebuilt binary; if empty, the binary is built
+	baseURL   string // download URL of releases, without the version
 }
 
 func main() { os.Exit(run()) }
@@ -38,12 +38,12 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	o, err := parse(os.Args[1:], os.Stderr)
+	o, err := parseFlags(os.Args[1:], os.Stderr)
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
 	if err == nil {
-		err = write(ctx, o, os.Stdout)
+		err = writeRelease(ctx, o, os.Stdout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "release: "+err.Error())
@@ -52,35 +52,35 @@ func run() int {
 	return 0
 }
 
-func parse(args []string, out io.Writer) (options, error) {
+func parseFlags(args []string, out io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("release", flag.ContinueOnError)
 	flags.SetOutput(out)
-	platforms := flags.String("platforms", everywhere, "`platforms` of the command line, with commas between them")
+	platforms := flags.String("platforms", supportedPlatforms, "`platforms` of the command line, with commas between them")
 	flags.StringVar(&o.out, "out", "bin/release", "`folder` to write to")
 	flags.StringVar(&o.version, "version", "", "semantic `version` without a leading v")
 	flags.StringVar(&o.program, "program", "", "pack this `file`, which is built already, for the one platform it was built for")
-	flags.StringVar(&o.from, "from", "https://github.com/spillway-dev/spillway/releases/download", "`address` below which the release will be found")
+	flags.StringVar(&o.baseURL, "from", "https://github.com/spillway-dev/spillway/releases/download", "`address` below which the release will be found")
 	if err := flags.Parse(args); err != nil {
 		return options{}, err
 	}
 	o.platforms = strings.Split(*platforms, ",")
 	slices.Sort(o.platforms)
-	return o, o.check(flags.Args())
+	return o, o.validate(flags.Args())
 }
 
-func (o options) check(rest []string) error {
+func (o options) validate(args []string) error {
 	switch {
-	case len(rest) > 0:
-		return fmt.Errorf("do not know what to do with %q: there are only flags", rest[0])
+	case len(args) > 0:
+		return fmt.Errorf("do not know what to do with %q: there are only flags", args[0])
 	case o.version == "" || strings.HasPrefix(o.version, "v"):
 		return fmt.Errorf("--version %q: give a version such as 0.3.0", o.version)
 	case o.program != "" && len(o.platforms) > 1:
 		return errors.New("--program is built for one platform: give one with --platforms")
 	}
 	for _, platform := range o.platforms {
-		if !slices.Contains(strings.Split(everywhere, ","), platform) {
-			return fmt.Errorf("--platforms: %q is none of %s", platform, everywhere)
+		if !slices.Contains(strings.Split(supportedPlatforms, ","), platform) {
+			return fmt.Errorf("--platforms: %q is none of %s", platform, supportedPlatforms)
 		}
 	}
 	return nil
