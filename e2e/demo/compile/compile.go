@@ -1,12 +1,12 @@
 //go:build linux
 
-// Package compile runs the go command for people who wait for it. It says every few seconds how far the compiler is, ends at once
-// when it is interrupted, and leaves nothing but what Go caches.
+// Package compile runs the go command with periodic progress reports. When interrupted, it stops promptly and leaves
+// nothing behind except Go's caches.
 //
-// It knows nothing of what it compiles, and needs nearly nothing but the standard library: the program that begins `make demo` imports it, and
-// has to be compiled within seconds itself.
+// It must import little beyond the standard library, because the launcher of `make demo` depends on it and has to
+// compile within seconds.
 //
-//	err := compile.Packages{What: "Spillway", Dir: root, Paths: []string{"./cmd/spillway"}}.Run(ctx, tell)
+//	err := compile.Packages{What: "Spillway", Dir: root, Paths: []string{"./cmd/spillway"}}.Run(ctx, report)
 package compile
 
 import (
@@ -22,128 +22,129 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
-// tellEvery is how often people hear of a compiler that still runs.
-const tellEvery = 10 * time.Second
+// progressInterval is how often a running build reports progress.
+const progressInterval = 10 * time.Second
 
-// Packages are what one `go build` compiles, all that they import included.
+// Packages describes the packages of one `go build`.
 type Packages struct {
-	What string // for people, such as "Kubernetes"
-	Dir  string // within the module
-	// Paths are the packages. Programs are compiled, but not linked, unless Output says where to.
+	What string // display name, such as "Kubernetes"
+	Dir  string // a directory within the module
+	// Paths are the packages to build. Main packages are linked only if Output is set.
 	Paths  []string
 	Output string
 }
 
-// Run compiles them. tell gets lines for people, and none when there was nothing to compile.
-func (p Packages) Run(ctx context.Context, tell func(string)) error {
-	c := &counter{began: time.Now()}
-	defer Every(tellEvery, func() { tell(p.What + ": " + c.line()) })()
+// Run compiles the packages and their dependencies. It passes progress lines to report, and a summary if anything was
+// compiled.
+func (p Packages) Run(ctx context.Context, report func(string)) error {
+	c := &progress{start: time.Now()}
+	defer Every(progressInterval, func() { report(p.What + ": " + c.status()) })()
 	stale, err := p.command(ctx, c, "list", "-deps", "-f", "{{if .Stale}}{{.ImportPath}}{{end}}").output()
 	if err != nil {
-		return c.explain("list the packages of "+p.What, err)
+		return c.wrapError("list the packages of "+p.What, err)
 	}
-	c.expect(len(strings.Fields(stale)))
+	c.setTotal(len(strings.Fields(stale)))
 	args := []string{"build", "-v"}
 	if p.Output != "" {
 		args = append(args, gobuild.QuickLink, "-o", p.Output)
 	}
 	if _, err := p.command(ctx, c, args...).output(); err != nil {
-		return c.explain("compile "+p.What, err)
+		return c.wrapError("compile "+p.What, err)
 	}
-	if done := c.done(); done != "" {
-		tell(p.What + ": " + done)
+	if done := c.summary(); done != "" {
+		report(p.What + ": " + done)
 	}
 	return nil
 }
 
-func (p Packages) command(ctx context.Context, c *counter, args ...string) *Program {
+func (p Packages) command(ctx context.Context, c *progress, args ...string) *Program {
 	program := Command(ctx, "go", append(args, p.Paths...)...)
 	program.Dir, program.Env, program.Stderr = p.Dir, Environment(), c
 	return program
 }
 
-// Environment is what the go command needs to be quick. Without cgo all programs share their packages.
+// Environment returns the environment for fast builds. Disabling cgo lets all binaries share compiled packages.
 func Environment() []string {
 	return slices.Concat(os.Environ(), gobuild.Spacious(), []string{"CGO_ENABLED=0", "GOFLAGS=-buildvcs=false " + gobuild.Quick, "GOWORK=off"})
 }
 
-// counter follows what the go command says on its standard error. Safe for concurrent use.
-type counter struct {
-	began time.Time
+// progress tracks a build by parsing the go command's stderr. It is safe for concurrent use.
+type progress struct {
+	start time.Time
 
-	mu       sync.Mutex // guards what follows
-	rest     []byte
-	fetched  int // modules
-	compiled int // packages
-	total    int // packages; 0 as long as nobody knows
-	words    []string
+	mu          sync.Mutex // guards the fields below
+	partial     []byte
+	fetched     int // modules
+	compiled    int // packages
+	total       int // packages; 0 while unknown
+	diagnostics []string
 }
 
-func (c *counter) Write(p []byte) (int, error) {
+func (c *progress) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rest = append(c.rest, p...)
+	c.partial = append(c.partial, p...)
 	for {
-		line, rest, whole := bytes.Cut(c.rest, []byte("\n"))
-		if !whole {
+		line, rest, found := bytes.Cut(c.partial, []byte("\n"))
+		if !found {
 			return len(p), nil
 		}
-		c.takeLocked(string(line))
-		c.rest = bytes.Clone(rest)
+		c.parseLineLocked(string(line))
+		c.partial = bytes.Clone(rest)
 	}
 }
 
-// takeLocked sorts a line: a download, the path of a package that is compiled now, or a complaint.
-func (c *counter) takeLocked(line string) {
+// parseLineLocked classifies a line as a download, the path of a package being compiled, or a diagnostic.
+func (c *progress) parseLineLocked(line string) {
 	switch {
 	case strings.HasPrefix(line, "go: downloading "):
 		c.fetched++
 	case line != "" && !strings.ContainsAny(line, " \t"):
 		c.compiled++
 	default:
-		c.words = append(c.words, line)
+		c.diagnostics = append(c.diagnostics, line)
 	}
 }
 
-func (c *counter) expect(packages int) {
+func (c *progress) setTotal(packages int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.total = packages
 }
 
-// line says how far it is.
-func (c *counter) line() string {
+// status describes the current progress.
+func (c *progress) status() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	took := Seconds(time.Since(c.began))
+	elapsed := Seconds(time.Since(c.start))
 	switch {
 	case c.total > 0:
-		return fmt.Sprintf("%d of %d packages, %s", c.compiled, c.total, took)
+		return fmt.Sprintf("%d of %d packages, %s", c.compiled, c.total, elapsed)
 	case c.fetched > 0:
-		return fmt.Sprintf("downloading the sources, %d modules so far, %s", c.fetched, took)
+		return fmt.Sprintf("downloading the sources, %d modules so far, %s", c.fetched, elapsed)
 	default:
-		return "looking at what there is to compile, " + took
+		return "looking at what there is to compile, " + elapsed
 	}
 }
 
-// done says what was compiled; empty if there was nothing.
-func (c *counter) done() string {
+// summary describes the finished build, or returns "" if nothing was compiled.
+func (c *progress) summary() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.compiled == 0 {
 		return ""
 	}
-	return fmt.Sprintf("compiled %d packages in %s", c.compiled, Seconds(time.Since(c.began)))
+	return fmt.Sprintf("compiled %d packages in %s", c.compiled, Seconds(time.Since(c.start)))
 }
 
-// explain adds what the go command complained about.
-func (c *counter) explain(deed string, err error) error {
+// wrapError adds the go command's diagnostics to err.
+func (c *progress) wrapError(action string, err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return fmt.Errorf("%s: %w\n%s", deed, err, strings.Join(append(c.words, string(c.rest)), "\n"))
+	return fmt.Errorf("%s: %w\n%s", action, err, strings.Join(append(c.diagnostics, string(c.partial)), "\n"))
 }
 
-// Seconds writes a time for people.
+// Seconds formats a duration for display.
 func Seconds(d time.Duration) string {
 	if d < time.Minute {
 		return fmt.Sprintf("%.1f s", d.Seconds())
@@ -151,11 +152,11 @@ func Seconds(d time.Duration) string {
 	return fmt.Sprintf("%d min %d s", int(d.Minutes()), int(d.Seconds())%60)
 }
 
-// Every calls f again and again until it is stopped.
+// Every calls f every d until stop is called.
 func Every(d time.Duration, f func()) (stop func()) {
 	done := make(chan struct{})
-	var ended sync.WaitGroup
-	ended.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		ticker := time.NewTicker(d)
 		defer ticker.Stop()
 		for {
@@ -167,5 +168,5 @@ func Every(d time.Duration, f func()) (stop func()) {
 			}
 		}
 	})
-	return func() { close(done); ended.Wait() }
+	return func() { close(done); wg.Wait() }
 }

@@ -13,9 +13,9 @@ import (
 
 func TestCounter(t *testing.T) {
 	for name, row := range map[string]struct {
-		said  string // by the go command
-		total int
-		want  string // in the line for people
+		stderr string // output of the go command
+		total  int
+		want   string // prefix of the status line
 	}{
 		"nothing yet":                {"", 0, "looking at what there is to compile, "},
 		"sources are downloaded":     {"go: downloading a v1\ngo: downloading b v1\n", 0, "downloading the sources, 2 modules so far, "},
@@ -24,22 +24,22 @@ func TestCounter(t *testing.T) {
 		"complaints are no packages": {"runtime\n# k8s.io/api\nx.go:1:2: undefined: y\n", 9, "1 of 9 packages, "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := &counter{began: time.Now()}
-			for _, part := range strings.SplitAfter(row.said, "d") { // as it comes
+			c := &progress{start: time.Now()}
+			for _, part := range strings.SplitAfter(row.stderr, "d") { // split at arbitrary points
 				if n, err := c.Write([]byte(part)); n != len(part) || err != nil {
 					t.Fatalf("wrote %d of %q: %v", n, part, err)
 				}
 			}
-			c.expect(row.total)
-			if got := c.line(); !strings.HasPrefix(got, row.want) {
+			c.setTotal(row.total)
+			if got := c.status(); !strings.HasPrefix(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
 	}
 }
 
-// module writes a module with one program.
-func module(t *testing.T, text string) (dir string) {
+// writeModule writes a module with one main package.
+func writeModule(t *testing.T, text string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	for name, text := range map[string]string{"go.mod": "module example.org/x\n\ngo 1.26\n", "main.go": text} {
@@ -51,17 +51,17 @@ func module(t *testing.T, text string) (dir string) {
 }
 
 func TestPackages_Run(t *testing.T) {
-	var told []string
-	tell := func(line string) { told = append(told, line) }
-	program := "package main\n\nfunc main() { println(\"" + t.TempDir() + "\") }\n" // new each time
-	p := Packages{What: "It", Dir: module(t, program), Paths: []string{"."}, Output: "x"}
+	var reported []string
+	report := func(line string) { reported = append(reported, line) }
+	program := "package main\n\nfunc main() { println(\"" + t.TempDir() + "\") }\n" // unique, to miss the build cache
+	p := Packages{What: "It", Dir: writeModule(t, program), Paths: []string{"."}, Output: "x"}
 	for range 2 {
-		if err := p.Run(t.Context(), tell); err != nil {
+		if err := p.Run(t.Context(), report); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(told) != 1 || !strings.HasPrefix(told[0], "It: compiled ") {
-		t.Errorf("told %q: once that it was compiled, and nothing when there was nothing to do", told)
+	if len(reported) != 1 || !strings.HasPrefix(reported[0], "It: compiled ") {
+		t.Errorf("told %q: once that it was compiled, and nothing when there was nothing to do", reported)
 	}
 	if _, err := os.Stat(filepath.Join(p.Dir, "x")); err != nil {
 		t.Error(err)
@@ -69,14 +69,14 @@ func TestPackages_Run(t *testing.T) {
 }
 
 func TestPackages_Run_ExplainsErrors(t *testing.T) {
-	p := Packages{What: "It", Dir: module(t, "package main\n\nfunc main() { undefinedThing() }\n"), Paths: []string{"."}}
+	p := Packages{What: "It", Dir: writeModule(t, "package main\n\nfunc main() { undefinedThing() }\n"), Paths: []string{"."}}
 	err := p.Run(t.Context(), func(string) {})
 	if err == nil || !strings.Contains(err.Error(), "undefinedThing") {
 		t.Errorf("got %v", err)
 	}
 }
 
-// TestProgram_Run_LeavesNothing: what a program has started ends with it, and so do temporary files.
+// Canceling a program also kills its child processes and removes its temporary files.
 func TestProgram_Run_LeavesNothing(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ready := filepath.Join(t.TempDir(), "ready")
@@ -85,12 +85,12 @@ func TestProgram_Run_LeavesNothing(t *testing.T) {
 	p := Command(ctx, "sh", "-c", `trap "" INT; touch "$GOTMPDIR/rest"; sleep 60 & echo $! >"$0.new"; mv "$0.new" "$0"; wait`, ready)
 	p.WaitDelay = 10 * time.Millisecond
 	p.Yields = true
-	ended := make(chan error, 1)
-	go func() { ended <- p.Run() }()
+	done := make(chan error, 1)
+	go func() { done <- p.Run() }()
 	var child string
 	for child == "" {
 		select {
-		case err := <-ended:
+		case err := <-done:
 			t.Fatalf("it ended before its time: %v", err)
 		case <-time.After(time.Millisecond):
 			text, _ := os.ReadFile(ready)
@@ -98,10 +98,10 @@ func TestProgram_Run_LeavesNothing(t *testing.T) {
 		}
 	}
 	stop()
-	if err := <-ended; err == nil {
+	if err := <-done; err == nil {
 		t.Error("an interrupted program ended well")
 	}
-	for deadline := time.Now().Add(10 * time.Second); alive(child); {
+	for deadline := time.Now().Add(10 * time.Second); isRunning(child); {
 		if time.Now().After(deadline) {
 			t.Fatalf("its child %s still runs", child)
 		}
@@ -111,8 +111,8 @@ func TestProgram_Run_LeavesNothing(t *testing.T) {
 	}
 }
 
-// alive says whether a process runs; one that nobody has waited for does not.
-func alive(pid string) bool {
+// isRunning reports whether a process exists and is not a zombie.
+func isRunning(pid string) bool {
 	stat, err := os.ReadFile("/proc/" + pid + "/stat")
 	return err == nil && !strings.Contains(string(stat), ") Z ")
 }

@@ -14,29 +14,30 @@ import (
 	"time"
 )
 
-// letGo is how long an interrupted program may take to tidy up.
-const letGo = 5 * time.Second
+// gracePeriod is how long an interrupted program has to clean up.
+const gracePeriod = 5 * time.Second
 
-// Program is a command that ends together with all that it has started: the go command, for one, waits for its compilers.
+// Program is a command that is terminated together with its child processes. Signaling only the go command is not
+// enough, because it waits for its compilers.
 type Program struct {
 	*exec.Cmd
-	// Yields says that everything else on this machine goes first, until Hurry is called.
+	// Yields runs the program at the lowest CPU priority until Hurry is called.
 	Yields bool
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards running and, once Run is called, Yields
 	running *os.Process
 }
 
-// Command prepares a program in a session of its own. When ctx is done, everything in that session is interrupted.
+// Command returns a Program that runs in its own session. When ctx is done, its process group receives SIGINT.
 func Command(ctx context.Context, name string, args ...string) *Program {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
-	cmd.WaitDelay = letGo
+	cmd.WaitDelay = gracePeriod
 	return &Program{Cmd: cmd}
 }
 
-// Run returns when the program has ended, and nothing of it is left. Its temporary files go, too.
+// Run runs the program and removes its temporary files. If the program fails, Run kills the rest of its process group.
 func (p *Program) Run() error {
 	work, err := os.MkdirTemp("", "spillway-demo-")
 	if err != nil {
@@ -53,7 +54,7 @@ func (p *Program) Run() error {
 	p.mu.Lock()
 	p.running = p.Process
 	if p.Yields {
-		p.weighLocked(19)
+		p.setNiceLocked(19)
 	}
 	p.mu.Unlock()
 	err = p.Wait()
@@ -61,12 +62,12 @@ func (p *Program) Run() error {
 	p.running = nil
 	p.mu.Unlock()
 	if err != nil {
-		_ = syscall.Kill(-p.Process.Pid, syscall.SIGKILL) // whoever did not heed the interruption
+		_ = syscall.Kill(-p.Process.Pid, syscall.SIGKILL) // kill processes that ignored SIGINT
 	}
 	return err
 }
 
-// output is Run with what the program printed.
+// output is like Run, but also returns the program's stdout.
 func (p *Program) output() (string, error) {
 	var out bytes.Buffer
 	p.Stdout = &out
@@ -74,19 +75,20 @@ func (p *Program) output() (string, error) {
 	return out.String(), err
 }
 
-// Hurry ends the yielding, which only root can do. It may be called at any time.
+// Hurry restores normal CPU priority, which requires root. It may be called at any time.
 func (p *Program) Hurry() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.Yields = false
 	if p.running != nil {
-		p.weighLocked(0)
+		p.setNiceLocked(0)
 	}
 }
 
-// weighLocked sets what share of the processors it gets when others want them, too: from -20, the most, to 19.
-func (p *Program) weighLocked(nice int) {
+// setNiceLocked sets the nice value of the process group, from -20 (highest priority) to 19.
+func (p *Program) setNiceLocked(nice int) {
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, p.running.Pid, nice)
-	// Linux shares processors between sessions first, and heeds the number above only within one.
+	// With autogroup scheduling, Linux divides CPU time between sessions first, and the nice value only applies within
+	// a session.
 	_ = os.WriteFile("/proc/"+strconv.Itoa(p.running.Pid)+"/autogroup", []byte(strconv.Itoa(nice)), 0)
 }
