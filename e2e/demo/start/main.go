@@ -1,11 +1,11 @@
 //go:build linux
 
-// Command start begins `make demo` while nothing is compiled yet. It compiles Spillway and the demo, says how far it is, and
-// meanwhile installs the Debian packages that real nodes need. Then it becomes the demo.
+// Command start is the launcher of `make demo`. It compiles Spillway and the demo with progress reports, installs the
+// Debian packages that real nodes need in parallel, and then execs the demo.
 //
-// It knows nothing of the story, and imports nothing that takes long to compile.
+// It must not import packages that are slow to compile.
 //
-//	go run ./e2e/demo/start -simulated        # arguments are the demo's
+//	go run ./e2e/demo/start -simulated        # arguments are passed to the demo
 package main
 
 import (
@@ -30,8 +30,8 @@ const (
 	exitInterrupted = 130
 )
 
-// beganEnv tells the demo when all this began.
-const beganEnv = "SPILLWAY_DEMO_BEGAN"
+// startTimeEnv passes the launcher's start time to the demo.
+const startTimeEnv = "SPILLWAY_DEMO_BEGAN"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
@@ -40,34 +40,34 @@ func main() {
 	stop()
 	switch {
 	case interrupted:
-		say("Interrupted; nothing is left but what Go has cached.")
+		printLine("Interrupted; nothing is left but what Go has cached.")
 		os.Exit(exitInterrupted)
 	case err == nil:
-		err = become(filepath.Join("bin", "demo"), os.Args[1:])
+		err = execProgram(filepath.Join("bin", "demo"), os.Args[1:])
 	}
-	say(err.Error())
+	printLine(err.Error())
 	os.Exit(exitFailed)
 }
 
-func say(line string) { fmt.Println(line) }
+func printLine(line string) { fmt.Println(line) }
 
-// prepare returns when the demo can start.
+// prepare builds, downloads and installs what the demo needs to start.
 func prepare(ctx context.Context, args []string) error {
-	if err := os.Setenv(beganEnv, time.Now().Format(time.RFC3339)); err != nil {
+	if err := os.Setenv(startTimeEnv, time.Now().Format(time.RFC3339)); err != nil {
 		return err
 	}
 	installed := make(chan struct{})
 	go func() {
 		defer close(installed)
-		if wantsPackages(os.Geteuid(), args) {
+		if needsPackages(os.Geteuid(), args) {
 			installPackages(ctx)
 		}
 	}()
 	fetched := make(chan struct{})
 	go func() {
 		defer close(fetched)
-		if asked := os.Getenv("SPILLWAY_LAB_DOWNLOAD"); asked == "" || asked == "0" {
-			fetch(ctx)
+		if value := os.Getenv("SPILLWAY_LAB_DOWNLOAD"); value == "" || value == "0" {
+			prefetchModules(ctx)
 		}
 	}()
 	err := build(ctx)
@@ -76,46 +76,46 @@ func prepare(ctx context.Context, args []string) error {
 	return err
 }
 
-// fetch downloads the sources of Kubernetes while Spillway is compiled: the network waits for no processor. Who needs them says what is
-// wrong if they are not there.
-func fetch(ctx context.Context) {
+// prefetchModules downloads the Kubernetes sources while Spillway compiles. It ignores errors, because the build that
+// needs the sources reports them.
+func prefetchModules(ctx context.Context) {
 	list := compile.Command(ctx, "go", "list", "-e", "-deps", "tool")
 	list.Dir, list.Env = filepath.Join("e2e", "lab", "binaries"), compile.Environment()
 	_ = list.Run()
 }
 
-// build compiles all of this checkout that the story needs, and then links what is needed first.
+// build compiles all packages of this checkout that the demo needs, and links the demo and lab binaries.
 func build(ctx context.Context) error {
 	const demo, lab = "./e2e/demo", "./e2e/lab/cmd/lab"
 	everything := compile.Packages{What: "Spillway", Paths: []string{demo, lab, "./cmd/spillway", "./cmd/spillwayd"}}
-	if err := everything.Run(ctx, say); err != nil {
+	if err := everything.Run(ctx, printLine); err != nil {
 		return err
 	}
 	return compile.Packages{What: "The demo", Paths: []string{demo, lab}, Output: "bin" + string(filepath.Separator)}.Run(ctx, func(string) {})
 }
 
-// wantsPackages says whether this user could have real nodes, and wants them.
-func wantsPackages(user int, args []string) bool {
-	return user == 0 && !slices.ContainsFunc(args, func(arg string) bool {
+// needsPackages reports whether the demo will try real nodes: the user is root and did not pass -simulated.
+func needsPackages(uid int, args []string) bool {
+	return uid == 0 && !slices.ContainsFunc(args, func(arg string) bool {
 		name, value, _ := strings.Cut(strings.TrimLeft(arg, "-"), "=")
 		return name == "simulated" && value != "false"
 	})
 }
 
-// installPackages installs what real nodes need. The script says what it does, and what is missing if it cannot: the story is then told
-// on simulated nodes.
+// installPackages installs the prerequisites of real nodes. The script prints its own progress and errors. If it fails,
+// the demo uses simulated nodes.
 func installPackages(ctx context.Context) {
 	script := compile.Command(ctx, filepath.Join("e2e", "lab", "prerequisites.sh"), "--quiet")
 	script.Stdout, script.Stderr = os.Stdout, os.Stdout
-	script.WaitDelay = time.Minute // a package is never left half installed
-	var told *exec.ExitError
-	if err := script.Run(); err != nil && !errors.As(err, &told) {
-		say(err.Error())
+	script.WaitDelay = time.Minute // avoid leaving a package half installed
+	var exitErr *exec.ExitError
+	if err := script.Run(); err != nil && !errors.As(err, &exitErr) {
+		printLine(err.Error())
 	}
 }
 
-// become replaces this process by another program; it returns only if that is impossible.
-func become(program string, args []string) error {
+// execProgram replaces this process with program. It returns only on failure.
+func execProgram(program string, args []string) error {
 	err := syscall.Exec(program, append([]string{program}, args...), os.Environ())
 	return errors.Join(errors.New("the demo cannot start"), err)
 }

@@ -17,7 +17,7 @@ func TestWantsPackages(t *testing.T) {
 		"root, who says that they be real": {0, []string{"-simulated=false"}, true},
 		"root, with some other argument":   {0, []string{"-help"}, true},
 	} {
-		if got := wantsPackages(row.user, row.args); got != row.want {
+		if got := needsPackages(row.user, row.args); got != row.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
