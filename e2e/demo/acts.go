@@ -9,109 +9,109 @@ import (
 	"slices"
 )
 
-// part is one step of the story. It returns an error when what it claims has not come true.
-type part struct {
+// step is one step of the demo. It returns an error if its outcome cannot be verified.
+type step struct {
 	name string
-	play func(*demo, context.Context) error
+	run  func(*demo, context.Context) error
 }
 
-// act is what is told on one pair of clusters.
-type act struct {
-	real  bool // the nodes are
-	parts []part
+// stage is a sequence of steps that run on one pair of clusters.
+type stage struct {
+	realNodes bool
+	steps     []step
 }
 
-// beginning shows pods that run in another cluster; simulated nodes are enough for that.
-func beginning() []part {
-	return []part{{"clusters", (*demo).twoClusters}, {"install", (*demo).install}, {"peer", (*demo).peer}, {"deploy", (*demo).deploy},
+// basicSteps show pods running in another cluster. Simulated nodes are sufficient for them.
+func basicSteps() []step {
+	return []step{{"clusters", (*demo).createClusters}, {"install", (*demo).install}, {"peer", (*demo).peer}, {"deploy", (*demo).deploy},
 		{"scale up", (*demo).scaleUp}, {"heal", (*demo).heal}, {"scale down", (*demo).scaleDown}}
 }
 
-// conclusion shows what is worth more with pods that answer each other.
-func conclusion() []part {
-	return []part{{"peak", (*demo).peak}, {"come home", (*demo).comeHome}, {"migrate", (*demo).migrate}, {"status", (*demo).status},
-		{"unpeer", (*demo).unpeer}, {"proof", (*demo).proof}}
+// advancedSteps cover bursting, migration and unpeering. They show more on real nodes, where pods serve requests.
+func advancedSteps() []step {
+	return []step{{"peak", (*demo).burst}, {"come home", (*demo).comeHome}, {"migrate", (*demo).migrate}, {"status", (*demo).status},
+		{"unpeer", (*demo).unpeer}, {"proof", (*demo).verifyCleanup}}
 }
 
-// tunnel is for real nodes only.
-func tunnel() []part {
-	return []part{{"tunnel", (*demo).tunnel}, {"exchange", (*demo).exchange}}
+// networkSteps require real nodes.
+func networkSteps() []step {
+	return []step{{"tunnel", (*demo).checkTunnel}, {"exchange", (*demo).exportService}}
 }
 
-// again leads to the same point as the beginning, when that has been told.
-func again() []part {
-	return slices.DeleteFunc(beginning(), func(p part) bool { return p.name == "scale up" || p.name == "heal" || p.name == "scale down" })
+// setupSteps bring new clusters to the state that basicSteps end in, without repeating the scaling and healing steps.
+func setupSteps() []step {
+	return slices.DeleteFunc(basicSteps(), func(p step) bool { return p.name == "scale up" || p.name == "heal" || p.name == "scale down" })
 }
 
-// findings are what decides how the story is told.
-type findings struct {
-	simulated bool     // asked for
-	root      bool     // the user is
-	missing   []string // what real nodes lack on this machine, as sentences
-	unbuilt   []string // programs that real nodes need and that have yet to be compiled
+// hostInfo holds the facts that determine which stages run.
+type hostInfo struct {
+	simulated bool     // -simulated was passed
+	root      bool     // running as root
+	missing   []string // messages about missing prerequisites of real nodes
+	unbuilt   []string // binaries for real nodes that are not compiled yet
 }
 
-// acts says on which clusters the story is told, one pair after the other, and why.
-func (f findings) acts() ([]act, string) {
+// stages returns the stages to run, in order, and an explanation for the user.
+func (f hostInfo) stages() ([]stage, string) {
 	const simulated = "The nodes are simulated: "
-	const means = "\nAPI servers, schedulers and Spillway are real, but the pods are not processes."
-	all := act{parts: slices.Concat(beginning(), conclusion())}
+	const caveat = "\nAPI servers, schedulers and Spillway are real, but the pods are not processes."
+	all := stage{steps: slices.Concat(basicSteps(), advancedSteps())}
 	switch {
 	case f.simulated:
-		return []act{all}, simulated + "you used -simulated." + means
+		return []stage{all}, simulated + "you used -simulated." + caveat
 	case !f.root:
-		return []act{all}, simulated + "real ones need root. To see them: sudo make demo" + means
+		return []stage{all}, simulated + "real ones need root. To see them: sudo make demo" + caveat
 	case len(f.missing) > 0:
-		return []act{all}, simulated + f.missing[0] + "." + means
+		return []stage{all}, simulated + f.missing[0] + "." + caveat
 	case len(f.unbuilt) > 0:
-		return []act{{parts: beginning()}, {real: true, parts: slices.Concat(again(), tunnel(), conclusion())}},
+		return []stage{{steps: basicSteps()}, {realNodes: true, steps: slices.Concat(setupSteps(), networkSteps(), advancedSteps())}},
 			"The demo begins with simulated nodes, whose pods are not processes. Meanwhile the programs for real nodes compile in the\n" +
 				"background. Then it continues with real ones."
 	default:
-		return []act{{real: true, parts: slices.Concat(beginning(), tunnel(), conclusion())}},
+		return []stage{{realNodes: true, steps: slices.Concat(basicSteps(), networkSteps(), advancedSteps())}},
 			"The nodes are real: kubelet and containerd in network namespaces. The pods are processes of this machine."
 	}
 }
 
-// play tells the story.
-func (d *demo) play(ctx context.Context) error {
-	d.show.plain("%s\n", d.show.strong("Spillway runs pods of one Kubernetes cluster in another one"))
-	acts, err := d.prepare(ctx)
+// run runs all stages.
+func (d *demo) run(ctx context.Context) error {
+	d.out.line("%s\n", d.out.bold("Spillway runs pods of one Kubernetes cluster in another one"))
+	stages, err := d.prepare(ctx)
 	if err != nil {
 		return err
 	}
-	for i, a := range acts {
+	for i, a := range stages {
 		if i > 0 {
-			if err := d.change(ctx); err != nil {
+			if err := d.switchToRealNodes(ctx); err != nil {
 				return err
 			}
 		}
-		d.real, d.name = a.real, d.nameOf(i == len(acts)-1)
-		for _, p := range a.parts {
-			if err := p.play(d, ctx); err != nil {
+		d.realNodes, d.name = a.realNodes, d.labName(i == len(stages)-1)
+		for _, p := range a.steps {
+			if err := p.run(d, ctx); err != nil {
 				return err
 			}
-			if news := d.behind.news(); news != "" {
-				d.show.plain("\n%s", d.show.dim(news))
+			if news := d.background.takeProgress(); news != "" {
+				d.out.line("\n%s", d.out.dim(news))
 			}
 		}
 	}
 	return nil
 }
 
-// change takes the simulated clusters away, and waits until there can be real ones.
-func (d *demo) change(ctx context.Context) error {
-	if err := d.takeAway(ctx); err != nil {
+// switchToRealNodes tears down the simulated clusters and waits for the binaries that real nodes need.
+func (d *demo) switchToRealNodes(ctx context.Context) error {
+	if err := d.tearDown(ctx); err != nil {
 		return err
 	}
-	d.told = true
-	return d.behind.wait(ctx, func(line string) { d.show.plain("%s", d.show.dim(line)) })
+	d.basicsShown = true
+	return d.background.wait(ctx, func(line string) { d.out.line("%s", d.out.dim(line)) })
 }
 
-// nameOf is the name of a lab: that of the last one is known to who keeps it.
-func (d *demo) nameOf(last bool) string {
+// labName returns the name of a stage's lab. With KEEP=1, the last lab gets a fixed name so that the user can find it.
+func (d *demo) labName(last bool) string {
 	if d.keep && last {
-		return keptName
+		return keptLabName
 	}
 	return fmt.Sprintf("demo-%d", os.Getpid())
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// told lists the acts as "nodes: parts".
-func told(acts []act) []string {
+// formatStages formats each stage as "nodes: steps".
+func formatStages(stages []stage) []string {
 	var out []string
-	for _, a := range acts {
+	for _, a := range stages {
 		nodes := "simulated:"
-		if a.real {
+		if a.realNodes {
 			nodes = "real:"
 		}
-		for _, p := range a.parts {
+		for _, p := range a.steps {
 			nodes += " " + strings.ReplaceAll(p.name, " ", "-")
 		}
 		out = append(out, nodes)
@@ -32,25 +32,25 @@ func TestActs(t *testing.T) {
 	)
 	unbuilt := []string{"kubelet"}
 	for name, row := range map[string]struct {
-		found findings
+		found hostInfo
 		want  []string
-		why   string // part of what is said
+		why   string // substring of the explanation
 	}{
-		"root, everything is built": {findings{root: true}, []string{"real: " + wholeReal}, "The nodes are real"},
-		"root, nothing is built": {findings{root: true, unbuilt: unbuilt},
+		"root, everything is built": {hostInfo{root: true}, []string{"real: " + wholeReal}, "The nodes are real"},
+		"root, nothing is built": {hostInfo{root: true, unbuilt: unbuilt},
 			[]string{
 				"simulated: clusters install peer deploy scale-up heal scale-down",
 				"real: clusters install peer deploy tunnel exchange peak come-home migrate status unpeer proof",
 			}, "begins with simulated nodes"},
-		"root, a package is missing": {findings{root: true, missing: []string{"real nodes need the program nft: apt-get install nftables"}, unbuilt: unbuilt},
+		"root, a package is missing": {hostInfo{root: true, missing: []string{"real nodes need the program nft: apt-get install nftables"}, unbuilt: unbuilt},
 			[]string{"simulated: " + whole}, "apt-get install nftables."},
-		"not root": {findings{}, []string{"simulated: " + whole}, "sudo make demo"},
-		"asked for simulated nodes": {findings{simulated: true, root: true},
+		"not root": {hostInfo{}, []string{"simulated: " + whole}, "sudo make demo"},
+		"asked for simulated nodes": {hostInfo{simulated: true, root: true},
 			[]string{"simulated: " + whole}, "-simulated"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			acts, why := row.found.acts()
-			if diff := cmp.Diff(row.want, told(acts)); diff != "" {
+			stages, why := row.found.stages()
+			if diff := cmp.Diff(row.want, formatStages(stages)); diff != "" {
 				t.Errorf("acts (-want +got):\n%s", diff)
 			}
 			if !strings.Contains(why, row.why) {
@@ -62,10 +62,10 @@ func TestActs(t *testing.T) {
 
 func TestNameOf_OnlyTheLastClustersAreKept(t *testing.T) {
 	keeps, passes := &demo{keep: true}, &demo{}
-	if got := keeps.nameOf(true); got != keptName {
+	if got := keeps.labName(true); got != keptLabName {
 		t.Errorf("the last clusters, with KEEP=1: %s", got)
 	}
-	for _, name := range []string{keeps.nameOf(false), passes.nameOf(true), passes.nameOf(false)} {
+	for _, name := range []string{keeps.labName(false), passes.labName(true), passes.labName(false)} {
 		if !strings.HasPrefix(name, "demo-") {
 			t.Errorf("clusters that go are named %s", name)
 		}
@@ -78,23 +78,23 @@ func TestPick(t *testing.T) {
 		"sigs.k8s.io/kwok/cmd/kwok",
 	}
 	want := []string{tools[0], tools[2], tools[4]}
-	if diff := cmp.Diff(want, pick(tools, []string{"kubectl", "etcd", "kwok"})); diff != "" {
+	if diff := cmp.Diff(want, selectPackages(tools, []string{"kubectl", "etcd", "kwok"})); diff != "" {
 		t.Errorf("packages (-want +got):\n%s", diff)
 	}
 }
 
-// TestBackground_News: between two steps people hear the last word of the compiler, once.
+// Between steps, only the latest line of build output is reported, and only once.
 func TestBackground_News(t *testing.T) {
-	var none *background
-	if got := none.news(); got != "" {
+	var none *backgroundBuild
+	if got := none.takeProgress(); got != "" {
 		t.Errorf("news of nothing: %q", got)
 	}
-	b := &background{}
-	b.hear("building kubelet (once; the first time takes minutes)")
-	b.hear("building kubelet: 15s so far")
-	got := []string{b.news(), b.news()}
-	b.hear("building runc (once; the first time takes minutes)")
-	got = append(got, b.news())
+	b := &backgroundBuild{}
+	b.handleLine("building kubelet (once; the first time takes minutes)")
+	b.handleLine("building kubelet: 15s so far")
+	got := []string{b.takeProgress(), b.takeProgress()}
+	b.handleLine("building runc (once; the first time takes minutes)")
+	got = append(got, b.takeProgress())
 	want := []string{"In the background: building kubelet: 15s so far", "", "In the background: building runc"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("news (-want +got):\n%s", diff)
@@ -103,24 +103,24 @@ func TestBackground_News(t *testing.T) {
 
 func TestBackground_WaitSaysWhatItWaitsFor(t *testing.T) {
 	hurries := 0
-	b := &background{ended: make(chan struct{}), hurry: func() { hurries++ }}
-	b.hear("building runc: 15s so far")
-	var heard []string
+	b := &backgroundBuild{done: make(chan struct{}), raisePriority: func() { hurries++ }}
+	b.handleLine("building runc: 15s so far")
+	var reported []string
 	err := b.wait(t.Context(), func(line string) {
-		heard = append(heard, line)
+		reported = append(reported, line)
 		if strings.Contains(line, "runc") {
-			close(b.ended)
+			close(b.done)
 		}
 	})
 	want := []string{"Waiting for the programs for real nodes, which are still being compiled …", "In the background: building runc: 15s so far"}
-	if diff := cmp.Diff(want, heard); diff != "" || err != nil {
+	if diff := cmp.Diff(want, reported); diff != "" || err != nil {
 		t.Errorf("heard (-want +got):\n%s%v", diff, err)
 	}
 	if hurries != 1 {
 		t.Errorf("the compiler was told %d times that somebody waits", hurries)
 	}
-	heard = nil
-	if err := b.wait(t.Context(), func(line string) { heard = append(heard, line) }); err != nil || heard != nil {
-		t.Errorf("everything is there, but %v, %v", heard, err)
+	reported = nil
+	if err := b.wait(t.Context(), func(line string) { reported = append(reported, line) }); err != nil || reported != nil {
+		t.Errorf("everything is there, but %v, %v", reported, err)
 	}
 }

@@ -9,47 +9,48 @@ import (
 	"sync"
 )
 
-// background compiles the programs for real nodes while the story is told on simulated ones. A nil one has nothing to do.
-type background struct {
-	stop  context.CancelFunc
-	hurry func() // when somebody waits
-	ended chan struct{}
-	err   error // when it has ended
+// backgroundBuild compiles the binaries for real nodes while the demo runs on simulated nodes. A nil backgroundBuild
+// has nothing to build.
+type backgroundBuild struct {
+	stop          context.CancelFunc
+	raisePriority func() // restores normal CPU priority once the demo waits for the build
+	done          chan struct{}
+	err           error // valid once done is closed
 
-	mu   sync.Mutex // guards what follows
-	last string     // what the compiler said last, and was not told yet
-	tell func(string)
+	mu     sync.Mutex // guards the fields below
+	last   string     // latest line of build output that has not been reported
+	report func(string)
 }
 
-// compileBehind starts to compile these programs, with what the machine has to spare. The caller has to close it.
-func (d *demo) compileBehind(ctx context.Context, names []string) *background {
+// startBackgroundBuild starts compiling the named binaries at low CPU priority. The caller must close the result.
+func (d *demo) startBackgroundBuild(ctx context.Context, names []string) *backgroundBuild {
 	if len(names) == 0 {
 		return nil
 	}
 	ctx, stop := context.WithCancel(ctx)
-	b := &background{stop: stop, ended: make(chan struct{})}
-	build := d.labBuild(ctx, names, b.hear)
-	build.Yields, b.hurry = true, build.Hurry
+	b := &backgroundBuild{stop: stop, done: make(chan struct{})}
+	build := d.labBuild(ctx, names, b.handleLine)
+	build.Yields, b.raisePriority = true, build.Hurry
 	go func() {
-		defer close(b.ended)
+		defer close(b.done)
 		b.err = build.Run()
 	}()
 	return b
 }
 
-// hear takes a line from the compiler.
-func (b *background) hear(line string) {
+// handleLine reports a line of build output if wait is in progress, and otherwise saves it for takeProgress.
+func (b *backgroundBuild) handleLine(line string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.tell != nil {
-		b.tell(briefly(line))
+	if b.report != nil {
+		b.report(trimEstimate(line))
 		return
 	}
 	b.last = line
 }
 
-// news is what is to be told between two steps; empty if there is nothing new.
-func (b *background) news() string {
+// takeProgress returns the latest unreported line of build output, or "" if there is none.
+func (b *backgroundBuild) takeProgress() string {
 	if b == nil {
 		return ""
 	}
@@ -60,28 +61,28 @@ func (b *background) news() string {
 	if last == "" {
 		return ""
 	}
-	return "In the background: " + briefly(last)
+	return "In the background: " + trimEstimate(last)
 }
 
-// wait returns when the programs are there. Meanwhile tell gets what the compiler says.
-func (b *background) wait(ctx context.Context, tell func(string)) error {
+// wait blocks until the build finishes, passing its output to report.
+func (b *backgroundBuild) wait(ctx context.Context, report func(string)) error {
 	if b == nil {
 		return nil
 	}
 	select {
-	case <-b.ended:
+	case <-b.done:
 	default:
-		tell("Waiting for the programs for real nodes, which are still being compiled …")
-		if news := b.news(); news != "" {
-			tell(news)
+		report("Waiting for the programs for real nodes, which are still being compiled …")
+		if progress := b.takeProgress(); progress != "" {
+			report(progress)
 		}
 		b.mu.Lock()
-		b.tell = tell
+		b.report = report
 		b.mu.Unlock()
-		b.hurry()
+		b.raisePriority()
 	}
 	select {
-	case <-b.ended:
+	case <-b.done:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -91,15 +92,16 @@ func (b *background) wait(ctx context.Context, tell func(string)) error {
 	return nil
 }
 
-// close ends it, and returns when nothing of it is left.
-func (b *background) close() {
+// close cancels the build and waits for it to exit.
+func (b *backgroundBuild) close() {
 	if b != nil {
 		b.stop()
-		<-b.ended
+		<-b.done
 	}
 }
 
-// briefly leaves out how long the lab thinks that it takes: most of the work is done already, or nobody waits for it.
-func briefly(line string) string {
+// trimEstimate removes the lab's duration estimate, which is misleading when the packages are already compiled or the
+// build runs in the background.
+func trimEstimate(line string) string {
 	return strings.TrimSuffix(line, " (once; the first time takes minutes)")
 }

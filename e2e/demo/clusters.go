@@ -24,76 +24,76 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// Names of the clusters: the one at home runs short and borrows from the one in the cloud.
+// The cluster home is the consumer, and cloud is the provider.
 const (
 	home  = "home"
 	cloud = "cloud"
-	// virtualNode is how the cloud appears at home.
+	// virtualNode is the node that represents cloud in the home cluster.
 	virtualNode = "spillway-" + cloud
-	// nodesPerCluster are a cluster's own.
+	// nodesPerCluster excludes virtual nodes.
 	nodesPerCluster = 2
-	// keptName is the name of the lab that KEEP=1 leaves.
-	keptName = "demo"
-	// signOfLife is how often people hear that clusters are still starting.
-	signOfLife = 15 * time.Second
+	// keptLabName is the name of the lab that KEEP=1 leaves running.
+	keptLabName = "demo"
+	// progressInterval is how often the demo reports that the clusters are still starting.
+	progressInterval = 15 * time.Second
 )
 
-// demo is one run of the story.
+// demo holds the state of one run.
 type demo struct {
-	show            *show
+	out             *printer
 	keep, simulated bool
-	started         bool // by e2e/demo/start, which has built this program and the lab
+	prebuilt        bool // launched by e2e/demo/start, which has already built the lab binary
 
-	root string // of the checkout
-	name string // of the lab; empty before it is made
-	real bool   // the nodes are real
-	told bool   // the beginning of the story was told on other clusters
+	root        string // root of the checkout
+	name        string // name of the current lab; empty before the first stage
+	realNodes   bool
+	basicsShown bool // basicSteps already ran on simulated nodes
 
-	kubectl    string // path of the program
-	behind     *background
+	kubectl    string // path of the binary
+	background *backgroundBuild
 	kubeconfig string
 	clusters   map[string]*cluster
 }
 
-// cluster is one of the two, as an administrator sees it.
+// cluster holds an administrator's clients for one cluster.
 type cluster struct {
 	name   string
 	config *rest.Config
 	kube   kubernetes.Interface
-	before inventory // what was there before peering
+	before inventory // objects that existed before peering
 }
 
-// prepare builds what every story needs, and finds out how it can be told here.
-func (d *demo) prepare(ctx context.Context) ([]act, error) {
+// prepare chooses the stages for this host and builds the binaries for the first one.
+func (d *demo) prepare(ctx context.Context) ([]stage, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
 	if err != nil || strings.TrimSpace(string(out)) == os.DevNull {
 		return nil, errors.New("this is no checkout of Spillway: run make demo in one")
 	}
 	d.root = filepath.Dir(strings.TrimSpace(string(out)))
-	if _, err := lab.ReadState(keptName); d.keep && err == nil && lab.Alive(keptName) {
+	if _, err := lab.ReadState(keptLabName); d.keep && err == nil && lab.Alive(keptLabName) {
 		return nil, errors.New("the clusters of an earlier make demo KEEP=1 still run: take them away with make lab-down, then try again")
 	}
-	found := d.find(ctx)
-	acts, why := found.acts()
-	d.show.plain("%s", why)
-	if err := d.build(ctx, acts[0].real); err != nil {
+	host := d.inspectHost(ctx)
+	stages, why := host.stages()
+	d.out.line("%s", why)
+	if err := d.build(ctx, stages[0].realNodes); err != nil {
 		return nil, err
 	}
-	if len(acts) > 1 {
-		d.behind = d.compileBehind(ctx, found.unbuilt)
+	if len(stages) > 1 {
+		d.background = d.startBackgroundBuild(ctx, host.unbuilt)
 	}
-	return acts, nil
+	return stages, nil
 }
 
-// find finds out what this machine allows.
-func (d *demo) find(ctx context.Context) findings {
-	f := findings{simulated: d.simulated, root: os.Geteuid() == 0}
+// inspectHost checks whether this host can run real nodes.
+func (d *demo) inspectHost(ctx context.Context) hostInfo {
+	f := hostInfo{simulated: d.simulated, root: os.Geteuid() == 0}
 	if f.simulated || !f.root {
 		return f
 	}
 	f.missing = realnode.Preflight()
-	if !downloads() { // else they are there sooner than the program that simulates nodes, which has no release
-		f.unbuilt = unbuilt(ctx, realnode.Binaries())
+	if !useDownloads() { // downloads finish before kwok, which has no release binary, is compiled
+		f.unbuilt = unbuiltBinaries(ctx, realnode.Binaries())
 	}
 	if _, err := exec.LookPath("gcc"); err != nil && slices.Contains(f.unbuilt, "runc") {
 		f.missing = append(f.missing, "real nodes need the program runc, which is built with a C compiler: apt-get install gcc libc6-dev")
@@ -101,21 +101,21 @@ func (d *demo) find(ctx context.Context) findings {
 	return f
 }
 
-// up starts the clusters. They belong to a process of their own, so that they can outlive this one.
-func (d *demo) up(ctx context.Context) error {
-	progress, last := d.show.output(), ""
-	show := progress.each
-	progress.each = func(line string) {
+// startClusters starts the clusters in a separate process, so that they can outlive the demo.
+func (d *demo) startClusters(ctx context.Context) error {
+	progress, last := d.out.output(), ""
+	show := progress.onLine
+	progress.onLine = func(line string) {
 		last = line
 		show(line)
 	}
-	up := exec.CommandContext(ctx, d.program("lab"), d.startArgs()...)
+	up := exec.CommandContext(ctx, d.binPath("lab"), d.labUpArgs()...)
 	up.Stderr = progress
-	up.Env = gobuild.Inherited(false) // what it builds shares its packages with all the rest
+	up.Env = gobuild.Inherited(false) // share the build cache with the demo's other builds
 	up.Cancel = func() error { return up.Process.Signal(syscall.SIGTERM) }
 	up.WaitDelay = time.Minute
-	began := time.Now()
-	stop := compile.Every(signOfLife, func() { show(fmt.Sprintf("still starting, %s", seconds(time.Since(began)))) })
+	start := time.Now()
+	stop := compile.Every(progressInterval, func() { show(fmt.Sprintf("still starting, %s", formatDuration(time.Since(start)))) })
 	err := up.Run()
 	stop()
 	progress.Close()
@@ -132,11 +132,12 @@ func (d *demo) up(ctx context.Context) error {
 	return nil
 }
 
-// startArgs are the words for `lab up` that this machine allows.
-func (d *demo) startArgs() []string {
+// labUpArgs returns the arguments of `lab up` for the current stage.
+func (d *demo) labUpArgs() []string {
 	args := []string{"up", "--name", d.name, "--clusters", home + "," + cloud}
-	if d.real {
-		return append(args, "--in-cluster", "--nodes", "0", "--real", fmt.Sprint(nodesPerCluster)) // install shows the rest
+	if d.realNodes {
+		// the install step installs Spillway
+		return append(args, "--in-cluster", "--nodes", "0", "--real", fmt.Sprint(nodesPerCluster))
 	}
 	return append(args, "--spillway", "--nodes", fmt.Sprint(nodesPerCluster))
 }
@@ -156,65 +157,65 @@ func openCluster(kubeconfig, name string) (*cluster, error) {
 	return &cluster{name: name, config: config, kube: kube}, nil
 }
 
-// takeAway ends the clusters, however far they have come.
-func (d *demo) takeAway(ctx context.Context) error {
+// tearDown deletes the clusters, even if they have only partly started.
+func (d *demo) tearDown(ctx context.Context) error {
 	if d.name == "" {
 		return nil
 	}
 	if _, err := lab.ReadState(d.name); errors.Is(err, lab.ErrNotFound) {
 		return nil
 	}
-	d.show.plain("\nTaking the clusters away …")
+	d.out.line("\nTaking the clusters away …")
 	if err := lab.DownNamed(ctx, d.name, true); err != nil {
 		err = fmt.Errorf("the clusters could not be taken away: %w (make lab-down tries again)", err)
-		d.show.failed(err)
+		d.out.failed(err)
 		return err
 	}
 	return nil
 }
 
-// saveLogs keeps the logs of clusters that are about to go.
+// saveLogs copies the clusters' logs to a temporary directory before teardown.
 func (d *demo) saveLogs() {
 	logs := os.DirFS(filepath.Join(lab.Dir(d.name), "log"))
 	to, err := os.MkdirTemp("", "spillway-demo-logs-")
 	if d.name == "" || d.kubeconfig == "" || err != nil || os.CopyFS(to, logs) != nil {
 		return
 	}
-	d.show.plain("     The logs of everything are in %s.", to)
+	d.out.line("     The logs of everything are in %s.", to)
 }
 
-// do runs a command that people would type, shows it and what it says.
-func (d *demo) do(ctx context.Context, words ...string) error {
-	return d.doWith(ctx, "", words...)
+// runCommand prints a command, runs it and prints its output.
+func (d *demo) runCommand(ctx context.Context, argv ...string) error {
+	return d.runCommandWithInput(ctx, "", argv...)
 }
 
-// doWith does so with an input.
-func (d *demo) doWith(ctx context.Context, input string, words ...string) error {
-	d.show.command(words)
+// runCommandWithInput is like runCommand, but passes input on stdin.
+func (d *demo) runCommandWithInput(ctx context.Context, input string, argv ...string) error {
+	d.out.command(argv)
 	program := d.kubectl
-	if words[0] != "kubectl" {
-		program = d.program(words[0])
+	if argv[0] != "kubectl" {
+		program = d.binPath(argv[0])
 	}
-	out := d.show.output()
+	out := d.out.output()
 	defer out.Close()
-	cmd := exec.CommandContext(ctx, program, words[1:]...)
+	cmd := exec.CommandContext(ctx, program, argv[1:]...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+d.kubeconfig)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), out, out
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%s did not succeed: %w", strings.Join(words[:2], " "), err)
+		return fmt.Errorf("%s did not succeed: %w", strings.Join(argv[:2], " "), err)
 	}
 	return nil
 }
 
-// farewell says what there is to play with.
-func (d *demo) farewell() {
-	typed := kubectl
+// printNextSteps prints commands to try on the clusters that KEEP=1 leaves running.
+func (d *demo) printNextSteps() {
+	kubectlCommand := kubectl
 	if _, err := exec.LookPath(kubectl); err != nil {
-		if err := os.Symlink(d.kubectl, d.program(kubectl)); err != nil && !errors.Is(err, os.ErrExist) {
-			typed = d.kubectl
+		if err := os.Symlink(d.kubectl, d.binPath(kubectl)); err != nil && !errors.Is(err, os.ErrExist) {
+			kubectlCommand = d.kubectl
 		}
 	}
-	d.show.plain(`
+	d.out.line(`
 The clusters stay, un-peered, with the Deployment shop/web at home. In a shell:
 
   export KUBECONFIG=%s PATH=%s:$PATH
@@ -228,5 +229,5 @@ The clusters stay, un-peered, with the Deployment shop/web at home. In a shell:
   lab slow cloud --rtt 200ms; lab cut cloud; lab restore cloud        # the way to the cloud's API server
   spillway unpeer cloud --context home
 
-The contexts are home and cloud. Take everything away with: make lab-down`, d.kubeconfig, filepath.Join(d.root, "bin"), typed)
+The contexts are home and cloud. Take everything away with: make lab-down`, d.kubeconfig, filepath.Join(d.root, "bin"), kubectlCommand)
 }

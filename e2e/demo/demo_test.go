@@ -16,43 +16,43 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func pod(name, node string, change ...func(*corev1.Pod)) corev1.Pod {
+func pod(name, node string, mutators ...func(*corev1.Pod)) corev1.Pod {
 	p := corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID("uid-" + name)},
 		Spec:       corev1.PodSpec{NodeName: node},
 		Status:     corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}},
 	}
-	for _, c := range change {
+	for _, c := range mutators {
 		c(&p)
 	}
 	return p
 }
 
-func unready(p *corev1.Pod) { p.Status.Conditions = nil }
-func ending(p *corev1.Pod)  { p.DeletionTimestamp = &metav1.Time{} }
+func unready(p *corev1.Pod)     { p.Status.Conditions = nil }
+func terminating(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{} }
 
-func twin(change ...func(*corev1.Pod)) *corev1.Pod {
-	t := pod("twin", "cloud-node-1", change...)
+func twin(mutators ...func(*corev1.Pod)) *corev1.Pod {
+	t := pod("twin", "cloud-node-1", mutators...)
 	return &t
 }
 
 func TestJudge(t *testing.T) {
 	for name, row := range map[string]struct {
-		all   []whereabouts
+		all   []podPair
 		twins int
-		want  string // part of the complaint; empty: none
+		want  string // substring of the error; empty if none is expected
 	}{
-		"one here, one away":       {[]whereabouts{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 1, ""},
-		"one is missing":           {[]whereabouts{{pod("a", "home-node-1"), nil}}, 0, "there are 1"},
-		"one is on no node":        {[]whereabouts{{pod("a", "home-node-1"), nil}, {pod("b", ""), nil}}, 0, "on no node"},
-		"no twin":                  {[]whereabouts{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), nil}}, 0, "no twin"},
-		"not Ready at home":        {[]whereabouts{{pod("a", "home-node-1", unready), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
-		"ending at home":           {[]whereabouts{{pod("a", "home-node-1", ending), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
-		"twin not Ready":           {[]whereabouts{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin(unready)}}, 1, "the twin of pod b"},
-		"a twin that nobody needs": {[]whereabouts{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 2, "1 pods have 2 twins"},
+		"one here, one away":       {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 1, ""},
+		"one is missing":           {[]podPair{{pod("a", "home-node-1"), nil}}, 0, "there are 1"},
+		"one is on no node":        {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", ""), nil}}, 0, "on no node"},
+		"no twin":                  {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), nil}}, 0, "no twin"},
+		"not Ready at home":        {[]podPair{{pod("a", "home-node-1", unready), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
+		"ending at home":           {[]podPair{{pod("a", "home-node-1", terminating), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
+		"twin not Ready":           {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin(unready)}}, 1, "the twin of pod b"},
+		"a twin that nobody needs": {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 2, "1 pods have 2 twins"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := judge(row.all, row.twins, 2)
+			err := checkPods(row.all, row.twins, 2)
 			if (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
 				t.Errorf("got %v, want %q", err, row.want)
 			}
@@ -86,12 +86,13 @@ func TestDifference(t *testing.T) {
 	now.add("secrets", []metav1.PartialObjectMetadata{item("spillway-system", "spillway-gateway-keys", "12")})
 	now.add("leases", []metav1.PartialObjectMetadata{item("spillway-system", "spillway-gateway-0", "11")})
 	want := []string{"+ namespaces shop-1f2e", "+ secrets shop-1f2e/spillway-tunnel", "+ secrets x/new", "~ secrets x/replaced", "- secrets x/gone"}
-	if diff := cmp.Diff(want, difference(before, now)); diff != "" {
+	if diff := cmp.Diff(want, diffInventories(before, now)); diff != "" {
 		t.Errorf("difference (-want +got):\n%s", diff)
 	}
 }
 
-// TestBegun: what spillwayd makes for itself is no trace of a peering, wherever in its beginning the demo first looks.
+// The baseline inventory must wait for all objects that spillwayd creates at startup, or they would be mistaken for
+// leftovers of the peering.
 func TestBegun(t *testing.T) {
 	own := []string{
 		"leases spillway-system/spillwayd", "secrets spillway-system/spillway-webhook", "certificatesigningrequests csr-x7z",
@@ -102,30 +103,30 @@ func TestBegun(t *testing.T) {
 		for _, name := range own[:n] {
 			now.objects[name] = "uid"
 		}
-		if real, simulated := begun(now, true), begun(now, false); real != (n == 4) || simulated != (n >= 3) {
+		if real, simulated := hasStartupObjects(now, true), hasStartupObjects(now, false); real != (n == 4) || simulated != (n >= 3) {
 			t.Errorf("%d of them there: begun %t with real nodes, %t with simulated ones", n, real, simulated)
 		}
 	}
 }
 
-// TestRequests: lines are told only while pods move, each for a few seconds, with who answered.
+// Request statistics are reported only during a migration, every few seconds, broken down by cluster.
 func TestRequests(t *testing.T) {
 	second := load.Second{OK: 200, Failed: 1, Nodes: map[string]int{"home-real-1": 150, "spillway-cloud": 30, "cloud-real-2": 20}}
-	r := &requests{}
+	r := &requestStats{}
 	if line := r.add(second); line != "" {
 		t.Errorf("told before anything moves: %q", line)
 	}
-	r.tell(true)
-	told := []string{}
-	for range tellEvery {
-		told = append(told, r.add(second))
+	r.setReporting(true)
+	reported := []string{}
+	for range secondsPerReport {
+		reported = append(reported, r.add(second))
 	}
 	want := []string{"", "", "201 requests/s, 3 errors; answered at home  75 %, in the cloud  25 %"}
-	if diff := cmp.Diff(want, told); diff != "" {
+	if diff := cmp.Diff(want, reported); diff != "" {
 		t.Errorf("told (-want +got):\n%s", diff)
 	}
-	var none *requests
-	none.tell(true) // where there are no real nodes
+	var none *requestStats
+	none.setReporting(true) // nil on simulated nodes
 	if got := rateLine([]load.Second{{}}); !strings.Contains(got, "0 requests/s") {
 		t.Errorf("a second without answers: %q", got)
 	}
@@ -133,7 +134,7 @@ func TestRequests(t *testing.T) {
 
 func TestLines_HandsOnWholeLines(t *testing.T) {
 	var got []string
-	l := &lines{each: func(line string) { got = append(got, line) }}
+	l := &lineWriter{onLine: func(line string) { got = append(got, line) }}
 	for _, part := range []string{"one\ntw", "o\n", "\nthree"} {
 		if n, err := l.Write([]byte(part)); n != len(part) || err != nil {
 			t.Fatalf("wrote %d of %q: %v", n, part, err)
@@ -148,14 +149,14 @@ func TestLines_HandsOnWholeLines(t *testing.T) {
 
 func TestShow_PlainUnlessOnATerminal(t *testing.T) {
 	var b strings.Builder
-	s := &show{w: &b, start: time.Now()}
+	s := &printer{w: &b, start: time.Now()}
 	s.heading("Do it", "Because.\nReally.")
-	s.failed(errJust)
+	s.failed(errTest)
 	if got, want := b.String(), "\n1. Do it\n   Because.\n   Really.\n\n   ✗ just so\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	s.colours = true
-	if got := s.good("x"); got == "x" {
+	s.color = true
+	if got := s.green("x"); got == "x" {
 		t.Error("no colour on a terminal")
 	}
 }
@@ -164,27 +165,27 @@ type plainError string
 
 func (e plainError) Error() string { return string(e) }
 
-const errJust = plainError("just so")
+const errTest = plainError("just so")
 
 func TestSeconds(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		1250 * time.Millisecond: "1.2 s", 59 * time.Second: "59.0 s", 754 * time.Second: "12 min 34 s",
 	} {
-		if got := seconds(d); got != want {
+		if got := formatDuration(d); got != want {
 			t.Errorf("%s: got %s, want %s", d, got, want)
 		}
 	}
 }
 
-// TestInventory_Ending: what is about to go is no state to return to.
+// An inventory with terminating objects must be flagged, because it cannot serve as the baseline.
 func TestInventory_Ending(t *testing.T) {
 	inv := inventory{objects: map[string]string{}}
 	inv.add("pods", []metav1.PartialObjectMetadata{{ObjectMeta: metav1.ObjectMeta{Name: "new"}}})
-	if inv.ending {
+	if inv.hasTerminating {
 		t.Error("nothing is being deleted")
 	}
 	inv.add("pods", []metav1.PartialObjectMetadata{{ObjectMeta: metav1.ObjectMeta{Name: "old", DeletionTimestamp: &metav1.Time{}}}})
-	if !inv.ending {
+	if !inv.hasTerminating {
 		t.Error("a pod is being deleted")
 	}
 }

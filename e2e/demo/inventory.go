@@ -18,15 +18,15 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// inventory is every object of a cluster, "resource namespace/name", with its UID. Events, the demo's own namespace at home, and what
-// a cluster's gateways keep for themselves are left out.
+// inventory maps each object of a cluster, as "resource namespace/name", to its UID. It excludes Events, the demo's
+// namespace and gateway state.
 type inventory struct {
-	objects map[string]string
-	kinds   int
-	ending  bool // some of the objects are being deleted
+	objects        map[string]string
+	kinds          int
+	hasTerminating bool // at least one object is being deleted
 }
 
-// takeInventory asks the cluster for all objects of all kinds it knows.
+// takeInventory lists the objects of every listable resource.
 func (c *cluster) takeInventory(ctx context.Context) (inventory, error) {
 	out := inventory{objects: map[string]string{}}
 	client, err := metadata.NewForConfig(c.config)
@@ -59,7 +59,7 @@ func (c *cluster) takeInventory(ctx context.Context) (inventory, error) {
 
 func (inv *inventory) add(resource string, items []metav1.PartialObjectMetadata) {
 	for _, o := range items {
-		if o.Namespace == namespace || resource == "namespaces" && o.Name == namespace || gateways(resource, o) {
+		if o.Namespace == namespace || resource == "namespaces" && o.Name == namespace || isGatewayState(resource, o) {
 			continue
 		}
 		name := o.Name
@@ -67,20 +67,20 @@ func (inv *inventory) add(resource string, items []metav1.PartialObjectMetadata)
 			name = o.Namespace + "/" + o.Name
 		}
 		inv.objects[resource+" "+name] = string(o.UID)
-		inv.ending = inv.ending || o.DeletionTimestamp != nil
+		inv.hasTerminating = inv.hasTerminating || o.DeletionTimestamp != nil
 	}
 }
 
-// gateways says whether an object is what a cluster's own gateways have since its first peering, and keep for the next: their private
-// keys, and the Leases by which they share the work.
-func gateways(resource string, o metav1.PartialObjectMetadata) bool {
+// isGatewayState reports whether o is a gateway's private key Secret or Lease. These are created for the first peering
+// and kept for later ones.
+func isGatewayState(resource string, o metav1.PartialObjectMetadata) bool {
 	keys := []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret}
 	return o.Namespace == v1alpha1.SystemNamespace &&
 		(resource == "secrets" && slices.Contains(keys, o.Name) || resource == "leases" && strings.HasPrefix(o.Name, v1alpha1.GatewayPrefix))
 }
 
-// difference lists, sorted, what is new (+), gone (-) or another object of the same name (~).
-func difference(before, now inventory) []string {
+// diffInventories lists the added (+) and recreated (~) objects, then the removed (-) ones, each sorted by name.
+func diffInventories(before, now inventory) []string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(now.objects)) {
 		if uid, ok := before.objects[name]; !ok {
@@ -97,20 +97,21 @@ func difference(before, now inventory) []string {
 	return out
 }
 
-// checkSame waits until the cluster holds what it held before, and says what differs if it does not.
-func (d *demo) checkSame(ctx context.Context, c *cluster) (inventory, error) {
+// waitForBaseline waits until the cluster has the same objects as before peering. On timeout, the error lists the
+// differences.
+func (d *demo) waitForBaseline(ctx context.Context, c *cluster) (inventory, error) {
 	var now inventory
-	var differs []string
-	err := d.until(ctx, func(ctx context.Context) (bool, error) {
+	var diff []string
+	err := d.poll(ctx, func(ctx context.Context) (bool, error) {
 		var err error
 		if now, err = c.takeInventory(ctx); err != nil {
 			return false, err
 		}
-		differs = difference(c.before, now)
-		return len(differs) == 0, nil
+		diff = diffInventories(c.before, now)
+		return len(diff) == 0, nil
 	})
-	if err != nil && len(differs) > 0 {
-		return now, fmt.Errorf("%s is not as it was before peering:\n       %s", c.name, strings.Join(differs, "\n       "))
+	if err != nil && len(diff) > 0 {
+		return now, fmt.Errorf("%s is not as it was before peering:\n       %s", c.name, strings.Join(diff, "\n       "))
 	}
 	return now, err
 }

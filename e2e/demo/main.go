@@ -1,14 +1,12 @@
 //go:build linux
 
-// Command demo shows the whole way of Spillway on two Kubernetes clusters of this machine: peer, run, scale, heal, overflow
-// and come home, migrate and come back, un-peer, nothing left. It checks each thing it claims, and ends with 1 when one does
-// not come true.
+// Command demo walks through Spillway on two local Kubernetes clusters: peering, scaling, healing, bursting, migration
+// and unpeering. It verifies each step and exits with status 1 if one fails.
 //
-// It knows the story and how to tell it. The clusters come from the lab; all that happens in them is done by the commands
-// that people type, which are shown.
+// The lab provides the clusters. The demo changes them only through ordinary CLI commands, which it prints.
 //
-//	make demo            two clusters, gone at the end; e2e/demo/start compiles this program first
-//	make demo KEEP=1     the same, and the clusters stay for playing
+//	make demo            deletes the clusters at the end; e2e/demo/start compiles this program first
+//	make demo KEEP=1     leaves the clusters running
 package main
 
 import (
@@ -41,36 +39,36 @@ func main() {
 
 func run(ctx context.Context, args []string) int {
 	klog.LogToStderr(false)
-	klog.SetOutput(io.Discard) // client-go complains about connections that end with the clusters
+	klog.SetOutput(io.Discard) // client-go logs connection errors during teardown
 	f := flag.NewFlagSet("demo", flag.ContinueOnError)
 	simulated := f.Bool("simulated", false, "simulated nodes, even where real ones would work")
 	if err := f.Parse(args); err != nil || f.NArg() > 0 {
 		return exitUsage
 	}
-	show := newShow(os.Stdout)
-	d := &demo{show: show, keep: os.Getenv("KEEP") != "" && os.Getenv("KEEP") != "0", simulated: *simulated}
-	if began, err := time.Parse(time.RFC3339, os.Getenv("SPILLWAY_DEMO_BEGAN")); err == nil {
-		show.start, d.started = began, true
+	show := newPrinter(os.Stdout)
+	d := &demo{out: show, keep: os.Getenv("KEEP") != "" && os.Getenv("KEEP") != "0", simulated: *simulated}
+	if start, err := time.Parse(time.RFC3339, os.Getenv("SPILLWAY_DEMO_BEGAN")); err == nil {
+		show.start, d.prebuilt = start, true
 	}
-	err := d.play(ctx)
-	d.behind.close()
+	err := d.run(ctx)
+	d.background.close()
 	switch {
 	case err == nil && d.keep:
-		d.farewell()
+		d.printNextSteps()
 	case err != nil && ctx.Err() == nil:
 		show.failed(err)
 		d.saveLogs()
 	}
 	if !d.keep || err != nil {
-		err = errors.Join(err, d.takeAway(context.WithoutCancel(ctx)))
+		err = errors.Join(err, d.tearDown(context.WithoutCancel(ctx)))
 	}
 	switch {
 	case ctx.Err() != nil:
-		show.plain("Interrupted; nothing is left.")
+		show.line("Interrupted; nothing is left.")
 		return exitInterrupted
 	case err != nil:
 		return exitFailed
 	}
-	show.plain("\n%s", show.good(fmt.Sprintf("All of it came true, in %s.", seconds(show.took()))))
+	show.line("\n%s", show.green(fmt.Sprintf("All of it came true, in %s.", formatDuration(show.elapsed()))))
 	return 0
 }

@@ -20,182 +20,185 @@ import (
 )
 
 const (
-	// client asks the Service cart all the time while it moves.
-	client = "client"
-	rate   = 200 // requests per second
-	// tellEvery is how many seconds of requests make a line.
-	tellEvery = 3
+	// client is the pod that sends requests to the cart Service during the migration.
+	client      = "client"
+	requestRate = 200 // requests per second
+	// secondsPerReport is the number of seconds of requests that one output line summarizes.
+	secondsPerReport = 3
 )
 
-// tunnel shows the way between pods of the two clusters. Doctor judges by the packets that were lost of late, so it may need a while on
-// a busy machine. That is no reason to end the story: the requests that follow show whether pods reach each other.
-func (d *demo) tunnel(ctx context.Context) error {
-	d.show.heading("The tunnel between the pod networks",
+// checkTunnel runs spillway doctor to check pod connectivity between the clusters. The check is based on recent packet
+// loss, so it may keep failing on a busy machine. That is not fatal, because later steps verify connectivity with real
+// requests.
+func (d *demo) checkTunnel(ctx context.Context) error {
+	d.out.heading("The tunnel between the pod networks",
 		"A WireGuard tunnel joins them, so that pods reach each other wherever they run. This command checks every hop.")
-	words := []string{"spillway", "doctor", cloud, "--context", home, "--remote-context", cloud}
-	d.show.command(words)
-	var said []byte
-	err := d.until(ctx, func(ctx context.Context) (bool, error) {
-		doctor := exec.CommandContext(ctx, d.program(words[0]), words[1:]...)
+	argv := []string{"spillway", "doctor", cloud, "--context", home, "--remote-context", cloud}
+	d.out.command(argv)
+	var output []byte
+	err := d.poll(ctx, func(ctx context.Context) (bool, error) {
+		doctor := exec.CommandContext(ctx, d.binPath(argv[0]), argv[1:]...)
 		doctor.Env = append(os.Environ(), "KUBECONFIG="+d.kubeconfig)
 		var err error
-		said, err = doctor.CombinedOutput()
+		output, err = doctor.CombinedOutput()
 		return err == nil, nil
 	})
-	out := d.show.output()
-	_, _ = out.Write(said) // never fails
+	out := d.out.output()
+	_, _ = out.Write(output) // never fails
 	out.Close()
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil:
-		d.show.plain("   The check failed %s. The requests below show what that means for pods.", err)
+		d.out.line("   The check failed %s. The requests below show what that means for pods.", err)
 	default:
-		d.show.ok("the way is open")
+		d.out.ok("the way is open")
 	}
 	return nil
 }
 
-// migrate moves the carts to the cloud in steps, and home again.
+// migrate migrates the cart Deployment to cloud in steps, and then back.
 func (d *demo) migrate(ctx context.Context) error {
 	why := "This time all pods move: first one, then half of them, then the rest. After each step the pods must be Ready for 2 s, and each\n" +
 		"old pod ends only when its successor is Ready.\n"
-	if d.real {
-		why += fmt.Sprintf("Meanwhile a pod at home calls the Service %d times per second, each time with a new connection.", rate)
+	if d.realNodes {
+		why += fmt.Sprintf("Meanwhile a pod at home calls the Service %d times per second, each time with a new connection.", requestRate)
 	} else {
 		why += "(With real nodes, requests would run meanwhile. Simulated pods cannot answer.)"
 	}
-	d.show.heading("Move a workload to the cloud, in steps", why)
-	asked, stop, err := d.ask(ctx)
+	d.out.heading("Move a workload to the cloud, in steps", why)
+	stats, stop, err := d.startLoad(ctx)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	if err := d.move(ctx, asked, cloud, "--steps", "10,50,100", "--soak", "2s"); err != nil {
+	if err := d.migrateTo(ctx, stats, cloud, "--steps", "10,50,100", "--soak", "2s"); err != nil {
 		return err
 	}
-	d.show.heading("And back", "The same way home, in one step, a few pods at a time.")
-	if err := d.move(ctx, asked, "home", "--soak", "2s"); err != nil {
+	d.out.heading("And back", "The same way home, in one step, a few pods at a time.")
+	if err := d.migrateTo(ctx, stats, "home", "--soak", "2s"); err != nil {
 		return err
 	}
 	stop()
-	ours := []string{"deployment/" + cart, "service/" + cart}
-	if d.real {
-		ours = append(ours, "pod/"+client)
+	resources := []string{"deployment/" + cart, "service/" + cart}
+	if d.realNodes {
+		resources = append(resources, "pod/"+client)
 	}
-	if err := d.do(ctx, "kubectl", "--context", home, "-n", namespace, "delete", "migrations.spillway.dev", "--all"); err != nil {
+	if err := d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "delete", "migrations.spillway.dev", "--all"); err != nil {
 		return err
 	}
-	return d.do(ctx, append([]string{"kubectl", "--context", home, "-n", namespace, "delete"}, ours...)...)
+	return d.runCommand(ctx, append([]string{"kubectl", "--context", home, "-n", namespace, "delete"}, resources...)...)
 }
 
-// move migrates the carts, and checks that they are there and that no request failed.
-func (d *demo) move(ctx context.Context, asked *requests, to string, how ...string) error {
-	began := time.Now()
-	words := []string{"spillway", "migrate", "deployment/" + cart, "-n", namespace, "--context", home, "--to", to}
-	asked.tell(true)
-	err := d.do(ctx, append(words, how...)...)
-	asked.tell(false)
+// migrateTo migrates the cart Deployment, and verifies that its pods arrived and that no request failed.
+func (d *demo) migrateTo(ctx context.Context, stats *requestStats, to string, flags ...string) error {
+	start := time.Now()
+	argv := []string{"spillway", "migrate", "deployment/" + cart, "-n", namespace, "--context", home, "--to", to}
+	stats.setReporting(true)
+	err := d.runCommand(ctx, append(argv, flags...)...)
+	stats.setReporting(false)
 	if err != nil {
 		return err
 	}
-	here, there := cartPods, 0
+	inHome, inCloud := cartPods, 0
 	if to == cloud {
-		here, there = 0, cartPods
+		inHome, inCloud = 0, cartPods
 	}
-	if err := d.expectOf(ctx, cart, here, there); err != nil {
+	if err := d.expectPlacement(ctx, cart, inHome, inCloud); err != nil {
 		return err
 	}
-	if asked == nil {
+	if stats == nil {
 		return nil
 	}
-	return d.noneFailed(ctx, asked, began)
+	return d.expectNoFailedRequests(ctx, stats, start)
 }
 
-// noneFailed waits until the requests of this moment are known, and checks that none has failed since began.
-func (d *demo) noneFailed(ctx context.Context, asked *requests, began time.Time) error {
+// expectNoFailedRequests waits for the statistics to catch up, then checks that no request has failed since start.
+func (d *demo) expectNoFailedRequests(ctx context.Context, stats *requestStats, start time.Time) error {
 	now := time.Now()
-	err := d.until(ctx, func(context.Context) (bool, error) { return asked.tally.Last().After(now.Add(2 * time.Second)), nil })
+	err := d.poll(ctx, func(context.Context) (bool, error) { return stats.tally.Last().After(now.Add(2 * time.Second)), nil })
 	if err != nil {
 		return fmt.Errorf("the requests are not counted any more: %w", err)
 	}
-	sum := asked.tally.Since(began)
+	sum := stats.tally.Since(start)
 	if sum.Failed > 0 || sum.OK == 0 {
 		return fmt.Errorf("requests failed while pods moved: %s", sum)
 	}
-	here, there := places(sum.Nodes)
-	d.show.ok("%d requests, %.0f per second, no error: %d answered at home, %d in the cloud; the slowest took %s", sum.OK, sum.Rate(), here, there, sum.Slowest)
+	inHome, inCloud := countByCluster(sum.Nodes)
+	d.out.ok("%d requests, %.0f per second, no error: %d answered at home, %d in the cloud; the slowest took %s", sum.OK, sum.Rate(), inHome, inCloud, sum.Slowest)
 	return nil
 }
 
-// places adds up answers by the cluster of the node that gave them.
-func places(nodes map[string]int) (here, there int) {
+// countByCluster sums per-node response counts by cluster.
+func countByCluster(nodes map[string]int) (inHome, inCloud int) {
 	for node, n := range nodes {
 		if strings.Contains(node, cloud) {
-			there += n
+			inCloud += n
 		} else {
-			here += n
+			inHome += n
 		}
 	}
-	return here, there
+	return inHome, inCloud
 }
 
-// requests are those that the client makes. A nil one has none.
-type requests struct {
+// requestStats collects the results of the client's requests. It is nil on simulated nodes.
+type requestStats struct {
 	tally load.Tally
 
-	mu      sync.Mutex // guards what follows
-	telling bool
-	last    []load.Second // not told yet
+	mu        sync.Mutex // guards the fields below
+	reporting bool
+	pending   []load.Second // not reported yet
 }
 
-// tell says whether lines are shown.
-func (r *requests) tell(on bool) {
+// setReporting turns the periodic summary on or off.
+func (r *requestStats) setReporting(on bool) {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.telling, r.last = on, nil
+	r.reporting, r.pending = on, nil
 }
 
-// add takes one more second, and returns what there is to tell: a line for every few seconds; else empty.
-func (r *requests) add(s load.Second) string {
+// add records one second of results. While reporting is on, it returns a summary line every secondsPerReport calls.
+// Otherwise it returns "".
+func (r *requestStats) add(s load.Second) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.telling {
+	if !r.reporting {
 		return ""
 	}
-	r.last = append(r.last, s)
-	if len(r.last) < tellEvery {
+	r.pending = append(r.pending, s)
+	if len(r.pending) < secondsPerReport {
 		return ""
 	}
-	line := rateLine(r.last)
-	r.last = nil
+	line := rateLine(r.pending)
+	r.pending = nil
 	return line
 }
 
-// rateLine says what came of some seconds of requests.
+// rateLine summarizes several seconds of requests.
 func rateLine(seconds []load.Second) string {
-	ok, failed, here, there := 0, 0, 0, 0
+	ok, failed, inHome, inCloud := 0, 0, 0, 0
 	for _, s := range seconds {
-		h, t := places(s.Nodes)
-		ok, failed, here, there = ok+s.OK, failed+s.Failed, here+h, there+t
+		h, t := countByCluster(s.Nodes)
+		ok, failed, inHome, inCloud = ok+s.OK, failed+s.Failed, inHome+h, inCloud+t
 	}
 	return fmt.Sprintf("%3d requests/s, %d errors; answered at home %3d %%, in the cloud %3d %%",
-		(ok+failed)/len(seconds), failed, percent(here, ok), percent(there, ok))
+		(ok+failed)/len(seconds), failed, percent(inHome, ok), percent(inCloud, ok))
 }
 
-func percent(part, of int) int {
-	if of == 0 {
+func percent(part, total int) int {
+	if total == 0 {
 		return 0
 	}
-	return (100*part + of/2) / of
+	return (100*part + total/2) / total
 }
 
-// ask starts the client and follows what it says. stop ends the following; it may be called twice. Without real nodes there is none.
-func (d *demo) ask(ctx context.Context) (asked *requests, stop func(), err error) {
-	if !d.real {
+// startLoad starts the client pod and follows its log. stop stops following and is idempotent. On simulated nodes,
+// stats is nil.
+func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(), err error) {
+	if !d.realNodes {
 		return nil, func() {}, nil
 	}
 	kube := d.clusters[home].kube
@@ -204,14 +207,14 @@ func (d *demo) ask(ctx context.Context) (asked *requests, stop func(), err error
 		return nil, nil, fmt.Errorf("read Service %s: %w", cart, err)
 	}
 	image, pull := d.appImage()
-	err = d.do(ctx, "kubectl", "--context", home, "-n", namespace, "run", client, "--image="+image, "--image-pull-policy="+pull,
-		"--", "load", "http://"+service.Spec.ClusterIP+"/", fmt.Sprint(rate))
+	err = d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "run", client, "--image="+image, "--image-pull-policy="+pull,
+		"--", "load", "http://"+service.Spec.ClusterIP+"/", fmt.Sprint(requestRate))
 	if err != nil {
 		return nil, nil, err
 	}
-	err = d.until(ctx, func(ctx context.Context) (bool, error) {
+	err = d.poll(ctx, func(ctx context.Context) (bool, error) {
 		pod, err := kube.CoreV1().Pods(namespace).Get(ctx, client, metav1.GetOptions{})
-		return err == nil && ready(pod), err
+		return err == nil && isReady(pod), err
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("pod %s does not run: %w", client, err)
@@ -220,19 +223,19 @@ func (d *demo) ask(ctx context.Context) (asked *requests, stop func(), err error
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the log of pod %s: %w", client, err)
 	}
-	asked = &requests{}
-	asked.tally.Each = func(s load.Second) {
-		if line := asked.add(s); line != "" {
-			d.show.plain("     %s", line)
+	stats = &requestStats{}
+	stats.tally.Each = func(s load.Second) {
+		if line := stats.add(s); line != "" {
+			d.out.line("     %s", line)
 		}
 	}
 	var read sync.WaitGroup
-	read.Go(func() { _, _ = io.Copy(&asked.tally, lines) }) // it ends with stop; whoever misses a second says so
+	read.Go(func() { _, _ = io.Copy(&stats.tally, lines) }) // returns on stop; callers detect missing results
 	stop = sync.OnceFunc(func() { _ = lines.Close(); read.Wait() })
-	err = d.until(ctx, func(context.Context) (bool, error) { return asked.tally.Since(time.Time{}).OK > 0, nil })
+	err = d.poll(ctx, func(context.Context) (bool, error) { return stats.tally.Since(time.Time{}).OK > 0, nil })
 	if err != nil {
 		stop()
-		return nil, nil, errors.Join(fmt.Errorf("no request is answered: %s", asked.tally.Since(time.Time{})), err)
+		return nil, nil, errors.Join(fmt.Errorf("no request is answered: %s", stats.tally.Since(time.Time{})), err)
 	}
-	return asked, stop, nil
+	return stats, stop, nil
 }

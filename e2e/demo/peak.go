@@ -18,18 +18,19 @@ import (
 )
 
 const (
-	// cart is the Deployment that overflows and migrates, nightWork what fills home.
+	// cart is the Deployment that bursts and migrates. nightWork is the Deployment that fills the home cluster.
 	cart      = "cart"
 	nightWork = "night-work"
 	cartPods  = 10
 
-	// cartCPU is what each of them requests, leftPerNode what the night work leaves free on the fullest node of home, in thousandths of
-	// a core.
-	cartCPU     = 100
-	leftPerNode = 2*cartCPU + cartCPU/2
+	// cartCPU is the CPU request of a cart pod. freeCPUPerNode is the CPU that nightWork leaves free on home's fullest
+	// node. Both are in millicores.
+	cartCPU        = 100
+	freeCPUPerNode = 2*cartCPU + cartCPU/2
 )
 
-// peakManifest is the policy, and the Deployment with its Service; replicas, image, pull policy and thousandths of a core are filled in.
+// peakManifest is a format string for the OffloadPolicy, the Deployment and its Service. Arguments: replicas, image,
+// pull policy, millicores.
 const peakManifest = `apiVersion: spillway.dev/v1alpha1
 kind: OffloadPolicy
 metadata: {name: burst, namespace: shop}
@@ -71,7 +72,7 @@ spec:
   ports: [{port: 80, targetPort: 8080}]
 `
 
-// nightManifest fills home, with one pod on each node; the same are filled in.
+// nightManifest fills the home cluster with one pod per node. It takes the same arguments as peakManifest.
 const nightManifest = `apiVersion: apps/v1
 kind: Deployment
 metadata: {name: night-work, namespace: shop}
@@ -93,106 +94,106 @@ spec:
         resources: {requests: {cpu: %dm}}
 `
 
-// appImage is what pods run, and how it is pulled: a simulated kubelet pulls nothing.
+// appImage returns the image and pull policy of the demo's pods. A simulated kubelet never pulls.
 func (d *demo) appImage() (image, pull string) {
-	if d.real {
+	if d.realNodes {
 		return realnode.AppImage, "Never"
 	}
 	return realnode.AppImage, "IfNotPresent"
 }
 
-// peak fills home, and then wants more pods than there is room for.
-func (d *demo) peak(ctx context.Context) error {
-	d.show.heading("A peak, when home is full",
+// burst fills the home cluster and then creates more pods than fit.
+func (d *demo) burst(ctx context.Context) error {
+	d.out.heading("A peak, when home is full",
 		fmt.Sprintf("Some night work fills home, and then the shop needs %d carts. A policy says: run at home first, and in the cloud if there is\n"+
 			"no room for 3 s. The Deployment itself needs no changes.", cartPods))
-	free, err := d.freeAtHome(ctx)
+	free, err := d.freeHomeCPU(ctx)
 	if err != nil {
 		return err
 	}
 	image, pull := d.appImage()
-	night := fmt.Sprintf(nightManifest, nodesPerCluster, image, pull, slices.Min(slices.Collect(maps.Values(free)))-leftPerNode)
-	if err := d.doWith(ctx, night, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
+	night := fmt.Sprintf(nightManifest, nodesPerCluster, image, pull, slices.Min(slices.Collect(maps.Values(free)))-freeCPUPerNode)
+	if err := d.runCommandWithInput(ctx, night, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
 		return err
 	}
-	if err := d.expectOf(ctx, nightWork, nodesPerCluster, 0); err != nil {
+	if err := d.expectPlacement(ctx, nightWork, nodesPerCluster, 0); err != nil {
 		return err
 	}
-	if free, err = d.freeAtHome(ctx); err != nil {
+	if free, err = d.freeHomeCPU(ctx); err != nil {
 		return err
 	}
-	fit := roomFor(free)
+	fit := cartCapacity(free)
 	if fit >= cartPods {
 		return fmt.Errorf("home should be nearly full, but has room for %d carts: %v thousandths of a core are free", fit, free)
 	}
-	d.show.ok("home has room for %d carts", fit)
+	d.out.ok("home has room for %d carts", fit)
 	text := fmt.Sprintf(peakManifest, cartPods, image, pull, cartCPU)
 	for line := range strings.Lines(text) {
-		d.show.plain("     %s", d.show.dim(strings.TrimRight(line, "\n")))
+		d.out.line("     %s", d.out.dim(strings.TrimRight(line, "\n")))
 	}
-	if err := d.doWith(ctx, text, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
+	if err := d.runCommandWithInput(ctx, text, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
 		return err
 	}
-	if err := d.expectOf(ctx, cart, fit, cartPods-fit); err != nil {
+	if err := d.expectPlacement(ctx, cart, fit, cartPods-fit); err != nil {
 		return err
 	}
-	return d.why(ctx)
+	return d.showPlacementReason(ctx)
 }
 
-// why shows what Spillway has written on one pod that overflowed.
-func (d *demo) why(ctx context.Context) error {
-	all, err := d.lookAt(ctx, cart)
+// showPlacementReason prints the placement annotation of one offloaded pod.
+func (d *demo) showPlacementReason(ctx context.Context) error {
+	all, err := d.listPods(ctx, cart)
 	if err != nil {
 		return err
 	}
 	for _, w := range all {
-		if reason := w.pod.Annotations[v1alpha1.AnnotationPlacement]; w.away() && reason != "" {
-			d.show.plain("   Why is %s there? %s", w.pod.Name, reason)
+		if reason := w.pod.Annotations[v1alpha1.AnnotationPlacement]; w.isOffloaded() && reason != "" {
+			d.out.line("   Why is %s there? %s", w.pod.Name, reason)
 			return nil
 		}
 	}
 	return errors.New("no pod in the cloud says why it is there")
 }
 
-// comeHome ends the night's work.
+// comeHome scales nightWork to zero and waits for the cart pods to return.
 func (d *demo) comeHome(ctx context.Context) error {
-	d.show.heading("The peak is over",
+	d.out.heading("The peak is over",
 		"The night work ends. After 5 s with enough room the carts come home, a few at a time: a new pod starts at home first, and the\n"+
 			"old one ends when it is Ready.")
-	if err := d.do(ctx, "kubectl", "--context", home, "-n", namespace, "scale", "deployment/"+nightWork, "--replicas=0"); err != nil {
+	if err := d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "scale", "deployment/"+nightWork, "--replicas=0"); err != nil {
 		return err
 	}
-	if err := d.expectOf(ctx, cart, cartPods, 0); err != nil {
+	if err := d.expectPlacement(ctx, cart, cartPods, 0); err != nil {
 		return err
 	}
-	return d.do(ctx, "kubectl", "--context", home, "-n", namespace, "delete", "deployment/"+nightWork, "offloadpolicy/burst")
+	return d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "delete", "deployment/"+nightWork, "offloadpolicy/burst")
 }
 
-// expectOf waits until a Deployment has these Ready pods at home and in the cloud, and no others.
-func (d *demo) expectOf(ctx context.Context, name string, here, there int) error {
-	var all []whereabouts
-	wrong := errors.New("nothing was seen")
-	err := d.until(ctx, func(ctx context.Context) (bool, error) {
-		found, err := d.lookAt(ctx, name)
+// expectPlacement waits until a Deployment has exactly the given numbers of pods in home and cloud, all Ready.
+func (d *demo) expectPlacement(ctx context.Context, name string, inHome, inCloud int) error {
+	var all []podPair
+	mismatch := errors.New("nothing was seen")
+	err := d.poll(ctx, func(ctx context.Context) (bool, error) {
+		found, err := d.listPods(ctx, name)
 		if err != nil {
 			return false, err
 		}
-		all, wrong = found, judge(found, countAway(found), here+there)
-		if wrong == nil && countAway(found) != there {
-			wrong = fmt.Errorf("%d are in the cloud", countAway(found))
+		all, mismatch = found, checkPods(found, countOffloaded(found), inHome+inCloud)
+		if mismatch == nil && countOffloaded(found) != inCloud {
+			mismatch = fmt.Errorf("%d are in the cloud", countOffloaded(found))
 		}
-		return wrong == nil, nil
+		return mismatch == nil, nil
 	})
 	if err != nil {
-		d.tell(all)
-		return fmt.Errorf("%s should have %d Ready pods at home and %d in the cloud, but %w (%w)", name, here, there, wrong, err)
+		d.printPods(all)
+		return fmt.Errorf("%s should have %d Ready pods at home and %d in the cloud, but %w (%w)", name, inHome, inCloud, mismatch, err)
 	}
-	d.show.ok("%s: %d pods Ready: %d on home's own nodes, %d in the cloud", name, here+there, here, there)
+	d.out.ok("%s: %d pods Ready: %d on home's own nodes, %d in the cloud", name, inHome+inCloud, inHome, inCloud)
 	return nil
 }
 
-// freeAtHome is how many thousandths of a core are free, by node.
-func (d *demo) freeAtHome(ctx context.Context) (map[string]int64, error) {
+// freeHomeCPU returns the unrequested millicores of each physical node in home.
+func (d *demo) freeHomeCPU(ctx context.Context) (map[string]int64, error) {
 	kube := d.clusters[home].kube
 	nodes, err := kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: "!" + v1alpha1.LabelPeer})
 	if err != nil {
@@ -207,7 +208,7 @@ func (d *demo) freeAtHome(ctx context.Context) (map[string]int64, error) {
 		free[n.Name] = n.Status.Allocatable.Cpu().MilliValue()
 	}
 	for _, p := range pods.Items {
-		if _, ours := free[p.Spec.NodeName]; !ours || podstatus.IsTerminal(&p) {
+		if _, isLocal := free[p.Spec.NodeName]; !isLocal || podstatus.IsTerminal(&p) {
 			continue
 		}
 		for _, c := range p.Spec.Containers {
@@ -217,8 +218,8 @@ func (d *demo) freeAtHome(ctx context.Context) (map[string]int64, error) {
 	return free, nil
 }
 
-// roomFor says how many carts fit where so much is free.
-func roomFor(free map[string]int64) int {
+// cartCapacity returns how many cart pods fit into the given free millicores per node.
+func cartCapacity(free map[string]int64) int {
 	n := 0
 	for _, f := range free {
 		n += int(max(0, f) / cartCPU)

@@ -18,43 +18,43 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
-// kubectl is what people type, and the name by which the lab builds it.
+// kubectl is the name of both the command and the lab's binary.
 const kubectl = "kubectl"
 
-func (d *demo) program(name string) string { return filepath.Join(d.root, "bin", name) }
+func (d *demo) binPath(name string) string { return filepath.Join(d.root, "bin", name) }
 
-// unbuilt are those of the lab's programs that have yet to be compiled: the lab speaks up before it begins with one, and is stopped
-// then.
-func unbuilt(ctx context.Context, names []string) []string {
+// unbuiltBinaries returns the named lab binaries that are not compiled yet. The lab prints a line before it starts a
+// build, which is the cue to cancel that build.
+func unbuiltBinaries(ctx context.Context, names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
-		_, err := lab.Binary(ctx, name, &lines{each: func(string) { stop() }})
+		_, err := lab.Binary(ctx, name, &lineWriter{onLine: func(string) { stop() }})
 		return err == nil
 	})
 }
 
-// build makes what the first clusters need, whose nodes are real or not. The programs of Kubernetes are compiled once and cached for all checkouts.
-func (d *demo) build(ctx context.Context, real bool) error {
-	tell := func(line string) { d.show.plain("%s", d.show.dim(line)) }
-	if !d.started {
-		if err := d.link(ctx, "lab", "./e2e/lab/cmd/lab"); err != nil {
+// build builds the binaries for the first stage. The Kubernetes binaries are compiled once and cached across checkouts.
+func (d *demo) build(ctx context.Context, realNodes bool) error {
+	report := func(line string) { d.out.line("%s", d.out.dim(line)) }
+	if !d.prebuilt {
+		if err := d.buildBinary(ctx, "lab", "./e2e/lab/cmd/lab"); err != nil {
 			return err
 		}
 	}
-	need := unbuilt(ctx, append(lab.BinaryNames(real), kubectl))
-	if err := d.compileFor(ctx, need, tell); err != nil {
+	need := unbuiltBinaries(ctx, append(lab.BinaryNames(realNodes), kubectl))
+	if err := d.precompile(ctx, need, report); err != nil {
 		return err
 	}
-	// What is left is linking, which keeps half of the machine busy: hence both at a time.
-	var ours, theirs error
+	// Only linking remains, which uses about half of the CPUs, so run both builds in parallel.
+	var spillwayErr, labErr error
 	var link sync.WaitGroup
-	link.Go(func() { ours = d.ownPrograms(ctx) })
+	link.Go(func() { spillwayErr = d.buildSpillway(ctx) })
 	if len(need) > 0 {
-		theirs = d.labBuild(ctx, need, func(line string) { tell(briefly(line)) }).Run()
+		labErr = d.labBuild(ctx, need, func(line string) { report(trimEstimate(line)) }).Run()
 	}
 	link.Wait()
-	if err := errors.Join(ours, theirs); err != nil {
+	if err := errors.Join(spillwayErr, labErr); err != nil {
 		return fmt.Errorf("the programs of the clusters cannot be built: %w", err)
 	}
 	var err error
@@ -62,22 +62,22 @@ func (d *demo) build(ctx context.Context, real bool) error {
 	return err
 }
 
-// ownPrograms builds those of Spillway for the clusters, and puts the command for people where people find it.
-func (d *demo) ownPrograms(ctx context.Context) error {
+// buildSpillway builds Spillway's binaries for the clusters and hard-links the CLI into bin/.
+func (d *demo) buildSpillway(ctx context.Context) error {
 	built, err := lab.Programs(ctx, nil)
 	if err != nil {
 		return err
 	}
-	command := d.program("spillway")
+	command := d.binPath("spillway")
 	if err := os.Remove(command); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return os.Link(filepath.Join(built, "spillway"), command)
 }
 
-// compileFor compiles all that these programs of the lab consist of, in one go, so that no processor waits for the others.
-func (d *demo) compileFor(ctx context.Context, names []string, tell func(string)) error {
-	if len(names) == 0 || downloads() {
+// precompile compiles the packages of the named lab binaries in a single go build, which keeps all CPUs busy.
+func (d *demo) precompile(ctx context.Context, names []string, report func(string)) error {
+	if len(names) == 0 || useDownloads() {
 		return nil
 	}
 	module := filepath.Join(d.root, "e2e", "lab", "binaries")
@@ -87,21 +87,21 @@ func (d *demo) compileFor(ctx context.Context, names []string, tell func(string)
 	if err != nil {
 		return fmt.Errorf("list the programs of the lab: %w", err)
 	}
-	packages := pick(strings.Fields(string(tools)), names)
-	if len(packages) == 0 { // they come from elsewhere
+	packages := selectPackages(strings.Fields(string(tools)), names)
+	if len(packages) == 0 { // not built from this module
 		return nil
 	}
-	return compile.Packages{What: "Kubernetes", Dir: module, Paths: packages}.Run(ctx, tell)
+	return compile.Packages{What: "Kubernetes", Dir: module, Paths: packages}.Run(ctx, report)
 }
 
-// downloads says whether the lab takes release files instead of compiling: any value but empty and 0 asks for that.
-func downloads() bool {
-	asked := os.Getenv("SPILLWAY_LAB_DOWNLOAD")
-	return asked != "" && asked != "0"
+// useDownloads reports whether the lab downloads release binaries instead of compiling them.
+func useDownloads() bool {
+	value := os.Getenv("SPILLWAY_LAB_DOWNLOAD")
+	return value != "" && value != "0"
 }
 
-// pick returns the packages of these programs: a program's name is a part of its package's path.
-func pick(packages, names []string) []string {
+// selectPackages returns the packages that have one of names as a path element.
+func selectPackages(packages, names []string) []string {
 	var picked []string
 	for _, p := range packages {
 		if slices.ContainsFunc(strings.Split(p, "/"), func(element string) bool { return slices.Contains(names, element) }) {
@@ -111,16 +111,17 @@ func pick(packages, names []string) []string {
 	return picked
 }
 
-// labBuild prepares the command that builds programs into the lab's cache.
-func (d *demo) labBuild(ctx context.Context, names []string, tell func(string)) *compile.Program {
-	build := compile.Command(ctx, d.program("lab"), append([]string{"build"}, names...)...)
-	build.Env, build.Stderr = compile.Environment(), &lines{each: tell}
+// labBuild returns the command that builds the named binaries into the lab's cache.
+func (d *demo) labBuild(ctx context.Context, names []string, report func(string)) *compile.Program {
+	build := compile.Command(ctx, d.binPath("lab"), append([]string{"build"}, names...)...)
+	build.Env, build.Stderr = compile.Environment(), &lineWriter{onLine: report}
 	return build
 }
 
-// link builds a program of this checkout into its folder bin. (The lab remembers its checkout: no -trimpath.)
-func (d *demo) link(ctx context.Context, program, dir string) error {
-	build := compile.Command(ctx, "go", "build", gobuild.QuickLink, "-o", d.program(program), dir)
+// buildBinary builds a package of this checkout into bin/. It omits -trimpath, because the lab locates its checkout by
+// source path.
+func (d *demo) buildBinary(ctx context.Context, program, dir string) error {
+	build := compile.Command(ctx, "go", "build", gobuild.QuickLink, "-o", d.binPath(program), dir)
 	build.Dir, build.Env = d.root, compile.Environment()
 	build.Stderr = os.Stderr
 	if err := build.Run(); err != nil {

@@ -17,104 +17,103 @@ import (
 	"github.com/spillway-dev/spillway/e2e/demo/compile"
 )
 
-// show tells people what happens, step by step. With colours on a terminal only.
-type show struct {
-	w       io.Writer
-	colours bool
-	start   time.Time
-	step    int
-	began   time.Time // of the step
+// printer prints the demo's progress. It uses color only on a terminal.
+type printer struct {
+	w         io.Writer
+	color     bool
+	start     time.Time
+	step      int
+	stepStart time.Time
 }
 
-func newShow(w *os.File) *show {
-	colours := term.IsTerminal(int(w.Fd())) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
-	return &show{w: w, colours: colours, start: time.Now()}
+func newPrinter(w *os.File) *printer {
+	color := term.IsTerminal(int(w.Fd())) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
+	return &printer{w: w, color: color, start: time.Now()}
 }
 
-func (s *show) paint(code, text string) string {
-	if !s.colours {
+func (s *printer) colorize(code, text string) string {
+	if !s.color {
 		return text
 	}
 	return "\x1b[" + code + "m" + text + "\x1b[0m"
 }
 
-func (s *show) good(text string) string   { return s.paint("32", text) }
-func (s *show) bad(text string) string    { return s.paint("31", text) }
-func (s *show) strong(text string) string { return s.paint("1", text) }
-func (s *show) dim(text string) string    { return s.paint("2", text) }
+func (s *printer) green(text string) string { return s.colorize("32", text) }
+func (s *printer) red(text string) string   { return s.colorize("31", text) }
+func (s *printer) bold(text string) string  { return s.colorize("1", text) }
+func (s *printer) dim(text string) string   { return s.colorize("2", text) }
 
-func (s *show) took() time.Duration { return time.Since(s.start) }
+func (s *printer) elapsed() time.Duration { return time.Since(s.start) }
 
-func (s *show) plain(format string, args ...any) { fmt.Fprintf(s.w, format+"\n", args...) }
+func (s *printer) line(format string, args ...any) { fmt.Fprintf(s.w, format+"\n", args...) }
 
-// heading begins a step: what is done, and why.
-func (s *show) heading(title, why string) {
+// heading starts a step by printing its title and description.
+func (s *printer) heading(title, description string) {
 	s.step++
-	s.began = time.Now()
-	s.plain("\n%s", s.strong(fmt.Sprintf("%d. %s", s.step, title)))
-	for line := range strings.Lines(why) {
-		s.plain("   %s", strings.TrimRight(line, "\n"))
+	s.stepStart = time.Now()
+	s.line("\n%s", s.bold(fmt.Sprintf("%d. %s", s.step, title)))
+	for line := range strings.Lines(description) {
+		s.line("   %s", strings.TrimRight(line, "\n"))
 	}
 }
 
-// ok says what has come true, with the time since the step began.
-func (s *show) ok(format string, args ...any) {
-	s.plain("   %s %s %s", s.good("✓"), fmt.Sprintf(format, args...), s.dim("("+seconds(time.Since(s.began))+")"))
+// ok prints a verified outcome and the time since the step started.
+func (s *printer) ok(format string, args ...any) {
+	s.line("   %s %s %s", s.green("✓"), fmt.Sprintf(format, args...), s.dim("("+formatDuration(time.Since(s.stepStart))+")"))
 }
 
-func (s *show) failed(err error) {
-	s.plain("\n   %s %s", s.bad("✗"), err)
+func (s *printer) failed(err error) {
+	s.line("\n   %s %s", s.red("✗"), err)
 }
 
-// command shows what is typed.
-func (s *show) command(words []string) {
-	s.plain("   %s", s.strong("$ "+strings.Join(words, " ")))
+// command prints a command line.
+func (s *printer) command(argv []string) {
+	s.line("   %s", s.bold("$ "+strings.Join(argv, " ")))
 }
 
-// table shows columns; cells are separated by tabs.
-func (s *show) table(rows []string) {
+// table prints rows of tab-separated cells as aligned columns.
+func (s *printer) table(rows []string) {
 	w := tabwriter.NewWriter(s.w, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
 		fmt.Fprintf(w, "   %s\n", row)
 	}
-	_ = w.Flush() // as for any line: nobody could be told
+	_ = w.Flush() // there is nowhere to report an output error
 }
 
-// output is a writer that shows each line of a program, dimmed and moved in. Close it to show the last line.
-func (s *show) output() *lines {
-	return &lines{each: func(line string) { s.plain("   %s", s.dim("│ "+line)) }}
+// output returns a writer that prints a command's output dimmed and indented. Close it to flush the last line.
+func (s *printer) output() *lineWriter {
+	return &lineWriter{onLine: func(line string) { s.line("   %s", s.dim("│ "+line)) }}
 }
 
-// lines hands on what is written line by line. Safe for concurrent use.
-type lines struct {
-	each func(string)
+// lineWriter calls onLine for each line written to it. It is safe for concurrent use.
+type lineWriter struct {
+	onLine func(string)
 
-	mu   sync.Mutex // guards rest
-	rest []byte
+	mu      sync.Mutex // guards partial
+	partial []byte
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *lineWriter) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.rest = append(l.rest, p...)
+	l.partial = append(l.partial, p...)
 	for {
-		line, rest, ok := bytes.Cut(l.rest, []byte("\n"))
+		line, rest, ok := bytes.Cut(l.partial, []byte("\n"))
 		if !ok {
 			return len(p), nil
 		}
-		l.each(string(line))
-		l.rest = bytes.Clone(rest)
+		l.onLine(string(line))
+		l.partial = bytes.Clone(rest)
 	}
 }
 
-func (l *lines) Close() {
+func (l *lineWriter) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.rest) > 0 {
-		l.each(string(l.rest))
+	if len(l.partial) > 0 {
+		l.onLine(string(l.partial))
 	}
-	l.rest = nil
+	l.partial = nil
 }
 
-// seconds writes a time for people.
-func seconds(d time.Duration) string { return compile.Seconds(d) }
+func formatDuration(d time.Duration) string { return compile.Seconds(d) }

@@ -19,23 +19,23 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// whereabouts is one pod of the Deployment: what home sees, and where it really runs.
-type whereabouts struct {
+// podPair is a pod in the home cluster and its twin, if any.
+type podPair struct {
 	pod  corev1.Pod  // at home
-	twin *corev1.Pod // in the cloud; nil when the pod runs at home, or has no twin yet
+	twin *corev1.Pod // in cloud; nil if the pod runs in home or has no twin yet
 }
 
-func (w whereabouts) away() bool { return w.pod.Spec.NodeName == virtualNode }
+func (w podPair) isOffloaded() bool { return w.pod.Spec.NodeName == virtualNode }
 
-// running is the pod that really runs; nil when there is none yet.
-func (w whereabouts) running() *corev1.Pod {
-	if w.away() {
+// running returns the pod that runs the containers, or nil if the twin does not exist yet.
+func (w podPair) running() *corev1.Pod {
+	if w.isOffloaded() {
 		return w.twin
 	}
 	return &w.pod
 }
 
-func ready(pod *corev1.Pod) bool {
+func isReady(pod *corev1.Pod) bool {
 	if pod == nil || pod.DeletionTimestamp != nil {
 		return false
 	}
@@ -44,31 +44,33 @@ func ready(pod *corev1.Pod) bool {
 	})
 }
 
-// look finds every pod of the Deployment web and its twin, sorted by node and name.
-func (d *demo) look(ctx context.Context) ([]whereabouts, error) { return d.lookAt(ctx, deployment) }
+// listWebPods calls listPods for the web Deployment.
+func (d *demo) listWebPods(ctx context.Context) ([]podPair, error) {
+	return d.listPods(ctx, deployment)
+}
 
-// lookAt does the same for another Deployment.
-func (d *demo) lookAt(ctx context.Context, name string) ([]whereabouts, error) {
+// listPods returns a Deployment's pods and their twins, sorted by node and name.
+func (d *demo) listPods(ctx context.Context, name string) ([]podPair, error) {
 	pods, err := d.clusters[home].kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app=" + name})
 	if err != nil {
 		return nil, fmt.Errorf("list the pods at home: %w", err)
 	}
-	twins, err := d.twins(ctx)
+	twins, err := d.listTwins(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var all []whereabouts
+	var all []podPair
 	for _, pod := range pods.Items {
-		all = append(all, whereabouts{pod, twinOf(&pod, twins)})
+		all = append(all, podPair{pod, twinOf(&pod, twins)})
 	}
-	slices.SortFunc(all, func(a, b whereabouts) int {
+	slices.SortFunc(all, func(a, b podPair) int {
 		return cmp.Or(cmp.Compare(a.pod.Spec.NodeName, b.pod.Spec.NodeName), cmp.Compare(a.pod.Name, b.pod.Name))
 	})
 	return all, nil
 }
 
-// twins are all pods in the cloud that Spillway made.
-func (d *demo) twins(ctx context.Context) ([]corev1.Pod, error) {
+// listTwins returns all pods that Spillway created in cloud.
+func (d *demo) listTwins(ctx context.Context) ([]corev1.Pod, error) {
 	twins, err := d.clusters[cloud].kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
 	if err != nil {
 		return nil, fmt.Errorf("list the twins in the cloud: %w", err)
@@ -85,33 +87,33 @@ func twinOf(pod *corev1.Pod, twins []corev1.Pod) *corev1.Pod {
 	return nil
 }
 
-// tell shows where each pod runs.
-func (d *demo) tell(all []whereabouts) {
+// printPods prints where each pod runs.
+func (d *demo) printPods(all []podPair) {
 	title := "POD AT HOME\tITS NODE THERE\tTWIN IN THE CLOUD\tRUNS ON"
-	if d.real {
+	if d.realNodes {
 		title += "\tAS PROCESS"
 	}
 	rows := []string{title}
 	for _, w := range all {
 		twin, node := "–", ""
-		if w.away() && w.twin != nil {
+		if w.isOffloaded() && w.twin != nil {
 			twin = w.twin.Namespace + "/" + w.twin.Name
 		}
 		if pod := w.running(); pod != nil {
 			node = pod.Spec.NodeName
 		}
 		row := fmt.Sprintf("%s\t%s\t%s\t%s", w.pod.Name, w.pod.Spec.NodeName, twin, node)
-		if d.real {
-			row += "\t" + process(w.running())
+		if d.realNodes {
+			row += "\t" + hostProcess(w.running())
 		}
 		rows = append(rows, row)
 	}
-	d.show.table(rows)
+	d.out.table(rows)
 }
 
-// process is a pod's first process, as this machine sees it, such as "4711 (app)": the first one in the group that
-// carries the id of the container.
-func process(pod *corev1.Pod) string {
+// hostProcess returns the host PID and name of the main process of a pod's first container, such as "4711 (app)". It
+// picks the lowest PID whose cgroup contains the container ID.
+func hostProcess(pod *corev1.Pod) string {
 	if pod == nil || len(pod.Status.ContainerStatuses) == 0 {
 		return "?"
 	}
@@ -136,7 +138,7 @@ func process(pod *corev1.Pod) string {
 	}
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", first))
 	if err != nil {
-		return "?" // it has ended meanwhile
+		return "?" // the process has exited
 	}
 	return fmt.Sprintf("%d (%s)", first, bytes.TrimSpace(name))
 }
