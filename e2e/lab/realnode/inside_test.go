@@ -80,9 +80,9 @@ func (c *testLab) checkProxy(cluster, resource, name string, pods ...string) err
 // checkKubeletAccess reads a pod's log and runs a command in the pod.
 func (c *testLab) checkKubeletAccess(cluster string, pod corev1.Pod) {
 	c.Helper()
-	words, err := c.kube[cluster].CoreV1().Pods("default").GetLogs(pod.Name, &corev1.PodLogOptions{}).DoRaw(c.Context())
-	if err != nil || !strings.Contains(string(words), "serving") {
-		c.Errorf("%s: logs of %s: %v: %s", cluster, pod.Name, err, words)
+	logs, err := c.kube[cluster].CoreV1().Pods("default").GetLogs(pod.Name, &corev1.PodLogOptions{}).DoRaw(c.Context())
+	if err != nil || !strings.Contains(string(logs), "serving") {
+		c.Errorf("%s: logs of %s: %v: %s", cluster, pod.Name, err, logs)
 	}
 	if out, err := c.execApp(cluster, pod, "say", "hello", "", "0"); err != nil || !strings.Contains(out, "hello") {
 		c.Errorf("%s: exec in %s: %v: %s", cluster, pod.Name, err, out)

@@ -46,11 +46,11 @@ func TestRealNodes_OwnerKilled(t *testing.T) {
 	for i, trigger := range []string{"API server ready", "real nodes joining", "ready after"} {
 		name := fmt.Sprintf("killed-%d-%d", os.Getpid(), i)
 		plan := killOwner(t, name, trigger)
-		begun := time.Now()
+		start := time.Now()
 		if err := lab.Sweep(t.Context()); err != nil {
 			t.Error(err)
 		}
-		t.Logf("killed at %q, swept in %.2f s", trigger, time.Since(begun).Seconds())
+		t.Logf("killed at %q, swept in %.2f s", trigger, time.Since(start).Seconds())
 		leakCheck{lab: name, dir: lab.Dir(name), uplink: plan.Uplink}.expectNoLeaks(t)
 		if _, err := os.Stat(lab.Dir(name)); !os.IsNotExist(err) {
 			t.Errorf("the lab's directory: %v", err)

@@ -33,7 +33,7 @@ func TestNetworks(t *testing.T) {
 		c.names = append(c.names, string(network))
 		options = append(options, lab.ClusterOptions{Name: string(network), Real: 2, Network: network, Policies: network == enforcingNetwork})
 	}
-	begun := time.Now()
+	start := time.Now()
 	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t}, Clusters: options})
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestNetworks(t *testing.T) {
 		if err := l.Down(context.WithoutCancel(t.Context())); err != nil {
 			t.Error(err)
 		}
-		t.Logf("everything: %.1f s", time.Since(begun).Seconds())
+		t.Logf("everything: %.1f s", time.Since(start).Seconds())
 	})
 	c.lab, c.nodes = l, l.RealNodes()
 	c.startPods()
@@ -123,7 +123,7 @@ func (c *testLab) nodePlan(cluster int, node string) realnode.NodePlan {
 // podIPAllocation compares the pod IPs with the podCIDRs, which only Flannel uses, and with the actual CIDRs.
 func (c *testLab) podIPAllocation() {
 	for i, name := range c.names {
-		told := c.publishedPodCIDRs(name)
+		published := c.publishedPodCIDRs(name)
 		for _, pod := range c.pods[name] {
 			address := netip.MustParseAddr(pod.Status.PodIP)
 			node, err := c.kube[name].CoreV1().Nodes().Get(c.Context(), pod.Spec.NodeName, metav1.GetOptions{})
@@ -133,8 +133,8 @@ func (c *testLab) podIPAllocation() {
 			if podCIDR := netip.MustParsePrefix(node.Spec.PodCIDRs[0]); podCIDR.Contains(address) != (name == string(realnode.Flannel)) {
 				c.Errorf("%s: pod %s, its node's podCIDR %s", name, address, podCIDR)
 			}
-			if !inAnyCIDR(address, told[pod.Spec.NodeName]) {
-				c.Errorf("%s: pod %s on %s: its network says %v", name, address, pod.Spec.NodeName, told)
+			if !inAnyCIDR(address, published[pod.Spec.NodeName]) {
+				c.Errorf("%s: pod %s on %s: its network says %v", name, address, pod.Spec.NodeName, published)
 			}
 			if !inAnyCIDR(address, c.nodePlan(i, pod.Spec.NodeName).Pods) {
 				c.Errorf("%s: pod %s on %s: its plan says %v", name, address, pod.Spec.NodeName, c.nodePlan(i, pod.Spec.NodeName))
@@ -151,10 +151,10 @@ func inAnyCIDR(address netip.Addr, cidrs []netip.Prefix) bool {
 // pods in the node CIDR.
 func (c *testLab) publishedPodCIDRs(cluster string) map[string][]netip.Prefix {
 	c.Helper()
-	told := map[string][]netip.Prefix{}
+	published := map[string][]netip.Prefix{}
 	add := func(node string, cidrs ...string) {
 		for _, r := range cidrs {
-			told[node] = append(told[node], netip.MustParsePrefix(r))
+			published[node] = append(published[node], netip.MustParsePrefix(r))
 		}
 	}
 	switch realnode.Network(cluster) {
@@ -178,7 +178,7 @@ func (c *testLab) publishedPodCIDRs(cluster string) map[string][]netip.Prefix {
 			add(n.Name, netip.PrefixFrom(n.Addr, 24).Masked().String())
 		}
 	}
-	return told
+	return published
 }
 
 // flannelRoutes reads the routes that Flannel installed on the nodes.
@@ -240,8 +240,8 @@ func (c *testLab) addBlock() {
 	if err != nil {
 		c.Fatal(err)
 	}
-	if told := c.publishedPodCIDRs(name); !slices.Contains(told[node], block) || len(told[node]) != 2 {
-		c.Errorf("%s has block %s, but the network says %v", node, block, told)
+	if published := c.publishedPodCIDRs(name); !slices.Contains(published[node], block) || len(published[node]) != 2 {
+		c.Errorf("%s has block %s, but the network says %v", node, block, published)
 	}
 	if _, err := attached.Cluster(string(realnode.Flat)).AddBlock(c.Context(), "flat-real-1"); err == nil || !strings.Contains(err.Error(), "network flat") {
 		c.Errorf("a block in a flat network: %v", err)

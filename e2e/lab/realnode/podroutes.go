@@ -43,8 +43,8 @@ func addPolicyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
 		return fmt.Errorf("find device %s: %w", nodeDevice, err)
 	}
 	all := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
-	way := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: prefixToIPNet(all), Gw: c.Gateway.AsSlice(), Table: podTable}
-	if err := h.RouteReplace(way); err != nil {
+	defaultRoute := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: prefixToIPNet(all), Gw: c.Gateway.AsSlice(), Table: podTable}
+	if err := h.RouteReplace(defaultRoute); err != nil {
 		return fmt.Errorf("route packets of pods via %s: %w", c.Gateway, err)
 	}
 	rule := func(priority, table int) *netlink.Rule {

@@ -33,18 +33,18 @@ func (c *testLab) policies() {
 	if _, err := policies.Create(c.Context(), guestsOnlyPolicy(), metav1.CreateOptions{}); err != nil {
 		c.Fatal(err)
 	}
-	c.waitForReachability(true, defaultRoute{guest, near}, defaultRoute{guest, far})
-	c.waitForReachability(false, defaultRoute{near, guest}, defaultRoute{far, guest})
+	c.waitForReachability(true, podPair{guest, near}, podPair{guest, far})
+	c.waitForReachability(false, podPair{near, guest}, podPair{far, guest})
 	if err := policies.Delete(c.Context(), guestsOnlyPolicy().Name, metav1.DeleteOptions{}); err != nil {
 		c.Fatal(err)
 	}
-	c.waitForReachability(true, defaultRoute{near, guest}, defaultRoute{far, guest})
+	c.waitForReachability(true, podPair{near, guest}, podPair{far, guest})
 }
 
-type defaultRoute struct{ from, to corev1.Pod }
+type podPair struct{ from, to corev1.Pod }
 
 // waitForReachability waits until every pair is reachable or, if want is false, none is.
-func (c *testLab) waitForReachability(want bool, pairs ...defaultRoute) {
+func (c *testLab) waitForReachability(want bool, pairs ...podPair) {
 	c.Helper()
 	c.eventually(2*time.Minute, func() error {
 		var g errgroup.Group

@@ -47,23 +47,23 @@ func readHostState(t *testing.T) hostState {
 type leakCheck struct{ lab, dir, uplink string }
 
 // expectNoLeaks fails the test for every resource that still exists.
-func (tr leakCheck) expectNoLeaks(t *testing.T) {
+func (lc leakCheck) expectNoLeaks(t *testing.T) {
 	t.Helper()
-	if link, err := netlink.LinkByName(tr.uplink); err == nil {
+	if link, err := netlink.LinkByName(lc.uplink); err == nil {
 		t.Errorf("device %s is left", link.Attrs().Name)
 	}
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if bytes.Contains(mounts, []byte(tr.dir)) {
+	if bytes.Contains(mounts, []byte(lc.dir)) {
 		t.Errorf("mounts are left: %s", mounts)
 	}
-	if left, _ := filepath.Glob("/run/netns/*" + tr.lab + "*"); len(left) > 0 {
+	if left, _ := filepath.Glob("/run/netns/*" + lc.lab + "*"); len(left) > 0 {
 		t.Errorf("network namespaces are left: %s", left)
 	}
 	err = filepath.WalkDir("/sys/fs/cgroup", func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && strings.Contains(d.Name(), "-"+tr.lab+"-") {
+		if err == nil && d.IsDir() && strings.Contains(d.Name(), "-"+lc.lab+"-") {
 			t.Errorf("cgroup %s is left", path)
 		}
 		return nil // other labs' cgroups can disappear during the walk
@@ -71,7 +71,7 @@ func (tr leakCheck) expectNoLeaks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr.expectNoProcesses(t)
+	lc.expectNoProcesses(t)
 	expectLimitRestored(t)
 }
 
@@ -95,7 +95,7 @@ func expectLimitRestored(t *testing.T) {
 // expectNoProcesses searches for the lab's environment marker. Containers do not inherit it, but the cgroup check
 // covers them. A network namespace can outlive its processes only through a mount or a file descriptor leaked by this
 // process.
-func (tr leakCheck) expectNoProcesses(t *testing.T) {
+func (lc leakCheck) expectNoProcesses(t *testing.T) {
 	t.Helper()
 	procs, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
@@ -103,7 +103,7 @@ func (tr leakCheck) expectNoProcesses(t *testing.T) {
 	}
 	for _, proc := range procs {
 		environ, _ := os.ReadFile(filepath.Join(proc, "environ"))
-		if bytes.Contains(environ, []byte("SPILLWAY_LAB="+tr.lab+"\x00")) {
+		if bytes.Contains(environ, []byte("SPILLWAY_LAB="+lc.lab+"\x00")) {
 			cmdline, _ := os.ReadFile(filepath.Join(proc, "cmdline"))
 			t.Errorf("process %s is left: %q", proc, cmdline)
 		}
