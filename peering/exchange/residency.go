@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
@@ -37,25 +38,33 @@ func (s *peerSyncer) shouldExport(export *mcs.ServiceExport) (ok bool, withheld 
 	if ns, known := s.exchange.namespaces.Get("", export.Namespace); known {
 		rule = residency.Check(ns, &metav1.ObjectMeta{Name: s.name, Labels: s.current().Labels})
 	}
-	key := types.NamespacedName{Namespace: export.Namespace, Name: export.Name}
-	if rule.Verdict == residency.Allowed || rule.Verdict == residency.Invalid && s.isAlreadyExported(key) {
+	if rule.Verdict == residency.Allowed || rule.Verdict == residency.Invalid && s.isAlreadyExported(export) {
 		return true, ""
 	}
 	return false, rule.Message
 }
 
 // isAlreadyExported reports whether a Service is currently exported to the peer. The peer can forge messages, so a
-// message counts only for an existing export without endpoints, of which this cluster has no other record.
-func (s *peerSyncer) isAlreadyExported(key types.NamespacedName) bool {
-	e := s.exchange
-	if own := e.ownSlices(key); len(own) > 0 {
+// message counts only for an export without endpoints whose status confirms it.
+func (s *peerSyncer) isAlreadyExported(export *mcs.ServiceExport) bool {
+	key := types.NamespacedName{Namespace: export.Namespace, Name: export.Name}
+	if own := s.exchange.ownSlices(key); len(own) > 0 {
 		return slices.ContainsFunc(own, func(slice *discoveryv1.EndpointSlice) bool { return slices.Contains(exportedTo(slice), s.name) })
 	}
-	if have, _ := e.imports.Get(key.Namespace, key.Name); !importsFrom(have, e.self) || !s.hasSynced() {
+	if !statusListsPeer(export.Status.Conditions, s.name) || !s.hasSynced() {
 		return false
 	}
 	side, _ := s.current().Place.sides()
 	return s.message(key, side) != nil
+}
+
+// statusListsPeer reports whether the conditions of a ServiceExport show that it is addressed to a peer. Older versions
+// write no condition for each peer, so their Ready condition stands for all peers.
+func statusListsPeer(conditions []metav1.Condition, peer string) bool {
+	if slices.ContainsFunc(conditions, func(c metav1.Condition) bool { return strings.HasPrefix(c.Type, v1alpha1.ConditionExportPeerPrefix) }) {
+		return meta.FindStatusCondition(conditions, v1alpha1.ConditionExportPeerPrefix+peer) != nil
+	}
+	return meta.IsStatusConditionTrue(conditions, string(mcs.ServiceExportConditionReady))
 }
 
 // isWaitingForMessages reports whether isAlreadyExported cannot decide for a Service yet: its namespace's rule is

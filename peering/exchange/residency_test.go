@@ -81,6 +81,7 @@ func TestResidency_Invalid(t *testing.T) {
 	f.export("new")
 	f.addSlice("new", 3, 1)
 	f.write(v1alpha1.ExchangeProvider, exportOf("new", 1, 1)) // forged by the peer
+	f.export("new-idle")
 	e, stop = f.start()
 	defer stop()
 	e.Set(f.peer(nil))
@@ -88,6 +89,12 @@ func TestResidency_Invalid(t *testing.T) {
 		" of namespace shop is invalid", f.exportReady("new"))
 	f.expect("the new export", "", f.sentToPeer("new"))
 	f.expect("the new export", "<1 slices, 1 addresses> open to []", f.imported("new", "id-own"))
+	f.expect("the new export without endpoints", "open to []", f.imported("new-idle", "id-own"))
+	f.expect("the new export without endpoints", "False DataResidency", f.exportReady("new-idle"))
+	f.write(v1alpha1.ExchangeProvider, exportOf("new-idle", 1, 1)) // forged after the import exists
+	f.expect("the forged message", "", f.sentToPeer("new-idle"))
+	f.addSlice("new-idle", 4, 1)
+	f.expect("the new export that got endpoints", "<1 slices, 1 addresses> open to []", f.imported("new-idle", "id-own"))
 	f.expect("the old export", "<2 endpoints>", f.sentToPeer("web"))
 	f.expect("the old export", "<2 slices, 2 addresses> open to [west]", f.imported("web", "id-own"))
 	f.expect("the export that had no endpoints", "<1 endpoints>", f.sentToPeer("idle"))
