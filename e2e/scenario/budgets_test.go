@@ -19,15 +19,15 @@ import (
 	"github.com/spillway-dev/spillway/internal/eviction"
 )
 
-// holdDrains is how long the provider lets home's budgets hold up a drain.
-const holdDrains = 10 * time.Second
+// drainHoldTimeout is how long the provider lets home's PodDisruptionBudgets block a drain.
+const drainHoldTimeout = 10 * time.Second
 
-// drainWithBudget: a drain at the provider ends one pod at a time where home allows no more. Here none comes back, and when the provider's
-// patience is over the drain goes on.
-func (s *scenario) drainWithBudget() {
-	s.whole()
-	s.share(fmt.Sprintf(`{"holdDrainsSeconds":%d}`, int(holdDrains.Seconds())))
-	s.Cleanup(func() { s.share(`{"holdDrainsSeconds":null}`) })
+// testDrainWithBudget verifies that a drain in the provider evicts only as many pods as home's budget allows. No
+// replacement can start here, so the drain continues only after drainHoldTimeout.
+func (s *scenario) testDrainWithBudget() {
+	s.awaitAllRunning()
+	s.patchShare(fmt.Sprintf(`{"holdDrainsSeconds":%d}`, int(drainHoldTimeout.Seconds())))
+	s.Cleanup(func() { s.patchShare(`{"holdDrainsSeconds":null}`) })
 	budgets := s.consumer.Kube.PolicyV1().PodDisruptionBudgets(s.ns)
 	_, err := budgets.Create(s.ctx, &policyv1.PodDisruptionBudget{
 		ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: s.ns},
@@ -35,68 +35,68 @@ func (s *scenario) drainWithBudget() {
 			MaxUnavailable: ptr.To(intstr.FromInt32(1)), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}},
 		},
 	}, metav1.CreateOptions{})
-	s.check(err)
-	s.Cleanup(func() { s.check(budgets.Delete(s.ctx, "web", metav1.DeleteOptions{})) })
-	remote := s.tenantNamespace(s.ns)
-	s.eventually(soon, "the budget is at the provider", func(ctx context.Context) error {
-		there, err := s.provider.Kube.PolicyV1().PodDisruptionBudgets(remote).Get(ctx, "web", getOptions())
-		if err == nil && there.Status.DisruptionsAllowed != 1 {
-			return fmt.Errorf("it lets %d pods end", there.Status.DisruptionsAllowed)
+	s.must(err)
+	s.Cleanup(func() { s.must(budgets.Delete(s.ctx, "web", metav1.DeleteOptions{})) })
+	remote := s.awaitTenantNamespace(s.ns)
+	s.eventually(shortTimeout, "the budget is reflected to the provider", func(ctx context.Context) error {
+		budget, err := s.provider.Kube.PolicyV1().PodDisruptionBudgets(remote).Get(ctx, "web", getOptions())
+		if err == nil && budget.Status.DisruptionsAllowed != 1 {
+			return fmt.Errorf("it allows %d disruptions", budget.Status.DisruptionsAllowed)
 		}
 		return err
 	})
 
 	s.cordonProvider(true, s.provider.Nodes...)
 	s.Cleanup(func() { s.cordonProvider(false, s.provider.Nodes...) })
-	begun := time.Now()
-	if ended, err := s.evictTwins("web"); ended != 1 || !apierrors.IsTooManyRequests(err) {
-		s.Errorf("the drain has ended %d pods at once, home allows 1: %v", ended, err)
+	start := time.Now()
+	if evicted, err := s.evictTwins("web"); evicted != 1 || !apierrors.IsTooManyRequests(err) {
+		s.Errorf("the drain evicted %d pods at once, want 1: %v", evicted, err)
 	}
-	s.eventually(holdDrains+soon, "the drain goes on", func(ctx context.Context) error {
-		if ended, err := s.evictTwins("web"); ended == 0 {
-			return errors.Join(errors.New("none was evicted"), err)
+	s.eventually(drainHoldTimeout+shortTimeout, "the drain continues", func(ctx context.Context) error {
+		if evicted, err := s.evictTwins("web"); evicted == 0 {
+			return errors.Join(errors.New("no twin was evicted"), err)
 		}
 		return nil
 	})
-	if took := time.Since(begun); took < holdDrains-time.Second {
-		s.Errorf("it went on after %s, the provider has patience for %s", took, holdDrains)
+	if took := time.Since(start); took < drainHoldTimeout-time.Second {
+		s.Errorf("the drain continued after %s, want it blocked for %s", took, drainHoldTimeout)
 	}
 	s.cordonProvider(false, s.provider.Nodes...)
-	s.whole()
+	s.awaitAllRunning()
 }
 
-// share changes what the provider says in its Peering.
-func (s *scenario) share(patch string) {
+// patchShare applies a merge patch to spec.share of the provider's Peering.
+func (s *scenario) patchShare(patch string) {
 	s.Helper()
 	_, err := s.provider.Peerings.Patch(s.ctx, east, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"share":%s}}`, patch), metav1.PatchOptions{})
-	s.check(err)
+	s.must(err)
 }
 
-// cordonProvider closes nodes of the provider to new pods, or opens them.
-func (s *scenario) cordonProvider(closed bool, nodes ...string) {
+// cordonProvider cordons or uncordons nodes of the provider.
+func (s *scenario) cordonProvider(unschedulable bool, nodes ...string) {
 	s.Helper()
 	for _, node := range nodes {
 		_, err := s.provider.Kube.CoreV1().Nodes().Patch(s.ctx, node, types.MergePatchType,
-			fmt.Appendf(nil, `{"spec":{"unschedulable":%v}}`, closed), metav1.PatchOptions{})
-		s.check(err)
+			fmt.Appendf(nil, `{"spec":{"unschedulable":%v}}`, unschedulable), metav1.PatchOptions{})
+		s.must(err)
 	}
 }
 
-// evictTwins asks once for the end of every twin of an app that runs. It says how many were evicted, and why the last was not.
-func (s *scenario) evictTwins(app string) (evicted int, last error) {
+// evictTwins tries once to evict every Ready twin of an app. It returns the number of evictions and the last error.
+func (s *scenario) evictTwins(app string) (evicted int, lastErr error) {
 	s.Helper()
-	twins, err := s.twins(s.ctx)
-	s.check(err)
+	twins, err := s.listTwins(s.ctx)
+	s.must(err)
 	for i := range twins {
 		twin := &twins[i]
-		if twin.Labels["app"] != app || twin.DeletionTimestamp != nil || !isTrue(twin, corev1.PodReady) {
+		if twin.Labels["app"] != app || twin.DeletionTimestamp != nil || !isConditionTrue(twin, corev1.PodReady) {
 			continue
 		}
 		if err := eviction.Evict(s.ctx, s.provider.Kube, twin, nil); err != nil {
-			last = err
+			lastErr = err
 			continue
 		}
 		evicted++
 	}
-	return evicted, last
+	return evicted, lastErr
 }

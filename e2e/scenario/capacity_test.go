@@ -16,23 +16,24 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// TestCapacityFollows: the node's allocatable follows what the provider has free for this consumer, and the provider enforces the share.
+// TestCapacityFollows verifies that the virtual node's allocatable tracks the provider's free capacity for this
+// consumer, and that the provider enforces the share.
 func TestCapacityFollows(t *testing.T) {
-	s := begin(t)
-	s.allocatable("128", "4 nodes of 32 CPUs are free")
-	t.Run("PodsOfOthers", func(t *testing.T) { s.at(t).podsOfOthers() })
-	t.Run("Cordon", func(t *testing.T) { s.at(t).cordoned() })
-	t.Run("OwnPodsDoNotShrinkIt", func(t *testing.T) { s.at(t).ownPods() })
-	t.Run("ShareOfHalf", func(t *testing.T) { s.at(t).shareOfHalf() })
-	t.Run("QuotaOverTwoNamespaces", func(t *testing.T) { s.at(t).quotaOverTwoNamespaces() })
+	s := newScenario(t)
+	s.awaitAllocatable("128", "4 nodes of 32 CPUs are free")
+	t.Run("ProviderPods", func(t *testing.T) { s.withT(t).testProviderPods() })
+	t.Run("Cordon", func(t *testing.T) { s.withT(t).testCordon() })
+	t.Run("TenantPodsDoNotReduceAllocatable", func(t *testing.T) { s.withT(t).testTenantPods() })
+	t.Run("HalfShare", func(t *testing.T) { s.withT(t).testHalfShare() })
+	t.Run("QuotaOverTwoNamespaces", func(t *testing.T) { s.withT(t).testQuotaOverTwoNamespaces() })
 }
 
-// allocatable waits until the virtual node offers that many CPUs.
-func (s *scenario) allocatable(cpu, why string) {
+// awaitAllocatable waits until the virtual node has the given allocatable CPU.
+func (s *scenario) awaitAllocatable(cpu, description string) {
 	s.Helper()
 	want := resource.MustParse(cpu)
-	s.eventually(soon, why, func(ctx context.Context) error {
-		node, err := s.node(ctx)
+	s.eventually(shortTimeout, description, func(ctx context.Context) error {
+		node, err := s.getVirtualNode(ctx)
 		if err != nil {
 			return err
 		}
@@ -43,36 +44,36 @@ func (s *scenario) allocatable(cpu, why string) {
 	})
 }
 
-func (s *scenario) podsOfOthers() {
+func (s *scenario) testProviderPods() {
 	pods := s.provider.Kube.CoreV1().Pods(metav1.NamespaceDefault)
 	other := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "other"}, Spec: corev1.PodSpec{Containers: remoteSpec().Containers}}
-	requesting("5")(other)
+	withCPURequest("5")(other)
 	_, err := pods.Create(s.ctx, other, metav1.CreateOptions{})
-	s.check(err)
-	s.allocatable("123", "the provider's own pod takes 5 CPUs")
-	s.check(pods.Delete(s.ctx, "other", byForce()))
-	s.allocatable("128", "the provider's own pod is gone")
+	s.must(err)
+	s.awaitAllocatable("123", "the provider's own pod requests 5 CPUs")
+	s.must(pods.Delete(s.ctx, "other", forceDeleteOptions()))
+	s.awaitAllocatable("128", "the provider's own pod is gone")
 }
 
-func (s *scenario) cordoned() {
+func (s *scenario) testCordon() {
 	s.cordon(west+"-node-1", true)
-	s.allocatable("96", "a node is cordoned")
+	s.awaitAllocatable("96", "a node is cordoned")
 	s.cordon(west+"-node-1", false)
-	s.allocatable("128", "the node takes pods again")
+	s.awaitAllocatable("128", "the node is uncordoned")
 }
 
-func (s *scenario) cordon(node string, on bool) {
+func (s *scenario) cordon(node string, unschedulable bool) {
 	s.Helper()
 	_, err := s.provider.Kube.CoreV1().Nodes().Patch(s.ctx, node, types.MergePatchType,
-		fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, on), metav1.PatchOptions{})
-	s.check(err)
+		fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, unschedulable), metav1.PatchOptions{})
+	s.must(err)
 }
 
-func (s *scenario) ownPods() {
-	s.create(s.remotePod("own", requesting("3")))
-	s.running("own")
+func (s *scenario) testTenantPods() {
+	s.createPod(s.remotePod("own", withCPURequest("3")))
+	s.awaitRunning("own")
 	framework.Always(s, 4*time.Second, "the node's allocatable includes what this consumer uses", func(ctx context.Context) error {
-		node, err := s.node(ctx)
+		node, err := s.getVirtualNode(ctx)
 		if err != nil {
 			return err
 		}
@@ -81,22 +82,22 @@ func (s *scenario) ownPods() {
 		}
 		return nil
 	})
-	s.deletePod("own", byForce())
+	s.deletePod("own", forceDeleteOptions())
 }
 
-func (s *scenario) shareOfHalf() {
+func (s *scenario) testHalfShare() {
 	if r := s.spillway(s.ctx, peerArgs("--share", "50")...); r.code != 0 {
 		s.Fatalf("peer --share 50: %s", r)
 	}
-	s.allocatable("64", "half of 128 CPUs is shared")
+	s.awaitAllocatable("64", "half of 128 CPUs is shared")
 	if r := s.spillway(s.ctx, peerArgs("--share", "100")...); r.code != 0 {
 		s.Fatalf("peer --share 100: %s", r)
 	}
-	s.allocatable("128", "everything is shared")
+	s.awaitAllocatable("128", "everything is shared")
 }
 
-// quotaOverTwoNamespaces: the scheduler at home is passed over, as a consumer could that does not keep to the offer.
-func (s *scenario) quotaOverTwoNamespaces() {
+// testQuotaOverTwoNamespaces bypasses the scheduler at home, like a consumer that ignores the advertised capacity.
+func (s *scenario) testQuotaOverTwoNamespaces() {
 	s.Cleanup(func() {
 		if r := s.spillway(s.ctx, peerArgs("--share-resources", "")...); r.code != 0 {
 			s.Errorf("peer --share-resources '': %s", r)
@@ -105,29 +106,30 @@ func (s *scenario) quotaOverTwoNamespaces() {
 	if r := s.spillway(s.ctx, peerArgs("--share-resources", "cpu=4")...); r.code != 0 {
 		s.Fatalf("peer --share-resources cpu=4: %s", r)
 	}
-	s.allocatable("4", "no more than 4 CPUs are shared")
+	s.awaitAllocatable("4", "no more than 4 CPUs are shared")
 	onNode := func(pod *corev1.Pod) { pod.Spec.NodeName = nodeName }
-	s.create(s.remotePod("first", onNode, requesting("3")))
-	s.running("first")
+	s.createPod(s.remotePod("first", onNode, withCPURequest("3")))
+	s.awaitRunning("first")
 
 	other := *s
-	other.ns = s.namespace(true)
-	second := s.tenantNamespace(other.ns)
-	s.quota(second, "1", "the second namespace may take what the first leaves")
-	other.create(other.remotePod("second", onNode, requesting("2")))
-	s.eventually(soon, "the provider refuses what is above the share", func(ctx context.Context) error {
-		return other.refused(ctx, "second", "RefusedByProvider")
+	other.ns = s.createNamespace(true)
+	second := s.awaitTenantNamespace(other.ns)
+	s.awaitQuota(second, "1", "the second namespace gets the unused quota")
+	other.createPod(other.remotePod("second", onNode, withCPURequest("2")))
+	s.eventually(shortTimeout, "the provider rejects a pod that exceeds the share", func(ctx context.Context) error {
+		return other.checkNotOffloaded(ctx, "second", "RefusedByProvider")
 	})
-	s.deletePod("first", byForce())
-	s.quota(second, "4", "the second namespace may take everything when the first is empty") // TestForeignPod waits for the next try
+	s.deletePod("first", forceDeleteOptions())
+	// TestForeignPod covers the retry
+	s.awaitQuota(second, "4", "the second namespace gets the whole quota when the first is empty")
 }
 
-// quota waits until the provider enforces that many CPUs in one of its namespaces: the API server goes by what the quota
-// controller has confirmed.
-func (s *scenario) quota(namespace, cpu, why string) {
+// awaitQuota waits until the provider enforces the given CPU quota in a namespace. It reads the status, because that is
+// what the API server enforces.
+func (s *scenario) awaitQuota(namespace, cpu, description string) {
 	s.Helper()
 	want := resource.MustParse(cpu)
-	s.eventually(soon, why, func(ctx context.Context) error {
+	s.eventually(shortTimeout, description, func(ctx context.Context) error {
 		quota, err := s.provider.Kube.CoreV1().ResourceQuotas(namespace).Get(ctx, "spillway", getOptions())
 		if err != nil {
 			return err

@@ -15,32 +15,34 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestCredential: home has lost its way into the peer. It says so, its pods are left as they are, and spillway peer heals it.
+// TestCredential verifies that home reports a lost credential and leaves its pods unchanged, and that spillway peer
+// restores access.
 func TestCredential(t *testing.T) {
-	s := begin(t)
-	s.deployment("web", 3)
-	s.eventually(soon, "the Deployment runs", func(ctx context.Context) error { return s.scaled(ctx, "web", 3) })
+	s := newScenario(t)
+	s.createRemoteDeployment("web", 3)
+	s.eventually(shortTimeout, "the Deployment runs", func(ctx context.Context) error { return s.checkReplicas(ctx, "web", 3) })
 	core := s.provider.Kube.CoreV1()
 	t.Run("DeletedAtHome", func(t *testing.T) {
-		s.at(t).locksOut(v1alpha1.ReasonCredentialMissing, true, func() {
-			s.check(s.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace).Delete(s.ctx, "peering-"+west, metav1.DeleteOptions{}))
-			s.check(s.consumer.spillwayd.Restart())
+		s.withT(t).testLockout(v1alpha1.ReasonCredentialMissing, true, func() {
+			s.must(s.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace).Delete(s.ctx, "peering-"+west, metav1.DeleteOptions{}))
+			s.must(s.consumer.spillwayd.Restart())
 		})
 	})
 	t.Run("DeletedAtProvider", func(t *testing.T) {
-		s.at(t).locksOut(v1alpha1.ReasonCredentialRejected, true, func() {
-			// Kubernetes deletes their tokens. In this order: once that of renewal is gone, spillwayd replaces consumer by itself.
+		s.withT(t).testLockout(v1alpha1.ReasonCredentialRejected, true, func() {
+			// Kubernetes deletes their tokens. The order matters: once the renewal token is gone, spillwayd recreates
+			// the consumer account.
 			for _, name := range []string{"consumer", "renewal"} {
-				s.check(core.ServiceAccounts("spillway-tenant-"+east).Delete(s.ctx, name, metav1.DeleteOptions{}))
+				s.must(core.ServiceAccounts("spillway-tenant-"+east).Delete(s.ctx, name, metav1.DeleteOptions{}))
 			}
 		})
 	})
 	t.Run("PeeringDeletedAtProvider", func(t *testing.T) {
-		s.at(t).locksOut(v1alpha1.ReasonCredentialRejected, false, func() {
-			s.check(s.provider.Peerings.Delete(s.ctx, east, metav1.DeleteOptions{}))
-			s.eventually(soon, "the Peering of the provider is gone", func(ctx context.Context) error {
+		s.withT(t).testLockout(v1alpha1.ReasonCredentialRejected, false, func() {
+			s.must(s.provider.Peerings.Delete(s.ctx, east, metav1.DeleteOptions{}))
+			s.eventually(shortTimeout, "the Peering of the provider is gone", func(ctx context.Context) error {
 				if _, err := s.provider.Peerings.Get(ctx, east, getOptions()); !apierrors.IsNotFound(err) {
-					return fmt.Errorf("it is there: %w", err)
+					return fmt.Errorf("it still exists: %w", err)
 				}
 				return nil
 			})
@@ -48,14 +50,15 @@ func TestCredential(t *testing.T) {
 	})
 }
 
-// locksOut does something after which the peer refuses home, and lets spillway peer heal it. Twins stay unless the provider has ended them.
-func (s *scenario) locksOut(reason string, twinsStay bool, do func()) {
-	pods, err := s.localPods(s.ctx)
-	s.check(err)
-	before, err := s.twins(s.ctx)
-	s.check(err)
-	do()
-	s.eventually(soon, "home says why", func(ctx context.Context) error {
+// testLockout runs an action that locks home out of the peer, and restores access with spillway peer. twinsStay is
+// false if the action makes the provider delete the twins.
+func (s *scenario) testLockout(reason string, twinsStay bool, action func()) {
+	pods, err := s.listPods(s.ctx)
+	s.must(err)
+	before, err := s.listTwins(s.ctx)
+	s.must(err)
+	action()
+	s.eventually(shortTimeout, "home reports the reason", func(ctx context.Context) error {
 		p, err := s.consumer.Peerings.Get(ctx, west, getOptions())
 		if err != nil {
 			return err
@@ -65,27 +68,27 @@ func (s *scenario) locksOut(reason string, twinsStay bool, do func()) {
 		}
 		return nil
 	})
-	s.eventually(soon, "the node is NotReady", func(ctx context.Context) error { return s.nodeIs(ctx, corev1.ConditionFalse) })
+	s.eventually(shortTimeout, "the node is NotReady", func(ctx context.Context) error { return s.checkNodeReady(ctx, corev1.ConditionFalse) })
 	s.ensurePeered()
-	s.eventually(soon, "all pods run, each with one twin", func(ctx context.Context) error {
+	s.eventually(shortTimeout, "all pods run, each with one twin", func(ctx context.Context) error {
 		for _, pod := range pods {
-			now, err := s.local(ctx, pod.Name)
+			current, err := s.getPod(ctx, pod.Name)
 			if err != nil {
 				return err
 			}
-			if now.UID != pod.UID {
-				return fmt.Errorf("pod %s is another", pod.Name)
+			if current.UID != pod.UID {
+				return fmt.Errorf("pod %s was replaced", pod.Name)
 			}
-			if err := ready(now); err != nil {
+			if err := checkReady(current); err != nil {
 				return err
 			}
 		}
-		return s.oneTwinEach(ctx, pods)
+		return s.checkOneTwinEach(ctx, pods)
 	})
 	if !twinsStay {
 		return
 	}
 	for i := range before {
-		s.check(s.untouched(s.ctx, &before[i]))
+		s.must(s.checkTwinUntouched(s.ctx, &before[i]))
 	}
 }

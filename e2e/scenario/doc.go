@@ -1,12 +1,13 @@
-// Package scenario holds the promises of docs/verification.md as tests on real clusters: crashes, outages, refusals, bad
-// input, write budgets.
+// Package scenario tests the guarantees of docs/verification.md on real clusters: crashes, outages, rejections, bad
+// input and write budgets.
 //
-// It is tests only. All of them share one lab of two clusters with simulated nodes, consumer east and provider west, each
-// with a spillwayd that runs with the rights of the chart; the first test that needs it starts it. A test has a namespace
-// of its own, peers the clusters if they are not, and leaves them usable. It waits for conditions and never for time.
+// It contains only tests. Most take a lab from a shared pool, which starts labs on demand. A lab has two clusters with
+// simulated nodes, consumer east and provider west, each with a spillwayd that has the chart's RBAC permissions. A test
+// uses its own namespace, peers the clusters if necessary, and leaves them usable. It waits for conditions instead of
+// sleeping.
 //
 //	go test -v -run TestForeignPod ./e2e/scenario
 //
 //suite:needs cores=0.9 memory=6GiB takes=10m
-//suite:needs main cores=0.6 memory=6GiB takes=4m only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestEverydayMoves,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
+//suite:needs main cores=0.6 memory=6GiB takes=4m only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
 package scenario

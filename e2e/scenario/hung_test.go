@@ -17,12 +17,12 @@ import (
 
 const south = "south" // a second provider
 
-// TestHungPeer: pods for a peer whose API server hangs, since a webhook there does, hold up no pods for others, say what they wait for, and
-// leave that peer's quota as it was.
+// TestHungPeer verifies that pods for a peer whose API server hangs on a webhook do not delay pods for other peers,
+// report the delay, and leak no quota in that peer.
 func TestHungPeer(t *testing.T) {
 	t.Parallel()
 	ctx := context.WithoutCancel(t.Context())
-	w, err := newWorld(ctx, append(lab.DefaultClusters(2), lab.ClusterOptions{Name: south, Simulated: []lab.NodeGroup{{Count: 2}}}))
+	w, err := newFixture(ctx, append(lab.DefaultClusters(2), lab.ClusterOptions{Name: south, Simulated: []lab.NodeGroup{{Count: 2}}}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,61 +31,61 @@ func TestHungPeer(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	s := beginOn(t, w)
+	s := newScenarioOn(t, w)
 	if r := s.spillway(s.ctx, "peer", "--context", east, "--remote-context", south); r.code != 0 {
 		t.Fatalf("peer: %s", r)
 	}
-	hung := w.others[0]
-	s.create(s.remotePod("first", to(south)))
-	s.eventually(soon, "a pod runs at the second provider", func(ctx context.Context) error {
-		pod, err := s.local(ctx, "first")
+	hung := w.extraProviders[0]
+	s.createPod(s.remotePod("first", onPeer(south)))
+	s.eventually(shortTimeout, "a pod runs at the second provider", func(ctx context.Context) error {
+		pod, err := s.getPod(ctx, "first")
 		if err != nil {
 			return err
 		}
-		return ready(pod)
+		return checkReady(pod)
 	})
 	stop, err := framework.HangPods(s.ctx, hung.Kube)
-	t.Cleanup(func() { s.check(stop()) })
-	s.check(err)
-	const waiting = 80 // more than one peer has workers
+	t.Cleanup(func() { s.must(stop()) })
+	s.must(err)
+	const waiting = 80 // more than the number of workers per peer
 	for i := range waiting {
-		s.create(s.remotePod(fmt.Sprintf("south-%d", i), to(south)))
+		s.createPod(s.remotePod(fmt.Sprintf("south-%d", i), onPeer(south)))
 	}
 
 	// If the peers shared their workers, a pod for the healthy one could start only after a request to the hung one has timed out.
 	overtook := false
 	for i := range framework.Times(10, 50) {
 		name, atHung := fmt.Sprintf("west-%d", i), s.countWrites(hung, "spillwayd")
-		s.create(s.remotePod(name))
-		s.running(name)
+		s.createPod(s.remotePod(name))
+		s.awaitRunning(name)
 		finished, err := atHung.read(s.ctx)
-		s.check(err)
+		s.must(err)
 		overtook = overtook || finished["create pods"] == 0
 	}
 	if !overtook {
-		t.Error("each pod for the healthy peer started only after a request to the hung peer had ended")
+		t.Error("each pod for the healthy peer started only after a request to the hung peer had finished")
 	}
-	s.eventually(soon, "a pod says what it waits for", func(ctx context.Context) error { return s.refused(ctx, "south-0", "DelayedByProvider") })
+	s.eventually(shortTimeout, "a pod reports the delay", func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "south-0", "DelayedByProvider") })
 
 	for i := range waiting {
-		s.deletePod(fmt.Sprintf("south-%d", i), byForce())
+		s.deletePod(fmt.Sprintf("south-%d", i), forceDeleteOptions())
 	}
-	s.eventually(2*soon, "the quota counts what is there", func(ctx context.Context) error { return s.quotaIsTrue(ctx, hung) })
+	s.eventually(2*shortTimeout, "quota usage matches the existing pods", func(ctx context.Context) error { return s.checkQuotaUsage(ctx, hung) })
 }
 
-// to sends a pod to another peer.
-func to(peer string) func(*corev1.Pod) {
+// onPeer makes a pod select the virtual node of the given peer.
+func onPeer(peer string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) { pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: peer} }
 }
 
-// quotaIsTrue says what a quota of tenants counts that is not there; nil when there is nothing.
-func (s *scenario) quotaIsTrue(ctx context.Context, at *side) error {
-	quotas, err := at.Kube.CoreV1().ResourceQuotas(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
+// checkQuotaUsage returns an error if a tenant quota's pod count differs from the number of pods in its namespace.
+func (s *scenario) checkQuotaUsage(ctx context.Context, cluster *testCluster) error {
+	quotas, err := cluster.Kube.CoreV1().ResourceQuotas(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 	if err != nil {
 		return err
 	}
 	for _, q := range quotas.Items {
-		pods, err := at.Kube.CoreV1().Pods(q.Namespace).List(ctx, metav1.ListOptions{})
+		pods, err := cluster.Kube.CoreV1().Pods(q.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
 		}

@@ -18,11 +18,11 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// inventory is every object of a cluster that stays: "resource namespace/name", with what tells whether it is the same.
+// inventory maps "resource namespace/name" of each object in a cluster to a fingerprint that detects changes.
 type inventory map[string]string
 
-// takeInventory lists all objects of all kinds but Events, and Leases' changes.
-func (s *side) takeInventory(ctx context.Context) (inventory, error) {
+// takeInventory records the UID and generation of all objects except Events.
+func (s *testCluster) takeInventory(ctx context.Context) (inventory, error) {
 	out := inventory{}
 	err := s.eachObject(ctx, metav1.ListOptions{}, func(kind string, o *metav1.PartialObjectMetadata) {
 		out[fmt.Sprintf("%s %s/%s", kind, o.Namespace, o.Name)] = fmt.Sprintf("uid %s generation %d", o.UID, o.Generation)
@@ -30,7 +30,8 @@ func (s *side) takeInventory(ctx context.Context) (inventory, error) {
 	if err != nil {
 		return nil, err
 	}
-	// It is filled while there are tenants, and empty again: its generation tells that, and is not the same.
+	// This configuration has webhooks only while there are tenants, so peering changes its generation. Compare the
+	// number of webhooks instead.
 	shares, err := s.Kube.AdmissionregistrationV1().ValidatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, getOptions())
 	if err != nil {
 		return nil, err
@@ -39,8 +40,8 @@ func (s *side) takeInventory(ctx context.Context) (inventory, error) {
 	return out, nil
 }
 
-// carrying lists everything that carries a label of Spillway's.
-func (s *side) carrying(ctx context.Context, label string) ([]string, error) {
+// listLabeled lists all objects that have the given label.
+func (s *testCluster) listLabeled(ctx context.Context, label string) ([]string, error) {
 	var out []string
 	err := s.eachObject(ctx, metav1.ListOptions{LabelSelector: label}, func(kind string, o *metav1.PartialObjectMetadata) {
 		out = append(out, fmt.Sprintf("%s %s/%s", kind, o.Namespace, o.Name))
@@ -48,8 +49,8 @@ func (s *side) carrying(ctx context.Context, label string) ([]string, error) {
 	return out, err
 }
 
-// eachObject calls visit for all objects of all kinds but Events.
-func (s *side) eachObject(ctx context.Context, options metav1.ListOptions, visit func(string, *metav1.PartialObjectMetadata)) error {
+// eachObject calls visit for every object except Events.
+func (s *testCluster) eachObject(ctx context.Context, options metav1.ListOptions, visit func(string, *metav1.PartialObjectMetadata)) error {
 	config := s.Config()
 	config.WarningHandler = rest.NoWarnings{}
 	client, err := metadata.NewForConfig(config)
@@ -81,8 +82,8 @@ func (s *side) eachObject(ctx context.Context, options metav1.ListOptions, visit
 	return nil
 }
 
-// difference tells, sorted, what came, went or changed from a to b.
-func difference(a, b inventory) []string {
+// diffInventories lists the objects that were removed, changed or added from a to b, in a stable order.
+func diffInventories(a, b inventory) []string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(a)) {
 		if b[name] == "" {
@@ -99,23 +100,23 @@ func difference(a, b inventory) []string {
 	return out
 }
 
-// unlike says what differs from an earlier inventory; nil when nothing does.
-func (s *side) unlike(ctx context.Context, before inventory) error {
-	now, err := s.takeInventory(ctx)
+// checkUnchanged returns an error if the cluster differs from an earlier inventory.
+func (s *testCluster) checkUnchanged(ctx context.Context, before inventory) error {
+	current, err := s.takeInventory(ctx)
 	if err != nil {
 		return err
 	}
-	if d := difference(before, now); len(d) > 0 {
+	if d := diffInventories(before, current); len(d) > 0 {
 		return fmt.Errorf("cluster %s differs:\n%s", s.Name(), strings.Join(d, "\n"))
 	}
 	return nil
 }
 
-// unclean says what in the cluster carries a mark of Spillway's; nil when nothing does.
-func (s *side) unclean(ctx context.Context) error {
+// checkClean returns an error if the cluster has any object left from a peering.
+func (s *testCluster) checkClean(ctx context.Context) error {
 	var found []string
 	for _, label := range []string{v1alpha1.LabelOrigin, v1alpha1.LabelTenant, v1alpha1.LabelPeer} {
-		marked, err := s.carrying(ctx, label)
+		marked, err := s.listLabeled(ctx, label)
 		if err != nil {
 			return err
 		}
@@ -125,7 +126,8 @@ func (s *side) unclean(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	delete(all, "secrets "+v1alpha1.SystemNamespace+"/"+v1alpha1.WebhookName) // of policies, which need no peering
+	// the policy webhook exists without any peering
+	delete(all, "secrets "+v1alpha1.SystemNamespace+"/"+v1alpha1.WebhookName)
 	for name := range all {
 		if strings.HasPrefix(name, "peerings ") || strings.Contains(name, nodeName) || strings.Contains(name, "spillway-tenant-"+east) ||
 			strings.HasPrefix(name, "secrets "+v1alpha1.SystemNamespace) {

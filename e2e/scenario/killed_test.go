@@ -25,69 +25,70 @@ import (
 )
 
 const (
-	seedName   = "SPILLWAY_SEED" // environment: repeats a run
-	steadyPods = 60
-	wavePods   = 60
-	jobs       = 4
-	completed  = 10 // pods of a Job
-	barePods   = 40
+	seedEnv        = "SPILLWAY_SEED" // set to reproduce a run
+	steadyPods     = 60
+	wavePods       = 60
+	jobCount       = 4
+	jobCompletions = 10
+	barePods       = 40
 )
 
-// kills is how often spillwayd is killed in one test.
-func kills() int { return framework.Times(6, 20) }
+// killCount is how often a test kills spillwayd.
+func killCount() int { return framework.Times(6, 20) }
 
-// dice are thrown anew in each run, and say how to repeat it; stream tells tests apart.
-func (s *scenario) dice(stream uint64) *rand.Rand {
+// newRand returns a generator with a new seed, which it logs so that the run can be reproduced. Each test uses its own
+// stream.
+func (s *scenario) newRand(stream uint64) *rand.Rand {
 	seed := uint64(time.Now().UnixNano())
-	if text := os.Getenv(seedName); text != "" {
+	if text := os.Getenv(seedEnv); text != "" {
 		var err error
 		seed, err = strconv.ParseUint(text, 10, 64)
-		s.check(err)
+		s.must(err)
 	}
-	s.Logf("repeat with %s=%d", seedName, seed)
+	s.Logf("repeat with %s=%d", seedEnv, seed)
 	return rand.New(rand.NewPCG(seed, stream))
 }
 
-// TestKilledController: spillwayd of the consumer is killed at random moments while 200 pods start, run and stop.
-// Nothing may be lost, doubled, replaced or failed by that.
+// TestKilledController kills the consumer's spillwayd at random moments while 200 pods start, run and stop. No pod may
+// be lost, duplicated, replaced or failed as a result.
 func TestKilledController(t *testing.T) {
-	s := begin(t)
-	random := s.dice(1)
-	local := s.record(s.consumer, s.ns, func(pod *corev1.Pod) types.UID { return pod.UID })
-	remote := s.record(s.provider, s.tenantNamespace(s.ns), originOf)
+	s := newScenario(t)
+	random := s.newRand(1)
+	local := s.recordPods(s.consumer, s.ns, func(pod *corev1.Pod) types.UID { return pod.UID })
+	remote := s.recordPods(s.provider, s.awaitTenantNamespace(s.ns), originUID)
 
-	s.deployment("steady", steadyPods)
-	s.deployment("wave", 0)
-	for i := range jobs {
-		s.job(fmt.Sprintf("job-%d", i), completed, 4, time.Duration(500+random.IntN(2500))*time.Millisecond)
+	s.createRemoteDeployment("steady", steadyPods)
+	s.createRemoteDeployment("wave", 0)
+	for i := range jobCount {
+		s.createRemoteJob(fmt.Sprintf("job-%d", i), jobCompletions, 4, time.Duration(500+random.IntN(2500))*time.Millisecond)
 	}
 	for i := range barePods {
-		s.create(s.remotePod(fmt.Sprintf("bare-%d", i), bareKind(i)))
+		s.createPod(s.remotePod(fmt.Sprintf("bare-%d", i), barePodVariant(i)))
 	}
-	doomed := map[string]bool{}
-	begun := time.Now()
-	for i := range kills() {
+	deletedByTest := map[string]bool{}
+	start := time.Now()
+	for i := range killCount() {
 		framework.Pass(s, time.Duration(random.IntN(4000))*time.Millisecond)
-		s.check(s.consumer.spillwayd.Restart()) // kill -9, and a new one
+		s.must(s.consumer.spillwayd.Restart()) // sends SIGKILL and starts a new process
 		switch i % 4 {
 		case 0:
-			s.check(s.scale("wave", random.Int32N(wavePods+1)))
+			s.must(s.scale("wave", random.Int32N(wavePods+1)))
 		case 2:
 			name := fmt.Sprintf("bare-%d", random.IntN(barePods))
-			if !doomed[name] {
+			if !deletedByTest[name] {
 				s.deletePod(name, metav1.DeleteOptions{})
-				doomed[name] = true
+				deletedByTest[name] = true
 			}
 		}
 	}
-	t.Logf("%d kills within %s", kills(), time.Since(begun).Round(time.Second))
-	s.check(s.scale("wave", wavePods/2))
-	s.eventually(slow, "everything comes to rest", func(ctx context.Context) error { return s.atRest(ctx, doomed) })
-	s.judge(local, remote, doomed)
+	t.Logf("%d kills within %s", killCount(), time.Since(start).Round(time.Second))
+	s.must(s.scale("wave", wavePods/2))
+	s.eventually(longTimeout, "all workloads settle", func(ctx context.Context) error { return s.checkSettled(ctx, deletedByTest) })
+	s.expectValidHistory(local, remote, deletedByTest)
 }
 
-// bareKind gives pods without a controller all restart policies; every fourth ends by itself.
-func bareKind(i int) func(*corev1.Pod) {
+// barePodVariant cycles through the restart policies for pods without a controller. Every fourth pod exits on its own.
+func barePodVariant(i int) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		switch i % 4 {
 		case 0:
@@ -101,190 +102,190 @@ func bareKind(i int) func(*corev1.Pod) {
 	}
 }
 
-// atRest says what is not finished yet; nil when nothing moves any more.
-func (s *scenario) atRest(ctx context.Context, doomed map[string]bool) error {
-	if err := errors.Join(s.scaled(ctx, "steady", steadyPods), s.scaled(ctx, "wave", wavePods/2)); err != nil {
+// checkSettled returns an error until all workloads have reached their final state.
+func (s *scenario) checkSettled(ctx context.Context, deletedByTest map[string]bool) error {
+	if err := errors.Join(s.checkReplicas(ctx, "steady", steadyPods), s.checkReplicas(ctx, "wave", wavePods/2)); err != nil {
 		return err
 	}
-	for i := range jobs {
+	for i := range jobCount {
 		job, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Get(ctx, fmt.Sprintf("job-%d", i), getOptions())
 		if err != nil {
 			return err
 		}
-		if job.Status.Succeeded != completed || job.Status.CompletionTime == nil {
-			return fmt.Errorf("job %s: %d of %d pods have succeeded, %d failed", job.Name, job.Status.Succeeded, completed, job.Status.Failed)
+		if job.Status.Succeeded != jobCompletions || job.Status.CompletionTime == nil {
+			return fmt.Errorf("job %s: %d of %d pods have succeeded, %d failed", job.Name, job.Status.Succeeded, jobCompletions, job.Status.Failed)
 		}
 	}
-	pods, err := s.localPods(ctx)
+	pods, err := s.listPods(ctx)
 	if err != nil {
 		return err
 	}
-	if want := steadyPods + wavePods/2 + jobs*completed + barePods - len(doomed); len(pods) != want {
-		return fmt.Errorf("%d pods, want %d%s", len(pods), want, s.ending(ctx, pods))
+	if want := steadyPods + wavePods/2 + jobCount*jobCompletions + barePods - len(deletedByTest); len(pods) != want {
+		return fmt.Errorf("%d pods, want %d%s", len(pods), want, s.describeTerminating(ctx, pods))
 	}
 	for i := range pods {
-		if err := ready(&pods[i]); err != nil && pods[i].Status.Phase != corev1.PodSucceeded {
+		if err := checkReady(&pods[i]); err != nil && pods[i].Status.Phase != corev1.PodSucceeded {
 			return err
 		}
 	}
-	return s.oneTwinEach(ctx, pods)
+	return s.checkOneTwinEach(ctx, pods)
 }
 
-// ending lists the pods that are being deleted, each with its twin.
-func (s *scenario) ending(ctx context.Context, pods []corev1.Pod) string {
+// describeTerminating lists the terminating pods and their twins.
+func (s *scenario) describeTerminating(ctx context.Context, pods []corev1.Pod) string {
 	text := ""
 	for _, pod := range pods {
 		if pod.DeletionTimestamp == nil {
 			continue
 		}
-		text += fmt.Sprintf("\npod %s (%s, %s) is to end by %s, now %s", pod.Name, pod.UID, pod.Status.Phase,
+		text += fmt.Sprintf("\npod %s (%s, %s) has deletionTimestamp %s, now %s", pod.Name, pod.UID, pod.Status.Phase,
 			pod.DeletionTimestamp.Format(time.TimeOnly), time.Now().Format(time.TimeOnly))
-		if twin, err := s.twin(ctx, pod.UID); err != nil {
+		if twin, err := s.getTwin(ctx, pod.UID); err != nil {
 			text += "; " + err.Error()
 		} else {
-			text += fmt.Sprintf("; its twin is %s, to end by %v", twin.Status.Phase, twin.DeletionTimestamp)
+			text += fmt.Sprintf("; its twin is %s, deletionTimestamp %v", twin.Status.Phase, twin.DeletionTimestamp)
 		}
 	}
 	return text
 }
 
-// oneTwinEach says which pods have no twin, or more than one, and which twins have no pod.
-func (s *scenario) oneTwinEach(ctx context.Context, pods []corev1.Pod) error {
-	all, err := s.twins(ctx)
+// checkOneTwinEach returns an error unless each pod has exactly one twin and each twin has a pod.
+func (s *scenario) checkOneTwinEach(ctx context.Context, pods []corev1.Pod) error {
+	all, err := s.listTwins(ctx)
 	if err != nil {
 		return err
 	}
 	count := map[types.UID]int{}
 	for i := range all {
-		count[originOf(&all[i])]++
+		count[originUID(&all[i])]++
 	}
-	var wrong []string
+	var problems []string
 	for i := range pods {
 		if n := count[pods[i].UID]; n != 1 {
-			wrong = append(wrong, fmt.Sprintf("pod %s (%s) has %d twins", pods[i].Name, pods[i].Status.Phase, n))
+			problems = append(problems, fmt.Sprintf("pod %s (%s) has %d twins", pods[i].Name, pods[i].Status.Phase, n))
 		}
 		delete(count, pods[i].UID)
 	}
 	for uid := range count {
-		wrong = append(wrong, fmt.Sprintf("a twin of pod %s, which does not exist", uid))
+		problems = append(problems, fmt.Sprintf("a twin of pod %s, which does not exist", uid))
 	}
-	if len(wrong) > 0 {
-		return errors.New(strings.Join(wrong, "\n"))
+	if len(problems) > 0 {
+		return errors.New(strings.Join(problems, "\n"))
 	}
 	return nil
 }
 
-// life is what was seen of one pod.
-type life struct {
-	name         string
-	app          string
-	origin       types.UID // of the local pod
-	ran          bool
-	failed       bool
-	asked        bool // its deletion was asked for
-	gone         bool
-	phases       []corev1.PodPhase
-	deletedPhase corev1.PodPhase
+// podRecord is the observed history of one pod.
+type podRecord struct {
+	name              string
+	app               string
+	origin            types.UID // UID of the local pod
+	ran               bool
+	failed            bool
+	deletionRequested bool
+	gone              bool
+	phases            []corev1.PodPhase
+	deletedPhase      corev1.PodPhase
 }
 
-// history is what was seen of all pods of a namespace, by UID. Safe for concurrent use.
-type history struct {
-	mu    sync.Mutex
-	lives map[types.UID]*life // guarded by mu
+// podRecorder records the history of all pods in a namespace. It is safe for concurrent use.
+type podRecorder struct {
+	mu      sync.Mutex
+	records map[types.UID]*podRecord // guarded by mu
 }
 
-// record writes down what becomes of the pods of a namespace, until the test is over.
-func (s *scenario) record(on *side, namespace string, origin func(*corev1.Pod) types.UID) *history {
+// recordPods records the pods of a namespace until the test ends.
+func (s *scenario) recordPods(cluster *testCluster, namespace string, origin func(*corev1.Pod) types.UID) *podRecorder {
 	s.Helper()
-	h := &history{lives: map[types.UID]*life{}}
+	recorder := &podRecorder{records: map[types.UID]*podRecord{}}
 	pods := informer.New(informer.Options[*corev1.Pod]{
-		Name: "pods of " + namespace, ListWatch: informer.ListWatch(on.Kube, on.Kube.CoreV1().Pods(namespace), nil),
-		Changed: func(before, now *corev1.Pod) { h.note(before, now, origin) },
+		Name: "pods of " + namespace, ListWatch: informer.ListWatch(cluster.Kube, cluster.Kube.CoreV1().Pods(namespace), nil),
+		Changed: func(before, current *corev1.Pod) { recorder.observe(before, current, origin) },
 	})
-	s.follow(pods.Run, pods.Synced())
-	return h
+	s.startWatch(pods.Run, pods.Synced())
+	return recorder
 }
 
-func (h *history) note(before, now *corev1.Pod, origin func(*corev1.Pod) types.UID) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if before != nil && (now == nil || now.UID != before.UID) {
-		h.lives[before.UID].gone = true
+func (recorder *podRecorder) observe(before, current *corev1.Pod, origin func(*corev1.Pod) types.UID) {
+	recorder.mu.Lock()
+	defer recorder.mu.Unlock()
+	if before != nil && (current == nil || current.UID != before.UID) {
+		recorder.records[before.UID].gone = true
 	}
-	if now == nil {
+	if current == nil {
 		return
 	}
-	l := h.lives[now.UID]
-	if l == nil {
-		l = &life{name: now.Name, app: now.Labels["app"], origin: origin(now)}
-		h.lives[now.UID] = l
+	record := recorder.records[current.UID]
+	if record == nil {
+		record = &podRecord{name: current.Name, app: current.Labels["app"], origin: origin(current)}
+		recorder.records[current.UID] = record
 	}
-	phase := now.Status.Phase
-	if len(l.phases) == 0 || l.phases[len(l.phases)-1] != phase {
-		l.phases = append(l.phases, phase)
+	phase := current.Status.Phase
+	if len(record.phases) == 0 || record.phases[len(record.phases)-1] != phase {
+		record.phases = append(record.phases, phase)
 	}
-	l.ran = l.ran || phase == corev1.PodRunning
-	l.failed = l.failed || phase == corev1.PodFailed
-	if now.DeletionTimestamp != nil && !l.asked {
-		l.asked, l.deletedPhase = true, phase
+	record.ran = record.ran || phase == corev1.PodRunning
+	record.failed = record.failed || phase == corev1.PodFailed
+	if current.DeletionTimestamp != nil && !record.deletionRequested {
+		record.deletionRequested, record.deletedPhase = true, phase
 	}
 }
 
-// read gives all lives, sorted by name.
-func (h *history) read() []life {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	var out []life
-	for _, uid := range slices.Sorted(maps.Keys(h.lives)) {
-		out = append(out, *h.lives[uid])
+// snapshot returns all records, sorted by name.
+func (recorder *podRecorder) snapshot() []podRecord {
+	recorder.mu.Lock()
+	defer recorder.mu.Unlock()
+	var out []podRecord
+	for _, uid := range slices.Sorted(maps.Keys(recorder.records)) {
+		out = append(out, *recorder.records[uid])
 	}
-	slices.SortStableFunc(out, func(a, b life) int { return strings.Compare(a.name, b.name) })
+	slices.SortStableFunc(out, func(a, b podRecord) int { return strings.Compare(a.name, b.name) })
 	return out
 }
 
-// judge looks at the whole history: what must never have been, even for a moment.
-func (s *scenario) judge(local, remote *history, doomed map[string]bool) {
+// expectValidHistory fails the test if an invariant was violated at any time.
+func (s *scenario) expectValidHistory(local, remote *podRecorder, deletedByTest map[string]bool) {
 	s.Helper()
-	byName := map[string]life{}
+	byName := map[string]podRecord{}
 	steady, workers := 0, 0
-	ended := map[types.UID]bool{} // local pods that somebody asked to end
-	for _, l := range local.read() {
-		if l.failed {
-			s.Errorf("pod %s was Failed: %v", l.name, l.phases)
+	deleted := map[types.UID]bool{} // local pods that were deleted
+	for _, record := range local.snapshot() {
+		if record.failed {
+			s.Errorf("pod %s was Failed: %v", record.name, record.phases)
 		}
-		if other, twice := byName[l.name]; twice {
-			s.Errorf("pod %s was there twice: %+v and %+v", l.name, other, l)
+		if other, twice := byName[record.name]; twice {
+			s.Errorf("pod %s existed twice: %+v and %+v", record.name, other, record)
 		}
-		byName[l.name] = l
-		ended[l.origin] = l.asked || l.gone
+		byName[record.name] = record
+		deleted[record.origin] = record.deletionRequested || record.gone
 		switch {
-		case l.app == "steady":
+		case record.app == "steady":
 			steady++
-		case strings.HasPrefix(l.name, "job-"):
+		case strings.HasPrefix(record.name, "job-"):
 			workers++
 		}
-		if mayEnd := l.app == "wave" || doomed[l.name]; (l.asked || l.gone) && !mayEnd {
-			s.Errorf("pod %s, which nobody deleted, ended: %+v", l.name, l)
+		if mayBeDeleted := record.app == "wave" || deletedByTest[record.name]; (record.deletionRequested || record.gone) && !mayBeDeleted {
+			s.Errorf("pod %s was deleted unexpectedly: %+v", record.name, record)
 		}
 	}
-	if steady != steadyPods || workers != jobs*completed {
-		s.Errorf("there were %d pods of Deployment steady and %d of Jobs, want %d and %d", steady, workers, steadyPods, jobs*completed)
+	if steady != steadyPods || workers != jobCount*jobCompletions {
+		s.Errorf("there were %d pods of Deployment steady and %d of Jobs, want %d and %d", steady, workers, steadyPods, jobCount*jobCompletions)
 	}
-	ran := map[types.UID]life{}
-	for _, l := range remote.read() {
-		if l.failed {
-			s.Errorf("the twin of %s was Failed: %v", l.name, l.phases)
+	ran := map[types.UID]podRecord{}
+	for _, record := range remote.snapshot() {
+		if record.failed {
+			s.Errorf("the twin of %s was Failed: %v", record.name, record.phases)
 		}
-		if !l.ran {
+		if !record.ran {
 			continue
 		}
-		if other, twice := ran[l.origin]; twice {
-			s.Errorf("pod %s ran as two twins: %+v and %+v", l.name, other, l)
+		if other, twice := ran[record.origin]; twice {
+			s.Errorf("pod %s ran as two twins: %+v and %+v", record.name, other, record)
 		}
-		ran[l.origin] = l
-		if (l.asked || l.gone) && !ended[l.origin] {
-			s.Errorf("the twin of pod %s, which lives, ended: %+v", l.name, l)
+		ran[record.origin] = record
+		if (record.deletionRequested || record.gone) && !deleted[record.origin] {
+			s.Errorf("the twin of pod %s was deleted although the pod was not: %+v", record.name, record)
 		}
 	}
-	s.Logf("%d pods lived, %d twins ran", len(byName), len(ran))
+	s.Logf("%d pods existed, %d twins ran", len(byName), len(ran))
 }

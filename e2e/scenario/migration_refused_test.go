@@ -22,24 +22,24 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestRefusedMigrations: what cannot end well is refused with a sentence that names why, by the command and by the controller, and
-// nothing has moved.
+// TestRefusedMigrations verifies that both the CLI and the controller refuse a Migration that cannot succeed, give the
+// reason, and move no pod.
 func TestRefusedMigrations(t *testing.T) {
-	s := begin(t)
-	seen := s.trail()
-	s.atHome("site", 3, "10m")
-	s.guarded("guarded")
-	s.large("large", 3, "4")
-	s.withVolume("stored")
-	before := s.uids()
+	s := newScenario(t)
+	history := s.trackPods()
+	s.runAtHome("site", 3, "10m")
+	s.createUnevictableDeployment("guarded")
+	s.createOversizedDeployment("large", 3, "4")
+	s.createStatefulSetWithPVC("stored")
+	before := s.podPlacements()
 
-	deployment := func(name string) v1alpha1.WorkloadChoice { return named(v1alpha1.WorkloadDeployment, name) }
+	deployment := func(name string) v1alpha1.WorkloadChoice { return selectWorkload(v1alpha1.WorkloadDeployment, name) }
 	toWest := v1alpha1.Destination{Peer: west}
 	for _, row := range []struct {
-		name string // of the Migration
+		name string // the Migration's name
 		spec v1alpha1.MigrationSpec
-		args []string // of the command
-		want []string // words of the sentence
+		args []string // arguments of spillway migrate
+		want []string // substrings of the message
 	}{
 		{"unknown-workload", v1alpha1.MigrationSpec{Workloads: deployment("nobody"), To: toWest},
 			[]string{"deployment/nobody", "--to", west}, []string{"nobody"}},
@@ -58,43 +58,43 @@ func TestRefusedMigrations(t *testing.T) {
 			[]string{"deployment/guarded", "--to", west}, []string{"guarded", "budget"}},
 		{"no-room", v1alpha1.MigrationSpec{Workloads: deployment("large"), To: toWest},
 			[]string{"deployment/large", "--to", west}, []string{"large", west}},
-		{"volume", v1alpha1.MigrationSpec{Workloads: named(v1alpha1.WorkloadStatefulSet, "stored"), To: toWest},
+		{"volume", v1alpha1.MigrationSpec{Workloads: selectWorkload(v1alpha1.WorkloadStatefulSet, "stored"), To: toWest},
 			[]string{"statefulset/stored", "--to", west}, []string{"stored", "data"}},
 	} {
-		s.commandRefuses(row.args, row.want)
-		s.controllerRefuses(row.name, row.spec, row.want)
+		s.expectCLIRefuses(row.args, row.want)
+		s.expectControllerRefuses(row.name, row.spec, row.want)
 	}
-	s.stepsThatFall()
+	s.expectInvalidStepsRefused()
 
-	if after := s.uids(); !slices.Equal(before, after) {
+	if after := s.podPlacements(); !slices.Equal(before, after) {
 		t.Errorf("pods were\n%s\nand are\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
 	}
 	for _, app := range []string{"site", "guarded", "large", "stored"} {
-		if _, _, away := seen.Count(app); away > 0 {
-			t.Errorf("%d pods of %s ran in the peer", away, app)
+		if _, _, remote := history.Count(app); remote > 0 {
+			t.Errorf("%d pods of %s ran in the peer", remote, app)
 		}
 	}
 	t.Run("LoadBalancerTargetsPods", func(t *testing.T) {
 		sub := *s
 		sub.TB = t
-		sub.loadBalancerTargetsPods()
+		sub.testLoadBalancerTargetsPods()
 	})
 }
 
-func named(kind v1alpha1.WorkloadKind, name string) v1alpha1.WorkloadChoice {
+func selectWorkload(kind v1alpha1.WorkloadKind, name string) v1alpha1.WorkloadChoice {
 	return v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: kind, Name: name}}}
 }
 
-// commandRefuses runs spillway migrate, with and without --dry-run: neither may succeed, or leave a Migration that goes on. A dry run
-// does not ask a gate's URL: it is spillwayd that has to reach it.
-func (s *scenario) commandRefuses(args, want []string) {
+// expectCLIRefuses runs spillway migrate with and without --dry-run. Neither may succeed or leave an active Migration.
+// The dry run is skipped for gates with a URL, because only spillwayd connects to it.
+func (s *scenario) expectCLIRefuses(args, want []string) {
 	s.Helper()
 	runs := [][]string{{"--dry-run"}, nil}
 	if slices.Contains(args, "--http") || slices.Contains(args, "--prometheus") {
 		runs = runs[1:]
 	}
-	for _, more := range runs {
-		all := slices.Concat([]string{"migrate"}, args, []string{"-n", s.ns, "--context", east}, more)
+	for _, extra := range runs {
+		all := slices.Concat([]string{"migrate"}, args, []string{"-n", s.ns, "--context", east}, extra)
 		r := s.spillway(s.ctx, all...)
 		if r.code == 0 {
 			s.Errorf("spillway %s succeeded, want it refused: %s", strings.Join(all, " "), r)
@@ -105,16 +105,16 @@ func (s *scenario) commandRefuses(args, want []string) {
 			}
 		}
 	}
-	s.onlyRefused()
+	s.awaitNoActiveMigration()
 }
 
-// controllerRefuses makes a Migration and waits until its status says that it is refused, and why.
-func (s *scenario) controllerRefuses(name string, spec v1alpha1.MigrationSpec, want []string) {
+// expectControllerRefuses creates a Migration and waits until its status reports the refusal and the reason.
+func (s *scenario) expectControllerRefuses(name string, spec v1alpha1.MigrationSpec, want []string) {
 	s.Helper()
 	_, err := s.migrations().Create(s.ctx, &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 	var m *v1alpha1.Migration
-	s.eventually(soon, "Migration "+name+" is refused", func(ctx context.Context) (err error) {
+	s.eventually(shortTimeout, "Migration "+name+" is refused", func(ctx context.Context) (err error) {
 		if m, err = s.migrations().Get(ctx, name, getOptions()); err == nil && m.Status.Phase != v1alpha1.MigrationRefused {
 			err = fmt.Errorf("it is %q: %s", m.Status.Phase, m.Status.Message)
 		}
@@ -132,10 +132,10 @@ func (s *scenario) controllerRefuses(name string, spec v1alpha1.MigrationSpec, w
 	}
 }
 
-// onlyRefused fails the test when a Migration is there that goes on.
-func (s *scenario) onlyRefused() {
+// awaitNoActiveMigration waits until every Migration in the namespace is Refused.
+func (s *scenario) awaitNoActiveMigration() {
 	s.Helper()
-	s.eventually(soon, "no Migration goes on", func(ctx context.Context) error {
+	s.eventually(shortTimeout, "no Migration is active", func(ctx context.Context) error {
 		list, err := s.migrations().List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
@@ -149,54 +149,56 @@ func (s *scenario) onlyRefused() {
 	})
 }
 
-// stepsThatFall are refused by the API server, and by the command.
-func (s *scenario) stepsThatFall() {
+// expectInvalidStepsRefused verifies that the API server and the CLI refuse steps that do not increase or do not end at
+// 100.
+func (s *scenario) expectInvalidStepsRefused() {
 	s.Helper()
 	for _, steps := range [][]int32{{50, 10, 100}, {10, 50}, {50, 50, 100}} {
 		_, err := s.migrations().Create(s.ctx, &v1alpha1.Migration{
 			ObjectMeta: metav1.ObjectMeta{Name: "steps", Namespace: s.ns},
-			Spec:       v1alpha1.MigrationSpec{Workloads: named(v1alpha1.WorkloadDeployment, "site"), To: v1alpha1.Destination{Peer: west}, Steps: steps},
+			Spec:       v1alpha1.MigrationSpec{Workloads: selectWorkload(v1alpha1.WorkloadDeployment, "site"), To: v1alpha1.Destination{Peer: west}, Steps: steps},
 		}, metav1.CreateOptions{})
 		if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "steps must increase and end at 100") {
-			s.Errorf("steps %v: %v, want to be told that steps must increase and end at 100", steps, err)
+			s.Errorf("steps %v: got %v, want an error that steps must increase and end at 100", steps, err)
 		}
 		text := strings.Trim(strings.ReplaceAll(fmt.Sprint(steps), " ", ","), "[]")
-		s.commandRefuses([]string{"deployment/site", "--to", west, "--steps", text}, []string{"steps"})
+		s.expectCLIRefuses([]string{"deployment/site", "--to", west, "--steps", text}, []string{"steps"})
 	}
 }
 
-// guarded is a Deployment whose pods end before others start, with a budget that never allows that.
-func (s *scenario) guarded(name string) {
+// createUnevictableDeployment creates a Deployment with the Recreate strategy and a budget that allows no disruption.
+func (s *scenario) createUnevictableDeployment(name string) {
 	s.Helper()
-	s.atHome(name, 2, "10m")
+	s.runAtHome(name, 2, "10m")
 	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Patch(s.ctx, name, types.MergePatchType,
 		[]byte(`{"spec":{"strategy":{"type":"Recreate","rollingUpdate":null}}}`), metav1.PatchOptions{})
-	s.check(err)
+	s.must(err)
 	_, err = s.consumer.Kube.PolicyV1().PodDisruptionBudgets(s.ns).Create(s.ctx, &policyv1.PodDisruptionBudget{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec: policyv1.PodDisruptionBudgetSpec{
 			MaxUnavailable: ptr.To(intstr.FromInt32(0)), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": name}},
 		},
 	}, metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 }
 
-// large is a Deployment that finds room at home and none in the peer, where others of home have left two cores on each node.
-func (s *scenario) large(name string, replicas int, cpu string) {
+// createOversizedDeployment creates a Deployment that fits at home but not in the peer. It first fills each of the
+// peer's nodes until two cores remain.
+func (s *scenario) createOversizedDeployment(name string, replicas int, cpu string) {
 	s.Helper()
-	node, err := s.node(s.ctx)
-	s.check(err)
+	node, err := s.getVirtualNode(s.ctx)
+	s.must(err)
 	count := node.Status.Allocatable.Cpu().Value() / 32
-	s.requestingWith("hog", int(count), "30", func(spec *corev1.PodSpec) { // no two fit on one node
+	s.createSizedDeploymentWith("hog", int(count), "30", func(spec *corev1.PodSpec) { // no two fit on one node
 		remote := remoteSpec()
 		spec.NodeSelector, spec.Tolerations = remote.NodeSelector, remote.Tolerations
 	})
-	s.eventually(soon, "the peer is full", func(ctx context.Context) error { return s.scaled(ctx, "hog", int32(count)) })
-	s.atHome(name, replicas, cpu)
+	s.eventually(shortTimeout, "the peer is full", func(ctx context.Context) error { return s.checkReplicas(ctx, "hog", int32(count)) })
+	s.runAtHome(name, replicas, cpu)
 }
 
-// withVolume is a StatefulSet with a volume of its own, which stays where it is; its pod waits for it.
-func (s *scenario) withVolume(name string) {
+// createStatefulSetWithPVC creates a StatefulSet whose PVC cannot be moved. Its pod stays Pending on the PVC.
+func (s *scenario) createStatefulSetWithPVC(name string) {
 	s.Helper()
 	labels, spec := map[string]string{"app": name}, remoteSpec()
 	spec.NodeSelector, spec.Tolerations = nil, nil
@@ -215,18 +217,18 @@ func (s *scenario) withVolume(name string) {
 			}},
 		},
 	}, metav1.CreateOptions{})
-	s.check(err)
-	s.eventually(soon, "pod "+name+"-0 is made", func(ctx context.Context) error {
-		_, err := s.local(ctx, name+"-0")
+	s.must(err)
+	s.eventually(shortTimeout, "pod "+name+"-0 is created", func(ctx context.Context) error {
+		_, err := s.getPod(ctx, name+"-0")
 		return err
 	})
 }
 
-// uids are the pods of the namespace and where they are, but for those that fill the peer.
-func (s *scenario) uids() []string {
+// podPlacements returns the name, UID and node of each pod in the namespace, except those that fill the peer.
+func (s *scenario) podPlacements() []string {
 	s.Helper()
-	pods, err := s.localPods(s.ctx)
-	s.check(err)
+	pods, err := s.listPods(s.ctx)
+	s.must(err)
 	var out []string
 	for _, p := range pods {
 		if p.Labels["app"] != "hog" {

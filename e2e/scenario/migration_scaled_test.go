@@ -23,47 +23,47 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestOthersStayInCharge: an autoscaler that follows a queue, as KEDA's do, and somebody who applies the Deployment from Git again and again,
-// while a Migration moves it. Its pods are as many as the queue wants, shared out as the step says, and nobody rolls it out anew.
-func TestOthersStayInCharge(t *testing.T) {
-	s := begin(t)
+// TestMigrationWithHPAAndGitOps migrates a Deployment that a queue-based autoscaler (as with KEDA) scales and a GitOps
+// tool keeps reapplying. The replicas must follow the queue and be split as the step specifies, without a rollout.
+func TestMigrationWithHPAAndGitOps(t *testing.T) {
+	s := newScenario(t)
 	queue, err := framework.NewQueue(s.ctx, s.consumer.Kube)
-	s.check(err)
-	s.Cleanup(func() { s.check(queue.Close(s.ctx)) })
-	seen := s.trail()
-	s.atHome("worker", 4, "10m")
+	s.must(err)
+	s.Cleanup(func() { s.must(queue.Close(s.ctx)) })
+	history := s.trackPods()
+	s.runAtHome("worker", 4, "10m")
 	queue.Set(4)
-	s.autoscaled("worker")
-	s.fromGit("worker")
+	s.createQueueHPA("worker")
+	s.startGitOps("worker")
 
-	s.migrateThese("there", only("worker"), v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100}})
-	s.soak("there", time.Hour)
-	s.placed(seen, "worker", 3, 1)
+	s.migrateWorkloads("there", selectDeployment("worker"), v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100}})
+	s.setSoak("there", time.Hour)
+	s.awaitPlacement(history, "worker", 3, 1)
 	queue.Set(8)
-	s.placed(seen, "worker", 6, 2)
+	s.awaitPlacement(history, "worker", 6, 2)
 	queue.Set(4)
-	s.placed(seen, "worker", 3, 1)
-	s.check(s.scale("worker", 0)) // as KEDA does when there is nothing to do; the autoscaler rests then
-	s.says("there", "no pods now")
-	s.check(s.scale("worker", 1))
-	s.placed(seen, "worker", 3, 1)
+	s.awaitPlacement(history, "worker", 3, 1)
+	s.must(s.scale("worker", 0)) // as KEDA does for an empty queue; the HPA is inactive at zero replicas
+	s.awaitMigrationMessage("there", "no pods now")
+	s.must(s.scale("worker", 1))
+	s.awaitPlacement(history, "worker", 3, 1)
 
-	s.soak("there", time.Second)
-	s.phase("there", v1alpha1.MigrationCompleted)
+	s.setSoak("there", time.Second)
+	s.awaitMigrationResult("there", v1alpha1.MigrationCompleted)
 	queue.Set(6)
-	s.placed(seen, "worker", 0, 6)
-	s.neverRolledOut("worker")
+	s.awaitPlacement(history, "worker", 0, 6)
+	s.expectNoRollout("worker")
 }
 
-// soak changes how long the steps of a Migration have to hold.
-func (s *scenario) soak(migration string, d time.Duration) {
+// setSoak sets the soak time of a Migration's steps.
+func (s *scenario) setSoak(migration string, d time.Duration) {
 	s.Helper()
 	_, err := s.migrations().Patch(s.ctx, migration, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"gate":{"soak":%q}}}`, d), metav1.PatchOptions{})
-	s.check(err)
+	s.must(err)
 }
 
-// autoscaled has a Deployment follow the queue, a pod for each thing in it.
-func (s *scenario) autoscaled(name string) {
+// createQueueHPA scales a Deployment to one pod per queue item.
+func (s *scenario) createQueueHPA(name string) {
 	s.Helper()
 	one := resource.MustParse("1")
 	metric := autoscalingv2.MetricSpec{Type: autoscalingv2.ExternalMetricSourceType, External: &autoscalingv2.ExternalMetricSource{
@@ -79,8 +79,8 @@ func (s *scenario) autoscaled(name string) {
 			Behavior: &autoscalingv2.HorizontalPodAutoscalerBehavior{ScaleDown: &autoscalingv2.HPAScalingRules{StabilizationWindowSeconds: ptr.To[int32](0)}},
 		},
 	}, metav1.CreateOptions{})
-	s.check(err)
-	s.eventually(slow, "the autoscaler reads the queue", func(ctx context.Context) error {
+	s.must(err)
+	s.eventually(longTimeout, "the autoscaler reads the queue", func(ctx context.Context) error {
 		h, err := scalers.Get(ctx, name, getOptions())
 		if err == nil && !slices.ContainsFunc(h.Status.Conditions, func(c autoscalingv2.HorizontalPodAutoscalerCondition) bool {
 			return c.Type == autoscalingv2.ScalingActive && c.Status == "True"
@@ -91,17 +91,17 @@ func (s *scenario) autoscaled(name string) {
 	})
 }
 
-// fromGit applies a Deployment as it was made, but for its replicas, every second until the test is over.
-func (s *scenario) fromGit(name string) {
+// startGitOps applies a Deployment's current spec, without replicas, every second until the test ends.
+func (s *scenario) startGitOps(name string) {
 	s.Helper()
 	deployments := s.consumer.Kube.AppsV1().Deployments(s.ns)
 	d, err := deployments.Get(s.ctx, name, getOptions())
-	s.check(err)
+	s.must(err)
 	manifest, err := json.Marshal(map[string]any{
 		"apiVersion": "apps/v1", "kind": "Deployment", "metadata": map[string]any{"name": name, "labels": d.Labels},
 		"spec": map[string]any{"selector": d.Spec.Selector, "template": d.Spec.Template},
 	})
-	s.check(err)
+	s.must(err)
 	ctx, cancel := context.WithCancel(s.ctx)
 	done := make(chan struct{})
 	go func() {
@@ -109,24 +109,24 @@ func (s *scenario) fromGit(name string) {
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
 			_, err := deployments.Patch(ctx, name, types.ApplyPatchType, manifest, metav1.PatchOptions{FieldManager: "git", Force: ptr.To(true)})
 			if err != nil && ctx.Err() == nil {
-				s.Errorf("%s cannot be applied: %v", name, err)
+				s.Errorf("apply Deployment %s: %v", name, err)
 			}
 		}, time.Second)
 	}()
 	s.Cleanup(func() { cancel(); <-done })
 }
 
-// neverRolledOut fails the test when a Deployment has had more than one template, or fields that Spillway has written.
-func (s *scenario) neverRolledOut(name string) {
+// expectNoRollout fails the test if a Deployment has more than one ReplicaSet, or any field managed by Spillway.
+func (s *scenario) expectNoRollout(name string) {
 	s.Helper()
 	sets, err := s.consumer.Kube.AppsV1().ReplicaSets(s.ns).List(s.ctx, metav1.ListOptions{LabelSelector: "app=" + name})
-	s.check(err)
+	s.must(err)
 	if len(sets.Items) != 1 {
 		s.Errorf("%s has %d ReplicaSets, want 1", name, len(sets.Items))
 	}
 	var d *appsv1.Deployment
 	d, err = s.consumer.Kube.AppsV1().Deployments(s.ns).Get(s.ctx, name, getOptions())
-	s.check(err)
+	s.must(err)
 	for _, f := range d.ManagedFields {
 		if strings.Contains(f.Manager, v1alpha1.FieldManager) {
 			s.Errorf("%s has written fields of the Deployment: %s", f.Manager, f.FieldsV1)

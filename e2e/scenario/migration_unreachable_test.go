@@ -24,9 +24,9 @@ spec:
     - {name: v1beta1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
 `
 
-// loadBalancerTargetsPods puts Deployment site behind an AWS load balancer with IP targets. Its burst policy warns, it moves to the peer only
-// with the override, and it comes home without.
-func (s *scenario) loadBalancerTargetsPods() {
+// testLoadBalancerTargetsPods puts the Deployment "site" behind an AWS load balancer with IP targets. Its burst policy
+// must warn. Migrating to the peer requires --allow-unreachable; migrating home does not.
+func (s *scenario) testLoadBalancerTargetsPods() {
 	api := s.consumer.Kube.Discovery().RESTClient()
 	for _, object := range []struct{ path, body string }{
 		{"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/targetgroupbindings.elbv2.k8s.aws", targetGroupBindingCRD},
@@ -35,23 +35,23 @@ func (s *scenario) loadBalancerTargetsPods() {
 		{"/apis/elbv2.k8s.aws/v1beta1/namespaces/" + s.ns + "/targetgroupbindings/site",
 			"apiVersion: elbv2.k8s.aws/v1beta1\nkind: TargetGroupBinding\nmetadata: {name: site}\nspec: {targetType: ip, serviceRef: {name: site}}"},
 	} {
-		s.eventually(soon, "apply "+object.path, func(ctx context.Context) error {
+		s.eventually(shortTimeout, "apply "+object.path, func(ctx context.Context) error {
 			return api.Patch(types.ApplyPatchType).AbsPath(object.path).Param("fieldManager", "test").Body([]byte(object.body)).Do(ctx).Error()
 		})
 	}
-	s.eventually(soon, "discovery has the CRD", func(ctx context.Context) error {
+	s.eventually(shortTimeout, "discovery has the CRD", func(ctx context.Context) error {
 		return api.Get().AbsPath("/apis/elbv2.k8s.aws/v1beta1").Do(ctx).Error()
 	})
-	s.strictly("site", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
+	s.createStrictPolicy("site", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
 	want := []string{"targetgroupbinding site", "--allow-unreachable"}
-	s.commandRefuses([]string{"deployment/site", "--to", west}, want)
-	s.controllerRefuses("ip-targets", v1alpha1.MigrationSpec{Workloads: named(v1alpha1.WorkloadDeployment, "site"), To: v1alpha1.Destination{Peer: west}}, want)
+	s.expectCLIRefuses([]string{"deployment/site", "--to", west}, want)
+	s.expectControllerRefuses("ip-targets", v1alpha1.MigrationSpec{Workloads: selectWorkload(v1alpha1.WorkloadDeployment, "site"), To: v1alpha1.Destination{Peer: west}}, want)
 
 	if r := s.spillway(s.ctx, "migrate", "deployment/site", "--to", west, "-n", s.ns, "--context", east,
 		"--name", "allowed", "--soak", "0s", "--max-concurrent", "3", "--allow-unreachable"); r.code != 0 {
 		s.Fatalf("migrate with the override: %s", r)
 	}
-	s.eventually(slow, "the Migration and the policy have Reachable=False", func(ctx context.Context) error {
+	s.eventually(longTimeout, "the Migration and the policy have Reachable=False", func(ctx context.Context) error {
 		m, err := s.migrations().Get(ctx, "allowed", getOptions())
 		if err != nil {
 			return err
@@ -67,5 +67,5 @@ func (s *scenario) loadBalancerTargetsPods() {
 		return nil
 	})
 	s.migrate("back", v1alpha1.MigrationSpec{To: v1alpha1.Destination{Home: true}, MaxConcurrent: new(int32(3))})
-	s.phase("back", v1alpha1.MigrationCompleted)
+	s.awaitMigrationResult("back", v1alpha1.MigrationCompleted)
 }

@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// TestNextStep: what `spillway peer` tells people to do next moves pods to the peer.
+// TestNextStep verifies that the next step that `spillway peer` suggests moves pods to the peer.
 func TestNextStep(t *testing.T) {
-	s := begin(t)
-	s.ns = s.namespace(false)
-	s.plainDeployment("web", 2)
-	s.areAt("web", 0, 2)
+	s := newScenario(t)
+	s.ns = s.createNamespace(false)
+	s.createPlainDeployment("web", 2)
+	s.awaitReadyCounts("web", 0, 2)
 	r := s.spillway(s.ctx, peerArgs()...)
 	if r.code != 0 {
 		t.Fatal(r)
@@ -23,23 +23,23 @@ func TestNextStep(t *testing.T) {
 			if r := s.spillway(s.ctx, args...); r.code != 0 {
 				t.Fatalf("spillway %s: %s", strings.Join(args, " "), r)
 			}
-			s.areAt("web", 2, 0)
-			s.waitsForPeers()
+			s.awaitReadyCounts("web", 2, 0)
+			s.expectStatusWait()
 			return
 		}
 	}
-	t.Errorf("peer names no next step: %s", r)
+	t.Errorf("peer suggests no next step: %s", r)
 }
 
-// waitsForPeers: `spillway status --wait` ends well exactly when pods can be offloaded.
-func (s *scenario) waitsForPeers() {
+// expectStatusWait verifies that `spillway status --wait` succeeds if and only if pods can be offloaded.
+func (s *scenario) expectStatusWait() {
 	s.Helper()
 	for _, step := range []struct {
 		before []string
 		wait   string
 		code   int
 	}{
-		{nil, slow.String(), 0}, {[]string{"cordon", west, "--context", east}, "3s", 1}, {[]string{"uncordon", west, "--context", east}, slow.String(), 0},
+		{nil, longTimeout.String(), 0}, {[]string{"cordon", west, "--context", east}, "3s", 1}, {[]string{"uncordon", west, "--context", east}, longTimeout.String(), 0},
 	} {
 		if step.before != nil {
 			if r := s.spillway(s.ctx, step.before...); r.code != 0 {

@@ -11,25 +11,25 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestPeer: a first peering creates a Ready node, a second one changes and writes nothing, and un-peering leaves both
-// clusters as they were, although pods ran.
+// TestPeer verifies that peering creates a Ready node, that repeating it writes nothing, and that unpeering restores
+// both clusters even after pods have run.
 func TestPeer(t *testing.T) { peerAndUnpeer(t) }
 
 // peerAndUnpeer peers two clusters, offloads four pods and un-peers. It returns how long the two commands took.
 func peerAndUnpeer(t testing.TB) (peer, unpeer time.Duration) {
-	s := bare(t, worlds.Take(t))
+	s := newBareScenario(t, fixtures.Take(t))
 	s.ensurePeered()
-	s.eventually(slow, "what former tests have left is gone", s.noneTerminating)
-	s.unpeer()
-	s.ns = s.namespace(true)
-	before := map[*side]inventory{}
-	for _, side := range []*side{s.consumer, s.provider} {
-		s.eventually(soon, "cluster "+side.Name()+" is at rest", func(ctx context.Context) (err error) {
-			earlier := before[side]
-			if before[side], err = side.takeInventory(ctx); err != nil {
+	s.eventually(longTimeout, "the namespaces of earlier tests are gone", s.checkNoStaleNamespaces)
+	s.ensureUnpeered()
+	s.ns = s.createNamespace(true)
+	before := map[*testCluster]inventory{}
+	for _, cluster := range []*testCluster{s.consumer, s.provider} {
+		s.eventually(shortTimeout, "cluster "+cluster.Name()+" is stable", func(ctx context.Context) (err error) {
+			earlier := before[cluster]
+			if before[cluster], err = cluster.takeInventory(ctx); err != nil {
 				return err
 			}
-			if d := difference(earlier, before[side]); len(d) > 0 {
+			if d := diffInventories(earlier, before[cluster]); len(d) > 0 {
 				return fmt.Errorf("still changing: %v", d)
 			}
 			return nil
@@ -38,66 +38,66 @@ func peerAndUnpeer(t testing.TB) (peer, unpeer time.Duration) {
 
 	first := s.spillway(s.ctx, peerArgs("-o", "json")...)
 	o, err := first.parse()
-	s.check(err)
+	s.must(err)
 	if first.code != 0 || !o.OK || !o.Changed || len(o.Nodes) != 1 || o.Nodes[0] != nodeName {
 		t.Fatalf("first peering: %s", first)
 	}
-	s.check(s.nodeIs(s.ctx, "True"))
+	s.must(s.checkNodeReady(s.ctx, "True"))
 
-	s.peerAgain()
-	s.create(s.remotePod("lost"))
-	s.running("lost")
-	s.deployment("web", 3)
-	s.eventually(soon, "a Deployment runs", func(ctx context.Context) error { return s.scaled(ctx, "web", 3) })
-	s.check(s.consumer.Kube.AppsV1().Deployments(s.ns).Delete(s.ctx, "web", background()))
+	s.expectPeerIdempotent()
+	s.createPod(s.remotePod("lost"))
+	s.awaitRunning("lost")
+	s.createRemoteDeployment("web", 3)
+	s.eventually(shortTimeout, "a Deployment runs", func(ctx context.Context) error { return s.checkReplicas(ctx, "web", 3) })
+	s.must(s.consumer.Kube.AppsV1().Deployments(s.ns).Delete(s.ctx, "web", backgroundDeleteOptions()))
 
 	last := s.spillway(s.ctx, "unpeer", "--context", east, west, "-o", "yaml")
 	if last.code != 0 {
 		t.Fatalf("unpeer: %s", last)
 	}
-	var parsed outcome
+	var parsed peerOutput
 	if err := yaml.Unmarshal([]byte(last.stdout), &parsed); err != nil || !parsed.OK || len(parsed.Remains) > 0 {
 		t.Errorf("unpeer -o yaml: %v\n%s", err, last)
 	}
-	for _, side := range []*side{s.consumer, s.provider} {
-		s.check(side.unclean(s.ctx)) // at once: the command ends when all is gone
-		s.eventually(soon, "cluster "+side.Name()+" is as before the peering", func(ctx context.Context) error {
-			return side.unlike(ctx, before[side])
+	for _, cluster := range []*testCluster{s.consumer, s.provider} {
+		s.must(cluster.checkClean(s.ctx)) // no polling: the command returns only after the cleanup
+		s.eventually(shortTimeout, "cluster "+cluster.Name()+" is as before the peering", func(ctx context.Context) error {
+			return cluster.checkUnchanged(ctx, before[cluster])
 		})
 	}
 	return first.took, last.took
 }
 
-// peerAgain: the same command says that nothing was to do, and does nothing.
-func (s *scenario) peerAgain() {
+// expectPeerIdempotent repeats the peer command, which must report no change and write nothing.
+func (s *scenario) expectPeerIdempotent() {
 	s.Helper()
 	atProvider, atConsumer := s.countWrites(s.provider, "spillway"), s.countWrites(s.consumer, "spillway")
 	r := s.spillway(s.ctx, peerArgs("-o", "json")...)
 	o, err := r.parse()
-	s.check(err)
+	s.must(err)
 	if r.code != 0 || !o.OK || o.Changed {
 		s.Errorf("second peering: %s", r)
 	}
-	for _, w := range []*writes{atProvider, atConsumer} {
+	for _, w := range []*writeCounter{atProvider, atConsumer} {
 		got, err := w.read(s.ctx)
-		s.check(err)
+		s.must(err)
 		if len(got) > 0 {
-			s.Errorf("the second peering wrote to cluster %s: %v", w.side.Name(), got)
+			s.Errorf("the second peering wrote to cluster %s: %v", w.cluster.Name(), got)
 		}
 	}
 }
 
-// unpeer makes sure that the clusters are not peered.
-func (s *scenario) unpeer() {
+// ensureUnpeered unpeers the clusters if they are peered.
+func (s *scenario) ensureUnpeered() {
 	s.Helper()
 	list, err := s.consumer.Peerings.List(s.ctx, listOptions())
-	s.check(err)
+	s.must(err)
 	if len(list.Items) > 0 {
 		if r := s.spillway(s.ctx, "unpeer", "--context", east, west); r.code != 0 {
 			s.Fatalf("unpeer: %s", r)
 		}
 	}
-	for _, side := range []*side{s.consumer, s.provider} {
-		s.eventually(soon, "cluster "+side.Name()+" is clean", side.unclean)
+	for _, cluster := range []*testCluster{s.consumer, s.provider} {
+		s.eventually(shortTimeout, "cluster "+cluster.Name()+" is clean", cluster.checkClean)
 	}
 }

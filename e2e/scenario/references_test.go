@@ -12,59 +12,59 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestReferencesFollow: the ConfigMaps and Secrets of a pod are there before its twin, change with those at home, and go
-// with the last pod that uses them. Others stay home.
+// TestReferencesFollow verifies that the ConfigMaps and Secrets of a pod are reflected before its twin, are kept in
+// sync, and are deleted with the last pod that uses them. Unreferenced ones are not reflected.
 func TestReferencesFollow(t *testing.T) {
-	s := begin(t)
+	s := newScenario(t)
 	home := s.consumer.Kube.CoreV1()
-	remote := s.tenantNamespace(s.ns)
-	there := s.provider.Kube.CoreV1()
+	remote := s.awaitTenantNamespace(s.ns)
+	provider := s.provider.Kube.CoreV1()
 	for _, name := range []string{"settings", "unused"} {
 		_, err := home.ConfigMaps(s.ns).Create(s.ctx, &corev1.ConfigMap{
 			ObjectMeta: metav1.ObjectMeta{Name: name}, Data: map[string]string{"colour": "blue"},
 		}, metav1.CreateOptions{})
-		s.check(err)
+		s.must(err)
 	}
 	_, err := home.Secrets(s.ns).Create(s.ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Name: "key"}, Data: map[string][]byte{"key": []byte("1234")},
 	}, metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 
 	for _, name := range []string{"first", "second"} {
-		s.create(s.remotePod(name, usingBoth))
-		s.running(name)
+		s.createPod(s.remotePod(name, withReferences))
+		s.awaitRunning(name)
 	}
 	config := func(ctx context.Context, want string) error {
-		cm, err := there.ConfigMaps(remote).Get(ctx, "settings", getOptions())
+		cm, err := provider.ConfigMaps(remote).Get(ctx, "settings", getOptions())
 		if err == nil && cm.Data["colour"] != want {
-			return fmt.Errorf("the twin of ConfigMap settings says %q, want %q", cm.Data["colour"], want)
+			return fmt.Errorf("the twin of ConfigMap settings has %q, want %q", cm.Data["colour"], want)
 		}
 		return err
 	}
 	secret := func(ctx context.Context, want string) error {
-		sec, err := there.Secrets(remote).Get(ctx, "key", getOptions())
+		sec, err := provider.Secrets(remote).Get(ctx, "key", getOptions())
 		if err == nil && string(sec.Data["key"]) != want {
-			return fmt.Errorf("the twin of Secret key says %q, want %q", sec.Data["key"], want)
+			return fmt.Errorf("the twin of Secret key has %q, want %q", sec.Data["key"], want)
 		}
 		return err
 	}
-	s.check(config(s.ctx, "blue")) // the twin runs, so both are there
-	s.check(secret(s.ctx, "1234"))
-	if _, err := there.ConfigMaps(remote).Get(s.ctx, "unused", getOptions()); !apierrors.IsNotFound(err) {
+	s.must(config(s.ctx, "blue")) // the twin runs, so both must exist
+	s.must(secret(s.ctx, "1234"))
+	if _, err := provider.ConfigMaps(remote).Get(s.ctx, "unused", getOptions()); !apierrors.IsNotFound(err) {
 		t.Errorf("a ConfigMap that no pod uses: %v, want not found", err)
 	}
 
 	cm, err := home.ConfigMaps(s.ns).Get(s.ctx, "settings", getOptions())
-	s.check(err)
+	s.must(err)
 	cm.Data["colour"] = "green"
 	_, err = home.ConfigMaps(s.ns).Update(s.ctx, cm, metav1.UpdateOptions{})
-	s.check(err)
+	s.must(err)
 	sec, err := home.Secrets(s.ns).Get(s.ctx, "key", getOptions())
-	s.check(err)
+	s.must(err)
 	sec.Data["key"] = []byte("5678")
 	_, err = home.Secrets(s.ns).Update(s.ctx, sec, metav1.UpdateOptions{})
-	s.check(err)
-	s.eventually(soon, "changes follow", func(ctx context.Context) error {
+	s.must(err)
+	s.eventually(shortTimeout, "updates are reflected", func(ctx context.Context) error {
 		if err := config(ctx, "green"); err != nil {
 			return err
 		}
@@ -72,12 +72,12 @@ func TestReferencesFollow(t *testing.T) {
 	})
 
 	s.deletePod("first", metav1.DeleteOptions{})
-	s.eventually(soon, "the first user is gone", func(ctx context.Context) error { return s.gone(ctx, "first") })
-	s.check(config(s.ctx, "green")) // the second still uses it
+	s.eventually(shortTimeout, "the first pod is gone", func(ctx context.Context) error { return s.checkPodGone(ctx, "first") })
+	s.must(config(s.ctx, "green")) // the second pod still uses it
 	s.deletePod("second", metav1.DeleteOptions{})
-	s.eventually(soon, "both go with their last user", func(ctx context.Context) error {
-		_, configErr := there.ConfigMaps(remote).Get(ctx, "settings", getOptions())
-		_, secretErr := there.Secrets(remote).Get(ctx, "key", getOptions())
+	s.eventually(shortTimeout, "both are deleted with the last pod that uses them", func(ctx context.Context) error {
+		_, configErr := provider.ConfigMaps(remote).Get(ctx, "settings", getOptions())
+		_, secretErr := provider.Secrets(remote).Get(ctx, "key", getOptions())
 		if !apierrors.IsNotFound(configErr) || !apierrors.IsNotFound(secretErr) {
 			return fmt.Errorf("ConfigMap: %v, Secret: %v, want not found", configErr, secretErr)
 		}
@@ -88,8 +88,8 @@ func TestReferencesFollow(t *testing.T) {
 	}
 }
 
-// usingBoth makes a pod use ConfigMap settings and Secret key.
-func usingBoth(pod *corev1.Pod) {
+// withReferences makes a pod use the ConfigMap "settings" and the Secret "key".
+func withReferences(pod *corev1.Pod) {
 	c := &pod.Spec.Containers[0]
 	c.EnvFrom = append(c.EnvFrom, corev1.EnvFromSource{
 		ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}},

@@ -22,76 +22,76 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// refusal is one thing that a provider refuses.
-type refusal struct {
-	name   string // of the pod
-	reason string // of condition and Event
-	words  string // of the provider, in both
-	change func(*corev1.Pod)
-	cause  func(s *scenario, remote string)
-	heal   func(s *scenario, remote string)
-	undone bool // a spillwayd that starts puts back what heal changed, and other tests restart it
+// rejectionCase is one reason for a provider to reject a pod.
+type rejectionCase struct {
+	name       string // the pod's name
+	reason     string // reason of the condition and the Event
+	message    string // part of the provider's message, expected in both
+	mutate     func(*corev1.Pod)
+	setup      func(s *scenario, remote string)
+	fix        func(s *scenario, remote string)
+	reapplyFix bool // a starting spillwayd reverts the fix, and other tests restart spillwayd
 }
 
-// looked is how long the test counts attempts at least.
-func looked() time.Duration { return framework.Times(10*time.Second, 35*time.Second) }
+// observationWindow is the minimum time for which the test counts attempts.
+func observationWindow() time.Duration { return framework.Times(10*time.Second, 35*time.Second) }
 
 // retryInterval is the time between two attempts to create an object that the provider refuses.
 const retryInterval = 30 * time.Second
 
-// refusals are what a provider refuses pods for. "Name taken" is TestForeignPod.
-func refusals() []refusal {
-	return []refusal{
+// rejectionCases returns the cases of TestRefusals. TestForeignPod covers name conflicts.
+func rejectionCases() []rejectionCase {
+	return []rejectionCase{
 		{
-			name: "quota", reason: "RefusedByProvider", words: "exceeded quota",
-			change: func(pod *corev1.Pod) {
+			name: "quota", reason: "RefusedByProvider", message: "exceeded quota",
+			mutate: func(pod *corev1.Pod) {
 				pod.Spec.Containers[0].Resources.Requests[corev1.ResourceMemory] = resource.MustParse("1Gi")
 			},
-			cause: func(s *scenario, remote string) {
+			setup: func(s *scenario, remote string) {
 				_, err := s.provider.Kube.CoreV1().ResourceQuotas(remote).Create(s.ctx, &corev1.ResourceQuota{
 					ObjectMeta: metav1.ObjectMeta{Name: "narrow"},
 					Spec:       corev1.ResourceQuotaSpec{Hard: corev1.ResourceList{corev1.ResourceRequestsMemory: resource.MustParse("512Mi")}},
 				}, metav1.CreateOptions{})
-				s.check(err)
+				s.must(err)
 			},
-			heal: func(s *scenario, remote string) {
-				s.check(s.provider.Kube.CoreV1().ResourceQuotas(remote).Delete(s.ctx, "narrow", metav1.DeleteOptions{}))
+			fix: func(s *scenario, remote string) {
+				s.must(s.provider.Kube.CoreV1().ResourceQuotas(remote).Delete(s.ctx, "narrow", metav1.DeleteOptions{}))
 			},
 		},
 		{
-			name: "security", reason: "RefusedByProvider", words: "violates PodSecurity", undone: true,
-			change: func(pod *corev1.Pod) {
+			name: "security", reason: "RefusedByProvider", message: "violates PodSecurity", reapplyFix: true,
+			mutate: func(pod *corev1.Pod) {
 				pod.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: ptr.To(true)}
 			},
-			heal: func(s *scenario, remote string) {
+			fix: func(s *scenario, remote string) {
 				_, err := s.provider.Kube.CoreV1().Namespaces().Patch(s.ctx, remote, types.MergePatchType,
 					[]byte(`{"metadata":{"labels":{"pod-security.kubernetes.io/enforce":"privileged"}}}`), metav1.PatchOptions{})
-				s.check(err)
+				s.must(err)
 			},
 		},
 		{
-			name: "admission", reason: "RefusedByProvider", words: "not on a Monday",
-			change: func(pod *corev1.Pod) { pod.Labels["monday"] = "yes" },
-			cause:  func(s *scenario, remote string) { s.denyMondays(remote) },
-			heal: func(s *scenario, _ string) {
-				s.check(s.provider.Kube.AdmissionregistrationV1().ValidatingAdmissionPolicyBindings().Delete(s.ctx, "monday", metav1.DeleteOptions{}))
+			name: "admission", reason: "RefusedByProvider", message: "not on a Monday",
+			mutate: func(pod *corev1.Pod) { pod.Labels["monday"] = "yes" },
+			setup:  func(s *scenario, remote string) { s.denyMondays(remote) },
+			fix: func(s *scenario, _ string) {
+				s.must(s.provider.Kube.AdmissionregistrationV1().ValidatingAdmissionPolicyBindings().Delete(s.ctx, "monday", metav1.DeleteOptions{}))
 			},
 		},
 		{
-			name: "large", reason: "RefusedByProvider", words: "Too long",
-			change: func(pod *corev1.Pod) { // what Spillway writes on the twin no longer finds room
+			name: "large", reason: "RefusedByProvider", message: "Too long",
+			mutate: func(pod *corev1.Pod) { // leaves no space for the twin's own annotations
 				pod.Annotations = map[string]string{"big": strings.Repeat("x", 256<<10-50)}
 			},
-			heal: func(s *scenario, _ string) {
+			fix: func(s *scenario, _ string) {
 				_, err := s.consumer.Kube.CoreV1().Pods(s.ns).Patch(s.ctx, "large", types.MergePatchType,
 					[]byte(`{"metadata":{"annotations":{"big":"small"}}}`), metav1.PatchOptions{})
-				s.check(err)
+				s.must(err)
 			},
 		},
 	}
 }
 
-// denyMondays makes an admission policy of the provider that refuses some pods of a namespace.
+// denyMondays creates an admission policy in the provider that rejects pods with the label "monday" in a namespace.
 func (s *scenario) denyMondays(namespace string) {
 	s.Helper()
 	api, only := s.provider.Kube.AdmissionregistrationV1(), &admissionregistrationv1.MatchResources{
@@ -108,7 +108,7 @@ func (s *scenario) denyMondays(namespace string) {
 				Expression: "!has(object.metadata.labels) || !('monday' in object.metadata.labels)", Message: "not on a Monday"}},
 		},
 	}, metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 	_, err = api.ValidatingAdmissionPolicyBindings().Create(s.ctx, &admissionregistrationv1.ValidatingAdmissionPolicyBinding{
 		ObjectMeta: metav1.ObjectMeta{Name: "monday"},
 		Spec: admissionregistrationv1.ValidatingAdmissionPolicyBindingSpec{
@@ -116,13 +116,13 @@ func (s *scenario) denyMondays(namespace string) {
 			ValidationActions: []admissionregistrationv1.ValidationAction{admissionregistrationv1.Deny},
 		},
 	}, metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 	s.Cleanup(func() {
-		s.check(api.ValidatingAdmissionPolicies().Delete(s.ctx, "monday", metav1.DeleteOptions{}))
+		s.must(api.ValidatingAdmissionPolicies().Delete(s.ctx, "monday", metav1.DeleteOptions{}))
 	})
-	probe := s.inventedTwin("probe", s.consumer.id) // else it would be refused for what it lacks
+	probe := s.fakeTwin("probe", s.consumer.id) // a plain pod would be rejected for missing fields
 	probe.Labels["monday"] = "yes"
-	s.eventually(soon, "the provider refuses Mondays", func(ctx context.Context) error {
+	s.eventually(shortTimeout, "the admission policy takes effect", func(ctx context.Context) error {
 		_, err := s.provider.Kube.CoreV1().Pods(namespace).Create(ctx, probe, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if err == nil || !strings.Contains(err.Error(), "not on a Monday") {
 			return fmt.Errorf("not yet: %v", err)
@@ -131,155 +131,158 @@ func (s *scenario) denyMondays(namespace string) {
 	})
 }
 
-// serviceFollows makes a Service and waits until the provider has it.
-func (s *scenario) serviceFollows(remote string) {
+// reflectService creates a Service and waits until it exists in the provider.
+func (s *scenario) reflectService(remote string) {
 	s.Helper()
 	_, err := s.consumer.Kube.CoreV1().Services(s.ns).Create(s.ctx, &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "first"},
 		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}}, metav1.CreateOptions{})
-	s.check(err)
-	s.eventually(soon, "a Service follows", func(ctx context.Context) error {
+	s.must(err)
+	s.eventually(shortTimeout, "a Service is reflected", func(ctx context.Context) error {
 		_, err := s.provider.Kube.CoreV1().Services(remote).Get(ctx, "first", getOptions())
 		return err
 	})
 }
 
-// TestRefusals: whatever the provider refuses is visible at home as a condition and one Event with the provider's words, is tried again
-// every 30 s and no sooner, and heals by itself.
+// TestRefusals verifies that each rejection by the provider appears at home as a condition and one Event with the
+// provider's message, is retried at most every 30 s, and resolves once its cause is removed.
 func TestRefusals(t *testing.T) {
-	s := begin(t)
-	remote := s.tenantNamespace(s.ns)
-	rows := refusals()
+	s := newScenario(t)
+	remote := s.awaitTenantNamespace(s.ns)
+	rows := rejectionCases()
 	for _, r := range rows {
-		if r.cause != nil {
-			r.cause(s, remote)
+		if r.setup != nil {
+			r.setup(s, remote)
 		}
 	}
-	s.serviceFollows(remote) // from then on it is known which addresses Services have there
-	begun := time.Now()
-	tried := s.countWrites(s.provider, "spillwayd")
+	s.reflectService(remote) // lets spillwayd discover the provider's Service CIDR
+	start := time.Now()
+	providerWrites := s.countWrites(s.provider, "spillwayd")
 	for _, r := range rows {
-		s.create(s.remotePod(r.name, r.change))
+		s.createPod(s.remotePod(r.name, r.mutate))
 	}
 	for _, r := range rows {
-		s.eventually(soon, r.name+": the user is told", func(ctx context.Context) error { return s.told(ctx, r) })
+		s.eventually(shortTimeout, r.name+": the rejection is reported", func(ctx context.Context) error { return s.checkRejectionReported(ctx, r) })
 	}
-	s.foreignService(remote)
-	framework.Pass(s, looked())
-	writes, err := tried.read(s.ctx)
-	s.check(err)
-	elapsed := time.Since(begun)
+	s.createConflictingService(remote)
+	framework.Pass(s, observationWindow())
+	writes, err := providerWrites.read(s.ctx)
+	s.must(err)
+	elapsed := time.Since(start)
 	attempts := 1 + int64(elapsed/retryInterval)
 	s.Logf("writes at the provider in %s: %v", elapsed.Round(time.Second), writes)
-	if n, most := writes["create pods"], attempts*int64(len(rows)); n > most {
-		s.Errorf("%d attempts to make %d pods, want at most %d", n, len(rows), most)
+	if n, limit := writes["create pods"], attempts*int64(len(rows)); n > limit {
+		s.Errorf("%d attempts to create %d pods, want at most %d", n, len(rows), limit)
 	}
 	if n := writes["create services"]; n > attempts {
-		s.Errorf("%d attempts to make a Service, want at most %d", n, attempts)
+		s.Errorf("%d attempts to create a Service, want at most %d", n, attempts)
 	}
 	for _, r := range rows {
-		s.check(s.told(s.ctx, r))
+		s.must(s.checkRejectionReported(s.ctx, r))
 	}
 	for _, r := range rows {
-		r.heal(s, remote)
+		r.fix(s, remote)
 	}
-	s.check(s.provider.Kube.CoreV1().Services(remote).Delete(s.ctx, "taken", metav1.DeleteOptions{}))
+	s.must(s.provider.Kube.CoreV1().Services(remote).Delete(s.ctx, "taken", metav1.DeleteOptions{}))
 	for _, r := range rows {
-		s.eventually(slow, r.name+": it runs", func(ctx context.Context) error {
-			pod, err := s.local(ctx, r.name)
+		s.eventually(longTimeout, r.name+": the pod runs", func(ctx context.Context) error {
+			pod, err := s.getPod(ctx, r.name)
 			if err == nil {
-				err = ready(pod)
+				err = checkReady(pod)
 			}
-			if err != nil && r.undone {
-				r.heal(s, remote)
+			if err != nil && r.reapplyFix {
+				r.fix(s, remote)
 			}
 			return err
 		})
 	}
-	s.eventually(slow, "the Service follows", func(ctx context.Context) error {
+	s.eventually(longTimeout, "the Service is reflected", func(ctx context.Context) error {
 		svc, err := s.provider.Kube.CoreV1().Services(remote).Get(ctx, "taken", getOptions())
 		if err == nil && svc.Annotations["spillway.dev/origin-uid"] == "" {
-			err = errors.New("it is not ours")
+			err = errors.New("it was not created by Spillway")
 		}
 		return err
 	})
 }
 
-// told says why home does not tell of a refusal as it should: a condition, and one Event.
-func (s *scenario) told(ctx context.Context, r refusal) error {
-	if err := s.refused(ctx, r.name, r.reason); err != nil {
+// checkRejectionReported returns an error unless home reports a rejection with a condition and one Event.
+func (s *scenario) checkRejectionReported(ctx context.Context, r rejectionCase) error {
+	if err := s.checkNotOffloaded(ctx, r.name, r.reason); err != nil {
 		return err
 	}
-	pod, err := s.local(ctx, r.name)
+	pod, err := s.getPod(ctx, r.name)
 	if err != nil {
 		return err
 	}
-	if c := condition(pod, "spillway.dev/Offloaded"); !strings.Contains(c.Message, r.words) {
-		return fmt.Errorf("the condition says %q, not the provider's %q", c.Message, r.words)
+	if c := findCondition(pod, "spillway.dev/Offloaded"); !strings.Contains(c.Message, r.message) {
+		return fmt.Errorf("the condition's message is %q, want the provider's %q", c.Message, r.message)
 	}
-	return s.oneEvent(ctx, "Pod", r.name, r.words)
+	return s.checkSingleEvent(ctx, "Pod", r.name, r.message)
 }
 
-// oneEvent says why there is not exactly one Event about an object with these words, told once.
-func (s *scenario) oneEvent(ctx context.Context, kind, name, words string) error {
+// checkSingleEvent returns an error unless an object has exactly one Warning Event that contains substring, with a
+// count of 1.
+func (s *scenario) checkSingleEvent(ctx context.Context, kind, name, substring string) error {
 	events, err := s.consumer.Kube.CoreV1().Events(s.ns).List(ctx, metav1.ListOptions{
 		FieldSelector: "involvedObject.kind=" + kind + ",involvedObject.name=" + name + ",type=Warning",
 	})
 	if err != nil {
 		return err
 	}
-	var said []string
+	var matches []string
 	for _, e := range events.Items {
-		if strings.Contains(e.Message, words) {
-			said = append(said, fmt.Sprintf("%d × %s: %s", e.Count, e.Reason, e.Message))
+		if strings.Contains(e.Message, substring) {
+			matches = append(matches, fmt.Sprintf("%d × %s: %s", e.Count, e.Reason, e.Message))
 		}
 	}
-	if len(said) != 1 || !strings.HasPrefix(said[0], "1 ×") {
-		return fmt.Errorf("%s %s has %d Events: %q", kind, name, len(said), said)
+	if len(matches) != 1 || !strings.HasPrefix(matches[0], "1 ×") {
+		return fmt.Errorf("%s %s has %d Events: %q", kind, name, len(matches), matches)
 	}
 	return nil
 }
 
-// foreignService makes a Service at home whose name somebody else has at the provider.
-func (s *scenario) foreignService(remote string) {
+// createConflictingService creates a Service at home whose name is already taken in the provider.
+func (s *scenario) createConflictingService(remote string) {
 	s.Helper()
 	service := func(namespace string) *corev1.Service {
 		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "taken", Namespace: namespace},
 			Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}}
 	}
 	_, err := s.provider.Kube.CoreV1().Services(remote).Create(s.ctx, service(remote), metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 	_, err = s.consumer.Kube.CoreV1().Services(s.ns).Create(s.ctx, service(s.ns), metav1.CreateOptions{})
-	s.check(err)
-	s.eventually(soon, "the Service's owner is told", func(ctx context.Context) error {
-		return s.oneEvent(ctx, "Service", "taken", "was not created by Spillway")
+	s.must(err)
+	s.eventually(shortTimeout, "the Service has an Event", func(ctx context.Context) error {
+		return s.checkSingleEvent(ctx, "Service", "taken", "was not created by Spillway")
 	})
 }
 
-// TestRefusedForGood: pods that prefer a peer whose rules forbid them run at home after a while, and do not go there again.
-func TestRefusedForGood(t *testing.T) {
-	s := begin(t)
-	seen := s.trail()
-	s.refusePods("barred")
-	s.requestingWith("barred", 2, "100m", func(spec *corev1.PodSpec) {
+// TestPermanentRejection verifies that pods that prefer a peer whose admission rejects them eventually run at home, and
+// are not sent to that peer again.
+func TestPermanentRejection(t *testing.T) {
+	s := newScenario(t)
+	history := s.trackPods()
+	s.rejectPods("barred")
+	s.createSizedDeploymentWith("barred", 2, "100m", func(spec *corev1.PodSpec) {
 		spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 		spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{
 			{Weight: 100, Preference: corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpExists}}}},
 		}}}
 	})
-	s.eventually(slow, "they run at home", func(context.Context) error { return exactly(seen, "barred", 2, 0) })
+	s.eventually(longTimeout, "the pods run at home", func(context.Context) error { return checkPlacement(history, "barred", 2, 0) })
 	events, err := s.consumer.Kube.CoreV1().Events(s.ns).List(s.ctx, metav1.ListOptions{FieldSelector: "reason=RefusedForGood"})
-	s.check(err)
+	s.must(err)
 	if len(events.Items) == 0 {
-		t.Error("none was ever refused: the test shows nothing")
+		t.Error("no pod was rejected, so the test proves nothing")
 	}
-	if made, _, _ := seen.Count("barred"); made > 4 {
-		t.Errorf("%d pods were made for 2", made)
+	if created, _, _ := history.Count("barred"); created > 4 {
+		t.Errorf("%d pods were created for 2 replicas", created)
 	}
 }
 
-// TestWebhookAway: a policy engine of the provider is gone. Pods say so, with its name, and start when it no longer stands in the way.
-func TestWebhookAway(t *testing.T) {
-	s := begin(t)
+// TestProviderWebhookUnavailable verifies that pods report an unavailable webhook of the provider by name, and start
+// once it is removed.
+func TestProviderWebhookUnavailable(t *testing.T) {
+	s := newScenario(t)
 	hooks := s.provider.Kube.AdmissionregistrationV1().ValidatingWebhookConfigurations()
 	_, err := hooks.Create(s.ctx, &admissionregistrationv1.ValidatingWebhookConfiguration{
 		ObjectMeta: metav1.ObjectMeta{Name: "policy-engine"},
@@ -294,12 +297,12 @@ func TestWebhookAway(t *testing.T) {
 			ClientConfig: admissionregistrationv1.WebhookClientConfig{Service: &admissionregistrationv1.ServiceReference{Namespace: "policy", Name: "engine"}},
 		}},
 	}, metav1.CreateOptions{})
-	s.check(err)
-	remove := sync.OnceFunc(func() { s.check(hooks.Delete(context.Background(), "policy-engine", metav1.DeleteOptions{})) })
+	s.must(err)
+	remove := sync.OnceFunc(func() { s.must(hooks.Delete(context.Background(), "policy-engine", metav1.DeleteOptions{})) })
 	s.Cleanup(remove)
 	_, err = s.consumer.Kube.CoreV1().ConfigMaps(s.ns).Create(s.ctx, &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: "settings", Labels: map[string]string{"try": "webhook"}}}, metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 	waiting := map[string]func(*corev1.Pod){
 		"itself": func(pod *corev1.Pod) { pod.Labels["try"] = "webhook" },
 		"for-what-it-reads": func(pod *corev1.Pod) {
@@ -307,20 +310,20 @@ func TestWebhookAway(t *testing.T) {
 				ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}})
 		},
 	}
-	for name, change := range waiting {
-		s.create(s.remotePod(name, change))
+	for name, mutate := range waiting {
+		s.createPod(s.remotePod(name, mutate))
 	}
 	for name := range waiting {
-		s.eventually(soon, name+": the pod says what it waits for", func(ctx context.Context) error {
-			return s.told(ctx, refusal{name: name, reason: "DelayedByProvider", words: "pods.policy.example"})
+		s.eventually(shortTimeout, name+": the pod reports the webhook", func(ctx context.Context) error {
+			return s.checkRejectionReported(ctx, rejectionCase{name: name, reason: "DelayedByProvider", message: "pods.policy.example"})
 		})
 	}
 	remove()
 	for name := range waiting {
-		s.eventually(slow, name+": it runs", func(ctx context.Context) error { // it is tried again every 30 s at the latest
-			pod, err := s.local(ctx, name)
+		s.eventually(longTimeout, name+": the pod runs", func(ctx context.Context) error { // retried at least every 30 s
+			pod, err := s.getPod(ctx, name)
 			if err == nil {
-				err = ready(pod)
+				err = checkReady(pod)
 			}
 			return err
 		})

@@ -27,7 +27,7 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-// Parts of the messages of the policies.
+// Substrings of the admission policies' messages.
 const (
 	deniedSelector = "annotation spillway.dev/peer-selector is invalid: use a label selector"
 	deniedInvalid  = "may use no peer while its annotation spillway.dev/peer-selector is invalid: run the pod on another node"
@@ -40,16 +40,16 @@ const realNode, usNode = "home-node-1", "home-node-2"
 // admissionCluster is a cluster with the chart's admission policies and without spillwayd.
 type admissionCluster struct{ *framework.Side }
 
-// TestResidencyAdmission: the API server enforces data residency rules without spillwayd, reads selectors as package residency does, and
-// refuses no other pod.
+// TestResidencyAdmission verifies that the API server enforces data residency rules without spillwayd, parses selectors
+// like package residency, and rejects no other pod.
 func TestResidencyAdmission(t *testing.T) {
 	t.Parallel()
 	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "home", Simulated: []lab.NodeGroup{{Count: 2}}}}, Progress: os.Stderr})
 	noError(t, err)
 	t.Cleanup(func() { noError(t, l.Down(context.WithoutCancel(t.Context()))) })
-	side, err := framework.NewSide(t.Context(), l.Clusters()[0], userAgent)
+	cluster, err := framework.NewSide(t.Context(), l.Clusters()[0], userAgent)
 	noError(t, err)
-	c := admissionCluster{side}
+	c := admissionCluster{cluster}
 
 	// Invalid selectors can be stored only before the policies exist.
 	generated := generatedNamespaces()
@@ -62,14 +62,14 @@ func TestResidencyAdmission(t *testing.T) {
 	}
 	_, err = c.InstallSpillway(t.Context())
 	noError(t, err)
-	framework.Eventually(t, soon, "pods are admitted without any Peering", func(ctx context.Context) error {
+	framework.Eventually(t, shortTimeout, "pods are admitted without any Peering", func(ctx context.Context) error {
 		return errors.Join(c.place(ctx, "invalid", "spillway-eu", ""), c.place(ctx, "eu", usNode, ""), c.place(ctx, "free", realNode, ""))
 	})
 	t.Run("namespaces", c.testNamespaces)
 	t.Run("type checking", c.testTypeChecking)
 	c.createPeerings(t)
 	t.Run("pods and bindings", c.testPlacement)
-	t.Run("pods that run nowhere", c.testIdlePods)
+	t.Run("idle pods", c.testIdlePods)
 	t.Run("scheduler", c.testScheduler)
 	t.Run("generated selectors", func(t *testing.T) { c.testGenerated(t, generated) })
 	t.Run("without the CRD", c.testWithoutCRD)
@@ -146,7 +146,7 @@ func (c admissionCluster) place(ctx context.Context, namespace, node, want strin
 
 func (c admissionCluster) testNamespaces(t *testing.T) {
 	api := c.Kube.CoreV1().Namespaces()
-	framework.Eventually(t, soon, "an invalid selector is refused", func(ctx context.Context) error {
+	framework.Eventually(t, shortTimeout, "an invalid selector is refused", func(ctx context.Context) error {
 		_, err := api.Create(ctx, namespaceWithRule("new", ""), dryRunCreate())
 		return deniedWith(err, deniedSelector)
 	})
@@ -166,17 +166,17 @@ func (c admissionCluster) testNamespaces(t *testing.T) {
 		ns, err := api.Get(t.Context(), row.namespace, getOptions())
 		noError(t, err)
 		ns.Annotations = row.annotations
-		for way, update := range map[string]func(context.Context, *corev1.Namespace, metav1.UpdateOptions) (*corev1.Namespace, error){
+		for subresource, update := range map[string]func(context.Context, *corev1.Namespace, metav1.UpdateOptions) (*corev1.Namespace, error){
 			"update": api.Update, "status": api.UpdateStatus, "finalize": api.Finalize,
 		} {
 			_, err := update(t.Context(), ns, metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})
 			if err := deniedWith(err, row.want); err != nil {
-				t.Errorf("%s, through %s: %v", name, way, err)
+				t.Errorf("%s, through %s: %v", name, subresource, err)
 			}
 		}
 	}
 	noError(t, api.Delete(t.Context(), "deleted", metav1.DeleteOptions{}))
-	framework.Eventually(t, slow, "a namespace with an invalid selector is deleted", func(ctx context.Context) error {
+	framework.Eventually(t, longTimeout, "a namespace with an invalid selector is deleted", func(ctx context.Context) error {
 		_, err := api.Get(ctx, "deleted", getOptions())
 		return deniedWith(err, "not found")
 	})
@@ -185,7 +185,7 @@ func (c admissionCluster) testNamespaces(t *testing.T) {
 // testTypeChecking runs the check that writes status.typeChecking. The lab's controller manager has that controller switched off.
 func (c admissionCluster) testTypeChecking(t *testing.T) {
 	schemas := &resolver.ClientDiscoveryResolver{Discovery: c.Kube.Discovery()}
-	framework.Eventually(t, soon, "the schema of Peerings is published", func(context.Context) error {
+	framework.Eventually(t, shortTimeout, "the schema of Peerings is published", func(context.Context) error {
 		_, err := schemas.ResolveSchema(v1alpha1.PeeringResource.GroupVersion().WithKind("Peering"))
 		return err
 	})
@@ -213,7 +213,7 @@ func (c admissionCluster) createPeerings(t *testing.T) {
 	_, err := c.Peerings.Patch(t.Context(), "former", types.MergePatchType, []byte(`{"status":{"nodes":[{"name":"former-1"},{"name":"former-2"}]}}`),
 		metav1.PatchOptions{}, "status")
 	noError(t, err)
-	framework.Eventually(t, slow, "the policy knows the Peerings", func(ctx context.Context) error { return c.place(ctx, "eu", "former-2", deniedExcluded) })
+	framework.Eventually(t, longTimeout, "the policy knows the Peerings", func(ctx context.Context) error { return c.place(ctx, "eu", "former-2", deniedExcluded) })
 }
 
 func (c admissionCluster) testPlacement(t *testing.T) {
@@ -239,7 +239,7 @@ func (c admissionCluster) testPlacement(t *testing.T) {
 	}
 }
 
-// testIdlePods: the policy exempts the pods that reflector.Idle reports, and no others.
+// testIdlePods verifies that the policy exempts exactly the pods that reflector.Idle reports.
 func (c admissionCluster) testIdlePods(t *testing.T) {
 	owner := func(kind string, controller *bool) []metav1.OwnerReference {
 		return []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: kind, Name: "agent", UID: "1", Controller: controller}}
@@ -266,7 +266,8 @@ func (c admissionCluster) testIdlePods(t *testing.T) {
 	}
 }
 
-// testScheduler: the scheduler binds a DaemonSet's pod to an excluded node, whose rollouts depend on that, but not a Deployment's.
+// testScheduler verifies that the scheduler can bind a DaemonSet's pod to an excluded node, because its rollouts depend
+// on that, but not a Deployment's pod.
 func (c admissionCluster) testScheduler(t *testing.T) {
 	apps := c.Kube.AppsV1()
 	template := func(app string) (*metav1.LabelSelector, corev1.PodTemplateSpec) {
@@ -283,7 +284,7 @@ func (c admissionCluster) testScheduler(t *testing.T) {
 		ds.Spec.Selector, ds.Spec.Template = template(name)
 		_, err := apps.DaemonSets("eu").Create(t.Context(), ds, metav1.CreateOptions{})
 		noError(t, err)
-		framework.Eventually(t, soon, "the DaemonSet's pod is Ready", func(ctx context.Context) error {
+		framework.Eventually(t, shortTimeout, "the DaemonSet's pod is Ready", func(ctx context.Context) error {
 			ds, err := apps.DaemonSets("eu").Get(ctx, name, getOptions())
 			if err == nil && ds.Status.NumberReady != 1 {
 				return fmt.Errorf("status: %+v", ds.Status)
@@ -291,29 +292,30 @@ func (c admissionCluster) testScheduler(t *testing.T) {
 			return err
 		})
 	}
-	framework.Eventually(t, soon, "the Deployment's pod reports the refusal", func(ctx context.Context) error {
+	framework.Eventually(t, shortTimeout, "the Deployment's pod reports the refusal", func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("eu").List(ctx, metav1.ListOptions{LabelSelector: "app=web"})
 		if err != nil || len(pods.Items) != 1 {
 			return errors.Join(errors.New("want one pod"), err)
 		}
-		if pod := &pods.Items[0]; pod.Spec.NodeName != "" || !strings.Contains(words(pod), deniedExcluded) {
-			return fmt.Errorf("pod %s on node %q: %s", pod.Name, pod.Spec.NodeName, words(pod))
+		if pod := &pods.Items[0]; pod.Spec.NodeName != "" || !strings.Contains(describeConditions(pod), deniedExcluded) {
+			return fmt.Errorf("pod %s on node %q: %s", pod.Name, pod.Spec.NodeName, describeConditions(pod))
 		}
 		return nil
 	})
 }
 
-// testWithoutCRD: a policy whose paramKind does not exist refuses no pod, also in an API server that has never seen that kind.
+// testWithoutCRD verifies that a policy whose paramKind does not exist rejects no pod, even in an API server that has
+// never seen that kind.
 func (c admissionCluster) testWithoutCRD(t *testing.T) {
 	const crd = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/peerings.spillway.dev"
 	client := c.Kube.Discovery().RESTClient()
 	noError(t, client.Delete().AbsPath(crd).Do(t.Context()).Error())
-	framework.Eventually(t, soon, "the CRD is deleted", func(ctx context.Context) error {
+	framework.Eventually(t, shortTimeout, "the CRD is deleted", func(ctx context.Context) error {
 		noError(t, c.place(t.Context(), "free", realNode, ""))
 		return deniedWith(client.Get().AbsPath(crd).Do(ctx).Error(), "not found")
 	})
 	noError(t, c.Restart(t.Context(), lab.APIServer))
-	framework.Eventually(t, soon, "the policies are loaded", func(ctx context.Context) error {
+	framework.Eventually(t, shortTimeout, "the policies are loaded", func(ctx context.Context) error {
 		_, err := c.Kube.CoreV1().Namespaces().Create(ctx, namespaceWithRule("new", ""), dryRunCreate())
 		return deniedWith(err, deniedSelector)
 	})

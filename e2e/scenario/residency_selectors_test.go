@@ -15,7 +15,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// selectorGenerator makes selectors and labels from few words, so that they often match. The words include the operators' own.
+// selectorGenerator generates selectors and labels from a small vocabulary, so that they often match. The vocabulary
+// includes the operator keywords.
 type selectorGenerator struct{ *rand.Rand }
 
 func selectorKeys() []string { return []string{"region", "example.com/tier", "in", "notin", "A_b.c-1"} }
@@ -53,7 +54,7 @@ func (g selectorGenerator) selector() string {
 	return text[:at] + g.pick("", " ", ",", "!", "=", "(", ")", "/", "-", "<", "\n", "é") + text[at+g.IntN(2):]
 }
 
-// generatedNamespaces have selectors at each limit, followed by generated ones.
+// generatedNamespaces returns namespaces with selectors at each limit, followed by random ones.
 func generatedNamespaces() []*corev1.Namespace {
 	a := func(n int) string { return strings.Repeat("a", n) }
 	longest := strings.Repeat("!a,", residency.MaxSelectorBytes/3-1) + "!abc"

@@ -21,55 +21,58 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Timeouts of waits. They end a test that is stuck, and say nothing about speed.
+// These timeouts stop a test that is stuck. They are not assertions about speed.
 const (
-	// soon is for what takes a few seconds at most on an idle machine.
-	soon = time.Minute
-	// slow is for what includes a retry interval, a rollout or a Kubernetes timer. It is below the five minutes after which Spillway and
-	// Kubernetes resync, which would hide a missed event.
-	slow = 4 * time.Minute
+	// shortTimeout is for operations that take a few seconds at most on an idle machine.
+	shortTimeout = time.Minute
+	// longTimeout is for operations that include a retry interval, a rollout or a Kubernetes timer. It is below the
+	// five-minute resync interval of Spillway and Kubernetes, which would hide a missed event.
+	longTimeout = 4 * time.Minute
 )
 
-// scenario is one test or benchmark on a world, with a namespace of its own in the consumer.
+// scenario is a test or benchmark that runs on a fixture, with its own namespace in the consumer.
+//
+// Helpers named checkX test a condition once and return an error if it does not hold. Helpers named awaitX poll until
+// it holds, and helpers named expectX fail the test if it does not.
 type scenario struct {
 	testing.TB
-	*world
-	ctx context.Context // of the test; still alive in its cleanups
-	ns  string          // in the consumer; its pods may leave
+	*fixture
+	ctx context.Context // the test's context, but not canceled during cleanup
+	ns  string          // the test's namespace in the consumer
 }
 
-// begin returns a scenario on a world of its own, peered, with a namespace whose pods may leave the consumer.
-func begin(t *testing.T) *scenario {
+// newScenario takes a fixture from the pool, peers its clusters and creates a namespace with offloading enabled.
+func newScenario(t *testing.T) *scenario {
 	t.Helper()
-	return beginOn(t, worlds.Take(t))
+	return newScenarioOn(t, fixtures.Take(t))
 }
 
-func beginOn(t *testing.T, w *world) *scenario {
+func newScenarioOn(t *testing.T, w *fixture) *scenario {
 	t.Helper()
-	s := bare(t, w)
+	s := newBareScenario(t, w)
 	s.ensurePeered()
-	s.ns = s.namespace(true)
-	s.tenantNamespace(s.ns)
+	s.ns = s.createNamespace(true)
+	s.awaitTenantNamespace(s.ns)
 	return s
 }
 
-// bare returns a scenario that does not care for the peering and has no namespace.
-func bare(t testing.TB, w *world) *scenario {
+// newBareScenario returns a scenario without peering the clusters or creating a namespace.
+func newBareScenario(t testing.TB, w *fixture) *scenario {
 	t.Helper()
-	s := &scenario{TB: t, world: w, ctx: context.WithoutCancel(t.Context())}
+	s := &scenario{TB: t, fixture: w, ctx: context.WithoutCancel(t.Context())}
 	t.Cleanup(func() {
 		if t.Failed() {
-			for _, side := range []*side{w.consumer, w.provider} {
-				t.Logf("the end of %s:\n%s", side.spillwayd.Log(), logTail(side.spillwayd, 60))
+			for _, cluster := range []*testCluster{w.consumer, w.provider} {
+				t.Logf("tail of %s:\n%s", cluster.spillwayd.Log(), logTail(cluster.spillwayd, 60))
 			}
-			t.Logf("who is kept off virtual nodes:\n%s", s.keptOff())
+			t.Logf("guard pods:\n%s", s.describeGuardPods())
 		}
 	})
 	return s
 }
 
-// keptOff tells of the pods by whose anti-affinity a scheduler keeps others off the consumer's virtual nodes.
-func (s *scenario) keptOff() string {
+// describeGuardPods lists the guard pods, whose anti-affinity keeps other pods off the consumer's virtual nodes.
+func (s *scenario) describeGuardPods() string {
 	list, err := s.consumer.Kube.CoreV1().Pods(metav1.NamespaceAll).List(s.ctx, metav1.ListOptions{LabelSelector: "spillway.dev/guard"})
 	if err != nil {
 		return err.Error()
@@ -77,12 +80,12 @@ func (s *scenario) keptOff() string {
 	var b strings.Builder
 	for _, pod := range list.Items {
 		terms, _ := json.Marshal(pod.Spec.Affinity)
-		fmt.Fprintf(&b, "%s on %s, made %s, %s: %s\n", pod.Name, pod.Spec.NodeName, pod.CreationTimestamp.UTC().Format(time.TimeOnly), pod.Status.Phase, terms)
+		fmt.Fprintf(&b, "%s on %s, created %s, %s: %s\n", pod.Name, pod.Spec.NodeName, pod.CreationTimestamp.UTC().Format(time.TimeOnly), pod.Status.Phase, terms)
 	}
 	return b.String()
 }
 
-// ensurePeered peers the clusters, which costs nothing when they are.
+// ensurePeered peers the clusters. It is a no-op if they are already peered.
 func (s *scenario) ensurePeered() {
 	s.Helper()
 	if r := s.spillway(s.ctx, peerArgs()...); r.code != 0 {
@@ -90,84 +93,85 @@ func (s *scenario) ensurePeered() {
 	}
 }
 
-// check fails the test on an error.
-func (s *scenario) check(err error) {
+// must fails the test if err is not nil.
+func (s *scenario) must(err error) {
 	s.Helper()
 	if err != nil {
 		s.Fatal(err)
 	}
 }
 
-// eventually waits until holds returns nil, and fails the test with its last error otherwise. It returns how long that
-// took.
-func (s *scenario) eventually(within time.Duration, what string, holds func(context.Context) error) time.Duration {
+// eventually polls condition until it returns nil, and returns how long that took. On timeout, it fails the test with
+// the last error.
+func (s *scenario) eventually(timeout time.Duration, description string, condition func(context.Context) error) time.Duration {
 	s.Helper()
-	took := framework.Eventually(s, within, what, holds)
-	s.Logf("%s: after %s", what, took.Round(time.Millisecond))
+	took := framework.Eventually(s, timeout, description, condition)
+	s.Logf("%s: after %s", description, took.Round(time.Millisecond))
 	return took
 }
 
 func getOptions() metav1.GetOptions { return metav1.GetOptions{} }
 
-// namespace makes a namespace in the consumer and takes it away, with its pods and their twins, when the test is over.
-func (s *scenario) namespace(mayLeave bool) string {
+// createNamespace creates a namespace in the consumer, and deletes it with its pods and their twins during cleanup.
+func (s *scenario) createNamespace(offloadEnabled bool) string {
 	s.Helper()
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "t-" + rand.String(6)}}
-	if mayLeave {
+	if offloadEnabled {
 		ns.Labels = map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}
 	}
 	core := s.consumer.Kube.CoreV1()
 	_, err := core.Namespaces().Create(s.ctx, ns, metav1.CreateOptions{})
-	s.check(err)
-	s.Cleanup(func() { s.dropNamespace(ns.Name) })
-	s.eventually(soon, "namespace "+ns.Name+" is usable", func(ctx context.Context) error {
+	s.must(err)
+	s.Cleanup(func() { s.deleteNamespace(ns.Name) })
+	s.eventually(shortTimeout, "namespace "+ns.Name+" is usable", func(ctx context.Context) error {
 		_, err := core.ServiceAccounts(ns.Name).Get(ctx, "default", getOptions())
 		return err
 	})
 	return ns.Name
 }
 
-// dropNamespace waits for the pods and their twins only: Kubernetes takes some ten seconds to let a namespace go.
-func (s *scenario) dropNamespace(name string) {
+// deleteNamespace waits only for the pods and their twins, because Kubernetes takes about ten seconds to remove a
+// namespace.
+func (s *scenario) deleteNamespace(name string) {
 	if err := s.consumer.Kube.CoreV1().Namespaces().Delete(s.ctx, name, metav1.DeleteOptions{}); err != nil {
 		s.Errorf("delete namespace %s: %v", name, err)
 		return
 	}
-	last := *s
-	last.ns = name
-	if err := framework.Until(s.ctx, slow, last.empty); err != nil {
-		s.Errorf("namespace %s does not go: %v", name, err)
+	scoped := *s
+	scoped.ns = name
+	if err := framework.Until(s.ctx, longTimeout, scoped.checkEmpty); err != nil {
+		s.Errorf("namespace %s is not empty after deletion: %v", name, err)
 	}
 }
 
-// noneTerminating says which namespaces are still going; nil when none is, and the provider has those of the consumer only
-// that there are.
-func (s *scenario) noneTerminating(ctx context.Context) error {
-	for _, side := range []*side{s.consumer, s.provider} {
-		list, err := side.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
+// checkNoStaleNamespaces returns an error if a namespace is terminating, or if a tenant namespace has no counterpart in
+// the consumer.
+func (s *scenario) checkNoStaleNamespaces(ctx context.Context) error {
+	for _, cluster := range []*testCluster{s.consumer, s.provider} {
+		list, err := cluster.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
 		}
 		for _, ns := range list.Items {
 			if ns.DeletionTimestamp != nil {
-				return fmt.Errorf("namespace %s of cluster %s is still going: %v", ns.Name, side.Name(), ns.Status.Conditions)
+				return fmt.Errorf("namespace %s of cluster %s is still terminating: %v", ns.Name, cluster.Name(), ns.Status.Conditions)
 			}
 			local, ok := ns.Annotations[v1alpha1.AnnotationOriginNamespace]
 			if !ok {
 				continue
 			}
 			if _, err := s.consumer.Kube.CoreV1().Namespaces().Get(ctx, local, getOptions()); err != nil {
-				return fmt.Errorf("namespace %s of the provider is for one of the consumer that is not there: %w", ns.Name, err)
+				return fmt.Errorf("tenant namespace %s has no counterpart in the consumer: %w", ns.Name, err)
 			}
 		}
 	}
 	return nil
 }
 
-// tenantNamespace waits for the namespace of the provider that stands for one of the consumer, and returns its name.
-func (s *scenario) tenantNamespace(local string) (remote string) {
+// awaitTenantNamespace waits for the tenant namespace of a consumer namespace, and returns its name.
+func (s *scenario) awaitTenantNamespace(local string) (remote string) {
 	s.Helper()
-	s.eventually(soon, "namespace "+local+" has its twin", func(ctx context.Context) (err error) {
+	s.eventually(shortTimeout, "namespace "+local+" has a tenant namespace", func(ctx context.Context) (err error) {
 		remote, err = s.findTenantNamespace(ctx, local)
 		return err
 	})
@@ -189,13 +193,13 @@ func (s *scenario) findTenantNamespace(ctx context.Context, local string) (strin
 	return "", fmt.Errorf("the provider has no namespace for %s", local)
 }
 
-// remotePod is a pod that can only run on the virtual node.
-func (s *scenario) remotePod(name string, change ...func(*corev1.Pod)) *corev1.Pod {
+// remotePod returns a pod that can run only on the virtual node.
+func (s *scenario) remotePod(name string, mutate ...func(*corev1.Pod)) *corev1.Pod {
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns, Labels: map[string]string{"app": name}},
 		Spec:       remoteSpec(),
 	}
-	for _, c := range change {
+	for _, c := range mutate {
 		c(pod)
 	}
 	return pod
@@ -215,37 +219,37 @@ func remoteSpec() corev1.PodSpec {
 	}
 }
 
-func never(pod *corev1.Pod) { pod.Spec.RestartPolicy = corev1.RestartPolicyNever }
+func restartNever(pod *corev1.Pod) { pod.Spec.RestartPolicy = corev1.RestartPolicyNever }
 
-func withGrace(seconds int64) func(*corev1.Pod) {
+func withGracePeriod(seconds int64) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) { pod.Spec.TerminationGracePeriodSeconds = &seconds }
 }
 
-func requesting(cpu string) func(*corev1.Pod) {
+func withCPURequest(cpu string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		pod.Spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse(cpu)
 	}
 }
 
-// runFor makes simulated containers end by themselves.
+// runFor returns the annotations that make simulated containers exit after d.
 func runFor(d time.Duration) map[string]string {
 	return map[string]string{"lab.spillway.dev/run-for": d.String()}
 }
 
-func (s *scenario) create(pod *corev1.Pod) *corev1.Pod {
+func (s *scenario) createPod(pod *corev1.Pod) *corev1.Pod {
 	s.Helper()
-	made, err := s.consumer.Kube.CoreV1().Pods(pod.Namespace).Create(s.ctx, pod, metav1.CreateOptions{})
-	s.check(err)
-	return made
+	created, err := s.consumer.Kube.CoreV1().Pods(pod.Namespace).Create(s.ctx, pod, metav1.CreateOptions{})
+	s.must(err)
+	return created
 }
 
-// local reads a pod of the consumer.
-func (s *scenario) local(ctx context.Context, name string) (*corev1.Pod, error) {
+// getPod gets a pod from the test's namespace in the consumer.
+func (s *scenario) getPod(ctx context.Context, name string) (*corev1.Pod, error) {
 	return s.consumer.Kube.CoreV1().Pods(s.ns).Get(ctx, name, getOptions())
 }
 
-// localPods lists the pods of the test's namespace in the consumer.
-func (s *scenario) localPods(ctx context.Context) ([]corev1.Pod, error) {
+// listPods lists the pods of the test's namespace in the consumer.
+func (s *scenario) listPods(ctx context.Context) ([]corev1.Pod, error) {
 	list, err := s.consumer.Kube.CoreV1().Pods(s.ns).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, err
@@ -253,8 +257,8 @@ func (s *scenario) localPods(ctx context.Context) ([]corev1.Pod, error) {
 	return list.Items, nil
 }
 
-// twins lists the twins in the provider of the pods of the test's namespace.
-func (s *scenario) twins(ctx context.Context) ([]corev1.Pod, error) {
+// listTwins lists the twins of the pods of the test's namespace.
+func (s *scenario) listTwins(ctx context.Context) ([]corev1.Pod, error) {
 	list, err := s.provider.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{
 		LabelSelector: v1alpha1.LabelOrigin + "=" + s.consumer.id,
 	})
@@ -270,15 +274,15 @@ func (s *scenario) twins(ctx context.Context) ([]corev1.Pod, error) {
 	return out, nil
 }
 
-// twin finds the one twin of a local pod.
-func (s *scenario) twin(ctx context.Context, local types.UID) (*corev1.Pod, error) {
-	all, err := s.twins(ctx)
+// getTwin returns the twin of a local pod. It returns an error unless there is exactly one.
+func (s *scenario) getTwin(ctx context.Context, local types.UID) (*corev1.Pod, error) {
+	all, err := s.listTwins(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var found *corev1.Pod
 	for i := range all {
-		if originOf(&all[i]) != local {
+		if originUID(&all[i]) != local {
 			continue
 		}
 		if found != nil {
@@ -292,43 +296,43 @@ func (s *scenario) twin(ctx context.Context, local types.UID) (*corev1.Pod, erro
 	return found, nil
 }
 
-func originOf(twin *corev1.Pod) types.UID {
+func originUID(twin *corev1.Pod) types.UID {
 	return types.UID(twin.Annotations[v1alpha1.AnnotationOriginUID])
 }
 
-// running waits until a pod and its twin are Running and Ready, and returns both.
-func (s *scenario) running(name string) (local, twin *corev1.Pod) {
+// awaitRunning waits until a pod is Running and Ready and has a twin, and returns both.
+func (s *scenario) awaitRunning(name string) (local, twin *corev1.Pod) {
 	s.Helper()
-	s.eventually(soon, "pod "+name+" runs", func(ctx context.Context) (err error) {
-		if local, err = s.local(ctx, name); err != nil {
+	s.eventually(shortTimeout, "pod "+name+" runs", func(ctx context.Context) (err error) {
+		if local, err = s.getPod(ctx, name); err != nil {
 			return err
 		}
-		if err := ready(local); err != nil {
+		if err := checkReady(local); err != nil {
 			return err
 		}
-		twin, err = s.twin(ctx, local.UID)
+		twin, err = s.getTwin(ctx, local.UID)
 		return err
 	})
 	return local, twin
 }
 
-// ready says why a pod is not Running and Ready; nil when it is.
-func ready(pod *corev1.Pod) error {
+// checkReady returns an error unless a pod is Running, Ready and not terminating.
+func checkReady(pod *corev1.Pod) error {
 	if pod.DeletionTimestamp != nil {
 		return fmt.Errorf("pod %s is being deleted", pod.Name)
 	}
-	if pod.Status.Phase != corev1.PodRunning || !isTrue(pod, corev1.PodReady) {
-		return fmt.Errorf("pod %s on node %q is %s: %s", pod.Name, pod.Spec.NodeName, pod.Status.Phase, words(pod))
+	if pod.Status.Phase != corev1.PodRunning || !isConditionTrue(pod, corev1.PodReady) {
+		return fmt.Errorf("pod %s on node %q is %s: %s", pod.Name, pod.Spec.NodeName, pod.Status.Phase, describeConditions(pod))
 	}
 	return nil
 }
 
-func isTrue(pod *corev1.Pod, kind corev1.PodConditionType) bool {
-	c := condition(pod, kind)
+func isConditionTrue(pod *corev1.Pod, kind corev1.PodConditionType) bool {
+	c := findCondition(pod, kind)
 	return c != nil && c.Status == corev1.ConditionTrue
 }
 
-func condition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodCondition {
+func findCondition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodCondition {
 	for i := range pod.Status.Conditions {
 		if pod.Status.Conditions[i].Type == kind {
 			return &pod.Status.Conditions[i]
@@ -337,8 +341,8 @@ func condition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodConditi
 	return nil
 }
 
-// words are the conditions of a pod that are not True.
-func words(pod *corev1.Pod) string {
+// describeConditions formats the conditions of a pod that are not True.
+func describeConditions(pod *corev1.Pod) string {
 	text := ""
 	for _, c := range pod.Status.Conditions {
 		if c.Status != corev1.ConditionTrue {
@@ -348,21 +352,21 @@ func words(pod *corev1.Pod) string {
 	return text
 }
 
-// refused says why a pod does not show this reason in its condition; nil when it does.
-func (s *scenario) refused(ctx context.Context, name, reason string) error {
-	pod, err := s.local(ctx, name)
+// checkNotOffloaded returns an error unless a pod's Offloaded condition is False with the given reason.
+func (s *scenario) checkNotOffloaded(ctx context.Context, name, reason string) error {
+	pod, err := s.getPod(ctx, name)
 	if err != nil {
 		return err
 	}
-	c := condition(pod, "spillway.dev/Offloaded")
+	c := findCondition(pod, "spillway.dev/Offloaded")
 	if c == nil || c.Status != corev1.ConditionFalse || c.Reason != reason {
-		return fmt.Errorf("pod %s does not say %s but: %s", name, reason, words(pod))
+		return fmt.Errorf("pod %s does not report %s: %s", name, reason, describeConditions(pod))
 	}
 	return nil
 }
 
-// hasEvent says why a pod has no Event with this reason; nil when it has.
-func (s *scenario) hasEvent(ctx context.Context, name, reason string) error {
+// checkHasEvent returns an error unless a pod has an Event with the given reason.
+func (s *scenario) checkHasEvent(ctx context.Context, name, reason string) error {
 	events, err := s.consumer.Kube.CoreV1().Events(s.ns).List(ctx, metav1.ListOptions{
 		FieldSelector: "involvedObject.kind=Pod,reason=" + reason + ",involvedObject.name=" + name,
 	})
@@ -375,14 +379,13 @@ func (s *scenario) hasEvent(ctx context.Context, name, reason string) error {
 	return nil
 }
 
-// node reads the virtual node.
-func (s *scenario) node(ctx context.Context) (*corev1.Node, error) {
+func (s *scenario) getVirtualNode(ctx context.Context) (*corev1.Node, error) {
 	return s.consumer.Kube.CoreV1().Nodes().Get(ctx, nodeName, getOptions())
 }
 
-// nodeIs says why the virtual node's Ready condition has not this status; nil when it has.
-func (s *scenario) nodeIs(ctx context.Context, want corev1.ConditionStatus) error {
-	node, err := s.node(ctx)
+// checkNodeReady returns an error unless the virtual node's Ready condition has the given status.
+func (s *scenario) checkNodeReady(ctx context.Context, want corev1.ConditionStatus) error {
+	node, err := s.getVirtualNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -394,33 +397,35 @@ func (s *scenario) nodeIs(ctx context.Context, want corev1.ConditionStatus) erro
 	return fmt.Errorf("node %s is not Ready=%s: %v", nodeName, want, node.Status.Conditions)
 }
 
-// gone says why a pod of the consumer is still there; nil when it is not.
-func (s *scenario) gone(ctx context.Context, name string) error {
-	pod, err := s.local(ctx, name)
+// checkPodGone returns an error if a pod still exists in the consumer.
+func (s *scenario) checkPodGone(ctx context.Context, name string) error {
+	pod, err := s.getPod(ctx, name)
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("pod %s is still there, %s, deletion asked for at %v", name, pod.Status.Phase, pod.DeletionTimestamp)
+	return fmt.Errorf("pod %s still exists: phase %s, deletionTimestamp %v", name, pod.Status.Phase, pod.DeletionTimestamp)
 }
 
-// twinGone says why a twin is still there; nil when it is not.
-func (s *scenario) twinGone(ctx context.Context, twin *corev1.Pod) error {
-	now, err := s.provider.Kube.CoreV1().Pods(twin.Namespace).Get(ctx, twin.Name, getOptions())
-	if apierrors.IsNotFound(err) || err == nil && now.UID != twin.UID {
+// checkTwinGone returns an error if a twin with the same UID still exists.
+func (s *scenario) checkTwinGone(ctx context.Context, twin *corev1.Pod) error {
+	current, err := s.provider.Kube.CoreV1().Pods(twin.Namespace).Get(ctx, twin.Name, getOptions())
+	if apierrors.IsNotFound(err) || err == nil && current.UID != twin.UID {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("twin %s/%s is still there, deletion asked for at %v", twin.Namespace, twin.Name, now.DeletionTimestamp)
+	return fmt.Errorf("twin %s/%s still exists: deletionTimestamp %v", twin.Namespace, twin.Name, current.DeletionTimestamp)
 }
 
 func (s *scenario) deletePod(name string, options metav1.DeleteOptions) {
 	s.Helper()
-	s.check(s.consumer.Kube.CoreV1().Pods(s.ns).Delete(s.ctx, name, options))
+	s.must(s.consumer.Kube.CoreV1().Pods(s.ns).Delete(s.ctx, name, options))
 }
 
-func byForce() metav1.DeleteOptions { return metav1.DeleteOptions{GracePeriodSeconds: new(int64)} }
+func forceDeleteOptions() metav1.DeleteOptions {
+	return metav1.DeleteOptions{GracePeriodSeconds: new(int64)}
+}

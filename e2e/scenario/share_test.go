@@ -24,14 +24,15 @@ import (
 )
 
 const (
-	manyNamespaces = 40
+	namespaceCount = 40
 	sharedCPUs     = 16
 )
 
-// TestShareIsKept: a tenant passes its home's scheduler over and starts pods in many namespaces at the same moment. At no moment does it get more than
-// its share, and it gets all of that. The exception is by design: the API server admits a pod for which the webhook times out.
+// TestShareIsKept has a tenant bypass its scheduler and create pods in many namespaces concurrently. It must get its
+// whole share and never more. By design, the exception is a pod that the API server admits because the webhook timed
+// out.
 func TestShareIsKept(t *testing.T) {
-	s := begin(t)
+	s := newScenario(t)
 	if r := s.spillway(s.ctx, peerArgs("--share-resources", fmt.Sprintf("cpu=%d", sharedCPUs))...); r.code != 0 {
 		t.Fatalf("peer --share-resources: %s", r)
 	}
@@ -40,33 +41,33 @@ func TestShareIsKept(t *testing.T) {
 			t.Errorf("peer --share-resources '': %s", r)
 		}
 	})
-	s.allocatable(fmt.Sprint(sharedCPUs), "the share is offered")
-	namespaces := s.manyNamespaces()
-	tenant, left := s.asTenant(), namespaces
-	s.eventually(soon, "the tenant has its rights in all namespaces", func(ctx context.Context) error {
-		for ; len(left) > 0; left = left[1:] {
-			_, err := tenant.CoreV1().Pods(left[0]).Create(ctx, ofTenant("small", 1), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+	s.awaitAllocatable(fmt.Sprint(sharedCPUs), "the share is offered")
+	namespaces := s.createManyNamespaces()
+	tenant, remaining := s.asTenant(), namespaces
+	s.eventually(shortTimeout, "the tenant has permissions in all namespaces", func(ctx context.Context) error {
+		for ; len(remaining) > 0; remaining = remaining[1:] {
+			_, err := tenant.CoreV1().Pods(remaining[0]).Create(ctx, tenantPod("small", 1), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 			if err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	s.eventually(soon, "the API server asks about pods of tenants", func(ctx context.Context) error {
-		_, err := tenant.CoreV1().Pods(namespaces[0]).Create(ctx, ofTenant("large", sharedCPUs+1), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+	s.eventually(shortTimeout, "the API server calls the share webhook", func(ctx context.Context) error {
+		_, err := tenant.CoreV1().Pods(namespaces[0]).Create(ctx, tenantPod("large", sharedCPUs+1), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if err == nil || !strings.Contains(err.Error(), "denied the request: exceeded quota: spillway, requested: requests.cpu=17, used: requests.cpu=0, limited: requests.cpu=16") {
-			return fmt.Errorf("it says: %w", err)
+			return fmt.Errorf("unexpected response: %w", err)
 		}
 		return nil
 	})
-	pods := s.watchShare()
+	usage := s.trackUsage()
 	failedOpenBefore := s.failedOpen()
 	var refused atomic.Int64
 	var starting sync.WaitGroup
 	for _, namespace := range namespaces {
 		for i := range 3 {
 			starting.Go(func() {
-				_, err := tenant.CoreV1().Pods(namespace).Create(s.ctx, ofTenant(fmt.Sprint("p", i), 1), metav1.CreateOptions{})
+				_, err := tenant.CoreV1().Pods(namespace).Create(s.ctx, tenantPod(fmt.Sprint("p", i), 1), metav1.CreateOptions{})
 				if err == nil {
 					return
 				}
@@ -78,11 +79,11 @@ func TestShareIsKept(t *testing.T) {
 		}
 	}
 	starting.Wait()
-	s.eventually(soon, "all pods that were made are known", pods.complete)
+	s.eventually(shortTimeout, "the watch has observed all created pods", usage.checkSynced)
 	failedOpen := s.failedOpen() - failedOpenBefore
-	if most := pods.most(); most < sharedCPUs || most > sharedCPUs+failedOpen || refused.Load() == 0 {
-		t.Errorf("pods of the tenant had %d CPUs at a moment, and %d are its share; %d pods were refused, and %d admitted without the webhook's answer",
-			most, sharedCPUs, refused.Load(), failedOpen)
+	if peak := usage.peakCPUs(); peak < sharedCPUs || peak > sharedCPUs+failedOpen || refused.Load() == 0 {
+		t.Errorf("the tenant's pods peaked at %d CPUs, its share is %d; %d pods were rejected, and %d admitted without a webhook response",
+			peak, sharedCPUs, refused.Load(), failedOpen)
 	}
 }
 
@@ -90,31 +91,32 @@ func TestShareIsKept(t *testing.T) {
 func (s *scenario) failedOpen() (total int64) {
 	s.Helper()
 	text, err := s.provider.Kube.Discovery().RESTClient().Get().AbsPath("/metrics").DoRaw(s.ctx)
-	s.check(err)
+	s.must(err)
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(line, "apiserver_admission_webhook_fail_open_count{") && strings.Contains(line, `"share.spillway.dev"`) {
 			_, value, _ := strings.Cut(strings.TrimSpace(line), "} ")
 			n, err := strconv.ParseInt(value, 10, 64)
-			s.check(err)
+			s.must(err)
 			total += n
 		}
 	}
 	return total
 }
 
-// manyNamespaces opens namespaces, and gives their names at the provider. What is in them goes with the test.
-func (s *scenario) manyNamespaces() []string {
+// createManyNamespaces creates namespaces with offloading enabled and returns their tenant namespaces, whose pods it
+// deletes during cleanup.
+func (s *scenario) createManyNamespaces() []string {
 	s.Helper()
 	var local, remote []string
-	for range manyNamespaces {
-		local = append(local, s.namespace(true))
+	for range namespaceCount {
+		local = append(local, s.createNamespace(true))
 	}
 	for _, name := range local {
-		remote = append(remote, s.tenantNamespace(name))
+		remote = append(remote, s.awaitTenantNamespace(name))
 	}
 	s.Cleanup(func() {
 		for _, namespace := range remote {
-			if err := s.provider.Kube.CoreV1().Pods(namespace).DeleteCollection(s.ctx, byForce(), metav1.ListOptions{}); err != nil {
+			if err := s.provider.Kube.CoreV1().Pods(namespace).DeleteCollection(s.ctx, forceDeleteOptions(), metav1.ListOptions{}); err != nil {
 				s.Errorf("delete the pods in %s: %v", namespace, err)
 			}
 		}
@@ -122,24 +124,24 @@ func (s *scenario) manyNamespaces() []string {
 	return remote
 }
 
-// asTenant reaches the provider with the rights of the consumer.
+// asTenant returns a client for the provider with the consumer's permissions.
 func (s *scenario) asTenant() kubernetes.Interface {
-	return s.atProvider("spillway-tenant-" + east + ":consumer")
+	return s.asProviderAccount("spillway-tenant-" + east + ":consumer")
 }
 
-// atProvider reaches the provider with the rights of one of its ServiceAccounts.
-func (s *scenario) atProvider(account string) kubernetes.Interface {
+// asProviderAccount returns a client for the provider that impersonates a ServiceAccount, given as "namespace:name".
+func (s *scenario) asProviderAccount(account string) kubernetes.Interface {
 	s.Helper()
 	config := rest.CopyConfig(s.provider.Config())
 	config.Impersonate.UserName = "system:serviceaccount:" + account
 	config.QPS = -1
 	tenant, err := kubernetes.NewForConfig(config)
-	s.check(err)
+	s.must(err)
 	return tenant
 }
 
-// ofTenant is a pod as a consumer writes it.
-func ofTenant(name string, cpus int64) *corev1.Pod {
+// tenantPod returns a pod as a consumer would create it in the provider.
+func tenantPod(name string, cpus int64) *corev1.Pod {
 	no, spec := false, remoteSpec()
 	spec.NodeSelector, spec.Tolerations = nil, nil
 	spec.PriorityClassName, spec.AutomountServiceAccountToken = "spillway-tenant", &no
@@ -147,50 +149,51 @@ func ofTenant(name string, cpus int64) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"test": "share"}}, Spec: spec}
 }
 
-// sharePods are the pods of the test at the provider, as a watch tells of them.
-type sharePods struct {
+// usageTracker tracks the CPU requests of the test's pods in the provider through a watch.
+type usageTracker struct {
 	*scenario
-	mu    sync.Mutex
-	cpus  map[types.UID]int64 // guarded by mu; of those that are there
-	seen  map[types.UID]bool  // guarded by mu
-	peak  int64               // guarded by mu; the most that they had together
-	ended error               // guarded by mu; why there is no more to be seen
+	mu       sync.Mutex
+	cpus     map[types.UID]int64 // guarded by mu; requests of the existing pods
+	seen     map[types.UID]bool  // guarded by mu
+	peak     int64               // guarded by mu; highest total of cpus
+	watchErr error               // guarded by mu; why the watch stopped
 }
 
-// watchShare misses nothing: an API server closes the watch of who is slower than many pods that come at once, and the next goes on where it ended.
-func (s *scenario) watchShare() *sharePods {
+// trackUsage uses a RetryWatcher so that it misses no event: the API server closes a watch that falls behind during a
+// burst of pods.
+func (s *scenario) trackUsage() *usageTracker {
 	s.Helper()
 	pods := s.provider.Kube.CoreV1().Pods(metav1.NamespaceAll)
-	none, err := pods.List(s.ctx, shareOnly())
-	s.check(err)
-	w, err := watchtools.NewRetryWatcherWithContext(s.ctx, none.ResourceVersion, &cache.ListWatch{
+	initial, err := pods.List(s.ctx, shareListOptions())
+	s.must(err)
+	w, err := watchtools.NewRetryWatcherWithContext(s.ctx, initial.ResourceVersion, &cache.ListWatch{
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			o.LabelSelector = shareOnly().LabelSelector
+			o.LabelSelector = shareListOptions().LabelSelector
 			return pods.Watch(ctx, o)
 		},
 	})
-	s.check(err)
-	p := &sharePods{scenario: s, cpus: map[types.UID]int64{}, seen: map[types.UID]bool{}}
+	s.must(err)
+	p := &usageTracker{scenario: s, cpus: map[types.UID]int64{}, seen: map[types.UID]bool{}}
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		for e := range w.ResultChan() {
-			p.note(e)
+			p.observe(e)
 		}
-		p.note(watch.Event{Type: watch.Error})
+		p.observe(watch.Event{Type: watch.Error})
 	})
 	s.Cleanup(func() { w.Stop(); reading.Wait() })
 	return p
 }
 
-func shareOnly() metav1.ListOptions { return metav1.ListOptions{LabelSelector: "test=share"} }
+func shareListOptions() metav1.ListOptions { return metav1.ListOptions{LabelSelector: "test=share"} }
 
-func (p *sharePods) note(e watch.Event) {
+func (p *usageTracker) observe(e watch.Event) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pod, ok := e.Object.(*corev1.Pod)
 	switch {
 	case !ok:
-		p.ended = errors.Join(p.ended, fmt.Errorf("the watch has ended: %v", e.Object))
+		p.watchErr = errors.Join(p.watchErr, fmt.Errorf("the watch has ended: %v", e.Object))
 		return
 	case e.Type == watch.Deleted:
 		delete(p.cpus, pod.UID)
@@ -204,9 +207,9 @@ func (p *sharePods) note(e watch.Event) {
 	p.peak = max(p.peak, sum)
 }
 
-// complete says whether the watch has told of all pods that there are.
-func (p *sharePods) complete(ctx context.Context) error {
-	list, err := p.provider.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, shareOnly())
+// checkSynced returns an error unless the watch has observed all existing pods.
+func (p *usageTracker) checkSynced(ctx context.Context) error {
+	list, err := p.provider.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, shareListOptions())
 	if err != nil {
 		return err
 	}
@@ -214,13 +217,13 @@ func (p *sharePods) complete(ctx context.Context) error {
 	defer p.mu.Unlock()
 	for _, pod := range list.Items {
 		if !p.seen[pod.UID] {
-			return errors.Join(fmt.Errorf("pod %s/%s of %d was not seen", pod.Namespace, pod.Name, len(list.Items)), p.ended)
+			return errors.Join(fmt.Errorf("pod %s/%s of %d was not seen", pod.Namespace, pod.Name, len(list.Items)), p.watchErr)
 		}
 	}
 	return nil
 }
 
-func (p *sharePods) most() int64 {
+func (p *usageTracker) peakCPUs() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.peak

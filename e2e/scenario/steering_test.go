@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// steeringModes are the policies under which a pod may run at home or in the peer.
+// steeringModes returns the policies under which a pod may run at home or in the peer.
 func steeringModes() map[string]v1alpha1.OffloadPolicySpec {
 	return map[string]v1alpha1.OffloadPolicySpec{
 		"Allowed":   {When: v1alpha1.OffloadAllowed},
@@ -26,80 +26,81 @@ func steeringModes() map[string]v1alpha1.OffloadPolicySpec {
 	}
 }
 
-// underPolicy runs a subtest in a namespace of its own that a policy opens.
-func underPolicy(t *testing.T, w *world, name string, spec v1alpha1.OffloadPolicySpec, test func(*scenario)) {
+// runWithPolicy runs a subtest in a new namespace with the given policy.
+func runWithPolicy(t *testing.T, w *fixture, name string, spec v1alpha1.OffloadPolicySpec, test func(*scenario)) {
 	t.Run(name, func(t *testing.T) {
-		s := bare(t, w)
-		s.ns = s.namespace(false)
-		s.govern("all", spec)
+		s := newBareScenario(t, w)
+		s.ns = s.createNamespace(false)
+		s.applyPolicy("all", spec)
 		test(s)
 	})
 }
 
-// TestSteeringByPVC: a pod is not sent to a peer that its PVC cannot follow it to.
+// TestSteeringByPVC verifies that a pod is not sent to a peer in which its PVC cannot be used.
 func TestSteeringByPVC(t *testing.T) {
-	w := begin(t).world
+	w := newScenario(t).fixture
 	for name, spec := range steeringModes() {
-		underPolicy(t, w, name, spec, func(s *scenario) {
-			s.sharedPVC("uploads")
-			s.requestingWith("web", 4, "10m", func(spec *corev1.PodSpec) {
+		runWithPolicy(t, w, name, spec, func(s *scenario) {
+			s.createSharedPVC("uploads")
+			s.createSizedDeploymentWith("web", 4, "10m", func(spec *corev1.PodSpec) {
 				pod := &corev1.Pod{Spec: *spec}
 				mountingPVC("uploads")(pod)
 				preferringPeer(pod)
 				*spec = pod.Spec
 			})
-			s.create(s.remotePod("early", plain, preferringPeer, mountingPVC("late")))
+			s.createPod(s.remotePod("early", withoutPlacement, preferringPeer, mountingPVC("late")))
 			s.awaitEvent("early", "WaitingForPVC")
-			s.sharedPVC("late")
-			s.areAt("web", 0, 4)
-			s.areAt("early", 0, 1)
+			s.createSharedPVC("late")
+			s.awaitReadyCounts("web", 0, 4)
+			s.awaitReadyCounts("early", 0, 1)
 			s.awaitEvent("early", "KeptAtHome")
-			s.explainSays("early", "PVC late cannot follow")
+			s.expectExplanation("early", "PVC late cannot follow")
 		})
 	}
-	underPolicy(t, w, "Always", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways}, func(s *scenario) {
-		s.pendingPVC("data", nil)
-		s.create(s.remotePod("db", plain, mountingPVC("data")))
+	runWithPolicy(t, w, "Always", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways}, func(s *scenario) {
+		s.createPendingPVC("data", nil)
+		s.createPod(s.remotePod("db", withoutPlacement, mountingPVC("data")))
 		s.awaitEvent("db", "PVCCannotFollow")
-		s.explainSays("db", "PVC data cannot follow")
+		s.expectExplanation("db", "PVC data cannot follow")
 
-		s.check(s.consumer.Kube.CoreV1().PersistentVolumeClaims(s.ns).Delete(s.ctx, "data", metav1.DeleteOptions{}))
+		s.must(s.consumer.Kube.CoreV1().PersistentVolumeClaims(s.ns).Delete(s.ctx, "data", metav1.DeleteOptions{}))
 		s.awaitEvent("db", "WaitingForPVC")
-		s.pendingPVC("data", new("spillway"))
+		s.createPendingPVC("data", new("spillway"))
 		s.awaitBound("db", nodeName)
 	})
 }
 
-// TestSteeringByPodAffinity: a pod runs on the host of its partner, at home or in the peer.
+// TestSteeringByPodAffinity verifies that a pod with required pod affinity runs on its partner's host, at home or in
+// the peer.
 func TestSteeringByPodAffinity(t *testing.T) {
-	w := begin(t).world
+	w := newScenario(t).fixture
 	for name, spec := range steeringModes() {
-		underPolicy(t, w, name, spec, func(s *scenario) {
-			s.create(s.remotePod("before", plain, requiringHostOf("remote")))
-			s.create(s.remotePod("remote"))
-			s.create(s.remotePod("after", plain, requiringHostOf("remote")))
-			s.shareHostInPeer("remote", "before", "after")
+		runWithPolicy(t, w, name, spec, func(s *scenario) {
+			s.createPod(s.remotePod("before", withoutPlacement, requiringHostOf("remote")))
+			s.createPod(s.remotePod("remote"))
+			s.createPod(s.remotePod("after", withoutPlacement, requiringHostOf("remote")))
+			s.expectSameHostInPeer("remote", "before", "after")
 
 			nodes := s.realNodes()
 			host := nodes[len(nodes)-1]
-			s.create(s.remotePod("local", plain, func(pod *corev1.Pod) { pod.Spec.NodeName = host }))
+			s.createPod(s.remotePod("local", withoutPlacement, func(pod *corev1.Pod) { pod.Spec.NodeName = host }))
 			for i := range 3 {
 				name := fmt.Sprint("follower-", i)
-				s.create(s.remotePod(name, plain, preferringPeer, requiringHostOf("local")))
+				s.createPod(s.remotePod(name, withoutPlacement, preferringPeer, requiringHostOf("local")))
 				s.awaitBound(name, host)
 			}
 
-			// Home has room for the second pod, and the scheduler would take it for the first of its group.
+			// Home has capacity for the second pod, and the scheduler would treat it as the first of its group.
 			member := func(pod *corev1.Pod) { pod.Labels["app"] = "group" }
-			s.create(s.remotePod("group-0", member, requiringHostOf("group")))
-			s.running("group-0")
-			s.create(s.remotePod("group-1", plain, member, requiringHostOf("group")))
-			s.shareHostInPeer("group-0", "group-1")
+			s.createPod(s.remotePod("group-0", member, requiringHostOf("group")))
+			s.awaitRunning("group-0")
+			s.createPod(s.remotePod("group-1", withoutPlacement, member, requiringHostOf("group")))
+			s.expectSameHostInPeer("group-0", "group-1")
 
-			s.pendingPVC("data", new("spillway"))
-			s.create(s.remotePod("stateful", plain, requiringHostOf("remote"), mountingPVC("data")))
+			s.createPendingPVC("data", new("spillway"))
+			s.createPod(s.remotePod("stateful", withoutPlacement, requiringHostOf("remote"), mountingPVC("data")))
 			s.awaitBound("stateful", nodeName)
-			s.eventually(soon, "the PVC is bound", func(ctx context.Context) error {
+			s.eventually(shortTimeout, "the PVC is bound", func(ctx context.Context) error {
 				pvc, err := s.consumer.Kube.CoreV1().PersistentVolumeClaims(s.ns).Get(ctx, "data", getOptions())
 				if err == nil && pvc.Status.Phase != corev1.ClaimBound {
 					err = fmt.Errorf("it is %s", pvc.Status.Phase)
@@ -135,53 +136,53 @@ func requiringHostOf(app string) func(*corev1.Pod) {
 	}
 }
 
-func (s *scenario) pendingPVC(name string, class *string) {
+func (s *scenario) createPendingPVC(name string, class *string) {
 	s.Helper()
 	pvc := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PersistentVolumeClaimSpec{
 		StorageClassName: class, AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany},
 		Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
 	}}
-	s.eventually(soon, "PVC "+name+" is created", func(ctx context.Context) error { // an earlier one may still be terminating
+	s.eventually(shortTimeout, "PVC "+name+" is created", func(ctx context.Context) error { // an earlier one may still be terminating
 		_, err := s.consumer.Kube.CoreV1().PersistentVolumeClaims(s.ns).Create(ctx, pvc, metav1.CreateOptions{})
 		return err
 	})
 }
 
-// sharedPVC creates a PVC of an ordinary class, and a volume for it without node affinity, as NFS volumes are.
-func (s *scenario) sharedPVC(name string) {
+// createSharedPVC creates a PVC of an ordinary class, and a volume for it without node affinity, as NFS volumes are.
+func (s *scenario) createSharedPVC(name string) {
 	s.Helper()
 	meta := metav1.ObjectMeta{Name: s.ns + "-" + name}
 	classes, pvs := s.consumer.Kube.StorageV1().StorageClasses(), s.consumer.Kube.CoreV1().PersistentVolumes()
 	_, err := classes.Create(s.ctx, &storagev1.StorageClass{ObjectMeta: meta, Provisioner: "kubernetes.io/no-provisioner"}, metav1.CreateOptions{})
-	s.check(err)
-	s.Cleanup(func() { s.check(classes.Delete(s.ctx, meta.Name, metav1.DeleteOptions{})) })
+	s.must(err)
+	s.Cleanup(func() { s.must(classes.Delete(s.ctx, meta.Name, metav1.DeleteOptions{})) })
 	_, err = pvs.Create(s.ctx, &corev1.PersistentVolume{ObjectMeta: meta, Spec: corev1.PersistentVolumeSpec{
 		StorageClassName: meta.Name, AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany},
 		Capacity:               corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")},
 		PersistentVolumeSource: corev1.PersistentVolumeSource{NFS: &corev1.NFSVolumeSource{Server: "127.0.0.1", Path: "/"}},
 	}}, metav1.CreateOptions{})
-	s.check(err)
-	s.Cleanup(func() { s.check(pvs.Delete(s.ctx, meta.Name, metav1.DeleteOptions{})) })
-	s.pendingPVC(name, &meta.Name)
+	s.must(err)
+	s.Cleanup(func() { s.must(pvs.Delete(s.ctx, meta.Name, metav1.DeleteOptions{})) })
+	s.createPendingPVC(name, &meta.Name)
 }
 
 func (s *scenario) awaitEvent(pod, reason string) {
 	s.Helper()
-	s.eventually(soon, "pod "+pod+" has an Event "+reason, func(ctx context.Context) error { return s.hasEvent(ctx, pod, reason) })
+	s.eventually(shortTimeout, "pod "+pod+" has an Event "+reason, func(ctx context.Context) error { return s.checkHasEvent(ctx, pod, reason) })
 }
 
 func (s *scenario) awaitBound(name, node string) {
 	s.Helper()
-	s.eventually(soon, "pod "+name+" is bound to "+node, func(ctx context.Context) error {
-		pod, err := s.local(ctx, name)
+	s.eventually(shortTimeout, "pod "+name+" is bound to "+node, func(ctx context.Context) error {
+		pod, err := s.getPod(ctx, name)
 		if err == nil && pod.Spec.NodeName != node {
-			err = fmt.Errorf("it is on %q: %s", pod.Spec.NodeName, words(pod))
+			err = fmt.Errorf("it is on %q: %s", pod.Spec.NodeName, describeConditions(pod))
 		}
 		return err
 	})
 }
 
-func (s *scenario) explainSays(pod, want string) {
+func (s *scenario) expectExplanation(pod, want string) {
 	s.Helper()
 	r := s.spillway(s.ctx, "explain", "--context", east, "-n", s.ns, "pod/"+pod)
 	if verdict, _, _ := strings.Cut(r.stdout, "\n"); !strings.Contains(verdict, want) {
@@ -189,12 +190,12 @@ func (s *scenario) explainSays(pod, want string) {
 	}
 }
 
-// shareHostInPeer waits until the pods run in the peer, and checks that their twins are on one node.
-func (s *scenario) shareHostInPeer(first string, others ...string) {
+// expectSameHostInPeer waits until the pods run in the peer, and checks that their twins are on one node.
+func (s *scenario) expectSameHostInPeer(first string, others ...string) {
 	s.Helper()
-	_, want := s.running(first)
+	_, want := s.awaitRunning(first)
 	for _, name := range others {
-		if _, twin := s.running(name); twin.Spec.NodeName != want.Spec.NodeName {
+		if _, twin := s.awaitRunning(name); twin.Spec.NodeName != want.Spec.NodeName {
 			s.Errorf("the twin of %s is on %s, that of %s on %s", name, twin.Spec.NodeName, first, want.Spec.NodeName)
 		}
 	}

@@ -18,19 +18,20 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestTenantLimits: the provider's API server refuses a tenant budgets, lasting tokens and endpoints that lead its ingress controller astray.
+// TestTenantLimits verifies that the provider's API server denies a tenant PodDisruptionBudgets, long-lived tokens, and
+// endpoints that would misdirect the ingress controller.
 func TestTenantLimits(t *testing.T) {
-	s := begin(t)
-	remote := s.tenantNamespace(s.ns)
-	t.Run("Tokens", func(t *testing.T) { s.at(t).tokensExpire(remote) })
-	t.Run("Budgets", func(t *testing.T) { s.at(t).budgetsAreDeleted(remote) })
-	t.Run("Endpoints", func(t *testing.T) { s.at(t).endpointsAreRestricted(remote) })
+	s := newScenario(t)
+	remote := s.awaitTenantNamespace(s.ns)
+	t.Run("Tokens", func(t *testing.T) { s.withT(t).testTokensExpire(remote) })
+	t.Run("Budgets", func(t *testing.T) { s.withT(t).testBudgetsAreDeleted(remote) })
+	t.Run("Endpoints", func(t *testing.T) { s.withT(t).testEndpointsAreRestricted(remote) })
 }
 
 // eventuallyRefused waits until the API server refuses a request with a message that contains reason.
 func (s *scenario) eventuallyRefused(reason string, request func(context.Context) error) {
 	s.Helper()
-	s.eventually(soon, "refused: "+reason, func(ctx context.Context) error {
+	s.eventually(shortTimeout, "refused: "+reason, func(ctx context.Context) error {
 		if err := request(ctx); err == nil || !strings.Contains(err.Error(), reason) {
 			return errors.Join(errors.New("not refused for this reason"), err)
 		}
@@ -38,23 +39,24 @@ func (s *scenario) eventuallyRefused(reason string, request func(context.Context
 	})
 }
 
-func (s *scenario) tokensExpire(remote string) {
+func (s *scenario) testTokensExpire(remote string) {
 	identity := "spillway-tenant-" + east
 	requestAs := func(account string) func(context.Context) error {
-		accounts := s.atProvider(identity + ":" + account).CoreV1().ServiceAccounts(identity)
+		accounts := s.asProviderAccount(identity + ":" + account).CoreV1().ServiceAccounts(identity)
 		return func(ctx context.Context) error {
 			_, err := accounts.CreateToken(ctx, v1alpha1.TenantAccount, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 			return err
 		}
 	}
 	s.eventuallyRefused("share.tokenRenewal", requestAs(v1alpha1.TenantAccount))
-	s.check(requestAs("renewal")(s.ctx))
+	s.must(requestAs("renewal")(s.ctx))
 
-	s.share(`{"tokenRenewal":"Any"}`)
-	s.Cleanup(func() { s.share(`{"tokenRenewal":null}`) })
-	s.eventually(soon, "a token renews itself", requestAs(v1alpha1.TenantAccount))
-	s.share(`{"tokenRenewal":null}`)
-	s.eventuallyRefused("share.tokenRenewal", requestAs(v1alpha1.TenantAccount)) // because the consumer has reported that it does not need it
+	s.patchShare(`{"tokenRenewal":"Any"}`)
+	s.Cleanup(func() { s.patchShare(`{"tokenRenewal":null}`) })
+	s.eventually(shortTimeout, "a token renews itself", requestAs(v1alpha1.TenantAccount))
+	s.patchShare(`{"tokenRenewal":null}`)
+	// the consumer has reported that it does not need self-renewal
+	s.eventuallyRefused("share.tokenRenewal", requestAs(v1alpha1.TenantAccount))
 
 	secrets := s.asTenant().CoreV1().Secrets(remote)
 	s.eventuallyRefused("is not of type kubernetes.io/service-account-token", func(ctx context.Context) error {
@@ -66,8 +68,9 @@ func (s *scenario) tokensExpire(remote string) {
 	})
 }
 
-// budgetsAreDeleted: a budget without labels, created while the share allowed budgets, is deleted when it no longer does.
-func (s *scenario) budgetsAreDeleted(remote string) {
+// testBudgetsAreDeleted verifies that an unlabeled budget, created while the share allowed budgets, is deleted once the
+// share no longer does.
+func (s *scenario) testBudgetsAreDeleted(remote string) {
 	budgets := s.asTenant().PolicyV1().PodDisruptionBudgets(remote)
 	create := func(name string, dryRun ...string) func(context.Context) error {
 		return func(ctx context.Context) error {
@@ -78,11 +81,11 @@ func (s *scenario) budgetsAreDeleted(remote string) {
 		}
 	}
 	s.eventuallyRefused("exceeded quota: spillway,", create("refused", metav1.DryRunAll))
-	s.share(`{"holdDrainsSeconds":60}`)
-	s.Cleanup(func() { s.share(`{"holdDrainsSeconds":null}`) })
-	s.eventually(soon, "the tenant may create a budget", create("unlabelled"))
-	s.share(`{"holdDrainsSeconds":null}`)
-	s.eventually(soon, "the budget is deleted", func(ctx context.Context) error {
+	s.patchShare(`{"holdDrainsSeconds":60}`)
+	s.Cleanup(func() { s.patchShare(`{"holdDrainsSeconds":null}`) })
+	s.eventually(shortTimeout, "the tenant may create a budget", create("unlabelled"))
+	s.patchShare(`{"holdDrainsSeconds":null}`)
+	s.eventually(shortTimeout, "the budget is deleted", func(ctx context.Context) error {
 		list, err := budgets.List(ctx, listOptions())
 		if err == nil && len(list.Items) > 0 {
 			err = fmt.Errorf("%d are left", len(list.Items))
@@ -91,7 +94,7 @@ func (s *scenario) budgetsAreDeleted(remote string) {
 	})
 }
 
-func (s *scenario) endpointsAreRestricted(remote string) {
+func (s *scenario) testEndpointsAreRestricted(remote string) {
 	client := s.asTenant().DiscoveryV1().EndpointSlices(remote)
 	create := func(kind discoveryv1.AddressType, address string) func(context.Context) error {
 		return func(ctx context.Context) error {
@@ -101,10 +104,10 @@ func (s *scenario) endpointsAreRestricted(remote string) {
 			return err
 		}
 	}
-	s.share(`{"ingressClassName":"served"}`)
-	s.Cleanup(func() { s.share(`{"ingressClassName":null,"endpointCIDRs":null}`) })
+	s.patchShare(`{"ingressClassName":"served"}`)
+	s.Cleanup(func() { s.patchShare(`{"ingressClassName":null,"endpointCIDRs":null}`) })
 	s.eventuallyRefused("share.endpointCIDRs", create(discoveryv1.AddressTypeIPv4, "10.1.2.3"))
 	s.eventuallyRefused("not of type FQDN", create(discoveryv1.AddressTypeFQDN, "db.example.com"))
-	s.share(`{"endpointCIDRs":["10.1.0.0/16"]}`)
-	s.eventually(soon, "an address in a listed CIDR is admitted", create(discoveryv1.AddressTypeIPv4, "10.1.2.3"))
+	s.patchShare(`{"endpointCIDRs":["10.1.0.0/16"]}`)
+	s.eventually(shortTimeout, "an address in a listed CIDR is admitted", create(discoveryv1.AddressTypeIPv4, "10.1.2.3"))
 }

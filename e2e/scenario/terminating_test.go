@@ -13,36 +13,36 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// TestTenantNamespaceDeleted: the provider's administrator deletes a tenant's namespace, and something holds it half-way. New pods are
-// refused in the provider's words; when it has gone it is made again, and everything runs by itself.
+// TestTenantNamespaceDeleted deletes a tenant namespace that a finalizer keeps terminating. New pods must be rejected
+// with the provider's message. Once the namespace is gone, it is recreated and all pods run without intervention.
 func TestTenantNamespaceDeleted(t *testing.T) {
-	s := begin(t)
-	remote := s.tenantNamespace(s.ns)
-	s.create(s.remotePod("before"))
-	before, twin := s.running("before")
-	there := s.provider.Kube.CoreV1()
-	_, err := there.ConfigMaps(remote).Create(s.ctx, &corev1.ConfigMap{
+	s := newScenario(t)
+	remote := s.awaitTenantNamespace(s.ns)
+	s.createPod(s.remotePod("before"))
+	before, twin := s.awaitRunning("before")
+	provider := s.provider.Kube.CoreV1()
+	_, err := provider.ConfigMaps(remote).Create(s.ctx, &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: "holds", Finalizers: []string{"example.org/holds"}}}, metav1.CreateOptions{})
-	s.check(err)
-	s.check(there.Namespaces().Delete(s.ctx, remote, metav1.DeleteOptions{}))
-	s.create(s.remotePod("meanwhile"))
-	s.eventually(soon, "the user is told", func(ctx context.Context) error {
-		return s.told(ctx, refusal{name: "meanwhile", reason: "RefusedByProvider", words: "being terminated"})
+	s.must(err)
+	s.must(provider.Namespaces().Delete(s.ctx, remote, metav1.DeleteOptions{}))
+	s.createPod(s.remotePod("meanwhile"))
+	s.eventually(shortTimeout, "the rejection is reported", func(ctx context.Context) error {
+		return s.checkRejectionReported(ctx, rejectionCase{name: "meanwhile", reason: "RefusedByProvider", message: "being terminated"})
 	})
-	_, err = there.ConfigMaps(remote).Patch(s.ctx, "holds", types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
-	s.check(err)
-	s.eventually(slow, "both run in a namespace that was made again", func(ctx context.Context) error {
+	_, err = provider.ConfigMaps(remote).Patch(s.ctx, "holds", types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
+	s.must(err)
+	s.eventually(longTimeout, "both pods run in the recreated namespace", func(ctx context.Context) error {
 		for _, name := range []string{"before", "meanwhile"} {
-			pod, err := s.local(ctx, name)
+			pod, err := s.getPod(ctx, name)
 			if err != nil {
 				return err
 			}
-			now, err := s.twin(ctx, pod.UID)
-			if err := errors.Join(ready(pod), err); err != nil {
+			current, err := s.getTwin(ctx, pod.UID)
+			if err := errors.Join(checkReady(pod), err); err != nil {
 				return err
 			}
-			if now.UID == twin.UID || name == "before" && pod.UID != before.UID {
-				return fmt.Errorf("twin %s of %s", now.UID, name)
+			if current.UID == twin.UID || name == "before" && pod.UID != before.UID {
+				return fmt.Errorf("twin %s of %s", current.UID, name)
 			}
 		}
 		return nil

@@ -18,71 +18,71 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestTwinDeletedByProvider: the provider's admin deletes twins. A pod that is to run always gets another, without a word
-// at home; one that is not fails with DisruptionTarget, so that its Job makes another.
+// TestTwinDeletedByProvider deletes twins in the provider. A pod with restartPolicy Always gets a new twin and keeps
+// its UID. A pod with Never fails with DisruptionTarget, so that its Job replaces it.
 func TestTwinDeletedByProvider(t *testing.T) {
-	s := begin(t)
-	s.create(s.remotePod("always"))
-	s.create(s.remotePod("never", never))
-	s.job("work", 1, 1, time.Hour)
-	always, alwaysTwin := s.running("always")
-	_, neverTwin := s.running("never")
-	worker := s.onlyPodOf("work")
-	_, workerTwin := s.running(worker)
+	s := newScenario(t)
+	s.createPod(s.remotePod("always"))
+	s.createPod(s.remotePod("never", restartNever))
+	s.createRemoteJob("work", 1, 1, time.Hour)
+	always, alwaysTwin := s.awaitRunning("always")
+	_, neverTwin := s.awaitRunning("never")
+	worker := s.awaitSingleJobPod("work")
+	_, workerTwin := s.awaitRunning(worker)
 
 	for _, twin := range []*corev1.Pod{alwaysTwin, neverTwin, workerTwin} {
-		s.check(s.provider.Kube.CoreV1().Pods(twin.Namespace).Delete(s.ctx, twin.Name, metav1.DeleteOptions{}))
+		s.must(s.provider.Kube.CoreV1().Pods(twin.Namespace).Delete(s.ctx, twin.Name, metav1.DeleteOptions{}))
 	}
-	s.eventually(soon, "the twin is made again", func(ctx context.Context) error {
-		twin, err := s.twin(ctx, always.UID)
+	s.eventually(shortTimeout, "the twin is recreated", func(ctx context.Context) error {
+		twin, err := s.getTwin(ctx, always.UID)
 		if err != nil {
 			return err
 		}
 		if twin.UID == alwaysTwin.UID {
-			return fmt.Errorf("it is still the old one, deletion asked for at %v", twin.DeletionTimestamp)
+			return fmt.Errorf("the old twin still exists: deletionTimestamp %v", twin.DeletionTimestamp)
 		}
-		return ready(twin)
+		return checkReady(twin)
 	})
-	now, _ := s.running("always")
-	if now.UID != always.UID {
-		t.Errorf("the local pod's UID changed from %s to %s", always.UID, now.UID)
+	current, _ := s.awaitRunning("always")
+	if current.UID != always.UID {
+		t.Errorf("the local pod's UID changed from %s to %s", always.UID, current.UID)
 	}
 	for _, name := range []string{"never", worker} {
-		s.eventually(soon, "pod "+name+" is Failed", func(ctx context.Context) error { return s.disrupted(ctx, name) })
+		s.eventually(shortTimeout, "pod "+name+" is Failed", func(ctx context.Context) error { return s.checkDisrupted(ctx, name) })
 	}
-	s.eventually(soon, "the Job makes another pod", func(ctx context.Context) error {
-		pods, err := s.podsOf(ctx, "work")
+	s.eventually(shortTimeout, "the Job creates a replacement", func(ctx context.Context) error {
+		pods, err := s.listJobPods(ctx, "work")
 		if err != nil {
 			return err
 		}
 		for i := range pods {
-			if pods[i].Name != worker && ready(&pods[i]) == nil {
+			if pods[i].Name != worker && checkReady(&pods[i]) == nil {
 				return nil
 			}
 		}
-		return fmt.Errorf("no second pod of %d runs", len(pods))
+		return fmt.Errorf("none of %d pods is a running replacement", len(pods))
 	})
 }
 
-// disrupted says why a pod is not Failed with DisruptionTarget; nil when it is.
-func (s *scenario) disrupted(ctx context.Context, name string) error {
-	pod, err := s.local(ctx, name)
+// checkDisrupted returns an error unless a pod is Failed with DisruptionTarget.
+func (s *scenario) checkDisrupted(ctx context.Context, name string) error {
+	pod, err := s.getPod(ctx, name)
 	if err != nil {
 		return err
 	}
-	c := condition(pod, corev1.DisruptionTarget)
+	c := findCondition(pod, corev1.DisruptionTarget)
 	if pod.Status.Phase != corev1.PodFailed || c == nil || c.Status != corev1.ConditionTrue || c.Reason != "DeletionByProvider" {
 		return fmt.Errorf("pod %s is %s with DisruptionTarget %v", name, pod.Status.Phase, c)
 	}
 	return nil
 }
 
-// job runs that many pods, so many at once, each for a while (0: for ever), on the virtual node.
-func (s *scenario) job(name string, completions, parallelism int32, each time.Duration) {
+// createRemoteJob creates a Job on the virtual node. Each pod runs for duration, or forever if that is 0.
+func (s *scenario) createRemoteJob(name string, completions, parallelism int32, duration time.Duration) {
 	s.Helper()
-	spec, annotations := remoteSpec(), runFor(each)
+	spec, annotations := remoteSpec(), runFor(duration)
 	spec.RestartPolicy = corev1.RestartPolicyNever
-	if each == 0 {
+	if duration == 0 {
 		annotations = nil
 	}
 	_, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Create(s.ctx, &batchv1.Job{
@@ -92,10 +92,10 @@ func (s *scenario) job(name string, completions, parallelism int32, each time.Du
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}, Spec: spec},
 		},
 	}, metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 }
 
-func (s *scenario) podsOf(ctx context.Context, job string) ([]corev1.Pod, error) {
+func (s *scenario) listJobPods(ctx context.Context, job string) ([]corev1.Pod, error) {
 	list, err := s.consumer.Kube.CoreV1().Pods(s.ns).List(ctx, metav1.ListOptions{LabelSelector: batchv1.JobNameLabel + "=" + job})
 	if err != nil {
 		return nil, err
@@ -103,10 +103,10 @@ func (s *scenario) podsOf(ctx context.Context, job string) ([]corev1.Pod, error)
 	return list.Items, nil
 }
 
-func (s *scenario) onlyPodOf(job string) (name string) {
+func (s *scenario) awaitSingleJobPod(job string) (name string) {
 	s.Helper()
-	s.eventually(soon, "Job "+job+" has a pod", func(ctx context.Context) error {
-		pods, err := s.podsOf(ctx, job)
+	s.eventually(shortTimeout, "Job "+job+" has a pod", func(ctx context.Context) error {
+		pods, err := s.listJobPods(ctx, job)
 		if err == nil && len(pods) != 1 {
 			return fmt.Errorf("it has %d", len(pods))
 		}
@@ -118,71 +118,71 @@ func (s *scenario) onlyPodOf(job string) (name string) {
 	return name
 }
 
-// TestOrphans: a twin without local pod goes when its local pod is known to be gone, and only then.
+// TestOrphans verifies that a twin is deleted if and only if its local pod is known to be gone.
 func TestOrphans(t *testing.T) {
-	s := begin(t)
-	s.create(s.remotePod("kept"))
-	s.create(s.remotePod("orphan"))
-	_, kept := s.running("kept")
-	_, orphan := s.running("orphan")
+	s := newScenario(t)
+	s.createPod(s.remotePod("kept"))
+	s.createPod(s.remotePod("orphan"))
+	_, kept := s.awaitRunning("kept")
+	_, orphan := s.awaitRunning("orphan")
 	twins := s.provider.Kube.CoreV1().Pods(kept.Namespace)
 
-	// While spillwayd is away its pod goes, and somebody makes what looks like a twin; another is of another consumer.
-	s.check(s.consumer.spillwayd.Kill())
-	s.deletePod("orphan", byForce())
-	invented := s.inventedTwin("invented", s.consumer.id)
-	strangers := s.inventedTwin("strangers", "another-consumer")
-	for _, pod := range []*corev1.Pod{invented, strangers} {
+	// While spillwayd is down, delete a local pod and create two fake twins, one of them for another consumer.
+	s.must(s.consumer.spillwayd.Kill())
+	s.deletePod("orphan", forceDeleteOptions())
+	fake := s.fakeTwin("invented", s.consumer.id)
+	foreign := s.fakeTwin("strangers", "another-consumer")
+	for _, pod := range []*corev1.Pod{fake, foreign} {
 		_, err := twins.Create(s.ctx, pod, metav1.CreateOptions{})
-		s.check(err)
+		s.must(err)
 	}
-	s.check(s.consumer.spillwayd.Restart())
+	s.must(s.consumer.spillwayd.Restart())
 	for _, name := range []string{"orphan", "invented"} {
-		s.eventually(soon, "twin "+name+" goes", func(ctx context.Context) error {
+		s.eventually(shortTimeout, "twin "+name+" is deleted", func(ctx context.Context) error {
 			if _, err := twins.Get(ctx, name, getOptions()); !apierrors.IsNotFound(err) {
-				return fmt.Errorf("it is there: %v", err)
+				return fmt.Errorf("it still exists: %v", err)
 			}
 			return nil
 		})
 	}
 	_ = orphan
 
-	// The consumer's API server being away is no evidence.
-	s.check(s.consumer.Kill(s.ctx, lab.APIServer))
-	framework.Always(s, 4*time.Second, "the twin stays while the consumer's API server is away", func(ctx context.Context) error {
-		return s.untouched(ctx, kept)
+	// An outage of the consumer's API server does not mean that its pods are gone.
+	s.must(s.consumer.Kill(s.ctx, lab.APIServer))
+	framework.Always(s, 4*time.Second, "the twin remains while the consumer's API server is down", func(ctx context.Context) error {
+		return s.checkTwinUntouched(ctx, kept)
 	})
-	s.check(s.consumer.Restart(s.ctx, lab.APIServer))
-	s.keepSpillwaydRunning(s.consumer)
-	s.create(s.remotePod("canary")) // when it runs, spillwayd has seen all pods anew
-	s.eventually(slow, "work goes on", func(ctx context.Context) error {
-		pod, err := s.local(ctx, "canary")
+	s.must(s.consumer.Restart(s.ctx, lab.APIServer))
+	s.ensureSpillwaydRunning(s.consumer)
+	s.createPod(s.remotePod("canary")) // once it runs, spillwayd has relisted all pods
+	s.eventually(longTimeout, "a new pod runs", func(ctx context.Context) error {
+		pod, err := s.getPod(ctx, "canary")
 		if err != nil {
 			return err
 		}
-		return ready(pod)
+		return checkReady(pod)
 	})
-	s.check(s.untouched(s.ctx, kept))
+	s.must(s.checkTwinUntouched(s.ctx, kept))
 	if _, err := twins.Get(s.ctx, "strangers", getOptions()); err != nil {
 		t.Errorf("a twin of another consumer: %v", err)
 	}
-	s.check(twins.Delete(s.ctx, "strangers", byForce()))
+	s.must(twins.Delete(s.ctx, "strangers", forceDeleteOptions()))
 }
 
-// untouched says what happened to a twin; nil when it runs on.
-func (s *scenario) untouched(ctx context.Context, twin *corev1.Pod) error {
-	now, err := s.provider.Kube.CoreV1().Pods(twin.Namespace).Get(ctx, twin.Name, getOptions())
+// checkTwinUntouched returns an error if a twin was deleted or replaced, or is not Ready.
+func (s *scenario) checkTwinUntouched(ctx context.Context, twin *corev1.Pod) error {
+	current, err := s.provider.Kube.CoreV1().Pods(twin.Namespace).Get(ctx, twin.Name, getOptions())
 	if err != nil {
 		return err
 	}
-	if now.UID != twin.UID {
-		return fmt.Errorf("its UID changed from %s to %s", twin.UID, now.UID)
+	if current.UID != twin.UID {
+		return fmt.Errorf("its UID changed from %s to %s", twin.UID, current.UID)
 	}
-	return ready(now)
+	return checkReady(current)
 }
 
-// inventedTwin has all the marks of a twin, but there never was such a local pod.
-func (s *scenario) inventedTwin(name, origin string) *corev1.Pod {
+// fakeTwin returns a pod with the labels and annotations of a twin whose local pod never existed.
+func (s *scenario) fakeTwin(name, origin string) *corev1.Pod {
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Name:   name,
@@ -195,11 +195,12 @@ func (s *scenario) inventedTwin(name, origin string) *corev1.Pod {
 	}
 }
 
-// keepSpillwaydRunning starts it again when it ended because its API server was away, as a Deployment would.
-func (s *scenario) keepSpillwaydRunning(on *side) {
+// ensureSpillwaydRunning restarts spillwayd if it has exited, as a Deployment would, and waits until it is the leader.
+// spillwayd exits when its API server is down.
+func (s *scenario) ensureSpillwaydRunning(cluster *testCluster) {
 	s.Helper()
-	if !on.spillwayd.Running() {
-		s.check(on.spillwayd.Restart())
+	if !cluster.spillwayd.Running() {
+		s.must(cluster.spillwayd.Restart())
 	}
-	s.eventually(slow, "spillwayd of cluster "+on.Name()+" works", on.led)
+	s.eventually(longTimeout, "spillwayd of cluster "+cluster.Name()+" is the leader", cluster.checkLeader)
 }

@@ -18,44 +18,44 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// TestProviderUnreachable: the provider's API server cannot be reached for a while. No pod changes, the node says so, and
-// what was asked for meanwhile is done afterwards.
+// TestProviderUnreachable verifies that during an outage of the provider's API server no pod changes and the node is
+// NotReady. Pods created or deleted in the meantime are reconciled afterwards.
 func TestProviderUnreachable(t *testing.T) {
-	s := begin(t)
+	s := newScenario(t)
 	t.Run("Lost", func(t *testing.T) {
-		s.at(t).outage("lost", lab.Blackhole, framework.Times(15*time.Second, 20*time.Second), nil)
+		s.withT(t).testOutage("lost", lab.Blackhole, framework.Times(15*time.Second, 20*time.Second), nil)
 	})
 	t.Run("RefusedAndRestarted", func(t *testing.T) {
-		s.at(t).outage("refused", lab.Refuse, framework.Times(15*time.Second, time.Minute), func() { s.check(s.consumer.spillwayd.Restart()) })
+		s.withT(t).testOutage("refused", lab.Refuse, framework.Times(15*time.Second, time.Minute), func() { s.must(s.consumer.spillwayd.Restart()) })
 	})
 }
 
-// outage cuts the way to the provider for a while, with meanwhile (may be nil) once the node is NotReady.
-func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration, meanwhile func()) {
+// testOutage cuts the link to the provider for duration. It calls onNotReady, if set, once the node is NotReady.
+func (s *scenario) testOutage(prefix string, mode lab.CutMode, duration time.Duration, onNotReady func()) {
 	var untouched []string
 	for i := range 5 {
 		untouched = append(untouched, fmt.Sprintf("%s-%d", prefix, i))
-		s.create(s.remotePod(untouched[i], func(pod *corev1.Pod) {
+		s.createPod(s.remotePod(untouched[i], func(pod *corev1.Pod) {
 			if i == 0 {
-				never(pod)
+				restartNever(pod)
 			}
 		}))
 	}
-	polite, forced := prefix+"-polite", prefix+"-forced"
-	s.create(s.remotePod(polite, withGrace(5)))
-	s.create(s.remotePod(forced))
+	graceful, forced := prefix+"-polite", prefix+"-forced"
+	s.createPod(s.remotePod(graceful, withGracePeriod(5)))
+	s.createPod(s.remotePod(forced))
 	before := map[string]*corev1.Pod{}
 	twinBefore := map[string]*corev1.Pod{}
-	for _, name := range append(untouched, polite, forced) {
-		before[name], twinBefore[name] = s.running(name)
+	for _, name := range append(untouched, graceful, forced) {
+		before[name], twinBefore[name] = s.awaitRunning(name)
 	}
 	unchanged := func(ctx context.Context) error {
 		for _, name := range untouched {
-			now, err := s.local(ctx, name)
+			current, err := s.getPod(ctx, name)
 			if err != nil {
 				return err
 			}
-			if diff := cmp.Diff(before[name].Status, now.Status); diff != "" || now.UID != before[name].UID || now.DeletionTimestamp != nil {
+			if diff := cmp.Diff(before[name].Status, current.Status); diff != "" || current.UID != before[name].UID || current.DeletionTimestamp != nil {
 				return fmt.Errorf("pod %s changed (-before +now):\n%s", name, diff)
 			}
 		}
@@ -63,66 +63,67 @@ func (s *scenario) outage(prefix string, mode lab.CutMode, during time.Duration,
 	}
 
 	link := s.provider.Link()
-	s.Cleanup(func() { s.check(link.Restore()) })
-	begun := time.Now()
-	s.check(link.Cut(mode))
-	s.deletePod(polite, metav1.DeleteOptions{})
-	s.deletePod(forced, byForce())
-	s.create(s.remotePod(prefix + "-early")) // the scheduler still takes the node for Ready
-	s.eventually(soon, "the node is NotReady", func(ctx context.Context) error {
-		return s.nodeIs(ctx, corev1.ConditionFalse)
+	s.Cleanup(func() { s.must(link.Restore()) })
+	start := time.Now()
+	s.must(link.Cut(mode))
+	s.deletePod(graceful, metav1.DeleteOptions{})
+	s.deletePod(forced, forceDeleteOptions())
+	s.createPod(s.remotePod(prefix + "-early")) // the scheduler still sees the node as Ready
+	s.eventually(shortTimeout, "the node is NotReady", func(ctx context.Context) error {
+		return s.checkNodeReady(ctx, corev1.ConditionFalse)
 	})
 	notReady := time.Now()
-	if meanwhile != nil {
-		meanwhile()
-		s.leaseIsRenewed(time.Now()) // a new spillwayd takes the node over once it has given up on the peer
+	if onNotReady != nil {
+		onNotReady()
+		s.awaitLeaseRenewal(time.Now()) // a new spillwayd takes over the node once it considers the peer unreachable
 	} else {
-		s.heldAfterTheTaint(prefix + "-impatient")
+		s.expectNoTaintEviction(prefix + "-impatient")
 	}
-	s.create(s.remotePod(prefix + "-late"))
-	framework.Always(s, max(during-time.Since(begun), 2*time.Second), "no pod changes", func(ctx context.Context) error {
-		if err := s.nodeIs(ctx, corev1.ConditionTrue); err == nil {
-			return errors.New("the node is Ready while the provider is away")
+	s.createPod(s.remotePod(prefix + "-late"))
+	framework.Always(s, max(duration-time.Since(start), 2*time.Second), "no pod changes", func(ctx context.Context) error {
+		if err := s.checkNodeReady(ctx, corev1.ConditionTrue); err == nil {
+			return errors.New("the node is Ready while the provider is unreachable")
 		}
 		return unchanged(ctx)
 	})
-	if pod, err := s.local(s.ctx, polite); err != nil || pod.DeletionTimestamp == nil {
-		s.Errorf("the deleted pod must stay until its twin has ended: %v", err)
+	if pod, err := s.getPod(s.ctx, graceful); err != nil || pod.DeletionTimestamp == nil {
+		s.Errorf("the deleted pod must remain until its twin has terminated: %v", err)
 	}
 
-	s.leaseIsRenewed(notReady)
-	s.check(link.Restore())
-	s.eventually(soon, "the node is Ready", func(ctx context.Context) error { return s.nodeIs(ctx, corev1.ConditionTrue) })
-	s.eventually(soon, "the deleted pods are gone, and their twins", func(ctx context.Context) error {
-		return errors.Join(s.gone(ctx, polite), s.twinGone(ctx, twinBefore[polite]), s.twinGone(ctx, twinBefore[forced]))
+	s.awaitLeaseRenewal(notReady)
+	s.must(link.Restore())
+	s.eventually(shortTimeout, "the node is Ready", func(ctx context.Context) error { return s.checkNodeReady(ctx, corev1.ConditionTrue) })
+	s.eventually(shortTimeout, "the deleted pods and their twins are gone", func(ctx context.Context) error {
+		return errors.Join(s.checkPodGone(ctx, graceful), s.checkTwinGone(ctx, twinBefore[graceful]), s.checkTwinGone(ctx, twinBefore[forced]))
 	})
-	s.running(prefix + "-early")
-	s.running(prefix + "-late")
-	s.check(unchanged(s.ctx))
+	s.awaitRunning(prefix + "-early")
+	s.awaitRunning(prefix + "-late")
+	s.must(unchanged(s.ctx))
 	for _, name := range untouched {
-		s.check(s.untouched(s.ctx, twinBefore[name]))
+		s.must(s.checkTwinUntouched(s.ctx, twinBefore[name]))
 	}
-	pods, err := s.localPods(s.ctx)
-	s.check(err)
-	s.check(s.oneTwinEach(s.ctx, pods))
+	pods, err := s.listPods(s.ctx)
+	s.must(err)
+	s.must(s.checkOneTwinEach(s.ctx, pods))
 }
 
-// heldAfterTheTaint: a pod stays although Kubernetes had set the time for its end before Spillway could hold it.
-func (s *scenario) heldAfterTheTaint(name string) {
+// expectNoTaintEviction verifies that a pod is not evicted, even if Kubernetes scheduled its eviction before Spillway
+// could extend its toleration.
+func (s *scenario) expectNoTaintEviction(name string) {
 	s.Helper()
-	s.eventually(soon, "the node has the taint that ends pods", func(ctx context.Context) error {
-		node, err := s.node(ctx)
+	s.eventually(shortTimeout, "the node has a NoExecute taint", func(ctx context.Context) error {
+		node, err := s.getVirtualNode(ctx)
 		if err == nil && !slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
 			err = fmt.Errorf("it has %v", node.Spec.Taints)
 		}
 		return err
 	})
-	s.create(s.remotePod(name, func(pod *corev1.Pod) {
+	s.createPod(s.remotePod(name, func(pod *corev1.Pod) {
 		pod.Spec.NodeName = nodeName
-		impatient(&pod.Spec)
+		withShortTolerations(&pod.Spec)
 	}))
-	framework.Always(s, 7*time.Second, "a pod that bears the taint for 5 s stays", func(ctx context.Context) error {
-		pod, err := s.local(ctx, name)
+	framework.Always(s, 7*time.Second, "a pod that tolerates the taint for 5 s is not evicted", func(ctx context.Context) error {
+		pod, err := s.getPod(ctx, name)
 		if err == nil && pod.DeletionTimestamp != nil {
 			err = errors.New("it was deleted")
 		}
@@ -130,16 +131,17 @@ func (s *scenario) heldAfterTheTaint(name string) {
 	})
 }
 
-// leaseIsRenewed waits for a renewal after since. Without renewals Kubernetes would mark the node Unknown and evict its pods.
-func (s *scenario) leaseIsRenewed(since time.Time) {
+// awaitLeaseRenewal waits for a renewal after since. Without renewals, Kubernetes would mark the node Unknown and evict
+// its pods.
+func (s *scenario) awaitLeaseRenewal(since time.Time) {
 	s.Helper()
-	s.eventually(soon, "the node's Lease is renewed", func(ctx context.Context) error {
+	s.eventually(shortTimeout, "the node's Lease is renewed", func(ctx context.Context) error {
 		lease, err := s.consumer.Kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, nodeName, getOptions())
-		if s.nodeIs(ctx, corev1.ConditionTrue) == nil {
-			s.Fatal("the node is Ready while the provider is away")
+		if s.checkNodeReady(ctx, corev1.ConditionTrue) == nil {
+			s.Fatal("the node is Ready while the provider is unreachable")
 		}
 		if err == nil && lease.Spec.RenewTime.Time.Before(since) {
-			err = fmt.Errorf("the last time was at %s", lease.Spec.RenewTime)
+			err = fmt.Errorf("the last renewal was at %s", lease.Spec.RenewTime)
 		}
 		return err
 	})

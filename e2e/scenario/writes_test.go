@@ -28,29 +28,29 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// writes are the writing requests of one program to one cluster, since a moment.
-type writes struct {
-	side   *side
-	client string
-	since  []lab.RequestCount
+// writeCounter counts one client's write requests to one cluster since the counter was created.
+type writeCounter struct {
+	cluster *testCluster
+	client  string
+	since   []lab.RequestCount
 }
 
-func (s *scenario) countWrites(on *side, client string) *writes {
+func (s *scenario) countWrites(cluster *testCluster, client string) *writeCounter {
 	s.Helper()
-	now, err := on.Requests(s.ctx)
-	s.check(err)
-	return &writes{side: on, client: client, since: now}
+	current, err := cluster.Requests(s.ctx)
+	s.must(err)
+	return &writeCounter{cluster: cluster, client: client, since: current}
 }
 
-// read gives the writes since then, by "verb resource[/subresource]". A review of rights and a request for a token write
-// nothing.
-func (w *writes) read(ctx context.Context) (map[string]int64, error) {
-	now, err := w.side.Requests(ctx)
+// read returns the write counts by "verb resource[/subresource]". It omits access reviews and token requests, which
+// store nothing.
+func (w *writeCounter) read(ctx context.Context) (map[string]int64, error) {
+	current, err := w.cluster.Requests(ctx)
 	if err != nil {
 		return nil, err
 	}
 	out := map[string]int64{}
-	for _, r := range lab.DiffRequests(w.since, now) {
+	for _, r := range lab.DiffRequests(w.since, current) {
 		if !r.Write() || r.Client != w.client || r.Group == "authorization.k8s.io" || r.Subresource == "token" {
 			continue
 		}
@@ -63,17 +63,17 @@ func (w *writes) read(ctx context.Context) (map[string]int64, error) {
 	return out, nil
 }
 
-// TestWriteBudget: what starting and ending 100 pods (30 in the short form) costs in API writes, what a restart of spillwayd costs, and what
-// idle time.
+// TestWriteBudget limits the API writes for starting and deleting 100 pods (30 in the short form), for a restart of
+// spillwayd, and for idle time.
 func TestWriteBudget(t *testing.T) {
-	s := begin(t)
-	s.startAndEnd(framework.Times[int64](30, 100))
-	s.restartWritesNothing(20)
-	s.idle(framework.Times(20*time.Second, time.Minute))
+	s := newScenario(t)
+	s.expectPodLifecycleWrites(framework.Times[int64](30, 100))
+	s.expectNoWritesOnRestart(20)
+	s.expectIdleWrites(framework.Times(20*time.Second, time.Minute))
 }
 
-// deployment runs pods on the virtual node.
-func (s *scenario) deployment(name string, replicas int32, change ...func(*corev1.PodSpec)) *appsv1.Deployment {
+// createRemoteDeployment creates a Deployment whose pods run on the virtual node.
+func (s *scenario) createRemoteDeployment(name string, replicas int32, mutate ...func(*corev1.PodSpec)) *appsv1.Deployment {
 	s.Helper()
 	labels := map[string]string{"app": name}
 	d := &appsv1.Deployment{
@@ -83,12 +83,12 @@ func (s *scenario) deployment(name string, replicas int32, change ...func(*corev
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: remoteSpec()},
 		},
 	}
-	for _, c := range change {
+	for _, c := range mutate {
 		c(&d.Spec.Template.Spec)
 	}
-	made, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Create(s.ctx, d, metav1.CreateOptions{})
-	s.check(err)
-	return made
+	created, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Create(s.ctx, d, metav1.CreateOptions{})
+	s.must(err)
+	return created
 }
 
 func (s *scenario) scale(name string, replicas int32) error {
@@ -97,8 +97,8 @@ func (s *scenario) scale(name string, replicas int32) error {
 	return err
 }
 
-// scaled says why a Deployment has not these Ready pods and no others; nil when it has.
-func (s *scenario) scaled(ctx context.Context, name string, replicas int32) error {
+// checkReplicas returns an error unless a Deployment has exactly the given number of pods, all Ready.
+func (s *scenario) checkReplicas(ctx context.Context, name string, replicas int32) error {
 	d, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Get(ctx, name, getOptions())
 	if err != nil {
 		return err
@@ -111,54 +111,55 @@ func (s *scenario) scaled(ctx context.Context, name string, replicas int32) erro
 	return nil
 }
 
-// empty says which pods and twins there still are; nil when there are none.
-func (s *scenario) empty(ctx context.Context) error {
-	pods, err := s.localPods(ctx)
+// checkEmpty returns an error if the namespace still has pods or twins.
+func (s *scenario) checkEmpty(ctx context.Context) error {
+	pods, err := s.listPods(ctx)
 	if err != nil {
 		return err
 	}
-	twins, err := s.twins(ctx)
+	twins, err := s.listTwins(ctx)
 	if err != nil {
 		return err
 	}
 	if len(pods)+len(twins) > 0 {
-		return fmt.Errorf("%d pods and %d twins are still there", len(pods), len(twins))
+		return fmt.Errorf("%d pods and %d twins still exist", len(pods), len(twins))
 	}
 	return nil
 }
 
-func (s *scenario) startAndEnd(pods int64) {
+func (s *scenario) expectPodLifecycleWrites(pods int64) {
 	s.Helper()
-	s.eventually(slow, "what earlier tests made is gone", s.noneTerminating)
-	for _, side := range []*side{s.consumer, s.provider} { // a first start writes a Secret for the webhook, and takes its time
-		s.eventually(soon, "a new spillwayd has registered its webhook", func(ctx context.Context) error {
-			_, err := side.Kube.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, getOptions())
+	s.eventually(longTimeout, "the namespaces of earlier tests are gone", s.checkNoStaleNamespaces)
+	for _, cluster := range []*testCluster{s.consumer, s.provider} { // the first start is slow and writes the webhook's Secret
+		s.eventually(shortTimeout, "a new spillwayd has registered its webhook", func(ctx context.Context) error {
+			_, err := cluster.Kube.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, getOptions())
 			return err
 		})
 	}
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
-	began := time.Now()
-	s.deployment("budget", int32(pods))
-	s.eventually(slow, "all pods are Ready", func(ctx context.Context) error { return s.scaled(ctx, "budget", int32(pods)) })
-	s.check(s.scale("budget", 0))
-	s.eventually(slow, "all pods and twins are gone", s.empty)
+	start := time.Now()
+	s.createRemoteDeployment("budget", int32(pods))
+	s.eventually(longTimeout, "all pods are Ready", func(ctx context.Context) error { return s.checkReplicas(ctx, "budget", int32(pods)) })
+	s.must(s.scale("budget", 0))
+	s.eventually(longTimeout, "all pods and twins are gone", s.checkEmpty)
 
 	remote, err := atProvider.read(s.ctx)
-	s.check(err)
+	s.must(err)
 	home, err := atConsumer.read(s.ctx)
-	s.check(err)
+	s.must(err)
 	s.Logf("writes for %d pods: provider %v, consumer %v", pods, remote, home)
-	s.exactly(irregular(remote), "provider", map[string]int64{"create pods": pods, "delete pods": pods})
-	s.atMost(home, "consumer", map[string]int64{"patch pods/status": 2 * pods, "delete pods": pods, "apply configmaps": inventories(began)})
+	s.expectWrites(withoutResync(remote), "provider", map[string]int64{"create pods": pods, "delete pods": pods})
+	s.expectWritesAtMost(home, "consumer", map[string]int64{"patch pods/status": 2 * pods, "delete pods": pods, "apply configmaps": maxInventoryWrites(start)})
 }
 
-// inventories is how often the inventory may have been written since a time: every three seconds, however many pods there are.
-func inventories(since time.Time) int64 { return int64(time.Since(since)/(3*time.Second)) + 2 }
+// maxInventoryWrites returns the write budget of the inventory since a time: one write every three seconds, regardless
+// of the number of pods.
+func maxInventoryWrites(since time.Time) int64 { return int64(time.Since(since)/(3*time.Second)) + 2 }
 
 // awaitInventory waits until the inventory counts these pods in the namespace.
 func (s *scenario) awaitInventory(pods int) {
 	s.Helper()
-	s.eventually(soon, "the inventory is current", func(ctx context.Context) error {
+	s.eventually(shortTimeout, "the inventory is current", func(ctx context.Context) error {
 		stored, err := s.consumer.Kube.CoreV1().ConfigMaps(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.InventoryPrefix+west, getOptions())
 		if err != nil {
 			return err
@@ -176,9 +177,9 @@ func (s *scenario) awaitInventory(pods int) {
 	})
 }
 
-// irregular leaves out what a provider writes every five minutes, however many pods there are: it applies again what tenants have, each object once or
-// twice, which changes nothing unless somebody took it away. Their namespaces are among these objects, and nobody else applies any.
-func irregular(writes map[string]int64) map[string]int64 {
+// withoutResync removes the writes of the provider's five-minute resync, which applies each tenant object once or twice
+// regardless of the number of pods. Only the resync applies namespaces, which is how it is detected.
+func withoutResync(writes map[string]int64) map[string]int64 {
 	out := maps.Clone(writes)
 	if writes["apply namespaces"] == 0 {
 		return out
@@ -190,61 +191,62 @@ func irregular(writes map[string]int64) map[string]int64 {
 	return out
 }
 
-// exactly fails the test unless the writes that have to do with pods are these.
-func (s *scenario) exactly(got map[string]int64, where string, want map[string]int64) {
+// expectWrites fails the test unless the pod-related writes are exactly want.
+func (s *scenario) expectWrites(got map[string]int64, cluster string, want map[string]int64) {
 	s.Helper()
-	s.atMost(got, where, want)
+	s.expectWritesAtMost(got, cluster, want)
 	for name, n := range want {
 		if got[name] != n {
-			s.Errorf("%s: %d × %s, want %d", where, got[name], name, n)
+			s.Errorf("%s: %d × %s, want %d", cluster, got[name], name, n)
 		}
 	}
 }
 
-// atMost fails the test when there are more of these writes, or others that have to do with pods.
-func (s *scenario) atMost(got map[string]int64, where string, want map[string]int64) {
+// expectWritesAtMost fails the test if any pod-related write exceeds its count in want.
+func (s *scenario) expectWritesAtMost(got map[string]int64, cluster string, want map[string]int64) {
 	s.Helper()
 	for name, n := range got {
-		_, what, _ := strings.Cut(name, " ")
-		switch kind, _, _ := strings.Cut(what, "/"); kind {
+		_, resource, _ := strings.Cut(name, " ")
+		switch kind, _, _ := strings.Cut(resource, "/"); kind {
 		case "pods", "events", "configmaps", "secrets", "namespaces", "serviceaccounts":
 			if n > want[name] {
-				s.Errorf("%s: %d × %s, want at most %d", where, n, name, want[name])
+				s.Errorf("%s: %d × %s, want at most %d", cluster, n, name, want[name])
 			}
 		}
 	}
 }
 
-// restartWritesNothing: a new process finds everything as it should be.
-func (s *scenario) restartWritesNothing(pods int32) {
+// expectNoWritesOnRestart verifies that a new spillwayd rewrites nothing for existing pods.
+func (s *scenario) expectNoWritesOnRestart(pods int32) {
 	s.Helper()
-	s.deployment("kept", pods)
-	s.eventually(slow, "the pods are Ready", func(ctx context.Context) error { return s.scaled(ctx, "kept", pods) })
+	s.createRemoteDeployment("kept", pods)
+	s.eventually(longTimeout, "the pods are Ready", func(ctx context.Context) error { return s.checkReplicas(ctx, "kept", pods) })
 	s.awaitInventory(int(pods))
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
-	s.check(s.consumer.spillwayd.Restart())
-	s.create(s.remotePod("canary")) // when it runs, the new process knows all pods
-	s.running("canary")
+	s.must(s.consumer.spillwayd.Restart())
+	s.createPod(s.remotePod("canary")) // once it runs, the new process has synced all pods
+	s.awaitRunning("canary")
 	s.awaitInventory(int(pods) + 1)
 
 	remote, err := atProvider.read(s.ctx)
-	s.check(err)
+	s.must(err)
 	home, err := atConsumer.read(s.ctx)
-	s.check(err)
+	s.must(err)
 	s.Logf("writes of a restart and one new pod: provider %v, consumer %v", remote, home)
-	s.exactly(irregular(remote), "provider", map[string]int64{"create pods": 1})
-	s.atMost(home, "consumer", map[string]int64{"patch pods/status": 2, "apply configmaps": 1})
-	s.eventually(soon, "the new process has registered its webhook", func(ctx context.Context) error {
+	s.expectWrites(withoutResync(remote), "provider", map[string]int64{"create pods": 1})
+	s.expectWritesAtMost(home, "consumer", map[string]int64{"patch pods/status": 2, "apply configmaps": 1})
+	s.eventually(shortTimeout, "the new process has registered its webhook", func(ctx context.Context) error {
 		home, err := atConsumer.read(ctx)
 		if err == nil && home["apply mutatingwebhookconfigurations"] == 0 {
-			err = errors.New("it has not")
+			err = errors.New("no write of the webhook configuration was seen")
 		}
 		return err
 	})
 }
 
-// idle: a renewal of the node's Lease every ten seconds, at most one write of the node, and the Lease of the leader election.
-func (s *scenario) idle(during time.Duration) {
+// expectIdleWrites allows one renewal of the node's Lease every ten seconds, one write of the node, and leader
+// election.
+func (s *scenario) expectIdleWrites(duration time.Duration) {
 	s.Helper()
 	leases := s.consumer.Kube.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	renewals := newCounter()
@@ -253,25 +255,25 @@ func (s *scenario) idle(during time.Duration) {
 		ListWatch: informer.ListWatch(s.consumer.Kube, leases, func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", nodeName).String()
 		}),
-		Changed: func(before, now *coordinationv1.Lease) { renewals.add(before != nil && now != nil) },
+		Changed: func(before, current *coordinationv1.Lease) { renewals.incrementIf(before != nil && current != nil) },
 	})
-	s.follow(lease.Run, lease.Synced())
+	s.startWatch(lease.Run, lease.Synced())
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
 	renewals.reset()
-	begun := time.Now()
-	framework.Pass(s, during)
+	start := time.Now()
+	framework.Pass(s, duration)
 	renewed := renewals.read()
-	during = time.Since(begun).Round(time.Second)
+	duration = time.Since(start).Round(time.Second)
 	remote, err := atProvider.read(s.ctx)
-	s.check(err)
+	s.must(err)
 	home, err := atConsumer.read(s.ctx)
-	s.check(err)
+	s.must(err)
 
-	s.Logf("writes of idle %s: %d of the node's Lease; provider %v, consumer %v", during, renewed, remote, home)
-	if want := int(during / (10 * time.Second)); renewed > want+1 {
-		s.Errorf("the node's Lease was renewed %d times in %s, want at most %d", renewed, during, want+1)
+	s.Logf("writes in %s of idle time: %d of the node's Lease; provider %v, consumer %v", duration, renewed, remote, home)
+	if want := int(duration / (10 * time.Second)); renewed > want+1 {
+		s.Errorf("the node's Lease was renewed %d times in %s, want at most %d", renewed, duration, want+1)
 	}
-	s.eventually(soon, "the node's Lease is renewed", func(context.Context) error {
+	s.eventually(shortTimeout, "the node's Lease is renewed", func(context.Context) error {
 		if renewals.read() == 0 {
 			return errors.New("no renewal was seen")
 		}
@@ -285,15 +287,15 @@ func (s *scenario) idle(during time.Duration) {
 			s.Errorf("consumer: %d × %s in idle time, want none", n, name)
 		}
 	}
-	for name, n := range irregular(remote) {
+	for name, n := range withoutResync(remote) {
 		if name != "update leases" {
 			s.Errorf("provider: %d × %s in idle time, want none", n, name)
 		}
 	}
 }
 
-// follow runs a watch until the test is over, and returns when it is complete.
-func (s *scenario) follow(run func(context.Context), synced <-chan struct{}) {
+// startWatch runs a watch until the test ends, and returns once it has synced.
+func (s *scenario) startWatch(run func(context.Context), synced <-chan struct{}) {
 	s.Helper()
 	ctx, cancel := context.WithCancel(s.ctx)
 	var done sync.WaitGroup
@@ -301,12 +303,12 @@ func (s *scenario) follow(run func(context.Context), synced <-chan struct{}) {
 	s.Cleanup(func() { cancel(); done.Wait() })
 	select {
 	case <-synced:
-	case <-time.After(soon):
-		s.Fatal("the watch does not start")
+	case <-time.After(shortTimeout):
+		s.Fatal("the watch did not sync")
 	}
 }
 
-// counter counts. Safe for concurrent use.
+// counter is safe for concurrent use.
 type counter struct {
 	mu sync.Mutex
 	n  int // guarded by mu
@@ -314,10 +316,10 @@ type counter struct {
 
 func newCounter() *counter { return &counter{} }
 
-func (c *counter) add(one bool) {
+func (c *counter) incrementIf(condition bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if one {
+	if condition {
 		c.n++
 	}
 }

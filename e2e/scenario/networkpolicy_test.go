@@ -19,49 +19,49 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestPoliciesFollow: a NetworkPolicy is at the provider, names pods of home by their addresses, and its twins are marked as
-// isolated for as long as it is there. The tenant may not touch the policies that the provider has made.
-func TestPoliciesFollow(t *testing.T) {
-	s := begin(t)
-	remote := s.tenantNamespace(s.ns)
-	s.create(s.remotePod("web"))
-	_, twin := s.running("web")
+// TestNetworkPolicyReflection verifies that a NetworkPolicy is reflected with home's pods as IP addresses, and that the
+// selected twins are labeled as isolated while it exists. The tenant cannot modify the provider's own policies.
+func TestNetworkPolicyReflection(t *testing.T) {
+	s := newScenario(t)
+	remote := s.awaitTenantNamespace(s.ns)
+	s.createPod(s.remotePod("web"))
+	_, twin := s.awaitRunning("web")
 	if value, ok := twin.Labels[v1alpha1.LabelIsolated]; ok {
-		t.Errorf("no policy selects the twin, and it has %s=%s", v1alpha1.LabelIsolated, value)
+		t.Errorf("the twin has %s=%s although no policy selects it", v1alpha1.LabelIsolated, value)
 	}
 	home := s.consumer.Kube.NetworkingV1().NetworkPolicies(s.ns)
 	_, err := home.Create(s.ctx, webPolicy(), metav1.CreateOptions{})
-	s.check(err)
-	there := s.provider.Kube.NetworkingV1().NetworkPolicies(remote)
-	named := func(want int) func(context.Context) error {
+	s.must(err)
+	provider := s.provider.Kube.NetworkingV1().NetworkPolicies(remote)
+	hasSources := func(want int) func(context.Context) error {
 		return func(ctx context.Context) error {
-			p, err := there.Get(ctx, "web", getOptions())
+			p, err := provider.Get(ctx, "web", getOptions())
 			if err == nil && (len(p.Spec.Ingress) != 1 || len(p.Spec.Ingress[0].From) != want) {
 				return fmt.Errorf("ingress of the policy at the provider: %+v", p.Spec.Ingress)
 			}
 			return err
 		}
 	}
-	s.eventually(soon, "the policy follows", named(1))
-	s.eventually(soon, "the twin is isolated", s.isolated("web", true))
-	s.create(s.remotePod("db", func(pod *corev1.Pod) { pod.Spec.NodeSelector, pod.Spec.Tolerations = nil, nil }))
-	s.eventually(soon, "it names a pod of home", named(2))
-	s.deletePod("db", byForce())
-	s.eventually(soon, "the pod is gone", named(1))
+	s.eventually(shortTimeout, "the policy is reflected", hasSources(1))
+	s.eventually(shortTimeout, "the twin is isolated", s.isolationCheck("web", true))
+	s.createPod(s.remotePod("db", func(pod *corev1.Pod) { pod.Spec.NodeSelector, pod.Spec.Tolerations = nil, nil }))
+	s.eventually(shortTimeout, "the policy includes a pod at home", hasSources(2))
+	s.deletePod("db", forceDeleteOptions())
+	s.eventually(shortTimeout, "the policy no longer includes the deleted pod", hasSources(1))
 
-	s.tenantIsKeptOff(remote)
+	s.expectProviderPoliciesProtected(remote)
 
-	s.check(home.Delete(s.ctx, "web", metav1.DeleteOptions{}))
-	s.eventually(soon, "the policy goes", func(ctx context.Context) error {
-		if _, err := there.Get(ctx, "web", getOptions()); !apierrors.IsNotFound(err) {
+	s.must(home.Delete(s.ctx, "web", metav1.DeleteOptions{}))
+	s.eventually(shortTimeout, "the reflected policy is deleted", func(ctx context.Context) error {
+		if _, err := provider.Get(ctx, "web", getOptions()); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("the policy at the provider: %w", err)
 		}
 		return nil
 	})
-	s.eventually(soon, "the twin is not isolated", s.isolated("web", false))
+	s.eventually(shortTimeout, "the twin is not isolated", s.isolationCheck("web", false))
 }
 
-// webPolicy lets pods app=db reach pods app=web, and these reach the DNS.
+// webPolicy lets pods with app=db reach pods with app=web, and lets those reach DNS.
 func webPolicy() *networkingv1.NetworkPolicy {
 	labelled := func(key, value string) *metav1.LabelSelector {
 		return &metav1.LabelSelector{MatchLabels: map[string]string{key: value}}
@@ -78,13 +78,13 @@ func webPolicy() *networkingv1.NetworkPolicy {
 	return p
 }
 
-func (s *scenario) isolated(name string, want bool) func(context.Context) error {
+func (s *scenario) isolationCheck(name string, want bool) func(context.Context) error {
 	return func(ctx context.Context) error {
-		local, err := s.local(ctx, name)
+		local, err := s.getPod(ctx, name)
 		if err != nil {
 			return err
 		}
-		twin, err := s.twin(ctx, local.UID)
+		twin, err := s.getTwin(ctx, local.UID)
 		if err != nil {
 			return err
 		}
@@ -95,8 +95,8 @@ func (s *scenario) isolated(name string, want bool) func(context.Context) error 
 	}
 }
 
-// tenantIsKeptOff: it changes its own policies and not those of the provider.
-func (s *scenario) tenantIsKeptOff(remote string) {
+// expectProviderPoliciesProtected verifies that the tenant can modify its own NetworkPolicies but not the provider's.
+func (s *scenario) expectProviderPoliciesProtected(remote string) {
 	s.Helper()
 	identity := "spillway-tenant-" + east
 	config := s.provider.Config()
@@ -105,37 +105,37 @@ func (s *scenario) tenantIsKeptOff(remote string) {
 		Groups:   []string{"system:serviceaccounts", "system:serviceaccounts:" + identity, "system:authenticated"},
 	}
 	client, err := kubernetes.NewForConfig(config)
-	s.check(err)
+	s.must(err)
 	tenant := client.NetworkingV1().NetworkPolicies(remote)
 	own := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "own"}}
 	own, err = tenant.Create(s.ctx, own, metav1.CreateOptions{})
-	s.check(err)
+	s.must(err)
 	list, err := tenant.List(s.ctx, listOptions())
-	s.check(err)
-	var providers []string
+	s.must(err)
+	var providerPolicies []string
 	for _, p := range list.Items {
 		if p.Labels[v1alpha1.LabelTenant] == "" {
 			continue
 		}
-		providers = append(providers, p.Name)
-		s.refusedAs("delete "+p.Name, "the provider's", tenant.Delete(s.ctx, p.Name, metav1.DeleteOptions{}))
+		providerPolicies = append(providerPolicies, p.Name)
+		s.expectDenied("delete "+p.Name, "the provider's", tenant.Delete(s.ctx, p.Name, metav1.DeleteOptions{}))
 		p.Labels = nil
 		_, err := tenant.Update(s.ctx, &p, metav1.UpdateOptions{})
-		s.refusedAs("change "+p.Name, "the provider's", err)
+		s.expectDenied("change "+p.Name, "the provider's", err)
 	}
-	if !slices.Equal(providers, []string{"spillway", "spillway-isolated"}) {
-		s.Errorf("the provider has made %v", providers)
+	if !slices.Equal(providerPolicies, []string{"spillway", "spillway-isolated"}) {
+		s.Errorf("the provider's policies are %v", providerPolicies)
 	}
 	own.Labels = map[string]string{v1alpha1.LabelTenant: s.consumer.id}
 	_, err = tenant.Update(s.ctx, own, metav1.UpdateOptions{})
-	s.refusedAs("make one that looks like the provider's", "does not carry", err)
-	s.check(tenant.Delete(s.ctx, "own", metav1.DeleteOptions{}))
+	s.expectDenied("label a policy as the provider's", "does not carry", err)
+	s.must(tenant.Delete(s.ctx, "own", metav1.DeleteOptions{}))
 }
 
-// refusedAs fails the test unless the API server has refused a deed with these words.
-func (s *scenario) refusedAs(deed, words string, err error) {
+// expectDenied fails the test unless err is an Invalid or Forbidden error that contains substring.
+func (s *scenario) expectDenied(action, substring string, err error) {
 	s.Helper()
-	if !apierrors.IsInvalid(err) && !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), words) {
-		s.Errorf("%s: %v, want to be refused: %s", deed, err, words)
+	if !apierrors.IsInvalid(err) && !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), substring) {
+		s.Errorf("%s: got %v, want a rejection with %q", action, err, substring)
 	}
 }
